@@ -20,6 +20,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/node"
 	"sheepdog/sheep/placement"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/replica"
@@ -31,6 +32,8 @@ import (
 const objectSize = 8 << 10
 
 var disk = sheep.VDI{ID: 7, Name: "disk", Policy: sheep.Replicated(3), BlockShift: 13}
+
+var settings = cluster.Settings{Ctime: 1, Copies: 3, BlockShift: disk.BlockShift, Store: "plain"}
 
 // A world is a cluster in memory: real stores on disks that can lose their
 // power, real replicas, recoveries and fan-outs, a membership that the test
@@ -150,11 +153,6 @@ func (w *world) start(m *machine, format bool) {
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	if format {
-		if err := st.Format(proto.StoreConfig{Ctime: 1, Copies: 3, BlockShift: disk.BlockShift, Store: "plain"}); err != nil {
-			w.t.Fatal(err)
-		}
-	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.index++
@@ -168,8 +166,14 @@ func (w *world) start(m *machine, format bool) {
 	})
 	l.replica.Serve(l.rec, func(err error) { w.t.Errorf("the store of %v has failed: %v", m.node, err) })
 	l.fan = fanout.New(l, l.replica, wires{l}, w.log)
+	in := &node.Installer{Self: l.inc, Store: st, Recovery: l.rec, Replica: slowReplica{l}}
+	if format {
+		if err := in.Format(settings, 0); err != nil {
+			w.t.Fatal(err)
+		}
+	}
 	l.running.Go(func() { _ = l.rec.Run(l.ctx) })
-	l.running.Go(func() { l.install(format) })
+	l.running.Go(func() { l.install(in) })
 	m.life = l
 }
 
@@ -246,7 +250,7 @@ func (w *world) change(fn func()) {
 // tell sends the view to all. The caller holds w.mu.
 func (w *world) tell() {
 	v := cluster.View{Index: w.index, Status: cluster.OK, Epoch: w.epoch, EpochTime: time.Unix(int64(w.epoch), 0),
-		HealedEpoch: w.healed, ForcedEpoch: w.forced, RecoveryDisabled: w.disabled, Joined: true, Settings: cluster.Settings{Ctime: 1, Copies: 3, BlockShift: disk.BlockShift}}
+		HealedEpoch: w.healed, ForcedEpoch: w.forced, RecoveryDisabled: w.disabled, Joined: true, Settings: settings}
 	v.HealDelay, v.Drained = w.delay, slices.Clone(w.drained)
 	for _, a := range w.absences {
 		a.Patience = w.delay
@@ -272,8 +276,16 @@ func (w *world) tell() {
 	}
 }
 
-// install does what a node does with the views of the log.
-func (l *life) install(format bool) {
+// A slowReplica lets requests arrive between two steps of an epoch's installation.
+type slowReplica struct{ l *life }
+
+func (r slowReplica) Install(e sheep.Epoch) {
+	r.l.w.pause(3)
+	r.l.replica.Install(e)
+}
+
+// install hands the views of the log to the installer of a real node.
+func (l *life) install(in *node.Installer) {
 	for {
 		var v *cluster.View
 		select {
@@ -282,19 +294,9 @@ func (l *life) install(format bool) {
 			return
 		}
 		l.w.pause(20)
-		if err := l.store.LogEpoch(v.Epoch, v.Nodes, v.EpochTime); err != nil {
+		if err := in.Install(v, v.Epoch != l.View().Epoch); err != nil {
 			l.w.t.Error(err)
 		}
-		if err := l.store.SetHealed(v.HealedEpoch, 0); err != nil {
-			l.w.t.Error(err)
-		}
-		if format {
-			l.rec.Reset()
-			format = false
-		}
-		l.rec.Install(v)
-		l.w.pause(3)
-		l.replica.Install(v.Epoch)
 		l.mu.Lock()
 		l.view = v
 		close(l.changed)

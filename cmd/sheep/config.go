@@ -6,7 +6,9 @@ import (
 	"time"
 
 	"sheepdog/cmd/internal/logging"
+	"sheepdog/recovery"
 	"sheepdog/sheep"
+	"sheepdog/sheep/node"
 	"sheepdog/sheep/scrub"
 )
 
@@ -33,10 +35,10 @@ type config struct {
 	noSync      bool
 	trash       time.Duration // how long deleted VDIs can be restored; negative means not at all
 	journalSize int64         // bytes of the write journal; 0 means the store's default
-	recovery    recoveryThrottle
+	recovery    recovery.Throttle
 	scrub       scrub.Config
 
-	nbd nbdConfig
+	nbd node.NBDConfig
 
 	// The process.
 	foreground bool
@@ -47,15 +49,6 @@ type config struct {
 	// The log, open: set before runNode gets the config.
 	log       *slog.Logger
 	threshold *logging.Threshold // of log; for GET_LOGLEVEL and SET_LOGLEVEL
-}
-
-// A recoveryThrottle bounds recovery to so many objects per interval, and to so
-// many bytes a second. Zeroes mean no bound; max and interval are both zero or
-// both positive.
-type recoveryThrottle struct {
-	max      uint32
-	interval time.Duration
-	rate     uint64
 }
 
 // A logConfig says where the log goes.

@@ -92,9 +92,7 @@ func checkFiles(log *slog.Logger) {
 	}
 }
 
-// maxFiles returns how many files this process may have open. The store keeps a
-// quarter of them, and for a while half; clients get a quarter and NBD clients an
-// eighth. The rest is for other sheep and the cluster's log.
+// maxFiles returns how many files this process may have open.
 func maxFiles() int {
 	var limit syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
@@ -107,3 +105,9 @@ func maxFiles() int {
 func (l *openLog) close() error {
 	return errors.Join(debug.SetCrashOutput(nil, debug.CrashOptions{}), l.sink.Close())
 }
+
+// logLevel shows the threshold of the log to the server.
+type logLevel struct{ *logging.Threshold }
+
+func (l logLevel) Get() int            { return int(l.Severity()) }
+func (l logLevel) Set(level int) error { return l.Threshold.Set(logging.Severity(level)) }

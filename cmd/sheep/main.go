@@ -4,7 +4,7 @@
 // This directory turns the command line into a config, checked before anything
 // is started, and looks after the process: the daemon and its pid file, the
 // log, the signals, and the second life of a node that the cluster expelled.
-// What a node is made of is in node.go.
+// Package sheep/node has the node itself.
 //
 // A daemon tells the truth about its start: the process that was started by
 // hand returns when the node is a member of the cluster and answers, with

@@ -17,6 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"sheepdog/sheep/node"
 	"sheepdog/sheep/store/vfs"
 )
 
@@ -53,7 +54,7 @@ func fakeNode(behaviour string) func(context.Context, config, func()) error {
 			<-ctx.Done()
 			return context.Cause(ctx)
 		case "expelled at the door":
-			return errExpelled
+			return node.ErrExpelled
 		}
 		return obey(ctx, cfg, behaviour, ready)
 	}
@@ -74,10 +75,10 @@ func obey(ctx context.Context, cfg config, behaviour string, ready func()) error
 	case "expelled once":
 		all, _ := os.ReadFile(lives.Name())
 		if bytes.Count(all, []byte("\n")) == 1 {
-			return fmt.Errorf("%w: slept too long", errExpelled)
+			return fmt.Errorf("%w: slept too long", node.ErrExpelled)
 		}
 	case "expelled always":
-		return errExpelled
+		return node.ErrExpelled
 	case "crash when ready":
 		panic("the node panics late")
 	case "fails when ready":

@@ -6,29 +6,8 @@ import (
 	"time"
 
 	"sheepdog/nbd"
+	"sheepdog/sheep/node"
 )
-
-// An nbdConfig says what is exported over NBD, where and to whom.
-type nbdConfig struct {
-	addrs    []nbd.Address // where to listen; none means not at all
-	globs    []string      // names of the disks that are exported; none means all
-	fallback string        // the export that a client without a name gets, or empty
-	readOnly bool
-	insecure bool // public addresses without TLS are wanted
-
-	tls nbdTLS
-
-	maxConns  int           // connections at once
-	maxMemory int64         // bytes of requests in flight
-	handshake time.Duration // within which a client must have chosen its export
-}
-
-// An nbdTLS names the files of TLS, all absolute, or is zero.
-type nbdTLS struct {
-	cert, key string
-	ca        string // clients must have a certificate of it; empty: they need none
-	require   bool   // nothing is exported without TLS
-}
 
 // The limits of NBD unless the command line has others.
 const (
@@ -37,8 +16,8 @@ const (
 	defaultNBDHandshake = 10 * time.Second
 )
 
-func defaultNBD() nbdConfig {
-	return nbdConfig{maxConns: defaultNBDConns, maxMemory: defaultNBDMemory, handshake: defaultNBDHandshake}
+func defaultNBD() node.NBDConfig {
+	return node.NBDConfig{MaxConns: defaultNBDConns, MaxMemory: defaultNBDMemory, HandshakeTimeout: defaultNBDHandshake}
 }
 
 func (p *parser) setNBD(arg string) error {
@@ -54,7 +33,7 @@ func (p *parser) setNBD(arg string) error {
 	if err != nil {
 		return refuse("Invalid NBD address '%s': must be ADDRESS:PORT, :PORT, unix:PATH or systemd", arg)
 	}
-	p.cfg.nbd.addrs = append(p.cfg.nbd.addrs, a)
+	p.cfg.nbd.Addrs = append(p.cfg.nbd.Addrs, a)
 	return nil
 }
 
@@ -63,7 +42,7 @@ func (p *parser) setNBDExports(arg string) error {
 		if _, err := path.Match(glob, ""); err != nil || glob == "" {
 			return refuse("Invalid pattern of NBD exports '%s'", arg)
 		}
-		p.cfg.nbd.globs = append(p.cfg.nbd.globs, glob)
+		p.cfg.nbd.Globs = append(p.cfg.nbd.Globs, glob)
 	}
 	return nil
 }
@@ -83,9 +62,9 @@ func setFile(what string, field func(*config) *string) func(*parser, string) err
 func (p *parser) setNBDTLS(arg string) error {
 	switch arg {
 	case "require":
-		p.cfg.nbd.tls.require = true
+		p.cfg.nbd.TLS.Require = true
 	case "allow":
-		p.cfg.nbd.tls.require = false
+		p.cfg.nbd.TLS.Require = false
 	default:
 		return refuse("Invalid use of TLS '%s': must be require or allow", arg)
 	}
@@ -97,7 +76,7 @@ func (p *parser) setNBDConns(arg string) error {
 	if !ok {
 		return refuse("Invalid number of NBD connections '%s': must be an integer between 1 and 100000", arg)
 	}
-	p.cfg.nbd.maxConns = int(n)
+	p.cfg.nbd.MaxConns = int(n)
 	return nil
 }
 
@@ -112,7 +91,7 @@ func (p *parser) setNBDMemory(arg string) error {
 	if n < minNBDMemory {
 		return refuse("Invalid size of NBD requests in flight '%s': must be at least 128M", arg)
 	}
-	p.cfg.nbd.maxMemory = int64(n)
+	p.cfg.nbd.MaxMemory = int64(n)
 	return nil
 }
 
@@ -121,23 +100,23 @@ func (p *parser) setNBDHandshake(arg string) error {
 	if !ok {
 		return refuse("Invalid time of the NBD handshake '%s': must be an integer between 1 and 3600 (seconds)", arg)
 	}
-	p.cfg.nbd.handshake = time.Duration(n) * time.Second
+	p.cfg.nbd.HandshakeTimeout = time.Duration(n) * time.Second
 	return nil
 }
 
-// check refuses what would not work, or would give away more than was meant.
-func (c nbdConfig) check() error {
-	t := c.tls
+// checkNBD refuses what would not work, or would give away more than was meant.
+func checkNBD(c node.NBDConfig) error {
+	t := c.TLS
 	switch {
-	case (t.cert == "") != (t.key == ""):
+	case (t.Cert == "") != (t.Key == ""):
 		return refuse("NBD over TLS needs both --nbd-tls-cert and --nbd-tls-key")
-	case (t.ca != "" || t.require) && t.cert == "":
+	case (t.CA != "" || t.Require) && t.Cert == "":
 		return refuse("NBD over TLS needs --nbd-tls-cert and --nbd-tls-key")
 	}
-	if t.require || c.insecure {
+	if t.Require || c.Insecure {
 		return nil
 	}
-	for _, addr := range c.addrs {
+	for _, addr := range c.Addrs {
 		if addr.Public() {
 			return refuse("NBD address %v can be reached from other machines, and without TLS everybody could read and write every disk: "+
 				"use --nbd-tls=require with a certificate, or say --nbd-insecure", addr)

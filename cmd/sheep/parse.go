@@ -100,7 +100,7 @@ func (p *parser) finish(rest []string) error {
 	if cfg.logs.dir != "" && cfg.logs.destination != toFile {
 		return refuse("logdir (%s) is specified but logging destination is %s", cfg.logs.dir, cfg.logs.destination)
 	}
-	if err := cfg.nbd.check(); err != nil {
+	if err := checkNBD(cfg.nbd); err != nil {
 		return err
 	}
 	if cfg.logs.destination == toStdout {

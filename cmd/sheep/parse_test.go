@@ -14,7 +14,9 @@ import (
 
 	"sheepdog/cmd/internal/logging"
 	"sheepdog/nbd"
+	"sheepdog/recovery"
 	"sheepdog/sheep"
+	"sheepdog/sheep/node"
 	"sheepdog/sheep/scrub"
 )
 
@@ -31,7 +33,7 @@ func plain() config {
 		myAddr: netip.MustParseAddr("127.0.0.1"),
 		zone:   16777343,
 		driver: "local",
-		nbd:    nbdConfig{maxConns: 256, maxMemory: 256 << 20, handshake: 10 * time.Second},
+		nbd:    node.NBDConfig{MaxConns: 256, MaxMemory: 256 << 20, HandshakeTimeout: 10 * time.Second},
 		scrub:  scrub.Config{Every: 7 * 24 * time.Hour, Rate: 32 << 20},
 		logs:   logConfig{severity: logging.Info, format: logging.Server, destination: toFile, dir: "/tmp"},
 	}
@@ -64,16 +66,16 @@ func TestParse(t *testing.T) {
 			c.notices = notices("--upgrade: there is nothing to upgrade, every layout that can be read is used as it is")
 		}},
 		{"NBD", strings.Fields("--nbd 127.0.0.1:10809 --nbd=unix:nbd.sock --nbd systemd --nbd [::1]:1 --nbd-exports vm-*,Alice --nbd-read-only --nbd-max-inflight 1G"), func(c *config) {
-			c.nbd.addrs = addresses("127.0.0.1:10809", "unix:/here/nbd.sock", "systemd", "[::1]:1")
-			c.nbd.globs, c.nbd.readOnly, c.nbd.maxMemory = []string{"vm-*", "Alice"}, true, 1<<30
+			c.nbd.Addrs = addresses("127.0.0.1:10809", "unix:/here/nbd.sock", "systemd", "[::1]:1")
+			c.nbd.Globs, c.nbd.ReadOnly, c.nbd.MaxMemory = []string{"vm-*", "Alice"}, true, 1<<30
 		}},
 		{"NBD for everybody", strings.Fields("--nbd :10809 --nbd-insecure --nbd-default-export Alice --nbd-max-connections 9 --nbd-handshake-timeout 3"), func(c *config) {
-			c.nbd.addrs, c.nbd.insecure, c.nbd.fallback = addresses(":10809"), true, "Alice"
-			c.nbd.maxConns, c.nbd.handshake = 9, 3*time.Second
+			c.nbd.Addrs, c.nbd.Insecure, c.nbd.DefaultExport = addresses(":10809"), true, "Alice"
+			c.nbd.MaxConns, c.nbd.HandshakeTimeout = 9, 3*time.Second
 		}},
 		{"NBD over TLS", strings.Fields("--nbd :10809 --nbd-tls require --nbd-tls-cert c.pem --nbd-tls-key /k.pem --nbd-tls-ca ca.pem"), func(c *config) {
-			c.nbd.addrs = addresses(":10809")
-			c.nbd.tls = nbdTLS{cert: "/here/c.pem", key: "/k.pem", ca: "/here/ca.pem", require: true}
+			c.nbd.Addrs = addresses(":10809")
+			c.nbd.TLS = node.TLSConfig{Cert: "/here/c.pem", Key: "/k.pem", CA: "/here/ca.pem", Require: true}
 		}},
 		{"toggles", []string{"-fgn"}, func(c *config) { c.foreground, c.gateway, c.noSync = true, true, true }},
 		{"long names", strings.Fields("--foreground --gateway --nosync"), func(c *config) {
@@ -132,9 +134,9 @@ func TestParse(t *testing.T) {
 		{"the log on the terminal keeps sheep in the foreground", []string{"-l", "dst=stdout"}, func(c *config) {
 			c.logs.destination, c.foreground = toStdout, true
 		}},
-		{"a throttle", []string{"-R", "max=50,interval=1500"}, func(c *config) { c.recovery = recoveryThrottle{50, 1500 * time.Millisecond, 0} }},
-		{"a rate of recovery", []string{"-R", "rate=64M"}, func(c *config) { c.recovery = recoveryThrottle{rate: 64 << 20} }},
-		{"all limits of recovery", []string{"-R", "rate=1K,max=1,interval=2"}, func(c *config) { c.recovery = recoveryThrottle{1, 2 * time.Millisecond, 1024} }},
+		{"a throttle", []string{"-R", "max=50,interval=1500"}, func(c *config) { c.recovery = recovery.Throttle{Max: 50, Interval: 1500 * time.Millisecond} }},
+		{"a rate of recovery", []string{"-R", "rate=64M"}, func(c *config) { c.recovery = recovery.Throttle{Rate: 64 << 20} }},
+		{"all limits of recovery", []string{"-R", "rate=1K,max=1,interval=2"}, func(c *config) { c.recovery = recovery.Throttle{Max: 1, Interval: 2 * time.Millisecond, Rate: 1024} }},
 		{"a scrub", []string{"--scrub", "every=2d,rate=64M,hours=22-6"}, func(c *config) {
 			c.scrub = scrub.Config{Every: 48 * time.Hour, Rate: 64 << 20, Hours: scrub.Hours{From: 22, To: 6}}
 		}},

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/node"
 	"sheepdog/sheep/store/vfs"
 )
 
@@ -83,7 +84,7 @@ func (p *program) live(ctx context.Context, cfg config, st stage, l life) int {
 			joined.Store(true)
 		})
 	})
-	if errors.Is(err, errExpelled) && (joined.Load() || st.Rejoins > 0) {
+	if errors.Is(err, node.ErrExpelled) && (joined.Load() || st.Rejoins > 0) {
 		err = p.rejoin(ctx, st, l, err)
 	}
 	if removeErr := l.pid.remove(); removeErr != nil {

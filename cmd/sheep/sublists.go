@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"sheepdog/cmd/internal/logging"
+	"sheepdog/recovery"
 	"sheepdog/sheep/size"
 )
 
@@ -234,9 +235,9 @@ func (p *parser) setRecovery(arg string) error {
 	if err != nil {
 		return err
 	}
-	p.cfg.recovery = recoveryThrottle{rate: rate}
+	p.cfg.recovery = recovery.Throttle{Rate: rate}
 	if most > 0 && interval > 0 {
-		p.cfg.recovery.max, p.cfg.recovery.interval = uint32(most), time.Duration(interval)*time.Millisecond
+		p.cfg.recovery.Max, p.cfg.recovery.Interval = uint32(most), time.Duration(interval)*time.Millisecond
 	} else if rate == 0 || most > 0 || interval > 0 {
 		return p.info("--recovery has no effect: a throttle needs a maximum and an interval above zero")
 	}

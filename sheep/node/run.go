@@ -1,4 +1,4 @@
-package main
+package node
 
 import (
 	"context"
@@ -90,7 +90,7 @@ func (n *node) run(ctx context.Context, listeners []net.Listener, nbd nbdService
 		ready() // the start goes on in the next life
 	}
 	if memberErr != nil && (n.wasMember.Load() || errors.Is(memberErr, cluster.ErrRejoin)) {
-		memberErr = fmt.Errorf("%w: %w", errExpelled, memberErr)
+		memberErr = fmt.Errorf("%w: %w", ErrExpelled, memberErr)
 	}
 	return n.epilogue(errors.Join(socketErr, nbdErr, memberErr))
 }

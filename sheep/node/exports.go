@@ -1,4 +1,4 @@
-package main
+package node
 
 import (
 	"cmp"
@@ -26,7 +26,7 @@ type exports struct {
 	disks   *disks
 	host    *diskHost
 	cluster *cluster.Cluster
-	cfg     nbdConfig
+	cfg     NBDConfig
 }
 
 // A selection is the disk or the snapshot that the name of an export stands for.
@@ -71,10 +71,10 @@ func (e *exports) visible() []sheep.VDI {
 
 // exported reports whether the disk may be exported at all.
 func (e *exports) exported(name string) bool {
-	if len(e.cfg.globs) == 0 {
+	if len(e.cfg.Globs) == 0 {
 		return true
 	}
-	return slices.ContainsFunc(e.cfg.globs, func(glob string) bool {
+	return slices.ContainsFunc(e.cfg.Globs, func(glob string) bool {
 		ok, err := path.Match(glob, name)
 		return ok && err == nil
 	})
@@ -114,7 +114,7 @@ func (e *exports) Stat(ctx context.Context, name string) (nbd.Info, error) {
 // info is what clients are told of a disk of so many bytes.
 func (e *exports) info(sel selection, bytes uint64) nbd.Info {
 	return nbd.Info{
-		Size: bytes, ReadOnly: e.cfg.readOnly || sel.vdi.Snapshot, MultiConn: true, Preferred: preferredBlock, CheapExtents: true,
+		Size: bytes, ReadOnly: e.cfg.ReadOnly || sel.vdi.Snapshot, MultiConn: true, Preferred: preferredBlock, CheapExtents: true,
 		Description: fmt.Sprintf("redundancy %v, objects of %d MiB", sel.vdi.Policy, 1<<sel.vdi.BlockShift>>20),
 	}
 }
@@ -128,7 +128,7 @@ func (e *exports) Open(ctx context.Context, name string) (nbd.Device, error) {
 	if err != nil {
 		return nil, err
 	}
-	d, err := e.disks.open(ctx, sel, !e.cfg.readOnly)
+	d, err := e.disks.open(ctx, sel, !e.cfg.ReadOnly)
 	if err != nil {
 		return nil, withErrno(err)
 	}

@@ -1,4 +1,4 @@
-package main
+package node
 
 import (
 	"context"
@@ -6,7 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"sheepdog/cmd/internal/logging"
 	"sheepdog/gateway/flight"
 	"sheepdog/recovery"
 	"sheepdog/sheep"
@@ -162,9 +161,3 @@ func (v flightsView) Slow(age time.Duration) proto.SlowList {
 	}
 	return list
 }
-
-// logLevel shows the threshold of the log to the server.
-type logLevel struct{ *logging.Threshold }
-
-func (l logLevel) Get() int            { return int(l.Severity()) }
-func (l logLevel) Set(level int) error { return l.Threshold.Set(logging.Severity(level)) }

@@ -1,4 +1,4 @@
-package main
+package node
 
 import (
 	"context"
@@ -19,8 +19,8 @@ type nbdService struct {
 
 // openNBD opens the sockets of the NBD server.
 func (n *node) openNBD(ctx context.Context) (s nbdService, err error) {
-	cfg := n.cfg.nbd
-	if len(cfg.addrs) == 0 {
+	cfg := n.cfg.NBD
+	if len(cfg.Addrs) == 0 {
 		return s, nil
 	}
 	defer func() {
@@ -28,7 +28,7 @@ func (n *node) openNBD(ctx context.Context) (s nbdService, err error) {
 			closeAll(s.listeners)
 		}
 	}()
-	for _, addr := range cfg.addrs {
+	for _, addr := range cfg.Addrs {
 		l, err := nbd.Listen(ctx, addr)
 		if err != nil {
 			return s, err
@@ -36,19 +36,19 @@ func (n *node) openNBD(ctx context.Context) (s nbdService, err error) {
 		s.listeners = append(s.listeners, l...)
 	}
 	for _, l := range s.listeners {
-		if nbd.PublicListener(l) && !cfg.tls.require && !cfg.insecure {
+		if nbd.PublicListener(l) && !cfg.TLS.Require && !cfg.Insecure {
 			return s, fmt.Errorf("NBD socket %v can be reached from other machines: use --nbd-tls=require with a certificate, or say --nbd-insecure", l.Addr())
 		}
 	}
 	var crypt *tls.Config
-	if cfg.tls.cert != "" {
-		if crypt, err = nbd.ServerTLS(cfg.tls.cert, cfg.tls.key, cfg.tls.ca); err != nil {
+	if cfg.TLS.Cert != "" {
+		if crypt, err = nbd.ServerTLS(cfg.TLS.Cert, cfg.TLS.Key, cfg.TLS.CA); err != nil {
 			return s, err
 		}
 	}
 	s.server = nbd.NewServer(n.exports(), nbd.Config{
-		TLS: crypt, TLSRequire: cfg.tls.require, DefaultExport: cfg.fallback, ReadOnly: cfg.readOnly,
-		MaxConns: min(cfg.maxConns, max(maxFiles()/8, 1)), MaxInFlight: cfg.maxMemory, HandshakeTimeout: cfg.handshake,
+		TLS: crypt, TLSRequire: cfg.TLS.Require, DefaultExport: cfg.DefaultExport, ReadOnly: cfg.ReadOnly,
+		MaxConns: min(cfg.MaxConns, max(n.cfg.MaxFiles/8, 1)), MaxInFlight: cfg.MaxMemory, HandshakeTimeout: cfg.HandshakeTimeout,
 		DrainTimeout: drainPatience, Log: n.log,
 		Receipts: func(conn net.Conn) nbd.Receipts { return wire.NewReceipts(conn) },
 		ConnContext: func(ctx context.Context, client string) context.Context {
@@ -73,6 +73,6 @@ func (s nbdService) serve(ctx context.Context) error {
 // exports returns what the NBD server offers.
 func (n *node) exports() *exports {
 	return &exports{
-		disks: newDisks(n.disks, n.cluster), host: n.disks, cluster: n.cluster, cfg: n.cfg.nbd,
+		disks: newDisks(n.disks, n.cluster), host: n.disks, cluster: n.cluster, cfg: n.cfg.NBD,
 	}
 }

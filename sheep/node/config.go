@@ -1,0 +1,87 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"net"
+	"net/netip"
+	"time"
+
+	"sheepdog/nbd"
+	"sheepdog/recovery"
+	"sheepdog/sheep"
+	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/scrub"
+	"sheepdog/sheep/server"
+	"sheepdog/sheep/store"
+)
+
+// A Config describes a node. Dir, Addr, Driver and Log are required.
+type Config struct {
+	Dir string // store directory; it exists
+
+	Addr   netip.AddrPort // where the other nodes reach this one
+	IOAddr netip.AddrPort // second address for object traffic, or zero
+	Bind   netip.Addr     // where the node listens, at the port of Addr; zero means everywhere
+
+	Zone    sheep.ZoneID
+	VNodes  uint16 // fixed weight; 0 derives the weight from the size of the disk
+	Gateway bool   // the node stores no objects
+
+	// Driver returns the cluster driver. Run calls it once, after it has locked Dir. The
+	// driver calls makeRoom when the disk of Dir is full, and writes again if that
+	// returns true.
+	Driver    func(makeRoom func() bool) (cluster.Driver, error)
+	HealDelay time.Duration // how long a new cluster waits for the copies of an absent node
+	Locks     bool          // a new cluster locks its disks by default
+
+	Store    store.Config // Run sets its Log
+	Recovery recovery.Throttle
+	Scrub    scrub.Config
+	NBD      NBDConfig
+
+	// MaxFiles is how many files the process may have open; 0 means 1024. Native clients
+	// get a quarter of them, NBD clients an eighth. The store takes up to a half. Peers
+	// and the driver use the rest.
+	MaxFiles int
+
+	// Listen and Dial open the sockets of the native protocol. Listen gets "host:port" or
+	// "unix:path". If they are nil, the node uses the network of the machine.
+	Listen func(ctx context.Context, addr string) (net.Listener, error)
+	Dial   func(ctx context.Context, addr netip.AddrPort) (net.Conn, error)
+
+	Log      *slog.Logger
+	LogLevel server.LogLevel // lets dog read and set the level of Log; may be nil
+}
+
+func (c Config) withDefaults() Config {
+	c.Store.Log = c.Log
+	c.MaxFiles = cmp.Or(c.MaxFiles, 1024)
+	if c.Listen == nil {
+		c.Listen = server.Listen
+	}
+	return c
+}
+
+// An NBDConfig says which disks a node exports over NBD, where and to whom.
+type NBDConfig struct {
+	Addrs         []nbd.Address // where the node listens; none switches NBD off
+	Globs         []string      // patterns of the names of exported disks; none means all
+	DefaultExport string        // for a client that names no export; may be empty
+	ReadOnly      bool
+	Insecure      bool // allows public addresses without TLS
+
+	TLS TLSConfig
+
+	MaxConns         int           // connections at once
+	MaxMemory        int64         // bytes of requests in flight
+	HandshakeTimeout time.Duration // a client must choose its export within this time
+}
+
+// A TLSConfig names PEM files by their absolute paths. The zero value means no TLS.
+type TLSConfig struct {
+	Cert, Key string
+	CA        string // clients need a certificate of this authority; empty means that they need none
+	Require   bool   // the node exports nothing without TLS
+}

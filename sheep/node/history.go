@@ -1,0 +1,76 @@
+package node
+
+import (
+	"fmt"
+	"log/slog"
+
+	"sheepdog/sheep"
+	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/proto"
+	"sheepdog/sheep/store"
+)
+
+// readHistory returns what the store remembers of the cluster. That is nothing if this
+// node ended after the store was formatted and before it had recorded an epoch.
+func readHistory(st *store.Store, log *slog.Logger) (cluster.History, error) {
+	conf := st.Config()
+	if conf.Ctime == 0 || st.LatestEpoch() == 0 {
+		return cluster.History{}, nil
+	}
+	h := cluster.History{Epoch: st.LatestEpoch(), Settings: cluster.Settings{
+		Ctime: conf.Ctime, Copies: conf.Copies, CopyPolicy: conf.CopyPolicy,
+		BlockShift: conf.BlockShift, Flags: uint16(conf.Flags), Store: conf.Store,
+	}}
+	h.Healed, h.Forced = st.Healed()
+	var err error
+	if h.Nodes, h.Time, err = st.Epoch(h.Epoch); err != nil {
+		return h, fmt.Errorf("read epoch %d: %w", h.Epoch, err)
+	}
+	h.VDIs, err = readVDIs(st, log)
+	return h, err
+}
+
+// readVDIs returns the VDIs whose inodes the store has. A damaged copy tells
+// nothing, and keeps nobody from starting: the others have theirs.
+func readVDIs(st *store.Store, log *slog.Logger) ([]cluster.KnownVDI, error) {
+	ids, err := st.IDs(0)
+	if err != nil {
+		return nil, err
+	}
+	var vdis []cluster.KnownVDI
+	buf := make([]byte, proto.InodeHeaderSize)
+	for _, id := range ids {
+		if id.Kind() != sheep.KindInode {
+			continue
+		}
+		info, err := st.Stat(id)
+		if err == nil {
+			err = st.Read(id, uint32(len(buf)), buf, 0)
+		}
+		var v sheep.VDI
+		if err == nil {
+			v, err = vdiOf(id, buf)
+		}
+		if err != nil {
+			log.Error("a copy of an inode is damaged: dog cluster check repairs it", "oid", id, "err", err)
+			continue
+		}
+		vdis = append(vdis, cluster.KnownVDI{VDI: v, Epoch: max(info.WriteEpoch, 1)})
+	}
+	return vdis, nil
+}
+
+func vdiOf(id sheep.ObjectID, header []byte) (sheep.VDI, error) {
+	h, err := proto.DecodeInodeHeader(header)
+	if err != nil {
+		return sheep.VDI{}, err
+	}
+	policy, err := sheep.PolicyFromWire(h.Copies, h.CopyPolicy)
+	if err != nil {
+		return sheep.VDI{}, err
+	}
+	return sheep.VDI{
+		ID: id.VDI(), Name: h.Name, SnapID: h.SnapID, Parent: h.Parent, Policy: policy, BlockShift: h.BlockShift,
+		Hyper: h.StorePolicy != 0, Snapshot: h.SnapTime != 0, Deleted: h.Name == "",
+	}, nil
+}

@@ -1,0 +1,309 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"sheepdog/gateway"
+	"sheepdog/gateway/fanout"
+	"sheepdog/gateway/flight"
+	"sheepdog/recovery"
+	"sheepdog/sheep"
+	"sheepdog/sheep/client"
+	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/proto"
+	"sheepdog/sheep/replica"
+	"sheepdog/sheep/scrub"
+	"sheepdog/sheep/server"
+	"sheepdog/sheep/store"
+	"sheepdog/sheep/vdi"
+)
+
+// ErrExpelled says that the cluster has gone on without this node, which may
+// begin a new life.
+var ErrExpelled = errors.New("expelled from the cluster")
+
+// errVNodesChanged is C's text for a node that was started with -V before and
+// not now, or the other way round.
+//
+//lint:ignore ST1005 people and scripts know the text
+var errVNodesChanged = errors.New("Designation of before a restart and a vnodes option is different.")
+
+// joinPatience is how long who starts a node waits to hear whether it is let in.
+const joinPatience = 3 * time.Second
+
+// autoVNodes is what a node with automatic weights has on average.
+const autoVNodes = 128
+
+// A node is the chain from the sockets to the disk, and what moves it.
+type node struct {
+	cfg   Config
+	log   *slog.Logger
+	self  sheep.Node
+	store *store.Store
+
+	cluster  *cluster.Cluster
+	replica  *replica.Replica
+	recovery *recovery.Recoverer
+	scrub    *scrub.Scrubber
+	gateway  *gateway.Gateway
+	fanout   *fanout.Fanout
+	flights  *flight.Table
+	ops      *vdi.Operations
+	disks    *diskHost
+	server   *server.Server
+	pools    pools
+	weights  *weights
+
+	view      *cluster.View // the last installed; of the apply goroutine
+	installer Installer     // of the apply goroutine
+
+	stopped   chan struct{} // closed when the cluster wants this node to stop
+	once      sync.Once
+	reason    error       // why; set before stopped is closed
+	wasMember atomic.Bool // this node has joined
+}
+
+// Run joins the cluster and serves until ctx ends or the cluster shuts down. It calls
+// ready, perhaps more than once, when the node is a member or has to wait for other nodes.
+// It returns nil after a clean stop, ErrExpelled if the caller may run the node again, and
+// vfs.ErrLocked if another daemon uses the store.
+func Run(ctx context.Context, cfg Config, ready func()) (err error) {
+	cfg = cfg.withDefaults()
+	st, err := store.Open(cfg.Dir, cfg.Store)
+	if err != nil {
+		return err
+	}
+	clean := false
+	defer func() {
+		if cerr := st.Close(clean && err == nil); cerr != nil {
+			err = errors.Join(err, fmt.Errorf("close the store: %w", cerr))
+		}
+	}()
+	n, err := newNode(cfg, st)
+	if err != nil {
+		return err
+	}
+	listeners, err := n.listen(ctx)
+	if err != nil {
+		return err
+	}
+	nbd, err := n.openNBD(ctx)
+	if err != nil {
+		closeAll(listeners)
+		return err
+	}
+	err = n.run(ctx, listeners, nbd, ready)
+	clean = err == nil
+	return err
+}
+
+// newNode builds the chain over st.
+func newNode(cfg Config, st *store.Store) (*node, error) {
+	n := &node{cfg: cfg, log: cfg.Log, store: st, stopped: make(chan struct{})}
+	conf := st.Config()
+	fixed := cfg.VNodes != 0
+	if conf.Ctime != 0 && !cfg.Gateway && fixed == (conf.Flags&proto.ClusterAutoVNodes != 0) {
+		return nil, errVNodesChanged
+	}
+	if cfg.Gateway {
+		if err := holdsNothing(cfg.Dir, st); err != nil {
+			return nil, err
+		}
+	}
+	var err error
+	if n.self, err = selfNode(cfg, st); err != nil {
+		return nil, err
+	}
+	history, err := readHistory(st, n.log)
+	if err != nil {
+		return nil, err
+	}
+	driver, err := cfg.Driver(st.MakeRoom)
+	if err != nil {
+		return nil, err
+	}
+	n.cluster = cluster.New(cluster.Config{
+		Node: n.self, FixedVNodes: fixed, HealDelay: cfg.HealDelay, History: history, Driver: driver,
+		Hooks: n, Executor: n, Health: st.Health, Log: cfg.Log,
+	})
+	n.build()
+	return n, nil
+}
+
+// holdsNothing returns an error if the store has objects. The other nodes never ask a
+// gateway for them, and would take those that nobody else has for removed.
+func holdsNothing(dir string, st *store.Store) error {
+	ids, err := st.IDs(0)
+	if err != nil || len(ids) == 0 {
+		return err
+	}
+	return fmt.Errorf("%s holds %d objects, and a gateway (-g) serves none: "+
+		"start without -g, and move them to other nodes first (dog node drain)", dir, len(ids))
+}
+
+// selfNode returns what this node tells the others of itself.
+func selfNode(cfg Config, st *store.Store) (n sheep.Node, err error) {
+	n = sheep.Node{Addr: cfg.Addr, IOAddr: cfg.IOAddr, Zone: cfg.Zone}
+	if n.Store, err = st.Identify(n.Addr); err != nil || cfg.Gateway {
+		return n, err
+	}
+	n.VNodes = autoVNodes
+	if cfg.VNodes != 0 {
+		n.VNodes = cfg.VNodes
+	}
+	n.Space = st.Config().Space
+	return n, nil
+}
+
+// build makes the links and joins them, from the disk to the sockets.
+func (n *node) build() {
+	inc := n.cluster.Incarnation()
+	hello := proto.Hello{Version: proto.PeerVersion, Incarnation: inc, Node: n.self}
+	n.pools = newPools(hello, client.PoolConfig{Dial: n.cfg.Dial})
+	n.replica = replica.New(n.store, inc, n.cluster)
+	n.recovery = recovery.New(n.self, n.store, n.replica, client.NewPeers(n.pools.urgent), n.cluster,
+		recovery.Config{Failed: n.stop, Log: n.log})
+	n.recovery.SetThrottle(n.cfg.Recovery)
+	n.replica.Serve(n.recovery, n.stop)
+	n.installer = Installer{Self: inc, Store: n.store, Recovery: n.recovery, Replica: n.replica}
+	n.weights = newWeights(n)
+	n.replica.Overflow(n.weights.overflow)
+	n.fanout = fanout.New(n.cluster, n.replica, client.NewPeers(n.pools.peers), n.log)
+	n.gateway = gateway.New(n.fanout, n.cluster, client.NewOwners(n.pools.owners), inc, n.log)
+	guard := vdi.NewGuard(n.gateway, n.cluster, vdi.GuardConfig{
+		Attributes: n.defaultPolicy, Sync: n.cluster.Sync, Announce: n.announce, AllKnown: n.allVDIsKnown, Keep: n.fanout.Keep, Log: n.log,
+	})
+	n.ops = vdi.NewOperations(guard, n.gateway, directory{n.cluster}, n.cluster, vdi.OperationsConfig{Self: n.self, Log: n.log})
+	n.flights = flight.NewTable(flight.Config{
+		Deadline: func(id sheep.VDIID) time.Duration { return n.cluster.View().DeadlineOf(id) }, Log: n.log,
+	})
+	front := n.newFront(guard)
+	n.disks = &diskHost{front: front, ops: n.ops, gateway: n.gateway, cluster: n.cluster}
+	d := server.NewDaemon(server.Parts{
+		Guard: front, Operations: n.ops, Cluster: n.cluster,
+		Store: storeView{n.store}, Replica: n.replica, Copies: copies{n.replica}, Recovery: recoveryView{n.recovery, n.cluster.View},
+		Owner: func(from sheep.Incarnation) server.Owner {
+			owned := n.gateway.Owned(from)
+			return ownedDisks{n.flights.NewDoor(owned), owned}
+		},
+		Settle:  n.gateway.Settle,
+		Flights: flightsView{n.flights, n.cluster.VDI},
+		Hello:   hello, Dir: n.cfg.Dir, Locks: n.cfg.Locks, FixedVNodes: n.cfg.VNodes != 0, Kill: func() { n.stop(sheep.ErrKilled) },
+		Level: n.cfg.LogLevel, Log: n.log,
+	})
+	n.scrub = n.newScrub(d)
+	d.Scrub = n.scrub
+	d.Losses = losses{n}
+	d.Trash = trashView{n.store}
+	d.Reweight = n.weights.measure
+	n.server = server.New(d, n.log, server.Config{Conns: max(n.cfg.MaxFiles/4, 1)})
+}
+
+// listen opens the sockets: nothing is joined before they are there.
+func (n *node) listen(ctx context.Context) (listeners []net.Listener, err error) {
+	host := ""
+	if n.cfg.Bind.IsValid() {
+		host = n.cfg.Bind.String()
+	}
+	addrs := []string{
+		net.JoinHostPort(host, fmt.Sprint(n.cfg.Addr.Port())),
+		"unix:" + filepath.Join(n.cfg.Dir, "sock"),
+	}
+	if io := n.cfg.IOAddr; io.IsValid() && (io.Port() != n.cfg.Addr.Port() || host != "" && io.Addr() != n.cfg.Bind) {
+		addrs = append(addrs, io.String())
+	}
+	for _, addr := range addrs {
+		l, err := n.cfg.Listen(ctx, addr)
+		if err != nil {
+			closeAll(listeners)
+			return nil, err
+		}
+		listeners = append(listeners, l)
+	}
+	return listeners, nil
+}
+
+func closeAll(listeners []net.Listener) {
+	for _, l := range listeners {
+		l.Close()
+	}
+}
+
+// awaitMembership calls ready when this node is a member, or has to wait for others
+// that are not there: whoever starts nodes one after the other starts the next.
+func (n *node) awaitMembership(ctx context.Context, ready func()) {
+	joined := func(v *cluster.View) bool { return v.Joined }
+	soon, cancel := context.WithTimeout(ctx, joinPatience)
+	defer cancel()
+	err := n.cluster.Wait(soon, joined)
+	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
+		n.log.Warn("this node waits for others to let it in")
+		ready()
+		err = n.cluster.Wait(ctx, joined)
+	}
+	if err == nil {
+		n.wasMember.Store(true)
+		ready()
+	}
+}
+
+// epilogue turns the reason of the stop into what Run returns.
+func (n *node) epilogue(err error) error {
+	switch {
+	case errors.Is(n.reason, sheep.ErrShutdown):
+		conf := n.store.Config()
+		conf.Clean = true
+		return errors.Join(err, n.store.SetConfig(conf))
+	case errors.Is(n.reason, sheep.ErrKilled):
+		return nil
+	case err == nil && n.hasFailed():
+		return n.reason
+	}
+	return err
+}
+
+// stop ends the node's life for the given reason. Only the first call counts.
+func (n *node) stop(reason error) {
+	n.once.Do(func() {
+		n.reason = reason
+		close(n.stopped)
+	})
+}
+
+// pools are the connections to the other nodes, one pool for each of the
+// classes that may wait for one another: owners for peers, peers for the
+// urgent.
+type pools struct{ owners, peers, urgent *client.Pool }
+
+func newPools(hello proto.Hello, cfg client.PoolConfig) pools {
+	return pools{
+		owners: client.NewPool(hello, cfg),
+		peers:  client.NewPool(hello, cfg),
+		urgent: client.NewPool(hello, cfg),
+	}
+}
+
+func (p pools) all() []*client.Pool { return []*client.Pool{p.owners, p.peers, p.urgent} }
+
+func (p pools) forget(n sheep.Node) {
+	for _, pool := range p.all() {
+		pool.Forget(n.Addr)
+		if n.IOAddr.IsValid() {
+			pool.Forget(n.IOAddr)
+		}
+	}
+}
+
+func (p pools) close() {
+	for _, pool := range p.all() {
+		pool.Close()
+	}
+}

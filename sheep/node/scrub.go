@@ -1,0 +1,85 @@
+package node
+
+import (
+	"context"
+	"net/netip"
+
+	"sheepdog/sheep"
+	"sheepdog/sheep/client"
+	"sheepdog/sheep/proto"
+	"sheepdog/sheep/scrub"
+	"sheepdog/sheep/server"
+	"sheepdog/sheep/vdi"
+)
+
+// newScrub makes the scrubber of this node, whose requests d serves.
+func (n *node) newScrub(d *server.Daemon) *scrub.Scrubber {
+	cfg := n.cfg.Scrub
+	if n.self.VNodes == 0 {
+		cfg.Every = 0 // it has no copies
+	}
+	return scrub.New(n.self.Addr, scrubbed{n, d}, client.NewPeers(n.pools.peers), n.cluster, cfg, n.log)
+}
+
+// scrubbed shows this node to its scrubber.
+type scrubbed struct {
+	n *node
+	d *server.Daemon
+}
+
+func (s scrubbed) IDs(from sheep.ObjectID) ([]sheep.ObjectID, error) { return s.n.store.IDs(from) }
+func (s scrubbed) Settled(e sheep.Epoch) bool                        { return s.n.recovery.Settled(e) }
+func (s scrubbed) ScrubState() ([]byte, error)                       { return s.n.store.ScrubState() }
+func (s scrubbed) SetScrubState(b []byte) error                      { return s.n.store.SetScrubState(b) }
+
+func (s scrubbed) CopyOf(ctx context.Context, id sheep.ObjectID) (proto.CopyReport, error) {
+	return s.d.CopyOf(ctx, id)
+}
+
+// Named reads the map through the gateway, as clients do.
+func (s scrubbed) Named(ctx context.Context, inode sheep.ObjectID) (named []sheep.ObjectID, err error) {
+	v, ok := s.n.cluster.VDI(inode.VDI())
+	if !ok || v.Deleted {
+		return nil, nil
+	}
+	if v.Hyper {
+		for e, err := range vdi.NewTree(s.n.gateway, v).InUse(ctx) {
+			if err != nil {
+				return nil, err
+			}
+			named = append(named, sheep.DataObject(e.VDI, e.Index))
+		}
+		return named, nil
+	}
+	err = vdi.ReadMap(ctx, s.n.gateway, v, 0, proto.MaxMapEntries, func(page vdi.MapPage) error {
+		for i := range page.Len() {
+			if owner := page.Owner(i); owner != 0 {
+				named = append(named, sheep.DataObject(owner, page.First+uint32(i)))
+			}
+		}
+		return nil
+	})
+	return named, err
+}
+
+func (s scrubbed) Repair(ctx context.Context, id sheep.ObjectID, from netip.AddrPort) error {
+	return s.n.recovery.Repair(ctx, id, from)
+}
+
+func (s scrubbed) Background(ctx context.Context, fn func() error) error {
+	return s.n.replica.Background(ctx, fn)
+}
+
+// Policy knows attributes to belong to names, not to VDIs. What is left of a VDI
+// that nobody knows any more is not compared: there is no telling who should have
+// it.
+func (s scrubbed) Policy(id sheep.ObjectID) (sheep.Policy, uint32) {
+	v, ok := s.n.cluster.VDI(id.VDI())
+	switch {
+	case id.Kind() == sheep.KindAttr:
+		return s.n.defaultPolicy(), id.Size(s.n.cluster.View().Settings.BlockShift)
+	case !ok:
+		return sheep.Replicated(1), 0
+	}
+	return v.Policy, id.Size(v.BlockShift)
+}

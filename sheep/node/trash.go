@@ -1,0 +1,34 @@
+package node
+
+import (
+	"time"
+
+	"sheepdog/sheep/proto"
+	"sheepdog/sheep/store"
+)
+
+// trashView shows the trash of the store to the server.
+type trashView struct{ store *store.Store }
+
+func (t trashView) List(from proto.TrashKey, inodes bool, limit int) []proto.TrashEntry {
+	var entries []proto.TrashEntry
+	for _, e := range t.store.Trashed(store.TrashKey(from), inodes, limit) {
+		removed := time.Unix(0, e.Removed)
+		entries = append(entries, proto.TrashEntry{
+			TrashKey: proto.TrashKey(e.TrashKey), Removed: removed, Until: removed.Add(t.store.KeptFor()), Epoch: e.Epoch,
+		})
+	}
+	return entries
+}
+
+func (t trashView) Read(key proto.TrashKey, p []byte, off uint32) error {
+	return t.store.ReadTrash(store.TrashKey(key), p, off)
+}
+
+func (t trashView) Purge(keys []proto.TrashKey) error {
+	list := make([]store.TrashKey, len(keys))
+	for i, key := range keys {
+		list[i] = store.TrashKey(key)
+	}
+	return t.store.PurgeTrash(list)
+}
