@@ -5,15 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"slices"
-	"strconv"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/sheeptest"
 )
 
 const (
@@ -357,41 +356,12 @@ func (w *world) isDrained(m *machine) bool {
 // gateway lives through all of it: what it has answered is in every trusted
 // copy at the end, durable or not, unless a flush has said that it was lost.
 func TestNothingAcknowledgedIsLostWhileTheGatewayLives(t *testing.T) {
-	for _, seed := range seeds(t) {
+	for _, seed := range sheeptest.Seeds(t, 200) {
 		t.Run(fmt.Sprintf("SHEEP_TEST_SEED=%d", seed), func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) { live(t, rand.New(rand.NewPCG(seed, 1))) })
 		})
 	}
-}
-
-// seeds returns SHEEP_TEST_SEED, or as many new seeds as SHEEP_TEST_SEEDS says:
-// 200 if it says nothing.
-func seeds(t *testing.T) []uint64 {
-	t.Helper()
-	number := func(name string, otherwise uint64) uint64 {
-		v := os.Getenv(name)
-		if v == "" {
-			return otherwise
-		}
-		n, err := strconv.ParseUint(v, 10, 64)
-		if err != nil {
-			t.Fatalf("%s: %v", name, err)
-		}
-		return n
-	}
-	if s := number("SHEEP_TEST_SEED", 0); s != 0 {
-		return []uint64{s}
-	}
-	otherwise := uint64(200)
-	if testing.Short() {
-		otherwise = 20
-	}
-	all := make([]uint64, number("SHEEP_TEST_SEEDS", otherwise))
-	for i := range all {
-		all[i] = rand.Uint64()
-	}
-	return all
 }
 
 func live(t *testing.T, rng *rand.Rand) {
@@ -448,7 +418,7 @@ func settle(w *world) {
 // its writes, and sometimes a storage node with it. What has reached some
 // copies only is at all or none afterwards.
 func TestCopiesAreEqualWhenTheirWriterHasDied(t *testing.T) {
-	seed := seeds(t)[0]
+	seed := sheeptest.Seeds(t, 200)[0]
 	t.Logf("SHEEP_TEST_SEED=%d", seed)
 	synctest.Test(t, func(t *testing.T) {
 		rng := rand.New(rand.NewPCG(seed, 4))
@@ -495,7 +465,7 @@ func TestCopiesAreEqualWhenTheirWriterHasDied(t *testing.T) {
 // or has just come back, or when all are complete, and then one loses its disk. What was
 // answered outlasts that.
 func TestWhatWasRemovedStaysAwayWhenAllStop(t *testing.T) {
-	all := seeds(t)
+	all := sheeptest.Seeds(t, 200)
 	for _, seed := range all[:(len(all)+3)/4] {
 		t.Run(fmt.Sprintf("SHEEP_TEST_SEED=%d", seed), func(t *testing.T) {
 			t.Parallel()

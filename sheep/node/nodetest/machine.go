@@ -1,0 +1,100 @@
+package nodetest
+
+import (
+	"context"
+	"net"
+	"net/netip"
+	"sync"
+
+	"sheepdog/sheep"
+	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/node"
+	"sheepdog/sheep/remote"
+	"sheepdog/sheep/store/vfs/vfstest"
+)
+
+// A Machine outlives the nodes that run on it. A test may change its fields while
+// it is down. Only the goroutine of the test may call its methods.
+type Machine struct {
+	Config node.Config
+	Disk   *vfstest.Memory
+
+	cluster *Cluster
+	run     *run // nil while the machine is down
+}
+
+// A run is one call of node.Run. It wraps the driver to learn the node's incarnation.
+type run struct {
+	cluster.Driver
+	incarnation sheep.Incarnation // set before the node is ready
+
+	stop, unplug context.CancelFunc
+	done         chan error // gets the result of node.Run
+}
+
+func (r *run) Run(ctx context.Context, self cluster.Self, m cluster.Machine) error {
+	r.incarnation = self.Incarnation
+	return r.Driver.Run(ctx, self, m)
+}
+
+// Start starts a node on the machine and returns when it is ready.
+func (m *Machine) Start() {
+	c := m.cluster
+	c.t.Helper()
+	ctx, stop := context.WithCancel(context.Background())
+	plugged, unplug := context.WithCancel(context.Background())
+	r := &run{Driver: c.log.Driver(), stop: stop, unplug: unplug, done: make(chan error, 1)}
+	cfg, self := m.Config, host{plugged, m.Config.Addr}
+	cfg.Store.FS = m.Disk
+	cfg.Driver = func(func() bool) (cluster.Driver, error) { return r, nil }
+	cfg.Listen = func(_ context.Context, addr string) (net.Listener, error) { return c.net.listen(self, addr), nil }
+	cfg.Dial = func(ctx context.Context, to netip.AddrPort) (net.Conn, error) { return c.net.dial(ctx, self, to) }
+	ready := make(chan struct{})
+	go func() {
+		defer unplug()
+		r.done <- node.Run(ctx, cfg, sync.OnceFunc(func() { close(ready) }))
+	}()
+	select {
+	case <-ready:
+		m.run = r
+	case err := <-r.done:
+		c.t.Fatalf("start node %v: %v", cfg.Addr, err)
+	}
+}
+
+// Running reports whether the test has started a node and has not ended it.
+func (m *Machine) Running() bool { return m.run != nil }
+
+// Stop ends the node in order, as SIGTERM does. It does nothing if the machine is down.
+func (m *Machine) Stop() {
+	m.cluster.t.Helper()
+	if m.Running() {
+		m.run.stop()
+		m.Wait()
+	}
+}
+
+// Wait returns when the node has ended. It fails the test unless that was a clean stop.
+func (m *Machine) Wait() {
+	m.cluster.t.Helper()
+	if err := <-m.run.done; err != nil {
+		m.cluster.t.Errorf("node %v has ended with: %v", m.Config.Addr, err)
+	}
+	m.run = nil
+}
+
+// Crash takes the power from the machine. Its disk loses all that was not synced.
+func (m *Machine) Crash() {
+	m.run.unplug()
+	m.cluster.log.Expel(m.run.incarnation, "power failure")
+	m.Disk = m.Disk.Crash(nil)
+	<-m.run.done
+	m.run = nil
+}
+
+// Admin returns the cluster as dog sees it through this machine. It does not reconnect
+// to a node that has restarted.
+func (m *Machine) Admin() *remote.Cluster {
+	dial := func(ctx context.Context, addr string) (remote.Conn, error) { return m.cluster.Dial(ctx, addr) }
+	return remote.New(dial, m.Config.Addr.String(), func(*remote.ConnectError) {})
+}
