@@ -19,6 +19,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/store"
+	"sheepdog/sheep/store/vfs"
 	"sheepdog/sheep/store/vfs/vfstest"
 )
 
@@ -600,15 +601,35 @@ func TestDeferredWritesBecomeDurableWithAge(t *testing.T) {
 
 // TestADiskThatHangsMakesTheStoreUnfit has the disk not answer, while nobody uses it any more.
 func TestADiskThatHangsMakesTheStoreUnfit(t *testing.T) {
+	t.Run("in reads and writes", func(t *testing.T) {
+		testHang(t, func(fs vfs.FS, wait func()) vfs.FS {
+			return vfstest.Hooked(fs, func(vfstest.Op, string) error { wait(); return nil })
+		})
+	})
+	t.Run("in lookups", func(t *testing.T) {
+		testHang(t, func(fs vfs.FS, wait func()) vfs.FS { return slowLookups{fs, wait} })
+	})
+}
+
+type slowLookups struct {
+	vfs.FS
+	wait func()
+}
+
+func (s slowLookups) Exists(name string) (bool, error) {
+	s.wait()
+	return s.FS.Exists(name)
+}
+
+func testHang(t *testing.T, disk func(fs vfs.FS, wait func()) vfs.FS) {
 	synctest.Test(t, func(t *testing.T) {
 		var hangs atomic.Bool
 		answer := make(chan struct{})
 		cfg := small
-		cfg.FS = vfstest.Hooked(vfstest.NewMemory(1<<40), func(vfstest.Op, string) error {
+		cfg.FS = disk(vfstest.NewMemory(1<<40), func() {
 			if hangs.Load() {
 				<-answer
 			}
-			return nil
 		})
 		s := openStore(t, "", cfg)
 		sleep(time.Minute)

@@ -23,13 +23,22 @@ func (s *Store) Health() error {
 	if err := s.Err(); err != nil {
 		return err
 	}
-	if silent := s.journal.Silent(); silent >= diskPatience {
+	if silent := s.silent(); silent >= diskPatience {
 		return fmt.Errorf("%w: the disk has not answered for %v", sheep.ErrIO, silent.Round(time.Second))
 	}
 	if s.removed.Load() {
 		return fmt.Errorf("%w: the directory of the store was removed", sheep.ErrIO)
 	}
 	return nil
+}
+
+// silent returns how long the journal or the probe has been waiting for the disk.
+func (s *Store) silent() time.Duration {
+	silent := s.journal.Silent()
+	if began := s.lookup.Load(); began != nil {
+		silent = max(silent, time.Since(*began))
+	}
+	return silent
 }
 
 // probeLoop looks for the directory of the objects, and has the journal ask the disk, now
@@ -46,9 +55,11 @@ func (s *Store) probeLoop() {
 		if s.journal.Silent() > 0 || s.enter() != nil {
 			continue
 		}
+		s.lookup.Store(new(time.Now()))
 		if there, err := s.fs.Exists(objectDir); err == nil && !there {
 			s.removed.Store(true)
 		}
+		s.lookup.Store(nil)
 		if seq, err := s.journal.Append(&journal.Record{Kind: journal.Hot}); err == nil { // which names no object
 			s.journal.Notify(seq, func(error) {})
 		}

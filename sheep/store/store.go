@@ -91,13 +91,14 @@ type Store struct {
 	room    atomic.Int64 // bytes that may be written before the disk has to be asked how much is free
 	copying atomic.Int64 // bytes of the copies that are being installed
 
-	removed  atomic.Bool   // the directory of the objects is gone
-	renamed  atomic.Bool   // objects have come or gone since the list was written
-	namesDue time.Time     // when it may be written next; only namesLoop uses it
-	through  atomic.Bool   // no write is deferred any more
-	deferred atomic.Bool   // writes were deferred since the last look of the flusher
-	wake     chan struct{} // buffered; wakes the flusher
-	stop     chan struct{} // closed by Close
+	removed  atomic.Bool               // the directory of the objects is gone
+	lookup   atomic.Pointer[time.Time] // when the probe began to look for that directory; nil while it does not
+	renamed  atomic.Bool               // objects have come or gone since the list was written
+	namesDue time.Time                 // when it may be written next; only namesLoop uses it
+	through  atomic.Bool               // no write is deferred any more
+	deferred atomic.Bool               // writes were deferred since the last look of the flusher
+	wake     chan struct{}             // buffered; wakes the flusher
+	stop     chan struct{}             // closed by Close
 	jobs     sync.WaitGroup
 	temps    atomic.Uint64 // numbers temporary files
 
