@@ -90,6 +90,7 @@ func startSheepfs(t *testing.T, c *harness.Cluster, args ...string) *sheepfsMoun
 	t.Cleanup(func() {
 		watchdog.Stop()
 		syscall.Unmount(dir, syscall.MNT_DETACH) // fails if the test has done it
+		os.Remove(dir)                           // detaches the copies of the mount in name spaces that others have made meanwhile
 		select {
 		case <-m.exited:
 		case <-time.After(20 * time.Second):
