@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/report"
 )
 
 // A todo is the objects of the latest pass.
@@ -30,8 +30,8 @@ func (t *todo) get() schedule {
 
 // Damage returns the objects whose copies on this node, or anywhere, are not as
 // they should be, the worst first, as far as this node knows.
-func (r *Recoverer) Damage() []proto.Damaged {
-	classes := make(map[sheep.ObjectID]proto.DamageClass)
+func (r *Recoverer) Damage() []report.Damaged {
+	classes := make(map[sheep.ObjectID]report.DamageClass)
 	view, _ := r.current()
 	if view == nil {
 		return nil
@@ -43,25 +43,25 @@ func (r *Recoverer) Damage() []proto.Damaged {
 		switch {
 		case w.ID == unknown:
 		case errors.Is(w.Err, errNoCopy), errors.Is(w.Err, sheep.ErrAgain):
-			classes[w.ID] = proto.Unreadable
+			classes[w.ID] = report.Unreadable
 		case errors.Is(w.Err, sheep.ErrNoSpace):
-			classes[w.ID] = max(classes[w.ID], proto.Degraded)
+			classes[w.ID] = max(classes[w.ID], report.Degraded)
 		default:
-			classes[w.ID] = max(classes[w.ID], proto.Unrepaired)
+			classes[w.ID] = max(classes[w.ID], report.Unrepaired)
 		}
 	}
-	all := make([]proto.Damaged, 0, len(classes))
+	all := make([]report.Damaged, 0, len(classes))
 	for id, class := range classes {
-		all = append(all, proto.Damaged{ID: id, Class: class})
+		all = append(all, report.Damaged{ID: id, Class: class})
 	}
-	slices.SortFunc(all, func(a, b proto.Damaged) int {
+	slices.SortFunc(all, func(a, b report.Damaged) int {
 		return cmp.Or(cmp.Compare(b.Class, a.Class), cmp.Compare(a.ID, b.ID))
 	})
 	return all
 }
 
 // unsettled adds the objects whose copies here are not known to be current.
-func (r *Recoverer) unsettled(classes map[sheep.ObjectID]proto.DamageClass) {
+func (r *Recoverer) unsettled(classes map[sheep.ObjectID]report.DamageClass) {
 	s := r.todo.get()
 	r.mu.Lock()
 	var open []sheep.ObjectID
@@ -74,14 +74,14 @@ func (r *Recoverer) unsettled(classes map[sheep.ObjectID]proto.DamageClass) {
 	}
 	for id := range r.suspects {
 		if r.holderLocked(id, r.view.Epoch) {
-			classes[id] = proto.Unrepaired
+			classes[id] = report.Unrepaired
 		}
 	}
 	r.mu.Unlock()
 	for _, id := range open {
-		class := proto.Degraded
+		class := report.Degraded
 		if r.store.Has(id) {
-			class = proto.Unrepaired // it may have missed writes
+			class = report.Unrepaired // it may have missed writes
 		}
 		classes[id] = max(classes[id], class)
 	}

@@ -10,6 +10,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/listing"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/report"
 	"sheepdog/sheep/size"
 )
 
@@ -146,7 +147,7 @@ func virtualSize(ctx context.Context, c *remote.Cluster) (sum uint64) {
 func spaceOf(ctx context.Context, c *remote.Cluster, n sheep.Node) (listing.Space, error) {
 	size, free, err := c.Space(ctx, n)
 	s := listing.SpaceOf(size, free)
-	if room, err := c.Room(ctx, remote.Address(n)); err == nil {
+	if room, err := remote.Report[report.Space](ctx, c, remote.Address(n)); err == nil {
 		s.Full = room.Full()
 	}
 	return s, err

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"encoding/json"
 	"io"
 	"net"
 	"net/netip"
@@ -17,6 +18,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/proto"
+	"sheepdog/sheep/report"
 )
 
 // A ewe is a sheep with one disk of five objects of 1 MiB, and its snapshot "old".
@@ -153,12 +155,13 @@ func (e *ewe) handle(h proto.Header, data []byte) (resp proto.Response, out []by
 			lock = sheep.Lock{State: sheep.Exclusive, Owner: sheep.Node{Addr: e.addr}}
 		}
 		return resp, proto.VDIStateOf(sheep.VDI{ID: eweDisk, BlockShift: 20}, lock).Append(nil)
-	case proto.OpGetVDIStatus:
-		v := proto.VDIStatus{VDI: eweDisk}
+	case proto.OpGetReport:
+		v := report.VDIStatus{VDI: eweDisk}
 		if e.locked {
-			v.Holders = []proto.LockHolder{{Node: e.addr, Since: 1}}
+			v.Holders = []report.LockHolder{{Node: e.addr, Since: 1}}
 		}
-		return resp, proto.VDIStatusList{VDIs: []proto.VDIStatus{v}}.Append(nil)
+		answer, _ := json.Marshal(report.VDIs{VDIs: []report.VDIStatus{v}})
+		return resp, answer
 	}
 	return resp, nil
 }

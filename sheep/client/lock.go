@@ -9,6 +9,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/proto"
+	"sheepdog/sheep/report"
 )
 
 // A Lock is the VDI lock of a disk, held through whichever sheep a Roaming is
@@ -23,7 +24,7 @@ type Lock struct {
 	lost    atomic.Pointer[error] // why it is not ours any more
 
 	// guarded by the Roaming's mu
-	holder proto.LockHolder // which lock is ours; zero if the cluster has no locks
+	holder report.LockHolder // which lock is ours; zero if the cluster has no locks
 }
 
 var _ Doer = (*Lock)(nil)
@@ -163,20 +164,20 @@ func releaseRequest(vdi sheep.VDIID) proto.Header {
 
 // lockHolder returns who has the lock of vdi, zero if it is not locked. It tells one
 // client of a sheep from the next.
-func lockHolder(ctx context.Context, do Doer, vdi sheep.VDIID) (proto.LockHolder, error) {
+func lockHolder(ctx context.Context, do Doer, vdi sheep.VDIID) (report.LockHolder, error) {
 	owner, err := lockOwner(ctx, do, vdi)
 	if err != nil || !owner.IsValid() {
-		return proto.LockHolder{}, err // a sheep that does not lock may be C's, which knows no more
+		return report.LockHolder{}, err // a sheep that does not lock may be C's, which knows no more
 	}
-	op := proto.OpGetVDIStatus
-	h := proto.Header{Version: op.Version(), Op: op, Body: proto.ObjectBody{ID: sheep.InodeObject(vdi)}.Body()}
-	resp, data, err := do.Do(ctx, h, nil, make([]byte, 64<<10))
-	if err = outcome(resp, err, 0); err != nil {
-		return proto.LockHolder{}, fmt.Errorf("ask who has a lock: %w", err)
+	list, err := report.Get[report.VDIs](vdi, func(body [32]byte, into []byte) ([]byte, error) {
+		resp, data, err := do.Do(ctx, proto.Header{Version: proto.InternalVersion, Op: proto.OpGetReport, Body: body}, nil, into)
+		return data, outcome(resp, err, 0)
+	})
+	if err != nil {
+		return report.LockHolder{}, fmt.Errorf("ask who has a lock: %w", err)
 	}
-	list, err := proto.DecodeVDIStatusList(data)
-	if err != nil || len(list.VDIs) != 1 || len(list.VDIs[0].Holders) != 1 {
-		return proto.LockHolder{}, err // it has just been given back
+	if len(list.VDIs) != 1 || len(list.VDIs[0].Holders) != 1 {
+		return report.LockHolder{}, nil // it has just been given back
 	}
 	return list.VDIs[0].Holders[0], nil
 }

@@ -7,6 +7,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/proto"
+	"sheepdog/sheep/report"
 )
 
 // Copy returns what to says of its copy of the object, which it reads for that.
@@ -19,12 +20,14 @@ func (p *Peers) Copy(ctx context.Context, to Peer, id sheep.ObjectID) (proto.Cop
 }
 
 // Room returns how full the disk of to is.
-func (p *Peers) Room(ctx context.Context, to Peer) (proto.SpaceReport, error) {
-	data, err := p.admin(ctx, to, proto.OpGetSpace, [32]byte{}, make([]byte, proto.SpaceReportSize))
+func (p *Peers) Room(ctx context.Context, to Peer) (report.Space, error) {
+	space, err := report.Get[report.Space](0, func(body [32]byte, into []byte) ([]byte, error) {
+		return p.admin(ctx, to, proto.OpGetReport, body, into)
+	})
 	if err != nil {
-		return proto.SpaceReport{}, fmt.Errorf("room at %v: %w", to.Node, err)
+		return report.Space{}, fmt.Errorf("room at %v: %w", to.Node, err)
 	}
-	return proto.DecodeSpaceReport(data)
+	return space, nil
 }
 
 // Capacity returns how many bytes the disks of to have for objects, those that it has

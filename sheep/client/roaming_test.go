@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -21,6 +22,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/proto"
+	"sheepdog/sheep/report"
 )
 
 // A herd is a cluster of sheep that forget what was written through them and not
@@ -176,12 +178,13 @@ func (f *herd) handle(addr string, life int, gone chan struct{}, h proto.Header,
 			lock = sheep.Lock{State: sheep.Exclusive, Owner: sheep.Node{Addr: netip.MustParseAddrPort(f.lock)}}
 		}
 		return resp, proto.VDIStateOf(v, lock).Append(nil), true
-	case proto.OpGetVDIStatus:
-		v := proto.VDIStatus{VDI: herdVDI}
+	case proto.OpGetReport:
+		v := report.VDIStatus{VDI: herdVDI}
 		if f.lock != "" {
-			v.Holders = []proto.LockHolder{{Node: netip.MustParseAddrPort(f.lock), Since: f.taken}}
+			v.Holders = []report.LockHolder{{Node: netip.MustParseAddrPort(f.lock), Since: f.taken}}
 		}
-		return resp, proto.VDIStatusList{VDIs: []proto.VDIStatus{v}}.Append(nil), true
+		answer, _ := json.Marshal(report.VDIs{VDIs: []report.VDIStatus{v}})
+		return resp, answer, true
 	}
 	return resp, nil, true
 }

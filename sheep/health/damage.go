@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/report"
 )
 
 // MaxListed bounds the objects and the VDIs that a report lists.
@@ -29,8 +29,8 @@ func (v VDI) String() string {
 	var words []string
 	for _, count := range []struct {
 		n    uint64
-		what proto.DamageClass
-	}{{v.Unreadable, proto.Unreadable}, {v.Unrepaired, proto.Unrepaired}, {v.Degraded, proto.Degraded}} {
+		what report.DamageClass
+	}{{v.Unreadable, report.Unreadable}, {v.Unrepaired, report.Unrepaired}, {v.Degraded, report.Degraded}} {
 		if count.n > 0 {
 			words = append(words, fmt.Sprintf("%d %v", count.n, count.what))
 		}
@@ -44,14 +44,14 @@ func (v VDI) String() string {
 
 // damage is what all nodes together know of objects.
 type damage struct {
-	objects map[sheep.ObjectID]proto.DamageClass
+	objects map[sheep.ObjectID]report.DamageClass
 	plans   uint64
 	more    uint64 // objects that were counted and not named
 }
 
-func (d *damage) add(r proto.DamageReport) {
+func (d *damage) add(r report.Damage) {
 	if d.objects == nil {
-		d.objects = make(map[sheep.ObjectID]proto.DamageClass)
+		d.objects = make(map[sheep.ObjectID]report.DamageClass)
 	}
 	for _, o := range r.Objects {
 		d.objects[o.ID] = max(d.objects[o.ID], o.Class)
@@ -70,9 +70,9 @@ func (d *damage) vdis() []VDI {
 			all[v.ID] = v
 		}
 		switch class {
-		case proto.Unreadable:
+		case report.Unreadable:
 			v.Unreadable++
-		case proto.Unrepaired:
+		case report.Unrepaired:
 			v.Unrepaired++
 		default:
 			v.Degraded++
@@ -88,7 +88,7 @@ func (d *damage) vdis() []VDI {
 // unreadable returns the objects that nobody can read, ascending.
 func (d *damage) unreadable() (ids []sheep.ObjectID) {
 	for _, id := range slices.Sorted(maps.Keys(d.objects)) {
-		if d.objects[id] == proto.Unreadable {
+		if d.objects[id] == report.Unreadable {
 			ids = append(ids, id)
 		}
 	}
@@ -101,7 +101,7 @@ func (r *Report) damage(d damage, name func(sheep.VDIID) string) {
 	r.VDIs, r.Plans = vdis[:min(len(vdis), MaxListed)], d.plans
 	for i := range r.VDIs {
 		v := &r.VDIs[i]
-		if d.objects[sheep.InodeObject(v.ID)] != proto.Unreadable {
+		if d.objects[sheep.InodeObject(v.ID)] != report.Unreadable {
 			v.Name = name(v.ID)
 		}
 		level := Recovering
@@ -139,12 +139,12 @@ func shortList(ids []sheep.ObjectID) string {
 // suspects says which nodes the leader of the cluster has not heard from as it
 // should. Clusters without a leader have nothing to say.
 func (r *Report) suspects(ctx context.Context, c *remote.Cluster) {
-	peers, err := c.Members(ctx)
+	peers, err := remote.Report[report.Members](ctx, c, "")
 	if err != nil {
 		return
 	}
 	for _, p := range peers {
-		if p.Bits&proto.PeerSuspect != 0 && p.Bits&proto.PeerMember != 0 {
+		if p.Suspect && p.Member {
 			r.find(Degraded, "node %v is suspect: it was not heard from for %v", p.Node, p.Silent)
 		}
 	}

@@ -5,16 +5,16 @@ import (
 	"testing"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/report"
 )
 
 func TestObjectsAreCountedOnceWithTheWorst(t *testing.T) {
 	var d damage
-	d.add(proto.DamageReport{Total: 3, Objects: []proto.Damaged{
-		{ID: sheep.DataObject(7, 1), Class: proto.Unreadable}, {ID: sheep.DataObject(7, 2), Class: proto.Degraded},
-		{ID: sheep.InodeObject(8), Class: proto.Degraded}}})
-	d.add(proto.DamageReport{Total: 7, Plans: 1, Objects: []proto.Damaged{
-		{ID: sheep.DataObject(7, 1), Class: proto.Degraded}, {ID: sheep.DataObject(7, 2), Class: proto.Unrepaired}}})
+	d.add(report.Damage{Total: 3, Objects: []report.Damaged{
+		{ID: sheep.DataObject(7, 1), Class: report.Unreadable}, {ID: sheep.DataObject(7, 2), Class: report.Degraded},
+		{ID: sheep.InodeObject(8), Class: report.Degraded}}})
+	d.add(report.Damage{Total: 7, Plans: 1, Objects: []report.Damaged{
+		{ID: sheep.DataObject(7, 1), Class: report.Degraded}, {ID: sheep.DataObject(7, 2), Class: report.Unrepaired}}})
 	var r Report
 	r.damage(d, func(id sheep.VDIID) string { return map[sheep.VDIID]string{7: "seven", 8: "eight"}[id] })
 	got := strings.Join(r.Reasons, "\n")

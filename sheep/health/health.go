@@ -18,6 +18,7 @@ import (
 	"sheepdog/sheep/listing"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/report"
 	"sheepdog/sheep/size"
 )
 
@@ -147,12 +148,12 @@ const askWidth = 16
 type answer struct {
 	node     sheep.Node
 	recovery proto.RecoveryState
-	waiting  proto.WaitingList
+	waiting  report.Waiting
 	space    listing.Space
 	full     string // near full, or full
-	damage   proto.DamageReport
-	scrub    proto.ScrubReport
-	healing  proto.Healing
+	damage   report.Damage
+	scrub    report.Scrub
+	healing  report.Healing
 	err      error
 }
 
@@ -164,18 +165,18 @@ func (r *Report) nodes(ctx context.Context, c *remote.Cluster, nodes []sheep.Nod
 			return a
 		}
 		if a.recovery.Active {
-			if a.waiting, a.err = c.Waiting(ctx, remote.Address(n)); a.err != nil {
+			if a.waiting, a.err = remote.Report[report.Waiting](ctx, c, remote.Address(n)); a.err != nil {
 				return a
 			}
 		}
-		a.healing, _ = c.Healing(ctx, remote.Address(n)) // C's daemons have none
+		a.healing, _ = remote.Report[report.Healing](ctx, c, remote.Address(n)) // C's daemons have none
 		size, free, err := c.Space(ctx, n)
 		a.space, a.err = listing.SpaceOf(size, free), err
-		if room, err := c.Room(ctx, remote.Address(n)); err == nil { // C's daemons do not tell
+		if room, err := remote.Report[report.Space](ctx, c, remote.Address(n)); err == nil { // C's daemons do not tell
 			a.full, a.space = room.Full(), listing.SpaceOf(room.Size, room.Free)
 		}
-		a.scrub, _ = c.Scrub(ctx, remote.Address(n))
-		a.damage, _ = c.Damage(ctx, remote.Address(n))
+		a.scrub, _ = remote.Report[report.Scrub](ctx, c, remote.Address(n))
+		a.damage, _ = remote.Report[report.Damage](ctx, c, remote.Address(n))
 		return a
 	}
 	var all []answer
@@ -199,7 +200,7 @@ func (r *Report) nodes(ctx context.Context, c *remote.Cluster, nodes []sheep.Nod
 // node says what a node's answer tells. A node that counts its objects and finds
 // none, as each does after a format, recovers nothing.
 func (r *Report) node(a answer) {
-	since := func(w proto.WaitingObject) string { return time.Unix(w.Since, 0).Format(time.DateTime) }
+	since := func(w report.WaitingObject) string { return time.Unix(w.Since, 0).Format(time.DateTime) }
 	waiting := a.waiting.Objects
 	unknown := len(waiting) > 0 && waiting[0].ID == 0
 	if unknown {

@@ -6,7 +6,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/listing"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/report"
 )
 
 func TestTheLineOfANodeSaysHowFullItsDiskIs(t *testing.T) {
@@ -21,21 +21,21 @@ func TestTheLineOfANodeSaysHowFullItsDiskIs(t *testing.T) {
 }
 
 func TestWhatIsSaidOfTheScrub(t *testing.T) {
-	last := proto.ScrubPass{Began: 60, Ended: 120, Compared: 9, Differing: 2, Repaired: 1}
-	now := proto.ScrubPass{Began: 180, Compared: 3}
+	last := report.ScrubPass{Began: 60, Ended: 120, Compared: 9, Differing: 2, Repaired: 1}
+	now := report.ScrubPass{Began: 180, Compared: 3}
 	const ended = "Last scrub: ended 1970-01-01 00:02:00, 9 objects compared, 2 differed, 1 repaired\n"
 	for _, test := range []struct {
 		about  string
-		report proto.ScrubReport
+		report report.Scrub
 		want   string
 	}{
-		{"off", proto.ScrubReport{}, "Last scrub: none\nScrub: off\n"},
-		{"before the first", proto.ScrubReport{Bits: proto.ScrubOn, Next: 3600}, "Last scrub: none\nScrub: next at 1970-01-01 01:00:00\n"},
-		{"between two", proto.ScrubReport{Bits: proto.ScrubOn, Next: 3600, Last: last, Left: []sheep.ObjectID{5}},
+		{"off", report.Scrub{}, "Last scrub: none\nScrub: off\n"},
+		{"before the first", report.Scrub{On: true, Next: 3600}, "Last scrub: none\nScrub: next at 1970-01-01 01:00:00\n"},
+		{"between two", report.Scrub{On: true, Next: 3600, Last: last, Left: []sheep.ObjectID{5}},
 			ended + "Scrub: next at 1970-01-01 01:00:00\nCopies of object 0000000000000005 differ: dog vdi check\n"},
-		{"running", proto.ScrubReport{Bits: proto.ScrubOn | proto.ScrubRunning, Last: last, Now: now},
+		{"running", report.Scrub{On: true, Running: true, Last: last, Now: now},
 			ended + "Scrub: running since 1970-01-01 00:03:00, 3 objects compared, 0 differed, 0 repaired\n"},
-		{"waiting", proto.ScrubReport{Bits: proto.ScrubOn | proto.ScrubRunning | proto.ScrubHeld, Now: now},
+		{"waiting", report.Scrub{On: true, Running: true, Held: true, Now: now},
 			"Last scrub: none\nScrub: waiting since recovery is not finished or outside of its hours, 3 objects compared, 0 differed, 0 repaired\n"},
 	} {
 		t.Run(test.about, func(t *testing.T) {

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/report"
 )
 
 // A Scrub is what the background scrub of a node, or of several, has found. Its
@@ -30,9 +30,9 @@ type ScrubPass struct {
 }
 
 // NewScrub returns what r says.
-func NewScrub(r proto.ScrubReport) Scrub {
+func NewScrub(r report.Scrub) Scrub {
 	s := Scrub{
-		On: r.Bits&proto.ScrubOn != 0, Running: r.Bits&proto.ScrubRunning != 0, Waiting: r.Bits&proto.ScrubHeld != 0,
+		On: r.On, Running: r.Running, Waiting: r.Held,
 		Next: int64(r.Next), Left: []string{}, Last: newPass(r.Last), Now: newPass(r.Now),
 	}
 	for _, id := range r.Left {
@@ -41,7 +41,7 @@ func NewScrub(r proto.ScrubReport) Scrub {
 	return s
 }
 
-func newPass(p proto.ScrubPass) *ScrubPass {
+func newPass(p report.ScrubPass) *ScrubPass {
 	if p.Began == 0 {
 		return nil
 	}

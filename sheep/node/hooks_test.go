@@ -2,10 +2,12 @@ package node
 
 import (
 	"log/slog"
+	"net/netip"
 	"testing"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/report"
 	"sheepdog/sheep/store"
 )
 
@@ -47,5 +49,19 @@ func TestANodeStartsAfterAFormatThatWasItsEnd(t *testing.T) {
 	h, err := readHistory(st, slog.New(slog.DiscardHandler))
 	if err != nil || h.Epoch != 0 || h.Settings != (cluster.Settings{}) {
 		t.Errorf("got %+v, %v; want no history", h, err)
+	}
+}
+
+func TestAPeerIsDescribedByItsNodeOrItsAddress(t *testing.T) {
+	member := cluster.Member{Incarnation: 7, Node: sheep.Node{Addr: netip.MustParseAddrPort("10.0.0.1:7000")}}
+	view := &cluster.View{Members: []cluster.Member{member}}
+	gone := sheep.Node{Addr: netip.MustParseAddrPort("10.0.0.2:7900")}
+	for peer, want := range map[cluster.Peer]report.Peer{
+		{Addr: "10.0.0.1:7900", Member: 7, Voter: true, Leader: true}: {Node: member.Node, Member: true, Voter: true, Leader: true},
+		{Addr: "10.0.0.2:7900", Suspect: true, Silent: 9}:             {Node: gone, Suspect: true, Silent: 9},
+	} {
+		if got := describePeer(view, peer); got != want {
+			t.Errorf("got %+v, want %+v", got, want)
+		}
 	}
 }

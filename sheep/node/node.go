@@ -189,21 +189,17 @@ func (n *node) build() {
 	n.disks = &diskHost{front: front, ops: n.ops, gateway: n.gateway, cluster: n.cluster}
 	d := server.NewDaemon(server.Parts{
 		Guard: front, Operations: n.ops, Cluster: n.cluster,
-		Store: storeView{n.store}, Replica: n.replica, Copies: copies{n.replica}, Recovery: recoveryView{n.recovery, n.cluster.View},
+		Store: n.store, Replica: n.replica, Copies: copies{n.replica}, Recovery: recoveryView{n.recovery},
 		Owner: func(from sheep.Incarnation) server.Owner {
 			owned := n.gateway.Owned(from)
 			return ownedDisks{n.flights.NewDoor(owned), owned}
 		},
 		Settle:  n.gateway.Settle,
-		Flights: flightsView{n.flights, n.cluster.VDI},
-		Hello:   hello, Dir: n.cfg.Dir, Locks: n.cfg.Locks, FixedVNodes: n.cfg.VNodes != 0, Kill: func() { n.stop(sheep.ErrKilled) },
+		Reports: n.reports(), AcceptLoss: n.acceptLoss, Trash: trashView{n.store}, Reweight: n.weights.measure,
+		Hello: hello, Dir: n.cfg.Dir, Locks: n.cfg.Locks, FixedVNodes: n.cfg.VNodes != 0, Kill: func() { n.stop(sheep.ErrKilled) },
 		Level: n.cfg.LogLevel, Log: n.log,
 	})
 	n.scrub = n.newScrub(d)
-	d.Scrub = n.scrub
-	d.Losses = losses{n}
-	d.Trash = trashView{n.store}
-	d.Reweight = n.weights.measure
 	n.server = server.New(d, n.log, server.Config{Conns: max(n.cfg.MaxFiles/4, 1)})
 }
 

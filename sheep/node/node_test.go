@@ -2,12 +2,16 @@ package node_test
 
 import (
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/node"
 	"sheepdog/sheep/node/nodetest"
 	"sheepdog/sheep/placement"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/store/vfs/vfstest"
 )
 
 func check(t *testing.T, err error) {
@@ -51,4 +55,72 @@ func wantEqualCopies(t *testing.T, c *nodetest.Cluster, disk sheep.VDIID) {
 			t.Errorf("the copies of object %v differ: %x", id, holders)
 		}
 	}
+}
+
+// withDisk runs test in simulated time on three nodes that have a disk named "disk".
+func withDisk(t *testing.T, copies uint8, test func(*testing.T, *nodetest.Cluster, sheep.VDIID), options ...func(*node.Config)) {
+	synctest.Test(t, func(t *testing.T) {
+		c := nodetest.New(t, 3, options...)
+		c.Format(copies)
+		test(t, c, createDisk(t, c, "disk"))
+	})
+}
+
+// wantData fails the test unless the object begins with want through every node.
+func wantData(t *testing.T, c *nodetest.Cluster, id sheep.ObjectID, want string) {
+	t.Helper()
+	for _, m := range c.Machines {
+		got := make([]byte, len(want))
+		if err := m.Admin().Read(t.Context(), id, got, 0); err != nil || string(got) != want {
+			t.Errorf("through %v: got %q, %v; want %q", m.Config.Addr, got, err, want)
+		}
+	}
+}
+
+func TestAShutdownKeepsUnflushedWritesThoughADiskIsLost(t *testing.T) {
+	withDisk(t, 3, func(t *testing.T, c *nodetest.Cluster, disk sheep.VDIID) {
+		admin, id := c.Machines[0].Admin(), sheep.DataObject(disk, 0)
+		check(t, admin.Write(t.Context(), id, []byte("deferred"), 0, proto.FlagCache))
+		check(t, admin.Simple(t.Context(), proto.OpShutdown, ""))
+		for _, m := range c.Machines {
+			m.Wait()
+			m.Disk = m.Disk.Crash(nil)
+		}
+		c.Machines[2].Disk = vfstest.NewMemory(1 << 40)
+		for _, m := range c.Machines {
+			m.Start()
+		}
+		c.AwaitRecovery()
+		wantData(t, c, id, "deferred")
+		wantEqualCopies(t, c, disk)
+	})
+}
+
+func TestAFullNodeHandsItsObjectsToOthers(t *testing.T) {
+	withDisk(t, 2, func(t *testing.T, c *nodetest.Cluster, _ sheep.VDIID) {
+		admin := c.Machines[0].Admin()
+		disk, err := admin.NewVDI(t.Context(), "thin", proto.VDIBody{Size: 10 * objectSize})
+		check(t, err)
+		vnodes := func() uint16 {
+			members, err := admin.Membership(t.Context())
+			check(t, err)
+			return members.Nodes[2].VNodes
+		}
+		before := vnodes()
+		c.Machines[2].Disk.SetFree(0)
+		time.Sleep(time.Minute) // the store measures its disk now and then
+		for i := range uint32(10) {
+			check(t, admin.Create(t.Context(), sheep.DataObject(disk, i), 0, []byte("data"), 0, 0))
+			wantData(t, c, sheep.DataObject(disk, i), "data")
+		}
+		if got := vnodes(); got >= before {
+			t.Errorf("the full node has %d vnodes, want fewer than %d", got, before)
+		}
+		c.Machines[2].Disk.SetFree(1 << 40)
+		time.Sleep(time.Minute)
+		check(t, admin.Simple(t.Context(), proto.OpReweight, ""))
+		if got := vnodes(); got < before-1 {
+			t.Errorf("with room again the node has %d vnodes, want about %d", got, before)
+		}
+	})
 }

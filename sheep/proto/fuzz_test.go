@@ -155,6 +155,7 @@ func FuzzBodies(f *testing.F) {
 		checkBody(t, b, proto.DecodeCheckpointBody, truth(0, 4), pad(12, 20))
 		checkBody(t, b, proto.DecodeCoherenceBody, truth(4, 4), pad(8, 24))
 		checkBody(t, b, proto.DecodePeerBody)
+		checkBody(t, b, proto.DecodeReportBody)
 		r := [28]byte(b[:])
 		checkReply(t, r, proto.DecodeObjectReply, pad(1, 3), pad(12, 16))
 		checkReply(t, r, proto.DecodeVDIReply, pad(0, 4), pad(14, 14))
@@ -179,55 +180,6 @@ func FuzzNode(f *testing.F) {
 	})
 }
 
-func FuzzPeerStates(f *testing.F) {
-	seed(f, proto.AppendPeerStates(nil, []proto.PeerState{{Node: node(), Silent: 5, Bits: proto.PeerVoter}}))
-	f.Fuzz(func(t *testing.T, in []byte) {
-		checkRoundTrip(t, in, proto.DecodePeerStates,
-			func(p []proto.PeerState, b []byte) []byte { return proto.AppendPeerStates(b, p) },
-			every(0, proto.PeerStateSize, len(in)/proto.PeerStateSize, nodePads()...))
-	})
-}
-
-func FuzzWaitingList(f *testing.F) {
-	w := proto.WaitingList{Total: 7, Objects: []proto.WaitingObject{{ID: 5 << 32, Since: 9, Reason: "a node is absent"}, {ID: 6 << 32}}}
-	seed(f, w.Append(nil))
-	f.Fuzz(func(t *testing.T, in []byte) {
-		checkRoundTrip(t, in, proto.DecodeWaitingList, func(w proto.WaitingList, b []byte) []byte { return w.Append(b) })
-	})
-}
-
-func FuzzSlowList(f *testing.F) {
-	l := proto.SlowList{Total: 7, Requests: []proto.SlowRequest{{
-		ID: 5 << 32, Age: 1500 * time.Millisecond, Epoch: 4, GivenUp: true, Name: "disk", Op: "write", State: "peer",
-		Nodes:  []netip.AddrPort{netip.MustParseAddrPort("10.0.0.1:7000"), netip.MustParseAddrPort("[fe80::1]:7001")},
-		Client: "nbd unix", Reason: "a node is absent",
-	}, {ID: 6 << 32}}}
-	seed(f, l.Append(nil))
-	f.Fuzz(func(t *testing.T, in []byte) {
-		checkRoundTrip(t, in, proto.DecodeSlowList, func(l proto.SlowList, b []byte) []byte { return l.Append(b) })
-	})
-}
-
-func FuzzVDIStatusList(f *testing.F) {
-	addr := netip.MustParseAddrPort("10.0.0.1:7000")
-	l := proto.VDIStatusList{Deadline: 30 * time.Second, VDIs: []proto.VDIStatus{
-		{VDI: 5, Bits: proto.VDIBound, Generation: 12, Owner: addr, Deadline: proto.AsCluster, Holders: []proto.LockHolder{
-			{Node: addr, Since: 1700000000e9, Client: sheep.Client{Kind: "nbd", Addr: "10.0.0.9:1234"}}, {Node: addr}}},
-		{VDI: 6, Deadline: time.Second},
-	}}
-	seed(f, l.Append(nil))
-	f.Fuzz(func(t *testing.T, in []byte) {
-		l, err := proto.DecodeVDIStatusList(in)
-		if err != nil {
-			return
-		}
-		again, err := proto.DecodeVDIStatusList(l.Append(nil))
-		if err != nil || !reflect.DeepEqual(again, l) {
-			t.Errorf("%+v, again %+v, %v", l, again, err)
-		}
-	})
-}
-
 func TestDeadlineOrdersAreDecodedAsTheyWere(t *testing.T) {
 	for _, o := range []proto.DeadlineOrder{{}, {VDI: 5, Deadline: time.Minute}, {VDI: 5, Deadline: proto.AsCluster}} {
 		if got, err := proto.DecodeDeadlineOrder(o.Append(nil)); err != nil || got != o {
@@ -241,33 +193,6 @@ func TestDeadlineOrdersAreDecodedAsTheyWere(t *testing.T) {
 	}
 }
 
-func FuzzHealing(f *testing.F) {
-	n := sheep.Node{Addr: netip.MustParseAddrPort("10.0.0.1:7000"), VNodes: 128, Zone: 3}
-	whole := proto.Healing{
-		Bits: proto.HealingActive, Epoch: 4, Finished: 1, Total: 2, Left: 3, Objects: 4, Bytes: 5, Rate: 6, ETA: 7, Later: 8,
-		Delay: proto.Forever, Throttle: proto.Throttle{Max: 1, Interval: 2, On: true}, Limit: 9,
-		Absent:     []proto.AbsentNode{{Node: n, Since: 10, Left: 11, Maintained: true}, {Node: n}},
-		Maintained: []proto.MaintainedNode{{Node: n, Until: 12}}, Drained: []sheep.Node{n},
-	}
-	seed(f, whole.Append(nil))
-	seed(f, proto.NodeOrder{Node: n, Value: 1}.Append(nil))
-	f.Fuzz(func(t *testing.T, in []byte) {
-		h, err := proto.DecodeHealing(in)
-		if err != nil {
-			if !errors.Is(err, proto.ErrMalformed) {
-				t.Errorf("decoder fails with %v", err)
-			}
-			return
-		}
-		if again, err := proto.DecodeHealing(h.Append(nil)); err != nil || !reflect.DeepEqual(again, h) {
-			t.Errorf("decoded %+v, appended and decoded again %+v, %v", h, again, err)
-		}
-	})
-	if again, err := proto.DecodeHealing(whole.Append(nil)); err != nil || !reflect.DeepEqual(again, whole) {
-		f.Errorf("got %+v, %v", again, err)
-	}
-}
-
 func FuzzNodeOrder(f *testing.F) {
 	seed(f, proto.NodeOrder{Node: sheep.Node{Addr: netip.MustParseAddrPort("10.0.0.1:7000")}, Value: 1}.Append(nil))
 	f.Fuzz(func(t *testing.T, in []byte) {
@@ -275,16 +200,9 @@ func FuzzNodeOrder(f *testing.F) {
 	})
 }
 
-func FuzzScrub(f *testing.F) {
-	pass := proto.ScrubPass{Began: 1, Ended: 2, Objects: 3, Compared: 4, Differing: 5, Repaired: 6, Bytes: 7}
-	seed(f, proto.ScrubReport{Bits: proto.ScrubOn, Next: 9, Last: pass, Left: []sheep.ObjectID{1, 2}}.Append(nil))
-	seed(f, proto.DamageReport{Total: 1, Objects: []proto.Damaged{{ID: 2, Class: proto.Unreadable}}}.Append(nil))
+func FuzzCopyReport(f *testing.F) {
 	seed(f, proto.CopyReport{CopyState: proto.CopyState{ID: 1, Bits: proto.CopyExists}, Joined: 2, Read: proto.ResultIO}.Append(nil))
 	f.Fuzz(func(t *testing.T, in []byte) {
-		checkRoundTrip(t, in, proto.DecodeScrubReport, func(r proto.ScrubReport, b []byte) []byte { return r.Append(b) })
-		checkRoundTrip(t, in, proto.DecodeDamageReport, proto.DamageReport.Append)
-		checkRoundTrip(t, in, proto.DecodeSpaceReport, proto.SpaceReport.Append)
-		checkRoundTrip(t, in, proto.DecodeScrubPass, proto.ScrubPass.Append)
 		checkRoundTrip(t, in, proto.DecodeCopyReport, proto.CopyReport.Append)
 	})
 }

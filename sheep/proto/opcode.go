@@ -78,27 +78,21 @@ const (
 	OpGetVNodes          Opcode = 0xCD
 )
 
-// Our own opcodes of administration: never renumber.
+// Our own opcodes of administration: never renumber. Earlier builds used 0xCE, 0xCF, 0xDA to
+// 0xDC, 0xF0, 0xF5 and 0xF6 for single reports.
 const (
-	OpGetWaiting Opcode = 0xCE // reply: WaitingList
-	OpGetMembers Opcode = 0xCF // reply: PeerStates, from the leader of the cluster
 	OpGetCopy    Opcode = 0xD9 // ObjectBody.ID; reply: CopyReport of the answering node's copy
-	OpGetScrub   Opcode = 0xDA // reply: ScrubReport
-	OpGetSpace   Opcode = 0xDB // reply: SpaceReport
-	OpGetDamage  Opcode = 0xDC // reply: DamageReport
 	OpAcceptLoss Opcode = 0xDD // ObjectBody.ID is made anew, as a copy of ObjectBody.COW if that is not 0
 	OpGetTrash   Opcode = 0xDE // TrashBody; reply: TrashEntry list, or bytes of an object in the trash
 	OpPurgeTrash Opcode = 0xDF // data: TrashKey list
 
-	OpGetHealing   Opcode = 0xF0 // reply: Healing
 	OpSetHealDelay Opcode = 0xF1 // data: nanoseconds, 8 bytes
 	OpMaintainNode Opcode = 0xF2 // data: NodeOrder
 	OpDrainNode    Opcode = 0xF3 // data: NodeOrder
 	OpSetHealRate  Opcode = 0xF4 // data: most bytes a second, 8 bytes
 
-	OpGetSlow      Opcode = 0xF5 // reply: SlowList
-	OpGetVDIStatus Opcode = 0xF6 // ObjectBody.ID of a VDI, or 0; reply: VDIStatusList
-	OpSetDeadline  Opcode = 0xF7 // data: DeadlineOrder
+	OpGetReport   Opcode = 0xF8 // ReportBody; reply: JSON, see package report
+	OpSetDeadline Opcode = 0xF7 // data: DeadlineOrder
 
 	OpSnapshotVDI Opcode = 0xFB // VDIBody.Base and Size of a new head that is not as the one before or, with SnapID, of a second snapshot beneath it; data: name and tag; reply: VDIReply of the new head
 	OpSetLocks    Opcode = 0xFC // data: 1 if disks are to be locked, 0 if not, 4 bytes
@@ -235,25 +229,18 @@ var ops = [256]opInfo{
 	OpSetVNodes:          {"SET_VNODES", ClassInternal, ScopeLocal, false, true},
 	OpGetVNodes:          {"GET_VNODES", ClassInternal, ScopeLocal, false, false},
 
-	OpGetWaiting: {"GET_WAITING", ClassInternal, ScopeLocal, false, false},
-	OpGetMembers: {"GET_MEMBERS", ClassInternal, ScopeLocal, true, false},
 	OpGetCopy:    {"GET_COPY", ClassInternal, ScopeLocal, false, false},
-	OpGetScrub:   {"GET_SCRUB", ClassInternal, ScopeLocal, false, false},
-	OpGetSpace:   {"GET_SPACE", ClassInternal, ScopeLocal, false, false},
-	OpGetDamage:  {"GET_DAMAGE", ClassInternal, ScopeLocal, false, false},
 	OpAcceptLoss: {"ACCEPT_LOSS", ClassInternal, ScopeLocal, false, false},
 	OpGetTrash:   {"GET_TRASH", ClassInternal, ScopeLocal, false, false},
 	OpPurgeTrash: {"PURGE_TRASH", ClassInternal, ScopeLocal, false, true},
 
-	OpGetHealing:   {"GET_HEALING", ClassInternal, ScopeLocal, false, false},
 	OpSetHealDelay: {"SET_HEAL_DELAY", ClassInternal, ScopeCluster, false, true},
 	OpMaintainNode: {"MAINTAIN_NODE", ClassInternal, ScopeCluster, false, true},
 	OpDrainNode:    {"DRAIN_NODE", ClassInternal, ScopeCluster, false, true},
 	OpSetHealRate:  {"SET_HEAL_RATE", ClassInternal, ScopeLocal, false, true},
 
-	OpGetSlow:      {"GET_SLOW", ClassInternal, ScopeLocal, true, false},
-	OpGetVDIStatus: {"GET_VDI_STATUS", ClassInternal, ScopeLocal, false, false},
-	OpSetDeadline:  {"SET_DEADLINE", ClassInternal, ScopeCluster, false, true},
+	OpGetReport:   {"GET_REPORT", ClassInternal, ScopeLocal, true, false},
+	OpSetDeadline: {"SET_DEADLINE", ClassInternal, ScopeCluster, false, true},
 
 	OpSnapshotVDI: {"SNAPSHOT_VDI", ClassInternal, ScopeCluster, false, true},
 	OpSetLocks:    {"SET_LOCKS", ClassInternal, ScopeCluster, false, true},

@@ -71,26 +71,6 @@ func (c *Cluster) Recovery(ctx context.Context, addr string) (proto.RecoveryStat
 	return proto.DecodeRecoveryState(data)
 }
 
-// Waiting returns the objects whose copies on the daemon at addr cannot be made
-// current yet.
-func (c *Cluster) Waiting(ctx context.Context, addr string) (proto.WaitingList, error) {
-	_, data, err := c.Do(ctx, Request{Op: proto.OpGetWaiting, To: addr, Into: make([]byte, proto.WaitingRoom)})
-	if err != nil {
-		return proto.WaitingList{}, err
-	}
-	return proto.DecodeWaitingList(data)
-}
-
-// Slow returns the requests of clients that have been in flight on the daemon at
-// addr for long.
-func (c *Cluster) Slow(ctx context.Context, addr string) (proto.SlowList, error) {
-	_, data, err := c.Do(ctx, Request{Op: proto.OpGetSlow, To: addr, Into: make([]byte, proto.SlowRoom)})
-	if err != nil {
-		return proto.SlowList{}, err
-	}
-	return proto.DecodeSlowList(data)
-}
-
 // Throttle returns how the recovery of the entry is held back.
 func (c *Cluster) Throttle(ctx context.Context) (proto.Throttle, error) {
 	_, data, err := c.Do(ctx, Request{Op: proto.OpGetRecovery, Into: make([]byte, proto.ThrottleSize)})
@@ -138,44 +118,6 @@ func (c *Cluster) Disks(ctx context.Context, addr string) ([]proto.Disk, error) 
 		return nil, err
 	}
 	return proto.DecodeDiskTable(data)
-}
-
-// Members returns the nodes of the cluster as its leader sees them.
-func (c *Cluster) Members(ctx context.Context) ([]proto.PeerState, error) {
-	_, data, err := c.Do(ctx, Request{Op: proto.OpGetMembers, Into: make([]byte, proto.MaxNodes*proto.PeerStateSize)})
-	if err != nil {
-		return nil, err
-	}
-	return proto.DecodePeerStates(data)
-}
-
-// Scrub returns what the background scrub of the daemon at addr, or of the entry,
-// has found.
-func (c *Cluster) Scrub(ctx context.Context, addr string) (proto.ScrubReport, error) {
-	_, data, err := c.Do(ctx, Request{Op: proto.OpGetScrub, To: addr, Into: make([]byte, proto.ScrubRoom)})
-	if err != nil {
-		return proto.ScrubReport{}, err
-	}
-	return proto.DecodeScrubReport(data)
-}
-
-// Room returns how full the disk of the daemon at addr is.
-func (c *Cluster) Room(ctx context.Context, addr string) (proto.SpaceReport, error) {
-	_, data, err := c.Do(ctx, Request{Op: proto.OpGetSpace, To: addr, Into: make([]byte, proto.SpaceReportSize)})
-	if err != nil {
-		return proto.SpaceReport{}, err
-	}
-	return proto.DecodeSpaceReport(data)
-}
-
-// Damage returns the objects that the daemon at addr knows not to be as they should
-// be.
-func (c *Cluster) Damage(ctx context.Context, addr string) (proto.DamageReport, error) {
-	_, data, err := c.Do(ctx, Request{Op: proto.OpGetDamage, To: addr, Into: make([]byte, proto.DamageRoom)})
-	if err != nil {
-		return proto.DamageReport{}, err
-	}
-	return proto.DecodeDamageReport(data)
 }
 
 // AcceptLoss has the daemon at addr make an object that nobody can read anew, as a

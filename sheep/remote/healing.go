@@ -9,16 +9,6 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// Healing returns how far the daemon at addr, or the entry, is from having all
-// its copies, and what the cluster does about nodes that leave.
-func (c *Cluster) Healing(ctx context.Context, addr string) (proto.Healing, error) {
-	_, data, err := c.Do(ctx, Request{Op: proto.OpGetHealing, To: addr, Into: make([]byte, proto.HealingRoom)})
-	if err != nil {
-		return proto.Healing{}, err
-	}
-	return proto.DecodeHealing(data)
-}
-
 // SetHealDelay sets how long the copies of a node that has left are waited for.
 func (c *Cluster) SetHealDelay(ctx context.Context, d time.Duration) error {
 	_, _, err := c.Do(ctx, Request{Op: proto.OpSetHealDelay, Data: binary.LittleEndian.AppendUint64(nil, uint64(d))})

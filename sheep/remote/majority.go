@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/report"
 )
 
 // A LostMajority is the state of a cluster whose voters can decide nothing: no node
@@ -33,7 +33,7 @@ func (l *LostMajority) Error() string {
 // It returns nil if a leader is there or is about to be elected, if the cluster driver
 // needs no majority, and if the daemon does not know.
 func (c *Cluster) Majority(ctx context.Context) error {
-	peers, err := c.Members(ctx)
+	peers, err := Report[report.Members](ctx, c, "")
 	if err != nil {
 		return nil
 	}
@@ -41,19 +41,22 @@ func (c *Cluster) Majority(ctx context.Context) error {
 }
 
 // majority is Majority for what a node knows of its peers.
-func majority(peers []proto.PeerState) error {
+func majority(peers []report.Peer) error {
 	if len(peers) == 0 {
 		return nil
 	}
-	slices.SortFunc(peers, func(a, b proto.PeerState) int { return sheep.CompareAddr(a.Node.Addr, b.Node.Addr) })
+	slices.SortFunc(peers, func(a, b report.Peer) int { return sheep.CompareAddr(a.Node.Addr, b.Node.Addr) })
 	l := new(LostMajority)
 	for _, p := range peers {
-		if p.Bits&proto.PeerLeader != 0 {
+		if p.Leader {
 			return nil
 		}
-		votes := int(p.Bits & proto.PeerVoter / proto.PeerVoter)
+		votes := 0
+		if p.Voter {
+			votes = 1
+		}
 		l.voters += votes
-		if p.Bits&proto.PeerSuspect != 0 {
+		if p.Suspect {
 			l.Gone = append(l.Gone, p.Node)
 			continue
 		}

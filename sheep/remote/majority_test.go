@@ -6,11 +6,11 @@ import (
 	"testing"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/report"
 )
 
 func TestMajority(t *testing.T) {
-	const leader, voter, silent = proto.PeerLeader | proto.PeerVoter, proto.PeerVoter, proto.PeerSuspect
+	const leader, voter, silent = 1, 2, 4
 	for _, test := range []struct {
 		name  string
 		peers []uint8
@@ -27,10 +27,10 @@ func TestMajority(t *testing.T) {
 		{"the driver has no voters", nil, "", 0},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			var peers []proto.PeerState
+			var peers []report.Peer
 			for i, bits := range test.peers {
 				addr := netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, 0, byte(i)}), 7000)
-				peers = append(peers, proto.PeerState{Node: sheep.Node{Addr: addr}, Bits: bits})
+				peers = append(peers, report.Peer{Node: sheep.Node{Addr: addr}, Leader: bits&leader != 0, Voter: bits&(leader|voter) != 0, Suspect: bits&silent != 0})
 			}
 			err := majority(peers)
 			if err == nil || test.want == "" {

@@ -7,46 +7,20 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/proto"
+	"sheepdog/sheep/report"
 )
 
-// The room for the status of VDIs: at first, and at most.
-const (
-	minStatusRoom = 1 << 20
-	maxStatusRoom = 64 << 20
-)
-
-// Statuses returns what the cluster's log says of its VDIs: of those that have an
-// owner, a lock or a deadline of their own.
-func (c *Cluster) Statuses(ctx context.Context) (proto.VDIStatusList, error) {
-	return c.statuses(ctx, 0)
-}
-
-// Status is Statuses of one VDI.
-func (c *Cluster) Status(ctx context.Context, vdi sheep.VDIID) (proto.VDIStatus, error) {
-	list, err := c.statuses(ctx, sheep.InodeObject(vdi))
+// Status returns what the cluster log says of one VDI.
+func (c *Cluster) Status(ctx context.Context, vdi sheep.VDIID) (report.VDIStatus, error) {
+	list, err := report.Get[report.VDIs](vdi, c.reportSender(ctx, ""))
 	if err != nil {
-		return proto.VDIStatus{}, err
+		return report.VDIStatus{}, err
 	}
-	i := slices.IndexFunc(list.VDIs, func(s proto.VDIStatus) bool { return s.VDI == vdi })
+	i := slices.IndexFunc(list.VDIs, func(s report.VDIStatus) bool { return s.VDI == vdi })
 	if i < 0 {
-		return proto.VDIStatus{}, sheep.ErrNoVDI
+		return report.VDIStatus{}, sheep.ErrNoVDI
 	}
 	return list.VDIs[i], nil
-}
-
-func (c *Cluster) statuses(ctx context.Context, of sheep.ObjectID) (proto.VDIStatusList, error) {
-	for room := minStatusRoom; ; room *= 4 {
-		_, data, err := c.Do(ctx, Request{
-			Op: proto.OpGetVDIStatus, Body: proto.ObjectBody{ID: of}.Body(), Into: make([]byte, room),
-		})
-		switch {
-		case Result(err) == proto.ResultBufferSmall && room < maxStatusRoom:
-			continue
-		case err != nil:
-			return proto.VDIStatusList{}, err
-		}
-		return proto.DecodeVDIStatusList(data)
-	}
 }
 
 // SetDeadline sets how long clients of the VDI, or with 0 of the cluster, wait for

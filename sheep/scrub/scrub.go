@@ -12,6 +12,7 @@ import (
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/proto"
+	"sheepdog/sheep/report"
 )
 
 // Node is the node that a Scrubber works for.
@@ -85,19 +86,14 @@ func New(self netip.AddrPort, n Node, peers Peers, c Cluster, cfg Config, log *s
 }
 
 // Report returns what was found so far.
-func (s *Scrubber) Report() proto.ScrubReport {
+func (s *Scrubber) Report() report.Scrub {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	r := proto.ScrubReport{Last: s.state.last, Now: s.state.now, Left: slices.Clone(s.state.left)}
-	if s.cfg.Every > 0 {
-		r.Bits |= proto.ScrubOn
-	}
+	left := s.state.left[:min(len(s.state.left), report.MaxScrubLeft)]
+	r := report.Scrub{On: s.cfg.Every > 0, Last: s.state.last, Now: s.state.now, Left: slices.Clone(left)}
 	switch {
 	case s.state.running():
-		r.Bits |= proto.ScrubRunning
-		if s.held {
-			r.Bits |= proto.ScrubHeld
-		}
+		r.Running, r.Held = true, s.held
 	case s.cfg.Every > 0 && s.state.since > 0:
 		r.Next = uint64(s.due().Unix())
 	}
@@ -186,7 +182,7 @@ func (s *Scrubber) began(view *cluster.View) bool {
 		s.log.Error("the scrub cannot begin", "err", err)
 		return false
 	}
-	s.state.now = proto.ScrubPass{Began: uint64(time.Now().Unix()), Objects: uint64(len(ids))}
+	s.state.now = report.ScrubPass{Began: uint64(time.Now().Unix()), Objects: uint64(len(ids))}
 	s.state.cursor = 0
 	return true
 }
@@ -308,7 +304,7 @@ func (s *Scrubber) end(lost []sheep.ObjectID) {
 	p := s.state.now
 	p.Differing += uint64(len(lost))
 	p.Ended = uint64(time.Now().Unix())
-	s.state.last, s.state.now, s.state.cursor = p, proto.ScrubPass{}, 0
+	s.state.last, s.state.now, s.state.cursor = p, report.ScrubPass{}, 0
 	s.keepLocked()
 	level := slog.LevelInfo
 	if p.Differing > 0 {

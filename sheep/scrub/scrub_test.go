@@ -17,6 +17,7 @@ import (
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/placement"
 	"sheepdog/sheep/proto"
+	"sheepdog/sheep/report"
 	"sheepdog/sheep/scrub"
 )
 
@@ -180,7 +181,7 @@ func filled() (*world, map[sheep.ObjectID]string) {
 }
 
 // sum adds up what the nodes have found in their last passes.
-func sum(scrubbers []*scrub.Scrubber) (p proto.ScrubPass) {
+func sum(scrubbers []*scrub.Scrubber) (p report.ScrubPass) {
 	for _, s := range scrubbers {
 		last := s.Report().Last
 		p.Compared += last.Compared
@@ -318,7 +319,7 @@ func TestWhoDoesNotScrub(t *testing.T) {
 	w, _ := filled()
 	scrubbers, stop := w.run(t, scrub.Config{})
 	stop()
-	if r := scrubbers[0].Report(); r.Bits != 0 || r.Next != 0 {
+	if r := scrubbers[0].Report(); r.On || r.Running || r.Held || r.Next != 0 {
 		t.Errorf("a node without a schedule reports %+v", r)
 	}
 }

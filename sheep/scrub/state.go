@@ -7,6 +7,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/proto"
+	"sheepdog/sheep/report"
 )
 
 // The state of a Scrubber outlives restarts. Integers are little-endian.
@@ -23,7 +24,7 @@ import (
 //	   152        eight bytes for each object whose copies still differ
 const (
 	stateMagic = "SHEEPSCB"
-	stateHead  = 40 + 2*proto.ScrubPassSize
+	stateHead  = 152
 )
 
 // state is what a Scrubber has to know to go on.
@@ -31,9 +32,18 @@ type state struct {
 	ctime  uint64
 	since  uint64
 	cursor sheep.ObjectID
-	last   proto.ScrubPass
-	now    proto.ScrubPass // runs if it has begun
+	last   report.ScrubPass
+	now    report.ScrubPass // runs if it has begun
 	left   []sheep.ObjectID
+}
+
+// numbers returns the fields from offset 16 up to the list, in their order.
+func (s *state) numbers() []*uint64 {
+	all := []*uint64{&s.ctime, &s.since, (*uint64)(&s.cursor)}
+	for _, p := range []*report.ScrubPass{&s.last, &s.now} {
+		all = append(all, &p.Began, &p.Ended, &p.Objects, &p.Compared, &p.Differing, &p.Repaired, &p.Bytes)
+	}
+	return all
 }
 
 func (s *state) append(b []byte) []byte {
@@ -41,10 +51,10 @@ func (s *state) append(b []byte) []byte {
 	start := len(b)
 	b = append(b, stateMagic...)
 	b = append(b, make([]byte, 8)...)
-	for _, n := range []uint64{s.ctime, s.since, uint64(s.cursor)} {
-		b = le.AppendUint64(b, n)
+	for _, n := range s.numbers() {
+		b = le.AppendUint64(b, *n)
 	}
-	b = proto.AppendObjectIDs(s.now.Append(s.last.Append(b)), s.left)
+	b = proto.AppendObjectIDs(b, s.left)
 	le.PutUint32(b[start+8:], stateSum(b[start:]))
 	return b
 }
@@ -59,13 +69,10 @@ func decodeState(b []byte) (s state, err error) {
 	if len(b) < stateHead || string(b[:8]) != stateMagic || le.Uint32(b[8:]) != stateSum(b) || le.Uint32(b[12:]) != 0 {
 		return s, fmt.Errorf("%w: state of the scrub, of %d bytes", proto.ErrMalformed, len(b))
 	}
-	s.ctime, s.since, s.cursor = le.Uint64(b[16:]), le.Uint64(b[24:]), sheep.ObjectID(le.Uint64(b[32:]))
-	if s.last, err = proto.DecodeScrubPass(b[40:]); err == nil {
-		s.now, err = proto.DecodeScrubPass(b[40+proto.ScrubPassSize:])
+	for i, n := range s.numbers() {
+		*n = le.Uint64(b[16+8*i:])
 	}
-	if err == nil {
-		s.left, err = proto.DecodeObjectIDs(b[stateHead:])
-	}
+	s.left, err = proto.DecodeObjectIDs(b[stateHead:])
 	return s, err
 }
 

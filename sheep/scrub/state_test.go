@@ -6,11 +6,11 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/report"
 )
 
 func FuzzState(f *testing.F) {
-	s := state{ctime: 1, since: 2, cursor: 3, last: proto.ScrubPass{Began: 4, Ended: 5}, left: []sheep.ObjectID{6}}
+	s := state{ctime: 1, since: 2, cursor: 3, last: report.ScrubPass{Began: 4, Ended: 5}, left: []sheep.ObjectID{6}}
 	f.Add(s.append(nil))
 	f.Fuzz(func(t *testing.T, in []byte) {
 		s, err := decodeState(in)

@@ -192,3 +192,16 @@ func (d *Daemon) epochRecord(v *cluster.View, e sheep.Epoch) (proto.EpochRecord,
 	rec.Nodes, rec.Time = nodes, t
 	return rec, err == nil
 }
+
+// setDeadline serves SET_DEADLINE.
+func (d *Daemon) setDeadline(r *Request) {
+	o, err := proto.DecodeDeadlineOrder(r.Data)
+	switch {
+	case err != nil:
+	case o.VDI == 0:
+		err = d.Cluster.SetDeadline(r.Ctx, o.Deadline)
+	default:
+		err = d.Cluster.SetVDIDeadline(r.Ctx, o.VDI, o.Deadline)
+	}
+	d.finish(r, err)
+}

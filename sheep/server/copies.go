@@ -8,11 +8,6 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// A Scrub compares the copies of objects in the background.
-type Scrub interface {
-	Report() proto.ScrubReport
-}
-
 // getCopy serves GET_COPY, by which copies are compared and judged. The asker's
 // idea of the epoch is not held against it.
 func (d *Daemon) getCopy(r *Request) {
@@ -52,61 +47,12 @@ func (d *Daemon) CopyOf(ctx context.Context, id sheep.ObjectID) (proto.CopyRepor
 	}
 }
 
-// getScrub serves GET_SCRUB.
-func (d *Daemon) getScrub(r *Request) {
-	var report proto.ScrubReport
-	if d.Scrub != nil {
-		report = d.Scrub.Report()
-	}
-	if int(r.Header.Room()) < proto.ScrubRoom {
-		invalid(d, r)
-		return
-	}
-	r.Reply(proto.Response{}, report.Append(r.Room(proto.ScrubRoom)[:0]))
-}
-
-// getSpace serves GET_SPACE.
-func (d *Daemon) getSpace(r *Request) {
-	var report proto.SpaceReport
-	var err error
-	if d.self().VNodes > 0 {
-		report, err = d.Store.Room()
-	}
-	if err != nil {
-		d.fail(r, err)
-		return
-	}
-	d.record(r, proto.SpaceReportSize, report.Append)
-}
-
-// Losses knows what is wrong with objects, and gives up what cannot be read.
-type Losses interface {
-	Damage() proto.DamageReport
-
-	// Accept makes an object that nobody can read anew, as a copy of from or,
-	// if that is 0, of zeroes.
-	Accept(ctx context.Context, id, from sheep.ObjectID) error
-}
-
-// getDamage serves GET_DAMAGE.
-func (d *Daemon) getDamage(r *Request) {
-	var report proto.DamageReport
-	if d.Losses != nil {
-		report = d.Losses.Damage()
-	}
-	if int(r.Header.Room()) < proto.DamageRoom {
-		invalid(d, r)
-		return
-	}
-	r.Reply(proto.Response{}, report.Append(nil))
-}
-
 // acceptLoss serves ACCEPT_LOSS.
 func (d *Daemon) acceptLoss(r *Request) {
-	if d.Losses == nil {
+	if d.AcceptLoss == nil {
 		unsupported(d, r)
 		return
 	}
 	b := proto.DecodeObjectBody(r.Header.Body)
-	d.finish(r, d.Losses.Accept(r.Ctx, b.ID, b.COW))
+	d.finish(r, d.AcceptLoss(r.Ctx, b.ID, b.COW))
 }

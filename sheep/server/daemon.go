@@ -9,6 +9,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/proto"
+	"sheepdog/sheep/report"
 )
 
 // MaxIO bounds the data of one request for an object, in bytes. Larger ones
@@ -20,7 +21,7 @@ const MaxIO = 64 << 20
 const maxOther = 64 << 10
 
 // Parts is what a Daemon is made of. All but Owner, Replica, Copies, Recovery,
-// Scrub, Losses and Flights are required; without these the operations that need them answer
+// Reports and AcceptLoss are required; without these the operations that need them answer
 // ResultNotSupported, or with nothing to tell.
 type Parts struct {
 	Guard      Guard
@@ -30,11 +31,13 @@ type Parts struct {
 	Replica    Replica
 	Copies     Copies
 	Recovery   Recovery
-	Scrub      Scrub
-	Losses     Losses
 	Reweight   func(context.Context) error // has the weights of all nodes follow from their disks; may be nil
-	Flights    Flights
+	Reports    report.Table
 	Trash      Trash // nil if there is none
+
+	// AcceptLoss recreates an object that nobody can read: as a copy of from, or with zeroes
+	// if that is 0.
+	AcceptLoss func(ctx context.Context, id, from sheep.ObjectID) error
 
 	// Owner returns what serves the requests that the gateway with the
 	// incarnation forwards.

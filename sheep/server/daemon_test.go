@@ -28,12 +28,12 @@ var (
 	clientOps = []uint8{0x01, 0x02, 0x03, 0x04, 0x05, 0x11, 0x12, 0x13, 0x14, 0x15, 0x16, 0x17, 0x18}
 	forceOps  = []uint8{
 		0x15, 0x18, 0x82, 0x84, 0x85, 0x87, 0x8A, 0x90, 0x94, 0x95, 0x96, 0x99, 0x9A, 0x9B, 0x9C, 0xAB,
-		0xAC, 0xAF, 0xB9, 0xBA, 0xBD, 0xBE, 0xC6, 0xC9, 0xCA, 0xCB, 0xCF, 0xD0, 0xF5,
+		0xAC, 0xAF, 0xB9, 0xBA, 0xBD, 0xBE, 0xC6, 0xC9, 0xCA, 0xCB, 0xF8, 0xD0,
 	}
 	otherOps = []uint8{
 		0x86, 0x89, 0x97, 0x98, 0xA1, 0xA2, 0xA3, 0xA4, 0xA5, 0xA6, 0xA8, 0xA9, 0xB0, 0xB1, 0xB2, 0xB3, 0xB4,
 		0xB5, 0xB8, 0xBB, 0xBC, 0xBF, 0xC0, 0xC1, 0xC2, 0xC5, 0xC7, 0xC8, 0xCC, 0xCD,
-		0xCE, 0xD9, 0xDA, 0xDB, 0xDC, 0xDD, 0xDE, 0xDF, 0xF0, 0xF1, 0xF2, 0xF3, 0xF4, 0xF6, 0xF7,
+		0xD9, 0xDD, 0xDE, 0xDF, 0xF1, 0xF2, 0xF3, 0xF4, 0xF7,
 		0xFB, 0xFC,
 	}
 	ownOps = []uint8{0xD0, 0xD1, 0xD2, 0xD3, 0xD4, 0xD5, 0xD6, 0xD7, 0xD8, 0xE0, 0xE1, 0xE2, 0xE3, 0xE4, 0xE5, 0xE6, 0xE7, 0xE8, 0xE9}
@@ -633,9 +633,9 @@ func TestPeopleAreAnsweredWhileClientsHang(t *testing.T) {
 	<-hung
 	conn := dialClient(t, addr)
 	for op, room := range map[proto.Opcode]int{
-		proto.OpGetNodeList: proto.NodeSize, proto.OpStat: proto.StatSize, proto.OpGetVDIStatus: 4096, proto.OpGetWaiting: proto.WaitingRoom,
+		proto.OpGetNodeList: proto.NodeSize, proto.OpStat: proto.StatSize, proto.OpGetReport: 64 << 10,
 	} {
-		if resp, _ := ask(t, conn, proto.Header{Op: op}, nil, room); resp.Result != proto.ResultSuccess {
+		if resp, _ := ask(t, conn, proto.Header{Op: op, Body: proto.ReportBody{Name: "space"}.Body()}, nil, room); resp.Result != proto.ResultSuccess {
 			t.Errorf("%v: %v", op, resp.Result)
 		}
 	}
@@ -655,32 +655,6 @@ func TestALockOfASessionEndsWithItsConnection(t *testing.T) {
 	}
 	conn.Close()
 	eventually(t, func() bool { return slices.Contains(w.took(), "end session 1") })
-}
-
-func TestTheStatusOfVDIsIsWhatTheLogSays(t *testing.T) {
-	w := newWorld()
-	since := time.Unix(1700000000, 5)
-	w.lock = sheep.Lock{State: sheep.Exclusive, Owner: self, Life: 9, Session: 1,
-		Holder: sheep.Holder{Client: sheep.Client{Kind: "nbd", Addr: "unix"}, Since: since}}
-	w.view.Deadline = time.Minute
-	conn := dialClient(t, w.start(t))
-	for _, id := range []sheep.ObjectID{0, sheep.InodeObject(5)} {
-		h := proto.Header{Op: proto.OpGetVDIStatus, Body: proto.ObjectBody{ID: id}.Body()}
-		resp, data := ask(t, conn, h, nil, 1<<16)
-		list, err := proto.DecodeVDIStatusList(data)
-		if resp.Result != proto.ResultSuccess || err != nil || len(list.VDIs) != 1 || list.Deadline != time.Minute {
-			t.Fatalf("%v: got %v, %+v, %v", id, resp.Result, list, err)
-		}
-		holder := proto.LockHolder{Node: self.Addr, Since: since.UnixNano(), Client: sheep.Client{Kind: "nbd", Addr: "unix"}}
-		v := list.VDIs[0]
-		if v.VDI != 5 || v.Owner != other.Addr || v.Generation != 12 || v.Bits != proto.VDIBound|proto.VDIDraining ||
-			v.Deadline != proto.AsCluster || len(v.Holders) != 1 || v.Holders[0] != holder {
-			t.Errorf("%v: got %+v", id, v)
-		}
-		if resp, _ := ask(t, conn, h, nil, 16); resp.Result != proto.ResultBufferSmall {
-			t.Errorf("without room: %v", resp.Result)
-		}
-	}
 }
 
 func TestOperationsAreHandedOnAsTheyCame(t *testing.T) {
@@ -855,33 +829,11 @@ func TestWhatTheNodeTellsOfItself(t *testing.T) {
 	if got, err := proto.DecodeRecoveryState(data); err != nil || got.Total != 9 || !got.Active {
 		t.Errorf("recovery %+v, %v", got, err)
 	}
-	_, data = query(proto.OpGetMembers, 10*proto.PeerStateSize, none, proto.ResultSuccess)
-	if got, err := proto.DecodePeerStates(data); err != nil || len(got) != 2 || got[0].Bits != proto.PeerMember|proto.PeerVoter|proto.PeerLeader ||
-		got[1].Bits != proto.PeerSuspect || got[1].Silent != 9 || got[1].Node.Addr.Port() != 7901 {
-		t.Errorf("members %+v, %v", got, err)
-	}
-	query(proto.OpGetScrub, 100, none, proto.ResultInvalid)
-	_, data = query(proto.OpGetScrub, proto.ScrubRoom, none, proto.ResultSuccess)
-	if got, err := proto.DecodeScrubReport(data); err != nil || got.Bits != 0 {
-		t.Errorf("scrub of a node that does not: %+v, %v", got, err)
-	}
-	_, data = query(proto.OpGetDamage, proto.DamageRoom, none, proto.ResultSuccess)
-	if got, err := proto.DecodeDamageReport(data); err != nil || got.Plans != 2 || len(got.Objects) != 1 {
-		t.Errorf("damage: %+v, %v", got, err)
-	}
-	_, data = query(proto.OpGetSpace, proto.SpaceReportSize, none, proto.ResultSuccess)
-	if got, err := proto.DecodeSpaceReport(data); err != nil || got.Free != 400 || got.Full() != "near full" {
-		t.Errorf("space: %+v, %v", got, err)
-	}
-	query(proto.OpGetWaiting, 100, none, proto.ResultInvalid)
-	_, data = query(proto.OpGetWaiting, proto.WaitingRoom, none, proto.ResultSuccess)
-	if got, err := proto.DecodeWaitingList(data); err != nil || got.Total != 2 || len(got.Objects) != 1 || got.Objects[0].Reason == "" {
-		t.Errorf("waiting objects %+v, %v", got, err)
-	}
-	query(proto.OpGetHealing, 100, none, proto.ResultInvalid)
-	_, data = query(proto.OpGetHealing, proto.HealingRoom, none, proto.ResultSuccess)
-	if got, err := proto.DecodeHealing(data); err != nil || got.Later != 5 || got.Delay != time.Minute {
-		t.Errorf("healing %+v, %v", got, err)
+	space := proto.ReportBody{Name: "space"}.Body()
+	query(proto.OpGetReport, 100, none, proto.ResultNotSupported)
+	query(proto.OpGetReport, 10, space, proto.ResultBufferSmall)
+	if _, data = query(proto.OpGetReport, 100, space, proto.ResultSuccess); string(data) != `{"size":2000,"free":400,"near_full":500,"reserve":100}` {
+		t.Errorf("space: %s", data)
 	}
 	_, data = query(proto.OpGetRecovery, 24, none, proto.ResultSuccess)
 	if got, err := proto.DecodeThrottle(data); err != nil || got.Max != 4 {

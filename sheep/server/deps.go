@@ -101,7 +101,6 @@ type Store interface {
 	Has(id sheep.ObjectID) bool
 	IDs(from sheep.ObjectID) ([]sheep.ObjectID, error) // ascending, from from on
 	Space() (total, free uint64)
-	Room() (proto.SpaceReport, error)
 	Epoch(e sheep.Epoch) ([]sheep.Node, time.Time, error)
 }
 
@@ -111,17 +110,9 @@ type Recovery interface {
 	Throttle() proto.Throttle
 	SetThrottle(t proto.Throttle)
 	SetRate(limit uint64) // bytes a second; 0 does not limit
-	Healing() proto.Healing
-	Waiting() proto.WaitingList
 
 	// Repair replaces this node's copy by that of another node.
 	Repair(ctx context.Context, id sheep.ObjectID, from netip.AddrPort) error
-}
-
-// Flights are the requests of clients in flight.
-type Flights interface {
-	// Slow returns those that have been for at least age, the oldest first.
-	Slow(age time.Duration) proto.SlowList
 }
 
 // A LogLevel is the level of this node's log, as syslog counts: 0 emergency to
@@ -139,15 +130,10 @@ type Table interface {
 	LockOf(id sheep.VDIID) sheep.Lock
 	cluster.Locks
 	Forwarded(asOf uint32) sheep.Claim
-	Owner(id sheep.VDIID) (cluster.Ownership, bool)
 	DoubtAbout(id sheep.VDIID) cluster.Doubt
 	UsedBitmap() []byte
 	DeletedBitmap() []byte
 	Lease() error // nil while this node may answer
-
-	// Peers returns the nodes as the leader of the cluster sees them, or
-	// sheep.ErrNotSupported if the cluster has no leader.
-	Peers(ctx context.Context) ([]cluster.Peer, error)
 }
 
 // Commands change the cluster. Each returns when it is applied here.

@@ -15,6 +15,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/proto"
+	"sheepdog/sheep/report"
 	"sheepdog/sheep/server"
 	"sheepdog/sheep/sheeptest"
 )
@@ -61,8 +62,11 @@ func newWorld() *world {
 }
 
 func (w *world) daemon() *server.Daemon {
+	reports := make(report.Table)
+	report.Add(reports, w.spaceReport)
 	return server.NewDaemon(server.Parts{
-		Guard: w, Operations: w, Cluster: fakeCluster{w}, Store: w, Replica: peerReplica{w}, Copies: w, Recovery: fakeRecovery{w}, Losses: fakeLosses{w},
+		Guard: w, Operations: w, Cluster: fakeCluster{w}, Store: w, Replica: peerReplica{w}, Copies: w, Recovery: fakeRecovery{w},
+		Reports: reports, AcceptLoss: w.acceptLoss,
 		Owner:  func(from sheep.Incarnation) server.Owner { return fakeOwner{w, from} },
 		Settle: func(_ context.Context, vdi sheep.VDIID) error { return w.note("settle %v", vdi) },
 		Hello:  proto.Hello{Version: proto.PeerVersion, Incarnation: 9, Node: self},
@@ -200,8 +204,8 @@ func (w *world) Attr(_ context.Context, data []byte, f proto.Flags) (proto.VDIRe
 func (w *world) Has(id sheep.ObjectID) bool                   { return slices.Contains(w.Memory.IDs(), id) }
 func (w *world) IDs(sheep.ObjectID) ([]sheep.ObjectID, error) { return w.Memory.IDs(), nil }
 func (w *world) Space() (total, free uint64)                  { return 1000, 400 }
-func (w *world) Room() (proto.SpaceReport, error) {
-	return proto.SpaceReport{Size: 2000, Free: 400, NearFull: 500, Reserve: 100}, nil
+func (w *world) spaceReport(context.Context, sheep.VDIID) (report.Space, error) {
+	return report.Space{Size: 2000, Free: 400, NearFull: 500, Reserve: 100}, nil
 }
 func (w *world) Epoch(e sheep.Epoch) ([]sheep.Node, time.Time, error) {
 	if e != 2 {
@@ -307,25 +311,12 @@ func (r fakeRecovery) State() proto.RecoveryState {
 func (r fakeRecovery) Throttle() proto.Throttle     { return proto.Throttle{Max: 4, Interval: 5, On: true} }
 func (r fakeRecovery) SetThrottle(t proto.Throttle) { _ = r.w.note("throttle %+v", t) }
 func (r fakeRecovery) SetRate(limit uint64)         { _ = r.w.note("rate %d", limit) }
-func (r fakeRecovery) Healing() proto.Healing {
-	return proto.Healing{Bits: proto.HealingActive, Later: 5, Delay: time.Minute}
-}
-func (r fakeRecovery) Waiting() proto.WaitingList {
-	return proto.WaitingList{Total: 2, Objects: []proto.WaitingObject{{ID: 5 << 32, Since: 7, Reason: "a node is absent"}}}
-}
 func (r fakeRecovery) Repair(_ context.Context, id sheep.ObjectID, from netip.AddrPort) error {
 	return r.w.note("repair %v from %v", id, from)
 }
 
-// fakeLosses knows one damaged object.
-type fakeLosses struct{ w *world }
-
-func (f fakeLosses) Damage() proto.DamageReport {
-	return proto.DamageReport{Total: 1, Plans: 2, Objects: []proto.Damaged{{ID: 5 << 32, Class: proto.Unreadable}}}
-}
-
-func (f fakeLosses) Accept(_ context.Context, id, from sheep.ObjectID) error {
-	return f.w.note("accept the loss of %v for %v", id, from)
+func (w *world) acceptLoss(_ context.Context, id, from sheep.ObjectID) error {
+	return w.note("accept the loss of %v for %v", id, from)
 }
 
 // A level is that of a log.
@@ -359,13 +350,6 @@ func (c fakeCluster) View() *cluster.View {
 	c.w.mu.Lock()
 	defer c.w.mu.Unlock()
 	return c.w.view
-}
-
-func (c fakeCluster) Peers(context.Context) ([]cluster.Peer, error) {
-	return []cluster.Peer{
-		{ID: "x", Addr: "127.0.0.1:7900", Member: c.View().Members[0].Incarnation, Voter: true, Leader: true},
-		{ID: "y", Addr: "127.0.0.1:7901", Suspect: true, Silent: 9},
-	}, nil
 }
 
 func (c fakeCluster) VDI(id sheep.VDIID) (sheep.VDI, bool) {
@@ -460,10 +444,6 @@ func (c fakeCluster) SetDeadline(ctx context.Context, d time.Duration) error {
 
 func (c fakeCluster) SetVDIDeadline(ctx context.Context, v sheep.VDIID, d time.Duration) error {
 	return c.order(ctx, "deadline of %v %v", v, d)
-}
-
-func (c fakeCluster) Owner(sheep.VDIID) (cluster.Ownership, bool) {
-	return cluster.Ownership{Owner: 42, Node: other, Generation: 12, Draining: true}, true
 }
 
 func (c fakeCluster) Unlock(_ context.Context, v sheep.VDIID, shared bool, n sheep.Node) error {

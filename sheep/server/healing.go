@@ -9,15 +9,6 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// getHealing serves GET_HEALING.
-func (d *Daemon) getHealing(r *Request) {
-	var h proto.Healing
-	if d.Recovery != nil {
-		h = d.Recovery.Healing()
-	}
-	d.record(r, proto.HealingRoom, h.Append)
-}
-
 // setHealDelay serves SET_HEAL_DELAY.
 func (d *Daemon) setHealDelay(r *Request) {
 	n := binary.LittleEndian.Uint64(r.Data)

@@ -110,22 +110,14 @@ func (d *Daemon) statRecovery(r *Request) {
 	d.record(r, proto.RecoveryStateSize, s.Append)
 }
 
-// getWaiting serves GET_WAITING.
-func (d *Daemon) getWaiting(r *Request) {
-	var w proto.WaitingList
-	if d.Recovery != nil {
-		w = d.Recovery.Waiting()
-	}
-	d.record(r, proto.WaitingRoom, w.Append)
-}
-
-// getSlow serves GET_SLOW.
-func (d *Daemon) getSlow(r *Request) {
-	if d.Flights == nil {
-		unsupported(d, r)
+// getReport serves GET_REPORT.
+func (d *Daemon) getReport(r *Request) {
+	data, err := d.Reports.Answer(r.Ctx, r.Header)
+	if err != nil {
+		d.fail(r, err)
 		return
 	}
-	d.record(r, proto.SlowRoom, d.Flights.Slow(proto.SlowAge).Append)
+	r.Reply(proto.Response{}, data)
 }
 
 // getRecovery serves GET_RECOVERY.

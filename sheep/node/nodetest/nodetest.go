@@ -22,6 +22,8 @@ import (
 	"sheepdog/sheep/cluster/clustertest"
 	"sheepdog/sheep/node"
 	"sheepdog/sheep/proto"
+	"sheepdog/sheep/remote"
+	"sheepdog/sheep/report"
 	"sheepdog/sheep/store"
 	"sheepdog/sheep/store/vfs/vfstest"
 )
@@ -90,8 +92,8 @@ func (c *Cluster) AwaitRecovery() {
 			if err := m.run.Sync(ctx); err != nil {
 				return err
 			}
-			h, err := admin.Healing(ctx, "")
-			if err == nil && h.Bits != proto.HealingAll {
+			h, err := remote.Report[report.Healing](ctx, admin, "")
+			if err == nil && (h.Active || !h.Complete) {
 				err = fmt.Errorf("node %v reports %+v", m.Config.Addr, h)
 			}
 			return err

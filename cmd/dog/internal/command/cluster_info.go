@@ -10,6 +10,7 @@ import (
 	"sheepdog/sheep/listing"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/report"
 )
 
 // A clusterReport is the JSON form of cluster info.
@@ -61,12 +62,12 @@ func clusterInfo(ctx context.Context, s *session) error {
 		newest = epochs[0]
 	}
 	if s.opts.json {
-		report := s.clusterReport(epochs, newest, state)
-		report.Scrub = s.scrubs(ctx)
-		if h, err := s.Healing(ctx, ""); err == nil {
-			report.Absent = absentRows(h)
+		info := s.clusterReport(epochs, newest, state)
+		info.Scrub = s.scrubs(ctx)
+		if h, err := remote.Report[report.Healing](ctx, s.Cluster, ""); err == nil {
+			info.Absent = absentRows(h)
 		}
-		return s.writeJSON(report)
+		return s.writeJSON(info)
 	}
 	if !s.opts.raw {
 		s.print("Cluster status: ")
@@ -86,13 +87,13 @@ func clusterInfo(ctx context.Context, s *session) error {
 		}
 		s.printEpoch(e, before)
 	}
-	if h, err := s.Healing(ctx, ""); err == nil && len(h.Absent) > 0 && !s.opts.raw {
+	if h, err := remote.Report[report.Healing](ctx, s.Cluster, ""); err == nil && len(h.Absent) > 0 && !s.opts.raw {
 		s.print("\n%s", absenceLines(h))
 	}
 	return nil
 }
 
-func absentRows(h proto.Healing) []absentRow {
+func absentRows(h report.Healing) []absentRow {
 	var rows []absentRow
 	for _, a := range h.Absent {
 		r := absentRow{Node: a.Node.String(), Since: a.Since, Left: a.Left.Seconds(), Maintained: a.Maintained}
@@ -201,7 +202,7 @@ func (s *session) clusterReport(epochs []proto.EpochRecord, newest proto.EpochRe
 // scrubs returns what the background scrubs of all nodes have found that say so.
 func (s *session) scrubs(ctx context.Context) (rows []scrubRow) {
 	ask := func(n sheep.Node) *scrubRow {
-		report, err := s.Scrub(ctx, remote.Address(n))
+		report, err := remote.Report[report.Scrub](ctx, s.Cluster, remote.Address(n))
 		if err != nil {
 			return nil
 		}

@@ -1,14 +1,13 @@
 package command
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/report"
 )
 
 // A memberRow is the JSON form of a member.
@@ -23,24 +22,30 @@ type memberRow struct {
 // clusterMembers shows who decides in a cluster of several machines, and who of
 // its nodes has not been heard of.
 func clusterMembers(ctx context.Context, s *session) error {
-	peers, err := s.Members(ctx)
+	peers, err := remote.Report[report.Members](ctx, s.Cluster, "")
 	if err != nil {
 		return failed(err, "Failed to get the members of the cluster: %s", remote.Text(err))
 	}
-	slices.SortFunc(peers, func(a, b proto.PeerState) int {
-		return cmp.Or(int(b.Bits&proto.PeerMember)-int(a.Bits&proto.PeerMember), sheep.CompareAddr(a.Node.Addr, b.Node.Addr))
+	slices.SortFunc(peers, func(a, b report.Peer) int {
+		switch {
+		case a.Member == b.Member:
+			return sheep.CompareAddr(a.Node.Addr, b.Node.Addr)
+		case a.Member:
+			return -1
+		}
+		return 1
 	})
 	if s.opts.json {
 		rows := []memberRow{}
 		for _, p := range peers {
 			rows = append(rows, memberRow{
-				Node: p.Node.Addr.String(), Role: roleOf(p), Present: p.Bits&proto.PeerMember != 0,
-				Suspect: p.Bits&proto.PeerSuspect != 0, Contact: p.Silent.Seconds(),
+				Node: p.Node.Addr.String(), Role: roleOf(p), Present: p.Member,
+				Suspect: p.Suspect, Contact: p.Silent.Seconds(),
 			})
 		}
 		return s.writeJSON(rows)
 	}
-	leads := slices.ContainsFunc(peers, func(p proto.PeerState) bool { return p.Bits&proto.PeerLeader != 0 })
+	leads := slices.ContainsFunc(peers, func(p report.Peer) bool { return p.Leader })
 	if !leads {
 		s.warn("The cluster has no leader. The node that was asked has looked for the others itself.")
 	}
@@ -53,32 +58,32 @@ func clusterMembers(ctx context.Context, s *session) error {
 	return nil
 }
 
-func roleOf(p proto.PeerState) string {
+func roleOf(p report.Peer) string {
 	switch {
-	case p.Bits&proto.PeerLeader != 0:
+	case p.Leader:
 		return "leader"
-	case p.Bits&proto.PeerVoter != 0:
+	case p.Voter:
 		return "voter"
 	}
 	return "follower"
 }
 
-func contactOf(p proto.PeerState, leads bool) string {
-	if p.Bits&proto.PeerMember == 0 || !leads {
+func contactOf(p report.Peer, leads bool) string {
+	if !p.Member || !leads {
 		return "-"
 	}
 	return p.Silent.Round(10 * time.Millisecond).String()
 }
 
-func stateOf(p proto.PeerState, leads bool) string {
+func stateOf(p report.Peer, leads bool) string {
 	switch {
-	case !leads && p.Bits&proto.PeerSuspect != 0:
+	case !leads && p.Suspect:
 		return "no answer"
 	case !leads:
 		return "ok"
-	case p.Bits&proto.PeerMember == 0:
+	case !p.Member:
 		return "absent"
-	case p.Bits&proto.PeerSuspect != 0:
+	case p.Suspect:
 		return "suspect"
 	}
 	return "ok"

@@ -9,6 +9,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/report"
 )
 
 // majorityWarning says what recovery without a majority means.
@@ -63,14 +64,14 @@ func (s *session) awaitSurvivors(ctx context.Context, lost *remote.LostMajority)
 func (s *session) reviveOnce(ctx context.Context, want int) (done bool, err error) {
 	c := remote.New(s.app.env.Dial, s.entry(), func(*remote.ConnectError) {})
 	defer c.Close()
-	peers, err := c.Members(ctx)
+	peers, err := remote.Report[report.Members](ctx, c, "")
 	if err != nil {
 		return false, err
 	}
 	leads, members := false, 0
 	for _, p := range peers {
-		leads = leads || p.Bits&proto.PeerLeader != 0
-		if p.Bits&proto.PeerMember != 0 {
+		leads = leads || p.Leader
+		if p.Member {
 			members++
 		}
 	}

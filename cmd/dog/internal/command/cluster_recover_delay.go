@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"sheepdog/sheep/proto"
+	"sheepdog/sheep/remote"
+	"sheepdog/sheep/report"
 )
 
 // maxDuration bounds durations on the command line.
@@ -25,7 +27,7 @@ func clusterRecoverDelay(ctx context.Context, s *session) error {
 			return s.recoverResult(err)
 		}
 	}
-	h, err := s.Healing(ctx, "")
+	h, err := remote.Report[report.Healing](ctx, s.Cluster, "")
 	if err != nil {
 		return s.recoverResult(err)
 	}
@@ -103,7 +105,7 @@ func shortDuration(d time.Duration) string {
 }
 
 // absenceLines returns a line for each node that is waited for.
-func absenceLines(h proto.Healing) string {
+func absenceLines(h report.Healing) string {
 	var b strings.Builder
 	for _, a := range h.Absent {
 		why := "is absent"

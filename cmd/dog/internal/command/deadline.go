@@ -6,6 +6,8 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/proto"
+	"sheepdog/sheep/remote"
+	"sheepdog/sheep/report"
 )
 
 // clusterDeadline shows or sets how long clients wait for a request before they
@@ -20,7 +22,7 @@ func clusterDeadline(ctx context.Context, s *session) error {
 			return err
 		}
 	}
-	list, err := s.Statuses(ctx)
+	list, err := remote.Report[report.VDIs](ctx, s.Cluster, "")
 	if err != nil {
 		return requestFailed(err)
 	}
@@ -54,7 +56,7 @@ func vdiDeadline(ctx context.Context, s *session) error {
 			return err
 		}
 	}
-	list, err := s.Statuses(ctx)
+	list, err := remote.Report[report.VDIs](ctx, s.Cluster, "")
 	if err != nil {
 		return requestFailed(err)
 	}
@@ -74,7 +76,7 @@ func (s *session) setDeadline(ctx context.Context, id sheep.VDIID, d time.Durati
 }
 
 // ownDeadline returns the deadline that a VDI has of its own, or proto.AsCluster.
-func ownDeadline(list proto.VDIStatusList, id sheep.VDIID) time.Duration {
+func ownDeadline(list report.VDIs, id sheep.VDIID) time.Duration {
 	for _, v := range list.VDIs {
 		if v.VDI == id {
 			return v.Deadline

@@ -16,6 +16,7 @@ import (
 	"sheepdog/cmd/dog/internal/fakesheep"
 	"sheepdog/sheep"
 	"sheepdog/sheep/proto"
+	"sheepdog/sheep/report"
 )
 
 // sortedLines returns the lines of s in order.
@@ -133,7 +134,7 @@ func TestNoOpcodeOfOursReachesC(t *testing.T) {
 func TestHealingThatWaitsIsShown(t *testing.T) {
 	c := fakesheep.Formatted(3, 2, 0)
 	c.Recovering(1, proto.RecoveryState{Active: true, Phase: proto.RecoveryRunning, Finished: 62, Total: 69})
-	c.Absent(proto.AbsentNode{Node: sheep.Node{Addr: netip.MustParseAddrPort("127.0.0.1:7009")}, Since: 1700000000, Left: 252 * time.Second}, 7)
+	c.Absent(report.AbsentNode{Node: sheep.Node{Addr: netip.MustParseAddrPort("127.0.0.1:7009")}, Since: 1700000000, Left: 252 * time.Second}, 7)
 	for _, test := range []struct {
 		args []string
 		want string // a part of the output
@@ -156,11 +157,11 @@ func TestHealingThatWaitsIsShown(t *testing.T) {
 	}
 	lone := fakesheep.Formatted(3, 2, 0)
 	lone.Recovering(1, proto.RecoveryState{Active: true, Finished: 62, Total: 69})
-	lone.Absent(proto.AbsentNode{Node: sheep.Node{Addr: netip.MustParseAddrPort("127.0.0.1:7009")}, Left: proto.Forever, Maintained: true}, 7)
+	lone.Absent(report.AbsentNode{Node: sheep.Node{Addr: netip.MustParseAddrPort("127.0.0.1:7009")}, Left: proto.Forever, Maintained: true}, 7)
 	if got := mustRun(t, lone, "", "node", "recovery"); !strings.HasSuffix(got, "; 7 objects wait until 127.0.0.1:7009 is back\n") {
 		t.Errorf("got:\n%s", got)
 	}
-	c.Absent(proto.AbsentNode{Node: sheep.Node{Addr: netip.MustParseAddrPort("127.0.0.1:7008")}, Left: proto.Forever, Maintained: true}, 9)
+	c.Absent(report.AbsentNode{Node: sheep.Node{Addr: netip.MustParseAddrPort("127.0.0.1:7008")}, Left: proto.Forever, Maintained: true}, 9)
 	if got := mustRun(t, c, "", "cluster", "info"); !strings.HasSuffix(got, "Node 127.0.0.1:7008 is being maintained: healing waits until it is back\n") {
 		t.Errorf("maintenance: got:\n%s", got)
 	}

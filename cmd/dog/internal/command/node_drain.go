@@ -10,6 +10,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/report"
 	"sheepdog/sheep/size"
 )
 
@@ -27,11 +28,11 @@ func nodeDrain(ctx context.Context, s *session) error {
 		s.print("Node %v is to hold as much as its weight says.\n", n)
 		return nil
 	}
-	h, err := s.Healing(ctx, "")
+	h, err := remote.Report[report.Healing](ctx, s.Cluster, "")
 	if err != nil {
 		return requestFailed(err)
 	}
-	if h.Bits&proto.HealingDisabled != 0 {
+	if h.Disabled {
 		return fail(ExitFailure, "Recovery is disabled, no data would move: dog cluster recover enable")
 	}
 	if !h.IsDrained(n) {
@@ -103,13 +104,13 @@ func (s *session) followDrain(ctx context.Context, n sheep.Node) error {
 	var bar *progress
 	var told string
 	for {
-		h, err := s.Healing(ctx, "")
+		h, err := remote.Report[report.Healing](ctx, s.Cluster, "")
 		switch {
 		case err == nil && !h.IsDrained(n):
 			return fail(ExitFailure, "The drain of node %v was undone", n)
-		case err == nil && h.Bits&proto.HealingDisabled != 0:
+		case err == nil && h.Disabled:
 			return fail(ExitFailure, "Recovery was disabled, no data moves any more: dog cluster recover enable")
-		case err == nil && h.Bits&proto.HealingAll != 0:
+		case err == nil && h.Complete:
 			bar.finish()
 			s.print("Nothing depends on node %v any more, it may be stopped.\n", n)
 			if slices.ContainsFunc(s.nodes.Nodes, func(o sheep.Node) bool { return o.Addr != n.Addr && h.IsDrained(o) }) {
@@ -153,8 +154,8 @@ func (s *session) moved(ctx context.Context) (done, total uint64) {
 	if err != nil {
 		return 0, 0
 	}
-	for h := range remote.Ordered(slices.Values(members.Nodes), queryWidth, func(n sheep.Node) proto.Healing {
-		h, _ := s.Healing(ctx, remote.Address(n)) // none counts for nothing
+	for h := range remote.Ordered(slices.Values(members.Nodes), queryWidth, func(n sheep.Node) report.Healing {
+		h, _ := remote.Report[report.Healing](ctx, s.Cluster, remote.Address(n)) // none counts for nothing
 		return h
 	}) {
 		done += h.Finished

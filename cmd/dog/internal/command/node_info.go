@@ -7,6 +7,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/listing"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/report"
 )
 
 // A spaceRow is how full a node is; its JSON form is fixed.
@@ -38,7 +39,7 @@ func nodeInfo(ctx context.Context, s *session) error {
 		var size uint64
 		size, row.Free, row.err = s.Space(ctx, s.nodes.Nodes[r.ID])
 		row.Size, row.Used = size, size-min(row.Free, size)
-		if room, err := s.Room(ctx, remote.Address(s.nodes.Nodes[r.ID])); err == nil { // C's daemons do not tell
+		if room, err := remote.Report[report.Space](ctx, s.Cluster, remote.Address(s.nodes.Nodes[r.ID])); err == nil { // C's daemons do not tell
 			row.Full = room.Full()
 		}
 		return row

@@ -10,6 +10,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/report"
 )
 
 // findNode returns the node that arg means: the number of one in the list of
@@ -98,7 +99,7 @@ func (s *session) warnOfFewCopies(ctx context.Context) {
 }
 
 func (s *session) listMaintenance(ctx context.Context) error {
-	h, err := s.Healing(ctx, "")
+	h, err := remote.Report[report.Healing](ctx, s.Cluster, "")
 	if err != nil {
 		return requestFailed(err)
 	}

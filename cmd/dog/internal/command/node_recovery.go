@@ -12,6 +12,7 @@ import (
 	"sheepdog/sheep/listing"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/report"
 	"sheepdog/sheep/size"
 )
 
@@ -30,7 +31,7 @@ type recoveryRow struct {
 
 	active  bool
 	err     error
-	healing proto.Healing
+	healing report.Healing
 }
 
 // nodeRecoveryInfo shows which nodes are in recovery.
@@ -63,7 +64,7 @@ func (s *session) recoveryRows(ctx context.Context) (rows []recoveryRow, status 
 		state, err := s.Recovery(ctx, remote.Address(s.nodes.Nodes[n.ID]))
 		r := recoveryRow{nodeRow: n, Finished: state.Finished, Total: state.Total, active: state.Active, err: err}
 		if r.active {
-			r.heal(s.Healing(ctx, remote.Address(s.nodes.Nodes[n.ID])))
+			r.heal(remote.Report[report.Healing](ctx, s.Cluster, remote.Address(s.nodes.Nodes[n.ID])))
 		}
 		return r
 	}) {
@@ -130,7 +131,7 @@ func (s *session) printRecovery(r recoveryRow) {
 }
 
 // heal takes note of what C Sheepdog does not tell.
-func (r *recoveryRow) heal(h proto.Healing, err error) {
+func (r *recoveryRow) heal(h report.Healing, err error) {
 	if err != nil {
 		return
 	}
@@ -145,11 +146,11 @@ func (r *recoveryRow) heal(h proto.Healing, err error) {
 
 // leastLeft returns how long it is until the first of the absent nodes is not
 // waited for any more.
-func leastLeft(h proto.Healing) time.Duration {
+func leastLeft(h report.Healing) time.Duration {
 	if h.Later == 0 || len(h.Absent) == 0 {
 		return 0
 	}
-	return slices.MinFunc(h.Absent, func(a, b proto.AbsentNode) int { return cmp.Compare(a.Left, b.Left) }).Left
+	return slices.MinFunc(h.Absent, func(a, b report.AbsentNode) int { return cmp.Compare(a.Left, b.Left) }).Left
 }
 
 // details returns what follows C's columns.
@@ -174,10 +175,10 @@ func (r *recoveryRow) details() string {
 }
 
 // waits reports whether there are objects that wait for absent nodes.
-func waits(h proto.Healing) bool { return h.Later > 0 && len(h.Absent) > 0 }
+func waits(h report.Healing) bool { return h.Later > 0 && len(h.Absent) > 0 }
 
 // waitText says what waits for absent nodes.
-func waitText(h proto.Healing) string {
+func waitText(h report.Healing) string {
 	var names []string
 	for _, a := range h.Absent {
 		names = append(names, a.Node.String())
@@ -197,7 +198,7 @@ func (s *session) followRecovery(ctx context.Context) error {
 		if err != nil {
 			return requestFailed(err)
 		}
-		if h, err := s.Healing(ctx, ""); err == nil && waits(h) && h.Finished+h.Later >= h.Total {
+		if h, err := remote.Report[report.Healing](ctx, s.Cluster, ""); err == nil && waits(h) && h.Finished+h.Later >= h.Total {
 			bar.finish()
 			s.print("%s\n", waitText(h))
 			return nil
@@ -240,7 +241,7 @@ type waitingRow struct {
 func nodeRecoveryWaiting(ctx context.Context, s *session) error {
 	type answer struct {
 		node nodeRow
-		list proto.WaitingList
+		list report.Waiting
 		err  error
 	}
 	rows := []waitingRow{}
@@ -249,7 +250,7 @@ func nodeRecoveryWaiting(ctx context.Context, s *session) error {
 		s.print("  Id   Object            Since                Reason\n")
 	}
 	for a := range remote.Ordered(slices.Values(s.nodeRows()), queryWidth, func(n nodeRow) answer {
-		list, err := s.Waiting(ctx, remote.Address(s.nodes.Nodes[n.ID]))
+		list, err := remote.Report[report.Waiting](ctx, s.Cluster, remote.Address(s.nodes.Nodes[n.ID]))
 		return answer{n, list, err}
 	}) {
 		if a.err != nil {

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/report"
 )
 
 // A slowRow is a request that has been in flight for long; its JSON form is
@@ -38,7 +38,7 @@ const slowPatience = 3 * time.Second
 func nodeSlow(ctx context.Context, s *session) error {
 	type answer struct {
 		node nodeRow
-		list proto.SlowList
+		list report.Slow
 		err  error
 	}
 	nodes := s.nodeRows()
@@ -57,7 +57,7 @@ func nodeSlow(ctx context.Context, s *session) error {
 	for a := range remote.Ordered(slices.Values(nodes), queryWidth, func(n nodeRow) answer {
 		ctx, cancel := context.WithTimeoutCause(ctx, slowPatience, fmt.Errorf("no answer in %v", slowPatience))
 		defer cancel()
-		list, err := s.Slow(ctx, remote.Address(s.nodes.Nodes[n.ID]))
+		list, err := remote.Report[report.Slow](ctx, s.Cluster, remote.Address(s.nodes.Nodes[n.ID]))
 		return answer{n, list, err}
 	}) {
 		if a.err != nil {
@@ -83,7 +83,7 @@ func nodeSlow(ctx context.Context, s *session) error {
 	return nil
 }
 
-func newSlowRow(n nodeRow, r proto.SlowRequest) slowRow {
+func newSlowRow(n nodeRow, r report.SlowRequest) slowRow {
 	row := slowRow{
 		nodeRow: n, Age: r.Age.Round(time.Millisecond).Seconds(), Op: r.Op, Object: r.ID.String(), VDI: r.ID.VDI().String(),
 		Name: r.Name, State: r.State, Waits: []string{}, Epoch: uint32(r.Epoch), Client: r.Client, GivenUp: r.GivenUp,
@@ -107,7 +107,7 @@ func (s *session) showSlow(rows []slowRow, all bool) error {
 		}
 		return nil
 	case len(rows) == 0 && all:
-		s.print("No request has been in flight for more than %v.\n", proto.SlowAge)
+		s.print("No request has been in flight for more than %v.\n", report.SlowAge)
 		return nil
 	case len(rows) == 0:
 		return nil

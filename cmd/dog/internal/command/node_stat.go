@@ -6,6 +6,7 @@ import (
 
 	"sheepdog/sheep/listing"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/report"
 )
 
 // A statReport is the JSON form of node stat.
@@ -21,7 +22,7 @@ func nodeStat(ctx context.Context, s *session) error {
 		return statFailed(err)
 	}
 	now := listing.NewStats(st)
-	report, err := s.Scrub(ctx, "")
+	report, err := remote.Report[report.Scrub](ctx, s.Cluster, "")
 	known := err == nil // by our daemons
 	if s.opts.json {
 		all := statReport{Stats: now}

@@ -5,6 +5,8 @@ import (
 	"strconv"
 
 	"sheepdog/sheep/proto"
+	"sheepdog/sheep/remote"
+	"sheepdog/sheep/report"
 	"sheepdog/sheep/size"
 )
 
@@ -15,7 +17,7 @@ func nodeGetThrottle(ctx context.Context, s *session) error {
 		return requestFailed(err)
 	}
 	s.print("max (%d), interval (%d)", t.Max, t.Interval)
-	if h, err := s.Healing(ctx, ""); err == nil && h.Limit > 0 {
+	if h, err := remote.Report[report.Healing](ctx, s.Cluster, ""); err == nil && h.Limit > 0 {
 		s.print(", rate (%d)", h.Limit)
 	}
 	s.print("\n")

@@ -8,23 +8,23 @@ import (
 
 	"sheepdog/cmd/dog/internal/fakesheep"
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/report"
 )
 
 // hanging returns a cluster with requests that hang on nodes 0 and 2.
 func hanging() *fakesheep.Cluster {
 	c := fakesheep.Formatted(3, 2, 0)
 	peer := []netip.AddrPort{netip.MustParseAddrPort("127.0.0.1:7001")}
-	c.Slow(0, proto.SlowRequest{
+	c.Slow(0, report.SlowRequest{
 		ID: sheep.DataObject(0x7c2b25, 3), Age: 2340 * time.Millisecond, Epoch: 4, Nodes: peer, Name: "disk", Op: "write",
 		State: "peer", Client: "nbd unix",
 	})
 	c.Slow(2,
-		proto.SlowRequest{
+		report.SlowRequest{
 			ID: sheep.DataObject(0x7c2b25, 3), Age: 70 * time.Second, Epoch: 4, Name: "disk", Op: "read", State: "epoch",
 			Client: "native 10.0.0.9:1234", Reason: "connection refused:\nask again",
 		},
-		proto.SlowRequest{ID: sheep.InodeObject(5), Age: time.Second, Op: "flush", State: "owner", Client: "-", GivenUp: true})
+		report.SlowRequest{ID: sheep.InodeObject(5), Age: time.Second, Op: "flush", State: "owner", Client: "-", GivenUp: true})
 	return c
 }
 

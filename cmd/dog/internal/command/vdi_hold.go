@@ -7,6 +7,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/report"
 )
 
 // holdPause is how long hold waits before it looks again whether another command has
@@ -69,7 +70,7 @@ func (s *session) lockState(ctx context.Context, name string, v remote.Version) 
 }
 
 // inUse returns the failure of a command about a VDI that a client has open.
-func (s *session) inUse(name string, state proto.VDIState, status proto.VDIStatus) error {
+func (s *session) inUse(name string, state proto.VDIState, status report.VDIStatus) error {
 	who := ownerText(state.Lock)
 	if len(status.Holders) > 0 {
 		h := status.Holders[0]

@@ -8,6 +8,7 @@ import (
 	"sheepdog/sheep/listing"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/report"
 )
 
 // A vdiRow is a VDI of the JSON listing, which is fixed. What only our daemons
@@ -20,8 +21,8 @@ type vdiRow struct {
 
 // vdiRows adds to rows what the cluster's log says of the VDIs.
 func (s *session) vdiRows(ctx context.Context, rows []listing.VDI) []vdiRow {
-	list, err := s.Statuses(ctx)
-	known := make(map[string]proto.VDIStatus)
+	list, err := remote.Report[report.VDIs](ctx, s.Cluster, "")
+	known := make(map[string]report.VDIStatus)
 	for _, v := range list.VDIs {
 		known[v.VDI.String()] = v
 	}

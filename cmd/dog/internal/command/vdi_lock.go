@@ -10,6 +10,7 @@ import (
 	"sheepdog/sheep/listing"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/report"
 )
 
 // A lockRow is one lock of a listing; its JSON form is fixed.
@@ -36,7 +37,7 @@ type holderRow struct {
 }
 
 // newHolder returns the row of one of the nodes that have a lock. Status may be nil.
-func newHolder(n sheep.Node, status *proto.VDIStatus) holderRow {
+func newHolder(n sheep.Node, status *report.VDIStatus) holderRow {
 	row := holderRow{Node: n.String()}
 	if status == nil {
 		return row
@@ -45,7 +46,7 @@ func newHolder(n sheep.Node, status *proto.VDIStatus) holderRow {
 		if h.Node != n.Addr {
 			continue
 		}
-		if row.Bound = status.Bits&proto.VDIBound != 0; h.Client != (sheep.Client{}) {
+		if row.Bound = status.Bound; h.Client != (sheep.Client{}) {
 			row.Client = h.Client.String()
 		}
 		if h.Since != 0 {
@@ -135,9 +136,9 @@ func (s *session) locks(ctx context.Context) ([]lockRow, error) {
 	if err != nil {
 		return nil, failed(err, "Failed to get VDI state")
 	}
-	status := make(map[sheep.VDIID]*proto.VDIStatus)
+	status := make(map[sheep.VDIID]*report.VDIStatus)
 	if s.opts.verbose || s.opts.json { // the others show what C Sheepdog knows
-		list, err := s.Statuses(ctx)
+		list, err := remote.Report[report.VDIs](ctx, s.Cluster, "")
 		if err != nil && s.opts.verbose {
 			return nil, requestFailed(err)
 		}

@@ -11,6 +11,7 @@ import (
 	"sheepdog/sheep/placement"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/report"
 )
 
 // objectIndexes is how many data objects a VDI may have, plain or hyper.
@@ -94,7 +95,7 @@ type ownership struct {
 	Generation uint64 `json:"generation"` // of the ownership; it grows with each change
 }
 
-func newOwnership(v proto.VDIStatus) *ownership {
+func newOwnership(v report.VDIStatus) *ownership {
 	o := &ownership{Generation: uint64(v.Generation)}
 	if v.Owner.IsValid() {
 		o.Owner = sheep.FormatAddr(v.Owner)

@@ -25,6 +25,7 @@ import (
 	"sheepdog/sheep/placement"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/report"
 )
 
 // FirstPort is the port of the first node.
@@ -62,7 +63,7 @@ type node struct {
 	free    uint64                         // of the disk
 	down    bool
 	recover proto.RecoveryState
-	slow    []proto.SlowRequest
+	slow    []report.SlowRequest
 }
 
 // Start is the time at which the clock of a Cluster starts.
@@ -128,7 +129,7 @@ func (c *Cluster) Recovering(i int, state proto.RecoveryState) {
 }
 
 // Slow says which requests have been in flight on node i for long.
-func (c *Cluster) Slow(i int, requests ...proto.SlowRequest) {
+func (c *Cluster) Slow(i int, requests ...report.SlowRequest) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.nodes[i].slow = requests

@@ -2,16 +2,17 @@ package fakesheep
 
 import (
 	"bytes"
+	"context"
 	"crypto/sha1"
 	"encoding/binary"
 	"maps"
-	"net/netip"
 	"slices"
 	"time"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/placement"
 	"sheepdog/sheep/proto"
+	"sheepdog/sheep/report"
 )
 
 type reply = [28]byte
@@ -99,30 +100,8 @@ func (c *Cluster) admin(n *node, h proto.Header, data []byte) (reply, []byte, pr
 		return reply{}, proto.Stat{GatewayActive: 1, GatewayTotal: 20, GatewayReads: 3, GatewayWrites: 4, GatewayRx: 4 << 20}.Append(nil), 0
 	case proto.OpStatRecovery:
 		return reply{}, n.recover.Append(nil), 0
-	case proto.OpGetHealing, proto.OpSetHealDelay, proto.OpMaintainNode, proto.OpDrainNode, proto.OpSetHealRate:
-		return c.heal(n, h, data)
-	case proto.OpGetMembers:
-		if len(c.nodes) < 2 {
-			return reply{}, nil, proto.ResultNotSupported
-		}
-		if c.Lost {
-			return reply{}, proto.AppendPeerStates(nil, []proto.PeerState{{Node: n.Node}}), 0
-		}
-		if c.Alone {
-			return reply{}, proto.AppendPeerStates(nil, c.alone()), 0
-		}
-		return reply{}, proto.AppendPeerStates(nil, []proto.PeerState{
-			{Node: sheep.Node{Addr: netip.MustParseAddrPort("127.0.0.1:7909")}, Silent: time.Hour, Bits: proto.PeerVoter | proto.PeerSuspect},
-			{Node: c.nodes[1].Node, Silent: 1600 * time.Millisecond, Bits: proto.PeerMember | proto.PeerSuspect},
-			{Node: c.nodes[0].Node, Silent: 120 * time.Millisecond, Bits: proto.PeerMember | proto.PeerVoter | proto.PeerLeader},
-		}), 0
-	case proto.OpGetWaiting:
-		var w proto.WaitingList
-		if n.recover.Active {
-			w = proto.WaitingList{Total: 300, Objects: []proto.WaitingObject{
-				{ID: sheep.DataObject(0x7c2b25, 3), Since: 1700000000, Reason: "node 127.0.0.1:7009 is absent:\nask again"}}}
-		}
-		return reply{}, w.Append(nil), 0
+	case proto.OpSetHealDelay, proto.OpMaintainNode, proto.OpDrainNode, proto.OpSetHealRate:
+		return c.heal(h, data)
 	case proto.OpSetLocks:
 		c.info.Flags &^= proto.ClusterLock
 		if data[0] == 1 {
@@ -131,18 +110,11 @@ func (c *Cluster) admin(n *node, h proto.Header, data []byte) (reply, []byte, pr
 		return reply{}, nil, 0
 	case proto.OpGetTrash, proto.OpPurgeTrash:
 		return c.serveTrash(n, h, data)
-	case proto.OpGetVDIStatus, proto.OpSetDeadline:
-		return c.status(h, data)
-	case proto.OpGetSlow:
-		return reply{}, proto.SlowList{Total: uint32(len(n.slow)), Requests: n.slow}.Append(nil), 0
-	case proto.OpGetSpace:
-		return reply{}, proto.SpaceReport{Size: nodeSpace, Free: n.free, NearFull: nodeSpace / 20, Reserve: nodeSpace / 100}.Append(nil), 0
-	case proto.OpGetScrub:
-		began := uint64(c.now.Unix())
-		return reply{}, proto.ScrubReport{
-			Bits: proto.ScrubOn, Next: began + 3600,
-			Last: proto.ScrubPass{Began: began, Ended: began + 60, Objects: 10, Compared: 9, Differing: 2, Repaired: 1, Bytes: 9 << 22},
-		}.Append(nil), 0
+	case proto.OpSetDeadline:
+		return c.setDeadline(data)
+	case proto.OpGetReport:
+		answer, err := c.reports(n).Answer(context.Background(), h)
+		return reply{}, answer, proto.ResultOf(err)
 	case proto.OpGetRecovery:
 		return reply{}, c.throttle.Append(nil), 0
 	case proto.OpSetRecovery:
@@ -165,12 +137,12 @@ func (c *Cluster) admin(n *node, h proto.Header, data []byte) (reply, []byte, pr
 }
 
 // alone returns the nodes as the first one sees them that reaches no other.
-func (c *Cluster) alone() []proto.PeerState {
-	var peers []proto.PeerState
+func (c *Cluster) alone() []report.Peer {
+	var peers []report.Peer
 	for i, n := range c.nodes {
-		p := proto.PeerState{Node: n.Node, Bits: proto.PeerMember | proto.PeerVoter}
+		p := report.Peer{Node: n.Node, Member: true, Voter: true}
 		if i > 0 {
-			p.Bits |= proto.PeerSuspect
+			p.Suspect = true
 		}
 		peers = append(peers, p)
 	}

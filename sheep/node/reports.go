@@ -1,0 +1,182 @@
+package node
+
+import (
+	"context"
+	"net/netip"
+	"strings"
+	"time"
+
+	"sheepdog/sheep"
+	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/proto"
+	"sheepdog/sheep/report"
+)
+
+// reports returns what this node tells its operators.
+func (n *node) reports() report.Table {
+	t := make(report.Table)
+	report.Add(t, n.members)
+	report.Add(t, n.slow)
+	report.Add(t, whileServing(n, n.healing))
+	report.Add(t, whileServing(n, n.waiting))
+	report.Add(t, whileServing(n, n.damage))
+	report.Add(t, whileServing(n, n.space))
+	report.Add(t, whileServing(n, n.scrubState))
+	report.Add(t, whileServing(n, n.vdis))
+	return t
+}
+
+// whileServing refuses a report while the cluster waits for its format or its members.
+// An empty report would then read as good news.
+func whileServing[R report.Report](n *node, source report.Source[R]) report.Source[R] {
+	return func(ctx context.Context, only sheep.VDIID) (none R, err error) {
+		if err := n.cluster.View().Serving(); err != nil {
+			return none, err
+		}
+		return source(ctx, only)
+	}
+}
+
+// membersTimeout bounds the wait for the leader's list of members.
+const membersTimeout = 5 * time.Second
+
+func (n *node) members(ctx context.Context, _ sheep.VDIID) (report.Members, error) {
+	ctx, cancel := context.WithTimeout(ctx, membersTimeout)
+	defer cancel()
+	peers, err := n.cluster.Peers(ctx)
+	if err != nil {
+		return nil, err
+	}
+	view := n.cluster.View()
+	var members report.Members
+	for _, p := range peers {
+		members = append(members, describePeer(view, p))
+	}
+	return members, nil
+}
+
+func describePeer(view *cluster.View, p cluster.Peer) report.Peer {
+	shown := report.Peer{Silent: p.Silent, Voter: p.Voter, Leader: p.Leader, Suspect: p.Suspect}
+	if m, ok := view.Member(p.Member); ok {
+		shown.Node, shown.Member = m.Node, true
+	} else if addr, err := netip.ParseAddrPort(p.Addr); err == nil {
+		shown.Node.Addr = addr
+	}
+	return shown
+}
+
+func (n *node) slow(context.Context, sheep.VDIID) (report.Slow, error) {
+	all := n.flights.Slow(report.SlowAge)
+	list := report.Slow{Total: uint32(len(all))}
+	for _, r := range all[:min(len(all), report.MaxSlow)] {
+		shown := report.SlowRequest{
+			ID: r.ID, Age: r.Age, Epoch: r.Epoch, GivenUp: r.GivenUp, Op: r.Op.String(), State: r.State.String(), Client: r.Client.String(),
+		}
+		if vdi, ok := n.cluster.VDI(r.ID.VDI()); ok {
+			shown.Name = vdi.Name
+		}
+		for _, n := range r.Nodes {
+			shown.Nodes = append(shown.Nodes, n.Addr)
+		}
+		if r.Reason != nil {
+			shown.Reason = r.Reason.Error()
+		}
+		list.Requests = append(list.Requests, shown)
+	}
+	return list, nil
+}
+
+func (n *node) healing(context.Context, sheep.VDIID) (report.Healing, error) {
+	p, view := n.recovery.Progress(), n.cluster.View()
+	h := report.Healing{
+		Epoch: view.Epoch, Finished: p.Finished, Total: p.Total, Left: p.Left, Objects: p.Objects, Bytes: p.Bytes,
+		Rate: p.Rate, ETA: p.ETA, Later: p.Later, Delay: view.HealDelay, Limit: n.recovery.Throttle().Rate,
+		Active: p.Running, Disabled: view.RecoveryDisabled, Complete: view.Complete(),
+	}
+	for _, a := range n.recovery.Awaited() {
+		h.Absent = append(h.Absent, report.AbsentNode{Node: a.Node, Since: a.Since.Unix(), Left: a.Left, Maintained: a.Maintained})
+	}
+	for _, m := range view.Maintenance {
+		shown := report.MaintainedNode{Node: m.Node}
+		if !m.Until.IsZero() {
+			shown.Until = m.Until.Unix()
+		}
+		h.Maintained = append(h.Maintained, shown)
+	}
+	h.Drained = view.Drained
+	return h, nil
+}
+
+func (n *node) waiting(context.Context, sheep.VDIID) (report.Waiting, error) {
+	all := n.recovery.Waiting()
+	list := report.Waiting{Total: uint32(len(all))}
+	for _, w := range all[:min(len(all), report.MaxWaiting)] {
+		reason := strings.TrimSuffix(w.Err.Error(), ": "+sheep.ErrAgain.Error()) // which is for sheep
+		list.Objects = append(list.Objects, report.WaitingObject{ID: w.ID, Since: w.Since.Unix(), Reason: reason})
+	}
+	return list, nil
+}
+
+func (n *node) damage(context.Context, sheep.VDIID) (report.Damage, error) {
+	all := n.recovery.Damage()
+	return report.Damage{
+		Total: uint64(len(all)), Plans: uint64(n.cluster.OpenPlans()), Objects: all[:min(len(all), report.MaxDamaged)],
+	}, nil
+}
+
+func (n *node) space(context.Context, sheep.VDIID) (report.Space, error) {
+	if view := n.cluster.View(); view.Self < 0 || view.Nodes[view.Self].VNodes == 0 {
+		return report.Space{}, nil
+	}
+	r, err := n.store.Room()
+	return report.Space{Size: r.Size, Free: r.Free, NearFull: r.NearFull, Reserve: r.Reserve}, err
+}
+
+func (n *node) scrubState(context.Context, sheep.VDIID) (report.Scrub, error) {
+	return n.scrub.Report(), nil
+}
+
+func (n *node) vdis(_ context.Context, only sheep.VDIID) (report.VDIs, error) {
+	view := n.cluster.View()
+	list := report.VDIs{Deadline: view.Deadline}
+	if only != 0 {
+		list.VDIs = []report.VDIStatus{n.vdiStatus(view, only)}
+		return list, nil
+	}
+	for _, v := range n.cluster.VDIs() {
+		if s := n.vdiStatus(view, v.ID); s.Generation != 0 || len(s.Holders) > 0 || s.Deadline != proto.AsCluster {
+			list.VDIs = append(list.VDIs, s)
+		}
+	}
+	return list, nil
+}
+
+// vdiStatus returns what the log says of a VDI.
+func (n *node) vdiStatus(view *cluster.View, id sheep.VDIID) report.VDIStatus {
+	s := report.VDIStatus{VDI: id, Deadline: proto.AsCluster}
+	if own, ok := n.cluster.Owner(id); ok {
+		s.Owner, s.Generation = own.Node.Addr, own.Generation
+		s.Draining = own.Draining
+		s.Frozen = own.Plan
+	}
+	if limit, ok := view.VDIDeadlines[id]; ok {
+		s.Deadline = limit
+	}
+	lock := n.cluster.LockOf(id)
+	s.Bound = lock.Life != 0
+	if lock.State == sheep.Exclusive {
+		s.Holders = append(s.Holders, lockHolder(lock.Owner, lock.Holder))
+	}
+	for _, p := range lock.Participants {
+		s.Holders = append(s.Holders, lockHolder(p.Node, p.Holder))
+	}
+	return s
+}
+
+func lockHolder(n sheep.Node, h sheep.Holder) report.LockHolder {
+	shown := report.LockHolder{Node: n.Addr, Client: h.Client}
+	if !h.Since.IsZero() {
+		shown.Since = h.Since.UnixNano()
+	}
+	return shown
+}

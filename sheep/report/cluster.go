@@ -1,0 +1,51 @@
+package report
+
+import (
+	"net/netip"
+	"time"
+
+	"sheepdog/sheep"
+)
+
+// Members reports the nodes of the cluster as its leader sees them.
+type Members []Peer
+
+func (Members) name() string { return "members" }
+
+// A Peer is what the leader knows of one node.
+type Peer struct {
+	Node    sheep.Node    `json:"node"`   // of a node that is no member, only the address of its cluster traffic
+	Silent  time.Duration `json:"silent"` // since the last contact
+	Member  bool          `json:"member"`
+	Voter   bool          `json:"voter"`
+	Leader  bool          `json:"leader"`
+	Suspect bool          `json:"suspect"` // the last contact is too long ago
+}
+
+// VDIs reports what the cluster log says of one VDI, or of all VDIs that have an owner, a
+// lock or their own deadline.
+type VDIs struct {
+	Deadline time.Duration `json:"deadline"` // of the cluster; 0 is for ever
+	VDIs     []VDIStatus   `json:"vdis"`
+}
+
+func (VDIs) name() string { return "vdis" }
+
+// A VDIStatus says who uses a VDI.
+type VDIStatus struct {
+	VDI        sheep.VDIID      `json:"vdi"`
+	Owner      netip.AddrPort   `json:"owner"` // zero if nobody owns the VDI
+	Generation sheep.Generation `json:"generation"`
+	Draining   bool             `json:"draining"` // the former owner has not finished, and nobody may write
+	Frozen     bool             `json:"frozen"`   // the owner runs an operation on the VDI, such as a snapshot
+	Deadline   time.Duration    `json:"deadline"` // 0 is for ever, proto.AsCluster that of the cluster
+	Holders    []LockHolder     `json:"holders"`
+	Bound      bool             `json:"bound"` // the lock ends with its client
+}
+
+// A LockHolder is a gateway that has a lock, or shares it.
+type LockHolder struct {
+	Node   netip.AddrPort `json:"node"`
+	Since  int64          `json:"since"` // nanoseconds since 1970; 0 if not known
+	Client sheep.Client   `json:"client"`
+}

@@ -1,0 +1,65 @@
+package report
+
+import (
+	"time"
+
+	"sheepdog/sheep"
+)
+
+// Space reports how full the disk of a node is, in bytes.
+type Space struct {
+	Size     uint64 `json:"size"` // of the disk; 0 if the node stores nothing
+	Free     uint64 `json:"free"`
+	NearFull uint64 `json:"near_full"` // with less free, recovery brings no more copies
+	Reserve  uint64 `json:"reserve"`   // with less free, writes that need space are refused
+}
+
+func (Space) name() string { return "space" }
+
+// Full says in words how full the disk is: "full", "near full", or nothing.
+func (s Space) Full() string {
+	switch {
+	case s.Size == 0:
+	case s.Free < s.Reserve:
+		return "full"
+	case s.Free < s.NearFull:
+		return "near full"
+	}
+	return ""
+}
+
+// MaxScrubLeft bounds the objects that a Scrub report lists.
+const MaxScrubLeft = 256
+
+// Scrub reports what the background scrub of a node has found.
+type Scrub struct {
+	On      bool             `json:"on"`      // the node scrubs at all
+	Running bool             `json:"running"` // a pass is under way
+	Held    bool             `json:"held"`    // that pass waits for the end of a recovery, or for its hours
+	Next    uint64           `json:"next"`    // when the next pass is due, in seconds since 1970; 0 if one runs or none will
+	Last    ScrubPass        `json:"last"`    // the last finished pass, or zero
+	Now     ScrubPass        `json:"now"`     // the running pass, or zero
+	Left    []sheep.ObjectID `json:"left"`    // objects whose copies still differ
+}
+
+func (Scrub) name() string { return "scrub" }
+
+// A ScrubPass is what one pass of the background scrub has found.
+type ScrubPass struct {
+	Began     uint64 `json:"began"`   // seconds since 1970
+	Ended     uint64 `json:"ended"`   // seconds since 1970; 0 while it runs
+	Objects   uint64 `json:"objects"` // to be compared, as counted at the beginning
+	Compared  uint64 `json:"compared"`
+	Differing uint64 `json:"differing"` // objects whose copies were not equal
+	Repaired  uint64 `json:"repaired"`  // of these
+	Bytes     uint64 `json:"bytes"`     // of the objects that were compared
+}
+
+// Left is the number of objects whose copies still differ.
+func (p ScrubPass) Left() uint64 { return p.Differing - min(p.Repaired, p.Differing) }
+
+// BeganAt returns when the pass began.
+func (p ScrubPass) BeganAt() time.Time { return time.Unix(int64(p.Began), 0) }
+
+// EndedAt returns when the pass ended.
+func (p ScrubPass) EndedAt() time.Time { return time.Unix(int64(p.Ended), 0) }
