@@ -246,10 +246,7 @@ func (r *Recoverer) settleBut(view *cluster.View, later []sheep.ObjectID) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.view.Epoch != view.Epoch || r.pending != 0 {
-		return
-	}
-	if _, some := r.outstandingLocked(view.Epoch, s.later); !some { // since
+	if r.table.CheckPass(view.Epoch, s.later) == nil {
 		r.rest.Store(s)
 	}
 }

@@ -72,7 +72,7 @@ func (r *Recoverer) unsettled(classes map[sheep.ObjectID]report.DamageClass) {
 			}
 		}
 	}
-	for id := range r.suspects {
+	for _, id := range r.table.Revoked() {
 		if r.holderLocked(id, r.view.Epoch) {
 			classes[id] = report.Unrepaired
 		}

@@ -6,12 +6,8 @@
 // the copies of all members when a request needs them, works through the rest
 // in the background, and says when this node is complete for the epoch.
 //
-// A copy is trusted if it was verified in this life of the daemon, or existed
-// when the node was last complete, and the node has been one of the object's
-// holders in every epoch since: then it has taken every write. When a member
-// leaves, a write of its may have reached some copies only; the objects that
-// the intent logs of the survivors name are therefore compared again before
-// they are served.
+// Package copies has the rules that say which copies are up to date. This package asks
+// the other members, moves the data, and records the results in that table.
 //
 // What the package promises: a copy never becomes trusted by existing, only by
 // being equal to the truth; and where an absent node may hold something newer,
@@ -30,6 +26,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/copies"
 	"sheepdog/sheep/placement"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/replica"
@@ -97,25 +94,15 @@ type Recoverer struct {
 	declared sheep.Epoch // the store and the cluster know that this node is complete for it; Run's own
 	purged   sheep.Epoch // surplus copies of this epoch are gone; Run's own
 
-	mu       sync.Mutex
-	view     *cluster.View                   // guarded by mu; nil before the first
-	complete sheep.Epoch                     // this node was complete for it in this life; 0 if never
-	claimed  sheep.Epoch                     // the store's durable word of the last life
-	past     sheep.Epoch                     // the newest epoch of lives before this one
-	first    sheep.Epoch                     // that this life has been a member in; 0 before
-	verified map[sheep.ObjectID]sheep.Epoch  // verified one by one since complete
-	suspects map[sheep.ObjectID]sheep.Epoch  // hot when a member left; the epoch they were current in
-	unequal  map[sheep.ObjectID]bool         // perhaps: hot when a life or a doubt began, and not verified since; true if it was so here
-	answered map[sheep.ObjectID]bool         // perhaps: changes in this epoch, by a copy that is not trusted any more
-	lacking  map[sheep.ObjectID]*lack        // to be fetched, in this epoch
-	missed   map[sheep.ObjectID]bool         // noted a write in this life, and were not verified since
-	bad      map[sheep.ObjectID]bool         // could not be read or written
-	away     map[sheep.StoreID]sighting      // the absent nodes of view
-	reread   map[sheep.ObjectID]time.Time    // when bad copies were read again
-	pending  sheep.Epoch                     // if not 0, a member left and the intents are not yet gathered; the epoch before
-	rings    map[sheep.Epoch]*placement.Ring // of the epochs looked at
-	members  map[sheep.Epoch][]sheep.Node    // likewise
-	changed  chan struct{}                   // closed and replaced when any of the above changes
+	mu      sync.Mutex
+	view    *cluster.View // guarded by mu; nil before the first
+	table   *copies.Table
+	past    sheep.Epoch                     // the newest epoch of lives before this one
+	first   sheep.Epoch                     // that this life has been a member in; 0 before
+	away    map[sheep.StoreID]sighting      // the absent nodes of view
+	rings   map[sheep.Epoch]*placement.Ring // of the epochs looked at
+	members map[sheep.Epoch][]sheep.Node    // likewise
+	changed chan struct{}                   // closed and replaced when any of the above changes
 }
 
 // New returns the judge of the copies that st has, which is the store of self. Run must be running for Verify to
@@ -132,24 +119,13 @@ func New(self sheep.Node, st *store.Store, rep *replica.Replica, peers Peers, c 
 	}
 	r := &Recoverer{
 		self: self.Addr, id: self.ID(), store: st, replica: rep, peers: peers, cluster: c, workers: cfg.Workers, failed: cfg.Failed, log: cfg.Log,
-		claimed:  st.Complete(),
-		past:     st.LatestEpoch(),
-		verified: make(map[sheep.ObjectID]sheep.Epoch),
-		suspects: make(map[sheep.ObjectID]sheep.Epoch),
-		unequal:  make(map[sheep.ObjectID]bool),
-		answered: make(map[sheep.ObjectID]bool),
-		lacking:  make(map[sheep.ObjectID]*lack),
-		missed:   make(map[sheep.ObjectID]bool),
-		touched:  newQueue(),
-		bad:      make(map[sheep.ObjectID]bool),
-		reread:   make(map[sheep.ObjectID]time.Time),
-		rings:    make(map[sheep.Epoch]*placement.Ring),
-		members:  make(map[sheep.Epoch][]sheep.Node),
-		changed:  make(chan struct{}),
+		past:    st.LatestEpoch(),
+		touched: newQueue(),
+		rings:   make(map[sheep.Epoch]*placement.Ring),
+		members: make(map[sheep.Epoch][]sheep.Node),
+		changed: make(chan struct{}),
 	}
-	for _, id := range st.Intents() { // which names others by the time at which they are compared
-		r.unequal[id] = true
-	}
+	r.table = copies.NewTable(r.holderLocked, st.Complete(), st.Intents())
 	return r
 }
 
@@ -165,14 +141,9 @@ func (r *Recoverer) Install(v *cluster.View) {
 		r.first = max(v.Epoch, r.past+1)
 	}
 	if old != nil && old.Epoch != v.Epoch {
-		clear(r.lacking)
-		clear(r.answered) // whatever was under way is made again in the new epoch
-		r.settled.Store(0)
-		r.rest.Store(nil)
-		if r.pending == 0 && anyLeft(old, v) {
-			r.pending = old.Epoch
-		}
+		r.leaveFastPath()
 	}
+	r.table.NewEpoch(v.Epoch, old != nil && old.Epoch != v.Epoch && anyLeft(old, v))
 	r.wake()
 }
 
@@ -181,20 +152,11 @@ func (r *Recoverer) Install(v *cluster.View) {
 func (r *Recoverer) Reset() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	clear(r.verified)
-	clear(r.suspects)
-	clear(r.unequal)
-	clear(r.answered)
-	clear(r.lacking)
-	clear(r.missed)
-	clear(r.bad)
-	clear(r.reread)
 	clear(r.rings)
 	clear(r.members)
-	r.complete, r.claimed, r.pending = 0, 0, 0
+	r.table = copies.NewTable(r.holderLocked, 0, nil)
 	r.past, r.first = 0, 0
-	r.settled.Store(0)
-	r.rest.Store(nil)
+	r.leaveFastPath()
 	r.waiting.clear()
 	r.wake()
 }
@@ -217,13 +179,7 @@ func (r *Recoverer) Trusted(ref sheep.Ref) bool {
 func (r *Recoverer) Unequal(vdi sheep.VDIID) []sheep.ObjectID {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	var ids []sheep.ObjectID
-	for id, here := range r.unequal {
-		if here && id.VDI() == vdi {
-			ids = append(ids, id)
-		}
-	}
-	return ids
+	return r.table.OwnIntents(vdi)
 }
 
 // State says what this node's copy of the object is worth.
@@ -234,15 +190,15 @@ func (r *Recoverer) Unequal(vdi sheep.VDIID) []sheep.ObjectID {
 func (r *Recoverer) State(id sheep.ObjectID) replica.State {
 	s := replica.State{ID: id, Hot: r.store.Hot(id)}
 	r.mu.Lock()
-	_, unequal := r.unequal[id]
-	s.Hot = s.Hot || unequal
-	if !r.missed[id] {
+	record := r.table.Record(id)
+	s.Hot = s.Hot || record.MayDiffer
+	if !record.Stale {
 		s.Member = r.first
 	}
 	var missing sheep.Epoch
 	if r.view != nil {
-		s.Trusted, s.Current = r.trustedLocked(id), r.currentLocked(id)
-		if !r.bad[id] && !r.missed[id] {
+		s.Trusted, s.Current = r.trustedLocked(id), r.table.AsOf(id)
+		if !record.Bad && !record.Stale {
 			missing = r.allUntilLocked(id)
 		}
 	}
@@ -255,7 +211,7 @@ func (r *Recoverer) State(id sheep.ObjectID) replica.State {
 	}
 	short := err == nil && info.Size < r.ref(id, 0).Size
 	r.mu.Lock()
-	s.Bad = s.Exists && (err != nil || short || r.bad[id] || r.store.Bad(id))
+	s.Bad = s.Exists && (err != nil || short || r.table.Record(id).Bad || r.store.Bad(id))
 	r.mu.Unlock()
 	s.Trusted = s.Trusted && !s.Bad
 	s.Current = max(s.Current, s.Written)
@@ -269,7 +225,7 @@ func (r *Recoverer) State(id sheep.ObjectID) replica.State {
 // left may be all that there is, whatever they missed. The caller holds r.mu.
 func (r *Recoverer) allUntilLocked(id sheep.ObjectID) sheep.Epoch {
 	healed := r.view.HealedEpoch
-	if healed == 0 || healed < r.view.ForcedEpoch || max(r.complete, r.claimed) < healed || !r.holderLocked(id, healed) {
+	if healed == 0 || healed < r.view.ForcedEpoch || r.table.Recorded() < healed || !r.holderLocked(id, healed) {
 		return 0
 	}
 	return healed
@@ -285,7 +241,7 @@ func (r *Recoverer) Replace(ref sheep.Ref, fn func() error) error {
 		return err
 	}
 	r.mu.Lock()
-	r.answered[ref.ID] = true // and not trusted if a member has just left
+	r.table.SetAnswered(ref.ID, true) // and not trusted if a member has just left
 	r.mu.Unlock()
 	r.markVerified(ref.ID, ref.Epoch)
 	return nil
@@ -295,112 +251,17 @@ func (r *Recoverer) Replace(ref sheep.Ref, fn func() error) error {
 func (r *Recoverer) markVerified(id sheep.ObjectID, e sheep.Epoch) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.view == nil || r.view.Epoch != e || r.pending != 0 {
+	if !r.table.MarkVerified(id, e) {
 		return
 	}
-	delete(r.lacking, id)
-	delete(r.missed, id)
-	r.verified[id] = e
-	delete(r.suspects, id)
-	delete(r.unequal, id)
-	delete(r.answered, id)
-	delete(r.bad, id)
-	delete(r.reread, id)
 	r.waiting.note(id, nil)
-	if r.complete == e && len(r.suspects) == 0 {
+	if r.table.AllUpToDate() {
 		r.settled.Store(uint32(e))
 	}
 }
 
-// trustedLocked reports whether the copy of id has taken every write since it
-// was last known to be current. The caller holds r.mu.
 func (r *Recoverer) trustedLocked(id sheep.ObjectID) bool {
-	if r.view == nil || r.pending != 0 {
-		return false
-	}
-	since, ok := r.sinceLocked(id)
-	return ok && r.heldLocked(id, since) == r.view.Epoch
-}
-
-// sinceLocked returns the epoch at which the copy of id was known to be current.
-func (r *Recoverer) sinceLocked(id sheep.ObjectID) (sheep.Epoch, bool) {
-	if e, ok := r.verified[id]; ok {
-		return e, true
-	}
-	if _, ok := r.suspects[id]; ok || r.complete == 0 {
-		return 0, false
-	}
-	return r.complete, true
-}
-
-// currentLocked returns the last epoch for which the copy of id, or its absence,
-// was known to be current, or 0.
-func (r *Recoverer) currentLocked(id sheep.ObjectID) sheep.Epoch {
-	if e, ok := r.suspects[id]; ok {
-		return e
-	}
-	if since, ok := r.sinceLocked(id); ok {
-		e := r.heldLocked(id, since)
-		if e < since {
-			return 0 // it was never this node's
-		}
-		if r.pending != 0 {
-			e = min(e, r.pending)
-		}
-		return e
-	}
-	if r.claimed != 0 && r.holderLocked(id, r.claimed) {
-		return r.claimed
-	}
-	return 0 // it was surplus then: nobody has said for which epoch it was current
-}
-
-// heldLocked returns the last epoch up to which this node has held id without
-// a gap, beginning at since; since-1 if not even then.
-func (r *Recoverer) heldLocked(id sheep.ObjectID, since sheep.Epoch) sheep.Epoch {
-	for e := since; e <= r.view.Epoch; e++ {
-		if !r.holderLocked(id, e) {
-			return e - 1
-		}
-	}
-	return r.view.Epoch
-}
-
-// holderLocked reports whether this node was to hold id in epoch e.
-func (r *Recoverer) holderLocked(id sheep.ObjectID, e sheep.Epoch) bool {
-	return r.placedLocked(id, e, r.id)
-}
-
-// placedLocked reports whether the node with the store was to hold id in epoch e,
-// whatever address it had.
-func (r *Recoverer) placedLocked(id sheep.ObjectID, e sheep.Epoch, store sheep.StoreID) bool {
-	ring, nodes := r.ringLocked(e)
-	if ring == nil {
-		return false
-	}
-	for _, i := range ring.Place(id, r.policy(id).Width()) {
-		if nodes[i].ID() == store {
-			return true
-		}
-	}
-	return false
-}
-
-// ringLocked returns the placement of epoch e, or nil if this node has no
-// record of it.
-func (r *Recoverer) ringLocked(e sheep.Epoch) (*placement.Ring, []sheep.Node) {
-	if e == r.view.Epoch {
-		return r.view.Ring, r.view.Nodes
-	}
-	if ring, ok := r.rings[e]; ok {
-		return ring, r.members[e]
-	}
-	nodes, _, err := r.store.Epoch(e)
-	if err != nil {
-		return nil, nil
-	}
-	r.rings[e], r.members[e] = placement.NewRing(nodes), nodes
-	return r.rings[e], nodes
+	return r.table.State(id) == copies.UpToDate
 }
 
 // policy returns how id is made redundant. An attribute belongs to a name, not
@@ -415,6 +276,12 @@ func (r *Recoverer) policy(id sheep.ObjectID) sheep.Policy {
 		return sheep.Replicated(1)
 	}
 	return p
+}
+
+// leaveFastPath makes every request consult the table. The caller holds r.mu.
+func (r *Recoverer) leaveFastPath() {
+	r.settled.Store(0)
+	r.rest.Store(nil)
 }
 
 // wake tells whoever waits that something changed. The caller holds r.mu.

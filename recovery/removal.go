@@ -107,8 +107,7 @@ func (r *Recoverer) purgeOne(view *cluster.View, id sheep.ObjectID) error {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	delete(r.missed, id)
-	delete(r.unequal, id)
+	r.table.MarkPurged(id)
 	return nil
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -167,16 +166,16 @@ func (r *Recoverer) fewestCopies() int {
 // left unequal are known and no longer trusted.
 func (r *Recoverer) gathered(ctx context.Context, view *cluster.View) error {
 	r.mu.Lock()
-	last := r.pending
+	due := r.table.AwaitsIntents()
 	r.mu.Unlock()
-	if last == 0 {
+	if !due {
 		return nil
 	}
-	hot, err := r.replica.Intents(ctx, view.Epoch) // when what was admitted before has been applied
+	own, err := r.replica.Intents(ctx, view.Epoch) // when what was admitted before has been applied
 	if err != nil {
 		return fmt.Errorf("intents of this node: %w", err)
 	}
-	here := len(hot)
+	var others []sheep.ObjectID
 	for _, n := range view.Nodes {
 		if n.Addr == r.self || !view.Stores(n) {
 			continue
@@ -185,25 +184,13 @@ func (r *Recoverer) gathered(ctx context.Context, view *cluster.View) error {
 		if err != nil {
 			return fmt.Errorf("intents of %v: %w", n, err)
 		}
-		hot = append(hot, ids...)
+		others = append(others, ids...)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.view.Epoch != view.Epoch || r.pending == 0 {
-		return nil
+	if r.table.MarkIntents(view.Epoch, own, others) {
+		r.wake()
 	}
-	r.pending = 0
-	for i, id := range hot {
-		current := min(r.currentLocked(id), last)
-		if current > 0 {
-			delete(r.verified, id)
-			r.suspects[id] = current
-		}
-		if current > 0 || r.holderLocked(id, view.Epoch) {
-			r.unequal[id] = r.unequal[id] || i < here
-		}
-	}
-	r.wake()
 	return nil
 }
 
@@ -231,7 +218,7 @@ func (r *Recoverer) wanted(ctx context.Context, view *cluster.View) ([]sheep.Obj
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	ids = slices.AppendSeq(ids, maps.Keys(r.suspects)) // nobody may have them any more
+	ids = append(ids, r.table.Revoked()...) // nobody may have them any more
 	slices.Sort(ids)
 	ids = slices.Compact(ids)
 	return slices.DeleteFunc(ids, func(id sheep.ObjectID) bool {
@@ -326,18 +313,10 @@ func (r *Recoverer) declareComplete(ctx context.Context, view *cluster.View) err
 		return fmt.Errorf("make recovered objects durable: %w", err)
 	}
 	r.mu.Lock()
-	if r.view.Epoch != view.Epoch || r.pending != 0 {
+	if err := r.table.MarkComplete(view.Epoch); err != nil {
 		r.mu.Unlock()
-		return sheep.ErrAgain
+		return err
 	}
-	if id, some := r.outstandingLocked(view.Epoch, nil); some { // since its turn
-		r.mu.Unlock()
-		return fmt.Errorf("the copy of object %v is not current: %w", id, sheep.ErrAgain)
-	}
-	r.complete, r.claimed = view.Epoch, view.Epoch
-	clear(r.verified)
-	clear(r.suspects)
-	maps.DeleteFunc(r.unequal, func(id sheep.ObjectID, _ bool) bool { return r.holderLocked(id, view.Epoch) })
 	r.forgetBefore(view.Epoch)
 	r.settled.Store(uint32(view.Epoch))
 	r.mu.Unlock()
@@ -351,15 +330,4 @@ func (r *Recoverer) declareComplete(ctx context.Context, view *cluster.View) err
 	}
 	r.declared = view.Epoch
 	return nil
-}
-
-// forgetBefore forgets the placements of older epochs, which decide nothing
-// once this node is complete. The caller holds r.mu.
-func (r *Recoverer) forgetBefore(e sheep.Epoch) {
-	for epoch := range r.rings {
-		if epoch < e {
-			delete(r.rings, epoch)
-			delete(r.members, epoch)
-		}
-	}
 }

@@ -189,7 +189,7 @@ func (n *node) build() {
 	n.disks = &diskHost{front: front, ops: n.ops, gateway: n.gateway, cluster: n.cluster}
 	d := server.NewDaemon(server.Parts{
 		Guard: front, Operations: n.ops, Cluster: n.cluster,
-		Store: n.store, Replica: n.replica, Copies: copies{n.replica}, Recovery: recoveryView{n.recovery},
+		Store: n.store, Replica: n.replica, Copies: copyStates{n.replica}, Recovery: recoveryView{n.recovery},
 		Owner: func(from sheep.Incarnation) server.Owner {
 			owned := n.gateway.Owned(from)
 			return ownedDisks{n.flights.NewDoor(owned), owned}

@@ -27,10 +27,10 @@ func (d directory) Defaults() vdi.Defaults {
 	}
 }
 
-// copies shows the replica's judgement of its copies on the wire.
-type copies struct{ *replica.Replica }
+// copyStates shows the replica's judgement of its copies on the wire.
+type copyStates struct{ *replica.Replica }
 
-func (c copies) States(ctx context.Context, e sheep.Epoch, ids []sheep.ObjectID) ([]proto.CopyState, error) {
+func (c copyStates) States(ctx context.Context, e sheep.Epoch, ids []sheep.ObjectID) ([]proto.CopyState, error) {
 	states, err := c.Replica.States(ctx, e, ids)
 	if err != nil {
 		return nil, err

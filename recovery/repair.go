@@ -1,0 +1,92 @@
+package recovery
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"sheepdog/sheep"
+)
+
+// Repair replaces this node's copy of the object by that of the node at from,
+// because somebody has compared them and found this one wrong. If the other is not known
+// to be current either, this one becomes what it is to be as ever, or the error says who
+// may have something newer.
+func (r *Recoverer) Repair(ctx context.Context, id sheep.ObjectID, from netip.AddrPort) error {
+	view, _ := r.current()
+	if view == nil {
+		return sheep.ErrWaitForJoin
+	}
+	i := slices.IndexFunc(view.Nodes, func(n sheep.Node) bool { return n.Addr == from })
+	if i < 0 || from == r.self {
+		return fmt.Errorf("repair object %v from %v: %w: not another member", id, sheep.FormatAddr(from), sheep.ErrInvalid)
+	}
+	if err := r.holds(r.ref(id, view.Epoch), view); err != nil {
+		return err // whoever has compared the copies may not know of the epoch yet
+	}
+	state, err := r.askState(ctx, view.Nodes[i], view, id)
+	switch {
+	case err != nil:
+		return err
+	case !state.Exists:
+		return fmt.Errorf("repair object %v from %v: %w", id, view.Nodes[i], sheep.ErrNoObject)
+	case !state.Trusted:
+		_, err := r.verify(ctx, id, view, true)
+		return err
+	}
+	defer r.locks.lock(id)()
+	r.mu.Lock()
+	r.distrustLocked(id)
+	r.mu.Unlock()
+	if err = r.recall(ctx, id, view); err == nil {
+		state, err = r.askState(ctx, view.Nodes[i], view, id)
+	}
+	switch {
+	case err != nil:
+	case !state.Trusted:
+		err = fmt.Errorf("repair object %v from %v, which is not certain any more: %w", id, view.Nodes[i], sheep.ErrAgain)
+	default:
+		err = r.fetch(ctx, source{view.Nodes[i], true}, view, id, state.Written)
+	}
+	if err != nil {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.wake() // recovery goes on with it
+		return err
+	}
+	r.markVerified(id, view.Epoch)
+	r.log.Warn("copy was wrong and has been replaced", "oid", id, "node", view.Nodes[i], "epoch", view.Epoch)
+	return nil
+}
+
+// Distrust says that the copy of id could not be read or written, or is missing.
+// Whoever wants it waits until it has been replaced by another node's.
+func (r *Recoverer) Distrust(id sheep.ObjectID) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.table.Record(id).Bad {
+		r.log.Error("a copy is missing, or cannot be read or written, and will be fetched from another node", "oid", id)
+	}
+	r.table.MarkBad(id)
+	r.leaveFastPath()
+	r.wake()
+}
+
+// Doubt says that a write may have reached the copy of id in part, or other
+// copies only. Whoever wants it waits until it has been compared with them.
+func (r *Recoverer) Doubt(id sheep.ObjectID) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.table.Record(id).Revoked {
+		r.distrustLocked(id)
+		r.wake()
+	}
+}
+
+// distrustLocked makes whoever wants the copy of id wait until it is verified.
+// The caller holds r.mu.
+func (r *Recoverer) distrustLocked(id sheep.ObjectID) {
+	r.leaveFastPath()
+	r.table.MarkUnverified(id)
+}

@@ -1,0 +1,147 @@
+package recovery
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"sheepdog/sheep"
+	"sheepdog/sheep/copies"
+	"sheepdog/sheep/store"
+)
+
+// missing reports whether this node has yet to fetch the object in the epoch of ref.
+func (r *Recoverer) missing(ref sheep.Ref) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.table.State(ref.ID) == copies.Missing && r.view.Epoch == ref.Epoch
+}
+
+// Note records that the other holders have changed n bytes at off, and queues the object
+// for a resync. It returns false if the write must wait for this copy instead.
+func (r *Recoverer) Note(ref sheep.Ref, off, n uint32) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.table.MarkDirty(ref.ID, ref.Epoch, copies.Range{Off: off, End: off + n}) {
+		return false
+	}
+	r.touched.add(ref.ID)
+	return true
+}
+
+// startResync reports whether writes may go on while this node fetches the object in epoch
+// e. They may not if the old copy was written in e: after a crash it would pass for one
+// that has them.
+func (r *Recoverer) startResync(id sheep.ObjectID, e sheep.Epoch) bool {
+	info, err := r.store.Stat(id)
+	exists := !errors.Is(err, sheep.ErrNoObject)
+	if exists && (err != nil || info.WriteEpoch >= e) {
+		return false
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.table.StartResync(id, e, exists)
+}
+
+func (r *Recoverer) clearDirty(id sheep.ObjectID) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.table.ClearDirty(id)
+}
+
+func (r *Recoverer) wasDirty(id sheep.ObjectID) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.table.WasDirty(id)
+}
+
+func (r *Recoverer) takeDirty(id sheep.ObjectID, e sheep.Epoch, last bool) ([]copies.Range, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.table.TakeDirty(id, e, last)
+}
+
+func (r *Recoverer) abortResync(id sheep.ObjectID) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.table.AbortResync(id)
+}
+
+// catchUp fetches the objects whose writes were noted: others have them, in fewer
+// copies than they should.
+func (r *Recoverer) catchUp(ctx context.Context) {
+	for {
+		id, err := r.touched.next(ctx)
+		if err != nil {
+			return
+		}
+		view, changed := r.current()
+		if r.holds(sheep.Ref{ID: id, Policy: r.policy(id)}, view) != nil {
+			continue // not in this epoch
+		}
+		if err := r.replica.Background(ctx, func() error {
+			_, err := r.verify(store.Unhurried(ctx), id, view, true)
+			return err
+		}); err == nil {
+			continue
+		}
+		r.touched.add(id)
+		select {
+		case <-changed:
+		case <-time.After(retryPass):
+		case <-ctx.Done():
+		}
+	}
+}
+
+// A queue is objects in the order in which they came, each once.
+type queue struct {
+	mu    sync.Mutex
+	order []sheep.ObjectID        // guarded by mu
+	in    map[sheep.ObjectID]bool // guarded by mu
+	ready chan struct{}           // has room for one: there may be some
+}
+
+func newQueue() *queue {
+	return &queue{in: make(map[sheep.ObjectID]bool), ready: make(chan struct{}, 1)}
+}
+
+func (q *queue) add(id sheep.ObjectID) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.in[id] {
+		return
+	}
+	q.in[id] = true
+	q.order = append(q.order, id)
+	select {
+	case q.ready <- struct{}{}:
+	default:
+	}
+}
+
+// next waits for the next object, or until ctx ends.
+func (q *queue) next(ctx context.Context) (sheep.ObjectID, error) {
+	for ctx.Err() == nil {
+		if id, ok := q.take(); ok {
+			return id, nil
+		}
+		select {
+		case <-q.ready:
+		case <-ctx.Done():
+		}
+	}
+	return 0, context.Cause(ctx)
+}
+
+func (q *queue) take() (id sheep.ObjectID, ok bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if len(q.order) == 0 {
+		return 0, false
+	}
+	id, q.order = q.order[0], q.order[1:]
+	delete(q.in, id)
+	return id, true
+}
