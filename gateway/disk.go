@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"sheepdog/gateway/flight"
+	"sheepdog/gateway/inflight"
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
 )
@@ -27,7 +27,7 @@ type disk struct {
 	locals    int               // of the requests in flight, those of this node's own clients
 	lastLocal time.Time         // when one of them ended last
 	leaving   bool              // a hand-over of own.Generation has been proposed
-	securing  bool              // Secure flushes it
+	flushing  bool              // FlushAfterDeparture flushes it
 	sent      *wave             // changes that are being forwarded
 	settling  []*wave           // of them, those that Settle waits for
 	heir      heir
@@ -69,15 +69,18 @@ func (g *Gateway) Ownership(vdi sheep.VDIID, old, now cluster.Ownership) {
 	}
 }
 
-// unheard has the next client that flushes be told, through whichever gateway, that
-// writes were lost, if lost says so: it is the error of a flush that no client waits
-// for. Until the log has that, flushes here go on to fail.
-func (g *Gateway) unheard(ctx context.Context, d *disk, lost error) {
+// requeueLossReport stores a write-loss error in the cluster log when no client waited for
+// the flush that found it. The next client flush, through any gateway, returns it. Until
+// the log has the record, every flush here fails.
+// requeueLossReport stores a write-loss error in the cluster log when no client waited for
+// the flush that found it. The next client flush, through any gateway, returns it. Until
+// the log has the record, every flush here fails.
+func (g *Gateway) requeueLossReport(ctx context.Context, d *disk, lost error) {
 	if !errors.Is(lost, sheep.ErrLostWrites) {
 		return
 	}
-	if err := g.cluster.RaiseDoubt(ctx, d.id); err == nil {
-		sheep.Told(lost)
+	if err := g.cluster.ReportLoss(ctx, d.id); err == nil {
+		sheep.Acked(lost)
 	} else if ctx.Err() == nil {
 		g.log.Error("cannot tell the cluster that writes were lost", "vdi", d.id, "err", err)
 	}
@@ -98,17 +101,20 @@ func (g *Gateway) FlushOwned(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// Secure flushes every VDI that this gateway owns, without waiting: a member has
-// left, perhaps with copies, and what the others have only in memory should not
-// depend on their luck. If writes are lost already the next client to flush is told.
-func (g *Gateway) Secure() {
+// FlushAfterDeparture starts a flush of every VDI that this gateway owns, and does not
+// wait for it. A member has left, so a second failure could destroy deferred writes. If
+// writes are lost already, the next client flush reports that.
+// FlushAfterDeparture starts a flush of every VDI that this gateway owns, and does not
+// wait for it. A member has left, so a second failure could destroy deferred writes. If
+// writes are lost already, the next client flush reports that.
+func (g *Gateway) FlushAfterDeparture() {
 	g.mu.Lock()
 	disks := slices.Collect(maps.Values(g.disks))
 	g.mu.Unlock()
 	for _, d := range disks {
 		d.mu.Lock()
-		flush := d.own.Owner == g.self && !d.securing
-		d.securing = d.securing || flush
+		flush := d.own.Owner == g.self && !d.flushing
+		d.flushing = d.flushing || flush
 		d.mu.Unlock()
 		if flush {
 			g.later(func(ctx context.Context) { g.secure(ctx, d) })
@@ -119,12 +125,12 @@ func (g *Gateway) Secure() {
 func (g *Gateway) secure(ctx context.Context, d *disk) {
 	err := g.below.Flush(ctx, d.id)
 	d.mu.Lock()
-	d.securing = false
+	d.flushing = false
 	d.mu.Unlock()
 	switch {
 	case errors.Is(err, sheep.ErrLostWrites):
 		g.log.Error("writes were lost with nodes that have left", "vdi", d.id, "err", err)
-		g.unheard(ctx, d, err)
+		g.requeueLossReport(ctx, d, err)
 	case err != nil && ctx.Err() == nil:
 		g.log.Warn("cannot flush a VDI after a node has left", "vdi", d.id, "err", err)
 	}
@@ -142,7 +148,7 @@ func (g *Gateway) disown(ctx context.Context, d *disk, own cluster.Ownership) er
 		}
 	}
 	err := g.below.Flush(ctx, d.id)
-	g.unheard(ctx, d, err)
+	g.requeueLossReport(ctx, d, err)
 	if err == nil && free {
 		err = g.cluster.Disown(ctx, d.id, own.Generation)
 	}
@@ -168,7 +174,7 @@ func (g *Gateway) drain(ctx context.Context, d *disk, mine sheep.Generation) {
 	}
 	if err := g.below.Flush(ctx, d.id); err != nil {
 		g.log.Error("cannot flush a VDI that is handed over", "vdi", d.id, "err", err)
-		g.unheard(ctx, d, err)
+		g.requeueLossReport(ctx, d, err)
 	}
 	if err := g.cluster.Drained(ctx, d.id, mine); err != nil && ctx.Err() == nil {
 		g.log.Error("cannot tell the cluster that a VDI is drained", "vdi", d.id, "err", err)
@@ -203,7 +209,7 @@ func (d *disk) admitWrite(ctx context.Context, g *Gateway, local bool) (admissio
 		case !local:
 			return admission{}, &sheep.NotOwnerError{VDI: d.id}
 		case own.Owner == 0:
-			flight.Of(ctx).Waits(flight.Log, 0, nil)
+			inflight.Of(ctx).Waits(inflight.Log, 0, nil)
 			if err := g.own(caller, d.id); err != nil {
 				return admission{}, fmt.Errorf("take the ownership of VDI %v: %w", d.id, err)
 			}
@@ -244,7 +250,7 @@ func (d *disk) admitRead(ctx context.Context, g *Gateway, local bool) (admission
 		case own.Owner == 0:
 			return admission{free: true, changed: changed}, nil
 		case own.Draining: // the gateway before may still have writes in flight
-			flight.Of(ctx).Waits(flight.HandOver, 0, nil)
+			inflight.Of(ctx).Waits(inflight.HandOver, 0, nil)
 			if err := d.waitChange(ctx, changed); err != nil {
 				return admission{}, err
 			}

@@ -26,7 +26,7 @@ import (
 	"sync"
 	"time"
 
-	"sheepdog/gateway/flight"
+	"sheepdog/gateway/inflight"
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
 )
@@ -37,9 +37,9 @@ type Cluster interface {
 	HandOver(ctx context.Context, vdi sheep.VDIID, g sheep.Generation, to sheep.Incarnation) error
 	Drained(ctx context.Context, vdi sheep.VDIID, g sheep.Generation) error
 	Disown(ctx context.Context, vdi sheep.VDIID, g sheep.Generation) error
-	DoubtAbout(vdi sheep.VDIID) cluster.Doubt
-	RaiseDoubt(ctx context.Context, vdi sheep.VDIID) error
-	SettleDoubt(ctx context.Context, vdi sheep.VDIID, d cluster.Doubt) error
+	PossibleLoss(vdi sheep.VDIID) cluster.WriteLoss
+	ReportLoss(ctx context.Context, vdi sheep.VDIID) error
+	AckLoss(ctx context.Context, vdi sheep.VDIID, d cluster.WriteLoss) error
 	Lease() error
 	VDI(id sheep.VDIID) (sheep.VDI, bool)
 	View() *cluster.View
@@ -157,7 +157,7 @@ func (g *Gateway) read(ctx context.Context, ref sheep.Ref, p []byte, off uint32,
 				return &sheep.NotOwnerError{VDI: d.id, Owner: a.remote}
 			}
 			if err = g.visit(ctx, d, false, a.remote); err == nil {
-				flight.Of(ctx).AsksOwner(a.remote)
+				inflight.Of(ctx).AsksOwner(a.remote)
 				err = g.owners.Read(ctx, a.remote, ref, p, off)
 			}
 			if transient(err) {
@@ -216,7 +216,7 @@ func (g *Gateway) Flush(ctx context.Context, vdi sheep.VDIID) error {
 			err = g.flush(ctx, d)
 			d.release(a)
 		case a.remote.Addr.IsValid():
-			flight.Of(ctx).AsksOwner(a.remote)
+			inflight.Of(ctx).AsksOwner(a.remote)
 			if err = g.owners.Flush(ctx, a.remote, vdi); transient(err) {
 				if err = d.waitChange(ctx, a.changed); err == nil {
 					continue
@@ -335,10 +335,10 @@ func (g *Gateway) copyOnWrite(ctx context.Context, ref sheep.Ref, w *sheep.Write
 	return g.below.Write(ctx, ref, &merged)
 }
 
-// flush flushes a VDI that this gateway owns or nobody does. What the log doubts is
+// flush flushes a VDI that this gateway owns or nobody does. A possible write loss is
 // settled when the client has been told.
 func (g *Gateway) flush(ctx context.Context, d *disk) error {
-	doubt := g.cluster.DoubtAbout(d.id)
+	doubt := g.cluster.PossibleLoss(d.id)
 	err := g.below.Flush(ctx, d.id)
 	if err != nil && !errors.Is(err, sheep.ErrLostWrites) {
 		return err
@@ -346,7 +346,7 @@ func (g *Gateway) flush(ctx context.Context, d *disk) error {
 	blind := func(forget func()) error {
 		return &sheep.LostWritesError{VDI: d.id, Why: "all nodes that held some deferred writes may be gone", Forget: forget}
 	}
-	if now := g.cluster.DoubtAbout(d.id); err == nil && now.Blind && now != doubt {
+	if now := g.cluster.PossibleLoss(d.id); err == nil && now.Unverifiable && now != doubt {
 		return blind(func() {}) // of losses that were found meanwhile; it may be about later writes, too
 	}
 	if doubt.Since == 0 {
@@ -354,7 +354,7 @@ func (g *Gateway) flush(ctx context.Context, d *disk) error {
 	}
 	settle := func() {
 		g.later(func(ctx context.Context) { // not before the answer: to tell twice is better than not at all
-			if err := g.cluster.SettleDoubt(ctx, d.id, doubt); err != nil && ctx.Err() == nil {
+			if err := g.cluster.AckLoss(ctx, d.id, doubt); err != nil && ctx.Err() == nil {
 				g.log.Error("cannot tell the cluster that a client knows of lost writes", "vdi", d.id, "err", err)
 			}
 		})
@@ -364,7 +364,7 @@ func (g *Gateway) flush(ctx context.Context, d *disk) error {
 	case ok:
 		forget := lost.Forget
 		lost.Forget = func() { forget(); settle() }
-	case doubt.Blind:
+	case doubt.Unverifiable:
 		err = blind(settle)
 	default:
 		settle() // the owner knows that nothing was lost

@@ -30,9 +30,9 @@ type testCluster struct {
 	owners map[sheep.VDIID]cluster.Ownership
 
 	snapshots map[sheep.VDIID]bool
-	doubt     cluster.Doubt // about any VDI
-	raising   chan struct{} // if not nil, doubts are raised when it is closed
-	storage   chan struct{} // if not nil, no node that stores data is there before it is closed
+	doubt     cluster.WriteLoss // about any VDI
+	raising   chan struct{}     // if not nil, doubts are raised when it is closed
+	storage   chan struct{}     // if not nil, no node that stores data is there before it is closed
 
 	changed time.Time                                                  // when data changed last, as the copies say
 	answers chan struct{}                                              // if not nil, they say so when it is closed
@@ -118,7 +118,7 @@ func (c *testCluster) wantFlush(t *testing.T, i int, want error) {
 	if !errors.Is(err, want) {
 		t.Errorf("flush through gateway %d: %v, want %v", i, err, want)
 	}
-	sheep.Told(err)
+	sheep.Acked(err)
 }
 
 // A member is the cluster as one gateway sees it, and its way to the others.
@@ -162,28 +162,28 @@ func (m member) Disown(_ context.Context, vdi sheep.VDIID, gen sheep.Generation)
 	return nil
 }
 
-func (m member) DoubtAbout(sheep.VDIID) cluster.Doubt {
+func (m member) PossibleLoss(sheep.VDIID) cluster.WriteLoss {
 	m.c.mu.Lock()
 	defer m.c.mu.Unlock()
 	return m.c.doubt
 }
 
-func (m member) RaiseDoubt(context.Context, sheep.VDIID) error {
+func (m member) ReportLoss(context.Context, sheep.VDIID) error {
 	if m.c.raising != nil {
 		<-m.c.raising
 	}
 	m.c.mu.Lock()
 	defer m.c.mu.Unlock()
 	m.c.index++
-	m.c.doubt = cluster.Doubt{Since: uint64(m.c.index), Blind: true}
+	m.c.doubt = cluster.WriteLoss{Since: uint64(m.c.index), Unverifiable: true}
 	return nil
 }
 
-func (m member) SettleDoubt(_ context.Context, _ sheep.VDIID, d cluster.Doubt) error {
+func (m member) AckLoss(_ context.Context, _ sheep.VDIID, d cluster.WriteLoss) error {
 	m.c.mu.Lock()
 	defer m.c.mu.Unlock()
 	if m.c.doubt == d {
-		m.c.doubt = cluster.Doubt{}
+		m.c.doubt = cluster.WriteLoss{}
 	}
 	return nil
 }
@@ -436,15 +436,15 @@ func TestWhatADrainHasLostIsToldThoughAnotherOwns(t *testing.T) {
 func TestADoubtIsToldUnlessTheOwnerKnowsBetter(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
-		doubt cluster.Doubt
+		doubt cluster.WriteLoss
 		fan   error
 		want  error
 		after uint64 // Since of the doubt that is left
 	}{
-		{"the owner has lost nothing", cluster.Doubt{Since: 9}, nil, nil, 0},
-		{"the owner has lost something", cluster.Doubt{Since: 9}, sheep.ErrLostWrites, sheep.ErrLostWrites, 0},
-		{"nobody knows", cluster.Doubt{Since: 9, Blind: true}, nil, sheep.ErrLostWrites, 0},
-		{"a flush that did not get through says nothing", cluster.Doubt{Since: 9, Blind: true}, sheep.ErrNetwork, sheep.ErrNetwork, 9},
+		{"the owner has lost nothing", cluster.WriteLoss{Since: 9}, nil, nil, 0},
+		{"the owner has lost something", cluster.WriteLoss{Since: 9}, sheep.ErrLostWrites, sheep.ErrLostWrites, 0},
+		{"nobody knows", cluster.WriteLoss{Since: 9, Unverifiable: true}, nil, sheep.ErrLostWrites, 0},
+		{"a flush that did not get through says nothing", cluster.WriteLoss{Since: 9, Unverifiable: true}, sheep.ErrNetwork, sheep.ErrNetwork, 9},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -464,17 +464,17 @@ func TestADoubtIsToldUnlessTheOwnerKnowsBetter(t *testing.T) {
 // TestWhatIsFoundLostDuringAFlushIsTold has another flush find losses and tell the log, which
 // nothing but the log knows of from then on.
 func TestWhatIsFoundLostDuringAFlushIsTold(t *testing.T) {
-	for _, before := range []cluster.Doubt{{}, {Since: 9}} {
+	for _, before := range []cluster.WriteLoss{{}, {Since: 9}} {
 		synctest.Test(t, func(t *testing.T) {
 			c := newTestCluster(t, 1)
 			c.doubt = before
 			c.store.Fail = func(string, sheep.ObjectID) error {
 				c.store.Fail = nil
-				return member{c: c}.RaiseDoubt(t.Context(), 0x7c2b25)
+				return member{c: c}.ReportLoss(t.Context(), 0x7c2b25)
 			}
 			c.wantFlush(t, 0, sheep.ErrLostWrites)
 			synctest.Wait()
-			if !c.doubt.Blind {
+			if !c.doubt.Unverifiable {
 				t.Errorf("after a doubt since %d: left with %+v", before.Since, c.doubt)
 			}
 		})
@@ -488,14 +488,14 @@ func TestWhatIsOwnedIsFlushedWhenANodeHasLeft(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, g := range c.gateways {
-			g.Secure()
+			g.FlushAfterDeparture()
 		}
 		synctest.Wait()
 		if n := c.store.Flushes(0x7c2b25); n != 1 {
 			t.Errorf("got %d flushes, want the owner's", n)
 		}
 		c.store.Fail = func(string, sheep.ObjectID) error { return sheep.ErrLostWrites }
-		c.gateways[0].Secure()
+		c.gateways[0].FlushAfterDeparture()
 		synctest.Wait()
 		c.store.Fail = nil
 		for _, want := range []error{sheep.ErrLostWrites, nil} {
@@ -522,7 +522,7 @@ func TestNoFlushSucceedsBeforeTheLogKnowsOfALoss(t *testing.T) {
 			return nil
 		}
 		c.raising = make(chan struct{})
-		c.gateways[0].Secure()
+		c.gateways[0].FlushAfterDeparture()
 		synctest.Wait()
 		if err := c.gateways[0].Flush(t.Context(), 0x7c2b25); !errors.Is(err, sheep.ErrLostWrites) {
 			t.Errorf("a flush while the log is told: %v", err)
@@ -556,7 +556,7 @@ func TestAGatewayThatLeavesGivesUpWhatItHasFlushed(t *testing.T) {
 		if err := c.gateways[0].FlushOwned(t.Context()); !errors.Is(err, sheep.ErrLostWrites) {
 			t.Errorf("got %v, want %v", err, sheep.ErrLostWrites)
 		}
-		if own := c.owner(); own.Owner != 1 || !c.doubt.Blind {
+		if own := c.owner(); own.Owner != 1 || !c.doubt.Unverifiable {
 			t.Errorf("owner %v, doubt %+v; want the next client told", own, c.doubt)
 		}
 	})

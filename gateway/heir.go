@@ -73,7 +73,7 @@ func (g *Gateway) inherit(ctx context.Context, d *disk, gen sheep.Generation) er
 // lastChange returns when data of a VDI changed last before generation gen, or later.
 // What a node does not tell may have been just now.
 func (g *Gateway) lastChange(ctx context.Context, vdi sheep.VDIID, gen sheep.Generation) (last time.Time) {
-	ctx, cancel := context.WithTimeout(ctx, settlePatience)
+	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
 	defer cancel()
 	var mu sync.Mutex
 	var wg sync.WaitGroup

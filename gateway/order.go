@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"sync"
 
-	"sheepdog/gateway/flight"
+	"sheepdog/gateway/inflight"
 	"sheepdog/sheep"
 )
 
@@ -15,30 +15,32 @@ import (
 // pass. The zero order is ready for use.
 type order struct {
 	mu    sync.Mutex
-	lines map[sheep.ObjectID]*line // guarded by mu; only objects with requests
-	spare *place                   // guarded by mu; places to be used again, linked by next
-	late  late                     // guarded by mu
+	locks map[sheep.ObjectID]*rangeLock // guarded by mu; only objects with requests
+	spare *waiter                       // guarded by mu; waiters to be used again, linked by next
+	late  late                          // guarded by mu
 }
 
-// A line is the requests to one object in the order in which they came.
-type line struct {
-	first, last *place
+// A rangeLock queues the requests to one object in the order of their arrival.
+// A rangeLock queues the requests to one object in the order of their arrival.
+type rangeLock struct {
+	first, last *waiter
 }
 
-// A place is one request in a line.
-type place struct {
+// A waiter is one request that holds a range of a rangeLock or waits for it.
+// A waiter is one request that holds a range of a rangeLock or waits for it.
+type waiter struct {
 	from, to   uint64 // the range, to excluded
 	write      bool
 	ahead      int           // earlier requests that must finish first; guarded by order.mu
 	ready      chan struct{} // receives once ahead has dropped to 0
-	prev, next *place
+	prev, next *waiter
 }
 
 // enter puts a request to the bytes [from, to) of id in line and returns when
 // its turn has come. Whoever has entered must leave. If the caller that ctx names
 // goes before, the request is out of line again. A write that comes too late, see late,
 // is refused.
-func (o *order) enter(ctx context.Context, id sheep.ObjectID, from, to uint64, write bool) (*place, error) {
+func (o *order) enter(ctx context.Context, id sheep.ObjectID, from, to uint64, write bool) (*waiter, error) {
 	o.mu.Lock()
 	if err := o.late.admit(ctx, id, write); err != nil {
 		o.mu.Unlock()
@@ -48,16 +50,16 @@ func (o *order) enter(ctx context.Context, id sheep.ObjectID, from, to uint64, w
 	if p != nil {
 		o.spare = p.next
 	} else {
-		p = &place{ready: make(chan struct{}, 1)}
+		p = &waiter{ready: make(chan struct{}, 1)}
 	}
 	p.from, p.to, p.write, p.ahead = from, to, write, 0
-	if o.lines == nil {
-		o.lines = make(map[sheep.ObjectID]*line)
+	if o.locks == nil {
+		o.locks = make(map[sheep.ObjectID]*rangeLock)
 	}
-	l := o.lines[id]
+	l := o.locks[id]
 	if l == nil {
-		l = new(line)
-		o.lines[id] = l
+		l = new(rangeLock)
+		o.locks[id] = l
 	}
 	for q := l.first; q != nil; q = q.next {
 		if p.conflicts(q) {
@@ -70,7 +72,7 @@ func (o *order) enter(ctx context.Context, id sheep.ObjectID, from, to uint64, w
 	if !wait {
 		return p, nil
 	}
-	flight.Of(ctx).Waits(flight.Line, 0, nil)
+	inflight.Of(ctx).Waits(inflight.Line, 0, nil)
 	caller := sheep.Caller(ctx)
 	select {
 	case <-p.ready:
@@ -83,7 +85,7 @@ func (o *order) enter(ctx context.Context, id sheep.ObjectID, from, to uint64, w
 
 // giveUp takes a request out of the line of id that waits for its turn, which may
 // just have come.
-func (o *order) giveUp(id sheep.ObjectID, p *place) {
+func (o *order) giveUp(id sheep.ObjectID, p *waiter) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if p.ahead == 0 {
@@ -93,15 +95,15 @@ func (o *order) giveUp(id sheep.ObjectID, p *place) {
 }
 
 // leave takes a finished request out of the line of id.
-func (o *order) leave(id sheep.ObjectID, p *place) {
+func (o *order) leave(id sheep.ObjectID, p *waiter) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.remove(id, p)
 }
 
 // remove takes a request out of the line of id. The caller holds mu.
-func (o *order) remove(id sheep.ObjectID, p *place) {
-	l := o.lines[id]
+func (o *order) remove(id sheep.ObjectID, p *waiter) {
+	l := o.locks[id]
 	for q := p.next; q != nil; q = q.next {
 		if q.conflicts(p) {
 			if q.ahead--; q.ahead == 0 {
@@ -111,17 +113,17 @@ func (o *order) remove(id sheep.ObjectID, p *place) {
 	}
 	l.remove(p)
 	if l.first == nil {
-		delete(o.lines, id)
+		delete(o.locks, id)
 	}
 	p.next = o.spare
 	o.spare = p
 }
 
-func (p *place) conflicts(q *place) bool {
+func (p *waiter) conflicts(q *waiter) bool {
 	return (p.write || q.write) && p.from < q.to && q.from < p.to
 }
 
-func (l *line) append(p *place) {
+func (l *rangeLock) append(p *waiter) {
 	p.prev, p.next = l.last, nil
 	if l.last != nil {
 		l.last.next = p
@@ -131,7 +133,7 @@ func (l *line) append(p *place) {
 	l.last = p
 }
 
-func (l *line) remove(p *place) {
+func (l *rangeLock) remove(p *waiter) {
 	if p.prev != nil {
 		p.prev.next = p.next
 	} else {

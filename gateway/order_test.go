@@ -31,7 +31,7 @@ func TestOverlappingRequestsWaitInOrder(t *testing.T) {
 				var o order
 				id := sheep.DataObject(1, 2)
 				p, _ := o.enter(t.Context(), id, tt.first[0], tt.first[1], tt.first[2] == 1)
-				entered := make(chan *place, 1)
+				entered := make(chan *waiter, 1)
 				go func() {
 					q, _ := o.enter(t.Context(), id, tt.second[0], tt.second[1], tt.second[2] == 1)
 					entered <- q
@@ -42,8 +42,8 @@ func TestOverlappingRequestsWaitInOrder(t *testing.T) {
 				}
 				o.leave(id, p)
 				o.leave(id, <-entered)
-				if len(o.lines) != 0 {
-					t.Errorf("%d lines are left behind", len(o.lines))
+				if len(o.locks) != 0 {
+					t.Errorf("%d lines are left behind", len(o.locks))
 				}
 			})
 		})
@@ -63,7 +63,7 @@ func TestWhoGoesWhileItWaitsIsOutOfLine(t *testing.T) {
 			left <- err
 		}()
 		synctest.Wait()
-		third := make(chan *place, 1)
+		third := make(chan *waiter, 1)
 		go func() {
 			p, _ := o.enter(t.Context(), id, 8, 16, true)
 			third <- p
@@ -75,8 +75,8 @@ func TestWhoGoesWhileItWaitsIsOutOfLine(t *testing.T) {
 		}
 		o.leave(id, <-third) // nobody is before it any more
 		o.leave(id, first)
-		if len(o.lines) != 0 {
-			t.Errorf("%d lines are left behind", len(o.lines))
+		if len(o.locks) != 0 {
+			t.Errorf("%d lines are left behind", len(o.locks))
 		}
 	})
 }

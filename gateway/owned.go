@@ -59,7 +59,7 @@ func (o Owned) Remove(ctx context.Context, ref sheep.Ref) error {
 func (o Owned) Flush(ctx context.Context, vdi sheep.VDIID) error {
 	return o.serve(ctx, vdi, func(d *disk, _ sheep.Generation) error {
 		err := o.g.flush(ctx, d)
-		o.g.unheard(ctx, d, err)
+		o.g.requeueLossReport(ctx, d, err)
 		return err
 	})
 }

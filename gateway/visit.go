@@ -7,12 +7,12 @@ import (
 	"sync"
 	"time"
 
-	"sheepdog/gateway/flight"
+	"sheepdog/gateway/inflight"
 	"sheepdog/sheep"
 )
 
-// settlePatience is how long a client that is new to a VDI waits for other gateways.
-const settlePatience = time.Second
+// settleTimeout is how long a client that is new to a VDI waits for other gateways.
+const settleTimeout = time.Second
 
 // visit has the owner of d know of the client that ctx names, if that is new to the
 // VDI, before its request is served. The owner is this gateway if it is the zero Node.
@@ -26,7 +26,7 @@ func (g *Gateway) visit(ctx context.Context, d *disk, change bool, owner sheep.N
 			g.welcome(ctx, d)
 			return nil
 		}
-		flight.Of(ctx).AsksOwner(owner)
+		inflight.Of(ctx).AsksOwner(owner)
 		return g.owners.Visit(caller, owner, d.id)
 	})
 	if err == nil && caller.Err() != nil {
@@ -43,7 +43,7 @@ func (g *Gateway) visit(ctx context.Context, d *disk, change bool, owner sheep.N
 // may be that gateway, also one that has yet to forward its first change.
 func (g *Gateway) welcome(ctx context.Context, d *disk) {
 	view, now := g.cluster.View(), time.Now()
-	ctx, cancel := context.WithTimeout(ctx, settlePatience)
+	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
 	for _, m := range view.Members {
@@ -107,7 +107,7 @@ func (g *Gateway) forward(ctx context.Context, d *disk, owner sheep.Node, send f
 	if err := g.visit(ctx, d, true, owner); err != nil {
 		return err
 	}
-	flight.Of(ctx).AsksOwner(owner)
+	inflight.Of(ctx).AsksOwner(owner)
 	d.mu.Lock()
 	w := d.sent
 	w.count++

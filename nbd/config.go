@@ -37,11 +37,11 @@ type Config struct {
 	// first request (30 s).
 	HandshakeTimeout time.Duration
 
-	// Patience is how long a client may neither accept any byte of a reply nor
+	// StallTimeout is how long a client may neither accept any byte of a reply nor
 	// send any of an announced payload before it is cut off (60 s). While others
 	// wait for memory, of which it has a sixteenth or more for payloads that it
 	// does not send, it is cut off after two seconds.
-	Patience time.Duration
+	StallTimeout time.Duration
 
 	// DrainTimeout is how long requests in flight and flushes may take when the
 	// server ends (30 s).
@@ -60,9 +60,9 @@ type Config struct {
 	// about to end.
 	CallContext func(ctx, client context.Context) context.Context
 
-	// Receipts returns what knows which replies the client at the other end of conn
+	// DeliveryTracker returns what knows which replies the client at the other end of conn
 	// has got. By default a reply that is handed to the socket counts as such.
-	Receipts func(conn net.Conn) Receipts
+	DeliveryTracker func(conn net.Conn) DeliveryTracker
 
 	Log *slog.Logger // nothing is logged by default
 }
@@ -95,7 +95,7 @@ func (cfg Config) withDefaults() Config {
 		}
 	}
 	or(&cfg.HandshakeTimeout, 30*time.Second)
-	or(&cfg.Patience, 60*time.Second)
+	or(&cfg.StallTimeout, 60*time.Second)
 	or(&cfg.DrainTimeout, 30*time.Second)
 	if cfg.MaxConns <= 0 {
 		cfg.MaxConns = 256
@@ -113,8 +113,8 @@ func (cfg Config) withDefaults() Config {
 		cfg.MaxInFlightConn = cfg.MaxInFlight / 2
 	}
 	cfg.MaxInFlightConn = min(max(cfg.MaxInFlightConn, largest), cfg.MaxInFlight)
-	if cfg.Receipts == nil {
-		cfg.Receipts = func(net.Conn) Receipts { return atOnce{} }
+	if cfg.DeliveryTracker == nil {
+		cfg.DeliveryTracker = func(net.Conn) DeliveryTracker { return atOnce{} }
 	}
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)

@@ -17,8 +17,8 @@ import (
 type conn struct {
 	srv  *Server
 	log  *slog.Logger
-	raw  net.Conn // as accepted
-	told Receipts // of replies that the device has to know of
+	raw  net.Conn        // as accepted
+	told DeliveryTracker // of replies that the device has to know of
 
 	// Owned by the goroutine that serves the connection.
 	nc         net.Conn // raw, or TLS over it
@@ -65,10 +65,10 @@ type conn struct {
 
 func newConn(s *Server, nc net.Conn) *conn {
 	c := &conn{
-		srv: s, raw: nc, told: s.cfg.Receipts(nc), nc: nc,
+		srv: s, raw: nc, told: s.cfg.DeliveryTracker(nc), nc: nc,
 		log: s.cfg.Log.With("client", clientName(nc)),
 	}
-	c.in = reader{src: nc, buf: make([]byte, handshakeBuffer), patience: s.cfg.Patience, deadline: c.limitRead}
+	c.in = reader{src: nc, buf: make([]byte, handshakeBuffer), timeout: s.cfg.StallTimeout, deadline: c.limitRead}
 	return c
 }
 

@@ -77,15 +77,15 @@ type Device interface {
 	Close() error
 }
 
-// A Teller is a Device whose Flush goes on to fail with what it has to say until
-// the client has heard it.
-type Teller interface {
-	// Told says that the client has got the answer that err was the reason for.
-	Told(err error)
+// An Acker is a Device whose Flush repeats an error until a client has received it.
+// An Acker is a Device whose Flush repeats an error until a client has received it.
+type Acker interface {
+	// Acked says that the client has got the answer that err was the reason for.
+	Acked(err error)
 }
 
-// Receipts know which replies a client has got.
-type Receipts interface {
+// A DeliveryTracker knows which replies a client has received.
+type DeliveryTracker interface {
 	// Expect notes that a reply is about to be sent. The caller calls sent, once, when
 	// it has been, or with an error if it never will be; got is called when the client
 	// has the reply, if ever.

@@ -47,8 +47,8 @@ func (r *request) run() {
 // tell has the device know when the client has got the reply, for which err is the
 // reason.
 func (r *request) tell(err error) {
-	if t, ok := r.c.dev.(Teller); ok {
-		r.once = r.c.told.Expect(func() { t.Told(err) })
+	if t, ok := r.c.dev.(Acker); ok {
+		r.once = r.c.told.Expect(func() { t.Acked(err) })
 	}
 }
 

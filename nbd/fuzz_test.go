@@ -17,7 +17,7 @@ func speak(t *testing.T, start, data []byte) {
 	l, m := newPipes(), newMemory(64<<10)
 	s := serveAt(t, exports{"a": m}, nbd.Config{
 		MaxRequest: 64 << 10, MaxInFlight: 1 << 20,
-		HandshakeTimeout: 5 * time.Second, Patience: 5 * time.Second,
+		HandshakeTimeout: 5 * time.Second, StallTimeout: 5 * time.Second,
 	}, l)
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)

@@ -270,7 +270,7 @@ func TestADeviceLearnsWhenTheClientHasHeardOfItsFailure(t *testing.T) {
 			m := newMemory(1 << 20)
 			m.set("flush", syscall.EIO)
 			c := serve(t, exports{"a": m}, nbd.Config{
-				Receipts: func(conn net.Conn) nbd.Receipts { return wire.NewReceipts(conn) },
+				DeliveryTracker: func(conn net.Conn) nbd.DeliveryTracker { return wire.NewDeliveryTracker(conn) },
 			}).open(t, "a", simple)
 			c.request(cmdFlush, 0, 0, 0)
 			test.client(c)
@@ -296,7 +296,7 @@ func TestStuckClientIsCutOff(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				l, m := newPipes(), newMemory(1<<20)
-				s := serveAt(t, exports{"a": m}, nbd.Config{Patience: 9 * time.Second}, l)
+				s := serveAt(t, exports{"a": m}, nbd.Config{StallTimeout: 9 * time.Second}, l)
 				c := l.dial(t)
 				c.choose("a")
 				start := time.Now()

@@ -161,12 +161,12 @@ func TestSlowReaderHoldsOnlyItsShare(t *testing.T) {
 }
 
 // TestSilentWritersGiveWay has many clients announce large payloads and send
-// nothing. The requests of another client are answered long before the patience
+// nothing. The requests of another client are answered long before the timeout
 // with those is over, large ones too.
 func TestSilentWritersGiveWay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newPipes()
-		s := serveAt(t, exports{"a": newMemory(4 << 20)}, nbd.Config{MaxRequest: 1 << 20, MaxInFlight: 8 << 20, Patience: time.Hour}, l)
+		s := serveAt(t, exports{"a": newMemory(4 << 20)}, nbd.Config{MaxRequest: 1 << 20, MaxInFlight: 8 << 20, StallTimeout: time.Hour}, l)
 		for range 30 {
 			hog := l.dial(t)
 			hog.choose("a")

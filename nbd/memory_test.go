@@ -176,7 +176,7 @@ func (m *memory) Flush(ctx context.Context) error {
 	return nil
 }
 
-func (m *memory) Told(err error) { m.told.Add(1) }
+func (m *memory) Acked(err error) { m.told.Add(1) }
 
 func (m *memory) Close() error {
 	m.mu.RLock()

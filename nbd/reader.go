@@ -14,7 +14,7 @@ type reader struct {
 	buf      []byte
 	r, w     int    // buf[r:w] is read and not yet consumed
 	idle     func() // called before a read that may block
-	patience time.Duration
+	timeout  time.Duration
 	deadline func(time.Time) // sets or, if zero, clears the limit of a payload
 	hoards   func() bool     // others wait for memory, of which this connection has much
 }
@@ -74,12 +74,12 @@ func (r *reader) took(n int, err error) error {
 }
 
 // within reads a part of a payload. The source may not pause for longer than
-// the patience, and only for a moment if the connection hoards memory.
+// the timeout, and only for a moment if the connection hoards memory.
 func (r *reader) within(p []byte) (int, error) {
 	for silent := time.Duration(0); ; silent += lookAfter {
-		r.deadline(time.Now().Add(min(lookAfter, r.patience-silent)))
+		r.deadline(time.Now().Add(min(lookAfter, r.timeout-silent)))
 		n, err := r.src.Read(p)
-		if n > 0 || !errors.Is(err, os.ErrDeadlineExceeded) || silent+lookAfter >= r.patience || r.hoards() {
+		if n > 0 || !errors.Is(err, os.ErrDeadlineExceeded) || silent+lookAfter >= r.timeout || r.hoards() {
 			return n, err
 		}
 	}
@@ -116,7 +116,7 @@ func (r *reader) payload(p []byte) error {
 	return nil
 }
 
-// skip consumes n bytes and forgets them, with the same patience.
+// skip consumes n bytes and forgets them, with the same timeout.
 func (r *reader) skip(n int64) error {
 	k := min(n, int64(r.buffered()))
 	r.r += int(k)

@@ -19,7 +19,7 @@ const (
 // transmit answers requests until the client leaves or the server ends. It
 // closes the device.
 func (c *conn) transmit() error {
-	c.out = newWriter(c.nc, c.srv.cfg.Patience, c.gone)
+	c.out = newWriter(c.nc, c.srv.cfg.StallTimeout, c.gone)
 	c.share = c.srv.budget.share()
 	c.tasks = make(chan *request, maxWorkers)
 	c.last = make(chan error, 1)

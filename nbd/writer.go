@@ -23,11 +23,11 @@ const (
 // writer takes over until it is empty again. What is queued is bounded by the
 // budget that its requests hold.
 type writer struct {
-	nc       net.Conn
-	raw      syscall.RawConn // nil if nc has no descriptor of its own
-	try      func(fd uintptr) bool
-	patience time.Duration
-	gone     context.CancelCauseFunc // called before the connection is closed
+	nc      net.Conn
+	raw     syscall.RawConn // nil if nc has no descriptor of its own
+	try     func(fd uintptr) bool
+	timeout time.Duration
+	gone    context.CancelCauseFunc // called before the connection is closed
 
 	dead atomic.Bool // set with err
 
@@ -45,8 +45,8 @@ type writer struct {
 	tryErr error
 }
 
-func newWriter(nc net.Conn, patience time.Duration, gone context.CancelCauseFunc) *writer {
-	w := &writer{nc: nc, patience: patience, gone: gone}
+func newWriter(nc net.Conn, timeout time.Duration, gone context.CancelCauseFunc) *writer {
+	w := &writer{nc: nc, timeout: timeout, gone: gone}
 	w.free.L = &w.mu
 	w.try = w.tryWrite
 	if sc, ok := nc.(syscall.Conn); ok {
@@ -227,7 +227,7 @@ func (w *writer) writeSlowly() {
 		var err error
 		for err == nil && w.fill() {
 			var n int
-			w.nc.SetWriteDeadline(time.Now().Add(w.patience))
+			w.nc.SetWriteDeadline(time.Now().Add(w.timeout))
 			n, err = w.nc.Write(w.rest[:min(len(w.rest), 256<<10)])
 			w.rest = w.rest[n:]
 		}

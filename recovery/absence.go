@@ -66,7 +66,7 @@ func (r *Recoverer) awaited(view *cluster.View) ([]Awaited, time.Duration) {
 	var all []Awaited
 	next := cluster.NoEnd
 	for _, a := range view.Absences {
-		left := a.Patience
+		left := a.HealDelay
 		if s, ok := r.away[a.Node.ID()]; ok && left != cluster.NoEnd {
 			left -= s.age + time.Since(s.seen)
 		}
@@ -179,22 +179,22 @@ func (r *Recoverer) good(d deferral) int {
 		if c.Bits&proto.CopyExists == 0 || c.Bits&proto.CopyBad != 0 {
 			continue
 		}
-		if c.Bits&proto.CopyTrusted != 0 || r.missedNothingLocked(node.ID(), c) {
+		if c.Bits&proto.CopyUpToDate != 0 || r.missedNothingLocked(node.ID(), c) {
 			n++
 		}
 	}
 	return n
 }
 
-// missedNothingLocked reports whether the copy in a store, which is not trusted at the
+// missedNothingLocked reports whether the copy in a store, which is not up to date at the
 // moment, lacks nothing that was answered: its node has been a member and a holder
 // since the copy was current, and whatever is answered has been verified by all
 // holders. The caller holds r.mu.
 func (r *Recoverer) missedNothingLocked(store sheep.StoreID, c proto.CopyState) bool {
-	if c.MemberEpoch == 0 || c.TrustedEpoch == 0 || c.MemberEpoch > c.TrustedEpoch {
+	if c.MemberEpoch == 0 || c.UpToDateEpoch == 0 || c.MemberEpoch > c.UpToDateEpoch {
 		return false
 	}
-	for e := c.TrustedEpoch; e <= r.view.Epoch; e++ {
+	for e := c.UpToDateEpoch; e <= r.view.Epoch; e++ {
 		if !r.placedLocked(c.ID, e, store) {
 			return false
 		}
@@ -210,16 +210,19 @@ func fewest(p sheep.Policy) int {
 	return 1
 }
 
-// A rest is what is left for later in an epoch.
-type rest struct {
+// A deferredSet holds the objects whose recovery waits for absent nodes in one epoch.
+// A deferredSet holds the objects whose recovery waits for absent nodes in one epoch.
+type deferredSet struct {
 	view  *cluster.View
 	later map[sheep.ObjectID]bool
 }
 
-// settledBut reports whether this node's copy of the object is current because all
-// are that it holds, except for the rest.
-func (r *Recoverer) settledBut(ref sheep.Ref) bool {
-	s := r.rest.Load()
+// upToDateUnlessDeferred reports whether this node holds the object, and a pass has
+// verified all copies except deferred ones that do not include it.
+// upToDateUnlessDeferred reports whether this node holds the object, and a pass has
+// verified all copies except deferred ones that do not include it.
+func (r *Recoverer) upToDateUnlessDeferred(ref sheep.Ref) bool {
+	s := r.deferred.Load()
 	if s == nil || s.view.Epoch != ref.Epoch || s.later[ref.ID] {
 		return false
 	}
@@ -236,17 +239,18 @@ func (r *Recoverer) settledBut(ref sheep.Ref) bool {
 	return false
 }
 
-// settleBut takes note that every copy of this node is current in the epoch of
-// view but those of later, which the caller has found out just now. It is what
-// declareComplete says, without them, to the hot path only.
-func (r *Recoverer) settleBut(view *cluster.View, later []sheep.ObjectID) {
-	s := &rest{view: view, later: make(map[sheep.ObjectID]bool, len(later))}
+// deferObjects records that a pass has verified every copy except those of later. Requests
+// for the others then take the fast path. The node is not complete yet.
+// deferObjects records that a pass has verified every copy except those of later. Requests
+// for the others then take the fast path. The node is not complete yet.
+func (r *Recoverer) deferObjects(view *cluster.View, later []sheep.ObjectID) {
+	s := &deferredSet{view: view, later: make(map[sheep.ObjectID]bool, len(later))}
 	for _, id := range later {
 		s.later[id] = true
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.table.CheckPass(view.Epoch, s.later) == nil {
-		r.rest.Store(s)
+		r.deferred.Store(s)
 	}
 }

@@ -44,7 +44,7 @@ func (w *world) copies(ref sheep.Ref) int {
 	n := 0
 	for _, m := range w.machines {
 		if m.life != nil {
-			if s := m.life.rec.State(ref.ID); s.Exists && s.Trusted {
+			if s := m.life.rec.State(ref.ID); s.Exists && s.UpToDate {
 				n++
 			}
 		}
@@ -350,7 +350,7 @@ func TestJoinsAndWeightsAreNotDelayedByAnAbsence(t *testing.T) {
 				}
 				for i := range objects {
 					for _, m := range w.holdersAmong(reference(i), []*machine{gone}) {
-						if m.life != nil && !m.life.rec.State(reference(i).ID).Trusted {
+						if m.life != nil && !m.life.rec.State(reference(i).ID).UpToDate {
 							t.Errorf("object %d on %v waits, though that node would hold it anyway", i, m.node)
 						}
 					}
@@ -543,7 +543,7 @@ func TestWhatIsFlushedOutlastsTheNodeThatIsDrained(t *testing.T) {
 	})
 }
 
-// TestWhatIsTrustedWhileHealingWaits: all that a node holds is trusted but what
+// TestWhatIsTrustedWhileHealingWaits: all that a node holds is up to date but what
 // waits, and what is not believed any more is not.
 func TestWhatIsTrustedWhileHealingWaits(t *testing.T) {
 	inPatientWorld(t, time.Hour, func(t *testing.T, w *world) {
@@ -560,7 +560,7 @@ func TestWhatIsTrustedWhileHealingWaits(t *testing.T) {
 					continue
 				}
 				holds := slices.Contains(w.holders(ref), m)
-				if got, want := m.life.rec.Trusted(ref), holds && slices.Contains(stay, m); got != want && !w.completed(m) {
+				if got, want := m.life.rec.UpToDate(ref), holds && slices.Contains(stay, m); got != want && !w.completed(m) {
 					t.Errorf("object %d on %v, which holds it: %t; trusted: %t", i, m.node, holds, got)
 				}
 				if holds && !slices.Contains(stay, m) {
@@ -577,12 +577,12 @@ func TestWhatIsTrustedWhileHealingWaits(t *testing.T) {
 		if m == gone {
 			m = w.holdersAmong(ref, []*machine{gone})[1]
 		}
-		m.life.rec.Distrust(ref.ID)
-		if m.life.rec.Trusted(ref) {
+		m.life.rec.MarkBad(ref.ID)
+		if m.life.rec.UpToDate(ref) {
 			t.Error("a copy that cannot be read is trusted")
 		}
 		time.Sleep(time.Minute)
-		if !m.life.rec.Trusted(ref) {
+		if !m.life.rec.UpToDate(ref) {
 			t.Error("the copy is still not mended")
 		}
 	})

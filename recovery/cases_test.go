@@ -26,7 +26,7 @@ func (w *world) allCopies(t *testing.T) {
 				continue
 			}
 			s := m.life.rec.State(ref.ID)
-			if holds := slices.Contains(holders, m); s.Exists != holds || holds && !s.Trusted {
+			if holds := slices.Contains(holders, m); s.Exists != holds || holds && !s.UpToDate {
 				t.Errorf("object %d on %v, which holds it: %t; got %+v", i, m.node, holds, s)
 			}
 			p := make([]byte, slotSize)
@@ -206,7 +206,7 @@ func TestASourceThatCannotBeReadIsReplacedByAnother(t *testing.T) {
 		writeAll(t, w)
 		holders := w.holders(reference(0))
 		torn := holders[1]
-		torn.life.rec.Distrust(reference(0).ID)
+		torn.life.rec.MarkBad(reference(0).ID)
 		w.leave(holders[0], rand.IntN(2) == 0)
 		w.allCopies(t)
 	})
@@ -247,10 +247,10 @@ func TestAFileThatIsGoneHoldsUpNobody(t *testing.T) {
 		if err := holders[0].disk.Remove("obj/" + ref.ID.String()); err != nil {
 			t.Fatal(err)
 		}
-		holders[1].life.rec.Doubt(ref.ID)
+		holders[1].life.rec.MarkUnverified(ref.ID)
 		time.Sleep(time.Minute)
 		for _, m := range holders {
-			if !m.life.rec.State(ref.ID).Trusted || !m.life.store.Has(ref.ID) {
+			if !m.life.rec.State(ref.ID).UpToDate || !m.life.store.Has(ref.ID) {
 				t.Errorf("a minute later %v has no good copy", m.node)
 			}
 		}
@@ -271,7 +271,7 @@ func TestFilesThatAreGoneTakeNoOthersWithThem(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		holders[2].life.rec.Distrust(ref.ID)
+		holders[2].life.rec.MarkBad(ref.ID)
 		time.Sleep(time.Minute)
 		p := make([]byte, slotSize)
 		if err := gateway.fan.Read(gateway.ctx, ref, p, 0); err != nil || p[0] != 1 {

@@ -36,8 +36,8 @@ func (r *Recoverer) Damage() []report.Damaged {
 	if view == nil {
 		return nil
 	}
-	if !r.Settled(view.Epoch) {
-		r.unsettled(classes)
+	if !r.AllUpToDate(view.Epoch) {
+		r.addUnverified(classes)
 	}
 	for _, w := range r.Waiting() {
 		switch {
@@ -60,14 +60,14 @@ func (r *Recoverer) Damage() []report.Damaged {
 	return all
 }
 
-// unsettled adds the objects whose copies here are not known to be current.
-func (r *Recoverer) unsettled(classes map[sheep.ObjectID]report.DamageClass) {
+// addUnverified adds the objects whose copies here are not known to be current.
+func (r *Recoverer) addUnverified(classes map[sheep.ObjectID]report.DamageClass) {
 	s := r.todo.get()
 	r.mu.Lock()
 	var open []sheep.ObjectID
 	for _, ids := range [][]sheep.ObjectID{s.now, s.later} {
 		for _, id := range ids {
-			if !r.trustedLocked(id) {
+			if !r.upToDateLocked(id) {
 				open = append(open, id)
 			}
 		}

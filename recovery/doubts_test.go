@@ -47,7 +47,7 @@ func TestADoubtOutlastsTheIntentLog(t *testing.T) {
 				ref.Epoch = w.epoch
 				read := make(map[uint64]bool)
 				for _, m := range holders {
-					if m.life.store.Hot(ref.ID) {
+					if m.life.store.InIntentLog(ref.ID) {
 						t.Fatalf("the intent log of %v names the object still", m.node)
 					}
 				}
@@ -87,13 +87,13 @@ func TestWhatWaitsIsNotReplacedByWhatIsOlder(t *testing.T) {
 		},
 		"they could not be read for a moment": func(w *world, id sheep.ObjectID, holders []*machine) error {
 			for _, m := range holders {
-				m.life.rec.Distrust(id)
+				m.life.rec.MarkBad(id)
 			}
 			return nil
 		},
 		"they had no room": func(w *world, id sheep.ObjectID, holders []*machine) error {
 			for _, m := range holders {
-				m.life.rec.Doubt(id)
+				m.life.rec.MarkUnverified(id)
 			}
 			return nil
 		},

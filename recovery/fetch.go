@@ -14,7 +14,7 @@ import (
 // A source is where an object is fetched from.
 type source struct {
 	sheep.Node
-	trusted bool // its copy is current, and takes all writes
+	upToDate bool // its copy is current, and takes all writes
 }
 
 // fetch replaces this node's copy of id by that of another, and by what others
@@ -56,7 +56,7 @@ const openRounds = 4
 // fill writes the object into w, and what changes meanwhile.
 func (f *fetching) fill(ctx context.Context, w io.WriterAt) error {
 	f.buf = make([]byte, min(chunk, f.ref.Size))
-	if f.from.trusted {
+	if f.from.upToDate {
 		f.clearDirty(f.ref.ID) // it has them
 	}
 	err := f.copy(ctx, w, copies.Range{End: f.ref.Size})
@@ -67,12 +67,12 @@ func (f *fetching) fill(ctx context.Context, w io.WriterAt) error {
 			return err
 		}
 		for _, x := range changes {
-			if err == nil && f.from.trusted {
+			if err == nil && f.from.upToDate {
 				err = f.copy(ctx, w, x)
 			}
 		}
 		if err == nil {
-			err = f.stillTrusted(ctx)
+			err = f.stillUpToDate(ctx)
 		}
 	}
 	return err
@@ -93,11 +93,11 @@ func (f *fetching) copy(ctx context.Context, w io.WriterAt, x copies.Range) erro
 	return nil
 }
 
-// stillTrusted returns nil if the source has all changes that were noted before.
-// One that has failed to make a change is not trusted from before it was noted.
-func (f *fetching) stillTrusted(ctx context.Context) error {
+// stillUpToDate returns nil if the source has all changes that were noted before.
+// One that has failed to make a change is not up to date from before it was noted.
+func (f *fetching) stillUpToDate(ctx context.Context) error {
 	s, err := f.askState(ctx, f.from.Node, f.view, f.ref.ID)
-	if err == nil && !(f.from.trusted && s.Trusted) {
+	if err == nil && !(f.from.upToDate && s.UpToDate) {
 		err = fmt.Errorf("%w: others have changed it meanwhile", sheep.ErrAgain)
 	}
 	f.remote = err

@@ -77,7 +77,7 @@ func TestNobodyIsToldOfATrustedCopyThatIsNotThere(t *testing.T) {
 		time.Sleep(time.Second)
 		ref, fresh := reference(0), w.holders(reference(0))[2]
 		ref.Epoch = w.epoch
-		if s := fresh.life.rec.State(ref.ID); s.Exists || s.Trusted {
+		if s := fresh.life.rec.State(ref.ID); s.Exists || s.UpToDate {
 			t.Fatalf("the new holder has it already: %+v", s)
 		}
 		fetched := false
@@ -87,10 +87,10 @@ func TestNobodyIsToldOfATrustedCopyThatIsNotThere(t *testing.T) {
 			}
 			fetched = true
 		}))
-		if s := fresh.life.rec.State(ref.ID); !fetched || !s.Exists && (s.Trusted || s.Current == w.epoch) {
+		if s := fresh.life.rec.State(ref.ID); !fetched || !s.Exists && (s.UpToDate || s.Current == w.epoch) {
 			t.Errorf("fetched meanwhile: %t; got %+v", fetched, s)
 		}
-		if s := fresh.life.rec.State(ref.ID); !s.Exists || !s.Trusted {
+		if s := fresh.life.rec.State(ref.ID); !s.Exists || !s.UpToDate {
 			t.Errorf("after the fetch: %+v", s)
 		}
 	})
@@ -127,7 +127,7 @@ func TestACopyThatNobodyElseHasIsReadAgain(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, m := range w.holders(ref) {
-			m.life.rec.Distrust(ref.ID)
+			m.life.rec.MarkBad(ref.ID)
 		}
 		ctx, cancel := context.WithTimeout(gateway.ctx, time.Minute)
 		defer cancel()
@@ -166,7 +166,7 @@ func TestASurplusCopyThatWasRemovedIsNoProofOfAbsence(t *testing.T) {
 		w.start(guest, false)
 		w.begin()
 		time.Sleep(time.Second)
-		if s := guest.life.rec.State(ref.ID); s.Exists || s.Trusted || s.Current != 0 {
+		if s := guest.life.rec.State(ref.ID); s.Exists || s.UpToDate || s.Current != 0 {
 			t.Errorf("got %+v, want nothing claimed", s)
 		}
 	})
@@ -427,7 +427,7 @@ func TestAWriteThatWasNotedOutlastsTheEpoch(t *testing.T) {
 func TestACopyThatMissedAWriteIsNotBelievedAfterAPowerFailure(t *testing.T) {
 	failures := map[string]func(l *life, id sheep.ObjectID) error{
 		"it cannot be read": func(l *life, id sheep.ObjectID) error {
-			l.rec.Distrust(id)
+			l.rec.MarkBad(id)
 			return nil
 		},
 		"it is gone": func(l *life, id sheep.ObjectID) error {

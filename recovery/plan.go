@@ -27,17 +27,17 @@ type candidate struct {
 	joined uint64 // when the life of its node began, by the index of the cluster log
 }
 
-// judge finds the truth about one object.
+// chooseSource finds the truth about one object.
 //
 // copies are all members' copies in the order of preference: the
 // holders as placement orders them, then the others. self is this node's
 // place. absent names the members of an epoch that are not among those asked; it
 // returns "" if there are none.
 //
-// A trusted copy is the truth. Without one it is the newest of those that there are,
+// An up-to-date copy is the truth. Without one it is the newest of those that there are,
 // unless the object was removed later. That a node has no copy proves nothing.
-func judge(copies []candidate, self int, now sheep.Epoch, absent func(sheep.Epoch) string) (verdict, error) {
-	best := slices.IndexFunc(copies, func(c candidate) bool { return c.Trusted && c.Exists })
+func chooseSource(copies []candidate, self int, now sheep.Epoch, absent func(sheep.Epoch) string) (verdict, error) {
+	best := slices.IndexFunc(copies, func(c candidate) bool { return c.UpToDate && c.Exists })
 	if best < 0 {
 		var err error
 		if best, err = newest(copies, now, absent); err != nil {
@@ -48,7 +48,7 @@ func judge(copies []candidate, self int, now sheep.Epoch, absent func(sheep.Epoc
 	if !its.Exists {
 		return verdict{source: -1, removed: its.Written, same: !mine.Exists}, nil
 	}
-	v := verdict{source: best, stamp: mine.Hot || its.Hot}
+	v := verdict{source: best, stamp: mine.InIntentLog || its.InIntentLog}
 	switch {
 	case best == self:
 		v.same = true
@@ -59,7 +59,7 @@ func judge(copies []candidate, self int, now sheep.Epoch, absent func(sheep.Epoc
 	return v, nil
 }
 
-// newest returns the copy, or the removal, that was current last, no copy being trusted:
+// newest returns the copy, or the removal, that was current last, no copy being up to date:
 // whatever was answered in the epochs up to that one is in it. Copies that were written
 // later carry the later epoch and are therefore current later. What is left are the epochs
 // after the best copy's: if a member of one of them is absent, or has a copy that cannot be
@@ -95,7 +95,7 @@ func (c candidate) outlasts(bad candidate) bool {
 	return c.Removed && max(bad.Written, bad.Current) < c.Written
 }
 
-// better reports whether copy a is to be preferred to b, neither being trusted. A removal
+// better reports whether copy a is to be preferred to b, neither being up to date. A removal
 // is preferred to copies that were current last before its epoch, and to nodes that know
 // nothing of the object. In one and the same epoch all holders have taken both a removal
 // and a write that were answered, so that which of the two is preferred does not matter.

@@ -18,8 +18,8 @@ func TestJudge(t *testing.T) {
 	removed := func(in, current sheep.Epoch) candidate {
 		return candidate{State: replica.State{Removed: true, Written: in, Current: current}}
 	}
-	trusted := func(c candidate) candidate { c.Trusted = true; return c }
-	hot := func(c candidate) candidate { c.Hot = true; return c }
+	upToDate := func(c candidate) candidate { c.UpToDate = true; return c }
+	hot := func(c candidate) candidate { c.InIntentLog = true; return c }
 	bad := func(written sheep.Epoch) candidate {
 		return candidate{State: replica.State{Exists: true, Bad: true, Written: written}}
 	}
@@ -36,37 +36,37 @@ func TestJudge(t *testing.T) {
 	}{
 		{
 			name:   "a trusted copy is the truth, however old its last write",
-			copies: []candidate{exists(9, 9), trusted(exists(2, 10))},
+			copies: []candidate{exists(9, 9), upToDate(exists(2, 10))},
 			now:    10, want: verdict{source: 1},
 		},
 		{
 			name:   "the first trusted copy in placement order is asked",
-			copies: []candidate{exists(1, 1), trusted(exists(3, 4)), trusted(exists(3, 4))},
+			copies: []candidate{exists(1, 1), upToDate(exists(3, 4)), upToDate(exists(3, 4))},
 			now:    4, want: verdict{source: 1},
 		},
 		{
 			name:   "who has lost its copy, and does not know, is not believed",
-			copies: []candidate{trusted(absent(4)), exists(3, 3), trusted(exists(3, 4))},
+			copies: []candidate{upToDate(absent(4)), exists(3, 3), upToDate(exists(3, 4))},
 			self:   1, now: 4, want: verdict{source: 2, same: true},
 		},
 		{
 			name:   "an equal and quiet copy needs no transfer",
-			copies: []candidate{trusted(exists(3, 5)), exists(3, 4)},
+			copies: []candidate{upToDate(exists(3, 5)), exists(3, 4)},
 			self:   1, now: 5, want: verdict{source: 0, same: true},
 		},
 		{
 			name:   "an equal copy that the truth's intent log names is compared",
-			copies: []candidate{hot(trusted(exists(3, 5))), exists(3, 4)},
+			copies: []candidate{hot(upToDate(exists(3, 5))), exists(3, 4)},
 			self:   1, now: 5, want: verdict{source: 0, compare: true, stamp: true},
 		},
 		{
 			name:   "an equal copy that its own intent log names is compared",
-			copies: []candidate{trusted(exists(3, 5)), hot(exists(3, 4))},
+			copies: []candidate{upToDate(exists(3, 5)), hot(exists(3, 4))},
 			self:   1, now: 5, want: verdict{source: 0, compare: true, stamp: true},
 		},
 		{
 			name:   "that a holder has no copy proves nothing, however sure it is of that",
-			copies: []candidate{trusted(absent(5)), trusted(absent(5)), exists(3, 4)},
+			copies: []candidate{upToDate(absent(5)), upToDate(absent(5)), exists(3, 4)},
 			self:   2, now: 5, want: verdict{source: 2, same: true},
 		},
 		{
@@ -136,12 +136,12 @@ func TestJudge(t *testing.T) {
 		},
 		{
 			name:   "with a trusted copy absent members do not matter at all",
-			copies: []candidate{exists(1, 1), trusted(exists(1, 5))},
+			copies: []candidate{exists(1, 1), upToDate(exists(1, 5))},
 			self:   0, now: 5, gone: []sheep.Epoch{2, 3, 4}, want: verdict{source: 1, same: true},
 		},
 		{
 			name:   "a copy that cannot be read is fetched, though it was written as late",
-			copies: []candidate{trusted(exists(3, 5)), bad(3)},
+			copies: []candidate{upToDate(exists(3, 5)), bad(3)},
 			self:   1, now: 5, want: verdict{source: 0},
 		},
 		{
@@ -182,7 +182,7 @@ func TestJudge(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			got, err := judge(tt.copies, tt.self, tt.now, func(e sheep.Epoch) string {
+			got, err := chooseSource(tt.copies, tt.self, tt.now, func(e sheep.Epoch) string {
 				if slices.Contains(tt.gone, e) {
 					return "10.0.0.9:7000"
 				}

@@ -121,7 +121,7 @@ func (p *progress) read(now time.Time) Progress {
 func (r *Recoverer) Progress() Progress {
 	view, _ := r.current()
 	p := r.progress.read(time.Now())
-	p.Running = view != nil && view.Status == cluster.OK && view.Epoch != 0 && !view.RecoveryDisabled && !r.Settled(view.Epoch)
+	p.Running = view != nil && view.Status == cluster.OK && view.Epoch != 0 && !view.RecoveryDisabled && !r.AllUpToDate(view.Epoch)
 	if view != nil && p.Later > 0 {
 		p.Awaited, p.Recheck = r.awaited(view)
 	}

@@ -204,7 +204,7 @@ func removeOrMake(t *testing.T, l *life, h *history, rng *rand.Rand, i int) bool
 func flush(t *testing.T, l *life, h *history) {
 	before := h.copy()
 	err := l.fan.Flush(l.ctx, disk.ID)
-	sheep.Told(err)
+	sheep.Acked(err)
 	if err != nil && !errors.Is(err, sheep.ErrLostWrites) {
 		t.Errorf("flush: %v", err)
 		return
@@ -229,7 +229,7 @@ func verify(t *testing.T, w *world, h *history) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if !st[0].Trusted || !st[0].Exists {
+			if !st[0].UpToDate || !st[0].Exists {
 				continue
 			}
 			p := make([]byte, objectSize)
@@ -340,7 +340,7 @@ func (w *world) doubt(rng *rand.Rand, up []*machine) {
 	m, from, id := up[rng.IntN(len(up))], up[rng.IntN(len(up))], reference(rng.IntN(objects)).ID
 	l := m.life
 	if m == from {
-		l.rec.Doubt(id)
+		l.rec.MarkUnverified(id)
 		return
 	}
 	l.running.Go(func() { _ = l.rec.Repair(l.ctx, id, from.node.Addr) })
@@ -353,7 +353,7 @@ func (w *world) isDrained(m *machine) bool {
 }
 
 // TestNothingAcknowledgedIsLostWhileTheGatewayLives runs random scripts. The
-// gateway lives through all of it: what it has answered is in every trusted
+// gateway lives through all of it: what it has answered is in every up-to-date
 // copy at the end, durable or not, unless a flush has said that it was lost.
 func TestNothingAcknowledgedIsLostWhileTheGatewayLives(t *testing.T) {
 	for _, seed := range sheeptest.Seeds(t, 200) {

@@ -13,8 +13,8 @@ import (
 // when the third, which has it, has to fetch the object again.
 func TestAWriteOutlastsTheRepairOfACopyThatHadIt(t *testing.T) {
 	for name, fail := range map[string]func(l *life, id sheep.ObjectID, from *machine){
-		"it cannot be read":   func(l *life, id sheep.ObjectID, _ *machine) { l.rec.Distrust(id) },
-		"it had no room":      func(l *life, id sheep.ObjectID, _ *machine) { l.rec.Doubt(id) },
+		"it cannot be read":   func(l *life, id sheep.ObjectID, _ *machine) { l.rec.MarkBad(id) },
+		"it had no room":      func(l *life, id sheep.ObjectID, _ *machine) { l.rec.MarkUnverified(id) },
 		"a check replaces it": func(l *life, id sheep.ObjectID, from *machine) { _ = l.rec.Repair(l.ctx, id, from.node.Addr) },
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -2,14 +2,14 @@
 //
 // After every change of the membership a node may hold copies that missed
 // writes, lack copies that now belong to it, and hold some that no longer do.
-// A Recoverer knows which copies can be trusted, verifies the others against
+// A Recoverer knows which copies are up to date, verifies the others against
 // the copies of all members when a request needs them, works through the rest
 // in the background, and says when this node is complete for the epoch.
 //
 // Package copies has the rules that say which copies are up to date. This package asks
 // the other members, moves the data, and records the results in that table.
 //
-// What the package promises: a copy never becomes trusted by existing, only by
+// What the package promises: a copy never becomes up to date by existing, only by
 // being equal to the truth; and where an absent node may hold something newer,
 // requests wait and nothing older is served.
 package recovery
@@ -78,21 +78,24 @@ type Recoverer struct {
 
 	locks keyedMutex // one per object being verified or replaced
 
-	// settled is the epoch for which every copy is trusted, or 0: what the
+	// upToDateIn is the epoch for which every copy is up to date, or 0: what the
 	// hot path reads instead of the fields below.
-	settled atomic.Uint32
+	upToDateIn atomic.Uint32
 
-	// rest is what is left of an epoch while healing waits, or nil: the hot path's, too.
-	rest atomic.Pointer[rest]
+	// deferred lists the objects whose re-replication waits for absent nodes; all others are
+	// up to date. It may be nil. Every request reads it without mu.
+	// deferred lists the objects whose re-replication waits for absent nodes; all others are
+	// up to date. It may be nil. Every request reads it without mu.
+	deferred atomic.Pointer[deferredSet]
 
-	budget   budget
-	progress progress
-	waiting  waitList
-	todo     todo
-	touched  *queue      // objects whose writes were noted
-	told     waitNote    // Run's own
-	declared sheep.Epoch // the store and the cluster know that this node is complete for it; Run's own
-	purged   sheep.Epoch // surplus copies of this epoch are gone; Run's own
+	budget      budget
+	progress    progress
+	waiting     waitList
+	todo        todo
+	resyncQueue *queue      // objects with dirty ranges
+	told        waitNote    // Run's own
+	declared    sheep.Epoch // the store and the cluster know that this node is complete for it; Run's own
+	purged      sheep.Epoch // surplus copies of this epoch are gone; Run's own
 
 	mu      sync.Mutex
 	view    *cluster.View // guarded by mu; nil before the first
@@ -101,7 +104,7 @@ type Recoverer struct {
 	first   sheep.Epoch                     // that this life has been a member in; 0 before
 	away    map[sheep.StoreID]sighting      // the absent nodes of view
 	rings   map[sheep.Epoch]*placement.Ring // of the epochs looked at
-	members map[sheep.Epoch][]sheep.Node    // likewise
+	members map[sheep.Epoch][]sheep.Node    // of the same epochs
 	changed chan struct{}                   // closed and replaced when any of the above changes
 }
 
@@ -119,11 +122,11 @@ func New(self sheep.Node, st *store.Store, rep *replica.Replica, peers Peers, c 
 	}
 	r := &Recoverer{
 		self: self.Addr, id: self.ID(), store: st, replica: rep, peers: peers, cluster: c, workers: cfg.Workers, failed: cfg.Failed, log: cfg.Log,
-		past:    st.LatestEpoch(),
-		touched: newQueue(),
-		rings:   make(map[sheep.Epoch]*placement.Ring),
-		members: make(map[sheep.Epoch][]sheep.Node),
-		changed: make(chan struct{}),
+		past:        st.LatestEpoch(),
+		resyncQueue: newQueue(),
+		rings:       make(map[sheep.Epoch]*placement.Ring),
+		members:     make(map[sheep.Epoch][]sheep.Node),
+		changed:     make(chan struct{}),
 	}
 	r.table = copies.NewTable(r.holderLocked, st.Complete(), st.Intents())
 	return r
@@ -161,22 +164,24 @@ func (r *Recoverer) Reset() {
 	r.wake()
 }
 
-// Settled reports whether every copy of this node is current in epoch e.
-func (r *Recoverer) Settled(e sheep.Epoch) bool { return e != 0 && r.settled.Load() == uint32(e) }
+// AllUpToDate reports whether every copy of this node is current in epoch e.
+func (r *Recoverer) AllUpToDate(e sheep.Epoch) bool {
+	return e != 0 && r.upToDateIn.Load() == uint32(e)
+}
 
-// Trusted reports whether this node's copy of the object is current.
-func (r *Recoverer) Trusted(ref sheep.Ref) bool {
-	if r.Settled(ref.Epoch) || r.settledBut(ref) {
+// UpToDate reports whether this node's copy of the object is current.
+func (r *Recoverer) UpToDate(ref sheep.Ref) bool {
+	if r.AllUpToDate(ref.Epoch) || r.upToDateUnlessDeferred(ref) {
 		return true
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.trustedLocked(ref.ID)
+	return r.upToDateLocked(ref.ID)
 }
 
-// Unequal returns the objects of vdi that this node's intent log has named when a doubt about
-// them began, and that were not verified since.
-func (r *Recoverer) Unequal(vdi sheep.VDIID) []sheep.ObjectID {
+// OwnIntents returns the unverified objects of vdi that this node has written lately.
+// OwnIntents returns the unverified objects of vdi that this node has written lately.
+func (r *Recoverer) OwnIntents(vdi sheep.VDIID) []sheep.ObjectID {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.table.OwnIntents(vdi)
@@ -188,16 +193,16 @@ func (r *Recoverer) Unequal(vdi sheep.VDIID) []sheep.ObjectID {
 // written in between, the answer says too little of it. The other way round it could
 // say too much: that it is certain that there is none, and others would remove theirs.
 func (r *Recoverer) State(id sheep.ObjectID) replica.State {
-	s := replica.State{ID: id, Hot: r.store.Hot(id)}
+	s := replica.State{ID: id, InIntentLog: r.store.InIntentLog(id)}
 	r.mu.Lock()
 	record := r.table.Record(id)
-	s.Hot = s.Hot || record.MayDiffer
+	s.InIntentLog = s.InIntentLog || record.MayDiffer
 	if !record.Stale {
 		s.Member = r.first
 	}
 	var missing sheep.Epoch
 	if r.view != nil {
-		s.Trusted, s.Current = r.trustedLocked(id), r.table.AsOf(id)
+		s.UpToDate, s.Current = r.upToDateLocked(id), r.table.AsOf(id)
 		if !record.Bad && !record.Stale {
 			missing = r.allUntilLocked(id)
 		}
@@ -213,7 +218,7 @@ func (r *Recoverer) State(id sheep.ObjectID) replica.State {
 	r.mu.Lock()
 	s.Bad = s.Exists && (err != nil || short || r.table.Record(id).Bad || r.store.Bad(id))
 	r.mu.Unlock()
-	s.Trusted = s.Trusted && !s.Bad
+	s.UpToDate = s.UpToDate && !s.Bad
 	s.Current = max(s.Current, s.Written)
 	return s
 }
@@ -233,7 +238,7 @@ func (r *Recoverer) allUntilLocked(id sheep.ObjectID) sheep.Epoch {
 
 // Replace runs fn, which replaces or removes the whole object.
 func (r *Recoverer) Replace(ref sheep.Ref, fn func() error) error {
-	if r.Settled(ref.Epoch) {
+	if r.AllUpToDate(ref.Epoch) {
 		return fn()
 	}
 	defer r.locks.lock(ref.ID)()
@@ -241,7 +246,7 @@ func (r *Recoverer) Replace(ref sheep.Ref, fn func() error) error {
 		return err
 	}
 	r.mu.Lock()
-	r.table.SetAnswered(ref.ID, true) // and not trusted if a member has just left
+	r.table.SetAnswered(ref.ID, true) // and not up to date if a member has just left
 	r.mu.Unlock()
 	r.markVerified(ref.ID, ref.Epoch)
 	return nil
@@ -256,11 +261,11 @@ func (r *Recoverer) markVerified(id sheep.ObjectID, e sheep.Epoch) {
 	}
 	r.waiting.note(id, nil)
 	if r.table.AllUpToDate() {
-		r.settled.Store(uint32(e))
+		r.upToDateIn.Store(uint32(e))
 	}
 }
 
-func (r *Recoverer) trustedLocked(id sheep.ObjectID) bool {
+func (r *Recoverer) upToDateLocked(id sheep.ObjectID) bool {
 	return r.table.State(id) == copies.UpToDate
 }
 
@@ -280,8 +285,8 @@ func (r *Recoverer) policy(id sheep.ObjectID) sheep.Policy {
 
 // leaveFastPath makes every request consult the table. The caller holds r.mu.
 func (r *Recoverer) leaveFastPath() {
-	r.settled.Store(0)
-	r.rest.Store(nil)
+	r.upToDateIn.Store(0)
+	r.deferred.Store(nil)
 }
 
 // wake tells whoever waits that something changed. The caller holds r.mu.

@@ -80,10 +80,10 @@ func (r *Recoverer) purgeSome(ctx context.Context, view *cluster.View, ids []she
 // superfluous reports whether nobody needs a copy that no longer belongs where it is:
 // all holders of the object have current ones, or it was removed.
 func superfluous(mine candidate, holders []candidate) bool {
-	if !slices.ContainsFunc(holders, func(c candidate) bool { return !c.Exists || !c.Trusted }) {
+	if !slices.ContainsFunc(holders, func(c candidate) bool { return !c.Exists || !c.UpToDate }) {
 		return len(holders) > 0
 	}
-	v, err := judge(append([]candidate{mine}, holders...), 0, 0, nil)
+	v, err := chooseSource(append([]candidate{mine}, holders...), 0, 0, nil)
 	return err == nil && v.source < 0
 }
 

@@ -31,20 +31,20 @@ func (r *Recoverer) Repair(ctx context.Context, id sheep.ObjectID, from netip.Ad
 		return err
 	case !state.Exists:
 		return fmt.Errorf("repair object %v from %v: %w", id, view.Nodes[i], sheep.ErrNoObject)
-	case !state.Trusted:
+	case !state.UpToDate:
 		_, err := r.verify(ctx, id, view, true)
 		return err
 	}
 	defer r.locks.lock(id)()
 	r.mu.Lock()
-	r.distrustLocked(id)
+	r.markUnverifiedLocked(id)
 	r.mu.Unlock()
 	if err = r.recall(ctx, id, view); err == nil {
 		state, err = r.askState(ctx, view.Nodes[i], view, id)
 	}
 	switch {
 	case err != nil:
-	case !state.Trusted:
+	case !state.UpToDate:
 		err = fmt.Errorf("repair object %v from %v, which is not certain any more: %w", id, view.Nodes[i], sheep.ErrAgain)
 	default:
 		err = r.fetch(ctx, source{view.Nodes[i], true}, view, id, state.Written)
@@ -60,9 +60,9 @@ func (r *Recoverer) Repair(ctx context.Context, id sheep.ObjectID, from netip.Ad
 	return nil
 }
 
-// Distrust says that the copy of id could not be read or written, or is missing.
+// MarkBad says that the copy of id could not be read or written, or is missing.
 // Whoever wants it waits until it has been replaced by another node's.
-func (r *Recoverer) Distrust(id sheep.ObjectID) {
+func (r *Recoverer) MarkBad(id sheep.ObjectID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !r.table.Record(id).Bad {
@@ -73,20 +73,20 @@ func (r *Recoverer) Distrust(id sheep.ObjectID) {
 	r.wake()
 }
 
-// Doubt says that a write may have reached the copy of id in part, or other
+// MarkUnverified says that a write may have reached the copy of id in part, or other
 // copies only. Whoever wants it waits until it has been compared with them.
-func (r *Recoverer) Doubt(id sheep.ObjectID) {
+func (r *Recoverer) MarkUnverified(id sheep.ObjectID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !r.table.Record(id).Revoked {
-		r.distrustLocked(id)
+		r.markUnverifiedLocked(id)
 		r.wake()
 	}
 }
 
-// distrustLocked makes whoever wants the copy of id wait until it is verified.
+// markUnverifiedLocked makes whoever wants the copy of id wait until it is verified.
 // The caller holds r.mu.
-func (r *Recoverer) distrustLocked(id sheep.ObjectID) {
+func (r *Recoverer) markUnverifiedLocked(id sheep.ObjectID) {
 	r.leaveFastPath()
 	r.table.MarkUnverified(id)
 }

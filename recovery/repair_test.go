@@ -73,7 +73,7 @@ func TestARepairThatFailsIsDoneByRecovery(t *testing.T) {
 			t.Fatal("the object was fetched from a node that does not have it")
 		}
 		time.Sleep(time.Hour)
-		if !holders[0].life.rec.Settled(w.epoch) {
+		if !holders[0].life.rec.AllUpToDate(w.epoch) {
 			t.Error("recovery has not ended after an hour")
 		}
 	})

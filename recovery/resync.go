@@ -18,15 +18,15 @@ func (r *Recoverer) missing(ref sheep.Ref) bool {
 	return r.table.State(ref.ID) == copies.Missing && r.view.Epoch == ref.Epoch
 }
 
-// Note records that the other holders have changed n bytes at off, and queues the object
+// MarkDirty records that the other holders have changed n bytes at off, and queues the object
 // for a resync. It returns false if the write must wait for this copy instead.
-func (r *Recoverer) Note(ref sheep.Ref, off, n uint32) bool {
+func (r *Recoverer) MarkDirty(ref sheep.Ref, off, n uint32) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !r.table.MarkDirty(ref.ID, ref.Epoch, copies.Range{Off: off, End: off + n}) {
 		return false
 	}
-	r.touched.add(ref.ID)
+	r.resyncQueue.add(ref.ID)
 	return true
 }
 
@@ -68,11 +68,13 @@ func (r *Recoverer) abortResync(id sheep.ObjectID) {
 	r.table.AbortResync(id)
 }
 
-// catchUp fetches the objects whose writes were noted: others have them, in fewer
-// copies than they should.
-func (r *Recoverer) catchUp(ctx context.Context) {
+// resync fetches the objects that have dirty ranges, until ctx ends. They are urgent:
+// their latest writes have one copy too few.
+// resync fetches the objects that have dirty ranges, until ctx ends. They are urgent:
+// their latest writes have one copy too few.
+func (r *Recoverer) resync(ctx context.Context) {
 	for {
-		id, err := r.touched.next(ctx)
+		id, err := r.resyncQueue.next(ctx)
 		if err != nil {
 			return
 		}
@@ -81,12 +83,12 @@ func (r *Recoverer) catchUp(ctx context.Context) {
 			continue // not in this epoch
 		}
 		if err := r.replica.Background(ctx, func() error {
-			_, err := r.verify(store.Unhurried(ctx), id, view, true)
+			_, err := r.verify(store.LowPriority(ctx), id, view, true)
 			return err
 		}); err == nil {
 			continue
 		}
-		r.touched.add(id)
+		r.resyncQueue.add(id)
 		select {
 		case <-changed:
 		case <-time.After(retryPass):

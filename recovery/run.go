@@ -30,7 +30,7 @@ const retryPass = time.Second
 func (r *Recoverer) Run(ctx context.Context) error {
 	var other sync.WaitGroup
 	defer other.Wait()
-	other.Go(func() { r.catchUp(ctx) })
+	other.Go(func() { r.resync(ctx) })
 	for {
 		view, changed := r.current()
 		var again <-chan time.Time
@@ -67,7 +67,7 @@ func (r *Recoverer) pass(ctx context.Context, view *cluster.View) (recheck time.
 	if err := errors.Join(r.forgetVDIs(ctx), r.gathered(ctx, view)); err != nil {
 		return 0, err
 	}
-	if r.settled.Load() == uint32(view.Epoch) && r.declared == view.Epoch {
+	if r.upToDateIn.Load() == uint32(view.Epoch) && r.declared == view.Epoch {
 		r.progress.end()
 		return cluster.NoEnd, r.purge(ctx, view)
 	}
@@ -79,8 +79,8 @@ func (r *Recoverer) pass(ctx context.Context, view *cluster.View) (recheck time.
 		return 0, err
 	}
 	r.waiting.keep(ids)
-	lacking := r.untrusted(view, ids)
-	s, err := r.plan(ctx, view, lacking)
+	unverified := r.unverified(view, ids)
+	s, err := r.plan(ctx, view, unverified)
 	if err != nil {
 		return 0, err
 	}
@@ -93,7 +93,7 @@ func (r *Recoverer) pass(ctx context.Context, view *cluster.View) (recheck time.
 	}
 	if len(s.later) > 0 {
 		if known == nil {
-			r.settleBut(view, s.later)
+			r.deferObjects(view, s.later)
 		}
 		if told := (waitNote{view.Epoch, len(s.later)}); told != r.told {
 			r.told = told
@@ -111,19 +111,19 @@ func (r *Recoverer) pass(ctx context.Context, view *cluster.View) (recheck time.
 	return cluster.NoEnd, nil
 }
 
-// untrusted returns those of ids whose copies are not known to be current.
-func (r *Recoverer) untrusted(view *cluster.View, ids []sheep.ObjectID) []sheep.ObjectID {
-	var lacking []sheep.ObjectID
+// unverified returns those of ids whose copies are not known to be current.
+func (r *Recoverer) unverified(view *cluster.View, ids []sheep.ObjectID) []sheep.ObjectID {
+	var unverified []sheep.ObjectID
 	for part := range slices.Chunk(ids, page) { // not to stop requests for long
 		r.mu.Lock()
 		for _, id := range part {
-			if r.view.Epoch != view.Epoch || !r.trustedLocked(id) {
-				lacking = append(lacking, id)
+			if r.view.Epoch != view.Epoch || !r.upToDateLocked(id) {
+				unverified = append(unverified, id)
 			}
 		}
 		r.mu.Unlock()
 	}
-	return lacking
+	return unverified
 }
 
 // AllKnown returns nil if the members together store every object that there is.
@@ -163,7 +163,7 @@ func (r *Recoverer) fewestCopies() int {
 }
 
 // gathered returns once the objects that a departed member's writes may have
-// left unequal are known and no longer trusted.
+// left unequal are marked unverified.
 func (r *Recoverer) gathered(ctx context.Context, view *cluster.View) error {
 	r.mu.Lock()
 	due := r.table.AwaitsIntents()
@@ -240,7 +240,7 @@ func (r *Recoverer) verifyAll(ctx context.Context, view *cluster.View, ids []she
 			for id := range work {
 				size := uint64(r.ref(id, 0).Size)
 				err := r.replica.Background(ctx, func() error {
-					n, err := r.verify(store.Unhurried(ctx), id, view, true)
+					n, err := r.verify(store.LowPriority(ctx), id, view, true)
 					r.budget.refund(size - min(n, size))
 					return err
 				})
@@ -318,7 +318,7 @@ func (r *Recoverer) declareComplete(ctx context.Context, view *cluster.View) err
 		return err
 	}
 	r.forgetBefore(view.Epoch)
-	r.settled.Store(uint32(view.Epoch))
+	r.upToDateIn.Store(uint32(view.Epoch))
 	r.mu.Unlock()
 	if err := r.store.SetComplete(view.Epoch); err != nil {
 		return fmt.Errorf("record that epoch %d is complete: %w", view.Epoch, err)

@@ -32,18 +32,18 @@ func (r *Recoverer) Verify(ctx context.Context, ref sheep.Ref) error {
 // copy until it is fetched.
 func (r *Recoverer) Check(ctx context.Context, ref sheep.Ref) error {
 	if r.missing(ref) {
-		return fmt.Errorf("object %v in epoch %d: %w", ref.ID, ref.Epoch, errLacking)
+		return fmt.Errorf("object %v in epoch %d: %w", ref.ID, ref.Epoch, errMissing)
 	}
 	return r.makeCurrent(ctx, ref, false)
 }
 
-// errLacking says that an object is to be fetched.
-var errLacking = fmt.Errorf("%w: it is to be fetched", sheep.ErrStaleCopy)
+// errMissing says that an object is to be fetched.
+var errMissing = fmt.Errorf("%w: it is to be fetched", sheep.ErrStaleCopy)
 
 func (r *Recoverer) makeCurrent(ctx context.Context, ref sheep.Ref, fetch bool) error {
 	var logged bool
 	for {
-		if r.Trusted(ref) {
+		if r.UpToDate(ref) {
 			return nil
 		}
 		view, changed := r.current()
@@ -60,7 +60,7 @@ func (r *Recoverer) makeCurrent(ctx context.Context, ref sheep.Ref, fetch bool) 
 		switch {
 		case err == nil:
 			continue
-		case errors.Is(err, replica.ErrNotHolder), errors.Is(err, errLacking):
+		case errors.Is(err, replica.ErrNotHolder), errors.Is(err, errMissing):
 			return err
 		case errors.Is(err, errNoCopy), errors.Is(err, sheep.ErrNoSpace):
 			return err // waiting will not help, or too long; others may have the object
@@ -99,7 +99,7 @@ func (r *Recoverer) current() (*cluster.View, <-chan struct{}) {
 }
 
 // verify makes the copy of id current, or says why it can't be done now: with
-// errLacking, if it is to be fetched and the caller does not want that. It returns
+// errMissing, if it is to be fetched and the caller does not want that. It returns
 // how many bytes it has fetched.
 func (r *Recoverer) verify(ctx context.Context, id sheep.ObjectID, view *cluster.View, fetch bool) (fetched uint64, err error) {
 	defer func() { r.waiting.note(id, err) }()
@@ -107,7 +107,7 @@ func (r *Recoverer) verify(ctx context.Context, id sheep.ObjectID, view *cluster
 		return 0, err
 	}
 	defer r.locks.lock(id)()
-	if r.Trusted(sheep.Ref{ID: id, Epoch: view.Epoch}) {
+	if r.UpToDate(sheep.Ref{ID: id, Epoch: view.Epoch}) {
 		return 0, nil
 	}
 	if err := r.recall(ctx, id, view); err != nil {
@@ -128,7 +128,7 @@ func (r *Recoverer) verify(ctx context.Context, id sheep.ObjectID, view *cluster
 	if err := errors.Join(errs...); err != nil {
 		return 0, err
 	}
-	fetched, err = r.settle(ctx, id, view, members, copies, fetch)
+	fetched, err = r.reconcile(ctx, id, view, members, copies, fetch)
 	if !errors.Is(err, errNoCopy) {
 		return fetched, err
 	}
@@ -187,16 +187,16 @@ func (r *Recoverer) readAgain(id sheep.ObjectID) bool {
 	return true
 }
 
-// settle brings the copy of id in line with the truth found among copies. The
+// reconcile brings the copy of id in line with the truth found among copies. The
 // repair of an object whose copies may have differed is a write of the epoch:
 // an absent node that lost writes must not be believed when it comes back
 // because this one has started again, too.
-func (r *Recoverer) settle(ctx context.Context, id sheep.ObjectID, view *cluster.View, members []sheep.Node, copies []candidate, fetch bool) (fetched uint64, err error) {
+func (r *Recoverer) reconcile(ctx context.Context, id sheep.ObjectID, view *cluster.View, members []sheep.Node, copies []candidate, fetch bool) (fetched uint64, err error) {
 	self := slices.IndexFunc(members, func(n sheep.Node) bool { return n.Addr == r.self })
 	if copies[self].Exists {
 		r.contradict(id, copies)
 	}
-	v, err := judge(copies, self, view.Epoch, func(e sheep.Epoch) string {
+	v, err := chooseSource(copies, self, view.Epoch, func(e sheep.Epoch) string {
 		if r.unchanged(ctx, id, view, e, members, copies) {
 			return ""
 		}
@@ -216,9 +216,9 @@ func (r *Recoverer) settle(ctx context.Context, id sheep.ObjectID, view *cluster
 	}
 	if !v.same && v.source >= 0 {
 		if r.startResync(id, view.Epoch) && !fetch {
-			return 0, fmt.Errorf("object %v in epoch %d: %w", id, view.Epoch, errLacking)
+			return 0, fmt.Errorf("object %v in epoch %d: %w", id, view.Epoch, errMissing)
 		}
-		err = r.fetch(ctx, source{members[v.source], copies[v.source].Trusted}, view, id, written)
+		err = r.fetch(ctx, source{members[v.source], copies[v.source].UpToDate}, view, id, written)
 		fetched = uint64(r.ref(id, view.Epoch).Size)
 	} else {
 		err = r.keep(ctx, id, view, v, written)
@@ -296,13 +296,13 @@ func (r *Recoverer) askState(ctx context.Context, n sheep.Node, view *cluster.Vi
 // stateOf returns what a node has said of its copy.
 func stateOf(s proto.CopyState) replica.State {
 	return replica.State{
-		ID: s.ID, Written: s.WriteEpoch, Current: s.TrustedEpoch, Member: s.MemberEpoch,
-		Exists:  s.Bits&proto.CopyExists != 0,
-		Removed: s.Bits&proto.CopyRemoved != 0,
-		Trusted: s.Bits&proto.CopyTrusted != 0,
-		Hot:     s.Bits&proto.CopyIntent != 0,
-		Bad:     s.Bits&proto.CopyBad != 0,
-		Busy:    s.Bits&proto.CopyBusy != 0,
+		ID: s.ID, Written: s.WriteEpoch, Current: s.UpToDateEpoch, Member: s.MemberEpoch,
+		Exists:      s.Bits&proto.CopyExists != 0,
+		Removed:     s.Bits&proto.CopyRemoved != 0,
+		UpToDate:    s.Bits&proto.CopyUpToDate != 0,
+		InIntentLog: s.Bits&proto.CopyIntent != 0,
+		Bad:         s.Bits&proto.CopyBad != 0,
+		Busy:        s.Bits&proto.CopyBusy != 0,
 	}
 }
 

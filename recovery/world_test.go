@@ -149,7 +149,7 @@ func newWorld(t *testing.T, rng *rand.Rand, n int) *world {
 // start begins a life on the machine. It is a member from the next epoch on.
 func (w *world) start(m *machine, format bool) {
 	w.t.Helper()
-	st, err := store.Open("", store.Config{SegmentSize: 256 << 10, Segments: 3, Reserve: 1 << 10, HotObjects: w.hot, FS: watched{m.disk, m}})
+	st, err := store.Open("", store.Config{SegmentSize: 256 << 10, Segments: 3, Reserve: 1 << 10, MaxIntents: w.hot, FS: watched{m.disk, m}})
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -253,9 +253,9 @@ func (w *world) tell() {
 		HealedEpoch: w.healed, ForcedEpoch: w.forced, RecoveryDisabled: w.disabled, Joined: true, Settings: settings}
 	v.HealDelay, v.Drained = w.delay, slices.Clone(w.drained)
 	for _, a := range w.absences {
-		a.Patience = w.delay
+		a.HealDelay = w.delay
 		if d, ok := w.care[a.Node.Store]; ok {
-			a.Maintained, a.Patience = true, d
+			a.Maintained, a.HealDelay = true, d
 		}
 		v.Absences = append(v.Absences, a)
 	}
@@ -489,9 +489,9 @@ func (n wires) Stat(ctx context.Context, p client.Peer, e sheep.Epoch, ids []she
 		states, err := l.replica.States(l.ctx, e, ids)
 		var all []proto.CopyState
 		for _, s := range states {
-			c := proto.CopyState{ID: s.ID, WriteEpoch: s.Written, TrustedEpoch: s.Current, MemberEpoch: s.Member}
+			c := proto.CopyState{ID: s.ID, WriteEpoch: s.Written, UpToDateEpoch: s.Current, MemberEpoch: s.Member}
 			for bit, on := range map[proto.CopyBits]bool{
-				proto.CopyExists: s.Exists, proto.CopyTrusted: s.Trusted, proto.CopyIntent: s.Hot, proto.CopyBad: s.Bad, proto.CopyBusy: s.Busy,
+				proto.CopyExists: s.Exists, proto.CopyUpToDate: s.UpToDate, proto.CopyIntent: s.InIntentLog, proto.CopyBad: s.Bad, proto.CopyBusy: s.Busy,
 				proto.CopyRemoved: s.Removed,
 			} {
 				if on {

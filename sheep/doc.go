@@ -20,6 +20,16 @@
 //	driver       the means by which nodes agree on membership and order events
 //	recovery     copying what a node should hold in the new epoch
 //	plan         a cluster operation, logged before its first step
+//	holder       a node that placement gives a copy of an object in an epoch
+//	up to date   a copy that has every answered write; otherwise unverified, missing or bad
+//	complete     a node whose copies are all up to date; a cluster of such nodes is healed
+//	dirty range  bytes that others wrote while a node fetched the object; a resync reads them
+//	intent log   a store's durable list of the objects that it has written lately
+//	deferred     a write that is answered and not yet durable
+//	write loss   deferred writes that died with their holders; one flush reports it
+//	in flight    a request that has arrived and has no answer yet
+//	failover     a client's change to another node; it replays its deferred writes there
+//	report       what a node tells its operators
 //
 // A request goes down a chain, and each link knows only the next:
 //

@@ -56,11 +56,11 @@ func (e *StaleEpochError) Error() string {
 }
 
 // A LostWritesError says that deferred writes to a VDI were lost. It matches
-// ErrLostWrites. Flushes fail because of them until Told has been called.
+// ErrLostWrites. Flushes fail because of them until Acked has been called.
 type LostWritesError struct {
 	VDI    VDIID
 	Why    string
-	Forget func() // is called by Told
+	Forget func() // is called by Acked
 }
 
 func (e *LostWritesError) Error() string {
@@ -75,9 +75,11 @@ func IsAny(err error, targets ...error) bool {
 	return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(err, target) })
 }
 
-// Told takes note that a client gets the error of its flush, or that somebody
-// else sees to it that one will: what it says was lost is not told of again.
-func Told(err error) {
+// Acked records that a client has received the write loss in err, or that the cluster log
+// has it. Later flushes no longer report that loss. Acked ignores other errors.
+// Acked records that a client has received the write loss in err, or that the cluster log
+// has it. Later flushes no longer report that loss. Acked ignores other errors.
+func Acked(err error) {
 	if e, ok := errors.AsType[*LostWritesError](err); ok {
 		e.Forget()
 	}

@@ -12,8 +12,11 @@ type Ref struct {
 	Generation Generation // of the ownership that a write is made under; 0 on reads
 	Epoch      Epoch
 	Unowned    bool    // a read by a gateway that knows of no owner; a copy that has writes of one refuses it
-	IfStale    IfStale // the fan-out sets it
-	Elsewhere  bool    // likewise: other holders have the object, so that one that has not has lost it
+	OnStale    OnStale // the fan-out sets it
+
+	// PeersHaveIt is set when another holder has confirmed that the object exists. A holder
+	// without a copy has then lost it, and fetches it instead of answering ErrNoObject.
+	PeersHaveIt bool
 
 	Trash FamilyID // of a removal: whose trash the copies go to; 0 gives back their space
 }
@@ -22,23 +25,24 @@ type Ref struct {
 // same numbers before them. It is the time at which the first of them was created.
 type FamilyID uint64
 
-// An IfStale says what a holder does with a request for an object of which its
+// An OnStale says what a holder does with a request for an object of which its
 // copy is not current.
-type IfStale uint8
+type OnStale uint8
 
 // What holders do.
 const (
-	// StaleWaits makes the copy current first, which may mean to fetch the object.
-	StaleWaits IfStale = iota
+	// StaleSync makes the copy current first, which may mean to fetch the object.
+	StaleSync OnStale = iota
 
-	// StaleRefuses makes the copy current first if it need not be fetched for that.
+	// StaleReject makes the copy current first if it need not be fetched for that.
 	// Otherwise the answer is ErrStaleCopy.
-	StaleRefuses
+	StaleReject
 
-	// StaleNotes, of a write that no other holder will take any more, takes note that
-	// what it covers is to be fetched after the answer, if the object is to be fetched
-	// anyway.
-	StaleNotes
+	// StaleMarkDirty is for a write that the other holders have taken. A holder that has yet
+	// to fetch the object records a dirty range and answers at once.
+	// StaleMarkDirty is for a write that the other holders have taken. A holder that has yet
+	// to fetch the object records a dirty range and answers at once.
+	StaleMarkDirty
 )
 
 // A Write is one change of one object. It replaces len(Data) bytes at Off, or

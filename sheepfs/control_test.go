@@ -244,7 +244,7 @@ func TestErrorNumbers(t *testing.T) {
 		{sheep.ErrNoSpace, syscall.ENOSPC},
 		{sheep.ErrReadOnly, syscall.EROFS},
 		{sheep.ErrInvalid, syscall.EINVAL},
-		{errPatience, syscall.EIO},
+		{errTimeout, syscall.EIO},
 		{sheep.ErrHalt, syscall.EIO},
 		{refuse(syscall.EPERM, "no"), syscall.EPERM},
 		{context.Canceled, syscall.EINTR},

@@ -19,8 +19,8 @@ import (
 // The first who may write takes the lock of a disk in clusters that lock, and the
 // last gives it back.
 type disks struct {
-	roaming  *client.Roaming
-	patience time.Duration // with the cluster when a disk is closed
+	failover *client.Failover
+	timeout  time.Duration // with the cluster when a disk is closed
 	log      *slog.Logger
 
 	mu     sync.Mutex
@@ -37,8 +37,8 @@ type diskSlot struct {
 	current *openDisk     // of whoever has the turn; nil if none is open
 }
 
-func newDisks(r *client.Roaming, patience time.Duration, log *slog.Logger) *disks {
-	return &disks{roaming: r, patience: patience, log: log, slots: make(map[selection]*diskSlot)}
+func newDisks(r *client.Failover, timeout time.Duration, log *slog.Logger) *disks {
+	return &disks{failover: r, timeout: timeout, log: log, slots: make(map[selection]*diskSlot)}
 }
 
 // open returns the disk of sel. Who wants to write becomes a writer, of whom only
@@ -107,7 +107,7 @@ func (d *openDisk) beginWriting(ctx context.Context) error {
 	if l := d.lock.Load(); l != nil {
 		return l.Err()
 	}
-	l, err := d.disks.roaming.Lock(ctx, d.slot.sel.name)
+	l, err := d.disks.failover.Lock(ctx, d.slot.sel.name)
 	if err != nil {
 		return err
 	}
@@ -119,7 +119,7 @@ func (d *openDisk) beginWriting(ctx context.Context) error {
 // release gives the disk back. The last writer makes durable what was written and
 // gives the lock back, the last user closes the disk.
 func (d *openDisk) release(write bool) error {
-	ctx, cancel := context.WithTimeoutCause(context.Background(), d.disks.patience, errPatience)
+	ctx, cancel := context.WithTimeoutCause(context.Background(), d.disks.timeout, errTimeout)
 	defer cancel()
 	d.slot.turn <- struct{}{}
 	defer d.disks.leave(d.slot)
@@ -168,7 +168,7 @@ func (s *disks) close() error {
 		open = append(open, slot)
 	}
 	s.mu.Unlock()
-	ctx, cancel := context.WithTimeoutCause(context.Background(), s.patience, errPatience)
+	ctx, cancel := context.WithTimeoutCause(context.Background(), s.timeout, errTimeout)
 	defer cancel()
 	errs := make([]error, len(open))
 	var wg sync.WaitGroup

@@ -65,7 +65,7 @@ func openDoor(ctx context.Context, cfg Config) (*door, error) {
 }
 
 func dialOne(ctx context.Context, addr string) (*client.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, peerPatience)
+	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
 	return client.Dial(ctx, addr)
 }
@@ -193,8 +193,8 @@ func (d *door) leave(conn *client.Conn) {
 	d.drop(conn)
 }
 
-// shun drops the connection, whose sheep is there and does not answer.
-func (d *door) shun() {
+// avoid drops the connection, whose sheep is there and does not answer.
+func (d *door) avoid() {
 	d.mu.Lock()
 	conn := d.conn
 	d.hung = d.addr
@@ -257,7 +257,7 @@ func (t *FS) keepLearning() {
 		_, err := t.members(ctx)
 		if errors.Is(err, context.DeadlineExceeded) && t.ctx.Err() == nil {
 			t.log.Warn("the sheep does not answer", "server", t.door.server())
-			t.door.shun()
+			t.door.avoid()
 		}
 		cancel()
 		select {

@@ -25,9 +25,9 @@ type Config struct {
 	// Wait is how long New waits for a sheep. 0 means that there has to be one.
 	Wait time.Duration
 
-	// Patience bounds every operation, and so how long a process can hang when
+	// Timeout bounds every operation, and so how long a process can hang when
 	// the cluster does not answer. 0 means a minute.
-	Patience time.Duration
+	Timeout time.Duration
 
 	PageCache   bool // let the kernel keep the contents of volumes in memory
 	ObjectCache bool // remembered, and without effect: sheep have none
@@ -46,8 +46,8 @@ type Config struct {
 }
 
 func (c Config) withDefaults() Config {
-	if c.Patience <= 0 {
-		c.Patience = time.Minute
+	if c.Timeout <= 0 {
+		c.Timeout = time.Minute
 	}
 	if c.Mode == 0 {
 		c.Mode = 0o700
@@ -125,7 +125,7 @@ func (t *FS) Close() error {
 // ends late after the process was interrupted: what takes long can be interrupted,
 // and what does not is not disturbed by the signals that programs live with.
 func (t *FS) reading(ctx context.Context) (context.Context, context.CancelFunc) {
-	detached, cancel := context.WithTimeoutCause(context.WithoutCancel(ctx), t.cfg.Patience, errPatience)
+	detached, cancel := context.WithTimeoutCause(context.WithoutCancel(ctx), t.cfg.Timeout, errTimeout)
 	stop := context.AfterFunc(ctx, func() { time.AfterFunc(interruptGrace, cancel) })
 	return detached, func() { stop(); cancel() }
 }
@@ -133,17 +133,17 @@ func (t *FS) reading(ctx context.Context) (context.Context, context.CancelFunc) 
 // changing returns a context for changing something on behalf of a process. It
 // does not end when the process is interrupted, which could not undo the change.
 func (t *FS) changing(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithTimeoutCause(context.WithoutCancel(ctx), t.cfg.Patience, errPatience)
+	return context.WithTimeoutCause(context.WithoutCancel(ctx), t.cfg.Timeout, errTimeout)
 }
 
 // interruptGrace is how long an operation goes on after an interrupt.
 const interruptGrace = 2 * time.Second
 
-var errPatience = fmt.Errorf("%w: the cluster did not answer in time", sheep.ErrNetwork)
+var errTimeout = fmt.Errorf("%w: the cluster did not answer in time", sheep.ErrNetwork)
 
 // fetch runs the making of a content, a few at a time.
 func (t *FS) fetch(fn func(context.Context)) {
-	ctx, cancel := context.WithTimeoutCause(t.ctx, t.cfg.Patience, errPatience)
+	ctx, cancel := context.WithTimeoutCause(t.ctx, t.cfg.Timeout, errTimeout)
 	defer cancel()
 	select {
 	case t.slots <- struct{}{}:
@@ -156,9 +156,9 @@ func (t *FS) fetch(fn func(context.Context)) {
 // anySheep stands for the sheep that the tree is connected to.
 const anySheep = "any"
 
-// peerPatience bounds connecting to another sheep, of which only one thing is
+// peerTimeout bounds connecting to another sheep, of which only one thing is
 // asked.
-const peerPatience = 3 * time.Second
+const peerTimeout = 3 * time.Second
 
 // remote returns the cluster for a few requests. The caller closes it.
 func (t *FS) remote() *remote.Cluster { return t.remoteAt(anySheep) }
@@ -172,7 +172,7 @@ func (t *FS) dial(ctx context.Context, addr string) (remote.Conn, error) {
 	if addr == anySheep {
 		return lent{t.door}, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, peerPatience)
+	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
 	return client.Dial(ctx, addr)
 }

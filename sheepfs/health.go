@@ -9,13 +9,13 @@ import (
 	"sheepdog/sheep/health"
 )
 
-// healthPatience bounds how long the answer takes.
-const healthPatience = 10 * time.Second
+// healthTimeout bounds how long the answer takes.
+const healthTimeout = 10 * time.Second
 
 // health is one word, then the reasons. It is there to be read when all else is
 // not, so it never fails.
 func (t *FS) health(ctx context.Context) (content, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, min(t.cfg.Patience, healthPatience), errPatience)
+	ctx, cancel := context.WithTimeoutCause(ctx, min(t.cfg.Timeout, healthTimeout), errTimeout)
 	defer cancel()
 	c := t.remote()
 	defer c.Close()

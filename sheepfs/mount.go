@@ -139,8 +139,8 @@ func (t *FS) mountFlags() uintptr {
 // Wait returns when the tree is no longer mounted.
 func (t *FS) Wait() { t.server.Wait() }
 
-// unmountPatience is how long processes that still use the tree have to finish.
-const unmountPatience = 5 * time.Second
+// unmountTimeout is how long processes that still use the tree have to finish.
+const unmountTimeout = 5 * time.Second
 
 // Unmount takes the tree away: at once if nobody uses it, and otherwise so that no
 // new process finds it while the others have some seconds to end. It returns when
@@ -165,7 +165,7 @@ func (t *FS) Unmount() error {
 	t.log.Warn("unmounted while it was in use", "dir", t.point)
 	select {
 	case <-gone:
-	case <-time.After(unmountPatience):
+	case <-time.After(unmountTimeout):
 	}
 	return nil
 }
@@ -196,7 +196,7 @@ func (s *space) of(ctx context.Context, t *FS) listing.Space {
 		return s.all
 	}
 	s.asked = time.Now()
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), spacePatience)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), spaceTimeout)
 	defer cancel()
 	c := t.remote()
 	defer c.Close()
@@ -219,8 +219,8 @@ func (s *space) of(ctx context.Context, t *FS) listing.Space {
 	return all
 }
 
-// spacePatience bounds what df waits for.
-const spacePatience = 2 * time.Second
+// spaceTimeout bounds what df waits for.
+const spaceTimeout = 2 * time.Second
 
 func countTo(n int) func(yield func(int) bool) {
 	return func(yield func(int) bool) {

@@ -51,7 +51,7 @@ func (d *openDisk) Do(ctx context.Context, h proto.Header, payload, into []byte)
 	if l := d.lock.Load(); l != nil {
 		return l.Do(ctx, h, payload, into)
 	}
-	return d.disks.roaming.Do(ctx, h, payload, into)
+	return d.disks.failover.Do(ctx, h, payload, into)
 }
 
 // use prepares a request: a lock has to be ours still.
@@ -98,7 +98,7 @@ func (d *openDisk) sync(ctx context.Context, seen *atomic.Uint64) error {
 
 // bounded runs fn for as long as an operation may take.
 func (d *openDisk) bounded(fn func(context.Context)) {
-	ctx, cancel := context.WithTimeoutCause(context.Background(), d.disks.patience, errPatience)
+	ctx, cancel := context.WithTimeoutCause(context.Background(), d.disks.timeout, errTimeout)
 	defer cancel()
 	fn(ctx)
 }

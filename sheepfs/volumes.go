@@ -33,8 +33,8 @@ var (
 // newVolumes returns the directory of volumes. At the end of the FS it makes
 // durable what was written.
 func (t *FS) newVolumes() *volumesDir {
-	r := client.NewRoaming(t.door.server(), client.RoamingConfig{Patience: t.cfg.Patience, Log: t.log})
-	v := &volumesDir{dir: *t.dir("volume", nil, ways{}), disks: newDisks(r, t.cfg.Patience, t.log)}
+	r := client.NewFailover(t.door.server(), client.FailoverConfig{Timeout: t.cfg.Timeout, Log: t.log})
+	v := &volumesDir{dir: *t.dir("volume", nil, ways{}), disks: newDisks(r, t.cfg.Timeout, t.log)}
 	t.wg.Go(func() {
 		<-t.ctx.Done()
 		if err := v.disks.close(); err != nil {

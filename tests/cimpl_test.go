@@ -74,12 +74,12 @@ func TestCDogAdministers(t *testing.T) {
 		t.Errorf("after its deletion b is listed: %s", got)
 	}
 	c.Dog("node", "kill", "2")
-	if code, err := c.Nodes[2].Wait(patience); err != nil || code != 0 {
+	if code, err := c.Nodes[2].Wait(timeout); err != nil || code != 0 {
 		t.Errorf("the killed node ended with status %d (%v)", code, err)
 	}
 	c.Dog("cluster", "shutdown")
 	for _, n := range c.Nodes[:2] {
-		if code, err := n.Wait(patience); err != nil || code != 0 {
+		if code, err := n.Wait(timeout); err != nil || code != 0 {
 			t.Errorf("node %d ended with status %d (%v)", n.ID, code, err)
 		}
 	}

@@ -278,9 +278,9 @@ func heal(t *testing.T, h *harness.Hosts) {
 
 // readFirst reads the begin of the disk through node i, over its UNIX socket.
 // An error says that no answer came in time, or none with data.
-func readFirst(t *testing.T, h *harness.Hosts, i int, patience time.Duration) ([]byte, error) {
+func readFirst(t *testing.T, h *harness.Hosts, i int, timeout time.Duration) ([]byte, error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
 	dev, err := native.Open(ctx, native.Config{Servers: []string{h.Nodes[i].Sock()}}, "disk")
 	if err != nil {

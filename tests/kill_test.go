@@ -28,8 +28,8 @@ func seed(t *testing.T) uint64 {
 	return s
 }
 
-// patience bounds waits for things that take no time when all is well.
-const patience = time.Minute
+// timeout bounds waits for things that take no time when all is well.
+const timeout = time.Minute
 
 // A client is a disk under load.
 type client struct {

@@ -190,7 +190,7 @@ func TestNBDAbuse(t *testing.T) {
 // ended waits until the other side has closed the connection.
 func ended(t *testing.T, nc net.Conn, what string) {
 	t.Helper()
-	nc.SetReadDeadline(time.Now().Add(patience))
+	nc.SetReadDeadline(time.Now().Add(timeout))
 	if _, err := io.Copy(io.Discard, nc); errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("the connection goes on after %s", what)
 	}

@@ -158,7 +158,7 @@ func TestNBDOptionsThatMustNotStart(t *testing.T) {
 		n := c.Extra(t, 1)
 		n.Args = tt.args
 		n.Start()
-		if code, err := n.Wait(patience); err != nil || code == 0 {
+		if code, err := n.Wait(timeout); err != nil || code == 0 {
 			t.Errorf("%q: status %d, %v", tt.args, code, err)
 		}
 		if log := n.Log(); !strings.Contains(log, tt.want) {

@@ -147,7 +147,7 @@ func TestOneDiskLosesItsPower(t *testing.T) {
 	more := counter(clients)
 	c.Until("some writes", func(context.Context) error { return more(100) })
 	disks[2].Cut(seed)
-	if code, err := c.Nodes[2].Wait(patience); err != nil || code == 0 {
+	if code, err := c.Nodes[2].Wait(timeout); err != nil || code == 0 {
 		t.Fatalf("a sheep that has lost its disk goes on, or ends as if nothing had happened: status %d, %v", code, err)
 	}
 	more = counter(clients)

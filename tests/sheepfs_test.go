@@ -126,12 +126,12 @@ func (m *sheepfsMount) Log() string {
 }
 
 // wait waits until the server has ended and returns its exit status.
-func (m *sheepfsMount) wait(patience time.Duration) int {
+func (m *sheepfsMount) wait(timeout time.Duration) int {
 	m.t.Helper()
 	select {
 	case <-m.exited:
 		return m.cmd.ProcessState.ExitCode()
-	case <-time.After(patience):
+	case <-time.After(timeout):
 		m.t.Fatalf("sheepfs does not end:\n%s", m.Log())
 		return -1
 	}

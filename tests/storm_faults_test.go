@@ -153,7 +153,7 @@ func (p *plan) shutdown(at, hold time.Duration) {
 		defer func() { <-asked }()
 		begin := time.Now()
 		for _, n := range p.h.Nodes {
-			if code, err := n.Wait(max(0, shutdownPatience-time.Since(begin))); err != nil {
+			if code, err := n.Wait(max(0, shutdownTimeout-time.Since(begin))); err != nil {
 				t.Logf("node %d goes on", n.ID)
 				n.Kill()
 			} else if code > 0 { // below 0 it was told to end before it could know of signals
@@ -168,8 +168,8 @@ func (p *plan) shutdown(at, hold time.Duration) {
 	})
 }
 
-// shutdownPatience is how long a cluster may take to end while the network is bad.
-const shutdownPatience = 12 * time.Second
+// shutdownTimeout is how long a cluster may take to end while the network is bad.
+const shutdownTimeout = 12 * time.Second
 
 // roll restarts all sheep, one after the other, as for an upgrade.
 func (p *plan) roll(at, hold time.Duration) {
@@ -181,7 +181,7 @@ func (p *plan) roll(at, hold time.Duration) {
 			if err := n.Signal(syscall.SIGTERM); err != nil {
 				t.Fatal(err)
 			}
-			if code, err := n.Wait(shutdownPatience); err != nil {
+			if code, err := n.Wait(shutdownTimeout); err != nil {
 				t.Logf("node %d does not end", n.ID)
 				n.Kill()
 			} else if code > 0 { // below 0 it was told to end before it could know of signals

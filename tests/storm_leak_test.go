@@ -46,7 +46,7 @@ func leaks(t *testing.T, s *storm) {
 	}
 	s.Dog(0, nil, "cluster", "shutdown")
 	for _, n := range s.Nodes {
-		if code, err := n.Wait(patience); err != nil || code != 0 {
+		if code, err := n.Wait(timeout); err != nil || code != 0 {
 			t.Fatalf("node %d ended with status %d (%v)", n.ID, code, err)
 		}
 	}
@@ -75,7 +75,7 @@ func held(t *testing.T, nodes []*harness.Node) []holding {
 		if err := n.Signal(syscall.SIGQUIT); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := n.Wait(patience); err != nil {
+		if _, err := n.Wait(timeout); err != nil {
 			t.Fatal(err)
 		}
 		maps.Copy(all[i], goroutines(n.Log()[before:]))

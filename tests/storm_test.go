@@ -194,10 +194,10 @@ func stormLength(t *testing.T) time.Duration {
 func newHostClients(t *testing.T, h *harness.Hosts, seed uint64, size int64) []*client {
 	t.Helper()
 	last := len(h.Nodes) - 1
-	const patience = 2 * time.Minute // longer than it can storm without a break
+	const timeout = 2 * time.Minute // longer than it can storm without a break
 	clients := []*client{
-		{name: "through", cfg: native.Config{Servers: socks(h, last), AwaitRoom: true}, load: load.New(load.Config{Seed: seed, Patience: patience}, size)},
-		{name: "back", cfg: native.Config{Servers: socks(h, 1), WriteBack: true, AwaitRoom: true}, load: load.New(load.Config{Seed: seed + 1, FlushEvery: 64, Patience: patience}, size)},
+		{name: "through", cfg: native.Config{Servers: socks(h, last), AwaitRoom: true}, load: load.New(load.Config{Seed: seed, Timeout: timeout}, size)},
+		{name: "back", cfg: native.Config{Servers: socks(h, 1), WriteBack: true, AwaitRoom: true}, load: load.New(load.Config{Seed: seed + 1, FlushEvery: 64, Timeout: timeout}, size)},
 	}
 	for _, cl := range clients {
 		h.Dog(0, nil, "vdi", "create", cl.name, strconv.FormatInt(size, 10))

@@ -221,8 +221,8 @@ func (x *witness) run(ctx context.Context, stop <-chan struct{}) error {
 		}
 		b := history.Block(rng.IntN(hotBlocks)) + hotBlocks*history.Block(time.Since(begin)/hotFor)
 		b %= history.Block(x.w.disk.blocks)
-		patience := time.Duration(20+rng.IntN(4000)) * time.Millisecond
-		op, cancel := context.WithTimeout(ctx, patience)
+		timeout := time.Duration(20+rng.IntN(4000)) * time.Millisecond
+		op, cancel := context.WithTimeout(ctx, timeout)
 		err := x.step(op, rng.IntN(100), b)
 		cancel()
 		if errors.Is(err, errTorn) {

@@ -52,7 +52,7 @@ func startTarget(t *testing.T) *target {
 			t.Logf("tgtd:\n%s", log.String())
 		}
 	})
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(timeout)
 	for {
 		_, err := tg.try("--mode", "system", "--op", "show")
 		if err == nil {

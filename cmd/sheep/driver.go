@@ -218,14 +218,14 @@ func (p *parser) finishCluster() error {
 	return nil
 }
 
-// routePatience bounds the look-up of a seed's name.
-const routePatience = 5 * time.Second
+// routeTimeout bounds the look-up of a seed's name.
+const routeTimeout = 5 * time.Second
 
 // ownAddress returns the address from which this machine reaches the first
 // seed that it has a route to, or else the world.
 func ownAddress(seeds []string) netip.Addr {
 	for _, to := range append(seeds[:len(seeds):len(seeds)], "192.0.2.1:9", "[2001:db8::1]:9") {
-		conn, err := net.DialTimeout("udp", to, routePatience) // sends nothing
+		conn, err := net.DialTimeout("udp", to, routeTimeout) // sends nothing
 		if err != nil {
 			continue
 		}

@@ -83,7 +83,7 @@ func (c *commandLine) numericOption(name, value string) (known bool, err error) 
 			c.fs.Wait = -1 // also with _netdev
 		}
 	case "patience":
-		c.fs.Patience, err = seconds(value)
+		c.fs.Timeout, err = seconds(value)
 	case "umask":
 		var mask uint64
 		if mask, err = strconv.ParseUint(value, 8, 32); err == nil && mask&0o777 == 0o777 {

@@ -47,7 +47,7 @@ func TestParse(t *testing.T) {
 		}},
 		{"a mount over the network", "mount.sheepfs h:1 /mnt -o _netdev", func(c config) bool { return c.fs.Wait == netdevWait }},
 		{"with its own time", "mount.sheepfs h:1 /mnt -o wait=5,_netdev,patience=7", func(c config) bool {
-			return c.fs.Wait == 5*time.Second && c.fs.Patience == 7*time.Second
+			return c.fs.Wait == 5*time.Second && c.fs.Timeout == 7*time.Second
 		}},
 		{"without waiting", "mount.sheepfs h:1 /mnt -o _netdev,wait=0", func(c config) bool { return c.fs.Wait <= 0 }},
 		{"several lists", "sheepfs -o ro -o page_cache,direct_io /mnt", func(c config) bool { return c.fs.ReadOnly && !c.fs.PageCache }},

@@ -175,7 +175,7 @@ func (f *fleet) Read(_ context.Context, to client.Peer, ref sheep.Ref, p []byte,
 		f.mu.Lock()
 	}
 	s.reads++
-	if err == nil && s.lacks && ref.IfStale == sheep.StaleRefuses {
+	if err == nil && s.lacks && ref.OnStale == sheep.StaleReject {
 		err = sheep.ErrStaleCopy
 	}
 	if err != nil {
@@ -196,9 +196,9 @@ func (f *fleet) StartWrite(_ context.Context, to client.Peer, ref sheep.Ref, w *
 	s.writes = append(s.writes, ref)
 	switch {
 	case err != nil:
-	case s.lacks && ref.IfStale == sheep.StaleRefuses:
+	case s.lacks && ref.OnStale == sheep.StaleReject:
 		err = sheep.ErrStaleCopy
-	case s.lacks && ref.IfStale == sheep.StaleNotes:
+	case s.lacks && ref.OnStale == sheep.StaleMarkDirty:
 	default:
 		s.objects[ref.ID] = string(bytes.Clone(w.Data))
 	}

@@ -25,7 +25,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"sheepdog/gateway/flight"
+	"sheepdog/gateway/inflight"
 	"sheepdog/sheep"
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/cluster"
@@ -59,11 +59,11 @@ type Fanout struct {
 	peers   Peers
 	log     *slog.Logger
 
-	deferred deferred
-	survey   survey
-	groups   sync.Pool             // of *group
-	rotation atomic.Uint32         // which remote copy a read asks first
-	current  atomic.Pointer[nodes] // of the newest view that a request has met
+	deferred  deferred
+	prechecks prechecks
+	groups    sync.Pool             // of *group
+	rotation  atomic.Uint32         // which remote copy a read asks first
+	current   atomic.Pointer[nodes] // of the newest view that a request has met
 }
 
 // New returns a fan-out over the copy of this node, local, and those of peers.
@@ -94,24 +94,24 @@ func (f *Fanout) readAny(ctx context.Context, v *nodes, ref sheep.Ref, holders [
 	all := len(holders)
 	var lost []int
 	var failed error
-	for _, ref.IfStale = range [...]sheep.IfStale{sheep.StaleRefuses, sheep.StaleWaits} {
-		lacking := 0
+	for _, ref.OnStale = range [...]sheep.OnStale{sheep.StaleReject, sheep.StaleSync} {
+		stale := 0
 		for _, i := range holders {
 			err := f.readFrom(ctx, v, i, ref, p, off)
 			switch {
 			case err == nil:
-				f.remind(ctx, v, ref, lost)
+				f.readRepair(ctx, v, ref, lost)
 				return nil
 			case errors.Is(err, sheep.ErrNoObject):
 				lost = append(lost, i)
-			case ref.IfStale == sheep.StaleRefuses && errors.Is(err, sheep.ErrStaleCopy):
-				holders[lacking] = i
-				lacking++
+			case ref.OnStale == sheep.StaleReject && errors.Is(err, sheep.ErrStaleCopy):
+				holders[stale] = i
+				stale++
 			default:
 				failed = errors.Join(failed, err)
 			}
 		}
-		holders = holders[:lacking]
+		holders = holders[:stale]
 	}
 	if len(lost) == all {
 		return fmt.Errorf("read object %v: %w", ref.ID, sheep.ErrNoObject)
@@ -119,19 +119,20 @@ func (f *Fanout) readAny(ctx context.Context, v *nodes, ref sheep.Ref, holders [
 	return failed
 }
 
-// reminding is how long a read that is done waits for those whom it reminds.
-const reminding = time.Second
+// readRepairTimeout bounds how long a finished read waits for its read repair.
+// readRepairTimeout bounds how long a finished read waits for its read repair.
+const readRepairTimeout = time.Second
 
-// remind tells those who have lost their copies that others have theirs. They see to
-// the rest themselves.
-func (f *Fanout) remind(ctx context.Context, v *nodes, ref sheep.Ref, lost []int) {
+// readRepair tells the holders in lost that the object exists. They then fetch it.
+// readRepair tells the holders in lost that the object exists. They then fetch it.
+func (f *Fanout) readRepair(ctx context.Context, v *nodes, ref sheep.Ref, lost []int) {
 	if len(lost) == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, reminding)
+	ctx, cancel := context.WithTimeout(ctx, readRepairTimeout)
 	defer cancel()
-	ref.Elsewhere = true
-	f.lookAt(ctx, v, ref, lost)
+	ref.PeersHaveIt = true
+	f.checkCopies(ctx, v, ref, lost)
 }
 
 // order puts the holders into the order in which a read asks them.
@@ -156,7 +157,7 @@ func rotate(s []int, n int) {
 }
 
 func (f *Fanout) readFrom(ctx context.Context, v *nodes, i int, ref sheep.Ref, p []byte, off uint32) error {
-	flight.Of(ctx).Asks(v.Epoch, v.Nodes, []int{i}, v.Self)
+	inflight.Of(ctx).Asks(v.Epoch, v.Nodes, []int{i}, v.Self)
 	return f.readCopy(ctx, v, i, ref, p, off)
 }
 
@@ -176,7 +177,7 @@ func (f *Fanout) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) error
 			return err
 		}
 		if !w.Create {
-			f.look(ctx, v, ref, holders.list())
+			f.precheck(ctx, v, ref, holders.list())
 		}
 		for {
 			recalls := f.local.Recalls(ref.ID)
@@ -192,26 +193,28 @@ func (f *Fanout) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) error
 	})
 }
 
-// spared is how many holders an object must have for one of them to be spared a
-// write that it would have to fetch the object for.
-const spared = 3
+// With at least this many copies, a write does not wait for one holder that has yet to
+// fetch the object.
+// With at least this many copies, a write does not wait for one holder that has yet to
+// fetch the object.
+const minCopiesForLaggingWrite = 3
 
 // writeAll has all holders take w, and returns those that have.
 //
 // One holder that has yet to fetch the object does not hold up the write if it is on
 // two others at least: it is told of it afterwards, and fetches what they have then.
 func (f *Fanout) writeAll(ctx context.Context, v *nodes, ref sheep.Ref, w *sheep.Write, holders []int) (took []int, err error) {
-	if w.Create || len(holders) < spared {
+	if w.Create || len(holders) < minCopiesForLaggingWrite {
 		return holders, f.sendAll(ctx, v, ref, w, holders)
 	}
-	ref.IfStale = sheep.StaleRefuses
+	ref.OnStale = sheep.StaleReject
 	n, err := f.send(ctx, v, ref, w, holders)
 	if n == len(holders) || curable(err) {
 		return holders, err
 	}
-	took, ref.IfStale = holders, sheep.StaleWaits
+	took, ref.OnStale = holders, sheep.StaleSync
 	if n == len(holders)-1 {
-		took, ref.IfStale = holders[:n], sheep.StaleNotes
+		took, ref.OnStale = holders[:n], sheep.StaleMarkDirty
 	}
 	return took, worse(err, f.sendAll(ctx, v, ref, w, holders[n:]))
 }
@@ -232,8 +235,8 @@ func (f *Fanout) sendAll(ctx context.Context, v *nodes, ref sheep.Ref, w *sheep.
 // has lost it.
 func (f *Fanout) send(ctx context.Context, v *nodes, ref sheep.Ref, w *sheep.Write, holders []int) (n int, err error) {
 	g := f.group(len(holders))
-	g.flight = flight.Of(ctx)
-	g.turn = g.flight.Asks(v.Epoch, v.Nodes, holders, v.Self)
+	g.request = inflight.Of(ctx)
+	g.round = g.request.Asks(v.Epoch, v.Nodes, holders, v.Self)
 	own := -1
 	for k, i := range holders {
 		if i == v.Self {
@@ -257,7 +260,7 @@ func (f *Fanout) send(ctx context.Context, v *nodes, ref sheep.Ref, w *sheep.Wri
 	case lost == len(holders):
 		return lost, worse(err, fmt.Errorf("write object %v: %w", ref.ID, sheep.ErrNoObject))
 	}
-	ref.Elsewhere = true
+	ref.PeersHaveIt = true
 	found, again := f.send(ctx, v, ref, w, holders[n:n+lost])
 	return n + found, worse(err, again)
 }
@@ -329,11 +332,11 @@ func (f *Fanout) askAll(ctx context.Context, v *nodes, ref sheep.Ref,
 	}
 	var wg sync.WaitGroup
 	errs := make([]error, holders.n)
-	fl := flight.Of(ctx)
-	turn := fl.Asks(v.Epoch, v.Nodes, holders.list(), v.Self)
+	req := inflight.Of(ctx)
+	round := req.Asks(v.Epoch, v.Nodes, holders.list(), v.Self)
 	for k, i := range holders.list() {
 		wg.Go(func() {
-			defer fl.Answered(turn, k)
+			defer req.Answered(round, k)
 			if i == v.Self {
 				errs[k] = local(ctx, ref)
 			} else {
@@ -423,13 +426,13 @@ type group struct {
 	answers  []func(error) // those of the copies, made once
 	answered chan struct{}
 
-	flight *flight.Flight // whose write it is; set before anybody is asked
-	turn   uint32         // likewise
+	request *inflight.Request // whose write it is; set before anybody is asked
+	round   uint32            // of that request; set with it
 
 	mu      sync.Mutex
 	err     error  // the one that decides so far; guarded by mu
 	stale   uint32 // a bit for each that says that its copy is not current; guarded by mu
-	missing uint32 // likewise for each that says that it has none; guarded by mu
+	missing uint32 // a bit for each holder without a copy; guarded by mu
 }
 
 // group returns a group that nobody uses, for n copies.
@@ -451,7 +454,7 @@ func (g *group) expect(n int) {
 }
 
 func (g *group) done(k int, err error) {
-	g.flight.Answered(g.turn, k)
+	g.request.Answered(g.round, k)
 	if err != nil {
 		g.mu.Lock()
 		switch {
@@ -474,6 +477,6 @@ func (g *group) done(k int, err error) {
 func (g *group) wait() (stale, missing uint32, err error) {
 	<-g.answered
 	stale, missing, err = g.stale, g.missing, g.err
-	g.stale, g.missing, g.err, g.flight = 0, 0, nil, nil
+	g.stale, g.missing, g.err, g.request = 0, 0, nil, nil
 	return stale, missing, err
 }

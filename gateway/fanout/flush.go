@@ -9,7 +9,7 @@ import (
 	"slices"
 	"sync"
 
-	"sheepdog/gateway/flight"
+	"sheepdog/gateway/inflight"
 	"sheepdog/sheep"
 )
 
@@ -20,7 +20,7 @@ import (
 // started again, may have taken what it had not synced with it. Each such write
 // was answered by all copies of its epoch; as long as one of them is still the
 // same incarnation it has the write, and has it durably when Flush returns nil.
-// If none is, Flush fails with a *sheep.LostWritesError, until sheep.Told has it.
+// If none is, Flush fails with a *sheep.LostWritesError, until sheep.Acked has it.
 // Of flushes at the same time each speaks for all writes that were answered
 // before it began.
 func (f *Fanout) Flush(ctx context.Context, vdi sheep.VDIID) error {
@@ -50,8 +50,8 @@ func (f *Fanout) flushAll(ctx context.Context, v *nodes, vdi sheep.VDIID) error 
 	}
 	errs := make([]error, len(holders))
 	var wg sync.WaitGroup
-	fl := flight.Of(ctx)
-	turn := fl.Asks(v.Epoch, v.Nodes, holders, v.Self)
+	req := inflight.Of(ctx)
+	round := req.Asks(v.Epoch, v.Nodes, holders, v.Self)
 	own := -1
 	for k, i := range holders {
 		if i == v.Self {
@@ -60,12 +60,12 @@ func (f *Fanout) flushAll(ctx context.Context, v *nodes, vdi sheep.VDIID) error 
 		}
 		wg.Go(func() {
 			errs[k] = f.peers.Flush(ctx, v.peers[i], v.Epoch, vdi)
-			fl.Answered(turn, k)
+			req.Answered(round, k)
 		})
 	}
 	if own >= 0 {
 		errs[own] = f.local.Flush(ctx, v.Epoch, vdi)
-		fl.Answered(turn, own)
+		req.Answered(round, own)
 	}
 	wg.Wait()
 	return worst(errs)

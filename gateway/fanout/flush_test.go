@@ -26,7 +26,7 @@ func wantFlushes(t *testing.T, f *fleet, want ...error) {
 		if !errors.Is(err, want) {
 			t.Errorf("flush %d: got %v, want %v", i+1, err, want)
 		}
-		sheep.Told(err)
+		sheep.Acked(err)
 	}
 }
 

@@ -5,17 +5,17 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"sheepdog/gateway/flight"
+	"sheepdog/gateway/inflight"
 	"sheepdog/sheep"
 )
 
 // asked returns what the write was to do at the node each time that it came there.
-func (f *fleet) asked(s *storage) []sheep.IfStale {
+func (f *fleet) asked(s *storage) []sheep.OnStale {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	var all []sheep.IfStale
+	var all []sheep.OnStale
 	for _, ref := range s.writes {
-		all = append(all, ref.IfStale)
+		all = append(all, ref.OnStale)
 	}
 	return all
 }
@@ -29,16 +29,16 @@ func TestAHolderThatLacksTheObjectIsToldOfAWriteWhenTheOthersHaveIt(t *testing.T
 		f.set(h[1], func(s *storage) { s.lacks = true })
 		c := begin(func() error { return f.Fanout.Write(t.Context(), ref, &sheep.Write{Data: []byte("new")}) })
 		c.wantWaiting(t, "a holder has not taken it")
-		if got := f.asked(h[1]); !slices.Equal(got, []sheep.IfStale{sheep.StaleRefuses}) {
+		if got := f.asked(h[1]); !slices.Equal(got, []sheep.OnStale{sheep.StaleReject}) {
 			t.Errorf("the one that lacks the object was asked %v while another has not taken the write", got)
 		}
 		close(hold)
 		c.wantEnd(t, nil)
-		if got := f.asked(h[1]); !slices.Equal(got, []sheep.IfStale{sheep.StaleRefuses, sheep.StaleNotes}) {
+		if got := f.asked(h[1]); !slices.Equal(got, []sheep.OnStale{sheep.StaleReject, sheep.StaleMarkDirty}) {
 			t.Errorf("the one that lacks the object was asked %v", got)
 		}
 		for _, s := range []*storage{h[0], h[2]} {
-			if got := f.asked(s); !slices.Equal(got, []sheep.IfStale{sheep.StaleRefuses}) || s.objects[ref.ID] != "new" {
+			if got := f.asked(s); !slices.Equal(got, []sheep.OnStale{sheep.StaleReject}) || s.objects[ref.ID] != "new" {
 				t.Errorf("%v was asked %v and has %q", s.node, got, s.objects[ref.ID])
 			}
 		}
@@ -59,7 +59,7 @@ func TestAWriteIsNeverOnOneNodeOnly(t *testing.T) {
 			if err := f.Fanout.Write(t.Context(), ref, &sheep.Write{Data: []byte("new")}); err != nil {
 				t.Fatal(err)
 			}
-			want := []sheep.IfStale{sheep.StaleRefuses, sheep.StaleWaits}
+			want := []sheep.OnStale{sheep.StaleReject, sheep.StaleSync}
 			for _, s := range f.nodes[1:] {
 				if got := f.asked(s); !slices.Equal(got, want[3-copies:]) || s.objects[ref.ID] != "new" {
 					t.Errorf("%d copies: one that lacks the object was asked %v and has %q", copies, got, s.objects[ref.ID])
@@ -79,9 +79,9 @@ func TestWhoWaitsForAnAbsentNodeIsSentNoData(t *testing.T) {
 			ref.Policy = sheep.Replicated(copies)
 			back := make(chan struct{})
 			f.set(f.nodes[0], func(s *storage) { s.absent = back })
-			table := flight.NewTable(flight.Config{})
+			table := inflight.NewTable(inflight.Config{})
 			c := begin(func() error {
-				return table.NewDoor(f.Fanout).Write(t.Context(), ref, &sheep.Write{Data: []byte("new")})
+				return table.Track(f.Fanout).Write(t.Context(), ref, &sheep.Write{Data: []byte("new")})
 			})
 			c.wantWaiting(t, "a node is absent")
 			if rs := table.Slow(0); len(rs) != 1 || !slices.Equal(rs[0].Nodes, []sheep.Node{f.nodes[0].node}) {
@@ -130,10 +130,10 @@ func TestAReadDoesNotWaitForAHolderThatLacksTheObject(t *testing.T) {
 				t.Errorf("%d requests for a read, want %d at most", got, want)
 			}
 		}
-		for lacking := range 3 {
-			f.set(h[lacking], func(s *storage) { s.lacks = true })
+		for stale := range 3 {
+			f.set(h[stale], func(s *storage) { s.lacks = true })
 			for range 3 {
-				read(lacking + 2)
+				read(stale + 2)
 			}
 		}
 		f.set(h[0], func(s *storage) { delete(s.objects, ref.ID) })

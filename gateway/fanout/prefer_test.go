@@ -18,7 +18,7 @@ func TestAReadAsksThoseLastThatStandInForAbsentNodes(t *testing.T) {
 	}
 	gone := before[0]
 	f.leave(gone)
-	f.next(func(v *cluster.View) { v.Absences = []cluster.Absence{{Node: gone.node, Patience: 1}} })
+	f.next(func(v *cluster.View) { v.Absences = []cluster.Absence{{Node: gone.node, HealDelay: 1}} })
 	for range 12 {
 		if err := f.Fanout.Read(t.Context(), ref, make([]byte, 4), 0); err != nil {
 			t.Fatal(err)

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"sheepdog/gateway/flight"
+	"sheepdog/gateway/inflight"
 	"sheepdog/sheep"
 )
 
@@ -41,7 +41,7 @@ func (f *Fanout) retry(ctx context.Context, op string, id sheep.ObjectID, try fu
 			continue // already cured, perhaps
 		}
 		f.log.Debug("waiting for the next epoch", "op", op, "oid", id, "epoch", v.Epoch, "err", err)
-		flight.Of(ctx).Waits(flight.Epoch, v.Epoch, err)
+		inflight.Of(ctx).Waits(inflight.Epoch, v.Epoch, err)
 		patient := ctx
 		if !begun {
 			patient = sheep.Caller(ctx)

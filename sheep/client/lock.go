@@ -12,18 +12,18 @@ import (
 	"sheepdog/sheep/report"
 )
 
-// A Lock is the VDI lock of a disk, held through whichever sheep a Roaming is
+// A Lock is the VDI lock of a disk, held through whichever sheep a Failover is
 // with. In a cluster without locks nobody else respects it.
 //
-// It is a Doer as its Roaming is, for the disk's writer: what was written through
+// It is a Doer as its Failover is, for the disk's writer: what was written through
 // it is repeated at another sheep only if the lock could be taken there, too.
 // Nothing can be written any more once it is lost or given back.
 type Lock struct {
-	roaming *Roaming
+	roaming *Failover
 	name    string
 	lost    atomic.Pointer[error] // why it is not ours any more
 
-	// guarded by the Roaming's mu
+	// guarded by the Failover's mu
 	holder report.LockHolder // which lock is ours; zero if the cluster has no locks
 }
 
@@ -36,7 +36,7 @@ var errReleased = fmt.Errorf("%w: the lock has been given back", sheep.ErrIO)
 // sheep.ErrVDILocked if another client has it. If the connection breaks the lock
 // may have been taken; it ends with that then, and is asked for at another sheep. One
 // that comes after ctx has ended is given back.
-func (r *Roaming) Lock(ctx context.Context, name string) (*Lock, error) {
+func (r *Failover) Lock(ctx context.Context, name string) (*Lock, error) {
 	type result struct {
 		lock *Lock
 		err  error
@@ -70,7 +70,7 @@ func (r *Roaming) Lock(ctx context.Context, name string) (*Lock, error) {
 }
 
 // takeLock takes the lock of the disk with the name, which is that of vdi.
-func (r *Roaming) takeLock(ctx context.Context, name string) (l *Lock, vdi sheep.VDIID, err error) {
+func (r *Failover) takeLock(ctx context.Context, name string) (l *Lock, vdi sheep.VDIID, err error) {
 	h, data := lockRequest(), proto.AppendLookup(nil, name, "")
 	c := r.prepare(nil, h, data)
 	c.repeat = true
@@ -91,7 +91,7 @@ func (r *Roaming) takeLock(ctx context.Context, name string) (l *Lock, vdi sheep
 	return l, vdi, nil
 }
 
-// Do sends a request of the disk's writer, as Roaming.Do does.
+// Do sends a request of the disk's writer, as Failover.Do does.
 func (l *Lock) Do(ctx context.Context, h proto.Header, payload, into []byte) (proto.Response, []byte, error) {
 	r := l.roaming
 	return r.do(ctx, r.prepare(l, h, payload), h, payload, into)
@@ -147,7 +147,7 @@ func (l *Lock) Release(ctx context.Context, vdi sheep.VDIID) error {
 
 func all(sheep.ObjectID) bool { return true }
 
-func (r *Roaming) release(ctx context.Context, vdi sheep.VDIID) error {
+func (r *Failover) release(ctx context.Context, vdi sheep.VDIID) error {
 	resp, _, err := r.Do(ctx, releaseRequest(vdi), nil, nil)
 	if err = outcome(resp, err, 0); err != nil {
 		return fmt.Errorf("unlock VDI %v: %w", vdi, err)
@@ -208,7 +208,7 @@ func lockOwner(ctx context.Context, do Doer, vdi sheep.VDIID) (netip.AddrPort, e
 
 // relock takes the locks through p that another sheep had for us. A lock that
 // somebody else has by now is lost, and with it what was not flushed.
-func (r *Roaming) relock(p *post) error {
+func (r *Failover) relock(p *endpoint) error {
 	r.mu.Lock()
 	var locks []*Lock
 	for l := range r.locks {
@@ -218,7 +218,7 @@ func (r *Roaming) relock(p *post) error {
 	}
 	r.mu.Unlock()
 	for _, l := range locks {
-		ctx, cancel := context.WithTimeout(r.ctx, restorePatience)
+		ctx, cancel := context.WithTimeout(r.ctx, restoreTimeout)
 		err := l.renew(ctx, p)
 		cancel()
 		if err != nil {
@@ -229,7 +229,7 @@ func (r *Roaming) relock(p *post) error {
 }
 
 // renew takes l through p. It fails if p is no good.
-func (l *Lock) renew(ctx context.Context, p *post) error {
+func (l *Lock) renew(ctx context.Context, p *endpoint) error {
 	err := l.take(ctx, p)
 	switch {
 	case err == nil:
@@ -255,7 +255,7 @@ func (l *Lock) renew(ctx context.Context, p *post) error {
 // take takes l through p. What the sheep before still has for us, because it is
 // not known to be dead or lives, is given back first. The disk may have another
 // head by now.
-func (l *Lock) take(ctx context.Context, p *post) error {
+func (l *Lock) take(ctx context.Context, p *endpoint) error {
 	data := proto.AppendLookup(nil, l.name, "")
 	ask := func(h proto.Header, data []byte) (sheep.VDIID, error) {
 		resp, _, err := p.conn.Do(ctx, h, data, nil)

@@ -44,7 +44,7 @@ func (p *Peers) Read(ctx context.Context, to Peer, ref sheep.Ref, buf []byte, of
 	return p.read(ctx, to, ref, buf, off, 0)
 }
 
-// ReadAny is Read of a copy that its node need not trust.
+// ReadAny is Read of a copy that may be unverified.
 func (p *Peers) ReadAny(ctx context.Context, to Peer, ref sheep.Ref, buf []byte, off uint32) error {
 	return p.read(ctx, to, ref, buf, off, proto.PeerRecovery)
 }

@@ -16,12 +16,12 @@ const restoreWidth = 16
 
 // restore gives p the locks and the writes that are kept. It fails if p is no
 // good. The caller sees to it that nothing else is noted meanwhile.
-func (r *Roaming) restore(p *post) error {
+func (r *Failover) restore(p *endpoint) error {
 	if err := r.relock(p); err != nil {
 		return err
 	}
 	r.mu.Lock()
-	var all [][]keptWrite
+	var all [][]bufferedWrite
 	for _, v := range r.kept {
 		if v.excess != 0 {
 			v.lost = errors.Join(v.lost, fmt.Errorf("%w: more was written without a flush than is kept for another sheep", sheep.ErrIO))
@@ -37,12 +37,12 @@ func (r *Roaming) restore(p *post) error {
 }
 
 // byObject returns the writes to each object, in order.
-func byObject(writes []keptWrite) [][]keptWrite {
-	objects := make(map[sheep.ObjectID][]keptWrite)
+func byObject(writes []bufferedWrite) [][]bufferedWrite {
+	objects := make(map[sheep.ObjectID][]bufferedWrite)
 	for _, w := range writes {
 		objects[w.id] = append(objects[w.id], w)
 	}
-	all := make([][]keptWrite, 0, len(objects))
+	all := make([][]bufferedWrite, 0, len(objects))
 	for _, writes := range objects {
 		all = append(all, writes)
 	}
@@ -50,10 +50,10 @@ func byObject(writes []keptWrite) [][]keptWrite {
 }
 
 // repeatAll sends writes, those to one object in their order.
-func (r *Roaming) repeatAll(p *post, all [][]keptWrite) error {
+func (r *Failover) repeatAll(p *endpoint, all [][]bufferedWrite) error {
 	ctx, cancel := context.WithCancelCause(r.ctx)
 	defer cancel(nil)
-	work := make(chan []keptWrite)
+	work := make(chan []bufferedWrite)
 	var wg sync.WaitGroup
 	for range min(restoreWidth, len(all)) {
 		wg.Go(func() {
@@ -74,13 +74,13 @@ func (r *Roaming) repeatAll(p *post, all [][]keptWrite) error {
 
 // repeat sends the writes to one object. One that is refused is lost, unless the VDI has
 // become a snapshot that has it: the snapshot has made it durable.
-func (r *Roaming) repeat(ctx context.Context, p *post, writes []keptWrite) error {
+func (r *Failover) repeat(ctx context.Context, p *endpoint, writes []bufferedWrite) error {
 	for _, w := range writes {
 		h := proto.Header{
 			Version: proto.OpWriteObj.Version(), Op: proto.OpWriteObj, Flags: proto.FlagWrite | proto.FlagCache,
 			Body: proto.ObjectBody{ID: w.id, Off: w.off}.Body(),
 		}
-		soon, cancel := context.WithTimeout(ctx, restorePatience)
+		soon, cancel := context.WithTimeout(ctx, restoreTimeout)
 		resp, _, err := p.conn.Do(soon, h, *w.data, nil)
 		cancel()
 		switch {
@@ -105,7 +105,7 @@ func (r *Roaming) repeat(ctx context.Context, p *post, writes []keptWrite) error
 
 // has reports whether the object of writes has what they have left there. If they are far
 // apart, as in large objects only, it does not look.
-func has(ctx context.Context, p *post, writes []keptWrite) bool {
+func has(ctx context.Context, p *endpoint, writes []bufferedWrite) bool {
 	from, to := writes[0].off, writes[0].off
 	for _, w := range writes {
 		from, to = min(from, w.off), max(to, w.off+uint32(len(*w.data)))
@@ -113,7 +113,7 @@ func has(ctx context.Context, p *post, writes []keptWrite) bool {
 	if to-from > maxTransfer {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, restorePatience)
+	ctx, cancel := context.WithTimeout(ctx, restoreTimeout)
 	defer cancel()
 	there := make([]byte, to-from)
 	if err := NewObjects(p.conn).Read(ctx, sheep.Ref{ID: writes[0].id}, there, from); err != nil {
@@ -127,7 +127,7 @@ func has(ctx context.Context, p *post, writes []keptWrite) bool {
 }
 
 // refused notes that a write, and what followed it, cannot be repeated.
-func (r *Roaming) refused(w keptWrite, err error) {
+func (r *Failover) refused(w bufferedWrite, err error) {
 	r.cfg.Log.Warn("an unflushed write cannot be repeated", "oid", w.id, "err", err)
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -138,7 +138,7 @@ func (r *Roaming) refused(w keptWrite, err error) {
 }
 
 // forgetObject forgets the writes to an object. The caller holds mu.
-func (r *Roaming) forgetObject(id sheep.ObjectID) {
+func (r *Failover) forgetObject(id sheep.ObjectID) {
 	if v := r.kept[id.VDI()]; v != nil {
 		r.forget(v, func(kept sheep.ObjectID) bool { return kept == id })
 	}

@@ -48,7 +48,7 @@ type maintenance struct {
 type Absence struct {
 	Node       sheep.Node    // as it had joined
 	Since      time.Time     // by the clock of who noticed
-	Patience   time.Duration // so long its copies are not made anew elsewhere; NoEnd is for ever
+	HealDelay  time.Duration // so long its copies are not made anew elsewhere; NoEnd is for ever
 	Maintained bool          // its departure was meant
 }
 
@@ -143,14 +143,14 @@ func (h *healing) show(v *View, otherwise time.Duration) {
 		v.Maintenance = append(v.Maintenance, Maintenance{m.node, unixTime(m.until)})
 	}
 	for _, a := range h.absences {
-		shown := Absence{Node: a.node, Since: unixTime(a.since), Patience: v.HealDelay}
+		shown := Absence{Node: a.node, Since: unixTime(a.since), HealDelay: v.HealDelay}
 		if i := slices.IndexFunc(h.maintenance, func(m maintenance) bool { return m.node.Is(a.node) }); i >= 0 {
 			left := NoEnd
 			if until := h.maintenance[i].until; until != 0 {
 				left = time.Duration(until - a.since)
 			}
 			shown.Maintained = left > v.HealDelay
-			shown.Patience = max(v.HealDelay, left)
+			shown.HealDelay = max(v.HealDelay, left)
 		}
 		v.Absences = append(v.Absences, shown)
 	}

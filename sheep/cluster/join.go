@@ -238,7 +238,7 @@ func (s *state) leave(e Entry, fx *effects) {
 	if s.status == OK && !s.stopping {
 		s.healing.missed(gone, e.Time)
 	}
-	s.doubtGone(gone)
+	s.recordDeath(gone)
 	s.disownGone(gone.inc, fx)
 	s.unlockGone(gone, fx)
 	s.passTurn(gone.inc, fx)

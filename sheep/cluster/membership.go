@@ -37,7 +37,7 @@ func (m formatMsg) apply(s *state, _ *member, e *Entry, fx *effects) error {
 	s.epoch, s.forced, s.former = 0, 0, formerLife{}
 	fx.format = true
 	s.beginEpoch(e.Time, fx)
-	s.trustAll() // all stores are empty alike
+	s.markHealed() // all stores are empty alike
 	return nil
 }
 
@@ -177,7 +177,7 @@ func (m completeMsg) apply(s *state, from *member, _ *Entry, fx *effects) error 
 	}
 	from.complete = m.epoch
 	if s.status == OK && s.allComplete() { // a shutdown lets members go within an epoch
-		s.trustAll()
+		s.markHealed()
 	}
 	fx.view = true
 	return nil

@@ -41,7 +41,7 @@ const (
 	kindPlan         messageKind = 18
 	kindFreeze       messageKind = 19
 	kindDone         messageKind = 20
-	kindDoubt        messageKind = 21
+	kindLoss         messageKind = 21
 	kindSetDelay     messageKind = 22
 	kindMaintain     messageKind = 23
 	kindDrain        messageKind = 24
@@ -102,8 +102,8 @@ func (k messageKind) decode(d *decoder) message {
 		return decodeFreeze(d)
 	case kindDone:
 		return decodeDone(d)
-	case kindDoubt:
-		return doubtMsg{vid: d.vid(), since: d.u64()}
+	case kindLoss:
+		return lossMsg{vid: d.vid(), since: d.u64()}
 	case kindSetDelay:
 		return setDelayMsg{int64(d.u64())}
 	case kindMaintain:

@@ -226,7 +226,7 @@ func (m doneMsg) apply(s *state, from *member, _ *Entry, fx *effects) error {
 		}
 	}
 	s.vdis.moveLocks(m.changes)
-	s.vdis.moveDoubts(m.changes)
+	s.vdis.moveLosses(m.changes)
 	if s.deadlines.follow(&s.vdis, m.changes) {
 		fx.view = true
 	}

@@ -151,8 +151,8 @@ func (p *player) summary() string {
 		if v.orphaned {
 			line.WriteString("/orphaned")
 		}
-		if v.doubt.Since > 0 {
-			fmt.Fprintf(&line, "/doubt %+v", v.doubt)
+		if v.loss.Since > 0 {
+			fmt.Fprintf(&line, "/doubt %+v", v.loss)
 		}
 		switch v.lock.State {
 		case sheep.Exclusive:
@@ -190,11 +190,11 @@ func healingText(s *state) string {
 	var out strings.Builder
 	fmt.Fprintf(&out, " delay %v", v.HealDelay)
 	for _, a := range v.Absences {
-		patience := a.Patience.String()
-		if a.Patience == NoEnd {
-			patience = "for ever"
+		timeout := a.HealDelay.String()
+		if a.HealDelay == NoEnd {
+			timeout = "for ever"
 		}
-		fmt.Fprintf(&out, " without %s(%v)", letter(a.Node), patience)
+		fmt.Fprintf(&out, " without %s(%v)", letter(a.Node), timeout)
 	}
 	for _, m := range v.Maintenance {
 		fmt.Fprintf(&out, " maintained %s", letter(m.Node))
@@ -362,7 +362,7 @@ func (p *player) message(verb string, rest []string) message {
 	case "disown":
 		return disownMsg{vid(), gen()}
 	case "doubt":
-		return doubtMsg{vid(), number(a, "since", 0)}
+		return lossMsg{vid(), number(a, "since", 0)}
 	case "delay":
 		return setDelayMsg{int64(number(a, "seconds", 0)) * 1e9}
 	case "maintain":

@@ -172,8 +172,8 @@ func appendVDIState(b []byte, st *vdiState) []byte {
 	b = appendBool(b, st.used)
 	b = le.AppendUint32(b, uint32(st.epoch))
 	b = appendBool(b, st.orphaned)
-	b = le.AppendUint64(b, st.doubt.Since)
-	b = appendBool(b, st.doubt.Blind)
+	b = le.AppendUint64(b, st.loss.Since)
+	b = appendBool(b, st.loss.Unverifiable)
 	b = append(b, byte(st.lock.State))
 	switch st.lock.State {
 	case sheep.Exclusive:
@@ -188,7 +188,7 @@ func appendVDIState(b []byte, st *vdiState) []byte {
 func (d *decoder) vdiState() *vdiState {
 	st := &vdiState{vdi: d.vdi(), used: d.bool(), epoch: sheep.Epoch(d.u32())}
 	st.orphaned = d.bool()
-	st.doubt = Doubt{Since: d.u64(), Blind: d.bool()}
+	st.loss = WriteLoss{Since: d.u64(), Unverifiable: d.bool()}
 	st.lock.State = sheep.LockState(d.u8())
 	switch st.lock.State {
 	case sheep.Unlocked:

@@ -122,15 +122,15 @@ func (startMsg) apply(s *state, _ *member, e *Entry, fx *effects) error {
 	return nil
 }
 
-// defaultStartPatience is long enough for machines that start together.
-const defaultStartPatience = 20 * time.Second
+// defaultStartTimeout is long enough for machines that start together.
+const defaultStartTimeout = 20 * time.Second
 
 // startInTime starts a cluster that has waited for members long enough, if it
 // can spare them. The time begins anew when more are there than ever before.
 func (c *Cluster) startInTime(ctx context.Context) {
-	patience := c.cfg.StartPatience
-	if patience == 0 {
-		patience = defaultStartPatience
+	timeout := c.cfg.StartTimeout
+	if timeout == 0 {
+		timeout = defaultStartTimeout
 	}
 	var over <-chan time.Time
 	var begin time.Time
@@ -147,13 +147,13 @@ func (c *Cluster) startInTime(ctx context.Context) {
 		case !ready:
 			over = nil
 		case over == nil:
-			over = time.After(time.Until(begin.Add(patience)))
+			over = time.After(time.Until(begin.Add(timeout)))
 		}
 		select {
 		case <-changed:
 		case <-over:
 			over, begin = nil, time.Now()
-			c.log.Warn("the cluster starts without members that are missing; they may join later", "waited", patience)
+			c.log.Warn("the cluster starts without members that are missing; they may join later", "waited", timeout)
 			if err := c.command(ctx, "start without missing members", startMsg{}); err != nil {
 				c.log.Debug(err.Error()) // another member was faster, or the missing have come
 			}

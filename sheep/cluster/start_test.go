@@ -21,11 +21,11 @@ func TestAfterAShutdownAMissingMinorityIsNotWaitedForForEver(t *testing.T) {
 		<-n.done
 	}
 	begin := time.Now()
-	const patience = 200 * time.Millisecond
+	const timeout = 200 * time.Millisecond
 	for i := range 2 {
 		cfg := config(&l, i+1)
 		cfg.Incarnation += 10
-		cfg.StartPatience = patience
+		cfg.StartTimeout = timeout
 		cfg.History = cluster.History{Epoch: 1, Nodes: old.Nodes, Time: old.EpochTime, Settings: old.Settings}
 		nodes[i] = run(t, cfg)
 	}
@@ -35,8 +35,8 @@ func TestAfterAShutdownAMissingMinorityIsNotWaitedForForEver(t *testing.T) {
 			t.Errorf("the view is %+v", v)
 		}
 	}
-	if took := time.Since(begin); took < patience {
-		t.Errorf("that took %v, less than %v", took, patience)
+	if took := time.Since(begin); took < timeout {
+		t.Errorf("that took %v, less than %v", took, timeout)
 	}
 }
 
@@ -52,13 +52,13 @@ func TestAMemberThatComesAndGoesDoesNotPutOffTheStart(t *testing.T) {
 			n.cancel()
 			<-n.done
 		}
-		const patience = 20 * time.Second
+		const timeout = 20 * time.Second
 		life := 0
 		start := func(i int) *node {
 			life++
 			cfg := config(&l, i+1)
 			cfg.Incarnation += sheep.Incarnation(10 * life)
-			cfg.StartPatience = patience
+			cfg.StartTimeout = timeout
 			cfg.History = cluster.History{Epoch: 1, Nodes: old.Nodes, Time: old.EpochTime, Settings: old.Settings}
 			return run(t, cfg)
 		}
@@ -66,14 +66,14 @@ func TestAMemberThatComesAndGoesDoesNotPutOffTheStart(t *testing.T) {
 		stay := start(0)
 		start(1)
 		for stay.View().Status != cluster.OK {
-			if time.Since(begin) > 3*patience {
+			if time.Since(begin) > 3*timeout {
 				t.Fatalf("the cluster has not started after %v: %+v", time.Since(begin), stay.View())
 			}
 			n := start(2)
-			time.Sleep(patience / 2)
+			time.Sleep(timeout / 2)
 			n.cancel()
 			<-n.done
-			time.Sleep(patience / 8)
+			time.Sleep(timeout / 8)
 		}
 	})
 }

@@ -16,7 +16,7 @@ type vdiState struct {
 	lock  sheep.Lock
 
 	orphaned bool // an owner has died since every copy was known to be current
-	doubt    Doubt
+	loss     WriteLoss
 }
 
 // A vdiTable holds the VDIs by number and by name.

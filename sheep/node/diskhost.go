@@ -35,8 +35,8 @@ func (h *diskHost) MapVersion(id sheep.VDIID) (version uint64, ok bool) {
 
 // Waits for a lease that has lapsed.
 const (
-	leaseRetry    = 20 * time.Millisecond
-	leasePatience = 10 * time.Second
+	leaseRetry   = 20 * time.Millisecond
+	leaseTimeout = 10 * time.Second
 )
 
 // Read reads again while this node has no lease, for as long as the client waits: a
@@ -55,7 +55,7 @@ func (h *diskHost) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32
 		switch {
 		case deadline != 0 && waited > deadline:
 			return fmt.Errorf("%w: %v", sheep.ErrIO, err) // the client gets an error, as it wants to
-		case waited > leasePatience || h.cluster.View().Status == cluster.Killed:
+		case waited > leaseTimeout || h.cluster.View().Status == cluster.Killed:
 			return fmt.Errorf("%w: %w", sheep.ErrShutdown, err)
 		}
 		select {

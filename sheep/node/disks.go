@@ -126,8 +126,8 @@ func (s *disks) begin(ctx context.Context, sel selection, lock bool) (*openDisk,
 	return d, nil
 }
 
-// closePatience bounds the work of closing a disk that needs other nodes.
-const closePatience = 30 * time.Second
+// closeTimeout bounds the work of closing a disk that needs other nodes.
+const closeTimeout = 30 * time.Second
 
 // release gives the disk back; the last user closes it.
 func (d *openDisk) release() (err error) {
@@ -140,7 +140,7 @@ func (d *openDisk) release() (err error) {
 	if d.slot.current == d {
 		d.slot.current = nil
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), closePatience)
+	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
 	err = d.Close(ctx)
 	if session := d.session.Load(); session != 0 {

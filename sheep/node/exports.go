@@ -210,7 +210,7 @@ func extentState(x vdi.Extent) nbd.ExtentState {
 
 func (d *device) Flush(ctx context.Context) error { return withErrno(d.disk.Flush(ctx)) }
 
-func (d *device) Told(err error) { sheep.Told(err) }
+func (d *device) Acked(err error) { sheep.Acked(err) }
 
 func (d *device) Close() error { return d.disk.release() }
 

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"sheepdog/gateway"
-	"sheepdog/gateway/flight"
+	"sheepdog/gateway/inflight"
 	"sheepdog/sheep"
 	"sheepdog/sheep/vdi"
 )
@@ -13,29 +13,29 @@ import (
 // Guard, behind the doors that know what is in flight.
 type front struct {
 	*vdi.Guard
-	door   flight.Door // of clients
-	inodes flight.Door // of other gateways, for inodes of VDIs that this node owns
+	tracker inflight.Tracker // of clients
+	inodes  inflight.Tracker // of other gateways, for inodes of VDIs that this node owns
 }
 
 // newFront returns the front of n over its Guard.
 func (n *node) newFront(guard *vdi.Guard) front {
-	return front{Guard: guard, door: n.flights.NewDoor(guard), inodes: n.flights.NewDoor(ownedInodes{guard})}
+	return front{Guard: guard, tracker: n.requests.Track(guard), inodes: n.requests.Track(ownedInodes{guard})}
 }
 
 func (f front) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) error {
-	return f.door.Read(ctx, ref, p, off)
+	return f.tracker.Read(ctx, ref, p, off)
 }
 
 func (f front) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
-	return f.door.Write(ctx, ref, w)
+	return f.tracker.Write(ctx, ref, w)
 }
 
-func (f front) Remove(ctx context.Context, ref sheep.Ref) error { return f.door.Remove(ctx, ref) }
+func (f front) Remove(ctx context.Context, ref sheep.Ref) error { return f.tracker.Remove(ctx, ref) }
 
-func (f front) Flush(ctx context.Context, id sheep.VDIID) error { return f.door.Flush(ctx, id) }
+func (f front) Flush(ctx context.Context, id sheep.VDIID) error { return f.tracker.Flush(ctx, id) }
 
 func (f front) Discard(ctx context.Context, id sheep.ObjectID) error {
-	return f.door.Do(ctx, flight.Discard, id, func(ctx context.Context) error { return f.Guard.Discard(ctx, id) })
+	return f.tracker.Do(ctx, inflight.Discard, id, func(ctx context.Context) error { return f.Guard.Discard(ctx, id) })
 }
 
 func (f front) WriteOwned(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
@@ -51,7 +51,7 @@ func (o ownedInodes) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) e
 
 // ownedDisks are the VDIs that this node owns as one other gateway uses them.
 type ownedDisks struct {
-	flight.Door
+	inflight.Tracker
 	owned gateway.Owned
 }
 

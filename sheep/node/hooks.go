@@ -39,7 +39,7 @@ func (n *node) forgetDeparted(v *cluster.View) {
 		}
 	}
 	if departed && v.Status == cluster.OK {
-		n.gateway.Secure()
+		n.gateway.FlushAfterDeparture()
 	}
 }
 

@@ -9,8 +9,8 @@ import (
 	"sheepdog/sheep"
 )
 
-// lossPatience is how long an object must not be readable to count as lost.
-const lossPatience = 3 * time.Second
+// lossTimeout is how long an object must not be readable to count as lost.
+const lossTimeout = 3 * time.Second
 
 // acceptLoss makes the object readable again: as a copy of from, or full of zeroes if
 // that is 0. It refuses objects that can be read.
@@ -36,7 +36,7 @@ func (n *node) acceptLoss(ctx context.Context, id, from sheep.ObjectID) error {
 			return fmt.Errorf("give up object %v: %w", id, err)
 		}
 	}
-	if err := n.gateway.Remake(ctx, ref, &w); err != nil {
+	if err := n.gateway.Recreate(ctx, ref, &w); err != nil {
 		return err
 	}
 	n.log.Warn("an administrator has accepted the loss of an object, which has been made anew", "oid", id, "vdi", v.ID,
@@ -46,7 +46,7 @@ func (n *node) acceptLoss(ctx context.Context, id, from sheep.ObjectID) error {
 
 // readable returns nil if the object can be read, else why not.
 func (n *node) readable(ctx context.Context, ref sheep.Ref) error {
-	soon, cancel := context.WithTimeoutCause(ctx, lossPatience, fmt.Errorf("%w: it cannot be read in %v", sheep.ErrIO, lossPatience))
+	soon, cancel := context.WithTimeoutCause(ctx, lossTimeout, fmt.Errorf("%w: it cannot be read in %v", sheep.ErrIO, lossTimeout))
 	defer cancel()
 	err := n.gateway.Read(soon, ref, make([]byte, 512), 0)
 	if ctx.Err() != nil {

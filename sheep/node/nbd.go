@@ -49,8 +49,8 @@ func (n *node) openNBD(ctx context.Context) (s nbdService, err error) {
 	s.server = nbd.NewServer(n.exports(), nbd.Config{
 		TLS: crypt, TLSRequire: cfg.TLS.Require, DefaultExport: cfg.DefaultExport, ReadOnly: cfg.ReadOnly,
 		MaxConns: min(cfg.MaxConns, max(n.cfg.MaxFiles/8, 1)), MaxInFlight: cfg.MaxMemory, HandshakeTimeout: cfg.HandshakeTimeout,
-		DrainTimeout: drainPatience, Log: n.log,
-		Receipts: func(conn net.Conn) nbd.Receipts { return wire.NewReceipts(conn) },
+		DrainTimeout: drainTimeout, Log: n.log,
+		DeliveryTracker: func(conn net.Conn) nbd.DeliveryTracker { return wire.NewDeliveryTracker(conn) },
 		ConnContext: func(ctx context.Context, client string) context.Context {
 			return sheep.WithClient(ctx, sheep.Client{Kind: "nbd", Addr: client})
 		},

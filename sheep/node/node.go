@@ -13,7 +13,7 @@ import (
 
 	"sheepdog/gateway"
 	"sheepdog/gateway/fanout"
-	"sheepdog/gateway/flight"
+	"sheepdog/gateway/inflight"
 	"sheepdog/recovery"
 	"sheepdog/sheep"
 	"sheepdog/sheep/client"
@@ -36,8 +36,8 @@ var ErrExpelled = errors.New("expelled from the cluster")
 //lint:ignore ST1005 people and scripts know the text
 var errVNodesChanged = errors.New("Designation of before a restart and a vnodes option is different.")
 
-// joinPatience is how long who starts a node waits to hear whether it is let in.
-const joinPatience = 3 * time.Second
+// joinTimeout is how long who starts a node waits to hear whether it is let in.
+const joinTimeout = 3 * time.Second
 
 // autoVNodes is what a node with automatic weights has on average.
 const autoVNodes = 128
@@ -55,7 +55,7 @@ type node struct {
 	scrub    *scrub.Scrubber
 	gateway  *gateway.Gateway
 	fanout   *fanout.Fanout
-	flights  *flight.Table
+	requests *inflight.Table
 	ops      *vdi.Operations
 	disks    *diskHost
 	server   *server.Server
@@ -182,7 +182,7 @@ func (n *node) build() {
 		Attributes: n.defaultPolicy, Sync: n.cluster.Sync, Announce: n.announce, AllKnown: n.allVDIsKnown, Keep: n.fanout.Keep, Log: n.log,
 	})
 	n.ops = vdi.NewOperations(guard, n.gateway, directory{n.cluster}, n.cluster, vdi.OperationsConfig{Self: n.self, Log: n.log})
-	n.flights = flight.NewTable(flight.Config{
+	n.requests = inflight.NewTable(inflight.Config{
 		Deadline: func(id sheep.VDIID) time.Duration { return n.cluster.View().DeadlineOf(id) }, Log: n.log,
 	})
 	front := n.newFront(guard)
@@ -192,7 +192,7 @@ func (n *node) build() {
 		Store: n.store, Replica: n.replica, Copies: copyStates{n.replica}, Recovery: recoveryView{n.recovery},
 		Owner: func(from sheep.Incarnation) server.Owner {
 			owned := n.gateway.Owned(from)
-			return ownedDisks{n.flights.NewDoor(owned), owned}
+			return ownedDisks{n.requests.Track(owned), owned}
 		},
 		Settle:  n.gateway.Settle,
 		Reports: n.reports(), AcceptLoss: n.acceptLoss, Trash: trashView{n.store}, Reweight: n.weights.measure,
@@ -237,7 +237,7 @@ func closeAll(listeners []net.Listener) {
 // that are not there: whoever starts nodes one after the other starts the next.
 func (n *node) awaitMembership(ctx context.Context, ready func()) {
 	joined := func(v *cluster.View) bool { return v.Joined }
-	soon, cancel := context.WithTimeout(ctx, joinPatience)
+	soon, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
 	err := n.cluster.Wait(soon, joined)
 	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {

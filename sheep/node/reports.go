@@ -66,7 +66,7 @@ func describePeer(view *cluster.View, p cluster.Peer) report.Peer {
 }
 
 func (n *node) slow(context.Context, sheep.VDIID) (report.Slow, error) {
-	all := n.flights.Slow(report.SlowAge)
+	all := n.requests.Slow(report.SlowAge)
 	list := report.Slow{Total: uint32(len(all))}
 	for _, r := range all[:min(len(all), report.MaxSlow)] {
 		shown := report.SlowRequest{

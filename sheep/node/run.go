@@ -13,22 +13,22 @@ import (
 )
 
 const (
-	// stopPatience bounds the steps of a stop that need clients or other nodes, all
+	// stopTimeout bounds the steps of a stop that need clients or other nodes, all
 	// together: if the network is down none of them ends by itself.
-	stopPatience = 5 * time.Second
+	stopTimeout = 5 * time.Second
 
-	// drainPatience bounds the first of these steps, the end of the service for clients.
-	drainPatience = 3 * time.Second
+	// drainTimeout bounds the first of these steps, the end of the service for clients.
+	drainTimeout = 3 * time.Second
 
-	// syncPatience bounds the wait for this node's own disk.
-	syncPatience = 30 * time.Second
+	// syncTimeout bounds the wait for this node's own disk.
+	syncTimeout = 30 * time.Second
 
-	// logPatience bounds the wait for the cluster's log.
-	logPatience = 5 * time.Second
+	// logTimeout bounds the wait for the cluster's log.
+	logTimeout = 5 * time.Second
 
-	// quietPatience bounds the wait for the other gateways of a cluster that shuts
+	// quietTimeout bounds the wait for the other gateways of a cluster that shuts
 	// down. One that hangs is expelled long before.
-	quietPatience = time.Minute
+	quietTimeout = time.Minute
 )
 
 // run runs all parts until ctx ends, the cluster wants the node to stop, or
@@ -61,7 +61,7 @@ func (n *node) run(ctx context.Context, listeners []net.Listener, nbd nbdService
 		n.stop(memberErr)
 	})
 	back.Go(func() { _ = n.gateway.Run(inner) })
-	back.Go(func() { _ = n.flights.Run(inner) })
+	back.Go(func() { _ = n.requests.Run(inner) })
 	back.Go(func() { _ = n.recovery.Run(inner) })
 	back.Go(func() { _ = n.scrub.Run(inner) })
 	back.Go(func() { n.weights.run(inner) })
@@ -81,7 +81,7 @@ func (n *node) run(ctx context.Context, listeners []net.Listener, nbd nbdService
 	membership.Wait()
 	stopInner(sheep.ErrShutdown)
 	n.pools.close()
-	n.server.Hurry()
+	n.server.CancelInFlight()
 	stopServing()
 	exports.Wait()
 	sockets.Wait()
@@ -112,7 +112,7 @@ func (n *node) export(ctx context.Context, nbd nbdService) error {
 // endService returns when this node has no clients any more, and has given up what it
 // owned for them.
 func (n *node) endService(exports *sync.WaitGroup) {
-	ctx, cancel := context.WithTimeout(context.Background(), stopPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
 	defer cancel()
 	n.retire(exports)
 	n.flushOwned(ctx)
@@ -121,12 +121,12 @@ func (n *node) endService(exports *sync.WaitGroup) {
 // retire returns when this node has no clients any more. The end of the exports has
 // begun.
 func (n *node) retire(exports *sync.WaitGroup) {
-	ctx, cancel := context.WithTimeout(context.Background(), drainPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), drainTimeout)
 	defer cancel()
 	if err := n.server.Retire(ctx); err != nil {
 		n.log.Warn("some clients have to repeat requests that this node could not finish", "err", err)
 	}
-	exports.Wait() // its patience is its own
+	exports.Wait() // its timeout is its own
 }
 
 // flushOwned makes what this node's clients have written durable everywhere, and
@@ -146,7 +146,7 @@ func (n *node) awaitQuiet() {
 	if !errors.Is(n.stopReason(), sheep.ErrShutdown) {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), quietPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), quietTimeout)
 	defer cancel()
 	if err := n.cluster.Quiet(ctx); err != nil {
 		n.log.Warn("this node ends though others may still serve clients", "err", err)
@@ -159,11 +159,11 @@ func (n *node) deferNothing() {
 	if v := n.cluster.View(); !v.Joined || v.Status != cluster.OK {
 		return
 	}
-	syncing, cancel := context.WithTimeout(context.Background(), syncPatience)
+	syncing, cancel := context.WithTimeout(context.Background(), syncTimeout)
 	defer cancel()
 	err := n.store.WriteThrough(syncing)
 	if err == nil {
-		logging, cancel := context.WithTimeout(context.Background(), logPatience)
+		logging, cancel := context.WithTimeout(context.Background(), logTimeout)
 		defer cancel()
 		err = n.cluster.Durable(logging)
 	}

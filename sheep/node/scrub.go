@@ -28,7 +28,7 @@ type scrubbed struct {
 }
 
 func (s scrubbed) IDs(from sheep.ObjectID) ([]sheep.ObjectID, error) { return s.n.store.IDs(from) }
-func (s scrubbed) Settled(e sheep.Epoch) bool                        { return s.n.recovery.Settled(e) }
+func (s scrubbed) AllUpToDate(e sheep.Epoch) bool                    { return s.n.recovery.AllUpToDate(e) }
 func (s scrubbed) ScrubState() ([]byte, error)                       { return s.n.store.ScrubState() }
 func (s scrubbed) SetScrubState(b []byte) error                      { return s.n.store.SetScrubState(b) }
 

@@ -37,9 +37,9 @@ func (c copyStates) States(ctx context.Context, e sheep.Epoch, ids []sheep.Objec
 	}
 	out := make([]proto.CopyState, len(states))
 	for i, s := range states {
-		out[i] = proto.CopyState{ID: s.ID, WriteEpoch: s.Written, TrustedEpoch: s.Current, MemberEpoch: s.Member}
+		out[i] = proto.CopyState{ID: s.ID, WriteEpoch: s.Written, UpToDateEpoch: s.Current, MemberEpoch: s.Member}
 		for bit, on := range map[proto.CopyBits]bool{
-			proto.CopyExists: s.Exists, proto.CopyTrusted: s.Trusted, proto.CopyIntent: s.Hot, proto.CopyBad: s.Bad,
+			proto.CopyExists: s.Exists, proto.CopyUpToDate: s.UpToDate, proto.CopyIntent: s.InIntentLog, proto.CopyBad: s.Bad,
 			proto.CopyBusy: s.Busy, proto.CopyRemoved: s.Removed,
 		} {
 			if on {

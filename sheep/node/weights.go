@@ -32,7 +32,7 @@ const (
 	// leastShare is which part of the largest node's objects a node has at least.
 	leastShare = 64
 
-	weighPatience = 5 * time.Second // for what the others say
+	weighTimeout = 5 * time.Second // for what the others say
 )
 
 // weights adapt how many objects the nodes have to the room on their disks.
@@ -128,7 +128,7 @@ func (w *weights) lighten(ctx context.Context, part uint64) error {
 // roomElsewhere returns the space of the largest other node, if the others can have all
 // copies of an object and are not near full.
 func (w *weights) roomElsewhere(ctx context.Context, v *cluster.View) (largest uint64, err error) {
-	ctx, cancel := context.WithTimeout(ctx, weighPatience)
+	ctx, cancel := context.WithTimeout(ctx, weighTimeout)
 	defer cancel()
 	copies := w.n.defaultPolicy().Width()
 	for _, d := range w.n.cluster.VDIs() {

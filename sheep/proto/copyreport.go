@@ -51,6 +51,6 @@ func (c CopyReport) Append(b []byte) []byte {
 // Exists reports whether the node has a copy.
 func (c CopyReport) Exists() bool { return c.Bits&CopyExists != 0 }
 
-// Trusted reports whether the node knows its copy, or the absence of one, to be
+// UpToDate reports whether the node knows its copy, or the absence of one, to be
 // current.
-func (c CopyReport) Trusted() bool { return c.Bits&CopyTrusted != 0 }
+func (c CopyReport) UpToDate() bool { return c.Bits&CopyUpToDate != 0 }

@@ -19,10 +19,10 @@ const (
 	PeerRecovery PeerBits = 4  // read even a suspect copy, and never wait
 	PeerCOW      PeerBits = 8  // owner write: the data starts with a COWPrefix
 	PeerZero     PeerBits = 16 // Len bytes are to be zeroed; there is no data
-	PeerRefuse   PeerBits = 32 // sheep.StaleRefuses
-	PeerNote     PeerBits = 64 // sheep.StaleNotes
+	PeerRefuse   PeerBits = 32 // sheep.StaleReject
+	PeerNote     PeerBits = 64 // sheep.StaleMarkDirty
 
-	PeerElsewhere PeerBits = 128 // sheep.Ref.Elsewhere
+	PeerElsewhere PeerBits = 128 // sheep.Ref.PeersHaveIt
 	PeerEnter     PeerBits = 256 // owner write: sheep.Write.Enter
 	PeerUnowned   PeerBits = 512 // sheep.Ref.Unowned
 )
@@ -95,13 +95,13 @@ func (p PeerBody) Trash() sheep.FamilyID { return sheep.FamilyID(p.Off) | sheep.
 func PeerBodyOf(ref sheep.Ref) PeerBody {
 	p := PeerBody{ID: ref.ID, Generation: ref.Generation, Size: ref.Size}
 	p.Copies, p.CopyPolicy = ref.Policy.Wire()
-	switch ref.IfStale {
-	case sheep.StaleRefuses:
+	switch ref.OnStale {
+	case sheep.StaleReject:
 		p.Bits = PeerRefuse
-	case sheep.StaleNotes:
+	case sheep.StaleMarkDirty:
 		p.Bits = PeerNote
 	}
-	if ref.Elsewhere {
+	if ref.PeersHaveIt {
 		p.Bits |= PeerElsewhere
 	}
 	if ref.Unowned {
@@ -118,13 +118,13 @@ func (p PeerBody) Ref(epoch sheep.Epoch) (sheep.Ref, error) {
 		return sheep.Ref{}, fmt.Errorf("object %v: %w", p.ID, err)
 	}
 	ref := sheep.Ref{ID: p.ID, Policy: policy, Size: p.Size, Generation: p.Generation, Epoch: epoch}
-	ref.Elsewhere = p.Bits&PeerElsewhere != 0
+	ref.PeersHaveIt = p.Bits&PeerElsewhere != 0
 	ref.Unowned = p.Bits&PeerUnowned != 0
 	switch {
 	case p.Bits&PeerRefuse != 0:
-		ref.IfStale = sheep.StaleRefuses
+		ref.OnStale = sheep.StaleReject
 	case p.Bits&PeerNote != 0:
-		ref.IfStale = sheep.StaleNotes
+		ref.OnStale = sheep.StaleMarkDirty
 	}
 	return ref, nil
 }
@@ -134,10 +134,10 @@ type CopyBits uint8
 
 // The bits of a copy's state: never renumber.
 const (
-	CopyExists  CopyBits = 1
-	CopyTrusted CopyBits = 2 // known to be current
-	CopyIntent  CopyBits = 4 // named by the store's durable list of objects being written
-	CopyBad     CopyBits = 8 // exists but cannot be read
+	CopyExists   CopyBits = 1
+	CopyUpToDate CopyBits = 2 // known to be current
+	CopyIntent   CopyBits = 4 // named by the store's durable list of objects being written
+	CopyBad      CopyBits = 8 // exists but cannot be read
 
 	CopyBusy CopyBits = 16 // of the node: it serves clients at the moment
 

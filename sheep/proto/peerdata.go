@@ -131,16 +131,16 @@ const (
 //	offset  size  field
 //	     0     8  object
 //	     8     4  epoch of the latest write that the copy has
-//	    12     4  epoch that the copy is trusted from
+//	    12     4  epoch that the copy is up to date from
 //	    16     4  first epoch that the answering daemon has been a member in
 //	    20     1  bits
 //	    21     3  padding, zero
 type CopyState struct {
-	ID           sheep.ObjectID
-	WriteEpoch   sheep.Epoch
-	TrustedEpoch sheep.Epoch
-	MemberEpoch  sheep.Epoch
-	Bits         CopyBits
+	ID            sheep.ObjectID
+	WriteEpoch    sheep.Epoch
+	UpToDateEpoch sheep.Epoch
+	MemberEpoch   sheep.Epoch
+	Bits          CopyBits
 }
 
 // DecodeCopyState decodes the record at the start of b.
@@ -153,11 +153,11 @@ func DecodeCopyState(b []byte) (CopyState, error) {
 	}
 	le := binary.LittleEndian
 	return CopyState{
-		ID:           sheep.ObjectID(le.Uint64(b[0:])),
-		WriteEpoch:   sheep.Epoch(le.Uint32(b[8:])),
-		TrustedEpoch: sheep.Epoch(le.Uint32(b[12:])),
-		MemberEpoch:  sheep.Epoch(le.Uint32(b[16:])),
-		Bits:         CopyBits(b[20]),
+		ID:            sheep.ObjectID(le.Uint64(b[0:])),
+		WriteEpoch:    sheep.Epoch(le.Uint32(b[8:])),
+		UpToDateEpoch: sheep.Epoch(le.Uint32(b[12:])),
+		MemberEpoch:   sheep.Epoch(le.Uint32(b[16:])),
+		Bits:          CopyBits(b[20]),
 	}, nil
 }
 
@@ -166,7 +166,7 @@ func (c CopyState) Append(b []byte) []byte {
 	le := binary.LittleEndian
 	b = le.AppendUint64(b, uint64(c.ID))
 	b = le.AppendUint32(b, uint32(c.WriteEpoch))
-	b = le.AppendUint32(b, uint32(c.TrustedEpoch))
+	b = le.AppendUint32(b, uint32(c.UpToDateEpoch))
 	b = le.AppendUint32(b, uint32(c.MemberEpoch))
 	return append(b, byte(c.Bits), 0, 0, 0)
 }

@@ -159,7 +159,7 @@ func (c *Cluster) Copy(ctx context.Context, n sheep.Node, id sheep.ObjectID, epo
 
 // hashed is Copy for daemons that only tell the hash.
 func (c *Cluster) hashed(ctx context.Context, n sheep.Node, id sheep.ObjectID, epoch sheep.Epoch) (proto.CopyReport, error) {
-	r := proto.CopyReport{CopyState: proto.CopyState{ID: id, Bits: proto.CopyTrusted}}
+	r := proto.CopyReport{CopyState: proto.CopyState{ID: id, Bits: proto.CopyUpToDate}}
 	digest, err := c.Hash(ctx, n, id, epoch)
 	switch Result(err) {
 	case proto.ResultNoObject:

@@ -17,12 +17,12 @@ import (
 
 // A neighbour has the objects of VDI 5, and no other.
 type neighbour struct {
-	Trust
+	Verifier
 	store *store.Store
 }
 
-func (n neighbour) Settled(sheep.Epoch) bool { return true }
-func (n neighbour) Distrust(sheep.ObjectID)  {}
+func (n neighbour) AllUpToDate(sheep.Epoch) bool { return true }
+func (n neighbour) MarkBad(sheep.ObjectID)       {}
 
 func (n neighbour) Verify(ctx context.Context, ref sheep.Ref) error {
 	if ref.ID.VDI() != 5 {

@@ -7,7 +7,7 @@
 // one waits until this node has caught up, and a new epoch is installed only
 // when everything admitted under the old one has been applied. The generation:
 // a write made under an ownership that has moved on is refused, and so is one that
-// the log has never granted. The trust: a
+// the log has never granted. The state: a
 // copy that may have missed a write is compared with its peers before it is
 // read or changed, which recovery does on the replica's behalf.
 //
@@ -30,15 +30,15 @@ import (
 	"sheepdog/sheep/store"
 )
 
-// Trust knows which copies of this node's store are current.
-type Trust interface {
-	// Settled reports, without waiting, whether all copies of this node are
+// Verifier knows which copies of this node's store are current.
+type Verifier interface {
+	// AllUpToDate reports, without waiting, whether all copies of this node are
 	// current in epoch e.
-	Settled(e sheep.Epoch) bool
+	AllUpToDate(e sheep.Epoch) bool
 
-	// Trusted reports, without waiting, whether this node's copy of the
+	// UpToDate reports, without waiting, whether this node's copy of the
 	// object, or its absence, is current in the epoch of ref.
-	Trusted(ref sheep.Ref) bool
+	UpToDate(ref sheep.Ref) bool
 
 	// Verify returns nil once it is, having fetched the object if need be. If
 	// this node is not to hold the object the error is ErrNotHolder: a copy
@@ -49,26 +49,28 @@ type Trust interface {
 	// error is sheep.ErrStaleCopy.
 	Check(ctx context.Context, ref sheep.Ref) error
 
-	// Note takes note that other copies of the object have changed in the n bytes at
+	// MarkDirty takes note that other copies of the object have changed in the n bytes at
 	// off, which are then read after this call, before the copy counts as current. It
 	// reports whether it has, which it does only after Check has said so.
-	Note(ref sheep.Ref, off, n uint32) bool
+	MarkDirty(ref sheep.Ref, off, n uint32) bool
 
 	// Replace runs fn, which replaces or removes the whole object, while
 	// nothing else verifies it; afterwards the copy counts as current.
 	Replace(ref sheep.Ref, fn func() error) error
 
-	// Distrust says that the copy could not be read or written, or is missing: it is
+	// MarkBad says that the copy could not be read or written, or is missing: it is
 	// to be replaced by another node's.
-	Distrust(id sheep.ObjectID)
+	MarkBad(id sheep.ObjectID)
 
-	// Doubt says that a write may have reached this copy in part, or other
+	// MarkUnverified says that a write may have reached this copy in part, or other
 	// copies only: it is to be compared with them.
-	Doubt(id sheep.ObjectID)
+	MarkUnverified(id sheep.ObjectID)
 
-	// Unequal returns the objects of vdi that the intent log has named when a doubt about them
-	// began, and that were not compared since.
-	Unequal(vdi sheep.VDIID) []sheep.ObjectID
+	// OwnIntents returns the unverified objects of vdi that this node has written lately. The
+	// write-intent log may have evicted them.
+	// OwnIntents returns the unverified objects of vdi that this node has written lately. The
+	// write-intent log may have evicted them.
+	OwnIntents(vdi sheep.VDIID) []sheep.ObjectID
 
 	// State says what the copy is worth.
 	State(id sheep.ObjectID) State
@@ -85,16 +87,16 @@ type Epochs interface {
 // A State is what a node says of its copy of an object. If neither Exists nor
 // Removed is set the node knows nothing: that is no proof that there is no object.
 type State struct {
-	ID      sheep.ObjectID
-	Exists  bool
-	Removed bool        // the object was removed by the epoch Written
-	Trusted bool        // it is current in this epoch
-	Hot     bool        // the intent log names it: a write may have been in flight or unsynced
-	Bad     bool        // it exists and cannot be read
-	Busy    bool        // the node serves clients at the moment
-	Written sheep.Epoch // epoch of the latest write, or of the removal
-	Current sheep.Epoch // the last epoch for which the copy was known to be current
-	Member  sheep.Epoch // the first epoch that this life of the node has been a member in; 0 if unknown
+	ID          sheep.ObjectID
+	Exists      bool
+	Removed     bool        // the object was removed by the epoch Written
+	UpToDate    bool        // it is current in this epoch
+	InIntentLog bool        // the intent log names it: a write may have been in flight or unsynced
+	Bad         bool        // it exists and cannot be read
+	Busy        bool        // the node serves clients at the moment
+	Written     sheep.Epoch // epoch of the latest write, or of the removal
+	Current     sheep.Epoch // the last epoch for which the copy was known to be current
+	Member      sheep.Epoch // the first epoch that this life of the node has been a member in; 0 if unknown
 }
 
 // A Replica serves the copies that this node holds.
@@ -102,10 +104,10 @@ type Replica struct {
 	store       *store.Store
 	incarnation sheep.Incarnation
 	epochs      Epochs
-	trust       Trust       // set once, by Serve
-	failed      func(error) // likewise
+	verifier    Verifier    // set once, by Serve
+	failed      func(error) // set once, by Serve
 	overflow    func() bool // set once, by Overflow; or nil
-	courtesy    *courtesy
+	throttle    *throttle
 	began       time.Time
 
 	gate  sync.RWMutex
@@ -125,12 +127,12 @@ var errAhead = errors.New("request is ahead of this node")
 // New returns a replica over st that refuses everything until Serve and
 // Install are called.
 func New(st *store.Store, inc sheep.Incarnation, epochs Epochs) *Replica {
-	return &Replica{store: st, incarnation: inc, epochs: epochs, courtesy: newCourtesy(), began: time.Now()}
+	return &Replica{store: st, incarnation: inc, epochs: epochs, throttle: newThrottle(), began: time.Now()}
 }
 
 // Serve sets the judge of copies and what is called when the store has failed
 // as a whole. It must be called before the first request.
-func (r *Replica) Serve(t Trust, failed func(error)) { r.trust, r.failed = t, failed }
+func (r *Replica) Serve(t Verifier, failed func(error)) { r.verifier, r.failed = t, failed }
 
 // Overflow sets what is told of changes without room. It must not wait, and reports
 // whether they are to be repeated, because this node is about to hold fewer objects.
@@ -161,22 +163,22 @@ func (r *Replica) Install(e sheep.Epoch) {
 // why that has no end here. That may take until absent nodes are back.
 func (r *Replica) Ready(ctx context.Context, ref sheep.Ref) error {
 	switch {
-	case r.trust.Trusted(ref):
-	case ref.IfStale == sheep.StaleWaits:
-		return r.trust.Verify(ctx, ref)
-	case ref.IfStale == sheep.StaleRefuses:
-		return r.trust.Check(ctx, ref)
+	case r.verifier.UpToDate(ref):
+	case ref.OnStale == sheep.StaleSync:
+		return r.verifier.Verify(ctx, ref)
+	case ref.OnStale == sheep.StaleReject:
+		return r.verifier.Check(ctx, ref)
 	}
 	return nil
 }
 
 // Read fills p from offset off of this node's copy.
 func (r *Replica) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) error {
-	r.courtesy.served.Add(1)
+	r.throttle.served.Add(1)
 	return r.admitted(ctx, ref, nil, func() error { return r.store.Read(ref.ID, ref.Size, p, off) })
 }
 
-// ReadAny is Read without regard to trust: recovery asks for what is there.
+// ReadAny is Read of a copy in any state: recovery asks for what is there.
 func (r *Replica) ReadAny(ctx context.Context, ref sheep.Ref, p []byte, off uint32) error {
 	return r.inEpoch(ctx, ref.Epoch, func() error {
 		return r.noteBad(ref.ID, r.store.Read(ref.ID, ref.Size, p, off))
@@ -187,7 +189,7 @@ func (r *Replica) ReadAny(ctx context.Context, ref sheep.Ref, p []byte, off uint
 // for it any more.
 func (r *Replica) noteBad(id sheep.ObjectID, err error) error {
 	if errors.Is(err, sheep.ErrIO) && r.store.Err() == nil {
-		r.trust.Distrust(id)
+		r.verifier.MarkBad(id)
 	}
 	return err
 }
@@ -199,7 +201,7 @@ func (r *Replica) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) erro
 	if err != nil {
 		return r.noRoom(err)
 	}
-	return r.judge(ref, commit.Wait(ctx))
+	return r.classifyError(ref, commit.Wait(ctx))
 }
 
 // StartWrite is Write that calls done instead of returning. It applies the
@@ -211,9 +213,9 @@ func (r *Replica) StartWrite(ctx context.Context, ref sheep.Ref, w *sheep.Write,
 	case !now:
 		go func() { done(r.Write(ctx, ref, w)) }()
 	case err != nil:
-		done(r.noRoom(r.judge(ref, err)))
+		done(r.noRoom(r.classifyError(ref, err)))
 	case commit.Pending():
-		commit.Notify(func(err error) { done(r.judge(ref, err)) })
+		commit.Notify(func(err error) { done(r.classifyError(ref, err)) })
 	default:
 		done(nil)
 	}
@@ -222,7 +224,7 @@ func (r *Replica) StartWrite(ctx context.Context, ref sheep.Ref, w *sheep.Write,
 // writeNow applies w if nothing must be waited for before, and reports whether
 // that was so.
 func (r *Replica) writeNow(ctx context.Context, ref sheep.Ref, w *sheep.Write) (commit store.Commit, now bool, err error) {
-	if w.Create || ref.Elsewhere {
+	if w.Create || ref.PeersHaveIt {
 		return commit, false, nil
 	}
 	r.gate.RLock()
@@ -234,10 +236,10 @@ func (r *Replica) writeNow(ctx context.Context, ref sheep.Ref, w *sheep.Write) (
 		_, ahead := errors.AsType[*aheadError](err)
 		return commit, !ahead && !errors.Is(err, errAhead), err
 	}
-	if !r.trust.Trusted(ref) {
+	if !r.verifier.UpToDate(ref) {
 		return commit, false, nil
 	}
-	r.courtesy.served.Add(1)
+	r.throttle.served.Add(1)
 	commit, err = r.store.Write(ref.ID, ref.Size, ref.Epoch, w)
 	return commit, true, err
 }
@@ -248,7 +250,7 @@ func (r *Replica) writeNow(ctx context.Context, ref sheep.Ref, w *sheep.Write) (
 func (r *Replica) Remove(ctx context.Context, ref sheep.Ref) error {
 	var commit store.Commit
 	missing := false
-	err := r.trust.Replace(ref, func() error {
+	err := r.verifier.Replace(ref, func() error {
 		return r.inEpoch(ctx, ref.Epoch, func() error {
 			if err := r.checkGeneration(ref.ID, ref.Generation); err != nil {
 				return err
@@ -271,12 +273,12 @@ func (r *Replica) Remove(ctx context.Context, ref sheep.Ref) error {
 	if err == nil && missing {
 		return fmt.Errorf("remove object %v: %w", ref.ID, sheep.ErrNoObject)
 	}
-	return r.judge(ref, err)
+	return r.classifyError(ref, err)
 }
 
 // currentAs returns the epoch of ref if this node's copy is known to be current, else 0.
 func (r *Replica) currentAs(ref sheep.Ref) sheep.Epoch {
-	if r.trust.Trusted(ref) {
+	if r.verifier.UpToDate(ref) {
 		return ref.Epoch
 	}
 	return 0
@@ -302,8 +304,8 @@ func (r *Replica) Flush(ctx context.Context, e sheep.Epoch, vdi sheep.VDIID) err
 	if err := r.inEpoch(ctx, e, func() error { return nil }); err != nil {
 		return err
 	}
-	if !r.trust.Settled(e) {
-		if err := r.verifyHot(ctx, e, vdi); err != nil {
+	if !r.verifier.AllUpToDate(e) {
+		if err := r.verifyIntents(ctx, e, vdi); err != nil {
 			return fmt.Errorf("flush VDI %v: %w", vdi, r.noRoom(err))
 		}
 	}
@@ -311,11 +313,11 @@ func (r *Replica) Flush(ctx context.Context, e sheep.Epoch, vdi sheep.VDIID) err
 		err := r.store.Flush(ctx, vdi)
 		bad := slices.DeleteFunc(r.store.BadObjects(), func(id sheep.ObjectID) bool { return id.VDI() != vdi })
 		if !errors.Is(err, sheep.ErrIO) || len(bad) == 0 || r.store.Err() != nil {
-			return r.judge(sheep.Ref{ID: sheep.InodeObject(vdi)}, err)
+			return r.classifyError(sheep.Ref{ID: sheep.InodeObject(vdi)}, err)
 		}
 		for _, id := range bad { // fetched from another node they are good, and durable
-			r.trust.Distrust(id)
-			err := r.trust.Verify(ctx, sheep.Ref{ID: id, Epoch: e})
+			r.verifier.MarkBad(id)
+			err := r.verifier.Verify(ctx, sheep.Ref{ID: id, Epoch: e})
 			if errors.Is(err, ErrNotHolder) { // until it is removed as surplus
 				err = fmt.Errorf("%w: the surplus copy of object %v is bad", sheep.ErrIO, id)
 			}
@@ -330,17 +332,17 @@ func (r *Replica) Flush(ctx context.Context, e sheep.Epoch, vdi sheep.VDIID) err
 // waits for other nodes.
 const verifyWidth = 8
 
-// verifyHot returns when the objects of vdi that the intent log names, or has named when a
-// doubt about them began, are current here.
-func (r *Replica) verifyHot(ctx context.Context, e sheep.Epoch, vdi sheep.VDIID) error {
+// verifyIntents verifies the objects of vdi that this node has written lately.
+// verifyIntents verifies the objects of vdi that this node has written lately.
+func (r *Replica) verifyIntents(ctx context.Context, e sheep.Epoch, vdi sheep.VDIID) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(verifyWidth)
-	for _, id := range append(r.store.Intents(), r.trust.Unequal(vdi)...) {
+	for _, id := range append(r.store.Intents(), r.verifier.OwnIntents(vdi)...) {
 		if id.VDI() != vdi {
 			continue
 		}
 		group.Go(func() error {
-			err := r.trust.Verify(ctx, sheep.Ref{ID: id, Epoch: e})
+			err := r.verifier.Verify(ctx, sheep.Ref{ID: id, Epoch: e})
 			if errors.Is(err, ErrNotHolder) {
 				return nil
 			}
@@ -360,10 +362,10 @@ func (r *Replica) Recalls(id sheep.ObjectID) uint32 { return r.recalls[id%256].L
 // States returns the states of the objects ids, in their order.
 func (r *Replica) States(ctx context.Context, e sheep.Epoch, ids []sheep.ObjectID) ([]State, error) {
 	states := make([]State, len(ids))
-	busy := r.courtesy.serves(time.Now())
+	busy := r.throttle.serves(time.Now())
 	err := r.inEpoch(ctx, e, func() error {
 		for i, id := range ids {
-			states[i] = r.trust.State(id)
+			states[i] = r.verifier.State(id)
 			states[i].Busy = busy
 		}
 		return nil
@@ -398,7 +400,7 @@ func (r *Replica) Digest(ctx context.Context, e sheep.Epoch, id sheep.ObjectID) 
 	err = r.inEpoch(ctx, e, func() error {
 		sum, err = r.store.Digest(id)
 		if errors.Is(err, sheep.ErrNoObject) && r.store.Vanished(id) {
-			r.trust.Distrust(id)
+			r.verifier.MarkBad(id)
 		}
 		return r.noteBad(id, err)
 	})
@@ -410,12 +412,12 @@ func (r *Replica) apply(ctx context.Context, ref sheep.Ref, w *sheep.Write) (com
 		commit, err = r.store.Write(ref.ID, ref.Size, ref.Epoch, w)
 		return err
 	}
-	r.courtesy.served.Add(1)
+	r.throttle.served.Add(1)
 	if !w.Create {
 		err = r.admitted(ctx, ref, w, write)
 		return commit, err
 	}
-	err = r.trust.Replace(ref, func() error {
+	err = r.verifier.Replace(ref, func() error {
 		return r.inEpoch(ctx, ref.Epoch, func() error {
 			if err := r.checkGeneration(ref.ID, ref.Generation); err != nil {
 				return err
@@ -423,10 +425,10 @@ func (r *Replica) apply(ctx context.Context, ref sheep.Ref, w *sheep.Write) (com
 			return write()
 		})
 	})
-	return commit, r.judge(ref, err)
+	return commit, r.classifyError(ref, err)
 }
 
-// admitted runs fn under the gate once the copy is trusted and ref admitted. If it
+// admitted runs fn under the gate once the copy is up to date and ref admitted. If it
 // is not, ref says what becomes of the request, which is w if it is a write.
 func (r *Replica) admitted(ctx context.Context, ref sheep.Ref, w *sheep.Write, fn func() error) error {
 	for {
@@ -438,9 +440,9 @@ func (r *Replica) admitted(ctx context.Context, ref sheep.Ref, w *sheep.Write, f
 				return err
 			}
 			switch {
-			case r.trust.Trusted(ref):
-				return r.judge(ref, fn())
-			case ref.IfStale == sheep.StaleNotes && w != nil && r.trust.Note(ref, w.Off, w.Len()):
+			case r.verifier.UpToDate(ref):
+				return r.classifyError(ref, fn())
+			case ref.OnStale == sheep.StaleMarkDirty && w != nil && r.verifier.MarkDirty(ref, w.Off, w.Len()):
 				return nil
 			}
 			return sheep.ErrStaleCopy
@@ -452,29 +454,29 @@ func (r *Replica) admitted(ctx context.Context, ref sheep.Ref, w *sheep.Write, f
 			if err := r.epochs.WaitEpoch(ctx, ref.Epoch); err != nil {
 				return err
 			}
-		case ref.Elsewhere && errors.Is(err, sheep.ErrNoObject):
-			r.trust.Distrust(ref.ID)
-			ref.Elsewhere = false // or it is elsewhere no more
+		case ref.PeersHaveIt && errors.Is(err, sheep.ErrNoObject):
+			r.verifier.MarkBad(ref.ID)
+			ref.PeersHaveIt = false // or it is elsewhere no more
 		case !errors.Is(err, sheep.ErrStaleCopy):
 			if err := r.catchUp(ctx, err); err != nil {
 				return err
 			}
-		case ref.IfStale == sheep.StaleNotes:
-			ref.IfStale = sheep.StaleWaits // there is nothing to be fetched, or it has just been
+		case ref.OnStale == sheep.StaleMarkDirty:
+			ref.OnStale = sheep.StaleSync // there is nothing to be fetched, or it has just been
 		}
 	}
 }
 
-// judge turns an I/O error of the store into what becomes of it. If the store
+// classifyError turns an I/O error of the store into what becomes of it. If the store
 // has failed as a whole this node must go, and the request be repeated without
 // it; if only the object's file has, the copy is to be replaced by another. A
 // change for which there was no room may have reached other copies.
-func (r *Replica) judge(ref sheep.Ref, err error) error {
+func (r *Replica) classifyError(ref sheep.Ref, err error) error {
 	switch {
 	case err == nil:
 		return nil
 	case errors.Is(err, sheep.ErrNoSpace):
-		r.trust.Doubt(ref.ID)
+		r.verifier.MarkUnverified(ref.ID)
 		return err
 	case !errors.Is(err, sheep.ErrIO):
 		return err
@@ -483,7 +485,7 @@ func (r *Replica) judge(ref sheep.Ref, err error) error {
 		r.failed(cause)
 		return fmt.Errorf("%w: the store of this node has failed: %v", sheep.ErrNetwork, err)
 	}
-	r.trust.Distrust(ref.ID)
+	r.verifier.MarkBad(ref.ID)
 	return fmt.Errorf("%w: %v", sheep.ErrStaleCopy, err)
 }
 

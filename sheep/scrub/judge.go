@@ -88,7 +88,7 @@ func electorate(copies []Copy) []int {
 	for i := range copies {
 		if copies[i].readable() {
 			all = append(all, i)
-			if copies[i].Trusted() {
+			if copies[i].UpToDate() {
 				trusted = append(trusted, i)
 			}
 		}

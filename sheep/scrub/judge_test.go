@@ -28,7 +28,7 @@ func copies(t *testing.T, words string) []scrub.Copy {
 		c.Joined = uint64(100 - i)
 		waits := strings.HasSuffix(word, "?")
 		if word = strings.TrimSuffix(word, "?"); !waits {
-			c.Bits |= proto.CopyTrusted
+			c.Bits |= proto.CopyUpToDate
 		}
 		switch word[0] {
 		case '-':

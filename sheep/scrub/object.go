@@ -106,7 +106,7 @@ func (s *Scrubber) look(ctx context.Context, view *cluster.View, id sheep.Object
 func (s *Scrubber) differing(ctx context.Context, view *cluster.View, id sheep.ObjectID, holders []int, copies []Copy) uint32 {
 	absent := !slices.ContainsFunc(copies, func(c Copy) bool { return c.Exists() })
 	unsure := slices.ContainsFunc(copies, func(c Copy) bool { return c.Err != nil })
-	if absent || unsure || ctx.Err() != nil || s.cluster.View().Epoch != view.Epoch || !s.node.Settled(view.Epoch) {
+	if absent || unsure || ctx.Err() != nil || s.cluster.View().Epoch != view.Epoch || !s.node.AllUpToDate(view.Epoch) {
 		return 0
 	}
 	v := Judge(copies, false)

@@ -33,8 +33,8 @@ type Node interface {
 	// Background runs a step of background work, giving way to clients.
 	Background(ctx context.Context, fn func() error) error
 
-	// Settled reports whether all copies of the node are current in epoch e.
-	Settled(e sheep.Epoch) bool
+	// AllUpToDate reports whether all copies of the node are current in epoch e.
+	AllUpToDate(e sheep.Epoch) bool
 
 	// Policy returns how the object is made redundant, and its size.
 	Policy(id sheep.ObjectID) (sheep.Policy, uint32)
@@ -136,7 +136,7 @@ func (s *Scrubber) quiet(ctx context.Context) (*cluster.View, error) {
 		changed := s.cluster.Changed()
 		view := s.cluster.View()
 		quiet := view.Status == cluster.OK && view.Epoch != 0 && view.Self >= 0 && view.Complete() &&
-			s.node.Settled(view.Epoch) && s.cfg.Hours.Has(time.Now())
+			s.node.AllUpToDate(view.Epoch) && s.cfg.Hours.Has(time.Now())
 		s.mu.Lock()
 		s.held = !quiet
 		s.mu.Unlock()

@@ -104,7 +104,7 @@ func (n *fakeNode) CopyOf(_ context.Context, id sheep.ObjectID) (proto.CopyRepor
 	n.w.mu.Lock()
 	defer n.w.mu.Unlock()
 	n.w.looks++
-	r := proto.CopyReport{CopyState: proto.CopyState{ID: id, Bits: proto.CopyTrusted}, Joined: uint64(n.at)}
+	r := proto.CopyReport{CopyState: proto.CopyState{ID: id, Bits: proto.CopyUpToDate}, Joined: uint64(n.at)}
 	if o, ok := n.objects[id]; ok {
 		r.Bits |= proto.CopyExists
 		r.Digest = sha1.Sum([]byte(o))
@@ -131,7 +131,7 @@ func (n *fakeNode) Repair(_ context.Context, id sheep.ObjectID, from netip.AddrP
 
 func (n *fakeNode) Background(_ context.Context, fn func() error) error { return fn() }
 
-func (n *fakeNode) Settled(sheep.Epoch) bool {
+func (n *fakeNode) AllUpToDate(sheep.Epoch) bool {
 	n.w.mu.Lock()
 	defer n.w.mu.Unlock()
 	return n.settled

@@ -27,7 +27,7 @@ type conn struct {
 	nc      net.Conn
 	w       *wire.Writer
 	r       *wire.Reader
-	told    *wire.Receipts // of answers that are given once
+	told    *wire.DeliveryTracker // of answers that are given once
 	session Session
 
 	work  context.Context // of all requests, and of what is left to do after them
@@ -60,11 +60,11 @@ func newConn(s *Server, nc net.Conn) *conn {
 		stop:   make(chan struct{}),
 		done:   make(chan struct{}),
 		freed:  make(chan struct{}, 1),
-		told:   wire.NewReceipts(nc),
+		told:   wire.NewDeliveryTracker(nc),
 	}
 	c.active.Store(true)
 	c.session.began = time.Now()
-	c.w = wire.NewWriter(nc, wire.WriterConfig{Patience: s.cfg.Patience, GiveUp: s.anyShort})
+	c.w = wire.NewWriter(nc, wire.WriterConfig{StallTimeout: s.cfg.StallTimeout, GiveUp: s.anyShort})
 	c.work, c.abort = context.WithCancelCause(sheep.WithClient(s.work, sheep.Client{Kind: "native", Addr: clientAddr(nc)}))
 	work := sheep.WithClaim(c.work, &c.session)
 	c.reads, c.stopReads = context.WithCancelCause(work)
@@ -100,11 +100,11 @@ func (c *conn) serve() {
 	if !c.stopped() {
 		c.gone(errGone)
 	}
-	patience := time.Duration(0)
+	timeout := time.Duration(0)
 	if errors.Is(err, io.EOF) || c.stopped() { // it may still read answers
-		patience = c.server.cfg.Patience
+		timeout = c.server.cfg.StallTimeout
 	}
-	timer := time.AfterFunc(patience, func() { c.stopReads(errGone) })
+	timer := time.AfterFunc(timeout, func() { c.stopReads(errGone) })
 	defer timer.Stop()
 	for !c.empty() {
 		<-c.freed

@@ -179,8 +179,8 @@ func (d *Daemon) Closed(ctx context.Context, s *Session) {
 	for _, vdi := range s.Unflushed() {
 		err := d.Guard.Flush(ctx, vdi)
 		if errors.Is(err, sheep.ErrLostWrites) { // it may come back on another connection
-			if raised := d.Cluster.RaiseDoubt(ctx, vdi); raised == nil {
-				sheep.Told(err)
+			if raised := d.Cluster.ReportLoss(ctx, vdi); raised == nil {
+				sheep.Acked(err)
 			} else {
 				err = errors.Join(err, raised)
 			}

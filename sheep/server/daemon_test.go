@@ -393,7 +393,7 @@ func TestALossIsToldUntilTheClientHasTheAnswer(t *testing.T) {
 
 func TestWhoOpensADiskAnewNeedNotHearOfOldLosses(t *testing.T) {
 	w := newWorld()
-	w.doubt = cluster.Doubt{Since: 7, Blind: true}
+	w.doubt = cluster.WriteLoss{Since: 7, Unverifiable: true}
 	conn := dialClient(t, w.start(t))
 	name := make([]byte, 512)
 	copy(name, "disk")

@@ -130,7 +130,7 @@ type Table interface {
 	LockOf(id sheep.VDIID) sheep.Lock
 	cluster.Locks
 	Forwarded(asOf uint32) sheep.Claim
-	DoubtAbout(id sheep.VDIID) cluster.Doubt
+	PossibleLoss(id sheep.VDIID) cluster.WriteLoss
 	UsedBitmap() []byte
 	DeletedBitmap() []byte
 	Lease() error // nil while this node may answer
@@ -162,8 +162,8 @@ type Commands interface {
 	EndSession(ctx context.Context, session uint64) error
 	Unlock(ctx context.Context, vid sheep.VDIID, shared bool, node sheep.Node) error
 	Coherence(ctx context.Context, vid sheep.VDIID, validate bool) error
-	RaiseDoubt(ctx context.Context, vid sheep.VDIID) error
-	SettleDoubt(ctx context.Context, vid sheep.VDIID, d cluster.Doubt) error
+	ReportLoss(ctx context.Context, vid sheep.VDIID) error
+	AckLoss(ctx context.Context, vid sheep.VDIID, d cluster.WriteLoss) error
 }
 
 // Cluster is what the nodes agree on; *cluster.Cluster is one.

@@ -29,7 +29,7 @@ type world struct {
 	vdis   []sheep.VDI
 	lock   sheep.Lock
 	locked func(cluster.LockRequest) // called when a VDI was locked; may be nil
-	doubt  cluster.Doubt
+	doubt  cluster.WriteLoss
 	lease  error
 	killed bool
 	err    error // of the next call
@@ -370,13 +370,13 @@ func (c fakeCluster) Claimed(sheep.VDIID) (sheep.VDI, sheep.Lock, uint32) {
 func (c fakeCluster) Forwarded(uint32) sheep.Claim  { return nil }
 func (c fakeCluster) LockOf(sheep.VDIID) sheep.Lock { return c.w.lock }
 
-func (c fakeCluster) DoubtAbout(sheep.VDIID) cluster.Doubt { return c.w.doubt }
+func (c fakeCluster) PossibleLoss(sheep.VDIID) cluster.WriteLoss { return c.w.doubt }
 
-func (c fakeCluster) RaiseDoubt(_ context.Context, v sheep.VDIID) error {
+func (c fakeCluster) ReportLoss(_ context.Context, v sheep.VDIID) error {
 	return c.w.note("doubt about %v", v)
 }
 
-func (c fakeCluster) SettleDoubt(_ context.Context, v sheep.VDIID, d cluster.Doubt) error {
+func (c fakeCluster) AckLoss(_ context.Context, v sheep.VDIID, d cluster.WriteLoss) error {
 	return c.w.note("no doubt about %v since %d", v, d.Since)
 }
 func (c fakeCluster) UsedBitmap() []byte    { return bytes.Repeat([]byte{1}, sheep.MaxVDIs/8) }

@@ -12,8 +12,8 @@ import (
 
 // Waits for a lease that has lapsed while this node was slow.
 const (
-	leaseRetry    = 20 * time.Millisecond
-	leasePatience = 10 * time.Second
+	leaseRetry   = 20 * time.Millisecond
+	leaseTimeout = 10 * time.Second
 )
 
 // errNoLease says that what was read may be old and there is nobody to ask.
@@ -46,7 +46,7 @@ func (d *Daemon) readLeased(ctx context.Context, vdi sheep.VDIID, read func() er
 			if deadline != 0 && time.Since(begin) > deadline {
 				return fmt.Errorf("%w: %w for %v", sheep.ErrIO, errLapsed, deadline)
 			}
-			if d.Cluster.View().Status == cluster.Killed || time.Since(begin) > leasePatience {
+			if d.Cluster.View().Status == cluster.Killed || time.Since(begin) > leaseTimeout {
 				return errNoLease
 			}
 			wait(ctx, leaseRetry)

@@ -74,9 +74,11 @@ func (r *Request) Reply(resp proto.Response, data ...[]byte) {
 	c.w.Append(resp.Append(head[:0]), r, data...)
 }
 
-// Once says that err, which the handler is about to answer with, is told once: when
-// the client has the answer, if ever, it counts as told.
-func (r *Request) Once(err error) { r.once = r.conn.told.Expect(func() { sheep.Told(err) }) }
+// AckOnDelivery calls sheep.Acked for err when the client has received the answer. The
+// handler calls it before it answers with err.
+// AckOnDelivery calls sheep.Acked for err when the client has received the answer. The
+// handler calls it before it answers with err.
+func (r *Request) AckOnDelivery(err error) { r.once = r.conn.told.Expect(func() { sheep.Acked(err) }) }
 
 // Drop ends the request, and its connection, without an answer. It takes the
 // place of Reply.

@@ -78,7 +78,7 @@ func TestARetiredServerServesSheepOnly(t *testing.T) {
 	}
 }
 
-// TestWhatARetiredServerCannotFinishIsNotAnswered has a request outlast the patience.
+// TestWhatARetiredServerCannotFinishIsNotAnswered has a request outlast the timeout.
 func TestWhatARetiredServerCannotFinishIsNotAnswered(t *testing.T) {
 	s, _, release, stuck := retiring(t)
 	defer close(release)

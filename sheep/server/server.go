@@ -71,7 +71,7 @@ type Config struct {
 	Bytes        int64         // that requests of one class may hold in all; 0 means 128 MiB
 	ConnBytes    int64         // that requests of one connection may hold; 0 means 32 MiB
 	ConnRequests int           // of a client under way on one connection; 0 means 1024
-	Patience     time.Duration // with a client that accepts no answers while memory is short; 0 means 30 s
+	StallTimeout time.Duration // with a client that accepts no answers while memory is short; 0 means 30 s
 	Grace        time.Duration // for requests under way at the end; 0 means 20 s
 }
 
@@ -88,8 +88,8 @@ func (cfg Config) withDefaults() Config {
 	if cfg.ConnRequests == 0 {
 		cfg.ConnRequests = 1024
 	}
-	if cfg.Patience == 0 {
-		cfg.Patience = 30 * time.Second
+	if cfg.StallTimeout == 0 {
+		cfg.StallTimeout = 30 * time.Second
 	}
 	if cfg.Grace == 0 {
 		cfg.Grace = 20 * time.Second
@@ -185,9 +185,9 @@ func (s *Server) Serve(ctx context.Context, listeners ...net.Listener) error {
 	return errors.Join(errs...)
 }
 
-// Hurry ends the requests under way, now and from then on: what they wait for
+// CancelInFlight ends the requests under way, now and from then on: what they wait for
 // will not come.
-func (s *Server) Hurry() { s.stopWork(errStopped) }
+func (s *Server) CancelInFlight() { s.stopWork(errStopped) }
 
 // accept accepts connections until ctx ends.
 func (s *Server) accept(ctx context.Context, l net.Listener, serving *sync.WaitGroup) error {

@@ -82,8 +82,8 @@ func (d *Daemon) lockVDI(r *Request) {
 		d.opened.note(v.ID)
 	}
 	kind := proto.DecodeVDIBody(r.Header.Body).Type
-	if doubt := d.Cluster.DoubtAbout(v.ID); err == nil && doubt.Since != 0 && kind != proto.LockShared && kind != proto.LockCommand {
-		err = d.Cluster.SettleDoubt(r.Ctx, v.ID, doubt)
+	if doubt := d.Cluster.PossibleLoss(v.ID); err == nil && doubt.Since != 0 && kind != proto.LockShared && kind != proto.LockCommand {
+		err = d.Cluster.AckLoss(r.Ctx, v.ID, doubt)
 	}
 	d.vdiReply(r, v, err)
 }

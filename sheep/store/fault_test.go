@@ -417,7 +417,7 @@ func TestABadObjectDoesNotConcernOthers(t *testing.T) {
 	disk := vfstest.NewMemory(1 << 40)
 	f := &fault{}
 	cfg := small
-	cfg.HotObjects = 4
+	cfg.MaxIntents = 4
 	cfg.FS = vfstest.Hooked(disk, f.call)
 	s := openStore(t, "", cfg)
 	for i := range uint32(30) {
@@ -512,7 +512,7 @@ func TestFullDisk(t *testing.T) {
 	fill := func(io.WriterAt) error { return nil }
 	install := func(ctx context.Context, id sheep.ObjectID) error { return s.Install(ctx, id, modelSize, 1, fill) }
 	disk.SetFree(2<<20 - 1) // nearly full
-	wantError(t, install(store.Unhurried(t.Context()), b), sheep.ErrNoSpace)
+	wantError(t, install(store.LowPriority(t.Context()), b), sheep.ErrNoSpace)
 	if err := install(t.Context(), b); err != nil {
 		t.Errorf("a copy that a client waits for, on a disk that is nearly full: %v", err)
 	}
@@ -528,7 +528,7 @@ func TestFullDisk(t *testing.T) {
 	wantError(t, err, sheep.ErrNoSpace)
 	write(t, s, a, 1, sheep.Write{Data: []byte("overwriting goes on")})
 	write(t, s, a, 1, sheep.Write{Zero: 8192})
-	if err := install(store.Unhurried(t.Context()), a); err != nil {
+	if err := install(store.LowPriority(t.Context()), a); err != nil {
 		t.Errorf("a copy that takes the place of another, on a full disk: %v", err)
 	}
 	write(t, s, sheep.DataObject(1, 9).Ledger(), 1, sheep.Write{Create: true, Data: []byte("what is deleted must be recorded")})

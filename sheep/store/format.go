@@ -67,8 +67,8 @@ func (t *table) forget() {
 	clear(t.bad)
 	clear(t.buried)
 	t.healed = 0
-	clear(t.hot)
-	t.hotOrder.Init()
+	clear(t.intents)
+	t.intentOrder.Init()
 }
 
 // empty removes all files of a directory, if it exists.

@@ -12,9 +12,9 @@ const (
 	// probeEvery is how often the disk is asked though nobody changes anything.
 	probeEvery = 5 * time.Second
 
-	// diskPatience is how long the disk may take to answer. Whoever writes to a copy in
+	// diskTimeout is how long the disk may take to answer. Whoever writes to a copy in
 	// the store waits with it.
-	diskPatience = 15 * time.Second
+	diskTimeout = 15 * time.Second
 )
 
 // Health returns nil unless the others should do without this store: it refuses changes,
@@ -23,7 +23,7 @@ func (s *Store) Health() error {
 	if err := s.Err(); err != nil {
 		return err
 	}
-	if silent := s.silent(); silent >= diskPatience {
+	if silent := s.silent(); silent >= diskTimeout {
 		return fmt.Errorf("%w: the disk has not answered for %v", sheep.ErrIO, silent.Round(time.Second))
 	}
 	if s.removed.Load() {

@@ -180,7 +180,7 @@ func (s *Store) Digest(id sheep.ObjectID) ([sha1.Size]byte, error) {
 	if err != nil {
 		return [sha1.Size]byte{}, err
 	}
-	if !s.Hot(id) {
+	if !s.InIntentLog(id) {
 		s.forgetCached(id)
 	}
 	h := sha1.New()

@@ -141,12 +141,12 @@ func (s *Store) admitWrite(id sheep.ObjectID, f vfs.File, w *sheep.Write) error 
 	return err
 }
 
-// unhurried marks the context of copies that nobody waits for.
-type unhurried struct{}
+// lowPriority marks the context of copies that nobody waits for.
+type lowPriority struct{}
 
-// Unhurried returns a context for the Install of a copy that no client waits for.
-func Unhurried(ctx context.Context) context.Context {
-	return context.WithValue(ctx, unhurried{}, true)
+// LowPriority returns a context for the Install of a copy that no client waits for.
+func LowPriority(ctx context.Context) context.Context {
+	return context.WithValue(ctx, lowPriority{}, true)
 }
 
 // admitCopy returns nil if there is room for a copy of the object id beside the
@@ -162,7 +162,7 @@ func (s *Store) admitCopy(ctx context.Context, id sheep.ObjectID) error {
 		}
 		_, err = s.secure(nothing, taken)
 		return err
-	case ctx.Value(unhurried{}) == nil:
+	case ctx.Value(lowPriority{}) == nil:
 		_, err = s.secure(reserve, taken)
 		return err
 	}

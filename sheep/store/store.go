@@ -41,10 +41,10 @@ import (
 
 // Defaults of Config.
 const (
-	// DefaultHotObjects is a compromise. A write to an object that the intent log does
+	// DefaultMaxIntents is a compromise. A write to an object that the intent log does
 	// not name waits for the journal. But when a node has left, the first flush waits
 	// until all objects that the log names are compared, 10 to 20 ms for each.
-	DefaultHotObjects = 4096
+	DefaultMaxIntents = 4096
 	DefaultFlushAge   = 5 * time.Second
 )
 
@@ -58,7 +58,7 @@ const (
 type Config struct {
 	SegmentSize int64         // bytes of a journal segment
 	Segments    int           // number of journal segments
-	HotObjects  int           // objects that the intent log names
+	MaxIntents  int           // objects that the intent log names
 	Handles     int           // object files that are kept open; by default, and at most, a quarter of the limit of the process
 	FlushAge    time.Duration // deferred writes become durable after this at the latest
 	Reserve     uint64        // bytes of free space that clients' data does not get; 0 is a share of the disk
@@ -152,8 +152,8 @@ func (c Config) withDefaults() Config {
 	if c.SegmentSize == 0 {
 		c.SegmentSize = journal.DefaultSegmentSize
 	}
-	if c.HotObjects == 0 {
-		c.HotObjects = DefaultHotObjects
+	if c.MaxIntents == 0 {
+		c.MaxIntents = DefaultMaxIntents
 	}
 	if c.Trash == 0 {
 		c.Trash = DefaultTrash
@@ -163,7 +163,7 @@ func (c Config) withDefaults() Config {
 	}
 	// The intent log may grow to twice its size, takes eight bytes for each
 	// object, and must fit into a quarter of a segment.
-	c.HotObjects = max(1, min(c.HotObjects, int(c.SegmentSize/4/8/2)-1024))
+	c.MaxIntents = max(1, min(c.MaxIntents, int(c.SegmentSize/4/8/2)-1024))
 	limit := unix.Rlimit{Cur: 4096}                // if the kernel does not tell
 	_ = unix.Getrlimit(unix.RLIMIT_NOFILE, &limit) // the runtime has raised the soft limit to the hard one
 	c.Handles = handles(c.Handles, limit.Cur)

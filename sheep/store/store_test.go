@@ -230,7 +230,7 @@ func TestDeferredWriteWaitsOnlyForItsIntent(t *testing.T) {
 func TestIntentsNameWhatWasWrittenLately(t *testing.T) {
 	disk := vfstest.NewMemory(1 << 40)
 	cfg := small
-	cfg.HotObjects = 4
+	cfg.MaxIntents = 4
 	cfg.FS = disk
 	s := openStore(t, "", cfg)
 	for i := range uint32(10) {
@@ -241,13 +241,13 @@ func TestIntentsNameWhatWasWrittenLately(t *testing.T) {
 	if got := s.Intents(); !slices.Equal(got, want) {
 		t.Errorf("got intents %v, want %v", got, want)
 	}
-	if !s.Hot(want[0]) || s.Hot(0x100000001) {
+	if !s.InIntentLog(want[0]) || s.InIntentLog(0x100000001) {
 		t.Error("Hot and Intents differ")
 	}
 	cfg.FS = disk.Crash(nil)
 	after := openStore(t, "", cfg)
 	for _, id := range want {
-		if !after.Hot(id) {
+		if !after.InIntentLog(id) {
 			t.Errorf("%v is not in the log after a crash: %v", id, after.Intents())
 		}
 	}

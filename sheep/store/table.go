@@ -53,8 +53,8 @@ func (o *object) settled(durable uint64) bool {
 
 // A table holds the objects in use, with their open files.
 type table struct {
-	journal *journal.Journal // set once, before the first use
-	hotSize int
+	journal    *journal.Journal // set once, before the first use
+	maxIntents int
 
 	mu      sync.Mutex
 	handles int // open files that it tries to stay below
@@ -69,21 +69,21 @@ type table struct {
 	reburied bool                           // they are not what the list has
 	healed   sheep.Epoch                    // the cluster is healed for: later removals leave tombstones
 
-	hot      map[sheep.ObjectID]*list.Element
-	hotOrder list.List // of sheep.ObjectID, the latest first
+	intents     map[sheep.ObjectID]*list.Element
+	intentOrder list.List // of sheep.ObjectID, the latest first
 }
 
 func (t *table) init(cfg Config) {
-	t.handles, t.hotSize = cfg.Handles, cfg.HotObjects
+	t.handles, t.maxIntents = cfg.Handles, cfg.MaxIntents
 	t.objects = make(map[sheep.ObjectID]*object)
 	t.dirty = make(map[*object]struct{})
 	t.direct = make(map[*object]struct{})
 	t.removed = make(map[sheep.ObjectID]uint64)
 	t.bad = make(map[sheep.ObjectID]uint64)
 	t.buried = make(map[sheep.ObjectID]sheep.Epoch)
-	t.hot = make(map[sheep.ObjectID]*list.Element)
+	t.intents = make(map[sheep.ObjectID]*list.Element)
 	t.used.Init()
-	t.hotOrder.Init()
+	t.intentOrder.Init()
 }
 
 // acquire returns the object id, pinned, and its file if it is open and good.

@@ -28,7 +28,7 @@ func (s *Store) Write(id sheep.ObjectID, size uint32, epoch sheep.Epoch, w *shee
 	if w.From != nil || w.Zero != 0 && len(w.Data) != 0 {
 		return Commit{}, fmt.Errorf("write %v: %w", id, sheep.ErrInvalid)
 	}
-	if err := s.cool(); err != nil {
+	if err := s.evictIntents(); err != nil {
 		return Commit{}, fmt.Errorf("write %v: %w", id, err)
 	}
 	o, _ := s.table.acquire(id)
@@ -56,11 +56,11 @@ func (s *Store) release(o *object) {
 	}
 }
 
-// cool makes room in the intent log if it is full of objects with writes that
+// evictIntents makes room in the intent log if it is full of objects with writes that
 // are not durable. It fails if the journal has: one of them that is bad does not
 // concern the others.
-func (s *Store) cool() error {
-	if s.table.overheated() {
+func (s *Store) evictIntents() error {
+	if s.table.intentLogFull() {
 		_ = s.flush(context.Background(), anyObject)
 	}
 	return s.journal.Err()

@@ -222,10 +222,10 @@ func (d *deletion) release(ctx context.Context, s drop) error {
 // was not finished leaves pieces that the size does not tell of; a client may
 // also have written a size without having pieces.
 func (d *deletion) removeVMState(ctx context.Context, size uint64) error {
-	const patience = 16 << 10
+	const maxGap = 16 << 10
 	known := min(size>>d.vdi.BlockShift+1, maxVMStatePart)
 	missing := uint64(0)
-	for i := uint64(0); i < maxVMStatePart && missing < patience; i++ {
+	for i := uint64(0); i < maxVMStatePart && missing < maxGap; i++ {
 		err := d.next.Remove(ctx, Ref(d.vdi, sheep.VMStateObject(d.vdi.ID, uint32(i))))
 		switch {
 		case err == nil:
@@ -279,8 +279,8 @@ func (d *deletion) removeTree(ctx context.Context) error {
 // removeStray removes the nodes with numbers below end that no root has named, which
 // crashes have left. It does not believe that there are many numbers without node.
 func (d *deletion) removeStray(ctx context.Context, end uint32, known map[uint32]bool) error {
-	const patience = 16
-	for i, missing := uint32(0), 0; i < end && missing < patience; i++ {
+	const maxGap = 16
+	for i, missing := uint32(0), 0; i < end && missing < maxGap; i++ {
 		if known[i] {
 			continue
 		}

@@ -50,9 +50,9 @@ const (
 	defaultMapPages = 64
 )
 
-// patience is how often a request is begun anew because the map, or what it was
+// maxAttempts is how often a request is begun anew because the map, or what it was
 // read for, has changed under it. Each time takes somebody else's change.
-const patience = 16
+const maxAttempts = 16
 
 // ErrDiskClosed is the answer of a Disk that has been closed.
 var ErrDiskClosed = fmt.Errorf("the disk is closed: %w", fs.ErrClosed)
@@ -191,7 +191,7 @@ func (d *Disk) wrote(durable bool) {
 }
 
 // Flush returns nil when every write that was answered before is durable. That
-// writes were lost it says until sheep.Told has its error.
+// writes were lost it says until sheep.Acked has its error.
 func (d *Disk) Flush(ctx context.Context) error {
 	h := d.head.Load()
 	switch {

@@ -359,7 +359,7 @@ func TestWhatWasLostBeforeASnapshotIsToldUntilItIsHeard(t *testing.T) {
 			t.Fatalf("a flush says %v, want %v", err, sheep.ErrLostWrites)
 		}
 	}
-	sheep.Told(err)
+	sheep.Acked(err)
 	g.try(d.Flush(t.Context()))
 }
 

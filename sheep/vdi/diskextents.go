@@ -59,7 +59,7 @@ func (d *Disk) Extents(ctx context.Context, off, n uint64, yield func(length uin
 			next, err = h.after(ctx, index+uint64(len(part)), last, part)
 		}
 		if err != nil {
-			if next := d.again(ctx, h, uint32(index), err); next != nil || try == patience {
+			if next := d.again(ctx, h, uint32(index), err); next != nil || try == maxAttempts {
 				return h.fail("list extents of", 0, errors.Join(next, lastly(err, next)))
 			}
 			try++

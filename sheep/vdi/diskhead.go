@@ -88,7 +88,7 @@ func (h *head) owner(ctx context.Context, index uint32, op *diskOp) (sheep.VDIID
 
 // owners finds who owns the objects from index on, which are all in one page.
 func (h *head) owners(ctx context.Context, index uint32, owners []sheep.VDIID, op *diskOp) error {
-	for range patience {
+	for range maxAttempts {
 		version, ok := h.version()
 		if !ok {
 			break

@@ -95,7 +95,7 @@ func (d *Disk) readPiece(ctx context.Context, s piece, p []byte) error {
 		if err == nil {
 			return nil
 		}
-		if next := d.again(ctx, h, s.index, err); next != nil || try == patience {
+		if next := d.again(ctx, h, s.index, err); next != nil || try == maxAttempts {
 			return h.fail("read", id, errors.Join(next, lastly(err, next)))
 		}
 	}
@@ -147,7 +147,7 @@ func (d *Disk) writePiece(ctx context.Context, s piece, p []byte, zero uint32, d
 		if err == nil {
 			continue // somebody else has made the object
 		}
-		if next := d.again(ctx, h, s.index, err); next != nil || try == patience {
+		if next := d.again(ctx, h, s.index, err); next != nil || try == maxAttempts {
 			return h.fail("write", h.object(s.index), errors.Join(next, lastly(err, next)))
 		}
 		try++

@@ -34,7 +34,7 @@ func (d *Disk) refresh(ctx context.Context) (*head, error) {
 				return h, nil
 			}
 		}
-		if next := d.again(ctx, h, 0, err); next != nil || try == patience {
+		if next := d.again(ctx, h, 0, err); next != nil || try == maxAttempts {
 			return nil, h.fail("refresh", 0, errors.Join(next, lastly(err, next)))
 		}
 	}
@@ -73,11 +73,11 @@ func (d *Disk) Resize(ctx context.Context, size uint64) error {
 		// then the next round gives it to the head.
 		w := sheep.Write{Off: sizeField, Data: binary.LittleEndian.AppendUint64(nil, size), Durable: true}
 		failure := d.host.Write(ctx, h.ref(), &w)
-		if failure != nil && (!errors.Is(failure, sheep.ErrReadOnly) || try == patience) {
+		if failure != nil && (!errors.Is(failure, sheep.ErrReadOnly) || try == maxAttempts) {
 			return h.fail("resize", 0, failure)
 		}
 		now, err := d.refresh(ctx)
-		if err != nil || now == h && failure == nil || try == patience {
+		if err != nil || now == h && failure == nil || try == maxAttempts {
 			return err
 		}
 	}

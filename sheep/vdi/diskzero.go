@@ -114,7 +114,7 @@ func (d *Disk) zeroesFast(ctx context.Context, parts []piece) error {
 			if err == nil {
 				break
 			}
-			if next := d.again(ctx, h, s.index, err); next != nil || try == patience {
+			if next := d.again(ctx, h, s.index, err); next != nil || try == maxAttempts {
 				return h.fail("zero", h.object(s.index), errors.Join(next, lastly(err, next)))
 			}
 		}
@@ -188,7 +188,7 @@ func (d *Disk) discard(ctx context.Context, first, end, to uint64) error {
 			at, try = next, 1
 			continue
 		}
-		if next := d.again(ctx, h, uint32(at), err); next != nil || try == patience {
+		if next := d.again(ctx, h, uint32(at), err); next != nil || try == maxAttempts {
 			return h.fail("discard", h.object(uint32(at)), errors.Join(next, lastly(err, next)))
 		}
 		try++

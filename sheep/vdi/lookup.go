@@ -48,9 +48,9 @@ func (o *Operations) Lookup(ctx context.Context, name, tag string, snapID uint32
 	return o.made(result)
 }
 
-// lookPatience is how long a plan that has changed nothing waits for an inode that only an
+// lookTimeout is how long a plan that has changed nothing waits for an inode that only an
 // absent node may have. All other plans of the cluster wait for it.
-const lookPatience = 30 * time.Second
+const lookTimeout = 30 * time.Second
 
 var errUnreadable = fmt.Errorf("%w: an inode waits for an absent node (see dog node recovery waiting)", sheep.ErrAgain)
 
@@ -60,7 +60,7 @@ func (o *Operations) soon(ctx context.Context) (context.Context, context.CancelF
 	if o.finishing {
 		return context.WithCancel(ctx)
 	}
-	return context.WithTimeoutCause(ctx, lookPatience, errUnreadable)
+	return context.WithTimeoutCause(ctx, lookTimeout, errUnreadable)
 }
 
 // find is Lookup in what this node knows, for a plan. What became a snapshot by a plan of

@@ -132,7 +132,7 @@ func (t Tree) Each(ctx context.Context, first, end uint64, fn func([]proto.BTree
 // part reads the leaf that has the index first, and returns up to which one. If it
 // was split since the root was read, the root is read again.
 func (t Tree) part(ctx context.Context, root *treeRoot, first, end uint64) (entries []proto.BTreeEntry, last uint64, err error) {
-	for range patience {
+	for range maxAttempts {
 		at := childOf(root.Children, first)
 		if at == len(root.Children) {
 			return nil, maxIndex, nil

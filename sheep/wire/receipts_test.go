@@ -57,7 +57,7 @@ func TestReceiptWhenTheOtherEndHasEverything(t *testing.T) {
 	for network, addr := range map[string]string{"tcp": "127.0.0.1:0", "unix": filepath.Join(t.TempDir(), "sock")} {
 		t.Run(network, func(t *testing.T) {
 			here, there := pair(t, network, addr)
-			receipts := wire.NewReceipts(here)
+			receipts := wire.NewDeliveryTracker(here)
 			got := 0
 			sent := receipts.Expect(func() { got++ })
 			n := fill(t, here)
@@ -94,7 +94,7 @@ func TestNoReceiptForWhatWasNotSent(t *testing.T) {
 	} {
 		t.Run(about, func(t *testing.T) {
 			here, there := pair(t, "unix", filepath.Join(t.TempDir(), "sock"))
-			receipts := wire.NewReceipts(here)
+			receipts := wire.NewDeliveryTracker(here)
 			end(here, there, receipts.Expect(func() { t.Error("a receipt") }))
 			receipts.Collect()
 		})
@@ -108,7 +108,7 @@ func TestCollectWaitsForAnswersOnTheirWay(t *testing.T) {
 		here, there := net.Pipe()
 		defer here.Close()
 		defer there.Close()
-		receipts := wire.NewReceipts(here)
+		receipts := wire.NewDeliveryTracker(here)
 		var got atomic.Int32
 		sent := receipts.Expect(func() { got.Add(1) })
 		var done atomic.Bool

@@ -197,8 +197,8 @@ func TestAStuckReaderIsGivenUpOnlyWhenAsked(t *testing.T) {
 		out, _ := net.Pipe()
 		var asked atomic.Int32
 		w := wire.NewWriter(out, wire.WriterConfig{
-			Patience: time.Minute,
-			GiveUp:   func() bool { return asked.Add(1) == 3 },
+			StallTimeout: time.Minute,
+			GiveUp:       func() bool { return asked.Add(1) == 3 },
 		})
 		var told counter
 		begin := time.Now()

@@ -28,11 +28,11 @@ type Sent interface {
 
 // WriterConfig holds the rarely needed choices of a Writer.
 type WriterConfig struct {
-	// Patience is how long the other side may accept nothing before GiveUp is
+	// StallTimeout is how long the other side may accept nothing before GiveUp is
 	// asked; zero means for ever.
-	Patience time.Duration
+	StallTimeout time.Duration
 
-	// GiveUp reports whether a connection that has been stuck for Patience
+	// GiveUp reports whether a connection that has been stuck for StallTimeout
 	// should be closed. Nil means yes.
 	GiveUp func() bool
 }
@@ -232,8 +232,8 @@ func (w *Writer) writeSlowly() error {
 		if len(rest) == 0 {
 			return nil
 		}
-		if w.cfg.Patience > 0 {
-			if err := w.conn.SetWriteDeadline(time.Now().Add(w.cfg.Patience)); err != nil {
+		if w.cfg.StallTimeout > 0 {
+			if err := w.conn.SetWriteDeadline(time.Now().Add(w.cfg.StallTimeout)); err != nil {
 				return err
 			}
 		}

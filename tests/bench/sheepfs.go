@@ -89,7 +89,7 @@ func runSheepfs(t *bench, cfg config) string {
 type library struct{ *vdi.Disk }
 
 func libraryDisk(t *bench, c *harness.Cluster) load.Device {
-	r := client.NewRoaming(c.Nodes[0].Addr(), client.RoamingConfig{})
+	r := client.NewFailover(c.Nodes[0].Addr(), client.FailoverConfig{})
 	t.Cleanup(func() { r.Close() })
 	d, err := vdi.OpenDisk(t.ctx, client.NewObjects(r), "bench", "", 0, vdi.DiskConfig{})
 	if err != nil {

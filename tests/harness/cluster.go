@@ -35,9 +35,9 @@ type Cluster struct {
 	extras     int
 }
 
-// patience bounds every wait. It is long because a test machine may be busy;
+// timeout bounds every wait. It is long because a test machine may be busy;
 // nothing waits that long when all is well.
-const patience = 90 * time.Second
+const timeout = 90 * time.Second
 
 // New makes a cluster without starting its nodes. The test's cleanup ends what
 // was started, shows the logs if the test failed, and removes the files.
@@ -136,7 +136,7 @@ func (c *Cluster) Shutdown() {
 	c.t.Helper()
 	c.Dog("cluster", "shutdown")
 	for _, n := range c.Nodes {
-		if code, err := n.Wait(patience); err != nil || code != 0 {
+		if code, err := n.Wait(timeout); err != nil || code != 0 {
 			c.t.Fatalf("node %d ended with status %d after dog cluster shutdown (%v)", n.ID, code, err)
 		}
 	}
@@ -303,7 +303,7 @@ func sameNodes(got []native.Node, want map[string]bool) error {
 func (c *Cluster) Until(what string, fn func(context.Context) error) {
 	c.t.Helper()
 	alive := c.Alive()
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(timeout)
 	for {
 		err := fn(c.t.Context())
 		if err == nil {
@@ -315,7 +315,7 @@ func (c *Cluster) Until(what string, fn func(context.Context) error) {
 			}
 		}
 		if time.Now().After(deadline) {
-			c.t.Fatalf("waited %v for %s: %v", patience, what, err)
+			c.t.Fatalf("waited %v for %s: %v", timeout, what, err)
 		}
 		time.Sleep(20 * time.Millisecond) // between two questions to the daemons
 	}

@@ -243,7 +243,7 @@ func (h *Hosts) plug(i int, br string) {
 // Run runs dog on host i. A dog that waits for long is killed, with status -1.
 func (h *Hosts) Run(i int, stdin []byte, args ...string) Run {
 	h.t.Helper()
-	ctx, cancel := context.WithTimeout(h.t.Context(), dogPatience)
+	ctx, cancel := context.WithTimeout(h.t.Context(), dogTimeout)
 	defer cancel()
 	var stdout, stderr bytes.Buffer
 	cmd := exec.CommandContext(ctx, h.dogs[i], args...)
@@ -255,8 +255,8 @@ func (h *Hosts) Run(i int, stdin []byte, args ...string) Run {
 	return Run{stdout.String(), stderr.String(), cmd.ProcessState.ExitCode()}
 }
 
-// dogPatience bounds one run of dog: longer than a death takes to be acted upon.
-const dogPatience = 40 * time.Second
+// dogTimeout bounds one run of dog: longer than a death takes to be acted upon.
+const dogTimeout = 40 * time.Second
 
 // Dog runs dog on host i with some standard input and returns its output. The
 // test ends if dog fails.
@@ -312,8 +312,8 @@ func (h *Hosts) Until(what string, fn func(context.Context) error) time.Duration
 		if err == nil {
 			return time.Since(begin)
 		}
-		if time.Since(begin) > patience {
-			h.t.Fatalf("waited %v for %s: %v", patience, what, err)
+		if time.Since(begin) > timeout {
+			h.t.Fatalf("waited %v for %s: %v", timeout, what, err)
 		}
 		time.Sleep(20 * time.Millisecond) // between two questions to the daemons
 	}

@@ -129,11 +129,11 @@ func (n *Node) Stop() {
 
 // Wait waits until the process ends by itself and returns its exit status, -1
 // if it was killed.
-func (n *Node) Wait(patience time.Duration) (int, error) {
+func (n *Node) Wait(timeout time.Duration) (int, error) {
 	select {
 	case <-n.exited:
 		return n.cmd.ProcessState.ExitCode(), nil
-	case <-time.After(patience):
+	case <-time.After(timeout):
 		return 0, errors.New("the process does not end")
 	}
 }

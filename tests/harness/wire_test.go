@@ -134,7 +134,7 @@ func TestWireCarriesStreams(t *testing.T) {
 	defer in.Close()
 	const size = 8 << 20
 	go c.Write(make([]byte, size))
-	in.SetDeadline(time.Now().Add(patience))
+	in.SetDeadline(time.Now().Add(timeout))
 	begin := time.Now()
 	for got := 0; got < size; {
 		n, err := in.Read(make([]byte, 1<<20))

@@ -143,9 +143,9 @@ var ErrUndecided = errors.New("whether the history is linearizable was not found
 // Check returns an error unless the history is linearizable for each block. The
 // error tells about one block for which it is not; page, unless it is empty,
 // names a file for a drawing of that block's operations.
-func (r *Recorder) Check(patience time.Duration, page string) error {
+func (r *Recorder) Check(timeout time.Duration, page string) error {
 	var errs []error
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(timeout)
 	blocks := r.blocks()
 	for _, block := range slices.Sorted(maps.Keys(blocks)) {
 		if err := check(block, blocks[block], time.Until(deadline), page); err != nil {
@@ -190,7 +190,7 @@ func (v *Violation) Error() string {
 	return fmt.Sprintf("block %d: its history is not linearizable: %s", v.Block, v.Why)
 }
 
-func check(block Block, ops []Op, patience time.Duration, page string) error {
+func check(block Block, ops []Op, timeout time.Duration, page string) error {
 	ops, err := settle(block, ops)
 	if err != nil {
 		return err
@@ -201,14 +201,14 @@ func check(block Block, ops []Op, patience time.Duration, page string) error {
 			ClientId: op.client, Input: op, Output: op.value, Call: int64(op.call), Return: int64(op.back),
 		}
 	}
-	patience = max(patience, time.Millisecond)
-	switch porcupine.CheckOperationsTimeout(register(), history, patience) {
+	timeout = max(timeout, time.Millisecond)
+	switch porcupine.CheckOperationsTimeout(register(), history, timeout) {
 	case porcupine.Ok:
 		return nil
 	case porcupine.Unknown:
 		return fmt.Errorf("block %d, %d operations: %w", block, len(ops), ErrUndecided)
 	}
-	_, info := porcupine.CheckOperationsVerbose(register(), history, patience) // takes more memory
+	_, info := porcupine.CheckOperationsVerbose(register(), history, timeout) // takes more memory
 	v := &Violation{block, describe(ops, info)}
 	if page != "" {
 		if err := porcupine.VisualizePath(register(), info, page); err != nil {

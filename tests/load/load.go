@@ -39,7 +39,7 @@ type Config struct {
 	Seed       uint64
 	Depth      int           // operations at a time; 0 means 4
 	FlushEvery int           // writes between flushes; 0 says that every answer is durable
-	Patience   time.Duration // for a single operation; 0 means a minute
+	Timeout    time.Duration // for a single operation; 0 means a minute
 }
 
 // A Load is the model of a disk that is being written.
@@ -76,8 +76,8 @@ func New(cfg Config, size int64) *Load {
 	if cfg.Depth == 0 {
 		cfg.Depth = 4
 	}
-	if cfg.Patience == 0 {
-		cfg.Patience = time.Minute
+	if cfg.Timeout == 0 {
+		cfg.Timeout = time.Minute
 	}
 	return &Load{
 		cfg:       cfg,
@@ -133,7 +133,7 @@ func (l *Load) work(ctx context.Context, stop <-chan struct{}, dev Device) error
 func (l *Load) step(ctx context.Context, dev Device, buf []byte) error {
 	i, read, flush := l.pick()
 	defer l.idle(i)
-	ctx, cancel := context.WithTimeoutCause(ctx, l.cfg.Patience, fmt.Errorf("no answer in %v", l.cfg.Patience))
+	ctx, cancel := context.WithTimeoutCause(ctx, l.cfg.Timeout, fmt.Errorf("no answer in %v", l.cfg.Timeout))
 	defer cancel()
 	start := time.Now()
 	defer func() { l.timed(time.Since(start)) }()

@@ -104,13 +104,13 @@ func (p *process) heard(line string) {
 	p.news = make(chan struct{})
 }
 
-// patience is how long a test waits for what must happen.
-const patience = time.Minute
+// timeout is how long a test waits for what must happen.
+const timeout = time.Minute
 
 // wait waits until ok returns true; p.mu is held while it runs.
 func (p *process) wait(what string, ok func() bool) {
 	p.t.Helper()
-	deadline := time.After(patience)
+	deadline := time.After(timeout)
 	for {
 		p.mu.Lock()
 		done, news := ok(), p.news
@@ -124,7 +124,7 @@ func (p *process) wait(what string, ok func() bool) {
 			p.mu.Lock()
 			defer p.mu.Unlock()
 			p.t.Fatalf("member %v: no %s within %v; it was told %d entries; ended: %t %s",
-				p.inc, what, patience, len(p.entries), p.ended, p.why)
+				p.inc, what, timeout, len(p.entries), p.ended, p.why)
 		}
 	}
 }

@@ -246,7 +246,7 @@ func testWake(t *testing.T, g *group) {
 	b.signal(syscall.SIGCONT)
 	b.must("propose awake")
 	a.findMessage("awake")
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(timeout)
 	for b.call("lease") != "<nil>" {
 		if time.Now().After(deadline) {
 			t.Fatal("the member has no lease again")

@@ -30,8 +30,8 @@ func (d *Driver) rememberedAddresses(ctx context.Context) []string {
 	return slices.AppendSeq(d.seeds(ctx), maps.Values(peers))
 }
 
-// resolvePatience bounds the look-up of a seed's name.
-const resolvePatience = 5 * time.Second
+// resolveTimeout bounds the look-up of a seed's name.
+const resolveTimeout = 5 * time.Second
 
 func (d *Driver) isSelf(ctx context.Context, seed string) bool {
 	own := d.mux.advertise
@@ -42,7 +42,7 @@ func (d *Driver) isSelf(ctx context.Context, seed string) bool {
 	if err != nil || number != fmt.Sprint(own.Port()) {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, resolvePatience)
+	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
 	addrs, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 	if err != nil {

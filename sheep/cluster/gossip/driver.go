@@ -27,8 +27,8 @@ var (
 
 // How long a member that leaves takes pains that the others need not expel it.
 const (
-	leavePatience = 2 * time.Second // to log its leave
-	linger        = time.Second     // to see it logged, and to vote for the leaves of the others
+	leaveTimeout = 2 * time.Second // to log its leave
+	linger       = time.Second     // to see it logged, and to vote for the leaves of the others
 )
 
 // maxDeliveries bounds what Raft has committed and the machine has not applied.
@@ -187,7 +187,7 @@ func (d *Driver) awaitLease() {
 
 // leave logs that this process leaves.
 func (d *Driver) leave(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, leavePatience)
+	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
 	defer cancel()
 	return d.submit(ctx, command{kind: commandLeave, inc: d.inc, time: time.Now().UnixNano(), data: []byte("left")})
 }

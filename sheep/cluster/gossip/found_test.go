@@ -27,8 +27,8 @@ func (n *node) ended() error {
 	select {
 	case err := <-n.done:
 		return err
-	case <-time.After(patience):
-		n.t.Fatalf("the node goes on after %v", patience)
+	case <-time.After(timeout):
+		n.t.Fatalf("the node goes on after %v", timeout)
 		return nil
 	}
 }

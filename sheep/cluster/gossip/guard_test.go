@@ -57,7 +57,7 @@ func TestRaftIsToldNothingThatNoLeaderSays(t *testing.T) {
 	} {
 		for _, n := range nodes {
 			s := newStranger(t, n)
-			trans := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: s, MaxPool: 1, Timeout: patience})
+			trans := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: s, MaxPool: 1, Timeout: timeout})
 			if err := test.send(trans, raft.ServerAddress(n.addr())); err == nil {
 				t.Errorf("%s: a node has taken it", test.name)
 			}
@@ -135,7 +135,7 @@ func TestAVoteIsForANodeAndNotForItsAddress(t *testing.T) {
 	nodes[0].stop()
 	nodes[1].stop()
 	term := status(nodes[2]).Term + 100
-	trans := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: newStranger(t, nodes[2]), MaxPool: 1, Timeout: patience})
+	trans := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: newStranger(t, nodes[2]), MaxPool: 1, Timeout: timeout})
 	defer trans.Close()
 	for i, id := range candidates {
 		q := raft.RequestVoteRequest{

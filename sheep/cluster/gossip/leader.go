@@ -240,9 +240,9 @@ type restart struct {
 	join command
 }
 
-// restartPatience is for how long after it asked to join a node counts as one
+// restartTimeout is for how long after it asked to join a node counts as one
 // that will.
-const restartPatience = 2 * time.Second
+const restartTimeout = 2 * time.Second
 
 // mayJoin notes that a node wants to join, and returns what is to be logged for
 // that, or false if it has to ask again: before all members have been heard of,
@@ -271,7 +271,7 @@ func (l *leadership) mayJoin(c command, members []member, now int64) (command, b
 
 func (l *leadership) restartsLocked(id string, now int64) bool {
 	r, ok := l.restarting[id]
-	return ok && now-r.at <= int64(restartPatience)
+	return ok && now-r.at <= int64(restartTimeout)
 }
 
 // hostOf returns the host of an address, or an empty string for this process.

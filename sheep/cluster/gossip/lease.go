@@ -52,8 +52,8 @@ type target struct {
 // it has left is often the reason, and it would not hear of it otherwise.
 func (d *Driver) renewOwn(ctx context.Context, ahead *target) error {
 	unfit := d.healthy(ahead)
-	patience := max(d.cfg.Lease/4, 2*d.cfg.Heartbeat)
-	asking, cancel := context.WithTimeout(ctx, patience)
+	timeout := max(d.cfg.Lease/4, 2*d.cfg.Heartbeat)
+	asking, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	last, now := d.leaseStart.Load(), boottime()
 	if last < 0 {
@@ -65,7 +65,7 @@ func (d *Driver) renewOwn(ctx context.Context, ahead *target) error {
 		a, err = d.renew(asking, q, "")
 		return err
 	})
-	if err != nil && !errors.Is(err, errDeparted) && d.Lease() != nil && d.hasDeparted(ctx, patience) {
+	if err != nil && !errors.Is(err, errDeparted) && d.Lease() != nil && d.hasDeparted(ctx, timeout) {
 		err = errDeparted
 	}
 	if unfit != nil && !errors.Is(err, errDeparted) {
@@ -88,8 +88,8 @@ const asked = 5
 // leaders whether this process is a member: Raft tells nothing to a node that it
 // has taken out of its servers. What was a node of this cluster once may be one of
 // another by now, which knows no member of this one.
-func (d *Driver) hasDeparted(ctx context.Context, patience time.Duration) bool {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+func (d *Driver) hasDeparted(ctx context.Context, timeout time.Duration) bool {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	addrs := d.knownAddresses(ctx)
 	rand.Shuffle(len(addrs), func(i, k int) { addrs[i], addrs[k] = addrs[k], addrs[i] })

@@ -160,10 +160,10 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 	})
 }
 
-// hangs returns an error if entries have not been stored for longer than patience.
-func (s *logStore) hangs(patience time.Duration) error {
+// hangs returns an error if entries have not been stored for longer than timeout.
+func (s *logStore) hangs(timeout time.Duration) error {
 	since := s.storing.Load()
-	if waited := time.Duration(boottime() - since); since != 0 && waited > patience {
+	if waited := time.Duration(boottime() - since); since != 0 && waited > timeout {
 		return fmt.Errorf("%w: the log has not been written for %v", sheep.ErrIO, waited.Round(time.Millisecond))
 	}
 	return nil

@@ -14,8 +14,8 @@ import (
 	"sheepdog/sheep/cluster/gossip"
 )
 
-// patience is how long a test waits for what must happen.
-const patience = 40 * time.Second
+// timeout is how long a test waits for what must happen.
+const timeout = 40 * time.Second
 
 // A machine remembers the messages it was told, and who is a member.
 type machine struct {
@@ -188,10 +188,10 @@ func begin(t *testing.T, count int) []*node {
 
 func await(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(timeout)
 	for !ok() {
 		if time.Now().After(deadline) {
-			t.Fatalf("no %s within %v", what, patience)
+			t.Fatalf("no %s within %v", what, timeout)
 		}
 		time.Sleep(10 * time.Millisecond) // between two looks
 	}
@@ -210,7 +210,7 @@ func awaitMembers(t *testing.T, nodes []*node, count int) {
 // propose logs a message at each node and returns what all have been told then.
 func propose(t *testing.T, nodes []*node, name string) []string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
 	for i, n := range nodes {
 		if err := n.Propose(ctx, fmt.Appendf(nil, "%s-%d", name, i)); err != nil {

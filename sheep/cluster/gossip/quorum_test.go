@@ -18,8 +18,8 @@ func (n *node) beginAnew() {
 		if !errors.Is(err, cluster.ErrRejoin) {
 			n.t.Fatalf("Run returned %v, want %v", err, cluster.ErrRejoin)
 		}
-	case <-time.After(patience):
-		n.t.Fatalf("%s goes on after %v", n.addr(), patience)
+	case <-time.After(timeout):
+		n.t.Fatalf("%s goes on after %v", n.addr(), timeout)
 	}
 	n.start()
 }

@@ -70,7 +70,7 @@ func TestNodeOfAnotherClusterIsRefused(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), "another cluster") {
 			t.Errorf("Run returned %v", err)
 		}
-	case <-time.After(patience):
+	case <-time.After(timeout):
 		t.Error("the node of another cluster was not refused")
 	}
 }
@@ -113,7 +113,7 @@ func TestACopyOfANodeIsRefused(t *testing.T) {
 			if err == nil || !strings.Contains(err.Error(), "is a copy of") {
 				t.Errorf("Run returned %v", err)
 			}
-		case <-time.After(patience):
+		case <-time.After(timeout):
 			t.Error("the copy was not refused")
 		}
 	}

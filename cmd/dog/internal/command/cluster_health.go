@@ -8,8 +8,8 @@ import (
 	"sheepdog/sheep/health"
 )
 
-// healthPatience bounds how long nodes are waited for that do not answer.
-const healthPatience = 10 * time.Second
+// healthTimeout bounds how long nodes are waited for that do not answer.
+const healthTimeout = 10 * time.Second
 
 // A healthReport is the JSON form of cluster health.
 type healthReport struct {
@@ -48,7 +48,7 @@ func newHealthReport(r health.Report) healthReport {
 // is for monitors: 0 if all is well, ExitFailure if it serves all the same, and
 // ExitSystem if it does not.
 func clusterHealth(ctx context.Context, s *session) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, healthPatience, fmt.Errorf("no answer in %v", healthPatience))
+	ctx, cancel := context.WithTimeoutCause(ctx, healthTimeout, fmt.Errorf("no answer in %v", healthTimeout))
 	defer cancel()
 	r := health.Diagnose(ctx, s.Cluster)
 	if s.opts.json {

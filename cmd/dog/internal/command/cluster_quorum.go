@@ -33,8 +33,8 @@ func listed(nodes []sheep.Node) string {
 
 // How long the nodes that are left may take to begin anew.
 const (
-	survivorsPatience = time.Minute
-	survivorsPause    = 250 * time.Millisecond
+	survivorsTimeout = time.Minute
+	survivorsPause   = 250 * time.Millisecond
 )
 
 // awaitSurvivors waits until the nodes that are left have begun anew, and makes
@@ -42,7 +42,7 @@ const (
 func (s *session) awaitSurvivors(ctx context.Context, lost *remote.LostMajority) error {
 	s.print("The nodes that are left begin anew ...\n")
 	s.out.Show()
-	over := time.After(survivorsPatience)
+	over := time.After(survivorsTimeout)
 	for {
 		done, err := s.reviveOnce(ctx, len(lost.Kept))
 		if done {

@@ -30,8 +30,8 @@ type slowRow struct {
 	Reason  string   `json:"reason"`
 }
 
-// slowPatience is how long a node is waited for: it may be the one that hangs.
-const slowPatience = 3 * time.Second
+// slowTimeout is how long a node is waited for: it may be the one that hangs.
+const slowTimeout = 3 * time.Second
 
 // nodeSlow shows the requests of clients that have been in flight for more than a
 // second on all nodes, or on one.
@@ -55,7 +55,7 @@ func nodeSlow(ctx context.Context, s *session) error {
 	rows := []slowRow{}
 	status := ExitSuccess
 	for a := range remote.Ordered(slices.Values(nodes), queryWidth, func(n nodeRow) answer {
-		ctx, cancel := context.WithTimeoutCause(ctx, slowPatience, fmt.Errorf("no answer in %v", slowPatience))
+		ctx, cancel := context.WithTimeoutCause(ctx, slowTimeout, fmt.Errorf("no answer in %v", slowTimeout))
 		defer cancel()
 		list, err := remote.Report[report.Slow](ctx, s.Cluster, remote.Address(s.nodes.Nodes[n.ID]))
 		return answer{n, list, err}

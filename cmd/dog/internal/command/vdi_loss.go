@@ -11,8 +11,8 @@ import (
 	"sheepdog/sheep/remote"
 )
 
-// lossPatience is how long an object must not be readable to count as lost.
-const lossPatience = 5 * time.Second
+// lossTimeout is how long an object must not be readable to count as lost.
+const lossTimeout = 5 * time.Second
 
 // vdiObjectAcceptLoss gives up an object that no node can read: afterwards it reads
 // as what the image before it has there, or as zeroes.
@@ -51,7 +51,7 @@ func vdiObjectAcceptLoss(ctx context.Context, s *session) error {
 
 // unreadable returns why an object cannot be read, nil if it can.
 func (s *session) unreadable(ctx context.Context, id sheep.ObjectID) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, lossPatience, fmt.Errorf("there is no answer in %v", lossPatience))
+	ctx, cancel := context.WithTimeoutCause(ctx, lossTimeout, fmt.Errorf("there is no answer in %v", lossTimeout))
 	defer cancel()
 	err := s.Read(ctx, id, make([]byte, 512), 0)
 	if err != nil && ctx.Err() != nil {

@@ -355,7 +355,7 @@ func (c *Cluster) copy(n *node, h proto.Header, data []byte) (reply, []byte, pro
 
 // report serves GET_COPY.
 func (c *Cluster) report(n *node, id sheep.ObjectID) (reply, []byte, proto.Result) {
-	r := proto.CopyReport{CopyState: proto.CopyState{ID: id, Bits: proto.CopyTrusted, WriteEpoch: n.written[id]}, Joined: uint64(n.Addr.Port())}
+	r := proto.CopyReport{CopyState: proto.CopyState{ID: id, Bits: proto.CopyUpToDate, WriteEpoch: n.written[id]}, Joined: uint64(n.Addr.Port())}
 	if o := n.objects[id]; o != nil {
 		r.Bits |= proto.CopyExists
 		r.Digest = sha1.Sum(o)

@@ -1,4 +1,4 @@
-package flight_test
+package inflight_test
 
 import (
 	"context"
@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"sheepdog/gateway/flight"
+	"sheepdog/gateway/inflight"
 	"sheepdog/sheep"
 )
 
@@ -41,7 +41,7 @@ var (
 )
 
 // requests are the ways to send one, each with what it does.
-func requests(d flight.Door) map[string]func(context.Context) error {
+func requests(d inflight.Tracker) map[string]func(context.Context) error {
 	return map[string]func(context.Context) error{
 		"read":   func(ctx context.Context) error { return d.Read(ctx, ref, make([]byte, 8), 0) },
 		"write":  func(ctx context.Context) error { return d.Write(ctx, ref, &sheep.Write{Data: []byte("data")}) },
@@ -54,42 +54,42 @@ func TestWhatARequestWaitsForIsTold(t *testing.T) {
 	broken := errors.New("connection refused")
 	tests := []struct {
 		name  string
-		note  func(*flight.Flight)
-		state flight.State
+		note  func(*inflight.Request)
+		state inflight.State
 		epoch sheep.Epoch
 		nodes []sheep.Node
 	}{
-		{"nothing was noted", func(*flight.Flight) {}, flight.Working, 0, nil},
-		{"it waits for the log", func(f *flight.Flight) { f.Waits(flight.Log, 0, nil) }, flight.Log, 0, nil},
-		{"it waits for another epoch", func(f *flight.Flight) { f.Waits(flight.Epoch, 7, broken) }, flight.Epoch, 7, nil},
-		{"it was sent to the owner", func(f *flight.Flight) { f.AsksOwner(nodes[1]) }, flight.Owner, 0, nodes[1:2]},
-		{"one of three copies has answered", func(f *flight.Flight) {
+		{"nothing was noted", func(*inflight.Request) {}, inflight.Working, 0, nil},
+		{"it waits for the log", func(f *inflight.Request) { f.Waits(inflight.Log, 0, nil) }, inflight.Log, 0, nil},
+		{"it waits for another epoch", func(f *inflight.Request) { f.Waits(inflight.Epoch, 7, broken) }, inflight.Epoch, 7, nil},
+		{"it was sent to the owner", func(f *inflight.Request) { f.AsksOwner(nodes[1]) }, inflight.Owner, 0, nodes[1:2]},
+		{"one of three copies has answered", func(f *inflight.Request) {
 			f.Answered(f.Asks(7, nodes, []int{2, 0, 1}, 0), 0)
-		}, flight.Peers, 7, nodes[:2]},
-		{"this node's copy is not current", func(f *flight.Flight) {
-			turn := f.Asks(7, nodes, []int{0, 1}, 0)
-			f.Answered(turn, 1)
-		}, flight.Recovery, 7, nodes[:1]},
-		{"all have answered", func(f *flight.Flight) { f.Answered(f.Asks(7, nodes, []int{1}, 0), 0) }, flight.Working, 7, nil},
-		{"an answer comes late", func(f *flight.Flight) {
+		}, inflight.Peers, 7, nodes[:2]},
+		{"this node's copy is not current", func(f *inflight.Request) {
+			round := f.Asks(7, nodes, []int{0, 1}, 0)
+			f.Answered(round, 1)
+		}, inflight.Recovery, 7, nodes[:1]},
+		{"all have answered", func(f *inflight.Request) { f.Answered(f.Asks(7, nodes, []int{1}, 0), 0) }, inflight.Working, 7, nil},
+		{"an answer comes late", func(f *inflight.Request) {
 			before := f.Asks(6, nodes, []int{1, 2}, 0)
 			f.Asks(7, nodes, []int{1}, 0)
 			f.Answered(before, 0)
-		}, flight.Peers, 7, nodes[1:2]},
+		}, inflight.Peers, 7, nodes[1:2]},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				release := make(chan struct{})
-				table := flight.NewTable(flight.Config{})
-				door := table.NewDoor(link{func(ctx context.Context, _ string, _ []byte) error {
-					tt.note(flight.Of(context.WithValue(ctx, t, 0)))
+				table := inflight.NewTable(inflight.Config{})
+				tracker := table.Track(link{func(ctx context.Context, _ string, _ []byte) error {
+					tt.note(inflight.Of(context.WithValue(ctx, t, 0)))
 					<-release
 					return nil
 				}})
 				done := make(chan error, 1)
 				go func() {
-					done <- door.Write(sheep.WithClient(t.Context(), client), ref, &sheep.Write{})
+					done <- tracker.Write(sheep.WithClient(t.Context(), client), ref, &sheep.Write{})
 				}()
 				time.Sleep(3 * time.Second)
 				slow := table.Slow(time.Second)
@@ -97,7 +97,7 @@ func TestWhatARequestWaitsForIsTold(t *testing.T) {
 					t.Fatalf("%d requests are slow: %+v", len(slow), slow)
 				}
 				r := slow[0]
-				if r.Op != flight.Write || r.ID != ref.ID || r.Age != 3*time.Second || r.Client != client || r.GivenUp {
+				if r.Op != inflight.Write || r.ID != ref.ID || r.Age != 3*time.Second || r.Client != client || r.GivenUp {
 					t.Errorf("got %+v", r)
 				}
 				if r.State != tt.state || r.Epoch != tt.epoch || len(r.Nodes) != len(tt.nodes) {
@@ -124,11 +124,11 @@ func TestWhatARequestWaitsForIsTold(t *testing.T) {
 func TestOnlyOldRequestsAreSlowTheOldestFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
-		table := flight.NewTable(flight.Config{})
-		door := table.NewDoor(link{func(context.Context, string, []byte) error { <-release; return nil }})
+		table := inflight.NewTable(inflight.Config{})
+		tracker := table.Track(link{func(context.Context, string, []byte) error { <-release; return nil }})
 		var wg sync.WaitGroup
 		for range 40 {
-			wg.Go(func() { _ = door.Read(t.Context(), ref, nil, 0) })
+			wg.Go(func() { _ = tracker.Read(t.Context(), ref, nil, 0) })
 			time.Sleep(100 * time.Millisecond)
 		}
 		slow := table.Slow(time.Second)
@@ -146,8 +146,8 @@ func TestOnlyOldRequestsAreSlowTheOldestFirst(t *testing.T) {
 }
 
 func TestNothingIsNotedForRequestsOfNobody(t *testing.T) {
-	f := flight.Of(t.Context())
-	f.Waits(flight.Line, 1, nil)
+	f := inflight.Of(t.Context())
+	f.Waits(inflight.Line, 1, nil)
 	f.AsksOwner(nodes[0])
 	f.Answered(f.Asks(1, nodes, []int{0}, 0), 0)
 	if f != nil {
@@ -156,15 +156,15 @@ func TestNothingIsNotedForRequestsOfNobody(t *testing.T) {
 }
 
 func TestARequestWithoutADeadlineCostsNoMemory(t *testing.T) {
-	table := flight.NewTable(flight.Config{})
-	door := table.NewDoor(link{func(ctx context.Context, _ string, _ []byte) error {
-		f := flight.Of(ctx)
+	table := inflight.NewTable(inflight.Config{})
+	tracker := table.Track(link{func(ctx context.Context, _ string, _ []byte) error {
+		f := inflight.Of(ctx)
 		f.Answered(f.Asks(1, nodes, []int{0, 1, 2}, 0), 1)
 		return nil
 	}})
 	ctx, w, p := sheep.WithClient(t.Context(), client), &sheep.Write{}, make([]byte, 8)
 	if n := testing.AllocsPerRun(500, func() {
-		if door.Write(ctx, ref, w) != nil || door.Read(ctx, ref, p, 0) != nil {
+		if tracker.Write(ctx, ref, w) != nil || tracker.Read(ctx, ref, p, 0) != nil {
 			t.Error("failed")
 		}
 	}); n > 0.5 && !raceEnabled { // the pool loses something at collections
@@ -172,13 +172,13 @@ func TestARequestWithoutADeadlineCostsNoMemory(t *testing.T) {
 	}
 }
 
-func BenchmarkDoor(b *testing.B) {
-	table := flight.NewTable(flight.Config{})
-	door := table.NewDoor(link{func(context.Context, string, []byte) error { return nil }})
+func BenchmarkTracker(b *testing.B) {
+	table := inflight.NewTable(inflight.Config{})
+	tracker := table.Track(link{func(context.Context, string, []byte) error { return nil }})
 	b.RunParallel(func(pb *testing.PB) {
 		w := new(sheep.Write)
 		for pb.Next() {
-			_ = door.Write(b.Context(), ref, w)
+			_ = tracker.Write(b.Context(), ref, w)
 		}
 	})
 }

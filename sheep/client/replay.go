@@ -12,10 +12,10 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// A keptVDI is what a Roaming has to know of a VDI to go on with it elsewhere. Its
-// fields are guarded by the Roaming's mu.
-type keptVDI struct {
-	writes   []keptWrite
+// A replayBuffer is what a Failover has to know of a VDI to go on with it elsewhere. Its
+// fields are guarded by the Failover's mu.
+type replayBuffer struct {
+	writes   []bufferedWrite
 	bytes    int64
 	lock     *Lock         // through which it was written; nil if there is none
 	excess   uint64        // of the last write that there was no room for and no flush since; 0 if none
@@ -23,8 +23,8 @@ type keptVDI struct {
 	flushing chan struct{} // closed when the flush in the background has ended; nil if there is none
 }
 
-// A keptWrite is an answered write that may not be durable.
-type keptWrite struct {
+// A bufferedWrite is an answered write that may not be durable.
+type bufferedWrite struct {
 	seq  uint64
 	id   sheep.ObjectID
 	off  uint32
@@ -34,7 +34,7 @@ type keptWrite struct {
 // writeCost is what a kept write takes beside its data.
 const writeCost = 64
 
-// A change is a request that Roaming has to take note of.
+// A change is a request that Failover has to take note of.
 type change struct {
 	op      proto.Opcode
 	repeat  bool        // it may be sent again
@@ -63,7 +63,7 @@ func (c *change) refused() error {
 }
 
 // prepare notes what has to be known before a request is sent.
-func (r *Roaming) prepare(l *Lock, h proto.Header, payload []byte) change {
+func (r *Failover) prepare(l *Lock, h proto.Header, payload []byte) change {
 	c := change{op: h.Op, repeat: repeatable(h.Op), lock: l}
 	switch h.Op {
 	case proto.OpWriteObj, proto.OpCreateAndWriteObj, proto.OpRemoveObj, proto.OpFlushVDI:
@@ -89,7 +89,7 @@ func (r *Roaming) prepare(l *Lock, h proto.Header, payload []byte) change {
 // answered takes note of the outcome of c. It has to be done again if p, which has
 // answered, is no longer where requests go: the one that follows might not know
 // of it. err is what the client is to hear instead of the answer.
-func (r *Roaming) answered(ctx context.Context, p *post, c change, result proto.Result) (err error, again bool) {
+func (r *Failover) answered(ctx context.Context, p *endpoint, c change, result proto.Result) (err error, again bool) {
 	if result != proto.ResultSuccess || c.vdi == 0 {
 		return nil, false
 	}
@@ -116,10 +116,10 @@ func await(ctx context.Context, done <-chan struct{}) {
 	}
 }
 
-// keep keeps an answered write, unless p is not the post any more. What is durable
+// keep keeps an answered write, unless p is not the endpoint any more. What is durable
 // is kept as well if something before it is, because that must not come back. If
 // there is no room left the writer is to wait for full.
-func (r *Roaming) keep(p *post, c change) (kept bool, full <-chan struct{}) {
+func (r *Failover) keep(p *endpoint, c change) (kept bool, full <-chan struct{}) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.now.Load() != p {
@@ -130,12 +130,12 @@ func (r *Roaming) keep(p *post, c change) (kept bool, full <-chan struct{}) {
 		return true, nil
 	}
 	if v == nil {
-		v = new(keptVDI)
+		v = new(replayBuffer)
 		r.kept[c.vdi] = v
 	}
 	r.seq++
 	v.lock = c.lock
-	v.writes = append(v.writes, keptWrite{seq: r.seq, id: c.id, off: c.off, data: r.copyOf(c.payload)})
+	v.writes = append(v.writes, bufferedWrite{seq: r.seq, id: c.id, off: c.off, data: r.copyOf(c.payload)})
 	v.bytes += int64(len(c.payload)) + writeCost
 	if v.bytes > r.cfg.Unflushed/2 && v.flushing == nil && r.ctx.Err() == nil {
 		v.flushing = make(chan struct{})
@@ -148,7 +148,7 @@ func (r *Roaming) keep(p *post, c change) (kept bool, full <-chan struct{}) {
 }
 
 // relieve flushes a VDI of which much is kept.
-func (r *Roaming) relieve(id sheep.VDIID, v *keptVDI) {
+func (r *Failover) relieve(id sheep.VDIID, v *replayBuffer) {
 	h := proto.Header{
 		Version: proto.OpFlushVDI.Version(), Op: proto.OpFlushVDI, Flags: proto.FlagCache,
 		Body: proto.ObjectBody{ID: sheep.InodeObject(id)}.Body(),
@@ -169,7 +169,7 @@ func (r *Roaming) relieve(id sheep.VDIID, v *keptVDI) {
 
 // overflow lets the oldest writes go that there is no room for. The caller holds
 // mu.
-func (r *Roaming) overflow(v *keptVDI) {
+func (r *Failover) overflow(v *replayBuffer) {
 	drop := 0
 	for ; v.bytes > r.cfg.Unflushed; drop++ {
 		v.excess = v.writes[drop].seq
@@ -181,7 +181,7 @@ func (r *Roaming) overflow(v *keptVDI) {
 // flushed forgets what a flush has made durable. It returns why the flush has
 // failed nevertheless. A flush in the background may just have heard that, in the
 // stead of this one, so it is waited for.
-func (r *Roaming) flushed(ctx context.Context, c change) error {
+func (r *Failover) flushed(ctx context.Context, c change) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	v := r.kept[c.vdi]
@@ -218,7 +218,7 @@ func (r *Roaming) flushed(ctx context.Context, c change) error {
 
 // forgetReleased forgets the writes to objects that c, a write to the map, gives up.
 // The caller holds mu.
-func (r *Roaming) forgetReleased(v *keptVDI, c change) {
+func (r *Failover) forgetReleased(v *replayBuffer, c change) {
 	switch {
 	case c.id.Kind() == sheep.KindInode:
 		end := uint64(c.off) + uint64(len(c.payload))
@@ -241,8 +241,8 @@ func (r *Roaming) forgetReleased(v *keptVDI, c change) {
 }
 
 // forget forgets the writes to some objects. The caller holds mu.
-func (r *Roaming) forget(v *keptVDI, which func(sheep.ObjectID) bool) {
-	v.writes = slices.DeleteFunc(v.writes, func(w keptWrite) bool {
+func (r *Failover) forget(v *replayBuffer, which func(sheep.ObjectID) bool) {
+	v.writes = slices.DeleteFunc(v.writes, func(w bufferedWrite) bool {
 		gone := which(w.id)
 		if gone {
 			r.letGo(v, w)
@@ -252,7 +252,7 @@ func (r *Roaming) forget(v *keptVDI, which func(sheep.ObjectID) bool) {
 }
 
 // letGo gives the memory of w back. The caller holds mu.
-func (r *Roaming) letGo(v *keptVDI, w keptWrite) {
+func (r *Failover) letGo(v *replayBuffer, w bufferedWrite) {
 	v.bytes -= int64(len(*w.data)) + writeCost
 	r.buffers[bufferClass(cap(*w.data))].Put(w.data)
 }
@@ -263,7 +263,7 @@ const bufferClasses = 23
 // bufferClass returns the class of buffers of at least n bytes.
 func bufferClass(n int) int { return min(bits.Len(uint(max(n, 1)-1)), bufferClasses) }
 
-func (r *Roaming) copyOf(p []byte) *[]byte {
+func (r *Failover) copyOf(p []byte) *[]byte {
 	class := bufferClass(len(p))
 	if b, ok := r.buffers[class].Get().(*[]byte); ok && cap(*b) >= len(p) {
 		*b = append((*b)[:0], p...)

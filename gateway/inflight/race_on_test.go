@@ -1,6 +1,6 @@
 //go:build race
 
-package flight_test
+package inflight_test
 
 // The race detector makes sync.Pool forget at random.
 const raceEnabled = true

@@ -21,13 +21,13 @@ import (
 // touch makes id the hottest object and reports whether it was cold. The
 // caller holds mu.
 func (t *table) touch(id sheep.ObjectID) (cold bool) {
-	if e := t.hot[id]; e != nil {
-		t.hotOrder.MoveToFront(e)
+	if e := t.intents[id]; e != nil {
+		t.intentOrder.MoveToFront(e)
 		return false
 	}
-	t.hot[id] = t.hotOrder.PushFront(id)
-	if len(t.hot) > t.hotSize {
-		t.cool()
+	t.intents[id] = t.intentOrder.PushFront(id)
+	if len(t.intents) > t.maxIntents {
+		t.evictIntents()
 	}
 	return true
 }
@@ -39,28 +39,28 @@ func (t *table) heat(id sheep.ObjectID) {
 	t.touch(id)
 }
 
-// cool drops the coldest objects from the set, but none with writes that are
+// evictIntents drops the coldest objects from the set, but none with writes that are
 // not durable.
-func (t *table) cool() {
+func (t *table) evictIntents() {
 	durable := t.journal.Durable()
-	for e, tries := t.hotOrder.Back(), 16; e != nil && len(t.hot) > t.hotSize && tries > 0; tries-- {
+	for e, tries := t.intentOrder.Back(), 16; e != nil && len(t.intents) > t.maxIntents && tries > 0; tries-- {
 		id := e.Value.(sheep.ObjectID)
 		last := e
 		e = e.Prev()
 		if o := t.objects[id]; o != nil && (o.writers > 0 || o.direct || o.touched > durable) {
 			continue
 		}
-		t.hotOrder.Remove(last)
-		delete(t.hot, id)
+		t.intentOrder.Remove(last)
+		delete(t.intents, id)
 	}
 }
 
-// overheated reports whether the set has grown to its limit, because nothing
+// intentLogFull reports whether the set has grown to its limit, because nothing
 // could be dropped.
-func (t *table) overheated() bool {
+func (t *table) intentLogFull() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return len(t.hot) >= 2*t.hotSize
+	return len(t.intents) >= 2*t.maxIntents
 }
 
 // Intents returns the objects that the intent log names, the latest first:
@@ -70,19 +70,19 @@ func (s *Store) Intents() []sheep.ObjectID {
 	t := &s.table
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	ids := make([]sheep.ObjectID, 0, len(t.hot))
-	for e := t.hotOrder.Front(); e != nil; e = e.Next() {
+	ids := make([]sheep.ObjectID, 0, len(t.intents))
+	for e := t.intentOrder.Front(); e != nil; e = e.Next() {
 		ids = append(ids, e.Value.(sheep.ObjectID))
 	}
 	return ids
 }
 
-// Hot reports whether the intent log names id.
-func (s *Store) Hot(id sheep.ObjectID) bool {
+// InIntentLog reports whether the intent log names id.
+func (s *Store) InIntentLog(id sheep.ObjectID) bool {
 	t := &s.table
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.hot[id] != nil
+	return t.intents[id] != nil
 }
 
 // hotRecords yields the records that the intent log needs at the head of a

@@ -12,15 +12,15 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// RoamingConfig is what a Roaming can do without.
-type RoamingConfig struct {
-	// Patience is how long a request waits for a sheep when there is none. 0
+// FailoverConfig is what a Failover can do without.
+type FailoverConfig struct {
+	// Timeout is how long a request waits for a sheep when there is none. 0
 	// means a minute. The context of a request may end it before.
-	Patience time.Duration
+	Timeout time.Duration
 
-	// Silence is how long a sheep may take to answer what it has at hand, before
+	// ProbeTimeout is how long a sheep may take to answer what it has at hand, before
 	// it is left for another one. 0 means ten seconds.
-	Silence time.Duration
+	ProbeTimeout time.Duration
 
 	// Unflushed is how many bytes of writes are kept for each VDI until they are
 	// known to be durable. 0 means 64 MiB.
@@ -32,12 +32,12 @@ type RoamingConfig struct {
 	Log *slog.Logger // nowhere if nil
 }
 
-func (c RoamingConfig) withDefaults() RoamingConfig {
-	if c.Patience <= 0 {
-		c.Patience = time.Minute
+func (c FailoverConfig) withDefaults() FailoverConfig {
+	if c.Timeout <= 0 {
+		c.Timeout = time.Minute
 	}
-	if c.Silence <= 0 {
-		c.Silence = 10 * time.Second
+	if c.ProbeTimeout <= 0 {
+		c.ProbeTimeout = 10 * time.Second
 	}
 	if c.Unflushed <= 0 {
 		c.Unflushed = 64 << 20
@@ -51,7 +51,7 @@ func (c RoamingConfig) withDefaults() RoamingConfig {
 	return c
 }
 
-// A Roaming is a Doer over one sheep at a time of a cluster: when its sheep dies,
+// A Failover is a Doer over one sheep at a time of a cluster: when its sheep dies,
 // stops answering or may no longer serve, it goes on with another one that it
 // knows from the list of nodes.
 //
@@ -78,30 +78,30 @@ func (c RoamingConfig) withDefaults() RoamingConfig {
 // sheep that is cut off from this client, and not from the others, might do a
 // request that it had received before later than its repetition. And in a cluster
 // without locks nobody can tell whether another client has written meanwhile.
-type Roaming struct {
-	cfg RoamingConfig
+type Failover struct {
+	cfg FailoverConfig
 
-	ctx  context.Context // ends with the Roaming
+	ctx  context.Context // ends with the Failover
 	stop context.CancelCauseFunc
 	wg   sync.WaitGroup
 
-	now atomic.Pointer[post] // where requests go; nil while there is no sheep
+	now atomic.Pointer[endpoint] // where requests go; nil while there is no sheep
 
 	mu      sync.Mutex
-	arrived chan struct{}                // guarded by mu; closed when there is a sheep again
-	why     error                        // guarded by mu; why there was none at the last attempt
-	server  string                       // guarded by mu; the sheep that is asked, or was asked last
-	shunned string                       // guarded by mu; the sheep that last was there and did not serve
-	nodes   []sheep.Node                 // guarded by mu; of the cluster
-	kept    map[sheep.VDIID]*keptVDI     // guarded by mu
-	seq     uint64                       // guarded by mu; of the last write that was kept
-	locks   map[*Lock]struct{}           // guarded by mu
-	buffers [bufferClasses + 1]sync.Pool // of *[]byte
+	arrived chan struct{}                 // guarded by mu; closed when there is a sheep again
+	why     error                         // guarded by mu; why there was none at the last attempt
+	server  string                        // guarded by mu; the sheep that is asked, or was asked last
+	avoided string                        // guarded by mu; the sheep that last was there and did not serve
+	nodes   []sheep.Node                  // guarded by mu; of the cluster
+	kept    map[sheep.VDIID]*replayBuffer // guarded by mu
+	seq     uint64                        // guarded by mu; of the last write that was kept
+	locks   map[*Lock]struct{}            // guarded by mu
+	buffers [bufferClasses + 1]sync.Pool  // of *[]byte
 }
 
-// A post is a sheep that requests are sent to. That it lives is asked over a
+// An endpoint is a sheep that requests are sent to. That it lives is asked over a
 // connection of its own, where no request of a disk stands in line before.
-type post struct {
+type endpoint struct {
 	conn  *Conn
 	probe *Conn
 	addr  string
@@ -114,15 +114,15 @@ type post struct {
 	idle     chan struct{} // has room for one: told when there are none
 }
 
-func newPost(addr string, conn, probe *Conn) *post {
-	return &post{
+func newEndpoint(addr string, conn, probe *Conn) *endpoint {
+	return &endpoint{
 		conn: conn, probe: probe, addr: addr,
 		left: make(chan struct{}), gone: make(chan struct{}), idle: make(chan struct{}, 1),
 	}
 }
 
 // done ends a request.
-func (p *post) done() {
+func (p *endpoint) done() {
 	if p.requests.Add(-1) == 0 {
 		select {
 		case p.idle <- struct{}{}:
@@ -131,40 +131,40 @@ func (p *post) done() {
 	}
 }
 
-func (p *post) close() {
+func (p *endpoint) close() {
 	p.conn.Close()
 	p.probe.Close()
 }
 
-// leave gives the post up.
-func (p *post) leave() { p.once.Do(func() { close(p.left) }) }
+// leave gives the endpoint up.
+func (p *endpoint) leave() { p.once.Do(func() { close(p.left) }) }
 
-// NewRoaming returns a Roaming that begins at addr, host:port, and waits for
+// NewFailover returns a Failover that begins at addr, host:port, and waits for
 // nothing: Ready does. The caller has to close it.
-func NewRoaming(addr string, cfg RoamingConfig) *Roaming {
-	r := &Roaming{
+func NewFailover(addr string, cfg FailoverConfig) *Failover {
+	r := &Failover{
 		cfg:     cfg.withDefaults(),
 		arrived: make(chan struct{}),
 		server:  addr,
-		kept:    make(map[sheep.VDIID]*keptVDI),
+		kept:    make(map[sheep.VDIID]*replayBuffer),
 		locks:   make(map[*Lock]struct{}),
 	}
 	r.ctx, r.stop = context.WithCancelCause(context.Background())
-	r.wg.Go(r.roam)
+	r.wg.Go(r.failover)
 	return r
 }
 
 // Close ends all requests with ErrClosed, and returns when everything has
 // stopped. What was written and not flushed may be lost.
-func (r *Roaming) Close() error {
+func (r *Failover) Close() error {
 	r.stop(ErrClosed)
 	r.wg.Wait()
 	return nil
 }
 
 // Ready returns when there is a sheep.
-func (r *Roaming) Ready(ctx context.Context) error {
-	p, err := r.post(ctx)
+func (r *Failover) Ready(ctx context.Context) error {
+	p, err := r.endpoint(ctx)
 	if err == nil {
 		p.done()
 	}
@@ -172,14 +172,14 @@ func (r *Roaming) Ready(ctx context.Context) error {
 }
 
 // Server returns the address of the sheep that is asked, or was asked last.
-func (r *Roaming) Server() string {
+func (r *Failover) Server() string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.server
 }
 
 // Nodes returns the nodes of the cluster as they were some seconds ago.
-func (r *Roaming) Nodes() []sheep.Node {
+func (r *Failover) Nodes() []sheep.Node {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.nodes
@@ -187,12 +187,12 @@ func (r *Roaming) Nodes() []sheep.Node {
 
 // Move goes on with the sheep at addr, or with another one if there is none. What
 // is on its way is answered first.
-func (r *Roaming) Move(addr string) {
+func (r *Failover) Move(addr string) {
 	r.mu.Lock()
 	same := r.server == addr
 	r.server = addr
-	if r.shunned == addr {
-		r.shunned = ""
+	if r.avoided == addr {
+		r.avoided = ""
 	}
 	r.mu.Unlock()
 	if p := r.now.Load(); p != nil && !same {
@@ -202,15 +202,15 @@ func (r *Roaming) Move(addr string) {
 }
 
 // Do sends a request and waits for its answer, as Doer says: it is sent to
-// another sheep where the Roaming's promise allows that.
-func (r *Roaming) Do(ctx context.Context, h proto.Header, payload, into []byte) (proto.Response, []byte, error) {
+// another sheep where the Failover's promise allows that.
+func (r *Failover) Do(ctx context.Context, h proto.Header, payload, into []byte) (proto.Response, []byte, error) {
 	return r.do(ctx, r.prepare(nil, h, payload), h, payload, into)
 }
 
 // do sends a request of which c has been noted.
-func (r *Roaming) do(ctx context.Context, c change, h proto.Header, payload, into []byte) (proto.Response, []byte, error) {
+func (r *Failover) do(ctx context.Context, c change, h proto.Header, payload, into []byte) (proto.Response, []byte, error) {
 	for {
-		p, err := r.post(ctx)
+		p, err := r.endpoint(ctx)
 		if err != nil {
 			return proto.Response{}, nil, err
 		}
@@ -226,7 +226,7 @@ func (r *Roaming) do(ctx context.Context, c change, h proto.Header, payload, int
 				return resp, data, err
 			}
 		case err == nil:
-			r.shun(p, resp.Result.Err())
+			r.avoid(p, resp.Result.Err())
 			p.leave()
 		case ctx.Err() != nil && c.changes():
 			// The sheep may do it yet, after what is asked next, unless the connection ends.
@@ -267,14 +267,14 @@ func elsewhere(result proto.Result) bool {
 	return false
 }
 
-// post returns the sheep that requests go to, and waits for one if there is none.
+// endpoint returns the sheep that requests go to, and waits for one if there is none.
 // The caller has a request on its way from then on, and says when it is done.
-func (r *Roaming) post(ctx context.Context) (*post, error) {
+func (r *Failover) endpoint(ctx context.Context) (*endpoint, error) {
 	if p := r.current(); p != nil {
 		return p, nil
 	}
-	patience := time.NewTimer(r.cfg.Patience)
-	defer patience.Stop()
+	timeout := time.NewTimer(r.cfg.Timeout)
+	defer timeout.Stop()
 	for {
 		r.mu.Lock()
 		arrived, why := r.arrived, r.why
@@ -288,16 +288,16 @@ func (r *Roaming) post(ctx context.Context) (*post, error) {
 			return nil, fmt.Errorf("no sheep: %w: %v", context.Cause(ctx), why)
 		case <-r.ctx.Done():
 			return nil, context.Cause(r.ctx)
-		case <-patience.C:
-			return nil, fmt.Errorf("%w: no sheep for %v: %v", sheep.ErrNetwork, r.cfg.Patience, why)
+		case <-timeout.C:
+			return nil, fmt.Errorf("%w: no sheep for %v: %v", sheep.ErrNetwork, r.cfg.Timeout, why)
 		}
 	}
 }
 
-// current returns the post with one more request on its way, or nil if there is
-// none. Whoever has withdrawn a post sees either that request or that it was not
+// current returns the endpoint with one more request on its way, or nil if there is
+// none. Whoever has withdrawn an endpoint sees either that request or that it was not
 // let in.
-func (r *Roaming) current() *post {
+func (r *Failover) current() *endpoint {
 	p := r.now.Load()
 	if p == nil {
 		return nil
@@ -311,7 +311,7 @@ func (r *Roaming) current() *post {
 }
 
 // await returns when requests no longer go to p, which has been left.
-func (r *Roaming) await(ctx context.Context, p *post) {
+func (r *Failover) await(ctx context.Context, p *endpoint) {
 	select {
 	case <-p.gone:
 	case <-ctx.Done():

@@ -1,4 +1,4 @@
-package flight
+package inflight
 
 import (
 	"context"
@@ -31,8 +31,8 @@ var errPassed = errors.New("the deadline has passed")
 type limit struct {
 	duration time.Duration
 	cancel   context.CancelCauseFunc
-	over     chan struct{}           // closed at the deadline
-	cause    atomic.Pointer[Request] // what the request was then
+	over     chan struct{}          // closed at the deadline
+	cause    atomic.Pointer[Status] // what the request was then
 }
 
 func (l *limit) passed() bool { return l.duration != 0 && l.cause.Load() != nil }
@@ -40,12 +40,12 @@ func (l *limit) passed() bool { return l.duration != 0 && l.cause.Load() != nil 
 // A DeadlineError is the end of a client's wait for a request. The request may
 // have been carried out, or still be. It is a sheep.ErrIO.
 type DeadlineError struct {
-	Request  Request
+	Status   Status
 	Deadline time.Duration
 }
 
 func (e *DeadlineError) Error() string {
-	r := e.Request
+	r := e.Status
 	var b strings.Builder
 	fmt.Fprintf(&b, "%v object %v: given up after %v", r.Op, r.ID, e.Deadline)
 	if r.State != Working {
@@ -85,13 +85,13 @@ func (t *Table) Run(ctx context.Context) error {
 
 // scan ends the waits that are over at the time now.
 func (t *Table) scan(now time.Time) {
-	var over []*Flight
+	var over []*Request
 	for i := range t.lists {
 		s := &t.lists[i]
 		s.mu.Lock()
 		for f := s.first; f != nil; f = f.next {
 			if d := f.limit.duration; d != 0 && now.Sub(f.since) >= d && !f.limit.passed() {
-				f.limit.cause.Store(new(f.request(now)))
+				f.limit.cause.Store(new(f.status(now)))
 				over = append(over, f)
 			}
 		}
@@ -106,7 +106,7 @@ func (t *Table) scan(now time.Time) {
 }
 
 // tell logs that a client has got an error.
-func (t *Table) tell(r Request, after time.Duration) {
+func (t *Table) tell(r Status, after time.Duration) {
 	args := []any{"op", r.Op, "oid", r.ID, "vdi", r.ID.VDI(), "after", after, "state", r.State, "client", r.Client}
 	if len(r.Nodes) > 0 {
 		args = append(args, "node", r.Nodes)
@@ -122,7 +122,7 @@ func (t *Table) tell(r Request, after time.Duration) {
 
 // limit gives f, which nobody else knows yet, the deadline d, if a client waits
 // for it.
-func (t *Table) limit(f *Flight, d time.Duration) {
+func (t *Table) limit(f *Request, d time.Duration) {
 	if _, ok := sheep.ClientOf(f.Context); !ok {
 		return
 	}
@@ -137,13 +137,13 @@ func (t *Table) limit(f *Flight, d time.Duration) {
 }
 
 // unlimit lets go of what limit took.
-func (t *Table) unlimit(f *Flight) {
+func (t *Table) unlimit(f *Request) {
 	f.limit.cancel(nil)
 	t.limited.Add(-1)
 }
 
 // done ends a request and returns what the client gets.
-func (t *Table) done(f *Flight, err error) error {
+func (t *Table) done(f *Request, err error) error {
 	limited := f.limit.duration != 0
 	t.leave(f)
 	if !limited {
@@ -155,14 +155,14 @@ func (t *Table) done(f *Flight, err error) error {
 // outcome returns what the client gets for the outcome err of its request.
 func (l *limit) outcome(err error) error {
 	if r := l.cause.Load(); r != nil && err != nil {
-		return &DeadlineError{Request: *r, Deadline: l.duration}
+		return &DeadlineError{Status: *r, Deadline: l.duration}
 	}
 	return err
 }
 
 // detach runs fn, which has size bytes, for as long as it takes, and returns when
 // it has ended or the client stops waiting.
-func (t *Table) detach(f *Flight, size int, fn func() error) error {
+func (t *Table) detach(f *Request, size int, fn func() error) error {
 	vdi, size := f.id.VDI(), size+changeCost
 	if t.abandoned.full(vdi) {
 		return t.done(f, fmt.Errorf("%w: %v object %v: %d MiB that were given up are still on their way to VDI %v",

@@ -1,4 +1,4 @@
-package flight
+package inflight
 
 import (
 	"cmp"
@@ -12,7 +12,7 @@ import (
 	"sheepdog/sheep"
 )
 
-// shards is how many lists a Table has. A Flight stays in one, and is used again
+// shards is how many lists a Table has. A Request stays in one, and is used again
 // by the processor that has used it before, so that lists are hardly shared.
 const shards = 16
 
@@ -30,19 +30,19 @@ type Table struct {
 	cfg Config
 
 	lists   [shards]shard
-	spare   sync.Pool     // of *Flight
-	made    atomic.Uint32 // flights so far
-	limited atomic.Int64  // flights with a deadline
+	spare   sync.Pool     // of *Request
+	made    atomic.Uint32 // requests so far
+	limited atomic.Int64  // requests with a deadline
 
 	abandoned abandoned
 	pulse     pulse
 }
 
-// A shard is a list of flights, with room to the next so that processors do not
+// A shard is a list of requests, with room to the next so that processors do not
 // share a cache line.
 type shard struct {
 	mu    sync.Mutex
-	first *Flight // guarded by mu
+	first *Request // guarded by mu
 	_     [48]byte
 }
 
@@ -59,28 +59,28 @@ func NewTable(cfg Config) *Table {
 
 // Slow returns the requests that have been in flight for at least age, the
 // oldest first.
-func (t *Table) Slow(age time.Duration) []Request {
+func (t *Table) Slow(age time.Duration) []Status {
 	now := time.Now()
-	var slow []Request
+	var slow []Status
 	for i := range t.lists {
 		s := &t.lists[i]
 		s.mu.Lock()
 		for f := s.first; f != nil; f = f.next {
 			if now.Sub(f.since) >= age {
-				slow = append(slow, f.request(now))
+				slow = append(slow, f.status(now))
 			}
 		}
 		s.mu.Unlock()
 	}
-	slices.SortFunc(slow, func(a, b Request) int { return cmp.Or(cmp.Compare(b.Age, a.Age), cmp.Compare(a.ID, b.ID)) })
+	slices.SortFunc(slow, func(a, b Status) int { return cmp.Or(cmp.Compare(b.Age, a.Age), cmp.Compare(a.ID, b.ID)) })
 	return slow
 }
 
 // enter enters a request.
-func (t *Table) enter(ctx context.Context, op Op, id sheep.ObjectID) *Flight {
-	f, ok := t.spare.Get().(*Flight)
+func (t *Table) enter(ctx context.Context, op Op, id sheep.ObjectID) *Request {
+	f, ok := t.spare.Get().(*Request)
 	if !ok {
-		f = &Flight{shard: &t.lists[t.made.Add(1)%shards]}
+		f = &Request{shard: &t.lists[t.made.Add(1)%shards]}
 	}
 	f.Context, f.op, f.id, f.since = ctx, op, id, time.Now()
 	if o, ok := ctx.Value(sheep.OriginKey{}).(*sheep.Origin); ok {
@@ -102,7 +102,7 @@ func (t *Table) enter(ctx context.Context, op Op, id sheep.ObjectID) *Flight {
 }
 
 // leave ends a request.
-func (t *Table) leave(f *Flight) {
+func (t *Table) leave(f *Request) {
 	s := f.shard
 	s.mu.Lock()
 	if f.prev != nil {

@@ -65,10 +65,10 @@ func newHerd(t *testing.T) *herd {
 	}
 }
 
-// roam returns a Roaming over the herd that ends with the test.
-func (f *herd) roam(cfg client.RoamingConfig) *client.Roaming {
+// failover returns a Failover over the herd that ends with the test.
+func (f *herd) failover(cfg client.FailoverConfig) *client.Failover {
 	cfg.Dial = f.dial
-	r := client.NewRoaming(oneAddr, cfg)
+	r := client.NewFailover(oneAddr, cfg)
 	f.t.Cleanup(func() { r.Close() })
 	return r
 }
@@ -271,7 +271,7 @@ func put(t *testing.T, o *client.Objects, i, off uint32, text string) {
 func TestWhatWasNotFlushedIsRepeatedBeforeAnythingElse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHerd(t)
-		r := f.roam(client.RoamingConfig{})
+		r := f.failover(client.FailoverConfig{})
 		o := client.NewObjects(r)
 		put(t, o, 1, 0, "old")
 		if err := o.Flush(t.Context(), herdVDI); err != nil {
@@ -331,7 +331,7 @@ func TestRequestsUnderWayAreRepeatedIfTheyMayBe(t *testing.T) {
 		t.Run(test.op.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := newHerd(t)
-				r := f.roam(client.RoamingConfig{})
+				r := f.failover(client.FailoverConfig{})
 				f.setGate(func(addr string, h proto.Header) (proto.Result, bool) {
 					return 0, addr != oneAddr || h.Op != test.op
 				})
@@ -365,7 +365,7 @@ func lostOnce(t *testing.T, o *client.Objects) {
 func TestAWriteThatIsRefusedWhenRepeatedIsToldByOneFlush(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHerd(t)
-		o := client.NewObjects(f.roam(client.RoamingConfig{}))
+		o := client.NewObjects(f.failover(client.FailoverConfig{}))
 		put(t, o, 1, 0, "one")
 		put(t, o, 2, 0, "two")
 		f.setGate(func(_ string, h proto.Header) (proto.Result, bool) {
@@ -388,7 +388,7 @@ func TestAWriteThatIsRefusedWhenRepeatedIsToldByOneFlush(t *testing.T) {
 func TestWhatASnapshotHasIsNotLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHerd(t)
-		o := client.NewObjects(f.roam(client.RoamingConfig{}))
+		o := client.NewObjects(f.failover(client.FailoverConfig{}))
 		put(t, o, 1, 7, "one")
 		put(t, o, 1, 8, "two")
 		f.mu.Lock()
@@ -410,7 +410,7 @@ func TestWhatASnapshotHasIsNotLost(t *testing.T) {
 func TestMoreThanIsKeptIsToldByOneFlush(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHerd(t)
-		o := client.NewObjects(f.roam(client.RoamingConfig{Unflushed: 10_000}))
+		o := client.NewObjects(f.failover(client.FailoverConfig{Unflushed: 10_000}))
 		f.setGate(func(addr string, h proto.Header) (proto.Result, bool) {
 			if h.Op == proto.OpFlushVDI && addr == oneAddr {
 				return proto.ResultIO, true
@@ -428,7 +428,7 @@ func TestMoreThanIsKeptIsToldByOneFlush(t *testing.T) {
 func TestMuchThatIsKeptIsFlushedInTheBackground(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHerd(t)
-		o := client.NewObjects(f.roam(client.RoamingConfig{Unflushed: 10_000}))
+		o := client.NewObjects(f.failover(client.FailoverConfig{Unflushed: 10_000}))
 		for i := range uint32(100) {
 			put(t, o, i, 0, strings.Repeat("x", 1000))
 			synctest.Wait()
@@ -451,7 +451,7 @@ func TestMuchThatIsKeptIsFlushedInTheBackground(t *testing.T) {
 func TestAWriterWaitsForRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHerd(t)
-		o := client.NewObjects(f.roam(client.RoamingConfig{Unflushed: 10_000}))
+		o := client.NewObjects(f.failover(client.FailoverConfig{Unflushed: 10_000}))
 		f.setGate(func(addr string, h proto.Header) (proto.Result, bool) {
 			return 0, h.Op != proto.OpFlushVDI || addr == anotherAddr // a flush takes for ever
 		})
@@ -484,7 +484,7 @@ func TestAWriterWaitsForRoom(t *testing.T) {
 func TestAFailureOfABackgroundFlushIsNotLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHerd(t)
-		o := client.NewObjects(f.roam(client.RoamingConfig{Unflushed: 1000}))
+		o := client.NewObjects(f.failover(client.FailoverConfig{Unflushed: 1000}))
 		first := true
 		f.setGate(func(_ string, h proto.Header) (proto.Result, bool) {
 			if h.Op == proto.OpFlushVDI && first {
@@ -512,7 +512,7 @@ func TestASheepThatDoesNotServeOrDoesNotAnswerIsLeft(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := newHerd(t)
-				r := f.roam(client.RoamingConfig{})
+				r := f.failover(client.FailoverConfig{})
 				o := client.NewObjects(r)
 				if err := r.Ready(t.Context()); err != nil {
 					t.Fatal(err)
@@ -531,7 +531,7 @@ func TestASheepThatDoesNotServeOrDoesNotAnswerIsLeft(t *testing.T) {
 func TestASheepIsNotAskedAllTheTimeWhetherItServes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHerd(t)
-		r := f.roam(client.RoamingConfig{Patience: time.Hour})
+		r := f.failover(client.FailoverConfig{Timeout: time.Hour})
 		asked, serves := 0, time.Now().Add(20*time.Second)
 		f.setGate(func(_ string, h proto.Header) (proto.Result, bool) {
 			if h.Op == proto.OpGetNodeList || time.Now().After(serves) {
@@ -553,7 +553,7 @@ func TestPatience(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHerd(t)
 		f.alive[oneAddr] = false // it is not known yet that there is another
-		r := f.roam(client.RoamingConfig{Patience: 30 * time.Second})
+		r := f.failover(client.FailoverConfig{Timeout: 30 * time.Second})
 		begin := time.Now()
 		if err := r.Ready(t.Context()); !errors.Is(err, sheep.ErrNetwork) || time.Since(begin) != 30*time.Second {
 			t.Errorf("without sheep: %v after %v", err, time.Since(begin))
@@ -578,7 +578,7 @@ func TestPatience(t *testing.T) {
 func TestMove(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHerd(t)
-		r := f.roam(client.RoamingConfig{})
+		r := f.failover(client.FailoverConfig{})
 		o := client.NewObjects(r)
 		put(t, o, 1, 0, "one")
 		r.Move(anotherAddr)
@@ -597,7 +597,7 @@ func TestMove(t *testing.T) {
 func TestAWriteThatWasGivenUpReplacesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHerd(t)
-		o := client.NewObjects(f.roam(client.RoamingConfig{}))
+		o := client.NewObjects(f.failover(client.FailoverConfig{}))
 		put(t, o, 1, 0, "one")
 		waits := make(chan struct{})
 		var first atomic.Bool
@@ -626,7 +626,7 @@ func TestAWriteThatWasGivenUpReplacesNothing(t *testing.T) {
 func TestMoveLetsRequestsEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHerd(t)
-		r := f.roam(client.RoamingConfig{})
+		r := f.failover(client.FailoverConfig{})
 		o := client.NewObjects(r)
 		put(t, o, 1, 0, "one")
 		slow := make(chan struct{})
@@ -664,7 +664,7 @@ func TestALockIsAskedForAtAnotherSheep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHerd(t)
 		f.locking = true
-		r := f.roam(client.RoamingConfig{})
+		r := f.failover(client.FailoverConfig{})
 		f.setGate(func(addr string, h proto.Header) (proto.Result, bool) {
 			return 0, addr != oneAddr || h.Op != proto.OpLockVDI
 		})
@@ -680,7 +680,7 @@ func TestALockThatComesTooLateIsGivenBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHerd(t)
 		f.locking = true
-		r := f.roam(client.RoamingConfig{})
+		r := f.failover(client.FailoverConfig{})
 		f.setGate(func(_ string, h proto.Header) (proto.Result, bool) {
 			if h.Op == proto.OpLockVDI {
 				time.Sleep(2 * time.Second)
@@ -705,7 +705,7 @@ func TestALockMovesAlong(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHerd(t)
 		f.locking = true
-		r := f.roam(client.RoamingConfig{})
+		r := f.failover(client.FailoverConfig{})
 		l, err := r.Lock(t.Context(), "disk")
 		if err != nil || !l.Held() || l.Err() != nil {
 			t.Fatalf("Lock: %v", err)
@@ -728,7 +728,7 @@ func TestALockThatWasTakenMeanwhileEndsTheWriting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHerd(t)
 		f.locking = true
-		r := f.roam(client.RoamingConfig{})
+		r := f.failover(client.FailoverConfig{})
 		l, err := r.Lock(t.Context(), "disk")
 		if err != nil {
 			t.Fatal(err)
@@ -783,7 +783,7 @@ func TestTheLockOfAnotherClientOfTheSameSheepIsLeftAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHerd(t)
 		f.locking = true
-		r := f.roam(client.RoamingConfig{})
+		r := f.failover(client.FailoverConfig{})
 		l, err := r.Lock(t.Context(), "disk")
 		if err != nil {
 			t.Fatal(err)
@@ -815,7 +815,7 @@ func TestNothingIsRepeatedWhenTheLockHasBeenGivenBack(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			f := newHerd(t)
 			f.locking = locking
-			r := f.roam(client.RoamingConfig{Patience: 10 * time.Second})
+			r := f.failover(client.FailoverConfig{Timeout: 10 * time.Second})
 			l, err := r.Lock(t.Context(), "disk")
 			if err != nil {
 				t.Fatal(err)
@@ -848,7 +848,7 @@ func TestNothingIsRepeatedWhenTheLockHasBeenGivenBack(t *testing.T) {
 func TestAClusterWithoutLocks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHerd(t)
-		r := f.roam(client.RoamingConfig{})
+		r := f.failover(client.FailoverConfig{})
 		l, err := r.Lock(t.Context(), "disk")
 		if err != nil || l.Held() {
 			t.Fatalf("Lock: %v, held %v", err, l.Held())
@@ -866,7 +866,7 @@ func TestNothingFlushedIsLost(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	f := newHerd(t)
-	r := f.roam(client.RoamingConfig{})
+	r := f.failover(client.FailoverConfig{})
 	o := client.NewObjects(r)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()

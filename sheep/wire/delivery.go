@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Receipts find out whether the other end of a connection has got what it was sent.
+// A DeliveryTracker finds out whether the other end of a connection has received an answer.
 //
 // Some answers are given once: that writes were lost is told to one flush, and the
 // next succeeds. If the connection breaks before such an answer has arrived, the
@@ -18,9 +18,9 @@ import (
 // acknowledges answers. The kernel knows, though, what the other end has not yet
 // taken: on TCP what its kernel has not acknowledged, on a Unix socket what its
 // process has not read.
-type Receipts struct {
+type DeliveryTracker struct {
 	raw  syscall.RawConn // nil if conn has no descriptor: what was written has been read
-	open atomic.Bool     // there are answers without a receipt
+	open atomic.Bool     // there are unacknowledged answers
 
 	mu      sync.Mutex
 	settled sync.Cond // signalled when sending has become less
@@ -28,9 +28,9 @@ type Receipts struct {
 	sent    []func()  // guarded by mu; got of those in the socket
 }
 
-// NewReceipts returns the receipts of conn, which is below any encryption.
-func NewReceipts(conn net.Conn) *Receipts {
-	r := new(Receipts)
+// NewDeliveryTracker returns the tracker of conn, which is below any encryption.
+func NewDeliveryTracker(conn net.Conn) *DeliveryTracker {
+	r := new(DeliveryTracker)
 	r.settled.L = &r.mu
 	if sc, ok := conn.(syscall.Conn); ok {
 		r.raw, _ = sc.SyscallConn()
@@ -41,7 +41,7 @@ func NewReceipts(conn net.Conn) *Receipts {
 // Expect notes that an answer is about to be sent; got is called when the other end
 // has it, if ever. The caller calls sent, once, when the answer has been handed to the
 // socket, or with an error if it never will be.
-func (r *Receipts) Expect(got func()) (sent func(error)) {
+func (r *DeliveryTracker) Expect(got func()) (sent func(error)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.sending++
@@ -58,12 +58,12 @@ func (r *Receipts) Expect(got func()) (sent func(error)) {
 	}
 }
 
-// Open reports whether there are answers without a receipt.
-func (r *Receipts) Open() bool { return r.open.Load() }
+// Open reports whether there are unacknowledged answers.
+func (r *DeliveryTracker) Open() bool { return r.open.Load() }
 
-// Collect waits until no answer is on its way to the socket, and gives receipts for
+// Collect waits until no answer is on its way to the socket, and acknowledges
 // all if the other end has everything that was sent.
-func (r *Receipts) Collect() {
+func (r *DeliveryTracker) Collect() {
 	if !r.Open() {
 		return
 	}
@@ -83,7 +83,7 @@ func (r *Receipts) Collect() {
 }
 
 // arrived reports whether the other end has everything.
-func (r *Receipts) arrived() bool {
+func (r *DeliveryTracker) arrived() bool {
 	if r.raw == nil {
 		return true
 	}

@@ -1,17 +1,17 @@
-// Package flight knows the requests of clients that are in flight on this node.
+// Package inflight knows the requests of clients that are in flight on this node.
 //
-// A Door stands where requests come in. It enters each into a Table for as long
+// A Tracker stands where requests come in. It enters each into a Table for as long
 // as it is carried out; a Table tells which requests take long, and the links
-// below note in a request's Flight what it waits for at the moment: an operator
-// sees the object, the node and the epoch of what hangs. A Flight is the
+// below record in the Request what it waits for at the moment: an operator
+// sees the object, the node and the epoch of what hangs. A Request is the
 // context of its request, so that it costs no allocation and no lock that
 // requests share.
 //
-// A Door also keeps the deadlines of clients. A client that has waited for so
+// A Tracker also keeps the deadlines of clients. A client that has waited for so
 // long gets an error, and to its request it is as if the client had gone, see
 // sheep.Caller: what has not begun is given up, and what copies may have taken in
 // part goes on to its end, in its place among the requests to the object.
-package flight
+package inflight
 
 import (
 	"context"
@@ -57,10 +57,10 @@ func (s State) String() string {
 	return [...]string{"working", "log", "hand-over", "owner", "line", "epoch", "peer", "recovery"}[s]
 }
 
-// A Flight is one request in flight, and the context of what is done for it. The
-// methods by which links note what it waits for do nothing to a nil Flight: not
+// A Request is one request in flight, and the context of what is done for it. The
+// methods by which links note what it waits for do nothing to a nil Request: not
 // every request is a client's.
-type Flight struct {
+type Request struct {
 	context.Context // with a deadline it, or its sheep.Caller, ends at that
 
 	// Set while the request is entered, and not changed.
@@ -72,24 +72,24 @@ type Flight struct {
 
 	origin sheep.Origin // likewise
 
-	next, prev *Flight // guarded by shard.mu
+	next, prev *Request // guarded by shard.mu
 
 	mu     sync.Mutex
 	state  State         // guarded by mu
 	epoch  sheep.Epoch   // guarded by mu; in which it waits, 0 if that does not matter
 	reason error         // guarded by mu; why, may be nil
-	turn   uint32        // guarded by mu; grows with each question to nodes
+	round  uint32        // guarded by mu; grows with each question to nodes
 	asked  []*sheep.Node // guarded by mu; nil where the answer is there
 	self   int           // guarded by mu; this node among asked, or -1
 	owner  sheep.Node    // guarded by mu; asked, if state is Owner
 }
 
-type flightKey struct{}
+type requestKey struct{}
 
 // Value implements context.Context.
-func (f *Flight) Value(key any) any {
+func (f *Request) Value(key any) any {
 	switch key {
-	case flightKey{}:
+	case requestKey{}:
 		return f
 	case sheep.OriginKey{}:
 		return &f.origin
@@ -97,17 +97,17 @@ func (f *Flight) Value(key any) any {
 	return f.Context.Value(key)
 }
 
-// Of returns the Flight of the request that ctx is for, or nil.
-func Of(ctx context.Context) *Flight {
-	if f, ok := ctx.(*Flight); ok {
+// Of returns the Request that ctx is for, or nil.
+func Of(ctx context.Context) *Request {
+	if f, ok := ctx.(*Request); ok {
 		return f
 	}
-	f, _ := ctx.Value(flightKey{}).(*Flight)
+	f, _ := ctx.Value(requestKey{}).(*Request)
 	return f
 }
 
 // Waits notes that the request waits. Epoch and reason may be missing.
-func (f *Flight) Waits(s State, e sheep.Epoch, reason error) {
+func (f *Request) Waits(s State, e sheep.Epoch, reason error) {
 	if f == nil {
 		return
 	}
@@ -115,11 +115,11 @@ func (f *Flight) Waits(s State, e sheep.Epoch, reason error) {
 	defer f.mu.Unlock()
 	f.state, f.epoch, f.reason = s, e, reason
 	f.asked = f.asked[:0]
-	f.turn++
+	f.round++
 }
 
 // AsksOwner notes that the request has been sent to the owner of the VDI.
-func (f *Flight) AsksOwner(owner sheep.Node) {
+func (f *Request) AsksOwner(owner sheep.Node) {
 	if f == nil {
 		return
 	}
@@ -128,13 +128,13 @@ func (f *Flight) AsksOwner(owner sheep.Node) {
 	f.state, f.epoch, f.reason, f.owner = Owner, 0, nil, owner
 	f.asked = append(f.asked[:0], &f.owner)
 	f.self = -1
-	f.turn++
+	f.round++
 }
 
 // Asks notes that the request has been sent to those of nodes that the indexes
 // name; self is the index of this node, or -1. It returns what Answered needs.
 // nodes must not change any more.
-func (f *Flight) Asks(e sheep.Epoch, nodes []sheep.Node, indexes []int, self int) (turn uint32) {
+func (f *Request) Asks(e sheep.Epoch, nodes []sheep.Node, indexes []int, self int) (round uint32) {
 	if f == nil {
 		return 0
 	}
@@ -148,24 +148,24 @@ func (f *Flight) Asks(e sheep.Epoch, nodes []sheep.Node, indexes []int, self int
 			f.self = k
 		}
 	}
-	f.turn++
-	return f.turn
+	f.round++
+	return f.round
 }
 
 // Answered notes that the k'th node that was asked in the turn has answered.
-func (f *Flight) Answered(turn uint32, k int) {
+func (f *Request) Answered(round uint32, k int) {
 	if f == nil {
 		return
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if turn == f.turn && k < len(f.asked) {
+	if round == f.round && k < len(f.asked) {
 		f.asked[k] = nil
 	}
 }
 
-// A Request is what a Flight was at one moment.
-type Request struct {
+// A Status is what a Request was at one moment.
+type Status struct {
 	Op      Op
 	ID      sheep.ObjectID
 	Client  sheep.Client
@@ -177,9 +177,9 @@ type Request struct {
 	GivenUp bool         // the client does not wait any more
 }
 
-// request returns what f is at the time now. The caller holds shard.mu.
-func (f *Flight) request(now time.Time) Request {
-	r := Request{Op: f.op, ID: f.id, Age: now.Sub(f.since), GivenUp: f.limit.passed()}
+// status returns what f is at the time now. The caller holds shard.mu.
+func (f *Request) status(now time.Time) Status {
+	r := Status{Op: f.op, ID: f.id, Age: now.Sub(f.since), GivenUp: f.limit.passed()}
 	r.Client, _ = sheep.ClientOf(f.Context)
 	f.mu.Lock()
 	defer f.mu.Unlock()

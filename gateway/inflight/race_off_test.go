@@ -1,5 +1,5 @@
 //go:build !race
 
-package flight_test
+package inflight_test
 
 const raceEnabled = false

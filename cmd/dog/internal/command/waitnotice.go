@@ -8,8 +8,8 @@ import (
 	"sheepdog/sheep/remote"
 )
 
-// patience is how long a request may take before the user is told that dog waits.
-const patience = 10 * time.Second
+// noticeDelay is how long a request may take before the user is told that dog waits.
+const noticeDelay = 10 * time.Second
 
 // grace is how long an interrupted command may take to end what it has begun.
 const grace = 5 * time.Second
@@ -66,7 +66,7 @@ type patientConn struct {
 
 // Do implements remote.Conn.
 func (c patientConn) Do(ctx context.Context, h proto.Header, payload, into []byte) (proto.Response, []byte, error) {
-	late := time.AfterFunc(patience, func() {
+	late := time.AfterFunc(noticeDelay, func() {
 		c.s.late.Do(func() {
 			program := c.s.app.env.Program
 			c.s.warn("Still waiting for the answer of %s to %v: '%s cluster health' says how the cluster is, '%s node slow' what hangs",

@@ -1,4 +1,4 @@
-package flight_test
+package inflight_test
 
 import (
 	"bytes"
@@ -11,17 +11,17 @@ import (
 	"testing/synctest"
 	"time"
 
-	"sheepdog/gateway/flight"
+	"sheepdog/gateway/inflight"
 	"sheepdog/sheep"
 )
 
 const deadline = 5 * time.Second
 
-// limited returns a door to next whose clients wait for so long, and what is
+// limited returns a tracker to next whose clients wait for so long, and what is
 // logged.
-func limited(t *testing.T, next link) (*flight.Table, flight.Door, *bytes.Buffer) {
+func limited(t *testing.T, next link) (*inflight.Table, inflight.Tracker, *bytes.Buffer) {
 	var log bytes.Buffer
-	table := flight.NewTable(flight.Config{
+	table := inflight.NewTable(inflight.Config{
 		Deadline: func(sheep.VDIID) time.Duration { return deadline },
 		Log:      slog.New(slog.NewTextHandler(&log, nil)),
 	})
@@ -29,25 +29,25 @@ func limited(t *testing.T, next link) (*flight.Table, flight.Door, *bytes.Buffer
 	done := make(chan error, 1)
 	go func() { done <- table.Run(ctx) }()
 	t.Cleanup(func() { cancel(); <-done })
-	return table, table.NewDoor(next), &log
+	return table, table.Track(next), &log
 }
 
 // What has not begun is given up with its client.
 func TestARequestThatWaitsEndsAtItsDeadline(t *testing.T) {
-	for op := range requests(flight.Door{}) {
+	for op := range requests(inflight.Tracker{}) {
 		t.Run(op, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				table, door, log := limited(t, link{func(ctx context.Context, _ string, _ []byte) error {
-					flight.Of(ctx).AsksOwner(nodes[2])
+				table, tracker, log := limited(t, link{func(ctx context.Context, _ string, _ []byte) error {
+					inflight.Of(ctx).AsksOwner(nodes[2])
 					caller := sheep.Caller(ctx)
 					<-caller.Done()
 					return context.Cause(caller)
 				}})
 				begin := time.Now()
-				err := requests(door)[op](sheep.WithClient(t.Context(), client))
+				err := requests(tracker)[op](sheep.WithClient(t.Context(), client))
 				took := time.Since(begin)
-				e, ok := errors.AsType[*flight.DeadlineError](err)
-				if !ok || !errors.Is(err, sheep.ErrIO) || e.Request.State != flight.Owner {
+				e, ok := errors.AsType[*inflight.DeadlineError](err)
+				if !ok || !errors.Is(err, sheep.ErrIO) || e.Status.State != inflight.Owner {
 					t.Errorf("got %v", err)
 				}
 				if took < deadline || took > deadline+time.Second {
@@ -72,15 +72,15 @@ func TestARequestThatWaitsEndsAtItsDeadline(t *testing.T) {
 func TestAWriteThatHasBegunOutlivesItsDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release, written := make(chan struct{}), make(chan string, 1)
-		table, door, _ := limited(t, link{func(ctx context.Context, _ string, data []byte) error {
-			turn := flight.Of(ctx).Asks(7, nodes, []int{0, 1}, 0)
-			flight.Of(ctx).Answered(turn, 0)
+		table, tracker, _ := limited(t, link{func(ctx context.Context, _ string, data []byte) error {
+			round := inflight.Of(ctx).Asks(7, nodes, []int{0, 1}, 0)
+			inflight.Of(ctx).Answered(round, 0)
 			<-release
 			written <- fmt.Sprint(string(data), ctx.Err())
 			return nil
 		}})
 		data := []byte("as it was")
-		err := door.Write(sheep.WithClient(t.Context(), client), ref, &sheep.Write{Data: data})
+		err := tracker.Write(sheep.WithClient(t.Context(), client), ref, &sheep.Write{Data: data})
 		if want := "write object 007c2b2500000003: given up after 5s, waiting for: peer 10.0.0.2:7000 in epoch 7"; err == nil || err.Error() != want {
 			t.Errorf("got %v, want %v", err, want)
 		}
@@ -100,14 +100,14 @@ func TestAWriteThatHasBegunOutlivesItsDeadline(t *testing.T) {
 }
 
 func TestWhatEndsInTimeHasItsOwnOutcome(t *testing.T) {
-	for op := range requests(flight.Door{}) {
+	for op := range requests(inflight.Tracker{}) {
 		for _, want := range []error{nil, sheep.ErrNoObject} {
 			synctest.Test(t, func(t *testing.T) {
-				_, door, log := limited(t, link{func(context.Context, string, []byte) error {
+				_, tracker, log := limited(t, link{func(context.Context, string, []byte) error {
 					time.Sleep(deadline - time.Millisecond)
 					return want
 				}})
-				if err := requests(door)[op](sheep.WithClient(t.Context(), client)); !errors.Is(err, want) || log.Len() > 0 {
+				if err := requests(tracker)[op](sheep.WithClient(t.Context(), client)); !errors.Is(err, want) || log.Len() > 0 {
 					t.Errorf("%s: got %v, want %v; logged %s", op, err, want, log)
 				}
 			})
@@ -116,13 +116,13 @@ func TestWhatEndsInTimeHasItsOwnOutcome(t *testing.T) {
 }
 
 func TestWhoHasNoClientHasNoDeadline(t *testing.T) {
-	for op := range requests(flight.Door{}) {
+	for op := range requests(inflight.Tracker{}) {
 		synctest.Test(t, func(t *testing.T) {
-			_, door, _ := limited(t, link{func(ctx context.Context, _ string, _ []byte) error {
+			_, tracker, _ := limited(t, link{func(ctx context.Context, _ string, _ []byte) error {
 				time.Sleep(time.Hour)
 				return ctx.Err()
 			}})
-			if err := requests(door)[op](t.Context()); err != nil {
+			if err := requests(tracker)[op](t.Context()); err != nil {
 				t.Errorf("%s: %v", op, err)
 			}
 		})
@@ -134,10 +134,10 @@ func TestWhoHasNoClientHasNoDeadline(t *testing.T) {
 func TestWritesThatWereGivenUpAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
-		_, door, _ := limited(t, link{func(context.Context, string, []byte) error { <-release; return nil }})
+		_, tracker, _ := limited(t, link{func(context.Context, string, []byte) error { <-release; return nil }})
 		write := func(id sheep.ObjectID) time.Duration {
 			begin := time.Now()
-			if err := door.Write(sheep.WithClient(t.Context(), client), sheep.Ref{ID: id}, &sheep.Write{Data: make([]byte, 8<<20)}); !errors.Is(err, sheep.ErrIO) {
+			if err := tracker.Write(sheep.WithClient(t.Context(), client), sheep.Ref{ID: id}, &sheep.Write{Data: make([]byte, 8<<20)}); !errors.Is(err, sheep.ErrIO) {
 				t.Errorf("got %v", err)
 			}
 			return time.Since(begin)
@@ -155,7 +155,7 @@ func TestWritesThatWereGivenUpAreBounded(t *testing.T) {
 		}
 		close(release)
 		synctest.Wait()
-		if err := door.Write(sheep.WithClient(t.Context(), client), ref, new(sheep.Write)); err != nil {
+		if err := tracker.Write(sheep.WithClient(t.Context(), client), ref, new(sheep.Write)); err != nil {
 			t.Errorf("when all is done: %v", err)
 		}
 	})

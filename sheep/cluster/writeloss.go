@@ -8,22 +8,21 @@ import (
 	"sheepdog/sheep"
 )
 
-// A Doubt says that deferred writes to a VDI may have been lost with nodes that
+// A WriteLoss says that deferred writes to a VDI may have been lost with nodes that
 // have died. Whoever flushes the VDI next is to be told.
-type Doubt struct {
-	Since uint64 // the index of the entry that raised it; 0 if there is none
-	Blind bool   // who could have told whether any were lost is dead, too
+type WriteLoss struct {
+	Since        uint64 // the index of the entry that raised it; 0 if there is none
+	Unverifiable bool   // the owner, which knew the holders of the writes, has died too
 }
 
-// No node that starts again can tell that it has lost deferred writes, and no
-// object can: they have left no trace. The log has seen the deaths. A write has a
-// copy in as many zones as its VDI has copies, or as there were in its epoch; in
-// one less, but in two, if one of its holders had yet to fetch the object. If so
-// many zones have lost a node since that epoch began, it may be gone. The owner
-// of the VDI knows who answered its writes, and clears the doubt or confirms it
-// by its next flush. If an owner has died meanwhile, nobody knows. What is older
-// than the moment when every copy was known to be current, and durable, counts
-// no more.
+// A node that restarts cannot tell that it has lost deferred writes. But the log has seen
+// the deaths. An unflushed write lives in min(copies, zones) zones, or in one fewer (at
+// least two) while a holder was still fetching the object. If that many zones have lost a
+// node since the write's epoch began, the log records a possible loss.
+//
+// The owner of the VDI knows which nodes answered its writes. Its next flush clears or
+// confirms the loss. If the owner has died too, the loss is unverifiable. Deaths no longer
+// count once all copies are up to date and durable.
 
 // A death is the latest loss of a node that stores data in a zone.
 type death struct {
@@ -37,9 +36,9 @@ type span struct {
 	since uint64 // the entry that began the first of them
 }
 
-// doubtGone takes note of a member that died: of what it has stored and what it
+// recordDeath takes note of a member that died: of what it has stored and what it
 // has owned.
-func (s *state) doubtGone(gone *member) {
+func (s *state) recordDeath(gone *member) {
 	if s.status == Shutdown {
 		return
 	}
@@ -51,10 +50,10 @@ func (s *state) doubtGone(gone *member) {
 		o := s.owners[id]
 		if o.prev == gone.inc || o.Owner == gone.inc && !o.Plan {
 			st.orphaned = true
-			st.doubt.Blind = st.doubt.Since != 0
+			st.loss.Unverifiable = st.loss.Since != 0
 		}
 		if (st.orphaned || o.Owner != 0) && s.mayLack(st.vdi.Policy) {
-			st.doubt = Doubt{Since: s.index, Blind: st.orphaned}
+			st.loss = WriteLoss{Since: s.index, Unverifiable: st.orphaned}
 		}
 	}
 }
@@ -97,8 +96,8 @@ func (s *state) noteMoves(next []sheep.Node) {
 	}
 }
 
-// trustAll takes note that every copy is current and durable.
-func (s *state) trustAll() {
+// markHealed takes note that every copy is current and durable.
+func (s *state) markHealed() {
 	s.healed = s.epoch
 	s.healing.absences = nil // nothing depends on them
 	s.deaths, s.spans, s.moved = nil, nil, false
@@ -121,62 +120,62 @@ func (s *state) noteZones() {
 	}
 }
 
-// moveDoubts hands the doubt about a head that became a snapshot to the head
+// moveLosses hands the possible loss of a head that became a snapshot to the head
 // that follows it: there its clients go on, and flush.
-func (t *vdiTable) moveDoubts(changes []VDIChange) {
+func (t *vdiTable) moveLosses(changes []VDIChange) {
 	for _, c := range changes {
 		st := t.all[c.VDI.ID]
-		if st == nil || !st.vdi.Snapshot || !st.orphaned && st.doubt.Since == 0 {
+		if st == nil || !st.vdi.Snapshot || !st.orphaned && st.loss.Since == 0 {
 			continue
 		}
 		if head := t.successor(c.VDI.Name, changes); head != nil {
-			head.orphaned, head.doubt = st.orphaned, st.doubt
-			st.orphaned, st.doubt = false, Doubt{}
+			head.orphaned, head.loss = st.orphaned, st.loss
+			st.orphaned, st.loss = false, WriteLoss{}
 		}
 	}
 }
 
-// doubtMsg raises a doubt about a VDI, or settles the one that since raised.
-type doubtMsg struct {
+// lossMsg records a write loss of a VDI, or acknowledges the one of entry since.
+type lossMsg struct {
 	vid   sheep.VDIID
 	since uint64 // 0 to raise one
 }
 
-func (doubtMsg) kind() messageKind        { return kindDoubt }
-func (m doubtMsg) append(b []byte) []byte { return le.AppendUint64(appendVID(b, m.vid), m.since) }
+func (lossMsg) kind() messageKind        { return kindLoss }
+func (m lossMsg) append(b []byte) []byte { return le.AppendUint64(appendVID(b, m.vid), m.since) }
 
-func (m doubtMsg) apply(s *state, _ *member, _ *Entry, _ *effects) error {
+func (m lossMsg) apply(s *state, _ *member, _ *Entry, _ *effects) error {
 	st := s.vdis.all[m.vid]
 	switch {
 	case st == nil:
 		return sheep.ErrNoVDI
 	case m.since == 0:
-		st.doubt = Doubt{Since: s.index, Blind: true}
-	case st.doubt.Since == m.since:
-		st.doubt = Doubt{}
+		st.loss = WriteLoss{Since: s.index, Unverifiable: true}
+	case st.loss.Since == m.since:
+		st.loss = WriteLoss{}
 	}
 	return nil
 }
 
-// DoubtAbout returns whether deferred writes to a VDI may be lost and nobody
+// PossibleLoss returns whether deferred writes to a VDI may be lost and nobody
 // has been told. It is cheap.
-func (c *Cluster) DoubtAbout(id sheep.VDIID) Doubt {
+func (c *Cluster) PossibleLoss(id sheep.VDIID) WriteLoss {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	if st := c.state.vdis.all[id]; st != nil {
-		return st.doubt
+		return st.loss
 	}
-	return Doubt{}
+	return WriteLoss{}
 }
 
-// RaiseDoubt says that deferred writes to a VDI were lost, and that this node
+// ReportLoss says that deferred writes to a VDI were lost, and that this node
 // has nobody to tell.
-func (c *Cluster) RaiseDoubt(ctx context.Context, id sheep.VDIID) error {
-	return c.command(ctx, fmt.Sprintf("tell that writes to VDI %v were lost", id), doubtMsg{vid: id})
+func (c *Cluster) ReportLoss(ctx context.Context, id sheep.VDIID) error {
+	return c.command(ctx, fmt.Sprintf("tell that writes to VDI %v were lost", id), lossMsg{vid: id})
 }
 
-// SettleDoubt says that a client has been told what d is about, or that nothing
-// was lost. It does nothing if d is not the present doubt.
-func (c *Cluster) SettleDoubt(ctx context.Context, id sheep.VDIID, d Doubt) error {
-	return c.command(ctx, fmt.Sprintf("settle the doubt about VDI %v", id), doubtMsg{id, d.Since})
+// AckLoss says that a client has been told what d is about, or that nothing
+// was lost. It does nothing if d is not the latest loss.
+func (c *Cluster) AckLoss(ctx context.Context, id sheep.VDIID, d WriteLoss) error {
+	return c.command(ctx, fmt.Sprintf("acknowledge the write loss of VDI %v", id), lossMsg{id, d.Since})
 }

@@ -14,29 +14,29 @@ import (
 
 const (
 	// How long between two rounds of attempts to find a sheep.
-	minRoamPause = 20 * time.Millisecond
-	maxRoamPause = time.Second
+	minReconnectPause = 20 * time.Millisecond
+	maxReconnectPause = time.Second
 
-	// dialPatience bounds connecting to a sheep.
-	dialPatience = 3 * time.Second
+	// dialTimeout bounds connecting to a sheep.
+	dialTimeout = 3 * time.Second
 
-	// restorePatience bounds what a new sheep takes for one write. It may have to
+	// restoreTimeout bounds what a new sheep takes for one write. It may have to
 	// wait until the cluster is certain that the one before is dead.
-	restorePatience = time.Minute
+	restoreTimeout = time.Minute
 
 	// listPause is how often the nodes are asked for.
 	listPause = 5 * time.Second
 )
 
-// roam keeps the Roaming with a sheep until it is closed.
-func (r *Roaming) roam() {
-	pause := minRoamPause
+// failover keeps the Failover with a sheep until it is closed.
+func (r *Failover) failover() {
+	pause := minReconnectPause
 	for r.ctx.Err() == nil {
 		p, err := r.find()
 		if err != nil {
 			r.missing(err)
 			r.rest(pause)
-			pause = min(2*pause, maxRoamPause)
+			pause = min(2*pause, maxReconnectPause)
 			continue
 		}
 		r.enter(p)
@@ -45,16 +45,16 @@ func (r *Roaming) roam() {
 		r.withdraw(p)
 		r.drain(p)
 		p.close()
-		if time.Since(began) > maxRoamPause {
-			pause = minRoamPause
+		if time.Since(began) > maxReconnectPause {
+			pause = minReconnectPause
 			continue
 		}
 		r.rest(pause)
-		pause = min(2*pause, maxRoamPause)
+		pause = min(2*pause, maxReconnectPause)
 	}
 }
 
-func (r *Roaming) rest(pause time.Duration) {
+func (r *Failover) rest(pause time.Duration) {
 	t := time.NewTimer(pause)
 	defer t.Stop()
 	select {
@@ -64,7 +64,7 @@ func (r *Roaming) rest(pause time.Duration) {
 }
 
 // find returns a sheep that has what is kept, trying all that are known, once.
-func (r *Roaming) find() (*post, error) {
+func (r *Failover) find() (*endpoint, error) {
 	var errs []error
 	for _, addr := range r.candidates() {
 		p, err := r.try(addr)
@@ -81,7 +81,7 @@ func (r *Roaming) find() (*post, error) {
 
 // candidates returns where a sheep may be: the last one first, unless it did not
 // serve.
-func (r *Roaming) candidates() []string {
+func (r *Failover) candidates() []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	all := []string{r.server}
@@ -90,15 +90,15 @@ func (r *Roaming) candidates() []string {
 			all = append(all, addr)
 		}
 	}
-	if r.server == r.shunned {
+	if r.server == r.avoided {
 		all = append(all[1:], r.server)
 	}
 	return all
 }
 
 // try connects to the sheep at addr and gives it what is kept.
-func (r *Roaming) try(addr string) (*post, error) {
-	ctx, cancel := context.WithTimeout(r.ctx, dialPatience)
+func (r *Failover) try(addr string) (*endpoint, error) {
+	ctx, cancel := context.WithTimeout(r.ctx, dialTimeout)
 	defer cancel()
 	conn, err := r.cfg.Dial(ctx, addr)
 	if err != nil {
@@ -109,7 +109,7 @@ func (r *Roaming) try(addr string) (*post, error) {
 		conn.Close()
 		return nil, err
 	}
-	p := newPost(addr, conn, probe)
+	p := newEndpoint(addr, conn, probe)
 	if err = r.list(p); err == nil {
 		err = r.restore(p)
 	}
@@ -121,21 +121,21 @@ func (r *Roaming) try(addr string) (*post, error) {
 }
 
 // list asks p for the nodes. What p answers is not looked at unless it is a list.
-func (r *Roaming) list(p *post) error {
-	ctx, cancel := context.WithTimeout(r.ctx, r.cfg.Silence)
+func (r *Failover) list(p *endpoint) error {
+	ctx, cancel := context.WithTimeout(r.ctx, r.cfg.ProbeTimeout)
 	defer cancel()
 	h := proto.Header{Version: proto.OpGetNodeList.Version(), Op: proto.OpGetNodeList}
 	room := make([]byte, proto.MaxNodes*proto.NodeSize)
 	resp, data, err := p.probe.Do(ctx, h, nil, room)
 	switch {
 	case err != nil && r.ctx.Err() == nil && ctx.Err() != nil:
-		err = fmt.Errorf("%w: no answer for %v", sheep.ErrNetwork, r.cfg.Silence)
-		r.shun(p, err)
+		err = fmt.Errorf("%w: no answer for %v", sheep.ErrNetwork, r.cfg.ProbeTimeout)
+		r.avoid(p, err)
 		return err
 	case err != nil:
 		return err
 	case elsewhere(resp.Result):
-		r.shun(p, resp.Result.Err())
+		r.avoid(p, resp.Result.Err())
 		return resp.Result.Err()
 	case resp.Result != proto.ResultSuccess:
 		return nil
@@ -152,18 +152,18 @@ func (r *Roaming) list(p *post) error {
 	return err
 }
 
-// shun notes that p is there and does not serve.
-func (r *Roaming) shun(p *post, err error) {
+// avoid notes that p is there and does not serve.
+func (r *Failover) avoid(p *endpoint, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.shunned != p.addr {
+	if r.avoided != p.addr {
 		r.cfg.Log.Warn("the sheep does not serve", "node", p.addr, "err", err)
 	}
-	r.shunned = p.addr
+	r.avoided = p.addr
 }
 
 // missing notes why there is no sheep.
-func (r *Roaming) missing(err error) {
+func (r *Failover) missing(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.why == nil {
@@ -173,7 +173,7 @@ func (r *Roaming) missing(err error) {
 }
 
 // enter has requests go to p.
-func (r *Roaming) enter(p *post) {
+func (r *Failover) enter(p *endpoint) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.server != p.addr || r.why != nil {
@@ -186,7 +186,7 @@ func (r *Roaming) enter(p *post) {
 
 // withdraw has requests wait for the next sheep. What was answered by p and is not
 // noted yet will be sent again.
-func (r *Roaming) withdraw(p *post) {
+func (r *Failover) withdraw(p *endpoint) {
 	p.leave()
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -200,11 +200,11 @@ func (r *Roaming) withdraw(p *post) {
 
 // drain waits until p, which has been withdrawn and lives, has answered what it was
 // asked. Otherwise it might do that after what the next sheep is asked.
-func (r *Roaming) drain(p *post) {
+func (r *Failover) drain(p *endpoint) {
 	if !p.lives.Load() {
 		return
 	}
-	t := time.NewTimer(r.cfg.Silence)
+	t := time.NewTimer(r.cfg.ProbeTimeout)
 	defer t.Stop()
 	for p.requests.Load() > 0 {
 		select {
@@ -220,7 +220,7 @@ func (r *Roaming) drain(p *post) {
 }
 
 // stay returns when requests can no longer go to p.
-func (r *Roaming) stay(p *post) {
+func (r *Failover) stay(p *endpoint) {
 	t := time.NewTicker(listPause)
 	defer t.Stop()
 	for {

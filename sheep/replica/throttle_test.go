@@ -32,7 +32,7 @@ func steps(r *Replica, n int) (took time.Duration, most int32) {
 
 func TestBackgroundWorkGivesWayToClients(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := &Replica{courtesy: newCourtesy()}
+		r := &Replica{throttle: newThrottle()}
 		if took, most := steps(r, 4); took != 100*time.Millisecond || most != 4 {
 			t.Errorf("alone: %v, %d at once; want all of it at once", took, most)
 		}
@@ -44,7 +44,7 @@ func TestBackgroundWorkGivesWayToClients(t *testing.T) {
 				case <-stop:
 					return
 				case <-time.After(time.Millisecond):
-					r.courtesy.served.Add(1)
+					r.throttle.served.Add(1)
 				}
 			}
 		})
@@ -63,7 +63,7 @@ func TestBackgroundWorkGivesWayToClients(t *testing.T) {
 
 func TestBackgroundWorkGivesWayToTheClientsOfOtherNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := &Replica{courtesy: newCourtesy()}
+		r := &Replica{throttle: newThrottle()}
 		time.Sleep(time.Minute)
 		r.NoteBusy()
 		if took, most := steps(r, 4); took != 1200*time.Millisecond || most != 1 {
@@ -78,10 +78,10 @@ func TestBackgroundWorkGivesWayToTheClientsOfOtherNodes(t *testing.T) {
 
 func TestBackgroundWorkThatWaitsForItsTurnEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := &Replica{courtesy: newCourtesy()}
+		r := &Replica{throttle: newThrottle()}
 		steps(r, 1)
-		r.courtesy.served.Add(1000)
-		r.courtesy.lane <- struct{}{}
+		r.throttle.served.Add(1000)
+		r.throttle.slot <- struct{}{}
 		ctx, cancel := context.WithCancelCause(t.Context())
 		gone := errors.New("gone")
 		time.AfterFunc(time.Second, func() { cancel(gone) })

@@ -9,17 +9,17 @@ import (
 
 // How background work gives way.
 const (
-	busyRate    = 50                     // requests a second from which on clients are at work
-	busyWindow  = 100 * time.Millisecond // over which they are counted, at least
-	busyMemory  = time.Second            // and at most
-	maxCourtesy = 400 * time.Millisecond // that a step of background work pauses, at most
+	busyRate   = 50                     // requests a second from which on clients are at work
+	busyWindow = 100 * time.Millisecond // over which they are counted, at least
+	busyMemory = time.Second            // and at most
+	maxPause   = 400 * time.Millisecond // that a step of background work pauses, at most
 )
 
-// A courtesy lets background work give way to requests: while there are some, its
+// A throttle lets background work give way to requests: while there are some, its
 // steps run one at a time, each followed by a pause of twice the time that it took.
-type courtesy struct {
+type throttle struct {
 	served atomic.Uint64 // requests of clients so far
-	lane   chan struct{} // has room for one: who put it in has the lane
+	slot   chan struct{} // has room for one: who put it in has the slot
 
 	mu    sync.Mutex
 	since time.Time // guarded by mu; the window began
@@ -29,11 +29,11 @@ type courtesy struct {
 	elsewhere time.Time // guarded by mu; when another node was last known to be busy
 }
 
-func newCourtesy() *courtesy { return &courtesy{lane: make(chan struct{}, 1)} }
+func newThrottle() *throttle { return &throttle{slot: make(chan struct{}, 1)} }
 
 // isBusy reports whether clients were at work lately, on this node or on one that
 // it works with.
-func (c *courtesy) isBusy(now time.Time) bool {
+func (c *throttle) isBusy(now time.Time) bool {
 	if c.serves(now) {
 		return true
 	}
@@ -43,7 +43,7 @@ func (c *courtesy) isBusy(now time.Time) bool {
 }
 
 // serves reports whether this node has lately served clients.
-func (c *courtesy) serves(now time.Time) bool {
+func (c *throttle) serves(now time.Time) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	past := now.Sub(c.since)
@@ -59,27 +59,27 @@ func (c *courtesy) serves(now time.Time) bool {
 // NoteBusy says that another node, which background work makes use of, serves
 // clients at the moment.
 func (r *Replica) NoteBusy() {
-	r.courtesy.mu.Lock()
-	defer r.courtesy.mu.Unlock()
-	r.courtesy.elsewhere = time.Now()
+	r.throttle.mu.Lock()
+	defer r.throttle.mu.Unlock()
+	r.throttle.elsewhere = time.Now()
 }
 
 // Background runs a step of background work, giving way to the requests that this
 // node, or one that said so, serves. It returns what fn returns, or why ctx has ended before fn began.
 func (r *Replica) Background(ctx context.Context, fn func() error) error {
-	c := r.courtesy
+	c := r.throttle
 	if !c.isBusy(time.Now()) {
 		return fn()
 	}
 	select {
-	case c.lane <- struct{}{}:
+	case c.slot <- struct{}{}:
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	defer func() { <-c.lane }()
+	defer func() { <-c.slot }()
 	began := time.Now()
 	err := fn()
-	pause := time.NewTimer(min(2*time.Since(began), maxCourtesy))
+	pause := time.NewTimer(min(2*time.Since(began), maxPause))
 	defer pause.Stop()
 	select {
 	case <-pause.C:

@@ -6,29 +6,29 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"sheepdog/gateway/flight"
+	"sheepdog/gateway/inflight"
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
 )
 
 func TestWhoeverHasNotAnsweredIsTold(t *testing.T) {
-	for op, request := range map[string]func(flight.Door, context.Context) error{
-		"write": func(d flight.Door, ctx context.Context) error {
+	for op, request := range map[string]func(inflight.Tracker, context.Context) error{
+		"write": func(d inflight.Tracker, ctx context.Context) error {
 			return d.Write(ctx, ref, &sheep.Write{Data: []byte("a")})
 		},
-		"flush": func(d flight.Door, ctx context.Context) error { return d.Flush(ctx, vid) },
+		"flush": func(d inflight.Tracker, ctx context.Context) error { return d.Flush(ctx, vid) },
 	} {
 		t.Run(op, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := newFleet(3)
-				table := flight.NewTable(flight.Config{})
+				table := inflight.NewTable(inflight.Config{})
 				slow := f.nodes[1]
 				slow.hold = make(chan struct{})
 				done := make(chan error, 1)
-				go func() { done <- request(table.NewDoor(f.Fanout), t.Context()) }()
+				go func() { done <- request(table.Track(f.Fanout), t.Context()) }()
 				synctest.Wait()
 				rs := table.Slow(0)
-				if len(rs) != 1 || rs[0].State != flight.Peers || rs[0].Epoch != 1 || len(rs[0].Nodes) != 1 || rs[0].Nodes[0] != slow.node {
+				if len(rs) != 1 || rs[0].State != inflight.Peers || rs[0].Epoch != 1 || len(rs[0].Nodes) != 1 || rs[0].Nodes[0] != slow.node {
 					t.Errorf("in flight: %+v, want it to wait for %v in epoch 1", rs, slow.node)
 				}
 				close(slow.hold)
@@ -47,7 +47,7 @@ func TestOnlyWhatHasNotBegunEndsWithItsCaller(t *testing.T) {
 	for _, begun := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			f := newFleet(3)
-			table := flight.NewTable(flight.Config{})
+			table := inflight.NewTable(inflight.Config{})
 			if begun {
 				f.nodes[1].fail = sheep.ErrNetwork
 			} else {
@@ -56,10 +56,10 @@ func TestOnlyWhatHasNotBegunEndsWithItsCaller(t *testing.T) {
 			caller, leave := context.WithCancelCause(t.Context())
 			done := make(chan error, 1)
 			go func() {
-				done <- table.NewDoor(f.Fanout).Write(sheep.WithCaller(t.Context(), caller), ref, &sheep.Write{Data: []byte("a")})
+				done <- table.Track(f.Fanout).Write(sheep.WithCaller(t.Context(), caller), ref, &sheep.Write{Data: []byte("a")})
 			}()
 			synctest.Wait()
-			if rs := table.Slow(0); len(rs) != 1 || rs[0].State != flight.Epoch || rs[0].Reason == nil {
+			if rs := table.Slow(0); len(rs) != 1 || rs[0].State != inflight.Epoch || rs[0].Reason == nil {
 				t.Errorf("begun %v: in flight %+v", begun, rs)
 			}
 			leave(gone)
