@@ -95,8 +95,8 @@ func TestADepartureStartsNoHealingBeforeItsTimeIsOver(t *testing.T) {
 				if w.completed(m) != (p.Later == 0) || p.Later > 0 && !p.Running {
 					t.Errorf("%v leaves %d objects for later; complete: %t, running: %t", m.node, p.Later, w.completed(m), p.Running)
 				}
-				if p.Later > 0 && (p.Recheck > 11*time.Second || p.Recheck < 8*time.Second || p.Awaited[0].Node != gone.node) {
-					t.Errorf("%v waits another %v for %v", m.node, p.Recheck, p.Awaited)
+				if a := m.life.rec.Awaited(); p.Later > 0 && (a[0].Left > 11*time.Second || a[0].Left < 8*time.Second || a[0].Node != gone.node) {
+					t.Errorf("%v waits for %+v", m.node, a)
 				}
 			}
 			if later != lost {

@@ -18,9 +18,7 @@ type Progress struct {
 	Rate           uint64        // bytes a second that are being fetched
 	ETA            time.Duration // until the end at the present speed; 0 if not known
 
-	Later   uint64        // objects that wait for absent nodes
-	Recheck time.Duration // so long they do, at least; cluster.NoEnd is for ever
-	Awaited []Awaited
+	Later uint64 // objects that wait for absent nodes
 }
 
 // window is over how long speed is measured, in samples of a second at least.
@@ -122,9 +120,6 @@ func (r *Recoverer) Progress() Progress {
 	view, _ := r.current()
 	p := r.progress.read(time.Now())
 	p.Running = view != nil && view.Status == cluster.OK && view.Epoch != 0 && !view.RecoveryDisabled && !r.AllUpToDate(view.Epoch)
-	if view != nil && p.Later > 0 {
-		p.Awaited, p.Recheck = r.awaited(view)
-	}
 	return p
 }
 

@@ -18,7 +18,7 @@ func (n *node) newScrub(d *server.Daemon) *scrub.Scrubber {
 	if n.self.VNodes == 0 {
 		cfg.Every = 0 // it has no copies
 	}
-	return scrub.New(n.self.Addr, scrubbed{n, d}, client.NewPeers(n.pools.peers), n.cluster, cfg, n.log)
+	return scrub.New(scrubbed{n, d}, client.NewPeers(n.pools.peers), n.cluster, cfg, n.log)
 }
 
 // scrubbed shows this node to its scrubber.

@@ -65,7 +65,6 @@ const (
 
 // A Scrubber compares the copies of objects for one node.
 type Scrubber struct {
-	self    netip.AddrPort
 	node    Node
 	peers   Peers
 	cluster Cluster
@@ -80,9 +79,9 @@ type Scrubber struct {
 	held  bool  // guarded by mu; a pass waits
 }
 
-// New returns the scrubber of the node at self. Nothing happens until Run.
-func New(self netip.AddrPort, n Node, peers Peers, c Cluster, cfg Config, log *slog.Logger) *Scrubber {
-	return &Scrubber{self: self, node: n, peers: peers, cluster: c, cfg: cfg, log: log}
+// New returns the scrubber of node n. Nothing happens until Run.
+func New(n Node, peers Peers, c Cluster, cfg Config, log *slog.Logger) *Scrubber {
+	return &Scrubber{node: n, peers: peers, cluster: c, cfg: cfg, log: log}
 }
 
 // Report returns what was found so far.

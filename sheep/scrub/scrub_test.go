@@ -72,7 +72,7 @@ func (w *world) run(t *testing.T, cfg scrub.Config) (scrubbers []*scrub.Scrubber
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
 	for i, n := range w.nodes {
-		s := scrub.New(holder(i).Addr, n, fakePeers{w}, seenBy{w, i}, cfg, slog.New(slog.DiscardHandler))
+		s := scrub.New(n, fakePeers{w}, seenBy{w, i}, cfg, slog.New(slog.DiscardHandler))
 		scrubbers = append(scrubbers, s)
 		wg.Go(func() { _ = s.Run(ctx) })
 	}
