@@ -23,6 +23,8 @@ const (
 	blockSize       = 512     // a disk does not tear it
 	objects         = 3
 	blocksPerObject = 2
+
+	maxStall = 3 * time.Second
 )
 
 // TestForwardedWritesAreLinearizable has clients share a disk through all gateways of
@@ -64,6 +66,7 @@ func simulate(t *testing.T, seed uint64) (recorder *history.Recorder) {
 		}
 		stop()
 		guests.Wait()
+		time.Sleep(2 * maxStall) // simulated time: writes that the guests gave up are still on their way
 		c.AwaitRecovery()
 		wantEqualCopies(t, c, disk)
 	})
@@ -79,7 +82,7 @@ func injectFault(t *testing.T, c *nodetest.Cluster, rng *rand.Rand) {
 	}
 	for _, to := range c.Machines {
 		if rng.IntN(2) == 0 {
-			c.Stall(m, to, time.Duration(rng.IntN(3000))*time.Millisecond)
+			c.Stall(m, to, time.Duration(rng.Int64N(int64(maxStall))))
 		}
 	}
 	pause()

@@ -34,7 +34,7 @@ type history struct {
 	versions []version // the last one is what the object is now
 	durable  []int     // for each sector the index of a durable version; it is of that or of a later one
 	answered int       // likewise for existence and epoch, which deferred writes make durable, too
-	intents  bool      // a change was answered, so the intent log names the object
+	logged   bool      // a change was answered, so the intent log names the object
 }
 
 // A model knows what a store must hold.
@@ -73,12 +73,12 @@ func (m *model) start(id sheep.ObjectID, v version) {
 
 // end notes that the last change of the object was answered, durable in n
 // bytes at off, or in all if the object was made, removed or installed.
-func (m *model) end(id sheep.ObjectID, off, n int, all, intents bool) {
+func (m *model) end(id sheep.ObjectID, off, n int, all, logged bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	h := m.objects[id]
 	h.answered = len(h.versions) - 1
-	h.intents = h.intents || intents
+	h.logged = h.logged || logged
 	for i := off / sectorSize; i < (off+n)/sectorSize; i++ {
 		h.durable[i] = h.answered
 	}
@@ -109,7 +109,7 @@ func check(t *testing.T, s *store.Store, want map[sheep.ObjectID]history) {
 	t.Helper()
 	intents := s.Intents()
 	for id, h := range want {
-		if h.intents && !slices.Contains(intents, id) {
+		if h.logged && !slices.Contains(intents, id) {
 			t.Errorf("%v was written, but the intent log does not name it", id)
 		}
 		info, err := s.Stat(id)
@@ -442,7 +442,7 @@ func last(in map[sheep.ObjectID]history) map[sheep.ObjectID]history {
 func cold(in map[sheep.ObjectID]history) map[sheep.ObjectID]history {
 	out := make(map[sheep.ObjectID]history)
 	for id, h := range in {
-		h.intents = false
+		h.logged = false
 		out[id] = h
 	}
 	return out
