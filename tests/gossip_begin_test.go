@@ -49,6 +49,9 @@ func TestGossipFirstMachineLosesItsDisk(t *testing.T) {
 	if log := h.Nodes[0].Log(); !strings.Contains(log, "start with -c gossip:"+harness.HostAddr(1)) && !strings.Contains(log, "start with -c gossip:"+harness.HostAddr(2)) {
 		t.Error("the log does not tell how to join the cluster again")
 	}
+	if n := strings.Count(h.Nodes[0].Log(), "this node begins a new cluster"); n != 1 {
+		t.Errorf("the first machine has begun %d clusters", n)
+	}
 	setCluster(h, 0, "gossip:"+harness.HostAddr(2))
 	h.Nodes[0].Start()
 	all := hostsUpTo(3)

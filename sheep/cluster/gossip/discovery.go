@@ -107,14 +107,27 @@ func (g *discovery) rejoin(ctx context.Context) {
 			missing[addr] = ""
 		}
 	}
+	for _, addr := range g.d.seeds(ctx) {
+		missing[addr] = "" // perhaps, see isEmptied
+	}
 	inParallel(missing, func(addr, _ string) {
-		if ctx.Err() != nil {
+		if ctx.Err() != nil || slices.Contains(present, addr) && !g.isEmptied(ctx, addr) {
 			return
 		}
 		if _, err := g.memberlist().Join([]string{addr}); err != nil {
 			g.d.log.Debug("gossip", "node", addr, "err", err)
 		}
 	})
+}
+
+// isEmptied reports whether the seed at addr answers and knows of no cluster. Memberlist takes
+// its former process for alive for some seconds. Unless this node calls the seed in that
+// time, the seed begins a second cluster.
+func (g *discovery) isEmptied(ctx context.Context, addr string) bool {
+	ctx, cancel := context.WithTimeout(ctx, rejoinEvery/2)
+	defer cancel()
+	s, err := g.d.askStatus(ctx, addr)
+	return err == nil && !s.cluster.known()
 }
 
 func (g *discovery) close() {
