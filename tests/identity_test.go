@@ -73,7 +73,12 @@ func TestAnEmptiedNodeIsNotTheOneBefore(t *testing.T) {
 // keeps one copy of each object: the cluster says so until a person gives the disk up.
 // Then the check of the VDI and the scrub count what is lost.
 func TestWhatOnlyAnEmptiedNodeHadIsMissed(t *testing.T) {
-	c := harness.Start(t, harness.Config{Args: []string{"--scrub", "every=1s"}})
+	t.Run("by the next scrub", func(t *testing.T) { testEmptiedOnlyCopies(t, "every=1s") })
+	t.Run("long before the next scrub", func(t *testing.T) { testEmptiedOnlyCopies(t, "every=7d") })
+}
+
+func testEmptiedOnlyCopies(t *testing.T, scrub string) {
+	c := harness.Start(t, harness.Config{Args: []string{"--scrub", scrub}})
 	c.Format(1)
 	c.Dog("vdi", "create", "-P", "disk", "64M")
 	var lost *harness.Node

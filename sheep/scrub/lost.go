@@ -10,6 +10,28 @@ import (
 	"sheepdog/sheep/cluster"
 )
 
+// checkForced lists the objects that a forced recovery has given up. Health would otherwise
+// call the cluster whole until the next pass, which may be days away.
+func (s *Scrubber) checkForced(ctx context.Context, view *cluster.View) {
+	if view.ForcedEpoch == s.forced {
+		return
+	}
+	lost, err := s.lost(ctx)
+	if err != nil {
+		s.log.Debug("the search for lost objects waits", "err", err)
+		return
+	}
+	s.forced = view.ForcedEpoch
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, id := range lost {
+		if len(s.state.left) < maxLeft && !slices.Contains(s.state.left, id) {
+			s.state.left = append(s.state.left, id)
+		}
+	}
+	s.keepLocked()
+}
+
 // lost returns the objects that maps name and no node has. Each node reads the maps of
 // the VDIs whose inode has its first copy there, so that together they read each once.
 func (s *Scrubber) lost(ctx context.Context) ([]sheep.ObjectID, error) {

@@ -71,8 +71,9 @@ type Scrubber struct {
 	cfg     Config
 	log     *slog.Logger
 
-	kept   time.Time // when the state was kept last; Run's own
-	looked time.Time // when a listed object was looked at last; Run's own
+	kept   time.Time   // when the state was kept last; Run's own
+	looked time.Time   // when a listed object was looked at last; Run's own
+	forced sheep.Epoch // the last forced recovery whose losses are listed; Run's own
 
 	mu    sync.Mutex
 	state state // guarded by mu
@@ -116,6 +117,7 @@ func (s *Scrubber) Run(ctx context.Context) error {
 			return nil
 		}
 		if !s.began(view) {
+			s.checkForced(ctx, view)
 			s.reconsider(ctx, view)
 			if !s.sleep(ctx, lookEvery) {
 				return nil
