@@ -214,7 +214,7 @@ func (d *disk) admitWrite(ctx context.Context, g *Gateway, local bool) (admissio
 				return admission{}, fmt.Errorf("take the ownership of VDI %v: %w", d.id, err)
 			}
 		default:
-			if err := d.waitChange(caller, changed); err != nil {
+			if err := d.waitChange(caller, g, changed); err != nil {
 				return admission{}, err
 			}
 		}
@@ -251,7 +251,7 @@ func (d *disk) admitRead(ctx context.Context, g *Gateway, local bool) (admission
 			return admission{free: true, changed: changed}, nil
 		case own.Draining: // the gateway before may still have writes in flight
 			inflight.Of(ctx).Waits(inflight.HandOver, 0, nil)
-			if err := d.waitChange(ctx, changed); err != nil {
+			if err := d.waitChange(ctx, g, changed); err != nil {
 				return admission{}, err
 			}
 		case own.Plan:
@@ -328,8 +328,12 @@ func (d *disk) now() (cluster.Ownership, <-chan struct{}) {
 }
 
 // waitChange returns when the ownership has changed, or after a moment: the
-// owner may only not have answered.
-func (d *disk) waitChange(ctx context.Context, changed <-chan struct{}) error {
+// owner may only not have answered. A node that has left the cluster hears of no change any
+// more, so it gets sheep.ErrKilled at once.
+func (d *disk) waitChange(ctx context.Context, g *Gateway, changed <-chan struct{}) error {
+	if g.cluster.View().Status == cluster.Killed {
+		return fmt.Errorf("wait for the owner of VDI %v: %w", d.id, sheep.ErrKilled)
+	}
 	timer := time.NewTimer(retryAfter)
 	defer timer.Stop()
 	select {

@@ -52,7 +52,7 @@ func (g *Gateway) forwardOnce(ctx context.Context, vdi sheep.VDIID, again func(e
 	if !again(err) {
 		return err
 	}
-	if err := d.waitChange(sheep.Caller(ctx), changed); err != nil {
+	if err := d.waitChange(sheep.Caller(ctx), g, changed); err != nil {
 		return err
 	}
 	return &sheep.NotOwnerError{VDI: vdi, Owner: own.Node}

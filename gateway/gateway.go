@@ -161,13 +161,13 @@ func (g *Gateway) read(ctx context.Context, ref sheep.Ref, p []byte, off uint32,
 				err = g.owners.Read(ctx, a.remote, ref, p, off)
 			}
 			if transient(err) {
-				if err = d.waitChange(ctx, a.changed); err == nil {
+				if err = d.waitChange(ctx, g, a.changed); err == nil {
 					continue
 				}
 			}
 		default:
 			if err = g.below.Read(ctx, ref, p, off); a.free && errors.Is(err, sheep.ErrStaleOwner) {
-				if err = d.waitChange(ctx, a.changed); err == nil {
+				if err = d.waitChange(ctx, g, a.changed); err == nil {
 					continue // the cluster's log has news for this gateway
 				}
 			}
@@ -218,7 +218,7 @@ func (g *Gateway) Flush(ctx context.Context, vdi sheep.VDIID) error {
 		case a.remote.Addr.IsValid():
 			inflight.Of(ctx).AsksOwner(a.remote)
 			if err = g.owners.Flush(ctx, a.remote, vdi); transient(err) {
-				if err = d.waitChange(ctx, a.changed); err == nil {
+				if err = d.waitChange(ctx, g, a.changed); err == nil {
 					continue
 				}
 			}
@@ -260,7 +260,7 @@ func (g *Gateway) asOwner(ctx context.Context, vdi sheep.VDIID,
 		if err := g.forward(ctx, d, a.remote, remote); !transient(err) {
 			return err
 		}
-		if err := d.waitChange(sheep.Caller(ctx), a.changed); err != nil {
+		if err := d.waitChange(sheep.Caller(ctx), g, a.changed); err != nil {
 			return err
 		}
 	}

@@ -128,7 +128,7 @@ type member struct {
 }
 
 func nodeOf(inc sheep.Incarnation) sheep.Node {
-	return sheep.Node{Addr: netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), uint16(inc))}
+	return sheep.Node{Addr: netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), uint16(inc)), VNodes: uint16(inc % 2)} // every other one stores data
 }
 
 func (m member) Own(_ context.Context, vdi sheep.VDIID) (cluster.Ownership, error) {
@@ -234,7 +234,10 @@ func (m member) Settle(ctx context.Context, gateway sheep.Node, vdi sheep.VDIID)
 	return m.c.gateways[gateway.Addr.Port()-1].Settle(ctx, vdi)
 }
 
-func (m member) LastChange(context.Context, sheep.Node, sheep.VDIID, sheep.Generation) (time.Duration, bool, error) {
+func (m member) LastChange(_ context.Context, n sheep.Node, _ sheep.VDIID, _ sheep.Generation) (time.Duration, bool, error) {
+	if n.VNodes == 0 {
+		return 0, false, sheep.ErrNetwork // a pure gateway that is cut off must not matter
+	}
 	if m.c.answers != nil {
 		<-m.c.answers
 	}

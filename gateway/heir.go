@@ -77,7 +77,11 @@ func (g *Gateway) lastChange(ctx context.Context, vdi sheep.VDIID, gen sheep.Gen
 	defer cancel()
 	var mu sync.Mutex
 	var wg sync.WaitGroup
-	for _, m := range g.cluster.View().Members {
+	view := g.cluster.View()
+	for _, m := range view.Members {
+		if !view.Stores(m.Node) {
+			continue // it has no copies, and its silence says nothing
+		}
 		wg.Go(func() {
 			ago, ok, err := g.owners.LastChange(ctx, m.Node, vdi, gen)
 			if err == nil && !ok {
