@@ -39,6 +39,9 @@ type selection struct {
 
 // List returns the disks, each followed by its snapshots.
 func (e *exports) List(ctx context.Context) ([]nbd.Export, error) {
+	if err := e.cluster.View().Serving(); err != nil {
+		return nil, withErrno(fmt.Errorf("list the disks: %w", err))
+	}
 	var list []nbd.Export
 	for _, v := range e.visible() {
 		h, err := vdi.ReadHeader(ctx, e.host, v)
@@ -153,6 +156,7 @@ func selections(export string) []selection {
 
 // find returns what name stands for.
 func (e *exports) find(ctx context.Context, name string) (selection, error) {
+	waiting := e.cluster.View().Serving()
 	for _, sel := range selections(name) {
 		if sel.name == "" || !e.exported(sel.name) {
 			continue
@@ -165,6 +169,9 @@ func (e *exports) find(ctx context.Context, name string) (selection, error) {
 		if !errors.Is(err, sheep.ErrNoVDI) && !errors.Is(err, sheep.ErrNoTag) {
 			return selection{}, withErrno(fmt.Errorf("look up %s: %w", name, err))
 		}
+	}
+	if waiting != nil { // absent nodes may know the disk
+		return selection{}, withErrno(fmt.Errorf("look up %s: %w", name, waiting))
 	}
 	return selection{}, fmt.Errorf("%w: no disk %q; nbdinfo --list shows all", syscall.ENOENT, name)
 }

@@ -2,27 +2,65 @@ package node_test
 
 import (
 	"fmt"
+	"os/exec"
+	"strings"
 	"testing"
+	"time"
 
 	"sheepdog/nbd"
 	"sheepdog/sheep"
 	"sheepdog/sheep/node"
 	"sheepdog/sheep/node/nodetest"
 	"sheepdog/sheep/proto"
+	"sheepdog/sheep/store/vfs/vfstest"
+	"sheepdog/tests/harness"
 	"sheepdog/tests/nbdclient"
 )
 
-// TestNBDClientsOfANodeShareTheLockAndLoseItTogether runs in real time: NBD uses real sockets.
-func TestNBDClientsOfANodeShareTheLockAndLoseItTogether(t *testing.T) {
+func socket(zone sheep.ZoneID) string { return fmt.Sprintf("unix:%d.sock", zone) }
+
+// exportDisk starts two nodes that export "disk". They run in real time: NBD uses real sockets.
+func exportDisk(t *testing.T) (*nodetest.Cluster, sheep.VDIID) {
 	t.Chdir(t.TempDir()) // keeps the paths of the sockets short
-	socket := func(zone sheep.ZoneID) string { return fmt.Sprintf("unix:%d.sock", zone) }
 	c := nodetest.New(t, 2, func(cfg *node.Config) {
 		addr, err := nbd.ParseAddress(socket(cfg.Zone))
 		check(t, err)
 		cfg.NBD.Addrs = []nbd.Address{addr}
 	})
 	c.Format(2)
-	disk := createDisk(t, c, "disk")
+	return c, createDisk(t, c, "disk")
+}
+
+// TestAnExpelledNodeWaitsForNoOwner: the node can rejoin only after it has closed its disks.
+func TestAnExpelledNodeWaitsForNoOwner(t *testing.T) {
+	c, _ := exportDisk(t)
+	conn, err := nbdclient.Dial(t.Context(), socket(1), "disk")
+	check(t, err)
+	defer conn.Close()
+	check(t, conn.WriteAt(t.Context(), []byte("forwarded"), 0))
+	begin := time.Now()
+	c.Machines[1].Crash()
+	if took := time.Since(begin); took > 15*time.Second {
+		t.Errorf("the node ended after %v", took)
+	}
+}
+
+func TestANodeThatWaitsForOthersDeniesNoExport(t *testing.T) {
+	harness.Need(t, "qemu-img")
+	c, _ := exportDisk(t)
+	for _, m := range c.Machines {
+		m.Stop()
+	}
+	c.Machines[0].Disk = vfstest.NewMemory(1 << 40)
+	c.Machines[0].Start()
+	out, err := exec.Command("qemu-img", "info", "nbd+unix:///disk?socket=0.sock").CombinedOutput()
+	if err == nil || !strings.Contains(string(out), "waiting for") {
+		t.Errorf("got %v, %s; want to hear what the node is waiting for", err, out)
+	}
+}
+
+func TestNBDClientsOfANodeShareTheLockAndLoseItTogether(t *testing.T) {
+	c, disk := exportDisk(t)
 	open := func(zone sheep.ZoneID) *nbdclient.Client {
 		conn, err := nbdclient.Dial(t.Context(), socket(zone), "disk")
 		check(t, err)

@@ -268,6 +268,9 @@ func TestAClusterWithoutAMajorityIsStopped(t *testing.T) {
 	if got := mustRun(t, c, "", "cluster", "info", "--json"); !strings.Contains(got, "\"running\": false") {
 		t.Errorf("cluster info --json:\n%s", got)
 	}
+	if r := run(t, c, "", "vdi", "trash", "list", "--json"); r.status == 0 || r.stdout != "" || !strings.Contains(r.stderr, "no majority") {
+		t.Errorf("vdi trash list: %+v", r)
+	}
 	if r := run(t, c, "no\n", "cluster", "recover", "force"); strings.Count(r.stdout+r.stderr, "  - 127.0.0.1:") != 3 {
 		t.Errorf("the warning does not name all nodes: %+v", r)
 	}

@@ -47,6 +47,9 @@ type deletion struct {
 // openTrash looks into the trashes of all nodes. The deletions are those that can be
 // read, the latest first.
 func (s *session) openTrash(ctx context.Context) (*trash, []*deletion, error) {
+	if err := s.Majority(ctx); err != nil {
+		return nil, nil, fail(ExitSystem, "Failed to read the trash: %v", err)
+	}
 	t := &trash{s: s, copies: make(map[proto.TrashKey][]trashCopy), whole: make(map[sheep.FamilyID]bool)}
 	found := make(map[proto.TrashKey]*deletion)
 	entries, err := t.load(ctx, remote.Inodes)
