@@ -27,6 +27,14 @@ type Lock struct {
 	Participants []Participant
 }
 
+// A Tenure is an unbroken series of locks of a disk by one client. It outlasts the
+// client's changes of gateway, and ends when another client locks the disk. The zero
+// Tenure says that the cluster remembers no lock.
+type Tenure struct {
+	Writer uint64 `json:"writer"` // random number of the client; 0 if it has stated none
+	Since  int64  `json:"since"`  // its first lock, in nanoseconds since 1970; 0 if locks were switched off since
+}
+
 // A Holder is the client that a gateway has taken a lock for. It is zero if that
 // is not known: the gateway answers for the lock.
 type Holder struct {

@@ -27,8 +27,9 @@ type ewe struct {
 	addr netip.AddrPort
 
 	mu      sync.Mutex
-	objects map[sheep.ObjectID][]byte         // guarded by mu
-	locked  bool                              // guarded by mu
+	objects map[sheep.ObjectID][]byte // guarded by mu
+	locked  bool                      // guarded by mu
+	tenure  sheep.Tenure
 	fail    proto.Opcode                      // guarded by mu; what fails, once
 	ending  bool                              // guarded by mu; all requests are refused for that
 	asked   map[proto.Opcode]int              // guarded by mu
@@ -145,8 +146,9 @@ func (e *ewe) handle(h proto.Header, data []byte) (resp proto.Response, out []by
 	case proto.OpLockVDI:
 		if e.locked {
 			result = proto.ResultVDILocked
+			break
 		}
-		e.locked = true
+		e.locked, e.tenure = true, sheep.Tenure{Writer: proto.DecodeVDIBody(h.Body).Size, Since: 1}
 	case proto.OpReleaseVDI:
 		e.locked = false
 	case proto.OpGetVDICopies:
@@ -156,7 +158,7 @@ func (e *ewe) handle(h proto.Header, data []byte) (resp proto.Response, out []by
 		}
 		return resp, proto.VDIStateOf(sheep.VDI{ID: eweDisk, BlockShift: 20}, lock).Append(nil)
 	case proto.OpGetReport:
-		v := report.VDIStatus{VDI: eweDisk}
+		v := report.VDIStatus{VDI: eweDisk, Tenure: e.tenure}
 		if e.locked {
 			v.Holders = []report.LockHolder{{Node: e.addr, Since: 1}}
 		}

@@ -62,22 +62,17 @@ func (c FailoverConfig) withDefaults() FailoverConfig {
 // making a VDI, end with the error of the connection.
 //
 // An answered write that may not be durable is kept until a flush has made it so.
-// A new sheep gets what is kept before anything else, so that a gateway that died
-// together with the only holders of a write costs nothing. Where that cannot be
-// right, the next flush of the VDI fails, once: the VDI's lock has been taken by
-// another client, the new sheep refuses a write that no snapshot has, or more was written
-// than is kept.
+// If its writer has had the lock ever since, a new sheep gets it again before anything
+// else. So a gateway that died together with the only holders of a write costs nothing.
+// Without that proof a replay could undo another client's write, so the Failover only
+// checks that the cluster still has the data. The next flush of the VDI fails, once, if
+// the data is gone, if the lock is lost, or if more was written than is kept.
 // That is rare, because a VDI that has used half of its room is flushed in the
 // background, and who writes more than there is room for waits for that flush: only
 // if it fails is something let go.
 //
 // A writer writes through the Lock that it has taken, so that nothing of it is
 // repeated when the lock is lost or given back.
-//
-// Two things are left to chance, as with every client that repeats requests. A
-// sheep that is cut off from this client, and not from the others, might do a
-// request that it had received before later than its repetition. And in a cluster
-// without locks nobody can tell whether another client has written meanwhile.
 type Failover struct {
 	cfg FailoverConfig
 
@@ -87,16 +82,17 @@ type Failover struct {
 
 	now atomic.Pointer[endpoint] // where requests go; nil while there is no sheep
 
-	mu      sync.Mutex
-	arrived chan struct{}                 // guarded by mu; closed when there is a sheep again
-	why     error                         // guarded by mu; why there was none at the last attempt
-	server  string                        // guarded by mu; the sheep that is asked, or was asked last
-	avoided string                        // guarded by mu; the sheep that last was there and did not serve
-	nodes   []sheep.Node                  // guarded by mu; of the cluster
-	kept    map[sheep.VDIID]*replayBuffer // guarded by mu
-	seq     uint64                        // guarded by mu; of the last write that was kept
-	locks   map[*Lock]struct{}            // guarded by mu
-	buffers [bufferClasses + 1]sync.Pool  // of *[]byte
+	mu       sync.Mutex
+	arrived  chan struct{}                 // guarded by mu; closed when there is a sheep again
+	why      error                         // guarded by mu; why there was none at the last attempt
+	server   string                        // guarded by mu; the sheep that is asked, or was asked last
+	avoided  string                        // guarded by mu; the sheep that last was there and did not serve
+	nodes    []sheep.Node                  // guarded by mu; of the cluster
+	kept     map[sheep.VDIID]*replayBuffer // guarded by mu
+	seq      uint64                        // guarded by mu; of the last write that was kept
+	locks    map[*Lock]struct{}            // guarded by mu
+	inFlight map[extent]int                // guarded by mu; writes without an answer
+	buffers  [bufferClasses + 1]sync.Pool  // of *[]byte
 }
 
 // An endpoint is a sheep that requests are sent to. That it lives is asked over a
@@ -143,11 +139,12 @@ func (p *endpoint) leave() { p.once.Do(func() { close(p.left) }) }
 // nothing: Ready does. The caller has to close it.
 func NewFailover(addr string, cfg FailoverConfig) *Failover {
 	r := &Failover{
-		cfg:     cfg.withDefaults(),
-		arrived: make(chan struct{}),
-		server:  addr,
-		kept:    make(map[sheep.VDIID]*replayBuffer),
-		locks:   make(map[*Lock]struct{}),
+		cfg:      cfg.withDefaults(),
+		arrived:  make(chan struct{}),
+		server:   addr,
+		kept:     make(map[sheep.VDIID]*replayBuffer),
+		inFlight: make(map[extent]int),
+		locks:    make(map[*Lock]struct{}),
 	}
 	r.ctx, r.stop = context.WithCancelCause(context.Background())
 	r.wg.Go(r.failover)
@@ -209,6 +206,10 @@ func (r *Failover) Do(ctx context.Context, h proto.Header, payload, into []byte)
 
 // do sends a request of which c has been noted.
 func (r *Failover) do(ctx context.Context, c change, h proto.Header, payload, into []byte) (proto.Response, []byte, error) {
+	if c.op == proto.OpWriteObj {
+		r.countInFlight(&c, 1)
+		defer r.countInFlight(&c, -1)
+	}
 	for {
 		p, err := r.endpoint(ctx)
 		if err != nil {

@@ -40,6 +40,7 @@ type herd struct {
 	lock     string                     // guarded by mu; the sheep that has the lock; "" if nobody
 	locking  bool                       // guarded by mu
 	taken    int64                      // guarded by mu; how often the lock was taken
+	tenure   sheep.Tenure               // guarded by mu
 	seen     []string                   // guarded by mu; what was asked, but for lists of nodes
 	gate     func(addr string, h proto.Header) (result proto.Result, answer bool)
 }
@@ -71,6 +72,19 @@ func (f *herd) failover(cfg client.FailoverConfig) *client.Failover {
 	r := client.NewFailover(oneAddr, cfg)
 	f.t.Cleanup(func() { r.Close() })
 	return r
+}
+
+// writer switches locks on, and returns the objects as the holder of the lock writes them.
+func (f *herd) writer(r *client.Failover) *client.Objects {
+	f.t.Helper()
+	f.mu.Lock()
+	f.locking = true
+	f.mu.Unlock()
+	l, err := r.Lock(f.t.Context(), "disk")
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	return client.NewObjects(l)
 }
 
 func (f *herd) dial(_ context.Context, addr string) (*client.Conn, error) {
@@ -167,6 +181,9 @@ func (f *herd) handle(addr string, life int, gone chan struct{}, h proto.Header,
 			}
 			f.lock = addr
 			f.taken++
+			if writer := proto.DecodeVDIBody(h.Body).Size; writer != f.tenure.Writer {
+				f.tenure = sheep.Tenure{Writer: writer, Since: f.taken}
+			}
 		}
 		resp.Body = proto.VDIReply{VDI: herdVDI}.Body()
 	case proto.OpReleaseVDI:
@@ -179,7 +196,7 @@ func (f *herd) handle(addr string, life int, gone chan struct{}, h proto.Header,
 		}
 		return resp, proto.VDIStateOf(v, lock).Append(nil), true
 	case proto.OpGetReport:
-		v := report.VDIStatus{VDI: herdVDI}
+		v := report.VDIStatus{VDI: herdVDI, Tenure: f.tenure}
 		if f.lock != "" {
 			v.Holders = []report.LockHolder{{Node: netip.MustParseAddrPort(f.lock), Since: f.taken}}
 		}
@@ -272,7 +289,7 @@ func TestWhatWasNotFlushedIsRepeatedBeforeAnythingElse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHerd(t)
 		r := f.failover(client.FailoverConfig{})
-		o := client.NewObjects(r)
+		o := f.writer(r)
 		put(t, o, 1, 0, "old")
 		if err := o.Flush(t.Context(), herdVDI); err != nil {
 			t.Fatal(err)
@@ -307,7 +324,7 @@ func TestWhatWasNotFlushedIsRepeatedBeforeAnythingElse(t *testing.T) {
 10.0.0.2 WRITE_OBJ 700000002+1 "two"
 10.0.0.2 WRITE_OBJ 700000002+2 "dura"
 10.0.0.2 READ_OBJ 700000002+0 ""`
-		if got := f.asked(); got != want {
+		if got := f.asked(); !strings.HasSuffix(got, want) || strings.Count(got, "_OBJ") != 4 { // after the lock
 			t.Errorf("asked\n%s\nwant\n%s", got, want)
 		}
 		if err := o.Flush(t.Context(), herdVDI); err != nil {
@@ -362,10 +379,24 @@ func lostOnce(t *testing.T, o *client.Objects) {
 	}
 }
 
-func TestAWriteThatIsRefusedWhenRepeatedIsToldByOneFlush(t *testing.T) {
+func TestWithoutALockALostWriteIsReportedAndNotReplayed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHerd(t)
 		o := client.NewObjects(f.failover(client.FailoverConfig{}))
+		put(t, o, 1, 0, "one")
+		f.asked()
+		f.kill(oneAddr)
+		lostOnce(t, o)
+		if got := f.asked(); strings.Contains(got, "WRITE_OBJ") {
+			t.Errorf("it asks\n%s", got)
+		}
+	})
+}
+
+func TestAWriteThatIsRefusedWhenRepeatedIsToldByOneFlush(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newHerd(t)
+		o := f.writer(f.failover(client.FailoverConfig{}))
 		put(t, o, 1, 0, "one")
 		put(t, o, 2, 0, "two")
 		f.setGate(func(_ string, h proto.Header) (proto.Result, bool) {
@@ -388,7 +419,7 @@ func TestAWriteThatIsRefusedWhenRepeatedIsToldByOneFlush(t *testing.T) {
 func TestWhatASnapshotHasIsNotLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHerd(t)
-		o := client.NewObjects(f.failover(client.FailoverConfig{}))
+		o := f.writer(f.failover(client.FailoverConfig{}))
 		put(t, o, 1, 7, "one")
 		put(t, o, 1, 8, "two")
 		f.mu.Lock()
@@ -410,7 +441,7 @@ func TestWhatASnapshotHasIsNotLost(t *testing.T) {
 func TestMoreThanIsKeptIsToldByOneFlush(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHerd(t)
-		o := client.NewObjects(f.failover(client.FailoverConfig{Unflushed: 10_000}))
+		o := f.writer(f.failover(client.FailoverConfig{Unflushed: 10_000}))
 		f.setGate(func(addr string, h proto.Header) (proto.Result, bool) {
 			if h.Op == proto.OpFlushVDI && addr == oneAddr {
 				return proto.ResultIO, true
@@ -428,7 +459,7 @@ func TestMoreThanIsKeptIsToldByOneFlush(t *testing.T) {
 func TestMuchThatIsKeptIsFlushedInTheBackground(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHerd(t)
-		o := client.NewObjects(f.failover(client.FailoverConfig{Unflushed: 10_000}))
+		o := f.writer(f.failover(client.FailoverConfig{Unflushed: 10_000}))
 		for i := range uint32(100) {
 			put(t, o, i, 0, strings.Repeat("x", 1000))
 			synctest.Wait()
@@ -451,7 +482,7 @@ func TestMuchThatIsKeptIsFlushedInTheBackground(t *testing.T) {
 func TestAWriterWaitsForRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHerd(t)
-		o := client.NewObjects(f.failover(client.FailoverConfig{Unflushed: 10_000}))
+		o := f.writer(f.failover(client.FailoverConfig{Unflushed: 10_000}))
 		f.setGate(func(addr string, h proto.Header) (proto.Result, bool) {
 			return 0, h.Op != proto.OpFlushVDI || addr == anotherAddr // a flush takes for ever
 		})
@@ -484,7 +515,7 @@ func TestAWriterWaitsForRoom(t *testing.T) {
 func TestAFailureOfABackgroundFlushIsNotLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHerd(t)
-		o := client.NewObjects(f.failover(client.FailoverConfig{Unflushed: 1000}))
+		o := f.writer(f.failover(client.FailoverConfig{Unflushed: 1000}))
 		first := true
 		f.setGate(func(_ string, h proto.Header) (proto.Result, bool) {
 			if h.Op == proto.OpFlushVDI && first {
@@ -597,7 +628,7 @@ func TestMove(t *testing.T) {
 func TestAWriteThatWasGivenUpReplacesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHerd(t)
-		o := client.NewObjects(f.failover(client.FailoverConfig{}))
+		o := f.writer(f.failover(client.FailoverConfig{}))
 		put(t, o, 1, 0, "one")
 		waits := make(chan struct{})
 		var first atomic.Bool
@@ -651,10 +682,10 @@ func TestMoveLetsRequestsEnd(t *testing.T) {
 		}
 		put(t, o, 1, 0, "three")
 		want := `10.0.0.1 WRITE_OBJ 700000001+0 "two"
-10.0.0.2 WRITE_OBJ 700000001+0 "one"
+10.0.0.2 READ_OBJ 700000001+0 ""
 10.0.0.2 WRITE_OBJ 700000001+0 "two"
 10.0.0.2 WRITE_OBJ 700000001+0 "thre"`
-		if got := f.asked(); got != want {
+		if got := f.asked(); !strings.HasSuffix(got, want) || strings.Count(got, "_OBJ") != 4 { // after the lock
 			t.Errorf("asked\n%s\nwant\n%s", got, want)
 		}
 	})
@@ -744,7 +775,7 @@ func TestALockThatWasTakenMeanwhileEndsTheWriting(t *testing.T) {
 		go func() { done <- o.Write(t.Context(), data(1), &sheep.Write{Data: []byte("two")}) }()
 		synctest.Wait() // on its way
 		f.mu.Lock()
-		f.lock = "10.0.0.3:7000"
+		f.lock, f.tenure = "10.0.0.3:7000", sheep.Tenure{Since: 2}
 		f.mu.Unlock()
 		f.asked()
 		f.kill(oneAddr)
@@ -793,6 +824,7 @@ func TestTheLockOfAnotherClientOfTheSameSheepIsLeftAlone(t *testing.T) {
 		f.asked()
 		f.mu.Lock()
 		f.taken++
+		f.tenure = sheep.Tenure{Since: f.taken}
 		f.cut(oneAddr)
 		f.mu.Unlock()
 		if err := o.Write(t.Context(), data(1), &sheep.Write{Data: []byte("two")}); !errors.Is(err, sheep.ErrIO) {
@@ -867,7 +899,7 @@ func TestNothingFlushedIsLost(t *testing.T) {
 	t.Logf("seed %d", seed)
 	f := newHerd(t)
 	r := f.failover(client.FailoverConfig{})
-	o := client.NewObjects(r)
+	o := f.writer(r)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
 	var wg sync.WaitGroup

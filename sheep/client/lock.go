@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net/netip"
 	"sync/atomic"
 
@@ -16,15 +17,16 @@ import (
 // with. In a cluster without locks nobody else respects it.
 //
 // It is a Doer as its Failover is, for the disk's writer: what was written through
-// it is repeated at another sheep only if the lock could be taken there, too.
+// it is repeated at another sheep only if no other client has had the lock since.
 // Nothing can be written any more once it is lost or given back.
 type Lock struct {
-	roaming *Failover
-	name    string
-	lost    atomic.Pointer[error] // why it is not ours any more
+	failover *Failover
+	name     string
+	writer   uint64                // tells this client from all others, see sheep.Tenure
+	lost     atomic.Pointer[error] // why it is not ours any more
 
 	// guarded by the Failover's mu
-	holder report.LockHolder // which lock is ours; zero if the cluster has no locks
+	tenure sheep.Tenure // as of the last lock; zero if the cluster has no locks
 }
 
 var _ Doer = (*Lock)(nil)
@@ -71,7 +73,8 @@ func (r *Failover) Lock(ctx context.Context, name string) (*Lock, error) {
 
 // takeLock takes the lock of the disk with the name, which is that of vdi.
 func (r *Failover) takeLock(ctx context.Context, name string) (l *Lock, vdi sheep.VDIID, err error) {
-	h, data := lockRequest(), proto.AppendLookup(nil, name, "")
+	writer := rand.Uint64() | 1
+	h, data := lockRequest(writer), proto.AppendLookup(nil, name, "")
 	c := r.prepare(nil, h, data)
 	c.repeat = true
 	resp, _, err := r.do(ctx, c, h, data, nil)
@@ -79,12 +82,12 @@ func (r *Failover) takeLock(ctx context.Context, name string) (l *Lock, vdi shee
 		return nil, 0, fmt.Errorf("lock VDI %q: %w", name, err)
 	}
 	vdi = proto.DecodeVDIReply(resp.Body).VDI
-	holder, err := lockHolder(ctx, r, vdi)
+	tenure, err := grantedTenure(ctx, r, vdi, writer)
 	if err != nil {
 		err = fmt.Errorf("lock VDI %q: %w", name, err)
 		return nil, 0, errors.Join(err, r.release(ctx, vdi))
 	}
-	l = &Lock{roaming: r, name: name, holder: holder}
+	l = &Lock{failover: r, name: name, writer: writer, tenure: tenure}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.locks[l] = struct{}{}
@@ -93,7 +96,7 @@ func (r *Failover) takeLock(ctx context.Context, name string) (l *Lock, vdi shee
 
 // Do sends a request of the disk's writer, as Failover.Do does.
 func (l *Lock) Do(ctx context.Context, h proto.Header, payload, into []byte) (proto.Response, []byte, error) {
-	r := l.roaming
+	r := l.failover
 	return r.do(ctx, r.prepare(l, h, payload), h, payload, into)
 }
 
@@ -104,17 +107,17 @@ func named(op proto.Opcode) proto.Header {
 
 // lockRequest returns the header of the request for a lock that ends with the
 // connection.
-func lockRequest() proto.Header {
+func lockRequest(writer uint64) proto.Header {
 	h := named(proto.OpLockVDI)
-	h.Body = proto.VDIBody{Type: proto.LockSession}.Body()
+	h.Body = proto.VDIBody{Type: proto.LockSession, Size: writer}.Body()
 	return h
 }
 
 // Held reports whether there is a lock, and it is ours: nobody else writes.
 func (l *Lock) Held() bool {
-	l.roaming.mu.Lock()
-	defer l.roaming.mu.Unlock()
-	return l.lost.Load() == nil && l.holder.Node.IsValid()
+	l.failover.mu.Lock()
+	defer l.failover.mu.Unlock()
+	return l.lost.Load() == nil && l.tenure.Writer != 0
 }
 
 // Err returns why the lock is not ours any more, or nil.
@@ -128,10 +131,10 @@ func (l *Lock) Err() error {
 // Release gives the lock back, which is that of vdi by now. What was written
 // through it and not flushed may be lost from then on; it is not repeated.
 func (l *Lock) Release(ctx context.Context, vdi sheep.VDIID) error {
-	r := l.roaming
+	r := l.failover
 	r.mu.Lock()
 	delete(r.locks, l)
-	ours := l.lost.CompareAndSwap(nil, &errReleased) && l.holder.Node.IsValid()
+	ours := l.lost.CompareAndSwap(nil, &errReleased) && l.tenure.Writer != 0
 	for id, v := range r.kept {
 		if v.lock == l {
 			r.forget(v, all)
@@ -162,24 +165,34 @@ func releaseRequest(vdi sheep.VDIID) proto.Header {
 	}
 }
 
-// lockHolder returns who has the lock of vdi, zero if it is not locked. It tells one
-// client of a sheep from the next.
-func lockHolder(ctx context.Context, do Doer, vdi sheep.VDIID) (report.LockHolder, error) {
+// grantedTenure returns the tenure of a writer that has just asked for the lock of vdi. It
+// is zero if the writer has no lock, as in a cluster that does not lock.
+// grantedTenure returns the tenure of a writer that has just asked for the lock of vdi. It
+// is zero if the writer has no lock, as in a cluster that does not lock.
+func grantedTenure(ctx context.Context, do Doer, vdi sheep.VDIID, writer uint64) (sheep.Tenure, error) {
 	owner, err := lockOwner(ctx, do, vdi)
 	if err != nil || !owner.IsValid() {
-		return report.LockHolder{}, err // a sheep that does not lock may be C's, which knows no more
+		return sheep.Tenure{}, err // a sheep that does not lock may be C's, which has no reports
 	}
+	status, err := vdiStatus(ctx, do, vdi)
+	if err != nil || status.Tenure.Writer != writer {
+		return sheep.Tenure{}, err
+	}
+	return status.Tenure, nil
+}
+
+func vdiStatus(ctx context.Context, do Doer, vdi sheep.VDIID) (report.VDIStatus, error) {
 	list, err := report.Get[report.VDIs](vdi, func(body [32]byte, into []byte) ([]byte, error) {
 		resp, data, err := do.Do(ctx, proto.Header{Version: proto.InternalVersion, Op: proto.OpGetReport, Body: body}, nil, into)
 		return data, outcome(resp, err, 0)
 	})
+	if err == nil && len(list.VDIs) != 1 {
+		err = proto.ErrMalformed
+	}
 	if err != nil {
-		return report.LockHolder{}, fmt.Errorf("ask who has a lock: %w", err)
+		return report.VDIStatus{}, fmt.Errorf("ask who has the lock of VDI %v: %w", vdi, err)
 	}
-	if len(list.VDIs) != 1 || len(list.VDIs[0].Holders) != 1 {
-		return report.LockHolder{}, nil // it has just been given back
-	}
-	return list.VDIs[0].Holders[0], nil
+	return list.VDIs[0], nil
 }
 
 // lockOwner returns the sheep that has the lock of vdi, zero if it is not locked.
@@ -207,12 +220,12 @@ func lockOwner(ctx context.Context, do Doer, vdi sheep.VDIID) (netip.AddrPort, e
 }
 
 // relock takes the locks through p that another sheep had for us. A lock that
-// somebody else has by now is lost, and with it what was not flushed.
+// another client has had meanwhile is lost, and with it what was not flushed.
 func (r *Failover) relock(p *endpoint) error {
 	r.mu.Lock()
 	var locks []*Lock
 	for l := range r.locks {
-		if l.lost.Load() == nil && l.holder.Node.IsValid() {
+		if l.lost.Load() == nil && l.tenure.Writer != 0 {
 			locks = append(locks, l)
 		}
 	}
@@ -237,7 +250,7 @@ func (l *Lock) renew(ctx context.Context, p *endpoint) error {
 	case !errors.Is(err, sheep.ErrVDILocked) && !errors.Is(err, sheep.ErrNoVDI):
 		return fmt.Errorf("lock VDI %q again: %w", l.name, err)
 	}
-	r := l.roaming
+	r := l.failover
 	r.cfg.Log.Warn("the lock of a disk is lost", "name", l.name, "node", p.addr, "err", err)
 	err = fmt.Errorf("lock VDI %q again: %w: %w", l.name, errTaken, err)
 	r.mu.Lock()
@@ -268,21 +281,26 @@ func (l *Lock) take(ctx context.Context, p *endpoint) error {
 	if err != nil {
 		return err
 	}
-	holder, err := lockHolder(ctx, p.conn, vdi)
-	if err == nil && holder == l.holder {
+	switch status, failed := vdiStatus(ctx, p.conn, vdi); {
+	case failed != nil:
+		err = failed
+	case status.Tenure.Writer != l.writer && status.Tenure.Since != 0:
+		err = sheep.ErrVDILocked // even if the other client has closed the disk again
+	case status.Tenure.Writer == l.writer && len(status.Holders) > 0:
 		_, err = ask(releaseRequest(vdi), nil)
 	}
 	if err != nil {
 		return err
 	}
-	if vdi, err = ask(lockRequest(), data); err != nil {
+	if vdi, err = ask(lockRequest(l.writer), data); err != nil {
 		return err
 	}
-	if holder, err = lockHolder(ctx, p.conn, vdi); err != nil {
+	tenure, err := grantedTenure(ctx, p.conn, vdi, l.writer)
+	if err != nil {
 		return err
 	}
-	l.roaming.mu.Lock()
-	defer l.roaming.mu.Unlock()
-	l.holder = holder
+	l.failover.mu.Lock()
+	defer l.failover.mu.Unlock()
+	l.tenure = tenure
 	return nil
 }

@@ -18,9 +18,32 @@ type replayBuffer struct {
 	writes   []bufferedWrite
 	bytes    int64
 	lock     *Lock         // through which it was written; nil if there is none
+	tenure   sheep.Tenure  // of that lock at the oldest write
 	excess   uint64        // of the last write that there was no room for and no flush since; 0 if none
 	lost     error         // why the next flush has to fail
 	flushing chan struct{} // closed when the flush in the background has ended; nil if there is none
+}
+
+// exclusive reports whether the cluster log proves that no other client has written to the
+// VDI since the buffered writes. Only then may they be replayed.
+func (v *replayBuffer) exclusive() bool {
+	return v.lock != nil && v.tenure.Since != 0 && v.tenure == v.lock.tenure
+}
+
+// An extent is the bytes of an object from off up to end.
+type extent struct {
+	id       sheep.ObjectID
+	off, end uint32
+}
+
+// countInFlight adds n to the number of unanswered writes like c.
+func (r *Failover) countInFlight(c *change, n int) {
+	x := extent{c.id, c.off, c.off + uint32(len(c.payload))}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.inFlight[x] += n; r.inFlight[x] == 0 {
+		delete(r.inFlight, x)
+	}
 }
 
 // A bufferedWrite is an answered write that may not be durable.
@@ -135,6 +158,9 @@ func (r *Failover) keep(p *endpoint, c change) (kept bool, full <-chan struct{})
 	}
 	r.seq++
 	v.lock = c.lock
+	if len(v.writes) == 0 && c.lock != nil {
+		v.tenure = c.lock.tenure
+	}
 	v.writes = append(v.writes, bufferedWrite{seq: r.seq, id: c.id, off: c.off, data: r.copyOf(c.payload)})
 	v.bytes += int64(len(c.payload)) + writeCost
 	if v.bytes > r.cfg.Unflushed/2 && v.flushing == nil && r.ctx.Err() == nil {

@@ -31,7 +31,7 @@ func (r *Failover) restore(p *endpoint) error {
 	}
 	r.mu.Unlock()
 	if len(all) > 0 {
-		r.cfg.Log.Info("repeats writes that were not flushed", "node", p.addr, "objects", len(all))
+		r.cfg.Log.Info("replays or verifies writes that were not flushed", "node", p.addr, "objects", len(all))
 	}
 	return r.repeatAll(p, all)
 }
@@ -72,9 +72,20 @@ func (r *Failover) repeatAll(p *endpoint, all [][]bufferedWrite) error {
 	return context.Cause(ctx)
 }
 
-// repeat sends the writes to one object. One that is refused is lost, unless the VDI has
-// become a snapshot that has it: the snapshot has made it durable.
+// repeat replays the writes to one object, or verifies them if another client may have
+// written since. A refused write is lost, unless the VDI has become a snapshot that has
+// it.
+// repeat replays the writes to one object, or verifies them if another client may have
+// written since. A refused write is lost, unless the VDI has become a snapshot that has
+// it.
 func (r *Failover) repeat(ctx context.Context, p *endpoint, writes []bufferedWrite) error {
+	r.mu.Lock()
+	v := r.kept[writes[0].id.VDI()]
+	exclusive := v != nil && v.exclusive()
+	r.mu.Unlock()
+	if !exclusive {
+		return r.verify(ctx, p, writes)
+	}
 	for _, w := range writes {
 		h := proto.Header{
 			Version: proto.OpWriteObj.Version(), Op: proto.OpWriteObj, Flags: proto.FlagWrite | proto.FlagCache,
@@ -88,13 +99,14 @@ func (r *Failover) repeat(ctx context.Context, p *endpoint, writes []bufferedWri
 			return err
 		case elsewhere(resp.Result):
 			return resp.Result.Err()
-		case resp.Result == proto.ResultReadOnly && has(ctx, p, writes):
+		case resp.Result == proto.ResultReadOnly:
+			if err := r.verify(ctx, p, writes); err != nil {
+				return err
+			}
 			r.mu.Lock()
 			defer r.mu.Unlock()
-			r.forgetObject(w.id)
+			r.forgetObject(w.id) // the snapshot has made them durable
 			return nil
-		case p.conn.Err() != nil:
-			return p.conn.Err()
 		case resp.Result != proto.ResultSuccess:
 			r.refused(w, resp.Result.Err())
 			return nil
@@ -103,27 +115,54 @@ func (r *Failover) repeat(ctx context.Context, p *endpoint, writes []bufferedWri
 	return nil
 }
 
-// has reports whether the object of writes has what they have left there. If they are far
-// apart, as in large objects only, it does not look.
-func has(ctx context.Context, p *endpoint, writes []bufferedWrite) bool {
+var errChanged = errors.New("the cluster has lost it, or another client has overwritten it")
+
+// verify makes the next flush fail unless the object still has its buffered writes. It
+// returns an error if p is no good.
+func (r *Failover) verify(ctx context.Context, p *endpoint, writes []bufferedWrite) error {
 	from, to := writes[0].off, writes[0].off
 	for _, w := range writes {
 		from, to = min(from, w.off), max(to, w.off+uint32(len(*w.data)))
 	}
-	if to-from > maxTransfer {
-		return false
+	for ; from < to; from += maxTransfer {
+		switch err := r.compare(ctx, p, extent{writes[0].id, from, min(to, from+maxTransfer)}, writes); {
+		case err == nil:
+		case p.conn.Err() != nil, ctx.Err() != nil, errors.Is(err, context.DeadlineExceeded), elsewhere(proto.ResultOf(err)):
+			return err
+		default:
+			r.refused(writes[0], err)
+			return nil
+		}
 	}
+	return nil
+}
+
+// compare returns errChanged unless x holds what writes have left there. It skips the bytes
+// of unanswered writes: these may have arrived, and are sent again anyway.
+func (r *Failover) compare(ctx context.Context, p *endpoint, x extent, writes []bufferedWrite) error {
 	ctx, cancel := context.WithTimeout(ctx, restoreTimeout)
 	defer cancel()
-	there := make([]byte, to-from)
-	if err := NewObjects(p.conn).Read(ctx, sheep.Ref{ID: writes[0].id}, there, from); err != nil {
-		return false
+	got := make([]byte, x.end-x.off)
+	if err := NewObjects(p.conn).Read(ctx, sheep.Ref{ID: x.id}, got, x.off); err != nil {
+		return err
 	}
-	want := bytes.Clone(there)
+	want := bytes.Clone(got)
 	for _, w := range writes {
-		copy(want[w.off-from:], *w.data)
+		if from, to := max(w.off, x.off), min(w.off+uint32(len(*w.data)), x.end); from < to {
+			copy(want[from-x.off:], (*w.data)[from-w.off:])
+		}
 	}
-	return bytes.Equal(there, want)
+	r.mu.Lock()
+	for w := range r.inFlight {
+		if from, to := max(w.off, x.off), min(w.end, x.end); w.id == x.id && from < to {
+			copy(want[from-x.off:to-x.off], got[from-x.off:])
+		}
+	}
+	r.mu.Unlock()
+	if !bytes.Equal(got, want) {
+		return errChanged
+	}
+	return nil
 }
 
 // refused notes that a write, and what followed it, cannot be repeated.

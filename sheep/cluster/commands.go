@@ -106,6 +106,7 @@ func (c *Cluster) ForgetVDI(ctx context.Context, id sheep.VDIID, e sheep.Epoch) 
 type LockRequest struct {
 	Shared bool
 	Client sheep.Client
+	Writer uint64 // see sheep.Tenure
 
 	// Session, if it is not 0, is what an exclusive lock ends with: by
 	// EndSession, or with this life of the daemon.
@@ -118,7 +119,7 @@ type LockRequest struct {
 // only checks that the VDI exists.
 func (c *Cluster) Lock(ctx context.Context, vid sheep.VDIID, r LockRequest) error {
 	return c.command(ctx, fmt.Sprintf("lock VDI %v", vid),
-		lockMsg{vid: vid, shared: r.Shared, bound: r.Session != 0, session: r.Session, client: clipped(r.Client)})
+		lockMsg{vid: vid, shared: r.Shared, bound: r.Session != 0, session: r.Session, client: clipped(r.Client), writer: r.Writer})
 }
 
 // maxClient bounds the texts that the log has of a client.

@@ -20,6 +20,7 @@ type lockMsg struct {
 	bound   bool // an exclusive lock that ends with the life of the gateway
 	session uint64
 	client  sheep.Client
+	writer  uint64
 }
 
 func (lockMsg) kind() messageKind { return kindLock }
@@ -29,7 +30,11 @@ func (m lockMsg) append(b []byte) []byte {
 	if !m.named() {
 		return b
 	}
-	return appendClient(le.AppendUint64(b, m.session), m.client)
+	b = appendClient(le.AppendUint64(b, m.session), m.client)
+	if m.writer == 0 {
+		return b
+	}
+	return le.AppendUint64(b, m.writer)
 }
 
 // named reports whether m says for whom the lock is. Older daemons did not.
@@ -40,6 +45,10 @@ func decodeLock(d *decoder) message {
 	if len(d.b) > 0 {
 		m.session, m.client = d.u64(), d.client()
 		d.bad = d.bad || !m.named()
+	}
+	if len(d.b) > 0 {
+		m.writer = d.u64()
+		d.bad = d.bad || m.writer == 0
 	}
 	return m
 }
@@ -66,6 +75,9 @@ func (m lockMsg) apply(s *state, from *member, e *Entry, fx *effects) error {
 	}
 	if m.returns(st.lock, from.node) {
 		s.endLock(m.vid, fx)
+	}
+	if st.lock.State == sheep.Unlocked && (m.writer == 0 || m.writer != st.tenure.Writer || st.tenure.Since == 0) {
+		st.tenure = sheep.Tenure{Writer: m.writer, Since: e.Time}
 	}
 	holder := sheep.Holder{Client: m.client, Since: unixTime(e.Time)}
 	switch {
@@ -164,8 +176,12 @@ func (t *vdiTable) moveLocks(changes []VDIChange) {
 		case st == nil:
 		case st.vdi.Deleted:
 			st.lock = sheep.Lock{State: sheep.Unlocked}
-		case st.vdi.Snapshot && st.lock.State == sheep.Exclusive:
-			if head := t.successor(c.VDI.Name, changes); head != nil {
+		case st.vdi.Snapshot:
+			head := t.successor(c.VDI.Name, changes)
+			if head != nil && st.tenure != (sheep.Tenure{}) {
+				head.tenure, st.tenure = st.tenure, sheep.Tenure{}
+			}
+			if head != nil && st.lock.State == sheep.Exclusive {
 				head.lock = st.lock
 				st.lock = sheep.Lock{State: sheep.Unlocked}
 			}
@@ -256,6 +272,11 @@ func (m setLocksMsg) append(b []byte) []byte { return appendBool(b, m.on) }
 func (m setLocksMsg) apply(s *state, _ *member, _ *Entry, fx *effects) error {
 	if err := s.serving(); err != nil {
 		return err
+	}
+	if !m.on {
+		for _, st := range s.vdis.all {
+			st.tenure.Since = 0 // without locks anybody may write
+		}
 	}
 	s.settings.Flags &^= FlagLocks
 	if m.on {

@@ -116,6 +116,16 @@ func (c *Cluster) LockOf(id sheep.VDIID) sheep.Lock {
 	return l
 }
 
+// TenureOf returns which client has locked a VDI last, and since when.
+func (c *Cluster) TenureOf(id sheep.VDIID) sheep.Tenure {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	if st := c.state.vdis.all[id]; st != nil {
+		return st.tenure
+	}
+	return sheep.Tenure{}
+}
+
 // Owner returns who owns a VDI; false if nobody does. It is cheap.
 func (c *Cluster) Owner(id sheep.VDIID) (Ownership, bool) {
 	c.mu.RLock()

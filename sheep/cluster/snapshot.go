@@ -9,7 +9,7 @@ import (
 // stateVersion is the first byte of a marshalled state. Older daemons have written
 // version 1, which tells nothing of deadlines and of who holds locks, 2, which does not
 // tell whether objects have moved, and 3, which knows nodes by their addresses only and
-// no quiet gateways.
+// neither quiet gateways nor tenures.
 const stateVersion = 4
 
 // marshal returns the state as restore reads it. Equal states give equal bytes.
@@ -174,6 +174,7 @@ func appendVDIState(b []byte, st *vdiState) []byte {
 	b = appendBool(b, st.orphaned)
 	b = le.AppendUint64(b, st.loss.Since)
 	b = appendBool(b, st.loss.Unverifiable)
+	b = le.AppendUint64(le.AppendUint64(b, st.tenure.Writer), uint64(st.tenure.Since))
 	b = append(b, byte(st.lock.State))
 	switch st.lock.State {
 	case sheep.Exclusive:
@@ -189,6 +190,9 @@ func (d *decoder) vdiState() *vdiState {
 	st := &vdiState{vdi: d.vdi(), used: d.bool(), epoch: sheep.Epoch(d.u32())}
 	st.orphaned = d.bool()
 	st.loss = WriteLoss{Since: d.u64(), Unverifiable: d.bool()}
+	if d.version >= 4 {
+		st.tenure = sheep.Tenure{Writer: d.u64(), Since: int64(d.u64())}
+	}
 	st.lock.State = sheep.LockState(d.u8())
 	switch st.lock.State {
 	case sheep.Unlocked:

@@ -10,10 +10,11 @@ import (
 
 // A vdiState is what is known of one VDI.
 type vdiState struct {
-	vdi   sheep.VDI
-	used  bool        // its number is taken
-	epoch sheep.Epoch // of the inode that told of it at the start, else 0
-	lock  sheep.Lock
+	vdi    sheep.VDI
+	used   bool        // its number is taken
+	epoch  sheep.Epoch // of the inode that told of it at the start, else 0
+	lock   sheep.Lock
+	tenure sheep.Tenure // of the last lock, which may have ended
 
 	orphaned bool // an owner has died since every copy was known to be current
 	loss     WriteLoss

@@ -153,7 +153,7 @@ func (n *node) vdis(_ context.Context, only sheep.VDIID) (report.VDIs, error) {
 
 // vdiStatus returns what the log says of a VDI.
 func (n *node) vdiStatus(view *cluster.View, id sheep.VDIID) report.VDIStatus {
-	s := report.VDIStatus{VDI: id, Deadline: proto.AsCluster}
+	s := report.VDIStatus{VDI: id, Deadline: proto.AsCluster, Tenure: n.cluster.TenureOf(id)}
 	if own, ok := n.cluster.Owner(id); ok {
 		s.Owner, s.Generation = own.Node.Addr, own.Generation
 		s.Draining = own.Draining

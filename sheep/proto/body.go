@@ -68,7 +68,7 @@ const (
 	LockShared LockType = 1 // several gateways that keep their inodes coherent
 
 	// LockSession, which is ours, is LockNormal that ends with the connection on
-	// which it was taken.
+	// which it was taken. VDIBody.Size has the Writer of the client's sheep.Tenure.
 	LockSession LockType = 0x80
 
 	// LockCommand is LockSession for a command of dog. To release it releases all that

@@ -41,6 +41,7 @@ type VDIStatus struct {
 	Deadline   time.Duration    `json:"deadline"` // 0 is for ever, proto.AsCluster that of the cluster
 	Holders    []LockHolder     `json:"holders"`
 	Bound      bool             `json:"bound"` // the lock ends with its client
+	Tenure     sheep.Tenure     `json:"tenure"`
 }
 
 // A LockHolder is a gateway that has a lock, or shares it.

@@ -137,18 +137,20 @@ func (d *Daemon) setLocks(r *Request) {
 // lockRequest returns what lock a client asks for.
 func (d *Daemon) lockRequest(r *Request) (want cluster.LockRequest, err error) {
 	want.Client, _ = sheep.ClientOf(r.Ctx)
-	switch kind := proto.DecodeVDIBody(r.Header.Body).Type; kind {
+	b := proto.DecodeVDIBody(r.Header.Body)
+	switch b.Type {
 	case proto.LockNormal:
 	case proto.LockShared:
 		want.Shared = true
 	case proto.LockSession:
 		want.Client.Kind = "sheepfs" // which alone asks for such
+		want.Writer = b.Size
 		want.Session = r.Session.number(d.Cluster.NewSession)
 	case proto.LockCommand:
 		want.Client.Kind = proto.KindCommand
 		want.Session = r.Session.number(d.Cluster.NewSession)
 	default:
-		err = fmt.Errorf("%w: lock type %d", sheep.ErrVDILocked, kind)
+		err = fmt.Errorf("%w: lock type %d", sheep.ErrVDILocked, b.Type)
 	}
 	return want, err
 }
