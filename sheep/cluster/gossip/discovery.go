@@ -15,7 +15,7 @@ import (
 
 // How gossip is kept together.
 const (
-	rejoinEvery  = 2 * time.Second // between looks for nodes that gossip has lost
+	rejoinEvery  = time.Second // between looks for nodes that gossip has lost; well below Config.FoundAfter
 	farewell     = 500 * time.Millisecond
 	gossipStream = 3 * time.Second // for one exchange over a stream
 )
@@ -124,7 +124,7 @@ func (g *discovery) rejoin(ctx context.Context) {
 // its former process for alive for some seconds. Unless this node calls the seed in that
 // time, the seed begins a second cluster.
 func (g *discovery) isEmptied(ctx context.Context, addr string) bool {
-	ctx, cancel := context.WithTimeout(ctx, rejoinEvery/2)
+	ctx, cancel := context.WithTimeout(ctx, rejoinEvery)
 	defer cancel()
 	s, err := g.d.askStatus(ctx, addr)
 	return err == nil && !s.cluster.known()
