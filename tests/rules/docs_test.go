@@ -1,13 +1,19 @@
 package rules_test
 
 import (
+	"bytes"
+	"fmt"
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"io/fs"
+	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
+
+	"sheepdog/tests/harness"
 )
 
 // sentences counts the ends of sentences in a text.
@@ -110,6 +116,41 @@ func receiver(d *ast.FuncDecl) string {
 			return x.Name
 		default:
 			return ""
+		}
+	}
+}
+
+// TestPagesNameWhatExists keeps a renaming from cutting a guarantee off from its code or its test.
+func TestPagesNameWhatExists(t *testing.T) {
+	root, err := harness.Root()
+	if err != nil {
+		t.Fatal(err)
+	}
+	tree := os.DirFS(root)
+	var tests, pages []byte
+	err = fs.WalkDir(tree, ".", func(path string, _ fs.DirEntry, err error) error {
+		var text []byte
+		switch {
+		case strings.HasSuffix(path, "_test.go"):
+			text, err = fs.ReadFile(tree, path)
+			tests = append(tests, text...)
+		case strings.HasSuffix(path, ".md"):
+			text, err = fs.ReadFile(tree, path)
+			pages = append(pages, text...)
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, m := range regexp.MustCompile("`(Test[A-Za-z]+)`").FindAllSubmatch(pages, -1) {
+		if !bytes.Contains(tests, fmt.Appendf(nil, "func %s(", m[1])) {
+			t.Errorf("a page names the test %s, which does not exist", m[1])
+		}
+	}
+	for _, m := range regexp.MustCompile("`([a-z]+/[a-z_/*]+[.]go)`").FindAllSubmatch(pages, -1) {
+		if found, _ := fs.Glob(tree, string(m[1])); len(found) == 0 {
+			t.Errorf("a page names the file %s, which does not exist", m[1])
 		}
 	}
 }
