@@ -51,10 +51,7 @@ const (
 //	     8     8  index of the plan
 //
 // Who only knows names and policies sees the inode of a deleted VDI.
-const (
-	stageMagic = 0x42676853 // "ShgB"
-	recordSize = 16
-)
+const stageMagic = 0x42676853 // "ShgB"
 
 func (b *birth) involved() []sheep.VDIID {
 	ids := []sheep.VDIID{b.child.ID}

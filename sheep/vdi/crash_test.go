@@ -122,6 +122,9 @@ func TestPlansSurviveCrashes(t *testing.T) {
 					if diff := w.same(want); diff != "" {
 						t.Errorf("crash at request %d, applied %t: after the second execution and undisturbed: %s", n, applied, diff)
 					}
+					if diff := tornRun(t, base, c.op, n, applied).same(want); diff != "" {
+						t.Errorf("request %d reached some copies, applied %t: %s", n, applied, diff)
+					}
 				}
 			}
 		})
@@ -281,6 +284,23 @@ func TestADeletionIsOfOneSnapshot(t *testing.T) {
 			return
 		}
 	}
+}
+
+// tornRun runs op, and has all nodes die when request n has reached some copies only. The
+// table hears of the one kind of copy, and recovery chooses the other.
+func tornRun(t *testing.T, base *world, op func(*world) error, n int, applied bool) *world {
+	t.Helper()
+	var told map[sheep.VDIID]sheep.VDI
+	var w *world
+	for _, applied := range []bool{!applied, applied} {
+		w = base.clone(t)
+		w.failAt, w.applied, w.restart, w.told = n, applied, true, told
+		if err := op(w); err != nil {
+			t.Errorf("request %d reached some copies, applied %t: %v", n, applied, err)
+		}
+		told = w.told
+	}
+	return w
 }
 
 // TestAPlanThatIsRunAgainKnowsAllDisks has all nodes start again in the middle of a creation,

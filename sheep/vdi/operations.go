@@ -172,7 +172,7 @@ func (o *Operations) execute(ctx context.Context, t Task) (made, []Change, error
 		if err != nil {
 			return made{}, nil, err
 		}
-		if o, err = o.rewind(ctx, t.Index, plan.Name, plan.Time); err != nil {
+		if o, err = o.rewind(ctx, t, plan.Name, plan.Time); err != nil {
 			return made{}, nil, err
 		}
 		return o.executeNew(ctx, t, plan)
@@ -181,7 +181,7 @@ func (o *Operations) execute(ctx context.Context, t Task) (made, []Change, error
 		if err != nil {
 			return made{}, nil, err
 		}
-		if o, err = o.rewind(ctx, t.Index, plan.Name, plan.Time); err != nil {
+		if o, err = o.rewind(ctx, t, plan.Name, plan.Time); err != nil {
 			return made{}, nil, err
 		}
 		return o.executeSnapshot(ctx, t, plan)

@@ -14,16 +14,18 @@ import (
 
 // A rewound is a Directory as it was before a plan was begun that has been broken off.
 // Nodes that start tell the cluster of the inodes that they find, also while the plan is
-// run again, so nothing of it is looked up later.
+// run again, so nothing of it is looked up later. The last write of the plan may have reached
+// some copies only, and recovery may have chosen another copy than the table has heard of.
+// So the inodes decide, not the table.
 type rewound struct {
 	Directory
 	vdis map[sheep.VDIID]sheep.VDI
 	used []byte // as UsedBitmap has it
 }
 
-// rewind returns o with the Directory as it was before the plan with the index and the time
+// rewind returns o with the Directory as it was before the plan of t, with the given time,
 // was begun, which makes VDIs of the name. If none of it has been run that is o.
-func (o *Operations) rewind(ctx context.Context, index uint64, name string, time uint64) (*Operations, error) {
+func (o *Operations) rewind(ctx context.Context, t Task, name string, time uint64) (*Operations, error) {
 	if !o.finishing {
 		return o, nil
 	}
@@ -41,15 +43,15 @@ func (o *Operations) rewind(ctx context.Context, index uint64, name string, time
 		if err != nil {
 			return nil, err
 		}
-		switch time {
-		case binary.LittleEndian.Uint64(b):
+		switch frozen := binary.LittleEndian.Uint64(b[snapTimeField-createField:]); {
+		case binary.LittleEndian.Uint64(b) == time:
 			r.forget(v.ID)
-		case binary.LittleEndian.Uint64(b[snapTimeField-createField:]):
+		case frozen == time, frozen == 0:
 			v.Snapshot = false
 			r.vdis[v.ID] = v
 		}
 	}
-	if err := before.forgetNameless(ctx, r, index, name); err != nil {
+	if err := before.forgetBegun(ctx, r, t, name, time); err != nil {
 		return nil, err
 	}
 	return &before, nil
@@ -81,26 +83,20 @@ func rewoundNow(dir Directory) rewound {
 	}
 }
 
-// forgetNameless takes the VDIs out of r that the plan has begun to make. There are two at
-// most, and their numbers were the next ones that were free.
-func (o *Operations) forgetNameless(ctx context.Context, r rewound, index uint64, name string) error {
-	next, err := o.freeNumber(name)
-	if err != nil {
-		return nil // the plan fails as well
-	}
-	for id := max(next, 3) - 2; id < next+2; id++ {
+// forgetBegun takes the VDIs out of r that the plan has begun to make. The plan has frozen
+// their numbers before it wrote their inodes.
+func (o *Operations) forgetBegun(ctx context.Context, r rewound, t Task, name string, time uint64) error {
+	for _, id := range t.Frozen {
 		v, ok := r.vdis[id]
-		if !ok || !v.Deleted {
+		if !ok {
 			continue
 		}
-		record, err := o.readField(ctx, v, unusedField, recordSize)
-		if errors.Is(err, sheep.ErrNoObject) {
-			continue
-		}
-		if err != nil {
+		h, err := ReadHeader(ctx, o.next, v)
+		missing := errors.Is(err, sheep.ErrNoObject)
+		if err != nil && !missing {
 			return err
 		}
-		if _, ok := stageOf(record, index); ok {
+		if _, staged := stageOf(h.Unused[:], t.Index); staged || missing && v.Deleted || h.Name == name && h.CreateTime == time {
 			r.forget(id)
 		}
 	}

@@ -95,17 +95,18 @@ type world struct {
 	changes     uint64 // of ownerships, by plans
 	syncs       int
 	now         time.Time
-	repeat      bool           // run the next plan twice
-	restart     bool           // all nodes start again after a crash, and tell of the inodes that they have
-	later       int            // how many calls the next execution has made by then
-	tellAt      int            // the number of the call with which they tell of them; 0 for none
-	deny        sheep.ObjectID // the next write to it fails, unless it creates it
-	full        sheep.ObjectID // one node has no room for it when it is made next
-	haltAt      int            // the number of the call with which a zone is lost that writes need; 0 for none
-	halted      time.Time      // until then it is
-	ending      func()         // runs before the next plan, as the end of the one before
-	lose        bool           // the answer to the next release that is forwarded
-	interrupted bool           // a client's request was
+	repeat      bool                      // run the next plan twice
+	restart     bool                      // all nodes start again after a crash, and tell of the inodes that they have
+	later       int                       // how many calls the next execution has made by then
+	tellAt      int                       // the number of the call with which they tell of them; 0 for none
+	told        map[sheep.VDIID]sheep.VDI // the table after such a start; a test may set it beforehand
+	deny        sheep.ObjectID            // the next write to it fails, unless it creates it
+	full        sheep.ObjectID            // one node has no room for it when it is made next
+	haltAt      int                       // the number of the call with which a zone is lost that writes need; 0 for none
+	halted      time.Time                 // until then it is
+	ending      func()                    // runs before the next plan, as the end of the one before
+	lose        bool                      // the answer to the next release that is forwarded
+	interrupted bool                      // a client's request was
 
 	overtaken sheep.VDIID // refuses what has come long ago; set before any request
 
@@ -520,10 +521,13 @@ func (w *world) recover() {
 	defer w.mu.Unlock()
 	w.failAt = 0
 	switch {
+	case w.told != nil:
+		maps.Copy(w.table, w.told)
 	case w.restart && w.later > 0:
 		w.tellAt = w.calls + w.later
 	case w.restart:
 		w.tell()
+		w.told = maps.Clone(w.table)
 	}
 }
 
