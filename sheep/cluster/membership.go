@@ -189,10 +189,12 @@ func (s *state) allComplete() bool {
 	return !slices.ContainsFunc(s.members, func(m *member) bool { return m.complete < s.epoch && m.node.VNodes > 0 })
 }
 
-// A contributeMsg tells VDIs that the proposer's store knows. While the cluster
-// waits, what the newest copy of an inode says counts. Later only VDIs are news
-// that nobody has heard of: a cluster whose newest epoch had few members starts
-// with the inodes that these have.
+// A contributeMsg tells VDIs that the proposer's store knows. The newest copy of an inode
+// counts. It may come late: a cluster whose newest epoch had few members starts with the
+// inodes that these have.
+// A contributeMsg tells VDIs that the proposer's store knows. The newest copy of an inode
+// counts. It may come late: a cluster whose newest epoch had few members starts with the
+// inodes that these have.
 type contributeMsg struct{ vdis []KnownVDI }
 
 func (contributeMsg) kind() messageKind { return kindContribute }
@@ -219,7 +221,7 @@ func (m contributeMsg) apply(s *state, from *member, e *Entry, fx *effects) erro
 		return nil
 	}
 	for _, v := range m.vdis {
-		if validVDI(v.VDI) == nil && (s.status == Wait || s.vdis.all[v.VDI.ID] == nil) {
+		if validVDI(v.VDI) == nil && s.mayLearn(v) {
 			s.vdis.contribute(v)
 		}
 	}
@@ -227,6 +229,17 @@ func (m contributeMsg) apply(s *state, from *member, e *Entry, fx *effects) erro
 	fx.view = from.owed == 0
 	s.start(e.Time, fx)
 	return nil
+}
+
+// mayLearn reports whether a store may know more of a VDI than the table does.
+func (s *state) mayLearn(v KnownVDI) bool {
+	st := s.vdis.all[v.VDI.ID]
+	if st == nil || !s.started {
+		return true
+	}
+	// The cluster may have started with an old copy of the inode. But no copy is newer than
+	// what the log has decided since, and none counts that a forced recovery has given up.
+	return st.epoch != 0 && v.Epoch <= s.former.epoch && s.untold() > 0
 }
 
 // validVDI returns an error if there cannot be such a VDI.

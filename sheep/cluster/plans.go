@@ -222,7 +222,7 @@ func (m doneMsg) apply(s *state, from *member, _ *Entry, fx *effects) error {
 		if c.Drop {
 			s.vdis.drop(c.VDI.ID)
 		} else {
-			s.vdis.put(c.VDI, true)
+			s.vdis.put(c.VDI, true).epoch = 0
 		}
 	}
 	s.vdis.moveLocks(m.changes)

@@ -124,3 +124,30 @@ func TestAFullNodeHandsItsObjectsToOthers(t *testing.T) {
 		}
 	})
 }
+
+// TestAnOldCopyOfAnInodeKeepsNoNameTaken deletes a disk while a node is away. That node then
+// restarts the cluster without the others, and tells it of the disk.
+func TestAnOldCopyOfAnInodeKeepsNoNameTaken(t *testing.T) {
+	for name, gateway := range map[string]bool{"all nodes restart": false, "a gateway lives on": true} {
+		t.Run(name, func(t *testing.T) {
+			withDisk(t, 3, func(t *testing.T, c *nodetest.Cluster, _ sheep.VDIID) {
+				stale, current := c.Machines[0], c.Machines[1]
+				if !gateway {
+					c.Machines[2].Crash()
+				}
+				stale.Crash()
+				check(t, current.Admin().DeleteVDI(t.Context(), "disk", remote.Version{}))
+				c.Stall(current, stale, time.Second) // recovery gets nowhere
+				stale.Start()
+				current.Crash()
+				synctest.Wait()
+				stale.Crash()
+				stale.Start()
+				synctest.Wait()
+				current.Start()
+				c.AwaitRecovery()
+				createDisk(t, c, "disk")
+			}, func(cfg *node.Config) { cfg.Gateway = cfg.Zone == 2 })
+		})
+	}
+}
