@@ -60,16 +60,16 @@ func TestParityIsThatOfC(t *testing.T) {
 	each(t, func(t *testing.T, p sheep.Policy, c *erasure.Codec) {
 		strips := room(p, c, erasure.StripeSize)
 		for j, want := range rows[p.Data][:min(len(rows[p.Data]), int(p.Parity))] {
-			var got string
+			var got []byte
 			for i := range int(p.Data) {
 				data := make([]byte, erasure.StripeSize)
 				data[i*erasure.StripeSize/int(p.Data)] = 1
 				if err := c.Encode(strips, data); err != nil {
 					t.Fatal(err)
 				}
-				got += fmt.Sprintf("%02x", strips[int(p.Data)+j][0])
+				got = fmt.Appendf(got, "%02x", strips[int(p.Data)+j][0])
 			}
-			if got != want {
+			if string(got) != want {
 				t.Errorf("parity strip %d has the coefficients %s, want %s", j, got, want)
 			}
 		}

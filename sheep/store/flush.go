@@ -34,6 +34,7 @@ func (s *Store) FlushAll(ctx context.Context) error {
 func (s *Store) WriteThrough(ctx context.Context) error {
 	s.through.Store(true)
 	s.gate.Lock() // writes that have not seen that return first
+	//lint:ignore SA2001 the lock is a barrier
 	s.gate.Unlock()
 	return s.FlushAll(ctx)
 }
