@@ -54,9 +54,16 @@ func TestNodeWithoutKeyIsNotHeardByOneWithKey(t *testing.T) {
 	}
 }
 
+// beginOnPurpose starts a node that keeps its empty cluster when another cluster calls it.
+func beginOnPurpose(t *testing.T) *node {
+	n := newNode(t)
+	n.cfg.NewCluster = true
+	return n.start()
+}
+
 func TestNodeOfAnotherClusterIsRefused(t *testing.T) {
 	t.Parallel()
-	a, b := newNode(t).start(), newNode(t).start()
+	a, b := newNode(t).start(), beginOnPurpose(t)
 	awaitMembers(t, []*node{a}, 1)
 	awaitMembers(t, []*node{b}, 1)
 	c := newNode(t, a.addr()).start()
@@ -79,7 +86,7 @@ func TestNodeOfAnotherClusterIsRefused(t *testing.T) {
 // it knows is that of another cluster's leader by now.
 func TestAnotherClusterExpelsNobody(t *testing.T) {
 	t.Parallel()
-	other := newNode(t).start()
+	other := beginOnPurpose(t)
 	nodes := begin(t, 3)
 	awaitVoters(t, nodes[0], 3, 0)
 	n := nodes[2]

@@ -2,6 +2,7 @@ package gossip_test
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"encoding/json"
 	"io"
@@ -62,7 +63,7 @@ func (s *stranger) ask(path string, body any) []byte {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	client := http.Client{Transport: &http.Transport{Dial: func(string, string) (net.Conn, error) { return conn, nil }}, Timeout: timeout}
+	client := http.Client{Transport: &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) { return conn, nil }}, Timeout: timeout}
 	resp, err := client.Post("http://"+s.addr+path, "application/json", bytes.NewReader(b))
 	if err != nil {
 		s.t.Fatal(err)
