@@ -72,9 +72,6 @@ func (g *Gateway) Ownership(vdi sheep.VDIID, old, now cluster.Ownership) {
 // requeueLossReport stores a write-loss error in the cluster log when no client waited for
 // the flush that found it. The next client flush, through any gateway, returns it. Until
 // the log has the record, every flush here fails.
-// requeueLossReport stores a write-loss error in the cluster log when no client waited for
-// the flush that found it. The next client flush, through any gateway, returns it. Until
-// the log has the record, every flush here fails.
 func (g *Gateway) requeueLossReport(ctx context.Context, d *disk, lost error) {
 	if !errors.Is(lost, sheep.ErrLostWrites) {
 		return
@@ -101,9 +98,6 @@ func (g *Gateway) FlushOwned(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// FlushAfterDeparture starts a flush of every VDI that this gateway owns, and does not
-// wait for it. A member has left, so a second failure could destroy deferred writes. If
-// writes are lost already, the next client flush reports that.
 // FlushAfterDeparture starts a flush of every VDI that this gateway owns, and does not
 // wait for it. A member has left, so a second failure could destroy deferred writes. If
 // writes are lost already, the next client flush reports that.

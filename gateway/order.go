@@ -21,12 +21,10 @@ type order struct {
 }
 
 // A rangeLock queues the requests to one object in the order of their arrival.
-// A rangeLock queues the requests to one object in the order of their arrival.
 type rangeLock struct {
 	first, last *waiter
 }
 
-// A waiter is one request that holds a range of a rangeLock or waits for it.
 // A waiter is one request that holds a range of a rangeLock or waits for it.
 type waiter struct {
 	from, to   uint64 // the range, to excluded

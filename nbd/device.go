@@ -78,7 +78,6 @@ type Device interface {
 }
 
 // An Acker is a Device whose Flush repeats an error until a client has received it.
-// An Acker is a Device whose Flush repeats an error until a client has received it.
 type Acker interface {
 	// Acked says that the client has got the answer that err was the reason for.
 	Acked(err error)

@@ -211,14 +211,11 @@ func fewest(p sheep.Policy) int {
 }
 
 // A deferredSet holds the objects whose recovery waits for absent nodes in one epoch.
-// A deferredSet holds the objects whose recovery waits for absent nodes in one epoch.
 type deferredSet struct {
 	view  *cluster.View
 	later map[sheep.ObjectID]bool
 }
 
-// upToDateUnlessDeferred reports whether this node holds the object, and a pass has
-// verified all copies except deferred ones that do not include it.
 // upToDateUnlessDeferred reports whether this node holds the object, and a pass has
 // verified all copies except deferred ones that do not include it.
 func (r *Recoverer) upToDateUnlessDeferred(ref sheep.Ref) bool {
@@ -239,8 +236,6 @@ func (r *Recoverer) upToDateUnlessDeferred(ref sheep.Ref) bool {
 	return false
 }
 
-// deferObjects records that a pass has verified every copy except those of later. Requests
-// for the others then take the fast path. The node is not complete yet.
 // deferObjects records that a pass has verified every copy except those of later. Requests
 // for the others then take the fast path. The node is not complete yet.
 func (r *Recoverer) deferObjects(view *cluster.View, later []sheep.ObjectID) {

@@ -84,8 +84,6 @@ type Recoverer struct {
 
 	// deferred lists the objects whose re-replication waits for absent nodes; all others are
 	// up to date. It may be nil. Every request reads it without mu.
-	// deferred lists the objects whose re-replication waits for absent nodes; all others are
-	// up to date. It may be nil. Every request reads it without mu.
 	deferred atomic.Pointer[deferredSet]
 
 	budget      budget
@@ -179,7 +177,6 @@ func (r *Recoverer) UpToDate(ref sheep.Ref) bool {
 	return r.upToDateLocked(ref.ID)
 }
 
-// OwnIntents returns the unverified objects of vdi that this node has written lately.
 // OwnIntents returns the unverified objects of vdi that this node has written lately.
 func (r *Recoverer) OwnIntents(vdi sheep.VDIID) []sheep.ObjectID {
 	r.mu.Lock()

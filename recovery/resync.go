@@ -70,8 +70,6 @@ func (r *Recoverer) abortResync(id sheep.ObjectID) {
 
 // resync fetches the objects that have dirty ranges, until ctx ends. They are urgent:
 // their latest writes have one copy too few.
-// resync fetches the objects that have dirty ranges, until ctx ends. They are urgent:
-// their latest writes have one copy too few.
 func (r *Recoverer) resync(ctx context.Context) {
 	for {
 		id, err := r.resyncQueue.next(ctx)

@@ -77,8 +77,6 @@ func IsAny(err error, targets ...error) bool {
 
 // Acked records that a client has received the write loss in err, or that the cluster log
 // has it. Later flushes no longer report that loss. Acked ignores other errors.
-// Acked records that a client has received the write loss in err, or that the cluster log
-// has it. Later flushes no longer report that loss. Acked ignores other errors.
 func Acked(err error) {
 	if e, ok := errors.AsType[*LostWritesError](err); ok {
 		e.Forget()

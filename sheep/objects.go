@@ -40,8 +40,6 @@ const (
 
 	// StaleMarkDirty is for a write that the other holders have taken. A holder that has yet
 	// to fetch the object records a dirty range and answers at once.
-	// StaleMarkDirty is for a write that the other holders have taken. A holder that has yet
-	// to fetch the object records a dirty range and answers at once.
 	StaleMarkDirty
 )
 

@@ -10,14 +10,8 @@ import (
 )
 
 // maxPrechecks bounds the objects whose pre-write check is remembered.
-// maxPrechecks bounds the objects whose pre-write check is remembered.
 const maxPrechecks = 1 << 16
 
-// prechecks records which objects have had their pre-write check in this epoch. During
-// recovery a holder compares its copy with the others at the first request. If that
-// request were a write, the copies would differ, and the holder would fetch the whole
-// object. A holder may also wait for an absent node. The data of writes must not fill its
-// memory meanwhile.
 // prechecks records which objects have had their pre-write check in this epoch. During
 // recovery a holder compares its copy with the others at the first request. If that
 // request were a write, the copies would differ, and the holder would fetch the whole
@@ -45,8 +39,6 @@ func (s *prechecks) begin(e sheep.Epoch, id sheep.ObjectID) (done chan struct{},
 	return done, !ok
 }
 
-// precheck makes all holders verify their copies before the first write to the object in
-// this epoch. It ignores their errors: the write meets them again.
 // precheck makes all holders verify their copies before the first write to the object in
 // this epoch. It ignores their errors: the write meets them again.
 func (f *Fanout) precheck(ctx context.Context, v *nodes, ref sheep.Ref, holders []int) {

@@ -46,10 +46,8 @@ func (f *Fanout) readAny(ctx context.Context, v *nodes, ref sheep.Ref, holders [
 }
 
 // readRepairTimeout bounds how long a finished read waits for its read repair.
-// readRepairTimeout bounds how long a finished read waits for its read repair.
 const readRepairTimeout = time.Second
 
-// readRepair tells the holders in lost that the object exists. They then fetch it.
 // readRepair tells the holders in lost that the object exists. They then fetch it.
 func (f *Fanout) readRepair(ctx context.Context, v *nodes, ref sheep.Ref, lost []int) {
 	if len(lost) == 0 {
@@ -94,8 +92,6 @@ func (f *Fanout) readCopy(ctx context.Context, v *nodes, i int, ref sheep.Ref, p
 	return f.peers.Read(ctx, v.peers[i], ref, p, off)
 }
 
-// With at least this many copies, a write does not wait for one holder that has yet to
-// fetch the object.
 // With at least this many copies, a write does not wait for one holder that has yet to
 // fetch the object.
 const minCopiesForLaggingWrite = 3

@@ -167,8 +167,6 @@ func releaseRequest(vdi sheep.VDIID) proto.Header {
 
 // grantedTenure returns the tenure of a writer that has just asked for the lock of vdi. It
 // is zero if the writer has no lock, as in a cluster that does not lock.
-// grantedTenure returns the tenure of a writer that has just asked for the lock of vdi. It
-// is zero if the writer has no lock, as in a cluster that does not lock.
 func grantedTenure(ctx context.Context, do Doer, vdi sheep.VDIID, writer uint64) (sheep.Tenure, error) {
 	owner, err := lockOwner(ctx, do, vdi)
 	if err != nil || !owner.IsValid() {

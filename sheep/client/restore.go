@@ -75,9 +75,6 @@ func (r *Failover) repeatAll(p *endpoint, all [][]bufferedWrite) error {
 // repeat replays the writes to one object, or verifies them if another client may have
 // written since. A refused write is lost, unless the VDI has become a snapshot that has
 // it.
-// repeat replays the writes to one object, or verifies them if another client may have
-// written since. A refused write is lost, unless the VDI has become a snapshot that has
-// it.
 func (r *Failover) repeat(ctx context.Context, p *endpoint, writes []bufferedWrite) error {
 	r.mu.Lock()
 	v := r.kept[writes[0].id.VDI()]

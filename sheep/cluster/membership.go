@@ -192,9 +192,6 @@ func (s *state) allComplete() bool {
 // A contributeMsg tells VDIs that the proposer's store knows. The newest copy of an inode
 // counts. It may come late: a cluster whose newest epoch had few members starts with the
 // inodes that these have.
-// A contributeMsg tells VDIs that the proposer's store knows. The newest copy of an inode
-// counts. It may come late: a cluster whose newest epoch had few members starts with the
-// inodes that these have.
 type contributeMsg struct{ vdis []KnownVDI }
 
 func (contributeMsg) kind() messageKind { return kindContribute }

@@ -68,8 +68,6 @@ type Verifier interface {
 
 	// OwnIntents returns the unverified objects of vdi that this node has written lately. The
 	// write-intent log may have evicted them.
-	// OwnIntents returns the unverified objects of vdi that this node has written lately. The
-	// write-intent log may have evicted them.
 	OwnIntents(vdi sheep.VDIID) []sheep.ObjectID
 
 	// State says what the copy is worth.
@@ -332,7 +330,6 @@ func (r *Replica) Flush(ctx context.Context, e sheep.Epoch, vdi sheep.VDIID) err
 // waits for other nodes.
 const verifyWidth = 8
 
-// verifyIntents verifies the objects of vdi that this node has written lately.
 // verifyIntents verifies the objects of vdi that this node has written lately.
 func (r *Replica) verifyIntents(ctx context.Context, e sheep.Epoch, vdi sheep.VDIID) error {
 	group, ctx := errgroup.WithContext(ctx)

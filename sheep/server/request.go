@@ -76,8 +76,6 @@ func (r *Request) Reply(resp proto.Response, data ...[]byte) {
 
 // AckOnDelivery calls sheep.Acked for err when the client has received the answer. The
 // handler calls it before it answers with err.
-// AckOnDelivery calls sheep.Acked for err when the client has received the answer. The
-// handler calls it before it answers with err.
 func (r *Request) AckOnDelivery(err error) { r.once = r.conn.told.Expect(func() { sheep.Acked(err) }) }
 
 // Drop ends the request, and its connection, without an answer. It takes the
