@@ -20,6 +20,7 @@ const DefaultPort = 10809
 type Address struct {
 	network string // "tcp", "unix" or "systemd"
 	where   string
+	passed  int // number of sockets that systemd has passed
 }
 
 // ParseAddress parses an Address. Without a port it takes the default one.
@@ -31,7 +32,7 @@ func ParseAddress(s string) (Address, error) {
 		if path = strings.TrimPrefix(path, "//"); path == "" || strings.ContainsRune(path, 0) {
 			return Address{}, fmt.Errorf("nbd address %q: no path", s)
 		}
-		return Address{"unix", path}, nil
+		return Address{network: "unix", where: path}, nil
 	}
 	host, port, err := net.SplitHostPort(s)
 	if err != nil {
@@ -44,7 +45,14 @@ func ParseAddress(s string) (Address, error) {
 	} else if port = strconv.FormatUint(n, 10); strings.ContainsAny(host, "/ ") {
 		return Address{}, fmt.Errorf("nbd address %q: bad host", s)
 	}
-	return Address{"tcp", net.JoinHostPort(host, port)}, nil
+	return Address{network: "tcp", where: net.JoinHostPort(host, port)}, nil
+}
+
+// WithActivation returns a for a process to which systemd has passed n sockets, from
+// descriptor 3 on. Only the address "systemd" uses them; Listen refuses it without any.
+func (a Address) WithActivation(n int) Address {
+	a.passed = n
+	return a
 }
 
 func (a Address) String() string {
@@ -91,7 +99,7 @@ func Listen(ctx context.Context, a Address) ([]net.Listener, error) {
 	var err error
 	switch a.network {
 	case "systemd":
-		return activated()
+		return activated(a.passed)
 	case "unix":
 		l, err = listenUnix(ctx, a.where)
 	case "tcp":
@@ -147,10 +155,8 @@ const firstActivated = 3
 
 // activated returns the sockets that systemd has passed to this process. Their
 // descriptors stay open, for a program that starts itself again in its place.
-func activated() ([]net.Listener, error) {
-	pid, _ := strconv.Atoi(os.Getenv("LISTEN_PID"))
-	n, _ := strconv.Atoi(os.Getenv("LISTEN_FDS"))
-	if pid != os.Getpid() || n <= 0 || n > 1024 {
+func activated(n int) ([]net.Listener, error) {
+	if n <= 0 {
 		return nil, errors.New("listen for nbd clients: systemd has passed no sockets (LISTEN_PID, LISTEN_FDS)")
 	}
 	var all []net.Listener

@@ -5,6 +5,8 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strconv"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -106,9 +108,9 @@ func TestPublicListener(t *testing.T) {
 }
 
 func TestActivationNeedsSystemd(t *testing.T) {
-	t.Setenv("LISTEN_PID", "1")
+	t.Setenv("LISTEN_PID", strconv.Itoa(os.Getpid()))
 	t.Setenv("LISTEN_FDS", "1")
-	if _, err := listen(t, "systemd"); err == nil {
-		t.Error("took the sockets of another process")
+	if _, err := listen(t, "systemd"); err == nil || !strings.Contains(err.Error(), "passed no sockets") {
+		t.Errorf("got %v, want a refusal: only the caller reads the environment", err)
 	}
 }

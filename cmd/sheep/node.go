@@ -3,6 +3,8 @@ package main
 import (
 	"context"
 	"net/netip"
+	"os"
+	"strconv"
 
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/node"
@@ -12,6 +14,9 @@ import (
 
 // runNode runs the node that the command line describes, as node.Run does.
 func runNode(ctx context.Context, cfg config, ready func()) error {
+	for i, addr := range cfg.nbd.Addrs {
+		cfg.nbd.Addrs[i] = addr.WithActivation(activatedSockets())
+	}
 	return node.Run(ctx, node.Config{
 		Dir:       cfg.dir,
 		Addr:      netip.AddrPortFrom(cfg.myAddr, cfg.port),
@@ -31,4 +36,17 @@ func runNode(ctx context.Context, cfg config, ready func()) error {
 		Log:       cfg.log,
 		LogLevel:  logLevel{cfg.threshold},
 	}, ready)
+}
+
+// maxActivated bounds LISTEN_FDS.
+const maxActivated = 1024
+
+// activatedSockets returns how many sockets systemd has passed to this process. A child
+// inherits the variables but not the sockets, so LISTEN_PID must match.
+func activatedSockets() int {
+	n, err := strconv.Atoi(os.Getenv("LISTEN_FDS"))
+	if err != nil || n < 0 || n > maxActivated || os.Getenv("LISTEN_PID") != strconv.Itoa(os.Getpid()) {
+		return 0
+	}
+	return n
 }
