@@ -51,6 +51,9 @@ type Config struct {
 	Listen func(ctx context.Context, addr string) (net.Listener, error)
 	Dial   func(ctx context.Context, addr netip.AddrPort) (net.Conn, error)
 
+	// OpenStore opens the store of Dir; nil means store.Open. Run closes the store.
+	OpenStore func(dir string, cfg store.Config) (*store.Store, error)
+
 	Log      *slog.Logger
 	LogLevel server.LogLevel // lets dog read and set the level of Log; may be nil
 }
@@ -58,6 +61,9 @@ type Config struct {
 func (c Config) withDefaults() Config {
 	c.Store.Log = c.Log
 	c.MaxFiles = cmp.Or(c.MaxFiles, 1024)
+	if c.OpenStore == nil {
+		c.OpenStore = store.Open
+	}
 	if c.Listen == nil {
 		c.Listen = server.Listen
 	}

@@ -77,7 +77,7 @@ type node struct {
 // vfs.ErrLocked if another daemon uses the store.
 func Run(ctx context.Context, cfg Config, ready func()) (err error) {
 	cfg = cfg.withDefaults()
-	st, err := store.Open(cfg.Dir, cfg.Store)
+	st, err := cfg.OpenStore(cfg.Dir, cfg.Store)
 	if err != nil {
 		return err
 	}

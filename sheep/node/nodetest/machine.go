@@ -10,6 +10,7 @@ import (
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/node"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/store"
 	"sheepdog/sheep/store/vfs/vfstest"
 )
 
@@ -27,6 +28,7 @@ type Machine struct {
 type run struct {
 	cluster.Driver
 	incarnation sheep.Incarnation // set before the node is ready
+	store       *store.Store      // set before the node is ready
 
 	stop, unplug context.CancelFunc
 	done         chan error // gets the result of node.Run
@@ -46,6 +48,10 @@ func (m *Machine) Start() {
 	r := &run{Driver: c.log.Driver(), stop: stop, unplug: unplug, done: make(chan error, 1)}
 	cfg, self := m.Config, host{plugged, m.Config.Addr}
 	cfg.Store.FS = m.Disk
+	cfg.OpenStore = func(dir string, cfg store.Config) (_ *store.Store, err error) {
+		r.store, err = store.Open(dir, cfg)
+		return r.store, err
+	}
 	cfg.Driver = func(func() bool) (cluster.Driver, error) { return r, nil }
 	cfg.Listen = func(_ context.Context, addr string) (net.Listener, error) { return c.net.listen(self, addr), nil }
 	cfg.Dial = func(ctx context.Context, to netip.AddrPort) (net.Conn, error) { return c.net.dial(ctx, self, to) }
@@ -64,6 +70,10 @@ func (m *Machine) Start() {
 
 // Running reports whether the test has started a node and has not ended it.
 func (m *Machine) Running() bool { return m.run != nil }
+
+// Store returns the store of the running node. The node does not learn of a change that
+// a test makes there, so copies can be made to differ.
+func (m *Machine) Store() *store.Store { return m.run.store }
 
 // Stop ends the node in order, as SIGTERM does. It does nothing if the machine is down.
 func (m *Machine) Stop() {

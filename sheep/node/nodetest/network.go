@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -19,6 +20,7 @@ type network struct {
 	down      chan struct{} // closed after the last node has stopped
 	listeners sync.Map      // netip.AddrPort → *listener
 	stalls    sync.Map      // route → time.Time, until which nothing arrives
+	instant   atomic.Bool   // there is no latency
 }
 
 // A route is one direction between two hosts.
@@ -71,7 +73,10 @@ func (n *network) relay(from host, to netip.AddrPort, src, dst net.Conn) {
 		if err != nil || from.ctx.Err() != nil {
 			return
 		}
-		delay := rand.N(maxLatency)
+		var delay time.Duration
+		if !n.instant.Load() {
+			delay = rand.N(maxLatency)
+		}
 		if until, ok := n.stalls.Load(route{from.addr, to}); ok {
 			delay = max(delay, time.Until(until.(time.Time)))
 		}

@@ -134,3 +134,7 @@ func (c *Cluster) Dial(ctx context.Context, addr string) (*client.Conn, error) {
 func (c *Cluster) Stall(from, to *Machine, d time.Duration) {
 	c.net.stalls.Store(route{from.Config.Addr, to.Config.Addr}, time.Now().Add(d))
 }
+
+// NoLatency ends the random delays of the network. Inside testing/synctest a request
+// then takes no time, so the times that the nodes record are the same in every run.
+func (c *Cluster) NoLatency() { c.net.instant.Store(true) }
