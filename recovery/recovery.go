@@ -50,7 +50,7 @@ type Peers interface {
 type Cluster interface {
 	View() *cluster.View
 	Changed() <-chan struct{}
-	VDI(id sheep.VDIID) (sheep.VDI, bool)
+	Ref(id sheep.ObjectID) (ref sheep.Ref, known bool)
 	VDIs() []sheep.VDI
 	Untold() (copies int) // of VDIs that are not among these; 0 if there are none
 	MarkComplete(ctx context.Context, e sheep.Epoch) error
@@ -266,19 +266,7 @@ func (r *Recoverer) upToDateLocked(id sheep.ObjectID) bool {
 	return r.table.State(id) == copies.UpToDate
 }
 
-// policy returns how id is made redundant. An attribute belongs to a name, not
-// to a VDI, and is as redundant as the cluster's default.
-func (r *Recoverer) policy(id sheep.ObjectID) sheep.Policy {
-	if v, ok := r.cluster.VDI(id.VDI()); ok && id.Kind() != sheep.KindAttr {
-		return v.Policy
-	}
-	s := r.cluster.View().Settings
-	p, err := sheep.PolicyFromWire(s.Copies, s.CopyPolicy)
-	if err != nil {
-		return sheep.Replicated(1)
-	}
-	return p
-}
+func (r *Recoverer) policy(id sheep.ObjectID) sheep.Policy { return r.ref(id, 0).Policy }
 
 // leaveFastPath makes every request consult the table. The caller holds r.mu.
 func (r *Recoverer) leaveFastPath() {

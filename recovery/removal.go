@@ -143,7 +143,7 @@ func (r *Recoverer) drop(ctx context.Context, id sheep.ObjectID, e sheep.Epoch) 
 // forgetVDI tells the cluster that object id was removed by epoch e, if it is the inode
 // of a VDI that the cluster believes to exist.
 func (r *Recoverer) forgetVDI(ctx context.Context, id sheep.ObjectID, e sheep.Epoch) error {
-	if _, known := r.cluster.VDI(id.VDI()); !known || id.Kind() != sheep.KindInode {
+	if _, known := r.cluster.Ref(id); !known || id.Kind() != sheep.KindInode {
 		return nil
 	}
 	return r.cluster.ForgetVDI(ctx, id.VDI(), e)

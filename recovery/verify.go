@@ -321,9 +321,7 @@ func (r *Recoverer) equal(ctx context.Context, from client.Peer, e sheep.Epoch, 
 }
 
 func (r *Recoverer) ref(id sheep.ObjectID, e sheep.Epoch) sheep.Ref {
-	shift := r.cluster.View().Settings.BlockShift
-	if v, ok := r.cluster.VDI(id.VDI()); ok {
-		shift = v.BlockShift
-	}
-	return sheep.Ref{ID: id, Policy: r.policy(id), Size: id.Size(shift), Epoch: e}
+	ref, _ := r.cluster.Ref(id)
+	ref.Epoch = e
+	return ref
 }

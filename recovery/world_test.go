@@ -343,9 +343,9 @@ func (l *life) WaitEpoch(ctx context.Context, e sheep.Epoch) error {
 	}
 }
 
-func (l *life) VDI(id sheep.VDIID) (sheep.VDI, bool) { return disk, id == disk.ID }
-func (l *life) VDIs() []sheep.VDI                    { return []sheep.VDI{disk} }
-func (l *life) Untold() int                          { return 0 }
+func (l *life) Ref(id sheep.ObjectID) (sheep.Ref, bool) { return disk.Ref(id), id.VDI() == disk.ID }
+func (l *life) VDIs() []sheep.VDI                       { return []sheep.VDI{disk} }
+func (l *life) Untold() int                             { return 0 }
 
 func (l *life) ForgetVDI(context.Context, sheep.VDIID, sheep.Epoch) error { return nil }
 

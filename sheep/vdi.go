@@ -15,6 +15,18 @@ type VDI struct {
 	Deleted    bool // its number stays taken; its inode is empty
 }
 
+// Ref returns the policy and size of object id of v. Data, saved VM state and attributes
+// have the VDI's policy. The other objects are always replicated: under an erasure code
+// they have as many copies as the code has strips.
+func (v VDI) Ref(id ObjectID) Ref {
+	ref := Ref{ID: id, Policy: v.Policy, Size: id.Size(v.BlockShift)}
+	switch id.Kind() {
+	case KindInode, KindBTree, KindLedger:
+		ref.Policy = Replicated(uint8(v.Policy.Width()))
+	}
+	return ref
+}
+
 // A Lock is the state of the VDI lock of the wire protocol. It belongs to the
 // gateways that asked, for their clients, and is not the ownership that orders
 // writes.

@@ -28,6 +28,15 @@ type Settings struct {
 	Store      string // name of the store's layout, at most 15 bytes
 }
 
+// Policy returns the cluster's default redundancy: one copy before the format.
+func (s Settings) Policy() sheep.Policy {
+	p, err := sheep.PolicyFromWire(s.Copies, s.CopyPolicy)
+	if err != nil {
+		return sheep.Replicated(1)
+	}
+	return p
+}
+
 // A History is what this node's store remembers of the cluster. The zero value
 // is that of a store that was never formatted.
 type History struct {

@@ -21,6 +21,18 @@ func (c *Cluster) VDI(id sheep.VDIID) (sheep.VDI, bool) {
 	return st.vdi, true
 }
 
+// Ref returns the policy and size of an object. If the table lacks the object's VDI, Ref
+// returns the cluster's defaults, and known is false. An attribute is always known: its
+// id holds the hash of a name, which need not be the number of a VDI.
+func (c *Cluster) Ref(id sheep.ObjectID) (ref sheep.Ref, known bool) {
+	v, ok := c.VDI(id.VDI())
+	if !ok {
+		s := c.View().Settings
+		v = sheep.VDI{Policy: s.Policy(), BlockShift: s.BlockShift}
+	}
+	return v.Ref(id), ok || id.Kind() == sheep.KindAttr
+}
+
 // VDIsNamed returns the VDIs of a name, ascending by number: snapshots,
 // the working VDI, and deleted ones if they have kept their name.
 func (c *Cluster) VDIsNamed(name string) []sheep.VDI {

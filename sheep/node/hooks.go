@@ -76,15 +76,7 @@ func (n *node) Execute(ctx context.Context, t *cluster.Turn) ([]byte, []cluster.
 	return result, effects, err
 }
 
-// defaultPolicy is the redundancy of what belongs to no VDI.
-func (n *node) defaultPolicy() sheep.Policy {
-	s := n.cluster.View().Settings
-	p, err := sheep.PolicyFromWire(s.Copies, s.CopyPolicy)
-	if err != nil {
-		return sheep.Replicated(1)
-	}
-	return p
-}
+func (n *node) defaultPolicy() sheep.Policy { return n.cluster.View().Settings.Policy() }
 
 // announce tells the cluster of a VDI whose inode a client has written itself.
 func (n *node) announce(ctx context.Context, v sheep.VDI) error {

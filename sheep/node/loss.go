@@ -18,11 +18,10 @@ func (n *node) acceptLoss(ctx context.Context, id, from sheep.ObjectID) error {
 	if k := id.Kind(); k != sheep.KindData && k != sheep.KindVMState {
 		return fmt.Errorf("give up object %v: %w: it is metadata", id, sheep.ErrInvalid)
 	}
-	v, ok := n.cluster.VDI(id.VDI())
+	ref, ok := n.cluster.Ref(id)
 	if !ok {
 		return fmt.Errorf("give up object %v: %w", id, sheep.ErrNoVDI)
 	}
-	ref := sheep.Ref{ID: id, Policy: v.Policy, Size: id.Size(v.BlockShift)}
 	why := n.readable(ctx, ref)
 	if why == nil {
 		return fmt.Errorf("give up object %v: %w: it can be read", id, sheep.ErrInvalid)
@@ -39,7 +38,7 @@ func (n *node) acceptLoss(ctx context.Context, id, from sheep.ObjectID) error {
 	if err := n.gateway.Recreate(ctx, ref, &w); err != nil {
 		return err
 	}
-	n.log.Warn("an administrator has accepted the loss of an object, which has been made anew", "oid", id, "vdi", v.ID,
+	n.log.Warn("an administrator has accepted the loss of an object, which has been made anew", "oid", id, "vdi", id.VDI(),
 		"from", from, "err", why)
 	return nil
 }

@@ -70,16 +70,12 @@ func (s scrubbed) Background(ctx context.Context, fn func() error) error {
 	return s.n.replica.Background(ctx, fn)
 }
 
-// Policy knows attributes to belong to names, not to VDIs. What is left of a VDI
-// that nobody knows any more is not compared: there is no telling who should have
-// it.
+// Policy gives one copy to the remains of an unknown VDI. The scrubber then compares
+// nothing, because nobody can tell which nodes should hold them.
 func (s scrubbed) Policy(id sheep.ObjectID) (sheep.Policy, uint32) {
-	v, ok := s.n.cluster.VDI(id.VDI())
-	switch {
-	case id.Kind() == sheep.KindAttr:
-		return s.n.defaultPolicy(), id.Size(s.n.cluster.View().Settings.BlockShift)
-	case !ok:
+	ref, known := s.n.cluster.Ref(id)
+	if !known {
 		return sheep.Replicated(1), 0
 	}
-	return v.Policy, id.Size(v.BlockShift)
+	return ref.Policy, ref.Size
 }

@@ -126,6 +126,7 @@ type LogLevel interface {
 type Table interface {
 	View() *cluster.View
 	VDI(id sheep.VDIID) (sheep.VDI, bool)
+	Ref(id sheep.ObjectID) (ref sheep.Ref, known bool)
 	VDIs() []sheep.VDI // ascending
 	LockOf(id sheep.VDIID) sheep.Lock
 	cluster.Locks

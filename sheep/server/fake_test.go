@@ -459,3 +459,8 @@ func (w *world) start(t testing.TB) string {
 	t.Helper()
 	return startServer(t, w.daemon(), server.Config{})
 }
+
+func (c fakeCluster) Ref(id sheep.ObjectID) (sheep.Ref, bool) {
+	v, ok := c.VDI(id.VDI())
+	return v.Ref(id), ok
+}

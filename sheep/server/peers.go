@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -276,11 +277,8 @@ func (d *Daemon) readPeer(r *Request) {
 		return
 	}
 	b := proto.DecodeObjectBody(r.Header.Body)
-	v, _ := d.Cluster.VDI(b.ID.VDI())
-	ref := sheep.Ref{ID: b.ID, Policy: v.Policy, Size: b.ID.Size(v.BlockShift), Epoch: r.Header.Epoch}
-	if ref.Epoch == 0 {
-		ref.Epoch = d.Epoch()
-	}
+	ref, _ := d.Cluster.Ref(b.ID)
+	ref.Epoch = cmp.Or(r.Header.Epoch, d.Epoch())
 	p := r.Room(int(r.Header.Room()))
 	d.stats.peerRead(len(p))
 	defer d.stats.peerDone()

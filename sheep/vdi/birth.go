@@ -180,7 +180,7 @@ func (b *birth) share(ctx context.Context, at stage) error {
 		if b.child.Hyper {
 			w.Data = proto.BTreeNode{Depth: proto.BTreeLeafDepth}.Append(w.Data)
 		}
-		if err := b.next.Write(ctx, Ref(b.child, sheep.InodeObject(b.child.ID)), &w); err != nil {
+		if err := b.next.Write(ctx, b.child.Ref(sheep.InodeObject(b.child.ID)), &w); err != nil {
 			return as(proto.ErrVDIWrite, err)
 		}
 		if b.base == nil {
@@ -203,7 +203,7 @@ func (b *birth) share(ctx context.Context, at stage) error {
 // the next generation and, for now, the count of the original.
 func (b *birth) copyMap(ctx context.Context) error {
 	buf := make([]byte, pageSlots*proto.GRefSize)
-	base := Ref(*b.base, sheep.InodeObject(b.base.ID))
+	base := (*b.base).Ref(sheep.InodeObject(b.base.ID))
 	err := ReadMap(ctx, b.next, *b.base, 0, proto.MaxMapEntries, func(page MapPage) error {
 		grefs := buf[:page.Len()*proto.GRefSize]
 		if err := b.next.Read(ctx, base, grefs, grefOffset(page.First)); err != nil {
@@ -246,7 +246,7 @@ func (b *birth) countInBase(ctx context.Context, n uint32) error {
 // use has one that is not zero: it has the generation 1 at least.
 func (b *birth) eachReference(ctx context.Context, fn func(first uint32, grefs []byte) error) error {
 	buf := make([]byte, pageSlots*proto.GRefSize)
-	child := Ref(b.child, sheep.InodeObject(b.child.ID))
+	child := b.child.Ref(sheep.InodeObject(b.child.ID))
 	page := func(first uint32) error {
 		if err := b.next.Read(ctx, child, buf, grefOffset(first)); err != nil {
 			return as(proto.ErrVDIWrite, err)
@@ -328,7 +328,7 @@ func (b *birth) undo(ctx context.Context) {
 		err = b.countInBase(ctx, 0)
 	}
 	if err == nil {
-		err = ignoreMissing(b.next.Remove(ctx, Ref(b.child, sheep.InodeObject(b.child.ID))))
+		err = ignoreMissing(b.next.Remove(ctx, b.child.Ref(sheep.InodeObject(b.child.ID))))
 	}
 	if err != nil {
 		b.log.Warn("a VDI that could not be made left its inode behind", "vdi", b.child.ID, "err", err)
@@ -337,7 +337,7 @@ func (b *birth) undo(ctx context.Context) {
 
 // write writes p into the inode of v, durably.
 func write(ctx context.Context, to sheep.Objects, v sheep.VDI, off uint32, p []byte) error {
-	err := to.Write(ctx, Ref(v, sheep.InodeObject(v.ID)), &sheep.Write{Off: off, Data: p, Durable: true})
+	err := to.Write(ctx, v.Ref(sheep.InodeObject(v.ID)), &sheep.Write{Off: off, Data: p, Durable: true})
 	if err != nil {
 		return fmt.Errorf("write inode of VDI %v: %w", v.ID, err)
 	}

@@ -97,7 +97,7 @@ func (o *Operations) recycle(ctx context.Context, v sheep.VDI) ([]Change, error)
 	}
 	var changes []Change
 	for _, m := range family {
-		if err := ignoreMissing(o.next.Remove(ctx, Ref(m, sheep.InodeObject(m.ID)))); err != nil {
+		if err := ignoreMissing(o.next.Remove(ctx, m.Ref(sheep.InodeObject(m.ID)))); err != nil {
 			return nil, err
 		}
 		m.Name, m.Deleted = "", true
@@ -170,7 +170,7 @@ func (d *deletion) clear(ctx context.Context, off, n uint32) error {
 	return nil
 }
 
-func (d *deletion) inode() sheep.Ref { return Ref(d.vdi, sheep.InodeObject(d.vdi.ID)) }
+func (d *deletion) inode() sheep.Ref { return d.vdi.Ref(sheep.InodeObject(d.vdi.ID)) }
 
 // releaseSlots releases what the slots [from, to) of page name: it marks their
 // references, releases the objects and clears the slots, each when the one
@@ -226,7 +226,7 @@ func (d *deletion) removeVMState(ctx context.Context, size uint64) error {
 	known := min(size>>d.vdi.BlockShift+1, maxVMStatePart)
 	missing := uint64(0)
 	for i := uint64(0); i < maxVMStatePart && missing < maxGap; i++ {
-		err := d.next.Remove(ctx, Ref(d.vdi, sheep.VMStateObject(d.vdi.ID, uint32(i))))
+		err := d.next.Remove(ctx, d.vdi.Ref(sheep.VMStateObject(d.vdi.ID, uint32(i))))
 		switch {
 		case err == nil:
 			missing = 0
@@ -284,7 +284,7 @@ func (d *deletion) removeStray(ctx context.Context, end uint32, known map[uint32
 		if known[i] {
 			continue
 		}
-		err := d.next.Remove(ctx, Ref(d.vdi, sheep.BTreeObject(d.vdi.ID, i)))
+		err := d.next.Remove(ctx, d.vdi.Ref(sheep.BTreeObject(d.vdi.ID, i)))
 		switch {
 		case errors.Is(err, sheep.ErrNoObject):
 			missing++

@@ -66,7 +66,7 @@ func (h *head) fail(op string, id sheep.ObjectID, err error) error {
 func (h *head) object(index uint32) sheep.ObjectID { return sheep.DataObject(h.vdi.ID, index) }
 
 // ref returns the reference of the inode.
-func (h *head) ref() sheep.Ref { return Ref(h.vdi, sheep.InodeObject(h.vdi.ID)) }
+func (h *head) ref() sheep.Ref { return h.vdi.Ref(sheep.InodeObject(h.vdi.ID)) }
 
 // version returns the version of the map, and whether it may be kept in memory.
 func (h *head) version() (uint64, bool) {

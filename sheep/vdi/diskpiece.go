@@ -120,7 +120,7 @@ func (d *Disk) readFrom(ctx context.Context, h *head, s piece, p []byte, op *dis
 		return 0, nil
 	}
 	id := sheep.DataObject(owner, s.index)
-	return id, d.host.Read(ctx, Ref(h.vdi, id), p, s.in)
+	return id, d.host.Read(ctx, h.vdi.Ref(id), p, s.in)
 }
 
 // writePiece writes p, or zero zeroes, into the object of s, which it makes if
@@ -168,7 +168,7 @@ func (d *Disk) overwrite(ctx context.Context, h *head, index uint32, op *diskOp)
 	case owner != h.vdi.ID:
 		return false, nil
 	}
-	if err := d.host.Write(ctx, Ref(h.vdi, h.object(index)), &op.write); err != nil {
+	if err := d.host.Write(ctx, h.vdi.Ref(h.object(index)), &op.write); err != nil {
 		return false, err
 	}
 	return true, nil
@@ -187,10 +187,10 @@ func (d *Disk) create(ctx context.Context, h *head, s piece, op *diskOp) (done b
 	}
 	op.write.Create, op.write.Enter = true, true
 	if owner != 0 && s.len < 1<<h.vdi.BlockShift {
-		op.from = Ref(h.vdi, sheep.DataObject(owner, s.index))
+		op.from = h.vdi.Ref(sheep.DataObject(owner, s.index))
 		op.write.From = &op.from
 	}
-	if err := d.host.Write(ctx, Ref(h.vdi, h.object(s.index)), &op.write); err != nil {
+	if err := d.host.Write(ctx, h.vdi.Ref(h.object(s.index)), &op.write); err != nil {
 		return false, err
 	}
 	if h.guarded {
@@ -229,6 +229,6 @@ func (h *head) unmake(ctx context.Context, index uint32, op *diskOp) {
 		op.owner[0] = ownerAt(op.slot[:], 0)
 	}
 	if err == nil && op.owner[0] != h.vdi.ID {
-		_ = h.host.Remove(ctx, Ref(h.vdi, h.object(index)))
+		_ = h.host.Remove(ctx, h.vdi.Ref(h.object(index)))
 	}
 }

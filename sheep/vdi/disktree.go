@@ -21,7 +21,7 @@ const maxInbox = 1024
 // tree of a hyper volume. When it returns, also without entries, there is a gateway
 // that owns the VDI, and what is read follows what that has done.
 func (h *head) enterTree(ctx context.Context, entries []proto.BTreeEntry) error {
-	inbox := Ref(h.vdi, sheep.BTreeObject(h.vdi.ID, proto.BTreeInbox))
+	inbox := h.vdi.Ref(sheep.BTreeObject(h.vdi.ID, proto.BTreeInbox))
 	for {
 		some := entries[:min(len(entries), maxInbox)]
 		leaf := proto.BTreeNode{Depth: proto.BTreeLeafDepth, Entries: some}

@@ -187,7 +187,7 @@ func (g *Guard) Discard(ctx context.Context, id sheep.ObjectID) error {
 	case id.Kind() != sheep.KindData || id.Index() >= proto.MaxMapEntries:
 		return fmt.Errorf("%w: discard object %v", sheep.ErrInvalid, id)
 	}
-	return g.writeInode(ctx, v, Ref(v, sheep.InodeObject(v.ID)), &sheep.Write{
+	return g.writeInode(ctx, v, v.Ref(sheep.InodeObject(v.ID)), &sheep.Write{
 		Off: slotOffset(id.Index()), Data: make([]byte, proto.MapEntrySize), Durable: true,
 	})
 }
@@ -249,10 +249,10 @@ func (g *Guard) resolve(ctx context.Context, id sheep.ObjectID) (sheep.Ref, shee
 	}
 	switch {
 	case ok:
-		return Ref(v, id), v, nil
+		return v.Ref(id), v, nil
 	case id.Kind() == sheep.KindAttr:
 		v = sheep.VDI{ID: id.VDI(), Policy: g.cfg.Attributes()}
-		return Ref(v, id), v, nil
+		return v.Ref(id), v, nil
 	}
 	return sheep.Ref{}, sheep.VDI{}, fmt.Errorf("object %v: %w", id, sheep.ErrNoVDI)
 }

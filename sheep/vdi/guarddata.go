@@ -94,6 +94,6 @@ func (g *Guard) mapped(ctx context.Context, v sheep.VDI, index uint32) (sheep.VD
 		return owner[0], err
 	}
 	var slot [4]byte
-	err := g.next.Read(ctx, Ref(v, sheep.InodeObject(v.ID)), slot[:], slotOffset(index))
+	err := g.next.Read(ctx, v.Ref(sheep.InodeObject(v.ID)), slot[:], slotOffset(index))
 	return ownerAt(slot[:], 0), err
 }

@@ -23,7 +23,7 @@ func (g *Guard) writeInbox(ctx context.Context, v sheep.VDI, w *sheep.Write) err
 	if w.Create || w.From != nil || w.Zero != 0 || w.Off != 0 {
 		return fmt.Errorf("%w: VDI %v has no tree node %v", sheep.ErrInvalid, v.ID, uint32(proto.BTreeInbox))
 	}
-	return g.writeInode(ctx, v, Ref(v, sheep.InodeObject(v.ID)), &sheep.Write{Off: inboxOffset, Data: w.Data, Durable: true})
+	return g.writeInode(ctx, v, v.Ref(sheep.InodeObject(v.ID)), &sheep.Write{Off: inboxOffset, Data: w.Data, Durable: true})
 }
 
 // enterTree enters the entries of a leaf, p, into the tree of v. Those without owner

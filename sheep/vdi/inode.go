@@ -19,24 +19,10 @@ type Reader interface {
 	Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) error
 }
 
-// Ref returns all that the links below need to know of object id of v. Data,
-// saved VM state and attributes have the VDI's policy; the other objects are
-// replicated even if that is an erasure code, in as many copies as it has strips.
-func Ref(v sheep.VDI, id sheep.ObjectID) sheep.Ref {
-	ref := sheep.Ref{ID: id, Policy: v.Policy, Size: id.Size(v.BlockShift)}
-	switch id.Kind() {
-	case sheep.KindInode, sheep.KindBTree, sheep.KindLedger:
-		if v.Policy.Erasure() {
-			ref.Policy = sheep.Replicated(uint8(v.Policy.Width()))
-		}
-	}
-	return ref
-}
-
 // ReadHeader reads the header of the inode of v.
 func ReadHeader(ctx context.Context, from Reader, v sheep.VDI) (proto.InodeHeader, error) {
 	buf := make([]byte, proto.InodeHeaderSize)
-	if err := from.Read(ctx, Ref(v, sheep.InodeObject(v.ID)), buf, 0); err != nil {
+	if err := from.Read(ctx, v.Ref(sheep.InodeObject(v.ID)), buf, 0); err != nil {
 		return proto.InodeHeader{}, fmt.Errorf("read inode of VDI %v: %w", v.ID, err)
 	}
 	return proto.DecodeInodeHeader(buf)
@@ -61,7 +47,7 @@ func ownerAt(slots []byte, i int) sheep.VDIID {
 // ReadMap reads the slots [from, to) of the map of v's inode and calls fn for
 // the parts that have a slot in use, in order, until fn fails.
 func ReadMap(ctx context.Context, r Reader, v sheep.VDI, from, to uint32, fn func(MapPage) error) error {
-	ref := Ref(v, sheep.InodeObject(v.ID))
+	ref := v.Ref(sheep.InodeObject(v.ID))
 	buf := make([]byte, pageSlots*proto.MapEntrySize)
 	for to = min(to, proto.MaxMapEntries); from < to; {
 		n := min(to-from, pageSlots)

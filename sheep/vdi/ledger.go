@@ -48,14 +48,14 @@ func (g *Guard) DecrefOwned(ctx context.Context, ref sheep.Ref, generation, coun
 
 // decref is DecrefOwned while nobody else touches the ledger.
 func (g *Guard) decref(ctx context.Context, below sheep.Objects, v sheep.VDI, id sheep.ObjectID, generation, count uint32) error {
-	ledger := Ref(v, id.Ledger())
+	ledger := v.Ref(id.Ledger())
 	counters := make([]byte, 2*counterSize)
 	err := below.Read(ctx, ledger, counters, generation*counterSize)
 	first := errors.Is(err, sheep.ErrNoObject)
 	if first {
 		// A ledger is made by the first release. Where there is no object
 		// either, this is the echo of a release that was counted.
-		if err = below.Read(ctx, Ref(v, id), make([]byte, 1), 0); errors.Is(err, sheep.ErrNoObject) {
+		if err = below.Read(ctx, v.Ref(id), make([]byte, 1), 0); errors.Is(err, sheep.ErrNoObject) {
 			return nil
 		}
 		counters = make([]byte, (generation+2)*counterSize)
@@ -153,7 +153,7 @@ func writeLedger(ctx context.Context, below sheep.Objects, v sheep.VDI, id sheep
 		addCounter(counters, r.generation, 1)
 		addCounter(counters, r.generation+1, -r.count)
 	}
-	return below.Write(ctx, Ref(v, id.Ledger()), &sheep.Write{Data: counters, Create: true, Durable: true})
+	return below.Write(ctx, v.Ref(id.Ledger()), &sheep.Write{Data: counters, Create: true, Durable: true})
 }
 
 // addCounter adds n to counter i, wrapping as C's arithmetic does.
@@ -170,7 +170,7 @@ func (g *Guard) references(ctx context.Context, r Reader, id sheep.ObjectID) ([]
 		if v.Deleted || v.Hyper {
 			continue
 		}
-		ref := Ref(v, sheep.InodeObject(v.ID))
+		ref := v.Ref(sheep.InodeObject(v.ID))
 		var slot [proto.MapEntrySize]byte
 		err := r.Read(ctx, ref, slot[:], slotOffset(id.Index()))
 		switch {

@@ -159,7 +159,7 @@ func (o *Operations) named(name string) []sheep.VDI {
 
 func (o *Operations) readField(ctx context.Context, v sheep.VDI, off uint32, n int) ([]byte, error) {
 	b := make([]byte, n)
-	if err := o.next.Read(ctx, Ref(v, sheep.InodeObject(v.ID)), b, off); err != nil {
+	if err := o.next.Read(ctx, v.Ref(sheep.InodeObject(v.ID)), b, off); err != nil {
 		return nil, fmt.Errorf("read inode of VDI %v: %w", v.ID, err)
 	}
 	return b, nil

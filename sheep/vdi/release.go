@@ -39,7 +39,7 @@ func (g *Guard) removeUnshared(ctx context.Context, below sheep.Objects, v sheep
 			rest = append(rest, d)
 		}
 	}
-	err := inParallel(mine, removals, func(d drop) error { return ignoreMissing(below.Remove(ctx, Ref(v, d.id()))) })
+	err := inParallel(mine, removals, func(d drop) error { return ignoreMissing(below.Remove(ctx, v.Ref(d.id()))) })
 	if err != nil {
 		g.cfg.Log.Warn("released objects were not removed, they leak", "vdi", v.ID, "err", err)
 	}
@@ -88,7 +88,7 @@ func (g *Guard) removeCounted(ctx context.Context, remover sheep.Objects, v shee
 	if err := ignoreMissing(remover.Remove(ctx, trashed(v, id, g.familyOf(ctx, remover, v)))); err != nil {
 		return err
 	}
-	return ignoreMissing(remover.Remove(ctx, Ref(v, id.Ledger())))
+	return ignoreMissing(remover.Remove(ctx, v.Ref(id.Ledger())))
 }
 
 func ignoreMissing(err error) error {

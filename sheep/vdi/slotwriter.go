@@ -82,7 +82,7 @@ func (sw *slotWriter) write(ctx context.Context, g *Guard, v sheep.VDI) {
 // enterRun enters the objects of those who wait, neighbours unless v is a hyper
 // volume, and tells them.
 func enterRun(ctx context.Context, g *Guard, v sheep.VDI, run []*slotWaiter) {
-	inode := Ref(v, sheep.InodeObject(v.ID))
+	inode := v.Ref(sheep.InodeObject(v.ID))
 	var drops []drop
 	var err error
 	if v.Hyper {

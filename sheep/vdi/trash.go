@@ -32,7 +32,7 @@ func (g *Guard) familyOf(ctx context.Context, r Reader, v sheep.VDI) sheep.Famil
 	defer cancel()
 	root := rootOf(g.table, v)
 	var created [8]byte
-	err := r.Read(ctx, Ref(root, sheep.InodeObject(root.ID)), created[:], createField)
+	err := r.Read(ctx, root.Ref(sheep.InodeObject(root.ID)), created[:], createField)
 	switch {
 	case errors.Is(err, sheep.ErrNoObject):
 		return 0
@@ -58,7 +58,7 @@ func rootOf(t Table, v sheep.VDI) sheep.VDI {
 
 // trashed returns the reference to an object of v that is to go to the trash of family.
 func trashed(v sheep.VDI, id sheep.ObjectID, family sheep.FamilyID) sheep.Ref {
-	ref := Ref(v, id)
+	ref := v.Ref(id)
 	ref.Trash = family
 	return ref
 }

@@ -37,7 +37,7 @@ const rootGuess = 4096
 // root reads the root, all of it by one request.
 func (t Tree) root(ctx context.Context) (treeRoot, error) {
 	const head = proto.MapOffset - btreeField
-	inode := Ref(t.v, sheep.InodeObject(t.v.ID))
+	inode := t.v.Ref(sheep.InodeObject(t.v.ID))
 	for size := rootGuess; ; {
 		b := make([]byte, head+size)
 		if err := t.from.Read(ctx, inode, b, btreeField); err != nil {
@@ -79,7 +79,7 @@ func (t Tree) bad(id sheep.ObjectID, err error) error {
 func (t Tree) leaf(ctx context.Context, id sheep.ObjectID) ([]proto.BTreeEntry, error) {
 	for size := proto.BTreeHeaderSize + leafEntries*proto.BTreeEntrySize; ; {
 		b := make([]byte, min(size, sheep.BTreeSize))
-		if err := t.from.Read(ctx, Ref(t.v, id), b, 0); err != nil {
+		if err := t.from.Read(ctx, t.v.Ref(id), b, 0); err != nil {
 			return nil, fmt.Errorf("read tree of VDI %v: %w", t.v.ID, err)
 		}
 		h, err := proto.DecodeBTreeHeader(b)

@@ -173,7 +173,7 @@ func (w *treeWriter) compact(ctx context.Context) error {
 
 // make makes a leaf.
 func (w *treeWriter) make(ctx context.Context, id sheep.ObjectID, entries []proto.BTreeEntry) error {
-	return w.links.Write(ctx, Ref(w.v, id), &sheep.Write{
+	return w.links.Write(ctx, w.v.Ref(id), &sheep.Write{
 		Data:   proto.BTreeNode{Depth: proto.BTreeLeafDepth, Entries: entries}.Append(nil),
 		Create: true, Durable: true,
 	})
@@ -193,7 +193,7 @@ func (w *treeWriter) allot(ctx context.Context, n uint32) (uint32, error) {
 		return first, nil
 	}
 	counter := binary.LittleEndian.AppendUint32(nil, first+n)
-	err := w.links.Write(ctx, Ref(w.v, sheep.InodeObject(w.v.ID)), &sheep.Write{Off: btreeField, Data: counter, Durable: true})
+	err := w.links.Write(ctx, w.v.Ref(sheep.InodeObject(w.v.ID)), &sheep.Write{Off: btreeField, Data: counter, Durable: true})
 	if err == nil {
 		w.root.counter = first + n
 	}

@@ -284,5 +284,5 @@ func (w *treeWriter) put(ctx context.Context, id sheep.ObjectID, off uint32, p [
 	if id.Kind() == sheep.KindInode {
 		off += proto.MapOffset
 	}
-	return w.links.Write(ctx, Ref(w.v, id), &sheep.Write{Off: off, Data: p, Durable: true, After: after})
+	return w.links.Write(ctx, w.v.Ref(id), &sheep.Write{Off: off, Data: p, Durable: true, After: after})
 }

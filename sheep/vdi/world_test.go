@@ -359,7 +359,7 @@ func (w *world) check(ref sheep.Ref) {
 	if !ok {
 		return
 	}
-	if want := vdi.Ref(v, ref.ID); ref.Policy != want.Policy || ref.Size != want.Size {
+	if want := v.Ref(ref.ID); ref.Policy != want.Policy || ref.Size != want.Size {
 		w.t.Errorf("reference %+v, want %+v", ref, want)
 	}
 }
