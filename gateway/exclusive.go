@@ -27,7 +27,7 @@ func (g *Gateway) Exclusive(ctx context.Context, id sheep.ObjectID, fn func(ctx 
 
 // ForwardWrite sends a write that Exclusive refused to the owner.
 func (g *Gateway) ForwardWrite(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
-	return g.forwardOnce(ctx, ref.ID.VDI(), transient, func(owner sheep.Node) error { return g.owners.Write(ctx, owner, ref, w) })
+	return g.forwardOnce(ctx, ref.ID.VDI(), sheep.NextOwner.MayCure, func(owner sheep.Node) error { return g.owners.Write(ctx, owner, ref, w) })
 }
 
 // ForwardDecref sends a dereference that Exclusive refused to the owner. It

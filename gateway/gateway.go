@@ -160,7 +160,7 @@ func (g *Gateway) read(ctx context.Context, ref sheep.Ref, p []byte, off uint32,
 				inflight.Of(ctx).AsksOwner(a.remote)
 				err = g.owners.Read(ctx, a.remote, ref, p, off)
 			}
-			if transient(err) {
+			if sheep.NextOwner.MayCure(err) {
 				if err = d.waitChange(ctx, g, a.changed); err == nil {
 					continue
 				}
@@ -217,7 +217,7 @@ func (g *Gateway) Flush(ctx context.Context, vdi sheep.VDIID) error {
 			d.release(a)
 		case a.remote.Addr.IsValid():
 			inflight.Of(ctx).AsksOwner(a.remote)
-			if err = g.owners.Flush(ctx, a.remote, vdi); transient(err) {
+			if err = g.owners.Flush(ctx, a.remote, vdi); sheep.NextOwner.MayCure(err) {
 				if err = d.waitChange(ctx, g, a.changed); err == nil {
 					continue
 				}
@@ -257,7 +257,7 @@ func (g *Gateway) asOwner(ctx context.Context, vdi sheep.VDIID,
 		if remote == nil {
 			return &sheep.NotOwnerError{VDI: vdi, Owner: a.remote}
 		}
-		if err := g.forward(ctx, d, a.remote, remote); !transient(err) {
+		if err := g.forward(ctx, d, a.remote, remote); !sheep.NextOwner.MayCure(err) {
 			return err
 		}
 		if err := d.waitChange(sheep.Caller(ctx), g, a.changed); err != nil {
@@ -370,12 +370,4 @@ func (g *Gateway) flush(ctx context.Context, d *disk) error {
 		settle() // the owner knows that nothing was lost
 	}
 	return err
-}
-
-// transient reports whether another try, with whoever owns the VDI by then, may
-// succeed after an owner has answered with err.
-func transient(err error) bool {
-	_, stale := errors.AsType[*sheep.StaleEpochError](err)
-	return stale || sheep.IsAny(err, sheep.ErrNotOwner, sheep.ErrStaleOwner,
-		sheep.ErrNetwork, sheep.ErrWaitForJoin, sheep.ErrShutdown, sheep.ErrKilled, sheep.ErrCluster)
 }

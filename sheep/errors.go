@@ -23,6 +23,7 @@ var (
 	ErrFullVDI       = errors.New("maximum number of VDIs reached")
 	ErrWaitForFormat = errors.New("waiting for cluster to be formatted")
 	ErrWaitForJoin   = errors.New("waiting for other nodes to join cluster")
+	ErrStartup       = errors.New("system is still booting")
 	ErrShutdown      = errors.New("system is shutting down")
 	ErrKilled        = errors.New("node is killed")
 	ErrNetwork       = errors.New("network error between sheep")
@@ -54,6 +55,12 @@ type StaleEpochError struct {
 func (e *StaleEpochError) Error() string {
 	return fmt.Sprintf("request has epoch %d, this node is at %d", e.Sent, e.Current)
 }
+
+// errStaleEpoch stands for every StaleEpochError in the table of retries.
+var errStaleEpoch = errors.New("stale epoch")
+
+// Is makes the table of retries match e.
+func (e *StaleEpochError) Is(target error) bool { return target == errStaleEpoch }
 
 // A LostWritesError says that deferred writes to a VDI were lost. It matches
 // ErrLostWrites. Flushes fail because of them until Acked has been called.

@@ -106,7 +106,7 @@ func (f *Fanout) writeAll(ctx context.Context, v *nodes, ref sheep.Ref, w *sheep
 	}
 	ref.OnStale = sheep.StaleReject
 	n, err := f.send(ctx, v, ref, w, holders)
-	if n == len(holders) || curable(err) {
+	if n == len(holders) || sheep.NextEpoch.MayCure(err) {
 		return holders, err
 	}
 	took, ref.OnStale = holders, sheep.StaleSync
@@ -152,7 +152,7 @@ func (f *Fanout) send(ctx context.Context, v *nodes, ref sheep.Ref, w *sheep.Wri
 	}
 	n, lost := arrange(holders, stale, missing)
 	switch {
-	case lost == 0 || curable(err):
+	case lost == 0 || sheep.NextEpoch.MayCure(err):
 		return n, err
 	case lost == len(holders):
 		return lost, worse(err, fmt.Errorf("write object %v: %w", ref.ID, sheep.ErrNoObject))

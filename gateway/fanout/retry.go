@@ -34,7 +34,7 @@ func (f *Fanout) retry(ctx context.Context, op string, id sheep.ObjectID, try fu
 		case errors.Is(err, sheep.ErrShutdown), errors.Is(err, sheep.ErrKilled):
 			return fmt.Errorf("%s object %v: %w", op, id, err) // this node ends: nothing will cure that
 		}
-		if err == nil || !curable(err) {
+		if !sheep.NextEpoch.MayCure(err) {
 			return err
 		}
 		if f.cluster.View() != v.View {
@@ -60,13 +60,6 @@ func (f *Fanout) retry(ctx context.Context, op string, id sheep.ObjectID, try fu
 	}
 }
 
-// curable reports whether err may go away with another epoch or connection.
-func curable(err error) bool {
-	_, stale := errors.AsType[*sheep.StaleEpochError](err)
-	return stale || sheep.IsAny(err, sheep.ErrStaleCopy, sheep.ErrAgain,
-		sheep.ErrNetwork, sheep.ErrWaitForJoin, sheep.ErrWaitForFormat, sheep.ErrKilled, sheep.ErrShutdown)
-}
-
 // worse returns the error that decides, the first of equals. That the ownership
 // has moved on is final. Otherwise an error that another try may cure comes
 // before one that waiting cannot: so a request ends in an error only when every
@@ -85,7 +78,7 @@ func weight(err error) int {
 		return 0
 	case errors.Is(err, sheep.ErrStaleOwner):
 		return 3
-	case curable(err):
+	case sheep.NextEpoch.MayCure(err):
 		return 2
 	}
 	return 1

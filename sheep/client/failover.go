@@ -222,7 +222,7 @@ func (r *Failover) do(ctx context.Context, c change, h proto.Header, payload, in
 		resp, data, err := p.conn.Do(ctx, h, payload, into)
 		p.done()
 		switch {
-		case err == nil && !elsewhere(resp.Result):
+		case err == nil && !sheep.OtherGateway.MayCure(resp.Result.Err()):
 			if err, again := r.answered(ctx, p, c, resp.Result); !again {
 				return resp, data, err
 			}
@@ -244,28 +244,6 @@ func (r *Failover) do(ctx context.Context, c change, h proto.Header, payload, in
 		}
 		r.await(ctx, p)
 	}
-}
-
-// repeatable reports whether a request may be sent again when its outcome is
-// unknown.
-func repeatable(op proto.Opcode) bool {
-	switch op {
-	case proto.OpReadObj, proto.OpGetVDIInfo, proto.OpReadVDIs, proto.OpReadDelVDIs, proto.OpGetVDICopies,
-		proto.OpGetNodeList, proto.OpStatCluster, proto.OpClusterInfo,
-		proto.OpWriteObj, proto.OpCreateAndWriteObj, proto.OpRemoveObj, proto.OpFlushVDI, proto.OpReleaseVDI:
-		return true
-	}
-	return false
-}
-
-// elsewhere reports whether a result says that the sheep does nothing for anybody
-// now, while another one may.
-func elsewhere(result proto.Result) bool {
-	switch result {
-	case proto.ResultShutdown, proto.ResultKilled, proto.ResultStartup, proto.ResultWaitForJoin:
-		return true
-	}
-	return false
 }
 
 // endpoint returns the sheep that requests go to, and waits for one if there is none.

@@ -134,7 +134,7 @@ func (r *Failover) list(p *endpoint) error {
 		return err
 	case err != nil:
 		return err
-	case elsewhere(resp.Result):
+	case sheep.OtherGateway.MayCure(resp.Result.Err()):
 		r.avoid(p, resp.Result.Err())
 		return resp.Result.Err()
 	case resp.Result != proto.ResultSuccess:

@@ -87,7 +87,7 @@ func (c *change) refused() error {
 
 // prepare notes what has to be known before a request is sent.
 func (r *Failover) prepare(l *Lock, h proto.Header, payload []byte) change {
-	c := change{op: h.Op, repeat: repeatable(h.Op), lock: l}
+	c := change{op: h.Op, repeat: h.Op.Repeatable(), lock: l}
 	switch h.Op {
 	case proto.OpWriteObj, proto.OpCreateAndWriteObj, proto.OpRemoveObj, proto.OpFlushVDI:
 	default:

@@ -94,7 +94,7 @@ func (r *Failover) repeat(ctx context.Context, p *endpoint, writes []bufferedWri
 		switch {
 		case err != nil:
 			return err
-		case elsewhere(resp.Result):
+		case sheep.OtherGateway.MayCure(resp.Result.Err()):
 			return resp.Result.Err()
 		case resp.Result == proto.ResultReadOnly:
 			if err := r.verify(ctx, p, writes); err != nil {
@@ -124,7 +124,7 @@ func (r *Failover) verify(ctx context.Context, p *endpoint, writes []bufferedWri
 	for ; from < to; from += maxTransfer {
 		switch err := r.compare(ctx, p, extent{writes[0].id, from, min(to, from+maxTransfer)}, writes); {
 		case err == nil:
-		case p.conn.Err() != nil, ctx.Err() != nil, errors.Is(err, context.DeadlineExceeded), elsewhere(proto.ResultOf(err)):
+		case p.conn.Err() != nil, ctx.Err() != nil, errors.Is(err, context.DeadlineExceeded), sheep.OtherGateway.MayCure(err):
 			return err
 		default:
 			r.refused(writes[0], err)

@@ -297,6 +297,18 @@ func (o Opcode) Force() bool { return ops[o].force }
 // answer is ResultInvalid.
 func (o Opcode) NeedsData() bool { return ops[o].data }
 
+// Repeatable reports whether a request may be sent again when its outcome is
+// unknown.
+func (o Opcode) Repeatable() bool {
+	switch o {
+	case OpReadObj, OpGetVDIInfo, OpReadVDIs, OpReadDelVDIs, OpGetVDICopies,
+		OpGetNodeList, OpStatCluster, OpClusterInfo,
+		OpWriteObj, OpCreateAndWriteObj, OpRemoveObj, OpFlushVDI, OpReleaseVDI:
+		return true
+	}
+	return false
+}
+
 // Version returns the version that a request with opcode o states.
 func (o Opcode) Version() uint8 {
 	switch {

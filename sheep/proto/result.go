@@ -86,7 +86,6 @@ var (
 	ErrVDIWrite       = errors.New("failed to write to requested VDI")
 	ErrBaseVDIRead    = errors.New("failed to read from base VDI")
 	ErrBaseVDIWrite   = errors.New("failed to write to base VDI")
-	ErrStartup        = errors.New("system is still booting")
 	ErrVDINotLocked   = errors.New("VDI is not locked")
 	ErrJoinFailed     = errors.New("node has failed to join cluster")
 	ErrOldEpoch       = errors.New("request has an old epoch")
@@ -138,7 +137,7 @@ var results = [...]struct {
 	{ResultBaseVDIRead, ErrBaseVDIRead, "Failed to read from base VDI"},
 	{ResultBaseVDIWrite, ErrBaseVDIWrite, "Failed to write to base VDI"},
 	{ResultNoTag, sheep.ErrNoTag, "Failed to find requested tag"},
-	{ResultStartup, ErrStartup, "System is still booting"},
+	{ResultStartup, sheep.ErrStartup, "System is still booting"},
 	{ResultVDINotLocked, ErrVDINotLocked, "VDI is not locked"},
 	{ResultShutdown, sheep.ErrShutdown, "System is shutting down"},
 	{ResultNoMemory, sheep.ErrNoMemory, "Out of memory on server"},

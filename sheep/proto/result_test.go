@@ -17,7 +17,7 @@ var sentinels = map[proto.Result]error{
 	0x01: proto.ErrUnknown, 0x02: sheep.ErrNoObject, 0x03: sheep.ErrIO, 0x04: sheep.ErrVDIExists,
 	0x05: sheep.ErrInvalid, 0x06: sheep.ErrSystem, 0x07: sheep.ErrVDILocked, 0x08: sheep.ErrNoVDI,
 	0x09: proto.ErrNoBaseVDI, 0x0A: proto.ErrVDIRead, 0x0B: proto.ErrVDIWrite, 0x0C: proto.ErrBaseVDIRead,
-	0x0D: proto.ErrBaseVDIWrite, 0x0E: sheep.ErrNoTag, 0x0F: proto.ErrStartup, 0x10: proto.ErrVDINotLocked,
+	0x0D: proto.ErrBaseVDIWrite, 0x0E: sheep.ErrNoTag, 0x0F: sheep.ErrStartup, 0x10: proto.ErrVDINotLocked,
 	0x11: sheep.ErrShutdown, 0x12: sheep.ErrNoMemory, 0x13: sheep.ErrFullVDI, 0x14: sheep.ErrVersion,
 	0x15: sheep.ErrNoSpace, 0x16: sheep.ErrWaitForFormat, 0x17: sheep.ErrWaitForJoin, 0x18: proto.ErrJoinFailed,
 	0x19: sheep.ErrHalt, 0x1A: sheep.ErrReadOnly, 0x1D: sheep.ErrInvalidated,
