@@ -318,7 +318,7 @@ func (g *Gateway) remove(ctx context.Context, d *disk, gen sheep.Generation, ref
 
 // copyOnWrite creates the object from the bytes of another and the write.
 func (g *Gateway) copyOnWrite(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
-	merged := sheep.Write{Data: w.Data, Create: true, Durable: w.Durable, After: w.After}
+	merged := sheep.Write{Data: w.Data, Create: true, Durable: w.Durable}
 	if w.Off != 0 || w.Len() != ref.Size {
 		merged.Data = make([]byte, ref.Size)
 		if err := g.Read(ctx, *w.From, merged.Data, 0); err != nil {

@@ -67,10 +67,6 @@ type Write struct {
 	// it is answered. Creation is always durable, and so is any write to
 	// metadata (ObjectID.Metadata).
 	Durable bool
-
-	// After lists the objects that this write makes reachable. They must be
-	// durable before it is.
-	After []ObjectID
 }
 
 // Len returns the number of bytes that w covers.

@@ -43,7 +43,7 @@ func (d Tracker) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) error
 
 func cloneWrite(w *sheep.Write) *sheep.Write {
 	own := *w
-	own.Data, own.After = slices.Clone(w.Data), slices.Clone(w.After)
+	own.Data = slices.Clone(w.Data)
 	if w.From != nil {
 		own.From = new(*w.From)
 	}

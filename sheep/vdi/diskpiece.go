@@ -213,7 +213,7 @@ func (h *head) enter(ctx context.Context, index uint32) error {
 	}
 	return h.host.Write(ctx, h.ref(), &sheep.Write{
 		Off: slotOffset(index), Data: binary.LittleEndian.AppendUint32(nil, uint32(h.vdi.ID)),
-		Durable: true, After: []sheep.ObjectID{h.object(index)},
+		Durable: true,
 	})
 }
 

@@ -205,9 +205,6 @@ func changeSlots(ctx context.Context, below sheep.Objects, ref sheep.Ref, first 
 		if now >= sheep.MaxVDIs {
 			return nil, fmt.Errorf("%w: %#x in the map is not a VDI", sheep.ErrInvalid, uint32(now))
 		}
-		if now != 0 {
-			w.After = append(w.After, sheep.DataObject(now, index))
-		}
 		if was != 0 {
 			drops = append(drops, drop{owner: was, index: index, ref: grefAt(grefs, i)})
 		}

@@ -30,8 +30,7 @@ func (w *treeWriter) deepen(ctx context.Context) error {
 		}
 		root.Children = append(root.Children, c)
 	}
-	after := []sheep.ObjectID{root.Children[0].ID, root.Children[1].ID}
-	if err := w.put(ctx, sheep.InodeObject(w.v.ID), 0, root.Append(nil), after); err != nil {
+	if err := w.put(ctx, sheep.InodeObject(w.v.ID), 0, root.Append(nil)); err != nil {
 		return err
 	}
 	w.root.BTreeNode = root
@@ -71,7 +70,7 @@ func (w *treeWriter) cut(n, pos int) int {
 
 // shorten leaves the first n entries in a leaf.
 func (w *treeWriter) shorten(ctx context.Context, id sheep.ObjectID, n int) error {
-	return w.put(ctx, id, 0, proto.BTreeHeader{Depth: proto.BTreeLeafDepth, Entries: uint32(n)}.Append(nil), nil)
+	return w.put(ctx, id, 0, proto.BTreeHeader{Depth: proto.BTreeLeafDepth, Entries: uint32(n)}.Append(nil))
 }
 
 // grow makes a leaf of entries that reaches to last, and names it in the root behind
@@ -98,9 +97,9 @@ func (w *treeWriter) grow(ctx context.Context, at int, entries []proto.BTreeEntr
 	now.Children = append(append(append(now.Children, w.root.Children[:from]...), changed...), w.root.Children[p:]...)
 	inode := sheep.InodeObject(w.v.ID)
 	if b := now.Append(nil); len(b) <= w.shape.atomic {
-		err = w.put(ctx, inode, 0, b, []sheep.ObjectID{c.ID})
+		err = w.put(ctx, inode, 0, b)
 	} else {
-		err = w.insert(ctx, inode, w.root.BTreeNode, p, from, proto.BTreeNode{Depth: proto.BTreeRootDepth, Children: changed}, []sheep.ObjectID{c.ID})
+		err = w.insert(ctx, inode, w.root.BTreeNode, p, from, proto.BTreeNode{Depth: proto.BTreeRootDepth, Children: changed})
 	}
 	if err == nil {
 		w.root.BTreeNode = now
@@ -110,7 +109,7 @@ func (w *treeWriter) grow(ctx context.Context, at int, entries []proto.BTreeEntr
 
 // insert inserts an element at position p of a node that is too large to be written
 // at once: changed replaces the elements [from, p) and then has the new one.
-func (w *treeWriter) insert(ctx context.Context, id sheep.ObjectID, old proto.BTreeNode, p, from int, changed proto.BTreeNode, after []sheep.ObjectID) error {
+func (w *treeWriter) insert(ctx context.Context, id sheep.ObjectID, old proto.BTreeNode, p, from int, changed proto.BTreeNode) error {
 	size := proto.BTreeEntrySize
 	if old.Depth == proto.BTreeRootDepth {
 		size = proto.BTreeChildSize
@@ -118,7 +117,7 @@ func (w *treeWriter) insert(ctx context.Context, id sheep.ObjectID, old proto.BT
 	elements := old.Append(nil)[proto.BTreeHeaderSize:]
 	n := len(elements) / size
 	put := func(at int, b []byte) error {
-		return w.put(ctx, id, uint32(proto.BTreeHeaderSize+at*size), b, after)
+		return w.put(ctx, id, uint32(proto.BTreeHeaderSize+at*size), b)
 	}
 	replacement := changed.Append(nil)[proto.BTreeHeaderSize:]
 	plain := p == n && from == p // nothing to move or to change
@@ -129,7 +128,7 @@ func (w *treeWriter) insert(ctx context.Context, id sheep.ObjectID, old proto.BT
 	if err := put(n, end); err != nil { // beyond the end, nobody sees it yet
 		return err
 	}
-	if err := w.put(ctx, id, 0, proto.BTreeHeader{Depth: old.Depth, Entries: uint32(n + 1)}.Append(nil), after); err != nil || plain {
+	if err := w.put(ctx, id, 0, proto.BTreeHeader{Depth: old.Depth, Entries: uint32(n + 1)}.Append(nil)); err != nil || plain {
 		return err
 	}
 	for to := n; to > p+1; { // what is at [p, n-1) goes to [p+1, n)
@@ -162,13 +161,13 @@ func (w *treeWriter) compact(ctx context.Context) error {
 	const size = proto.BTreeChildSize
 	for n := len(children) - 1; p < n; {
 		to := min(n, p+w.shape.atomic/size)
-		if err := w.put(ctx, inode, uint32(proto.BTreeHeaderSize+p*size), elements[(p+1)*size:(to+1)*size], nil); err != nil {
+		if err := w.put(ctx, inode, uint32(proto.BTreeHeaderSize+p*size), elements[(p+1)*size:(to+1)*size]); err != nil {
 			return err
 		}
 		p = to
 	}
 	w.root.Children = now
-	return w.put(ctx, inode, 0, proto.BTreeHeader{Depth: proto.BTreeRootDepth, Entries: uint32(len(now))}.Append(nil), nil)
+	return w.put(ctx, inode, 0, proto.BTreeHeader{Depth: proto.BTreeRootDepth, Entries: uint32(len(now))}.Append(nil))
 }
 
 // make makes a leaf.

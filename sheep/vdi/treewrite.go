@@ -169,7 +169,7 @@ func (w *treeWriter) extend(ctx context.Context, updates []proto.BTreeEntry) (in
 	child := &w.root.Children[at]
 	child.Last = some[len(some)-1].Index
 	raised := binary.LittleEndian.AppendUint32(nil, child.Last)
-	err := w.put(ctx, sheep.InodeObject(w.v.ID), proto.BTreeHeaderSize+uint32(at)*proto.BTreeChildSize, raised, nil)
+	err := w.put(ctx, sheep.InodeObject(w.v.ID), proto.BTreeHeaderSize+uint32(at)*proto.BTreeChildSize, raised)
 	if err != nil {
 		return 0, err
 	}
@@ -197,10 +197,10 @@ func (w *treeWriter) enter(ctx context.Context, id sheep.ObjectID, entries, upda
 		p := position(entries, uint64(updates[0].Index))
 		old := proto.BTreeNode{Depth: proto.BTreeLeafDepth, Entries: entries}
 		now = slices.Insert(slices.Clone(entries), p, updates[0])
-		err = w.insert(ctx, id, old, p, p, proto.BTreeNode{Depth: proto.BTreeLeafDepth, Entries: updates[:1]}, dataOf(updates))
+		err = w.insert(ctx, id, old, p, p, proto.BTreeNode{Depth: proto.BTreeLeafDepth, Entries: updates[:1]})
 	} else {
 		node := proto.BTreeNode{Depth: proto.BTreeLeafDepth, Entries: now}
-		err = w.put(ctx, id, 0, node.Append(nil), dataOf(updates))
+		err = w.put(ctx, id, 0, node.Append(nil))
 	}
 	if err != nil {
 		return 0, entries, err
@@ -225,7 +225,7 @@ func (w *treeWriter) replace(ctx context.Context, id sheep.ObjectID, entries, up
 	for at := from; at < to; {
 		n := min(to-at, w.shape.atomic/proto.BTreeEntrySize)
 		b := proto.BTreeNode{Depth: proto.BTreeLeafDepth, Entries: now[at : at+n]}.Append(nil)[proto.BTreeHeaderSize:]
-		if err := w.put(ctx, id, proto.BTreeHeaderSize+uint32(at)*proto.BTreeEntrySize, b, dataOf(updates)); err != nil {
+		if err := w.put(ctx, id, proto.BTreeHeaderSize+uint32(at)*proto.BTreeEntrySize, b); err != nil {
 			return entries, err
 		}
 		at += n
@@ -266,23 +266,12 @@ func once(entries []proto.BTreeEntry) []proto.BTreeEntry {
 	return slices.CompactFunc(entries, func(a, b proto.BTreeEntry) bool { return a.Index == b.Index })
 }
 
-// dataOf returns the data objects that updates name.
-func dataOf(updates []proto.BTreeEntry) []sheep.ObjectID {
-	var ids []sheep.ObjectID
-	for _, u := range updates {
-		if u.VDI != 0 {
-			ids = append(ids, sheep.DataObject(u.VDI, u.Index))
-		}
-	}
-	return ids
-}
-
 func nodeSize(entries int) int { return proto.BTreeHeaderSize + entries*proto.BTreeEntrySize }
 
 // put writes p at offset off of a node, durably.
-func (w *treeWriter) put(ctx context.Context, id sheep.ObjectID, off uint32, p []byte, after []sheep.ObjectID) error {
+func (w *treeWriter) put(ctx context.Context, id sheep.ObjectID, off uint32, p []byte) error {
 	if id.Kind() == sheep.KindInode {
 		off += proto.MapOffset
 	}
-	return w.links.Write(ctx, w.v.Ref(id), &sheep.Write{Off: off, Data: p, Durable: true, After: after})
+	return w.links.Write(ctx, w.v.Ref(id), &sheep.Write{Off: off, Data: p, Durable: true})
 }

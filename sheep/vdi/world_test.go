@@ -316,7 +316,7 @@ func (w *world) apply(ref sheep.Ref, wr *sheep.Write) error {
 		}
 		w.objects[ref.ID] = o
 	}
-	for _, id := range wr.After {
+	for _, id := range w.referenced(ref.ID, wr) {
 		if _, ok := w.objects[id]; !ok {
 			w.t.Errorf("write to %v makes %v reachable, which does not exist", ref.ID, id)
 		}
@@ -327,6 +327,34 @@ func (w *world) apply(ref sheep.Ref, wr *sheep.Write) error {
 	}
 	o.write(wr.Data, wr.Off)
 	return nil
+}
+
+// referenced returns the objects that wr newly enters into a map, or names in a whole
+// node of a tree. They must exist before the write.
+func (w *world) referenced(id sheep.ObjectID, wr *sheep.Write) (ids []sheep.ObjectID) {
+	v, known := w.table[id.VDI()]
+	inMap := known && id.Kind() == sheep.KindInode && wr.Off >= proto.MapOffset && wr.Off < proto.MapEnd
+	switch {
+	case inMap && !v.Hyper:
+		old := make([]byte, len(wr.Data))
+		w.objects[id].read(old, wr.Off)
+		for at := uint32(0); at < uint32(len(old)); at += proto.MapEntrySize {
+			if owner := binary.LittleEndian.Uint32(wr.Data[at:]); owner != 0 && owner != binary.LittleEndian.Uint32(old[at:]) {
+				ids = append(ids, sheep.DataObject(sheep.VDIID(owner), (wr.Off+at-proto.MapOffset)/proto.MapEntrySize))
+			}
+		}
+	case inMap, id.Kind() == sheep.KindBTree && !wr.Create:
+		node, _ := proto.DecodeBTreeNode(wr.Data) // a part of a node names nothing
+		for _, c := range node.Children {
+			ids = append(ids, c.ID)
+		}
+		for _, e := range node.Entries {
+			if e.VDI != 0 {
+				ids = append(ids, sheep.DataObject(e.VDI, e.Index))
+			}
+		}
+	}
+	return ids
 }
 
 func (g *gateway) Remove(ctx context.Context, ref sheep.Ref) error {
