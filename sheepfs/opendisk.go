@@ -8,6 +8,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/client"
+	"sheepdog/sheep/inode"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/vdi"
 )
@@ -67,7 +68,7 @@ func (d *openDisk) sizeNow(ctx context.Context) (uint64, error) {
 	if d.ReadOnly() {
 		return d.Size(), nil
 	}
-	h, err := vdi.ReadHeader(ctx, d.host, d.VDI())
+	h, err := inode.ReadHeader(ctx, d.host, d.VDI())
 	if err != nil && !errors.Is(err, sheep.ErrNoObject) {
 		return 0, err
 	}

@@ -15,6 +15,7 @@ import (
 	"sheepdog/nbd"
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/inode"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/size"
 	"sheepdog/sheep/vdi"
@@ -44,7 +45,7 @@ func (e *exports) List(ctx context.Context) ([]nbd.Export, error) {
 	}
 	var list []nbd.Export
 	for _, v := range e.visible() {
-		h, err := vdi.ReadHeader(ctx, e.host, v)
+		h, err := inode.ReadHeader(ctx, e.host, v)
 		if errors.Is(err, sheep.ErrNoObject) || err == nil && h.Name == "" {
 			continue // deleted meanwhile
 		}
@@ -107,7 +108,7 @@ func (e *exports) Stat(ctx context.Context, name string) (nbd.Info, error) {
 	if err != nil {
 		return nbd.Info{}, err
 	}
-	h, err := vdi.ReadHeader(ctx, e.host, sel.vdi)
+	h, err := inode.ReadHeader(ctx, e.host, sel.vdi)
 	if err != nil {
 		return nbd.Info{}, withErrno(err)
 	}

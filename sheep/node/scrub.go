@@ -6,10 +6,10 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/client"
+	"sheepdog/sheep/inode"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/scrub"
 	"sheepdog/sheep/server"
-	"sheepdog/sheep/vdi"
 )
 
 // newScrub makes the scrubber of this node, whose requests d serves.
@@ -37,13 +37,13 @@ func (s scrubbed) CopyOf(ctx context.Context, id sheep.ObjectID) (proto.CopyRepo
 }
 
 // Named reads the map through the gateway, as clients do.
-func (s scrubbed) Named(ctx context.Context, inode sheep.ObjectID) (named []sheep.ObjectID, err error) {
-	v, ok := s.n.cluster.VDI(inode.VDI())
+func (s scrubbed) Named(ctx context.Context, id sheep.ObjectID) (named []sheep.ObjectID, err error) {
+	v, ok := s.n.cluster.VDI(id.VDI())
 	if !ok || v.Deleted {
 		return nil, nil
 	}
 	if v.Hyper {
-		for e, err := range vdi.NewTree(s.n.gateway, v).InUse(ctx) {
+		for e, err := range inode.NewTree(s.n.gateway, v).InUse(ctx) {
 			if err != nil {
 				return nil, err
 			}
@@ -51,7 +51,7 @@ func (s scrubbed) Named(ctx context.Context, inode sheep.ObjectID) (named []shee
 		}
 		return named, nil
 	}
-	err = vdi.ReadMap(ctx, s.n.gateway, v, 0, proto.MaxMapEntries, func(page vdi.MapPage) error {
+	err = inode.ReadMap(ctx, s.n.gateway, v, 0, proto.MaxMapEntries, func(page inode.MapPage) error {
 		for i := range page.Len() {
 			if owner := page.Owner(i); owner != 0 {
 				named = append(named, sheep.DataObject(owner, page.First+uint32(i)))

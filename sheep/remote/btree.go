@@ -5,8 +5,8 @@ import (
 	"iter"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/inode"
 	"sheepdog/sheep/proto"
-	"sheepdog/sheep/vdi"
 )
 
 // Objects yields the data objects of a VDI, plain or hyper, in order of their
@@ -65,11 +65,11 @@ func (c *Cluster) TreeNodes(ctx context.Context, h *proto.InodeHeader) ([]sheep.
 	return c.tree(h).Nodes(ctx)
 }
 
-func (c *Cluster) tree(h *proto.InodeHeader) vdi.Tree {
-	return vdi.NewTree(objectReader{c}, sheep.VDI{ID: h.VDI, Hyper: true})
+func (c *Cluster) tree(h *proto.InodeHeader) inode.Tree {
+	return inode.NewTree(objectReader{c}, sheep.VDI{ID: h.VDI, Hyper: true})
 }
 
-// An objectReader reads objects as a vdi.Tree wants them read.
+// An objectReader reads objects as a inode.Tree wants them read.
 type objectReader struct{ cluster *Cluster }
 
 func (r objectReader) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) error {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/inode"
 	"sheepdog/sheep/placement"
 	"sheepdog/sheep/proto"
 )
@@ -126,7 +127,7 @@ func (o *Operations) executeAttr(ctx context.Context, p attrPlan) (made, error) 
 }
 
 func (o *Operations) writeAttr(ctx context.Context, v sheep.VDI, id sheep.ObjectID, a proto.Attr) error {
-	h, err := ReadHeader(ctx, o.next, v)
+	h, err := inode.ReadHeader(ctx, o.next, v)
 	if err != nil {
 		return err
 	}

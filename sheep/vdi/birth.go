@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/inode"
 	"sheepdog/sheep/proto"
 )
 
@@ -130,17 +131,17 @@ func (b *birth) freeze(ctx context.Context) error {
 	}
 	if b.tag != nil {
 		label := proto.Label(*b.tag)
-		if err := write(ctx, b.next, *b.frozen, tagField, label[:]); err != nil {
+		if err := write(ctx, b.next, *b.frozen, inode.TagField, label[:]); err != nil {
 			return as(proto.ErrVDIWrite, err)
 		}
 	}
-	err := write(ctx, b.next, *b.frozen, snapTimeField, binary.LittleEndian.AppendUint64(nil, b.time))
+	err := write(ctx, b.next, *b.frozen, inode.SnapTimeField, binary.LittleEndian.AppendUint64(nil, b.time))
 	return as(proto.ErrVDIWrite, err)
 }
 
 // stage returns how far an earlier execution of this plan has come.
 func (b *birth) stage(ctx context.Context) (stage, error) {
-	h, err := ReadHeader(ctx, b.next, b.child)
+	h, err := inode.ReadHeader(ctx, b.next, b.child)
 	switch {
 	case errors.Is(err, sheep.ErrNoObject):
 		return nothing, nil
@@ -189,22 +190,22 @@ func (b *birth) share(ctx context.Context, at stage) error {
 		if err := b.copyMap(ctx); err != nil {
 			return err
 		}
-		if err := write(ctx, b.next, b.child, unusedField, b.record(counts)); err != nil {
+		if err := write(ctx, b.next, b.child, inode.UnusedField, b.record(counts)); err != nil {
 			return as(proto.ErrVDIWrite, err)
 		}
 	}
 	if err := b.countInBase(ctx, 1); err != nil {
 		return err
 	}
-	return as(proto.ErrVDIWrite, write(ctx, b.next, b.child, unusedField, b.record(zero)))
+	return as(proto.ErrVDIWrite, write(ctx, b.next, b.child, inode.UnusedField, b.record(zero)))
 }
 
 // copyMap copies the slots of base that are in use. A reference of the copy has
 // the next generation and, for now, the count of the original.
 func (b *birth) copyMap(ctx context.Context) error {
-	buf := make([]byte, pageSlots*proto.GRefSize)
+	buf := make([]byte, inode.PageSlots*proto.GRefSize)
 	base := (*b.base).Ref(sheep.InodeObject(b.base.ID))
-	err := ReadMap(ctx, b.next, *b.base, 0, proto.MaxMapEntries, func(page MapPage) error {
+	err := inode.ReadMap(ctx, b.next, *b.base, 0, proto.MaxMapEntries, func(page inode.MapPage) error {
 		grefs := buf[:page.Len()*proto.GRefSize]
 		if err := b.next.Read(ctx, base, grefs, grefOffset(page.First)); err != nil {
 			return as(proto.ErrBaseVDIRead, err)
@@ -218,7 +219,7 @@ func (b *birth) copyMap(ctx context.Context) error {
 			}
 			putGref(grefs, i, r)
 		}
-		if err := writeRuns(ctx, b.next, b.child, slotOffset(page.First), page.raw); err != nil {
+		if err := writeRuns(ctx, b.next, b.child, inode.SlotOffset(page.First), page.Slots); err != nil {
 			return as(proto.ErrVDIWrite, err)
 		}
 		return as(proto.ErrVDIWrite, writeRuns(ctx, b.next, b.child, grefOffset(page.First), grefs))
@@ -245,7 +246,7 @@ func (b *birth) countInBase(ctx context.Context, n uint32) error {
 // eachReference calls fn with the references of child, in parts. Every slot in
 // use has one that is not zero: it has the generation 1 at least.
 func (b *birth) eachReference(ctx context.Context, fn func(first uint32, grefs []byte) error) error {
-	buf := make([]byte, pageSlots*proto.GRefSize)
+	buf := make([]byte, inode.PageSlots*proto.GRefSize)
 	child := b.child.Ref(sheep.InodeObject(b.child.ID))
 	page := func(first uint32) error {
 		if err := b.next.Read(ctx, child, buf, grefOffset(first)); err != nil {
@@ -261,7 +262,7 @@ func (b *birth) eachReference(ctx context.Context, fn func(first uint32, grefs [
 		}
 		return nil
 	}
-	return ReadMap(ctx, b.next, b.child, 0, proto.MaxMapEntries, func(p MapPage) error { return page(p.First) })
+	return inode.ReadMap(ctx, b.next, b.child, 0, proto.MaxMapEntries, func(p inode.MapPage) error { return page(p.First) })
 }
 
 // finish clears the counts of the child, which has not been copied yet, and then
@@ -285,7 +286,7 @@ func (b *birth) finish(ctx context.Context) error {
 		}
 	}
 	header := b.header()
-	return write(ctx, b.next, b.child, nameField, header.Append(nil))
+	return write(ctx, b.next, b.child, inode.NameField, header.Append(nil))
 }
 
 // header returns the header of the child.
@@ -322,7 +323,7 @@ func (b *birth) undo(ctx context.Context) {
 	}
 	at, err := b.stage(ctx)
 	if err == nil && at == zero && b.base != nil {
-		err, at = write(ctx, b.next, b.child, unusedField, b.record(counts)), counts
+		err, at = write(ctx, b.next, b.child, inode.UnusedField, b.record(counts)), counts
 	}
 	if err == nil && at == counts {
 		err = b.countInBase(ctx, 0)

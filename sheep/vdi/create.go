@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/inode"
 	"sheepdog/sheep/proto"
 )
 
@@ -105,7 +106,7 @@ func (o *Operations) prepare(ctx context.Context, t Task, p newPlan) (birth, err
 		return b, err
 	}
 	b.size, b.stale = p.Size, s.stale
-	if p.Size > MaxSize(b.child.BlockShift, b.child.Hyper) {
+	if p.Size > inode.MaxSize(b.child.BlockShift, b.child.Hyper) {
 		return b, fmt.Errorf("%w: %d bytes are too many", sheep.ErrInvalid, p.Size)
 	}
 	return b, nil
@@ -148,7 +149,7 @@ func (o *Operations) readParents(ctx context.Context, b *birth) error {
 	}
 	ctx, cancel := o.soon(ctx)
 	defer cancel()
-	h, err := ReadHeader(ctx, o.next, *b.base)
+	h, err := inode.ReadHeader(ctx, o.next, *b.base)
 	switch {
 	case err != nil:
 		return as(proto.ErrBaseVDIRead, err)

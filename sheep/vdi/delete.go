@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/inode"
+	"sheepdog/sheep/internal/parallel"
 	"sheepdog/sheep/proto"
 )
 
@@ -118,7 +120,7 @@ type deletion struct {
 
 // run takes away the name, then all else. Of the header the other fields stay.
 func (d *deletion) run(ctx context.Context) error {
-	header, err := ReadHeader(ctx, d.next, d.vdi)
+	header, err := inode.ReadHeader(ctx, d.next, d.vdi)
 	if errors.Is(err, sheep.ErrNoObject) {
 		d.nameless = true
 		return nil // nothing is left but the entry of the table
@@ -129,7 +131,7 @@ func (d *deletion) run(ctx context.Context) error {
 	d.family = d.guard.familyOf(ctx, d.next, d.vdi)
 	if !header.Deleted() {
 		d.keep(ctx, header)
-		if err := d.clear(ctx, nameField, proto.LabelSize); err != nil {
+		if err := d.clear(ctx, inode.NameField, proto.LabelSize); err != nil {
 			return err
 		}
 	}
@@ -138,12 +140,12 @@ func (d *deletion) run(ctx context.Context) error {
 		return err
 	}
 	if d.vdi.Hyper {
-		if err = d.removeTree(ctx); errors.Is(err, errDamaged) {
+		if err = d.removeTree(ctx); errors.Is(err, inode.ErrDamaged) {
 			d.guard.cfg.Log.Warn("the map of a hyper volume cannot be read, its objects leak", "vdi", d.vdi.ID, "err", err)
 			err = nil
 		}
 	} else {
-		err = ReadMap(ctx, d.next, d.vdi, 0, proto.MaxMapEntries, func(page MapPage) error {
+		err = inode.ReadMap(ctx, d.next, d.vdi, 0, proto.MaxMapEntries, func(page inode.MapPage) error {
 			for from := 0; from < page.Len(); from += chunkSlots {
 				if err := d.releaseSlots(ctx, page, from, min(from+chunkSlots, page.Len())); err != nil {
 					return err
@@ -158,7 +160,7 @@ func (d *deletion) run(ctx context.Context) error {
 	if err := d.clear(ctx, proto.MapOffset, sheep.InodeSize-proto.MapOffset); err != nil {
 		return err
 	}
-	return write(ctx, d.next, d.vdi, sizeField, make([]byte, 8))
+	return write(ctx, d.next, d.vdi, inode.SizeField, make([]byte, 8))
 }
 
 // clear zeroes n bytes of the inode.
@@ -175,9 +177,9 @@ func (d *deletion) inode() sheep.Ref { return d.vdi.Ref(sheep.InodeObject(d.vdi.
 // releaseSlots releases what the slots [from, to) of page name: it marks their
 // references, releases the objects and clears the slots, each when the one
 // before is durable.
-func (d *deletion) releaseSlots(ctx context.Context, page MapPage, from, to int) error {
-	slots := page.raw[from*proto.MapEntrySize : to*proto.MapEntrySize]
-	if isZero(slots) {
+func (d *deletion) releaseSlots(ctx context.Context, page inode.MapPage, from, to int) error {
+	slots := page.Slots[from*proto.MapEntrySize : to*proto.MapEntrySize]
+	if inode.IsZero(slots) {
 		return nil
 	}
 	first := page.First + uint32(from)
@@ -198,11 +200,11 @@ func (d *deletion) releaseSlots(ctx context.Context, page MapPage, from, to int)
 	if err := writeRuns(ctx, d.next, d.vdi, grefOffset(first), grefs); err != nil {
 		return err
 	}
-	if err := inParallel(drops, removals, func(s drop) error { return d.release(ctx, s) }); err != nil {
+	if err := parallel.Each(drops, removals, func(s drop) error { return d.release(ctx, s) }); err != nil {
 		return err
 	}
 	clear(grefs)
-	if err := d.clear(ctx, slotOffset(first), uint32(len(slots))); err != nil {
+	if err := d.clear(ctx, inode.SlotOffset(first), uint32(len(slots))); err != nil {
 		return err
 	}
 	return d.clear(ctx, grefOffset(first), uint32(len(grefs)))
@@ -245,21 +247,21 @@ func (d *deletion) removeVMState(ctx context.Context, size uint64) error {
 // B-tree stays readable until the inode is cleared: a leaf goes when what it names
 // is gone. A leaf that cannot be read is left, with what it names.
 func (d *deletion) removeTree(ctx context.Context) error {
-	tree := NewTree(d.next, d.vdi)
-	root, err := tree.root(ctx)
+	tree := inode.NewTree(d.next, d.vdi)
+	root, err := tree.Root(ctx)
 	if err != nil {
 		return err
 	}
 	if err := d.removeLeaf(ctx, root.Entries); err != nil {
 		return err
 	}
-	end := root.counter // of the numbers of nodes
+	end := root.Counter // of the numbers of nodes
 	known := make(map[uint32]bool)
 	for _, child := range root.Children {
 		end = max(end, child.ID.Index()+1)
 		known[child.ID.Index()] = true
-		entries, err := tree.leaf(ctx, child.ID)
-		if errors.Is(err, errDamaged) {
+		entries, err := tree.Leaf(ctx, child.ID)
+		if errors.Is(err, inode.ErrDamaged) {
 			d.guard.cfg.Log.Warn("a part of the map of a hyper volume cannot be read, its objects leak", "vdi", d.vdi.ID, "err", err)
 			continue
 		}
@@ -298,7 +300,7 @@ func (d *deletion) removeStray(ctx context.Context, end uint32, known map[uint32
 }
 
 func (d *deletion) removeLeaf(ctx context.Context, entries []proto.BTreeEntry) error {
-	return inParallel(entries, removals, func(e proto.BTreeEntry) error {
+	return parallel.Each(entries, removals, func(e proto.BTreeEntry) error {
 		if e.VDI != d.vdi.ID {
 			return nil
 		}

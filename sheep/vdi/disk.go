@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/internal/parallel"
 )
 
 // A DiskHost is where the requests of a Disk go: the Guard and the Operations of
@@ -162,7 +163,7 @@ func (d *Disk) ReadAt(ctx context.Context, p []byte, off uint64) error {
 	if one, ok := h.single(off, uint64(len(p))); ok {
 		return d.readPiece(ctx, one, p)
 	}
-	return inParallel(h.pieces(off, uint64(len(p))), d.cfg.Parallel, func(s piece) error {
+	return parallel.Each(h.pieces(off, uint64(len(p))), d.cfg.Parallel, func(s piece) error {
 		return d.readPiece(ctx, s, p[s.at:][:s.len])
 	})
 }
@@ -178,7 +179,7 @@ func (d *Disk) WriteAt(ctx context.Context, p []byte, off uint64, durable bool) 
 	if one, ok := h.single(off, uint64(len(p))); ok {
 		return d.writePiece(ctx, one, p, 0, durable)
 	}
-	return inParallel(h.pieces(off, uint64(len(p))), d.cfg.Parallel, func(s piece) error {
+	return parallel.Each(h.pieces(off, uint64(len(p))), d.cfg.Parallel, func(s piece) error {
 		return d.writePiece(ctx, s, p[s.at:][:s.len], 0, durable)
 	})
 }

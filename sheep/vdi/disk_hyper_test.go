@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/inode"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/vdi"
 )
@@ -282,7 +283,7 @@ func TestTreeOfTheOriginal(t *testing.T) {
 		t.Errorf("%d bytes were written for the fourth object", w.written)
 	}
 	var got int
-	for e, err := range vdi.NewTree(g.guard, v).InUse(t.Context()) {
+	for e, err := range inode.NewTree(g.guard, v).InUse(t.Context()) {
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/inode"
 	"sheepdog/sheep/proto"
 )
 
@@ -14,7 +15,7 @@ import (
 var errMoved = errors.New("the head has become a snapshot")
 
 // aliveSize is how much of an inode says whether it still is what it was.
-const aliveSize = vmClockField
+const aliveSize = inode.VMClockField
 
 // A head is the inode that a Disk works on.
 type head struct {
@@ -31,22 +32,22 @@ type head struct {
 
 // openHead returns the head of v and the size of the disk.
 func (d *Disk) openHead(ctx context.Context, v sheep.VDI) (*head, uint64, error) {
-	inode, err := ReadHeader(ctx, d.host, v)
-	size := inode.Size
+	header, err := inode.ReadHeader(ctx, d.host, v)
+	size := header.Size
 	switch {
 	case errors.Is(err, sheep.ErrNoObject):
 		return nil, 0, sheep.ErrNoVDI
 	case err != nil:
 		return nil, 0, err
-	case inode.Name == "":
+	case header.Name == "":
 		return nil, 0, sheep.ErrNoVDI
 	case v.BlockShift < sheep.MinBlockShift || v.BlockShift > sheep.MaxBlockShift:
 		return nil, 0, fmt.Errorf("%w: VDI %v has block size shift %d", sheep.ErrInvalid, v.ID, v.BlockShift)
-	case size > MaxSize(v.BlockShift, inode.Hyper()):
+	case size > inode.MaxSize(v.BlockShift, header.Hyper()):
 		return nil, 0, fmt.Errorf("%w: VDI %v has %d bytes", sheep.ErrInvalid, v.ID, size)
 	}
-	v.Hyper = inode.Hyper()
-	h := &head{host: d.host, vdi: v, frozen: d.readOnly, name: inode.Name, created: inode.CreateTime, stop: func() {}}
+	v.Hyper = header.Hyper()
+	h := &head{host: d.host, vdi: v, frozen: d.readOnly, name: header.Name, created: header.CreateTime, stop: func() {}}
 	h.cache.limit = d.cfg.MapPages
 	if w, ok := d.host.(MapWatcher); ok {
 		h.watcher = w
@@ -128,9 +129,9 @@ func (h *head) certain() bool {
 func (h *head) readSlots(ctx context.Context, first uint32, owners []sheep.VDIID, buf []byte, op *diskOp) error {
 	var err error
 	if h.vdi.Hyper {
-		err = NewTree(h.host, h.vdi).Owners(ctx, first, owners)
+		err = inode.NewTree(h.host, h.vdi).Owners(ctx, first, owners)
 	} else {
-		err = h.host.Read(ctx, h.ref(), buf, slotOffset(first))
+		err = h.host.Read(ctx, h.ref(), buf, inode.SlotOffset(first))
 	}
 	switch {
 	case errors.Is(err, sheep.ErrNoObject):
@@ -140,7 +141,7 @@ func (h *head) readSlots(ctx context.Context, first uint32, owners []sheep.VDIID
 	}
 	for i := range owners {
 		if !h.vdi.Hyper {
-			owners[i] = ownerAt(buf, i)
+			owners[i] = inode.OwnerAt(buf, i)
 		}
 	}
 	return h.alive(ctx, op)
@@ -157,12 +158,12 @@ func (h *head) alive(ctx context.Context, op *diskOp) error {
 	case err != nil:
 		return fmt.Errorf("read inode of VDI %v: %w", h.vdi.ID, err)
 	}
-	created := binary.LittleEndian.Uint64(b[createField:]) == h.created
-	snapshot := binary.LittleEndian.Uint64(b[snapTimeField:]) != 0
+	created := binary.LittleEndian.Uint64(b[inode.CreateField:]) == h.created
+	snapshot := binary.LittleEndian.Uint64(b[inode.SnapTimeField:]) != 0
 	switch {
-	case b[nameField] == 0 && created && snapshot && !h.frozen:
+	case b[inode.NameField] == 0 && created && snapshot && !h.frozen:
 		return errMoved
-	case b[nameField] == 0:
+	case b[inode.NameField] == 0:
 		return fmt.Errorf("%w: the VDI was deleted", sheep.ErrNoVDI)
 	case !created,
 		len(h.name) < proto.LabelSize && b[len(h.name)] != 0, string(b[:len(h.name)]) != h.name:
@@ -231,14 +232,14 @@ func (d *Disk) inherits(ctx context.Context, h, old *head) error {
 		if v.Parent == 0 || v.SnapID <= old.vdi.SnapID && v.Name == old.vdi.Name {
 			return fmt.Errorf("%w: the VDI was replaced", sheep.ErrNoVDI)
 		}
-		inode, err := ReadHeader(ctx, d.host, sheep.VDI{ID: v.Parent, Policy: v.Policy, BlockShift: v.BlockShift})
+		header, err := inode.ReadHeader(ctx, d.host, sheep.VDI{ID: v.Parent, Policy: v.Policy, BlockShift: v.BlockShift})
 		switch {
 		case errors.Is(err, sheep.ErrNoObject):
 			return nil // removed since, it may have come from old
 		case err != nil:
 			return err
 		}
-		v = sheep.VDI{ID: inode.VDI, Name: inode.Name, SnapID: inode.SnapID, Parent: inode.Parent, Policy: v.Policy, BlockShift: v.BlockShift}
+		v = sheep.VDI{ID: header.VDI, Name: header.Name, SnapID: header.SnapID, Parent: header.Parent, Policy: v.Policy, BlockShift: v.BlockShift}
 	}
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/inode"
 	"sheepdog/sheep/proto"
 )
 
@@ -212,7 +213,7 @@ func (h *head) enter(ctx context.Context, index uint32) error {
 		return h.enterTree(ctx, []proto.BTreeEntry{{Index: index, VDI: h.vdi.ID}})
 	}
 	return h.host.Write(ctx, h.ref(), &sheep.Write{
-		Off: slotOffset(index), Data: binary.LittleEndian.AppendUint32(nil, uint32(h.vdi.ID)),
+		Off: inode.SlotOffset(index), Data: binary.LittleEndian.AppendUint32(nil, uint32(h.vdi.ID)),
 		Durable: true,
 	})
 }
@@ -224,9 +225,9 @@ func (h *head) enter(ctx context.Context, index uint32) error {
 func (h *head) unmake(ctx context.Context, index uint32, op *diskOp) {
 	var err error
 	if h.vdi.Hyper {
-		err = NewTree(h.host, h.vdi).Owners(ctx, index, op.owner[:])
-	} else if err = h.host.Read(ctx, h.ref(), op.slot[:], slotOffset(index)); err == nil {
-		op.owner[0] = ownerAt(op.slot[:], 0)
+		err = inode.NewTree(h.host, h.vdi).Owners(ctx, index, op.owner[:])
+	} else if err = h.host.Read(ctx, h.ref(), op.slot[:], inode.SlotOffset(index)); err == nil {
+		op.owner[0] = inode.OwnerAt(op.slot[:], 0)
 	}
 	if err == nil && op.owner[0] != h.vdi.ID {
 		_ = h.host.Remove(ctx, h.vdi.Ref(h.object(index)))

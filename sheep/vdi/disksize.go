@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/inode"
 )
 
 // Refresh learns what others have done: a larger size, a snapshot, and what is in
@@ -43,13 +44,13 @@ func (d *Disk) refresh(ctx context.Context) (*head, error) {
 // readSize returns the size that the inode has.
 func (h *head) readSize(ctx context.Context) (uint64, error) {
 	var b [8]byte
-	if err := h.host.Read(ctx, h.ref(), b[:], sizeField); err != nil {
+	if err := h.host.Read(ctx, h.ref(), b[:], inode.SizeField); err != nil {
 		return 0, fmt.Errorf("read inode of VDI %v: %w", h.vdi.ID, err)
 	}
 	return min(binary.LittleEndian.Uint64(b[:]), h.maxSize()), nil
 }
 
-func (h *head) maxSize() uint64 { return MaxSize(h.vdi.BlockShift, h.vdi.Hyper) }
+func (h *head) maxSize() uint64 { return inode.MaxSize(h.vdi.BlockShift, h.vdi.Hyper) }
 
 // Resize makes the disk larger. A smaller size is refused with sheep.ErrInvalid.
 func (d *Disk) Resize(ctx context.Context, size uint64) error {
@@ -71,7 +72,7 @@ func (d *Disk) Resize(ctx context.Context, size uint64) error {
 		}
 		// A snapshot that is taken now may have the size, and the head has not:
 		// then the next round gives it to the head.
-		w := sheep.Write{Off: sizeField, Data: binary.LittleEndian.AppendUint64(nil, size), Durable: true}
+		w := sheep.Write{Off: inode.SizeField, Data: binary.LittleEndian.AppendUint64(nil, size), Durable: true}
 		failure := d.host.Write(ctx, h.ref(), &w)
 		if failure != nil && (!errors.Is(failure, sheep.ErrReadOnly) || try == maxAttempts) {
 			return h.fail("resize", 0, failure)

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/inode"
 	"sheepdog/sheep/proto"
 )
 
@@ -48,17 +49,6 @@ func (h *head) tell(entries []proto.BTreeEntry, err error) {
 	}
 }
 
-// EnterTree enters the entries of a leaf, p, into the tree of v as the sheep does, by
-// way of links, for clients of C's sheep, which do not. Nobody else may write to v
-// meanwhile. The objects that are given up are not removed.
-func EnterTree(ctx context.Context, links sheep.Objects, v sheep.VDI, p []byte) error {
-	leaf, err := proto.DecodeBTreeNode(p)
-	if err != nil {
-		return err
-	}
-	return newTreeWriter(links, v, usualShape()).set(ctx, leaf.Entries)
-}
-
 // none returns entries that give up n objects from first on.
 func none(first, n uint32) []proto.BTreeEntry {
 	entries := make([]proto.BTreeEntry, n)
@@ -79,5 +69,5 @@ func (h *head) after(ctx context.Context, next, end uint64, owners []sheep.VDIID
 			return next, nil
 		}
 	}
-	return NewTree(h.host, h.vdi).Next(ctx, next, end)
+	return inode.NewTree(h.host, h.vdi).Next(ctx, next, end)
 }

@@ -6,6 +6,8 @@ import (
 	"fmt"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/inode"
+	"sheepdog/sheep/internal/parallel"
 	"sheepdog/sheep/proto"
 )
 
@@ -136,7 +138,7 @@ func (d *Disk) zeroData(ctx context.Context, h *head, off, n uint64, opt ZeroOpt
 			list = append(list, s)
 			off += s.len
 		}
-		err := inParallel(list, d.cfg.Parallel, func(s piece) error {
+		err := parallel.Each(list, d.cfg.Parallel, func(s piece) error {
 			if err := h.abandoned(ctx, "zero"); err != nil {
 				return err
 			}
@@ -250,7 +252,7 @@ func (d *Disk) discardRun(ctx context.Context, h *head, first, n uint32, to uint
 	if h.vdi.Hyper {
 		return h.enterTree(ctx, none(first, n))
 	}
-	w := sheep.Write{Off: slotOffset(first), Zero: n * proto.MapEntrySize, Durable: true}
+	w := sheep.Write{Off: inode.SlotOffset(first), Zero: n * proto.MapEntrySize, Durable: true}
 	if err := d.host.Write(ctx, h.ref(), &w); err != nil {
 		return err
 	}

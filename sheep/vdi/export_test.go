@@ -1,6 +1,10 @@
 package vdi
 
-import "sheepdog/sheep"
+import (
+	"sheepdog/sheep"
+	"sheepdog/sheep/inode"
+	"sheepdog/sheep/proto"
+)
 
 // The decoders of plans for the fuzz target.
 func ReencodePlan(kind uint8, b []byte) ([]byte, error) {
@@ -53,8 +57,8 @@ const CachedSlots = cachedSlots
 // ShapeTrees makes g split the nodes of trees as it would much larger ones: see
 // treeShape.
 func ShapeTrees(g *Guard, atomic, small, wide, entries, children int) {
-	g.shape = treeShape{atomic: atomic, small: small, wide: wide, entries: entries, children: children}
+	g.shape = inode.Shape{Atomic: atomic, Small: small, Wide: wide, Entries: entries, Children: children}
 }
 
 // LeafEntries is how many entries fill a leaf at first.
-const LeafEntries = leafEntries
+const LeafEntries = (64<<10 - proto.BTreeHeaderSize) / proto.BTreeEntrySize

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/inode"
 	"sheepdog/sheep/proto"
 )
 
@@ -25,7 +26,7 @@ type Guard struct {
 	table Table
 	cfg   GuardConfig
 
-	shape    treeShape // of hyper volumes; set once
+	shape    inode.Shape // of hyper volumes; set once
 	watchers watchers
 	taggings taggings
 	entries  slotWriter
@@ -71,7 +72,7 @@ func NewGuard(next Next, table Table, cfg GuardConfig) *Guard {
 	if cfg.AllKnown == nil {
 		cfg.AllKnown = func(context.Context) error { return nil }
 	}
-	return &Guard{next: next, table: table, cfg: cfg, shape: usualShape()}
+	return &Guard{next: next, table: table, cfg: cfg, shape: inode.DefaultShape()}
 }
 
 // Read fills p from offset off of the object. What lies past its end reads as
@@ -188,7 +189,7 @@ func (g *Guard) Discard(ctx context.Context, id sheep.ObjectID) error {
 		return fmt.Errorf("%w: discard object %v", sheep.ErrInvalid, id)
 	}
 	return g.writeInode(ctx, v, v.Ref(sheep.InodeObject(v.ID)), &sheep.Write{
-		Off: slotOffset(id.Index()), Data: make([]byte, proto.MapEntrySize), Durable: true,
+		Off: inode.SlotOffset(id.Index()), Data: make([]byte, proto.MapEntrySize), Durable: true,
 	})
 }
 

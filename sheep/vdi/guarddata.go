@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/inode"
 )
 
 // createData has the owner of v run createOwned.
@@ -90,10 +91,10 @@ func (g *Guard) creation(ctx context.Context, w sheep.Write, owner sheep.VDIID, 
 func (g *Guard) mapped(ctx context.Context, v sheep.VDI, index uint32) (sheep.VDIID, error) {
 	var owner [1]sheep.VDIID
 	if v.Hyper {
-		err := NewTree(g.next, v).Owners(ctx, index, owner[:])
+		err := inode.NewTree(g.next, v).Owners(ctx, index, owner[:])
 		return owner[0], err
 	}
 	var slot [4]byte
-	err := g.next.Read(ctx, v.Ref(sheep.InodeObject(v.ID)), slot[:], slotOffset(index))
-	return ownerAt(slot[:], 0), err
+	err := g.next.Read(ctx, v.Ref(sheep.InodeObject(v.ID)), slot[:], inode.SlotOffset(index))
+	return inode.OwnerAt(slot[:], 0), err
 }

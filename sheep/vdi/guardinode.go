@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/inode"
 	"sheepdog/sheep/proto"
 )
 
@@ -94,13 +95,13 @@ func checkInodeWrite(v sheep.VDI, w *sheep.Write) error {
 	case w.Off >= proto.MapEnd:
 	case !touchesMap(w):
 		return nil
-	case v.Hyper && w.Off == proto.MapOffset && end >= proto.MapEnd && isZero(w.Data):
+	case v.Hyper && w.Off == proto.MapOffset && end >= proto.MapEnd && inode.IsZero(w.Data):
 		return nil
 	case v.Hyper && w.Off >= proto.MapOffset:
 		return fmt.Errorf("%w: the map of hyper volume %v is a tree", sheep.ErrInvalid, v.ID)
 	case max(w.Off, proto.MapOffset)%proto.MapEntrySize != proto.MapOffset%proto.MapEntrySize,
 		min(end, proto.MapEnd)%proto.MapEntrySize != proto.MapEnd%proto.MapEntrySize:
-	case v.Snapshot && !v.Hyper && (w.Zero != 0 || !isZero(content(w, max(w.Off, proto.MapOffset), uint32(min(end, proto.MapEnd))))):
+	case v.Snapshot && !v.Hyper && (w.Zero != 0 || !inode.IsZero(content(w, max(w.Off, proto.MapOffset), uint32(min(end, proto.MapEnd))))):
 		return sheep.ErrReadOnly
 	default:
 		return nil
@@ -138,7 +139,7 @@ func (g *Guard) changeMap(ctx context.Context, v sheep.VDI, ref sheep.Ref, first
 		if !ok {
 			return sheep.ErrNoObject
 		}
-		if discard || !isZero(slots) {
+		if discard || !inode.IsZero(slots) {
 			if v.Snapshot { // also a deleted one: the client goes on with the new head
 				return sheep.ErrReadOnly
 			}
@@ -178,7 +179,7 @@ func (g *Guard) releaseAll(ctx context.Context, vdi sheep.VDIID, drops []drop) {
 // clears their references, and returns those that were in use.
 func changeSlots(ctx context.Context, below sheep.Objects, ref sheep.Ref, first uint32, slots []byte) ([]drop, error) {
 	old := make([]byte, len(slots))
-	if err := below.Read(ctx, ref, old, slotOffset(first)); err != nil {
+	if err := below.Read(ctx, ref, old, inode.SlotOffset(first)); err != nil {
 		return nil, err
 	}
 	lo, hi := changed(old, slots)
@@ -192,12 +193,12 @@ func changeSlots(ctx context.Context, below sheep.Objects, ref sheep.Ref, first 
 		return nil, err
 	}
 
-	w := sheep.Write{Off: slotOffset(first), Data: slots, Durable: true}
+	w := sheep.Write{Off: inode.SlotOffset(first), Data: slots, Durable: true}
 	var drops []drop
 	cleared := make([]byte, len(grefs))
 	copy(cleared, grefs)
 	for i := range hi - lo {
-		was, now := ownerAt(old, i), ownerAt(slots, i)
+		was, now := inode.OwnerAt(old, i), inode.OwnerAt(slots, i)
 		if was == now {
 			continue
 		}

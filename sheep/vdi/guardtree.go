@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/inode"
 	"sheepdog/sheep/proto"
 )
 
@@ -46,7 +47,7 @@ func (g *Guard) enterTree(ctx context.Context, v sheep.VDI, ref sheep.Ref, p []b
 // over all of the map means that, as C Sheepdog's dog does before it deletes the VDI.
 func (g *Guard) clearTree(ctx context.Context, v sheep.VDI, ref sheep.Ref) error {
 	return g.changeTree(ctx, v, ref, func(links treeLinks) (updates []proto.BTreeEntry, err error) {
-		for e, err := range NewTree(links, v).InUse(ctx) {
+		for e, err := range inode.NewTree(links, v).InUse(ctx) {
 			if err != nil {
 				return nil, err
 			}
@@ -79,9 +80,8 @@ func (g *Guard) changeTree(ctx context.Context, v sheep.VDI, ref sheep.Ref, fn f
 
 // setEntries enters updates into the tree of v, tells who watches its map, and
 // removes the objects that were given up. Nothing else may touch the inode.
-func (g *Guard) setEntries(ctx context.Context, below sheep.Objects, v sheep.VDI, updates []proto.BTreeEntry, shape treeShape) error {
-	w := newTreeWriter(treeLinks{inode: below, leaves: g.next}, v, shape)
-	err := w.set(ctx, updates)
+func (g *Guard) setEntries(ctx context.Context, below sheep.Objects, v sheep.VDI, updates []proto.BTreeEntry, shape inode.Shape) error {
+	replaced, err := inode.UpdateTree(ctx, treeLinks{inode: below, leaves: g.next}, v, shape, updates)
 	for rest := updates; len(rest) > 0 && err == nil; {
 		n := 1
 		for n < len(rest) && rest[n].Index == rest[n-1].Index+1 {
@@ -93,7 +93,13 @@ func (g *Guard) setEntries(ctx context.Context, below sheep.Objects, v sheep.VDI
 	if err != nil {
 		g.watchers.notify(v.ID, 0, nil, err)
 	}
-	g.removeUnshared(ctx, below, v, slices.DeleteFunc(w.drops, func(d drop) bool { return d.owner != v.ID }))
+	var drops []drop
+	for _, e := range replaced {
+		if e.VDI == v.ID {
+			drops = append(drops, drop{owner: e.VDI, index: e.Index})
+		}
+	}
+	g.removeUnshared(ctx, below, v, drops)
 	return err
 }
 
@@ -131,19 +137,15 @@ func (g *Guard) mergeRoot(ctx context.Context, below sheep.Objects, v sheep.VDI,
 	if err != nil {
 		return fmt.Errorf("%w: root of the tree of VDI %v: %w", sheep.ErrInvalid, v.ID, err)
 	}
-	stored, err := NewTree(below, v).root(ctx)
+	stored, err := inode.NewTree(below, v).Root(ctx)
 	if err != nil {
 		return err
 	}
 	if now.Depth == proto.BTreeLeafDepth && stored.Depth == proto.BTreeLeafDepth {
-		updates := once(now.Entries)
-		updates = slices.DeleteFunc(updates, func(e proto.BTreeEntry) bool {
-			at := position(stored.Entries, uint64(e.Index))
-			return at < len(stored.Entries) && stored.Entries[at] == e
-		})
+		updates := stored.Changes(now.Entries)
 		shape := g.shape
-		shape.small = shape.entries // the client goes on to believe in a leaf
-		if len(stored.Entries) > 0 || nodeSize(len(now.Entries)) <= shape.atomic {
+		shape.Small = shape.Entries // the client goes on to believe in a leaf
+		if len(stored.Entries) > 0 || proto.BTreeHeaderSize+len(now.Entries)*proto.BTreeEntrySize <= shape.Atomic {
 			return g.setEntries(ctx, below, v, updates, shape)
 		}
 	}
@@ -166,7 +168,7 @@ func (g *Guard) mergeRoot(ctx context.Context, below sheep.Objects, v sheep.VDI,
 // replace one that is in use: the client does not know of it.
 func (g *Guard) createNode(ctx context.Context, v sheep.VDI, ref sheep.Ref, w *sheep.Write) error {
 	if id := ref.ID; !v.Deleted {
-		nodes, err := NewTree(g.next, v).Nodes(ctx)
+		nodes, err := inode.NewTree(g.next, v).Nodes(ctx)
 		if err == nil && slices.Contains(nodes, id) && g.next.Read(ctx, ref, make([]byte, 1), 0) == nil {
 			return fmt.Errorf("%w: leaf %v exists, the client's tree is out of date", sheep.ErrInvalid, id)
 		}

@@ -6,33 +6,14 @@ import (
 	"fmt"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/inode"
 	"sheepdog/sheep/proto"
 )
 
-// Where the fields of an inode's header are that are written by themselves.
 const (
-	nameField      = 0
-	tagField       = 256
-	createField    = 512
-	snapTimeField  = 520
-	vmClockField   = 528
-	sizeField      = 536
-	vmStateField   = 544
-	policyField    = 552
-	btreeField     = 568
-	unusedField    = 572
-	maxHyperSize   = 1 << 54
-	maxName        = proto.LabelSize - 1
-	maxVMStatePart = 1 << 20
+	maxName        = proto.LabelSize - 1 // bytes of a name or a tag
+	maxVMStatePart = 1 << 20             // objects of one saved VM state
 )
-
-// MaxSize returns the largest size of a VDI.
-func MaxSize(blockShift uint8, hyper bool) uint64 {
-	if hyper {
-		return min(maxHyperSize, uint64(1)<<32<<blockShift)
-	}
-	return proto.MaxMapEntries << blockShift
-}
 
 // mergeHeader writes what of data, a client's idea of the header of v's inode
 // from offset off on, may be taken. Only the bytes that change are written.
@@ -80,14 +61,14 @@ func merge(stored, data []byte, off uint32, v sheep.VDI) (shrinks bool, err erro
 		was, now := field(from, to)
 		copy(was, now)
 	}
-	if was, now := field(sizeField, vmStateField); len(now) == 8 {
+	if was, now := field(inode.SizeField, inode.VMStateField); len(now) == 8 {
 		size := binary.LittleEndian.Uint64(now)
 		switch old := binary.LittleEndian.Uint64(was); {
 		case size < old:
 			shrinks = true
 		case size > old && v.Snapshot:
 			return false, fmt.Errorf("resize snapshot %v: %w", v.ID, sheep.ErrReadOnly)
-		case size > old && size > MaxSize(v.BlockShift, v.Hyper):
+		case size > old && size > inode.MaxSize(v.BlockShift, v.Hyper):
 			return false, fmt.Errorf("%w: VDI %v cannot have %d bytes", sheep.ErrInvalid, v.ID, size)
 		default:
 			copy(was, now)
@@ -96,13 +77,13 @@ func merge(stored, data []byte, off uint32, v sheep.VDI) (shrinks bool, err erro
 	if v.Snapshot { // of which a client may still think that it is the head
 		return shrinks, nil
 	}
-	take(tagField, createField)
-	take(vmClockField, sizeField)
-	take(vmStateField, policyField)
-	if was, now := field(btreeField, unusedField); !v.Hyper || len(now) == 4 && binary.LittleEndian.Uint32(now) > binary.LittleEndian.Uint32(was) {
+	take(inode.TagField, inode.CreateField)
+	take(inode.VMClockField, inode.SizeField)
+	take(inode.VMStateField, inode.PolicyField)
+	if was, now := field(inode.BTreeField, inode.UnusedField); !v.Hyper || len(now) == 4 && binary.LittleEndian.Uint32(now) > binary.LittleEndian.Uint32(was) {
 		copy(was, now)
 	}
-	take(unusedField, proto.MapOffset)
+	take(inode.UnusedField, proto.MapOffset)
 	return shrinks, nil
 }
 

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/inode"
 	"sheepdog/sheep/proto"
 )
 
@@ -68,7 +69,7 @@ func (g *Guard) decref(ctx context.Context, below sheep.Objects, v sheep.VDI, id
 	addCounter(counters[at:], 0, ^uint32(0))
 	addCounter(counters[at:], 1, count)
 
-	zero := isZero(counters)
+	zero := inode.IsZero(counters)
 	if zero && !first {
 		zero, err = g.zeroOutside(ctx, below, ledger, generation)
 		if err != nil {
@@ -123,7 +124,7 @@ func (g *Guard) settleOwned(ctx context.Context, v sheep.VDI, id sheep.ObjectID)
 // zeroOutside reports whether all counters are zero but those of generation and
 // the next. No generation is larger than there are VDIs to have handed the
 // object down, so no more of the ledger is read.
-func (g *Guard) zeroOutside(ctx context.Context, below Reader, ledger sheep.Ref, generation uint32) (bool, error) {
+func (g *Guard) zeroOutside(ctx context.Context, below inode.Reader, ledger sheep.Ref, generation uint32) (bool, error) {
 	n := uint32(min(max(minCounters, 2*len(g.table.VDIs())), maxCounters))
 	buf := make([]byte, min(n, 16<<10)*counterSize)
 	for from := uint32(0); from < n; {
@@ -132,7 +133,7 @@ func (g *Guard) zeroOutside(ctx context.Context, below Reader, ledger sheep.Ref,
 			return false, err
 		}
 		for i := range uint32(len(part) / counterSize) {
-			if c := from + i; c != generation && c != generation+1 && !isZero(part[i*counterSize:][:counterSize]) {
+			if c := from + i; c != generation && c != generation+1 && !inode.IsZero(part[i*counterSize:][:counterSize]) {
 				return false, nil
 			}
 		}
@@ -164,7 +165,7 @@ func addCounter(counters []byte, i, n uint32) {
 
 // references returns the references to data object id that the maps of its owner
 // and of the owner's descendants hold, except those whose release has begun.
-func (g *Guard) references(ctx context.Context, r Reader, id sheep.ObjectID) ([]gref, error) {
+func (g *Guard) references(ctx context.Context, r inode.Reader, id sheep.ObjectID) ([]gref, error) {
 	var refs []gref
 	for _, v := range descendants(g.table, id.VDI()) {
 		if v.Deleted || v.Hyper {
@@ -172,13 +173,13 @@ func (g *Guard) references(ctx context.Context, r Reader, id sheep.ObjectID) ([]
 		}
 		ref := v.Ref(sheep.InodeObject(v.ID))
 		var slot [proto.MapEntrySize]byte
-		err := r.Read(ctx, ref, slot[:], slotOffset(id.Index()))
+		err := r.Read(ctx, ref, slot[:], inode.SlotOffset(id.Index()))
 		switch {
 		case errors.Is(err, sheep.ErrNoObject):
 			continue // added to the table, inode not there yet
 		case err != nil:
 			return nil, fmt.Errorf("read map of VDI %v: %w", v.ID, err)
-		case ownerAt(slot[:], 0) != id.VDI():
+		case inode.OwnerAt(slot[:], 0) != id.VDI():
 			continue
 		}
 		var b [proto.GRefSize]byte

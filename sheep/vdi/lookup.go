@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/inode"
 	"sheepdog/sheep/placement"
 	"sheepdog/sheep/proto"
 )
@@ -112,7 +113,7 @@ func (s *search) run(ctx context.Context) (sheep.VDI, error) {
 		case s.Tag == "":
 			continue
 		}
-		tag, err := s.o.readField(ctx, v, tagField, proto.LabelSize)
+		tag, err := s.o.readField(ctx, v, inode.TagField, proto.LabelSize)
 		switch {
 		case s.missing && errors.Is(err, sheep.ErrNoObject):
 			return v, nil
@@ -135,7 +136,7 @@ func (s *search) isSnapshot(ctx context.Context, v sheep.VDI) (bool, error) {
 	if v.Snapshot {
 		return true, nil
 	}
-	b, err := s.o.readField(ctx, v, snapTimeField, 8)
+	b, err := s.o.readField(ctx, v, inode.SnapTimeField, 8)
 	if err != nil {
 		return false, err
 	}

@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/internal/parallel"
 )
 
 // removals is how many objects are removed at a time.
@@ -39,7 +39,7 @@ func (g *Guard) removeUnshared(ctx context.Context, below sheep.Objects, v sheep
 			rest = append(rest, d)
 		}
 	}
-	err := inParallel(mine, removals, func(d drop) error { return ignoreMissing(below.Remove(ctx, v.Ref(d.id()))) })
+	err := parallel.Each(mine, removals, func(d drop) error { return ignoreMissing(below.Remove(ctx, v.Ref(d.id()))) })
 	if err != nil {
 		g.cfg.Log.Warn("released objects were not removed, they leak", "vdi", v.ID, "err", err)
 	}
@@ -96,41 +96,4 @@ func ignoreMissing(err error) error {
 		return nil
 	}
 	return err
-}
-
-// inParallel runs fn for all of list, so many at a time, and returns the errors.
-// After an error it begins no more.
-func inParallel[T any](list []T, width int, fn func(T) error) error {
-	if len(list) == 1 {
-		return fn(list[0])
-	}
-	var (
-		wg    sync.WaitGroup
-		mu    sync.Mutex
-		next  int
-		first error
-	)
-	take := func() (T, bool) {
-		mu.Lock()
-		defer mu.Unlock()
-		if first != nil || next == len(list) {
-			var none T
-			return none, false
-		}
-		next++
-		return list[next-1], true
-	}
-	for range min(width, len(list)) {
-		wg.Go(func() {
-			for item, ok := take(); ok; item, ok = take() {
-				if err := fn(item); err != nil {
-					mu.Lock()
-					first = errors.Join(first, err)
-					mu.Unlock()
-				}
-			}
-		})
-	}
-	wg.Wait()
-	return first
 }

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/inode"
 )
 
 // A rewound is a Directory as it was before a plan was begun that has been broken off.
@@ -36,14 +37,14 @@ func (o *Operations) rewind(ctx context.Context, t Task, name string, time uint6
 	r := rewoundNow(o.dir)
 	before.dir = r
 	for _, v := range before.named(name) {
-		b, err := o.readField(ctx, v, createField, 16)
+		b, err := o.readField(ctx, v, inode.CreateField, 16)
 		if errors.Is(err, sheep.ErrNoObject) {
 			continue
 		}
 		if err != nil {
 			return nil, err
 		}
-		switch frozen := binary.LittleEndian.Uint64(b[snapTimeField-createField:]); {
+		switch frozen := binary.LittleEndian.Uint64(b[inode.SnapTimeField-inode.CreateField:]); {
 		case binary.LittleEndian.Uint64(b) == time:
 			r.forget(v.ID)
 		case frozen == time, frozen == 0:
@@ -91,7 +92,7 @@ func (o *Operations) forgetBegun(ctx context.Context, r rewound, t Task, name st
 		if !ok {
 			continue
 		}
-		h, err := ReadHeader(ctx, o.next, v)
+		h, err := inode.ReadHeader(ctx, o.next, v)
 		missing := errors.Is(err, sheep.ErrNoObject)
 		if err != nil && !missing {
 			return err

@@ -82,17 +82,17 @@ func (sw *slotWriter) write(ctx context.Context, g *Guard, v sheep.VDI) {
 // enterRun enters the objects of those who wait, neighbours unless v is a hyper
 // volume, and tells them.
 func enterRun(ctx context.Context, g *Guard, v sheep.VDI, run []*slotWaiter) {
-	inode := v.Ref(sheep.InodeObject(v.ID))
+	ref := v.Ref(sheep.InodeObject(v.ID))
 	var drops []drop
 	var err error
 	if v.Hyper {
-		err = g.changeTree(ctx, v, inode, func(treeLinks) ([]proto.BTreeEntry, error) { return own(v.ID, run), nil })
+		err = g.changeTree(ctx, v, ref, func(treeLinks) ([]proto.BTreeEntry, error) { return own(v.ID, run), nil })
 	} else {
 		slots := make([]byte, 0, len(run)*proto.MapEntrySize)
 		for range run {
 			slots = binary.LittleEndian.AppendUint32(slots, uint32(v.ID))
 		}
-		drops, err = g.changeMap(ctx, v, inode, run[0].index, slots, false)
+		drops, err = g.changeMap(ctx, v, ref, run[0].index, slots, false)
 	}
 	for _, w := range run {
 		o := slotOutcome{err: err}

@@ -6,6 +6,7 @@ import (
 	"iter"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/inode"
 	"sheepdog/sheep/proto"
 )
 
@@ -30,7 +31,7 @@ func NewSweep() *Sweep {
 
 // Add reads the map of v. A VDI whose inode does not exist has none. After any
 // other error the sweep is worth nothing.
-func (s *Sweep) Add(ctx context.Context, r Reader, v sheep.VDI) error {
+func (s *Sweep) Add(ctx context.Context, r inode.Reader, v sheep.VDI) error {
 	s.known[v.ID] = v
 	if v.Deleted {
 		return nil
@@ -38,7 +39,7 @@ func (s *Sweep) Add(ctx context.Context, r Reader, v sheep.VDI) error {
 	if v.Hyper {
 		return s.addTree(ctx, r, v)
 	}
-	err := ReadMap(ctx, r, v, 0, proto.MaxMapEntries, func(page MapPage) error {
+	err := inode.ReadMap(ctx, r, v, 0, proto.MaxMapEntries, func(page inode.MapPage) error {
 		for i := range page.Len() {
 			if owner := page.Owner(i); owner != 0 {
 				s.mark(owner, page.First+uint32(i))
@@ -53,8 +54,8 @@ func (s *Sweep) Add(ctx context.Context, r Reader, v sheep.VDI) error {
 }
 
 // addTree reads the map of a hyper volume.
-func (s *Sweep) addTree(ctx context.Context, r Reader, v sheep.VDI) error {
-	for e, err := range NewTree(r, v).InUse(ctx) {
+func (s *Sweep) addTree(ctx context.Context, r inode.Reader, v sheep.VDI) error {
+	for e, err := range inode.NewTree(r, v).InUse(ctx) {
 		if errors.Is(err, sheep.ErrNoObject) {
 			return nil
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/inode"
 	"sheepdog/sheep/proto"
 )
 
@@ -43,7 +44,7 @@ type taggings struct {
 func (t *taggings) note(ctx context.Context, vdi sheep.VDIID, w *sheep.Write) {
 	n := tagging{vdi: vdi, client: clientOf(ctx), at: time.Now()}
 	switch {
-	case w.Off == tagField && len(w.Data) == proto.LabelSize:
+	case w.Off == inode.TagField && len(w.Data) == proto.LabelSize:
 		n.tag = proto.Text(w.Data)
 	case w.Off == 0 && len(w.Data) >= proto.InodeHeaderSize:
 		h, err := proto.DecodeInodeHeader(w.Data)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/inode"
 	"sheepdog/sheep/proto"
 )
 
@@ -24,7 +25,7 @@ const (
 )
 
 // familyOf returns the family of v, or 0 if what is released of it is not kept.
-func (g *Guard) familyOf(ctx context.Context, r Reader, v sheep.VDI) sheep.FamilyID {
+func (g *Guard) familyOf(ctx context.Context, r inode.Reader, v sheep.VDI) sheep.FamilyID {
 	if g.cfg.Keep == nil || time.Now().UnixNano() < g.trashless.Load() {
 		return 0
 	}
@@ -32,7 +33,7 @@ func (g *Guard) familyOf(ctx context.Context, r Reader, v sheep.VDI) sheep.Famil
 	defer cancel()
 	root := rootOf(g.table, v)
 	var created [8]byte
-	err := r.Read(ctx, root.Ref(sheep.InodeObject(root.ID)), created[:], createField)
+	err := r.Read(ctx, root.Ref(sheep.InodeObject(root.ID)), created[:], inode.CreateField)
 	switch {
 	case errors.Is(err, sheep.ErrNoObject):
 		return 0
@@ -73,7 +74,7 @@ func (d *deletion) keep(ctx context.Context, header proto.InodeHeader) {
 	ref.Size = proto.MapEnd
 	if !header.Hyper() {
 		slots := min(header.Size>>header.BlockShift+1, proto.MaxMapEntries)
-		ref.Size = slotOffset(uint32(slots))
+		ref.Size = inode.SlotOffset(uint32(slots))
 	}
 	ctx, cancel := context.WithTimeout(ctx, trashTimeout)
 	defer cancel()

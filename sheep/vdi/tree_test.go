@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/inode"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/vdi"
 )
@@ -56,7 +57,7 @@ func (m treeModel) set(entries ...proto.BTreeEntry) {
 // looks for the first element that is not less, in the root and then in the leaf.
 func (m treeModel) same(t *testing.T, g *gateway, v sheep.VDI) {
 	t.Helper()
-	tree := vdi.NewTree(g.guard, v)
+	tree := inode.NewTree(g.guard, v)
 	got := treeModel{}
 	for e, err := range tree.InUse(t.Context()) {
 		if err != nil {
@@ -235,7 +236,7 @@ func randomEntries(r *rand.Rand, v sheep.VDI, step int) []proto.BTreeEntry {
 // look compares what Owners and Next find with m.
 func (m treeModel) look(t *testing.T, r *rand.Rand, g *gateway, v sheep.VDI) {
 	t.Helper()
-	tree := vdi.NewTree(g.guard, v)
+	tree := inode.NewTree(g.guard, v)
 	first := r.Uint32N(3000)
 	owners := make([]sheep.VDIID, 1+r.IntN(500))
 	g.try(tree.Owners(t.Context(), first, owners))
@@ -335,7 +336,7 @@ func (m treeModel) halfway(t *testing.T, g *gateway, v sheep.VDI, entries []prot
 		delete(both, e.Index)
 	}
 	g.originalReads(t, v, both)
-	for e, err := range vdi.NewTree(g.guard, v).InUse(t.Context()) {
+	for e, err := range inode.NewTree(g.guard, v).InUse(t.Context()) {
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -397,7 +398,7 @@ func TestTreeOfConcurrentWriters(t *testing.T) {
 // readAlways reads the tree until stop is closed and fails if it has not all of
 // entries.
 func readAlways(v sheep.VDI, g *gateway, entries []proto.BTreeEntry, stop chan struct{}) error {
-	tree := vdi.NewTree(g.guard, v)
+	tree := inode.NewTree(g.guard, v)
 	for {
 		for _, e := range entries {
 			var owner [1]sheep.VDIID

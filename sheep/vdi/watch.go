@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/inode"
 	"sheepdog/sheep/proto"
 )
 
@@ -75,7 +76,7 @@ func (ws *watchers) notify(v sheep.VDIID, first uint32, slots []byte, err error)
 	if err == nil {
 		owners = make([]sheep.VDIID, len(slots)/proto.MapEntrySize)
 		for i := range owners {
-			owners[i] = ownerAt(slots, i)
+			owners[i] = inode.OwnerAt(slots, i)
 		}
 	}
 	for _, w := range list {

@@ -208,7 +208,7 @@ func (s *session) holdMap(ctx context.Context, v sheep.VDI) heldMap {
 	return m
 }
 
-// Read implements vdi.Reader.
+// Read implements inode.Reader.
 func (m heldMap) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) error {
 	if m.vdi.Hyper {
 		return m.s.Read(ctx, ref.ID, p, off)

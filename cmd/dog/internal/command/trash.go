@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/inode"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
-	"sheepdog/sheep/vdi"
 )
 
 // Each node has a trash of its own, with the copies that it held. A deleted VDI is its
@@ -137,7 +137,7 @@ func (d *deletion) open(ctx context.Context) error {
 	return nil
 }
 
-// Read fills p from an object that the VDI had. It implements vdi.Reader.
+// Read fills p from an object that the VDI had. It implements inode.Reader.
 func (d *deletion) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) error {
 	t, key := d.trash, proto.TrashKey{Family: d.key.Family, ID: ref.ID}
 	if len(t.copies[key]) == 0 && !t.whole[key.Family] {
@@ -167,7 +167,7 @@ func (d *deletion) objects(ctx context.Context) (ids []sheep.ObjectID, err error
 	}
 	v.ID = d.key.ID.VDI()
 	if v.Hyper {
-		for e, err := range vdi.NewTree(d, v).InUse(ctx) {
+		for e, err := range inode.NewTree(d, v).InUse(ctx) {
 			if err != nil {
 				return nil, err
 			}
@@ -179,7 +179,7 @@ func (d *deletion) objects(ctx context.Context) (ids []sheep.ObjectID, err error
 	if err != nil {
 		return nil, err
 	}
-	err = vdi.ReadMap(ctx, d, v, 0, uint32(slots), func(page vdi.MapPage) error {
+	err = inode.ReadMap(ctx, d, v, 0, uint32(slots), func(page inode.MapPage) error {
 		for i := range page.Len() {
 			if owner := page.Owner(i); owner != 0 {
 				ids = append(ids, sheep.DataObject(owner, page.First+uint32(i)))

@@ -7,6 +7,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/client"
+	"sheepdog/sheep/inode"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
 	"sheepdog/sheep/vdi"
@@ -41,7 +42,7 @@ func (h *diskHost) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) err
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return vdi.EnterTree(ctx, headFirst{h.Objects}, sheep.VDI{ID: id.VDI(), Hyper: true}, w.Data)
+	return inode.EnterTree(ctx, headFirst{h.Objects}, sheep.VDI{ID: id.VDI(), Hyper: true}, w.Data)
 }
 
 // headFirst has every write to the map of an inode begin in its header: C's daemons

@@ -1,4 +1,4 @@
-package vdi
+package inode
 
 import (
 	"cmp"
@@ -25,58 +25,70 @@ type Tree struct {
 // NewTree returns the tree of v, to be read by way of from.
 func NewTree(from Reader, v sheep.VDI) Tree { return Tree{from, v} }
 
-// A treeRoot is the root with what the header says of the tree.
-type treeRoot struct {
+// A Root is the root with what the header says of the tree.
+type Root struct {
 	proto.BTreeNode
-	counter uint32 // the number of the next node
+	Counter uint32 // the number of the next node
 }
+
+// Changes returns the entries that r, a leaf, lacks or has with another owner. It reuses
+// the memory of entries.
+func (r Root) Changes(entries []proto.BTreeEntry) []proto.BTreeEntry {
+	return slices.DeleteFunc(dedup(entries), func(e proto.BTreeEntry) bool {
+		at := position(r.Entries, uint64(e.Index))
+		return at < len(r.Entries) && r.Entries[at] == e
+	})
+}
+
+// maxAttempts bounds how often a reader starts again because a writer has split its leaf.
+const maxAttempts = 16
 
 // rootGuess is how much of the root is read before its size is known.
 const rootGuess = 4096
 
-// root reads the root, all of it by one request.
-func (t Tree) root(ctx context.Context) (treeRoot, error) {
-	const head = proto.MapOffset - btreeField
-	inode := t.v.Ref(sheep.InodeObject(t.v.ID))
+// Root reads the root, all of it by one request.
+func (t Tree) Root(ctx context.Context) (Root, error) {
+	const head = proto.MapOffset - BTreeField
+	ref := t.v.Ref(sheep.InodeObject(t.v.ID))
 	for size := rootGuess; ; {
 		b := make([]byte, head+size)
-		if err := t.from.Read(ctx, inode, b, btreeField); err != nil {
-			return treeRoot{}, fmt.Errorf("read root of the tree of VDI %v: %w", t.v.ID, err)
+		if err := t.from.Read(ctx, ref, b, BTreeField); err != nil {
+			return Root{}, fmt.Errorf("read root of the tree of VDI %v: %w", t.v.ID, err)
 		}
-		r := treeRoot{counter: binary.LittleEndian.Uint32(b)}
-		if b = b[head:]; isZero(b[:proto.BTreeHeaderSize]) {
+		r := Root{Counter: binary.LittleEndian.Uint32(b)}
+		if b = b[head:]; IsZero(b[:proto.BTreeHeaderSize]) {
 			r.Depth = proto.BTreeLeafDepth // of an inode that was cleared
 			return r, nil
 		}
 		h, err := proto.DecodeBTreeHeader(b)
 		if err != nil {
-			return treeRoot{}, t.bad(inode.ID, err)
+			return Root{}, t.bad(ref.ID, err)
 		}
 		if h.Size() > size {
 			size = h.Size() + rootGuess // it may grow meanwhile
 			continue
 		}
 		if r.BTreeNode, err = proto.DecodeBTreeNode(b); err != nil {
-			return treeRoot{}, t.bad(inode.ID, err)
+			return Root{}, t.bad(ref.ID, err)
 		}
 		for _, c := range r.Children {
 			if c.ID.Kind() != sheep.KindBTree || c.ID.VDI() != t.v.ID || c.ID.Index() == proto.BTreeInbox {
-				return treeRoot{}, t.bad(inode.ID, fmt.Errorf("child %v", c.ID))
+				return Root{}, t.bad(ref.ID, fmt.Errorf("child %v", c.ID))
 			}
 		}
 		return r, nil
 	}
 }
 
-// errDamaged is what is wrong with a tree that is none.
-var errDamaged = fmt.Errorf("%w: the map of a hyper volume is damaged", sheep.ErrIO)
+// ErrDamaged is what is wrong with a tree that is none.
+var ErrDamaged = fmt.Errorf("%w: the map of a hyper volume is damaged", sheep.ErrIO)
 
 func (t Tree) bad(id sheep.ObjectID, err error) error {
-	return fmt.Errorf("%w: node %v: %v", errDamaged, id, err)
+	return fmt.Errorf("%w: node %v: %v", ErrDamaged, id, err)
 }
 
-// leaf reads the leaf that is an object, all of it by one request.
-func (t Tree) leaf(ctx context.Context, id sheep.ObjectID) ([]proto.BTreeEntry, error) {
+// Leaf reads the leaf that is an object, all of it by one request.
+func (t Tree) Leaf(ctx context.Context, id sheep.ObjectID) ([]proto.BTreeEntry, error) {
 	for size := proto.BTreeHeaderSize + leafEntries*proto.BTreeEntrySize; ; {
 		b := make([]byte, min(size, sheep.BTreeSize))
 		if err := t.from.Read(ctx, t.v.Ref(id), b, 0); err != nil {
@@ -101,14 +113,14 @@ func (t Tree) leaf(ctx context.Context, id sheep.ObjectID) ([]proto.BTreeEntry, 
 	}
 }
 
-// Each calls fn with the entries of the indexes [first, end), a leaf at a time and
+// each calls fn with the entries of the indexes [first, end), a leaf at a time and
 // in order, until fn fails or says that it has enough. Some may have no owner, and
 // of several with one index the first counts.
-func (t Tree) Each(ctx context.Context, first, end uint64, fn func([]proto.BTreeEntry) (more bool, err error)) error {
+func (t Tree) each(ctx context.Context, first, end uint64, fn func([]proto.BTreeEntry) (more bool, err error)) error {
 	if first >= end {
 		return nil
 	}
-	root, err := t.root(ctx)
+	root, err := t.Root(ctx)
 	if err != nil {
 		return err
 	}
@@ -131,14 +143,14 @@ func (t Tree) Each(ctx context.Context, first, end uint64, fn func([]proto.BTree
 
 // part reads the leaf that has the index first, and returns up to which one. If it
 // was split since the root was read, the root is read again.
-func (t Tree) part(ctx context.Context, root *treeRoot, first, end uint64) (entries []proto.BTreeEntry, last uint64, err error) {
+func (t Tree) part(ctx context.Context, root *Root, first, end uint64) (entries []proto.BTreeEntry, last uint64, err error) {
 	for range maxAttempts {
 		at := childOf(root.Children, first)
 		if at == len(root.Children) {
 			return nil, maxIndex, nil
 		}
 		child := root.Children[at]
-		entries, err = t.leaf(ctx, child.ID)
+		entries, err = t.Leaf(ctx, child.ID)
 		gone := errors.Is(err, sheep.ErrNoObject)
 		if err != nil && !gone {
 			return nil, 0, err
@@ -146,7 +158,7 @@ func (t Tree) part(ctx context.Context, root *treeRoot, first, end uint64) (entr
 		if !gone && !endsBefore(entries, min(uint64(child.Last), end-1)) {
 			return entries, uint64(child.Last), nil
 		}
-		if *root, err = t.root(ctx); err != nil {
+		if *root, err = t.Root(ctx); err != nil {
 			return nil, 0, err
 		}
 		if root.Depth == proto.BTreeLeafDepth {
@@ -196,7 +208,7 @@ func childOf(children []proto.BTreeChild, index uint64) int {
 // Owners finds who owns the objects from index first on; 0 is nobody.
 func (t Tree) Owners(ctx context.Context, first uint32, owners []sheep.VDIID) error {
 	clear(owners)
-	return t.Each(ctx, uint64(first), uint64(first)+uint64(len(owners)), func(entries []proto.BTreeEntry) (bool, error) {
+	return t.each(ctx, uint64(first), uint64(first)+uint64(len(owners)), func(entries []proto.BTreeEntry) (bool, error) {
 		for e := range inUse(entries) {
 			owners[e.Index-first] = e.VDI
 		}
@@ -219,7 +231,7 @@ func inUse(entries []proto.BTreeEntry) iter.Seq[proto.BTreeEntry] {
 // error at last.
 func (t Tree) InUse(ctx context.Context) iter.Seq2[proto.BTreeEntry, error] {
 	return func(yield func(proto.BTreeEntry, error) bool) {
-		err := t.Each(ctx, 0, maxIndex+1, func(entries []proto.BTreeEntry) (bool, error) {
+		err := t.each(ctx, 0, maxIndex+1, func(entries []proto.BTreeEntry) (bool, error) {
 			for e := range inUse(entries) {
 				if !yield(e, nil) {
 					return false, errEnough
@@ -239,7 +251,7 @@ var errEnough = errors.New("enough")
 // Next returns the first index in [first, end) of an object that has an owner, or
 // end.
 func (t Tree) Next(ctx context.Context, first, end uint64) (uint64, error) {
-	err := t.Each(ctx, first, end, func(entries []proto.BTreeEntry) (bool, error) {
+	err := t.each(ctx, first, end, func(entries []proto.BTreeEntry) (bool, error) {
 		for e := range inUse(entries) {
 			end = uint64(e.Index)
 			return false, nil
@@ -251,7 +263,7 @@ func (t Tree) Next(ctx context.Context, first, end uint64) (uint64, error) {
 
 // Nodes returns the ids of the leaves that are objects.
 func (t Tree) Nodes(ctx context.Context) ([]sheep.ObjectID, error) {
-	root, err := t.root(ctx)
+	root, err := t.Root(ctx)
 	var ids []sheep.ObjectID
 	for _, c := range root.Children {
 		ids = append(ids, c.ID)

@@ -1,4 +1,4 @@
-package vdi
+package inode
 
 import (
 	"context"
@@ -13,7 +13,7 @@ import (
 
 // deepen makes two leaves of a root that is one.
 func (w *treeWriter) deepen(ctx context.Context) error {
-	entries := once(slices.Clone(w.root.Entries))
+	entries := dedup(slices.Clone(w.root.Entries))
 	if len(entries) < 2 {
 		return w.tree.bad(sheep.InodeObject(w.v.ID), errors.New("it cannot be split"))
 	}
@@ -48,7 +48,7 @@ func (w *treeWriter) split(ctx context.Context, at int, entries []proto.BTreeEnt
 	if cut == len(entries) {
 		return w.tree.bad(child.ID, errors.New("it cannot be split"))
 	}
-	if err := w.grow(ctx, at, once(slices.Clone(entries[cut:])), child.Last, entries[cut-1].Index); err != nil {
+	if err := w.grow(ctx, at, dedup(slices.Clone(entries[cut:])), child.Last, entries[cut-1].Index); err != nil {
 		return err
 	}
 	return w.shorten(ctx, child.ID, cut)
@@ -76,7 +76,7 @@ func (w *treeWriter) shorten(ctx context.Context, id sheep.ObjectID, n int) erro
 // grow makes a leaf of entries that reaches to last, and names it in the root behind
 // the child at the position, whose own last index becomes lowered if that is given.
 func (w *treeWriter) grow(ctx context.Context, at int, entries []proto.BTreeEntry, last uint32, lowered ...uint32) error {
-	if len(w.root.Children) >= w.shape.children {
+	if len(w.root.Children) >= w.shape.Children {
 		return fmt.Errorf("%w: the root has %d children", sheep.ErrNoSpace, len(w.root.Children))
 	}
 	number, err := w.allot(ctx, 1)
@@ -95,11 +95,11 @@ func (w *treeWriter) grow(ctx context.Context, at int, entries []proto.BTreeEntr
 	from := p + 1 - len(changed)
 	now := proto.BTreeNode{Depth: proto.BTreeRootDepth}
 	now.Children = append(append(append(now.Children, w.root.Children[:from]...), changed...), w.root.Children[p:]...)
-	inode := sheep.InodeObject(w.v.ID)
-	if b := now.Append(nil); len(b) <= w.shape.atomic {
-		err = w.put(ctx, inode, 0, b)
+	rootID := sheep.InodeObject(w.v.ID)
+	if b := now.Append(nil); len(b) <= w.shape.Atomic {
+		err = w.put(ctx, rootID, 0, b)
 	} else {
-		err = w.insert(ctx, inode, w.root.BTreeNode, p, from, proto.BTreeNode{Depth: proto.BTreeRootDepth, Children: changed})
+		err = w.insert(ctx, rootID, w.root.BTreeNode, p, from, proto.BTreeNode{Depth: proto.BTreeRootDepth, Children: changed})
 	}
 	if err == nil {
 		w.root.BTreeNode = now
@@ -132,7 +132,7 @@ func (w *treeWriter) insert(ctx context.Context, id sheep.ObjectID, old proto.BT
 		return err
 	}
 	for to := n; to > p+1; { // what is at [p, n-1) goes to [p+1, n)
-		start := max(p+1, to-w.shape.atomic/size)
+		start := max(p+1, to-w.shape.Atomic/size)
 		if err := put(start, elements[(start-1)*size:(to-1)*size]); err != nil {
 			return err
 		}
@@ -156,18 +156,18 @@ func (w *treeWriter) compact(ctx context.Context) error {
 	if len(slices.Compact(slices.Clone(now))) < len(now) {
 		return w.tree.bad(sheep.InodeObject(w.v.ID), errors.New("it has children several times"))
 	}
-	inode := sheep.InodeObject(w.v.ID)
+	rootID := sheep.InodeObject(w.v.ID)
 	elements := w.root.Append(nil)[proto.BTreeHeaderSize:]
 	const size = proto.BTreeChildSize
 	for n := len(children) - 1; p < n; {
-		to := min(n, p+w.shape.atomic/size)
-		if err := w.put(ctx, inode, uint32(proto.BTreeHeaderSize+p*size), elements[(p+1)*size:(to+1)*size]); err != nil {
+		to := min(n, p+w.shape.Atomic/size)
+		if err := w.put(ctx, rootID, uint32(proto.BTreeHeaderSize+p*size), elements[(p+1)*size:(to+1)*size]); err != nil {
 			return err
 		}
 		p = to
 	}
 	w.root.Children = now
-	return w.put(ctx, inode, 0, proto.BTreeHeader{Depth: proto.BTreeRootDepth, Entries: uint32(len(now))}.Append(nil))
+	return w.put(ctx, rootID, 0, proto.BTreeHeader{Depth: proto.BTreeRootDepth, Entries: uint32(len(now))}.Append(nil))
 }
 
 // make makes a leaf.
@@ -188,13 +188,13 @@ func (w *treeWriter) allot(ctx context.Context, n uint32) (uint32, error) {
 	if first > proto.BTreeInbox-n {
 		return 0, fmt.Errorf("%w: the numbers of nodes are used up", sheep.ErrNoSpace)
 	}
-	if w.root.counter >= first+n {
+	if w.root.Counter >= first+n {
 		return first, nil
 	}
 	counter := binary.LittleEndian.AppendUint32(nil, first+n)
-	err := w.links.Write(ctx, w.v.Ref(sheep.InodeObject(w.v.ID)), &sheep.Write{Off: btreeField, Data: counter, Durable: true})
+	err := w.links.Write(ctx, w.v.Ref(sheep.InodeObject(w.v.ID)), &sheep.Write{Off: BTreeField, Data: counter, Durable: true})
 	if err == nil {
-		w.root.counter = first + n
+		w.root.Counter = first + n
 	}
 	return first, err
 }

@@ -1,4 +1,4 @@
-package vdi
+package inode
 
 import (
 	"context"
@@ -14,21 +14,21 @@ import (
 // at once or not at all.
 const leafEntries = (64<<10 - proto.BTreeHeaderSize) / proto.BTreeEntrySize
 
-// A treeShape says when nodes are split.
-type treeShape struct {
-	atomic   int // bytes that a write may have to be done as a whole or not at all
-	small    int // entries of a leaf while the root has fewer children than wide
-	wide     int
-	entries  int // of a leaf, at most
-	children int // of a root, at most
+// A Shape says when UpdateTree splits nodes.
+type Shape struct {
+	Atomic   int // bytes that a store writes completely or not at all
+	Small    int // most entries of a leaf while the root has fewer than Wide children
+	Wide     int
+	Entries  int // most entries of a leaf from then on
+	Children int // most children of the root
 }
 
-// usualShape keeps leaves small, so that an entry costs one write of 64 KiB at
+// DefaultShape keeps leaves small, so that an entry costs one write of 64 KiB at
 // most, until the root becomes so large that it would not do for 16 PiB.
-func usualShape() treeShape {
-	return treeShape{
-		atomic: 64 << 10, small: leafEntries, wide: proto.MaxBTreeChildren / 2,
-		entries: proto.MaxBTreeEntries, children: proto.MaxBTreeChildren,
+func DefaultShape() Shape {
+	return Shape{
+		Atomic: 64 << 10, Small: leafEntries, Wide: proto.MaxBTreeChildren / 2,
+		Entries: proto.MaxBTreeEntries, Children: proto.MaxBTreeChildren,
 	}
 }
 
@@ -51,21 +51,28 @@ type treeWriter struct {
 	links sheep.Objects // of the inode and the leaves
 	tree  Tree
 	v     sheep.VDI
-	shape treeShape
+	shape Shape
 
-	root  treeRoot
-	drops []drop // what the entries were that were changed
+	root     Root
+	replaced []proto.BTreeEntry // former values of the changed entries
 }
 
-func newTreeWriter(links sheep.Objects, v sheep.VDI, shape treeShape) *treeWriter {
-	return &treeWriter{links: links, tree: NewTree(links, v), v: v, shape: shape}
+// UpdateTree applies updates, in ascending order of their indexes, to the tree of v. An
+// update without owner makes a hole. The caller must be the only writer of the tree.
+//
+// It returns the entries that it has replaced, also after an error; their objects are
+// the caller's to remove. A failed call leaves a valid tree and may be repeated.
+func UpdateTree(ctx context.Context, links sheep.Objects, v sheep.VDI, shape Shape, updates []proto.BTreeEntry) (replaced []proto.BTreeEntry, err error) {
+	w := treeWriter{links: links, tree: NewTree(links, v), v: v, shape: shape}
+	err = w.set(ctx, updates)
+	return w.replaced, err
 }
 
 // set enters updates, in ascending order of their indexes. What it has done when it
 // fails stays, and may be done again.
 func (w *treeWriter) set(ctx context.Context, updates []proto.BTreeEntry) error {
 	var err error
-	if w.root, err = w.tree.root(ctx); err != nil {
+	if w.root, err = w.tree.Root(ctx); err != nil {
 		return err
 	}
 	if len(updates) > 0 {
@@ -86,10 +93,10 @@ func (w *treeWriter) set(ctx context.Context, updates []proto.BTreeEntry) error 
 // step enters the first of updates that are in one leaf, or makes room for them,
 // and returns how many are done.
 func (w *treeWriter) step(ctx context.Context, updates []proto.BTreeEntry) (int, error) {
-	updates = updates[:min(len(updates), max(w.shape.small/4, 1))]
+	updates = updates[:min(len(updates), max(w.shape.Small/4, 1))]
 	if w.root.Depth == proto.BTreeLeafDepth {
 		entries := w.root.Entries
-		if more := growth(entries, updates); more > 0 && len(entries)+more > w.shape.small {
+		if more := growth(entries, updates); more > 0 && len(entries)+more > w.shape.Small {
 			return 0, w.deepen(ctx)
 		}
 		n, now, err := w.enter(ctx, sheep.InodeObject(w.v.ID), entries, updates)
@@ -102,7 +109,7 @@ func (w *treeWriter) step(ctx context.Context, updates []proto.BTreeEntry) (int,
 	}
 	child := w.root.Children[at]
 	updates = updates[:position(updates, uint64(child.Last)+1)]
-	entries, err := w.tree.leaf(ctx, child.ID)
+	entries, err := w.tree.Leaf(ctx, child.ID)
 	if err != nil {
 		return 0, err
 	}
@@ -116,10 +123,10 @@ func (w *treeWriter) step(ctx context.Context, updates []proto.BTreeEntry) (int,
 
 // limit returns how many entries a leaf may have.
 func (w *treeWriter) limit() int {
-	if len(w.root.Children) < w.shape.wide {
-		return w.shape.small
+	if len(w.root.Children) < w.shape.Wide {
+		return w.shape.Small
 	}
-	return w.shape.entries
+	return w.shape.Entries
 }
 
 // growth returns how many of updates are objects that entries do not have.
@@ -143,7 +150,7 @@ func (w *treeWriter) extend(ctx context.Context, updates []proto.BTreeEntry) (in
 	var entries []proto.BTreeEntry
 	room, at := 0, len(w.root.Children)-1
 	if at >= 0 {
-		all, err := w.tree.leaf(ctx, w.root.Children[at].ID)
+		all, err := w.tree.Leaf(ctx, w.root.Children[at].ID)
 		if err != nil {
 			return 0, err
 		}
@@ -163,7 +170,7 @@ func (w *treeWriter) extend(ctx context.Context, updates []proto.BTreeEntry) (in
 		return position(updates, uint64(last)+1), nil
 	}
 	some = some[:min(len(some), room)]
-	if nodeSize(len(entries)+len(some)) > w.shape.atomic {
+	if nodeSize(len(entries)+len(some)) > w.shape.Atomic {
 		some = some[:1]
 	}
 	child := &w.root.Children[at]
@@ -183,7 +190,7 @@ func (w *treeWriter) extend(ctx context.Context, updates []proto.BTreeEntry) (in
 // returns how many, and what the leaf has then.
 func (w *treeWriter) enter(ctx context.Context, id sheep.ObjectID, entries, updates []proto.BTreeEntry) (int, []proto.BTreeEntry, error) {
 	more := growth(entries, updates)
-	large := nodeSize(len(entries)+more) > w.shape.atomic
+	large := nodeSize(len(entries)+more) > w.shape.Atomic
 	switch {
 	case more == 0:
 		now, err := w.replace(ctx, id, entries, updates)
@@ -223,7 +230,7 @@ func (w *treeWriter) replace(ctx context.Context, id sheep.ObjectID, entries, up
 		}
 	}
 	for at := from; at < to; {
-		n := min(to-at, w.shape.atomic/proto.BTreeEntrySize)
+		n := min(to-at, w.shape.Atomic/proto.BTreeEntrySize)
 		b := proto.BTreeNode{Depth: proto.BTreeLeafDepth, Entries: now[at : at+n]}.Append(nil)[proto.BTreeHeaderSize:]
 		if err := w.put(ctx, id, proto.BTreeHeaderSize+uint32(at)*proto.BTreeEntrySize, b); err != nil {
 			return entries, err
@@ -239,7 +246,7 @@ func (w *treeWriter) drop(entries, updates []proto.BTreeEntry) {
 	for _, u := range updates {
 		at := position(entries, uint64(u.Index))
 		if at < len(entries) && entries[at].Index == u.Index && entries[at].VDI != 0 && entries[at].VDI != u.VDI {
-			w.drops = append(w.drops, drop{owner: entries[at].VDI, index: u.Index})
+			w.replaced = append(w.replaced, entries[at])
 		}
 	}
 }
@@ -258,11 +265,11 @@ func mergeEntries(entries, updates []proto.BTreeEntry) []proto.BTreeEntry {
 			now = append(now, u)
 		}
 	}
-	return once(append(now, entries...))
+	return dedup(append(now, entries...))
 }
 
-// once leaves of entries with the same index the first.
-func once(entries []proto.BTreeEntry) []proto.BTreeEntry {
+// dedup leaves of entries with the same index the first.
+func dedup(entries []proto.BTreeEntry) []proto.BTreeEntry {
 	return slices.CompactFunc(entries, func(a, b proto.BTreeEntry) bool { return a.Index == b.Index })
 }
 
@@ -274,4 +281,16 @@ func (w *treeWriter) put(ctx context.Context, id sheep.ObjectID, off uint32, p [
 		off += proto.MapOffset
 	}
 	return w.links.Write(ctx, w.v.Ref(id), &sheep.Write{Off: off, Data: p, Durable: true})
+}
+
+// EnterTree enters the entries of a leaf, p, into the tree of v as the sheep does, by
+// way of links, for clients of C's sheep, which do not. Nobody else may write to v
+// meanwhile. The objects that are given up are not removed.
+func EnterTree(ctx context.Context, links sheep.Objects, v sheep.VDI, p []byte) error {
+	leaf, err := proto.DecodeBTreeNode(p)
+	if err != nil {
+		return err
+	}
+	_, err = UpdateTree(ctx, links, v, DefaultShape(), leaf.Entries)
+	return err
 }
