@@ -27,6 +27,14 @@ func (v VDI) Ref(id ObjectID) Ref {
 	return ref
 }
 
+// Defaults are what new VDIs are made of unless the client says otherwise.
+type Defaults struct {
+	Copies     uint8
+	CopyPolicy uint8
+	BlockShift uint8
+	Recycle    bool // numbers of deleted families are used again
+}
+
 // A Lock is the state of the VDI lock of the wire protocol. It belongs to the
 // gateways that asked, for their clients, and is not the ownership that orders
 // writes.

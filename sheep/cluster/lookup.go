@@ -33,6 +33,12 @@ func (c *Cluster) Ref(id sheep.ObjectID) (ref sheep.Ref, known bool) {
 	return v.Ref(id), ok || id.Kind() == sheep.KindAttr
 }
 
+// Defaults returns the settings that apply to new VDIs.
+func (c *Cluster) Defaults() sheep.Defaults {
+	s := c.View().Settings
+	return sheep.Defaults{Copies: s.Copies, CopyPolicy: s.CopyPolicy, BlockShift: s.BlockShift, Recycle: s.Flags&FlagRecycle != 0}
+}
+
 // VDIsNamed returns the VDIs of a name, ascending by number: snapshots,
 // the working VDI, and deleted ones if they have kept their name.
 func (c *Cluster) VDIsNamed(name string) []sheep.VDI {

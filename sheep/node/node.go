@@ -181,7 +181,7 @@ func (n *node) build() {
 	guard := vdi.NewGuard(n.gateway, n.cluster, vdi.GuardConfig{
 		Attributes: n.defaultPolicy, Sync: n.cluster.Sync, Announce: n.announce, AllKnown: n.allVDIsKnown, Keep: n.fanout.Keep, Log: n.log,
 	})
-	n.ops = vdi.NewOperations(guard, n.gateway, directory{n.cluster}, n.cluster, vdi.OperationsConfig{Self: n.self, Log: n.log})
+	n.ops = vdi.NewOperations(guard, n.gateway, n.cluster, n.cluster, vdi.OperationsConfig{Self: n.self, Log: n.log})
 	n.requests = inflight.NewTable(inflight.Config{
 		Deadline: func(id sheep.VDIID) time.Duration { return n.cluster.View().DeadlineOf(id) }, Log: n.log,
 	})
@@ -189,7 +189,7 @@ func (n *node) build() {
 	n.disks = &diskHost{front: front, ops: n.ops, gateway: n.gateway, cluster: n.cluster}
 	d := server.NewDaemon(server.Parts{
 		Guard: front, Operations: n.ops, Cluster: n.cluster,
-		Store: n.store, Replica: n.replica, Copies: copyStates{n.replica}, Recovery: recoveryView{n.recovery},
+		Store: n.store, Replica: n.replica, Copies: n.replica, Recovery: n.recovery,
 		Owner: func(from sheep.Incarnation) server.Owner {
 			owned := n.gateway.Owned(from)
 			return ownedDisks{n.requests.Track(owned), owned}

@@ -6,6 +6,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/proto"
+	"sheepdog/sheep/replica"
 )
 
 // getCopy serves GET_COPY, by which copies are compared and judged. The asker's
@@ -30,7 +31,7 @@ func (d *Daemon) CopyOf(ctx context.Context, id sheep.ObjectID) (proto.CopyRepor
 		}
 		states, err := d.copies().States(ctx, view.Epoch, []sheep.ObjectID{id})
 		if err == nil {
-			report.CopyState = states[0]
+			report.CopyState = wireState(states[0])
 			report.Digest, err = d.copies().Digest(ctx, view.Epoch, id)
 			report.Read = proto.ResultOf(err)
 		}
@@ -45,6 +46,23 @@ func (d *Daemon) CopyOf(ctx context.Context, id sheep.ObjectID) (proto.CopyRepor
 		}
 		return report, err
 	}
+}
+
+// wireState encodes the replica's state of a copy.
+func wireState(s replica.State) proto.CopyState {
+	out := proto.CopyState{ID: s.ID, WriteEpoch: s.Written, UpToDateEpoch: s.Current, MemberEpoch: s.Member}
+	set := func(bit proto.CopyBits, on bool) {
+		if on {
+			out.Bits |= bit
+		}
+	}
+	set(proto.CopyExists, s.Exists)
+	set(proto.CopyUpToDate, s.UpToDate)
+	set(proto.CopyIntent, s.InIntentLog)
+	set(proto.CopyBad, s.Bad)
+	set(proto.CopyBusy, s.Busy)
+	set(proto.CopyRemoved, s.Removed)
+	return out
 }
 
 // acceptLoss serves ACCEPT_LOSS.

@@ -5,9 +5,11 @@ import (
 	"net/netip"
 	"time"
 
+	"sheepdog/recovery"
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/proto"
+	"sheepdog/sheep/replica"
 	"sheepdog/sheep/vdi"
 )
 
@@ -90,7 +92,7 @@ type Replica interface {
 
 // Copies tell what this node knows of its copies.
 type Copies interface {
-	States(ctx context.Context, e sheep.Epoch, ids []sheep.ObjectID) ([]proto.CopyState, error)
+	States(ctx context.Context, e sheep.Epoch, ids []sheep.ObjectID) ([]replica.State, error)
 	List(ctx context.Context, e sheep.Epoch, from sheep.ObjectID, limit int) ([]sheep.ObjectID, error)
 	Intents(ctx context.Context, e sheep.Epoch) ([]sheep.ObjectID, error)
 	Digest(ctx context.Context, e sheep.Epoch, id sheep.ObjectID) ([20]byte, error)
@@ -106,10 +108,9 @@ type Store interface {
 
 // A Recovery copies what this node lacks.
 type Recovery interface {
-	State() proto.RecoveryState
-	Throttle() proto.Throttle
-	SetThrottle(t proto.Throttle)
-	SetRate(limit uint64) // bytes a second; 0 does not limit
+	Progress() recovery.Progress
+	Throttle() recovery.Throttle
+	SetThrottle(t recovery.Throttle)
 
 	// Repair replaces this node's copy by that of another node.
 	Repair(ctx context.Context, id sheep.ObjectID, from netip.AddrPort) error

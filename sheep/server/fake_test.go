@@ -12,9 +12,11 @@ import (
 	"testing"
 	"time"
 
+	"sheepdog/recovery"
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/proto"
+	"sheepdog/sheep/replica"
 	"sheepdog/sheep/report"
 	"sheepdog/sheep/server"
 	"sheepdog/sheep/sheeptest"
@@ -233,10 +235,10 @@ func (w *world) StartWrite(ctx context.Context, ref sheep.Ref, wr *sheep.Write, 
 	}()
 }
 
-func (w *world) States(_ context.Context, e sheep.Epoch, ids []sheep.ObjectID) ([]proto.CopyState, error) {
-	states := make([]proto.CopyState, len(ids))
+func (w *world) States(_ context.Context, e sheep.Epoch, ids []sheep.ObjectID) ([]replica.State, error) {
+	states := make([]replica.State, len(ids))
 	for i, id := range ids {
-		states[i] = proto.CopyState{ID: id, WriteEpoch: e, Bits: proto.CopyExists}
+		states[i] = replica.State{ID: id, Written: e, Exists: true}
 	}
 	return states, w.note("states %d", len(ids))
 }
@@ -305,12 +307,16 @@ func (p peerReplica) LastChange(_ context.Context, vdi sheep.VDIID, g sheep.Gene
 
 type fakeRecovery struct{ w *world }
 
-func (r fakeRecovery) State() proto.RecoveryState {
-	return proto.RecoveryState{Active: true, Phase: proto.RecoveryRunning, Finished: 3, Total: 9}
+func (r fakeRecovery) Progress() recovery.Progress {
+	return recovery.Progress{Running: true, Finished: 3, Total: 9}
 }
-func (r fakeRecovery) Throttle() proto.Throttle     { return proto.Throttle{Max: 4, Interval: 5, On: true} }
-func (r fakeRecovery) SetThrottle(t proto.Throttle) { _ = r.w.note("throttle %+v", t) }
-func (r fakeRecovery) SetRate(limit uint64)         { _ = r.w.note("rate %d", limit) }
+
+func (r fakeRecovery) Throttle() recovery.Throttle {
+	return recovery.Throttle{Max: 4, Interval: 5 * time.Millisecond, Rate: 6}
+}
+
+func (r fakeRecovery) SetThrottle(t recovery.Throttle) { _ = r.w.note("throttle %+v", t) }
+
 func (r fakeRecovery) Repair(_ context.Context, id sheep.ObjectID, from netip.AddrPort) error {
 	return r.w.note("repair %v from %v", id, from)
 }

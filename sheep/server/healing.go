@@ -45,10 +45,36 @@ func (d *Daemon) drainNode(r *Request) {
 
 // setHealRate serves SET_HEAL_RATE.
 func (d *Daemon) setHealRate(r *Request) {
-	if d.Recovery == nil {
-		unsupported(d, r)
-		return
-	}
-	d.Recovery.SetRate(binary.LittleEndian.Uint64(r.Data))
+	t := d.Recovery.Throttle()
+	t.Rate = binary.LittleEndian.Uint64(r.Data)
+	d.Recovery.SetThrottle(t)
 	succeed(d, r)
+}
+
+// setRecovery serves SET_RECOVERY. C's throttle has no byte rate, so that limit stays.
+func (d *Daemon) setRecovery(r *Request) {
+	asked, err := proto.DecodeThrottle(r.Data)
+	if err == nil {
+		t := d.Recovery.Throttle()
+		t.Max, t.Interval = asked.Max, asked.Duration()
+		d.Recovery.SetThrottle(t)
+	}
+	d.finish(r, err)
+}
+
+// getRecovery serves GET_RECOVERY.
+func (d *Daemon) getRecovery(r *Request) {
+	t := d.Recovery.Throttle()
+	reply := proto.Throttle{Max: t.Max, Interval: uint64(t.Interval.Milliseconds()), On: t.Max > 0 && t.Interval > 0}
+	d.record(r, proto.ThrottleSize, reply.Append)
+}
+
+// statRecovery serves STAT_RECOVERY.
+func (d *Daemon) statRecovery(r *Request) {
+	p := d.Recovery.Progress()
+	s := proto.RecoveryState{Active: p.Running, Finished: p.Finished, Total: p.Total}
+	if p.Running {
+		s.Phase = proto.RecoveryRunning
+	}
+	d.record(r, proto.RecoveryStateSize, s.Append)
 }

@@ -233,10 +233,6 @@ func (d *Daemon) getHash(r *Request) {
 
 // repairReplica serves REPAIR_REPLICA.
 func (d *Daemon) repairReplica(r *Request) {
-	if d.Recovery == nil {
-		unsupported(d, r)
-		return
-	}
 	b := proto.DecodeForwBody(r.Header.Body)
 	d.finish(r, d.Recovery.Repair(r.Ctx, b.ID, b.From))
 }

@@ -7,6 +7,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/proto"
+	"sheepdog/sheep/replica"
 	"sheepdog/sheep/wire"
 )
 
@@ -192,7 +193,7 @@ func (d *Daemon) peerFlush(r *Request) {
 // peerStat serves PEER_STAT.
 func (d *Daemon) peerStat(r *Request) {
 	ids, err := proto.DecodeObjectIDs(r.Data)
-	var states []proto.CopyState
+	var states []replica.State
 	if err == nil {
 		states, err = d.copies().States(r.Ctx, r.Header.Epoch, ids)
 	}
@@ -202,7 +203,7 @@ func (d *Daemon) peerStat(r *Request) {
 	}
 	b := r.Room(len(states) * proto.CopyStateSize)[:0]
 	for _, s := range states {
-		b = s.Append(b)
+		b = wireState(s).Append(b)
 	}
 	d.peerReply(r, nil, b)
 }
@@ -251,8 +252,8 @@ func (d *Daemon) copies() Copies {
 // none are the Copies of a gateway.
 type none struct{}
 
-func (none) States(_ context.Context, _ sheep.Epoch, ids []sheep.ObjectID) ([]proto.CopyState, error) {
-	states := make([]proto.CopyState, len(ids))
+func (none) States(_ context.Context, _ sheep.Epoch, ids []sheep.ObjectID) ([]replica.State, error) {
+	states := make([]replica.State, len(ids))
 	for i, id := range ids {
 		states[i].ID = id
 	}

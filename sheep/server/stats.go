@@ -3,7 +3,6 @@ package server
 import (
 	"sync/atomic"
 
-	"sheepdog/sheep"
 	"sheepdog/sheep/proto"
 )
 
@@ -101,15 +100,6 @@ func (d *Daemon) record(r *Request, size int, appendTo func([]byte) []byte) {
 	r.Reply(proto.Response{}, appendTo(r.Room(size)[:0]))
 }
 
-// statRecovery serves STAT_RECOVERY.
-func (d *Daemon) statRecovery(r *Request) {
-	var s proto.RecoveryState
-	if d.Recovery != nil {
-		s = d.Recovery.State()
-	}
-	d.record(r, proto.RecoveryStateSize, s.Append)
-}
-
 // getReport serves GET_REPORT.
 func (d *Daemon) getReport(r *Request) {
 	data, err := d.Reports.Answer(r.Ctx, r.Header)
@@ -118,27 +108,4 @@ func (d *Daemon) getReport(r *Request) {
 		return
 	}
 	r.Reply(proto.Response{}, data)
-}
-
-// getRecovery serves GET_RECOVERY.
-func (d *Daemon) getRecovery(r *Request) {
-	var t proto.Throttle
-	if d.Recovery != nil {
-		t = d.Recovery.Throttle()
-	}
-	d.record(r, proto.ThrottleSize, t.Append)
-}
-
-// setRecovery serves SET_RECOVERY.
-func (d *Daemon) setRecovery(r *Request) {
-	t, err := proto.DecodeThrottle(r.Data)
-	switch {
-	case err != nil:
-	case d.Recovery == nil:
-		err = sheep.ErrNotSupported
-	default:
-		t.On = t.Max > 0 && t.Interval > 0
-		d.Recovery.SetThrottle(t)
-	}
-	d.finish(r, err)
 }

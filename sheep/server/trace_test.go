@@ -103,7 +103,7 @@ func (d *disk) UsedBitmap() []byte {
 }
 
 func (d *disk) LockOf(sheep.VDIID) sheep.Lock { return sheep.Lock{State: sheep.Unlocked} }
-func (d *disk) Defaults() vdi.Defaults        { return vdi.Defaults{Copies: 1, BlockShift: 22} }
+func (d *disk) Defaults() sheep.Defaults      { return sheep.Defaults{Copies: 1, BlockShift: 22} }
 func (d *disk) Sync(context.Context) error    { return nil }
 
 func (d *disk) Plan(ctx context.Context, kind uint8, payload []byte) ([]byte, error) {

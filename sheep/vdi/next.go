@@ -40,19 +40,11 @@ type Directory interface {
 	VDIsNamed(name string) []sheep.VDI // in any order
 	UsedBitmap() []byte                // bit v%8 of byte v/8: number v is taken
 	LockOf(id sheep.VDIID) sheep.Lock
-	Defaults() Defaults
+	Defaults() sheep.Defaults
 
 	// Sync returns when the Directory shows all that was decided anywhere in
 	// the cluster before the call.
 	Sync(ctx context.Context) error
-}
-
-// Defaults are what new VDIs are made of unless the client says otherwise.
-type Defaults struct {
-	Copies     uint8
-	CopyPolicy uint8
-	BlockShift uint8
-	Recycle    bool // numbers of deleted families are used again
 }
 
 // A Planner logs plans and has them executed, one at a time in the cluster.

@@ -85,7 +85,7 @@ type world struct {
 	inflight    map[sheep.VDIID]int
 	thaw        *sync.Cond // frozen or inflight has changed
 	planning    sync.Mutex // held while a plan is open
-	defaults    vdi.Defaults
+	defaults    sheep.Defaults
 	calls       int
 	failAt      int  // the number of the call from which on all fail, 0 for none
 	applied     bool // the failing write has been applied
@@ -140,7 +140,7 @@ func newWorld(t testing.TB, gateways int) *world {
 		frozen:    map[sheep.VDIID]bool{},
 		trash:     map[sheep.ObjectID]sheep.FamilyID{},
 		inflight:  map[sheep.VDIID]int{},
-		defaults:  vdi.Defaults{Copies: 2, BlockShift: sheep.DefaultBlockShift},
+		defaults:  sheep.Defaults{Copies: 2, BlockShift: sheep.DefaultBlockShift},
 		now:       time.Unix(1795237863, 1000),
 	}
 	w.thaw = sync.NewCond(&w.mu)
@@ -471,7 +471,7 @@ func (w *world) UsedBitmap() []byte {
 }
 
 func (w *world) LockOf(id sheep.VDIID) sheep.Lock { return w.locks[id] }
-func (w *world) Defaults() vdi.Defaults           { return w.defaults }
+func (w *world) Defaults() sheep.Defaults         { return w.defaults }
 
 func (w *world) Sync(context.Context) error {
 	w.mu.Lock()
