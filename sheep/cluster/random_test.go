@@ -223,7 +223,7 @@ func (g *generator) message(s *state, m *member) message {
 }
 
 func TestSequenceCountsEachNumberOnce(t *testing.T) {
-	var q sequence
+	var q dedupWindow
 	for _, n := range []uint64{2, 1, 5, 4, 3, 7} {
 		if !q.add(n) {
 			t.Errorf("%d counts as known", n)
@@ -238,7 +238,7 @@ func TestSequenceCountsEachNumberOnce(t *testing.T) {
 }
 
 func TestSequenceIsBounded(t *testing.T) {
-	var q sequence
+	var q dedupWindow
 	for n := uint64(2); n < 3*maxAhead; n++ {
 		q.add(n)
 	}

@@ -138,7 +138,7 @@ func (d *decoder) member() *member {
 		joined:   d.u64(),
 		owed:     d.u32(),
 		complete: sheep.Epoch(d.u32()),
-		proposed: sequence{low: d.u64(), ahead: list(d, 8, (*decoder).u64)},
+		proposed: dedupWindow{low: d.u64(), ahead: list(d, 8, (*decoder).u64)},
 	}
 	if d.version >= 4 {
 		m.quiet, m.durable = d.bool(), d.bool()

@@ -50,7 +50,7 @@ type member struct {
 	joined   uint64
 	owed     uint32 // VDIs that it has still to contribute
 	complete sheep.Epoch
-	proposed sequence
+	proposed dedupWindow
 	quiet    bool // its gateway serves clients no more
 	durable  bool // what it has answered, and will answer, is durable
 }

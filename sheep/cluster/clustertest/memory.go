@@ -10,6 +10,7 @@
 package clustertest
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -20,18 +21,16 @@ import (
 	"sheepdog/sheep/cluster"
 )
 
+var errNotMember = fmt.Errorf("%w: not a member", sheep.ErrCluster)
+
 // A Log orders entries in memory. The zero value is an empty log.
 type Log struct {
-	mu      sync.Mutex
-	entries []cluster.Entry               // guarded by mu
-	members map[sheep.Incarnation]*member // guarded by mu
-	grown   chan struct{}                 // guarded by mu; closed at the next entry
-	more    bool                          // guarded by mu
-}
-
-// A member is one driver of the log that has joined.
-type member struct {
-	expelled error // why it was expelled; nil if it was not
+	mu       sync.Mutex
+	entries  []cluster.Entry             // guarded by mu
+	seq      cluster.Sequencer           // guarded by mu
+	expelled map[sheep.Incarnation]error // guarded by mu
+	grown    chan struct{}               // guarded by mu; closed at the next entry
+	more     bool                        // guarded by mu
 }
 
 // Driver returns a driver for one more member.
@@ -42,10 +41,19 @@ func (l *Log) Driver() cluster.Driver { return &driver{log: l} }
 func (l *Log) Expel(inc sheep.Incarnation, reason string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if m := l.members[inc]; m != nil && m.expelled == nil {
-		m.expelled = fmt.Errorf("%w: expelled: %s", sheep.ErrCluster, reason)
-		l.append(cluster.EntryLeave, inc, []byte(reason))
+	if _, ok := l.seq.Member(inc); !ok {
+		return
 	}
+	if l.expelled == nil {
+		l.expelled = map[sheep.Incarnation]error{}
+	}
+	l.expelled[inc] = fmt.Errorf("%w: expelled: %s", sheep.ErrCluster, reason)
+	l.remove(inc, reason)
+}
+
+// remove logs the leave of a member. The caller holds mu.
+func (l *Log) remove(inc sheep.Incarnation, reason string) {
+	l.append(l.seq.Leave(cluster.Leave{Members: []sheep.Incarnation{inc}, Time: time.Now().UnixNano(), Reason: reason}))
 }
 
 // Step has each entry that is logged from now on be in one step with the next, or none.
@@ -73,16 +81,12 @@ func (l *Log) Entries() []cluster.Entry {
 	return slices.Clone(l.entries)
 }
 
-// append logs an entry; the caller holds mu.
-func (l *Log) append(kind cluster.EntryKind, inc sheep.Incarnation, data []byte) {
-	l.entries = append(l.entries, cluster.Entry{
-		Index:  uint64(len(l.entries) + 1),
-		Kind:   kind,
-		Member: inc,
-		Time:   time.Now().UnixNano(),
-		Data:   slices.Clone(data),
-		More:   l.more,
-	})
+// append logs entries. The caller holds mu.
+func (l *Log) append(entries []cluster.Entry) {
+	for _, e := range entries {
+		e.More = l.more
+		l.entries = append(l.entries, e)
+	}
 	if l.grown != nil {
 		close(l.grown)
 		l.grown = nil
@@ -119,7 +123,9 @@ func (d *driver) Run(ctx context.Context, self cluster.Self, m cluster.Machine) 
 	if err := m.Restore(0, nil); err != nil {
 		return err
 	}
-	d.join(self)
+	if err := d.join(self); err != nil {
+		return err
+	}
 	for n := 0; ; {
 		entries, grown := d.log.after(n)
 		for _, e := range entries {
@@ -142,18 +148,16 @@ func (d *driver) Run(ctx context.Context, self cluster.Self, m cluster.Machine) 
 	}
 }
 
-func (d *driver) join(self cluster.Self) {
+func (d *driver) join(self cluster.Self) error {
 	d.mu.Lock()
 	d.self = self.Incarnation
 	d.mu.Unlock()
 	l := d.log
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.members == nil {
-		l.members = map[sheep.Incarnation]*member{}
-	}
-	l.members[self.Incarnation] = &member{}
-	l.append(cluster.EntryJoin, self.Incarnation, self.Hello)
+	entries, err := l.seq.Join(cluster.Join{Incarnation: self.Incarnation, Time: time.Now().UnixNano(), Hello: slices.Clone(self.Hello)})
+	l.append(entries)
+	return err
 }
 
 func (d *driver) advance(n int) {
@@ -182,20 +186,14 @@ func (d *driver) end() {
 func (l *Log) leave(inc sheep.Incarnation) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if m := l.members[inc]; m.expelled == nil {
-		l.append(cluster.EntryLeave, inc, nil)
-		delete(l.members, inc)
-	}
+	l.remove(inc, "")
 }
 
 // reason returns why a member was expelled, nil if it left of itself.
 func (l *Log) reason(inc sheep.Incarnation) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if m := l.members[inc]; m != nil {
-		return m.expelled
-	}
-	return nil
+	return l.expelled[inc]
 }
 
 func (d *driver) incarnation() sheep.Incarnation {
@@ -205,13 +203,14 @@ func (d *driver) incarnation() sheep.Incarnation {
 }
 
 func (d *driver) Propose(_ context.Context, data []byte) error {
-	if err := d.Lease(); err != nil {
-		return err
-	}
 	inc := d.incarnation()
 	d.log.mu.Lock()
 	defer d.log.mu.Unlock()
-	d.log.append(cluster.EntryMessage, inc, data)
+	entries, err := d.log.seq.Message(inc, time.Now().UnixNano(), slices.Clone(data))
+	if err != nil {
+		return cmp.Or(d.log.expelled[inc], errNotMember)
+	}
+	d.log.append(entries)
 	return nil
 }
 
@@ -227,7 +226,7 @@ func (d *driver) Sync(ctx context.Context) error {
 		}
 		if d.ended {
 			d.mu.Unlock()
-			return fmt.Errorf("%w: not a member", sheep.ErrCluster)
+			return errNotMember
 		}
 		if d.moved == nil {
 			d.moved = make(chan struct{})
@@ -246,9 +245,8 @@ func (d *driver) Lease() error {
 	inc := d.incarnation()
 	d.log.mu.Lock()
 	defer d.log.mu.Unlock()
-	m := d.log.members[inc]
-	if m == nil {
-		return fmt.Errorf("%w: not a member", sheep.ErrCluster)
+	if _, ok := d.log.seq.Member(inc); !ok {
+		return cmp.Or(d.log.expelled[inc], errNotMember)
 	}
-	return m.expelled
+	return nil
 }

@@ -6,13 +6,15 @@ import (
 	"slices"
 	"time"
 
+	"sheepdog/sheep/cluster"
+
 	"github.com/hashicorp/raft"
 )
 
 // An autopilot chooses who should vote.
 type autopilot struct {
 	servers []raft.Server            // of Raft's configuration
-	members []member                 // in the order of their joins
+	members []cluster.Process        // in the order of their joins
 	self    string                   // the leader's ID
 	absent  map[string]time.Duration // for how long those servers have not been members
 	joining map[string]bool          // servers that are about to be members
@@ -98,7 +100,7 @@ func (a autopilot) agree(present []raft.Server, voters int, within time.Duration
 func (a autopilot) isMember(id raft.ServerID) bool { return a.rank(id) >= 0 }
 
 func (a autopilot) rank(id raft.ServerID) int {
-	return slices.IndexFunc(a.members, func(m member) bool { return m.id == string(id) })
+	return slices.IndexFunc(a.members, func(m cluster.Process) bool { return m.NodeID == string(id) })
 }
 
 func (a autopilot) sort(servers []raft.Server) {
@@ -147,7 +149,7 @@ func configuredAddress(servers []raft.Server, id raft.ServerID) raft.ServerAddre
 }
 
 // autopilot returns what there is to choose voters from.
-func (l *leadership) autopilot(servers []raft.Server, members []member, self string, cfg Config, now int64) autopilot {
+func (l *leadership) autopilot(servers []raft.Server, members []cluster.Process, self string, cfg Config, now int64) autopilot {
 	a := autopilot{
 		servers: servers, members: members, self: self, recent: cfg.Lease / 2, timeout: cfg.VoterTimeout,
 		absent: map[string]time.Duration{}, joining: map[string]bool{}, silent: map[string]time.Duration{},
@@ -160,11 +162,11 @@ func (l *leadership) autopilot(servers []raft.Server, members []member, self str
 	}
 	for _, m := range members {
 		switch {
-		case m.id == self:
-		case l.heard[m.inc]:
-			a.silent[m.id] = time.Duration(now - l.lastContact[m.inc])
+		case m.NodeID == self:
+		case l.heard[m.Incarnation]:
+			a.silent[m.NodeID] = time.Duration(now - l.lastContact[m.Incarnation])
 		default:
-			a.silent[m.id] = math.MaxInt64
+			a.silent[m.NodeID] = math.MaxInt64
 		}
 	}
 	for _, s := range servers {

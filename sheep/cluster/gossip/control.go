@@ -73,7 +73,7 @@ var statuses = []struct {
 	err    error
 }{
 	{http.StatusMisdirectedRequest, errNotLeader},
-	{http.StatusGone, errDeparted},
+	{http.StatusGone, cluster.ErrDeparted},
 	{http.StatusBadRequest, errBadCommand},
 	{http.StatusConflict, errOtherCluster},
 }

@@ -240,7 +240,7 @@ func (d *Driver) handOff(reason error) {
 // isNeeded reports whether the vote of this node may matter to members.
 func (d *Driver) isNeeded() bool {
 	d.mu.Lock()
-	others := len(d.state.members)
+	others := len(d.state.Members)
 	d.mu.Unlock()
 	return others > 0 && slices.ContainsFunc(d.servers(), func(s raft.Server) bool {
 		return string(s.ID) == d.data.id && s.Suffrage == raft.Voter
@@ -285,5 +285,5 @@ func randomNumber() uint64 {
 
 // isPermanent reports whether err ends a call, and not just one attempt.
 func isPermanent(err error) bool {
-	return errors.Is(err, errDeparted) || errors.Is(err, errBadCommand)
+	return errors.Is(err, cluster.ErrDeparted) || errors.Is(err, errBadCommand)
 }

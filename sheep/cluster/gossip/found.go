@@ -234,7 +234,7 @@ func (d *Driver) isBlank() bool {
 	founded, err := d.data.hasFounded(d.clusterID())
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return err == nil && founded && !d.used && len(d.state.members) <= 1
+	return err == nil && founded && !d.used && len(d.state.Members) <= 1
 }
 
 // isFinal reports whether asking again does not help who looks for its cluster.

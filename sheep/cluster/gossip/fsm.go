@@ -115,7 +115,7 @@ func (f fsm) Restore(r io.ReadCloser) error {
 	d.state, d.used = s, true
 	d.mu.Unlock()
 	d.setClusterID(s.cluster)
-	d.push(delivery{raftIndex: s.raftIndex, restore: &machineState{s.index, machine}})
+	d.push(delivery{raftIndex: s.raftIndex, restore: &machineState{s.Index, machine}})
 	return nil
 }
 

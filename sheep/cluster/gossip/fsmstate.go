@@ -1,40 +1,22 @@
 package gossip
 
 import (
-	"errors"
 	"fmt"
-	"slices"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
 )
 
-// maxDeparted bounds how many departed members an fsmState remembers.
-const maxDeparted = 1024
-
-// errDeparted is what commands of members get that have left.
-var errDeparted = errors.New("this member has left")
-
-// An fsmState is what the driver itself makes of the log: a function of the
-// commands applied, the same on every node.
+// An fsmState is the driver's own part of the replicated state. It depends only on the
+// commands applied, so it is the same on every node.
 type fsmState struct {
+	cluster.Sequencer
 	raftIndex  uint64 // of the last command
-	index      uint64 // of the last entry that the machine was given
 	cluster    clusterID
-	leadership uint64   // the present one
-	members    []member // in the order of their joins
-	departed   []sheep.Incarnation
+	leadership uint64 // the current one
 }
 
-// A member is a process that has joined and not left.
-type member struct {
-	inc    sheep.Incarnation
-	id     string // of its node, the same in all its lives
-	joined uint64 // index of its join
-}
-
-// apply applies a command and returns the entries that it makes, and what its
-// author is told.
+// apply turns a command into entries. The error is the answer to the command's author.
 func (s *fsmState) apply(raftIndex uint64, c command) ([]cluster.Entry, error) {
 	if raftIndex <= s.raftIndex {
 		return nil, nil
@@ -43,48 +25,37 @@ func (s *fsmState) apply(raftIndex uint64, c command) ([]cluster.Entry, error) {
 	switch c.kind {
 	case commandJoin:
 		return s.join(c)
+	case commandJoinAll:
+		joins, err := decodeJoinAll(c.data)
+		if err != nil {
+			return nil, err
+		}
+		return s.join(joins...)
 	case commandLeave:
-		return s.leave(nil, c.inc, c), nil
+		return s.Leave(cluster.Leave{Members: []sheep.Incarnation{c.inc}, Time: c.time, Reason: string(c.data)}), nil
 	case commandExpel:
 		return s.expel(c)
-	case commandJoinAll:
-		return s.joinAll(c)
 	case commandMessage:
-		if _, ok := s.member(c.inc); !ok {
-			return nil, errDeparted
-		}
-		return s.emit(nil, cluster.EntryMessage, c.inc, c.time, c.data), nil
+		return s.Message(c.inc, c.time, c.data)
 	case commandLeadership:
 		return s.lead(c)
 	}
 	return nil, errBadCommand
 }
 
-// join adds a member. The life of its node before is over: there is one at a
-// time, because the log in the store directory is locked.
-func (s *fsmState) join(c command) ([]cluster.Entry, error) {
-	if _, ok := s.member(c.inc); ok {
-		return nil, nil
+// join adds members in one step. A node's previous process is dead, because only one
+// process can lock the log in the store directory. Only the author of the first command
+// gets an answer; the others ask again.
+func (s *fsmState) join(commands ...command) ([]cluster.Entry, error) {
+	joins := make([]cluster.Join, len(commands))
+	for i, c := range commands {
+		joins[i] = cluster.Join{Incarnation: c.inc, NodeID: c.id, Time: c.time, Hello: c.data}
 	}
-	if slices.Contains(s.departed, c.inc) {
-		return nil, errDeparted
-	}
-	var entries []cluster.Entry
-	for _, m := range slices.Clone(s.members) {
-		if m.id == c.id {
-			entries = s.leave(entries, m.inc, command{time: c.time, data: []byte("restarted")})
-		}
-	}
-	if len(entries) > 0 {
-		entries[len(entries)-1].More = true
-	}
-	entries = s.emit(entries, cluster.EntryJoin, c.inc, c.time, c.data)
-	s.members = append(s.members, member{inc: c.inc, id: c.id, joined: s.index})
-	return entries, nil
+	return s.Join(joins...)
 }
 
-// expel removes members, unless the author leads no more: then it does not know
-// who was heard of since.
+// expel removes members. It ignores the command of a former leader, because the current
+// leader may have renewed their leases.
 func (s *fsmState) expel(c command) ([]cluster.Entry, error) {
 	if c.leadership != s.leadership {
 		return nil, nil
@@ -93,59 +64,10 @@ func (s *fsmState) expel(c command) ([]cluster.Entry, error) {
 	if err != nil {
 		return nil, err
 	}
-	var entries []cluster.Entry
-	for _, inc := range x.members {
-		entries = s.leave(entries, inc, command{time: c.time, data: []byte(x.reason)})
-	}
-	for i := range entries {
-		entries[i].More = x.alone || i < len(entries)-1
-	}
-	return entries, nil
+	return s.Leave(cluster.Leave{Members: x.members, Time: c.time, Reason: x.reason, More: x.alone}), nil
 }
 
-// joinAll adds members in one step. Only the author of the first join is told what
-// became of it. The others ask again.
-func (s *fsmState) joinAll(c command) ([]cluster.Entry, error) {
-	joins, err := decodeJoinAll(c.data)
-	if err != nil {
-		return nil, err
-	}
-	var all []cluster.Entry
-	var told error
-	for i, join := range joins {
-		entries, err := s.join(join)
-		all = append(all, entries...)
-		if i == 0 {
-			told = err
-		}
-	}
-	for i := range all {
-		all[i].More = i < len(all)-1
-	}
-	return all, told
-}
-
-func (s *fsmState) leave(entries []cluster.Entry, inc sheep.Incarnation, c command) []cluster.Entry {
-	i := slices.IndexFunc(s.members, func(m member) bool { return m.inc == inc })
-	if i < 0 {
-		return entries
-	}
-	s.members = slices.Delete(slices.Clone(s.members), i, i+1) // others read the old one
-	s.departed = append(s.departed, inc)
-	if n := len(s.departed) - maxDeparted; n > 0 {
-		s.departed = slices.Delete(s.departed, 0, n)
-	}
-	return s.emit(entries, cluster.EntryLeave, inc, c.time, c.data)
-}
-
-func (s *fsmState) emit(entries []cluster.Entry, kind cluster.EntryKind, inc sheep.Incarnation, time int64, data []byte) []cluster.Entry {
-	s.index++
-	return append(entries, cluster.Entry{Index: s.index, Kind: kind, Member: inc, Time: time, Data: data})
-}
-
-// lead begins a leadership, and with the first one of a timeline that timeline:
-// nobody is a member of it yet. Its entries have larger indexes than any that
-// other timelines have: no log lives by more than an entry a nanosecond.
+// lead begins a leadership. The first leadership of a timeline forks the log.
 func (s *fsmState) lead(c command) ([]cluster.Entry, error) {
 	s.leadership = c.leadership
 	id, err := decodeClusterID(c.data)
@@ -156,21 +78,7 @@ func (s *fsmState) lead(c command) ([]cluster.Entry, error) {
 		return nil, nil
 	}
 	s.cluster = id
-	s.index = max(s.index+1, uint64(max(c.time, 0)))
-	var entries []cluster.Entry
-	for _, m := range slices.Clone(s.members) {
-		entries = s.leave(entries, m.inc, command{time: c.time, data: []byte("recovery was forced")})
-		entries[len(entries)-1].Fork = true
-	}
-	return entries, nil
-}
-
-func (s *fsmState) member(inc sheep.Incarnation) (member, bool) {
-	i := slices.IndexFunc(s.members, func(m member) bool { return m.inc == inc })
-	if i < 0 {
-		return member{}, false
-	}
-	return s.members[i], true
+	return s.Fork(c.time, "recovery was forced"), nil
 }
 
 const fsmStateVersion = 1
@@ -189,17 +97,17 @@ const fsmStateVersion = 1
 func (s *fsmState) append(b []byte) []byte {
 	b = append(b, fsmStateVersion)
 	b = le.AppendUint64(b, s.raftIndex)
-	b = le.AppendUint64(b, s.index)
+	b = le.AppendUint64(b, s.Index)
 	b = s.cluster.append(b)
 	b = le.AppendUint64(b, s.leadership)
-	b = le.AppendUint32(b, uint32(len(s.members)))
-	for _, m := range s.members {
-		b = le.AppendUint64(b, uint64(m.inc))
-		b = le.AppendUint64(b, m.joined)
-		b = append(append(b, byte(len(m.id))), m.id...)
+	b = le.AppendUint32(b, uint32(len(s.Members)))
+	for _, m := range s.Members {
+		b = le.AppendUint64(b, uint64(m.Incarnation))
+		b = le.AppendUint64(b, m.Joined)
+		b = append(append(b, byte(len(m.NodeID))), m.NodeID...)
 	}
-	b = le.AppendUint32(b, uint32(len(s.departed)))
-	for _, inc := range s.departed {
+	b = le.AppendUint32(b, uint32(len(s.Departed)))
+	for _, inc := range s.Departed {
 		b = le.AppendUint64(b, uint64(inc))
 	}
 	return b
@@ -213,18 +121,18 @@ func decodeFSMState(b []byte) (s fsmState, machine []byte, err error) {
 		return s, nil, fmt.Errorf("%w: snapshot of version %d, not %d", sheep.ErrVersion, v[0], fsmStateVersion)
 	}
 	s.raftIndex = le.Uint64(r.take(8))
-	s.index = le.Uint64(r.take(8))
+	s.Index = le.Uint64(r.take(8))
 	if s.cluster, err = decodeClusterID(r.take(clusterIDSize)); err != nil {
 		return fsmState{}, nil, err
 	}
 	s.leadership = le.Uint64(r.take(8))
 	for range r.count(17) {
-		m := member{inc: sheep.Incarnation(le.Uint64(r.take(8))), joined: le.Uint64(r.take(8))}
-		m.id = string(r.take(int(r.take(1)[0])))
-		s.members = append(s.members, m)
+		m := cluster.Process{Incarnation: sheep.Incarnation(le.Uint64(r.take(8))), Joined: le.Uint64(r.take(8))}
+		m.NodeID = string(r.take(int(r.take(1)[0])))
+		s.Members = append(s.Members, m)
 	}
 	for range r.count(8) {
-		s.departed = append(s.departed, sheep.Incarnation(le.Uint64(r.take(8))))
+		s.Departed = append(s.Departed, sheep.Incarnation(le.Uint64(r.take(8))))
 	}
 	if r.short {
 		return fsmState{}, nil, fmt.Errorf("%w: snapshot of %d bytes", errBadCommand, len(b))

@@ -30,7 +30,7 @@ func (d *Driver) join(ctx context.Context, hello []byte) {
 		go d.guardFounder(ctx)
 		err = d.logJoin(ctx, hello)
 	}
-	if errors.Is(err, errDeparted) { // the join was logged, which this node did not hear of until it was over
+	if errors.Is(err, cluster.ErrDeparted) { // the join was logged, which this node did not hear of until it was over
 		err = fmt.Errorf("%w: %w", cluster.ErrRejoin, err)
 	}
 	if err != nil && ctx.Err() == nil {
@@ -50,7 +50,7 @@ func (d *Driver) stayServer(ctx context.Context) {
 		case <-time.After(d.cfg.Lease):
 		}
 		d.mu.Lock()
-		delivered := slices.ContainsFunc(d.state.members, func(m member) bool { return m.inc == d.inc })
+		delivered := slices.ContainsFunc(d.state.Members, func(m cluster.Process) bool { return m.Incarnation == d.inc })
 		d.mu.Unlock()
 		if delivered {
 			return
@@ -227,7 +227,7 @@ func (d *Driver) vacate(addr, id string) error {
 		if string(s.Address) != addr || string(s.ID) == id {
 			continue
 		}
-		if string(s.ID) == d.data.id || slices.ContainsFunc(d.members(), func(m member) bool { return m.id == string(s.ID) }) {
+		if string(s.ID) == d.data.id || slices.ContainsFunc(d.members(), func(m cluster.Process) bool { return m.NodeID == string(s.ID) }) {
 			return fmt.Errorf("node %s has the address %s and has not left yet", s.ID, addr)
 		}
 		if err := d.raft.RemoveServer(s.ID, 0, applyTimeout).Error(); err != nil {

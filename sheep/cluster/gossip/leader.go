@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/cluster"
 )
 
 // errNotLeader is what a node that does not lead answers to what only the
@@ -125,10 +126,10 @@ func (d *Driver) mayLead() error {
 	return err
 }
 
-func (d *Driver) members() []member {
+func (d *Driver) members() []cluster.Process {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.state.members // never changed in place, but appended to
+	return d.state.Members // never changed in place, but appended to
 }
 
 // expelOverdue logs the leaves of members whose leases are over for certain. They
@@ -180,19 +181,19 @@ func (l *leadership) noteSleepLocked(cfg Config, now int64) {
 }
 
 // hasNone reports whether no member but those that are gone was heard of.
-func (l *leadership) hasNone(members []member, gone map[sheep.Incarnation]time.Duration) bool {
+func (l *leadership) hasNone(members []cluster.Process, gone map[sheep.Incarnation]time.Duration) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return !slices.ContainsFunc(members, func(m member) bool {
-		_, left := gone[m.inc]
-		return !left && l.heard[m.inc]
+	return !slices.ContainsFunc(members, func(m cluster.Process) bool {
+		_, left := gone[m.Incarnation]
+		return !left && l.heard[m.Incarnation]
 	})
 }
 
 // overdue returns the members that were not heard of for too long, and for how
 // long. From then on they get no lease. Those whose nodes are about to join anew
 // leave with that.
-func (l *leadership) overdue(members []member, cfg Config, now int64) map[sheep.Incarnation]time.Duration {
+func (l *leadership) overdue(members []cluster.Process, cfg Config, now int64) map[sheep.Incarnation]time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.noteSleepLocked(cfg, now)
@@ -201,20 +202,20 @@ func (l *leadership) overdue(members []member, cfg Config, now int64) map[sheep.
 	gone := map[sheep.Incarnation]time.Duration{}
 	for _, m := range members {
 		if slept {
-			l.lastContact[m.inc] = now
+			l.lastContact[m.Incarnation] = now
 		}
-		last, heard := l.lastContact[m.inc]
+		last, heard := l.lastContact[m.Incarnation]
 		if !heard { // the leader before may have heard of it just before this one's election
 			last = now + int64(cfg.LeaderLease)
-			l.lastContact[m.inc] = last
+			l.lastContact[m.Incarnation] = last
 		}
-		if silent := time.Duration(now - last); silent >= cfg.ExpelAfter && !l.restartsLocked(m.id, now) {
-			gone[m.inc] = silent
-			l.expelling[m.inc] = true
+		if silent := time.Duration(now - last); silent >= cfg.ExpelAfter && !l.restartsLocked(m.NodeID, now) {
+			gone[m.Incarnation] = silent
+			l.expelling[m.Incarnation] = true
 		}
 	}
 	maps.DeleteFunc(l.lastContact, func(inc sheep.Incarnation, _ int64) bool {
-		return !slices.ContainsFunc(members, func(m member) bool { return m.inc == inc })
+		return !slices.ContainsFunc(members, func(m cluster.Process) bool { return m.Incarnation == inc })
 	})
 	return gone
 }
@@ -249,16 +250,16 @@ const restartTimeout = 2 * time.Second
 // want to join anew, too, or were expelled. When a cluster starts after all its
 // nodes have died, those that are back join in one step: an epoch of the dead
 // and the living would make the living wait for the dead.
-func (l *leadership) mayJoin(c command, members []member, now int64) (command, bool) {
+func (l *leadership) mayJoin(c command, members []cluster.Process, now int64) (command, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.restarting[c.id] = restart{now, c}
 	joins := []command{c}
 	for _, m := range members {
 		switch {
-		case l.heard[m.inc] || m.id == c.id:
-		case l.restartsLocked(m.id, now):
-			joins = append(joins, l.restarting[m.id].join)
+		case l.heard[m.Incarnation] || m.NodeID == c.id:
+		case l.restartsLocked(m.NodeID, now):
+			joins = append(joins, l.restarting[m.NodeID].join)
 		default:
 			return command{}, false
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/cluster"
 )
 
 // keepLease renews the lease until ctx is done.
@@ -21,9 +22,9 @@ func (d *Driver) keepLease(ctx context.Context) {
 		switch {
 		case d.leaseStart.Load() < 0:
 			return
-		case errors.Is(err, errDeparted) && d.leaving.Load():
+		case errors.Is(err, cluster.ErrDeparted) && d.leaving.Load():
 			return
-		case errors.Is(err, errDeparted):
+		case errors.Is(err, cluster.ErrDeparted):
 			d.fail(expelled("the cluster has gone on without this node"))
 			return
 		case err == nil && complained:
@@ -65,10 +66,10 @@ func (d *Driver) renewOwn(ctx context.Context, ahead *target) error {
 		a, err = d.renew(asking, q, "")
 		return err
 	})
-	if err != nil && !errors.Is(err, errDeparted) && d.Lease() != nil && d.hasDeparted(ctx, timeout) {
-		err = errDeparted
+	if err != nil && !errors.Is(err, cluster.ErrDeparted) && d.Lease() != nil && d.hasDeparted(ctx, timeout) {
+		err = cluster.ErrDeparted
 	}
-	if unfit != nil && !errors.Is(err, errDeparted) {
+	if unfit != nil && !errors.Is(err, cluster.ErrDeparted) {
 		err = unfit
 	}
 	if err != nil {
@@ -110,7 +111,7 @@ func (d *Driver) hasDeparted(ctx context.Context, timeout time.Duration) bool {
 		}()
 	}
 	for range addrs {
-		if errors.Is(<-answers, errDeparted) {
+		if errors.Is(<-answers, cluster.ErrDeparted) {
 			return true
 		}
 	}
@@ -142,16 +143,16 @@ func (d *Driver) renew(ctx context.Context, q renewRequest, from string) (indexA
 		return indexAnswer{}, err
 	}
 	d.mu.Lock()
-	m, isMember := d.state.member(q.Member)
+	m, isMember := d.state.Member(q.Member)
 	last := d.state.raftIndex
 	d.mu.Unlock()
 	switch {
 	case !isMember:
-		return indexAnswer{}, errDeparted
+		return indexAnswer{}, cluster.ErrDeparted
 	case q.Unfit:
 		return indexAnswer{}, errNotLeader // whose lease is not renewed
 	}
-	if !l.contact(q.Member, m.id, from) {
+	if !l.contact(q.Member, m.NodeID, from) {
 		return indexAnswer{}, errors.New("the member is being expelled")
 	}
 	return indexAnswer{last}, d.verifyLeader(ctx, l)

@@ -40,11 +40,11 @@ func (d *Driver) peers(ctx context.Context) ([]cluster.Peer, error) {
 			Suspect: missing[string(s.ID)],
 		}
 		for _, m := range members {
-			if m.id != p.ID {
+			if m.NodeID != p.ID {
 				continue
 			}
-			p.Member = m.inc
-			if last, ok := l.lastContact[m.inc]; ok {
+			p.Member = m.Incarnation
+			if last, ok := l.lastContact[m.Incarnation]; ok {
 				p.Silent = max(0, time.Duration(now-last))
 			}
 			p.Suspect = p.Suspect || p.Silent > 3*d.cfg.Heartbeat
@@ -89,8 +89,8 @@ func (d *Driver) orphans(ctx context.Context) []cluster.Peer {
 	add := func(id, addr string) {
 		_, there := answered[id]
 		p := cluster.Peer{ID: id, Addr: addr, Voter: slices.Contains(voters, id), Suspect: !there}
-		if i := slices.IndexFunc(members, func(m member) bool { return m.id == id }); i >= 0 {
-			p.Member = members[i].inc
+		if i := slices.IndexFunc(members, func(m cluster.Process) bool { return m.NodeID == id }); i >= 0 {
+			p.Member = members[i].Incarnation
 		}
 		peers = append(peers, p)
 	}

@@ -125,12 +125,12 @@ func (d *Driver) apply(ctx context.Context, body []byte, from string) error {
 // another one, somebody may have copied the store directory, and both live.
 func (d *Driver) awaitPredecessor(ctx context.Context, l *leadership, c command, from string) error {
 	for _, m := range d.members() {
-		if m.id != c.id || m.inc == c.inc {
+		if m.NodeID != c.id || m.Incarnation == c.inc {
 			continue
 		}
 		l.mu.Lock()
-		last, known := l.lastContact[m.inc]
-		host, heard := l.hosts[m.id], l.heard[m.inc]
+		last, known := l.lastContact[m.Incarnation]
+		host, heard := l.hosts[m.NodeID], l.heard[m.Incarnation]
 		l.mu.Unlock()
 		if !heard { // this leader is new; where it was reached is the best that there is
 			host = hostOf(d.configuredAddress(c.id))

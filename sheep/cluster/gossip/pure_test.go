@@ -31,10 +31,10 @@ func servers(words string) []raft.Server {
 	return all
 }
 
-func membersOf(words string) []member {
-	var all []member
+func membersOf(words string) []cluster.Process {
+	var all []cluster.Process
 	for i, id := range strings.Fields(words) {
-		all = append(all, member{inc: sheep.Incarnation(i + 1), id: id, joined: uint64(i + 1)})
+		all = append(all, cluster.Process{Incarnation: sheep.Incarnation(i + 1), NodeID: id, Joined: uint64(i + 1)})
 	}
 	return all
 }
@@ -147,10 +147,10 @@ func TestFSMState(t *testing.T) {
 	must(command{kind: commandMessage, inc: 1, data: []byte("x")}, "1002 3 1 false")
 	must(command{kind: commandJoin, inc: 2, id: "b"}, "1003 1 2 false")
 	must(command{kind: commandJoin, inc: 3, id: "a"}, "1004 2 1 true", "1005 1 3 false")
-	if _, err := apply(command{kind: commandMessage, inc: 1}); !errors.Is(err, errDeparted) {
+	if _, err := apply(command{kind: commandMessage, inc: 1}); !errors.Is(err, cluster.ErrDeparted) {
 		t.Errorf("a message of a departed member: %v", err)
 	}
-	if _, err := apply(command{kind: commandJoin, inc: 1, id: "a"}); !errors.Is(err, errDeparted) {
+	if _, err := apply(command{kind: commandJoin, inc: 1, id: "a"}); !errors.Is(err, cluster.ErrDeparted) {
 		t.Errorf("a second join of a departed member: %v", err)
 	}
 	must(command{kind: commandExpel, leadership: 6, data: expulsion{members: []sheep.Incarnation{2}}.append(nil)}) // its author leads no more
@@ -173,7 +173,7 @@ func TestFSMState(t *testing.T) {
 	again := joinAll([]command{{kind: commandJoin, inc: 17, id: "g"}, {kind: commandJoin, inc: 8, id: "h"}, {kind: commandJoin, inc: 7, id: "g"}})
 	must(again, "9005 2 7 true", "9006 1 17 false")
 	late := joinAll([]command{{kind: commandJoin, inc: 7, id: "g"}, {kind: commandJoin, inc: 18, id: "h"}})
-	if entries, err := apply(late); len(entries) != 2 || !errors.Is(err, errDeparted) {
+	if entries, err := apply(late); len(entries) != 2 || !errors.Is(err, cluster.ErrDeparted) {
 		t.Errorf("a departed member that joins with others: %+v (%v)", entries, err)
 	}
 	must(command{kind: commandJoin, inc: 9, id: "node"}, "9009 1 9 false")
@@ -239,7 +239,9 @@ func FuzzDecodeCommand(f *testing.F) {
 }
 
 func FuzzDecodeFSMState(f *testing.F) {
-	l := fsmState{raftIndex: 1, index: 2, cluster: clusterID{[16]byte{3}, 4, 5}, members: []member{{5, "a", 6}}, departed: []sheep.Incarnation{7}}
+	l := fsmState{raftIndex: 1, cluster: clusterID{[16]byte{3}, 4, 5}, Sequencer: cluster.Sequencer{
+		Index: 2, Members: membersOf("a"), Departed: []sheep.Incarnation{7},
+	}}
 	f.Add(append(l.append(nil), "state"...))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		l, state, err := decodeFSMState(b)

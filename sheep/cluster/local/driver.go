@@ -87,7 +87,7 @@ type Driver struct {
 	cur     *logFile          // guarded by mu; the generation that is appended to; nil when not running
 	number  uint64            // guarded by mu; of the latest record of this process
 	pending map[uint64]*write // guarded by mu; appended and not read back yet
-	roll    roll              // guarded by mu; changed by the reading goroutine
+	roster  roster            // guarded by mu; changed by the reading goroutine
 	encoded []byte            // guarded by mu; scratch
 	scanned int64             // guarded by mu; how far the present generation is applied
 	turned  uint64            // guarded by mu; that generation
@@ -284,11 +284,11 @@ func (d *Driver) join(hello []byte) error {
 	return nil
 }
 
-// joined returns who is on the roll, ascending, without this process.
+// joined returns who is on the roster, ascending, without this process.
 func (d *Driver) joined() []sheep.Incarnation {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	incs := sortedKeys(d.roll)
+	incs := d.roster.sorted()
 	return slices.DeleteFunc(incs, func(inc sheep.Incarnation) bool { return inc == d.self })
 }
 

@@ -25,7 +25,7 @@ func (d *Driver) load(m cluster.Machine) error {
 		l, err := openLog(d.dir, newest, d.boot)
 		if err == nil {
 			if err = m.Restore(l.index, l.snapshot); err == nil {
-				return d.use(l, decodeRoll(l.roll))
+				return d.use(l, decodeRoster(l.roster))
 			}
 			l.file.Close()
 			err = fmt.Errorf("%w: %w", errUnusable, err)
@@ -68,7 +68,7 @@ func (d *Driver) restart(last uint64, old *logFile, why error) error {
 }
 
 // use makes l the log that is read and appended to.
-func (d *Driver) use(l *logFile, r roll) error {
+func (d *Driver) use(l *logFile, r roster) error {
 	if err := d.notify.watchLog(logName(l.generation)); err != nil {
 		return fmt.Errorf("watch %s: %w", logName(l.generation), err)
 	}
@@ -78,13 +78,13 @@ func (d *Driver) use(l *logFile, r roll) error {
 	d.reader = reader{log: l, off: l.start}
 	d.index = l.index
 	d.rotating = false
-	l.snapshot, l.roll = nil, nil
+	l.snapshot, l.roster = nil, nil
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.cur != nil {
 		d.cur.file.Close()
 	}
-	d.cur, d.roll = l, r
+	d.cur, d.roster = l, r
 	d.scanned, d.turned = l.start, l.generation
 	d.done.Store(l.start)
 	// What this process logged after the end of the last generation counts for nothing there.

@@ -39,17 +39,17 @@ var errUnusable = errors.New("log unusable")
 //	    32     4  salt of the records' checksums
 //	    36     4  zero
 //	    40     8  index of the last entry before the first record
-//	    48     4  length of the roll
+//	    48     4  length of the roster
 //	    52     4  length of the snapshot
 //	    56     8  zero
-//	    64        roll: who has joined, see roll
+//	    64        roster: who has joined, see roster
 //	              snapshot: the machine's state
 type logFile struct {
 	file       *os.File
 	generation uint64
 	salt       uint32
 	index      uint64
-	roll       []byte
+	roster     []byte
 	snapshot   []byte
 	start      int64 // of the first record
 }
@@ -58,11 +58,11 @@ func logName(generation uint64) string { return "log." + strconv.FormatUint(gene
 
 // createLog makes generation g of the log, and reports whether it has: somebody
 // else may have made it.
-func createLog(dir *os.Root, g uint64, self sheep.Incarnation, boot [16]byte, index uint64, roll, snapshot []byte) (bool, error) {
+func createLog(dir *os.Root, g uint64, self sheep.Incarnation, boot [16]byte, index uint64, roster, snapshot []byte) (bool, error) {
 	if len(snapshot) > maxSnapshot {
 		return false, fmt.Errorf("%w: snapshot of %d bytes", sheep.ErrCluster, len(snapshot))
 	}
-	b := make([]byte, 0, logHeader+len(roll)+len(snapshot))
+	b := make([]byte, 0, logHeader+len(roster)+len(snapshot))
 	b = append(b, logMagic...)
 	b = le.AppendUint32(b, logVersion)
 	b = le.AppendUint32(b, 0)
@@ -70,10 +70,10 @@ func createLog(dir *os.Root, g uint64, self sheep.Incarnation, boot [16]byte, in
 	b = le.AppendUint32(b, rand.Uint32())
 	b = le.AppendUint32(b, 0)
 	b = le.AppendUint64(b, index)
-	b = le.AppendUint32(b, uint32(len(roll)))
+	b = le.AppendUint32(b, uint32(len(roster)))
 	b = le.AppendUint32(b, uint32(len(snapshot)))
 	b = le.AppendUint64(b, 0)
-	b = append(b, roll...)
+	b = append(b, roster...)
 	b = append(b, snapshot...)
 	le.PutUint32(b[12:], crc32.Checksum(b[16:], castagnoli()))
 
@@ -122,8 +122,8 @@ func readLog(f *os.File, g uint64, boot [16]byte) (*logFile, error) {
 	}
 	// No record is smaller than a byte, so that this is past any index used.
 	l.index = le.Uint64(h[40:]) + uint64(size)
-	rollLen, snapLen := int64(le.Uint32(h[48:])), int64(le.Uint32(h[52:]))
-	l.start = logHeader + rollLen + snapLen
+	rosterLen, snapLen := int64(le.Uint32(h[48:])), int64(le.Uint32(h[52:]))
+	l.start = logHeader + rosterLen + snapLen
 	if [16]byte(h[16:32]) != boot || l.start > size {
 		return l, errUnusable
 	}
@@ -135,7 +135,7 @@ func readLog(f *os.File, g uint64, boot [16]byte) (*logFile, error) {
 		return l, errUnusable
 	}
 	l.salt, l.index = le.Uint32(h[32:]), le.Uint64(h[40:])
-	l.roll, l.snapshot = body[logHeader-16:][:rollLen], body[logHeader-16+rollLen:]
+	l.roster, l.snapshot = body[logHeader-16:][:rosterLen], body[logHeader-16+rosterLen:]
 	return l, nil
 }
 

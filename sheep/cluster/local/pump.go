@@ -37,75 +37,25 @@ func (d *Driver) pump(m cluster.Machine) error {
 	return nil
 }
 
-// apply gives the machine what the record means, if it means anything.
+// apply gives the machine the entry that a record stands for, if any.
 func (d *Driver) apply(r record, m cluster.Machine) {
-	e := cluster.Entry{
-		Index:  d.index,
-		Kind:   cluster.EntryKind(r.kind),
-		Member: r.author,
-		Time:   r.time,
-		Data:   slices.Clone(r.data),
-	}
-	switch r.kind {
-	case recordJoin:
-		if !d.enter(r) {
-			return
-		}
-	case recordMessage:
-		if !d.onRoll(r.author) {
-			return
-		}
-	case recordLeave, recordLeaves:
-		e.Kind, e.More = cluster.EntryLeave, r.kind == recordLeaves
-		l, ok := decodeLeaving(r.data)
-		if !ok || !d.strike(l) {
-			return
-		}
-		e.Member, e.Data = l.who, []byte(l.reason)
-		if l.who == d.self {
-			d.depart(r.author, l)
-		}
-	case recordWake:
-		d.mu.Lock()
-		d.roll.wake(r.author, r.data)
-		d.mu.Unlock()
-		return
-	default:
-		return
-	}
-	m.Apply(e)
-}
-
-// enter puts the author of a join on the roll, once.
-func (d *Driver) enter(r record) bool {
 	d.mu.Lock()
-	defer d.mu.Unlock()
-	if _, joined := d.roll[r.author]; joined {
-		return false
+	entries := d.roster.apply(d.index, r)
+	d.mu.Unlock()
+	for _, e := range entries {
+		if e.Kind == cluster.EntryLeave && e.Member == d.self {
+			d.depart(r.author, string(e.Data))
+		}
+		m.Apply(e)
 	}
-	d.roll[r.author] = 0
-	return true
-}
-
-func (d *Driver) onRoll(inc sheep.Incarnation) bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	_, joined := d.roll[inc]
-	return joined
-}
-
-func (d *Driver) strike(l leaving) bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.roll.leave(l)
 }
 
 // depart ends this process's membership.
-func (d *Driver) depart(author sheep.Incarnation, l leaving) {
+func (d *Driver) depart(author sheep.Incarnation, reason string) {
 	d.beat.Store(0)
 	d.gone = true
 	if author != d.self {
-		d.left = fmt.Errorf("%w: this process was expelled: %s", sheep.ErrCluster, l.reason)
+		d.left = fmt.Errorf("%w: this process was expelled: %s", sheep.ErrCluster, reason)
 	}
 }
 
@@ -126,7 +76,7 @@ func (d *Driver) rotate(m cluster.Machine) error {
 	old := d.reader.log.generation
 	snapshot := m.Snapshot()
 	d.mu.Lock()
-	r := d.roll
+	r := d.roster
 	// The record that ended the generation has done so, whoever wrote it.
 	for number, w := range d.pending {
 		if w.kind == recordRotate {
@@ -141,7 +91,7 @@ func (d *Driver) rotate(m cluster.Machine) error {
 	if err != nil {
 		return err
 	}
-	if l.index != d.index || !bytes.Equal(l.roll, r.marshal()) || !bytes.Equal(l.snapshot, snapshot) {
+	if l.index != d.index || !bytes.Equal(l.roster, r.marshal()) || !bytes.Equal(l.snapshot, snapshot) {
 		return errors.Join(fmt.Errorf("%w: this process has come to another state than the one that wrote %s",
 			sheep.ErrCluster, logName(old+1)), l.file.Close())
 	}
@@ -152,7 +102,7 @@ func (d *Driver) rotate(m cluster.Machine) error {
 // away for so long that the others have done with that generation, and removed
 // it, must not make it again: they remove none before it has been out of use for
 // longer than the expulsion of a member takes.
-func (d *Driver) succeed(old uint64, r roll, snapshot []byte) error {
+func (d *Driver) succeed(old uint64, r roster, snapshot []byte) error {
 	begin := boottime()
 	if d.outrun(old + 1) {
 		return nil

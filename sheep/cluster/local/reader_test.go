@@ -128,22 +128,33 @@ func FuzzRecord(f *testing.F) {
 	})
 }
 
-func TestRollIsAsTheLogTells(t *testing.T) {
-	r := roll{1: 0, 2: 0}
-	if r.leave(leaving{who: 3}) {
-		t.Error("one who never joined left")
+func TestRosterFollowsTheLog(t *testing.T) {
+	r := decodeRoster(nil)
+	leave := func(l leaving) record { return record{kind: recordLeave, data: l.append(nil)} }
+	for i, step := range []struct {
+		name    string
+		record  record
+		entries int
+	}{
+		{"1 joins", record{kind: recordJoin, author: 1}, 1},
+		{"2 joins", record{kind: recordJoin, author: 2}, 1},
+		{"a stranger leaves", leave(leaving{who: 3}), 0},
+		{"1 wakes", record{kind: recordWake, author: 1, data: le.AppendUint64(nil, 100)}, 0},
+		{"a stranger wakes", record{kind: recordWake, author: 3, data: le.AppendUint64(nil, 100)}, 0},
+		{"a heartbeat is malformed", record{kind: recordWake, author: 1, data: []byte("short")}, 0},
+		{"1 is expelled for an older heartbeat", leave(leaving{who: 1, beat: 90}), 0},
+		{"1 is expelled for its last heartbeat", leave(leaving{who: 1, beat: 100}), 1},
+		{"1 proposes too late", record{kind: recordMessage, author: 1}, 0},
+		{"2 leaves", leave(leaving{who: 2}), 1},
+	} {
+		index := uint64(i + 1)
+		if got := r.apply(index, step.record); len(got) != step.entries || len(got) == 1 && got[0].Index != index {
+			t.Errorf("%s: got %+v, want %d entries with index %d", step.name, got, step.entries, index)
+		}
+		r = decodeRoster(r.marshal()) // a generation may end after any record
 	}
-	r.wake(1, le.AppendUint64(nil, 100))
-	r.wake(3, le.AppendUint64(nil, 100))
-	r.wake(1, []byte("short"))
-	if r.leave(leaving{who: 1, beat: 90}) {
-		t.Error("a member was expelled for a heartbeat older than the one it came back with")
-	}
-	if got := decodeRoll(r.marshal()); fmt.Sprint(got) != fmt.Sprint(r) || got[1] != 100 || len(got) != 2 {
-		t.Errorf("the roll %v is read as %v", r, got)
-	}
-	if !r.leave(leaving{who: 1, beat: 100}) || !r.leave(leaving{who: 2}) || len(r) != 0 {
-		t.Errorf("the roll is %v after all have left", r)
+	if len(r.Members) != 0 {
+		t.Errorf("got members %v after all have left", r.Members)
 	}
 }
 

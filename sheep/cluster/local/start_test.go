@@ -149,7 +149,7 @@ func leaveLog(t *testing.T, boot [16]byte, index uint64) (path string) {
 		t.Fatal(err)
 	}
 	defer dir.Close()
-	if _, err := createLog(dir, 4, 9, boot, index, roll{9: 0}.marshal(), []byte("state")); err != nil {
+	if _, err := createLog(dir, 4, 9, boot, index, le.AppendUint64(le.AppendUint64(nil, 9), 0), []byte("state")); err != nil {
 		t.Fatal(err)
 	}
 	return path

@@ -5,16 +5,16 @@ import "slices"
 // maxAhead bounds the numbers that a sequence keeps beyond a missing one.
 const maxAhead = 4096
 
-// A sequence remembers which of a member's proposals were applied: all up to
+// A dedupWindow remembers which of a member's proposals were applied: all up to
 // low, and those in ahead, which is sorted. A number that stays missing while
 // maxAhead later ones come counts as applied.
-type sequence struct {
+type dedupWindow struct {
 	low   uint64
 	ahead []uint64
 }
 
 // add reports whether n is new, and remembers it.
-func (q *sequence) add(n uint64) bool {
+func (q *dedupWindow) add(n uint64) bool {
 	i, found := slices.BinarySearch(q.ahead, n)
 	if n <= q.low || found {
 		return false
