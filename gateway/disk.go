@@ -179,11 +179,11 @@ func (g *Gateway) drain(ctx context.Context, d *disk, mine sheep.Generation) {
 // One of this node's own clients takes it if it is free. One that another gateway
 // forwards, unless it is for Exclusive, does not wait here, because only that one
 // learns when its client goes.
-func (d *disk) admitWrite(ctx context.Context, g *Gateway, local bool) (admission, error) {
-	if a, ok := d.granted(ctx); ok {
+func (d *disk) admitWrite(ctx context.Context, g *Gateway, by *sheep.Caller, local bool) (admission, error) {
+	if a, ok := d.granted(by); ok {
 		return a, nil
 	}
-	caller := sheep.Caller(ctx)
+	caller := by.Waiting(ctx)
 	for {
 		if caller.Err() != nil {
 			return admission{}, fmt.Errorf("write to VDI %v: %w", d.id, context.Cause(caller))
@@ -227,8 +227,8 @@ func (g *Gateway) own(ctx context.Context, vdi sheep.VDIID) error {
 
 // admitRead admits a request that goes to the owner if there is one and
 // straight down otherwise.
-func (d *disk) admitRead(ctx context.Context, g *Gateway, local bool) (admission, error) {
-	if a, ok := d.granted(ctx); ok {
+func (d *disk) admitRead(ctx context.Context, g *Gateway, by *sheep.Caller, local bool) (admission, error) {
+	if a, ok := d.granted(by); ok {
 		return a, nil
 	}
 	for {
@@ -266,12 +266,11 @@ func (d *disk) admitted(gen sheep.Generation, local bool) admission {
 }
 
 // granted admits a request that is part of another, or of a plan.
-func (d *disk) granted(ctx context.Context) (admission, bool) {
-	gr := grantOf(ctx)
-	if gr == nil {
+func (d *disk) granted(by *sheep.Caller) (admission, bool) {
+	if !by.Granted() {
 		return admission{}, false
 	}
-	gen := gr.Generation(d.id)
+	gen := by.Grant.Generation(d.id)
 	if gen == 0 {
 		return admission{}, false
 	}

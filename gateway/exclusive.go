@@ -7,34 +7,80 @@ import (
 	"sheepdog/sheep"
 )
 
-// Exclusive runs fn as the owner while no other request to object id is in
-// flight. below reaches the link under the gateway with the generation of the
-// ownership; requests that fn makes through the gateway with its ctx count as
-// part of this one, which has begun. If another gateway owns the VDI it runs
-// nothing and returns a *sheep.NotOwnerError.
-func (g *Gateway) Exclusive(ctx context.Context, id sheep.ObjectID, fn func(ctx context.Context, below sheep.Objects) error) error {
-	return g.asOwner(ctx, id.VDI(), func(d *disk, gen sheep.Generation) error {
-		t, err := d.order.enter(ctx, id, 0, whole, true)
-		if err != nil {
-			return err
-		}
-		defer d.order.leave(id, t)
-		ctx := sheep.Begun(ctx)
-		grant := single{vdi: id.VDI(), generation: gen, outer: grantOf(ctx)}
-		return fn(WithGrant(ctx, grant), stamped{g, grant})
-	}, nil)
+// Exclusive runs fn as the owner while no other request to the object is in flight. below
+// is the next link, under the generation of the ownership. Requests that fn makes through
+// the gateway must name part as their caller: a drain waits for fn, so they must not wait
+// for the drain. If another gateway owns the VDI, the error is a *sheep.NotOwnerError.
+func (g *Gateway) Exclusive(ctx context.Context, ref sheep.Ref, fn func(part *sheep.Caller, below sheep.Objects) error) error {
+	d := g.disk(ref.ID.VDI())
+	a, err := g.route(ctx, ref.Caller, d, nil)
+	if err != nil {
+		return err
+	}
+	defer d.release(a)
+	t, err := d.order.enter(ctx, ref, 0, whole, true)
+	if err != nil {
+		return err
+	}
+	defer d.order.leave(ref.ID, t)
+	part := ref.Caller.Copy()
+	part.Present = nil // the request has begun
+	part.Grant = grant{vdi: d.id, generation: a.generation, outer: part.Grant}
+	return fn(&part, granted{g, &part})
+}
+
+// A grant adds the VDI of an admitted request to the outer grant, which may be nil.
+type grant struct {
+	vdi        sheep.VDIID
+	generation sheep.Generation
+	outer      sheep.Grant
+}
+
+func (g grant) Generation(vdi sheep.VDIID) sheep.Generation {
+	switch {
+	case vdi == g.vdi:
+		return g.generation
+	case g.outer != nil:
+		return g.outer.Generation(vdi)
+	}
+	return 0
+}
+
+// granted passes requests to the next link, under the generations of its caller's grant.
+type granted struct {
+	gateway *Gateway
+	by      *sheep.Caller
+}
+
+func (g granted) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) error {
+	ref.Caller = g.by
+	return g.gateway.below.Read(ctx, ref, p, off)
+}
+
+func (g granted) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
+	ref.Caller, ref.Generation = g.by, g.by.Grant.Generation(ref.ID.VDI())
+	w, err := g.gateway.resolveCopy(ctx, ref, w)
+	if err != nil {
+		return err
+	}
+	return g.gateway.below.Write(ctx, ref, w)
+}
+
+func (g granted) Remove(ctx context.Context, ref sheep.Ref) error {
+	ref.Caller, ref.Generation = g.by, g.by.Grant.Generation(ref.ID.VDI())
+	return g.gateway.below.Remove(ctx, ref)
 }
 
 // ForwardWrite sends a write that Exclusive refused to the owner.
 func (g *Gateway) ForwardWrite(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
-	return g.forwardOnce(ctx, ref.ID.VDI(), sheep.NextOwner.MayCure, func(owner sheep.Node) error { return g.owners.Write(ctx, owner, ref, w) })
+	return g.forwardOnce(ctx, ref, sheep.NextOwner.MayCure, func(owner sheep.Node) error { return g.owners.Write(ctx, owner, ref, w) })
 }
 
 // ForwardDecref sends a dereference that Exclusive refused to the owner. It
 // must not be done twice: an owner that did not answer may have done it.
 func (g *Gateway) ForwardDecref(ctx context.Context, ref sheep.Ref, generation, count uint32) error {
 	refused := func(err error) bool { return errors.Is(err, sheep.ErrNotOwner) }
-	return g.forwardOnce(ctx, ref.ID.VDI(), refused, func(owner sheep.Node) error {
+	return g.forwardOnce(ctx, ref, refused, func(owner sheep.Node) error {
 		return g.owners.Decref(ctx, owner, ref, generation, count)
 	})
 }
@@ -42,18 +88,18 @@ func (g *Gateway) ForwardDecref(ctx context.Context, ref sheep.Ref, generation, 
 // forwardOnce sends a change to the owner once. If again says that it may be sent
 // another time it returns a *sheep.NotOwnerError after a moment, and the caller
 // begins anew.
-func (g *Gateway) forwardOnce(ctx context.Context, vdi sheep.VDIID, again func(error) bool, send func(sheep.Node) error) error {
-	d := g.disk(vdi)
+func (g *Gateway) forwardOnce(ctx context.Context, ref sheep.Ref, again func(error) bool, send func(sheep.Node) error) error {
+	d := g.disk(ref.ID.VDI())
 	own, changed := d.now()
 	if own.Owner == 0 || own.Owner == g.self {
-		return &sheep.NotOwnerError{VDI: vdi}
+		return &sheep.NotOwnerError{VDI: d.id}
 	}
-	err := g.forward(ctx, d, own.Node, send)
+	err := g.forward(ctx, ref.Caller, d, own.Node, send)
 	if !again(err) {
 		return err
 	}
-	if err := d.waitChange(sheep.Caller(ctx), g, changed); err != nil {
+	if err := d.waitChange(ref.Caller.Waiting(ctx), g, changed); err != nil {
 		return err
 	}
-	return &sheep.NotOwnerError{VDI: vdi, Owner: own.Node}
+	return &sheep.NotOwnerError{VDI: d.id, Owner: own.Node}
 }

@@ -141,14 +141,14 @@ func (g *Gateway) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32)
 func (g *Gateway) read(ctx context.Context, ref sheep.Ref, p []byte, off uint32, forward bool) error {
 	d := g.disk(ref.ID.VDI())
 	for {
-		a, err := d.admitRead(ctx, g, forward)
+		a, err := d.admitRead(ctx, g, ref.Caller, forward)
 		if err != nil {
 			return err
 		}
 		ref.Unowned = a.free
 		switch {
 		case a.owned:
-			if err = g.visit(ctx, d, false, sheep.Node{}); err == nil {
+			if err = g.visit(ctx, ref.Caller, d, false, sheep.Node{}); err == nil {
 				err = g.readInOrder(ctx, d, ref, p, off)
 			}
 			d.release(a)
@@ -156,7 +156,7 @@ func (g *Gateway) read(ctx context.Context, ref sheep.Ref, p []byte, off uint32,
 			if !forward {
 				return &sheep.NotOwnerError{VDI: d.id, Owner: a.remote}
 			}
-			if err = g.visit(ctx, d, false, a.remote); err == nil {
+			if err = g.visit(ctx, ref.Caller, d, false, a.remote); err == nil {
 				inflight.Of(ctx).AsksOwner(a.remote)
 				err = g.owners.Read(ctx, a.remote, ref, p, off)
 			}
@@ -181,7 +181,7 @@ func (g *Gateway) read(ctx context.Context, ref sheep.Ref, p []byte, off uint32,
 
 // readInOrder is read at the owner.
 func (g *Gateway) readInOrder(ctx context.Context, d *disk, ref sheep.Ref, p []byte, off uint32) error {
-	t, err := d.order.enter(ctx, ref.ID, uint64(off), uint64(off)+uint64(len(p)), false)
+	t, err := d.order.enter(ctx, ref, uint64(off), uint64(off)+uint64(len(p)), false)
 	if err != nil {
 		return err
 	}
@@ -189,25 +189,33 @@ func (g *Gateway) readInOrder(ctx context.Context, d *disk, ref sheep.Ref, p []b
 	return g.below.Read(ctx, ref, p, off)
 }
 
-// Write changes the object, after the requests to the same range that came before.
+// Write changes the object, after the earlier requests to the same range.
 func (g *Gateway) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
-	return g.asOwner(ctx, ref.ID.VDI(),
-		func(d *disk, gen sheep.Generation) error { return g.write(ctx, d, gen, ref, w) },
-		func(owner sheep.Node) error { return g.owners.Write(ctx, owner, ref, w) })
+	d := g.disk(ref.ID.VDI())
+	a, err := g.route(ctx, ref.Caller, d, func(owner sheep.Node) error { return g.owners.Write(ctx, owner, ref, w) })
+	if !a.owned {
+		return err
+	}
+	defer d.release(a)
+	return g.write(ctx, d, a.generation, ref, w)
 }
 
-// Remove removes the object, after the requests to it that came before.
+// Remove removes the object, after the earlier requests to it.
 func (g *Gateway) Remove(ctx context.Context, ref sheep.Ref) error {
-	return g.asOwner(ctx, ref.ID.VDI(),
-		func(d *disk, gen sheep.Generation) error { return g.remove(ctx, d, gen, ref) },
-		func(owner sheep.Node) error { return g.owners.Remove(ctx, owner, ref) })
+	d := g.disk(ref.ID.VDI())
+	a, err := g.route(ctx, ref.Caller, d, func(owner sheep.Node) error { return g.owners.Remove(ctx, owner, ref) })
+	if !a.owned {
+		return err
+	}
+	defer d.release(a)
+	return g.remove(ctx, d, a.generation, ref)
 }
 
 // Flush makes what was answered durable, at the owner if there is one.
 func (g *Gateway) Flush(ctx context.Context, vdi sheep.VDIID) error {
 	d := g.disk(vdi)
 	for {
-		a, err := d.admitRead(ctx, g, true)
+		a, err := d.admitRead(ctx, g, nil, true)
 		if err != nil {
 			return err
 		}
@@ -229,53 +237,48 @@ func (g *Gateway) Flush(ctx context.Context, vdi sheep.VDIID) error {
 	}
 }
 
-// asOwner runs local under this gateway's ownership of vdi, taking it if it is
-// free, or remote with the gateway that has it. Without remote it returns a
-// *sheep.NotOwnerError instead.
-func (g *Gateway) asOwner(ctx context.Context, vdi sheep.VDIID,
-	local func(*disk, sheep.Generation) error, remote func(owner sheep.Node) error) error {
-	d := g.disk(vdi)
+// route brings a change to the owner of d, and takes the ownership if it is free. If the
+// admission is owned, the caller applies the change and releases d. Otherwise the error
+// is the outcome of the change: that of send, or a *sheep.NotOwnerError if send is nil.
+func (g *Gateway) route(ctx context.Context, by *sheep.Caller, d *disk, send func(owner sheep.Node) error) (admission, error) {
 	for {
-		a, err := d.admitWrite(ctx, g, true)
-		if err != nil {
-			return err
-		}
-		if a.owned {
-			err := g.visit(ctx, d, true, sheep.Node{})
-			if err == nil {
-				err = g.inherit(ctx, d, a.generation)
+		a, err := d.admitWrite(ctx, g, by, true)
+		switch {
+		case err != nil:
+			return admission{}, err
+		case a.owned:
+			if err := g.checkChange(ctx, by, d, a.generation); err != nil {
+				d.release(a)
+				return admission{}, err
 			}
-			if err == nil {
-				err = entitled(ctx, vdi) // once it has waited
-			}
-			if err == nil {
-				err = local(d, a.generation)
-			}
-			d.release(a)
-			return err
+			return a, nil
+		case send == nil:
+			return admission{}, &sheep.NotOwnerError{VDI: d.id, Owner: a.remote}
 		}
-		if remote == nil {
-			return &sheep.NotOwnerError{VDI: vdi, Owner: a.remote}
+		if err := g.forward(ctx, by, d, a.remote, send); !sheep.NextOwner.MayCure(err) {
+			return admission{}, err
 		}
-		if err := g.forward(ctx, d, a.remote, remote); !sheep.NextOwner.MayCure(err) {
-			return err
-		}
-		if err := d.waitChange(sheep.Caller(ctx), g, a.changed); err != nil {
-			return err
+		if err := d.waitChange(by.Waiting(ctx), g, a.changed); err != nil {
+			return admission{}, err
 		}
 	}
 }
 
-// entitled returns nil if the client of ctx may change vdi. The request has been
-// admitted: if the client loses its lock from now on, the request is waited for. The
-// client of a request that is a part of another, or of a plan, has been asked.
-func entitled(ctx context.Context, vdi sheep.VDIID) error {
-	claim := sheep.ClaimOf(ctx)
-	if claim == nil || grantOf(ctx) != nil {
-		return nil
+// checkChange refuses an admitted change that is late or whose client lacks the VDI lock.
+// The lock comes last, because the other checks may wait. If the client loses the lock
+// afterwards, the next holder waits for this change.
+func (g *Gateway) checkChange(ctx context.Context, by *sheep.Caller, d *disk, gen sheep.Generation) error {
+	if by.Granted() {
+		return nil // the enclosing request or plan has passed the checks
 	}
-	if _, err := claim.Check(vdi); err != nil {
-		return fmt.Errorf("change VDI %v: %w", vdi, err)
+	if err := g.visit(ctx, by, d, true, sheep.Node{}); err != nil {
+		return err
+	}
+	if err := g.inherit(ctx, by, d, gen); err != nil {
+		return err
+	}
+	if _, err := by.Check(d.id); err != nil {
+		return fmt.Errorf("change VDI %v: %w", d.id, err)
 	}
 	return nil
 }
@@ -289,25 +292,20 @@ func (g *Gateway) write(ctx context.Context, d *disk, gen sheep.Generation, ref 
 	if w.Create {
 		from, to = 0, whole
 	}
-	t, err := d.order.enter(ctx, ref.ID, from, to, true)
+	t, err := d.order.enter(ctx, ref, from, to, true)
 	if err != nil {
 		return err
 	}
 	defer d.order.leave(ref.ID, t)
 	ref.Generation = gen
-	return g.apply(ctx, ref, w)
-}
-
-// apply hands a write that has its turn down.
-func (g *Gateway) apply(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
-	if w.From != nil {
-		return g.copyOnWrite(ctx, ref, w)
+	if w, err = g.resolveCopy(ctx, ref, w); err != nil {
+		return err
 	}
 	return g.below.Write(ctx, ref, w)
 }
 
 func (g *Gateway) remove(ctx context.Context, d *disk, gen sheep.Generation, ref sheep.Ref) error {
-	t, err := d.order.enter(ctx, ref.ID, 0, whole, true)
+	t, err := d.order.enter(ctx, ref, 0, whole, true)
 	if err != nil {
 		return err
 	}
@@ -316,13 +314,18 @@ func (g *Gateway) remove(ctx context.Context, d *disk, gen sheep.Generation, ref
 	return g.below.Remove(ctx, ref)
 }
 
-// copyOnWrite creates the object from the bytes of another and the write.
-func (g *Gateway) copyOnWrite(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
+// resolveCopy turns a copy-on-write into a plain creation. It returns other writes as they are.
+func (g *Gateway) resolveCopy(ctx context.Context, ref sheep.Ref, w *sheep.Write) (*sheep.Write, error) {
+	if w.From == nil {
+		return w, nil
+	}
 	merged := sheep.Write{Data: w.Data, Create: true, Durable: w.Durable}
 	if w.Off != 0 || w.Len() != ref.Size {
 		merged.Data = make([]byte, ref.Size)
-		if err := g.Read(ctx, *w.From, merged.Data, 0); err != nil {
-			return err
+		source := *w.From
+		source.Caller = ref.Caller
+		if err := g.Read(ctx, source, merged.Data, 0); err != nil {
+			return nil, err
 		}
 		if w.Zero != 0 {
 			clear(merged.Data[w.Off : w.Off+w.Zero])
@@ -332,7 +335,7 @@ func (g *Gateway) copyOnWrite(ctx context.Context, ref sheep.Ref, w *sheep.Write
 	} else if w.Zero != 0 {
 		merged.Zero = w.Zero
 	}
-	return g.below.Write(ctx, ref, &merged)
+	return &merged, nil
 }
 
 // flush flushes a VDI that this gateway owns or nobody does. A possible write loss is

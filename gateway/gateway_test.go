@@ -201,20 +201,25 @@ func (m member) at(owner sheep.Node) Owned {
 }
 
 func (m member) Read(ctx context.Context, owner sheep.Node, ref sheep.Ref, p []byte, off uint32) error {
-	return m.at(owner).Read(m.forwarded(ctx), ref, p, off)
+	return m.at(owner).Read(ctx, m.forwarded(ref), p, off)
 }
 
 func (m member) Write(ctx context.Context, owner sheep.Node, ref sheep.Ref, w *sheep.Write) error {
-	return m.at(owner).Write(m.forwarded(ctx), ref, w)
+	return m.at(owner).Write(ctx, m.forwarded(ref), w)
 }
 
-// forwarded returns the context of a request at its owner.
-func (m member) forwarded(ctx context.Context) context.Context {
-	return sheep.WithOrigin(ctx, sheep.Origin{From: m.inc, Arrived: sheep.OriginOf(ctx).Arrived})
+// forwarded returns ref as the owner gets it.
+func (m member) forwarded(ref sheep.Ref) sheep.Ref {
+	return by(ref, sheep.Caller{Origin: sheep.Origin{From: m.inc, Arrived: ref.Caller.Arrival().Arrived}})
+}
+
+func by(ref sheep.Ref, c sheep.Caller) sheep.Ref {
+	ref.Caller = &c
+	return ref
 }
 
 func (m member) Remove(ctx context.Context, owner sheep.Node, ref sheep.Ref) error {
-	return m.at(owner).Remove(m.forwarded(ctx), ref)
+	return m.at(owner).Remove(ctx, m.forwarded(ref))
 }
 
 func (m member) Flush(ctx context.Context, owner sheep.Node, vdi sheep.VDIID) error {
@@ -599,8 +604,8 @@ func TestAPlanWaitsForWhatIsInFlightAndHoldsTheRest(t *testing.T) {
 		if c.owner().Draining || late.Load() {
 			t.Errorf("draining %v, late write done %v; want neither", c.owner().Draining, late.Load())
 		}
-		ctx := WithGrant(t.Context(), single{vdi: 0x7c2b25, generation: frozen.Generation})
-		if err := g.Write(ctx, ref, &sheep.Write{Off: 64, Data: []byte("plan")}); err != nil {
+		plan := sheep.Caller{Grant: grant{vdi: 0x7c2b25, generation: frozen.Generation}}
+		if err := g.Write(t.Context(), by(ref, plan), &sheep.Write{Off: 64, Data: []byte("plan")}); err != nil {
 			t.Errorf("the plan's own write: %v", err)
 		}
 		c.set(0x7c2b25, func(cluster.Ownership, sheep.Generation) (cluster.Ownership, bool) { return cluster.Ownership{}, true })
@@ -627,7 +632,7 @@ func TestAWriteThatWaitsEndsWithItsClient(t *testing.T) {
 		gone := errors.New("the client has gone")
 		done := make(chan error, 1)
 		go func() {
-			done <- g.Write(sheep.WithCaller(t.Context(), client), ref, &sheep.Write{Data: []byte("new")})
+			done <- g.Write(t.Context(), by(ref, sheep.Caller{Present: client}), &sheep.Write{Data: []byte("new")})
 		}()
 		synctest.Wait()
 		leave(gone)
@@ -657,7 +662,7 @@ func TestAWriteThatHasBegunOutlivesItsClient(t *testing.T) {
 			}
 			return nil
 		}
-		if err := g.Write(sheep.WithCaller(t.Context(), client), ref, &sheep.Write{Data: []byte("new")}); err != nil {
+		if err := g.Write(t.Context(), by(ref, sheep.Caller{Present: client}), &sheep.Write{Data: []byte("new")}); err != nil {
 			t.Error(err)
 		}
 	})
@@ -768,11 +773,11 @@ func TestAWriteThatWaitedForASnapshotFindsItReadOnly(t *testing.T) {
 func TestInsideExclusiveTheSameVDIIsAdmitted(t *testing.T) {
 	c := newTestCluster(t, 1)
 	g, inode := c.gateways[0], sheep.Ref{ID: sheep.InodeObject(0x7c2b25), Policy: sheep.Replicated(1), Size: sheep.InodeSize}
-	err := g.Exclusive(t.Context(), inode.ID, func(ctx context.Context, below sheep.Objects) error {
-		if err := below.Write(ctx, inode, &sheep.Write{Create: true}); err != nil {
+	err := g.Exclusive(t.Context(), inode, func(part *sheep.Caller, below sheep.Objects) error {
+		if err := below.Write(t.Context(), inode, &sheep.Write{Create: true}); err != nil {
 			return err
 		}
-		return g.Write(ctx, testRef(0), &sheep.Write{Create: true})
+		return g.Write(t.Context(), by(testRef(0), *part), &sheep.Write{Create: true})
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -788,7 +793,7 @@ func TestExclusiveElsewhereRunsNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	ran := false
-	err := c.gateways[0].Exclusive(t.Context(), sheep.InodeObject(0x7c2b25), func(context.Context, sheep.Objects) error {
+	err := c.gateways[0].Exclusive(t.Context(), testRef(0), func(*sheep.Caller, sheep.Objects) error {
 		ran = true
 		return nil
 	})

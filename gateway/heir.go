@@ -35,11 +35,8 @@ func (h *heir) reign(own cluster.Ownership, self sheep.Incarnation) {
 // inherit refuses a change that has waited since long before this gateway owned d, if
 // the owner before may have served later ones. While the first such change asks the copies
 // all others wait with it: they may be its repetition, and what follows that.
-func (g *Gateway) inherit(ctx context.Context, d *disk, gen sheep.Generation) error {
-	if grantOf(ctx) != nil {
-		return nil
-	}
-	limit := sheep.OriginOf(ctx).Arrived.Add(sheep.GiveUpAfter)
+func (g *Gateway) inherit(ctx context.Context, by *sheep.Caller, d *disk, gen sheep.Generation) error {
+	limit := by.Arrival().Arrived.Add(sheep.GiveUpAfter)
 	d.mu.Lock()
 	old := limit.Before(d.heir.since)
 	ask := old && d.heir.asked != gen
@@ -57,7 +54,7 @@ func (g *Gateway) inherit(ctx context.Context, d *disk, gen sheep.Generation) er
 			close(answer)
 		}
 		<-answer
-		if caller := sheep.Caller(ctx); caller.Err() != nil { // it has gone meanwhile
+		if caller := by.Waiting(ctx); caller.Err() != nil { // it has gone meanwhile
 			return fmt.Errorf("change VDI %v: %w", d.id, context.Cause(caller))
 		}
 		d.mu.Lock()

@@ -1,7 +1,6 @@
 package gateway
 
 import (
-	"context"
 	"fmt"
 	"maps"
 	"time"
@@ -31,13 +30,13 @@ type late struct {
 
 // admit takes note of a request that is about to be put in line, or refuses it with
 // sheep.ErrOvertaken. A request that is part of another was admitted with that.
-func (l *late) admit(ctx context.Context, id sheep.ObjectID, change bool) error {
-	o := sheep.OriginOf(ctx)
+func (l *late) admit(by *sheep.Caller, id sheep.ObjectID, change bool) error {
+	o := by.Arrival()
 	t := &l.all
 	if !id.Metadata() {
 		t = &l.objects[uint64(id)%uint64(len(l.objects))]
 	}
-	if change && grantOf(ctx) == nil {
+	if change && !by.Granted() {
 		limit := o.Arrived.Add(sheep.GiveUpAfter)
 		if o.Arrived.Before(l.doubtful[o.From]) {
 			limit = o.Arrived

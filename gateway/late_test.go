@@ -68,12 +68,13 @@ func newLateTest(t *testing.T) *lateTest {
 
 // A client uses one gateway through one connection.
 type client struct {
-	g   *Gateway
-	ctx context.Context
+	g      *Gateway
+	ctx    context.Context
+	caller sheep.Caller
 }
 
 func (l *lateTest) client(t *testing.T, gateway int) client {
-	return client{l.gateways[gateway], sheep.WithClient(t.Context(), sheep.Client{Kind: "test"})}
+	return client{l.gateways[gateway], t.Context(), sheep.NewCaller(sheep.Client{Kind: "test"})}
 }
 
 // write writes a version of the first byte of the object.
@@ -82,7 +83,8 @@ func (c client) write(version byte, w *sheep.Write) error {
 		w = new(sheep.Write)
 	}
 	w.Data = []byte{version}
-	return c.g.Write(sheep.WithOrigin(c.ctx, sheep.Origin{Arrived: time.Now()}), testRef(0), w)
+	c.caller.Origin.Arrived = time.Now()
+	return c.g.Write(c.ctx, by(testRef(0), c.caller), w)
 }
 
 // holds checks which version the object has.
@@ -124,7 +126,7 @@ func TestALateChangeIsRefusedIfItMayHaveBeenGivenUp(t *testing.T) {
 				for range 10 {
 					time.Sleep(tt.pause / 10)
 					if !tt.fresh && tt.others { // its connection is in use all the time
-						if err := second.g.Write(second.ctx, testRef(1), &sheep.Write{Data: []byte{1}, Create: true}); err != nil {
+						if err := second.g.Write(second.ctx, by(testRef(1), second.caller), &sheep.Write{Data: []byte{1}, Create: true}); err != nil {
 							t.Fatal(err)
 						}
 					}
@@ -203,8 +205,8 @@ func TestANewOwnerTakesWhatNothingHasOvertaken(t *testing.T) {
 				time.Sleep(15 * time.Second)
 				l.set(0x7c2b25, func(cluster.Ownership, sheep.Generation) (cluster.Ownership, bool) { return cluster.Ownership{}, true })
 				write := func(arrived time.Time) error {
-					ctx := sheep.WithOrigin(t.Context(), sheep.Origin{Arrived: arrived})
-					return l.gateways[2].Write(ctx, testRef(0), &sheep.Write{Data: []byte{'1'}})
+					ref := by(testRef(0), sheep.Caller{Origin: sheep.Origin{Arrived: arrived}})
+					return l.gateways[2].Write(t.Context(), ref, &sheep.Write{Data: []byte{'1'}})
 				}
 				if err := write(arrived); !errors.Is(err, tt.want) {
 					t.Errorf("got %v, want %v", err, tt.want)
@@ -235,8 +237,8 @@ func TestWhatANewOwnerAsksAboutIsNotDoneLast(t *testing.T) {
 				defer leave()
 				late := make(chan error, 1)
 				go func() {
-					ctx := sheep.WithOrigin(sheep.WithCaller(t.Context(), caller), sheep.Origin{Arrived: arrived})
-					late <- l.gateways[2].Write(ctx, testRef(0), &sheep.Write{Data: []byte{'1'}})
+					ref := by(testRef(0), sheep.Caller{Present: caller, Origin: sheep.Origin{Arrived: arrived}})
+					late <- l.gateways[2].Write(t.Context(), ref, &sheep.Write{Data: []byte{'1'}})
 				}()
 				synctest.Wait()
 				if tt.ends {

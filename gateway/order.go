@@ -38,9 +38,10 @@ type waiter struct {
 // its turn has come. Whoever has entered must leave. If the caller that ctx names
 // goes before, the request is out of line again. A write that comes too late, see late,
 // is refused.
-func (o *order) enter(ctx context.Context, id sheep.ObjectID, from, to uint64, write bool) (*waiter, error) {
+func (o *order) enter(ctx context.Context, ref sheep.Ref, from, to uint64, write bool) (*waiter, error) {
+	id := ref.ID
 	o.mu.Lock()
-	if err := o.late.admit(ctx, id, write); err != nil {
+	if err := o.late.admit(ref.Caller, id, write); err != nil {
 		o.mu.Unlock()
 		return nil, err
 	}
@@ -71,7 +72,7 @@ func (o *order) enter(ctx context.Context, id sheep.ObjectID, from, to uint64, w
 		return p, nil
 	}
 	inflight.Of(ctx).Waits(inflight.Line, 0, nil)
-	caller := sheep.Caller(ctx)
+	caller := ref.Caller.Waiting(ctx)
 	select {
 	case <-p.ready:
 		return p, nil

@@ -30,10 +30,10 @@ func TestOverlappingRequestsWaitInOrder(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var o order
 				id := sheep.DataObject(1, 2)
-				p, _ := o.enter(t.Context(), id, tt.first[0], tt.first[1], tt.first[2] == 1)
+				p, _ := o.enter(t.Context(), sheep.Ref{ID: id}, tt.first[0], tt.first[1], tt.first[2] == 1)
 				entered := make(chan *waiter, 1)
 				go func() {
-					q, _ := o.enter(t.Context(), id, tt.second[0], tt.second[1], tt.second[2] == 1)
+					q, _ := o.enter(t.Context(), sheep.Ref{ID: id}, tt.second[0], tt.second[1], tt.second[2] == 1)
 					entered <- q
 				}()
 				synctest.Wait()
@@ -54,18 +54,18 @@ func TestWhoGoesWhileItWaitsIsOutOfLine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var o order
 		id := sheep.DataObject(1, 2)
-		first, _ := o.enter(t.Context(), id, 0, 8, true)
+		first, _ := o.enter(t.Context(), sheep.Ref{ID: id}, 0, 8, true)
 		client, leave := context.WithCancelCause(t.Context())
 		gone := errors.New("gone")
 		left := make(chan error, 1)
 		go func() {
-			_, err := o.enter(sheep.WithCaller(t.Context(), client), id, 0, 16, true)
+			_, err := o.enter(t.Context(), sheep.Ref{ID: id, Caller: &sheep.Caller{Present: client}}, 0, 16, true)
 			left <- err
 		}()
 		synctest.Wait()
 		third := make(chan *waiter, 1)
 		go func() {
-			p, _ := o.enter(t.Context(), id, 8, 16, true)
+			p, _ := o.enter(t.Context(), sheep.Ref{ID: id}, 8, 16, true)
 			third <- p
 		}()
 		synctest.Wait()
@@ -106,7 +106,7 @@ func TestOrderExcludesConflicts(t *testing.T) {
 				if rng.IntN(4) == 0 {
 					ctx = client
 				}
-				p, err := o.enter(ctx, id, uint64(from), uint64(to), write)
+				p, err := o.enter(ctx, sheep.Ref{ID: id}, uint64(from), uint64(to), write)
 				if err != nil {
 					continue
 				}

@@ -43,52 +43,62 @@ func (o Owned) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) er
 // Write is Gateway.Write at the owner.
 func (o Owned) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
 	o.noteForwarded(ref.ID.VDI())
-	return o.change(ctx, ref.ID.VDI(), func(d *disk, gen sheep.Generation) error {
-		return o.g.write(ctx, d, gen, ref, w)
-	})
+	d, a, err := o.admit(ctx, ref.Caller, ref.ID.VDI())
+	if err != nil {
+		return err
+	}
+	defer d.release(a)
+	if err := o.g.checkChange(ctx, ref.Caller, d, a.generation); err != nil {
+		return err
+	}
+	return o.g.write(ctx, d, a.generation, ref, w)
 }
 
 // Remove is Gateway.Remove at the owner.
 func (o Owned) Remove(ctx context.Context, ref sheep.Ref) error {
-	return o.change(ctx, ref.ID.VDI(), func(d *disk, gen sheep.Generation) error {
-		return o.g.remove(ctx, d, gen, ref)
-	})
-}
-
-// Flush is Gateway.Flush at the owner. Its answer may not reach the client.
-func (o Owned) Flush(ctx context.Context, vdi sheep.VDIID) error {
-	return o.serve(ctx, vdi, func(d *disk, _ sheep.Generation) error {
-		err := o.g.flush(ctx, d)
-		o.g.requeueLossReport(ctx, d, err)
-		return err
-	})
-}
-
-// change is serve of a client that must be entitled to it.
-func (o Owned) change(ctx context.Context, vdi sheep.VDIID, fn func(*disk, sheep.Generation) error) error {
-	return o.serve(ctx, vdi, func(d *disk, gen sheep.Generation) error {
-		err := o.g.inherit(ctx, d, gen)
-		if err == nil {
-			err = entitled(ctx, vdi)
-		}
-		if err != nil {
-			return err
-		}
-		return fn(d, gen)
-	})
-}
-
-func (o Owned) serve(ctx context.Context, vdi sheep.VDIID, fn func(*disk, sheep.Generation) error) error {
-	d := o.g.disk(vdi)
-	a, err := d.admitWrite(ctx, o.g, false)
+	d, a, err := o.admit(ctx, ref.Caller, ref.ID.VDI())
 	if err != nil {
 		return err
 	}
-	if !a.owned {
-		return &sheep.NotOwnerError{VDI: vdi, Owner: a.remote}
+	defer d.release(a)
+	if err := o.g.checkChange(ctx, ref.Caller, d, a.generation); err != nil {
+		return err
+	}
+	return o.g.remove(ctx, d, a.generation, ref)
+}
+
+// Flush is Gateway.Flush at the owner. The owner cannot tell whether its answer reaches
+// the client, so it also reports a write loss to the cluster log.
+func (o Owned) Flush(ctx context.Context, vdi sheep.VDIID) error {
+	d, a, err := o.admit(ctx, nil, vdi)
+	if err != nil {
+		return err
 	}
 	defer d.release(a)
-	return fn(d, a.generation)
+	err = o.g.flush(ctx, d)
+	o.g.requeueLossReport(ctx, d, err)
+	return err
+}
+
+// Visit returns when the other gateway may serve a client that is new to the VDI.
+func (o Owned) Visit(ctx context.Context, vdi sheep.VDIID) error {
+	d, a, err := o.admit(ctx, nil, vdi)
+	if err != nil {
+		return err
+	}
+	defer d.release(a)
+	o.g.welcome(ctx, d)
+	return nil
+}
+
+// admit admits a request if this gateway owns the VDI. The caller releases the disk.
+func (o Owned) admit(ctx context.Context, by *sheep.Caller, vdi sheep.VDIID) (*disk, admission, error) {
+	d := o.g.disk(vdi)
+	a, err := d.admitWrite(ctx, o.g, by, false)
+	if err == nil && !a.owned {
+		err = &sheep.NotOwnerError{VDI: vdi, Owner: a.remote}
+	}
+	return d, a, err
 }
 
 // noteForwarded hands vdi over to the gateway that forwards if this node's own

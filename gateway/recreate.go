@@ -13,10 +13,13 @@ import (
 // whether the VDI is a snapshot, or locked. If another gateway owns the VDI it returns a
 // *sheep.NotOwnerError.
 func (g *Gateway) Recreate(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
-	err := g.asOwner(sheep.WithClaim(ctx, nil), ref.ID.VDI(), func(_ *disk, gen sheep.Generation) error {
-		ref.Generation = gen
-		return g.below.Write(ctx, ref, w)
-	}, nil)
+	d := g.disk(ref.ID.VDI())
+	a, err := g.route(ctx, nil, d, nil)
+	if err == nil {
+		defer d.release(a)
+		ref.Generation = a.generation
+		err = g.below.Write(ctx, ref, w)
+	}
 	if err != nil {
 		return fmt.Errorf("remake object %v: %w", ref.ID, err)
 	}

@@ -16,12 +16,12 @@ const settleTimeout = time.Second
 
 // visit has the owner of d know of the client that ctx names, if that is new to the
 // VDI, before its request is served. The owner is this gateway if it is the zero Node.
-func (g *Gateway) visit(ctx context.Context, d *disk, change bool, owner sheep.Node) error {
-	if sheep.OriginOf(ctx).From != 0 || grantOf(ctx) != nil {
+func (g *Gateway) visit(ctx context.Context, by *sheep.Caller, d *disk, change bool, owner sheep.Node) error {
+	if by == nil || by.Origin.From != 0 || by.Granted() {
 		return nil // its gateway has seen to that, or it is part of another
 	}
-	caller := sheep.Caller(ctx)
-	err := sheep.VisitorOf(ctx).Announce(caller, d.id, change, func() error {
+	caller := by.Waiting(ctx)
+	err := by.Visitor.Announce(caller, d.id, change, func() error {
 		if !owner.Addr.IsValid() {
 			g.welcome(ctx, d)
 			return nil
@@ -60,14 +60,6 @@ func (g *Gateway) welcome(ctx context.Context, d *disk) {
 	wg.Wait()
 }
 
-// Visit serves the announcement of a client that is new to a VDI at another gateway.
-func (o Owned) Visit(ctx context.Context, vdi sheep.VDIID) error {
-	return o.serve(ctx, vdi, func(d *disk, _ sheep.Generation) error {
-		o.g.welcome(ctx, d)
-		return nil
-	})
-}
-
 // A wave is the changes to a VDI that were forwarded between two calls of Settle. Its
 // disk guards it.
 type wave struct {
@@ -103,8 +95,8 @@ func (g *Gateway) Settle(ctx context.Context, vdi sheep.VDIID) error {
 }
 
 // forward sends a change to the owner of d.
-func (g *Gateway) forward(ctx context.Context, d *disk, owner sheep.Node, send func(owner sheep.Node) error) error {
-	if err := g.visit(ctx, d, true, owner); err != nil {
+func (g *Gateway) forward(ctx context.Context, by *sheep.Caller, d *disk, owner sheep.Node, send func(owner sheep.Node) error) error {
+	if err := g.visit(ctx, by, d, true, owner); err != nil {
 		return err
 	}
 	inflight.Of(ctx).AsksOwner(owner)

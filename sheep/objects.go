@@ -19,6 +19,8 @@ type Ref struct {
 	PeersHaveIt bool
 
 	Trash FamilyID // of a removal: whose trash the copies go to; 0 gives back their space
+
+	Caller *Caller // on whose behalf the request is made; nil for the node itself
 }
 
 // A FamilyID tells a VDI, with all its snapshots and clones, from those that had the

@@ -74,7 +74,7 @@ func New(c Cluster, local *replica.Replica, peers Peers, log *slog.Logger) *Fano
 
 // Read fills p from the nearest copy of the object.
 func (f *Fanout) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) error {
-	return f.retry(ctx, "read", ref.ID, func(v *nodes) error {
+	return f.retry(ctx, "read", ref, func(v *nodes) error {
 		ref.Epoch = v.Epoch
 		holders, err := place(v, ref)
 		if err != nil {
@@ -86,7 +86,7 @@ func (f *Fanout) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) 
 
 // Write changes every copy of the object.
 func (f *Fanout) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
-	return f.retry(ctx, "write", ref.ID, func(v *nodes) error {
+	return f.retry(ctx, "write", ref, func(v *nodes) error {
 		ref.Epoch = v.Epoch
 		holders, err := placeForWrite(v, ref)
 		if err != nil {
@@ -112,7 +112,7 @@ func (f *Fanout) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) error
 // Remove removes every copy of the object. If there was none it returns
 // sheep.ErrNoObject.
 func (f *Fanout) Remove(ctx context.Context, ref sheep.Ref) error {
-	return f.retry(ctx, "remove", ref.ID, func(v *nodes) error {
+	return f.retry(ctx, "remove", ref, func(v *nodes) error {
 		for found := false; ; {
 			recalls := f.local.Recalls(ref.ID)
 			errs, err := f.askAll(ctx, v, ref, f.local.Remove, f.peers.Remove)
@@ -137,7 +137,7 @@ func (f *Fanout) Remove(ctx context.Context, ref sheep.Ref) error {
 // Keep has the holders put the first ref.Size bytes of an inode into their trashes, too.
 // One of them is enough.
 func (f *Fanout) Keep(ctx context.Context, ref sheep.Ref) error {
-	return f.retry(ctx, "keep", ref.ID, func(v *nodes) error {
+	return f.retry(ctx, "keep", ref, func(v *nodes) error {
 		errs, err := f.askAll(ctx, v, ref, f.local.Keep, f.peers.Keep)
 		if err != nil || slices.Contains(errs, nil) {
 			return err

@@ -25,7 +25,7 @@ import (
 // before it began.
 func (f *Fanout) Flush(ctx context.Context, vdi sheep.VDIID) error {
 	answered, mark := f.deferred.answered(vdi)
-	err := f.retry(ctx, "flush", sheep.InodeObject(vdi), func(v *nodes) error {
+	err := f.retry(ctx, "flush", sheep.Ref{ID: sheep.InodeObject(vdi)}, func(v *nodes) error {
 		if err := f.flushAll(ctx, v, vdi); err != nil {
 			return err
 		}

@@ -56,7 +56,9 @@ func TestOnlyWhatHasNotBegunEndsWithItsCaller(t *testing.T) {
 			caller, leave := context.WithCancelCause(t.Context())
 			done := make(chan error, 1)
 			go func() {
-				done <- table.Track(f.Fanout).Write(sheep.WithCaller(t.Context(), caller), ref, &sheep.Write{Data: []byte("a")})
+				ref := ref
+				ref.Caller = &sheep.Caller{Present: caller}
+				done <- table.Track(f.Fanout).Write(t.Context(), ref, &sheep.Write{Data: []byte("a")})
 			}()
 			synctest.Wait()
 			if rs := table.Slow(0); len(rs) != 1 || rs[0].State != inflight.Epoch || rs[0].Reason == nil {

@@ -21,7 +21,7 @@ const (
 // reason that the next epoch cannot cure. It refreshes the epoch between the
 // calls, never the generation. It is the only loop that does. Before the first call
 // it ends with whoever waits for the request.
-func (f *Fanout) retry(ctx context.Context, op string, id sheep.ObjectID, try func(*nodes) error) error {
+func (f *Fanout) retry(ctx context.Context, op string, ref sheep.Ref, try func(*nodes) error) error {
 	wait, begun := firstWait, false
 	for {
 		changed := f.cluster.Changed()
@@ -32,7 +32,7 @@ func (f *Fanout) retry(ctx context.Context, op string, id sheep.ObjectID, try fu
 			begun = true
 			err = try(v)
 		case errors.Is(err, sheep.ErrShutdown), errors.Is(err, sheep.ErrKilled):
-			return fmt.Errorf("%s object %v: %w", op, id, err) // this node ends: nothing will cure that
+			return fmt.Errorf("%s object %v: %w", op, ref.ID, err) // this node ends: nothing will cure that
 		}
 		if !sheep.NextEpoch.MayCure(err) {
 			return err
@@ -40,11 +40,11 @@ func (f *Fanout) retry(ctx context.Context, op string, id sheep.ObjectID, try fu
 		if f.cluster.View() != v.View {
 			continue // already cured, perhaps
 		}
-		f.log.Debug("waiting for the next epoch", "op", op, "oid", id, "epoch", v.Epoch, "err", err)
+		f.log.Debug("waiting for the next epoch", "op", op, "oid", ref.ID, "epoch", v.Epoch, "err", err)
 		inflight.Of(ctx).Waits(inflight.Epoch, v.Epoch, err)
 		patient := ctx
 		if !begun {
-			patient = sheep.Caller(ctx)
+			patient = ref.Caller.Waiting(ctx)
 		}
 		timer := time.NewTimer(wait)
 		select {
@@ -55,7 +55,7 @@ func (f *Fanout) retry(ctx context.Context, op string, id sheep.ObjectID, try fu
 		}
 		timer.Stop()
 		if patient.Err() != nil { // which matters more than the reason to wait
-			return fmt.Errorf("%s object %v in epoch %d: %w: %v", op, id, v.Epoch, context.Cause(patient), err)
+			return fmt.Errorf("%s object %v in epoch %d: %w: %v", op, ref.ID, v.Epoch, context.Cause(patient), err)
 		}
 	}
 }

@@ -98,7 +98,7 @@ func (t *Table) scan(now time.Time) {
 		s.mu.Unlock()
 	}
 	for _, f := range over {
-		sheep.VisitorOf(f.Context).Forget(f.id.VDI())
+		f.caller.Visitor.Forget(f.id.VDI())
 		f.limit.cancel(errPassed)
 		close(f.limit.over)
 		t.tell(*f.limit.cause.Load(), f.limit.duration)
@@ -123,14 +123,13 @@ func (t *Table) tell(r Status, after time.Duration) {
 // limit gives f, which nobody else knows yet, the deadline d, if a client waits
 // for it.
 func (t *Table) limit(f *Request, d time.Duration) {
-	if _, ok := sheep.ClientOf(f.Context); !ok {
+	if f.caller.Visitor == nil {
 		return
 	}
-	caller, cancel := context.WithCancelCause(sheep.Caller(f.Context))
-	if f.op.changes() {
-		f.Context = sheep.WithCaller(f.Context, caller)
-	} else {
-		f.Context = caller
+	present, cancel := context.WithCancelCause(f.caller.Waiting(f.Context))
+	f.caller.Present = present
+	if !f.op.changes() {
+		f.Context = present
 	}
 	f.limit.duration, f.limit.cancel, f.limit.over = d, cancel, make(chan struct{})
 	t.limited.Add(1)

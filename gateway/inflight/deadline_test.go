@@ -37,14 +37,14 @@ func TestARequestThatWaitsEndsAtItsDeadline(t *testing.T) {
 	for op := range requests(inflight.Tracker{}) {
 		t.Run(op, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				table, tracker, log := limited(t, link{func(ctx context.Context, _ string, _ []byte) error {
+				table, tracker, log := limited(t, link{func(ctx context.Context, by *sheep.Caller, _ []byte) error {
 					inflight.Of(ctx).AsksOwner(nodes[2])
-					caller := sheep.Caller(ctx)
+					caller := by.Waiting(ctx)
 					<-caller.Done()
 					return context.Cause(caller)
 				}})
 				begin := time.Now()
-				err := requests(tracker)[op](sheep.WithClient(t.Context(), client))
+				err := requests(tracker)[op](t.Context(), ref)
 				took := time.Since(begin)
 				e, ok := errors.AsType[*inflight.DeadlineError](err)
 				if !ok || !errors.Is(err, sheep.ErrIO) || e.Status.State != inflight.Owner {
@@ -72,7 +72,7 @@ func TestARequestThatWaitsEndsAtItsDeadline(t *testing.T) {
 func TestAWriteThatHasBegunOutlivesItsDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release, written := make(chan struct{}), make(chan string, 1)
-		table, tracker, _ := limited(t, link{func(ctx context.Context, _ string, data []byte) error {
+		table, tracker, _ := limited(t, link{func(ctx context.Context, _ *sheep.Caller, data []byte) error {
 			round := inflight.Of(ctx).Asks(7, nodes, []int{0, 1}, 0)
 			inflight.Of(ctx).Answered(round, 0)
 			<-release
@@ -80,7 +80,7 @@ func TestAWriteThatHasBegunOutlivesItsDeadline(t *testing.T) {
 			return nil
 		}})
 		data := []byte("as it was")
-		err := tracker.Write(sheep.WithClient(t.Context(), client), ref, &sheep.Write{Data: data})
+		err := tracker.Write(t.Context(), ref, &sheep.Write{Data: data})
 		if want := "write object 007c2b2500000003: given up after 5s, waiting for: peer 10.0.0.2:7000 in epoch 7"; err == nil || err.Error() != want {
 			t.Errorf("got %v, want %v", err, want)
 		}
@@ -103,11 +103,11 @@ func TestWhatEndsInTimeHasItsOwnOutcome(t *testing.T) {
 	for op := range requests(inflight.Tracker{}) {
 		for _, want := range []error{nil, sheep.ErrNoObject} {
 			synctest.Test(t, func(t *testing.T) {
-				_, tracker, log := limited(t, link{func(context.Context, string, []byte) error {
+				_, tracker, log := limited(t, link{func(context.Context, *sheep.Caller, []byte) error {
 					time.Sleep(deadline - time.Millisecond)
 					return want
 				}})
-				if err := requests(tracker)[op](sheep.WithClient(t.Context(), client)); !errors.Is(err, want) || log.Len() > 0 {
+				if err := requests(tracker)[op](t.Context(), ref); !errors.Is(err, want) || log.Len() > 0 {
 					t.Errorf("%s: got %v, want %v; logged %s", op, err, want, log)
 				}
 			})
@@ -118,11 +118,11 @@ func TestWhatEndsInTimeHasItsOwnOutcome(t *testing.T) {
 func TestWhoHasNoClientHasNoDeadline(t *testing.T) {
 	for op := range requests(inflight.Tracker{}) {
 		synctest.Test(t, func(t *testing.T) {
-			_, tracker, _ := limited(t, link{func(ctx context.Context, _ string, _ []byte) error {
+			_, tracker, _ := limited(t, link{func(ctx context.Context, _ *sheep.Caller, _ []byte) error {
 				time.Sleep(time.Hour)
 				return ctx.Err()
 			}})
-			if err := requests(tracker)[op](t.Context()); err != nil {
+			if err := requests(tracker)[op](t.Context(), sheep.Ref{ID: ref.ID}); err != nil {
 				t.Errorf("%s: %v", op, err)
 			}
 		})
@@ -134,10 +134,10 @@ func TestWhoHasNoClientHasNoDeadline(t *testing.T) {
 func TestWritesThatWereGivenUpAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
-		_, tracker, _ := limited(t, link{func(context.Context, string, []byte) error { <-release; return nil }})
+		_, tracker, _ := limited(t, link{func(context.Context, *sheep.Caller, []byte) error { <-release; return nil }})
 		write := func(id sheep.ObjectID) time.Duration {
 			begin := time.Now()
-			if err := tracker.Write(sheep.WithClient(t.Context(), client), sheep.Ref{ID: id}, &sheep.Write{Data: make([]byte, 8<<20)}); !errors.Is(err, sheep.ErrIO) {
+			if err := tracker.Write(t.Context(), sheep.Ref{ID: id, Caller: ref.Caller}, &sheep.Write{Data: make([]byte, 8<<20)}); !errors.Is(err, sheep.ErrIO) {
 				t.Errorf("got %v", err)
 			}
 			return time.Since(begin)
@@ -155,7 +155,7 @@ func TestWritesThatWereGivenUpAreBounded(t *testing.T) {
 		}
 		close(release)
 		synctest.Wait()
-		if err := tracker.Write(sheep.WithClient(t.Context(), client), ref, new(sheep.Write)); err != nil {
+		if err := tracker.Write(t.Context(), ref, new(sheep.Write)); err != nil {
 			t.Errorf("when all is done: %v", err)
 		}
 	})

@@ -70,7 +70,7 @@ type Request struct {
 	since time.Time
 	limit limit
 
-	origin sheep.Origin // likewise
+	caller sheep.Caller // what the links below get: with the arrival time and the deadline
 
 	next, prev *Request // guarded by shard.mu
 
@@ -88,11 +88,8 @@ type requestKey struct{}
 
 // Value implements context.Context.
 func (f *Request) Value(key any) any {
-	switch key {
-	case requestKey{}:
+	if key == (requestKey{}) {
 		return f
-	case sheep.OriginKey{}:
-		return &f.origin
 	}
 	return f.Context.Value(key)
 }
@@ -179,8 +176,7 @@ type Status struct {
 
 // status returns what f is at the time now. The caller holds shard.mu.
 func (f *Request) status(now time.Time) Status {
-	r := Status{Op: f.op, ID: f.id, Age: now.Sub(f.since), GivenUp: f.limit.passed()}
-	r.Client, _ = sheep.ClientOf(f.Context)
+	r := Status{Op: f.op, ID: f.id, Client: f.caller.Client, Age: now.Sub(f.since), GivenUp: f.limit.passed()}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	r.State, r.Epoch, r.Reason = f.state, f.epoch, f.reason

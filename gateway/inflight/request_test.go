@@ -15,23 +15,23 @@ import (
 
 // A link answers requests as fn says.
 type link struct {
-	fn func(ctx context.Context, op string, data []byte) error
+	fn func(ctx context.Context, by *sheep.Caller, data []byte) error
 }
 
-func (l link) Read(ctx context.Context, _ sheep.Ref, p []byte, _ uint32) error {
-	return l.fn(ctx, "read", p)
+func (l link) Read(ctx context.Context, ref sheep.Ref, p []byte, _ uint32) error {
+	return l.fn(ctx, ref.Caller, p)
 }
 
-func (l link) Write(ctx context.Context, _ sheep.Ref, w *sheep.Write) error {
-	return l.fn(ctx, "write", w.Data)
+func (l link) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
+	return l.fn(ctx, ref.Caller, w.Data)
 }
 
-func (l link) Remove(ctx context.Context, _ sheep.Ref) error { return l.fn(ctx, "remove", nil) }
+func (l link) Remove(ctx context.Context, ref sheep.Ref) error { return l.fn(ctx, ref.Caller, nil) }
 
-func (l link) Flush(ctx context.Context, _ sheep.VDIID) error { return l.fn(ctx, "flush", nil) }
+func (l link) Flush(ctx context.Context, _ sheep.VDIID) error { return l.fn(ctx, nil, nil) }
 
 var (
-	ref    = sheep.Ref{ID: sheep.DataObject(0x7c2b25, 3), Size: 1 << 22}
+	ref    = sheep.Ref{ID: sheep.DataObject(0x7c2b25, 3), Size: 1 << 22, Caller: new(sheep.NewCaller(client))}
 	client = sheep.Client{Kind: "nbd", Addr: "10.0.0.9:1234"}
 	nodes  = []sheep.Node{
 		{Addr: netip.MustParseAddrPort("10.0.0.1:7000")},
@@ -41,12 +41,14 @@ var (
 )
 
 // requests are the ways to send one, each with what it does.
-func requests(d inflight.Tracker) map[string]func(context.Context) error {
-	return map[string]func(context.Context) error{
-		"read":   func(ctx context.Context) error { return d.Read(ctx, ref, make([]byte, 8), 0) },
-		"write":  func(ctx context.Context) error { return d.Write(ctx, ref, &sheep.Write{Data: []byte("data")}) },
-		"remove": func(ctx context.Context) error { return d.Remove(ctx, ref) },
-		"flush":  func(ctx context.Context) error { return d.Flush(ctx, ref.ID.VDI()) },
+func requests(d inflight.Tracker) map[string]func(context.Context, sheep.Ref) error {
+	return map[string]func(context.Context, sheep.Ref) error{
+		"read": func(ctx context.Context, ref sheep.Ref) error { return d.Read(ctx, ref, make([]byte, 8), 0) },
+		"write": func(ctx context.Context, ref sheep.Ref) error {
+			return d.Write(ctx, ref, &sheep.Write{Data: []byte("data")})
+		},
+		"remove": func(ctx context.Context, ref sheep.Ref) error { return d.Remove(ctx, ref) },
+		"flush":  func(ctx context.Context, ref sheep.Ref) error { return d.FlushFor(ctx, ref.Caller, ref.ID.VDI()) },
 	}
 }
 
@@ -82,14 +84,14 @@ func TestWhatARequestWaitsForIsTold(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				release := make(chan struct{})
 				table := inflight.NewTable(inflight.Config{})
-				tracker := table.Track(link{func(ctx context.Context, _ string, _ []byte) error {
+				tracker := table.Track(link{func(ctx context.Context, _ *sheep.Caller, _ []byte) error {
 					tt.note(inflight.Of(context.WithValue(ctx, t, 0)))
 					<-release
 					return nil
 				}})
 				done := make(chan error, 1)
 				go func() {
-					done <- tracker.Write(sheep.WithClient(t.Context(), client), ref, &sheep.Write{})
+					done <- tracker.Write(t.Context(), ref, &sheep.Write{})
 				}()
 				time.Sleep(3 * time.Second)
 				slow := table.Slow(time.Second)
@@ -125,7 +127,7 @@ func TestOnlyOldRequestsAreSlowTheOldestFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
 		table := inflight.NewTable(inflight.Config{})
-		tracker := table.Track(link{func(context.Context, string, []byte) error { <-release; return nil }})
+		tracker := table.Track(link{func(context.Context, *sheep.Caller, []byte) error { <-release; return nil }})
 		var wg sync.WaitGroup
 		for range 40 {
 			wg.Go(func() { _ = tracker.Read(t.Context(), ref, nil, 0) })
@@ -157,12 +159,12 @@ func TestNothingIsNotedForRequestsOfNobody(t *testing.T) {
 
 func TestARequestWithoutADeadlineCostsNoMemory(t *testing.T) {
 	table := inflight.NewTable(inflight.Config{})
-	tracker := table.Track(link{func(ctx context.Context, _ string, _ []byte) error {
+	tracker := table.Track(link{func(ctx context.Context, _ *sheep.Caller, _ []byte) error {
 		f := inflight.Of(ctx)
 		f.Answered(f.Asks(1, nodes, []int{0, 1, 2}, 0), 1)
 		return nil
 	}})
-	ctx, w, p := sheep.WithClient(t.Context(), client), &sheep.Write{}, make([]byte, 8)
+	ctx, w, p := t.Context(), &sheep.Write{}, make([]byte, 8)
 	if n := testing.AllocsPerRun(500, func() {
 		if tracker.Write(ctx, ref, w) != nil || tracker.Read(ctx, ref, p, 0) != nil {
 			t.Error("failed")
@@ -174,7 +176,7 @@ func TestARequestWithoutADeadlineCostsNoMemory(t *testing.T) {
 
 func BenchmarkTracker(b *testing.B) {
 	table := inflight.NewTable(inflight.Config{})
-	tracker := table.Track(link{func(context.Context, string, []byte) error { return nil }})
+	tracker := table.Track(link{func(context.Context, *sheep.Caller, []byte) error { return nil }})
 	b.RunParallel(func(pb *testing.PB) {
 		w := new(sheep.Write)
 		for pb.Next() {

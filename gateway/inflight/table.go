@@ -77,16 +77,14 @@ func (t *Table) Slow(age time.Duration) []Status {
 }
 
 // enter enters a request.
-func (t *Table) enter(ctx context.Context, op Op, id sheep.ObjectID) *Request {
+func (t *Table) enter(ctx context.Context, by *sheep.Caller, op Op, id sheep.ObjectID) *Request {
 	f, ok := t.spare.Get().(*Request)
 	if !ok {
 		f = &Request{shard: &t.lists[t.made.Add(1)%shards]}
 	}
 	f.Context, f.op, f.id, f.since = ctx, op, id, time.Now()
-	if o, ok := ctx.Value(sheep.OriginKey{}).(*sheep.Origin); ok {
-		f.origin = *o
-	} else {
-		f.origin = sheep.Origin{Arrived: t.pulse.earliest(f.since)}
+	if f.caller = by.Copy(); f.caller.Origin.Arrived.IsZero() {
+		f.caller.Origin.Arrived = t.pulse.earliest(f.since)
 	}
 	if d := t.cfg.Deadline(id.VDI()); d > 0 {
 		t.limit(f, d)
@@ -120,6 +118,6 @@ func (t *Table) leave(f *Request) {
 		return // whoever waited for it looks at it once more
 	}
 	f.Waits(Working, 0, nil)
-	f.Context = context.Background()
+	f.Context, f.caller = context.Background(), sheep.Caller{}
 	t.spare.Put(f)
 }

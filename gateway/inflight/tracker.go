@@ -13,7 +13,7 @@ type Objects interface {
 	sheep.Flusher
 }
 
-// A Tracker is where requests of clients come in.
+// A Tracker keeps each request in its Table while the next link serves it.
 type Tracker struct {
 	table *Table
 	next  Objects
@@ -21,24 +21,26 @@ type Tracker struct {
 
 var _ Objects = Tracker{}
 
-// Track returns a tracker to next. Whose requests come in their contexts tell, see
-// sheep.WithClient.
+// Track returns a Tracker in front of next.
 func (t *Table) Track(next Objects) Tracker { return Tracker{t, next} }
 
-// Read is next's. It is broken off at its deadline.
-func (d Tracker) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) error {
-	f := d.table.enter(ctx, Read, ref.ID)
-	return d.table.done(f, d.next.Read(f, ref, p, off))
+// Read implements sheep.Objects. The deadline cancels a read.
+func (t Tracker) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) error {
+	f := t.table.enter(ctx, ref.Caller, Read, ref.ID)
+	ref.Caller = &f.caller
+	return t.table.done(f, t.next.Read(f, ref, p, off))
 }
 
-// Write is next's. If the client stops waiting it goes on with a copy of w.
-func (d Tracker) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
-	f := d.table.enter(ctx, Write, ref.ID)
+// Write implements sheep.Objects. A write that has begun outlives its deadline, with a
+// copy of w.
+func (t Tracker) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
+	f := t.table.enter(ctx, ref.Caller, Write, ref.ID)
+	ref.Caller = &f.caller
 	if f.limit.duration == 0 {
-		return d.table.done(f, d.next.Write(f, ref, w))
+		return t.table.done(f, t.next.Write(f, ref, w))
 	}
 	own := cloneWrite(w)
-	return d.table.detach(f, len(own.Data), func() error { return d.next.Write(f, ref, own) })
+	return t.table.detach(f, len(own.Data), func() error { return t.next.Write(f, ref, own) })
 }
 
 func cloneWrite(w *sheep.Write) *sheep.Write {
@@ -50,23 +52,27 @@ func cloneWrite(w *sheep.Write) *sheep.Write {
 	return &own
 }
 
-// Remove is next's.
-func (d Tracker) Remove(ctx context.Context, ref sheep.Ref) error {
-	return d.Do(ctx, Remove, ref.ID, func(ctx context.Context) error { return d.next.Remove(ctx, ref) })
+// Remove implements sheep.Objects.
+func (t Tracker) Remove(ctx context.Context, ref sheep.Ref) error {
+	return t.Change(ctx, Remove, ref, t.next.Remove)
 }
 
-// Flush is next's. It is broken off at its deadline.
-func (d Tracker) Flush(ctx context.Context, vdi sheep.VDIID) error {
-	f := d.table.enter(ctx, Flush, sheep.InodeObject(vdi))
-	return d.table.done(f, d.next.Flush(f, vdi))
-}
-
-// Do runs fn, which changes something, as a request. fn may go on after Do has
-// returned, and must not use what belongs to the caller.
-func (d Tracker) Do(ctx context.Context, op Op, id sheep.ObjectID, fn func(context.Context) error) error {
-	f := d.table.enter(ctx, op, id)
+// Change tracks a change that sheep.Objects has no method for. fn may go on after the
+// deadline has made Change return.
+func (t Tracker) Change(ctx context.Context, op Op, ref sheep.Ref, fn func(context.Context, sheep.Ref) error) error {
+	f := t.table.enter(ctx, ref.Caller, op, ref.ID)
+	ref.Caller = &f.caller
 	if f.limit.duration == 0 {
-		return d.table.done(f, fn(f))
+		return t.table.done(f, fn(f, ref))
 	}
-	return d.table.detach(f, 0, func() error { return fn(f) })
+	return t.table.detach(f, 0, func() error { return fn(f, ref) })
+}
+
+// Flush implements sheep.Flusher for a flush that no client waits for.
+func (t Tracker) Flush(ctx context.Context, vdi sheep.VDIID) error { return t.FlushFor(ctx, nil, vdi) }
+
+// FlushFor flushes on behalf of a client. The deadline cancels a flush.
+func (t Tracker) FlushFor(ctx context.Context, by *sheep.Caller, vdi sheep.VDIID) error {
+	f := t.table.enter(ctx, by, Flush, sheep.InodeObject(vdi))
+	return t.table.done(f, t.next.Flush(f, vdi))
 }

@@ -25,7 +25,7 @@ func (o *Owners) Forget(n sheep.Node) { o.pool.Forget(n.Addr) }
 func (o *Owners) Read(ctx context.Context, owner sheep.Node, ref sheep.Ref, buf []byte, off uint32) error {
 	body := proto.PeerBodyOf(ref)
 	body.Off, body.Len = off, uint32(len(buf))
-	n, err := o.do(ctx, owner, proto.OpOwnerRead, body, nil, buf)
+	n, err := o.do(ctx, ref.Caller, owner, proto.OpOwnerRead, body, nil, buf)
 	if err == nil && n != len(buf) {
 		err = fmt.Errorf("%w: %d of %d bytes read", ErrProtocol, n, len(buf))
 	}
@@ -46,7 +46,7 @@ func (o *Owners) Write(ctx context.Context, owner sheep.Node, ref sheep.Ref, w *
 		body.Bits |= proto.PeerCOW
 		data = append(proto.COWPrefixOf(*w.From).Append(nil), w.Data...)
 	}
-	if _, err := o.do(ctx, owner, proto.OpOwnerWrite, body, data, nil); err != nil {
+	if _, err := o.do(ctx, ref.Caller, owner, proto.OpOwnerWrite, body, data, nil); err != nil {
 		return fmt.Errorf("write object %v through %v: %w", ref.ID, owner, err)
 	}
 	return nil
@@ -54,7 +54,7 @@ func (o *Owners) Write(ctx context.Context, owner sheep.Node, ref sheep.Ref, w *
 
 // Remove removes the object.
 func (o *Owners) Remove(ctx context.Context, owner sheep.Node, ref sheep.Ref) error {
-	if _, err := o.do(ctx, owner, proto.OpOwnerRemove, proto.RemovalOf(ref), nil, nil); err != nil {
+	if _, err := o.do(ctx, ref.Caller, owner, proto.OpOwnerRemove, proto.RemovalOf(ref), nil, nil); err != nil {
 		return fmt.Errorf("remove object %v through %v: %w", ref.ID, owner, err)
 	}
 	return nil
@@ -62,7 +62,7 @@ func (o *Owners) Remove(ctx context.Context, owner sheep.Node, ref sheep.Ref) er
 
 // Flush makes the deferred writes to vdi durable.
 func (o *Owners) Flush(ctx context.Context, owner sheep.Node, vdi sheep.VDIID) error {
-	if _, err := o.do(ctx, owner, proto.OpOwnerFlush, proto.PeerBody{ID: sheep.InodeObject(vdi)}, nil, nil); err != nil {
+	if _, err := o.do(ctx, nil, owner, proto.OpOwnerFlush, proto.PeerBody{ID: sheep.InodeObject(vdi)}, nil, nil); err != nil {
 		return fmt.Errorf("flush VDI %v through %v: %w", vdi, owner, err)
 	}
 	return nil
@@ -72,7 +72,7 @@ func (o *Owners) Flush(ctx context.Context, owner sheep.Node, vdi sheep.VDIID) e
 func (o *Owners) Decref(ctx context.Context, owner sheep.Node, ref sheep.Ref, generation, count uint32) error {
 	body := proto.PeerBodyOf(ref)
 	body.Off, body.Len = generation, count
-	if _, err := o.do(ctx, owner, proto.OpOwnerDecref, body, nil, nil); err != nil {
+	if _, err := o.do(ctx, ref.Caller, owner, proto.OpOwnerDecref, body, nil, nil); err != nil {
 		return fmt.Errorf("drop a reference of object %v through %v: %w", ref.ID, owner, err)
 	}
 	return nil
@@ -81,7 +81,7 @@ func (o *Owners) Decref(ctx context.Context, owner sheep.Node, ref sheep.Ref, ge
 // Visit tells the owner of vdi of a client that is new to it, and returns when the
 // client may be served.
 func (o *Owners) Visit(ctx context.Context, owner sheep.Node, vdi sheep.VDIID) error {
-	if _, err := o.do(ctx, owner, proto.OpOwnerVisit, proto.PeerBody{ID: sheep.InodeObject(vdi)}, nil, nil); err != nil {
+	if _, err := o.do(ctx, nil, owner, proto.OpOwnerVisit, proto.PeerBody{ID: sheep.InodeObject(vdi)}, nil, nil); err != nil {
 		return fmt.Errorf("announce a client to %v: %w", owner, err)
 	}
 	return nil
@@ -90,7 +90,7 @@ func (o *Owners) Visit(ctx context.Context, owner sheep.Node, vdi sheep.VDIID) e
 // Settle returns when a gateway has no change to vdi under way that it had forwarded
 // before the call.
 func (o *Owners) Settle(ctx context.Context, gateway sheep.Node, vdi sheep.VDIID) error {
-	if _, err := o.do(ctx, gateway, proto.OpSettle, proto.PeerBody{ID: sheep.InodeObject(vdi)}, nil, nil); err != nil {
+	if _, err := o.do(ctx, nil, gateway, proto.OpSettle, proto.PeerBody{ID: sheep.InodeObject(vdi)}, nil, nil); err != nil {
 		return fmt.Errorf("settle what %v has forwarded: %w", gateway, err)
 	}
 	return nil
@@ -112,11 +112,11 @@ func (o *Owners) LastChange(ctx context.Context, node sheep.Node, vdi sheep.VDII
 	return ago, ago != 0, nil
 }
 
-func (o *Owners) do(ctx context.Context, owner sheep.Node, op proto.Opcode, body proto.PeerBody, payload, into []byte) (int, error) {
+func (o *Owners) do(ctx context.Context, by *sheep.Caller, owner sheep.Node, op proto.Opcode, body proto.PeerBody, payload, into []byte) (int, error) {
 	var asOf uint32
-	if claim := sheep.ClaimOf(ctx); claim != nil && (op == proto.OpOwnerWrite || op == proto.OpOwnerRemove) {
+	if op == proto.OpOwnerWrite || op == proto.OpOwnerRemove {
 		var err error
-		if asOf, err = claim.Check(body.ID.VDI()); err != nil {
+		if asOf, err = by.Check(body.ID.VDI()); err != nil {
 			return 0, err
 		}
 	}
@@ -124,7 +124,7 @@ func (o *Owners) do(ctx context.Context, owner sheep.Node, op proto.Opcode, body
 	if err != nil {
 		return 0, err
 	}
-	body.Generation = sheep.Generation(conn.time.earliest(sheep.OriginOf(ctx).Arrived))
+	body.Generation = sheep.Generation(conn.time.earliest(by.Arrival().Arrived))
 	h := proto.Header{Version: proto.PeerVersion, Op: op, Epoch: sheep.Epoch(asOf), Body: body.Body()}
 	if op == proto.OpOwnerWrite {
 		h.Flags = proto.FlagWrite

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"sheepdog/gateway"
+	"sheepdog/gateway/inflight"
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/vdi"
@@ -16,7 +17,8 @@ import (
 // of native clients do. It tells a disk when it may answer from the map that it
 // remembers.
 type diskHost struct {
-	front
+	*vdi.Guard
+	front   inflight.Tracker
 	ops     *vdi.Operations
 	gateway *gateway.Gateway
 	cluster *cluster.Cluster
@@ -43,6 +45,7 @@ const (
 // guest should not see an error because its sheep was slow. If the lease does not come
 // back the error is sheep.ErrShutdown, and the client asks elsewhere.
 func (h *diskHost) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) error {
+	ref.Caller = sheep.CallerOf(ctx)
 	err := h.front.Read(ctx, ref, p, off)
 	if !errors.Is(err, sheep.ErrCluster) {
 		return err
@@ -65,4 +68,18 @@ func (h *diskHost) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32
 		}
 	}
 	return err
+}
+
+func (h *diskHost) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
+	ref.Caller = sheep.CallerOf(ctx)
+	return h.front.Write(ctx, ref, w)
+}
+
+func (h *diskHost) Remove(ctx context.Context, ref sheep.Ref) error {
+	ref.Caller = sheep.CallerOf(ctx)
+	return h.front.Remove(ctx, ref)
+}
+
+func (h *diskHost) Flush(ctx context.Context, id sheep.VDIID) error {
+	return h.front.FlushFor(ctx, sheep.CallerOf(ctx), id)
 }

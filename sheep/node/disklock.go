@@ -17,7 +17,7 @@ func (s *disks) locking() bool { return s.cluster.View().Settings.Flags&cluster.
 // lock takes the VDI lock of sel, or of what has taken its place meanwhile.
 func (s *disks) lock(ctx context.Context, sel *selection, session uint64) error {
 	want := cluster.LockRequest{Session: session}
-	want.Client, _ = sheep.ClientOf(ctx)
+	want.Client = sheep.CallerOf(ctx).Copy().Client
 	for {
 		err := s.cluster.Lock(ctx, sel.vdi.ID, want)
 		if errors.Is(err, sheep.ErrVDILocked) {

@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 
-	"sheepdog/gateway"
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/vdi"
@@ -66,8 +65,8 @@ func (n *node) Stop(reason error) { n.stop(reason) }
 
 // Execute runs a plan of the cluster's.
 func (n *node) Execute(ctx context.Context, t *cluster.Turn) ([]byte, []cluster.VDIChange, error) {
-	result, changes, err := n.ops.Execute(gateway.WithGrant(ctx, t), vdi.Task{
-		Index: t.Index, Kind: t.Kind, Payload: t.Payload, Retry: t.Retry, Frozen: n.cluster.Frozen(), Freeze: t.Freeze,
+	result, changes, err := n.ops.Execute(ctx, vdi.Task{
+		Index: t.Index, Kind: t.Kind, Payload: t.Payload, Retry: t.Retry, Frozen: n.cluster.Frozen(), Freeze: t.Freeze, Grant: t,
 	})
 	effects := make([]cluster.VDIChange, len(changes))
 	for i, c := range changes {

@@ -52,9 +52,13 @@ func (n *node) openNBD(ctx context.Context) (s nbdService, err error) {
 		DrainTimeout: drainTimeout, Log: n.log,
 		DeliveryTracker: func(conn net.Conn) nbd.DeliveryTracker { return wire.NewDeliveryTracker(conn) },
 		ConnContext: func(ctx context.Context, client string) context.Context {
-			return sheep.WithClient(ctx, sheep.Client{Kind: "nbd", Addr: client})
+			return sheep.WithCaller(ctx, sheep.NewCaller(sheep.Client{Kind: "nbd", Addr: client}))
 		},
-		CallContext: sheep.WithCaller,
+		CallContext: func(ctx, present context.Context) context.Context {
+			by := sheep.CallerOf(ctx).Copy()
+			by.Present = present
+			return sheep.WithCaller(ctx, by)
+		},
 	})
 	for _, l := range s.listeners {
 		n.log.Info("disks are exported over NBD", "addr", l.Addr())

@@ -185,15 +185,11 @@ func (n *node) build() {
 	n.requests = inflight.NewTable(inflight.Config{
 		Deadline: func(id sheep.VDIID) time.Duration { return n.cluster.View().DeadlineOf(id) }, Log: n.log,
 	})
-	front := n.newFront(guard)
-	n.disks = &diskHost{front: front, ops: n.ops, gateway: n.gateway, cluster: n.cluster}
+	n.disks = &diskHost{Guard: guard, front: n.requests.Track(guard), ops: n.ops, gateway: n.gateway, cluster: n.cluster}
 	d := server.NewDaemon(server.Parts{
-		Guard: front, Operations: n.ops, Cluster: n.cluster,
+		Guard: guard, Requests: n.requests, Operations: n.ops, Cluster: n.cluster,
 		Store: n.store, Replica: n.replica, Copies: n.replica, Recovery: n.recovery,
-		Owner: func(from sheep.Incarnation) server.Owner {
-			owned := n.gateway.Owned(from)
-			return ownedDisks{n.requests.Track(owned), owned}
-		},
+		Owner:   func(from sheep.Incarnation) server.Owner { return n.gateway.Owned(from) },
 		Settle:  n.gateway.Settle,
 		Reports: n.reports(), AcceptLoss: n.acceptLoss, Trash: trashView{n.store}, Reweight: n.weights.measure,
 		Hello: hello, Dir: n.cfg.Dir, Locks: n.cfg.Locks, FixedVNodes: n.cfg.VNodes != 0, Kill: func() { n.stop(sheep.ErrKilled) },

@@ -102,7 +102,7 @@ func (d *Daemon) forceRecover(r *Request) {
 		invalid(d, r)
 		return
 	}
-	if err := d.Cluster.ForceRecover(sheep.Caller(r.Ctx)); err != nil {
+	if err := d.Cluster.ForceRecover(r.Caller.Waiting(r.Ctx)); err != nil {
 		if errors.Is(err, sheep.ErrInvalid) {
 			err = proto.ErrForceRecover
 		}

@@ -36,7 +36,8 @@ type conn struct {
 
 	reads     context.Context // of requests that only read; ends when no answer can be sent
 	stopReads context.CancelCauseFunc
-	lasting   context.Context // of those that change something; its caller ends when the client has gone
+	present   context.Context // ends when the client has gone
+	caller    sheep.Caller    // the reading goroutine's
 	gone      context.CancelCauseFunc
 	stop      chan struct{} // closed when the server stops reading
 	active    atomic.Bool   // it has sent a request lately, or is new
@@ -65,18 +66,18 @@ func newConn(s *Server, nc net.Conn) *conn {
 	c.active.Store(true)
 	c.session.began = time.Now()
 	c.w = wire.NewWriter(nc, wire.WriterConfig{StallTimeout: s.cfg.StallTimeout, GiveUp: s.anyShort})
-	c.work, c.abort = context.WithCancelCause(sheep.WithClient(s.work, sheep.Client{Kind: "native", Addr: clientAddr(nc)}))
-	work := sheep.WithClaim(c.work, &c.session)
-	c.reads, c.stopReads = context.WithCancelCause(work)
-	client, gone := context.WithCancelCause(work)
-	c.lasting, c.gone = sheep.WithCaller(work, client), gone
+	c.work, c.abort = context.WithCancelCause(s.work)
+	c.reads, c.stopReads = context.WithCancelCause(c.work)
+	c.present, c.gone = context.WithCancelCause(c.work)
+	c.identify(sheep.Client{Kind: "native", Addr: clientAddr(nc)})
 	return c
 }
 
 // identify says who is at the other end, from the next request on. Only the reading
 // goroutine may call it.
 func (c *conn) identify(client sheep.Client) {
-	c.reads, c.lasting = sheep.WithClient(c.reads, client), sheep.WithClient(c.lasting, client)
+	c.caller = sheep.NewCaller(client)
+	c.caller.Claim = &c.session
 }
 
 // clientAddr returns where the client is, for people.
@@ -161,9 +162,9 @@ func (c *conn) request(r *Request) error {
 		c.active.Store(true)
 	}
 	payload := int(r.Header.Payload())
-	r.conn, r.plan, r.Session, r.Ctx = c, plan, &c.session, c.reads
+	r.conn, r.plan, r.Session, r.Ctx, r.Caller = c, plan, &c.session, c.reads, c.caller
 	if plan.Lasting {
-		r.Ctx = c.lasting
+		r.Ctx, r.Caller.Present = c.work, c.present
 	}
 	r.cost = overhead
 	if plan.Result == proto.ResultSuccess {

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"time"
 
+	"sheepdog/gateway/inflight"
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/proto"
@@ -33,7 +34,8 @@ type Parts struct {
 	Recovery   Recovery
 	Reweight   func(context.Context) error // has the weights of all nodes follow from their disks; may be nil
 	Reports    report.Table
-	Trash      Trash // nil if there is none
+	Requests   *inflight.Table // tracks the requests for objects; nil makes a table without deadlines
+	Trash      Trash           // nil if there is none
 
 	// AcceptLoss recreates an object that nobody can read: as a copy of from, or with zeroes
 	// if that is 0.
@@ -71,8 +73,14 @@ var _ Handler = (*Daemon)(nil)
 
 // NewDaemon returns the operations over the parts.
 func NewDaemon(p Parts) *Daemon {
+	if p.Requests == nil {
+		p.Requests = inflight.NewTable(inflight.Config{})
+	}
 	return &Daemon{Parts: p, table: operations(), began: time.Now(), lines: lineage{latest: make(map[line]*conn)}}
 }
+
+// clients returns the Guard as the requests of clients reach it.
+func (d *Daemon) clients() inflight.Tracker { return d.Requests.Track(d.Guard) }
 
 // An operation is an entry of the opcode table.
 type operation struct {
@@ -156,13 +164,12 @@ func (d *Daemon) Serve(r *Request) {
 	}
 	r.first = r.Session.claim.Load() == nil
 	if r.first {
-		client, _ := sheep.ClientOf(r.Ctx)
-		machine := cluster.MachineOf(client, d.Hello.Node)
+		machine := cluster.MachineOf(r.Caller.Client, d.Hello.Node)
 		r.first = r.Session.claim.CompareAndSwap(nil, cluster.NewClaim(d.Cluster, d.Hello.Incarnation, r.Session.locking, machine))
 	}
 	op := &d.table[r.Header.Op]
 	if op.order {
-		r.Ctx = sheep.Caller(r.Ctx)
+		r.Ctx = r.Caller.Waiting(r.Ctx)
 	}
 	op.run(d, r)
 }
@@ -177,7 +184,7 @@ func (d *Daemon) Closed(ctx context.Context, s *Session) {
 		d.lines.forget(s)
 	}
 	for _, vdi := range s.Unflushed() {
-		err := d.Guard.Flush(ctx, vdi)
+		err := d.clients().Flush(ctx, vdi)
 		if errors.Is(err, sheep.ErrLostWrites) { // it may come back on another connection
 			if raised := d.Cluster.ReportLoss(ctx, vdi); raised == nil {
 				sheep.Acked(err)

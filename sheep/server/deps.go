@@ -19,8 +19,8 @@ import (
 type Guard interface {
 	sheep.Objects
 	sheep.Flusher
-	Discard(ctx context.Context, id sheep.ObjectID) error
-	Decref(ctx context.Context, id sheep.ObjectID, generation, count uint32) error
+	Discard(ctx context.Context, ref sheep.Ref) error
+	Decref(ctx context.Context, ref sheep.Ref, generation, count uint32) error
 
 	// WriteOwned and DecrefOwned serve what other gateways forward to the
 	// owner of a VDI; they refuse it if that is not this node.
@@ -33,7 +33,7 @@ var _ Guard = (*vdi.Guard)(nil)
 // Operations are the operations on whole VDIs; *vdi.Operations are.
 type Operations interface {
 	// Create serves NEW_VDI.
-	Create(ctx context.Context, name string, b proto.VDIBody) (sheep.VDI, error)
+	Create(ctx context.Context, by sheep.Client, name string, b proto.VDIBody) (sheep.VDI, error)
 
 	// Snapshot serves SNAPSHOT_VDI.
 	Snapshot(ctx context.Context, name, tag string, b proto.VDIBody) (sheep.VDI, error)

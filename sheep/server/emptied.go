@@ -61,7 +61,7 @@ func (d *Daemon) emptiesDisk(r *Request, id sheep.ObjectID, w *sheep.Write) bool
 		return false
 	}
 	if !s.emptying.Swap(true) {
-		client, _ := sheep.ClientOf(r.Ctx)
+		client := r.Caller.Client
 		d.Log.Warn("a client empties a disk where it means to delete a snapshot, as qemu-img snapshot -d of QEMU 5.2 does: the disk is left as it is",
 			"vdi", id.VDI(), "client", client)
 	}

@@ -161,10 +161,10 @@ func (w *world) Remove(ctx context.Context, ref sheep.Ref) error {
 	return w.Memory.Remove(ctx, ref)
 }
 
-func (w *world) Discard(_ context.Context, id sheep.ObjectID) error { return w.note("discard %v", id) }
+func (w *world) Discard(_ context.Context, ref sheep.Ref) error { return w.note("discard %v", ref.ID) }
 
-func (w *world) Decref(_ context.Context, id sheep.ObjectID, g, n uint32) error {
-	return w.note("decref %v %d %d", id, g, n)
+func (w *world) Decref(_ context.Context, ref sheep.Ref, g, n uint32) error {
+	return w.note("decref %v %d %d", ref.ID, g, n)
 }
 
 func (w *world) WriteOwned(ctx context.Context, ref sheep.Ref, wr *sheep.Write) error {
@@ -180,7 +180,7 @@ func (w *world) DecrefOwned(_ context.Context, ref sheep.Ref, g, n uint32) error
 	return w.note("owned decref %v %d %d", ref.ID, g, n)
 }
 
-func (w *world) Create(_ context.Context, name string, b proto.VDIBody) (sheep.VDI, error) {
+func (w *world) Create(_ context.Context, _ sheep.Client, name string, b proto.VDIBody) (sheep.VDI, error) {
 	return w.vdis[0], w.note("new %q %d", name, b.Size)
 }
 

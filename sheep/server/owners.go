@@ -47,9 +47,10 @@ func (d *Daemon) forwarded(r *Request) (Owner, proto.PeerBody, sheep.Ref, error)
 		err = sheep.ErrNotOwner
 	}
 	if asOf := uint32(r.Header.Epoch); asOf != 0 { // requests to owners have no epoch
-		r.Ctx = sheep.WithClaim(r.Ctx, d.Cluster.Forwarded(asOf))
+		r.Caller.Claim = d.Cluster.Forwarded(asOf)
 	}
-	r.Ctx = sheep.WithOrigin(r.Ctx, sheep.Origin{From: p.hello.Incarnation, Arrived: d.began.Add(time.Duration(b.Generation))})
+	r.Caller.Origin = sheep.Origin{From: p.hello.Incarnation, Arrived: d.began.Add(time.Duration(b.Generation))}
+	ref.Caller = &r.Caller
 	ref.Epoch, ref.Generation = 0, 0 // the owner knows them
 	return p.owner, b, ref, err
 }
@@ -60,7 +61,7 @@ func (d *Daemon) ownerRead(r *Request) {
 	var p []byte
 	if err == nil {
 		p = r.Room(int(b.Len))
-		err = o.Read(r.Ctx, ref, p, b.Off)
+		err = d.Requests.Track(o).Read(r.Ctx, ref, p, b.Off)
 	}
 	if err == nil {
 		err = d.leased()
@@ -68,52 +69,64 @@ func (d *Daemon) ownerRead(r *Request) {
 	d.ownerReply(r, err, p)
 }
 
-// ownerWrite serves OWNER_WRITE.
+// ownerWrite serves OWNER_WRITE. A write that may change the map of a VDI goes to the
+// Guard, any other to the gateway.
 func (d *Daemon) ownerWrite(r *Request) {
-	d.ownerServe(r, func(o Owner, b proto.PeerBody, ref sheep.Ref) error {
-		data := r.Data
-		w := &r.scratch.write
-		var from *sheep.Ref
-		if b.Bits&proto.PeerCOW != 0 {
-			c, err := proto.DecodeCOWPrefix(data)
-			if err != nil {
-				return err
-			}
-			if r.scratch.from, err = c.Ref(); err != nil {
-				return err
-			}
-			from, data = &r.scratch.from, data[proto.COWPrefixSize:]
-		}
-		if err := writeOf(b, data, w); err != nil {
-			return err
-		}
-		w.From, w.Enter = from, b.Bits&proto.PeerEnter != 0
-		return d.writeOwned(r.Ctx, o, ref, w)
-	})
+	o, b, ref, err := d.forwarded(r)
+	if err == nil {
+		err = decodeForwardedWrite(r, b)
+	}
+	if err != nil {
+		d.fail(r, err)
+		return
+	}
+	next, w := d.Requests.Track(o), &r.scratch.write
+	if kind := ref.ID.Kind(); kind == sheep.KindInode && !w.Create && w.Len() > 0 || kind == sheep.KindData && w.Create {
+		next = d.Requests.Track(ownedGuard{d.Guard})
+	}
+	d.ownerReply(r, next.Write(r.Ctx, ref, w))
 }
 
-// writeOwned hands a write to who it is meant for: what changes the map of a VDI to
-// the Guard, which knows what that means, the rest to the gateway.
-func (d *Daemon) writeOwned(ctx context.Context, o Owner, ref sheep.Ref, w *sheep.Write) error {
-	kind := ref.ID.Kind()
-	if kind == sheep.KindInode && !w.Create && w.Len() > 0 || kind == sheep.KindData && w.Create {
-		return d.Guard.WriteOwned(ctx, ref, w)
+// decodeForwardedWrite fills r.scratch.write.
+func decodeForwardedWrite(r *Request, b proto.PeerBody) error {
+	data, w := r.Data, &r.scratch.write
+	var from *sheep.Ref
+	if b.Bits&proto.PeerCOW != 0 {
+		c, err := proto.DecodeCOWPrefix(data)
+		if err != nil {
+			return err
+		}
+		if r.scratch.from, err = c.Ref(); err != nil {
+			return err
+		}
+		from, data = &r.scratch.from, data[proto.COWPrefixSize:]
 	}
-	return o.Write(ctx, ref, w)
+	if err := writeOf(b, data, w); err != nil {
+		return err
+	}
+	w.From, w.Enter = from, b.Bits&proto.PeerEnter != 0
+	return nil
+}
+
+// An ownedGuard is a Guard that never forwards a write.
+type ownedGuard struct{ Guard }
+
+func (g ownedGuard) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
+	return g.WriteOwned(ctx, ref, w)
 }
 
 // ownerRemove serves OWNER_REMOVE.
 func (d *Daemon) ownerRemove(r *Request) {
 	d.ownerServe(r, func(o Owner, b proto.PeerBody, ref sheep.Ref) error {
 		ref.Trash = b.Trash()
-		return o.Remove(r.Ctx, ref)
+		return d.Requests.Track(o).Remove(r.Ctx, ref)
 	})
 }
 
 // ownerFlush serves OWNER_FLUSH.
 func (d *Daemon) ownerFlush(r *Request) {
 	d.ownerServe(r, func(o Owner, b proto.PeerBody, _ sheep.Ref) error {
-		return o.Flush(r.Ctx, b.ID.VDI())
+		return d.Requests.Track(o).FlushFor(r.Ctx, &r.Caller, b.ID.VDI())
 	})
 }
 

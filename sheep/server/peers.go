@@ -137,7 +137,7 @@ func (d *Daemon) peerWrite(r *Request) {
 		r.peerWritten(err)
 		return
 	}
-	d.Replica.StartWrite(sheep.Caller(r.Ctx), ref, &r.scratch.write, r.scratch.done)
+	d.Replica.StartWrite(r.Caller.Waiting(r.Ctx), ref, &r.scratch.write, r.scratch.done)
 }
 
 // peerWritten answers a PEER_WRITE.
@@ -176,7 +176,7 @@ func (d *Daemon) peerRemove(r *Request) {
 	defer d.stats.peerDone()
 	if err == nil && d.Replica != nil {
 		ref.Trash = b.Trash()
-		err = d.Replica.Remove(sheep.Caller(r.Ctx), ref)
+		err = d.Replica.Remove(r.Caller.Waiting(r.Ctx), ref)
 	}
 	d.peerReply(r, err)
 }

@@ -17,9 +17,10 @@ type Request struct {
 	Data   []byte // the payload; ends with the request
 
 	// Ctx ends when nobody needs the answer any more. For requests that change
-	// something that is when the server gives up, and their sheep.Caller ends when
+	// something that is when the server gives up, and Caller.Present ends when
 	// the client has gone.
-	Ctx context.Context
+	Ctx    context.Context
+	Caller sheep.Caller
 
 	// Session is what the server remembers of the connection.
 	Session *Session

@@ -69,7 +69,7 @@ func (t *handler) Serve(r *server.Request) {
 	switch kind(&r.Header) {
 	case idBlock, idLast:
 		if kind(&r.Header) == idLast {
-			stop := context.AfterFunc(sheep.Caller(r.Ctx), func() { t.left.Add(1) })
+			stop := context.AfterFunc(r.Caller.Waiting(r.Ctx), func() { t.left.Add(1) })
 			defer stop()
 		}
 		select {

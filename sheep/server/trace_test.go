@@ -58,8 +58,8 @@ func (d *disk) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
 	return d.Memory.Write(ctx, ref, &sheep.Write{Create: true, Data: base})
 }
 
-func (d *disk) Exclusive(ctx context.Context, _ sheep.ObjectID, fn func(context.Context, sheep.Objects) error) error {
-	return fn(ctx, d)
+func (d *disk) Exclusive(_ context.Context, ref sheep.Ref, fn func(*sheep.Caller, sheep.Objects) error) error {
+	return fn(ref.Caller, d)
 }
 
 func (d *disk) ForwardWrite(context.Context, sheep.Ref, *sheep.Write) error { return sheep.ErrSystem }

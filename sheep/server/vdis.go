@@ -27,7 +27,7 @@ func (d *Daemon) newVDI(r *Request) {
 		d.fail(r, fmt.Errorf("%w: erasure-coded VDIs", sheep.ErrNotSupported))
 		return
 	}
-	v, err := d.Operations.Create(r.Ctx, proto.Text(r.Data), b)
+	v, err := d.Operations.Create(r.Ctx, r.Caller.Client, proto.Text(r.Data), b)
 	d.vdiReply(r, v, err)
 }
 
@@ -136,7 +136,7 @@ func (d *Daemon) setLocks(r *Request) {
 
 // lockRequest returns what lock a client asks for.
 func (d *Daemon) lockRequest(r *Request) (want cluster.LockRequest, err error) {
-	want.Client, _ = sheep.ClientOf(r.Ctx)
+	want.Client = r.Caller.Client
 	b := proto.DecodeVDIBody(r.Header.Body)
 	switch b.Type {
 	case proto.LockNormal:
@@ -169,7 +169,7 @@ func (d *Daemon) releaseVDI(r *Request) {
 	}
 	var flushed error
 	if _, ok := d.Cluster.VDI(b.Base); ok {
-		flushed = d.flush(r.Ctx, r.Session, b.Base)
+		flushed = d.flush(r, b.Base)
 	}
 	r.Session.claim.Load().Release(b.Base)
 	if d.closesOnly(r, b.Base) {
@@ -190,7 +190,7 @@ func (d *Daemon) closesOnly(r *Request, id sheep.VDIID) bool {
 	if len(r.Data) == 0 || l.State != sheep.Exclusive || l.Holder.Client == (sheep.Client{}) {
 		return false
 	}
-	client, _ := sheep.ClientOf(r.Ctx)
+	client := r.Caller.Client
 	return l.Life != 0 || cluster.MachineOf(l.Holder.Client, l.Owner) != cluster.MachineOf(client, d.Hello.Node)
 }
 

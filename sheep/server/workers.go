@@ -29,10 +29,12 @@ func (p *workers) do(r *Request) {
 		return
 	}
 	p.mu.Unlock()
-	p.wg.Go(func() { p.work(r) })
+	p.wg.Add(1)
+	go p.work(r)
 }
 
 func (p *workers) work(r *Request) {
+	defer p.wg.Done()
 	next := make(chan *Request, 1)
 	for r != nil {
 		p.run(r)

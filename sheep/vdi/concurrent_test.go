@@ -76,7 +76,7 @@ func TestSnapshotsWhileClientsWrite(t *testing.T) {
 		for n := range uint32(12) {
 			v, err := g.ops.Lookup(ctx, "test", "", 0)
 			if err == nil {
-				_, err = g.ops.Create(ctx, "test", proto.VDIBody{Size: 64 << 20, Base: v.ID, SnapID: 1})
+				_, err = g.ops.Create(ctx, sheep.Client{}, "test", proto.VDIBody{Size: 64 << 20, Base: v.ID, SnapID: 1})
 			}
 			if err != nil {
 				errs <- fmt.Errorf("snapshot %d: %w", n, err)

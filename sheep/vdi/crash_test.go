@@ -55,7 +55,7 @@ func TestPlansSurviveCrashes(t *testing.T) {
 	}
 	create := func(name string, b proto.VDIBody) func(*world) error {
 		return func(w *world) error {
-			_, err := w.gateways[0].ops.Create(context.Background(), name, b)
+			_, err := w.gateways[0].ops.Create(context.Background(), sheep.Client{}, name, b)
 			return err
 		}
 	}
@@ -149,7 +149,7 @@ func TestFailedPlansAreUndone(t *testing.T) {
 	} {
 		w := base.clone(t)
 		w.deny = sheep.InodeObject(c.deny)
-		if _, err := w.gateways[0].ops.Create(t.Context(), "test", c.body); !errors.Is(err, c.want) {
+		if _, err := w.gateways[0].ops.Create(t.Context(), sheep.Client{}, "test", c.body); !errors.Is(err, c.want) {
 			t.Errorf("%s: %v, want %v", c.what, err, c.want)
 		}
 		if diff := w.same(base); diff != "" {
@@ -256,7 +256,7 @@ func TestOperationsDoNotWaitForAbsentNodesForEver(t *testing.T) {
 			t.Errorf("a plan that was run in part: %v, want %v", err, context.DeadlineExceeded)
 		}
 		w.absent = sheep.InodeObject(placement.HashName("new"))
-		if _, err := g.ops.Create(t.Context(), "new", proto.VDIBody{Size: 64 << 20}); err != nil {
+		if _, err := g.ops.Create(t.Context(), sheep.Client{}, "new", proto.VDIBody{Size: 64 << 20}); err != nil {
 			t.Errorf("a new disk whose inode is to lie where nobody is: %v", err)
 		}
 	})
@@ -324,7 +324,7 @@ func TestAPlanThatIsRunAgainKnowsAllDisks(t *testing.T) {
 				w.tell()
 			})
 		}
-		if _, err := g.ops.Create(t.Context(), "test", proto.VDIBody{Size: 1 << 20}); !errors.Is(err, sheep.ErrVDIExists) {
+		if _, err := g.ops.Create(t.Context(), sheep.Client{}, "test", proto.VDIBody{Size: 1 << 20}); !errors.Is(err, sheep.ErrVDIExists) {
 			t.Errorf("the creation: %v, want %v", err, sheep.ErrVDIExists)
 		}
 		if got := g.header(v.ID); got != want {
@@ -411,22 +411,22 @@ func history(t *testing.T, r *rand.Rand, crashes bool) error {
 		var err error
 		switch op := r.IntN(12); {
 		case op == 0 || v.ID == 0:
-			if v, err = g.ops.Create(ctx, name, proto.VDIBody{Size: 64 << 20}); err == nil {
+			if v, err = g.ops.Create(ctx, sheep.Client{}, name, proto.VDIBody{Size: 64 << 20}); err == nil {
 				m[v.ID] = map[uint32][64]byte{}
 			}
 		case op == 1 && v.Snapshot:
 			var c sheep.VDI
-			if c, err = g.ops.Create(ctx, name, proto.VDIBody{Size: 64 << 20, Base: v.ID}); err == nil {
+			if c, err = g.ops.Create(ctx, sheep.Client{}, name, proto.VDIBody{Size: 64 << 20, Base: v.ID}); err == nil {
 				m.copy(v.ID, c.ID)
 			}
 		case op == 2 && v.Snapshot:
 			var c sheep.VDI
-			if c, err = g.ops.Create(ctx, name, proto.VDIBody{Size: 64 << 20, Base: v.ID, SnapID: 1}); err == nil {
+			if c, err = g.ops.Create(ctx, sheep.Client{}, name, proto.VDIBody{Size: 64 << 20, Base: v.ID, SnapID: 1}); err == nil {
 				m.copy(v.ID, c.ID)
 			}
 		case op <= 4 && !v.Snapshot:
 			var c sheep.VDI
-			if c, err = g.ops.Create(ctx, v.Name, proto.VDIBody{Size: 64 << 20, Base: v.ID, SnapID: 1}); err == nil {
+			if c, err = g.ops.Create(ctx, sheep.Client{}, v.Name, proto.VDIBody{Size: 64 << 20, Base: v.ID, SnapID: 1}); err == nil {
 				m.copy(v.ID, c.ID)
 			}
 		case op == 5:
@@ -439,7 +439,7 @@ func history(t *testing.T, r *rand.Rand, crashes bool) error {
 			}
 		case op == 6:
 			i := uint32(r.IntN(maxIndex))
-			err = again(w, func() error { return g.guard.Discard(ctx, sheep.DataObject(v.ID, i)) })
+			err = again(w, func() error { return g.guard.Discard(ctx, sheep.Ref{ID: sheep.DataObject(v.ID, i)}) })
 			delete(m[v.ID], i)
 		case op == 7 && v.Snapshot:
 			var c sheep.VDI

@@ -146,7 +146,7 @@ func TestHyperDisksOfTwoGateways(t *testing.T) {
 			own(r.IntN(2))
 		case 1: // a discard of a native client
 			g, block := w.gateways[r.IntN(2)], uint32(r.IntN(8))
-			g.try(g.guard.Discard(t.Context(), sheep.DataObject(v.ID, block)))
+			g.try(g.guard.Discard(t.Context(), sheep.Ref{ID: sheep.DataObject(v.ID, block)}))
 			clear(content[uint64(block)<<22:][:4*mib])
 		default:
 			if err := disks[r.IntN(2)].step(t.Context(), r, lane{0, 32 * mib}); err != nil {

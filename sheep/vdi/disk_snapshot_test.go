@@ -142,7 +142,7 @@ func TestDiskThatHasGone(t *testing.T) {
 		}},
 		{"rolled back to a snapshot in its past", func(g *gateway, head sheep.VDI) {
 			base := g.must(g.ops.Lookup(context.Background(), "test", "base", 0))
-			g.must(g.ops.Create(context.Background(), "test", proto.VDIBody{Size: 16 * mib, Base: base.ID, SnapID: 1}))
+			g.must(g.ops.Create(context.Background(), sheep.Client{}, "test", proto.VDIBody{Size: 16 * mib, Base: base.ID, SnapID: 1}))
 		}},
 	} {
 		t.Run(test.name, func(t *testing.T) {

@@ -104,7 +104,7 @@ func (g *gateway) open(name string) (*vdi.Disk, *diskHost) {
 
 // createShift creates a VDI of a block size.
 func (g *gateway) createShift(name string, size uint64, shift uint8) sheep.VDI {
-	return g.must(g.ops.Create(context.Background(), name, proto.VDIBody{Size: size, BlockShift: shift}))
+	return g.must(g.ops.Create(context.Background(), sheep.Client{}, name, proto.VDIBody{Size: size, BlockShift: shift}))
 }
 
 // want fails if d has not the content want from off on.

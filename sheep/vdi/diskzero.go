@@ -154,7 +154,7 @@ func (d *Disk) zeroData(ctx context.Context, h *head, off, n uint64, opt ZeroOpt
 // abandoned returns an error if nobody waits any more for op, the request with the
 // context ctx.
 func (h *head) abandoned(ctx context.Context, op string) error {
-	if caller := sheep.Caller(ctx); caller.Err() != nil {
+	if caller := sheep.CallerOf(ctx).Waiting(ctx); caller.Err() != nil {
 		return h.fail(op, 0, context.Cause(caller))
 	}
 	return nil

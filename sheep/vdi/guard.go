@@ -22,9 +22,16 @@ var (
 // sheep.Objects; of the references that it is given only the IDs count, the
 // rest it knows better.
 type Guard struct {
-	next  Next
-	table Table
-	cfg   GuardConfig
+	*guardState
+	caller *sheep.Caller // nil unless onBehalf has made this Guard
+	next   Next          // the gateway, on behalf of caller
+}
+
+// guardState is what the Guards of all callers share.
+type guardState struct {
+	gateway Next
+	table   Table
+	cfg     GuardConfig
 
 	shape    inode.Shape // of hyper volumes; set once
 	watchers watchers
@@ -72,13 +79,14 @@ func NewGuard(next Next, table Table, cfg GuardConfig) *Guard {
 	if cfg.AllKnown == nil {
 		cfg.AllKnown = func(context.Context) error { return nil }
 	}
-	return &Guard{next: next, table: table, cfg: cfg, shape: inode.DefaultShape()}
+	return &Guard{next: next, guardState: &guardState{gateway: next, table: table, cfg: cfg, shape: inode.DefaultShape()}}
 }
 
 // Read fills p from offset off of the object. What lies past its end reads as
 // zero.
 func (g *Guard) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) error {
-	ref, _, err := g.resolve(ctx, ref.ID)
+	by := ref.Caller
+	ref, _, err := g.resolveFor(ctx, by, ref.ID)
 	if err != nil {
 		return noObject(err)
 	}
@@ -86,6 +94,7 @@ func (g *Guard) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) e
 		clear(p[inside:])
 		p, off = p[:inside], min(off, ref.Size)
 	}
+	ref.Caller = by
 	return g.next.Read(ctx, ref, p, off)
 }
 
@@ -97,8 +106,11 @@ func (g *Guard) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) e
 // proto.BTreeInbox, are entered into the tree: objects that exist under the VDI's
 // own number, objects to be given up under zero.
 func (g *Guard) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
-	id := ref.ID
-	ref, v, err := g.resolve(ctx, id)
+	id, by := ref.ID, ref.Caller
+	if w.Create || id.Kind() != sheep.KindData {
+		g = g.onBehalf(by) // an overwrite is one request, and saves this allocation
+	}
+	ref, v, err := g.resolveFor(ctx, by, id)
 	switch {
 	case err != nil && !w.Create:
 		return noObject(err)
@@ -150,13 +162,14 @@ func (g *Guard) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) error 
 	if id.Kind() == sheep.KindData && w.Create {
 		return g.createData(ctx, ref, w)
 	}
+	ref.Caller = by
 	return g.next.Write(ctx, ref, w)
 }
 
 // Remove removes the object, whichever it is: only the inode of a VDI that
 // exists is refused.
 func (g *Guard) Remove(ctx context.Context, ref sheep.Ref) error {
-	id := ref.ID
+	g, id := g.onBehalf(ref.Caller), ref.ID
 	ref, v, err := g.resolve(ctx, id)
 	if err != nil {
 		return noObject(err)
@@ -177,7 +190,8 @@ func (g *Guard) Remove(ctx context.Context, ref sheep.Ref) error {
 
 // Discard gives up data object id: its slot in the inode of its VDI becomes
 // zero, which releases the object that the slot names.
-func (g *Guard) Discard(ctx context.Context, id sheep.ObjectID) error {
+func (g *Guard) Discard(ctx context.Context, ref sheep.Ref) error {
+	g, id := g.onBehalf(ref.Caller), ref.ID
 	_, v, err := g.resolve(ctx, id)
 	switch {
 	case err != nil:
@@ -205,9 +219,9 @@ func (g *Guard) Flush(ctx context.Context, vdi sheep.VDIID) error {
 }
 
 // Decref counts a release of the data object that id, or the ledger id, names.
-func (g *Guard) Decref(ctx context.Context, id sheep.ObjectID, generation, count uint32) error {
-	id = id.Data()
-	ref, _, err := g.resolve(ctx, id)
+func (g *Guard) Decref(ctx context.Context, ref sheep.Ref, generation, count uint32) error {
+	g = g.onBehalf(ref.Caller)
+	ref, _, err := g.resolve(ctx, ref.ID.Data())
 	if err != nil {
 		return noObject(err)
 	}
@@ -241,9 +255,14 @@ func atOwner(ctx context.Context, local, forward func() error) error {
 // resolve looks up the VDI that id belongs to and completes the reference. A client that
 // has come from another gateway may know of a VDI before this one does.
 func (g *Guard) resolve(ctx context.Context, id sheep.ObjectID) (sheep.Ref, sheep.VDI, error) {
+	return g.resolveFor(ctx, g.caller, id)
+}
+
+// resolveFor is resolve for a caller that may not be g's. The reference names no caller.
+func (g *Guard) resolveFor(ctx context.Context, by *sheep.Caller, id sheep.ObjectID) (sheep.Ref, sheep.VDI, error) {
 	v, ok := g.table.VDI(id.VDI())
 	if !ok && id.Kind() != sheep.KindAttr && g.cfg.Sync != nil {
-		if err := g.cfg.Sync(sheep.Caller(ctx)); err != nil {
+		if err := g.cfg.Sync(by.Waiting(ctx)); err != nil {
 			return sheep.Ref{}, sheep.VDI{}, fmt.Errorf("object %v: %w", id, err)
 		}
 		v, ok = g.table.VDI(id.VDI())

@@ -211,11 +211,11 @@ func TestMapWrites(t *testing.T) {
 	if w.objects[sheep.DataObject(head.ID, 0)] != nil {
 		t.Error("a discarded object is still there")
 	}
-	g.try(g.guard.Discard(t.Context(), sheep.DataObject(head.ID, 2)))
+	g.try(g.guard.Discard(t.Context(), sheep.Ref{ID: sheep.DataObject(head.ID, 2)}))
 	if g.slot(head.ID, 2) != 0 || w.objects[sheep.DataObject(base.ID, 2)] == nil {
 		t.Error("a discard of a shared object")
 	}
-	g.try(g.guard.Discard(t.Context(), sheep.DataObject(head.ID, 9)))
+	g.try(g.guard.Discard(t.Context(), sheep.Ref{ID: sheep.DataObject(head.ID, 9)}))
 	if leaks := w.leaks(); len(leaks) != 0 {
 		t.Errorf("leaks: %v", leaks)
 	}
@@ -295,9 +295,9 @@ func TestNothingOvertakesARelease(t *testing.T) {
 	g.try(g.store(base.ID, 0, 1))
 	head := g.snapshot(base, "s")
 	w.overtaken = base.ID
-	ctx := sheep.WithOrigin(t.Context(), sheep.Origin{Arrived: time.Now().Add(-time.Hour)})
+	slow := &sheep.Caller{Origin: sheep.Origin{Arrived: time.Now().Add(-time.Hour)}}
 	source := sheep.Ref{ID: sheep.DataObject(base.ID, 0)}
-	g.try(g.guard.Write(ctx, sheep.Ref{ID: sheep.DataObject(head.ID, 0)}, &sheep.Write{Data: []byte{2}, Create: true, From: &source}))
+	g.try(g.guard.Write(t.Context(), sheep.Ref{ID: sheep.DataObject(head.ID, 0), Caller: slow}, &sheep.Write{Data: []byte{2}, Create: true, From: &source}))
 	if got := w.ledger(base.ID, 0); !slices.Equal(got, []int32{1, -1, 0, 0}) {
 		t.Errorf("ledger is %v: the release was not counted", got)
 	}
@@ -328,10 +328,10 @@ func TestWhatUnknownVDIsReferToIsKept(t *testing.T) {
 	base := g.create("test", 16<<20)
 	g.try(g.store(base.ID, 0, 1))
 	head := g.snapshot(base, "s")
-	clone := g.must(g.ops.Create(t.Context(), "clone", proto.VDIBody{Base: base.ID}))
+	clone := g.must(g.ops.Create(t.Context(), sheep.Client{}, "clone", proto.VDIBody{Base: base.ID}))
 	delete(w.table, clone.ID)
 	w.untold = sheep.ErrAgain
-	if _, err := g.ops.Create(t.Context(), "clone", proto.VDIBody{Size: 16 << 20}); !errors.Is(err, sheep.ErrAgain) {
+	if _, err := g.ops.Create(t.Context(), sheep.Client{}, "clone", proto.VDIBody{Size: 16 << 20}); !errors.Is(err, sheep.ErrAgain) {
 		t.Errorf("a disk that may have the number of another: %v", err)
 	}
 	w.owner[base.ID], w.lose = w.gateways[1], true // the maps have to tell who refers to the object
@@ -357,12 +357,12 @@ func TestDecref(t *testing.T) {
 	}
 	head := g.snapshot(base, "s")
 	ledger := sheep.DataObject(base.ID, 0).Ledger()
-	if err := g.guard.Decref(t.Context(), ledger, 1<<20-1, 0); !errors.Is(err, sheep.ErrInvalid) {
+	if err := g.guard.Decref(t.Context(), sheep.Ref{ID: ledger}, 1<<20-1, 0); !errors.Is(err, sheep.ErrInvalid) {
 		t.Errorf("generation beyond the ledger: %v", err)
 	}
 	// A release too many does not take the object away: the maps are looked at.
-	g.try(g.guard.Decref(t.Context(), ledger, 1, 0))
-	g.try(g.guard.Decref(t.Context(), ledger, 0, 1))
+	g.try(g.guard.Decref(t.Context(), sheep.Ref{ID: ledger}, 1, 0))
+	g.try(g.guard.Decref(t.Context(), sheep.Ref{ID: ledger}, 0, 1))
 	if w.objects[sheep.DataObject(base.ID, 0)] == nil {
 		t.Fatal("an object was removed that two maps name")
 	}
@@ -376,7 +376,7 @@ func TestDecref(t *testing.T) {
 		t.Error("objects are left")
 	}
 	// An echo does not make a ledger of an object that is gone.
-	g.try(g.guard.Decref(t.Context(), ledger, 1, 0))
+	g.try(g.guard.Decref(t.Context(), sheep.Ref{ID: ledger}, 1, 0))
 	if len(w.objectsOf(sheep.KindLedger)) != 0 {
 		t.Error("a late release made a ledger")
 	}
@@ -409,9 +409,9 @@ func TestErasureCodedVDI(t *testing.T) {
 func TestCloneTakesBlockSizeFromBase(t *testing.T) {
 	w := newWorld(t, 1)
 	g := w.gateways[0]
-	base := g.must(g.ops.Create(t.Context(), "base", proto.VDIBody{Size: 8 << 20, BlockShift: 20, Copies: 3}))
+	base := g.must(g.ops.Create(t.Context(), sheep.Client{}, "base", proto.VDIBody{Size: 8 << 20, BlockShift: 20, Copies: 3}))
 	g.snapshot(base, "s")
-	clone := g.must(g.ops.Create(t.Context(), "clone", proto.VDIBody{Size: 8 << 20, Base: base.ID, BlockShift: 22}))
+	clone := g.must(g.ops.Create(t.Context(), sheep.Client{}, "clone", proto.VDIBody{Size: 8 << 20, Base: base.ID, BlockShift: 22}))
 	if clone.BlockShift != 20 || clone.Policy != sheep.Replicated(3) {
 		t.Errorf("clone has block size shift %d, policy %v", clone.BlockShift, clone.Policy)
 	}
@@ -424,7 +424,7 @@ func TestAVDIForWhichThereIsNoRoomIsRefusedWithThatReason(t *testing.T) {
 			w.full = id
 		}
 	}
-	_, err := w.gateways[0].ops.Create(t.Context(), "disk", proto.VDIBody{Size: 1 << 20})
+	_, err := w.gateways[0].ops.Create(t.Context(), sheep.Client{}, "disk", proto.VDIBody{Size: 1 << 20})
 	if got := proto.ResultOf(err); got != proto.ResultNoSpace {
 		t.Errorf("result %v (%v), want %v", got, err, proto.ResultNoSpace)
 	}
@@ -459,7 +459,7 @@ func TestCreateRefuses(t *testing.T) {
 		{"a copy policy that does not exist", "x", proto.VDIBody{Copies: 3, CopyPolicy: 0x31}, sheep.ErrInvalid},
 		{"no size", "empty", proto.VDIBody{}, nil},
 	} {
-		if _, err := g.ops.Create(context.Background(), c.name, c.b); !errors.Is(err, c.want) || c.want == nil && err != nil {
+		if _, err := g.ops.Create(context.Background(), sheep.Client{}, c.name, c.b); !errors.Is(err, c.want) || c.want == nil && err != nil {
 			t.Errorf("%s: %v, want %v", c.what, err, c.want)
 		}
 	}

@@ -26,7 +26,7 @@ func (g *Guard) createData(ctx context.Context, ref sheep.Ref, w *sheep.Write) e
 // removed, or it would take the room that is left.
 func (g *Guard) createOwned(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
 	var dropped []drop
-	err := g.next.Exclusive(ctx, ref.ID, func(ctx context.Context, below sheep.Objects) error {
+	err := g.exclusive(ctx, ref.ID, func(g *Guard, below sheep.Objects) error {
 		ref, v, err := g.resolve(ctx, ref.ID) // a snapshot may have been taken since
 		switch {
 		case err != nil:

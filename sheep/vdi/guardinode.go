@@ -23,8 +23,8 @@ func (g *Guard) writeInode(ctx context.Context, v sheep.VDI, ref sheep.Ref, w *s
 		return err
 	}
 	if !touchesMap(w) {
-		g.taggings.note(ctx, v.ID, w)
-		ctx = sheep.WithClaim(ctx, nil) // whoever has the disk open: a larger size or a tag takes nothing from him
+		g.taggings.note(g.caller.Copy().Client.Addr, v.ID, w)
+		g = g.onBehalf(g.caller.WithoutClaim()) // whoever has the disk open: a larger size or a tag takes nothing from him
 	}
 	return atOwner(ctx,
 		func() error { return g.WriteOwned(ctx, ref, w) },
@@ -40,6 +40,7 @@ func (g *Guard) writeInode(ctx context.Context, v sheep.VDI, ref sheep.Ref, w *s
 // may be repeated. Slots of a snapshot may be overwritten with zeroes (Data) but
 // not zeroed (Zero), so that a discard cannot hit what has become a snapshot.
 func (g *Guard) WriteOwned(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
+	g = g.onBehalf(ref.Caller)
 	ref, v, err := g.resolve(ctx, ref.ID)
 	if err != nil {
 		return noObject(err)
@@ -61,7 +62,7 @@ func (g *Guard) WriteOwned(ctx context.Context, ref sheep.Ref, w *sheep.Write) e
 		return g.clearTree(ctx, v, ref)
 	}
 	if w.Off < proto.MapOffset {
-		err := g.next.Exclusive(ctx, ref.ID, func(ctx context.Context, below sheep.Objects) error {
+		err := g.exclusive(ctx, ref.ID, func(g *Guard, below sheep.Objects) error {
 			if now, ok := g.table.VDI(v.ID); ok {
 				v = now // a snapshot may have been taken since
 			}
@@ -134,7 +135,7 @@ func (g *Guard) writeSlots(ctx context.Context, v sheep.VDI, ref sheep.Ref, firs
 // changeMap is writeSlots but for the release of what others may have, too, which it
 // returns. That may have to wait for this VDI: the caller has nothing in flight then.
 func (g *Guard) changeMap(ctx context.Context, v sheep.VDI, ref sheep.Ref, first uint32, slots []byte, discard bool) (drops []drop, err error) {
-	err = g.next.Exclusive(ctx, ref.ID, func(ctx context.Context, below sheep.Objects) error {
+	err = g.exclusive(ctx, ref.ID, func(g *Guard, below sheep.Objects) error {
 		v, ok := g.table.VDI(v.ID) // a snapshot may have been taken since
 		if !ok {
 			return sheep.ErrNoObject
@@ -168,8 +169,9 @@ func (g *Guard) changeMap(ctx context.Context, v sheep.VDI, ref sheep.Ref, first
 // the client's has taken, newer ones do not overtake them.
 func (g *Guard) releaseAll(ctx context.Context, vdi sheep.VDIID, drops []drop) {
 	for _, d := range drops {
-		ctx := sheep.WithOrigin(sheep.Begun(ctx), sheep.Origin{Arrived: time.Now()})
-		if err := g.release(ctx, d); err != nil {
+		by := g.caller.Copy()
+		by.Present, by.Origin = nil, sheep.Origin{Arrived: time.Now()}
+		if err := g.onBehalf(&by).release(ctx, d); err != nil {
 			g.cfg.Log.Warn("a released object was not counted, it may leak", "oid", d.id(), "vdi", vdi, "err", err)
 		}
 	}

@@ -60,7 +60,7 @@ func (g *Guard) clearTree(ctx context.Context, v sheep.VDI, ref sheep.Ref) error
 // changeTree enters what fn returns into the tree of v, which nobody else changes
 // meanwhile.
 func (g *Guard) changeTree(ctx context.Context, v sheep.VDI, ref sheep.Ref, fn func(treeLinks) ([]proto.BTreeEntry, error)) error {
-	return g.next.Exclusive(ctx, ref.ID, func(ctx context.Context, below sheep.Objects) error {
+	return g.exclusive(ctx, ref.ID, func(g *Guard, below sheep.Objects) error {
 		v, ok := g.table.VDI(v.ID)
 		switch {
 		case !ok:

@@ -128,7 +128,7 @@ func TestQEMUBranches(t *testing.T) {
 	if _, err := g.ops.Delete(t.Context(), "test", "", 0); err != nil {
 		t.Fatal(err)
 	}
-	branch, err := g.ops.Create(t.Context(), "test", proto.VDIBody{Size: 16 << 20, Base: base.ID, Copies: 2, BlockShift: 22})
+	branch, err := g.ops.Create(t.Context(), sheep.Client{}, "test", proto.VDIBody{Size: 16 << 20, Base: base.ID, Copies: 2, BlockShift: 22})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -335,7 +335,7 @@ func TestClusterRestore(t *testing.T) {
 	if v := g.must(g.ops.Lookup(t.Context(), "test", "a", 0)); v.ID != v1.ID {
 		t.Errorf("tag a finds %v", v.ID)
 	}
-	head := g.must(g.ops.Create(t.Context(), "test", proto.VDIBody{Size: 16 << 20, Base: v2.ID}))
+	head := g.must(g.ops.Create(t.Context(), sheep.Client{}, "test", proto.VDIBody{Size: 16 << 20, Base: v2.ID}))
 	if head.SnapID != 3 || head.Parent != v2.ID || g.slot(head.ID, 0) != v1.ID || g.slot(head.ID, 1) != v2.ID {
 		t.Errorf("head %+v", head)
 	}
@@ -377,7 +377,7 @@ func TestHyperVolumesOfNativeClients(t *testing.T) {
 	if err := g.setSlot(v.ID, 0, v.ID); !errors.Is(err, sheep.ErrInvalid) {
 		t.Errorf("map write: %v, want refused", err)
 	}
-	if _, err := g.ops.Create(t.Context(), "big", proto.VDIBody{Base: v.ID, SnapID: 1}); !errors.Is(err, sheep.ErrInvalid) {
+	if _, err := g.ops.Create(t.Context(), sheep.Client{}, "big", proto.VDIBody{Base: v.ID, SnapID: 1}); !errors.Is(err, sheep.ErrInvalid) {
 		t.Errorf("snapshot: %v, want refused", err)
 	}
 	g.must(g.ops.Delete(t.Context(), "big", "", 0))
@@ -479,13 +479,13 @@ func TestSnapshotsAtOnceOfNativeClients(t *testing.T) {
 			stamp := uint64(7)
 			for _, step := range order {
 				client := strings.ToLower(string(step))
-				ctx := sheep.WithClient(t.Context(), sheep.Client{Kind: "native", Addr: "10.0.0.1:" + client})
+				ctx, by := t.Context(), sheep.NewCaller(sheep.Client{Kind: "native", Addr: "10.0.0.1:" + client})
 				label := proto.Label(client)
 				switch step {
 				case 'a', 'b':
-					g.try(g.guard.Write(ctx, sheep.Ref{ID: sheep.InodeObject(base.ID)}, &sheep.Write{Off: 256, Data: label[:], Durable: true}))
+					g.try(g.guard.Write(ctx, sheep.Ref{ID: sheep.InodeObject(base.ID), Caller: &by}, &sheep.Write{Off: 256, Data: label[:], Durable: true}))
 				case 'A', 'B':
-					g.must(g.ops.Create(ctx, "test", body))
+					g.must(g.ops.Create(ctx, by.Client, "test", body))
 				case '!': // a guest writes on
 					stamp = 14
 					g.try(g.store(g.must(g.ops.Lookup(ctx, "test", "", 0)).ID, 0, stamp))

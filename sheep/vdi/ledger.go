@@ -26,6 +26,7 @@ const settle = released
 // its VDI, and fails with sheep.ErrNotOwner at any other. The release must
 // follow from a map write that is durable.
 func (g *Guard) DecrefOwned(ctx context.Context, ref sheep.Ref, generation, count uint32) error {
+	g = g.onBehalf(ref.Caller)
 	id := ref.ID.Data()
 	_, v, err := g.resolve(ctx, id)
 	if err != nil {
@@ -37,7 +38,7 @@ func (g *Guard) DecrefOwned(ctx context.Context, ref sheep.Ref, generation, coun
 	case generation >= maxCounters-1:
 		err = fmt.Errorf("%w: generation %d", sheep.ErrInvalid, generation)
 	default:
-		err = g.next.Exclusive(ctx, id.Ledger(), func(ctx context.Context, below sheep.Objects) error {
+		err = g.exclusive(ctx, id.Ledger(), func(g *Guard, below sheep.Objects) error {
 			return g.decref(ctx, below, v, id, generation, count)
 		})
 	}
@@ -110,7 +111,7 @@ func (g *Guard) settleOwned(ctx context.Context, v sheep.VDI, id sheep.ObjectID)
 	if err != nil {
 		return err
 	}
-	return g.next.Exclusive(ctx, id.Ledger(), func(ctx context.Context, below sheep.Objects) error {
+	return g.exclusive(ctx, id.Ledger(), func(g *Guard, below sheep.Objects) error {
 		switch {
 		case len(refs) > 0:
 			return writeLedger(ctx, below, v, id, refs)

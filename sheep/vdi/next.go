@@ -15,7 +15,7 @@ type Next interface {
 	// is in flight. below reaches the link under the gateway under the right
 	// generation. If another gateway owns the VDI it runs nothing and returns
 	// an error that is sheep.ErrNotOwner.
-	Exclusive(ctx context.Context, id sheep.ObjectID, fn func(ctx context.Context, below sheep.Objects) error) error
+	Exclusive(ctx context.Context, ref sheep.Ref, fn func(part *sheep.Caller, below sheep.Objects) error) error
 
 	// ForwardWrite sends a write that Exclusive refused to WriteOwned of the
 	// owner's Guard.
@@ -52,14 +52,15 @@ type Planner interface {
 	Plan(ctx context.Context, kind uint8, payload []byte) (result []byte, err error)
 }
 
-// A Task is a plan to execute. The context that comes with it lets the requests
-// made with it through Next pass to the VDIs frozen by it, and ends when the turn
-// is lost.
+// A Task is a plan to execute. The context that comes with it ends when the turn is lost.
 type Task struct {
 	Index   uint64 // of the plan in the log
 	Kind    uint8
 	Payload []byte
 	Retry   bool // another execution may have done a part of it
+
+	// Grant lets the requests of the task pass to the VDIs that it has frozen.
+	Grant sheep.Grant
 
 	// Frozen are the VDIs that other executions have frozen.
 	Frozen []sheep.VDIID

@@ -75,9 +75,9 @@ func NewOperations(guard *Guard, next Next, dir Directory, planner Planner, cfg 
 //
 // A client that has just written a tag into the inode of Base means a snapshot of the
 // head, also if Base is not the head any more.
-func (o *Operations) Create(ctx context.Context, name string, b proto.VDIBody) (sheep.VDI, error) {
+func (o *Operations) Create(ctx context.Context, by sheep.Client, name string, b proto.VDIBody) (sheep.VDI, error) {
 	if b.SnapID != 0 && b.Base != 0 {
-		if n, ok := o.guard.taggings.take(ctx, b.Base); ok {
+		if n, ok := o.guard.taggings.take(by.Addr, b.Base); ok {
 			p := snapshotPlan{Name: name, Tag: n.tag, Size: b.Size}
 			if n.saved {
 				p.Only = b.Base
@@ -161,11 +161,9 @@ func (o *Operations) Execute(ctx context.Context, t Task) (result []byte, change
 }
 
 func (o *Operations) execute(ctx context.Context, t Task) (made, []Change, error) {
-	if t.Retry {
-		again := *o
-		again.finishing = true
-		o = &again
-	}
+	executor, by := *o, &sheep.Caller{Grant: t.Grant}
+	executor.guard, executor.next, executor.finishing = o.guard.onBehalf(by), proxy{o.next, by}, t.Retry
+	o = &executor
 	switch t.Kind {
 	case PlanNew:
 		plan, err := decodeNewPlan(t.Payload)

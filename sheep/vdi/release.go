@@ -49,13 +49,13 @@ func (g *Guard) removeUnshared(ctx context.Context, below sheep.Objects, v sheep
 // release counts d as released, and removes the object if that was the last
 // reference. The slot of d must be durably empty or marked.
 func (g *Guard) release(ctx context.Context, d drop) error {
-	ctx = sheep.WithClaim(ctx, nil) // the client had a right to the slot
+	g = g.onBehalf(g.caller.WithoutClaim()) // the client had a right to the slot
 	v, ok := g.table.VDI(d.owner)
 	if !ok {
 		return fmt.Errorf("release object %v: %w", d.id(), sheep.ErrNoVDI)
 	}
 	if d.ref != (gref{}) {
-		return g.Decref(ctx, d.id(), d.ref.generation, d.ref.count)
+		return g.Decref(ctx, sheep.Ref{ID: d.id()}, d.ref.generation, d.ref.count)
 	}
 	// Never counted as shared, but not one's own to remove either: the map had
 	// it from another client, or the VDI was a snapshot when it was written.

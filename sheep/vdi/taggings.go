@@ -1,7 +1,6 @@
 package vdi
 
 import (
-	"context"
 	"net"
 	"slices"
 	"sync"
@@ -41,8 +40,8 @@ type taggings struct {
 
 // note remembers the tag that a write to the inode of a VDI has, if it is for a
 // snapshot: dog writes nothing but the tag, QEMU the header of a head with a tag.
-func (t *taggings) note(ctx context.Context, vdi sheep.VDIID, w *sheep.Write) {
-	n := tagging{vdi: vdi, client: clientOf(ctx), at: time.Now()}
+func (t *taggings) note(client string, vdi sheep.VDIID, w *sheep.Write) {
+	n := tagging{vdi: vdi, client: client, at: time.Now()}
 	switch {
 	case w.Off == inode.TagField && len(w.Data) == proto.LabelSize:
 		n.tag = proto.Text(w.Data)
@@ -63,8 +62,7 @@ func (t *taggings) note(ctx context.Context, vdi sheep.VDIID, w *sheep.Write) {
 
 // take returns what the client that now asks for a snapshot of a VDI has written
 // before, on the same connection or else from the same machine.
-func (t *taggings) take(ctx context.Context, vdi sheep.VDIID) (tagging, bool) {
-	client := clientOf(ctx)
+func (t *taggings) take(client string, vdi sheep.VDIID) (tagging, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.forget()
@@ -89,11 +87,6 @@ func (t *taggings) forget() {
 		old++
 	}
 	t.list = slices.Delete(t.list, 0, old)
-}
-
-func clientOf(ctx context.Context) string {
-	c, _ := sheep.ClientOf(ctx)
-	return c.Addr
 }
 
 // hostOf returns the machine in a client's address.

@@ -19,7 +19,7 @@ import (
 
 // createHyper creates a hyper volume.
 func (g *gateway) createHyper(name string, size uint64) sheep.VDI {
-	return g.must(g.ops.Create(context.Background(), name, proto.VDIBody{Size: size, StorePolicy: proto.StoreHyper}))
+	return g.must(g.ops.Create(context.Background(), sheep.Client{}, name, proto.VDIBody{Size: size, StorePolicy: proto.StoreHyper}))
 }
 
 // inbox enters entries into the tree of v as a Disk does.
@@ -157,7 +157,7 @@ func TestHyperVolumeIsMade(t *testing.T) {
 		if b.SnapID != 0 {
 			name = "test"
 		}
-		if _, err := g.ops.Create(t.Context(), name, b); err == nil {
+		if _, err := g.ops.Create(t.Context(), sheep.Client{}, name, b); err == nil {
 			t.Errorf("%s was made", what)
 		}
 	}

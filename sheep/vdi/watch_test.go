@@ -25,7 +25,7 @@ func TestWatchMap(t *testing.T) {
 
 	a.try(a.store(v.ID, 3, 7))
 	b.try(b.store(v.ID, 4, 7)) // forwarded
-	a.try(a.guard.Discard(t.Context(), sheep.DataObject(v.ID, 3)))
+	a.try(a.guard.Discard(t.Context(), sheep.Ref{ID: sheep.DataObject(v.ID, 3)}))
 	a.try(a.writeInode(v.ID, 256, []byte("tag")))
 	a.try(a.writeInode(v.ID, proto.MapOffset-8, make([]byte, 16)))
 	w.deny = sheep.InodeObject(v.ID)

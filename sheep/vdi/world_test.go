@@ -200,17 +200,26 @@ func (w *world) call() error {
 	return nil
 }
 
-type planKey struct{}
+// A grant covers the VDIs for which it returns true.
+type grant func(sheep.VDIID) bool
 
-// A grantKey is in the context of what runs within Exclusive: the VDI.
-type grantKey struct{}
+func (g grant) Generation(id sheep.VDIID) sheep.Generation {
+	if g(id) {
+		return 1
+	}
+	return 0
+}
+
+func covers(by *sheep.Caller, id sheep.VDIID) bool {
+	return by.Granted() && by.Grant.Generation(id) != 0
+}
 
 // admit waits until no plan has frozen the VDI, except for the plan itself. The
 // caller calls the function returned when it is done.
-func (w *world) admit(ctx context.Context, id sheep.VDIID) func() {
+func (w *world) admit(by *sheep.Caller, id sheep.VDIID) func() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if ctx.Value(grantKey{}) == id || ctx.Value(planKey{}) != nil && w.frozen[id] {
+	if covers(by, id) {
 		return func() {}
 	}
 	for w.frozen[id] {
@@ -254,7 +263,7 @@ func (b below) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) er
 }
 
 func (g *gateway) Write(ctx context.Context, ref sheep.Ref, wr *sheep.Write) error {
-	defer g.w.admit(ctx, ref.ID.VDI())()
+	defer g.w.admit(ref.Caller, ref.ID.VDI())()
 	// A snapshot may have been taken while the write waited.
 	if v, ok := g.w.VDI(ref.ID.VDI()); ok && v.Snapshot && ref.ID.Kind() == sheep.KindData {
 		return sheep.ErrReadOnly
@@ -358,7 +367,7 @@ func (w *world) referenced(id sheep.ObjectID, wr *sheep.Write) (ids []sheep.Obje
 }
 
 func (g *gateway) Remove(ctx context.Context, ref sheep.Ref) error {
-	defer g.w.admit(ctx, ref.ID.VDI())()
+	defer g.w.admit(ref.Caller, ref.ID.VDI())()
 	return below{g.w}.Remove(ctx, ref)
 }
 
@@ -394,9 +403,9 @@ func (w *world) check(ref sheep.Ref) {
 
 func (g *gateway) Flush(context.Context, sheep.VDIID) error { return nil }
 
-func (g *gateway) Exclusive(ctx context.Context, id sheep.ObjectID, fn func(context.Context, sheep.Objects) error) error {
-	w := g.w
-	if id.VDI() == w.overtaken && time.Since(sheep.OriginOf(ctx).Arrived) > time.Minute {
+func (g *gateway) Exclusive(_ context.Context, ref sheep.Ref, fn func(*sheep.Caller, sheep.Objects) error) error {
+	w, id := g.w, ref.ID
+	if id.VDI() == w.overtaken && time.Since(ref.Caller.Arrival().Arrived) > time.Minute {
 		return sheep.ErrOvertaken
 	}
 	w.mu.Lock()
@@ -410,10 +419,12 @@ func (g *gateway) Exclusive(ctx context.Context, id sheep.ObjectID, fn func(cont
 		w.exclusive[id] = m
 	}
 	w.mu.Unlock()
-	defer w.admit(ctx, id.VDI())()
+	defer w.admit(ref.Caller, id.VDI())()
 	m.Lock()
 	defer m.Unlock()
-	return fn(context.WithValue(ctx, grantKey{}, id.VDI()), below{w})
+	part := ref.Caller.Copy()
+	part.Grant = grant(func(v sheep.VDIID) bool { return v == id.VDI() || covers(ref.Caller, v) })
+	return fn(&part, below{w})
 }
 
 func (g *gateway) ForwardWrite(ctx context.Context, ref sheep.Ref, wr *sheep.Write) error {
@@ -494,6 +505,7 @@ func (p planner) Plan(ctx context.Context, kind uint8, payload []byte) ([]byte, 
 		w.ending = nil
 	}
 	task := vdi.Task{Index: w.plans, Kind: kind, Payload: payload}
+	task.Grant = grant(func(id sheep.VDIID) bool { return w.frozen[id] })
 	task.Freeze = func(_ context.Context, ids ...sheep.VDIID) error {
 		w.mu.Lock()
 		defer w.mu.Unlock()
@@ -510,7 +522,7 @@ func (p planner) Plan(ctx context.Context, kind uint8, payload []byte) ([]byte, 
 	}
 	executor := p.g
 	for {
-		ctx, cancel := context.WithCancel(context.WithValue(ctx, planKey{}, task.Index))
+		ctx, cancel := context.WithCancel(ctx)
 		result, changes, err := executor.ops.Execute(ctx, task)
 		cancel()
 		if errors.Is(err, errCrash) || w.crashed() || w.repeat {
@@ -638,7 +650,7 @@ func (w *world) same(o *world) string {
 // What clients do, as QEMU does it.
 
 func (g *gateway) create(name string, size uint64) sheep.VDI {
-	return g.must(g.ops.Create(context.Background(), name, proto.VDIBody{Size: size}))
+	return g.must(g.ops.Create(context.Background(), sheep.Client{}, name, proto.VDIBody{Size: size}))
 }
 
 func (g *gateway) snapshot(head sheep.VDI, tag string) sheep.VDI {
@@ -646,12 +658,12 @@ func (g *gateway) snapshot(head sheep.VDI, tag string) sheep.VDI {
 	label := proto.Label(tag)
 	g.try(g.writeInode(head.ID, 256, label[:]))
 	size := g.header(head.ID).Size
-	return g.must(g.ops.Create(context.Background(), head.Name, proto.VDIBody{Size: size, Base: head.ID, SnapID: 1}))
+	return g.must(g.ops.Create(context.Background(), sheep.Client{}, head.Name, proto.VDIBody{Size: size, Base: head.ID, SnapID: 1}))
 }
 
 func (g *gateway) cloneOf(name string, base sheep.VDIID) sheep.VDI {
 	g.w.t.Helper()
-	return g.must(g.ops.Create(context.Background(), name, proto.VDIBody{Size: g.header(base).Size, Base: base}))
+	return g.must(g.ops.Create(context.Background(), sheep.Client{}, name, proto.VDIBody{Size: g.header(base).Size, Base: base}))
 }
 
 func (g *gateway) must(v sheep.VDI, err error) sheep.VDI {

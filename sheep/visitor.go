@@ -11,42 +11,6 @@ import (
 // that comes back sooner does so on a connection that is new or was idle for as long.
 const GiveUpAfter = time.Second
 
-// An Origin says how a client's request has come to the gateway that orders it.
-type Origin struct {
-	From    Incarnation // the gateway that has forwarded it; 0 if none has
-	Arrived time.Time   // the request reached the client's gateway then, or later
-}
-
-// OriginKey is the key under which the context of a request has its *Origin.
-type OriginKey struct{}
-
-// An originContext is the context of a request with an Origin, in one allocation.
-type originContext struct {
-	context.Context
-	origin Origin
-}
-
-func (c *originContext) Value(key any) any {
-	if key == (OriginKey{}) {
-		return &c.origin
-	}
-	return c.Context.Value(key)
-}
-
-// WithOrigin returns ctx for a request that came as o says.
-func WithOrigin(ctx context.Context, o Origin) context.Context {
-	return &originContext{ctx, o}
-}
-
-// OriginOf returns how the request with the context ctx has come. One of which nothing
-// is known has come just now.
-func OriginOf(ctx context.Context) Origin {
-	if o, ok := ctx.Value(OriginKey{}).(*Origin); ok {
-		return *o
-	}
-	return Origin{Arrived: time.Now()}
-}
-
 // A Visitor remembers which VDIs a client has lately used through one connection.
 type Visitor struct {
 	turn chan struct{} // has room for one: whoever has the client announced
