@@ -4,8 +4,9 @@ import (
 	"context"
 	"crypto/tls"
 	"log/slog"
-	"net"
 	"time"
+
+	"sheepdog/sheep/wire"
 )
 
 // Config holds the choices of a Server. Zero fields mean their defaults.
@@ -60,10 +61,6 @@ type Config struct {
 	// about to end.
 	CallContext func(ctx, client context.Context) context.Context
 
-	// DeliveryTracker returns what knows which replies the client at the other end of conn
-	// has got. By default a reply that is handed to the socket counts as such.
-	DeliveryTracker func(conn net.Conn) DeliveryTracker
-
 	Log *slog.Logger // nothing is logged by default
 }
 
@@ -84,8 +81,7 @@ const (
 	keepWorkers = 64          // of them that wait for work
 	complain    = time.Second // between two lines of the log about failed requests of a connection
 
-	readBuffer      = 128 << 10 // of a connection in transmission
-	handshakeBuffer = 2 << 10
+	lendFrom = 16 << 10 // bytes of a reply from which the writer does not copy it
 )
 
 func (cfg Config) withDefaults() Config {
@@ -103,8 +99,8 @@ func (cfg Config) withDefaults() Config {
 	if cfg.MaxRequest == 0 {
 		cfg.MaxRequest = 32 << 20
 	}
-	cfg.MaxRequest = min(max(cfg.MaxRequest, minRequest), 1<<maxClass)
-	largest := int64(1) << classOf(int(cfg.MaxRequest))
+	cfg.MaxRequest = min(max(cfg.MaxRequest, minRequest), wire.MaxBuffer)
+	largest := wire.BufferSize(int(cfg.MaxRequest))
 	if cfg.MaxInFlight <= 0 {
 		cfg.MaxInFlight = 128 << 20
 	}
@@ -113,9 +109,6 @@ func (cfg Config) withDefaults() Config {
 		cfg.MaxInFlightConn = cfg.MaxInFlight / 2
 	}
 	cfg.MaxInFlightConn = min(max(cfg.MaxInFlightConn, largest), cfg.MaxInFlight)
-	if cfg.DeliveryTracker == nil {
-		cfg.DeliveryTracker = func(net.Conn) DeliveryTracker { return atOnce{} }
-	}
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}

@@ -11,32 +11,36 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"sheepdog/sheep/wire"
 )
 
 // A conn is one client.
 type conn struct {
 	srv  *Server
 	log  *slog.Logger
-	raw  net.Conn        // as accepted
-	told DeliveryTracker // of replies that the device has to know of
+	raw  net.Conn              // as accepted
+	told *wire.DeliveryTracker // of replies that the device has to know of
 
 	// Owned by the goroutine that serves the connection.
 	nc         net.Conn // raw, or TLS over it
-	in         reader
+	in         *wire.Reader
+	source     source
 	opts       options
 	reply      []byte // option replies not yet written
 	unanswered bool   // replies were appended to out and not flushed
 	end        bool   // DISC was read
 
 	// Set when the handshake is over.
-	ctx   context.Context // of device calls that no request asks for, and of reads
-	short context.Context // of those for other requests
-	long  context.Context // of those for long requests
-	dev   Device
-	info  Info
-	flags uint16
-	out   *writer
-	share *share
+	ctx    context.Context // of device calls that no request asks for, and of reads
+	short  context.Context // of those for other requests
+	long   context.Context // of those for long requests
+	dev    Device
+	info   Info
+	flags  uint16
+	out    *wire.Writer
+	held   atomic.Int64 // bytes taken out of the budget
+	closed atomic.Bool  // out has closed the socket
 
 	tasks   chan *request
 	workers sync.WaitGroup
@@ -65,10 +69,10 @@ type conn struct {
 
 func newConn(s *Server, nc net.Conn) *conn {
 	c := &conn{
-		srv: s, raw: nc, told: s.cfg.DeliveryTracker(nc), nc: nc,
+		srv: s, raw: nc, told: wire.NewDeliveryTracker(nc), nc: nc,
 		log: s.cfg.Log.With("client", clientName(nc)),
 	}
-	c.in = reader{src: nc, buf: make([]byte, handshakeBuffer), timeout: s.cfg.StallTimeout, deadline: c.limitRead}
+	c.in, c.source.c = wire.NewReader(nc, &s.buffers), c
 	return c
 }
 
@@ -82,6 +86,7 @@ func clientName(nc net.Conn) string {
 // serve runs the connection from the first byte to the last.
 func (c *conn) serve(ctx context.Context) {
 	defer c.raw.Close()
+	defer c.in.Close()
 	if hook := c.srv.cfg.ConnContext; hook != nil {
 		ctx = hook(ctx, clientName(c.raw))
 	}
@@ -106,9 +111,6 @@ func (c *conn) serve(ctx context.Context) {
 
 // limitRead sets the limit of the next reads, or clears it if t is zero.
 func (c *conn) limitRead(t time.Time) {
-	if c.dev == nil {
-		return // the handshake has a limit of its own
-	}
 	c.limits.Lock()
 	defer c.limits.Unlock()
 	if !c.until.IsZero() && (t.IsZero() || t.After(c.until)) {
@@ -148,7 +150,7 @@ func (c *conn) close(err error) error {
 	if orderly {
 		err = nil
 	} else {
-		c.out.fail(net.ErrClosed) // nobody is there to read replies
+		c.out.Fail(net.ErrClosed) // nobody is there to read replies
 	}
 	if !c.end && !c.ending.Load() { // a client that ends in order may still read answers
 		c.gone(errGone)
@@ -157,10 +159,10 @@ func (c *conn) close(err error) error {
 	c.readers.Wait()
 	c.workers.Wait()
 	if orderly {
-		c.out.drain()
+		c.out.Drain()
 		c.told.Collect()
 	}
-	c.out.close()
+	c.out.Close(net.ErrClosed)
 	if ferr := c.dev.Flush(c.ctx); ferr != nil {
 		c.log.Error("nbd export not flushed", "err", ferr)
 	}
@@ -179,6 +181,7 @@ func (c *conn) startTLS(ctx context.Context) error {
 	if err := t.HandshakeContext(ctx); err != nil {
 		return err
 	}
-	c.nc, c.in.src = t, t
+	c.nc = t
+	c.in.SetSource(t)
 	return nil
 }

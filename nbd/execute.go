@@ -17,9 +17,9 @@ func (r *request) run() {
 		return
 	case cmdWrite:
 		start := time.Now()
-		err = dev.Write(ctx, r.buf.data(int(n)), r.off, r.flags&cmdFUA != 0)
+		err = dev.Write(ctx, r.buf.B, r.off, r.flags&cmdFUA != 0)
 		r.c.took(r.header, time.Since(start))
-		r.c.srv.buffers.put(r.buf)
+		r.c.srv.buffers.Put(r.buf)
 		r.buf = nil
 	case cmdFlush:
 		if err = dev.Flush(ctx); err != nil {
@@ -80,16 +80,17 @@ func (r *request) read() {
 			return
 		}
 	}
-	r.buf = c.srv.buffers.get(n)
-	if err := c.dev.Read(c.ctx, r.buf.data(n), r.off); err != nil {
+	r.buf = c.srv.buffers.Get(n)
+	if err := c.dev.Read(c.ctx, r.buf.B, r.off); err != nil {
 		r.failed(err)
 		return
 	}
 	c.took(r.header, time.Since(start))
 	if c.opts.structured {
-		r.data(n)
+		r.data()
 	} else {
-		r.simpleData(n)
+		r.simple(0)
+		r.pieces = append(r.pieces, r.buf.B)
 	}
 }
 
@@ -115,8 +116,8 @@ func (r *request) sparse() bool {
 	}
 	r.extents = chunks
 	c := r.c
-	r.buf = c.srv.buffers.get(int(r.length))
-	p, off := r.buf.data(int(r.length)), r.off
+	r.buf = c.srv.buffers.Get(int(r.length))
+	p, off := r.buf.B, r.off
 	for _, e := range chunks {
 		if e.state == 0 {
 			if err := c.dev.Read(c.ctx, p[:e.length], off); err != nil {

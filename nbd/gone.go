@@ -40,7 +40,7 @@ func (r *request) context() context.Context {
 func (c *conn) watchClient() (stop func()) {
 	done := make(chan struct{})
 	c.readers.Go(func() {
-		t := time.NewTicker(lookAfter)
+		t := time.NewTicker(pollInterval)
 		defer t.Stop()
 		for {
 			select {

@@ -33,7 +33,7 @@ func (c *conn) handshake(ctx context.Context) error {
 	if _, err := c.nc.Write(hello); err != nil {
 		return err
 	}
-	p, err := c.in.next(4)
+	p, err := c.in.Next(4)
 	if err != nil {
 		return err
 	}
@@ -82,7 +82,7 @@ func (c *conn) abandon() {
 //	     8     4  option
 //	    12     4  length of the data that follows
 func (c *conn) option(ctx context.Context) (done bool, err error) {
-	p, err := c.in.next(optionHeaderSize)
+	p, err := c.in.Next(optionHeaderSize)
 	if err != nil {
 		return false, err
 	}
@@ -97,14 +97,14 @@ func (c *conn) option(ctx context.Context) (done bool, err error) {
 		if n > skipOption || opt == optExportName {
 			return false, fmt.Errorf("%w: %d bytes of data with option %d", errProtocol, n, opt)
 		}
-		if err := c.in.skip(int64(n)); err != nil {
+		if err := c.in.Skip(int64(n)); err != nil {
 			return false, err
 		}
 		c.refuse(opt, repErrTooBig, "too much data")
 		return false, nil
 	}
 	data := make([]byte, n)
-	if err := c.in.payload(data); err != nil {
+	if err := c.in.ReadFull(data); err != nil {
 		return false, err
 	}
 	if c.srv.ending() {
@@ -157,7 +157,7 @@ func (c *conn) startTLSOption(ctx context.Context, data []byte) error {
 	case c.srv.cfg.TLS == nil:
 		c.refuse(optStartTLS, repErrPolicy, "there is no TLS here")
 		return nil
-	case c.in.buffered() > 0:
+	case c.in.Buffered() > 0:
 		return fmt.Errorf("%w: options sent behind STARTTLS without waiting", errProtocol)
 	}
 	c.respond(optStartTLS, repACK, nil)

@@ -15,7 +15,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"sheepdog/nbd"
-	"sheepdog/sheep/wire"
 )
 
 // choose gets a client of a pipe as far as the requests.
@@ -269,9 +268,7 @@ func TestADeviceLearnsWhenTheClientHasHeardOfItsFailure(t *testing.T) {
 		t.Run(about, func(t *testing.T) {
 			m := newMemory(1 << 20)
 			m.set("flush", syscall.EIO)
-			c := serve(t, exports{"a": m}, nbd.Config{
-				DeliveryTracker: func(conn net.Conn) nbd.DeliveryTracker { return wire.NewDeliveryTracker(conn) },
-			}).open(t, "a", simple)
+			c := serve(t, exports{"a": m}, nbd.Config{}).open(t, "a", simple)
 			c.request(cmdFlush, 0, 0, 0)
 			test.client(c)
 			m.set("flush", nil)

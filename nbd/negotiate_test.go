@@ -334,3 +334,15 @@ func TestHalfOpenHandshakesDoNotKeepClientsOut(t *testing.T) {
 		c.Close()
 	}
 }
+
+func TestAClientThatStallsWithinAnOptionIsCutOff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newPipes()
+		serveAt(t, twoDisks(), nbd.Config{}, l)
+		c := l.dial(t)
+		c.SetDeadline(time.Time{})
+		c.read(18)
+		c.send(u32(3), []byte("IHAVEOPT"), u32(optGo), u32(100))
+		c.closed()
+	})
+}

@@ -104,8 +104,6 @@ const (
 const (
 	optionHeaderSize  = 16
 	requestHeaderSize = 28
-	simpleReplySize   = 16
-	chunkHeaderSize   = 20
 	extendedSize      = 32 // of the headers of requests and chunks, once they are extended
 
 	maxString = 4096 // the specification's limit of names and descriptions

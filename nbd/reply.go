@@ -22,21 +22,9 @@ func (r *request) done() {
 //	     4     4  error
 //	     8     8  cookie
 func (r *request) simple(no errno) {
-	r.putSimple(r.head[:], no)
-	r.pieces = append(r.pieces[:0], r.head[:simpleReplySize])
-}
-
-func (r *request) putSimple(b []byte, no errno) {
-	binary.BigEndian.PutUint32(b, magicReply)
-	binary.BigEndian.PutUint32(b[4:], uint32(no))
-	binary.BigEndian.PutUint64(b[8:], r.cookie)
-}
-
-// simpleData makes a simple reply with the n bytes in the buffer.
-func (r *request) simpleData(n int) {
-	p := r.buf.mem[headRoom-simpleReplySize : headRoom+n]
-	r.putSimple(p, 0)
-	r.pieces = append(r.pieces[:0], p)
+	b := binary.BigEndian.AppendUint32(r.head[:0], magicReply)
+	b = binary.BigEndian.AppendUint32(b, uint32(no))
+	r.pieces = append(r.pieces[:0], binary.BigEndian.AppendUint64(b, r.cookie))
 }
 
 // appendChunk appends the head of a chunk with n bytes of content.
@@ -66,22 +54,10 @@ func (r *request) appendChunk(b []byte, flags, typ uint16, n int) []byte {
 	return binary.BigEndian.AppendUint32(b, uint32(n))
 }
 
-// chunkSize returns the size of the head of a chunk.
-func (o *options) chunkSize() int {
-	if o.extended {
-		return extendedSize
-	}
-	return chunkHeaderSize
-}
-
-// data makes a structured reply with the n bytes in the buffer: their offset,
-// then they.
-func (r *request) data(n int) {
-	head := r.c.opts.chunkSize() + 8
-	p := r.buf.mem[headRoom-head : headRoom+n]
-	b := r.appendChunk(p[:0], chunkDone, chunkOffsetData, 8+n)
-	binary.BigEndian.AppendUint64(b, r.off)
-	r.pieces = append(r.pieces[:0], p)
+// data makes a structured reply of one chunk: the offset, then the buffer.
+func (r *request) data() {
+	b := r.appendChunk(r.head[:0], chunkDone, chunkOffsetData, 8+len(r.buf.B))
+	r.pieces = append(r.pieces[:0], binary.BigEndian.AppendUint64(b, r.off), r.buf.B)
 }
 
 // chunks makes a structured reply to a read of which some extents are zero. The
@@ -92,7 +68,7 @@ func (r *request) chunks(list []extent) {
 		b = make([]byte, 0, need) // pieces point into it: it must not move
 	}
 	r.pieces = r.pieces[:0]
-	p, off := r.buf.data(int(r.length)), r.off
+	p, off := r.buf.B, r.off
 	for i, e := range list {
 		var flags uint16
 		if i == len(list)-1 {
@@ -184,7 +160,7 @@ func (r *request) failed(err error) {
 	no := errnoOf(err)
 	if no == nbdESHUTDOWN {
 		c.log.Debug("nbd request given up", "command", r.cmd, "err", err)
-		c.out.fail(net.ErrClosed) // whoever sends r now only finishes it
+		c.out.Fail(net.ErrClosed) // whoever sends r now only finishes it
 	}
 	if no == nbdEIO && c.mayComplain() {
 		c.log.Error("nbd request failed", "command", r.cmd, "offset", r.off, "length", r.length, "err", err)
@@ -195,7 +171,7 @@ func (r *request) failed(err error) {
 // fail makes an error reply: the number, the length of the text, the text.
 func (r *request) fail(no errno, why string) {
 	c := r.c
-	c.srv.buffers.put(r.buf)
+	c.srv.buffers.Put(r.buf)
 	r.buf = nil
 	if !c.opts.structured {
 		r.simple(no)

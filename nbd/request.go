@@ -1,6 +1,10 @@
 package nbd
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+
+	"sheepdog/sheep/wire"
+)
 
 // A header precedes every request. Integers are big-endian.
 //
@@ -86,13 +90,13 @@ func (h *header) decodeStatusOf(b []byte) {
 type request struct {
 	header
 	c    *conn
-	cost int64       // taken out of the budget
-	buf  *buffer     // data of reads and writes, or nil
-	once func(error) // if the device has to know of the reply: that it has been sent
+	cost int64        // taken out of the budget
+	buf  *wire.Buffer // data of reads and writes, or nil
+	once func(error)  // if the device has to know of the reply: that it has been sent
 
-	head    [extendedSize]byte
-	scratch []byte   // what else a reply consists of
-	pieces  [][]byte // the reply
+	head    [extendedSize + 8]byte // the longest header of a reply, and an offset
+	scratch []byte                 // what else a reply consists of
+	pieces  [][]byte               // the reply
 
 	extents []extent
 	covered uint64   // bytes that extents describe
@@ -114,15 +118,17 @@ func newRequest() *request {
 	return r
 }
 
-// finish gives everything back. The reply has been handed to the socket, or with an
-// error never will be.
-func (r *request) finish(err error) {
+// send hands the reply to the writer. The caller must not touch r afterwards.
+func (r *request) send() { r.c.out.Append(nil, r, r.pieces...) }
+
+// Sent implements wire.Sent: it recycles the request and its memory.
+func (r *request) Sent(err error) {
 	c := r.c
 	if r.once != nil {
 		r.once(err)
 		r.once = nil
 	}
-	c.srv.buffers.put(r.buf)
+	c.srv.buffers.Put(r.buf)
 	cost := r.cost
 	r.c, r.buf, r.cost = nil, nil, 0
 	clear(r.pieces)
@@ -131,7 +137,7 @@ func (r *request) finish(err error) {
 		r.scratch, r.extents = nil, nil // not what a pool should be full of
 	}
 	c.srv.requests.Put(r)
-	c.share.give(cost)
+	c.unreserve(cost)
 }
 
 // check returns the error that a request earns by itself.
@@ -189,7 +195,7 @@ func (h header) writes() bool {
 func (h header) budgeted() int64 {
 	switch h.cmd {
 	case cmdRead, cmdWrite:
-		return int64(1) << classOf(int(h.length))
+		return max(minCost, wire.BufferSize(int(h.length)))
 	case cmdBlockStatus:
 		if h.flags&cmdReqOne == 0 {
 			return 48 * maxExtents // descriptors, collected and encoded

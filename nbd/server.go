@@ -8,14 +8,16 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"sheepdog/sheep/wire"
 )
 
 // A Server offers exports to the clients of any number of listeners.
 type Server struct {
 	exports Exports
 	cfg     Config
-	buffers bufferPool
-	budget  budget
+	buffers wire.Buffers
+	budget  wire.Budget
 
 	requests sync.Pool // of *request
 
@@ -29,7 +31,7 @@ type Server struct {
 // NewServer returns a server of exports. It does nothing before Serve.
 func NewServer(exports Exports, cfg Config) *Server {
 	s := &Server{exports: exports, cfg: cfg.withDefaults(), conns: map[*conn]struct{}{}}
-	s.budget.total, s.budget.perConn = s.cfg.MaxInFlight, s.cfg.MaxInFlightConn
+	s.budget.Size, s.budget.PerHolder = s.cfg.MaxInFlight, s.cfg.MaxInFlightConn
 	s.requests.New = func() any { return newRequest() }
 	return s
 }
@@ -46,9 +48,7 @@ func (s *Server) Stats() Stats {
 	s.mu.Lock()
 	st := Stats{Connections: len(s.conns), Handshakes: len(s.handshakes)}
 	s.mu.Unlock()
-	s.budget.mu.Lock()
-	st.InFlight = s.budget.used
-	s.budget.mu.Unlock()
+	st.InFlight = s.budget.Used()
 	return st
 }
 

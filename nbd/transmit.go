@@ -5,6 +5,8 @@ import (
 	"io"
 	"net"
 	"time"
+
+	"sheepdog/sheep/wire"
 )
 
 // Requests are carried out by the reader itself if the device is expected to
@@ -19,13 +21,14 @@ const (
 // transmit answers requests until the client leaves or the server ends. It
 // closes the device.
 func (c *conn) transmit() error {
-	c.out = newWriter(c.nc, c.srv.cfg.StallTimeout, c.gone)
-	c.share = c.srv.budget.share()
+	c.out = wire.NewWriter(c.nc, wire.WriterConfig{StallTimeout: c.srv.cfg.StallTimeout, LendFrom: lendFrom, Closing: func() {
+		c.closed.Store(true)
+		c.gone(errGone) // before the client can notice and go on elsewhere
+	}})
 	c.tasks = make(chan *request, maxWorkers)
 	c.last = make(chan error, 1)
 	c.watch = time.AfterFunc(time.Hour, c.relieve)
-	c.in.grow(readBuffer)
-	c.in.idle, c.in.hoards = c.flush, c.share.hoards
+	c.in.SetSource(&c.source)
 	c.cost[0].Store(int64(slowestCount))
 	c.cost[1].Store(int64(slowestCount))
 	c.nc.SetWriteDeadline(time.Time{})
@@ -43,7 +46,7 @@ func (c *conn) transmit() error {
 // goroutine reads in its place.
 func (c *conn) read() error {
 	for !c.end {
-		if c.out.dead.Load() {
+		if c.closed.Load() {
 			return net.ErrClosed // what is still in the buffer is of no use to anybody
 		}
 		if err := c.next(); err != nil {
@@ -57,7 +60,7 @@ func (c *conn) read() error {
 func (c *conn) flush() {
 	if c.unanswered {
 		c.unanswered = false
-		c.out.flush()
+		c.out.Uncork()
 	}
 }
 
@@ -66,7 +69,7 @@ func (c *conn) next() error {
 	if c.ending.Load() {
 		return io.EOF
 	}
-	p, err := c.in.next(c.opts.headerSize())
+	p, err := c.in.Next(c.opts.headerSize())
 	if err != nil {
 		return err
 	}
@@ -91,16 +94,11 @@ func (c *conn) next() error {
 	if no == 0 {
 		cost = h.budgeted()
 	}
-	if !c.share.tryTake(cost) {
-		c.flush()
-		stop := c.watchClient()
-		c.share.take(cost)
-		stop()
-	}
+	c.reserve(cost)
 	r := c.srv.requests.Get().(*request)
 	r.header, r.c, r.cost = h, c, cost
 	if err := c.receive(r, no); err != nil {
-		r.finish(err)
+		r.Sent(err)
 		return err
 	}
 	return c.dispatch(r, no)
@@ -113,7 +111,9 @@ func (c *conn) statusOf(h *header) error {
 		return nil
 	}
 	b := payload[:h.payload]
-	if err := c.in.payload(b); err != nil {
+	c.source.beginPayload()
+	defer c.source.endPayload()
+	if err := c.in.ReadFull(b); err != nil {
 		return err
 	}
 	h.payload = 0
@@ -124,16 +124,18 @@ func (c *conn) statusOf(h *header) error {
 // receive reads the payload of a write, or throws away that of a request that is
 // refused.
 func (c *conn) receive(r *request, no errno) error {
+	c.source.beginPayload()
+	defer c.source.endPayload()
 	switch {
 	case r.payload == 0:
 		return nil
 	case no == 0:
-		r.buf = c.srv.buffers.get(int(r.payload))
-		return c.in.payload(r.buf.data(int(r.payload)))
+		r.buf = c.srv.buffers.Get(int(r.payload))
+		return c.in.ReadFull(r.buf.B)
 	case r.payload > 2*uint64(c.srv.cfg.MaxRequest):
 		return fmt.Errorf("%w: a payload of %d bytes", errProtocol, r.payload)
 	}
-	return c.in.skip(int64(r.payload))
+	return c.in.Skip(int64(r.payload))
 }
 
 // dispatch answers a request here, or lets a worker do so.
@@ -143,7 +145,7 @@ func (c *conn) dispatch(r *request, no errno) error {
 		r.fail(no, "")
 	case c.quick(r.header):
 		if !c.runHere(r) {
-			c.out.send(r)
+			r.send()
 			return errDeposed
 		}
 	default:
@@ -156,12 +158,12 @@ func (c *conn) dispatch(r *request, no errno) error {
 		c.queue(r)
 		return nil
 	}
-	if c.out.raw == nil {
-		c.out.send(r) // nobody can be sure not to wait
+	if c.opts.tls {
+		r.send() // a goroutine of the writer encrypts while this one reads on
 		return nil
 	}
-	c.out.append(r)
-	if c.unanswered = true; c.in.buffered() < c.opts.headerSize() {
+	c.out.Queue(nil, r, r.pieces...)
+	if c.unanswered = true; c.in.Buffered() < c.opts.headerSize() {
 		c.flush()
 	}
 	return nil
@@ -185,7 +187,7 @@ func (c *conn) quick(h header) bool {
 		return false
 	}
 	limit := quickAlone
-	if c.in.buffered() >= c.opts.headerSize() {
+	if c.in.Buffered() >= c.opts.headerSize() {
 		limit = quickInRow
 	}
 	return c.cost[h.cmd].Load() < int64(limit)
@@ -206,7 +208,7 @@ func (c *conn) work() {
 	defer c.started.Add(-1)
 	for r := range c.tasks {
 		r.run()
-		c.out.send(r)
+		r.send()
 		if c.ready.Load() >= keepWorkers {
 			return
 		}

@@ -8,7 +8,6 @@ import (
 
 	"sheepdog/nbd"
 	"sheepdog/sheep"
-	"sheepdog/sheep/wire"
 )
 
 // An nbdService is the NBD server with its sockets, or nothing.
@@ -50,7 +49,6 @@ func (n *node) openNBD(ctx context.Context) (s nbdService, err error) {
 		TLS: crypt, TLSRequire: cfg.TLS.Require, DefaultExport: cfg.DefaultExport, ReadOnly: cfg.ReadOnly,
 		MaxConns: min(cfg.MaxConns, max(n.cfg.MaxFiles/8, 1)), MaxInFlight: cfg.MaxMemory, HandshakeTimeout: cfg.HandshakeTimeout,
 		DrainTimeout: drainTimeout, Log: n.log,
-		DeliveryTracker: func(conn net.Conn) nbd.DeliveryTracker { return wire.NewDeliveryTracker(conn) },
 		ConnContext: func(ctx context.Context, client string) context.Context {
 			return sheep.WithCaller(ctx, sheep.NewCaller(sheep.Client{Kind: "nbd", Addr: client}))
 		},

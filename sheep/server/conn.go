@@ -210,11 +210,11 @@ func (c *conn) payload(r *Request, n int) error {
 // enter waits until n bytes may be held. It returns false if the server stops
 // first.
 func (c *conn) enter(class Class, n int64) bool {
-	b, client := c.server.budgets[class], c
+	b, client := c.server.budgets[class], wire.Holder(c)
 	if !class.open() {
 		client = nil
 	}
-	if !(c.fits(n) && b.try(n, client)) && !c.await(b, n, client) {
+	if !(c.fits(n) && b.TryTake(n, client)) && !c.await(b, n, client) {
 		return false
 	}
 	c.mu.Lock()
@@ -226,7 +226,7 @@ func (c *conn) enter(class Class, n int64) bool {
 
 // await takes n bytes out of b when there is room for them. It returns false if the
 // server stops first.
-func (c *conn) await(b *budget, n int64, client *conn) bool {
+func (c *conn) await(b *wire.Budget, n int64, client wire.Holder) bool {
 	c.uncork()
 	defer c.watchClient()()
 	for !c.fits(n) {
@@ -236,11 +236,11 @@ func (c *conn) await(b *budget, n int64, client *conn) bool {
 			return false
 		}
 	}
-	return b.take(n, client, c.stop)
+	return b.Take(n, client, c.stop)
 }
 
-// held returns the bytes that requests under way hold.
-func (c *conn) held() int64 {
+// Held returns the bytes that requests under way hold.
+func (c *conn) Held() int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.bytes

@@ -46,8 +46,8 @@ func (r *Request) Room(n int) []byte {
 // reserve waits until the requests of r's class may hold n bytes more, for Room.
 func (r *Request) reserve(n int) {
 	c := r.conn
-	if b := c.server.budgets[r.plan.Class]; !b.try(int64(n), nil) {
-		b.take(int64(n), nil, nil)
+	if b := c.server.budgets[r.plan.Class]; !b.TryTake(int64(n), nil) {
+		b.Take(int64(n), nil, nil)
 	}
 	r.cost += int64(n)
 	c.mu.Lock()
@@ -111,5 +111,5 @@ func (r *Request) Sent(err error) {
 	*r = Request{scratch: scratch{done: r.scratch.done}}
 	s.requests.Put(r)
 	c.leave(cost)
-	s.budgets[class].put(cost) // not before: who waits for it may wait for its own connection
+	s.budgets[class].Put(cost) // not before: who waits for it may wait for its own connection
 }

@@ -111,7 +111,7 @@ type Server struct {
 	buffers  wire.Buffers
 	requests sync.Pool // of *Request
 	workers  workers
-	budgets  [classes]*budget
+	budgets  [classes]*wire.Budget
 
 	work     context.Context // of requests; outlives Serve's until they are finished
 	stopWork context.CancelCauseFunc
@@ -128,7 +128,7 @@ func New(handler Handler, log *slog.Logger, cfg Config) *Server {
 	s.workers.run = handler.Serve
 	s.work, s.stopWork = context.WithCancelCause(context.Background())
 	for i := range s.budgets {
-		s.budgets[i] = newBudget(s.cfg.Bytes)
+		s.budgets[i] = &wire.Budget{Size: s.cfg.Bytes, FIFO: true}
 	}
 	return s
 }
@@ -239,7 +239,7 @@ func (s *Server) request() *Request {
 // anyShort reports whether anybody waits for memory.
 func (s *Server) anyShort() bool {
 	for _, b := range s.budgets {
-		if b.short() {
+		if b.Contended() {
 			return true
 		}
 	}

@@ -1,9 +1,9 @@
 package wire
 
-import "net"
-
-// maxPieces is how many pieces one call writes.
-const maxPieces = 64
+const (
+	maxPieces = 64      // of one write
+	maxCopied = 1 << 20 // bytes; a longer batch borrows small payloads too
+)
 
 // A batch is a run of messages that are written together.
 type batch struct {
@@ -21,14 +21,14 @@ type segment struct {
 	from, to int
 }
 
-func (b *batch) empty() bool { return len(b.segs) == 0 }
+func (b *batch) empty() bool { return len(b.segs) == 0 && len(b.sent) == 0 }
 
-func (b *batch) add(head []byte, sent Sent, payload [][]byte) {
+func (b *batch) add(head []byte, sent Sent, payload [][]byte, lendFrom int) {
 	b.copy(head)
 	for _, p := range payload {
 		switch {
 		case len(p) == 0:
-		case len(p) < LargePayload:
+		case len(p) < lendFrom && (sent == nil || len(b.small) < maxCopied):
 			b.copy(p)
 		default:
 			b.segs = append(b.segs, segment{lent: p})
@@ -41,6 +41,9 @@ func (b *batch) add(head []byte, sent Sent, payload [][]byte) {
 }
 
 func (b *batch) copy(p []byte) {
+	if len(p) == 0 {
+		return
+	}
 	from := len(b.small)
 	b.small = append(b.small, p...)
 	b.bytes += len(p)
@@ -51,21 +54,12 @@ func (b *batch) copy(p []byte) {
 	b.segs = append(b.segs, segment{from: from, to: len(b.small)})
 }
 
-// head returns the next bytes to write and whether they are the last ones.
-func (b *batch) head() (p []byte, last bool) {
-	if b.seg == len(b.segs) {
-		return nil, true
-	}
-	return b.piece(b.seg)[b.off:], b.seg == len(b.segs)-1
-}
-
-// rest returns the next bytes to write, in as many pieces as one call takes.
-func (b *batch) rest() (pieces net.Buffers) {
-	for i := b.seg; i < len(b.segs) && len(pieces) < maxPieces; i++ {
-		pieces = append(pieces, b.piece(i))
-	}
-	if len(pieces) > 0 {
-		pieces[0] = pieces[0][b.off:]
+// unwritten appends the next bytes to write to pieces, up to its capacity and to limit bytes.
+func (b *batch) unwritten(pieces [][]byte, limit int) [][]byte {
+	for i, off := b.seg, b.off; i < len(b.segs) && len(pieces) < cap(pieces) && limit > 0; i, off = i+1, 0 {
+		p := b.piece(i)[off:]
+		pieces = append(pieces, p[:min(len(p), limit)])
+		limit -= len(p)
 	}
 	return pieces
 }

@@ -11,6 +11,9 @@ const (
 	maxClass = 26 // 64 MiB
 )
 
+// MaxBuffer is the size in bytes of the largest Buffer that is recycled.
+const MaxBuffer = 1 << maxClass
+
 // A Buffer is a piece of memory lent by Buffers.
 type Buffer struct {
 	B     []byte // of the length that was asked for
@@ -25,10 +28,7 @@ type Buffers struct {
 
 // Get returns a buffer with n bytes. Sizes above 64 MiB are allocated afresh.
 func (p *Buffers) Get(n int) *Buffer {
-	class := minClass
-	if n > 1<<minClass {
-		class = bits.Len(uint(n - 1))
-	}
+	class := classOf(n)
 	if class > maxClass {
 		return &Buffer{B: make([]byte, n), class: class}
 	}
@@ -47,3 +47,8 @@ func (p *Buffers) Put(b *Buffer) {
 	b.B = b.B[:0]
 	p.classes[b.class].Put(b)
 }
+
+// BufferSize returns the bytes of memory behind a Buffer of n bytes, up to MaxBuffer.
+func BufferSize(n int) int64 { return 1 << classOf(n) }
+
+func classOf(n int) int { return bits.Len(uint(max(n, 1<<minClass) - 1)) }

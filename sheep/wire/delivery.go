@@ -32,9 +32,7 @@ type DeliveryTracker struct {
 func NewDeliveryTracker(conn net.Conn) *DeliveryTracker {
 	r := new(DeliveryTracker)
 	r.settled.L = &r.mu
-	if sc, ok := conn.(syscall.Conn); ok {
-		r.raw, _ = sc.SyscallConn()
-	}
+	r.raw = rawConn(conn)
 	return r
 }
 

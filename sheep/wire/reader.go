@@ -31,14 +31,23 @@ type Reader struct {
 
 // NewReader returns a reader of src that borrows its buffer from buffers.
 func NewReader(src io.Reader, buffers *Buffers) *Reader {
-	r := &Reader{src: src, buffers: buffers}
+	r := &Reader{buffers: buffers}
 	r.try = r.tryRead
-	if sc, ok := src.(syscall.Conn); ok {
+	r.SetSource(src)
+	return r
+}
+
+// SetSource makes the Reader go on with src after the bytes that it has buffered.
+func (r *Reader) SetSource(src io.Reader) { r.src, r.raw = src, rawConn(src) }
+
+// rawConn returns the descriptor of conn, or nil if it has none, as with TLS.
+func rawConn(conn io.Reader) syscall.RawConn {
+	if sc, ok := conn.(syscall.Conn); ok {
 		if raw, err := sc.SyscallConn(); err == nil {
-			r.raw = raw
+			return raw
 		}
 	}
-	return r
+	return nil
 }
 
 // Close gives the buffer back. The source stays open.
@@ -60,6 +69,13 @@ func (r *Reader) Peek(n int) ([]byte, error) {
 		return nil, err
 	}
 	return r.lent.B[r.r : r.r+n], nil
+}
+
+// Next is Peek followed by Consume.
+func (r *Reader) Next(n int) ([]byte, error) {
+	p, err := r.Peek(n)
+	r.Consume(len(p))
+	return p, err
 }
 
 // Consume drops n bytes that a Peek returned.

@@ -283,3 +283,20 @@ func TestBuffersKeepTheLengthAndReuseTheMemory(t *testing.T) {
 		t.Errorf("%v allocations per use, want none", n)
 	}
 }
+
+// TestAWriterLeavesNoDeadlineBehind: it would end a healthy connection one StallTimeout
+// after its socket was full.
+func TestAWriterLeavesNoDeadlineBehind(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		near, far := net.Pipe()
+		go io.Copy(io.Discard, far)
+		w := wire.NewWriter(near, wire.WriterConfig{StallTimeout: time.Minute})
+		defer w.Close(nil)
+		w.Append([]byte("waits for the reader"), nil)
+		w.Drain()
+		time.Sleep(time.Hour)
+		if _, err := near.Write([]byte("later")); err != nil {
+			t.Error(err)
+		}
+	})
+}

@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"cmp"
 	"errors"
 	"net"
 	"os"
@@ -8,11 +9,14 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 const (
 	corkLimit   = 128 << 10 // a corked Writer writes all the same when this much has gathered
 	keepBatch   = 256 << 10 // larger batch memory is not kept
+	tlsWrite    = 256 << 10 // most bytes under one deadline: TLS cannot go on after a timeout
 	roundsInRow = 4         // batches that one caller writes before a goroutine takes over
 )
 
@@ -35,6 +39,10 @@ type WriterConfig struct {
 	// GiveUp reports whether a connection that has been stuck for StallTimeout
 	// should be closed. Nil means yes.
 	GiveUp func() bool
+	// LendFrom is the size in bytes from which a payload is not copied. 0 means LargePayload.
+	LendFrom int
+	// Closing, if set, runs once, before the Writer closes the connection.
+	Closing func()
 }
 
 // A Writer combines the messages of many goroutines into few writes.
@@ -62,11 +70,8 @@ func NewWriter(conn net.Conn, cfg WriterConfig) *Writer {
 	w := &Writer{conn: conn, cfg: cfg, fill: new(batch), spare: new(batch)}
 	w.idle.L = &w.mu
 	w.try = w.tryWrite
-	if sc, ok := conn.(syscall.Conn); ok {
-		if raw, err := sc.SyscallConn(); err == nil {
-			w.raw = raw
-		}
-	}
+	w.raw = rawConn(conn)
+	w.cfg.LendFrom = cmp.Or(cfg.LendFrom, LargePayload)
 	return w
 }
 
@@ -74,6 +79,16 @@ func NewWriter(conn net.Conn, cfg WriterConfig) *Writer {
 // payloads are copied, those of LargePayload and more are lent until sent is
 // told. sent may be nil. Append never waits for the other side.
 func (w *Writer) Append(head []byte, sent Sent, payload ...[]byte) {
+	w.add(head, sent, payload, false)
+}
+
+// Queue is Append, but may leave the message unwritten until Uncork or the next Append.
+// Unlike Cork it does not delay the messages of other goroutines.
+func (w *Writer) Queue(head []byte, sent Sent, payload ...[]byte) {
+	w.add(head, sent, payload, true)
+}
+
+func (w *Writer) add(head []byte, sent Sent, payload [][]byte, more bool) {
 	w.mu.Lock()
 	if err := w.err; err != nil {
 		w.mu.Unlock()
@@ -82,8 +97,8 @@ func (w *Writer) Append(head []byte, sent Sent, payload ...[]byte) {
 		}
 		return
 	}
-	w.fill.add(head, sent, payload)
-	if w.writing || w.corked && w.fill.bytes < corkLimit {
+	w.fill.add(head, sent, payload, w.cfg.LendFrom)
+	if w.writing || (more || w.corked) && w.fill.bytes < corkLimit {
 		w.mu.Unlock()
 		return
 	}
@@ -134,7 +149,7 @@ func (w *Writer) Close(err error) {
 	if err == nil {
 		err = ErrClosed
 	}
-	w.fail(err)
+	w.Fail(err)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for w.writing {
@@ -150,7 +165,7 @@ func (w *Writer) flush() {
 			return
 		}
 		if w.tryErr != nil {
-			w.fail(w.tryErr)
+			w.Fail(w.tryErr)
 		}
 		w.cur.finish(w.tryErr)
 	}
@@ -161,7 +176,7 @@ func (w *Writer) drain() {
 	for more := true; more; more = w.next() {
 		err := w.writeSlowly()
 		if err != nil {
-			w.fail(err)
+			w.Fail(err)
 		}
 		w.cur.finish(err)
 	}
@@ -199,18 +214,9 @@ func (w *Writer) writeNow() bool {
 
 // tryWrite runs with the descriptor locked and never blocks.
 func (w *Writer) tryWrite(fd uintptr) bool {
-	for {
-		p, last := w.cur.head()
-		if p == nil {
-			return true
-		}
-		var n int
-		var err error
-		if last {
-			n, err = syscall.Write(int(fd), p)
-		} else {
-			n, err = syscall.SendmsgN(int(fd), p, nil, nil, syscall.MSG_MORE|syscall.MSG_NOSIGNAL)
-		}
+	var room [8][]byte // as many as Writev takes without an allocation
+	for w.cur.bytes > 0 {
+		n, err := unix.Writev(int(fd), w.cur.unwritten(room[:0], w.cur.bytes))
 		switch {
 		case err == syscall.EINTR:
 			continue
@@ -223,12 +229,21 @@ func (w *Writer) tryWrite(fd uintptr) bool {
 		}
 		w.cur.advance(n)
 	}
+	return true
 }
 
 // writeSlowly writes the rest of the current batch, waiting for the socket.
 func (w *Writer) writeSlowly() error {
+	if w.cfg.StallTimeout > 0 {
+		defer w.conn.SetWriteDeadline(time.Time{}) // an expired deadline would fail writeNow
+	}
+	limit := w.cur.bytes
+	if w.raw == nil {
+		limit = tlsWrite
+	}
+	room := make([][]byte, 0, min(len(w.cur.segs), maxPieces))
 	for {
-		rest := w.cur.rest()
+		rest := net.Buffers(w.cur.unwritten(room, limit))
 		if len(rest) == 0 {
 			return nil
 		}
@@ -256,9 +271,9 @@ func (w *Writer) Err() error {
 	return w.err
 }
 
-// fail closes the connection and ends what is queued, except the current batch,
-// which its owner ends.
-func (w *Writer) fail(err error) {
+// Fail closes the connection and ends the queued messages with err. Unlike Close it does
+// not wait for the batch that is being written.
+func (w *Writer) Fail(err error) {
 	w.mu.Lock()
 	if w.err != nil {
 		w.mu.Unlock()
@@ -268,6 +283,9 @@ func (w *Writer) fail(err error) {
 	rest := w.fill
 	w.fill = new(batch)
 	w.mu.Unlock()
+	if w.cfg.Closing != nil {
+		w.cfg.Closing()
+	}
 	w.conn.Close()
 	rest.finish(err)
 }

@@ -1,0 +1,68 @@
+package nbd
+
+import (
+	"errors"
+	"os"
+	"time"
+)
+
+// pollInterval is how often the server checks on a client that it waits for.
+const pollInterval = 2 * time.Second
+
+// A source is the socket as the reading goroutine sees it during transmission. A client
+// may be silent between requests for ever, but not within a payload, which holds memory.
+type source struct {
+	c         *conn
+	inPayload bool
+	limited   bool // the socket has a read deadline of this payload
+}
+
+// Read first sends the queued replies: the client may wait for them before it sends more.
+func (s *source) Read(p []byte) (int, error) {
+	c := s.c
+	c.flush()
+	if !s.inPayload {
+		return c.nc.Read(p)
+	}
+	s.limited = true
+	for left := c.srv.cfg.StallTimeout; ; left -= pollInterval {
+		c.limitRead(time.Now().Add(min(pollInterval, left)))
+		n, err := c.nc.Read(p)
+		if n > 0 || !errors.Is(err, os.ErrDeadlineExceeded) || left <= pollInterval || c.hoards() {
+			return n, err
+		}
+	}
+}
+
+func (s *source) beginPayload() { s.inPayload = true }
+
+func (s *source) endPayload() {
+	if s.limited {
+		s.c.limitRead(time.Time{})
+	}
+	s.inPayload, s.limited = false, false
+}
+
+// hoards reports whether the connection holds much memory while requests wait for some.
+func (c *conn) hoards() bool {
+	return c.Held() > c.srv.budget.Size/16 && c.srv.budget.Contended()
+}
+
+// Held implements wire.Holder.
+func (c *conn) Held() int64 { return c.held.Load() }
+
+// reserve takes n bytes out of the server's budget. The wait ends, because the server
+// cuts off clients that stall.
+func (c *conn) reserve(n int64) {
+	if !c.srv.budget.TryTake(n, c) {
+		c.flush()
+		defer c.watchClient()()
+		c.srv.budget.Take(n, c, nil)
+	}
+	c.held.Add(n)
+}
+
+func (c *conn) unreserve(n int64) {
+	c.held.Add(-n)
+	c.srv.budget.Put(n)
+}
