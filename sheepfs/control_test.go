@@ -211,26 +211,6 @@ func TestWords(t *testing.T) {
 	}
 }
 
-func TestSelections(t *testing.T) {
-	for _, test := range []struct {
-		volume string
-		want   []selection
-	}{
-		{"disk", []selection{{name: "disk"}}},
-		{"disk@tag", []selection{{name: "disk@tag"}, {"disk", remote.Version{Tag: "tag"}}}},
-		{"disk@a@b", []selection{{name: "disk@a@b"}, {"disk@a", remote.Version{Tag: "b"}}, {"disk", remote.Version{Tag: "a@b"}}}},
-		{"disk:3", []selection{{name: "disk:3"}, {"disk", remote.Version{ID: 3}}}},
-		{"disk:x", []selection{{name: "disk:x"}}},
-		{"disk:0", []selection{{name: "disk:0"}}},
-		{"@", []selection{{name: "@"}}},
-		{"a@b:4", []selection{{name: "a@b:4"}, {"a", remote.Version{Tag: "b:4"}}, {"a@b", remote.Version{ID: 4}}}},
-	} {
-		if got := selections(test.volume); !slices.Equal(got, test.want) {
-			t.Errorf("selections(%q) = %v, want %v", test.volume, got, test.want)
-		}
-	}
-}
-
 func TestErrorNumbers(t *testing.T) {
 	for _, test := range []struct {
 		err  error

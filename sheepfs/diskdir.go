@@ -8,12 +8,12 @@ import (
 	"syscall"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/listing"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
 	"sheepdog/sheep/size"
-	"sheepdog/sheep/vdi"
 )
 
 // diskDir is the directory of a disk.
@@ -60,7 +60,7 @@ func (t *FS) resize(ctx context.Context, name, line string) error {
 	if err != nil {
 		return err
 	}
-	d, err := vdi.OpenDisk(ctx, client.NewObjects(t.door), name, "", 0, vdi.DiskConfig{})
+	d, err := blockdev.Open(ctx, client.NewObjects(t.door), name, "", 0, blockdev.Config{})
 	if err != nil {
 		return err
 	}

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"syscall"
 
+	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/remote"
 )
 
@@ -74,4 +75,8 @@ func words(line string) ([]string, error) {
 		all = append(all, string(word))
 	}
 	return all, nil
+}
+
+func versionOf(sel blockdev.Selection) remote.Version {
+	return remote.Version{Tag: sel.Tag, ID: sel.SnapID}
 }

@@ -2,16 +2,10 @@ package sheepfs
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"slices"
-	"strconv"
-	"strings"
 	"sync"
 	"syscall"
-
-	"sheepdog/sheep"
-	"sheepdog/sheep/remote"
 )
 
 // maxShown bounds how many volumes may be shown by hand.
@@ -52,56 +46,13 @@ func (s *shown) remove(name string) bool {
 	return was
 }
 
-// A selection is the disk or the snapshot that the name of a volume stands for.
-type selection struct {
-	name    string // of the disk
-	version remote.Version
-}
-
-// selections returns what the name of a volume may stand for, the first that
-// exists being meant. Names of disks and tags may have any bytes: what looks like a
-// snapshot is first looked for as a disk, and each @ may be the one before the tag.
-func selections(volume string) []selection {
-	all := []selection{{name: volume}}
-	for i := strings.LastIndexByte(volume, '@'); i > 0; i = strings.LastIndexByte(volume[:i], '@') {
-		if i+1 < len(volume) {
-			all = append(all, selection{volume[:i], remote.Version{Tag: volume[i+1:]}})
-		}
-	}
-	if i := strings.LastIndexByte(volume, ':'); i > 0 {
-		if id, err := strconv.ParseUint(volume[i+1:], 10, 32); err == nil && id != 0 {
-			all = append(all, selection{volume[:i], remote.Version{ID: uint32(id)}})
-		}
-	}
-	return all
-}
-
-// volume returns what a volume's name stands for.
-func (t *FS) volume(ctx context.Context, name string) (selection, error) {
-	c := t.remote()
-	defer c.Close()
-	for _, sel := range selections(name) {
-		if checkName(sel.name) != nil || len(sel.version.Tag) > maxName {
-			continue
-		}
-		_, err := c.Lookup(ctx, sel.name, sel.version)
-		if err == nil {
-			return sel, nil
-		}
-		if !errors.Is(err, sheep.ErrNoVDI) && !errors.Is(err, sheep.ErrNoTag) {
-			return selection{}, err
-		}
-	}
-	return selection{}, refuse(syscall.ENOENT, "there is no disk and no snapshot %q", name)
-}
-
 // mountVolume lists the volume of a disk or a snapshot: NAME, NAME@TAG or
 // NAME:ID. That it is listed already is as well.
 func (t *FS) mountVolume(ctx context.Context, line string) error {
 	if err := checkVolume(line); err != nil {
 		return err
 	}
-	if _, err := t.volume(ctx, line); err != nil {
+	if _, _, err := t.found(ctx, line); err != nil {
 		return err
 	}
 	return t.shown.add(line)

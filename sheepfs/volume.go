@@ -106,7 +106,7 @@ func (f *volumeFile) resize(ctx context.Context, fh fs.FileHandle, size uint64) 
 		}
 		defer h.Release(ctx)
 	}
-	err := h.disk.use(true)
+	err := h.disk.checkLock(true)
 	if err == nil {
 		err = h.disk.Resize(ctx, size)
 	}
@@ -141,6 +141,6 @@ func (f *volumeFile) open(ctx context.Context, write bool) (*volumeHandle, sysca
 		return nil, errnoOf(err)
 	}
 	h := &volumeHandle{file: f, disk: d, write: write}
-	h.seen.Store(d.faults.Load())
+	h.seen.Store(d.Session.faults.Load())
 	return h, 0
 }

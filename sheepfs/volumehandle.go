@@ -9,7 +9,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
-	"sheepdog/sheep/vdi"
+	"sheepdog/sheep/blockdev"
 )
 
 // ioErrno returns the error number for a request about bytes. What has become of
@@ -25,7 +25,7 @@ func ioErrno(err error) syscall.Errno {
 // A volumeHandle is one opened volume.
 type volumeHandle struct {
 	file  *volumeFile
-	disk  *openDisk
+	disk  openDisk
 	write bool // it is one of the disk's writers
 
 	dirty atomic.Bool   // it has written since its last flush
@@ -84,7 +84,7 @@ func (h *volumeHandle) wrote() {
 // within returns how many of n bytes from off lie within the disk. If that are not
 // all, the disk may have grown elsewhere.
 func (h *volumeHandle) within(ctx context.Context, off int64, n int, write bool) (int, error) {
-	if err := h.disk.use(write); err != nil {
+	if err := h.disk.checkLock(write); err != nil {
 		return 0, err
 	}
 	size := h.disk.Size()
@@ -128,7 +128,7 @@ func (h *volumeHandle) Flush(ctx context.Context) syscall.Errno {
 
 // Release gives the disk back.
 func (h *volumeHandle) Release(context.Context) syscall.Errno {
-	return h.failed("close", h.disk.release(h.write))
+	return h.failed("close", h.disk.release())
 }
 
 // Allocate makes zeroes, by punching holes. To reserve space, which a thin disk
@@ -144,7 +144,7 @@ func (h *volumeHandle) Allocate(ctx context.Context, off, n uint64, mode uint32)
 	}
 	ctx, cancel := h.file.tree.changing(ctx)
 	defer cancel()
-	if err := h.disk.use(true); err != nil {
+	if err := h.disk.checkLock(true); err != nil {
 		return h.failed("zero", err)
 	}
 	size, err := h.disk.sizeNow(ctx)
@@ -157,7 +157,7 @@ func (h *volumeHandle) Allocate(ctx context.Context, off, n uint64, mode uint32)
 		return 0
 	}
 	defer h.wrote()
-	return h.failed("zero", h.disk.Zero(ctx, off, min(n, size-off), vdi.ZeroOptions{}))
+	return h.failed("zero", h.disk.Zero(ctx, off, min(n, size-off), blockdev.ZeroOptions{}))
 }
 
 // Lseek finds data and holes, by whole objects.
@@ -167,10 +167,6 @@ func (h *volumeHandle) Lseek(ctx context.Context, off uint64, whence uint32) (ui
 	}
 	ctx, cancel := h.file.tree.reading(ctx)
 	defer cancel()
-	err := h.disk.use(false)
-	if err != nil {
-		return 0, h.failed("seek", err)
-	}
 	size, err := h.disk.sizeNow(ctx)
 	if err != nil {
 		return 0, h.failed("seek", err)
@@ -179,8 +175,8 @@ func (h *volumeHandle) Lseek(ctx context.Context, off uint64, whence uint32) (ui
 		return 0, syscall.ENXIO
 	}
 	at := off
-	err = h.disk.Extents(ctx, off, size-off, func(n uint64, e vdi.Extent) bool {
-		if (e == vdi.ExtentHole) == (whence == unix.SEEK_HOLE) {
+	err = h.disk.Extents(ctx, off, size-off, func(n uint64, e blockdev.Extent) bool {
+		if (e == blockdev.ExtentHole) == (whence == unix.SEEK_HOLE) {
 			return false
 		}
 		at += n

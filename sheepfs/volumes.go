@@ -12,6 +12,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/proto"
 )
@@ -34,7 +35,7 @@ var (
 // durable what was written.
 func (t *FS) newVolumes() *volumesDir {
 	r := client.NewFailover(t.door.server(), client.FailoverConfig{Timeout: t.cfg.Timeout, Log: t.log})
-	v := &volumesDir{dir: *t.dir("volume", nil, ways{}), disks: newDisks(r, t.cfg.Timeout, t.log)}
+	v := &volumesDir{dir: *t.dir("volume", nil, ways{}), disks: &disks{failover: r, timeout: t.cfg.Timeout}}
 	t.wg.Go(func() {
 		<-t.ctx.Done()
 		if err := v.disks.close(); err != nil {
@@ -116,14 +117,14 @@ func (v *volumesDir) Create(_ context.Context, name string, _, _ uint32, _ *fuse
 }
 
 // found returns what a volume's name stands for at the moment.
-func (t *FS) found(ctx context.Context, volume string) (selection, *proto.InodeHeader, error) {
+func (t *FS) found(ctx context.Context, volume string) (blockdev.Selection, *proto.InodeHeader, error) {
 	c := t.remote()
 	defer c.Close()
-	for _, sel := range selections(volume) {
-		if checkName(sel.name) != nil || len(sel.version.Tag) > maxName {
+	for _, sel := range blockdev.Selections(volume) {
+		if checkName(sel.Name) != nil || len(sel.Tag) > maxName {
 			continue
 		}
-		id, err := c.Lookup(ctx, sel.name, sel.version)
+		id, err := c.Lookup(ctx, sel.Name, versionOf(sel))
 		if err == nil {
 			h, err := c.Header(ctx, id)
 			if errors.Is(err, sheep.ErrNoObject) {
@@ -132,8 +133,8 @@ func (t *FS) found(ctx context.Context, volume string) (selection, *proto.InodeH
 			return sel, h, err
 		}
 		if !errors.Is(err, sheep.ErrNoVDI) && !errors.Is(err, sheep.ErrNoTag) {
-			return selection{}, nil, err
+			return blockdev.Selection{}, nil, err
 		}
 	}
-	return selection{}, nil, refuse(syscall.ENOENT, "there is no disk and no snapshot %q", volume)
+	return blockdev.Selection{}, nil, refuse(syscall.ENOENT, "there is no disk and no snapshot %q", volume)
 }

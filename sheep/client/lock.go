@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,6 +23,7 @@ import (
 type Lock struct {
 	failover *Failover
 	name     string
+	vdi      sheep.VDIID           // the head when the lock was taken
 	writer   uint64                // tells this client from all others, see sheep.Tenure
 	lost     atomic.Pointer[error] // why it is not ours any more
 
@@ -50,14 +52,14 @@ func (r *Failover) Lock(ctx context.Context, name string) (*Lock, error) {
 		return nil, context.Cause(r.ctx)
 	}
 	r.wg.Go(func() {
-		l, vdi, err := r.takeLock(r.ctx, name)
+		l, err := r.takeLock(r.ctx, name)
 		select {
 		case done <- result{l, err}:
 		case <-ctx.Done():
 			if err != nil {
 				return
 			}
-			if err := l.Release(r.ctx, vdi); err != nil {
+			if err := l.Release(r.ctx, 0); err != nil {
 				r.cfg.Log.Warn("a lock that nobody waited for any more is not given back", "name", name, "err", err)
 			}
 		}
@@ -72,26 +74,26 @@ func (r *Failover) Lock(ctx context.Context, name string) (*Lock, error) {
 }
 
 // takeLock takes the lock of the disk with the name, which is that of vdi.
-func (r *Failover) takeLock(ctx context.Context, name string) (l *Lock, vdi sheep.VDIID, err error) {
+func (r *Failover) takeLock(ctx context.Context, name string) (*Lock, error) {
 	writer := rand.Uint64() | 1
 	h, data := lockRequest(writer), proto.AppendLookup(nil, name, "")
 	c := r.prepare(nil, h, data)
 	c.repeat = true
 	resp, _, err := r.do(ctx, c, h, data, nil)
 	if err = outcome(resp, err, 0); err != nil {
-		return nil, 0, fmt.Errorf("lock VDI %q: %w", name, err)
+		return nil, fmt.Errorf("lock VDI %q: %w", name, err)
 	}
-	vdi = proto.DecodeVDIReply(resp.Body).VDI
+	vdi := proto.DecodeVDIReply(resp.Body).VDI
 	tenure, err := grantedTenure(ctx, r, vdi, writer)
 	if err != nil {
 		err = fmt.Errorf("lock VDI %q: %w", name, err)
-		return nil, 0, errors.Join(err, r.release(ctx, vdi))
+		return nil, errors.Join(err, r.release(ctx, vdi))
 	}
-	l = &Lock{failover: r, name: name, writer: writer, tenure: tenure}
+	l := &Lock{failover: r, name: name, vdi: vdi, writer: writer, tenure: tenure}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.locks[l] = struct{}{}
-	return l, vdi, nil
+	return l, nil
 }
 
 // Do sends a request of the disk's writer, as Failover.Do does.
@@ -145,7 +147,7 @@ func (l *Lock) Release(ctx context.Context, vdi sheep.VDIID) error {
 	if !ours {
 		return nil
 	}
-	return r.release(ctx, vdi)
+	return r.release(ctx, cmp.Or(vdi, l.vdi))
 }
 
 func all(sheep.ObjectID) bool { return true }

@@ -21,7 +21,7 @@ type Doer interface {
 const maxTransfer = 4 << 20
 
 // Objects are the objects of a cluster, as a client of a sheep sees them, and
-// all that a vdi.Disk needs of its host. Of references only the ID is sent: the
+// all that a blockdev.Disk needs of its host. Of references only the ID is sent: the
 // sheep knows the rest better.
 //
 // Writes that need not be durable are sent with the flag CACHE, the others

@@ -11,6 +11,7 @@ import (
 	"sheepdog/nbd"
 	"sheepdog/recovery"
 	"sheepdog/sheep"
+	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/scrub"
 	"sheepdog/sheep/server"
@@ -53,6 +54,9 @@ type Config struct {
 
 	// OpenStore opens the store of Dir; nil means store.Open. Run closes the store.
 	OpenStore func(dir string, cfg store.Config) (*store.Store, error)
+	// Attach, if set, gets the host over which this process can open disks, as the NBD
+	// server does. The host serves from the moment when the node is ready.
+	Attach func(blockdev.LocalHost)
 
 	Log      *slog.Logger
 	LogLevel server.LogLevel // lets dog read and set the level of Log; may be nil

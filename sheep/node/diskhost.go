@@ -24,12 +24,15 @@ type diskHost struct {
 	cluster *cluster.Cluster
 }
 
+// Local implements blockdev.LocalHost.
+func (*diskHost) Local() {}
+
 // Lookup finds a disk by its name.
 func (h *diskHost) Lookup(ctx context.Context, name, tag string, snapID uint32) (sheep.VDI, error) {
 	return h.ops.Lookup(ctx, name, tag, snapID)
 }
 
-// MapVersion is that of a vdi.MapWatcher: the generation of this gateway's ownership.
+// MapVersion is that of a blockdev.MapWatcher: the generation of this gateway's ownership.
 func (h *diskHost) MapVersion(id sheep.VDIID) (version uint64, ok bool) {
 	g := h.gateway.Owns(id)
 	return uint64(g), g != 0

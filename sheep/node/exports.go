@@ -7,24 +7,23 @@ import (
 	"fmt"
 	"path"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
 
 	"sheepdog/nbd"
 	"sheepdog/sheep"
+	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/inode"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/size"
-	"sheepdog/sheep/vdi"
 )
 
 // exports offers the disks of the cluster to NBD clients: each by its name, its
 // snapshots as NAME@TAG and NAME:ID, read-only.
 type exports struct {
-	disks   *disks
+	disks   blockdev.Shared[diskKey, *diskSession]
 	host    *diskHost
 	cluster *cluster.Cluster
 	cfg     NBDConfig
@@ -32,10 +31,8 @@ type exports struct {
 
 // A selection is the disk or the snapshot that the name of an export stands for.
 type selection struct {
-	name   string // of the disk
-	tag    string // of the snapshot, or empty
-	snapID uint32 // of the snapshot, or 0
-	vdi    sheep.VDI
+	blockdev.Selection
+	vdi sheep.VDI
 }
 
 // List returns the disks, each followed by its snapshots.
@@ -132,40 +129,27 @@ func (e *exports) Open(ctx context.Context, name string) (nbd.Device, error) {
 	if err != nil {
 		return nil, err
 	}
-	d, err := e.disks.open(ctx, sel, !e.cfg.ReadOnly)
+	key := diskKey{name: sel.Name}
+	if sel.vdi.Snapshot {
+		key = diskKey{snapshot: sel.vdi.ID}
+	}
+	d, err := e.disks.Open(ctx, key, newDiskSession(e.host, sel), !e.cfg.ReadOnly && !sel.vdi.Snapshot)
 	if err != nil {
 		return nil, withErrno(err)
 	}
 	return &device{disk: d, info: e.info(sel, d.Size())}, nil
 }
 
-// selections returns what the name of an export may stand for, the first that exists
-// being meant. Names of disks and tags may have any bytes: what looks like a snapshot
-// is first looked for as a disk, and each @ may be the one before the tag.
-func selections(export string) []selection {
-	all := []selection{{name: export}}
-	for i := strings.LastIndexByte(export, '@'); i >= 0; i = strings.LastIndexByte(export[:i], '@') {
-		all = append(all, selection{name: export[:i], tag: export[i+1:]})
-	}
-	if i := strings.LastIndexByte(export, ':'); i >= 0 {
-		if id, err := strconv.ParseUint(export[i+1:], 10, 32); err == nil && id != 0 {
-			all = append(all, selection{name: export[:i], snapID: uint32(id)})
-		}
-	}
-	return all
-}
-
 // find returns what name stands for.
 func (e *exports) find(ctx context.Context, name string) (selection, error) {
 	waiting := e.cluster.View().Serving()
-	for _, sel := range selections(name) {
-		if sel.name == "" || !e.exported(sel.name) {
+	for _, sel := range blockdev.Selections(name) {
+		if sel.Name == "" || !e.exported(sel.Name) {
 			continue
 		}
-		v, err := e.host.Lookup(ctx, sel.name, sel.tag, sel.snapID)
+		v, err := e.host.Lookup(ctx, sel.Name, sel.Tag, sel.SnapID)
 		if err == nil {
-			sel.vdi = v
-			return sel, nil
+			return selection{sel, v}, nil
 		}
 		if !errors.Is(err, sheep.ErrNoVDI) && !errors.Is(err, sheep.ErrNoTag) {
 			return selection{}, withErrno(fmt.Errorf("look up %s: %w", name, err))
@@ -179,7 +163,7 @@ func (e *exports) find(ctx context.Context, name string) (selection, error) {
 
 // A device is a disk as one NBD client sees it.
 type device struct {
-	disk *openDisk
+	disk *blockdev.Handle[*diskSession]
 	info nbd.Info // as the client was told
 }
 
@@ -190,11 +174,17 @@ func (d *device) Read(ctx context.Context, p []byte, off uint64) error {
 }
 
 func (d *device) Write(ctx context.Context, p []byte, off uint64, fua bool) error {
-	return withErrno(d.disk.WriteAt(ctx, p, off, fua))
+	if err := d.disk.Session.beforeWrite(ctx, d.disk.Disk); err != nil {
+		return withErrno(err)
+	}
+	return withErrno(d.disk.WriteAt(sheep.WithClaim(ctx, d.disk.Session.claim), p, off, fua))
 }
 
 func (d *device) Zero(ctx context.Context, off, n uint64, mode nbd.ZeroMode) error {
-	return withErrno(d.disk.Zero(ctx, off, n, vdi.ZeroOptions{
+	if err := d.disk.Session.beforeWrite(ctx, d.disk.Disk); err != nil {
+		return withErrno(err)
+	}
+	return withErrno(d.disk.Zero(sheep.WithClaim(ctx, d.disk.Session.claim), off, n, blockdev.ZeroOptions{
 		Durable:       mode&nbd.ZeroFUA != 0,
 		KeepAllocated: mode&nbd.ZeroNoHole != 0,
 		Fast:          mode&nbd.ZeroFast != 0,
@@ -202,15 +192,15 @@ func (d *device) Zero(ctx context.Context, off, n uint64, mode nbd.ZeroMode) err
 }
 
 func (d *device) Extents(ctx context.Context, off, n uint64, yield func(length uint64, state nbd.ExtentState) bool) error {
-	return withErrno(d.disk.Extents(ctx, off, n, func(length uint64, x vdi.Extent) bool { return yield(length, extentState(x)) }))
+	return withErrno(d.disk.Extents(ctx, off, n, func(length uint64, x blockdev.Extent) bool { return yield(length, extentState(x)) }))
 }
 
 // extentState returns what a client is told of an extent.
-func extentState(x vdi.Extent) nbd.ExtentState {
+func extentState(x blockdev.Extent) nbd.ExtentState {
 	switch x {
-	case vdi.ExtentHole:
+	case blockdev.ExtentHole:
 		return nbd.ExtentHole | nbd.ExtentZero
-	case vdi.ExtentShared:
+	case blockdev.ExtentShared:
 		return nbd.ExtentShared
 	}
 	return 0
@@ -220,7 +210,14 @@ func (d *device) Flush(ctx context.Context) error { return withErrno(d.disk.Flus
 
 func (d *device) Acked(err error) { sheep.Acked(err) }
 
-func (d *device) Close() error { return d.disk.release() }
+// closeTimeout bounds the flush and the release of the lock at the end of a connection.
+const closeTimeout = 30 * time.Second
+
+func (d *device) Close() error {
+	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
+	defer cancel()
+	return d.disk.Close(ctx)
+}
 
 // withErrno returns err with the error number that an NBD client is to get.
 func withErrno(err error) error {

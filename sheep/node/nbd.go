@@ -45,7 +45,7 @@ func (n *node) openNBD(ctx context.Context) (s nbdService, err error) {
 			return s, err
 		}
 	}
-	s.server = nbd.NewServer(n.exports(), nbd.Config{
+	s.server = nbd.NewServer(&exports{host: n.disks, cluster: n.cluster, cfg: cfg}, nbd.Config{
 		TLS: crypt, TLSRequire: cfg.TLS.Require, DefaultExport: cfg.DefaultExport, ReadOnly: cfg.ReadOnly,
 		MaxConns: min(cfg.MaxConns, max(n.cfg.MaxFiles/8, 1)), MaxInFlight: cfg.MaxMemory, HandshakeTimeout: cfg.HandshakeTimeout,
 		DrainTimeout: drainTimeout, Log: n.log,
@@ -70,11 +70,4 @@ func (s nbdService) serve(ctx context.Context) error {
 		return nil
 	}
 	return s.server.Serve(ctx, s.listeners...)
-}
-
-// exports returns what the NBD server offers.
-func (n *node) exports() *exports {
-	return &exports{
-		disks: newDisks(n.disks, n.cluster), host: n.disks, cluster: n.cluster, cfg: n.cfg.NBD,
-	}
 }

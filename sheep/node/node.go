@@ -186,6 +186,9 @@ func (n *node) build() {
 		Deadline: func(id sheep.VDIID) time.Duration { return n.cluster.View().DeadlineOf(id) }, Log: n.log,
 	})
 	n.disks = &diskHost{Guard: guard, front: n.requests.Track(guard), ops: n.ops, gateway: n.gateway, cluster: n.cluster}
+	if n.cfg.Attach != nil {
+		n.cfg.Attach(n.disks)
+	}
 	d := server.NewDaemon(server.Parts{
 		Guard: guard, Requests: n.requests, Operations: n.ops, Cluster: n.cluster,
 		Store: n.store, Replica: n.replica, Copies: n.replica, Recovery: n.recovery,

@@ -34,3 +34,11 @@ func Seeds(t *testing.T, n uint64) []uint64 {
 	}
 	return all
 }
+
+// Rand returns a generator with a fresh seed, which it logs.
+func Rand(t *testing.T) *rand.Rand {
+	t.Helper()
+	seed := rand.Uint64()
+	t.Logf("seed %d", seed)
+	return rand.New(rand.NewPCG(seed, 1))
+}

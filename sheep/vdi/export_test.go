@@ -26,33 +26,12 @@ func ReencodePlan(kind uint8, b []byte) ([]byte, error) {
 	return p.encode(), err
 }
 
-// GateUsers returns how many requests hold the gate of an object or wait for it.
-func GateUsers(d *Disk, index uint32) int {
-	d.gates.mu.Lock()
-	defer d.gates.mu.Unlock()
-	if g := d.gates.held[index]; g != nil {
-		return g.users
-	}
-	return 0
-}
-
 // SlotWaiters returns how many objects of v wait to be entered in its map.
 func SlotWaiters(g *Guard, v sheep.VDIID) int {
 	g.entries.mu.Lock()
 	defer g.entries.mu.Unlock()
 	return len(g.entries.waiting[v])
 }
-
-// CachedPages returns how many pages of the map are in memory.
-func CachedPages(d *Disk) int {
-	c := &d.head.Load().cache
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return len(c.pages)
-}
-
-// CachedSlots is how many slots a page of the map has.
-const CachedSlots = cachedSlots
 
 // ShapeTrees makes g split the nodes of trees as it would much larger ones: see
 // treeShape.

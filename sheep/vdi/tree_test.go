@@ -1,6 +1,7 @@
 package vdi_test
 
 import (
+	"bytes"
 	"context"
 	"encoding/hex"
 	"errors"
@@ -14,6 +15,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/inode"
 	"sheepdog/sheep/proto"
+	"sheepdog/sheep/sheeptest"
 	"sheepdog/sheep/vdi"
 )
 
@@ -138,7 +140,7 @@ func TestHyperVolumeIsMade(t *testing.T) {
 	if got := g.readInode(v.ID, proto.MapOffset, 24); hex.EncodeToString(got) != "7462010000000000"+"00000000000000000000000000000000" {
 		t.Errorf("the root is %x", got)
 	}
-	d, _ := g.open("test")
+	d := g.open("test")
 	g.try(d.WriteAt(t.Context(), []byte("x"), 40<<20, false))
 	g.try(d.WriteAt(t.Context(), []byte("x"), 0, false))
 	if got := g.readInode(v.ID, proto.MapOffset, 24); hex.EncodeToString(got) != "7462010002000000"+"00000000252b7c00"+"0a000000252b7c00" {
@@ -172,7 +174,7 @@ func TestTreeAgainstModel(t *testing.T) {
 				vdi.ShapeTrees(g.guard, s.atomic, s.small, s.wide, s.entries, s.children)
 			}
 			v := w.gateways[0].createHyper("test", 1<<54)
-			r := seeded(t)
+			r := sheeptest.Rand(t)
 			m := treeModel{}
 			for step := range 400 {
 				g := w.gateways[r.IntN(2)]
@@ -186,7 +188,7 @@ func TestTreeAgainstModel(t *testing.T) {
 				}
 			}
 			m.same(t, w.gateways[0], v)
-			if n := w.dataObjectsOf(v.ID); n != len(m) {
+			if n := len(w.objectsOf(sheep.KindData)); n != len(m) {
 				t.Errorf("there are %d objects, want %d", n, len(m))
 			}
 			if leaks := w.leaks(); len(leaks) > 0 {
@@ -194,7 +196,7 @@ func TestTreeAgainstModel(t *testing.T) {
 			}
 			if i%2 == 0 { // as C dog does before it deletes a VDI
 				w.gateways[1].try(w.gateways[1].writeInode(v.ID, proto.MapOffset, make([]byte, 8<<20)))
-				if n := w.dataObjectsOf(v.ID); n != 0 {
+				if n := len(w.objectsOf(sheep.KindData)); n != 0 {
 					t.Errorf("%d objects are left after the map was cleared", n)
 				}
 				treeModel{}.same(t, w.gateways[0], v)
@@ -266,7 +268,7 @@ func TestTreeWhenTheNthRequestFails(t *testing.T) {
 				if raceEnabled {
 					step = 11
 				}
-				for n, failed := 1+seeded(t).IntN(step), true; failed; n += step {
+				for n, failed := 1+sheeptest.Rand(t).IntN(step), true; failed; n += step {
 					if failed = crashTree(t, n, step, done, func(g *gateway) {
 						vdi.ShapeTrees(g.guard, s.atomic, s.small, s.wide, s.entries, s.children)
 					}); t.Failed() {
@@ -423,5 +425,106 @@ func readAlways(v sheep.VDI, g *gateway, entries []proto.BTreeEntry, stop chan s
 			return nil
 		default:
 		}
+	}
+}
+
+// TestTreeOfUsualShape fills a volume until its tree has leaves of its own, and goes
+// on where C Sheepdog has left a root of as many entries as fit.
+func TestTreeOfUsualShape(t *testing.T) {
+	w := newWorld(t, 1)
+	g := w.gateways[0]
+	v := g.createHyper("test", 1<<54)
+	m := treeModel{}
+	enter := func(entries []proto.BTreeEntry) {
+		t.Helper()
+		w.fill(v, entries...)
+		m.set(entries...)
+		for len(entries) > 0 {
+			n := min(len(entries), 1000)
+			g.try(g.inbox(v, entries[:n]...))
+			entries = entries[n:]
+		}
+	}
+	run := func(first, n, gap uint32) (entries []proto.BTreeEntry) {
+		for i := range n {
+			entries = append(entries, proto.BTreeEntry{Index: first + i*gap, VDI: v.ID})
+		}
+		return entries
+	}
+	enter(run(0, vdi.LeafEntries, 2))
+	if root := g.root(t, v); root.Depth != 1 || len(root.Entries) != vdi.LeafEntries {
+		t.Errorf("the root has depth %d and %d entries", root.Depth, len(root.Entries))
+	}
+	enter(run(7, 1, 1))
+	root := g.root(t, v)
+	half := uint32(vdi.LeafEntries / 2)
+	if len(root.Children) != 2 || root.Children[0] != (proto.BTreeChild{Last: (half - 1) * 2, ID: sheep.BTreeObject(v.ID, 0)}) ||
+		root.Children[1] != (proto.BTreeChild{Last: (vdi.LeafEntries - 1) * 2, ID: sheep.BTreeObject(v.ID, 1)}) || g.header(v.ID).BTreeCounter != 2 {
+		t.Errorf("the root is %+v", root)
+	}
+	enter(run(1<<20, 3*vdi.LeafEntries, 1)) // at the end
+	enter(run(1, 200, 16))
+	m.same(t, g, v)
+	if leaks := w.leaks(); len(leaks) > 0 {
+		t.Errorf("leaked: %v", leaks)
+	}
+}
+
+func (g *gateway) root(t *testing.T, v sheep.VDI) proto.BTreeNode {
+	t.Helper()
+	b := g.readInode(v.ID, proto.MapOffset, 1<<20)
+	n, err := proto.DecodeBTreeNode(b)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return n
+}
+
+// TestTreeOfTheOriginal enters an object into a root as large as C Sheepdog's get.
+func TestTreeOfTheOriginal(t *testing.T) {
+	w := newWorld(t, 1)
+	g := w.gateways[0]
+	v := g.createHyper("test", 1<<54)
+	m, root := treeModel{}, proto.BTreeNode{Depth: proto.BTreeLeafDepth}
+	for i := range uint32(proto.MaxBTreeEntries) {
+		root.Entries = append(root.Entries, proto.BTreeEntry{Index: i * 3, VDI: v.ID})
+	}
+	m.set(root.Entries...)
+	w.fill(v, root.Entries...)
+	header := g.readInode(v.ID, 0, proto.InodeHeaderSize)
+	g.try(g.writeInode(v.ID, 0, root.Append(header)))
+	if got := g.readInode(v.ID, proto.MapOffset, 4<<20); !bytes.Equal(got[:len(root.Append(nil))], root.Append(nil)) {
+		t.Fatal("the root is not what the client wrote")
+	}
+	w.written = 0
+	for _, index := range []uint32{1_000_000, 1_000_003, 1} {
+		e := proto.BTreeEntry{Index: index, VDI: v.ID}
+		w.fill(v, e)
+		m.set(e)
+		g.try(g.inbox(v, e))
+	}
+	if w.written > 16<<20 {
+		t.Errorf("%d bytes were written for three objects", w.written)
+	}
+	w.written = 0
+	e := proto.BTreeEntry{Index: 1_000_006, VDI: v.ID}
+	w.fill(v, e)
+	m.set(e)
+	g.try(g.inbox(v, e))
+	if w.written > 64<<10 {
+		t.Errorf("%d bytes were written for the fourth object", w.written)
+	}
+	var got int
+	for e, err := range inode.NewTree(g.guard, v).InUse(t.Context()) {
+		if err != nil {
+			t.Fatal(err)
+		}
+		if m[e.Index] != e.VDI {
+			t.Fatalf("object %d", e.Index)
+		}
+		got++
+	}
+	if got != len(m) {
+		t.Errorf("the tree has %d objects, want %d", got, len(m))
 	}
 }

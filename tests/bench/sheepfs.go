@@ -12,8 +12,8 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fs"
 
+	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/client"
-	"sheepdog/sheep/vdi"
 	"sheepdog/tests/harness"
 	"sheepdog/tests/load"
 )
@@ -86,12 +86,12 @@ func runSheepfs(t *bench, cfg config) string {
 }
 
 // A library is the disk as sheepfs has it, without FUSE.
-type library struct{ *vdi.Disk }
+type library struct{ *blockdev.Disk }
 
 func libraryDisk(t *bench, c *harness.Cluster) load.Device {
 	r := client.NewFailover(c.Nodes[0].Addr(), client.FailoverConfig{})
 	t.Cleanup(func() { r.Close() })
-	d, err := vdi.OpenDisk(t.ctx, client.NewObjects(r), "bench", "", 0, vdi.DiskConfig{})
+	d, err := blockdev.Open(t.ctx, client.NewObjects(r), "bench", "", 0, blockdev.Config{})
 	if err != nil {
 		t.Fatal(err)
 	}

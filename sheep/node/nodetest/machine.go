@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/node"
 	"sheepdog/sheep/remote"
@@ -27,8 +28,9 @@ type Machine struct {
 // A run is one call of node.Run. It wraps the driver to learn the node's incarnation.
 type run struct {
 	cluster.Driver
-	incarnation sheep.Incarnation // set before the node is ready
-	store       *store.Store      // set before the node is ready
+	incarnation sheep.Incarnation  // set before the node is ready
+	store       *store.Store       // set before the node is ready
+	host        blockdev.LocalHost // set before the node is ready
 
 	stop, unplug context.CancelFunc
 	done         chan error // gets the result of node.Run
@@ -48,6 +50,7 @@ func (m *Machine) Start() {
 	r := &run{Driver: c.log.Driver(), stop: stop, unplug: unplug, done: make(chan error, 1)}
 	cfg, self := m.Config, host{plugged, m.Config.Addr}
 	cfg.Store.FS = m.Disk
+	cfg.Attach = func(h blockdev.LocalHost) { r.host = h }
 	cfg.OpenStore = func(dir string, cfg store.Config) (_ *store.Store, err error) {
 		r.store, err = store.Open(dir, cfg)
 		return r.store, err
@@ -70,6 +73,9 @@ func (m *Machine) Start() {
 
 // Running reports whether the test has started a node and has not ended it.
 func (m *Machine) Running() bool { return m.run != nil }
+
+// Host returns the request path of the running node, as its NBD server uses it.
+func (m *Machine) Host() blockdev.LocalHost { return m.run.host }
 
 // Store returns the store of the running node. The node does not learn of a change that
 // a test makes there, so copies can be made to differ.

@@ -6,16 +6,16 @@ import (
 	"sync"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/inode"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
-	"sheepdog/sheep/vdi"
 )
 
 // disk opens a VDI as a block device.
-func (s *session) disk(ctx context.Context, name string, v remote.Version) (*vdi.Disk, error) {
-	d, err := vdi.OpenDisk(ctx, s.host(), name, v.Tag, v.ID, vdi.DiskConfig{Parallel: transferWidth})
+func (s *session) disk(ctx context.Context, name string, v remote.Version) (*blockdev.Disk, error) {
+	d, err := blockdev.Open(ctx, s.host(), name, v.Tag, v.ID, blockdev.Config{Parallel: transferWidth})
 	if err != nil {
 		return nil, openFailed(name, v, err)
 	}
@@ -72,7 +72,7 @@ func (d doer) Do(ctx context.Context, h proto.Header, payload, into []byte) (pro
 // header h. format is for the object and the reason.
 func diskFailed(err error, h *proto.InodeHeader, format string) *failure {
 	id, reason := sheep.InodeObject(h.VDI), err
-	if e, ok := errors.AsType[*vdi.DiskError](err); ok {
+	if e, ok := errors.AsType[*blockdev.Error](err); ok {
 		reason = e.Err
 		if e.Object != 0 {
 			id = e.Object

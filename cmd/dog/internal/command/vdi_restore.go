@@ -8,10 +8,10 @@ import (
 	"iter"
 	"os"
 
+	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
 	"sheepdog/sheep/size"
-	"sheepdog/sheep/vdi"
 )
 
 // vdiRestore makes a snapshot of a backup and the snapshot that the backup starts from.
@@ -165,7 +165,7 @@ func (r *restorer) build(ctx context.Context) error {
 	defer bar.finish()
 	r.write(r.parts(ctx), func(p part) error {
 		if len(bytes.TrimLeft(p.data, "\x00")) == 0 {
-			return r.disk.Zero(requests, p.at(r.h), uint64(len(p.data)), vdi.ZeroOptions{})
+			return r.disk.Zero(requests, p.at(r.h), uint64(len(p.data)), blockdev.ZeroOptions{})
 		}
 		return r.disk.WriteAt(requests, p.data, p.at(r.h), false)
 	}, bar)

@@ -6,10 +6,10 @@ import (
 	"slices"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
 	"sheepdog/sheep/size"
-	"sheepdog/sheep/vdi"
 )
 
 // A trashRow is a deleted VDI of the listing; its JSON form is fixed.
@@ -376,7 +376,7 @@ func (s *session) refill(ctx context.Context, d *deletion, target string, ids []
 }
 
 // copyPart writes n bytes at off of an object to the disk that it is a part of.
-func (d *deletion) copyPart(ctx context.Context, disk *vdi.Disk, id sheep.ObjectID, off, n uint32) *failure {
+func (d *deletion) copyPart(ctx context.Context, disk *blockdev.Disk, id sheep.ObjectID, off, n uint32) *failure {
 	if ctx.Err() != nil {
 		return interrupted()
 	}

@@ -9,10 +9,10 @@ import (
 	"sync"
 	"time"
 
+	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
 	"sheepdog/sheep/size"
-	"sheepdog/sheep/vdi"
 )
 
 // vdiWrite writes standard input to a VDI.
@@ -57,7 +57,7 @@ type vdiWriter struct {
 	s     *session
 	h     *proto.InodeHeader
 	sp    span
-	disk  *vdi.Disk
+	disk  *blockdev.Disk
 	input *input
 
 	failure error     // the first; ends the transfer

@@ -1,4 +1,4 @@
-package vdi_test
+package blockdev_test
 
 import (
 	"context"
@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/proto"
-	"sheepdog/sheep/vdi"
 )
 
 // largest is the size of the largest disk that is no hyper volume: 4 TiB.
@@ -18,21 +18,21 @@ const largest = proto.MaxMapEntries << 22
 // TestAWholeDiskIsDiscardedInFewSteps does so where another gateway owns the disk and has
 // to be asked about each hole.
 func TestAWholeDiskIsDiscardedInFewSteps(t *testing.T) {
-	w := newWorld(t, 1)
+	w := newCluster(t, 1)
 	g := w.gateways[0]
 	g.createShift("test", largest, 22)
 	d, h := g.open("test")
 	for _, off := range []uint64{0, 1 << 40, 3<<40 + 1, largest - 1} {
 		g.try(d.WriteAt(t.Context(), []byte{1}, off, false))
 	}
-	h.remote.Store(true)
+	h.uncached.Store(true)
 	var requests atomic.Int64
 	h.hook = func(r request) {
 		if r.w != nil && !r.done {
 			requests.Add(1)
 		}
 	}
-	g.try(d.Zero(t.Context(), 0, largest, vdi.ZeroOptions{}))
+	g.try(d.Zero(t.Context(), 0, largest, blockdev.ZeroOptions{}))
 	if n := requests.Load(); n > 256 {
 		t.Errorf("%d writes discard 4 objects of 4 TiB", n)
 	}
@@ -44,30 +44,30 @@ func TestAWholeDiskIsDiscardedInFewSteps(t *testing.T) {
 // TestLongRequestsEndBetweenTwoSteps has the client of a request go while the first step
 // is under way, and looks that this is finished and no other begun.
 func TestLongRequestsEndBetweenTwoSteps(t *testing.T) {
-	for name, long := range map[string]func(ctx context.Context, d *vdi.Disk) error{
-		"discard": func(ctx context.Context, d *vdi.Disk) error {
-			return d.Zero(ctx, 0, largest, vdi.ZeroOptions{})
+	for name, long := range map[string]func(ctx context.Context, d *blockdev.Disk) error{
+		"discard": func(ctx context.Context, d *blockdev.Disk) error {
+			return d.Zero(ctx, 0, largest, blockdev.ZeroOptions{})
 		},
-		"zeroes as data": func(ctx context.Context, d *vdi.Disk) error {
-			return d.Zero(ctx, 0, largest, vdi.ZeroOptions{KeepAllocated: true})
+		"zeroes as data": func(ctx context.Context, d *blockdev.Disk) error {
+			return d.Zero(ctx, 0, largest, blockdev.ZeroOptions{KeepAllocated: true})
 		},
-		"extents": func(ctx context.Context, d *vdi.Disk) error {
-			return d.Extents(ctx, 0, largest, func(uint64, vdi.Extent) bool { return true })
+		"extents": func(ctx context.Context, d *blockdev.Disk) error {
+			return d.Extents(ctx, 0, largest, func(uint64, blockdev.Extent) bool { return true })
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newWorld(t, 1)
+			w := newCluster(t, 1)
 			g := w.gateways[0]
 			g.createShift("test", largest, 22)
 			h := g.host()
-			d, err := vdi.OpenDisk(t.Context(), h, "test", "", 0, vdi.DiskConfig{Parallel: 1})
+			d, err := blockdev.Open(t.Context(), h, "test", "", 0, blockdev.Config{Parallel: 1})
 			g.try(err)
 			for i := range uint64(200) {
 				g.try(d.WriteAt(t.Context(), []byte{1}, i*8<<20, false))
 			}
 			gone := errors.New("gone")
 			client, leave := context.WithCancelCause(t.Context())
-			h.remote.Store(true) // the map is read each time
+			h.uncached.Store(true) // the map is read each time
 			var begun, done atomic.Int64
 			h.hook = func(r request) {
 				if leave(gone); r.done {

@@ -1,6 +1,7 @@
-package vdi
+package blockdev
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -24,7 +25,7 @@ func (d *Disk) refresh(ctx context.Context) (*head, error) {
 	for try := 1; ; try++ {
 		h := d.head.Load()
 		if h == nil {
-			return nil, ErrDiskClosed
+			return nil, ErrClosed
 		}
 		h.cache.forgetAll()
 		err := h.alive(ctx, op)
@@ -36,7 +37,7 @@ func (d *Disk) refresh(ctx context.Context) (*head, error) {
 			}
 		}
 		if next := d.again(ctx, h, 0, err); next != nil || try == maxAttempts {
-			return nil, h.fail("refresh", 0, errors.Join(next, lastly(err, next)))
+			return nil, h.fail("refresh", 0, cmp.Or(next, err))
 		}
 	}
 }

@@ -1,4 +1,4 @@
-package vdi_test
+package blockdev_test
 
 import (
 	"context"
@@ -13,8 +13,9 @@ import (
 	"testing"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/proto"
-	"sheepdog/sheep/vdi"
+	"sheepdog/sheep/sheeptest"
 )
 
 // TestDiskFollowsTheHead takes a snapshot of an open disk and does each kind of
@@ -23,40 +24,44 @@ func TestDiskFollowsTheHead(t *testing.T) {
 	data := []byte("after the snapshot")
 	for _, test := range []struct {
 		name  string
-		do    func(t *testing.T, d *vdi.Disk) error
+		do    func(t *testing.T, d *blockdev.Disk) error
 		block string // the first block of the disk afterwards
 		size  uint64
 	}{
-		{"a write", func(t *testing.T, d *vdi.Disk) error { return d.WriteAt(t.Context(), data, 100, false) }, "after the snapshot", 0},
-		{"a write to another object", func(t *testing.T, d *vdi.Disk) error { return d.WriteAt(t.Context(), data, 5*mib, true) }, "before", 0},
-		{"a discard", func(t *testing.T, d *vdi.Disk) error { return d.Zero(t.Context(), 0, 4*mib, vdi.ZeroOptions{}) }, "", 0},
-		{"zeroes in an object", func(t *testing.T, d *vdi.Disk) error { return d.Zero(t.Context(), 100, 50, vdi.ZeroOptions{}) }, "", 0},
-		{"a resize", func(t *testing.T, d *vdi.Disk) error { return d.Resize(t.Context(), 20*mib) }, "before", 20 * mib},
-		{"a refresh", func(t *testing.T, d *vdi.Disk) error { return d.Refresh(t.Context()) }, "before", 0},
-		{"a read", func(t *testing.T, d *vdi.Disk) error { return d.ReadAt(t.Context(), make([]byte, 10), 100) }, "before", 0},
+		{"a write", func(t *testing.T, d *blockdev.Disk) error { return d.WriteAt(t.Context(), data, 100, false) }, "after the snapshot", 0},
+		{"a write to another object", func(t *testing.T, d *blockdev.Disk) error { return d.WriteAt(t.Context(), data, 5*mib, true) }, "before", 0},
+		{"a discard", func(t *testing.T, d *blockdev.Disk) error {
+			return d.Zero(t.Context(), 0, 4*mib, blockdev.ZeroOptions{})
+		}, "", 0},
+		{"zeroes in an object", func(t *testing.T, d *blockdev.Disk) error {
+			return d.Zero(t.Context(), 100, 50, blockdev.ZeroOptions{})
+		}, "", 0},
+		{"a resize", func(t *testing.T, d *blockdev.Disk) error { return d.Resize(t.Context(), 20*mib) }, "before", 20 * mib},
+		{"a refresh", func(t *testing.T, d *blockdev.Disk) error { return d.Refresh(t.Context()) }, "before", 0},
+		{"a read", func(t *testing.T, d *blockdev.Disk) error { return d.ReadAt(t.Context(), make([]byte, 10), 100) }, "before", 0},
 	} {
-		for _, kept := range []bool{true, false} {
-			t.Run(fmt.Sprintf("%s, map in memory %v", test.name, kept), func(t *testing.T) {
-				w := newWorld(t, 1)
+		for _, cached := range []bool{true, false} {
+			t.Run(fmt.Sprintf("%s, map in memory %v", test.name, cached), func(t *testing.T) {
+				w := newCluster(t, 1)
 				g := w.gateways[0]
 				g.create("test", 16*mib)
 				d, h := g.open("test")
-				h.remote.Store(!kept)
+				h.uncached.Store(!cached)
 				g.try(d.WriteAt(t.Context(), []byte("before"), 100, false))
 				old := d.VDI()
 				g.snapshot(old, "one")
-				middle := g.must(g.ops.Lookup(t.Context(), "test", "", 0))
+				middle := g.lookup("test", "")
 				g.snapshot(middle, "two")
 				g.try(test.do(t, d))
 				want(t, d, 100, append([]byte(test.block), 0))
-				if head := g.must(g.ops.Lookup(t.Context(), "test", "", 0)); d.VDI().ID != head.ID {
+				if head := g.lookup("test", ""); d.VDI().ID != head.ID {
 					t.Errorf("the disk is VDI %v, the head %v", d.VDI().ID, head.ID)
 				}
 				if test.size != 0 && (d.Size() != test.size || g.header(d.VDI().ID).Size != test.size) {
 					t.Errorf("size %d, in the inode %d, want %d", d.Size(), g.header(d.VDI().ID).Size, test.size)
 				}
 				for _, tag := range []string{"one", "two"} {
-					s, err := vdi.OpenDisk(t.Context(), h, "test", tag, 0, vdi.DiskConfig{})
+					s, err := blockdev.Open(t.Context(), h, "test", tag, 0, blockdev.Config{})
 					g.try(err)
 					want(t, s, 100, []byte("before\x00"))
 					if s.Size() != 16*mib {
@@ -78,40 +83,42 @@ func TestDiskFollowsTheHead(t *testing.T) {
 func TestDiskOutlivesItsSnapshots(t *testing.T) {
 	for _, test := range []struct {
 		name  string
-		do    func(t *testing.T, d *vdi.Disk) error
+		do    func(t *testing.T, d *blockdev.Disk) error
 		block string // the first block of the disk afterwards
 	}{
-		{"a read", func(t *testing.T, d *vdi.Disk) error { return d.ReadAt(t.Context(), make([]byte, 10), 0) }, "before"},
-		{"a write", func(t *testing.T, d *vdi.Disk) error { return d.WriteAt(t.Context(), []byte("behind"), 0, false) }, "behind"},
-		{"a write elsewhere", func(t *testing.T, d *vdi.Disk) error { return d.WriteAt(t.Context(), []byte("x"), 8*mib, false) }, "before"},
-		{"a discard", func(t *testing.T, d *vdi.Disk) error { return d.Zero(t.Context(), 0, 4*mib, vdi.ZeroOptions{}) }, ""},
-		{"a refresh", func(t *testing.T, d *vdi.Disk) error { return d.Refresh(t.Context()) }, "before"},
+		{"a read", func(t *testing.T, d *blockdev.Disk) error { return d.ReadAt(t.Context(), make([]byte, 10), 0) }, "before"},
+		{"a write", func(t *testing.T, d *blockdev.Disk) error { return d.WriteAt(t.Context(), []byte("behind"), 0, false) }, "behind"},
+		{"a write elsewhere", func(t *testing.T, d *blockdev.Disk) error { return d.WriteAt(t.Context(), []byte("x"), 8*mib, false) }, "before"},
+		{"a discard", func(t *testing.T, d *blockdev.Disk) error {
+			return d.Zero(t.Context(), 0, 4*mib, blockdev.ZeroOptions{})
+		}, ""},
+		{"a refresh", func(t *testing.T, d *blockdev.Disk) error { return d.Refresh(t.Context()) }, "before"},
 	} {
-		for _, kept := range []bool{true, false} {
-			t.Run(fmt.Sprintf("%s, map in memory %v", test.name, kept), func(t *testing.T) {
-				w := newWorld(t, 1)
+		for _, cached := range []bool{true, false} {
+			t.Run(fmt.Sprintf("%s, map in memory %v", test.name, cached), func(t *testing.T) {
+				w := newCluster(t, 1)
 				g := w.gateways[0]
 				g.snapshot(g.create("test", 16*mib), "base")
 				d, h := g.open("test")
-				h.remote.Store(!kept)
+				h.uncached.Store(!cached)
 				g.try(d.WriteAt(t.Context(), []byte("before"), 0, false))
 				head := d.VDI()
 				for _, tag := range []string{"one", "two"} {
 					g.snapshot(head, tag)
-					head = g.must(g.ops.Lookup(t.Context(), "test", "", 0))
+					head = g.lookup("test", "")
 				}
 				rolledBack, _ := g.open("test")
 				for _, tag := range []string{"one", "two"} {
-					g.must(g.ops.Delete(t.Context(), "test", tag, 0))
+					g.delete("test", tag)
 				}
 				g.try(test.do(t, d))
 				want(t, d, 0, append([]byte(test.block), 0))
 
 				g.snapshot(head, "three")
-				g.must(g.ops.Delete(t.Context(), "test", "", 0))
-				g.cloneOf("test", g.must(g.ops.Lookup(t.Context(), "test", "base", 0)).ID)
+				g.delete("test", "")
+				g.cloneOf("test", g.lookup("test", "base").ID)
 				for _, tag := range []string{"base", "three"} {
-					g.must(g.ops.Delete(t.Context(), "test", tag, 0))
+					g.delete("test", tag)
 				}
 				if err := test.do(t, rolledBack); !errors.Is(err, sheep.ErrNoVDI) {
 					t.Errorf("%s of a disk that was rolled back: %v", test.name, err)
@@ -129,30 +136,30 @@ func TestDiskThatHasGone(t *testing.T) {
 		do   func(g *gateway, head sheep.VDI)
 	}{
 		{"deleted", func(g *gateway, _ sheep.VDI) {
-			g.must(g.ops.Delete(context.Background(), "test", "", 0))
+			g.delete("test", "")
 		}},
 		{"deleted and made anew", func(g *gateway, _ sheep.VDI) {
-			g.must(g.ops.Delete(context.Background(), "test", "", 0))
+			g.delete("test", "")
 			g.create("test", 16*mib)
 		}},
 		{"rolled back by deletion", func(g *gateway, _ sheep.VDI) {
-			g.must(g.ops.Delete(context.Background(), "test", "", 0))
-			base := g.must(g.ops.Lookup(context.Background(), "test", "base", 0))
+			g.delete("test", "")
+			base := g.lookup("test", "base")
 			g.cloneOf("test", base.ID)
 		}},
 		{"rolled back to a snapshot in its past", func(g *gateway, head sheep.VDI) {
-			base := g.must(g.ops.Lookup(context.Background(), "test", "base", 0))
-			g.must(g.ops.Create(context.Background(), sheep.Client{}, "test", proto.VDIBody{Size: 16 * mib, Base: base.ID, SnapID: 1}))
+			base := g.lookup("test", "base")
+			g.newVDI("test", proto.VDIBody{Size: 16 * mib, Base: base.ID, SnapID: 1})
 		}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			for _, kept := range []bool{true, false} {
-				w := newWorld(t, 1)
+			for _, cached := range []bool{true, false} {
+				w := newCluster(t, 1)
 				g := w.gateways[0]
 				first := g.create("test", 16*mib)
 				g.snapshot(first, "base")
 				d, h := g.open("test")
-				h.remote.Store(!kept)
+				h.uncached.Store(!cached)
 				g.try(d.WriteAt(t.Context(), []byte("data"), 0, false))
 				test.do(g, d.VDI())
 				for what, err := range map[string]error{
@@ -160,14 +167,14 @@ func TestDiskThatHasGone(t *testing.T) {
 					"write elsewhere":     d.WriteAt(t.Context(), []byte("more"), 8*mib, false),
 					"read":                d.ReadAt(t.Context(), make([]byte, 4), 0),
 					"read where it is 0":  d.ReadAt(t.Context(), make([]byte, 4), 12*mib),
-					"discard":             d.Zero(t.Context(), 0, 4*mib, vdi.ZeroOptions{}),
-					"extents":             d.Extents(t.Context(), 0, 16*mib, func(uint64, vdi.Extent) bool { return true }),
+					"discard":             d.Zero(t.Context(), 0, 4*mib, blockdev.ZeroOptions{}),
+					"extents":             d.Extents(t.Context(), 0, 16*mib, func(uint64, blockdev.Extent) bool { return true }),
 					"refresh":             d.Refresh(t.Context()),
 					"resize":              d.Resize(t.Context(), 20*mib),
-					"zeroes where it's 0": ignore(d.Zero(t.Context(), 12*mib+5, 5, vdi.ZeroOptions{})),
+					"zeroes where it's 0": ignore(d.Zero(t.Context(), 12*mib+5, 5, blockdev.ZeroOptions{})),
 				} {
 					if !errors.Is(err, sheep.ErrNoVDI) {
-						t.Errorf("map in memory %v: %s: %v", kept, what, err)
+						t.Errorf("map in memory %v: %s: %v", cached, what, err)
 					}
 				}
 			}
@@ -185,16 +192,16 @@ func ignore(err error) error {
 
 // TestDeletedSnapshotCannotBeRead opens a snapshot and deletes it.
 func TestDeletedSnapshotCannotBeRead(t *testing.T) {
-	w := newWorld(t, 1)
+	w := newCluster(t, 1)
 	g := w.gateways[0]
-	d, h := func() (*vdi.Disk, *diskHost) { g.create("test", 16*mib); return g.open("test") }()
+	d, h := func() (*blockdev.Disk, *diskHost) { g.create("test", 16*mib); return g.open("test") }()
 	g.try(d.WriteAt(t.Context(), []byte("data"), 0, false))
 	g.snapshot(d.VDI(), "s")
 	g.try(d.WriteAt(t.Context(), []byte("more"), 0, false)) // the snapshot alone has the old object
-	s, err := vdi.OpenDisk(t.Context(), h, "test", "s", 0, vdi.DiskConfig{})
+	s, err := blockdev.Open(t.Context(), h, "test", "s", 0, blockdev.Config{})
 	g.try(err)
 	want(t, s, 0, []byte("data"))
-	g.must(g.ops.Delete(t.Context(), "test", "s", 0))
+	g.delete("test", "s")
 	if err := s.ReadAt(t.Context(), make([]byte, 4), 0); !errors.Is(err, sheep.ErrNoVDI) {
 		t.Errorf("a read of a deleted snapshot: %v", err)
 	}
@@ -212,13 +219,13 @@ type stamped struct {
 // then also all that had been answered when that began.
 func TestSnapshotsOfABusyDisk(t *testing.T) {
 	const workers, perWorker, snapshots, block = 6, 4, 20, mib
-	w := newWorld(t, 2)
+	w := newCluster(t, 2)
 	g := w.gateways[0]
 	g.createShift("test", workers*perWorker*block, 20)
 	d, h := g.open("test")
 	h.linger()
 	reader, _ := w.gateways[1].open("test") // only reads
-	r := seeded(t)
+	r := sheeptest.Rand(t)
 
 	var clock atomic.Uint64
 	var mu sync.Mutex
@@ -238,7 +245,7 @@ func TestSnapshotsOfABusyDisk(t *testing.T) {
 				s := stamped{start: clock.Add(1)}
 				var err error
 				if mine.IntN(5) == 0 {
-					err = d.Zero(t.Context(), uint64(b)*block, block, vdi.ZeroOptions{})
+					err = d.Zero(t.Context(), uint64(b)*block, block, blockdev.ZeroOptions{})
 				} else {
 					s.stamp = uint64(k)<<32 | i
 					err = d.WriteAt(t.Context(), binary.LittleEndian.AppendUint64(nil, s.stamp), uint64(b)*block, false)
@@ -259,7 +266,7 @@ func TestSnapshotsOfABusyDisk(t *testing.T) {
 		for clock.Load() < before+300 && !t.Failed() {
 			runtime.Gosched()
 		}
-		head := g.must(g.ops.Lookup(t.Context(), "test", "", 0))
+		head := g.lookup("test", "")
 		g.snapshot(head, fmt.Sprint("s", i))
 	}
 	close(stop)
@@ -269,7 +276,7 @@ func TestSnapshotsOfABusyDisk(t *testing.T) {
 	}
 
 	for i := range snapshots {
-		s, err := vdi.OpenDisk(t.Context(), h, "test", fmt.Sprint("s", i), 0, vdi.DiskConfig{})
+		s, err := blockdev.Open(t.Context(), h, "test", fmt.Sprint("s", i), 0, blockdev.Config{})
 		g.try(err)
 		verifyMoment(t, fmt.Sprint("snapshot ", i), s, logs, block)
 	}
@@ -285,7 +292,7 @@ func TestSnapshotsOfABusyDisk(t *testing.T) {
 }
 
 // verifyMoment checks that what d shows is the state of one moment.
-func verifyMoment(t *testing.T, what string, d *vdi.Disk, logs [][]stamped, block uint64) {
+func verifyMoment(t *testing.T, what string, d *blockdev.Disk, logs [][]stamped, block uint64) {
 	t.Helper()
 	shown := make([]int, len(logs)) // index in the log of what the block shows, -1 for nothing
 	latest := uint64(0)             // start of the last request that can be seen
@@ -346,10 +353,10 @@ func (l *losing) Flush(ctx context.Context, v sheep.VDIID) error {
 // TestWhatWasLostBeforeASnapshotIsToldUntilItIsHeard: the client may not get the first
 // answer, and flush again.
 func TestWhatWasLostBeforeASnapshotIsToldUntilItIsHeard(t *testing.T) {
-	w := newWorld(t, 1)
+	w := newCluster(t, 1)
 	g := w.gateways[0]
 	v := g.create("test", 16*mib)
-	d, err := vdi.OpenDisk(t.Context(), &losing{g.host(), v.ID}, "test", "", 0, vdi.DiskConfig{})
+	d, err := blockdev.Open(t.Context(), &losing{g.host(), v.ID}, "test", "", 0, blockdev.Config{})
 	g.try(err)
 	g.try(d.WriteAt(t.Context(), []byte("before"), 0, false))
 	g.snapshot(v, "s")
@@ -366,13 +373,11 @@ func TestWhatWasLostBeforeASnapshotIsToldUntilItIsHeard(t *testing.T) {
 // TestMigration opens a disk at a second gateway while the first still writes,
 // with a snapshot in between, and goes on there.
 func TestMigration(t *testing.T) {
-	w := newWorld(t, 2)
+	w := newCluster(t, 2)
 	a, b := w.gateways[0], w.gateways[1]
 	v := a.create("test", 16*mib)
 	source, _ := a.open("test")
-	w.owner[v.ID] = a
 	target, h := b.open("test")
-	h.remote.Store(true)
 	want(t, target, 0, make([]byte, 100))
 	a.try(source.WriteAt(t.Context(), []byte("one"), 0, false))
 	want(t, target, 0, []byte("one"))
@@ -380,14 +385,12 @@ func TestMigration(t *testing.T) {
 	a.try(source.WriteAt(t.Context(), []byte("two"), 0, false))
 	a.try(source.WriteAt(t.Context(), []byte("three"), 5*mib, false))
 	a.try(source.Flush(t.Context()))
-	h.remote.Store(false)
-	h.version.Add(1)
 	want(t, target, 0, []byte("two"))
 	want(t, target, 5*mib, []byte("three"))
 	b.try(target.WriteAt(t.Context(), []byte("four"), 5*mib, false))
 	want(t, target, 0, []byte("two"))
 	want(t, target, 5*mib, []byte("foure"))
-	s, err := vdi.OpenDisk(t.Context(), h, "test", "s", 0, vdi.DiskConfig{})
+	s, err := blockdev.Open(t.Context(), h, "test", "s", 0, blockdev.Config{})
 	b.try(err)
 	want(t, s, 0, []byte("one"))
 	if target.VDI() != source.VDI() {

@@ -1,4 +1,4 @@
-package vdi_test
+package blockdev_test
 
 import (
 	"context"
@@ -6,22 +6,22 @@ import (
 	"testing"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/proto"
-	"sheepdog/sheep/vdi"
 )
 
 // A full is a host of one VDI that has all its objects, and forgets what is
 // written.
 type full struct {
-	vdi   sheep.VDI
-	inode []byte // the header
-	kept  bool
+	vdi    sheep.VDI
+	inode  []byte // the header
+	cached bool
 }
 
-func newFull(kept bool) *full {
+func newFull(cached bool) *full {
 	v := sheep.VDI{ID: 7, Name: "test", Policy: sheep.Replicated(1), BlockShift: 22}
 	h := proto.InodeHeader{Name: "test", Size: 1 << 40, BlockShift: 22, Copies: 1, VDI: 7, CreateTime: 1}
-	return &full{vdi: v, inode: h.Append(nil), kept: kept}
+	return &full{vdi: v, inode: h.Append(nil), cached: cached}
 }
 
 func (f *full) Lookup(context.Context, string, string, uint32) (sheep.VDI, error) { return f.vdi, nil }
@@ -42,7 +42,7 @@ func (f *full) Read(_ context.Context, ref sheep.Ref, p []byte, off uint32) erro
 func (f *full) Write(context.Context, sheep.Ref, *sheep.Write) error { return nil }
 func (f *full) Remove(context.Context, sheep.Ref) error              { return nil }
 func (f *full) Flush(context.Context, sheep.VDIID) error             { return nil }
-func (f *full) MapVersion(sheep.VDIID) (uint64, bool)                { return 1, f.kept }
+func (f *full) MapVersion(sheep.VDIID) (uint64, bool)                { return 1, f.cached }
 func (f *full) WatchMap(sheep.VDIID, func(uint32, []sheep.VDIID)) func() {
 	return func() {}
 }
@@ -50,8 +50,8 @@ func (f *full) WatchMap(sheep.VDIID, func(uint32, []sheep.VDIID)) func() {
 // TestDiskAllocations checks that a request to one object that exists needs no
 // memory of its own.
 func TestDiskAllocations(t *testing.T) {
-	for _, kept := range []bool{true, false} {
-		d, err := vdi.OpenDisk(t.Context(), newFull(kept), "test", "", 0, vdi.DiskConfig{})
+	for _, cached := range []bool{true, false} {
+		d, err := blockdev.Open(t.Context(), newFull(cached), "test", "", 0, blockdev.Config{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -68,14 +68,14 @@ func TestDiskAllocations(t *testing.T) {
 				}
 			})
 			if n != 0 && !raceEnabled {
-				t.Errorf("map in memory %v: a %s allocates %v times", kept, what, n)
+				t.Errorf("map in memory %v: a %s allocates %v times", cached, what, n)
 			}
 		}
 	}
 }
 
 func BenchmarkDisk(b *testing.B) {
-	d, err := vdi.OpenDisk(b.Context(), newFull(true), "test", "", 0, vdi.DiskConfig{})
+	d, err := blockdev.Open(b.Context(), newFull(true), "test", "", 0, blockdev.Config{})
 	if err != nil {
 		b.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-package vdi_test
+package blockdev_test
 
 import (
 	"context"
@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/proto"
-	"sheepdog/sheep/vdi"
 )
 
 // await returns when ok does.
@@ -59,14 +59,14 @@ func start(fn func() error) chan error {
 
 // TestAnObjectIsMadeOnce has writes come while the object is being made.
 func TestAnObjectIsMadeOnce(t *testing.T) {
-	for _, kept := range []bool{true, false} {
+	for _, cached := range []bool{true, false} {
 		for _, share := range []bool{true, false} {
-			t.Run(fmt.Sprintf("map in memory %v, shared %v", kept, share), func(t *testing.T) {
-				w := newWorld(t, 1)
+			t.Run(fmt.Sprintf("map in memory %v, shared %v", cached, share), func(t *testing.T) {
+				w := newCluster(t, 1)
 				g := w.gateways[0]
 				g.create("test", 16*mib)
 				d, h := g.open("test")
-				h.remote.Store(!kept)
+				h.uncached.Store(!cached)
 				if share {
 					g.try(d.WriteAt(t.Context(), []byte("parent"), 1000, false))
 					g.snapshot(d.VDI(), "s")
@@ -81,7 +81,7 @@ func TestAnObjectIsMadeOnce(t *testing.T) {
 						<-s.stopped
 					}
 				}
-				await(t, func() bool { return vdi.GateUsers(d, 0) == 5 })
+				await(t, func() bool { return blockdev.LockUsers(d, 0) == 5 })
 				close(s.resume)
 				for _, done := range writes {
 					g.try(<-done)
@@ -103,7 +103,7 @@ func TestAnObjectIsMadeOnce(t *testing.T) {
 // TestDiscardWaitsForWrites has a discard come while the object is being written,
 // and a write while it is being discarded.
 func TestDiscardWaitsForWrites(t *testing.T) {
-	w := newWorld(t, 1)
+	w := newCluster(t, 1)
 	g := w.gateways[0]
 	v := g.create("test", 16*mib)
 	d, h := g.open("test")
@@ -112,8 +112,8 @@ func TestDiscardWaitsForWrites(t *testing.T) {
 	s := stopAt(h, func(r request) bool { return r.id == sheep.DataObject(v.ID, 0) && r.w != nil && !r.done })
 	write := start(func() error { return d.WriteAt(context.Background(), []byte("new"), 0, false) })
 	<-s.stopped
-	discard := start(func() error { return d.Zero(context.Background(), 0, 4*mib, vdi.ZeroOptions{}) })
-	await(t, func() bool { return vdi.GateUsers(d, 0) == 2 })
+	discard := start(func() error { return d.Zero(context.Background(), 0, 4*mib, blockdev.ZeroOptions{}) })
+	await(t, func() bool { return blockdev.LockUsers(d, 0) == 2 })
 	if n := s.maps.Load(); n != 0 {
 		t.Error("the discard did not wait for the write")
 	}
@@ -124,10 +124,10 @@ func TestDiscardWaitsForWrites(t *testing.T) {
 
 	g.try(d.WriteAt(t.Context(), []byte("old"), 0, false))
 	s = stopAt(h, func(r request) bool { return r.id == sheep.InodeObject(v.ID) && r.w != nil && r.done })
-	discard = start(func() error { return d.Zero(context.Background(), 0, 4*mib, vdi.ZeroOptions{}) })
+	discard = start(func() error { return d.Zero(context.Background(), 0, 4*mib, blockdev.ZeroOptions{}) })
 	<-s.stopped
 	write = start(func() error { return d.WriteAt(context.Background(), []byte("new"), 100, false) })
-	await(t, func() bool { return vdi.GateUsers(d, 0) == 2 })
+	await(t, func() bool { return blockdev.LockUsers(d, 0) == 2 })
 	close(s.resume)
 	g.try(<-write)
 	g.try(<-discard)
@@ -138,14 +138,14 @@ func TestDiscardWaitsForWrites(t *testing.T) {
 // TestADiskGrowsWhileItsEndIsZeroed has a disk that ends within an object be made larger
 // while it is zeroed, and the rest of that object be written.
 func TestADiskGrowsWhileItsEndIsZeroed(t *testing.T) {
-	w := newWorld(t, 1)
+	w := newCluster(t, 1)
 	g := w.gateways[0]
 	v := g.createShift("test", 2*mib+mib/2, 20)
 	d, h := g.open("test")
 	g.try(d.WriteAt(t.Context(), []byte("old"), 0, false))
 	g.try(d.WriteAt(t.Context(), []byte("old"), 2*mib, false))
 	s := stopAt(h, func(r request) bool { return r.id == sheep.DataObject(v.ID, 0) && r.w != nil })
-	zero := start(func() error { return d.Zero(context.Background(), 1, 2*mib+mib/2-1, vdi.ZeroOptions{}) })
+	zero := start(func() error { return d.Zero(context.Background(), 1, 2*mib+mib/2-1, blockdev.ZeroOptions{}) })
 	<-s.stopped
 	g.try(d.Resize(t.Context(), 3*mib))
 	g.try(d.WriteAt(t.Context(), []byte("new"), 2*mib+mib/2, false))
@@ -159,15 +159,15 @@ func TestADiskGrowsWhileItsEndIsZeroed(t *testing.T) {
 // TestMapWriteWhileAPageIsRead has slots change between the reading of a page
 // and its use.
 func TestMapWriteWhileAPageIsRead(t *testing.T) {
-	w := newWorld(t, 1)
+	w := newCluster(t, 1)
 	g := w.gateways[0]
 	v := g.create("test", 16*mib)
-	g.try(g.store(v.ID, 1, 7))
+	g.createNatively(v.ID, 0, 1, []byte{7}, 0)
 	d, h := g.open("test")
 	s := stopAt(h, func(r request) bool { return r.w == nil && r.off == proto.MapOffset && r.done })
 	read := start(func() error { return d.ReadAt(context.Background(), make([]byte, 1), 0) })
 	<-s.stopped
-	g.try(g.store(v.ID, 0, 7)) // native clients
+	g.createNatively(v.ID, 0, 0, []byte{7}, 0) // native clients
 	g.try(g.setSlot(v.ID, 1, 0))
 	close(s.resume)
 	g.try(<-read)
@@ -180,61 +180,22 @@ func TestMapWriteWhileAPageIsRead(t *testing.T) {
 	}
 }
 
-// TestNeighboursShareMapWrites has objects be made, by several disks, while the map is
-// written.
-func TestNeighboursShareMapWrites(t *testing.T) {
-	w := newWorld(t, 1)
-	g := w.gateways[0]
-	v := g.create("test", 64*mib)
-	var disks [2]*vdi.Disk
-	for i := range disks {
-		disks[i], _ = g.open("test")
-	}
-	var maps atomic.Int32
-	stopped, resume := make(chan struct{}), make(chan struct{})
-	w.hook = func(id sheep.ObjectID, _ *sheep.Write) {
-		if id == sheep.InodeObject(v.ID) && maps.Add(1) == 1 {
-			close(stopped)
-			<-resume
-		}
-	}
-	var writes []chan error
-	for i, block := range []uint64{0, 5, 3, 4, 7, 9} {
-		writes = append(writes, start(func() error { return disks[i%2].WriteAt(context.Background(), []byte("x"), block*4*mib, false) }))
-		if i == 0 {
-			<-stopped
-		} else {
-			await(t, func() bool { return vdi.SlotWaiters(g.guard, v.ID) == i })
-		}
-	}
-	close(resume)
-	for _, done := range writes {
-		g.try(<-done)
-	}
-	if n := maps.Load(); n != 4 {
-		t.Errorf("the map was written %d times, want 0, 3-5, 7, 9", n)
-	}
-	for i := range uint32(10) {
-		if made := g.slot(v.ID, i) != 0; made != (i == 0 || i >= 3 && i <= 5 || i == 7 || i == 9) {
-			t.Errorf("slot %d in use: %v", i, made)
-		}
-	}
-}
-
 // TestMapPagesAreBounded touches more of a map than may be in memory.
 func TestMapPagesAreBounded(t *testing.T) {
-	w := newWorld(t, 1)
+	w := newCluster(t, 1)
 	g := w.gateways[0]
 	g.createShift("test", 1<<40, 20)
 	h := g.host()
-	d, err := vdi.OpenDisk(t.Context(), h, "test", "", 0, vdi.DiskConfig{MapPages: 3})
+	d, err := blockdev.Open(t.Context(), h, "test", "", 0, blockdev.Config{MapPages: 3})
 	g.try(err)
 	p := make([]byte, 1)
-	const span = vdi.CachedSlots << 20
+	g.try(d.WriteAt(t.Context(), p, 0, false)) // only the owner caches the map
+	g.try(d.Zero(t.Context(), 0, mib, blockdev.ZeroOptions{}))
+	const span = blockdev.CachedSlots << 20
 	for i := range uint64(10) {
 		g.try(d.ReadAt(t.Context(), p, i*span))
 	}
-	if n := vdi.CachedPages(d); n > 3 {
+	if n := blockdev.CachedPages(d); n > 3 {
 		t.Errorf("%d pages are in memory, want 3", n)
 	}
 	before := h.reads.Load()

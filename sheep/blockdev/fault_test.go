@@ -1,28 +1,29 @@
-package vdi_test
+package blockdev_test
 
 import (
 	"bytes"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"testing"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/vdi"
+	"sheepdog/sheep/blockdev"
 )
 
 // TestDiskWhenTheNthRequestFails has each request of a script fail once, before
 // or after it was done, and the user of the disk try again.
 func TestDiskWhenTheNthRequestFails(t *testing.T) {
 	for _, after := range []bool{false, true} {
-		for _, kept := range []bool{true, false} {
-			t.Run(fmt.Sprintf("done %v, map in memory %v", after, kept), func(t *testing.T) {
+		for _, cached := range []bool{true, false} {
+			t.Run(fmt.Sprintf("done %v, map in memory %v", after, cached), func(t *testing.T) {
 				n, failed, step := 1, true, 1
-				if !kept || raceEnabled {
+				if !cached || raceEnabled {
 					step = 3
 				}
 				for ; failed; n += step {
-					if failed = failNth(t, n, after, kept); t.Failed() {
+					if failed = failNth(t, n, after, cached); t.Failed() {
 						t.Fatalf("with request %d", n)
 					}
 				}
@@ -36,13 +37,13 @@ func TestDiskWhenTheNthRequestFails(t *testing.T) {
 
 // failNth runs the script with request n failing; it reports false if there is
 // no such request.
-func failNth(t *testing.T, n int, after, kept bool) (failed bool) {
+func failNth(t *testing.T, n int, after, cached bool) (failed bool) {
 	t.Helper()
-	w := newWorld(t, 1)
+	w := newCluster(t, 1)
 	g := w.gateways[0]
 	g.createShift("test", 5*mib, 20)
 	d, h := g.open("test")
-	h.remote.Store(!kept)
+	h.uncached.Store(!cached)
 	var mu sync.Mutex
 	h.fault = func() (error, error) {
 		mu.Lock()
@@ -66,7 +67,7 @@ func failNth(t *testing.T, n int, after, kept bool) (failed bool) {
 	zero := func(off, n uint64) {
 		t.Helper()
 		clear(model[off:][:n])
-		g.try(repeat(func() error { return d.Zero(t.Context(), off, n, vdi.ZeroOptions{}) }))
+		g.try(repeat(func() error { return d.Zero(t.Context(), off, n, blockdev.ZeroOptions{}) }))
 	}
 	write(mib-50, 1, 100)
 	write(4*mib-1000, 2, 2000)
@@ -84,7 +85,7 @@ func failNth(t *testing.T, n int, after, kept bool) (failed bool) {
 
 	h.fault = nil
 	want(t, d, 0, model)
-	s, err := vdi.OpenDisk(t.Context(), h, "test", "s", 0, vdi.DiskConfig{})
+	s, err := blockdev.Open(t.Context(), h, "test", "s", 0, blockdev.Config{})
 	g.try(err)
 	want(t, s, 0, frozen)
 	if n := w.dataObjectsOf(d.VDI().ID); n != 3 {
@@ -98,24 +99,22 @@ func failNth(t *testing.T, n int, after, kept bool) (failed bool) {
 
 // TestDiskErrors checks what an error says.
 func TestDiskErrors(t *testing.T) {
-	w := newWorld(t, 1)
+	w := newCluster(t, 1)
 	g := w.gateways[0]
 	v := g.create("test", 16*mib)
 	d, h := g.open("test")
 	g.try(d.WriteAt(t.Context(), []byte("x"), 4*mib, false))
-	w.mu.Lock()
-	delete(w.objects, sheep.DataObject(v.ID, 1))
-	w.mu.Unlock()
+	g.try(g.admin.Remove(t.Context(), sheep.DataObject(v.ID, 1)))
 	h.reads.Store(0)
 	for what, err := range map[string]error{
 		"read":  d.ReadAt(t.Context(), make([]byte, 1), 5*mib),
 		"write": d.WriteAt(t.Context(), make([]byte, 1), 5*mib, false),
 	} {
-		want := fmt.Sprintf(`%s object 007c2b2500000001 of VDI "test" (7c2b25): no object found`, what)
-		if err == nil || err.Error() != want {
+		want := fmt.Sprintf(`%s object 007c2b2500000001 of VDI "test" (7c2b25): `, what)
+		if err == nil || !strings.HasPrefix(err.Error(), want) {
 			t.Errorf("%v, want %s", err, want)
 		}
-		if e, ok := errors.AsType[*vdi.DiskError](err); !ok || e.Object != sheep.DataObject(v.ID, 1) || !errors.Is(err, sheep.ErrNoObject) {
+		if e, ok := errors.AsType[*blockdev.Error](err); !ok || e.Object != sheep.DataObject(v.ID, 1) || !errors.Is(err, sheep.ErrNoObject) {
 			t.Errorf("%s: %#v", what, err)
 		}
 	}

@@ -1,8 +1,8 @@
-package vdi
+package blockdev
 
 import (
+	"cmp"
 	"context"
-	"errors"
 
 	"sheepdog/sheep"
 )
@@ -48,7 +48,7 @@ func (d *Disk) Extents(ctx context.Context, off, n uint64, yield func(length uin
 	length, state := uint64(0), ExtentHole
 	for index, try := off>>shift, 1; index < last; {
 		if h = d.head.Load(); h == nil {
-			return ErrDiskClosed
+			return ErrClosed
 		}
 		if err := h.abandoned(ctx, "list extents of"); err != nil {
 			return err
@@ -60,7 +60,7 @@ func (d *Disk) Extents(ctx context.Context, off, n uint64, yield func(length uin
 		}
 		if err != nil {
 			if next := d.again(ctx, h, uint32(index), err); next != nil || try == maxAttempts {
-				return h.fail("list extents of", 0, errors.Join(next, lastly(err, next)))
+				return h.fail("list extents of", 0, cmp.Or(next, err))
 			}
 			try++
 			continue

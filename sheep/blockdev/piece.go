@@ -1,6 +1,7 @@
-package vdi
+package blockdev
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -90,24 +91,16 @@ func (d *Disk) readPiece(ctx context.Context, s piece, p []byte) error {
 	for try := 1; ; try++ {
 		h := d.head.Load()
 		if h == nil {
-			return ErrDiskClosed
+			return ErrClosed
 		}
 		id, err := d.readFrom(ctx, h, s, p, op)
 		if err == nil {
 			return nil
 		}
 		if next := d.again(ctx, h, s.index, err); next != nil || try == maxAttempts {
-			return h.fail("read", id, errors.Join(next, lastly(err, next)))
+			return h.fail("read", id, cmp.Or(next, err))
 		}
 	}
-}
-
-// lastly returns err, the outcome of the last attempt, unless next says it all.
-func lastly(err, next error) error {
-	if next != nil {
-		return nil
-	}
-	return err
 }
 
 // readFrom is one attempt to read; it returns the object that it was to be.
@@ -135,7 +128,7 @@ func (d *Disk) writePiece(ctx context.Context, s piece, p []byte, zero uint32, d
 	for try := 1; ; {
 		h := d.head.Load()
 		if h == nil {
-			return ErrDiskClosed
+			return ErrClosed
 		}
 		op.write = sheep.Write{Off: s.in, Data: p, Zero: zero, Durable: durable}
 		done, err := d.overwrite(ctx, h, s.index, op)
@@ -149,7 +142,7 @@ func (d *Disk) writePiece(ctx context.Context, s piece, p []byte, zero uint32, d
 			continue // somebody else has made the object
 		}
 		if next := d.again(ctx, h, s.index, err); next != nil || try == maxAttempts {
-			return h.fail("write", h.object(s.index), errors.Join(next, lastly(err, next)))
+			return h.fail("write", h.object(s.index), cmp.Or(next, err))
 		}
 		try++
 	}

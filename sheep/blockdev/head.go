@@ -1,4 +1,4 @@
-package vdi
+package blockdev
 
 import (
 	"context"
@@ -19,7 +19,7 @@ const aliveSize = inode.VMClockField
 
 // A head is the inode that a Disk works on.
 type head struct {
-	host    DiskHost
+	host    Host
 	watcher MapWatcher // nil if there is none
 	vdi     sheep.VDI
 	frozen  bool // a snapshot: its map does not change
@@ -27,7 +27,7 @@ type head struct {
 	created uint64 // time
 	cache   mapCache
 	stop    func() // ends the watching
-	guarded bool   // the host is a Guard, see guarded
+	guarded bool   // the host is a LocalHost
 }
 
 // openHead returns the head of v and the size of the disk.
@@ -52,7 +52,7 @@ func (d *Disk) openHead(ctx context.Context, v sheep.VDI) (*head, uint64, error)
 	if w, ok := d.host.(MapWatcher); ok {
 		h.watcher = w
 		h.stop = w.WatchMap(v.ID, h.cache.written)
-		_, h.guarded = w.(guarded)
+		_, h.guarded = w.(LocalHost)
 	}
 	return h, size, nil
 }
@@ -60,7 +60,7 @@ func (d *Disk) openHead(ctx context.Context, v sheep.VDI) (*head, uint64, error)
 // fail returns err as what has happened to a request for the object at index i
 // of owner, if that is not 0.
 func (h *head) fail(op string, id sheep.ObjectID, err error) error {
-	return &DiskError{Op: op, Name: h.name, VDI: h.vdi.ID, Object: id, Err: err}
+	return &Error{Op: op, Name: h.name, VDI: h.vdi.ID, Object: id, Err: err}
 }
 
 // object returns the head's own object at index.
@@ -185,7 +185,7 @@ func (d *Disk) follow(ctx context.Context, old *head) error {
 	}
 	switch d.head.Load() {
 	case nil:
-		return ErrDiskClosed
+		return ErrClosed
 	case old:
 	default:
 		return nil
@@ -212,7 +212,7 @@ func (d *Disk) follow(ctx context.Context, old *head) error {
 	d.grow(size)
 	if !d.head.CompareAndSwap(old, h) {
 		h.stop()
-		return ErrDiskClosed
+		return ErrClosed
 	}
 	old.stop()
 	return nil

@@ -1,6 +1,7 @@
-package vdi
+package blockdev
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -107,7 +108,7 @@ func (d *Disk) zeroesFast(ctx context.Context, parts []piece) error {
 		for try := 1; ; try++ {
 			h := d.head.Load()
 			if h == nil {
-				return ErrDiskClosed
+				return ErrClosed
 			}
 			owner, err := h.owner(ctx, s.index, op)
 			if err == nil && owner != 0 && owner != h.vdi.ID {
@@ -117,7 +118,7 @@ func (d *Disk) zeroesFast(ctx context.Context, parts []piece) error {
 				break
 			}
 			if next := d.again(ctx, h, s.index, err); next != nil || try == maxAttempts {
-				return h.fail("zero", h.object(s.index), errors.Join(next, lastly(err, next)))
+				return h.fail("zero", h.object(s.index), cmp.Or(next, err))
 			}
 		}
 	}
@@ -172,7 +173,7 @@ func (d *Disk) discard(ctx context.Context, first, end, to uint64) error {
 	for at, try := first, 1; at < end; {
 		h := d.head.Load()
 		if h == nil {
-			return ErrDiskClosed
+			return ErrClosed
 		}
 		if err := h.abandoned(ctx, "discard"); err != nil {
 			return err
@@ -191,7 +192,7 @@ func (d *Disk) discard(ctx context.Context, first, end, to uint64) error {
 			continue
 		}
 		if next := d.again(ctx, h, uint32(at), err); next != nil || try == maxAttempts {
-			return h.fail("discard", h.object(uint32(at)), errors.Join(next, lastly(err, next)))
+			return h.fail("discard", h.object(uint32(at)), cmp.Or(next, err))
 		}
 		try++
 	}

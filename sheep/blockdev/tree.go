@@ -1,4 +1,4 @@
-package vdi
+package blockdev
 
 import (
 	"context"
@@ -7,13 +7,6 @@ import (
 	"sheepdog/sheep/inode"
 	"sheepdog/sheep/proto"
 )
-
-// A guarded host has a Guard, that of this node. It enters the objects that a Disk makes
-// into the map, and WatchMap tells of the trees of hyper volumes, too. With other hosts
-// the Disk does both itself.
-type guarded interface{ guards() }
-
-func (g *Guard) guards() {}
 
 // maxInbox is how many entries are sent at once.
 const maxInbox = 1024

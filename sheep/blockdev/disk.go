@@ -1,4 +1,4 @@
-package vdi
+package blockdev
 
 import (
 	"context"
@@ -14,7 +14,7 @@ import (
 
 // A DiskHost is where the requests of a Disk go: the Guard and the Operations of
 // this node, or a connection to a sheep.
-type DiskHost interface {
+type Host interface {
 	sheep.Objects
 	sheep.Flusher
 
@@ -36,8 +36,18 @@ type MapWatcher interface {
 	WatchMap(v sheep.VDIID, fn func(first uint32, owners []sheep.VDIID)) (stop func())
 }
 
+// A LocalHost is the vdi.Guard of this process. It enters new objects into the map, and
+// its WatchMap covers hyper volumes. With other hosts, which may lead to a sheep of C,
+// the Disk does both itself.
+type LocalHost interface {
+	Host
+	MapWatcher
+	// Local does nothing; it marks the type.
+	Local()
+}
+
 // DiskConfig is what a Disk can do without.
-type DiskConfig struct {
+type Config struct {
 	// Parallel is how many objects one request works on at a time. 0 means 16.
 	Parallel int
 
@@ -56,10 +66,10 @@ const (
 const maxAttempts = 16
 
 // ErrDiskClosed is the answer of a Disk that has been closed.
-var ErrDiskClosed = fmt.Errorf("the disk is closed: %w", fs.ErrClosed)
+var ErrClosed = fmt.Errorf("the disk is closed: %w", fs.ErrClosed)
 
 // A DiskError is a request of a Disk that has failed.
-type DiskError struct {
+type Error struct {
 	Op     string // in words: "read", "write", …
 	Name   string // of the VDI
 	VDI    sheep.VDIID
@@ -67,7 +77,7 @@ type DiskError struct {
 	Err    error
 }
 
-func (e *DiskError) Error() string {
+func (e *Error) Error() string {
 	if e.Object == 0 {
 		return fmt.Sprintf("%s VDI %q (%v): %v", e.Op, e.Name, e.VDI, e.Err)
 	}
@@ -75,7 +85,7 @@ func (e *DiskError) Error() string {
 }
 
 // Unwrap returns the cause.
-func (e *DiskError) Unwrap() error { return e.Err }
+func (e *Error) Unwrap() error { return e.Err }
 
 // A Disk is a VDI as a block device. It may be used by any number of goroutines.
 //
@@ -94,8 +104,8 @@ func (e *DiskError) Unwrap() error { return e.Err }
 // MapWatcher share no gates; whoever wants several users of a VDI
 // on one node shares the Disk.
 type Disk struct {
-	host     DiskHost
-	cfg      DiskConfig
+	host     Host
+	cfg      Config
 	readOnly bool
 
 	head   atomic.Pointer[head] // replaced by follow; nil when closed
@@ -112,7 +122,7 @@ type Disk struct {
 
 // OpenDisk opens the head of the name or, with tag or snapID, a snapshot of it,
 // as DiskHost.Lookup finds it. The caller has to close the Disk.
-func OpenDisk(ctx context.Context, host DiskHost, name, tag string, snapID uint32, cfg DiskConfig) (*Disk, error) {
+func Open(ctx context.Context, host Host, name, tag string, snapID uint32, cfg Config) (*Disk, error) {
 	if cfg.Parallel <= 0 {
 		cfg.Parallel = defaultParallel
 	}
@@ -197,7 +207,7 @@ func (d *Disk) Flush(ctx context.Context) error {
 	h := d.head.Load()
 	switch {
 	case h == nil:
-		return ErrDiskClosed
+		return ErrClosed
 	case d.readOnly:
 		return nil
 	}
@@ -251,7 +261,7 @@ func (d *Disk) Close(ctx context.Context) error {
 func (d *Disk) begin(op string, off, n uint64) (*head, error) {
 	h := d.head.Load()
 	if h == nil {
-		return nil, ErrDiskClosed
+		return nil, ErrClosed
 	}
 	if size := d.size.Load(); off > size || n > size-off {
 		return nil, h.fail(op, 0, fmt.Errorf("%w: %d bytes at %d of %d", sheep.ErrInvalid, n, off, size))

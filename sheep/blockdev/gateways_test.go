@@ -1,4 +1,4 @@
-package vdi_test
+package blockdev_test
 
 import (
 	"bytes"
@@ -7,25 +7,25 @@ import (
 	"runtime"
 	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/proto"
-	"sheepdog/sheep/vdi"
+	"sheepdog/sheep/remote"
+	"sheepdog/sheep/sheeptest"
 )
 
-// openAll opens the head of a name through every gateway, of which the first owns it.
-func (w *world) openAll(name string) []*vdi.Disk {
+// openAll opens the head of a name through every gateway.
+func (w *cluster) openAll(name string) []*blockdev.Disk {
 	w.t.Helper()
-	var disks []*vdi.Disk
-	for i, g := range w.gateways {
+	var disks []*blockdev.Disk
+	for _, g := range w.gateways {
 		d, h := g.open(name)
-		h.remote.Store(i > 0)
 		h.linger()
 		disks = append(disks, d)
 	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.owner[disks[0].VDI().ID] = w.gateways[0]
 	return disks
 }
 
@@ -34,7 +34,7 @@ func (w *world) openAll(name string) []*vdi.Disk {
 func TestWhoMakesAnObjectSecondChangesIt(t *testing.T) {
 	const objects = 20
 	for _, shared := range []bool{false, true} {
-		w := newWorld(t, 3)
+		w := newCluster(t, 3)
 		w.gateways[0].createShift("test", objects*mib, 20)
 		content := make([]byte, mib)
 		if shared {
@@ -47,7 +47,7 @@ func TestWhoMakesAnObjectSecondChangesIt(t *testing.T) {
 		}
 		disks := w.openAll("test")
 		head := disks[0].VDI()
-		parent := w.gateways[0].slot(head.ID, 0)
+		parent := head.Parent
 		for k := range 6 {
 			copy(content[k*4096:], bytes.Repeat([]byte{byte('a' + k)}, 4096))
 		}
@@ -58,7 +58,7 @@ func TestWhoMakesAnObjectSecondChangesIt(t *testing.T) {
 				if k < 3 {
 					wg.Go(func() { w.gateways[k].try(disks[k].WriteAt(context.Background(), p, i*mib+off, true)) })
 				} else {
-					wg.Go(func() { w.gateways[k-3].makeBlindly(head.ID, parent, uint32(i), p, uint32(off)) })
+					wg.Go(func() { w.gateways[k-3].createNatively(head.ID, parent, uint32(i), p, uint32(off)) })
 				}
 			}
 			wg.Wait()
@@ -71,25 +71,8 @@ func TestWhoMakesAnObjectSecondChangesIt(t *testing.T) {
 	}
 }
 
-// TestWhoMakesAnObjectSecondNeedNotFlush: what a client has created it takes for durable, and
-// does not repeat if its sheep dies.
-func TestWhoMakesAnObjectSecondNeedNotFlush(t *testing.T) {
-	w := newWorld(t, 1)
-	g := w.gateways[0]
-	v := g.create("test", 16*mib)
-	id := sheep.DataObject(v.ID, 0)
-	w.hook = func(of sheep.ObjectID, wr *sheep.Write) {
-		if of == id && !wr.Create && !wr.Durable {
-			t.Error("a creation is answered that is not durable")
-		}
-	}
-	for range 2 {
-		g.try(g.guard.Write(t.Context(), sheep.Ref{ID: id}, &sheep.Write{Data: []byte("x"), Create: true, Enter: true}))
-	}
-}
-
-// makeBlindly writes to an object as a native client does whose map has that of owner.
-func (g *gateway) makeBlindly(v, owner sheep.VDIID, index uint32, p []byte, off uint32) {
+// createNatively writes to an object as a native client does whose map has that of owner.
+func (g *gateway) createNatively(v, owner sheep.VDIID, index uint32, p []byte, off uint32) {
 	for range rand.IntN(40) {
 		runtime.Gosched()
 	}
@@ -97,7 +80,7 @@ func (g *gateway) makeBlindly(v, owner sheep.VDIID, index uint32, p []byte, off 
 	if owner != 0 {
 		w.From = &sheep.Ref{ID: sheep.DataObject(owner, index)}
 	}
-	g.try(g.guard.Write(context.Background(), sheep.Ref{ID: sheep.DataObject(v, index)}, &w))
+	g.try(g.local.Write(context.Background(), sheep.Ref{ID: sheep.DataObject(v, index)}, &w))
 	g.try(g.setSlot(v, index, v))
 }
 
@@ -105,8 +88,8 @@ func (g *gateway) makeBlindly(v, owner sheep.VDIID, index uint32, p []byte, off 
 // worker, at several gateways.
 func TestDisksOfSeveralGatewaysAgainstModel(t *testing.T) {
 	const workers, steps, shift = 3, 60, 20
-	w := newWorld(t, workers)
-	g, r := w.gateways[0], seeded(t)
+	w := newCluster(t, workers)
+	g, r := w.gateways[0], sheeptest.Rand(t)
 	size := uint64(12)<<shift - 12345
 	g.createShift("test", size, shift)
 	first := &modelled{want: make([]byte, size)}
@@ -117,7 +100,7 @@ func TestDisksOfSeveralGatewaysAgainstModel(t *testing.T) {
 	for _, d := range w.openAll("test") {
 		all = append(all, &modelled{d: d, want: first.want})
 	}
-	parts := lanes(size, shift, workers)
+	parts := regions(size, shift, workers)
 	var wg sync.WaitGroup
 	for k, m := range all {
 		mine := rand.New(rand.NewPCG(r.Uint64(), 3))
@@ -136,37 +119,64 @@ func TestDisksOfSeveralGatewaysAgainstModel(t *testing.T) {
 	}
 }
 
-// TestAnInterruptedCreationShowsNothing leaves an object behind that is not in the map,
-// as a gateway does that dies, and makes it anew.
-func TestAnInterruptedCreationShowsNothing(t *testing.T) {
-	w := newWorld(t, 1)
-	g := w.gateways[0]
-	v := g.createShift("test", 8*mib, 20)
-	w.objects[sheep.DataObject(v.ID, 3)] = object{}
-	w.objects[sheep.DataObject(v.ID, 3)].write(bytes.Repeat([]byte("old"), 1000), 0)
-	d, _ := g.open("test")
-	g.try(d.Zero(t.Context(), 3*mib, 500, vdi.ZeroOptions{Durable: true}))
-	g.try(d.WriteAt(t.Context(), []byte("new"), 3*mib+1000, true))
-	want(t, d, 3*mib, append(make([]byte, 1000), "new\x00\x00\x00"...))
-	if got := g.slot(v.ID, 3); got != v.ID {
-		t.Errorf("the map has %v", got)
-	}
-	if got := g.readInode(v.ID, proto.MapOffset, 4); !bytes.Equal(got, make([]byte, 4)) {
-		t.Error("the map has an object that nobody has made")
-	}
-}
-
 // TestTheEndOfADiskMayNotBeItsEndAnyMore: a disk ends within an object and is made larger
 // through another gateway, where somebody uses the rest of that object.
 func TestTheEndOfADiskMayNotBeItsEndAnyMore(t *testing.T) {
-	w := newWorld(t, 2)
+	w := newCluster(t, 2)
 	w.gateways[0].createShift("test", mib+mib/2, 20)
 	disks := w.openAll("test")
 	w.gateways[0].try(disks[0].WriteAt(t.Context(), []byte("old"), mib, true))
 	w.gateways[1].try(disks[1].Resize(t.Context(), 2*mib))
 	w.gateways[1].try(disks[1].WriteAt(t.Context(), []byte("new"), mib+mib/2, true))
-	w.gateways[0].try(disks[0].Zero(t.Context(), 0, mib+mib/2, vdi.ZeroOptions{}))
+	w.gateways[0].try(disks[0].Zero(t.Context(), 0, mib+mib/2, blockdev.ZeroOptions{}))
 	content := make([]byte, mib)
 	copy(content[mib/2:], "new")
 	want(t, disks[1], mib, content)
+}
+
+// TestDisksOfTwoGateways moves the ownership back and forth between two gateways with a
+// disk each, while a native client discards. Each client sees what the others have done.
+func TestDisksOfTwoGateways(t *testing.T) {
+	for name, body := range map[string]proto.VDIBody{
+		"plain": {Size: 8 * mib},
+		"hyper": {Size: 32 * mib, StorePolicy: proto.StoreHyper},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { alternateOwners(t, body) })
+		})
+	}
+}
+
+func alternateOwners(t *testing.T, body proto.VDIBody) {
+	w, r := newCluster(t, 2), sheeptest.Rand(t)
+	v := w.gateways[0].newVDI("test", body)
+	content, disks := make([]byte, body.Size), make([]modelled, 2)
+	for i, g := range w.gateways {
+		disks[i].d, _ = g.open("test")
+		disks[i].want = content
+	}
+	for step := range 200 {
+		switch i := r.IntN(2); r.IntN(10) {
+		case 0:
+			w.Until("the hand-over", func(ctx context.Context) error {
+				time.Sleep(time.Second) // only an idle owner hands over
+				if err := disks[i].d.WriteAt(ctx, content[:1], 0, false); err != nil || w.gateways[i].owns(v.ID) {
+					return err
+				}
+				return sheep.ErrNotOwner
+			})
+		case 1:
+			block := r.Uint32N(8)
+			discard := remote.Request{Op: proto.OpDiscardObj, Body: proto.ObjectBody{ID: sheep.DataObject(v.ID, block)}.Body()}
+			_, _, err := w.gateways[i].admin.Do(t.Context(), discard)
+			w.gateways[i].try(err)
+			clear(content[block<<v.BlockShift:][:1<<v.BlockShift])
+		default:
+			if err := disks[i].step(t.Context(), r, region{0, body.Size}); err != nil {
+				t.Fatalf("step %d: %v", step, err)
+			}
+		}
+	}
+	disks[0].same(t, w)
+	disks[1].same(t, w)
 }

@@ -1,0 +1,127 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"sheepdog/sheep"
+	"sheepdog/sheep/blockdev"
+	"sheepdog/sheep/cluster"
+)
+
+// A diskKey says which NBD connections share a disk: those to the head of one name,
+// whichever VDI that is, and those to one snapshot.
+type diskKey struct {
+	name     string // of a head
+	snapshot sheep.VDIID
+}
+
+// A diskSession is the blockdev.Session of the NBD connections to one disk. Its VDI lock
+// belongs to a session of the cluster log, and so ends with this daemon at the latest.
+type diskSession struct {
+	host  *diskHost
+	sel   selection
+	claim *cluster.Claim // lets the owner refuse writes once the lock is lost
+
+	id      atomic.Uint64 // of the session in the log; 0 without a lock
+	locking sync.Mutex    // held while a write takes the lock
+}
+
+func newDiskSession(host *diskHost, sel selection) *diskSession {
+	s := &diskSession{host: host, sel: sel}
+	s.claim = cluster.NewClaim(host.cluster, host.cluster.Incarnation(), s.id.Load, netip.Addr{})
+	return s
+}
+
+func (s *diskSession) Open(ctx context.Context) (*blockdev.Disk, error) {
+	d, err := blockdev.Open(ctx, s.host, s.sel.Name, s.sel.Tag, s.sel.SnapID, blockdev.Config{})
+	if err == nil && s.id.Load() != 0 {
+		_, _ = s.claim.Check(d.VDI().ID) // binds the claim to this lock
+	}
+	return d, err
+}
+
+func (s *diskSession) Lock(ctx context.Context) error {
+	if !s.needsLock() {
+		return nil
+	}
+	return s.lock(ctx, s.sel.vdi.ID)
+}
+
+func (s *diskSession) needsLock() bool {
+	return s.id.Load() == 0 && s.host.cluster.View().Settings.Flags&cluster.FlagLocks != 0
+}
+
+// lock takes the lock of head, or of the VDI that has replaced it meanwhile.
+func (s *diskSession) lock(ctx context.Context, head sheep.VDIID) error {
+	c := s.host.cluster
+	want := cluster.LockRequest{Session: c.NewSession()}
+	want.Client = sheep.CallerOf(ctx).Copy().Client
+	for {
+		err := c.Lock(ctx, head, want)
+		if errors.Is(err, sheep.ErrVDILocked) {
+			return fmt.Errorf("%w: %s is in use by %s; dog vdi lock list shows all locks", err, s.sel.Name, holder(c.LockOf(head)))
+		}
+		if err != nil {
+			return errors.Join(err, c.EndSession(ctx, want.Session)) // the log may have the lock all the same
+		}
+		now, err := s.host.Lookup(ctx, s.sel.Name, "", 0)
+		if err == nil && now.ID == head {
+			s.id.Store(want.Session)
+			return nil
+		}
+		if err := errors.Join(err, c.EndSession(ctx, want.Session)); err != nil {
+			return err
+		}
+		head = now.ID
+	}
+}
+
+// holder says who has a lock.
+func holder(l sheep.Lock) string {
+	switch {
+	case l.State == sheep.Exclusive && l.Holder.Client != (sheep.Client{}):
+		return fmt.Sprintf("client %v of sheep %v since %s", l.Holder.Client, l.Owner, l.Holder.Since.Local().Format(time.DateTime))
+	case l.State == sheep.Exclusive:
+		return "a client of sheep " + l.Owner.String()
+	case len(l.Participants) > 0:
+		return fmt.Sprintf("%d clients that share it, the first of sheep %v", len(l.Participants), l.Participants[0].Node)
+	}
+	return "a client that has just gone"
+}
+
+// beforeWrite takes the lock if the cluster has switched locks on since d was opened.
+func (s *diskSession) beforeWrite(ctx context.Context, d *blockdev.Disk) error {
+	if !s.needsLock() {
+		return nil
+	}
+	s.locking.Lock()
+	defer s.locking.Unlock()
+	if !s.needsLock() {
+		return nil
+	}
+	if err := s.lock(ctx, d.VDI().ID); err != nil {
+		return err
+	}
+	_, err := s.claim.Check(d.VDI().ID)
+	return err
+}
+
+func (s *diskSession) Unlock(ctx context.Context, _ sheep.VDIID) error {
+	if id := s.id.Load(); id != 0 {
+		return s.host.cluster.EndSession(ctx, id)
+	}
+	return nil
+}
+
+// Expired reports whether the lock was taken away. The present connections then get
+// errors, and a new one starts afresh.
+func (s *diskSession) Expired(head sheep.VDIID) bool {
+	_, err := s.claim.Check(head)
+	return s.id.Load() != 0 && err != nil
+}
