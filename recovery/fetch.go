@@ -9,6 +9,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/copies"
+	"sheepdog/sheep/store"
 )
 
 // A source is where an object is fetched from.
@@ -17,14 +18,24 @@ type source struct {
 	upToDate bool // its copy is current, and takes all writes
 }
 
+// A fetchMode says whether a verification may fetch the object, and how urgently.
+type fetchMode int
+
+const (
+	noFetch           fetchMode = iota
+	fetchNow                    // a client or an operator waits
+	fetchInBackground           // a nearly full disk refuses the copy
+)
+
 // fetch replaces this node's copy of id by that of another, and by what others
 // change meanwhile.
-func (r *Recoverer) fetch(ctx context.Context, from source, view *cluster.View, id sheep.ObjectID, written sheep.Epoch) error {
+func (r *Recoverer) fetch(ctx context.Context, from source, view *cluster.View, id sheep.ObjectID, written sheep.Epoch, mode fetchMode) error {
 	f := fetching{Recoverer: r, from: from, view: view, ref: r.ref(id, view.Epoch)}
 	if r.wasDirty(id) {
 		written = view.Epoch // at the others it is
 	}
-	err := r.store.Install(ctx, id, f.ref.Size, written, func(w io.WriterAt) error { return f.fill(ctx, w) })
+	c := store.Copy{ID: id, Size: f.ref.Size, Epoch: written, LowPriority: mode == fetchInBackground}
+	err := r.store.Install(ctx, c, func(w io.WriterAt) error { return f.fill(ctx, w) })
 	if err == nil && written != view.Epoch && r.wasDirty(id) {
 		err = r.store.Stamp(ctx, id, view.Epoch)
 	}

@@ -32,7 +32,7 @@ func (r *Recoverer) Repair(ctx context.Context, id sheep.ObjectID, from netip.Ad
 	case !state.Exists:
 		return fmt.Errorf("repair object %v from %v: %w", id, view.Nodes[i], sheep.ErrNoObject)
 	case !state.UpToDate:
-		_, err := r.verify(ctx, id, view, true)
+		_, err := r.verify(ctx, id, view, fetchNow)
 		return err
 	}
 	defer r.locks.lock(id)()
@@ -47,7 +47,7 @@ func (r *Recoverer) Repair(ctx context.Context, id sheep.ObjectID, from netip.Ad
 	case !state.UpToDate:
 		err = fmt.Errorf("repair object %v from %v, which is not certain any more: %w", id, view.Nodes[i], sheep.ErrAgain)
 	default:
-		err = r.fetch(ctx, source{view.Nodes[i], true}, view, id, state.Written)
+		err = r.fetch(ctx, source{view.Nodes[i], true}, view, id, state.Written, fetchNow)
 	}
 	if err != nil {
 		r.mu.Lock()

@@ -8,7 +8,6 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/copies"
-	"sheepdog/sheep/store"
 )
 
 // missing reports whether this node has yet to fetch the object in the epoch of ref.
@@ -81,7 +80,7 @@ func (r *Recoverer) resync(ctx context.Context) {
 			continue // not in this epoch
 		}
 		if err := r.replica.Background(ctx, func() error {
-			_, err := r.verify(store.LowPriority(ctx), id, view, true)
+			_, err := r.verify(ctx, id, view, fetchInBackground)
 			return err
 		}); err == nil {
 			continue

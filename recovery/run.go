@@ -10,7 +10,6 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/store"
 )
 
 // page is how many object ids are asked for at a time.
@@ -240,7 +239,7 @@ func (r *Recoverer) verifyAll(ctx context.Context, view *cluster.View, ids []she
 			for id := range work {
 				size := uint64(r.ref(id, 0).Size)
 				err := r.replica.Background(ctx, func() error {
-					n, err := r.verify(store.LowPriority(ctx), id, view, true)
+					n, err := r.verify(ctx, id, view, fetchInBackground)
 					r.budget.refund(size - min(n, size))
 					return err
 				})

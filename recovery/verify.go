@@ -25,7 +25,7 @@ const retryAfter = 100 * time.Millisecond
 // Verify returns nil once this node's copy of the object, or its absence, is
 // known to be current in the epoch of ref.
 func (r *Recoverer) Verify(ctx context.Context, ref sheep.Ref) error {
-	return r.makeCurrent(ctx, ref, true)
+	return r.makeCurrent(ctx, ref, fetchNow)
 }
 
 // Check is Verify that does not fetch the object, if others may go on without this
@@ -34,13 +34,13 @@ func (r *Recoverer) Check(ctx context.Context, ref sheep.Ref) error {
 	if r.missing(ref) {
 		return fmt.Errorf("object %v in epoch %d: %w", ref.ID, ref.Epoch, errMissing)
 	}
-	return r.makeCurrent(ctx, ref, false)
+	return r.makeCurrent(ctx, ref, noFetch)
 }
 
 // errMissing says that an object is to be fetched.
 var errMissing = fmt.Errorf("%w: it is to be fetched", sheep.ErrStaleCopy)
 
-func (r *Recoverer) makeCurrent(ctx context.Context, ref sheep.Ref, fetch bool) error {
+func (r *Recoverer) makeCurrent(ctx context.Context, ref sheep.Ref, mode fetchMode) error {
 	var logged bool
 	for {
 		if r.UpToDate(ref) {
@@ -55,7 +55,7 @@ func (r *Recoverer) makeCurrent(ctx context.Context, ref sheep.Ref, fetch bool) 
 		}
 		err := r.holds(ref, view)
 		if err == nil {
-			_, err = r.verify(ctx, ref.ID, view, fetch)
+			_, err = r.verify(ctx, ref.ID, view, mode)
 		}
 		switch {
 		case err == nil:
@@ -101,7 +101,7 @@ func (r *Recoverer) current() (*cluster.View, <-chan struct{}) {
 // verify makes the copy of id current, or says why it can't be done now: with
 // errMissing, if it is to be fetched and the caller does not want that. It returns
 // how many bytes it has fetched.
-func (r *Recoverer) verify(ctx context.Context, id sheep.ObjectID, view *cluster.View, fetch bool) (fetched uint64, err error) {
+func (r *Recoverer) verify(ctx context.Context, id sheep.ObjectID, view *cluster.View, mode fetchMode) (fetched uint64, err error) {
 	defer func() { r.waiting.note(id, err) }()
 	if err := r.gathered(ctx, view); err != nil {
 		return 0, err
@@ -128,7 +128,7 @@ func (r *Recoverer) verify(ctx context.Context, id sheep.ObjectID, view *cluster
 	if err := errors.Join(errs...); err != nil {
 		return 0, err
 	}
-	fetched, err = r.reconcile(ctx, id, view, members, copies, fetch)
+	fetched, err = r.reconcile(ctx, id, view, members, copies, mode)
 	if !errors.Is(err, errNoCopy) {
 		return fetched, err
 	}
@@ -191,7 +191,7 @@ func (r *Recoverer) readAgain(id sheep.ObjectID) bool {
 // repair of an object whose copies may have differed is a write of the epoch:
 // an absent node that lost writes must not be believed when it comes back
 // because this one has started again, too.
-func (r *Recoverer) reconcile(ctx context.Context, id sheep.ObjectID, view *cluster.View, members []sheep.Node, copies []candidate, fetch bool) (fetched uint64, err error) {
+func (r *Recoverer) reconcile(ctx context.Context, id sheep.ObjectID, view *cluster.View, members []sheep.Node, copies []candidate, mode fetchMode) (fetched uint64, err error) {
 	self := slices.IndexFunc(members, func(n sheep.Node) bool { return n.Addr == r.self })
 	if copies[self].Exists {
 		r.contradict(id, copies)
@@ -215,10 +215,10 @@ func (r *Recoverer) reconcile(ctx context.Context, id sheep.ObjectID, view *clus
 		written = copies[v.source].Written
 	}
 	if !v.same && v.source >= 0 {
-		if r.startResync(id, view.Epoch) && !fetch {
+		if r.startResync(id, view.Epoch) && mode == noFetch {
 			return 0, fmt.Errorf("object %v in epoch %d: %w", id, view.Epoch, errMissing)
 		}
-		err = r.fetch(ctx, source{members[v.source], copies[v.source].UpToDate}, view, id, written)
+		err = r.fetch(ctx, source{members[v.source], copies[v.source].UpToDate}, view, id, written, mode)
 		fetched = uint64(r.ref(id, view.Epoch).Size)
 	} else {
 		err = r.keep(ctx, id, view, v, written)

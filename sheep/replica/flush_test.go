@@ -28,7 +28,7 @@ func (n neighbour) Verify(ctx context.Context, ref sheep.Ref) error {
 	if ref.ID.VDI() != 5 {
 		return fmt.Errorf("%w: no node has a copy of object %v that can be read", sheep.ErrIO, ref.ID)
 	}
-	return n.store.Install(ctx, ref.ID, 1<<20, ref.Epoch, func(io.WriterAt) error { return nil })
+	return n.store.Install(ctx, store.Copy{ID: ref.ID, Size: 1 << 20, Epoch: ref.Epoch}, func(io.WriterAt) error { return nil })
 }
 
 // TestABadObjectFailsNoFlushOfAnotherVDI has syncs of two disks' objects fail. Only one of

@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/store/vfs"
 )
 
 // An object is bad when a sync of its file failed: nobody can know what of it
@@ -51,7 +50,13 @@ func (s *Store) BadObjects() []sheep.ObjectID {
 }
 
 // spoil makes o bad because a sync of its file f failed.
-func (s *Store) spoil(o *object, f vfs.File, cause error) {
+func (s *Store) spoil(o *object, f *objectFile, cause error) {
+	s.listBad(o, f, cause)
+	s.staging.drop(f.strip)
+}
+
+// listBad durably puts o on the list of bad objects, if f is still its file.
+func (s *Store) listBad(o *object, f *objectFile, cause error) {
 	t := &s.table
 	t.mu.Lock()
 	first := !o.bad && o.file == f
@@ -122,24 +127,29 @@ func (s *Store) loadBad(clean bool) error {
 	if err != nil {
 		return err
 	}
+	quarantined, err := s.quarantined()
+	if err != nil {
+		return err
+	}
 	anew := false
 	for line := range strings.Lines(string(b)) {
 		id, err := sheep.ParseObjectID(strings.TrimSuffix(line, "\n"))
 		if err != nil {
 			return fmt.Errorf("%s: %w", badFile, err)
 		}
-		there, err := s.fs.Exists(objectPath(id))
-		aside, asideErr := s.fs.Exists(damagedPath(id))
-		if err := errors.Join(err, asideErr); err != nil {
+		there, err := s.fs.Exists(s.objectPath(id))
+		if err != nil {
 			return err
 		}
+		p, aside := quarantined[id]
 		if clean && there && aside {
 			anew = true
 			continue
 		}
 		s.table.bad[id] = 0
 		if aside && !there {
-			if err := s.fs.Rename(damagedPath(id), objectPath(id)); err != nil {
+			s.parts.set(id, p)
+			if err := s.fs.Rename(s.damagedPath(id), s.objectPath(id)); err != nil {
 				return err
 			}
 		}
@@ -151,7 +161,24 @@ func (s *Store) loadBad(clean bool) error {
 }
 
 // damagedPath returns where a clean stop puts the file of a bad object.
-func damagedPath(id sheep.ObjectID) string { return damagedDir + "/" + id.String() }
+func (s *Store) damagedPath(id sheep.ObjectID) string {
+	return damagedDir + "/" + s.parts.of(id).name(id)
+}
+
+// quarantined returns the files that quarantine has moved.
+func (s *Store) quarantined() (map[sheep.ObjectID]part, error) {
+	names, err := s.fs.List(damagedDir)
+	if err != nil && !isMissing(err) {
+		return nil, err
+	}
+	parts := make(map[sheep.ObjectID]part)
+	for _, name := range names {
+		if id, p, ok := parseName(name); ok {
+			parts[id] = p
+		}
+	}
+	return parts, nil
+}
 
 // quarantine moves the files of bad objects out of the object directory, since
 // C does not know of them: for C the copies are missing. The list stays.
@@ -164,7 +191,7 @@ func (s *Store) quarantine() error {
 		return err
 	}
 	for id := range t.bad {
-		err := s.fs.Rename(objectPath(id), damagedPath(id))
+		err := s.fs.Rename(s.objectPath(id), s.damagedPath(id))
 		if err != nil && !isMissing(err) {
 			return err
 		}

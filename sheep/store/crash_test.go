@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -42,10 +43,11 @@ type model struct {
 	mu      sync.Mutex
 	objects map[sheep.ObjectID]history
 	trash   map[store.TrashKey]version // what was removed to the trash; only added to
+	strips  stripHistories
 }
 
 func newModel() *model {
-	return &model{objects: map[sheep.ObjectID]history{}, trash: map[store.TrashKey]version{}}
+	return &model{objects: map[sheep.ObjectID]history{}, trash: map[store.TrashKey]version{}, strips: stripHistories{}}
 }
 
 func (m *model) snapshot() map[sheep.ObjectID]history {
@@ -326,7 +328,7 @@ func (w *worker) remove(id sheep.ObjectID, epoch sheep.Epoch) {
 func (w *worker) install(id sheep.ObjectID, epoch sheep.Epoch) {
 	to := version{true, epoch - sheep.Epoch(w.rng.IntN(2)), w.bytes(modelSize)}
 	w.m.start(id, to)
-	err := w.s.Install(w.t.Context(), id, modelSize, to.epoch, func(f io.WriterAt) error {
+	err := w.s.Install(w.t.Context(), store.Copy{ID: id, Size: modelSize, Epoch: to.epoch}, func(f io.WriterAt) error {
 		for off := 0; off < modelSize; off += 32 << 10 {
 			if _, err := f.WriteAt(to.data[off:off+32<<10], int64(off)); err != nil {
 				return err
@@ -358,9 +360,10 @@ func (w *worker) flush() {
 
 // A moment is a disk after a crash and what a store on it may be.
 type moment struct {
-	disk  *vfstest.Memory
-	want  map[sheep.ObjectID]history
-	trash map[store.TrashKey]version
+	disk   *vfstest.Memory
+	want   map[sheep.ObjectID]history
+	trash  map[store.TrashKey]version
+	strips stripHistories
 }
 
 func TestWhatWasAnsweredLivesThroughACrash(t *testing.T) {
@@ -382,8 +385,8 @@ func crashes(t *testing.T, rng *rand.Rand) {
 	hook := func(op vfstest.Op, name string) error {
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		if !over && rng.IntN(100) == 0 && len(moments) < 25 {
-			moments = append(moments, moment{disk.Crash(pick(rng)), m.snapshot(), m.trash})
+		if !over && rng.IntN(250) == 0 && len(moments) < 25 {
+			moments = append(moments, moment{disk.Crash(pick(rng)), m.snapshot(), m.trash, maps.Clone(m.strips)})
 		}
 		return nil
 	}
@@ -394,15 +397,19 @@ func crashes(t *testing.T, rng *rand.Rand) {
 	var epoch atomic.Uint32
 	epoch.Store(2)
 	var wg sync.WaitGroup
-	for i := range 3 {
+	for i := range 5 {
 		m.mu.Lock() // the hook draws from rng, too
 		w := &worker{t, s, m, rand.New(rand.NewPCG(rng.Uint64(), 1)), sheep.VDIID(i + 1), &epoch}
 		m.mu.Unlock()
-		wg.Go(func() { w.run(250) })
+		if i < 3 {
+			wg.Go(func() { w.run(250) })
+		} else {
+			wg.Go(func() { w.runStrips(200) })
+		}
 	}
 	wg.Wait()
 	m.mu.Lock()
-	moments = append(moments, moment{disk.Crash(pick(rng)), m.snapshot(), m.trash})
+	moments = append(moments, moment{disk.Crash(pick(rng)), m.snapshot(), m.trash, maps.Clone(m.strips)})
 	over = true
 	m.mu.Unlock()
 	check(t, s, last(m.snapshot()))
@@ -470,6 +477,7 @@ func revive(t *testing.T, rng *rand.Rand, mo moment) {
 	mu.Unlock()
 	check(t, s, mo.want)
 	checkTrash(t, s, mo.trash)
+	mo.strips.check(t, s)
 	if err := s.Close(true); err != nil {
 		t.Fatal(err)
 	}
@@ -482,6 +490,7 @@ func revive(t *testing.T, rng *rand.Rand, mo moment) {
 		}
 		check(t, s, want)
 		checkTrash(t, s, mo.trash)
+		mo.strips.check(t, s)
 		if err := s.Close(false); err != nil {
 			t.Fatal(err)
 		}

@@ -2,8 +2,10 @@ package store
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"os"
 
 	"sheepdog/sheep"
@@ -11,77 +13,117 @@ import (
 	"sheepdog/sheep/store/vfs"
 )
 
-// create makes an object, or makes it anew. The caller holds o.mu.
-//
-// A creation with little data is a record, and the replay does it again. One
-// with much data is a file without a record of its content: like a large write
-// it must be synced, and its name too.
-func (s *Store) create(o *object, size uint32, epoch sheep.Epoch, w *sheep.Write) (Commit, error) {
-	if size == 0 || uint64(w.Off)+uint64(w.Len()) > uint64(size) {
-		return Commit{}, fmt.Errorf("create %v: %w: %d bytes at %d of %d", o.id, sheep.ErrInvalid, w.Len(), w.Off, size)
+// create makes the file c with the content w, in place of any other. The caller holds o.mu.
+func (s *Store) create(o *object, c Copy, w *sheep.Write) (commit Commit, err error) {
+	if err = checkRange(w, c.Size); err == nil {
+		err = s.admitNew(o.id, len(w.Data))
 	}
-	if err := s.admitNew(o.id, len(w.Data)); err != nil {
+	switch {
+	case err != nil:
+	case c.Strip != nil || s.parts.of(o.id) != wholeCopy:
+		commit, err = s.createSynced(o, c, w)
+	default:
+		commit, err = s.createLogged(o, c, w)
+	}
+	if err != nil {
 		return Commit{}, fmt.Errorf("create %v: %w", o.id, err)
 	}
+	return commit, nil
+}
+
+// createSynced makes the file as Install does: it is durable before it gets its name.
+// Only the entry in the intent log is left to the Commit.
+func (s *Store) createSynced(o *object, c Copy, w *sheep.Write) (Commit, error) {
+	f, temp, err := s.makeFile(c, func(f vfs.File) error {
+		if err := writeSparse(f, w.Data, int64(w.Off)); err != nil {
+			return err
+		}
+		return f.Sync()
+	})
+	if err != nil {
+		return Commit{}, diskError(err)
+	}
+	if err := s.publish(context.Background(), o, c, f, temp); err != nil {
+		return Commit{}, err
+	}
+	s.table.begin(o, false)
+	return s.record(o, &journal.Record{Kind: journal.Touched, ID: o.id, Epoch: c.Epoch}, true, false, true)
+}
+
+// createLogged makes a whole copy. Little data goes into a record, from which a replay
+// makes the file again. With more data the Commit syncs the file and its name.
+func (s *Store) createLogged(o *object, c Copy, w *sheep.Write) (Commit, error) {
 	data, off := trimZeroes(w.Data, w.Off)
 	direct := len(data) > journal.MaxData
 	_, err := s.openObject(o)
 	fresh := isMissing(err)
-	f, temp, err := s.makeFile(o.id, size, epoch, func(f vfs.File) error {
+	f, temp, err := s.makeFile(c, func(f vfs.File) error {
 		if err := writeSparse(f, data, int64(off)); err != nil || fresh {
 			return err
 		}
-		// The new name may reach the disk before the record does. What was
-		// answered of the old object must not be lost to an empty file then.
+		// The new name may reach the disk before the record does. An empty file must
+		// not replace the old object then.
 		return f.Sync()
 	})
 	if err != nil {
-		return Commit{}, failure("create", o.id, err)
+		return Commit{}, diskError(err)
 	}
-	if err := s.fs.Rename(temp, objectPath(o.id)); err != nil {
-		return Commit{}, failure("create", o.id, errors.Join(nameless(err), f.Close(), s.fs.Remove(temp)))
+	if err := s.fs.Rename(temp, wholeCopy.path(o.id)); err != nil {
+		return Commit{}, s.abandon(f, temp, diskError(nameless(err)))
 	}
-	s.swap(o, f, size, epoch, direct)
+	s.swap(o, f, c.Size, c.Epoch, direct)
 	s.table.heat(o.id)
-	r := journal.Record{Kind: journal.Create, ID: o.id, Epoch: epoch, Off: off, Arg: uint64(size), Data: data}
+	r := journal.Record{Kind: journal.Create, ID: o.id, Epoch: c.Epoch, Off: off, Arg: uint64(c.Size), Data: data}
 	if direct {
-		r = journal.Record{Kind: journal.Touched, ID: o.id, Epoch: epoch}
+		r = journal.Record{Kind: journal.Touched, ID: o.id, Epoch: c.Epoch}
 	}
-	c, err := s.record(o, &r, true, direct, true)
-	if err != nil {
-		return Commit{}, fmt.Errorf("create %v: %w", o.id, err)
-	}
-	return c, nil
+	return s.record(o, &r, true, direct, true)
 }
 
 // swap makes f, which has the object's name by now, or nil if it was removed,
 // the file of o. The caller holds o.mu, and ends the change with record.
-func (s *Store) swap(o *object, f vfs.File, size uint32, epoch sheep.Epoch, direct bool) {
+func (s *Store) swap(o *object, f *objectFile, size uint32, epoch sheep.Epoch, direct bool) {
 	s.renamed.Store(true)
+	p := wholeCopy
+	if f != nil {
+		p = f.part
+	}
+	s.parts.set(o.id, p)
+	s.staging.drop(s.staging.of(o.id))
 	if old := s.table.replace(o, f, size, epoch, direct); old != nil {
 		_ = old.Close() // nobody will see what it holds
 	}
 }
 
-// makeFile makes the file of an object under a temporary name, which it
-// returns.
-func (s *Store) makeFile(id sheep.ObjectID, size uint32, epoch sheep.Epoch, fill func(vfs.File) error) (vfs.File, string, error) {
-	temp := s.tempPath(id)
-	f, err := s.fs.Open(temp, os.O_CREATE|os.O_EXCL)
+// makeFile makes the file c under a temporary name, which it returns.
+func (s *Store) makeFile(c Copy, fill func(vfs.File) error) (*objectFile, string, error) {
+	temp := s.tempPath(c.ID)
+	file, err := s.fs.Open(temp, os.O_CREATE|os.O_EXCL)
 	if err != nil {
 		return nil, "", nameless(err)
 	}
-	err = f.Truncate(int64(size))
+	f := &objectFile{File: file}
+	err = f.Truncate(int64(c.Size))
 	if err == nil {
-		err = f.SetAttr(epochAttr, encodeEpoch(epoch))
+		err = f.SetAttr(epochAttr, encodeEpoch(c.Epoch))
+	}
+	if err == nil && c.Strip != nil {
+		f.part = stripPart(c.Strip.Index)
+		f.strip = &strip{id: c.ID, serial: rand.Uint64(), label: *c.Strip, saved: *c.Strip}
+		err = s.writeLabel(f, *c.Strip, f.strip.serial)
 	}
 	if err == nil {
 		err = fill(f)
 	}
 	if err != nil {
-		return nil, "", errors.Join(err, f.Close(), s.fs.Remove(temp))
+		return nil, "", s.abandon(f, temp, err)
 	}
 	return f, temp, nil
+}
+
+// abandon closes and removes a file of makeFile, and returns cause.
+func (s *Store) abandon(f *objectFile, temp string, cause error) error {
+	return errors.Join(cause, f.Close(), s.fs.Remove(temp))
 }
 
 // nameless hides that a file could not be made because its directory is gone,

@@ -1,7 +1,6 @@
 package store_test
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -167,7 +166,7 @@ func play(t *testing.T, s *store.Store, m *model) {
 		case !now.exists && step%2 == 0 || step == 20:
 			to := version{true, 3, w.bytes(modelSize)}
 			m.start(id, to)
-			err := s.Install(t.Context(), id, modelSize, 3, func(f io.WriterAt) error {
+			err := s.Install(t.Context(), store.Copy{ID: id, Size: modelSize, Epoch: 3}, func(f io.WriterAt) error {
 				_, err := f.WriteAt(to.data, 0)
 				return err
 			})
@@ -278,7 +277,7 @@ func TestObjectIsBadAfterAFailedSync(t *testing.T) {
 	refused(after)
 	wantError(t, s.Close(false), sheep.ErrIO)
 
-	err := after.Install(t.Context(), bad, modelSize, 1, func(w io.WriterAt) error {
+	err := after.Install(t.Context(), store.Copy{ID: bad, Size: modelSize, Epoch: 1}, func(w io.WriterAt) error {
 		_, err := w.WriteAt(big, 0)
 		return err
 	})
@@ -378,7 +377,7 @@ func TestNothingOfABadObjectComesBack(t *testing.T) {
 	for i := range uint32(40) {
 		write(t, s, sheep.DataObject(2, i), 1, sheep.Write{Create: true, Data: []byte("x")})
 	}
-	err := s.Install(t.Context(), id, modelSize, 1, func(w io.WriterAt) error {
+	err := s.Install(t.Context(), store.Copy{ID: id, Size: modelSize, Epoch: 1}, func(w io.WriterAt) error {
 		_, err := w.WriteAt([]byte("new"), 0)
 		return err
 	})
@@ -510,10 +509,12 @@ func TestFullDisk(t *testing.T) {
 	write(t, s, a, 1, sheep.Write{Create: true})
 
 	fill := func(io.WriterAt) error { return nil }
-	install := func(ctx context.Context, id sheep.ObjectID) error { return s.Install(ctx, id, modelSize, 1, fill) }
+	install := func(id sheep.ObjectID, low bool) error {
+		return s.Install(t.Context(), store.Copy{ID: id, Size: modelSize, Epoch: 1, LowPriority: low}, fill)
+	}
 	disk.SetFree(2<<20 - 1) // nearly full
-	wantError(t, install(store.LowPriority(t.Context()), b), sheep.ErrNoSpace)
-	if err := install(t.Context(), b); err != nil {
+	wantError(t, install(b, true), sheep.ErrNoSpace)
+	if err := install(b, false); err != nil {
 		t.Errorf("a copy that a client waits for, on a disk that is nearly full: %v", err)
 	}
 	remove(t, s, b)
@@ -522,20 +523,20 @@ func TestFullDisk(t *testing.T) {
 	disk.SetFree(1<<20 - 1) // full
 	_, err := s.Write(b, modelSize, 1, &sheep.Write{Create: true})
 	wantError(t, err, sheep.ErrNoSpace)
-	wantError(t, install(t.Context(), b), sheep.ErrNoSpace)
+	wantError(t, install(b, false), sheep.ErrNoSpace)
 	exhaust(t, s, a)
 	_, err = s.Write(a, modelSize, 1, &sheep.Write{Off: 4096, Data: []byte("x")})
 	wantError(t, err, sheep.ErrNoSpace)
 	write(t, s, a, 1, sheep.Write{Data: []byte("overwriting goes on")})
 	write(t, s, a, 1, sheep.Write{Zero: 8192})
-	if err := install(store.LowPriority(t.Context()), a); err != nil {
+	if err := install(a, true); err != nil {
 		t.Errorf("a copy that takes the place of another, on a full disk: %v", err)
 	}
 	write(t, s, sheep.DataObject(1, 9).Ledger(), 1, sheep.Write{Create: true, Data: []byte("what is deleted must be recorded")})
 	_, err = s.Write(sheep.InodeObject(2), modelSize, 1, &sheep.Write{Create: true})
 	wantError(t, err, sheep.ErrNoSpace)
 	disk.SetFree(0)
-	wantError(t, install(t.Context(), a), sheep.ErrNoSpace)
+	wantError(t, install(a, false), sheep.ErrNoSpace)
 	remove(t, s, a)
 	disk.SetFree(1 << 40)
 	write(t, s, a, 1, sheep.Write{Create: true})

@@ -40,9 +40,16 @@ func (s *Store) format(cfg proto.StoreConfig) error {
 		return err
 	}
 	s.table.forget()
+	s.parts.reset()
+	for _, st := range s.staging.all() {
+		s.staging.drop(st)
+	}
+	s.spills.mu.Lock() // waits for a checkpoint that writes a spill file
+	defer s.spills.mu.Unlock()
+	s.spills.files = nil
 	s.trash.forget()
 	s.listing.forget()
-	for _, dir := range []string{objectDir, staleDir, epochDir, damagedDir, trashDir} {
+	for _, dir := range []string{objectDir, staleDir, epochDir, damagedDir, trashDir, spillDir} {
 		if err := s.empty(dir); err != nil {
 			return err
 		}

@@ -15,33 +15,44 @@ import (
 // another copy of it was being installed.
 var ErrSuperseded = errors.New("the object has changed meanwhile")
 
+// A Copy describes the file that Install makes.
+type Copy struct {
+	ID    sheep.ObjectID
+	Size  uint32            // of the file, in bytes
+	Epoch sheep.Epoch       // the write epoch
+	Strip *sheep.StripLabel // nil for a whole copy
+
+	// LowPriority says that no client waits for the copy. A nearly full disk refuses it.
+	LowPriority bool
+}
+
 // Install replaces the whole object, or makes it, size bytes long and last
 // written in epoch, by what fill writes; the rest is zero. When it returns nil
 // the object is durable. Until then, and after a crash in between, it is what
 // it was before. If the object was changed since the call of Install, it loses
 // and the error is ErrSuperseded.
-func (s *Store) Install(ctx context.Context, id sheep.ObjectID, size uint32, epoch sheep.Epoch, fill func(io.WriterAt) error) error {
-	if err := s.install(ctx, id, size, epoch, fill); err != nil {
-		return fmt.Errorf("install %v: %w", id, err)
+func (s *Store) Install(ctx context.Context, c Copy, fill func(io.WriterAt) error) error {
+	if err := s.install(ctx, c, fill); err != nil {
+		return fmt.Errorf("install %v: %w", c.ID, err)
 	}
 	return nil
 }
 
-func (s *Store) install(ctx context.Context, id sheep.ObjectID, size uint32, epoch sheep.Epoch, fill func(io.WriterAt) error) error {
+func (s *Store) install(ctx context.Context, c Copy, fill func(io.WriterAt) error) error {
 	if err := s.enter(); err != nil {
 		return err
 	}
-	o, _ := s.table.acquire(id)
+	o, _ := s.table.acquire(c.ID)
 	s.table.mu.Lock()
 	changes := o.changes
 	s.table.mu.Unlock()
 	s.leave() // filling may take long, and must not hold up Format
-	s.copying.Add(int64(size))
-	defer s.copying.Add(-int64(size))
+	s.copying.Add(int64(c.Size))
+	defer s.copying.Add(-int64(c.Size))
 
-	f, temp, err := s.prepare(ctx, id, size, epoch, fill)
+	f, temp, err := s.prepare(c, fill)
 	if err == nil {
-		err = s.publish(ctx, o, changes, f, temp, Info{size, epoch})
+		err = s.publishUnchanged(ctx, o, changes, c, f, temp)
 	}
 	s.table.release(o)
 	return err
@@ -49,22 +60,22 @@ func (s *Store) install(ctx context.Context, id sheep.ObjectID, size uint32, epo
 
 // prepare makes the file of an object under a temporary name, filled and
 // durable.
-func (s *Store) prepare(ctx context.Context, id sheep.ObjectID, size uint32, epoch sheep.Epoch, fill func(io.WriterAt) error) (vfs.File, string, error) {
-	if size == 0 {
+func (s *Store) prepare(c Copy, fill func(io.WriterAt) error) (*objectFile, string, error) {
+	if c.Size == 0 {
 		return nil, "", fmt.Errorf("%w: no size", sheep.ErrInvalid)
 	}
-	if err := s.admitCopy(ctx, id); err != nil {
+	if err := s.admitCopy(c); err != nil {
 		return nil, "", err
 	}
 	var foreign error
-	f, temp, err := s.makeFile(id, size, epoch, func(f vfs.File) error {
-		if foreign = fill(&sparseWriter{f: f, size: int64(size)}); foreign != nil {
+	f, temp, err := s.makeFile(c, func(f vfs.File) error {
+		if foreign = fill(&sparseWriter{f: f, size: int64(c.Size)}); foreign != nil {
 			return foreign
 		}
 		return f.Sync()
 	})
 	if err != nil && foreign == nil {
-		err = failure("prepare", id, err)
+		err = failure("prepare", c.ID, err)
 	}
 	return f, temp, err
 }
@@ -95,14 +106,10 @@ func (w *sparseWriter) WriteAt(p []byte, off int64) (int, error) {
 	return len(p), nil
 }
 
-// publish gives the file its name. A replay must not apply records of what the
-// object was to what it is now. So if there may be some, they are made
-// unnecessary first: what the object is, or its absence, becomes durable in
-// place and is recorded as settled.
-func (s *Store) publish(ctx context.Context, o *object, changes uint64, f vfs.File, temp string, info Info) error {
-	give := func(err error) error { return errors.Join(err, f.Close(), s.fs.Remove(temp)) }
+// publishUnchanged calls publish if the object's count of changes is still changes.
+func (s *Store) publishUnchanged(ctx context.Context, o *object, changes uint64, c Copy, f *objectFile, temp string) error {
 	if err := s.enter(); err != nil {
-		return give(err)
+		return s.abandon(f, temp, err)
 	}
 	defer s.leave()
 	o.mu.Lock()
@@ -111,21 +118,45 @@ func (s *Store) publish(ctx context.Context, o *object, changes uint64, f vfs.Fi
 	superseded := o.changes != changes
 	s.table.mu.Unlock()
 	if superseded {
-		return give(ErrSuperseded)
+		return s.abandon(f, temp, ErrSuperseded)
 	}
+	return s.publish(ctx, o, c, f, temp)
+}
+
+// publish durably makes f, a synced file of makeFile, the file of o. The caller holds o.mu.
+//
+// A replay must not apply the old file's records to the new one, so settleOld comes first.
+// An old file under another name goes last. A crash may leave both: see dropDuplicate.
+func (s *Store) publish(ctx context.Context, o *object, c Copy, f *objectFile, temp string) error {
 	if err := s.settleOld(ctx, o); err != nil {
-		return give(err)
+		return s.abandon(f, temp, err)
 	}
-	if err := s.fs.Rename(temp, objectPath(o.id)); err != nil {
-		return give(failure("rename", o.id, nameless(err)))
+	if err := s.fs.Rename(temp, f.part.path(o.id)); err != nil {
+		return s.abandon(f, temp, diskError(nameless(err)))
 	}
-	if err := s.syncNames(); err != nil {
+	err := s.syncNames()
+	if err == nil && s.parts.of(o.id) != f.part {
+		err = s.removeReplaced(o)
+	}
+	if err != nil {
 		return errors.Join(err, f.Close())
 	}
-	s.swap(o, f, info.Size, info.WriteEpoch, false)
+	s.swap(o, f, c.Size, c.Epoch, false)
 	s.table.installed(o)
 	s.saveIfForgiven(o.id)
 	return nil
+}
+
+// removeReplaced durably removes the old file of o, if there is one. The store fails if
+// that file stays, because the next start might prefer it to the new one.
+func (s *Store) removeReplaced(o *object) error {
+	switch err := s.unlink(o); {
+	case isMissing(err):
+		return nil
+	case err != nil:
+		return s.journal.Fail(err)
+	}
+	return s.syncNames()
 }
 
 // settleOld makes the records of o unnecessary. The caller holds o.mu.
@@ -133,7 +164,7 @@ func (s *Store) settleOld(ctx context.Context, o *object) error {
 	f, err := s.openObject(o)
 	missing := isMissing(err)
 	s.table.mu.Lock()
-	if err != nil && !missing && !o.bad {
+	if err != nil && !missing && !o.bad && !errors.Is(err, errLabel) {
 		s.table.mu.Unlock()
 		return failure("open", o.id, err)
 	}

@@ -29,8 +29,9 @@ const (
 	namesFile    = "objects.list" // see names.go
 	intentsFile  = "intents.list" // only between a clean stop and the next start
 	damagedDir   = "damaged"
-	spareDir     = "spare" // see spare.go
-	trashDir     = "trash" // see trash.go
+	spareDir     = "spare"  // see spare.go
+	spillDir     = "staged" // see spill.go
+	trashDir     = "trash"  // see trash.go
 )
 
 // tempSuffix marks files that are being made. C deletes them when it starts,
@@ -41,19 +42,15 @@ const tempSuffix = ".tmp"
 // of the latest write, four bytes little-endian.
 const epochAttr = "user.sheep.epoch"
 
-// objectPath returns the file of an object. The tree layout and several disks
-// belong here.
-func objectPath(id sheep.ObjectID) string { return objectDir + "/" + id.String() }
-
 // tempPath returns a name under which to make the file of an object.
 func (s *Store) tempPath(id sheep.ObjectID) string {
-	return objectPath(id) + "." + strconv.FormatUint(s.temps.Add(1), 16) + tempSuffix
+	return wholeCopy.path(id) + "." + strconv.FormatUint(s.temps.Add(1), 16) + tempSuffix
 }
 
 // checkLayout makes the directories that are missing and refuses what we
 // cannot handle.
 func (s *Store) checkLayout() error {
-	for _, dir := range []string{epochDir, objectDir, staleDir, journalDir} {
+	for _, dir := range []string{epochDir, objectDir, staleDir, journalDir, spillDir} {
 		if err := s.fs.Mkdir(dir); err != nil {
 			return err
 		}
@@ -110,7 +107,7 @@ func (s *Store) probeAttr() error {
 
 // sweep removes what was being made when the store was left.
 func (s *Store) sweep() error {
-	for _, dir := range []string{".", epochDir, objectDir, staleDir} {
+	for _, dir := range []string{".", epochDir, objectDir, staleDir, spillDir} {
 		names, err := s.fs.List(dir)
 		if err != nil {
 			return err
@@ -134,9 +131,9 @@ func (s *Store) sweepEmpty() error {
 		return err
 	}
 	for _, id := range ids {
-		size, err := fileSize(s.fs, objectPath(id))
+		size, err := fileSize(s.fs, s.objectPath(id))
 		if err == nil && size == 0 {
-			err = s.fs.Remove(objectPath(id))
+			err = s.fs.Remove(s.objectPath(id))
 		}
 		if err != nil {
 			return err
@@ -147,14 +144,25 @@ func (s *Store) sweepEmpty() error {
 
 // replaceFile gives the file name the content data, atomically and durably. On a
 // full disk it makes the file out of a spare one.
-func (s *Store) replaceFile(name string, data []byte) error {
-	err := replaceFile(s.fs, name, data, os.O_CREATE|os.O_TRUNC)
+func (s *Store) replaceFile(name string, data []byte, marks ...string) error {
+	fill := func(f vfs.File) error {
+		if _, err := f.WriteAt(data, 0); err != nil {
+			return err
+		}
+		for _, mark := range marks {
+			if err := f.SetAttr(mark, []byte{1}); err != nil {
+				return err
+			}
+		}
+		return f.Truncate(int64(len(data)))
+	}
+	err := replaceFile(s.fs, name, os.O_CREATE|os.O_TRUNC, fill)
 	for isFull(err) && s.yieldTrash(spareSize) {
-		err = replaceFile(s.fs, name, data, os.O_CREATE|os.O_TRUNC)
+		err = replaceFile(s.fs, name, os.O_CREATE|os.O_TRUNC, fill)
 	}
 	for isFull(err) && s.spares.take(name+tempSuffix) {
-		if err = replaceFile(s.fs, name, data, 0); isFull(err) { // the directory needs room, too
-			err = replaceFile(s.fs, name, data, os.O_CREATE|os.O_TRUNC)
+		if err = replaceFile(s.fs, name, 0, fill); isFull(err) { // the directory needs room, too
+			err = replaceFile(s.fs, name, os.O_CREATE|os.O_TRUNC, fill)
 		}
 	}
 	return err
@@ -162,16 +170,13 @@ func (s *Store) replaceFile(name string, data []byte) error {
 
 // replaceFile gives the file name the content data. It writes that to the
 // temporary file, which flag makes or empties.
-func replaceFile(fs vfs.FS, name string, data []byte, flag int) error {
+func replaceFile(fs vfs.FS, name string, flag int, fill func(vfs.File) error) error {
 	temp := name + tempSuffix
 	f, err := fs.Open(temp, flag)
 	if err != nil {
 		return err
 	}
-	_, err = f.WriteAt(data, 0)
-	if err == nil {
-		err = f.Truncate(int64(len(data)))
-	}
+	err = fill(f)
 	if err == nil {
 		err = f.Sync()
 	}

@@ -145,7 +145,7 @@ func TestStoreOfCIsAdopted(t *testing.T) {
 	if _, _, err := s.Epoch(3); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("got error %v of an unknown epoch, want %v", err, os.ErrNotExist)
 	}
-	ids := []sheep.ObjectID{sheep.DataObject(1, 2), sheep.InodeObject(1)}
+	ids := []sheep.ObjectID{sheep.DataObject(1, 2), sheep.DataObject(1, 4), sheep.InodeObject(1)}
 	for from, want := range map[sheep.ObjectID][]sheep.ObjectID{0: ids, ids[0] + 1: ids[1:]} {
 		if got, err := s.IDs(from); err != nil || !slices.Equal(got, want) {
 			t.Errorf("got objects %v, %v, want %v", got, err, want)

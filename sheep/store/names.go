@@ -69,10 +69,6 @@ func (l *listing) forget() {
 	l.listed, l.removed, l.before = nil, nil, nil
 }
 
-// closedAttr is the extended attribute of the config file of a store that was closed clean.
-// C Sheepdog replaces that file when it starts, and may remove objects then.
-const closedAttr = "user.sheep.closed"
-
 // keepNames writes the list of the objects. Those whose files somebody else has removed stay
 // on it. The names of the others become durable first: until a checkpoint only the journal may
 // have them, and after a power failure the list would tell of files that never were.
@@ -129,32 +125,12 @@ func (s *Store) keepNewNames() {
 	s.namesDue = began.Add(100 * time.Since(began))
 }
 
-// markClosed notes in the config file that nobody has used the store since.
-func (s *Store) markClosed() error {
-	f, err := s.fs.Open(configFile, 0)
-	if err != nil {
-		return err
-	}
-	err = f.SetAttr(closedAttr, []byte{1})
-	if err == nil {
-		err = f.Sync()
-	}
-	return errors.Join(err, f.Close())
-}
-
 // checkNames makes this another store if files of objects are missing, and reports that.
-// closed says that the store was closed clean, and perhaps used by C Sheepdog since.
-func (s *Store) checkNames(closed bool) (another bool, err error) {
-	if closed {
-		f, err := s.fs.Open(configFile, 0)
-		if err != nil {
-			return false, err
-		}
-		mark, err := f.Attr(closedAttr)
-		if err := errors.Join(err, f.Close()); err != nil || mark == nil {
-			return false, err
-		}
+func (s *Store) checkNames(last lastUse) (another bool, err error) {
+	if last == usedByC { // which may have removed objects
+		return false, nil
 	}
+	closed := last == stoppedClean
 	b, err := readFile(s.fs, namesFile, 1<<32)
 	if errors.Is(err, os.ErrNotExist) {
 		return false, nil

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/store"
 	"sheepdog/sheep/store/vfs"
 	"sheepdog/sheep/store/vfs/vfstest"
 )
@@ -74,7 +75,7 @@ func TestNewFilesAreWrittenInPieces(t *testing.T) {
 		{"a creation", func() { write(t, s, id, 1, sheep.Write{Create: true, Off: 3, Data: data}) }},
 		{"a write", func() { write(t, s, id, 1, sheep.Write{Off: 3, Data: data}) }},
 		{"a copy", func() {
-			if err := s.Install(t.Context(), id, objectSize, 1, copyTwice); err != nil {
+			if err := s.Install(t.Context(), store.Copy{ID: id, Size: objectSize, Epoch: 1}, copyTwice); err != nil {
 				t.Fatal(err)
 			}
 		}},

@@ -17,42 +17,57 @@ type Info struct {
 	WriteEpoch sheep.Epoch // of the latest write; 0 if C wrote it
 }
 
-// Read fills p from offset off of the object, which has size bytes: those past
-// them are zero. A file that ends before is damaged, as objects have their whole
-// size from the start.
+// Read fills p from offset off of a whole copy of size bytes. Bytes past that size read as
+// zero. The error is sheep.ErrIO for a strip and for a damaged copy.
 func (s *Store) Read(id sheep.ObjectID, size uint32, p []byte, off uint32) error {
+	return s.withFile(id, func(f *objectFile) error {
+		if f.strip != nil {
+			return errIsStrip
+		}
+		return f.read(size, p, off)
+	})
+}
+
+// withFile calls read with the object's file, without the object's mutex. If read returns
+// os.ErrClosed, the file was replaced or removed meanwhile, and withFile starts over.
+func (s *Store) withFile(id sheep.ObjectID, read func(*objectFile) error) error {
 	if err := s.enter(); err != nil {
 		return err
 	}
 	defer s.leave()
 	o, f := s.table.acquire(id)
 	defer s.release(o)
-	for {
+	for ; ; f = nil {
+		var err error
 		if f == nil {
-			var err error
 			o.mu.Lock()
 			f, err = s.openObject(o)
 			o.mu.Unlock()
-			if err != nil {
-				return failure("read", id, err)
-			}
 		}
-		n, err := f.ReadAt(p, int64(off))
-		if errors.Is(err, os.ErrClosed) {
-			f = nil // the object was made anew or removed meanwhile
-			continue
+		if err == nil {
+			err = read(f)
 		}
-		if end := uint64(off) + uint64(n); err == io.EOF && (n == len(p) || end >= uint64(size)) {
-			clear(p[n:])
+		if err == nil {
 			return nil
-		} else if err == io.EOF {
-			err = fmt.Errorf("its file ends at %d of %d bytes", end, size)
 		}
-		if err != nil {
+		if f == nil || !errors.Is(err, os.ErrClosed) {
 			return failure("read", id, err)
 		}
-		return nil
 	}
+}
+
+// read fills p from offset off. Files have their whole size from the start, so a file that
+// ends before size is damaged.
+func (f *objectFile) read(size uint32, p []byte, off uint32) error {
+	n, err := f.ReadAt(p, int64(off))
+	if err != io.EOF {
+		return err
+	}
+	if end := uint64(off) + uint64(n); n < len(p) && end < uint64(size) {
+		return fmt.Errorf("its file ends at %d of %d bytes", end, size)
+	}
+	clear(p[n:])
+	return nil
 }
 
 // Stat returns what is known of the object, a bad one included. The error is
@@ -77,6 +92,8 @@ func (s *Store) stat(id sheep.ObjectID) (Info, error) {
 		}
 		return Info{}, fmt.Errorf("stat %v: %w", id, sheep.ErrNoObject)
 	}
+	o.mu.Lock() // keeps the name of the file
+	defer o.mu.Unlock()
 	info, f, err := s.openFile(id)
 	if err != nil {
 		return Info{}, failure("stat", id, err)
@@ -92,23 +109,29 @@ func (s *Store) Has(id sheep.ObjectID) bool {
 	return err == nil
 }
 
-// present is Stat, but does not trust a file that is open to be still there.
+// present is Stat that also notices an open file without a name.
 func (s *Store) present(id sheep.ObjectID) (Info, error) {
-	if err := s.enter(); err != nil {
-		return Info{}, err
+	info, err := s.Stat(id)
+	if err != nil || s.checkPresent(id) == nil {
+		return info, err
 	}
-	defer s.leave()
-	info, err := s.stat(id)
+	o, err := s.lockObject(id) // a replacement may just be changing the name
 	if err != nil {
 		return Info{}, err
 	}
-	switch ok, err := s.fs.Exists(objectPath(id)); {
+	defer s.unlockObject(o)
+	return info, s.checkPresent(id)
+}
+
+// checkPresent returns sheep.ErrNoObject if the directory has no file of the object.
+func (s *Store) checkPresent(id sheep.ObjectID) error {
+	switch ok, err := s.fs.Exists(s.objectPath(id)); {
 	case err != nil:
-		return Info{}, failure("look for", id, err)
+		return failure("look for", id, err)
 	case !ok:
-		return Info{}, fmt.Errorf("the file of %v is gone: %w", id, sheep.ErrNoObject)
+		return fmt.Errorf("the file of %v is gone: %w", id, sheep.ErrNoObject)
 	}
-	return info, nil
+	return nil
 }
 
 // Vanished reports whether the file of an object that the store has open has been taken
@@ -128,7 +151,7 @@ func (s *Store) Vanished(id sheep.ObjectID) bool {
 	if !open {
 		return false
 	}
-	exists, err := s.fs.Exists(objectPath(id))
+	exists, err := s.fs.Exists(s.objectPath(id))
 	return err == nil && !exists
 }
 
@@ -149,12 +172,12 @@ func (s *Store) ids(from sheep.ObjectID) ([]sheep.ObjectID, error) {
 	}
 	ids := make([]sheep.ObjectID, 0, len(names))
 	for _, name := range names {
-		if id, err := sheep.ParseObjectID(name); err == nil && id >= from {
+		if id, p, ok := parseName(name); ok && !ignored(id, p) && id >= from {
 			ids = append(ids, id)
 		}
 	}
 	slices.Sort(ids)
-	return ids, nil
+	return slices.Compact(ids), nil // a replacement has two files for a moment
 }
 
 // Space returns how many bytes there are for objects: what they take now and
@@ -187,7 +210,7 @@ func (s *Store) Digest(id sheep.ObjectID) ([sha1.Size]byte, error) {
 	buf := make([]byte, min(info.Size, 256<<10))
 	for off := uint32(0); off < info.Size; {
 		n := min(uint32(len(buf)), info.Size-off)
-		if err := s.Read(id, info.Size, buf[:n], off); err != nil {
+		if err := s.withFile(id, func(f *objectFile) error { return f.read(info.Size, buf[:n], off) }); err != nil {
 			return [sha1.Size]byte{}, fmt.Errorf("digest: %w", err)
 		}
 		h.Write(buf[:n])
@@ -196,24 +219,9 @@ func (s *Store) Digest(id sheep.ObjectID) ([sha1.Size]byte, error) {
 	return [sha1.Size]byte(h.Sum(nil)), nil
 }
 
-// forgetCached has the object read from the disk by whoever reads it next. If that
-// is impossible it is read from memory.
+// forgetCached drops the object from the page cache, if the kernel allows it.
 func (s *Store) forgetCached(id sheep.ObjectID) {
-	if s.enter() != nil {
-		return
-	}
-	defer s.leave()
-	o, f := s.table.acquire(id)
-	defer s.release(o)
-	if f == nil {
-		o.mu.Lock()
-		f, _ = s.openObject(o)
-		o.mu.Unlock()
-	}
-	if f == nil {
-		return
-	}
-	if err := f.Forget(); err != nil {
+	if err := s.withFile(id, (*objectFile).Forget); err != nil {
 		s.log.Debug("an object is compared as it is in memory", "oid", id, "err", err)
 	}
 }

@@ -36,7 +36,7 @@ func (s *Store) Remove(id sheep.ObjectID, epoch sheep.Epoch) (Commit, error) {
 	return s.remove(id, epoch, s.unlink)
 }
 
-func (s *Store) unlink(o *object) error { return s.fs.Remove(objectPath(o.id)) }
+func (s *Store) unlink(o *object) error { return s.fs.Remove(s.objectPath(o.id)) }
 
 // remove is Remove. takeAway takes the file of the object, whose mutex is held, out of
 // the object directory.
@@ -60,7 +60,7 @@ func (s *Store) remove(id sheep.ObjectID, epoch sheep.Epoch, takeAway func(*obje
 	if s.table.isBad(id) {
 		missing = nil // its file was taken away: it is no longer bad
 	}
-	if !s.table.bury(id, epoch) && missing != nil {
+	if !s.table.bury(id, epoch) && missing != nil && s.parts.of(id) == wholeCopy {
 		return Commit{}, failure("remove", id, missing)
 	}
 	s.swap(o, nil, 0, 0, false)

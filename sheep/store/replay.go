@@ -1,6 +1,7 @@
 package store
 
 import (
+	"errors"
 	"fmt"
 
 	"sheepdog/sheep"
@@ -41,12 +42,13 @@ func (s *Store) replay() error {
 	if err != nil || records == 0 {
 		return err
 	}
+	pieces := make(assembly)
 	err = s.journal.Replay(func(r journal.Record) error {
 		if r.Seq < void || r.Kind == journal.Void {
 			return nil
 		}
 		s.table.redoRemoval(&r)
-		if err := s.spares.insist(func() error { return s.redo(&r, horizons[r.ID]) }); err != nil {
+		if err := s.spares.insist(func() error { return s.redo(&r, horizons[r.ID], pieces) }); err != nil {
 			return fmt.Errorf("replay record %d, %v of %v: %w", r.Seq, r.Kind, r.ID, err)
 		}
 		return nil
@@ -59,18 +61,21 @@ func (s *Store) replay() error {
 }
 
 // redo applies one record, unless it must be skipped.
-func (s *Store) redo(r *journal.Record, h horizon) error {
+func (s *Store) redo(r *journal.Record, h horizon, pieces assembly) error {
 	t := &s.table
 	t.mu.Lock()
 	if r.Kind == journal.Hot {
 		for id := range r.HotIDs {
 			t.touch(id)
 		}
-	} else if r.Kind != journal.Settled {
+	} else if r.Kind != journal.Settled && r.Kind != journal.Apply {
 		t.touch(r.ID)
 	}
 	_, bad := t.bad[r.ID]
 	t.mu.Unlock()
+	if r.Kind.OfStrip() {
+		return s.redoStrip(r, pieces, origin{})
+	}
 	if r.Kind == journal.Hot || r.Kind == journal.Settled || r.Seq <= h.settled || r.Seq < h.reset {
 		return nil
 	}
@@ -94,13 +99,18 @@ func (s *Store) redoCreate(o *object, r *journal.Record) error {
 	if r.Arg == 0 || r.Arg > 1<<32-1 || uint64(r.Off)+uint64(len(r.Data)) > r.Arg {
 		return fmt.Errorf("%w: %d bytes at %d of %d", journal.ErrMalformed, len(r.Data), r.Off, r.Arg)
 	}
-	f, temp, err := s.makeFile(o.id, uint32(r.Arg), r.Epoch, func(f vfs.File) error {
+	if s.parts.of(o.id) != wholeCopy { // the replay has skipped the strip's removal
+		if err := s.redoRemove(o); err != nil {
+			return err
+		}
+	}
+	f, temp, err := s.makeFile(Copy{ID: o.id, Size: uint32(r.Arg), Epoch: r.Epoch}, func(f vfs.File) error {
 		return writeSparse(f, r.Data, int64(r.Off))
 	})
 	if err != nil {
 		return err
 	}
-	if err := s.fs.Rename(temp, objectPath(o.id)); err != nil {
+	if err := s.fs.Rename(temp, s.objectPath(o.id)); err != nil {
 		return err
 	}
 	s.swap(o, f, uint32(r.Arg), r.Epoch, false)
@@ -109,7 +119,7 @@ func (s *Store) redoCreate(o *object, r *journal.Record) error {
 }
 
 func (s *Store) redoRemove(o *object) error {
-	if err := s.fs.Remove(objectPath(o.id)); err != nil && !isMissing(err) {
+	if err := s.fs.Remove(s.objectPath(o.id)); err != nil && !isMissing(err) {
 		return err
 	}
 	s.swap(o, nil, 0, 0, false)
@@ -121,7 +131,7 @@ func (s *Store) redoRemove(o *object) error {
 // record, by an operator or with its directory: it is skipped.
 func (s *Store) redoWrite(o *object, r *journal.Record) error {
 	f, err := s.openObject(o)
-	if isMissing(err) {
+	if isMissing(err) || errors.Is(err, errLabel) {
 		return nil
 	}
 	if err != nil {
@@ -143,4 +153,58 @@ func (s *Store) redoWrite(o *object, r *journal.Record) error {
 		return nil
 	}
 	return s.setEpoch(o, f, r.Epoch)
+}
+
+// redoStrip applies a record of a strip if the file that it names is still there.
+func (s *Store) redoStrip(r *journal.Record, pieces assembly, from origin) error {
+	o, err := s.lockObject(r.ID)
+	if err != nil {
+		return err
+	}
+	defer s.unlockObject(o)
+	f, err := s.goodStrip(o)
+	if f == nil || f.strip.serial != r.Serial {
+		return err
+	}
+	s.table.beginLogged(o)
+	defer s.table.finish(o, 0, false)
+	if r.Epoch > o.epoch {
+		if err := s.setEpoch(o, f, r.Epoch); err != nil {
+			return err
+		}
+	}
+	switch r.Kind {
+	case journal.Stage:
+		if w := pieces.add(r); w != nil {
+			s.staging.add(f.strip, r.Version, w, from)
+		}
+	case journal.Apply:
+		_ = s.applyStaged(o, f, r) // the strip turns bad, and the store opens without it
+	case journal.VoidStrip:
+		f.strip.setVoid(r.Version, sheep.FamilyID(r.Arg))
+	}
+	return nil
+}
+
+// An assembly joins the pieces of staged writes. The pieces of one object are in order,
+// with records of other objects between them.
+type assembly map[sheep.ObjectID][]byte
+
+// add returns the write that the Stage record r completes, or nil. A write without its last
+// piece was never durable. One without its first piece has been through a checkpoint.
+func (a assembly) add(r *journal.Record) *sheep.Write {
+	pos, length := int(r.Arg>>32), uint32(r.Arg)
+	if len(r.Data) == 0 {
+		return &sheep.Write{Off: r.Off, Zero: length}
+	}
+	if pos > len(a[r.ID]) {
+		return nil
+	}
+	data := append(a[r.ID][:pos], r.Data...)
+	if len(data) < int(length) {
+		a[r.ID] = data
+		return nil
+	}
+	delete(a, r.ID)
+	return &sheep.Write{Off: r.Off, Data: data}
 }

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"context"
 	"fmt"
 
 	"sheepdog/sheep"
@@ -117,21 +116,26 @@ func (r Room) markOf(id sheep.ObjectID, create bool) uint64 {
 
 // admitNew returns nil if there is room for the object id with n bytes of data.
 func (s *Store) admitNew(id sheep.ObjectID, n int) error {
-	_, err := s.secure(func(r Room) uint64 { return r.markOf(id, true) }, uint64(n))
+	_, err := s.secure(func(r Room) uint64 { return r.markOf(id, true) }, uint64(s.staging.bytes.Load())+uint64(n))
 	return err
 }
 
 // admitWrite returns nil if there is room for w, which changes the object id in
 // the file f, or it needs none.
-func (s *Store) admitWrite(id sheep.ObjectID, f vfs.File, w *sheep.Write) error {
+func (s *Store) admitWrite(id sheep.ObjectID, f vfs.File, w *sheep.Write, repair bool) error {
 	n := int64(len(w.Data))
 	if n == 0 || s.room.Add(-n) >= 0 {
 		return nil
 	}
-	r, err := s.secure(func(r Room) uint64 { return r.markOf(id, false) }, uint64(n))
+	mark := func(r Room) uint64 { return r.markOf(id, false) }
+	if repair {
+		mark = nothing
+	}
+	staged := uint64(s.staging.bytes.Load()) // admitted, and not yet taken
+	r, err := s.secure(mark, staged+uint64(n))
 	if err == nil {
-		if r.Free > r.Reserve { // beyond it every write is looked at
-			s.room.Store(int64(min(r.Free-r.Reserve, roomStep)) - n)
+		if r.Free > r.Reserve+staged { // beyond it every write is looked at
+			s.room.Store(int64(min(r.Free-r.Reserve-staged, roomStep)) - n)
 		}
 		return nil
 	}
@@ -141,20 +145,12 @@ func (s *Store) admitWrite(id sheep.ObjectID, f vfs.File, w *sheep.Write) error 
 	return err
 }
 
-// lowPriority marks the context of copies that nobody waits for.
-type lowPriority struct{}
-
-// LowPriority returns a context for the Install of a copy that no client waits for.
-func LowPriority(ctx context.Context) context.Context {
-	return context.WithValue(ctx, lowPriority{}, true)
-}
-
 // admitCopy returns nil if there is room for a copy of the object id beside the
 // others that are being installed. One that takes the place of another gives back
 // what it takes.
-func (s *Store) admitCopy(ctx context.Context, id sheep.ObjectID) error {
+func (s *Store) admitCopy(c Copy) error {
 	taken := uint64(s.copying.Load()) // this one included
-	exists, err := s.fs.Exists(objectPath(id))
+	exists, err := s.fs.Exists(s.objectPath(c.ID))
 	switch {
 	case err == nil && exists:
 		if s.lend(taken) {
@@ -162,7 +158,7 @@ func (s *Store) admitCopy(ctx context.Context, id sheep.ObjectID) error {
 		}
 		_, err = s.secure(nothing, taken)
 		return err
-	case ctx.Value(lowPriority{}) == nil:
+	case !c.LowPriority:
 		_, err = s.secure(reserve, taken)
 		return err
 	}

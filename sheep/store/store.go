@@ -84,6 +84,12 @@ type Store struct {
 	gate   sync.RWMutex // held for reading by every call, for writing by Format and Close
 	closed bool         // guarded by gate
 
+	era           uint32 // see era.go
+	parts         partIndex
+	staging       staging
+	spills        spills
+	checkpointing atomic.Uint64 // the last record that a checkpoint has begun to free
+
 	table  table
 	spares spares
 	trash  trash
@@ -185,6 +191,7 @@ func handles(want int, limit uint64) int {
 // open does the work of Open once the lock is held.
 func (s *Store) open() error {
 	s.table.init(s.cfg)
+	s.staging.strips = make(map[sheep.ObjectID]*strip)
 	s.names.sync = func() error {
 		s.syncTrash()
 		return s.fs.SyncDir(objectDir)
@@ -200,21 +207,28 @@ func (s *Store) open() error {
 	if err := s.checkLayout(); err != nil {
 		return err
 	}
-	another, err := s.checkNames(version == proto.StoreVersion)
+	last, err := s.findLastUse(version)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(s.openEra(last), s.loadParts(last != crashed)); err != nil {
+		return err
+	}
+	another, err := s.checkNames(last)
 	if err := errors.Join(err, s.sweep()); err != nil {
 		return err
 	}
 	if err := s.openEpochs(); err != nil {
 		return err
 	}
-	if err := s.openComplete(version == proto.StoreVersion); err != nil {
+	if err := s.openComplete(last != crashed); err != nil {
 		return err
 	}
 	s.table.heal(s.state.healed)
-	if err := errors.Join(s.loadBad(version == proto.StoreVersion), s.loadRemovals()); err != nil {
+	if err := errors.Join(s.loadBad(last != crashed), s.loadRemovals()); err != nil {
 		return err
 	}
-	if err := s.openJournal(version == proto.StoreVersion || another); err != nil {
+	if err := s.openJournal(last != crashed || another); err != nil {
 		return err
 	}
 	// Only now C must not start any more: the journal is in use. Until then it is void for
@@ -244,7 +258,10 @@ func (s *Store) openJournal(discard bool) error {
 		return err
 	}
 	s.journal, s.table.journal = j, j
-	err = s.replay()
+	err = s.loadSpills()
+	if err == nil {
+		err = s.replay()
+	}
 	if err == nil && !discard {
 		err = s.sweepEmpty()
 	}
@@ -305,10 +322,12 @@ func (s *Store) closeClean() error {
 	if err := errors.Join(s.saveState(s.state), s.keepNames()); err != nil {
 		return err
 	}
-	if err := s.saveConfig(s.config, proto.StoreVersion); err != nil {
-		return err
+	if n := len(s.Staging()); n > 0 {
+		s.log.Warn("strips have staged writes: C Sheepdog will refuse this store", "objects", n)
+		return nil
 	}
-	return s.markClosed()
+	// Version and mark appear together, or the next start would believe that C has run.
+	return s.replaceFile(configFile, s.config.Append(nil), closedAttr)
 }
 
 // enter begins a call; leave ends it.

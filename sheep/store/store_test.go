@@ -91,7 +91,7 @@ func TestObjectsLiveThroughReopening(t *testing.T) {
 			t.Fatal(err)
 		}
 		wantError(t, s.Read(a, 0, make([]byte, 1), 0), sheep.ErrNoObject)
-		err = s.Install(t.Context(), a, objectSize, 1, func(w io.WriterAt) error {
+		err = s.Install(t.Context(), store.Copy{ID: a, Size: objectSize, Epoch: 1}, func(w io.WriterAt) error {
 			_, err := w.WriteAt([]byte("copy"), 1000)
 			return err
 		})
@@ -129,7 +129,7 @@ func TestAFileThatWasTakenAwayIsMissed(t *testing.T) {
 	}
 	_, err := s.Digest(id)
 	wantError(t, err, sheep.ErrNoObject)
-	if err := s.Install(t.Context(), id, objectSize, 1, func(w io.WriterAt) error {
+	if err := s.Install(t.Context(), store.Copy{ID: id, Size: objectSize, Epoch: 1}, func(w io.WriterAt) error {
 		_, err := w.WriteAt([]byte("y"), 0)
 		return err
 	}); err != nil {
@@ -337,7 +337,7 @@ func TestInstallLosesToAnyChange(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := reopen(t, vfstest.NewMemory(1<<40))
 			write(t, s, id, 1, sheep.Write{Create: true, Data: []byte("old")})
-			err := s.Install(t.Context(), id, objectSize, 1, func(io.WriterAt) error {
+			err := s.Install(t.Context(), store.Copy{ID: id, Size: objectSize, Epoch: 1}, func(io.WriterAt) error {
 				change(s)
 				return nil
 			})
@@ -354,7 +354,7 @@ func TestFailedInstallChangesNothing(t *testing.T) {
 	id := sheep.DataObject(1, 0)
 	write(t, s, id, 1, sheep.Write{Create: true, Data: []byte("old")})
 	install := func(size uint32, fill func(w io.WriterAt) error) error {
-		return s.Install(t.Context(), id, size, 2, fill)
+		return s.Install(t.Context(), store.Copy{ID: id, Size: size, Epoch: 2}, fill)
 	}
 	wantError(t, install(objectSize, func(io.WriterAt) error { return io.ErrNoProgress }), io.ErrNoProgress)
 	wantError(t, install(0, func(io.WriterAt) error { return nil }), sheep.ErrInvalid)

@@ -8,7 +8,6 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/store/journal"
-	"sheepdog/sheep/store/vfs"
 )
 
 // syncWorkers is how many files are synced at once. The disk and its journal
@@ -55,11 +54,7 @@ func (s *Store) syncObject(o *object, mark bool) error {
 		if f == nil {
 			return nil
 		}
-		if snap.attr {
-			err = f.Sync()
-		} else {
-			err = f.DataSync()
-		}
+		err = s.syncFile(f, snap.attr)
 		if errors.Is(err, os.ErrClosed) {
 			continue // the object was made anew or removed meanwhile
 		}
@@ -75,9 +70,22 @@ func (s *Store) syncObject(o *object, mark bool) error {
 	}
 }
 
+// syncFile makes the content of f durable, with attr also the write epoch, and a strip's
+// label in any case.
+func (s *Store) syncFile(f *objectFile, attr bool) error {
+	if f.strip != nil {
+		if err := s.saveLabel(f); err != nil {
+			return err
+		}
+	} else if !attr {
+		return f.DataSync()
+	}
+	return f.Sync()
+}
+
 // snapshot returns the file of o, nil if it needs no sync, and what the sync
 // will make durable. A change is applied before its record is appended.
-func (s *Store) snapshot(o *object) (vfs.File, snapshot, error) {
+func (s *Store) snapshot(o *object) (*objectFile, snapshot, error) {
 	s.table.mu.Lock()
 	defer s.table.mu.Unlock()
 	switch {
@@ -112,7 +120,7 @@ func (s *Store) settleSynced(o *object, snap snapshot, mark bool) error {
 }
 
 // synced notes that the disk has what the snapshot of o with the file f says.
-func (t *table) synced(o *object, f vfs.File, snap snapshot, mark bool) {
+func (t *table) synced(o *object, f *objectFile, snap snapshot, mark bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if o.file != f {
@@ -147,7 +155,7 @@ func (s *Store) syncNames() error {
 // syncAllNames makes all names durable that were given so far.
 func (s *Store) syncAllNames() error {
 	t := &s.table
-	files := make(map[*object]vfs.File)
+	files := make(map[*object]*objectFile)
 	t.mu.Lock()
 	for _, o := range t.objects {
 		if o.nameDirty {
@@ -225,11 +233,19 @@ func (d *dirSync) pass() {
 // checkpoint makes all that the records up to upTo describe durable in place.
 // The journal calls it, so it must not append.
 func (s *Store) checkpoint(upTo uint64) error {
+	s.spills.mu.Lock()
+	defer s.spills.mu.Unlock()
+	s.checkpointing.Store(min(upTo, s.journal.Last())) // Last is 0 during the replay
+	// A write that is applied too early for the spill file makes its strip dirty in time
+	// for the syncs below.
+	if err := s.spill(upTo); err != nil {
+		return err
+	}
 	t := &s.table
 	t.mu.Lock()
 	var objects []*object
 	for o := range t.dirty {
-		if o.dirtySince <= upTo {
+		if o.dirtySince <= upTo || o.file.strip != nil { // a strip changes after its records
 			o.pins++
 			objects = append(objects, o)
 		}
@@ -255,7 +271,7 @@ func (s *Store) checkpoint(upTo uint64) error {
 	}
 	t.mu.Unlock()
 	s.forgive(upTo)
-	return nil
+	return s.removeObsoleteSpills()
 }
 
 // syncAll syncs objects, which are pinned, and releases them.

@@ -26,7 +26,7 @@ type object struct {
 	mu     sync.Mutex
 	intent uint64 // guarded by mu; the record that names the object in its present epoch
 
-	file  vfs.File // nil if the object is not open, or does not exist
+	file  *objectFile // nil if the object is not open, or does not exist
 	size  uint32
 	epoch sheep.Epoch
 	bad   bool // a sync failed: the content is unknown
@@ -43,6 +43,13 @@ type object struct {
 	nameDirty  bool   // the name is not durable
 
 	used *list.Element // in table.used if file is not nil
+}
+
+// An objectFile is the open file of a whole copy or of a strip.
+type objectFile struct {
+	vfs.File
+	part  part
+	strip *strip // nil for a whole copy
 }
 
 // settled reports whether the object can be forgotten: the disk has all.
@@ -87,7 +94,7 @@ func (t *table) init(cfg Config) {
 }
 
 // acquire returns the object id, pinned, and its file if it is open and good.
-func (t *table) acquire(id sheep.ObjectID) (*object, vfs.File) {
+func (t *table) acquire(id sheep.ObjectID) (*object, *objectFile) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	o := t.objects[id]
@@ -126,7 +133,7 @@ func (t *table) excess() (some, far bool) {
 // evict closes files that were not used lately and need no sync, until there
 // is no excess. It reports whether that succeeded.
 func (t *table) evict() bool {
-	var files []vfs.File
+	var files []*objectFile
 	t.mu.Lock()
 	durable := t.journal.Durable()
 	for e, tries := t.used.Back(), 64; e != nil && t.used.Len() > t.handles && tries > 0; tries-- {
@@ -147,7 +154,7 @@ func (t *table) evict() bool {
 }
 
 // setFile changes the open file of o. The caller holds mu.
-func (t *table) setFile(o *object, f vfs.File) {
+func (t *table) setFile(o *object, f *objectFile) {
 	o.file = f
 	switch {
 	case f != nil && o.used == nil:
@@ -159,7 +166,7 @@ func (t *table) setFile(o *object, f vfs.File) {
 }
 
 // openObject opens the file of o, whose mutex the caller holds, unless it is open.
-func (s *Store) openObject(o *object) (vfs.File, error) {
+func (s *Store) openObject(o *object) (*objectFile, error) {
 	t := &s.table
 	t.mu.Lock()
 	if replaced, listed := t.bad[o.id]; listed && replaced == 0 {
@@ -178,13 +185,20 @@ func (s *Store) openObject(o *object) (vfs.File, error) {
 		return f, nil
 	}
 	info, f, err := s.openFile(o.id)
+	if isMissing(err) {
+		s.staging.drop(s.staging.of(o.id))
+	}
 	if err != nil {
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		o.logged = t.removed[o.id]
+		if !isMissing(err) {
+			o.logged = s.journal.Last()
+		}
 		o.touched = o.logged
 		return nil, err
 	}
+	s.staging.attach(o.id, f)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.setFile(o, f)
@@ -195,15 +209,22 @@ func (s *Store) openObject(o *object) (vfs.File, error) {
 }
 
 // openFile opens the file of an object and reads what is known of it.
-func (s *Store) openFile(id sheep.ObjectID) (Info, vfs.File, error) {
-	f, err := s.fs.Open(objectPath(id), 0)
+func (s *Store) openFile(id sheep.ObjectID) (Info, *objectFile, error) {
+	p := s.parts.of(id)
+	file, err := s.fs.Open(p.path(id), 0)
 	if err != nil {
 		return Info{}, nil, err
 	}
+	f := &objectFile{File: file, part: p}
 	size, err := f.Size()
 	var attr []byte
 	if err == nil {
 		attr, err = f.Attr(epochAttr)
+	}
+	if err == nil && p != wholeCopy {
+		st := &strip{id: id}
+		st.label, st.serial, err = s.readLabel(f, p)
+		f.strip, st.saved = st, st.label
 	}
 	if err == nil && size > math.MaxUint32 {
 		err = fmt.Errorf("object of %d bytes", size)
@@ -227,6 +248,15 @@ func (t *table) begin(o *object, direct bool) (cold bool) {
 	o.changes++
 	t.mark(o, direct)
 	return t.touch(o.id)
+}
+
+// beginLogged is begin for a change whose record exists. It leaves the intent log alone.
+func (t *table) beginLogged(o *object) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	o.writers++
+	o.changes++
+	t.mark(o, false)
 }
 
 // mark notes that the file of o will not be what is on the disk.
@@ -259,7 +289,7 @@ func (t *table) finish(o *object, seq uint64, content bool) {
 // replace makes f, nil if the object was removed, the file of o, forgetting
 // all that concerned the old one, which it returns. Otherwise it is begin, but
 // leaves the intent log alone.
-func (t *table) replace(o *object, f vfs.File, size uint32, epoch sheep.Epoch, direct bool) (old vfs.File) {
+func (t *table) replace(o *object, f *objectFile, size uint32, epoch sheep.Epoch, direct bool) (old *objectFile) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	old = o.file

@@ -58,10 +58,12 @@ type Trashed struct {
 	TrashKey
 	Epoch   sheep.Epoch // by which the copy is current
 	Removed int64       // when it came to the trash, in nanoseconds since 1970
+
+	part part
 }
 
 func (t Trashed) path() string {
-	return fmt.Sprintf("%s/%016x.%v.%08x.%016x", trashDir, uint64(t.Family), t.ID, uint32(t.Epoch), t.Removed)
+	return fmt.Sprintf("%s/%016x.%v.%08x.%016x", trashDir, uint64(t.Family), t.part.name(t.ID), uint32(t.Epoch), t.Removed)
 }
 
 // parseTrashed returns what the name of a file in the trash says.
@@ -71,11 +73,11 @@ func parseTrashed(name string) (t Trashed, ok bool) {
 		return t, false
 	}
 	family, err1 := strconv.ParseUint(parts[0], 16, 64)
-	id, err2 := sheep.ParseObjectID(parts[1])
-	epoch, err3 := strconv.ParseUint(parts[2], 16, 32)
-	removed, err4 := strconv.ParseInt(parts[3], 16, 64)
-	t = Trashed{TrashKey{sheep.FamilyID(family), id}, sheep.Epoch(epoch), removed}
-	return t, errors.Join(err1, err2, err3, err4) == nil && t.path() == trashDir+"/"+name
+	id, p, ok := parseName(parts[1])
+	epoch, err2 := strconv.ParseUint(parts[2], 16, 32)
+	removed, err3 := strconv.ParseInt(parts[3], 16, 64)
+	t = Trashed{TrashKey{sheep.FamilyID(family), id}, sheep.Epoch(epoch), removed, p}
+	return t, ok && errors.Join(err1, err2, err3) == nil && t.path() == trashDir+"/"+name
 }
 
 // trash is what the store knows of its trash.
@@ -176,12 +178,18 @@ func (s *Store) moveToTrash(o *object, family sheep.FamilyID, current sheep.Epoc
 	if err != nil {
 		return err
 	}
-	e, fresh := Trashed{key, current, time.Now().UnixNano()}, f != nil
+	if f != nil && f.strip != nil {
+		if err := s.saveLabel(f); err != nil {
+			s.spoil(o, f, err)
+			return err
+		}
+	}
+	e, fresh := Trashed{key, current, time.Now().UnixNano(), s.parts.of(o.id)}, f != nil
 	name := e.path()
 	if fresh {
 		name += tempSuffix
 	}
-	if err := s.fs.Rename(objectPath(o.id), name); err != nil {
+	if err := s.fs.Rename(s.objectPath(o.id), name); err != nil {
 		return err
 	}
 	s.trash.add(e, fresh)
@@ -245,7 +253,7 @@ func (s *Store) settleTrashed(e Trashed) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(f.DataSync(), f.Close()); err != nil {
+	if err := errors.Join(f.Sync(), f.Close()); err != nil {
 		return err
 	}
 	t := &s.trash
@@ -299,14 +307,14 @@ func (s *Store) Keep(id sheep.ObjectID, size uint32, family sheep.FamilyID, curr
 	defer s.release(o)
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	f, err := s.openObject(o)
+	f, err := s.openWhole(o)
 	if err != nil {
 		return failure("keep", id, err)
 	}
 	if err := s.admitNew(id, 0); err != nil {
 		return fmt.Errorf("keep %v: %w", id, err)
 	}
-	copied, temp, err := s.makeFile(id, size, current, func(to vfs.File) error {
+	copied, temp, err := s.makeFile(Copy{ID: id, Size: size, Epoch: current}, func(to vfs.File) error {
 		if err := copySparse(to, f, int64(min(size, o.size))); err != nil {
 			return err
 		}
@@ -318,7 +326,7 @@ func (s *Store) Keep(id sheep.ObjectID, size uint32, family sheep.FamilyID, curr
 	if err != nil {
 		return failure("keep", id, err)
 	}
-	e := Trashed{TrashKey{family, id}, current, time.Now().UnixNano()}
+	e := Trashed{TrashKey{family, id}, current, time.Now().UnixNano(), wholeCopy}
 	old, twice := s.trash.find(e.TrashKey)
 	if err := s.fs.Rename(temp, e.path()); err != nil {
 		return failure("keep", id, errors.Join(nameless(err), s.fs.Remove(temp)))
@@ -385,9 +393,7 @@ func (s *Store) ReadTrash(key TrashKey, p []byte, off uint32) error {
 	if key.ID.Kind() == sheep.KindData {
 		s.trash.ask(key.Family)
 	}
-	s.trash.naming.Lock()
-	f, err := s.fs.Open(s.trash.pathOf(e), 0)
-	s.trash.naming.Unlock()
+	f, err := s.openTrashed(e)
 	if err != nil {
 		return failure("read from the trash", key.ID, err)
 	}
@@ -398,6 +404,38 @@ func (s *Store) ReadTrash(key TrashKey, p []byte, off uint32) error {
 	}
 	clear(p[n:])
 	return nil
+}
+
+func (s *Store) openTrashed(e Trashed) (vfs.File, error) {
+	s.trash.naming.Lock()
+	defer s.trash.naming.Unlock()
+	return s.fs.Open(s.trash.pathOf(e), 0)
+}
+
+// TrashedStrip returns the label and the size in bytes of a strip in the trash. The error is
+// sheep.ErrNoObject if the trash has nothing or a whole copy under the key.
+func (s *Store) TrashedStrip(key TrashKey) (label sheep.StripLabel, size uint32, err error) {
+	if err := s.enter(); err != nil {
+		return label, 0, err
+	}
+	defer s.leave()
+	e, ok := s.trash.find(key)
+	if !ok || e.part == wholeCopy {
+		return label, 0, fmt.Errorf("no strip of %v is in the trash: %w", key.ID, sheep.ErrNoObject)
+	}
+	f, err := s.openTrashed(e)
+	if err != nil {
+		return label, 0, failure("read from the trash", key.ID, err)
+	}
+	defer f.Close()
+	n, err := f.Size()
+	if err == nil {
+		label, _, err = s.readLabel(f, e.part)
+	}
+	if err != nil {
+		return label, 0, failure("read from the trash", key.ID, err)
+	}
+	return label, uint32(n), nil
 }
 
 // PurgeTrash gives back the space of those of the objects that are in the trash.

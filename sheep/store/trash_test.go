@@ -208,7 +208,7 @@ func TestTheTrashYieldsBeforeAnythingIsRefused(t *testing.T) {
 		t.Errorf("the trash has %v: the oldest did not go first", left)
 	}
 	for i := range uint32(objects - 2) { // a copy that recovery brings needs room, too
-		err := s.Install(store.LowPriority(t.Context()), sheep.DataObject(3, i), size, 1, func(w io.WriterAt) error {
+		err := s.Install(t.Context(), store.Copy{ID: sheep.DataObject(3, i), Size: size, Epoch: 1, LowPriority: true}, func(w io.WriterAt) error {
 			_, err := w.WriteAt(data, 0)
 			return err
 		})

@@ -21,24 +21,64 @@ const blockSize = 4096
 // After an error any part of the change may be visible, but of a creation
 // either all or nothing.
 func (s *Store) Write(id sheep.ObjectID, size uint32, epoch sheep.Epoch, w *sheep.Write) (Commit, error) {
-	if err := s.enter(); err != nil {
-		return Commit{}, err
-	}
-	defer s.leave()
-	if w.From != nil || w.Zero != 0 && len(w.Data) != 0 {
-		return Commit{}, fmt.Errorf("write %v: %w", id, sheep.ErrInvalid)
-	}
-	if err := s.evictIntents(); err != nil {
+	o, err := s.lockForWrite(id, w)
+	if err != nil {
 		return Commit{}, fmt.Errorf("write %v: %w", id, err)
 	}
-	o, _ := s.table.acquire(id)
-	defer s.release(o)
-	o.mu.Lock()
-	defer o.mu.Unlock()
+	defer s.unlockObject(o)
 	if w.Create {
-		return s.create(o, size, epoch, w)
+		return s.create(o, Copy{ID: id, Size: size, Epoch: epoch}, w)
 	}
 	return s.overwrite(o, size, epoch, w)
+}
+
+// lockObject begins a call that needs the object for itself. unlockObject ends the call.
+func (s *Store) lockObject(id sheep.ObjectID) (*object, error) {
+	if err := s.enter(); err != nil {
+		return nil, err
+	}
+	o, _ := s.table.acquire(id)
+	o.mu.Lock()
+	return o, nil
+}
+
+func (s *Store) unlockObject(o *object) {
+	o.mu.Unlock()
+	s.release(o)
+	s.leave()
+}
+
+// lockForWrite is lockObject that also checks w and makes room in the intent log.
+func (s *Store) lockForWrite(id sheep.ObjectID, w *sheep.Write) (*object, error) {
+	if w.From != nil || w.Zero != 0 && len(w.Data) != 0 {
+		return nil, sheep.ErrInvalid
+	}
+	o, err := s.lockObject(id)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.evictIntents(); err != nil {
+		s.unlockObject(o)
+		return nil, err
+	}
+	return o, nil
+}
+
+// checkRange returns sheep.ErrInvalid unless w fits into a file of size bytes.
+func checkRange(w *sheep.Write, size uint32) error {
+	if size == 0 || uint64(w.Off)+uint64(w.Len()) > uint64(size) {
+		return fmt.Errorf("%w: %d bytes at %d of %d", sheep.ErrInvalid, w.Len(), w.Off, size)
+	}
+	return nil
+}
+
+// openWhole is openObject for callers that need a whole copy.
+func (s *Store) openWhole(o *object) (*objectFile, error) {
+	f, err := s.openObject(o)
+	if err == nil && f.strip != nil {
+		return nil, errIsStrip
+	}
+	return f, err
 }
 
 // release gives back an object and closes files if too many are open.
@@ -68,20 +108,20 @@ func (s *Store) evictIntents() error {
 
 // overwrite changes an object of size bytes that exists. The caller holds o.mu.
 func (s *Store) overwrite(o *object, size uint32, epoch sheep.Epoch, w *sheep.Write) (Commit, error) {
-	f, err := s.openObject(o)
+	f, err := s.openWhole(o)
 	if err != nil {
 		return Commit{}, failure("write", o.id, err)
 	}
 	if o.size < size {
 		return Commit{}, failure("write", o.id, fmt.Errorf("its file has %d bytes of %d", o.size, size))
 	}
-	if uint64(w.Off)+uint64(w.Len()) > uint64(o.size) {
-		return Commit{}, fmt.Errorf("write %v: %w: %d bytes at %d of %d", o.id, sheep.ErrInvalid, w.Len(), w.Off, o.size)
+	if err := checkRange(w, o.size); err != nil {
+		return Commit{}, fmt.Errorf("write %v: %w", o.id, err)
 	}
 	if w.Len() == 0 {
 		return Commit{}, nil
 	}
-	if err := s.admitWrite(o.id, f, w); err != nil {
+	if err := s.admitWrite(o.id, f, w, false); err != nil {
 		return Commit{}, fmt.Errorf("write %v: %w", o.id, err)
 	}
 	direct := len(w.Data) > journal.MaxData

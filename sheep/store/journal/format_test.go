@@ -79,7 +79,7 @@ func TestMalformedRecordsAreRefused(t *testing.T) {
 	for name, change := range map[string]func(b []byte) []byte{
 		"no bytes":                 func(b []byte) []byte { return nil },
 		"kind 0":                   func(b []byte) []byte { b[0] = 0; return b },
-		"an unknown kind":          func(b []byte) []byte { b[0] = 9; return b },
+		"an unknown kind":          func(b []byte) []byte { b[0] = 99; return b },
 		"reserved bytes":           func(b []byte) []byte { b[2] = 1; return b },
 		"more data than it has":    func(b []byte) []byte { b[4] = 200; return b },
 		"more data than may be":    func(b []byte) []byte { b[6] = 2; return append(b, make([]byte, 3*MaxData)...) },

@@ -23,7 +23,23 @@ const (
 	Touched Kind = 6 // the object is about to be written by other means
 	Hot     Kind = 7 // Data is a list of ids, eight bytes each, of objects written lately
 	Void    Kind = 8 // nothing before counts
+
+	// Stage is a piece of the staged write Version, which begins at Off. The low half of Arg
+	// is the write's length, the high half the position of Data in it. Zeroes have no Data.
+	Stage     Kind = 9
+	Apply     Kind = 10 // the staged writes up to Version belong into the strip's file
+	VoidStrip Kind = 11 // the strip's label has the void version Version and the trash Arg
 )
+
+// OfStrip reports whether records of this kind carry Serial and Version.
+func (k Kind) OfStrip() bool { return k >= Stage && k <= VoidStrip }
+
+func (k Kind) headerSize() int {
+	if k.OfStrip() {
+		return StripHeaderSize
+	}
+	return RecordHeaderSize
+}
 
 func (k Kind) String() string {
 	switch k {
@@ -43,6 +59,12 @@ func (k Kind) String() string {
 		return "hot"
 	case Void:
 		return "void"
+	case Stage:
+		return "stage"
+	case Apply:
+		return "apply"
+	case VoidStrip:
+		return "void strip"
 	}
 	return fmt.Sprintf("kind %d", uint8(k))
 }
@@ -50,6 +72,7 @@ func (k Kind) String() string {
 // Sizes of records.
 const (
 	RecordHeaderSize = 32
+	StripHeaderSize  = RecordHeaderSize + 8 + sheep.StripVersionSize
 	MaxData          = 64 << 10 // bytes of data in one record
 )
 
@@ -68,6 +91,8 @@ var ErrMalformed = errors.New("malformed journal")
 //	    24     8  argument, see the kinds
 //	    32     –  data, then zeroes up to a multiple of 8
 //
+// A record of a strip has 8 bytes of serial number and 16 of version before the data.
+//
 // Its sequence number is not stored with it: it follows from its place in the
 // block.
 type Record struct {
@@ -78,10 +103,13 @@ type Record struct {
 	Off   uint32
 	Arg   uint64
 	Data  []byte // valid until the function that Replay calls returns
+
+	Serial  uint64 // tells the strip's file from other files that the object has had
+	Version sheep.StripVersion
 }
 
 // size returns the length of the encoded record.
-func (r *Record) size() int { return RecordHeaderSize + (len(r.Data)+7)&^7 }
+func (r *Record) size() int { return r.Kind.headerSize() + (len(r.Data)+7)&^7 }
 
 // Append appends the encoded record to b.
 func (r *Record) Append(b []byte) []byte {
@@ -92,6 +120,9 @@ func (r *Record) Append(b []byte) []byte {
 	b = le.AppendUint32(b, uint32(r.Epoch))
 	b = le.AppendUint32(b, r.Off)
 	b = le.AppendUint64(b, r.Arg)
+	if r.Kind.OfStrip() {
+		b = r.Version.Append(le.AppendUint64(b, r.Serial))
+	}
 	b = append(b, r.Data...)
 	return append(b, make([]byte, -len(r.Data)&7)...)
 }
@@ -111,18 +142,23 @@ func DecodeRecord(b []byte) (Record, int, error) {
 		Arg:   le.Uint64(b[24:]),
 	}
 	n := le.Uint32(b[4:])
-	if r.Kind < Write || r.Kind > Void || b[1]|b[2]|b[3] != 0 {
+	if r.Kind < Write || r.Kind > VoidStrip || b[1]|b[2]|b[3] != 0 {
 		return Record{}, 0, fmt.Errorf("%w: record of %v", ErrMalformed, r.Kind)
 	}
-	if n > MaxData || int(n) > len(b)-RecordHeaderSize {
+	start := r.Kind.headerSize()
+	if n > MaxData || int(n) > len(b)-start {
 		return Record{}, 0, fmt.Errorf("%w: %v record with %d bytes of data", ErrMalformed, r.Kind, n)
 	}
-	r.Data = b[RecordHeaderSize : RecordHeaderSize+n : RecordHeaderSize+n]
+	if r.Kind.OfStrip() {
+		r.Serial, r.Version = le.Uint64(b[32:]), sheep.DecodeStripVersion([sheep.StripVersionSize]byte(b[40:]))
+	}
+	end := start + int(n)
+	r.Data = b[start:end:end]
 	size := r.size()
 	if size > len(b) {
 		return Record{}, 0, fmt.Errorf("%w: %v record cut short", ErrMalformed, r.Kind)
 	}
-	for _, c := range b[RecordHeaderSize+n : size] {
+	for _, c := range b[end:size] {
 		if c != 0 {
 			return Record{}, 0, fmt.Errorf("%w: %v record with padding %#x", ErrMalformed, r.Kind, c)
 		}

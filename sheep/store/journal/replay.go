@@ -24,6 +24,11 @@ func Open(fs vfs.FS, dir string, cfg Config, discard bool) (*Journal, error) {
 	if err == nil {
 		err = j.check()
 	}
+	if n := len(j.replaying); err == nil && n > 0 {
+		// A killed process leaves records in the page cache. They must be durable before
+		// the replay acts on them.
+		err = j.replaying[n-1].sync()
+	}
 	if err != nil {
 		for _, s := range segs {
 			err = errors.Join(err, s.file.Close())

@@ -181,7 +181,7 @@ func (f osFile) control(name string, call func(fd int) error) error {
 		}
 	})
 	if err != nil {
-		return err
+		return os.NewSyscallError(name, os.ErrClosed) // Control fails for no other reason
 	}
 	return os.NewSyscallError(name, inner)
 }

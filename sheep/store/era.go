@@ -1,0 +1,69 @@
+package store
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+
+	"sheepdog/sheep/proto"
+)
+
+// C Sheepdog changes objects and leaves our extended attributes as they are. So the store
+// counts how often C has used the directory. That count is the era. A label records the
+// era in which the store wrote it, and is void in every other era.
+//
+// The file "era" is missing in era 0. Integers are little-endian.
+//
+//	offset  size  field
+//	     0     4  era
+//	     4     4  CRC-32C of the era
+const eraFile = "era"
+
+// closedAttr marks the config file that a clean stop has written. C Sheepdog replaces that
+// file when it starts, and the mark goes with it.
+const closedAttr = "user.sheep.closed"
+
+// A lastUse says how the directory was left before Open.
+type lastUse int
+
+const (
+	crashed lastUse = iota // or stopped with staged writes
+	stoppedClean
+	usedByC // or never used
+)
+
+// findLastUse tells the last use from the config file, which carries version.
+func (s *Store) findLastUse(version uint16) (lastUse, error) {
+	if version != proto.StoreVersion {
+		return crashed, nil
+	}
+	f, err := s.fs.Open(configFile, 0)
+	if err != nil {
+		return 0, err
+	}
+	mark, err := f.Attr(closedAttr)
+	if err := errors.Join(err, f.Close()); err != nil || mark == nil {
+		return usedByC, err
+	}
+	return stoppedClean, nil
+}
+
+// openEra reads the era, and begins the next one if C has used the directory.
+func (s *Store) openEra(last lastUse) error {
+	le := binary.LittleEndian
+	switch b, err := readFile(s.fs, eraFile, 1<<10); {
+	case isMissing(err):
+	case err != nil:
+		return err
+	case len(b) != 8 || le.Uint32(b[4:]) != sum(b[:4]):
+		return fmt.Errorf("%s is damaged: empty the store, and the cluster fills it again", eraFile)
+	default:
+		s.era = le.Uint32(b)
+	}
+	if last != usedByC {
+		return nil
+	}
+	s.era++
+	b := le.AppendUint32(nil, s.era)
+	return s.replaceFile(eraFile, le.AppendUint32(b, sum(b)))
+}
