@@ -3,17 +3,16 @@ package command_test
 import (
 	"bytes"
 	"context"
-	"fmt"
-	"net/netip"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"sheepdog/cmd/dog/internal/command"
-	"sheepdog/cmd/dog/internal/fakesheep"
 	"sheepdog/sheep"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/report"
@@ -29,7 +28,7 @@ func getenv(vars map[string]string) func(string) string {
 }
 
 func TestEnvironment(t *testing.T) {
-	c := fakesheep.Formatted(3, 2, 0)
+	t.Parallel()
 	for _, test := range []struct {
 		name string
 		vars map[string]string
@@ -45,27 +44,29 @@ func TestEnvironment(t *testing.T) {
 		{"a bad address in the environment is refused", map[string]string{"SHEEPDOG_DOG_ADDR": "bad..name"},
 			[]string{"vdi", "list", "-r"}, result{status: 1, stderr: "Invalid ip address bad..name\n"}},
 	} {
-		t.Run(test.name, func(t *testing.T) {
-			wantResult(t, runEnv(t, c, command.Env{Args: test.args, Getenv: getenv(test.vars)}), test.want)
+		simulateCase(t, test.name, func(t *testing.T) {
+			wantResult(t, runEnv(t, formatted(t, 1, 1, 0), command.Env{Args: test.args, Getenv: getenv(test.vars)}), test.want)
 		})
 	}
 }
 
 func TestInvocationIsLogged(t *testing.T) {
-	c := fakesheep.Formatted(3, 2, 0)
-	path := filepath.Join(t.TempDir(), "log")
-	vars := map[string]string{"SHEEPDOG_DOG_LOG": "1", "SHEEPDOG_DOG_LOG_PATH": path}
-	runEnv(t, c, command.Env{Args: []string{"vdi", "list", "-r", "v2"}, Getenv: getenv(vars)})
-	runEnv(t, c, command.Env{Args: []string{"node", "list"}, Getenv: getenv(vars)})
-	got, err := os.ReadFile(path)
-	if want := "2026 Nov 21 00:07:11 :  dog vdi list -r v2\n2026 Nov 21 00:07:11 :  dog node list\n"; err != nil || string(got) != want {
-		t.Errorf("got %q, %v, want %q", got, err, want)
-	}
+	simulate(t, func(t *testing.T) {
+		c := formatted(t, 3, 2, 0)
+		path := filepath.Join(t.TempDir(), "log")
+		vars := map[string]string{"SHEEPDOG_DOG_LOG": "1", "SHEEPDOG_DOG_LOG_PATH": path}
+		runEnv(t, c, command.Env{Args: []string{"vdi", "list", "-r", "v2"}, Getenv: getenv(vars)})
+		runEnv(t, c, command.Env{Args: []string{"node", "list"}, Getenv: getenv(vars)})
+		got, err := os.ReadFile(path)
+		if want := "2026 Nov 21 00:07:11 :  dog vdi list -r v2\n2026 Nov 21 00:07:11 :  dog node list\n"; err != nil || string(got) != want {
+			t.Errorf("got %q, %v, want %q", got, err, want)
+		}
+	})
 }
 
 func TestNodeFormat(t *testing.T) {
 	dir := t.TempDir()
-	c := fakesheep.New(0)
+	c := noCluster(t)
 	mustRun(t, c, "", "node", "format", dir, "tree")
 	got, err := os.ReadFile(filepath.Join(dir, "node_config"))
 	if want := "tree" + strings.Repeat("\x00", 12); err != nil || string(got) != want {
@@ -76,240 +77,286 @@ func TestNodeFormat(t *testing.T) {
 }
 
 func TestNodesThatDoNotAnswer(t *testing.T) {
-	c := fakesheep.Formatted(3, 2, 0)
-	c.Kill(1)
-	r := run(t, c, "", "node", "info", "-r")
-	want := "0 107374182400 0 107374182400 0%\n2 107374182400 0 107374182400 0%\nTotal 214748364800 0 214748364800 0% 0\n"
-	if r.stdout != want || r.status != 0 || !strings.HasPrefix(r.stderr, "failed to connect to 127.0.0.1:7001") {
-		t.Errorf("got %+v, want %q", r, want)
-	}
-	c.Fail(proto.OpStatSheep, proto.ResultShutdown)
-	r = run(t, c, "", "node", "info")
-	if r.status != 2 || !strings.HasSuffix(r.stderr, "Cannot get information from any nodes\n") {
-		t.Errorf("got %+v", r)
-	}
+	simulate(t, func(t *testing.T) {
+		c := formatted(t, 3, 2, 0)
+		c.cutOff(1)
+		r := run(t, c, "", "node", "info", "-r")
+		want := "0 1099511627776 0 1099511627776 0%\n2 1099511627776 0 1099511627776 0%\nTotal 2199023255552 0 2199023255552 0% 0\n"
+		if r.stdout != want || r.status != 0 || !strings.HasPrefix(r.stderr, "failed to connect to 127.0.0.1:7001") {
+			t.Errorf("got %+v, want %q", r, want)
+		}
+		c.fail(proto.OpStatSheep, proto.ResultShutdown)
+		r = run(t, c, "", "node", "info")
+		if r.status != 2 || !strings.HasSuffix(r.stderr, "Cannot get information from any nodes\n") {
+			t.Errorf("got %+v", r)
+		}
+	})
 }
 
 func TestRecoveryIsShown(t *testing.T) {
-	c := fakesheep.Formatted(3, 2, 0)
-	c.Recovering(1, proto.RecoveryState{Active: true, Phase: proto.RecoveryRunning, Finished: 4, Total: 69})
-	want := "Nodes In Recovery:\n  Id   Host:Port         V-Nodes       Zone       Progress\n" +
-		"   1   127.0.0.1:7001        128          1        5.8%  4/69 objects, 12 MB fetched, 4.0 MB/s, 1m5s left\n"
-	if got := mustRun(t, c, "", "node", "recovery"); got != want {
-		t.Errorf("got:\n%swant:\n%s", got, want)
-	}
-	if got := mustRun(t, c, "", "node", "recovery", "-r"); got != "1 127.0.0.1:7001 128 1 4 69\n" {
-		t.Errorf("raw: got %q", got)
-	}
-	c.Plain = true
-	want = strings.Split(want, "5.8%")[0] + "5.8%  4/69 objects\n"
-	if got := mustRun(t, c, "", "node", "recovery"); got != want {
-		t.Errorf("of C Sheepdog: got:\n%swant:\n%s", got, want)
-	}
+	simulate(t, func(t *testing.T) {
+		c := formatted(t, 3, 2, 0)
+		c.reportRecovery(1, 4, 69)
+		want := "Nodes In Recovery:\n  Id   Host:Port         V-Nodes       Zone       Progress\n" +
+			"   1   127.0.0.1:7001        128          1        5.8%  4/69 objects, 12 MB fetched, 4.0 MB/s, 1m5s left\n"
+		if got := mustRun(t, c, "", "node", "recovery"); got != want {
+			t.Errorf("got:\n%swant:\n%s", got, want)
+		}
+		if got := mustRun(t, c, "", "node", "recovery", "-r"); got != "1 127.0.0.1:7001 128 1 4 69\n" {
+			t.Errorf("raw: got %q", got)
+		}
+		c.likeC = true
+		want = strings.Split(want, "5.8%")[0] + "5.8%  4/69 objects\n"
+		if got := mustRun(t, c, "", "node", "recovery"); got != want {
+			t.Errorf("of C Sheepdog: got:\n%swant:\n%s", got, want)
+		}
+	})
 }
 
 // TestNoOpcodeOfOursReachesC runs the commands of both kinds of cluster on one of C
 // Sheepdog, whose daemons crash on opcodes that only ours have.
 func TestNoOpcodeOfOursReachesC(t *testing.T) {
-	c := fakesheep.Formatted(3, 2, 0)
-	c.Plain = true
-	for _, line := range []string{
-		"cluster info", "cluster health", "cluster check", "cluster recover delay", "node list", "node info", "node stat",
-		"node slow", "node recovery", "node recovery waiting", "node maintenance on 0", "node drain 1", "node md info",
-		"vdi create -P test 12M", "vdi write test", "vdi snapshot -s one test", "vdi snapshot test", "vdi clone -s one test other",
-		"vdi rollback -f -s one test", "vdi check test", "vdi track test", "vdi list", "vdi status", "vdi object location test",
-		"vdi lock list", "vdi resize test 20M", "vdi read test", "vdi delete -s one test", "vdi delete test", "vdi trash list",
-	} {
-		run(t, c, "data", strings.Fields(line)...) // some are refused
-		for port := range 3 {
-			conn, err := c.Dial(t.Context(), fmt.Sprintf("127.0.0.1:%d", fakesheep.FirstPort+port))
-			if err != nil {
-				t.Fatalf("dog %s ended a daemon of C: %v", line, err)
+	simulate(t, func(t *testing.T) {
+		c := formatted(t, 3, 2, 0)
+		c.likeC = true
+		for _, line := range []string{
+			"cluster info", "cluster health", "cluster check", "cluster recover delay", "node list", "node info", "node stat",
+			"node slow", "node recovery", "node recovery waiting", "node maintenance on 0", "node drain 1", "node md info",
+			"vdi create -P test 12M", "vdi write test", "vdi snapshot -s one test", "vdi snapshot test", "vdi clone -s one test other",
+			"vdi rollback -f -s one test", "vdi check test", "vdi track test", "vdi list", "vdi status", "vdi object location test",
+			"vdi lock list", "vdi resize test 20M", "vdi read test", "vdi delete -s one test", "vdi delete test", "vdi trash list",
+		} {
+			run(t, c, "data", strings.Fields(line)...) // some are refused
+			if t.Failed() {
+				t.Fatalf("the command was: dog %s", line)
 			}
-			conn.Close()
 		}
-	}
+	})
+}
+
+// withAbsentNode returns a cluster whose last node stopped 48 s ago, after the command.
+func withAbsentNode(t *testing.T, command ...string) *cluster {
+	t.Helper()
+	c := formatted(t, 4, 3, 0)
+	mustRun(t, c, "", "vdi", "create", "-P", "-z", "20", "test", "8M")
+	mustRun(t, c, "", command...)
+	c.Machines[3].Stop()
+	time.Sleep(48 * time.Second)
+	return c
 }
 
 func TestHealingThatWaitsIsShown(t *testing.T) {
-	c := fakesheep.Formatted(3, 2, 0)
-	c.Recovering(1, proto.RecoveryState{Active: true, Phase: proto.RecoveryRunning, Finished: 62, Total: 69})
-	c.Absent(report.AbsentNode{Node: sheep.Node{Addr: netip.MustParseAddrPort("127.0.0.1:7009")}, Since: 1700000000, Left: 252 * time.Second}, 7)
-	for _, test := range []struct {
-		args []string
-		want string // a part of the output
-	}{
-		{[]string{"node", "recovery"}, "; 7 objects wait for 127.0.0.1:7009 for 4m12s\n"},
-		{[]string{"node", "recovery", "--json"}, "\"waiting_objects\": 7,\n    \"waits_seconds\": 252\n"},
-		{[]string{"node", "recovery", "-P", "-p", "7001"}, "7 objects wait for 127.0.0.1:7009 for 4m12s\n"},
-		{[]string{"cluster", "info"}, "\n\nNode 127.0.0.1:7009 is absent: healing waits another 4m12s for it\n"},
-		{[]string{"cluster", "info", "--json"}, "\"left_seconds\": 252,"},
-		{[]string{"cluster", "recover", "delay"}, "Node 127.0.0.1:7009 is absent: healing waits another 4m12s for it\n"},
-		{[]string{"node", "maintenance"}, "Node 127.0.0.1:7009 is absent: healing waits another 4m12s for it\n"},
-	} {
-		if got := mustRun(t, c, "", test.args...); !strings.Contains(got, test.want) {
-			t.Errorf("dog %v: got:\n%swant %q", test.args, got, test.want)
+	simulate(t, func(t *testing.T) {
+		c := withAbsentNode(t, "cluster", "recover", "delay", "5m")
+		for _, test := range []struct {
+			args []string
+			want string // a part of the output
+		}{
+			{[]string{"node", "recovery"}, "; 3 objects wait for 127.0.0.1:7003 for 4m12s\n"},
+			{[]string{"node", "recovery", "--json"}, "\"waiting_objects\": 3,\n    \"waits_seconds\": 252\n"},
+			{[]string{"node", "recovery", "-P", "-p", "7001"}, "2 objects wait for 127.0.0.1:7003 for 4m12s\n"},
+			{[]string{"cluster", "info"}, "\n\nNode 127.0.0.1:7003 is absent: healing waits another 4m12s for it\n"},
+			{[]string{"cluster", "info", "--json"}, "\"left_seconds\": 252,"},
+			{[]string{"cluster", "recover", "delay"}, "Node 127.0.0.1:7003 is absent: healing waits another 4m12s for it\n"},
+			{[]string{"node", "maintenance"}, "Node 127.0.0.1:7003 is absent: healing waits another 4m12s for it\n"},
+		} {
+			if got := mustRun(t, c, "", test.args...); !strings.Contains(got, test.want) {
+				t.Errorf("dog %v: got:\n%swant %q", test.args, got, test.want)
+			}
 		}
-	}
-	r := run(t, c, "", "cluster", "health")
-	if want := "healing waits for 127.0.0.1:7009 another 4m12s: 7 copies are missing meanwhile\n"; r.status != 1 || !strings.Contains(r.stdout, want) || strings.Contains(r.stdout, "of 69 objects") {
-		t.Errorf("health: %+v, want %q", r, want)
-	}
-	lone := fakesheep.Formatted(3, 2, 0)
-	lone.Recovering(1, proto.RecoveryState{Active: true, Finished: 62, Total: 69})
-	lone.Absent(report.AbsentNode{Node: sheep.Node{Addr: netip.MustParseAddrPort("127.0.0.1:7009")}, Left: proto.Forever, Maintained: true}, 7)
-	if got := mustRun(t, lone, "", "node", "recovery"); !strings.HasSuffix(got, "; 7 objects wait until 127.0.0.1:7009 is back\n") {
-		t.Errorf("got:\n%s", got)
-	}
-	c.Absent(report.AbsentNode{Node: sheep.Node{Addr: netip.MustParseAddrPort("127.0.0.1:7008")}, Left: proto.Forever, Maintained: true}, 9)
-	if got := mustRun(t, c, "", "cluster", "info"); !strings.HasSuffix(got, "Node 127.0.0.1:7008 is being maintained: healing waits until it is back\n") {
-		t.Errorf("maintenance: got:\n%s", got)
-	}
+		r := run(t, c, "", "cluster", "health")
+		if want := "healing waits for 127.0.0.1:7003 another 4m12s: 8 copies are missing meanwhile\n"; r.status != 1 || !strings.Contains(r.stdout, want) || strings.Contains(r.stdout, "of 9 objects") {
+			t.Errorf("health: %+v, want %q", r, want)
+		}
+		c = withAbsentNode(t, "node", "maintenance", "3", "on")
+		if got := mustRun(t, c, "", "node", "recovery"); !strings.HasSuffix(got, "; 3 objects wait until 127.0.0.1:7003 is back\n") {
+			t.Errorf("got:\n%s", got)
+		}
+		if got := mustRun(t, c, "", "cluster", "info"); !strings.HasSuffix(got, "Node 127.0.0.1:7003 is being maintained: healing waits until it is back\n") {
+			t.Errorf("maintenance: got:\n%s", got)
+		}
+	})
 }
 
 // TestRecoveryIsWatchedUntilItEnds has two nodes recover one after the other.
 func TestRecoveryIsWatchedUntilItEnds(t *testing.T) {
-	c := fakesheep.Formatted(3, 2, 0)
-	c.Recovering(1, proto.RecoveryState{Active: true, Finished: 4, Total: 69})
-	pauses := 0
-	env := command.Env{Args: []string{"node", "recovery", "-w"}, StdoutWidth: 80, Pause: func(context.Context, time.Duration) error {
-		pauses++
-		c.Recovering(pauses-1, proto.RecoveryState{})
-		if pauses < 3 {
-			c.Recovering(pauses, proto.RecoveryState{Active: true, Finished: uint64(10 * pauses), Total: 40})
+	simulate(t, func(t *testing.T) {
+		c := formatted(t, 3, 2, 0)
+		c.reportRecovery(1, 4, 69)
+		pauses := 0
+		env := command.Env{Args: []string{"node", "recovery", "-w"}, StdoutWidth: 80, Pause: func(context.Context, time.Duration) error {
+			pauses++
+			c.reportRecovery(pauses-1, 0, 0)
+			if pauses < 3 {
+				c.reportRecovery(pauses, uint64(10*pauses), 40)
+			}
+			return nil
+		}}
+		r := runEnv(t, c, env)
+		pictures := strings.Split(r.stdout, "\x1b[3A\x1b[J")
+		if r.status != 0 || pauses != 3 || len(pictures) != 4 ||
+			!strings.Contains(pictures[0], "4/69 objects") || !strings.Contains(pictures[1], "10/40") || !strings.Contains(pictures[2], "20/40") || strings.Contains(pictures[3], "objects") {
+			t.Errorf("after %d pauses, status %d: %q", pauses, r.status, r.stdout)
 		}
-		return nil
-	}}
-	r := runEnv(t, c, env)
-	pictures := strings.Split(r.stdout, "\x1b[3A\x1b[J")
-	if r.status != 0 || pauses != 3 || len(pictures) != 4 ||
-		!strings.Contains(pictures[0], "4/69 objects") || !strings.Contains(pictures[1], "10/40") || !strings.Contains(pictures[2], "20/40") || strings.Contains(pictures[3], "objects") {
-		t.Errorf("after %d pauses, status %d: %q", pauses, r.status, r.stdout)
-	}
-	env.StdoutWidth, pauses = 0, 0
-	c.Recovering(1, proto.RecoveryState{Active: true, Finished: 4, Total: 69})
-	if r := runEnv(t, c, env); strings.Contains(r.stdout, "\x1b") || strings.Count(r.stdout, "Nodes In Recovery") != 4 {
-		t.Errorf("not on a terminal: %q", r.stdout)
-	}
+		env.StdoutWidth, pauses = 0, 0
+		c.reportRecovery(1, 4, 69)
+		if r := runEnv(t, c, env); strings.Contains(r.stdout, "\x1b") || strings.Count(r.stdout, "Nodes In Recovery") != 4 {
+			t.Errorf("not on a terminal: %q", r.stdout)
+		}
+	})
 }
 
 // TestDrainedNodesAreStoppedOneAtATime: together they may have most of the votes.
 func TestDrainedNodesAreStoppedOneAtATime(t *testing.T) {
-	c := fakesheep.Formatted(4, 2, 0)
-	const advice = "Stop one at a time"
-	if got := mustRun(t, c, "", "node", "drain", "2"); strings.Contains(got, advice) {
-		t.Errorf("the first: %s", got)
-	}
-	if got := mustRun(t, c, "", "node", "drain", "3"); !strings.Contains(got, advice) {
-		t.Errorf("the second: %s", got)
-	}
+	simulate(t, func(t *testing.T) {
+		c := formatted(t, 4, 2, 0)
+		const advice = "Stop one at a time"
+		if got := mustRun(t, c, "", "node", "drain", "2"); strings.Contains(got, advice) {
+			t.Errorf("the first: %s", got)
+		}
+		if got := mustRun(t, c, "", "node", "drain", "3"); !strings.Contains(got, advice) {
+			t.Errorf("the second: %s", got)
+		}
+	})
 }
 
-// TestADrainEndsWhenNothingDependsOnTheNode has a node recover for a while.
+// TestADrainEndsWhenNothingDependsOnTheNode throttles recovery, so that a drain takes seconds.
 func TestADrainEndsWhenNothingDependsOnTheNode(t *testing.T) {
-	c := fakesheep.Formatted(3, 2, 0)
-	c.Recovering(0, proto.RecoveryState{Active: true, Finished: 10, Total: 40})
-	pauses := 0
-	env := command.Env{Args: []string{"node", "drain", "2"}, StdoutWidth: 80, Pause: func(context.Context, time.Duration) error {
-		if pauses++; pauses == 3 {
-			c.Recovering(0, proto.RecoveryState{})
-		} else {
-			c.Recovering(0, proto.RecoveryState{Active: true, Finished: uint64(10 * (pauses + 1)), Total: 40})
+	simulate(t, func(t *testing.T) {
+		c := formatted(t, 3, 1, 0)
+		mustRun(t, c, "", "vdi", "create", "-P", "-z", "20", "test", "24M")
+		for _, port := range []string{"7000", "7001"} {
+			mustRun(t, c, "", "node", "recovery", "set-throttle", "1", "1000", "-p", port)
 		}
-		return nil
-	}}
-	r := runEnv(t, c, env)
-	if !strings.Contains(r.stdout, " 25.0 % [") || !strings.Contains(r.stdout, "Nothing depends on node 127.0.0.1:7002 any more, it may be stopped.\n") ||
-		r.status != 0 || pauses != 3 {
-		t.Errorf("got %+v after %d pauses", r, pauses)
-	}
-	c.Recovering(0, proto.RecoveryState{Active: true, Finished: 10, Total: 40})
-	mustRun(t, c, "", "node", "drain", "2", "--undo")
-	env.Pause = func(context.Context, time.Duration) error { return context.Canceled }
-	env.Stdin = nil
-	if r := runEnv(t, c, env); r.status != command.ExitSystem || !strings.HasSuffix(r.stderr, "--undo ends it\n") {
-		t.Errorf("interrupted: got %+v", r)
-	}
+		env := command.Env{Args: []string{"node", "drain", "2"}, StdoutWidth: 80}
+		env.Pause = func(context.Context, time.Duration) error { return context.Canceled }
+		if r := runEnv(t, c, env); r.status != command.ExitSystem || !strings.HasSuffix(r.stderr, "--undo ends it\n") {
+			t.Errorf("interrupted: got %+v", r)
+		}
+		env.Pause = nil
+		r := runEnv(t, c, env)
+		if r.status != 0 || !regexp.MustCompile(` [1-9]\d\.\d % \[`).MatchString(r.stdout) ||
+			!strings.HasSuffix(r.stdout, "Nothing depends on node 127.0.0.1:7002 any more, it may be stopped.\n") {
+			t.Errorf("got %+v, want progress and the end of the drain", r)
+		}
+		c.Machines[2].Crash()
+		synctest.Wait()
+		mustRun(t, c, "", "vdi", "check", "-e", "test")
+	})
+}
+
+func TestTheUseOfADiskIsShown(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c := formatted(t, 1, 1, 0)
+		mustRun(t, c, "", "vdi", "create", "test", "4M")
+		mustRun(t, c, strings.Repeat("x", 4<<20), "vdi", "write", "test")
+		c.Machines[0].Disk.SetFree(12 << 20)
+		want := " 0\t16 MB\t4.0 MB\t12 MB\t 25%\t/srv/sheep/obj\n"
+		if got := mustRun(t, c, "", "node", "md", "info"); !strings.HasSuffix(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	})
 }
 
 func TestWhatWaitsForItsCopiesIsShown(t *testing.T) {
-	c := fakesheep.Formatted(3, 2, 0)
-	c.Recovering(1, proto.RecoveryState{Active: true, Phase: proto.RecoveryRunning, Finished: 4, Total: 69})
-	r := run(t, c, "", "node", "recovery", "waiting")
-	want := "  Id   Object            Since                Reason\n" +
-		"   1   007c2b2500000003  2023-11-14 22:13:20  node 127.0.0.1:7009 is absent:; ask again\n"
-	if r.status != 0 || r.stdout != want || r.stderr != "node 1 has 299 more\n" {
-		t.Errorf("got %+v\nwant %q", r, want)
-	}
-	want = "1 007c2b2500000003 1700000000 node 127.0.0.1:7009 is absent:; ask again\n"
-	if r := run(t, c, "", "node", "recovery", "waiting", "-r"); r.stdout != want {
-		t.Errorf("raw: got %q, want %q", r.stdout, want)
-	}
-	r = run(t, c, "", "node", "recovery", "waiting", "--json")
-	if !strings.Contains(r.stdout, `"object": "007c2b2500000003"`) || !strings.Contains(r.stdout, `"since": 1700000000`) {
-		t.Errorf("JSON: got %q", r.stdout)
-	}
-	r = run(t, c, "", "cluster", "health")
-	if r.status != 1 || !strings.HasPrefix(r.stdout, "degraded\nnode 127.0.0.1:7001 cannot make 300 objects current, the first of them since ") {
-		t.Errorf("health: got %+v", r)
-	}
+	simulate(t, func(t *testing.T) {
+		c := formatted(t, 3, 2, 0)
+		c.reportRecovery(1, 4, 69)
+		setReport(c, 1, report.Waiting{Total: 300, Objects: []report.WaitingObject{
+			{ID: sheep.DataObject(testVDI, 3), Since: 1700000000, Reason: "node 127.0.0.1:7009 is absent:\nask again"},
+		}})
+		r := run(t, c, "", "node", "recovery", "waiting")
+		want := "  Id   Object            Since                Reason\n" +
+			"   1   007c2b2500000003  2023-11-14 22:13:20  node 127.0.0.1:7009 is absent:; ask again\n"
+		if r.status != 0 || r.stdout != want || r.stderr != "node 1 has 299 more\n" {
+			t.Errorf("got %+v\nwant %q", r, want)
+		}
+		want = "1 007c2b2500000003 1700000000 node 127.0.0.1:7009 is absent:; ask again\n"
+		if r := run(t, c, "", "node", "recovery", "waiting", "-r"); r.stdout != want {
+			t.Errorf("raw: got %q, want %q", r.stdout, want)
+		}
+		r = run(t, c, "", "node", "recovery", "waiting", "--json")
+		if !strings.Contains(r.stdout, `"object": "007c2b2500000003"`) || !strings.Contains(r.stdout, `"since": 1700000000`) {
+			t.Errorf("JSON: got %q", r.stdout)
+		}
+		r = run(t, c, "", "cluster", "health")
+		if r.status != 1 || !strings.HasPrefix(r.stdout, "degraded\nnode 127.0.0.1:7001 cannot make 300 objects current, the first of them since ") {
+			t.Errorf("health: got %+v", r)
+		}
+	})
 }
 
 func TestAClusterWithoutAMajorityIsStopped(t *testing.T) {
-	c := fakesheep.Formatted(3, 2, 0)
-	c.Alone = true
-	want := "stopped\nno majority: 1 of 3 members, needs 2\nnode 127.0.0.1:7001 does not answer\nnode 127.0.0.1:7002 does not answer\n"
-	if r := run(t, c, "", "cluster", "health"); r.status != command.ExitSystem || r.stdout != want {
-		t.Errorf("got %+v, want status %d and %q", r, command.ExitSystem, want)
-	}
-	if got := mustRun(t, c, "", "cluster", "info"); !strings.HasPrefix(got, "Cluster status: no majority: 1 of 3 members, needs 2\n") {
-		t.Errorf("cluster info:\n%s", got)
-	}
-	if got := mustRun(t, c, "", "cluster", "info", "--json"); !strings.Contains(got, "\"running\": false") {
-		t.Errorf("cluster info --json:\n%s", got)
-	}
-	if r := run(t, c, "", "vdi", "trash", "list", "--json"); r.status == 0 || r.stdout != "" || !strings.Contains(r.stderr, "no majority") {
-		t.Errorf("vdi trash list: %+v", r)
-	}
-	if r := run(t, c, "no\n", "cluster", "recover", "force"); strings.Count(r.stdout+r.stderr, "  - 127.0.0.1:") != 3 {
-		t.Errorf("the warning does not name all nodes: %+v", r)
-	}
+	simulate(t, func(t *testing.T) {
+		c := formatted(t, 3, 2, 0)
+		setReport(c, 0, report.Members{
+			{Node: nodeAt(7000), Member: true, Voter: true},
+			{Node: nodeAt(7001), Member: true, Voter: true, Suspect: true},
+			{Node: nodeAt(7002), Member: true, Voter: true, Suspect: true},
+		})
+		want := "stopped\nno majority: 1 of 3 members, needs 2\nnode 127.0.0.1:7001 does not answer\nnode 127.0.0.1:7002 does not answer\n"
+		if r := run(t, c, "", "cluster", "health"); r.status != command.ExitSystem || r.stdout != want {
+			t.Errorf("got %+v, want status %d and %q", r, command.ExitSystem, want)
+		}
+		if got := mustRun(t, c, "", "cluster", "info"); !strings.HasPrefix(got, "Cluster status: no majority: 1 of 3 members, needs 2\n") {
+			t.Errorf("cluster info:\n%s", got)
+		}
+		if got := mustRun(t, c, "", "cluster", "info", "--json"); !strings.Contains(got, "\"running\": false") {
+			t.Errorf("cluster info --json:\n%s", got)
+		}
+		if r := run(t, c, "", "vdi", "trash", "list", "--json"); r.status == 0 || r.stdout != "" || !strings.Contains(r.stderr, "no majority") {
+			t.Errorf("vdi trash list: %+v", r)
+		}
+		if r := run(t, c, "no\n", "cluster", "recover", "force"); strings.Count(r.stdout+r.stderr, "  - 127.0.0.1:") != 3 {
+			t.Errorf("the warning does not name all nodes: %+v", r)
+		}
+	})
 }
 
 // A node that asks for its cluster must not look like one that waits to be formatted.
 func TestANodeThatHasFoundNoClusterSaysSo(t *testing.T) {
-	c := fakesheep.Formatted(3, 2, 0)
-	c.Lost = true
-	want := "stopped\nthis node has not found its cluster yet: its log says which machines it asks\n"
-	if r := run(t, c, "", "cluster", "health"); r.status != command.ExitSystem || r.stdout != want {
-		t.Errorf("got %+v, want status %d and %q", r, command.ExitSystem, want)
-	}
+	simulate(t, func(t *testing.T) {
+		c := formatted(t, 3, 2, 0)
+		setReport(c, 0, report.Members{{Node: nodeAt(7000)}})
+		want := "stopped\nthis node has not found its cluster yet: its log says which machines it asks\n"
+		if r := run(t, c, "", "cluster", "health"); r.status != command.ExitSystem || r.stdout != want {
+			t.Errorf("got %+v, want status %d and %q", r, command.ExitSystem, want)
+		}
+	})
 }
 
 func TestAPreallocationThatFailsTellsWhatIsLeft(t *testing.T) {
-	c := fakesheep.Formatted(3, 2, 0)
-	c.Fail(proto.OpCreateAndWriteObj, proto.ResultNoSpace)
-	r := run(t, c, "", "vdi", "create", "-P", "disk", "8M")
-	if r.status != command.ExitFailure || !strings.Contains(r.stderr, "The VDI disk exists, but not all of its objects do: delete it") {
-		t.Errorf("got %+v", r)
-	}
+	simulate(t, func(t *testing.T) {
+		c := formatted(t, 3, 2, 0)
+		c.fail(proto.OpCreateAndWriteObj, proto.ResultNoSpace)
+		r := run(t, c, "", "vdi", "create", "-P", "disk", "8M")
+		if r.status != command.ExitFailure || !strings.Contains(r.stderr, "The VDI disk exists, but not all of its objects do: delete it") {
+			t.Errorf("got %+v", r)
+		}
+	})
 }
 
 func TestATotalThatLacksImagesIsAFailure(t *testing.T) {
-	c := fakesheep.Formatted(3, 2, 0)
-	mustRun(t, c, "", "vdi", "create", "disk", "4M")
-	c.Fail(proto.OpReadObj, proto.ResultIO)
-	r := run(t, c, "", "node", "info")
-	if r.status != command.ExitFailure || !strings.HasSuffix(r.stderr, "The total virtual image size lacks 1 images that cannot be read\n") {
-		t.Errorf("got %+v", r)
-	}
+	simulate(t, func(t *testing.T) {
+		c := formatted(t, 3, 2, 0)
+		mustRun(t, c, "", "vdi", "create", "disk", "4M")
+		c.fail(proto.OpReadObj, proto.ResultIO)
+		r := run(t, c, "", "node", "info")
+		if r.status != command.ExitFailure || !strings.HasSuffix(r.stderr, "The total virtual image size lacks 1 images that cannot be read\n") {
+			t.Errorf("got %+v", r)
+		}
+	})
 }
 
 func TestEpochsAreShown(t *testing.T) {
-	c := fakesheep.Formatted(3, 2, 0)
-	c.Join(0, 1)
-	c.Join(0, 1, 2)
-	want := `Cluster status: running, auto-recovery enabled
+	simulate(t, func(t *testing.T) {
+		c := formatted(t, 3, 2, 0)
+		time.Sleep(time.Minute)
+		c.Machines[2].Stop()
+		time.Sleep(time.Minute)
+		c.Machines[2].Start()
+		c.AwaitRecovery()
+		want := `Cluster status: running, auto-recovery enabled
 
 Cluster created at Sat Nov 21 00:07:11 2026
 
@@ -318,53 +365,56 @@ Epoch Time           Version [Host:Port:V-Nodes,,,]
 2026-11-21 00:08:11      2 [-127.0.0.1:7002]
 2026-11-21 00:07:11      1 [formated]
 `
-	if got := mustRun(t, c, "", "cluster", "info", "-d"); got != want {
-		t.Errorf("got:\n%swant:\n%s", got, want)
-	}
-	want = `1795219751 3 [127.0.0.1:7000:128, 127.0.0.1:7001:128, 127.0.0.1:7002:128]
+		if got := mustRun(t, c, "", "cluster", "info", "-d"); got != want {
+			t.Errorf("got:\n%swant:\n%s", got, want)
+		}
+		want = `1795219751 3 [127.0.0.1:7000:128, 127.0.0.1:7001:128, 127.0.0.1:7002:128]
 1795219691 2 [127.0.0.1:7000:128, 127.0.0.1:7001:128]
 1795219631 1 [127.0.0.1:7000:128, 127.0.0.1:7001:128, 127.0.0.1:7002:128]
 `
-	if got := mustRun(t, c, "", "cluster", "info", "-r"); !strings.HasSuffix(got, want) {
-		t.Errorf("raw: got:\n%swant:\n%s", got, want)
-	}
+		if got := mustRun(t, c, "", "cluster", "info", "-r"); !strings.HasSuffix(got, want) {
+			t.Errorf("raw: got:\n%swant:\n%s", got, want)
+		}
+	})
 }
 
 func TestClusterStates(t *testing.T) {
-	for _, test := range []struct {
-		result proto.Result
-		want   string
-	}{
-		{proto.ResultWaitForFormat, "Cluster status: Waiting for cluster to be formatted\n\n"},
-		{proto.ResultWaitForJoin, "Cluster status: Waiting for other nodes to join cluster\n\n"},
-		{proto.ResultHalt, "Cluster status: IO has halted as there are not enough living nodes\n\n"},
-		{proto.ResultShutdown, "Cluster status: System is shutting down\n\n"},
-	} {
-		c := fakesheep.Formatted(3, 2, 0)
-		c.Fail(proto.OpStatCluster, test.result)
-		if got := mustRun(t, c, "", "cluster", "info"); got != test.want {
-			t.Errorf("%v: got %q, want %q", test.result, got, test.want)
+	simulate(t, func(t *testing.T) {
+		for _, test := range []struct {
+			result proto.Result
+			want   string
+		}{
+			{proto.ResultWaitForFormat, "Cluster status: Waiting for cluster to be formatted\n\n"},
+			{proto.ResultWaitForJoin, "Cluster status: Waiting for other nodes to join cluster\n\n"},
+			{proto.ResultHalt, "Cluster status: IO has halted as there are not enough living nodes\n\n"},
+			{proto.ResultShutdown, "Cluster status: System is shutting down\n\n"},
+		} {
+			c := formatted(t, 3, 2, 0)
+			c.fail(proto.OpStatCluster, test.result)
+			if got := mustRun(t, c, "", "cluster", "info"); got != test.want {
+				t.Errorf("%v: got %q, want %q", test.result, got, test.want)
+			}
 		}
-	}
+	})
 }
 
 func TestCompletion(t *testing.T) {
-	c := fakesheep.Formatted(3, 2, 0)
-	mustRun(t, c, "", "vdi", "create", "alice", "1M")
-	mustRun(t, c, "", "vdi", "create", "bob", "1M")
-	for _, test := range []struct {
-		name string
-		line []string
-		want []string // among the completions
-	}{
-		{"groups", []string{""}, []string{"vdi", "node", "cluster", "vm"}},
-		{"commands of a group", []string{"vdi", "cr"}, []string{"create"}},
-		{"third words", []string{"vdi", "object", ""}, []string{"location", "map", "dump-inode"}},
-		{"names of VDIs", []string{"vdi", "read", ""}, []string{"alice", "bob"}},
-		{"names of VDIs after a third word", []string{"vdi", "object", "map", ""}, []string{"alice", "bob"}},
-		{"options", []string{"vdi", "list", "--r"}, []string{"--raw"}},
-	} {
-		t.Run(test.name, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c := formatted(t, 3, 2, 0)
+		mustRun(t, c, "", "vdi", "create", "alice", "1M")
+		mustRun(t, c, "", "vdi", "create", "bob", "1M")
+		for _, test := range []struct {
+			name string
+			line []string
+			want []string // among the completions
+		}{
+			{"groups", []string{""}, []string{"vdi", "node", "cluster", "vm"}},
+			{"commands of a group", []string{"vdi", "cr"}, []string{"create"}},
+			{"third words", []string{"vdi", "object", ""}, []string{"location", "map", "dump-inode"}},
+			{"names of VDIs", []string{"vdi", "read", ""}, []string{"alice", "bob"}},
+			{"names of VDIs after a third word", []string{"vdi", "object", "map", ""}, []string{"alice", "bob"}},
+			{"options", []string{"vdi", "list", "--r"}, []string{"--raw"}},
+		} {
 			r := run(t, c, "", append([]string{"__complete"}, test.line...)...)
 			for _, want := range test.want {
 				found := false
@@ -373,55 +423,59 @@ func TestCompletion(t *testing.T) {
 					found = found || word == want
 				}
 				if !found {
-					t.Errorf("%q is not among:\n%s", want, r.stdout)
+					t.Errorf("%s: %q is not among:\n%s", test.name, want, r.stdout)
 				}
 			}
-		})
-	}
-	for _, shell := range []string{"bash", "zsh", "fish"} {
-		if got := mustRun(t, c, "", "completion", shell); !strings.Contains(got, "__complete") {
-			t.Errorf("no script for %s", shell)
 		}
-	}
+		for _, shell := range []string{"bash", "zsh", "fish"} {
+			if got := mustRun(t, c, "", "completion", shell); !strings.Contains(got, "__complete") {
+				t.Errorf("no script for %s", shell)
+			}
+		}
+	})
 }
 
 // TestStandardErrorComesFirst checks the order of merged output that scripts
 // compare: what a command prints is held back until it has told its errors.
 func TestStandardErrorComesFirst(t *testing.T) {
-	c := fakesheep.Formatted(3, 2, 0)
-	c.Kill(0)
-	var merged bytes.Buffer
-	command.Run(t.Context(), command.Env{
-		Program: "dog", Args: []string{"vdi", "list"}, Stdout: &merged, Stderr: &merged, Dial: c.Dial,
+	simulate(t, func(t *testing.T) {
+		c := formatted(t, 3, 2, 0)
+		c.cutOff(0)
+		var merged bytes.Buffer
+		command.Run(t.Context(), command.Env{
+			Program: "dog", Args: []string{"vdi", "list"}, Stdout: &merged, Stderr: &merged, Dial: c.dial,
+		})
+		if !strings.HasPrefix(merged.String(), "failed to connect to") || !strings.HasSuffix(merged.String(), "Shift\n") {
+			t.Errorf("got:\n%s", merged.String())
+		}
 	})
-	if !strings.HasPrefix(merged.String(), "failed to connect to") || !strings.HasSuffix(merged.String(), "Shift\n") {
-		t.Errorf("got:\n%s", merged.String())
-	}
 }
 
 func TestProgressBar(t *testing.T) {
-	c := fakesheep.Formatted(3, 2, 0)
-	mustRun(t, c, "", "vdi", "create", "test", "16M")
-	var stdout, stderr bytes.Buffer
-	env := command.Env{Program: "dog", Stdout: &stdout, Stderr: &stderr, StdoutWidth: 80, Dial: c.Dial}
-	env.Args = []string{"vdi", "create", "-P", "bar", "16M"}
-	if status := command.Run(t.Context(), env); status != 0 {
-		t.Fatalf("status %d: %s", status, stderr.String())
-	}
-	lines := strings.Split(stdout.String(), "\r")
-	last := lines[len(lines)-1]
-	want := "100.0 % [" + strings.Repeat("=", 50) + "] 16 MB / 16 MB"
-	if strings.TrimRight(last, " \n") != want || len(last) != 81 {
-		t.Errorf("got %q, want %q in 80 columns", last, want)
-	}
+	simulate(t, func(t *testing.T) {
+		c := formatted(t, 3, 2, 0)
+		mustRun(t, c, "", "vdi", "create", "test", "16M")
+		var stdout, stderr bytes.Buffer
+		env := command.Env{Program: "dog", Stdout: &stdout, Stderr: &stderr, StdoutWidth: 80, Dial: c.dial}
+		env.Args = []string{"vdi", "create", "-P", "bar", "16M"}
+		if status := command.Run(t.Context(), env); status != 0 {
+			t.Fatalf("status %d: %s", status, stderr.String())
+		}
+		lines := strings.Split(stdout.String(), "\r")
+		last := lines[len(lines)-1]
+		want := "100.0 % [" + strings.Repeat("=", 50) + "] 16 MB / 16 MB"
+		if strings.TrimRight(last, " \n") != want || len(last) != 81 {
+			t.Errorf("got %q, want %q in 80 columns", last, want)
+		}
 
-	stdout.Reset()
-	env.StdoutWidth, env.StderrWidth = 0, 80
-	env.Args = []string{"vdi", "read", "bar"}
-	if status := command.Run(t.Context(), env); status != 0 {
-		t.Fatalf("status %d: %s", status, stderr.String())
-	}
-	if !strings.Contains(stderr.String(), "100.0 % [") || stdout.Len() != 16<<20 {
-		t.Errorf("%d bytes on standard output, and on standard error %q", stdout.Len(), stderr.String())
-	}
+		stdout.Reset()
+		env.StdoutWidth, env.StderrWidth = 0, 80
+		env.Args = []string{"vdi", "read", "bar"}
+		if status := command.Run(t.Context(), env); status != 0 {
+			t.Fatalf("status %d: %s", status, stderr.String())
+		}
+		if !strings.Contains(stderr.String(), "100.0 % [") || stdout.Len() != 16<<20 {
+			t.Errorf("%d bytes on standard output, and on standard error %q", stdout.Len(), stderr.String())
+		}
+	})
 }

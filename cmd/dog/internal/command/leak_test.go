@@ -11,14 +11,13 @@ import (
 	"time"
 
 	"sheepdog/cmd/dog/internal/command"
-	"sheepdog/cmd/dog/internal/fakesheep"
 	"sheepdog/sheep"
 	"sheepdog/sheep/proto"
 )
 
 // checkLeaks runs dog cluster check with further options. during happens while
 // dog waits for its second look, if it does.
-func checkLeaks(t *testing.T, c *fakesheep.Cluster, stdin string, during func(), options ...string) result {
+func checkLeaks(t *testing.T, c *cluster, stdin string, during func(), options ...string) result {
 	t.Helper()
 	return runEnv(t, c, command.Env{
 		Args: append([]string{"cluster", "check"}, options...), Stdin: strings.NewReader(stdin),
@@ -57,19 +56,18 @@ func removed(ids ...sheep.ObjectID) string {
 }
 
 // enter writes into the map of the VDI, at all copies of the inode.
-func enter(c *fakesheep.Cluster, vdi, owner sheep.VDIID, index uint32) {
+func enter(c *cluster, vdi, owner sheep.VDIID, index uint32) {
 	id := sheep.InodeObject(vdi)
-	for _, at := range c.Holders(id, 3) {
-		if inode := c.Copy(at, id); inode != nil {
-			binary.LittleEndian.PutUint32(inode[proto.MapOffset+proto.MapEntrySize*index:], uint32(owner))
-		}
+	for _, at := range c.holders(id, 3) {
+		slot := binary.LittleEndian.AppendUint32(nil, uint32(owner))
+		c.Machines[at].WriteCopy(id, 1, sheep.Write{Off: proto.MapOffset + proto.MapEntrySize*index, Data: slot})
 	}
 }
 
 // has reports whether a node has the object.
-func has(c *fakesheep.Cluster, id sheep.ObjectID) bool {
+func has(c *cluster, id sheep.ObjectID) bool {
 	for i := range 4 {
-		if c.Copy(i, id) != nil {
+		if c.Machines[i].Store().Has(id) {
 			return true
 		}
 	}
@@ -77,6 +75,7 @@ func has(c *fakesheep.Cluster, id sheep.ObjectID) bool {
 }
 
 func TestCheckFindsLeaks(t *testing.T) {
+	t.Parallel()
 	used := sheep.DataObject(testVDI, 0)
 	leak := sheep.DataObject(testVDI, 1)
 	stranger := sheep.VDIID(0x123456)
@@ -87,18 +86,16 @@ func TestCheckFindsLeaks(t *testing.T) {
 	}{
 		{"nothing leaks", nil, nil},
 		{"a data object that is in no map", []sheep.ObjectID{leak}, []sheep.ObjectID{leak}},
-		{"a data object of a number that no image has", []sheep.ObjectID{sheep.DataObject(stranger, 7)}, []sheep.ObjectID{sheep.DataObject(stranger, 7)}},
 		{"the ledger of an object that is in a map is kept", []sheep.ObjectID{used.Ledger()}, nil},
 		{"the ledger of an object that is in no map", []sheep.ObjectID{leak.Ledger()}, []sheep.ObjectID{leak.Ledger()}},
 		{"an object and its ledger", []sheep.ObjectID{leak.Ledger(), leak}, []sheep.ObjectID{leak, leak.Ledger()}},
 		{"the saved state of an image is kept", []sheep.ObjectID{sheep.VMStateObject(testVDI, 3)}, nil},
-		{"the saved state of no image", []sheep.ObjectID{sheep.VMStateObject(stranger, 3)}, []sheep.ObjectID{sheep.VMStateObject(stranger, 3)}},
 		{"attributes and inodes are kept", []sheep.ObjectID{sheep.AttrObject(stranger, 1), sheep.InodeObject(stranger)}, nil},
 	} {
-		t.Run(test.name, func(t *testing.T) {
+		simulateCase(t, test.name, func(t *testing.T) {
 			c, _, _ := damaged(t)
 			for _, id := range test.put {
-				c.Put(id)
+				c.put(id)
 			}
 			want := result{stdout: checked}
 			if len(test.want) > 0 {
@@ -123,66 +120,90 @@ func TestCheckFindsLeaks(t *testing.T) {
 	}
 }
 
+// A gateway removes no object of a VDI that it does not know: it cannot tell the holders.
+func TestSweepReportsObjectsOfAnUnknownVDI(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c, _, _ := damaged(t)
+		ids := []sheep.ObjectID{sheep.DataObject(0x123456, 7), sheep.VMStateObject(0x123456, 3)}
+		want := result{stdout: checked + found(ids...), status: 1}
+		for _, id := range ids {
+			c.put(id)
+			want.stderr += "object " + id.String() + " is still on a node that should not have it\n"
+		}
+		wantResult(t, checkLeaks(t, c, "", nothing, "--sweep", "-f"), want)
+	})
+}
+
 func TestSweepOfDeletedVDI(t *testing.T) {
-	c, id, _ := damaged(t)
-	mustRun(t, c, "", "vdi", "delete", "test")
-	if has(c, id) {
-		t.Fatal("the object was not deleted with its image")
-	}
-	state := sheep.VMStateObject(testVDI, 0)
-	c.Put(id)
-	c.Put(state)
-	wantResult(t, checkLeaks(t, c, "", nothing, "--sweep", "--force"), result{stdout: found(id, state) + removed(id, state)})
+	simulate(t, func(t *testing.T) {
+		c, id, _ := damaged(t)
+		mustRun(t, c, "", "vdi", "delete", "test")
+		if has(c, id) {
+			t.Fatal("the object was not deleted with its image")
+		}
+		state := sheep.VMStateObject(testVDI, 0)
+		c.put(id)
+		c.put(state)
+		wantResult(t, checkLeaks(t, c, "", nothing, "--sweep", "--force"), result{stdout: found(id, state) + removed(id, state)})
+	})
 }
 
 // TestSweepOfHalfDeletedVDI is about a VDI whose deletion ended with the daemons:
 // it has no name any more, but still a map.
 func TestSweepOfHalfDeletedVDI(t *testing.T) {
-	c, id, _ := damaged(t)
-	mustRun(t, c, "", "vdi", "delete", "test")
-	c.Put(id)
-	enter(c, testVDI, testVDI, 0)
-	wantResult(t, checkLeaks(t, c, "", nothing, "--sweep", "--force"), result{stdout: found(id) + removed(id)})
+	simulate(t, func(t *testing.T) {
+		c, id, _ := damaged(t)
+		mustRun(t, c, "", "vdi", "delete", "test")
+		c.put(id)
+		enter(c, testVDI, testVDI, 0)
+		wantResult(t, checkLeaks(t, c, "", nothing, "--sweep", "--force"), result{stdout: found(id) + removed(id)})
+	})
 }
 
 func TestSweepSparesWhatOthersShare(t *testing.T) {
-	c, id, _ := damaged(t)
-	mustRun(t, c, "", "vdi", "snapshot", "-s", "one", "test")
-	mustRun(t, c, "", "vdi", "clone", "-s", "one", "test", "clone")
-	mustRun(t, c, "", "vdi", "delete", "-s", "one", "test")
-	mustRun(t, c, "", "vdi", "delete", "test")
-	r := checkLeaks(t, c, "", nothing, "--sweep", "-f")
-	wantResult(t, r, result{stdout: "fix vdi clone\nfinish check&repair clone\n"})
-	if !has(c, id) {
-		t.Error("the object of a deleted snapshot that a clone uses was removed")
-	}
+	simulate(t, func(t *testing.T) {
+		c, id, _ := damaged(t)
+		mustRun(t, c, "", "vdi", "snapshot", "-s", "one", "test")
+		mustRun(t, c, "", "vdi", "clone", "-s", "one", "test", "clone")
+		mustRun(t, c, "", "vdi", "delete", "-s", "one", "test")
+		mustRun(t, c, "", "vdi", "delete", "test")
+		r := checkLeaks(t, c, "", nothing, "--sweep", "-f")
+		wantResult(t, r, result{stdout: "fix vdi clone\nfinish check&repair clone\n"})
+		if !has(c, id) {
+			t.Error("the object of a deleted snapshot that a clone uses was removed")
+		}
+	})
 }
 
 func TestSweepAsks(t *testing.T) {
-	c, _, _ := damaged(t)
-	id := sheep.DataObject(testVDI, 1)
-	c.Put(id)
-	wantResult(t, checkLeaks(t, c, "no\n", nothing, "--sweep"),
-		result{stdout: checked + found(id) + question, stderr: "Aborted: nothing was changed\n", status: 1})
-	if !has(c, id) {
-		t.Error("the object was removed though the answer was no")
-	}
-	wantResult(t, checkLeaks(t, c, "yes\n", nothing, "--sweep"), result{stdout: checked + found(id) + question + removed(id)})
+	simulate(t, func(t *testing.T) {
+		c, _, _ := damaged(t)
+		id := sheep.DataObject(testVDI, 1)
+		c.put(id)
+		wantResult(t, checkLeaks(t, c, "no\n", nothing, "--sweep"),
+			result{stdout: checked + found(id) + question, stderr: "Aborted: nothing was changed\n", status: 1})
+		if !has(c, id) {
+			t.Error("the object was removed though the answer was no")
+		}
+		wantResult(t, checkLeaks(t, c, "yes\n", nothing, "--sweep"), result{stdout: checked + found(id) + question + removed(id)})
+	})
 }
 
 func TestObjectsInTheMakingAreNoLeaks(t *testing.T) {
-	c, _, _ := damaged(t)
-	id := sheep.DataObject(testVDI, 1)
-	c.Put(id)
-	looked := false
-	r := checkLeaks(t, c, "", func() {
-		looked = true
-		enter(c, testVDI, testVDI, 1)
-	}, "--sweep", "-f")
-	wantResult(t, r, result{stdout: checked})
-	if !looked || !has(c, id) {
-		t.Errorf("second look %v, object still there %v, want both", looked, has(c, id))
-	}
+	simulate(t, func(t *testing.T) {
+		c, _, _ := damaged(t)
+		id := sheep.DataObject(testVDI, 1)
+		c.put(id)
+		paused := false
+		r := checkLeaks(t, c, "", func() {
+			paused = true
+			enter(c, testVDI, testVDI, 1)
+		}, "--sweep", "-f")
+		wantResult(t, r, result{stdout: checked})
+		if !paused || !has(c, id) {
+			t.Errorf("second look %v, object still there %v, want both", paused, has(c, id))
+		}
+	})
 }
 
 // A slowAnswer is read only after an object was entered into the map.
@@ -197,63 +218,68 @@ func (a slowAnswer) Read(p []byte) (int, error) {
 }
 
 func TestSweepLooksAgainAfterTheQuestion(t *testing.T) {
-	c, _, _ := damaged(t)
-	id := sheep.DataObject(testVDI, 1)
-	c.Put(id)
-	r := runEnv(t, c, command.Env{
-		Args:  []string{"cluster", "check", "--sweep"},
-		Stdin: slowAnswer{strings.NewReader("yes\n"), func() { enter(c, testVDI, testVDI, 1) }},
-		Pause: func(context.Context, time.Duration) error { return nil },
+	simulate(t, func(t *testing.T) {
+		c, _, _ := damaged(t)
+		id := sheep.DataObject(testVDI, 1)
+		c.put(id)
+		r := runEnv(t, c, command.Env{
+			Args:  []string{"cluster", "check", "--sweep"},
+			Stdin: slowAnswer{strings.NewReader("yes\n"), func() { enter(c, testVDI, testVDI, 1) }},
+			Pause: func(context.Context, time.Duration) error { return nil },
+		})
+		wantResult(t, r, result{stdout: checked + found(id) + question})
+		if !has(c, id) {
+			t.Error("an object that was entered into the map during the question was removed")
+		}
 	})
-	wantResult(t, r, result{stdout: checked + found(id) + question})
-	if !has(c, id) {
-		t.Error("an object that was entered into the map during the question was removed")
-	}
 }
 
 func TestSweepLeavesOpenImagesAlone(t *testing.T) {
-	c := fakesheep.Formatted(4, 3, proto.ClusterLock)
-	mustRun(t, c, "", "vdi", "create", "test", "10M")
-	id := sheep.DataObject(testVDI, 1)
-	c.Put(id)
-	c.Lock(0, testVDI)
-	wantResult(t, checkLeaks(t, c, "", nothing, "--sweep", "-f"), result{
-		stdout: checked + found(id), stderr: "failed to remove object " + id.String() + ": somebody has its image open\n", status: 1})
-	if !has(c, id) {
-		t.Error("the object of an open image was removed")
-	}
+	simulate(t, func(t *testing.T) {
+		c := formatted(t, 4, 3, proto.ClusterLock)
+		mustRun(t, c, "", "vdi", "create", "test", "10M")
+		id := sheep.DataObject(testVDI, 1)
+		c.put(id)
+		lock(t, c, "test", 7000, proto.LockNormal)
+		wantResult(t, checkLeaks(t, c, "", nothing, "--sweep", "-f"), result{
+			stdout: checked + found(id), stderr: "failed to remove object " + id.String() + ": somebody has its image open\n", status: 1})
+		if !has(c, id) {
+			t.Error("the object of an open image was removed")
+		}
+	})
 }
 
-func TestNothingIsSweptInDoubt(t *testing.T) {
-	const doubt = "Leaked objects cannot be told from others: "
+func TestNothingIsSweptWithoutProof(t *testing.T) {
+	t.Parallel()
+	const unproven = "Leaked objects cannot be told from others: "
 	for _, test := range []struct {
 		name   string
-		spoil  func(*fakesheep.Cluster)
+		spoil  func(*cluster)
 		stderr string // the end of it
 	}{
-		{"an inode is lost", func(c *fakesheep.Cluster) {
+		{"an inode is lost", func(c *cluster) {
 			for i := range 4 {
-				c.Drop(i, sheep.InodeObject(testVDI))
+				c.Machines[i].DropCopy(sheep.InodeObject(testVDI))
 			}
-		}, doubt + "object 807c2b2500000000 cannot be read: No object found\n"},
-		{"a node does not list its objects", func(c *fakesheep.Cluster) { c.Fail(proto.OpGetObjList, proto.ResultIO) },
-			doubt + "the objects of node 127.0.0.1:7000 cannot be listed: I/O error\n"},
-		{"a node does not answer", func(c *fakesheep.Cluster) { c.Kill(3) },
-			doubt + "the objects of node 127.0.0.1:7003 cannot be listed: I/O error\n"},
-		{"a node does not say what it has", func(c *fakesheep.Cluster) { c.Fail(proto.OpOIDsExist, proto.ResultIO) },
-			doubt + "node 127.0.0.1:7000 does not say which objects it has: I/O error\n"},
-		{"the locks are unknown", func(c *fakesheep.Cluster) { c.Fail(proto.OpGetVDICopies, proto.ResultIO) },
-			doubt + "locks cannot be listed: I/O error\n"},
-		{"an image is damaged", func(c *fakesheep.Cluster) {
-			at := c.Holders(sheep.DataObject(testVDI, 0), 3)
-			c.Copy(at[0], sheep.DataObject(testVDI, 0))[5] ^= 1
-			c.Copy(at[1], sheep.DataObject(testVDI, 0))[5] ^= 2
+		}, unproven + "object 807c2b2500000000 cannot be read: No object found\n"},
+		{"a node does not list its objects", func(c *cluster) { c.fail(proto.OpGetObjList, proto.ResultIO) },
+			unproven + "the objects of node 127.0.0.1:7000 cannot be listed: I/O error\n"},
+		{"a node does not answer", func(c *cluster) { c.cutOff(3) },
+			unproven + "the objects of node 127.0.0.1:7003 cannot be listed: I/O error\n"},
+		{"a node does not say what it has", func(c *cluster) { c.fail(proto.OpOIDsExist, proto.ResultIO) },
+			unproven + "node 127.0.0.1:7000 does not say which objects it has: I/O error\n"},
+		{"the locks are unknown", func(c *cluster) { c.fail(proto.OpGetVDICopies, proto.ResultIO) },
+			unproven + "locks cannot be listed: I/O error\n"},
+		{"an image is damaged", func(c *cluster) {
+			at := c.holders(sheep.DataObject(testVDI, 0), 3)
+			c.diverge(at[0], sheep.DataObject(testVDI, 0), 1)
+			c.diverge(at[1], sheep.DataObject(testVDI, 0), 2)
 		}, "Nothing is removed while images are damaged\n"},
 	} {
-		t.Run(test.name, func(t *testing.T) {
+		simulateCase(t, test.name, func(t *testing.T) {
 			c, _, _ := damaged(t)
 			id := sheep.DataObject(testVDI, 1)
-			c.Put(id)
+			c.put(id)
 			test.spoil(c)
 			r := checkLeaks(t, c, "", nothing, "--sweep", "-f")
 			if !strings.HasSuffix(r.stderr, test.stderr) || r.status != 1 {
@@ -267,43 +293,49 @@ func TestNothingIsSweptInDoubt(t *testing.T) {
 }
 
 func TestSweepTellsWhatItCannotRemove(t *testing.T) {
-	c, _, _ := damaged(t)
-	id := sheep.DataObject(testVDI, 1)
-	c.Put(id)
-	c.Fail(proto.OpRemoveObj, proto.ResultIO)
-	wantResult(t, checkLeaks(t, c, "", nothing, "--sweep", "-f"), result{
-		stdout: checked + found(id), stderr: "failed to remove object " + id.String() + ": I/O error\n", status: 1})
+	simulate(t, func(t *testing.T) {
+		c, _, _ := damaged(t)
+		id := sheep.DataObject(testVDI, 1)
+		c.put(id)
+		c.fail(proto.OpRemoveObj, proto.ResultIO)
+		wantResult(t, checkLeaks(t, c, "", nothing, "--sweep", "-f"), result{
+			stdout: checked + found(id), stderr: "failed to remove object " + id.String() + ": I/O error\n", status: 1})
 
-	c, _, _ = damaged(t)
-	for i := range 4 {
-		c.PutAt(i, id)
-	}
-	wantResult(t, checkLeaks(t, c, "", nothing, "--sweep", "-f"), result{
-		stdout: checked + found(id) + removed(id),
-		stderr: "object " + id.String() + " is still on a node that should not have it\n", status: 1})
+		c, _, _ = damaged(t)
+		for i := range 4 {
+			c.Machines[i].WriteCopy(id, 1, sheep.Write{Create: true})
+		}
+		wantResult(t, checkLeaks(t, c, "", nothing, "--sweep", "-f"), result{
+			stdout: checked + found(id) + removed(id),
+			stderr: "object " + id.String() + " is still on a node that should not have it\n", status: 1})
+	})
 }
 
 func TestLongListsOfObjects(t *testing.T) {
-	c, _, _ := damaged(t)
-	var want []sheep.ObjectID
-	for i := range uint32(20000) { // more than the first room for a list
-		id := sheep.DataObject(testVDI, 100+i)
-		want = append(want, id)
-		c.PutAt(0, id)
-	}
-	r := checkLeaks(t, c, "", nothing)
-	wantResult(t, r, result{stdout: checked + found(want...), stderr: hint, status: 1})
+	simulate(t, func(t *testing.T) {
+		c, _, _ := damaged(t)
+		var want []sheep.ObjectID
+		for i := range uint32(8200) { // the first request has room for 8192
+			id := sheep.DataObject(testVDI, 100+i)
+			want = append(want, id)
+			c.Machines[0].WriteCopy(id, 1, sheep.Write{Create: true})
+		}
+		r := checkLeaks(t, c, "", nothing)
+		wantResult(t, r, result{stdout: checked + found(want...), stderr: hint, status: 1})
+	})
 }
 
 func TestInterruptedCheckRemovesNothing(t *testing.T) {
-	c, _, _ := damaged(t)
-	id := sheep.DataObject(testVDI, 1)
-	c.Put(id)
-	r := runEnv(t, c, command.Env{
-		Args:  []string{"cluster", "check", "--sweep", "-f"},
-		Pause: func(context.Context, time.Duration) error { return errors.New("woken") },
+	simulate(t, func(t *testing.T) {
+		c, _, _ := damaged(t)
+		id := sheep.DataObject(testVDI, 1)
+		c.put(id)
+		r := runEnv(t, c, command.Env{
+			Args:  []string{"cluster", "check", "--sweep", "-f"},
+			Pause: func(context.Context, time.Duration) error { return errors.New("woken") },
+		})
+		if r.status != 1 || !has(c, id) {
+			t.Errorf("got %+v, object still there %v, want status 1 and the object", r, has(c, id))
+		}
 	})
-	if r.status != 1 || !has(c, id) {
-		t.Errorf("got %+v, object still there %v, want status 1 and the object", r, has(c, id))
-	}
 }

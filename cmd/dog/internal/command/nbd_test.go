@@ -11,7 +11,6 @@ import (
 	"testing"
 
 	"sheepdog/cmd/dog/internal/command"
-	"sheepdog/cmd/dog/internal/fakesheep"
 	"sheepdog/nbd"
 	"sheepdog/nbd/attach"
 )
@@ -116,7 +115,7 @@ func newNBDWorld(t *testing.T) *nbdWorld {
 // address is told by DIR and ADDR.
 func (w *nbdWorld) run(t *testing.T, args ...string) result {
 	t.Helper()
-	r := runEnv(t, fakesheep.New(0), command.Env{
+	r := runEnv(t, noCluster(t), command.Env{
 		Args: append([]string{"nbd"}, args...), Getenv: getenv(map[string]string{"SHEEPDOG_NBD_ADDR": w.addr}), Host: w.host,
 		Background: func(_ context.Context, args []string) error {
 			w.started = append(w.started, args)
@@ -212,7 +211,7 @@ func TestNBDCompletion(t *testing.T) {
 		t.Fatalf("got %+v", r)
 	}
 	for command, want := range map[string]string{"attach": "alice\nalice@one\n", "detach": filepath.Join(w.dir, "dev/nbd0") + "\n"} {
-		r := runEnv(t, fakesheep.New(0), commandEnv(w, "__complete", "nbd", command, ""))
+		r := runEnv(t, noCluster(t), commandEnv(w, "__complete", "nbd", command, ""))
 		if !strings.HasPrefix(r.stdout, want) {
 			t.Errorf("%s: got %q, want %q", command, r.stdout, want)
 		}

@@ -6,14 +6,17 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 	"unicode"
 
 	"sheepdog/cmd/dog/internal/command"
-	"sheepdog/cmd/dog/internal/fakesheep"
 	"sheepdog/sheep/proto"
+	"sheepdog/sheep/report"
 )
 
 var update = flag.Bool("update", false, "rewrite the transcripts in testdata")
@@ -25,21 +28,24 @@ type result struct {
 }
 
 // run runs dog against c.
-func run(t *testing.T, c *fakesheep.Cluster, stdin string, args ...string) result {
+func run(t *testing.T, c *cluster, stdin string, args ...string) result {
 	t.Helper()
 	return runEnv(t, c, command.Env{Stdin: strings.NewReader(stdin), Args: args})
 }
 
 // runEnv runs dog against c in env, of which it fills in the rest.
-func runEnv(t *testing.T, c *fakesheep.Cluster, env command.Env) result {
+func runEnv(t *testing.T, c *cluster, env command.Env) result {
 	t.Helper()
 	var stdout, stderr bytes.Buffer
 	env.Program, env.Version = "dog", "1.2"
-	env.Stdout, env.Stderr, env.Dial, env.Now = &stdout, &stderr, c.Dial, fakesheep.Start
+	env.Stdout, env.Stderr, env.Dial, env.Now = &stdout, &stderr, c.dial, startTime
 	if env.Stdin == nil {
 		env.Stdin = strings.NewReader("")
 	}
 	status := command.Run(t.Context(), env)
+	if len(c.Machines) > 0 {
+		synctest.Wait() // the nodes finish what the command has begun
+	}
 	return result{stdout.String(), stderr.String(), status}
 }
 
@@ -65,12 +71,13 @@ func prefixed(prefix, s string) string {
 // line of it that starts with a dollar is a command line, with words in Go's
 // quotes where necessary and standard input after a "<".
 func TestTranscripts(t *testing.T) {
+	t.Parallel()
 	files, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no transcripts: %v", err)
 	}
 	for _, file := range files {
-		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) {
+		simulateCase(t, strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) {
 			want, err := os.ReadFile(file)
 			if err != nil {
 				t.Fatal(err)
@@ -87,19 +94,26 @@ func TestTranscripts(t *testing.T) {
 	}
 }
 
+// generation matches a generation other than 0. It is an index of the cluster log, so it
+// depends on the order in which the nodes proposed their entries.
+var generation = regexp.MustCompile(`(generation(?:":)? )[1-9]\d*`)
+
 // replay returns the transcript with the answers as they are now.
 func replay(t *testing.T, transcript string) string {
 	t.Helper()
 	var b strings.Builder
-	var c *fakesheep.Cluster
+	var c *cluster
 	for line := range strings.Lines(transcript) {
 		line = strings.TrimSuffix(line, "\n")
 		switch {
 		case strings.HasPrefix(line, "cluster: "):
 			c = clusterOf(t, strings.TrimPrefix(line, "cluster: "))
+			c.delay(proto.OpNewVDI, time.Second) // so that each VDI has its own time
+			c.delay(proto.OpSnapshotVDI, time.Second)
 		case strings.HasPrefix(line, "$ "):
 			args, stdin := split(t, strings.TrimPrefix(line, "$ dog"))
 			r := run(t, c, stdin, args...)
+			r.stdout = generation.ReplaceAllString(r.stdout, "${1}N")
 			fmt.Fprintf(&b, "%s\n%s%s", line, prefixed("E: ", r.stderr), prefixed("O: ", r.stdout))
 			if r.status != 0 {
 				fmt.Fprintf(&b, "[%d]\n", r.status)
@@ -115,17 +129,30 @@ func replay(t *testing.T, transcript string) string {
 }
 
 // clusterOf returns the cluster that a transcript asks for.
-func clusterOf(t *testing.T, what string) *fakesheep.Cluster {
+func clusterOf(t *testing.T, what string) *cluster {
 	t.Helper()
 	switch what {
 	case "three nodes, two copies":
-		return fakesheep.Formatted(3, 2, 0)
+		return formatted(t, 3, 2, 0)
 	case "three nodes, two copies, locking":
-		return fakesheep.Formatted(3, 2, proto.ClusterLock)
+		return formatted(t, 3, 2, proto.ClusterLock)
 	case "three nodes, not formatted":
-		return fakesheep.New(3)
+		return unformatted(t, 3)
+	case "three nodes, two copies, a leader and a scrub":
+		c := formatted(t, 3, 2, 0)
+		setReport(c, 0, report.Members{
+			{Node: nodeAt(7909), Silent: time.Hour, Voter: true, Suspect: true},
+			{Node: nodeAt(7001), Silent: 1600 * time.Millisecond, Member: true, Suspect: true},
+			{Node: nodeAt(7000), Silent: 120 * time.Millisecond, Member: true, Voter: true, Leader: true},
+		})
+		began := uint64(startTime().Unix())
+		setReport(c, 0, report.Scrub{
+			On: true, Next: began + 3600,
+			Last: report.ScrubPass{Began: began, Ended: began + 60, Objects: 10, Compared: 9, Differing: 2, Repaired: 1, Bytes: 9 << 22},
+		})
+		return c
 	case "nobody":
-		return fakesheep.New(0)
+		return noCluster(t)
 	}
 	t.Fatalf("unknown cluster %q", what)
 	return nil

@@ -13,17 +13,17 @@ import (
 	"time"
 
 	"sheepdog/cmd/dog/internal/command"
-	"sheepdog/cmd/dog/internal/fakesheep"
 	"sheepdog/sheep/proto"
 )
 
 // TestWriteThenRead writes parts of VDIs, with snapshots in between, and
 // compares what is read with a copy in memory.
 func TestWriteThenRead(t *testing.T) {
+	t.Parallel()
 	const vdiSize = 20 << 20
 	for _, shift := range []string{"20", "22", "24"} {
-		t.Run("block size shift "+shift, func(t *testing.T) {
-			c := fakesheep.Formatted(3, 2, 0)
+		simulateCase(t, "block size shift "+shift, func(t *testing.T) {
+			c := formatted(t, 3, 2, 0)
 			mustRun(t, c, "", "vdi", "create", "-z", shift, "test", fmt.Sprint(vdiSize))
 			want := make([]byte, vdiSize)
 			seed := rand.Uint64()
@@ -53,6 +53,7 @@ func TestWriteThenRead(t *testing.T) {
 }
 
 func TestWriteShortInput(t *testing.T) {
+	t.Parallel()
 	fill := strings.Repeat("x", 10<<20)
 	for _, test := range []struct {
 		name  string
@@ -73,8 +74,8 @@ func TestWriteShortInput(t *testing.T) {
 		}},
 		{"input beyond the length is left alone", "abcdef", []string{"0", "3"}, func(b []byte) { copy(b, "abc") }},
 	} {
-		t.Run(test.name, func(t *testing.T) {
-			c := fakesheep.Formatted(3, 2, 0)
+		simulateCase(t, test.name, func(t *testing.T) {
+			c := formatted(t, 3, 2, 0)
 			mustRun(t, c, "", "vdi", "create", "test", "10M")
 			mustRun(t, c, fill, "vdi", "write", "test")
 			want := []byte(fill)
@@ -88,89 +89,100 @@ func TestWriteShortInput(t *testing.T) {
 }
 
 func TestWriteBeyondTheEndIsTold(t *testing.T) {
-	c := fakesheep.Formatted(3, 2, 0)
-	mustRun(t, c, "", "vdi", "create", "test", "1M")
-	wantResult(t, run(t, c, strings.Repeat("x", 1<<20+1), "vdi", "write", "test"),
-		result{stderr: "The input goes on beyond the end of the VDI: the rest was not written\n"})
-	wantResult(t, run(t, c, "", "vdi", "write", "test", "1M", "1"),
-		result{stderr: "The length goes beyond the end of the VDI: 1 bytes are left out\n"})
-	wantResult(t, run(t, c, strings.Repeat("x", 1<<20), "vdi", "write", "test"), result{})
+	simulate(t, func(t *testing.T) {
+		c := formatted(t, 3, 2, 0)
+		mustRun(t, c, "", "vdi", "create", "test", "1M")
+		wantResult(t, run(t, c, strings.Repeat("x", 1<<20+1), "vdi", "write", "test"),
+			result{stderr: "The input goes on beyond the end of the VDI: the rest was not written\n"})
+		wantResult(t, run(t, c, "", "vdi", "write", "test", "1M", "1"),
+			result{stderr: "The length goes beyond the end of the VDI: 1 bytes are left out\n"})
+		wantResult(t, run(t, c, strings.Repeat("x", 1<<20), "vdi", "write", "test"), result{})
+	})
 }
 
 // TestMapFollowsObjects checks that each object is made once and that objects
 // that are made at the same time share map writes at most.
 func TestMapFollowsObjects(t *testing.T) {
-	c := fakesheep.Formatted(3, 2, 0)
-	mustRun(t, c, "", "vdi", "create", "-z", "20", "test", "32M")
-	c.Requests()
-	mustRun(t, c, strings.Repeat("x", 32<<20), "vdi", "write", "test")
-	var writes, creates int
-	for _, op := range c.Requests() {
-		switch op {
-		case proto.OpCreateAndWriteObj.String():
-			creates++
-		case proto.OpWriteObj.String():
-			writes++
+	simulate(t, func(t *testing.T) {
+		c := formatted(t, 3, 2, 0)
+		mustRun(t, c, "", "vdi", "create", "-z", "20", "test", "32M")
+		c.takeRequests()
+		mustRun(t, c, strings.Repeat("x", 32<<20), "vdi", "write", "test")
+		var writes, creates int
+		for _, op := range c.takeRequests() {
+			switch op {
+			case proto.OpCreateAndWriteObj.String():
+				creates++
+			case proto.OpWriteObj.String():
+				writes++
+			}
 		}
-	}
-	if creates != 32 || writes < 1 || writes > 32 {
-		t.Errorf("%d objects were created and %d maps written, want 32 and at most as many", creates, writes)
-	}
+		if creates != 32 || writes < 1 || writes > 32 {
+			t.Errorf("%d objects were created and %d maps written, want 32 and at most as many", creates, writes)
+		}
+	})
 }
 
 func TestWriteFailure(t *testing.T) {
-	c := fakesheep.Formatted(3, 2, 0)
-	mustRun(t, c, "", "vdi", "create", "test", "10M")
-	c.Fail(proto.OpCreateAndWriteObj, proto.ResultNoSpace)
-	wantResult(t, run(t, c, "x", "vdi", "write", "test"), result{
-		stderr: "Failed to write object 007c2b2500000000: Server has no space for new objects\nFailed to write VDI\n", status: 1})
-	c.Fail(proto.OpCreateAndWriteObj, proto.ResultSuccess)
-	if got := mustRun(t, c, "", "vdi", "object", "map", "test"); got != "Index       VID\n" {
-		t.Errorf("the map names an object that was not made: %s", got)
-	}
+	simulate(t, func(t *testing.T) {
+		c := formatted(t, 3, 2, 0)
+		mustRun(t, c, "", "vdi", "create", "test", "10M")
+		c.fail(proto.OpCreateAndWriteObj, proto.ResultNoSpace)
+		wantResult(t, run(t, c, "x", "vdi", "write", "test"), result{
+			stderr: "Failed to write object 007c2b2500000000: Server has no space for new objects\nFailed to write VDI\n", status: 1})
+		c.fail(proto.OpCreateAndWriteObj, proto.ResultSuccess)
+		if got := mustRun(t, c, "", "vdi", "object", "map", "test"); got != "Index       VID\n" {
+			t.Errorf("the map names an object that was not made: %s", got)
+		}
+	})
 }
 
 func TestReadFailure(t *testing.T) {
-	c := fakesheep.Formatted(3, 2, 0)
-	mustRun(t, c, "", "vdi", "create", "test", "10M")
-	mustRun(t, c, "x", "vdi", "write", "test")
-	for i := range 3 {
-		c.Drop(i, 0x007c2b2500000000)
-	}
-	wantResult(t, run(t, c, "", "vdi", "read", "test"), result{
-		stderr: "Failed to read object 007c2b2500000000 No object found\nFailed to read VDI\n", status: 1})
+	simulate(t, func(t *testing.T) {
+		c := formatted(t, 3, 2, 0)
+		mustRun(t, c, "", "vdi", "create", "test", "10M")
+		mustRun(t, c, "x", "vdi", "write", "test")
+		for i := range 3 {
+			c.Machines[i].DropCopy(0x007c2b2500000000)
+		}
+		wantResult(t, run(t, c, "", "vdi", "read", "test"), result{
+			stderr: "Failed to read object 007c2b2500000000 No object found\nFailed to read VDI\n", status: 1})
+	})
 }
 
 // TestInterruptedWrite ends a write while it waits for input: what came before
 // must be in the VDI.
 func TestInterruptedWrite(t *testing.T) {
-	c := fakesheep.Formatted(3, 2, 0)
-	mustRun(t, c, "", "vdi", "create", "test", "20M")
-	r, w := io.Pipe()
-	defer w.Close()
-	ctx, cancel := context.WithCancel(t.Context())
-	go func() {
-		w.Write(bytes.Repeat([]byte("x"), 8<<20+1))
-		cancel() // the write above returns when the third object is being read
-	}()
-	var stderr bytes.Buffer
-	status := command.Run(ctx, command.Env{
-		Program: "dog", Args: []string{"vdi", "write", "test"}, Stdin: r, Stdout: io.Discard, Stderr: &stderr, Dial: c.Dial,
+	simulate(t, func(t *testing.T) {
+		c := formatted(t, 3, 2, 0)
+		mustRun(t, c, "", "vdi", "create", "test", "20M")
+		r, w := io.Pipe()
+		defer w.Close()
+		ctx, cancel := context.WithCancel(t.Context())
+		go func() {
+			w.Write(bytes.Repeat([]byte("x"), 8<<20+1))
+			cancel() // the write above returns when the third object is being read
+		}()
+		var stderr bytes.Buffer
+		status := command.Run(ctx, command.Env{
+			Program: "dog", Args: []string{"vdi", "write", "test"}, Stdin: r, Stdout: io.Discard, Stderr: &stderr, Dial: c.dial,
+		})
+		if status != command.ExitSystem || !strings.Contains(stderr.String(), "interrupted") {
+			t.Errorf("status %d, %s", status, stderr.String())
+		}
+		if got := mustRun(t, c, "", "vdi", "read", "test", "0", "8M"); strings.Count(got, "x") != 8<<20 {
+			t.Errorf("%d bytes have been written, want %d", strings.Count(got, "x"), 8<<20)
+		}
 	})
-	if status != command.ExitSystem || !strings.Contains(stderr.String(), "interrupted") {
-		t.Errorf("status %d, %s", status, stderr.String())
-	}
-	if got := mustRun(t, c, "", "vdi", "read", "test", "0", "8M"); strings.Count(got, "x") != 8<<20 {
-		t.Errorf("%d bytes have been written, want %d", strings.Count(got, "x"), 8<<20)
-	}
 }
 
 // TestDelete checks how VDIs are deleted: by one request at daemons that delete
 // the objects, with an empty map at C's.
 func TestDelete(t *testing.T) {
+	t.Parallel()
 	for _, test := range []struct {
 		name  string
-		plain bool
+		likeC bool
 		args  []string
 		want  []string // requests that change something
 		left  bool     // the VDI still exists
@@ -180,13 +192,13 @@ func TestDelete(t *testing.T) {
 		{"a smaller batch means more requests", true, []string{"-B", "2"}, []string{"WRITE_OBJ", "WRITE_OBJ", "DEL_VDI"}, false},
 		{"a maximum leaves the VDI", false, []string{"-m", "2"}, []string{"WRITE_OBJ"}, true},
 	} {
-		t.Run(test.name, func(t *testing.T) {
-			c := fakesheep.Formatted(3, 2, 0)
-			c.Plain = test.plain
+		simulateCase(t, test.name, func(t *testing.T) {
+			c := formatted(t, 3, 2, 0)
+			c.likeC = test.likeC
 			mustRun(t, c, "", "vdi", "create", "-P", "test", "12M")
-			c.Requests()
+			c.takeRequests()
 			mustRun(t, c, "", append([]string{"vdi", "delete", "test"}, test.args...)...)
-			changes := slices.DeleteFunc(c.Requests(), func(op string) bool { return op != "WRITE_OBJ" && op != "DEL_VDI" })
+			changes := slices.DeleteFunc(c.takeRequests(), func(op string) bool { return op != "WRITE_OBJ" && op != "DEL_VDI" })
 			if !slices.Equal(changes, test.want) {
 				t.Errorf("requests %v, want %v", changes, test.want)
 			}
@@ -200,22 +212,24 @@ func TestDelete(t *testing.T) {
 // TestASnapshotIsNotEmptiedByADeletion has a snapshot made while its disk is deleted in
 // small steps.
 func TestASnapshotIsNotEmptiedByADeletion(t *testing.T) {
-	c := fakesheep.Formatted(3, 2, 0)
-	mustRun(t, c, "", "vdi", "create", "-P", "test", "12M")
-	pauses := 0
-	r := runEnv(t, c, command.Env{
-		Args: []string{"vdi", "delete", "-B", "1", "-I", "1", "test"},
-		Pause: func(context.Context, time.Duration) error {
-			if pauses++; pauses == 1 {
-				mustRun(t, c, "", "vdi", "snapshot", "-s", "one", "test")
-			}
-			return nil
-		},
+	simulate(t, func(t *testing.T) {
+		c := formatted(t, 3, 2, 0)
+		mustRun(t, c, "", "vdi", "create", "-P", "test", "12M")
+		pauses := 0
+		r := runEnv(t, c, command.Env{
+			Args: []string{"vdi", "delete", "-B", "1", "-I", "1", "test"},
+			Pause: func(context.Context, time.Duration) error {
+				if pauses++; pauses == 1 {
+					mustRun(t, c, "", "vdi", "snapshot", "-s", "one", "test")
+				}
+				return nil
+			},
+		})
+		if r.status == 0 || pauses != 1 || !strings.Contains(r.stderr, "snapshot of test was made meanwhile") {
+			t.Errorf("after %d pauses: %+v", pauses, r)
+		}
+		if got := mustRun(t, c, "", "vdi", "list", "-r"); strings.Count(got, "\n") != 2 {
+			t.Errorf("got %s, want the disk and its snapshot", got)
+		}
 	})
-	if r.status == 0 || pauses != 1 || !strings.Contains(r.stderr, "snapshot of test was made meanwhile") {
-		t.Errorf("after %d pauses: %+v", pauses, r)
-	}
-	if got := mustRun(t, c, "", "vdi", "list", "-r"); strings.Count(got, "\n") != 2 {
-		t.Errorf("got %s, want the disk and its snapshot", got)
-	}
 }

@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"sheepdog/cmd/dog/internal/command"
-	"sheepdog/cmd/dog/internal/fakesheep"
 	"sheepdog/sheep"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
@@ -29,14 +28,14 @@ func (c mortalConn) Do(ctx context.Context, h proto.Header, payload, into []byte
 
 // killedAfter runs dog, kills it after so many requests, and reports whether it had done by
 // then.
-func killedAfter(t *testing.T, c *fakesheep.Cluster, requests int, args ...string) bool {
+func killedAfter(t *testing.T, c *cluster, requests int, args ...string) bool {
 	t.Helper()
 	var left atomic.Int64
 	left.Store(int64(requests))
 	return command.Run(t.Context(), command.Env{
 		Program: "dog", Args: args, Stdin: strings.NewReader(""), Stdout: io.Discard, Stderr: io.Discard,
 		Dial: func(ctx context.Context, addr string) (remote.Conn, error) {
-			conn, err := c.Dial(ctx, addr)
+			conn, err := c.dial(ctx, addr)
 			if err != nil {
 				return nil, err
 			}
@@ -48,37 +47,41 @@ func killedAfter(t *testing.T, c *fakesheep.Cluster, requests int, args ...strin
 // TestARestoredDiskIsWholeOrAbsent kills dog at every step of a restore from the trash, and
 // then restores again.
 func TestARestoredDiskIsWholeOrAbsent(t *testing.T) {
-	want := strings.Repeat("x", 3<<20)
-	for n, done := 0, false; !done; n++ {
-		c := fakesheep.Formatted(1, 1, 0)
-		mustRun(t, c, "", "vdi", "create", "-z", "20", "disk", "3M")
-		mustRun(t, c, want, "vdi", "write", "disk")
-		mustRun(t, c, "", "vdi", "delete", "disk")
-		done = killedAfter(t, c, n, "vdi", "trash", "restore", "disk")
-		r := run(t, c, "", "vdi", "read", "disk")
-		if r.status == command.ExitSuccess {
-			if r.stdout != want {
-				t.Errorf("dog was killed after %d requests: the disk is there, but not whole", n)
+	simulate(t, func(t *testing.T) {
+		want := strings.Repeat("x", 3<<20)
+		for n, done := 0, false; !done; n++ {
+			c := formatted(t, 1, 1, 0)
+			mustRun(t, c, "", "vdi", "create", "-z", "20", "disk", "3M")
+			mustRun(t, c, want, "vdi", "write", "disk")
+			mustRun(t, c, "", "vdi", "delete", "disk")
+			done = killedAfter(t, c, n, "vdi", "trash", "restore", "disk")
+			r := run(t, c, "", "vdi", "read", "disk")
+			if r.status == command.ExitSuccess {
+				if r.stdout != want {
+					t.Errorf("dog was killed after %d requests: the disk is there, but not whole", n)
+				}
+				continue
 			}
-			continue
-		}
-		if done {
-			t.Fatalf("after the restore: %s", r.stderr)
-		}
-		r = run(t, c, "", "vdi", "trash", "restore", "disk")
-		if strings.Contains(r.stderr, "then delete disk.restore\n") {
-			mustRun(t, c, "", "vdi", "delete", "disk.restore")
+			if done {
+				t.Fatalf("after the restore: %s", r.stderr)
+			}
 			r = run(t, c, "", "vdi", "trash", "restore", "disk")
+			if strings.Contains(r.stderr, "then delete disk.restore\n") {
+				mustRun(t, c, "", "vdi", "delete", "disk.restore")
+				r = run(t, c, "", "vdi", "trash", "restore", "disk")
+			}
+			if got := run(t, c, "", "vdi", "read", "disk"); r.status != command.ExitSuccess || got.stdout != want {
+				t.Errorf("dog was killed after %d requests, and restores no more: %+v", n, r)
+			}
 		}
-		if got := run(t, c, "", "vdi", "read", "disk"); r.status != command.ExitSuccess || got.stdout != want {
-			t.Errorf("dog was killed after %d requests, and restores no more: %+v", n, r)
-		}
-	}
+	})
 }
 
 func TestAPurgeThatFailsIsTold(t *testing.T) {
-	c := fakesheep.Formatted(2, 2, 0)
-	c.Fail(proto.OpGetTrash, proto.ResultInvalid)
-	wantResult(t, run(t, c, "", "vdi", "trash", "purge", "-f"), result{status: command.ExitSystem, stderr: "" +
-		"Failed to empty the trash of 127.0.0.1:7000: Invalid parameters\nFailed to empty the trash of 127.0.0.1:7001: Invalid parameters\n"})
+	simulate(t, func(t *testing.T) {
+		c := formatted(t, 2, 2, 0)
+		c.fail(proto.OpGetTrash, proto.ResultInvalid)
+		wantResult(t, run(t, c, "", "vdi", "trash", "purge", "-f"), result{status: command.ExitSystem, stderr: "" +
+			"Failed to empty the trash of 127.0.0.1:7000: Invalid parameters\nFailed to empty the trash of 127.0.0.1:7001: Invalid parameters\n"})
+	})
 }

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"sheepdog/cmd/dog/internal/command"
-	"sheepdog/cmd/dog/internal/fakesheep"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
 )
@@ -24,7 +23,7 @@ func (silent) Do(ctx context.Context, _ proto.Header, _, _ []byte) (proto.Respon
 
 func (silent) Close() error { return nil }
 
-func TestWhoWaitsLongIsToldOnce(t *testing.T) {
+func TestALongWaitPrintsOneNotice(t *testing.T) {
 	for wait, want := range map[time.Duration]int{5 * time.Second: 0, time.Minute: 1} {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), wait)
@@ -42,14 +41,14 @@ func TestWhoWaitsLongIsToldOnce(t *testing.T) {
 }
 
 // interruptedAfter runs dog, interrupts it after a while, and returns how long it went on.
-func interruptedAfter(t *testing.T, c *fakesheep.Cluster, wait time.Duration, stdin string, args ...string) (result, time.Duration) {
+func interruptedAfter(t *testing.T, c *cluster, wait time.Duration, stdin string, args ...string) (result, time.Duration) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), wait)
 	defer cancel()
 	var stdout, stderr bytes.Buffer
 	started := time.Now()
 	status := command.Run(ctx, command.Env{
-		Program: "dog", Args: args, Stdin: strings.NewReader(stdin), Stdout: &stdout, Stderr: &stderr, Dial: c.Dial,
+		Program: "dog", Args: args, Stdin: strings.NewReader(stdin), Stdout: &stdout, Stderr: &stderr, Dial: c.dial,
 	})
 	return result{stdout.String(), stderr.String(), status}, time.Since(started) - wait
 }
@@ -67,16 +66,15 @@ func TestAnInterruptEndsWhatTheClusterDoesNotAnswer(t *testing.T) {
 		{proto.OpCreateAndWriteObj, []string{"vdi", "create", "-P", "other", "8M"}},
 	} {
 		t.Run(strings.Join(test.args[:2], " "), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				c := fakesheep.Formatted(3, 2, 0)
+			simulate(t, func(t *testing.T) {
+				c := formatted(t, 3, 2, 0)
 				mustRun(t, c, "", "vdi", "create", "disk", "8M")
 				mustRun(t, c, "", "vdi", "snapshot", "disk")
-				c.Delay(test.op, time.Hour)
+				c.delay(test.op, time.Hour)
 				r, more := interruptedAfter(t, c, time.Second, "data", test.args...)
 				if r.status != command.ExitSystem || more > 10*time.Second || !strings.Contains(r.stderr, "may have done what it was asked last") {
 					t.Errorf("%v after the interrupt: %+v", more, r)
 				}
-				time.Sleep(2 * time.Hour) // until the cluster has done with it
 			})
 		})
 	}
@@ -84,15 +82,15 @@ func TestAnInterruptEndsWhatTheClusterDoesNotAnswer(t *testing.T) {
 
 // TestAnInterruptedPreallocationLosesNoObject interrupts dog while it makes many objects slowly.
 func TestAnInterruptedPreallocationLosesNoObject(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := fakesheep.Formatted(3, 2, 0)
-		c.Delay(proto.OpCreateAndWriteObj, 500*time.Millisecond)
+	simulate(t, func(t *testing.T) {
+		c := formatted(t, 3, 2, 0)
+		c.delay(proto.OpCreateAndWriteObj, 500*time.Millisecond)
 		r, more := interruptedAfter(t, c, 3*time.Second, "", "vdi", "create", "-P", "disk", "200M")
 		if r.status != command.ExitSystem || more > 5*time.Second || !strings.HasPrefix(r.stderr, "Interrupted\n") {
 			t.Errorf("%v after the interrupt: %+v", more, r)
 		}
 		made := 0
-		for _, op := range c.Requests() {
+		for _, op := range c.takeRequests() {
 			if op == proto.OpCreateAndWriteObj.String() {
 				made++
 			}

@@ -1,6 +1,7 @@
-package fakesheep_test
+package remote_test
 
 import (
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -9,19 +10,20 @@ import (
 	"syscall"
 	"testing"
 
-	"sheepdog/cmd/dog/internal/fakesheep"
 	"sheepdog/sheep"
+	"sheepdog/sheep/node/nodetest"
 	"sheepdog/sheep/placement"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
 )
 
-// connect returns the cluster that c plays.
-func connect(t *testing.T, c *fakesheep.Cluster) *remote.Cluster {
+// connect starts and formats a cluster of n nodes.
+func connect(t *testing.T, n int) *remote.Cluster {
 	t.Helper()
-	cluster := remote.New(c.Dial, "127.0.0.1:7000", func(e *remote.ConnectError) { t.Logf("reported: %v", e) })
-	t.Cleanup(func() { cluster.Close() })
-	return cluster
+	c := nodetest.New(t, n)
+	c.NoLatency()
+	c.Format(1)
+	return c.Machines[0].Admin()
 }
 
 func TestOrderedKeepsTheOrder(t *testing.T) {
@@ -132,7 +134,7 @@ func TestText(t *testing.T) {
 }
 
 func TestResultErrorsMatchTheirConditions(t *testing.T) {
-	cluster := connect(t, fakesheep.Formatted(1, 1, 0))
+	cluster := connect(t, 1)
 	_, err := cluster.Lookup(t.Context(), "nosuch", remote.Version{})
 	if !errors.Is(err, sheep.ErrNoVDI) || remote.Result(err) != proto.ResultNoVDI {
 		t.Errorf("got %v, want %v", err, sheep.ErrNoVDI)
@@ -140,17 +142,16 @@ func TestResultErrorsMatchTheirConditions(t *testing.T) {
 }
 
 func TestEpochsWithTooFewSlots(t *testing.T) {
-	c := fakesheep.Formatted(5, 2, 0)
-	epochs, state, err := connect(t, c).Epochs(t.Context(), 1, 1)
+	epochs, state, err := connect(t, 5).Epochs(t.Context(), 1, 1)
 	if err != nil || state != nil || len(epochs) != 1 || len(epochs[0].Nodes) != 5 {
 		t.Errorf("got %v, %v, %v, want one epoch of five nodes", epochs, state, err)
 	}
 }
 
 func TestConnectionIsTriedTwice(t *testing.T) {
-	c := fakesheep.New(0)
+	refuse := func(context.Context, string) (remote.Conn, error) { return nil, syscall.ECONNREFUSED }
 	reported := 0
-	cluster := remote.New(c.Dial, "127.0.0.1:7000", func(*remote.ConnectError) { reported++ })
+	cluster := remote.New(refuse, "127.0.0.1:7000", func(*remote.ConnectError) { reported++ })
 	for range 3 {
 		if _, err := cluster.Membership(t.Context()); !errors.Is(err, syscall.ECONNREFUSED) {
 			t.Errorf("got %v, want %v", err, syscall.ECONNREFUSED)
@@ -161,70 +162,56 @@ func TestConnectionIsTriedTwice(t *testing.T) {
 	}
 }
 
-// hyper makes a hyper volume whose root has the given bytes.
-func hyper(t *testing.T, cluster *remote.Cluster, root proto.BTreeNode) *proto.InodeHeader {
+// hyper makes a hyper volume with the given root and leaves. It writes them into the
+// store, where nothing checks them.
+func hyper(t *testing.T, root []byte, leaves ...[]byte) (*remote.Cluster, *proto.InodeHeader) {
 	t.Helper()
-	ctx := t.Context()
-	id, err := cluster.NewVDI(ctx, "hyper", proto.VDIBody{Size: 1 << 50, StorePolicy: proto.StoreHyper})
+	c := nodetest.New(t, 1)
+	c.Format(1)
+	m := c.Machines[0]
+	cluster := m.Admin()
+	id, err := cluster.NewVDI(t.Context(), "hyper", proto.VDIBody{Size: 1 << 50, StorePolicy: proto.StoreHyper, BlockShift: 22})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := cluster.Write(ctx, sheep.InodeObject(id), root.Append(nil), proto.MapOffset, 0); err != nil {
-		t.Fatal(err)
+	m.WriteCopy(sheep.InodeObject(id), 1, sheep.Write{Off: proto.MapOffset, Data: root})
+	for i, leaf := range leaves {
+		m.WriteCopy(sheep.BTreeObject(id, uint32(i)), 1, sheep.Write{Create: true, Data: leaf})
 	}
-	h, err := cluster.Header(ctx, id)
+	h, err := cluster.Header(t.Context(), id)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return h
+	return cluster, h
 }
 
 func TestHyperVolumes(t *testing.T) {
 	entries := []proto.BTreeEntry{{Index: 3, VDI: 7}, {Index: 5, VDI: 8}, {Index: 1 << 28, VDI: 7}}
-	t.Run("a small tree is one leaf", func(t *testing.T) {
-		cluster := connect(t, fakesheep.Formatted(1, 1, 0))
-		h := hyper(t, cluster, proto.BTreeNode{Depth: proto.BTreeLeafDepth, Entries: entries})
-		got, err := cluster.Allocated(t.Context(), h)
-		if err != nil || !slices.Equal(got, entries) {
-			t.Errorf("got %v, %v, want %v", got, err, entries)
-		}
-	})
-	t.Run("a larger one has leaves of its own", func(t *testing.T) {
-		cluster := connect(t, fakesheep.Formatted(1, 1, 0))
-		vid := placement.HashName("hyper")
-		first, second := sheep.BTreeObject(vid, 0), sheep.BTreeObject(vid, 1)
-		for id, part := range map[sheep.ObjectID][]proto.BTreeEntry{first: entries[:2], second: entries[2:]} {
-			leaf := proto.BTreeNode{Depth: proto.BTreeLeafDepth, Entries: part}
-			if err := cluster.Create(t.Context(), id, 0, leaf.Append(nil), 0, 0); err != nil {
-				t.Fatal(err)
+	leaf := func(entries []proto.BTreeEntry) []byte {
+		n := proto.BTreeNode{Depth: proto.BTreeLeafDepth, Entries: entries}
+		return n.Append(nil)
+	}
+	id := placement.HashName("hyper")
+	root := proto.BTreeNode{Depth: proto.BTreeRootDepth, Children: []proto.BTreeChild{
+		{Last: 5, ID: sheep.BTreeObject(id, 0)}, {Last: 1 << 28, ID: sheep.BTreeObject(id, 1)},
+	}}
+	for _, test := range []struct {
+		name   string
+		root   []byte
+		leaves [][]byte
+		err    error
+	}{
+		{"a small tree is one leaf", leaf(entries), nil, nil},
+		{"a larger one has leaves of its own", root.Append(nil), [][]byte{leaf(entries[:2]), leaf(entries[2:])}, nil},
+		{"a root that is its own child is refused", root.Append(nil), [][]byte{root.Append(nil), leaf(entries[2:])}, sheep.ErrIO},
+		{"garbage is refused", binary.LittleEndian.AppendUint64(nil, 0xdeadbeef), nil, sheep.ErrIO},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			cluster, h := hyper(t, test.root, test.leaves...)
+			got, err := cluster.Allocated(t.Context(), h)
+			if !errors.Is(err, test.err) || err == nil && !slices.Equal(got, entries) {
+				t.Errorf("got %v, %v, want the entries or the error %v", got, err, test.err)
 			}
-		}
-		h := hyper(t, cluster, proto.BTreeNode{Depth: proto.BTreeRootDepth, Children: []proto.BTreeChild{{Last: 5, ID: first}, {Last: 1 << 28, ID: second}}})
-		got, err := cluster.Allocated(t.Context(), h)
-		if err != nil || !slices.Equal(got, entries) {
-			t.Errorf("got %v, %v, want %v", got, err, entries)
-		}
-	})
-	t.Run("a root that is its own child is refused", func(t *testing.T) {
-		cluster := connect(t, fakesheep.Formatted(1, 1, 0))
-		leaf := sheep.BTreeObject(placement.HashName("hyper"), 0)
-		root := proto.BTreeNode{Depth: proto.BTreeRootDepth, Children: []proto.BTreeChild{{Last: 5, ID: leaf}}}
-		if err := cluster.Create(t.Context(), leaf, 0, root.Append(nil), 0, 0); err != nil {
-			t.Fatal(err)
-		}
-		if got, err := cluster.Allocated(t.Context(), hyper(t, cluster, root)); !errors.Is(err, sheep.ErrIO) {
-			t.Errorf("got %v, %v, want %v", got, err, sheep.ErrIO)
-		}
-	})
-	t.Run("garbage is refused", func(t *testing.T) {
-		cluster := connect(t, fakesheep.Formatted(1, 1, 0))
-		h := hyper(t, cluster, proto.BTreeNode{Depth: proto.BTreeLeafDepth})
-		garbage := binary.LittleEndian.AppendUint64(nil, 0xdeadbeef)
-		if err := cluster.Write(t.Context(), sheep.InodeObject(h.VDI), garbage, proto.MapOffset, 0); err != nil {
-			t.Fatal(err)
-		}
-		if got, err := cluster.Allocated(t.Context(), h); !errors.Is(err, sheep.ErrIO) {
-			t.Errorf("got %v, %v, want %v", got, err, sheep.ErrIO)
-		}
-	})
+		})
+	}
 }
