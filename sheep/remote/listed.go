@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"math/bits"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/proto"
@@ -65,8 +66,8 @@ func (c *Cluster) VDIs(ctx context.Context, q Query) (iter.Seq[Listed], error) {
 func (c *Cluster) listed(ctx context.Context, numbers, deleted []byte, q Query) iter.Seq[Listed] {
 	ids := func(yield func(sheep.VDIID) bool) {
 		for i, b := range numbers {
-			for bit := range 8 {
-				if b>>bit&1 != 0 && !yield(sheep.VDIID(i*8+bit)) {
+			for ; b != 0; b &= b - 1 {
+				if !yield(sheep.VDIID(i*8 + bits.TrailingZeros8(b))) {
 					return
 				}
 			}
