@@ -501,7 +501,16 @@ func (f *memoryFile) Punch(off, n int64) error {
 		return err
 	}
 	defer f.m.mu.Unlock()
-	f.n.write(make([]byte, max(0, min(n, f.n.now.size-off))), off)
+	zeroes := new([pageSize]byte) // pages never change, so whole ones share it
+	for end := min(off+n, f.n.now.size); off < end; {
+		part := min(end-off, pageSize-off%pageSize)
+		if i := off / pageSize; part == pageSize {
+			f.n.now.pages[i], f.n.unsynced[i] = zeroes, true
+		} else {
+			f.n.write(zeroes[:part], off)
+		}
+		off += part
+	}
 	return nil
 }
 
