@@ -12,18 +12,19 @@ import (
 	"sheepdog/sheep/scrub"
 )
 
-// A config is everything that the command line says, checked, with defaults
-// filled in and every path absolute. Nothing is started before it is complete.
+// A config is the checked command line with its defaults. Sheep starts nothing before
+// the config is complete. All paths are absolute, because a daemon leaves its working
+// directory.
 type config struct {
 	dir string // store directory; it exists
 
 	// Addresses.
 	bind   netip.Addr     // to listen on; zero means all
-	port   uint16         // to listen on, and told to the others
-	myAddr netip.Addr     // told to the others; never zero
+	port   uint16         // to listen on and to advertise
+	myAddr netip.Addr     // advertised to the other nodes; never zero
 	ioAddr netip.AddrPort // second address for object traffic, or zero
 
-	// What this node is in the cluster.
+	// The role of this node in the cluster.
 	zone         sheep.ZoneID
 	vnodes       uint16 // given by the operator; 0 means automatic
 	gateway      bool   // store nothing: no vnodes, no space
@@ -44,9 +45,9 @@ type config struct {
 	foreground bool
 	pidFile    string // empty means none
 	logs       logConfig
-	notices    []notice // what is to be logged about the command line itself
+	notices    []notice // about the command line
 
-	// The log, open: set before runNode gets the config.
+	// The open log. serve sets these fields before it runs the node.
 	log       *slog.Logger
 	threshold *logging.Threshold // of log; for GET_LOGLEVEL and SET_LOGLEVEL
 }
@@ -65,10 +66,11 @@ type destination string
 const (
 	toFile   destination = "default"
 	toSyslog destination = "syslog"
-	toStdout destination = "stdout" // in fact stderr, as ever
+	toStdout destination = "stdout" // in fact stderr, as in C
 )
 
-// A notice is a remark on the command line that is not worth refusing to start.
+// A notice is a remark on the command line. It waits in the config until the log is
+// open.
 type notice struct {
 	level slog.Level
 	text  string

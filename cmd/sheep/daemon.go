@@ -14,20 +14,20 @@ import (
 	"sheepdog/cmd/internal/logging"
 )
 
-// started is what a daemon tells its parent when it is ready. Everything else
-// is why it is not.
+// started is the message of a daemon to its parent when the node is ready. Any other
+// message is an error text.
 const started = "ready"
 
-// maxReport bounds what the parent reads of a report.
+// maxReport bounds the daemon's message to its parent, in bytes.
 const maxReport = 64 << 10
 
-// daemonise starts the daemon and waits until it is ready, or until it is known
-// that it will never be.
+// daemonise starts the daemon, waits until it is ready or has failed, and returns the
+// exit status.
 //
-// The daemon is this program again with the same command line, in a session of
-// its own: a Go program cannot fork. Tools that look for sheep in the process
-// table see one command line all the time.
-func (p *program) daemonise(cfg config, st stage) int {
+// A Go program cannot fork, so the daemon is this program again in a new session. It
+// gets the same command line, because scripts find a sheep by that in the process
+// table.
+func (p *program) daemonise(cfg config, st reexecState) int {
 	r, w, err := os.Pipe()
 	if err != nil {
 		p.complain(cfg, fmt.Sprintf("become a daemon: %v", err))
@@ -35,7 +35,7 @@ func (p *program) daemonise(cfg config, st stage) int {
 	}
 	defer r.Close()
 	stop := make(chan os.Signal, 1)
-	signal.Notify(stop, syscall.SIGTERM, syscall.SIGINT) // before there is a daemon that could be forgotten
+	signal.Notify(stop, syscall.SIGTERM, syscall.SIGINT) // first, so that no signal orphans the daemon
 	cmd, err := p.startDaemon(st, w)
 	w.Close()
 	if err != nil {
@@ -63,12 +63,12 @@ func (p *program) daemonise(cfg config, st stage) int {
 }
 
 // startDaemon starts this program as a daemon that reports to w.
-func (p *program) startDaemon(st stage, w *os.File) (*exec.Cmd, error) {
+func (p *program) startDaemon(st reexecState, w *os.File) (*exec.Cmd, error) {
 	exe, err := executable()
 	if err != nil {
 		return nil, err
 	}
-	st.Settled, st.Daemon, st.ReadyFD = true, true, 3 // the first of ExtraFiles
+	st.Reexecuted, st.Daemon, st.ReadyFD = true, true, 3 // the first of ExtraFiles
 	if st.Dir == "" {
 		st.Dir, _ = os.Getwd() // without one, the command line has no relative paths or was refused
 	}
@@ -82,8 +82,8 @@ func (p *program) startDaemon(st stage, w *os.File) (*exec.Cmd, error) {
 	return cmd, withSlack(cmd.Start) // nil for the standard files means /dev/null
 }
 
-// executable returns the path of this program. The path itself is better than
-// /proc/self/exe, which would become the name of the process.
+// executable returns the path of this program. It avoids /proc/self/exe, which would
+// rename the process to "exe".
 func executable() (string, error) {
 	path, err := os.Executable()
 	if err != nil {
@@ -95,8 +95,8 @@ func executable() (string, error) {
 	return path, nil
 }
 
-// passSignals lets the daemon end when its parent is told to end. The function
-// that it returns stops that.
+// passSignals sends SIGTERM to the daemon for each signal on stop, so that an
+// interrupted start leaves no daemon behind. The returned function ends that.
 func passSignals(stop <-chan os.Signal, daemon *os.Process) func() {
 	done := make(chan struct{})
 	var wg sync.WaitGroup
@@ -104,7 +104,7 @@ func passSignals(stop <-chan os.Signal, daemon *os.Process) func() {
 		for {
 			select {
 			case <-stop:
-				daemon.Signal(syscall.SIGTERM) // fails if it has ended, which is as well
+				daemon.Signal(syscall.SIGTERM) // fails only if the daemon has ended
 			case <-done:
 				return
 			}
@@ -127,13 +127,13 @@ func logPlace(cfg config) string {
 	return filepath.Join(cfg.logs.dir, logging.FileName(progName))
 }
 
-// A reporter tells the parent of a daemon how the start went. Its methods do
-// nothing if there is no parent, or after the first call.
+// A reporter tells the parent of a daemon how the start went. It sends at most one
+// message, and none if there is no parent.
 type reporter struct {
 	f *os.File // nil when nobody waits
 }
 
-func newReporter(st stage) *reporter {
+func newReporter(st reexecState) *reporter {
 	if st.ReadyFD == 0 {
 		return &reporter{}
 	}
@@ -147,7 +147,8 @@ func (r *reporter) ready() { r.say(started) }
 
 func (r *reporter) failed(text string) { r.say(text) }
 
-// say sends a report. A parent that has died does not matter.
+// say sends the message and closes the pipe. It ignores errors: the daemon does not
+// need its parent.
 func (r *reporter) say(text string) {
 	if r.f == nil {
 		return

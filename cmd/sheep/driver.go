@@ -28,26 +28,26 @@ func supportedDrivers() []string { return []string{driverLocal, driverGossip} }
 // gossipDir is where, in the store directory, the gossip driver keeps its log.
 const gossipDir = "gossip"
 
-// portDistance lies between the port of a sheep and the default one of its
-// cluster's traffic, so that several sheep of one machine do not meet.
+// portDistance is added to the port of a sheep to give its default cluster port. So
+// several sheep on one machine get different cluster ports.
 const portDistance = gossip.DefaultPort - defaultPort
 
-// A gossipConfig is what the command line says of the cluster's traffic.
+// A gossipConfig holds the options of the gossip driver.
 type gossipConfig struct {
 	seeds     []string       // "host:port"
 	bind      netip.AddrPort // zero parts follow from other options
-	advertise netip.AddrPort // likewise
+	advertise netip.AddrPort // zero parts follow from other options
 	port      uint16         // 0 means by the port of the sheep
 	key       string         // file, or empty
-	begin     bool           // a cluster, if the store directory knows of none
+	begin     bool           // start a new cluster if the store directory knows none
 }
 
-// joinMachines tells how a sheep that other machines reach, but that is alone
-// with its own, joins them.
+// joinMachines is a hint for an operator who may have forgotten -c gossip. Sheep logs
+// it when the local driver runs at an address that other machines can reach.
 const joinMachines = "clients of other machines can reach this sheep, but its cluster is of this machine alone (-c local); " +
 	"to join machines, start the first sheep with -c gossip and the others with -c gossip:ADDRESS-OF-THE-FIRST"
 
-// newDriver returns the cluster's driver. It calls makeRoom when the disk of the
+// newDriver returns the cluster driver. The driver calls makeRoom when the disk of the
 // store directory is full.
 func newDriver(cfg config, makeRoom func() bool) (cluster.Driver, error) {
 	switch cfg.driver {
@@ -69,14 +69,12 @@ func newDriver(cfg config, makeRoom func() bool) (cluster.Driver, error) {
 	return nil, fmt.Errorf("cluster driver %s: not supported yet", cfg.driver)
 }
 
-// gossipHealDelay is how long a cluster of machines waits for the copies of one
-// that has left, unless it is told otherwise: most are back by then, because they
-// were only started again.
+// gossipHealDelay is the default time that a gossip cluster waits for an absent node
+// before it rebuilds the copies. It covers a reboot, the usual cause of an absence.
 const gossipHealDelay = 5 * time.Minute
 
-// healDelay returns how long the copies of a node that has left are waited for. On
-// one machine nobody starts again for long, and those who use the local driver, as
-// C Sheepdog's tests do, expect healing at once.
+// healDelay returns the default heal delay of the driver. The local driver has none:
+// no single node reboots there, and C Sheepdog's tests expect healing at once.
 func healDelay(cfg config) time.Duration {
 	if cfg.driver == driverGossip {
 		return gossipHealDelay
@@ -84,7 +82,8 @@ func healDelay(cfg config) time.Duration {
 	return 0
 }
 
-// readClusterKey returns the key in a file; what blanks surround it do not count.
+// readClusterKey returns the key in file without surrounding white space, or nil if
+// file is empty. It refuses a file that other users can access.
 func readClusterKey(file string) ([]byte, error) {
 	if file == "" {
 		return nil, nil
@@ -108,7 +107,7 @@ func readClusterKey(file string) ([]byte, error) {
 	return key, nil
 }
 
-// setSeeds takes what follows "gossip:".
+// setSeeds parses the list after "gossip:".
 func (p *parser) setSeeds(arg string) error {
 	p.cfg.gossip.seeds = nil
 	for item := range strings.SplitSeq(arg, ",") {
@@ -124,7 +123,7 @@ func (p *parser) setSeeds(arg string) error {
 	return nil
 }
 
-// parseSeed returns the "host:port" that s stands for.
+// parseSeed returns s as "host:port". It does not resolve a name.
 func parseSeed(s string) (string, bool) {
 	port := strconv.Itoa(gossip.DefaultPort)
 	if addr, err := netip.ParseAddr(strings.Trim(s, "[]")); err == nil {
@@ -143,9 +142,8 @@ func parseSeed(s string) (string, bool) {
 	return net.JoinHostPort(host, number), true
 }
 
-// parsePlace returns the address, and the port if there is one, of
-// ADDRESS[:PORT].
-func parsePlace(s string) (netip.AddrPort, bool) {
+// parseEndpoint parses ADDRESS[:PORT]. A missing port is 0.
+func parseEndpoint(s string) (netip.AddrPort, bool) {
 	if addr, err := netip.ParseAddr(strings.Trim(s, "[]")); err == nil && addr.Zone() == "" {
 		return netip.AddrPortFrom(addr.Unmap(), 0), true
 	}
@@ -157,7 +155,7 @@ func parsePlace(s string) (netip.AddrPort, bool) {
 }
 
 func (p *parser) setClusterBind(arg string) error {
-	at, ok := parsePlace(arg)
+	at, ok := parseEndpoint(arg)
 	if !ok {
 		return refuse("Invalid address '%s': must be ADDRESS or ADDRESS:PORT", arg)
 	}
@@ -166,7 +164,7 @@ func (p *parser) setClusterBind(arg string) error {
 }
 
 func (p *parser) setClusterAdvertise(arg string) error {
-	at, ok := parsePlace(arg)
+	at, ok := parseEndpoint(arg)
 	if !ok || at.Addr().IsUnspecified() || at.Addr().IsMulticast() {
 		return refuse("Invalid address '%s': must be ADDRESS or ADDRESS:PORT", arg)
 	}
@@ -183,7 +181,8 @@ func (p *parser) setClusterPort(arg string) error {
 	return nil
 }
 
-// finishCluster fills in what was not said of the cluster's traffic.
+// finishCluster checks the gossip options, and derives missing addresses and ports
+// from -b, -y and -p. It runs after setAddress.
 func (p *parser) finishCluster() error {
 	cfg, g := &p.cfg, &p.cfg.gossip
 	if cfg.driver != driverGossip {
@@ -221,8 +220,9 @@ func (p *parser) finishCluster() error {
 // routeTimeout bounds the look-up of a seed's name.
 const routeTimeout = 5 * time.Second
 
-// ownAddress returns the address from which this machine reaches the first
-// seed that it has a route to, or else the world.
+// ownAddress guesses the address that other nodes should use. It takes the source
+// address of the route to a seed. Failing that, two addresses that are reserved for
+// documentation select the default route.
 func ownAddress(seeds []string) netip.Addr {
 	for _, to := range append(seeds[:len(seeds):len(seeds)], "192.0.2.1:9", "[2001:db8::1]:9") {
 		conn, err := net.DialTimeout("udp", to, routeTimeout) // sends nothing
@@ -238,8 +238,7 @@ func ownAddress(seeds []string) netip.Addr {
 	return firstAddress()
 }
 
-// firstAddress returns the first address that other machines may reach, or that
-// of the loopback.
+// firstAddress returns the first global unicast address of this machine, or 127.0.0.1.
 func firstAddress() netip.Addr {
 	addrs, err := net.InterfaceAddrs()
 	if err == nil {

@@ -66,7 +66,7 @@ Example:
 `
 }
 
-// What the options say when their argument is missing.
+// Sheep prints these texts when an option lacks its argument.
 const (
 	bindHelp = `An IP address of this machine. Without this option sheep listens on all of them.
 

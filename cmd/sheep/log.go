@@ -16,12 +16,12 @@ import (
 	"sheepdog/cmd/internal/logging"
 )
 
-// An openLog is the log of the daemon and what it is written to.
+// An openLog is the daemon's logger with its sink.
 type openLog struct {
 	*slog.Logger
 	threshold *logging.Threshold
 	sink      logging.Sink
-	terminal  bool // whoever started sheep sees the log
+	terminal  bool // the log goes to standard error
 }
 
 // openLogs opens the log that cfg describes and lets the Go runtime write there
@@ -41,7 +41,7 @@ func openLogs(cfg config) (*openLog, error) {
 		var sink *logging.Syslog
 		sink, late = logging.NewSyslog(progName)
 		l.sink, opts.Stamped = sink, true
-		// The system's log takes records only; a crash is described in the file.
+		// The runtime can write a crash only to a file, not to syslog.
 		if f, err := os.OpenFile(filepath.Join(cfg.logs.dir, logging.FileName(progName)), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644); err == nil {
 			catchCrash(f)
 			f.Close()
@@ -70,9 +70,8 @@ func openStream(w io.Writer, cfg config) *slog.Logger {
 	}))
 }
 
-// catchCrash makes f the place where the Go runtime describes a crash, besides
-// the standard error output, which a daemon does not have. Without it the
-// crash is merely not described, so an error does not matter.
+// catchCrash makes the Go runtime write crash reports to f, because a daemon has no
+// standard error. A failure only loses such reports, so catchCrash ignores it.
 func catchCrash(f *os.File) { _ = debug.SetCrashOutput(f, debug.CrashOptions{}) }
 
 func isTerminal(f *os.File) bool {
@@ -80,8 +79,8 @@ func isTerminal(f *os.File) bool {
 	return err == nil
 }
 
-// minFiles is the number of open files below which a node with many disks and
-// clients may be in trouble.
+// minFiles is the recommended limit of open files for a node with many disks and
+// clients.
 const minFiles = 16384
 
 // checkFiles warns of a low limit of open files. The Go runtime has raised the
@@ -106,7 +105,7 @@ func (l *openLog) close() error {
 	return errors.Join(debug.SetCrashOutput(nil, debug.CrashOptions{}), l.sink.Close())
 }
 
-// logLevel shows the threshold of the log to the server.
+// logLevel lets the server read and set the threshold of the log.
 type logLevel struct{ *logging.Threshold }
 
 func (l logLevel) Get() int            { return int(l.Severity()) }

@@ -1,15 +1,13 @@
-// Sheep is the daemon of Sheepdog: one node of a cluster that keeps virtual
-// disks.
+// Sheep is the daemon of Sheepdog: one node of a cluster that stores virtual disks.
 //
-// This directory turns the command line into a config, checked before anything
-// is started, and looks after the process: the daemon and its pid file, the
-// log, the signals, and the second life of a node that the cluster expelled.
-// Package sheep/node has the node itself.
+// This package checks the command line and manages the process: the daemon, its pid
+// file, the log and the signals. When the cluster expels the node, the process
+// executes itself again and joins as a new member. The node itself is package
+// sheep/node.
 //
-// A daemon tells the truth about its start: the process that was started by
-// hand returns when the node is a member of the cluster and answers, with
-// status 0, or when it is certain that it will not, with the reason and
-// status 1.
+// The exit status tells how the start went. The command returns 0 when the node is a
+// member, or waits for other nodes to admit it. If the start fails, the command prints
+// the reason and returns 1.
 package main
 
 import (
@@ -30,16 +28,17 @@ func main() {
 	os.Exit(p.main())
 }
 
-// A program is one run of sheep.
+// A program holds what the process gets from outside.
 type program struct {
 	args           []string // with the program's name
 	stdout, stderr io.Writer
-	node           func(ctx context.Context, cfg config, ready func()) error // runNode, but for tests
+	node           func(ctx context.Context, cfg config, ready func()) error // runNode, except in tests
 }
 
-// main does everything and returns the exit status.
+// main returns the exit status. It runs again after each re-exec and parses the same
+// command line. The first process checks it, so mistakes reach the user's terminal.
 func (p *program) main() int {
-	st, err := takeStage()
+	st, err := takeReexecState()
 	if err != nil {
 		fmt.Fprintln(p.stderr, err)
 		return 1
@@ -56,17 +55,17 @@ func (p *program) main() int {
 		p.complain(cfg, err.Error())
 		return 1
 	}
-	if !st.Settled {
+	if !st.Reexecuted {
 		if !cfg.foreground {
 			return p.daemonise(cfg, st)
 		}
-		p.settle(st)
+		p.reexecWithSlack(st)
 	}
 	return p.serve(cfg, st)
 }
 
-// exit prints what e says. Errors come first, as C's users see them in merged
-// output.
+// exit prints e and returns its status. Standard error comes first, as in the merged
+// output of C's sheep.
 func (p *program) exit(e *exit) int {
 	if e.stderr != "" {
 		fmt.Fprintln(p.stderr, e.stderr)
@@ -75,7 +74,7 @@ func (p *program) exit(e *exit) int {
 	return e.code
 }
 
-// complain shows text to the one who started sheep, in the layout of the log.
+// complain prints text on standard error, in the format of the log.
 func (p *program) complain(cfg config, text string) {
 	log := openStream(p.stderr, cfg)
 	for line := range strings.SplitSeq(strings.TrimRight(text, "\n"), "\n") {
@@ -83,7 +82,7 @@ func (p *program) complain(cfg config, text string) {
 	}
 }
 
-// makeDir makes the store directory if it does not exist. Its parent must.
+// makeDir creates the store directory if necessary. It creates no parents.
 func makeDir(dir string) error {
 	err := os.Mkdir(dir, 0o750)
 	if err == nil {

@@ -60,20 +60,20 @@ func fakeNode(behaviour string) func(context.Context, config, func()) error {
 	}
 }
 
-// obey is a node that has joined. Each life adds a line to the file "lives".
+// obey is a node that has joined. Each run adds a line to the file "starts".
 func obey(ctx context.Context, cfg config, behaviour string, ready func()) error {
-	lives, err := os.OpenFile(filepath.Join(cfg.dir, "lives"), os.O_CREATE|os.O_APPEND|os.O_RDWR, 0o600)
+	starts, err := os.OpenFile(filepath.Join(cfg.dir, "starts"), os.O_CREATE|os.O_APPEND|os.O_RDWR, 0o600)
 	if err != nil {
 		return err
 	}
-	defer lives.Close()
+	defer starts.Close()
 	dir, _ := os.Getwd()
 	slack, _ := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0)
-	fmt.Fprintf(lives, "%d %d %s %s\n", os.Getpid(), slack, dir, os.Getenv(stageVar))
+	fmt.Fprintf(starts, "%d %d %s %s\n", os.Getpid(), slack, dir, os.Getenv(reexecVar))
 	ready()
 	switch behaviour {
 	case "expelled once":
-		all, _ := os.ReadFile(lives.Name())
+		all, _ := os.ReadFile(starts.Name())
 		if bytes.Count(all, []byte("\n")) == 1 {
 			return fmt.Errorf("%w: slept too long", node.ErrExpelled)
 		}
@@ -92,8 +92,8 @@ func obey(ctx context.Context, cfg config, behaviour string, ready func()) error
 	return nil
 }
 
-// A run is a sheep that was started by a test.
-type run struct {
+// A process is a sheep that was started by a test.
+type process struct {
 	t    *testing.T
 	dir  string // the store
 	cmd  *exec.Cmd
@@ -103,13 +103,13 @@ type run struct {
 
 // sheepIn returns a sheep with a behaviour, in a working directory of its own.
 // The store directory is "st" below it; "ST" in args stands for its path.
-func sheepIn(t *testing.T, behaviour string, args ...string) *run {
+func sheepIn(t *testing.T, behaviour string, args ...string) *process {
 	t.Helper()
 	exe, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &run{t: t, dir: filepath.Join(t.TempDir(), "st")}
+	r := &process{t: t, dir: filepath.Join(t.TempDir(), "st")}
 	for i := range args {
 		args[i] = strings.ReplaceAll(args[i], "ST", r.dir)
 	}
@@ -122,7 +122,7 @@ func sheepIn(t *testing.T, behaviour string, args ...string) *run {
 }
 
 // status runs sheep until it returns and gives its exit status.
-func (r *run) status() int {
+func (r *process) status() int {
 	r.t.Helper()
 	if err := r.cmd.Run(); err != nil {
 		if _, exited := errors.AsType[*exec.ExitError](err); !exited {
@@ -134,12 +134,12 @@ func (r *run) status() int {
 
 // daemon waits for the start of a daemon, and sees to its end. It returns the
 // process id.
-func (r *run) daemon() int {
+func (r *process) daemon() int {
 	r.t.Helper()
 	if got := r.status(); got != 0 {
 		r.t.Fatalf("status %d\n%s%s", got, &r.out, &r.errs)
 	}
-	pid := r.lives()[0].pid
+	pid := r.starts()[0].pid
 	r.t.Cleanup(func() {
 		if alive(pid) {
 			syscall.Kill(pid, syscall.SIGKILL)
@@ -149,22 +149,22 @@ func (r *run) daemon() int {
 	return pid
 }
 
-// A lifeLine is what obey writes down at the start of a life.
-type lifeLine struct {
-	pid   int
-	slack int // of a thread's timers
-	dir   string
-	stage string
+// A startLine is what obey writes down at the start of a run.
+type startLine struct {
+	pid         int
+	slack       int // of a thread's timers
+	dir         string
+	reexecState string
 }
 
-func (r *run) lives() []lifeLine {
+func (r *process) starts() []startLine {
 	r.t.Helper()
-	f, err := os.Open(filepath.Join(r.dir, "lives"))
+	f, err := os.Open(filepath.Join(r.dir, "starts"))
 	if err != nil {
 		r.t.Fatal(err)
 	}
 	defer f.Close()
-	var all []lifeLine
+	var all []startLine
 	for s := bufio.NewScanner(f); s.Scan(); {
 		fields := strings.SplitN(s.Text(), " ", 4)
 		pid, err := strconv.Atoi(fields[0])
@@ -172,13 +172,13 @@ func (r *run) lives() []lifeLine {
 		if err := errors.Join(err, slackErr); err != nil {
 			r.t.Fatal(err)
 		}
-		all = append(all, lifeLine{pid, slack, fields[2], fields[3]})
+		all = append(all, startLine{pid, slack, fields[2], fields[3]})
 	}
 	return all
 }
 
 // wait polls for something that another process does.
-func (r *run) wait(what string, done func() bool) {
+func (r *process) wait(what string, done func() bool) {
 	r.t.Helper()
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
@@ -189,13 +189,13 @@ func (r *run) wait(what string, done func() bool) {
 	}
 }
 
-func (r *run) exists(name string) bool {
+func (r *process) exists(name string) bool {
 	_, err := os.Stat(filepath.Join(r.dir, name))
 	return err == nil
 }
 
 // log returns the content of the log file.
-func (r *run) log() string {
+func (r *process) log() string {
 	b, _ := os.ReadFile(filepath.Join(r.dir, "sheep.log"))
 	return string(b)
 }
@@ -210,7 +210,7 @@ func alive(pid int) bool {
 	return !strings.HasPrefix(rest, "Z") && !strings.HasPrefix(rest, "X")
 }
 
-func (r *run) contains(what, text string, wants ...string) {
+func (r *process) contains(what, text string, wants ...string) {
 	r.t.Helper()
 	for _, want := range wants {
 		if !strings.Contains(text, want) {

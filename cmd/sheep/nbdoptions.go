@@ -104,7 +104,9 @@ func (p *parser) setNBDHandshake(arg string) error {
 	return nil
 }
 
-// checkNBD refuses what would not work, or would give away more than was meant.
+// checkNBD refuses incomplete TLS options, and a public address with neither required
+// TLS nor --nbd-insecure. The node checks the sockets of systemd later, when it knows
+// their addresses.
 func checkNBD(c node.NBDConfig) error {
 	t := c.TLS
 	switch {

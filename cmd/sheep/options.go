@@ -74,7 +74,7 @@ func options() []option {
 	}
 }
 
-// syntax returns what getopt has to know of the options.
+// syntax converts the options for getopt.
 func syntax(opts []option) []getopt.Option {
 	known := make([]getopt.Option, len(opts))
 	for i, o := range opts {

@@ -16,8 +16,8 @@ import (
 	"sheepdog/sheep/scrub"
 )
 
-// An exit ends the program while it looks at the command line: with the
-// outcome of -h, or with what is wrong.
+// An exit is an error of the parser that ends the program. It carries a usage error,
+// or the output of -h or -v with code 0.
 type exit struct {
 	stdout string // whole lines
 	stderr string // lines, the last without its newline
@@ -31,7 +31,7 @@ func refuse(format string, args ...any) *exit {
 	return &exit{stderr: fmt.Sprintf(format, args...), code: 1}
 }
 
-// notYet refuses what C Sheepdog has and this program does not.
+// notYet refuses a feature of C Sheepdog that this program lacks.
 func notYet(what string) *exit { return refuse("%s: not supported yet", what) }
 
 // A parser collects a config from the command line.
@@ -47,8 +47,8 @@ const (
 	defaultPort = 7000
 )
 
-// parse returns what the command line says. Relative paths start at what cwd
-// returns. An error is an *exit.
+// parse turns the command line into a config. It resolves relative paths against cwd.
+// An error is an *exit.
 func parse(args []string, cwd func() (string, error)) (config, error) {
 	p := &parser{cwd: cwd, cfg: config{
 		port:   defaultPort,
@@ -78,8 +78,8 @@ func parse(args []string, cwd func() (string, error)) (config, error) {
 	return p.cfg, p.finish(rest)
 }
 
-// misuse words a mistake in the use of options. An option that lacks its
-// argument explains itself if it can.
+// misuse turns a syntax error into an exit. If an option lacks its argument, the exit
+// has that option's help.
 func misuse(e *getopt.Error, opts []option) *exit {
 	text := "sheep: " + e.Text
 	for _, o := range opts {
@@ -90,8 +90,8 @@ func misuse(e *getopt.Error, opts []option) *exit {
 	return refuse("%s\nTry 'sheep --help' for more information.", text)
 }
 
-// finish checks what concerns several options, and fills in what depends on
-// others.
+// finish checks combinations of options, and fills in the defaults that depend on
+// other options. rest holds the arguments that are no options.
 func (p *parser) finish(rest []string) error {
 	cfg := &p.cfg
 	if cfg.gateway && cfg.vnodes != 0 {
@@ -140,7 +140,8 @@ func (p *parser) setPath(arg string) error {
 	return nil
 }
 
-// setAddress chooses the address of this node if it was not given, and its zone.
+// setAddress fills in the address and the zone of this node. The default zone follows
+// from the address, so the sheep of one machine share a zone.
 func (p *parser) setAddress() {
 	cfg := &p.cfg
 	switch {
@@ -173,18 +174,19 @@ func (p *parser) absolute(path string) (string, error) {
 	return filepath.Join(dir, path), nil
 }
 
-// info has the text logged once the log is open. It returns nil.
+// info queues a notice for the log. It returns nil, so that a setter can end with it.
 func (p *parser) info(text string) error {
 	p.cfg.notices = append(p.cfg.notices, notice{slog.LevelInfo, text})
 	return nil
 }
 
-// warn is like info for what an operator should mend.
+// warn queues a warning for the log.
 func (p *parser) warn(text string) {
 	p.cfg.notices = append(p.cfg.notices, notice{slog.LevelWarn, text})
 }
 
-// reason returns the bare reason of a failed system call, in C's spelling.
+// reason returns the text of a system error as strerror has it: capitalised, without
+// operation and path.
 func reason(err error) string {
 	text := err.Error()
 	if e, ok := errors.AsType[*fs.PathError](err); ok {

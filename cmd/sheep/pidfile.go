@@ -19,8 +19,8 @@ type pidFile struct {
 // errPidLocked means that another process holds the lock of the pid file.
 var errPidLocked = errors.New("another process holds it")
 
-// openPidFile makes the file, locks it and writes the process id. fd is the
-// open file if an earlier life of this process left it behind, or 0.
+// openPidFile creates and locks the file, and writes the process id. After a re-exec,
+// fd is the inherited file, which is still locked. Otherwise fd is 0.
 func openPidFile(path string, fd int) (*pidFile, error) {
 	p := &pidFile{path: path}
 	var err error
@@ -38,16 +38,16 @@ func openPidFile(path string, fd int) (*pidFile, error) {
 	return p, nil
 }
 
-// lockPidFile opens the file and takes its lock. It starts again if whoever had
-// the lock before removed the file meanwhile.
+// lockPidFile opens and locks the file. The previous holder may remove the file
+// between the two steps; lockPidFile then tries again.
 func lockPidFile(path string) (*os.File, error) {
 	for {
 		f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 		if err != nil {
 			return nil, err
 		}
-		// A lock of the open file description excludes C Sheepdog's record
-		// lock, and unlike that one stays with the file across an exec.
+		// A lock of the open file description conflicts with C Sheepdog's record lock,
+		// and follows the descriptor across an exec.
 		err = unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_WRLCK})
 		if errors.Is(err, unix.EAGAIN) || errors.Is(err, unix.EACCES) {
 			err = errPidLocked
@@ -81,7 +81,8 @@ func (p *pidFile) write() error {
 	return err
 }
 
-// remove removes the file, if it is still ours, and lets the lock go.
+// remove deletes the file, unless another one has replaced it, and then releases the
+// lock. p may be nil.
 func (p *pidFile) remove() error {
 	if p == nil {
 		return nil
@@ -96,7 +97,8 @@ func (p *pidFile) remove() error {
 	return errors.Join(err, p.f.Close())
 }
 
-// keep lets the file and its lock survive an exec. It returns the descriptor.
+// keep lets the file and its lock survive an exec. It returns the descriptor, or 0 if
+// p is nil.
 func (p *pidFile) keep() (int, error) {
 	if p == nil {
 		return 0, nil

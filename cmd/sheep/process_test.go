@@ -81,8 +81,8 @@ func TestADaemonLives(t *testing.T) {
 	if want := "sheep\x00" + r.dir + "\x00-P\x00pid\x00-z\x001\x00"; err != nil || string(cmdline) != want {
 		t.Errorf("command line %q, %v, want %q", cmdline, err, want)
 	}
-	if got := r.lives()[0]; got.dir != "/" || got.stage != "" {
-		t.Errorf("works in %s with stage %q, want / and none", got.dir, got.stage)
+	if got := r.starts()[0]; got.dir != "/" || got.reexecState != "" {
+		t.Errorf("works in %s with stage %q, want / and none", got.dir, got.reexecState)
 	}
 	if sid, _, _ := syscall.RawSyscall(syscall.SYS_GETSID, uintptr(pid), 0, 0); int(sid) != pid {
 		t.Errorf("session %d, want its own, %d", sid, pid)
@@ -150,11 +150,11 @@ func TestForegroundEndsWithStatus(t *testing.T) {
 		want      int
 		errs      []string
 	}{
-		{"joins", []string{"-f"}, []syscall.Signal{syscall.SIGTERM}, "lives", 0, nil},
-		{"joins", []string{"-f"}, []syscall.Signal{syscall.SIGINT}, "lives", 0, nil},
-		{"joins", []string{"-l", "dst=stdout"}, []syscall.Signal{syscall.SIGTERM}, "lives", 0, []string{") started\n", ") shutdown\n"}},
+		{"joins", []string{"-f"}, []syscall.Signal{syscall.SIGTERM}, "starts", 0, nil},
+		{"joins", []string{"-f"}, []syscall.Signal{syscall.SIGINT}, "starts", 0, nil},
+		{"joins", []string{"-l", "dst=stdout"}, []syscall.Signal{syscall.SIGTERM}, "starts", 0, []string{") started\n", ") shutdown\n"}},
 		{"slow", []string{"-f"}, []syscall.Signal{syscall.SIGTERM}, "joining", 0, nil},
-		{"stubborn", []string{"-l", "dst=stdout"}, []syscall.Signal{syscall.SIGTERM, syscall.SIGINT}, "lives", 1, []string{"second signal"}},
+		{"stubborn", []string{"-l", "dst=stdout"}, []syscall.Signal{syscall.SIGTERM, syscall.SIGINT}, "starts", 1, []string{"second signal"}},
 		{"fails when ready", []string{"-f"}, nil, "", 1, []string{"the disk is gone"}},
 		{"crash when ready", []string{"-f"}, nil, "", 2, []string{"the node panics late"}},
 	}
@@ -235,11 +235,11 @@ func TestAnExpelledNodeBeginsAgain(t *testing.T) {
 			} else {
 				pid = r.daemon()
 			}
-			r.wait("a second life", func() bool { return r.exists("lives") && len(r.lives()) == 2 })
-			if lives := r.lives(); lives[1].pid != lives[0].pid || lives[1].pid != pid {
-				t.Errorf("process ids %v, want %d twice", lives, pid)
-			} else if lives[0].slack != sysmonSlack || lives[1].slack != sysmonSlack {
-				t.Errorf("timer slack %d and %d, want %d twice", lives[0].slack, lives[1].slack, sysmonSlack)
+			r.wait("a second run", func() bool { return r.exists("starts") && len(r.starts()) == 2 })
+			if starts := r.starts(); starts[1].pid != starts[0].pid || starts[1].pid != pid {
+				t.Errorf("process ids %v, want %d twice", starts, pid)
+			} else if starts[0].slack != sysmonSlack || starts[1].slack != sysmonSlack {
+				t.Errorf("timer slack %d and %d, want %d twice", starts[0].slack, starts[1].slack, sysmonSlack)
 			}
 			home := filepath.Dir(r.dir)
 			pidPath := filepath.Join(home, "pid")
@@ -254,7 +254,7 @@ func TestAnExpelledNodeBeginsAgain(t *testing.T) {
 			}
 			if foreground {
 				if err := r.cmd.Wait(); err != nil {
-					t.Errorf("the end of the second life: %v", err)
+					t.Errorf("the end of the second run: %v", err)
 				}
 			}
 			r.wait("the end of sheep", func() bool { return !alive(pid) })

@@ -28,7 +28,8 @@ func (p *parser) setScrub(arg string) error {
 	})
 }
 
-// parseLong parses a time that may be days.
+// parseLong parses a duration of at least a second. It also accepts whole days, such
+// as 7d.
 func parseLong(s string) (time.Duration, error) {
 	if days, ok := strings.CutSuffix(s, "d"); ok {
 		if n, ok := parseNumber(days, 1, 3650); ok {

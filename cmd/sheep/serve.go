@@ -22,7 +22,7 @@ var errStopped = errors.New("stopped by a signal")
 
 // serve runs the node in this process until it is stopped, and returns the exit
 // status.
-func (p *program) serve(cfg config, st stage) int {
+func (p *program) serve(cfg config, st reexecState) int {
 	report := newReporter(st)
 	log, err := openLogs(cfg)
 	if err != nil {
@@ -31,12 +31,12 @@ func (p *program) serve(cfg config, st stage) int {
 	slog.SetDefault(log.Logger) // for libraries
 	cfg.log, cfg.threshold = log.Logger, log.threshold
 	status := p.serveLogged(cfg, st, log, report)
-	log.close() // not deferred: after a panic the log is where it is described
+	log.close() // not deferred: the runtime writes a panic to the log
 	return status
 }
 
 // serveLogged does the work of serve once the log is open.
-func (p *program) serveLogged(cfg config, st stage, log *openLog, report *reporter) int {
+func (p *program) serveLogged(cfg config, st reexecState, log *openLog, report *reporter) int {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	defer cancel(nil)
 	signals := handleSignals(log, cancel)
@@ -48,66 +48,68 @@ func (p *program) serveLogged(cfg config, st stage, log *openLog, report *report
 		return p.fail(cfg, report, err)
 	}
 	if st.Daemon {
-		os.Chdir("/") // to pin no file system; staying is no reason to fail
+		os.Chdir("/") // keeps no file system busy; a failure is harmless
 	}
 	for _, n := range cfg.notices {
 		log.Log(ctx, n.level, n.text)
 	}
 	checkFiles(log.Logger)
-	return p.live(ctx, cfg, st, life{log: log, report: report, pid: pid, signals: signals})
+	return p.supervise(ctx, cfg, st, run{log: log, report: report, pid: pid, signals: signals})
 }
 
-// preparePid takes the pid file, if there is to be one.
-func (p *program) preparePid(cfg config, st stage) (*pidFile, error) {
+// preparePid opens the pid file. It returns nil without -P.
+func (p *program) preparePid(cfg config, st reexecState) (*pidFile, error) {
 	if cfg.pidFile == "" {
 		return nil, nil
 	}
 	return openPidFile(cfg.pidFile, st.PidFD)
 }
 
-// A life is what a running node has beside its config.
-type life struct {
+// A run holds the resources of the process while its node runs.
+type run struct {
 	log     *openLog
 	report  *reporter
 	pid     *pidFile // nil if there is none
 	signals *signals
 }
 
-// live runs the node and what comes after it. It returns the exit status.
-func (p *program) live(ctx context.Context, cfg config, st stage, l life) int {
+// supervise runs the node and returns the exit status. It rejoins after an expulsion,
+// unless the very first start fails that way: the user must see that error.
+func (p *program) supervise(ctx context.Context, cfg config, st reexecState, r run) int {
 	var once sync.Once
 	var joined atomic.Bool
 	err := p.node(ctx, cfg, func() {
 		once.Do(func() {
-			l.log.Info(fmt.Sprintf("sheepdog daemon (version %s) started", sheep.Version()))
-			l.report.ready()
+			r.log.Info(fmt.Sprintf("sheepdog daemon (version %s) started", sheep.Version()))
+			r.report.ready()
 			joined.Store(true)
 		})
 	})
 	if errors.Is(err, node.ErrExpelled) && (joined.Load() || st.Rejoins > 0) {
-		err = p.rejoin(ctx, st, l, err)
+		err = p.rejoin(ctx, st, r, err)
 	}
-	if removeErr := l.pid.remove(); removeErr != nil {
-		l.log.Warn("the pid file stays behind", "err", removeErr)
+	if removeErr := r.pid.remove(); removeErr != nil {
+		r.log.Warn("the pid file stays behind", "err", removeErr)
 	}
 	if !joined.Load() && sheep.IsAny(err, errStopped, context.Canceled) {
-		err = nil // told to stop while it started
+		err = nil // a signal ended the start
 	}
 	if err == nil {
-		l.log.Info("shutdown")
+		r.log.Info("shutdown")
 		return 0
 	}
 	text := explain(cfg, err)
 	for line := range strings.SplitSeq(text, "\n") {
-		l.log.Error(line)
+		r.log.Error(line)
 	}
-	if l.log.terminal {
-		return 1 // whoever started sheep has read it
+	if r.log.terminal {
+		return 1 // the user has seen the log
 	}
-	return p.fail(cfg, l.report, errors.New(text))
+	return p.fail(cfg, r.report, errors.New(text))
 }
 
-// fail tells the one who started sheep why it ends, and returns the status.
+// fail reports err to the waiting parent, or on standard error, and returns the exit
+// status.
 func (p *program) fail(cfg config, report *reporter, err error) int {
 	if report.waiting() {
 		report.failed(err.Error())
@@ -117,7 +119,8 @@ func (p *program) fail(cfg config, report *reporter, err error) int {
 	return 1
 }
 
-// explain puts an error into the words that C Sheepdog's users know.
+// explain returns the text of err, in C Sheepdog's wording for the two errors that its
+// users know.
 func explain(cfg config, err error) string {
 	switch {
 	case errors.Is(err, vfs.ErrLocked):
@@ -128,15 +131,15 @@ func explain(cfg config, err error) string {
 	return err.Error()
 }
 
-// rejoin lets this process begin again as a new member, after a pause if that
-// does not seem to help. It returns only if it cannot: with the error, or with
-// nil if sheep was told to stop meanwhile.
-func (p *program) rejoin(ctx context.Context, st stage, l life, expelled error) error {
+// rejoin executes sheep again, so that no state of the expelled member survives. The
+// process id stays the same. rejoin returns only if the exec fails, or with nil if a
+// signal stops sheep first.
+func (p *program) rejoin(ctx context.Context, st reexecState, r run, expelled error) error {
 	if st.Dir == "" {
 		st.Dir, _ = os.Getwd() // without one, the command line has no relative paths
 	}
 	next, pause := st.rejoin(time.Now())
-	l.log.Warn("this node was expelled from the cluster, and will rejoin it as a new member", "err", expelled, "pause", pause)
+	r.log.Warn("this node was expelled from the cluster, and will rejoin it as a new member", "err", expelled, "pause", pause)
 	select {
 	case <-time.After(pause):
 	case <-ctx.Done():
@@ -146,10 +149,10 @@ func (p *program) rejoin(ctx context.Context, st stage, l life, expelled error) 
 	if err != nil {
 		return fmt.Errorf("rejoin: %w", err)
 	}
-	if next.PidFD, err = l.pid.keep(); err != nil {
+	if next.PidFD, err = r.pid.keep(); err != nil {
 		return fmt.Errorf("rejoin: keep the pid file: %w", err)
 	}
-	l.signals.stop()
+	r.signals.stop()
 	if ctx.Err() != nil {
 		return nil // a signal came at the last moment
 	}

@@ -8,8 +8,8 @@ import (
 	"syscall"
 )
 
-// signals acts on what an operator tells a running sheep: the first SIGTERM or
-// SIGINT ends the node in order, the second at once; SIGHUP rotates the log.
+// signals handles the signals of a running sheep. The first SIGTERM or SIGINT stops
+// the node in order, and the second ends the process at once. SIGHUP rotates the log.
 type signals struct {
 	log    *openLog
 	cancel context.CancelCauseFunc
@@ -20,7 +20,7 @@ type signals struct {
 	stopping bool // of the goroutine
 }
 
-// handleSignals begins to act on signals, until stop.
+// handleSignals starts the handler. The caller ends it with stop.
 func handleSignals(log *openLog, cancel context.CancelCauseFunc) *signals {
 	s := &signals{log: log, cancel: cancel, done: make(chan struct{})}
 	c := make(chan os.Signal, 8)
@@ -66,8 +66,8 @@ func (s *signals) act(sig os.Signal) {
 	}
 }
 
-// stop ends the work of s. Signals that came before it have had their effect
-// when it returns; later ones have that of the system.
+// stop ends the handler after it has acted on all pending signals. A later SIGTERM or
+// SIGINT kills the process, so none is lost during an exec. stop may be called twice.
 func (s *signals) stop() {
 	s.once.Do(func() { close(s.done) })
 	s.wg.Wait()

@@ -14,10 +14,9 @@ import (
 	"sheepdog/sheep/size"
 )
 
-// items splits the argument of an option at its commas and calls set for each
-// item that is not empty: with the name and what follows its equals sign.
-// An item that is none of the names is refused; a name that ends in an equals
-// sign wants a value.
+// items parses a comma-separated list and calls set for each item that is not empty.
+// names lists the valid items: "size=" takes a value, "skip" takes none. set gets the
+// name without the equals sign.
 func items(arg string, names []string, set func(name, value string) error) error {
 	for item := range strings.SplitSeq(arg, ",") {
 		if item == "" {
@@ -103,7 +102,8 @@ func (p *parser) setIOAddr(arg string) error {
 // minJournal is the smallest size of the journal that C Sheepdog takes.
 const minJournal = 64 << 20
 
-// setJournal takes C's option. Our journal is never elsewhere and never skipped.
+// setJournal parses C's option -j. Only size= has an effect: our journal is always in
+// the store directory and is always replayed.
 func (p *parser) setJournal(arg string) error {
 	var size uint64
 	err := items(arg, []string{"size=", "dir=", "skip"}, func(name, value string) (err error) {
@@ -129,8 +129,8 @@ func (p *parser) setJournal(arg string) error {
 	return nil
 }
 
-// The journal's size has bounds: a small one stands still all the time, and a
-// huge one is a typing error.
+// The bounds of the journal's size in bytes. A smaller journal would stall writes for
+// its checkpoints, and a larger one is a typing error.
 const (
 	minJournalSize = 4 << 20
 	maxJournalSize = 1 << 40
@@ -244,8 +244,8 @@ func (p *parser) setRecovery(arg string) error {
 	return nil
 }
 
-// setThreads takes the numbers of threads of today's -w and recognises the
-// object cache of its older meaning.
+// setThreads parses -w. In C Sheepdog 1.0 it sets numbers of threads. In older
+// versions it configured the object cache; the names of the items tell the two apart.
 func (p *parser) setThreads(arg string) error {
 	for item := range strings.SplitSeq(arg, ",") {
 		if strings.HasPrefix(item, "size=") || strings.HasPrefix(item, "dir=") || item == "directio" {
@@ -268,8 +268,8 @@ func (p *parser) setThreads(arg string) error {
 // blanks are what C skips before a number.
 const blanks = " \t\n\v\f\r"
 
-// parseNumber returns the decimal number s if it is within the bounds. Leading
-// blanks and a plus sign are allowed, and nothing behind it.
+// parseNumber parses a decimal number from low to high. It allows leading blanks and a
+// plus sign, but no trailing text.
 func parseNumber(s string, low, high uint64) (uint64, bool) {
 	n, err := strconv.ParseUint(strings.TrimPrefix(strings.TrimLeft(s, blanks), "+"), 10, 64)
 	return n, err == nil && n >= low && n <= high

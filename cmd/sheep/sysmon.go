@@ -7,19 +7,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// sysmonSlack is how much later than asked the threads of sheep may wake up, in
-// nanoseconds.
+// sysmonSlack is the timer slack of all threads of sheep, in nanoseconds.
 //
-// While a thread waits for the disk, sysmon, a thread of the Go runtime, wakes up every
-// 20 µs, and the runtime has no knob for that. It took a sixth of the processor time of
-// single durable writes. The kernel may delay a thread by its timer slack, 50 µs by default;
-// a thread gets the slack of the one that made it, and keeps it in an exec. So sheep sets
-// the slack when it starts itself again, which is before there is a sysmon. All threads
-// have it then: with a millisecond they took work from each other too late.
+// While a thread waits for the disk, the Go runtime's sysmon thread wakes up every 20
+// µs. That took a sixth of the processor time of single durable writes, and the
+// runtime has no setting for it. But the kernel may delay a wake-up by the thread's
+// timer slack, 50 µs by default. A thread inherits its slack and keeps it across an
+// exec. So sheep sets the slack and executes itself, and the new sysmon inherits it.
+//
+// A slack of 1 ms was too much: idle threads took over work too late.
 const sysmonSlack = 300_000
 
-// withSlack calls start, which starts a program, so that the program has sysmonSlack. If
-// the kernel refuses that, the program merely needs more processor time.
+// withSlack calls start on a thread that has sysmonSlack, so that the started program
+// inherits it. If the kernel refuses the slack, the program only needs more processor
+// time.
 func withSlack(start func() error) error {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
@@ -28,13 +29,13 @@ func withSlack(start func() error) error {
 	return start()
 }
 
-// settle starts sheep again in the place of this process, for the sake of the slack. It
-// returns if that is impossible, and then sheep goes on without.
-func (p *program) settle(st stage) {
+// reexecWithSlack replaces this process by a sheep that has sysmonSlack. It returns
+// only if that fails; sheep then runs without the slack.
+func (p *program) reexecWithSlack(st reexecState) {
 	exe, err := executable()
 	if err != nil {
 		return
 	}
-	st.Settled = true
+	st.Reexecuted = true
 	_ = withSlack(func() error { return syscall.Exec(exe, p.args, st.environment()) })
 }

@@ -1,6 +1,7 @@
 package main
 
-// setTrash takes how long deleted VDIs can be restored.
+// setTrash parses how long the trash keeps deleted VDIs. The store takes 0 for its
+// default, so "0" becomes a negative time.
 func (p *parser) setTrash(arg string) (err error) {
 	if arg == "0" {
 		p.cfg.trash = -1

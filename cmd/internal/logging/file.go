@@ -14,16 +14,17 @@ import (
 // FileName returns the name of a program's log in its directory.
 func FileName(program string) string { return program + ".log" }
 
-// MaxFile is the size in bytes at which the log is rotated.
-const MaxFile = 500 << 20
+// maxFile is the size in bytes at which the log is rotated.
+const maxFile = 500 << 20
 
-// A File is the log file. It is rotated when it is full and by Rotate: it gets
-// a name with the time, and a new one takes its place.
+// A File is a log file that rotates when it is full, or on request. The old file gets
+// the time appended to its name and is never deleted. A File is safe for concurrent
+// use.
 type File struct {
 	path string
 	max  int64
 	now  func() time.Time
-	open func(*os.File) // told of every file that becomes the log; may be nil
+	open func(*os.File) // called with each new file; may be nil
 
 	mu   sync.Mutex
 	f    *os.File // guarded by mu; nil after Close
@@ -32,10 +33,11 @@ type File struct {
 
 var _ Sink = (*File)(nil)
 
-// OpenFile opens the program's log in dir, to append to it. It calls opened, which may be
-// nil, with the file, and again with each one that follows it.
+// OpenFile opens the program's log in dir for appending. Unless opened is nil, the
+// File calls it with the first file and after each rotation. opened must not close the
+// file.
 func OpenFile(dir, program string, opened func(*os.File)) (*File, error) {
-	return openFile(filepath.Join(dir, FileName(program)), MaxFile, time.Now, opened)
+	return openFile(filepath.Join(dir, FileName(program)), maxFile, time.Now, opened)
 }
 
 func openFile(path string, max int64, now func() time.Time, opened func(*os.File)) (*File, error) {
@@ -46,7 +48,8 @@ func openFile(path string, max int64, now func() time.Time, opened func(*os.File
 	return f, nil
 }
 
-// Emit appends a line.
+// Emit appends a line. It writes the line even if a due rotation fails. After Close it
+// returns fs.ErrClosed.
 func (f *File) Emit(_ Severity, line []byte) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -62,8 +65,8 @@ func (f *File) Emit(_ Severity, line []byte) error {
 	return errors.Join(rotated, err)
 }
 
-// Rotate renames the log and opens a new one. If somebody has moved the log
-// away it only opens a new one.
+// Rotate renames the log and opens a new one. If a tool like logrotate has moved the
+// log already, Rotate only opens the new one.
 func (f *File) Rotate() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -85,8 +88,7 @@ func (f *File) Close() error {
 	return err
 }
 
-// rotate does the work of Rotate under mu. If it fails, the log goes on in the
-// file that it has.
+// rotate is Rotate with mu held. After an error the log continues in the open file.
 func (f *File) rotate() error {
 	if f.current() {
 		name, err := f.freeName()
@@ -110,8 +112,8 @@ func (f *File) current() bool {
 	return err == nil && os.SameFile(open, named)
 }
 
-// freeName returns the name for the file that is full: with the time of day,
-// and with a number if there was another rotation in the same minute.
+// freeName returns an unused name for the full file. The name has the time, and a
+// counter for further rotations in the same minute.
 func (f *File) freeName() (string, error) {
 	base := f.path + f.now().Format(".2006-01-02-15-04")
 	name := base
@@ -127,7 +129,7 @@ func (f *File) freeName() (string, error) {
 	}
 }
 
-// reopen opens what the path leads to and lets go of the file before it.
+// reopen opens the path, and closes the previous file only after that has worked.
 func (f *File) reopen() error {
 	next, err := os.OpenFile(f.path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	if err != nil {

@@ -1,14 +1,12 @@
-// Package logging writes the log of the daemon in the forms that C Sheepdog's
-// users and their scripts know.
+// Package logging writes the log of a daemon in the formats of C Sheepdog.
 //
-// It is a slog.Handler with three line formats and three destinations: a file
-// that is rotated, the system's log, and the standard error output. The eight
-// severities of syslog are spread over slog's scale, and the threshold can be
-// changed while the daemon runs.
+// Its slog.Handler has three line formats and three sinks: a rotated file, syslog, and
+// standard error. It maps the eight severities of syslog to levels of slog. An
+// operator can change the threshold while the daemon runs.
 //
-// One record is one line, whatever is in it: control characters of messages and
-// values are escaped, so that the name of a disk cannot forge a record. A
-// record that cannot be written is lost; logging never fails the caller.
+// One record is always one line. The handler escapes control characters, so the name
+// of a disk cannot forge a record. Logging never fails the caller: a record that
+// cannot be written is lost.
 package logging
 
 import (
@@ -49,7 +47,7 @@ type Sink interface {
 // Options say how a Handler writes.
 type Options struct {
 	Format    Format       // Server if empty
-	Threshold slog.Leveler // the least that is kept, asked for each record; Info if nil
+	Threshold slog.Leveler // read for each record; Info if nil
 	Program   string       // for JSON; sheep if empty
 	Port      uint16       // of the daemon, for JSON
 	Colour    bool         // for terminals; Server only
@@ -90,13 +88,13 @@ func (h *Handler) Handle(_ context.Context, r slog.Record) error {
 	buf := buffers.Get().(*[]byte)
 	defer buffers.Put(buf)
 	msg := h.message(r)
-	place := placeOf(r.PC)
+	site := callSiteOf(r.PC)
 	b := (*buf)[:0]
 	switch h.opts.Format {
 	case JSON:
-		b = appendJSON(b, r.Time, h.opts, place, msg)
+		b = appendJSON(b, r.Time, h.opts, site, msg)
 	case Server:
-		b = h.appendServer(b, r, place, msg)
+		b = h.appendServer(b, r, site, msg)
 	default:
 		b = append(b, msg...)
 	}
@@ -143,7 +141,7 @@ func (h *Handler) message(r slog.Record) string {
 // appendServer appends a line like
 //
 //	Nov  1 03:23:44  ERROR [main] store.Open(112) message
-func (h *Handler) appendServer(b []byte, r slog.Record, p place, msg string) []byte {
+func (h *Handler) appendServer(b []byte, r slog.Record, p callSite, msg string) []byte {
 	if !h.opts.Stamped && !r.Time.IsZero() {
 		b = r.Time.AppendFormat(b, time.Stamp)
 		b = append(b, ' ')
@@ -174,7 +172,7 @@ func colour(s Severity) string {
 }
 
 // appendJSON appends one object with the keys that C Sheepdog's users parse.
-func appendJSON(b []byte, t time.Time, opts Options, p place, msg string) []byte {
+func appendJSON(b []byte, t time.Time, opts Options, p callSite, msg string) []byte {
 	if t.IsZero() {
 		t = time.Unix(0, 0)
 	}
@@ -187,7 +185,7 @@ func appendJSON(b []byte, t time.Time, opts Options, p place, msg string) []byte
 	return append(b, "} }"...)
 }
 
-// appendString appends s as a JSON string. What is not UTF-8 is replaced.
+// appendString appends s as a JSON string. Invalid UTF-8 becomes U+FFFD.
 func appendString(b []byte, s string) []byte {
 	b = append(b, '"')
 	for _, r := range s {
@@ -203,7 +201,7 @@ func appendString(b []byte, s string) []byte {
 	return append(b, '"')
 }
 
-// appendAttr appends " key=value" for a and, if it is a group, for all in it.
+// appendAttr appends " key=value" for a, or for each member if a is a group.
 func appendAttr(b []byte, prefix string, a slog.Attr) []byte {
 	v := a.Value.Resolve()
 	if a.Equal(slog.Attr{}) {
@@ -231,7 +229,7 @@ func appendAttr(b []byte, prefix string, a slog.Attr) []byte {
 	return appendClean(b, s)
 }
 
-// appendClean appends s with what would not show as one line escaped.
+// appendClean appends s and escapes unprintable characters and invalid UTF-8.
 func appendClean(b []byte, s string) []byte {
 	for i, w := 0, 0; i < len(s); i += w {
 		var r rune
@@ -254,23 +252,22 @@ func appendClean(b []byte, s string) []byte {
 	return b
 }
 
-// A place is where a record was made.
-type place struct {
+// A callSite is the function and the line that made a record.
+type callSite struct {
 	function string
 	line     int
 }
 
-// placeOf returns the place of a program counter: the function with its package
-// and type, but without the path, the marks of pointers, and what the compiler
-// calls the functions within it.
-func placeOf(pc uintptr) place {
+// callSiteOf resolves a program counter to package.Type.Function and a line. A closure
+// counts as its enclosing function.
+func callSiteOf(pc uintptr) callSite {
 	if pc == 0 {
-		return place{function: "sheep"}
+		return callSite{function: "sheep"}
 	}
 	frame, _ := runtime.CallersFrames([]uintptr{pc}).Next()
 	name := frame.Function[strings.LastIndexByte(frame.Function, '/')+1:]
 	name = strings.NewReplacer("(*", "", ")", "", "(", "").Replace(name)
 	name, _, _ = strings.Cut(name, "-range")
 	name, _, _ = strings.Cut(name, ".func")
-	return place{function: name, line: frame.Line}
+	return callSite{function: name, line: frame.Line}
 }

@@ -25,8 +25,8 @@ const (
 // ErrSeverity says that a number or word is no severity.
 var ErrSeverity = errors.New("no such log level")
 
-// severities describes each severity at its number: its name, its word in the
-// log, where slog has it, and what it means.
+// severities is indexed by Severity. name is for the command line, word for log lines,
+// and about for the help.
 var severities = [...]struct {
 	name  string
 	word  string
@@ -43,7 +43,7 @@ var severities = [...]struct {
 	{"debug", "DEBUG", slog.LevelDebug, "every step, for developers"},
 }
 
-// ParseSeverity returns the severity with the name.
+// ParseSeverity returns the severity with the name. The error matches ErrSeverity.
 func ParseSeverity(name string) (Severity, error) {
 	for i, s := range severities {
 		if s.name == name {
@@ -53,8 +53,7 @@ func ParseSeverity(name string) (Severity, error) {
 	return 0, fmt.Errorf("%w: %q", ErrSeverity, name)
 }
 
-// SeverityOf returns the severity of records with the slog level: the most
-// severe one that starts at or below it.
+// SeverityOf maps a slog level to a severity. It rounds towards the less severe one.
 func SeverityOf(level slog.Level) Severity {
 	for i, s := range severities {
 		if level >= s.level {
@@ -67,7 +66,7 @@ func SeverityOf(level slog.Level) Severity {
 // Valid reports whether s is one of the eight.
 func (s Severity) Valid() bool { return s >= Emerg && s <= Debug }
 
-// Level returns where s is on the scale of slog.
+// Level returns the slog level of s, which must be valid.
 func (s Severity) Level() slog.Level { return severities[s].level }
 
 // About says in a few words what s means.
@@ -82,8 +81,8 @@ func (s Severity) String() string {
 
 func (s Severity) word() string { return severities[s].word }
 
-// A Threshold is the severity from which records are kept. It may be read and
-// changed at any time. The zero value keeps Info and worse.
+// A Threshold is the least severity that the log keeps. It is safe for concurrent use.
+// The zero value keeps Info and worse.
 type Threshold struct {
 	level slog.LevelVar
 }
@@ -91,7 +90,8 @@ type Threshold struct {
 // Severity returns the least severe severity that is kept.
 func (t *Threshold) Severity() Severity { return SeverityOf(t.level.Level()) }
 
-// Set keeps s and all that is worse.
+// Set makes the log keep s and all worse severities. For an invalid s the error
+// matches ErrSeverity.
 func (t *Threshold) Set(s Severity) error {
 	if !s.Valid() {
 		return fmt.Errorf("%w: %d", ErrSeverity, int(s))
@@ -100,5 +100,5 @@ func (t *Threshold) Set(s Severity) error {
 	return nil
 }
 
-// Level returns the threshold as slog has it.
+// Level implements slog.Leveler.
 func (t *Threshold) Level() slog.Level { return t.level.Level() }

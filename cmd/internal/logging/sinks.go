@@ -31,15 +31,13 @@ func (s *Stream) Emit(_ Severity, line []byte) error {
 // Rotate does nothing.
 func (s *Stream) Rotate() error { return nil }
 
-// Close does nothing: the file belongs to whoever opened it.
+// Close does nothing: the caller of NewStream owns the writer.
 func (s *Stream) Close() error { return nil }
 
-// redial is how long a Syslog does without the system's log before it looks for
-// it again.
+// redial is the least time between two attempts to reach syslog.
 const redial = 5 * time.Second
 
-// A Syslog sends the log to the system's log. Records made while there is none
-// are lost.
+// A Syslog sends records to syslog. It drops them while syslog is unreachable.
 type Syslog struct {
 	dial func() (*syslog.Writer, error)
 
@@ -50,16 +48,15 @@ type Syslog struct {
 
 var _ Sink = (*Syslog)(nil)
 
-// NewSyslog returns a sink for the log of this machine, in which the records are
-// from program. The error says that
-// it cannot be reached now; the sink is good all the same and looks for it again.
+// NewSyslog returns a sink for the local syslog, with program as the tag. An error
+// means that syslog is unreachable now. The sink is usable even then, and tries again
+// later.
 func NewSyslog(program string) (*Syslog, error) {
 	s := &Syslog{dial: func() (*syslog.Writer, error) { return syslog.New(syslog.LOG_DAEMON, program) }}
 	return s, s.connect()
 }
 
-// connect looks for the system's log. It is called under mu, or before the
-// sink is shared.
+// connect dials syslog. The caller holds mu, or has not shared the sink yet.
 func (s *Syslog) connect() error {
 	s.last = time.Now()
 	w, err := s.dial()

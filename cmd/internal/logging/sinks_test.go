@@ -68,13 +68,13 @@ func TestFileIsAppendedTo(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, FileName("sheep")), []byte("old\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	emit(t, open(t, dir, MaxFile, nil), "new\n")
+	emit(t, open(t, dir, maxFile, nil), "new\n")
 	compare(t, dir, map[string]string{FileName("sheep"): "old\nnew\n"})
 }
 
 func TestFileIsForAllToRead(t *testing.T) {
 	dir := t.TempDir()
-	open(t, dir, MaxFile, nil)
+	open(t, dir, maxFile, nil)
 	info, err := os.Stat(filepath.Join(dir, FileName("sheep")))
 	if err != nil {
 		t.Fatal(err)
@@ -87,7 +87,7 @@ func TestFileIsForAllToRead(t *testing.T) {
 func TestRotation(t *testing.T) {
 	dir := t.TempDir()
 	var opened []string
-	f := open(t, dir, MaxFile, func(f *os.File) { opened = append(opened, filepath.Base(f.Name())) })
+	f := open(t, dir, maxFile, func(f *os.File) { opened = append(opened, filepath.Base(f.Name())) })
 	for _, line := range []string{"one\n", "two\n", "three\n"} {
 		emit(t, f, line)
 		if err := f.Rotate(); err != nil {
@@ -124,7 +124,7 @@ func TestAFullFileIsRotated(t *testing.T) {
 
 func TestAFileThatWasMovedAwayIsLeftAlone(t *testing.T) {
 	dir := t.TempDir()
-	f := open(t, dir, MaxFile, nil)
+	f := open(t, dir, maxFile, nil)
 	emit(t, f, "one\n")
 	if err := os.Rename(filepath.Join(dir, FileName("sheep")), filepath.Join(dir, "sheep.log.1")); err != nil {
 		t.Fatal(err)
@@ -139,7 +139,7 @@ func TestAFileThatWasMovedAwayIsLeftAlone(t *testing.T) {
 
 func TestARotationThatFailsLosesNothing(t *testing.T) {
 	dir := t.TempDir()
-	f := open(t, dir, MaxFile, nil)
+	f := open(t, dir, maxFile, nil)
 	emit(t, f, "one\n")
 	moved := dir + "-moved"
 	if err := os.Rename(dir, moved); err != nil {
@@ -153,7 +153,7 @@ func TestARotationThatFailsLosesNothing(t *testing.T) {
 }
 
 func TestAClosedFileRefuses(t *testing.T) {
-	f := open(t, t.TempDir(), MaxFile, nil)
+	f := open(t, t.TempDir(), maxFile, nil)
 	if err := errors.Join(f.Close(), f.Close()); err != nil {
 		t.Fatal(err)
 	}

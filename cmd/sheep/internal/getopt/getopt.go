@@ -1,11 +1,9 @@
-// Package getopt reads command lines as GNU getopt_long does, with pflag
-// doing the walking.
+// Package getopt parses command lines as GNU getopt_long does, on top of pflag.
 //
-// Options and other arguments may come in any order, "--" ends the options,
-// letters may be joined (-fg), a long name may be cut short as long as it stays
-// unique, and the complaints are worded as getopt's, because scripts and people
-// know them. Each option is handed to the caller in the order of the command
-// line, so that the first mistake is the one that is reported.
+// Options and arguments come in any order, and "--" ends the options. Letters may be
+// joined (-fg). A long name may be abbreviated while it stays unique. Errors have the
+// wording of getopt, because scripts know it. The caller gets the options in the order
+// of the command line, so the first mistake is the one reported.
 package getopt
 
 import (
@@ -33,11 +31,11 @@ type Error struct {
 
 func (e *Error) Error() string { return e.Text }
 
-// A handed error was returned by the caller's function: it is not ours to word.
-type handed struct{ error }
+// A callerError marks an error that Parse returns without rewording it.
+type callerError struct{ error }
 
-// noArgument is the value by which pflag shows that an option without argument
-// was given none. No command line can contain it.
+// noArgument is the value that pflag passes for an option without an argument. No
+// command line can contain it, so give can detect --flag=value.
 const noArgument = "\x00"
 
 // Parse reads args, without the program's name. It calls set for each option in
@@ -69,11 +67,11 @@ func Parse(args []string, options []Option, set func(name, value string) error) 
 	})
 	err := flags.ParseAll(args, func(f *pflag.Flag, value string) error {
 		if err := give(f, value, set); err != nil {
-			return handed{err}
+			return callerError{err}
 		}
 		return nil
 	})
-	if h, ok := errors.AsType[handed](err); ok {
+	if h, ok := errors.AsType[callerError](err); ok {
 		return nil, h.error
 	}
 	if err != nil && ambiguous != nil {
@@ -85,7 +83,7 @@ func Parse(args []string, options []Option, set func(name, value string) error) 
 	return flags.Args(), nil
 }
 
-// give calls set for an option, unless it has an argument that it must not have.
+// give calls set for an option. It refuses an argument to an option that takes none.
 func give(f *pflag.Flag, value string, set func(name, value string) error) error {
 	if f.NoOptDefVal == "" {
 		return set(f.Name, value)
@@ -96,8 +94,8 @@ func give(f *pflag.Flag, value string, set func(name, value string) error) error
 	return set(f.Name, "")
 }
 
-// complete returns the full name of the option that s means. If there is none
-// it returns s, and with the error a name that no option has.
+// complete expands the abbreviation s, or returns s if no option matches. For an
+// ambiguous s it returns an error and an impossible name, which makes pflag stop.
 func complete(options []Option, s string) (string, error) {
 	var found []string
 	for _, o := range options {
@@ -138,7 +136,7 @@ func worded(err error) error {
 	return &Error{Text: err.Error()}
 }
 
-// An ignored value stands where pflag wants to store the argument.
+// ignored is a pflag.Value that stores nothing: Parse hands each value to its caller.
 type ignored struct{}
 
 func (ignored) String() string   { return "" }
