@@ -12,8 +12,8 @@ import (
 	"syscall"
 )
 
-// background starts this program again, in a session of its own, and returns
-// when it has printed a line. If it ends before, what it said is the error.
+// background starts this program again in a new session, and returns when the child
+// prints its "Watching" line. Any other first line becomes the error.
 func background(ctx context.Context, args []string) error {
 	r, w, err := os.Pipe()
 	if err != nil {

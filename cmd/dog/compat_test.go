@@ -17,8 +17,8 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// A step is one command line of the comparison with C's dog, run by both on a
-// cluster of C's that each of them finds just formatted.
+// A step is one command line that both dogs run, each on a newly formatted cluster of
+// C's.
 type step struct {
 	line   string                      // what the shell is to run; dog is one of the two
 	before func(*testing.T, *cCluster) // happens before it, if set
@@ -28,8 +28,8 @@ type step struct {
 	hint   bool                        // our dog says more about a failure
 }
 
-// steps is a life of a cluster. Names are chosen so that numbers of VDIs do not
-// collide.
+// steps takes some VDIs from creation to deletion. Their names do not collide in the
+// hash.
 func steps() []step {
 	return []step{
 		{line: "dog cluster info"},
@@ -308,8 +308,8 @@ func mask(out string) string {
 	return out
 }
 
-// maskLeaves hides the ids of snapshots from 3 on. Our dog keeps the working VDI until
-// the one that replaces it is there, so that it has an id of its own for a moment.
+// maskLeaves hides snapshot ids from 3 on. In a rollback our dog turns the working VDI
+// into a snapshot before it deletes it, which uses up an id.
 func maskLeaves(out string) string {
 	return regexp.MustCompile(`(s test |Tag: +|\(id: )[3-9]\b`).ReplaceAllString(out, "${1}ID")
 }

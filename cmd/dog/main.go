@@ -1,13 +1,11 @@
 // Command dog administers a Sheepdog cluster.
 //
-// It is a client of any daemon of the cluster: it makes, copies and deletes
-// virtual disks, shows and checks them and their copies, shows the nodes and
-// their history, and formats and stops the cluster. It works with our daemons
-// and with C Sheepdog's, and prints what C's dog prints. Installed under the
-// name collie it is the same program.
+// It creates, copies, checks and deletes virtual disks, shows the nodes, and formats
+// and stops the cluster. It connects to any daemon, ours or C Sheepdog's, and prints
+// what C's dog prints. It also runs under its old name, collie.
 //
-// Run it without arguments for the list of commands; README.md beside this file
-// tells where it differs from C's.
+// Without arguments it lists its commands. README.md beside this file lists the
+// differences from C's dog.
 package main
 
 import (
@@ -51,8 +49,7 @@ func main() {
 	}))
 }
 
-// program returns the name that messages use: that of the command, if it is one
-// of ours.
+// program returns the name of the program for messages.
 func program() string {
 	if filepath.Base(os.Args[0]) == "collie" {
 		return "collie"
@@ -60,7 +57,7 @@ func program() string {
 	return "dog"
 }
 
-// width returns the columns of the terminal that f is, or 0.
+// width returns the columns of the terminal f, or 0 if f is no terminal.
 func width(f *os.File) int {
 	w, _, err := term.GetSize(int(f.Fd()))
 	if err != nil {
@@ -72,7 +69,8 @@ func width(f *os.File) int {
 	return w
 }
 
-// dial connects to a daemon.
+// dial connects to a daemon. After an error it returns a nil interface, not one that
+// holds a nil pointer.
 func dial(ctx context.Context, addr string) (remote.Conn, error) {
 	conn, err := client.Dial(ctx, addr)
 	if err != nil {

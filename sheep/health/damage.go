@@ -12,15 +12,15 @@ import (
 	"sheepdog/sheep/report"
 )
 
-// MaxListed bounds the objects and the VDIs that a report lists.
-const MaxListed = 1000
+// maxListed bounds the objects and the VDIs that a report lists.
+const maxListed = 1000
 
-// A VDI is how many objects of a VDI are not as they should be. Each object counts
-// once, as the worst that a node knows of it.
+// A VDI counts the damaged objects of one VDI. Each object counts once, in the worst
+// class that any node reports.
 type VDI struct {
 	ID         sheep.VDIID
 	Name       string // empty if it cannot be read
-	Degraded   uint64 // a copy is missing, or not yet known to be current
+	Degraded   uint64 // a copy is missing or unverified
 	Unrepaired uint64 // copies may differ
 	Unreadable uint64 // no copy can be read at present
 }
@@ -42,7 +42,7 @@ func (v VDI) String() string {
 	return fmt.Sprintf("VDI %s: %s objects", name, strings.Join(words, ", "))
 }
 
-// damage is what all nodes together know of objects.
+// damage merges the damage reports of all nodes.
 type damage struct {
 	objects map[sheep.ObjectID]report.DamageClass
 	plans   uint64
@@ -95,10 +95,11 @@ func (d *damage) unreadable() (ids []sheep.ObjectID) {
 	return ids
 }
 
-// damage says what is wrong with objects. name returns the name of a VDI.
+// damage adds the findings about damaged objects. name reads the name of a VDI. damage
+// does not call it for an unreadable inode, because that read could hang.
 func (r *Report) damage(d damage, name func(sheep.VDIID) string) {
 	vdis := d.vdis()
-	r.VDIs, r.Plans = vdis[:min(len(vdis), MaxListed)], d.plans
+	r.VDIs, r.Plans = vdis[:min(len(vdis), maxListed)], d.plans
 	for i := range r.VDIs {
 		v := &r.VDIs[i]
 		if d.objects[sheep.InodeObject(v.ID)] != report.Unreadable {
@@ -114,7 +115,7 @@ func (r *Report) damage(d damage, name func(sheep.VDIID) string) {
 		r.find(Recovering, "and up to %d more objects", d.more)
 	}
 	if ids := d.unreadable(); len(ids) > 0 {
-		r.Unreadable = ids[:min(len(ids), MaxListed)]
+		r.Unreadable = ids[:min(len(ids), maxListed)]
 		r.find(Degraded, "%d objects cannot be read at present: %s", len(ids), shortList(ids))
 	}
 	if d.plans > 0 {
@@ -136,8 +137,8 @@ func shortList(ids []sheep.ObjectID) string {
 	return strings.Join(names, " ")
 }
 
-// suspects says which nodes the leader of the cluster has not heard from as it
-// should. Clusters without a leader have nothing to say.
+// suspects adds the members whose contact with the leader is overdue. A driver without
+// a leader reports none.
 func (r *Report) suspects(ctx context.Context, c *remote.Cluster) {
 	peers, err := remote.Report[report.Members](ctx, c, "")
 	if err != nil {

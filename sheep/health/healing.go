@@ -8,8 +8,8 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// healing says what waits for nodes that are absent, and which nodes an operator
-// has spoken about.
+// healing adds the copies that wait for absent nodes, and the nodes in maintenance or
+// drained. The last two are state of the cluster, so the first answer suffices.
 func (r *Report) healing(all []answer) {
 	var objects uint64
 	var names []string

@@ -1,10 +1,11 @@
-// Package health says how a cluster is, for people and for monitors.
+// Package health diagnoses a cluster, for people and for monitors.
 //
-// A diagnosis asks every node what it knows of itself and compares the nodes
-// with what the disks want. Its verdict is one word, and the worst that was
-// found decides; each thing that was found is a reason, in words. It is there to
-// be asked when all else fails, so it never fails itself: who does not answer is
-// a finding.
+// A diagnosis asks every node for its reports, and compares the zones with the
+// redundancy of the disks. Each finding has a level and a reason in words. The worst
+// finding decides the level of the cluster.
+//
+// Operators ask when things are broken, so a diagnosis never fails. A node that does
+// not answer is a finding.
 package health
 
 import (
@@ -22,7 +23,7 @@ import (
 	"sheepdog/sheep/size"
 )
 
-// A Level is how well a cluster is, from good to bad.
+// A Level grades the health of a cluster. A greater level is worse.
 type Level int
 
 // The levels.
@@ -38,16 +39,16 @@ func (l Level) String() string {
 	return [...]string{"ok", "recovering", "degraded", "stopped", "unreachable"}[l]
 }
 
-// NearlyFull is the part of a node's space, in percent, from which on it is worth
-// a warning.
-const NearlyFull = 90
+// nearlyFull is the used share of a disk, in percent, at which the cluster counts as
+// degraded.
+const nearlyFull = 90
 
 // A Report is what a diagnosis has found.
 type Report struct {
 	Level   Level
-	Reasons []string // in the order in which they were found; also what is merely worth knowing
+	Reasons []string // in the order found; level OK may have some, too
 
-	VDIs       []VDI            // those with objects that are not as they should be, ascending
+	VDIs       []VDI            // with damaged objects, ascending
 	Unreadable []sheep.ObjectID // the objects that nobody can read at present, ascending
 	Plans      uint64           // cluster operations that are open
 }
@@ -57,7 +58,8 @@ func (r *Report) find(l Level, format string, args ...any) {
 	r.Reasons = append(r.Reasons, fmt.Sprintf(format, args...))
 }
 
-// Diagnose asks the nodes of the cluster, until ctx is done.
+// Diagnose asks all nodes and returns the findings. It changes nothing. The caller
+// should give ctx a deadline, because a hung node never answers.
 func Diagnose(ctx context.Context, c *remote.Cluster) Report {
 	var r Report
 	members, err := c.Membership(ctx)
@@ -95,7 +97,8 @@ func Diagnose(ctx context.Context, c *remote.Cluster) Report {
 	return r
 }
 
-// epochs says what the history tells.
+// epochs adds the findings from the epoch log, which is newest first and not empty. A
+// node that has left does not lower the level by itself.
 func (r *Report) epochs(epochs []proto.EpochRecord) {
 	if epochs[0].RecoveryDisabled {
 		r.find(Degraded, "recovery is disabled: dog cluster recover enable")
@@ -110,7 +113,7 @@ func (r *Report) epochs(epochs []proto.EpochRecord) {
 	}
 }
 
-// redundancy says whether there are nodes for all copies.
+// redundancy adds a finding if a VDI needs more zones than the cluster has.
 func (r *Report) redundancy(ctx context.Context, c *remote.Cluster, nodes []sheep.Node) {
 	states, err := c.States(ctx)
 	if err != nil {
@@ -144,7 +147,7 @@ func zones(nodes []sheep.Node) int {
 // askWidth is how many nodes are asked at once.
 const askWidth = 16
 
-// An answer is what a node has said.
+// An answer holds the reports of one node.
 type answer struct {
 	node     sheep.Node
 	recovery proto.RecoveryState
@@ -157,7 +160,7 @@ type answer struct {
 	err      error
 }
 
-// nodes asks every node how it is.
+// nodes fetches the reports of all nodes and adds their findings.
 func (r *Report) nodes(ctx context.Context, c *remote.Cluster, nodes []sheep.Node) {
 	ask := func(n sheep.Node) answer {
 		a := answer{node: n}
@@ -197,8 +200,8 @@ func (r *Report) nodes(ctx context.Context, c *remote.Cluster, nodes []sheep.Nod
 	r.healing(all)
 }
 
-// node says what a node's answer tells. A node that counts its objects and finds
-// none, as each does after a format, recovers nothing.
+// node adds the findings of one node. A recovery of zero objects is none: every node
+// runs one after a format.
 func (r *Report) node(a answer) {
 	since := func(w report.WaitingObject) string { return time.Unix(w.Since, 0).Format(time.DateTime) }
 	waiting := a.waiting.Objects
@@ -215,14 +218,14 @@ func (r *Report) node(a answer) {
 	case len(waiting) > 0:
 		r.find(Degraded, "node %v cannot make %d objects current, the first of them since %s: %s",
 			a.node, a.waiting.Total, since(waiting[0]), waiting[0].Reason)
-	case (unknown || a.healing.Later > 0) && a.recovery.Finished+a.healing.Later >= a.recovery.Total: // it does nothing
+	case (unknown || a.healing.Later > 0) && a.recovery.Finished+a.healing.Later >= a.recovery.Total: // the node only waits
 	case a.recovery.Active && a.recovery.Total > 0:
 		r.find(Recovering, "node %v is in recovery: %d of %d objects", a.node, a.recovery.Finished, a.recovery.Total)
 	}
 	switch used := listing.Percent(a.space.Used, a.space.Size); {
 	case a.full != "":
 		r.find(Degraded, "the disk of node %v is %s, %s are free", a.node, a.full, size.Human(a.space.Free))
-	case used >= NearlyFull:
+	case used >= nearlyFull:
 		r.find(Degraded, "node %v is full to %d %%", a.node, used)
 	}
 	if n := len(a.scrub.Left); n > 0 {

@@ -1,14 +1,11 @@
-// Package listing is the tables about a cluster that people and scripts know:
-// dog prints them and sheepfs shows them as files, and both have to be the same
-// to the byte.
+// Package listing formats the tables that describe a cluster. Dog prints them and
+// sheepfs shows them as files, and both must be equal to the byte.
 //
-// A table is a header and a function that makes one of its lines. What may
-// change about a line is its values; scripts cut it at its columns, which never
-// truncate: a longer value pushes the rest to the right. Every line ends in a
-// newline.
+// A table is a header constant and a function that returns one line, with its newline.
+// Scripts parse the columns, so the layout is fixed. A long value is never truncated:
+// it pushes the rest of the line to the right.
 //
-// The package asks nobody anything; times are shown in the zone that the caller
-// names.
+// The package does no I/O. It shows times in the zone that the caller passes.
 package listing
 
 import (
@@ -33,18 +30,19 @@ const (
 	Recoveries = "Nodes In Recovery:\n  Id   Host:Port         V-Nodes       Zone       Progress\n"
 )
 
-// Node is the line of the node with the number.
+// Node returns a line of the table Nodes. number is the node's index in the
+// membership.
 func Node(number int, n sheep.Node) string {
 	return fmt.Sprintf("%4d   %-20v\t%2d%11d\n", number, n, n.VNodes, uint32(n.Zone))
 }
 
-// A Space is how full something is, in bytes.
+// A Space is the size and the use of a disk, a node or a cluster, in bytes.
 type Space struct {
 	Size, Used, Free uint64
 	Full             string // near full, or full, if it is
 }
 
-// SpaceOf returns the space of a node with size bytes, of which free are free.
+// SpaceOf derives the used bytes from the size and the free bytes.
 func SpaceOf(size, free uint64) Space {
 	return Space{Size: size, Used: size - min(free, size), Free: free}
 }
@@ -53,7 +51,7 @@ func (s Space) columns() string {
 	return fmt.Sprintf("%s\t%s\t%s\t%3d%%", size.Human(s.Size), size.Human(s.Used), size.Human(s.Free), Percent(s.Used, s.Size))
 }
 
-// NodeSpace is the line of the node with the number.
+// NodeSpace returns a line of the table Spaces.
 func NodeSpace(number int, s Space) string {
 	line := fmt.Sprintf("%2d\t%s", number, s.columns())
 	if s.Full != "" {
@@ -62,18 +60,19 @@ func NodeSpace(number int, s Space) string {
 	return line + "\n"
 }
 
-// TotalSpace is what follows the lines of the nodes. Virtual is the sum of the
-// sizes of the working VDIs.
+// TotalSpace returns the last lines of the table Spaces. virtual is the total size of
+// the working VDIs in bytes.
 func TotalSpace(s Space, virtual uint64) string {
 	return fmt.Sprintf("Total\t%s\n\nTotal virtual image size\t%s\n", s.columns(), size.Human(virtual))
 }
 
-// Disk is the line of a disk of a node.
+// Disk returns a line of the table Disks.
 func Disk(d proto.Disk) string {
 	return fmt.Sprintf("%2d\t%s\t%s\n", d.Index, Space{Size: d.Used + d.Free, Used: d.Used, Free: d.Free}.columns(), d.Path)
 }
 
-// Percent returns which part of size is used, rounded down.
+// Percent returns used as a percentage of size, rounded down. It returns 0 if size is
+// 0.
 func Percent(used, size uint64) int {
 	if size == 0 {
 		return 0
@@ -100,8 +99,8 @@ type VDI struct {
 	created time.Time
 }
 
-// NewVDI returns the line of l, whose header is known. What it uses is counted
-// from its objects.
+// NewVDI returns the row of l, which must have a header. Used and Shared count whole
+// objects, however sparse they are. Both are 0 unless the listing has read the map.
 func NewVDI(l remote.Listed) VDI {
 	h := l.Header
 	v := VDI{
@@ -130,7 +129,8 @@ func NewVDI(l remote.Listed) VDI {
 	return v
 }
 
-// Flag returns the first column: s of a snapshot, c of a clone, else a blank.
+// Flag returns the first column: "s" for a snapshot, "c" for a clone, otherwise a
+// blank.
 func (v VDI) Flag() string {
 	switch v.Kind {
 	case "snapshot":
@@ -141,15 +141,15 @@ func (v VDI) Flag() string {
 	return " "
 }
 
-// Line is the line of v.
+// Line returns a line of the table VDIs.
 func (v VDI) Line(zone *time.Location) string {
 	return fmt.Sprintf("%s %-8s %5d %7s %7s %7s %s  %7s %6s %13s %3d\n", v.Flag(), v.Name, v.SnapshotID,
 		size.Human(v.Size), size.Human(v.Used), size.Human(v.Shared),
 		v.created.In(zone).Format("2006-01-02 15:04"), v.ID, v.Redundancy, v.Tag, v.Shift)
 }
 
-// Status returns the state of a cluster in words: that of its newest epoch, or
-// why it does not run.
+// Status returns the state of a cluster in words. Both arguments come from
+// remote.Cluster.Epochs.
 func Status(newest proto.EpochRecord, state error) string {
 	switch {
 	case state != nil:
@@ -160,12 +160,12 @@ func Status(newest proto.EpochRecord, state error) string {
 	return "running, auto-recovery enabled"
 }
 
-// Created is the line that tells when a cluster was formatted.
+// Created returns the line with the time of the format.
 func Created(newest proto.EpochRecord, zone *time.Location) string {
 	return fmt.Sprintf("Cluster created at %s\n", proto.TimeFromWire(newest.Ctime).In(zone).Format("Mon Jan _2 15:04:05 2006"))
 }
 
-// EpochNodes returns the nodes of an epoch as they are shown.
+// EpochNodes returns the nodes of an epoch as host:port:vnodes.
 func EpochNodes(e proto.EpochRecord) []string {
 	var words []string
 	for _, n := range e.Nodes {
@@ -174,18 +174,18 @@ func EpochNodes(e proto.EpochRecord) []string {
 	return words
 }
 
-// Epoch is the line of an epoch: words are its nodes or what has changed.
+// Epoch returns a line of the table Epochs. words are the nodes, or their changes.
 func Epoch(e proto.EpochRecord, words []string, zone *time.Location) string {
 	return fmt.Sprintf("%s %6d [%s]\n", e.Time.In(zone).Format("2006-01-02 15:04:05"), e.Epoch, strings.Join(words, ", "))
 }
 
-// A Stats is what a node has done since it started. Its JSON form is fixed.
+// A Stats counts the requests of a node since its start. Its JSON form is fixed.
 type Stats struct {
 	Client Stat `json:"client"` // for clients
 	Peer   Stat `json:"peer"`   // for other nodes
 }
 
-// A Stat is one line of the table of what a node has done.
+// A Stat counts the requests of clients, or those of peers.
 type Stat struct {
 	Active       uint64 `json:"active"`
 	Total        uint64 `json:"total"`
@@ -197,7 +197,7 @@ type Stat struct {
 	BytesRead    uint64 `json:"bytes_read"`
 }
 
-// NewStats returns what st says.
+// NewStats converts the wire form of the counters.
 func NewStats(st proto.Stat) Stats {
 	return Stats{
 		Client: Stat{
@@ -211,13 +211,13 @@ func NewStats(st proto.Stat) Stats {
 	}
 }
 
-// Line is the line of s, named Client or Peer.
+// Line returns a line of the table StatHead. name is "Client" or "Peer".
 func (s Stat) Line(name string) string {
 	return fmt.Sprintf("%s\t%d\t%d\t%d\t%d\t%d\t%d\t%s\t%s\n", name, s.Active, s.Total, s.Writes, s.Reads, s.Removes, s.Flushes,
 		size.Human(s.BytesWritten), size.Human(s.BytesRead))
 }
 
-// Recovery is the line of a node in recovery.
+// Recovery returns a line of the table Recoveries.
 func Recovery(number int, n sheep.Node, state proto.RecoveryState) string {
 	share := 0.0
 	if state.Total > 0 {

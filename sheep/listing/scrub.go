@@ -7,8 +7,7 @@ import (
 	"sheepdog/sheep/report"
 )
 
-// A Scrub is what the background scrub of a node, or of several, has found. Its
-// JSON form is fixed.
+// A Scrub is the state of a node's background scrub. Its JSON form is fixed.
 type Scrub struct {
 	On      bool       `json:"on"`
 	Running bool       `json:"running"`
@@ -29,7 +28,7 @@ type ScrubPass struct {
 	Bytes     uint64 `json:"bytes"`
 }
 
-// NewScrub returns what r says.
+// NewScrub converts a node's report.
 func NewScrub(r report.Scrub) Scrub {
 	s := Scrub{
 		On: r.On, Running: r.Running, Waiting: r.Held,
@@ -48,7 +47,7 @@ func newPass(p report.ScrubPass) *ScrubPass {
 	return &ScrubPass{int64(p.Began), int64(p.Ended), p.Compared, p.Differing, p.Repaired, p.Bytes}
 }
 
-// Lines says it in words, a line for each thing.
+// Lines describes the last pass, the current or next one, and each unrepaired object.
 func (s Scrub) Lines(zone *time.Location) string {
 	at := func(seconds int64) string { return time.Unix(seconds, 0).In(zone).Format(time.DateTime) }
 	found := func(p *ScrubPass) string {

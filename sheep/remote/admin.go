@@ -9,20 +9,21 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// Simple sends an operation that has neither parameters nor data, to the daemon
-// at addr or, if that is empty, to the entry.
+// Simple sends an operation without parameters to the daemon at addr. An empty addr
+// means the entry.
 func (c *Cluster) Simple(ctx context.Context, op proto.Opcode, addr string) error {
 	_, _, err := c.Do(ctx, Request{Op: op, To: addr})
 	return err
 }
 
-// ForceRecover makes the cluster run without the members that are missing.
+// ForceRecover makes the cluster run without the members that are missing. Data that
+// only they hold is lost. A cluster that waits for no node answers ResultForceRecover.
 func (c *Cluster) ForceRecover(ctx context.Context) error {
 	_, _, err := c.Do(ctx, Request{Op: proto.OpForceRecover, Into: make([]byte, proto.MaxNodes*proto.NodeSize)})
 	return err
 }
 
-// Format makes an empty cluster.
+// Format formats the cluster with the named store driver. It destroys all VDIs.
 func (c *Cluster) Format(ctx context.Context, store string, b proto.ClusterBody) error {
 	_, _, err := c.Do(ctx, Request{Op: proto.OpMakeFS, Body: b.Body(), Data: append([]byte(store), 0)})
 	return err
@@ -34,10 +35,10 @@ func (c *Cluster) AlterClusterCopies(ctx context.Context, copies uint8) error {
 	return err
 }
 
-// maxStoreList is the room for the names of stores.
+// maxStoreList is the size of the buffer for the names of stores, in bytes.
 const maxStoreList = 512
 
-// SetLocks has the cluster lock disks, or not.
+// SetLocks switches the locking of VDIs on or off for the cluster.
 func (c *Cluster) SetLocks(ctx context.Context, on bool) error {
 	data := make([]byte, 4)
 	if on {
@@ -71,7 +72,7 @@ func (c *Cluster) Recovery(ctx context.Context, addr string) (proto.RecoveryStat
 	return proto.DecodeRecoveryState(data)
 }
 
-// Throttle returns how the recovery of the entry is held back.
+// Throttle returns the recovery throttle of the entry.
 func (c *Cluster) Throttle(ctx context.Context) (proto.Throttle, error) {
 	_, data, err := c.Do(ctx, Request{Op: proto.OpGetRecovery, Into: make([]byte, proto.ThrottleSize)})
 	if err != nil {
@@ -80,13 +81,14 @@ func (c *Cluster) Throttle(ctx context.Context) (proto.Throttle, error) {
 	return proto.DecodeThrottle(data)
 }
 
-// SetThrottle holds the recovery of the entry back.
+// SetThrottle sets the recovery throttle of the entry. Other nodes keep theirs.
 func (c *Cluster) SetThrottle(ctx context.Context, t proto.Throttle) error {
 	_, _, err := c.Do(ctx, Request{Op: proto.OpSetRecovery, Data: t.Append(nil)})
 	return err
 }
 
-// SetVNodes gives the entry n points on the ring.
+// SetVNodes gives the entry n points on the ring. A cluster with automatic weights
+// answers ResultVNodes.
 func (c *Cluster) SetVNodes(ctx context.Context, n uint16) error {
 	data := binary.LittleEndian.AppendUint32(nil, uint32(n))
 	_, _, err := c.Do(ctx, Request{Op: proto.OpSetVNodes, Data: append(data, 0, 0, 0, 0)})
@@ -120,8 +122,9 @@ func (c *Cluster) Disks(ctx context.Context, addr string) ([]proto.Disk, error) 
 	return proto.DecodeDiskTable(data)
 }
 
-// AcceptLoss has the daemon at addr make an object that nobody can read anew, as a
-// copy of from or, if that is 0, of zeroes.
+// AcceptLoss makes the daemon at addr recreate an unreadable object as a copy of from,
+// or with zeroes if from is 0. The result is ResultNotOwner if another gateway owns
+// the VDI.
 func (c *Cluster) AcceptLoss(ctx context.Context, addr string, id, from sheep.ObjectID) error {
 	_, _, err := c.Do(ctx, Request{Op: proto.OpAcceptLoss, To: addr, Body: proto.ObjectBody{ID: id, COW: from}.Body()})
 	return err

@@ -8,8 +8,9 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// Attr looks for, makes or deletes the attribute a, as flags say, and returns
-// the object that holds it.
+// Attr finds, creates or deletes the attribute a, as flags say, and returns the id of
+// its object. The result is ResultNoObject for a missing attribute, and
+// ResultVDIExists if an exclusive creation finds one.
 func (c *Cluster) Attr(ctx context.Context, a *proto.Attr, flags proto.Flags) (sheep.ObjectID, error) {
 	resp, _, err := c.Do(ctx, Request{
 		Op:    proto.OpGetVDIAttr,

@@ -9,8 +9,8 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// Objects yields the data objects of a VDI, plain or hyper, in order of their
-// index, or an error at last. A hyper volume is read as it is needed.
+// Objects yields the allocated data objects of a VDI by ascending index. An error ends
+// the sequence. It reads the tree of a hyper volume as the loop proceeds.
 func (c *Cluster) Objects(ctx context.Context, h *proto.InodeHeader) iter.Seq2[proto.BTreeEntry, error] {
 	if h.Hyper() {
 		return c.tree(h).InUse(ctx)
@@ -29,8 +29,7 @@ func (c *Cluster) Objects(ctx context.Context, h *proto.InodeHeader) iter.Seq2[p
 	}
 }
 
-// Allocated returns the data objects of a VDI, plain or hyper, in order of
-// their index.
+// Allocated collects all that Objects yields.
 func (c *Cluster) Allocated(ctx context.Context, h *proto.InodeHeader) ([]proto.BTreeEntry, error) {
 	var entries []proto.BTreeEntry
 	for e, err := range c.Objects(ctx, h) {
@@ -42,7 +41,8 @@ func (c *Cluster) Allocated(ctx context.Context, h *proto.InodeHeader) ([]proto.
 	return entries, nil
 }
 
-// Owner returns who owns the data object of a VDI at index, or zero.
+// Owner returns the VDI that owns the data object at index, or 0 if none is allocated.
+// For a plain VDI it reads the whole map.
 func (c *Cluster) Owner(ctx context.Context, h *proto.InodeHeader, index uint32) (sheep.VDIID, error) {
 	if h.Hyper() {
 		var owner [1]sheep.VDIID
@@ -56,8 +56,7 @@ func (c *Cluster) Owner(ctx context.Context, h *proto.InodeHeader, index uint32)
 	return m[index], nil
 }
 
-// TreeNodes returns the objects that the map of a hyper volume has besides its
-// inode.
+// TreeNodes returns the B-tree objects of a hyper volume, or nil for a plain VDI.
 func (c *Cluster) TreeNodes(ctx context.Context, h *proto.InodeHeader) ([]sheep.ObjectID, error) {
 	if !h.Hyper() {
 		return nil, nil

@@ -9,20 +9,24 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// SetHealDelay sets how long the copies of a node that has left are waited for.
+// SetHealDelay sets how long the cluster waits for an absent node before it rebuilds
+// that node's copies. With 0 it starts at once.
 func (c *Cluster) SetHealDelay(ctx context.Context, d time.Duration) error {
 	_, _, err := c.Do(ctx, Request{Op: proto.OpSetHealDelay, Data: binary.LittleEndian.AppendUint64(nil, uint64(d))})
 	return err
 }
 
-// Maintain has the departure of the node start no healing for d, which may be
-// proto.Forever, or with 0 as ever.
+// Maintain puts n into maintenance for d: its absence then starts no healing. d may be
+// proto.Forever, and 0 ends the maintenance. The result is ResultInvalid for an
+// unknown node.
 func (c *Cluster) Maintain(ctx context.Context, n sheep.Node, d time.Duration) error {
 	_, _, err := c.Do(ctx, Request{Op: proto.OpMaintainNode, Data: proto.NodeOrder{Node: n, Value: uint64(d)}.Append(nil)})
 	return err
 }
 
-// Drain has the node hold nothing, or with undo what its weight says.
+// Drain starts to move all copies off n, and does not wait for the end. With undo, n
+// gets its weight back. The result is ResultHalt if the other nodes have too few
+// zones.
 func (c *Cluster) Drain(ctx context.Context, n sheep.Node, undo bool) error {
 	o := proto.NodeOrder{Node: n}
 	if !undo {

@@ -16,27 +16,29 @@ import (
 // not be read.
 type Listed struct {
 	VDI     sheep.VDIID
-	Deleted bool // its number is marked so
+	Deleted bool // its bit in the bitmap of deleted VDIs
 	Header  *proto.InodeHeader
-	Objects []proto.BTreeEntry // if asked for, and not of a hyper volume
-	Own     uint64             // if asked for: how many objects of its own a hyper volume has
+	Objects []proto.BTreeEntry // with Query.Map, of a plain VDI
+	Own     uint64             // with Query.Map, the number of objects of a hyper volume
 	Err     error
 }
 
-// A Query says what a listing shall have.
+// A Query selects the content of a listing. The zero value reads the headers of
+// existing VDIs.
 type Query struct {
 	All  bool                          // list deleted ones and those without a name, too
 	Map  bool                          // read the maps, too
-	Want func(*proto.InodeHeader) bool // if set, the maps of which VDIs
+	Want func(*proto.InodeHeader) bool // selects the VDIs whose maps are read; nil selects all
 }
 
 // pipeline is how many requests are in flight at once.
 const pipeline = 32
 
-// VDIs returns the VDIs that exist, in ascending order. Those whose inodes
-// cannot be read are listed with the error; deleted ones are listed only if q
-// asks for all. It fails if there seem to be none and the daemon cannot know: it
-// waits for others.
+// VDIs lists the VDIs by ascending number. The sequence reads the inodes under ctx as
+// the loop proceeds, and yields an unreadable one with its error.
+//
+// A daemon that waits for other nodes may know no VDIs yet. VDIs then fails, so that
+// no caller takes the cluster for empty.
 func (c *Cluster) VDIs(ctx context.Context, q Query) (iter.Seq[Listed], error) {
 	used, err := c.bitmap(ctx, proto.OpReadVDIs)
 	if err != nil {
@@ -93,8 +95,8 @@ func (c *Cluster) list(ctx context.Context, id sheep.VDIID, q Query) Listed {
 	return l
 }
 
-// firstSlots is how many entries of a map are read together with the header:
-// those of 4 GiB with objects of the usual size.
+// firstSlots is how many map entries listMap reads with the header. They cover 4 GiB
+// with objects of the default size.
 const firstSlots = 1024
 
 // listMap reads header and map in one request if the map is short.

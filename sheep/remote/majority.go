@@ -9,8 +9,8 @@ import (
 	"sheepdog/sheep/report"
 )
 
-// A LostMajority is the state of a cluster whose voters can decide nothing: no node
-// has a lease, so that none answers I/O.
+// A LostMajority is the error for a cluster without a quorum. No node has a lease
+// then, so none serves I/O.
 type LostMajority struct {
 	Kept, Gone []sheep.Node // members that answer, and that do not; ascending
 
@@ -30,8 +30,8 @@ func (l *LostMajority) Error() string {
 }
 
 // Majority returns a *LostMajority if the cluster has lost the majority of its voters.
-// It returns nil if a leader is there or is about to be elected, if the cluster driver
-// needs no majority, and if the daemon does not know.
+// It returns nil in all other cases: there is a leader, an election can succeed, the
+// driver needs no majority, or the entry gives no report.
 func (c *Cluster) Majority(ctx context.Context) error {
 	peers, err := Report[report.Members](ctx, c, "")
 	if err != nil {
@@ -40,7 +40,7 @@ func (c *Cluster) Majority(ctx context.Context) error {
 	return majority(peers)
 }
 
-// majority is Majority for what a node knows of its peers.
+// majority evaluates a report of the members. It sorts peers.
 func majority(peers []report.Peer) error {
 	if len(peers) == 0 {
 		return nil

@@ -18,8 +18,8 @@ type Membership struct {
 
 // Membership returns the nodes of the cluster as they are now.
 func (c *Cluster) Membership(ctx context.Context) (Membership, error) {
-	room := make([]byte, proto.MaxNodes*proto.NodeSize)
-	resp, data, err := c.Do(ctx, Request{Op: proto.OpGetNodeList, Into: room})
+	buf := make([]byte, proto.MaxNodes*proto.NodeSize)
+	resp, data, err := c.Do(ctx, Request{Op: proto.OpGetNodeList, Into: buf})
 	if err != nil {
 		return Membership{}, err
 	}
@@ -35,7 +35,8 @@ func (c *Cluster) Membership(ctx context.Context) (Membership, error) {
 	return Membership{Nodes: nodes, Epoch: resp.Epoch}, nil
 }
 
-// remember keeps what an answer to GET_NODE_LIST says of the kind of daemon.
+// remember records the kind of the daemons. Only ours put a peer version into their
+// answer to GET_NODE_LIST.
 func (c *Cluster) remember(r proto.NodeReply) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -44,8 +45,8 @@ func (c *Cluster) remember(r proto.NodeReply) {
 	}
 }
 
-// Ours reports whether the cluster consists of our daemons, not of C Sheepdog's. It
-// asks for the list of nodes unless that is known already.
+// Ours reports whether the daemons are ours or C Sheepdog's; no cluster mixes them.
+// Only the first call may cost a request.
 func (c *Cluster) Ours(ctx context.Context) (bool, error) {
 	c.mu.Lock()
 	k := c.kind
@@ -66,7 +67,7 @@ func Address(n sheep.Node) string {
 	return net.JoinHostPort(n.Addr.Addr().String(), strconv.Itoa(int(n.Addr.Port())))
 }
 
-// Space returns the size of n's store and how much of it is free.
+// Space returns the size and the free space of n's store, in bytes.
 func (c *Cluster) Space(ctx context.Context, n sheep.Node) (size, free uint64, err error) {
 	resp, _, err := c.Do(ctx, Request{Op: proto.OpStatSheep, To: Address(n)})
 	if err != nil {
@@ -76,16 +77,18 @@ func (c *Cluster) Space(ctx context.Context, n sheep.Node) (size, free uint64, e
 	return reply.Size, reply.Free, nil
 }
 
-// Epochs returns what is known of the epochs, newest first, and the state of
-// the cluster: nil while it serves, else the reason why not. The third result
-// is why there is no answer at all.
+// Epochs returns the epoch log, newest first. newest and nodes size the buffer, for
+// that many epochs of that many nodes. Epochs asks again if an epoch had more nodes.
+//
+// The second result is the state of the cluster: nil while it serves, otherwise a
+// *ResultError. The third is the error of the request itself.
 func (c *Cluster) Epochs(ctx context.Context, newest sheep.Epoch, nodes int) ([]proto.EpochRecord, error, error) {
 	for slots := max(nodes, 1); ; slots *= 2 {
 		slots = min(slots, proto.MaxNodes)
 		size := proto.EpochRecordSize(slots)
-		room := make([]byte, min(size*max(int(newest), 1), maxEpochRoom/size*size))
+		buf := make([]byte, min(size*max(int(newest), 1), maxEpochBuffer/size*size))
 		body := proto.ClusterBody{Nodes: uint32(slots)}.Body()
-		_, data, err := c.Do(ctx, Request{Op: proto.OpStatCluster, Body: body, Into: room})
+		_, data, err := c.Do(ctx, Request{Op: proto.OpStatCluster, Body: body, Into: buf})
 		status := Result(err)
 		if err != nil && status == proto.ResultSuccess {
 			return nil, nil, err
@@ -105,15 +108,14 @@ func (c *Cluster) Epochs(ctx context.Context, newest sheep.Epoch, nodes int) ([]
 	}
 }
 
-// maxEpochRoom bounds how many epochs are asked for: as many of the newest as
-// fit into so many bytes.
-const maxEpochRoom = 64 << 20
+// maxEpochBuffer bounds the answer of Epochs in bytes. Older epochs are omitted.
+const maxEpochBuffer = 64 << 20
 
-// Info returns what the daemon at addr, or the entry if that is empty, knows of
-// its cluster.
+// Info returns the settings of the cluster as the daemon at addr knows them. An empty
+// addr means the entry.
 func (c *Cluster) Info(ctx context.Context, addr string) (proto.ClusterInfo, error) {
-	room := make([]byte, proto.ClusterInfoSize)
-	_, data, err := c.Do(ctx, Request{Op: proto.OpClusterInfo, To: addr, Into: room})
+	buf := make([]byte, proto.ClusterInfoSize)
+	_, data, err := c.Do(ctx, Request{Op: proto.OpClusterInfo, To: addr, Into: buf})
 	if err != nil {
 		return proto.ClusterInfo{}, err
 	}

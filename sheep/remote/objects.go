@@ -8,7 +8,8 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// Read fills p from offset off of object id.
+// Read fills p from offset off of object id. The error matches sheep.ErrNoObject for a
+// missing object, and sheep.ErrIO for a short answer.
 func (c *Cluster) Read(ctx context.Context, id sheep.ObjectID, p []byte, off uint32) error {
 	_, data, err := c.Do(ctx, Request{
 		Op:    proto.OpReadObj,
@@ -25,7 +26,8 @@ func (c *Cluster) Read(ctx context.Context, id sheep.ObjectID, p []byte, off uin
 	return nil
 }
 
-// Write writes p at offset off of object id, which must exist.
+// Write writes p at offset off of object id, which must exist. The write is durable on
+// return, unless flags has FlagCache.
 func (c *Cluster) Write(ctx context.Context, id sheep.ObjectID, p []byte, off uint32, flags proto.Flags) error {
 	_, _, err := c.Do(ctx, Request{
 		Op:    proto.OpWriteObj,
@@ -36,8 +38,9 @@ func (c *Cluster) Write(ctx context.Context, id sheep.ObjectID, p []byte, off ui
 	return err
 }
 
-// Create makes object id, filled from object from if that is not zero, and
-// writes p at offset off of it. An object that exists is replaced.
+// Create creates or replaces object id, with p at offset off. The other bytes come
+// from the object from, or are zero if from is 0. The caller enters the object into
+// the map afterwards.
 func (c *Cluster) Create(ctx context.Context, id, from sheep.ObjectID, p []byte, off uint32, flags proto.Flags) error {
 	flags = proto.FlagWrite | cacheFlag(flags)
 	if from != 0 {
@@ -52,8 +55,7 @@ func (c *Cluster) Create(ctx context.Context, id, from sheep.ObjectID, p []byte,
 	return err
 }
 
-// cacheFlag returns flags with the one that asks for write-through if they do
-// not ask for write-back.
+// cacheFlag adds FlagDirect, for write-through, unless flags asks for write-back.
 func cacheFlag(flags proto.Flags) proto.Flags {
 	if flags.Has(proto.FlagCache) {
 		return flags
@@ -70,7 +72,7 @@ func (c *Cluster) Exists(ctx context.Context, n sheep.Node, id sheep.ObjectID) (
 	return err == nil, err
 }
 
-// Missing returns those of ids that node n does not store.
+// Missing returns the ids that node n does not store.
 func (c *Cluster) Missing(ctx context.Context, n sheep.Node, ids []sheep.ObjectID) ([]sheep.ObjectID, error) {
 	sent := proto.AppendObjectIDs(nil, ids)
 	_, data, err := c.Do(ctx, Request{
@@ -83,21 +85,22 @@ func (c *Cluster) Missing(ctx context.Context, n sheep.Node, ids []sheep.ObjectI
 	return nil, err
 }
 
-// Remove removes all copies of object id. It does not ask who refers to it.
+// Remove removes object id from its holders. The caller must know that no map refers
+// to it.
 func (c *Cluster) Remove(ctx context.Context, id sheep.ObjectID) error {
 	_, _, err := c.Do(ctx, Request{Op: proto.OpRemoveObj, Body: proto.ObjectBody{ID: id}.Body()})
 	return err
 }
 
-// Stored returns what node n stores, in any order. For each object it takes
-// eight bytes, and while the list arrives as much again.
+// Stored returns the ids of all objects of node n, in any order. The protocol has no
+// paging, so Stored doubles its buffer until the list fits.
 func (c *Cluster) Stored(ctx context.Context, n sheep.Node, epoch sheep.Epoch) ([]sheep.ObjectID, error) {
-	for room := firstListRoom; ; room *= 2 {
+	for capacity := firstListBuffer; ; capacity *= 2 {
 		_, data, err := c.Do(ctx, Request{
 			Op: proto.OpGetObjList, To: Address(n), Epoch: epoch,
-			Body: proto.ObjectBody{TargetEpoch: epoch}.Body(), Into: make([]byte, room),
+			Body: proto.ObjectBody{TargetEpoch: epoch}.Body(), Into: make([]byte, capacity),
 		})
-		if Result(err) == proto.ResultBufferSmall && room < maxListRoom {
+		if Result(err) == proto.ResultBufferSmall && capacity < maxListBuffer {
 			continue
 		}
 		if err != nil {
@@ -107,10 +110,10 @@ func (c *Cluster) Stored(ctx context.Context, n sheep.Node, epoch sheep.Epoch) (
 	}
 }
 
-// The room for a list of objects at first, and at most.
+// The first and the largest buffer of Stored, in bytes. An id takes eight.
 const (
-	firstListRoom = 64 << 10
-	maxListRoom   = 1 << 30
+	firstListBuffer = 64 << 10
+	maxListBuffer   = 1 << 30
 )
 
 // A Digest is the hash of a copy's content.
@@ -137,9 +140,9 @@ func (c *Cluster) Repair(ctx context.Context, n, from sheep.Node, id sheep.Objec
 	return err
 }
 
-// Copy returns what node n says of its copy of object id, whose content it reads
-// for that. Of a daemon of C Sheepdog only the content is known, and that counts
-// as current.
+// Copy returns the state and the digest of node n's copy of object id. The node reads
+// the whole copy for that. A missing copy is no error. C's daemons give only the
+// digest, so their copies count as up to date.
 func (c *Cluster) Copy(ctx context.Context, n sheep.Node, id sheep.ObjectID, epoch sheep.Epoch) (proto.CopyReport, error) {
 	_, data, err := c.Do(ctx, Request{
 		Op: proto.OpGetCopy, To: Address(n), Epoch: epoch,
@@ -151,13 +154,13 @@ func (c *Cluster) Copy(ctx context.Context, n sheep.Node, id sheep.ObjectID, epo
 			return proto.CopyReport{}, err
 		}
 		return proto.DecodeCopyReport(data)
-	case proto.ResultInvalid, proto.ResultSystemError: // by which C's sheep answers what it does not know
+	case proto.ResultInvalid, proto.ResultSystemError: // the daemon does not know GET_COPY
 		return c.hashed(ctx, n, id, epoch)
 	}
 	return proto.CopyReport{}, err
 }
 
-// hashed is Copy for daemons that only tell the hash.
+// hashed implements Copy with GET_HASH, for C's daemons.
 func (c *Cluster) hashed(ctx context.Context, n sheep.Node, id sheep.ObjectID, epoch sheep.Epoch) (proto.CopyReport, error) {
 	r := proto.CopyReport{CopyState: proto.CopyState{ID: id, Bits: proto.CopyUpToDate}}
 	digest, err := c.Hash(ctx, n, id, epoch)

@@ -1,15 +1,14 @@
-// Package remote is what dog and sheepfs know of a cluster: the requests of the
-// client protocol that administration needs, as calls with Go's types.
+// Package remote sends requests of administration to a cluster, for dog and sheepfs.
 //
-// A Cluster is entered through one daemon, but some requests (is an object
-// there, what is its hash, how full is the disk) go to single nodes; it dials
-// them on demand and keeps the connections. All calls may be made concurrently
-// and share connections, so that a listing of many VDIs costs few round trips.
+// A Cluster sends most requests to one daemon, the entry. Questions about one node's
+// disk or copies go to that node. The Cluster dials on demand and keeps its
+// connections. Concurrent calls share them, so a listing of many VDIs costs few round
+// trips.
 //
-// The package works with our daemons and with those of C Sheepdog. It never
-// prints; failed connections are reported to the caller's function as they
-// happen, and an answer other than success is a *ResultError, whose text is the
-// one that scripts expect.
+// The package works with our daemons and with those of C Sheepdog. It never prints. An
+// answer other than success is a *ResultError, with the text that scripts expect. A
+// failed dial is a *ConnectError. After a network error the caller cannot know whether
+// the request took effect.
 package remote
 
 import (
@@ -35,10 +34,11 @@ type Conn interface {
 // A Dialer connects to a daemon at host:port, or at unix:path.
 type Dialer func(ctx context.Context, addr string) (Conn, error)
 
-// attempts is how often a connection is tried.
+// attempts is how often a Cluster dials an address before it gives up.
 const attempts = 2
 
-// A ResultError is an answer other than success.
+// A ResultError is an answer other than success. errors.Is matches it with the errors
+// of package sheep.
 type ResultError struct {
 	Op     proto.Opcode
 	Result proto.Result
@@ -50,8 +50,8 @@ func (e *ResultError) Error() string { return e.Result.String() }
 // Unwrap returns the condition that the result stands for.
 func (e *ResultError) Unwrap() error { return e.Result.Err() }
 
-// A ConnectError says that a daemon could not be reached. The failed attempts
-// have been reported already.
+// A ConnectError means that a daemon was unreachable. The Cluster has already passed
+// each failed attempt to its report function.
 type ConnectError struct {
 	Addr string
 	Err  error
@@ -77,8 +77,8 @@ func errnoText(err error) string {
 	return strings.ToUpper(text[:1]) + text[1:]
 }
 
-// Text returns the words for err that follow a colon in messages: the fixed
-// text of a result, or I/O error if there was no answer.
+// Text returns the text of err for messages. A result has its fixed text, and a
+// network error reads "I/O error", as in C's dog.
 func Text(err error) string {
 	if e, ok := errors.AsType[*ResultError](err); ok {
 		return e.Error()
@@ -92,7 +92,8 @@ func Text(err error) string {
 	return err.Error()
 }
 
-// Result returns the result that err carries, or ResultSuccess if it carries none.
+// Result returns the result that err carries, or ResultSuccess if it carries none. So
+// ResultSuccess does not imply that err is nil.
 func Result(err error) proto.Result {
 	if e, ok := errors.AsType[*ResultError](err); ok {
 		return e.Result
@@ -100,11 +101,12 @@ func Result(err error) proto.Result {
 	return proto.ResultSuccess
 }
 
-// A Cluster is a cluster as seen from outside.
+// A Cluster is a client of all daemons of one cluster. It is safe for concurrent use.
+// It neither reconnects nor fails over; a Conn may do so.
 type Cluster struct {
 	dial   Dialer
 	entry  string              // where requests go that any daemon can answer
-	report func(*ConnectError) // told about every failed attempt
+	report func(*ConnectError) // called after each failed dial
 
 	mu    sync.Mutex
 	conns map[string]*link // guarded by mu
@@ -120,15 +122,16 @@ const (
 	theirs // C's
 )
 
-// A link is the connection to one daemon, made by the first who needs it.
+// A link is the connection to one daemon. The first request dials, and the others wait
+// for it.
 type link struct {
 	once sync.Once
 	conn Conn
 	err  error
 }
 
-// New returns the cluster that the daemon at entry belongs to. Nothing is
-// dialled yet. report is called for each failed attempt to connect.
+// New returns a client of the daemon at entry and its cluster. It dials nothing yet.
+// The Cluster calls report after each failed dial, perhaps concurrently.
 func New(dial Dialer, entry string, report func(*ConnectError)) *Cluster {
 	return &Cluster{dial: dial, entry: entry, report: report, conns: make(map[string]*link)}
 }
@@ -147,8 +150,8 @@ func (c *Cluster) Close() error {
 	return errors.Join(errs...)
 }
 
-// conn returns the connection to addr. An address that could not be reached is
-// not tried again.
+// conn returns the connection to addr. It remembers a failure, so that a dead node
+// costs a command only one wait.
 func (c *Cluster) conn(ctx context.Context, addr string) (Conn, error) {
 	c.mu.Lock()
 	l := c.conns[addr]
@@ -182,13 +185,15 @@ type Request struct {
 	Epoch sheep.Epoch
 	Body  [32]byte
 	Data  []byte
-	Into  []byte // room for the data of the answer
+	Into  []byte // buffer for the data of the answer
 	To    string // address of the daemon; empty for the entry
 }
 
-// Do sends r and returns the answer. A result other than success is a
-// *ResultError; the response and its data are returned with it. Daemons of C
-// Sheepdog never see an opcode of ours: the result is ResultInvalid.
+// Do sends r and returns the answer, whose data is a prefix of r.Into. For a result
+// other than success it returns both with a *ResultError.
+//
+// C's daemons crash on opcodes that only ours have. Do never sends them one, and
+// answers ResultInvalid in their place.
 func (c *Cluster) Do(ctx context.Context, r Request) (proto.Response, []byte, error) {
 	if r.Op.Ours() {
 		switch ours, err := c.Ours(ctx); {

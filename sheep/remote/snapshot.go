@@ -11,10 +11,10 @@ import (
 // tagOffset is where the tag lies in an inode.
 const tagOffset = proto.LabelSize
 
-// A SnapshotError says that no snapshot was taken.
+// A SnapshotError is a failure of TakeSnapshot.
 type SnapshotError struct {
 	Tagging bool  // the tag could not be written; else the snapshot was refused
-	Remains error // why the tag could not be taken back, so that it stays at the working VDI
+	Remains error // not nil if the working VDI still has the tag
 	Err     error
 }
 
@@ -32,11 +32,11 @@ func (e *SnapshotError) Error() string {
 // Unwrap returns the cause.
 func (e *SnapshotError) Unwrap() error { return e.Err }
 
-// TakeSnapshot makes the working VDI with the header h a snapshot with the tag,
-// which may be empty, and returns the number of the new working VDI. Our daemons do
-// it in one step. An error is a *SnapshotError.
+// TakeSnapshot turns the working VDI h into a snapshot, and returns the number of the
+// new working VDI. The tag may be empty. Our daemons do that in one step, C's in two.
+// It ignores the end of ctx. An error is a *SnapshotError.
 func (c *Cluster) TakeSnapshot(ctx context.Context, h *proto.InodeHeader, tag string) (sheep.VDIID, error) {
-	ctx = context.WithoutCancel(ctx) // whoever asked wants to know the outcome
+	ctx = context.WithoutCancel(ctx) // the caller must learn the outcome
 	id, err := c.snapshot(ctx, h.Name, tag, proto.VDIBody{})
 	switch {
 	case Result(err) == proto.ResultInvalid:
@@ -47,7 +47,7 @@ func (c *Cluster) TakeSnapshot(ctx context.Context, h *proto.InodeHeader, tag st
 	return id, nil
 }
 
-// snapshot sends SNAPSHOT_VDI, which C's sheep answers with ResultInvalid.
+// snapshot sends SNAPSHOT_VDI. With C's daemons the result is ResultInvalid.
 func (c *Cluster) snapshot(ctx context.Context, name, tag string, b proto.VDIBody) (sheep.VDIID, error) {
 	resp, _, err := c.Do(ctx, Request{Op: proto.OpSnapshotVDI, Body: b.Body(), Data: proto.AppendLookup(nil, name, tag)})
 	if err != nil {
@@ -56,10 +56,11 @@ func (c *Cluster) snapshot(ctx context.Context, name, tag string, b proto.VDIBod
 	return proto.DecodeVDIReply(resp.Body).VDI, nil
 }
 
-// SetBack makes the snapshot with the header h the content of the working VDI of its
-// name, and returns the number of the new working VDI and the snapshot id that the one
-// before has got, or 0 if there was none. There is a working VDI at any time.
-func (c *Cluster) SetBack(ctx context.Context, h *proto.InodeHeader) (id sheep.VDIID, before uint32, err error) {
+// Rollback replaces the working VDI by a clone of the snapshot h, and returns the
+// number of the clone. The former working VDI becomes the snapshot with the id before,
+// which the caller may delete. before is 0 if the name had no working VDI. The name
+// never loses its working VDI in between.
+func (c *Cluster) Rollback(ctx context.Context, h *proto.InodeHeader) (id sheep.VDIID, before uint32, err error) {
 	body := proto.VDIBody{
 		Size: h.Size, Base: h.VDI, Copies: h.Copies, CopyPolicy: h.CopyPolicy,
 		StorePolicy: h.StorePolicy, BlockShift: h.BlockShift,
@@ -81,18 +82,19 @@ func (c *Cluster) SetBack(ctx context.Context, h *proto.InodeHeader) (id sheep.V
 			return 0, 0, err
 		}
 		body.SnapID = 0
-		if id, err = c.NewVDI(ctx, h.Name, body); Result(err) != proto.ResultVDIExists { // by whoever was faster
+		if id, err = c.NewVDI(ctx, h.Name, body); Result(err) != proto.ResultVDIExists { // else another client has just created it
 			return id, 0, err
 		}
 	}
 }
 
-// InsertSnapshot makes a snapshot of name that has what the snapshot with the header base
-// has. The working VDI keeps its content, but gets another number; what it was until then
-// is the snapshot with the id before, which nobody needs any more.
+// InsertSnapshot gives name a new snapshot with the content of the snapshot base, and
+// returns its id. The working VDI keeps its content but gets a new number. Its former
+// self becomes the snapshot before, which the caller may delete.
 //
-// Our daemons do it in one step. In C's steps the working VDI has the content of base for
-// a moment. If the last step fails that lasts, and before is returned with the error.
+// Our daemons do that in one step. With C's daemons the working VDI has the content of
+// base between two steps. If the second fails, InsertSnapshot returns before with the
+// error, so that the user can roll back.
 func (c *Cluster) InsertSnapshot(ctx context.Context, name string, base *proto.InodeHeader) (inserted, before uint32, err error) {
 	body := proto.VDIBody{
 		Size: base.Size, Base: base.VDI, Copies: base.Copies, CopyPolicy: base.CopyPolicy,
@@ -142,8 +144,9 @@ func (c *Cluster) insertInSteps(ctx context.Context, name string, body proto.VDI
 	return made.SnapID, before, nil
 }
 
-// tagAndFreeze is TakeSnapshot in the steps of C. If the cluster refuses the second,
-// the tag is taken back.
+// tagAndFreeze is TakeSnapshot for C's daemons: it writes the tag, then asks for the
+// snapshot. It clears the tag only after a refusal. Without an answer the snapshot may
+// exist.
 func (c *Cluster) tagAndFreeze(ctx context.Context, h *proto.InodeHeader, tag string) (sheep.VDIID, error) {
 	inode, label := sheep.InodeObject(h.VDI), proto.Label(tag)
 	if err := c.Write(ctx, inode, label[:], tagOffset, 0); err != nil {

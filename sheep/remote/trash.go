@@ -9,16 +9,17 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// trashRoom is the room for a part of the list of a trash.
-const trashRoom = 16384 * proto.TrashEntrySize
+// trashPage is the size of one page of a trash list, in bytes.
+const trashPage = 16384 * proto.TrashEntrySize
 
-// What Trash returns instead of the objects of one family.
+// These values of Trash's argument select across all families.
 const (
 	Inodes     sheep.FamilyID = 0 // those of all deleted VDIs
 	Everything sheep.FamilyID = 1 // all objects; no family is so old
 )
 
-// Trash returns what the daemon at addr has in the trash of a family.
+// Trash lists the objects of a family in the trash of the daemon at addr. It reads
+// page by page, so the list is not atomic.
 func (c *Cluster) Trash(ctx context.Context, addr string, family sheep.FamilyID) ([]proto.TrashEntry, error) {
 	var all []proto.TrashEntry
 	from := proto.TrashBody{Key: proto.TrashKey{Family: family}}
@@ -36,7 +37,7 @@ func (c *Cluster) Trash(ctx context.Context, addr string, family sheep.FamilyID)
 			}
 			all = append(all, e)
 		}
-		if len(part) < trashRoom/proto.TrashEntrySize {
+		if len(part) < trashPage/proto.TrashEntrySize {
 			return all, nil
 		}
 		from.Key = part[len(part)-1].TrashKey
@@ -45,7 +46,7 @@ func (c *Cluster) Trash(ctx context.Context, addr string, family sheep.FamilyID)
 }
 
 func (c *Cluster) trashPart(ctx context.Context, addr string, from proto.TrashBody) ([]proto.TrashEntry, error) {
-	_, data, err := c.Do(ctx, Request{Op: proto.OpGetTrash, To: addr, Body: from.Body(), Into: make([]byte, trashRoom)})
+	_, data, err := c.Do(ctx, Request{Op: proto.OpGetTrash, To: addr, Body: from.Body(), Into: make([]byte, trashPage)})
 	if err != nil {
 		return nil, err
 	}
@@ -62,8 +63,8 @@ func (c *Cluster) ReadTrash(ctx context.Context, addr string, key proto.TrashKey
 	return err
 }
 
-// PurgeTrash gives back the space of those of the objects that are in the trash of the
-// daemon at addr.
+// PurgeTrash removes objects from the trash of the daemon at addr. The daemon ignores
+// unknown keys. After an error some of the objects may be gone.
 func (c *Cluster) PurgeTrash(ctx context.Context, addr string, keys []proto.TrashKey) error {
 	for part := range slices.Chunk(keys, proto.MaxTrashKeys) {
 		data := make([]byte, 0, len(part)*proto.TrashKeySize)

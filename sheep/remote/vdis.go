@@ -11,8 +11,8 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// A Version says which VDI of a name is meant: the snapshot with the id or the
-// tag, or the working VDI if both are zero.
+// A Version selects one VDI of a name: the snapshot with the id or the tag. The zero
+// value selects the working VDI.
 type Version struct {
 	ID  uint32
 	Tag string
@@ -21,7 +21,8 @@ type Version struct {
 // Working reports whether v is the working VDI.
 func (v Version) Working() bool { return v == Version{} }
 
-// Lookup returns the number of the VDI that name and v stand for.
+// Lookup returns the number of the VDI that name and v stand for. The error matches
+// sheep.ErrNoVDI or sheep.ErrNoTag if there is none.
 func (c *Cluster) Lookup(ctx context.Context, name string, v Version) (sheep.VDIID, error) {
 	resp, _, err := c.Do(ctx, Request{
 		Op:   proto.OpGetVDIInfo,
@@ -34,7 +35,9 @@ func (c *Cluster) Lookup(ctx context.Context, name string, v Version) (sheep.VDI
 	return proto.DecodeVDIReply(resp.Body).VDI, nil
 }
 
-// NewVDI makes a VDI, or with b.SnapID a snapshot, and returns its number.
+// NewVDI creates a VDI and returns its number. With b.Base it is a clone. With
+// b.SnapID it replaces the working VDI of the name, which becomes a snapshot.
+// Otherwise the result for a name in use is ResultVDIExists.
 func (c *Cluster) NewVDI(ctx context.Context, name string, b proto.VDIBody) (sheep.VDIID, error) {
 	resp, _, err := c.Do(ctx, Request{Op: proto.OpNewVDI, Body: b.Body(), Data: proto.AppendName(nil, name)})
 	if err != nil {
@@ -43,7 +46,8 @@ func (c *Cluster) NewVDI(ctx context.Context, name string, b proto.VDIBody) (she
 	return proto.DecodeVDIReply(resp.Body).VDI, nil
 }
 
-// DeleteVDI deletes the VDI that name and v stand for.
+// DeleteVDI deletes the VDI that name and v stand for. With C's daemons the caller
+// must empty the map first.
 func (c *Cluster) DeleteVDI(ctx context.Context, name string, v Version) error {
 	_, _, err := c.Do(ctx, Request{
 		Op:   proto.OpDelVDI,
@@ -53,15 +57,16 @@ func (c *Cluster) DeleteVDI(ctx context.Context, name string, v Version) error {
 	return err
 }
 
-// Release gives the lock of vdi back, a shared one for the daemon at addr.
+// Release releases the lock of vdi. Of a shared lock it releases only the share of the
+// daemon at addr.
 func (c *Cluster) Release(ctx context.Context, vdi sheep.VDIID, t proto.LockType, addr string) error {
 	_, _, err := c.Do(ctx, Request{Op: proto.OpReleaseVDI, To: addr, Body: proto.VDIBody{Base: vdi, Type: t}.Body()})
 	return err
 }
 
-// Hold locks the VDI that name and v stand for until LetGo is called, or the connection
-// ends.
-func (c *Cluster) Hold(ctx context.Context, name string, v Version) error {
+// Lock locks a VDI until UnlockAll or the end of the connection, so a killed command
+// leaves no lock. It does not wait: the result for a locked VDI is ResultVDILocked.
+func (c *Cluster) Lock(ctx context.Context, name string, v Version) error {
 	_, _, err := c.Do(ctx, Request{
 		Op:   proto.OpLockVDI,
 		Body: proto.VDIBody{SnapID: v.ID, Type: proto.LockCommand}.Body(),
@@ -70,8 +75,8 @@ func (c *Cluster) Hold(ctx context.Context, name string, v Version) error {
 	return err
 }
 
-// LetGo ends all that Hold has begun.
-func (c *Cluster) LetGo(ctx context.Context) error {
+// UnlockAll releases all locks that Lock has taken.
+func (c *Cluster) UnlockAll(ctx context.Context) error {
 	return c.Release(ctx, 0, proto.LockCommand, "")
 }
 
@@ -88,7 +93,8 @@ func (c *Cluster) Header(ctx context.Context, vdi sheep.VDIID) (*proto.InodeHead
 	return &h, nil
 }
 
-// Slots returns the number of map entries of a VDI with the header h.
+// Slots returns the number of map entries of a VDI with the header h. It returns
+// sheep.ErrInvalid for an impossible header, so the caller may allocate that many.
 func Slots(h *proto.InodeHeader) (int, error) {
 	if h.BlockShift < sheep.MinBlockShift || h.BlockShift > sheep.MaxBlockShift {
 		return 0, fmt.Errorf("inode of VDI %v: %w: block size shift %d", h.VDI, sheep.ErrInvalid, h.BlockShift)
@@ -103,8 +109,8 @@ func Slots(h *proto.InodeHeader) (int, error) {
 	return int(n), nil
 }
 
-// Map returns the map of a VDI that is no hyper volume: the owner of each of
-// its data objects, or zero.
+// Map returns the map of a plain VDI: for each index the VDI that owns the data
+// object, or 0.
 func (c *Cluster) Map(ctx context.Context, h *proto.InodeHeader) ([]sheep.VDIID, error) {
 	n, err := Slots(h)
 	if err != nil {
@@ -134,7 +140,8 @@ func (c *Cluster) WriteMap(ctx context.Context, vdi sheep.VDIID, first uint32, e
 	return c.Write(ctx, sheep.InodeObject(vdi), b, proto.MapOffset+first*proto.MapEntrySize, flags)
 }
 
-// Used returns the bitmap of the numbers that VDIs, deleted ones included, have.
+// Used returns a bitmap of the VDI numbers in use, including those of deleted VDIs.
+// Number n is bit n%8 of byte n/8.
 func (c *Cluster) Used(ctx context.Context) ([]byte, error) { return c.bitmap(ctx, proto.OpReadVDIs) }
 
 func (c *Cluster) bitmap(ctx context.Context, op proto.Opcode) ([]byte, error) {
@@ -147,12 +154,12 @@ func (c *Cluster) bitmap(ctx context.Context, op proto.Opcode) ([]byte, error) {
 	return b, nil
 }
 
-// States returns what the cluster knows of its VDIs, deleted ones included,
-// in ascending order.
+// States returns the policy and the lock of each VDI by ascending number. It includes
+// deleted VDIs.
 func (c *Cluster) States(ctx context.Context) ([]proto.VDIState, error) {
-	for room := 512; ; room *= 2 {
-		_, data, err := c.Do(ctx, Request{Op: proto.OpGetVDICopies, Into: make([]byte, room*proto.VDIStateSize)})
-		if Result(err) == proto.ResultBufferSmall && room < sheep.MaxVDIs {
+	for capacity := 512; ; capacity *= 2 {
+		_, data, err := c.Do(ctx, Request{Op: proto.OpGetVDICopies, Into: make([]byte, capacity*proto.VDIStateSize)})
+		if Result(err) == proto.ResultBufferSmall && capacity < sheep.MaxVDIs {
 			continue
 		}
 		if err != nil {
@@ -167,8 +174,11 @@ func (c *Cluster) States(ctx context.Context) ([]proto.VDIState, error) {
 	}
 }
 
-// Ordered applies f to each value of in, up to width of them at once, and
-// yields the results in the order of in.
+// Ordered applies f to each value of in, up to width of them at once, and yields the
+// results in the order of in.
+//
+// Only f runs on other goroutines. If the loop ends early, Ordered waits for the
+// running calls and drops their results.
 func Ordered[In, Out any](in iter.Seq[In], width int, f func(In) Out) iter.Seq[Out] {
 	return func(yield func(Out) bool) {
 		running := make([]chan Out, 0, width)

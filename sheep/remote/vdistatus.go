@@ -10,7 +10,7 @@ import (
 	"sheepdog/sheep/report"
 )
 
-// Status returns what the cluster log says of one VDI.
+// Status returns the owner, the lock and the deadline of one VDI, or sheep.ErrNoVDI.
 func (c *Cluster) Status(ctx context.Context, vdi sheep.VDIID) (report.VDIStatus, error) {
 	list, err := report.Get[report.VDIs](vdi, c.reportSender(ctx, ""))
 	if err != nil {
@@ -23,8 +23,9 @@ func (c *Cluster) Status(ctx context.Context, vdi sheep.VDIID) (report.VDIStatus
 	return list.VDIs[i], nil
 }
 
-// SetDeadline sets how long clients of the VDI, or with 0 of the cluster, wait for
-// a request: 0 is for ever, and proto.AsCluster, of a VDI, what the cluster says.
+// SetDeadline sets how long clients of the VDI wait for a request. With vdi 0 it sets
+// the default of the cluster. A d of 0 means for ever, and proto.AsCluster returns a
+// VDI to the default.
 func (c *Cluster) SetDeadline(ctx context.Context, vdi sheep.VDIID, d time.Duration) error {
 	_, _, err := c.Do(ctx, Request{Op: proto.OpSetDeadline, Data: proto.DeadlineOrder{VDI: vdi, Deadline: d}.Append(nil)})
 	return err

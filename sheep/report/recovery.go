@@ -33,16 +33,18 @@ type Healing struct {
 
 func (Healing) name() string { return "healing" }
 
-// IsDrained reports whether the node is to hold nothing.
+// IsDrained reports whether an operator has ordered a drain of n. The node may still
+// hold copies.
 func (h Healing) IsDrained(n sheep.Node) bool {
 	return slices.ContainsFunc(h.Drained, func(d sheep.Node) bool { return d.Addr == n.Addr })
 }
 
-// An AbsentNode is a node whose copies are waited for.
+// An AbsentNode is a node that has left, and whose copies the cluster does not rebuild
+// yet.
 type AbsentNode struct {
 	Node       sheep.Node    `json:"node"`
 	Since      int64         `json:"since"` // seconds since 1970
-	Left       time.Duration `json:"left"`  // so long it is still waited for
+	Left       time.Duration `json:"left"`  // until healing starts, or proto.Forever
 	Maintained bool          `json:"maintained"`
 }
 
@@ -63,7 +65,7 @@ type Waiting struct {
 
 func (Waiting) name() string { return "waiting" }
 
-// A WaitingObject is an object that recovery has tried in vain.
+// A WaitingObject is an object that recovery has failed to bring up to date so far.
 type WaitingObject struct {
 	ID     sheep.ObjectID `json:"id"`     // 0 stands for objects that only absent nodes may know
 	Since  int64          `json:"since"`  // seconds since 1970
@@ -82,7 +84,7 @@ type Damage struct {
 
 func (Damage) name() string { return "damage" }
 
-// A Damaged is an object that is not as it should be, as far as one node knows.
+// A Damaged is an object with a missing or wrong copy, as far as one node knows.
 type Damaged struct {
 	ID    sheep.ObjectID `json:"id"`
 	Class DamageClass    `json:"class"`
@@ -93,7 +95,7 @@ type DamageClass uint8
 
 // The classes: never renumber.
 const (
-	Degraded   DamageClass = 1 // a copy is missing, or not yet known to be current
+	Degraded   DamageClass = 1 // a copy is missing or unverified
 	Unrepaired DamageClass = 2 // copies may differ, and are to be compared
 	Unreadable DamageClass = 3 // no copy can be read now: all are damaged, or absent nodes have the newest
 )

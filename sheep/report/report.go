@@ -56,7 +56,7 @@ func (t Table) Answer(ctx context.Context, h proto.Header) ([]byte, error) {
 	return data, err
 }
 
-// usualSize is the room that Get offers first, in bytes.
+// usualSize is the size of Get's first buffer, in bytes.
 const usualSize = 64 << 10
 
 // Get fetches a report. The function send sends GET_REPORT with the given body, and
@@ -65,9 +65,9 @@ const usualSize = 64 << 10
 func Get[R Report](only sheep.VDIID, send func(body [32]byte, into []byte) ([]byte, error)) (R, error) {
 	var r R
 	body := proto.ReportBody{VDI: only, Name: r.name()}.Body()
-	for room := usualSize; ; room *= 4 {
-		data, err := send(body, make([]byte, room))
-		if errors.Is(err, sheep.ErrBufferSmall) && room < proto.MaxReport {
+	for capacity := usualSize; ; capacity *= 4 {
+		data, err := send(body, make([]byte, capacity))
+		if errors.Is(err, sheep.ErrBufferSmall) && capacity < proto.MaxReport {
 			continue
 		}
 		if err != nil {

@@ -1,8 +1,6 @@
 package report
 
 import (
-	"time"
-
 	"sheepdog/sheep"
 )
 
@@ -54,12 +52,3 @@ type ScrubPass struct {
 	Repaired  uint64 `json:"repaired"`  // of these
 	Bytes     uint64 `json:"bytes"`     // of the objects that were compared
 }
-
-// Left is the number of objects whose copies still differ.
-func (p ScrubPass) Left() uint64 { return p.Differing - min(p.Repaired, p.Differing) }
-
-// BeganAt returns when the pass began.
-func (p ScrubPass) BeganAt() time.Time { return time.Unix(int64(p.Began), 0) }
-
-// EndedAt returns when the pass ended.
-func (p ScrubPass) EndedAt() time.Time { return time.Unix(int64(p.Ended), 0) }

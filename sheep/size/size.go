@@ -1,15 +1,12 @@
-// Package size reads and prints amounts of bytes the way Sheepdog's
-// administrators write them.
+// Package size parses and formats amounts of bytes.
 //
-// A size is a number and at most one letter: 256G, 1.5M, 0x100000, 1e6. The
-// grammar is that of C Sheepdog (fractions, exponents and hexadecimal numbers
-// included), but the arithmetic is exact: an integer never loses digits, and
-// what C took silently for zero or for a huge number (the empty string,
-// negative numbers, inf, nan) is refused.
+// A size is a number and at most one letter: 256G, 1.5M, 0x100000, 1e6. The letters
+// are powers of 1024. The grammar is that of C Sheepdog, but the arithmetic is exact.
+// Parse refuses the empty string, negative numbers, inf and nan, which C takes for
+// zero or for a huge size.
 //
-// Printing has two forms, both fixed for ever because scripts read them: plain
-// bytes for raw output, and for people a number of at least megabytes with
-// about two digits.
+// There are two output forms, and scripts read both, so they never change. Raw gives
+// plain bytes. Human gives megabytes or a larger unit.
 package size
 
 import (
@@ -24,7 +21,7 @@ import (
 // ErrInvalid says that a string is not a size.
 var ErrInvalid = errors.New("invalid size")
 
-// maxLen bounds what Parse looks at, and so the cost of its exact arithmetic.
+// maxLen bounds the input of Parse, and so the cost of its exact arithmetic.
 const maxLen = 64
 
 // The parts of a size: a hexadecimal number with a binary exponent or a decimal
@@ -34,9 +31,8 @@ var (
 	decSize = regexp.MustCompile(`^[ \t\n\v\f\r]*\+?([0-9]*)(?:\.([0-9]*))?(?:[eE]([+-]?[0-9]+))?([bBkKmMgGtTpP]?)$`)
 )
 
-// Parse returns the number of bytes that s stands for. Fractions of a byte are
-// dropped. A size of 2^64 bytes or more is given as 2^64-1, which is beyond
-// every limit that a caller may have.
+// Parse returns the number of bytes that s stands for, rounded down. It saturates at
+// 2^64-1, so the caller's own limit refuses a huge size. An error matches ErrInvalid.
 func Parse(s string) (uint64, error) {
 	if len(s) > maxLen {
 		return 0, fmt.Errorf("%w %q: too long", ErrInvalid, s[:maxLen]+"...")
@@ -66,12 +62,11 @@ func Parse(s string) (uint64, error) {
 	return scale(number, radix, exponent-digits, shiftOf(m[4])), nil
 }
 
-// maxExponent is beyond every exponent that makes a difference: the longest
-// number that Parse reads has fewer than 64 digits.
+// maxExponent bounds the exponents that Parse computes with. A number has at most
+// maxLen digits, so any exponent beyond it gives 0 or saturates.
 const maxExponent = 400
 
-// exponentOf returns the exponent that s stands for, or one just beyond
-// maxExponent.
+// exponentOf parses an exponent, and clamps it to just beyond ±maxExponent.
 func exponentOf(s string) int {
 	if s == "" {
 		return 0
@@ -118,8 +113,8 @@ func scale(number *big.Int, radix int64, exponent int, shift uint) uint64 {
 	return number.Uint64()
 }
 
-// Human prints n for people: in megabytes or the first larger unit that leaves
-// less than 1024, with one decimal below ten.
+// Human formats n bytes for people. The unit is the smallest, from MB on, that gives a
+// number below 1024. A number below ten has one decimal.
 func Human(n uint64) string {
 	units := [...]string{"MB", "GB", "TB", "PB", "EB", "ZB", "YB"}
 	v, i := float64(n)/(1<<20), 0

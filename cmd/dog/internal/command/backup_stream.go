@@ -19,7 +19,7 @@ const (
 	backupMagic      = 0x11921192
 )
 
-// backupSector is what offsets and lengths of records are multiples of.
+// backupSector is the alignment of the offsets and lengths of records, in bytes.
 const backupSector = 512
 
 // backupEnd is the index of the end marker, a record without data.
@@ -45,7 +45,7 @@ func appendBackupHeader(b []byte) []byte {
 	return binary.LittleEndian.AppendUint32(b, backupMagic)
 }
 
-// checkBackupHeader refuses what is not the header of a backup.
+// checkBackupHeader verifies the magic and the version. b has backupHeaderSize bytes.
 func checkBackupHeader(b []byte) error {
 	switch version := binary.LittleEndian.Uint32(b); {
 	case binary.LittleEndian.Uint32(b[4:]) != backupMagic:
@@ -63,9 +63,12 @@ func (r backupRecord) append(b []byte) []byte {
 	return binary.LittleEndian.AppendUint32(b, 0)
 }
 
-// decodeBackupRecord decodes the record or end marker in b. It refuses what no backup
-// of a VDI with so many objects of 2^shift bytes has after an object with the index
-// before next.
+// decodeBackupRecord decodes the record or end marker in b. The target VDI has the
+// given number of objects, each of 2^shift bytes.
+//
+// A backup has no checksum, so the decoder checks all that it can: a record must be
+// aligned, lie within its object, and have an index of at least next. An index beyond
+// the VDI is errBackupLarger.
 func decodeBackupRecord(b []byte, next uint64, objects int, shift uint8) (backupRecord, error) {
 	le := binary.LittleEndian
 	r := backupRecord{index: le.Uint32(b), off: le.Uint32(b[4:]), len: le.Uint32(b[8:])}
@@ -85,11 +88,11 @@ func decodeBackupRecord(b []byte, next uint64, objects int, shift uint8) (backup
 	return r, nil
 }
 
-// errBackupLarger says that a backup has data where the VDI has no room.
+// errBackupLarger means that a backup has data beyond the end of the VDI.
 var errBackupLarger = fmt.Errorf("the backup is of a larger VDI")
 
-// differing returns the part of two equally long slices, in whole sectors, outside of
-// which they are equal.
+// differing returns the smallest range of whole sectors that covers all differences
+// between a and b. Both have the same length, a multiple of backupSector.
 func differing(a, b []byte) (from, to int) {
 	for to = len(a); from < to && bytes.Equal(a[from:from+backupSector], b[from:from+backupSector]); {
 		from += backupSector

@@ -12,7 +12,9 @@ import (
 	"sheepdog/sheep/scrub"
 )
 
-// A checker compares copies.
+// A checker compares and repairs the copies of objects. It takes no lock, so clients
+// may write meanwhile. Package scrub chooses the right copy, so that dog and the
+// background scrub decide alike.
 type checker struct {
 	s      *session
 	ring   *placement.Ring
@@ -23,34 +25,35 @@ type checker struct {
 // A repairRow is a copy that was replaced; its JSON form is fixed.
 type repairRow struct {
 	Object string `json:"object"`
-	What   string `json:"what"` // replica or missing: there was a copy that differed, or none
+	What   string `json:"what"` // "replica" for a copy that differed, or "missing"
 	Node   string `json:"node"` // host:port, whose copy was replaced
-	From   string `json:"from"` // host:port, whose copy it is now
-	Why    string `json:"why"`  // that one
+	From   string `json:"from"` // host:port of the source
+	Why    string `json:"why"`  // why the source was chosen
 }
 
-// A verdict is what was found of one object.
+// A verdict is the result of checking one object.
 type verdict struct {
 	fixed  []repairRow // what was repaired
-	broken []string    // what could not be
+	broken []string    // messages about remaining damage
 }
 
 func broken(format string, args ...any) verdict {
 	return verdict{broken: []string{fmt.Sprintf(format, args...)}}
 }
 
-// looks is how often the copies of an object that is being written are compared
-// before that is given up.
-const looks = 5
+// maxAttempts bounds how often dog reads something again because clients keep changing
+// it.
+const maxAttempts = 5
 
-// check compares the copies of object id and repairs them.
+// check compares the copies of object id and repairs them. A write in flight also
+// makes copies differ, so check repairs only a difference that it sees twice in a row.
 func (c *checker) check(ctx context.Context, id sheep.ObjectID) verdict {
-	copies := c.look(ctx, id)
-	for range looks {
+	copies := c.queryCopies(ctx, id)
+	for range maxAttempts {
 		if scrub.Same(copies) {
 			return verdict{}
 		}
-		again := c.look(ctx, id)
+		again := c.queryCopies(ctx, id)
 		if scrub.Unchanged(copies, again) {
 			return c.repair(ctx, id, again)
 		}
@@ -62,8 +65,8 @@ func (c *checker) check(ctx context.Context, id sheep.ObjectID) verdict {
 	return broken("object %v is being written, it cannot be checked now", id)
 }
 
-// look asks each node that should have a copy what is in it.
-func (c *checker) look(ctx context.Context, id sheep.ObjectID) []scrub.Copy {
+// queryCopies asks each holder for the digest of its copy.
+func (c *checker) queryCopies(ctx context.Context, id sheep.ObjectID) []scrub.Copy {
 	holders := c.ring.Place(id, c.copies)
 	return slices.Collect(remote.Ordered(slices.Values(holders), len(holders), func(at int) scrub.Copy {
 		n := c.ring.Nodes()[at]
@@ -72,7 +75,8 @@ func (c *checker) look(ctx context.Context, id sheep.ObjectID) []scrub.Copy {
 	}))
 }
 
-// repair replaces the copies that differ from the right one.
+// repair replaces the copies that differ from the right one. A holder that does not
+// answer counts as a failure, but does not stop the repair of the others.
 func (c *checker) repair(ctx context.Context, id sheep.ObjectID, copies []scrub.Copy) verdict {
 	var v verdict
 	present := 0
@@ -108,14 +112,14 @@ func (c *checker) repair(ctx context.Context, id sheep.ObjectID, copies []scrub.
 	return v
 }
 
-// An idSet remembers which data objects have been checked: snapshots and clones
-// share them. Other objects belong to one VDI.
+// An idSet holds the data objects that were checked, because snapshots and clones
+// share them. Any other object belongs to one VDI and comes up only once.
 type idSet struct {
 	mu    sync.Mutex
 	words map[sheep.VDIID][]uint64 // guarded by mu; bit i of word w is the object 64w+i
 }
 
-// add reports whether id was not in the set, to which it belongs from now on.
+// add puts id into the set and reports whether it is new.
 func (s *idSet) add(id sheep.ObjectID) bool {
 	if id.Kind() != sheep.KindData {
 		return true

@@ -8,7 +8,7 @@ import (
 	"sheepdog/sheep"
 )
 
-// clusterAlterCopy changes how many copies the VDIs have that are made from now on.
+// clusterAlterCopy sets the default number of copies. Existing VDIs keep theirs.
 func clusterAlterCopy(ctx context.Context, s *session) error {
 	policy := sheep.Replicated(defaultCopies)
 	switch {

@@ -5,8 +5,8 @@ import (
 	"errors"
 )
 
-// clusterCheck compares and repairs the copies of all VDIs. Then it looks for
-// objects that none of them refers to.
+// clusterCheck compares and repairs the copies of all VDIs, and then searches for
+// leaked objects. A damaged VDI does not stop the check, but prevents a sweep.
 func clusterCheck(ctx context.Context, s *session) error {
 	all, err := s.headers(ctx)
 	if err != nil {

@@ -12,10 +12,11 @@ import (
 	"sheepdog/sheep/remote"
 )
 
-// defaultCopies is the redundancy of a cluster that was given none.
+// defaultCopies is the redundancy of a cluster that is formatted without -c.
 const defaultCopies = 3
 
-// caution draws the warning that comes before questions of consequence.
+// caution returns the drawing that precedes a dangerous question, with up to five
+// lines of text beside it.
 func caution(lines ...string) string {
 	drawing := []string{`    __`, `   ()'` + "`" + `;`, `   /\|` + "`", `  /  |   `, `(/_)_|_  `}
 	at := len(drawing) - len(lines)
@@ -27,7 +28,8 @@ func caution(lines ...string) string {
 
 const sure = "Are you sure you want to continue? [yes/no]: "
 
-// clusterFormat makes a new, empty cluster of the nodes.
+// clusterFormat formats the cluster, which destroys all its VDIs. The option -f skips
+// the question about that, but not the question about too few zones.
 func clusterFormat(ctx context.Context, s *session) error {
 	if err := s.checkStrategy(ctx); err != nil {
 		return err
@@ -65,7 +67,8 @@ func clusterFormat(ctx context.Context, s *session) error {
 	return nil
 }
 
-// checkStrategy refuses a strategy for vnodes that is not the nodes'.
+// checkStrategy fails unless dog and all nodes agree on -V. A cluster cannot mix fixed
+// and automatic weights.
 func (s *session) checkStrategy(ctx context.Context) error {
 	for _, n := range s.nodes.Nodes {
 		info, err := s.Info(ctx, remote.Address(n))
@@ -83,7 +86,7 @@ func (s *session) checkStrategy(ctx context.Context) error {
 	return nil
 }
 
-// confirmLoss asks before VDIs are lost.
+// confirmLoss asks for confirmation if the cluster has VDIs, even deleted ones.
 func (s *session) confirmLoss(ctx context.Context) error {
 	used, err := s.Used(ctx)
 	if err != nil {
@@ -99,7 +102,7 @@ func (s *session) confirmLoss(ctx context.Context) error {
 func (s *session) checkStore(ctx context.Context) error {
 	list, err := s.Stores(ctx)
 	if err != nil || slices.Contains(strings.Fields(list), s.opts.store) {
-		return nil // without a list, the daemon has the say
+		return nil // without a list, the daemon decides
 	}
 	s.print("Available stores:\n%s\n%s\n", strings.Repeat("-", 39), list)
 	return fail(ExitSystem, "Format failed: %s", proto.ResultNoStore)

@@ -8,7 +8,7 @@ import (
 	"sheepdog/sheep/health"
 )
 
-// healthTimeout bounds how long nodes are waited for that do not answer.
+// healthTimeout bounds the whole diagnosis, so that a hung node cannot hang a monitor.
 const healthTimeout = 10 * time.Second
 
 // A healthReport is the JSON form of cluster health.
@@ -16,12 +16,12 @@ type healthReport struct {
 	Health  string   `json:"health"`
 	Reasons []string `json:"reasons"`
 
-	VDIs       []vdiHealthRow `json:"vdis"`       // with objects that are not as they should be
+	VDIs       []vdiHealthRow `json:"vdis"`       // with damaged objects
 	Unreadable []string       `json:"unreadable"` // objects
 	Plans      uint64         `json:"plans"`      // cluster operations that are open
 }
 
-// A vdiHealthRow counts the objects of a VDI that are not as they should be.
+// A vdiHealthRow counts the damaged objects of a VDI.
 type vdiHealthRow struct {
 	ID         string `json:"vdi_id"` // hexadecimal
 	Name       string `json:"name"`
@@ -44,9 +44,9 @@ func newHealthReport(r health.Report) healthReport {
 	return report
 }
 
-// clusterHealth says in one word how the cluster is, then why. The exit status
-// is for monitors: 0 if all is well, ExitFailure if it serves all the same, and
-// ExitSystem if it does not.
+// clusterHealth prints the health of the cluster in one word, then the reasons.
+// Monitors read the exit status: 0 for a healthy cluster, ExitFailure for an impaired
+// one that still serves, and ExitSystem for one that does not serve.
 func clusterHealth(ctx context.Context, s *session) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, healthTimeout, fmt.Errorf("no answer in %v", healthTimeout))
 	defer cancel()

@@ -26,7 +26,7 @@ type clusterReport struct {
 	Epochs     []epochRow `json:"epochs"` // newest first
 	Scrub      []scrubRow `json:"scrub,omitempty"`
 
-	Absent []absentRow `json:"waits_for,omitempty"` // nodes whose copies are not made anew yet
+	Absent []absentRow `json:"waits_for,omitempty"` // nodes that healing waits for
 }
 
 // A scrubRow is what the background scrub of a node has found.
@@ -48,7 +48,8 @@ type epochRow struct {
 	Nodes []nodeRow `json:"nodes"`
 }
 
-// clusterInfo shows the state and the history of the cluster.
+// clusterInfo shows the state and the history of the cluster. A cluster that does not
+// serve is no failure here: the status line gives the reason.
 func clusterInfo(ctx context.Context, s *session) error {
 	epochs, state, err := s.Epochs(ctx, s.epoch, len(s.nodes.Nodes))
 	if err != nil {
@@ -105,8 +106,7 @@ func absentRows(h report.Healing) []absentRow {
 	return rows
 }
 
-// printSettings prints what the cluster was formatted with, if that is wanted,
-// else an empty line.
+// printSettings prints the options of the format with -v, and an empty line otherwise.
 func (s *session) printSettings(newest proto.EpochRecord, state error) {
 	if !s.opts.verbose {
 		s.print("\n")
@@ -134,7 +134,8 @@ func (s *session) printSettings(newest proto.EpochRecord, state error) {
 	s.print("%s%s\n", label("Cluster vnode mode: "), mode)
 }
 
-// policyText returns a redundancy as it is shown.
+// policyText formats a redundancy policy. For an invalid one it shows the number of
+// copies.
 func policyText(copies, copyPolicy uint8) string {
 	p, err := sheep.PolicyFromWire(copies, copyPolicy)
 	if err != nil {
@@ -143,7 +144,9 @@ func policyText(copies, copyPolicy uint8) string {
 	return p.String()
 }
 
-// printEpoch prints the nodes of an epoch, or what changed since the one before.
+// printEpoch prints the nodes of an epoch, or with -d the change since the previous
+// one. before is nil for the oldest known epoch. The spelling "formated" is that of
+// C's dog.
 func (s *session) printEpoch(e proto.EpochRecord, before *proto.EpochRecord) {
 	var words []string
 	switch {
@@ -161,7 +164,7 @@ func (s *session) printEpoch(e proto.EpochRecord, before *proto.EpochRecord) {
 	s.print("%s", listing.Epoch(e, words, s.app.env.Location))
 }
 
-// changes returns which nodes came and went.
+// changes returns "+node" for each node that joined and "-node" for each that left.
 func changes(before, after []sheep.Node) []string {
 	var words []string
 	has := func(nodes []sheep.Node, n sheep.Node) bool {
@@ -199,7 +202,7 @@ func (s *session) clusterReport(epochs []proto.EpochRecord, newest proto.EpochRe
 	return r
 }
 
-// scrubs returns what the background scrubs of all nodes have found that say so.
+// scrubs returns the scrub reports of the nodes. It skips a node that gives none.
 func (s *session) scrubs(ctx context.Context) (rows []scrubRow) {
 	ask := func(n sheep.Node) *scrubRow {
 		report, err := remote.Report[report.Scrub](ctx, s.Cluster, remote.Address(n))

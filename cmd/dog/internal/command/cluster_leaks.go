@@ -15,18 +15,17 @@ import (
 	"sheepdog/sheep/vdi"
 )
 
-// A client makes an object before it enters it into the map, so an object only
-// counts as leaked if two looks at the maps find nobody who refers to it. This is
-// how long the clients have between the two, and how long before objects are
-// removed.
+// A client creates an object before it enters the object into the map. So an object
+// counts as leaked only if two readings of all maps miss it. These are the pauses
+// between the readings: a sweep waits longer, because its mistake would lose data.
 const (
 	leakPause  = 2 * time.Second
 	sweepPause = 10 * time.Second
 )
 
-// checkLeaks looks for leaked objects and, if the options say so, removes them.
-// damaged is why images are not all in order, if they are not: then nothing is
-// removed, as a map may be among what is damaged.
+// checkLeaks lists the leaked objects, and removes them with --sweep. damaged is the
+// result of the check of the VDIs. Unless it is nil, checkLeaks removes nothing: a
+// damaged map could make objects in use seem leaked.
 func (s *session) checkLeaks(ctx context.Context, damaged error) error {
 	leaked, err := s.findLeaks(ctx)
 	if err != nil {
@@ -60,7 +59,9 @@ func (s *session) noSweep(ctx context.Context, err error) error {
 	return fail(ExitFailure, "Leaked objects cannot be told from others: %v", err)
 }
 
-// findLeaks returns the objects that no VDI refers to, in ascending order.
+// findLeaks returns the objects that no VDI refers to, in ascending order. It lists
+// the stored objects before it reads the maps, so an object that is created later is
+// never a candidate.
 func (s *session) findLeaks(ctx context.Context) ([]sheep.ObjectID, error) {
 	var err error
 	if s.nodes, err = s.Membership(ctx); err != nil {
@@ -98,7 +99,8 @@ func (s *session) storing() iter.Seq[sheep.Node] {
 	}
 }
 
-// stored returns the objects of all nodes that could leak, in ascending order.
+// stored returns the objects of all nodes in ascending order. It omits inodes and
+// attributes, because no map ever refers to them.
 func (s *session) stored(ctx context.Context) ([]sheep.ObjectID, error) {
 	var all []sheep.ObjectID
 	for n := range s.storing() {
@@ -120,9 +122,9 @@ func (s *session) stored(ctx context.Context) ([]sheep.ObjectID, error) {
 	return all, nil
 }
 
-// unreferenced returns those of ids that no VDI refers to at the moment.
+// unreferenced returns the ids that no VDI refers to at the moment.
 func (s *session) unreferenced(ctx context.Context, ids []sheep.ObjectID) ([]sheep.ObjectID, error) {
-	for range looks {
+	for range maxAttempts {
 		before, err := s.Used(ctx)
 		if err != nil {
 			return nil, fmt.Errorf("images cannot be listed: %s", remote.Text(err))
@@ -131,8 +133,8 @@ func (s *session) unreferenced(ctx context.Context, ids []sheep.ObjectID) ([]she
 		if err != nil {
 			return nil, err
 		}
-		// A VDI that was made meanwhile may have got the objects of one that
-		// was deleted before its map was read.
+		// A new VDI may have inherited objects from a VDI that was deleted before dog
+		// read its map. So the maps count only if no VDI has appeared.
 		after, err := s.Used(ctx)
 		if err != nil {
 			return nil, fmt.Errorf("images cannot be listed: %s", remote.Text(err))
@@ -144,19 +146,19 @@ func (s *session) unreferenced(ctx context.Context, ids []sheep.ObjectID) ([]she
 	return nil, errors.New("images are being made")
 }
 
-// mapWidth is how many maps, of 4 MB, are read at once.
+// mapWidth is how many maps dog reads at once. Each takes 4 MiB of memory.
 const mapWidth = 4
 
-// readMaps returns what the maps of all VDIs say. It fails if there is one that
-// cannot be read.
+// readMaps reads the maps of all VDIs. One unreadable map fails the call, because that
+// map might refer to any object.
 func (s *session) readMaps(ctx context.Context) (*vdi.Sweep, error) {
 	vdis, err := s.everyVDI(ctx)
 	if err != nil {
 		return nil, err
 	}
 	sweep := vdi.NewSweep()
-	for m := range remote.Ordered(slices.Values(vdis), mapWidth, func(v sheep.VDI) heldMap {
-		return s.holdMap(ctx, v)
+	for m := range remote.Ordered(slices.Values(vdis), mapWidth, func(v sheep.VDI) cachedMap {
+		return s.cacheMap(ctx, v)
 	}) {
 		if m.err == nil {
 			m.err = sweep.Add(ctx, m, m.vdi)
@@ -172,8 +174,8 @@ func unreadable(id sheep.VDIID, err error) error {
 	return fmt.Errorf("object %v cannot be read: %s", sheep.InodeObject(id), remote.Text(err))
 }
 
-// everyVDI returns all VDIs, as a vdi.Sweep needs them. A VDI only counts as
-// deleted if it has no name either: C's daemons mark VDIs whose maps they keep.
+// everyVDI returns all VDIs for a vdi.Sweep. A VDI counts as deleted only if its inode
+// has no name: C's daemons also set the deleted bit of VDIs whose maps they keep.
 func (s *session) everyVDI(ctx context.Context) ([]sheep.VDI, error) {
 	listed, err := s.VDIs(ctx, remote.Query{All: true})
 	if err != nil {
@@ -189,18 +191,18 @@ func (s *session) everyVDI(ctx context.Context) ([]sheep.VDI, error) {
 	return all, nil
 }
 
-// A heldMap is the map of a VDI in memory, which it is read from as from the
-// inode. That of a hyper volume is read when it is needed.
-type heldMap struct {
+// A cachedMap answers reads of an inode's map from memory. The tree of a hyper volume
+// is not cached: its reads go to the cluster.
+type cachedMap struct {
 	s     *session
 	vdi   sheep.VDI
 	slots []byte
 	err   error
 }
 
-// holdMap reads the map of v, if it has one.
-func (s *session) holdMap(ctx context.Context, v sheep.VDI) heldMap {
-	m := heldMap{s: s, vdi: v}
+// cacheMap reads the map of v, if it has one.
+func (s *session) cacheMap(ctx context.Context, v sheep.VDI) cachedMap {
+	m := cachedMap{s: s, vdi: v}
 	if !v.Deleted && !v.Hyper {
 		m.slots = make([]byte, proto.MaxMapEntries*proto.MapEntrySize)
 		m.err = s.Read(ctx, sheep.InodeObject(v.ID), m.slots, proto.MapOffset)
@@ -209,7 +211,7 @@ func (s *session) holdMap(ctx context.Context, v sheep.VDI) heldMap {
 }
 
 // Read implements inode.Reader.
-func (m heldMap) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) error {
+func (m cachedMap) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) error {
 	if m.vdi.Hyper {
 		return m.s.Read(ctx, ref.ID, p, off)
 	}
@@ -220,8 +222,8 @@ func (m heldMap) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) 
 	return nil
 }
 
-// present returns those of ids that some node has: C's daemons may list objects
-// that are no longer there.
+// present returns the ids that at least one node stores. The object lists do not prove
+// that: C's daemons may list objects that are gone.
 func (s *session) present(ctx context.Context, ids []sheep.ObjectID) ([]sheep.ObjectID, error) {
 	absent := ids
 	for n := range s.storing() {

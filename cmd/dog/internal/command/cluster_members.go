@@ -19,8 +19,9 @@ type memberRow struct {
 	Contact float64 `json:"last_contact_seconds"` // before now
 }
 
-// clusterMembers shows who decides in a cluster of several machines, and who of
-// its nodes has not been heard of.
+// clusterMembers shows the role of each node in the consensus, and its last contact
+// with the leader. Without a leader there are no such times, and the table says only
+// which nodes answer.
 func clusterMembers(ctx context.Context, s *session) error {
 	peers, err := remote.Report[report.Members](ctx, s.Cluster, "")
 	if err != nil {

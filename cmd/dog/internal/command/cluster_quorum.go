@@ -12,7 +12,7 @@ import (
 	"sheepdog/sheep/report"
 )
 
-// majorityWarning says what recovery without a majority means.
+// majorityWarning explains what a forced recovery without a majority gives up.
 func majorityWarning(l *remote.LostMajority) string {
 	return fmt.Sprintf("This cluster has lost the majority of its voters. It would go on with\n%s"+
 		"and give up for ever\n%s"+
@@ -31,14 +31,15 @@ func listed(nodes []sheep.Node) string {
 	return b.String()
 }
 
-// How long the nodes that are left may take to begin anew.
+// How long dog waits for the surviving nodes to restart, and how often it polls.
 const (
 	survivorsTimeout = time.Minute
 	survivorsPause   = 250 * time.Millisecond
 )
 
-// awaitSurvivors waits until the nodes that are left have begun anew, and makes
-// them go on without the others. Meanwhile they cannot always be reached.
+// awaitSurvivors finishes a forced recovery after a lost majority. The first request
+// has made the survivors restart. When all are back, a second request gives up the
+// data of the other nodes.
 func (s *session) awaitSurvivors(ctx context.Context, lost *remote.LostMajority) error {
 	s.print("The nodes that are left begin anew ...\n")
 	s.out.Show()
@@ -59,8 +60,9 @@ func (s *session) awaitSurvivors(ctx context.Context, lost *remote.LostMajority)
 	}
 }
 
-// reviveOnce makes the members go on if there are so many, or returns why it is
-// too early for that.
+// reviveOnce forces the recovery if the cluster has a leader and want members.
+// Otherwise done is false and err gives the reason. Each call dials again, because a
+// remote.Cluster never reconnects.
 func (s *session) reviveOnce(ctx context.Context, want int) (done bool, err error) {
 	c := remote.New(s.app.env.Dial, s.entry(), func(*remote.ConnectError) {})
 	defer c.Close()

@@ -50,7 +50,7 @@ func (s *session) recoverResult(err error) error {
 	return fail(ExitFailure, "Response's result: %s", remote.Text(err))
 }
 
-// clusterRecoverEnable has the cluster recover after membership changes.
+// clusterRecoverEnable switches automatic recovery on.
 func clusterRecoverEnable(ctx context.Context, s *session) error {
 	if err := s.Simple(ctx, proto.OpEnableRecover, ""); err != nil {
 		return s.recoverResult(err)
@@ -59,7 +59,7 @@ func clusterRecoverEnable(ctx context.Context, s *session) error {
 	return nil
 }
 
-// clusterRecoverDisable has the cluster not recover after membership changes.
+// clusterRecoverDisable switches automatic recovery off.
 func clusterRecoverDisable(ctx context.Context, s *session) error {
 	if err := s.Simple(ctx, proto.OpDisableRecover, ""); err != nil {
 		return s.recoverResult(err)

@@ -15,8 +15,8 @@ import (
 // maxDuration bounds durations on the command line.
 const maxDuration = 365 * 24 * time.Hour
 
-// clusterRecoverDelay shows or sets how long the copies of a node that has left
-// are waited for before others make them anew.
+// clusterRecoverDelay shows or sets how long the cluster waits for an absent node
+// before it rebuilds that node's copies.
 func clusterRecoverDelay(ctx context.Context, s *session) error {
 	if len(s.args) > 0 {
 		d, err := parseDelay(s.args[0])
@@ -50,8 +50,8 @@ func parseDelay(arg string) (time.Duration, error) {
 	return parseDuration(arg)
 }
 
-// parseDuration parses a number of seconds, or numbers with the units d, h, m
-// and s.
+// parseDuration parses a number of seconds, or numbers with the units d, h, m and s.
+// The result is positive and at most maxDuration.
 func parseDuration(arg string) (time.Duration, error) {
 	invalid := fail(ExitUsage, "Invalid duration '%s': say 90s, 10m, 1h30m or 2d", arg)
 	text, days := arg, int64(0)
@@ -77,7 +77,7 @@ func parseDuration(arg string) (time.Duration, error) {
 	return d, nil
 }
 
-// shortDuration returns a duration as people write it.
+// shortDuration rounds d to seconds and formats it like 1d12h or 10m.
 func shortDuration(d time.Duration) string {
 	if d == proto.Forever {
 		return "ever"
@@ -104,7 +104,7 @@ func shortDuration(d time.Duration) string {
 	return b.String() + text
 }
 
-// absenceLines returns a line for each node that is waited for.
+// absenceLines returns a line for each absent node that healing waits for.
 func absenceLines(h report.Healing) string {
 	var b strings.Builder
 	for _, a := range h.Absent {

@@ -6,8 +6,8 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// clusterReweight has the vnodes of all nodes follow from the room that their disks
-// have now.
+// clusterReweight makes the nodes derive their vnodes from the present sizes of their
+// disks.
 func clusterReweight(ctx context.Context, s *session) error {
 	return s.recoverResult(s.Simple(ctx, proto.OpReweight, ""))
 }

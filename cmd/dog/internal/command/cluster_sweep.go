@@ -12,12 +12,14 @@ import (
 	"sheepdog/sheep/remote"
 )
 
-// errInUse says that a client has begun to use an object that had been leaked.
+// errInUse means that a client has entered a seemingly leaked object into its map.
 var errInUse = errors.New("it is in use now")
 
-// sweep removes leaked objects. The user may have thought about it for long, so
-// the maps are read again before; objects that somebody refers to now are left,
-// as are those of a VDI that somebody has open.
+// sweep removes leaked objects. It reads the maps again first, because the user may
+// have taken long to confirm. It keeps the objects of locked VDIs.
+//
+// A gateway removes only the copies at an object's holders. So sweep asks all nodes
+// afterwards, and reports the objects that remain.
 func (s *session) sweep(ctx context.Context, leaked []sheep.ObjectID) error {
 	leaked, err := s.unreferenced(ctx, leaked)
 	if err != nil {
@@ -72,16 +74,16 @@ func (s *session) openVDIs(ctx context.Context) (map[sheep.VDIID]bool, error) {
 	return open, nil
 }
 
-// A removal is what became of one leaked object. One that was not found is
-// neither removed nor an error.
+// A removal is the outcome for one leaked object. If the gateway did not find the
+// object, removed is false and err is nil.
 type removal struct {
 	id      sheep.ObjectID
 	removed bool
 	err     error
 }
 
-// remove removes a leaked object unless its own client can have begun to use it.
-// Nobody else can, as maps are only copied from maps.
+// remove removes a leaked object unless a client of its own VDI may be using it. No
+// other VDI can begin to use it: a VDI inherits objects only from a map.
 func (s *session) remove(ctx context.Context, id sheep.ObjectID, open map[sheep.VDIID]bool) removal {
 	r := removal{id: id}
 	if open[id.VDI()] {
@@ -98,7 +100,8 @@ func (s *session) remove(ctx context.Context, id sheep.ObjectID, open map[sheep.
 	return r
 }
 
-// checkUnused looks once more into the slot that is an object's own.
+// checkUnused reads the object's slot in the map of its own VDI a last time. It
+// returns errInUse if the slot names the object.
 func (s *session) checkUnused(ctx context.Context, id sheep.ObjectID) error {
 	if k := id.Kind(); k != sheep.KindData && k != sheep.KindLedger || id.Index() >= proto.MaxMapEntries {
 		return nil
@@ -112,7 +115,7 @@ func (s *session) checkUnused(ctx context.Context, id sheep.ObjectID) error {
 		return err
 	}
 	if h, err := s.Header(ctx, id.VDI()); err != nil || h.Deleted() {
-		return err // the map is what the deletion left when all daemons died
+		return err // an interrupted deletion has left the map
 	}
 	return errInUse
 }

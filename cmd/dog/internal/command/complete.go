@@ -13,8 +13,8 @@ import (
 // completeTime bounds how long a user waits for names after pressing a key.
 const completeTime = 2 * time.Second
 
-// complete returns what the next argument may be: the third word of the
-// command, or the name of a VDI.
+// complete returns the completions of the next argument: third words of the command,
+// or names of VDIs.
 func (s *session) complete(leaf *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 	if len(s.cmd.words) > 0 {
 		w, rest, ok := s.pick(args)
@@ -45,7 +45,7 @@ func (s *session) complete(leaf *cobra.Command, args []string, _ string) ([]stri
 	return s.names(leaf.Context()), cobra.ShellCompDirectiveNoFileComp
 }
 
-// names returns the names of the VDIs; none if the cluster cannot be asked.
+// names returns the names of the working VDIs, or nil after any error.
 func (s *session) names(ctx context.Context) []string {
 	s.app.env.Stderr = io.Discard // a prompt is no place for complaints
 	ctx, cancel := context.WithTimeout(ctx, completeTime)

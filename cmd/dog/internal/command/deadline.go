@@ -39,7 +39,7 @@ func clusterDeadline(ctx context.Context, s *session) error {
 	return nil
 }
 
-// vdiDeadline shows or sets the same for one VDI.
+// vdiDeadline shows or sets the deadline of one VDI, which overrides the cluster's.
 func vdiDeadline(ctx context.Context, s *session) error {
 	id, err := s.Lookup(ctx, s.name(), s.opts.snapshot)
 	if err != nil {
@@ -75,7 +75,7 @@ func (s *session) setDeadline(ctx context.Context, id sheep.VDIID, d time.Durati
 	return nil
 }
 
-// ownDeadline returns the deadline that a VDI has of its own, or proto.AsCluster.
+// ownDeadline returns the deadline of a VDI, or proto.AsCluster if it has none.
 func ownDeadline(list report.VDIs, id sheep.VDIID) time.Duration {
 	for _, v := range list.VDIs {
 		if v.VDI == id {
@@ -85,7 +85,7 @@ func ownDeadline(list report.VDIs, id sheep.VDIID) time.Duration {
 	return proto.AsCluster
 }
 
-// forEver is the deadline that never passes, on the command line.
+// forEver is the argument that switches a deadline off. The wire has 0 for it.
 const forEver = "forever"
 
 func parseDeadline(arg string) (time.Duration, error) {

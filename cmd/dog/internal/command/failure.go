@@ -8,8 +8,9 @@ import (
 	"sheepdog/sheep/remote"
 )
 
-// A failure ends a run: with an exit status, lines on standard error, and
-// perhaps the usage of the command on standard output.
+// A failure is the error that ends a run. It carries the exit status and the lines for
+// standard error, and may ask for the usage on standard output. Commands add lines on
+// the way up instead of wrapping it, because scripts match the exact texts.
 type failure struct {
 	status int
 	lines  []string
@@ -28,7 +29,8 @@ func fail(status int, format string, args ...any) *failure {
 	return &failure{status: status, lines: []string{fmt.Sprintf(format, args...)}}
 }
 
-// quiet returns a failure whose cause has been told.
+// quiet returns a failure without text, for a command that has printed the cause
+// already.
 func quiet(status int) *failure { return &failure{status: status} }
 
 // badUsage returns a failure with one line and the usage of the command.
@@ -42,13 +44,14 @@ func (f *failure) and(format string, args ...any) *failure {
 	return f
 }
 
-// withUsage has the usage printed, too.
+// withUsage makes dog print the usage after the lines.
 func (f *failure) withUsage() *failure {
 	f.usage = true
 	return f
 }
 
-// unreachable reports whether err means that there was no answer.
+// unreachable reports whether err means that no daemon answered. A daemon's own report
+// of a network error is an answer, although it matches sheep.ErrNetwork.
 func unreachable(err error) bool {
 	if _, ok := errors.AsType[*remote.ResultError](err); ok {
 		return false
@@ -59,8 +62,8 @@ func unreachable(err error) bool {
 	return errors.Is(err, sheep.ErrNetwork)
 }
 
-// failed returns a failure with one line that err caused. Its exit status is
-// ExitSystem if nobody answered.
+// failed returns a failure with one line. err decides the exit status: ExitSystem if
+// no daemon answered, otherwise ExitFailure.
 func failed(err error, format string, args ...any) *failure {
 	status := ExitFailure
 	if unreachable(err) {
@@ -82,8 +85,8 @@ func requestFailed(err error) *failure {
 	return failed(err, "Failed to execute request: %s", remote.Text(err))
 }
 
-// outputFailed returns the failure of a command whose output cannot be written, or nil
-// if err is.
+// outputFailed turns an error of writing the output into a failure. It returns nil for
+// nil.
 func outputFailed(err error) error {
 	if err == nil {
 		return nil

@@ -10,17 +10,18 @@ import (
 	"sheepdog/sheep/size"
 )
 
-// How objects are made: so many at once, and so many before the map is written.
+// fill creates fillWidth objects at once, in batches of fillBatch. It completes the
+// map after each batch.
 const (
 	fillWidth = 8
 	fillBatch = 128
 )
 
-// fill makes the data objects with the given indexes, of which there are n, of the
-// VDI with the header h, each a copy of the object that source names or empty, and
-// enters them in the map. The map is written after the objects, so that it never
-// names one that is not there. After an interrupt no more objects are made, and those that
-// are there are entered.
+// fill creates the n data objects with the given indexes and enters them into the map
+// of the VDI. Each is a copy of the object that source returns, or empty if that is 0.
+//
+// An object exists before the map names it. After an interrupt fill starts no more
+// objects, but still enters the finished ones, so that none leaks.
 func (s *session) fill(ctx context.Context, h *proto.InodeHeader, indexes iter.Seq[uint32], n uint64, source func(uint32) sheep.ObjectID) error {
 	bar := s.newProgress(s.out, s.app.env.StdoutWidth, n<<h.BlockShift, size.Human)
 	defer bar.finish()
@@ -42,7 +43,7 @@ func (s *session) fill(ctx context.Context, h *proto.InodeHeader, indexes iter.S
 
 func (s *session) fillBatch(ctx context.Context, h *proto.InodeHeader, batch []uint32, bar *progress, source func(uint32) sheep.ObjectID) error {
 	requests := context.WithoutCancel(ctx)
-	made := &ownMap{s: s, vdi: h.VDI, hyper: h.Hyper()}
+	made := &mapWriter{s: s, vdi: h.VDI, hyper: h.Hyper()}
 	var failure error
 	create := func(i uint32) error {
 		return s.Create(requests, sheep.DataObject(h.VDI, i), source(i), nil, 0, 0)
@@ -85,9 +86,9 @@ func countUp(n uint64) iter.Seq[uint32] {
 	}
 }
 
-// An ownMap enters objects that a VDI has come to own in its map, with one
-// request for each run of neighbours.
-type ownMap struct {
+// A mapWriter enters new objects into the map of their VDI. It sends one request for
+// each run of consecutive indexes.
+type mapWriter struct {
 	s     *session
 	vdi   sheep.VDIID
 	hyper bool
@@ -96,11 +97,11 @@ type ownMap struct {
 	err          error  // of the first write that failed
 }
 
-// maxRun is how long a run grows before it is written.
+// maxRun bounds the indexes of one run.
 const maxRun = 64
 
-// add says that the object with the index exists.
-func (m *ownMap) add(ctx context.Context, index uint32) {
+// add queues the index of an object that exists. It may write the previous run.
+func (m *mapWriter) add(ctx context.Context, index uint32) {
 	if m.count > 0 && (index != m.first+m.count || m.count == maxRun) {
 		m.flush(ctx)
 	}
@@ -110,8 +111,8 @@ func (m *ownMap) add(ctx context.Context, index uint32) {
 	m.count++
 }
 
-// flush writes the run.
-func (m *ownMap) flush(ctx context.Context) {
+// flush writes the pending run, and keeps the first error in m.err.
+func (m *mapWriter) flush(ctx context.Context) {
 	if m.count == 0 {
 		return
 	}
@@ -121,7 +122,7 @@ func (m *ownMap) flush(ctx context.Context) {
 	m.count = 0
 }
 
-func (m *ownMap) write(ctx context.Context) error {
+func (m *mapWriter) write(ctx context.Context) error {
 	if m.hyper {
 		leaf := proto.BTreeNode{Depth: proto.BTreeLeafDepth}
 		for i := range m.count {

@@ -39,8 +39,8 @@ func (s *session) addFlags(flags *pflag.FlagSet) {
 	})
 }
 
-// completeName returns the only name that starts with s, or s if there are
-// several or none.
+// completeName expands an abbreviated long option, as getopt does. It returns s
+// unchanged unless exactly one name starts with s.
 func completeName(names []string, s string) string {
 	found := s
 	for _, name := range names {
@@ -57,7 +57,7 @@ func completeName(names []string, s string) string {
 	return found
 }
 
-// flagFailure turns an error of the option parser into the words of getopt.
+// flagFailure gives an error of pflag the wording of getopt, which C's dog uses.
 func flagFailure(program string, err error) error {
 	if f, ok := errors.AsType[*failure](err); ok {
 		return f

@@ -6,9 +6,8 @@ import (
 	"os"
 )
 
-// logInvocation records the command line if the environment asks for it: in
-// the file that it names, or in the system's log. A record that cannot be made
-// is told and otherwise forgotten.
+// logInvocation records the command line if SHEEPDOG_DOG_LOG is set. It writes to the
+// file SHEEPDOG_DOG_LOG_PATH, or else to syslog. A failure only prints a warning.
 func (a *app) logInvocation() {
 	if a.env.Getenv("SHEEPDOG_DOG_LOG") == "" {
 		return
@@ -31,7 +30,7 @@ func appendLine(path, line string) error {
 		return err
 	}
 	if _, err := f.WriteString(line); err != nil {
-		f.Close() // the write's error is the one to tell
+		f.Close() // the error of the write matters more
 		return err
 	}
 	return f.Close()
@@ -43,7 +42,7 @@ func sysLog(line string) error {
 		return err
 	}
 	if err := w.Info(line); err != nil {
-		w.Close() // likewise
+		w.Close() // the error of the write matters more
 		return err
 	}
 	return w.Close()

@@ -15,15 +15,15 @@ import (
 	"sheepdog/nbd/attach"
 )
 
-// Where the NBD server is, unless options or the environment say otherwise:
-// at the socket if there is one, else at the port.
+// Without -n, dog takes the NBD server from nbdVar. If that is not set, it uses
+// nbdSocket if the socket exists, and nbdAddress otherwise.
 const (
 	nbdSocket  = "/run/sheepdog/nbd.sock"
 	nbdAddress = "127.0.0.1:10809"
 	nbdVar     = "SHEEPDOG_NBD_ADDR"
 )
 
-// An nbdSettings is what the options of the nbd commands say.
+// An nbdSettings holds the options of the nbd commands.
 type nbdSettings struct {
 	addrs                           []attach.Address
 	connections                     int
@@ -79,7 +79,7 @@ func parseNBDAddresses(o *options, s string) error {
 	for one := range strings.SplitSeq(s, ",") {
 		where := one
 		if path, ok := strings.CutPrefix(one, "unix:"); ok && path != "" {
-			abs, err := filepath.Abs(path) // a monitor works elsewhere
+			abs, err := filepath.Abs(path) // a monitor has another working directory
 			if err != nil {
 				return err
 			}
@@ -102,7 +102,8 @@ func parseSeconds(s, what string) (time.Duration, error) {
 	return time.Duration(n) * time.Second, nil
 }
 
-// nbdServers returns where to look for exports.
+// nbdServers returns the addresses of the NBD servers, at least one. It stores the
+// default in the options, so that a monitor gets the same address.
 func (s *session) nbdServers() ([]attach.Address, error) {
 	if len(s.opts.nbd.addrs) == 0 {
 		where := s.app.env.Getenv(nbdVar)
@@ -116,8 +117,8 @@ func (s *session) nbdServers() ([]attach.Address, error) {
 	return s.opts.nbd.addrs, nil
 }
 
-// nbdFailed returns the failure that an error of package attach stands for: what
-// is neither the server's answer nor a matter of which device is the system's.
+// nbdFailed turns an error of package attach into a failure. A refusal by the server
+// or an unsuitable device is ExitFailure. Any other error is ExitSystem.
 func nbdFailed(err error) *failure {
 	for _, answer := range []error{
 		attach.ErrRefused, attach.ErrNoExport, attach.ErrNeedsTLS, attach.ErrServer, attach.ErrNoMultiConn,
@@ -130,8 +131,8 @@ func nbdFailed(err error) *failure {
 	return fail(ExitSystem, "Failed: %v", err)
 }
 
-// attached returns the device that the argument names, or that the export of
-// this name is attached to.
+// attached returns the device that arg names, by its path or by its export. It fails
+// if the export is attached more than once.
 func (s *session) attached(arg string) (attach.Device, error) {
 	host := s.app.env.Host
 	if index, ok := attach.ParseDevice(arg); ok {
@@ -151,7 +152,7 @@ func (s *session) attached(arg string) (attach.Device, error) {
 	var found []attach.Device
 	for _, d := range all {
 		at, export, err := attach.ParseURI(d.URI)
-		if err == nil && export == arg && s.meant(at) {
+		if err == nil && export == arg && s.matchesServer(at) {
 			found = append(found, d)
 		}
 	}
@@ -168,16 +169,13 @@ func (s *session) attached(arg string) (attach.Device, error) {
 	return attach.Device{}, f
 }
 
-// meant reports whether the options allow for a device that is attached at a:
-// where they name servers, only their devices are meant.
-func (s *session) meant(a attach.Address) bool {
-	if slices.Contains(s.opts.nbd.addrs, a) {
-		return true
-	}
-	return len(s.opts.nbd.addrs) == 0
+// matchesServer reports whether -n names the server a. Without -n every server
+// matches.
+func (s *session) matchesServer(a attach.Address) bool {
+	return len(s.opts.nbd.addrs) == 0 || slices.Contains(s.opts.nbd.addrs, a)
 }
 
-// guessExport returns what can be attached.
+// guessExport completes the name of an export.
 func guessExport(ctx context.Context, s *session) []string {
 	addrs, err := s.nbdServers()
 	if err != nil {
@@ -194,7 +192,7 @@ func guessExport(ctx context.Context, s *session) []string {
 	return names
 }
 
-// guessDevice returns what can be detached.
+// guessDevice completes the path of an attached device.
 func guessDevice(_ context.Context, s *session) []string {
 	all, err := s.app.env.Host.List()
 	if err != nil {

@@ -3,12 +3,14 @@ package command
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"sheepdog/nbd/attach"
 )
 
-// nbdAttach attaches an export, prints the device, and leaves a monitor behind.
+// nbdAttach attaches an export, prints the device, and starts a monitor. The kernel
+// does not reconnect by itself, so without a monitor the device ends with its server.
 func nbdAttach(ctx context.Context, s *session) error {
 	cfg, err := s.nbdConfig()
 	if err != nil {
@@ -41,7 +43,7 @@ func nbdAttach(ctx context.Context, s *session) error {
 	return nil
 }
 
-// nbdConfig returns what is to be attached.
+// nbdConfig builds the configuration of an attachment from the command line.
 func (s *session) nbdConfig() (attach.Config, error) {
 	addrs, err := s.nbdServers()
 	if err != nil {
@@ -63,7 +65,7 @@ func (s *session) nbdConfig() (attach.Config, error) {
 	return cfg, nil
 }
 
-// notTwice refuses to attach what is attached already: a file system that is
+// notTwice refuses a second writable device for an export. A file system that is
 // mounted from two devices destroys itself.
 func notTwice(host attach.Host, cfg attach.Config) error {
 	devices, err := host.List()
@@ -72,15 +74,15 @@ func notTwice(host attach.Host, cfg attach.Config) error {
 	}
 	for _, d := range devices {
 		at, export, err := attach.ParseURI(d.URI)
-		if err == nil && export == cfg.Export && contains(cfg.Addrs, at) && !cfg.ReadOnly && !d.ReadOnly {
+		if err == nil && export == cfg.Export && slices.Contains(cfg.Addrs, at) && !cfg.ReadOnly && !d.ReadOnly {
 			return fail(ExitFailure, "%s is attached already, as %s", cfg.Export, d.Path)
 		}
 	}
 	return nil
 }
 
-// attachForeground keeps the device alive until it is detached. When dog is
-// ended it detaches it.
+// attachForeground monitors the device until it is detached. After an interrupt it
+// detaches the device itself.
 func (s *session) attachForeground(ctx context.Context, d attach.Device) error {
 	if err := s.out.Flush(); err != nil {
 		return err

@@ -2,7 +2,7 @@ package command
 
 import "context"
 
-// nbdDetach ends a device.
+// nbdDetach detaches a device. A device in use needs -f.
 func nbdDetach(ctx context.Context, s *session) error {
 	d, err := s.attached(s.name())
 	if err != nil {

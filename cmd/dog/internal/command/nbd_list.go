@@ -16,10 +16,11 @@ type nbdRow struct {
 	Exported    bool    `json:"exported"` // by the server that was asked
 	Description string  `json:"description"`
 	Device      *string `json:"device"` // null if it is not attached here
-	URI         *string `json:"uri"`    // likewise: what the device is attached to
+	URI         *string `json:"uri"`    // of the device's export; null without a device
 }
 
-// nbdList lists the exports of a server and the devices of this machine.
+// nbdList lists the exports of a server and the devices of this machine. If no server
+// answers, it still lists the devices, and then fails.
 func nbdList(ctx context.Context, s *session) error {
 	addrs, err := s.nbdServers()
 	if err != nil {
@@ -63,7 +64,7 @@ func nbdRows(list []attach.Export, devices []attach.Device, addrs []attach.Addre
 	}
 	for _, d := range devices {
 		at, export, err := attach.ParseURI(d.URI)
-		if err == nil && exported[export] && contains(addrs, at) {
+		if err == nil && exported[export] && slices.Contains(addrs, at) {
 			ours[export] = append(ours[export], d)
 		} else {
 			others = append(others, d)
@@ -94,10 +95,6 @@ func nbdRows(list []attach.Export, devices []attach.Device, addrs []attach.Addre
 func (r nbdRow) on(d attach.Device) nbdRow {
 	r.Device, r.URI, r.ReadOnly = &d.Path, &d.URI, r.ReadOnly || d.ReadOnly
 	return r
-}
-
-func contains(addrs []attach.Address, a attach.Address) bool {
-	return slices.Contains(addrs, a)
 }
 
 func (s *session) printNBD(rows []nbdRow) {
@@ -135,7 +132,8 @@ func flagText(readOnly bool) string {
 	return "-"
 }
 
-// printable keeps what a server says from steering a terminal.
+// printable quotes s if it has special characters, so that a server cannot send escape
+// sequences to the terminal.
 func printable(s string) string {
 	if q := fmt.Sprintf("%q", s); q != `"`+s+`"` {
 		return q

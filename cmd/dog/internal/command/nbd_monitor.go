@@ -18,11 +18,12 @@ func nbdMonitor(ctx context.Context, s *session) error {
 	}
 	return s.monitor(ctx, d, s.arg(1), func() {
 		s.print("Watching %s\n", d.Path)
-		s.out.Flush() // whoever started this process waits for the line
+		s.out.Flush() // the parent waits for this line
 	})
 }
 
-// monitor replaces the connections of d that die, until it is detached.
+// monitor replaces dead connections of d until d is detached or ctx ends. ready may be
+// nil.
 func (s *session) monitor(ctx context.Context, d attach.Device, export string, ready func()) error {
 	log, done, err := s.monitorLog()
 	if err != nil {
@@ -43,8 +44,8 @@ func (s *session) monitor(ctx context.Context, d attach.Device, export string, r
 	return nil
 }
 
-// monitorLog returns the log of a monitor: the file of the options, standard
-// error of a monitor in the foreground, else the system's log.
+// monitorLog opens the log of a monitor: the file of -l, or standard error with -F, or
+// syslog. The caller closes it with done.
 func (s *session) monitorLog() (log *slog.Logger, done func() error, err error) {
 	switch {
 	case s.opts.nbd.log != "":
@@ -57,7 +58,7 @@ func (s *session) monitorLog() (log *slog.Logger, done func() error, err error) 
 		return slog.New(slog.NewTextHandler(s.app.env.Stderr, nil)), func() error { return nil }, nil
 	}
 	w, err := syslog.New(syslog.LOG_INFO|syslog.LOG_DAEMON, "sheepdog-nbd")
-	if err != nil { // a machine without one is no reason not to attach disks
+	if err != nil { // a machine without syslog may still attach disks
 		return slog.New(slog.NewTextHandler(io.Discard, nil)), func() error { return nil }, nil
 	}
 	undated := func(_ []string, a slog.Attr) slog.Attr {

@@ -128,7 +128,7 @@ func (w *nbdWorld) run(t *testing.T, args ...string) result {
 	return r
 }
 
-func TestNBDLife(t *testing.T) {
+func TestNBDAttachAndDetach(t *testing.T) {
 	w := newNBDWorld(t)
 	none := "  Name                     Size  Device        Description\n" +
 		"  alice                   64 MB  -             a disk\n" +

@@ -14,8 +14,8 @@ import (
 	"sheepdog/sheep/size"
 )
 
-// nodeDrain has a node hold nothing any more and shows how its data moves to the
-// others, until nothing depends on it.
+// nodeDrain moves all copies off a node and shows the progress. The drain is state of
+// the cluster: it goes on without dog, and a second call only follows it.
 func nodeDrain(ctx context.Context, s *session) error {
 	n, err := s.findNode(s.args[0])
 	if err != nil {
@@ -52,7 +52,8 @@ func nodeDrain(ctx context.Context, s *session) error {
 	return s.followDrain(ctx, n)
 }
 
-// drainable returns why the other nodes cannot take over what n holds.
+// drainable returns an error if the other nodes have too few zones or too little space
+// for the copies of n.
 func (s *session) drainable(ctx context.Context, n sheep.Node) error {
 	if n.VNodes == 0 {
 		return fail(ExitFailure, "No node that stores data is at %v", n)
@@ -76,11 +77,12 @@ func (s *session) drainable(ctx context.Context, n sheep.Node) error {
 	if short > 0 {
 		return fail(ExitFailure, "%d disks and snapshots want up to %d copies, and the other nodes are in %d zones", short, want, len(zones))
 	}
-	return s.spacious(ctx, n, others)
+	return s.checkSpace(ctx, n, others)
 }
 
-// spacious returns an error if the others have no room for what n has.
-func (s *session) spacious(ctx context.Context, n sheep.Node, others []sheep.Node) error {
+// checkSpace returns an error if the data of n exceeds the free space of the others.
+// That is an estimate, so -f overrides it.
+func (s *session) checkSpace(ctx context.Context, n sheep.Node, others []sheep.Node) error {
 	total, free, err := s.Space(ctx, n)
 	if err != nil {
 		return failed(err, "Failed to get the space of node %v: %s", n, remote.Text(err))
@@ -102,7 +104,7 @@ func (s *session) spacious(ctx context.Context, n sheep.Node, others []sheep.Nod
 // followDrain shows the progress of all nodes until nothing depends on n.
 func (s *session) followDrain(ctx context.Context, n sheep.Node) error {
 	var bar *progress
-	var told string
+	var warned string
 	for {
 		h, err := remote.Report[report.Healing](ctx, s.Cluster, "")
 		switch {
@@ -126,12 +128,12 @@ func (s *session) followDrain(ctx context.Context, n sheep.Node) error {
 		if bar == nil {
 			bar = s.newProgress(s.out, s.app.env.StdoutWidth, total, func(n uint64) string { return fmt.Sprint(n) })
 		}
-		if bar != nil && total > 0 && done < total { // the end is not when the objects are done
+		if bar != nil && total > 0 && done < total { // only h.Complete ends the drain
 			bar.total = max(bar.total, total)
 			bar.set(done)
 		}
-		if waits := absenceLines(h); waits != "" && told == "" && h.Later > 0 {
-			told = waits
+		if waits := absenceLines(h); waits != "" && warned == "" && h.Later > 0 {
+			warned = waits
 			s.warn("%s", waits[:len(waits)-1])
 		}
 		if err := s.app.env.Pause(ctx, time.Second); err != nil {
@@ -147,15 +149,15 @@ func (s *session) drainInterrupted(n sheep.Node) error {
 	return fail(ExitSystem, "Interrupted. The drain goes on: 'dog node drain %v' shows it, --undo ends it", n)
 }
 
-// moved returns how many objects the nodes have and should have, together. A node
-// that does not answer counts for nothing.
+// moved sums the finished and the total objects of all nodes. It skips a node that
+// does not answer.
 func (s *session) moved(ctx context.Context) (done, total uint64) {
 	members, err := s.Membership(ctx)
 	if err != nil {
 		return 0, 0
 	}
 	for h := range remote.Ordered(slices.Values(members.Nodes), queryWidth, func(n sheep.Node) report.Healing {
-		h, _ := remote.Report[report.Healing](ctx, s.Cluster, remote.Address(n)) // none counts for nothing
+		h, _ := remote.Report[report.Healing](ctx, s.Cluster, remote.Address(n)) // zero after an error
 		return h
 	}) {
 		done += h.Finished

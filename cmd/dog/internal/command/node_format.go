@@ -10,8 +10,8 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// nodeFormat chooses the store of a node that does not run, whatever the
-// cluster says.
+// nodeFormat writes the file node_config, which chooses the store driver of a stopped
+// node. It contacts no daemon and never replaces an existing file.
 func nodeFormat(_ context.Context, s *session) error {
 	if len(s.args) < 2 {
 		return badUsage("specify store format")

@@ -27,7 +27,8 @@ func (r spaceRow) space() listing.Space {
 	return listing.Space{Size: r.Size, Used: r.Used, Free: r.Free, Full: r.Full}
 }
 
-// nodeInfo shows how full the nodes are.
+// nodeInfo shows how full the nodes are. It omits a node that does not answer, also
+// from the total.
 func nodeInfo(ctx context.Context, s *session) error {
 	if !s.opts.raw && !s.opts.json {
 		s.print("%s", listing.Spaces)
@@ -93,8 +94,8 @@ func (s *session) printSpace(rows []spaceRow, total spaceRow, virtual uint64) {
 	s.print("%s", listing.TotalSpace(total.space(), virtual))
 }
 
-// virtualSize returns the sum of the sizes of the working VDIs, and a failure if it
-// lacks some.
+// virtualSize returns the total size of the working VDIs in bytes. If some inodes are
+// unreadable, it returns the partial sum and a failure.
 func (s *session) virtualSize(ctx context.Context) (sum uint64, incomplete *failure) {
 	vdis, err := s.VDIs(ctx, remote.Query{})
 	if err != nil {
@@ -116,5 +117,5 @@ func (s *session) virtualSize(ctx context.Context) (sum uint64, incomplete *fail
 	return sum, nil
 }
 
-// queryWidth is how many nodes are asked at once.
+// queryWidth is how many nodes dog asks at once.
 const queryWidth = 16

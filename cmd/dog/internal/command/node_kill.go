@@ -13,7 +13,7 @@ import (
 
 // nodeKill stops a daemon.
 func nodeKill(ctx context.Context, s *session) error {
-	addr := "" // the node that is asked
+	addr := "" // the entry node
 	switch {
 	case len(s.args) == 0 && !s.opts.local:
 		return fail(ExitUsage, "please specify -l option or node id")
@@ -32,8 +32,8 @@ func nodeKill(ctx context.Context, s *session) error {
 	return nil
 }
 
-// running returns the number of the node that arg means, which is a number or an
-// address. Numbers change when a node leaves, addresses do not.
+// running returns the index of the member that arg names by number or by address. An
+// address is safer: the numbers shift when a node leaves.
 func (s *session) running(arg string) (int, error) {
 	if addr, err := netip.ParseAddrPort(arg); err == nil {
 		if i := slices.IndexFunc(s.nodes.Nodes, func(n sheep.Node) bool { return n.Addr == addr }); i >= 0 {

@@ -13,8 +13,8 @@ import (
 	"sheepdog/sheep/report"
 )
 
-// findNode returns the node that arg means: the number of one in the list of
-// nodes, or the address of one that may be absent.
+// findNode returns the node that arg names by number or by address. An address may be
+// that of an absent node; the result then has only Addr set.
 func (s *session) findNode(arg string) (sheep.Node, error) {
 	if id, err := strconv.ParseUint(arg, 10, 31); err == nil {
 		if int(id) >= len(s.nodes.Nodes) {
@@ -32,8 +32,8 @@ func (s *session) findNode(arg string) (sheep.Node, error) {
 	return sheep.Node{Addr: addr}, nil
 }
 
-// nodeMaintenance says that the departure of a node is meant, so that it starts
-// no healing, or lists the nodes of which that was said.
+// nodeMaintenance announces that a node will be absent, so that its departure starts
+// no healing. Without arguments it lists the nodes in maintenance.
 func nodeMaintenance(ctx context.Context, s *session) error {
 	if len(s.args) == 0 {
 		return s.listMaintenance(ctx)
@@ -73,7 +73,8 @@ func nodeMaintenance(ctx context.Context, s *session) error {
 	return nil
 }
 
-// warnOfFewCopies says what depends on few nodes while one is away.
+// warnOfFewCopies warns of VDIs that have at most one copy left while a node is
+// absent.
 func (s *session) warnOfFewCopies(ctx context.Context) {
 	states, err := s.States(ctx)
 	if err != nil {

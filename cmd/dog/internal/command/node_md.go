@@ -27,7 +27,7 @@ func nodeMDInfo(ctx context.Context, s *session) error {
 	rows := []diskRow{}
 	nodes := s.nodes.Nodes
 	if !s.opts.all {
-		nodes = []sheep.Node{{}} // the node that is asked
+		nodes = []sheep.Node{{}} // the entry node
 	}
 	for i, n := range nodes {
 		addr, shown := "", s.entryName()
@@ -63,5 +63,5 @@ func (s *session) printDisk(d diskRow) {
 	}
 }
 
-// entryName returns the daemon that is asked, as host:port.
+// entryName returns the address of the entry node for output.
 func (s *session) entryName() string { return s.opts.address + ":" + s.opts.port }

@@ -27,7 +27,7 @@ type recoveryRow struct {
 	Rate   uint64  `json:"bytes_per_second"`
 	ETA    float64 `json:"eta_seconds"`     // 0 if not known
 	Later  uint64  `json:"waiting_objects"` // for absent nodes
-	Awaits float64 `json:"waits_seconds"`   // for them, still; -1 is for ever
+	Awaits float64 `json:"waits_seconds"`   // remaining heal delay; -1 is for ever
 
 	active  bool
 	err     error
@@ -56,15 +56,15 @@ func nodeRecoveryInfo(ctx context.Context, s *session) error {
 	return nil
 }
 
-// recoveryRows asks all nodes, and returns those that are in recovery. It warns of
-// nodes that do not answer.
+// recoveryRows returns the nodes that are in recovery. For a node that does not answer
+// it prints a warning and sets the exit status.
 func (s *session) recoveryRows(ctx context.Context) (rows []recoveryRow, status int) {
 	rows = []recoveryRow{}
 	for r := range remote.Ordered(slices.Values(s.nodeRows()), queryWidth, func(n nodeRow) recoveryRow {
 		state, err := s.Recovery(ctx, remote.Address(s.nodes.Nodes[n.ID]))
 		r := recoveryRow{nodeRow: n, Finished: state.Finished, Total: state.Total, active: state.Active, err: err}
 		if r.active {
-			r.heal(remote.Report[report.Healing](ctx, s.Cluster, remote.Address(s.nodes.Nodes[n.ID])))
+			r.addHealing(remote.Report[report.Healing](ctx, s.Cluster, remote.Address(s.nodes.Nodes[n.ID])))
 		}
 		return r
 	}) {
@@ -88,14 +88,14 @@ func (s *session) printRecoveries(rows []recoveryRow) {
 	}
 }
 
-// watchRecovery shows all nodes that are in recovery, every second, until none can
-// go on. On a terminal each picture takes the place of the one before.
+// watchRecovery prints the table every second, until every node has finished or only
+// waits for absent nodes. On a terminal each table overwrites the previous one.
 func (s *session) watchRecovery(ctx context.Context) error {
 	for lines := 0; ; {
 		rows, status := s.recoveryRows(ctx)
 		switch {
 		case status != ExitSuccess:
-			lines = 0 // a warning follows them
+			lines = 0 // do not overwrite the warning
 		case lines > 0 && s.app.env.StdoutWidth > 0:
 			s.print("\x1b[%dA\x1b[J", lines)
 		}
@@ -117,7 +117,7 @@ func (s *session) watchRecovery(ctx context.Context) error {
 	}
 }
 
-// goesOn reports whether the node has something to do but wait.
+// goesOn reports whether the node can make progress without the absent nodes.
 func (r recoveryRow) goesOn() bool { return !waits(r.healing) || r.Finished+r.Later < r.Total }
 
 func (s *session) printRecovery(r recoveryRow) {
@@ -130,8 +130,9 @@ func (s *session) printRecovery(r recoveryRow) {
 	s.print("%s%s\n", strings.TrimSuffix(line, "\n"), r.details())
 }
 
-// heal takes note of what C Sheepdog does not tell.
-func (r *recoveryRow) heal(h report.Healing, err error) {
+// addHealing adds the figures of a healing report. It ignores an error, because C's
+// daemons have no such report.
+func (r *recoveryRow) addHealing(h report.Healing, err error) {
 	if err != nil {
 		return
 	}
@@ -144,8 +145,8 @@ func (r *recoveryRow) heal(h report.Healing, err error) {
 	}
 }
 
-// leastLeft returns how long it is until the first of the absent nodes is not
-// waited for any more.
+// leastLeft returns the time until the first heal delay expires, or 0 if no object
+// waits.
 func leastLeft(h report.Healing) time.Duration {
 	if h.Later == 0 || len(h.Absent) == 0 {
 		return 0
@@ -153,7 +154,8 @@ func leastLeft(h report.Healing) time.Duration {
 	return slices.MinFunc(h.Absent, func(a, b report.AbsentNode) int { return cmp.Compare(a.Left, b.Left) }).Left
 }
 
-// details returns what follows C's columns.
+// details returns the text after C's columns. Scripts cut the line by position, so new
+// figures go at its end.
 func (r *recoveryRow) details() string {
 	var b strings.Builder
 	if r.Total > 0 {
@@ -177,7 +179,7 @@ func (r *recoveryRow) details() string {
 // waits reports whether there are objects that wait for absent nodes.
 func waits(h report.Healing) bool { return h.Later > 0 && len(h.Absent) > 0 }
 
-// waitText says what waits for absent nodes.
+// waitText says how many objects wait, for which nodes, and for how long.
 func waitText(h report.Healing) string {
 	var names []string
 	for _, a := range h.Absent {
@@ -189,7 +191,8 @@ func waitText(h report.Healing) string {
 	return fmt.Sprintf("%d objects wait for %s for %s", h.Later, strings.Join(names, " and "), shortDuration(leastLeft(h)))
 }
 
-// followRecovery shows how the recovery of the node goes until it is done.
+// followRecovery shows a progress bar for the entry node. It returns when that node
+// has finished or only waits for absent nodes.
 func (s *session) followRecovery(ctx context.Context) error {
 	var bar *progress
 	phase := proto.RecoveryPhase(math.MaxUint32)
@@ -228,16 +231,16 @@ func (s *session) followRecovery(ctx context.Context) error {
 	}
 }
 
-// A waitingRow is an object that a node cannot make current; its JSON form is
+// A waitingRow is an object that a node cannot bring up to date; its JSON form is
 // fixed.
 type waitingRow struct {
 	nodeRow
-	Object string `json:"object"` // empty for those of which no present node may know
+	Object string `json:"object"` // empty for objects that only absent nodes may know
 	Since  int64  `json:"since"`  // seconds since 1970
 	Reason string `json:"reason"`
 }
 
-// nodeRecoveryWaiting shows the objects that recovery cannot make current yet.
+// nodeRecoveryWaiting shows the objects that recovery cannot bring up to date yet.
 func nodeRecoveryWaiting(ctx context.Context, s *session) error {
 	type answer struct {
 		node nodeRow

@@ -23,18 +23,19 @@ type slowRow struct {
 	VDI     string   `json:"vdi_id"`
 	Name    string   `json:"name"`
 	State   string   `json:"state"`     // what it waits for
-	Waits   []string `json:"waits_for"` // host:port of who has not answered
+	Waits   []string `json:"waits_for"` // host:port of the nodes that have not answered
 	Epoch   uint32   `json:"epoch"`     // 0 if that does not matter
 	Client  string   `json:"client"`
 	GivenUp bool     `json:"given_up"` // its client does not wait any more
 	Reason  string   `json:"reason"`
 }
 
-// slowTimeout is how long a node is waited for: it may be the one that hangs.
+// slowTimeout bounds the wait for each node, because that node may be the one that
+// hangs.
 const slowTimeout = 3 * time.Second
 
-// nodeSlow shows the requests of clients that have been in flight for more than a
-// second on all nodes, or on one.
+// nodeSlow lists the client requests that have been in flight for report.SlowAge or
+// longer, the oldest first. It asks all nodes unless an argument names one.
 func nodeSlow(ctx context.Context, s *session) error {
 	type answer struct {
 		node nodeRow
@@ -95,7 +96,7 @@ func newSlowRow(n nodeRow, r report.SlowRequest) slowRow {
 	return row
 }
 
-// showSlow prints rows. Without any it says so, if all nodes were asked.
+// showSlow prints rows. It says that nothing is slow only if all nodes have answered.
 func (s *session) showSlow(rows []slowRow, all bool) error {
 	switch {
 	case s.opts.json:

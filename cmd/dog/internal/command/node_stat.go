@@ -15,7 +15,8 @@ type statReport struct {
 	Scrub *listing.Scrub `json:"scrub,omitempty"`
 }
 
-// nodeStat shows what the node has done, or every second what it is doing.
+// nodeStat shows the request counters of the entry node. With -w it prints them every
+// second, with their rates.
 func nodeStat(ctx context.Context, s *session) error {
 	st, err := s.Stat(ctx)
 	if err != nil {
@@ -23,7 +24,7 @@ func nodeStat(ctx context.Context, s *session) error {
 	}
 	now := listing.NewStats(st)
 	report, err := remote.Report[report.Scrub](ctx, s.Cluster, "")
-	known := err == nil // by our daemons
+	known := err == nil // C's daemons do not scrub
 	if s.opts.json {
 		all := statReport{Stats: now}
 		if known {
@@ -69,7 +70,8 @@ func statFailed(err error) error {
 	return fail(ExitFailure, "failed to get stat information: %s", remote.Text(err))
 }
 
-// printStat prints one row, and with before the change since then.
+// printStat prints one row. If before is not nil, it adds the change since that
+// sample.
 func (s *session) printStat(name string, r listing.Stat, before *listing.Stat) {
 	if !s.opts.raw {
 		s.print("%s\t", name)

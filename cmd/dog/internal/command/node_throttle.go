@@ -10,7 +10,7 @@ import (
 	"sheepdog/sheep/size"
 )
 
-// nodeGetThrottle shows how recovery is held back.
+// nodeGetThrottle shows the recovery throttle of the entry node.
 func nodeGetThrottle(ctx context.Context, s *session) error {
 	t, err := s.Throttle(ctx)
 	if err != nil {
@@ -24,7 +24,9 @@ func nodeGetThrottle(ctx context.Context, s *session) error {
 	return nil
 }
 
-// nodeSetThrottle holds recovery back.
+// nodeSetThrottle sets the recovery throttle of the entry node. Without a third
+// argument it lifts the rate limit. It ignores an error of that request, because C's
+// daemons have no rate limit.
 func nodeSetThrottle(ctx context.Context, s *session) error {
 	most, err := strconv.ParseUint(s.args[0], 10, 32)
 	if err != nil {

@@ -29,6 +29,6 @@ func nodeVNodesSet(ctx context.Context, s *session) error {
 	return nil
 }
 
-// exitRefused is the status when a node refuses a number of vnodes; a test of
-// C Sheepdog's knows it.
+// exitRefused is the exit status when a node refuses a number of vnodes. A test of C
+// Sheepdog expects this value.
 const exitRefused = 255

@@ -8,7 +8,8 @@ import (
 	"sheepdog/sheep/remote"
 )
 
-// The options of a run, parsed.
+// options holds the parsed options of a run. A field hasX tells a given zero from an
+// absent option.
 type options struct {
 	address string
 	port    string
@@ -39,7 +40,8 @@ type options struct {
 	lock, strict, fixedVNodes, recycle, avoidDiskFull, diff, multithread bool
 }
 
-// An option is one option of one group of commands.
+// An option is a command-line option. The same letter may mean different things in
+// different groups of commands.
 type option struct {
 	letter string
 	name   string
@@ -56,22 +58,22 @@ func valued(letter, name, text string, value func(*options, string) error) optio
 	return option{letter: letter, name: name, text: strings.Split(text, "\n"), value: value}
 }
 
-// jsonOption is the option that the commands have that can print JSON.
+// jsonOption returns --json.
 func jsonOption() option {
 	return toggle("", "json", "print JSON, for scripts", func(o *options) *bool { return &o.json })
 }
 
-// sweepOption is the option of the check that removes what it finds.
+// sweepOption returns --sweep of cluster check.
 func sweepOption() option {
 	return toggle("", "sweep", "remove the objects that no image refers to", func(o *options) *bool { return &o.sweep })
 }
 
-// undoOption is the option of the command that can be undone.
+// undoOption returns --undo of node drain.
 func undoOption() option {
 	return toggle("", "undo", "end what the command has begun", func(o *options) *bool { return &o.undo })
 }
 
-// commonOptions are those that mean the same in every group.
+// commonOptions returns the options that mean the same in every group.
 func commonOptions() []option {
 	return []option{
 		valued("a", "address", "specify the daemon address (default: localhost)", func(o *options, s string) error {

@@ -6,11 +6,13 @@ import (
 	"io"
 )
 
-// outputBuffer is how much of the output waits when it is no terminal: enough
-// that what a command prints about a failure comes before its other output.
+// outputBuffer is the size of the buffer of standard output. Scripts that merge both
+// streams expect a command's errors before its output, so the buffer must hold a usual
+// output whole.
 const outputBuffer = 64 << 10
 
-// An output is standard output: buffered, but line by line on a terminal.
+// An output is standard output. It is line-buffered on a terminal and fully buffered
+// elsewhere. A write error sticks, and Run reports it after the last flush.
 type output struct {
 	*bufio.Writer
 	terminal bool
@@ -29,7 +31,7 @@ func (o *output) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// Show makes a part of a line visible: on a terminal at once.
+// Show flushes an unfinished line, such as a prompt, if the output is a terminal.
 func (o *output) Show() {
 	if o.terminal {
 		o.Flush() // the error stays with the writer

@@ -11,7 +11,7 @@ import (
 	"sheepdog/sheep/remote"
 )
 
-// checkAddress refuses what is no address. Names are resolved when they are used.
+// checkAddress accepts an IP address, unix:PATH, or a host name that resolves.
 func checkAddress(s string) error {
 	if strings.HasPrefix(s, "unix:") && len(s) > len("unix:") || net.ParseIP(s) != nil {
 		return nil
@@ -30,7 +30,8 @@ func checkPort(s string) error {
 	return nil
 }
 
-// parseVersion parses a snapshot id or, if s is no number, a tag.
+// parseVersion parses a snapshot id or a tag. Whatever parses as a number is an id, so
+// a tag cannot be a number.
 func parseVersion(s string) (remote.Version, error) {
 	digits := strings.TrimLeft(s, " \t\n\v\f\r")
 	n, err := strconv.ParseInt(digits, 10, 64)
@@ -84,7 +85,7 @@ func parseIndex(o *options, s string) error {
 	}
 	n, err := strconv.ParseUint(digits, base, 32)
 	if errors.Is(err, strconv.ErrRange) {
-		n, err = math.MaxUint32, nil // too large for every VDI, which is for the command to say
+		n, err = math.MaxUint32, nil // the command reports an index out of range
 	}
 	if err != nil {
 		return fail(ExitFailure, "The index must be a decimal integer or a hexadecimal integer started with 0x")

@@ -10,8 +10,8 @@ import (
 // progressEvery is how often a progress bar is drawn.
 const progressEvery = 200 * time.Millisecond
 
-// A progress is a bar on a terminal, with the rate and the time that is left.
-// The nil progress draws nothing.
+// A progress is a bar on a terminal, with the rate and the remaining time. Its methods
+// add, set and finish accept a nil receiver, so callers need not test for a terminal.
 type progress struct {
 	w       io.Writer
 	width   int
@@ -23,7 +23,8 @@ type progress struct {
 	drawn time.Time
 }
 
-// newProgress returns a bar for total units, or nil if w is no terminal.
+// newProgress returns a bar for total units. It returns nil if total or the width of
+// the terminal is 0.
 func (s *session) newProgress(w io.Writer, width int, total uint64, format func(uint64) string) *progress {
 	if width == 0 || total == 0 {
 		return nil
@@ -42,21 +43,22 @@ func (p *progress) add(n uint64) {
 	}
 }
 
-// set says how many units are done.
+// set moves the bar to n units. The bar never moves back.
 func (p *progress) set(n uint64) {
 	if p != nil && n >= p.done {
 		p.add(n - p.done)
 	}
 }
 
-// finish ends the line of a bar that did not come to its end.
+// finish ends the line of an incomplete bar, so that the next message starts on its
+// own line.
 func (p *progress) finish() {
 	if p != nil && p.done < p.total && !p.drawn.IsZero() {
 		p.show("\n")
 	}
 }
 
-// barSpare is how many columns of a line are not the bar, without rate and time.
+// barSpare is the number of columns for the percentage and the amounts.
 const barSpare = 30
 
 func (p *progress) draw() {
@@ -76,7 +78,8 @@ func (p *progress) draw() {
 	p.show("\r" + line)
 }
 
-// rate returns how fast it goes and how long it will take, once that is known.
+// rate formats the rate and the remaining time. It returns "" during the first second
+// and on a narrow terminal.
 func (p *progress) rate() string {
 	took := p.drawn.Sub(p.started)
 	if took < time.Second || p.done == 0 || p.width < 70 {
@@ -88,7 +91,7 @@ func (p *progress) rate() string {
 }
 
 func (p *progress) show(text string) {
-	io.WriteString(p.w, text) // nobody can be told that a bar was not drawn
+	io.WriteString(p.w, text) // a missing bar is no reason to fail
 	if o, ok := p.w.(*output); ok {
 		o.Show()
 	}

@@ -1,21 +1,20 @@
-// Package command is the command line of dog, the administration client.
+// Package command implements dog, the administration client.
 //
-// A command is two words (vdi list) and for some a third (vdi object map); the
-// words come first, options and arguments follow in any order. The tables in
-// table.go are the whole tree: what a command is called, which options it
-// takes, in which order its usage shows them. Each command is a function in a
-// file of its own.
+// A command has two words (vdi list) or three (vdi object map). Options and arguments
+// follow in any order. table.go lists every command with its options, and names the
+// function that runs it.
 //
-// Scripts and drivers of other projects have read the output of dog for years,
-// so most of what it prints is fixed: columns, texts and exit statuses are those
-// of C Sheepdog wherever somebody may depend on them. Where C's tool harmed its
-// users (exit status 0 after a failure, data lost on bad input, sizes misread)
-// this one does better, and README.md beside the program says so. Results go to
-// standard output, which is buffered if it is not a terminal, messages to
-// standard error.
+// Scripts and drivers of other projects parse the output of dog. So its columns, texts
+// and exit statuses are those of C Sheepdog. It differs only where C's dog harms its
+// users, for example by exit status 0 after a failure. README.md beside the program
+// lists the differences. Results go to standard output, messages to standard error.
 //
-// Nothing in the package touches the process: what a run needs from outside is
-// its Env, and its result is the exit status.
+// Dog connects to one daemon, the entry node, and to others only for what they alone
+// know. An interrupt ends the context of the command. A step that must not stay half
+// done runs without that context, and gets a few seconds of grace.
+//
+// A run takes its streams, environment and connections from an Env, and returns the
+// exit status. So tests run dog inside their own process.
 package command
 
 import (
@@ -44,7 +43,7 @@ const (
 	ExitUsage   = 64 // the command line is wrong
 )
 
-// An Env is what a run needs from outside. The functions but Dial, and Location,
+// An Env connects a run to the outside. Getenv, Now, Location, Pause and Background
 // may be nil.
 type Env struct {
 	Program string   // what dog is called here
@@ -55,27 +54,29 @@ type Env struct {
 	Stdout io.Writer
 	Stderr io.Writer
 
-	StdoutWidth int // columns of the terminal that standard output is, or 0
-	StderrWidth int // likewise of standard error
-	StdinWidth  int // likewise of standard input
+	StdoutWidth int // columns of standard output, or 0 if it is no terminal
+	StderrWidth int // columns of standard error, or 0
+	StdinWidth  int // columns of standard input, or 0
 
 	Getenv   func(string) string
 	Now      func() time.Time
 	Location *time.Location // of printed times; nil is UTC
 
-	// Pause waits for the time, or until the context ends; nil does.
+	// Pause waits for the duration, or returns an error when the context ends. If it
+	// is nil, dog uses a timer.
 	Pause func(context.Context, time.Duration) error
 
 	Dial remote.Dialer
 
 	Host attach.Host // whose kernel gets block devices
 
-	// Background starts dog again, as a process that outlives this one, and
-	// returns when that has printed its first line; nil cannot.
+	// Background starts another dog that outlives this one, and returns after its
+	// first line of output. If it is nil, dog cannot start monitors.
 	Background func(ctx context.Context, args []string) error
 }
 
-// Run runs dog and returns its exit status.
+// Run runs dog and returns its exit status. The end of ctx is an interrupt by the
+// user.
 func Run(ctx context.Context, env Env) int {
 	if env.Location == nil {
 		env.Location = time.UTC
@@ -106,7 +107,7 @@ func Run(ctx context.Context, env Env) int {
 	return status
 }
 
-// An app is one run.
+// An app holds the state of one call of Run.
 type app struct {
 	env    Env
 	out    *output
@@ -117,7 +118,8 @@ type app struct {
 	stderr sync.Mutex // held while a line is printed: requests that run at once may warn
 }
 
-// dispatch finds the command that the first words name and runs it.
+// dispatch finds the command that the first words name and runs it. It rejects unknown
+// words itself, because cobra's messages differ from those of C's dog.
 func (a *app) dispatch(ctx context.Context) error {
 	args := a.env.Args
 	if len(args) == 0 || slices.Contains([]string{"help", "-h", "--help"}, args[0]) {
@@ -148,7 +150,7 @@ func (a *app) dispatch(ctx context.Context) error {
 	return a.cobra(ctx)
 }
 
-// available lists the commands of a group, on standard error.
+// available returns a failure that lists the commands of a group.
 func (a *app) available(g group) *failure {
 	f := fail(ExitUsage, "Available %s commands:", g.name)
 	for _, c := range g.commands {
@@ -157,8 +159,7 @@ func (a *app) available(g group) *failure {
 	return f
 }
 
-// cobra hands the command line to a tree of cobra commands, which parses the
-// options and knows how to complete.
+// cobra runs the command line through cobra, which parses options and completes words.
 func (a *app) cobra(ctx context.Context) error {
 	root := &cobra.Command{Use: a.env.Program, SilenceErrors: true, SilenceUsage: true}
 	for _, g := range a.groups {
@@ -199,7 +200,8 @@ func (a *app) leaf(g group, c command) *cobra.Command {
 	return leaf
 }
 
-// report prints what a failed run has to say and returns its exit status.
+// report prints the error of a run and returns the exit status. For a bare connection
+// error it prints nothing: the session warns of each failed dial.
 func (a *app) report(err error) int {
 	if err == nil {
 		return ExitSuccess
@@ -220,7 +222,7 @@ func (a *app) report(err error) int {
 	return f.status
 }
 
-// overview prints what dog can do.
+// overview lists all commands.
 func (a *app) overview() {
 	fmt.Fprintf(a.out, "Sheepdog administrator utility (version %s)\n", a.env.Version)
 	fmt.Fprintf(a.out, "Usage: %s <command> <subcommand> [options]\n\nAvailable commands:\n", a.env.Program)

@@ -17,16 +17,18 @@ import (
 	"sheepdog/sheep/size"
 )
 
-// Where the daemon is, unless options or the environment say otherwise.
+// The default address of the entry node.
 const (
 	defaultAddress = "127.0.0.1"
 	defaultPort    = "7000"
 )
 
-// maxName is the most bytes of names, tags and attribute keys.
+// maxName bounds names, tags and attribute keys, in bytes.
 const maxName = 255
 
-// A session is one command as it runs.
+// A session holds the options, arguments and connections of one command. Concurrent
+// requests may use the Cluster and call warn. Only the command's own goroutine may
+// print to standard output.
 type session struct {
 	app   *app
 	group group
@@ -35,11 +37,11 @@ type session struct {
 	known []option
 
 	opts  options
-	args  []string // what is neither the command's words nor options
+	args  []string // positional arguments
 	out   *output
-	nodes remote.Membership // of commands that need it
-	epoch sheep.Epoch       // the cluster's, likewise
-	late  sync.Once         // the user is told that an answer takes long
+	nodes remote.Membership // set if the command asks for the nodes
+	epoch sheep.Epoch       // of nodes
+	late  sync.Once         // prints the notice of a slow request
 
 	*remote.Cluster
 }
@@ -73,8 +75,8 @@ func (s *session) main(ctx context.Context, args []string) error {
 	return err
 }
 
-// prepare checks everything that can be checked without the cluster and
-// returns what is to be run.
+// prepare checks the arguments and returns the function to run. It contacts no daemon,
+// so a usage error never changes the cluster.
 func (s *session) prepare(args []string) (word, error) {
 	run := word{needs: s.cmd.needs, max: s.cmd.max, run: s.cmd.run, nodes: s.cmd.nodes}
 	if len(s.cmd.words) > 0 {
@@ -116,7 +118,8 @@ func (s *session) pick(args []string) (word, []string, bool) {
 	return word{}, args, false
 }
 
-// environment says where the daemon is if the options did not.
+// environment completes the address of the entry node. Options override the
+// environment, which overrides the defaults.
 func (s *session) environment() error {
 	if v := s.app.env.Getenv("SHEEPDOG_DOG_ADDR"); v != "" && s.opts.address == "" {
 		if err := checkAddress(v); err != nil {
@@ -135,13 +138,13 @@ func (s *session) environment() error {
 	return nil
 }
 
-// connect makes the cluster, which dials when it is first asked, and hangs up when last
-// ends.
+// connect sets s.Cluster, which dials at its first request. Its connections close when
+// last ends.
 func (s *session) connect(last context.Context) {
 	s.Cluster = remote.New(s.dialer(last), s.entry(), func(e *remote.ConnectError) { s.warn("%v", e) })
 }
 
-// entry returns the address of the daemon that is asked.
+// entry returns the address of the entry node for dialling.
 func (s *session) entry() string {
 	if strings.HasPrefix(s.opts.address, "unix:") {
 		return s.opts.address
@@ -172,10 +175,11 @@ func checkName(name string) error {
 	return nil
 }
 
-// name returns the VDI that the command is about.
+// name returns the first argument, usually the name of a VDI. The command must require
+// one.
 func (s *session) name() string { return s.args[0] }
 
-// arg returns the i'th argument, or nothing.
+// arg returns argument i, or "" if there is none.
 func (s *session) arg(i int) string {
 	if i < len(s.args) {
 		return s.args[i]
@@ -183,7 +187,7 @@ func (s *session) arg(i int) string {
 	return ""
 }
 
-// warn prints a line on standard error.
+// warn prints a line on standard error. It is safe for concurrent use.
 func (s *session) warn(format string, args ...any) {
 	s.app.stderr.Lock()
 	defer s.app.stderr.Unlock()
@@ -193,7 +197,7 @@ func (s *session) warn(format string, args ...any) {
 // print prints on standard output.
 func (s *session) print(format string, args ...any) { fmt.Fprintf(s.out, format, args...) }
 
-// size prints n as the options say.
+// size formats n bytes: as a plain number with -r, otherwise with a unit.
 func (s *session) size(n uint64) string {
 	if s.opts.raw {
 		return size.Raw(n)
@@ -235,7 +239,8 @@ func (s *session) confirm(question string) error {
 	return fail(ExitFailure, "Aborted: nothing was changed")
 }
 
-// readLine reads a line and not a byte more: the next may answer another question.
+// readLine reads one line without buffering, because the next line may answer another
+// question.
 func readLine(r io.Reader) string {
 	var line []byte
 	for b := make([]byte, 1); ; {
@@ -247,7 +252,8 @@ func readLine(r io.Reader) string {
 	}
 }
 
-// open looks up the VDI that the command is about and returns its header.
+// open looks up a VDI and returns its header. It takes no lock. An error is a
+// *failure.
 func (s *session) open(ctx context.Context, name string, v remote.Version) (*proto.InodeHeader, error) {
 	id, err := s.Lookup(ctx, name, v)
 	if err != nil {

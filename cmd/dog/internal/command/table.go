@@ -26,7 +26,7 @@ type command struct {
 	local   bool   // arguments are local files
 	run     func(context.Context, *session) error
 	guess   func(context.Context, *session) []string // completes the first argument where it is no VDI
-	words   []word                                   // alternatives of a third word; then run is theirs
+	words   []word                                   // third words; each has its own run
 }
 
 // A word is the third word.
@@ -163,7 +163,7 @@ func nbdCommands() []command {
 	}
 }
 
-// notSupported runs the commands that exist in other versions of dog.
+// notSupported stands for the commands of C's dog that this dog lacks.
 func notSupported(_ context.Context, s *session) error {
 	return fail(ExitFailure, "%s: %s: not supported yet", s.app.env.Program, s.fullName())
 }

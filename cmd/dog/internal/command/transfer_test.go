@@ -88,7 +88,7 @@ func TestWriteShortInput(t *testing.T) {
 	}
 }
 
-func TestWriteBeyondTheEndIsTold(t *testing.T) {
+func TestWriteBeyondTheEndIsReported(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := formatted(t, 3, 2, 0)
 		mustRun(t, c, "", "vdi", "create", "test", "1M")

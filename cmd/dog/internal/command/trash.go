@@ -16,9 +16,9 @@ import (
 	"sheepdog/sheep/remote"
 )
 
-// Each node has a trash of its own, with the copies that it held. A deleted VDI is its
-// inode there; what that names is in the trash of any node, or still in use by a snapshot
-// or a clone.
+// Each node keeps its own trash, with the copies that it held. An inode in the trash
+// stands for a deleted VDI. Each object in its map is either in the trash of some
+// node, or still in use by a snapshot or a clone.
 
 // A trashCopy is a copy of an object in the trash of a node.
 type trashCopy struct {
@@ -26,11 +26,12 @@ type trashCopy struct {
 	epoch sheep.Epoch
 }
 
-// A trash is what is known of the trashes of all nodes.
+// A trash merges the trash lists of all nodes. It loads the objects of a family on
+// demand.
 type trash struct {
 	s      *session
 	copies map[proto.TrashKey][]trashCopy // the newest first
-	whole  map[sheep.FamilyID]bool        // whose objects are all in copies
+	whole  map[sheep.FamilyID]bool        // the families that are loaded
 	absent []string                       // nodes that did not answer
 }
 
@@ -40,12 +41,12 @@ type deletion struct {
 	key     proto.TrashKey // of its inode
 	header  proto.InodeHeader
 	removed time.Time
-	until   time.Time // kept at most
-	alive   bool      // its number belongs to it, so that objects in use are its own
+	until   time.Time // when the trash drops it at the latest
+	alive   bool      // no other VDI has reused its number
 }
 
-// openTrash looks into the trashes of all nodes. The deletions are those that can be
-// read, the latest first.
+// openTrash lists the deleted VDIs of all nodes, the latest first. It warns of a VDI
+// whose inode is unreadable, and omits it.
 func (s *session) openTrash(ctx context.Context) (*trash, []*deletion, error) {
 	if err := s.Majority(ctx); err != nil {
 		return nil, nil, fail(ExitSystem, "Failed to read the trash: %v", err)
@@ -83,7 +84,9 @@ func (s *session) openTrash(ctx context.Context) (*trash, []*deletion, error) {
 	return t, all, nil
 }
 
-// load asks all nodes for the objects of a family, or for the inodes of all.
+// load asks all nodes for the objects of a family, or with remote.Inodes for all
+// inodes. It records the nodes that do not answer in t.absent, and fails if none
+// answers.
 func (t *trash) load(ctx context.Context, family sheep.FamilyID) ([]proto.TrashEntry, error) {
 	type answer struct {
 		addr    string
@@ -122,7 +125,8 @@ func (t *trash) load(ctx context.Context, family sheep.FamilyID) ([]proto.TrashE
 	return all, nil
 }
 
-// open reads the header.
+// open reads the header from the trash. It also compares the creation time with that
+// of the cluster's inode, because a new VDI may have reused the number.
 func (d *deletion) open(ctx context.Context) error {
 	b := make([]byte, proto.InodeHeaderSize)
 	err := d.Read(ctx, sheep.Ref{ID: d.key.ID}, b, 0)
@@ -137,7 +141,8 @@ func (d *deletion) open(ctx context.Context) error {
 	return nil
 }
 
-// Read fills p from an object that the VDI had. It implements inode.Reader.
+// Read fills p from an object of the deleted VDI. It tries the copies in the trash, the
+// newest first. Then it tries the live object, which a snapshot or a clone may still use.
 func (d *deletion) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) error {
 	t, key := d.trash, proto.TrashKey{Family: d.key.Family, ID: ref.ID}
 	if len(t.copies[key]) == 0 && !t.whole[key.Family] {
@@ -190,13 +195,13 @@ func (d *deletion) objects(ctx context.Context) (ids []sheep.ObjectID, err error
 	return ids, err
 }
 
-// id returns what tells the deletion from others of the same name.
+// id returns a short code that distinguishes deletions of the same name.
 func (d *deletion) id() string {
 	return fmt.Sprintf("%08x", crc32.ChecksumIEEE(d.key.Append(nil)))
 }
 
-// is reports whether the arguments of a command mean the deletion: NAME or
-// NAME@DELETION, and perhaps a snapshot.
+// is reports whether arg selects the deletion. arg is NAME@DELETION, or NAME with an
+// optional snapshot v.
 func (d *deletion) is(arg string, v remote.Version) bool {
 	if d.header.Name != arg {
 		name, id, ok := cutLast(arg, "@")
@@ -212,7 +217,8 @@ func cutLast(s, sep string) (before, after string, ok bool) {
 	return s, "", false
 }
 
-// gone returns the failure of a command that needs an object which nobody has.
+// gone returns the failure for an unreadable object. It names the absent nodes,
+// because their trash may hold the object.
 func (d *deletion) gone(id sheep.ObjectID, err error) *failure {
 	f := failed(err, "Object %v of %s is not there any more: %s", id, d.header.Name, remote.Text(err))
 	if !errors.Is(err, sheep.ErrNoObject) {

@@ -77,7 +77,7 @@ func TestARestoredDiskIsWholeOrAbsent(t *testing.T) {
 	})
 }
 
-func TestAPurgeThatFailsIsTold(t *testing.T) {
+func TestAPurgeThatFailsIsReported(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := formatted(t, 2, 2, 0)
 		c.fail(proto.OpGetTrash, proto.ResultInvalid)

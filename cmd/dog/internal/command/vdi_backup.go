@@ -17,12 +17,12 @@ import (
 	"sheepdog/sheep/size"
 )
 
-// compareWidth is how many objects are compared at once. Each takes twice writePiece
-// of memory.
+// compareWidth is how many objects a backup compares at once. Each takes 2*writePiece
+// bytes.
 const compareWidth = 8
 
-// vdiBackup writes what changed between two snapshots of a VDI. Only a complete backup
-// has an end marker.
+// vdiBackup writes the difference between two snapshots of a VDI. It writes the end
+// marker last, so a restore recognises an incomplete backup.
 func vdiBackup(ctx context.Context, s *session) error {
 	if s.opts.from.Working() || s.opts.snapshot.Working() {
 		return badUsage("Please specify snapshots with '-F' and '-s' options")
@@ -44,7 +44,7 @@ func vdiBackup(ctx context.Context, s *session) error {
 	}
 	b := &backup{s: s, shift: to.BlockShift, changes: changes}
 	if path := s.arg(1); path != "" {
-		return writeAside(path, func(out *bufio.Writer) error { return b.write(ctx, out) })
+		return replaceFile(path, func(out *bufio.Writer) error { return b.write(ctx, out) })
 	}
 	return b.write(ctx, s.out.Writer)
 }
@@ -52,11 +52,12 @@ func vdiBackup(ctx context.Context, s *session) error {
 // A change is a data object that two snapshots do not share.
 type change struct {
 	index    uint32
-	from, to sheep.VDIID // who owns it; 0 is nobody, and reads as zeroes
+	from, to sheep.VDIID // owners of the object; 0 reads as zeroes
 }
 
-// changesBetween returns the data objects in which the snapshot to may differ from another.
-// What a larger one has beyond the end of to is left out, as by C.
+// changesBetween returns the slots in which the maps of two snapshots differ. A shared
+// object is equal by definition and is never read. Like C's dog, it ignores slots
+// beyond the end of to.
 func (s *session) changesBetween(ctx context.Context, from, to *proto.InodeHeader) ([]change, error) {
 	var maps [2][]sheep.VDIID
 	for i, h := range []*proto.InodeHeader{from, to} {
@@ -79,7 +80,7 @@ func (s *session) changesBetween(ctx context.Context, from, to *proto.InodeHeade
 	return changes, nil
 }
 
-// A backup is one vdi backup as it runs.
+// A backup holds the state of one run of vdi backup.
 type backup struct {
 	s       *session
 	shift   uint8 // of the size of data objects
@@ -87,10 +88,10 @@ type backup struct {
 	buffers sync.Pool // of *comparison
 }
 
-// A comparison has room for the same part of both versions of an object.
+// A comparison holds the same piece of both versions of an object.
 type comparison struct{ from, to [writePiece]byte }
 
-// A difference is what the comparison of an object has found.
+// A difference is the result of comparing both versions of an object.
 type difference struct {
 	change
 	record backupRecord // without length if there is no difference
@@ -117,7 +118,9 @@ func (b *backup) write(ctx context.Context, out *bufio.Writer) error {
 	return outputFailed(out.Flush())
 }
 
-// compare compares both versions of an object, piece by piece.
+// compare compares both versions of an object, piece by piece. The format allows one
+// record for each object, so the record spans from the first differing sector to the
+// last.
 func (b *backup) compare(ctx context.Context, c change) difference {
 	d := difference{change: c, record: backupRecord{index: c.index}, buf: b.buffer()}
 	n := min(writePiece, uint64(1)<<b.shift)
@@ -148,7 +151,8 @@ func (b *backup) buffer() *comparison {
 	return new(comparison)
 }
 
-// read fills p from offset off of the version of an object that belongs to owner.
+// read fills p from offset off of the owner's object at index. Owner 0 reads as
+// zeroes.
 func (b *backup) read(ctx context.Context, owner sheep.VDIID, index uint32, p []byte, off uint64) error {
 	if owner == 0 {
 		clear(p)
@@ -165,7 +169,8 @@ func (b *backup) read(ctx context.Context, owner sheep.VDIID, index uint32, p []
 	return failed(err, "Failed to read object %v %s", id, remote.Text(err))
 }
 
-// writeRecord writes the record of a difference and its data.
+// writeRecord writes the record of a difference and its data. It reads an object
+// larger than writePiece a second time, which is safe because snapshots do not change.
 func (b *backup) writeRecord(ctx context.Context, out *bufio.Writer, d difference) error {
 	if d.record.len == 0 {
 		return nil
@@ -183,9 +188,10 @@ func (b *backup) writeRecord(ctx context.Context, out *bufio.Writer, d differenc
 	return outputFailed(err)
 }
 
-// writeAside makes the file at path of what write writes. A file that is there keeps
-// its content until the new one is complete and on stable storage.
-func writeAside(path string, write func(*bufio.Writer) error) error {
+// replaceFile atomically replaces the file at path by the output of write. The old
+// content stays until the new one is complete and durable. It refuses a device or a
+// pipe, which the rename would destroy.
+func replaceFile(path string, write func(*bufio.Writer) error) error {
 	if target, err := filepath.EvalSymlinks(path); err == nil {
 		path = target
 	}
@@ -195,11 +201,11 @@ func writeAside(path string, write func(*bufio.Writer) error) error {
 	dir := filepath.Dir(path)
 	f, err := os.CreateTemp(dir, filepath.Base(path)+".*")
 	if err != nil {
-		return outputFailed(fmt.Errorf("%s: %w", dir, errors.Unwrap(err))) // not the name that f was to have
+		return outputFailed(fmt.Errorf("%s: %w", dir, errors.Unwrap(err))) // hides the temporary name
 	}
-	defer os.Remove(f.Name()) // is gone if it has become the file
+	defer os.Remove(f.Name()) // fails harmlessly after the rename
 	if err := write(bufio.NewWriterSize(f, outputBuffer)); err != nil {
-		f.Close() // the write's error is the one to tell
+		f.Close() // the error of the write matters more
 		return err
 	}
 	if err := errors.Join(f.Sync(), f.Close()); err != nil {

@@ -34,9 +34,9 @@ type checkReport struct {
 	Broken  []string    `json:"broken"` // what could not be repaired, in words
 }
 
-// checkVDI compares and repairs the objects of one VDI, but for those in checked,
-// to which it adds them. With force it decides between copies that are equally
-// new. Its failure says that something could not be repaired.
+// checkVDI compares and repairs the objects of one VDI. It skips the objects in
+// checked and adds the others. With force it also decides between equally new copies.
+// It fails if an object stays damaged.
 func (s *session) checkVDI(ctx context.Context, h *proto.InodeHeader, checked *idSet, force bool) error {
 	policy, err := h.Policy()
 	if err != nil {
@@ -91,7 +91,8 @@ func (s *session) checkVDI(ctx context.Context, h *proto.InodeHeader, checked *i
 	return nil
 }
 
-// showVerdict prints what was found of one object.
+// showVerdict prints repairs on standard output and remaining damage on standard
+// error.
 func (s *session) showVerdict(v verdict) {
 	for _, r := range v.fixed {
 		switch {
@@ -107,17 +108,17 @@ func (s *session) showVerdict(v verdict) {
 	}
 }
 
-// vdiObjects are the objects of a VDI: its inode with what belongs to that, its
-// data objects wherever they came from, and the saved state of its virtual machine.
+// vdiObjects lists the objects of a VDI: the inode, its B-tree nodes, the data
+// objects, own or shared, and the saved state of the virtual machine.
 type vdiObjects struct {
 	s   *session
 	h   *proto.InodeHeader
-	err error // why the list that all has yielded ends early
+	err error // why all ended early
 }
 
 func (s *session) objectsOf(h *proto.InodeHeader) *vdiObjects { return &vdiObjects{s: s, h: h} }
 
-// all yields the objects.
+// all yields the objects. The caller checks v.err after the loop.
 func (v *vdiObjects) all(ctx context.Context) iter.Seq[sheep.ObjectID] {
 	return func(yield func(sheep.ObjectID) bool) { v.list(ctx, yield) }
 }
@@ -164,10 +165,10 @@ func (s *session) count(ctx context.Context, h *proto.InodeHeader) (uint64, erro
 	return n, ids.err
 }
 
-// existBatch is how many objects a node is asked about at once.
+// existBatch bounds the ids in one OIDS_EXIST request.
 const existBatch = 8192
 
-// checkExistence only looks whether all copies are there.
+// checkExistence reports missing copies. It reads no data objects and repairs nothing.
 func (s *session) checkExistence(ctx context.Context, h *proto.InodeHeader) error {
 	ring := placement.NewRing(s.nodes.Nodes)
 	wanted := make([][]sheep.ObjectID, len(s.nodes.Nodes))

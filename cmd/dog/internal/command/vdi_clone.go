@@ -9,7 +9,8 @@ import (
 	"sheepdog/sheep/remote"
 )
 
-// vdiClone makes a VDI of a snapshot.
+// vdiClone creates a VDI from a snapshot. With -n or -P it then copies objects. If
+// that fails, the incomplete clone stays, and the message says so.
 func vdiClone(ctx context.Context, s *session) error {
 	switch {
 	case len(s.args) < 2:
@@ -44,7 +45,7 @@ func vdiClone(ctx context.Context, s *session) error {
 		return failed(err, "Failed to create VDI %s: %s", target, remote.Text(err))
 	}
 	if len(indexes) > 0 {
-		release, err := s.hold(ctx, target, remote.Version{}, false) // what a client writes must not be replaced
+		release, err := s.lock(ctx, target, remote.Version{}, false) // fill would overwrite a client's data
 		if err != nil {
 			return also(err, "The clone %s is incomplete: delete it", target)
 		}
@@ -55,12 +56,12 @@ func vdiClone(ctx context.Context, s *session) error {
 	if err := s.fill(ctx, &clone, slices.Values(indexes), uint64(len(indexes)), source); err != nil {
 		return also(err, "The clone %s is incomplete: delete it", target)
 	}
-	s.tell(id, "VDI ID of newly created clone: %x\n")
+	s.printID(id, "VDI ID of newly created clone: %x\n")
 	return nil
 }
 
-// cloneObjects returns which objects the clone of h shall have of its own, and
-// what they are copies of.
+// cloneObjects returns the indexes of the objects that the clone of h must own, and a
+// function that gives the source of each. A plain clone owns none.
 func (s *session) cloneObjects(ctx context.Context, h *proto.InodeHeader) ([]uint32, func(uint32) sheep.ObjectID, error) {
 	if !s.opts.noShare && !s.opts.prealloc {
 		return nil, nil, nil

@@ -11,7 +11,8 @@ import (
 // maxHyperSize is the size of the largest hyper volume.
 const maxHyperSize = 1 << 54
 
-// vdiCreate makes a VDI.
+// vdiCreate creates a VDI. Too few zones cause only a warning, because nodes may join
+// later.
 func vdiCreate(ctx context.Context, s *session) error {
 	if len(s.args) < 2 {
 		return badUsage("Please specify the VDI size")
@@ -53,11 +54,12 @@ func vdiCreate(ctx context.Context, s *session) error {
 			return also(err, "The VDI %s exists, but not all of its objects do: delete it, or let clients make them", s.name())
 		}
 	}
-	s.tell(id, "VDI ID of newly created VDI: %x\n")
+	s.printID(id, "VDI ID of newly created VDI: %x\n")
 	return nil
 }
 
-// blockShift returns the block size shift of the VDI to be.
+// blockShift returns the block size shift of the new VDI: that of -z, or the cluster's
+// default.
 func (s *session) blockShift(ctx context.Context) (uint8, error) {
 	if s.opts.shift != 0 {
 		return s.opts.shift, nil
@@ -72,8 +74,8 @@ func (s *session) blockShift(ctx context.Context) (uint8, error) {
 	return info.BlockShift, nil
 }
 
-// tell prints the number of a VDI if the user wants to know.
-func (s *session) tell(id sheep.VDIID, format string) {
+// printID prints the number of a VDI if -v is set.
+func (s *session) printID(id sheep.VDIID, format string) {
 	switch {
 	case s.opts.verbose && s.opts.raw:
 		s.print("%x\n", uint32(id))
@@ -95,7 +97,7 @@ func zones(nodes []sheep.Node) int {
 
 // preallocate makes all data objects of a new VDI.
 func (s *session) preallocate(ctx context.Context, id sheep.VDIID) error {
-	release, err := s.hold(ctx, s.name(), remote.Version{}, false) // what a client writes must not be replaced
+	release, err := s.lock(ctx, s.name(), remote.Version{}, false) // fill would overwrite a client's data
 	if err != nil {
 		return also(err, "The VDI was created, but not all of its objects")
 	}

@@ -11,11 +11,12 @@ import (
 	"sheepdog/sheep/remote"
 )
 
-// defaultBatch is how many objects are released at a time.
+// defaultBatch is how many map slots one write of reclaim clears, unless -B says
+// otherwise.
 const defaultBatch = 128
 
-// vdiDelete deletes a VDI. A VDI that is not there is told on standard error,
-// but no failure: programs that use dog rely on that.
+// vdiDelete deletes a VDI. For a VDI that does not exist it warns and succeeds:
+// programs that call dog rely on that.
 func vdiDelete(ctx context.Context, s *session) error {
 	err := s.deleteVDI(ctx, s.name(), s.opts.snapshot, s.opts.force)
 	if missing(err) {
@@ -30,14 +31,13 @@ func missing(err error) bool {
 	return errors.Is(err, sheep.ErrNoVDI) || errors.Is(err, sheep.ErrNoTag)
 }
 
-// deleteVDI deletes the VDI that name and v stand for. That it does not exist is
-// a plain error, see missing; everything else is a failure.
+// deleteVDI locks and deletes a VDI. With take it first breaks a client's lock. If the
+// VDI does not exist, the error satisfies missing.
 //
-// Our daemons delete the objects when they are asked to delete the VDI. C's expect
-// that the client has emptied the map, and otherwise keep the VDI, hidden, though they
-// report success. Either way the VDI is locked before anything is changed.
+// Our daemons delete the objects with the VDI. C's daemons expect the client to empty
+// the map first. Otherwise they report success but only hide the VDI.
 func (s *session) deleteVDI(ctx context.Context, name string, v remote.Version, take bool) error {
-	release, err := s.hold(ctx, name, v, take)
+	release, err := s.lock(ctx, name, v, take)
 	if err != nil {
 		return err
 	}
@@ -68,7 +68,8 @@ func (s *session) deleteVDI(ctx context.Context, name string, v remote.Version, 
 	return nil
 }
 
-// reclaim empties the map of a VDI, which releases its data objects.
+// reclaim empties the map of a VDI, which releases its data objects. The options -B,
+// -I and -m set the size of a batch, the pause between batches, and the total.
 func (s *session) reclaim(ctx context.Context, h *proto.InodeHeader) error {
 	if h.Hyper() {
 		return nil // its objects go with DEL_VDI
@@ -103,8 +104,8 @@ func (s *session) reclaim(ctx context.Context, h *proto.InodeHeader) error {
 	return nil
 }
 
-// stillTheSame fails if a VDI that is being emptied has become a snapshot: what is left of
-// its objects is the snapshot's.
+// stillTheSame fails if the VDI has become a snapshot since h was read. Its remaining
+// objects then belong to that snapshot, and reclaim must stop.
 func (s *session) stillTheSame(ctx context.Context, h *proto.InodeHeader) error {
 	now, err := s.Header(ctx, h.VDI)
 	if err != nil {

@@ -25,15 +25,16 @@ func (s *session) disk(ctx context.Context, name string, v remote.Version) (*blo
 // host returns the daemon as the host of a Disk.
 func (s *session) host() *diskHost { return &diskHost{Objects: client.NewObjects(doer{s.Cluster})} }
 
-// A diskHost is the daemon as the host of a Disk. C's daemons do not write the trees
-// of hyper volumes; there the client has to.
+// A diskHost sends the requests of a Disk to the entry node.
 type diskHost struct {
 	*client.Objects
 
 	mu sync.Mutex // held while a tree is being written
 }
 
-// Write writes to an object.
+// Write writes to an object. Our daemons enter a write to the B-tree inbox into the
+// tree of a hyper volume. C's daemons answer ErrNoObject, and Write then updates the
+// tree itself.
 func (h *diskHost) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
 	err := h.Objects.Write(ctx, ref, w)
 	id := ref.ID
@@ -45,8 +46,9 @@ func (h *diskHost) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) err
 	return inode.EnterTree(ctx, headFirst{h.Objects}, sheep.VDI{ID: id.VDI(), Hyper: true}, w.Data)
 }
 
-// headFirst has every write to the map of an inode begin in its header: C's daemons
-// count references in others, which a hyper volume has not.
+// headFirst extends each write to an inode's map so that it starts in the header. C's
+// daemons count references for a write that starts in the map, which is wrong for a
+// hyper volume.
 type headFirst struct{ sheep.Objects }
 
 func (o headFirst) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
@@ -68,8 +70,8 @@ func (d doer) Do(ctx context.Context, h proto.Header, payload, into []byte) (pro
 	return d.cluster.Do(ctx, remote.Request{Op: h.Op, Flags: h.Flags, Body: h.Body, Data: payload, Into: into})
 }
 
-// diskFailed returns the failure of a request of a Disk of the VDI with the
-// header h. format is for the object and the reason.
+// diskFailed turns the error of a Disk into a failure. format takes the object and the
+// reason. If the error names no object, the message names the inode of h.
 func diskFailed(err error, h *proto.InodeHeader, format string) *failure {
 	id, reason := sheep.InodeObject(h.VDI), err
 	if e, ok := errors.AsType[*blockdev.Error](err); ok {

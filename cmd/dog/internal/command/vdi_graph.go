@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// vdiGraph prints which VDI came from which in Graphviz's language.
+// vdiGraph prints the ancestry of the VDIs for Graphviz.
 func vdiGraph(ctx context.Context, s *session) error {
 	s.print("digraph G {\n  node [shape = \"box\", fontname = \"Courier\"];\n\n  \"0\" [shape = \"ellipse\", label = \"root\"];\n\n")
 	all, err := s.headers(ctx)

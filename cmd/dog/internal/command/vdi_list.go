@@ -11,15 +11,15 @@ import (
 	"sheepdog/sheep/report"
 )
 
-// A vdiRow is a VDI of the JSON listing, which is fixed. What only our daemons
-// know is missing with others.
+// A vdiRow is a VDI of a listing; its JSON form is fixed. With C's daemons it has no
+// ownership and no deadline.
 type vdiRow struct {
 	listing.VDI
 	*ownership
-	Deadline *float64 `json:"deadline_seconds,omitempty"` // so long clients wait; 0 is for ever
+	Deadline *float64 `json:"deadline_seconds,omitempty"` // 0 is for ever
 }
 
-// vdiRows adds to rows what the cluster's log says of the VDIs.
+// vdiRows adds the owner and the effective deadline to each row.
 func (s *session) vdiRows(ctx context.Context, rows []listing.VDI) []vdiRow {
 	list, err := remote.Report[report.VDIs](ctx, s.Cluster, "")
 	known := make(map[string]report.VDIStatus)
@@ -41,7 +41,7 @@ func (s *session) vdiRows(ctx context.Context, rows []listing.VDI) []vdiRow {
 	return all
 }
 
-// vdiList lists VDIs.
+// vdiList lists VDIs. It warns of an unreadable inode and goes on.
 func vdiList(ctx context.Context, s *session) error {
 	if !s.opts.raw && !s.opts.json {
 		s.print("%s", listing.VDIs)
@@ -84,7 +84,7 @@ func vdiList(ctx context.Context, s *session) error {
 		}
 		s.printVDI(row)
 	}
-	if shown == 0 && unread > 0 { // scripts take nothing for an answer
+	if shown == 0 && unread > 0 { // scripts would take empty output for no VDIs
 		return fail(ExitFailure, "None of the VDIs could be read: see '%s cluster health'", s.app.env.Program)
 	}
 	if s.opts.json {
@@ -93,8 +93,8 @@ func vdiList(ctx context.Context, s *session) error {
 	return nil
 }
 
-// listFailed returns the failure of a listing: none on a cluster that has no
-// VDIs because it has not been formatted.
+// listFailed returns the failure of a listing. An unformatted cluster has no VDIs, so
+// its listing is empty and succeeds.
 func (s *session) listFailed(err error) error {
 	switch {
 	case remote.Result(err) == proto.ResultWaitForFormat && s.opts.json:
@@ -105,7 +105,7 @@ func (s *session) listFailed(err error) error {
 	return err
 }
 
-// ownerIn returns who owns the object at index of a VDI that is listed, or zero.
+// ownerIn returns the VDI that owns the object at index of v, or 0.
 func (s *session) ownerIn(ctx context.Context, v remote.Listed, index uint32) (sheep.VDIID, error) {
 	if v.Header.Hyper() {
 		return s.ownerOf(ctx, v.Header, index)

@@ -22,13 +22,13 @@ type lockRow struct {
 	Shared     bool     `json:"shared"`
 	Owners     []string `json:"owners"` // host:port
 
-	Holders []holderRow `json:"holders"` // the same, with what only our daemons know
+	Holders []holderRow `json:"holders"` // the owners with their clients
 
 	text string
 	flag string
 }
 
-// A holderRow is who has a lock, or shares it.
+// A holderRow is one holder of a lock.
 type holderRow struct {
 	Node   string     `json:"node"`            // host:port of the gateway
 	Client string     `json:"client"`          // kind and address; empty if not known
@@ -73,7 +73,7 @@ func holders(l sheep.Lock) []sheep.Node {
 	return nodes
 }
 
-// ownerText returns the words that tell who holds a lock.
+// ownerText formats the holders of a lock as C's dog does.
 func ownerText(l sheep.Lock) string {
 	if l.State == sheep.Exclusive {
 		return nodeText(l.Owner)
@@ -116,7 +116,7 @@ func vdiLockList(ctx context.Context, s *session) error {
 	return nil
 }
 
-// printHolders prints who has the locks, with what C Sheepdog does not know.
+// printHolders prints a line for each holder, with its client and the time of locking.
 func (s *session) printHolders(rows []lockRow) {
 	s.print("  Name         Id  VDI id  Tag            Node                  Since                Client\n")
 	for _, r := range rows {
@@ -130,14 +130,14 @@ func (s *session) printHolders(rows []lockRow) {
 	}
 }
 
-// locks returns who has which VDI open.
+// locks returns a row for each locked VDI.
 func (s *session) locks(ctx context.Context) ([]lockRow, error) {
 	states, err := s.States(ctx)
 	if err != nil {
 		return nil, failed(err, "Failed to get VDI state")
 	}
 	status := make(map[sheep.VDIID]*report.VDIStatus)
-	if s.opts.verbose || s.opts.json { // the others show what C Sheepdog knows
+	if s.opts.verbose || s.opts.json { // the plain table needs no report
 		list, err := remote.Report[report.VDIs](ctx, s.Cluster, "")
 		if err != nil && s.opts.verbose {
 			return nil, requestFailed(err)
@@ -171,7 +171,7 @@ func (s *session) locks(ctx context.Context) ([]lockRow, error) {
 	return rows, nil
 }
 
-// vdiLockUnlock takes the lock of a VDI away from whoever holds it.
+// vdiLockUnlock breaks the lock of a VDI.
 func vdiLockUnlock(ctx context.Context, s *session) error {
 	id, err := s.Lookup(ctx, s.name(), s.opts.snapshot)
 	if err != nil {
@@ -189,8 +189,8 @@ func vdiLockUnlock(ctx context.Context, s *session) error {
 	return fail(ExitFailure, "VDI %s is not locked", s.describe(id))
 }
 
-// unlock releases the lock. A shared one is released by each of those that share
-// it, because a daemon only releases its own part.
+// unlock releases the lock. For a shared lock it asks every holder, because a daemon
+// releases only its own share.
 func (s *session) unlock(ctx context.Context, state proto.VDIState) error {
 	if state.Lock.State == sheep.Exclusive {
 		if err := s.Release(ctx, state.VDI, proto.LockNormal, ""); err != nil {

@@ -11,11 +11,13 @@ import (
 	"sheepdog/sheep/remote"
 )
 
-// lossTimeout is how long an object must not be readable to count as lost.
+// lossTimeout is how long dog tries to read an object before it counts as lost. The
+// read itself may wait for absent nodes for ever.
 const lossTimeout = 5 * time.Second
 
-// vdiObjectAcceptLoss gives up an object that no node can read: afterwards it reads
-// as what the image before it has there, or as zeroes.
+// vdiObjectAcceptLoss recreates an object that no node can read. The new content is
+// the parent snapshot's version, or zeroes. The step is final, so the command refuses
+// a readable object and asks first.
 func vdiObjectAcceptLoss(ctx context.Context, s *session) error {
 	if !s.opts.hasIndex {
 		return badUsage("Please name the object: --index")
@@ -39,8 +41,8 @@ func vdiObjectAcceptLoss(ctx context.Context, s *session) error {
 	if why == nil {
 		return fail(ExitFailure, "Object %v can be read, nothing of it is lost", id)
 	}
-	from := s.before(ctx, owner, s.opts.index)
-	s.sayLoss(ctx, h, id, from, why)
+	from := s.parentVersion(ctx, owner, s.opts.index)
+	s.printLoss(ctx, h, id, from, why)
 	if !s.opts.force {
 		if err := s.confirm(caution("Caution! What it had cannot be had back then,", "even if absent nodes return.", sure)); err != nil {
 			return err
@@ -49,7 +51,7 @@ func vdiObjectAcceptLoss(ctx context.Context, s *session) error {
 	return s.acceptLoss(ctx, id, from)
 }
 
-// unreadable returns why an object cannot be read, nil if it can.
+// unreadable tries to read the first sector of an object, and returns the error.
 func (s *session) unreadable(ctx context.Context, id sheep.ObjectID) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, lossTimeout, fmt.Errorf("there is no answer in %v", lossTimeout))
 	defer cancel()
@@ -60,9 +62,9 @@ func (s *session) unreadable(ctx context.Context, id sheep.ObjectID) error {
 	return err
 }
 
-// before returns the object that the image before the owner has in the place of
-// the owner's at index, or zero.
-func (s *session) before(ctx context.Context, owner sheep.VDIID, index uint32) sheep.ObjectID {
+// parentVersion returns the object at index of the owner's parent, or 0 if there is no
+// readable one.
+func (s *session) parentVersion(ctx context.Context, owner sheep.VDIID, index uint32) sheep.ObjectID {
 	h, err := s.Header(ctx, owner)
 	if err != nil || h.Parent == 0 {
 		return 0
@@ -82,8 +84,8 @@ func (s *session) before(ctx context.Context, owner sheep.VDIID, index uint32) s
 	return id
 }
 
-// sayLoss says what is lost, and what will be there instead.
-func (s *session) sayLoss(ctx context.Context, h *proto.InodeHeader, id, from sheep.ObjectID, why error) {
+// printLoss prints the lost range, the affected VDIs, and the future content.
+func (s *session) printLoss(ctx context.Context, h *proto.InodeHeader, id, from sheep.ObjectID, why error) {
 	start := uint64(id.Index()) << h.BlockShift
 	s.print("Object %v, bytes %d to %d of %s, cannot be read: %s\n", id, start, start+1<<h.BlockShift-1, h.Name, remote.Text(why))
 	if users := s.usersOf(ctx, id); len(users) > 0 {
@@ -118,8 +120,8 @@ func (s *session) usersOf(ctx context.Context, id sheep.ObjectID) (names []strin
 	return names
 }
 
-// acceptLoss asks one node after the other: only the owner of the VDI can do it, if
-// there is one.
+// acceptLoss asks the nodes in turn until one recreates the object. If the VDI has an
+// owner, only that gateway can.
 func (s *session) acceptLoss(ctx context.Context, id, from sheep.ObjectID) error {
 	var err error
 	for _, n := range s.nodes.Nodes {

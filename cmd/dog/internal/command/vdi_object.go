@@ -58,8 +58,8 @@ func vdiObjectLocation(ctx context.Context, s *session) error {
 	return s.showLocation(ctx, h, id)
 }
 
-// chosenObject returns the data object of a VDI that -i names, else the inode. It
-// returns 0 if the object is not allocated, after it has said so.
+// chosenObject returns the data object that -i names, or the inode without -i. For an
+// unallocated index it prints a message and returns 0.
 func (s *session) chosenObject(ctx context.Context, h *proto.InodeHeader) (sheep.ObjectID, error) {
 	if !s.opts.hasIndex {
 		return sheep.InodeObject(h.VDI), nil
@@ -81,7 +81,7 @@ func (s *session) chosenObject(ctx context.Context, h *proto.InodeHeader) (sheep
 	return 0, nil
 }
 
-// also adds a line to a failure.
+// also adds a line to a failure. It returns any other error unchanged.
 func also(err error, format string, args ...any) error {
 	if f, ok := err.(*failure); ok {
 		return f.and(format, args...)
@@ -89,7 +89,7 @@ func also(err error, format string, args ...any) error {
 	return err
 }
 
-// An ownership is the JSON form of who may write a VDI.
+// An ownership is the JSON form of a VDI's owner.
 type ownership struct {
 	Owner      string `json:"owner"`      // host:port of the gateway; empty if it has none
 	Generation uint64 `json:"generation"` // of the ownership; it grows with each change
@@ -172,7 +172,7 @@ type mapRow struct {
 	VDI   string `json:"vdi_id"` // the owner of the object, hexadecimal
 }
 
-// vdiObjectMap shows which data objects are allocated, and who owns them.
+// vdiObjectMap lists the allocated data objects and the VDI that owns each.
 func vdiObjectMap(ctx context.Context, s *session) error {
 	h, err := s.open(ctx, s.name(), s.opts.snapshot)
 	if err != nil {

@@ -9,20 +9,22 @@ import (
 	"sheepdog/sheep/size"
 )
 
-// How data is transferred: so many requests at once, of so many bytes at most.
+// A transfer keeps transferWidth requests in flight, each of at most readPiece or
+// writePiece bytes. The product bounds its memory.
 const (
 	transferWidth = 16
 	readPiece     = 1 << 20
 	writePiece    = 4 << 20
 )
 
-// A span is the part of a VDI that a transfer is about.
+// A span is the byte range of a transfer. The end is exclusive.
 type span struct {
 	start, end uint64
 	bounded    bool // a length was given
 }
 
-// span returns the part of a VDI of the given size that the arguments name.
+// span returns the range that the arguments name, cut at the end of the VDI. beyond is
+// the message for an offset past the end. The caller has run checkSizes.
 func (s *session) span(h *proto.InodeHeader, beyond string) (span, error) {
 	sp := span{end: h.Size}
 	if len(s.args) > 1 {
@@ -60,10 +62,11 @@ type piece struct {
 	len   uint32
 }
 
-// at returns where in the VDI with the header h the piece begins.
+// at returns the offset of the piece in the VDI.
 func (p piece) at(h *proto.InodeHeader) uint64 { return uint64(p.index)<<h.BlockShift + uint64(p.off) }
 
-// pieces cuts a span at the ends of objects, and into pieces of at most most bytes.
+// pieces cuts the span into pieces of up to most bytes. No piece crosses the end of an
+// object.
 func (sp span) pieces(shift uint8, most uint64) func(func(piece) bool) {
 	return func(yield func(piece) bool) {
 		for at := sp.start; at < sp.end; {
@@ -82,7 +85,8 @@ func pieceAt(at, end uint64, shift uint8, most uint64) piece {
 	return piece{index: uint32(at >> shift), off: uint32(off), len: uint32(min(most, 1<<shift-off, end-at))}
 }
 
-// vdiRead writes the content of a VDI to standard output.
+// vdiRead writes the content of a VDI to standard output. It takes no lock, so only a
+// snapshot or an idle VDI gives a consistent image.
 func vdiRead(ctx context.Context, s *session) error {
 	if err := s.checkSizes(); err != nil {
 		return err
@@ -142,8 +146,8 @@ func (s *session) reader(ctx context.Context, h *proto.InodeHeader) (read func(c
 	return read, func() { _ = disk.Close(ctx) }, nil
 }
 
-// transferBar returns the width of a bar on standard error, which shows how a
-// transfer goes; none if the data itself goes to the terminal.
+// transferBar returns the width of a progress bar on standard error. It returns 0 if
+// the data goes to the terminal, where the bar would garble it.
 func (s *session) transferBar(toOutput bool) int {
 	if toOutput && s.app.env.StdoutWidth > 0 {
 		return 0

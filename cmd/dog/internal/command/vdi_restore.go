@@ -14,11 +14,11 @@ import (
 	"sheepdog/sheep/size"
 )
 
-// vdiRestore makes a snapshot of a backup and the snapshot that the backup starts from.
+// vdiRestore applies a backup to its base snapshot, which gives a new snapshot.
 //
-// The content is built in a VDI of its own, the draft. Only when that is complete does it
-// become a snapshot beneath the working VDI, which keeps its content. So input that ends
-// early or is damaged changes nothing.
+// It builds the content in a temporary VDI, the draft. Only a complete draft becomes a
+// snapshot, and the working VDI keeps its content. So truncated or damaged input
+// changes nothing.
 func vdiRestore(ctx context.Context, s *session) error {
 	switch {
 	case s.opts.snapshot.Working():
@@ -30,7 +30,7 @@ func vdiRestore(ctx context.Context, s *session) error {
 	if err != nil {
 		return also(err, "Snapshot ID %d or tag %s doesn't exist", s.opts.snapshot.ID, s.opts.snapshot.Tag)
 	}
-	release, err := s.hold(ctx, s.name(), remote.Version{}, false)
+	release, err := s.lock(ctx, s.name(), remote.Version{}, false)
 	if missing(err) {
 		return openFailed(s.name(), remote.Version{}, err)
 	}
@@ -59,7 +59,7 @@ func vdiRestore(ctx context.Context, s *session) error {
 	return r.run(ctx, release)
 }
 
-// unchanged adds to a failure that the cluster is as it was.
+// unchanged appends "nothing was changed" to a failure.
 func unchanged(err error) error {
 	if f, ok := err.(*failure); ok {
 		f.lines[len(f.lines)-1] += "; nothing was changed"
@@ -67,27 +67,28 @@ func unchanged(err error) error {
 	return err
 }
 
-// A restorer is one vdi restore as it runs.
+// A restorer holds the state of one run of vdi restore.
 type restorer struct {
 	vdiWriter // to the draft
 
 	snapshot uint32 // id of the new snapshot, when it is there
-	before   uint32 // id of what was the working VDI, which the new one has replaced
+	before   uint32 // snapshot id of the former working VDI
 	touched  bool   // the VDI itself may have changed though the restore has failed
 }
 
-// run does the restore in the draft, and calls release when it has done with the VDI.
+// run builds, publishes and deletes the draft. An interrupt stops only the first step.
+// release frees the locks of the session.
 func (r *restorer) run(ctx context.Context, release func()) error {
 	err := r.build(ctx)
 	ctx = context.WithoutCancel(ctx) // nothing is to be left half done
 	if err == nil {
 		err = r.publish(ctx)
 	}
-	release() // to delete something takes its lock
+	release() // deleteVDI takes the locks itself
 	return r.cleanUp(ctx, err)
 }
 
-// failed returns the failure of a restore for a reason that lies in the input.
+// failed returns the failure for bad input.
 func (r *restorer) failed(reason error) error {
 	if f, ok := reason.(*failure); ok {
 		return f
@@ -120,10 +121,11 @@ func (r *restorer) readHeader(ctx context.Context) error {
 	return nil
 }
 
-// draftSuffix follows the name of a VDI in that of its draft.
+// draftSuffix turns the name of a VDI into the name of its draft. The name is fixed,
+// so two restores of one VDI exclude each other.
 const draftSuffix = ".restore"
 
-// createDraft makes the draft of what is to be restored under a name.
+// createDraft creates the draft for the VDI target and returns its header.
 func (s *session) createDraft(ctx context.Context, target string, body proto.VDIBody) (*proto.InodeHeader, error) {
 	name := target[:min(len(target), maxName-len(draftSuffix))] + draftSuffix
 	if _, err := s.NewVDI(ctx, name, body); err != nil {
@@ -150,10 +152,11 @@ func (s *session) deleteDraft(ctx context.Context, h *proto.InodeHeader) error {
 	return nil
 }
 
-// build writes what the input has to the draft. An interrupt ends the input.
+// build writes the records of the input to the draft, and flushes. It zeroes a piece
+// that has only zeroes instead of writing it, so the result stays sparse.
 func (r *restorer) build(ctx context.Context) error {
 	s, requests := r.s, context.WithoutCancel(ctx)
-	if _, err := s.hold(ctx, r.h.Name, remote.Version{}, false); err != nil { // is released with that of the VDI
+	if _, err := s.lock(ctx, r.h.Name, remote.Version{}, false); err != nil { // is released with that of the VDI
 		return err
 	}
 	var err error
@@ -223,7 +226,8 @@ func (r *restorer) pieces(ctx context.Context, record backupRecord, yield func(p
 	return nil
 }
 
-// publish makes the draft a snapshot beneath the working VDI.
+// publish inserts the draft as a snapshot of the VDI. After an error, r.touched says
+// whether the VDI may have changed.
 func (r *restorer) publish(ctx context.Context) error {
 	s := r.s
 	if _, err := s.takeSnapshot(ctx, r.h, ""); err != nil {
@@ -245,7 +249,8 @@ func (r *restorer) publish(ctx context.Context) error {
 	return f
 }
 
-// cleanUp deletes what a restore that ended with err needs no more.
+// cleanUp deletes the draft. After a success it also deletes the snapshot that publish
+// made of the former working VDI. err is the result of the restore so far.
 func (r *restorer) cleanUp(ctx context.Context, err error) error {
 	s := r.s
 	if left := s.deleteDraft(ctx, r.h); left != nil {

@@ -6,7 +6,9 @@ import (
 	"sheepdog/sheep/remote"
 )
 
-// vdiRollback replaces the working VDI by a clone of a snapshot.
+// vdiRollback replaces the working VDI by a clone of a snapshot. The cluster first
+// turns the working VDI into a snapshot, which dog deletes last. So the name always
+// has a working VDI, even if dog dies.
 func vdiRollback(ctx context.Context, s *session) error {
 	if !s.opts.hasSnapshot || s.opts.snapshot.Working() {
 		return badUsage("Please specify the '-s' option")
@@ -21,15 +23,15 @@ func vdiRollback(ctx context.Context, s *session) error {
 	if err != nil {
 		return err
 	}
-	release, err := s.hold(ctx, s.name(), remote.Version{}, false) // -f means something else
+	release, err := s.lock(ctx, s.name(), remote.Version{}, false) // -f only skips the question here
 	switch {
 	case err == nil:
 		defer release()
 	case !missing(err):
 		return err
 	}
-	ctx = context.WithoutCancel(ctx) // the state before must not be left
-	id, before, err := s.SetBack(ctx, h)
+	ctx = context.WithoutCancel(ctx) // an interrupt must not leave the extra snapshot behind
+	id, before, err := s.Rollback(ctx, h)
 	if err != nil {
 		return failed(err, "Failed to create VDI %s: %s", s.name(), remote.Text(err))
 	}
@@ -38,6 +40,6 @@ func vdiRollback(ctx context.Context, s *session) error {
 			return also(err, "The VDI is set back. What it was is its snapshot %d: delete that", before)
 		}
 	}
-	s.tell(id, "New VDI ID of rollbacked VDI: %x\n")
+	s.printID(id, "New VDI ID of rollbacked VDI: %x\n")
 	return nil
 }

@@ -9,7 +9,8 @@ import (
 	"sheepdog/sheep/remote"
 )
 
-// vdiSnapshot freezes the working VDI as a snapshot.
+// vdiSnapshot freezes the working VDI as a snapshot. It takes no lock: a snapshot of a
+// disk in use is the usual case.
 func vdiSnapshot(ctx context.Context, s *session) error {
 	name, tag := s.name(), s.opts.snapshot.Tag
 	if s.opts.snapshot.ID != 0 {
@@ -86,7 +87,7 @@ func (s *session) takeSnapshot(ctx context.Context, h *proto.InodeHeader, tag st
 	switch {
 	case !ok:
 		return id, err
-	case remote.Result(e.Err) == proto.ResultVDIExists: // somebody was faster
+	case remote.Result(e.Err) == proto.ResultVDIExists: // another client took the tag first
 		return 0, tagExists(h.Name, tag)
 	case e.Tagging:
 		return 0, failed(err, "Failed to write object %v: %s", sheep.InodeObject(h.VDI), remote.Text(e.Err))

@@ -22,7 +22,8 @@ type trackRow struct {
 	Nodes []string `json:"nodes"` // host:port, in order of the copies
 }
 
-// vdiTrack shows where placement put an object in each epoch.
+// vdiTrack shows where placement put an object in each epoch. It computes that from
+// the members of the epochs, and asks no store.
 func vdiTrack(ctx context.Context, s *session) error {
 	h, err := s.open(ctx, s.name(), s.opts.snapshot)
 	if err != nil {

@@ -15,14 +15,14 @@ import (
 // A trashRow is a deleted VDI of the listing; its JSON form is fixed.
 type trashRow struct {
 	Name       string `json:"name"`
-	SnapshotID uint32 `json:"snapshot_id"` // 0 of what was no snapshot
+	SnapshotID uint32 `json:"snapshot_id"` // 0 for a working VDI
 	Tag        string `json:"tag"`
 	Size       uint64 `json:"size"`
-	Used       uint64 `json:"used"`     // what it had of its own
+	Used       uint64 `json:"used"`     // bytes of its own objects
 	Shared     uint64 `json:"shared"`   // with snapshots and clones
 	Deleted    int64  `json:"deleted"`  // seconds since 1970
-	Until      int64  `json:"until"`    // likewise; kept at most
-	Deletion   string `json:"deletion"` // tells it from others of the name
+	Until      int64  `json:"until"`    // latest expiry, in seconds since 1970
+	Deletion   string `json:"deletion"` // distinguishes deletions of one name
 	ID         string `json:"vdi_id"`   // hexadecimal
 }
 
@@ -90,7 +90,7 @@ func vdiTrashList(ctx context.Context, s *session) error {
 	return nil
 }
 
-// vdiTrashPurge gives back the space of deleted VDIs now.
+// vdiTrashPurge frees the space of one deleted VDI, or without arguments of all.
 func vdiTrashPurge(ctx context.Context, s *session) error {
 	if len(s.args) == 0 {
 		if s.opts.hasSnapshot {
@@ -141,7 +141,9 @@ func (s *session) notInTrash() *failure {
 	return fail(ExitFailure, "%s is not in the trash: see '%s vdi trash list'", s.describe(0), s.app.env.Program)
 }
 
-// purge removes from the trash what only those of all need that purged tells.
+// purge removes the deletions that purged selects. VDIs of one family share objects,
+// so it keeps each object that another deletion still needs. If it cannot read the map
+// of such a deletion, it removes nothing.
 func (t *trash) purge(ctx context.Context, all []*deletion, purged func(*deletion) bool) error {
 	needed := make(map[proto.TrashKey]bool)
 	families := make(map[sheep.FamilyID]bool)
@@ -188,7 +190,8 @@ func (t *trash) purge(ctx context.Context, all []*deletion, purged func(*deletio
 	return nil
 }
 
-// vdiTrashRestore makes a new VDI of a deleted one.
+// vdiTrashRestore copies a deleted VDI into a new one. It first checks that all
+// objects are still there.
 func vdiTrashRestore(ctx context.Context, s *session) error {
 	_, all, err := s.openTrash(ctx)
 	if err != nil {
@@ -211,18 +214,18 @@ func vdiTrashRestore(ctx context.Context, s *session) error {
 	}
 	restore := s.restoreByDraft
 	if d.header.Hyper() {
-		restore = s.restoreInPlace // it can have no snapshot, which a draft has to become
+		restore = s.restoreInPlace // a draft needs a snapshot, and a hyper volume has none
 	}
 	id, err := restore(ctx, d, target, ids)
 	if err != nil {
 		return err
 	}
-	s.tell(id, "VDI ID of the restored VDI: %x\n")
+	s.printID(id, "VDI ID of the restored VDI: %x\n")
 	return nil
 }
 
-// restoreByDraft builds the content in a draft, of which target becomes a clone. So target
-// is whole as soon as it exists.
+// restoreByDraft builds the content in a draft and then clones the draft as target. So
+// target is complete as soon as it exists.
 func (s *session) restoreByDraft(ctx context.Context, d *deletion, target string, ids []sheep.ObjectID) (sheep.VDIID, error) {
 	switch _, err := s.Lookup(ctx, target, remote.Version{}); {
 	case err == nil:
@@ -235,7 +238,7 @@ func (s *session) restoreByDraft(ctx context.Context, d *deletion, target string
 	if err != nil {
 		return 0, err
 	}
-	var id, rest sheep.VDIID // rest is what the snapshot leaves of the draft
+	var id, rest sheep.VDIID // rest is the draft's working VDI after the snapshot
 	err = s.refill(ctx, d, draft.Name, ids)
 	ctx = context.WithoutCancel(ctx) // nothing is to be left half done
 	if err == nil {
@@ -270,7 +273,7 @@ func (s *session) restoreInPlace(ctx context.Context, d *deletion, target string
 	return id, nil
 }
 
-// body returns what asks for a VDI like the deleted one.
+// body returns the parameters for a new VDI like the deleted one.
 func (d *deletion) body() proto.VDIBody {
 	h := &d.header
 	return proto.VDIBody{Size: h.Size, Copies: h.Copies, CopyPolicy: h.CopyPolicy, StorePolicy: h.StorePolicy, BlockShift: h.BlockShift}
@@ -285,8 +288,8 @@ func (d *deletion) notCreated(target string, err error) *failure {
 	return f
 }
 
-// choose returns the deletion that the command is about: the latest, and a snapshot only
-// if that is asked for.
+// choose returns the latest deletion that the arguments select. A bare name never
+// selects a snapshot.
 func (s *session) choose(all []*deletion) (*deletion, error) {
 	snapshots := false
 	for _, d := range all {
@@ -304,7 +307,8 @@ func (s *session) choose(all []*deletion) (*deletion, error) {
 	return nil, s.notInTrash()
 }
 
-// check returns the data objects of a deleted VDI if all of them can be read.
+// check returns the data objects of a deleted VDI. It fails if one is neither in the
+// trash nor readable in the cluster.
 func (d *deletion) check(ctx context.Context) ([]sheep.ObjectID, error) {
 	t := d.trash
 	if _, err := t.load(ctx, d.key.Family); err != nil {
@@ -331,9 +335,9 @@ func (d *deletion) check(ctx context.Context) ([]sheep.ObjectID, error) {
 	return ids, nil
 }
 
-// refill writes what the objects of a deleted VDI hold to a new one.
+// refill copies the objects of a deleted VDI into target, and flushes.
 func (s *session) refill(ctx context.Context, d *deletion, target string, ids []sheep.ObjectID) error {
-	release, err := s.hold(ctx, target, remote.Version{}, false)
+	release, err := s.lock(ctx, target, remote.Version{}, false)
 	if err != nil {
 		return err
 	}
@@ -375,7 +379,8 @@ func (s *session) refill(ctx context.Context, d *deletion, target string, ids []
 	return nil
 }
 
-// copyPart writes n bytes at off of an object to the disk that it is a part of.
+// copyPart copies n bytes at off of an object to their place on disk. It omits bytes
+// beyond the end of the VDI.
 func (d *deletion) copyPart(ctx context.Context, disk *blockdev.Disk, id sheep.ObjectID, off, n uint32) *failure {
 	if ctx.Err() != nil {
 		return interrupted()
@@ -395,9 +400,9 @@ func (d *deletion) copyPart(ctx context.Context, disk *blockdev.Disk, id sheep.O
 	return nil
 }
 
-// undone returns the failure of a restore, whose cause is given, after the deletion of what
-// was restored in part under a name, which ended with left. It purges the trash of that: of
-// the VDIs that are given.
+// undone finishes a restore that failed with cause. The caller has tried to delete the
+// partial VDI name, and left is the error of that. undone purges the VDIs in made from
+// the trash, so that nobody restores a partial disk later.
 func (s *session) undone(ctx context.Context, name string, left, cause error, made ...sheep.VDIID) error {
 	f, ok := cause.(*failure)
 	if !ok {

@@ -9,14 +9,14 @@ import (
 	"sheepdog/sheep/remote"
 )
 
-// A family is VDIs and which came from which. A clone starts a family of its
-// own: it has another name than its parent.
+// A family is the forest that vdi tree draws. A clone is a root, because its name
+// differs from its parent's.
 type family struct {
 	roots    []*proto.InodeHeader
 	children map[sheep.VDIID][]*proto.InodeHeader
 }
 
-// vdiTree draws which VDI came from which.
+// vdiTree draws the ancestry of the VDIs.
 func vdiTree(ctx context.Context, s *session) error {
 	all, err := s.headers(ctx)
 	if err != nil {
@@ -41,7 +41,8 @@ func vdiTree(ctx context.Context, s *session) error {
 	return nil
 }
 
-// headers returns the headers of all VDIs.
+// headers returns the headers of all VDIs. It warns of an unreadable inode and omits
+// it.
 func (s *session) headers(ctx context.Context) ([]*proto.InodeHeader, error) {
 	vdis, err := s.VDIs(ctx, remote.Query{})
 	if err != nil {
@@ -59,8 +60,8 @@ func (s *session) headers(ctx context.Context) ([]*proto.InodeHeader, error) {
 	return all, nil
 }
 
-// drawTree draws h and what came from it, where a line already has the width of
-// indent; indent starts the lines below.
+// drawTree draws h and its descendants. The current line is already as wide as indent,
+// and further lines start with indent.
 func (s *session) drawTree(f family, h *proto.InodeHeader, indent string) {
 	label := "(you are here)"
 	if h.Snapshot() {

@@ -17,14 +17,14 @@ import (
 
 // vdiWrite writes standard input to a VDI.
 //
-// If the input is shorter than a length that was given, the rest up to that
-// length, but at most to the end of the data object, becomes zero: scripts use
-// that to write whole sectors. Without a length only what was read is written.
+// If the input is shorter than a given length, vdiWrite pads it with zeroes: scripts
+// use that to write whole sectors. The padding never goes beyond the current data
+// object. Without a length it writes only the input.
 func vdiWrite(ctx context.Context, s *session) error {
 	if err := s.checkSizes(); err != nil {
 		return err
 	}
-	release, err := s.hold(ctx, s.name(), remote.Version{}, s.opts.force)
+	release, err := s.lock(ctx, s.name(), remote.Version{}, s.opts.force)
 	if missing(err) {
 		return openFailed(s.name(), remote.Version{}, err)
 	}
@@ -51,8 +51,8 @@ func vdiWrite(ctx context.Context, s *session) error {
 	return w.run(ctx)
 }
 
-// A vdiWriter is one vdi write as it runs. Only the pieces' requests run on
-// other goroutines than run's.
+// A vdiWriter holds the state of one run of vdi write. Only the requests run on other
+// goroutines, so failure needs no lock.
 type vdiWriter struct {
 	s     *session
 	h     *proto.InodeHeader
@@ -64,15 +64,15 @@ type vdiWriter struct {
 	buffers sync.Pool // of *[writePiece]byte
 }
 
-// A part is a piece on its way.
+// A part is a piece with its data. buf returns to the pool after the write.
 type part struct {
 	piece
 	data []byte
 	buf  *[writePiece]byte
 }
 
-// run transfers everything. An interrupt ends the input; what was read by then
-// is still written and entered in the map, so that no object is lost.
+// run transfers the input. An interrupt stops only the reading. The writes in flight
+// finish and reach the map, so that no object leaks.
 func (w *vdiWriter) run(ctx context.Context) error {
 	bar := w.s.newProgress(w.s.app.env.Stderr, w.s.transferBar(false), w.sp.end-w.sp.start, size.Human)
 	defer bar.finish()
@@ -84,7 +84,8 @@ func (w *vdiWriter) run(ctx context.Context) error {
 	return w.finish(requests)
 }
 
-// write has put write the parts, several at once, and keeps the first failure.
+// write calls put for the parts, several at once. It keeps the first error in
+// w.failure.
 func (w *vdiWriter) write(parts iter.Seq[part], put func(part) error, bar *progress) {
 	type result struct {
 		part
@@ -99,7 +100,7 @@ func (w *vdiWriter) write(parts iter.Seq[part], put func(part) error, bar *progr
 	}
 }
 
-// finish flushes what was written back, and tells what was not written.
+// finish flushes with -w, and warns of input beyond the end of the VDI.
 func (w *vdiWriter) finish(ctx context.Context) error {
 	if w.failure != nil {
 		return w.failure
@@ -147,8 +148,8 @@ func (w *vdiWriter) buffer() *[writePiece]byte {
 	return new([writePiece]byte)
 }
 
-// An input is standard input, read on a goroutine of its own so that waiting
-// for it can end.
+// An input is standard input. A read of it cannot be cancelled, so each runs on its
+// own goroutine, which an interrupt abandons.
 type input struct {
 	r io.Reader
 }
@@ -160,8 +161,8 @@ type readResult struct {
 
 func newInput(r io.Reader) *input { return &input{r: r} }
 
-// fill reads until p is full or the input ends. If ctx ends first, p must not be
-// touched again.
+// fill reads until p is full, or returns io.EOF with the bytes so far. If ctx ends
+// first, the abandoned read still owns p.
 func (in *input) fill(ctx context.Context, p []byte) (int, error) {
 	done := make(chan readResult, 1)
 	go func() {
@@ -182,8 +183,7 @@ func (in *input) fill(ctx context.Context, p []byte) (int, error) {
 // moreWait is how long more waits for input.
 const moreWait = 100 * time.Millisecond
 
-// more reports whether there is input left. A source that says nothing for a
-// while counts as empty.
+// more reports whether another byte arrives within moreWait. It consumes that byte.
 func (in *input) more() bool {
 	ctx, cancel := context.WithTimeout(context.Background(), moreWait)
 	defer cancel()

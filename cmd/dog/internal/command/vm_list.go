@@ -20,8 +20,8 @@ type vmRow struct {
 	Nodes     []string `json:"nodes"` // host:port of the daemons it is open at
 }
 
-// vmList lists the working VDIs and who has them open. Only a cluster that was
-// formatted with locking knows that.
+// vmList lists the working VDIs and the nodes at which they are open. It derives that
+// from the locks, so a cluster without locks shows nothing as running.
 func vmList(ctx context.Context, s *session) error {
 	if !s.opts.raw && !s.opts.json {
 		s.print("Name            |Vdi size |Allocated| Shared  | Status\n")

@@ -8,10 +8,10 @@ import (
 	"sheepdog/sheep/remote"
 )
 
-// noticeDelay is how long a request may take before the user is told that dog waits.
+// noticeDelay is how long a request may take before dog prints a notice.
 const noticeDelay = 10 * time.Second
 
-// grace is how long an interrupted command may take to end what it has begun.
+// grace is how long an interrupted command may take to finish its current step.
 const grace = 5 * time.Second
 
 // outlive returns a context that ends grace after ctx, or when the caller calls end.
@@ -30,8 +30,8 @@ func outlive(ctx context.Context) (last context.Context, end func()) {
 	}
 }
 
-// hungUp returns the failure of a command that was interrupted and could not end what it
-// had begun.
+// hungUp returns the failure of a command whose grace ran out. The outcome of its last
+// request is unknown.
 func hungUp(err error) error {
 	f, ok := err.(*failure)
 	if !ok {
@@ -40,9 +40,8 @@ func hungUp(err error) error {
 	return f.and("The cluster did not answer within %v after the interrupt: it may have done what it was asked last, or do it later", grace)
 }
 
-// dialer returns what connects to daemons until last ends, which ends the connections, too.
-// Until then requests wait as long as the cluster needs, for a majority that is lost
-// perhaps for ever: the first that is late is told.
+// dialer returns a Dialer whose connections close when last ends. Requests have no
+// timeout, because a cluster that has lost its majority may get it back at any time.
 func (s *session) dialer(last context.Context) remote.Dialer {
 	return func(ctx context.Context, addr string) (remote.Conn, error) {
 		ctx, cancel := context.WithCancel(ctx)
@@ -53,19 +52,20 @@ func (s *session) dialer(last context.Context) remote.Dialer {
 			return nil, err
 		}
 		context.AfterFunc(last, func() { conn.Close() })
-		return patientConn{conn, s, addr}, nil
+		return watchedConn{conn, s, addr}, nil
 	}
 }
 
-// A patientConn is a connection whose requests may be late.
-type patientConn struct {
+// A watchedConn prints a notice for the first request of a session that exceeds
+// noticeDelay.
+type watchedConn struct {
 	remote.Conn
 	s    *session
 	addr string
 }
 
 // Do implements remote.Conn.
-func (c patientConn) Do(ctx context.Context, h proto.Header, payload, into []byte) (proto.Response, []byte, error) {
+func (c watchedConn) Do(ctx context.Context, h proto.Header, payload, into []byte) (proto.Response, []byte, error) {
 	late := time.AfterFunc(noticeDelay, func() {
 		c.s.late.Do(func() {
 			program := c.s.app.env.Program

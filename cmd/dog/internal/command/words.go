@@ -2,7 +2,7 @@ package command
 
 import "encoding/binary"
 
-// words returns the 32-bit numbers in b.
+// words decodes b as little-endian 32-bit numbers.
 func words(b []byte) []uint32 {
 	w := make([]uint32, len(b)/4)
 	for i := range w {

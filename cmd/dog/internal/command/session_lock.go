@@ -10,20 +10,21 @@ import (
 	"sheepdog/sheep/report"
 )
 
-// holdPause is how long hold waits before it looks again whether another command has
-// done with a VDI.
-const holdPause = 100 * time.Millisecond
+// lockPoll is how often lock tries again while another command has the VDI.
+const lockPoll = 100 * time.Millisecond
 
-// hold has the lock of a VDI for this command, in clusters that lock: nobody else changes
-// the VDI meanwhile. The caller calls release when it has done. Other commands are waited
-// for. A client that has the VDI open keeps it, unless take says that it is to lose it.
-// That the VDI does not exist is a plain error, see missing.
-func (s *session) hold(ctx context.Context, name string, v remote.Version, take bool) (release func(), err error) {
+// lock locks a VDI for this command, if the cluster uses locks. The function release
+// frees all locks of the session, not only this one.
+//
+// lock waits for another command, because that will end. It fails if a client has the
+// VDI open, unless take is set: then it breaks any lock. If the VDI does not exist,
+// the error satisfies missing.
+func (s *session) lock(ctx context.Context, name string, v remote.Version, take bool) (release func(), err error) {
 	for {
-		err := s.Hold(ctx, name, v)
+		err := s.Lock(ctx, name, v)
 		switch {
 		case err == nil:
-			return func() { _ = s.LetGo(context.WithoutCancel(ctx)) }, nil // else it ends with the connection
+			return func() { _ = s.UnlockAll(context.WithoutCancel(ctx)) }, nil // else it ends with the connection
 		case missing(err):
 			return nil, err
 		case remote.Result(err) != proto.ResultVDILocked:
@@ -45,13 +46,13 @@ func (s *session) hold(ctx context.Context, name string, v remote.Version, take 
 		case locked(state) && (len(status.Holders) == 0 || status.Holders[0].Client.Kind != proto.KindCommand):
 			return nil, s.inUse(name, state, status)
 		}
-		if err := s.app.env.Pause(ctx, holdPause); err != nil {
+		if err := s.app.env.Pause(ctx, lockPoll); err != nil {
 			return nil, err
 		}
 	}
 }
 
-// lockState returns who has a VDI.
+// lockState returns the state of a VDI with its lock.
 func (s *session) lockState(ctx context.Context, name string, v remote.Version) (proto.VDIState, error) {
 	id, err := s.Lookup(ctx, name, v)
 	if err != nil {
@@ -69,7 +70,8 @@ func (s *session) lockState(ctx context.Context, name string, v remote.Version) 
 	return proto.VDIState{VDI: id}, nil
 }
 
-// inUse returns the failure of a command about a VDI that a client has open.
+// inUse returns the failure for a VDI that a client has open. It names the client if
+// the daemon knows it.
 func (s *session) inUse(name string, state proto.VDIState, status report.VDIStatus) error {
 	who := ownerText(state.Lock)
 	if len(status.Holders) > 0 {
