@@ -24,8 +24,8 @@ func atOnce(t *testing.T, c *harness.Cluster, lines ...string) {
 	wg.Wait()
 }
 
-// What dog says has happened has happened, whatever else was asked of the same disk at
-// the same time.
+// Every command that reports success has taken effect, even if other commands ran on
+// the same disk at the same time.
 func TestCommandsAboutOneDiskAtOnce(t *testing.T) {
 	c := harness.Start(t, harness.Config{})
 	c.Format(2)

@@ -21,7 +21,7 @@ import (
 type damage struct {
 	name string
 	do   func(t *testing.T, file, older string)
-	loud bool // whoever reads the copy notices, without a check
+	loud bool // a read notices the damage, without a check
 }
 
 var damages = []damage{
@@ -93,9 +93,9 @@ func openFiles(t *testing.T, pid int) (names []string) {
 	return names
 }
 
-// TestDamagedCopiesAreRepaired spoils a copy of an object, under a node that runs
-// and under one that does not. A check finds it, repairs it from the others, and
-// finds nothing the next time; who reads meanwhile gets an answer.
+// TestDamagedCopiesAreRepaired damages a copy under a running node and under a stopped
+// one. Reads still succeed. A check repairs the copy, and a second check finds
+// nothing.
 func TestDamagedCopiesAreRepaired(t *testing.T) {
 	c := harness.Start(t, harness.Config{})
 	c.Format(3)
@@ -119,7 +119,7 @@ func TestDamagedCopiesAreRepaired(t *testing.T) {
 	}
 	fill := func(version uint64) {
 		t.Helper()
-		d := open(victim) // who owns it reads its own copy
+		d := open(victim) // the owner reads its own copy
 		defer d.Close()
 		if err := errors.Join(d.WriteAt(t.Context(), content(version), 0), d.Flush(t.Context())); err != nil {
 			t.Fatal(err)

@@ -16,9 +16,9 @@ import (
 	"sheepdog/tests/native"
 )
 
-// TestClientsGetAnErrorAtTheirDeadline stops a node that holds copies. Clients of
-// every kind are told at the deadline of their disk; one whose disk has none waits
-// until the cluster goes on, and so do the writes that were given up.
+// TestClientsGetAnErrorAtTheirDeadline stops a holder. Every kind of client gets an
+// error at the deadline of its disk. A client without a deadline waits until the
+// cluster goes on, and so do the abandoned writes.
 func TestClientsGetAnErrorAtTheirDeadline(t *testing.T) {
 	c := nbdCluster(t, 3, 3)
 	front, victim := c.Nodes[0], c.Nodes[2]
@@ -135,8 +135,8 @@ func stopAndWrite(t *testing.T, victim *harness.Node, writers map[string]func() 
 	return got
 }
 
-// An insistent disk tries again what was given up, as a guest does that is told to.
-// What it is answered then must hold, whatever becomes of the attempts before.
+// An insistent disk retries a request that ended at its deadline. The answer to the
+// retry must hold, whatever becomes of the earlier attempts.
 type insistent struct {
 	*native.Disk
 	refused atomic.Int64
@@ -232,8 +232,8 @@ func TestWhatWasGivenUpHarmsNothing(t *testing.T) {
 	}
 }
 
-// TestAReadOfWhatIsAwayEndsAtItsDeadline has the nodes with the last copies be away:
-// what they alone have cannot be read, and the reader is told so in time.
+// TestAReadOfWhatIsAwayEndsAtItsDeadline takes away the nodes with the newest copies.
+// A read of their objects fails at its deadline.
 func TestAReadOfWhatIsAwayEndsAtItsDeadline(t *testing.T) {
 	c := harness.Start(t, harness.Config{Nodes: 3})
 	c.Format(2)
@@ -284,8 +284,8 @@ func TestAReadOfWhatIsAwayEndsAtItsDeadline(t *testing.T) {
 	c.Check("disk")
 }
 
-// TestWithoutAMajorityClientsAreToldInTime has two of three machines die.
-func TestWithoutAMajorityClientsAreToldInTime(t *testing.T) {
+// TestWithoutAMajorityClientsFailInTime has two of three machines die.
+func TestWithoutAMajorityClientsFailInTime(t *testing.T) {
 	h := startHosts(t, 3, 3)
 	h.Dog(0, nil, "vdi", "create", "disk", "32M")
 	h.Dog(0, noise(4<<20), "vdi", "write", "disk", "0", "4M")

@@ -11,9 +11,8 @@ import (
 	"sheepdog/tests/harness"
 )
 
-// TestFewFilesMayBeOpen has idle clients take more connections than a sheep may have
-// files open, and another client that reads and writes more objects than that. It is
-// served, and no copy passes for damaged.
+// TestFewFilesMayBeOpen exceeds a sheep's limit of open files with idle connections
+// and with objects. An active client is still served, and no copy is marked bad.
 func TestFewFilesMayBeOpen(t *testing.T) {
 	const limit, idle, objects = 400, 600, 250
 	p := harness.Build(t)

@@ -72,9 +72,9 @@ func (q *qemu) write(t *testing.T, data string) native.Result {
 	return resp.Result
 }
 
-// Whoever has lost the lock of a disk gets errors, whichever sheep he is at, and nothing
-// of his reaches the disk any more.
-func TestWhoLosesTheLockIsKeptOff(t *testing.T) {
+// A client that has lost the lock of a disk gets errors at every sheep, and none of
+// its writes reaches the disk.
+func TestAClientThatLosesItsLockIsFenced(t *testing.T) {
 	c := lockingCluster(t)
 	nbd := dialNBD(t, c.Nodes[0], "disk")
 	block := bytes.Repeat([]byte("nbd "), 1024)
@@ -122,7 +122,7 @@ func TestWhoLosesTheLockIsKeptOff(t *testing.T) {
 	}
 }
 
-// Locks can be switched on while disks are open: who writes has the disk from then on.
+// Locks can be switched on while disks are open. The next writer then has the disk.
 func TestLocksAreSwitchedOnAndOff(t *testing.T) {
 	c := harness.New(t, harness.Config{})
 	withNBD(c.Nodes)

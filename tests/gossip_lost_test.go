@@ -74,9 +74,9 @@ func TestGossipMajorityLostForEver(t *testing.T) {
 	h.Dog(0, nil, "vdi", "check", "disk")
 }
 
-// TestGossipForcedWhileTheMajorityLives has an operator force the minority of a
-// parted cluster to go on, which nobody should do. Both sides serve until they
-// meet. Then what was forced counts.
+// TestGossipForcedWhileTheMajorityLives forces recovery in the minority of a
+// partition, which is an operator's mistake. Both sides serve until they meet. Then
+// the forced side wins.
 func TestGossipForcedWhileTheMajorityLives(t *testing.T) {
 	t.Parallel() // most of it is waiting
 	h := startHosts(t, 3, 3)

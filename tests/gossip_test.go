@@ -24,8 +24,8 @@ const (
 	lease      = 3 * time.Second  // at least: a lease of 4 s may have been renewed up to 500 ms before the cut
 )
 
-// gossipArgs makes the hosts a cluster with one seed, which does not listen whether
-// another cluster calls it before it begins one.
+// gossipArgs gives the hosts one seed. The seed starts a new cluster at once, without
+// waiting for the call of an old one.
 func gossipArgs(more ...string) func(i int) []string {
 	return func(i int) []string {
 		if i == 0 {
@@ -186,9 +186,9 @@ func TestGossipMinorityDoesNotServe(t *testing.T) {
 	})
 }
 
-// TestGossipReplacedVoterComesBack cuts a voter off until another node has its
-// place, so that Raft sends it nothing when the cut heals, and another node leads
-// than the one that it knows.
+// TestGossipReplacedVoterComesBack cuts a voter off until another node has replaced
+// it. After the cut, Raft sends it nothing, and the leader that it knows no longer
+// leads.
 func TestGossipReplacedVoterComesBack(t *testing.T) {
 	h := startHosts(t, 6, 3)
 	roles := func(i int) map[string]string {

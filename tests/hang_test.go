@@ -9,13 +9,12 @@ import (
 	"sheepdog/tests/harness"
 )
 
-// hangBound is how long a disk that answers nothing may hold up the others: 15 s, up to 5 s
-// until somebody asks it, and what a death and an election take.
+// hangBound is how long a hung disk may hold up the other nodes: the timeout of 15 s,
+// up to 5 s until the next probe, and the time of an expulsion and an election.
 const hangBound = 35 * time.Second
 
-// TestADiskThatHangsStopsNobodyElse has the disk of one machine of three answer nothing any
-// more, while its sheep lives: that of the leader, then that of another one. The others go
-// on without it, and it is back when its disk is.
+// TestADiskThatHangsStopsNobodyElse hangs the disk of the leader, then that of another
+// node. The cluster goes on without the node, which returns when its disk does.
 func TestADiskThatHangsStopsNobodyElse(t *testing.T) {
 	disks, dirs := newDisks(t, 3)
 	h := harness.NewHosts(t, 3, gossipArgs("--journal-size", "16M"))

@@ -42,8 +42,7 @@ var (
 	waitingText = regexp.MustCompile(`healing waits for [^ ]+ another [0-9ms]+: [0-9]+ copies are missing`)
 )
 
-// fetchedAtLast returns how many objects n had fetched when all its copies were
-// current the last time.
+// fetchedAtLast returns how many objects n fetched in its last completed recovery.
 func fetchedAtLast(t *testing.T, n *harness.Node) int {
 	t.Helper()
 	all := allCurrent.FindAllStringSubmatch(n.Log(), -1)
@@ -105,7 +104,7 @@ func TestAShortAbsenceMovesOnlyWhatWasWritten(t *testing.T) {
 	gone.Start()
 	c.WaitJoined()
 	c.WaitRecovered()
-	if got := fetchedAtLast(t, gone); got > 3 { // the object, perhaps the inode and what only the kill has made doubtful
+	if got := fetchedAtLast(t, gone); got > 3 { // the object, perhaps the inode and one that the kill left unverified
 		t.Errorf("one object was written while the node was away, and it fetched %d", got)
 	}
 	if r := c.RunDog(alive, nil, "cluster", "health"); r.Code != 0 {

@@ -24,9 +24,9 @@ func empty(t *testing.T, n *harness.Node) {
 	}
 }
 
-// TestAnEmptiedNodeIsNotTheOneBefore has the only node with the last write lose its disk
-// and come back under its old address: who has an older copy waits for the lost one, by
-// name, until a person gives it up.
+// TestAnEmptiedNodeIsNotTheOneBefore empties the only node with the last write, and
+// restarts it at its old address. A node with an older copy waits for the lost store,
+// and names it, until an operator gives it up.
 func TestAnEmptiedNodeIsNotTheOneBefore(t *testing.T) {
 	c := harness.New(t, harness.Config{})
 	c.Nodes[2].Args = []string{"-g"}

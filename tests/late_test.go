@@ -51,14 +51,14 @@ func shareBlock(t *testing.T, h *harness.Hosts, disk string) (first, second *blo
 	return first, second
 }
 
-// TestALateWriteOutlivesItsOwner has the owner of two disks die while another gateway
-// cannot reach it. What waits there is done by the next owner, unless the dead one has
-// served others meanwhile.
+// TestALateWriteOutlivesItsOwner kills the owner of two disks while another gateway
+// cannot reach it. The next owner executes that gateway's waiting write, unless the
+// dead owner had served newer requests.
 func TestALateWriteOutlivesItsOwner(t *testing.T) {
 	h := startLate(t)
 	alone, _ := shareBlock(t, h, "alone")
 	first, second := shareBlock(t, h, "shared")
-	h.SetWeather(via, harness.Weather{Strangers: []int{owner}})
+	h.SetLinkFaults(via, harness.LinkFaults{Strangers: []int{owner}})
 	outcomes := make(map[*block]chan error)
 	for _, b := range []*block{alone, first} {
 		done := make(chan error, 1)
@@ -70,7 +70,7 @@ func TestALateWriteOutlivesItsOwner(t *testing.T) {
 		second.mustWrite(t, version)
 	}
 	h.Nodes[owner].Kill()
-	h.SetWeather(via, harness.Weather{})
+	h.SetLinkFaults(via, harness.LinkFaults{})
 	if err := <-outcomes[alone]; err != nil {
 		t.Errorf("the write that nothing has overtaken: %v", err)
 	}
@@ -87,8 +87,8 @@ func TestALateWriteOutlivesItsOwner(t *testing.T) {
 // the first gateway forwards later must not replace what was answered since.
 func TestALateWriteReplacesNothing(t *testing.T) {
 	h := startLate(t)
-	apart := func() { h.SetWeather(via, harness.Weather{Strangers: []int{owner}}) }
-	join := func() { h.SetWeather(via, harness.Weather{}) }
+	apart := func() { h.SetLinkFaults(via, harness.LinkFaults{Strangers: []int{owner}}) }
+	join := func() { h.SetLinkFaults(via, harness.LinkFaults{}) }
 	signal := func(s syscall.Signal) func() {
 		return func() {
 			if err := h.Nodes[via].Signal(s); err != nil {

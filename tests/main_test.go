@@ -1,8 +1,7 @@
-// Package tests tries the programs as their users do: real processes, real
-// clients, real failures. The tests that lose power are in here too, on disks
-// of package powerfs; package harness runs the daemons, package load judges
-// what they kept. A test that needs a program which is not installed says so
-// and is skipped; .ci/run installs them all.
+// Package tests runs the programs as their users do, with real processes, clients and
+// failures. Package harness runs the daemons, powerfs takes the power from their
+// disks, and load verifies the data. A test is skipped if it needs a program that is
+// not installed; make test installs them.
 package tests_test
 
 import (

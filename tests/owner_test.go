@@ -13,10 +13,9 @@ type owned struct {
 	Generation uint64 `json:"generation"`
 }
 
-// ownerOf returns who owns a disk as node n sees it, after dog vdi object location
-// and dog vdi list have said the same. Whoever looks reads the inode, and a disk goes
-// to the gateway through which it is read when its owner's clients are idle: n is
-// the owner, or there is none.
+// ownerOf returns the owner of a disk, on which vdi object location and vdi list at
+// node n must agree. Both read the inode, which can move an idle disk to n. So n must
+// be the owner, or there must be none.
 func ownerOf(t *testing.T, c *harness.Cluster, n *harness.Node, disk string) owned {
 	t.Helper()
 	var one owned
@@ -33,7 +32,7 @@ func ownerOf(t *testing.T, c *harness.Cluster, n *harness.Node, disk string) own
 	return one
 }
 
-func TestWhoOwnsADiskIsTold(t *testing.T) {
+func TestWhoOwnsADiskIsReported(t *testing.T) {
 	c := harness.Start(t, harness.Config{Nodes: 3})
 	c.Format(2)
 	first, second := c.Nodes[0], c.Nodes[1]

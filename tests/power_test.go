@@ -77,13 +77,13 @@ func TestLossOfPower(t *testing.T) {
 	c := harness.Start(t, harness.Config{Dirs: dirs})
 	c.Format(3)
 	clients := newClients(t, c, seed, 32<<20)
-	remaker := newRemaker(t, c, seed)
+	recreator := newRecreator(t, c, seed)
 	for round := range rounds {
 		ctx, stop := context.WithCancel(t.Context())
-		remade := remaker.start(ctx, t, c)
+		recreated := recreator.start(ctx, t, c)
 		runFor(t, c, clients, time.Duration(100+rng.IntN(900))*time.Millisecond)
 		stop()
-		remade()
+		recreated()
 		for _, d := range disks {
 			cut := uint64(0) // every fourth time nothing survives but what was synced
 			if round%4 != 0 {
@@ -99,7 +99,7 @@ func TestLossOfPower(t *testing.T) {
 		for _, cl := range clients {
 			cl.verify(t, c, true)
 		}
-		remaker.verify(t, c)
+		recreator.verify(t, c)
 		if t.Failed() {
 			t.Fatalf("round %d, nodes started in the order %v", round, order)
 		}
@@ -107,7 +107,7 @@ func TestLossOfPower(t *testing.T) {
 	for _, cl := range clients {
 		t.Logf("%s: %s", cl.name, cl.load.Stats())
 	}
-	t.Logf("%d objects made anew", remaker.made.Load())
+	t.Logf("%d objects made anew", recreator.made.Load())
 }
 
 // runFor loads the disks for d, then kills all sheep in the midst of it.

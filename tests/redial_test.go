@@ -14,20 +14,19 @@ import (
 	"sheepdog/tests/nbdclient"
 )
 
-// A redialer has a disk over NBD as a machine has it whose QEMU was told to reconnect:
-// what is not answered when a connection breaks is repeated over the next one, and
-// what is answered with an error is an error of the disk.
+// A redialer is an NBD client like QEMU with reconnect-delay. It repeats unanswered
+// requests on a new connection. An error reply is an error of the disk.
 type redialer struct {
 	addr, export string
 	durable      bool // every write carries FUA
 
 	size  int64
-	lines []*line
+	lines []*redialConn
 	turn  atomic.Uint32
 }
 
-// A line is one of a redialer's connections, made anew when it is lost.
-type line struct {
+// A redialConn is one of a redialer's connections, made anew when it is lost.
+type redialConn struct {
 	mu  sync.Mutex
 	now *nbdclient.Client // guarded by mu; nil if it is to be made
 }
@@ -35,9 +34,9 @@ type line struct {
 // newRedialer opens an export at a socket over some connections.
 func newRedialer(t *testing.T, socket, export string, connections int) *redialer {
 	t.Helper()
-	g := &redialer{addr: "unix:" + socket, export: export, lines: make([]*line, connections)}
+	g := &redialer{addr: "unix:" + socket, export: export, lines: make([]*redialConn, connections)}
 	for i := range g.lines {
-		g.lines[i] = new(line)
+		g.lines[i] = new(redialConn)
 		dev, err := g.connection(t.Context(), g.lines[i])
 		if err != nil {
 			t.Fatal(err)
@@ -93,7 +92,7 @@ func (g *redialer) do(ctx context.Context, request func(*nbdclient.Client) error
 }
 
 // connection returns the client of l, and waits for a server if there is none.
-func (g *redialer) connection(ctx context.Context, l *line) (*nbdclient.Client, error) {
+func (g *redialer) connection(ctx context.Context, l *redialConn) (*nbdclient.Client, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for l.now == nil {

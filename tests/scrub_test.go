@@ -65,7 +65,7 @@ func TestTheScrubRepairsWhatNobodyReads(t *testing.T) {
 		return all
 	}
 	taken := make(map[string]bool)
-	choose := func(n *harness.Node) string { // of the object of each file there is another that is good
+	choose := func(n *harness.Node) string { // each object keeps a good copy
 		t.Helper()
 		for _, file := range files(n, "00*") {
 			if name := filepath.Base(file); !taken[name] {

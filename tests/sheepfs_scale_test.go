@@ -10,9 +10,8 @@ import (
 	"sheepdog/tests/harness"
 )
 
-// TestSheepfsWithAThousandDisks looks at a cluster of many disks. What takes some
-// milliseconds on an idle machine is given a second here, the fastest of some
-// attempts counting: a scan by reading each inode would not do with that.
+// TestSheepfsWithAThousandDisks allows a second for listings that take milliseconds on
+// an idle machine. The fastest attempt counts. Reading each inode would take longer.
 func TestSheepfsWithAThousandDisks(t *testing.T) {
 	sheepfsProgram(t)
 	disks := 1000

@@ -33,9 +33,9 @@ func slowAt(t *testing.T, c *harness.Cluster, n *harness.Node) []slow {
 	return rows
 }
 
-// TestARequestThatHangsIsTold stops a node, and with it writes that have to reach it:
+// TestARequestThatHangsIsReported stops a node, and with it writes that have to reach it:
 // one of a client of the disk's owner, and one that another gateway forwards to that.
-func TestARequestThatHangsIsTold(t *testing.T) {
+func TestARequestThatHangsIsReported(t *testing.T) {
 	c := nbdCluster(t, 3, 3)
 	c.Dog("vdi", "create", "disk", "64M")
 	front, through, victim := c.Nodes[0], c.Nodes[1], c.Nodes[2]

@@ -19,8 +19,7 @@ type fault struct {
 	do   func(t *testing.T)
 }
 
-// A plan is a storm in the making. The seed of its random numbers decides all of
-// it, before it begins.
+// A plan is the schedule of a storm. The seed decides all of it in advance.
 type plan struct {
 	h      *harness.Hosts
 	rng    *rand.Rand
@@ -156,7 +155,7 @@ func (p *plan) shutdown(at, hold time.Duration) {
 			if code, err := n.Wait(max(0, shutdownTimeout-time.Since(begin))); err != nil {
 				t.Logf("node %d goes on", n.ID)
 				n.Kill()
-			} else if code > 0 { // below 0 it was told to end before it could know of signals
+			} else if code > 0 { // below 0, the signal came before its handler
 				t.Errorf("node %d ended with status %d", n.ID, code)
 			}
 		}
@@ -184,7 +183,7 @@ func (p *plan) roll(at, hold time.Duration) {
 			if code, err := n.Wait(shutdownTimeout); err != nil {
 				t.Logf("node %d does not end", n.ID)
 				n.Kill()
-			} else if code > 0 { // below 0 it was told to end before it could know of signals
+			} else if code > 0 { // below 0, the signal came before its handler
 				t.Errorf("node %d ended with status %d", n.ID, code)
 			}
 			n.Start()
@@ -210,14 +209,14 @@ func (p *plan) network(at, hold time.Duration) {
 	case k < 4:
 		p.part(at, hold, []int{gatewayHost})
 	case k < 5:
-		p.weather(at, hold, p.some(2), harness.Weather{Deaf: true})
+		p.linkFaults(at, hold, p.some(2), harness.LinkFaults{Deaf: true})
 	case k < 6:
-		p.weather(at, hold, p.some(2), harness.Weather{Mute: true})
+		p.linkFaults(at, hold, p.some(2), harness.LinkFaults{Mute: true})
 	case k < 8:
 		two := p.rng.Perm(n)[:2]
-		p.weather(at, hold, two[:1], harness.Weather{Strangers: two[1:]})
+		p.linkFaults(at, hold, two[:1], harness.LinkFaults{Strangers: two[1:]})
 	default:
-		p.weather(at, hold, p.some(n), harness.Weather{
+		p.linkFaults(at, hold, p.some(n), harness.LinkFaults{
 			Delay: p.between(0, 40), Jitter: p.between(1, 40), Loss: p.rng.Float64() * 0.1,
 		})
 	}
@@ -228,16 +227,16 @@ func (p *plan) part(at, hold time.Duration, hosts []int) {
 	p.add(at+hold, fmt.Sprintf("join %v", hosts), func(*testing.T) { p.h.Heal() })
 }
 
-func (p *plan) weather(at, hold time.Duration, hosts []int, w harness.Weather) {
-	set := func(w harness.Weather) func(*testing.T) {
+func (p *plan) linkFaults(at, hold time.Duration, hosts []int, w harness.LinkFaults) {
+	set := func(w harness.LinkFaults) func(*testing.T) {
 		return func(*testing.T) {
 			for _, i := range hosts {
-				p.h.SetWeather(i, w)
+				p.h.SetLinkFaults(i, w)
 			}
 		}
 	}
 	p.add(at, fmt.Sprintf("wires of %v: %v", hosts, w), set(w))
-	p.add(at+hold, fmt.Sprintf("wires of %v: good", hosts), set(harness.Weather{}))
+	p.add(at+hold, fmt.Sprintf("wires of %v: good", hosts), set(harness.LinkFaults{}))
 }
 
 // disk has somebody else take all the room of a disk at some time, until another, or

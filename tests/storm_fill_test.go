@@ -23,9 +23,8 @@ const (
 	fillBytes = 128 << 10 // of each object: the rest is a hole
 )
 
-// TestAnEmptyNodeIsFilled replaces one of three machines, each of which has a
-// copy of everything, by an empty one: first beside a client, who must keep half
-// of his speed, then without.
+// TestAnEmptyNodeIsFilled replaces one of three machines by an empty one, first under
+// load and then without. The client must keep half of its speed.
 func TestAnEmptyNodeIsFilled(t *testing.T) {
 	objects := fillObjects(t)
 	h := harness.NewHosts(t, 5, gossipArgs())

@@ -17,10 +17,9 @@ import (
 	"sheepdog/tests/harness"
 )
 
-// leaks compares what the sheep hold on to after a storm with what one of them
-// holds on to when it has just started. It kills them for that, and checks in
-// passing that the data outlives it; then it stops the cluster in good order and
-// compares the files.
+// leaks compares the goroutines and files of the sheep after a storm with those of a
+// newly started one. That kills the sheep, so it also checks that the data survives.
+// Then it shuts the cluster down and compares the object files.
 func leaks(t *testing.T, s *storm) {
 	t.Helper()
 	after := held(t, s.Nodes)
@@ -62,8 +61,8 @@ const (
 // A holding is what a process holds on to, by kind.
 type holding map[string]int
 
-// held returns what sheep hold on to. They are killed, as it is in dying that they
-// tell their goroutines.
+// held returns the resources of the sheep. It kills them, because only a dying sheep
+// dumps its goroutines.
 func held(t *testing.T, nodes []*harness.Node) []holding {
 	t.Helper()
 	all := make([]holding, len(nodes))

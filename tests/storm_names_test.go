@@ -16,9 +16,9 @@ import (
 	"sheepdog/tests/harness"
 )
 
-// A namesake makes, fills, snapshots and deletes disks, all of the same name. What dog
-// said to have done is to be true: a new disk is empty, a snapshot has its tag and
-// what was written before it, and what was deleted is gone.
+// A namesake creates, fills, snapshots and deletes disks of one name. Each success
+// that dog reports must be true: a new disk is empty, a snapshot has its tag and data,
+// and a deleted disk is gone.
 type namesake struct {
 	h       *harness.Hosts
 	rng     *rand.Rand
@@ -171,8 +171,8 @@ func (k *namesake) remove() bool {
 	return ok && strings.TrimSpace(list) == ""
 }
 
-// check has one more disk live, now that all is well. What was broken off in the storm may
-// need another look before its name is free.
+// check runs one more round after the storm. An interrupted operation may need another
+// attempt before the name is free.
 func (k *namesake) check(t *testing.T) {
 	t.Helper()
 	if err := errors.Join(k.errs...); err != nil {

@@ -144,8 +144,8 @@ func TestStorm(t *testing.T) {
 	leaks(t, s)
 }
 
-// autopsy ends the test if a client has ended. Before that it brings all machines
-// back, and tells whether what he complains about is still so.
+// autopsy fails the test if a client has ended. It first restarts all machines, and
+// logs whether the client's error persists.
 func (s *storm) autopsy(t *testing.T) {
 	t.Helper()
 	for _, cl := range s.clients {
@@ -160,7 +160,7 @@ func (s *storm) autopsy(t *testing.T) {
 	}
 	s.Heal()
 	for i, n := range s.Nodes {
-		s.SetWeather(i, harness.Weather{})
+		s.SetLinkFaults(i, harness.LinkFaults{})
 		if !n.Alive() {
 			n.Start()
 		} else if err := n.Signal(syscall.SIGCONT); err != nil {
@@ -196,8 +196,8 @@ func newHostClients(t *testing.T, h *harness.Hosts, seed uint64, size int64) []*
 	last := len(h.Nodes) - 1
 	const timeout = 2 * time.Minute // longer than it can storm without a break
 	clients := []*client{
-		{name: "through", cfg: native.Config{Servers: socks(h, last), AwaitRoom: true}, load: load.New(load.Config{Seed: seed, Timeout: timeout}, size)},
-		{name: "back", cfg: native.Config{Servers: socks(h, 1), WriteBack: true, AwaitRoom: true}, load: load.New(load.Config{Seed: seed + 1, FlushEvery: 64, Timeout: timeout}, size)},
+		{name: "through", cfg: native.Config{Servers: socks(h, last), AwaitSpace: true}, load: load.New(load.Config{Seed: seed, Timeout: timeout}, size)},
+		{name: "back", cfg: native.Config{Servers: socks(h, 1), WriteBack: true, AwaitSpace: true}, load: load.New(load.Config{Seed: seed + 1, FlushEvery: 64, Timeout: timeout}, size)},
 	}
 	for _, cl := range clients {
 		h.Dog(0, nil, "vdi", "create", cl.name, strconv.FormatInt(size, 10))

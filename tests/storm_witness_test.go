@@ -178,8 +178,8 @@ func (w *witnesses) finish(t *testing.T) {
 	}
 }
 
-// check reads all blocks through all gateways, and then looks for an order in
-// which all that was done and found makes sense.
+// check reads all blocks through all gateways, and checks that the history is
+// linearizable.
 func (w *witnesses) check(t *testing.T) {
 	t.Helper()
 	for i := range w.h.Nodes {

@@ -10,10 +10,9 @@ import (
 	"sheepdog/tests/harness"
 )
 
-// TestWhatWaitsForAbsentNodesIsTold has the only nodes with the last writes be
-// away: who holds older copies, or may not know of all objects, waits, says so, and
-// names whom it waits for.
-func TestWhatWaitsForAbsentNodesIsTold(t *testing.T) {
+// TestWhatWaitsForAbsentNodesIsReported takes away the only nodes with the last writes.
+// The other nodes wait for them and name them.
+func TestWhatWaitsForAbsentNodesIsReported(t *testing.T) {
 	c := harness.Start(t, harness.Config{Nodes: 4})
 	c.Format(2)
 	c.Dog("vdi", "create", "-z", "20", "disk", "64M") // so many objects that some lie as they should

@@ -40,7 +40,7 @@ func jobs() []job {
 	return append(all, job{"1 MiB sequential read", false, 1 << 20, 1, 0})
 }
 
-// A figure is what came of a job.
+// A figure is the result of a job.
 type figure struct {
 	perSecond float64 // operations
 	p99       time.Duration
@@ -60,8 +60,8 @@ type results struct {
 	rows     []*row
 }
 
-// run measures all subjects side by side: what disturbs the machine for a while
-// then disturbs them all.
+// run measures all subjects in turns, so that other load on the machine affects them
+// alike.
 func run(t *bench, cfg config) results {
 	var r results
 	for _, s := range cfg.subject {

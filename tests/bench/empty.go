@@ -8,8 +8,8 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 )
 
-// An emptyRoot is a file system with one file, "file", that has size bytes of
-// nothing in particular and forgets what is written: what FUSE costs by itself.
+// An emptyRoot is a file system with one file, "file", that ignores writes and reads
+// as arbitrary bytes. It measures the cost of FUSE alone.
 type emptyRoot struct {
 	fs.Inode
 	size uint64

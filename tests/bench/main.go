@@ -1,11 +1,9 @@
 // Bench measures a cluster of three sheep on this machine.
 //
-// Each case runs on a disk that is filled with bytes other than zero, through
-// the native protocol and the client of package native. Beside the figure
-// stands what a file on the same disk reaches under the same rule about when
-// data must be durable, and what C sheepdog reaches in the same run if C_SHEEP
-// and C_DOG name its programs. Figures of different runs or machines cannot be
-// compared; the ratios of one run can.
+// Each case uses the native protocol, on a disk that is filled with non-zero bytes.
+// The table compares it with a plain file on the same disk, under the same rule of
+// durability. If C_SHEEP and C_DOG name its programs, it also measures C Sheepdog.
+// Only the ratios within one run are comparable.
 package main
 
 import (
@@ -129,7 +127,7 @@ func parse() (config, error) {
 	return cfg, nil
 }
 
-// A bench is the harness's idea of a test.
+// A bench implements harness.TB outside of a test.
 type bench struct {
 	ctx     context.Context
 	cleanup []func()

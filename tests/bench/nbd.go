@@ -132,8 +132,8 @@ func qemuRaw(t *bench, cfg config) export {
 	return export{"qemu-nbd raw", "nbd+unix:///?socket=" + socket}
 }
 
-// sheepNBD is a disk on as many nodes as it has copies, served by one of them.
-// What the nodes send each other takes delay.
+// sheepNBD starts one node for each copy and exports a disk from one of them. delay is
+// the latency between the nodes.
 func sheepNBD(t *bench, cfg config, name string, copies int, delay time.Duration) export {
 	c := harness.New(t, harness.Config{Nodes: copies, Delay: delay, Sheep: cfg.subject[0].sheep, Dog: cfg.subject[0].dog})
 	socket := filepath.Join(c.Nodes[0].Dir, "nbd.sock")

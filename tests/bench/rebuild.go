@@ -16,8 +16,8 @@ import (
 	"sheepdog/tests/native"
 )
 
-// rebuildShare is how much more than the disk under load an empty node has to
-// fetch.
+// rebuildShare is the data that an empty node must fetch, relative to the disk under
+// load.
 const rebuildShare = 8
 
 func rebuildJobs() []job {
@@ -28,8 +28,8 @@ func rebuildJobs() []job {
 	}
 }
 
-// runRebuild replaces a node by an empty one and returns a table of what clients
-// feel of its recovery, and how long that takes without clients.
+// runRebuild replaces a node by an empty one. Its table shows how much recovery slows
+// clients, and how long it takes without them.
 func runRebuild(t *bench, cfg config) string {
 	s := cfg.subject[0]
 	c := start(t, cfg, s, 3)

@@ -109,8 +109,8 @@ func (l library) WriteAt(ctx context.Context, p []byte, off int64) error {
 	return l.Disk.WriteAt(ctx, p, uint64(off), false)
 }
 
-// sheepfsVolume mounts the cluster and opens its disk. What the kernel may keep of
-// it has been read once.
+// sheepfsVolume mounts the cluster and opens its disk. It warms the page cache if the
+// mount uses that.
 func sheepfsVolume(t *bench, cfg config, c *harness.Cluster, args ...string) *rawFile {
 	program := filepath.Join(filepath.Dir(cfg.subject[0].sheep), "sheepfs")
 	dir := mounted(t, func(dir string) *exec.Cmd {
@@ -119,8 +119,8 @@ func sheepfsVolume(t *bench, cfg config, c *harness.Cluster, args ...string) *ra
 	return openFile(t, filepath.Join(dir, "volume", "bench"), cfg.size)
 }
 
-// loopbackFile is a file beside the stores through the file system that go-fuse
-// has as an example, served by a process of its own as sheepfs is.
+// loopbackFile opens a file beside the stores through go-fuse's loopback file system.
+// A separate process serves it, as with sheepfs.
 func loopbackFile(t *bench, cfg config) *rawFile {
 	raw := newRawFile(t, cfg.size)
 	dir := mounted(t, func(dir string) *exec.Cmd {
@@ -129,7 +129,7 @@ func loopbackFile(t *bench, cfg config) *rawFile {
 	return openFile(t, filepath.Join(dir, filepath.Base(raw.f.Name())), cfg.size)
 }
 
-// emptyFileOf is a file of a file system that does nothing, served likewise.
+// emptyFileOf opens the file of an emptyRoot that a separate process serves.
 func emptyFileOf(t *bench, cfg config) *rawFile {
 	dir := mounted(t, func(dir string) *exec.Cmd {
 		return exec.Command("/proc/self/exe", serveEmpty, fmt.Sprint(cfg.size), dir)
@@ -180,7 +180,7 @@ func mounted(t *bench, command func(dir string) *exec.Cmd) string {
 	}
 }
 
-// What this program serves to be compared with.
+// These arguments make the program serve a file system for comparison.
 const (
 	serveLoopback = "-loopback" // of a directory
 	serveEmpty    = "-empty"    // of a size in bytes

@@ -98,8 +98,8 @@ func (c *Cluster) node(t TB, id int, name string) *Node {
 	}
 }
 
-// Extra makes a node that the cluster is not expected to have, for the test t,
-// which may be a part of the cluster's.
+// Extra makes a node that does not count as one of the cluster. t may be a subtest of
+// the cluster's test.
 func (c *Cluster) Extra(t TB, id int) *Node {
 	t.Helper()
 	c.extras++
@@ -268,7 +268,7 @@ func (c *Cluster) wait(what string, ok func(s native.Status, i int) error) {
 		alive := c.Alive()
 		want := make(map[string]bool)
 		for _, n := range alive {
-			want[n.told()] = true
+			want[n.advertised()] = true
 		}
 		for i, n := range alive {
 			s, err := native.Ask(ctx, n.Addr(), native.Stat)
@@ -298,8 +298,8 @@ func sameNodes(got []native.Node, want map[string]bool) error {
 	return nil
 }
 
-// Until asks again and again until fn returns nil, and ends the test if that
-// takes too long or a node that should run has died.
+// Until polls until fn returns nil. It fails the test after the timeout, or if a node
+// dies unexpectedly.
 func (c *Cluster) Until(what string, fn func(context.Context) error) {
 	c.t.Helper()
 	alive := c.Alive()

@@ -6,12 +6,12 @@ import (
 	"time"
 )
 
-// delayed is where the nodes of a cluster with delay find each other: there a
-// proxy listens, and sends on to the address where the node itself listens.
+// delayed is the address that nodes advertise if Config.Delay is set. A proxy there
+// forwards to the node's real address.
 const delayed = "127.0.0.2"
 
-// delay lets everything that is sent to 127.0.0.2:port arrive at
-// 127.0.0.1:port after d, and the answers after d again, until the test ends.
+// delay runs a proxy from 127.0.0.2:port to 127.0.0.1:port until the test ends. It
+// adds the latency d in each direction.
 func delay(t TB, port Port, d time.Duration) {
 	t.Helper()
 	l, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.ParseIP(delayed), Port: port.Number})
@@ -49,13 +49,13 @@ func relay(a, b *net.TCPConn, d time.Duration) {
 	late(b, a, d)
 }
 
-// A parcel is what was read at one time.
+// A parcel is the data of one read.
 type parcel struct {
 	data []byte
 	due  time.Time
 }
 
-// late copies from one connection to the other, everything d later than it came.
+// late copies from one connection to the other with the latency d.
 func late(to, from *net.TCPConn, d time.Duration) {
 	parcels := make(chan parcel, 4096)
 	go func() {

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// hog is the file that takes the room of a full disk.
+// hog is the file that FillDisk writes.
 const hog = "somebody-elses"
 
 // LimitDisk gives the store of host i, which was never started, a disk of its own with so
@@ -26,8 +26,7 @@ func (h *Hosts) LimitDisk(i int, bytes int) {
 	h.disks = append(h.disks, dir)
 }
 
-// FillDisk takes all the room that is left on the disk of host i, as a neighbour of the
-// sheep might.
+// FillDisk uses up the free space on the disk of host i, as another program might.
 func (h *Hosts) FillDisk(i int) {
 	h.t.Helper()
 	f, err := os.Create(filepath.Join(h.Nodes[i].Dir, hog))

@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// A Run is what a program did.
+// A Run is the output and the exit status of a program.
 type Run struct {
 	Stdout, Stderr string
 	Code           int

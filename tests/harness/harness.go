@@ -1,11 +1,9 @@
-// Package harness runs real clusters of sheep for tests.
+// Package harness runs clusters of real sheep processes for tests.
 //
-// It builds the programs once per test binary, and starts each daemon as a
-// process of its own on a private port, in a private directory, with a private
-// cluster file, so that several suites can run on one machine at the same time.
-// It waits for a state by asking the daemons for it over the protocol. Whatever
-// happens to the test, no process outlives it: daemons are killed by the
-// test's cleanup, and by the kernel if the test binary itself dies.
+// It builds the programs once per test binary. Each cluster has its own ports,
+// directories and cluster file, so several suites can share a machine. The harness
+// waits for a state by polling the daemons. No daemon outlives its test: the cleanup
+// kills it, or the kernel does if the test binary dies.
 package harness
 
 import (
@@ -21,8 +19,8 @@ import (
 	"testing"
 )
 
-// A TB is what the harness needs of a test; each testing.TB is one, and so is
-// a program that measures.
+// A TB is the part of testing.TB that the harness uses. A benchmark program can
+// implement it, too.
 type TB interface {
 	Helper()
 	Cleanup(fn func())
@@ -41,9 +39,8 @@ type Programs struct {
 	Sheep, Dog, Collie string
 }
 
-// Main runs the tests of a package that uses this one. It is to be called by
-// TestMain, because it makes the directory for what Build builds, and removes
-// it in the end.
+// Main runs the tests of a package; its TestMain must call it. Main creates and
+// removes the directory of Build.
 func Main(m *testing.M) {
 	dir, err := os.MkdirTemp("", "sheepbin")
 	if err != nil {
@@ -148,8 +145,8 @@ func Spawn(cmd *exec.Cmd) error {
 	return <-done
 }
 
-// spawner returns the queue of a thread that never ends: to the kernel a
-// child's parent is a thread.
+// spawner returns the queue of a thread that never ends. The kernel kills a spawned
+// child when the thread that started it ends, not the process.
 var spawner = sync.OnceValue(func() chan<- func() {
 	queue := make(chan func())
 	go func() {

@@ -18,9 +18,8 @@ import (
 	"sheepdog/tests/native"
 )
 
-// Hosts are machines with one sheep each, played by network namespaces that a
-// switch joins. Nothing of them has a name outside: their network lives and
-// dies with processes of this one, and several suites do not meet.
+// Hosts are simulated machines with one sheep each: network namespaces on a bridge.
+// The namespaces have no names and end with this process, so suites cannot collide.
 type Hosts struct {
 	Nodes []*Node
 	Dir   string // private, removed in the end
@@ -30,7 +29,7 @@ type Hosts struct {
 	hosts   []space
 	dogs    []string // programs that run dog on a host
 	at      []string // the switch that each host is plugged into
-	wires   []*wire  // nil where the weather is fair
+	wires   []*wire  // nil for a link without faults
 	disks   []string // where stores have disks of their own
 	bridges int
 }
@@ -44,9 +43,9 @@ const hostPort = 7000
 // HostAddr returns the address of host i.
 func HostAddr(i int) string { return fmt.Sprintf("10.11.12.%d", i+1) }
 
-// NewHosts makes hosts that can all reach each other. Their sheep, which are not
-// started, have the arguments that args returns for them. The test is skipped
-// if it may not make namespaces.
+// NewHosts makes hosts that all reach each other, and does not start their sheep. args
+// returns the arguments of each sheep. NewHosts skips the test if it may not create
+// namespaces.
 func NewHosts(t TB, count int, args func(i int) []string) *Hosts {
 	t.Helper()
 	Need(t, "ip", "nsenter", "unshare")
@@ -157,11 +156,9 @@ func (h *Hosts) wrap(s space, program, name string, means ...string) string {
 	return path
 }
 
-// SetClocks has the clocks that count from the start of the machine of host i,
-// CLOCK_MONOTONIC and CLOCK_BOOTTIME, go wrong by so much when its sheep starts
-// the next time, as if the machine had started at another time. It reports
-// whether this kernel can do that. No kernel gives a process a CLOCK_REALTIME of
-// its own.
+// SetClocks shifts CLOCK_MONOTONIC and CLOCK_BOOTTIME of host i from the next start of
+// its sheep on. It reports whether the kernel supports that. Time namespaces cannot
+// shift CLOCK_REALTIME.
 func (h *Hosts) SetClocks(i int, wrong time.Duration) bool {
 	h.t.Helper()
 	offset := fmt.Sprint(int(wrong.Seconds()))
@@ -174,8 +171,8 @@ func (h *Hosts) SetClocks(i int, wrong time.Duration) bool {
 	return true
 }
 
-// uptime returns for how long the machine has run, as a program sees it that is
-// run by some means; 0 if that does not work.
+// uptime returns the uptime that a program sees under the given wrapper, or 0 if the
+// wrapper fails.
 func uptime(means []string) time.Duration {
 	args := append(means[:len(means):len(means)], "cat", "/proc/uptime")
 	out, err := exec.Command(args[0], args[1:]...).Output()
@@ -255,7 +252,8 @@ func (h *Hosts) Run(i int, stdin []byte, args ...string) Run {
 	return Run{stdout.String(), stderr.String(), cmd.ProcessState.ExitCode()}
 }
 
-// dogTimeout bounds one run of dog: longer than a death takes to be acted upon.
+// dogTimeout bounds one run of dog. It is longer than the expulsion of a dead node
+// takes.
 const dogTimeout = 40 * time.Second
 
 // Dog runs dog on host i with some standard input and returns its output. The
@@ -302,8 +300,7 @@ func (h *Hosts) WaitMembers(on []int, members []int) time.Duration {
 	})
 }
 
-// Until asks again and again until fn returns nil, and returns how long that
-// took.
+// Until polls until fn returns nil, and returns how long that took.
 func (h *Hosts) Until(what string, fn func(context.Context) error) time.Duration {
 	h.t.Helper()
 	begin := time.Now()

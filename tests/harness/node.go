@@ -36,8 +36,8 @@ type Node struct {
 // Addr returns the address of the node, "127.0.0.1:port".
 func (n *Node) Addr() string { return n.Port.String() }
 
-// told returns the address by which the other nodes know this one.
-func (n *Node) told() string { return fmt.Sprintf("%s:%d", n.host, n.Port.Number) }
+// advertised returns the address by which the other nodes know this one.
+func (n *Node) advertised() string { return fmt.Sprintf("%s:%d", n.host, n.Port.Number) }
 
 // Sock returns the node's UNIX socket in the form that native.Dial takes.
 func (n *Node) Sock() string { return "unix:" + filepath.Join(n.Dir, "sock") }
@@ -101,8 +101,8 @@ func (n *Node) Kill() {
 	}
 }
 
-// Signal sends a signal to the process. After SIGSTOP it returns when all its threads
-// have stopped, which on a busy machine may serve some requests until then.
+// Signal sends a signal to the process. After SIGSTOP it waits until all threads have
+// stopped, because on a busy machine they may still serve requests.
 func (n *Node) Signal(s syscall.Signal) error {
 	err := n.cmd.Process.Signal(s)
 	if s != syscall.SIGSTOP || err != nil {

@@ -11,14 +11,14 @@ import (
 // connections, so that a daemon that was killed finds its port free again.
 const firstPort, lastPort = 12000, 32000
 
-// Ports of four digits, for clients that cannot count further.
+// Ports of four digits, for tgt, which truncates longer ones.
 const firstShortPort, lastShortPort = 3000, 10000
 
 // A Port is a TCP port of 127.0.0.1 that belongs to this test.
 type Port struct {
 	Number int
 
-	claim net.PacketConn // the UDP port of that number: what suites agree by
+	claim net.PacketConn // the UDP port of that number; it keeps other suites off
 }
 
 // FreePort reserves a port until the test ends.

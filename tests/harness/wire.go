@@ -14,9 +14,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Weather is what frames suffer on the wire between a host and the switch. The
-// zero value is fair.
-type Weather struct {
+// LinkFaults are the delays and losses between a host and the switch. The zero value
+// is a perfect link.
+type LinkFaults struct {
 	Delay, Jitter time.Duration // each way; at least Delay, and up to Jitter more
 	Loss          float64       // share of frames that are lost, each way
 	Deaf          bool          // nothing comes to the host
@@ -24,7 +24,7 @@ type Weather struct {
 	Strangers     []int         // hosts that this one does not reach, nor they it
 }
 
-func (w Weather) String() string {
+func (w LinkFaults) String() string {
 	switch {
 	case w.Deaf:
 		return "deaf"
@@ -36,20 +36,20 @@ func (w Weather) String() string {
 	return fmt.Sprintf("delay %v+%v, loss %.0f %%", w.Delay, w.Jitter, w.Loss*100)
 }
 
-func (w Weather) fair() bool {
+func (w LinkFaults) fair() bool {
 	return w.Delay == 0 && w.Jitter == 0 && w.Loss == 0 && !w.Deaf && !w.Mute && len(w.Strangers) == 0
 }
 
-// A wire carries frames between the card of a host and the switch through this
-// process, which can lose and delay them without any help of the kernel's.
+// A wire relays the frames between a host and the switch through this process. So it
+// can drop and delay them on a kernel without netem.
 type wire struct {
-	weather atomic.Pointer[Weather]
-	ends    []*os.File
-	done    sync.WaitGroup
+	linkFaults atomic.Pointer[LinkFaults]
+	ends       []*os.File
+	done       sync.WaitGroup
 }
 
-// SetWeather says what befalls the frames of host i from now on.
-func (h *Hosts) SetWeather(i int, w Weather) {
+// SetLinkFaults sets the faults of the link of host i.
+func (h *Hosts) SetLinkFaults(i int, w LinkFaults) {
 	h.t.Helper()
 	if h.wires[i] == nil {
 		if w.fair() {
@@ -57,7 +57,7 @@ func (h *Hosts) SetWeather(i int, w Weather) {
 		}
 		h.wires[i] = h.lay(i)
 	}
-	h.wires[i].weather.Store(&w)
+	h.wires[i].linkFaults.Store(&w)
 	if w.fair() {
 		h.cutWire(i)
 	}
@@ -85,7 +85,7 @@ func (h *Hosts) lay(i int) *wire {
 	if err != nil {
 		h.t.Fatal(err)
 	}
-	w.weather.Store(&Weather{})
+	w.linkFaults.Store(&LinkFaults{})
 	w.carry(w.ends[0], w.ends[1], true)
 	w.carry(w.ends[1], w.ends[0], false)
 	return w
@@ -131,13 +131,13 @@ func (w *wire) carry(in, out *os.File, outward bool) {
 			if err != nil {
 				return
 			}
-			weather := w.weather.Load()
-			if weather.loses(buf[:n], outward) {
+			linkFaults := w.linkFaults.Load()
+			if linkFaults.loses(buf[:n], outward) {
 				continue
 			}
-			f := frame{time.Now().Add(weather.Delay), append([]byte(nil), buf[:n]...)}
-			if weather.Jitter > 0 {
-				f.due = f.due.Add(rand.N(weather.Jitter))
+			f := frame{time.Now().Add(linkFaults.Delay), append([]byte(nil), buf[:n]...)}
+			if linkFaults.Jitter > 0 {
+				f.due = f.due.Add(rand.N(linkFaults.Jitter))
 			}
 			if f.due.Before(last) {
 				f.due = last // nothing overtakes on a wire
@@ -157,7 +157,7 @@ func (w *wire) carry(in, out *os.File, outward bool) {
 	})
 }
 
-func (w *Weather) loses(b []byte, outward bool) bool {
+func (w *LinkFaults) loses(b []byte, outward bool) bool {
 	if outward && w.Mute || !outward && w.Deaf || w.Loss > 0 && rand.Float64() < w.Loss {
 		return true
 	}
@@ -171,8 +171,8 @@ func (w *Weather) loses(b []byte, outward bool) bool {
 	return slices.Contains(w.Strangers, int(other)-1)
 }
 
-// A packet socket gives and takes frames behind a header that says what the
-// kernel has put off: checksums, and the cutting of long frames.
+// Each frame on a packet socket has a virtio header. It describes the work that the
+// kernel has offloaded: checksums and segmentation.
 const (
 	virtioHeader = 10
 	maxFrame     = virtioHeader + 128<<10

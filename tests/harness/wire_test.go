@@ -10,17 +10,17 @@ import (
 
 func TestMain(m *testing.M) { Main(m) }
 
-// A post is a UDP socket on a host.
-type post struct {
+// An endpoint is a UDP socket on a host.
+type endpoint struct {
 	*net.UDPConn
 	t *testing.T
 }
 
-func newPost(t *testing.T, h *Hosts, i int) post {
+func newEndpoint(t *testing.T, h *Hosts, i int) endpoint {
 	t.Helper()
-	var p post
+	var p endpoint
 	err := h.hosts[i].inside(func() (err error) {
-		p = post{t: t}
+		p = endpoint{t: t}
 		p.UDPConn, err = net.ListenUDP("udp4", &net.UDPAddr{IP: net.ParseIP(HostAddr(i)), Port: 99})
 		return err
 	})
@@ -31,9 +31,9 @@ func newPost(t *testing.T, h *Hosts, i int) post {
 	return p
 }
 
-// reaches sends letters until one arrives, and returns how long that one took.
-// It gives up after a while.
-func (p post) reaches(q post) (time.Duration, bool) {
+// reaches sends datagrams until one arrives, and returns its latency. It gives up
+// after a while.
+func (p endpoint) reaches(q endpoint) (time.Duration, bool) {
 	p.t.Helper()
 	for range 8 {
 		sent := time.Now()
@@ -58,12 +58,12 @@ func (p post) reaches(q post) (time.Duration, bool) {
 	return 0, false
 }
 
-func TestWeather(t *testing.T) {
+func TestLinkFaults(t *testing.T) {
 	h := NewHosts(t, 3, func(int) []string { return nil })
-	posts := []post{newPost(t, h, 0), newPost(t, h, 1), newPost(t, h, 2)}
+	endpoints := []endpoint{newEndpoint(t, h, 0), newEndpoint(t, h, 1), newEndpoint(t, h, 2)}
 	reach := func(from, to int, want bool) time.Duration {
 		t.Helper()
-		took, got := posts[from].reaches(posts[to])
+		took, got := endpoints[from].reaches(endpoints[to])
 		if got != want {
 			t.Errorf("host %d reaches host %d: %v, want %v", from, to, got, want)
 		}
@@ -71,36 +71,36 @@ func TestWeather(t *testing.T) {
 	}
 	all := func() {
 		t.Helper()
-		for i := range posts {
+		for i := range endpoints {
 			reach(i, (i+1)%3, true)
 			reach(i, (i+2)%3, true)
 		}
 	}
 	all()
-	h.SetWeather(1, Weather{Deaf: true})
+	h.SetLinkFaults(1, LinkFaults{Deaf: true})
 	reach(0, 1, false)
 	reach(2, 0, true)
-	h.SetWeather(1, Weather{})
+	h.SetLinkFaults(1, LinkFaults{})
 	all()
-	h.SetWeather(1, Weather{Mute: true})
+	h.SetLinkFaults(1, LinkFaults{Mute: true})
 	reach(1, 2, false)
 	reach(2, 0, true)
-	h.SetWeather(1, Weather{Strangers: []int{2}})
+	h.SetLinkFaults(1, LinkFaults{Strangers: []int{2}})
 	reach(0, 1, true)
 	reach(1, 0, true)
 	reach(1, 2, false)
 	reach(2, 1, false)
 	h.Part(1, 2)
 	reach(0, 1, false)
-	h.SetWeather(1, Weather{Delay: 20 * time.Millisecond})
+	h.SetLinkFaults(1, LinkFaults{Delay: 20 * time.Millisecond})
 	if took := reach(1, 2, true); took < 20*time.Millisecond {
 		t.Errorf("a letter with a delay of 20 ms took %v", took)
 	}
 	reach(0, 1, false)
-	h.SetWeather(1, Weather{Loss: 0.5})
+	h.SetLinkFaults(1, LinkFaults{Loss: 0.5})
 	reach(2, 1, true)
 	h.Heal()
-	h.SetWeather(1, Weather{})
+	h.SetLinkFaults(1, LinkFaults{})
 	all()
 }
 
@@ -118,7 +118,7 @@ func TestWireCarriesStreams(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	h.SetWeather(1, Weather{Loss: 0.01, Delay: time.Millisecond})
+	h.SetLinkFaults(1, LinkFaults{Loss: 0.01, Delay: time.Millisecond})
 	err = h.hosts[1].inside(func() (err error) {
 		c, err = net.Dial("tcp", l.Addr().String())
 		return err

@@ -1,22 +1,18 @@
-// Package history records what concurrent clients did to the blocks of a disk,
-// and judges whether it can be true.
+// Package history records the operations of concurrent clients on the blocks of a
+// disk, and checks that they are linearizable.
 //
-// Each block is a register. A write gives it a value that no other write of the
-// history has, so that a read tells which write it saw. The blocks behaved
-// rightly if every operation can be given one moment between its call and its
-// return at which it took effect, so that each read returns what the last write
-// before it wrote: then the history is linearizable. Package porcupine searches
-// for these moments.
+// Each block is a register. Each write has a unique value, so a read identifies the
+// write that it saw. A history is linearizable if each operation can take effect at
+// one moment between its call and its return. Package porcupine searches for these
+// moments.
 //
-// A write without an answer may have been executed, may be executed later, and may
-// never be. It can take effect only until the client that made it has the answer to a
-// later write: by then the client has come back, and what it gave up must not overtake
-// it. If no read saw the write, it is as if it had not been tried. If some did, it
-// took effect at the latest when the first of them had its answer. A read without an
-// answer says nothing.
+// An unanswered write may take effect or not. But it must not take effect after its
+// client has got the answer to a later write. If no read saw it, the check ignores it.
+// Otherwise it took effect before the first such read returned. The check ignores
+// unanswered reads.
 //
-// Zeroes are the exception to unique values: a read of 0 does not tell which write it
-// saw. Zeroes without an answer may therefore take effect or not.
+// Zeroes are not unique: a read of 0 does not identify a write. So the check tries an
+// unanswered zeroing both ways.
 package history
 
 import (
@@ -57,15 +53,14 @@ type Op struct {
 	call     time.Duration // since the recorder began
 	back     time.Duration // guarded by recorder.mu; zero until the answer
 	over     time.Duration // when the client had the answer to a later write; set by blocks
-	optional bool          // it may not have taken effect; set by settle
+	optional bool          // it may not have taken effect; set by resolve
 }
 
 // NewRecorder returns a recorder of an empty history.
 func NewRecorder() *Recorder { return &Recorder{begin: time.Now()} }
 
-// Write begins a write of a value that is returned with it. Unless the caller
-// calls Op.Written, the write counts as one whose outcome is unknown. A client makes
-// one write after the other.
+// Write records the start of a write and chooses its value. The outcome is unknown
+// until the caller calls Op.Written. The writes of one client must not overlap.
 func (r *Recorder) Write(client int, block Block) (*Op, Value) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -94,7 +89,7 @@ func (r *Recorder) write(client int, block Block, v Value) *Op {
 // Written says that the write was acknowledged.
 func (op *Op) Written() { op.returned(op.value) }
 
-// Read begins a read. Unless the caller calls Op.Found, it says nothing.
+// Read records the start of a read. It counts only if the caller calls Op.Found.
 func (r *Recorder) Read(client int, block Block) *Op {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -140,9 +135,9 @@ func (r *Recorder) Counts() Counts {
 // ErrUndecided means that the search was given up.
 var ErrUndecided = errors.New("whether the history is linearizable was not found out in time")
 
-// Check returns an error unless the history is linearizable for each block. The
-// error tells about one block for which it is not; page, unless it is empty,
-// names a file for a drawing of that block's operations.
+// Check returns an error unless the history of each block is linearizable. The error
+// describes one violating block. If page is not empty, Check draws that block's
+// operations into the file page.
 func (r *Recorder) Check(timeout time.Duration, page string) error {
 	var errs []error
 	deadline := time.Now().Add(timeout)
@@ -180,7 +175,7 @@ func (r *Recorder) blocks() map[Block][]Op {
 	return blocks
 }
 
-// A Violation is a block whose operations cannot be true.
+// A Violation is a block whose history is not linearizable.
 type Violation struct {
 	Block Block
 	Why   string
@@ -191,7 +186,7 @@ func (v *Violation) Error() string {
 }
 
 func check(block Block, ops []Op, timeout time.Duration, page string) error {
-	ops, err := settle(block, ops)
+	ops, err := resolve(block, ops)
 	if err != nil {
 		return err
 	}
@@ -219,9 +214,9 @@ func check(block Block, ops []Op, timeout time.Duration, page string) error {
 	return v
 }
 
-// settle leaves out what says nothing, and gives each write without an answer
-// the latest time at which it can have taken effect.
-func settle(block Block, ops []Op) ([]Op, error) {
+// resolve drops the operations that prove nothing. It gives each unanswered write the
+// latest time at which it can have taken effect.
+func resolve(block Block, ops []Op) ([]Op, error) {
 	seen := make(map[Value]time.Duration) // the earliest answer of a read
 	written := map[Value]bool{0: true}
 	var zeroSeen time.Duration // the latest answer of a read of 0
@@ -244,7 +239,7 @@ func settle(block Block, ops []Op) ([]Op, error) {
 			zeroSeen = max(zeroSeen, op.back)
 		}
 	}
-	var settled []Op
+	var resolved []Op
 	for _, op := range ops {
 		if op.back == 0 && op.write {
 			first, ok := seen[op.value]
@@ -258,10 +253,10 @@ func settle(block Block, ops []Op) ([]Op, error) {
 			}
 		}
 		if op.back != 0 {
-			settled = append(settled, op)
+			resolved = append(resolved, op)
 		}
 	}
-	return settled, nil
+	return resolved, nil
 }
 
 // register is the model of a block.
@@ -293,7 +288,7 @@ func (op Op) String() string {
 	return fmt.Sprintf("%s %d", what, op.value)
 }
 
-// describe tells how far a history can be true, and what happened there.
+// describe shows where the longest linearizable prefix of a history ends.
 func describe(ops []Op, info porcupine.LinearizationInfo) string {
 	const before, after = 12, 6
 	var longest []int

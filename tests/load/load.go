@@ -1,18 +1,15 @@
-// Package load writes to a disk in a way that lets every later state be judged.
+// Package load writes to a disk so that any later content can be verified.
 //
-// Each block of 4 KiB that a Load writes carries its number, a version that
-// grows with each write of the block, the seed of the load and a checksum. The
-// Load remembers for each block which version was acknowledged last, which may
-// have been in flight, and which was covered by the last successful flush. A
-// verification accepts exactly the versions that the promises of the store
-// allow: what was acknowledged while the machines keep their power, and for a
-// client in write-back mode what was flushed when they lost it.
+// Each block of 4 KiB carries its number, a growing version, the seed and a checksum.
+// For each block a Load remembers three versions: the last sent, the last
+// acknowledged, and the last flushed. While the machines keep their power, a read must
+// find at least the acknowledged version. After a power failure a write-back client
+// must find at least the flushed one.
 //
-// A flush that fails says that acknowledged writes may be gone, and speaks of all
-// that were sent before its answer came. Their blocks are then in doubt until they
-// are written again, which is just what a guest's file system would have to assume.
-// Whoever reads between the loss and that answer may see it already: a read that
-// misses a write which is not flushed yet is an error if the next flush succeeds.
+// A failed flush reports that unflushed writes may be lost. It covers all writes that
+// were sent before its answer. Their blocks may hold older versions until they are
+// written again. A read may see such a loss before the flush reports it. So a read
+// that misses an unflushed write is an error only if the next flush succeeds.
 package load
 
 import (
@@ -60,15 +57,15 @@ type Load struct {
 
 // A block is what is known of one block of the disk. Versions begin at 1.
 type block struct {
-	next    uint64 // version that the next write takes, less one
-	top     uint64 // highest version that may be seen
-	acked   uint64
-	durable uint64
-	doubt   bool      // a flush failed: down to durable may be seen
-	missed  uint64    // acknowledged, and not seen by a read: the next flush must fail
-	when    time.Time // of the last acknowledgement
-	synced  time.Time // of the last flush that covers it
-	busy    bool
+	next      uint64 // version that the next write takes, less one
+	top       uint64 // highest version that may be seen
+	acked     uint64
+	durable   uint64
+	maybeLost bool      // a flush failed: any version from durable on is allowed
+	missed    uint64    // acknowledged, and not seen by a read: the next flush must fail
+	when      time.Time // of the last acknowledgement
+	synced    time.Time // of the last flush that covers it
+	busy      bool
 }
 
 // New returns the model of a zeroed disk of size bytes.
@@ -87,9 +84,8 @@ func New(cfg Config, size int64) *Load {
 	}
 }
 
-// Run loads dev until stop is closed, then flushes and returns nil; or until
-// ctx is done, leaving in flight what is in flight, and returns nil too. An
-// error means that dev broke a promise.
+// Run loads dev until stop is closed, and then flushes. If ctx ends first, it abandons
+// the requests in flight. Both return nil: an error means that dev broke a promise.
 func (l *Load) Run(ctx context.Context, stop <-chan struct{}, dev Device) error {
 	workers, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -188,11 +184,11 @@ func (l *Load) write(ctx context.Context, dev Device, i int64, buf []byte) error
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	b := &l.blocks[i]
-	b.acked, b.doubt, b.missed, b.when = v, failures != l.failures, 0, time.Now()
+	b.acked, b.maybeLost, b.missed, b.when = v, failures != l.failures, 0, time.Now()
 	switch {
 	case l.cfg.FlushEvery == 0:
 		b.durable, b.synced = v, b.when
-	case !b.doubt:
+	case !b.maybeLost:
 		l.unflushed[i] = v
 		l.sinceFlush++
 	}
@@ -218,11 +214,11 @@ func (l *Load) read(ctx context.Context, dev Device, i int64, buf []byte) error 
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	b := &l.blocks[i]
-	if v, err := l.version(i, buf); err == nil && !b.doubt && v >= b.durable && v < b.acked {
+	if v, err := l.version(i, buf); err == nil && !b.maybeLost && v >= b.durable && v < b.acked {
 		b.missed = b.acked
 		return nil
 	}
-	_, err := l.judge(i, buf, false)
+	_, err := l.checkBlock(i, buf, false)
 	return err
 }
 
@@ -258,7 +254,7 @@ func (l *Load) flush(ctx context.Context, dev Device) error {
 		l.failures++
 		for i := range l.blocks {
 			b := &l.blocks[i]
-			b.doubt, b.missed = b.doubt || b.acked > b.durable, 0
+			b.maybeLost, b.missed = b.maybeLost || b.acked > b.durable, 0
 		}
 		clear(l.unflushed)
 	}

@@ -126,7 +126,7 @@ func TestBrokenPromisesAreFound(t *testing.T) {
 	}
 }
 
-func TestARefusedFlushLeavesDoubt(t *testing.T) {
+func TestARefusedFlushAllowsLostWrites(t *testing.T) {
 	m := newMemory()
 	l := load.New(load.Config{Seed: 1, FlushEvery: 1000}, size)
 	m.flush = errors.New("refused")

@@ -19,7 +19,7 @@ type Job struct {
 	Flush int // writes between flushes, 0 if each is durable when answered
 }
 
-// A Speed is what came of a job.
+// A Speed is the result of a job.
 type Speed struct {
 	Count     int64   // operations
 	PerSecond float64 // operations

@@ -60,19 +60,19 @@ func (l *Load) version(i int64, p []byte) (uint64, error) {
 	return v, nil
 }
 
-// clock is the form in which daemons log the time, and more of it.
+// clock is the time format of the daemons' logs, with more digits.
 const clock = "15:04:05.000"
 
-// judge returns the version in p, and an error unless it is one that may be
-// seen. After a loss of power that reaches down to what was durable.
-func (l *Load) judge(i int64, p []byte, lost bool) (uint64, error) {
+// checkBlock returns the version in p, and an error if that version is not allowed.
+// After a power failure any version from the durable one on is allowed.
+func (l *Load) checkBlock(i int64, p []byte, lost bool) (uint64, error) {
 	v, err := l.version(i, p)
 	if err != nil {
 		return 0, err
 	}
 	b := &l.blocks[i]
 	low := b.acked
-	if lost || b.doubt {
+	if lost || b.maybeLost {
 		low = b.durable
 	}
 	if v < low || v > b.top {
@@ -82,11 +82,12 @@ func (l *Load) judge(i int64, p []byte, lost bool) (uint64, error) {
 	return v, nil
 }
 
-// Verify reads the whole of dev and returns an error unless each block holds
-// what it may hold. Nothing else may be using dev. What was found is from then
-// on the only thing that may be found, so a second Verify through another node
-// shows whether the nodes agree. Set lost if the machines lost their power
-// since the last Verify.
+// Verify reads all of dev and returns an error if a block has a version that is not
+// allowed. Nobody else may use dev meanwhile. Set lost if the power has failed since
+// the last Verify.
+//
+// Afterwards only the versions found are allowed. So a second Verify through another
+// node shows whether the nodes agree.
 func (l *Load) Verify(ctx context.Context, dev Device, lost bool) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -99,13 +100,13 @@ func (l *Load) Verify(ctx context.Context, dev Device, lost bool) error {
 			return fmt.Errorf("verify: %w", err)
 		}
 		for i := first; len(p) > 0; i, p = i+1, p[BlockSize:] {
-			v, err := l.judge(i, p[:BlockSize], lost)
+			v, err := l.checkBlock(i, p[:BlockSize], lost)
 			if err != nil {
 				errs = append(errs, err)
 				continue
 			}
 			b := &l.blocks[i]
-			b.top, b.acked, b.durable, b.doubt = v, v, v, false
+			b.top, b.acked, b.durable, b.maybeLost = v, v, v, false
 		}
 	}
 	clear(l.unflushed)

@@ -1,12 +1,11 @@
-// Package native is a client of the native protocol for tests, written from the
-// description of the wire alone.
+// Package native is a client of the native protocol for tests.
 //
-// It shares no code with the daemons, so that an error in their codec cannot
-// cancel itself out, and it runs against the C implementation too. A Conn
-// carries any number of requests at once. A Disk does on top of it what QEMU's
-// driver does: it keeps the inode in memory, creates objects and then enters
-// them into the map, follows a snapshot that somebody else took, and when its
-// server goes away it reconnects and sends again what was in flight.
+// It shares no code with the daemons, so an error in their codec cannot cancel itself
+// out. It works with C Sheepdog, too. A Conn carries any number of requests at once.
+//
+// A Disk behaves like QEMU's driver. It keeps the inode in memory, and creates an
+// object before it enters it into the map. It follows a snapshot that another client
+// took. When its server goes away, it reconnects and repeats the requests in flight.
 package native
 
 import (

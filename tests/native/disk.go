@@ -12,10 +12,10 @@ import (
 
 // A Config says how a Disk is used. Servers must not be empty.
 type Config struct {
-	Servers   []string // where to connect, in order of preference
-	WriteBack bool     // say CACHE instead of DIRECT
-	AwaitRoom bool     // repeat what a full disk refuses, as a hypervisor does that pauses its guest
-	Retries   func(server string, err error)
+	Servers    []string // where to connect, in order of preference
+	WriteBack  bool     // say CACHE instead of DIRECT
+	AwaitSpace bool     // repeat what a full disk refuses, as a hypervisor does that pauses its guest
+	Retries    func(server string, err error)
 }
 
 // A Disk is an open VDI. ReadAt and WriteAt may be called concurrently; as in
@@ -128,8 +128,8 @@ func (d *Disk) readInode(ctx context.Context, vid uint32, n int) ([]byte, error)
 	return resp.Data, nil
 }
 
-// follow learns that the disk was snapshotted by somebody else: the name has a
-// new head, whose map begins as a copy of the one that is known here.
+// follow moves to the new working VDI after another client has taken a snapshot. The
+// new map starts as a copy of the known one.
 func (d *Disk) follow(ctx context.Context) error {
 	vid, err := d.lookup(ctx)
 	if err != nil {
@@ -312,7 +312,7 @@ func (d *Disk) call(ctx context.Context, build func() *Request) (*Response, erro
 		if err == nil {
 			err = resp.Err()
 		}
-		if !d.cfg.AwaitRoom || !errors.Is(err, NoSpace) {
+		if !d.cfg.AwaitSpace || !errors.Is(err, NoSpace) {
 			return resp, err
 		}
 		select {

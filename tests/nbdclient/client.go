@@ -1,10 +1,9 @@
-// Package nbdclient is a small NBD client for tests, made apart from the server
-// that it judges: fixed newstyle, one export, simple replies, any number of
-// requests at a time.
+// Package nbdclient is a small NBD client for tests that shares no code with the
+// server. It speaks fixed newstyle with simple replies, and allows any number of
+// requests at once.
 //
-// A Client does no more than it is told: it repeats nothing, connects once, and
-// every request ends with the server's answer or with the error that broke the
-// connection.
+// A Client connects once and retries nothing. Every request ends with the server's
+// answer or with the error that broke the connection.
 package nbdclient
 
 import (
@@ -156,7 +155,7 @@ func (c *Client) Flush(ctx context.Context) error {
 	return c.do(ctx, cmdFlush, 0, 0, 0, nil, nil)
 }
 
-// Close says goodbye and ends the connection.
+// Close sends the disconnect command and closes the connection.
 func (c *Client) Close() error {
 	c.mu.Lock()
 	c.nc.Write(request(cmdDisc, 0, 0, 0, 0))
@@ -164,7 +163,7 @@ func (c *Client) Close() error {
 	return c.nc.Close()
 }
 
-// Drop ends the connection without a word.
+// Drop closes the connection without the disconnect command.
 func (c *Client) Drop() error { return c.nc.Close() }
 
 func request(cmd, flags uint16, cookie uint64, off int64, n int) []byte {

@@ -9,9 +9,9 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 )
 
-// forever is how long the kernel may trust what it was told. Nothing changes
-// behind its back but by a cut, and then no path leads to the old nodes,
-// because the names in the root are never trusted.
+// forever is how long the kernel may cache names and attributes. Only a cut changes
+// them without its knowledge. It never caches the names in the root, so after a cut no
+// path leads to the old nodes.
 const forever = time.Hour
 
 // A bridge serves a disk to the kernel. Each request is made under the disk's
@@ -320,7 +320,7 @@ func (b *bridge) ListXAttr(_ <-chan struct{}, h *fuse.InHeader, dest []byte) (ui
 	return answer(dest, strings.Join(names, ""))
 }
 
-// answer gives v to a caller that has room for dest; no room asks for the size.
+// answer copies v into dest. An empty dest asks for the size.
 func answer(dest []byte, v string) (uint32, fuse.Status) {
 	if len(v) > len(dest) {
 		return uint32(len(v)), fuse.ERANGE

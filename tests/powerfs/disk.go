@@ -190,9 +190,8 @@ func (d *disk) cut(rng *rand.Rand) {
 	d.reset(root)
 }
 
-// journalled returns which of n changes of names survive: half of the time each
-// on its own, as keep says, else all up to one of them, as in a file system with
-// a journal, and often the last.
+// journalled chooses which of n changes of names survive. Half of the time keep
+// decides for each. Otherwise a prefix survives, as in a journalling file system.
 func journalled(rng *rand.Rand, n int, keep func() bool) func(i int) bool {
 	if n == 0 || rng.IntN(2) == 0 {
 		return func(int) bool { return keep() }

@@ -197,8 +197,8 @@ func (f *file) sync(meta bool) {
 	}
 }
 
-// survivor returns what a disk would hold after losing its power now. Without
-// dice that is the durable content; with them a part of the changes since.
+// survivor returns the content of the file after a power failure. Without dice that is
+// the durable content. With dice some unsynced changes survive, too.
 func (f *file) survivor(keep func() bool) content {
 	c := f.durable.clone()
 	if keep == nil {
@@ -227,8 +227,8 @@ func (f *file) survivor(keep func() bool) content {
 	return c
 }
 
-// chance returns dice that say yes with one probability, itself drawn from rng,
-// so that disks that kept nearly all and disks that kept little both occur.
+// chance returns dice with a random bias, so that some disks keep nearly everything
+// and others little.
 func chance(rng *rand.Rand) func() bool {
 	p := []float64{0.05, 0.5, 0.95}[rng.IntN(3)]
 	return func() bool { return rng.Float64() < p }

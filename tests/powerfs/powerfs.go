@@ -106,8 +106,8 @@ func (f *FS) Cut(seed uint64) {
 	f.disk.cut(rand.New(rand.NewPCG(seed, 0x706f776572)))
 }
 
-// Hang has the disk answer nobody until the function that it returns is called. Nor do the
-// other methods return before.
+// Hang blocks all requests to the disk, and the other methods, until the caller calls
+// the returned function.
 func (f *FS) Hang() (answer func()) {
 	f.disk.mu.Lock()
 	return f.disk.mu.Unlock

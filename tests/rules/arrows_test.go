@@ -1,8 +1,6 @@
-// Package rules_test holds the rules that the tree keeps about itself. Which
-// package may import which is read from the arrows in docs/architecture.md, so
-// that the page and the tree cannot part. Documentation is part of the form:
-// each package teaches what it is for, each exported name says what it
-// promises.
+// Package rules_test checks the form of the tree. It reads the allowed imports from
+// docs/architecture.md, so that the page stays true. It also requires a comment for
+// each package and each exported name.
 package rules_test
 
 import (

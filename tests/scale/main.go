@@ -1,10 +1,8 @@
-// Scale tells what a cluster of a thousand nodes would be like.
+// Scale computes figures for a cluster of a thousand nodes, without daemons.
 //
-// It places ten million objects by the very rings that the daemons use and
-// counts what each node would hold, and what would move when a node comes or
-// goes, beside the least that must move. It also has the state of the cluster,
-// as every daemon keeps it, live through the joins of all nodes, and measures
-// what an epoch costs each of them. No daemon runs.
+// It places ten million objects with the rings of the daemons. It counts the load of
+// each node, and the copies that move when a node joins or leaves. It also feeds all
+// joins to the cluster's state machine, and measures the cost of an epoch.
 package main
 
 import (
@@ -138,7 +136,7 @@ func deviation(load []float64) float64 {
 	return math.Sqrt(sum / float64(len(load)))
 }
 
-// moved returns the share of copies that have no node of before in after.
+// moved returns the share of copies in after whose node did not hold them in before.
 func moved(before, after *placement.Ring, ids []sheep.ObjectID, copies int) float64 {
 	same := make([]int, len(after.Nodes())) // the number in before, or -1
 	for i, n := range after.Nodes() {

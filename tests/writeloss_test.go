@@ -10,10 +10,10 @@ import (
 	"sheepdog/tests/native"
 )
 
-// TestAFlushTellsOfWritesThatDiedWithTheirOwner kills the gateway of a client
+// TestAFlushReportsWritesThatDiedWithTheirOwner kills the gateway of a client
 // that has not flushed, and all nodes that have copies. The client lives on: the
 // first flush that it sends elsewhere fails, and it alone.
-func TestAFlushTellsOfWritesThatDiedWithTheirOwner(t *testing.T) {
+func TestAFlushReportsWritesThatDiedWithTheirOwner(t *testing.T) {
 	c := harness.Start(t, harness.Config{Nodes: 4, Args: []string{"-V", "128"}}) // a death moves no objects among the others
 	c.Format(3, "-V")
 	owner, alive := c.Nodes[0], c.Nodes[3]
