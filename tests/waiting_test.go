@@ -30,7 +30,7 @@ func TestWhatWaitsForAbsentNodesIsReported(t *testing.T) {
 	c.Until("the objects that wait to be told", func(context.Context) error {
 		health := c.RunDog(alive, nil, "cluster", "health")
 		list := c.RunDog(alive, nil, "node", "recovery", "waiting")
-		ok := health.Code == 1 && strings.HasPrefix(health.Stdout, "degraded\n") && strings.Contains(health.Stdout, "objects current")
+		ok := health.Code == 1 && strings.HasPrefix(health.Stdout, "degraded\n") && strings.Contains(health.Stdout, "objects up to date")
 		for _, n := range newest { // of the objects, and of those that nobody knows
 			ok = ok && strings.Contains(health.Stdout, n.Addr()) && strings.Contains(list.Stdout, n.Addr())
 		}

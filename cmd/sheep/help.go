@@ -51,7 +51,7 @@ func levelsHelp() string {
 
 func logHelp() string {
 	return `Items, separated by commas:
-	level=   keep what is at least so severe (default: info)
+	level=   the least severity to log (default: info)
 	dir=     the directory of sheep.log (default: the store directory)
 	format=  default, server or json (default: server)
 	dst=     default (a file), syslog or stdout (default: default)
@@ -73,7 +73,7 @@ const (
 Example:
 	$ sheep -b 192.168.1.1 ...
 Clients and other nodes reach this sheep at 192.168.1.1 only. Unless --myaddr
-says otherwise it is also the address that the other nodes are told.
+says otherwise it is also the address that sheep advertises.
 `
 	clusterHelp = `Drivers:
 	local[:PATH]  all sheep of the cluster run on this machine, as one user, and share PATH
@@ -91,14 +91,14 @@ Sheep that name different paths belong to different clusters.
 
 	first$ sheep -c gossip ...
 	other$ sheep -c gossip:192.168.1.1 ...
-The others name one or more sheep of the cluster that live; later they remember. Seeds may
+The others name one or more running sheep, and remember the cluster afterwards. Seeds may
 also be the same on all machines, the own one among them: -c gossip:192.168.1.1,192.168.1.2
 The sheep talk on TCP and UDP port 7900, or 900 above the port of -p. One machine is no majority of
 two: three make a cluster that survives the death of any, and one may be a gateway (-g).
 `
 	clusterKeyHelp = `A file that only its owner may read, the same on all nodes, with at least 16 bytes.
-Without the key nobody joins the cluster or understands what its nodes tell each other
-to keep it together. What clients and nodes read and write of disks is not encrypted.
+A node needs the key to join the cluster and to read its membership traffic.
+The data of disks is not encrypted.
 
 Example:
 	$ openssl rand -base64 32 >/etc/sheepdog.key && chmod 600 /etc/sheepdog.key
@@ -139,12 +139,12 @@ Example:
 	$ qemu-img info nbd://127.0.0.1/Alice
 `
 	recoveryHelp = `Items, separated by commas:
-	max=       recover at most so many objects in an interval
+	max=       recover at most this many objects in an interval
 	interval=  length of the interval in milliseconds
-	rate=      fetch at most so many bytes a second; K, M, G may follow
+	rate=      fetch at most this many bytes a second; K, M, G may follow
 
-Of max and interval both have to be above zero. Recovery gives way to clients in any case,
-and what a client asks for is not held back. 'dog node recovery set-throttle' changes the
+Both max and interval must be above zero. Recovery gives way to clients in any case,
+and objects that clients need are exempt. 'dog node recovery set-throttle' changes the
 limits later.
 
 Example:
@@ -163,7 +163,7 @@ Example:
 	$ sheep --scrub every=14d,rate=64M,hours=22-6 ...
 `
 	trashHelp = `A time like 7d, 12h or 30m, or 0. Deleted disks and snapshots stay in the trash of the
-nodes for so long, unless the space is needed before. 'dog vdi trash' lists and restores them.
+nodes for this time, unless the space is needed. 'dog vdi trash' lists and restores them.
 
 Example:
 	$ sheep --trash 3d ...

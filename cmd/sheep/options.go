@@ -29,7 +29,7 @@ func options() []option {
 		{name: "cluster-bind", about: "listen for the cluster's traffic at ADDRESS[:PORT]", set: (*parser).setClusterBind},
 		{name: "cluster-key", about: "file with the key that the nodes of the cluster share", detail: clusterKeyHelp, set: setFile("cluster key", func(c *config) *string { return &c.gossip.key })},
 		{name: "cluster-port", about: "port of the cluster's traffic, TCP and UDP (default: 900 above -p)", set: (*parser).setClusterPort},
-		{letter: "D", name: "directio", about: "go around the page cache (accepted, without effect)", toggle: func(p *parser) error {
+		{letter: "D", name: "directio", about: "bypass the page cache (accepted, without effect)", toggle: func(p *parser) error {
 			return p.info("--directio has no effect: objects are always read and written through the page cache")
 		}},
 		{letter: "f", name: "foreground", about: "do not become a daemon", toggle: func(p *parser) error { p.cfg.foreground = true; return nil }},

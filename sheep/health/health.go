@@ -216,7 +216,7 @@ func (r *Report) node(a answer) {
 	case a.err != nil:
 		r.find(Degraded, "node %v does not answer: %v", a.node, a.err)
 	case len(waiting) > 0:
-		r.find(Degraded, "node %v cannot make %d objects current, the first of them since %s: %s",
+		r.find(Degraded, "node %v cannot bring %d objects up to date, the first of them since %s: %s",
 			a.node, a.waiting.Total, since(waiting[0]), waiting[0].Reason)
 	case (unknown || a.healing.Later > 0) && a.recovery.Finished+a.healing.Later >= a.recovery.Total: // the node only waits
 	case a.recovery.Active && a.recovery.Total > 0:

@@ -24,7 +24,7 @@ func TestWhatANodeTellsOfTheHealth(t *testing.T) {
 		{"nothing to recover after a format", answer{recovery: proto.RecoveryState{Active: true}}, "ok", ""},
 		{"in recovery", answer{recovery: proto.RecoveryState{Active: true, Finished: 3, Total: 7}}, "recovering", "3 of 7 objects"},
 		{"about to be through", answer{recovery: proto.RecoveryState{Active: true, Finished: 7, Total: 7}}, "recovering", "7 of 7 objects"},
-		{"objects wait", answer{waiting: report.Waiting{Total: 2, Objects: []report.WaitingObject{{ID: 5, Reason: "a node is absent"}}}}, "degraded", "2 objects current"},
+		{"objects wait", answer{waiting: report.Waiting{Total: 2, Objects: []report.WaitingObject{{ID: 5, Reason: "a node is absent"}}}}, "degraded", "2 objects up to date"},
 		{"objects that nobody knows", answer{waiting: report.Waiting{Total: 1, Objects: []report.WaitingObject{{Reason: "two nodes are absent"}}},
 			recovery: proto.RecoveryState{Active: true, Finished: 7, Total: 7}}, "degraded", "two nodes are absent"},
 		{"not formatted", answer{err: fmt.Errorf("ask: %w", sheep.ErrWaitForFormat)}, "ok", ""},

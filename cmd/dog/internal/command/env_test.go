@@ -280,7 +280,7 @@ func TestWhatWaitsForItsCopiesIsShown(t *testing.T) {
 			t.Errorf("JSON: got %q", r.stdout)
 		}
 		r = run(t, c, "", "cluster", "health")
-		if r.status != 1 || !strings.HasPrefix(r.stdout, "degraded\nnode 127.0.0.1:7001 cannot make 300 objects current, the first of them since ") {
+		if r.status != 1 || !strings.HasPrefix(r.stdout, "degraded\nnode 127.0.0.1:7001 cannot bring 300 objects up to date, the first of them since ") {
 			t.Errorf("health: got %+v", r)
 		}
 	})

@@ -37,7 +37,7 @@ func nbdOptions() []option {
 	return []option{
 		valued("n", "nbd-addr", "specify the NBD address of a sheep, HOST[:PORT] or\nunix:PATH; of several (a,b or -n a -n b) the first\nthat answers is taken (default: $"+nbdVar+",\n"+nbdSocket+" if it exists, "+nbdAddress+")",
 			parseNBDAddresses),
-		valued("c", "connections", "make so many connections (default: 4)", func(o *options, s string) error {
+		valued("c", "connections", "number of connections (default: 4)", func(o *options, s string) error {
 			n, err := parsePositive(s, "The number of connections must be between 1 and 64")
 			if err == nil && n > attach.MaxConnections {
 				err = fail(ExitFailure, "The number of connections must be between 1 and 64")
@@ -61,8 +61,8 @@ func nbdOptions() []option {
 			o.nbd.blockSize = uint32(n)
 			return nil
 		}),
-		toggle("R", "read-only", "let nobody write to the device", func(o *options) *bool { return &o.nbd.readOnly }),
-		toggle("M", "no-monitor", "do not stay to replace connections that die", func(o *options) *bool { return &o.nbd.noMonitor }),
+		toggle("R", "read-only", "attach the device read-only", func(o *options) *bool { return &o.nbd.readOnly }),
+		toggle("M", "no-monitor", "start no monitor to replace dead connections", func(o *options) *bool { return &o.nbd.noMonitor }),
 		toggle("F", "foreground", "stay in the foreground, and detach when ended", func(o *options) *bool { return &o.nbd.foreground }),
 		valued("l", "log", "let the monitor log to this file (default: syslog)", func(o *options, s string) (err error) {
 			if s == "" {

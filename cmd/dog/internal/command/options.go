@@ -70,7 +70,7 @@ func sweepOption() option {
 
 // undoOption returns --undo of node drain.
 func undoOption() option {
-	return toggle("", "undo", "end what the command has begun", func(o *options) *bool { return &o.undo })
+	return toggle("", "undo", "cancel the drain", func(o *options) *bool { return &o.undo })
 }
 
 // commonOptions returns the options that mean the same in every group.
@@ -113,18 +113,18 @@ func vdiOptions() []option {
 		toggle("f", "force", "do operation forcibly", func(o *options) *bool { return &o.force }),
 		toggle("y", "hyper", "make a hyper volume, of up to 16 PB", func(o *options) *bool { return &o.hyper }),
 		valued("o", "oid", "choose the data object with this id (hexadecimal)", parseOID),
-		toggle("e", "exist", "only look whether all objects are there; compare\nand repair nothing", func(o *options) *bool { return &o.exist }),
+		toggle("e", "exist", "only check that all copies exist; compare\nand repair nothing", func(o *options) *bool { return &o.exist }),
 		valued("z", "block_size_shift", "make data objects of 2^this bytes, 20 to 31", parseShift),
 		toggle("R", "reduce-identical-snapshots", "take no snapshot of a VDI that has not changed", func(o *options) *bool { return &o.reduce }),
-		valued("B", "nr-batched-reclamation", "release so many objects at a time (default: 128)", func(o *options, s string) (err error) {
+		valued("B", "nr-batched-reclamation", "release this many objects at a time (default: 128)", func(o *options, s string) (err error) {
 			o.batch, err = parsePositive(s, "The number of batched reclamation must be positive integer")
 			return err
 		}),
-		valued("I", "reclamation-interval", "pause for so many seconds between batches", func(o *options, s string) (err error) {
+		valued("I", "reclamation-interval", "pause for this many seconds between batches", func(o *options, s string) (err error) {
 			o.interval, err = parsePositive(s, "The interval of batched reclamation must be positive integer")
 			return err
 		}),
-		valued("m", "max-reclaim", "release at most so many objects, and keep the VDI", func(o *options, s string) error {
+		valued("m", "max-reclaim", "release at most this many objects, and keep the VDI", func(o *options, s string) error {
 			n, err := strconv.ParseInt(s, 10, 64)
 			if err != nil || n < 0 {
 				return fail(ExitFailure, "The maximum number of reclamation is invalid: %s", s)
@@ -140,7 +140,7 @@ func nodeOptions() []option {
 		toggle("A", "all", "show the disks of all nodes", func(o *options) *bool { return &o.all }),
 		toggle("P", "progress", "follow the recovery of the node", func(o *options) *bool { return &o.progress }),
 		toggle("w", "watch", "print again every second", func(o *options) *bool { return &o.watch }),
-		toggle("l", "local", "choose the node that is asked", func(o *options) *bool { return &o.local }),
+		toggle("l", "local", "choose the node that dog connects to", func(o *options) *bool { return &o.local }),
 		toggle("f", "force", "do not ask for confirmation", func(o *options) *bool { return &o.force }),
 	}
 }

@@ -55,14 +55,14 @@ func groups() []group {
 func vdiCommands() []command {
 	return []command{
 		{name: "check", about: "compare the copies of an image and repair them", options: "seaphfvT", json: true, args: "<vdiname>", nodes: true, needs: 1, max: 1, run: vdiCheck},
-		{name: "create", about: "make an image", options: "PycaphrvzT", args: "<vdiname> <size>", nodes: true, needs: 1, max: 2, run: vdiCreate},
-		{name: "snapshot", about: "make a snapshot of an image", options: "saphrvTR", args: "<vdiname>", needs: 1, max: 1, run: vdiSnapshot},
-		{name: "clone", about: "make an image of a snapshot", options: "sPnaphrvT", args: "<src vdi> <dst vdi>", needs: 1, max: 2, run: vdiClone},
+		{name: "create", about: "create an image", options: "PycaphrvzT", args: "<vdiname> <size>", nodes: true, needs: 1, max: 2, run: vdiCreate},
+		{name: "snapshot", about: "take a snapshot of an image", options: "saphrvTR", args: "<vdiname>", needs: 1, max: 1, run: vdiSnapshot},
+		{name: "clone", about: "create an image from a snapshot", options: "sPnaphrvT", args: "<src vdi> <dst vdi>", needs: 1, max: 2, run: vdiClone},
 		{name: "delete", about: "delete an image or a snapshot", options: "saphTBImf", args: "<vdiname>", needs: 1, max: 1, run: vdiDelete},
-		{name: "rollback", about: "set an image back to a snapshot", options: "saphfrvTBI", args: "<vdiname>", needs: 1, max: 1, run: vdiRollback},
+		{name: "rollback", about: "roll an image back to a snapshot", options: "saphfrvTBI", args: "<vdiname>", needs: 1, max: 1, run: vdiRollback},
 		{name: "list", about: "list images and snapshots", options: "aprhoT", json: true, args: "[vdiname]", max: 1, run: vdiList},
-		{name: "tree", about: "show which image came from which", options: "aphT", run: vdiTree},
-		{name: "graph", about: "the same, for Graphviz", options: "aphT", run: vdiGraph},
+		{name: "tree", about: "show the ancestry of images as a tree", options: "aphT", run: vdiTree},
+		{name: "graph", about: "print the ancestry of images for Graphviz", options: "aphT", run: vdiGraph},
 		{name: "deadline", about: "show or set how long clients of an image wait for a request", options: "saphT", args: "<vdiname> [<seconds> | forever | cluster]", needs: 1, max: 2, run: vdiDeadline},
 		{name: "object", about: "show the objects of an image", options: "isafphvT", json: true, args: "<vdiname>", words: []word{
 			{name: "location", about: "show which nodes have an object", nodes: true, needs: 1, max: 1, run: vdiObjectLocation},
@@ -74,19 +74,19 @@ func vdiCommands() []command {
 		{name: "setattr", about: "set or delete an attribute of an image", options: "dxaphT", args: "<vdiname> <key> [value]", needs: 1, max: 3, run: vdiSetattr},
 		{name: "getattr", about: "print an attribute of an image", options: "aphT", args: "<vdiname> <key>", needs: 1, max: 2, run: vdiGetattr},
 		{name: "resize", about: "make an image larger", options: "aphT", args: "<vdiname> <new size>", needs: 1, max: 2, run: vdiResize},
-		{name: "read", about: "write what is in an image to standard output", options: "saphT", args: "<vdiname> [<offset> [<len>]]", needs: 1, max: 3, run: vdiRead},
+		{name: "read", about: "copy an image to standard output", options: "saphT", args: "<vdiname> [<offset> [<len>]]", needs: 1, max: 3, run: vdiRead},
 		{name: "write", about: "write standard input to an image", options: "apwhTf", args: "<vdiname> [<offset> [<len>]]", needs: 1, max: 3, run: vdiWrite},
 		{name: "backup", about: "write what changed between two snapshots to standard output or a file", options: "sFaphT", args: "<vdiname> [file]", nodes: true, needs: 1, max: 2, run: vdiBackup},
-		{name: "restore", about: "make a snapshot of a backup, which is read from standard input", options: "saphTBIv", args: "<vdiname>", nodes: true, needs: 1, max: 1, run: vdiRestore},
+		{name: "restore", about: "create a snapshot from a backup on standard input", options: "saphTBIv", args: "<vdiname>", nodes: true, needs: 1, max: 1, run: vdiRestore},
 		{name: "alter-copy", about: "change the redundancy of an image", options: "caphTf", args: "<vdiname>", needs: 1, max: 1, run: notSupported},
 		{name: "lock", about: "show or break the locks of images", options: "saphvT", json: true, args: "[vdiname]", words: []word{
 			{name: "list", about: "list locked images", run: vdiLockList},
-			{name: "unlock", about: "take the lock of an image away", needs: 1, max: 1, run: vdiLockUnlock},
+			{name: "unlock", about: "break the lock of an image", needs: 1, max: 1, run: vdiLockUnlock},
 		}},
 		{name: "trash", about: "restore deleted images and snapshots", options: "saprhfvT", json: true, args: "[vdiname[@deletion]] [new name]", words: []word{
 			{name: "list", about: "list what can be restored", nodes: true, max: 1, run: vdiTrashList},
-			{name: "restore", about: "make an image of a deleted one", nodes: true, needs: 1, max: 2, run: vdiTrashRestore},
-			{name: "purge", about: "give back the space of deleted images now", nodes: true, max: 1, run: vdiTrashPurge},
+			{name: "restore", about: "restore a deleted image", nodes: true, needs: 1, max: 2, run: vdiTrashRestore},
+			{name: "purge", about: "free the space of deleted images now", nodes: true, max: 1, run: vdiTrashPurge},
 		}},
 	}
 }
@@ -102,21 +102,21 @@ func nodeCommands() []command {
 		{name: "kill", about: "stop a daemon", options: "aprhlT", args: "<node id>", nodes: true, max: 1, run: nodeKill},
 		{name: "list", about: "list nodes", options: "aprhT", json: true, nodes: true, run: nodeList},
 		{name: "info", about: "show how full the nodes are", options: "aprhT", json: true, nodes: true, run: nodeInfo},
-		{name: "recovery", about: "show or hold back the recovery of nodes", options: "aphPrwT", json: true, args: "<max> <interval> [rate]", words: []word{
+		{name: "recovery", about: "show or throttle the recovery of nodes", options: "aphPrwT", json: true, args: "<max> <interval> [rate]", words: []word{
 			{name: "info", about: "show which nodes are in recovery (default)", byDefault: true, nodes: true, run: nodeRecoveryInfo},
-			{name: "waiting", about: "show which objects cannot be made current yet, and why", nodes: true, run: nodeRecoveryWaiting},
+			{name: "waiting", about: "show which objects cannot be brought up to date yet, and why", nodes: true, run: nodeRecoveryWaiting},
 			{name: "set-throttle", about: "recover at most max objects per interval (milliseconds), and rate bytes a second", nodes: true, needs: 1, max: 3, run: nodeSetThrottle},
-			{name: "get-throttle", about: "show how recovery is held back", nodes: true, run: nodeGetThrottle},
+			{name: "get-throttle", about: "show the recovery throttle", nodes: true, run: nodeGetThrottle},
 		}},
-		{name: "maintenance", about: "have the absence of a node start no recovery", options: "aphT", args: "<node> on [duration] | <node> off", nodes: true, max: 3, run: nodeMaintenance},
-		{name: "drain", about: "move what a node holds to the others", options: "aphfT", undo: true, args: "<node>", nodes: true, needs: 1, max: 1, run: nodeDrain},
+		{name: "maintenance", about: "announce the absence of a node, so that it starts no recovery", options: "aphT", args: "<node> on [duration] | <node> off", nodes: true, max: 3, run: nodeMaintenance},
+		{name: "drain", about: "move all data of a node to the other nodes", options: "aphfT", undo: true, args: "<node>", nodes: true, needs: 1, max: 1, run: nodeDrain},
 		{name: "md", about: "show or change the disks of a node", options: "aprAfhT", json: true, args: "[disks]", words: []word{
 			{name: "info", about: "show the disks", nodes: true, run: nodeMDInfo},
 			{name: "plug", about: "add disks", needs: 1, max: 1, run: notSupported},
 			{name: "unplug", about: "remove disks", needs: 1, max: 1, run: notSupported},
 		}},
 		{name: "slow", about: "show the requests that have been in flight for long, and what they wait for", options: "aprhT", json: true, args: "[node]", nodes: true, max: 1, run: nodeSlow},
-		{name: "stat", about: "show what the node has done", options: "aprwhT", json: true, run: nodeStat},
+		{name: "stat", about: "show the request counters of the node", options: "aprwhT", json: true, run: nodeStat},
 		{name: "log", about: "show or set how much the node logs", options: "aphT", args: "{get | set <level> | list}", words: []word{
 			{name: "level", about: "get, set <level>, or list the levels there are", needs: 1, max: 2, run: nodeLogLevel},
 		}},
@@ -130,9 +130,9 @@ func nodeCommands() []command {
 func clusterCommands() []command {
 	return []command{
 		{name: "info", about: "show the state and the history of the cluster", options: "aprhvTd", json: true, nodes: true, run: clusterInfo},
-		{name: "health", about: "say how the cluster is, for people and monitors", options: "aphT", json: true, run: clusterHealth},
-		{name: "members", about: "show who decides in a cluster of several machines", options: "aprhT", json: true, run: clusterMembers},
-		{name: "format", about: "make a new, empty cluster of the nodes", options: "bcltaphzTVRfF", nodes: true, run: clusterFormat},
+		{name: "health", about: "show the health of the cluster, for people and monitors", options: "aphT", json: true, run: clusterHealth},
+		{name: "members", about: "show the leader, voters and followers of the cluster", options: "aprhT", json: true, run: clusterMembers},
+		{name: "format", about: "format the cluster, which destroys all images", options: "bcltaphzTVRfF", nodes: true, run: clusterFormat},
 		{name: "shutdown", about: "stop all daemons", options: "aphT", run: clusterShutdown},
 		{name: "snapshot", about: "save the cluster to a directory, or load it", options: "aphTm", args: "<tag|idx> <path> [vdi1] [vdi2] ...", words: []word{
 			{name: "save", about: "save the snapshots of images", needs: 1, max: -1, run: notSupported},
@@ -144,7 +144,7 @@ func clusterCommands() []command {
 			{name: "force", about: "run without the members that are missing", run: clusterRecoverForce},
 			{name: "enable", about: "recover after membership changes", run: clusterRecoverEnable},
 			{name: "disable", about: "do not recover after membership changes", run: clusterRecoverDisable},
-			{name: "delay", about: "show or set how long nodes that left are waited for", max: 1, run: clusterRecoverDelay},
+			{name: "delay", about: "show or set how long recovery waits for an absent node", max: 1, run: clusterRecoverDelay},
 		}},
 		{name: "lock", about: "show or set whether an image is opened by one client at a time", options: "aphT", args: "[on | off]", max: 1, run: clusterLock},
 		{name: "deadline", about: "show or set how long clients wait for a request", options: "aphT", args: "[<seconds> | forever]", max: 1, run: clusterDeadline},
@@ -158,8 +158,8 @@ func nbdCommands() []command {
 	return []command{
 		{name: "list", about: "list what a sheep exports and what is attached here", options: "nrhT", json: true, run: nbdList},
 		{name: "attach", about: "make an exported disk a block device of this machine", options: "nctdbRMFlfhT", args: "<export> [/dev/nbdN]", needs: 1, max: 2, run: nbdAttach, guess: guessExport},
-		{name: "detach", about: "end a block device", options: "nfhT", args: "<export> | /dev/nbdN", needs: 1, max: 1, run: nbdDetach, guess: guessDevice},
-		{name: "monitor", about: "replace the connections of a block device that die (attach starts it)", options: "nclhT", args: "<export> | /dev/nbdN [export]", needs: 1, max: 2, run: nbdMonitor, guess: guessDevice},
+		{name: "detach", about: "detach a block device", options: "nfhT", args: "<export> | /dev/nbdN", needs: 1, max: 1, run: nbdDetach, guess: guessDevice},
+		{name: "monitor", about: "replace dead connections of a block device (attach starts it)", options: "nclhT", args: "<export> | /dev/nbdN [export]", needs: 1, max: 2, run: nbdMonitor, guess: guessDevice},
 	}
 }
 
