@@ -13,7 +13,7 @@
 //
 // A change that has begun runs to its end even if the client that asked for it has
 // gone, so its context must end with the daemon and name the client's connection
-// with sheep.WithCaller. One that still waits for the owner, or for its turn, ends
+// in Caller.Present. One that still waits for the owner, or for its turn, ends
 // with the client.
 package gateway
 

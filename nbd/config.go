@@ -1,7 +1,6 @@
 package nbd
 
 import (
-	"context"
 	"crypto/tls"
 	"log/slog"
 	"time"
@@ -47,19 +46,6 @@ type Config struct {
 	// DrainTimeout is how long requests in flight and flushes may take when the
 	// server ends (30 s).
 	DrainTimeout time.Duration
-
-	// ConnContext, if it is set, returns the context of the device calls of a
-	// connection from the client, "unix" or its address. It is derived from ctx.
-	ConnContext func(ctx context.Context, client string) context.Context
-
-	// CallContext, if it is set, derives from ctx the context of device calls for a
-	// client, reads excepted. client ends when the client has gone: it may send the
-	// request again over another connection, and something newer after it. What the
-	// Device has not begun by then it must not do any more, and it returns the cause.
-	// What it has begun it finishes. Only a request that is about more than 4 GiB at once
-	// ends soon, between two steps; for such a one client also ends when the server is
-	// about to end.
-	CallContext func(ctx, client context.Context) context.Context
 
 	Log *slog.Logger // nothing is logged by default
 }

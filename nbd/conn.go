@@ -32,9 +32,7 @@ type conn struct {
 	end        bool   // DISC was read
 
 	// Set when the handshake is over.
-	ctx    context.Context // of device calls that no request asks for, and of reads
-	short  context.Context // of those for other requests
-	long   context.Context // of those for long requests
+	ctx    context.Context // of device calls
 	dev    Device
 	info   Info
 	flags  uint16
@@ -47,9 +45,9 @@ type conn struct {
 	started atomic.Int32 // workers
 	ready   atomic.Int32 // workers that have no task, less tasks that have no worker
 
-	gone    context.CancelCauseFunc // tells short and long that the client has gone
-	patient context.Context         // ends when nobody waits for long requests any more
-	hurry   context.CancelCauseFunc // ends patient
+	client     Client
+	gone       context.CancelCauseFunc // ends both contexts of client
+	cancelLong context.CancelCauseFunc // ends the one for long requests
 
 	ending atomic.Bool     // no request is read any more
 	cost   [2]atomic.Int64 // smoothed nanoseconds of reads and of writes
@@ -87,10 +85,9 @@ func clientName(nc net.Conn) string {
 func (c *conn) serve(ctx context.Context) {
 	defer c.raw.Close()
 	defer c.in.Close()
-	if hook := c.srv.cfg.ConnContext; hook != nil {
-		ctx = hook(ctx, clientName(c.raw))
-	}
-	c.withClient(ctx)
+	c.ctx, c.client.Addr = ctx, clientName(c.raw)
+	c.client.short, c.gone = context.WithCancelCause(ctx)
+	c.client.long, c.cancelLong = context.WithCancelCause(c.client.short)
 	defer c.gone(nil)
 	now := time.Now()
 	c.raw.SetDeadline(now.Add(c.srv.cfg.HandshakeTimeout))
@@ -130,7 +127,7 @@ func (c *conn) idleOut() { c.raw.SetReadDeadline(past) }
 // would be one of its disk. It returns at once.
 func (c *conn) drain() {
 	c.ending.Store(true)
-	c.hurry(errShutdown)
+	c.cancelLong(errShutdown)
 	c.limits.Lock()
 	defer c.limits.Unlock()
 	c.until = past

@@ -15,7 +15,7 @@ type Exports interface {
 
 	// Open opens an export for one connection. The Device is closed when that
 	// connection ends. ctx is for the opening only.
-	Open(ctx context.Context, name string) (Device, error)
+	Open(ctx context.Context, name string, client Client) (Device, error)
 }
 
 // An Export is what a client sees in a list of exports.

@@ -8,7 +8,7 @@ import (
 
 // run carries out a request that has been checked, and makes its reply.
 func (r *request) run() {
-	dev, ctx := r.c.dev, r.context()
+	dev, ctx := r.c.dev, r.c.ctx
 	n := r.length
 	var err error
 	switch r.cmd {
@@ -134,7 +134,7 @@ func (r *request) sparse() bool {
 // survey collects up to most extents of n bytes from off.
 func (r *request) survey(off, n uint64, most int) error {
 	r.extents, r.covered, r.limit, r.most, r.ended = r.extents[:0], 0, n, most, 0
-	if err := r.c.dev.Extents(r.context(), off, n, r.collect); err != nil {
+	if err := r.c.dev.Extents(r.c.ctx, off, n, r.collect); err != nil {
 		return err
 	}
 	if len(r.extents) == 0 {

@@ -19,8 +19,9 @@ const tib = 1 << 40
 // A vast device has 100 TiB, with data in the first GiB and in the last MiB.
 type vast struct {
 	*memory
-	lasting   bool         // Zero and Extents take until nobody waits for them
-	abandoned atomic.Int64 // those that have ended so
+	client    atomic.Pointer[nbd.Client] // the latest
+	lasting   bool                       // Zero and Extents take until nobody waits for them
+	abandoned atomic.Int64               // those that have ended so
 	zeroed    atomic.Uint64
 }
 
@@ -28,12 +29,12 @@ const vastSize = 100 * tib
 
 func (v *vast) Info() nbd.Info { return nbd.Info{Size: vastSize, CheapExtents: true} }
 
-func (v *vast) last(ctx context.Context) error {
+func (v *vast) last(ctx context.Context, n uint64) error {
 	if !v.lasting {
 		return nil
 	}
 	v.entered.Add(1)
-	client := clientOf(ctx)
+	client := v.client.Load().Present(n)
 	<-client.Done()
 	if ctx.Err() == nil {
 		v.abandoned.Add(1)
@@ -41,22 +42,13 @@ func (v *vast) last(ctx context.Context) error {
 	return context.Cause(client)
 }
 
-type clientKey struct{}
-
-// withClient is a CallContext.
-func withClient(ctx, client context.Context) context.Context {
-	return context.WithValue(ctx, clientKey{}, client)
-}
-
-func clientOf(ctx context.Context) context.Context { return ctx.Value(clientKey{}).(context.Context) }
-
 func (v *vast) Zero(ctx context.Context, off, n uint64, mode nbd.ZeroMode) error {
 	v.zeroed.Add(n)
-	return v.last(ctx)
+	return v.last(ctx, n)
 }
 
 func (v *vast) Extents(ctx context.Context, off, n uint64, yield func(uint64, nbd.ExtentState) bool) error {
-	if err := v.last(ctx); err != nil {
+	if err := v.last(ctx, n); err != nil {
 		return err
 	}
 	for _, x := range []struct {
@@ -74,10 +66,15 @@ func (v *vast) Extents(ctx context.Context, off, n uint64, yield func(uint64, nb
 	return nil
 }
 
-func (v *vast) List(context.Context) ([]nbd.Export, error)        { return nil, nil }
-func (v *vast) Stat(context.Context, string) (nbd.Info, error)    { return v.Info(), nil }
-func (v *vast) Open(context.Context, string) (nbd.Device, error)  { return v, nil }
-func (v *vast) Prefetch(ctx context.Context, off, n uint64) error { return v.last(ctx) }
+func (v *vast) List(context.Context) ([]nbd.Export, error)     { return nil, nil }
+func (v *vast) Stat(context.Context, string) (nbd.Info, error) { return v.Info(), nil }
+
+func (v *vast) Open(_ context.Context, _ string, c nbd.Client) (nbd.Device, error) {
+	v.client.Store(&c)
+	return v, nil
+}
+
+func (v *vast) Prefetch(ctx context.Context, off, n uint64) error { return v.last(ctx, n) }
 func (v *vast) Read(_ context.Context, p []byte, _ uint64) error  { clear(p); return nil }
 func (v *vast) Write(context.Context, []byte, uint64, bool) error { return nil }
 
@@ -306,7 +303,7 @@ func TestLongRequestsEndWithTheirClient(t *testing.T) {
 	for _, n := range []int64{1, 700} {
 		t.Run(fmt.Sprint(n, " requests"), func(t *testing.T) {
 			v := &vast{memory: newMemory(0), lasting: true}
-			s := serve(t, v, nbd.Config{CallContext: withClient})
+			s := serve(t, v, nbd.Config{})
 			c := s.open(t, "a", extended, "base:allocation")
 			for i := range n {
 				c.request([]uint16{cmdTrim, cmdZeroes, cmdStatus, cmdCache}[i%4], 0, 0, vastSize)
@@ -340,7 +337,7 @@ func TestLongRequestsDoNotHoldUpTheEnd(t *testing.T) {
 
 func endWithLongRequests(t *testing.T, n int, flush bool) {
 	l, v := newPipes(), &vast{memory: newMemory(0), lasting: true}
-	s := serveAt(t, v, nbd.Config{CallContext: withClient}, l)
+	s := serveAt(t, v, nbd.Config{}, l)
 	c := l.dial(t)
 	c.read(18)
 	c.send(u32(3))

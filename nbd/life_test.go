@@ -176,16 +176,21 @@ func TestVanishedClientLosesNothing(t *testing.T) {
 // A queue is a device whose writes wait for their turn as long as their clients do.
 type queue struct {
 	*memory
-	turn chan struct{}
+	turn   chan struct{}
+	client nbd.Client
 }
 
-func (q queue) List(context.Context) ([]nbd.Export, error)       { return nil, nil }
-func (q queue) Stat(context.Context, string) (nbd.Info, error)   { return q.info, nil }
-func (q queue) Open(context.Context, string) (nbd.Device, error) { return q, nil }
+func (q queue) List(context.Context) ([]nbd.Export, error)     { return nil, nil }
+func (q queue) Stat(context.Context, string) (nbd.Info, error) { return q.info, nil }
+
+func (q queue) Open(_ context.Context, _ string, c nbd.Client) (nbd.Device, error) {
+	q.client = c
+	return q, nil
+}
 
 func (q queue) Write(ctx context.Context, p []byte, off uint64, fua bool) error {
 	q.entered.Add(1)
-	client := clientOf(ctx)
+	client := q.client.Present(uint64(len(p)))
 	select {
 	case <-q.turn:
 		return q.memory.Write(ctx, p, off, fua)
@@ -199,8 +204,8 @@ func (q queue) Write(ctx context.Context, p []byte, off uint64, fua bool) error 
 func TestAWriteThatWaitsEndsWithItsClient(t *testing.T) {
 	for _, n := range []int64{1, 700} { // that is more than the reader takes: then it cannot read the end
 		t.Run(fmt.Sprint(n, " writes"), func(t *testing.T) {
-			q := queue{newMemory(1 << 20), make(chan struct{})}
-			c := serve(t, q, nbd.Config{CallContext: withClient}).open(t, "a", simple)
+			q := queue{memory: newMemory(1 << 20), turn: make(chan struct{})}
+			c := serve(t, q, nbd.Config{}).open(t, "a", simple)
 			for range n {
 				c.request(cmdWrite, 0, 0, 4, []byte("ewes"))
 			}
@@ -213,8 +218,8 @@ func TestAWriteThatWaitsEndsWithItsClient(t *testing.T) {
 		})
 	}
 	t.Run("the server closes the connection", func(t *testing.T) {
-		q := queue{newMemory(1 << 20), make(chan struct{})}
-		c := serve(t, q, nbd.Config{CallContext: withClient}).open(t, "a", simple)
+		q := queue{memory: newMemory(1 << 20), turn: make(chan struct{})}
+		c := serve(t, q, nbd.Config{}).open(t, "a", simple)
 		for range 700 {
 			c.request(cmdWrite, 0, 0, 4, []byte("ewes"))
 		}
@@ -225,8 +230,8 @@ func TestAWriteThatWaitsEndsWithItsClient(t *testing.T) {
 	})
 	t.Run("the server ends", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			l, q := newPipes(), queue{newMemory(1 << 20), make(chan struct{})}
-			s := serveAt(t, q, nbd.Config{CallContext: withClient}, l)
+			l, q := newPipes(), queue{memory: newMemory(1 << 20), turn: make(chan struct{})}
+			s := serveAt(t, q, nbd.Config{}, l)
 			c := l.dial(t)
 			c.choose("a")
 			c.request(cmdWrite, 0, 0, 4, []byte("ewes"))

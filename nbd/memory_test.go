@@ -216,7 +216,7 @@ func (e exports) Stat(_ context.Context, name string) (nbd.Info, error) {
 	return m.info, nil
 }
 
-func (e exports) Open(ctx context.Context, name string) (nbd.Device, error) {
+func (e exports) Open(ctx context.Context, name string, _ nbd.Client) (nbd.Device, error) {
 	if name == "locked" {
 		return nil, fmt.Errorf("disk %q is locked by 10.0.0.7: %w", name, syscall.EBUSY)
 	}

@@ -84,7 +84,7 @@ func (c *conn) open(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	dev, err := c.srv.exports.Open(ctx, name)
+	dev, err := c.srv.exports.Open(ctx, name, c.client)
 	if err != nil {
 		return err
 	}

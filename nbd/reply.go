@@ -153,7 +153,7 @@ func (r *request) appendExtents(b []byte, status func(ExtentState) uint32) []byt
 // others that were read are still answered.
 func (r *request) failed(err error) {
 	c := r.c
-	if errors.Is(err, errGone) || r.isLong() && c.patient.Err() != nil {
+	if errors.Is(err, errGone) || r.isLong() && c.client.long.Err() != nil {
 		r.pieces = r.pieces[:0]
 		return
 	}

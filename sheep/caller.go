@@ -102,23 +102,3 @@ type Origin struct {
 	From    Incarnation // the gateway that has forwarded it; 0 if none has
 	Arrived time.Time   // the request reached the client's gateway then, or later
 }
-
-type callerKey struct{}
-
-// WithCaller carries c through the block device of an NBD export.
-func WithCaller(ctx context.Context, c Caller) context.Context {
-	return context.WithValue(ctx, callerKey{}, &c)
-}
-
-// CallerOf returns what WithCaller was given, or nil.
-func CallerOf(ctx context.Context) *Caller {
-	c, _ := ctx.Value(callerKey{}).(*Caller)
-	return c
-}
-
-// WithClaim gives the caller of ctx a claim.
-func WithClaim(ctx context.Context, claim Claim) context.Context {
-	c := CallerOf(ctx).Copy()
-	c.Claim = claim
-	return WithCaller(ctx, c)
-}

@@ -25,7 +25,7 @@ type disks struct {
 func (s *disks) open(ctx context.Context, sel blockdev.Selection, write bool) (openDisk, error) {
 	unused := &session{disks: s, sel: sel}
 	unused.Objects = client.NewObjects(unused)
-	h, err := s.shared.Open(ctx, sel, unused, write)
+	h, err := s.shared.Open(ctx, sel, unused, blockdev.User{Writes: write})
 	if err != nil {
 		return openDisk{}, err
 	}

@@ -153,6 +153,8 @@ type request struct {
 	done bool // it has been done
 }
 
+func (h *diskHost) For(*sheep.Caller) blockdev.Host { return h }
+
 func (h *diskHost) MapVersion(v sheep.VDIID) (uint64, bool) {
 	version, ok := h.LocalHost.MapVersion(v)
 	if h.flip.Load() {

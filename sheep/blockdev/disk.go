@@ -42,8 +42,8 @@ type MapWatcher interface {
 type LocalHost interface {
 	Host
 	MapWatcher
-	// Local does nothing; it marks the type.
-	Local()
+	// For returns the host whose requests are made on behalf of by.
+	For(by *sheep.Caller) Host
 }
 
 // DiskConfig is what a Disk can do without.
@@ -54,6 +54,8 @@ type Config struct {
 	// MapPages is how many pages of the map, of 16 KiB for 4096 objects, are kept
 	// in memory. 0 means 64.
 	MapPages int
+	// Caller is the client that opens the disk, or nil: see Disk.For.
+	Caller *sheep.Caller
 }
 
 const (
@@ -104,7 +106,14 @@ func (e *Error) Unwrap() error { return e.Err }
 // MapWatcher share no gates; whoever wants several users of a VDI
 // on one node shares the Disk.
 type Disk struct {
-	host     Host
+	host   Host // base, on behalf of caller
+	caller *sheep.Caller
+	*state
+}
+
+// A state is what all views of a Disk share.
+type state struct {
+	base     Host
 	cfg      Config
 	readOnly bool
 
@@ -133,10 +142,11 @@ func Open(ctx context.Context, host Host, name, tag string, snapID uint32, cfg C
 	if err != nil {
 		return nil, fmt.Errorf("open VDI %q: %w", name, err)
 	}
-	d := &Disk{
-		host: host, cfg: cfg, moving: make(chan struct{}, 1),
+	s := &state{
+		base: host, cfg: cfg, moving: make(chan struct{}, 1),
 		readOnly: tag != "" || snapID != 0 || v.Snapshot,
 	}
+	d := s.view(cfg.Caller)
 	h, size, err := d.openHead(ctx, v)
 	if err != nil {
 		return nil, fmt.Errorf("open VDI %q: %w", name, err)
@@ -144,6 +154,19 @@ func Open(ctx context.Context, host Host, name, tag string, snapID uint32, cfg C
 	d.size.Store(size)
 	d.head.Store(h)
 	return d, nil
+}
+
+// For returns a view of the same disk whose requests are made on behalf of by. A
+// LocalHost checks the lock and the deadline of that client. Long requests end early
+// when by.Present ends. Closing one view closes all.
+func (d *Disk) For(by *sheep.Caller) *Disk { return d.view(by) }
+
+func (s *state) view(by *sheep.Caller) *Disk {
+	d := &Disk{host: s.base, caller: by, state: s}
+	if local, ok := s.base.(LocalHost); ok && by != nil {
+		d.host = local.For(by)
+	}
+	return d
 }
 
 // VDI returns what the Disk is now, the head may change, or was when it was closed.

@@ -50,13 +50,13 @@ func (d *Disk) Extents(ctx context.Context, off, n uint64, yield func(length uin
 		if h = d.head.Load(); h == nil {
 			return ErrClosed
 		}
-		if err := h.abandoned(ctx, "list extents of"); err != nil {
+		if err := d.abandoned(ctx, h, "list extents of"); err != nil {
 			return err
 		}
 		part := owners[:min(last-index, cachedSlots-index%cachedSlots)]
-		next, err := index, h.owners(ctx, uint32(index), part, op)
+		next, err := index, h.owners(ctx, op, uint32(index), part)
 		if err == nil {
-			next, err = h.after(ctx, index+uint64(len(part)), last, part)
+			next, err = h.after(ctx, op, index+uint64(len(part)), last, part)
 		}
 		if err != nil {
 			if next := d.again(ctx, h, uint32(index), err); next != nil || try == maxAttempts {

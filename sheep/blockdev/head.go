@@ -19,7 +19,6 @@ const aliveSize = inode.VMClockField
 
 // A head is the inode that a Disk works on.
 type head struct {
-	host    Host
 	watcher MapWatcher // nil if there is none
 	vdi     sheep.VDI
 	frozen  bool // a snapshot: its map does not change
@@ -47,9 +46,9 @@ func (d *Disk) openHead(ctx context.Context, v sheep.VDI) (*head, uint64, error)
 		return nil, 0, fmt.Errorf("%w: VDI %v has %d bytes", sheep.ErrInvalid, v.ID, size)
 	}
 	v.Hyper = header.Hyper()
-	h := &head{host: d.host, vdi: v, frozen: d.readOnly, name: header.Name, created: header.CreateTime, stop: func() {}}
+	h := &head{vdi: v, frozen: d.readOnly, name: header.Name, created: header.CreateTime, stop: func() {}}
 	h.cache.limit = d.cfg.MapPages
-	if w, ok := d.host.(MapWatcher); ok {
+	if w, ok := d.base.(MapWatcher); ok {
 		h.watcher = w
 		h.stop = w.WatchMap(v.ID, h.cache.written)
 		_, h.guarded = w.(LocalHost)
@@ -82,13 +81,13 @@ func (h *head) version() (uint64, bool) {
 
 // owner returns who owns the object at index, 0 if there is none. It fails with
 // errMoved if the head has become a snapshot.
-func (h *head) owner(ctx context.Context, index uint32, op *diskOp) (sheep.VDIID, error) {
-	err := h.owners(ctx, index, op.owner[:], op)
+func (h *head) owner(ctx context.Context, op *diskOp, index uint32) (sheep.VDIID, error) {
+	err := h.owners(ctx, op, index, op.owner[:])
 	return op.owner[0], err
 }
 
 // owners finds who owns the objects from index on, which are all in one page.
-func (h *head) owners(ctx context.Context, index uint32, owners []sheep.VDIID, op *diskOp) error {
+func (h *head) owners(ctx context.Context, op *diskOp, index uint32, owners []sheep.VDIID) error {
 	for range maxAttempts {
 		version, ok := h.version()
 		if !ok {
@@ -105,16 +104,16 @@ func (h *head) owners(ctx context.Context, index uint32, owners []sheep.VDIID, o
 			continue
 		}
 		first := index / cachedSlots * cachedSlots
-		err := h.readSlots(ctx, first, p.slots[:], make([]byte, cachedSlots*proto.MapEntrySize), op)
+		err := h.readSlots(ctx, op, first, p.slots[:], make([]byte, cachedSlots*proto.MapEntrySize))
 		now, ok := h.version()
 		if h.cache.arrived(p, index, owners, err == nil && ok && now == version) || err != nil {
 			return err
 		}
 	}
 	if len(owners) == 1 {
-		return h.readSlots(ctx, index, owners, op.slot[:], op)
+		return h.readSlots(ctx, op, index, owners, op.slot[:])
 	}
-	return h.readSlots(ctx, index, owners, make([]byte, len(owners)*proto.MapEntrySize), op)
+	return h.readSlots(ctx, op, index, owners, make([]byte, len(owners)*proto.MapEntrySize))
 }
 
 // certain reports whether a hole that was found is one for everybody: nobody else can
@@ -126,12 +125,12 @@ func (h *head) certain() bool {
 
 // readSlots reads slots from the inode, by way of buf, and looks whether the
 // inode is still that of the disk.
-func (h *head) readSlots(ctx context.Context, first uint32, owners []sheep.VDIID, buf []byte, op *diskOp) error {
+func (h *head) readSlots(ctx context.Context, op *diskOp, first uint32, owners []sheep.VDIID, buf []byte) error {
 	var err error
 	if h.vdi.Hyper {
-		err = inode.NewTree(h.host, h.vdi).Owners(ctx, first, owners)
+		err = inode.NewTree(op.host, h.vdi).Owners(ctx, first, owners)
 	} else {
-		err = h.host.Read(ctx, h.ref(), buf, inode.SlotOffset(first))
+		err = op.host.Read(ctx, h.ref(), buf, inode.SlotOffset(first))
 	}
 	switch {
 	case errors.Is(err, sheep.ErrNoObject):
@@ -151,7 +150,7 @@ func (h *head) readSlots(ctx context.Context, first uint32, owners []sheep.VDIID
 // deleted since, and sheep.ErrNoVDI if the VDI is deleted or has another name.
 func (h *head) alive(ctx context.Context, op *diskOp) error {
 	b := op.alive[:]
-	err := h.host.Read(ctx, h.ref(), b, 0)
+	err := op.host.Read(ctx, h.ref(), b, 0)
 	switch {
 	case errors.Is(err, sheep.ErrNoObject):
 		return sheep.ErrNoVDI

@@ -78,7 +78,7 @@ func TestLongRequestsEndBetweenTwoSteps(t *testing.T) {
 			}
 			var before, after runtime.MemStats
 			runtime.ReadMemStats(&before)
-			if err := long(sheep.WithCaller(t.Context(), sheep.Caller{Present: client}), d); !errors.Is(err, gone) {
+			if err := long(t.Context(), d.For(&sheep.Caller{Present: client})); !errors.Is(err, gone) {
 				t.Errorf("it ends with %v", err)
 			}
 			runtime.ReadMemStats(&after)

@@ -45,6 +45,7 @@ func (h *head) pieces(off, n uint64) []piece {
 // A diskOp is the memory of one piece on its way, so that it need not be
 // allocated anew each time.
 type diskOp struct {
+	host  Host // of the view that makes the request
 	write sheep.Write
 	from  sheep.Ref
 	owner [1]sheep.VDIID
@@ -53,10 +54,12 @@ type diskOp struct {
 }
 
 func (d *Disk) op() *diskOp {
-	if op, ok := d.ops.Get().(*diskOp); ok {
-		return op
+	op, ok := d.ops.Get().(*diskOp)
+	if !ok {
+		op = new(diskOp)
 	}
-	return new(diskOp)
+	op.host = d.host
+	return op
 }
 
 func (d *Disk) done(op *diskOp) {
@@ -105,7 +108,7 @@ func (d *Disk) readPiece(ctx context.Context, s piece, p []byte) error {
 
 // readFrom is one attempt to read; it returns the object that it was to be.
 func (d *Disk) readFrom(ctx context.Context, h *head, s piece, p []byte, op *diskOp) (sheep.ObjectID, error) {
-	owner, err := h.owner(ctx, s.index, op)
+	owner, err := h.owner(ctx, op, s.index)
 	if err != nil {
 		return 0, err
 	}
@@ -153,7 +156,7 @@ func (d *Disk) writePiece(ctx context.Context, s piece, p []byte, zero uint32, d
 func (d *Disk) overwrite(ctx context.Context, h *head, index uint32, op *diskOp) (done bool, err error) {
 	g := d.gates.share(index)
 	defer d.gates.unshare(index, g)
-	owner, err := h.owner(ctx, index, op)
+	owner, err := h.owner(ctx, op, index)
 	switch {
 	case err != nil:
 		return false, err
@@ -175,7 +178,7 @@ func (d *Disk) overwrite(ctx context.Context, h *head, index uint32, op *diskOp)
 func (d *Disk) create(ctx context.Context, h *head, s piece, op *diskOp) (done bool, err error) {
 	g := d.gates.own(s.index)
 	defer d.gates.disown(s.index, g)
-	owner, err := h.owner(ctx, s.index, op)
+	owner, err := h.owner(ctx, op, s.index)
 	if err != nil || owner == h.vdi.ID {
 		return false, err
 	}
@@ -190,9 +193,9 @@ func (d *Disk) create(ctx context.Context, h *head, s piece, op *diskOp) (done b
 	if h.guarded {
 		return true, nil
 	}
-	if err := h.enter(ctx, s.index); err != nil {
+	if err := h.enter(ctx, op, s.index); err != nil {
 		if errors.Is(err, sheep.ErrReadOnly) || errors.Is(err, sheep.ErrNoVDI) {
-			h.unmake(ctx, s.index, op)
+			h.unmake(ctx, op, s.index)
 		}
 		return false, err
 	}
@@ -201,11 +204,11 @@ func (d *Disk) create(ctx context.Context, h *head, s piece, op *diskOp) (done b
 
 // enter writes that the head owns the object at index, which exists, into a map that
 // no Guard of this node keeps. One elsewhere has done it already.
-func (h *head) enter(ctx context.Context, index uint32) error {
+func (h *head) enter(ctx context.Context, op *diskOp, index uint32) error {
 	if h.vdi.Hyper {
-		return h.enterTree(ctx, []proto.BTreeEntry{{Index: index, VDI: h.vdi.ID}})
+		return h.enterTree(ctx, op, []proto.BTreeEntry{{Index: index, VDI: h.vdi.ID}})
 	}
-	return h.host.Write(ctx, h.ref(), &sheep.Write{
+	return op.host.Write(ctx, h.ref(), &sheep.Write{
 		Off: inode.SlotOffset(index), Data: binary.LittleEndian.AppendUint32(nil, uint32(h.vdi.ID)),
 		Durable: true,
 	})
@@ -215,14 +218,14 @@ func (h *head) enter(ctx context.Context, index uint32) error {
 // late to enter it into the map: the head had become a snapshot, or was deleted. If
 // that fails the object leaks. A map that has the object after all, because an
 // answer was lost, keeps it.
-func (h *head) unmake(ctx context.Context, index uint32, op *diskOp) {
+func (h *head) unmake(ctx context.Context, op *diskOp, index uint32) {
 	var err error
 	if h.vdi.Hyper {
-		err = inode.NewTree(h.host, h.vdi).Owners(ctx, index, op.owner[:])
-	} else if err = h.host.Read(ctx, h.ref(), op.slot[:], inode.SlotOffset(index)); err == nil {
+		err = inode.NewTree(op.host, h.vdi).Owners(ctx, index, op.owner[:])
+	} else if err = op.host.Read(ctx, h.ref(), op.slot[:], inode.SlotOffset(index)); err == nil {
 		op.owner[0] = inode.OwnerAt(op.slot[:], 0)
 	}
 	if err == nil && op.owner[0] != h.vdi.ID {
-		_ = h.host.Remove(ctx, h.vdi.Ref(h.object(index)))
+		_ = op.host.Remove(ctx, h.vdi.Ref(h.object(index)))
 	}
 }

@@ -51,6 +51,12 @@ type instance[S Session] struct {
 	writers int // of the users; the session has the lock while there is one
 }
 
+// A User is a connection or an open file that wants a disk.
+type User struct {
+	Caller *sheep.Caller // as for Disk.For; may be nil
+	Writes bool
+}
+
 // A Handle is one user's share of a Disk. The user calls Close of the Handle, once, and
 // never that of the Disk.
 type Handle[S Session] struct {
@@ -66,7 +72,7 @@ type Handle[S Session] struct {
 // Open returns a handle of the disk with the key. It uses session only if that disk is
 // not open yet, has been deleted, or has an expired Session. It fails as the Session
 // does, and with ErrClosed after Close.
-func (s *Shared[K, S]) Open(ctx context.Context, key K, session S, write bool) (_ *Handle[S], err error) {
+func (s *Shared[K, S]) Open(ctx context.Context, key K, session S, u User) (_ *Handle[S], err error) {
 	e, unref := s.ref(key)
 	defer func() {
 		if err != nil {
@@ -80,15 +86,15 @@ func (s *Shared[K, S]) Open(ctx context.Context, key K, session S, write bool) (
 	if s.closed.Load() { // under sem, so that Close misses no writer
 		return nil, ErrClosed
 	}
-	if err := e.revalidate(ctx); err != nil {
+	if err := e.revalidate(ctx, u); err != nil {
 		return nil, err
 	}
 	in := cmp.Or(e.current, &instance[S]{session: session})
-	if err := in.join(ctx, write); err != nil {
+	if err := in.join(ctx, u); err != nil {
 		return nil, err
 	}
 	e.current = in
-	return &Handle[S]{Disk: in.disk, Session: in.session, entry: e, instance: in, write: write, unref: unref}, nil
+	return &Handle[S]{Disk: in.disk.For(u.Caller), Session: in.session, entry: e, instance: in, write: u.Writes, unref: unref}, nil
 }
 
 // ref returns the entry of key, which stays in the set until unref.
@@ -125,11 +131,11 @@ func (e *entry[S]) release() { <-e.sem }
 
 // revalidate refreshes the current instance, or leaves it to its users if it is of no
 // use to a new one.
-func (e *entry[S]) revalidate(ctx context.Context) error {
+func (e *entry[S]) revalidate(ctx context.Context, u User) error {
 	if e.current == nil {
 		return nil
 	}
-	err := e.current.disk.Refresh(ctx)
+	err := e.current.disk.For(u.Caller).Refresh(ctx)
 	if errors.Is(err, sheep.ErrNoVDI) || err == nil && e.current.session.Expired(e.current.disk.VDI().ID) {
 		e.current = nil
 		return nil
@@ -139,8 +145,8 @@ func (e *entry[S]) revalidate(ctx context.Context) error {
 
 // join adds a user. The first writer takes the lock before the inode is read, and so
 // sees all that the former holder has done.
-func (in *instance[S]) join(ctx context.Context, write bool) (err error) {
-	locks := write && in.writers == 0
+func (in *instance[S]) join(ctx context.Context, u User) (err error) {
+	locks := u.Writes && in.writers == 0
 	if locks {
 		if err := in.session.Lock(ctx); err != nil {
 			return err
@@ -150,14 +156,14 @@ func (in *instance[S]) join(ctx context.Context, write bool) (err error) {
 	if in.disk == nil {
 		in.disk, err = in.session.Open(ctx)
 	} else if locks {
-		head, err = in.disk.VDI().ID, in.disk.Refresh(ctx)
+		head, err = in.disk.VDI().ID, in.disk.For(u.Caller).Refresh(ctx)
 	}
 	switch {
 	case err != nil && locks:
 		return errors.Join(err, in.session.Unlock(ctx, head))
 	case err != nil:
 		return err
-	case write:
+	case u.Writes:
 		in.writers++
 	}
 	in.users++
@@ -179,9 +185,9 @@ func (h *Handle[S]) Close(ctx context.Context) (err error) {
 		if e.current == in {
 			e.current = nil
 		}
-		err = in.disk.Close(ctx)
+		err = in.disk.For(nil).Close(ctx)
 	} else if unlocks {
-		err = in.disk.Flush(ctx)
+		err = in.disk.For(nil).Flush(ctx)
 	}
 	if unlocks {
 		err = errors.Join(err, in.session.Unlock(ctx, in.disk.VDI().ID))
@@ -215,6 +221,6 @@ func (e *entry[S]) stopWriters(ctx context.Context) error {
 		return nil
 	}
 	in.writers = 0
-	err := in.disk.Flush(ctx)
+	err := in.disk.For(nil).Flush(ctx)
 	return errors.Join(err, in.session.Unlock(ctx, in.disk.VDI().ID))
 }

@@ -31,7 +31,7 @@ func (d *Disk) refresh(ctx context.Context) (*head, error) {
 		err := h.alive(ctx, op)
 		if err == nil {
 			var size uint64
-			if size, err = h.readSize(ctx); err == nil {
+			if size, err = h.readSize(ctx, op); err == nil {
 				d.grow(size)
 				return h, nil
 			}
@@ -43,9 +43,9 @@ func (d *Disk) refresh(ctx context.Context) (*head, error) {
 }
 
 // readSize returns the size that the inode has.
-func (h *head) readSize(ctx context.Context) (uint64, error) {
+func (h *head) readSize(ctx context.Context, op *diskOp) (uint64, error) {
 	var b [8]byte
-	if err := h.host.Read(ctx, h.ref(), b[:], inode.SizeField); err != nil {
+	if err := op.host.Read(ctx, h.ref(), b[:], inode.SizeField); err != nil {
 		return 0, fmt.Errorf("read inode of VDI %v: %w", h.vdi.ID, err)
 	}
 	return min(binary.LittleEndian.Uint64(b[:]), h.maxSize()), nil

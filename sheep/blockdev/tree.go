@@ -14,12 +14,12 @@ const maxInbox = 1024
 // enterTree has the sheep enter entries, in the order of their indexes, into the
 // tree of a hyper volume. When it returns, also without entries, there is a gateway
 // that owns the VDI, and what is read follows what that has done.
-func (h *head) enterTree(ctx context.Context, entries []proto.BTreeEntry) error {
+func (h *head) enterTree(ctx context.Context, op *diskOp, entries []proto.BTreeEntry) error {
 	inbox := h.vdi.Ref(sheep.BTreeObject(h.vdi.ID, proto.BTreeInbox))
 	for {
 		some := entries[:min(len(entries), maxInbox)]
 		leaf := proto.BTreeNode{Depth: proto.BTreeLeafDepth, Entries: some}
-		err := h.host.Write(ctx, inbox, &sheep.Write{Data: leaf.Append(nil), Durable: true})
+		err := op.host.Write(ctx, inbox, &sheep.Write{Data: leaf.Append(nil), Durable: true})
 		if !h.guarded {
 			h.tell(some, err)
 		}
@@ -53,7 +53,7 @@ func none(first, n uint32) []proto.BTreeEntry {
 
 // after returns the index from which on to go on after a part of the map, at most
 // end: next, or where the hole ends that owners, the part, are the beginning of.
-func (h *head) after(ctx context.Context, next, end uint64, owners []sheep.VDIID) (uint64, error) {
+func (h *head) after(ctx context.Context, op *diskOp, next, end uint64, owners []sheep.VDIID) (uint64, error) {
 	if !h.vdi.Hyper || next >= end {
 		return min(next, end), nil
 	}
@@ -62,5 +62,5 @@ func (h *head) after(ctx context.Context, next, end uint64, owners []sheep.VDIID
 			return next, nil
 		}
 	}
-	return inode.NewTree(h.host, h.vdi).Next(ctx, next, end)
+	return inode.NewTree(op.host, h.vdi).Next(ctx, next, end)
 }

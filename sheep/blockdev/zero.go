@@ -110,7 +110,7 @@ func (d *Disk) zeroesFast(ctx context.Context, parts []piece) error {
 			if h == nil {
 				return ErrClosed
 			}
-			owner, err := h.owner(ctx, s.index, op)
+			owner, err := h.owner(ctx, op, s.index)
 			if err == nil && owner != 0 && owner != h.vdi.ID {
 				err = fmt.Errorf("%w: the data is shared and would have to be copied", sheep.ErrNotSupported)
 			}
@@ -140,7 +140,7 @@ func (d *Disk) zeroData(ctx context.Context, h *head, off, n uint64, opt ZeroOpt
 			off += s.len
 		}
 		err := parallel.Each(list, d.cfg.Parallel, func(s piece) error {
-			if err := h.abandoned(ctx, "zero"); err != nil {
+			if err := d.abandoned(ctx, h, "zero"); err != nil {
 				return err
 			}
 			return d.writePiece(ctx, s, zeroes[:s.len], 0, opt.Durable)
@@ -154,8 +154,8 @@ func (d *Disk) zeroData(ctx context.Context, h *head, off, n uint64, opt ZeroOpt
 
 // abandoned returns an error if nobody waits any more for op, the request with the
 // context ctx.
-func (h *head) abandoned(ctx context.Context, op string) error {
-	if caller := sheep.CallerOf(ctx).Waiting(ctx); caller.Err() != nil {
+func (d *Disk) abandoned(ctx context.Context, h *head, op string) error {
+	if caller := d.caller.Waiting(ctx); caller.Err() != nil {
 		return h.fail(op, 0, context.Cause(caller))
 	}
 	return nil
@@ -175,14 +175,14 @@ func (d *Disk) discard(ctx context.Context, first, end, to uint64) error {
 		if h == nil {
 			return ErrClosed
 		}
-		if err := h.abandoned(ctx, "discard"); err != nil {
+		if err := d.abandoned(ctx, h, "discard"); err != nil {
 			return err
 		}
 		part := owners[:min(end-at, cachedSlots-at%cachedSlots)]
-		err := h.owners(ctx, uint32(at), part, op)
+		err := h.owners(ctx, op, uint32(at), part)
 		next := at
 		if err == nil {
-			next, err = h.after(ctx, at+uint64(len(part)), end, part)
+			next, err = h.after(ctx, op, at+uint64(len(part)), end, part)
 		}
 		if err == nil {
 			err = d.discardUsed(ctx, h, uint32(at), part, to, op)
@@ -214,7 +214,7 @@ func (d *Disk) discardUsed(ctx context.Context, h *head, first uint32, owners []
 			i++
 			continue
 		}
-		if err := h.abandoned(ctx, "discard"); err != nil {
+		if err := d.abandoned(ctx, h, "discard"); err != nil {
 			return err
 		}
 		if err := d.discardRun(ctx, h, first+uint32(i), uint32(n), to, op); err != nil {
@@ -242,7 +242,7 @@ func (d *Disk) discardRun(ctx context.Context, h *head, first, n uint32, to uint
 		return err
 	}
 	if (uint64(first)+uint64(n))<<h.vdi.BlockShift > to {
-		size, err := h.readSize(ctx)
+		size, err := h.readSize(ctx, op)
 		if err != nil {
 			return err
 		}
@@ -251,7 +251,7 @@ func (d *Disk) discardRun(ctx context.Context, h *head, first, n uint32, to uint
 		}
 	}
 	if h.vdi.Hyper {
-		return h.enterTree(ctx, none(first, n))
+		return h.enterTree(ctx, op, none(first, n))
 	}
 	w := sheep.Write{Off: inode.SlotOffset(first), Zero: n * proto.MapEntrySize, Durable: true}
 	if err := d.host.Write(ctx, h.ref(), &w); err != nil {

@@ -9,6 +9,7 @@ import (
 	"sheepdog/gateway"
 	"sheepdog/gateway/inflight"
 	"sheepdog/sheep"
+	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/vdi"
 )
@@ -22,10 +23,15 @@ type diskHost struct {
 	ops     *vdi.Operations
 	gateway *gateway.Gateway
 	cluster *cluster.Cluster
+	caller  *sheep.Caller // nil for the node itself
 }
 
-// Local implements blockdev.LocalHost.
-func (*diskHost) Local() {}
+// For implements blockdev.LocalHost.
+func (h *diskHost) For(by *sheep.Caller) blockdev.Host {
+	view := *h
+	view.caller = by
+	return &view
+}
 
 // Lookup finds a disk by its name.
 func (h *diskHost) Lookup(ctx context.Context, name, tag string, snapID uint32) (sheep.VDI, error) {
@@ -48,7 +54,7 @@ const (
 // guest should not see an error because its sheep was slow. If the lease does not come
 // back the error is sheep.ErrShutdown, and the client asks elsewhere.
 func (h *diskHost) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) error {
-	ref.Caller = sheep.CallerOf(ctx)
+	ref.Caller = h.caller
 	err := h.front.Read(ctx, ref, p, off)
 	if !errors.Is(err, sheep.ErrCluster) {
 		return err
@@ -74,15 +80,15 @@ func (h *diskHost) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32
 }
 
 func (h *diskHost) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
-	ref.Caller = sheep.CallerOf(ctx)
+	ref.Caller = h.caller
 	return h.front.Write(ctx, ref, w)
 }
 
 func (h *diskHost) Remove(ctx context.Context, ref sheep.Ref) error {
-	ref.Caller = sheep.CallerOf(ctx)
+	ref.Caller = h.caller
 	return h.front.Remove(ctx, ref)
 }
 
 func (h *diskHost) Flush(ctx context.Context, id sheep.VDIID) error {
-	return h.front.FlushFor(ctx, sheep.CallerOf(ctx), id)
+	return h.front.FlushFor(ctx, h.caller, id)
 }

@@ -24,22 +24,23 @@ type diskKey struct {
 // A diskSession is the blockdev.Session of the NBD connections to one disk. Its VDI lock
 // belongs to a session of the cluster log, and so ends with this daemon at the latest.
 type diskSession struct {
-	host  *diskHost
-	sel   selection
-	claim *cluster.Claim // lets the owner refuse writes once the lock is lost
+	host   *diskHost
+	sel    selection
+	opener *sheep.Caller  // the first connection
+	claim  *cluster.Claim // lets the owner refuse writes once the lock is lost
 
 	id      atomic.Uint64 // of the session in the log; 0 without a lock
 	locking sync.Mutex    // held while a write takes the lock
 }
 
-func newDiskSession(host *diskHost, sel selection) *diskSession {
-	s := &diskSession{host: host, sel: sel}
+func newDiskSession(host *diskHost, sel selection, opener *sheep.Caller) *diskSession {
+	s := &diskSession{host: host, sel: sel, opener: opener}
 	s.claim = cluster.NewClaim(host.cluster, host.cluster.Incarnation(), s.id.Load, netip.Addr{})
 	return s
 }
 
 func (s *diskSession) Open(ctx context.Context) (*blockdev.Disk, error) {
-	d, err := blockdev.Open(ctx, s.host, s.sel.Name, s.sel.Tag, s.sel.SnapID, blockdev.Config{})
+	d, err := blockdev.Open(ctx, s.host, s.sel.Name, s.sel.Tag, s.sel.SnapID, blockdev.Config{Caller: s.opener})
 	if err == nil && s.id.Load() != 0 {
 		_, _ = s.claim.Check(d.VDI().ID) // binds the claim to this lock
 	}
@@ -50,7 +51,7 @@ func (s *diskSession) Lock(ctx context.Context) error {
 	if !s.needsLock() {
 		return nil
 	}
-	return s.lock(ctx, s.sel.vdi.ID)
+	return s.lock(ctx, s.opener.Client, s.sel.vdi.ID)
 }
 
 func (s *diskSession) needsLock() bool {
@@ -58,10 +59,9 @@ func (s *diskSession) needsLock() bool {
 }
 
 // lock takes the lock of head, or of the VDI that has replaced it meanwhile.
-func (s *diskSession) lock(ctx context.Context, head sheep.VDIID) error {
+func (s *diskSession) lock(ctx context.Context, client sheep.Client, head sheep.VDIID) error {
 	c := s.host.cluster
-	want := cluster.LockRequest{Session: c.NewSession()}
-	want.Client = sheep.CallerOf(ctx).Copy().Client
+	want := cluster.LockRequest{Session: c.NewSession(), Client: client}
 	for {
 		err := c.Lock(ctx, head, want)
 		if errors.Is(err, sheep.ErrVDILocked) {
@@ -96,7 +96,7 @@ func holder(l sheep.Lock) string {
 }
 
 // beforeWrite takes the lock if the cluster has switched locks on since d was opened.
-func (s *diskSession) beforeWrite(ctx context.Context, d *blockdev.Disk) error {
+func (s *diskSession) beforeWrite(ctx context.Context, client sheep.Client, d *blockdev.Disk) error {
 	if !s.needsLock() {
 		return nil
 	}
@@ -105,7 +105,7 @@ func (s *diskSession) beforeWrite(ctx context.Context, d *blockdev.Disk) error {
 	if !s.needsLock() {
 		return nil
 	}
-	if err := s.lock(ctx, d.VDI().ID); err != nil {
+	if err := s.lock(ctx, client, d.VDI().ID); err != nil {
 		return err
 	}
 	_, err := s.claim.Check(d.VDI().ID)

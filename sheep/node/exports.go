@@ -124,7 +124,7 @@ func (e *exports) info(sel selection, bytes uint64) nbd.Info {
 const preferredBlock = 4096
 
 // Open opens the disk that name stands for.
-func (e *exports) Open(ctx context.Context, name string) (nbd.Device, error) {
+func (e *exports) Open(ctx context.Context, name string, client nbd.Client) (nbd.Device, error) {
 	sel, err := e.find(ctx, name)
 	if err != nil {
 		return nil, err
@@ -133,11 +133,15 @@ func (e *exports) Open(ctx context.Context, name string) (nbd.Device, error) {
 	if sel.vdi.Snapshot {
 		key = diskKey{snapshot: sel.vdi.ID}
 	}
-	d, err := e.disks.Open(ctx, key, newDiskSession(e.host, sel), !e.cfg.ReadOnly && !sel.vdi.Snapshot)
+	caller := sheep.NewCaller(sheep.Client{Kind: "nbd", Addr: client.Addr})
+	user := blockdev.User{Caller: &caller, Writes: !e.cfg.ReadOnly && !sel.vdi.Snapshot}
+	d, err := e.disks.Open(ctx, key, newDiskSession(e.host, sel, &caller), user)
 	if err != nil {
 		return nil, withErrno(err)
 	}
-	return &device{disk: d, info: e.info(sel, d.Size())}, nil
+	dev := &device{disk: d, info: e.info(sel, d.Size()), client: client, caller: caller}
+	dev.writer = dev.view(0, d.Session.claim)
+	return dev, nil
 }
 
 // find returns what name stands for.
@@ -159,91 +163,4 @@ func (e *exports) find(ctx context.Context, name string) (selection, error) {
 		return selection{}, withErrno(fmt.Errorf("look up %s: %w", name, waiting))
 	}
 	return selection{}, fmt.Errorf("%w: no disk %q; nbdinfo --list shows all", syscall.ENOENT, name)
-}
-
-// A device is a disk as one NBD client sees it.
-type device struct {
-	disk *blockdev.Handle[*diskSession]
-	info nbd.Info // as the client was told
-}
-
-func (d *device) Info() nbd.Info { return d.info }
-
-func (d *device) Read(ctx context.Context, p []byte, off uint64) error {
-	return withErrno(d.disk.ReadAt(ctx, p, off))
-}
-
-func (d *device) Write(ctx context.Context, p []byte, off uint64, fua bool) error {
-	if err := d.disk.Session.beforeWrite(ctx, d.disk.Disk); err != nil {
-		return withErrno(err)
-	}
-	return withErrno(d.disk.WriteAt(sheep.WithClaim(ctx, d.disk.Session.claim), p, off, fua))
-}
-
-func (d *device) Zero(ctx context.Context, off, n uint64, mode nbd.ZeroMode) error {
-	if err := d.disk.Session.beforeWrite(ctx, d.disk.Disk); err != nil {
-		return withErrno(err)
-	}
-	return withErrno(d.disk.Zero(sheep.WithClaim(ctx, d.disk.Session.claim), off, n, blockdev.ZeroOptions{
-		Durable:       mode&nbd.ZeroFUA != 0,
-		KeepAllocated: mode&nbd.ZeroNoHole != 0,
-		Fast:          mode&nbd.ZeroFast != 0,
-	}))
-}
-
-func (d *device) Extents(ctx context.Context, off, n uint64, yield func(length uint64, state nbd.ExtentState) bool) error {
-	return withErrno(d.disk.Extents(ctx, off, n, func(length uint64, x blockdev.Extent) bool { return yield(length, extentState(x)) }))
-}
-
-// extentState returns what a client is told of an extent.
-func extentState(x blockdev.Extent) nbd.ExtentState {
-	switch x {
-	case blockdev.ExtentHole:
-		return nbd.ExtentHole | nbd.ExtentZero
-	case blockdev.ExtentShared:
-		return nbd.ExtentShared
-	}
-	return 0
-}
-
-func (d *device) Flush(ctx context.Context) error { return withErrno(d.disk.Flush(ctx)) }
-
-func (d *device) Acked(err error) { sheep.Acked(err) }
-
-// closeTimeout bounds the flush and the release of the lock at the end of a connection.
-const closeTimeout = 30 * time.Second
-
-func (d *device) Close() error {
-	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
-	defer cancel()
-	return d.disk.Close(ctx)
-}
-
-// withErrno returns err with the error number that an NBD client is to get.
-func withErrno(err error) error {
-	if err == nil {
-		return nil
-	}
-	for _, e := range []struct {
-		err   error
-		errno syscall.Errno
-	}{
-		{sheep.ErrNoSpace, syscall.ENOSPC},
-		{sheep.ErrReadOnly, syscall.EPERM},
-		{sheep.ErrVDILocked, syscall.EBUSY},
-		{sheep.ErrNoVDI, syscall.ENOENT},
-		{sheep.ErrNoTag, syscall.ENOENT},
-		{sheep.ErrInvalid, syscall.EINVAL},
-		{sheep.ErrNoMemory, syscall.ENOMEM},
-		{sheep.ErrNotSupported, syscall.ENOTSUP},
-		{sheep.ErrShutdown, syscall.ESHUTDOWN},
-		{sheep.ErrKilled, syscall.ESHUTDOWN},
-		{sheep.ErrCluster, syscall.ESHUTDOWN},   // others have gone on without this node: they may take the request
-		{sheep.ErrOvertaken, syscall.ESHUTDOWN}, // the client has to say whether it still waits
-	} {
-		if errors.Is(err, e.err) {
-			return fmt.Errorf("%w: %w", e.errno, err)
-		}
-	}
-	return fmt.Errorf("%w: %w", syscall.EIO, err)
 }

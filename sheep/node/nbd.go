@@ -7,7 +7,6 @@ import (
 	"net"
 
 	"sheepdog/nbd"
-	"sheepdog/sheep"
 )
 
 // An nbdService is the NBD server with its sockets, or nothing.
@@ -49,14 +48,6 @@ func (n *node) openNBD(ctx context.Context) (s nbdService, err error) {
 		TLS: crypt, TLSRequire: cfg.TLS.Require, DefaultExport: cfg.DefaultExport, ReadOnly: cfg.ReadOnly,
 		MaxConns: min(cfg.MaxConns, max(n.cfg.MaxFiles/8, 1)), MaxInFlight: cfg.MaxMemory, HandshakeTimeout: cfg.HandshakeTimeout,
 		DrainTimeout: drainTimeout, Log: n.log,
-		ConnContext: func(ctx context.Context, client string) context.Context {
-			return sheep.WithCaller(ctx, sheep.NewCaller(sheep.Client{Kind: "nbd", Addr: client}))
-		},
-		CallContext: func(ctx, present context.Context) context.Context {
-			by := sheep.CallerOf(ctx).Copy()
-			by.Present = present
-			return sheep.WithCaller(ctx, by)
-		},
 	})
 	for _, l := range s.listeners {
 		n.log.Info("disks are exported over NBD", "addr", l.Addr())

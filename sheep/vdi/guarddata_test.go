@@ -23,7 +23,7 @@ type host struct {
 	*vdi.Operations
 }
 
-func (host) Local()                                {}
+func (h host) For(*sheep.Caller) blockdev.Host     { return h }
 func (host) MapVersion(sheep.VDIID) (uint64, bool) { return 0, true }
 
 func (g *gateway) open(name string) *blockdev.Disk {

@@ -32,7 +32,7 @@ func (exports) Stat(_ context.Context, name string) (nbd.Info, error) {
 	return nbd.Info{}, syscall.ENOENT
 }
 
-func (e exports) Open(ctx context.Context, name string) (nbd.Device, error) {
+func (e exports) Open(ctx context.Context, name string, _ nbd.Client) (nbd.Device, error) {
 	info, err := e.Stat(ctx, name)
 	return idle{info: info}, err
 }

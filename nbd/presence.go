@@ -13,26 +13,28 @@ import (
 // errGone is the cause of the end of what nobody waits for any more.
 var errGone = errors.New("the client has gone")
 
-// withClient sets the contexts of the connection's device calls, derived from ctx.
-func (c *conn) withClient(ctx context.Context) {
-	client, gone := context.WithCancelCause(ctx)
-	c.patient, c.hurry = context.WithCancelCause(client)
-	c.ctx, c.short, c.long, c.gone = ctx, ctx, ctx, gone
-	if hook := c.srv.cfg.CallContext; hook != nil {
-		c.short, c.long = hook(ctx, client), hook(ctx, c.patient)
+// A Client is the other end of one connection. Only a Server makes valid Clients.
+type Client struct {
+	Addr string // host:port, or "unix"
+
+	short, long context.Context
+}
+
+// Present returns a context that ends when the client no longer waits for a request of
+// n bytes. The client may then repeat the request elsewhere and write newer data. So a
+// Device must not begin a change after that; it returns the cause instead.
+//
+// A Device finishes a change that it has begun, but a request of 4 GiB or more should
+// stop between two steps. Its context also ends when the server begins to drain.
+func (c Client) Present(n uint64) context.Context {
+	if n > maxCompact {
+		return c.long
 	}
+	return c.short
 }
 
 // isLong reports whether a request has a range that only extended headers can name.
 func (h header) isLong() bool { return h.length > maxCompact }
-
-// context returns the context of the device calls of r.
-func (r *request) context() context.Context {
-	if r.isLong() {
-		return r.c.long
-	}
-	return r.c.short
-}
 
 // watchClient looks, until stop is called, whether the client has hung up, and lets its
 // requests know. The reader calls it before it waits for requests in flight, when it

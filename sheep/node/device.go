@@ -1,0 +1,111 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"syscall"
+	"time"
+
+	"sheepdog/nbd"
+	"sheepdog/sheep"
+	"sheepdog/sheep/blockdev"
+)
+
+// A device is a disk as one NBD client sees it.
+type device struct {
+	disk *blockdev.Handle[*diskSession]
+	info nbd.Info // as the client was told
+
+	client nbd.Client
+	caller sheep.Caller
+	writer *blockdev.Disk // the view for writes, made once to keep them free of allocations
+}
+
+// view returns the disk for a request of n bytes that is dropped if the client goes first.
+func (d *device) view(n uint64, claim sheep.Claim) *blockdev.Disk {
+	by := d.caller
+	by.Present, by.Claim = d.client.Present(n), claim
+	return d.disk.For(&by)
+}
+
+func (d *device) Info() nbd.Info { return d.info }
+
+func (d *device) Read(ctx context.Context, p []byte, off uint64) error {
+	return withErrno(d.disk.ReadAt(ctx, p, off))
+}
+
+func (d *device) Write(ctx context.Context, p []byte, off uint64, fua bool) error {
+	if err := d.disk.Session.beforeWrite(ctx, d.caller.Client, d.writer); err != nil {
+		return withErrno(err)
+	}
+	return withErrno(d.writer.WriteAt(ctx, p, off, fua))
+}
+
+func (d *device) Zero(ctx context.Context, off, n uint64, mode nbd.ZeroMode) error {
+	if err := d.disk.Session.beforeWrite(ctx, d.caller.Client, d.writer); err != nil {
+		return withErrno(err)
+	}
+	return withErrno(d.view(n, d.disk.Session.claim).Zero(ctx, off, n, blockdev.ZeroOptions{
+		Durable:       mode&nbd.ZeroFUA != 0,
+		KeepAllocated: mode&nbd.ZeroNoHole != 0,
+		Fast:          mode&nbd.ZeroFast != 0,
+	}))
+}
+
+func (d *device) Extents(ctx context.Context, off, n uint64, yield func(length uint64, state nbd.ExtentState) bool) error {
+	return withErrno(d.view(n, nil).Extents(ctx, off, n, func(length uint64, x blockdev.Extent) bool { return yield(length, extentState(x)) }))
+}
+
+// extentState returns what a client is told of an extent.
+func extentState(x blockdev.Extent) nbd.ExtentState {
+	switch x {
+	case blockdev.ExtentHole:
+		return nbd.ExtentHole | nbd.ExtentZero
+	case blockdev.ExtentShared:
+		return nbd.ExtentShared
+	}
+	return 0
+}
+
+func (d *device) Flush(ctx context.Context) error { return withErrno(d.disk.Flush(ctx)) }
+
+func (d *device) Acked(err error) { sheep.Acked(err) }
+
+// closeTimeout bounds the flush and the release of the lock at the end of a connection.
+const closeTimeout = 30 * time.Second
+
+func (d *device) Close() error {
+	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
+	defer cancel()
+	return d.disk.Close(ctx)
+}
+
+// withErrno returns err with the error number that an NBD client is to get.
+func withErrno(err error) error {
+	if err == nil {
+		return nil
+	}
+	for _, e := range []struct {
+		err   error
+		errno syscall.Errno
+	}{
+		{sheep.ErrNoSpace, syscall.ENOSPC},
+		{sheep.ErrReadOnly, syscall.EPERM},
+		{sheep.ErrVDILocked, syscall.EBUSY},
+		{sheep.ErrNoVDI, syscall.ENOENT},
+		{sheep.ErrNoTag, syscall.ENOENT},
+		{sheep.ErrInvalid, syscall.EINVAL},
+		{sheep.ErrNoMemory, syscall.ENOMEM},
+		{sheep.ErrNotSupported, syscall.ENOTSUP},
+		{sheep.ErrShutdown, syscall.ESHUTDOWN},
+		{sheep.ErrKilled, syscall.ESHUTDOWN},
+		{sheep.ErrCluster, syscall.ESHUTDOWN},   // others have gone on without this node: they may take the request
+		{sheep.ErrOvertaken, syscall.ESHUTDOWN}, // the client has to say whether it still waits
+	} {
+		if errors.Is(err, e.err) {
+			return fmt.Errorf("%w: %w", e.errno, err)
+		}
+	}
+	return fmt.Errorf("%w: %w", syscall.EIO, err)
+}
