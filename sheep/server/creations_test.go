@@ -11,7 +11,7 @@ import (
 
 func TestReadOnlyIsAnsweredAfterWhatWasCreatedBefore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld()
+		w := newWorld(t)
 		w.created = make(chan struct{})
 		dial, stop := serve(t, w.daemon(), server.Config{})
 		defer stop()

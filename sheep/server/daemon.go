@@ -27,7 +27,7 @@ const maxOther = 64 << 10
 type Parts struct {
 	Guard      Guard
 	Operations Operations
-	Cluster    Cluster
+	Cluster    *cluster.Cluster
 	Store      Store
 	Replica    Replica
 	Copies     Copies

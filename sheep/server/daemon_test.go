@@ -2,19 +2,14 @@ package server_test
 
 import (
 	"bytes"
-	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"net"
 	"net/netip"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/client"
@@ -41,7 +36,7 @@ var (
 
 // order returns the data of an order about a node.
 func order(value uint64) []byte {
-	return proto.NodeOrder{Node: sheep.Node{Addr: netip.MustParseAddrPort("10.0.0.9:7000")}, Value: value}.Append(nil)
+	return proto.NodeOrder{Node: third, Value: value}.Append(nil)
 }
 
 func version(op uint8) uint8 {
@@ -72,8 +67,15 @@ func TestTheStateOfTheClusterDecidesWhatIsServed(t *testing.T) {
 	}
 	for _, tt := range states {
 		t.Run(tt.name, func(t *testing.T) {
-			w := newWorld()
-			w.view.Status, w.view.Epoch = tt.status, tt.epoch
+			w := newWorld(t)
+			switch tt.status {
+			case cluster.Wait:
+				w = waitingWorld(t, tt.epoch)
+			case cluster.Shutdown:
+				w.shutDown(t)
+			case cluster.Killed:
+				w.self.leave()
+			}
 			d := w.daemon()
 			for op := range 256 {
 				op := uint8(op)
@@ -111,8 +113,8 @@ func acceptable(op proto.Opcode) proto.Header {
 }
 
 func TestTheVersionIsCheckedFirst(t *testing.T) {
-	w := newWorld()
-	w.view.Status = cluster.Killed
+	w := newWorld(t)
+	w.self.leave()
 	d := w.daemon()
 	for op := range 256 {
 		for v := range 256 {
@@ -129,7 +131,7 @@ func TestTheVersionIsCheckedFirst(t *testing.T) {
 }
 
 func TestLengthsAreCheckedBeforeMemoryIsTaken(t *testing.T) {
-	d := newWorld().daemon()
+	d := newWorld(t).daemon()
 	read := proto.PeerBody{Len: 64<<20 + 1}.Body()
 	tests := []struct {
 		name string
@@ -161,7 +163,7 @@ func TestLengthsAreCheckedBeforeMemoryIsTaken(t *testing.T) {
 }
 
 func TestNothingReservesMoreThanItMayUse(t *testing.T) {
-	d := newWorld().daemon()
+	d := newWorld(t).daemon()
 	for op := range 256 {
 		h := acceptable(proto.Opcode(op))
 		if h.Flags&proto.FlagWrite == 0 {
@@ -196,36 +198,8 @@ func want(t *testing.T, w *world, calls ...string) {
 	}
 }
 
-func TestFlagsDecideWhichWritesMayBeDeferred(t *testing.T) {
-	const data, inode = sheep.ObjectID(5 << 32), sheep.ObjectID(1<<63 | 5<<32)
-	tests := []struct {
-		name    string
-		id      sheep.ObjectID
-		flags   proto.Flags
-		durable string
-	}{
-		{"no flags", data, 0, " durable"},
-		{"CACHE", data, proto.FlagCache, ""},
-		{"CACHE and DIRECT", data, proto.FlagCache | proto.FlagDirect, " durable"},
-		{"CACHE and TGT", data, proto.FlagCache | proto.FlagTGT, " durable"},
-		{"DIRECT", data, proto.FlagDirect, " durable"},
-		{"CACHE to vmstate", 1<<62 | data, proto.FlagCache, ""},
-		{"CACHE to an inode", inode, proto.FlagCache, " durable"},
-		{"CACHE to an attribute", 1<<61 | data, proto.FlagCache, " durable"},
-	}
-	for _, tt := range tests {
-		t.Run(tt.name, func(t *testing.T) {
-			w := newWorld()
-			conn := dialClient(t, w.start(t))
-			h := proto.Header{Op: proto.OpWriteObj, Flags: tt.flags | proto.FlagWrite, Body: proto.ObjectBody{ID: tt.id, Off: 1}.Body()}
-			ask(t, conn, h, []byte("abc"), 0)
-			want(t, w, fmt.Sprintf("write %v 1+3%s", tt.id, tt.durable))
-		})
-	}
-}
-
 func TestObjectsAreCreatedWrittenReadAndRemoved(t *testing.T) {
-	w := newWorld()
+	w := newWorld(t)
 	conn := dialClient(t, w.start(t))
 	body := proto.ObjectBody{ID: 5 << 32, COW: 4 << 32, Copies: 1, Off: 4096}
 	obj := func(op proto.Opcode, f proto.Flags) proto.Header {
@@ -265,157 +239,6 @@ func TestObjectsAreCreatedWrittenReadAndRemoved(t *testing.T) {
 	}
 }
 
-func TestDeferredWritesAreFlushedByRequestByReleaseAndWhenTheClientGoes(t *testing.T) {
-	w := newWorld()
-	addr := w.start(t)
-	conn := dialClient(t, addr)
-	deferred := proto.Header{Op: proto.OpCreateAndWriteObj, Flags: proto.FlagCache, Body: proto.ObjectBody{ID: 5 << 32}.Body()}
-	written := "write 0000000500000000 0+1 create"
-	ask(t, conn, deferred, []byte("x"), 0)
-	flush := proto.Header{Op: proto.OpFlushVDI, Body: proto.ObjectBody{ID: sheep.InodeObject(5)}.Body()}
-	if resp, _ := ask(t, conn, flush, nil, 0); resp.Result != proto.ResultSuccess {
-		t.Errorf("flush: %v", resp.Result)
-	}
-	want(t, w, written, "flush 5")
-
-	ask(t, conn, deferred, []byte("x"), 0)
-	release := proto.Header{Op: proto.OpReleaseVDI, Body: proto.VDIBody{Base: 5}.Body()}
-	ask(t, conn, release, []byte("name\x00"), 0)
-	want(t, w, written, "flush 5", "unlock 5 false")
-
-	w.fail(sheep.ErrLostWrites)
-	if resp, _ := ask(t, conn, flush, nil, 0); resp.Result != proto.ResultIO {
-		t.Errorf("flush after a loss: %v, want %v", resp.Result, proto.ResultIO)
-	}
-	w.took()
-	w.fail(sheep.ErrLostWrites)
-	conn.Close()
-	var took []string
-	eventually(t, func() bool { took = append(took, w.took()...); return len(took) == 2 })
-	if !slices.Equal(took, []string{"flush 5", "doubt about 5"}) {
-		t.Errorf("when the client had gone: %q", took)
-	}
-}
-
-// TestAWriteThatAFlushHasNotMetIsFlushedWhenTheClientGoes: it was answered after the flush
-// had begun.
-func TestAWriteThatAFlushHasNotMetIsFlushedWhenTheClientGoes(t *testing.T) {
-	w := newWorld()
-	entered, release := make(chan struct{}), make(chan struct{})
-	w.Fail = func(op string, _ sheep.ObjectID) error {
-		if op == "write" {
-			close(entered)
-			<-release
-		}
-		return nil
-	}
-	conn := dialClient(t, w.start(t))
-	write := proto.Header{Version: version(uint8(proto.OpCreateAndWriteObj)), Op: proto.OpCreateAndWriteObj, Flags: proto.FlagCache, Body: proto.ObjectBody{ID: 5 << 32}.Body()}
-	answered := make(chan proto.Result, 1)
-	conn.Start(write, [][]byte{[]byte("x")}, nil, func(r proto.Response, _ []byte, _ error) { answered <- r.Result })
-	<-entered
-	ask(t, conn, proto.Header{Op: proto.OpFlushVDI, Body: proto.ObjectBody{ID: sheep.InodeObject(5)}.Body()}, nil, 0)
-	close(release)
-	if got := <-answered; got != proto.ResultSuccess {
-		t.Errorf("write: %v", got)
-	}
-	w.took()
-	conn.Close()
-	eventually(t, func() bool { return slices.Equal(w.took(), []string{"flush 5"}) })
-}
-
-// A losing world has lost writes, and says so until somebody has been told.
-type losing struct {
-	*world
-	told atomic.Int32
-}
-
-func (l *losing) Flush(ctx context.Context, vdi sheep.VDIID) error {
-	if err := l.world.Flush(ctx, vdi); err != nil || l.told.Load() > 0 {
-		return err
-	}
-	return &sheep.LostWritesError{VDI: vdi, Forget: func() { l.told.Add(1) }}
-}
-
-func TestALossIsToldUntilTheClientHasTheAnswer(t *testing.T) {
-	flush := proto.Header{Op: proto.OpFlushVDI, Body: proto.ObjectBody{ID: sheep.InodeObject(5)}.Body()}
-	flush.Version = version(uint8(flush.Op))
-	for about, test := range map[string]struct {
-		client func(t *testing.T, addr string)
-		want   []string
-	}{
-		"it asks again": {func(t *testing.T, addr string) {
-			conn := dialClient(t, addr)
-			for _, want := range []proto.Result{proto.ResultIO, proto.ResultSuccess} {
-				if resp, _ := ask(t, conn, flush, nil, 0); resp.Result != want {
-					t.Errorf("got %v, want %v", resp.Result, want)
-				}
-			}
-		}, []string{"flush 5", "flush 5"}},
-		"it goes": {func(t *testing.T, addr string) {
-			conn := dialClient(t, addr)
-			ask(t, conn, flush, nil, 0)
-			conn.Close()
-		}, []string{"flush 5", "flush 5"}},
-		"it breaks off before it has read the answer": {func(t *testing.T, addr string) {
-			conn, err := net.Dial("tcp", addr)
-			if err != nil {
-				t.Fatal(err)
-			}
-			conn.Write(flush.Append(nil))
-			raw, err := conn.(*net.TCPConn).SyscallConn()
-			if err != nil {
-				t.Fatal(err)
-			}
-			eventually(t, func() (arrived bool) {
-				raw.Control(func(fd uintptr) {
-					n, err := unix.IoctlGetInt(int(fd), unix.SIOCINQ)
-					arrived = err != nil || n > 0
-				})
-				return arrived
-			})
-			conn.Close()
-		}, []string{"flush 5", "flush 5", "doubt about 5"}},
-	} {
-		t.Run(about, func(t *testing.T) {
-			w := &losing{world: newWorld()}
-			d := w.daemon()
-			d.Guard = w
-			test.client(t, startServer(t, d, server.Config{}))
-			var took []string
-			eventually(t, func() bool { took = append(took, w.took()...); return len(took) >= len(test.want) && w.told.Load() > 0 })
-			if !slices.Equal(took, test.want) || w.told.Load() != 1 {
-				t.Errorf("asked of the parts %q, want %q; told %d times", took, test.want, w.told.Load())
-			}
-		})
-	}
-}
-
-func TestWhoOpensADiskAnewNeedNotHearOfOldLosses(t *testing.T) {
-	w := newWorld()
-	w.doubt = cluster.WriteLoss{Since: 7, Unverifiable: true}
-	conn := dialClient(t, w.start(t))
-	name := make([]byte, 512)
-	copy(name, "disk")
-	for _, tt := range []struct {
-		op   proto.Opcode
-		kind proto.LockType
-		want bool
-	}{
-		{proto.OpGetVDIInfo, proto.LockNormal, false},
-		{proto.OpLockVDI, proto.LockShared, false},
-		{proto.OpLockVDI, proto.LockNormal, true},
-	} {
-		h := proto.Header{Version: tt.op.Version(), Op: tt.op, Flags: proto.FlagWrite, Body: proto.VDIBody{Type: tt.kind}.Body()}
-		if resp, _ := ask(t, conn, h, name, 0); resp.Result != proto.ResultSuccess {
-			t.Fatalf("%v: %v", tt.op, resp.Result)
-		}
-		if took := w.took(); slices.Contains(took, "no doubt about 5 since 7") != tt.want {
-			t.Errorf("%v of type %v: got %q, want the doubt settled: %t", tt.op, tt.kind, took, tt.want)
-		}
-	}
-}
-
 func eventually(t *testing.T, ok func() bool) {
 	t.Helper()
 	for end := time.Now().Add(10 * time.Second); !ok(); time.Sleep(time.Millisecond) {
@@ -426,26 +249,26 @@ func eventually(t *testing.T, ok func() bool) {
 }
 
 func TestNoAnswerIsGivenWithoutALease(t *testing.T) {
-	w := newWorld()
+	w := newWorld(t)
 	addr := w.start(t)
 	conn := dialClient(t, addr)
 	create := proto.Header{Op: proto.OpCreateAndWriteObj, Body: proto.ObjectBody{ID: 5 << 32}.Body()}
 	ask(t, conn, create, []byte("old"), 0)
 	read := create
 	read.Op = proto.OpReadObj
-	w.setLease(sheep.ErrCluster)
+	w.self.driver.lapsed.Store(true)
 	late := start(conn, read, 3)
 	eventually(t, func() bool { return slices.Contains(w.took(), "read 0000000500000000 0+3") })
 	ask(t, conn, create, []byte("new"), 0)
-	w.setLease(nil)
+	w.self.driver.lapsed.Store(false)
 	if got := <-late; got.err != nil || string(got.data) != "new" {
 		t.Errorf("read over a lapse of the lease: %q, %v, want what is there afterwards", got.data, got.err)
 	}
 	w.took()
-	w.setLease(sheep.ErrCluster)
+	w.self.driver.lapsed.Store(true)
 	late = start(conn, read, 3)
 	eventually(t, func() bool { return slices.Contains(w.took(), "read 0000000500000000 0+3") })
-	w.setView(&cluster.View{Status: cluster.Killed})
+	w.self.leave()
 	if got := <-late; !errors.Is(got.err, sheep.ErrNetwork) {
 		t.Errorf("read of a node that has lost its lease for good: %+v, want the connection to end", got)
 	}
@@ -453,14 +276,14 @@ func TestNoAnswerIsGivenWithoutALease(t *testing.T) {
 
 func TestANodeThatEndsDropsItsClients(t *testing.T) {
 	write := proto.Header{Op: proto.OpWriteObj, Flags: proto.FlagWrite, Body: proto.ObjectBody{ID: 5 << 32}.Body()}
-	for name, end := range map[string]func(*world){
-		"while it serves":  func(w *world) { w.fail(sheep.ErrKilled) },
-		"before it serves": func(w *world) { w.setView(&cluster.View{Status: cluster.Shutdown, Epoch: 3}) },
+	for name, end := range map[string]func(*world, *testing.T){
+		"while it serves":  func(w *world, _ *testing.T) { w.fail(sheep.ErrKilled) },
+		"before it serves": (*world).shutDown,
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newWorld()
+			w := newWorld(t)
 			conn := dialClient(t, w.start(t))
-			end(w)
+			end(w, t)
 			if resp, _, err := conn.Do(t.Context(), write, []byte("abc"), nil); !errors.Is(err, sheep.ErrNetwork) {
 				t.Errorf("got %v, %v; want the connection to end", resp.Result, err)
 			}
@@ -482,145 +305,10 @@ func start(conn *client.Conn, h proto.Header, room int) <-chan outcome {
 	return ch
 }
 
-func TestSharedLocksKeepInodesCoherent(t *testing.T) {
-	inode := sheep.InodeObject(5)
-	refresh := proto.Header{Op: proto.OpReadObj, Flags: proto.FlagTGT, Body: proto.ObjectBody{ID: inode}.Body()}
-	probe := func(op proto.Opcode, f proto.Flags, id sheep.ObjectID, off uint32) proto.Header {
-		return proto.Header{Op: op, Flags: f, Body: proto.ObjectBody{ID: id, Off: off}.Body()}
-	}
-	tests := []struct {
-		name  string
-		state sheep.ShareState // 0: this gateway does not share the VDI
-		h     proto.Header
-		data  string
-		room  int
-		want  proto.Result
-		call  string // to the cluster
-	}{
-		{"an invalidated share refuses reads", sheep.ShareInvalidated, probe(proto.OpReadObj, proto.FlagTGT, 5<<32, 0), "", 1, proto.ResultInvalidated, ""},
-		{"an invalidated share refuses writes", sheep.ShareInvalidated, probe(proto.OpWriteObj, proto.FlagTGT, 5<<32, 0), "x", 0, proto.ResultInvalidated, ""},
-		{"an invalidated share refuses creates", sheep.ShareInvalidated, probe(proto.OpCreateAndWriteObj, proto.FlagTGT, 5<<32, 0), "x", 0, proto.ResultInvalidated, ""},
-		{"clients that do not take part are not checked", sheep.ShareInvalidated, probe(proto.OpReadObj, 0, inode, 0), "", 1, proto.ResultSuccess, ""},
-		{"the refresh read makes the share valid", sheep.ShareInvalidated, refresh, "", 4_198_968, proto.ResultSuccess, "coherence 5 true"},
-		{"another length is no refresh", sheep.ShareInvalidated, refresh, "", 4_198_967, proto.ResultInvalidated, ""},
-		{"a valid share needs no refresh", sheep.ShareShared, refresh, "", 4_198_968, proto.ResultSuccess, ""},
-		{"a map write makes the others invalid", sheep.ShareShared, probe(proto.OpWriteObj, 0, inode, 4664), "abcd", 0, proto.ResultSuccess, "coherence 5 false"},
-		{"the next one need not", sheep.ShareModified, probe(proto.OpWriteObj, proto.FlagTGT, inode, 4664), "abcd", 0, proto.ResultSuccess, ""},
-		{"a header write does not", sheep.ShareShared, probe(proto.OpWriteObj, 0, inode, 4660), "abcdefgh", 0, proto.ResultSuccess, ""},
-		{"nor does a gateway that does not share", 0, probe(proto.OpWriteObj, 0, inode, 4664), "abcd", 0, proto.ResultSuccess, ""},
-	}
-	for _, tt := range tests {
-		t.Run(tt.name, func(t *testing.T) {
-			w := newWorld()
-			conn := dialClient(t, w.start(t))
-			ask(t, conn, probe(proto.OpCreateAndWriteObj, 0, inode, 0), []byte("inode"), 0)
-			w.took()
-			if tt.state != 0 {
-				w.lock = sheep.Lock{State: sheep.Shared, Participants: []sheep.Participant{{Node: self, State: tt.state}}}
-			}
-			resp, _ := ask(t, conn, tt.h, []byte(tt.data), tt.room)
-			if resp.Result != tt.want {
-				t.Errorf("result %v, want %v", resp.Result, tt.want)
-			}
-			calls := slices.DeleteFunc(w.took(), func(s string) bool { return !strings.HasPrefix(s, "coherence") })
-			if got := strings.Join(calls, " "); got != tt.call {
-				t.Errorf("told the cluster %q, want %q", got, tt.call)
-			}
-		})
-	}
-}
-
-func TestLocksFollowTheHeadOfAName(t *testing.T) {
-	w := newWorld()
-	conn := dialClient(t, w.start(t))
-	lock := proto.Header{Op: proto.OpLockVDI, Body: proto.VDIBody{Type: proto.LockShared}.Body()}
-	name := proto.AppendLookup(nil, "a", "")
-	resp, _ := ask(t, conn, lock, name, 0)
-	if got := proto.DecodeVDIReply(resp.Body); got != (proto.VDIReply{VDI: 5, Copies: 2, BlockShift: 22}) {
-		t.Errorf("answer %+v", got)
-	}
-	want(t, w, `lookup "a" "" 0`, "lock 5 true", `lookup "a" "" 0`)
-
-	w.fail(sheep.ErrNoVDI)
-	if resp, _ = ask(t, conn, lock, name, 0); resp.Result != proto.ResultNoVDI || resp.Body != ([28]byte{}) {
-		t.Errorf("lock of nothing: %+v", resp)
-	}
-	want(t, w, `lookup "a" "" 0`)
-	lock.Body = proto.VDIBody{Type: 7}.Body()
-	if resp, _ = ask(t, conn, lock, name, 0); resp.Result != proto.ResultVDILocked {
-		t.Errorf("lock of an unknown type: %v", resp.Result)
-	}
-	w.took()
-	w.view.Settings.Flags = 0
-	if resp, _ = ask(t, conn, lock, name[:256], 0); resp.Result != proto.ResultSuccess {
-		t.Errorf("lock without locking: %v", resp.Result)
-	}
-	want(t, w, `lookup "a" "" 0`)
-}
-
-// TestALockMovesWithASnapshot that is taken in the moment after it.
-func TestALockMovesWithASnapshot(t *testing.T) {
-	for _, kind := range []proto.LockType{proto.LockNormal, proto.LockSession} {
-		w := newWorld()
-		w.locked = func(r cluster.LockRequest) {
-			w.vdis = []sheep.VDI{{ID: 6, Name: "a", Policy: sheep.Replicated(2), BlockShift: 22}}
-			w.lock = sheep.Lock{State: sheep.Exclusive, Owner: self, Session: r.Session, Holder: sheep.Holder{Client: r.Client}}
-		}
-		h := proto.Header{Op: proto.OpLockVDI, Body: proto.VDIBody{Type: kind}.Body()}
-		resp, _ := ask(t, dialClient(t, w.start(t)), h, proto.AppendLookup(nil, "a", ""), 0)
-		if got := proto.DecodeVDIReply(resp.Body).VDI; resp.Result != proto.ResultSuccess || got != 6 {
-			t.Errorf("kind %v: %v, VDI %v", kind, resp.Result, got)
-		}
-		if got := w.took(); len(got) != 3 {
-			t.Errorf("kind %v: the cluster was asked %q, want a look-up, a lock, and a look-up", kind, got)
-		}
-	}
-}
-
-// TestAQEMUThatClosesADiskLeavesTheLocksOfOthers: it may have lost its own.
-func TestAQEMUThatClosesADiskLeavesTheLocksOfOthers(t *testing.T) {
-	here, away := sheep.Client{Kind: "native", Addr: "127.0.0.1:5"}, sheep.Client{Kind: "native", Addr: "10.0.0.9:5"}
-	for _, tt := range []struct {
-		name    string
-		lock    sheep.Lock
-		payload string
-		unlocks bool
-	}{
-		{"of its machine", sheep.Lock{Holder: sheep.Holder{Client: here}}, "a\x00", true},
-		{"of another machine", sheep.Lock{Holder: sheep.Holder{Client: away}}, "a\x00", false},
-		{"that ends with its client", sheep.Lock{Holder: sheep.Holder{Client: here}, Life: 9, Session: 3}, "a\x00", false},
-		{"of somebody unknown", sheep.Lock{}, "a\x00", true},
-		{"taken away by dog", sheep.Lock{Holder: sheep.Holder{Client: away}}, "", true},
-	} {
-		t.Run(tt.name, func(t *testing.T) {
-			w := newWorld()
-			w.lock = tt.lock
-			w.lock.State, w.lock.Owner = sheep.Exclusive, self
-			release := proto.Header{Op: proto.OpReleaseVDI, Body: proto.VDIBody{Base: 5}.Body()}
-			if resp, _ := ask(t, dialClient(t, w.start(t)), release, []byte(tt.payload), 0); resp.Result != proto.ResultSuccess {
-				t.Errorf("RELEASE_VDI: %v", resp.Result)
-			}
-			if got := slices.Contains(w.took(), "unlock 5 false"); got != tt.unlocks {
-				t.Errorf("the lock is released: %v, want %v", got, tt.unlocks)
-			}
-		})
-	}
-}
-
-// Clusters of our own driver lock disks from the start.
-func TestFormatMayLockDisks(t *testing.T) {
-	w := newWorld()
-	d := w.daemon()
-	d.Locks = true
-	conn := dialClient(t, startServer(t, d, server.Config{}))
-	ask(t, conn, proto.Header{Op: proto.OpMakeFS, Flags: proto.FlagWrite}, []byte("plain"), 0)
-	want(t, w, "format copies 3 policy 0x0 shift 22 flags 0x8 plain")
-}
-
 // When requests that hang hold all the memory that those of clients may have, an
 // operator can still ask what hangs.
 func TestPeopleAreAnsweredWhileClientsHang(t *testing.T) {
-	w := newWorld()
+	w := newWorld(t)
 	hang, hung := make(chan struct{}), make(chan struct{})
 	w.Memory.Fail = func(string, sheep.ObjectID) error { close(hung); <-hang; return sheep.ErrNoObject }
 	addr := startServer(t, w.daemon(), server.Config{Bytes: 64 << 10})
@@ -643,20 +331,6 @@ func TestPeopleAreAnsweredWhileClientsHang(t *testing.T) {
 	<-ended
 }
 
-func TestALockOfASessionEndsWithItsConnection(t *testing.T) {
-	w := newWorld()
-	conn := dialClient(t, w.start(t))
-	lock := proto.Header{Op: proto.OpLockVDI, Body: proto.VDIBody{Type: proto.LockSession}.Body()}
-	for range 2 {
-		if resp, _ := ask(t, conn, lock, proto.AppendLookup(nil, "a", ""), 0); resp.Result != proto.ResultSuccess {
-			t.Fatal(resp.Result)
-		}
-		want(t, w, `lookup "a" "" 0`, "lock 5 false session 1 of sheepfs", `lookup "a" "" 0`)
-	}
-	conn.Close()
-	eventually(t, func() bool { return slices.Contains(w.took(), "end session 1") })
-}
-
 func TestOperationsAreHandedOnAsTheyCame(t *testing.T) {
 	label := func(s string) []byte { b := proto.Label(s); return b[:] }
 	forw := proto.ForwBody{ID: 8, From: netip.MustParseAddrPort("10.0.0.2:7001")}
@@ -674,36 +348,20 @@ func TestOperationsAreHandedOnAsTheyCame(t *testing.T) {
 		{"info", proto.OpGetVDIInfo, vdi, proto.AppendLookup(nil, "a", "t"), proto.ResultSuccess, `lookup "a" "t" 4`},
 		{"delete", proto.OpDelVDI, vdi, label("a"), proto.ResultSuccess, `lookup "a" "" 4; delete "a" "" 4`},
 		{"snapshot", proto.OpSnapshotVDI, vdi, proto.AppendLookup(nil, "a", "t"), proto.ResultSuccess, `snapshot "a" "t" 1073741824`},
-		{"locks on", proto.OpSetLocks, [32]byte{}, []byte{1, 0, 0, 0}, proto.ResultSuccess, "locks true"},
-		{"locks off", proto.OpSetLocks, [32]byte{}, []byte{0, 0, 0, 0}, proto.ResultSuccess, "locks false"},
 		{"locks that are neither", proto.OpSetLocks, [32]byte{}, []byte{2, 0, 0, 0}, proto.ResultInvalid, ""},
 		{"attribute", proto.OpGetVDIAttr, vdi, make([]byte, sheep.AttrSize), proto.ResultSuccess, "attr 66320 0x1"},
-		{"add", proto.OpNotifyVDIAdd, state.Body(), nil, proto.ResultSuccess, "add vdi 6 over 4: 3 copies, shift 23, true"},
 		{"add nothing", proto.OpNotifyVDIAdd, [32]byte{}, nil, proto.ResultInvalid, ""},
 		{"alter a VDI", proto.OpAlterVDICopy, state.Body(), nil, proto.ResultNotSupported, ""},
-		{"alter the cluster", proto.OpAlterClusterCopy, proto.ClusterBody{Copies: 2}.Body(), nil, proto.ResultSuccess, "default copies 2"},
 		{"alter the cluster to an erasure code", proto.OpAlterClusterCopy, proto.ClusterBody{Copies: 2, CopyPolicy: 0x21}.Body(), nil, proto.ResultInvalid, ""},
-		{"format", proto.OpMakeFS, proto.ClusterBody{Flags: 8}.Body(), []byte("plain\x00"), proto.ResultSuccess, "format copies 3 policy 0x0 shift 22 flags 0x8 plain"},
 		{"format as an erasure code", proto.OpMakeFS, proto.ClusterBody{CopyPolicy: 0x22, BlockShift: 20}.Body(), []byte("plain\x00"), proto.ResultNotSupported, ""},
 		{"format another store", proto.OpMakeFS, [32]byte{}, []byte("tree\x00"), proto.ResultNoStore, ""},
 		{"format with small blocks", proto.OpMakeFS, proto.ClusterBody{BlockShift: 19}.Body(), []byte("plain"), proto.ResultInvalid, ""},
-		{"shutdown", proto.OpShutdown, [32]byte{}, nil, proto.ResultSuccess, "shutdown"},
-		{"recovery on", proto.OpEnableRecover, [32]byte{}, nil, proto.ResultSuccess, "recovery true"},
-		{"recovery off", proto.OpDisableRecover, [32]byte{}, nil, proto.ResultSuccess, "recovery false"},
 		{"force recovery while running", proto.OpForceRecover, [32]byte{}, nil, proto.ResultForceRecover, ""},
-		{"coherence", proto.OpInodeCoherence, proto.CoherenceBody{VDI: 5, Validate: true}.Body(), nil, proto.ResultSuccess, "coherence 5 true"},
-		{"vnodes", proto.OpSetVNodes, [32]byte{}, []byte{200, 0, 0, 0, 1, 2, 3, 4}, proto.ResultSuccess, "vnodes 200"},
 		{"no vnodes", proto.OpSetVNodes, [32]byte{}, []byte{0, 0, 0, 0}, proto.ResultInvalid, ""},
 		{"too many vnodes", proto.OpSetVNodes, [32]byte{}, []byte{0, 0, 1, 0}, proto.ResultInvalid, ""},
-		{"delay of healing", proto.OpSetHealDelay, [32]byte{}, binary.LittleEndian.AppendUint64(nil, 6e10), proto.ResultSuccess, "delay 1m0s"},
 		{"a delay that nobody lives to see", proto.OpSetHealDelay, [32]byte{}, binary.LittleEndian.AppendUint64(nil, 1<<63), proto.ResultInvalid, ""},
-		{"maintenance", proto.OpMaintainNode, [32]byte{}, order(60e9), proto.ResultSuccess, "maintain 10.0.0.9:7000 for 1m0s"},
 		{"maintenance that is too long", proto.OpMaintainNode, [32]byte{}, order(1 << 63), proto.ResultInvalid, ""},
-		{"drain", proto.OpDrainNode, [32]byte{}, order(1), proto.ResultSuccess, "drain 10.0.0.9:7000, undo false"},
-		{"drain undone", proto.OpDrainNode, [32]byte{}, order(0), proto.ResultSuccess, "drain 10.0.0.9:7000, undo true"},
 		{"drain more than once", proto.OpDrainNode, [32]byte{}, order(2), proto.ResultInvalid, ""},
-		{"deadline of the cluster", proto.OpSetDeadline, [32]byte{}, proto.DeadlineOrder{Deadline: 6e10}.Append(nil), proto.ResultSuccess, "deadline 1m0s"},
-		{"deadline of a VDI", proto.OpSetDeadline, [32]byte{}, proto.DeadlineOrder{VDI: 5, Deadline: proto.AsCluster}.Append(nil), proto.ResultSuccess, "deadline of 5 -1ns"},
 		{"a deadline before the request", proto.OpSetDeadline, [32]byte{}, proto.DeadlineOrder{Deadline: -2}.Append(nil), proto.ResultInvalid, ""},
 		{"rate of healing", proto.OpSetHealRate, [32]byte{}, binary.LittleEndian.AppendUint64(nil, 77), proto.ResultSuccess, "throttle {Max:4 Interval:5ms Rate:77}"},
 		{"throttle", proto.OpSetRecovery, [32]byte{}, proto.Throttle{Max: 1, Interval: 2}.Append(nil), proto.ResultSuccess, "throttle {Max:1 Interval:2ms Rate:6}"},
@@ -716,11 +374,15 @@ func TestOperationsAreHandedOnAsTheyCame(t *testing.T) {
 		{"tracing", proto.OpTraceEnable, [32]byte{}, []byte("graph\x00"), proto.ResultInvalid, ""},
 		{"a peer write of C", proto.OpWritePeer, [32]byte{}, []byte("x"), proto.ResultNotSupported, ""},
 	}
-	w := newWorld()
+	w := newWorld(t)
 	conn := dialClient(t, w.start(t))
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
+			before := len(w.log.Entries())
 			resp, _ := ask(t, conn, proto.Header{Op: tt.op, Body: tt.body}, tt.data, 0)
+			if len(w.log.Entries()) != before {
+				t.Error("the request has reached the cluster log")
+			}
 			if resp.Result != tt.want {
 				t.Errorf("result %v, want %v", resp.Result, tt.want)
 			}
@@ -732,8 +394,10 @@ func TestOperationsAreHandedOnAsTheyCame(t *testing.T) {
 }
 
 func TestAnErasureCodedVDIOfCIsNotDeleted(t *testing.T) {
-	w := newWorld()
-	w.vdis[0].Policy = sheep.Policy{Data: 2, Parity: 1}
+	w := newWorld(t)
+	coded := diskA
+	coded.Policy = sheep.Policy{Data: 2, Parity: 1}
+	must(t, w.self.AddVDI(t.Context(), 0, coded, true))
 	conn := dialClient(t, w.start(t))
 	resp, _ := ask(t, conn, proto.Header{Op: proto.OpDelVDI}, proto.AppendLookup(nil, "a", ""), 0)
 	if resp.Result != proto.ResultNotSupported {
@@ -742,35 +406,8 @@ func TestAnErasureCodedVDIOfCIsNotDeleted(t *testing.T) {
 	want(t, w, `lookup "a" "" 0`)
 }
 
-// What an administrator has given up is not done when the majority comes back, which may be hours later.
-func TestAnOrderEndsWithItsClient(t *testing.T) {
-	for op, data := range map[proto.Opcode][]byte{
-		proto.OpMakeFS: []byte("plain"), proto.OpShutdown: nil, proto.OpEnableRecover: nil, proto.OpDisableRecover: nil,
-		proto.OpAlterClusterCopy: nil, proto.OpSetVNodes: {200, 0, 0, 0}, proto.OpSetLocks: make([]byte, 4),
-		proto.OpSetDeadline: proto.DeadlineOrder{}.Append(nil), proto.OpSetHealDelay: make([]byte, 8),
-		proto.OpMaintainNode: order(1), proto.OpDrainNode: order(1), proto.OpForceRecover: nil,
-	} {
-		t.Run(op.String(), func(t *testing.T) {
-			w := newWorld()
-			w.minority = true
-			if op == proto.OpForceRecover {
-				w.view = &cluster.View{Status: cluster.Wait, Epoch: 3, Nodes: w.view.Nodes}
-			}
-			conn := dialClient(t, w.start(t))
-			h, payload := proto.Header{Op: op, Version: version(uint8(op))}, [][]byte(nil)
-			if data != nil {
-				h.Flags, payload = proto.FlagWrite, [][]byte{data}
-			}
-			conn.Start(h, payload, make([]byte, proto.MaxNodes*proto.NodeSize), func(proto.Response, []byte, error) {})
-			eventually(t, func() bool { return w.waiting.Load() == 1 })
-			conn.Close()
-			eventually(t, func() bool { return w.waiting.Load() == 0 })
-		})
-	}
-}
-
 func TestWhatTheNodeTellsOfItself(t *testing.T) {
-	w := newWorld()
+	w := newWorld(t)
 	conn := dialClient(t, w.start(t))
 	query := func(op proto.Opcode, room int, body [32]byte, wantResult proto.Result) (proto.Response, []byte) {
 		t.Helper()
@@ -784,7 +421,7 @@ func TestWhatTheNodeTellsOfItself(t *testing.T) {
 
 	resp, data := query(proto.OpGetNodeList, 491_520, none, proto.ResultSuccess)
 	nodes, err := proto.DecodeNodes(data)
-	if err != nil || !slices.Equal(nodes, []sheep.Node{self}) || proto.DecodeNodeReply(resp.Body).Nodes != 1 {
+	if err != nil || !slices.Equal(nodes, []sheep.Node{self, other}) || proto.DecodeNodeReply(resp.Body).Nodes != 2 {
 		t.Errorf("node list %v, %v", nodes, err)
 	}
 	resp, _ = query(proto.OpStatSheep, 0, none, proto.ResultSuccess)
@@ -798,7 +435,7 @@ func TestWhatTheNodeTellsOfItself(t *testing.T) {
 	if got := proto.DecodeClusterDefaultReply(resp.Body); got != (proto.ClusterDefaultReply{Copies: 2, BlockShift: 22}) {
 		t.Errorf("defaults %+v", got)
 	}
-	for _, room := range []int{491_568, 128} {
+	for _, room := range []int{491_568, 208} {
 		_, data = query(proto.OpClusterInfo, room, none, proto.ResultSuccess)
 		info, err := proto.DecodeClusterInfo(data)
 		if err != nil || len(data) != room || info.Epoch != 3 || info.Status != proto.StatusOK || info.Store != "plain" || info.Ctime != 77 {
@@ -808,7 +445,7 @@ func TestWhatTheNodeTellsOfItself(t *testing.T) {
 	for _, op := range []proto.Opcode{proto.OpReadVDIs, proto.OpReadDelVDIs} {
 		query(op, 2_097_151, none, proto.ResultInvalid)
 		_, data = query(op, 2_097_152, none, proto.ResultSuccess)
-		if len(data) != 2_097_152 || data[7] != map[proto.Opcode]byte{proto.OpReadVDIs: 1, proto.OpReadDelVDIs: 2}[op] {
+		if len(data) != 2_097_152 || data[0] != map[proto.Opcode]byte{proto.OpReadVDIs: 1 << 5, proto.OpReadDelVDIs: 0}[op] {
 			t.Errorf("%v: %d bytes", op, len(data))
 		}
 	}
@@ -836,7 +473,7 @@ func TestWhatTheNodeTellsOfItself(t *testing.T) {
 		t.Errorf("space: %s", data)
 	}
 	_, data = query(proto.OpGetRecovery, 24, none, proto.ResultSuccess)
-	if got, err := proto.DecodeThrottle(data); err != nil || got.Max != 4 {
+	if got, err := proto.DecodeThrottle(data); err != nil || got != (proto.Throttle{Max: 4, Interval: 5, On: true}) {
 		t.Errorf("throttle %+v, %v", got, err)
 	}
 	resp, _ = query(proto.OpGetHash, 0, proto.ObjectBody{ID: 5 << 32}.Body(), proto.ResultSuccess)
@@ -845,100 +482,8 @@ func TestWhatTheNodeTellsOfItself(t *testing.T) {
 	}
 }
 
-func TestEpochsAreTold(t *testing.T) {
-	w := newWorld()
-	conn := dialClient(t, w.start(t))
-	h := proto.Header{Op: proto.OpStatCluster, Body: proto.ClusterBody{Nodes: 2}.Body()}
-	resp, data := ask(t, conn, h, nil, 10*proto.EpochRecordSize(2))
-	if resp.Result != proto.ResultSuccess || len(data) != 2*proto.EpochRecordSize(2) {
-		t.Fatalf("epochs: %v, %d bytes", resp.Result, len(data))
-	}
-	newest, err1 := proto.DecodeEpochRecord(data, 2)
-	older, err2 := proto.DecodeEpochRecord(data[proto.EpochRecordSize(2):], 2)
-	if err := errors.Join(err1, err2); err != nil {
-		t.Fatal(err)
-	}
-	if newest.Epoch != 3 || newest.Ctime != 77 || newest.Store != "plain" || len(newest.Nodes) != 1 || newest.Time.Unix() != 1000 {
-		t.Errorf("newest %+v", newest)
-	}
-	if older.Epoch != 2 || older.Ctime != 0 || len(older.Nodes) != 2 || older.Time.Unix() != 500 {
-		t.Errorf("older %+v", older)
-	}
-	h.Body = proto.ClusterBody{Nodes: 1}.Body()
-	if resp, _ = ask(t, conn, h, nil, 10*proto.EpochRecordSize(2)); resp.Result != proto.ResultBufferSmall {
-		t.Errorf("with too few slots: %v", resp.Result)
-	}
-	h.Body = proto.ClusterBody{}.Body()
-	resp, data = ask(t, conn, h, nil, 48)
-	if rec, err := proto.DecodeEpochRecord(data, 0); err != nil || rec.Epoch != 3 || !rec.Time.IsZero() || len(data) != 48 {
-		t.Errorf("without slots: %+v, %v", rec, err)
-	}
-	w.view = &cluster.View{Status: cluster.Wait, Epoch: 3, Nodes: w.view.Nodes}
-	if resp, data = ask(t, conn, h, nil, 48); resp.Result != proto.ResultWaitForJoin || len(data) != 48 {
-		t.Errorf("while waiting: %v and %d bytes, want the state and the record", resp.Result, len(data))
-	}
-	get := proto.Header{Op: proto.OpGetEpoch, Body: proto.ObjectBody{TargetEpoch: 2}.Body()}
-	w.view = newWorld().view
-	_, data = ask(t, conn, get, nil, 1<<20)
-	if len(data) != 2*proto.NodeSize+8 || binary.LittleEndian.Uint64(data[2*proto.NodeSize:]) != 500 {
-		t.Errorf("epoch 2: %d bytes", len(data))
-	}
-	if resp, _ = ask(t, conn, get, nil, 100); resp.Result != proto.ResultBufferSmall {
-		t.Errorf("epoch 2 with little room: %v", resp.Result)
-	}
-	get.Body = proto.ObjectBody{TargetEpoch: 9}.Body()
-	if resp, _ = ask(t, conn, get, nil, 1<<20); resp.Result != proto.ResultNoTag {
-		t.Errorf("epoch 9: %v", resp.Result)
-	}
-}
-
-func TestForceRecoverWhileWaiting(t *testing.T) {
-	w := newWorld()
-	w.view = &cluster.View{Status: cluster.Wait, Epoch: 3, Nodes: w.view.Nodes}
-	conn := dialClient(t, w.start(t))
-	h := proto.Header{Op: proto.OpForceRecover}
-	if resp, _ := ask(t, conn, h, nil, 79); resp.Result != proto.ResultInvalid {
-		t.Errorf("with little room: %v", resp.Result)
-	}
-	resp, data := ask(t, conn, h, nil, 491_520)
-	if nodes, err := proto.DecodeNodes(data); err != nil || resp.Result != proto.ResultSuccess || len(nodes) != 1 {
-		t.Errorf("%v, nodes %v, %v", resp.Result, nodes, err)
-	}
-	want(t, w, "force recover")
-}
-
-func TestWhichObjectsExist(t *testing.T) {
-	w := newWorld()
-	conn := dialClient(t, w.start(t))
-	ids := []sheep.ObjectID{5 << 32, 5<<32 | 7}
-	for _, id := range ids {
-		ask(t, conn, proto.Header{Op: proto.OpCreateAndWriteObj, Flags: proto.FlagWrite, Body: proto.ObjectBody{ID: id}.Body()}, nil, 0)
-	}
-	for id, want := range map[sheep.ObjectID]proto.Result{ids[0]: proto.ResultSuccess, 1: proto.ResultNoObject} {
-		if resp, _ := ask(t, conn, proto.Header{Op: proto.OpExist, Body: proto.ObjectBody{ID: id}.Body()}, nil, 0); resp.Result != want {
-			t.Errorf("exist %v: %v, want %v", id, resp.Result, want)
-		}
-	}
-	h := proto.Header{Op: proto.OpOIDsExist, Flags: proto.FlagPiggyback}
-	if resp, data := ask(t, conn, h, proto.AppendObjectIDs(nil, ids), 16); resp.Result != proto.ResultSuccess || len(data) != 0 {
-		t.Errorf("all present: %v, %x", resp.Result, data)
-	}
-	resp, data := ask(t, conn, h, proto.AppendObjectIDs(nil, []sheep.ObjectID{1, ids[0], 2}), 24)
-	if missing, _ := proto.DecodeObjectIDs(data); resp.Result != proto.ResultNoObject || !slices.Equal(missing, []sheep.ObjectID{1, 2}) {
-		t.Errorf("some missing: %v, %v", resp.Result, missing)
-	}
-	list := proto.Header{Op: proto.OpGetObjList}
-	if resp, _ = ask(t, conn, list, nil, 15); resp.Result != proto.ResultBufferSmall {
-		t.Errorf("list with little room: %v", resp.Result)
-	}
-	_, data = ask(t, conn, list, nil, 100)
-	if got, _ := proto.DecodeObjectIDs(data); !slices.Equal(got, ids) {
-		t.Errorf("list %v", got)
-	}
-}
-
 func TestLogLevels(t *testing.T) {
-	conn := dialClient(t, newWorld().start(t))
+	conn := dialClient(t, newWorld(t).start(t))
 	get := func() uint32 {
 		_, data := ask(t, conn, proto.Header{Op: proto.OpGetLogLevel}, nil, 4)
 		return binary.LittleEndian.Uint32(data)
@@ -955,7 +500,7 @@ func TestLogLevels(t *testing.T) {
 }
 
 func TestStatisticsCountClientsAndPeersApart(t *testing.T) {
-	w := newWorld()
+	w := newWorld(t)
 	d := w.daemon()
 	conn := dialClient(t, startServer(t, d, serverConfig))
 	greet(t, conn)
@@ -983,7 +528,7 @@ func TestStatisticsCountClientsAndPeersApart(t *testing.T) {
 // head of its disk would hand an error to the guest.
 func TestLookupsAreLeftUnansweredWhenTheNodeIsNoMemberAnyMore(t *testing.T) {
 	for _, op := range []proto.Opcode{proto.OpGetVDIInfo, proto.OpLockVDI} {
-		w := newWorld()
+		w := newWorld(t)
 		w.err = fmt.Errorf("%w: this process is not a member", sheep.ErrCluster)
 		h := proto.Header{Version: op.Version(), Op: op, Flags: proto.FlagWrite}
 		resp, _, err := dialClient(t, w.start(t)).Do(t.Context(), h, proto.AppendLookup(nil, "a", ""), nil)

@@ -7,7 +7,6 @@ import (
 
 	"sheepdog/recovery"
 	"sheepdog/sheep"
-	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/replica"
 	"sheepdog/sheep/vdi"
@@ -122,56 +121,3 @@ type LogLevel interface {
 	Get() int
 	Set(level int) error
 }
-
-// A Table is what every node knows of the cluster and its VDIs.
-type Table interface {
-	View() *cluster.View
-	VDI(id sheep.VDIID) (sheep.VDI, bool)
-	Ref(id sheep.ObjectID) (ref sheep.Ref, known bool)
-	VDIs() []sheep.VDI // ascending
-	LockOf(id sheep.VDIID) sheep.Lock
-	cluster.Locks
-	Forwarded(asOf uint32) sheep.Claim
-	PossibleLoss(id sheep.VDIID) cluster.WriteLoss
-	UsedBitmap() []byte
-	DeletedBitmap() []byte
-	Lease() error // nil while this node may answer
-}
-
-// Commands change the cluster. Each returns when it is applied here.
-type Commands interface {
-	Format(ctx context.Context, s cluster.Settings) error
-	Shutdown(ctx context.Context) error
-	ForceRecover(ctx context.Context) error
-
-	// RecoverQuorum has the nodes that can be reached go on without a lost
-	// majority, and ends the membership of this one when restart is called. It
-	// returns sheep.ErrNotSupported where there is no majority to lose, and
-	// cluster.ErrQuorum if it is not lost.
-	RecoverQuorum(ctx context.Context) (restart func(), err error)
-	AlterClusterCopies(ctx context.Context, copies uint8) error
-	SetRecovery(ctx context.Context, on bool) error
-	SetVNodes(ctx context.Context, n uint16) error
-	SetHealDelay(ctx context.Context, d time.Duration) error
-	Maintain(ctx context.Context, addr netip.AddrPort, d time.Duration) error
-	Drain(ctx context.Context, addr netip.AddrPort, undo bool) error
-	AddVDI(ctx context.Context, old sheep.VDIID, v sheep.VDI, setBit bool) error
-	SetDeadline(ctx context.Context, d time.Duration) error
-	SetVDIDeadline(ctx context.Context, vid sheep.VDIID, d time.Duration) error
-	Lock(ctx context.Context, vid sheep.VDIID, r cluster.LockRequest) error
-	SetLocks(ctx context.Context, on bool) error
-	NewSession() uint64
-	EndSession(ctx context.Context, session uint64) error
-	Unlock(ctx context.Context, vid sheep.VDIID, shared bool, node sheep.Node) error
-	Coherence(ctx context.Context, vid sheep.VDIID, validate bool) error
-	ReportLoss(ctx context.Context, vid sheep.VDIID) error
-	AckLoss(ctx context.Context, vid sheep.VDIID, d cluster.WriteLoss) error
-}
-
-// Cluster is what the nodes agree on; *cluster.Cluster is one.
-type Cluster interface {
-	Table
-	Commands
-}
-
-var _ Cluster = (*cluster.Cluster)(nil)

@@ -43,7 +43,7 @@ func (q qemu) ask(nc net.Conn, h proto.Header, data []byte) {
 
 // QEMU 5.2 empties the disk when it deletes a snapshot. What it discards is gone.
 func TestDeletingASnapshotLeavesTheDisk(t *testing.T) {
-	w := newWorld()
+	w := newWorld(t)
 	q := qemu{t, w.start(t)}
 	inode := sheep.InodeObject(5)
 	if err := w.Memory.Write(t.Context(), sheep.Ref{ID: inode, Size: sheep.InodeSize}, &sheep.Write{Create: true}); err != nil {
@@ -56,7 +56,7 @@ func TestDeletingASnapshotLeavesTheDisk(t *testing.T) {
 		}, make([]byte, proto.MapEntrySize*slots)
 	}
 	written := func() bool {
-		return slices.ContainsFunc(w.took(), func(call string) bool { return call != `lookup "a" "" 0` && call != "lock 5 false" })
+		return slices.ContainsFunc(w.took(), func(call string) bool { return call != `lookup "a" "" 0` })
 	}
 	data, control := q.dial(), q.dial()
 	q.ask(control, proto.Header{Version: 1, Op: proto.OpLockVDI, Flags: proto.FlagWrite}, proto.AppendLookup(nil, "a", ""))
@@ -94,8 +94,9 @@ func TestOnlyDogEmptiesSnapshots(t *testing.T) {
 		{"dog deletes", proto.Header{Version: proto.ClientVersion, Flags: proto.FlagDirect}, 8, true, []string{"write 8000000500000000 4664+32 durable"}},
 	} {
 		t.Run(c.who, func(t *testing.T) {
-			w := newWorld()
-			w.vdis[0].Snapshot = true
+			w := newWorld(t)
+			_, err := w.self.Plan(t.Context(), 0, nil)
+			must(t, err)
 			inode := sheep.InodeObject(5)
 			if err := w.Memory.Write(t.Context(), sheep.Ref{ID: inode, Size: sheep.InodeSize}, &sheep.Write{Create: true}); err != nil {
 				t.Fatal(err)

@@ -26,12 +26,11 @@ func FuzzConnection(f *testing.F) {
 		h := proto.Header{Version: proto.PeerVersion, Op: op, Body: proto.PeerBody{ID: 1, Len: 10, Size: 100, Copies: 1}.Body()}
 		f.Add(h.Append(greeted[:len(greeted):len(greeted)]))
 	}
-	d := newWorld().daemon()
 	f.Fuzz(func(t *testing.T, data []byte) {
 		l := newPipes()
 		ctx, cancel := context.WithCancel(t.Context())
 		served := make(chan error, 1)
-		s := server.New(d, slog.New(slog.DiscardHandler), server.Config{Bytes: 8 << 20})
+		s := server.New(newWorld(t).daemon(), slog.New(slog.DiscardHandler), server.Config{Bytes: 8 << 20})
 		go func() { served <- s.Serve(ctx, l) }()
 		conn := l.dial()
 		go func() {

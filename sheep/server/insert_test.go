@@ -1,21 +1,16 @@
 package server_test
 
 import (
-	"context"
 	"testing"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/client"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
-	"sheepdog/sheep/server"
 )
 
 // TestASnapshotIsPutBeneathTheHead has a client make a snapshot of a disk from another one.
 func TestASnapshotIsPutBeneathTheHead(t *testing.T) {
-	_, daemon := newDisk()
-	addr := startServer(t, daemon, server.Config{})
-	c := remote.New(func(ctx context.Context, addr string) (remote.Conn, error) { return client.Dial(ctx, addr) }, addr, func(*remote.ConnectError) {})
+	c := oneNode(t).Machines[0].Admin()
 	defer c.Close()
 	ctx := t.Context()
 	header := func(name string, v remote.Version) *proto.InodeHeader {

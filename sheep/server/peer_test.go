@@ -28,7 +28,7 @@ func greet(t *testing.T, conn *client.Conn) {
 }
 
 func TestASheepSaysWhoItIsFirst(t *testing.T) {
-	w := newWorld()
+	w := newWorld(t)
 	conn := dialClient(t, w.start(t))
 	read := proto.Header{Op: proto.OpPeerRead, Epoch: 3, Body: proto.PeerBody{ID: 1, Len: 3}.Body()}
 	if resp, _ := ask(t, conn, read, nil, 3); resp.Result != proto.ResultInvalid {
@@ -47,7 +47,7 @@ func TestASheepSaysWhoItIsFirst(t *testing.T) {
 }
 
 func TestRequestsOfPeersReachTheReplica(t *testing.T) {
-	w := newWorld()
+	w := newWorld(t)
 	conn := dialClient(t, w.start(t))
 	greet(t, conn)
 	body := proto.PeerBody{ID: 5 << 32, Generation: 8, Off: 10, Size: 4 << 20, Copies: 2}
@@ -116,7 +116,7 @@ func TestRequestsOfPeersReachTheReplica(t *testing.T) {
 }
 
 func TestAWriteThatWaitsEndsWithTheConnectionOfItsGateway(t *testing.T) {
-	w := newWorld()
+	w := newWorld(t)
 	w.writes = make(chan context.Context, 1)
 	conn := dialClient(t, w.start(t))
 	greet(t, conn)
@@ -138,7 +138,7 @@ func TestAWriteThatWaitsEndsWithTheConnectionOfItsGateway(t *testing.T) {
 // TestReadsThatWaitForAnAbsentNodeHoldNothingUp has a peer read more than one connection
 // may hold, of objects that only an absent node has, and then write another one.
 func TestReadsThatWaitForAnAbsentNodeHoldNothingUp(t *testing.T) {
-	w := newWorld()
+	w := newWorld(t)
 	w.absent = make(chan struct{})
 	conn := dialClient(t, w.start(t))
 	defer close(w.absent)
@@ -158,7 +158,7 @@ func TestReadsThatWaitForAnAbsentNodeHoldNothingUp(t *testing.T) {
 // TestAWriteThatWaitsEndsWhenItsGatewayHasBegunAnotherConnection: this node does not know
 // that the first one has broken, over which the gateway does not send any more.
 func TestAWriteThatWaitsEndsWhenItsGatewayHasBegunAnotherConnection(t *testing.T) {
-	w := newWorld()
+	w := newWorld(t)
 	w.writes = make(chan context.Context, 1)
 	addr := w.start(t)
 	start := func(conn *client.Conn) context.Context {
@@ -183,10 +183,12 @@ func TestAWriteThatWaitsEndsWhenItsGatewayHasBegunAnotherConnection(t *testing.T
 	if third.Err() != nil {
 		t.Error("the write of the last connection has ended")
 	}
+	conns[2].Close()
+	<-third.Done() // or the server would stop first, and wait for the write
 }
 
 func TestWhatPeersAreToldOfCopies(t *testing.T) {
-	w := newWorld()
+	w := newWorld(t)
 	conn := dialClient(t, w.start(t))
 	greet(t, conn)
 	ids := []sheep.ObjectID{7, 5, 6}
@@ -214,12 +216,12 @@ func TestWhatPeersAreToldOfCopies(t *testing.T) {
 }
 
 func TestWhatAGatewayForwardedBeforeItLeftIsRefused(t *testing.T) {
-	w := newWorld()
+	w := newWorld(t)
 	conn := dialClient(t, w.start(t))
 	greet(t, conn)
-	view := *w.view
-	view.Members = []cluster.Member{view.Members[0], {Node: other, Incarnation: 43}} // it has started again
-	w.view = &view
+	w.other.leave()
+	w.join(t, other, 43, cluster.History{})
+	must(t, w.self.Sync(t.Context()))
 	body := proto.PeerBody{ID: 5 << 32, Len: 2, Size: 1 << 22, Copies: 2}.Body()
 	for op, data := range map[proto.Opcode][]byte{proto.OpOwnerWrite: []byte("ab"), proto.OpOwnerRead: nil} {
 		resp, _ := ask(t, conn, proto.Header{Op: op, Body: body}, data, 2)
@@ -231,7 +233,7 @@ func TestWhatAGatewayForwardedBeforeItLeftIsRefused(t *testing.T) {
 }
 
 func TestWhatGatewaysForwardReachesTheOwner(t *testing.T) {
-	w := newWorld()
+	w := newWorld(t)
 	conn := dialClient(t, w.start(t))
 	greet(t, conn)
 	inode := sheep.InodeObject(5)

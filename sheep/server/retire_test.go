@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/server"
 )
@@ -18,7 +17,7 @@ import (
 // is closed that it returns.
 func retiring(t *testing.T) (s *server.Server, addr string, release chan struct{}, stuck <-chan outcome) {
 	t.Helper()
-	w := newWorld()
+	w := newWorld(t)
 	release = make(chan struct{})
 	hung := make(chan struct{})
 	w.Memory.Fail = func(string, sheep.ObjectID) error {
@@ -114,8 +113,7 @@ func TestAGuestDoesNotHearThatItsSheepHasYetToJoin(t *testing.T) {
 		for epoch, refusal := range map[sheep.Epoch]error{0: sheep.ErrWaitForFormat, 3: sheep.ErrWaitForJoin} {
 			t.Run(fmt.Sprintf("%s in epoch %d", tt.name, epoch), func(t *testing.T) {
 				t.Parallel()
-				w := newWorld()
-				w.view.Status, w.view.Epoch = cluster.Wait, epoch
+				w := waitingWorld(t, epoch)
 				conn := dialClient(t, startServer(t, w.daemon(), server.Config{}))
 				resp, _, err := conn.Do(t.Context(), tt.h, make([]byte, tt.payload), make([]byte, 10))
 				switch {

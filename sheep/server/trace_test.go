@@ -3,7 +3,6 @@ package server_test
 import (
 	"bufio"
 	"bytes"
-	"context"
 	"encoding/binary"
 	"encoding/hex"
 	"encoding/json"
@@ -12,124 +11,12 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"sync"
 	"testing"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/client"
-	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/proto"
-	"sheepdog/sheep/server"
-	"sheepdog/sheep/sheeptest"
-	"sheepdog/sheep/vdi"
 )
-
-// A disk is a node whose Guard and operations are real and whose gateway is a
-// memory.
-type disk struct {
-	*sheeptest.Memory
-	mu   sync.Mutex
-	view *cluster.View
-	vdis map[sheep.VDIID]sheep.VDI // guarded by mu
-	ops  *vdi.Operations
-}
-
-func newDisk() (*disk, *server.Daemon) {
-	w := newWorld()
-	w.view.Epoch = 1
-	w.view.Settings = cluster.Settings{Ctime: 1, Copies: 1, BlockShift: 22, Store: "plain"}
-	d := &disk{Memory: sheeptest.NewMemory(), view: w.view, vdis: map[sheep.VDIID]sheep.VDI{}}
-	guard := vdi.NewGuard(d, d, vdi.GuardConfig{})
-	d.ops = vdi.NewOperations(guard, d, d, d, vdi.OperationsConfig{Self: self})
-	parts := w.daemon().Parts
-	parts.Guard, parts.Operations, parts.Cluster = guard, d.ops, diskCluster{fakeCluster{w}, d}
-	return d, server.NewDaemon(parts)
-}
-
-func (d *disk) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
-	if w.From == nil {
-		return d.Memory.Write(ctx, ref, w)
-	}
-	base := make([]byte, w.From.Size)
-	if err := d.Memory.Read(ctx, *w.From, base, 0); err != nil {
-		return err
-	}
-	copy(base[w.Off:], w.Data)
-	return d.Memory.Write(ctx, ref, &sheep.Write{Create: true, Data: base})
-}
-
-func (d *disk) Exclusive(_ context.Context, ref sheep.Ref, fn func(*sheep.Caller, sheep.Objects) error) error {
-	return fn(ref.Caller, d)
-}
-
-func (d *disk) ForwardWrite(context.Context, sheep.Ref, *sheep.Write) error { return sheep.ErrSystem }
-
-func (d *disk) ForwardDecref(context.Context, sheep.Ref, uint32, uint32) error {
-	return sheep.ErrSystem
-}
-
-func (d *disk) VDI(id sheep.VDIID) (sheep.VDI, bool) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	v, ok := d.vdis[id]
-	return v, ok
-}
-
-func (d *disk) VDIs() []sheep.VDI { return d.named(func(sheep.VDI) bool { return true }) }
-
-func (d *disk) VDIsNamed(name string) []sheep.VDI {
-	return d.named(func(v sheep.VDI) bool { return v.Name == name })
-}
-
-func (d *disk) named(want func(sheep.VDI) bool) []sheep.VDI {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	var vdis []sheep.VDI
-	for _, v := range d.vdis {
-		if want(v) {
-			vdis = append(vdis, v)
-		}
-	}
-	slices.SortFunc(vdis, func(a, b sheep.VDI) int { return int(a.ID) - int(b.ID) })
-	return vdis
-}
-
-func (d *disk) UsedBitmap() []byte {
-	b := make([]byte, sheep.MaxVDIs/8)
-	for _, v := range d.VDIs() {
-		b[v.ID/8] |= 1 << (v.ID % 8)
-	}
-	return b
-}
-
-func (d *disk) LockOf(sheep.VDIID) sheep.Lock { return sheep.Lock{State: sheep.Unlocked} }
-func (d *disk) Defaults() sheep.Defaults      { return sheep.Defaults{Copies: 1, BlockShift: 22} }
-func (d *disk) Sync(context.Context) error    { return nil }
-
-func (d *disk) Plan(ctx context.Context, kind uint8, payload []byte) ([]byte, error) {
-	freeze := func(context.Context, ...sheep.VDIID) error { return nil }
-	result, changes, err := d.ops.Execute(ctx, vdi.Task{Index: 1, Kind: kind, Payload: payload, Freeze: freeze})
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	for _, c := range changes {
-		d.vdis[c.VDI.ID] = c.VDI
-		if c.Drop {
-			delete(d.vdis, c.VDI.ID)
-		}
-	}
-	return result, err
-}
-
-// diskCluster shows the table of a disk.
-type diskCluster struct {
-	fakeCluster
-	d *disk
-}
-
-func (c diskCluster) VDI(id sheep.VDIID) (sheep.VDI, bool)                        { return c.d.VDI(id) }
-func (c diskCluster) VDIs() []sheep.VDI                                           { return c.d.VDIs() }
-func (c diskCluster) UsedBitmap() []byte                                          { return c.d.UsedBitmap() }
-func (c diskCluster) Unlock(context.Context, sheep.VDIID, bool, sheep.Node) error { return nil }
 
 // A traceLine is a message that was recorded between QEMU 5.2 and C's server.
 type traceLine struct {
@@ -176,8 +63,7 @@ func readTrace(t *testing.T, path string) []traceLine {
 // as needless and we carry out, and what comes of deletions, which C fails to do
 // with disks that have data.
 func TestQEMUIsAnsweredAsItWasByC(t *testing.T) {
-	d, daemon := newDisk()
-	addr := startServer(t, daemon, server.Config{})
+	c := oneNode(t)
 	files, err := filepath.Glob("../proto/testdata/traces/*.jsonl")
 	if err != nil || len(files) != 16 {
 		t.Fatalf("%d traces, %v", len(files), err)
@@ -185,11 +71,11 @@ func TestQEMUIsAnsweredAsItWasByC(t *testing.T) {
 	// after the eleventh file C's server has a disk that is deleted and is there
 	for _, path := range append(slices.Clone(files[:11]), files[15]) {
 		ok := t.Run(filepath.Base(path), func(t *testing.T) {
-			conn := dialClient(t, addr)
+			conn := dialNode(t, c)
 			lines := readTrace(t, path)
 			for i, l := range lines {
 				if l.Dir == "c2s" {
-					replay(t, d, conn, l, answerTo(t, lines[i+1:], l))
+					replay(t, conn, l, answerTo(t, lines[i+1:], l))
 				}
 			}
 		})
@@ -198,14 +84,14 @@ func TestQEMUIsAnsweredAsItWasByC(t *testing.T) {
 		}
 	}
 	t.Run("going back to a snapshot, which C fails to do", func(t *testing.T) {
-		conn := dialClient(t, addr)
+		conn := dialNode(t, c)
 		for _, l := range readTrace(t, files[11]) {
 			if l.Dir == "c2s" {
 				h, err := proto.DecodeHeader(fromHex(t, l.HdrHex))
 				if err != nil {
 					t.Fatal(err)
 				}
-				resp, _, err := conn.Do(t.Context(), h, payloadOf(t, d, h, l), make([]byte, h.Room()))
+				resp, _, err := conn.Do(t.Context(), h, payloadOf(t, conn, h, l), make([]byte, h.Room()))
 				if err != nil || resp.Result != proto.ResultSuccess {
 					t.Errorf("line %d, %v: %v, %v", l.Seq, h.Op, resp.Result, err)
 				}
@@ -226,14 +112,14 @@ func answerTo(t *testing.T, lines []traceLine, l traceLine) traceLine {
 	return traceLine{}
 }
 
-func replay(t *testing.T, d *disk, conn *client.Conn, l, recorded traceLine) {
+func replay(t *testing.T, conn *client.Conn, l, recorded traceLine) {
 	t.Helper()
 	h, err := proto.DecodeHeader(fromHex(t, l.HdrHex))
 	if err != nil {
 		t.Fatal(err)
 	}
 	seq := h.Seq
-	resp, data, err := conn.Do(t.Context(), h, payloadOf(t, d, h, l), make([]byte, h.Room()))
+	resp, data, err := conn.Do(t.Context(), h, payloadOf(t, conn, h, l), make([]byte, h.Room()))
 	if err != nil {
 		t.Fatalf("line %d, %v: %v", l.Seq, h.Op, err)
 	}
@@ -255,7 +141,7 @@ func replay(t *testing.T, d *disk, conn *client.Conn, l, recorded traceLine) {
 }
 
 // payloadOf returns what follows h. Large payloads are not in the trace.
-func payloadOf(t *testing.T, d *disk, h proto.Header, l traceLine) []byte {
+func payloadOf(t *testing.T, conn *client.Conn, h proto.Header, l traceLine) []byte {
 	t.Helper()
 	switch {
 	case l.PayloadHex != "":
@@ -267,7 +153,7 @@ func payloadOf(t *testing.T, d *disk, h proto.Header, l traceLine) []byte {
 		return name[:]
 	case l.PayloadLen == proto.InodeHeaderSize: // what QEMU has cached, changed
 		b := make([]byte, proto.InodeHeaderSize)
-		if err := d.Read(t.Context(), sheep.Ref{ID: proto.DecodeObjectBody(h.Body).ID}, b, 0); err != nil {
+		if err := client.NewObjects(conn).Read(t.Context(), sheep.Ref{ID: proto.DecodeObjectBody(h.Body).ID}, b, 0); err != nil {
 			t.Fatal(err)
 		}
 		copy(b[256:512], make([]byte, 256))
