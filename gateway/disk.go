@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"sync"
 	"time"
 
@@ -14,7 +12,7 @@ import (
 	"sheepdog/sheep/cluster"
 )
 
-// A disk is what the gateway knows of one VDI with requests or an owner.
+// A disk is the gateway's state of one VDI.
 type disk struct {
 	id    sheep.VDIID
 	order order
@@ -24,20 +22,20 @@ type disk struct {
 	changed   chan struct{}     // closed and replaced when own changes
 	inflight  int               // requests admitted and not released
 	quiet     chan struct{}     // if not nil, closed when inflight drops to 0
-	locals    int               // of the requests in flight, those of this node's own clients
-	lastLocal time.Time         // when one of them ended last
+	locals    int               // requests in flight from this node's own clients
+	lastLocal time.Time         // when the latest local request ended
 	leaving   bool              // a hand-over of own.Generation has been proposed
 	flushing  bool              // FlushAfterDeparture flushes it
-	sent      *wave             // changes that are being forwarded
-	settling  []*wave           // of them, those that Settle waits for
-	heir      heir
+	sent      *batch            // changes that are being forwarded
+	settling  []*batch          // older batches that Settle waits for
+	takeover  takeover
 }
 
-// An admission says what is to be done with a request.
+// An admission says where a request is served.
 type admission struct {
 	owned      bool // serve it here under generation, and release the disk
 	generation sheep.Generation
-	local      bool            // it is of this node's own clients
+	local      bool            // the request comes from a client of this node
 	remote     sheep.Node      // else, if valid, the owner
 	free       bool            // nobody owns the disk, as far as this gateway knows
 	changed    <-chan struct{} // closed when the ownership changes
@@ -49,19 +47,20 @@ func (g *Gateway) disk(vdi sheep.VDIID) *disk {
 	defer g.mu.Unlock()
 	d := g.disks[vdi]
 	if d == nil {
-		d = &disk{id: vdi, changed: make(chan struct{}), sent: new(wave)}
+		d = &disk{id: vdi, changed: make(chan struct{}), sent: new(batch)}
 		g.disks[vdi] = d
 	}
 	return d
 }
 
-// Ownership takes note of a change in the cluster log. It does not wait.
+// Ownership applies a change of a VDI's owner. The calls must come in the order of the
+// cluster log. It does not wait.
 func (g *Gateway) Ownership(vdi sheep.VDIID, old, now cluster.Ownership) {
 	d := g.disk(vdi)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.own, d.leaving = now, false
-	d.heir.reign(now, g.self)
+	d.takeover.observe(now, g.self)
 	close(d.changed)
 	d.changed = make(chan struct{})
 	if now.Draining && old.Owner == g.self && !old.Draining {
@@ -69,87 +68,7 @@ func (g *Gateway) Ownership(vdi sheep.VDIID, old, now cluster.Ownership) {
 	}
 }
 
-// requeueLossReport stores a write-loss error in the cluster log when no client waited for
-// the flush that found it. The next client flush, through any gateway, returns it. Until
-// the log has the record, every flush here fails.
-func (g *Gateway) requeueLossReport(ctx context.Context, d *disk, lost error) {
-	if !errors.Is(lost, sheep.ErrLostWrites) {
-		return
-	}
-	if err := g.cluster.ReportLoss(ctx, d.id); err == nil {
-		sheep.Acked(lost)
-	} else if ctx.Err() == nil {
-		g.log.Error("cannot tell the cluster that writes were lost", "vdi", d.id, "err", err)
-	}
-}
-
-// FlushOwned flushes every VDI that this gateway owns, and gives it up: it is
-// about to leave.
-func (g *Gateway) FlushOwned(ctx context.Context) error {
-	g.mu.Lock()
-	disks := slices.Collect(maps.Values(g.disks))
-	g.mu.Unlock()
-	var errs []error
-	for _, d := range disks {
-		if own, _ := d.now(); own.Owner == g.self {
-			errs = append(errs, g.disown(ctx, d, own))
-		}
-	}
-	return errors.Join(errs...)
-}
-
-// FlushAfterDeparture starts a flush of every VDI that this gateway owns, and does not
-// wait for it. A member has left, so a second failure could destroy deferred writes. If
-// writes are lost already, the next client flush reports that.
-func (g *Gateway) FlushAfterDeparture() {
-	g.mu.Lock()
-	disks := slices.Collect(maps.Values(g.disks))
-	g.mu.Unlock()
-	for _, d := range disks {
-		d.mu.Lock()
-		flush := d.own.Owner == g.self && !d.flushing
-		d.flushing = d.flushing || flush
-		d.mu.Unlock()
-		if flush {
-			g.later(func(ctx context.Context) { g.secure(ctx, d) })
-		}
-	}
-}
-
-func (g *Gateway) secure(ctx context.Context, d *disk) {
-	err := g.below.Flush(ctx, d.id)
-	d.mu.Lock()
-	d.flushing = false
-	d.mu.Unlock()
-	switch {
-	case errors.Is(err, sheep.ErrLostWrites):
-		g.log.Error("writes were lost with nodes that have left", "vdi", d.id, "err", err)
-		g.requeueLossReport(ctx, d, err)
-	case err != nil && ctx.Err() == nil:
-		g.log.Warn("cannot flush a VDI after a node has left", "vdi", d.id, "err", err)
-	}
-}
-
-// disown flushes a VDI and gives it up, if it is not wanted for something else.
-func (g *Gateway) disown(ctx context.Context, d *disk, own cluster.Ownership) error {
-	free := !own.Plan && !own.Draining
-	if free {
-		d.mu.Lock()
-		d.leaving = true
-		d.mu.Unlock()
-		if err := d.waitQuiet(ctx); err != nil {
-			return fmt.Errorf("give VDI %v up: %w", d.id, err)
-		}
-	}
-	err := g.below.Flush(ctx, d.id)
-	g.requeueLossReport(ctx, d, err)
-	if err == nil && free {
-		err = g.cluster.Disown(ctx, d.id, own.Generation)
-	}
-	return err
-}
-
-// later has Run run task.
+// later queues a task for Run. It does not wait.
 func (g *Gateway) later(task func(context.Context)) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -160,25 +79,9 @@ func (g *Gateway) later(task func(context.Context)) {
 	}
 }
 
-// drain waits for the requests in flight under the generation mine, flushes,
-// and lets the next owner in.
-func (g *Gateway) drain(ctx context.Context, d *disk, mine sheep.Generation) {
-	if err := d.waitQuiet(ctx); err != nil {
-		return
-	}
-	if err := g.below.Flush(ctx, d.id); err != nil {
-		g.log.Error("cannot flush a VDI that is handed over", "vdi", d.id, "err", err)
-		g.requeueLossReport(ctx, d, err)
-	}
-	if err := g.cluster.Drained(ctx, d.id, mine); err != nil && ctx.Err() == nil {
-		g.log.Error("cannot tell the cluster that a VDI is drained", "vdi", d.id, "err", err)
-	}
-}
-
-// admitWrite admits a request that needs the ownership while its caller is there.
-// One of this node's own clients takes it if it is free. One that another gateway
-// forwards, unless it is for Exclusive, does not wait here, because only that one
-// learns when its client goes.
+// admitWrite admits a request that needs the ownership. A local request takes a free VDI,
+// and waits for a drain or a plan. A forwarded request is refused instead, because only
+// its own gateway notices when the client goes.
 func (d *disk) admitWrite(ctx context.Context, g *Gateway, by *sheep.Caller, local bool) (admission, error) {
 	if a, ok := d.granted(by); ok {
 		return a, nil
@@ -215,10 +118,10 @@ func (d *disk) admitWrite(ctx context.Context, g *Gateway, by *sheep.Caller, loc
 	}
 }
 
-// own takes the ownership of vdi if it is free. If the nodes that store data have all gone,
-// nobody is given any before the cluster serves again, and own returns then.
+// own takes the ownership of vdi if it is free. The log grants none while all storage
+// nodes are away. own then waits for them, and the caller tries again.
 func (g *Gateway) own(ctx context.Context, vdi sheep.VDIID) error {
-	_, err := g.cluster.Own(ctx, vdi)
+	_, err := g.ownerships.Own(ctx, vdi)
 	if errors.Is(err, sheep.ErrWaitForJoin) {
 		err = g.cluster.Wait(ctx, func(v *cluster.View) bool { return !errors.Is(v.Serving(), sheep.ErrWaitForJoin) })
 	}
@@ -243,7 +146,7 @@ func (d *disk) admitRead(ctx context.Context, g *Gateway, by *sheep.Caller, loca
 		switch {
 		case own.Owner == 0:
 			return admission{free: true, changed: changed}, nil
-		case own.Draining: // the gateway before may still have writes in flight
+		case own.Draining: // the former owner may still have writes in flight
 			inflight.Of(ctx).Waits(inflight.HandOver, 0, nil)
 			if err := d.waitChange(ctx, g, changed); err != nil {
 				return admission{}, err
@@ -256,7 +159,7 @@ func (d *disk) admitRead(ctx context.Context, g *Gateway, by *sheep.Caller, loca
 	}
 }
 
-// admitted takes note of a request that is admitted. The caller holds d.mu.
+// admitted counts a request as in flight. The caller holds d.mu.
 func (d *disk) admitted(gen sheep.Generation, local bool) admission {
 	d.inflight++
 	if local {
@@ -313,16 +216,15 @@ func (d *disk) waitQuiet(ctx context.Context) error {
 	}
 }
 
-// now returns the ownership and what is closed when it changes.
+// now returns the ownership, and a channel that is closed when it changes.
 func (d *disk) now() (cluster.Ownership, <-chan struct{}) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.own, d.changed
 }
 
-// waitChange returns when the ownership has changed, or after a moment: the
-// owner may only not have answered. A node that has left the cluster hears of no change any
-// more, so it gets sheep.ErrKilled at once.
+// waitChange returns when the ownership has changed, or after retryAfter. A node that has
+// left the cluster hears of no change any more, so it gets sheep.ErrKilled at once.
 func (d *disk) waitChange(ctx context.Context, g *Gateway, changed <-chan struct{}) error {
 	if g.cluster.View().Status == cluster.Killed {
 		return fmt.Errorf("wait for the owner of VDI %v: %w", d.id, sheep.ErrKilled)

@@ -85,9 +85,8 @@ func (g *Gateway) ForwardDecref(ctx context.Context, ref sheep.Ref, generation, 
 	})
 }
 
-// forwardOnce sends a change to the owner once. If again says that it may be sent
-// another time it returns a *sheep.NotOwnerError after a moment, and the caller
-// begins anew.
+// forwardOnce sends a change to the owner once. If again allows another attempt,
+// forwardOnce pauses and returns a *sheep.NotOwnerError, so that the caller begins anew.
 func (g *Gateway) forwardOnce(ctx context.Context, ref sheep.Ref, again func(error) bool, send func(sheep.Node) error) error {
 	d := g.disk(ref.ID.VDI())
 	own, changed := d.now()

@@ -1,20 +1,17 @@
-// Package gateway is the front door of object I/O: it makes sure that one
-// gateway at a time writes a VDI, and that requests which overlap run in the
-// order in which they came.
+// Package gateway is the front door of object I/O. It lets one gateway at a time write a
+// VDI, and runs overlapping requests in the order of their arrival.
 //
-// The first write to a VDI takes its ownership through the cluster log. The
-// owner orders all requests to the VDI's data, inode, vmstate and ledger
-// objects and passes them down under the generation of its ownership; the other
-// gateways forward theirs to the owner. While a VDI has an owner its reads go
-// through the owner too, so that nobody reads a write and then its absence. An
-// ownership moves only between two living gateways when the owner's own clients
-// are idle, or to the executor of a plan: the owner stops admitting, waits for
-// what is in flight, flushes and says so in the log.
+// The first write to a VDI takes its ownership through the cluster log. The owner orders
+// all requests to the VDI's objects and passes them down under the generation of its
+// ownership. The other gateways forward their writes to the owner. They forward their reads
+// too, so no client reads a write and then its absence.
 //
-// A change that has begun runs to its end even if the client that asked for it has
-// gone, so its context must end with the daemon and name the client's connection
-// in Caller.Present. One that still waits for the owner, or for its turn, ends
-// with the client.
+// A living owner loses a VDI to a plan, or to a gateway that forwards while the owner's own
+// clients are idle. The owner then drains: it admits no more requests, waits for those in
+// flight, flushes, and says so in the log.
+//
+// A change that has begun runs to its end, so its context must last as long as the daemon.
+// A change that still waits ends with its client: see sheep.Caller.
 package gateway
 
 import (
@@ -31,15 +28,24 @@ import (
 	"sheepdog/sheep/cluster"
 )
 
-// Cluster is what a gateway needs of the membership.
-type Cluster interface {
+// Ownerships changes the owners of VDIs in the cluster log. *cluster.Cluster implements
+// it, and Losses and Membership too.
+type Ownerships interface {
 	Own(ctx context.Context, vdi sheep.VDIID) (cluster.Ownership, error)
 	HandOver(ctx context.Context, vdi sheep.VDIID, g sheep.Generation, to sheep.Incarnation) error
 	Drained(ctx context.Context, vdi sheep.VDIID, g sheep.Generation) error
 	Disown(ctx context.Context, vdi sheep.VDIID, g sheep.Generation) error
+}
+
+// Losses keeps the write losses that no client has heard of.
+type Losses interface {
 	PossibleLoss(vdi sheep.VDIID) cluster.WriteLoss
 	ReportLoss(ctx context.Context, vdi sheep.VDIID) error
 	AckLoss(ctx context.Context, vdi sheep.VDIID, d cluster.WriteLoss) error
+}
+
+// Membership is what this node knows of the cluster.
+type Membership interface {
 	Lease() error
 	VDI(id sheep.VDIID) (sheep.VDI, bool)
 	View() *cluster.View
@@ -58,7 +64,7 @@ type Owners interface {
 	// client may be served.
 	Visit(ctx context.Context, owner sheep.Node, vdi sheep.VDIID) error
 
-	// Settle has another gateway call its Settle.
+	// Settle calls Gateway.Settle on another node.
 	Settle(ctx context.Context, gateway sheep.Node, vdi sheep.VDIID) error
 
 	// LastChange asks a node how long ago data of a VDI changed in its copies before
@@ -77,25 +83,26 @@ var (
 	_ sheep.Flusher = (*Gateway)(nil)
 )
 
-// retryAfter is how long a request waits for an owner that does not answer or
-// does not know yet that it is one, unless the ownership changes before.
+// retryAfter is the pause before a request asks an owner again. A change of the ownership
+// ends the pause early.
 const retryAfter = 20 * time.Millisecond
 
-// idleAfter is how long an owner must have seen no request of its own clients
-// before it hands a VDI over to a gateway that forwards to it.
+// idleAfter is how long the owner's own clients must be idle before it hands a VDI over.
 const idleAfter = 2 * time.Second
 
 // whole is the end of the range of a request to a whole object.
 const whole = math.MaxUint64
 
-// A Gateway serves the object requests of this node's clients and, for the
-// VDIs that it owns, those that other gateways forward.
+// A Gateway serves the object requests of this node's clients. Owned serves the requests
+// that other gateways forward to it.
 type Gateway struct {
-	below   Below
-	cluster Cluster
-	owners  Owners
-	self    sheep.Incarnation
-	log     *slog.Logger
+	below      Below
+	cluster    Membership
+	ownerships Ownerships
+	losses     Losses
+	owners     Owners
+	self       sheep.Incarnation
+	log        *slog.Logger
 
 	mu     sync.Mutex
 	disks  map[sheep.VDIID]*disk // guarded by mu
@@ -103,16 +110,27 @@ type Gateway struct {
 	wakeup chan struct{} // has room for one: tasks is not empty
 }
 
-// New returns the gateway of the daemon with the incarnation self.
-func New(below Below, c Cluster, owners Owners, self sheep.Incarnation, log *slog.Logger) *Gateway {
+// Parts is what a Gateway is made of.
+type Parts struct {
+	Below      Below
+	Cluster    Membership
+	Ownerships Ownerships
+	Losses     Losses
+	Owners     Owners
+	Self       sheep.Incarnation
+	Log        *slog.Logger
+}
+
+// New returns a gateway. The caller must call Run, and Ownership for each change of an owner.
+func New(p Parts) *Gateway {
 	return &Gateway{
-		below: below, cluster: c, owners: owners, self: self, log: log,
+		below: p.Below, cluster: p.Cluster, ownerships: p.Ownerships, losses: p.Losses, owners: p.Owners, self: p.Self, log: p.Log,
 		disks:  make(map[sheep.VDIID]*disk),
 		wakeup: make(chan struct{}, 1),
 	}
 }
 
-// Run does the work that ownership changes ask for until ctx ends.
+// Run drains, flushes and hands over VDIs in the background until ctx ends.
 func (g *Gateway) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -132,8 +150,8 @@ func (g *Gateway) Run(ctx context.Context) error {
 	}
 }
 
-// Read fills p from offset off of the object, after the writes to the same
-// range that came before.
+// Read fills p from offset off of the object, after the earlier writes to the same range.
+// It checks the lease after it has the data, so an expelled node returns nothing outdated.
 func (g *Gateway) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) error {
 	return g.read(ctx, ref, p, off, true)
 }
@@ -168,7 +186,7 @@ func (g *Gateway) read(ctx context.Context, ref sheep.Ref, p []byte, off uint32,
 		default:
 			if err = g.below.Read(ctx, ref, p, off); a.free && errors.Is(err, sheep.ErrStaleOwner) {
 				if err = d.waitChange(ctx, g, a.changed); err == nil {
-					continue // the cluster's log has news for this gateway
+					continue // a holder knows of an owner that this gateway has yet to hear of
 				}
 			}
 		}
@@ -211,32 +229,6 @@ func (g *Gateway) Remove(ctx context.Context, ref sheep.Ref) error {
 	return g.remove(ctx, d, a.generation, ref)
 }
 
-// Flush makes what was answered durable, at the owner if there is one.
-func (g *Gateway) Flush(ctx context.Context, vdi sheep.VDIID) error {
-	d := g.disk(vdi)
-	for {
-		a, err := d.admitRead(ctx, g, nil, true)
-		if err != nil {
-			return err
-		}
-		switch {
-		case a.owned:
-			err = g.flush(ctx, d)
-			d.release(a)
-		case a.remote.Addr.IsValid():
-			inflight.Of(ctx).AsksOwner(a.remote)
-			if err = g.owners.Flush(ctx, a.remote, vdi); sheep.NextOwner.MayCure(err) {
-				if err = d.waitChange(ctx, g, a.changed); err == nil {
-					continue
-				}
-			}
-		default:
-			err = g.flush(ctx, d)
-		}
-		return err
-	}
-}
-
 // route brings a change to the owner of d, and takes the ownership if it is free. If the
 // admission is owned, the caller applies the change and releases d. Otherwise the error
 // is the outcome of the change: that of send, or a *sheep.NotOwnerError if send is nil.
@@ -274,7 +266,7 @@ func (g *Gateway) checkChange(ctx context.Context, by *sheep.Caller, d *disk, ge
 	if err := g.visit(ctx, by, d, true, sheep.Node{}); err != nil {
 		return err
 	}
-	if err := g.inherit(ctx, by, d, gen); err != nil {
+	if err := g.checkTakeover(ctx, by, d, gen); err != nil {
 		return err
 	}
 	if _, err := by.Check(d.id); err != nil {
@@ -285,7 +277,7 @@ func (g *Gateway) checkChange(ctx context.Context, by *sheep.Caller, d *disk, ge
 
 func (g *Gateway) write(ctx context.Context, d *disk, gen sheep.Generation, ref sheep.Ref, w *sheep.Write) error {
 	if v, ok := g.cluster.VDI(d.id); ok && v.Snapshot && ref.ID.Kind() == sheep.KindData {
-		// It was frozen while the request waited for its turn.
+		// A snapshot was taken while the request waited for admission.
 		return fmt.Errorf("write object %v: %w", ref.ID, sheep.ErrReadOnly)
 	}
 	from, to := uint64(w.Off), uint64(w.Off)+uint64(w.Len())
@@ -336,41 +328,4 @@ func (g *Gateway) resolveCopy(ctx context.Context, ref sheep.Ref, w *sheep.Write
 		merged.Zero = w.Zero
 	}
 	return &merged, nil
-}
-
-// flush flushes a VDI that this gateway owns or nobody does. A possible write loss is
-// settled when the client has been told.
-func (g *Gateway) flush(ctx context.Context, d *disk) error {
-	doubt := g.cluster.PossibleLoss(d.id)
-	err := g.below.Flush(ctx, d.id)
-	if err != nil && !errors.Is(err, sheep.ErrLostWrites) {
-		return err
-	}
-	blind := func(forget func()) error {
-		return &sheep.LostWritesError{VDI: d.id, Why: "all nodes that held some deferred writes may be gone", Forget: forget}
-	}
-	if now := g.cluster.PossibleLoss(d.id); err == nil && now.Unverifiable && now != doubt {
-		return blind(func() {}) // of losses that were found meanwhile; it may be about later writes, too
-	}
-	if doubt.Since == 0 {
-		return err
-	}
-	settle := func() {
-		g.later(func(ctx context.Context) { // not before the answer: to tell twice is better than not at all
-			if err := g.cluster.AckLoss(ctx, d.id, doubt); err != nil && ctx.Err() == nil {
-				g.log.Error("cannot tell the cluster that a client knows of lost writes", "vdi", d.id, "err", err)
-			}
-		})
-	}
-	lost, ok := errors.AsType[*sheep.LostWritesError](err)
-	switch {
-	case ok:
-		forget := lost.Forget
-		lost.Forget = func() { forget(); settle() }
-	case doubt.Unverifiable:
-		err = blind(settle)
-	default:
-		settle() // the owner knows that nothing was lost
-	}
-	return err
 }

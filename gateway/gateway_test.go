@@ -30,8 +30,8 @@ type testCluster struct {
 	owners map[sheep.VDIID]cluster.Ownership
 
 	snapshots map[sheep.VDIID]bool
-	doubt     cluster.WriteLoss // about any VDI
-	raising   chan struct{}     // if not nil, doubts are raised when it is closed
+	loss      cluster.WriteLoss // about any VDI
+	reporting chan struct{}     // if not nil, losses are recorded when it is closed
 	storage   chan struct{}     // if not nil, no node that stores data is there before it is closed
 
 	changed time.Time                                                  // when data changed last, as the copies say
@@ -79,7 +79,7 @@ func newTestCluster(t *testing.T, n int) *testCluster {
 	var wg sync.WaitGroup
 	for i := range n {
 		m := member{c: c, inc: sheep.Incarnation(i + 1)}
-		g := New(c.fenced, m, m, m.inc, slog.New(slog.DiscardHandler))
+		g := New(Parts{Below: c.fenced, Cluster: m, Ownerships: m, Losses: m, Owners: m, Self: m.inc, Log: slog.New(slog.DiscardHandler)})
 		c.gateways = append(c.gateways, g)
 		wg.Go(func() { _ = g.Run(ctx) })
 	}
@@ -165,25 +165,25 @@ func (m member) Disown(_ context.Context, vdi sheep.VDIID, gen sheep.Generation)
 func (m member) PossibleLoss(sheep.VDIID) cluster.WriteLoss {
 	m.c.mu.Lock()
 	defer m.c.mu.Unlock()
-	return m.c.doubt
+	return m.c.loss
 }
 
 func (m member) ReportLoss(context.Context, sheep.VDIID) error {
-	if m.c.raising != nil {
-		<-m.c.raising
+	if m.c.reporting != nil {
+		<-m.c.reporting
 	}
 	m.c.mu.Lock()
 	defer m.c.mu.Unlock()
 	m.c.index++
-	m.c.doubt = cluster.WriteLoss{Since: uint64(m.c.index), Unverifiable: true}
+	m.c.loss = cluster.WriteLoss{Since: uint64(m.c.index), Unverifiable: true}
 	return nil
 }
 
 func (m member) AckLoss(_ context.Context, _ sheep.VDIID, d cluster.WriteLoss) error {
 	m.c.mu.Lock()
 	defer m.c.mu.Unlock()
-	if m.c.doubt == d {
-		m.c.doubt = cluster.WriteLoss{}
+	if m.c.loss == d {
+		m.c.loss = cluster.WriteLoss{}
 	}
 	return nil
 }
@@ -441,13 +441,13 @@ func TestWhatADrainHasLostIsToldThoughAnotherOwns(t *testing.T) {
 	})
 }
 
-func TestADoubtIsToldUnlessTheOwnerKnowsBetter(t *testing.T) {
+func TestAPossibleLossIsReportedUnlessTheOwnerKnowsBetter(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
-		doubt cluster.WriteLoss
+		loss  cluster.WriteLoss
 		fan   error
 		want  error
-		after uint64 // Since of the doubt that is left
+		after uint64 // Since of the loss that is left
 	}{
 		{"the owner has lost nothing", cluster.WriteLoss{Since: 9}, nil, nil, 0},
 		{"the owner has lost something", cluster.WriteLoss{Since: 9}, sheep.ErrLostWrites, sheep.ErrLostWrites, 0},
@@ -457,12 +457,12 @@ func TestADoubtIsToldUnlessTheOwnerKnowsBetter(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := newTestCluster(t, 1)
-				c.doubt = tt.doubt
+				c.loss = tt.loss
 				c.store.Fail = func(op string, _ sheep.ObjectID) error { return tt.fan }
 				c.wantFlush(t, 0, tt.want)
 				synctest.Wait()
-				if c.doubt.Since != tt.after {
-					t.Errorf("left with %+v, want since %d", c.doubt, tt.after)
+				if c.loss.Since != tt.after {
+					t.Errorf("left with %+v, want since %d", c.loss, tt.after)
 				}
 			})
 		})
@@ -475,15 +475,15 @@ func TestWhatIsFoundLostDuringAFlushIsTold(t *testing.T) {
 	for _, before := range []cluster.WriteLoss{{}, {Since: 9}} {
 		synctest.Test(t, func(t *testing.T) {
 			c := newTestCluster(t, 1)
-			c.doubt = before
+			c.loss = before
 			c.store.Fail = func(string, sheep.ObjectID) error {
 				c.store.Fail = nil
 				return member{c: c}.ReportLoss(t.Context(), 0x7c2b25)
 			}
 			c.wantFlush(t, 0, sheep.ErrLostWrites)
 			synctest.Wait()
-			if !c.doubt.Unverifiable {
-				t.Errorf("after a doubt since %d: left with %+v", before.Since, c.doubt)
+			if !c.loss.Unverifiable {
+				t.Errorf("after a loss since %d: left with %+v", before.Since, c.loss)
 			}
 		})
 	}
@@ -529,13 +529,13 @@ func TestNoFlushSucceedsBeforeTheLogKnowsOfALoss(t *testing.T) {
 			}
 			return nil
 		}
-		c.raising = make(chan struct{})
+		c.reporting = make(chan struct{})
 		c.gateways[0].FlushAfterDeparture()
 		synctest.Wait()
 		if err := c.gateways[0].Flush(t.Context(), 0x7c2b25); !errors.Is(err, sheep.ErrLostWrites) {
 			t.Errorf("a flush while the log is told: %v", err)
 		}
-		close(c.raising)
+		close(c.reporting)
 		synctest.Wait()
 		for _, want := range []error{sheep.ErrLostWrites, nil} {
 			c.wantFlush(t, 0, want)
@@ -564,8 +564,8 @@ func TestAGatewayThatLeavesGivesUpWhatItHasFlushed(t *testing.T) {
 		if err := c.gateways[0].FlushOwned(t.Context()); !errors.Is(err, sheep.ErrLostWrites) {
 			t.Errorf("got %v, want %v", err, sheep.ErrLostWrites)
 		}
-		if own := c.owner(); own.Owner != 1 || !c.doubt.Unverifiable {
-			t.Errorf("owner %v, doubt %+v; want the next client told", own, c.doubt)
+		if own := c.owner(); own.Owner != 1 || !c.loss.Unverifiable {
+			t.Errorf("owner %v, loss %+v; want the next client told", own, c.loss)
 		}
 	})
 }

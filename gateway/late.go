@@ -9,27 +9,27 @@ import (
 	"sheepdog/sheep/cluster"
 )
 
-// late refuses changes that reach the owner of a VDI so late that their clients may have
-// given them up and gone on through another gateway: they would replace what has been
-// answered since. Its order guards it.
+// late refuses a change that its client may have given up and repeated through another
+// gateway. Such a change would overwrite newer data. order.mu guards it.
 //
-// A client that uses two gateways at once gives no request up before sheep.GiveUpAfter.
-// A change is refused if the owner has served a request that reached another gateway so
-// much later. A client may come back sooner on a new connection. It is announced then,
-// and served when the other gateways have finished what they had forwarded. If one of
-// them does not answer, its changes from before the announcement are doubtful: they are
-// refused if the owner has served any later request.
+// A client that uses two gateways at once gives no request up before sheep.GiveUpAfter. So
+// the owner refuses a change once it has served a request that reached another gateway
+// that much later.
 //
-// Requests for different data objects do not meet. What concerns the map of the VDI
-// meets all requests.
+// A client may come back sooner on a new connection. The owner then serves it only after
+// the other gateways have settled what they had forwarded. If a gateway does not answer,
+// its older changes are unsettled: any later request makes the owner refuse them.
+//
+// A change of a data object conflicts with the requests in its bucket of objects. A change
+// of metadata conflicts with all requests.
 type late struct {
-	objects  [32]trace // of data objects, by their ids
-	all      trace
-	doubtful map[sheep.Incarnation]time.Time // gateways that did not answer: what arrived there before is doubtful
+	objects   [32]arrivals // of data objects, by their ids
+	all       arrivals
+	unsettled map[sheep.Incarnation]time.Time // by gateway: changes that arrived there earlier are unsettled
 }
 
-// admit takes note of a request that is about to be put in line, or refuses it with
-// sheep.ErrOvertaken. A request that is part of another was admitted with that.
+// admit records the arrival of a request, or refuses it with sheep.ErrOvertaken. It never
+// refuses a part of an admitted request.
 func (l *late) admit(by *sheep.Caller, id sheep.ObjectID, change bool) error {
 	o := by.Arrival()
 	t := &l.all
@@ -38,7 +38,7 @@ func (l *late) admit(by *sheep.Caller, id sheep.ObjectID, change bool) error {
 	}
 	if change && !by.Granted() {
 		limit := o.Arrived.Add(sheep.GiveUpAfter)
-		if o.Arrived.Before(l.doubtful[o.From]) {
+		if o.Arrived.Before(l.unsettled[o.From]) {
 			limit = o.Arrived
 		}
 		if last := t.others(o.From); last.After(limit) {
@@ -52,14 +52,14 @@ func (l *late) admit(by *sheep.Caller, id sheep.ObjectID, change bool) error {
 	return nil
 }
 
-// A trace knows when the latest of some requests arrived from their clients.
-type trace struct {
+// arrivals remembers the latest arrival times at two different gateways.
+type arrivals struct {
 	from   sheep.Incarnation // the gateway that the latest one came through
 	latest time.Time
-	second time.Time // the latest that came through any other
+	second time.Time // the latest arrival at any other gateway
 }
 
-func (t *trace) add(o sheep.Origin) {
+func (t *arrivals) add(o sheep.Origin) {
 	switch {
 	case o.From == t.from && o.Arrived.After(t.latest):
 		t.latest = o.Arrived
@@ -71,27 +71,27 @@ func (t *trace) add(o sheep.Origin) {
 	}
 }
 
-// others returns when the latest request arrived that came through another gateway.
-func (t *trace) others(from sheep.Incarnation) time.Time {
+// others returns the latest arrival time at any gateway but from.
+func (t *arrivals) others(from sheep.Incarnation) time.Time {
 	if t.from != from {
 		return t.latest
 	}
 	return t.second
 }
 
-// doubt makes the changes doubtful that arrived at a gateway before until. It forgets the
-// gateways that are no members of the view any more: nothing is taken from them.
-func (o *order) doubt(from sheep.Incarnation, until time.Time, view *cluster.View) {
+// markUnsettled marks the changes that arrived at a gateway before until. It forgets the
+// gateways that have left, because the server accepts nothing from them.
+func (o *order) markUnsettled(from sheep.Incarnation, until time.Time, view *cluster.View) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	maps.DeleteFunc(o.late.doubtful, func(inc sheep.Incarnation, _ time.Time) bool {
+	maps.DeleteFunc(o.late.unsettled, func(inc sheep.Incarnation, _ time.Time) bool {
 		_, ok := view.Member(inc)
 		return !ok
 	})
-	if o.late.doubtful == nil {
-		o.late.doubtful = make(map[sheep.Incarnation]time.Time)
+	if o.late.unsettled == nil {
+		o.late.unsettled = make(map[sheep.Incarnation]time.Time)
 	}
-	if until.After(o.late.doubtful[from]) {
-		o.late.doubtful[from] = until
+	if until.After(o.late.unsettled[from]) {
+		o.late.unsettled[from] = until
 	}
 }

@@ -9,10 +9,8 @@ import (
 	"sheepdog/sheep"
 )
 
-// order makes requests to one VDI that overlap run one after the other, in the
-// order in which they came: a write waits for every earlier request to its
-// range, a read for every earlier write. Requests to other ranges or objects
-// pass. The zero order is ready for use.
+// order holds the range locks of one VDI. A write waits for every earlier request to its
+// range, and a read for every earlier write. The zero order is ready for use.
 type order struct {
 	mu    sync.Mutex
 	locks map[sheep.ObjectID]*rangeLock // guarded by mu; only objects with requests
@@ -34,10 +32,8 @@ type waiter struct {
 	prev, next *waiter
 }
 
-// enter puts a request to the bytes [from, to) of id in line and returns when
-// its turn has come. Whoever has entered must leave. If the caller that ctx names
-// goes before, the request is out of line again. A write that comes too late, see late,
-// is refused.
+// enter locks the bytes [from, to) of an object. After success the caller must call leave.
+// enter fails if the client goes while it waits, or if the write is late.
 func (o *order) enter(ctx context.Context, ref sheep.Ref, from, to uint64, write bool) (*waiter, error) {
 	id := ref.ID
 	o.mu.Lock()
@@ -71,7 +67,7 @@ func (o *order) enter(ctx context.Context, ref sheep.Ref, from, to uint64, write
 	if !wait {
 		return p, nil
 	}
-	inflight.Of(ctx).Waits(inflight.Line, 0, nil)
+	inflight.Of(ctx).Waits(inflight.RangeLock, 0, nil)
 	caller := ref.Caller.Waiting(ctx)
 	select {
 	case <-p.ready:
@@ -82,8 +78,7 @@ func (o *order) enter(ctx context.Context, ref sheep.Ref, from, to uint64, write
 	}
 }
 
-// giveUp takes a request out of the line of id that waits for its turn, which may
-// just have come.
+// giveUp removes a waiter whose client has gone. The waiter may just have got the lock.
 func (o *order) giveUp(id sheep.ObjectID, p *waiter) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -93,14 +88,15 @@ func (o *order) giveUp(id sheep.ObjectID, p *waiter) {
 	o.remove(id, p)
 }
 
-// leave takes a finished request out of the line of id.
+// leave unlocks the range of p.
 func (o *order) leave(id sheep.ObjectID, p *waiter) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.remove(id, p)
 }
 
-// remove takes a request out of the line of id. The caller holds mu.
+// remove takes p out of its queue and wakes the waiters that only p has blocked. The
+// caller holds mu.
 func (o *order) remove(id sheep.ObjectID, p *waiter) {
 	l := o.locks[id]
 	for q := p.next; q != nil; q = q.next {

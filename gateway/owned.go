@@ -7,16 +7,15 @@ import (
 	"sheepdog/sheep"
 )
 
-// Owns returns the generation under which this gateway owns vdi and may answer
-// clients, or 0. While it is the same no other gateway writes the VDI, so that what is
-// remembered of it here is current.
+// Owns returns the generation under which this gateway owns vdi and may answer clients, or
+// 0. While the number stays the same, no other gateway writes the VDI.
 func (g *Gateway) Owns(vdi sheep.VDIID) sheep.Generation {
 	d := g.disk(vdi)
 	d.mu.Lock()
 	own := d.own
 	mine := own.Owner == g.self && !own.Plan && !own.Draining && !d.leaving
 	d.mu.Unlock()
-	if !mine || g.cluster.Lease() != nil { // in this order: the lease covers what was looked at
+	if !mine || g.cluster.Lease() != nil { // the lease comes second, so it covers the ownership
 		return 0
 	}
 	return own.Generation
@@ -27,11 +26,10 @@ func (g *Gateway) Owns(vdi sheep.VDIID) sheep.Generation {
 // otherwise; it never forwards them again.
 type Owned struct {
 	g    *Gateway
-	from sheep.Incarnation // who forwards
+	from sheep.Incarnation // the gateway that forwards
 }
 
-// Owned returns what serves the requests forwarded by the gateway with the
-// incarnation from.
+// Owned returns the service for the gateway with the incarnation from.
 func (g *Gateway) Owned(from sheep.Incarnation) Owned { return Owned{g: g, from: from} }
 
 // Read is Gateway.Read at the owner.
@@ -87,7 +85,7 @@ func (o Owned) Visit(ctx context.Context, vdi sheep.VDIID) error {
 		return err
 	}
 	defer d.release(a)
-	o.g.welcome(ctx, d)
+	o.g.settleOthers(ctx, d)
 	return nil
 }
 
@@ -113,7 +111,7 @@ func (o Owned) noteForwarded(vdi sheep.VDIID) {
 	}
 	d.leaving = true
 	g.later(func(ctx context.Context) {
-		if err := g.cluster.HandOver(ctx, vdi, own.Generation, o.from); err != nil {
+		if err := g.ownerships.HandOver(ctx, vdi, own.Generation, o.from); err != nil {
 			g.log.Debug("cannot hand a VDI over", "vdi", vdi, "err", err)
 			d.mu.Lock()
 			d.leaving = false

@@ -7,11 +7,9 @@ import (
 	"sheepdog/sheep"
 )
 
-// Recreate makes an object anew in place of copies that nobody can read, under the
-// ownership of this gateway. Unlike Write it does not wait for the requests to the
-// object that are under way, which wait for it to be readable, and it does not ask
-// whether the VDI is a snapshot, or locked. If another gateway owns the VDI it returns a
-// *sheep.NotOwnerError.
+// Recreate replaces an object that nobody can read. It takes no range lock, because the
+// requests in flight wait for the object. It also writes to snapshots and to locked VDIs.
+// If another gateway owns the VDI, the error is a *sheep.NotOwnerError.
 func (g *Gateway) Recreate(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
 	d := g.disk(ref.ID.VDI())
 	a, err := g.route(ctx, nil, d, nil)
@@ -21,7 +19,7 @@ func (g *Gateway) Recreate(ctx context.Context, ref sheep.Ref, w *sheep.Write) e
 		err = g.below.Write(ctx, ref, w)
 	}
 	if err != nil {
-		return fmt.Errorf("remake object %v: %w", ref.ID, err)
+		return fmt.Errorf("recreate object %v: %w", ref.ID, err)
 	}
 	return nil
 }

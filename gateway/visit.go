@@ -14,23 +14,23 @@ import (
 // settleTimeout is how long a client that is new to a VDI waits for other gateways.
 const settleTimeout = time.Second
 
-// visit has the owner of d know of the client that ctx names, if that is new to the
-// VDI, before its request is served. The owner is this gateway if it is the zero Node.
+// visit announces a client to the owner of d, if the client is new to the VDI. The zero
+// owner is this gateway.
 func (g *Gateway) visit(ctx context.Context, by *sheep.Caller, d *disk, change bool, owner sheep.Node) error {
 	if by == nil || by.Origin.From != 0 || by.Granted() {
-		return nil // its gateway has seen to that, or it is part of another
+		return nil // the forwarding gateway or the enclosing request has announced it
 	}
 	caller := by.Waiting(ctx)
 	err := by.Visitor.Announce(caller, d.id, change, func() error {
 		if !owner.Addr.IsValid() {
-			g.welcome(ctx, d)
+			g.settleOthers(ctx, d)
 			return nil
 		}
 		inflight.Of(ctx).AsksOwner(owner)
 		return g.owners.Visit(caller, owner, d.id)
 	})
 	if err == nil && caller.Err() != nil {
-		err = context.Cause(caller) // it has gone meanwhile
+		err = context.Cause(caller) // the client has gone meanwhile
 	}
 	if err != nil {
 		return fmt.Errorf("announce a client of VDI %v: %w", d.id, err)
@@ -38,10 +38,10 @@ func (g *Gateway) visit(ctx context.Context, by *sheep.Caller, d *disk, change b
 	return nil
 }
 
-// welcome returns when nothing can replace any more what a client is about to be
-// answered that is new to the VDI, and may have used another gateway before. Any member
-// may be that gateway, also one that has yet to forward its first change.
-func (g *Gateway) welcome(ctx context.Context, d *disk) {
+// settleOthers makes sure that no old change of a new client can overwrite its next ones.
+// It asks all members: the client's former gateway may have yet to forward its first
+// change.
+func (g *Gateway) settleOthers(ctx context.Context, d *disk) {
 	view, now := g.cluster.View(), time.Now()
 	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
 	defer cancel()
@@ -53,18 +53,18 @@ func (g *Gateway) welcome(ctx context.Context, d *disk) {
 		wg.Go(func() {
 			if err := g.owners.Settle(ctx, m.Node, d.id); err != nil {
 				g.log.Debug("a gateway does not finish what it has forwarded", "vdi", d.id, "node", m.Node, "err", err)
-				d.order.doubt(m.Incarnation, now, view)
+				d.order.markUnsettled(m.Incarnation, now, view)
 			}
 		})
 	}
 	wg.Wait()
 }
 
-// A wave is the changes to a VDI that were forwarded between two calls of Settle. Its
-// disk guards it.
-type wave struct {
+// A batch counts the changes that were forwarded between two calls of Settle. disk.mu
+// guards it.
+type batch struct {
 	count int
-	over  chan struct{} // if not nil, Settle waits, and it is closed when count is 0
+	over  chan struct{} // closed when count drops to 0; nil unless Settle waits
 }
 
 // Settle returns when the owner of a VDI has answered all changes that this gateway has
@@ -80,11 +80,11 @@ func (g *Gateway) Settle(ctx context.Context, vdi sheep.VDIID) error {
 	if d.sent.count > 0 {
 		d.sent.over = make(chan struct{})
 		d.settling = append(d.settling, d.sent)
-		d.sent = new(wave)
+		d.sent = new(batch)
 	}
-	waves := slices.Clone(d.settling)
+	batches := slices.Clone(d.settling)
 	d.mu.Unlock()
-	for _, w := range waves {
+	for _, w := range batches {
 		select {
 		case <-w.over:
 		case <-ctx.Done():
@@ -108,12 +108,12 @@ func (g *Gateway) forward(ctx context.Context, by *sheep.Caller, d *disk, owner 
 	return send(owner)
 }
 
-// answered takes a change out of its wave.
-func (d *disk) answered(w *wave) {
+// answered takes a change out of its batch.
+func (d *disk) answered(w *batch) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if w.count--; w.count == 0 && w.over != nil {
 		close(w.over)
-		d.settling = slices.DeleteFunc(d.settling, func(v *wave) bool { return v == w })
+		d.settling = slices.DeleteFunc(d.settling, func(v *batch) bool { return v == w })
 	}
 }

@@ -12,16 +12,14 @@ import (
 	"sheepdog/sheep"
 )
 
-// scanEvery is how often requests are looked at whose deadline may have passed:
-// it is kept to within so much. It is the pulse of the process, too.
+// scanEvery is the precision of deadlines, and the interval at which pauses are detected.
 const scanEvery = 100 * time.Millisecond
 
 // maxAbandoned bounds the bytes of the writes to one VDI that go on without
 // their clients.
 const maxAbandoned = 64 << 20
 
-// changeCost is what a request that goes on without its client counts for beside
-// its data.
+// changeCost is the overhead of an abandoned change, in bytes.
 const changeCost = 1 << 10
 
 // errPassed ends the context of a request at its deadline.
@@ -32,13 +30,13 @@ type limit struct {
 	duration time.Duration
 	cancel   context.CancelCauseFunc
 	over     chan struct{}          // closed at the deadline
-	cause    atomic.Pointer[Status] // what the request was then
+	cause    atomic.Pointer[Status] // the status at the deadline
 }
 
 func (l *limit) passed() bool { return l.duration != 0 && l.cause.Load() != nil }
 
-// A DeadlineError is the end of a client's wait for a request. The request may
-// have been carried out, or still be. It is a sheep.ErrIO.
+// A DeadlineError says that a client's deadline has passed. The request may have been
+// carried out, or may still be. It matches sheep.ErrIO.
 type DeadlineError struct {
 	Status   Status
 	Deadline time.Duration
@@ -71,7 +69,7 @@ func (t *Table) Run(ctx context.Context) error {
 	tick := time.NewTicker(scanEvery)
 	defer tick.Stop()
 	for {
-		t.pulse.beat(time.Now())
+		t.pauses.tick(time.Now())
 		select {
 		case <-tick.C:
 			if t.limited.Load() > 0 {
@@ -101,12 +99,12 @@ func (t *Table) scan(now time.Time) {
 		f.caller.Visitor.Forget(f.id.VDI())
 		f.limit.cancel(errPassed)
 		close(f.limit.over)
-		t.tell(*f.limit.cause.Load(), f.limit.duration)
+		t.logDeadline(*f.limit.cause.Load(), f.limit.duration)
 	}
 }
 
-// tell logs that a client has got an error.
-func (t *Table) tell(r Status, after time.Duration) {
+// logDeadline logs that a client has got an error.
+func (t *Table) logDeadline(r Status, after time.Duration) {
 	args := []any{"op", r.Op, "oid", r.ID, "vdi", r.ID.VDI(), "after", after, "state", r.State, "client", r.Client}
 	if len(r.Nodes) > 0 {
 		args = append(args, "node", r.Nodes)
@@ -120,8 +118,7 @@ func (t *Table) tell(r Status, after time.Duration) {
 	t.cfg.Log.Warn("a client's request was given up at its deadline", args...)
 }
 
-// limit gives f, which nobody else knows yet, the deadline d, if a client waits
-// for it.
+// limit gives f the deadline d, if a client waits for it. f is not in the table yet.
 func (t *Table) limit(f *Request, d time.Duration) {
 	if f.caller.Visitor == nil {
 		return
@@ -135,7 +132,7 @@ func (t *Table) limit(f *Request, d time.Duration) {
 	t.limited.Add(1)
 }
 
-// unlimit lets go of what limit took.
+// unlimit releases the resources of f's deadline.
 func (t *Table) unlimit(f *Request) {
 	f.limit.cancel(nil)
 	t.limited.Add(-1)
@@ -146,7 +143,7 @@ func (t *Table) done(f *Request, err error) error {
 	limited := f.limit.duration != 0
 	t.leave(f)
 	if !limited {
-		return err // f is somebody else's by now
+		return err // another request may use f by now
 	}
 	return f.limit.outcome(err)
 }
@@ -159,8 +156,8 @@ func (l *limit) outcome(err error) error {
 	return err
 }
 
-// detach runs fn, which has size bytes, for as long as it takes, and returns when
-// it has ended or the client stops waiting.
+// detach runs fn, a change of size bytes, in its own goroutine. It returns when fn has
+// ended or the deadline has passed.
 func (t *Table) detach(f *Request, size int, fn func() error) error {
 	vdi, size := f.id.VDI(), size+changeCost
 	if t.abandoned.full(vdi) {
@@ -168,7 +165,7 @@ func (t *Table) detach(f *Request, size int, fn func() error) error {
 			sheep.ErrIO, f.op, f.id, maxAbandoned>>20, vdi))
 	}
 	ended := make(chan error, 1)
-	var left atomic.Bool // by the first of the client and the request
+	var left atomic.Bool // set by the client or the change, whichever ends first
 	go func() {
 		err := fn()
 		t.leave(f)
@@ -189,9 +186,9 @@ func (t *Table) detach(f *Request, size int, fn func() error) error {
 	return f.limit.outcome(errPassed)
 }
 
-// abandoned counts what goes on without its clients.
+// abandoned counts the bytes of the changes that have outlived their deadlines.
 type abandoned struct {
-	total atomic.Int64 // so that the map is looked at only if there is something in it
+	total atomic.Int64 // saves the mutex while nothing is abandoned
 
 	mu    sync.Mutex
 	bytes map[sheep.VDIID]int // guarded by mu

@@ -1,16 +1,12 @@
-// Package inflight knows the requests of clients that are in flight on this node.
+// Package inflight is the table of the client requests in flight on a node.
 //
-// A Tracker stands where requests come in. It enters each into a Table for as long
-// as it is carried out; a Table tells which requests take long, and the links
-// below record in the Request what it waits for at the moment: an operator
-// sees the object, the node and the epoch of what hangs. A Request is the
-// context of its request, so that it costs no allocation and no lock that
-// requests share.
+// A Tracker keeps each request in a Table while the chain serves it. The links below
+// record in the Request what it waits for, so an operator sees the object, node and epoch
+// of a request that hangs. A Request is also the context of its work. Tracking costs no
+// allocation, and no lock that all requests share.
 //
-// A Tracker also keeps the deadlines of clients. A client that has waited for so
-// long gets an error, and to its request it is as if the client had gone, see
-// sheep.Caller: what has not begun is given up, and what copies may have taken in
-// part goes on to its end, in its place among the requests to the object.
+// The Table also enforces deadlines. At its deadline the client gets an error, and the
+// request fares as if the client had gone: see sheep.Caller.
 package inflight
 
 import (
@@ -35,7 +31,7 @@ const (
 
 func (o Op) String() string { return [...]string{"read", "write", "remove", "discard", "flush"}[o] }
 
-// changes reports whether o is to be finished once it has begun.
+// changes reports whether o must run to its end once it has begun.
 func (o Op) changes() bool { return o != Read && o != Flush }
 
 // A State says what a request waits for.
@@ -43,27 +39,26 @@ type State uint8
 
 // The states of a request.
 const (
-	Working  State = iota // for nothing
-	Log                   // for the cluster's log, which needs a majority where there is one
-	HandOver              // for the gateway before to finish with the VDI
-	Owner                 // for the gateway that owns the VDI to answer
-	Line                  // for an earlier request to the same range
-	Epoch                 // for the cluster to serve, or for its next epoch
-	Peers                 // for nodes to answer that hold copies
-	Recovery              // for this node's copy to be made current
+	Working   State = iota // for nothing
+	Log                    // for the cluster's log, which needs a majority where there is one
+	HandOver               // for the former owner to drain
+	Owner                  // for the gateway that owns the VDI to answer
+	RangeLock              // for an earlier request to the same range
+	Epoch                  // for the cluster to serve, or for its next epoch
+	Peers                  // for the answers of holders
+	Recovery               // for this node's copy to be up to date
 )
 
 func (s State) String() string {
-	return [...]string{"working", "log", "hand-over", "owner", "line", "epoch", "peer", "recovery"}[s]
+	return [...]string{"working", "log", "hand-over", "owner", "range-lock", "epoch", "peer", "recovery"}[s]
 }
 
-// A Request is one request in flight, and the context of what is done for it. The
-// methods by which links note what it waits for do nothing to a nil Request: not
-// every request is a client's.
+// A Request is one request in flight. The methods that record a wait accept a nil Request,
+// because the node's own requests are not tracked.
 type Request struct {
-	context.Context // with a deadline it, or its sheep.Caller, ends at that
+	context.Context // the deadline of a read or flush ends it
 
-	// Set while the request is entered, and not changed.
+	// Table.enter sets these, and they do not change.
 	shard *shard
 	op    Op
 	id    sheep.ObjectID
@@ -76,10 +71,10 @@ type Request struct {
 
 	mu     sync.Mutex
 	state  State         // guarded by mu
-	epoch  sheep.Epoch   // guarded by mu; in which it waits, 0 if that does not matter
+	epoch  sheep.Epoch   // guarded by mu; 0 if the epoch does not matter
 	reason error         // guarded by mu; why, may be nil
 	round  uint32        // guarded by mu; grows with each question to nodes
-	asked  []*sheep.Node // guarded by mu; nil where the answer is there
+	asked  []*sheep.Node // guarded by mu; nil for a node that has answered
 	self   int           // guarded by mu; this node among asked, or -1
 	owner  sheep.Node    // guarded by mu; asked, if state is Owner
 }
@@ -103,7 +98,7 @@ func Of(ctx context.Context) *Request {
 	return f
 }
 
-// Waits notes that the request waits. Epoch and reason may be missing.
+// Waits records what the request waits for. e may be 0, and reason nil.
 func (f *Request) Waits(s State, e sheep.Epoch, reason error) {
 	if f == nil {
 		return
@@ -128,9 +123,8 @@ func (f *Request) AsksOwner(owner sheep.Node) {
 	f.round++
 }
 
-// Asks notes that the request has been sent to those of nodes that the indexes
-// name; self is the index of this node, or -1. It returns what Answered needs.
-// nodes must not change any more.
+// Asks records that the request waits for the nodes at the given indexes. self is the
+// index of this node, or -1. The Request keeps nodes, so the caller must not change it.
 func (f *Request) Asks(e sheep.Epoch, nodes []sheep.Node, indexes []int, self int) (round uint32) {
 	if f == nil {
 		return 0
@@ -149,7 +143,7 @@ func (f *Request) Asks(e sheep.Epoch, nodes []sheep.Node, indexes []int, self in
 	return f.round
 }
 
-// Answered notes that the k'th node that was asked in the turn has answered.
+// Answered records the answer of the k'th node of a round. It ignores earlier rounds.
 func (f *Request) Answered(round uint32, k int) {
 	if f == nil {
 		return
@@ -169,7 +163,7 @@ type Status struct {
 	Age     time.Duration
 	State   State
 	Epoch   sheep.Epoch  // 0 if it does not matter
-	Nodes   []sheep.Node // who has not answered
+	Nodes   []sheep.Node // the nodes that have not answered
 	Reason  error        // may be nil
 	GivenUp bool         // the client does not wait any more
 }

@@ -149,7 +149,7 @@ func TestOnlyOldRequestsAreSlowTheOldestFirst(t *testing.T) {
 
 func TestNothingIsNotedForRequestsOfNobody(t *testing.T) {
 	f := inflight.Of(t.Context())
-	f.Waits(inflight.Line, 1, nil)
+	f.Waits(inflight.RangeLock, 1, nil)
 	f.AsksOwner(nodes[0])
 	f.Answered(f.Asks(1, nodes, []int{0}, 0), 0)
 	if f != nil {

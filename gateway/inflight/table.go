@@ -12,11 +12,11 @@ import (
 	"sheepdog/sheep"
 )
 
-// shards is how many lists a Table has. A Request stays in one, and is used again
-// by the processor that has used it before, so that lists are hardly shared.
+// shards is the number of lists in a Table. A Request stays in one list, and the pool
+// gives it back to the same processor. So processors hardly share a list.
 const shards = 16
 
-// Config is what a Table can do without.
+// Config holds the options of a Table.
 type Config struct {
 	// Deadline returns how long clients wait for requests to a VDI; 0 is for
 	// ever. nil means that all wait for ever.
@@ -35,11 +35,10 @@ type Table struct {
 	limited atomic.Int64  // requests with a deadline
 
 	abandoned abandoned
-	pulse     pulse
+	pauses    pauses
 }
 
-// A shard is a list of requests, with room to the next so that processors do not
-// share a cache line.
+// A shard is a list of requests, padded to a cache line.
 type shard struct {
 	mu    sync.Mutex
 	first *Request // guarded by mu
@@ -76,7 +75,7 @@ func (t *Table) Slow(age time.Duration) []Status {
 	return slow
 }
 
-// enter enters a request.
+// enter adds a request to the table, and gives it an arrival time if it has none.
 func (t *Table) enter(ctx context.Context, by *sheep.Caller, op Op, id sheep.ObjectID) *Request {
 	f, ok := t.spare.Get().(*Request)
 	if !ok {
@@ -84,7 +83,7 @@ func (t *Table) enter(ctx context.Context, by *sheep.Caller, op Op, id sheep.Obj
 	}
 	f.Context, f.op, f.id, f.since = ctx, op, id, time.Now()
 	if f.caller = by.Copy(); f.caller.Origin.Arrived.IsZero() {
-		f.caller.Origin.Arrived = t.pulse.earliest(f.since)
+		f.caller.Origin.Arrived = t.pauses.earliest(f.since)
 	}
 	if d := t.cfg.Deadline(id.VDI()); d > 0 {
 		t.limit(f, d)
@@ -115,7 +114,7 @@ func (t *Table) leave(f *Request) {
 	s.mu.Unlock()
 	if f.limit.duration != 0 {
 		t.unlimit(f)
-		return // whoever waited for it looks at it once more
+		return // the client still reads its outcome, so f is not reused
 	}
 	f.Waits(Working, 0, nil)
 	f.Context, f.caller = context.Background(), sheep.Caller{}

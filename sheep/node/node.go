@@ -177,7 +177,10 @@ func (n *node) build() {
 	n.weights = newWeights(n)
 	n.replica.Overflow(n.weights.overflow)
 	n.fanout = fanout.New(n.cluster, n.replica, client.NewPeers(n.pools.peers), n.log)
-	n.gateway = gateway.New(n.fanout, n.cluster, client.NewOwners(n.pools.owners), inc, n.log)
+	n.gateway = gateway.New(gateway.Parts{
+		Below: n.fanout, Cluster: n.cluster, Ownerships: n.cluster, Losses: n.cluster,
+		Owners: client.NewOwners(n.pools.owners), Self: inc, Log: n.log,
+	})
 	guard := vdi.NewGuard(n.gateway, n.cluster, vdi.GuardConfig{
 		Attributes: n.defaultPolicy, Sync: n.cluster.Sync, Announce: n.announce, AllKnown: n.allVDIsKnown, Keep: n.fanout.Keep, Log: n.log,
 	})

@@ -10,19 +10,19 @@ import (
 	"sheepdog/sheep/cluster"
 )
 
-// An heir is what a gateway knows of the owner before it: which requests have overtaken
-// others until then only that one knew, and it may be dead. The copies know when data
-// changed last. The disk guards it.
-type heir struct {
+// A takeover lets a new owner refuse late changes. Only the former owner knew which
+// requests it has served, and it may be dead. So the new owner asks the holders when data
+// changed last. disk.mu guards it.
+type takeover struct {
 	served  sheep.Incarnation // the last gateway that served clients as the owner
-	since   time.Time         // when this one became the owner after another
-	asked   sheep.Generation  // under which the copies are, or have been, asked
+	since   time.Time         // when this gateway took over
+	asked   sheep.Generation  // the generation for which the holders were asked
 	answer  chan struct{}     // closed when they have answered; nil while nobody asks
-	changed time.Time         // what they said: when the owner before changed data last, at the latest
+	changed time.Time         // their answer; see lastChange
 }
 
-// reign takes note of an ownership that is settled.
-func (h *heir) reign(own cluster.Ownership, self sheep.Incarnation) {
+// observe records an ownership that serves clients.
+func (h *takeover) observe(own cluster.Ownership, self sheep.Incarnation) {
 	if own.Owner == 0 || own.Draining || own.Plan || own.Owner == h.served {
 		return
 	}
@@ -32,33 +32,34 @@ func (h *heir) reign(own cluster.Ownership, self sheep.Incarnation) {
 	h.served = own.Owner
 }
 
-// inherit refuses a change that has waited since long before this gateway owned d, if
-// the owner before may have served later ones. While the first such change asks the copies
-// all others wait with it: they may be its repetition, and what follows that.
-func (g *Gateway) inherit(ctx context.Context, by *sheep.Caller, d *disk, gen sheep.Generation) error {
+// checkTakeover refuses a change that arrived long before this gateway owned d, if the
+// former owner may have served later requests. While the first such change asks the
+// holders, all other changes wait. One of them may be its repetition, followed by newer
+// data.
+func (g *Gateway) checkTakeover(ctx context.Context, by *sheep.Caller, d *disk, gen sheep.Generation) error {
 	limit := by.Arrival().Arrived.Add(sheep.GiveUpAfter)
 	d.mu.Lock()
-	old := limit.Before(d.heir.since)
-	ask := old && d.heir.asked != gen
+	old := limit.Before(d.takeover.since)
+	ask := old && d.takeover.asked != gen
 	if ask {
-		d.heir.asked, d.heir.answer = gen, make(chan struct{})
+		d.takeover.asked, d.takeover.answer = gen, make(chan struct{})
 	}
-	answer, changed := d.heir.answer, d.heir.changed
+	answer, changed := d.takeover.answer, d.takeover.changed
 	d.mu.Unlock()
 	if answer != nil {
 		if ask {
 			last := g.lastChange(ctx, d.id, gen)
 			d.mu.Lock()
-			d.heir.changed, d.heir.answer = last, nil
+			d.takeover.changed, d.takeover.answer = last, nil
 			d.mu.Unlock()
 			close(answer)
 		}
 		<-answer
-		if caller := by.Waiting(ctx); caller.Err() != nil { // it has gone meanwhile
+		if caller := by.Waiting(ctx); caller.Err() != nil { // the client has gone meanwhile
 			return fmt.Errorf("change VDI %v: %w", d.id, context.Cause(caller))
 		}
 		d.mu.Lock()
-		changed = d.heir.changed
+		changed = d.takeover.changed
 		d.mu.Unlock()
 	}
 	if old && changed.After(limit) {
@@ -67,8 +68,8 @@ func (g *Gateway) inherit(ctx context.Context, by *sheep.Caller, d *disk, gen sh
 	return nil
 }
 
-// lastChange returns when data of a VDI changed last before generation gen, or later.
-// What a node does not tell may have been just now.
+// lastChange returns an upper bound for the time at which data of a VDI changed last
+// before generation gen. A silent storage node counts as changed just now.
 func (g *Gateway) lastChange(ctx context.Context, vdi sheep.VDIID, gen sheep.Generation) (last time.Time) {
 	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
 	defer cancel()

@@ -1,0 +1,172 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"sheepdog/gateway/inflight"
+	"sheepdog/sheep"
+	"sheepdog/sheep/cluster"
+)
+
+// Flush makes all answered writes to a VDI durable, at the owner if there is one. It
+// reports a write loss until the caller passes that error to sheep.Acked.
+func (g *Gateway) Flush(ctx context.Context, vdi sheep.VDIID) error {
+	d := g.disk(vdi)
+	for {
+		a, err := d.admitRead(ctx, g, nil, true)
+		if err != nil {
+			return err
+		}
+		switch {
+		case a.owned:
+			err = g.flush(ctx, d)
+			d.release(a)
+		case a.remote.Addr.IsValid():
+			inflight.Of(ctx).AsksOwner(a.remote)
+			if err = g.owners.Flush(ctx, a.remote, vdi); sheep.NextOwner.MayCure(err) {
+				if err = d.waitChange(ctx, g, a.changed); err == nil {
+					continue
+				}
+			}
+		default:
+			err = g.flush(ctx, d)
+		}
+		return err
+	}
+}
+
+// flush flushes a VDI that no other gateway owns. It acknowledges a possible write loss
+// once the client has the error, or once the flush has proved that nothing is lost.
+func (g *Gateway) flush(ctx context.Context, d *disk) error {
+	loss := g.losses.PossibleLoss(d.id)
+	err := g.below.Flush(ctx, d.id)
+	if err != nil && !errors.Is(err, sheep.ErrLostWrites) {
+		return err
+	}
+	unverifiable := func(forget func()) error {
+		return &sheep.LostWritesError{VDI: d.id, Why: "all nodes that held some deferred writes may be gone", Forget: forget}
+	}
+	if now := g.losses.PossibleLoss(d.id); err == nil && now.Unverifiable && now != loss {
+		return unverifiable(func() {}) // found meanwhile; it may concern later writes, so the next flush reports it too
+	}
+	if loss.Since == 0 {
+		return err
+	}
+	settle := func() {
+		g.later(func(ctx context.Context) { // after the answer: two reports are better than none
+			if err := g.losses.AckLoss(ctx, d.id, loss); err != nil && ctx.Err() == nil {
+				g.log.Error("cannot tell the cluster that a client knows of lost writes", "vdi", d.id, "err", err)
+			}
+		})
+	}
+	lost, ok := errors.AsType[*sheep.LostWritesError](err)
+	switch {
+	case ok:
+		forget := lost.Forget
+		lost.Forget = func() { forget(); settle() }
+	case loss.Unverifiable:
+		err = unverifiable(settle)
+	default:
+		settle() // the owner knows that nothing was lost
+	}
+	return err
+}
+
+// requeueLossReport stores a write-loss error in the cluster log when no client waited for
+// the flush that found it. The next client flush, through any gateway, returns it. Until
+// the log has the record, every flush here fails.
+func (g *Gateway) requeueLossReport(ctx context.Context, d *disk, lost error) {
+	if !errors.Is(lost, sheep.ErrLostWrites) {
+		return
+	}
+	if err := g.losses.ReportLoss(ctx, d.id); err == nil {
+		sheep.Acked(lost)
+	} else if ctx.Err() == nil {
+		g.log.Error("cannot tell the cluster that writes were lost", "vdi", d.id, "err", err)
+	}
+}
+
+// FlushAfterDeparture starts a flush of every VDI that this gateway owns, and does not
+// wait for it. A member has left, so a second failure could destroy deferred writes. If
+// writes are lost already, the next client flush reports that.
+func (g *Gateway) FlushAfterDeparture() {
+	g.mu.Lock()
+	disks := slices.Collect(maps.Values(g.disks))
+	g.mu.Unlock()
+	for _, d := range disks {
+		d.mu.Lock()
+		flush := d.own.Owner == g.self && !d.flushing
+		d.flushing = d.flushing || flush
+		d.mu.Unlock()
+		if flush {
+			g.later(func(ctx context.Context) { g.flushInBackground(ctx, d) })
+		}
+	}
+}
+
+func (g *Gateway) flushInBackground(ctx context.Context, d *disk) {
+	err := g.below.Flush(ctx, d.id)
+	d.mu.Lock()
+	d.flushing = false
+	d.mu.Unlock()
+	switch {
+	case errors.Is(err, sheep.ErrLostWrites):
+		g.log.Error("writes were lost with nodes that have left", "vdi", d.id, "err", err)
+		g.requeueLossReport(ctx, d, err)
+	case err != nil && ctx.Err() == nil:
+		g.log.Warn("cannot flush a VDI after a node has left", "vdi", d.id, "err", err)
+	}
+}
+
+// FlushOwned flushes and gives up every VDI that this gateway owns. A node calls it before
+// it leaves. A VDI whose flush fails keeps its owner.
+func (g *Gateway) FlushOwned(ctx context.Context) error {
+	g.mu.Lock()
+	disks := slices.Collect(maps.Values(g.disks))
+	g.mu.Unlock()
+	var errs []error
+	for _, d := range disks {
+		if own, _ := d.now(); own.Owner == g.self {
+			errs = append(errs, g.disown(ctx, d, own))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// disown flushes a VDI and gives it up, unless a plan or a hand-over is under way.
+func (g *Gateway) disown(ctx context.Context, d *disk, own cluster.Ownership) error {
+	free := !own.Plan && !own.Draining
+	if free {
+		d.mu.Lock()
+		d.leaving = true
+		d.mu.Unlock()
+		if err := d.waitQuiet(ctx); err != nil {
+			return fmt.Errorf("give VDI %v up: %w", d.id, err)
+		}
+	}
+	err := g.below.Flush(ctx, d.id)
+	g.requeueLossReport(ctx, d, err)
+	if err == nil && free {
+		err = g.ownerships.Disown(ctx, d.id, own.Generation)
+	}
+	return err
+}
+
+// drain waits for the requests in flight under the generation mine, flushes,
+// and lets the next owner in.
+func (g *Gateway) drain(ctx context.Context, d *disk, mine sheep.Generation) {
+	if err := d.waitQuiet(ctx); err != nil {
+		return
+	}
+	if err := g.below.Flush(ctx, d.id); err != nil {
+		g.log.Error("cannot flush a VDI that is handed over", "vdi", d.id, "err", err)
+		g.requeueLossReport(ctx, d, err)
+	}
+	if err := g.ownerships.Drained(ctx, d.id, mine); err != nil && ctx.Err() == nil {
+		g.log.Error("cannot tell the cluster that a VDI is drained", "vdi", d.id, "err", err)
+	}
+}

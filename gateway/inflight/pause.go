@@ -1,0 +1,42 @@
+package inflight
+
+import (
+	"sync/atomic"
+	"time"
+)
+
+// A process that was stopped finds old requests in its sockets. They must not pass for new
+// ones, or they could overwrite newer data.
+const (
+	minPause    = 3 * scanEvery          // a longer gap between two ticks is a pause
+	backlogTime = 500 * time.Millisecond // the process reads old requests for this long after a pause
+)
+
+// pauses detects the times in which the process did not run.
+type pauses struct {
+	last  atomic.Pointer[time.Time]
+	pause atomic.Pointer[pause] // the last one
+}
+
+// A pause is a time in which the process did not run.
+type pause struct{ from, to time.Time }
+
+// tick records that the process runs. One goroutine calls it, every scanEvery.
+func (p *pauses) tick(now time.Time) {
+	if last := p.last.Load(); last != nil && now.Sub(*last) > minPause {
+		p.pause.Store(&pause{*last, now})
+	}
+	p.last.Store(&now)
+}
+
+// earliest returns the arrival time for a request that is read now. Soon after a pause,
+// that is the start of the pause.
+func (p *pauses) earliest(now time.Time) time.Time {
+	if last := p.last.Load(); last != nil && now.Sub(*last) > minPause {
+		return *last // the next tick will record this pause
+	}
+	if s := p.pause.Load(); s != nil && now.Sub(s.to) < backlogTime {
+		return s.from
+	}
+	return now
+}
