@@ -13,7 +13,7 @@ import (
 // machine is the Cluster as its driver sees it.
 type machine struct{ c *Cluster }
 
-// An applier is what the goroutine that applies the log keeps to itself.
+// An applier holds the private state of the goroutine that applies the log.
 type applier struct {
 	ctx    context.Context         // of Run; here because turns start from within the log
 	cancel context.CancelCauseFunc // ends Run
@@ -23,17 +23,19 @@ type applier struct {
 	ctime  uint64      // of the cluster that the node's store is formatted for
 	turn   *running    // the plan that this node runs
 	told   bool        // Stop was called
-	reason error       // why Run is to end, if not because of its context
+	reason error       // why Run ends, unless its context has ended
 
 	missed []PastEpoch // epochs that have begun before this node was a member
 
-	turnover bool          // the entry before was one with More
-	owners   []ownerChange // that the node is to be told of
-	next     *turn         // that it is to begin
+	turnover bool          // the last entry had More
+	owners   []ownerChange // pending until the step ends
+	next     *turn         // pending until the step ends
 
 	wg sync.WaitGroup // everything that Run has started
 }
 
+// Restore implements Machine. A snapshot does not say when locks ended, so Restore voids
+// all older claims.
 func (m machine) Restore(index uint64, snapshot []byte) error {
 	s := newState()
 	if len(snapshot) > 0 {
@@ -58,12 +60,14 @@ func (m machine) Snapshot() []byte {
 	return m.c.state.marshal()
 }
 
+// Apply implements Machine. It releases mu before it calls hooks, because they read the
+// state.
 func (m machine) Apply(e Entry) {
 	c, a := m.c, &m.c.applying
 	c.mu.Lock()
 	c.fences.pass(c.state.index, e.Index)
 	fx := c.state.apply(e)
-	if a.reason != nil { // the node does no more, but others may go on from a snapshot of the state
+	if a.reason != nil { // the node has stopped, but the driver may still take snapshots
 		c.mu.Unlock()
 		return
 	}
@@ -72,12 +76,12 @@ func (m machine) Apply(e Entry) {
 		a.miss(c.state)
 	}
 	a.turnover = c.state.turnover
-	joined := c.state.member(c.inc) != nil && (a.member || !a.turnover) // a member between two entries of one step is none yet
+	joined := c.state.member(c.inc) != nil && (a.member || !a.turnover) // a join counts only at the end of its step
 	c.mu.Unlock()
 	switch {
 	case joined:
 		c.follow(&fx)
-	case a.member: // what follows is none of its business any more
+	case a.member: // it has left; later entries call no hooks
 		a.member = false
 		c.lease.Store(false)
 	}
@@ -89,8 +93,8 @@ func (m machine) Apply(e Entry) {
 	c.answer(e, &fx)
 }
 
-// miss takes note of the epoch of s. What came before all copies were current, or
-// before the cluster was formatted, does not matter any more.
+// miss records the epoch of s, which began without this node. It forgets the epochs before
+// the last healed one and before the format, because recovery never asks for them.
 func (a *applier) miss(s *state) {
 	a.missed = slices.DeleteFunc(a.missed, func(p PastEpoch) bool { return p.Epoch < s.healed || p.Epoch >= s.epoch })
 	if s.epoch != 0 {
@@ -98,7 +102,8 @@ func (a *applier) miss(s *state) {
 	}
 }
 
-// follow makes the node act on what the log has changed.
+// follow calls the node's hooks for the effects of one entry. The view comes first, so
+// that a new owner or executor works in the right epoch.
 func (c *Cluster) follow(fx *effects) {
 	a := &c.applying
 	first := !a.member
@@ -111,7 +116,7 @@ func (c *Cluster) follow(fx *effects) {
 	}
 	if first {
 		c.tellOwners()
-		if fx.turn == nil { // it may have been given to this node by an entry of the same step, before the last
+		if fx.turn == nil { // an earlier entry of the same step may have given this node the turn
 			c.mu.RLock()
 			c.state.open(fx)
 			c.mu.RUnlock()
@@ -134,9 +139,9 @@ func (c *Cluster) follow(fx *effects) {
 	}
 }
 
-// handOn tells the node who owns what from now on, and starts the turn that it has.
-// After a member's departure that is not before the epoch without it has begun: in
-// the one before, what the dead was writing may be on some copies only.
+// announce passes the pending ownership changes to the node and starts its pending turn.
+// After a member's death it must wait for the epoch without that member. In the old epoch,
+// the dead member's last writes may have reached only some copies.
 func (c *Cluster) handOn() {
 	a := &c.applying
 	for _, o := range a.owners {
@@ -151,8 +156,8 @@ func (c *Cluster) handOn() {
 	a.owners, a.next = nil, nil
 }
 
-// tellOwners tells the node, which has just joined, who owns what. Of a VDI that is being
-// handed over it hears of the gateway before first, which still writes.
+// announceOwners passes all ownerships to a node that has just joined. For a VDI in
+// hand-over it names the previous owner first, because that gateway still writes.
 func (c *Cluster) tellOwners() {
 	c.mu.RLock()
 	var owned []ownerChange
@@ -170,7 +175,8 @@ func (c *Cluster) tellOwners() {
 	}
 }
 
-// install has the node act on a new view and publishes it.
+// install builds a view, calls the hooks, and only then publishes the view. So no request
+// sees an epoch that the store has not recorded.
 func (c *Cluster) install(format bool) error {
 	a := &c.applying
 	v := c.buildView()
@@ -182,7 +188,7 @@ func (c *Cluster) install(format bool) error {
 		}
 		a.ctime, a.epoch = v.Settings.Ctime, 0
 	}
-	// The epoch of a cluster that this store does not belong to yet is not its own.
+	// A store records no epoch of a cluster for which it is not formatted.
 	epochChanged := v.Epoch != a.epoch && v.Settings.Ctime == a.ctime
 	if err := c.cfg.Hooks.Install(v, epochChanged); err != nil {
 		return fmt.Errorf("install epoch %d: %w", v.Epoch, err)
@@ -196,7 +202,8 @@ func (c *Cluster) install(format bool) error {
 	return nil
 }
 
-// buildView returns the view of the present state.
+// buildView returns the view of the current state. It reuses the last ring if the nodes
+// are the same.
 func (c *Cluster) buildView() *View {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
@@ -229,8 +236,8 @@ func (c *Cluster) buildView() *View {
 
 func newRing(nodes []sheep.Node) *placement.Ring { return placement.NewRing(nodes) }
 
-// answer tells the proposer on this node what became of its message, and the
-// callers of Plan on this node what became of their plans.
+// answer wakes the local callers that wait for this entry: its proposer, and the proposers
+// of the plans that it ends.
 func (c *Cluster) answer(e Entry, fx *effects) {
 	c.waitMu.Lock()
 	defer c.waitMu.Unlock()
@@ -268,7 +275,7 @@ func (c *Cluster) stop(reason error) {
 	c.applying.cancel(reason)
 }
 
-// stopHook tells the node once that it is to stop.
+// stopHook calls Hooks.Stop, at most once.
 func (c *Cluster) stopHook(reason error) {
 	if !c.applying.told {
 		c.applying.told = true
@@ -279,8 +286,8 @@ func (c *Cluster) stopHook(reason error) {
 // contributionSize bounds the encoded VDIs of one message.
 const contributionSize = MaxMessage / 2
 
-// contribute tells the others the VDIs of this node's store, if the cluster
-// waits for its members.
+// contribute proposes the VDIs of this node's store, if the cluster expects them. It uses
+// another goroutine, because a proposal waits for the one that applies the log.
 func (c *Cluster) contribute() {
 	c.mu.RLock()
 	m := c.state.member(c.inc)
@@ -301,7 +308,7 @@ func (c *Cluster) contribute() {
 	})
 }
 
-// fitting returns how many of vdis one message takes, at least one.
+// fitting returns how many of vdis fit into one message, at least one.
 func fitting(vdis []KnownVDI) int {
 	size := 0
 	for i, v := range vdis {

@@ -9,31 +9,31 @@ import (
 	"sheepdog/sheep"
 )
 
-// Locks are what a Claim needs to know; *Cluster has them.
+// Locks gives a Claim the VDI locks. *Cluster implements it.
 type Locks interface {
-	// Claimed returns the VDI and its lock, and as of which entry of the log that is
-	// so. The zero lock keeps nobody off.
+	// Claimed returns a VDI, its lock, and the low 32 bits of the log index at which both
+	// were read. The zero lock excludes no client.
 	Claimed(v sheep.VDIID) (sheep.VDI, sheep.Lock, uint32)
 }
 
-// A Claim is the claim of one client: of a connection, or of all that share an NBD
-// disk. Whoever has had the lock of a disk and lost it may not change that disk any
-// more, even if nobody else has the lock.
+// A Claim decides which disks one client may change. The client is a connection, or all
+// connections that share an NBD disk. A client that has lost the lock of a disk may not
+// change the disk again, even if the lock is free.
 //
-// A native client locks on another connection than the one that it writes on. So a
-// connection has the lock that somebody at the same machine had taken when it first used
-// the disk.
+// A native client locks on one connection and writes on another. So a connection inherits
+// the lock that its machine holds when the connection first uses the disk.
 type Claim struct {
 	locks   Locks
 	life    sheep.Incarnation // of the gateway
-	session func() uint64     // whose locks are the client's; 0 for none
+	session func() uint64     // returns the client's session, or 0
 	machine netip.Addr        // of a native client; else none
 
 	mu  sync.Mutex
 	had map[sheep.VDIID]lockID // guarded by mu; the locks that the client has, or had
 }
 
-// A lockID tells a lock from the others of a VDI, also when it has moved to a new head.
+// A lockID identifies one acquisition of a lock. It stays the same when the lock moves to
+// a new head.
 type lockID struct {
 	node   netip.AddrPort
 	client sheep.Client
@@ -44,14 +44,15 @@ func idOf(l sheep.Lock) lockID {
 	return lockID{l.Owner.Addr, l.Holder.Client, unixNano(l.Holder.Since)}
 }
 
-// NewClaim returns the claim of a client of the gateway with the given life, which has
-// what is locked for session. A native client has what its machine has locked, too.
+// NewClaim returns the claim of a client of the gateway with incarnation life. The client
+// holds the locks of its session. A native client also holds those of its machine; other
+// clients pass the zero address.
 func NewClaim(locks Locks, life sheep.Incarnation, session func() uint64, machine netip.Addr) *Claim {
 	return &Claim{locks: locks, life: life, session: session, machine: machine, had: map[sheep.VDIID]lockID{}}
 }
 
-// Check implements sheep.Claim. What a snapshot is safe from others decide, and those
-// who share a lock do not keep each other off.
+// Check implements sheep.Claim. It admits snapshots, which the Guard protects, and shared
+// locks, which exclude no client.
 func (c *Claim) Check(id sheep.VDIID) (uint32, error) {
 	v, lock, asOf := c.locks.Claimed(id)
 	if v.Snapshot || lock.State != sheep.Exclusive && lock.State != sheep.Unlocked {
@@ -76,7 +77,8 @@ func (c *Claim) Check(id sheep.VDIID) (uint32, error) {
 	return asOf, nil
 }
 
-// Release takes note that the client gives the lock of a VDI back itself.
+// Release records that the client gives up the lock of a VDI. Unlike a client that has
+// lost the lock, it may use the disk again.
 func (c *Claim) Release(id sheep.VDIID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -93,24 +95,24 @@ func (c *Claim) has(l sheep.Lock) bool {
 	return c.machine.IsValid() && (l.Holder.Client == sheep.Client{} || MachineOf(l.Holder.Client, l.Owner) == c.machine)
 }
 
-// MachineOf returns where a client of gateway is.
+// MachineOf returns the address of the machine on which a client of gateway runs.
 func MachineOf(c sheep.Client, gateway sheep.Node) netip.Addr {
 	addr, err := netip.ParseAddrPort(c.Addr)
 	if err != nil || addr.Addr().IsLoopback() {
-		return gateway.Addr.Addr() // a UNIX socket, or nearly one
+		return gateway.Addr.Addr() // the client runs on the gateway's machine
 	}
 	return addr.Addr().Unmap().WithZone("")
 }
 
-// fences are when the locks of VDIs have ended. What others found before, looking at
-// the log as it was then, is void.
+// fences holds, for each VDI, the log index at which its last lock ended. A claim that
+// another gateway checked at an older index is void.
 type fences struct {
 	all   uint64 // for those not in ended
 	ended map[sheep.VDIID]uint64
 }
 
-// pass takes note of the step from an entry to the next. A log that has begun anew goes on
-// so far away that half of an index does not tell which of two is later.
+// pass fences all VDIs if the index jumps, as it does when the log starts over. Claims
+// carry only 32 bits of the index, which cannot be compared across such a jump.
 func (f *fences) pass(last, next uint64) {
 	if next > last && next-last > math.MaxInt32 {
 		*f = fences{all: next}
@@ -126,8 +128,8 @@ func (f *fences) raise(vids []sheep.VDIID, index uint64) {
 	}
 }
 
-// Claimed implements Locks. A cluster that does not lock has no locks, and a gateway that
-// is gone has lost its own. The caller must not change the lock.
+// Claimed implements Locks. It returns the zero lock if locking is off, or if the holder's
+// gateway is absent. The caller must not change the lock.
 func (c *Cluster) Claimed(id sheep.VDIID) (sheep.VDI, sheep.Lock, uint32) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
@@ -142,8 +144,8 @@ func (c *Cluster) Claimed(id sheep.VDIID) (sheep.VDI, sheep.Lock, uint32) {
 	return st.vdi, st.lock, asOf
 }
 
-// Forwarded returns the claim of a client of another gateway, which has found it to be
-// good as of an entry of the log, see sheep.Claim.
+// Forwarded returns the claim of another gateway's client. That gateway has checked the
+// claim at log index asOf; see sheep.Claim.
 func (c *Cluster) Forwarded(asOf uint32) sheep.Claim { return forwarded{c, asOf} }
 
 type forwarded struct {
@@ -151,8 +153,8 @@ type forwarded struct {
 	asOf    uint32
 }
 
-// Check returns a *sheep.NotOwnerError if a lock of the VDI has ended since: the other
-// gateway has to look again.
+// Check returns a *sheep.NotOwnerError if a lock of the VDI has ended since asOf. The
+// other gateway then checks its client again.
 func (f forwarded) Check(id sheep.VDIID) (uint32, error) {
 	f.cluster.mu.RLock()
 	defer f.cluster.mu.RUnlock()

@@ -13,12 +13,14 @@ import (
 	"sheepdog/sheep"
 )
 
-// errStopped is what calls get after Run has returned without a reason.
+// errStopped is the error of all calls after a clean end of Run.
 var errStopped = fmt.Errorf("%w: this node has left the cluster", sheep.ErrCluster)
 
-// A Cluster is this node's part in the cluster. All methods may be called
-// concurrently, also before and after Run; those that propose something wait
-// until it is applied here, their context is done, or Run has returned.
+// A Cluster is this node's membership and its copy of the replicated state.
+//
+// All methods may be called concurrently, also before and after Run. A method that
+// proposes a message waits until this node has applied it, its context ends, or Run
+// returns. The log may still apply a message whose context has ended.
 type Cluster struct {
 	cfg  Config            // set once
 	self sheep.Node        // set once
@@ -48,7 +50,7 @@ type Cluster struct {
 	applying applier // of the apply goroutine
 }
 
-// An outcome is what became of a proposal.
+// An outcome is the result of a proposal.
 type outcome struct {
 	index     uint64    // of its entry
 	ownership Ownership // of the VDI that an Own was about, after it
@@ -103,8 +105,8 @@ func randomIncarnation() sheep.Incarnation {
 	}
 }
 
-// canonical returns n as the log carries it: without address zones, and
-// without space if it is a gateway, so that automatic weights leave it out.
+// canonical returns n as the log carries it. Addresses lose their IPv6 zones. A gateway
+// gets no space, so that automatic weights give it no vnodes.
 func canonical(n sheep.Node) sheep.Node {
 	n.Addr = netip.AddrPortFrom(n.Addr.Addr().Unmap().WithZone(""), n.Addr.Port())
 	n.IOAddr = netip.AddrPortFrom(n.IOAddr.Addr().Unmap().WithZone(""), n.IOAddr.Port())
@@ -117,9 +119,8 @@ func canonical(n sheep.Node) sheep.Node {
 	return n
 }
 
-// Run makes this node a member and applies the log until ctx is done, which
-// makes it leave, or its membership ends. It returns nil if it left because of
-// ctx, else why the membership ended.
+// Run joins the cluster and applies the log. When ctx ends, it leaves the cluster and
+// returns nil. If the membership ends first, it returns the reason. Call it once.
 func (c *Cluster) Run(ctx context.Context) error {
 	h := hello{
 		version:  protocolVersion,
@@ -148,7 +149,7 @@ func (c *Cluster) Run(ctx context.Context) error {
 	return err
 }
 
-// end fails everything that waits.
+// end fails all waiting proposals and publishes a last view with status Killed.
 func (c *Cluster) end(reason error) {
 	v := *c.View()
 	v.Status, v.Joined = Killed, false
@@ -173,21 +174,21 @@ func (c *Cluster) end(reason error) {
 	c.advanced.fire()
 }
 
-// Incarnation returns the number of this life of the daemon.
+// Incarnation returns the number that identifies this run of the daemon.
 func (c *Cluster) Incarnation() sheep.Incarnation { return c.inc }
 
 // Node returns this node as it was given to New.
 func (c *Cluster) Node() sheep.Node { return c.self }
 
-// View returns the present view. It is never nil.
+// View returns the current view. It never returns nil and takes no lock.
 func (c *Cluster) View() *View { return c.view.Load() }
 
-// Changed returns a channel that is closed when the view changes after the
-// call. Take it before View, and no change is missed.
+// Changed returns a channel that is closed at the next change of the view. A caller that
+// calls Changed before View misses no change.
 func (c *Cluster) Changed() <-chan struct{} { return c.changed.channel() }
 
-// Wait returns nil once ok has returned true for a view. It calls ok with the
-// present view first.
+// Wait calls ok with the current view and with later ones, until ok returns true. It may
+// skip views. It returns an error if ctx or the membership ends first.
 func (c *Cluster) Wait(ctx context.Context, ok func(*View) bool) error {
 	for {
 		changed := c.Changed()
@@ -213,8 +214,8 @@ func (c *Cluster) WaitEpoch(ctx context.Context, e sheep.Epoch) error {
 	return nil
 }
 
-// Sync returns nil when this node has applied everything that any node had
-// logged before the call: reading after it is reading the newest state.
+// Sync returns nil when this node has applied every entry that any node had logged before
+// the call. A lookup after Sync is therefore linearizable.
 func (c *Cluster) Sync(ctx context.Context) error {
 	if err := c.cfg.Driver.Sync(ctx); err != nil {
 		return fmt.Errorf("sync with the cluster: %w", err)
@@ -222,8 +223,8 @@ func (c *Cluster) Sync(ctx context.Context) error {
 	return nil
 }
 
-// Lease returns nil while this node may answer requests: it is a member, and
-// no other node can have taken it for dead. It is cheap.
+// Lease returns nil while this node may answer requests: it is a member, and no other node
+// can have declared it dead. It is cheap enough for every request.
 func (c *Cluster) Lease() error {
 	if !c.lease.Load() {
 		if err := c.stopReason(); err != nil {
@@ -264,6 +265,8 @@ func (c *Cluster) propose(ctx context.Context, m message) (outcome, error) {
 	}
 }
 
+// await registers the receiver of a proposal's outcome. The caller does that before it
+// proposes, because the entry may be applied before Propose returns.
 func (c *Cluster) await(seq uint64, done chan<- outcome) error {
 	c.waitMu.Lock()
 	defer c.waitMu.Unlock()
@@ -280,7 +283,8 @@ func (c *Cluster) forget(seq uint64) {
 	delete(c.waiting, seq)
 }
 
-// An event wakes those that wait for its next occurrence. The zero value is ready.
+// An event wakes all goroutines that wait for its next occurrence. The zero value is
+// ready.
 type event struct {
 	mu sync.Mutex
 	ch chan struct{} // guarded by mu; nil if nobody waits
@@ -304,7 +308,7 @@ func (e *event) fire() {
 	}
 }
 
-// unixNano returns how the log has a time: nanoseconds since 1970, 0 for none.
+// unixNano encodes a time for the log: nanoseconds since 1970, or 0 for the zero time.
 func unixNano(t time.Time) int64 {
 	if t.IsZero() {
 		return 0

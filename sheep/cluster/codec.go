@@ -35,9 +35,9 @@ func appendBytes(b, p []byte) []byte {
 	return append(b, p...)
 }
 
-// appendAddr appends an address: 0, 4 or 16 as one byte, so many bytes of
-// address, and unless they are none the port in two bytes. Zones of addresses
-// mean nothing to other nodes and are dropped.
+// appendAddr appends the length of the IP address (0, 4 or 16) in one byte. Unless that is
+// 0, the address and two bytes of port follow. It drops IPv6 zones, which mean nothing on
+// other machines.
 func appendAddr(b []byte, a netip.AddrPort) []byte {
 	if !a.Addr().IsValid() {
 		return append(b, 0)
@@ -56,7 +56,7 @@ func appendNode(b []byte, n sheep.Node) []byte {
 	return le.AppendUint64(b, n.Space)
 }
 
-// appendMarked appends n with the id of its store, for d.marked.
+// appendNodeAndStore appends n and the id of its store.
 func appendMarked(b []byte, n sheep.Node) []byte {
 	return le.AppendUint64(appendNode(b, n), uint64(n.Store))
 }
@@ -101,8 +101,8 @@ func appendVDI(b []byte, v sheep.VDI) []byte {
 	return append(b, v.Policy.Copies, v.Policy.Data, v.Policy.Parity, v.BlockShift, flags)
 }
 
-// A decoder reads what the append functions wrote. After the first thing that
-// is missing or not canonical it is bad, and reads zeroes.
+// A decoder reads what the append functions wrote. A missing or non-canonical field makes
+// it bad, and it reads zeroes from then on. So callers check only once, with end.
 type decoder struct {
 	b       []byte
 	bad     bool
@@ -167,8 +167,8 @@ func (d *decoder) string() string { return string(d.take(int(d.u16()))) }
 
 func (d *decoder) bytes() []byte { return d.take(int(d.u32())) }
 
-// count reads the length of a list whose elements take at least size bytes
-// each, so that the caller may allocate as many.
+// count reads the length of a list whose elements take at least size bytes each. It
+// refuses a length that the input cannot hold, so the caller may allocate the list.
 func (d *decoder) count(size int) int {
 	n := int(d.u32())
 	if n > len(d.b)/size {
@@ -200,7 +200,7 @@ func (d *decoder) node() sheep.Node {
 	}
 }
 
-// marked reads a node of a state. Older states know no ids of stores.
+// nodeAndStore reads a node of a snapshot. Versions before 4 have no store ids.
 func (d *decoder) marked() sheep.Node {
 	n := d.node()
 	if d.version >= 4 {
@@ -209,7 +209,7 @@ func (d *decoder) marked() sheep.Node {
 	return n
 }
 
-// nodeSize is the least that a node takes.
+// nodeSize is the smallest encoding of a node, in bytes.
 const nodeSize = 16
 
 func (d *decoder) nodes() []sheep.Node {
@@ -235,7 +235,7 @@ func (d *decoder) settings() Settings {
 	}
 }
 
-// vdiSize is the least that a VDI takes.
+// vdiSize is the smallest encoding of a VDI, in bytes.
 const vdiSize = 19
 
 func (d *decoder) vdi() sheep.VDI {

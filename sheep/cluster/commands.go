@@ -8,10 +8,10 @@ import (
 	"sheepdog/sheep"
 )
 
-// The methods below propose one message each and return when it is applied
-// here. An error that the log decided (the lock is taken, the cluster waits)
-// is a sentinel of sheep, wrapped with the operation.
+// Each method below proposes one message and returns when this node has applied it. If the
+// state machine refuses the message, the error wraps a sentinel of package sheep.
 
+// command proposes m, and wraps an error with the name of the operation.
 func (c *Cluster) command(ctx context.Context, what string, m message) error {
 	if _, err := c.propose(ctx, m); err != nil {
 		return fmt.Errorf("%s: %w", what, err)
@@ -19,16 +19,15 @@ func (c *Cluster) command(ctx context.Context, what string, m message) error {
 	return nil
 }
 
-// Format makes an empty cluster of the present members, whatever it was before.
-// s.Ctime must differ from that of any cluster before.
+// Format turns the current members into an empty cluster in epoch 1. Every store loses its
+// objects. s.Ctime must differ from that of every earlier cluster.
 func (c *Cluster) Format(ctx context.Context, s Settings) error {
 	return c.command(ctx, "format the cluster", formatMsg{s})
 }
 
-// ForceRecover gives up the members of the newest epoch that are missing, and
-// has the cluster serve with those that are present. If it serves already, the
-// stores that were members before and are not now are given up. It is refused with
-// sheep.ErrInvalid if nobody can be waited for.
+// ForceRecover gives up absent stores. A waiting cluster starts with the members that are
+// present. A running cluster stops waiting for the copies of former members. The error is
+// sheep.ErrInvalid if the cluster waits for no store.
 func (c *Cluster) ForceRecover(ctx context.Context) error {
 	for {
 		changed := c.Changed()
@@ -37,7 +36,7 @@ func (c *Cluster) ForceRecover(ctx context.Context) error {
 			return err
 		}
 		select {
-		case <-changed: // members tell their VDIs
+		case <-changed: // members are still contributing their VDIs
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
@@ -82,65 +81,64 @@ func (c *Cluster) AlterVDICopies(ctx context.Context, vid sheep.VDIID, copies ui
 	return c.command(ctx, fmt.Sprintf("alter the copies of VDI %v", vid), alterVDIMsg{vid, copies})
 }
 
-// MarkComplete says that this node has recovered all it should have in the
-// epoch. If the cluster is in another by now, it returns a *sheep.StaleEpochError.
+// MarkComplete records that all copies of this node are up to date for epoch e. It returns
+// a *sheep.StaleEpochError if the cluster has left that epoch.
 func (c *Cluster) MarkComplete(ctx context.Context, e sheep.Epoch) error {
 	return c.command(ctx, fmt.Sprintf("complete epoch %d", e), completeMsg{e})
 }
 
-// AddVDI registers a VDI or replaces what is known of it, and makes old, unless
-// it is 0, its snapshot. With setBit the number is taken from now on; that
-// cannot be undone by AddVDI.
+// AddVDI adds v to the table, or replaces its entry. Unless old is 0, that VDI becomes a
+// snapshot. With setBit the number of v is taken; AddVDI never frees a number.
 func (c *Cluster) AddVDI(ctx context.Context, old sheep.VDIID, v sheep.VDI, setBit bool) error {
 	return c.command(ctx, fmt.Sprintf("add VDI %v", v.ID), addVDIMsg{old, v, setBit})
 }
 
-// ForgetVDI says that the inode of a VDI was removed by epoch e, unless it was made
-// again since.
+// ForgetVDI drops a VDI whose inode was removed by epoch e. It does nothing if the VDI has
+// been created again since.
 func (c *Cluster) ForgetVDI(ctx context.Context, id sheep.VDIID, e sheep.Epoch) error {
 	return c.command(ctx, fmt.Sprintf("forget VDI %v", id), forgetVDIMsg{id, e})
 }
 
-// A LockRequest says for whom a lock is. The zero value is an exclusive lock of
-// somebody who is not known, that lasts until it is given back.
+// A LockRequest describes a lock and its holder. The zero value asks for an exclusive lock
+// of an unknown client, which lasts until Unlock.
 type LockRequest struct {
 	Shared bool
 	Client sheep.Client
 	Writer uint64 // see sheep.Tenure
 
-	// Session, if it is not 0, is what an exclusive lock ends with: by
-	// EndSession, or with this life of the daemon.
+	// Session, unless it is 0, binds an exclusive lock to a client. EndSession then
+	// releases the lock, and so does the end of this daemon.
 	Session uint64
 }
 
-// Lock locks a VDI for this gateway. sheep.ErrVDILocked means that the lock is
-// taken, also by this gateway itself; an exclusive lock of a gateway that is
-// gone is free. In a cluster without the locking flag it
-// only checks that the VDI exists.
+// Lock locks a VDI for this gateway. It returns sheep.ErrVDILocked if any gateway holds
+// the lock, this one included. The exclusive lock of an absent gateway counts as free.
+// Without FlagLocks, Lock only checks that the VDI exists.
 func (c *Cluster) Lock(ctx context.Context, vid sheep.VDIID, r LockRequest) error {
 	return c.command(ctx, fmt.Sprintf("lock VDI %v", vid),
 		lockMsg{vid: vid, shared: r.Shared, bound: r.Session != 0, session: r.Session, client: clipped(r.Client), writer: r.Writer})
 }
 
-// maxClient bounds the texts that the log has of a client.
+// maxClient bounds a client's kind and address in the log, in bytes each.
 const maxClient = 255
 
+// clipped shortens the texts of c to maxClient bytes.
 func clipped(c sheep.Client) sheep.Client {
 	c.Kind, c.Addr = c.Kind[:min(len(c.Kind), maxClient)], c.Addr[:min(len(c.Addr), maxClient)]
 	return c
 }
 
-// NewSession returns a number for a client whose locks are to end with it. No
-// other session of this life of the daemon has it.
+// NewSession returns a number for LockRequest.Session. It is unique within this
+// incarnation, and never 0.
 func (c *Cluster) NewSession() uint64 { return c.sessions.Add(1) }
 
-// EndSession releases the locks of a session of this daemon that are left, also
-// those of VDIs that became snapshots, which the heads after them have. If ctx ends
-// before that, they are released later: nobody else would do it while this daemon lives.
+// EndSession releases the remaining locks of a session, including those that a snapshot
+// has moved to a new head. If ctx ends first, the release goes on in the background,
+// because nothing else frees these locks while the daemon runs.
 func (c *Cluster) EndSession(ctx context.Context, session uint64) error {
 	what := fmt.Sprintf("end session %d", session)
 	done := make(chan error, 1)
-	go func() { // with the membership at the latest
+	go func() { // ends with the membership at the latest
 		done <- c.command(context.WithoutCancel(ctx), what, endSessionMsg{session})
 	}()
 	select {
@@ -157,16 +155,16 @@ func (c *Cluster) Unlock(ctx context.Context, vid sheep.VDIID, shared bool, node
 	return c.command(ctx, fmt.Sprintf("unlock VDI %v", vid), unlockMsg{vid, shared, canonical(node)})
 }
 
-// Coherence says that a client of this gateway changed the inode of a VDI that
-// it shares, so that the other participants must read it anew; or with validate
-// that it has read the present one. sheep.ErrNoVDI means that this gateway does
-// not share the VDI.
+// Coherence records that a client of this gateway has changed the inode of a shared VDI.
+// The other participants must then read it again. With validate, it records that the
+// client has read the current inode. It returns sheep.ErrNoVDI if this gateway does not
+// share the VDI.
 func (c *Cluster) Coherence(ctx context.Context, vid sheep.VDIID, validate bool) error {
 	return c.command(ctx, fmt.Sprintf("coherence of VDI %v", vid), coherenceMsg{vid, validate})
 }
 
-// Own asks for the ownership of a VDI for this node and returns what the log
-// decided: this node's, possibly Draining, or somebody else's.
+// Own asks for the ownership of a VDI and returns the log's decision. The owner may be
+// another node, and the ownership may still be Draining.
 func (c *Cluster) Own(ctx context.Context, vid sheep.VDIID) (Ownership, error) {
 	out, err := c.propose(ctx, ownMsg{vid})
 	if err != nil {
@@ -175,21 +173,22 @@ func (c *Cluster) Own(ctx context.Context, vid sheep.VDIID) (Ownership, error) {
 	return out.ownership, nil
 }
 
-// HandOver gives the VDI that this node owns with the generation to another
-// member. This node drains it then, as after every loss.
+// HandOver gives a VDI to another member. This node must then drain the VDI and call
+// Drained. The error is sheep.ErrStaleOwner unless this node owns the VDI with generation
+// gen.
 func (c *Cluster) HandOver(ctx context.Context, vid sheep.VDIID, gen sheep.Generation, to sheep.Incarnation) error {
 	return c.command(ctx, fmt.Sprintf("hand VDI %v over", vid), handOverMsg{vid, gen, to})
 }
 
-// Drained says that nothing that this node admitted as the owner of a VDI with
-// generation gen, which it has lost, is in flight or unflushed.
-// sheep.ErrStaleOwner means that nobody waits for it.
+// Drained records that this node has finished and flushed all requests of its former
+// generation gen. The next owner may then write. The error is sheep.ErrStaleOwner if no
+// owner waits for that generation.
 func (c *Cluster) Drained(ctx context.Context, vid sheep.VDIID, gen sheep.Generation) error {
 	return c.command(ctx, fmt.Sprintf("drain VDI %v", vid), drainedMsg{vid, gen})
 }
 
-// Disown gives up a VDI that this node owns with generation gen, and has
-// drained and flushed already.
+// Disown gives up a VDI that this node owns with generation gen. The caller must have
+// drained and flushed it.
 func (c *Cluster) Disown(ctx context.Context, vid sheep.VDIID, gen sheep.Generation) error {
 	return c.command(ctx, fmt.Sprintf("disown VDI %v", vid), disownMsg{vid, gen})
 }

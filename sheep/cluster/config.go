@@ -18,7 +18,7 @@ const (
 	FlagAvoidFull uint16 = 0x20 // no recovery that would fill disks
 )
 
-// Settings are what the format of a cluster fixes.
+// Settings are the parameters that a cluster gets at its format.
 type Settings struct {
 	Ctime      uint64 // creation stamp: seconds<<32 | nanoseconds; 0 if never formatted
 	Copies     uint8
@@ -49,7 +49,7 @@ type History struct {
 	VDIs     []KnownVDI  // of the inodes in the store, each VDI once
 }
 
-// A KnownVDI is a VDI that a store has the inode of.
+// A KnownVDI is a VDI as one store's copy of its inode describes it.
 type KnownVDI struct {
 	VDI   sheep.VDI
 	Epoch sheep.Epoch // the write epoch of that copy of the inode
@@ -57,23 +57,23 @@ type KnownVDI struct {
 
 // Config is what a Cluster needs. Node, Driver, Hooks and Executor are required.
 type Config struct {
-	// Node is this node with the vnodes that it was given: 0 makes it a
-	// gateway, and with automatic weights any other number means its share.
+	// Node is this node with its configured vnodes. 0 vnodes make it a gateway. Under
+	// automatic weights, its Space decides instead of any other number.
 	Node sheep.Node
 
-	// FixedVNodes says that the operator gave the number of vnodes. Such a node
-	// does not fit a cluster with automatic weights, nor the other way round.
+	// FixedVNodes is set if the operator gave the number of vnodes. A cluster admits
+	// either only such nodes or only nodes with automatic weights.
 	FixedVNodes bool
 
 	// Incarnation is drawn at random if it is zero.
 	Incarnation sheep.Incarnation
 
-	// HealDelay is how long the copies of a node that has left are waited for,
-	// unless the log says otherwise. It is the same on all nodes.
+	// HealDelay is how long recovery waits for an absent node, until SetHealDelay
+	// overrides it. It must be the same on all nodes.
 	HealDelay time.Duration
 
-	// StartTimeout is how long a cluster that was shut down waits for members
-	// that it can spare, from the latest join on; 20 s if it is 0.
+	// StartTimeout is how long a restarting cluster waits for members that it can do
+	// without. It counts from the latest join. 0 means 20 s.
 	StartTimeout time.Duration
 
 	History  History
@@ -84,27 +84,26 @@ type Config struct {
 	Log      *slog.Logger // nil discards
 }
 
-// Hooks are how the log acts on the node. They are called in the order of the
-// log, one at a time, on the goroutine that applies it: a hook that is slow
-// delays the node, and one that waits for the log stands still. The state that
-// the Cluster's methods show is that after the entry.
+// Hooks let the log act on the node. The goroutine that applies the log calls them one at
+// a time, in log order. A slow hook delays the node, and a hook that waits for a proposal
+// deadlocks. Lookups in a hook see the state after the entry.
 type Hooks interface {
-	// Install is called for every new view before View returns it. With
-	// epochChanged the store does not have the view's epoch yet (also when
-	// the node takes a newer epoch over while it waits for members): persist
-	// it with the view's EpochTime before returning. An error ends Run.
+	// Install receives every new view before View returns it. If epochChanged is set, it
+	// must record the epoch and its EpochTime durably. That also happens while the cluster
+	// waits, when another member brings a newer epoch. An error ends Run.
 	Install(v *View, epochChanged bool) error
 
-	// Format is called before Install when the cluster was formatted, or when
-	// this node, unformatted, has become part of a running one: wipe the store
-	// and keep s. An error ends Run.
+	// Format must wipe the store and record s. It precedes Install when the cluster is
+	// formatted, and when an unformatted node joins a running cluster. An error ends Run.
 	Format(s Settings) error
 
-	// Ownership is called when the owner of a VDI changes, on all nodes; the
-	// zero Ownership stands for none. A node that joins is told so of all VDIs
-	// that have owners. It must not block. If new is Draining and old was not
-	// (nor zero), the gateway that is old.Owner stops admitting, waits for what
-	// is in flight, flushes, and calls Drained with old's generation.
+	// Ownership tells every node that the owner of a VDI has changed. The zero Ownership
+	// means no owner. A joining node gets a call for each owned VDI. Ownership must not
+	// block.
+	//
+	// If new is Draining and old was an active ownership, the gateway old.Owner must
+	// drain. It stops admitting requests, waits for those in flight, flushes, and calls
+	// Drained with the old generation.
 	Ownership(vid sheep.VDIID, old, new Ownership)
 
 	// Stop is called at most once: the cluster shuts down (sheep.ErrShutdown),
@@ -115,13 +114,15 @@ type Hooks interface {
 
 // An Executor runs plans.
 type Executor interface {
-	// Execute runs the plan of t, from its start, or with t.Retry after an unknown
-	// part of it has been run. That is so if another node had the turn before, or if
-	// Execute has returned sheep.ErrCluster, which ends no plan. It is never called
-	// concurrently in the whole cluster, except that the context of an executor that
-	// lost its turn may be noticed late: all its writes carry generations of t.Freeze,
-	// which are then refused. What it returns is logged: result goes to the caller of
-	// Plan, changes are applied everywhere in one step even if err is not nil.
+	// Execute runs the plan of t. The result goes to the caller of Plan. All members apply
+	// the changes in one step, even if err is not nil.
+	//
+	// With t.Retry, an unknown part of the plan has already run. Either another node had
+	// the turn, or Execute returned sheep.ErrCluster, which does not end a plan.
+	//
+	// One plan runs at a time in the whole cluster. An executor that has lost its turn may
+	// notice that late. Its writes carry the generation of t.Freeze, so the holders refuse
+	// them.
 	Execute(ctx context.Context, t *Turn) (result []byte, changes []VDIChange, err error)
 }
 

@@ -10,13 +10,13 @@ import (
 	"sheepdog/sheep"
 )
 
-// How long clients wait for a request before they get an error. The default is
-// for ever.
+// A deadline bounds how long a client's request waits before it fails. By default there is
+// none.
 
 // AsCluster is the deadline of a VDI that has none of its own.
 const AsCluster time.Duration = -1
 
-// deadlines is what the log says of them: nanoseconds, or 0 for ever.
+// deadlines holds the deadlines in nanoseconds; 0 means no deadline.
 type deadlines struct {
 	cluster int64
 	vdis    map[sheep.VDIID]int64 // those with one of their own
@@ -52,8 +52,8 @@ func (dl *deadlines) set(vid sheep.VDIID, value time.Duration) {
 	dl.vdis[vid] = int64(value)
 }
 
-// follow gives the heads that follow those that became snapshots their deadlines,
-// and forgets those of what is deleted. It reports whether anything has changed.
+// follow copies the deadline of a new snapshot to the new head, and drops the deadlines of
+// deleted VDIs. It reports whether anything has changed.
 func (dl *deadlines) follow(t *vdiTable, changes []VDIChange) (changed bool) {
 	for _, c := range changes {
 		value, ok := dl.vdis[c.VDI.ID]
@@ -123,14 +123,14 @@ func (m setDeadlineMsg) apply(s *state, _ *member, _ *Entry, fx *effects) error 
 	return nil
 }
 
-// SetDeadline sets how long the clients of all VDIs wait that have no deadline of
-// their own; 0 is for ever.
+// SetDeadline sets the deadline of all VDIs that have none of their own. With 0, clients
+// wait for ever.
 func (c *Cluster) SetDeadline(ctx context.Context, d time.Duration) error {
 	return c.command(ctx, "set the deadline of the cluster", setDeadlineMsg{value: int64(d)})
 }
 
-// SetVDIDeadline sets how long the clients of a VDI, and of the heads that follow
-// it, wait; 0 is for ever, and AsCluster as long as those of the others.
+// SetVDIDeadline sets the deadline of a VDI and of its later heads. With 0, its clients
+// wait for ever. AsCluster restores the cluster's deadline.
 func (c *Cluster) SetVDIDeadline(ctx context.Context, vid sheep.VDIID, d time.Duration) error {
 	if err := validVID(vid); err != nil {
 		return err

@@ -12,7 +12,7 @@ const MaxMessage = 128 << 10
 // MaxJoin bounds the data of a join entry, in bytes.
 const MaxJoin = 1 << 20
 
-// An EntryKind says what an entry of the log tells.
+// An EntryKind is the type of a log entry.
 type EntryKind uint8
 
 // The kinds of entries, as logs have them: never renumber.
@@ -30,37 +30,34 @@ type Entry struct {
 	Time   int64 // when it was proposed, by the proposer's clock: nanoseconds since 1970
 	Data   []byte
 
-	// More says of a leave or a join that it and the next entry are one step,
-	// which costs one epoch: a node restarts, several do at once, or several are
-	// expelled. If no member lives to take note of an epoch, the next entry may
-	// come much later.
+	// More makes a join or leave one step with the next entry. A step costs one epoch,
+	// however many nodes restart or are expelled in it. If no member is alive, the next
+	// entry may come much later.
 	More bool
 
-	// Fork says of a leave that the log has lost its end for ever, which others
-	// may know: what it tells of epochs may not be the newest.
+	// Fork marks a leave after which the log continues without its lost end. Other nodes
+	// may then know newer epochs than the log.
 	Fork bool
 }
 
-// A Driver orders the entries of the log of one cluster and delivers them to
-// every member.
+// A Driver orders the entries of a cluster's log and delivers them to every member.
 //
-// Every member is given the same entries in the same order, each once, with
-// growing indexes that are never used twice, not even when the log itself
-// starts over. Joins and leaves are part of the order; a member that died
-// leaves by an entry, after which the driver delivers no message that the
-// member had not logged before. A driver delivers at least what was accepted:
-// a message may be logged twice, so the receiver drops repetitions.
+// Every member gets the same entries in the same order, each once. Indexes grow and never
+// repeat, even when the log starts over. Joins and leaves are part of the order. A dead
+// member leaves by an entry, and no message of it follows that entry. A Sequencer keeps
+// these rules for the driver.
+//
+// A driver may log one proposal twice. The state machine drops the repetition.
 type Driver interface {
-	// Run makes self a member and delivers to m until ctx is done or the
-	// membership is lost. It first restores m from a snapshot, then applies the
-	// entries after it, self's join among them. When ctx is done it logs self's
-	// leave, delivers up to it if it can, and returns nil; an error says why
-	// the membership was lost. It is called once.
+	// Run joins as self and delivers entries to m. It first restores m from a snapshot.
+	// Then it applies the later entries, including self's join. When ctx ends, Run logs
+	// self's leave, delivers up to it if it can, and returns nil. If the membership ends
+	// otherwise, Run returns the reason. It is called once.
 	Run(ctx context.Context, self Self, m Machine) error
 
-	// Propose logs a message of at most MaxMessage bytes. It returns nil once
-	// the message is certain to be delivered, unless this member is expelled
-	// first; that it was delivered it does not say. It keeps no reference to data.
+	// Propose logs a message of at most MaxMessage bytes. After it returns nil, the
+	// message will be delivered unless this member is expelled first. Propose does not
+	// wait for the delivery, and does not keep data.
 	Propose(ctx context.Context, data []byte) error
 
 	// Sync returns nil when every entry that any member had logged before the
@@ -73,13 +70,13 @@ type Driver interface {
 	Lease() error
 }
 
-// Self is what a driver is told of the member that it joins.
+// Self describes the joining member to its driver.
 type Self struct {
 	Incarnation sheep.Incarnation
 	Hello       []byte // the data of the join entry, at most MaxJoin bytes
 
-	// Health, if not nil, says whether this member's store answers. While it
-	// does not return nil, the driver stops renewing the lease.
+	// Health returns an error if this member's store fails or hangs. The driver then stops
+	// renewing the lease. Health may be nil.
 	Health func() error
 }
 

@@ -12,23 +12,22 @@ import (
 	"sheepdog/sheep/placement"
 )
 
-// How long the copies of a node that has left are waited for, which nodes are
-// being maintained, and which are to have no data. The log says when somebody
-// left; when a time is over each node decides by its own clock, because nothing
-// but work depends on it.
+// This file holds the heal delay, and the nodes that are absent, in maintenance or
+// drained. The log records when a node left. Each node decides by its own clock when the
+// delay is over. Clocks may differ, because the delay only postpones work.
 
-// NoEnd is the length of a maintenance that only its end ends.
+// NoEnd is the duration of a maintenance without a time limit.
 const NoEnd time.Duration = math.MaxInt64
 
 // unsetDelay is the delay of a cluster whose operator has not set one.
 const unsetDelay = -1
 
-// healing is what the log says of it.
+// healing is the part of the state that steers recovery.
 type healing struct {
 	delay       int64         // nanoseconds, or unsetDelay
 	absences    []absence     // ascending by address
-	maintenance []maintenance // likewise
-	drained     []sheep.Node  // likewise; only what named returns
+	maintenance []maintenance // ascending by address
+	drained     []sheep.Node  // ascending by address; see identity
 }
 
 // An absence is a node that stores data and has left.
@@ -37,19 +36,18 @@ type absence struct {
 	since int64      // Entry.Time of its leave
 }
 
-// A maintenance says that the departure of a node is meant.
+// A maintenance marks the departure of a node as planned.
 type maintenance struct {
-	node  sheep.Node // only what named returns
+	node  sheep.Node // see identity
 	until int64      // as Entry.Time; 0 means no end
 }
 
-// An Absence is a node that has left the cluster and may come back with the
-// copies that it has.
+// An Absence is a storage node that has left and may come back with its copies.
 type Absence struct {
 	Node       sheep.Node    // as it had joined
-	Since      time.Time     // by the clock of who noticed
-	HealDelay  time.Duration // so long its copies are not made anew elsewhere; NoEnd is for ever
-	Maintained bool          // its departure was meant
+	Since      time.Time     // by the clock of the node that logged the leave
+	HealDelay  time.Duration // how long recovery waits for it; may be NoEnd
+	Maintained bool          // its departure was planned
 }
 
 // A Maintenance is a node whose departure starts no healing.
@@ -60,11 +58,11 @@ type Maintenance struct {
 
 func newHealing() healing { return healing{delay: unsetDelay} }
 
-// named returns what says which node n is and where.
+// identity returns n with only its address and store id.
 func named(n sheep.Node) sheep.Node { return sheep.Node{Addr: n.Addr, Store: n.Store} }
 
-// missed takes note of a member that has left. Nobody waits for one that was to
-// have no data.
+// left records the absence of a member. Recovery does not wait for gateways and drained
+// nodes.
 func (h *healing) missed(gone *member, time int64) {
 	if gone.node.VNodes == 0 || gone.node.In(h.drained) {
 		return
@@ -73,9 +71,9 @@ func (h *healing) missed(gone *member, time int64) {
 	slices.SortFunc(h.absences, func(a, b absence) int { return sheep.CompareAddr(a.node.Addr, b.node.Addr) })
 }
 
-// joined takes note of a node that has joined. It is back, whatever its address was, so
-// its maintenance is over. What was said of another node at its address is void: that
-// one cannot come back there, and its copies are made anew.
+// joined ends the absence and maintenance of a node, whatever its former address. It also
+// ends those of another store at the same address. That store cannot come back there, so
+// recovery replaces its copies.
 func (h *healing) joined(n sheep.Node) {
 	ended := func(o sheep.Node) bool { return o.Is(n) || o.Addr == n.Addr }
 	h.absences = slices.DeleteFunc(h.absences, func(a absence) bool { return ended(a.node) })
@@ -87,13 +85,13 @@ func (h *healing) joined(n sheep.Node) {
 	}
 }
 
-// drain has n hold nothing from now on.
+// drain adds n to the drained nodes.
 func (h *healing) drain(n sheep.Node) {
 	h.drained = append(h.drained, named(n))
 	slices.SortFunc(h.drained, func(a, b sheep.Node) int { return sheep.CompareAddr(a.Addr, b.Addr) })
 }
 
-// nextLife returns what outlasts the end of all members.
+// afterRestart returns the part of h that survives the departure of all members.
 func (h *healing) nextLife() healing {
 	return healing{delay: h.delay, drained: h.drained}
 }
@@ -110,7 +108,7 @@ func appendHealing(b []byte, h healing) []byte {
 	return appendList(b, h.drained, appendNamed)
 }
 
-// appendNamed appends what named returns, for d.named.
+// appendIdentity appends the address and store id of n.
 func appendNamed(b []byte, n sheep.Node) []byte {
 	return le.AppendUint64(appendAddr(b, n.Addr), uint64(n.Store))
 }
@@ -156,15 +154,15 @@ func (h *healing) show(v *View, otherwise time.Duration) {
 	}
 }
 
-// Stores reports whether the member of v that is n stores data. One that is
-// drained still does, though it is to hold nothing.
+// Stores reports whether n is a storage node, not a gateway. A drained node has no vnodes,
+// but may still hold copies.
 func (v *View) Stores(n sheep.Node) bool {
 	m, ok := v.MemberAt(n)
-	return n.VNodes > 0 || n.In(v.Drained) || ok && m.Node.VNodes > 0 // the last has too little room for a vnode
+	return n.VNodes > 0 || n.In(v.Drained) || ok && m.Node.VNodes > 0 // its space may round to no vnode
 }
 
-// With returns the nodes of v as they would be if the nodes of away were
-// members, too.
+// With returns the nodes that v would have if the absent nodes were back. The caller owns
+// the slice.
 func (v *View) With(away []Absence) []sheep.Node {
 	nodes := make([]sheep.Node, 0, len(v.Members)+len(away))
 	for _, m := range v.Members {
@@ -176,7 +174,8 @@ func (v *View) With(away []Absence) []sheep.Node {
 	return effective(nodes, v.Drained, v.Settings)
 }
 
-// effective returns nodes sorted and with the vnodes that placement uses.
+// effective returns nodes sorted and with the vnodes that placement uses. It changes its
+// argument.
 func effective(nodes, drained []sheep.Node, s Settings) []sheep.Node {
 	for i, n := range nodes {
 		if n.In(drained) {
@@ -243,7 +242,7 @@ func (m maintainMsg) apply(s *state, _ *member, e *Entry, fx *effects) error {
 	return nil
 }
 
-// storageAt returns the node at addr that stores data, be it a member or absent.
+// storageAt returns the storage node at addr, which is a member or absent.
 func (s *state) storageAt(addr netip.AddrPort) (n sheep.Node, found bool) {
 	for _, m := range s.members {
 		if m.node.Addr == addr && m.node.VNodes > 0 {
@@ -258,7 +257,7 @@ func (s *state) storageAt(addr netip.AddrPort) (n sheep.Node, found bool) {
 	return sheep.Node{}, false
 }
 
-// drainMsg has a node hold nothing from now on, or as much as its weight says.
+// drainMsg takes all vnodes from a node, or gives them back.
 type drainMsg struct {
 	addr netip.AddrPort
 	on   bool
@@ -292,7 +291,8 @@ func (m drainMsg) apply(s *state, _ *member, e *Entry, fx *effects) error {
 	return nil
 }
 
-// drainable returns the member at addr, or why the other nodes cannot do without it.
+// drainable returns the storage member at addr. It returns sheep.ErrHalt if the other
+// nodes have too few zones for all copies.
 func (s *state) drainable(addr netip.AddrPort) (sheep.Node, error) {
 	zones := make(map[sheep.ZoneID]bool)
 	var drained sheep.Node
@@ -314,7 +314,7 @@ func (s *state) drainable(addr netip.AddrPort) (sheep.Node, error) {
 	return drained, nil
 }
 
-// widest returns in how many zones the objects of some VDI are to be.
+// widest returns the largest number of zones that any VDI, or the default policy, needs.
 func (s *state) widest() int {
 	widest := 1
 	if p, err := sheep.PolicyFromWire(s.settings.Copies, s.settings.CopyPolicy); err == nil {
@@ -328,15 +328,15 @@ func (s *state) widest() int {
 	return widest
 }
 
-// SetHealDelay sets how long the copies of a node that has left are waited for
-// before they are made anew.
+// SetHealDelay sets how long recovery waits for an absent node before it replaces the
+// node's copies.
 func (c *Cluster) SetHealDelay(ctx context.Context, d time.Duration) error {
 	return c.command(ctx, "set the delay of healing", setDelayMsg{int64(d)})
 }
 
-// Maintain has the departure of the node at addr, which may be absent already,
-// start no healing before d is over or the node has come back; d is NoEnd or
-// positive. Zero ends that.
+// Maintain postpones the healing for the node at addr, which may already be absent. The
+// maintenance ends after d, or when the node joins again. d is positive or NoEnd; 0 ends
+// the maintenance now.
 func (c *Cluster) Maintain(ctx context.Context, addr netip.AddrPort, d time.Duration) error {
 	m := maintainMsg{addr: addr, on: d != 0, duration: int64(d)}
 	if d == NoEnd {
@@ -345,9 +345,9 @@ func (c *Cluster) Maintain(ctx context.Context, addr netip.AddrPort, d time.Dura
 	return c.command(ctx, fmt.Sprintf("maintenance of %v", addr), m)
 }
 
-// Drain has the node at addr hold no data in a new epoch, or with undo as much
-// as its weight says. sheep.ErrHalt means that the others have too few zones for
-// all copies.
+// Drain begins an epoch in which the node at addr holds no objects. With undo, the node
+// gets its weight back. The error is sheep.ErrHalt if the other nodes have too few zones
+// for all copies.
 func (c *Cluster) Drain(ctx context.Context, addr netip.AddrPort, undo bool) error {
 	return c.command(ctx, fmt.Sprintf("drain %v", addr), drainMsg{addr, !undo})
 }

@@ -9,8 +9,7 @@ import (
 	"sheepdog/sheep"
 )
 
-// protocolVersion is that of messages and states; members of one cluster have
-// the same.
+// protocolVersion is the version of the messages. All members must have the same.
 const protocolVersion = 2
 
 // A hello is what a node says of itself when it joins:
@@ -59,8 +58,7 @@ func (h hello) append(b []byte) []byte {
 	return b
 }
 
-// decodeHello is the inverse of append. Of a hello of another version only the
-// version is decoded.
+// decodeHello is the inverse of append. It stops after the version if that is not ours.
 func decodeHello(b []byte) (hello, error) {
 	if len(b) > MaxJoin {
 		return hello{}, errMalformed
@@ -88,17 +86,17 @@ func decodeHello(b []byte) (hello, error) {
 	return h, d.end()
 }
 
-// join admits a node, refuses it, or lets it wait for the end of a cluster
-// that shuts down.
+// join admits or refuses a node. During a shutdown it queues the join until the last
+// member has left.
 func (s *state) join(e Entry, fx *effects) {
 	if s.member(e.Member) != nil {
 		return
 	}
 	if s.stopping && !s.quieting {
-		s.beginStop(fx) // the open plan is left to the next life: a node that starts now is not one of those to end
+		s.beginStop(fx) // the plan waits for the restart; the shutdown must not stop this joiner
 	}
 	if s.status == Shutdown || s.quieting {
-		e.More = false // what it is one step with is long past when it joins
+		e.More = false // its step is over by the time it joins
 		s.waiting = append(s.waiting, e)
 		return
 	}
@@ -138,7 +136,7 @@ func (s *state) join(e Entry, fx *effects) {
 	s.start(e.Time, fx)
 }
 
-// admissible returns why the node may not join.
+// admissible returns nil if the node may join. Its errors tell the operator what to do.
 func (s *state) admissible(h hello) error {
 	if h.version != protocolVersion {
 		return fmt.Errorf("%w: the cluster has version %d, the node %d", sheep.ErrVersion, protocolVersion, h.version)
@@ -174,8 +172,8 @@ func (s *state) admissible(h hello) error {
 	return nil
 }
 
-// adopt takes over the history of a joiner that has seen a newer epoch. Members
-// that do not fit it are refused after all.
+// adopt takes over the history of a joiner that has a newer epoch. It expels the members
+// whose kind of weights does not fit the adopted settings.
 func (s *state) adopt(h hello, fx *effects) {
 	s.settings, s.epoch, s.forced, s.epochTime = h.settings, h.epoch, h.forced, h.time
 	s.nodes = slices.Clone(h.nodes)
@@ -190,9 +188,9 @@ func (s *state) adopt(h hello, fx *effects) {
 	})
 }
 
-// start begins service if all members of the newest epoch are present and
-// everybody has told what VDIs there are. The epoch stays if nothing changed
-// since the cluster stopped as a whole.
+// start begins service when no member of the newest epoch is awaited and all members have
+// contributed their VDIs. If the nodes are the same as at the last stop, it keeps the
+// epoch.
 func (s *state) start(time int64, fx *effects) {
 	if s.status != Wait || s.epoch == 0 || !s.ready() {
 		return
@@ -224,7 +222,7 @@ func (s *state) ready() bool {
 	return !slices.ContainsFunc(s.members, func(m *member) bool { return m.owed > 0 })
 }
 
-// leave removes a member and what only it could do.
+// leave removes a member, with its ownerships, its bound locks and its turn.
 func (s *state) leave(e Entry, fx *effects) {
 	s.waiting = slices.DeleteFunc(s.waiting, func(w Entry) bool { return w.Member == e.Member })
 	i := slices.IndexFunc(s.members, func(m *member) bool { return m.inc == e.Member })
@@ -248,8 +246,8 @@ func (s *state) leave(e Entry, fx *effects) {
 	case s.status == OK && hadStorage && !hasStorage(s.present()):
 		s.status = Wait // gateways alone must not become the newest epoch
 	case s.status == OK && e.More:
-		// Nobody may be alive to remember the epoch without the node, and no data
-		// depends on it.
+		// The epoch waits for the end of the step. No member may be alive to record an
+		// epoch in between, and no data depends on one.
 		s.turnover, fx.view = true, false
 	case s.status == OK:
 		s.beginEpoch(e.Time, fx)
@@ -259,9 +257,9 @@ func (s *state) leave(e Entry, fx *effects) {
 	s.stopWhenQuiet(fx)
 }
 
-// restart forgets everything when the last member has gone, but the open plan with
-// what it has frozen, and which epoch was the newest: what else there is the stores
-// tell. Nodes that waited for the end of the shutdown join.
+// restart resets the state after the last member has left; the stores will supply most of
+// it again. It keeps the open plan with its frozen VDIs, the newest epoch, the deadlines,
+// the heal delay and the drained nodes. Then it admits the queued joins.
 func (s *state) restart(last Entry, fx *effects) {
 	waiting := s.waiting
 	fresh := newState()
@@ -282,8 +280,7 @@ func (s *state) restart(last Entry, fx *effects) {
 	}
 }
 
-// fits reports whether a node with given or with automatic vnodes may be part
-// of a cluster with the settings.
+// fits reports whether the settings admit a node with fixed, or automatic, vnodes.
 func (s Settings) fits(fixed bool) bool { return fixed == (s.Flags&FlagAutoVNode == 0) }
 
 func strategyMismatch(n sheep.Node, s Settings) string {

@@ -17,7 +17,7 @@ const maxParticipants = 31
 type lockMsg struct {
 	vid     sheep.VDIID
 	shared  bool
-	bound   bool // an exclusive lock that ends with the life of the gateway
+	bound   bool // the exclusive lock ends with the gateway's incarnation
 	session uint64
 	client  sheep.Client
 	writer  uint64
@@ -37,7 +37,7 @@ func (m lockMsg) append(b []byte) []byte {
 	return le.AppendUint64(b, m.writer)
 }
 
-// named reports whether m says for whom the lock is. Older daemons did not.
+// named reports whether m names the lock's holder. Messages of older daemons do not.
 func (m lockMsg) named() bool { return m.session != 0 || m.client != (sheep.Client{}) }
 
 func decodeLock(d *decoder) message {
@@ -93,9 +93,9 @@ func (m lockMsg) apply(s *state, from *member, e *Entry, fx *effects) error {
 	return nil
 }
 
-// returns reports whether an NBD client that asks for a lock has it already, through
-// another gateway: it is at the same machine. It has lost its connection, of which that
-// gateway may not know yet. Sheep of one machine cannot tell their clients apart.
+// isFailover reports whether the NBD client that holds l asks for it again through another
+// gateway. The old gateway may not have noticed the broken connection yet. Clients are
+// recognized by their machine, so a cluster on loopback addresses recognizes none.
 func (m lockMsg) returns(l sheep.Lock, gateway sheep.Node) bool {
 	if l.State != sheep.Exclusive || !m.bound || l.Life == 0 || l.Owner.Addr == gateway.Addr || m.client.Kind != "nbd" || l.Holder.Client.Kind != "nbd" {
 		return false
@@ -104,9 +104,9 @@ func (m lockMsg) returns(l sheep.Lock, gateway sheep.Node) bool {
 	return !machine.IsLoopback() && machine == MachineOf(l.Holder.Client, l.Owner)
 }
 
-// endLock takes the exclusive lock of a VDI away. Whoever had it may have changes under
-// way: the gateway that owns the VDI finishes them before anybody reads or writes, and
-// refuses what comes later.
+// endLock releases the exclusive lock of a VDI. The former holder may have writes in
+// flight. So the VDI's owner gets a new generation: it drains those writes before any
+// other request, and refuses later ones.
 func (s *state) endLock(vid sheep.VDIID, fx *effects) {
 	s.vdis.all[vid].lock = sheep.Lock{State: sheep.Unlocked}
 	fx.unlocked = append(fx.unlocked, vid)
@@ -120,8 +120,8 @@ func (s *state) isPresent(n sheep.Node) bool {
 	return slices.ContainsFunc(s.members, func(m *member) bool { return m.node.Addr == n.Addr })
 }
 
-// share adds a participant. The first may have changed the inode; later ones
-// must read it if somebody may have.
+// share adds a participant to a shared lock. The first one may change the inode at once. A
+// later one must read the inode again if any participant may have changed it.
 func (v *vdiState) share(n sheep.Node, h sheep.Holder) error {
 	if v.lock.State == sheep.Unlocked {
 		v.lock = sheep.Lock{
@@ -165,10 +165,9 @@ func (v *vdiState) leaveShare(n sheep.Node) {
 	}
 }
 
-// moveLocks frees what is deleted, and hands the exclusive lock of a head that
-// became a snapshot to the head that follows it: the client that holds it goes
-// on there and will release that one. Those who share a lock look the new head
-// up and share it anew.
+// moveLocks unlocks deleted VDIs, and moves the exclusive lock of a new snapshot to the
+// new head. The holder continues on the head and will release the lock there. Shared locks
+// do not move: their participants look the head up and lock it again.
 func (t *vdiTable) moveLocks(changes []VDIChange) {
 	for _, c := range changes {
 		st := t.all[c.VDI.ID]
@@ -189,7 +188,7 @@ func (t *vdiTable) moveLocks(changes []VDIChange) {
 	}
 }
 
-// successor returns the head of the name that changes tell of, or nil.
+// successor returns the head with the name among changes, or nil.
 func (t *vdiTable) successor(name string, changes []VDIChange) *vdiState {
 	i := slices.IndexFunc(changes, func(h VDIChange) bool {
 		return h.VDI.Name == name && !h.VDI.Snapshot && !h.VDI.Deleted && !h.Drop
@@ -200,10 +199,10 @@ func (t *vdiTable) successor(name string, changes []VDIChange) *vdiState {
 	return t.all[changes[i].VDI.ID]
 }
 
-// unlockGone takes a member that left off all shared locks, and releases the
-// exclusive ones that end with its life. The others stay: QEMU connects again to
-// a gateway that comes back, and does not lock again. Until then whoever wants
-// such a lock gets it.
+// unlockGone removes a departed member from all shared locks, and releases the exclusive
+// locks that are bound to its incarnation. Its other locks stay, because QEMU reconnects
+// to a restarted gateway without locking again. While the gateway is absent, any client
+// may take them.
 func (s *state) unlockGone(m *member, fx *effects) {
 	for _, v := range s.vdis.all {
 		v.leaveShare(m.node)
@@ -220,8 +219,8 @@ func (s *state) endLocks(match func(*sheep.Lock) bool, fx *effects) {
 	}
 }
 
-// unlockMsg releases an exclusive lock, whoever holds it, or the share of node.
-// What is not locked that way stays as it is.
+// unlockMsg releases an exclusive lock of any holder, or the share of node. It leaves a
+// lock of the other kind alone.
 type unlockMsg struct {
 	vid    sheep.VDIID
 	shared bool
@@ -247,8 +246,7 @@ func (m unlockMsg) apply(s *state, _ *member, _ *Entry, fx *effects) error {
 	return nil
 }
 
-// endSessionMsg releases the exclusive locks that a session of the proposer has,
-// on whichever VDIs they are by now.
+// endSessionMsg releases all exclusive locks of one session of the proposer.
 type endSessionMsg struct{ session uint64 }
 
 func (endSessionMsg) kind() messageKind        { return kindEndSession }
@@ -262,8 +260,8 @@ func (m endSessionMsg) apply(s *state, from *member, _ *Entry, fx *effects) erro
 	return nil
 }
 
-// setLocksMsg has the cluster lock disks, or not. The locks that there are outlive it,
-// so that who has a disk open has it to himself again when locks are switched on again.
+// setLocksMsg switches locking on or off. Existing locks stay in the table, so they
+// protect their holders again when locking is back on.
 type setLocksMsg struct{ on bool }
 
 func (setLocksMsg) kind() messageKind        { return kindSetLocks }

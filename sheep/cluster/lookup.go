@@ -7,10 +7,11 @@ import (
 	"sheepdog/sheep"
 )
 
-// The methods below look at the state that is applied here. It may be behind
-// what others have logged; call Sync first where that matters.
+// The methods below read this node's copy of the state. It may lag behind the log; call
+// Sync first where that matters.
 
-// VDI returns what is known of a VDI. It is cheap.
+// VDI returns the table's entry of a VDI, which may be a deleted one. It does not
+// allocate.
 func (c *Cluster) VDI(id sheep.VDIID) (sheep.VDI, bool) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
@@ -71,15 +72,16 @@ func (c *Cluster) Frozen() []sheep.VDIID {
 	return c.state.frozen()
 }
 
-// Untold returns 0 if the cluster knows all VDIs. Else there may be some that only nodes know
-// which were absent when all others started again. Their objects have at least so many copies.
+// UnknownVDICopies returns 0 if the table has all VDIs. After a restart of the whole
+// cluster, some VDIs may be known only to absent nodes. It then returns the fewest copies
+// that such a VDI can have.
 func (c *Cluster) Untold() (copies int) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	return c.state.untold()
 }
 
-// AwaitVDIs returns when all members have told what VDIs their stores have.
+// AwaitVDIs returns when all members have contributed the VDIs of their stores.
 func (c *Cluster) AwaitVDIs(ctx context.Context) error {
 	for {
 		changed := c.Changed()
@@ -144,7 +146,7 @@ func (c *Cluster) TenureOf(id sheep.VDIID) sheep.Tenure {
 	return sheep.Tenure{}
 }
 
-// Owner returns who owns a VDI; false if nobody does. It is cheap.
+// Owner returns the ownership of a VDI, or false if it has no owner. It does not allocate.
 func (c *Cluster) Owner(id sheep.VDIID) (Ownership, bool) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
@@ -152,8 +154,8 @@ func (c *Cluster) Owner(id sheep.VDIID) (Ownership, bool) {
 	return o.Ownership, o.Owner != 0
 }
 
-// WaitOwner returns the ownership of a VDI once ok has returned true for it;
-// the zero Ownership stands for none. It calls ok with the present one first.
+// WaitOwner calls ok with the current ownership of a VDI and with later ones. It returns
+// the first that ok accepts. The zero Ownership means no owner.
 func (c *Cluster) WaitOwner(ctx context.Context, id sheep.VDIID, ok func(Ownership) bool) (Ownership, error) {
 	for {
 		advanced := c.advanced.channel()

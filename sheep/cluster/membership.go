@@ -58,10 +58,11 @@ func (s Settings) valid() error {
 	return nil
 }
 
-// forceRecoverMsg gives up the members of the newest epoch that are missing, and
-// leaves out as many epochs as they may have gone on for without those that are
-// present. While the cluster runs it gives up the stores that were members since the
-// last epoch that was healed, and are not now: copies of theirs may be waited for.
+// forceRecoverMsg gives up absent stores.
+//
+// A waiting cluster starts without its missing members. It skips epochs, because those
+// members may have used the next numbers. A running cluster gives up all stores that have
+// left since the last healed epoch.
 type forceRecoverMsg struct{ skip uint32 }
 
 func (forceRecoverMsg) kind() messageKind        { return kindForceRecover }
@@ -90,7 +91,7 @@ func (m forceRecoverMsg) apply(s *state, _ *member, e *Entry, fx *effects) error
 	return nil
 }
 
-// giveUp begins an epoch in which nobody waits for those that are absent.
+// giveUp begins a forced epoch, in which no object waits for an absent store.
 func (s *state) giveUp(time int64, fx *effects) {
 	s.healing.absences = nil
 	s.beginEpoch(time, fx)
@@ -165,7 +166,7 @@ func (m alterClusterMsg) apply(s *state, _ *member, _ *Entry, fx *effects) error
 	return nil
 }
 
-// completeMsg says that the proposer has recovered all that it lacked.
+// completeMsg says that all copies of the proposer are up to date for an epoch.
 type completeMsg struct{ epoch sheep.Epoch }
 
 func (completeMsg) kind() messageKind        { return kindComplete }
@@ -189,9 +190,9 @@ func (s *state) allComplete() bool {
 	return !slices.ContainsFunc(s.members, func(m *member) bool { return m.complete < s.epoch && m.node.VNodes > 0 })
 }
 
-// A contributeMsg tells VDIs that the proposer's store knows. The newest copy of an inode
-// counts. It may come late: a cluster whose newest epoch had few members starts with the
-// inodes that these have.
+// A contributeMsg adds the VDIs of the proposer's store to the table. The newest copy of
+// an inode wins. The message may come after the start, because the cluster waits only for
+// the members of its newest epoch.
 type contributeMsg struct{ vdis []KnownVDI }
 
 func (contributeMsg) kind() messageKind { return kindContribute }
@@ -228,18 +229,18 @@ func (m contributeMsg) apply(s *state, from *member, e *Entry, fx *effects) erro
 	return nil
 }
 
-// mayLearn reports whether a store may know more of a VDI than the table does.
+// mayLearn reports whether a store's copy of an inode may be newer than the table.
 func (s *state) mayLearn(v KnownVDI) bool {
 	st := s.vdis.all[v.VDI.ID]
 	if st == nil || !s.started {
 		return true
 	}
-	// The cluster may have started with an old copy of the inode. But no copy is newer than
-	// what the log has decided since, and none counts that a forced recovery has given up.
+	// The cluster may have started with an old copy of the inode. But a decision of the
+	// log beats every copy, and copies that a forced recovery gave up do not count.
 	return st.epoch != 0 && v.Epoch <= s.former.epoch && s.untold() > 0
 }
 
-// validVDI returns an error if there cannot be such a VDI.
+// validVDI returns sheep.ErrInvalid if the number, name or policy of v is impossible.
 func validVDI(v sheep.VDI) error {
 	if v.ID == 0 || v.ID >= sheep.MaxVDIs || v.Parent >= sheep.MaxVDIs {
 		return fmt.Errorf("%w: VDI %v with parent %v", sheep.ErrInvalid, v.ID, v.Parent)

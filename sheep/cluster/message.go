@@ -6,14 +6,14 @@ import (
 	"sheepdog/sheep"
 )
 
-// A message is what a member proposes. Its effect on the state is its apply
-// method; append and the decode function of its kind mirror each other.
+// A message is a member's proposal. Each message applies itself to the state. Its append
+// method and its case in messageKind.decode mirror each other.
 type message interface {
 	kind() messageKind
 	append(b []byte) []byte
 
-	// apply changes the state for the proposer m and returns what the proposer
-	// is told. A message that returns an error has changed nothing.
+	// apply changes the state on behalf of member m. The error goes to that proposer. A
+	// message that returns an error must have changed nothing.
 	apply(s *state, m *member, e *Entry, fx *effects) error
 }
 

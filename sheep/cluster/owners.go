@@ -12,7 +12,7 @@ type Ownership struct {
 	Owner      sheep.Incarnation
 	Node       sheep.Node
 	Generation sheep.Generation // the index of the entry that granted it
-	Draining   bool             // granted, but the gateway before has not drained: nobody may write
+	Draining   bool             // the previous owner has not drained yet: nobody may write
 	Plan       bool             // frozen for the open plan, whose executor is Owner
 }
 
@@ -30,7 +30,7 @@ func (o Ownership) String() string {
 	return s
 }
 
-// An owner is an Ownership and who has to drain before it counts.
+// An owner is an Ownership with the previous owner, which must drain first.
 type owner struct {
 	Ownership
 	prev    sheep.Incarnation // 0 if nobody has to drain
@@ -42,12 +42,12 @@ type ownerChange struct {
 	old, new Ownership
 }
 
-// ownership returns who owns a VDI, none if nobody does.
+// ownership returns the ownership of a VDI, or the zero value.
 func (s *state) ownership(vid sheep.VDIID) Ownership { return s.owners[vid].Ownership }
 
-// setOwner records an ownership and what changed. A VDI that nobody owns while
-// the gateway before still drains goes back to that one, which has to drain all
-// the same: until then others must neither write nor read past it.
+// setOwner records an ownership and adds the change to fx. If a VDI loses its owner while
+// the previous one still drains, it goes back to the previous one. A VDI without an owner
+// would let other gateways read and write past the undrained requests.
 func (s *state) setOwner(vid sheep.VDIID, o owner, fx *effects) {
 	old := s.ownership(vid)
 	switch {
@@ -67,7 +67,8 @@ func (s *state) setOwner(vid sheep.VDIID, o owner, fx *effects) {
 	}
 }
 
-// grant gives a VDI to m. Whoever could write until now has to drain first.
+// grant gives a VDI to m with a new generation. The last gateway that could write must
+// drain first.
 func (s *state) grant(vid sheep.VDIID, m *member, plan bool, fx *effects) {
 	o := s.owners[vid]
 	if o.prev == 0 && o.Owner != 0 {
@@ -77,8 +78,8 @@ func (s *state) grant(vid sheep.VDIID, m *member, plan bool, fx *effects) {
 	s.setOwner(vid, o, fx)
 }
 
-// disownGone drains and frees what a member that left owned. What a plan has
-// frozen goes to the next executor, see passTurn.
+// disownGone frees the VDIs of a departed member. Its leave counts as drained. Frozen VDIs
+// go to the next executor; see passTurn.
 func (s *state) disownGone(inc sheep.Incarnation, fx *effects) {
 	for _, vid := range s.ownedBy(func(o owner) bool { return o.prev == inc || o.Owner == inc }) {
 		o := s.owners[vid]
@@ -166,8 +167,8 @@ func (m handOverMsg) apply(s *state, from *member, _ *Entry, fx *effects) error 
 	return nil
 }
 
-// owns returns nil if m may write a VDI with the generation, of itself and not
-// for a plan.
+// owns returns nil if m is the active owner of a VDI with generation gen. An ownership for
+// a plan does not count.
 func (s *state) owns(m *member, vid sheep.VDIID, gen sheep.Generation) error {
 	if o := s.owners[vid]; o.Owner != m.inc || o.Generation != gen || o.Draining || o.Plan {
 		return sheep.ErrStaleOwner
@@ -175,8 +176,8 @@ func (s *state) owns(m *member, vid sheep.VDIID, gen sheep.Generation) error {
 	return nil
 }
 
-// drainedMsg says that nothing that the proposer admitted with the generation,
-// which it has lost, is in flight or unflushed.
+// drainedMsg says that the proposer has finished and flushed all requests of its former
+// generation.
 type drainedMsg struct {
 	vid sheep.VDIID
 	gen sheep.Generation

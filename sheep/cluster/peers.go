@@ -10,16 +10,16 @@ import (
 
 // A Peer is a node of the cluster, as its leader sees it.
 type Peer struct {
-	ID      string            `json:"id"`      // the same in all lives of the node
+	ID      string            `json:"id"`      // the same for all incarnations of the node
 	Addr    string            `json:"addr"`    // of the cluster's traffic
 	Member  sheep.Incarnation `json:"member"`  // 0 if it is not a member now
-	Voter   bool              `json:"voter"`   // one of those that decide
-	Leader  bool              `json:"leader"`  // who has been asked
-	Suspect bool              `json:"suspect"` // not heard of as it should be
-	Silent  time.Duration     `json:"silent"`  // since it was heard of last
+	Voter   bool              `json:"voter"`   // it counts for the majority
+	Leader  bool              `json:"leader"`  // it has made this list
+	Suspect bool              `json:"suspect"` // its heartbeat is late
+	Silent  time.Duration     `json:"silent"`  // since its last heartbeat
 }
 
-// A Reporter is a driver that has a leader, which knows how the nodes are.
+// A Reporter is a driver whose leader monitors the nodes.
 type Reporter interface {
 	Peers(ctx context.Context) ([]Peer, error)
 }

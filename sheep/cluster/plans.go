@@ -8,8 +8,8 @@ import (
 	"sheepdog/sheep"
 )
 
-// A plan is a cluster operation that was logged. The first of the queue is
-// open: its executor may act. The others wait.
+// A plan is a logged cluster operation. Plans form a queue. Only the first is open, and
+// only its executor may act.
 type plan struct {
 	index    uint64
 	proposer sheep.Incarnation
@@ -70,7 +70,7 @@ func (m planMsg) apply(s *state, from *member, e *Entry, fx *effects) error {
 	return nil
 }
 
-// open tells the executor of the first plan that it is its turn.
+// open gives the turn to the executor of the first plan.
 func (s *state) open(fx *effects) {
 	if len(s.plans) == 0 {
 		return
@@ -79,8 +79,8 @@ func (s *state) open(fx *effects) {
 	fx.turn = &turn{index: p.index, executor: p.executor, kind: p.kind, payload: p.payload, retry: p.retry}
 }
 
-// passTurn ends the part of a member that left in the plans. What it opened
-// the longest member finishes; what it only queued nobody has begun.
+// passTurn drops the queued plans of a departed member, which have not begun. If it was
+// executing the open plan, the oldest member takes over.
 func (s *state) passTurn(gone sheep.Incarnation, fx *effects) {
 	if len(s.plans) == 0 {
 		return
@@ -93,7 +93,8 @@ func (s *state) passTurn(gone sheep.Incarnation, fx *effects) {
 	s.retry(fx)
 }
 
-// resume has the longest member run what was open when all members had left.
+// resume restarts the plan that was open when the last member left. It drops the plan if
+// the stores belong to another cluster.
 func (s *state) resume(fx *effects) {
 	if len(s.plans) == 0 || s.member(s.plans[0].executor) != nil {
 		return
@@ -106,8 +107,8 @@ func (s *state) resume(fx *effects) {
 	s.retry(fx)
 }
 
-// retry has the longest member run the open plan again, and gives it what the plan has
-// frozen: nobody writes to that in between.
+// retry gives the open plan to the oldest member. The frozen VDIs pass directly to that
+// member, so no client writes to a half-changed VDI.
 func (s *state) retry(fx *effects) {
 	open, next := s.plans[0], s.members[0]
 	open.executor, open.retry = next.inc, true
@@ -124,7 +125,7 @@ func (s *state) frozen() []sheep.VDIID {
 	return s.ownedBy(func(o owner) bool { return o.Plan })
 }
 
-// hasTurn returns nil if m executes the open plan and that has the index.
+// hasTurn returns nil if the plan with the index is open and m is its executor.
 func (s *state) hasTurn(m *member, index uint64) error {
 	if len(s.plans) == 0 || s.plans[0].index != index || s.plans[0].executor != m.inc {
 		return fmt.Errorf("%w: the turn of plan %d is over", sheep.ErrStaleOwner, index)
@@ -169,7 +170,7 @@ func (m freezeMsg) apply(s *state, from *member, _ *Entry, fx *effects) error {
 	}
 	for _, vid := range m.vids {
 		if o := s.owners[vid]; o.Plan {
-			// The plan's own earlier writes need not be waited for.
+			// The plan does not drain its own earlier writes.
 			o.Generation = sheep.Generation(s.index)
 			s.setOwner(vid, o, fx)
 			continue
@@ -254,7 +255,7 @@ func (s *state) closePlan(result []byte, err error, fx *effects) {
 	}
 }
 
-// dropPlans ends all plans with err; those that run find their turn over.
+// dropPlans ends all plans with err. The executor of the open one loses its turn.
 func (s *state) dropPlans(err error, fx *effects) {
 	s.dropQueue(err, fx)
 	for _, p := range s.plans {

@@ -8,29 +8,28 @@ import (
 	"sheepdog/sheep"
 )
 
-// ErrRejoin is wrapped by what a driver's Run returns when the membership is
-// over, or cannot begin, but that of a new life of the process can.
+// ErrRejoin is wrapped in the error of a driver's Run if this incarnation cannot be a
+// member, but a new one can.
 var ErrRejoin = errors.New("this process has to begin again as a new member")
 
-// ErrQuorum says that recovery without a majority is refused: a majority can be
-// reached, or will be.
+// ErrQuorum refuses a recovery without a majority, because a majority is reachable or soon
+// will be.
 var ErrQuorum = fmt.Errorf("%w: a majority of the cluster's voters can be reached", sheep.ErrInvalid)
 
 // A QuorumRecoverer is a driver that stands still when a majority of its voters
 // is lost.
 type QuorumRecoverer interface {
-	// RecoverQuorum makes the nodes that this one can reach a cluster without
-	// the others, which are given up for ever: it has the node that knows most
-	// begin a new log, which has no members. All nodes have to begin a new life
-	// to join it, and do so by themselves; this one when the caller, which may
-	// have something to say before, calls restart. With a majority it does
-	// nothing and returns ErrQuorum.
+	// RecoverQuorum gives up all nodes that this one cannot reach. The reachable node with
+	// the newest log begins a new log without members. All nodes join it with new
+	// incarnations. The others restart by themselves. This node restarts when the caller
+	// calls restart, so the caller can answer its client first. If a majority is
+	// reachable, RecoverQuorum does nothing and returns ErrQuorum.
 	RecoverQuorum(ctx context.Context) (restart func(), err error)
 }
 
-// maxSkip is how many epochs a forced recovery leaves out where nodes that are
-// given up may live: if they should be a cluster of their own, its epochs are not
-// those of this one, and never newer.
+// maxSkip is how many epochs a forced recovery skips under a driver with a majority. The
+// abandoned nodes may live on as a cluster of their own. The gap keeps their epochs below
+// ours.
 const maxSkip = 1000
 
 func (c *Cluster) skippedEpochs() uint32 {
@@ -40,10 +39,9 @@ func (c *Cluster) skippedEpochs() uint32 {
 	return 0
 }
 
-// RecoverQuorum has the driver go on without a lost majority, see
-// QuorumRecoverer. The members then wait for those that are missing until
-// ForceRecover. It returns sheep.ErrNotSupported if the driver needs no
-// majority.
+// RecoverQuorum continues the log without a lost majority; see QuorumRecoverer. The
+// cluster then waits for its missing members until ForceRecover. The error is
+// sheep.ErrNotSupported if the driver needs no majority.
 func (c *Cluster) RecoverQuorum(ctx context.Context) (restart func(), err error) {
 	r, ok := c.cfg.Driver.(QuorumRecoverer)
 	if !ok {

@@ -8,10 +8,10 @@ import (
 	"sheepdog/sheep"
 )
 
-// A cluster shuts down in two steps. First every gateway ends its clients' requests,
-// and says so in the log, while all nodes go on to serve each other. When all
-// have said so, or left, the status is Shutdown: nobody writes any more, and stores
-// may close. If they closed before, copies would differ.
+// A cluster shuts down in two steps. First every gateway finishes the requests of its
+// clients and logs that it is quiet. The nodes keep serving each other meanwhile. When all
+// members are quiet or gone, the status becomes Shutdown and the stores may close. A store
+// that closed earlier would miss writes.
 
 // shutdownMsg stops all daemons, after the open plan. A second one does not
 // wait for the plan.
@@ -34,14 +34,14 @@ func (shutdownMsg) apply(s *state, _ *member, _ *Entry, fx *effects) error {
 	return nil
 }
 
-// beginStop has all gateways end what they do for clients.
+// beginStop tells all gateways to stop serving clients.
 func (s *state) beginStop(fx *effects) {
 	fx.shutdown, s.quieting = true, true
 	s.stopWhenQuiet(fx)
 }
 
-// stopWhenQuiet lets the stores close if no gateway serves clients any more. While the
-// cluster waits for members none does.
+// stopWhenQuiet sets the status Shutdown once all gateways are quiet. A waiting cluster
+// serves no clients, so it stops at once.
 func (s *state) stopWhenQuiet(fx *effects) {
 	busy := func(m *member) bool { return !m.quiet }
 	if !s.quieting || s.status == Shutdown || s.status == OK && slices.ContainsFunc(s.members, busy) {
@@ -51,8 +51,8 @@ func (s *state) stopWhenQuiet(fx *effects) {
 	fx.view = true
 }
 
-// quietMsg says that the proposer's gateway has ended all requests of clients, has
-// flushed, and takes no more.
+// quietMsg says that the proposer's gateway has finished and flushed all client requests,
+// and admits no more.
 type quietMsg struct{}
 
 func (quietMsg) kind() messageKind      { return kindQuiet }
@@ -64,8 +64,8 @@ func (quietMsg) apply(s *state, from *member, _ *Entry, fx *effects) error {
 	return nil
 }
 
-// durableMsg says that everything which the proposer has answered, and will answer, is
-// durable: when it leaves, nothing is lost with it.
+// durableMsg says that the proposer has no deferred writes and will take none. Its leave
+// then causes no write loss.
 type durableMsg struct{}
 
 func (durableMsg) kind() messageKind      { return kindDurable }
@@ -76,20 +76,20 @@ func (durableMsg) apply(_ *state, from *member, _ *Entry, fx *effects) error {
 	return nil
 }
 
-// Shutdown stops all daemons. It returns when they have been told, or will be as soon
-// as the open plan is done; a second call does not wait for the plan.
+// Shutdown tells all daemons to stop after the open plan. It does not wait for them. After
+// a second call they stop without finishing the plan.
 func (c *Cluster) Shutdown(ctx context.Context) error {
 	return c.command(ctx, "shut the cluster down", shutdownMsg{})
 }
 
-// Durable says that everything which this node has answered, and will answer, is
-// durable. It is about to leave, and nobody is to think that writes are lost with it.
+// Durable records that this node has no deferred writes and will take none. A node calls
+// it before a clean leave, so that clients get no false report of a write loss.
 func (c *Cluster) Durable(ctx context.Context) error {
 	return c.command(ctx, "end deferred writes", durableMsg{})
 }
 
-// Quiet says that this node's gateway serves clients no more, in a cluster that shuts
-// down, and returns when that is true for all: then this node's store may close.
+// Quiet records, during a shutdown, that this gateway serves no more clients. It returns
+// when all gateways are quiet. The caller may then close the store.
 func (c *Cluster) Quiet(ctx context.Context) error {
 	if err := c.command(ctx, "end the service for clients", quietMsg{}); err != nil {
 		return err

@@ -6,13 +6,12 @@ import (
 	"sheepdog/sheep"
 )
 
-// stateVersion is the first byte of a marshalled state. Older daemons have written
-// version 1, which tells nothing of deadlines and of who holds locks, 2, which does not
-// tell whether objects have moved, and 3, which knows nodes by their addresses only and
-// neither quiet gateways nor tenures.
+// stateVersion is the first byte of a snapshot. restoreState also reads the older
+// versions. Version 2 added deadlines and lock holders. Version 3 added state.moved.
+// Version 4 added store ids, quiet gateways and tenures.
 const stateVersion = 4
 
-// marshal returns the state as restore reads it. Equal states give equal bytes.
+// marshal encodes the state for restoreState. Equal states give equal bytes.
 func (s *state) marshal() []byte {
 	b := []byte{stateVersion, byte(s.status)}
 	b = le.AppendUint64(b, s.index)

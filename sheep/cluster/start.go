@@ -9,16 +9,16 @@ import (
 	"sheepdog/sheep"
 )
 
-// A formerLife is what is known of the time before all members left.
+// A previousRun describes the cluster at the time when its last member left.
 type formerLife struct {
 	ctime uint64      // of the cluster
 	epoch sheep.Epoch // the newest that there was; 0 if the log does not tell
-	spare uint8       // how many zones could be missing of enough, and no object with them
+	spare uint8       // see spareZones
 }
 
-// formerLife returns what the next life is to know of this one, which has no
-// members any more. What stores told of epochs that this log has not seen is
-// not certain to be the newest.
+// previousRun summarizes the state after the last member has left. A cluster that never
+// started keeps the older summary: it has its epoch only from stores, and an absent store
+// may have a newer one.
 func (s *state) formerLife() formerLife {
 	if !s.started {
 		return s.former
@@ -26,8 +26,8 @@ func (s *state) formerLife() formerLife {
 	return formerLife{ctime: s.settings.Ctime, epoch: s.epoch, spare: s.spareZones()}
 }
 
-// serve begins the service of a cluster that has waited. Of the time before, the stores may
-// know more than the log.
+// serve begins the service of a waiting cluster. If the stores disagree with the log about
+// the previous run, the stores win.
 func (s *state) serve() {
 	if !s.started && (s.former.epoch != s.epoch || s.former.ctime != s.settings.Ctime) {
 		s.former = formerLife{ctime: s.settings.Ctime, epoch: s.epoch}
@@ -35,10 +35,9 @@ func (s *state) serve() {
 	s.status, s.started = OK, true
 }
 
-// untold returns 0 if all VDIs are known, else how many copies the objects of others have at
-// least. After all members had left, the stores of those that start again tell what VDIs
-// there are. Some VDIs only absent nodes may know, until all copies are current or what those
-// nodes have is given up.
+// unknownVDICopies implements Cluster.UnknownVDICopies. After a restart the table is
+// rebuilt from the stores that are present. It may lack VDIs until the cluster has healed,
+// or has given up the absent stores.
 func (s *state) untold() (copies int) {
 	if max(s.healed, s.forced) >= s.former.epoch {
 		return 0
@@ -46,9 +45,10 @@ func (s *state) untold() (copies int) {
 	return int(s.former.spare) + 1
 }
 
-// spareZones returns how many zones may be missing while each object has a copy, or
-// enough strips, in the others. Of an epoch with fewer zones than copies one has to be
-// there, but the objects that were made before it have their copies all the same.
+// spareZones returns how many zones may be missing while every object keeps a copy, or
+// enough strips. An epoch with fewer zones than copies does not lower the result, because
+// older objects still have all their copies. mayStartWithoutMissing requires one zone of
+// such an epoch.
 func (s *state) spareZones() uint8 {
 	spare := func(p sheep.Policy) int {
 		switch {
@@ -83,9 +83,9 @@ func zonesOf(nodes []sheep.Node) map[sheep.ZoneID]bool {
 	return zones
 }
 
-// maySpareTheMissing reports whether a waiting cluster can start without the
-// members of its newest epoch that are missing: most are there, or will never come,
-// the rest have all data, and nobody can have gone on without them.
+// mayStartWithoutMissing reports whether a waiting cluster can start without some members
+// of its newest epoch. The log must confirm that there was no later epoch. More members
+// must be present than awaited. And the present ones must have all objects.
 func (s *state) maySpareTheMissing() bool {
 	if s.status != Wait || s.started || s.epoch == 0 || !s.ready() {
 		return false
@@ -98,15 +98,15 @@ func (s *state) maySpareTheMissing() bool {
 	return len(s.awaited(missing)) < len(s.nodes)-len(missing) && len(zonesOf(missing)) <= spare
 }
 
-// awaited returns those of the missing nodes that may still come. The others have new
-// stores at their addresses: their disks were replaced or emptied.
+// awaited returns the missing nodes that may still come. A node whose address has a new
+// store will not: its disk was replaced or emptied.
 func (s *state) awaited(missing []sheep.Node) []sheep.Node {
 	return slices.DeleteFunc(slices.Clone(missing), func(n sheep.Node) bool {
 		return slices.ContainsFunc(s.members, func(m *member) bool { return m.node.Addr == n.Addr })
 	})
 }
 
-// startMsg starts a waiting cluster without the members that it can spare.
+// startMsg starts a waiting cluster without its missing members, if that is safe.
 type startMsg struct{}
 
 func (startMsg) kind() messageKind      { return kindStart }
@@ -125,8 +125,9 @@ func (startMsg) apply(s *state, _ *member, e *Entry, fx *effects) error {
 // defaultStartTimeout is long enough for machines that start together.
 const defaultStartTimeout = 20 * time.Second
 
-// startInTime starts a cluster that has waited for members long enough, if it
-// can spare them. The time begins anew when more are there than ever before.
+// startInTime proposes a startMsg after Config.StartTimeout. The timeout starts again only
+// when the number of members reaches a new maximum, so a flapping node cannot postpone the
+// start.
 func (c *Cluster) startInTime(ctx context.Context) {
 	timeout := c.cfg.StartTimeout
 	if timeout == 0 {

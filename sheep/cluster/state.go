@@ -8,13 +8,13 @@ import (
 	"sheepdog/sheep"
 )
 
-// A state is all that the members agree on after some entry of the log. It
-// changes by apply alone, which is a function of the state and the entry and
-// of nothing else.
+// A state is everything that the members agree on after some entry. Only apply changes it.
+// apply must depend on nothing but the state and the entry: a clock or the iteration order
+// of a map would make the members diverge.
 type state struct {
 	index     uint64 // of the last entry
 	status    Status
-	started   bool // has been OK since there were no members
+	started   bool // the status has been OK since the last restart
 	stopping  bool // shuts down when the open plan is done
 	quieting  bool // shuts down when all gateways are quiet
 	settings  Settings
@@ -23,12 +23,11 @@ type state struct {
 	forced    sheep.Epoch
 	healed    sheep.Epoch  // the newest epoch that all its members were complete for
 	nodes     []sheep.Node // of epoch
-	deaths    []death      // since every copy was known to be current
+	deaths    []death      // since the last healed epoch
 	spans     []span       // of the epochs since then
-	moved     bool         // objects, since then, to nodes that joined or weigh more
+	moved     bool         // see noteMoves
 
-	// turnover says that the entry before was one with More: there is an epoch
-	// to begin.
+	// inStep is set if the last entry had More. The end of the step begins an epoch.
 	turnover bool
 
 	former      formerLife
@@ -52,7 +51,7 @@ type member struct {
 	complete sheep.Epoch
 	proposed dedupWindow
 	quiet    bool // its gateway serves clients no more
-	durable  bool // what it has answered, and will answer, is durable
+	durable  bool // it has no deferred writes and takes none
 }
 
 // effects tell the runtime what an entry has changed.
@@ -86,7 +85,8 @@ func newState() *state {
 	return &state{status: Wait, vdis: newVDITable(), owners: map[sheep.VDIID]owner{}, healing: newHealing()}
 }
 
-// apply applies the next entry. Entries that make no sense have no effect.
+// apply applies the next entry. It ignores old and malformed entries, as every other
+// member does.
 func (s *state) apply(e Entry) effects {
 	var fx effects
 	if e.Index <= s.index {
@@ -96,7 +96,7 @@ func (s *state) apply(e Entry) effects {
 	turnover := s.turnover
 	s.turnover = false
 	if turnover && e.Kind == EntryMessage && s.status == OK {
-		s.beginEpoch(e.Time, &fx) // the next life does not come at once, and no message is about an epoch of the dead
+		s.beginEpoch(e.Time, &fx) // the step is cut short; a message must not apply in an epoch with dead members
 	}
 	switch e.Kind {
 	case EntryJoin:
@@ -108,12 +108,12 @@ func (s *state) apply(e Entry) effects {
 	}
 	s.turnover = s.turnover || turnover && e.More
 	if turnover && s.status == OK && !fx.epoch && !s.turnover {
-		s.beginEpoch(e.Time, &fx) // the next life was refused
+		s.beginEpoch(e.Time, &fx) // the join that ended the step was refused
 	}
 	return fx
 }
 
-// message applies what a member proposed, once.
+// message applies a member's proposal, unless it is a repetition.
 func (s *state) message(e Entry, fx *effects) {
 	m := s.member(e.Member)
 	if m == nil {
@@ -142,7 +142,8 @@ func (s *state) serving() error {
 	return v.Serving()
 }
 
-// beginEpoch makes the present members those of a new epoch.
+// beginEpoch begins an epoch with the current members. None of them is complete for it
+// yet.
 func (s *state) beginEpoch(time int64, fx *effects) {
 	s.epoch++
 	s.epochTime = time

@@ -35,9 +35,9 @@ func NewTurn(index uint64, kind uint8, payload []byte, retry bool,
 	}
 }
 
-// Freeze takes the ownership of VDIs for this node until the plan ends, and
-// returns when the gateways that owned them have drained or left. The VDIs
-// need not exist. This node's own gateway is drained like any other.
+// Freeze takes the ownership of VDIs for this node until the plan ends. It returns when
+// their previous owners have drained or left. This node's gateway drains like any other.
+// The VDIs need not exist.
 func (t *Turn) Freeze(ctx context.Context, vids ...sheep.VDIID) error {
 	if len(vids) == 0 {
 		return nil
@@ -68,11 +68,11 @@ type running struct {
 	cancel context.CancelCauseFunc
 }
 
-// Plan logs a plan, waits until it has its turn and is executed, and returns
-// what its executor returned: this node's, unless it lost its turn. If ctx ends
-// before, the plan may still be executed. A plan that is open when all members
-// die is finished when the cluster is back, provided that the driver's log has
-// lived on.
+// Plan logs a plan, waits for its execution, and returns the executor's result. This node
+// is the executor unless it loses its turn. If ctx ends first, the plan may still run.
+//
+// If all members die while a plan is open, the restarted cluster finishes it, provided
+// that the driver's log has survived.
 func (c *Cluster) Plan(ctx context.Context, kind uint8, payload []byte) ([]byte, error) {
 	done := make(chan outcome, 1)
 	seq := c.seq.Add(1)
@@ -96,8 +96,8 @@ func (c *Cluster) Plan(ctx context.Context, kind uint8, payload []byte) ([]byte,
 	}
 }
 
-// keepError remembers the error of a plan that this node executes: if the plan
-// is also its own, the caller gets the error itself and not just its text.
+// keepError saves the error of a plan that this node executes. The log carries only its
+// text, but a local caller of Plan needs the value for errors.Is.
 func (c *Cluster) keepError(index uint64, err error) {
 	c.waitMu.Lock()
 	defer c.waitMu.Unlock()
@@ -106,8 +106,8 @@ func (c *Cluster) keepError(index uint64, err error) {
 	}
 }
 
-// startTurn runs the open plan if this node is its executor. A turn that this
-// node had before is over.
+// startTurn cancels this node's previous turn, and runs the open plan if this node is its
+// executor.
 func (c *Cluster) startTurn(t *turn) {
 	a := &c.applying
 	if a.turn != nil {
@@ -139,9 +139,8 @@ func (c *Cluster) endTurn(index uint64) {
 // planPause is how long this node waits to learn whether it is still a member.
 const planPause = 100 * time.Millisecond
 
-// execute runs a plan and logs its end. If the lease of this node has lapsed on the way a
-// part of the plan may be done: the plan does not fail, and is run again, here or by
-// another node.
+// execute runs a plan and logs its end. A lapsed lease does not fail the plan, which may
+// be half done. This node or the next executor runs it again.
 func (c *Cluster) execute(ctx context.Context, t *Turn) {
 	result, changes, err := c.cfg.Executor.Execute(ctx, t)
 	for errors.Is(err, sheep.ErrCluster) && ctx.Err() == nil {
@@ -165,7 +164,8 @@ func (c *Cluster) execute(ctx context.Context, t *Turn) {
 	if perr == nil || ctx.Err() != nil {
 		return
 	}
-	// The log refused the end as it was; without an end no plan would ever run again.
+	// The log has refused the result. The plan must end anyway, or it would block the
+	// queue.
 	c.keepError(t.Index, perr)
 	if _, perr := c.propose(ctx, doneMsg{plan: t.Index, fail: failText(perr)}); perr != nil && ctx.Err() == nil {
 		c.log.Error("log the end of a plan", "plan", t.Index, "err", perr)
@@ -181,7 +181,7 @@ func failText(err error) string {
 	return s[:min(len(s), 1000)]
 }
 
-// freeze takes VDIs for the plan and waits until nobody else writes them.
+// freeze takes VDIs for the plan and waits until their previous owners have drained.
 func (c *Cluster) freeze(ctx context.Context, plan uint64, vids []sheep.VDIID) (sheep.Generation, error) {
 	out, err := c.propose(ctx, freezeMsg{plan, vids})
 	if err != nil {

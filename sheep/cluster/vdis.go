@@ -8,15 +8,15 @@ import (
 	"sheepdog/sheep"
 )
 
-// A vdiState is what is known of one VDI.
+// A vdiState is one entry of the VDI table.
 type vdiState struct {
 	vdi    sheep.VDI
 	used   bool        // its number is taken
-	epoch  sheep.Epoch // of the inode that told of it at the start, else 0
+	epoch  sheep.Epoch // write epoch of the contributed inode; 0 if the log made the entry
 	lock   sheep.Lock
 	tenure sheep.Tenure // of the last lock, which may have ended
 
-	orphaned bool // an owner has died since every copy was known to be current
+	orphaned bool // an owner has died since the last healed epoch
 	loss     WriteLoss
 }
 
@@ -30,8 +30,7 @@ func newVDITable() vdiTable {
 	return vdiTable{all: map[sheep.VDIID]*vdiState{}, named: map[string][]sheep.VDIID{}}
 }
 
-// put adds a VDI or replaces what was known of it but the lock. A number that
-// is taken stays taken.
+// put adds or replaces a VDI. The entry keeps its lock, and a taken number stays taken.
 func (t *vdiTable) put(v sheep.VDI, used bool) *vdiState {
 	st := t.all[v.ID]
 	if st == nil {
@@ -67,7 +66,7 @@ func (t *vdiTable) unname(v sheep.VDI) {
 	t.named[v.Name] = ids
 }
 
-// contribute merges what a store knows: the newest copy of an inode counts.
+// contribute merges one store's copy of an inode. The newest write epoch wins.
 func (t *vdiTable) contribute(k KnownVDI) {
 	if st := t.all[k.VDI.ID]; st != nil && st.epoch >= k.Epoch {
 		return
@@ -117,8 +116,8 @@ func (m addVDIMsg) apply(s *state, _ *member, _ *Entry, _ *effects) error {
 	return nil
 }
 
-// forgetVDIMsg says that the inode of a VDI was removed by an epoch. A store that was
-// away then, and still has a copy, may have told of the VDI when the cluster started.
+// forgetVDIMsg says that the inode of a VDI was removed by an epoch. A store that missed
+// the removal may have contributed the VDI at the cluster's start.
 type forgetVDIMsg struct {
 	vid   sheep.VDIID
 	epoch sheep.Epoch

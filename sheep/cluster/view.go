@@ -40,7 +40,7 @@ type Member struct {
 	Incarnation sheep.Incarnation
 	Joined      uint64      // the index of its join
 	Complete    sheep.Epoch // the newest epoch that its recovery is complete for
-	Durable     bool        // everything that it has answered, and will answer, is durable
+	Durable     bool        // it has no deferred writes and takes none
 }
 
 // A PastEpoch is an epoch that is over.
@@ -50,7 +50,8 @@ type PastEpoch struct {
 	Nodes []sheep.Node // sorted, with effective VNodes
 }
 
-// A View is what the cluster looks like after some entry. It never changes.
+// A View is the membership and the settings after some entry. It is shared and never
+// changes: callers must not modify it.
 type View struct {
 	Index     uint64 // of the entry that made the view
 	Status    Status
@@ -59,29 +60,29 @@ type View struct {
 	Nodes     []sheep.Node    // of the epoch, sorted, with effective VNodes
 	Ring      *placement.Ring // of Nodes
 
-	// Members are the daemons that are present, sorted by address. They are
-	// those of Nodes while the status is OK; before that, either may be missing
-	// in the other.
+	// Members are the daemons that are present, sorted by address. While the status is OK
+	// they match Nodes. In a waiting cluster each list may have nodes that the other
+	// lacks.
 	Members []Member
 
 	Settings         Settings
 	RecoveryDisabled bool
 
-	HealDelay   time.Duration // so long the copies of a node that has left are waited for
-	Absences    []Absence     // nodes that have left and whose copies were not yet made anew
-	Maintenance []Maintenance // nodes whose departure is meant
-	Drained     []sheep.Node  // nodes that are to hold nothing, Addr and Store of each; in Nodes they have no VNodes
+	HealDelay   time.Duration // how long recovery waits for an absent node
+	Absences    []Absence     // absent nodes whose copies are not yet replaced
+	Maintenance []Maintenance // nodes whose departure is planned
+	Drained     []sheep.Node  // Addr and Store of drained nodes; in Nodes they have no VNodes
 
-	Deadline     time.Duration                 // so long clients wait for a request; 0 is for ever
+	Deadline     time.Duration                 // how long clients wait for a request; 0 is for ever
 	VDIDeadlines map[sheep.VDIID]time.Duration // of the VDIs that have one of their own
 
 	ForcedEpoch sheep.Epoch // members of older epochs that are missing were given up
 	HealedEpoch sheep.Epoch // the newest epoch that all its members were complete for
 	Joined      bool        // this node is a member
 
-	// Missed are epochs before this one, in order, that began while this node was no
-	// member. Only the first view of a member has them. Recovery needs to know their
-	// nodes, and perhaps no member has lived to record them.
+	// Missed lists the earlier epochs that began without this node, oldest first. Only a
+	// member's first view has them. Recovery needs their nodes, and no store may have
+	// recorded them.
 	Missed []PastEpoch
 
 	Self int // this node in Nodes, or -1
@@ -103,8 +104,8 @@ func (v *View) Serving() error {
 	return sheep.ErrWaitForJoin
 }
 
-// MayWait reports whether objects may wait for stores that are no members any more,
-// while the cluster serves.
+// MayWait reports whether some objects of a running cluster may be waiting for an absent
+// store.
 func (v *View) MayWait() bool { return v.Status == OK && max(v.HealedEpoch, v.ForcedEpoch) < v.Epoch }
 
 // Member returns the member with the incarnation.

@@ -9,8 +9,8 @@ import (
 	"sheepdog/sheep/placement"
 )
 
-// A Weight is the room for objects that a node has. Clusters with automatic weights
-// give each node vnodes in proportion to it.
+// A Weight is a node's capacity for objects. Under automatic weights, the node's vnodes
+// are proportional to it.
 type Weight struct {
 	Addr  netip.AddrPort
 	Space uint64 // bytes, not 0
@@ -48,14 +48,14 @@ func (m weighMsg) apply(s *state, _ *member, e *Entry, fx *effects) error {
 	return nil
 }
 
-// Weigh changes how much room nodes have, which begins one epoch if it changes
-// anything.
+// Weigh sets the capacities of nodes. All changes together cost one epoch. It ignores
+// gateways and unknown addresses.
 func (c *Cluster) Weigh(ctx context.Context, weights []Weight) error {
 	return c.command(ctx, "weigh the nodes", weighMsg{weights})
 }
 
-// Present returns the members with the vnodes that they would have if the cluster was
-// formatted now: with fixed those that they were given, else those of their space.
+// Present returns the members with the vnodes that a format would give them. With fixed
+// these are the configured vnodes; otherwise they follow from the space.
 func (v *View) Present(fixed bool) []sheep.Node {
 	nodes := make([]sheep.Node, len(v.Members))
 	for i, m := range v.Members {

@@ -8,8 +8,8 @@ import (
 	"sheepdog/sheep"
 )
 
-// A WriteLoss says that deferred writes to a VDI may have been lost with nodes that
-// have died. Whoever flushes the VDI next is to be told.
+// A WriteLoss says that deferred writes to a VDI may have died with their holders. The
+// next flush of the VDI must report or disprove it.
 type WriteLoss struct {
 	Since        uint64 // the index of the entry that raised it; 0 if there is none
 	Unverifiable bool   // the owner, which knew the holders of the writes, has died too
@@ -24,20 +24,20 @@ type WriteLoss struct {
 // confirms the loss. If the owner has died too, the loss is unverifiable. Deaths no longer
 // count once all copies are up to date and durable.
 
-// A death is the latest loss of a node that stores data in a zone.
+// A death records when a zone last lost a storage node.
 type death struct {
 	zone  sheep.ZoneID
 	index uint64 // of its entry
 }
 
-// A span tells of the epochs that had as many zones as it.
+// A span stands for all epochs with the same number of zones.
 type span struct {
 	zones int
 	since uint64 // the entry that began the first of them
 }
 
-// recordDeath takes note of a member that died: of what it has stored and what it
-// has owned.
+// recordDeath marks the VDIs that may have lost deferred writes with a departed member.
+// Only a VDI that has an owner, or whose owner died, can have such writes.
 func (s *state) recordDeath(gone *member) {
 	if s.status == Shutdown {
 		return
@@ -58,14 +58,14 @@ func (s *state) recordDeath(gone *member) {
 	}
 }
 
-// mayLack reports whether all copies of a write to a VDI with the policy may
-// have been on nodes that died since.
+// mayHaveLost reports whether the recorded deaths may have destroyed a deferred write with
+// policy p.
 func (s *state) mayLack(p sheep.Policy) bool {
 	fatal := int(p.Copies)
 	if p.Erasure() {
 		fatal = int(p.Parity) + 1
 	}
-	lacking := 0 // holders of a write that may not have taken it, and are in no zone that lost a node
+	lacking := 0 // holders in surviving zones that a write may have skipped
 	if s.moved && !p.Erasure() {
 		lacking = 1
 	}
@@ -81,8 +81,9 @@ func (s *state) mayLack(p sheep.Policy) bool {
 	})
 }
 
-// noteMoves takes note of objects that move in the epoch which is about to begin,
-// to a node that does not replace one which was lost.
+// noteMoves sets s.moved if the next epoch moves objects to a node that does not merely
+// replace a dead one. A write may skip a holder that is still fetching, so one death fewer
+// can lose it.
 func (s *state) noteMoves(next []sheep.Node) {
 	for _, n := range next {
 		i := slices.IndexFunc(s.nodes, func(o sheep.Node) bool { return o.Is(n) && o.Addr == n.Addr })
@@ -96,7 +97,8 @@ func (s *state) noteMoves(next []sheep.Node) {
 	}
 }
 
-// markHealed takes note that every copy is current and durable.
+// markHealed records that every copy is up to date and durable. Earlier deaths no longer
+// count.
 func (s *state) markHealed() {
 	s.healed = s.epoch
 	s.healing.absences = nil // nothing depends on them
@@ -107,7 +109,7 @@ func (s *state) markHealed() {
 	}
 }
 
-// noteZones takes note of the zones of the present epoch.
+// noteZones adds a span if no epoch since the last healed one had this number of zones.
 func (s *state) noteZones() {
 	seen := make(map[sheep.ZoneID]bool)
 	for _, n := range s.nodes {
@@ -120,8 +122,8 @@ func (s *state) noteZones() {
 	}
 }
 
-// moveLosses hands the possible loss of a head that became a snapshot to the head
-// that follows it: there its clients go on, and flush.
+// moveLosses moves the possible loss of a new snapshot to the new head, because the
+// clients will flush there.
 func (t *vdiTable) moveLosses(changes []VDIChange) {
 	for _, c := range changes {
 		st := t.all[c.VDI.ID]
@@ -157,8 +159,8 @@ func (m lossMsg) apply(s *state, _ *member, _ *Entry, _ *effects) error {
 	return nil
 }
 
-// PossibleLoss returns whether deferred writes to a VDI may be lost and nobody
-// has been told. It is cheap.
+// PossibleLoss returns the unacknowledged write loss of a VDI, or the zero value. It does
+// not allocate.
 func (c *Cluster) PossibleLoss(id sheep.VDIID) WriteLoss {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
@@ -168,14 +170,14 @@ func (c *Cluster) PossibleLoss(id sheep.VDIID) WriteLoss {
 	return WriteLoss{}
 }
 
-// ReportLoss says that deferred writes to a VDI were lost, and that this node
-// has nobody to tell.
+// ReportLoss records a write loss that this node could not deliver to a client. The next
+// flush of the VDI, through any gateway, returns it.
 func (c *Cluster) ReportLoss(ctx context.Context, id sheep.VDIID) error {
 	return c.command(ctx, fmt.Sprintf("tell that writes to VDI %v were lost", id), lossMsg{vid: id})
 }
 
-// AckLoss says that a client has been told what d is about, or that nothing
-// was lost. It does nothing if d is not the latest loss.
+// AckLoss clears the loss d, after a client has received it or the owner has disproved it.
+// A newer loss stays.
 func (c *Cluster) AckLoss(ctx context.Context, id sheep.VDIID, d WriteLoss) error {
 	return c.command(ctx, fmt.Sprintf("acknowledge the write loss of VDI %v", id), lossMsg{id, d.Since})
 }

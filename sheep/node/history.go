@@ -10,8 +10,8 @@ import (
 	"sheepdog/sheep/store"
 )
 
-// readHistory returns what the store remembers of the cluster. That is nothing if this
-// node ended after the store was formatted and before it had recorded an epoch.
+// readHistory returns the store's record of the cluster. A store that crashed between its
+// format and its first epoch counts as unformatted.
 func readHistory(st *store.Store, log *slog.Logger) (cluster.History, error) {
 	conf := st.Config()
 	if conf.Ctime == 0 || st.LatestEpoch() == 0 {
@@ -30,8 +30,8 @@ func readHistory(st *store.Store, log *slog.Logger) (cluster.History, error) {
 	return h, err
 }
 
-// readVDIs returns the VDIs whose inodes the store has. A damaged copy tells
-// nothing, and keeps nobody from starting: the others have theirs.
+// readVDIs returns the VDIs whose inodes the store has. It skips a damaged inode, because
+// other nodes have copies and this one must be able to start.
 func readVDIs(st *store.Store, log *slog.Logger) ([]cluster.KnownVDI, error) {
 	ids, err := st.IDs(0)
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 	"sheepdog/sheep/vdi"
 )
 
-// Install acts on a new view of the cluster, in the order of its log.
+// Install implements cluster.Hooks.
 func (n *node) Install(v *cluster.View, epochChanged bool) error {
 	if err := n.installer.Install(v, epochChanged); err != nil {
 		return err
@@ -21,8 +21,8 @@ func (n *node) Install(v *cluster.View, epochChanged bool) error {
 	return nil
 }
 
-// forgetDeparted breaks off what is under way with members that have left, and
-// has made durable what they may have had copies of.
+// forgetDeparted closes the connections to members that have left. It also starts a flush,
+// because deferred writes may now have one copy fewer.
 func (n *node) forgetDeparted(v *cluster.View) {
 	if n.view == nil {
 		return
@@ -42,14 +42,14 @@ func (n *node) forgetDeparted(v *cluster.View) {
 	}
 }
 
-// Format wipes the store: the cluster was formatted, or this node has become
-// part of one that was.
+// Format implements cluster.Hooks: it wipes the store.
 func (n *node) Format(s cluster.Settings) error {
 	n.log.Warn("formatting the store", "copies", s.Copies, "store", s.Store)
 	return n.installer.Format(s, n.self.Space)
 }
 
-// Ownership tells the gateway, and has the replica refuse the owners before.
+// Ownership implements cluster.Hooks. The replica fences older generations only after the
+// drain, because the previous owner must finish its writes.
 func (n *node) Ownership(vid sheep.VDIID, old, now cluster.Ownership) {
 	if !now.Draining && now.Generation != 0 {
 		n.replica.Fence(vid, now.Generation)
@@ -60,10 +60,10 @@ func (n *node) Ownership(vid sheep.VDIID, old, now cluster.Ownership) {
 	n.gateway.Ownership(vid, old, now)
 }
 
-// Stop ends the node's life.
+// Stop implements cluster.Hooks.
 func (n *node) Stop(reason error) { n.stop(reason) }
 
-// Execute runs a plan of the cluster's.
+// Execute implements cluster.Executor.
 func (n *node) Execute(ctx context.Context, t *cluster.Turn) ([]byte, []cluster.VDIChange, error) {
 	result, changes, err := n.ops.Execute(ctx, vdi.Task{
 		Index: t.Index, Kind: t.Kind, Payload: t.Payload, Retry: t.Retry, Frozen: n.cluster.Frozen(), Freeze: t.Freeze, Grant: t,
@@ -77,12 +77,12 @@ func (n *node) Execute(ctx context.Context, t *cluster.Turn) ([]byte, []cluster.
 
 func (n *node) defaultPolicy() sheep.Policy { return n.cluster.View().Settings.Policy() }
 
-// announce tells the cluster of a VDI whose inode a client has written itself.
+// announce adds a VDI to the table after a client has written the inode directly.
 func (n *node) announce(ctx context.Context, v sheep.VDI) error {
 	return n.cluster.AddVDI(ctx, 0, v, true)
 }
 
-// allVDIsKnown returns nil if the cluster knows all VDIs that there are.
+// allVDIsKnown returns nil if no VDI can be known only to absent nodes.
 func (n *node) allVDIsKnown(ctx context.Context) error {
 	if n.cluster.Untold() == 0 {
 		return nil

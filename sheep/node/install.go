@@ -60,7 +60,7 @@ func (in *Installer) Install(v *cluster.View, epochChanged bool) error {
 	return nil
 }
 
-// recordMissed records epochs that this node has no record of.
+// recordMissed writes the missed epochs that the store lacks.
 func (in *Installer) recordMissed(missed []cluster.PastEpoch) error {
 	for _, p := range missed {
 		_, _, err := in.Store.Epoch(p.Epoch)
@@ -74,8 +74,8 @@ func (in *Installer) recordMissed(missed []cluster.PastEpoch) error {
 	return nil
 }
 
-// recordSettings records what has changed about the cluster's settings and the
-// state of its copies.
+// recordSettings saves the cluster's settings, its healed and forced epochs, and this
+// node's weight, if they have changed.
 func (in *Installer) recordSettings(v *cluster.View) error {
 	conf := in.Store.Config()
 	if v.Settings.Ctime == 0 || conf.Ctime != v.Settings.Ctime {
@@ -88,7 +88,7 @@ func (in *Installer) recordSettings(v *cluster.View) error {
 	}
 	space := conf.Space
 	if m, ok := v.Member(in.Self); ok && m.Node.Space != 0 {
-		space = m.Node.Space // the next life begins with this weight
+		space = m.Node.Space // the next start uses this weight
 	}
 	want := configOf(v.Settings, space)
 	conf.Version = want.Version

@@ -9,11 +9,11 @@ import (
 	"sheepdog/sheep"
 )
 
-// lossTimeout is how long an object must not be readable to count as lost.
+// lossTimeout is how long a read must wait before its object counts as lost.
 const lossTimeout = 3 * time.Second
 
-// acceptLoss makes the object readable again: as a copy of from, or full of zeroes if
-// that is 0. It refuses objects that can be read.
+// recreate replaces a lost object by a copy of from, or by zeroes if from is 0. It refuses
+// metadata and readable objects.
 func (n *node) acceptLoss(ctx context.Context, id, from sheep.ObjectID) error {
 	if k := id.Kind(); k != sheep.KindData && k != sheep.KindVMState {
 		return fmt.Errorf("give up object %v: %w: it is metadata", id, sheep.ErrInvalid)
@@ -43,7 +43,8 @@ func (n *node) acceptLoss(ctx context.Context, id, from sheep.ObjectID) error {
 	return nil
 }
 
-// readable returns nil if the object can be read, else why not.
+// readable returns the error of a trial read. It returns nil if ctx ends, so that a
+// cancelled command destroys nothing.
 func (n *node) readable(ctx context.Context, ref sheep.Ref) error {
 	soon, cancel := context.WithTimeoutCause(ctx, lossTimeout, fmt.Errorf("%w: it cannot be read in %v", sheep.ErrIO, lossTimeout))
 	defer cancel()

@@ -26,8 +26,8 @@ import (
 	"sheepdog/sheep/vdi"
 )
 
-// ErrExpelled says that the cluster has gone on without this node, which may
-// begin a new life.
+// ErrExpelled says that the cluster has gone on without this node. The caller may call Run
+// again, which joins as a new member.
 var ErrExpelled = errors.New("expelled from the cluster")
 
 // errVNodesChanged is C's text for a node that was started with -V before and
@@ -36,13 +36,15 @@ var ErrExpelled = errors.New("expelled from the cluster")
 //lint:ignore ST1005 people and scripts know the text
 var errVNodesChanged = errors.New("Designation of before a restart and a vnodes option is different.")
 
-// joinTimeout is how long who starts a node waits to hear whether it is let in.
+// joinTimeout is how long Run waits for the join before it reports the node as ready
+// anyway.
 const joinTimeout = 3 * time.Second
 
-// autoVNodes is what a node with automatic weights has on average.
+// autoVNodes is the average number of vnodes under automatic weights.
 const autoVNodes = 128
 
-// A node is the chain from the sockets to the disk, and what moves it.
+// A node holds the request chain from the sockets to the disk, and the background
+// services.
 type node struct {
 	cfg   Config
 	log   *slog.Logger
@@ -138,8 +140,8 @@ func newNode(cfg Config, st *store.Store) (*node, error) {
 	return n, nil
 }
 
-// holdsNothing returns an error if the store has objects. The other nodes never ask a
-// gateway for them, and would take those that nobody else has for removed.
+// holdsNothing returns an error if a gateway's store has objects. Other nodes never ask a
+// gateway for copies, so they would take an object that only it has for removed.
 func holdsNothing(dir string, st *store.Store) error {
 	ids, err := st.IDs(0)
 	if err != nil || len(ids) == 0 {
@@ -149,7 +151,7 @@ func holdsNothing(dir string, st *store.Store) error {
 		"start without -g, and move them to other nodes first (dog node drain)", dir, len(ids))
 }
 
-// selfNode returns what this node tells the others of itself.
+// selfNode returns this node's entry for the cluster log.
 func selfNode(cfg Config, st *store.Store) (n sheep.Node, err error) {
 	n = sheep.Node{Addr: cfg.Addr, IOAddr: cfg.IOAddr, Zone: cfg.Zone}
 	if n.Store, err = st.Identify(n.Addr); err != nil || cfg.Gateway {
@@ -205,7 +207,7 @@ func (n *node) build() {
 	n.server = server.New(d, n.log, server.Config{Conns: max(n.cfg.MaxFiles/4, 1)})
 }
 
-// listen opens the sockets: nothing is joined before they are there.
+// listen opens the sockets. It runs before the join, so a busy port costs no epoch.
 func (n *node) listen(ctx context.Context) (listeners []net.Listener, err error) {
 	host := ""
 	if n.cfg.Bind.IsValid() {
@@ -235,8 +237,8 @@ func closeAll(listeners []net.Listener) {
 	}
 }
 
-// awaitMembership calls ready when this node is a member, or has to wait for others
-// that are not there: whoever starts nodes one after the other starts the next.
+// awaitMembership calls ready when this node has joined, or after joinTimeout. A script
+// may start nodes one by one, and this node may need the next one for a majority.
 func (n *node) awaitMembership(ctx context.Context, ready func()) {
 	joined := func(v *cluster.View) bool { return v.Joined }
 	soon, cancel := context.WithTimeout(ctx, joinTimeout)
@@ -268,7 +270,7 @@ func (n *node) epilogue(err error) error {
 	return err
 }
 
-// stop ends the node's life for the given reason. Only the first call counts.
+// stop asks run to stop the node. It does not wait. Only the first reason counts.
 func (n *node) stop(reason error) {
 	n.once.Do(func() {
 		n.reason = reason
@@ -276,9 +278,8 @@ func (n *node) stop(reason error) {
 	})
 }
 
-// pools are the connections to the other nodes, one pool for each of the
-// classes that may wait for one another: owners for peers, peers for the
-// urgent.
+// pools has one pool of connections per server.Class. On a shared connection, a request
+// could block the one that it waits for.
 type pools struct{ owners, peers, urgent *client.Pool }
 
 func newPools(hello proto.Hello, cfg client.PoolConfig) pools {

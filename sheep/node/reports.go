@@ -111,7 +111,7 @@ func (n *node) waiting(context.Context, sheep.VDIID) (report.Waiting, error) {
 	all := n.recovery.Waiting()
 	list := report.Waiting{Total: uint32(len(all))}
 	for _, w := range all[:min(len(all), report.MaxWaiting)] {
-		reason := strings.TrimSuffix(w.Err.Error(), ": "+sheep.ErrAgain.Error()) // which is for sheep
+		reason := strings.TrimSuffix(w.Err.Error(), ": "+sheep.ErrAgain.Error()) // of no use to an operator
 		list.Objects = append(list.Objects, report.WaitingObject{ID: w.ID, Since: w.Since.Unix(), Reason: reason})
 	}
 	return list, nil

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// stopTimeout bounds the steps of a stop that need clients or other nodes, all
-	// together: if the network is down none of them ends by itself.
+	// stopTimeout bounds the first two steps of a stop together. They would never end if
+	// the network is down.
 	stopTimeout = 5 * time.Second
 
 	// drainTimeout bounds the first of these steps, the end of the service for clients.
@@ -26,8 +26,8 @@ const (
 	// logTimeout bounds the wait for the cluster's log.
 	logTimeout = 5 * time.Second
 
-	// quietTimeout bounds the wait for the other gateways of a cluster that shuts
-	// down. One that hangs is expelled long before.
+	// quietTimeout bounds the wait for the other gateways during a shutdown. The cluster
+	// expels a hung gateway much sooner.
 	quietTimeout = time.Minute
 )
 
@@ -87,7 +87,7 @@ func (n *node) run(ctx context.Context, listeners []net.Listener, nbd nbdService
 	sockets.Wait()
 	back.Wait()
 	if errors.Is(memberErr, cluster.ErrRejoin) {
-		ready() // the start goes on in the next life
+		ready() // the next incarnation continues the start
 	}
 	if memberErr != nil && (n.wasMember.Load() || errors.Is(memberErr, cluster.ErrRejoin)) {
 		memberErr = fmt.Errorf("%w: %w", ErrExpelled, memberErr)
@@ -95,8 +95,8 @@ func (n *node) run(ctx context.Context, listeners []net.Listener, nbd nbdService
 	return n.epilogue(errors.Join(socketErr, nbdErr, memberErr))
 }
 
-// export serves NBD until ctx ends. It returns an error, and stops the node, if
-// that fails before.
+// export serves NBD until ctx ends. If the service fails earlier, export stops the node
+// and returns the error.
 func (n *node) export(ctx context.Context, nbd nbdService) error {
 	err := nbd.serve(ctx)
 	if err != nil && ctx.Err() != nil {
@@ -109,8 +109,7 @@ func (n *node) export(ctx context.Context, nbd nbdService) error {
 	return err
 }
 
-// endService returns when this node has no clients any more, and has given up what it
-// owned for them.
+// endService disconnects the clients, then flushes and gives up this gateway's VDIs.
 func (n *node) endService(exports *sync.WaitGroup) {
 	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
 	defer cancel()
@@ -118,8 +117,8 @@ func (n *node) endService(exports *sync.WaitGroup) {
 	n.flushOwned(ctx)
 }
 
-// retire returns when this node has no clients any more. The end of the exports has
-// begun.
+// retire waits until the native and the NBD clients have gone. The caller has already
+// cancelled the exports.
 func (n *node) retire(exports *sync.WaitGroup) {
 	ctx, cancel := context.WithTimeout(context.Background(), drainTimeout)
 	defer cancel()
@@ -140,8 +139,8 @@ func (n *node) flushOwned(ctx context.Context) {
 	}
 }
 
-// awaitQuiet returns, if the whole cluster shuts down, when no gateway serves clients:
-// until then they need this node's copies.
+// awaitQuiet waits, during a cluster shutdown, until no gateway serves clients. Until then
+// the others need this node's copies.
 func (n *node) awaitQuiet() {
 	if !errors.Is(n.stopReason(), sheep.ErrShutdown) {
 		return
@@ -153,8 +152,8 @@ func (n *node) awaitQuiet() {
 	}
 }
 
-// deferNothing has this node's copies take no more deferred writes while others go on
-// without it, and tells them that none is lost with it.
+// deferNothing syncs the store, switches it to write-through, and logs that. This node's
+// leave then causes no report of a write loss.
 func (n *node) deferNothing() {
 	if v := n.cluster.View(); !v.Joined || v.Status != cluster.OK {
 		return
@@ -172,7 +171,7 @@ func (n *node) deferNothing() {
 	}
 }
 
-// stopReason returns why the node stops, or nil if it is not the node that wants to.
+// stopReason returns the reason given to stop, or nil.
 func (n *node) stopReason() error {
 	select {
 	case <-n.stopped:
@@ -182,7 +181,8 @@ func (n *node) stopReason() error {
 	}
 }
 
-// hasFailed reports whether the node stops because something of it is broken.
+// hasFailed reports whether the node stops because of a failure, not on an operator's
+// command.
 func (n *node) hasFailed() bool {
 	reason := n.stopReason()
 	return reason != nil && !sheep.IsAny(reason, sheep.ErrShutdown, sheep.ErrKilled)

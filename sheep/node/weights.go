@@ -11,31 +11,30 @@ import (
 	"sheepdog/sheep/cluster"
 )
 
-// A disk may fill up while others are nearly empty: objects are spread by chance, and
-// other programs use the disks, too. A node whose disk has no room for a write then
-// has the cluster give it fewer objects, and the write is repeated in the next epoch,
-// with all copies that it should have. Weights that people have set (sheep -V) are left
-// alone, and so are all while recovery is disabled.
+// One disk may fill up while others are nearly empty: placement is random, and other
+// programs use the disks too. A node that has no space for a write lowers its weight. The
+// gateway repeats the write in the next epoch, with all its copies. The node never changes
+// a fixed weight (sheep -V), nor any weight while recovery is disabled.
 
 const (
-	// lightenEvery is how long the effect of a smaller weight is awaited before there
-	// is another: objects that go elsewhere leave room when they have arrived.
+	// lightenEvery is the least time between two reductions. Objects free their space only
+	// after they have reached their new holders.
 	lightenEvery = 10 * time.Second
 
-	// hopelessFor is how long writes without room are refused after it was found that
-	// a smaller weight would not help.
+	// refuseFor is how long writes fail for lack of space after a reduction has proved
+	// useless.
 	hopelessFor = 10 * time.Second
 
-	// foresight is how often a node looks whether its disk is near full.
+	// spaceCheckEvery is how often a node checks whether its disk is near full.
 	foresight = 10 * time.Minute
 
-	// leastShare is which part of the largest node's objects a node has at least.
+	// leastShare sets the smallest weight: 1/leastShare of the largest node's.
 	leastShare = 64
 
 	weighTimeout = 5 * time.Second // for what the others say
 )
 
-// weights adapt how many objects the nodes have to the room on their disks.
+// weights adapts the nodes' weights to the space on their disks.
 type weights struct {
 	n     *node
 	peers *client.Peers
@@ -51,7 +50,8 @@ func newWeights(n *node) *weights {
 	return &weights{n: n, peers: client.NewPeers(n.pools.urgent), wake: make(chan struct{}, 1)}
 }
 
-// overflow is told of a write without room. It reports whether that is to be repeated.
+// overflow handles a write that found the disk full. It reports whether a reduction may
+// help, so that the write should be repeated. It never blocks.
 func (w *weights) overflow() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -93,8 +93,7 @@ func (w *weights) run(ctx context.Context) {
 	}
 }
 
-// lighten takes one part in so many of its objects from this node. It returns an error
-// if that does not help.
+// lighten lowers this node's weight by 1/part. It returns an error if that cannot help.
 func (w *weights) lighten(ctx context.Context, part uint64) error {
 	v := w.n.cluster.View()
 	self, ok := v.Member(w.n.cluster.Incarnation())
@@ -115,7 +114,7 @@ func (w *weights) lighten(ctx context.Context, part uint64) error {
 	case self.Node.Space == 1:
 		return fmt.Errorf("%w: it has no objects left to give", sheep.ErrNoSpace)
 	case space < largest/leastShare:
-		space = 1 // which is no vnode: whatever is written next may be the last object that it has
+		space = 1 // rounds to no vnode, so the node gives all objects away
 	}
 	w.n.log.Warn("the disk of this node is full: other nodes take objects from it", "weight", fmt.Sprintf("-%d %%", 100/part))
 	if err := w.n.cluster.Weigh(ctx, []cluster.Weight{{Addr: self.Node.Addr, Space: space}}); err != nil {
@@ -125,8 +124,8 @@ func (w *weights) lighten(ctx context.Context, part uint64) error {
 	return nil
 }
 
-// roomElsewhere returns the space of the largest other node, if the others can have all
-// copies of an object and are not near full.
+// spaceElsewhere returns the capacity of the largest other node that is not near full. It
+// returns sheep.ErrNoSpace if such nodes span too few zones for all copies.
 func (w *weights) roomElsewhere(ctx context.Context, v *cluster.View) (largest uint64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, weighTimeout)
 	defer cancel()
@@ -152,8 +151,8 @@ func (w *weights) roomElsewhere(ctx context.Context, v *cluster.View) (largest u
 	return largest, nil
 }
 
-// measure has the weights of all nodes follow from the room that their disks have for
-// objects now. Differences of less than one per cent do not count.
+// measure sets the weights of all nodes from their current capacities. It ignores
+// differences below one per cent.
 func (w *weights) measure(ctx context.Context) error {
 	v := w.n.cluster.View()
 	var all []cluster.Weight
@@ -178,7 +177,7 @@ func (w *weights) measure(ctx context.Context) error {
 	return w.n.cluster.Weigh(ctx, all)
 }
 
-// capacity returns how much room the member has for objects, those that it has included.
+// capacity returns the bytes that a member has for objects, used and free.
 func (w *weights) capacity(ctx context.Context, m cluster.Member) (uint64, error) {
 	if m.Incarnation == w.n.cluster.Incarnation() {
 		total, _ := w.n.store.Space()

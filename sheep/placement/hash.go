@@ -44,8 +44,8 @@ func Hash64(v uint64) uint64 { return next(fnv64(v, fnvBasis)) }
 // its path.
 func Next(h uint64) uint64 { return next(h) }
 
-// HashName returns the low 24 bits of the hash of a VDI's name: where the
-// search for its number begins, except that there 0 stands for 1.
+// HashName returns the low 24 bits of the hash of a VDI's name. The search for the VDI's
+// number begins there, or at 1 if the result is 0.
 func HashName(name string) sheep.VDIID {
 	return sheep.VDIID(fnv(name, fnvBasis) & (sheep.MaxVDIs - 1))
 }

@@ -33,8 +33,8 @@ type Ring struct {
 	spread int      // zones that have a point, at most sheep.MaxCopies
 }
 
-// NewRing returns the ring of nodes, of which those without vnodes hold
-// nothing. The nodes' VNodes must be the effective ones; see AutoVNodes.
+// NewRing returns the ring of nodes, which it copies. A node without vnodes holds nothing.
+// VNodes must be the effective numbers; see AutoVNodes.
 func NewRing(nodes []sheep.Node) *Ring {
 	type point struct {
 		hash  uint64
@@ -75,8 +75,8 @@ func nodeHash(n sheep.Node) uint64 {
 	return Hash(binary.LittleEndian.AppendUint16(ip[:], n.Addr.Port()))
 }
 
-// Place returns the indexes of the nodes that hold n copies of object id, in
-// order. There are fewer than n if there are fewer zones.
+// Place returns the holders of n copies of object id, in order, as indexes into Nodes. It
+// returns fewer than n if the ring has fewer zones.
 func (r *Ring) Place(id sheep.ObjectID, n int) []int {
 	return r.AppendPlace(make([]int, 0, max(0, min(n, r.Zones()))), id, n)
 }

@@ -71,8 +71,8 @@ const (
 	// which it was taken. VDIBody.Size has the Writer of the client's sheep.Tenure.
 	LockSession LockType = 0x80
 
-	// LockCommand is LockSession for a command of dog. To release it releases all that
-	// the connection has locked.
+	// LockCommand is LockSession for a command of dog. Its release frees all locks of the
+	// connection.
 	LockCommand LockType = 0x81
 )
 

@@ -7,9 +7,8 @@ import (
 	"sheepdog/sheep"
 )
 
-// The shape of the B-tree that is the map of a hyper volume. Its root lies at
-// MapOffset in the inode, its leaves in objects of their own; a small tree is
-// one leaf, and that is the root.
+// The shape of the B-tree that maps a hyper volume. The root lies at MapOffset in the
+// inode. Each leaf has an object of its own. In a small tree the root is the only leaf.
 const (
 	BTreeMagic      = 0x6274
 	BTreeHeaderSize = 8
@@ -22,14 +21,12 @@ const (
 	BTreeEntrySize = 8
 	BTreeChildSize = 16
 
-	// BTreeInbox is the number of no node. A leaf that is written to the object
-	// of this number is none either: its entries are to be entered into the tree,
-	// by the sheep, which C's do not know how to do: they have no such object.
+	// BTreeInbox is a reserved node number. A client writes a leaf to that object, and the
+	// daemon inserts the leaf's entries into the tree. C's daemon has no such object.
 	BTreeInbox = 1<<32 - 1
 )
 
-// A BTreeEntry says who owns a data object. An owner of zero is as good as no
-// entry.
+// A BTreeEntry names the VDI that owns a data object. Owner zero means a hole.
 type BTreeEntry struct {
 	Index uint32
 	VDI   sheep.VDIID

@@ -100,8 +100,7 @@ func DecodeClusterInfo(b []byte) (ClusterInfo, error) {
 	}, nil
 }
 
-// Append appends all 491568 bytes of c to b, of its nodes the first MaxNodes.
-// A server sends as many as were asked for.
+// Append appends all 491568 bytes of c to b. It writes at most MaxNodes nodes.
 func (c ClusterInfo) Append(b []byte) []byte {
 	le := binary.LittleEndian
 	nodes := c.Nodes[:min(len(c.Nodes), MaxNodes)]
@@ -182,8 +181,7 @@ func DecodeEpochRecord(b []byte, slots int) (EpochRecord, error) {
 	}, nil
 }
 
-// Append appends the record to b with room for slots nodes; of more nodes the
-// first slots are written.
+// Append appends the record to b, padded or cut to slots nodes.
 func (e EpochRecord) Append(b []byte, slots int) []byte {
 	le := binary.LittleEndian
 	nodes := e.Nodes[:min(len(e.Nodes), slots)]

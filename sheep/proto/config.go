@@ -40,8 +40,7 @@ type StoreConfig struct {
 	Space      uint64
 }
 
-// DecodeStoreConfig decodes b, the whole file. The version is for the caller
-// to judge.
+// DecodeStoreConfig decodes b, the whole file. The caller checks the version.
 func DecodeStoreConfig(b []byte) (StoreConfig, error) {
 	if len(b) != StoreConfigSize {
 		return StoreConfig{}, short("store config", len(b), StoreConfigSize)
@@ -72,9 +71,8 @@ func (c StoreConfig) Append(b []byte) []byte {
 	return le.AppendUint64(b, c.Space)
 }
 
-// AppendEpochLog appends to b what the file of one epoch holds, and what
-// GET_EPOCH returns: the entries of the nodes, then the time in eight bytes,
-// in seconds.
+// AppendEpochLog appends the content of an epoch file, which is also the answer to
+// GET_EPOCH. The node entries come first, then eight bytes of time in seconds.
 func AppendEpochLog(b []byte, nodes []sheep.Node, t time.Time) []byte {
 	return binary.LittleEndian.AppendUint64(AppendNodes(b, nodes), uint64(t.Unix()))
 }

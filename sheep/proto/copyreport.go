@@ -7,8 +7,8 @@ import (
 // CopyReportSize is the length of a CopyReport.
 const CopyReportSize = CopyStateSize + 32
 
-// A CopyReport is the answer to GET_COPY: what a node says of its copy of one
-// object, and the hash of what it has read of it for this answer.
+// A CopyReport is the answer to GET_COPY: the state of one copy, and a fresh digest of its
+// content.
 //
 //	offset  size  field
 //	     0    24  CopyState
@@ -51,6 +51,5 @@ func (c CopyReport) Append(b []byte) []byte {
 // Exists reports whether the node has a copy.
 func (c CopyReport) Exists() bool { return c.Bits&CopyExists != 0 }
 
-// UpToDate reports whether the node knows its copy, or the absence of one, to be
-// current.
+// UpToDate reports whether the copy, or its absence, is known to be up to date.
 func (c CopyReport) UpToDate() bool { return c.Bits&CopyUpToDate != 0 }

@@ -10,8 +10,8 @@ import (
 // HeaderSize is the length of a request's and of a response's header.
 const HeaderSize = 48
 
-// MaxData bounds the data of one message: the largest object and some room.
-// How much of it an operation may use is for the server to say.
+// MaxData bounds the data of one message: the largest object plus a margin. The server
+// sets lower limits for each operation.
 const MaxData = 2<<30 + 64<<10
 
 // The versions that headers carry; Opcode.AcceptsVersion says where.
@@ -21,8 +21,7 @@ const (
 	PeerVersion     = 2  // of our own opcodes between daemons
 )
 
-// ErrMalformed says that bytes are not what they should be. It matches
-// sheep.ErrInvalid.
+// ErrMalformed is the error of all decoders. It matches sheep.ErrInvalid.
 var ErrMalformed = fmt.Errorf("malformed message: %w", sheep.ErrInvalid)
 
 // Flags are the flags of a request.
@@ -70,9 +69,9 @@ type Header struct {
 	Body    [32]byte
 }
 
-// DecodeHeader decodes the header at the start of b. It refuses lengths above
-// MaxData. It does not judge version and opcode: a wrong one is answered, it
-// does not cost the connection.
+// DecodeHeader decodes the header at the start of b. It refuses lengths above MaxData. It
+// accepts any version and opcode, so that the server can answer them and keep the
+// connection.
 func DecodeHeader(b []byte) (Header, error) {
 	if len(b) < HeaderSize {
 		return Header{}, short("request header", len(b), HeaderSize)
@@ -120,8 +119,8 @@ func (h Header) Room() uint32 {
 	return h.DataLen
 }
 
-// Response returns the response to h with the result, and with the rest as C
-// fills it: version and flags zero, opcode and sequence number echoed.
+// Response returns the response to h with the result. Like C, it echoes opcode and
+// sequence number, and leaves version and flags zero.
 func (h Header) Response(epoch sheep.Epoch, r Result) Response {
 	return Response{Op: h.Op, Epoch: epoch, Seq: h.Seq, Result: r}
 }
@@ -148,9 +147,8 @@ type Response struct {
 	Body    [28]byte
 }
 
-// DecodeResponse decodes the response header at the start of b. It refuses
-// lengths above MaxData; the caller knows how much it asked for and refuses
-// more than that.
+// DecodeResponse decodes the response header at the start of b. It refuses lengths above
+// MaxData. The caller must refuse more data than it asked for.
 func DecodeResponse(b []byte) (Response, error) {
 	if len(b) < HeaderSize {
 		return Response{}, short("response header", len(b), HeaderSize)
@@ -184,10 +182,9 @@ func (r Response) Append(b []byte) []byte {
 	return append(b, r.Body[:]...)
 }
 
-// Err returns the error that r carries in answer to h, with the details that
-// only the header has, or nil: a *sheep.StaleEpochError for an old epoch, a
-// *sheep.NotOwnerError if the answer to an owner request names the owner, else
-// what Result.Err returns.
+// Err returns the error of r, the response to h, or nil. An old epoch yields a
+// *sheep.StaleEpochError. A refusal that names the owner yields a *sheep.NotOwnerError.
+// All other results yield Result.Err.
 func (r Response) Err(h Header) error {
 	switch r.Result {
 	case ResultSuccess:

@@ -139,8 +139,8 @@ func (h *InodeHeader) Policy() (sheep.Policy, error) {
 	return sheep.PolicyFromWire(h.Copies, h.CopyPolicy)
 }
 
-// Summary returns what every node keeps in mind of the VDI. It fails if the
-// policy is none.
+// Summary returns the VDI's entry for the cluster's table. It fails if the policy is
+// invalid.
 func (h *InodeHeader) Summary() (sheep.VDI, error) {
 	policy, err := h.Policy()
 	if err != nil {

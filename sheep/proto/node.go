@@ -8,7 +8,7 @@ import (
 	"sheepdog/sheep"
 )
 
-// Sizes of what names a node, and the most nodes of a cluster.
+// The sizes of node records, and the largest number of nodes.
 const (
 	NodeSize   = 80
 	NodeIDSize = 40
@@ -18,12 +18,11 @@ const (
 // storeMark says that a node entry has the id of a store.
 const storeMark = "STORE-ID"
 
-// AppendNode appends the 80-byte entry of n to b. So nodes look in lists, in
-// the cluster's information and in the epoch log.
+// AppendNode appends the 80-byte entry of n to b. Node lists, CLUSTER_INFO and epoch files
+// use this layout.
 //
-// C Sheepdog keeps pointers in the first 24 bytes while it runs, and ignores what it
-// reads there. So the id of the store is among them, where C's epoch records and C's
-// programs carry it along or lose it.
+// C Sheepdog keeps pointers in the first 24 bytes, and ignores them when it reads an
+// entry. So the store id lives there. C's programs may keep it or drop it.
 //
 //	offset  size  field
 //	     0     8  storeMark, else the next 16 bytes are arbitrary

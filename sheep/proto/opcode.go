@@ -135,8 +135,8 @@ const (
 	ClassOwner                 // ours: to the gateway that owns the VDI, never forwarded again
 )
 
-// A Scope says who takes part in an operation of C Sheepdog. Where ours needs
-// more nodes, as FLUSH_VDI does, the scope is still C's.
+// A Scope says which nodes take part in an operation in C Sheepdog. Our FLUSH_VDI involves
+// more nodes than its scope says.
 type Scope uint8
 
 // The scopes.
@@ -320,10 +320,9 @@ func (o Opcode) Version() uint8 {
 	return InternalVersion
 }
 
-// AcceptsVersion reports whether a request with opcode o may state version v.
-// Client operations may state any version up to ours, zero for none included,
-// all others exactly the version of their wire. The check comes before the one
-// for a known opcode.
+// AcceptsVersion reports whether a request with opcode o may state version v. A client
+// operation may state any version up to ours, or zero. All others must state exactly the
+// version of their wire. A server checks this before Known.
 func (o Opcode) AcceptsVersion(v uint8) bool {
 	if o < 0x80 {
 		return v <= ClientVersion

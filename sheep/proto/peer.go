@@ -88,7 +88,7 @@ func RemovalOf(ref sheep.Ref) PeerBody {
 	return p
 }
 
-// Trash returns which trash such a request means.
+// Trash returns the trash that a body of RemovalOf names.
 func (p PeerBody) Trash() sheep.FamilyID { return sheep.FamilyID(p.Off) | sheep.FamilyID(p.Len)<<32 }
 
 // PeerBodyOf returns the body that names the object of ref.
@@ -110,8 +110,8 @@ func PeerBodyOf(ref sheep.Ref) PeerBody {
 	return p
 }
 
-// Ref returns what p names, as sent in the given epoch. It fails if the policy
-// is none.
+// Ref returns the object that p names, in the given epoch. It fails if the policy is
+// invalid.
 func (p PeerBody) Ref(epoch sheep.Epoch) (sheep.Ref, error) {
 	policy, err := sheep.PolicyFromWire(p.Copies, p.CopyPolicy)
 	if err != nil {

@@ -58,7 +58,7 @@ func COWPrefixOf(ref sheep.Ref) COWPrefix {
 	return c
 }
 
-// Ref returns what c names. It fails if the policy is none.
+// Ref returns the object that c names. It fails if the policy is invalid.
 func (c COWPrefix) Ref() (sheep.Ref, error) {
 	return PeerBody{ID: c.ID, Size: c.Size, Copies: c.Copies, CopyPolicy: c.CopyPolicy}.Ref(0)
 }
@@ -86,8 +86,8 @@ type Hello struct {
 	Node        sheep.Node
 }
 
-// DecodeHello decodes b. Another version than PeerVersion is for the caller to
-// refuse, with sheep.ErrVersion.
+// DecodeHello decodes b. The caller must refuse versions other than PeerVersion with
+// sheep.ErrVersion.
 func DecodeHello(b []byte) (Hello, error) {
 	if len(b) != HelloSize {
 		return Hello{}, short("hello", len(b), HelloSize)

@@ -68,8 +68,8 @@ const (
 	ResultNoCheckpoint Result = 0x99
 )
 
-// Results of our own peer and owner wire; clients never see them, ForClient
-// sees to that. Never renumber.
+// The results of our own peer and owner wire: never renumber. ForClient hides them from
+// clients.
 const (
 	ResultNotOwner   Result = 0xE0
 	ResultStaleOwner Result = 0xE1
@@ -77,8 +77,8 @@ const (
 	ResultOvertaken  Result = 0xE3
 )
 
-// Conditions that have a result but no error in package sheep: most only dog
-// and other administration tools ever see.
+// The errors of results that package sheep does not define. Mostly administration tools
+// see them.
 var (
 	ErrUnknown        = errors.New("unknown error")
 	ErrNoBaseVDI      = errors.New("no base VDI found")
@@ -108,11 +108,11 @@ var (
 	ErrNoCheckpoint   = errors.New("no checkpoint entry")
 )
 
-// results is the one table of results: code, error, and the text that dog
-// prints and scripts match. A code without text prints as C prints it, as an
-// invalid one. An error is carried by the first code that it matches, so "no
-// object" comes last: it is a statement on all copies, and one joined with
-// another error is none. Never written.
+// results maps each code to its error, and to the text that dog prints and scripts match.
+// A code without text prints as invalid, as in C. The table is never written.
+//
+// ResultOf takes the first match. "No object" comes last because it speaks for all copies:
+// if one holder failed otherwise, the object may exist.
 var results = [...]struct {
 	code Result
 	err  error
@@ -175,7 +175,7 @@ var results = [...]struct {
 	{ResultNoObject, sheep.ErrNoObject, "No object found"},
 }
 
-// A ResultError is a result that nobody has given a meaning.
+// A ResultError is a result code that the table lacks.
 type ResultError struct {
 	Code Result
 }
@@ -196,10 +196,9 @@ func (r Result) Err() error {
 	return &ResultError{Code: r}
 }
 
-// ResultOf returns the result that carries err over the wire. Deferred writes
-// that were lost are an I/O error to those who flush; a request that ended
-// with its context or its time is a network error, which gateways retry; what
-// nobody has foreseen is a system error.
+// ResultOf returns the result that carries err over the wire. A write loss becomes an I/O
+// error. A cancellation or timeout becomes a network error, which gateways retry. An
+// unknown error becomes a system error.
 func ResultOf(err error) Result {
 	if err == nil {
 		return ResultSuccess

@@ -146,7 +146,7 @@ func (t Throttle) Append(b []byte) []byte {
 	return append(b, bit(t.On), 0, 0, 0, 0, 0, 0, 0)
 }
 
-// Duration returns the interval. One that no Duration can hold is the longest.
+// Duration returns the interval, capped at the longest time.Duration.
 func (t Throttle) Duration() time.Duration {
 	const longest = uint64(1<<63-1) / uint64(time.Millisecond)
 	return time.Duration(min(t.Interval, longest)) * time.Millisecond
@@ -176,9 +176,8 @@ type Disk struct {
 	Path  string
 }
 
-// AppendDiskTable appends the response to MD_INFO to b: 64 entries, those
-// beyond disks zero, then the number of disks in four bytes and four bytes of
-// padding. Of more disks the first 64 are written.
+// AppendDiskTable appends the response to MD_INFO to b. It writes disks, padded or cut to
+// 64 entries, then four bytes of count and four of padding.
 func AppendDiskTable(b []byte, disks []Disk) []byte {
 	le := binary.LittleEndian
 	disks = disks[:min(len(disks), MaxDisks)]

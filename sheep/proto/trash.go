@@ -8,7 +8,7 @@ import (
 	"sheepdog/sheep"
 )
 
-// Sizes of what is sent of the trash.
+// The sizes of the trash records.
 const (
 	TrashKeySize   = 16
 	TrashEntrySize = 40
@@ -56,8 +56,7 @@ const (
 	TrashBytes  TrashQuestion = 2 // bytes of the object of the key
 )
 
-// A TrashBody is the body of GET_TRASH. The room for the answer says how much is
-// wanted.
+// A TrashBody is the body of GET_TRASH. The header's length limits the answer.
 //
 //	offset  size  field
 //	     0    16  key

@@ -39,8 +39,7 @@ type VDIState struct {
 	Lock       sheep.Lock // its nodes have nothing but their addresses
 }
 
-// VDIStateOf returns the state of v, locked as lock says; the zero lock is an
-// open one.
+// VDIStateOf returns the state of v with its lock. The zero lock means unlocked.
 func VDIStateOf(v sheep.VDI, lock sheep.Lock) VDIState {
 	s := VDIState{
 		VDI:        v.ID,
@@ -90,8 +89,7 @@ func DecodeVDIState(b []byte) (VDIState, error) {
 	return s, nil
 }
 
-// Append appends the record's 1428 bytes to b; of more than 31 participants
-// the first 31 are written.
+// Append appends the record's 1428 bytes to b. It writes at most 31 participants.
 func (s VDIState) Append(b []byte) []byte {
 	le := binary.LittleEndian
 	shared := s.Lock.Participants[:min(len(s.Lock.Participants), maxParticipants)]

@@ -10,11 +10,10 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// storeNames are the store layouts that a cluster can be formatted with, as
-// GET_STORE_LIST tells them.
+// storeNames is the answer to GET_STORE_LIST: the layouts that a format accepts.
 const storeNames = "plain \x00"
 
-// defaultCopies is what a format without a number of copies means.
+// defaultCopies applies to a format that gives no number of copies.
 const defaultCopies = 3
 
 // makeFS serves MAKE_FS.
@@ -29,7 +28,7 @@ func (d *Daemon) makeFS(r *Request) {
 	d.finish(r, err)
 }
 
-// settings checks what a cluster is to be formatted with and fills in defaults.
+// settings validates the parameters of a format and fills in defaults.
 func settings(b proto.ClusterBody, store string) (cluster.Settings, error) {
 	if store != "plain" {
 		return cluster.Settings{}, fmt.Errorf("store %q: %w", store, proto.ErrNoStore)
@@ -80,10 +79,11 @@ func (d *Daemon) enableRecover(r *Request) { d.finish(r, d.Cluster.SetRecovery(r
 // disableRecover serves DISABLE_RECOVER.
 func (d *Daemon) disableRecover(r *Request) { d.finish(r, d.Cluster.SetRecovery(r.Ctx, false)) }
 
-// forceRecover serves FORCE_RECOVER: the cluster goes on with the members that
-// are present. It returns the nodes of the epoch before. If a majority is lost,
-// the first request has all nodes begin anew, and another one is needed when
-// they are members.
+// forceRecover serves FORCE_RECOVER: the cluster goes on with the members that are
+// present. The answer lists the nodes of the previous epoch.
+//
+// A lost majority takes two requests. The first restarts all nodes with a new log. The
+// second, after they have joined, starts the service.
 func (d *Daemon) forceRecover(r *Request) {
 	v := d.Cluster.View()
 	restart, err := d.Cluster.RecoverQuorum(r.Ctx)
@@ -119,7 +119,8 @@ func (d *Daemon) getClusterDefault(r *Request) {
 	r.Reply(proto.Response{Body: body.Body()})
 }
 
-// clusterInfo serves CLUSTER_INFO; C would return all of it whatever was asked.
+// clusterInfo serves CLUSTER_INFO. Unlike C, it returns no more bytes than the client
+// asked for.
 func (d *Daemon) clusterInfo(r *Request) {
 	v := d.Cluster.View()
 	info := proto.ClusterInfo{
@@ -140,8 +141,8 @@ func (d *Daemon) clusterInfo(r *Request) {
 	r.Reply(proto.Response{}, b[:n])
 }
 
-// clusterFlags returns the flags of the cluster, or before its format what this
-// node's command line asks for: dog compares that with its own.
+// clusterFlags returns the flags of the cluster. Before the format it returns this node's
+// kind of weights, which dog compares with its own options.
 func (d *Daemon) clusterFlags(v *cluster.View) proto.ClusterFlags {
 	if v.Settings.Ctime == 0 && !d.FixedVNodes {
 		return proto.ClusterAutoVNodes
@@ -149,8 +150,8 @@ func (d *Daemon) clusterFlags(v *cluster.View) proto.ClusterFlags {
 	return proto.ClusterFlags(v.Settings.Flags)
 }
 
-// statCluster serves STAT_CLUSTER: the epochs, newest first, as many as fit.
-// The result tells the cluster's state, also beside records.
+// statCluster serves STAT_CLUSTER with as many epochs as fit, newest first. The result is
+// the cluster's status, so records may come with an error.
 func (d *Daemon) statCluster(r *Request) {
 	v := d.Cluster.View()
 	slots := int(min(proto.DecodeClusterBody(r.Header.Body).Nodes, proto.MaxNodes))

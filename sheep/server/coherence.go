@@ -8,13 +8,13 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// refreshSize is the length of the read by which a participant of a shared VDI
-// learns its present inode.
+// refreshSize is the length of the read with which a participant of a shared VDI reloads
+// the inode.
 const refreshSize = proto.MapEnd
 
-// coherentRead checks a read of an iSCSI target against the state of its
-// gateway's share of the VDI. It reports whether the read is the one that
-// makes the share valid again.
+// coherentRead refuses the read of an iSCSI target whose cached inode is invalid. It
+// admits the read that reloads the inode; refresh then tells the caller to validate the
+// share.
 func (d *Daemon) coherentRead(f proto.Flags, b proto.ObjectBody, n int) (refresh bool, err error) {
 	if f&proto.FlagTGT == 0 {
 		return false, nil
@@ -30,8 +30,8 @@ func (d *Daemon) coherentRead(f proto.Flags, b proto.ObjectBody, n int) (refresh
 	return refresh && state != sheep.ShareShared, nil
 }
 
-// coherentWrite checks a write likewise, and before the map changes under the
-// other participants it tells them so.
+// coherentWrite refuses the write of an iSCSI target whose cached inode is invalid. Before
+// any client changes the map, it invalidates the inodes of the other participants.
 func (d *Daemon) coherentWrite(ctx context.Context, f proto.Flags, id sheep.ObjectID, w *sheep.Write) error {
 	if f&proto.FlagTGT != 0 {
 		if state, _ := d.share(id.VDI()); state == sheep.ShareInvalidated {

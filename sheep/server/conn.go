@@ -27,7 +27,7 @@ type conn struct {
 	nc      net.Conn
 	w       *wire.Writer
 	r       *wire.Reader
-	told    *wire.DeliveryTracker // of answers that are given once
+	told    *wire.DeliveryTracker // tracks answers that report a write loss
 	session Session
 
 	work  context.Context // of all requests, and of what is left to do after them
@@ -46,7 +46,7 @@ type conn struct {
 	corked bool        // the reading goroutine's
 	batch  int         // the reading goroutine's; requests since the last Uncork
 	waits  atomic.Bool // the reading goroutine waits for requests under way
-	watch  *time.Timer // runs look while it does; made by the reading goroutine
+	watch  *time.Timer // runs pollHangup meanwhile; made by the reading goroutine
 
 	mu    sync.Mutex
 	bytes int64         // guarded by mu; held by requests not yet answered
@@ -73,14 +73,13 @@ func newConn(s *Server, nc net.Conn) *conn {
 	return c
 }
 
-// identify says who is at the other end, from the next request on. Only the reading
-// goroutine may call it.
+// identify sets the client of all later requests. Only the reading goroutine may call it.
 func (c *conn) identify(client sheep.Client) {
 	c.caller = sheep.NewCaller(client)
 	c.caller.Claim = &c.session
 }
 
-// clientAddr returns where the client is, for people.
+// clientAddr returns the client's TCP address, or "unix".
 func clientAddr(nc net.Conn) string {
 	if a := nc.RemoteAddr(); a.Network() == "tcp" {
 		return a.String()
@@ -88,8 +87,8 @@ func clientAddr(nc net.Conn) string {
 	return "unix"
 }
 
-// serve reads and dispatches requests until the client goes or the server
-// stops, then waits for those under way and closes the connection.
+// serve reads and dispatches requests until the client goes or the server stops. It then
+// waits for the requests in flight and closes the connection.
 func (c *conn) serve() {
 	defer close(c.done)
 	defer c.abort(errGone)
@@ -147,7 +146,8 @@ func (c *conn) readAll() error {
 	}
 }
 
-// request reads the rest of a request and has it served.
+// request reads the payload of a request and dispatches it. It takes the memory from the
+// budget before it reads, so an overloaded server pushes back through TCP.
 func (c *conn) request(r *Request) error {
 	plan := c.server.handler.Plan(&r.Header)
 	if c.server.retired.Load() && plan.Class.open() && c.session.peer.Load() == nil {
@@ -207,8 +207,8 @@ func (c *conn) payload(r *Request, n int) error {
 	return c.r.ReadFull(r.Data)
 }
 
-// enter waits until n bytes may be held. It returns false if the server stops
-// first.
+// enter reserves n bytes for a request, and waits if the connection or the class is at its
+// limit. It returns false if the server stops first.
 func (c *conn) enter(class Class, n int64) bool {
 	b, client := c.server.budgets[class], wire.Holder(c)
 	if !class.open() {
@@ -224,8 +224,8 @@ func (c *conn) enter(class Class, n int64) bool {
 	return true
 }
 
-// await takes n bytes out of b when there is room for them. It returns false if the
-// server stops first.
+// await is the slow path of enter. It first sends the corked answers, because these hold
+// memory too.
 func (c *conn) await(b *wire.Budget, n int64, client wire.Holder) bool {
 	c.uncork()
 	defer c.watchClient()()
@@ -246,9 +246,10 @@ func (c *conn) Held() int64 {
 	return c.bytes
 }
 
-// fits reports whether the connection may hold n bytes more. One request is
-// always let in. Only the reading goroutine adds to what is held. Those of
-// other sheep are not counted: they may be for each other.
+// fits reports whether the connection may hold n more bytes. An idle connection admits a
+// request of any size. A true result stays valid, because only the reading goroutine
+// admits requests. ConnRequests does not apply to other nodes, whose requests may wait for
+// each other.
 func (c *conn) fits(n int64) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -282,7 +283,7 @@ func (c *conn) halt() {
 	})
 }
 
-// cut closes the connection under whatever is under way.
+// cut closes the connection without waiting for requests in flight.
 func (c *conn) cut() { c.nc.Close() }
 
 func (c *conn) stopped() bool {
@@ -294,7 +295,8 @@ func (c *conn) stopped() bool {
 	}
 }
 
-// cork and uncork keep the Writer's lock out of the common path.
+// cork holds answers back while more requests are buffered, so that they share one write.
+// The corked flag saves the Writer's lock on repeated calls.
 func (c *conn) cork() {
 	c.batch++
 	if !c.corked {

@@ -9,8 +9,8 @@ import (
 	"sheepdog/sheep/replica"
 )
 
-// getCopy serves GET_COPY, by which copies are compared and judged. The asker's
-// idea of the epoch is not held against it.
+// getCopy serves GET_COPY, with which dog and the scrubber compare copies. It ignores the
+// sender's epoch.
 func (d *Daemon) getCopy(r *Request) {
 	report, err := d.CopyOf(r.Ctx, proto.DecodeObjectBody(r.Header.Body).ID)
 	if err != nil {
@@ -20,8 +20,8 @@ func (d *Daemon) getCopy(r *Request) {
 	d.record(r, proto.CopyReportSize, report.Append)
 }
 
-// CopyOf says what this node's copy of the object is worth, and what is in it as
-// read now. That it cannot be read is part of the answer.
+// CopyOf returns the state of this node's copy and a digest of its current content. An
+// absent or unreadable copy is not an error; the report's Read field has that result.
 func (d *Daemon) CopyOf(ctx context.Context, id sheep.ObjectID) (proto.CopyReport, error) {
 	for {
 		view := d.Cluster.View()

@@ -2,15 +2,14 @@ package server
 
 import "sync"
 
-// When the creation of an object is answered, QEMU notes that the object belongs to the
-// VDI that it takes for the head at that moment. An answer that says read-only has it go
-// on with the new head. Should a creation in the old one be answered after that, QEMU
-// looks for the object in the new head, which has none, and writes into its map that it
-// has: the disk loses what was written.
+// When a creation succeeds, QEMU enters the object in the map of its current head. A
+// read-only answer makes QEMU switch to the new head. If a creation in the old head
+// succeeded after that, the new map would name an object that does not exist, and the
+// write would be lost.
 //
-// So a session answers read-only when it has no creation under way that may succeed.
+// So a session delays a read-only answer while any of its creations may still succeed.
 
-// creations are those of one session that are under way.
+// creations counts the in-flight creations of one session.
 type creations struct {
 	mu   sync.Mutex
 	n    int           // guarded by mu
@@ -33,7 +32,7 @@ func (c *creations) end() {
 	}
 }
 
-// wait returns when none is under way.
+// wait returns when no creation is in flight.
 func (c *creations) wait() {
 	c.mu.Lock()
 	if c.n == 0 {

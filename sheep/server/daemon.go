@@ -13,12 +13,11 @@ import (
 	"sheepdog/sheep/report"
 )
 
-// MaxIO bounds the data of one request for an object, in bytes. Larger ones
-// are answered with ResultInvalid: clients split what they want at objects, and
-// no client of objects above 64 MiB is known to ask for more at once.
+// MaxIO bounds the data of one object request, in bytes. A larger request gets
+// ResultInvalid. No known client sends one, even for objects above 64 MiB.
 const MaxIO = 64 << 20
 
-// maxOther bounds the payload of requests for which nothing else is said.
+// maxOther bounds the payload of operations without a limit of their own, in bytes.
 const maxOther = 64 << 10
 
 // Parts is what a Daemon is made of. All but Owner, Replica, Copies, Recovery,
@@ -32,21 +31,20 @@ type Parts struct {
 	Replica    Replica
 	Copies     Copies
 	Recovery   Recovery
-	Reweight   func(context.Context) error // has the weights of all nodes follow from their disks; may be nil
+	Reweight   func(context.Context) error // sets the weights of all nodes from their disks
 	Reports    report.Table
 	Requests   *inflight.Table // tracks the requests for objects; nil makes a table without deadlines
 	Trash      Trash           // nil if there is none
 
-	// AcceptLoss recreates an object that nobody can read: as a copy of from, or with zeroes
-	// if that is 0.
+	// AcceptLoss recreates an unreadable object as a copy of from, or with zeroes if from
+	// is 0.
 	AcceptLoss func(ctx context.Context, id, from sheep.ObjectID) error
 
-	// Owner returns what serves the requests that the gateway with the
-	// incarnation forwards.
+	// Owner returns the Owner that serves the requests forwarded by one gateway.
 	Owner func(from sheep.Incarnation) Owner
 
-	// Settle returns when the owner of a VDI has answered all changes that this
-	// node's gateway has forwarded. It is there if Owner is.
+	// Settle returns when the owner of a VDI has answered all changes that this node has
+	// forwarded.
 	Settle func(ctx context.Context, vdi sheep.VDIID) error
 
 	Hello       proto.Hello  // what this node says of itself; its Ctime is the cluster's, always
@@ -58,12 +56,11 @@ type Parts struct {
 	Log         *slog.Logger // required
 }
 
-// A Daemon is the meaning of the native protocol: a Handler of all operations
-// of a sheep.
+// A Daemon is the Handler that implements the operations of the native protocol.
 type Daemon struct {
 	Parts
 	table  [256]operation // by opcode; set once
-	began  time.Time      // set once; where the clock that other gateways are told of begins
+	began  time.Time      // set once; zero of the clock in answers to other gateways
 	stats  stats
 	opened opened
 	lines  lineage
@@ -90,14 +87,14 @@ type operation struct {
 	room     int  // bytes of answer at most; 0 means none
 	inline   bool // never waits
 	lasting  bool // goes on without its client
-	order    bool // of an administrator, to the cluster: waits for the log only as long as its client does
+	order    bool // a command to the cluster log; ends with its client
 	io       bool // a guest waits for it; a client that loses its connection asks again
 	class    Class
 	plan     func(*proto.Header, *Plan) // overrides; may be nil
 }
 
-// Plan implements Handler: version, then opcode, then length, then the state
-// of the cluster.
+// Plan implements Handler. It checks the version, the opcode, the cluster's status and the
+// length, in this order.
 func (d *Daemon) Plan(h *proto.Header) Plan {
 	op := &d.table[h.Op]
 	p := Plan{Class: op.class, Room: op.room, Inline: op.inline, Lasting: op.lasting || op.order, Again: op.io}
@@ -111,6 +108,8 @@ func (d *Daemon) Plan(h *proto.Header) Plan {
 	return p
 }
 
+// admit returns the result that refuses h, or ResultSuccess. It reads only the header and
+// the view, so it never waits.
 func (d *Daemon) admit(h *proto.Header, op *operation) proto.Result {
 	switch {
 	case !h.Op.AcceptsVersion(h.Version) && (h.Op.Known() || h.Op < firstOwn):
@@ -137,10 +136,9 @@ func (d *Daemon) admit(h *proto.Header, op *operation) proto.Result {
 // firstOwn is the first opcode that C does not know.
 const firstOwn = 0xCE
 
-// serving returns the result for an operation that the cluster's state forbids.
-// Requests of other sheep carry an epoch and wait for it: they are refused only
-// when this node is beyond help, also while the cluster shuts down, because
-// others finish what was admitted before.
+// serving returns the refusal if the cluster's status forbids op. Requests of other nodes
+// wait for their epoch further down, so only a killed node refuses them. During a
+// shutdown, other gateways need them to finish their clients' requests.
 func (d *Daemon) serving(op proto.Opcode) proto.Result {
 	err := d.Cluster.View().Serving()
 	if err == nil {
@@ -159,7 +157,7 @@ func (d *Daemon) serving(op proto.Opcode) proto.Result {
 // Serve implements Handler.
 func (d *Daemon) Serve(r *Request) {
 	if !r.plan.Class.open() && r.Header.Op != proto.OpHello && r.Session.peer.Load() == nil {
-		invalid(d, r) // a sheep says who it is first
+		invalid(d, r) // HELLO must come first
 		return
 	}
 	r.first = r.Session.claim.Load() == nil
@@ -177,8 +175,8 @@ func (d *Daemon) Serve(r *Request) {
 // Epoch implements Handler.
 func (d *Daemon) Epoch() sheep.Epoch { return d.Cluster.View().Epoch }
 
-// Closed implements Handler: what a client left unflushed is flushed, and the locks
-// that end with it are released.
+// Closed implements Handler. It flushes the client's deferred writes, and then releases
+// the locks of its session.
 func (d *Daemon) Closed(ctx context.Context, s *Session) {
 	if s.peer.Load() != nil {
 		d.lines.forget(s)
@@ -203,11 +201,13 @@ func (d *Daemon) Closed(ctx context.Context, s *Session) {
 	}
 }
 
-// unsaid reports whether the client that has sent h, and sends it again when it loses its
-// connection, is not to hear of a refusal. A guest would take it for an error of its disk,
-// where the disk is only to be reached elsewhere, or later: this node ends, or has started
-// and is no member yet. QEMU and tgt do not know the latter, and are still told when they
-// open a disk. Other clients state a version, and ask elsewhere.
+// dropsInstead reports whether the server closes the connection instead of sending a
+// refusal. A guest would take the refusal for a disk error, but repeats its request after
+// a reconnect.
+//
+// That applies to all clients when this node ends. While the node waits to join, it
+// applies only to the I/O of QEMU and tgt. Other clients state a version and fail over by
+// themselves.
 func unsaid(h *proto.Header, refusal proto.Result) bool {
 	switch refusal {
 	case proto.ResultShutdown, proto.ResultKilled, proto.ResultCluster:
@@ -218,7 +218,8 @@ func unsaid(h *proto.Header, refusal proto.Result) bool {
 	return false
 }
 
-// fail answers with the result that stands for err.
+// fail answers with the result for err, or drops the connection if the client should
+// repeat the request.
 func (d *Daemon) fail(r *Request, err error) {
 	resp := proto.Response{Result: proto.ResultOf(err)}
 	if d.table[r.Header.Op].io && unsaid(&r.Header, resp.Result) || r.plan.Class.open() && resp.Result == proto.ResultOvertaken {

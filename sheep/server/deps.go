@@ -12,24 +12,23 @@ import (
 	"sheepdog/sheep/vdi"
 )
 
-// A Guard is where requests of clients for objects enter the chain. It knows
-// what inodes mean, and from an object's id all else that a Ref says; the server
-// does not. *vdi.Guard is one.
+// A Guard is the first link for the object requests of clients. It interprets inodes and
+// completes each Ref, so the server supplies no policy or size. *vdi.Guard implements it.
 type Guard interface {
 	sheep.Objects
 	sheep.Flusher
 	Discard(ctx context.Context, ref sheep.Ref) error
 	Decref(ctx context.Context, ref sheep.Ref, generation, count uint32) error
 
-	// WriteOwned and DecrefOwned serve what other gateways forward to the
-	// owner of a VDI; they refuse it if that is not this node.
+	// WriteOwned and DecrefOwned serve forwarded requests. They return sheep.ErrNotOwner
+	// unless this node owns the VDI.
 	WriteOwned(ctx context.Context, ref sheep.Ref, w *sheep.Write) error
 	DecrefOwned(ctx context.Context, ref sheep.Ref, generation, count uint32) error
 }
 
 var _ Guard = (*vdi.Guard)(nil)
 
-// Operations are the operations on whole VDIs; *vdi.Operations are.
+// Operations act on whole VDIs. *vdi.Operations implements them.
 type Operations interface {
 	// Create serves NEW_VDI.
 	Create(ctx context.Context, by sheep.Client, name string, b proto.VDIBody) (sheep.VDI, error)
@@ -50,14 +49,14 @@ type Operations interface {
 
 var _ Operations = (*vdi.Operations)(nil)
 
-// An Owner serves what one other gateway forwards to the owner of a VDI, which
-// is this node's gateway or nobody here: it never forwards again. Inodes are
-// the Guard's.
+// An Owner serves the requests that one other gateway forwards. If this node does not own
+// the VDI, it refuses them and never forwards again. Changes of a map go to the Guard
+// instead.
 type Owner interface {
 	sheep.Objects
 	sheep.Flusher
 
-	// Visit returns when a client may be served that is new to the VDI.
+	// Visit returns when the gateway may serve a client that is new to the VDI.
 	Visit(ctx context.Context, vdi sheep.VDIID) error
 }
 
@@ -74,22 +73,23 @@ type Replica interface {
 	// Keep puts the first ref.Size bytes of the copy of an inode into the trash, too.
 	Keep(ctx context.Context, ref sheep.Ref) error
 
-	// ReadAny is Read of a copy that may not be current.
+	// ReadAny reads a copy even if it is not up to date.
 	ReadAny(ctx context.Context, ref sheep.Ref, p []byte, off uint32) error
 
 	// StartWrite applies w. It does not wait: done is called at once or later,
 	// on any goroutine, and w and its data are in use until then.
 	StartWrite(ctx context.Context, ref sheep.Ref, w *sheep.Write, done func(error))
 
-	// Recall says that another node may have lost what it has answered about an object.
+	// Recall says that another holder may have lost changes of an object that it has
+	// acknowledged.
 	Recall(id sheep.ObjectID)
 
-	// LastChange returns how long ago data of a VDI changed here before generation g of
-	// its ownership was granted, or false if it is not known to have.
+	// LastChange returns the age of the last local change of a VDI's data before
+	// generation g. ok is false if no such change is known.
 	LastChange(ctx context.Context, vdi sheep.VDIID, g sheep.Generation) (ago time.Duration, ok bool, err error)
 }
 
-// Copies tell what this node knows of its copies.
+// Copies reports the state and content of this node's copies.
 type Copies interface {
 	States(ctx context.Context, e sheep.Epoch, ids []sheep.ObjectID) ([]replica.State, error)
 	List(ctx context.Context, e sheep.Epoch, from sheep.ObjectID, limit int) ([]sheep.ObjectID, error)
@@ -105,7 +105,7 @@ type Store interface {
 	Epoch(e sheep.Epoch) ([]sheep.Node, time.Time, error)
 }
 
-// A Recovery copies what this node lacks.
+// A Recovery fetches the copies that this node is missing.
 type Recovery interface {
 	Progress() recovery.Progress
 	Throttle() recovery.Throttle

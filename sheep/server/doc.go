@@ -1,23 +1,20 @@
-// Package server is the front door of a sheep for the native protocol: it
-// accepts connections over TCP and a UNIX socket, reads requests, decides
-// whether they may be served in the cluster's present state, and has them
-// served by the part that knows how.
+// Package server serves the native protocol over TCP and a UNIX socket.
 //
-// There are two halves. Server is the machinery: one goroutine per connection
-// reads requests, whose answers are sent in the order of their completion and
-// combined into few writes. A request runs either on the reading goroutine,
-// when it is known not to wait, or on a worker. What may be under way is bounded
-// in bytes, per connection and, for each Class of requests, in all; whoever does
-// not read his answers is not read from either. Daemon is the meaning: one table
-// with an entry for each opcode, and the operations in files by theme.
+// Server moves the bytes. One goroutine per connection reads requests. A request that
+// never waits runs on that goroutine; all others run on workers. Answers leave in the
+// order of completion and share writes. The memory of requests in flight is bounded per
+// connection and per Class. The server stops reading from a client that does not read its
+// answers.
 //
-// Requests of clients enter at the Guard, those of other gateways at the Owner,
-// those of peers at the Replica, and none is ever passed to a link above; that
-// is why requests cannot run in circles.
+// Daemon gives requests their meaning. It has a table with one entry per opcode. It checks
+// whether the cluster's status admits a request, decodes it, and calls the part of the
+// node that serves it.
 //
-// The package promises that a malformed request costs its own connection at
-// most: lengths are checked against what the opcode allows before memory is
-// taken, payloads of refused requests are skipped, and a connection is dropped
-// only when the start of its next request cannot be known. What has been
-// accepted is finished even if its sender has gone.
+// Requests of clients enter at the Guard, those of other gateways at the Owner, and those
+// of peers at the Replica. No request moves up the chain, so none can run in a circle.
+//
+// A malformed request costs at most its own connection. The server checks lengths before
+// it allocates, and skips the payload of a refused request. It drops the connection only
+// if it cannot find the start of the next request. A change that has begun is finished
+// even if its sender has gone.
 package server

@@ -9,22 +9,22 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// QEMU 5.2 deletes a snapshot in three steps. The first is to empty the map of the
-// snapshot, but it takes that of the disk: qemu-img snapshot -d leaves a snapshot that is
-// gone and a disk without content. The other two steps delete the snapshot with all that
-// it has. So the first is answered, and not done.
+// QEMU 5.2 deletes a snapshot in three steps. The first should empty the snapshot's map,
+// but empties the disk's: qemu-img snapshot -d would destroy the disk. The other two steps
+// delete the snapshot completely. So the server acknowledges the first step and ignores
+// it.
 //
-// It can be told from a discard, which zeroes slots of the map, too. It begins a
-// connection, which QEMU opens for it. Discards come on the connection that QEMU opened
-// before it opened the disk with LOCK_VDI; and each is of one slot. Should a discard be
-// taken for it all the same, the disk keeps what its guest does not need.
+// A discard also zeroes map slots, but looks different. It covers one slot, and uses a
+// connection that QEMU opened before LOCK_VDI. The faulty step is the first request of a
+// new connection. If the server mistakes a discard for it, the disk only keeps unused
+// data.
 //
-// If a snapshot has been taken through another client, QEMU takes the snapshot for the
-// disk until a write is refused as read-only. It must not empty that either: a discard is
-// refused, too, and then QEMU repeats it on the new head. dog and the libraries of C
-// Sheepdog do mean the snapshot that they empty. They state a version, and QEMU none.
+// After another client has taken a snapshot, QEMU still addresses that snapshot until a
+// write fails as read-only. It must not empty the snapshot either. Its discard is refused,
+// and QEMU repeats it on the new head. dog and C's libraries do empty snapshots on
+// purpose. They state a protocol version, and QEMU does not.
 
-// opened is when VDIs were last opened with LOCK_VDI.
+// opened records the time of each VDI's last LOCK_VDI.
 type opened struct {
 	mu sync.Mutex
 	at map[sheep.VDIID]time.Time // guarded by mu

@@ -8,13 +8,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// lookAfter is how often it is looked whether a client has hung up from which nothing is
-// read at the moment.
+// hangupPoll is how often a connection that is not being read is polled for a hang-up.
 const lookAfter = 100 * time.Millisecond
 
-// watchClient looks, until stop is called, whether the client has hung up, and lets its
-// changes know: it repeats them elsewhere, and goes on. The reading goroutine calls it
-// before it waits for requests under way, when it cannot read the end of the connection.
+// watchClient polls for a hang-up until stop is called. The reading goroutine uses it
+// while it waits for memory and cannot see the end of the stream. A client that has hung
+// up repeats its changes elsewhere, so those that wait here must be cancelled.
 func (c *conn) watchClient() (stop func()) {
 	if c.watch == nil {
 		c.watch = time.AfterFunc(time.Hour, c.look)
@@ -24,11 +23,11 @@ func (c *conn) watchClient() (stop func()) {
 	return func() {
 		c.waits.Store(false)
 		c.watch.Stop()
-		c.look() // what is read now may have come before the end
+		c.look() // buffered requests may precede a hang-up
 	}
 }
 
-// look has the client's changes know if it has hung up.
+// pollHangup cancels the client's waiting changes if it has hung up.
 func (c *conn) look() {
 	switch {
 	case hungUp(c.nc):

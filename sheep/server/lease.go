@@ -10,20 +10,20 @@ import (
 	"sheepdog/sheep/cluster"
 )
 
-// Waits for a lease that has lapsed while this node was slow.
+// The poll interval and the timeout of the wait for a lapsed lease.
 const (
 	leaseRetry   = 20 * time.Millisecond
 	leaseTimeout = 10 * time.Second
 )
 
-// errNoLease says that what was read may be old and there is nobody to ask.
+// errNoLease says that the lease has not come back, so the data read may be stale.
 var errNoLease = errors.New("this node has lost its lease")
 
-// errLapsed says that a client did not want to wait for the lease.
+// errLapsed says that the client's deadline passed during the wait for the lease.
 var errLapsed = errors.New("this node has no lease")
 
-// leased returns nil while this node may answer, and after that an error that
-// has the asking node wait for the next epoch.
+// leased returns nil while this node has its lease. Otherwise it returns sheep.ErrNetwork,
+// which makes the sender retry in the next epoch.
 func (d *Daemon) leased() error {
 	if err := d.Cluster.Lease(); err != nil {
 		return fmt.Errorf("%w: %w", sheep.ErrNetwork, err)
@@ -31,10 +31,9 @@ func (d *Daemon) leased() error {
 	return nil
 }
 
-// readLeased calls read, of an object of the VDI, until the lease holds after it:
-// without one, others may have gone on without this node and written what it does
-// not know of. It returns errNoLease if the lease does not come back, and
-// sheep.ErrIO if the client does not wait so long.
+// readLeased repeats read until the lease holds after it. Without a lease the data may be
+// stale, because the cluster may have gone on without this node. It returns errNoLease if
+// the lease does not come back, and sheep.ErrIO at the VDI's deadline.
 func (d *Daemon) readLeased(ctx context.Context, vdi sheep.VDIID, read func() error) error {
 	deadline := d.Cluster.View().DeadlineOf(vdi)
 	for begin := time.Now(); ; {

@@ -1,12 +1,12 @@
 package server
 
-// Each connection takes a file descriptor, which the store, the other sheep and the
-// cluster's log need, too. Beyond Config.Conns the connections of clients take each
-// other's place: one closes that has been quiet for long. Its client connects again
-// when it has something to ask. Those of other sheep stay.
+// Each connection takes a file descriptor, and the store, the peers and the cluster log
+// need some too. Beyond Config.Conns, a new client connection evicts an idle one. The
+// evicted client reconnects for its next request. Connections of other nodes are never
+// evicted.
 
-// admit takes c into the server's connections. It reports whether there is a place
-// for it.
+// admit registers c. It returns false if there are twice Config.Conns clients and none is
+// idle.
 func (s *Server) admit(c *conn) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -41,9 +41,8 @@ func (s *Server) countClients() (n int) {
 	return n
 }
 
-// quietest returns a client's connection without requests under way, if there is
-// one: preferably one that has sent none since the last time that all had. The
-// caller holds s.mu.
+// quietest returns a client connection without requests in flight, or nil. It approximates
+// the least recently used one with the second-chance algorithm. The caller holds s.mu.
 func (s *Server) quietest() *conn {
 	var idle *conn
 	for c := range s.conns {

@@ -9,15 +9,14 @@ import (
 	"sheepdog/sheep"
 )
 
-// Another sheep sends its changes of one class over one connection at a time. If that
-// breaks it repeats over the next one what was not answered, and goes on. This node may
-// not know yet that the first one has ended: nothing tells it if the network was cut. What
-// waits there, or has not been read, must not be done after what comes over the next. So
-// the first change over a connection ends the connection before it.
+// Another node sends the changes of one class over one connection at a time. If the
+// connection breaks, the node repeats the unanswered changes on a new one. This node may
+// not have noticed the break. A change from the old connection must not overwrite a later
+// one. So the first change on a connection fences the connection before it.
 
 var errReplaced = errors.New("the other sheep has begun another connection")
 
-// A lineage knows the connections over which other sheep send changes.
+// A connFence knows the newest connection of each stream.
 type lineage struct {
 	greeted atomic.Uint64 // connections of other sheep so far
 
@@ -25,13 +24,14 @@ type lineage struct {
 	latest map[line]*conn // guarded by mu
 }
 
-// A line is all connections over which one sheep sends changes of one class.
+// A stream is the series of connections on which one node sends the changes of one class.
 type line struct {
 	from  sheep.Incarnation
 	class Class
 }
 
-// succeed ends the connection before that of r, or that of r if another has come after it.
+// supersede closes the older of two connections: that of r, and the latest one of its
+// stream.
 func (l *lineage) succeed(r *Request) {
 	p := r.Session.peer.Load()
 	if p.leads.Load() {
@@ -59,7 +59,7 @@ func (l *lineage) forget(s *Session) {
 	maps.DeleteFunc(l.latest, func(_ line, c *conn) bool { return &c.session == s })
 }
 
-// replaced ends a connection of another sheep, and the changes that wait there.
+// replaced closes a fenced connection and cancels its waiting changes.
 func (c *conn) replaced() {
 	c.gone(errReplaced)
 	c.cut()

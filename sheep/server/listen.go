@@ -38,6 +38,7 @@ func removeStale(ctx context.Context, path string) error {
 	return os.Remove(path)
 }
 
+// outOfFiles reports whether an error of Accept is temporary.
 func outOfFiles(err error) bool {
 	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) ||
 		errors.Is(err, syscall.ECONNABORTED) || errors.Is(err, syscall.ENOBUFS) || errors.Is(err, syscall.ENOMEM)

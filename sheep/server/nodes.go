@@ -10,8 +10,8 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// getNodeList serves GET_NODE_LIST: the nodes of the epoch with the weights
-// that placement uses, before that whoever is present.
+// getNodeList serves GET_NODE_LIST. A running cluster lists the nodes of the epoch with
+// their effective vnodes. A waiting one lists the members.
 func (d *Daemon) getNodeList(r *Request) {
 	nodes := d.present()
 	n := min(len(nodes), int(r.Header.Room())/proto.NodeSize)
@@ -191,7 +191,8 @@ func (d *Daemon) exist(r *Request) {
 	succeed(d, r)
 }
 
-// oidsExist serves OIDS_EXIST: success, or those that are missing.
+// oidsExist serves OIDS_EXIST. If objects are missing, it answers ResultNoObject with
+// their ids.
 func (d *Daemon) oidsExist(r *Request) {
 	ids, err := proto.DecodeObjectIDs(r.Data)
 	if err != nil {
@@ -212,8 +213,7 @@ func (d *Daemon) oidsExist(r *Request) {
 	r.Reply(proto.Response{Result: proto.ResultNoObject}, b)
 }
 
-// getHash serves GET_HASH, by which dog compares copies. dog's idea of the
-// epoch is not held against it.
+// getHash serves GET_HASH, with which dog compares copies. It ignores the sender's epoch.
 func (d *Daemon) getHash(r *Request) {
 	id := proto.DecodeObjectBody(r.Header.Body).ID
 	for {

@@ -8,8 +8,8 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// What a gateway forwards to the owner of a VDI is answered here or refused as
-// "not owner", never forwarded again.
+// This file serves forwarded requests. The node answers them or refuses them as "not
+// owner". It never forwards them again.
 
 // ownerServe answers a request of another gateway with the outcome of fn.
 func (d *Daemon) ownerServe(r *Request, fn func(o Owner, b proto.PeerBody, ref sheep.Ref) error) {
@@ -20,7 +20,7 @@ func (d *Daemon) ownerServe(r *Request, fn func(o Owner, b proto.PeerBody, ref s
 	d.ownerReply(r, err)
 }
 
-// ownerReply answers another gateway, and tells it the time.
+// ownerReply answers another gateway. A success carries this node's clock.
 func (d *Daemon) ownerReply(r *Request, err error, data ...[]byte) {
 	if err != nil {
 		d.fail(r, err)
@@ -29,15 +29,14 @@ func (d *Daemon) ownerReply(r *Request, err error, data ...[]byte) {
 	r.Reply(d.timed(), data...)
 }
 
-// timed returns an answer that says what time it is here.
+// timed returns a response with this node's clock. The other gateway dates its forwarded
+// requests by it.
 func (d *Daemon) timed() proto.Response {
 	return proto.Response{Body: proto.PeerReply{Incarnation: d.Hello.Incarnation, Clock: time.Since(d.began)}.Body()}
 }
 
-// forwarded returns what serves a request that another gateway has forwarded, and
-// what it names. Of one that is no member any more nothing is taken: its clients have
-// gone elsewhere, and what it sent before arrives late. The request has an Origin from
-// then on.
+// forwarded decodes a forwarded request and sets its Origin. It refuses a gateway that has
+// left the cluster: its clients have failed over, so its requests are late.
 func (d *Daemon) forwarded(r *Request) (Owner, proto.PeerBody, sheep.Ref, error) {
 	d.lines.succeed(r)
 	b, ref, err := d.peerRef(r)

@@ -20,9 +20,9 @@ func planOwnerRead(h *proto.Header, p *Plan) {
 	}
 }
 
-// planPeerRead lets recovery's reads pass those that may wait for it. These reserve what
-// they return when they need not wait any more: that may take until absent nodes are back,
-// and requests for other objects would wait for memory.
+// planPeerRead makes recovery's reads urgent, because other reads may wait for them. The
+// other reads reserve their memory later, in peerRead. They may wait for an absent node,
+// and must not block requests for other objects meanwhile.
 func planPeerRead(h *proto.Header, p *Plan) {
 	planOwnerRead(h, p)
 	if proto.DecodePeerBody(h.Body).Bits&proto.PeerRecovery != 0 {
@@ -32,14 +32,14 @@ func planPeerRead(h *proto.Header, p *Plan) {
 	}
 }
 
-// planPeerWrite has small writes served by the reading goroutine: the replica
-// does not wait, and many share one answering write.
+// planPeerWrite serves small writes on the reading goroutine. StartWrite never waits, and
+// many answers can share one write to the socket.
 func planPeerWrite(h *proto.Header, p *Plan) {
 	p.Inline = h.Payload() < wire.LargePayload
 }
 
-// hello serves HELLO: both sides say who they are. A sheep of another cluster
-// or of another version is turned away.
+// hello serves HELLO, in which two nodes identify themselves. It refuses another version.
+// The answer has the cluster's creation time.
 func (d *Daemon) hello(r *Request) {
 	theirs, err := proto.DecodeHello(r.Data)
 	mine := d.Hello
@@ -63,8 +63,8 @@ func (d *Daemon) hello(r *Request) {
 	r.Reply(d.timed(), mine.Append(r.Room(proto.HelloSize)[:0]))
 }
 
-// peerRef returns what a peer's or gateway's request names. Without copies and
-// policy the object is that of a peer that only looks at it.
+// peerRef decodes the object of a peer or owner request. A peer that only inspects a copy
+// may omit the policy.
 func (d *Daemon) peerRef(r *Request) (proto.PeerBody, sheep.Ref, error) {
 	b := proto.DecodePeerBody(r.Header.Body)
 	if r.Header.Epoch == 0 && r.Header.Op < proto.OpOwnerRead {
@@ -117,8 +117,9 @@ func (d *Daemon) peerRead(r *Request) {
 	d.peerReply(r, err, p)
 }
 
-// peerWrite serves PEER_WRITE. If the connection ends while the write waits, the gateway
-// repeats it on another, in the same epoch, and goes on: the write must not come after that.
+// peerWrite serves PEER_WRITE. A waiting write ends with its connection. The gateway
+// repeats it on another connection in the same epoch, and the old write must not land
+// after later ones.
 func (d *Daemon) peerWrite(r *Request) {
 	d.lines.succeed(r)
 	b, ref, err := d.peerRef(r)

@@ -9,9 +9,9 @@ import (
 	"sheepdog/sheep/wire"
 )
 
-// A Request is one request that has been read completely. It is answered by
-// calling Reply exactly once, from any goroutine, and must not be touched
-// afterwards: its memory is used again.
+// A Request is a request with its complete payload. The handler calls Reply or Drop
+// exactly once, from any goroutine. It must not use the Request afterwards, because the
+// server reuses it.
 type Request struct {
 	Header proto.Header
 	Data   []byte // the payload; ends with the request
@@ -31,19 +31,19 @@ type Request struct {
 	cost  int64
 	in    *wire.Buffer // under Data
 	out   *wire.Buffer // lent by Room
-	once  func(error)  // if the answer is given once: that it has been sent
+	once  func(error)  // set by AckOnDelivery; called when the answer has been sent
 
 	scratch // of the handlers
 }
 
-// Room returns memory for n bytes of reply, which stays valid until the reply
-// has been sent. Its contents are arbitrary. It may be called once.
+// ReplyBuffer returns n uninitialized bytes for the reply. They stay valid until the reply
+// has been sent. Call it at most once.
 func (r *Request) Room(n int) []byte {
 	r.out = r.conn.server.buffers.Get(n)
 	return r.out.B
 }
 
-// reserve waits until the requests of r's class may hold n bytes more, for Room.
+// reserve takes n more bytes from the budget of r's class, for ReplyBuffer. It may wait.
 func (r *Request) reserve(n int) {
 	c := r.conn
 	if b := c.server.budgets[r.plan.Class]; !b.TryTake(int64(n), nil) {
@@ -55,9 +55,9 @@ func (r *Request) reserve(n int) {
 	c.bytes += int64(n)
 }
 
-// Reply answers the request. The server fills in opcode, sequence number,
-// epoch and length. Data is either of Room or not changed any more by
-// anybody. An answer never carries data that the client does not expect.
+// Reply answers the request. The server fills in opcode, sequence number, epoch and
+// length. data must come from ReplyBuffer, or never change again. Reply omits data that
+// the client does not expect.
 func (r *Request) Reply(resp proto.Response, data ...[]byte) {
 	c := r.conn
 	resp.Op = r.Header.Op
@@ -86,8 +86,8 @@ func (r *Request) Drop() {
 	r.Sent(net.ErrClosed)
 }
 
-// mayReturn reports whether the client reads n bytes after the answer. Between
-// sheep of ours the length of the answer is never in doubt.
+// mayReturn reports whether the client expects n bytes after the response header. Other
+// nodes accept any length.
 func (r *Request) mayReturn(n int) bool {
 	if !r.plan.Class.open() {
 		return true
@@ -111,5 +111,5 @@ func (r *Request) Sent(err error) {
 	*r = Request{scratch: scratch{done: r.scratch.done}}
 	s.requests.Put(r)
 	c.leave(cost)
-	s.budgets[class].Put(cost) // not before: who waits for it may wait for its own connection
+	s.budgets[class].Put(cost) // after leave, because a waiter may depend on its connection's share
 }

@@ -5,15 +5,16 @@ import (
 	"time"
 )
 
-// leavingPause is how long a connection is left alone whose request is not answered
-// because the server ends. Its client would come back at once, to the same server.
+// leavingPause delays the closing of a connection whose request is dropped. Without it the
+// client would reconnect in a tight loop.
 const leavingPause = time.Second
 
-// Retire ends the service for clients, while other sheep are served as before, and
-// new clients are told that the server ends. What has been read of clients is
-// answered; what has not stays without an answer, and they repeat it elsewhere or
-// later. Retire returns when all clients have gone, or when ctx ends: then what is
-// still under way is given up, and not answered either.
+// Retire stops serving clients, and keeps serving other nodes. It answers the requests
+// that it has read. Clients repeat the unread ones elsewhere or later. New clients learn
+// that the server ends.
+//
+// Retire returns when all clients have gone. If ctx ends first, it cancels the requests in
+// flight without an answer and returns the cause.
 func (s *Server) Retire(ctx context.Context) error {
 	s.retired.Store(true)
 	var clients []*conn
@@ -37,8 +38,7 @@ func (s *Server) Retire(ctx context.Context) error {
 	return nil
 }
 
-// leaveUnanswered returns when it is time to end the connection of a client whose
-// request is not answered.
+// leaveUnanswered sends the pending answers and waits for leavingPause.
 func (c *conn) leaveUnanswered() {
 	c.uncork()
 	timer := time.NewTimer(leavingPause)

@@ -15,11 +15,12 @@ import (
 	"sheepdog/sheep/wire"
 )
 
-// A Class groups requests by what they may have to wait for: requests of
-// clients wait for owners and peers, those of owners for peers, those of peers
-// for urgent ones, and these for nobody. Each class has a budget of its own, so
-// that no two sheep can wait for each other's memory; and so has what people ask,
-// who want to know why requests of clients wait.
+// A Class groups requests by what they may wait for. Client requests wait for owners and
+// peers, owner requests for peers, and peer requests for urgent ones. Urgent requests wait
+// for no other node.
+//
+// Each class has its own memory budget, so two nodes cannot deadlock on each other's
+// memory. Administration has one too, so an operator can ask why clients hang.
 type Class uint8
 
 // The classes of requests.
@@ -32,7 +33,7 @@ const (
 	classes
 )
 
-// open reports whether anybody may send requests of the class, not only sheep.
+// open reports whether the class is open to clients. The others require HELLO.
 func (c Class) open() bool { return c == ClassClient || c == ClassAdmin }
 
 // A Plan is what a Handler decides about a request before its payload is read.
@@ -54,7 +55,7 @@ type Handler interface {
 	// a successful plan is allocated.
 	Plan(h *proto.Header) Plan
 
-	// Serve has r answered, before or after it returns.
+	// Serve answers r, before or after it returns.
 	Serve(r *Request)
 
 	// Epoch returns the current epoch of the cluster.
@@ -97,7 +98,7 @@ func (cfg Config) withDefaults() Config {
 	return cfg
 }
 
-// cutOff is how long after Grace connections are closed whatever they hold.
+// cutOff is how long after Grace the server closes all remaining connections.
 const cutOff = 2 * time.Second
 
 var errStopped = fmt.Errorf("%w: the server has stopped", sheep.ErrShutdown)
@@ -152,12 +153,12 @@ func Listen(ctx context.Context, addr string) (net.Listener, error) {
 	return l, nil
 }
 
-// Serve accepts connections on the listeners and serves them until ctx ends.
-// Then it stops accepting and reading, answers what is under way, closes
-// everything, and returns nil when nothing of it runs any more. Requests that
-// are not finished within Grace see their context end, and clients that do not
-// take their answers then are cut off. It returns an error if a listener
-// fails; the listeners are closed in any case.
+// Serve serves the listeners until ctx ends or one of them fails. It then closes the
+// listeners, stops reading, and answers the requests in flight. After Grace it cancels the
+// remaining requests, and soon cuts off clients that do not read their answers.
+//
+// Serve returns when all its goroutines have ended. The error is that of the failed
+// listener, or nil.
 func (s *Server) Serve(ctx context.Context, listeners ...net.Listener) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -185,8 +186,8 @@ func (s *Server) Serve(ctx context.Context, listeners ...net.Listener) error {
 	return errors.Join(errs...)
 }
 
-// CancelInFlight ends the requests under way, now and from then on: what they wait for
-// will not come.
+// CancelInFlight cancels all current and future requests. A node calls it after it has
+// left the cluster, when they could only wait in vain.
 func (s *Server) CancelInFlight() { s.stopWork(errStopped) }
 
 // accept accepts connections until ctx ends.
@@ -220,6 +221,7 @@ func (s *Server) accept(ctx context.Context, l net.Listener, serving *sync.WaitG
 	}
 }
 
+// eachConn calls fn for each connection while it holds s.mu. fn must not block.
 func (s *Server) eachConn(fn func(*conn)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -236,7 +238,7 @@ func (s *Server) request() *Request {
 	return new(Request)
 }
 
-// anyShort reports whether anybody waits for memory.
+// anyShort reports whether any request waits for memory.
 func (s *Server) anyShort() bool {
 	for _, b := range s.budgets {
 		if b.Contended() {

@@ -10,9 +10,9 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// A Session is what outlives a request on a connection: the VDIs that were
-// written to without being durable. They are flushed when the client goes,
-// because qemu-img convert never flushes.
+// A Session is the state of a connection between requests: its peer, its locks, and the
+// VDIs with deferred writes. The server flushes these VDIs when the client goes, because
+// qemu-img convert never does.
 type Session struct {
 	peer  atomic.Pointer[peer] // who is at the other end, once it has said so
 	claim atomic.Pointer[cluster.Claim]
@@ -32,11 +32,11 @@ type peer struct {
 	hello  proto.Hello
 	owner  Owner       // serves what it forwards; may be nil
 	number uint64      // of the connection, among those of other sheep
-	leads  atomic.Bool // no other has taken the place of the connection when it sent its first change
+	leads  atomic.Bool // the connection has fenced its predecessor
 }
 
-// number returns the number that the locks of the session end with, made by next
-// if there is none yet.
+// number returns the session's number for cluster.LockRequest. The first call gets it from
+// next.
 func (s *Session) number(next func() uint64) uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -46,15 +46,15 @@ func (s *Session) number(next func() uint64) uint64 {
 	return s.locks
 }
 
-// locking returns the number that number has returned, or 0.
+// locking returns the session's number, or 0 if it has asked for no session lock.
 func (s *Session) locking() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.locks
 }
 
-// Check implements sheep.Claim for the client. Another sheep has checked those of its
-// own.
+// Check implements sheep.Claim. It admits everything from another node, which has checked
+// its own clients.
 func (s *Session) Check(v sheep.VDIID) (uint32, error) {
 	claim := s.claim.Load()
 	if claim == nil || s.peer.Load() != nil {
@@ -63,7 +63,7 @@ func (s *Session) Check(v sheep.VDIID) (uint32, error) {
 	return claim.Check(v)
 }
 
-// Deferred notes that a write to vdi was answered that may not be durable.
+// Deferred marks vdi as having deferred writes.
 func (s *Session) Deferred(vdi sheep.VDIID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -73,14 +73,15 @@ func (s *Session) Deferred(vdi sheep.VDIID) {
 	s.deferred[vdi] = struct{}{}
 }
 
-// Flushing notes that vdi is about to be flushed.
+// Flushing clears the mark of vdi. The caller does that before the flush, so a concurrent
+// write sets it again.
 func (s *Session) Flushing(vdi sheep.VDIID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.deferred, vdi)
 }
 
-// Unflushed returns the VDIs that Deferred named and Flushing did not.
+// Unflushed returns the marked VDIs, in no order.
 func (s *Session) Unflushed() []sheep.VDIID {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -91,7 +91,8 @@ func (d *Daemon) stat(r *Request) {
 	d.record(r, proto.StatSize, d.Stat().Append)
 }
 
-// record answers with size bytes that appendTo makes, if they are wanted whole.
+// record answers with the size bytes that appendTo encodes. It refuses a client that asked
+// for fewer.
 func (d *Daemon) record(r *Request, size int, appendTo func([]byte) []byte) {
 	if int(r.Header.Room()) < size {
 		invalid(d, r)

@@ -5,8 +5,8 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// operations returns the opcode table. What an operation is called, which
-// version it carries and whether it is served before the format is in proto.
+// operations returns the opcode table. Package proto has each opcode's name and version,
+// and says whether a waiting cluster serves it.
 func operations() [256]operation {
 	const bitmap = sheep.MaxVDIs / 8
 	read := func(run func(*Daemon, *Request)) operation {

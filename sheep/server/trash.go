@@ -7,7 +7,7 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// A Trash is what this node keeps of objects that were deleted with their VDI.
+// A Trash holds this node's copies of the objects of deleted VDIs.
 type Trash interface {
 	// List returns at most limit entries from the key on, ascending.
 	List(from proto.TrashKey, inodes bool, limit int) []proto.TrashEntry
@@ -15,7 +15,7 @@ type Trash interface {
 	// Read fills p from offset off of an object. What lies past its end reads as zero.
 	Read(key proto.TrashKey, p []byte, off uint32) error
 
-	// Purge gives back the space of those of the objects that are there.
+	// Purge removes objects for good. It ignores unknown keys.
 	Purge(keys []proto.TrashKey) error
 }
 

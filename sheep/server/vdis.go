@@ -50,7 +50,7 @@ func (d *Daemon) delVDI(r *Request) {
 		return
 	}
 	v, err := named(r, d.Operations.Delete)
-	d.vdiReply(r, sheep.VDI{ID: v.ID}, err) // of what is gone only the number is told
+	d.vdiReply(r, sheep.VDI{ID: v.ID}, err) // the answer has only the number
 }
 
 // getVDIInfo serves GET_VDI_INFO.
@@ -61,7 +61,7 @@ func (d *Daemon) getVDIInfo(r *Request) {
 
 func (d *Daemon) lookup(r *Request) (sheep.VDI, error) { return named(r, d.Operations.Lookup) }
 
-// named calls fn with what names the VDI that a request is about.
+// named calls fn with the name, tag and snapshot id of a request.
 func named(r *Request, fn func(ctx context.Context, name, tag string, snapID uint32) (sheep.VDI, error)) (sheep.VDI, error) {
 	name, tag, err := proto.DecodeLookup(r.Data)
 	if err != nil {
@@ -70,9 +70,9 @@ func named(r *Request, fn func(ctx context.Context, name, tag string, snapID uin
 	return fn(r.Ctx, name, tag, proto.DecodeVDIBody(r.Header.Body).SnapID)
 }
 
-// lockVDI serves LOCK_VDI: a lookup, and a lock if the cluster was formatted
-// with locking. A client that has a disk for itself begins with it, so it need
-// not hear of writes that were lost before.
+// lockVDI serves LOCK_VDI. It looks the VDI up, and locks it if locking is on. An
+// exclusive open clears an earlier write loss, because the lost writes were not this
+// client's.
 func (d *Daemon) lockVDI(r *Request) {
 	v, err := d.lookup(r)
 	if err == nil && d.Cluster.View().Settings.Flags&cluster.FlagLocks != 0 {
@@ -88,7 +88,8 @@ func (d *Daemon) lockVDI(r *Request) {
 	d.vdiReply(r, v, err)
 }
 
-// lock locks v, or what has taken its place while it was being locked.
+// lock locks v and returns it. If the name gets a new head meanwhile, lock returns that
+// head, locked.
 func (d *Daemon) lock(r *Request, v sheep.VDI) (sheep.VDI, error) {
 	want, err := d.lockRequest(r)
 	if err != nil {
@@ -115,9 +116,8 @@ func (d *Daemon) lock(r *Request, v sheep.VDI) (sheep.VDI, error) {
 	}
 }
 
-// hasMoved reports whether the lock that was asked for has moved on to the head id: a
-// snapshot was taken. Clients of UNIX sockets that do not end with their sessions cannot be
-// told apart.
+// hasMoved reports whether a snapshot has moved the requested lock to the head id. It
+// returns false for a UNIX client without a session, because such clients all look alike.
 func (d *Daemon) hasMoved(want cluster.LockRequest, id sheep.VDIID) bool {
 	l := d.Cluster.LockOf(id)
 	return l.State == sheep.Exclusive && l.Owner.Addr == d.Hello.Node.Addr && l.Session == want.Session &&
@@ -143,7 +143,7 @@ func (d *Daemon) lockRequest(r *Request) (want cluster.LockRequest, err error) {
 	case proto.LockShared:
 		want.Shared = true
 	case proto.LockSession:
-		want.Client.Kind = "sheepfs" // which alone asks for such
+		want.Client.Kind = "sheepfs" // the only user of this type
 		want.Writer = b.Size
 		want.Session = r.Session.number(d.Cluster.NewSession)
 	case proto.LockCommand:
@@ -155,8 +155,8 @@ func (d *Daemon) lockRequest(r *Request) (want cluster.LockRequest, err error) {
 	return want, err
 }
 
-// releaseVDI serves RELEASE_VDI: always success, except that deferred writes
-// could not be made durable, which the client could learn in no other way.
+// releaseVDI serves RELEASE_VDI. It flushes first and reports a failed flush, because the
+// client has no other way to learn of it.
 func (d *Daemon) releaseVDI(r *Request) {
 	b := proto.DecodeVDIBody(r.Header.Body)
 	if session := r.Session.locking(); b.Type == proto.LockCommand && session != 0 {
@@ -183,8 +183,9 @@ func (d *Daemon) releaseVDI(r *Request) {
 	d.flushed(r, flushed)
 }
 
-// closesOnly reports whether a QEMU that closes a disk has lost the lock, to a client that
-// is not at its machine. It names the disk; dog, which takes any lock away, does not.
+// closesOnly reports whether a QEMU closes a disk whose lock now belongs to another
+// client. That lock must stay. QEMU sends the disk's name; dog, which may break any lock,
+// sends none.
 func (d *Daemon) closesOnly(r *Request, id sheep.VDIID) bool {
 	l := d.Cluster.LockOf(id)
 	if len(r.Data) == 0 || l.State != sheep.Exclusive || l.Holder.Client == (sheep.Client{}) {
@@ -200,6 +201,7 @@ func (d *Daemon) readVDIs(r *Request) { d.bitmap(r, d.Cluster.UsedBitmap) }
 // readDelVDIs serves READ_DEL_VDIS.
 func (d *Daemon) readDelVDIs(r *Request) { d.bitmap(r, d.Cluster.DeletedBitmap) }
 
+// bitmap answers with a bitmap of VDI numbers. The client must ask for exactly its size.
 func (d *Daemon) bitmap(r *Request, bitmap func() []byte) {
 	if r.Header.Room() != sheep.MaxVDIs/8 {
 		invalid(d, r)
@@ -243,8 +245,8 @@ func (d *Daemon) inodeCoherence(r *Request) {
 	d.finish(r, d.Cluster.Coherence(r.Ctx, b.VDI, b.Validate))
 }
 
-// checkpointCtl serves VDI_STATE_CHECKPOINT_CTL: there are no checkpoints, the
-// log tells joining nodes all.
+// checkpointCtl serves VDI_STATE_CHECKPOINT_CTL. There are no checkpoints: a joining node
+// gets the locks from the cluster log.
 func (d *Daemon) checkpointCtl(r *Request) {
 	if proto.DecodeCheckpointBody(r.Header.Body).Get && d.Cluster.View().Settings.Flags&cluster.FlagLocks != 0 {
 		d.fail(r, proto.ErrNoCheckpoint)

@@ -6,9 +6,8 @@ import (
 
 const maxIdleWorkers = 256
 
-// workers runs requests on goroutines that are used again, because a goroutine
-// that has grown its stack once is cheaper than a new one. Their number is
-// bounded only by what the budgets let in.
+// workers is a pool of goroutines. Reuse saves growing a new stack for each request. Only
+// the memory budgets bound their number.
 type workers struct {
 	run func(*Request) // set once
 	wg  sync.WaitGroup
@@ -33,6 +32,8 @@ func (p *workers) do(r *Request) {
 	go p.work(r)
 }
 
+// work runs r and then further requests, until the pool is closed or has enough idle
+// workers.
 func (p *workers) work(r *Request) {
 	defer p.wg.Done()
 	next := make(chan *Request, 1)
@@ -49,8 +50,7 @@ func (p *workers) work(r *Request) {
 	}
 }
 
-// close ends the workers and returns when all have ended. No request may be
-// handed in any more.
+// close ends the workers and waits for them. The caller must not call do again.
 func (p *workers) close() {
 	p.mu.Lock()
 	p.closed = true

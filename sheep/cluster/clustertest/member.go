@@ -16,13 +16,13 @@ import (
 	"sheepdog/sheep/cluster"
 )
 
-// memberEnv makes a test binary a member: its value is the argument for Main's
-// function, after the incarnation and a space.
+// memberEnv makes a test binary run as a member. Its value is the incarnation, a space,
+// and the result of Suite.Place.
 const memberEnv = "SHEEP_CLUSTERTEST_MEMBER"
 
-// Main runs the tests, or if Drivers has started this process as a member, that
-// member: driver returns its driver, on what Suite.Place names. Call it from
-// TestMain and exit with what it returns.
+// Main runs the tests and returns the exit code; call it from TestMain. In a process that
+// Drivers has started, it runs a member instead. It then calls driver with the result of
+// Suite.Place.
 func Main(m *testing.M, driver func(place string) cluster.Driver) int {
 	value, ok := os.LookupEnv(memberEnv)
 	if !ok {
@@ -38,7 +38,8 @@ func Main(m *testing.M, driver func(place string) cluster.Driver) int {
 	return 0
 }
 
-// A recorder is a machine whose state is a hash of all it was told.
+// A recorder is a machine whose state is a hash chain of its entries. Equal hashes prove
+// equal histories.
 type recorder struct {
 	say   func(format string, args ...any)
 	index uint64
@@ -71,8 +72,8 @@ func (r *recorder) Apply(e cluster.Entry) {
 
 func (r *recorder) Snapshot() []byte { return r.chain[:] }
 
-// serve runs a member that takes commands from standard input, a line each,
-// and tells on standard output what happens.
+// serve runs a member. It reads one command per line from standard input, and prints
+// events to standard output.
 func serve(inc sheep.Incarnation, d cluster.Driver) {
 	var mu sync.Mutex
 	out := bufio.NewWriter(os.Stdout)

@@ -1,12 +1,10 @@
-// Package clustertest helps to test drivers and what is built on clusters.
+// Package clustertest helps to test drivers and the users of a cluster.
 //
-// A Log is a cluster's log in memory, for tests of gateways, recovery or
-// servers that need several members in one process and no driver of the real
-// world. Drivers is the conformance suite that every driver passes: it starts
-// members, kills and stops them, and compares what they were told.
+// A Log is a cluster log in memory. It lets a test run several members in one process. It
+// detects no failures: the test expels members itself.
 //
-// Nothing here survives its process, and a Log checks little: it is the model
-// that real drivers are compared with.
+// Drivers is the conformance suite that every real driver passes. It starts members as
+// processes, kills and stops them, and compares the entries that they got.
 package clustertest
 
 import (
@@ -56,7 +54,7 @@ func (l *Log) remove(inc sheep.Incarnation, reason string) {
 	l.append(l.seq.Leave(cluster.Leave{Members: []sheep.Incarnation{inc}, Time: time.Now().UnixNano(), Reason: reason}))
 }
 
-// Step has each entry that is logged from now on be in one step with the next, or none.
+// Step sets Entry.More of all later entries to more.
 func (l *Log) Step(more bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -182,14 +180,14 @@ func (d *driver) end() {
 	d.wake()
 }
 
-// leave logs that a member leaves of itself, unless it was expelled.
+// leave logs the voluntary leave of a member, unless it was expelled.
 func (l *Log) leave(inc sheep.Incarnation) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.remove(inc, "")
 }
 
-// reason returns why a member was expelled, nil if it left of itself.
+// reason returns why a member was expelled, or nil.
 func (l *Log) reason(inc sheep.Incarnation) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

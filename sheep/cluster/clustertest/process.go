@@ -16,7 +16,7 @@ import (
 	"sheepdog/sheep/cluster"
 )
 
-// An entry is what a process said of one entry.
+// An entry is a log entry as a process has printed it.
 type entry struct {
 	index  uint64
 	kind   cluster.EntryKind
@@ -78,7 +78,7 @@ func start(t *testing.T, inc sheep.Incarnation, place string) *process {
 	return p
 }
 
-// heard notes a line that the process said.
+// parse records one line of the process's output.
 func (p *process) heard(line string) {
 	verb, rest, _ := strings.Cut(line, " ")
 	f := strings.SplitN(rest, " ", 5)
@@ -226,7 +226,7 @@ func (p *process) end() string {
 	return p.why
 }
 
-// told returns all entries that the process was told so far.
+// delivered returns the entries that the process has got so far.
 func (p *process) told() []entry {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -14,15 +14,15 @@ import (
 
 // A Suite is a driver to be tested.
 type Suite struct {
-	// Place returns what Main's function is given by the members of one new
-	// cluster.
+	// Place prepares a new cluster. Its members pass the result to the driver function of
+	// Main.
 	Place func(t *testing.T) string
 
 	Lease time.Duration // of the drivers that Main's function returns
 	Expel time.Duration // after which they have expelled a member that does not run
 
-	// Steady is how many of the first members must live for the others to go on:
-	// a majority of those that vote. 0 means that any one member is enough.
+	// Steady is how many of the first members must stay alive to keep a majority of the
+	// voters. 0 means that any one member is enough.
 	Steady int
 }
 
@@ -79,7 +79,8 @@ func (g *group) join() *process {
 	return p
 }
 
-// agree checks that all processes were told the same, as far as they lived.
+// agree checks that all processes got the same entries, and that none follows the leave of
+// its member.
 func (g *group) agree() {
 	g.t.Helper()
 	chains := map[uint64]string{}

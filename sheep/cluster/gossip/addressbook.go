@@ -11,16 +11,16 @@ import (
 // maxAddresses bounds the nodes of which an address is kept.
 const maxAddresses = 8192
 
-// An addressBook knows where the other nodes are. A node may move, and nobody else
-// is to have its traffic: so the book believes in a new address only when the node
-// answers there, and does not at the old one.
+// An addressBook maps node IDs to addresses. Nodes may move, but a false claim must not
+// divert a node's traffic. So the book accepts a new address only if the node answers
+// there and not at the old one.
 type addressBook struct {
 	d    *Driver
 	news chan struct{} // has one element when there is something in said
 
 	mu    sync.Mutex
 	known map[string]string // guarded by mu; by ID, as the store directory has it
-	said  map[string]string // guarded by mu; by ID: to be looked into
+	said  map[string]string // guarded by mu; by ID: unverified claims
 }
 
 // newAddressBook returns what this node remembers of its peers.
@@ -39,14 +39,14 @@ func (b *addressBook) addressOf(id string) string {
 	return b.known[id]
 }
 
-// has reports whether a node is at an address, or was there when it was heard of last.
+// has reports whether addr is the last known address of any node.
 func (b *addressBook) has(addr string) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return slices.Contains(slices.Collect(maps.Values(b.known)), addr)
 }
 
-// hear has run look whether a node is at an address.
+// hear queues the claim that a node is at addr. run verifies it.
 func (b *addressBook) hear(id, addr string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -60,7 +60,7 @@ func (b *addressBook) hear(id, addr string) {
 	}
 }
 
-// run looks into what was heard, until ctx is done.
+// run verifies the queued claims until ctx ends.
 func (b *addressBook) run(ctx context.Context) {
 	for {
 		select {
@@ -82,7 +82,7 @@ func (b *addressBook) run(ctx context.Context) {
 	}
 }
 
-// verify notes that a node is at an address, or returns why it is not.
+// verify records that a node is at addr, or returns why that claim is false.
 func (b *addressBook) verify(ctx context.Context, id, addr string) error {
 	old := b.addressOf(id)
 	if id == b.d.data.id || old == addr {
@@ -131,7 +131,7 @@ func (b *addressBook) note(id, addr string) {
 // parallel bounds what inParallel does at a time.
 const parallel = 16
 
-// inParallel calls f for each element of m, and returns when all calls have.
+// inParallel calls f concurrently for each element of m, and waits for all calls.
 func inParallel(m map[string]string, f func(key, value string)) {
 	var wg sync.WaitGroup
 	room := make(chan struct{}, parallel)

@@ -23,16 +23,18 @@ func (d *Driver) seeds(ctx context.Context) []string {
 	return others
 }
 
-// rememberedAddresses returns where other nodes are as far as this one knows at its start,
-// its seeds first.
+// rememberedAddresses returns the seeds, then the saved addresses of other nodes. It works
+// before Raft has started.
 func (d *Driver) rememberedAddresses(ctx context.Context) []string {
-	peers, _ := d.data.peers() // who cannot be asked does not matter
+	peers, _ := d.data.peers() // the seeds are enough
 	return slices.AppendSeq(d.seeds(ctx), maps.Values(peers))
 }
 
 // resolveTimeout bounds the look-up of a seed's name.
 const resolveTimeout = 5 * time.Second
 
+// isSelf reports whether a seed resolves to this machine and this port. A name that does
+// not resolve counts as another node.
 func (d *Driver) isSelf(ctx context.Context, seed string) bool {
 	own := d.mux.advertise
 	if seed == own.String() {

@@ -11,35 +11,35 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// An autopilot chooses who should vote.
+// An autopilot chooses the voters. It is a pure value: the leader builds one for each
+// decision.
 type autopilot struct {
 	servers []raft.Server            // of Raft's configuration
 	members []cluster.Process        // in the order of their joins
 	self    string                   // the leader's ID
 	absent  map[string]time.Duration // for how long those servers have not been members
 	joining map[string]bool          // servers that are about to be members
-	silent  map[string]time.Duration // for how long members have not been heard of
-	recent  time.Duration            // members that were heard of since live, perhaps
+	silent  map[string]time.Duration // since each member's last heartbeat
+	recent  time.Duration            // a member with a heartbeat within this time counts as alive
 	timeout time.Duration            // after which an absent voter counts no more
 }
 
-// A change is one step to the right voters.
+// A change is one step towards the wanted set of voters.
 type change struct {
 	op string // "promote", "demote" or "remove"
 	id raft.ServerID
 }
 
-// next returns the next step, or false if all is as it should be.
+// next returns the next change, or false if none is needed or safe.
 //
-// The aim is an odd number of voters, at most MaxVoters, all of them members.
-// An absent voter is removed when there is somebody to replace it, or when it
-// has been absent for long; until then it counts, so that a cluster that stops
-// and starts as a whole finds its majority. It goes before its successor comes:
-// the other way round there would be one more voter to win.
+// The aim is an odd number of voters, at most MaxVoters, all of them members. An absent
+// voter is removed when a follower can replace it, or after the timeout. Until then it
+// counts, so a cluster that restarts as a whole finds its majority. The removal comes
+// before the promotion, because the other order would need a larger majority.
 //
-// Raft needs a majority of the new voters for a step. So those that are left, and who is
-// promoted, have to live: if one of them has just died, too, the step would never end, and
-// no absent voter could come back.
+// Raft commits a change with a majority of the new voters. So the remaining voters and the
+// promoted one must be alive. Otherwise the change would never commit, and no absent voter
+// could come back.
 func (a autopilot) next() (change, bool) {
 	var absent, present, ready []raft.Server
 	for _, s := range a.servers {
@@ -85,8 +85,8 @@ func (a autopilot) next() (change, bool) {
 	return change{}, false
 }
 
-// agree reports whether enough of the present voters were heard of within a time to be a
-// majority of so many voters.
+// agree reports whether the present voters with a heartbeat within the given time are a
+// majority of voters.
 func (a autopilot) agree(present []raft.Server, voters int, within time.Duration) bool {
 	heard := 0
 	for _, s := range present {
@@ -148,7 +148,8 @@ func configuredAddress(servers []raft.Server, id raft.ServerID) raft.ServerAddre
 	return ""
 }
 
-// autopilot returns what there is to choose voters from.
+// autopilot collects the input for the choice of voters. It also records since when each
+// server has been absent.
 func (l *leadership) autopilot(servers []raft.Server, members []cluster.Process, self string, cfg Config, now int64) autopilot {
 	a := autopilot{
 		servers: servers, members: members, self: self, recent: cfg.Lease / 2, timeout: cfg.VoterTimeout,

@@ -8,9 +8,9 @@ import (
 	"sheepdog/sheep"
 )
 
-// A clusterID names a cluster, and one timeline of its history. Nodes of one
-// cluster have the same UUID; those of one Raft group the same timeline, too.
-// The zero value is that of a node that knows of no cluster.
+// A clusterID names a cluster and one timeline of its history. Nodes of one cluster share
+// the UUID. Nodes of one Raft group also share the timeline. The zero value means no
+// cluster.
 //
 //	offset  size  field
 //	     0    16  UUID, drawn at random when the cluster began
@@ -39,12 +39,12 @@ func decodeClusterID(b []byte) (clusterID, error) {
 // known reports whether id is that of any cluster.
 func (id clusterID) known() bool { return id.uuid != [16]byte{} }
 
-// maxMissed bounds how many forced recoveries a node may have missed and still
-// follow the others: a larger number was made up.
+// maxMissed bounds how many forced recoveries a node may have missed. A larger gap counts
+// as forged.
 const maxMissed = 1000
 
-// follows reports whether id may be a timeline that nodes of the timeline other
-// have to give theirs up for, if that is proven.
+// follows reports whether id is a plausible successor of the timeline other. A node still
+// needs proof before it switches; see followNewest.
 func (id clusterID) follows(other clusterID) bool {
 	return id.supersedes(other) && id.forced-other.forced <= maxMissed
 }
@@ -54,8 +54,8 @@ func (id clusterID) supersedes(other clusterID) bool {
 	return id.uuid == other.uuid && cmp.Or(cmp.Compare(id.forced, other.forced), cmp.Compare(id.random, other.random)) > 0
 }
 
-// next returns a new timeline, which supersedes this one. There are as many as a
-// number of 32 bits counts, and no more: a smaller one would lose to all others.
+// next returns a new timeline that supersedes id. It fails instead of wrapping around,
+// because a wrapped counter would lose to every other timeline.
 func (id clusterID) next() (clusterID, error) {
 	if id.forced == math.MaxUint32 {
 		return clusterID{}, fmt.Errorf("%w: recovery was forced %d times", sheep.ErrInvalid, id.forced)

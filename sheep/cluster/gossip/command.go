@@ -8,7 +8,7 @@ import (
 	"sheepdog/sheep/cluster"
 )
 
-// errBadCommand is what a command gets that no member of this version sends.
+// errBadCommand refuses a request that no member of this version sends.
 var errBadCommand = errors.New("malformed command")
 
 // A commandKind says what a command does to the FSM. Logs have them: never
@@ -124,8 +124,8 @@ func decodeExpulsion(b []byte) (expulsion, error) {
 	return x, nil
 }
 
-// joinAll returns a command for all of joins, or for as many of the first ones
-// as one command takes.
+// joinAll combines joins into one command. It drops those that exceed maxJoinAll; their
+// nodes ask again.
 func joinAll(joins []command) command {
 	all := command{kind: commandJoinAll}
 	for _, c := range joins {

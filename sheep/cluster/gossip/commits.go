@@ -6,16 +6,16 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A commitNotifier lets followers know soon what is committed. Raft tells them
-// with the next entry, or after CommitTimeout; so this logs a barrier, one for
-// all that was committed while the last one was under way.
+// A commitNotifier speeds up delivery at the followers. Raft sends them the commit index
+// only with the next entry, or after CommitTimeout. So the notifier logs a barrier. All
+// commits during one barrier share the next one.
 type commitNotifier struct {
 	mu      sync.Mutex
 	running bool // guarded by mu
 	again   bool // guarded by mu
 }
 
-// notify has the followers told of what is committed now. It does not wait.
+// notify sends the current commit index to the followers. It does not wait.
 func (n *commitNotifier) notify(r *raft.Raft) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

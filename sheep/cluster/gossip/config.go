@@ -12,8 +12,8 @@ import (
 // DefaultPort is the port of the cluster's traffic: TCP and UDP.
 const DefaultPort = 7900
 
-// MaxVoters bounds how many members vote. More cost time with every entry, and
-// five survive two deaths at once.
+// MaxVoters bounds the voters. Five survive two deaths at once; more would slow every
+// entry.
 const MaxVoters = 5
 
 // Config says where a Driver lives and tunes it. Dir and Advertise are
@@ -25,24 +25,24 @@ type Config struct {
 	Seeds     []string       // "host:port" of nodes whose cluster this one joins, or begins with them
 	Key       []byte         // what all members share, or nil for no encryption
 
-	// NewCluster has a node that belongs to no cluster begin one at once, whatever
-	// its seeds know and whoever calls it.
+	// NewCluster makes a node without a cluster found one at once. It ignores its seeds
+	// and calls from other clusters.
 	NewCluster bool
 
 	Heartbeat       time.Duration // between renewals of the lease; 500 ms if 0
 	Lease           time.Duration // how long a member may answer after it asked for a renewal; 4 s if 0
-	ExpelAfter      time.Duration // without being asked, after which a member is expelled; 6 s if 0. More than Lease
+	ExpelAfter      time.Duration // silence after which a member is expelled; 6 s if 0. More than Lease
 	LeaderLease     time.Duration // how long Raft's leader goes on without a majority; 500 ms if 0
 	ElectionTimeout time.Duration // without a leader, after which Raft elects one; 1 s if 0. At least LeaderLease
 	VoterTimeout    time.Duration // after which an absent voter that nobody replaces counts no more; 1 min if 0
 
-	FoundAfter time.Duration // for which a node listens whether a cluster calls it, before it begins one; 2.5 s if 0
+	FoundAfter time.Duration // how long a node listens for calls before it founds a cluster; 2.5 s if 0
 
 	SnapshotAfter uint64 // entries between two snapshots; 8192 if 0
 	Trailing      uint64 // entries that a snapshot leaves in the log; 10240 if 0
 
-	// MakeRoom is called when the disk of Dir is full. It frees some room that was set
-	// aside and reports whether there was any. Nil means that there is none.
+	// MakeRoom frees reserved space and reports whether there was any. The driver calls it
+	// when the disk of Dir is full. It may be nil.
 	MakeRoom func() bool
 
 	Log *slog.Logger // nil discards

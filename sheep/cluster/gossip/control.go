@@ -16,8 +16,7 @@ import (
 	"sheepdog/sheep/cluster"
 )
 
-// What nodes ask each other for, beside what Raft and gossip do: HTTP on
-// streams of the mux.
+// The control requests between nodes. They use HTTP over streams of the mux.
 const (
 	pathLeader    = "/1/leader"     // of anybody: who leads
 	pathTerm      = "/1/term"       // of a voter: that it knows of no newer leader
@@ -40,7 +39,7 @@ type (
 		Addr string `json:"addr"`
 	}
 	termRequest struct {
-		ID   string `json:"id"` // who is asked
+		ID   string `json:"id"` // the receiver
 		Term uint64 `json:"term"`
 	}
 	addServerRequest struct {
@@ -52,7 +51,7 @@ type (
 		Cluster []byte `json:"cluster"`
 	}
 	recoverRequest struct {
-		ID      string `json:"id"` // who is asked
+		ID      string `json:"id"` // the receiver
 		Cluster []byte `json:"cluster"`
 	}
 	renewRequest struct {
@@ -64,7 +63,7 @@ type (
 	}
 )
 
-// errOtherCluster is what a node gets that belongs to another cluster.
+// errOtherCluster refuses a node of another cluster.
 var errOtherCluster = errors.New("belongs to another cluster")
 
 // The errors that HTTP carries, and how.
@@ -125,7 +124,7 @@ func (d *Driver) newServer() *http.Server {
 	}
 }
 
-// answer makes a handler of a function of decoded requests.
+// answer wraps f in a handler that decodes and encodes JSON.
 func answer[Q, A any](f func(context.Context, Q) (A, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		var q Q
@@ -140,11 +139,11 @@ func answer[Q, A any](f func(context.Context, Q) (A, error)) http.HandlerFunc {
 			return
 		}
 		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(a) // who asked has gone
+		_ = json.NewEncoder(w).Encode(a) // fails only if the client has gone
 	}
 }
 
-// serveRecover has this node begin a timeline, after it has said so.
+// serveRecover makes this node begin a timeline. It sends the answer before it restarts.
 func (d *Driver) serveRecover(w http.ResponseWriter, r *http.Request) {
 	var restart func()
 	answer(func(ctx context.Context, q recoverRequest) (struct{}, error) {
@@ -155,7 +154,7 @@ func (d *Driver) serveRecover(w http.ResponseWriter, r *http.Request) {
 		case q.ID != d.data.id:
 			return struct{}{}, fmt.Errorf("%w: this is %s", errBadCommand, d.data.id)
 		}
-		newest, err := d.awaitLeases(ctx) // who asks may not know that a majority is there
+		newest, err := d.awaitLeases(ctx) // the sender may have missed a majority
 		switch {
 		case err != nil:
 			return struct{}{}, err
@@ -174,8 +173,8 @@ func (d *Driver) serveRecover(w http.ResponseWriter, r *http.Request) {
 	restart()
 }
 
-// post asks the node at addr. body is sent as it is if it is bytes; the answer
-// is decoded into out unless that is nil.
+// post sends a control request to the node at addr. A body of bytes goes unchanged, any
+// other as JSON. It decodes the answer into out, unless out is nil.
 func (d *Driver) post(ctx context.Context, addr, path string, body, out any) error {
 	raw, isRaw := body.([]byte)
 	if !isRaw {
@@ -234,7 +233,7 @@ type remoteError struct {
 func (e *remoteError) Error() string { return e.addr + ": " + e.text }
 func (e *remoteError) Unwrap() error { return e.err }
 
-// leader returns who leads, as far as this node knows.
+// leader returns the leader that this node knows of. The ID is empty if there is none.
 func (d *Driver) leader() (leaderAnswer, error) {
 	addr, id := d.raft.LeaderWithID()
 	if id == "" {
@@ -246,7 +245,7 @@ func (d *Driver) leader() (leaderAnswer, error) {
 	return leaderAnswer{ID: string(id), Addr: string(addr)[strings.Index(string(addr), "@")+1:]}, nil // see named
 }
 
-// askLeader asks the leader: by local if this node leads, else at path of whoever does.
+// askLeader posts a request to the leader, or calls local if this node leads.
 func (d *Driver) askLeader(ctx context.Context, path string, body, out any, local func() error) error {
 	l, err := d.leader()
 	if err != nil {

@@ -9,10 +9,9 @@ import (
 	"sheepdog/sheep/cluster"
 )
 
-// refuseCopy returns an error if another process has this node's ID: somebody has copied
-// the store directory, and both copies are to run. It asks before this node says anything
-// to the others, who would take it for the same node at a new address, and leave the
-// other one alone with its data.
+// refuseCopy returns an error if another running process has this node's ID, which happens
+// with a copied store directory. It runs before this node announces itself. The others
+// would take the copy for the original at a new address, and cut the original off.
 func (d *Driver) refuseCopy(ctx context.Context) error {
 	own := d.mux.advertise.String()
 	last, err := d.data.get(selfBucket, addressKey)
@@ -36,8 +35,8 @@ func (d *Driver) lives(ctx context.Context, addr string) bool {
 	return d.post(ctx, addr, pathStatus, struct{}{}, &s) == nil && s.ID == d.data.id
 }
 
-// ownAddresses returns where this node was at its last start, if it knows, and where the
-// leader believes it to be.
+// ownAddresses returns this node's address at its last start, and the address that the
+// leader has for it.
 func (d *Driver) ownAddresses(ctx context.Context, last string) map[string]bool {
 	all := make(map[string]bool) // guarded by mu
 	if last != "" {

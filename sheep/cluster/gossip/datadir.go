@@ -19,7 +19,7 @@ import (
 	"sheepdog/sheep"
 )
 
-// What a node keeps of itself in its database.
+// The keys of selfBucket.
 var (
 	versionKey = []byte("version") // of the database and of the log's commands: one byte
 	idKey      = []byte("id")      // 16 hexadecimal digits, drawn when the directory was made
@@ -87,12 +87,12 @@ const (
 	asidePrefix  = "old-"      // followed by the timeline of a log that was given up
 )
 
-// maxAside is how many logs are kept that were given up.
+// maxAside is how many abandoned logs a node keeps.
 const maxAside = 4
 
-// resetIfAsked begins with the log that was fetched, or an empty one, if rejoin has
-// asked for it. The old one is set aside. The request goes last, so that a crash in
-// the middle leaves the rest to the next start.
+// resetIfAsked carries out a request of rejoin. It sets the old log aside, and continues
+// with the fetched snapshot or an empty log. It removes the request last, so the next
+// start finishes the work after a crash.
 func (h *dataDir) resetIfAsked() error {
 	asked, err := h.get(selfBucket, rejoinKey)
 	if err != nil || asked == nil {
@@ -115,10 +115,11 @@ func (h *dataDir) resetIfAsked() error {
 	return cmp.Or(h.wipe(), h.setClusterID(id), h.remove(selfBucket, rejoinKey))
 }
 
-// setAside moves the log and its snapshots to the directory old, and the fetched
-// snapshots to their place. It may be called again after a crash. All that is durable
-// when it returns: with the old snapshots, nodes that have lost their power would be a
-// majority of the voters that these know, in the timeline that they follow now.
+// setAside moves the log and its snapshots to the directory old, and puts the fetched
+// snapshots in their place. It is idempotent.
+//
+// The moves are durable when it returns. Otherwise a power cut could bring the old
+// snapshots back, and their voters could form a second majority in the new timeline.
 func (h *dataDir) setAside(old string) error {
 	kept := filepath.Join(old, "raft.db")
 	if _, err := os.Stat(kept); errors.Is(err, os.ErrNotExist) {
@@ -148,7 +149,8 @@ func syncDir(path string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// copyTo copies the database, as it was before anybody asked to give it up.
+// copyTo copies the database without the rejoin request, so an operator can go back to the
+// copy.
 func (h *dataDir) copyTo(path string) error {
 	tmp := path + ".tmp"
 	err := h.db.View(func(tx *bbolt.Tx) error { return tx.CopyFile(tmp, 0o600) })
@@ -162,7 +164,7 @@ func (h *dataDir) copyTo(path string) error {
 	return cmp.Or(s.remove(selfBucket, rejoinKey), s.close(), os.Rename(tmp, path))
 }
 
-// dropOldest bounds the logs that were given up.
+// dropOldest removes all but the newest maxAside abandoned logs.
 func (h *dataDir) dropOldest() error {
 	all, err := filepath.Glob(filepath.Join(h.dir, asidePrefix+"*"))
 	if err != nil {
@@ -183,13 +185,13 @@ func (h *dataDir) dropOldest() error {
 	return nil
 }
 
-// rejoin has the next start set the log aside, for that of the timeline id.
+// rejoin asks the next start to set the log aside and follow the timeline id.
 func (h *dataDir) rejoin(id clusterID) error {
 	return h.put(selfBucket, rejoinKey, be.AppendUint64(id.append(nil), uint64(time.Now().UnixNano())))
 }
 
-// clusterID returns the cluster that this node belongs to. If it ended while it began one,
-// that is it: others may have heard of it.
+// clusterID returns this node's cluster. A founding that a crash interrupted counts,
+// because other nodes may already know its ID.
 func (h *dataDir) clusterID() (clusterID, error) {
 	b, err := h.get(selfBucket, clusterKey)
 	if err == nil && b == nil {
@@ -205,17 +207,17 @@ func (h *dataDir) setClusterID(id clusterID) error {
 	return h.put(selfBucket, clusterKey, id.append(nil))
 }
 
-// askRecovery has the next start begin the timeline id, if it comes soon.
+// askRecovery asks the next start to begin the timeline id. The request expires after
+// recoverWithin.
 func (h *dataDir) askRecovery(id clusterID) error {
 	return h.put(selfBucket, recoverKey, be.AppendUint64(id.append(nil), uint64(boottime())))
 }
 
-// recoverWithin is how soon after the request a timeline has to begin. If the machine has
-// started anew since, the others may have gone on, and may not be in reach yet.
+// recoverWithin is how long a request to begin a timeline stays valid. After a longer
+// outage the others may have gone on, and may not be reachable yet.
 const recoverWithin = 5 * time.Minute
 
-// recovery returns the timeline that this start has to begin, if there is one, and whether
-// it was asked for just now.
+// recovery returns the requested timeline, if any, and whether the request is still valid.
 func (h *dataDir) recovery() (id clusterID, recent bool, err error) {
 	b, err := h.get(selfBucket, recoverKey)
 	if err != nil || b == nil {
@@ -253,7 +255,8 @@ func (h *dataDir) setPeers(peers map[string]string) error {
 	return h.put(selfBucket, peersKey, []byte(b.String()))
 }
 
-// caller returns who made this node give up a cluster that it had begun, if anybody has.
+// caller returns the node, if any, whose call made this one abandon a cluster that it had
+// founded.
 func (h *dataDir) caller() ([]caller, error) {
 	b, err := h.get(selfBucket, callerKey)
 	if err != nil || len(b) < clusterIDSize {

@@ -13,15 +13,15 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// How gossip is kept together.
+// The times of gossip.
 const (
 	rejoinEvery  = time.Second // between looks for nodes that gossip has lost; well below Config.FoundAfter
 	farewell     = 500 * time.Millisecond
 	gossipStream = 3 * time.Second // for one exchange over a stream
 )
 
-// A discovery is what gossip tells: who is where, and who is suspected to be
-// dead. Nothing that must be right depends on it.
+// A discovery uses gossip to find the addresses of nodes and to suspect dead ones. Its
+// results are hints: safety never depends on them.
 type discovery struct {
 	d    *Driver
 	news chan struct{} // has one element when this node has changed
@@ -31,8 +31,8 @@ type discovery struct {
 	alive map[string]aliveNode   // guarded by mu; by memberlist's name of them
 }
 
-// An aliveNode is one that memberlist believes to live. Its own copy changes at
-// any time.
+// An aliveNode is a copy of memberlist's record of a living node. The original may change
+// at any time.
 type aliveNode struct{ id, addr string }
 
 // A nodeMeta is what a node tells of itself by gossip.
@@ -49,7 +49,7 @@ func newDiscovery(d *Driver) *discovery {
 func (g *discovery) start(s secrets, log *libraryLog) error {
 	d := g.d
 	conf := memberlist.DefaultLANConfig()
-	conf.Name = d.data.id + "." + d.inc.String() // each life is new to memberlist
+	conf.Name = d.data.id + "." + d.inc.String() // each incarnation is new to memberlist
 	conf.Transport = gossipTransport{d.mux}
 	conf.BindPort, conf.AdvertisePort = int(d.mux.advertise.Port()), int(d.mux.advertise.Port())
 	conf.AdvertiseAddr = d.mux.advertise.Addr().String()
@@ -67,16 +67,15 @@ func (g *discovery) start(s secrets, log *libraryLog) error {
 	return nil
 }
 
-// members returns memberlist, or nil before start.
+// memberlist returns the list, or nil before start.
 func (g *discovery) memberlist() *memberlist.Memberlist {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.list
 }
 
-// run looks for nodes that this one should gossip with and does not, until ctx
-// is done. Memberlist gives up on a node that was dead for a while, and so two
-// halves of a cluster would never find each other again.
+// run contacts known nodes that gossip has lost, until ctx ends. Memberlist forgets a node
+// that was dead for a while, so the two sides of a partition would never meet again.
 func (g *discovery) run(ctx context.Context) {
 	tick := time.NewTicker(rejoinEvery)
 	defer tick.Stop()
@@ -92,6 +91,8 @@ func (g *discovery) run(ctx context.Context) {
 	}
 }
 
+// rejoin contacts each known address that gossip lacks, and each seed that has lost its
+// store.
 func (g *discovery) rejoin(ctx context.Context) {
 	if !g.d.clusterID().known() {
 		return // nobody would listen
@@ -172,7 +173,7 @@ func (g *discovery) missing(ids []string) map[string]bool {
 	return missing
 }
 
-// update has run tell the others what has changed about this node.
+// update asks run to announce this node's changed metadata. It does not block.
 func (g *discovery) update() {
 	select {
 	case g.news <- struct{}{}:
@@ -242,8 +243,7 @@ func (g *discovery) NotifyLeave(n *memberlist.Node) {
 	g.d.wake.fire()
 }
 
-// NotifyAlive implements memberlist.AliveDelegate: only nodes of this cluster are
-// listened to.
+// NotifyAlive implements memberlist.AliveDelegate. It admits only nodes of this cluster.
 func (g *discovery) NotifyAlive(n *memberlist.Node) error { return g.checkCluster(n) }
 
 // NotifyMerge implements memberlist.MergeDelegate.
@@ -256,7 +256,7 @@ func (g *discovery) NotifyMerge(nodes []*memberlist.Node) error {
 	return nil
 }
 
-// checkCluster returns an error for a node that is not to be listened to.
+// checkCluster refuses a node of another cluster, and records it as a caller.
 func (g *discovery) checkCluster(n *memberlist.Node) error {
 	m, err := decodeNodeMeta(n.Meta)
 	if err != nil {
@@ -276,7 +276,7 @@ func (g *discovery) checkCluster(n *memberlist.Node) error {
 	return fmt.Errorf("%s %w: %v", addressOf(n), errOtherCluster, id)
 }
 
-// hasRoom returns an error for a node that would be one too many.
+// checkLimit refuses a new node if gossip already has maxAddresses.
 func (g *discovery) hasRoom(n *memberlist.Node) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -1,37 +1,40 @@
-// Package gossip is the cluster driver for daemons on many machines: they find
-// each other by gossip (hashicorp/memberlist) and agree on the order of
-// everything by Raft (hashicorp/raft), and need no other service.
+// Package gossip is the cluster driver for daemons on many machines. They find each other
+// by gossip (hashicorp/memberlist) and order the log by Raft (hashicorp/raft). They need
+// no other service.
 //
-// Each node keeps the Raft log in its store directory. Up to five nodes, an odd
-// number, are voters; the others are non-voters, here called followers. The
-// leader's autopilot replaces a voter that has died by a follower that lives.
-// The log carries commands: joins, leaves, messages, and the begin of each
-// leadership. The FSM, which is a function of the log, numbers the entries that
-// the machine is given. Numbers never repeat, not even when the log had to
-// begin again.
+// # The log
 //
-// Gossip decides nothing: it finds addresses, and names suspects for people. Who
-// is dead the leader decides by leases. A member asks the leader to renew its
-// lease every Heartbeat; the leader agrees only after a majority of the voters
-// has said, later than the question came, that there is no newer leader. The
-// lease counts from before the question was sent, by a clock that goes on while
-// the machine sleeps. The leader expels a member that has not asked for the time
-// ExpelAfter, which is longer than the lease; a new leader, who does not know
-// whom the last one answered, counts from its election, and adds LeaderLease. So
-// whoever is cut off has stopped serving before the others may act on its death,
-// and who was expelled learns it when the cut heals, and joins as a new member.
+// Each node keeps the Raft log in its store directory. One, three or five nodes are
+// voters. The others are non-voters, here called followers. The leader's autopilot
+// replaces a dead voter by a living follower. The log carries commands: joins, leaves,
+// messages, and the start of each leadership. A cluster.Sequencer turns them into entries.
 //
-// A node belongs to the cluster that its store directory names, else to that of its
-// seeds. It follows nobody who merely calls it, and begins a cluster only when no
-// seed knows of one, all agree, and no living cluster takes it for a lost node.
+// # Leases
 //
-// When the majority of the voters is lost for ever, an operator may force a
-// recovery: the survivor with the newest log begins a new timeline of the
-// cluster, in which it is the only voter and nobody is a member, and the others
-// follow it. A node that comes from an older timeline fetches the newer log from a
-// majority that answers for it, sets its own aside, and joins as a new member.
+// Gossip decides nothing: it finds addresses and names suspects for operators. The leader
+// detects deaths by leases. A member asks for a renewal every Heartbeat. The leader grants
+// it only after a majority of the voters has confirmed, after the request, that there is
+// no newer leader. The lease counts from before the request, on a clock that runs while
+// the machine sleeps.
 //
-// One TCP and UDP port carries it all. With a key, every stream is TLS 1.3 with
-// a certificate that the key implies and nobody else can show, and gossip
-// packets are sealed with another key derived from it.
+// The leader expels a member that has been silent for ExpelAfter, which is longer than the
+// lease. A new leader does not know the last renewals, so it counts from its election and
+// adds LeaderLease. A partitioned member has therefore stopped serving before the others
+// act on its death. When the partition heals, it joins as a new member.
+//
+// # Founding and forced recovery
+//
+// A node belongs to the cluster that its store directory names, or else to that of its
+// seeds. It never follows a cluster that merely calls it. It founds a cluster only if no
+// seed knows one, all seeds agree, and no living cluster calls it.
+//
+// If the majority of the voters is lost for ever, an operator may force a recovery. The
+// survivor with the newest log begins a new timeline, with itself as the only voter and no
+// members. A node of an older timeline waits until a majority of the new voters answers.
+// It then fetches their state, sets its own log aside, and joins as a new member.
+//
+// # Transport
+//
+// One TCP and UDP port carries all traffic. With a cluster key, every stream is TLS 1.3
+// with a certificate derived from the key. A second derived key seals the gossip packets.
 package gossip

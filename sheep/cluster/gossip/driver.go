@@ -25,7 +25,7 @@ var (
 	errLapsed    = fmt.Errorf("%w: the lease of this process has run out", sheep.ErrCluster)
 )
 
-// How long a member that leaves takes pains that the others need not expel it.
+// The timeouts of a clean leave. If the leave fails, the others expel the member.
 const (
 	leaveTimeout = 2 * time.Second // to log its leave
 	linger       = time.Second     // to see it logged, and to vote for the leaves of the others
@@ -59,8 +59,8 @@ type Driver struct {
 	commits    commitNotifier
 	leaseStart atomic.Int64 // the lease counts from here; 0 before the first renewal, -1 after the membership
 	leaving    atomic.Bool  // this process wants to leave
-	recovering atomic.Bool  // the next life of this node begins a timeline
-	rumour     atomic.Bool  // somebody speaks of a newer timeline
+	recovering atomic.Bool  // the next incarnation begins a timeline
+	rumour     atomic.Bool  // a newer timeline has been claimed
 	began      time.Time    // set by Run
 
 	mu         sync.Mutex
@@ -84,7 +84,7 @@ type Driver struct {
 	leaveErr         error // nil if this process wanted to leave
 }
 
-// New returns a driver for the cluster that cfg tells how to find.
+// New returns a driver. It opens no file and no socket before Run.
 func New(cfg Config) *Driver {
 	cfg = cfg.withDefaults()
 	return &Driver{
@@ -137,7 +137,8 @@ func (d *Driver) run(ctx, work context.Context, wg *sync.WaitGroup, self cluster
 	return d.serve(ctx, work, wg, m)
 }
 
-// serve gives the machine what Raft has committed, and looks after the end.
+// serve delivers committed commands to the machine. When ctx ends it logs the leave, and
+// keeps delivering until the leave arrives or times out.
 func (d *Driver) serve(ctx, work context.Context, wg *sync.WaitGroup, m cluster.Machine) error {
 	done := ctx.Done()
 	logged := make(chan error, 1) // what became of the leave
@@ -176,8 +177,8 @@ func (d *Driver) serve(ctx, work context.Context, wg *sync.WaitGroup, m cluster.
 	}
 }
 
-// awaitLease waits until this member has its first lease: its join has come
-// back, so the news that it was logged is under way.
+// awaitLease delays the delivery of this member's join until it has its first lease. The
+// join is committed, so the leader's answer is on its way.
 func (d *Driver) awaitLease() {
 	select {
 	case <-d.joinLogged:
@@ -215,8 +216,9 @@ func (d *Driver) end(reason error) {
 	d.wake.fire()
 }
 
-// handOff lets the others go on without this node: it votes for the leaves of
-// those that leave with it, and then transfers its leadership.
+// handOff keeps a departing voter running for a moment, so that members which leave at the
+// same time still find a majority. If members remain and this node leads, it then
+// transfers the leadership.
 func (d *Driver) handOff(reason error) {
 	if reason != nil || d.raft == nil {
 		return
@@ -247,6 +249,7 @@ func (d *Driver) isNeeded() bool {
 	})
 }
 
+// close releases whatever open has created, even if open failed halfway.
 func (d *Driver) close() {
 	if d.discovery != nil {
 		d.discovery.close()

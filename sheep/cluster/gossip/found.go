@@ -14,7 +14,7 @@ import (
 	"sheepdog/sheep"
 )
 
-// errCalled is why a node does not begin a cluster that nobody has asked for.
+// errCalled keeps a node from founding a cluster while a living one expects it.
 var errCalled = fmt.Errorf("%w: this machine belongs to another cluster, which lives", sheep.ErrCluster)
 
 // A seed is a node that the command line names, and what it has answered.
@@ -24,9 +24,8 @@ type seed struct {
 	err    error
 }
 
-// search finds out which cluster this node belongs to. It returns nil when that
-// is known: the store directory tells, or a seed has told, or this node has begun
-// the cluster. A node never belongs to a cluster only because that calls it.
+// search returns nil once this node has a cluster: from its store directory, from a seed,
+// or by founding one. A call from a cluster never makes the node part of it.
 func (d *Driver) search(ctx context.Context) error {
 	if d.clusterID().known() {
 		return nil
@@ -56,9 +55,9 @@ func (d *Driver) search(ctx context.Context) error {
 	return d.found()
 }
 
-// clusterOf returns the first of the seeds that knows of a cluster, or none. If they
-// know of several nobody can tell which one is meant. One may be about to be given up:
-// a machine that has lost its store began it.
+// clusterOf returns the first seed that has a cluster, or the zero seed. It fails if the
+// seeds have different clusters. The caller retries, because a seed that lost its store
+// may have founded one by mistake and will abandon it.
 func clusterOf(seeds []seed) (found seed, err error) {
 	for _, s := range seeds {
 		switch {
@@ -104,10 +103,9 @@ func (d *Driver) askStatus(ctx context.Context, addr string) (nodeStatus, error)
 	return s, err
 }
 
-// mayFound returns nil if it is for this node to begin a cluster: no seed knows
-// of one. Of several seeds that is the one with the lowest ID, after all have
-// answered and agree. So no two of them begin one, whoever starts first, and a
-// node that is no seed never does.
+// mayFound returns nil if this node may found a cluster, given that no seed has one. A
+// node without seeds may. Otherwise only the seed with the lowest ID may, after all seeds
+// have agreed. So the order of the starts cannot produce two clusters.
 func (d *Driver) mayFound(seeds []seed) error {
 	if len(seeds) == 0 {
 		return nil
@@ -138,15 +136,16 @@ func (d *Driver) mayFound(seeds []seed) error {
 	return nil
 }
 
-// setFounder notes who is to begin the cluster, as far as this node is concerned.
+// setFounder records this node's choice of founder, which the other seeds read in its
+// status.
 func (d *Driver) setFounder(id string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.founder = id
 }
 
-// found begins a cluster, of which this node is the only voter. The store
-// directory knows first that it does: after a crash the next life completes it.
+// found creates a cluster with this node as its only voter. It saves the cluster's ID
+// first, so the next start can finish the work after a crash.
 func (d *Driver) found() error {
 	var id clusterID
 	rand.Read(id.uuid[:])
@@ -184,9 +183,9 @@ func (d *Driver) called(c caller) {
 	}
 }
 
-// calledBy returns errCalled, and who calls, if a living cluster takes this machine
-// for one of its nodes: the machine has lost its store. Whoever claims that has to
-// answer where it says that it is.
+// calledBy returns errCalled and the caller if a living cluster takes this machine for one
+// of its nodes. The machine has then lost its store. A call counts only if the caller
+// answers at its own address.
 func (d *Driver) calledBy(ctx context.Context) (caller, error) {
 	d.mu.Lock()
 	callers := slices.Clone(d.callers)
@@ -203,9 +202,8 @@ func (d *Driver) calledBy(ctx context.Context) (caller, error) {
 	return caller{}, nil
 }
 
-// guardFounder gives up a cluster that this node has begun, once another one
-// calls that was not heard of in time. It ends when there is something to lose:
-// another member, or anything that members have logged.
+// guardFounder abandons a newly founded cluster if the call of another cluster arrives
+// late. It returns once there is something to lose: a second member, or a logged message.
 func (d *Driver) guardFounder(ctx context.Context) {
 	if d.cfg.NewCluster {
 		return
@@ -237,5 +235,5 @@ func (d *Driver) isBlank() bool {
 	return err == nil && founded && !d.used && len(d.state.Members) <= 1
 }
 
-// isFinal reports whether asking again does not help who looks for its cluster.
+// isFinal reports whether err ends the search for a cluster.
 func isFinal(err error) bool { return errors.Is(err, errOtherCluster) || errors.Is(err, errCalled) }

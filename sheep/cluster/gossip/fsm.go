@@ -10,8 +10,8 @@ import (
 	"sheepdog/sheep/cluster"
 )
 
-// A delivery is a step of Raft's log on its way to the machine. It has entries,
-// perhaps none, or a snapshot to restore, or the wish for one.
+// A delivery passes one step from Raft's goroutine to the machine. It carries entries
+// (perhaps none), a snapshot to restore, or a request for a snapshot.
 type delivery struct {
 	raftIndex uint64
 	entries   []cluster.Entry
@@ -35,7 +35,7 @@ func (v delivery) has(inc sheep.Incarnation, kind cluster.EntryKind) bool {
 	return false
 }
 
-// An election is the begin of a leadership in the log.
+// An election is the start of a leadership in the log.
 type election struct{ leadership, term uint64 }
 
 // fsm is the driver as Raft sees it. Raft makes all calls from one goroutine.
@@ -43,7 +43,7 @@ type fsm struct{ d *Driver }
 
 var _ raft.FSM = fsm{}
 
-// Apply implements raft.FSM. It returns what the author is told.
+// Apply implements raft.FSM. It returns nil, or the error for the command's author.
 func (f fsm) Apply(l *raft.Log) any {
 	d := f.d
 	c, err := decodeCommand(l.Data)
@@ -73,7 +73,7 @@ func (f fsm) Apply(l *raft.Log) any {
 	return told
 }
 
-// push hands a delivery over unless nobody takes any more.
+// push queues a delivery. It returns false if the driver has stopped.
 func (d *Driver) push(v delivery) bool {
 	select {
 	case d.deliveries <- v:
@@ -141,7 +141,7 @@ func (d *Driver) deliver(v delivery, m cluster.Machine) error {
 		v.snapshot <- m.Snapshot()
 		return nil
 	case v.restore != nil && d.joined:
-		// What the snapshot has left out would have had effects on this node.
+		// A member cannot skip entries: its hooks would miss epochs and ownerships.
 		return expelled("it fell behind by more than the log keeps")
 	case v.restore != nil:
 		if err := m.Restore(v.restore.index, v.restore.state); err != nil {
@@ -180,8 +180,8 @@ func (d *Driver) depart(reason string) {
 
 func expelled(reason string) error { return rejoining("this process was expelled: " + reason) }
 
-// setClusterID notes which cluster this node belongs to, unless its log tells of
-// a timeline that it has given up.
+// setClusterID records this node's cluster. It ignores older timelines, which appear when
+// Raft replays the log.
 func (d *Driver) setClusterID(id clusterID) {
 	d.mu.Lock()
 	stays := !id.known() || d.cluster == id || d.cluster.supersedes(id)

@@ -156,7 +156,8 @@ func (r *reader) take(n int) []byte {
 	return v
 }
 
-// count takes a number of things that have at least size bytes each.
+// count reads the length of a list whose elements take at least size bytes each. It
+// refuses a length that the input cannot hold.
 func (r *reader) count(size int) int {
 	n := int64(le.Uint32(r.take(4)))
 	if n*int64(size) > int64(len(r.b)) {

@@ -10,9 +10,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A guardedTransport keeps from Raft what no leader and no candidate sends. Raft
-// believes whoever reaches it: it would remove committed entries, take a term after
-// which there is no other, or panic.
+// A guardedTransport drops requests that no honest leader or candidate sends. Raft trusts
+// every request. A forged one could remove committed entries, exhaust the terms, or make
+// Raft panic.
 type guardedTransport struct {
 	*raft.NetworkTransport
 	data      *dataDir
@@ -27,7 +27,7 @@ var (
 	_ raft.WithPreVote = (*guardedTransport)(nil)
 )
 
-// run hands on requests until ctx is done.
+// run passes valid requests to Raft until ctx ends.
 func (t *guardedTransport) run(ctx context.Context) {
 	for {
 		select {
@@ -62,8 +62,8 @@ func (t *guardedTransport) SetHeartbeatHandler(f func(raft.RPC)) {
 	})
 }
 
-// A leader whose disk hangs keeps nobody from electing another one. Raft itself would send
-// its heartbeats for ever, while nothing can be logged.
+// A leader whose disk hangs stops its heartbeats here, so that the others elect a new one.
+// Raft alone would keep sending them while nothing can be logged.
 
 // AppendEntries implements raft.Transport.
 func (t *guardedTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) error {
@@ -92,11 +92,12 @@ func (p guardedPipeline) AppendEntries(q *raft.AppendEntriesRequest, a *raft.App
 	return p.AppendPipeline.AppendEntries(q, a)
 }
 
-// Raft believes that who answers at the address of a server is that server. If a node has
-// the former address of another one, it would vote for two, and count twice for what is
-// committed. So the address that is dialled names the node.
+// Raft identifies a server by its address. A node at the former address of another one
+// would vote twice and acknowledge entries twice. So every dialled address includes the
+// node's ID, and Dial checks it.
 
-// at returns where the node id is to be dialled. Raft's configuration may be behind.
+// at returns "id@address" for a node. It prefers the address book, because Raft's
+// configuration may be out of date.
 func (t *guardedTransport) at(id raft.ServerID, configured raft.ServerAddress) raft.ServerAddress {
 	if now := t.addressOf(string(id)); now != "" {
 		configured = raft.ServerAddress(now)
@@ -124,12 +125,12 @@ func (t *guardedTransport) TimeoutNow(id raft.ServerID, to raft.ServerAddress, q
 	return t.NetworkTransport.TimeoutNow(id, t.at(id, to), q, a)
 }
 
-// maxTermJump bounds how far a term is ahead of the last one of this node. Each
-// election takes one, so that nobody is away for so many.
+// maxTermJump bounds how far a request's term may exceed this node's. No node misses that
+// many elections.
 const maxTermJump = 1 << 32
 
-// check returns why no node of the cluster has sent a request. Raft knows whom it has given
-// its vote by an address, which another node may have by now: check adds who it is.
+// check returns an error if no node of the cluster can have sent the request. It also adds
+// the sender's ID to its address, because Raft remembers its vote by address.
 func (t *guardedTransport) check(request any) error {
 	term := uint64(0)
 	var err error
@@ -165,13 +166,14 @@ func (t *guardedTransport) check(request any) error {
 	return nil
 }
 
-// named returns the address of who has sent a request, as at does.
+// named returns "id@address" for the sender of a request.
 func named(h raft.RPCHeader) []byte { return slices.Concat(h.ID, []byte("@"), h.Addr) }
 
 // currentTermKey is where Raft keeps its term.
 var currentTermKey = []byte("CurrentTerm")
 
-// checkEntries returns what is wrong with entries that a leader sends.
+// checkEntries refuses entries that are out of order, are malformed, or contradict
+// committed ones.
 func (t *guardedTransport) checkEntries(q *raft.AppendEntriesRequest) error {
 	committed := t.committed()
 	for i, e := range q.Entries {
@@ -195,8 +197,8 @@ func (t *guardedTransport) checkEntries(q *raft.AppendEntriesRequest) error {
 	return nil
 }
 
-// checkConfiguration returns an error for a configuration that Raft cannot decode,
-// for which it panics.
+// checkConfiguration refuses a configuration that is empty, or that would make Raft's
+// decoder panic.
 func checkConfiguration(b []byte) (err error) {
 	defer func() {
 		if r := recover(); r != nil {

@@ -30,7 +30,7 @@ func (d *Driver) join(ctx context.Context, hello []byte) {
 		go d.guardFounder(ctx)
 		err = d.logJoin(ctx, hello)
 	}
-	if errors.Is(err, cluster.ErrDeparted) { // the join was logged, which this node did not hear of until it was over
+	if errors.Is(err, cluster.ErrDeparted) { // it joined and was expelled before it got the answer
 		err = fmt.Errorf("%w: %w", cluster.ErrRejoin, err)
 	}
 	if err != nil && ctx.Err() == nil {
@@ -38,8 +38,8 @@ func (d *Driver) join(ctx context.Context, hello []byte) {
 	}
 }
 
-// stayServer asks again to be a server until the join is delivered: a leader may
-// have removed this one as absent since, and Raft does not tell it then who leads.
+// stayServer repeats addSelf until the join is delivered. A leader may remove this server
+// as absent meanwhile, and Raft sends nothing to a removed server.
 func (d *Driver) stayServer(ctx context.Context) {
 	for {
 		select {
@@ -59,9 +59,8 @@ func (d *Driver) stayServer(ctx context.Context) {
 	}
 }
 
-// logJoin logs this member's join. That it was logged renews the lease: a
-// majority has taken the entry from a leader that was asked later than the lease
-// counts from.
+// logJoin logs this member's join, which also grants the first lease. That is safe: a
+// majority has accepted the entry from the leader after the lease began.
 func (d *Driver) logJoin(ctx context.Context, hello []byte) error {
 	c := command{kind: commandJoin, inc: d.inc, time: time.Now().UnixNano(), id: d.data.id, data: hello}
 	body := c.append(nil)
@@ -107,8 +106,8 @@ func (d *Driver) findCluster(ctx context.Context) error {
 	}
 }
 
-// addSelf asks the leader to add this node to its servers: the leader that Raft
-// knows of, else the one that any other node knows of.
+// addSelf asks the leader to add this node to Raft's servers. If Raft knows no working
+// leader, addSelf asks the other nodes for one.
 func (d *Driver) addSelf(ctx context.Context) error {
 	l, err := d.leader()
 	if err == nil && l.ID != "" {
@@ -125,7 +124,7 @@ func (d *Driver) addSelf(ctx context.Context) error {
 			return nil
 		case !errors.Is(err, errOtherCluster):
 			all = errors.Join(all, err)
-		case d.book.has(addr): // the machine of a node that has lost its disk, or is of no use here any more
+		case d.book.has(addr): // a former node's machine is now in another cluster; that is not final
 			all = errors.Join(all, errors.New(err.Error()))
 		default:
 			refused = err
@@ -154,6 +153,7 @@ func (d *Driver) addSelfBy(ctx context.Context, addr string) error {
 	return d.addSelfAt(ctx, l) // also if that is this node: Raft has to know its new address
 }
 
+// addSelfAt asks the leader l to add this node. It fails if l leads another timeline.
 func (d *Driver) addSelfAt(ctx context.Context, l leaderAnswer) error {
 	q := addServerRequest{ID: d.data.id, Addr: d.mux.advertise.String(), Cluster: d.clusterID().append(nil)}
 	var a addServerAnswer
@@ -220,8 +220,8 @@ func (d *Driver) addServer(ctx context.Context, q addServerRequest) (addServerAn
 	return a, nil
 }
 
-// vacate takes a node that has left out of Raft's servers if its address is now
-// that of the node id, as after a machine got a new disk. Raft has an address once.
+// vacate removes a departed server whose address now belongs to the node id, as after a
+// disk replacement. Raft allows each address only once.
 func (d *Driver) vacate(addr, id string) error {
 	for _, s := range d.servers() {
 		if string(s.Address) != addr || string(s.ID) == id {

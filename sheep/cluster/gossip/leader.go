@@ -16,8 +16,7 @@ import (
 	"sheepdog/sheep/cluster"
 )
 
-// errNotLeader is what a node that does not lead answers to what only the
-// leader does.
+// errNotLeader refuses a request that only the leader serves. The caller retries.
 var errNotLeader = errors.New("this node does not lead the cluster")
 
 // applyTimeout bounds the wait for room in Raft's queue.
@@ -29,15 +28,15 @@ type leadership struct {
 	term uint64 // of Raft
 
 	mu          sync.Mutex
-	lastContact map[sheep.Incarnation]int64 // guarded by mu; when members were heard of last
-	hosts       map[string]string           // guarded by mu; by ID: from where its member was heard of
+	lastContact map[sheep.Incarnation]int64 // guarded by mu; each member's last heartbeat
+	hosts       map[string]string           // guarded by mu; by ID: the host of the last heartbeat
 	heard       map[sheep.Incarnation]bool  // guarded by mu; in this leadership
 	expelling   map[sheep.Incarnation]bool  // guarded by mu; their leaves are being logged
 	restarting  map[string]restart          // guarded by mu; by ID: nodes that want to join
 	joining     map[string]int64            // guarded by mu; when nodes became servers that are no members yet
 	absent      map[string]int64            // guarded by mu; since when voters have not been members
 	awake       int64                       // guarded by mu; when this process was last known to run
-	slept       bool                        // guarded by mu; it did not run since the members were looked after last
+	slept       bool                        // guarded by mu; it has paused since the last call of overdue
 
 	verifier verifier
 }
@@ -79,8 +78,8 @@ func (d *Driver) leaderLoop(ctx context.Context) {
 	}
 }
 
-// establishLeadership logs the begin of a leadership. When it returns, this
-// node has applied all that leaders before it have logged.
+// establishLeadership logs the start of a leadership. When it returns, this node's FSM has
+// applied all commands of earlier leaders.
 func (d *Driver) establishLeadership() (*leadership, error) {
 	l := &leadership{
 		id:          randomNumber(),
@@ -99,7 +98,7 @@ func (d *Driver) establishLeadership() (*leadership, error) {
 	latest := d.latest
 	d.mu.Unlock()
 	if latest.leadership != l.id {
-		return nil, errNotLeader // already somebody else's turn
+		return nil, errNotLeader // another leader has taken over
 	}
 	l.term = latest.term
 	l.awake = boottime()
@@ -116,8 +115,9 @@ func (d *Driver) leading() (*leadership, error) {
 	return d.leadership, nil
 }
 
-// mayLead returns why others should elect another leader, or nil: the log cannot be written,
-// or the store is unfit. A node that leaves because of its store logs that first.
+// mayLead returns an error if this node must give up leading, because its log hangs or its
+// store is unhealthy. A node that is leaving may still lead with a bad store, so that it
+// can log its leave.
 func (d *Driver) mayLead() error {
 	err := d.data.hangs(d.cfg.ExpelAfter)
 	if err == nil && d.health != nil && !d.leaving.Load() {
@@ -126,16 +126,18 @@ func (d *Driver) mayLead() error {
 	return err
 }
 
+// members returns the current members. The caller may read the slice without mu, and must
+// not change it.
 func (d *Driver) members() []cluster.Process {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.state.Members // never changed in place, but appended to
 }
 
-// expelOverdue logs the leaves of members whose leases are over for certain. They
-// leave in one step, and if nobody else lives together with the next join: no
-// epoch has only some of the dead, or nobody who takes note of it. Else the dead
-// would be waited for because of what they may have written in that epoch.
+// expelOverdue logs the leaves of members whose leases have certainly expired. They leave
+// in one step. If no other member is alive, the step includes the next join. An epoch in
+// between would have only dead members, and the cluster would wait for writes that they
+// never made.
 func (d *Driver) expelOverdue(l *leadership) {
 	members := d.members()
 	gone := l.overdue(members, d.cfg, boottime())
@@ -157,9 +159,9 @@ func (d *Driver) expelOverdue(l *leadership) {
 	}
 }
 
-// watchSleep notes whether this process runs, until ctx is done. The leader's loop
-// cannot tell: it waits for Raft, whose disk may be slow for as long as members may
-// be silent, and then nobody would ever be expelled.
+// watchSleep detects pauses of this process until ctx ends. leaderLoop cannot do that,
+// because it also waits for Raft. It would take a slow disk for a pause, and never expel a
+// member.
 func (l *leadership) watchSleep(ctx context.Context, cfg Config) {
 	tick := time.NewTicker(cfg.Heartbeat)
 	defer tick.Stop()
@@ -175,12 +177,14 @@ func (l *leadership) watchSleep(ctx context.Context, cfg Config) {
 	}
 }
 
+// noteSleepLocked sets slept if this process has paused for so long that it may have
+// missed heartbeats.
 func (l *leadership) noteSleepLocked(cfg Config, now int64) {
 	l.slept = l.slept || now-l.awake > int64(cfg.ExpelAfter-cfg.Lease)/2+int64(cfg.Heartbeat)
 	l.awake = now
 }
 
-// hasNone reports whether no member but those that are gone was heard of.
+// hasNone reports whether no remaining member has contacted this leader.
 func (l *leadership) hasNone(members []cluster.Process, gone map[sheep.Incarnation]time.Duration) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -190,9 +194,9 @@ func (l *leadership) hasNone(members []cluster.Process, gone map[sheep.Incarnati
 	})
 }
 
-// overdue returns the members that were not heard of for too long, and for how
-// long. From then on they get no lease. Those whose nodes are about to join anew
-// leave with that.
+// overdue returns the members that have been silent for ExpelAfter, with their times of
+// silence. They get no lease from then on. It skips a member whose node is restarting,
+// because the new join removes it.
 func (l *leadership) overdue(members []cluster.Process, cfg Config, now int64) map[sheep.Incarnation]time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -205,7 +209,7 @@ func (l *leadership) overdue(members []cluster.Process, cfg Config, now int64) m
 			l.lastContact[m.Incarnation] = now
 		}
 		last, heard := l.lastContact[m.Incarnation]
-		if !heard { // the leader before may have heard of it just before this one's election
+		if !heard { // the previous leader may have renewed its lease just before the election
 			last = now + int64(cfg.LeaderLease)
 			l.lastContact[m.Incarnation] = last
 		}
@@ -220,8 +224,8 @@ func (l *leadership) overdue(members []cluster.Process, cfg Config, now int64) m
 	return gone
 }
 
-// contact notes that a member was heard of now, from an address. It reports
-// false if the member is being expelled.
+// contact records a heartbeat of a member. It returns false if the member is being
+// expelled.
 func (l *leadership) contact(inc sheep.Incarnation, id, from string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -235,21 +239,21 @@ func (l *leadership) contact(inc sheep.Incarnation, id, from string) bool {
 	return true
 }
 
-// A restart is a node's wish to join.
+// A restart is a node's pending request to join.
 type restart struct {
 	at   int64 // when it asked last
 	join command
 }
 
-// restartTimeout is for how long after it asked to join a node counts as one
-// that will.
+// restartTimeout is how long a request to join stays pending.
 const restartTimeout = 2 * time.Second
 
-// mayJoin notes that a node wants to join, and returns what is to be logged for
-// that, or false if it has to ask again: before all members have been heard of,
-// want to join anew, too, or were expelled. When a cluster starts after all its
-// nodes have died, those that are back join in one step: an epoch of the dead
-// and the living would make the living wait for the dead.
+// mayJoin records a request to join and returns the command to log. It returns false until
+// every member has sent a heartbeat, is restarting too, or has been expelled. The node
+// then asks again.
+//
+// So after a power cut all returning nodes join in one step. An epoch that mixed dead and
+// living members would make the living wait for the dead.
 func (l *leadership) mayJoin(c command, members []cluster.Process, now int64) (command, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

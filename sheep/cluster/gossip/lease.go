@@ -42,15 +42,15 @@ func (d *Driver) keepLease(ctx context.Context) {
 	}
 }
 
-// A target is a place in the log that this process has to come to.
+// A target is a log index that this process must reach within half a lease.
 type target struct {
 	raftIndex uint64
 	since     int64 // when it was set
 }
 
-// renewOwn asks the leader to renew the lease of this member. The lease counts
-// from before the question. A member that should be taken for dead asks, too: that
-// it has left is often the reason, and it would not hear of it otherwise.
+// renewOwn asks the leader to renew this member's lease. The lease counts from before the
+// request. An unhealthy member gets no renewal but still asks: it may lag because it was
+// expelled, and would not learn that otherwise.
 func (d *Driver) renewOwn(ctx context.Context, ahead *target) error {
 	unfit := d.healthy(ahead)
 	timeout := max(d.cfg.Lease/4, 2*d.cfg.Heartbeat)
@@ -82,13 +82,12 @@ func (d *Driver) renewOwn(ctx context.Context, ahead *target) error {
 	return nil
 }
 
-// asked is how many nodes a member asks at a time that has lost the others.
+// maxProbes is how many nodes hasDeparted asks at a time.
 const asked = 5
 
-// hasDeparted asks some of the nodes that this one knows who leads, and those
-// leaders whether this process is a member: Raft tells nothing to a node that it
-// has taken out of its servers. What was a node of this cluster once may be one of
-// another by now, which knows no member of this one.
+// hasDeparted reports whether this process has been expelled. Raft sends nothing to a
+// removed server, so hasDeparted finds the leader through other nodes. It ignores nodes
+// that now belong to another cluster, whose leader would deny any member of ours.
 func (d *Driver) hasDeparted(ctx context.Context, timeout time.Duration) bool {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -118,8 +117,8 @@ func (d *Driver) hasDeparted(ctx context.Context, timeout time.Duration) bool {
 	return false
 }
 
-// healthy returns why this process should be taken for dead, if it should: it
-// does not get on with the log, or its store does not answer.
+// healthy returns an error if this process must not renew its lease: it lags behind the
+// log, or its store does not answer.
 func (d *Driver) healthy(ahead *target) error {
 	if late := time.Duration(boottime() - ahead.since); !d.hasApplied(ahead.raftIndex) && late > d.cfg.Lease/2 {
 		return fmt.Errorf("%w: behind the log for %v", sheep.ErrCluster, late.Round(time.Millisecond))
@@ -150,7 +149,7 @@ func (d *Driver) renew(ctx context.Context, q renewRequest, from string) (indexA
 	case !isMember:
 		return indexAnswer{}, cluster.ErrDeparted
 	case q.Unfit:
-		return indexAnswer{}, errNotLeader // whose lease is not renewed
+		return indexAnswer{}, errNotLeader // still a member, but without a renewal
 	}
 	if !l.contact(q.Member, m.NodeID, from) {
 		return indexAnswer{}, errors.New("the member is being expelled")

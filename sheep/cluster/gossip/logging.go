@@ -12,14 +12,14 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// quiet is for how long a complaint of a library that was logged as a warning
-// is logged for those who debug only. A dead node is complained of each second.
+// quiet is how long the repetitions of a library's warning go to the debug level. The
+// libraries complain about a dead node every second.
 const quiet = time.Minute
 
 // maxMessages bounds how many different complaints are remembered.
 const maxMessages = 256
 
-// A libraryLog logs what Raft and memberlist say, less loudly than they do.
+// A libraryLog logs the messages of Raft and memberlist at lower levels than they chose.
 type libraryLog struct {
 	log *slog.Logger
 
@@ -31,8 +31,8 @@ func newLibraryLog(log *slog.Logger) *libraryLog {
 	return &libraryLog{log: log, last: map[string]time.Time{}}
 }
 
-// say logs what a library said. What troubles it is a warning here: the driver
-// itself says what an operator has to act on.
+// say logs a library's errors as warnings, and the rest at debug level. The driver itself
+// logs what an operator must act on.
 func (c *libraryLog) say(trouble bool, msg string, args ...any) {
 	level := slog.LevelDebug
 	if trouble && c.fresh(msg) {
@@ -41,6 +41,7 @@ func (c *libraryLog) say(trouble bool, msg string, args ...any) {
 	c.log.Log(context.Background(), level, msg, args...)
 }
 
+// fresh reports whether msg has not been logged as a warning within quiet.
 func (c *libraryLog) fresh(msg string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -29,11 +29,11 @@ var (
 	selfBucket   = []byte("self")   // what this node knows of itself and its peers
 )
 
-// errRot says that the log on the disk is not what was written.
+// errRot reports a corrupt entry on the disk.
 var errRot = errors.New("checksum of a log entry does not match")
 
-// logRoom is how much of the disk the database has from the start. The log of a
-// cluster needs a quarter of it between two snapshots.
+// logSpace is how many bytes the database preallocates. A log needs a quarter of that
+// between two snapshots.
 const logRoom = 16 << 20
 
 // A logStore keeps Raft's log and state in a database.
@@ -79,7 +79,7 @@ func openLogStore(path string, room func() bool) (*logStore, error) {
 	return s, nil
 }
 
-// allocate gives the file at path its room on the disk.
+// allocate preallocates logSpace for the file at path.
 func allocate(path string) error {
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
@@ -95,8 +95,8 @@ func allocate(path string) error {
 // isFull reports whether err says that the disk has no room.
 func isFull(err error) bool { return errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) }
 
-// update is bbolt's Update. On a full disk it asks for the room that is set aside:
-// Raft ends the process when it cannot record its term or vote.
+// update is bbolt's Update, but frees reserved space and retries on a full disk. Raft ends
+// the process if it cannot record its term or vote.
 func (s *logStore) update(fn func(*bbolt.Tx) error) error {
 	for {
 		err := s.db.Update(fn)
@@ -160,7 +160,7 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 	})
 }
 
-// hangs returns an error if entries have not been stored for longer than timeout.
+// hangs returns an error if StoreLogs has been running for longer than timeout.
 func (s *logStore) hangs(timeout time.Duration) error {
 	since := s.storing.Load()
 	if waited := time.Duration(boottime() - since); since != 0 && waited > timeout {
@@ -282,7 +282,7 @@ func (s *logStore) get(bucket, key []byte) (value []byte, err error) {
 	return value, err
 }
 
-// wipe forgets Raft's log and state, but not this node's.
+// wipe removes Raft's log, term and vote. It keeps selfBucket.
 func (s *logStore) wipe() error {
 	return s.update(func(tx *bbolt.Tx) error {
 		for _, name := range [][]byte{logBucket, stableBucket} {

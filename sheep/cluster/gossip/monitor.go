@@ -7,8 +7,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// monitorLeadership leads while Raft says that it is this node's turn, and tells
-// those who wait when another one leads.
+// monitorLeadership runs leaderLoop while this node is Raft's leader. It fires d.wake at
+// every change of leader.
 func (d *Driver) monitorLeadership(ctx context.Context) {
 	news := make(chan raft.Observation, 16)
 	o := raft.NewObserver(news, false, func(o *raft.Observation) bool {
@@ -42,8 +42,7 @@ func (d *Driver) monitorLeadership(ctx context.Context) {
 	}
 }
 
-// startLead leads in another goroutine until the function that it returns is
-// called, which waits for the end.
+// startLead runs leaderLoop in a goroutine. stop ends it and waits for it.
 func (d *Driver) startLead(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
@@ -54,8 +53,7 @@ func (d *Driver) startLead(ctx context.Context) (stop func()) {
 	}
 }
 
-// electSelf has a node that votes alone elect itself at once: it has nobody to wait
-// for.
+// electSelf starts an election at once if this node is the only voter.
 func (d *Driver) electSelf() {
 	votes := map[raft.ServerID]bool{}
 	for _, s := range d.servers() {

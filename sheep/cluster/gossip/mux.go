@@ -32,8 +32,7 @@ const preambleSize = 7 + clusterIDSize
 
 var preambleMagic = []byte("SHEEP\x01")
 
-// preambleTimeout bounds the time from the begin of a stream to the end of its
-// preamble.
+// preambleTimeout bounds the TLS handshake and the preamble of a stream.
 const preambleTimeout = 5 * time.Second
 
 // maxHandshakes bounds the streams whose preambles have not come.
@@ -85,8 +84,8 @@ func listen(cfg Config, s secrets, clusterID func() clusterID) (*mux, error) {
 	return m, nil
 }
 
-// bind opens both sockets. A port that the system chooses for one may be taken
-// for the other.
+// bind opens the TCP and the UDP socket. It retries if the system has chosen a TCP port
+// whose UDP port is in use.
 func (m *mux) bind(at netip.AddrPort) error {
 	host := ""
 	if at.Addr().IsValid() {
@@ -111,8 +110,8 @@ func (m *mux) bind(at netip.AddrPort) error {
 	}
 }
 
-// close closes the port and waits until nothing of it runs. Streams that were
-// handed on are their users'.
+// close closes the port and waits for its goroutines. Accepted streams stay open; their
+// users close them.
 func (m *mux) close() {
 	m.once.Do(func() {
 		close(m.closed)
@@ -163,7 +162,7 @@ func (m *mux) pause(d time.Duration) bool {
 	}
 }
 
-// serveConn hands a stream on to whom it is for.
+// serveConn passes a stream to Raft, the control server or gossip, as its preamble says.
 func (m *mux) serveConn(ctx context.Context, raw net.Conn) {
 	ctx, cancel := context.WithTimeout(ctx, preambleTimeout)
 	defer cancel()
@@ -212,7 +211,7 @@ func (m *mux) readPreamble(ctx context.Context, raw net.Conn) (net.Conn, byte, e
 	case streamControl, streamGossip:
 		return conn, kind, nil
 	case streamRaft:
-		// A node that belongs to no cluster follows nobody who calls it.
+		// A node without a cluster accepts no Raft stream, so a caller cannot adopt it.
 		if own := m.clusterID(); !own.known() || theirs != own {
 			return nil, 0, fmt.Errorf("a stream of cluster %v, this node belongs to %v", theirs, own)
 		}

@@ -15,7 +15,7 @@ import (
 
 var _ cluster.Reporter = (*Driver)(nil)
 
-// peers returns the nodes and how they are; only the leader knows.
+// peers returns the state of all nodes. Only the leader serves it.
 func (d *Driver) peers(ctx context.Context) ([]cluster.Peer, error) {
 	l, err := d.leading()
 	if err != nil {
@@ -74,9 +74,8 @@ func (d *Driver) Peers(ctx context.Context) ([]cluster.Peer, error) {
 	return peers, nil
 }
 
-// orphans returns the nodes of a cluster without a leader: the servers that this
-// node knows, and those that answer though it did not. Those that do not answer
-// are suspects.
+// peersWithoutLeader probes the nodes itself. It returns Raft's servers and all other
+// nodes that answer. A silent server is a suspect.
 func (d *Driver) orphans(ctx context.Context) []cluster.Peer {
 	all := d.survey(ctx)
 	answered := map[string]string{}

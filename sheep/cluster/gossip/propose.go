@@ -13,7 +13,7 @@ import (
 	"sheepdog/sheep/cluster"
 )
 
-// Between two attempts at something, unless there is news.
+// The bounds of the back-off between attempts. d.wake ends a pause early.
 const (
 	firstRetry = 20 * time.Millisecond
 	lastRetry  = 500 * time.Millisecond
@@ -31,7 +31,8 @@ func (d *Driver) Propose(ctx context.Context, data []byte) error {
 	return nil
 }
 
-// submit has the leader log a command, and tries again until it is certain.
+// submit sends a command to the leader until one confirms it. The command may be logged
+// more than once.
 func (d *Driver) submit(ctx context.Context, c command) error {
 	return d.retry(ctx, func(ctx context.Context) error {
 		body := c.append(nil)
@@ -39,8 +40,7 @@ func (d *Driver) submit(ctx context.Context, c command) error {
 	})
 }
 
-// attempt bounds one attempt, so that a leader that has vanished does not keep
-// a call from the next one.
+// attempt returns the timeout of one attempt, so that a call moves on from a dead leader.
 func (d *Driver) attempt() time.Duration { return d.cfg.Lease }
 
 // retry calls f until it succeeds, fails for good, or the membership ends.
@@ -120,9 +120,10 @@ func (d *Driver) apply(ctx context.Context, body []byte, from string) error {
 	return nil
 }
 
-// awaitPredecessor waits until the former life of a node that joins is over for
-// certain. If it was heard of from the same host, it is: its log was locked. From
-// another one, somebody may have copied the store directory, and both live.
+// awaitPredecessor returns nil if the previous process of a joining node is certainly
+// gone. On the same host it is, because both lock the same log. From another host the
+// joiner may run on a copied directory, so the old lease must expire first. Until then
+// awaitPredecessor pauses and returns an error.
 func (d *Driver) awaitPredecessor(ctx context.Context, l *leadership, c command, from string) error {
 	for _, m := range d.members() {
 		if m.NodeID != c.id || m.Incarnation == c.inc {
@@ -132,7 +133,7 @@ func (d *Driver) awaitPredecessor(ctx context.Context, l *leadership, c command,
 		last, known := l.lastContact[m.Incarnation]
 		host, heard := l.hosts[m.NodeID], l.heard[m.Incarnation]
 		l.mu.Unlock()
-		if !heard { // this leader is new; where it was reached is the best that there is
+		if !heard { // a new leader knows only the configured address
 			host = hostOf(d.configuredAddress(c.id))
 		}
 		if !known {
@@ -174,9 +175,9 @@ func (d *Driver) Sync(ctx context.Context) error {
 	return nil
 }
 
-// readIndex returns how far the log goes that anybody may know of; only the leader does.
-// Who knows of a command was told by Raft after it was committed here, or by a later
-// leader, and then no majority confirms this one.
+// readIndex returns the index of the newest command that any node can have applied. Only
+// the leader serves it. A newer command could only come from a later leader, and then
+// verifyLeader fails.
 func (d *Driver) readIndex(ctx context.Context) (indexAnswer, error) {
 	l, err := d.leading()
 	if err != nil {
@@ -189,8 +190,8 @@ func (d *Driver) readIndex(ctx context.Context) (indexAnswer, error) {
 	return indexAnswer{last}, d.verifyLeader(ctx, l)
 }
 
-// lastCommitted returns Raft's index of the last command that is committed. Others may have
-// applied it before this node, which applies none while it takes a snapshot.
+// lastCommitted returns Raft's index of the last committed command. Followers may have
+// applied it before the leader, which applies nothing while it takes a snapshot.
 func (d *Driver) lastCommitted() (uint64, error) {
 	for i := d.raft.CommitIndex(); i > d.lastCommand(); i-- {
 		var l raft.Log
@@ -214,7 +215,7 @@ func (d *Driver) lastCommand() uint64 {
 	return d.state.raftIndex
 }
 
-// reach waits until the machine was given everything up to Raft's index.
+// awaitApplied waits until the machine has got all commands up to Raft's index.
 func (d *Driver) awaitApplied(ctx context.Context, index uint64) error {
 	for {
 		d.mu.Lock()

@@ -19,7 +19,7 @@ var _ cluster.QuorumRecoverer = (*Driver)(nil)
 // statusTimeout bounds the wait for the status of one node.
 const statusTimeout = time.Second
 
-// A nodeStatus is what a node tells of itself when there may be no leader.
+// A nodeStatus is a node's own report of its log and lease. It needs no leader.
 type nodeStatus struct {
 	ID      string   `json:"id"`
 	Cluster []byte   `json:"cluster"`
@@ -64,14 +64,13 @@ func (d *Driver) lastTerm(index uint64) uint64 {
 	return list[0].Term // the newest
 }
 
-// survey returns the status of this node and of all others of its cluster that
-// answer.
+// probeAll returns the status of this node and of all others of its cluster that answer.
 func (d *Driver) survey(ctx context.Context) []nodeStatus {
 	return d.ask(ctx, d.status(), d.knownAddresses(ctx))
 }
 
-// ask returns own, which is this node's status, and those of the nodes of its cluster
-// that answer at addrs.
+// ask returns own, and the status of each node at addrs that answers and belongs to the
+// same cluster. The result is sorted by ID.
 func (d *Driver) ask(ctx context.Context, own nodeStatus, addrs []string) []nodeStatus {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
@@ -99,14 +98,14 @@ func (d *Driver) ask(ctx context.Context, own nodeStatus, addrs []string) []node
 	return all
 }
 
-// A quorum is what nodes that reach each other can do.
+// A quorum summarizes the nodes that can reach each other.
 type quorum struct {
-	newest  nodeStatus // has the log that tells most
+	newest  nodeStatus // has the newest log
 	reached bool       // a majority of the voters that this log knows is there
 	leased  bool       // somebody has a lease
 }
 
-// quorumOf judges the nodes that have answered, at least one.
+// quorumOf finds the newest log among all, which must not be empty, and counts its voters.
 func quorumOf(all []nodeStatus) quorum {
 	q := quorum{newest: all[0]}
 	for _, s := range all {
@@ -179,8 +178,8 @@ func (d *Driver) awaitLeases(ctx context.Context) (quorum, error) {
 	}
 }
 
-// beginTimeline has the next life of this node begin the timeline id. It ends
-// this one when the function that it returns is called.
+// beginTimeline asks the next incarnation of this node to begin the timeline id. restart
+// ends the current one.
 func (d *Driver) beginTimeline(id clusterID) (restart func(), err error) {
 	switch {
 	case !id.follows(d.clusterID()):
@@ -197,20 +196,21 @@ func (d *Driver) beginTimeline(id clusterID) (restart func(), err error) {
 	return func() { d.fail(rejoining("recovery was forced: this node begins a new log")) }, nil
 }
 
+// rejoining returns an error that makes the daemon start a new incarnation.
 func rejoining(reason string) error {
 	return fmt.Errorf("%w: %w: %s", sheep.ErrCluster, cluster.ErrRejoin, reason)
 }
 
-// isOvertaken reports whether a majority is there although this node was asked to begin
-// a timeline without one: it may have ended before it began.
+// isOvertaken reports whether a majority has come back since this node was asked to begin
+// a timeline.
 func (d *Driver) isOvertaken(ctx context.Context) bool {
 	own := nodeStatus{ID: d.data.id, cluster: d.clusterID()} // its log is not open yet
 	return quorumOf(d.ask(ctx, own, d.rememberedAddresses(ctx))).reached
 }
 
-// recover begins the timeline id with what Raft's log of this node tells: this
-// node is its only voter, and what was not committed counts as committed. A
-// crash in the middle leaves the request, and it is done again.
+// recover begins the timeline id from this node's log. This node becomes the only voter,
+// and uncommitted entries count as committed. After a crash the request is still there,
+// and the next start repeats it.
 func (d *Driver) recover(id clusterID, conf *raft.Config, m cluster.Machine) error {
 	d.setClusterID(id)
 	old, err := raft.HasExistingState(d.data, d.data, d.snapshots)
@@ -232,7 +232,7 @@ func (d *Driver) recover(id clusterID, conf *raft.Config, m cluster.Machine) err
 	return d.data.endRecovery()
 }
 
-// replay gives the machine what f makes Raft's FSM apply.
+// replay runs f, and delivers to the machine the commands that f applies to the FSM.
 func (d *Driver) replay(m cluster.Machine, f func() error) error {
 	if err := m.Restore(0, nil); err != nil {
 		return err

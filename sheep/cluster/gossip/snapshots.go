@@ -2,8 +2,8 @@ package gossip
 
 import "github.com/hashicorp/raft"
 
-// A snapshotStore has more room on a full disk each time that it fails there. Raft
-// tries again soon, and until then its log grows in the room of the database.
+// A snapshotStore frees reserved space whenever a snapshot fails on a full disk. Raft soon
+// tries again. Until then its log grows within the preallocated database.
 type snapshotStore struct {
 	raft.SnapshotStore
 	room func() bool // see Config.MakeRoom
@@ -18,7 +18,7 @@ func (s snapshotStore) Create(version raft.SnapshotVersion, index, term uint64, 
 	return snapshotSink{sink, s}, nil
 }
 
-// noteFull returns err. If that says that the disk is full it makes room.
+// noteFull returns err, and frees reserved space if the disk is full.
 func (s snapshotStore) noteFull(err error) error {
 	if isFull(err) {
 		s.room()

@@ -13,7 +13,7 @@ import (
 	"sheepdog/sheep/cluster"
 )
 
-// open starts everything that a member needs before it can ask to be one.
+// open opens the directory and the port, and starts Raft and gossip.
 func (d *Driver) open(ctx context.Context, wg *sync.WaitGroup, m cluster.Machine) error {
 	s, err := newSecrets(d.cfg.Key)
 	if err != nil {
@@ -110,8 +110,7 @@ func (d *Driver) raftConfig(libLog *libraryLog) *raft.Config {
 	return conf
 }
 
-// prepareLog begins a timeline, if that is for this node to do, and completes the
-// begin of a cluster.
+// prepareLog begins a requested timeline, or finishes an interrupted founding.
 func (d *Driver) prepareLog(ctx context.Context, conf *raft.Config, m cluster.Machine) error {
 	next, recent, err := d.data.recovery()
 	switch {

@@ -5,8 +5,8 @@ import (
 	"sync"
 )
 
-// maxStreams bounds the streams that one host has open, so that nobody takes all
-// files of this process. A node opens some ten.
+// maxStreams bounds the open streams of one host, which could otherwise use up all file
+// descriptors. A node needs a few dozen at most.
 const maxStreams = 256
 
 // A countedConn counts as a stream of its host until it is closed.
@@ -21,8 +21,8 @@ func (c countedConn) Close() error {
 	return c.Conn.Close()
 }
 
-// count returns the stream as one of its host's, or closes it and returns nil if
-// that has too many.
+// count adds a stream to the count of its host. Beyond maxStreams it closes the stream and
+// returns nil.
 func (m *mux) count(conn net.Conn) net.Conn {
 	host := hostOf(conn.RemoteAddr().String())
 	m.mu.Lock()

@@ -22,15 +22,14 @@ import (
 // fetchTimeout bounds how long it takes to fetch the state of a newer timeline.
 const fetchTimeout = time.Minute
 
-// heardOf notes that somebody speaks of another timeline of this cluster. That is
-// no reason to believe it, only to look.
+// heardOf records an unproven claim of a newer timeline. watchTimelines verifies it.
 func (d *Driver) heardOf(id clusterID) {
 	if id.follows(d.clusterID()) && d.rumour.CompareAndSwap(false, true) {
 		d.wake.fire()
 	}
 }
 
-// watchTimelines looks into what was heard of newer timelines, until ctx is done.
+// watchTimelines verifies claims of newer timelines until ctx ends.
 func (d *Driver) watchTimelines(ctx context.Context) {
 	tick := time.NewTicker(d.cfg.Heartbeat)
 	defer tick.Stop()
@@ -51,9 +50,9 @@ func (d *Driver) watchTimelines(ctx context.Context) {
 	}
 }
 
-// awaitNewest returns when this node may join its timeline: no server that its log
-// knows claims a newer one. So nodes that were given up, even a majority of them, do
-// nothing for themselves. It returns an error if this life is over.
+// awaitNewest returns nil when no server of this node's log claims a newer timeline. That
+// keeps abandoned nodes from resuming the old one, even if they are its majority. An error
+// ends this incarnation.
 func (d *Driver) awaitNewest(ctx context.Context) error {
 	for {
 		claimed, err := d.followNewest(ctx)
@@ -68,11 +67,12 @@ func (d *Driver) awaitNewest(ctx context.Context) error {
 	}
 }
 
-// followNewest looks for a newer timeline of this node's cluster: recovery may have
-// been forced while this node was away. It ends this life with an error after a
-// majority of that timeline's voters has answered, and this node has fetched their
-// state: the next life follows them, and sets the old log aside. Claims that nobody
-// proves change nothing; it reports whether a server that the log knows makes one.
+// followNewest looks for a newer timeline, because recovery may have been forced while
+// this node was away. If a majority of that timeline's voters answers, it fetches their
+// state and ends this incarnation with an error. The next one follows the new timeline.
+//
+// An unproven claim changes nothing. claimed reports whether a server of this node's log
+// makes one.
 func (d *Driver) followNewest(ctx context.Context) (claimed bool, err error) {
 	own := d.clusterID()
 	if !own.known() {
@@ -127,7 +127,7 @@ func (d *Driver) fetch(ctx context.Context, s nodeStatus) error {
 	return d.keep(meta, body, s.cluster)
 }
 
-// keep stores a snapshot for the next life, after it has decoded it.
+// keep validates a fetched snapshot and stores it for the next incarnation.
 func (d *Driver) keep(meta raft.SnapshotMeta, r io.Reader, id clusterID) error {
 	if meta.Size < 0 || meta.Size > maxSnapshot {
 		return fmt.Errorf("%w: snapshot of %d bytes", sheep.ErrInvalid, meta.Size)
@@ -164,8 +164,8 @@ func (d *Driver) keep(meta raft.SnapshotMeta, r io.Reader, id clusterID) error {
 // maxSnapshot bounds the state of a cluster.
 const maxSnapshot = 1 << 30
 
-// serveTimeline answers with a snapshot of the timeline that the body names; only its
-// leader does, after a majority of the voters has confirmed it.
+// serveTimeline sends a snapshot of the requested timeline. Only its leader does, after a
+// majority of the voters has confirmed the leadership.
 func (d *Driver) serveTimeline(w http.ResponseWriter, r *http.Request) {
 	meta, body, err := d.openTimeline(w, r)
 	if err != nil {
@@ -174,7 +174,7 @@ func (d *Driver) serveTimeline(w http.ResponseWriter, r *http.Request) {
 	}
 	defer body.Close()
 	if err := json.NewEncoder(w).Encode(meta); err == nil {
-		_, _ = io.Copy(w, body) // who asked knows the size
+		_, _ = io.Copy(w, body) // the receiver checks the size
 	}
 }
 

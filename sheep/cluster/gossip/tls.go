@@ -19,10 +19,10 @@ import (
 // MinKey is the least length of a cluster's key, in bytes.
 const MinKey = 16
 
-// errNoKey is what a stranger gets, or somebody with another key.
+// errNoKey refuses a peer that has no key, or another one.
 var errNoKey = errors.New("the other side does not have this cluster's key")
 
-// secrets are what a cluster's key implies. The zero value is no encryption.
+// secrets are the keys derived from a cluster's key. The zero value means no encryption.
 type secrets struct {
 	packets []byte      // seals gossip; nil without a key
 	streams *tls.Config // for both ends of a connection; nil without a key

@@ -7,8 +7,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A verifier asks the voters whether there is a newer leader, for all who want
-// to know it at the same time.
+// A verifier batches concurrent calls of verifyLeader. A call never joins a round that
+// began before it, because those answers could be too old.
 type verifier struct {
 	mu      sync.Mutex
 	current *round // guarded by mu; is being asked
@@ -21,14 +21,12 @@ type round struct {
 	err  error
 }
 
-// verifyLeader returns nil if a majority of the voters has said, after the call,
-// that it knows of no leader that is newer than this one. Then none was elected
-// before the call.
+// verifyLeader returns nil if a majority of the voters confirms, after the call, that it
+// knows no newer term. Then no newer leader was elected before the call.
 //
-// A majority that elects a newer leader has a voter in common with the one that
-// was asked here, and that voter keeps the newer term from then on. That is so
-// although the two may have different configurations, because these differ by one
-// server at most: further changes need the newer leader's election first.
+// The majority that elects a newer leader shares a voter with the majority asked here, and
+// that voter keeps the newer term. This holds across configurations, because the two
+// differ by at most one server: a further change needs the newer leader first.
 func (d *Driver) verifyLeader(ctx context.Context, l *leadership) error {
 	v := &l.verifier
 	v.mu.Lock()
@@ -111,7 +109,7 @@ func (d *Driver) askVoter(ctx context.Context, s raft.Server, term uint64) error
 	return d.post(ctx, addr, pathTerm, termRequest{ID: string(s.ID), Term: term}, nil)
 }
 
-// checkTerm returns nil if this node has voted for nobody in a later term.
+// checkTerm returns nil if this node has seen no later term.
 func (d *Driver) checkTerm(term uint64) error {
 	if d.raft.CurrentTerm() > term {
 		return errNotLeader

@@ -15,8 +15,8 @@ import (
 	"sheepdog/sheep/cluster"
 )
 
-// Propose implements cluster.Driver. While the disk is full it waits: who ends a plan, or
-// tells what VDIs there are, does so once.
+// Propose implements cluster.Driver. It waits while the disk is full, because callers do
+// not repeat the end of a plan or a contribution of VDIs.
 func (d *Driver) Propose(ctx context.Context, data []byte) error {
 	if len(data) > cluster.MaxMessage {
 		return fmt.Errorf("propose: %w: %d bytes", sheep.ErrInvalid, len(data))
@@ -38,9 +38,8 @@ func (d *Driver) Propose(ctx context.Context, data []byte) error {
 	}
 }
 
-// append logs a record, which is read back sooner or later unless this process
-// is expelled before. It keeps data. done, if not nil, is closed when the
-// record is read back, or will not be because Run has returned.
+// append logs a record and keeps data. This process will read the record back, unless it
+// is expelled first. done may be nil; it is closed at the read-back, or when Run returns.
 func (d *Driver) append(kind uint8, data []byte, done chan struct{}) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -60,6 +59,7 @@ func (d *Driver) append(kind uint8, data []byte, done chan struct{}) error {
 	return nil
 }
 
+// writeLocked appends a record to the current generation. The caller holds mu.
 func (d *Driver) writeLocked(number uint64, w *write) error {
 	r := record{kind: w.kind, author: d.self, number: number, time: w.time, data: w.data}
 	d.encoded = r.append(d.encoded[:0], d.cur.salt)
@@ -82,9 +82,9 @@ func (w *write) finish() {
 	}
 }
 
-// Sync implements cluster.Driver. Whatever was logged before the call is in the
-// generation that this process reads, below its present size, or in a later one,
-// and then the former ends below that size.
+// Sync implements cluster.Driver. Every earlier record lies below the current size of the
+// current generation, or in a later generation. In the second case the rotate record lies
+// below that size, and Sync goes on in the next file.
 func (d *Driver) Sync(ctx context.Context) error {
 	for {
 		again, err := d.syncGeneration(ctx)
@@ -97,8 +97,8 @@ func (d *Driver) Sync(ctx context.Context) error {
 	}
 }
 
-// syncGeneration waits until the present generation is applied up to its size
-// now. It returns true if it ended before.
+// syncGeneration waits until the current generation is applied up to its current size. It
+// returns true if the generation ended first.
 func (d *Driver) syncGeneration(ctx context.Context) (again bool, err error) {
 	d.mu.Lock()
 	if d.cur == nil {

@@ -11,10 +11,9 @@ import (
 	"sheepdog/sheep"
 )
 
-// directoryOf returns the directory that the processes of the cluster path share.
-// The name path itself is left to C Sheepdog, which makes a file of it. Each user
-// has a directory of their own, so that what one user leaves in /tmp does not keep
-// the sheep of another user from starting.
+// directoryOf returns the shared directory of the cluster at path. It avoids path itself,
+// where C Sheepdog keeps a file. The name includes the user id, so one user's leftovers in
+// /tmp cannot block another user's daemons.
 func directoryOf(path string) string { return fmt.Sprintf("%s.%d", path, os.Geteuid()) }
 
 // openDir opens the shared directory, and makes it first if it does not exist.

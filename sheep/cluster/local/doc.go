@@ -1,20 +1,20 @@
-// Package local is the cluster driver for daemons on one machine: they share a
-// directory, and a log file in it.
+// Package local is the cluster driver for daemons on one machine. They share a directory
+// with a log file.
 //
-// The log is appended to by single O_APPEND writes of checksummed records; the
-// order of the file is the order of the cluster. Nothing is locked meanwhile, so
-// a process that is stopped or killed at any instruction blocks nobody: a record
-// that it tore is skipped by everyone alike. Each process holds a lock on a file
-// of its own for as long as it lives, which makes deaths certain and quick to
-// notice, and writes its heartbeat there, so that one that is stopped or whose
-// store hangs is expelled after a while.
+// A process appends a checksummed record with one O_APPEND write. The order of the file is
+// the order of the cluster. Appends take no lock, so a stopped or killed process blocks
+// nobody. All readers skip a torn record in the same way.
 //
-// The driver promises what cluster.Driver asks for, on one machine, until that
-// reboots: the log is not synced, and a log of an earlier boot is not trusted
-// but replaced by an empty one. It has no majority to ask, because it needs none.
+// Each process locks a file of its own while it lives, so the others notice its death
+// quickly and with certainty. It also writes its heartbeat there. The others expel a
+// process whose heartbeat stops, because it is stopped or its store hangs. The driver
+// needs no majority.
 //
-// The directory is PATH.UID for the cluster PATH of the user UID. PATH itself is the
-// name of a file of C Sheepdog's, and stays free for it. The files of the directory:
+// The log is never synced. It lasts until the machine reboots; the driver replaces the log
+// of an earlier boot by an empty one.
+//
+// The cluster PATH of user UID uses the directory PATH.UID. PATH itself stays free for C
+// Sheepdog. The directory has these files:
 //
 //	log.N          generation N of the log: header, snapshot of the state when
 //	               generation N-1 ended, then records; appears by link(2), whole

@@ -140,7 +140,7 @@ func (d *Driver) Run(ctx context.Context, self cluster.Self, m cluster.Machine) 
 	return err
 }
 
-// open makes this process known in the directory.
+// open creates this process's member file and starts to watch the directory.
 func (d *Driver) open() error {
 	var err error
 	if d.boot, err = bootID(); err != nil {
@@ -161,8 +161,8 @@ func (d *Driver) open() error {
 	return nil
 }
 
-// keepDir holds a shared lock on the directory, which keeps services that clean
-// up /tmp away. It does without if that fails.
+// keepDir takes a shared lock on the directory, so that cleaners of /tmp skip it. A
+// failure is harmless.
 func (d *Driver) keepDir() {
 	f, err := d.dir.Open(".")
 	if err != nil {
@@ -172,6 +172,8 @@ func (d *Driver) keepDir() {
 	d.kept = f
 }
 
+// close ends the lease before it unlocks the member file, which tells the others that this
+// process is gone.
 func (d *Driver) close(reason error) {
 	if reason == nil {
 		reason = errNotMember
@@ -256,9 +258,9 @@ func (d *Driver) serve(ctx context.Context, m cluster.Machine) error {
 	}
 }
 
-// join logs the leaves of those that died, and this process's join. The leaves are one
-// step: if all have died nobody has lived in an epoch with some of them, and none is
-// waited for because of what it might have written there.
+// join logs the leaves of dead members, then this process's join. The leaves are one step.
+// Otherwise there would be epochs with only dead members, and the cluster would wait for
+// writes that these never made.
 func (d *Driver) join(hello []byte) error {
 	if len(hello) > cluster.MaxJoin {
 		return fmt.Errorf("join the cluster: %w: %d bytes", sheep.ErrInvalid, len(hello))
@@ -292,6 +294,8 @@ func (d *Driver) joined() []sheep.Incarnation {
 	return slices.DeleteFunc(incs, func(inc sheep.Incarnation) bool { return inc == d.self })
 }
 
+// isDead reports whether a process is certainly dead. If its file cannot be read, the
+// process counts as alive.
 func (d *Driver) isDead(inc sheep.Incarnation) bool {
 	m, err := openMember(d.dir, inc)
 	if err != nil {
@@ -301,7 +305,7 @@ func (d *Driver) isDead(inc sheep.Incarnation) bool {
 	return !m.alive()
 }
 
-// signal puts an element into a channel for one, if it is empty.
+// signal wakes the receiver of a channel with capacity one. It never blocks.
 func signal(ch chan struct{}) {
 	select {
 	case ch <- struct{}{}:

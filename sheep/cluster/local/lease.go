@@ -27,9 +27,8 @@ func (d *Driver) keepBeating(ctx context.Context) {
 	}
 }
 
-// renew writes a heartbeat. If the lease has run out meanwhile, the others may
-// be about to expel this process: it counts again only when the log says that
-// it came back first.
+// renew writes a heartbeat. If the lease has run out, another process may be about to
+// expel this one. So renew first logs a recordWake, and the order of the log decides.
 func (d *Driver) renew(ctx context.Context, ahead *goal) error {
 	last := d.beat.Load()
 	if last == 0 {
@@ -58,8 +57,8 @@ func (d *Driver) renew(ctx context.Context, ahead *goal) error {
 	return nil
 }
 
-// present returns an error if somebody has removed this process's file, so that
-// the others cannot but take it for dead, or the log.
+// present returns an error if this process's member file or the log has been removed.
+// Without the member file, the others take the process for dead.
 func (d *Driver) present() error {
 	d.mu.Lock()
 	generation := d.turned
@@ -76,7 +75,7 @@ func (d *Driver) present() error {
 	return fmt.Errorf("local cluster: %w: somebody removed %s from %s", sheep.ErrCluster, logName(generation), d.path)
 }
 
-// wake logs that this process is back, and waits until it has read that.
+// wake logs a recordWake and waits until this process has read it back.
 func (d *Driver) wake(ctx context.Context, now int64) error {
 	done := make(chan struct{})
 	if err := d.append(recordWake, le.AppendUint64(nil, uint64(now)), done); err != nil {
@@ -90,8 +89,8 @@ func (d *Driver) wake(ctx context.Context, now int64) error {
 	}
 }
 
-// healthy returns why this process should be taken for dead, if it should: it
-// does not get on with the log, or its store does not answer.
+// healthy returns an error if this process must not renew its lease: it lags behind the
+// log, or its store does not answer.
 func (d *Driver) healthy(g *goal) error {
 	now := boottime()
 	d.mu.Lock()
@@ -118,17 +117,16 @@ func (d *Driver) healthy(g *goal) error {
 	return nil
 }
 
-// A goal is a length of the log that a process has to come to.
+// A goal is a log size that this process must reach within half a lease.
 type goal struct {
 	generation uint64
 	size       int64
 	since      int64 // when the log had the length
 }
 
-// leaseCheck is for how long Lease trusts what it found. Asking CLOCK_BOOTTIME
-// takes a system call, the clock that the runtime uses does not. The latter
-// stops while the machine sleeps, but so does everybody who could expel this
-// process, and the lease ends long before anybody may.
+// leaseCheck is how long Lease caches its answer. CLOCK_BOOTTIME costs a system call; the
+// runtime's clock does not. The runtime's clock stops while the machine sleeps, but so do
+// all processes that could expel this one.
 const leaseCheck = time.Millisecond
 
 // Lease implements cluster.Driver.

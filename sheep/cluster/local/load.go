@@ -10,8 +10,8 @@ import (
 	"sheepdog/sheep/cluster"
 )
 
-// load opens the newest generation of the log and restores the machine from it.
-// It makes one if there is none that is of any use.
+// load opens the newest generation of the log and restores the machine from it. If none is
+// usable, it creates an empty one.
 func (d *Driver) load(m cluster.Machine) error {
 	for {
 		gens, err := generations(d.dir)
@@ -43,8 +43,9 @@ func (d *Driver) load(m cluster.Machine) error {
 	}
 }
 
-// restart makes a generation that starts from nothing. Its indexes are larger
-// than those of any log before: no log lives by more than an entry a nanosecond.
+// restart creates a generation with an empty state. Its first index is the time in
+// nanoseconds. That exceeds all earlier indexes, because no log grows by an entry a
+// nanosecond.
 func (d *Driver) restart(last uint64, old *logFile, why error) error {
 	alive, err := othersAlive(d.dir, d.self)
 	if err != nil {
@@ -87,7 +88,8 @@ func (d *Driver) use(l *logFile, r roster) error {
 	d.cur, d.roster = l, r
 	d.scanned, d.turned = l.start, l.generation
 	d.done.Store(l.start)
-	// What this process logged after the end of the last generation counts for nothing there.
+	// Nobody reads the records after a rotate record. Log them again in the new
+	// generation.
 	for _, number := range sortedKeys(d.pending) {
 		if err := d.writeLocked(number, d.pending[number]); err != nil {
 			return err

@@ -56,8 +56,8 @@ type logFile struct {
 
 func logName(generation uint64) string { return "log." + strconv.FormatUint(generation, 10) }
 
-// createLog makes generation g of the log, and reports whether it has: somebody
-// else may have made it.
+// createLog creates generation g of the log atomically. It returns false if another
+// process was faster.
 func createLog(dir *os.Root, g uint64, self sheep.Incarnation, boot [16]byte, index uint64, roster, snapshot []byte) (bool, error) {
 	if len(snapshot) > maxSnapshot {
 		return false, fmt.Errorf("%w: snapshot of %d bytes", sheep.ErrCluster, len(snapshot))
@@ -89,9 +89,8 @@ func createLog(dir *os.Root, g uint64, self sheep.Incarnation, boot [16]byte, in
 	return made, errors.Join(err, dir.Remove(tmp))
 }
 
-// openLog opens generation g. The error is errUnusable if what is there is no
-// log of this boot, and then the file returned has no more than its index, as
-// far as that can be guessed.
+// openLog opens generation g. With errUnusable it still returns a logFile. Only its index
+// is valid: an upper bound of the indexes in the file, or 0.
 func openLog(dir *os.Root, g uint64, boot [16]byte) (*logFile, error) {
 	f, err := dir.OpenFile(logName(g), os.O_RDWR|os.O_APPEND, 0)
 	if err != nil {
@@ -120,7 +119,7 @@ func readLog(f *os.File, g uint64, boot [16]byte) (*logFile, error) {
 	if err != nil {
 		return l, err
 	}
-	// No record is smaller than a byte, so that this is past any index used.
+	// Every record takes at least a byte, so this exceeds every index in the file.
 	l.index = le.Uint64(h[40:]) + uint64(size)
 	rosterLen, snapLen := int64(le.Uint32(h[48:])), int64(le.Uint32(h[52:]))
 	l.start = logHeader + rosterLen + snapLen
@@ -139,8 +138,7 @@ func readLog(f *os.File, g uint64, boot [16]byte) (*logFile, error) {
 	return l, nil
 }
 
-// write appends b with a single write(2). A part of b that was written all the
-// same is garbage that readers skip.
+// write appends b with one write(2). A short write leaves garbage, which readers skip.
 func (l *logFile) write(b []byte) error {
 	for {
 		n, err := unix.Write(int(l.file.Fd()), b)

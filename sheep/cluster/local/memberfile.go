@@ -35,7 +35,8 @@ type memberFile struct {
 
 func memberName(inc sheep.Incarnation) string { return memberPrefix + inc.String() }
 
-// createMember makes and locks the file of this process. It appears locked.
+// createMember creates the file of this process. It locks the file before it gives it its
+// name, because an unlocked file means a dead process.
 func createMember(dir *os.Root, inc sheep.Incarnation, beat int64) (*memberFile, error) {
 	tmp := memberName(inc) + ".tmp"
 	f, err := dir.OpenFile(tmp, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
@@ -123,7 +124,7 @@ func memberFiles(dir *os.Root) ([]sheep.Incarnation, error) {
 	return incs, nil
 }
 
-// othersAlive reports whether another process lives that uses the log.
+// othersAlive reports whether another living process uses the log.
 func othersAlive(dir *os.Root, self sheep.Incarnation) (bool, error) {
 	incs, err := memberFiles(dir)
 	if err != nil {

@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A notifier tells of changes in the directory by inotify. Where that is not
-// to be had it tells nothing, and its users poll.
+// A notifier watches the directory with inotify. Without inotify it reports nothing, and
+// the driver polls.
 type notifier struct {
 	file *os.File // nil without inotify
 	path string

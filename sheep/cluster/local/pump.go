@@ -10,7 +10,7 @@ import (
 	"sheepdog/sheep/cluster"
 )
 
-// pump applies what the log has.
+// pump applies all records that the log has now.
 func (d *Driver) pump(m cluster.Machine) error {
 	for !d.gone {
 		r, ok, err := d.reader.next()
@@ -59,8 +59,8 @@ func (d *Driver) depart(author sheep.Incarnation, reason string) {
 	}
 }
 
-// limit ends the generation when it has become too long, and the disk has room for the
-// next one: without that all processes would end.
+// limit ends a generation that exceeds MaxLog. It waits until the disk has space for the
+// next one, because a failed rotation would end all processes.
 func (d *Driver) limit() error {
 	l := d.reader.log
 	if d.rotating || d.reader.end()-l.start < d.cfg.MaxLog || !l.hasRoom(l.start+d.cfg.MaxLog) {
@@ -70,14 +70,14 @@ func (d *Driver) limit() error {
 	return d.append(recordRotate, nil, nil)
 }
 
-// rotate goes on with the next generation, which starts with the state at the
-// end of this one. Everybody comes to the same state; who is first writes it.
+// rotate switches to the next generation, which starts with a snapshot. The first process
+// to get here writes it. Every process checks that the snapshot equals its own state.
 func (d *Driver) rotate(m cluster.Machine) error {
 	old := d.reader.log.generation
 	snapshot := m.Snapshot()
 	d.mu.Lock()
 	r := d.roster
-	// The record that ended the generation has done so, whoever wrote it.
+	// The generation has ended, so this process must not repeat its own rotate record.
 	for number, w := range d.pending {
 		if w.kind == recordRotate {
 			delete(d.pending, number)
@@ -98,10 +98,10 @@ func (d *Driver) rotate(m cluster.Machine) error {
 	return d.use(l, r)
 }
 
-// succeed makes the generation after old unless it exists. A process that was
-// away for so long that the others have done with that generation, and removed
-// it, must not make it again: they remove none before it has been out of use for
-// longer than the expulsion of a member takes.
+// createNext creates the generation after old, unless it exists. A process that was
+// stopped for long must not create a generation that the others have already removed. They
+// keep each generation for longer than Expel, so only a slower call needs the second
+// check.
 func (d *Driver) succeed(old uint64, r roster, snapshot []byte) error {
 	begin := boottime()
 	if d.outrun(old + 1) {

@@ -13,8 +13,8 @@ type reader struct {
 	off int64  // in the file, of the first byte of buf
 	buf []byte // read but not yet decoded
 
-	// dry is the length at which buf was found to hold no whole record; it need
-	// not be searched again before it has grown.
+	// dry is the length of buf at the last search that found no whole record. The next
+	// search waits until buf is longer.
 	dry int
 }
 
@@ -43,7 +43,7 @@ func (r *reader) next() (record, bool, error) {
 	}
 }
 
-// garbage returns how many bytes at the start of buf can be no record.
+// garbage returns how many bytes at the start of buf cannot belong to a record.
 func (r *reader) garbage() int {
 	return findRecord(r.buf, r.log.salt)
 }

@@ -75,9 +75,9 @@ func checksum(salt uint32, b []byte) uint32 {
 
 func castagnoli() *crc32.Table { return crc32.MakeTable(crc32.Castagnoli) }
 
-// decodeRecord decodes the record at the start of b. It returns its size, or
-// 0 if b begins with no record; more says that it may do once b is longer. The
-// record's data is part of b.
+// decodeRecord decodes the record at the start of b and returns its size. The size is 0 if
+// there is no valid record; more then says whether further bytes may complete one. The
+// record's data aliases b.
 func decodeRecord(b []byte, salt uint32) (r record, size int, more bool) {
 	if len(b) < recordHeader {
 		return record{}, 0, bytes.HasPrefix(le.AppendUint32(nil, recordMagic), b[:min(len(b), 4)])
@@ -103,12 +103,12 @@ func decodeRecord(b []byte, salt uint32) (r record, size int, more bool) {
 	}, size, false
 }
 
-// findRecord returns where the first whole record in b begins, or if there is
-// none, where one may begin once b is longer, len(b) at the latest.
+// findRecord returns the offset of the first whole record in b. If there is none, it
+// returns the first offset at which further bytes may complete one, or len(b).
 //
-// Torn writes are skipped that way: appends never interleave, so a whole record
-// after an unfinished one proves that the latter stays unfinished. Whoever reads
-// the bytes later, or in other pieces, comes to the same records.
+// This skips torn writes. Appends never interleave, so a whole record proves that an
+// unfinished one before it stays unfinished. Every reader finds the same records, however
+// it splits its reads.
 func findRecord(b []byte, salt uint32) int {
 	magic := byte(recordMagic & 0xff)
 	unfinished := len(b)

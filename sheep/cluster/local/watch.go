@@ -12,7 +12,7 @@ import (
 	"sheepdog/sheep"
 )
 
-// A watcher notices that other members have died or do not beat any more.
+// A watcher detects members that have died or whose heartbeat has stopped.
 type watcher struct {
 	d      *Driver
 	open   map[sheep.Incarnation]*watched
@@ -27,7 +27,7 @@ type watched struct {
 	struck int64 // when its leave was logged last, or 0
 }
 
-// watch looks after the others until ctx is done.
+// watch monitors the other members and tidies the directory until ctx ends.
 func (d *Driver) watch(ctx context.Context) {
 	w := &watcher{d: d, open: map[sheep.Incarnation]*watched{}, looked: boottime()}
 	defer w.close()
@@ -58,10 +58,10 @@ func (d *Driver) watch(ctx context.Context) {
 	}
 }
 
-// look logs the leaves of members that are dead or silent.
+// check logs the leaves of members that are dead or silent.
 func (w *watcher) look() {
 	d, now := w.d, boottime()
-	// While this process was stopped, it could not see anybody beat.
+	// A process that was itself stopped has missed heartbeats, and must count again.
 	slept := now-w.looked > int64(d.cfg.Expel-d.cfg.Lease)/2+int64(d.cfg.Poll)
 	w.looked = now
 	joined := d.joined()
@@ -94,7 +94,7 @@ func (w *watcher) look() {
 	}
 }
 
-// examine reports whether a member is gone, and with what words.
+// examine returns the leave of a member that is dead, or has been silent for Expel.
 func (w *watcher) examine(inc sheep.Incarnation, m *watched, now int64) (leaving, bool) {
 	d := w.d
 	if m.file == nil {
@@ -139,8 +139,8 @@ func (w *watcher) close() {
 	}
 }
 
-// tidy removes the files of processes that are gone and have no part in the
-// cluster any more, and generations of the log that nobody can need.
+// tidy removes the member files of dead processes that have left, and old generations of
+// the log.
 func (d *Driver) tidy() {
 	joined := d.joined()
 	incs, err := memberFiles(d.dir)
@@ -157,7 +157,7 @@ func (d *Driver) tidy() {
 	d.tidyTemporary()
 }
 
-// tidyTemporary removes what processes left that died while they made a file.
+// tidyTemporary removes the temporary files of processes that died.
 func (d *Driver) tidyTemporary() {
 	names, err := readNames(d.dir)
 	if err != nil {
@@ -171,8 +171,8 @@ func (d *Driver) tidyTemporary() {
 	}
 }
 
-// tidyLogs removes the generations whose successor is older than any member
-// may be silent: who has not read that far is expelled.
+// tidyLogs removes each generation whose successor is older than twice Expel. A process
+// that still reads it has been expelled.
 func (d *Driver) tidyLogs() {
 	gens, err := generations(d.dir)
 	if err != nil {
