@@ -52,7 +52,7 @@ type Cluster interface {
 	Changed() <-chan struct{}
 	Ref(id sheep.ObjectID) (ref sheep.Ref, known bool)
 	VDIs() []sheep.VDI
-	Untold() (copies int) // of VDIs that are not among these; 0 if there are none
+	UnknownVDICopies() (copies int) // of VDIs that are not among these; 0 if there are none
 	MarkComplete(ctx context.Context, e sheep.Epoch) error
 	ForgetVDI(ctx context.Context, id sheep.VDIID, e sheep.Epoch) error
 }

@@ -155,7 +155,7 @@ func (r *Recoverer) fewestCopies() int {
 	for _, v := range r.cluster.VDIs() {
 		fewest = min(fewest, v.Policy.Width())
 	}
-	if untold := r.cluster.Untold(); untold != 0 {
+	if untold := r.cluster.UnknownVDICopies(); untold != 0 {
 		fewest = min(fewest, untold)
 	}
 	return fewest

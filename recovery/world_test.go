@@ -249,7 +249,7 @@ func (w *world) change(fn func()) {
 
 // tell sends the view to all. The caller holds w.mu.
 func (w *world) tell() {
-	v := cluster.View{Index: w.index, Status: cluster.OK, Epoch: w.epoch, EpochTime: time.Unix(int64(w.epoch), 0),
+	v := cluster.View{Status: cluster.OK, Epoch: w.epoch, EpochTime: time.Unix(int64(w.epoch), 0),
 		HealedEpoch: w.healed, ForcedEpoch: w.forced, RecoveryDisabled: w.disabled, Joined: true, Settings: settings}
 	v.HealDelay, v.Drained = w.delay, slices.Clone(w.drained)
 	for _, a := range w.absences {
@@ -345,7 +345,7 @@ func (l *life) WaitEpoch(ctx context.Context, e sheep.Epoch) error {
 
 func (l *life) Ref(id sheep.ObjectID) (sheep.Ref, bool) { return disk.Ref(id), id.VDI() == disk.ID }
 func (l *life) VDIs() []sheep.VDI                       { return []sheep.VDI{disk} }
-func (l *life) Untold() int                             { return 0 }
+func (l *life) UnknownVDICopies() int                   { return 0 }
 
 func (l *life) ForgetVDI(context.Context, sheep.VDIID, sheep.Epoch) error { return nil }
 

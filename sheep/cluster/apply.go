@@ -18,18 +18,18 @@ type applier struct {
 	ctx    context.Context         // of Run; here because turns start from within the log
 	cancel context.CancelCauseFunc // ends Run
 
-	member bool        // this node's join was accepted
-	epoch  sheep.Epoch // the newest in the node's store
-	ctime  uint64      // of the cluster that the node's store is formatted for
-	turn   *running    // the plan that this node runs
-	told   bool        // Stop was called
-	reason error       // why Run ends, unless its context has ended
+	member  bool        // this node's join was accepted
+	epoch   sheep.Epoch // the newest in the node's store
+	ctime   uint64      // of the cluster that the node's store is formatted for
+	turn    *running    // the plan that this node runs
+	stopped bool        // Stop was called
+	reason  error       // why Run ends, unless its context has ended
 
 	missed []PastEpoch // epochs that have begun before this node was a member
 
-	turnover bool          // the last entry had More
-	owners   []ownerChange // pending until the step ends
-	next     *turn         // pending until the step ends
+	inStep bool          // the last entry had More
+	owners []ownerChange // pending until the step ends
+	next   *turn         // pending until the step ends
 
 	wg sync.WaitGroup // everything that Run has started
 }
@@ -75,8 +75,8 @@ func (m machine) Apply(e Entry) {
 	if fx.epoch && !a.member {
 		a.miss(c.state)
 	}
-	a.turnover = c.state.turnover
-	joined := c.state.member(c.inc) != nil && (a.member || !a.turnover) // a join counts only at the end of its step
+	a.inStep = c.state.inStep
+	joined := c.state.member(c.inc) != nil && (a.member || !a.inStep) // a join counts only at the end of its step
 	c.mu.Unlock()
 	switch {
 	case joined:
@@ -115,7 +115,7 @@ func (c *Cluster) follow(fx *effects) {
 		}
 	}
 	if first {
-		c.tellOwners()
+		c.announceOwners()
 		if fx.turn == nil { // an earlier entry of the same step may have given this node the turn
 			c.mu.RLock()
 			c.state.open(fx)
@@ -131,8 +131,8 @@ func (c *Cluster) follow(fx *effects) {
 	if fx.turn != nil {
 		a.next = fx.turn
 	}
-	if !a.turnover {
-		c.handOn()
+	if !a.inStep {
+		c.announce()
 	}
 	if fx.shutdown {
 		c.stopHook(sheep.ErrShutdown)
@@ -142,7 +142,7 @@ func (c *Cluster) follow(fx *effects) {
 // announce passes the pending ownership changes to the node and starts its pending turn.
 // After a member's death it must wait for the epoch without that member. In the old epoch,
 // the dead member's last writes may have reached only some copies.
-func (c *Cluster) handOn() {
+func (c *Cluster) announce() {
 	a := &c.applying
 	for _, o := range a.owners {
 		c.cfg.Hooks.Ownership(o.vid, o.old, o.new)
@@ -158,7 +158,7 @@ func (c *Cluster) handOn() {
 
 // announceOwners passes all ownerships to a node that has just joined. For a VDI in
 // hand-over it names the previous owner first, because that gateway still writes.
-func (c *Cluster) tellOwners() {
+func (c *Cluster) announceOwners() {
 	c.mu.RLock()
 	var owned []ownerChange
 	for _, vid := range c.state.ownedBy(func(owner) bool { return true }) {
@@ -209,7 +209,6 @@ func (c *Cluster) buildView() *View {
 	defer c.mu.RUnlock()
 	s, last := c.state, c.View()
 	v := &View{
-		Index:            s.index,
 		Status:           s.status,
 		Epoch:            s.epoch,
 		EpochTime:        unixTime(s.epochTime),
@@ -229,12 +228,10 @@ func (c *Cluster) buildView() *View {
 	slices.SortFunc(v.Members, func(a, b Member) int { return sheep.CompareAddr(a.Node.Addr, b.Node.Addr) })
 	v.Self = slices.IndexFunc(v.Nodes, func(n sheep.Node) bool { return n.Addr == c.self.Addr })
 	if v.Ring = last.Ring; !slices.Equal(v.Nodes, last.Nodes) {
-		v.Ring = newRing(v.Nodes)
+		v.Ring = placement.NewRing(v.Nodes)
 	}
 	return v
 }
-
-func newRing(nodes []sheep.Node) *placement.Ring { return placement.NewRing(nodes) }
 
 // answer wakes the local callers that wait for this entry: its proposer, and the proposers
 // of the plans that it ends.
@@ -277,8 +274,8 @@ func (c *Cluster) stop(reason error) {
 
 // stopHook calls Hooks.Stop, at most once.
 func (c *Cluster) stopHook(reason error) {
-	if !c.applying.told {
-		c.applying.told = true
+	if !c.applying.stopped {
+		c.applying.stopped = true
 		c.cfg.Hooks.Stop(reason)
 	}
 }

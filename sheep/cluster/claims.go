@@ -24,7 +24,7 @@ type Locks interface {
 // the lock that its machine holds when the connection first uses the disk.
 type Claim struct {
 	locks   Locks
-	life    sheep.Incarnation // of the gateway
+	inc     sheep.Incarnation // of the gateway
 	session func() uint64     // returns the client's session, or 0
 	machine netip.Addr        // of a native client; else none
 
@@ -44,11 +44,11 @@ func idOf(l sheep.Lock) lockID {
 	return lockID{l.Owner.Addr, l.Holder.Client, unixNano(l.Holder.Since)}
 }
 
-// NewClaim returns the claim of a client of the gateway with incarnation life. The client
+// NewClaim returns the claim of a client of the gateway with incarnation inc. The client
 // holds the locks of its session. A native client also holds those of its machine; other
 // clients pass the zero address.
-func NewClaim(locks Locks, life sheep.Incarnation, session func() uint64, machine netip.Addr) *Claim {
-	return &Claim{locks: locks, life: life, session: session, machine: machine, had: map[sheep.VDIID]lockID{}}
+func NewClaim(locks Locks, inc sheep.Incarnation, session func() uint64, machine netip.Addr) *Claim {
+	return &Claim{locks: locks, inc: inc, session: session, machine: machine, had: map[sheep.VDIID]lockID{}}
 }
 
 // Check implements sheep.Claim. It admits snapshots, which the Guard protects, and shared
@@ -90,7 +90,7 @@ func (c *Claim) Release(id sheep.VDIID) {
 // has reports whether a lock is the client's.
 func (c *Claim) has(l sheep.Lock) bool {
 	if l.Life != 0 {
-		return l.Life == c.life && l.Session != 0 && l.Session == c.session()
+		return l.Life == c.inc && l.Session != 0 && l.Session == c.session()
 	}
 	return c.machine.IsValid() && (l.Holder.Client == sheep.Client{} || MachineOf(l.Holder.Client, l.Owner) == c.machine)
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/placement"
 )
 
 // errStopped is the error of all calls after a clean end of Run.
@@ -85,7 +86,7 @@ func New(cfg Config) *Cluster {
 		Epoch:       h.Epoch,
 		EpochTime:   h.Time,
 		Nodes:       h.Nodes,
-		Ring:        newRing(h.Nodes),
+		Ring:        placement.NewRing(h.Nodes),
 		Settings:    h.Settings,
 		ForcedEpoch: h.Forced,
 		HealedEpoch: h.Healed,

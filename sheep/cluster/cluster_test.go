@@ -413,7 +413,7 @@ func TestCompletionIsSeenByAll(t *testing.T) {
 	must(t, nodes[0].Wait(t.Context(), (*cluster.View).Complete))
 }
 
-func TestWhoJoinsDuringAHandOverKnowsWhoStillWrites(t *testing.T) {
+func TestAJoinerDuringAHandOverLearnsThePreviousOwner(t *testing.T) {
 	var l clustertest.Log
 	nodes := form(t, &l, 2)
 	first, err := nodes[0].Own(t.Context(), 7)

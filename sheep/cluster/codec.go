@@ -57,7 +57,7 @@ func appendNode(b []byte, n sheep.Node) []byte {
 }
 
 // appendNodeAndStore appends n and the id of its store.
-func appendMarked(b []byte, n sheep.Node) []byte {
+func appendNodeAndStore(b []byte, n sheep.Node) []byte {
 	return le.AppendUint64(appendNode(b, n), uint64(n.Store))
 }
 
@@ -201,7 +201,7 @@ func (d *decoder) node() sheep.Node {
 }
 
 // nodeAndStore reads a node of a snapshot. Versions before 4 have no store ids.
-func (d *decoder) marked() sheep.Node {
+func (d *decoder) nodeAndStore() sheep.Node {
 	n := d.node()
 	if d.version >= 4 {
 		n.Store = sheep.StoreID(d.u64())

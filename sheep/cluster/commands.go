@@ -57,14 +57,6 @@ func (c *Cluster) SetVNodes(ctx context.Context, n uint16) error {
 	return c.command(ctx, "set vnodes", updateNodeMsg{vnodes: n})
 }
 
-// SetSpace changes the space of this node, which begins an epoch.
-func (c *Cluster) SetSpace(ctx context.Context, bytes uint64) error {
-	if bytes == 0 {
-		return fmt.Errorf("set space: %w: 0 bytes", sheep.ErrInvalid)
-	}
-	return c.command(ctx, "set space", updateNodeMsg{space: bytes})
-}
-
 // AlterClusterCopies changes the default number of copies of new VDIs.
 func (c *Cluster) AlterClusterCopies(ctx context.Context, copies uint8) error {
 	return c.command(ctx, "alter the default copies", alterClusterMsg{copies})
@@ -73,12 +65,6 @@ func (c *Cluster) AlterClusterCopies(ctx context.Context, copies uint8) error {
 // SetLocks has the cluster lock disks, or not.
 func (c *Cluster) SetLocks(ctx context.Context, on bool) error {
 	return c.command(ctx, "switch locks", setLocksMsg{on})
-}
-
-// AlterVDICopies changes the number of copies of a replicated VDI and begins an
-// epoch, so that every node recovers the copies that it should have now.
-func (c *Cluster) AlterVDICopies(ctx context.Context, vid sheep.VDIID, copies uint8) error {
-	return c.command(ctx, fmt.Sprintf("alter the copies of VDI %v", vid), alterVDIMsg{vid, copies})
 }
 
 // MarkComplete records that all copies of this node are up to date for epoch e. It returns

@@ -91,7 +91,7 @@ type Machine interface {
 	// Apply applies the next entry. The machine may keep e.Data.
 	Apply(e Entry)
 
-	// Snapshot returns the present state. Machines that have applied the same
+	// Snapshot returns the current state. Machines that have applied the same
 	// entries return the same bytes.
 	Snapshot() []byte
 }

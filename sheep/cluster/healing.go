@@ -59,11 +59,11 @@ type Maintenance struct {
 func newHealing() healing { return healing{delay: unsetDelay} }
 
 // identity returns n with only its address and store id.
-func named(n sheep.Node) sheep.Node { return sheep.Node{Addr: n.Addr, Store: n.Store} }
+func identity(n sheep.Node) sheep.Node { return sheep.Node{Addr: n.Addr, Store: n.Store} }
 
 // left records the absence of a member. Recovery does not wait for gateways and drained
 // nodes.
-func (h *healing) missed(gone *member, time int64) {
+func (h *healing) left(gone *member, time int64) {
 	if gone.node.VNodes == 0 || gone.node.In(h.drained) {
 		return
 	}
@@ -87,12 +87,12 @@ func (h *healing) joined(n sheep.Node) {
 
 // drain adds n to the drained nodes.
 func (h *healing) drain(n sheep.Node) {
-	h.drained = append(h.drained, named(n))
+	h.drained = append(h.drained, identity(n))
 	slices.SortFunc(h.drained, func(a, b sheep.Node) int { return sheep.CompareAddr(a.Addr, b.Addr) })
 }
 
 // afterRestart returns the part of h that survives the departure of all members.
-func (h *healing) nextLife() healing {
+func (h *healing) afterRestart() healing {
 	return healing{delay: h.delay, drained: h.drained}
 }
 
@@ -100,20 +100,20 @@ func (h *healing) nextLife() healing {
 func appendHealing(b []byte, h healing) []byte {
 	b = le.AppendUint64(b, uint64(h.delay))
 	b = appendList(b, h.absences, func(b []byte, a absence) []byte {
-		return le.AppendUint64(appendMarked(b, a.node), uint64(a.since))
+		return le.AppendUint64(appendNodeAndStore(b, a.node), uint64(a.since))
 	})
 	b = appendList(b, h.maintenance, func(b []byte, m maintenance) []byte {
-		return le.AppendUint64(appendNamed(b, m.node), uint64(m.until))
+		return le.AppendUint64(appendIdentity(b, m.node), uint64(m.until))
 	})
-	return appendList(b, h.drained, appendNamed)
+	return appendList(b, h.drained, appendIdentity)
 }
 
 // appendIdentity appends the address and store id of n.
-func appendNamed(b []byte, n sheep.Node) []byte {
+func appendIdentity(b []byte, n sheep.Node) []byte {
 	return le.AppendUint64(appendAddr(b, n.Addr), uint64(n.Store))
 }
 
-func (d *decoder) named() sheep.Node {
+func (d *decoder) identity() sheep.Node {
 	n := sheep.Node{Addr: d.addr()}
 	if d.version >= 4 {
 		n.Store = sheep.StoreID(d.u64())
@@ -124,9 +124,9 @@ func (d *decoder) named() sheep.Node {
 func (d *decoder) healing() healing {
 	return healing{
 		delay:       int64(d.u64()),
-		absences:    list(d, nodeSize+8, func(d *decoder) absence { return absence{d.marked(), int64(d.u64())} }),
-		maintenance: list(d, 9, func(d *decoder) maintenance { return maintenance{d.named(), int64(d.u64())} }),
-		drained:     list(d, 1, (*decoder).named),
+		absences:    list(d, nodeSize+8, func(d *decoder) absence { return absence{d.nodeAndStore(), int64(d.u64())} }),
+		maintenance: list(d, 9, func(d *decoder) maintenance { return maintenance{d.identity(), int64(d.u64())} }),
+		drained:     list(d, 1, (*decoder).identity),
 	}
 }
 
@@ -235,7 +235,7 @@ func (m maintainMsg) apply(s *state, _ *member, e *Entry, fx *effects) error {
 		if m.duration != 0 {
 			until = e.Time + min(m.duration, math.MaxInt64-max(e.Time, 0))
 		}
-		h.maintenance = append(h.maintenance, maintenance{named(node), until})
+		h.maintenance = append(h.maintenance, maintenance{identity(node), until})
 		slices.SortFunc(h.maintenance, func(a, b maintenance) int { return sheep.CompareAddr(a.node.Addr, b.node.Addr) })
 	}
 	fx.view = true
@@ -316,10 +316,7 @@ func (s *state) drainable(addr netip.AddrPort) (sheep.Node, error) {
 
 // widest returns the largest number of zones that any VDI, or the default policy, needs.
 func (s *state) widest() int {
-	widest := 1
-	if p, err := sheep.PolicyFromWire(s.settings.Copies, s.settings.CopyPolicy); err == nil {
-		widest = p.Width()
-	}
+	widest := s.settings.Policy().Width()
 	for _, st := range s.vdis.all {
 		if !st.vdi.Deleted {
 			widest = max(widest, st.vdi.Policy.Width())

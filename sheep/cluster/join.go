@@ -112,14 +112,14 @@ func (s *state) join(e Entry, fx *effects) {
 	s.members = append(s.members, m)
 	s.healing.joined(m.node)
 	fx.view = true
-	if s.healed < s.epoch && (s.settings.Flags&FlagRecycle == 0 || s.untold() > 0) {
+	if s.healed < s.epoch && (s.settings.Flags&FlagRecycle == 0 || s.unknownVDICopies() > 0) {
 		m.owed = h.owed // there may be VDIs that only this node knows
 	}
 	if s.status == OK {
 		// The epoch that follows must be newer than any that a store has seen.
 		s.epoch = max(s.epoch, h.epoch)
 		if e.More {
-			s.turnover, fx.view = true, false
+			s.inStep, fx.view = true, false
 		} else {
 			s.beginEpoch(e.Time, fx)
 		}
@@ -196,7 +196,7 @@ func (s *state) start(time int64, fx *effects) {
 		return
 	}
 	missing := s.missing()
-	if len(s.awaited(missing)) > 0 || len(missing) > 0 && !s.maySpareTheMissing() {
+	if len(s.awaited(missing)) > 0 || len(missing) > 0 && !s.mayStartWithoutMissing() {
 		return
 	}
 	present := s.present()
@@ -234,7 +234,7 @@ func (s *state) leave(e Entry, fx *effects) {
 	s.members = slices.Delete(s.members, i, i+1)
 	fx.view = true
 	if s.status == OK && !s.stopping {
-		s.healing.missed(gone, e.Time)
+		s.healing.left(gone, e.Time)
 	}
 	s.recordDeath(gone)
 	s.disownGone(gone.inc, fx)
@@ -248,7 +248,7 @@ func (s *state) leave(e Entry, fx *effects) {
 	case s.status == OK && e.More:
 		// The epoch waits for the end of the step. No member may be alive to record an
 		// epoch in between, and no data depends on one.
-		s.turnover, fx.view = true, false
+		s.inStep, fx.view = true, false
 	case s.status == OK:
 		s.beginEpoch(e.Time, fx)
 	default:
@@ -268,10 +268,10 @@ func (s *state) restart(last Entry, fx *effects) {
 	for _, vid := range s.frozen() {
 		fresh.owners[vid] = owner{Ownership: s.owners[vid].Ownership}
 	}
-	fresh.healing = s.healing.nextLife()
+	fresh.healing = s.healing.afterRestart()
 	fresh.deadlines = s.deadlines
 	if !last.Fork {
-		fresh.former = s.formerLife()
+		fresh.former = s.previousRun()
 	}
 	*s = *fresh
 	for _, e := range waiting {

@@ -73,7 +73,7 @@ func (m lockMsg) apply(s *state, from *member, e *Entry, fx *effects) error {
 	if st.lock.State == sheep.Exclusive && !s.isPresent(st.lock.Owner) {
 		s.endLock(m.vid, fx) // its client has lost the disk with its gateway
 	}
-	if m.returns(st.lock, from.node) {
+	if m.isFailover(st.lock, from.node) {
 		s.endLock(m.vid, fx)
 	}
 	if st.lock.State == sheep.Unlocked && (m.writer == 0 || m.writer != st.tenure.Writer || st.tenure.Since == 0) {
@@ -96,7 +96,7 @@ func (m lockMsg) apply(s *state, from *member, e *Entry, fx *effects) error {
 // isFailover reports whether the NBD client that holds l asks for it again through another
 // gateway. The old gateway may not have noticed the broken connection yet. Clients are
 // recognized by their machine, so a cluster on loopback addresses recognizes none.
-func (m lockMsg) returns(l sheep.Lock, gateway sheep.Node) bool {
+func (m lockMsg) isFailover(l sheep.Lock, gateway sheep.Node) bool {
 	if l.State != sheep.Exclusive || !m.bound || l.Life == 0 || l.Owner.Addr == gateway.Addr || m.client.Kind != "nbd" || l.Holder.Client.Kind != "nbd" {
 		return false
 	}
@@ -285,7 +285,7 @@ func (m setLocksMsg) apply(s *state, _ *member, _ *Entry, fx *effects) error {
 }
 
 // coherenceMsg says that the proposer's gateway changed the inode of a shared
-// VDI, or with validate that it has read the present one.
+// VDI, or with validate that it has read the current one.
 type coherenceMsg struct {
 	vid      sheep.VDIID
 	validate bool

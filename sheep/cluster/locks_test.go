@@ -50,7 +50,7 @@ func TestLocksFollowTheHead(t *testing.T) {
 				}
 			}
 			if head := table.all[6]; head != nil && (head.loss != loss || table.all[5].loss.Since != 0) {
-				t.Errorf("doubt: got %+v at the head, %+v at its snapshot; want it moved", head.loss, table.all[5].loss)
+				t.Errorf("loss: got %+v at the head, %+v at its snapshot; want it moved", head.loss, table.all[5].loss)
 			}
 			for id, want := range tt.want {
 				if got := table.all[id].lock.State; got != want {

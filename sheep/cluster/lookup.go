@@ -75,10 +75,10 @@ func (c *Cluster) Frozen() []sheep.VDIID {
 // UnknownVDICopies returns 0 if the table has all VDIs. After a restart of the whole
 // cluster, some VDIs may be known only to absent nodes. It then returns the fewest copies
 // that such a VDI can have.
-func (c *Cluster) Untold() (copies int) {
+func (c *Cluster) UnknownVDICopies() (copies int) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	return c.state.untold()
+	return c.state.unknownVDICopies()
 }
 
 // AwaitVDIs returns when all members have contributed the VDIs of their stores.
@@ -97,14 +97,6 @@ func (c *Cluster) AwaitVDIs(ctx context.Context) error {
 			return context.Cause(ctx)
 		}
 	}
-}
-
-// Used reports whether the number of a VDI is taken.
-func (c *Cluster) Used(id sheep.VDIID) bool {
-	c.mu.RLock()
-	defer c.mu.RUnlock()
-	st := c.state.vdis.all[id]
-	return st != nil && st.used
 }
 
 // UsedBitmap returns 2 MiB with a bit for each VDI number, little-endian, set
@@ -172,4 +164,11 @@ func (c *Cluster) WaitOwner(ctx context.Context, id sheep.VDIID, ok func(Ownersh
 			return o, context.Cause(ctx)
 		}
 	}
+}
+
+// OpenPlans returns how many plans are being executed or wait for their turn.
+func (c *Cluster) OpenPlans() int {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	return len(c.state.plans)
 }

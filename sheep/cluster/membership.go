@@ -34,7 +34,7 @@ func (m formatMsg) apply(s *state, _ *member, e *Entry, fx *effects) error {
 	s.vdis = newVDITable()
 	s.settings, s.healing, s.deadlines = m.settings, newHealing(), deadlines{}
 	s.status, s.started = OK, true
-	s.epoch, s.forced, s.former = 0, 0, formerLife{}
+	s.epoch, s.forced, s.former = 0, 0, previousRun{}
 	fx.format = true
 	s.beginEpoch(e.Time, fx)
 	s.markHealed() // all stores are empty alike
@@ -237,7 +237,7 @@ func (s *state) mayLearn(v KnownVDI) bool {
 	}
 	// The cluster may have started with an old copy of the inode. But a decision of the
 	// log beats every copy, and copies that a forced recovery gave up do not count.
-	return st.epoch != 0 && v.Epoch <= s.former.epoch && s.untold() > 0
+	return st.epoch != 0 && v.Epoch <= s.former.epoch && s.unknownVDICopies() > 0
 }
 
 // validVDI returns sheep.ErrInvalid if the number, name or policy of v is impossible.

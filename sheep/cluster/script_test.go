@@ -66,7 +66,7 @@ func play(t *testing.T, script string) string {
 
 // A player turns the lines of a script into entries. Members are a single
 // letter: a has incarnation 0xa, address 10.0.0.10:7000 and zone 10; a2 is
-// another life of it, with incarnation 0xa2. With store=7, or as a/7 in a list, the node
+// another incarnation of it, with incarnation 0xa2. With store=7, or as a/7 in a list, the node
 // has the store 7; else it is known by its address. In lists f:0 is a gateway.
 type player struct {
 	t     *testing.T
@@ -152,7 +152,7 @@ func (p *player) summary() string {
 			line.WriteString("/orphaned")
 		}
 		if v.loss.Since > 0 {
-			fmt.Fprintf(&line, "/doubt %+v", v.loss)
+			fmt.Fprintf(&line, "/loss %+v", v.loss)
 		}
 		switch v.lock.State {
 		case sheep.Exclusive:
@@ -361,7 +361,7 @@ func (p *player) message(verb string, rest []string) message {
 		return drainedMsg{vid(), gen()}
 	case "disown":
 		return disownMsg{vid(), gen()}
-	case "doubt":
+	case "loss":
 		return lossMsg{vid(), number(a, "since", 0)}
 	case "delay":
 		return setDelayMsg{int64(number(a, "seconds", 0)) * 1e9}

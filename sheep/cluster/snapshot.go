@@ -17,7 +17,7 @@ func (s *state) marshal() []byte {
 	b = le.AppendUint64(b, s.index)
 	b = appendBool(b, s.started)
 	b = appendBool(b, s.stopping)
-	b = appendBool(b, s.turnover)
+	b = appendBool(b, s.inStep)
 	b = appendBool(b, s.recoveryOff)
 	b = appendHealing(b, s.healing)
 	b = appendDeadlines(b, s.deadlines)
@@ -28,7 +28,7 @@ func (s *state) marshal() []byte {
 	b = le.AppendUint32(b, uint32(s.healed))
 	b = le.AppendUint64(b, s.former.ctime)
 	b = append(le.AppendUint32(b, uint32(s.former.epoch)), s.former.spare)
-	b = appendList(b, s.nodes, appendMarked)
+	b = appendList(b, s.nodes, appendNodeAndStore)
 	b = appendList(b, s.deaths, func(b []byte, d death) []byte {
 		return le.AppendUint64(le.AppendUint32(b, uint32(d.zone)), d.index)
 	})
@@ -59,7 +59,7 @@ func restoreState(b []byte) (*state, error) {
 	s.index = d.u64()
 	s.started = d.bool()
 	s.stopping = d.bool()
-	s.turnover = d.bool()
+	s.inStep = d.bool()
 	s.recoveryOff = d.bool()
 	s.healing = d.healing()
 	if d.version >= 2 {
@@ -70,8 +70,8 @@ func restoreState(b []byte) (*state, error) {
 	s.epochTime = int64(d.u64())
 	s.forced = sheep.Epoch(d.u32())
 	s.healed = sheep.Epoch(d.u32())
-	s.former = formerLife{ctime: d.u64(), epoch: sheep.Epoch(d.u32()), spare: d.u8()}
-	s.nodes = list(d, nodeSize, (*decoder).marked)
+	s.former = previousRun{ctime: d.u64(), epoch: sheep.Epoch(d.u32()), spare: d.u8()}
+	s.nodes = list(d, nodeSize, (*decoder).nodeAndStore)
 	s.deaths = list(d, 12, func(d *decoder) death { return death{sheep.ZoneID(d.u32()), d.u64()} })
 	s.spans = list(d, 12, func(d *decoder) span { return span{int(d.u32()), d.u64()} })
 	if d.version >= 3 {
@@ -119,7 +119,7 @@ func list[T any](d *decoder, size int, one func(*decoder) T) []T {
 
 func appendMember(b []byte, m *member) []byte {
 	b = le.AppendUint64(b, uint64(m.inc))
-	b = appendMarked(b, m.node)
+	b = appendNodeAndStore(b, m.node)
 	b = appendBool(b, m.fixed)
 	b = le.AppendUint64(b, m.joined)
 	b = le.AppendUint32(b, m.owed)
@@ -132,7 +132,7 @@ func appendMember(b []byte, m *member) []byte {
 func (d *decoder) member() *member {
 	m := &member{
 		inc:      d.inc(),
-		node:     d.marked(),
+		node:     d.nodeAndStore(),
 		fixed:    d.bool(),
 		joined:   d.u64(),
 		owed:     d.u32(),
@@ -177,7 +177,7 @@ func appendVDIState(b []byte, st *vdiState) []byte {
 	b = append(b, byte(st.lock.State))
 	switch st.lock.State {
 	case sheep.Exclusive:
-		b = le.AppendUint64(appendMarked(b, st.lock.Owner), uint64(st.lock.Life))
+		b = le.AppendUint64(appendNodeAndStore(b, st.lock.Owner), uint64(st.lock.Life))
 		b = appendHolder(le.AppendUint64(b, st.lock.Session), st.lock.Holder)
 	case sheep.Shared:
 		b = appendList(b, st.lock.Participants, appendParticipant)
@@ -196,7 +196,7 @@ func (d *decoder) vdiState() *vdiState {
 	switch st.lock.State {
 	case sheep.Unlocked:
 	case sheep.Exclusive:
-		st.lock.Owner, st.lock.Life = d.marked(), d.inc()
+		st.lock.Owner, st.lock.Life = d.nodeAndStore(), d.inc()
 		if d.version >= 2 {
 			st.lock.Session, st.lock.Holder = d.u64(), d.holder()
 		}
@@ -209,11 +209,11 @@ func (d *decoder) vdiState() *vdiState {
 }
 
 func appendParticipant(b []byte, p sheep.Participant) []byte {
-	return appendHolder(append(appendMarked(b, p.Node), byte(p.State)), p.Holder)
+	return appendHolder(append(appendNodeAndStore(b, p.Node), byte(p.State)), p.Holder)
 }
 
 func (d *decoder) participant() sheep.Participant {
-	p := sheep.Participant{Node: d.marked(), State: sheep.ShareState(d.u8())}
+	p := sheep.Participant{Node: d.nodeAndStore(), State: sheep.ShareState(d.u8())}
 	if d.version >= 2 {
 		p.Holder = d.holder()
 	}
@@ -231,7 +231,7 @@ func (d *decoder) holder() sheep.Holder {
 func appendOwner(b []byte, vid sheep.VDIID, o owner) []byte {
 	b = appendVID(b, vid)
 	b = le.AppendUint64(b, uint64(o.Owner))
-	b = appendMarked(b, o.Node)
+	b = appendNodeAndStore(b, o.Node)
 	b = le.AppendUint64(b, uint64(o.Generation))
 	b = appendBool(b, o.Plan)
 	b = le.AppendUint64(b, uint64(o.prev))
@@ -242,7 +242,7 @@ func (d *decoder) owner() (sheep.VDIID, owner) {
 	vid := d.vid()
 	var o owner
 	o.Owner = d.inc()
-	o.Node = d.marked()
+	o.Node = d.nodeAndStore()
 	o.Generation = d.gen()
 	o.Plan = d.bool()
 	o.prev = d.inc()

@@ -10,7 +10,7 @@ import (
 )
 
 // A previousRun describes the cluster at the time when its last member left.
-type formerLife struct {
+type previousRun struct {
 	ctime uint64      // of the cluster
 	epoch sheep.Epoch // the newest that there was; 0 if the log does not tell
 	spare uint8       // see spareZones
@@ -19,18 +19,18 @@ type formerLife struct {
 // previousRun summarizes the state after the last member has left. A cluster that never
 // started keeps the older summary: it has its epoch only from stores, and an absent store
 // may have a newer one.
-func (s *state) formerLife() formerLife {
+func (s *state) previousRun() previousRun {
 	if !s.started {
 		return s.former
 	}
-	return formerLife{ctime: s.settings.Ctime, epoch: s.epoch, spare: s.spareZones()}
+	return previousRun{ctime: s.settings.Ctime, epoch: s.epoch, spare: s.spareZones()}
 }
 
 // serve begins the service of a waiting cluster. If the stores disagree with the log about
 // the previous run, the stores win.
 func (s *state) serve() {
 	if !s.started && (s.former.epoch != s.epoch || s.former.ctime != s.settings.Ctime) {
-		s.former = formerLife{ctime: s.settings.Ctime, epoch: s.epoch}
+		s.former = previousRun{ctime: s.settings.Ctime, epoch: s.epoch}
 	}
 	s.status, s.started = OK, true
 }
@@ -38,7 +38,7 @@ func (s *state) serve() {
 // unknownVDICopies implements Cluster.UnknownVDICopies. After a restart the table is
 // rebuilt from the stores that are present. It may lack VDIs until the cluster has healed,
 // or has given up the absent stores.
-func (s *state) untold() (copies int) {
+func (s *state) unknownVDICopies() (copies int) {
 	if max(s.healed, s.forced) >= s.former.epoch {
 		return 0
 	}
@@ -59,14 +59,11 @@ func (s *state) spareZones() uint8 {
 		}
 		return int(p.Parity)
 	}
-	fewest := 0
-	if p, err := sheep.PolicyFromWire(s.settings.Copies, s.settings.CopyPolicy); err == nil {
-		fewest = spare(p)
-	}
+	fewest := spare(s.settings.Policy())
 	for _, v := range s.vdis.all {
 		fewest = min(fewest, spare(v.vdi.Policy))
 	}
-	if copies := s.untold(); copies > 0 {
+	if copies := s.unknownVDICopies(); copies > 0 {
 		fewest = min(fewest, copies-1)
 	}
 	return uint8(max(fewest, 0))
@@ -86,7 +83,7 @@ func zonesOf(nodes []sheep.Node) map[sheep.ZoneID]bool {
 // mayStartWithoutMissing reports whether a waiting cluster can start without some members
 // of its newest epoch. The log must confirm that there was no later epoch. More members
 // must be present than awaited. And the present ones must have all objects.
-func (s *state) maySpareTheMissing() bool {
+func (s *state) mayStartWithoutMissing() bool {
 	if s.status != Wait || s.started || s.epoch == 0 || !s.ready() {
 		return false
 	}
@@ -113,7 +110,7 @@ func (startMsg) kind() messageKind      { return kindStart }
 func (startMsg) append(b []byte) []byte { return b }
 
 func (startMsg) apply(s *state, _ *member, e *Entry, fx *effects) error {
-	if !s.maySpareTheMissing() {
+	if !s.mayStartWithoutMissing() {
 		return fmt.Errorf("%w: the cluster waits for its members, or is running", sheep.ErrInvalid)
 	}
 	s.serve()
@@ -139,7 +136,7 @@ func (c *Cluster) startInTime(ctx context.Context) {
 	for {
 		changed := c.Changed()
 		c.mu.RLock()
-		ready, count := c.state.maySpareTheMissing(), len(c.state.members)
+		ready, count := c.state.mayStartWithoutMissing(), len(c.state.members)
 		c.mu.RUnlock()
 		if count > most {
 			most, begin, over = count, time.Now(), nil

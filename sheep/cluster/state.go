@@ -28,9 +28,9 @@ type state struct {
 	moved     bool         // see noteMoves
 
 	// inStep is set if the last entry had More. The end of the step begins an epoch.
-	turnover bool
+	inStep bool
 
-	former      formerLife
+	former      previousRun
 	recoveryOff bool
 	healing     healing
 	deadlines   deadlines
@@ -93,9 +93,9 @@ func (s *state) apply(e Entry) effects {
 		return fx
 	}
 	s.index = e.Index
-	turnover := s.turnover
-	s.turnover = false
-	if turnover && e.Kind == EntryMessage && s.status == OK {
+	inStep := s.inStep
+	s.inStep = false
+	if inStep && e.Kind == EntryMessage && s.status == OK {
 		s.beginEpoch(e.Time, &fx) // the step is cut short; a message must not apply in an epoch with dead members
 	}
 	switch e.Kind {
@@ -106,8 +106,8 @@ func (s *state) apply(e Entry) effects {
 	case EntryMessage:
 		s.message(e, &fx)
 	}
-	s.turnover = s.turnover || turnover && e.More
-	if turnover && s.status == OK && !fx.epoch && !s.turnover {
+	s.inStep = s.inStep || inStep && e.More
+	if inStep && s.status == OK && !fx.epoch && !s.inStep {
 		s.beginEpoch(e.Time, &fx) // the join that ended the step was refused
 	}
 	return fx

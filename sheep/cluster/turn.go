@@ -25,8 +25,8 @@ type Turn struct {
 	generations map[sheep.VDIID]sheep.Generation // guarded by mu
 }
 
-// NewTurn returns a turn whose Freeze calls freeze. Tests of executors use it.
-func NewTurn(index uint64, kind uint8, payload []byte, retry bool,
+// newTurn returns a turn whose Freeze calls freeze.
+func newTurn(index uint64, kind uint8, payload []byte, retry bool,
 	freeze func(ctx context.Context, vids []sheep.VDIID) (sheep.Generation, error)) *Turn {
 	return &Turn{
 		Index: index, Kind: kind, Payload: payload, Retry: retry,
@@ -74,26 +74,8 @@ type running struct {
 // If all members die while a plan is open, the restarted cluster finishes it, provided
 // that the driver's log has survived.
 func (c *Cluster) Plan(ctx context.Context, kind uint8, payload []byte) ([]byte, error) {
-	done := make(chan outcome, 1)
-	seq := c.seq.Add(1)
-	data := appendMessage(nil, seq, planMsg{kind, payload})
-	if len(data) > MaxMessage {
-		return nil, fmt.Errorf("%w: a plan of %d bytes", sheep.ErrInvalid, len(payload))
-	}
-	if err := c.await(seq, done); err != nil {
-		return nil, err
-	}
-	if err := c.cfg.Driver.Propose(ctx, data); err != nil {
-		c.forget(seq)
-		return nil, err
-	}
-	select {
-	case out := <-done:
-		return out.result, out.err
-	case <-ctx.Done():
-		c.forget(seq)
-		return nil, context.Cause(ctx)
-	}
+	out, err := c.propose(ctx, planMsg{kind, payload})
+	return out.result, err
 }
 
 // keepError saves the error of a plan that this node executes. The log carries only its
@@ -121,7 +103,7 @@ func (c *Cluster) startTurn(t *turn) {
 	a.turn = &running{t.index, cancel}
 	a.wg.Go(func() {
 		defer cancel(nil)
-		c.execute(ctx, NewTurn(t.index, t.kind, t.payload, t.retry,
+		c.execute(ctx, newTurn(t.index, t.kind, t.payload, t.retry,
 			func(fctx context.Context, vids []sheep.VDIID) (sheep.Generation, error) {
 				return c.freeze(fctx, t.index, vids)
 			}))

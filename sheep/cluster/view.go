@@ -53,7 +53,6 @@ type PastEpoch struct {
 // A View is the membership and the settings after some entry. It is shared and never
 // changes: callers must not modify it.
 type View struct {
-	Index     uint64 // of the entry that made the view
 	Status    Status
 	Epoch     sheep.Epoch
 	EpochTime time.Time       // when the epoch began, the same on every node

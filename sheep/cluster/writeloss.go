@@ -52,7 +52,7 @@ func (s *state) recordDeath(gone *member) {
 			st.orphaned = true
 			st.loss.Unverifiable = st.loss.Since != 0
 		}
-		if (st.orphaned || o.Owner != 0) && s.mayLack(st.vdi.Policy) {
+		if (st.orphaned || o.Owner != 0) && s.mayHaveLost(st.vdi.Policy) {
 			st.loss = WriteLoss{Since: s.index, Unverifiable: st.orphaned}
 		}
 	}
@@ -60,14 +60,14 @@ func (s *state) recordDeath(gone *member) {
 
 // mayHaveLost reports whether the recorded deaths may have destroyed a deferred write with
 // policy p.
-func (s *state) mayLack(p sheep.Policy) bool {
+func (s *state) mayHaveLost(p sheep.Policy) bool {
 	fatal := int(p.Copies)
 	if p.Erasure() {
 		fatal = int(p.Parity) + 1
 	}
-	lacking := 0 // holders in surviving zones that a write may have skipped
+	skipped := 0 // holders in surviving zones that a write may have skipped
 	if s.moved && !p.Erasure() {
-		lacking = 1
+		skipped = 1
 	}
 	return slices.ContainsFunc(s.spans, func(e span) bool {
 		dead := 0
@@ -77,7 +77,7 @@ func (s *state) mayLack(p sheep.Policy) bool {
 			}
 		}
 		copies := min(fatal, e.zones)
-		return dead >= max(copies-lacking, min(copies, 2))
+		return dead >= max(copies-skipped, min(copies, 2))
 	})
 }
 
@@ -111,12 +111,7 @@ func (s *state) markHealed() {
 
 // noteZones adds a span if no epoch since the last healed one had this number of zones.
 func (s *state) noteZones() {
-	seen := make(map[sheep.ZoneID]bool)
-	for _, n := range s.nodes {
-		if n.VNodes > 0 {
-			seen[n.Zone] = true
-		}
-	}
+	seen := zonesOf(s.nodes)
 	if len(seen) > 0 && !slices.ContainsFunc(s.spans, func(e span) bool { return e.zones == len(seen) }) {
 		s.spans = append(s.spans, span{len(seen), s.index})
 	}

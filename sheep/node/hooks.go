@@ -84,7 +84,7 @@ func (n *node) announce(ctx context.Context, v sheep.VDI) error {
 
 // allVDIsKnown returns nil if no VDI can be known only to absent nodes.
 func (n *node) allVDIsKnown(ctx context.Context) error {
-	if n.cluster.Untold() == 0 {
+	if n.cluster.UnknownVDICopies() == 0 {
 		return nil
 	}
 	if err := n.recovery.AllKnown(ctx); err != nil {

@@ -18,6 +18,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/placement"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/replica"
 	"sheepdog/sheep/scrub"
@@ -39,9 +40,6 @@ var errVNodesChanged = errors.New("Designation of before a restart and a vnodes 
 // joinTimeout is how long Run waits for the join before it reports the node as ready
 // anyway.
 const joinTimeout = 3 * time.Second
-
-// autoVNodes is the average number of vnodes under automatic weights.
-const autoVNodes = 128
 
 // A node holds the request chain from the sockets to the disk, and the background
 // services.
@@ -157,7 +155,7 @@ func selfNode(cfg Config, st *store.Store) (n sheep.Node, err error) {
 	if n.Store, err = st.Identify(n.Addr); err != nil || cfg.Gateway {
 		return n, err
 	}
-	n.VNodes = autoVNodes
+	n.VNodes = placement.DefaultVNodes
 	if cfg.VNodes != 0 {
 		n.VNodes = cfg.VNodes
 	}
@@ -199,7 +197,7 @@ func (n *node) build() {
 		Store: n.store, Replica: n.replica, Copies: n.replica, Recovery: n.recovery,
 		Owner:   func(from sheep.Incarnation) server.Owner { return n.gateway.Owned(from) },
 		Settle:  n.gateway.Settle,
-		Reports: n.reports(), AcceptLoss: n.acceptLoss, Trash: trashView{n.store}, Reweight: n.weights.measure,
+		Reports: n.reports(), Recreate: n.recreate, Trash: trashView{n.store}, Reweight: n.weights.measure,
 		Hello: hello, Dir: n.cfg.Dir, Locks: n.cfg.Locks, FixedVNodes: n.cfg.VNodes != 0, Kill: func() { n.stop(sheep.ErrKilled) },
 		Level: n.cfg.LogLevel, Log: n.log,
 	})

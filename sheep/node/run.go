@@ -34,16 +34,15 @@ const (
 // run runs all parts until ctx ends, the cluster wants the node to stop, or
 // one of them fails. Then it stops them in this order:
 //
-//  1. Clients: what has been read of them is answered, what has not stays without an
-//     answer, and they repeat it. Other nodes are served all the while, because what
-//     clients wait for may need them, and they this node.
-//  2. What this node's gateway owns is flushed and given up.
-//  3. If the whole cluster shuts down, this node waits until no gateway serves clients.
-//     Otherwise it makes durable what others still write to it.
-//  4. The membership. From then on others do without this node.
-//  5. The service for other nodes. The caller closes the store.
+//  1. The node answers the client requests that it has read; clients repeat the others.
+//     It keeps serving other nodes, because their requests and its own depend on each other.
+//  2. The gateway flushes its VDIs and gives them up.
+//  3. In a cluster shutdown, the node waits until no gateway serves clients. Otherwise
+//     it switches its store to write-through.
+//  4. The node leaves the cluster.
+//  5. The node stops serving other nodes. The caller closes the store.
 //
-// A node that has failed leaves at once, and answers nobody any more.
+// A node that has failed skips the first three steps.
 func (n *node) run(ctx context.Context, listeners []net.Listener, nbd nbdService, ready func()) error {
 	exporting, stopExporting := context.WithCancel(context.Background())
 	serving, stopServing := context.WithCancel(context.Background())

@@ -23,10 +23,10 @@ const (
 
 	// refuseFor is how long writes fail for lack of space after a reduction has proved
 	// useless.
-	hopelessFor = 10 * time.Second
+	refuseFor = 10 * time.Second
 
 	// spaceCheckEvery is how often a node checks whether its disk is near full.
-	foresight = 10 * time.Minute
+	spaceCheckEvery = 10 * time.Minute
 
 	// leastShare sets the smallest weight: 1/leastShare of the largest node's.
 	leastShare = 64
@@ -42,8 +42,8 @@ type weights struct {
 
 	changed time.Time // run's own; when this node's weight was made smaller
 
-	mu       sync.Mutex
-	hopeless time.Time // guarded by mu; until then a smaller weight is of no use
+	mu          sync.Mutex
+	refuseUntil time.Time // guarded by mu; until then a smaller weight is of no use
 }
 
 func newWeights(n *node) *weights {
@@ -55,7 +55,7 @@ func newWeights(n *node) *weights {
 func (w *weights) overflow() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if time.Now().Before(w.hopeless) {
+	if time.Now().Before(w.refuseUntil) {
 		return false
 	}
 	select {
@@ -67,14 +67,14 @@ func (w *weights) overflow() bool {
 
 // run makes the weight of this node smaller when its disk is full, until ctx ends.
 func (w *weights) run(ctx context.Context) {
-	look := time.NewTicker(foresight)
-	defer look.Stop()
+	check := time.NewTicker(spaceCheckEvery)
+	defer check.Stop()
 	for {
 		var err error
 		select {
 		case <-w.wake:
 			err = w.lighten(ctx, 2)
-		case <-look.C:
+		case <-check.C:
 			v := w.n.cluster.View()
 			r, rerr := w.n.store.Room()
 			if rerr != nil || r.Free >= r.NearFull || !v.Complete() || len(v.Absences) > 0 {
@@ -87,7 +87,7 @@ func (w *weights) run(ctx context.Context) {
 		if err != nil {
 			w.n.log.Warn("this node keeps its weight though its disk is full", "err", err)
 			w.mu.Lock()
-			w.hopeless = time.Now().Add(hopelessFor)
+			w.refuseUntil = time.Now().Add(refuseFor)
 			w.mu.Unlock()
 		}
 	}
@@ -105,7 +105,7 @@ func (w *weights) lighten(ctx context.Context, part uint64) error {
 	case v.RecoveryDisabled:
 		return fmt.Errorf("%w: recovery is disabled", sheep.ErrNoSpace)
 	}
-	largest, err := w.roomElsewhere(ctx, v)
+	largest, err := w.spaceElsewhere(ctx, v)
 	if err != nil {
 		return err
 	}
@@ -126,7 +126,7 @@ func (w *weights) lighten(ctx context.Context, part uint64) error {
 
 // spaceElsewhere returns the capacity of the largest other node that is not near full. It
 // returns sheep.ErrNoSpace if such nodes span too few zones for all copies.
-func (w *weights) roomElsewhere(ctx context.Context, v *cluster.View) (largest uint64, err error) {
+func (w *weights) spaceElsewhere(ctx context.Context, v *cluster.View) (largest uint64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, weighTimeout)
 	defer cancel()
 	copies := w.n.defaultPolicy().Width()

@@ -12,7 +12,7 @@ const CopyReportSize = CopyStateSize + 32
 //
 //	offset  size  field
 //	     0    24  CopyState
-//	    24     8  when the life of the answering daemon began, by the index of the cluster's log
+//	    24     8  index of the answering daemon's join in the cluster log
 //	    32    20  SHA-1 of the stored object; zero if it was not read
 //	    52     4  result of reading it
 type CopyReport struct {

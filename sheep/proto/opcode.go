@@ -82,7 +82,7 @@ const (
 // 0xDC, 0xF0, 0xF5 and 0xF6 for single reports.
 const (
 	OpGetCopy    Opcode = 0xD9 // ObjectBody.ID; reply: CopyReport of the answering node's copy
-	OpAcceptLoss Opcode = 0xDD // ObjectBody.ID is made anew, as a copy of ObjectBody.COW if that is not 0
+	OpAcceptLoss Opcode = 0xDD // recreates ObjectBody.ID, as a copy of ObjectBody.COW if that is not 0
 	OpGetTrash   Opcode = 0xDE // TrashBody; reply: TrashEntry list, or bytes of an object in the trash
 	OpPurgeTrash Opcode = 0xDF // data: TrashKey list
 
@@ -119,7 +119,7 @@ const (
 	OpOwnerVisit  Opcode = 0xE6 // a client is new to the VDI of PeerBody.ID
 	OpSettle      Opcode = 0xE7 // by an owner: finish what you have forwarded to the VDI of PeerBody.ID
 	OpLastChange  Opcode = 0xE8 // PeerBody: ID of a VDI, Generation; reply: PeerReply.Clock says how long ago data changed before that, or 0
-	OpPeerRecall  Opcode = 0xE9 // by a holder that may lose what it has answered of PeerBody.ID: make again what is under way
+	OpPeerRecall  Opcode = 0xE9 // a holder may lose acknowledged changes of PeerBody.ID; the gateway repeats those in flight
 )
 
 // A Class says which of the three opcode tables an opcode belongs to.

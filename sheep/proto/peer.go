@@ -136,7 +136,7 @@ type CopyBits uint8
 const (
 	CopyExists   CopyBits = 1
 	CopyUpToDate CopyBits = 2 // known to be current
-	CopyIntent   CopyBits = 4 // named by the store's durable list of objects being written
+	CopyIntent   CopyBits = 4 // in the store's intent log
 	CopyBad      CopyBits = 8 // exists but cannot be read
 
 	CopyBusy CopyBits = 16 // of the node: it serves clients at the moment
@@ -153,7 +153,7 @@ const (
 //	    20     8  padding
 type PeerReply struct {
 	Incarnation sheep.Incarnation
-	Clock       time.Duration // since some moment of the daemon's life
+	Clock       time.Duration // on a monotonic clock of the daemon
 }
 
 // DecodePeerReply decodes b.

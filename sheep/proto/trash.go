@@ -52,7 +52,7 @@ type TrashQuestion uint32
 // The questions.
 const (
 	TrashList   TrashQuestion = 0 // a TrashEntry for each object from the key on, ascending
-	TrashInodes TrashQuestion = 1 // likewise, but only for inodes
+	TrashInodes TrashQuestion = 1 // as TrashList, but only inodes
 	TrashBytes  TrashQuestion = 2 // bytes of the object of the key
 )
 
@@ -89,7 +89,7 @@ func (t TrashBody) Body() (b [32]byte) {
 //	offset  size  field
 //	     0    16  key
 //	    16     8  when it came there: nanoseconds since 1970
-//	    24     8  until when it is kept at most: likewise
+//	    24     8  until when it is kept at most, in the same unit
 //	    32     4  the epoch by which it is current
 //	    36     4  zero
 type TrashEntry struct {

@@ -28,7 +28,7 @@ func (e *echo) Plan(h *proto.Header) server.Plan {
 func (e *echo) Serve(r *server.Request) {
 	e.calls.Add(1)
 	if n := int(r.Header.Room()); n > 0 {
-		p := r.Room(n)
+		p := r.ReplyBuffer(n)
 		binary.LittleEndian.PutUint32(p, proto.DecodeObjectBody(r.Header.Body).Off)
 		r.Reply(proto.Response{}, p)
 		return
@@ -99,7 +99,7 @@ func BenchmarkRoundTrip(b *testing.B) {
 	}
 }
 
-// pump keeps depth requests under way without a goroutine for each.
+// pump keeps depth requests in flight without a goroutine for each.
 func pump(b *testing.B, conn *client.Conn, op proto.Opcode, size, depth int) {
 	var wg sync.WaitGroup
 	wg.Add(b.N)

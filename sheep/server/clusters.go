@@ -137,7 +137,7 @@ func (d *Daemon) clusterInfo(r *Request) {
 		Nodes:            v.Nodes,
 	}
 	n := min(int(r.Header.Room()), proto.ClusterInfoSize)
-	b := info.Append(r.Room(proto.ClusterInfoSize)[:0])
+	b := info.Append(r.ReplyBuffer(proto.ClusterInfoSize)[:0])
 	r.Reply(proto.Response{}, b[:n])
 }
 
@@ -157,7 +157,7 @@ func (d *Daemon) statCluster(r *Request) {
 	slots := int(min(proto.DecodeClusterBody(r.Header.Body).Nodes, proto.MaxNodes))
 	size := proto.EpochRecordSize(slots)
 	fit := min(int(r.Header.Room()), 16<<20) / size
-	b := r.Room(size * min(fit, int(v.Epoch)))[:0]
+	b := r.ReplyBuffer(size * min(fit, int(v.Epoch)))[:0]
 	for e := v.Epoch; e > 0 && fit > 0; e-- {
 		rec, ok := d.epochRecord(v, e)
 		if !ok {

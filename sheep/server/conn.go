@@ -23,12 +23,12 @@ var errGone = errors.New("the client has gone")
 
 // A conn is one connection of a client or peer.
 type conn struct {
-	server  *Server
-	nc      net.Conn
-	w       *wire.Writer
-	r       *wire.Reader
-	told    *wire.DeliveryTracker // tracks answers that report a write loss
-	session Session
+	server   *Server
+	nc       net.Conn
+	w        *wire.Writer
+	r        *wire.Reader
+	delivery *wire.DeliveryTracker // tracks answers that report a write loss
+	session  Session
 
 	work  context.Context // of all requests, and of what is left to do after them
 	abort context.CancelCauseFunc
@@ -45,7 +45,7 @@ type conn struct {
 
 	corked bool        // the reading goroutine's
 	batch  int         // the reading goroutine's; requests since the last Uncork
-	waits  atomic.Bool // the reading goroutine waits for requests under way
+	waits  atomic.Bool // the reading goroutine waits for requests in flight
 	watch  *time.Timer // runs pollHangup meanwhile; made by the reading goroutine
 
 	mu    sync.Mutex
@@ -56,12 +56,12 @@ type conn struct {
 
 func newConn(s *Server, nc net.Conn) *conn {
 	c := &conn{
-		server: s,
-		nc:     nc,
-		stop:   make(chan struct{}),
-		done:   make(chan struct{}),
-		freed:  make(chan struct{}, 1),
-		told:   wire.NewDeliveryTracker(nc),
+		server:   s,
+		nc:       nc,
+		stop:     make(chan struct{}),
+		done:     make(chan struct{}),
+		freed:    make(chan struct{}, 1),
+		delivery: wire.NewDeliveryTracker(nc),
 	}
 	c.active.Store(true)
 	c.session.began = time.Now()
@@ -112,7 +112,7 @@ func (c *conn) serve() {
 	c.stopReads(errGone)
 	c.gone(errGone)
 	if errors.Is(err, io.EOF) {
-		c.told.Collect()
+		c.delivery.Collect()
 	}
 	c.w.Close(nil)
 	c.server.handler.Closed(c.work, &c.session)
@@ -134,9 +134,9 @@ func (c *conn) readAll() error {
 			return err
 		}
 		c.r.Consume(proto.HeaderSize)
-		if c.told.Open() {
+		if c.delivery.Open() {
 			c.uncork()
-			c.told.Collect()
+			c.delivery.Collect()
 		}
 		r := c.server.request()
 		r.Header = h
@@ -153,7 +153,7 @@ func (c *conn) request(r *Request) error {
 	if c.server.retired.Load() && plan.Class.open() && c.session.peer.Load() == nil {
 		plan.Result = proto.ResultShutdown
 	}
-	if plan.Again && unsaid(&r.Header, plan.Result) {
+	if plan.Again && dropsInstead(&r.Header, plan.Result) {
 		c.server.requests.Put(r)
 		c.leaveUnanswered()
 		return errStopped
@@ -239,7 +239,7 @@ func (c *conn) await(b *wire.Budget, n int64, client wire.Holder) bool {
 	return b.Take(n, client, c.stop)
 }
 
-// Held returns the bytes that requests under way hold.
+// Held returns the bytes that requests in flight hold.
 func (c *conn) Held() int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -65,12 +65,12 @@ func wireState(s replica.State) proto.CopyState {
 	return out
 }
 
-// acceptLoss serves ACCEPT_LOSS.
-func (d *Daemon) acceptLoss(r *Request) {
-	if d.AcceptLoss == nil {
+// recreate serves ACCEPT_LOSS.
+func (d *Daemon) recreate(r *Request) {
+	if d.Recreate == nil {
 		unsupported(d, r)
 		return
 	}
 	b := proto.DecodeObjectBody(r.Header.Body)
-	d.finish(r, d.AcceptLoss(r.Ctx, b.ID, b.COW))
+	d.finish(r, d.Recreate(r.Ctx, b.ID, b.COW))
 }

@@ -13,15 +13,15 @@ import (
 	"sheepdog/sheep/report"
 )
 
-// MaxIO bounds the data of one object request, in bytes. A larger request gets
+// maxIO bounds the data of one object request, in bytes. A larger request gets
 // ResultInvalid. No known client sends one, even for objects above 64 MiB.
-const MaxIO = 64 << 20
+const maxIO = 64 << 20
 
 // maxOther bounds the payload of operations without a limit of their own, in bytes.
 const maxOther = 64 << 10
 
 // Parts is what a Daemon is made of. All but Owner, Replica, Copies, Recovery,
-// Reports and AcceptLoss are required; without these the operations that need them answer
+// Reports and Recreate are required; without these the operations that need them answer
 // ResultNotSupported, or with nothing to tell.
 type Parts struct {
 	Guard      Guard
@@ -36,9 +36,9 @@ type Parts struct {
 	Requests   *inflight.Table // tracks the requests for objects; nil makes a table without deadlines
 	Trash      Trash           // nil if there is none
 
-	// AcceptLoss recreates an unreadable object as a copy of from, or with zeroes if from
+	// Recreate recreates an unreadable object as a copy of from, or with zeroes if from
 	// is 0.
-	AcceptLoss func(ctx context.Context, id, from sheep.ObjectID) error
+	Recreate func(ctx context.Context, id, from sheep.ObjectID) error
 
 	// Owner returns the Owner that serves the requests forwarded by one gateway.
 	Owner func(from sheep.Incarnation) Owner
@@ -63,7 +63,7 @@ type Daemon struct {
 	began  time.Time      // set once; zero of the clock in answers to other gateways
 	stats  stats
 	opened opened
-	lines  lineage
+	fence  connFence
 }
 
 var _ Handler = (*Daemon)(nil)
@@ -73,7 +73,7 @@ func NewDaemon(p Parts) *Daemon {
 	if p.Requests == nil {
 		p.Requests = inflight.NewTable(inflight.Config{})
 	}
-	return &Daemon{Parts: p, table: operations(), began: time.Now(), lines: lineage{latest: make(map[line]*conn)}}
+	return &Daemon{Parts: p, table: operations(), began: time.Now(), fence: connFence{latest: make(map[stream]*conn)}}
 }
 
 // clients returns the Guard as the requests of clients reach it.
@@ -179,7 +179,7 @@ func (d *Daemon) Epoch() sheep.Epoch { return d.Cluster.View().Epoch }
 // the locks of its session.
 func (d *Daemon) Closed(ctx context.Context, s *Session) {
 	if s.peer.Load() != nil {
-		d.lines.forget(s)
+		d.fence.forget(s)
 	}
 	for _, vdi := range s.Unflushed() {
 		err := d.clients().Flush(ctx, vdi)
@@ -208,7 +208,7 @@ func (d *Daemon) Closed(ctx context.Context, s *Session) {
 // That applies to all clients when this node ends. While the node waits to join, it
 // applies only to the I/O of QEMU and tgt. Other clients state a version and fail over by
 // themselves.
-func unsaid(h *proto.Header, refusal proto.Result) bool {
+func dropsInstead(h *proto.Header, refusal proto.Result) bool {
 	switch refusal {
 	case proto.ResultShutdown, proto.ResultKilled, proto.ResultCluster:
 		return true
@@ -222,7 +222,7 @@ func unsaid(h *proto.Header, refusal proto.Result) bool {
 // repeat the request.
 func (d *Daemon) fail(r *Request, err error) {
 	resp := proto.Response{Result: proto.ResultOf(err)}
-	if d.table[r.Header.Op].io && unsaid(&r.Header, resp.Result) || r.plan.Class.open() && resp.Result == proto.ResultOvertaken {
+	if d.table[r.Header.Op].io && dropsInstead(&r.Header, resp.Result) || r.plan.Class.open() && resp.Result == proto.ResultOvertaken {
 		d.Log.Debug("request given up", "op", r.Header.Op, "err", err)
 		r.Drop()
 		return

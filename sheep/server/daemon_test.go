@@ -406,7 +406,7 @@ func TestAnErasureCodedVDIOfCIsNotDeleted(t *testing.T) {
 	want(t, w, `lookup "a" "" 0`)
 }
 
-func TestWhatTheNodeTellsOfItself(t *testing.T) {
+func TestQueriesOfTheNodeAreEncoded(t *testing.T) {
 	w := newWorld(t)
 	conn := dialClient(t, w.start(t))
 	query := func(op proto.Opcode, room int, body [32]byte, wantResult proto.Result) (proto.Response, []byte) {

@@ -44,7 +44,7 @@ func (w *world) daemon() *server.Daemon {
 	report.Add(reports, w.spaceReport)
 	return server.NewDaemon(server.Parts{
 		Guard: w, Operations: w, Cluster: w.self.Cluster, Store: emptyStore{}, Replica: peerReplica{w}, Copies: w, Recovery: fakeRecovery{w},
-		Reports: reports, AcceptLoss: w.acceptLoss,
+		Reports: reports, Recreate: w.recreate,
 		Owner:  func(from sheep.Incarnation) server.Owner { return fakeOwner{w, from} },
 		Settle: func(_ context.Context, vdi sheep.VDIID) error { return w.note("settle %v", vdi) },
 		Hello:  proto.Hello{Version: proto.PeerVersion, Incarnation: 9, Node: self},
@@ -281,7 +281,7 @@ func (r fakeRecovery) Repair(_ context.Context, id sheep.ObjectID, from netip.Ad
 	return r.w.note("repair %v from %v", id, from)
 }
 
-func (w *world) acceptLoss(_ context.Context, id, from sheep.ObjectID) error {
+func (w *world) recreate(_ context.Context, id, from sheep.ObjectID) error {
 	return w.note("accept the loss of %v for %v", id, from)
 }
 

@@ -99,20 +99,20 @@ func TestAWriteThatAFlushHasNotMetIsFlushedWhenTheClientGoes(t *testing.T) {
 	eventually(t, func() bool { return slices.Equal(w.took(), []string{"flush 5"}) })
 }
 
-// A losing world has lost writes, and says so until somebody has been told.
+// A losing world has lost writes, and reports that until it is acknowledged.
 type losing struct {
 	*world
-	told atomic.Int32
+	acked atomic.Int32
 }
 
 func (l *losing) Flush(ctx context.Context, vdi sheep.VDIID) error {
-	if err := l.world.Flush(ctx, vdi); err != nil || l.told.Load() > 0 {
+	if err := l.world.Flush(ctx, vdi); err != nil || l.acked.Load() > 0 {
 		return err
 	}
-	return &sheep.LostWritesError{VDI: vdi, Forget: func() { l.told.Add(1) }}
+	return &sheep.LostWritesError{VDI: vdi, Forget: func() { l.acked.Add(1) }}
 }
 
-func TestALossIsToldUntilTheClientHasTheAnswer(t *testing.T) {
+func TestAWriteLossIsAcknowledgedOnDelivery(t *testing.T) {
 	flush := proto.Header{Op: proto.OpFlushVDI, Body: proto.ObjectBody{ID: sheep.InodeObject(5)}.Body()}
 	flush.Version = version(uint8(flush.Op))
 	for about, test := range map[string]struct {
@@ -158,16 +158,16 @@ func TestALossIsToldUntilTheClientHasTheAnswer(t *testing.T) {
 			d.Guard = w
 			test.client(t, startServer(t, d, server.Config{}))
 			var took []string
-			eventually(t, func() bool { took = append(took, w.took()...); return len(took) >= 2 && w.told.Load() > 0 })
+			eventually(t, func() bool { took = append(took, w.took()...); return len(took) >= 2 && w.acked.Load() > 0 })
 			requeued := w.self.PossibleLoss(5).Since != 0
-			if len(took) != 2 || requeued != test.requeued || w.told.Load() != 1 {
-				t.Errorf("got %q, requeued %t, %d acknowledgements; want two flushes, %t, one", took, requeued, w.told.Load(), test.requeued)
+			if len(took) != 2 || requeued != test.requeued || w.acked.Load() != 1 {
+				t.Errorf("got %q, requeued %t, %d acknowledgements; want two flushes, %t, one", took, requeued, w.acked.Load(), test.requeued)
 			}
 		})
 	}
 }
 
-func TestWhoOpensADiskAnewNeedNotHearOfOldLosses(t *testing.T) {
+func TestAnExclusiveOpenClearsAWriteLoss(t *testing.T) {
 	w := newWorld(t)
 	must(t, w.self.SetLocks(t.Context(), false))
 	must(t, w.self.ReportLoss(t.Context(), 5))

@@ -16,7 +16,7 @@ func (s *Server) admit(c *conn) bool {
 	}
 	if clients >= s.cfg.Conns {
 		if quiet := s.quietest(); quiet != nil {
-			s.log.Debug("a quiet client makes place for another", "addr", quiet.nc.RemoteAddr())
+			s.log.Debug("an idle client is evicted for a new one", "client", quiet.nc.RemoteAddr())
 			quiet.cut()
 			delete(s.conns, quiet)
 		} else if clients >= 2*s.cfg.Conns {

@@ -32,7 +32,7 @@ func dialNode(t *testing.T, c *nodetest.Cluster) *client.Conn {
 	return conn
 }
 
-func TestEpochsAreTold(t *testing.T) {
+func TestEpochsAreListed(t *testing.T) {
 	began := time.Now().Unix()
 	c := nodetest.New(t, 2)
 	c.Format(1)

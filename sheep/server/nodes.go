@@ -15,7 +15,7 @@ import (
 func (d *Daemon) getNodeList(r *Request) {
 	nodes := d.present()
 	n := min(len(nodes), int(r.Header.Room())/proto.NodeSize)
-	b := proto.AppendNodes(r.Room(n * proto.NodeSize)[:0], nodes[:n])
+	b := proto.AppendNodes(r.ReplyBuffer(n * proto.NodeSize)[:0], nodes[:n])
 	r.Reply(proto.Response{Body: proto.NodeReply{Nodes: uint32(n), Peer: proto.PeerVersion}.Body()}, b)
 }
 
@@ -71,7 +71,7 @@ func (d *Daemon) getStoreList(r *Request) {
 		d.fail(r, sheep.ErrBufferSmall)
 		return
 	}
-	b := r.Room(len(storeNames))
+	b := r.ReplyBuffer(len(storeNames))
 	copy(b, storeNames)
 	r.Reply(proto.Response{}, b)
 }
@@ -117,7 +117,7 @@ func (d *Daemon) mdInfo(r *Request) {
 		total, free := d.Store.Space()
 		disks = []proto.Disk{{Free: free, Used: total - free, Path: filepath.Join(d.Dir, "obj")}}
 	}
-	r.Reply(proto.Response{}, proto.AppendDiskTable(r.Room(proto.DiskTableSize)[:0], disks))
+	r.Reply(proto.Response{}, proto.AppendDiskTable(r.ReplyBuffer(proto.DiskTableSize)[:0], disks))
 }
 
 // setVNodes serves SET_VNODES. dog sends eight bytes of which four count.
@@ -155,7 +155,7 @@ func (d *Daemon) number(r *Request, n uint32) {
 		invalid(d, r)
 		return
 	}
-	b := r.Room(4)
+	b := r.ReplyBuffer(4)
 	binary.LittleEndian.PutUint32(b, n)
 	r.Reply(proto.Response{}, b)
 }
@@ -209,7 +209,7 @@ func (d *Daemon) oidsExist(r *Request) {
 		succeed(d, r)
 		return
 	}
-	b := proto.AppendObjectIDs(r.Room(8 * len(missing))[:0], missing)
+	b := proto.AppendObjectIDs(r.ReplyBuffer(8 * len(missing))[:0], missing)
 	r.Reply(proto.Response{Result: proto.ResultNoObject}, b)
 }
 

@@ -38,7 +38,7 @@ func (d *Daemon) timed() proto.Response {
 // forwarded decodes a forwarded request and sets its Origin. It refuses a gateway that has
 // left the cluster: its clients have failed over, so its requests are late.
 func (d *Daemon) forwarded(r *Request) (Owner, proto.PeerBody, sheep.Ref, error) {
-	d.lines.succeed(r)
+	d.fence.supersede(r)
 	b, ref, err := d.peerRef(r)
 	p := r.Session.peer.Load()
 	m, ok := d.Cluster.View().MemberAt(p.hello.Node)
@@ -59,7 +59,7 @@ func (d *Daemon) ownerRead(r *Request) {
 	o, b, ref, err := d.forwarded(r)
 	var p []byte
 	if err == nil {
-		p = r.Room(int(b.Len))
+		p = r.ReplyBuffer(int(b.Len))
 		err = d.Requests.Track(o).Read(r.Ctx, ref, p, b.Off)
 	}
 	if err == nil {

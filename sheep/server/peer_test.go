@@ -27,7 +27,7 @@ func greet(t *testing.T, conn *client.Conn) {
 	}
 }
 
-func TestASheepSaysWhoItIsFirst(t *testing.T) {
+func TestAPeerSendsHelloFirst(t *testing.T) {
 	w := newWorld(t)
 	conn := dialClient(t, w.start(t))
 	read := proto.Header{Op: proto.OpPeerRead, Epoch: 3, Body: proto.PeerBody{ID: 1, Len: 3}.Body()}
@@ -187,7 +187,7 @@ func TestAWriteThatWaitsEndsWhenItsGatewayHasBegunAnotherConnection(t *testing.T
 	<-third.Done() // or the server would stop first, and wait for the write
 }
 
-func TestWhatPeersAreToldOfCopies(t *testing.T) {
+func TestPeersQueryCopies(t *testing.T) {
 	w := newWorld(t)
 	conn := dialClient(t, w.start(t))
 	greet(t, conn)

@@ -15,7 +15,7 @@ import (
 func planOwnerRead(h *proto.Header, p *Plan) {
 	b := proto.DecodePeerBody(h.Body)
 	p.Room = int(b.Len)
-	if b.Len > MaxIO || h.Flags&proto.FlagWrite != 0 {
+	if b.Len > maxIO || h.Flags&proto.FlagWrite != 0 {
 		p.Room, p.Result = 0, proto.ResultInvalid
 	}
 }
@@ -53,14 +53,14 @@ func (d *Daemon) hello(r *Request) {
 		d.fail(r, err)
 		return
 	}
-	p := &peer{hello: theirs, number: d.lines.greeted.Add(1)}
+	p := &peer{hello: theirs, number: d.fence.greeted.Add(1)}
 	if d.Owner != nil {
 		p.owner = d.Owner(theirs.Incarnation)
 	}
 	if before := r.Session.peer.Swap(p); before == nil {
 		r.conn.identify(sheep.Client{Kind: "node", Addr: theirs.Node.String()}) // HELLO is served by the reading goroutine
 	}
-	r.Reply(d.timed(), mine.Append(r.Room(proto.HelloSize)[:0]))
+	r.Reply(d.timed(), mine.Append(r.ReplyBuffer(proto.HelloSize)[:0]))
 }
 
 // peerRef decodes the object of a peer or owner request. A peer that only inspects a copy
@@ -105,7 +105,7 @@ func (d *Daemon) peerRead(r *Request) {
 	if !recovery {
 		r.reserve(int(b.Len))
 	}
-	p := r.Room(int(b.Len))
+	p := r.ReplyBuffer(int(b.Len))
 	if recovery {
 		err = d.Replica.ReadAny(r.Ctx, ref, p, b.Off)
 	} else {
@@ -121,7 +121,7 @@ func (d *Daemon) peerRead(r *Request) {
 // repeats it on another connection in the same epoch, and the old write must not land
 // after later ones.
 func (d *Daemon) peerWrite(r *Request) {
-	d.lines.succeed(r)
+	d.fence.supersede(r)
 	b, ref, err := d.peerRef(r)
 	d.stats.peerWrite(len(r.Data))
 	if r.scratch.done == nil {
@@ -171,7 +171,7 @@ func writeOf(b proto.PeerBody, data []byte, w *sheep.Write) error {
 
 // peerRemove serves PEER_REMOVE, which ends with its connection as a write does.
 func (d *Daemon) peerRemove(r *Request) {
-	d.lines.succeed(r)
+	d.fence.supersede(r)
 	b, ref, err := d.peerRef(r)
 	d.stats.peerRemove()
 	defer d.stats.peerDone()
@@ -202,7 +202,7 @@ func (d *Daemon) peerStat(r *Request) {
 		d.fail(r, err)
 		return
 	}
-	b := r.Room(len(states) * proto.CopyStateSize)[:0]
+	b := r.ReplyBuffer(len(states) * proto.CopyStateSize)[:0]
 	for _, s := range states {
 		b = wireState(s).Append(b)
 	}
@@ -237,7 +237,7 @@ func (d *Daemon) peerRecall(r *Request) {
 // peerDigest serves PEER_DIGEST.
 func (d *Daemon) peerDigest(r *Request) {
 	sum, err := d.copies().Digest(r.Ctx, r.Header.Epoch, proto.DecodePeerBody(r.Header.Body).ID)
-	p := r.Room(len(sum))
+	p := r.ReplyBuffer(len(sum))
 	copy(p, sum[:])
 	d.peerReply(r, err, p)
 }
@@ -281,7 +281,7 @@ func (d *Daemon) readPeer(r *Request) {
 	b := proto.DecodeObjectBody(r.Header.Body)
 	ref, _ := d.Cluster.Ref(b.ID)
 	ref.Epoch = cmp.Or(r.Header.Epoch, d.Epoch())
-	p := r.Room(int(r.Header.Room()))
+	p := r.ReplyBuffer(int(r.Header.Room()))
 	d.stats.peerRead(len(p))
 	defer d.stats.peerDone()
 	if err := d.Replica.Read(r.Ctx, ref, p, b.Off); err != nil {

@@ -25,20 +25,20 @@ type Request struct {
 	// Session is what the server remembers of the connection.
 	Session *Session
 
-	conn  *conn
-	plan  Plan
-	first bool // of its connection
-	cost  int64
-	in    *wire.Buffer // under Data
-	out   *wire.Buffer // lent by Room
-	once  func(error)  // set by AckOnDelivery; called when the answer has been sent
+	conn   *conn
+	plan   Plan
+	first  bool // of its connection
+	cost   int64
+	in     *wire.Buffer // under Data
+	out    *wire.Buffer // lent by ReplyBuffer
+	onSent func(error)  // set by AckOnDelivery; called when the answer has been sent
 
 	scratch // of the handlers
 }
 
 // ReplyBuffer returns n uninitialized bytes for the reply. They stay valid until the reply
 // has been sent. Call it at most once.
-func (r *Request) Room(n int) []byte {
+func (r *Request) ReplyBuffer(n int) []byte {
 	r.out = r.conn.server.buffers.Get(n)
 	return r.out.B
 }
@@ -77,7 +77,9 @@ func (r *Request) Reply(resp proto.Response, data ...[]byte) {
 
 // AckOnDelivery calls sheep.Acked for err when the client has received the answer. The
 // handler calls it before it answers with err.
-func (r *Request) AckOnDelivery(err error) { r.once = r.conn.told.Expect(func() { sheep.Acked(err) }) }
+func (r *Request) AckOnDelivery(err error) {
+	r.onSent = r.conn.delivery.Expect(func() { sheep.Acked(err) })
+}
 
 // Drop ends the request, and its connection, without an answer. It takes the
 // place of Reply.
@@ -102,8 +104,8 @@ func (r *Request) mayReturn(n int) bool {
 func (r *Request) Sent(err error) {
 	c := r.conn
 	s := c.server
-	if r.once != nil {
-		r.once(err)
+	if r.onSent != nil {
+		r.onSent(err)
 	}
 	s.buffers.Put(r.in)
 	s.buffers.Put(r.out)

@@ -71,9 +71,9 @@ type Config struct {
 	Conns        int           // of clients at the same time; 0 means 4096
 	Bytes        int64         // that requests of one class may hold in all; 0 means 128 MiB
 	ConnBytes    int64         // that requests of one connection may hold; 0 means 32 MiB
-	ConnRequests int           // of a client under way on one connection; 0 means 1024
+	ConnRequests int           // of a client in flight on one connection; 0 means 1024
 	StallTimeout time.Duration // with a client that accepts no answers while memory is short; 0 means 30 s
-	Grace        time.Duration // for requests under way at the end; 0 means 20 s
+	Grace        time.Duration // for requests in flight at the end; 0 means 20 s
 }
 
 func (cfg Config) withDefaults() Config {

@@ -100,7 +100,7 @@ func (t *handler) answer(r *server.Request) {
 		r.Reply(proto.Response{Result: proto.Result(sum)}, r.Data) // data must not be sent
 		return
 	}
-	p := r.Room(int(r.Header.Room()))
+	p := r.ReplyBuffer(int(r.Header.Room()))
 	off := proto.DecodeObjectBody(r.Header.Body).Off
 	for i := range p {
 		p[i] = byte(off)

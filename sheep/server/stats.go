@@ -98,7 +98,7 @@ func (d *Daemon) record(r *Request, size int, appendTo func([]byte) []byte) {
 		invalid(d, r)
 		return
 	}
-	r.Reply(proto.Response{}, appendTo(r.Room(size)[:0]))
+	r.Reply(proto.Response{}, appendTo(r.ReplyBuffer(size)[:0]))
 }
 
 // getReport serves GET_REPORT.

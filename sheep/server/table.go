@@ -10,10 +10,10 @@ import (
 func operations() [256]operation {
 	const bitmap = sheep.MaxVDIs / 8
 	read := func(run func(*Daemon, *Request)) operation {
-		return operation{run: run, max: MaxIO, io: true, plan: planRead}
+		return operation{run: run, max: maxIO, io: true, plan: planRead}
 	}
 	write := func(run func(*Daemon, *Request)) operation {
-		return operation{run: run, max: MaxIO, io: true, lasting: true}
+		return operation{run: run, max: maxIO, io: true, lasting: true}
 	}
 	lookup := func(run func(*Daemon, *Request)) operation {
 		return operation{run: run, min: proto.LabelSize, max: 2 * proto.LabelSize, io: true} // QEMU's writes need it after a snapshot
@@ -86,7 +86,7 @@ func operations() [256]operation {
 
 		proto.OpStat:         quick((*Daemon).stat, proto.StatSize),
 		proto.OpStatRecovery: quick((*Daemon).statRecovery, proto.RecoveryStateSize),
-		proto.OpAcceptLoss:   change((*Daemon).acceptLoss),
+		proto.OpAcceptLoss:   change((*Daemon).recreate),
 		proto.OpGetTrash:     {run: (*Daemon).getTrash, class: ClassAdmin, plan: planRead},
 		proto.OpPurgeTrash:   {run: (*Daemon).purgeTrash, min: proto.TrashKeySize, max: proto.TrashKeySize * proto.MaxTrashKeys, lasting: true},
 		proto.OpGetReport:    slow((*Daemon).getReport, proto.MaxReport),
@@ -113,9 +113,9 @@ func operations() [256]operation {
 		proto.OpGetHash:            slow((*Daemon).getHash, 0),
 		proto.OpGetCopy:            slow((*Daemon).getCopy, proto.CopyReportSize),
 		proto.OpRepairReplica:      change((*Daemon).repairReplica),
-		proto.OpReadPeer:           {run: (*Daemon).readPeer, max: MaxIO, plan: planRead},
-		proto.OpCreateAndWritePeer: {run: unsupported, max: MaxIO, inline: true},
-		proto.OpWritePeer:          {run: unsupported, max: MaxIO, inline: true},
+		proto.OpReadPeer:           {run: (*Daemon).readPeer, max: maxIO, plan: planRead},
+		proto.OpCreateAndWritePeer: {run: unsupported, max: maxIO, inline: true},
+		proto.OpWritePeer:          {run: unsupported, max: maxIO, inline: true},
 		proto.OpRemovePeer:         quick(unsupported, 0),
 		proto.OpDecrefPeer:         quick(unsupported, 0),
 	}
@@ -134,7 +134,7 @@ func ownOperations(t *[256]operation) {
 
 	t[proto.OpHello] = urgent(operation{run: (*Daemon).hello, min: proto.HelloSize, max: proto.HelloSize, room: proto.HelloSize, inline: true})
 	t[proto.OpPeerRead] = peer(operation{run: (*Daemon).peerRead, plan: planPeerRead})
-	t[proto.OpPeerWrite] = peer(operation{run: (*Daemon).peerWrite, max: MaxIO, lasting: true, plan: planPeerWrite})
+	t[proto.OpPeerWrite] = peer(operation{run: (*Daemon).peerWrite, max: maxIO, lasting: true, plan: planPeerWrite})
 	t[proto.OpPeerRemove] = peer(operation{run: (*Daemon).peerRemove, lasting: true})
 	t[proto.OpPeerKeep] = peer(operation{run: (*Daemon).peerKeep, lasting: true})
 	t[proto.OpPeerFlush] = peer(operation{run: (*Daemon).peerFlush, lasting: true})
@@ -145,7 +145,7 @@ func ownOperations(t *[256]operation) {
 	t[proto.OpPeerDigest] = urgent(operation{run: (*Daemon).peerDigest, room: 20})
 
 	t[proto.OpOwnerRead] = owner(operation{run: (*Daemon).ownerRead, plan: planOwnerRead})
-	t[proto.OpOwnerWrite] = owner(operation{run: (*Daemon).ownerWrite, max: MaxIO + proto.COWPrefixSize, lasting: true})
+	t[proto.OpOwnerWrite] = owner(operation{run: (*Daemon).ownerWrite, max: maxIO + proto.COWPrefixSize, lasting: true})
 	t[proto.OpOwnerRemove] = owner(operation{run: (*Daemon).ownerRemove, lasting: true})
 	t[proto.OpOwnerFlush] = owner(operation{run: (*Daemon).ownerFlush, lasting: true})
 	t[proto.OpOwnerDecref] = owner(operation{run: (*Daemon).ownerDecref, lasting: true})
@@ -157,7 +157,7 @@ func ownOperations(t *[256]operation) {
 // planRead reserves what a read of an object returns.
 func planRead(h *proto.Header, p *Plan) {
 	p.Room = int(h.Room())
-	if p.Room > MaxIO {
+	if p.Room > maxIO {
 		p.Result = proto.ResultInvalid
 	}
 }

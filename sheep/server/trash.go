@@ -44,7 +44,7 @@ func (d *Daemon) getTrash(r *Request) {
 		invalid(d, r)
 	case b.Question == proto.TrashBytes:
 		err := error(sheep.ErrNoObject)
-		p := r.Room(room)
+		p := r.ReplyBuffer(room)
 		if d.Trash != nil {
 			err = d.Trash.Read(b.Key, p, b.Off)
 		}
@@ -58,7 +58,7 @@ func (d *Daemon) getTrash(r *Request) {
 		if d.Trash != nil {
 			entries = d.Trash.List(b.Key, b.Question == proto.TrashInodes, room/proto.TrashEntrySize)
 		}
-		p := r.Room(len(entries) * proto.TrashEntrySize)[:0]
+		p := r.ReplyBuffer(len(entries) * proto.TrashEntrySize)[:0]
 		for _, e := range entries {
 			p = e.Append(p)
 		}

@@ -82,8 +82,8 @@ func (d *Daemon) lockVDI(r *Request) {
 		d.opened.note(v.ID)
 	}
 	kind := proto.DecodeVDIBody(r.Header.Body).Type
-	if doubt := d.Cluster.PossibleLoss(v.ID); err == nil && doubt.Since != 0 && kind != proto.LockShared && kind != proto.LockCommand {
-		err = d.Cluster.AckLoss(r.Ctx, v.ID, doubt)
+	if loss := d.Cluster.PossibleLoss(v.ID); err == nil && loss.Since != 0 && kind != proto.LockShared && kind != proto.LockCommand {
+		err = d.Cluster.AckLoss(r.Ctx, v.ID, loss)
 	}
 	d.vdiReply(r, v, err)
 }
@@ -217,7 +217,7 @@ func (d *Daemon) getVDICopies(r *Request) {
 		d.fail(r, sheep.ErrBufferSmall)
 		return
 	}
-	b := r.Room(len(vdis) * proto.VDIStateSize)[:0]
+	b := r.ReplyBuffer(len(vdis) * proto.VDIStateSize)[:0]
 	for _, v := range vdis {
 		b = proto.VDIStateOf(v, d.Cluster.LockOf(v.ID)).Append(b)
 	}

@@ -66,7 +66,7 @@ func start(t *testing.T, inc sheep.Incarnation, place string) *process {
 		lines := bufio.NewScanner(out)
 		lines.Buffer(nil, 4<<20)
 		for lines.Scan() {
-			p.heard(lines.Text())
+			p.parse(lines.Text())
 		}
 	}()
 	t.Cleanup(func() {
@@ -79,7 +79,7 @@ func start(t *testing.T, inc sheep.Incarnation, place string) *process {
 }
 
 // parse records one line of the process's output.
-func (p *process) heard(line string) {
+func (p *process) parse(line string) {
 	verb, rest, _ := strings.Cut(line, " ")
 	f := strings.SplitN(rest, " ", 5)
 	p.mu.Lock()
@@ -227,7 +227,7 @@ func (p *process) end() string {
 }
 
 // delivered returns the entries that the process has got so far.
-func (p *process) told() []entry {
+func (p *process) delivered() []entry {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.entries[:len(p.entries):len(p.entries)]

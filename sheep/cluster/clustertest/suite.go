@@ -130,7 +130,7 @@ func testOrder(t *testing.T, g *group) {
 	for _, p := range members {
 		p.must("sync")
 		got := map[string]int{}
-		for _, e := range p.told() {
+		for _, e := range p.delivered() {
 			if e.kind == cluster.EntryMessage {
 				got[e.data]++
 			}
@@ -159,9 +159,9 @@ func testSync(t *testing.T, g *group) {
 		text := fmt.Sprintf("message-%d", i)
 		a.must("propose " + text)
 		b.must("sync")
-		told := b.told()
-		if len(told) == 0 || told[len(told)-1].data != text {
-			t.Fatalf("after sync the last entry is not %q but %+v", text, told[len(told)-1])
+		delivered := b.delivered()
+		if len(delivered) == 0 || delivered[len(delivered)-1].data != text {
+			t.Fatalf("after sync the last entry is not %q but %+v", text, delivered[len(delivered)-1])
 		}
 	}
 }

@@ -18,9 +18,9 @@ type addressBook struct {
 	d    *Driver
 	news chan struct{} // has one element when there is something in said
 
-	mu    sync.Mutex
-	known map[string]string // guarded by mu; by ID, as the store directory has it
-	said  map[string]string // guarded by mu; by ID: unverified claims
+	mu     sync.Mutex
+	known  map[string]string // guarded by mu; by ID, as the store directory has it
+	claims map[string]string // guarded by mu; by ID: unverified claims
 }
 
 // newAddressBook returns what this node remembers of its peers.
@@ -29,7 +29,7 @@ func newAddressBook(d *Driver) (*addressBook, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the addresses of the other nodes: %w", err)
 	}
-	return &addressBook{d: d, news: make(chan struct{}, 1), known: known, said: map[string]string{}}, nil
+	return &addressBook{d: d, news: make(chan struct{}, 1), known: known, claims: map[string]string{}}, nil
 }
 
 // addressOf returns where a node is, or an empty string.
@@ -50,10 +50,10 @@ func (b *addressBook) has(addr string) bool {
 func (b *addressBook) hear(id, addr string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if id == b.d.data.id || b.known[id] == addr || len(b.said) >= maxAddresses {
+	if id == b.d.data.id || b.known[id] == addr || len(b.claims) >= maxAddresses {
 		return
 	}
-	b.said[id] = addr
+	b.claims[id] = addr
 	select {
 	case b.news <- struct{}{}:
 	default:
@@ -69,14 +69,14 @@ func (b *addressBook) run(ctx context.Context) {
 			return
 		}
 		b.mu.Lock()
-		said := b.said
-		b.said = map[string]string{}
+		claims := b.claims
+		b.claims = map[string]string{}
 		b.mu.Unlock()
-		inParallel(said, func(id, addr string) {
+		inParallel(claims, func(id, addr string) {
 			ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 			defer cancel()
 			if err := b.verify(ctx, id, addr); err != nil {
-				b.d.log.Debug("a node is said to be where it is not", "node", id, "address", addr, "err", err)
+				b.d.log.Debug("a claimed address of a node is wrong", "node", addr, "id", id, "err", err)
 			}
 		})
 	}
@@ -89,7 +89,7 @@ func (b *addressBook) verify(ctx context.Context, id, addr string) error {
 		return nil
 	}
 	still := make(chan bool, 1)
-	go func() { // it ends before the lease of whoever asks
+	go func() { // the timeout is well within the asking node's lease
 		ctx, cancel := context.WithTimeout(ctx, b.d.cfg.Lease/8)
 		defer cancel()
 		still <- old != "" && b.isAt(ctx, id, old) == nil
@@ -134,11 +134,11 @@ const parallel = 16
 // inParallel calls f concurrently for each element of m, and waits for all calls.
 func inParallel(m map[string]string, f func(key, value string)) {
 	var wg sync.WaitGroup
-	room := make(chan struct{}, parallel)
+	semaphore := make(chan struct{}, parallel)
 	for k, v := range m {
-		room <- struct{}{}
+		semaphore <- struct{}{}
 		wg.Go(func() {
-			defer func() { <-room }()
+			defer func() { <-semaphore }()
 			f(k, v)
 		})
 	}

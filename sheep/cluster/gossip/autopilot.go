@@ -32,7 +32,7 @@ type change struct {
 
 // next returns the next change, or false if none is needed or safe.
 //
-// The aim is an odd number of voters, at most MaxVoters, all of them members. An absent
+// The aim is an odd number of voters, at most maxVoters, all of them members. An absent
 // voter is removed when a follower can replace it, or after the timeout. Until then it
 // counts, so a cluster that restarts as a whole finds its majority. The removal comes
 // before the promotion, because the other order would need a larger majority.
@@ -58,7 +58,7 @@ func (a autopilot) next() (change, bool) {
 	ready = slices.DeleteFunc(ready, func(s raft.Server) bool { return a.silent[string(s.ID)] > a.recent })
 	a.sort(present)
 	a.sort(ready)
-	voters, want := len(present)+len(absent), odd(min(len(a.members), MaxVoters))
+	voters, want := len(present)+len(absent), odd(min(len(a.members), maxVoters))
 	if len(present) <= voters/2 {
 		return change{}, false // no majority would agree to it
 	}
@@ -131,10 +131,10 @@ func (d *Driver) adjustVoters(l *leadership) {
 		done = d.raft.RemoveServer(step.id, f.Index(), applyTimeout)
 	}
 	if err := done.Error(); err != nil {
-		d.log.Debug("change the voters", "change", step.op, "node", step.id, "err", err)
+		d.log.Debug("change the voters", "change", step.op, "node", configuredAddress(servers, step.id), "id", step.id, "err", err)
 		return
 	}
-	d.log.Info("the voters have changed", "change", step.op, "node", step.id)
+	d.log.Info("the voters have changed", "change", step.op, "node", configuredAddress(servers, step.id), "id", step.id)
 	d.wake.fire()
 }
 

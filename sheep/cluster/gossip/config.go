@@ -12,9 +12,9 @@ import (
 // DefaultPort is the port of the cluster's traffic: TCP and UDP.
 const DefaultPort = 7900
 
-// MaxVoters bounds the voters. Five survive two deaths at once; more would slow every
+// maxVoters bounds the voters. Five survive two deaths at once; more would slow every
 // entry.
-const MaxVoters = 5
+const maxVoters = 5
 
 // Config says where a Driver lives and tunes it. Dir and Advertise are
 // required. All members of a cluster must have the same times and key.

@@ -36,7 +36,7 @@ func level() slog.Level {
 }
 
 // member takes the first node directory of place that no process uses. A process
-// that takes that of a dead one is its next life.
+// that takes that of a dead one is its next incarnation.
 func member(place string) (dir string, others []string) {
 	for i := 0; ; i++ {
 		dir := filepath.Join(place, fmt.Sprint(i))

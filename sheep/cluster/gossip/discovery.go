@@ -15,9 +15,9 @@ import (
 
 // The times of gossip.
 const (
-	rejoinEvery  = time.Second // between looks for nodes that gossip has lost; well below Config.FoundAfter
-	farewell     = 500 * time.Millisecond
-	gossipStream = 3 * time.Second // for one exchange over a stream
+	rejoinEvery      = time.Second // between looks for nodes that gossip has lost; well below Config.FoundAfter
+	broadcastTimeout = 500 * time.Millisecond
+	gossipStream     = 3 * time.Second // for one exchange over a stream
 )
 
 // A discovery uses gossip to find the addresses of nodes and to suspect dead ones. Its
@@ -136,7 +136,7 @@ func (g *discovery) close() {
 	if list == nil {
 		return
 	}
-	if err := list.Leave(farewell); err != nil {
+	if err := list.Leave(broadcastTimeout); err != nil {
 		g.d.log.Debug("leave gossip", "err", err)
 	}
 	if err := list.Shutdown(); err != nil {
@@ -182,7 +182,7 @@ func (g *discovery) update() {
 }
 
 func (g *discovery) announce() {
-	if err := g.memberlist().UpdateNode(farewell); err != nil {
+	if err := g.memberlist().UpdateNode(broadcastTimeout); err != nil {
 		g.d.log.Debug("gossip", "err", err)
 	}
 }
@@ -268,7 +268,7 @@ func (g *discovery) checkCluster(n *memberlist.Node) error {
 	}
 	own := g.d.clusterID()
 	if m.ID == g.d.data.id || own.known() && own.uuid == id.uuid {
-		return g.hasRoom(n)
+		return g.checkLimit(n)
 	}
 	if id.known() {
 		g.d.called(caller{addressOf(n), id})
@@ -277,7 +277,7 @@ func (g *discovery) checkCluster(n *memberlist.Node) error {
 }
 
 // checkLimit refuses a new node if gossip already has maxAddresses.
-func (g *discovery) hasRoom(n *memberlist.Node) error {
+func (g *discovery) checkLimit(n *memberlist.Node) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if _, there := g.alive[n.Name]; !there && len(g.alive) >= maxAddresses {

@@ -84,7 +84,7 @@ func TestRottenLogEntryIsRefused(t *testing.T) {
 	for i := range b {
 		bad := bytes.Clone(b)
 		bad[i] ^= 0x10
-		if err := decodeLog(bad, &l); !errors.Is(err, errRot) {
+		if err := decodeLog(bad, &l); !errors.Is(err, errCorrupt) {
 			t.Errorf("byte %d flipped: %v", i, err)
 		}
 	}

@@ -56,12 +56,12 @@ type Driver struct {
 	leaderCh   chan bool     // Raft says whether this node leads
 	wake       *signal       // something about the leader or the others has changed
 
-	commits    commitNotifier
-	leaseStart atomic.Int64 // the lease counts from here; 0 before the first renewal, -1 after the membership
-	leaving    atomic.Bool  // this process wants to leave
-	recovering atomic.Bool  // the next incarnation begins a timeline
-	rumour     atomic.Bool  // a newer timeline has been claimed
-	began      time.Time    // set by Run
+	commits         commitNotifier
+	leaseStart      atomic.Int64 // the lease counts from here; 0 before the first renewal, -1 after the membership
+	leaving         atomic.Bool  // this process wants to leave
+	recovering      atomic.Bool  // the next incarnation begins a timeline
+	timelineClaimed atomic.Bool  // a newer timeline has been claimed
+	began           time.Time    // set by Run
 
 	mu         sync.Mutex
 	state      fsmState      // guarded by mu; written by Raft's goroutine alone
@@ -142,7 +142,7 @@ func (d *Driver) run(ctx, work context.Context, wg *sync.WaitGroup, self cluster
 func (d *Driver) serve(ctx, work context.Context, wg *sync.WaitGroup, m cluster.Machine) error {
 	done := ctx.Done()
 	logged := make(chan error, 1) // what became of the leave
-	var untold <-chan time.Time
+	var undelivered <-chan time.Time
 	for {
 		select {
 		case v := <-d.deliveries:
@@ -170,8 +170,8 @@ func (d *Driver) serve(ctx, work context.Context, wg *sync.WaitGroup, m cluster.
 			if err != nil || !d.joined {
 				return nil // the others will expel what they think is a member
 			}
-			untold = time.After(linger)
-		case <-untold: // whoever logged the leave may have stopped as well
+			undelivered = time.After(linger)
+		case <-undelivered: // whoever logged the leave may have stopped as well
 			return nil
 		}
 	}

@@ -148,12 +148,12 @@ func TestANodeWithANewDiskHasItsOldAddress(t *testing.T) {
 	propose(t, nodes, "end")
 }
 
-func TestANodeThatHasLeftBeforeItHeardOfItsJoinBeginsAnew(t *testing.T) {
+func TestANodeExpelledBeforeItsJoinIsAnsweredRejoins(t *testing.T) {
 	t.Parallel()
 	nodes := begin(t, 2)
 	nodes[1].stop()
-	nodes[1].live() // as if it were the same life, whose join was logged already
-	nodes[1].beginAnew()
+	nodes[1].live() // as if it were the same incarnation, whose join was logged already
+	nodes[1].awaitRejoin()
 	awaitMembers(t, nodes, 2)
 }
 

@@ -39,7 +39,7 @@ func (d *Driver) search(ctx context.Context) error {
 		return err
 	}
 	if id := member.status.cluster; id.known() {
-		d.log.Info("this node joins the cluster of a seed", "seed", member.addr, "cluster", id)
+		d.log.Info("this node joins the cluster of a seed", "node", member.addr, "cluster", id)
 		d.setClusterID(id)
 		return nil
 	}
@@ -156,7 +156,7 @@ func (d *Driver) found() error {
 	if err := d.raft.BootstrapCluster(d.alone()).Error(); err != nil {
 		return fmt.Errorf("begin a new cluster: %w", err)
 	}
-	d.log.Info("this node begins a new cluster", "address", d.mux.advertise, "cluster", id)
+	d.log.Info("this node begins a new cluster", "node", d.mux.advertise, "cluster", id)
 	d.electSelf()
 	return nil
 }

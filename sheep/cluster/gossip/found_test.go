@@ -21,7 +21,7 @@ func (n *node) empty() {
 	}
 }
 
-// ended waits for the end of a life that should end by itself.
+// ended waits for the end of an incarnation that should end by itself.
 func (n *node) ended() error {
 	n.t.Helper()
 	select {

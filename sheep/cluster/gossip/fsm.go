@@ -48,9 +48,9 @@ func (f fsm) Apply(l *raft.Log) any {
 	d := f.d
 	c, err := decodeCommand(l.Data)
 	d.mu.Lock()
-	entries, told := []cluster.Entry(nil), err
+	entries, answer := []cluster.Entry(nil), err
 	if err == nil {
-		entries, told = d.state.apply(l.Index, c)
+		entries, answer = d.state.apply(l.Index, c)
 	} else {
 		d.state.raftIndex = l.Index
 	}
@@ -70,7 +70,7 @@ func (f fsm) Apply(l *raft.Log) any {
 			break
 		}
 	}
-	return told
+	return answer
 }
 
 // push queues a delivery. It returns false if the driver has stopped.

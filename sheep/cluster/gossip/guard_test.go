@@ -21,9 +21,9 @@ func (s *stranger) Close() error              { return nil }
 // Dial implements raft.StreamLayer.
 func (s *stranger) Dial(raft.ServerAddress, time.Duration) (net.Conn, error) { return s.open('r'), nil }
 
-// TestRaftIsToldNothingThatNoLeaderSays sends each node what would make Raft panic,
+// TestForgedRequestsDoNotReachRaft sends each node what would make Raft panic,
 // remove committed entries, or take the last term that there is.
-func TestRaftIsToldNothingThatNoLeaderSays(t *testing.T) {
+func TestForgedRequestsDoNotReachRaft(t *testing.T) {
 	t.Parallel()
 	nodes := begin(t, 3)
 	awaitVoters(t, nodes[0], 3, 0)

@@ -215,7 +215,7 @@ func (d *Driver) addServer(ctx context.Context, q addServerRequest) (addServerAn
 	if err := done.Error(); err != nil {
 		return a, fmt.Errorf("%w: %w", errNotLeader, err)
 	}
-	d.log.Info("a node follows the log", "node", q.ID, "address", q.Addr)
+	d.log.Info("a node follows the log", "node", q.Addr, "id", q.ID)
 	d.wake.fire()
 	return a, nil
 }
@@ -233,7 +233,7 @@ func (d *Driver) vacate(addr, id string) error {
 		if err := d.raft.RemoveServer(s.ID, 0, applyTimeout).Error(); err != nil {
 			return fmt.Errorf("remove node %s, whose address %s node %s has now: %w", s.ID, addr, id, err)
 		}
-		d.log.Info("a node has left for good, another one has its address", "node", s.ID, "address", addr)
+		d.log.Info("a node has left for good, another one has its address", "node", addr, "id", s.ID)
 	}
 	return nil
 }

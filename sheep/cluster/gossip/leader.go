@@ -155,7 +155,7 @@ func (d *Driver) expelOverdue(l *leadership) {
 		return // Raft has another leader, or will elect this one anew
 	}
 	for inc, silent := range gone {
-		d.log.Warn("a member is gone", "member", inc, "silent", silent.Round(time.Millisecond))
+		d.log.Warn("a member is gone", "incarnation", inc, "silent", silent.Round(time.Millisecond))
 	}
 }
 

@@ -83,7 +83,7 @@ func (d *Driver) renewOwn(ctx context.Context, ahead *target) error {
 }
 
 // maxProbes is how many nodes hasDeparted asks at a time.
-const asked = 5
+const maxProbes = 5
 
 // hasDeparted reports whether this process has been expelled. Raft sends nothing to a
 // removed server, so hasDeparted finds the leader through other nodes. It ignores nodes
@@ -93,7 +93,7 @@ func (d *Driver) hasDeparted(ctx context.Context, timeout time.Duration) bool {
 	defer cancel()
 	addrs := d.knownAddresses(ctx)
 	rand.Shuffle(len(addrs), func(i, k int) { addrs[i], addrs[k] = addrs[k], addrs[i] })
-	addrs = addrs[:min(len(addrs), asked)]
+	addrs = addrs[:min(len(addrs), maxProbes)]
 	answers := make(chan error, len(addrs))
 	for _, addr := range addrs {
 		go func() {

@@ -29,12 +29,12 @@ var (
 	selfBucket   = []byte("self")   // what this node knows of itself and its peers
 )
 
-// errRot reports a corrupt entry on the disk.
-var errRot = errors.New("checksum of a log entry does not match")
+// errCorrupt reports a corrupt entry on the disk.
+var errCorrupt = errors.New("checksum of a log entry does not match")
 
 // logSpace is how many bytes the database preallocates. A log needs a quarter of that
 // between two snapshots.
-const logRoom = 16 << 20
+const logSpace = 16 << 20
 
 // A logStore keeps Raft's log and state in a database.
 type logStore struct {
@@ -85,7 +85,7 @@ func allocate(path string) error {
 	if err != nil {
 		return err
 	}
-	err = unix.Fallocate(int(f.Fd()), 0, 0, logRoom)
+	err = unix.Fallocate(int(f.Fd()), 0, 0, logSpace)
 	if errors.Is(err, unix.EOPNOTSUPP) {
 		err = nil // such a disk gives no room in advance
 	}
@@ -211,11 +211,11 @@ func appendLog(b []byte, l *raft.Log) []byte {
 // decodeLog decodes what appendLog wrote. It copies what l keeps.
 func decodeLog(v []byte, l *raft.Log) error {
 	if len(v) < logHeader || le.Uint32(v) != crc32.Checksum(v[4:], crc32.MakeTable(crc32.Castagnoli)) {
-		return errRot
+		return errCorrupt
 	}
 	ext := int64(le.Uint32(v[21:]))
 	if ext > int64(len(v)-logHeader) {
-		return errRot
+		return errCorrupt
 	}
 	*l = raft.Log{Type: raft.LogType(v[4]), Term: le.Uint64(v[5:])}
 	if at := int64(le.Uint64(v[13:])); at != 0 {

@@ -105,7 +105,7 @@ func (m *machine) state() (members int, messages []string, index uint64) {
 type node struct {
 	t   *testing.T
 	cfg gossip.Config
-	inc sheep.Incarnation // of the latest life
+	inc sheep.Incarnation // of the latest incarnation
 
 	*gossip.Driver
 	*machine
@@ -135,7 +135,7 @@ func (n *node) move() {
 
 func (n *node) addr() string { return n.cfg.Advertise.String() }
 
-// start starts a life of the node.
+// start starts an incarnation of the node.
 func (n *node) start() *node {
 	lives.Lock()
 	lives.n++
@@ -165,7 +165,7 @@ func (n *node) live() *node {
 	return n
 }
 
-// stop ends the life.
+// stop ends the incarnation.
 func (n *node) stop() {
 	n.t.Helper()
 	n.cancel()

@@ -69,15 +69,15 @@ func (d *Driver) Peers(ctx context.Context) ([]cluster.Peer, error) {
 	})
 	if err != nil {
 		d.log.Debug("ask the leader for the members", "err", err)
-		peers = d.orphans(ctx)
+		peers = d.peersWithoutLeader(ctx)
 	}
 	return peers, nil
 }
 
 // peersWithoutLeader probes the nodes itself. It returns Raft's servers and all other
 // nodes that answer. A silent server is a suspect.
-func (d *Driver) orphans(ctx context.Context) []cluster.Peer {
-	all := d.survey(ctx)
+func (d *Driver) peersWithoutLeader(ctx context.Context) []cluster.Peer {
+	all := d.probeAll(ctx)
 	answered := map[string]string{}
 	for _, s := range all {
 		answered[s.ID] = cmp.Or(s.addr, d.mux.advertise.String())

@@ -147,7 +147,7 @@ func (d *Driver) awaitPredecessor(ctx context.Context, l *leadership, c command,
 		case <-time.After(min(left, d.attempt()/2)):
 		case <-ctx.Done():
 		}
-		return errors.New("the former life of this node may not be over") // it asks again
+		return errors.New("the previous process of this node may still run") // it asks again
 	}
 	return nil
 }

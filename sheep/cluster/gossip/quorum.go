@@ -65,7 +65,7 @@ func (d *Driver) lastTerm(index uint64) uint64 {
 }
 
 // probeAll returns the status of this node and of all others of its cluster that answer.
-func (d *Driver) survey(ctx context.Context) []nodeStatus {
+func (d *Driver) probeAll(ctx context.Context) []nodeStatus {
 	return d.ask(ctx, d.status(), d.knownAddresses(ctx))
 }
 
@@ -144,7 +144,7 @@ func (d *Driver) RecoverQuorum(ctx context.Context) (restart func(), err error) 
 	if err != nil {
 		return nil, fmt.Errorf("recover without a majority: %w", err)
 	}
-	d.log.Warn("recovery without a majority is forced", "cluster", id, "node", q.newest.ID, "term", q.newest.Term, "index", q.newest.Index)
+	d.log.Warn("recovery without a majority is forced", "cluster", id, "node", cmp.Or(q.newest.addr, d.mux.advertise.String()), "term", q.newest.Term, "index", q.newest.Index)
 	if q.newest.ID == d.data.id {
 		return d.beginTimeline(id)
 	}
@@ -161,7 +161,7 @@ func (d *Driver) RecoverQuorum(ctx context.Context) (restart func(), err error) 
 func (d *Driver) awaitLeases(ctx context.Context) (quorum, error) {
 	over := time.After(2 * d.cfg.Lease)
 	for {
-		q := quorumOf(d.survey(ctx))
+		q := quorumOf(d.probeAll(ctx))
 		switch {
 		case q.reached:
 			return q, cluster.ErrQuorum

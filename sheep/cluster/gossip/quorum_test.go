@@ -10,8 +10,8 @@ import (
 	"sheepdog/sheep/cluster"
 )
 
-// beginAnew waits until a node wants another life, and starts it.
-func (n *node) beginAnew() {
+// awaitRejoin waits until a node wants another incarnation, and starts it.
+func (n *node) awaitRejoin() {
 	n.t.Helper()
 	select {
 	case err := <-n.done:
@@ -28,7 +28,7 @@ func (n *node) beginAnew() {
 func beginAllAnew(nodes []*node) {
 	var wg sync.WaitGroup
 	for _, n := range nodes {
-		wg.Go(n.beginAnew)
+		wg.Go(n.awaitRejoin)
 	}
 	wg.Wait()
 }

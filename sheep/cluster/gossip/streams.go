@@ -6,7 +6,7 @@ import (
 )
 
 // maxStreams bounds the open streams of one host, which could otherwise use up all file
-// descriptors. A node needs a few dozen at most.
+// descriptors.
 const maxStreams = 256
 
 // A countedConn counts as a stream of its host until it is closed.

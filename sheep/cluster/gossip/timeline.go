@@ -24,7 +24,7 @@ const fetchTimeout = time.Minute
 
 // heardOf records an unproven claim of a newer timeline. watchTimelines verifies it.
 func (d *Driver) heardOf(id clusterID) {
-	if id.follows(d.clusterID()) && d.rumour.CompareAndSwap(false, true) {
+	if id.follows(d.clusterID()) && d.timelineClaimed.CompareAndSwap(false, true) {
 		d.wake.fire()
 	}
 }
@@ -39,13 +39,13 @@ func (d *Driver) watchTimelines(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		if !d.rumour.Swap(false) {
+		if !d.timelineClaimed.Swap(false) {
 			continue
 		}
 		if claimed, err := d.followNewest(ctx); err != nil {
 			return
 		} else if claimed {
-			d.rumour.Store(true)
+			d.timelineClaimed.Store(true)
 		}
 	}
 }
@@ -78,7 +78,7 @@ func (d *Driver) followNewest(ctx context.Context) (claimed bool, err error) {
 	if !own.known() {
 		return false, nil
 	}
-	all := d.survey(ctx)
+	all := d.probeAll(ctx)
 	newest := quorumOf(all).newest.cluster
 	if !newest.follows(own) {
 		return false, nil

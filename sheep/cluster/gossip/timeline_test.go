@@ -113,10 +113,10 @@ func TestLogThatIsGivenUpIsSetAside(t *testing.T) {
 		n.stop()
 	}
 	nodes[2].force()
-	nodes[2].beginAnew()
+	nodes[2].awaitRejoin()
 	awaitMembers(t, nodes[2:], 1)
 	want := propose(t, nodes[2:], "new")
-	nodes[0].start().beginAnew()
+	nodes[0].start().awaitRejoin()
 	awaitMembers(t, []*node{nodes[0], nodes[2]}, 2)
 	if got := propose(t, []*node{nodes[0], nodes[2]}, "both"); !slices.Equal(got[:len(want)], want) {
 		t.Errorf("the log begins with %v, it was %v", got, want)
@@ -132,7 +132,7 @@ func TestLogThatIsGivenUpIsSetAside(t *testing.T) {
 	old := nodes[1]
 	old.cfg.Dir = filepath.Dir(kept[0])
 	old.start().force()
-	old.beginAnew()
+	old.awaitRejoin()
 	awaitMembers(t, []*node{old}, 1)
 	if _, messages, _ := old.state(); !slices.ContainsFunc(messages, func(m string) bool { return strings.HasPrefix(m, "old-") }) {
 		t.Errorf("the old log tells %v", messages)

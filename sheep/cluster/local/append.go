@@ -137,7 +137,7 @@ func (d *Driver) syncGeneration(ctx context.Context) (again bool, err error) {
 	}
 }
 
-// applied notes how far the present generation is applied.
+// applied notes how far the current generation is applied.
 func (d *Driver) applied(end int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

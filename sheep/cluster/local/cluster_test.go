@@ -54,7 +54,7 @@ func (d hooks) Execute(context.Context, *cluster.Turn) ([]byte, []cluster.VDICha
 	return nil, nil, nil
 }
 
-// start starts the daemon, in a new life.
+// start starts the daemon, in a new incarnation.
 func (d *daemon) start(path string) {
 	d.mu.Lock()
 	history := d.history

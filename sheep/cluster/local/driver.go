@@ -81,7 +81,7 @@ type Driver struct {
 
 	beat    atomic.Int64 // the lease counts from here; 0 while this process is no member
 	checked atomic.Int64 // when, since created, the lease was found to run
-	done    atomic.Int64 // how far the present generation is applied, to the record
+	done    atomic.Int64 // how far the current generation is applied, to the record
 
 	mu      sync.Mutex
 	cur     *logFile          // guarded by mu; the generation that is appended to; nil when not running
@@ -89,7 +89,7 @@ type Driver struct {
 	pending map[uint64]*write // guarded by mu; appended and not read back yet
 	roster  roster            // guarded by mu; changed by the reading goroutine
 	encoded []byte            // guarded by mu; scratch
-	scanned int64             // guarded by mu; how far the present generation is applied
+	scanned int64             // guarded by mu; how far the current generation is applied
 	turned  uint64            // guarded by mu; that generation
 	moved   chan struct{}     // guarded by mu; closed at the next change of scanned; nil if nobody waits
 	err     error             // guarded by mu; why Run has returned

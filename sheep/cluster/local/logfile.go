@@ -154,8 +154,8 @@ func (l *logFile) write(b []byte) error {
 	}
 }
 
-// hasRoom reports whether the disk has n bytes left.
-func (l *logFile) hasRoom(n int64) bool {
+// hasSpace reports whether the disk has n bytes left.
+func (l *logFile) hasSpace(n int64) bool {
 	var st unix.Statfs_t
 	err := unix.Fstatfs(int(l.file.Fd()), &st)
 	return err != nil || st.Blocks == 0 || st.Bavail > uint64(n)/uint64(st.Bsize) // a tmpfs without a limit has no blocks

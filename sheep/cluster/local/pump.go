@@ -63,7 +63,7 @@ func (d *Driver) depart(author sheep.Incarnation, reason string) {
 // next one, because a failed rotation would end all processes.
 func (d *Driver) limit() error {
 	l := d.reader.log
-	if d.rotating || d.reader.end()-l.start < d.cfg.MaxLog || !l.hasRoom(l.start+d.cfg.MaxLog) {
+	if d.rotating || d.reader.end()-l.start < d.cfg.MaxLog || !l.hasSpace(l.start+d.cfg.MaxLog) {
 		return nil
 	}
 	d.rotating = true
@@ -84,7 +84,7 @@ func (d *Driver) rotate(m cluster.Machine) error {
 		}
 	}
 	d.mu.Unlock()
-	if err := d.succeed(old, r, snapshot); err != nil {
+	if err := d.createNext(old, r, snapshot); err != nil {
 		return err
 	}
 	l, err := openLog(d.dir, old+1, d.boot)
@@ -102,7 +102,7 @@ func (d *Driver) rotate(m cluster.Machine) error {
 // stopped for long must not create a generation that the others have already removed. They
 // keep each generation for longer than Expel, so only a slower call needs the second
 // check.
-func (d *Driver) succeed(old uint64, r roster, snapshot []byte) error {
+func (d *Driver) createNext(old uint64, r roster, snapshot []byte) error {
 	begin := boottime()
 	if d.outrun(old + 1) {
 		return nil

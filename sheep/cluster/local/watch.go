@@ -14,22 +14,22 @@ import (
 
 // A watcher detects members that have died or whose heartbeat has stopped.
 type watcher struct {
-	d      *Driver
-	open   map[sheep.Incarnation]*watched
-	looked int64 // when it looked last
+	d       *Driver
+	open    map[sheep.Incarnation]*watched
+	checked int64 // when it looked last
 }
 
 // watched is what a watcher knows of a member.
 type watched struct {
-	file   *memberFile
-	beat   int64 // the latest heartbeat seen
-	since  int64 // when it was first seen, or the watcher itself came back from a sleep
-	struck int64 // when its leave was logged last, or 0
+	file        *memberFile
+	beat        int64 // the latest heartbeat seen
+	since       int64 // when it was first seen, or the watcher itself came back from a sleep
+	leaveLogged int64 // when its leave was logged last, or 0
 }
 
 // watch monitors the other members and tidies the directory until ctx ends.
 func (d *Driver) watch(ctx context.Context) {
-	w := &watcher{d: d, open: map[sheep.Incarnation]*watched{}, looked: boottime()}
+	w := &watcher{d: d, open: map[sheep.Incarnation]*watched{}, checked: boottime()}
 	defer w.close()
 	poll := time.NewTicker(d.cfg.Poll)
 	defer poll.Stop()
@@ -54,16 +54,16 @@ func (d *Driver) watch(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		w.look()
+		w.check()
 	}
 }
 
 // check logs the leaves of members that are dead or silent.
-func (w *watcher) look() {
+func (w *watcher) check() {
 	d, now := w.d, boottime()
 	// A process that was itself stopped has missed heartbeats, and must count again.
-	slept := now-w.looked > int64(d.cfg.Expel-d.cfg.Lease)/2+int64(d.cfg.Poll)
-	w.looked = now
+	slept := now-w.checked > int64(d.cfg.Expel-d.cfg.Lease)/2+int64(d.cfg.Poll)
+	w.checked = now
 	joined := d.joined()
 	for inc, m := range w.open {
 		if !slices.Contains(joined, inc) {
@@ -80,16 +80,16 @@ func (w *watcher) look() {
 		if slept {
 			m.since = now
 		}
-		if m.struck != 0 && now-m.struck < int64(d.cfg.Beat) {
+		if m.leaveLogged != 0 && now-m.leaveLogged < int64(d.cfg.Beat) {
 			continue
 		}
 		if l, gone := w.examine(inc, m, now); gone {
-			m.struck = now
+			m.leaveLogged = now
 			if err := d.append(recordLeave, l.append(nil), nil); err != nil {
-				d.cfg.Log.Error("log the leave of a member", "member", inc, "err", err)
+				d.cfg.Log.Error("log the leave of a member", "incarnation", inc, "err", err)
 				continue
 			}
-			d.cfg.Log.Info("a member is gone", "member", inc, "reason", l.reason)
+			d.cfg.Log.Info("a member is gone", "incarnation", inc, "reason", l.reason)
 		}
 	}
 }
@@ -103,7 +103,7 @@ func (w *watcher) examine(inc sheep.Incarnation, m *watched, now int64) (leaving
 			return leaving{who: inc, reason: "died"}, true
 		}
 		if err != nil {
-			d.cfg.Log.Error("look after a member", "member", inc, "err", err)
+			d.cfg.Log.Error("check a member", "incarnation", inc, "err", err)
 			return leaving{}, false
 		}
 		m.file = f
@@ -114,7 +114,7 @@ func (w *watcher) examine(inc sheep.Incarnation, m *watched, now int64) (leaving
 	}
 	beat, _, err := m.file.read()
 	if err != nil {
-		d.cfg.Log.Error("look after a member", "member", inc, "err", err)
+		d.cfg.Log.Error("check a member", "incarnation", inc, "err", err)
 		return leaving{}, false
 	}
 	if beat != m.beat {

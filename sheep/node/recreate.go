@@ -14,7 +14,7 @@ const lossTimeout = 3 * time.Second
 
 // recreate replaces a lost object by a copy of from, or by zeroes if from is 0. It refuses
 // metadata and readable objects.
-func (n *node) acceptLoss(ctx context.Context, id, from sheep.ObjectID) error {
+func (n *node) recreate(ctx context.Context, id, from sheep.ObjectID) error {
 	if k := id.Kind(); k != sheep.KindData && k != sheep.KindVMState {
 		return fmt.Errorf("give up object %v: %w: it is metadata", id, sheep.ErrInvalid)
 	}

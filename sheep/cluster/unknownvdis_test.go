@@ -25,7 +25,7 @@ func TestVDIsThatOnlyAbsentNodesKnow(t *testing.T) {
 		for event := range strings.SplitSeq(tt.events, "; ") {
 			t.Log(event, p.event(strings.Fields(event)))
 		}
-		if got := p.state.untold(); got != tt.want {
+		if got := p.state.unknownVDICopies(); got != tt.want {
 			t.Errorf("after %q nobody has told of VDIs with %d copies, want %d", tt.events, got, tt.want)
 		}
 	}
@@ -38,7 +38,7 @@ func TestNodesThatStopOneByOne(t *testing.T) {
 	for event := range strings.SplitSeq("join a; join b; join c; a format copies=3; leave c; leave b; leave a; join a2 epoch=3 nodes=a", "; ") {
 		t.Log(event, p.event(strings.Fields(event)))
 	}
-	if got := p.state.untold(); got != 3 {
+	if got := p.state.unknownVDICopies(); got != 3 {
 		t.Errorf("nobody has told of VDIs with %d copies, want 3", got)
 	}
 }

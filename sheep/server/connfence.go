@@ -17,30 +17,30 @@ import (
 var errReplaced = errors.New("the other sheep has begun another connection")
 
 // A connFence knows the newest connection of each stream.
-type lineage struct {
+type connFence struct {
 	greeted atomic.Uint64 // connections of other sheep so far
 
 	mu     sync.Mutex
-	latest map[line]*conn // guarded by mu
+	latest map[stream]*conn // guarded by mu
 }
 
 // A stream is the series of connections on which one node sends the changes of one class.
-type line struct {
+type stream struct {
 	from  sheep.Incarnation
 	class Class
 }
 
 // supersede closes the older of two connections: that of r, and the latest one of its
 // stream.
-func (l *lineage) succeed(r *Request) {
+func (f *connFence) supersede(r *Request) {
 	p := r.Session.peer.Load()
 	if p.leads.Load() {
 		return
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	at := line{p.hello.Incarnation, r.plan.Class}
-	switch before := l.latest[at]; {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	at := stream{p.hello.Incarnation, r.plan.Class}
+	switch before := f.latest[at]; {
 	case before == nil, before == r.conn:
 	case before.session.peer.Load().number > p.number:
 		r.conn.replaced()
@@ -48,15 +48,15 @@ func (l *lineage) succeed(r *Request) {
 	default:
 		before.replaced()
 	}
-	l.latest[at] = r.conn
+	f.latest[at] = r.conn
 	p.leads.Store(true)
 }
 
 // forget forgets the connection of s, which has ended.
-func (l *lineage) forget(s *Session) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	maps.DeleteFunc(l.latest, func(_ line, c *conn) bool { return &c.session == s })
+func (f *connFence) forget(s *Session) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	maps.DeleteFunc(f.latest, func(_ stream, c *conn) bool { return &c.session == s })
 }
 
 // replaced closes a fenced connection and cancels its waiting changes.

@@ -9,31 +9,31 @@ import (
 )
 
 // hangupPoll is how often a connection that is not being read is polled for a hang-up.
-const lookAfter = 100 * time.Millisecond
+const hangupPoll = 100 * time.Millisecond
 
 // watchClient polls for a hang-up until stop is called. The reading goroutine uses it
 // while it waits for memory and cannot see the end of the stream. A client that has hung
 // up repeats its changes elsewhere, so those that wait here must be cancelled.
 func (c *conn) watchClient() (stop func()) {
 	if c.watch == nil {
-		c.watch = time.AfterFunc(time.Hour, c.look)
+		c.watch = time.AfterFunc(time.Hour, c.pollHangup)
 	}
 	c.waits.Store(true)
-	c.watch.Reset(lookAfter)
+	c.watch.Reset(hangupPoll)
 	return func() {
 		c.waits.Store(false)
 		c.watch.Stop()
-		c.look() // buffered requests may precede a hang-up
+		c.pollHangup() // buffered requests may precede a hang-up
 	}
 }
 
 // pollHangup cancels the client's waiting changes if it has hung up.
-func (c *conn) look() {
+func (c *conn) pollHangup() {
 	switch {
 	case hungUp(c.nc):
 		c.gone(errGone)
 	case c.waits.Load():
-		c.watch.Reset(lookAfter)
+		c.watch.Reset(hangupPoll)
 	}
 }
 
