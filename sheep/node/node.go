@@ -194,7 +194,7 @@ func (n *node) build() {
 	}
 	d := server.NewDaemon(server.Parts{
 		Guard: guard, Requests: n.requests, Operations: n.ops, Cluster: n.cluster,
-		Store: n.store, Replica: n.replica, Copies: n.replica, Recovery: n.recovery,
+		Store: n.store, Replica: n.replica, Copies: n.replica, Changes: n.replica, Recovery: n.recovery,
 		Owner:   func(from sheep.Incarnation) server.Owner { return n.gateway.Owned(from) },
 		Settle:  n.gateway.Settle,
 		Reports: n.reports(), Recreate: n.recreate, Trash: trashView{n.store}, Reweight: n.weights.measure,

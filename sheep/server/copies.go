@@ -29,10 +29,10 @@ func (d *Daemon) CopyOf(ctx context.Context, id sheep.ObjectID) (proto.CopyRepor
 		if m, ok := view.MemberAt(d.Hello.Node); ok {
 			report.Joined = m.Joined
 		}
-		states, err := d.copies().States(ctx, view.Epoch, []sheep.ObjectID{id})
+		states, err := d.Copies.States(ctx, view.Epoch, []sheep.ObjectID{id})
 		if err == nil {
 			report.CopyState = wireState(states[0])
-			report.Digest, err = d.copies().Digest(ctx, view.Epoch, id)
+			report.Digest, err = d.Copies.Digest(ctx, view.Epoch, id)
 			report.Read = proto.ResultOf(err)
 		}
 		if _, stale := errors.AsType[*sheep.StaleEpochError](err); stale && d.Cluster.View().Epoch != view.Epoch {
@@ -67,10 +67,6 @@ func wireState(s replica.State) proto.CopyState {
 
 // recreate serves ACCEPT_LOSS.
 func (d *Daemon) recreate(r *Request) {
-	if d.Recreate == nil {
-		unsupported(d, r)
-		return
-	}
 	b := proto.DecodeObjectBody(r.Header.Body)
 	d.finish(r, d.Recreate(r.Ctx, b.ID, b.COW))
 }

@@ -20,9 +20,8 @@ const maxIO = 64 << 20
 // maxOther bounds the payload of operations without a limit of their own, in bytes.
 const maxOther = 64 << 10
 
-// Parts is what a Daemon is made of. All but Owner, Replica, Copies, Recovery,
-// Reports and Recreate are required; without these the operations that need them answer
-// ResultNotSupported, or with nothing to tell.
+// Parts are the parts of a node that a Daemon calls. Each is required unless its comment
+// allows nil. A gateway has them all, over an empty store.
 type Parts struct {
 	Guard      Guard
 	Operations Operations
@@ -30,8 +29,9 @@ type Parts struct {
 	Store      Store
 	Replica    Replica
 	Copies     Copies
+	Changes    Changes
 	Recovery   Recovery
-	Reweight   func(context.Context) error // sets the weights of all nodes from their disks
+	Reweight   func(context.Context) error // sets the weights of all nodes from their disks; may be nil
 	Reports    report.Table
 	Requests   *inflight.Table // tracks the requests for objects; nil makes a table without deadlines
 	Trash      Trash           // nil if there is none
@@ -47,13 +47,13 @@ type Parts struct {
 	// forwarded.
 	Settle func(ctx context.Context, vdi sheep.VDIID) error
 
-	Hello       proto.Hello  // what this node says of itself; its Ctime is the cluster's, always
-	Dir         string       // of the store, for people
-	Locks       bool         // new clusters lock disks, whether they are told to or not
-	FixedVNodes bool         // the operator gave this node's number of vnodes
-	Kill        func()       // begins the end of this daemon; required
-	Level       LogLevel     // nil if it cannot be changed
-	Log         *slog.Logger // required
+	Hello       proto.Hello // identifies this node to peers; the Daemon fills in Ctime
+	Dir         string      // of the store, shown to operators
+	Locks       bool        // new clusters lock disks, even if the format does not ask for it
+	FixedVNodes bool        // the operator gave this node's number of vnodes
+	Kill        func()      // begins the end of this daemon
+	Level       LogLevel    // nil if it cannot be changed
+	Log         *slog.Logger
 }
 
 // A Daemon is the Handler that implements the operations of the native protocol.

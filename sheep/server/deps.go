@@ -79,7 +79,10 @@ type Replica interface {
 	// StartWrite applies w. It does not wait: done is called at once or later,
 	// on any goroutine, and w and its data are in use until then.
 	StartWrite(ctx context.Context, ref sheep.Ref, w *sheep.Write, done func(error))
+}
 
+// Changes lets other nodes act on the recent changes that this node knows of.
+type Changes interface {
 	// Recall says that another holder may have lost changes of an object that it has
 	// acknowledged.
 	Recall(id sheep.ObjectID)

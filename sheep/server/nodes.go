@@ -218,7 +218,7 @@ func (d *Daemon) getHash(r *Request) {
 	id := proto.DecodeObjectBody(r.Header.Body).ID
 	for {
 		e := d.Epoch()
-		sum, err := d.copies().Digest(r.Ctx, e, id)
+		sum, err := d.Copies.Digest(r.Ctx, e, id)
 		if stale := (*sheep.StaleEpochError)(nil); errors.As(err, &stale) && d.Epoch() != e {
 			continue
 		}

@@ -42,7 +42,7 @@ func (d *Daemon) forwarded(r *Request) (Owner, proto.PeerBody, sheep.Ref, error)
 	b, ref, err := d.peerRef(r)
 	p := r.Session.peer.Load()
 	m, ok := d.Cluster.View().MemberAt(p.hello.Node)
-	if err == nil && (!ok || m.Incarnation != p.hello.Incarnation || p.owner == nil) {
+	if err == nil && (!ok || m.Incarnation != p.hello.Incarnation) {
 		err = sheep.ErrNotOwner
 	}
 	if asOf := uint32(r.Header.Epoch); asOf != 0 { // requests to owners have no epoch
@@ -145,10 +145,7 @@ func (d *Daemon) ownerVisit(r *Request) {
 
 // settle serves SETTLE.
 func (d *Daemon) settle(r *Request) {
-	err := sheep.ErrNotSupported
-	if d.Settle != nil {
-		err = d.Settle(r.Ctx, proto.DecodePeerBody(r.Header.Body).ID.VDI())
-	}
+	err := d.Settle(r.Ctx, proto.DecodePeerBody(r.Header.Body).ID.VDI())
 	d.ownerReply(r, err)
 }
 
@@ -156,15 +153,13 @@ func (d *Daemon) settle(r *Request) {
 func (d *Daemon) lastChange(r *Request) {
 	b := proto.DecodePeerBody(r.Header.Body)
 	reply := proto.PeerReply{Incarnation: d.Hello.Incarnation}
-	if d.Replica != nil {
-		ago, ok, err := d.Replica.LastChange(r.Ctx, b.ID.VDI(), b.Generation)
-		if err != nil {
-			d.fail(r, err)
-			return
-		}
-		if ok {
-			reply.Clock = max(ago, 1)
-		}
+	ago, ok, err := d.Changes.LastChange(r.Ctx, b.ID.VDI(), b.Generation)
+	if err != nil {
+		d.fail(r, err)
+		return
+	}
+	if ok {
+		reply.Clock = max(ago, 1)
 	}
 	r.Reply(proto.Response{Body: reply.Body()})
 }

@@ -2,7 +2,6 @@ package server
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 
 	"sheepdog/sheep"
@@ -54,9 +53,7 @@ func (d *Daemon) hello(r *Request) {
 		return
 	}
 	p := &peer{hello: theirs, number: d.fence.greeted.Add(1)}
-	if d.Owner != nil {
-		p.owner = d.Owner(theirs.Incarnation)
-	}
+	p.owner = d.Owner(theirs.Incarnation)
 	if before := r.Session.peer.Swap(p); before == nil {
 		r.conn.identify(sheep.Client{Kind: "node", Addr: theirs.Node.String()}) // HELLO is served by the reading goroutine
 	}
@@ -91,9 +88,6 @@ func (d *Daemon) peerRead(r *Request) {
 	b, ref, err := d.peerRef(r)
 	d.stats.peerRead(int(b.Len))
 	defer d.stats.peerDone()
-	if err == nil && d.Replica == nil {
-		err = sheep.ErrNoObject // a gateway has nothing
-	}
 	recovery := b.Bits&proto.PeerRecovery != 0
 	if err == nil && !recovery {
 		err = d.Replica.Ready(r.Ctx, ref)
@@ -130,9 +124,6 @@ func (d *Daemon) peerWrite(r *Request) {
 	r.scratch.daemon = d
 	if err == nil {
 		err = writeOf(b, r.Data, &r.scratch.write)
-	}
-	if err == nil && d.Replica == nil {
-		err = sheep.ErrNotSupported
 	}
 	if err != nil {
 		r.peerWritten(err)
@@ -175,7 +166,7 @@ func (d *Daemon) peerRemove(r *Request) {
 	b, ref, err := d.peerRef(r)
 	d.stats.peerRemove()
 	defer d.stats.peerDone()
-	if err == nil && d.Replica != nil {
+	if err == nil {
 		ref.Trash = b.Trash()
 		err = d.Replica.Remove(r.Caller.Waiting(r.Ctx), ref)
 	}
@@ -184,10 +175,7 @@ func (d *Daemon) peerRemove(r *Request) {
 
 // peerFlush serves PEER_FLUSH.
 func (d *Daemon) peerFlush(r *Request) {
-	var err error
-	if d.Replica != nil {
-		err = d.Replica.Flush(r.Ctx, r.Header.Epoch, proto.DecodePeerBody(r.Header.Body).ID.VDI())
-	}
+	err := d.Replica.Flush(r.Ctx, r.Header.Epoch, proto.DecodePeerBody(r.Header.Body).ID.VDI())
 	d.peerReply(r, err)
 }
 
@@ -196,7 +184,7 @@ func (d *Daemon) peerStat(r *Request) {
 	ids, err := proto.DecodeObjectIDs(r.Data)
 	var states []replica.State
 	if err == nil {
-		states, err = d.copies().States(r.Ctx, r.Header.Epoch, ids)
+		states, err = d.Copies.States(r.Ctx, r.Header.Epoch, ids)
 	}
 	if err != nil {
 		d.fail(r, err)
@@ -213,13 +201,13 @@ func (d *Daemon) peerStat(r *Request) {
 func (d *Daemon) peerList(r *Request) {
 	b := proto.DecodePeerBody(r.Header.Body)
 	limit := int(min(b.Len, r.Header.DataLen/8, maxIDs))
-	ids, err := d.copies().List(r.Ctx, r.Header.Epoch, b.ID, limit)
+	ids, err := d.Copies.List(r.Ctx, r.Header.Epoch, b.ID, limit)
 	d.peerReply(r, err, proto.AppendObjectIDs(nil, ids))
 }
 
 // peerIntents serves PEER_INTENTS.
 func (d *Daemon) peerIntents(r *Request) {
-	ids, err := d.copies().Intents(r.Ctx, r.Header.Epoch)
+	ids, err := d.Copies.Intents(r.Ctx, r.Header.Epoch)
 	if len(ids) > int(r.Header.DataLen/8) {
 		err = sheep.ErrBufferSmall
 	}
@@ -228,56 +216,21 @@ func (d *Daemon) peerIntents(r *Request) {
 
 // peerRecall serves PEER_RECALL.
 func (d *Daemon) peerRecall(r *Request) {
-	if d.Replica != nil {
-		d.Replica.Recall(proto.DecodePeerBody(r.Header.Body).ID)
-	}
+	d.Changes.Recall(proto.DecodePeerBody(r.Header.Body).ID)
 	d.peerReply(r, nil)
 }
 
 // peerDigest serves PEER_DIGEST.
 func (d *Daemon) peerDigest(r *Request) {
-	sum, err := d.copies().Digest(r.Ctx, r.Header.Epoch, proto.DecodePeerBody(r.Header.Body).ID)
+	sum, err := d.Copies.Digest(r.Ctx, r.Header.Epoch, proto.DecodePeerBody(r.Header.Body).ID)
 	p := r.ReplyBuffer(len(sum))
 	copy(p, sum[:])
 	d.peerReply(r, err, p)
 }
 
-// copies returns what tells of this node's copies.
-func (d *Daemon) copies() Copies {
-	if d.Copies == nil {
-		return none{}
-	}
-	return d.Copies
-}
-
-// none are the Copies of a gateway.
-type none struct{}
-
-func (none) States(_ context.Context, _ sheep.Epoch, ids []sheep.ObjectID) ([]replica.State, error) {
-	states := make([]replica.State, len(ids))
-	for i, id := range ids {
-		states[i].ID = id
-	}
-	return states, nil
-}
-
-func (none) List(context.Context, sheep.Epoch, sheep.ObjectID, int) ([]sheep.ObjectID, error) {
-	return nil, nil
-}
-
-func (none) Intents(context.Context, sheep.Epoch) ([]sheep.ObjectID, error) { return nil, nil }
-
-func (none) Digest(context.Context, sheep.Epoch, sheep.ObjectID) (sum [20]byte, err error) {
-	return sum, sheep.ErrNoObject
-}
-
 // readPeer serves C's READ_PEER, by which dog compares copies. C's other peer
 // operations would change one copy behind the owner's back and are not served.
 func (d *Daemon) readPeer(r *Request) {
-	if d.Replica == nil {
-		d.fail(r, sheep.ErrNoObject)
-		return
-	}
 	b := proto.DecodeObjectBody(r.Header.Body)
 	ref, _ := d.Cluster.Ref(b.ID)
 	ref.Epoch = cmp.Or(r.Header.Epoch, d.Epoch())

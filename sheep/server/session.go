@@ -30,7 +30,7 @@ type Session struct {
 // A peer is the sheep at the other end of a connection.
 type peer struct {
 	hello  proto.Hello
-	owner  Owner       // serves what it forwards; may be nil
+	owner  Owner       // serves what it forwards
 	number uint64      // of the connection, among those of other sheep
 	leads  atomic.Bool // the connection has fenced its predecessor
 }

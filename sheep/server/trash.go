@@ -25,8 +25,6 @@ func (d *Daemon) peerKeep(r *Request) {
 	ref.Trash = b.Trash()
 	switch {
 	case err != nil:
-	case d.Replica == nil:
-		err = sheep.ErrNoObject
 	case ref.Trash == 0 || ref.ID.Kind() != sheep.KindInode || ref.Size == 0 || ref.Size > sheep.InodeSize:
 		err = fmt.Errorf("%w: %d bytes of object %v for the trash", sheep.ErrInvalid, ref.Size, ref.ID)
 	default:
