@@ -29,20 +29,17 @@ func fnv64(v, h uint64) uint64 {
 	return h
 }
 
-// next returns the point of the ring that follows h in a sequence of points.
-func next(h uint64) uint64 { return fnv64(h, h) }
-
 // Hash returns the place of b on a ring: FNV-1a of b, folded once into itself.
-func Hash(b []byte) uint64 { return next(fnv(b, fnvBasis)) }
+func Hash(b []byte) uint64 { return Next(fnv(b, fnvBasis)) }
 
 // Hash64 returns the place of v on a ring: Hash of its eight little-endian
 // bytes. Objects are placed by it.
-func Hash64(v uint64) uint64 { return next(fnv64(v, fnvBasis)) }
+func Hash64(v uint64) uint64 { return Next(fnv64(v, fnvBasis)) }
 
 // Next returns the point that follows h in a sequence of points: those of a
 // node start after the hash of its address, those of a disk after the hash of
 // its path.
-func Next(h uint64) uint64 { return next(h) }
+func Next(h uint64) uint64 { return fnv64(h, h) }
 
 // HashName returns the low 24 bits of the hash of a VDI's name. The search for the VDI's
 // number begins there, or at 1 if the result is 0.

@@ -53,7 +53,7 @@ func NewRing(nodes []sheep.Node) *Ring {
 		r.zones[i] = number[n.Zone]
 		h := nodeHash(n)
 		for range n.VNodes {
-			h = next(h)
+			h = Next(h)
 			points = append(points, point{h, uint32(i)})
 		}
 	}
