@@ -587,3 +587,28 @@ func TestWeighingNodesBeginsOneEpoch(t *testing.T) {
 		t.Errorf("with fixed weights it is shown as %+v", got[0])
 	}
 }
+
+func TestRefGivesPolicyAndSize(t *testing.T) {
+	var l clustertest.Log
+	n := form(t, &l, 1)[0]
+	code := sheep.Policy{Data: 4, Parity: 2}
+	must(t, n.AddVDI(t.Context(), 0, sheep.VDI{ID: 5, Name: "coded", Policy: code, BlockShift: 20}, true))
+	must(t, n.AddVDI(t.Context(), 0, sheep.VDI{ID: 6, Name: "wide", Policy: sheep.Replicated(4), BlockShift: 20}, true))
+	for _, tt := range []struct {
+		name   string
+		id     sheep.ObjectID
+		policy sheep.Policy
+		size   uint32
+		known  bool
+	}{
+		{"data follows its VDI", sheep.DataObject(5, 1), code, 1 << 20, true},
+		{"an inode is never coded", sheep.InodeObject(5), sheep.Replicated(6), sheep.InodeSize, true},
+		{"an attribute follows the VDI of its hash", sheep.AttrObject(6, 1), sheep.Replicated(4), sheep.AttrSize, true},
+		{"an attribute needs no VDI", sheep.AttrObject(7, 1), sheep.Replicated(2), sheep.AttrSize, true},
+		{"data of an unknown VDI has the defaults", sheep.DataObject(7, 1), sheep.Replicated(2), 1 << 22, false},
+	} {
+		if got, known := n.Ref(tt.id); got.Policy != tt.policy || got.Size != tt.size || known != tt.known {
+			t.Errorf("%s: got %v, %d bytes, known %t; want %v, %d, %t", tt.name, got.Policy, got.Size, known, tt.policy, tt.size, tt.known)
+		}
+	}
+}
