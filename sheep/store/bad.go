@@ -59,9 +59,9 @@ func (s *Store) spoil(o *object, f *objectFile, cause error) {
 func (s *Store) listBad(o *object, f *objectFile, cause error) {
 	t := &s.table
 	t.mu.Lock()
-	first := !o.bad && o.file == f
+	first := !o.bad.Load() && o.file == f
 	if first {
-		o.bad = true
+		o.bad.Store(true)
 		t.bad[o.id] = 0
 		t.clean(o)
 	}

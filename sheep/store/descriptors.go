@@ -94,7 +94,7 @@ func (s *Store) relieve() {
 	}
 	t := &s.table
 	t.mu.Lock()
-	t.handles = max(minHandles, min(t.handles, t.used.Len())/2)
+	t.handles.Store(max(minHandles, min(t.handles.Load(), t.open.Load())/2))
 	t.mu.Unlock()
 	if !t.evict() {
 		s.wakeFlusher()
@@ -105,5 +105,5 @@ func (s *Store) relieve() {
 func (t *table) allowMore(limit int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.handles = min(2*t.handles, limit)
+	t.handles.Store(min(2*t.handles.Load(), int64(limit)))
 }

@@ -51,7 +51,7 @@ func (s *Store) flush(ctx context.Context, match func(sheep.ObjectID) bool) erro
 	t.mu.Lock()
 	for o := range t.direct {
 		if match(o.id) {
-			o.pins++
+			o.pins.Add(1)
 			objects = append(objects, o)
 		}
 	}
@@ -120,12 +120,12 @@ func (s *Store) syncOld() {
 	t.mu.Lock()
 	var objects []*object
 	for o := range t.dirty {
-		o.pins++
+		o.pins.Add(1)
 		objects = append(objects, o)
 	}
 	for o := range t.direct {
 		if o.dirtySince == 0 {
-			o.pins++
+			o.pins.Add(1)
 			objects = append(objects, o)
 		}
 	}

@@ -75,6 +75,7 @@ func (t *table) forget() {
 	clear(t.buried)
 	t.healed = 0
 	clear(t.intents)
+	t.intentsFull.Store(false)
 	t.intentOrder.Init()
 }
 

@@ -164,11 +164,11 @@ func (s *Store) settleOld(ctx context.Context, o *object) error {
 	f, err := s.openObject(o)
 	missing := isMissing(err)
 	s.table.mu.Lock()
-	if err != nil && !missing && !o.bad && !errors.Is(err, errLabel) {
+	if err != nil && !missing && !o.bad.Load() && !errors.Is(err, errLabel) {
 		s.table.mu.Unlock()
 		return failure("open", o.id, err)
 	}
-	live := o.touched >= s.journal.Tail() && o.touched > 0
+	live := o.touched.Load() >= s.journal.Tail() && o.touched.Load() > 0
 	upTo := s.journal.Last()
 	s.table.mu.Unlock()
 	if !live {
@@ -194,7 +194,7 @@ func (s *Store) settleOld(ctx context.Context, o *object) error {
 func (t *table) installed(o *object) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	o.writers--
+	o.writers.Add(-1)
 	t.clean(o)
 }
 

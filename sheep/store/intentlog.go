@@ -29,6 +29,7 @@ func (t *table) touch(id sheep.ObjectID) (cold bool) {
 	if len(t.intents) > t.maxIntents {
 		t.evictIntents()
 	}
+	t.intentsFull.Store(len(t.intents) >= 2*t.maxIntents)
 	return true
 }
 
@@ -47,20 +48,12 @@ func (t *table) evictIntents() {
 		id := e.Value.(sheep.ObjectID)
 		last := e
 		e = e.Prev()
-		if o := t.objects[id]; o != nil && (o.writers > 0 || o.direct || o.touched > durable) {
+		if o := t.objects[id]; o != nil && (o.writers.Load() > 0 || o.direct || o.touched.Load() > durable) {
 			continue
 		}
 		t.intentOrder.Remove(last)
 		delete(t.intents, id)
 	}
-}
-
-// intentLogFull reports whether the set has grown to its limit, because nothing
-// could be dropped.
-func (t *table) intentLogFull() bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return len(t.intents) >= 2*t.maxIntents
 }
 
 // Intents returns the objects that the intent log names, the latest first:

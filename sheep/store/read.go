@@ -134,25 +134,14 @@ func (s *Store) checkPresent(id sheep.ObjectID) error {
 	return nil
 }
 
-// Vanished reports whether the file of an object that the store has open has been taken
-// away behind the store's back.
+// Vanished reports whether somebody else has removed a file that the store has open.
 func (s *Store) Vanished(id sheep.ObjectID) bool {
-	if s.enter() != nil {
+	o, err := s.lockObject(id)
+	if err != nil {
 		return false
 	}
-	defer s.leave()
-	o, _ := s.table.acquire(id)
-	defer s.release(o)
-	o.mu.Lock() // the store itself neither makes nor removes the object now
-	defer o.mu.Unlock()
-	s.table.mu.Lock()
-	open := o.file != nil
-	s.table.mu.Unlock()
-	if !open {
-		return false
-	}
-	exists, err := s.fs.Exists(s.objectPath(id))
-	return err == nil && !exists
+	defer s.unlockObject(o)
+	return o.file != nil && errors.Is(s.checkPresent(id), sheep.ErrNoObject)
 }
 
 // IDs returns the ids of all objects from the id from on, ascending. Those that come

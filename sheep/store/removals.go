@@ -41,17 +41,14 @@ func (s *Store) unlink(o *object) error { return s.fs.Remove(s.objectPath(o.id))
 // remove is Remove. takeAway takes the file of the object, whose mutex is held, out of
 // the object directory.
 func (s *Store) remove(id sheep.ObjectID, epoch sheep.Epoch, takeAway func(*object) error) (Commit, error) {
-	if err := s.enter(); err != nil {
+	o, err := s.lockObject(id)
+	if err != nil {
 		return Commit{}, err
 	}
-	defer s.leave()
+	defer s.unlockObject(o)
 	if err := s.journal.Err(); err != nil {
 		return Commit{}, fmt.Errorf("remove %v: %w", id, err)
 	}
-	o, _ := s.table.acquire(id)
-	defer s.release(o)
-	o.mu.Lock()
-	defer o.mu.Unlock()
 	missing := takeAway(o)
 	if missing != nil && !isMissing(missing) {
 		return Commit{}, failure("remove", id, missing)

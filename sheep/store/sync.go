@@ -89,7 +89,7 @@ func (s *Store) snapshot(o *object) (*objectFile, snapshot, error) {
 	s.table.mu.Lock()
 	defer s.table.mu.Unlock()
 	switch {
-	case o.bad:
+	case o.bad.Load():
 		return nil, snapshot{}, errBad
 	case o.dirtySince == 0 && !o.direct:
 		return nil, snapshot{}, nil
@@ -97,8 +97,8 @@ func (s *Store) snapshot(o *object) (*objectFile, snapshot, error) {
 	return o.file, snapshot{
 		upTo:    s.journal.Last(),
 		changes: o.changes,
-		quiet:   o.writers == 0,
-		live:    o.logged >= s.journal.Tail(),
+		quiet:   o.writers.Load() == 0,
+		live:    o.logged.Load() >= s.journal.Tail(),
 		attr:    o.attrDirty,
 		name:    o.nameDirty && o.direct,
 		direct:  o.direct,
@@ -246,7 +246,7 @@ func (s *Store) checkpoint(upTo uint64) error {
 	var objects []*object
 	for o := range t.dirty {
 		if o.dirtySince <= upTo || o.file.strip != nil { // a strip changes after its records
-			o.pins++
+			o.pins.Add(1)
 			objects = append(objects, o)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"math"
 	"os"
 	"sync"
+	"sync/atomic"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/store/journal"
@@ -29,18 +30,18 @@ type object struct {
 	file  *objectFile // nil if the object is not open, or does not exist
 	size  uint32
 	epoch sheep.Epoch
-	bad   bool // a sync failed: the content is unknown
+	bad   atomic.Bool // a sync failed: the content is unknown
 
-	pins    int    // callers that use the object; it stays in the table
-	writers int    // changes under way
-	changes uint64 // changes begun so far
+	pins    atomic.Int32 // callers that use the object; it stays in the table
+	writers atomic.Int32 // changes under way
+	changes uint64       // changes begun so far
 
-	dirtySince uint64 // the file may lack the effect of this record and later ones on the disk; 0 if it does not
-	logged     uint64 // the newest record of a change of content, or a later one
-	touched    uint64 // the newest record of any kind, or a later one
-	direct     bool   // the file was written without a record
-	attrDirty  bool   // the attribute is not durable
-	nameDirty  bool   // the name is not durable
+	dirtySince uint64        // the file may lack the effect of this record and later ones on the disk; 0 if it does not
+	logged     atomic.Uint64 // the newest record of a change of content, or a later one
+	touched    atomic.Uint64 // the newest record of any kind, or a later one
+	direct     bool          // the file was written without a record
+	attrDirty  bool          // the attribute is not durable
+	nameDirty  bool          // the name is not durable
 
 	used *list.Element // in table.used if file is not nil
 }
@@ -54,8 +55,8 @@ type objectFile struct {
 
 // settled reports whether the object can be forgotten: the disk has all.
 func (o *object) settled(durable uint64) bool {
-	return o.pins == 0 && o.dirtySince == 0 && !o.direct && !o.attrDirty && !o.nameDirty &&
-		o.touched <= durable
+	return o.pins.Load() == 0 && o.dirtySince == 0 && !o.direct && !o.attrDirty && !o.nameDirty &&
+		o.touched.Load() <= durable
 }
 
 // A table holds the objects in use, with their open files.
@@ -63,8 +64,12 @@ type table struct {
 	journal    *journal.Journal // set once, before the first use
 	maxIntents int
 
-	mu      sync.Mutex
-	handles int // open files that it tries to stay below
+	// These change under mu. Every write reads them without it.
+	handles     atomic.Int64 // how many files may stay open
+	open        atomic.Int64 // used.Len()
+	intentsFull atomic.Bool  // the intent log has twice its size, because it could evict nothing
+
+	mu      countedMutex
 	objects map[sheep.ObjectID]*object
 	used    list.List                 // of *object with an open file, the latest first
 	dirty   map[*object]struct{}      // those with dirtySince set
@@ -80,8 +85,21 @@ type table struct {
 	intentOrder list.List // of sheep.ObjectID, the latest first
 }
 
+// A countedMutex counts its acquisitions. All requests share the table's mutex, so a test
+// bounds how often one write takes it.
+type countedMutex struct {
+	sync.Mutex
+	locks uint64
+}
+
+func (m *countedMutex) Lock() {
+	m.Mutex.Lock()
+	m.locks++
+}
+
 func (t *table) init(cfg Config) {
-	t.handles, t.maxIntents = cfg.Handles, cfg.MaxIntents
+	t.maxIntents = cfg.MaxIntents
+	t.handles.Store(int64(cfg.Handles))
 	t.objects = make(map[sheep.ObjectID]*object)
 	t.dirty = make(map[*object]struct{})
 	t.direct = make(map[*object]struct{})
@@ -102,11 +120,11 @@ func (t *table) acquire(id sheep.ObjectID) (*object, *objectFile) {
 		o = &object{id: id}
 		t.objects[id] = o
 	}
-	o.pins++
+	o.pins.Add(1)
 	if o.used != nil {
 		t.used.MoveToFront(o.used)
 	}
-	if o.bad {
+	if o.bad.Load() {
 		return o, nil
 	}
 	return o, o.file
@@ -116,18 +134,16 @@ func (t *table) acquire(id sheep.ObjectID) (*object, *objectFile) {
 func (t *table) release(o *object) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	o.pins--
-	if o.pins == 0 && o.file == nil && t.objects[o.id] == o {
+	o.pins.Add(-1)
+	if o.pins.Load() == 0 && o.file == nil && t.objects[o.id] == o {
 		delete(t.objects, o.id)
 	}
 }
 
-// excess reports whether more files are open than should be, and whether there are
-// more than twice as many.
+// excess reports whether too many files are open, and whether more than twice the limit.
 func (t *table) excess() (some, far bool) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.used.Len() > t.handles, t.used.Len() > 2*t.handles
+	open, limit := t.open.Load(), t.handles.Load()
+	return open > limit, open > 2*limit
 }
 
 // evict closes files that were not used lately and need no sync, until there
@@ -136,7 +152,7 @@ func (t *table) evict() bool {
 	var files []*objectFile
 	t.mu.Lock()
 	durable := t.journal.Durable()
-	for e, tries := t.used.Back(), 64; e != nil && t.used.Len() > t.handles && tries > 0; tries-- {
+	for e, tries := t.used.Back(), 64; e != nil && t.open.Load() > t.handles.Load() && tries > 0; tries-- {
 		o := e.Value.(*object)
 		e = e.Prev()
 		if o.settled(durable) {
@@ -145,7 +161,7 @@ func (t *table) evict() bool {
 			delete(t.objects, o.id)
 		}
 	}
-	fits := t.used.Len() <= t.handles
+	fits := t.open.Load() <= t.handles.Load()
 	t.mu.Unlock()
 	for _, f := range files {
 		_ = f.Close() // everything was synced
@@ -163,49 +179,43 @@ func (t *table) setFile(o *object, f *objectFile) {
 		t.used.Remove(o.used)
 		o.used = nil
 	}
+	t.open.Store(int64(t.used.Len()))
 }
 
-// openObject opens the file of o, whose mutex the caller holds, unless it is open.
+// openObject returns the file of o, and opens it if necessary. The caller holds o.mu.
 func (s *Store) openObject(o *object) (*objectFile, error) {
+	if o.file != nil {
+		if o.bad.Load() {
+			return nil, errBad
+		}
+		return o.file, nil
+	}
 	t := &s.table
-	t.mu.Lock()
-	if replaced, listed := t.bad[o.id]; listed && replaced == 0 {
-		o.bad = true
-	}
-	f, bad := o.file, o.bad
-	if bad && f == nil {
-		o.logged = s.journal.Last() // or before; it was forgotten
-		o.touched = o.logged
-	}
-	t.mu.Unlock()
-	if bad {
+	o.assumeRecordsUpTo(s.journal.Last())
+	if t.isBad(o.id) {
+		o.bad.Store(true)
 		return nil, errBad
 	}
-	if f != nil {
-		return f, nil
-	}
 	info, f, err := s.openFile(o.id)
-	if isMissing(err) {
+	if err == nil {
+		s.staging.attach(o.id, f)
+	} else if isMissing(err) {
 		s.staging.drop(s.staging.of(o.id))
 	}
-	if err != nil {
-		t.mu.Lock()
-		defer t.mu.Unlock()
-		o.logged = t.removed[o.id]
-		if !isMissing(err) {
-			o.logged = s.journal.Last()
-		}
-		o.touched = o.logged
-		return nil, err
-	}
-	s.staging.attach(o.id, f)
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if isMissing(err) {
+		o.assumeRecordsUpTo(t.removed[o.id])
+	}
 	t.setFile(o, f)
 	o.size, o.epoch = info.Size, info.WriteEpoch
-	o.logged = s.journal.Last() // or before; it was forgotten
-	o.touched = o.logged
-	return f, nil
+	return f, err
+}
+
+// assumeRecordsUpTo bounds the records of an object that the table had forgotten.
+func (o *object) assumeRecordsUpTo(seq uint64) {
+	o.logged.Store(seq)
+	o.touched.Store(seq)
 }
 
 // openFile opens the file of an object and reads what is known of it.
@@ -244,7 +254,7 @@ func (s *Store) openFile(id sheep.ObjectID) (Info, *objectFile, error) {
 func (t *table) begin(o *object, direct bool) (cold bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	o.writers++
+	o.writers.Add(1)
 	o.changes++
 	t.mark(o, direct)
 	return t.touch(o.id)
@@ -254,7 +264,7 @@ func (t *table) begin(o *object, direct bool) (cold bool) {
 func (t *table) beginLogged(o *object) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	o.writers++
+	o.writers.Add(1)
 	o.changes++
 	t.mark(o, false)
 }
@@ -271,17 +281,20 @@ func (t *table) mark(o *object, direct bool) {
 	}
 }
 
-// finish ends what begin began; seq is the record of the change, or 0, and
-// content tells whether it has the new content.
+// finish ends the change that begin began. seq is its record, or 0, and content says whether
+// that record has the new content. The caller holds o.mu.
 func (t *table) finish(o *object, seq uint64, content bool) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	o.writers--
-	o.touched = max(o.touched, seq)
-	if content {
-		o.logged = max(o.logged, seq)
+	defer o.writers.Add(-1) // last: a reader that sees no writer also sees the records
+	if seq == 0 {
+		return
 	}
-	if o.file == nil && seq != 0 {
+	o.touched.Store(seq)
+	if content {
+		o.logged.Store(seq)
+	}
+	if o.file == nil {
+		t.mu.Lock()
+		defer t.mu.Unlock()
 		t.removed[o.id] = seq
 	}
 }
@@ -297,9 +310,10 @@ func (t *table) replace(o *object, f *objectFile, size uint32, epoch sheep.Epoch
 	if _, listed := t.bad[o.id]; listed {
 		t.bad[o.id] = t.journal.Last() + 1
 	}
-	o.size, o.epoch, o.bad = size, epoch, false
+	o.size, o.epoch = size, epoch
+	o.bad.Store(false)
 	t.setFile(o, f)
-	o.writers++
+	o.writers.Add(1)
 	o.changes++
 	if f != nil {
 		t.unbury(o.id)

@@ -296,17 +296,14 @@ func (t *trash) find(key TrashKey) (Trashed, bool) {
 // Keep puts a copy of the first size bytes of the object into the trash of the family.
 // It is durable when Keep returns nil; the object itself does not change.
 func (s *Store) Keep(id sheep.ObjectID, size uint32, family sheep.FamilyID, current sheep.Epoch) error {
-	if err := s.enter(); err != nil {
+	o, err := s.lockObject(id)
+	if err != nil {
 		return err
 	}
-	defer s.leave()
+	defer s.unlockObject(o)
 	if s.trash.keep == 0 {
 		return fmt.Errorf("keep %v: %w: this node has no trash", id, sheep.ErrNotSupported)
 	}
-	o, _ := s.table.acquire(id)
-	defer s.release(o)
-	o.mu.Lock()
-	defer o.mu.Unlock()
 	f, err := s.openWhole(o)
 	if err != nil {
 		return failure("keep", id, err)

@@ -43,8 +43,13 @@ func (s *Store) lockObject(id sheep.ObjectID) (*object, error) {
 }
 
 func (s *Store) unlockObject(o *object) {
+	if o.file != nil {
+		o.pins.Add(-1) // an open object stays in the table, so this needs no lock
+	} else {
+		s.table.release(o)
+	}
 	o.mu.Unlock()
-	s.release(o)
+	s.closeExcess()
 	s.leave()
 }
 
@@ -84,6 +89,11 @@ func (s *Store) openWhole(o *object) (*objectFile, error) {
 // release gives back an object and closes files if too many are open.
 func (s *Store) release(o *object) {
 	s.table.release(o)
+	s.closeExcess()
+}
+
+// closeExcess closes files if too many are open.
+func (s *Store) closeExcess() {
 	excess, far := s.table.excess()
 	if !excess || s.table.evict() {
 		return
@@ -100,7 +110,7 @@ func (s *Store) release(o *object) {
 // are not durable. It fails if the journal has: one of them that is bad does not
 // concern the others.
 func (s *Store) evictIntents() error {
-	if s.table.intentLogFull() {
+	if s.table.intentsFull.Load() {
 		_ = s.flush(context.Background(), anyObject)
 	}
 	return s.journal.Err()
@@ -217,14 +227,11 @@ func (s *Store) Stamp(ctx context.Context, id sheep.ObjectID, epoch sheep.Epoch)
 }
 
 func (s *Store) stamp(id sheep.ObjectID, epoch sheep.Epoch) (Commit, error) {
-	if err := s.enter(); err != nil {
+	o, err := s.lockObject(id)
+	if err != nil {
 		return Commit{}, err
 	}
-	defer s.leave()
-	o, _ := s.table.acquire(id)
-	defer s.release(o)
-	o.mu.Lock()
-	defer o.mu.Unlock()
+	defer s.unlockObject(o)
 	f, err := s.openObject(o)
 	if err != nil {
 		return Commit{}, diskError(err)
