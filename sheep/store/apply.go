@@ -19,12 +19,12 @@ var errCheckpointed = errors.New("a checkpoint has overtaken the record")
 // Apply skips an entry if the object is no good strip, has reached the version, or knows
 // nothing of the version's term. A strip that cannot be written turns bad. The error is
 // then sheep.ErrIO, and the other entries still take effect.
-func (s *Store) Apply(ctx context.Context, stable []sheep.StableVersion) error {
+func (d *Disk) Apply(ctx context.Context, stable []sheep.StableVersion) error {
 	var failed error
 	for len(stable) > 0 {
 		records := make([]journal.Record, 0, len(stable))
 		for _, v := range stable {
-			r, err := s.logApply(v)
+			r, err := d.logApply(v)
 			if err != nil {
 				failed = fmt.Errorf("apply %v to %v: %w", v.Version, v.ID, err)
 			} else if r.Seq != 0 {
@@ -34,12 +34,12 @@ func (s *Store) Apply(ctx context.Context, stable []sheep.StableVersion) error {
 		if len(records) == 0 {
 			break
 		}
-		if err := s.journal.Wait(ctx, records[len(records)-1].Seq); err != nil {
+		if err := d.journal.Wait(ctx, records[len(records)-1].Seq); err != nil {
 			return fmt.Errorf("apply staged writes: %w", err)
 		}
 		stable = nil
 		for _, r := range records {
-			if err := s.finishApply(&r); errors.Is(err, errCheckpointed) {
+			if err := d.finishApply(&r); errors.Is(err, errCheckpointed) {
 				stable = append(stable, sheep.StableVersion{ID: r.ID, Version: r.Version})
 			} else if err != nil {
 				failed = fmt.Errorf("apply %v to %v: %w", r.Version, r.ID, err)
@@ -50,13 +50,13 @@ func (s *Store) Apply(ctx context.Context, stable []sheep.StableVersion) error {
 }
 
 // logApply appends the record for v and returns it. Its Seq is 0 if Apply skips v.
-func (s *Store) logApply(v sheep.StableVersion) (r journal.Record, err error) {
-	o, err := s.lockObject(v.ID)
+func (d *Disk) logApply(v sheep.StableVersion) (r journal.Record, err error) {
+	o, err := d.lockObject(v.ID)
 	if err != nil {
 		return r, err
 	}
-	defer s.unlockObject(o)
-	f, err := s.goodStrip(o)
+	defer d.unlockObject(o)
+	f, err := d.goodStrip(o)
 	if f == nil || !f.strip.awaits(v.Version) {
 		return r, err
 	}
@@ -64,14 +64,14 @@ func (s *Store) logApply(v sheep.StableVersion) (r journal.Record, err error) {
 		f.strip.stable = v.Version
 	}
 	r = f.strip.record(journal.Apply, v.Version)
-	r.Seq, err = s.journal.Append(&r)
+	r.Seq, err = d.journal.Append(&r)
 	return r, err
 }
 
 // goodStrip is openStrip, but returns nil and no error if the object is missing, damaged
 // or a whole copy.
-func (s *Store) goodStrip(o *object) (*objectFile, error) {
-	f, err := s.openStrip(o)
+func (d *Disk) goodStrip(o *object) (*objectFile, error) {
+	f, err := d.openStrip(o)
 	if err == nil || isMissing(err) || errors.Is(err, sheep.ErrIO) {
 		return f, nil
 	}
@@ -88,31 +88,31 @@ func (st *strip) awaits(v sheep.StripVersion) bool {
 }
 
 // finishApply carries out a durable record, unless its strip was replaced meanwhile.
-func (s *Store) finishApply(r *journal.Record) error {
-	o, err := s.lockObject(r.ID)
+func (d *Disk) finishApply(r *journal.Record) error {
+	o, err := d.lockObject(r.ID)
 	if err != nil {
 		return err
 	}
-	defer s.unlockObject(o)
-	f, err := s.goodStrip(o)
+	defer d.unlockObject(o)
+	f, err := d.goodStrip(o)
 	if f == nil || f.strip.serial != r.Serial {
 		return err
 	}
-	s.table.beginLogged(o)
-	defer s.table.finish(o, 0, false)
-	return s.applyStaged(o, f, r)
+	d.table.beginLogged(o)
+	defer d.table.finish(o, 0, false)
+	return d.applyStaged(o, f, r)
 }
 
 // applyStaged does what the Apply record r says. The caller holds o.mu and has marked o
 // dirty. So a checkpoint that begins after the test of r.Seq syncs the result.
-func (s *Store) applyStaged(o *object, f *objectFile, r *journal.Record) error {
+func (d *Disk) applyStaged(o *object, f *objectFile, r *journal.Record) error {
 	st := f.strip
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	switch {
 	case st.dropped || !r.Version.After(st.label.Applied):
 		return nil
-	case r.Seq <= s.checkpointing.Load():
+	case r.Seq <= d.checkpointing.Load():
 		return errCheckpointed
 	}
 	due := st.upTo(r.Version)
@@ -120,15 +120,15 @@ func (s *Store) applyStaged(o *object, f *objectFile, r *journal.Record) error {
 		w := due[i].write()
 		err := checkRange(w, o.size)
 		if err == nil {
-			err = s.spares.insist(func() error { return apply(f, w) })
+			err = d.spares.retryIfFull(func() error { return apply(f, w) })
 		}
 		if err != nil {
-			s.listBad(o, f, err)
-			s.staging.dropLocked(st) // before a reader sees the half-written file
+			d.listBad(o, f, err)
+			d.staging.dropLocked(st) // before a reader sees the half-written file
 			return fmt.Errorf("%w: %v", errBad, err)
 		}
 	}
 	st.label.Applied = r.Version
-	s.staging.forget(st, len(due))
+	d.staging.forget(st, len(due))
 	return nil
 }

@@ -33,11 +33,11 @@ func (t *table) isBad(id sheep.ObjectID) bool {
 }
 
 // Bad reports whether the object answers sheep.ErrIO until it is made anew.
-func (s *Store) Bad(id sheep.ObjectID) bool { return s.table.isBad(id) }
+func (d *Disk) Bad(id sheep.ObjectID) bool { return d.table.isBad(id) }
 
 // BadObjects returns all such objects, in no order.
-func (s *Store) BadObjects() []sheep.ObjectID {
-	t := &s.table
+func (d *Disk) BadObjects() []sheep.ObjectID {
+	t := &d.table
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var ids []sheep.ObjectID
@@ -49,15 +49,15 @@ func (s *Store) BadObjects() []sheep.ObjectID {
 	return ids
 }
 
-// spoil makes o bad because a sync of its file f failed.
-func (s *Store) spoil(o *object, f *objectFile, cause error) {
-	s.listBad(o, f, cause)
-	s.staging.drop(f.strip)
+// markBad makes o bad because a sync of its file f failed.
+func (d *Disk) markBad(o *object, f *objectFile, cause error) {
+	d.listBad(o, f, cause)
+	d.staging.drop(f.strip)
 }
 
 // listBad durably puts o on the list of bad objects, if f is still its file.
-func (s *Store) listBad(o *object, f *objectFile, cause error) {
-	t := &s.table
+func (d *Disk) listBad(o *object, f *objectFile, cause error) {
+	t := &d.table
 	t.mu.Lock()
 	first := !o.bad.Load() && o.file == f
 	if first {
@@ -67,15 +67,15 @@ func (s *Store) listBad(o *object, f *objectFile, cause error) {
 	}
 	t.mu.Unlock()
 	if first {
-		s.log.Error("a sync failed: the object must be recovered from other copies", "oid", o.id, "err", cause)
-		s.saveBadOrFail()
+		d.log.Error("a sync failed: the object must be recovered from other copies", "oid", o.id, "err", cause)
+		d.saveBadOrFail()
 	}
 }
 
-// forgive takes off the list what was made anew by a record up to upTo, and is
+// unlistReplaced takes off the list what was made anew by a record up to upTo, and is
 // durable in place.
-func (s *Store) forgive(upTo uint64) {
-	t := &s.table
+func (d *Disk) unlistReplaced(upTo uint64) {
+	t := &d.table
 	changed := false
 	t.mu.Lock()
 	for id, replaced := range t.bad {
@@ -86,88 +86,88 @@ func (s *Store) forgive(upTo uint64) {
 	}
 	t.mu.Unlock()
 	if changed {
-		s.saveBadOrFail()
+		d.saveBadOrFail()
 	}
 }
 
 // saveBadOrFail is saveBad. If that is impossible the store must not go on:
 // after a restart a bad object would pass for a good one.
-func (s *Store) saveBadOrFail() {
-	if err := s.saveBad(); err != nil {
-		_ = s.journal.Fail(err) // everybody will see it
+func (d *Disk) saveBadOrFail() {
+	if err := d.saveBad(); err != nil {
+		_ = d.journal.Fail(err) // everybody will see it
 	}
 }
 
 // saveBad replaces the list of bad objects.
-func (s *Store) saveBad() error {
-	s.badFile.Lock()
-	defer s.badFile.Unlock()
-	s.table.mu.Lock()
-	ids := make([]sheep.ObjectID, 0, len(s.table.bad))
-	for id := range s.table.bad {
+func (d *Disk) saveBad() error {
+	d.badFile.Lock()
+	defer d.badFile.Unlock()
+	d.table.mu.Lock()
+	ids := make([]sheep.ObjectID, 0, len(d.table.bad))
+	for id := range d.table.bad {
 		ids = append(ids, id)
 	}
-	s.table.mu.Unlock()
+	d.table.mu.Unlock()
 	slices.Sort(ids)
 	var list strings.Builder
 	for _, id := range ids {
 		fmt.Fprintln(&list, id)
 	}
-	return s.replaceFile(badFile, []byte(list.String()))
+	return d.replaceFile(badFile, []byte(list.String()))
 }
 
 // loadBad reads the list of bad objects. The files that a clean stop has put aside take
 // their places again: that they are missing must not pass for a removal. If there is another
 // in its place, C has made the object anew since.
-func (s *Store) loadBad(clean bool) error {
-	b, err := readFile(s.fs, badFile, 64<<20)
+func (d *Disk) loadBad(clean bool) error {
+	b, err := readFile(d.fs, badFile, 64<<20)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	quarantined, err := s.quarantined()
+	quarantined, err := d.quarantined()
 	if err != nil {
 		return err
 	}
-	anew := false
+	recreated := false
 	for line := range strings.Lines(string(b)) {
 		id, err := sheep.ParseObjectID(strings.TrimSuffix(line, "\n"))
 		if err != nil {
 			return fmt.Errorf("%s: %w", badFile, err)
 		}
-		there, err := s.fs.Exists(s.objectPath(id))
+		there, err := d.fs.Exists(d.objectPath(id))
 		if err != nil {
 			return err
 		}
 		p, aside := quarantined[id]
 		if clean && there && aside {
-			anew = true
+			recreated = true
 			continue
 		}
-		s.table.bad[id] = 0
+		d.table.bad[id] = 0
 		if aside && !there {
-			s.parts.set(id, p)
-			if err := s.fs.Rename(s.damagedPath(id), s.objectPath(id)); err != nil {
+			d.parts.set(id, p)
+			if err := d.fs.Rename(d.damagedPath(id), d.objectPath(id)); err != nil {
 				return err
 			}
 		}
 	}
-	if anew {
-		return s.saveBad()
+	if recreated {
+		return d.saveBad()
 	}
 	return nil
 }
 
 // damagedPath returns where a clean stop puts the file of a bad object.
-func (s *Store) damagedPath(id sheep.ObjectID) string {
-	return damagedDir + "/" + s.parts.of(id).name(id)
+func (d *Disk) damagedPath(id sheep.ObjectID) string {
+	return damagedDir + "/" + d.parts.of(id).name(id)
 }
 
 // quarantined returns the files that quarantine has moved.
-func (s *Store) quarantined() (map[sheep.ObjectID]part, error) {
-	names, err := s.fs.List(damagedDir)
+func (d *Disk) quarantined() (map[sheep.ObjectID]part, error) {
+	names, err := d.fs.List(damagedDir)
 	if err != nil && !isMissing(err) {
 		return nil, err
 	}
@@ -182,19 +182,19 @@ func (s *Store) quarantined() (map[sheep.ObjectID]part, error) {
 
 // quarantine moves the files of bad objects out of the object directory, since
 // C does not know of them: for C the copies are missing. The list stays.
-func (s *Store) quarantine() error {
-	t := &s.table
+func (d *Disk) quarantine() error {
+	t := &d.table
 	if len(t.bad) == 0 {
 		return nil
 	}
-	if err := s.fs.Mkdir(damagedDir); err != nil {
+	if err := d.fs.Mkdir(damagedDir); err != nil {
 		return err
 	}
 	for id := range t.bad {
-		err := s.fs.Rename(s.objectPath(id), s.damagedPath(id))
+		err := d.fs.Rename(d.objectPath(id), d.damagedPath(id))
 		if err != nil && !isMissing(err) {
 			return err
 		}
 	}
-	return errors.Join(s.fs.SyncDir(damagedDir), s.fs.SyncDir(objectDir), s.fs.SyncDir("."))
+	return errors.Join(d.fs.SyncDir(damagedDir), d.fs.SyncDir(objectDir), d.fs.SyncDir("."))
 }

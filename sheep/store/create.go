@@ -14,16 +14,16 @@ import (
 )
 
 // create makes the file c with the content w, in place of any other. The caller holds o.mu.
-func (s *Store) create(o *object, c Copy, w *sheep.Write) (commit Commit, err error) {
+func (d *Disk) create(o *object, c Copy, w *sheep.Write) (commit Commit, err error) {
 	if err = checkRange(w, c.Size); err == nil {
-		err = s.admitNew(o.id, len(w.Data))
+		err = d.admitNew(o.id, len(w.Data))
 	}
 	switch {
 	case err != nil:
-	case c.Strip != nil || s.parts.of(o.id) != wholeCopy:
-		commit, err = s.createSynced(o, c, w)
+	case c.Strip != nil || d.parts.of(o.id) != wholeCopy:
+		commit, err = d.createSynced(o, c, w)
 	default:
-		commit, err = s.createLogged(o, c, w)
+		commit, err = d.createLogged(o, c, w)
 	}
 	if err != nil {
 		return Commit{}, fmt.Errorf("create %v: %w", o.id, err)
@@ -33,8 +33,8 @@ func (s *Store) create(o *object, c Copy, w *sheep.Write) (commit Commit, err er
 
 // createSynced makes the file as Install does: it is durable before it gets its name.
 // Only the entry in the intent log is left to the Commit.
-func (s *Store) createSynced(o *object, c Copy, w *sheep.Write) (Commit, error) {
-	f, temp, err := s.makeFile(c, func(f vfs.File) error {
+func (d *Disk) createSynced(o *object, c Copy, w *sheep.Write) (Commit, error) {
+	f, temp, err := d.makeFile(c, func(f vfs.File) error {
 		if err := writeSparse(f, w.Data, int64(w.Off)); err != nil {
 			return err
 		}
@@ -43,21 +43,21 @@ func (s *Store) createSynced(o *object, c Copy, w *sheep.Write) (Commit, error) 
 	if err != nil {
 		return Commit{}, diskError(err)
 	}
-	if err := s.publish(context.Background(), o, c, f, temp); err != nil {
+	if err := d.publish(context.Background(), o, c, f, temp); err != nil {
 		return Commit{}, err
 	}
-	s.table.begin(o, false)
-	return s.record(o, &journal.Record{Kind: journal.Touched, ID: o.id, Epoch: c.Epoch}, true, false, true)
+	d.table.begin(o, false)
+	return d.record(o, &journal.Record{Kind: journal.Touched, ID: o.id, Epoch: c.Epoch}, true, false, true)
 }
 
 // createLogged makes a whole copy. Little data goes into a record, from which a replay
 // makes the file again. With more data the Commit syncs the file and its name.
-func (s *Store) createLogged(o *object, c Copy, w *sheep.Write) (Commit, error) {
+func (d *Disk) createLogged(o *object, c Copy, w *sheep.Write) (Commit, error) {
 	data, off := trimZeroes(w.Data, w.Off)
 	direct := len(data) > journal.MaxData
-	_, err := s.openObject(o)
+	_, err := d.openObject(o)
 	fresh := isMissing(err)
-	f, temp, err := s.makeFile(c, func(f vfs.File) error {
+	f, temp, err := d.makeFile(c, func(f vfs.File) error {
 		if err := writeSparse(f, data, int64(off)); err != nil || fresh {
 			return err
 		}
@@ -68,39 +68,39 @@ func (s *Store) createLogged(o *object, c Copy, w *sheep.Write) (Commit, error) 
 	if err != nil {
 		return Commit{}, diskError(err)
 	}
-	if err := s.fs.Rename(temp, wholeCopy.path(o.id)); err != nil {
-		return Commit{}, s.abandon(f, temp, diskError(nameless(err)))
+	if err := d.fs.Rename(temp, wholeCopy.path(o.id)); err != nil {
+		return Commit{}, d.abandon(f, temp, diskError(notMissing(err)))
 	}
-	s.swap(o, f, c.Size, c.Epoch, direct)
-	s.table.heat(o.id)
+	d.swap(o, f, c.Size, c.Epoch, direct)
+	d.table.addIntent(o.id)
 	r := journal.Record{Kind: journal.Create, ID: o.id, Epoch: c.Epoch, Off: off, Arg: uint64(c.Size), Data: data}
 	if direct {
 		r = journal.Record{Kind: journal.Touched, ID: o.id, Epoch: c.Epoch}
 	}
-	return s.record(o, &r, true, direct, true)
+	return d.record(o, &r, true, direct, true)
 }
 
 // swap makes f, which has the object's name by now, or nil if it was removed,
 // the file of o. The caller holds o.mu, and ends the change with record.
-func (s *Store) swap(o *object, f *objectFile, size uint32, epoch sheep.Epoch, direct bool) {
-	s.renamed.Store(true)
+func (d *Disk) swap(o *object, f *objectFile, size uint32, epoch sheep.Epoch, direct bool) {
+	d.renamed.Store(true)
 	p := wholeCopy
 	if f != nil {
 		p = f.part
 	}
-	s.parts.set(o.id, p)
-	s.staging.drop(s.staging.of(o.id))
-	if old := s.table.replace(o, f, size, epoch, direct); old != nil {
+	d.parts.set(o.id, p)
+	d.staging.drop(d.staging.of(o.id))
+	if old := d.table.replace(o, f, size, epoch, direct); old != nil {
 		_ = old.Close() // nobody will see what it holds
 	}
 }
 
 // makeFile makes the file c under a temporary name, which it returns.
-func (s *Store) makeFile(c Copy, fill func(vfs.File) error) (*objectFile, string, error) {
-	temp := s.tempPath(c.ID)
-	file, err := s.fs.Open(temp, os.O_CREATE|os.O_EXCL)
+func (d *Disk) makeFile(c Copy, fill func(vfs.File) error) (*objectFile, string, error) {
+	temp := d.tempPath(c.ID)
+	file, err := d.fs.Open(temp, os.O_CREATE|os.O_EXCL)
 	if err != nil {
-		return nil, "", nameless(err)
+		return nil, "", notMissing(err)
 	}
 	f := &objectFile{File: file}
 	err = f.Truncate(int64(c.Size))
@@ -110,25 +110,25 @@ func (s *Store) makeFile(c Copy, fill func(vfs.File) error) (*objectFile, string
 	if err == nil && c.Strip != nil {
 		f.part = stripPart(c.Strip.Index)
 		f.strip = &strip{id: c.ID, serial: rand.Uint64(), label: *c.Strip, saved: *c.Strip}
-		err = s.writeLabel(f, *c.Strip, f.strip.serial)
+		err = d.writeLabel(f, *c.Strip, f.strip.serial)
 	}
 	if err == nil {
 		err = fill(f)
 	}
 	if err != nil {
-		return nil, "", s.abandon(f, temp, err)
+		return nil, "", d.abandon(f, temp, err)
 	}
 	return f, temp, nil
 }
 
 // abandon closes and removes a file of makeFile, and returns cause.
-func (s *Store) abandon(f *objectFile, temp string, cause error) error {
-	return errors.Join(cause, f.Close(), s.fs.Remove(temp))
+func (d *Disk) abandon(f *objectFile, temp string, cause error) error {
+	return errors.Join(cause, f.Close(), d.fs.Remove(temp))
 }
 
-// nameless hides that a file could not be made because its directory is gone,
+// notMissing hides that a file could not be made because its directory is gone,
 // which must not pass for an object that does not exist.
-func nameless(err error) error {
+func notMissing(err error) error {
 	if isMissing(err) {
 		return fmt.Errorf("%w: %v", sheep.ErrIO, err)
 	}

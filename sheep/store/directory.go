@@ -77,15 +77,15 @@ func (x *partIndex) reset() {
 }
 
 // objectPath returns the present name of the object's file.
-func (s *Store) objectPath(id sheep.ObjectID) string { return s.parts.of(id).path(id) }
+func (d *Disk) objectPath(id sheep.ObjectID) string { return d.parts.of(id).path(id) }
 
 // loadParts fills the index from the object directory, and leaves one file per object.
-func (s *Store) loadParts(clean bool) error {
-	names, err := s.fs.List(objectDir)
+func (d *Disk) loadParts(clean bool) error {
+	names, err := d.fs.List(objectDir)
 	if err != nil {
 		return err
 	}
-	s.parts.reset()
+	d.parts.reset()
 	seen := make(map[sheep.ObjectID]bool, len(names))
 	attributes := 0
 	for _, name := range names {
@@ -94,14 +94,14 @@ func (s *Store) loadParts(clean bool) error {
 		case ignored(id, p):
 			attributes++
 		case seen[id]:
-			err = errors.Join(err, s.dropDuplicate(name, clean), s.fs.SyncDir(objectDir))
+			err = errors.Join(err, d.dropDuplicate(name, clean), d.fs.SyncDir(objectDir))
 		default:
 			seen[id] = true
-			s.parts.set(id, p)
+			d.parts.set(id, p)
 		}
 	}
 	if attributes > 0 {
-		s.log.Warn("erasure-coded VDI attributes of C Sheepdog are ignored: set them again", "files", attributes)
+		d.log.Warn("erasure-coded VDI attributes of C Sheepdog are ignored: set them again", "files", attributes)
 	}
 	return err
 }
@@ -109,10 +109,10 @@ func (s *Store) loadParts(clean bool) error {
 // dropDuplicate takes an object's second file out of the object directory. After a crash
 // the two are the old and the new file of an unanswered replacement: both are complete,
 // so either may stay. After a clean stop the file is not ours to delete.
-func (s *Store) dropDuplicate(name string, clean bool) error {
+func (d *Disk) dropDuplicate(name string, clean bool) error {
 	if !clean {
-		return s.fs.Remove(path.Join(objectDir, name))
+		return d.fs.Remove(path.Join(objectDir, name))
 	}
-	s.log.Warn("an object has two files: one moves to "+staleDir, "file", name)
-	return s.fs.Rename(path.Join(objectDir, name), path.Join(staleDir, name+".0"))
+	d.log.Warn("an object has two files: one moves to "+staleDir, "file", name)
+	return d.fs.Rename(path.Join(objectDir, name), path.Join(staleDir, name+".0"))
 }

@@ -33,11 +33,11 @@ const (
 )
 
 // findLastUse tells the last use from the config file, which carries version.
-func (s *Store) findLastUse(version uint16) (lastUse, error) {
+func (r *Records) findLastUse(version uint16) (lastUse, error) {
 	if version != proto.StoreVersion {
 		return crashed, nil
 	}
-	f, err := s.fs.Open(configFile, 0)
+	f, err := r.fs.Open(configFile, 0)
 	if err != nil {
 		return 0, err
 	}
@@ -49,21 +49,21 @@ func (s *Store) findLastUse(version uint16) (lastUse, error) {
 }
 
 // openEra reads the era, and begins the next one if C has used the directory.
-func (s *Store) openEra(last lastUse) error {
+func (r *Records) openEra(last lastUse) (era uint32, err error) {
 	le := binary.LittleEndian
-	switch b, err := readFile(s.fs, eraFile, 1<<10); {
+	switch b, err := readFile(r.fs, eraFile, 1<<10); {
 	case isMissing(err):
 	case err != nil:
-		return err
+		return 0, err
 	case len(b) != 8 || le.Uint32(b[4:]) != sum(b[:4]):
-		return fmt.Errorf("%s is damaged: empty the store, and the cluster fills it again", eraFile)
+		return 0, fmt.Errorf("%s is damaged: empty the store, and the cluster fills it again", eraFile)
 	default:
-		s.era = le.Uint32(b)
+		era = le.Uint32(b)
 	}
 	if last != usedByC {
-		return nil
+		return era, nil
 	}
-	s.era++
-	b := le.AppendUint32(nil, s.era)
-	return s.replaceFile(eraFile, le.AppendUint32(b, sum(b)))
+	era++
+	b := le.AppendUint32(nil, era)
+	return era, r.replaceFile(eraFile, le.AppendUint32(b, sum(b)))
 }

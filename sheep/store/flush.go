@@ -11,32 +11,32 @@ import (
 
 // Flush makes durable every write to vdi that has returned. It fails with
 // sheep.ErrIO while an object of the VDI is bad: what was deferred there is lost.
-func (s *Store) Flush(ctx context.Context, vdi sheep.VDIID) error {
-	if err := s.enter(); err != nil {
+func (d *Disk) Flush(ctx context.Context, vdi sheep.VDIID) error {
+	if err := d.enter(); err != nil {
 		return err
 	}
-	defer s.leave()
-	return s.flush(ctx, func(id sheep.ObjectID) bool { return id.VDI() == vdi })
+	defer d.leave()
+	return d.flush(ctx, func(id sheep.ObjectID) bool { return id.VDI() == vdi })
 }
 
 // FlushAll makes durable every write that has returned. It fails with
 // sheep.ErrIO while any object is bad.
-func (s *Store) FlushAll(ctx context.Context) error {
-	if err := s.enter(); err != nil {
+func (d *Disk) FlushAll(ctx context.Context) error {
+	if err := d.enter(); err != nil {
 		return err
 	}
-	defer s.leave()
-	return s.flush(ctx, anyObject)
+	defer d.leave()
+	return d.flush(ctx, anyObject)
 }
 
 // WriteThrough makes durable every write that has returned, and those that return
 // from then on, whatever they ask for.
-func (s *Store) WriteThrough(ctx context.Context) error {
-	s.through.Store(true)
-	s.gate.Lock() // writes that have not seen that return first
+func (d *Disk) WriteThrough(ctx context.Context) error {
+	d.through.Store(true)
+	d.gate.Lock() // writes that have not seen that return first
 	//lint:ignore SA2001 the lock is a barrier
-	s.gate.Unlock()
-	return s.FlushAll(ctx)
+	d.gate.Unlock()
+	return d.FlushAll(ctx)
 }
 
 // anyObject matches all objects.
@@ -44,8 +44,8 @@ func anyObject(sheep.ObjectID) bool { return true }
 
 // flush syncs the directly written objects that match, then commits the
 // journal.
-func (s *Store) flush(ctx context.Context, match func(sheep.ObjectID) bool) error {
-	t := &s.table
+func (d *Disk) flush(ctx context.Context, match func(sheep.ObjectID) bool) error {
+	t := &d.table
 	var objects []*object
 	var bad error
 	t.mu.Lock()
@@ -62,27 +62,27 @@ func (s *Store) flush(ctx context.Context, match func(sheep.ObjectID) bool) erro
 		}
 	}
 	t.mu.Unlock()
-	err := s.syncAll(objects, true)
-	return errors.Join(bad, err, s.journal.Wait(ctx, s.journal.Last()))
+	err := d.syncAll(objects, true)
+	return errors.Join(bad, err, d.journal.Wait(ctx, d.journal.Last()))
 }
 
 // noteDeferred makes the flusher look in FlushAge.
-func (s *Store) noteDeferred() {
-	if !s.deferred.Load() && s.deferred.CompareAndSwap(false, true) {
-		s.wakeFlusher()
+func (d *Disk) noteDeferred() {
+	if !d.deferred.Load() && d.deferred.CompareAndSwap(false, true) {
+		d.wakeFlusher()
 	}
 }
 
-func (s *Store) wakeFlusher() {
+func (d *Disk) wakeFlusher() {
 	select {
-	case s.wake <- struct{}{}:
+	case d.wake <- struct{}{}:
 	default:
 	}
 }
 
 // flushLoop makes deferred writes durable in the end, though nobody asks, and
 // syncs objects when too many files are open.
-func (s *Store) flushLoop() {
+func (d *Disk) flushLoop() {
 	timer := time.NewTimer(0)
 	<-timer.C
 	defer timer.Stop()
@@ -90,33 +90,33 @@ func (s *Store) flushLoop() {
 	defer refill.Stop()
 	for armed := false; ; {
 		select {
-		case <-s.stop:
+		case <-d.stop:
 			return
-		case <-s.wake:
-			if s.deferred.Load() && !armed {
-				timer.Reset(s.cfg.FlushAge)
+		case <-d.wake:
+			if d.deferred.Load() && !armed {
+				timer.Reset(d.cfg.FlushAge)
 				armed = true
 			}
 		case <-timer.C:
 			armed = false
-			s.deferred.Store(false)
-			if err := s.FlushAll(context.Background()); err != nil {
-				s.log.Error("deferred writes could not be made durable", "err", err)
+			d.deferred.Store(false)
+			if err := d.FlushAll(context.Background()); err != nil {
+				d.log.Error("deferred writes could not be made durable", "err", err)
 			}
 		case <-refill.C:
-			s.fillSpares()
-			s.table.allowMore(s.cfg.Handles)
+			d.fillSpares()
+			d.table.allowMore(d.cfg.Handles)
 		}
-		if excess, _ := s.table.excess(); excess && !s.table.evict() && s.enter() == nil {
-			s.syncOld()
-			s.leave()
+		if excess, _ := d.table.excess(); excess && !d.table.evict() && d.enter() == nil {
+			d.syncOld()
+			d.leave()
 		}
 	}
 }
 
 // syncOld syncs what is dirty, so that files can be closed.
-func (s *Store) syncOld() {
-	t := &s.table
+func (d *Disk) syncOld() {
+	t := &d.table
 	t.mu.Lock()
 	var objects []*object
 	for o := range t.dirty {
@@ -130,12 +130,12 @@ func (s *Store) syncOld() {
 		}
 	}
 	t.mu.Unlock()
-	err := errors.Join(s.syncAll(objects, s.started), s.syncAllNames())
-	if s.started {
-		err = errors.Join(err, s.journal.Wait(context.Background(), s.journal.Last()))
+	err := errors.Join(d.syncAll(objects, d.started), d.syncAllNames())
+	if d.started {
+		err = errors.Join(err, d.journal.Wait(context.Background(), d.journal.Last()))
 	}
 	if err != nil {
-		s.log.Error("objects could not be synced", "err", err)
+		d.log.Error("objects could not be synced", "err", err)
 	}
 	t.evict()
 }

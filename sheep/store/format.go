@@ -2,9 +2,7 @@ package store
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"path"
 
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/store/journal"
@@ -15,8 +13,8 @@ import (
 func (s *Store) Format(cfg proto.StoreConfig) error {
 	s.gate.Lock()
 	defer s.gate.Unlock()
-	s.meta.Lock()
-	defer s.meta.Unlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	if err := s.format(cfg); err != nil {
 		return fmt.Errorf("format: %w", err)
 	}
@@ -29,41 +27,47 @@ func (s *Store) format(cfg proto.StoreConfig) error {
 	if err := s.setConfig(proto.StoreConfig{Space: s.config.Space}); err != nil {
 		return err
 	}
-	seq, err := s.journal.Append(&journal.Record{Kind: journal.Void})
-	if err == nil {
-		err = s.journal.Wait(context.Background(), seq)
-	}
-	if err == nil {
-		err = s.table.closeAll()
-	}
-	if err != nil {
+	if err := s.wipe(); err != nil {
 		return err
 	}
-	s.table.forget()
-	s.parts.reset()
-	for _, st := range s.staging.all() {
-		s.staging.drop(st)
+	if err := s.empty(epochDir); err != nil {
+		return err
 	}
-	s.spills.mu.Lock() // waits for a checkpoint that writes a spill file
-	defer s.spills.mu.Unlock()
-	s.spills.files = nil
-	s.trash.forget()
-	s.listing.forget()
-	for _, dir := range []string{objectDir, staleDir, epochDir, damagedDir, trashDir, spillDir} {
-		if err := s.empty(dir); err != nil {
-			return err
-		}
-	}
-	for _, name := range []string{completeFile, badFile, intentsFile, removedFile, namesFile, scrubFile} {
-		if err := s.fs.Remove(name); err != nil && !isMissing(err) {
-			return err
-		}
-	}
-	if err := s.fs.SyncDir("."); err != nil {
+	if err := s.removeFiles(completeFile, scrubFile); err != nil {
 		return err
 	}
 	s.latest, s.state = 0, copyState{}
 	return s.setConfig(cfg)
+}
+
+// wipe voids all records and removes all objects. The caller holds the gate for writing.
+func (d *Disk) wipe() error {
+	seq, err := d.journal.Append(&journal.Record{Kind: journal.Void})
+	if err == nil {
+		err = d.journal.Wait(context.Background(), seq)
+	}
+	if err == nil {
+		err = d.table.closeAll()
+	}
+	if err != nil {
+		return err
+	}
+	d.table.forget()
+	d.parts.reset()
+	for _, st := range d.staging.all() {
+		d.staging.drop(st)
+	}
+	d.spills.mu.Lock() // waits for a checkpoint that writes a spill file
+	defer d.spills.mu.Unlock()
+	d.spills.files = nil
+	d.trash.forget()
+	d.listing.forget()
+	for _, dir := range []string{objectDir, staleDir, damagedDir, trashDir, spillDir} {
+		if err := d.empty(dir); err != nil {
+			return err
+		}
+	}
+	return d.removeFiles(badFile, intentsFile, removedFile, namesFile)
 }
 
 // forget empties the table's memory of what is not open.
@@ -72,26 +76,9 @@ func (t *table) forget() {
 	defer t.mu.Unlock()
 	clear(t.removed)
 	clear(t.bad)
-	clear(t.buried)
+	clear(t.tombstones)
 	t.healed = 0
 	clear(t.intents)
 	t.intentsFull.Store(false)
 	t.intentOrder.Init()
-}
-
-// empty removes all files of a directory, if it exists.
-func (s *Store) empty(dir string) error {
-	names, err := s.fs.List(dir)
-	if isMissing(err) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	for _, name := range names {
-		if name := path.Join(dir, name); name != staleDir {
-			err = errors.Join(err, s.fs.Remove(name))
-		}
-	}
-	return errors.Join(err, s.fs.SyncDir(dir))
 }

@@ -19,50 +19,50 @@ const (
 
 // Health returns nil unless the others should do without this store: it refuses changes,
 // its disk hangs, or somebody has removed its directory.
-func (s *Store) Health() error {
-	if err := s.Err(); err != nil {
+func (d *Disk) Health() error {
+	if err := d.journal.Err(); err != nil {
 		return err
 	}
-	if silent := s.silent(); silent >= diskTimeout {
-		return fmt.Errorf("%w: the disk has not answered for %v", sheep.ErrIO, silent.Round(time.Second))
+	if stalled := d.stalled(); stalled >= diskTimeout {
+		return fmt.Errorf("%w: the disk has not answered for %v", sheep.ErrIO, stalled.Round(time.Second))
 	}
-	if s.removed.Load() {
+	if d.removed.Load() {
 		return fmt.Errorf("%w: the directory of the store was removed", sheep.ErrIO)
 	}
 	return nil
 }
 
-// silent returns how long the journal or the probe has been waiting for the disk.
-func (s *Store) silent() time.Duration {
-	silent := s.journal.Silent()
-	if began := s.lookup.Load(); began != nil {
-		silent = max(silent, time.Since(*began))
+// stalled returns how long the journal or the probe has been waiting for the disk.
+func (d *Disk) stalled() time.Duration {
+	stalled := d.journal.Stalled()
+	if began := d.lookup.Load(); began != nil {
+		stalled = max(stalled, time.Since(*began))
 	}
-	return silent
+	return stalled
 }
 
 // probeLoop looks for the directory of the objects, and has the journal ask the disk, now
 // and then until the store is closed.
-func (s *Store) probeLoop() {
+func (d *Disk) probeLoop() {
 	tick := time.NewTicker(probeEvery)
 	defer tick.Stop()
 	for {
 		select {
-		case <-s.stop:
+		case <-d.stop:
 			return
 		case <-tick.C:
 		}
-		if s.journal.Silent() > 0 || s.enter() != nil {
+		if d.journal.Stalled() > 0 || d.enter() != nil {
 			continue
 		}
-		s.lookup.Store(new(time.Now()))
-		if there, err := s.fs.Exists(objectDir); err == nil && !there {
-			s.removed.Store(true)
+		d.lookup.Store(new(time.Now()))
+		if there, err := d.fs.Exists(objectDir); err == nil && !there {
+			d.removed.Store(true)
 		}
-		s.lookup.Store(nil)
-		if seq, err := s.journal.Append(&journal.Record{Kind: journal.Hot}); err == nil { // which names no object
-			s.journal.Notify(seq, func(error) {})
+		d.lookup.Store(nil)
+		if seq, err := d.journal.Append(&journal.Record{Kind: journal.Intents}); err == nil { // which names no object
+			d.journal.Notify(seq, func(error) {})
 		}
-		s.leave()
+		d.leave()
 	}
 }

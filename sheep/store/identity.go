@@ -31,24 +31,24 @@ const (
 // an epoch by their addresses. If they have recorded the latest one, the store is the
 // member that was at addr, and the record is made to say so: from then on the store may
 // have any address.
-func (s *Store) Identify(addr netip.AddrPort) (sheep.StoreID, error) {
-	id, err := s.identify(addr)
+func (r *Records) Identify(addr netip.AddrPort) (sheep.StoreID, error) {
+	id, err := r.identify(addr)
 	if err != nil {
 		return 0, fmt.Errorf("identify the store: %w", err)
 	}
 	return id, nil
 }
 
-func (s *Store) identify(addr netip.AddrPort) (sheep.StoreID, error) {
-	known, err := s.readIdentity()
+func (r *Records) identify(addr netip.AddrPort) (sheep.StoreID, error) {
+	known, err := r.readIdentity()
 	if err != nil {
 		return 0, err
 	}
 	var nodes []sheep.Node
 	var began time.Time
-	latest := s.LatestEpoch()
+	latest := r.LatestEpoch()
 	if latest > 0 {
-		if nodes, began, err = s.Epoch(latest); err != nil {
+		if nodes, began, err = r.Epoch(latest); err != nil {
 			return 0, err
 		}
 	}
@@ -64,20 +64,20 @@ func (s *Store) identify(addr netip.AddrPort) (sheep.StoreID, error) {
 		id = sheep.NewStoreID(binary.LittleEndian.Uint64(b[:]))
 	}
 	if id != known { // before the record changes, by which it is found again
-		err = s.saveIdentity(id)
+		err = r.saveIdentity(id)
 	}
 	if err == nil && byAddress {
 		for i, n := range nodes {
 			nodes[i].Store = n.ID()
 		}
-		err = s.LogEpoch(latest, nodes, began)
+		err = r.LogEpoch(latest, nodes, began)
 	}
 	return id, err
 }
 
 // readIdentity returns the id that the store has, 0 if it has none.
-func (s *Store) readIdentity() (sheep.StoreID, error) {
-	b, err := readFile(s.fs, identityFile, 1<<10)
+func (r *Records) readIdentity() (sheep.StoreID, error) {
+	b, err := readFile(r.fs, identityFile, 1<<10)
 	if errors.Is(err, os.ErrNotExist) {
 		return 0, nil
 	}
@@ -91,9 +91,18 @@ func (s *Store) readIdentity() (sheep.StoreID, error) {
 	return sheep.StoreID(le.Uint64(b[12:])), nil
 }
 
-func (s *Store) saveIdentity(id sheep.StoreID) error {
+func (r *Records) saveIdentity(id sheep.StoreID) error {
 	le := binary.LittleEndian
 	b := le.AppendUint64(append([]byte(identityMagic), 0, 0, 0, 0), uint64(id))
 	le.PutUint32(b[8:], sum(b[12:]))
-	return s.replaceFile(identityFile, b)
+	return r.replaceFile(identityFile, b)
+}
+
+// resetIdentity has the store forget which one it is. The list goes last: after a crash the next
+// start does it again.
+func (r *Records) resetIdentity() error {
+	if err := r.empty(epochDir); err != nil {
+		return err
+	}
+	return r.removeFiles(identityFile, completeFile, intentsFile, removedFile, namesFile)
 }

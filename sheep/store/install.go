@@ -31,44 +31,44 @@ type Copy struct {
 // the object is durable. Until then, and after a crash in between, it is what
 // it was before. If the object was changed since the call of Install, it loses
 // and the error is ErrSuperseded.
-func (s *Store) Install(ctx context.Context, c Copy, fill func(io.WriterAt) error) error {
-	if err := s.install(ctx, c, fill); err != nil {
+func (d *Disk) Install(ctx context.Context, c Copy, fill func(io.WriterAt) error) error {
+	if err := d.install(ctx, c, fill); err != nil {
 		return fmt.Errorf("install %v: %w", c.ID, err)
 	}
 	return nil
 }
 
-func (s *Store) install(ctx context.Context, c Copy, fill func(io.WriterAt) error) error {
-	if err := s.enter(); err != nil {
+func (d *Disk) install(ctx context.Context, c Copy, fill func(io.WriterAt) error) error {
+	if err := d.enter(); err != nil {
 		return err
 	}
-	o, _ := s.table.acquire(c.ID)
-	s.table.mu.Lock()
+	o, _ := d.table.acquire(c.ID)
+	d.table.mu.Lock()
 	changes := o.changes
-	s.table.mu.Unlock()
-	s.leave() // filling may take long, and must not hold up Format
-	s.copying.Add(int64(c.Size))
-	defer s.copying.Add(-int64(c.Size))
+	d.table.mu.Unlock()
+	d.leave() // filling may take long, and must not hold up Format
+	d.copying.Add(int64(c.Size))
+	defer d.copying.Add(-int64(c.Size))
 
-	f, temp, err := s.prepare(c, fill)
+	f, temp, err := d.prepare(c, fill)
 	if err == nil {
-		err = s.publishUnchanged(ctx, o, changes, c, f, temp)
+		err = d.publishUnchanged(ctx, o, changes, c, f, temp)
 	}
-	s.table.release(o)
+	d.table.release(o)
 	return err
 }
 
 // prepare makes the file of an object under a temporary name, filled and
 // durable.
-func (s *Store) prepare(c Copy, fill func(io.WriterAt) error) (*objectFile, string, error) {
+func (d *Disk) prepare(c Copy, fill func(io.WriterAt) error) (*objectFile, string, error) {
 	if c.Size == 0 {
 		return nil, "", fmt.Errorf("%w: no size", sheep.ErrInvalid)
 	}
-	if err := s.admitCopy(c); err != nil {
+	if err := d.admitCopy(c); err != nil {
 		return nil, "", err
 	}
 	var foreign error
-	f, temp, err := s.makeFile(c, func(f vfs.File) error {
+	f, temp, err := d.makeFile(c, func(f vfs.File) error {
 		if foreign = fill(&sparseWriter{f: f, size: int64(c.Size)}); foreign != nil {
 			return foreign
 		}
@@ -107,87 +107,87 @@ func (w *sparseWriter) WriteAt(p []byte, off int64) (int, error) {
 }
 
 // publishUnchanged calls publish if the object's count of changes is still changes.
-func (s *Store) publishUnchanged(ctx context.Context, o *object, changes uint64, c Copy, f *objectFile, temp string) error {
-	if err := s.enter(); err != nil {
-		return s.abandon(f, temp, err)
+func (d *Disk) publishUnchanged(ctx context.Context, o *object, changes uint64, c Copy, f *objectFile, temp string) error {
+	if err := d.enter(); err != nil {
+		return d.abandon(f, temp, err)
 	}
-	defer s.leave()
+	defer d.leave()
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	s.table.mu.Lock()
+	d.table.mu.Lock()
 	superseded := o.changes != changes
-	s.table.mu.Unlock()
+	d.table.mu.Unlock()
 	if superseded {
-		return s.abandon(f, temp, ErrSuperseded)
+		return d.abandon(f, temp, ErrSuperseded)
 	}
-	return s.publish(ctx, o, c, f, temp)
+	return d.publish(ctx, o, c, f, temp)
 }
 
 // publish durably makes f, a synced file of makeFile, the file of o. The caller holds o.mu.
 //
-// A replay must not apply the old file's records to the new one, so settleOld comes first.
+// A replay must not apply the old file's records to the new one, so retireRecords comes first.
 // An old file under another name goes last. A crash may leave both: see dropDuplicate.
-func (s *Store) publish(ctx context.Context, o *object, c Copy, f *objectFile, temp string) error {
-	if err := s.settleOld(ctx, o); err != nil {
-		return s.abandon(f, temp, err)
+func (d *Disk) publish(ctx context.Context, o *object, c Copy, f *objectFile, temp string) error {
+	if err := d.retireRecords(ctx, o); err != nil {
+		return d.abandon(f, temp, err)
 	}
-	if err := s.fs.Rename(temp, f.part.path(o.id)); err != nil {
-		return s.abandon(f, temp, diskError(nameless(err)))
+	if err := d.fs.Rename(temp, f.part.path(o.id)); err != nil {
+		return d.abandon(f, temp, diskError(notMissing(err)))
 	}
-	err := s.syncNames()
-	if err == nil && s.parts.of(o.id) != f.part {
-		err = s.removeReplaced(o)
+	err := d.syncNames()
+	if err == nil && d.parts.of(o.id) != f.part {
+		err = d.removeReplaced(o)
 	}
 	if err != nil {
 		return errors.Join(err, f.Close())
 	}
-	s.swap(o, f, c.Size, c.Epoch, false)
-	s.table.installed(o)
-	s.saveIfForgiven(o.id)
+	d.swap(o, f, c.Size, c.Epoch, false)
+	d.table.installed(o)
+	d.unlistInstalled(o.id)
 	return nil
 }
 
 // removeReplaced durably removes the old file of o, if there is one. The store fails if
 // that file stays, because the next start might prefer it to the new one.
-func (s *Store) removeReplaced(o *object) error {
-	switch err := s.unlink(o); {
+func (d *Disk) removeReplaced(o *object) error {
+	switch err := d.unlink(o); {
 	case isMissing(err):
 		return nil
 	case err != nil:
-		return s.journal.Fail(err)
+		return d.journal.Fail(err)
 	}
-	return s.syncNames()
+	return d.syncNames()
 }
 
-// settleOld makes the records of o unnecessary. The caller holds o.mu.
-func (s *Store) settleOld(ctx context.Context, o *object) error {
-	f, err := s.openObject(o)
+// retireRecords makes the records of o unnecessary. The caller holds o.mu.
+func (d *Disk) retireRecords(ctx context.Context, o *object) error {
+	f, err := d.openObject(o)
 	missing := isMissing(err)
-	s.table.mu.Lock()
+	d.table.mu.Lock()
 	if err != nil && !missing && !o.bad.Load() && !errors.Is(err, errLabel) {
-		s.table.mu.Unlock()
+		d.table.mu.Unlock()
 		return failure("open", o.id, err)
 	}
-	live := o.touched.Load() >= s.journal.Tail() && o.touched.Load() > 0
-	upTo := s.journal.Last()
-	s.table.mu.Unlock()
+	live := o.touched.Load() >= d.journal.Tail() && o.touched.Load() > 0
+	upTo := d.journal.Last()
+	d.table.mu.Unlock()
 	if !live {
 		return nil
 	}
 	if f != nil {
 		if err := f.Sync(); err != nil {
-			s.spoil(o, f, err) // it is about to be replaced
+			d.markBad(o, f, err) // it is about to be replaced
 		}
 	}
-	if err := s.syncNames(); err != nil {
+	if err := d.syncNames(); err != nil {
 		return err
 	}
-	r := journal.Record{Kind: journal.Settled, ID: o.id, Arg: upTo}
-	seq, err := s.journal.Append(&r)
+	r := journal.Record{Kind: journal.Synced, ID: o.id, Arg: upTo}
+	seq, err := d.journal.Append(&r)
 	if err != nil {
 		return err
 	}
-	return s.journal.Wait(ctx, seq)
+	return d.journal.Wait(ctx, seq)
 }
 
 // installed notes that the new file of o is durable, name and all.
@@ -198,13 +198,13 @@ func (t *table) installed(o *object) {
 	t.clean(o)
 }
 
-// saveIfForgiven takes an installed object off the list of bad ones.
-func (s *Store) saveIfForgiven(id sheep.ObjectID) {
-	s.table.mu.Lock()
-	_, listed := s.table.bad[id]
-	delete(s.table.bad, id)
-	s.table.mu.Unlock()
+// unlistInstalled takes an installed object off the list of bad ones.
+func (d *Disk) unlistInstalled(id sheep.ObjectID) {
+	d.table.mu.Lock()
+	_, listed := d.table.bad[id]
+	delete(d.table.bad, id)
+	d.table.mu.Unlock()
 	if listed {
-		s.saveBadOrFail()
+		d.saveBadOrFail()
 	}
 }

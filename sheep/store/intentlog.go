@@ -20,7 +20,7 @@ import (
 
 // touch makes id the hottest object and reports whether it was cold. The
 // caller holds mu.
-func (t *table) touch(id sheep.ObjectID) (cold bool) {
+func (t *table) touch(id sheep.ObjectID) (newIntent bool) {
 	if e := t.intents[id]; e != nil {
 		t.intentOrder.MoveToFront(e)
 		return false
@@ -33,8 +33,8 @@ func (t *table) touch(id sheep.ObjectID) (cold bool) {
 	return true
 }
 
-// heat is touch for a change whose record follows in any case.
-func (t *table) heat(id sheep.ObjectID) {
+// addIntent is touch for a change whose record follows in any case.
+func (t *table) addIntent(id sheep.ObjectID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.touch(id)
@@ -59,8 +59,8 @@ func (t *table) evictIntents() {
 // Intents returns the objects that the intent log names, the latest first:
 // at least all whose writes might have been lost or not have reached every
 // copy if this node or a gateway died. Some may not exist any more.
-func (s *Store) Intents() []sheep.ObjectID {
-	t := &s.table
+func (d *Disk) Intents() []sheep.ObjectID {
+	t := &d.table
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	ids := make([]sheep.ObjectID, 0, len(t.intents))
@@ -71,19 +71,19 @@ func (s *Store) Intents() []sheep.ObjectID {
 }
 
 // InIntentLog reports whether the intent log names id.
-func (s *Store) InIntentLog(id sheep.ObjectID) bool {
-	t := &s.table
+func (d *Disk) InIntentLog(id sheep.ObjectID) bool {
+	t := &d.table
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.intents[id] != nil
 }
 
-// hotRecords yields the records that the intent log needs at the head of a
+// intentRecords yields the records that the intent log needs at the head of a
 // segment, the coldest object first, so that a replay restores the order.
-func (s *Store) hotRecords(yield func(journal.Record) bool) {
-	ids := s.Intents()
+func (d *Disk) intentRecords(yield func(journal.Record) bool) {
+	ids := d.Intents()
 	slices.Reverse(ids)
-	journal.HotRecords(ids)(yield)
+	journal.IntentRecords(ids)(yield)
 }
 
 // A clean stop empties the journal, and with it the intent log. What the log names may
@@ -91,20 +91,20 @@ func (s *Store) hotRecords(yield func(journal.Record) bool) {
 // write on its way. So the log outlives the stop in a file that begins with the epoch
 // and has a line for each object, the coldest first.
 
-// keepIntents writes that file. The caller holds meta.
-func (s *Store) keepIntents() error {
+// saveIntents writes that file. The caller holds meta.
+func (d *Disk) saveIntents(latest sheep.Epoch) error {
 	var list strings.Builder
-	fmt.Fprintf(&list, "epoch %d\n", s.latest)
-	for _, id := range slices.Backward(s.Intents()) {
+	fmt.Fprintf(&list, "epoch %d\n", latest)
+	for _, id := range slices.Backward(d.Intents()) {
 		fmt.Fprintln(&list, id)
 	}
-	return s.replaceFile(intentsFile, []byte(list.String()))
+	return d.replaceFile(intentsFile, []byte(list.String()))
 }
 
 // loadIntents heats the objects of that file, unless the epoch has moved on:
 // then C has run on the store, for which all its copies are current.
-func (s *Store) loadIntents() error {
-	b, err := readFile(s.fs, intentsFile, 64<<20)
+func (d *Disk) loadIntents(latest sheep.Epoch) error {
+	b, err := readFile(d.fs, intentsFile, 64<<20)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
@@ -112,7 +112,7 @@ func (s *Store) loadIntents() error {
 		return err
 	}
 	first, list, _ := strings.Cut(string(b), "\n")
-	if first != fmt.Sprintf("epoch %d", s.latest) {
+	if first != fmt.Sprintf("epoch %d", latest) {
 		return nil
 	}
 	for line := range strings.Lines(list) {
@@ -120,18 +120,7 @@ func (s *Store) loadIntents() error {
 		if err != nil {
 			return fmt.Errorf("%s: %w", intentsFile, err)
 		}
-		s.table.heat(id)
+		d.table.addIntent(id)
 	}
 	return nil
-}
-
-// dropIntents removes the file: the journal has the intents again.
-func (s *Store) dropIntents() error {
-	if err := s.fs.Remove(intentsFile); err != nil {
-		if isMissing(err) {
-			return nil
-		}
-		return err
-	}
-	return s.fs.SyncDir(".")
 }

@@ -24,21 +24,21 @@ const (
 	labelAttrSize = sheep.StripLabelSize + 12
 )
 
-func (s *Store) writeLabel(f vfs.File, label sheep.StripLabel, serial uint64) error {
+func (d *Disk) writeLabel(f vfs.File, label sheep.StripLabel, serial uint64) error {
 	le := binary.LittleEndian
 	b := label.Append(make([]byte, 0, labelAttrSize))
-	return f.SetAttr(labelAttr, le.AppendUint32(le.AppendUint64(b, serial), s.era))
+	return f.SetAttr(labelAttr, le.AppendUint32(le.AppendUint64(b, serial), d.era))
 }
 
 // readLabel returns the label and the serial number of the strip in f. A strip of
 // C Sheepdog has only its index, and the serial number 0.
-func (s *Store) readLabel(f vfs.File, p part) (label sheep.StripLabel, serial uint64, err error) {
+func (d *Disk) readLabel(f vfs.File, p part) (label sheep.StripLabel, serial uint64, err error) {
 	le := binary.LittleEndian
 	b, err := f.Attr(labelAttr)
 	switch {
 	case err != nil:
 		return label, 0, err
-	case b == nil, len(b) == labelAttrSize && le.Uint32(b[sheep.StripLabelSize+8:]) != s.era:
+	case b == nil, len(b) == labelAttrSize && le.Uint32(b[sheep.StripLabelSize+8:]) != d.era:
 		return sheep.StripLabel{Index: p.index()}, 0, nil
 	case len(b) != labelAttrSize || b[0] != p.index():
 		return label, 0, fmt.Errorf("%w: %x", errLabel, b)
@@ -49,7 +49,7 @@ func (s *Store) readLabel(f vfs.File, p part) (label sheep.StripLabel, serial ui
 var errLabel = fmt.Errorf("%w: the label of the strip is damaged", sheep.ErrIO)
 
 // saveLabel brings the attribute of a strip up to date. The next Sync makes it durable.
-func (s *Store) saveLabel(f *objectFile) error {
+func (d *Disk) saveLabel(f *objectFile) error {
 	st := f.strip
 	st.saving.Lock()
 	defer st.saving.Unlock()
@@ -62,7 +62,7 @@ func (s *Store) saveLabel(f *objectFile) error {
 			return err
 		}
 	}
-	if err := s.spares.insist(func() error { return s.writeLabel(f, label, st.serial) }); err != nil {
+	if err := d.spares.retryIfFull(func() error { return d.writeLabel(f, label, st.serial) }); err != nil {
 		return err
 	}
 	st.saved = label

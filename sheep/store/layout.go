@@ -10,7 +10,6 @@ import (
 	"syscall"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/store/vfs"
 )
 
 // What is in a store directory. The first group is C Sheepdog's, the second is
@@ -43,30 +42,30 @@ const tempSuffix = ".tmp"
 const epochAttr = "user.sheep.epoch"
 
 // tempPath returns a name under which to make the file of an object.
-func (s *Store) tempPath(id sheep.ObjectID) string {
-	return wholeCopy.path(id) + "." + strconv.FormatUint(s.temps.Add(1), 16) + tempSuffix
+func (d *Disk) tempPath(id sheep.ObjectID) string {
+	return wholeCopy.path(id) + "." + strconv.FormatUint(d.temps.Add(1), 16) + tempSuffix
 }
 
 // checkLayout makes the directories that are missing and refuses what we
 // cannot handle.
-func (s *Store) checkLayout() error {
+func (d *Disk) checkLayout(layout string) error {
 	for _, dir := range []string{epochDir, objectDir, staleDir, journalDir, spillDir} {
-		if err := s.fs.Mkdir(dir); err != nil {
+		if err := d.fs.Mkdir(dir); err != nil {
 			return err
 		}
 	}
-	if err := errors.Join(s.fs.SyncDir("."), s.fs.SyncDir(objectDir)); err != nil {
+	if err := errors.Join(d.fs.SyncDir("."), d.fs.SyncDir(objectDir)); err != nil {
 		return err
 	}
-	switch s.config.Store {
+	switch layout {
 	case "", "plain":
 	case "tree":
 		return errors.New("the store has the tree layout, which is not supported yet")
 	default:
-		return fmt.Errorf("the store has the unknown layout %q", s.config.Store)
+		return fmt.Errorf("the store has the unknown layout %q", layout)
 	}
 	for _, name := range []string{"journal_file0", "journal_file1"} {
-		size, err := fileSize(s.fs, name)
+		size, err := fileSize(d.fs, name)
 		if err != nil {
 			return err
 		}
@@ -75,26 +74,13 @@ func (s *Store) checkLayout() error {
 				"or remove the file if its content may be lost", name)
 		}
 	}
-	return s.spares.insist(s.probeAttr)
-}
-
-// fileSize returns the size of a file, 0 if it does not exist.
-func fileSize(fs vfs.FS, name string) (int64, error) {
-	f, err := fs.Open(name, 0)
-	if errors.Is(err, os.ErrNotExist) {
-		return 0, nil
-	}
-	if err != nil {
-		return 0, err
-	}
-	defer f.Close()
-	return f.Size()
+	return d.spares.retryIfFull(d.probeAttr)
 }
 
 // probeAttr finds out whether the disk can keep extended attributes.
-func (s *Store) probeAttr() error {
+func (d *Disk) probeAttr() error {
 	name := path.Join(objectDir, "xattr"+tempSuffix)
-	f, err := s.fs.Open(name, os.O_CREATE|os.O_TRUNC)
+	f, err := d.fs.Open(name, os.O_CREATE|os.O_TRUNC)
 	if err != nil {
 		return err
 	}
@@ -102,19 +88,19 @@ func (s *Store) probeAttr() error {
 	if errors.Is(err, syscall.EOPNOTSUPP) {
 		err = fmt.Errorf("the file system does not keep user extended attributes: mount it with user_xattr or use another one: %w", err)
 	}
-	return errors.Join(err, f.Close(), s.fs.Remove(name))
+	return errors.Join(err, f.Close(), d.fs.Remove(name))
 }
 
 // sweep removes what was being made when the store was left.
-func (s *Store) sweep() error {
+func (d *Disk) sweep() error {
 	for _, dir := range []string{".", epochDir, objectDir, staleDir, spillDir} {
-		names, err := s.fs.List(dir)
+		names, err := d.fs.List(dir)
 		if err != nil {
 			return err
 		}
 		for _, name := range names {
 			if strings.HasSuffix(name, tempSuffix) {
-				if err := s.fs.Remove(path.Join(dir, name)); err != nil {
+				if err := d.fs.Remove(path.Join(dir, name)); err != nil {
 					return err
 				}
 			}
@@ -125,89 +111,21 @@ func (s *Store) sweep() error {
 
 // sweepEmpty removes objects without size: a crash came between their creation,
 // which was never answered, and the sync of the file.
-func (s *Store) sweepEmpty() error {
-	ids, err := s.ids(0)
+func (d *Disk) sweepEmpty() error {
+	ids, err := d.ids(0)
 	if err != nil {
 		return err
 	}
 	for _, id := range ids {
-		size, err := fileSize(s.fs, s.objectPath(id))
+		size, err := fileSize(d.fs, d.objectPath(id))
 		if err == nil && size == 0 {
-			err = s.fs.Remove(s.objectPath(id))
+			err = d.fs.Remove(d.objectPath(id))
 		}
 		if err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-// replaceFile gives the file name the content data, atomically and durably. On a
-// full disk it makes the file out of a spare one.
-func (s *Store) replaceFile(name string, data []byte, marks ...string) error {
-	fill := func(f vfs.File) error {
-		if _, err := f.WriteAt(data, 0); err != nil {
-			return err
-		}
-		for _, mark := range marks {
-			if err := f.SetAttr(mark, []byte{1}); err != nil {
-				return err
-			}
-		}
-		return f.Truncate(int64(len(data)))
-	}
-	err := replaceFile(s.fs, name, os.O_CREATE|os.O_TRUNC, fill)
-	for isFull(err) && s.yieldTrash(spareSize) {
-		err = replaceFile(s.fs, name, os.O_CREATE|os.O_TRUNC, fill)
-	}
-	for isFull(err) && s.spares.take(name+tempSuffix) {
-		if err = replaceFile(s.fs, name, 0, fill); isFull(err) { // the directory needs room, too
-			err = replaceFile(s.fs, name, os.O_CREATE|os.O_TRUNC, fill)
-		}
-	}
-	return err
-}
-
-// replaceFile gives the file name the content data. It writes that to the
-// temporary file, which flag makes or empties.
-func replaceFile(fs vfs.FS, name string, flag int, fill func(vfs.File) error) error {
-	temp := name + tempSuffix
-	f, err := fs.Open(temp, flag)
-	if err != nil {
-		return err
-	}
-	err = fill(f)
-	if err == nil {
-		err = f.Sync()
-	}
-	if err = errors.Join(err, f.Close()); err == nil {
-		err = fs.Rename(temp, name)
-	}
-	if err != nil {
-		return errors.Join(fmt.Errorf("replace %s: %w", name, err), fs.Remove(temp))
-	}
-	return fs.SyncDir(path.Dir(name))
-}
-
-// readFile returns the content of a file of at most limit bytes.
-func readFile(fs vfs.FS, name string, limit int64) ([]byte, error) {
-	f, err := fs.Open(name, 0)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	size, err := f.Size()
-	if err != nil {
-		return nil, err
-	}
-	if size > limit {
-		return nil, fmt.Errorf("%s has %d bytes, at most %d are expected", name, size, limit)
-	}
-	b := make([]byte, size)
-	if _, err := f.ReadAt(b, 0); err != nil && size > 0 {
-		return nil, fmt.Errorf("read %s: %w", name, err)
-	}
-	return b, nil
 }
 
 // failure turns an error of the disk into one that the callers of the store

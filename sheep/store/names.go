@@ -25,7 +25,7 @@ import (
 
 // A listing tells the objects that the store has removed from files that somebody else has.
 type listing struct {
-	listed []sheep.ObjectID // what the list has; one caller of keepNames at a time uses it
+	listed []sheep.ObjectID // what the list has; one caller of saveNames at a time uses it
 
 	mu      sync.Mutex
 	removed map[sheep.ObjectID]bool // guarded by mu; since the list was written last
@@ -69,82 +69,82 @@ func (l *listing) forget() {
 	l.listed, l.removed, l.before = nil, nil, nil
 }
 
-// keepNames writes the list of the objects. Those whose files somebody else has removed stay
+// saveNames writes the list of the objects. Those whose files somebody else has removed stay
 // on it. The names of the others become durable first: until a checkpoint only the journal may
 // have them, and after a power failure the list would tell of files that never were.
-func (s *Store) keepNames() error {
-	ids, err := s.ids(0)
+func (d *Disk) saveNames() error {
+	ids, err := d.ids(0)
 	if err == nil {
-		err = s.syncNames()
+		err = d.syncNames()
 	}
 	if err != nil {
 		return err
 	}
-	missing := slices.DeleteFunc(s.listing.missing(ids), s.table.isBad) // whose files were put aside
+	missing := slices.DeleteFunc(d.listing.missing(ids), d.table.isBad) // whose files were put aside
 	ids = append(ids, missing...)
 	slices.Sort(ids)
 	var list strings.Builder
 	for _, id := range ids {
 		fmt.Fprintln(&list, id)
 	}
-	if err := s.replaceFile(namesFile, []byte(list.String())); err != nil {
+	if err := d.replaceFile(namesFile, []byte(list.String())); err != nil {
 		return err
 	}
-	s.listing.wrote(ids)
+	d.listing.wrote(ids)
 	return nil
 }
 
 // namesLoop writes the list now and then until the store is closed.
-func (s *Store) namesLoop() {
+func (d *Disk) namesLoop() {
 	tick := time.NewTicker(probeEvery)
 	defer tick.Stop()
 	for {
 		select {
-		case <-s.stop:
+		case <-d.stop:
 			return
 		case <-tick.C:
 		}
-		if s.journal.Silent() == 0 && s.enter() == nil {
-			s.keepNewNames()
-			s.leave()
+		if d.journal.Stalled() == 0 && d.enter() == nil {
+			d.saveNewNames()
+			d.leave()
 		}
 	}
 }
 
-// keepNewNames calls keepNames if objects have come or gone since the last time. It spends
+// saveNewNames calls saveNames if objects have come or gone since the last time. It spends
 // little of a store's time on that, however many there are.
-func (s *Store) keepNewNames() {
+func (d *Disk) saveNewNames() {
 	began := time.Now()
-	if began.Before(s.namesDue) || !s.renamed.Swap(false) {
+	if began.Before(d.namesDue) || !d.renamed.Swap(false) {
 		return
 	}
-	if err := s.keepNames(); err != nil {
-		s.renamed.Store(true)
-		s.log.Warn("the list of the objects could not be written", "err", err)
+	if err := d.saveNames(); err != nil {
+		d.renamed.Store(true)
+		d.log.Warn("the list of the objects could not be written", "err", err)
 	}
-	s.namesDue = began.Add(100 * time.Since(began))
+	d.namesDue = began.Add(100 * time.Since(began))
 }
 
 // checkNames makes this another store if files of objects are missing, and reports that.
-func (s *Store) checkNames(last lastUse) (another bool, err error) {
+func (d *Disk) checkNames(last lastUse) (another bool, err error) {
 	if last == usedByC { // which may have removed objects
 		return false, nil
 	}
 	closed := last == stoppedClean
-	b, err := readFile(s.fs, namesFile, 1<<32)
+	b, err := readFile(d.fs, namesFile, 1<<32)
 	if errors.Is(err, os.ErrNotExist) {
 		return false, nil
 	}
 	if err != nil {
 		return false, err
 	}
-	there, err := s.ids(0)
+	there, err := d.ids(0)
 	if err != nil || !closed && len(there) > 0 {
 		return false, err
 	}
 	var removed map[sheep.ObjectID]bool
 	if !closed {
-		if removed, err = s.removedLately(); err != nil {
+		if removed, err = d.removedLately(); err != nil {
 			return false, err
 		}
 	}
@@ -165,15 +165,15 @@ func (s *Store) checkNames(last lastUse) (another bool, err error) {
 	if missing == 0 {
 		return false, nil
 	}
-	s.log.Error("somebody has removed files from the store: it counts as another one, and the cluster fills it",
+	d.log.Error("somebody has removed files from the store: it counts as another one, and the cluster fills it",
 		"missing", missing, "of", all, "first", first)
-	return true, s.estrange()
+	return true, nil
 }
 
 // removedLately returns the objects that the store has removed, as far as its journal tells:
 // the last ones may have gone since the list was written.
-func (s *Store) removedLately() (map[sheep.ObjectID]bool, error) {
-	j, err := journal.Open(s.fs, journalDir, journal.Config{SegmentSize: s.cfg.SegmentSize, Segments: s.cfg.Segments, Log: s.log}, false)
+func (d *Disk) removedLately() (map[sheep.ObjectID]bool, error) {
+	j, err := journal.Open(d.fs, journalDir, journal.Config{SegmentSize: d.cfg.SegmentSize, Segments: d.cfg.Segments, Log: d.log}, false)
 	if err != nil {
 		return nil, err
 	}
@@ -185,18 +185,4 @@ func (s *Store) removedLately() (map[sheep.ObjectID]bool, error) {
 		return nil
 	})
 	return removed, errors.Join(err, j.Close(false))
-}
-
-// estrange has the store forget which one it is. The list goes last: after a crash the next
-// start does it again.
-func (s *Store) estrange() error {
-	if err := s.empty(epochDir); err != nil {
-		return err
-	}
-	for _, name := range []string{identityFile, completeFile, intentsFile, removedFile, namesFile} {
-		if err := s.fs.Remove(name); err != nil && !isMissing(err) {
-			return err
-		}
-	}
-	return s.fs.SyncDir(".")
 }

@@ -19,8 +19,8 @@ type Info struct {
 
 // Read fills p from offset off of a whole copy of size bytes. Bytes past that size read as
 // zero. The error is sheep.ErrIO for a strip and for a damaged copy.
-func (s *Store) Read(id sheep.ObjectID, size uint32, p []byte, off uint32) error {
-	return s.withFile(id, func(f *objectFile) error {
+func (d *Disk) Read(id sheep.ObjectID, size uint32, p []byte, off uint32) error {
+	return d.withFile(id, func(f *objectFile) error {
 		if f.strip != nil {
 			return errIsStrip
 		}
@@ -30,18 +30,18 @@ func (s *Store) Read(id sheep.ObjectID, size uint32, p []byte, off uint32) error
 
 // withFile calls read with the object's file, without the object's mutex. If read returns
 // os.ErrClosed, the file was replaced or removed meanwhile, and withFile starts over.
-func (s *Store) withFile(id sheep.ObjectID, read func(*objectFile) error) error {
-	if err := s.enter(); err != nil {
+func (d *Disk) withFile(id sheep.ObjectID, read func(*objectFile) error) error {
+	if err := d.enter(); err != nil {
 		return err
 	}
-	defer s.leave()
-	o, f := s.table.acquire(id)
-	defer s.release(o)
+	defer d.leave()
+	o, f := d.table.acquire(id)
+	defer d.release(o)
 	for ; ; f = nil {
 		var err error
 		if f == nil {
 			o.mu.Lock()
-			f, err = s.openObject(o)
+			f, err = d.openObject(o)
 			o.mu.Unlock()
 		}
 		if err == nil {
@@ -72,21 +72,21 @@ func (f *objectFile) read(size uint32, p []byte, off uint32) error {
 
 // Stat returns what is known of the object, a bad one included. The error is
 // sheep.ErrNoObject if it does not exist.
-func (s *Store) Stat(id sheep.ObjectID) (Info, error) {
-	if err := s.enter(); err != nil {
+func (d *Disk) Stat(id sheep.ObjectID) (Info, error) {
+	if err := d.enter(); err != nil {
 		return Info{}, err
 	}
-	defer s.leave()
-	return s.stat(id)
+	defer d.leave()
+	return d.stat(id)
 }
 
 // stat does not keep the file open: listings would push out what is in use.
-func (s *Store) stat(id sheep.ObjectID) (Info, error) {
-	o, f := s.table.acquire(id)
-	defer s.release(o)
+func (d *Disk) stat(id sheep.ObjectID) (Info, error) {
+	o, f := d.table.acquire(id)
+	defer d.release(o)
 	if f != nil {
-		s.table.mu.Lock()
-		defer s.table.mu.Unlock()
+		d.table.mu.Lock()
+		defer d.table.mu.Unlock()
 		if o.file != nil {
 			return Info{Size: o.size, WriteEpoch: o.epoch}, nil
 		}
@@ -94,7 +94,7 @@ func (s *Store) stat(id sheep.ObjectID) (Info, error) {
 	}
 	o.mu.Lock() // keeps the name of the file
 	defer o.mu.Unlock()
-	info, f, err := s.openFile(id)
+	info, f, err := d.openFile(id)
 	if err != nil {
 		return Info{}, failure("stat", id, err)
 	}
@@ -104,28 +104,28 @@ func (s *Store) stat(id sheep.ObjectID) (Info, error) {
 
 // Has reports whether the object exists and its file has not been taken away
 // behind the store's back.
-func (s *Store) Has(id sheep.ObjectID) bool {
-	_, err := s.present(id)
+func (d *Disk) Has(id sheep.ObjectID) bool {
+	_, err := d.present(id)
 	return err == nil
 }
 
 // present is Stat that also notices an open file without a name.
-func (s *Store) present(id sheep.ObjectID) (Info, error) {
-	info, err := s.Stat(id)
-	if err != nil || s.checkPresent(id) == nil {
+func (d *Disk) present(id sheep.ObjectID) (Info, error) {
+	info, err := d.Stat(id)
+	if err != nil || d.checkPresent(id) == nil {
 		return info, err
 	}
-	o, err := s.lockObject(id) // a replacement may just be changing the name
+	o, err := d.lockObject(id) // a replacement may just be changing the name
 	if err != nil {
 		return Info{}, err
 	}
-	defer s.unlockObject(o)
-	return info, s.checkPresent(id)
+	defer d.unlockObject(o)
+	return info, d.checkPresent(id)
 }
 
 // checkPresent returns sheep.ErrNoObject if the directory has no file of the object.
-func (s *Store) checkPresent(id sheep.ObjectID) error {
-	switch ok, err := s.fs.Exists(s.objectPath(id)); {
+func (d *Disk) checkPresent(id sheep.ObjectID) error {
+	switch ok, err := d.fs.Exists(d.objectPath(id)); {
 	case err != nil:
 		return failure("look for", id, err)
 	case !ok:
@@ -135,27 +135,27 @@ func (s *Store) checkPresent(id sheep.ObjectID) error {
 }
 
 // Vanished reports whether somebody else has removed a file that the store has open.
-func (s *Store) Vanished(id sheep.ObjectID) bool {
-	o, err := s.lockObject(id)
+func (d *Disk) Vanished(id sheep.ObjectID) bool {
+	o, err := d.lockObject(id)
 	if err != nil {
 		return false
 	}
-	defer s.unlockObject(o)
-	return o.file != nil && errors.Is(s.checkPresent(id), sheep.ErrNoObject)
+	defer d.unlockObject(o)
+	return o.file != nil && errors.Is(d.checkPresent(id), sheep.ErrNoObject)
 }
 
 // IDs returns the ids of all objects from the id from on, ascending. Those that come
 // or go meanwhile may be missing.
-func (s *Store) IDs(from sheep.ObjectID) ([]sheep.ObjectID, error) {
-	if err := s.enter(); err != nil {
+func (d *Disk) IDs(from sheep.ObjectID) ([]sheep.ObjectID, error) {
+	if err := d.enter(); err != nil {
 		return nil, err
 	}
-	defer s.leave()
-	return s.ids(from)
+	defer d.leave()
+	return d.ids(from)
 }
 
-func (s *Store) ids(from sheep.ObjectID) ([]sheep.ObjectID, error) {
-	names, err := s.fs.List(objectDir)
+func (d *Disk) ids(from sheep.ObjectID) ([]sheep.ObjectID, error) {
+	names, err := d.fs.List(objectDir)
 	if err != nil {
 		return nil, fmt.Errorf("list the objects: %w: %w", sheep.ErrIO, err)
 	}
@@ -171,35 +171,35 @@ func (s *Store) ids(from sheep.ObjectID) ([]sheep.ObjectID, error) {
 
 // Space returns how many bytes there are for objects: what they take now and
 // what is free, the trash included. It looks at every object's file.
-func (s *Store) Space() (total, free uint64) {
-	if s.enter() != nil {
+func (d *Disk) Space() (total, free uint64) {
+	if d.enter() != nil {
 		return 0, 0
 	}
-	defer s.leave()
-	_, free, err := s.fs.Space()
-	used, usedErr := s.fs.Used(objectDir)
+	defer d.leave()
+	_, free, err := d.fs.Space()
+	used, usedErr := d.fs.Used(objectDir)
 	if err := errors.Join(err, usedErr); err != nil {
-		s.log.Error("the space that is used and free is not known", "err", err)
+		d.log.Error("the space that is used and free is not known", "err", err)
 	}
-	free += s.trashed()
+	free += d.trashed()
 	return used + free, free
 }
 
 // Digest returns the SHA-1 of the object's content, as read now: from the disk,
 // unless the object was written lately.
-func (s *Store) Digest(id sheep.ObjectID) ([sha1.Size]byte, error) {
-	info, err := s.present(id)
+func (d *Disk) Digest(id sheep.ObjectID) ([sha1.Size]byte, error) {
+	info, err := d.present(id)
 	if err != nil {
 		return [sha1.Size]byte{}, err
 	}
-	if !s.InIntentLog(id) {
-		s.forgetCached(id)
+	if !d.InIntentLog(id) {
+		d.forgetCached(id)
 	}
 	h := sha1.New()
 	buf := make([]byte, min(info.Size, 256<<10))
 	for off := uint32(0); off < info.Size; {
 		n := min(uint32(len(buf)), info.Size-off)
-		if err := s.withFile(id, func(f *objectFile) error { return f.read(info.Size, buf[:n], off) }); err != nil {
+		if err := d.withFile(id, func(f *objectFile) error { return f.read(info.Size, buf[:n], off) }); err != nil {
 			return [sha1.Size]byte{}, fmt.Errorf("digest: %w", err)
 		}
 		h.Write(buf[:n])
@@ -209,8 +209,8 @@ func (s *Store) Digest(id sheep.ObjectID) ([sha1.Size]byte, error) {
 }
 
 // forgetCached drops the object from the page cache, if the kernel allows it.
-func (s *Store) forgetCached(id sheep.ObjectID) {
-	if err := s.withFile(id, (*objectFile).Forget); err != nil {
-		s.log.Debug("an object is compared as it is in memory", "oid", id, "err", err)
+func (d *Disk) forgetCached(id sheep.ObjectID) {
+	if err := d.withFile(id, (*objectFile).Forget); err != nil {
+		d.log.Debug("an object is compared as it is in memory", "oid", id, "err", err)
 	}
 }

@@ -27,42 +27,42 @@ const removedFile = "removed.list"
 
 // Discard removes this node's copy durably, which says nothing of the object's
 // other copies. The error is sheep.ErrNoObject if there is none.
-func (s *Store) Discard(id sheep.ObjectID) (Commit, error) { return s.Remove(id, 0) }
+func (d *Disk) Discard(id sheep.ObjectID) (Commit, error) { return d.Remove(id, 0) }
 
 // Remove removes the object durably and leaves a tombstone of epoch, if the
 // cluster is not healed for that. If the object does not exist the error is
 // sheep.ErrNoObject, and the tombstone is there when the Commit is durable.
-func (s *Store) Remove(id sheep.ObjectID, epoch sheep.Epoch) (Commit, error) {
-	return s.remove(id, epoch, s.unlink)
+func (d *Disk) Remove(id sheep.ObjectID, epoch sheep.Epoch) (Commit, error) {
+	return d.remove(id, epoch, d.unlink)
 }
 
-func (s *Store) unlink(o *object) error { return s.fs.Remove(s.objectPath(o.id)) }
+func (d *Disk) unlink(o *object) error { return d.fs.Remove(d.objectPath(o.id)) }
 
 // remove is Remove. takeAway takes the file of the object, whose mutex is held, out of
 // the object directory.
-func (s *Store) remove(id sheep.ObjectID, epoch sheep.Epoch, takeAway func(*object) error) (Commit, error) {
-	o, err := s.lockObject(id)
+func (d *Disk) remove(id sheep.ObjectID, epoch sheep.Epoch, takeAway func(*object) error) (Commit, error) {
+	o, err := d.lockObject(id)
 	if err != nil {
 		return Commit{}, err
 	}
-	defer s.unlockObject(o)
-	if err := s.journal.Err(); err != nil {
+	defer d.unlockObject(o)
+	if err := d.journal.Err(); err != nil {
 		return Commit{}, fmt.Errorf("remove %v: %w", id, err)
 	}
 	missing := takeAway(o)
 	if missing != nil && !isMissing(missing) {
 		return Commit{}, failure("remove", id, missing)
 	}
-	s.listing.note(id)
-	if s.table.isBad(id) {
+	d.listing.note(id)
+	if d.table.isBad(id) {
 		missing = nil // its file was taken away: it is no longer bad
 	}
-	if !s.table.bury(id, epoch) && missing != nil && s.parts.of(id) == wholeCopy {
+	if !d.table.setTombstone(id, epoch) && missing != nil && d.parts.of(id) == wholeCopy {
 		return Commit{}, failure("remove", id, missing)
 	}
-	s.swap(o, nil, 0, 0, false)
-	s.table.heat(id)
-	c, err := s.record(o, &journal.Record{Kind: journal.Remove, ID: id, Epoch: epoch}, true, false, true)
+	d.swap(o, nil, 0, 0, false)
+	d.table.addIntent(id)
+	c, err := d.record(o, &journal.Record{Kind: journal.Remove, ID: id, Epoch: epoch}, true, false, true)
 	switch {
 	case err != nil:
 		return Commit{}, fmt.Errorf("remove %v: %w", id, err)
@@ -74,58 +74,58 @@ func (s *Store) remove(id sheep.ObjectID, epoch sheep.Epoch, takeAway func(*obje
 
 // Removed returns the epoch in which the object, which has no file, was removed,
 // 0 if the store does not know that it was.
-func (s *Store) Removed(id sheep.ObjectID) sheep.Epoch {
-	s.table.mu.Lock()
-	defer s.table.mu.Unlock()
-	return s.table.buried[id]
+func (d *Disk) Removed(id sheep.ObjectID) sheep.Epoch {
+	d.table.mu.Lock()
+	defer d.table.mu.Unlock()
+	return d.table.tombstones[id]
 }
 
 // RemovedInodes returns the inodes that the store knows to be removed, each with the
 // epoch.
-func (s *Store) RemovedInodes() map[sheep.ObjectID]sheep.Epoch {
+func (d *Disk) RemovedInodes() map[sheep.ObjectID]sheep.Epoch {
 	inodes := make(map[sheep.ObjectID]sheep.Epoch)
-	s.table.mu.Lock()
-	for id, e := range s.table.buried {
+	d.table.mu.Lock()
+	for id, e := range d.table.tombstones {
 		if id.Kind() == sheep.KindInode {
 			inodes[id] = e
 		}
 	}
-	s.table.mu.Unlock()
-	maps.DeleteFunc(inodes, func(id sheep.ObjectID, _ sheep.Epoch) bool { return s.Has(id) })
+	d.table.mu.Unlock()
+	maps.DeleteFunc(inodes, func(id sheep.ObjectID, _ sheep.Epoch) bool { return d.Has(id) })
 	return inodes
 }
 
-// bury leaves a tombstone, or takes away an older one if epoch is 0 or the cluster
+// setTombstone leaves a tombstone, or takes away an older one if epoch is 0 or the cluster
 // is healed for it. It reports whether there is one now.
-func (t *table) bury(id sheep.ObjectID, epoch sheep.Epoch) bool {
+func (t *table) setTombstone(id sheep.ObjectID, epoch sheep.Epoch) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if epoch <= t.healed {
-		t.unbury(id)
+		t.clearTombstone(id)
 		return false
 	}
-	t.buried[id] = epoch
-	t.reburied = true
+	t.tombstones[id] = epoch
+	t.tombstonesChanged = true
 	return true
 }
 
-// unbury takes away the tombstone of an object. The caller holds mu.
-func (t *table) unbury(id sheep.ObjectID) {
-	if _, ok := t.buried[id]; ok {
-		delete(t.buried, id)
-		t.reburied = true
+// clearTombstone takes away the tombstone of an object. The caller holds mu.
+func (t *table) clearTombstone(id sheep.ObjectID) {
+	if _, ok := t.tombstones[id]; ok {
+		delete(t.tombstones, id)
+		t.tombstonesChanged = true
 	}
 }
 
-// heal takes away the tombstones that nobody needs once the cluster is healed for
+// expireTombstones takes away the tombstones that nobody needs once the cluster is healed for
 // epoch.
-func (t *table) heal(epoch sheep.Epoch) {
+func (t *table) expireTombstones(epoch sheep.Epoch) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.healed = epoch
-	before := len(t.buried)
-	maps.DeleteFunc(t.buried, func(_ sheep.ObjectID, e sheep.Epoch) bool { return e <= epoch })
-	t.reburied = t.reburied || len(t.buried) != before
+	before := len(t.tombstones)
+	maps.DeleteFunc(t.tombstones, func(_ sheep.ObjectID, e sheep.Epoch) bool { return e <= epoch })
+	t.tombstonesChanged = t.tombstonesChanged || len(t.tombstones) != before
 }
 
 // redoRemoval brings the tombstones up to a record. The order of the records is
@@ -133,10 +133,10 @@ func (t *table) heal(epoch sheep.Epoch) {
 func (t *table) redoRemoval(r *journal.Record) {
 	switch r.Kind {
 	case journal.Remove:
-		t.bury(r.ID, r.Epoch)
+		t.setTombstone(r.ID, r.Epoch)
 	case journal.Create:
 		t.mu.Lock()
-		t.unbury(r.ID)
+		t.clearTombstone(r.ID)
 		t.mu.Unlock()
 	}
 }
@@ -145,28 +145,28 @@ func (t *table) redoRemoval(r *journal.Record) {
 func (t *table) changedRemovals() map[sheep.ObjectID]sheep.Epoch {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if !t.reburied {
+	if !t.tombstonesChanged {
 		return nil
 	}
-	t.reburied = false
-	return maps.Clone(t.buried)
+	t.tombstonesChanged = false
+	return maps.Clone(t.tombstones)
 }
 
 // saveRemovals replaces the list of tombstones, unless buried is nil.
-func (s *Store) saveRemovals(buried map[sheep.ObjectID]sheep.Epoch) error {
-	if buried == nil {
+func (d *Disk) saveRemovals(tombstones map[sheep.ObjectID]sheep.Epoch) error {
+	if tombstones == nil {
 		return nil
 	}
 	var list strings.Builder
-	for _, id := range slices.Sorted(maps.Keys(buried)) {
-		fmt.Fprintf(&list, "%v %d\n", id, buried[id])
+	for _, id := range slices.Sorted(maps.Keys(tombstones)) {
+		fmt.Fprintf(&list, "%v %d\n", id, tombstones[id])
 	}
-	return s.replaceFile(removedFile, []byte(list.String()))
+	return d.replaceFile(removedFile, []byte(list.String()))
 }
 
 // loadRemovals reads the list of tombstones.
-func (s *Store) loadRemovals() error {
-	b, err := readFile(s.fs, removedFile, 1<<30)
+func (d *Disk) loadRemovals() error {
+	b, err := readFile(d.fs, removedFile, 1<<30)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
@@ -183,7 +183,7 @@ func (s *Store) loadRemovals() error {
 		if err != nil {
 			return fmt.Errorf("%s: %q: %w", removedFile, line, err)
 		}
-		s.table.bury(id, epoch)
+		d.table.setTombstone(id, epoch)
 	}
 	return nil
 }

@@ -11,17 +11,17 @@ import (
 
 // A horizon says which records of an object the replay must skip.
 type horizon struct {
-	settled uint64 // those up to this one: the disk has what they did
-	reset   uint64 // those before this one: it makes or removes the object
+	synced uint64 // those up to this one: the disk has what they did
+	reset  uint64 // those before this one: it makes or removes the object
 }
 
 // replay applies the journal to the objects and makes them durable. It reads
 // the journal twice: what a record is worth depends on later ones.
-func (s *Store) replay() error {
+func (d *Disk) replay() error {
 	horizons := make(map[sheep.ObjectID]horizon)
 	var void uint64
 	records := 0
-	err := s.journal.Replay(func(r journal.Record) error {
+	err := d.journal.Replay(func(r journal.Record) error {
 		records++
 		h := horizons[r.ID]
 		switch r.Kind {
@@ -29,8 +29,8 @@ func (s *Store) replay() error {
 			void = r.Seq
 			clear(horizons)
 			return nil
-		case journal.Settled:
-			h.settled = max(h.settled, r.Arg)
+		case journal.Synced:
+			h.synced = max(h.synced, r.Arg)
 		case journal.Create, journal.Remove:
 			h.reset = r.Seq
 		default:
@@ -43,12 +43,12 @@ func (s *Store) replay() error {
 		return err
 	}
 	pieces := make(assembly)
-	err = s.journal.Replay(func(r journal.Record) error {
+	err = d.journal.Replay(func(r journal.Record) error {
 		if r.Seq < void || r.Kind == journal.Void {
 			return nil
 		}
-		s.table.redoRemoval(&r)
-		if err := s.spares.insist(func() error { return s.redo(&r, horizons[r.ID], pieces) }); err != nil {
+		d.table.redoRemoval(&r)
+		if err := d.spares.retryIfFull(func() error { return d.redo(&r, horizons[r.ID], pieces) }); err != nil {
 			return fmt.Errorf("replay record %d, %v of %v: %w", r.Seq, r.Kind, r.ID, err)
 		}
 		return nil
@@ -56,81 +56,81 @@ func (s *Store) replay() error {
 	if err != nil {
 		return err
 	}
-	s.log.Info("the journal was replayed", "records", records)
-	return s.checkpoint(^uint64(0))
+	d.log.Info("the journal was replayed", "records", records)
+	return d.checkpoint(^uint64(0))
 }
 
 // redo applies one record, unless it must be skipped.
-func (s *Store) redo(r *journal.Record, h horizon, pieces assembly) error {
-	t := &s.table
+func (d *Disk) redo(r *journal.Record, h horizon, pieces assembly) error {
+	t := &d.table
 	t.mu.Lock()
-	if r.Kind == journal.Hot {
-		for id := range r.HotIDs {
+	if r.Kind == journal.Intents {
+		for id := range r.IntentIDs {
 			t.touch(id)
 		}
-	} else if r.Kind != journal.Settled && r.Kind != journal.Apply {
+	} else if r.Kind != journal.Synced && r.Kind != journal.Apply {
 		t.touch(r.ID)
 	}
 	_, bad := t.bad[r.ID]
 	t.mu.Unlock()
 	if r.Kind.OfStrip() {
-		return s.redoStrip(r, pieces, origin{})
+		return d.redoStrip(r, pieces, origin{})
 	}
-	if r.Kind == journal.Hot || r.Kind == journal.Settled || r.Seq <= h.settled || r.Seq < h.reset {
+	if r.Kind == journal.Intents || r.Kind == journal.Synced || r.Seq <= h.synced || r.Seq < h.reset {
 		return nil
 	}
 	if bad && r.Kind != journal.Remove { // which takes away what is bad
 		return nil
 	}
 	o, _ := t.acquire(r.ID)
-	defer s.release(o)
+	defer d.release(o)
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	switch r.Kind {
 	case journal.Create:
-		return s.redoCreate(o, r)
+		return d.redoCreate(o, r)
 	case journal.Remove:
-		return s.redoRemove(o)
+		return d.redoRemove(o)
 	}
-	return s.redoWrite(o, r)
+	return d.redoWrite(o, r)
 }
 
-func (s *Store) redoCreate(o *object, r *journal.Record) error {
+func (d *Disk) redoCreate(o *object, r *journal.Record) error {
 	if r.Arg == 0 || r.Arg > 1<<32-1 || uint64(r.Off)+uint64(len(r.Data)) > r.Arg {
 		return fmt.Errorf("%w: %d bytes at %d of %d", journal.ErrMalformed, len(r.Data), r.Off, r.Arg)
 	}
-	if s.parts.of(o.id) != wholeCopy { // the replay has skipped the strip's removal
-		if err := s.redoRemove(o); err != nil {
+	if d.parts.of(o.id) != wholeCopy { // the replay has skipped the strip's removal
+		if err := d.redoRemove(o); err != nil {
 			return err
 		}
 	}
-	f, temp, err := s.makeFile(Copy{ID: o.id, Size: uint32(r.Arg), Epoch: r.Epoch}, func(f vfs.File) error {
+	f, temp, err := d.makeFile(Copy{ID: o.id, Size: uint32(r.Arg), Epoch: r.Epoch}, func(f vfs.File) error {
 		return writeSparse(f, r.Data, int64(r.Off))
 	})
 	if err != nil {
 		return err
 	}
-	if err := s.fs.Rename(temp, s.objectPath(o.id)); err != nil {
+	if err := d.fs.Rename(temp, d.objectPath(o.id)); err != nil {
 		return err
 	}
-	s.swap(o, f, uint32(r.Arg), r.Epoch, false)
-	s.table.finish(o, 0, false)
+	d.swap(o, f, uint32(r.Arg), r.Epoch, false)
+	d.table.finish(o, 0, false)
 	return nil
 }
 
-func (s *Store) redoRemove(o *object) error {
-	if err := s.fs.Remove(s.objectPath(o.id)); err != nil && !isMissing(err) {
+func (d *Disk) redoRemove(o *object) error {
+	if err := d.fs.Remove(d.objectPath(o.id)); err != nil && !isMissing(err) {
 		return err
 	}
-	s.swap(o, nil, 0, 0, false)
-	s.table.finish(o, 0, false)
+	d.swap(o, nil, 0, 0, false)
+	d.table.finish(o, 0, false)
 	return nil
 }
 
 // redoWrite changes an object. One that does not exist was removed without a
 // record, by an operator or with its directory: it is skipped.
-func (s *Store) redoWrite(o *object, r *journal.Record) error {
-	f, err := s.openObject(o)
+func (d *Disk) redoWrite(o *object, r *journal.Record) error {
+	f, err := d.openObject(o)
 	if isMissing(err) || errors.Is(err, errLabel) {
 		return nil
 	}
@@ -144,42 +144,42 @@ func (s *Store) redoWrite(o *object, r *journal.Record) error {
 	if uint64(w.Off)+uint64(w.Len()) > uint64(o.size) {
 		return nil // a creation that was never answered has replaced the object
 	}
-	s.table.begin(o, false)
-	defer s.table.finish(o, 0, false)
+	d.table.begin(o, false)
+	defer d.table.finish(o, 0, false)
 	if err := apply(f, &w); err != nil {
 		return err
 	}
 	if r.Epoch == o.epoch {
 		return nil
 	}
-	return s.setEpoch(o, f, r.Epoch)
+	return d.setEpoch(o, f, r.Epoch)
 }
 
 // redoStrip applies a record of a strip if the file that it names is still there.
-func (s *Store) redoStrip(r *journal.Record, pieces assembly, from origin) error {
-	o, err := s.lockObject(r.ID)
+func (d *Disk) redoStrip(r *journal.Record, pieces assembly, from origin) error {
+	o, err := d.lockObject(r.ID)
 	if err != nil {
 		return err
 	}
-	defer s.unlockObject(o)
-	f, err := s.goodStrip(o)
+	defer d.unlockObject(o)
+	f, err := d.goodStrip(o)
 	if f == nil || f.strip.serial != r.Serial {
 		return err
 	}
-	s.table.beginLogged(o)
-	defer s.table.finish(o, 0, false)
+	d.table.beginLogged(o)
+	defer d.table.finish(o, 0, false)
 	if r.Epoch > o.epoch {
-		if err := s.setEpoch(o, f, r.Epoch); err != nil {
+		if err := d.setEpoch(o, f, r.Epoch); err != nil {
 			return err
 		}
 	}
 	switch r.Kind {
 	case journal.Stage:
 		if w := pieces.add(r); w != nil {
-			s.staging.add(f.strip, r.Version, w, from)
+			d.staging.add(f.strip, r.Version, w, from)
 		}
 	case journal.Apply:
-		_ = s.applyStaged(o, f, r) // the strip turns bad, and the store opens without it
+		_ = d.applyStaged(o, f, r) // the strip turns bad, and the store opens without it
 	case journal.VoidStrip:
 		f.strip.setVoid(r.Version, sheep.FamilyID(r.Arg))
 	}

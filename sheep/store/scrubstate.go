@@ -11,8 +11,8 @@ import (
 const scrubFile = "scrub.state"
 
 // ScrubState returns what SetScrubState has kept, nil if nothing.
-func (s *Store) ScrubState() ([]byte, error) {
-	b, err := readFile(s.fs, scrubFile, 1<<20)
+func (r *Records) ScrubState() ([]byte, error) {
+	b, err := readFile(r.fs, scrubFile, 1<<20)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, nil
 	}
@@ -23,14 +23,14 @@ func (s *Store) ScrubState() ([]byte, error) {
 }
 
 // SetScrubState keeps b, durably.
-func (s *Store) SetScrubState(b []byte) error {
-	if err := s.enter(); err != nil {
+func (r *Records) SetScrubState(b []byte) error {
+	if err := r.enter(); err != nil {
 		return err
 	}
-	defer s.leave()
-	s.meta.Lock()
-	defer s.meta.Unlock()
-	if err := s.replaceFile(scrubFile, b); err != nil {
+	defer r.leave()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if err := r.replaceFile(scrubFile, b); err != nil {
 		return fmt.Errorf("state of the scrub: %w", err)
 	}
 	return nil

@@ -43,35 +43,35 @@ type Room struct {
 }
 
 // Room returns how much room there is on the disk.
-func (s *Store) Room() (Room, error) {
-	if err := s.enter(); err != nil {
+func (d *Disk) Room() (Room, error) {
+	if err := d.enter(); err != nil {
 		return Room{}, err
 	}
-	defer s.leave()
-	r, err := s.look()
+	defer d.leave()
+	r, err := d.capacity()
 	if err == nil {
-		r.Free += s.trashed()
+		r.Free += d.trashed()
 	}
 	return r, err
 }
 
-// secure returns nil if n bytes can be taken so that mark bytes stay free. The trash
+// ensureFree returns nil if n bytes can be taken so that mark bytes stay free. The trash
 // makes room for that.
-func (s *Store) secure(mark func(Room) uint64, n uint64) (Room, error) {
-	r, err := s.look()
+func (d *Disk) ensureFree(mark func(Room) uint64, n uint64) (Room, error) {
+	r, err := d.capacity()
 	if err != nil {
 		return r, err
 	}
 	if err = r.leaves(mark(r), n); err == nil {
 		return r, nil
 	}
-	s.trash.making.Lock()
-	defer s.trash.making.Unlock()
+	d.trash.making.Lock()
+	defer d.trash.making.Unlock()
 	for {
-		if r, lerr := s.look(); lerr != nil || r.leaves(mark(r), n) == nil {
+		if r, lerr := d.capacity(); lerr != nil || r.leaves(mark(r), n) == nil {
 			return r, lerr
 		}
-		if !s.yieldTrash(mark(r) + n - min(r.Free, mark(r)+n) + roomStep) {
+		if !d.reclaimTrash(mark(r) + n - min(r.Free, mark(r)+n) + roomStep) {
 			return r, err
 		}
 	}
@@ -81,17 +81,17 @@ func reserve(r Room) uint64  { return r.Reserve }
 func nearFull(r Room) uint64 { return r.NearFull }
 func nothing(Room) uint64    { return 0 }
 
-func (s *Store) look() (Room, error) {
-	total, free, err := s.fs.Space()
+func (d *Disk) capacity() (Room, error) {
+	total, free, err := d.fs.Space()
 	if err != nil {
 		return Room{}, fmt.Errorf("%w: how much space is free: %w", sheep.ErrIO, err)
 	}
-	r := Room{Size: total, Free: free, Reserve: s.cfg.Reserve, NearFull: s.cfg.NearFull}
+	r := Room{Size: total, Free: free, Reserve: d.cfg.Reserve, NearFull: d.cfg.NearFull}
 	if r.Reserve == 0 {
 		r.Reserve = max(minReserve, min(total/reservePart, maxReserve))
 		r.NearFull = max(r.NearFull, min(total/nearPart, maxNear))
 	}
-	if s.cfg.NearFull == 0 {
+	if d.cfg.NearFull == 0 {
 		r.NearFull = max(r.NearFull, 2*r.Reserve)
 	}
 	return r, nil
@@ -115,27 +115,27 @@ func (r Room) markOf(id sheep.ObjectID, create bool) uint64 {
 }
 
 // admitNew returns nil if there is room for the object id with n bytes of data.
-func (s *Store) admitNew(id sheep.ObjectID, n int) error {
-	_, err := s.secure(func(r Room) uint64 { return r.markOf(id, true) }, uint64(s.staging.bytes.Load())+uint64(n))
+func (d *Disk) admitNew(id sheep.ObjectID, n int) error {
+	_, err := d.ensureFree(func(r Room) uint64 { return r.markOf(id, true) }, uint64(d.staging.bytes.Load())+uint64(n))
 	return err
 }
 
 // admitWrite returns nil if there is room for w, which changes the object id in
 // the file f, or it needs none.
-func (s *Store) admitWrite(id sheep.ObjectID, f vfs.File, w *sheep.Write, repair bool) error {
+func (d *Disk) admitWrite(id sheep.ObjectID, f vfs.File, w *sheep.Write, repair bool) error {
 	n := int64(len(w.Data))
-	if n == 0 || s.room.Add(-n) >= 0 {
+	if n == 0 || d.room.Add(-n) >= 0 {
 		return nil
 	}
 	mark := func(r Room) uint64 { return r.markOf(id, false) }
 	if repair {
 		mark = nothing
 	}
-	staged := uint64(s.staging.bytes.Load()) // admitted, and not yet taken
-	r, err := s.secure(mark, staged+uint64(n))
+	staged := uint64(d.staging.bytes.Load()) // admitted, and not yet taken
+	r, err := d.ensureFree(mark, staged+uint64(n))
 	if err == nil {
 		if r.Free > r.Reserve+staged { // beyond it every write is looked at
-			s.room.Store(int64(min(r.Free-r.Reserve-staged, roomStep)) - n)
+			d.room.Store(int64(min(r.Free-r.Reserve-staged, roomStep)) - n)
 		}
 		return nil
 	}
@@ -148,21 +148,21 @@ func (s *Store) admitWrite(id sheep.ObjectID, f vfs.File, w *sheep.Write, repair
 // admitCopy returns nil if there is room for a copy of the object id beside the
 // others that are being installed. One that takes the place of another gives back
 // what it takes.
-func (s *Store) admitCopy(c Copy) error {
-	taken := uint64(s.copying.Load()) // this one included
-	exists, err := s.fs.Exists(s.objectPath(c.ID))
+func (d *Disk) admitCopy(c Copy) error {
+	taken := uint64(d.copying.Load()) // this one included
+	exists, err := d.fs.Exists(d.objectPath(c.ID))
 	switch {
 	case err == nil && exists:
-		if s.lend(taken) {
+		if d.borrowSpace(taken) {
 			return nil
 		}
-		_, err = s.secure(nothing, taken)
+		_, err = d.ensureFree(nothing, taken)
 		return err
 	case !c.LowPriority:
-		_, err = s.secure(reserve, taken)
+		_, err = d.ensureFree(reserve, taken)
 		return err
 	}
-	if _, err := s.secure(nearFull, taken); err != nil {
+	if _, err := d.ensureFree(nearFull, taken); err != nil {
 		return fmt.Errorf("the disk of this node is nearly full: %w", err)
 	}
 	return nil

@@ -46,14 +46,14 @@ type spares struct {
 
 // openSpares finds the spare files that the store has, and says how many it
 // should have.
-func (s *Store) openSpares() error {
-	total, _, err := s.fs.Space()
+func (d *Disk) openSpares() error {
+	total, _, err := d.fs.Space()
 	if err != nil {
 		return err
 	}
-	p := &s.spares
-	p.fs, p.log, p.trash = s.fs, s.log, s.yieldTrash
-	p.want = min(s.cfg.Segments*int(s.cfg.SegmentSize/spareSize)+extraSpares, int(total/sparePart/spareSize))
+	p := &d.spares
+	p.fs, p.log, p.trash = d.fs, d.log, d.reclaimTrash
+	p.want = min(d.cfg.Segments*int(d.cfg.SegmentSize/spareSize)+extraSpares, int(total/sparePart/spareSize))
 	return p.load()
 }
 
@@ -155,9 +155,9 @@ func (p *spares) use(keep int, spend func(name string) error) bool {
 	return true
 }
 
-// insist calls fn again, with one spare file less each time, while the disk has
+// retryIfFull calls fn again, with one spare file less each time, while the disk has
 // no room for what fn does.
-func (p *spares) insist(fn func() error) error {
+func (p *spares) retryIfFull(fn func() error) error {
 	for {
 		err := fn()
 		if !isFull(err) || !p.release() {
@@ -166,16 +166,16 @@ func (p *spares) insist(fn func() error) error {
 	}
 }
 
-// lend frees room until the disk has n bytes, for copies that give back what they
+// borrowSpace frees room until the disk has n bytes, for copies that give back what they
 // take when they are in place. It keeps what small files may need, and reports
 // whether there is enough.
-func (s *Store) lend(n uint64) bool {
+func (d *Disk) borrowSpace(n uint64) bool {
 	for {
-		_, free, err := s.fs.Space()
+		_, free, err := d.fs.Space()
 		if err != nil || free >= n {
 			return err == nil
 		}
-		if !s.yieldTrash(n-free) && !s.spares.use(extraSpares, s.fs.Remove) {
+		if !d.reclaimTrash(n-free) && !d.spares.use(extraSpares, d.fs.Remove) {
 			return false
 		}
 	}
@@ -185,9 +185,9 @@ func (s *Store) lend(n uint64) bool {
 const refillAfter = time.Minute
 
 // fillSpares sets room aside again if the disk has more than its reserve.
-func (s *Store) fillSpares() {
-	s.spares.fill(func() error {
-		_, err := s.secure(reserve, spareSize)
+func (d *Disk) fillSpares() {
+	d.spares.fill(func() error {
+		_, err := d.ensureFree(reserve, spareSize)
 		return err
 	})
 }
@@ -195,4 +195,4 @@ func (s *Store) fillSpares() {
 // MakeRoom frees room that was set aside. It is for what this node must write
 // beside its store to remain a member of the cluster, when the disk is full. It
 // reports whether there was any.
-func (s *Store) MakeRoom() bool { return s.spares.release() }
+func (d *Disk) MakeRoom() bool { return d.spares.release() }

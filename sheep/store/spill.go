@@ -61,18 +61,18 @@ func (g *staging) eachStaged(fn func(*strip, *stagedWrite)) {
 
 // spill makes the staged writes independent of the records up to upTo and of obsolete
 // spill files. The caller holds spills.mu. After an error the journal must fail.
-func (s *Store) spill(upTo uint64) error {
-	for _, f := range s.spills.files {
+func (d *Disk) spill(upTo uint64) error {
+	for _, f := range d.spills.files {
 		f.live = 0
 	}
-	s.staging.eachStaged(func(_ *strip, w *stagedWrite) {
+	d.staging.eachStaged(func(_ *strip, w *stagedWrite) {
 		if w.spill != nil {
 			w.spill.live += int64(journal.StripHeaderSize + len(w.write().Data))
 		}
 	})
-	file := &spillFile{name: path.Join(spillDir, strconv.Itoa(s.spills.next))}
+	file := &spillFile{name: path.Join(spillDir, strconv.Itoa(d.spills.next))}
 	needed := false
-	s.staging.eachStaged(func(_ *strip, w *stagedWrite) {
+	d.staging.eachStaged(func(_ *strip, w *stagedWrite) {
 		if w.mustSpill(upTo) {
 			w.spill, needed = file, true
 		}
@@ -80,25 +80,25 @@ func (s *Store) spill(upTo uint64) error {
 	if !needed {
 		return nil
 	}
-	s.spills.next++
-	err := s.spares.insist(func() error {
-		return replaceFile(s.fs, file.name, os.O_CREATE|os.O_TRUNC, func(f vfs.File) error { return s.writeSpill(f, file) })
+	d.spills.next++
+	err := d.spares.retryIfFull(func() error {
+		return replaceFile(d.fs, file.name, os.O_CREATE|os.O_TRUNC, func(f vfs.File) error { return d.writeSpill(f, file) })
 	})
 	if err != nil {
 		return err
 	}
 	file.live = file.size
-	s.spills.files = append(s.spills.files, file)
+	d.spills.files = append(d.spills.files, file)
 	return nil
 }
 
 // writeSpill writes to f the staged writes that spill has assigned to file.
-func (s *Store) writeSpill(f vfs.File, file *spillFile) error {
-	out := bufio.NewWriterSize(io.NewOffsetWriter(insistentWriter{f, &s.spares}, 0), vfs.PieceSize)
+func (d *Disk) writeSpill(f vfs.File, file *spillFile) error {
+	out := bufio.NewWriterSize(io.NewOffsetWriter(retryingWriter{f, &d.spares}, 0), vfs.PieceSize)
 	crc := crc32.New(crc32.MakeTable(crc32.Castagnoli))
 	var b []byte
 	file.size = 0
-	s.staging.eachStaged(func(st *strip, w *stagedWrite) {
+	d.staging.eachStaged(func(st *strip, w *stagedWrite) {
 		for pos, done := 0, w.spill != file; !done; pos += journal.MaxData {
 			var r journal.Record
 			r, done = st.stageRecord(w.Version, w.write(), pos)
@@ -112,38 +112,38 @@ func (s *Store) writeSpill(f vfs.File, file *spillFile) error {
 	return out.Flush()
 }
 
-// An insistentWriter spends spare files when the disk is full.
-type insistentWriter struct {
+// An retryingWriter spends spare files when the disk is full.
+type retryingWriter struct {
 	file   vfs.File
 	spares *spares
 }
 
-func (w insistentWriter) WriteAt(p []byte, off int64) (n int, err error) {
-	err = w.spares.insist(func() error { n, err = w.file.WriteAt(p, off); return err })
+func (w retryingWriter) WriteAt(p []byte, off int64) (n int, err error) {
+	err = w.spares.retryIfFull(func() error { n, err = w.file.WriteAt(p, off); return err })
 	return n, err
 }
 
 // removeObsoleteSpills ends a checkpoint. Each write in an obsolete file is by now in a
 // newer spill file, durable in its strip, or gone with its strip.
-func (s *Store) removeObsoleteSpills() error {
-	if !slices.ContainsFunc(s.spills.files, (*spillFile).obsolete) {
+func (d *Disk) removeObsoleteSpills() error {
+	if !slices.ContainsFunc(d.spills.files, (*spillFile).obsolete) {
 		return nil
 	}
-	for _, f := range s.spills.files {
+	for _, f := range d.spills.files {
 		if !f.obsolete() {
 			continue
 		}
-		if err := s.fs.Remove(f.name); err != nil && !isMissing(err) {
+		if err := d.fs.Remove(f.name); err != nil && !isMissing(err) {
 			return err
 		}
 	}
-	s.spills.files = slices.DeleteFunc(s.spills.files, (*spillFile).obsolete)
-	return s.fs.SyncDir(spillDir)
+	d.spills.files = slices.DeleteFunc(d.spills.files, (*spillFile).obsolete)
+	return d.fs.SyncDir(spillDir)
 }
 
 // loadSpills stages the writes of all spill files again, before the journal's replay.
-func (s *Store) loadSpills() error {
-	names, err := s.fs.List(spillDir)
+func (d *Disk) loadSpills() error {
+	names, err := d.fs.List(spillDir)
 	if err != nil || len(names) == 0 {
 		return err
 	}
@@ -153,16 +153,16 @@ func (s *Store) loadSpills() error {
 			continue
 		}
 		file := &spillFile{name: path.Join(spillDir, name)}
-		if err := s.loadSpill(file); err != nil {
+		if err := d.loadSpill(file); err != nil {
 			return fmt.Errorf("%s: %w", file.name, err)
 		}
-		s.spills.files, s.spills.next = append(s.spills.files, file), max(s.spills.next, n+1)
+		d.spills.files, d.spills.next = append(d.spills.files, file), max(d.spills.next, n+1)
 	}
-	return s.fs.SyncDir(spillDir) // a killed process may have left a name unsynced
+	return d.fs.SyncDir(spillDir) // a killed process may have left a name unsynced
 }
 
-func (s *Store) loadSpill(file *spillFile) error {
-	b, err := readFile(s.fs, file.name, 1<<32)
+func (d *Disk) loadSpill(file *spillFile) error {
+	b, err := readFile(d.fs, file.name, 1<<32)
 	if err != nil {
 		return err
 	}
@@ -175,7 +175,7 @@ func (s *Store) loadSpill(file *spillFile) error {
 	for b = b[:end]; len(b) > 0; {
 		r, n, err := journal.DecodeRecord(b)
 		if err == nil {
-			err = s.redoStrip(&r, pieces, origin{spill: file})
+			err = d.redoStrip(&r, pieces, origin{spill: file})
 		}
 		if err != nil {
 			return err

@@ -25,11 +25,11 @@ const (
 // Versions may arrive in any order. The error is sheep.ErrInvalid if v is staged or applied
 // already, and sheep.ErrAgain if too much is staged. A repair is exempt from that limit and
 // may use the disk's reserve.
-func (s *Store) Stage(id sheep.ObjectID, epoch sheep.Epoch, v sheep.StripVersion, w *sheep.Write, repair bool) (c Commit, err error) {
-	o, err := s.lockForWrite(id, w)
+func (d *Disk) Stage(id sheep.ObjectID, epoch sheep.Epoch, v sheep.StripVersion, w *sheep.Write, repair bool) (c Commit, err error) {
+	o, err := d.lockForWrite(id, w)
 	if err == nil {
-		defer s.unlockObject(o)
-		c, err = s.stage(o, epoch, v, w, repair)
+		defer d.unlockObject(o)
+		c, err = d.stage(o, epoch, v, w, repair)
 	}
 	if err != nil {
 		return Commit{}, fmt.Errorf("stage write %v of %v: %w", v, id, err)
@@ -37,41 +37,41 @@ func (s *Store) Stage(id sheep.ObjectID, epoch sheep.Epoch, v sheep.StripVersion
 	return c, nil
 }
 
-func (s *Store) stage(o *object, epoch sheep.Epoch, v sheep.StripVersion, w *sheep.Write, repair bool) (Commit, error) {
-	f, err := s.openStrip(o)
+func (d *Disk) stage(o *object, epoch sheep.Epoch, v sheep.StripVersion, w *sheep.Write, repair bool) (Commit, error) {
+	f, err := d.openStrip(o)
 	if err != nil {
 		return Commit{}, diskError(err)
 	}
 	if err := checkRange(w, o.size); err != nil {
 		return Commit{}, err
 	}
-	if err := s.staging.admit(f.strip, v, len(w.Data), repair); err != nil {
+	if err := d.staging.admit(f.strip, v, len(w.Data), repair); err != nil {
 		return Commit{}, err
 	}
-	if err := s.admitWrite(o.id, f, w, repair); err != nil {
+	if err := d.admitWrite(o.id, f, w, repair); err != nil {
 		return Commit{}, err
 	}
-	cold := s.table.begin(o, false)
+	newIntent := d.table.begin(o, false)
 	if epoch > o.epoch {
-		cold, err = true, s.setEpoch(o, f, epoch)
+		newIntent, err = true, d.setEpoch(o, f, epoch)
 	}
 	// The write is in memory before its first record exists. So the checkpoint that
 	// frees this record finds the write.
-	if err == nil && !s.staging.add(f.strip, v, w, origin{seq: s.journal.Last() + 1}) {
+	if err == nil && !d.staging.add(f.strip, v, w, origin{seq: d.journal.Last() + 1}) {
 		err = errBad
 	}
 	if err != nil {
 		// The intent log names the object by now, and needs its record.
-		_, _ = s.record(o, &journal.Record{Kind: journal.Touched, ID: o.id, Epoch: o.epoch}, cold, false, false)
+		_, _ = d.record(o, &journal.Record{Kind: journal.Touched, ID: o.id, Epoch: o.epoch}, newIntent, false, false)
 		return Commit{}, diskError(err)
 	}
 	for pos := 0; ; pos += journal.MaxData {
 		r, last := f.strip.stageRecord(v, w, pos)
 		r.Epoch = o.epoch
 		if last {
-			return s.record(o, &r, cold, false, w.Durable || s.through.Load())
+			return d.record(o, &r, newIntent, false, w.Durable || d.through.Load())
 		}
-		_, _ = s.journal.Append(&r) // a failed journal refuses the last record too
+		_, _ = d.journal.Append(&r) // a failed journal refuses the last record too
 	}
 }
 
@@ -84,10 +84,10 @@ func (st *strip) stageRecord(v sheep.StripVersion, w *sheep.Write, pos int) (r j
 }
 
 // Staging returns the objects that have staged writes, ascending.
-func (s *Store) Staging() []sheep.ObjectID {
-	s.staging.mu.Lock()
-	defer s.staging.mu.Unlock()
-	return slices.Sorted(maps.Keys(s.staging.strips))
+func (d *Disk) Staging() []sheep.ObjectID {
+	d.staging.mu.Lock()
+	defer d.staging.mu.Unlock()
+	return slices.Sorted(maps.Keys(d.staging.strips))
 }
 
 // A stagedWrite is a staged write with its data.

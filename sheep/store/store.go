@@ -27,14 +27,11 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/store/journal"
 	"sheepdog/sheep/store/vfs"
 )
@@ -69,64 +66,21 @@ type Config struct {
 	FS          vfs.FS // what to use instead of the directory given to Open, for tests
 }
 
-// A Store is an open store directory. All methods may be called concurrently,
-// except Close.
+// A Store is an open store directory: the node's Records and one Disk. Its own methods are
+// those that concern both. All methods except Close may be called concurrently.
 type Store struct {
-	fs      vfs.FS // set once, like all above gate
-	lock    io.Closer
-	log     *slog.Logger
-	cfg     Config
-	journal *journal.Journal
-	names   dirSync // of the object directory
-	listing listing
-	started bool // the replay is over
-
-	gate   sync.RWMutex // held for reading by every call, for writing by Format and Close
-	closed bool         // guarded by gate
-
-	era           uint32 // see era.go
-	parts         partIndex
-	staging       staging
-	spills        spills
-	checkpointing atomic.Uint64 // the last record that a checkpoint has begun to free
-
-	table  table
-	spares spares
-	trash  trash
-
-	room    atomic.Int64 // bytes that may be written before the disk has to be asked how much is free
-	copying atomic.Int64 // bytes of the copies that are being installed
-
-	removed  atomic.Bool               // the directory of the objects is gone
-	lookup   atomic.Pointer[time.Time] // when the probe began to look for that directory; nil while it does not
-	renamed  atomic.Bool               // objects have come or gone since the list was written
-	namesDue time.Time                 // when it may be written next; only namesLoop uses it
-	through  atomic.Bool               // no write is deferred any more
-	deferred atomic.Bool               // writes were deferred since the last look of the flusher
-	wake     chan struct{}             // buffered; wakes the flusher
-	stop     chan struct{}             // closed by Close
-	jobs     sync.WaitGroup
-	temps    atomic.Uint64 // numbers temporary files
-
-	meta   sync.Mutex // serialises changes of small files, and guards the following
-	config proto.StoreConfig
-	latest sheep.Epoch
-	state  copyState
-
-	badFile sync.Mutex // serialises changes of the list of bad objects
+	*Records
+	*Disk
+	*volume
+	lock io.Closer
 }
 
 // Open opens the store in the directory dir, which it makes, but not its
 // parents, if it is missing. It replays the journal of a store that was not
 // closed clean, and adopts one of C Sheepdog.
 func Open(dir string, cfg Config) (*Store, error) {
-	s := &Store{
-		fs:   cfg.FS,
-		log:  cfg.Log,
-		cfg:  cfg.withDefaults(),
-		wake: make(chan struct{}, 1),
-		stop: make(chan struct{}),
-	}
+	v := &volume{fs: cfg.FS, log: cfg.Log}
+	s := &Store{Records: &Records{volume: v}, Disk: newDisk(v, cfg.withDefaults()), volume: v}
 	if s.log == nil {
 		s.log = slog.New(slog.DiscardHandler)
 	}
@@ -139,7 +93,7 @@ func Open(dir string, cfg Config) (*Store, error) {
 	if cfg.NoSync {
 		s.fs = vfs.NoSync(s.fs)
 	}
-	s.fs = frugalFS{s.fs, s.relieve}
+	s.fs = retryingFS{s.fs, s.shedFiles}
 	if s.lock, err = s.fs.Lock(lockFile); err != nil {
 		return nil, errors.Join(fmt.Errorf("open store %s: lock file: %w", dir, err), s.fs.Close())
 	}
@@ -147,10 +101,7 @@ func Open(dir string, cfg Config) (*Store, error) {
 		err = fmt.Errorf("open store %s: %w", dir, err)
 		return nil, errors.Join(err, s.table.closeAll(), s.lock.Close(), s.fs.Close())
 	}
-	s.jobs.Go(s.flushLoop)
-	s.jobs.Go(s.trashLoop)
-	s.jobs.Go(s.probeLoop)
-	s.jobs.Go(s.namesLoop)
+	s.startJobs()
 	return s, nil
 }
 
@@ -190,12 +141,6 @@ func handles(want int, limit uint64) int {
 
 // open does the work of Open once the lock is held.
 func (s *Store) open() error {
-	s.table.init(s.cfg)
-	s.staging.strips = make(map[sheep.ObjectID]*strip)
-	s.names.sync = func() error {
-		s.syncTrash()
-		return s.fs.SyncDir(objectDir)
-	}
 	if err := s.openSpares(); err != nil {
 		return err
 	}
@@ -204,17 +149,23 @@ func (s *Store) open() error {
 	if err != nil {
 		return err
 	}
-	if err := s.checkLayout(); err != nil {
+	if err := s.checkLayout(s.config.Store); err != nil {
 		return err
 	}
 	last, err := s.findLastUse(version)
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(s.openEra(last), s.loadParts(last != crashed)); err != nil {
+	if s.era, err = s.openEra(last); err != nil {
+		return err
+	}
+	if err := s.loadParts(last != crashed); err != nil {
 		return err
 	}
 	another, err := s.checkNames(last)
+	if another {
+		err = s.resetIdentity()
+	}
 	if err := errors.Join(err, s.sweep()); err != nil {
 		return err
 	}
@@ -224,24 +175,11 @@ func (s *Store) open() error {
 	if err := s.openComplete(last != crashed); err != nil {
 		return err
 	}
-	s.table.heal(s.state.healed)
+	s.table.expireTombstones(s.state.healed)
 	if err := errors.Join(s.loadBad(last != crashed), s.loadRemovals()); err != nil {
 		return err
 	}
-	if err := s.openJournal(last != crashed || another); err != nil {
-		return err
-	}
-	// Only now C must not start any more: the journal is in use. Until then it is void for
-	// the next start, which needs the list of intents.
-	err = s.saveConfig(s.config, openVersion)
-	if err == nil {
-		err = s.dropIntents()
-	}
-	if err != nil {
-		return errors.Join(err, s.journal.Close(false))
-	}
-	s.fillSpares()
-	return nil
+	return s.openJournal(last != crashed || another)
 }
 
 // openJournal replays the journal and starts it anew. With discard what it
@@ -250,44 +188,47 @@ func (s *Store) openJournal(discard bool) error {
 	j, err := journal.Open(s.fs, journalDir, journal.Config{
 		SegmentSize: s.cfg.SegmentSize,
 		Segments:    s.cfg.Segments,
-		Head:        s.hotRecords,
+		Head:        s.intentRecords,
 		Checkpoint:  s.checkpoint,
 		Log:         s.log,
 	}, discard)
 	if err != nil {
 		return err
 	}
-	s.journal, s.table.journal = j, j
-	err = s.loadSpills()
-	if err == nil {
-		err = s.replay()
-	}
-	if err == nil && !discard {
-		err = s.sweepEmpty()
-	}
-	if err == nil {
-		err = s.loadIntents() // also after a crash: a clean stop may have emptied the journal before it
-	}
+	s.Records.journal = j
+	err = s.restore(j, !discard, s.latest)
 	if err == nil {
 		err = j.Start()
+	}
+	// The new version locks C out, and makes the next start replay the journal. Until then
+	// that start needs the file of intents.
+	if err == nil {
+		err = s.saveConfig(s.config, openVersion)
+	}
+	if err == nil {
+		err = s.removeFiles(intentsFile)
 	}
 	if err != nil {
 		return errors.Join(err, j.Close(false))
 	}
-	s.started = true
 	return nil
 }
 
-// Err returns what made the store refuse changes, or nil.
-func (s *Store) Err() error { return s.journal.Err() }
+// SetHealed records durably what Healed returns from then on.
+func (s *Store) SetHealed(healed, forced sheep.Epoch) error {
+	if err := s.setState(func(c *copyState) { c.healed, c.forced = healed, forced }); err != nil {
+		return err
+	}
+	s.table.expireTombstones(healed)
+	return nil
+}
 
 // Close makes all deferred writes durable and releases the directory. With
 // clean it also syncs all objects, empties the journal and gives the config
 // file the version that C Sheepdog accepts; if any of that fails the directory
 // is left as after a crash, which loses nothing.
 func (s *Store) Close(clean bool) error {
-	close(s.stop)
-	s.jobs.Wait()
+	s.stopJobs()
 	s.gate.Lock()
 	defer s.gate.Unlock()
 	s.closed = true
@@ -295,7 +236,7 @@ func (s *Store) Close(clean bool) error {
 	if clean {
 		err = s.closeClean()
 	} else {
-		err = errors.Join(s.flush(context.Background(), anyObject), s.journal.Close(false))
+		err = errors.Join(s.flush(context.Background(), anyObject), s.Records.journal.Close(false))
 	}
 	err = errors.Join(err, s.table.closeAll(), s.lock.Close(), s.fs.Close())
 	if err != nil {
@@ -307,19 +248,13 @@ func (s *Store) Close(clean bool) error {
 // closeClean leaves the directory as C expects it. The version comes last:
 // until then the journal is still ours to replay.
 func (s *Store) closeClean() error {
-	err := errors.Join(s.checkpoint(s.journal.Last()), s.journal.Err())
-	if err == nil {
-		err = s.quarantine()
-	}
-	s.meta.Lock()
-	defer s.meta.Unlock()
-	if err == nil {
-		err = s.keepIntents()
-	}
-	if err := errors.Join(err, s.journal.Close(err == nil)); err != nil {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	err := s.detach(s.latest)
+	if err := errors.Join(err, s.Records.journal.Close(err == nil)); err != nil {
 		return err
 	}
-	if err := errors.Join(s.saveState(s.state), s.keepNames()); err != nil {
+	if err := errors.Join(s.saveState(s.state), s.saveNames()); err != nil {
 		return err
 	}
 	if n := len(s.Staging()); n > 0 {
@@ -329,15 +264,3 @@ func (s *Store) closeClean() error {
 	// Version and mark appear together, or the next start would believe that C has run.
 	return s.replaceFile(configFile, s.config.Append(nil), closedAttr)
 }
-
-// enter begins a call; leave ends it.
-func (s *Store) enter() error {
-	s.gate.RLock()
-	if s.closed {
-		s.gate.RUnlock()
-		return sheep.ErrShutdown
-	}
-	return nil
-}
-
-func (s *Store) leave() { s.gate.RUnlock() }

@@ -70,8 +70,8 @@ func (st *strip) record(kind journal.Kind, v sheep.StripVersion) journal.Record 
 }
 
 // openStrip is openObject for callers that need a strip.
-func (s *Store) openStrip(o *object) (*objectFile, error) {
-	f, err := s.openObject(o)
+func (d *Disk) openStrip(o *object) (*objectFile, error) {
+	f, err := d.openObject(o)
 	if err == nil && f.strip == nil {
 		return nil, errIsWhole
 	}
@@ -81,35 +81,35 @@ func (s *Store) openStrip(o *object) (*objectFile, error) {
 // CreateStrip makes a strip of size bytes that is zero except for w. It replaces any file
 // of the object. The call waits for the disk, because a crash must leave the strip complete
 // and labelled, or absent.
-func (s *Store) CreateStrip(id sheep.ObjectID, size uint32, epoch sheep.Epoch, label sheep.StripLabel, w *sheep.Write) (Commit, error) {
-	o, err := s.lockForWrite(id, w)
+func (d *Disk) CreateStrip(id sheep.ObjectID, size uint32, epoch sheep.Epoch, label sheep.StripLabel, w *sheep.Write) (Commit, error) {
+	o, err := d.lockForWrite(id, w)
 	if err != nil {
 		return Commit{}, fmt.Errorf("create %v: %w", id, err)
 	}
-	defer s.unlockObject(o)
-	return s.create(o, Copy{ID: id, Size: size, Epoch: epoch, Strip: &label}, w)
+	defer d.unlockObject(o)
+	return d.create(o, Copy{ID: id, Size: size, Epoch: epoch, Strip: &label}, w)
 }
 
 // Strip returns the label and the staged writes of a strip, ascending by version, as they
 // were at one moment. The error is sheep.ErrNoObject if the object has no file. It is
 // sheep.ErrIO for a whole copy and for a bad strip, whose last known label comes with it.
-func (s *Store) Strip(id sheep.ObjectID) (sheep.StripLabel, []sheep.StagedWrite, error) {
-	o, err := s.lockObject(id)
+func (d *Disk) Strip(id sheep.ObjectID) (sheep.StripLabel, []sheep.StagedWrite, error) {
+	o, err := d.lockObject(id)
 	if err != nil {
 		return sheep.StripLabel{}, nil, err
 	}
-	defer s.unlockObject(o)
-	f, err := s.openStrip(o)
+	defer d.unlockObject(o)
+	f, err := d.openStrip(o)
 	if err != nil {
-		return s.lastLabel(o), nil, failure("look at", id, err)
+		return d.lastLabel(o), nil, failure("look at", id, err)
 	}
-	if err := s.checkPresent(id); err != nil {
+	if err := d.checkPresent(id); err != nil {
 		return sheep.StripLabel{}, nil, err
 	}
 	st := f.strip
 	st.mu.RLock()
 	defer st.mu.RUnlock()
-	if s.table.isBad(id) { // a failed sync may just have dropped the staged writes
+	if d.table.isBad(id) { // a failed sync may just have dropped the staged writes
 		return st.label, nil, failure("look at", id, errBad)
 	}
 	var staged []sheep.StagedWrite
@@ -120,14 +120,14 @@ func (s *Store) Strip(id sheep.ObjectID) (sheep.StripLabel, []sheep.StagedWrite,
 }
 
 // lastLabel returns the label of a bad strip, or the zero label. The caller holds o.mu.
-func (s *Store) lastLabel(o *object) sheep.StripLabel {
-	if s.parts.of(o.id) == wholeCopy {
+func (d *Disk) lastLabel(o *object) sheep.StripLabel {
+	if d.parts.of(o.id) == wholeCopy {
 		return sheep.StripLabel{}
 	}
 	if o.file != nil {
 		return o.file.strip.currentLabel()
 	}
-	_, f, err := s.openFile(o.id)
+	_, f, err := d.openFile(o.id)
 	if err != nil {
 		return sheep.StripLabel{}
 	}
@@ -137,8 +137,8 @@ func (s *Store) lastLabel(o *object) sheep.StripLabel {
 
 // ReadStrip is Read for a strip of size bytes. It lays the staged writes up to the version
 // upTo over the file, and returns the label that the file had during the read.
-func (s *Store) ReadStrip(id sheep.ObjectID, size uint32, upTo sheep.StripVersion, p []byte, off uint32) (label sheep.StripLabel, err error) {
-	err = s.withFile(id, func(f *objectFile) error {
+func (d *Disk) ReadStrip(id sheep.ObjectID, size uint32, upTo sheep.StripVersion, p []byte, off uint32) (label sheep.StripLabel, err error) {
+	err = d.withFile(id, func(f *objectFile) error {
 		st := f.strip
 		if st == nil {
 			return errIsWhole
@@ -162,21 +162,21 @@ func (s *Store) ReadStrip(id sheep.ObjectID, size uint32, upTo sheep.StripVersio
 
 // Void sets the fields Void and Trash of a strip's label. They are durable when the Commit
 // is. Void works on a full disk.
-func (s *Store) Void(id sheep.ObjectID, v sheep.StripVersion, trash sheep.FamilyID) (Commit, error) {
-	o, err := s.lockObject(id)
+func (d *Disk) Void(id sheep.ObjectID, v sheep.StripVersion, trash sheep.FamilyID) (Commit, error) {
+	o, err := d.lockObject(id)
 	if err != nil {
 		return Commit{}, err
 	}
-	defer s.unlockObject(o)
-	f, err := s.openStrip(o)
-	if err := errors.Join(err, s.journal.Err()); err != nil {
+	defer d.unlockObject(o)
+	f, err := d.openStrip(o)
+	if err := errors.Join(err, d.journal.Err()); err != nil {
 		return Commit{}, failure("void", id, err)
 	}
-	cold := s.table.begin(o, false)
+	newIntent := d.table.begin(o, false)
 	f.strip.setVoid(v, trash)
 	r := f.strip.record(journal.VoidStrip, v)
 	r.Arg = uint64(trash)
-	c, err := s.record(o, &r, cold, false, true)
+	c, err := d.record(o, &r, newIntent, false, true)
 	if err != nil {
 		return Commit{}, fmt.Errorf("void %v: %w", id, err)
 	}

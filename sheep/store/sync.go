@@ -14,19 +14,19 @@ import (
 // take them together.
 const syncWorkers = 8
 
-// settle makes the file of id durable and returns the record that must be
+// syncID makes the file of id durable and returns the record that must be
 // durable for the replay to leave it alone, or 0.
-func (s *Store) settle(id sheep.ObjectID) (uint64, error) {
-	if err := s.enter(); err != nil {
+func (d *Disk) syncID(id sheep.ObjectID) (uint64, error) {
+	if err := d.enter(); err != nil {
 		return 0, err
 	}
-	defer s.leave()
-	o, _ := s.table.acquire(id)
-	defer s.release(o)
-	if err := s.syncObject(o, true); err != nil {
+	defer d.leave()
+	o, _ := d.table.acquire(id)
+	defer d.release(o)
+	if err := d.syncObject(o, true); err != nil {
 		return 0, err
 	}
-	return s.journal.Last(), nil // not before the Settled record
+	return d.journal.Last(), nil // not before the Synced record
 }
 
 // A snapshot is what syncObject must know of before it syncs.
@@ -43,38 +43,38 @@ type snapshot struct {
 // syncObject makes the file of o, which the caller has pinned, durable.
 //
 // What was written directly must not be overwritten by a replay of older
-// records. So with mark, a Settled record follows when the file and its name are
+// records. So with mark, a Synced record follows when the file and its name are
 // durable, and only when that record is durable, too, is the direct write.
-func (s *Store) syncObject(o *object, mark bool) error {
+func (d *Disk) syncObject(o *object, mark bool) error {
 	for {
-		f, snap, err := s.snapshot(o)
+		f, snap, err := d.snapshot(o)
 		if err != nil {
 			return fmt.Errorf("sync %v: %w", o.id, err)
 		}
 		if f == nil {
 			return nil
 		}
-		err = s.syncFile(f, snap.attr)
+		err = d.syncFile(f, snap.attr)
 		if errors.Is(err, os.ErrClosed) {
 			continue // the object was made anew or removed meanwhile
 		}
 		if err != nil {
-			s.spoil(o, f, err)
+			d.markBad(o, f, err)
 			return failure("sync", o.id, err)
 		}
-		if err := s.settleSynced(o, snap, mark); err != nil {
+		if err := d.finishDirect(o, snap, mark); err != nil {
 			return fmt.Errorf("sync %v: %w", o.id, err)
 		}
-		s.table.synced(o, f, snap, mark)
+		d.table.synced(o, f, snap, mark)
 		return nil
 	}
 }
 
 // syncFile makes the content of f durable, with attr also the write epoch, and a strip's
 // label in any case.
-func (s *Store) syncFile(f *objectFile, attr bool) error {
+func (d *Disk) syncFile(f *objectFile, attr bool) error {
 	if f.strip != nil {
-		if err := s.saveLabel(f); err != nil {
+		if err := d.saveLabel(f); err != nil {
 			return err
 		}
 	} else if !attr {
@@ -85,9 +85,9 @@ func (s *Store) syncFile(f *objectFile, attr bool) error {
 
 // snapshot returns the file of o, nil if it needs no sync, and what the sync
 // will make durable. A change is applied before its record is appended.
-func (s *Store) snapshot(o *object) (*objectFile, snapshot, error) {
-	s.table.mu.Lock()
-	defer s.table.mu.Unlock()
+func (d *Disk) snapshot(o *object) (*objectFile, snapshot, error) {
+	d.table.mu.Lock()
+	defer d.table.mu.Unlock()
 	switch {
 	case o.bad.Load():
 		return nil, snapshot{}, errBad
@@ -95,27 +95,27 @@ func (s *Store) snapshot(o *object) (*objectFile, snapshot, error) {
 		return nil, snapshot{}, nil
 	}
 	return o.file, snapshot{
-		upTo:    s.journal.Last(),
+		upTo:    d.journal.Last(),
 		changes: o.changes,
 		quiet:   o.writers.Load() == 0,
-		live:    o.logged.Load() >= s.journal.Tail(),
+		live:    o.logged.Load() >= d.journal.Tail(),
 		attr:    o.attrDirty,
 		name:    o.nameDirty && o.direct,
 		direct:  o.direct,
 	}, nil
 }
 
-// settleSynced does what is left for direct writes when the file is durable.
-func (s *Store) settleSynced(o *object, snap snapshot, mark bool) error {
+// finishDirect does what is left for direct writes when the file is durable.
+func (d *Disk) finishDirect(o *object, snap snapshot, mark bool) error {
 	if snap.name {
-		if err := s.syncNames(); err != nil {
+		if err := d.syncNames(); err != nil {
 			return err
 		}
 	}
 	if !mark || !snap.direct || !snap.live {
 		return nil
 	}
-	_, err := s.journal.Append(&journal.Record{Kind: journal.Settled, ID: o.id, Arg: snap.upTo})
+	_, err := d.journal.Append(&journal.Record{Kind: journal.Synced, ID: o.id, Arg: snap.upTo})
 	return err
 }
 
@@ -145,16 +145,16 @@ func (t *table) synced(o *object, f *objectFile, snap snapshot, mark bool) {
 
 // syncNames makes the names in the object directory durable. That it failed
 // concerns every object made lately, so it is the end of the journal.
-func (s *Store) syncNames() error {
-	if err := s.names.do(); err != nil {
-		return s.journal.Fail(fmt.Errorf("sync directory %s: %w", objectDir, err))
+func (d *Disk) syncNames() error {
+	if err := d.names.do(); err != nil {
+		return d.journal.Fail(fmt.Errorf("sync directory %s: %w", objectDir, err))
 	}
 	return nil
 }
 
 // syncAllNames makes all names durable that were given so far.
-func (s *Store) syncAllNames() error {
-	t := &s.table
+func (d *Disk) syncAllNames() error {
+	t := &d.table
 	files := make(map[*object]*objectFile)
 	t.mu.Lock()
 	for _, o := range t.objects {
@@ -163,7 +163,7 @@ func (s *Store) syncAllNames() error {
 		}
 	}
 	t.mu.Unlock()
-	if err := s.syncNames(); err != nil {
+	if err := d.syncNames(); err != nil {
 		return err
 	}
 	t.mu.Lock()
@@ -232,16 +232,16 @@ func (d *dirSync) pass() {
 
 // checkpoint makes all that the records up to upTo describe durable in place.
 // The journal calls it, so it must not append.
-func (s *Store) checkpoint(upTo uint64) error {
-	s.spills.mu.Lock()
-	defer s.spills.mu.Unlock()
-	s.checkpointing.Store(min(upTo, s.journal.Last())) // Last is 0 during the replay
+func (d *Disk) checkpoint(upTo uint64) error {
+	d.spills.mu.Lock()
+	defer d.spills.mu.Unlock()
+	d.checkpointing.Store(min(upTo, d.journal.Last())) // Last is 0 during the replay
 	// A write that is applied too early for the spill file makes its strip dirty in time
 	// for the syncs below.
-	if err := s.spill(upTo); err != nil {
+	if err := d.spill(upTo); err != nil {
 		return err
 	}
-	t := &s.table
+	t := &d.table
 	t.mu.Lock()
 	var objects []*object
 	for o := range t.dirty {
@@ -253,16 +253,16 @@ func (s *Store) checkpoint(upTo uint64) error {
 	t.mu.Unlock()
 	// An object whose sync failed is bad, which spoil has recorded; it holds
 	// up nothing.
-	_ = s.syncAll(objects, false)
+	_ = d.syncAll(objects, false)
 	// A tombstone that is missing here is of an object whose name is synced now.
-	buried := s.table.changedRemovals()
-	if err := s.syncAllNames(); err != nil {
+	tombstones := d.table.changedRemovals()
+	if err := d.syncAllNames(); err != nil {
 		return err
 	}
-	if err := s.saveRemovals(buried); err != nil {
+	if err := d.saveRemovals(tombstones); err != nil {
 		return err // and with that the store fails
 	}
-	tail := s.journal.Tail()
+	tail := d.journal.Tail()
 	t.mu.Lock()
 	for id, seq := range t.removed {
 		if seq < tail {
@@ -270,12 +270,12 @@ func (s *Store) checkpoint(upTo uint64) error {
 		}
 	}
 	t.mu.Unlock()
-	s.forgive(upTo)
-	return s.removeObsoleteSpills()
+	d.unlistReplaced(upTo)
+	return d.removeObsoleteSpills()
 }
 
 // syncAll syncs objects, which are pinned, and releases them.
-func (s *Store) syncAll(objects []*object, mark bool) error {
+func (d *Disk) syncAll(objects []*object, mark bool) error {
 	var (
 		wg   sync.WaitGroup
 		mu   sync.Mutex
@@ -291,8 +291,8 @@ func (s *Store) syncAll(objects []*object, mark bool) error {
 			o := objects[0]
 			objects = objects[1:]
 			mu.Unlock()
-			err := s.syncObject(o, mark)
-			s.table.release(o)
+			err := d.syncObject(o, mark)
+			d.table.release(o)
 			if err != nil {
 				mu.Lock()
 				errs = append(errs, err)

@@ -2,62 +2,14 @@ package store
 
 import (
 	"container/list"
-	"encoding/binary"
 	"errors"
-	"fmt"
-	"math"
 	"os"
 	"sync"
 	"sync/atomic"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/store/journal"
-	"sheepdog/sheep/store/vfs"
 )
-
-// An object is what the store keeps in memory of an object in use.
-//
-// Changes of one object are made one after the other, under mu: apply to the
-// file, then append to the journal. So records are in the order in which the
-// file was changed. The other fields are guarded by the table's mutex; file,
-// size and epoch are only changed by who holds both.
-type object struct {
-	id sheep.ObjectID
-
-	mu     sync.Mutex
-	intent uint64 // guarded by mu; the record that names the object in its present epoch
-
-	file  *objectFile // nil if the object is not open, or does not exist
-	size  uint32
-	epoch sheep.Epoch
-	bad   atomic.Bool // a sync failed: the content is unknown
-
-	pins    atomic.Int32 // callers that use the object; it stays in the table
-	writers atomic.Int32 // changes under way
-	changes uint64       // changes begun so far
-
-	dirtySince uint64        // the file may lack the effect of this record and later ones on the disk; 0 if it does not
-	logged     atomic.Uint64 // the newest record of a change of content, or a later one
-	touched    atomic.Uint64 // the newest record of any kind, or a later one
-	direct     bool          // the file was written without a record
-	attrDirty  bool          // the attribute is not durable
-	nameDirty  bool          // the name is not durable
-
-	used *list.Element // in table.used if file is not nil
-}
-
-// An objectFile is the open file of a whole copy or of a strip.
-type objectFile struct {
-	vfs.File
-	part  part
-	strip *strip // nil for a whole copy
-}
-
-// settled reports whether the object can be forgotten: the disk has all.
-func (o *object) settled(durable uint64) bool {
-	return o.pins.Load() == 0 && o.dirtySince == 0 && !o.direct && !o.attrDirty && !o.nameDirty &&
-		o.touched.Load() <= durable
-}
 
 // A table holds the objects in use, with their open files.
 type table struct {
@@ -77,9 +29,9 @@ type table struct {
 	removed map[sheep.ObjectID]uint64 // removed objects that the journal may name, with the record
 	bad     map[sheep.ObjectID]uint64 // see bad.go
 
-	buried   map[sheep.ObjectID]sheep.Epoch // tombstones, see removals.go
-	reburied bool                           // they are not what the list has
-	healed   sheep.Epoch                    // the cluster is healed for: later removals leave tombstones
+	tombstones        map[sheep.ObjectID]sheep.Epoch // tombstones, see removals.go
+	tombstonesChanged bool                           // they are not what the list has
+	healed            sheep.Epoch                    // the cluster is healed for: later removals leave tombstones
 
 	intents     map[sheep.ObjectID]*list.Element
 	intentOrder list.List // of sheep.ObjectID, the latest first
@@ -105,7 +57,7 @@ func (t *table) init(cfg Config) {
 	t.direct = make(map[*object]struct{})
 	t.removed = make(map[sheep.ObjectID]uint64)
 	t.bad = make(map[sheep.ObjectID]uint64)
-	t.buried = make(map[sheep.ObjectID]sheep.Epoch)
+	t.tombstones = make(map[sheep.ObjectID]sheep.Epoch)
 	t.intents = make(map[sheep.ObjectID]*list.Element)
 	t.used.Init()
 	t.intentOrder.Init()
@@ -155,7 +107,7 @@ func (t *table) evict() bool {
 	for e, tries := t.used.Back(), 64; e != nil && t.open.Load() > t.handles.Load() && tries > 0; tries-- {
 		o := e.Value.(*object)
 		e = e.Prev()
-		if o.settled(durable) {
+		if o.evictable(durable) {
 			files = append(files, o.file)
 			t.setFile(o, nil)
 			delete(t.objects, o.id)
@@ -182,76 +134,9 @@ func (t *table) setFile(o *object, f *objectFile) {
 	t.open.Store(int64(t.used.Len()))
 }
 
-// openObject returns the file of o, and opens it if necessary. The caller holds o.mu.
-func (s *Store) openObject(o *object) (*objectFile, error) {
-	if o.file != nil {
-		if o.bad.Load() {
-			return nil, errBad
-		}
-		return o.file, nil
-	}
-	t := &s.table
-	o.assumeRecordsUpTo(s.journal.Last())
-	if t.isBad(o.id) {
-		o.bad.Store(true)
-		return nil, errBad
-	}
-	info, f, err := s.openFile(o.id)
-	if err == nil {
-		s.staging.attach(o.id, f)
-	} else if isMissing(err) {
-		s.staging.drop(s.staging.of(o.id))
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if isMissing(err) {
-		o.assumeRecordsUpTo(t.removed[o.id])
-	}
-	t.setFile(o, f)
-	o.size, o.epoch = info.Size, info.WriteEpoch
-	return f, err
-}
-
-// assumeRecordsUpTo bounds the records of an object that the table had forgotten.
-func (o *object) assumeRecordsUpTo(seq uint64) {
-	o.logged.Store(seq)
-	o.touched.Store(seq)
-}
-
-// openFile opens the file of an object and reads what is known of it.
-func (s *Store) openFile(id sheep.ObjectID) (Info, *objectFile, error) {
-	p := s.parts.of(id)
-	file, err := s.fs.Open(p.path(id), 0)
-	if err != nil {
-		return Info{}, nil, err
-	}
-	f := &objectFile{File: file, part: p}
-	size, err := f.Size()
-	var attr []byte
-	if err == nil {
-		attr, err = f.Attr(epochAttr)
-	}
-	if err == nil && p != wholeCopy {
-		st := &strip{id: id}
-		st.label, st.serial, err = s.readLabel(f, p)
-		f.strip, st.saved = st, st.label
-	}
-	if err == nil && size > math.MaxUint32 {
-		err = fmt.Errorf("object of %d bytes", size)
-	}
-	if err != nil {
-		return Info{}, nil, errors.Join(err, f.Close())
-	}
-	info := Info{Size: uint32(size)}
-	if len(attr) == 4 {
-		info.WriteEpoch = sheep.Epoch(binary.LittleEndian.Uint32(attr))
-	}
-	return info, f, nil
-}
-
 // begin notes that o is about to be changed. The caller holds o.mu, and calls
 // finish. It reports whether the intent log did not name the object.
-func (t *table) begin(o *object, direct bool) (cold bool) {
+func (t *table) begin(o *object, direct bool) (newIntent bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	o.writers.Add(1)
@@ -316,7 +201,7 @@ func (t *table) replace(o *object, f *objectFile, size uint32, epoch sheep.Epoch
 	o.writers.Add(1)
 	o.changes++
 	if f != nil {
-		t.unbury(o.id)
+		t.clearTombstone(o.id)
 		t.mark(o, direct)
 		o.attrDirty, o.nameDirty = true, true
 	}

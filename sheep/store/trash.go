@@ -37,11 +37,11 @@ import (
 // DefaultTrash is how long the trash keeps what was deleted.
 const DefaultTrash = 24 * time.Hour
 
-// trashLook is how often it is looked whether something was kept for long enough.
-const trashLook = time.Minute
+// expireEvery is how often it is looked whether something was kept for long enough.
+const expireEvery = time.Minute
 
-// restoring is how long a family is spared after somebody has asked for its objects.
-const restoring = time.Minute
+// restoreGrace is how long a family is spared after somebody has asked for its objects.
+const restoreGrace = time.Minute
 
 // A TrashKey names an object in the trash.
 type TrashKey struct {
@@ -98,29 +98,29 @@ type trash struct {
 }
 
 // openTrash finds out what the trash has. The store opens without it, too.
-func (s *Store) openTrash() {
-	s.trash.keep = max(s.cfg.Trash, 0)
-	s.trash.held = make(map[TrashKey]Trashed)
-	s.trash.fresh = make(map[TrashKey]Trashed)
-	s.trash.asked = make(map[sheep.FamilyID]time.Time)
-	s.trash.wake = make(chan struct{}, 1)
-	if err := s.loadTrash(); err != nil {
-		s.log.Warn("the trash cannot be read", "err", err)
+func (d *Disk) openTrash() {
+	d.trash.keep = max(d.cfg.Trash, 0)
+	d.trash.held = make(map[TrashKey]Trashed)
+	d.trash.fresh = make(map[TrashKey]Trashed)
+	d.trash.asked = make(map[sheep.FamilyID]time.Time)
+	d.trash.wake = make(chan struct{}, 1)
+	if err := d.loadTrash(); err != nil {
+		d.log.Warn("the trash cannot be read", "err", err)
 	}
 }
 
-func (s *Store) loadTrash() error {
-	if err := s.fs.Mkdir(trashDir); err != nil {
+func (d *Disk) loadTrash() error {
+	if err := d.fs.Mkdir(trashDir); err != nil {
 		return err
 	}
-	names, err := s.fs.List(trashDir)
+	names, err := d.fs.List(trashDir)
 	if err != nil {
 		return err
 	}
-	t := &s.trash
+	t := &d.trash
 	for _, name := range names {
 		if strings.HasSuffix(name, tempSuffix) {
-			err = errors.Join(err, s.fs.Remove(trashDir+"/"+name))
+			err = errors.Join(err, d.fs.Remove(trashDir+"/"+name))
 			continue
 		}
 		e, ok := parseTrashed(name)
@@ -131,7 +131,7 @@ func (s *Store) loadTrash() error {
 			if e.Removed < old.Removed {
 				e, old = old, e
 			}
-			err = errors.Join(err, s.fs.Remove(old.path()))
+			err = errors.Join(err, d.fs.Remove(old.path()))
 		}
 		t.held[e.TrashKey] = e
 	}
@@ -144,11 +144,11 @@ func (s *Store) loadTrash() error {
 // Trash is Remove, but keeps the copy in the trash of the family if it can. The copy is
 // as good as one that was last written in the epoch current; 0 says that only its own
 // write epoch tells.
-func (s *Store) Trash(id sheep.ObjectID, epoch sheep.Epoch, family sheep.FamilyID, current sheep.Epoch) (Commit, error) {
-	return s.remove(id, epoch, func(o *object) error {
-		if err := s.moveToTrash(o, family, current); err != nil {
-			s.log.Debug("a removed object is not kept in the trash", "oid", id, "err", err)
-			return s.unlink(o)
+func (d *Disk) Trash(id sheep.ObjectID, epoch sheep.Epoch, family sheep.FamilyID, current sheep.Epoch) (Commit, error) {
+	return d.remove(id, epoch, func(o *object) error {
+		if err := d.moveToTrash(o, family, current); err != nil {
+			d.log.Debug("a removed object is not kept in the trash", "oid", id, "err", err)
+			return d.unlink(o)
 		}
 		return nil
 	})
@@ -159,40 +159,40 @@ var errNotKept = errors.New("the trash has the object, or keeps nothing")
 
 // moveToTrash moves the file of o, whose mutex the caller holds, to the trash. After an
 // error it is where it was.
-func (s *Store) moveToTrash(o *object, family sheep.FamilyID, current sheep.Epoch) error {
+func (d *Disk) moveToTrash(o *object, family sheep.FamilyID, current sheep.Epoch) error {
 	key := TrashKey{family, o.id}
 	// What a crash has brought back, and is removed again, may not be what was deleted.
-	if _, held := s.trash.find(key); held || s.trash.keep == 0 {
+	if _, held := d.trash.find(key); held || d.trash.keep == 0 {
 		return errNotKept
 	}
-	if s.table.isBad(o.id) {
+	if d.table.isBad(o.id) {
 		return errBad
 	}
 	if current == 0 {
-		if _, err := s.openObject(o); err != nil {
+		if _, err := d.openObject(o); err != nil {
 			return err
 		}
 		current = o.epoch
 	}
-	f, _, err := s.snapshot(o)
+	f, _, err := d.snapshot(o)
 	if err != nil {
 		return err
 	}
 	if f != nil && f.strip != nil {
-		if err := s.saveLabel(f); err != nil {
-			s.spoil(o, f, err)
+		if err := d.saveLabel(f); err != nil {
+			d.markBad(o, f, err)
 			return err
 		}
 	}
-	e, fresh := Trashed{key, current, time.Now().UnixNano(), s.parts.of(o.id)}, f != nil
+	e, fresh := Trashed{key, current, time.Now().UnixNano(), d.parts.of(o.id)}, f != nil
 	name := e.path()
 	if fresh {
 		name += tempSuffix
 	}
-	if err := s.fs.Rename(s.objectPath(o.id), name); err != nil {
+	if err := d.fs.Rename(d.objectPath(o.id), name); err != nil {
 		return err
 	}
-	s.trash.add(e, fresh)
+	d.trash.add(e, fresh)
 	return nil
 }
 
@@ -224,9 +224,9 @@ func (t *trash) pathOf(e Trashed) string {
 	return e.path()
 }
 
-// settleTrash syncs what is fresh in the trash, and gives it its final name.
-func (s *Store) settleTrash() {
-	t := &s.trash
+// syncFreshTrash syncs what is fresh in the trash, and gives it its final name.
+func (d *Disk) syncFreshTrash() {
+	t := &d.trash
 	t.mu.Lock()
 	fresh := slices.Collect(maps.Values(t.fresh))
 	t.mu.Unlock()
@@ -234,8 +234,8 @@ func (s *Store) settleTrash() {
 	for part := range slices.Chunk(fresh, len(fresh)/syncWorkers+1) {
 		wg.Go(func() {
 			for _, e := range part {
-				if err := s.settleTrashed(e); err != nil {
-					s.log.Debug("an object in the trash is lost", "oid", e.ID, "err", errors.Join(err, s.dropTrash(e)))
+				if err := d.syncTrashed(e); err != nil {
+					d.log.Debug("an object in the trash is lost", "oid", e.ID, "err", errors.Join(err, d.dropTrash(e)))
 				}
 			}
 		})
@@ -243,23 +243,23 @@ func (s *Store) settleTrash() {
 	wg.Wait()
 }
 
-func (s *Store) settleTrashed(e Trashed) error {
-	if err := s.enter(); err != nil {
+func (d *Disk) syncTrashed(e Trashed) error {
+	if err := d.enter(); err != nil {
 		return err
 	}
-	defer s.leave()
+	defer d.leave()
 	temp := e.path() + tempSuffix
-	f, err := s.fs.Open(temp, 0)
+	f, err := d.fs.Open(temp, 0)
 	if err != nil {
 		return err
 	}
 	if err := errors.Join(f.Sync(), f.Close()); err != nil {
 		return err
 	}
-	t := &s.trash
+	t := &d.trash
 	t.naming.Lock()
 	defer t.naming.Unlock()
-	if err := s.fs.Rename(temp, e.path()); err != nil {
+	if err := d.fs.Rename(temp, e.path()); err != nil {
 		return err
 	}
 	t.mu.Lock()
@@ -271,8 +271,8 @@ func (s *Store) settleTrashed(e Trashed) error {
 
 // syncTrash makes durable which files are in the trash. The store calls it before it
 // makes durable that they have left the object directory.
-func (s *Store) syncTrash() {
-	t := &s.trash
+func (d *Disk) syncTrash() {
+	t := &d.trash
 	t.mu.Lock()
 	renamed := t.renamed
 	t.renamed = false
@@ -280,8 +280,8 @@ func (s *Store) syncTrash() {
 	if !renamed {
 		return
 	}
-	if err := s.fs.SyncDir(trashDir); err != nil {
-		s.log.Warn("a power failure may empty the trash: its directory cannot be synced", "err", err)
+	if err := d.fs.SyncDir(trashDir); err != nil {
+		d.log.Warn("a power failure may empty the trash: its directory cannot be synced", "err", err)
 	}
 }
 
@@ -295,23 +295,23 @@ func (t *trash) find(key TrashKey) (Trashed, bool) {
 
 // Keep puts a copy of the first size bytes of the object into the trash of the family.
 // It is durable when Keep returns nil; the object itself does not change.
-func (s *Store) Keep(id sheep.ObjectID, size uint32, family sheep.FamilyID, current sheep.Epoch) error {
-	o, err := s.lockObject(id)
+func (d *Disk) Keep(id sheep.ObjectID, size uint32, family sheep.FamilyID, current sheep.Epoch) error {
+	o, err := d.lockObject(id)
 	if err != nil {
 		return err
 	}
-	defer s.unlockObject(o)
-	if s.trash.keep == 0 {
+	defer d.unlockObject(o)
+	if d.trash.keep == 0 {
 		return fmt.Errorf("keep %v: %w: this node has no trash", id, sheep.ErrNotSupported)
 	}
-	f, err := s.openWhole(o)
+	f, err := d.openWhole(o)
 	if err != nil {
 		return failure("keep", id, err)
 	}
-	if err := s.admitNew(id, 0); err != nil {
+	if err := d.admitNew(id, 0); err != nil {
 		return fmt.Errorf("keep %v: %w", id, err)
 	}
-	copied, temp, err := s.makeFile(Copy{ID: id, Size: size, Epoch: current}, func(to vfs.File) error {
+	copied, temp, err := d.makeFile(Copy{ID: id, Size: size, Epoch: current}, func(to vfs.File) error {
 		if err := copySparse(to, f, int64(min(size, o.size))); err != nil {
 			return err
 		}
@@ -324,16 +324,16 @@ func (s *Store) Keep(id sheep.ObjectID, size uint32, family sheep.FamilyID, curr
 		return failure("keep", id, err)
 	}
 	e := Trashed{TrashKey{family, id}, current, time.Now().UnixNano(), wholeCopy}
-	old, twice := s.trash.find(e.TrashKey)
-	if err := s.fs.Rename(temp, e.path()); err != nil {
-		return failure("keep", id, errors.Join(nameless(err), s.fs.Remove(temp)))
+	old, twice := d.trash.find(e.TrashKey)
+	if err := d.fs.Rename(temp, e.path()); err != nil {
+		return failure("keep", id, errors.Join(notMissing(err), d.fs.Remove(temp)))
 	}
-	s.trash.add(e, false)
-	if err := s.fs.SyncDir(trashDir); err != nil {
+	d.trash.add(e, false)
+	if err := d.fs.SyncDir(trashDir); err != nil {
 		return failure("keep", id, err)
 	}
 	if twice && old != e { // of a deletion that has failed
-		return s.fs.Remove(old.path())
+		return d.fs.Remove(old.path())
 	}
 	return nil
 }
@@ -351,239 +351,4 @@ func copySparse(to, from vfs.File, n int64) error {
 		}
 	}
 	return nil
-}
-
-// Trashed returns at most limit objects in the trash, inodes only if it is told so, in
-// the order of their keys, from the key from on. Who asks for all objects of a family is
-// about to restore them.
-func (s *Store) Trashed(from TrashKey, inodes bool, limit int) []Trashed {
-	t := &s.trash
-	var list []Trashed
-	t.mu.Lock()
-	if !inodes {
-		t.asked[from.Family] = time.Now()
-	}
-	for key, e := range t.held {
-		if key.compare(from) >= 0 && (!inodes || key.ID.Kind() == sheep.KindInode) {
-			list = append(list, e)
-		}
-	}
-	t.mu.Unlock()
-	slices.SortFunc(list, func(a, b Trashed) int { return a.compare(b.TrashKey) })
-	return list[:min(len(list), limit)]
-}
-
-// KeptFor returns how long the trash keeps an object at most.
-func (s *Store) KeptFor() time.Duration { return s.trash.keep }
-
-// ReadTrash fills p from offset off of an object in the trash. What lies past its end
-// reads as zero.
-func (s *Store) ReadTrash(key TrashKey, p []byte, off uint32) error {
-	if err := s.enter(); err != nil {
-		return err
-	}
-	defer s.leave()
-	e, ok := s.trash.find(key)
-	if !ok {
-		return fmt.Errorf("object %v is not in the trash: %w", key.ID, sheep.ErrNoObject)
-	}
-	if key.ID.Kind() == sheep.KindData {
-		s.trash.ask(key.Family)
-	}
-	f, err := s.openTrashed(e)
-	if err != nil {
-		return failure("read from the trash", key.ID, err)
-	}
-	defer f.Close()
-	n, err := f.ReadAt(p, int64(off))
-	if err != nil && !errors.Is(err, io.EOF) {
-		return failure("read from the trash", key.ID, err)
-	}
-	clear(p[n:])
-	return nil
-}
-
-func (s *Store) openTrashed(e Trashed) (vfs.File, error) {
-	s.trash.naming.Lock()
-	defer s.trash.naming.Unlock()
-	return s.fs.Open(s.trash.pathOf(e), 0)
-}
-
-// TrashedStrip returns the label and the size in bytes of a strip in the trash. The error is
-// sheep.ErrNoObject if the trash has nothing or a whole copy under the key.
-func (s *Store) TrashedStrip(key TrashKey) (label sheep.StripLabel, size uint32, err error) {
-	if err := s.enter(); err != nil {
-		return label, 0, err
-	}
-	defer s.leave()
-	e, ok := s.trash.find(key)
-	if !ok || e.part == wholeCopy {
-		return label, 0, fmt.Errorf("no strip of %v is in the trash: %w", key.ID, sheep.ErrNoObject)
-	}
-	f, err := s.openTrashed(e)
-	if err != nil {
-		return label, 0, failure("read from the trash", key.ID, err)
-	}
-	defer f.Close()
-	n, err := f.Size()
-	if err == nil {
-		label, _, err = s.readLabel(f, e.part)
-	}
-	if err != nil {
-		return label, 0, failure("read from the trash", key.ID, err)
-	}
-	return label, uint32(n), nil
-}
-
-// PurgeTrash gives back the space of those of the objects that are in the trash.
-func (s *Store) PurgeTrash(keys []TrashKey) error {
-	if err := s.enter(); err != nil {
-		return err
-	}
-	defer s.leave()
-	for _, key := range keys {
-		e, ok := s.trash.find(key)
-		if !ok {
-			continue
-		}
-		if err := s.dropTrash(e); err != nil {
-			return failure("purge", key.ID, err)
-		}
-	}
-	return nil
-}
-
-// dropTrash removes a file of the trash. Should that fail, the file is forgotten all the
-// same until the store is opened again: it must not hold up the others.
-func (s *Store) dropTrash(e Trashed) error {
-	t := &s.trash
-	t.naming.Lock()
-	defer t.naming.Unlock()
-	err := s.fs.Remove(t.pathOf(e))
-	if isMissing(err) { // somebody else has emptied the directory
-		err = nil
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.held[e.TrashKey] == e {
-		delete(t.held, e.TrashKey)
-		delete(t.fresh, e.TrashKey)
-	}
-	if len(t.oldest) > 2*len(t.held)+1000 {
-		t.oldest = slices.DeleteFunc(t.oldest, func(e Trashed) bool { return t.held[e.TrashKey] != e })
-	}
-	return err
-}
-
-// forget notes that nothing is there any more.
-func (t *trash) forget() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	clear(t.held)
-	clear(t.fresh)
-	t.oldest = nil
-}
-
-// ask notes that somebody restores objects of the family.
-func (t *trash) ask(family sheep.FamilyID) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.asked[family] = time.Now()
-}
-
-// next returns the oldest of the trash that nobody restores.
-func (t *trash) next() (Trashed, bool) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	maps.DeleteFunc(t.asked, func(_ sheep.FamilyID, at time.Time) bool { return time.Since(at) >= restoring })
-	gone := func(e Trashed) bool { return t.held[e.TrashKey] != e }
-	for len(t.oldest) > 0 && gone(t.oldest[0]) {
-		t.oldest = t.oldest[1:]
-	}
-	for _, e := range t.oldest {
-		if _, spared := t.asked[e.Family]; !spared && !gone(e) {
-			return e, true
-		}
-	}
-	return Trashed{}, false
-}
-
-// trashLoop syncs what comes to the trash, and gives back the space of what was kept for
-// long enough.
-func (s *Store) trashLoop() {
-	look := time.NewTicker(trashLook)
-	defer look.Stop()
-	for {
-		s.expire()
-		select {
-		case <-s.stop:
-			s.settleTrash()
-			return
-		case <-s.trash.wake:
-			s.settleTrash()
-		case <-look.C:
-		}
-	}
-}
-
-func (s *Store) expire() {
-	for s.enter() == nil {
-		e, ok := s.trash.next()
-		old := ok && (s.trash.keep == 0 || time.Since(time.Unix(0, e.Removed)) >= s.trash.keep)
-		if old {
-			if err := s.dropTrash(e); err != nil {
-				s.log.Error("an object in the trash cannot be removed", "oid", e.ID, "err", err)
-			}
-		}
-		s.leave()
-		select {
-		case <-s.stop:
-			return
-		default:
-		}
-		if !old {
-			return
-		}
-	}
-}
-
-// trashed returns how many bytes of the disk the trash has.
-func (s *Store) trashed() uint64 {
-	s.trash.mu.Lock()
-	empty := len(s.trash.held) == 0
-	s.trash.mu.Unlock()
-	if empty {
-		return 0
-	}
-	used, err := s.fs.Used(trashDir)
-	if err != nil {
-		s.log.Error("the space of the trash is not known", "err", err)
-	}
-	return used
-}
-
-// yieldTrash gives back n bytes of the disk, or all that the trash has, the oldest
-// first. It reports whether it has given anything.
-func (s *Store) yieldTrash(n uint64) bool {
-	given, objects := uint64(0), 0
-	for given < n {
-		e, ok := s.trash.next()
-		if !ok {
-			break
-		}
-		used, err := s.fs.Used(s.trash.pathOf(e))
-		if isMissing(err) {
-			used, err = 0, nil
-		}
-		if err = errors.Join(err, s.dropTrash(e)); err != nil {
-			s.log.Error("an object in the trash cannot be removed", "oid", e.ID, "err", err)
-			continue
-		}
-		given += used
-		objects++
-	}
-	if objects > 0 {
-		s.log.Debug("the disk needs the room: the oldest of the trash was removed", "objects", objects, "MiB", given>>20)
-	}
-	return objects > 0
 }

@@ -20,50 +20,29 @@ const blockSize = 4096
 //
 // After an error any part of the change may be visible, but of a creation
 // either all or nothing.
-func (s *Store) Write(id sheep.ObjectID, size uint32, epoch sheep.Epoch, w *sheep.Write) (Commit, error) {
-	o, err := s.lockForWrite(id, w)
+func (d *Disk) Write(id sheep.ObjectID, size uint32, epoch sheep.Epoch, w *sheep.Write) (Commit, error) {
+	o, err := d.lockForWrite(id, w)
 	if err != nil {
 		return Commit{}, fmt.Errorf("write %v: %w", id, err)
 	}
-	defer s.unlockObject(o)
+	defer d.unlockObject(o)
 	if w.Create {
-		return s.create(o, Copy{ID: id, Size: size, Epoch: epoch}, w)
+		return d.create(o, Copy{ID: id, Size: size, Epoch: epoch}, w)
 	}
-	return s.overwrite(o, size, epoch, w)
-}
-
-// lockObject begins a call that needs the object for itself. unlockObject ends the call.
-func (s *Store) lockObject(id sheep.ObjectID) (*object, error) {
-	if err := s.enter(); err != nil {
-		return nil, err
-	}
-	o, _ := s.table.acquire(id)
-	o.mu.Lock()
-	return o, nil
-}
-
-func (s *Store) unlockObject(o *object) {
-	if o.file != nil {
-		o.pins.Add(-1) // an open object stays in the table, so this needs no lock
-	} else {
-		s.table.release(o)
-	}
-	o.mu.Unlock()
-	s.closeExcess()
-	s.leave()
+	return d.overwrite(o, size, epoch, w)
 }
 
 // lockForWrite is lockObject that also checks w and makes room in the intent log.
-func (s *Store) lockForWrite(id sheep.ObjectID, w *sheep.Write) (*object, error) {
+func (d *Disk) lockForWrite(id sheep.ObjectID, w *sheep.Write) (*object, error) {
 	if w.From != nil || w.Zero != 0 && len(w.Data) != 0 {
 		return nil, sheep.ErrInvalid
 	}
-	o, err := s.lockObject(id)
+	o, err := d.lockObject(id)
 	if err != nil {
 		return nil, err
 	}
-	if err := s.evictIntents(); err != nil {
-		s.unlockObject(o)
+	if err := d.evictIntents(); err != nil {
+		d.unlockObject(o)
 		return nil, err
 	}
 	return o, nil
@@ -77,48 +56,19 @@ func checkRange(w *sheep.Write, size uint32) error {
 	return nil
 }
 
-// openWhole is openObject for callers that need a whole copy.
-func (s *Store) openWhole(o *object) (*objectFile, error) {
-	f, err := s.openObject(o)
-	if err == nil && f.strip != nil {
-		return nil, errIsStrip
-	}
-	return f, err
-}
-
-// release gives back an object and closes files if too many are open.
-func (s *Store) release(o *object) {
-	s.table.release(o)
-	s.closeExcess()
-}
-
-// closeExcess closes files if too many are open.
-func (s *Store) closeExcess() {
-	excess, far := s.table.excess()
-	if !excess || s.table.evict() {
-		return
-	}
-	// What is dirty cannot be closed.
-	if far {
-		s.syncOld()
-	} else {
-		s.wakeFlusher()
-	}
-}
-
 // evictIntents makes room in the intent log if it is full of objects with writes that
 // are not durable. It fails if the journal has: one of them that is bad does not
 // concern the others.
-func (s *Store) evictIntents() error {
-	if s.table.intentsFull.Load() {
-		_ = s.flush(context.Background(), anyObject)
+func (d *Disk) evictIntents() error {
+	if d.table.intentsFull.Load() {
+		_ = d.flush(context.Background(), anyObject)
 	}
-	return s.journal.Err()
+	return d.journal.Err()
 }
 
 // overwrite changes an object of size bytes that exists. The caller holds o.mu.
-func (s *Store) overwrite(o *object, size uint32, epoch sheep.Epoch, w *sheep.Write) (Commit, error) {
-	f, err := s.openWhole(o)
+func (d *Disk) overwrite(o *object, size uint32, epoch sheep.Epoch, w *sheep.Write) (Commit, error) {
+	f, err := d.openWhole(o)
 	if err != nil {
 		return Commit{}, failure("write", o.id, err)
 	}
@@ -131,14 +81,14 @@ func (s *Store) overwrite(o *object, size uint32, epoch sheep.Epoch, w *sheep.Wr
 	if w.Len() == 0 {
 		return Commit{}, nil
 	}
-	if err := s.admitWrite(o.id, f, w, false); err != nil {
+	if err := d.admitWrite(o.id, f, w, false); err != nil {
 		return Commit{}, fmt.Errorf("write %v: %w", o.id, err)
 	}
 	direct := len(w.Data) > journal.MaxData
-	cold := s.table.begin(o, direct)
+	newIntent := d.table.begin(o, direct)
 	if epoch > o.epoch {
-		cold = true // the record must be durable for the epoch's sake
-		err = s.setEpoch(o, f, epoch)
+		newIntent = true // the record must be durable for the epoch's sake
+		err = d.setEpoch(o, f, epoch)
 	}
 	if err == nil {
 		err = apply(f, w)
@@ -150,7 +100,7 @@ func (s *Store) overwrite(o *object, size uint32, epoch sheep.Epoch, w *sheep.Wr
 	case w.Zero != 0:
 		r.Kind, r.Arg = journal.Zero, uint64(w.Zero)
 	}
-	c, jerr := s.record(o, &r, cold, direct, w.Durable || s.through.Load())
+	c, jerr := d.record(o, &r, newIntent, direct, w.Durable || d.through.Load())
 	if err != nil {
 		return Commit{}, failure("write", o.id, err)
 	}
@@ -163,37 +113,37 @@ func (s *Store) overwrite(o *object, size uint32, epoch sheep.Epoch, w *sheep.Wr
 // record appends the record of a change that has been applied, and ends what
 // begin began. A direct write needs one only to make its object hot. The
 // caller holds o.mu.
-func (s *Store) record(o *object, r *journal.Record, cold, direct, durable bool) (Commit, error) {
+func (d *Disk) record(o *object, r *journal.Record, newIntent, direct, durable bool) (Commit, error) {
 	var seq uint64
 	var err error
-	if cold || r.Kind != journal.Touched {
-		seq, err = s.journal.Append(r)
+	if newIntent || r.Kind != journal.Touched {
+		seq, err = d.journal.Append(r)
 	}
-	s.table.finish(o, seq, r.Kind != journal.Touched)
+	d.table.finish(o, seq, r.Kind != journal.Touched)
 	if err != nil {
 		return Commit{}, err
 	}
-	if cold {
+	if newIntent {
 		o.intent = seq
 	}
 	if durable || o.id.Metadata() {
-		return Commit{store: s, id: o.id, seq: max(seq, o.intent), direct: direct}, nil
+		return Commit{disk: d, id: o.id, seq: max(seq, o.intent), direct: direct}, nil
 	}
-	s.noteDeferred()
-	if o.intent <= s.journal.Durable() {
+	d.noteDeferred()
+	if o.intent <= d.journal.Durable() {
 		return Commit{}, nil
 	}
-	return Commit{store: s, seq: o.intent}, nil
+	return Commit{disk: d, seq: o.intent}, nil
 }
 
 // setEpoch records in the attribute of o that it is written in epoch. The
 // caller holds o.mu and has called begin.
-func (s *Store) setEpoch(o *object, f vfs.File, epoch sheep.Epoch) error {
+func (d *Disk) setEpoch(o *object, f vfs.File, epoch sheep.Epoch) error {
 	if err := f.SetAttr(epochAttr, encodeEpoch(epoch)); err != nil {
 		return err
 	}
-	s.table.mu.Lock()
-	defer s.table.mu.Unlock()
+	d.table.mu.Lock()
+	defer d.table.mu.Unlock()
 	o.epoch = epoch
 	o.attrDirty = true
 	return nil
@@ -212,11 +162,11 @@ func apply(f vfs.File, w *sheep.Write) error {
 // Stamp records durably that the object is what it is to be in epoch, as if it
 // had been written then. What it holds is durable before that record is: an
 // object must not pass for one of epoch if it may still lose what it has.
-func (s *Store) Stamp(ctx context.Context, id sheep.ObjectID, epoch sheep.Epoch) error {
-	if _, err := s.settle(id); err != nil {
+func (d *Disk) Stamp(ctx context.Context, id sheep.ObjectID, epoch sheep.Epoch) error {
+	if _, err := d.syncID(id); err != nil {
 		return fmt.Errorf("stamp %v: %w", id, err)
 	}
-	c, err := s.stamp(id, epoch)
+	c, err := d.stamp(id, epoch)
 	if err == nil {
 		err = c.Wait(ctx)
 	}
@@ -226,22 +176,22 @@ func (s *Store) Stamp(ctx context.Context, id sheep.ObjectID, epoch sheep.Epoch)
 	return nil
 }
 
-func (s *Store) stamp(id sheep.ObjectID, epoch sheep.Epoch) (Commit, error) {
-	o, err := s.lockObject(id)
+func (d *Disk) stamp(id sheep.ObjectID, epoch sheep.Epoch) (Commit, error) {
+	o, err := d.lockObject(id)
 	if err != nil {
 		return Commit{}, err
 	}
-	defer s.unlockObject(o)
-	f, err := s.openObject(o)
+	defer d.unlockObject(o)
+	f, err := d.openObject(o)
 	if err != nil {
 		return Commit{}, diskError(err)
 	}
-	s.table.begin(o, false)
+	d.table.begin(o, false)
 	if epoch > o.epoch {
-		err = s.setEpoch(o, f, epoch)
+		err = d.setEpoch(o, f, epoch)
 	}
 	r := journal.Record{Kind: journal.Touched, ID: o.id, Epoch: o.epoch}
-	c, jerr := s.record(o, &r, true, false, true)
+	c, jerr := d.record(o, &r, true, false, true)
 	if err != nil {
 		return Commit{}, diskError(err)
 	}

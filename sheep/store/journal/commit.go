@@ -29,7 +29,7 @@ func (j *Journal) commitLoop() {
 func (j *Journal) commit() bool {
 	j.mu.Lock()
 	sync := j.want > j.durable.Load()
-	if j.err != nil || !sync && !j.spill {
+	if j.err != nil || !sync && !j.writeDue {
 		j.mu.Unlock()
 		return false
 	}
@@ -37,12 +37,12 @@ func (j *Journal) commit() bool {
 	j.buf = j.spare[:blockHeaderSize]
 	j.first += uint64(count)
 	j.count = 0
-	j.spill = false
+	j.writeDue = false
 	j.room.Broadcast()
 	j.mu.Unlock()
 
-	j.ask(true)
-	defer j.ask(false)
+	j.setBusy(true)
+	defer j.setBusy(false)
 	err := j.write(block, blockHeader{kind: recordBlock, first: first, count: count})
 	j.spare = block
 	if err == nil && sync {
@@ -53,7 +53,7 @@ func (j *Journal) commit() bool {
 		return false
 	}
 	if sync {
-		j.tell()
+		j.notifyDurable()
 	}
 	return true
 }
@@ -70,8 +70,8 @@ func (j *Journal) sync() error {
 	return nil
 }
 
-// tell calls the waiters whose records are durable.
-func (j *Journal) tell() {
+// notifyDurable calls the waiters whose records are durable.
+func (j *Journal) notifyDurable() {
 	durable := j.durable.Load()
 	var ready []waiter
 	j.mu.Lock()
@@ -127,15 +127,15 @@ func (j *Journal) rotate() error {
 	if err := j.sync(); err != nil {
 		return err
 	}
-	j.tell()
+	j.notifyDurable()
 	old := j.cur
 	old.last = j.written
-	j.ask(false) // a checkpoint of many objects may take long
+	j.setBusy(false) // a checkpoint of many objects may take long
 	j.segs.Lock()
 	for len(j.free) == 0 && !j.failed {
 		j.freed.Wait()
 	}
-	j.ask(true)
+	j.setBusy(true)
 	if j.failed {
 		j.segs.Unlock()
 		return errNoSegment

@@ -104,7 +104,7 @@ func FuzzRecord(f *testing.F) {
 		if got := r.Append(nil); !bytes.Equal(got, b[:n]) {
 			t.Errorf("got %x, want %x", got, b[:n])
 		}
-		for range r.HotIDs {
+		for range r.IntentIDs {
 		}
 	})
 }

@@ -84,22 +84,22 @@ type Journal struct {
 	stop      chan struct{} // closed by Close
 	done      sync.WaitGroup
 
-	began time.Time    // set by Start
-	asked atomic.Int64 // when, since began, the committer asked the disk; 0 if it does not wait for it
+	began     time.Time    // set by Start
+	busySince atomic.Int64 // when, since began, the committer asked the disk; 0 if it does not wait for it
 
 	last    atomic.Uint64 // the sequence number given last
 	durable atomic.Uint64 // every record up to this one is durable
 	tail    atomic.Uint64 // records before this one will never be replayed
 
-	mu      sync.Mutex
-	room    sync.Cond // signalled when the buffer was taken or the journal failed
-	buf     []byte    // room for a block header, then the encoded records first…last
-	first   uint64
-	count   uint32
-	want    uint64 // the highest sequence number that somebody waits for
-	spill   bool   // the committer is asked to write though nobody waits
-	waiters []waiter
-	err     error
+	mu       sync.Mutex
+	room     sync.Cond // signalled when the buffer was taken or the journal failed
+	buf      []byte    // room for a block header, then the encoded records first…last
+	first    uint64
+	count    uint32
+	want     uint64 // the highest sequence number that somebody waits for
+	writeDue bool   // the committer is asked to write though nobody waits
+	waiters  []waiter
+	err      error
 
 	segs      sync.Mutex
 	freed     sync.Cond  // signalled when a segment became free or the journal failed
@@ -139,22 +139,22 @@ func (j *Journal) Err() error {
 	return j.err
 }
 
-// Silent returns for how long the disk has not answered the journal.
-func (j *Journal) Silent() time.Duration {
-	asked := time.Duration(j.asked.Load())
-	if asked == 0 {
+// Stalled returns for how long the disk has not answered the journal.
+func (j *Journal) Stalled() time.Duration {
+	busySince := time.Duration(j.busySince.Load())
+	if busySince == 0 {
 		return 0
 	}
-	return time.Since(j.began) - asked
+	return time.Since(j.began) - busySince
 }
 
-// ask notes that the committer asks the disk from now on, or not.
-func (j *Journal) ask(now bool) {
+// setBusy notes that the committer asks the disk from now on, or not.
+func (j *Journal) setBusy(now bool) {
 	at := time.Duration(0)
 	if now {
 		at = max(time.Since(j.began), 1)
 	}
-	j.asked.Store(int64(at))
+	j.busySince.Store(int64(at))
 }
 
 // Append adds a record and returns its sequence number. It copies r.Data. It
@@ -166,7 +166,7 @@ func (j *Journal) Append(r *Record) (uint64, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	for len(j.buf)+n > j.maxBuffer && j.err == nil {
-		j.spill = true
+		j.writeDue = true
 		j.kick()
 		j.room.Wait()
 	}
@@ -177,8 +177,8 @@ func (j *Journal) Append(r *Record) (uint64, error) {
 	j.count++
 	seq := j.first + uint64(j.count) - 1
 	j.last.Store(seq)
-	if !j.spill {
-		j.spill = true
+	if !j.writeDue {
+		j.writeDue = true
 		j.kick()
 	}
 	return seq, nil

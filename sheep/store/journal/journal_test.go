@@ -395,7 +395,7 @@ func TestHeadComesBackWithEverySegment(t *testing.T) {
 	disk := newDisk(t)
 	ids := []sheep.ObjectID{3, 1, 2}
 	cfg := config
-	cfg.Head = journal.HotRecords(ids)
+	cfg.Head = journal.IntentRecords(ids)
 	j := start(t, disk, cfg)
 	for range 20 {
 		wait(t, j, add(t, j, 60000))
@@ -403,7 +403,7 @@ func TestHeadComesBackWithEverySegment(t *testing.T) {
 	after := disk.Crash(nil)
 	closeJournal(t, j, false)
 	_, records := open(t, after, cfg)
-	if r := records[0]; r.Kind != journal.Hot || r.Seq != 0 || !slices.Equal(slices.Collect(r.HotIDs), ids) {
+	if r := records[0]; r.Kind != journal.Intents || r.Seq != 0 || !slices.Equal(slices.Collect(r.IntentIDs), ids) {
 		t.Errorf("got first %v record %d with %d bytes, want the head with %v", r.Kind, r.Seq, len(r.Data), ids)
 	}
 }

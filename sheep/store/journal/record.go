@@ -19,9 +19,9 @@ const (
 	Zero    Kind = 2 // Arg bytes at Off became zero
 	Create  Kind = 3 // the object was made, or made anew: Arg bytes, zero but for Data at Off
 	Remove  Kind = 4 // the object was removed
-	Settled Kind = 5 // the object is durable in place up to record Arg: do not replay what is older
+	Synced  Kind = 5 // the object is durable in place up to record Arg: do not replay what is older
 	Touched Kind = 6 // the object is about to be written by other means
-	Hot     Kind = 7 // Data is a list of ids, eight bytes each, of objects written lately
+	Intents Kind = 7 // Data is a list of ids, eight bytes each, of objects written lately
 	Void    Kind = 8 // nothing before counts
 
 	// Stage is a piece of the staged write Version, which begins at Off. The low half of Arg
@@ -51,12 +51,12 @@ func (k Kind) String() string {
 		return "create"
 	case Remove:
 		return "remove"
-	case Settled:
-		return "settled"
+	case Synced:
+		return "synced"
 	case Touched:
 		return "touched"
-	case Hot:
-		return "hot"
+	case Intents:
+		return "intents"
 	case Void:
 		return "void"
 	case Stage:
@@ -166,14 +166,14 @@ func DecodeRecord(b []byte) (Record, int, error) {
 	return r, size, nil
 }
 
-// hotPerRecord is how many ids fit into one Hot record.
-const hotPerRecord = MaxData / 8
+// intentsPerRecord is how many ids fit into one Intents record.
+const intentsPerRecord = MaxData / 8
 
-// HotRecords yields records that together name all of ids.
-func HotRecords(ids []sheep.ObjectID) iter.Seq[Record] {
+// IntentRecords yields records that together name all of ids.
+func IntentRecords(ids []sheep.ObjectID) iter.Seq[Record] {
 	return func(yield func(Record) bool) {
-		for some := range slices.Chunk(ids, hotPerRecord) {
-			r := Record{Kind: Hot, Data: make([]byte, 0, 8*len(some))}
+		for some := range slices.Chunk(ids, intentsPerRecord) {
+			r := Record{Kind: Intents, Data: make([]byte, 0, 8*len(some))}
 			for _, id := range some {
 				r.Data = binary.LittleEndian.AppendUint64(r.Data, uint64(id))
 			}
@@ -184,8 +184,8 @@ func HotRecords(ids []sheep.ObjectID) iter.Seq[Record] {
 	}
 }
 
-// HotIDs calls yield with the objects that a Hot record names.
-func (r *Record) HotIDs(yield func(sheep.ObjectID) bool) {
+// IntentIDs calls yield with the objects that a Intents record names.
+func (r *Record) IntentIDs(yield func(sheep.ObjectID) bool) {
 	for b := r.Data; len(b) >= 8; b = b[8:] {
 		if !yield(sheep.ObjectID(binary.LittleEndian.Uint64(b))) {
 			return

@@ -1,0 +1,99 @@
+package store
+
+import (
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"sheepdog/sheep"
+	"sheepdog/sheep/store/journal"
+)
+
+// A Disk holds objects: whole copies and strips. It logs their changes in the journal of the
+// node's Records, and knows nothing else of them. All methods may be called concurrently.
+type Disk struct {
+	*volume
+	cfg     Config // set once, like the next three
+	journal *journal.Journal
+	era     uint32
+	started bool // the replay is over
+
+	table   table
+	parts   partIndex
+	staging staging
+	spills  spills
+	trash   trash
+	names   dirSync // of the object directory
+	listing listing
+	badFile sync.Mutex // serialises changes of the list of bad objects
+
+	checkpointing atomic.Uint64 // the last record that a checkpoint has begun to free
+	temps         atomic.Uint64 // numbers temporary files
+	room          atomic.Int64  // bytes that writes may take before the next look at the free space
+	copying       atomic.Int64  // bytes that running Installs will take
+	through       atomic.Bool   // WriteThrough has ended all deferring
+
+	// The state of the background jobs.
+	removed  atomic.Bool               // the object directory is gone
+	lookup   atomic.Pointer[time.Time] // when the running probe began; nil between probes
+	renamed  atomic.Bool               // objects have come or gone since namesLoop listed them
+	namesDue time.Time                 // when namesLoop may list them again
+	deferred atomic.Bool               // flushLoop has deferred writes to flush
+	wake     chan struct{}             // buffered; wakes flushLoop
+	stop     chan struct{}             // closed by stopJobs
+	jobs     sync.WaitGroup
+}
+
+func newDisk(v *volume, cfg Config) *Disk {
+	d := &Disk{volume: v, cfg: cfg, wake: make(chan struct{}, 1), stop: make(chan struct{})}
+	d.table.init(cfg)
+	d.staging.strips = make(map[sheep.ObjectID]*strip)
+	d.names.sync = func() error {
+		d.syncTrash()
+		return d.fs.SyncDir(objectDir)
+	}
+	return d
+}
+
+// restore brings the objects up to the end of j and makes them durable. latest is the
+// node's newest epoch.
+func (d *Disk) restore(j *journal.Journal, afterCrash bool, latest sheep.Epoch) error {
+	d.journal, d.table.journal = j, j
+	err := d.loadSpills()
+	if err == nil {
+		err = d.replay()
+	}
+	if err == nil && afterCrash {
+		err = d.sweepEmpty()
+	}
+	if err != nil {
+		return err
+	}
+	return d.loadIntents(latest) // also after a crash, which may have interrupted a clean stop
+}
+
+func (d *Disk) startJobs() {
+	d.started = true
+	d.fillSpares()
+	d.jobs.Go(d.flushLoop)
+	d.jobs.Go(d.trashLoop)
+	d.jobs.Go(d.probeLoop)
+	d.jobs.Go(d.namesLoop)
+}
+
+func (d *Disk) stopJobs() {
+	close(d.stop)
+	d.jobs.Wait()
+}
+
+// detach makes the objects and the intent log independent of the journal.
+func (d *Disk) detach(latest sheep.Epoch) error {
+	if err := errors.Join(d.checkpoint(d.journal.Last()), d.journal.Err()); err != nil {
+		return err
+	}
+	if err := d.quarantine(); err != nil {
+		return err
+	}
+	return d.saveIntents(latest)
+}

@@ -1,0 +1,175 @@
+package store
+
+import (
+	"container/list"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math"
+	"sync"
+	"sync/atomic"
+
+	"sheepdog/sheep"
+	"sheepdog/sheep/store/vfs"
+)
+
+// An object is what the store keeps in memory of an object in use.
+//
+// Changes of one object are made one after the other, under mu: apply to the
+// file, then append to the journal. So records are in the order in which the
+// file was changed. The other fields are guarded by the table's mutex; file,
+// size and epoch are only changed by who holds both.
+type object struct {
+	id sheep.ObjectID
+
+	mu     sync.Mutex
+	intent uint64 // guarded by mu; the record that names the object in its present epoch
+
+	file  *objectFile // nil if the object is not open, or does not exist
+	size  uint32
+	epoch sheep.Epoch
+	bad   atomic.Bool // a sync failed: the content is unknown
+
+	pins    atomic.Int32 // callers that use the object; it stays in the table
+	writers atomic.Int32 // changes under way
+	changes uint64       // changes begun so far
+
+	dirtySince uint64        // the file may lack the effect of this record and later ones on the disk; 0 if it does not
+	logged     atomic.Uint64 // the newest record of a change of content, or a later one
+	touched    atomic.Uint64 // the newest record of any kind, or a later one
+	direct     bool          // the file was written without a record
+	attrDirty  bool          // the attribute is not durable
+	nameDirty  bool          // the name is not durable
+
+	used *list.Element // in table.used if file is not nil
+}
+
+// An objectFile is the open file of a whole copy or of a strip.
+type objectFile struct {
+	vfs.File
+	part  part
+	strip *strip // nil for a whole copy
+}
+
+// evictable reports whether the object can be forgotten: the disk has all.
+func (o *object) evictable(durable uint64) bool {
+	return o.pins.Load() == 0 && o.dirtySince == 0 && !o.direct && !o.attrDirty && !o.nameDirty &&
+		o.touched.Load() <= durable
+}
+
+// lockObject begins a call that needs the object for itself. unlockObject ends the call.
+func (d *Disk) lockObject(id sheep.ObjectID) (*object, error) {
+	if err := d.enter(); err != nil {
+		return nil, err
+	}
+	o, _ := d.table.acquire(id)
+	o.mu.Lock()
+	return o, nil
+}
+
+func (d *Disk) unlockObject(o *object) {
+	if o.file != nil {
+		o.pins.Add(-1) // an open object stays in the table, so this needs no lock
+	} else {
+		d.table.release(o)
+	}
+	o.mu.Unlock()
+	d.closeExcess()
+	d.leave()
+}
+
+// release gives back an object and closes files if too many are open.
+func (d *Disk) release(o *object) {
+	d.table.release(o)
+	d.closeExcess()
+}
+
+// closeExcess closes files if too many are open.
+func (d *Disk) closeExcess() {
+	excess, far := d.table.excess()
+	if !excess || d.table.evict() {
+		return
+	}
+	// What is dirty cannot be closed.
+	if far {
+		d.syncOld()
+	} else {
+		d.wakeFlusher()
+	}
+}
+
+// openObject returns the file of o, and opens it if necessary. The caller holds o.mu.
+func (d *Disk) openObject(o *object) (*objectFile, error) {
+	if o.file != nil {
+		if o.bad.Load() {
+			return nil, errBad
+		}
+		return o.file, nil
+	}
+	t := &d.table
+	o.assumeRecordsUpTo(d.journal.Last())
+	if t.isBad(o.id) {
+		o.bad.Store(true)
+		return nil, errBad
+	}
+	info, f, err := d.openFile(o.id)
+	if err == nil {
+		d.staging.attach(o.id, f)
+	} else if isMissing(err) {
+		d.staging.drop(d.staging.of(o.id))
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if isMissing(err) {
+		o.assumeRecordsUpTo(t.removed[o.id])
+	}
+	t.setFile(o, f)
+	o.size, o.epoch = info.Size, info.WriteEpoch
+	return f, err
+}
+
+// assumeRecordsUpTo bounds the records of an object that the table had forgotten.
+func (o *object) assumeRecordsUpTo(seq uint64) {
+	o.logged.Store(seq)
+	o.touched.Store(seq)
+}
+
+// openFile opens the file of an object and reads what is known of it.
+func (d *Disk) openFile(id sheep.ObjectID) (Info, *objectFile, error) {
+	p := d.parts.of(id)
+	file, err := d.fs.Open(p.path(id), 0)
+	if err != nil {
+		return Info{}, nil, err
+	}
+	f := &objectFile{File: file, part: p}
+	size, err := f.Size()
+	var attr []byte
+	if err == nil {
+		attr, err = f.Attr(epochAttr)
+	}
+	if err == nil && p != wholeCopy {
+		st := &strip{id: id}
+		st.label, st.serial, err = d.readLabel(f, p)
+		f.strip, st.saved = st, st.label
+	}
+	if err == nil && size > math.MaxUint32 {
+		err = fmt.Errorf("object of %d bytes", size)
+	}
+	if err != nil {
+		return Info{}, nil, errors.Join(err, f.Close())
+	}
+	info := Info{Size: uint32(size)}
+	if len(attr) == 4 {
+		info.WriteEpoch = sheep.Epoch(binary.LittleEndian.Uint32(attr))
+	}
+	return info, f, nil
+}
+
+// openWhole is openObject for callers that need a whole copy.
+func (d *Disk) openWhole(o *object) (*objectFile, error) {
+	f, err := d.openObject(o)
+	if err == nil && f.strip != nil {
+		return nil, errIsStrip
+	}
+	return f, err
+}

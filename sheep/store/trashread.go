@@ -1,0 +1,94 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"sheepdog/sheep"
+	"sheepdog/sheep/store/vfs"
+)
+
+// Trashed returns at most limit objects in the trash, inodes only if it is told so, in
+// the order of their keys, from the key from on. Who asks for all objects of a family is
+// about to restore them.
+func (d *Disk) Trashed(from TrashKey, inodes bool, limit int) []Trashed {
+	t := &d.trash
+	var list []Trashed
+	t.mu.Lock()
+	if !inodes {
+		t.asked[from.Family] = time.Now()
+	}
+	for key, e := range t.held {
+		if key.compare(from) >= 0 && (!inodes || key.ID.Kind() == sheep.KindInode) {
+			list = append(list, e)
+		}
+	}
+	t.mu.Unlock()
+	slices.SortFunc(list, func(a, b Trashed) int { return a.compare(b.TrashKey) })
+	return list[:min(len(list), limit)]
+}
+
+// KeptFor returns how long the trash keeps an object at most.
+func (d *Disk) KeptFor() time.Duration { return d.trash.keep }
+
+// ReadTrash fills p from offset off of an object in the trash. What lies past its end
+// reads as zero.
+func (d *Disk) ReadTrash(key TrashKey, p []byte, off uint32) error {
+	if err := d.enter(); err != nil {
+		return err
+	}
+	defer d.leave()
+	e, ok := d.trash.find(key)
+	if !ok {
+		return fmt.Errorf("object %v is not in the trash: %w", key.ID, sheep.ErrNoObject)
+	}
+	if key.ID.Kind() == sheep.KindData {
+		d.trash.ask(key.Family)
+	}
+	f, err := d.openTrashed(e)
+	if err != nil {
+		return failure("read from the trash", key.ID, err)
+	}
+	defer f.Close()
+	n, err := f.ReadAt(p, int64(off))
+	if err != nil && !errors.Is(err, io.EOF) {
+		return failure("read from the trash", key.ID, err)
+	}
+	clear(p[n:])
+	return nil
+}
+
+func (d *Disk) openTrashed(e Trashed) (vfs.File, error) {
+	d.trash.naming.Lock()
+	defer d.trash.naming.Unlock()
+	return d.fs.Open(d.trash.pathOf(e), 0)
+}
+
+// TrashedStrip returns the label and the size in bytes of a strip in the trash. The error is
+// sheep.ErrNoObject if the trash has nothing or a whole copy under the key.
+func (d *Disk) TrashedStrip(key TrashKey) (label sheep.StripLabel, size uint32, err error) {
+	if err := d.enter(); err != nil {
+		return label, 0, err
+	}
+	defer d.leave()
+	e, ok := d.trash.find(key)
+	if !ok || e.part == wholeCopy {
+		return label, 0, fmt.Errorf("no strip of %v is in the trash: %w", key.ID, sheep.ErrNoObject)
+	}
+	f, err := d.openTrashed(e)
+	if err != nil {
+		return label, 0, failure("read from the trash", key.ID, err)
+	}
+	defer f.Close()
+	n, err := f.Size()
+	if err == nil {
+		label, _, err = d.readLabel(f, e.part)
+	}
+	if err != nil {
+		return label, 0, failure("read from the trash", key.ID, err)
+	}
+	return label, uint32(n), nil
+}

@@ -1,0 +1,163 @@
+package store
+
+import (
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"sheepdog/sheep"
+)
+
+// PurgeTrash gives back the space of those of the objects that are in the trash.
+func (d *Disk) PurgeTrash(keys []TrashKey) error {
+	if err := d.enter(); err != nil {
+		return err
+	}
+	defer d.leave()
+	for _, key := range keys {
+		e, ok := d.trash.find(key)
+		if !ok {
+			continue
+		}
+		if err := d.dropTrash(e); err != nil {
+			return failure("purge", key.ID, err)
+		}
+	}
+	return nil
+}
+
+// dropTrash removes a file of the trash. Should that fail, the file is forgotten all the
+// same until the store is opened again: it must not hold up the others.
+func (d *Disk) dropTrash(e Trashed) error {
+	t := &d.trash
+	t.naming.Lock()
+	defer t.naming.Unlock()
+	err := d.fs.Remove(t.pathOf(e))
+	if isMissing(err) { // somebody else has emptied the directory
+		err = nil
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.held[e.TrashKey] == e {
+		delete(t.held, e.TrashKey)
+		delete(t.fresh, e.TrashKey)
+	}
+	if len(t.oldest) > 2*len(t.held)+1000 {
+		t.oldest = slices.DeleteFunc(t.oldest, func(e Trashed) bool { return t.held[e.TrashKey] != e })
+	}
+	return err
+}
+
+// forget notes that nothing is there any more.
+func (t *trash) forget() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	clear(t.held)
+	clear(t.fresh)
+	t.oldest = nil
+}
+
+// ask notes that somebody restores objects of the family.
+func (t *trash) ask(family sheep.FamilyID) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.asked[family] = time.Now()
+}
+
+// next returns the oldest of the trash that nobody restores.
+func (t *trash) next() (Trashed, bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	maps.DeleteFunc(t.asked, func(_ sheep.FamilyID, at time.Time) bool { return time.Since(at) >= restoreGrace })
+	gone := func(e Trashed) bool { return t.held[e.TrashKey] != e }
+	for len(t.oldest) > 0 && gone(t.oldest[0]) {
+		t.oldest = t.oldest[1:]
+	}
+	for _, e := range t.oldest {
+		if _, protected := t.asked[e.Family]; !protected && !gone(e) {
+			return e, true
+		}
+	}
+	return Trashed{}, false
+}
+
+// trashLoop syncs what comes to the trash, and gives back the space of what was kept for
+// long enough.
+func (d *Disk) trashLoop() {
+	tick := time.NewTicker(expireEvery)
+	defer tick.Stop()
+	for {
+		d.expire()
+		select {
+		case <-d.stop:
+			d.syncFreshTrash()
+			return
+		case <-d.trash.wake:
+			d.syncFreshTrash()
+		case <-tick.C:
+		}
+	}
+}
+
+func (d *Disk) expire() {
+	for d.enter() == nil {
+		e, ok := d.trash.next()
+		old := ok && (d.trash.keep == 0 || time.Since(time.Unix(0, e.Removed)) >= d.trash.keep)
+		if old {
+			if err := d.dropTrash(e); err != nil {
+				d.log.Error("an object in the trash cannot be removed", "oid", e.ID, "err", err)
+			}
+		}
+		d.leave()
+		select {
+		case <-d.stop:
+			return
+		default:
+		}
+		if !old {
+			return
+		}
+	}
+}
+
+// trashed returns how many bytes of the disk the trash has.
+func (d *Disk) trashed() uint64 {
+	d.trash.mu.Lock()
+	empty := len(d.trash.held) == 0
+	d.trash.mu.Unlock()
+	if empty {
+		return 0
+	}
+	used, err := d.fs.Used(trashDir)
+	if err != nil {
+		d.log.Error("the space of the trash is not known", "err", err)
+	}
+	return used
+}
+
+// reclaimTrash gives back n bytes of the disk, or all that the trash has, the oldest
+// first. It reports whether it has given anything.
+func (d *Disk) reclaimTrash(n uint64) bool {
+	given, objects := uint64(0), 0
+	for given < n {
+		e, ok := d.trash.next()
+		if !ok {
+			break
+		}
+		used, err := d.fs.Used(d.trash.pathOf(e))
+		if isMissing(err) {
+			used, err = 0, nil
+		}
+		if err = errors.Join(err, d.dropTrash(e)); err != nil {
+			d.log.Error("an object in the trash cannot be removed", "oid", e.ID, "err", err)
+			continue
+		}
+		given += used
+		objects++
+	}
+	if objects > 0 {
+		d.log.Debug("the disk needs the room: the oldest of the trash was removed", "objects", objects, "MiB", given>>20)
+	}
+	return objects > 0
+}

@@ -1,0 +1,143 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path"
+	"sync"
+
+	"sheepdog/sheep"
+	"sheepdog/sheep/store/vfs"
+)
+
+// A volume is the directory that Records and a Disk keep their files in.
+type volume struct {
+	fs     vfs.FS       // set once
+	log    *slog.Logger // set once
+	spares spares
+
+	gate   sync.RWMutex // every call holds it for reading; Format and Close hold it for writing
+	closed bool         // guarded by gate
+}
+
+// enter begins a call; leave ends it.
+func (v *volume) enter() error {
+	v.gate.RLock()
+	if v.closed {
+		v.gate.RUnlock()
+		return sheep.ErrShutdown
+	}
+	return nil
+}
+
+func (v *volume) leave() { v.gate.RUnlock() }
+
+// replaceFile gives the file name the content data, atomically and durably. On a
+// full disk it makes the file out of a spare one.
+func (v *volume) replaceFile(name string, data []byte, marks ...string) error {
+	fill := func(f vfs.File) error {
+		if _, err := f.WriteAt(data, 0); err != nil {
+			return err
+		}
+		for _, mark := range marks {
+			if err := f.SetAttr(mark, []byte{1}); err != nil {
+				return err
+			}
+		}
+		return f.Truncate(int64(len(data)))
+	}
+	err := replaceFile(v.fs, name, os.O_CREATE|os.O_TRUNC, fill)
+	for isFull(err) && v.spares.trash(spareSize) {
+		err = replaceFile(v.fs, name, os.O_CREATE|os.O_TRUNC, fill)
+	}
+	for isFull(err) && v.spares.take(name+tempSuffix) {
+		if err = replaceFile(v.fs, name, 0, fill); isFull(err) { // the directory needs room, too
+			err = replaceFile(v.fs, name, os.O_CREATE|os.O_TRUNC, fill)
+		}
+	}
+	return err
+}
+
+// replaceFile gives the file name the content data. It writes that to the
+// temporary file, which flag makes or empties.
+func replaceFile(fs vfs.FS, name string, flag int, fill func(vfs.File) error) error {
+	temp := name + tempSuffix
+	f, err := fs.Open(temp, flag)
+	if err != nil {
+		return err
+	}
+	err = fill(f)
+	if err == nil {
+		err = f.Sync()
+	}
+	if err = errors.Join(err, f.Close()); err == nil {
+		err = fs.Rename(temp, name)
+	}
+	if err != nil {
+		return errors.Join(fmt.Errorf("replace %s: %w", name, err), fs.Remove(temp))
+	}
+	return fs.SyncDir(path.Dir(name))
+}
+
+// readFile returns the content of a file of at most limit bytes.
+func readFile(fs vfs.FS, name string, limit int64) ([]byte, error) {
+	f, err := fs.Open(name, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	size, err := f.Size()
+	if err != nil {
+		return nil, err
+	}
+	if size > limit {
+		return nil, fmt.Errorf("%s has %d bytes, at most %d are expected", name, size, limit)
+	}
+	b := make([]byte, size)
+	if _, err := f.ReadAt(b, 0); err != nil && size > 0 {
+		return nil, fmt.Errorf("read %s: %w", name, err)
+	}
+	return b, nil
+}
+
+// fileSize returns the size of a file, 0 if it does not exist.
+func fileSize(fs vfs.FS, name string) (int64, error) {
+	f, err := fs.Open(name, 0)
+	if errors.Is(err, os.ErrNotExist) {
+		return 0, nil
+	}
+	if err != nil {
+		return 0, err
+	}
+	defer f.Close()
+	return f.Size()
+}
+
+// empty removes all files of a directory, if it exists.
+func (v *volume) empty(dir string) error {
+	names, err := v.fs.List(dir)
+	if isMissing(err) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		if name := path.Join(dir, name); name != staleDir {
+			err = errors.Join(err, v.fs.Remove(name))
+		}
+	}
+	return errors.Join(err, v.fs.SyncDir(dir))
+}
+
+// removeFiles durably removes, in order, those of the top-level files that exist.
+func (v *volume) removeFiles(names ...string) error {
+	for _, name := range names {
+		if err := v.fs.Remove(name); err != nil && !isMissing(err) {
+			return err
+		}
+	}
+	return v.fs.SyncDir(".")
+}
