@@ -55,7 +55,7 @@ func (r *Recoverer) purgeSome(ctx context.Context, view *cluster.View, ids []she
 	if err != nil {
 		return err
 	}
-	room, err := r.store.Room()
+	room, err := r.store.Capacity()
 	if err != nil {
 		return err
 	}

@@ -128,7 +128,7 @@ func (n *node) space(context.Context, sheep.VDIID) (report.Space, error) {
 	if view := n.cluster.View(); view.Self < 0 || view.Nodes[view.Self].VNodes == 0 {
 		return report.Space{}, nil
 	}
-	r, err := n.store.Room()
+	r, err := n.store.Capacity()
 	return report.Space{Size: r.Size, Free: r.Free, NearFull: r.NearFull, Reserve: r.Reserve}, err
 }
 

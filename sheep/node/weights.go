@@ -76,7 +76,7 @@ func (w *weights) run(ctx context.Context) {
 			err = w.lighten(ctx, 2)
 		case <-check.C:
 			v := w.n.cluster.View()
-			r, rerr := w.n.store.Room()
+			r, rerr := w.n.store.Capacity()
 			if rerr != nil || r.Free >= r.NearFull || !v.Complete() || len(v.Absences) > 0 {
 				continue
 			}

@@ -35,17 +35,17 @@ const (
 // others may use the disk, too.
 const roomStep = 32 << 20
 
-// A Room is how much there is on the disk, and which marks count, in bytes.
-type Room struct {
+// A Capacity is how much there is on the disk, and which marks count, in bytes.
+type Capacity struct {
 	Size, Free uint64
 	NearFull   uint64 // with less than this free, recovery brings no more copies
 	Reserve    uint64 // with less than this free, writes that need space are refused
 }
 
-// Room returns how much room there is on the disk.
-func (d *Disk) Room() (Room, error) {
+// Capacity returns how much room there is on the disk.
+func (d *Disk) Capacity() (Capacity, error) {
 	if err := d.enter(); err != nil {
-		return Room{}, err
+		return Capacity{}, err
 	}
 	defer d.leave()
 	r, err := d.capacity()
@@ -57,7 +57,7 @@ func (d *Disk) Room() (Room, error) {
 
 // ensureFree returns nil if n bytes can be taken so that mark bytes stay free. The trash
 // makes room for that.
-func (d *Disk) ensureFree(mark func(Room) uint64, n uint64) (Room, error) {
+func (d *Disk) ensureFree(mark func(Capacity) uint64, n uint64) (Capacity, error) {
 	r, err := d.capacity()
 	if err != nil {
 		return r, err
@@ -77,16 +77,16 @@ func (d *Disk) ensureFree(mark func(Room) uint64, n uint64) (Room, error) {
 	}
 }
 
-func reserve(r Room) uint64  { return r.Reserve }
-func nearFull(r Room) uint64 { return r.NearFull }
-func nothing(Room) uint64    { return 0 }
+func reserve(r Capacity) uint64  { return r.Reserve }
+func nearFull(r Capacity) uint64 { return r.NearFull }
+func nothing(Capacity) uint64    { return 0 }
 
-func (d *Disk) capacity() (Room, error) {
+func (d *Disk) capacity() (Capacity, error) {
 	total, free, err := d.fs.Space()
 	if err != nil {
-		return Room{}, fmt.Errorf("%w: how much space is free: %w", sheep.ErrIO, err)
+		return Capacity{}, fmt.Errorf("%w: how much space is free: %w", sheep.ErrIO, err)
 	}
-	r := Room{Size: total, Free: free, Reserve: d.cfg.Reserve, NearFull: d.cfg.NearFull}
+	r := Capacity{Size: total, Free: free, Reserve: d.cfg.Reserve, NearFull: d.cfg.NearFull}
 	if r.Reserve == 0 {
 		r.Reserve = max(minReserve, min(total/reservePart, maxReserve))
 		r.NearFull = max(r.NearFull, min(total/nearPart, maxNear))
@@ -98,7 +98,7 @@ func (d *Disk) capacity() (Room, error) {
 }
 
 // leaves returns nil if n bytes can be taken so that mark bytes stay free.
-func (r Room) leaves(mark, n uint64) error {
+func (r Capacity) leaves(mark, n uint64) error {
 	if r.Free >= mark && r.Free-mark >= n {
 		return nil
 	}
@@ -107,7 +107,7 @@ func (r Room) leaves(mark, n uint64) error {
 
 // markOf returns how much a change of id has to leave free. Disks are given up
 // with changes of what is metadata already, and with ledgers.
-func (r Room) markOf(id sheep.ObjectID, create bool) uint64 {
+func (r Capacity) markOf(id sheep.ObjectID, create bool) uint64 {
 	if !id.Metadata() || create && id.Kind() == sheep.KindInode {
 		return r.Reserve
 	}
@@ -116,7 +116,7 @@ func (r Room) markOf(id sheep.ObjectID, create bool) uint64 {
 
 // admitNew returns nil if there is room for the object id with n bytes of data.
 func (d *Disk) admitNew(id sheep.ObjectID, n int) error {
-	_, err := d.ensureFree(func(r Room) uint64 { return r.markOf(id, true) }, uint64(d.staging.bytes.Load())+uint64(n))
+	_, err := d.ensureFree(func(r Capacity) uint64 { return r.markOf(id, true) }, uint64(d.staging.bytes.Load())+uint64(n))
 	return err
 }
 
@@ -127,7 +127,7 @@ func (d *Disk) admitWrite(id sheep.ObjectID, f vfs.File, w *sheep.Write, repair 
 	if n == 0 || d.room.Add(-n) >= 0 {
 		return nil
 	}
-	mark := func(r Room) uint64 { return r.markOf(id, false) }
+	mark := func(r Capacity) uint64 { return r.markOf(id, false) }
 	if repair {
 		mark = nothing
 	}

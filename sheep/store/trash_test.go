@@ -191,7 +191,7 @@ func TestTheTrashYieldsBeforeAnythingIsRefused(t *testing.T) {
 		}
 		discard(t, s, sheep.DataObject(1, i))
 	}
-	if r, err := s.Room(); err != nil || r.Free != disk.size {
+	if r, err := s.Capacity(); err != nil || r.Free != disk.size {
 		t.Errorf("got %d bytes free, %v, want all %d: the trash does not count", r.Free, err, disk.size)
 	}
 	if total, free := s.Space(); total != disk.size || free != disk.size {
