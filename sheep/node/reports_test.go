@@ -58,7 +58,7 @@ func TestAStalledWriteIsReportedWithItsPeer(t *testing.T) {
 func TestTheStatusOfVDIsIsWhatTheLogSays(t *testing.T) {
 	withDisk(t, 3, func(t *testing.T, c *nodetest.Cluster, disk sheep.VDIID) {
 		admin := c.Machines[1].Admin()
-		check(t, admin.Hold(t.Context(), "disk", remote.Version{}))
+		check(t, admin.Lock(t.Context(), "disk", remote.Version{}))
 		check(t, admin.SetDeadline(t.Context(), 0, time.Minute))
 		got, err := admin.Status(t.Context(), disk)
 		check(t, err)
