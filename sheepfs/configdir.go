@@ -2,7 +2,6 @@ package sheepfs
 
 import (
 	"context"
-	"fmt"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -21,7 +20,7 @@ func (t *FS) configDir() *dir {
 		t.file("config", "page_cache", flagFile(&t.settings.pageCache)),
 		t.file("config", "object_cache", flagFile(&t.settings.objectCache)),
 		t.file("config", "sheep_info", control{
-			show: func(context.Context) (content, error) { return text(t.door.server() + "\n"), nil },
+			show: func(context.Context) (content, error) { return text(t.admin.Server() + "\n"), nil },
 			obey: t.moveTo,
 		}),
 	}, ways{})
@@ -64,9 +63,7 @@ func (t *FS) moveTo(ctx context.Context, line string) error {
 	if ours, err := here.Info(ctx, ""); err == nil && ours.Ctime != theirs.Ctime {
 		return refuse(syscall.EINVAL, "%s is of another cluster", addr)
 	}
-	if err := t.door.move(ctx, addr); err != nil {
-		return fmt.Errorf("go on with %s: %w", addr, err)
-	}
+	t.admin.Move(addr)
 	t.volumes.disks.failover.Move(addr)
 	return nil
 }

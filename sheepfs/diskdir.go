@@ -60,7 +60,7 @@ func (t *FS) resize(ctx context.Context, name, line string) error {
 	if err != nil {
 		return err
 	}
-	d, err := blockdev.Open(ctx, client.NewObjects(t.door), name, "", 0, blockdev.Config{})
+	d, err := blockdev.Open(ctx, client.NewObjects(t.admin), name, "", 0, blockdev.Config{})
 	if err != nil {
 		return err
 	}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"sync"
 	"syscall"
 	"time"
@@ -14,7 +13,6 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/client"
-	"sheepdog/sheep/remote"
 )
 
 // A Config says what to show and how. Of its zero values only that of Server is
@@ -68,7 +66,7 @@ func (c Config) withDefaults() Config {
 type FS struct {
 	cfg     Config
 	log     *slog.Logger
-	door    *door
+	admin   *client.Failover // for everything but the contents of volumes
 	catalog *catalog
 	reasons reasons
 	started time.Time
@@ -102,13 +100,12 @@ func New(ctx context.Context, cfg Config) (*FS, error) {
 	t.settings.pageCache.Store(cfg.PageCache)
 	t.settings.objectCache.Store(cfg.ObjectCache)
 	t.catalog = newCatalog(t)
-	door, err := openDoor(ctx, cfg)
+	admin, err := connect(ctx, cfg)
 	if err != nil {
 		t.stop(errStopped)
 		return nil, err
 	}
-	t.door = door
-	t.wg.Go(t.keepLearning)
+	t.admin = admin
 	t.volumes = t.newVolumes()
 	return t, nil
 }
@@ -118,7 +115,7 @@ func New(ctx context.Context, cfg Config) (*FS, error) {
 func (t *FS) Close() error {
 	t.stop(errStopped)
 	t.wg.Wait()
-	return errors.Join(t.volumes.ended, t.door.close())
+	return errors.Join(t.volumes.ended, t.admin.Close())
 }
 
 // reading returns a context for looking something up on behalf of a process. It
@@ -153,35 +150,6 @@ func (t *FS) fetch(fn func(context.Context)) {
 	fn(ctx)
 }
 
-// anySheep stands for the sheep that the tree is connected to.
-const anySheep = "any"
-
-// peerTimeout bounds connecting to another sheep, of which only one thing is
-// asked.
-const peerTimeout = 3 * time.Second
-
-// remote returns the cluster for a few requests. The caller closes it.
-func (t *FS) remote() *remote.Cluster { return t.remoteAt(anySheep) }
-
-// remoteAt returns the cluster as entered through the sheep at addr.
-func (t *FS) remoteAt(addr string) *remote.Cluster {
-	return remote.New(t.dial, addr, func(e *remote.ConnectError) { t.log.Debug("no connection", "err", e) })
-}
-
-func (t *FS) dial(ctx context.Context, addr string) (remote.Conn, error) {
-	if addr == anySheep {
-		return lent{t.door}, nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
-	defer cancel()
-	return client.Dial(ctx, addr)
-}
-
-// A lent is a connection that its user does not close.
-type lent struct{ client.Doer }
-
-func (lent) Close() error { return nil }
-
 // fill sets what all files and directories have in common.
 func (t *FS) fill(a *fuse.Attr, mode uint32) {
 	a.Mode = mode & (syscall.S_IFMT | t.cfg.Mode)
@@ -191,16 +159,4 @@ func (t *FS) fill(a *fuse.Attr, mode uint32) {
 	if mode&syscall.S_IFMT == syscall.S_IFDIR {
 		a.Nlink = 2
 	}
-}
-
-// hostPort returns addr in the form that is dialled.
-func hostPort(addr string) (string, error) {
-	host, port, err := net.SplitHostPort(addr)
-	if err != nil || host == "" {
-		return "", refuse(syscall.EINVAL, "%q is not HOST:PORT", addr)
-	}
-	if err := checkPort(port); err != nil {
-		return "", err
-	}
-	return net.JoinHostPort(host, port), nil
 }

@@ -31,6 +31,7 @@ type ewe struct {
 	locked  bool                      // guarded by mu
 	tenure  sheep.Tenure
 	fail    proto.Opcode                      // guarded by mu; what fails, once
+	nodes   []sheep.Node                      // guarded by mu
 	ending  bool                              // guarded by mu; all requests are refused for that
 	asked   map[proto.Opcode]int              // guarded by mu
 	gate    func(h proto.Header, data []byte) // guarded by mu; what requests wait for
@@ -53,6 +54,7 @@ func newEwe(t *testing.T) *ewe {
 		t: t, addr: l.Addr().(*net.TCPAddr).AddrPort(),
 		objects: make(map[sheep.ObjectID][]byte), asked: make(map[proto.Opcode]int),
 	}
+	e.nodes = []sheep.Node{{Addr: e.addr}}
 	for id, h := range map[sheep.VDIID]*proto.InodeHeader{
 		eweDisk: {Name: "disk", VDI: eweDisk, SnapID: 2, Parent: eweOld},
 		eweOld:  {Name: "disk", Tag: "old", VDI: eweOld, SnapID: 1, SnapTime: 1},
@@ -122,7 +124,7 @@ func (e *ewe) handle(h proto.Header, data []byte) (resp proto.Response, out []by
 	object := e.objects[b.ID]
 	switch h.Op {
 	case proto.OpGetNodeList:
-		return resp, proto.AppendNode(nil, sheep.Node{Addr: e.addr})
+		return resp, proto.AppendNodes(nil, e.nodes)
 	case proto.OpGetVDIInfo:
 		if name, tag, _ := proto.DecodeLookup(data); name != "disk" || tag != "" && tag != "old" {
 			result = proto.ResultNoVDI
@@ -171,7 +173,7 @@ func (e *ewe) handle(h proto.Header, data []byte) (resp proto.Response, out []by
 func (e *ewe) body(h proto.Header, data []byte) [28]byte {
 	switch h.Op {
 	case proto.OpGetNodeList:
-		return proto.NodeReply{Nodes: 1, Peer: proto.PeerVersion}.Body()
+		return proto.NodeReply{Nodes: uint32(len(e.nodes)), Peer: proto.PeerVersion}.Body()
 	case proto.OpGetVDIInfo, proto.OpLockVDI:
 		_, tag, _ := proto.DecodeLookup(data)
 		if tag == "old" || proto.DecodeVDIBody(h.Body).SnapID == 1 {
@@ -225,7 +227,7 @@ func volumeTree(t *testing.T) (*ewe, *volumesDir) {
 	e := newEwe(t)
 	tree := testTree(t)
 	var err error
-	if tree.door, err = openDoor(t.Context(), Config{Server: e.addr.String()}); err != nil {
+	if tree.admin, err = connect(t.Context(), Config{Server: e.addr.String()}); err != nil {
 		t.Fatal(err)
 	}
 	tree.catalog = newCatalog(tree)
@@ -262,15 +264,17 @@ func (h *volumeHandle) text(t *testing.T, n int, off int64) string {
 	return string(b)
 }
 
-// A sheep that is stopped refuses new clients while it serves other sheep.
+// A sheep that stops refuses new clients while it still serves other sheep.
 func TestWhatASheepThatEndsRefusesIsAskedOfAnother(t *testing.T) {
 	ewes := []*ewe{newEwe(t), newEwe(t)}
-	d, err := openDoor(t.Context(), Config{Server: ewes[0].addr.String()})
+	ewes[0].mu.Lock()
+	ewes[0].nodes = []sheep.Node{{Addr: ewes[0].addr}, {Addr: ewes[1].addr}}
+	ewes[0].mu.Unlock()
+	d, err := connect(t.Context(), Config{Server: ewes[0].addr.String()})
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer d.close()
-	d.learn([]sheep.Node{{Addr: ewes[0].addr}, {Addr: ewes[1].addr}})
+	defer d.Close()
 	for i, want := range []proto.Result{proto.ResultSuccess, proto.ResultShutdown} { // then both end
 		ewes[i].mu.Lock()
 		ewes[i].ending = true

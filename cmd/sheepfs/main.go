@@ -104,7 +104,7 @@ func serve(cfg config, report *reporter) error {
 		report.failed(err)
 		return err
 	}
-	log.Info("mounted", "dir", cfg.point, "server", cfg.fs.Server)
+	log.Info("mounted", "dir", cfg.point, "node", cfg.fs.Server)
 	report.ready()
 	return leave(ctx, cfg, tree, log.Logger)
 }

@@ -26,6 +26,9 @@ type FailoverConfig struct {
 	// known to be durable. 0 means 64 MiB.
 	Unflushed int64
 
+	// FailFast suits requests of administration. A request fails after one round of
+	// attempts to connect, and a sheep that waits for its cluster may answer so.
+	FailFast bool
 	// Dial connects to a sheep; the package's Dial if nil.
 	Dial func(ctx context.Context, addr string) (*Conn, error)
 
@@ -80,19 +83,22 @@ type Failover struct {
 	stop context.CancelCauseFunc
 	wg   sync.WaitGroup
 
+	wake chan struct{} // of capacity 1; ends the pause before the next round
+
 	now atomic.Pointer[endpoint] // where requests go; nil while there is no sheep
 
-	mu       sync.Mutex
-	arrived  chan struct{}                 // guarded by mu; closed when there is a sheep again
-	why      error                         // guarded by mu; why there was none at the last attempt
-	server   string                        // guarded by mu; the sheep that is asked, or was asked last
-	avoided  string                        // guarded by mu; the sheep that last was there and did not serve
-	nodes    []sheep.Node                  // guarded by mu; of the cluster
-	kept     map[sheep.VDIID]*replayBuffer // guarded by mu
-	seq      uint64                        // guarded by mu; of the last write that was kept
-	locks    map[*Lock]struct{}            // guarded by mu
-	inFlight map[extent]int                // guarded by mu; writes without an answer
-	buffers  [bufferClasses + 1]sync.Pool  // of *[]byte
+	mu        sync.Mutex
+	arrived   chan struct{}                 // guarded by mu; closed when there is a sheep again
+	nextRound *round                        // guarded by mu; has not begun
+	why       error                         // guarded by mu; why there was none at the last attempt
+	server    string                        // guarded by mu; the sheep that is asked, or was asked last
+	avoided   string                        // guarded by mu; the sheep that last was there and did not serve
+	nodes     []sheep.Node                  // guarded by mu; of the cluster
+	kept      map[sheep.VDIID]*replayBuffer // guarded by mu
+	seq       uint64                        // guarded by mu; of the last write that was kept
+	locks     map[*Lock]struct{}            // guarded by mu
+	inFlight  map[extent]int                // guarded by mu; writes without an answer
+	buffers   [bufferClasses + 1]sync.Pool  // of *[]byte
 }
 
 // An endpoint is a sheep that requests are sent to. That it lives is asked over a
@@ -120,10 +126,15 @@ func newEndpoint(addr string, conn, probe *Conn) *endpoint {
 // done ends a request.
 func (p *endpoint) done() {
 	if p.requests.Add(-1) == 0 {
-		select {
-		case p.idle <- struct{}{}:
-		default:
-		}
+		signal(p.idle)
+	}
+}
+
+// signal wakes the receiver of c, which has the capacity 1, and never waits.
+func signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
 	}
 }
 
@@ -139,12 +150,14 @@ func (p *endpoint) leave() { p.once.Do(func() { close(p.left) }) }
 // nothing: Ready does. The caller has to close it.
 func NewFailover(addr string, cfg FailoverConfig) *Failover {
 	r := &Failover{
-		cfg:      cfg.withDefaults(),
-		arrived:  make(chan struct{}),
-		server:   addr,
-		kept:     make(map[sheep.VDIID]*replayBuffer),
-		inFlight: make(map[extent]int),
-		locks:    make(map[*Lock]struct{}),
+		wake:      make(chan struct{}, 1),
+		nextRound: newRound(),
+		cfg:       cfg.withDefaults(),
+		arrived:   make(chan struct{}),
+		server:    addr,
+		kept:      make(map[sheep.VDIID]*replayBuffer),
+		inFlight:  make(map[extent]int),
+		locks:     make(map[*Lock]struct{}),
 	}
 	r.ctx, r.stop = context.WithCancelCause(context.Background())
 	r.wg.Go(r.failover)
@@ -210,7 +223,7 @@ func (r *Failover) do(ctx context.Context, c change, h proto.Header, payload, in
 		r.countInFlight(&c, 1)
 		defer r.countInFlight(&c, -1)
 	}
-	for {
+	for attempt := 1; ; attempt++ {
 		p, err := r.endpoint(ctx)
 		if err != nil {
 			return proto.Response{}, nil, err
@@ -222,7 +235,7 @@ func (r *Failover) do(ctx context.Context, c change, h proto.Header, payload, in
 		resp, data, err := p.conn.Do(ctx, h, payload, into)
 		p.done()
 		switch {
-		case err == nil && !sheep.OtherGateway.MayCure(resp.Result.Err()):
+		case err == nil && !r.asksAnother(c, resp.Result, attempt):
 			if err, again := r.answered(ctx, p, c, resp.Result); !again {
 				return resp, data, err
 			}
@@ -246,6 +259,15 @@ func (r *Failover) do(ctx context.Context, c change, h proto.Header, payload, in
 	}
 }
 
+// asksAnother reports whether c goes to another sheep after this result.
+func (r *Failover) asksAnother(c change, result proto.Result, attempt int) bool {
+	if !r.cfg.FailFast {
+		return sheep.OtherGateway.MayCure(result.Err())
+	}
+	stops := result == proto.ResultShutdown || result == proto.ResultKilled
+	return stops && c.repeat && attempt < len(r.candidates())
+}
+
 // endpoint returns the sheep that requests go to, and waits for one if there is none.
 // The caller has a request on its way from then on, and says when it is done.
 func (r *Failover) endpoint(ctx context.Context) (*endpoint, error) {
@@ -256,13 +278,20 @@ func (r *Failover) endpoint(ctx context.Context) (*endpoint, error) {
 	defer timeout.Stop()
 	for {
 		r.mu.Lock()
-		arrived, why := r.arrived, r.why
+		arrived, why, next := r.arrived, r.why, r.nextRound
 		r.mu.Unlock()
 		if p := r.current(); p != nil {
 			return p, nil
 		}
+		var failed <-chan struct{}
+		if r.cfg.FailFast {
+			failed = next.failed
+			signal(r.wake)
+		}
 		select {
 		case <-arrived:
+		case <-failed:
+			return nil, next.err
 		case <-ctx.Done():
 			return nil, fmt.Errorf("no sheep: %w: %v", context.Cause(ctx), why)
 		case <-r.ctx.Done():

@@ -32,14 +32,17 @@ const (
 func (r *Failover) failover() {
 	pause := minReconnectPause
 	for r.ctx.Err() == nil {
-		p, err := r.find()
-		if err != nil {
-			r.missing(err)
+		round, preferred := r.beginRound()
+		p, errs := r.find()
+		if p == nil {
+			r.missing(errors.Join(errs...))
+			round.err = errs[0]
+			close(round.failed)
 			r.rest(pause)
 			pause = min(2*pause, maxReconnectPause)
 			continue
 		}
-		r.enter(p)
+		r.enter(p, preferred)
 		began := time.Now()
 		r.stay(p)
 		r.withdraw(p)
@@ -54,17 +57,35 @@ func (r *Failover) failover() {
 	}
 }
 
+// A round tries each known sheep once.
+type round struct {
+	failed chan struct{} // closed if no sheep was found
+	err    error         // of the first sheep; set before failed is closed
+}
+
+func newRound() *round { return &round{failed: make(chan struct{})} }
+
+// beginRound also returns the sheep that the client prefers at this moment. A request
+// that comes later waits for the next round, and so never fails on old news.
+func (r *Failover) beginRound() (begun *round, preferred string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	begun, r.nextRound = r.nextRound, newRound()
+	return begun, r.server
+}
+
 func (r *Failover) rest(pause time.Duration) {
 	t := time.NewTimer(pause)
 	defer t.Stop()
 	select {
 	case <-t.C:
+	case <-r.wake:
 	case <-r.ctx.Done():
 	}
 }
 
 // find returns a sheep that has what is kept, trying all that are known, once.
-func (r *Failover) find() (*endpoint, error) {
+func (r *Failover) find() (*endpoint, []error) {
 	var errs []error
 	for _, addr := range r.candidates() {
 		p, err := r.try(addr)
@@ -76,7 +97,7 @@ func (r *Failover) find() (*endpoint, error) {
 			break
 		}
 	}
-	return nil, errors.Join(errs...)
+	return nil, errs
 }
 
 // candidates returns where a sheep may be: the last one first, unless it did not
@@ -134,7 +155,7 @@ func (r *Failover) list(p *endpoint) error {
 		return err
 	case err != nil:
 		return err
-	case sheep.OtherGateway.MayCure(resp.Result.Err()):
+	case !r.cfg.FailFast && sheep.OtherGateway.MayCure(resp.Result.Err()):
 		r.avoid(p, resp.Result.Err())
 		return resp.Result.Err()
 	case resp.Result != proto.ResultSuccess:
@@ -173,13 +194,19 @@ func (r *Failover) missing(err error) {
 }
 
 // enter has requests go to p.
-func (r *Failover) enter(p *endpoint) {
+func (r *Failover) enter(p *endpoint, preferred string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.server != p.addr || r.why != nil {
 		r.cfg.Log.Info("goes on with another connection", "node", p.addr)
 	}
-	r.server, r.why = p.addr, nil
+	if r.server == preferred {
+		r.server = p.addr
+	} else if r.server != p.addr { // Move was called during the round
+		p.lives.Store(true)
+		p.leave()
+	}
+	r.why = nil
 	r.now.Store(p)
 	close(r.arrived)
 }

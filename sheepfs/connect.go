@@ -1,0 +1,100 @@
+package sheepfs
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"strconv"
+	"syscall"
+	"time"
+
+	"sheepdog/sheep/client"
+	"sheepdog/sheep/remote"
+)
+
+// probeTimeout is how long a sheep may be silent before the tree asks another one.
+const probeTimeout = 5 * time.Second
+
+// retryPause lies between two attempts to reach the first sheep.
+const retryPause = 100 * time.Millisecond
+
+// connect returns the client for everything but the contents of volumes. Volumes have a
+// client of their own: their requests wait for a sheep, and must not delay a listing.
+func connect(ctx context.Context, cfg Config) (*client.Failover, error) {
+	addr, err := hostPort(cfg.Server)
+	if err != nil {
+		return nil, err
+	}
+	admin := client.NewFailover(addr, client.FailoverConfig{Timeout: cfg.Timeout, ProbeTimeout: probeTimeout, FailFast: true})
+	if err := awaitSheep(ctx, admin, cfg.Wait); err != nil {
+		admin.Close()
+		return nil, err
+	}
+	return admin, nil
+}
+
+// awaitSheep tries to reach a sheep for the time wait, or once if that is not positive.
+func awaitSheep(ctx context.Context, admin *client.Failover, wait time.Duration) error {
+	if wait <= 0 {
+		return admin.Ready(ctx)
+	}
+	ctx, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+	for err := admin.Ready(ctx); err != nil; err = admin.Ready(ctx) {
+		select {
+		case <-time.After(retryPause):
+		case <-ctx.Done():
+			return fmt.Errorf("waited %v: %w", wait, err)
+		}
+	}
+	return nil
+}
+
+// anySheep stands for the sheep that the tree is connected to.
+const anySheep = "any"
+
+// peerTimeout bounds connecting to another sheep, of which only one thing is
+// asked.
+const peerTimeout = 3 * time.Second
+
+// remote returns the cluster for a few requests. The caller closes it.
+func (t *FS) remote() *remote.Cluster { return t.remoteAt(anySheep) }
+
+// remoteAt returns the cluster as entered through the sheep at addr.
+func (t *FS) remoteAt(addr string) *remote.Cluster {
+	return remote.New(t.dial, addr, func(e *remote.ConnectError) { t.log.Debug("no connection", "err", e) })
+}
+
+func (t *FS) dial(ctx context.Context, addr string) (remote.Conn, error) {
+	if addr == anySheep {
+		return lent{t.admin}, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+	defer cancel()
+	return client.Dial(ctx, addr)
+}
+
+// A lent is a connection that its user does not close.
+type lent struct{ client.Doer }
+
+func (lent) Close() error { return nil }
+
+// hostPort returns addr in the form that is dialled.
+func hostPort(addr string) (string, error) {
+	host, port, err := net.SplitHostPort(addr)
+	if err != nil || host == "" {
+		return "", refuse(syscall.EINVAL, "%q is not HOST:PORT", addr)
+	}
+	if err := checkPort(port); err != nil {
+		return "", err
+	}
+	return net.JoinHostPort(host, port), nil
+}
+
+// checkPort refuses what is no port number.
+func checkPort(s string) error {
+	if n, err := strconv.ParseUint(s, 10, 16); err != nil || n == 0 {
+		return refuse(syscall.EINVAL, "invalid port number %q", s)
+	}
+	return nil
+}
