@@ -3,137 +3,156 @@ package vdi_test
 import (
 	"context"
 	"errors"
-	"fmt"
+	"slices"
 	"sync"
-	"sync/atomic"
 	"testing"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/client"
+	"sheepdog/sheep/inode"
+	"sheepdog/sheep/node/nodetest"
 	"sheepdog/sheep/proto"
+	"sheepdog/sheep/remote"
+	"sheepdog/sheep/vdi"
 )
 
-// TestSnapshotsWhileClientsWrite has clients overwrite and discard blocks of one
-// name through several gateways, each its own blocks, following the head as QEMU
-// does, while snapshots are taken and deleted. No acknowledged write may be
-// missing from the head, and every snapshot must keep what it showed at first.
-func TestSnapshotsWhileClientsWrite(t *testing.T) {
-	w := newWorld(t, 3)
-	first := w.gateways[0].create("test", 64<<20)
-	var head atomic.Uint32
-	head.Store(uint32(first.ID))
+const nativeClients = 4
 
-	ctx := context.Background()
-	follow := func(g *gateway, id sheep.VDIID, err error) (sheep.VDIID, error) {
-		if !errors.Is(err, sheep.ErrReadOnly) {
-			return id, err
-		}
-		v, err := g.ops.Lookup(ctx, "test", "", 0)
-		return v.ID, err
-	}
-	const clients, writes = 4, 60
-	final := make([]uint64, clients)
-	var refused sync.Map // objects that were made when it was too late to name them
-	errs := make(chan error, 100)
-	var wg sync.WaitGroup
-	for c := range uint32(clients) {
-		wg.Go(func() {
-			g, id := w.gateways[c%3], first.ID
-			for n := uint64(1); n <= writes; {
-				stamp := uint64(c+1)<<32 | n*7 // always at offset 0 of the block
-				stamp -= stamp % 7
-				var err error
-				if n%5 == 0 {
-					err = g.setSlot(id, c, 0)
-				} else {
-					err = g.store(id, c, stamp)
-				}
-				if err == nil {
-					if final[c] = stamp; n%5 == 0 {
-						final[c] = 0
-					}
-					n++
-					// A discard of the frozen head is legal and lost; QEMU has
-					// the same trouble. Look where the head is before the next.
-					if v, err := g.ops.Lookup(ctx, "test", "", 0); err == nil && v.ID != id {
-						if final[c] == 0 {
-							n--
-						}
-						id = v.ID
-					}
-					continue
-				}
-				refused.Store(sheep.DataObject(id, c), true)
-				if id, err = follow(g, id, err); err != nil {
-					errs <- fmt.Errorf("client %d: %w", c, err)
-					return
-				}
-			}
-		})
-	}
-	wg.Go(func() {
-		g := w.gateways[1]
-		shown := map[uint32][clients][64]byte{}
-		for n := range uint32(12) {
-			v, err := g.ops.Lookup(ctx, "test", "", 0)
-			if err == nil {
-				_, err = g.ops.Create(ctx, sheep.Client{}, "test", proto.VDIBody{Size: 64 << 20, Base: v.ID, SnapID: 1})
-			}
-			if err != nil {
-				errs <- fmt.Errorf("snapshot %d: %w", n, err)
-				return
-			}
-			shown[v.SnapID] = blocks(g, v.ID)
-			if n%3 == 2 {
-				if _, err := g.ops.Delete(ctx, "test", "", v.SnapID-1); err != nil {
-					errs <- fmt.Errorf("delete snapshot %d: %w", n, err)
-					return
-				}
-				delete(shown, v.SnapID-1)
-			}
-		}
-		for id, want := range shown {
-			v, err := g.ops.Lookup(ctx, "test", "", id)
-			if err != nil {
-				errs <- err
-			}
-			for i, got := range blocks(g, v.ID) {
-				// A late discard may still empty a slot.
-				if got != want[i] && got != ([64]byte{}) {
-					errs <- fmt.Errorf("block %d of snapshot %d has changed", i, id)
-				}
-			}
-		}
-	})
-	wg.Wait()
-	select {
-	case err := <-errs:
+// A native is a client of a real node that writes the map itself, as QEMU does.
+type native struct {
+	*remote.Cluster
+	objects *client.Objects
+	t       *testing.T
+}
+
+func dialNative(t *testing.T, nodes *nodetest.Cluster, i int) native {
+	conn, err := nodes.Dial(t.Context(), nodes.Machines[i].Config.Addr.String())
+	if err != nil {
 		t.Fatal(err)
-	default:
 	}
-	g := w.gateways[0]
-	v := g.must(g.ops.Lookup(ctx, "test", "", 0))
-	for c, stamp := range final {
-		var want [64]byte
-		for i := range 8 {
-			want[i] = byte(stamp >> (8 * i))
-		}
-		if got, err := g.load(v.ID, uint32(c)); err != nil || got != want {
-			t.Errorf("block %d holds %x, %v; want %x", c, got[:8], err, want[:8])
-		}
-	}
-	for _, id := range w.leaks() {
-		if _, ok := refused.Load(id); !ok {
-			t.Errorf("%v leaks", id)
-		}
+	return native{nodes.Machines[i].Admin(), client.NewObjects(conn), t}
+}
+
+func (c native) check(err error) {
+	c.t.Helper()
+	if err != nil {
+		c.t.Error(err)
 	}
 }
 
-func blocks(g *gateway, id sheep.VDIID) (b [4][64]byte) {
-	for i := range b {
-		var err error
-		if b[i], err = g.load(id, uint32(i)); err != nil {
-			g.w.t.Errorf("block %d of %v: %v", i, id, err)
+func (c native) head() sheep.VDIID {
+	id, err := c.Lookup(c.t.Context(), "test", remote.Version{})
+	c.check(err)
+	return id
+}
+
+func (c native) owner(v sheep.VDIID, block uint32) sheep.VDIID {
+	slot := make([]byte, proto.MapEntrySize)
+	c.check(c.Read(c.t.Context(), sheep.InodeObject(v), slot, inode.SlotOffset(block)))
+	return inode.OwnerAt(slot, 0)
+}
+
+// store writes stamp into the block; 0 discards the block.
+func (c native) store(v sheep.VDIID, block uint32, stamp byte) error {
+	ctx, id, from := c.t.Context(), sheep.DataObject(v, block), sheep.ObjectID(0)
+	switch owner := c.owner(v, block); {
+	case stamp == 0:
+		discard := &sheep.Write{Off: inode.SlotOffset(block), Zero: proto.MapEntrySize, Durable: true}
+		return c.objects.Write(ctx, sheep.Ref{ID: sheep.InodeObject(v)}, discard)
+	case owner == v:
+		return c.Write(ctx, id, []byte{stamp}, 0, 0)
+	case owner != 0:
+		from = sheep.DataObject(owner, block)
+	}
+	if err := c.Create(ctx, id, from, []byte{stamp}, 0, 0); err != nil {
+		return err
+	}
+	return c.WriteMap(ctx, v, block, []sheep.VDIID{v}, 0)
+}
+
+func (c native) load(v sheep.VDIID, block uint32) byte {
+	var stamp [1]byte
+	if owner := c.owner(v, block); owner != 0 {
+		c.check(c.Read(c.t.Context(), sheep.DataObject(owner, block), stamp[:], 0))
+	}
+	return stamp[0]
+}
+
+func (c native) loadAll(v sheep.VDIID) (stamps [nativeClients]byte) {
+	for block := range stamps {
+		stamps[block] = c.load(v, uint32(block))
+	}
+	return stamps
+}
+
+// keepWriting changes the block until ctx ends, and returns its last stamp.
+func (c native) keepWriting(ctx context.Context, block uint32) (stamp byte) {
+	for v, n := c.head(), 1; ctx.Err() == nil && !c.t.Failed(); n++ {
+		if stamp = byte(n); n%5 == 0 {
+			stamp = 0
+		}
+		err := c.store(v, block, stamp)
+		for errors.Is(err, sheep.ErrReadOnly) {
+			v = c.head()
+			err = c.store(v, block, stamp)
+		}
+		c.check(err)
+	}
+	return stamp
+}
+
+// takeSnapshots deletes some of them again. It returns what the others showed at first.
+func (c native) takeSnapshots() map[sheep.VDIID][nativeClients]byte {
+	shown, before := map[sheep.VDIID][nativeClients]byte{}, sheep.VDIID(0)
+	for n := range uint32(12) {
+		v := c.head()
+		_, err := c.NewVDI(c.t.Context(), "test", proto.VDIBody{Size: 64 * mib, Base: v, SnapID: 1})
+		c.check(err)
+		shown[v] = c.loadAll(v)
+		if n%3 == 2 {
+			c.check(c.DeleteVDI(c.t.Context(), "test", remote.Version{ID: n}))
+			delete(shown, before)
+		}
+		before = v
+	}
+	return shown
+}
+
+// TestSnapshotsWhileClientsWrite has clients of several nodes overwrite and discard a
+// block each, while snapshots come and go. The head must have the last writes, no
+// snapshot may change, and no object may leak.
+func TestSnapshotsWhileClientsWrite(t *testing.T) {
+	nodes := nodetest.New(t, 3)
+	nodes.NoLatency()
+	nodes.Format(1)
+	admin := dialNative(t, nodes, 1)
+	_, err := admin.NewVDI(t.Context(), "test", proto.VDIBody{Size: 64 * mib})
+	admin.check(err)
+
+	ctx, stop := context.WithCancel(t.Context())
+	var last [nativeClients]byte
+	var wg sync.WaitGroup
+	for block := range last {
+		c := dialNative(t, nodes, block%3)
+		wg.Go(func() { last[block] = c.keepWriting(ctx, uint32(block)) })
+	}
+	shown := admin.takeSnapshots()
+	stop()
+	wg.Wait()
+
+	shown[admin.head()] = last
+	sweep := vdi.NewSweep()
+	for v, want := range shown {
+		if got := admin.loadAll(v); got != want {
+			t.Errorf("VDI %v: got %v, want %v", v, got, want)
+		}
+		admin.check(sweep.Add(t.Context(), admin.objects, sheep.VDI{ID: v}))
+	}
+	for _, m := range nodes.Machines {
+		ids, err := m.Store().IDs(0)
+		admin.check(err)
+		for id := range sweep.All(slices.Values(ids)) {
+			t.Errorf("%v leaks", id)
 		}
 	}
-	return b
 }

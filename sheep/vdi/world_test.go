@@ -69,8 +69,9 @@ func (o object) zero(off, n uint32) {
 
 var errCrash = errors.New("crashed")
 
-// A world is a cluster in memory: objects, the table of VDIs, the log of plans,
-// and gateways that share them.
+// A world fakes the interfaces below this package: Next, Directory and Planner. It can
+// fail the nth call, and be cloned and compared byte by byte, which real nodes cannot. It
+// does not order requests against plans: tests of that use nodetest.
 type world struct {
 	t testing.TB
 
@@ -82,8 +83,6 @@ type world struct {
 	owner       map[sheep.VDIID]*gateway // of VDIs with one
 	exclusive   map[sheep.ObjectID]*sync.Mutex
 	frozen      map[sheep.VDIID]bool
-	inflight    map[sheep.VDIID]int
-	thaw        *sync.Cond // frozen or inflight has changed
 	planning    sync.Mutex // held while a plan is open
 	defaults    sheep.Defaults
 	calls       int
@@ -92,7 +91,6 @@ type world struct {
 	readBytes   int
 	written     int
 	plans       uint64
-	changes     uint64 // of ownerships, by plans
 	syncs       int
 	now         time.Time
 	repeat      bool                      // run the next plan twice
@@ -139,11 +137,9 @@ func newWorld(t testing.TB, gateways int) *world {
 		exclusive: map[sheep.ObjectID]*sync.Mutex{},
 		frozen:    map[sheep.VDIID]bool{},
 		trash:     map[sheep.ObjectID]sheep.FamilyID{},
-		inflight:  map[sheep.VDIID]int{},
 		defaults:  sheep.Defaults{Copies: 2, BlockShift: sheep.DefaultBlockShift},
 		now:       time.Unix(1795237863, 1000),
 	}
-	w.thaw = sync.NewCond(&w.mu)
 	for i := range gateways {
 		g := &gateway{w: w, node: sheep.Node{Addr: addr(7000 + i)}}
 		g.guard = vdi.NewGuard(g, w, vdi.GuardConfig{
@@ -214,23 +210,13 @@ func covers(by *sheep.Caller, id sheep.VDIID) bool {
 	return by.Granted() && by.Grant.Generation(id) != 0
 }
 
-// admit waits until no plan has frozen the VDI, except for the plan itself. The
-// caller calls the function returned when it is done.
-func (w *world) admit(by *sheep.Caller, id sheep.VDIID) func() {
+// checkGrant fails the test if a plan writes a frozen VDI without its grant. A real
+// gateway would make that request wait for the end of the plan.
+func (w *world) checkGrant(ref sheep.Ref) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if covers(by, id) {
-		return func() {}
-	}
-	for w.frozen[id] {
-		w.thaw.Wait()
-	}
-	w.inflight[id]++
-	return func() {
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		w.inflight[id]--
-		w.thaw.Broadcast()
+	if v := ref.ID.VDI(); w.frozen[v] && !covers(ref.Caller, v) {
+		w.t.Errorf("a request to %v lacks the grant of the plan", ref.ID)
 	}
 }
 
@@ -263,11 +249,7 @@ func (b below) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) er
 }
 
 func (g *gateway) Write(ctx context.Context, ref sheep.Ref, wr *sheep.Write) error {
-	defer g.w.admit(ref.Caller, ref.ID.VDI())()
-	// A snapshot may have been taken while the write waited.
-	if v, ok := g.w.VDI(ref.ID.VDI()); ok && v.Snapshot && ref.ID.Kind() == sheep.KindData {
-		return sheep.ErrReadOnly
-	}
+	g.w.checkGrant(ref)
 	return below{g.w}.Write(ctx, ref, wr)
 }
 
@@ -367,7 +349,7 @@ func (w *world) referenced(id sheep.ObjectID, wr *sheep.Write) (ids []sheep.Obje
 }
 
 func (g *gateway) Remove(ctx context.Context, ref sheep.Ref) error {
-	defer g.w.admit(ref.Caller, ref.ID.VDI())()
+	g.w.checkGrant(ref)
 	return below{g.w}.Remove(ctx, ref)
 }
 
@@ -419,7 +401,7 @@ func (g *gateway) Exclusive(_ context.Context, ref sheep.Ref, fn func(*sheep.Cal
 		w.exclusive[id] = m
 	}
 	w.mu.Unlock()
-	defer w.admit(ref.Caller, id.VDI())()
+	w.checkGrant(ref)
 	m.Lock()
 	defer m.Unlock()
 	part := ref.Caller.Copy()
@@ -509,14 +491,8 @@ func (p planner) Plan(ctx context.Context, kind uint8, payload []byte) ([]byte, 
 	task.Freeze = func(_ context.Context, ids ...sheep.VDIID) error {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		w.changes++
 		for _, id := range ids {
 			w.frozen[id] = true
-		}
-		for _, id := range ids {
-			for w.inflight[id] > 0 {
-				w.thaw.Wait()
-			}
 		}
 		return nil
 	}
@@ -536,8 +512,6 @@ func (p planner) Plan(ctx context.Context, kind uint8, payload []byte) ([]byte, 
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		clear(w.frozen)
-		w.changes++
-		w.thaw.Broadcast()
 		for _, c := range changes {
 			if c.Drop {
 				delete(w.table, c.VDI.ID)
