@@ -18,15 +18,14 @@ type Config struct {
 	DefaultExport string // what the empty name means; "" means nothing
 	ReadOnly      bool   // refuse all writes
 
-	// MaxConns bounds the connections (256). When it is reached, a new one takes
-	// the place of the oldest that has not finished its handshake; if there is
-	// none, it is closed.
+	// MaxConns bounds the connections (256). At the limit, a new connection evicts the
+	// oldest one that is still in its handshake. If there is none, the new one is
+	// closed.
 	MaxConns int
 
-	// MaxInFlight bounds the bytes of memory of requests that have not been
-	// answered, of all connections together (128 MiB); MaxInFlightConn those of
-	// one connection (half of it). A connection gets at most as much as it
-	// leaves free, so that there is always something left for the next.
+	// MaxInFlight bounds the bytes of the in-flight requests of all connections (128
+	// MiB). MaxInFlightConn bounds those of one connection (half of that). See
+	// wire.Budget.
 	MaxInFlight     int64
 	MaxInFlightConn int64
 
@@ -37,10 +36,9 @@ type Config struct {
 	// first request (30 s).
 	HandshakeTimeout time.Duration
 
-	// StallTimeout is how long a client may neither accept any byte of a reply nor
-	// send any of an announced payload before it is cut off (60 s). While others
-	// wait for memory, of which it has a sixteenth or more for payloads that it
-	// does not send, it is cut off after two seconds.
+	// StallTimeout is how long a client may make no progress within a reply or a payload
+	// (60 s). Then it is cut off. Within a payload it has only two seconds if it holds
+	// over a sixteenth of MaxInFlight while others wait.
 	StallTimeout time.Duration
 
 	// DrainTimeout is how long requests in flight and flushes may take when the
@@ -65,7 +63,7 @@ const (
 
 	maxWorkers  = 256         // of a connection
 	keepWorkers = 64          // of them that wait for work
-	complain    = time.Second // between two lines of the log about failed requests of a connection
+	logInterval = time.Second // between two lines of the log about failed requests of a connection
 
 	lendFrom = 16 << 10 // bytes of a reply from which the writer does not copy it
 )

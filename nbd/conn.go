@@ -17,19 +17,19 @@ import (
 
 // A conn is one client.
 type conn struct {
-	srv  *Server
-	log  *slog.Logger
-	raw  net.Conn              // as accepted
-	told *wire.DeliveryTracker // of replies that the device has to know of
+	srv      *Server
+	log      *slog.Logger
+	raw      net.Conn              // as accepted
+	delivery *wire.DeliveryTracker // of replies that the device has to know of
 
 	// Owned by the goroutine that serves the connection.
-	nc         net.Conn // raw, or TLS over it
-	in         *wire.Reader
-	source     source
-	opts       options
-	reply      []byte // option replies not yet written
-	unanswered bool   // replies were appended to out and not flushed
-	end        bool   // DISC was read
+	nc     net.Conn // raw, or TLS over it
+	in     *wire.Reader
+	source source
+	opts   options
+	reply  []byte // option replies not yet written
+	queued bool   // replies were appended to out and not flushed
+	end    bool   // DISC was read
 
 	// Set when the handshake is over.
 	ctx    context.Context // of device calls
@@ -52,14 +52,14 @@ type conn struct {
 	ending atomic.Bool     // no request is read any more
 	cost   [2]atomic.Int64 // smoothed nanoseconds of reads and of writes
 
-	turn    atomic.Uint64  // odd while the reader carries out a request itself
-	watched atomic.Bool    // watch will fire
-	watch   *time.Timer    // runs relieve
-	seen    uint64         // turn when watch fired last; owned by relieve
-	readers sync.WaitGroup // the goroutines that read after the first
-	last    chan error     // what the last of them ended with
+	inlineSeq atomic.Uint64  // odd while the reader carries out a request itself
+	watched   atomic.Bool    // watch will fire
+	watch     *time.Timer    // runs checkInline
+	seen      uint64         // inlineSeq at the last tick; owned by checkInline
+	readers   sync.WaitGroup // the goroutines that read after the first
+	last      chan error     // what the last of them ended with
 
-	complained atomic.Int64 // when a failed request was logged, in nanoseconds
+	lastLogged atomic.Int64 // when a failed request was logged, in nanoseconds
 
 	limits sync.Mutex
 	until  time.Time // guarded by limits; when all reading ends, once the server drains
@@ -67,7 +67,7 @@ type conn struct {
 
 func newConn(s *Server, nc net.Conn) *conn {
 	c := &conn{
-		srv: s, raw: nc, told: wire.NewDeliveryTracker(nc), nc: nc,
+		srv: s, raw: nc, delivery: wire.NewDeliveryTracker(nc), nc: nc,
 		log: s.cfg.Log.With("client", clientName(nc)),
 	}
 	c.in, c.source.c = wire.NewReader(nc, &s.buffers), c
@@ -122,9 +122,8 @@ var past = time.Unix(1, 0)
 // idleOut ends a handshake that waits for the client.
 func (c *conn) idleOut() { c.raw.SetReadDeadline(past) }
 
-// drain ends the connection in order: what has been read is answered, and no more
-// is read. A client repeats elsewhere, or later, what is not answered; an error
-// would be one of its disk. It returns at once.
+// drain stops reading, and returns at once. Requests that were read get their answers.
+// The others get none, so the client repeats them; an error would reach the guest.
 func (c *conn) drain() {
 	c.ending.Store(true)
 	c.cancelLong(errShutdown)
@@ -134,10 +133,10 @@ func (c *conn) drain() {
 	c.raw.SetReadDeadline(past)
 }
 
-// mayComplain reports whether it is time for another line in the log.
-func (c *conn) mayComplain() bool {
-	now, last := time.Now().UnixNano(), c.complained.Load()
-	return now-last > int64(complain) && c.complained.CompareAndSwap(last, now)
+// mayLog limits the rate of log lines about failed requests.
+func (c *conn) mayLog() bool {
+	now, last := time.Now().UnixNano(), c.lastLogged.Load()
+	return now-last > int64(logInterval) && c.lastLogged.CompareAndSwap(last, now)
 }
 
 // close ends the transmission: what is in flight runs to its end, then the
@@ -157,7 +156,7 @@ func (c *conn) close(err error) error {
 	c.workers.Wait()
 	if orderly {
 		c.out.Drain()
-		c.told.Collect()
+		c.delivery.Collect()
 	}
 	c.out.Close(net.ErrClosed)
 	if ferr := c.dev.Flush(c.ctx); ferr != nil {

@@ -2,10 +2,12 @@ package nbd
 
 import "context"
 
-// An Exports is the set of disks that a Server offers. Its methods are called
-// from many goroutines. An error that is or wraps syscall.ENOENT means that
-// there is no such export, one of ESHUTDOWN that the server is about to end;
-// any other refuses the client, who is shown its text.
+// An Exports is the set of disks that a Server offers. It must be safe for concurrent
+// use.
+//
+// An error that matches syscall.ENOENT means that there is no such export. ESHUTDOWN
+// means that the server is about to end. Any other error refuses the client, which sees
+// its text.
 type Exports interface {
 	// List returns the exports in a stable order.
 	List(ctx context.Context) ([]Export, error)
@@ -37,19 +39,17 @@ type Info struct {
 	CheapExtents bool
 }
 
-// A Device is an open export. Its methods are called from many goroutines at
-// once. Ranges are not empty and lie inside Info().Size, the server checks; Info
-// must not change.
+// A Device is an open export. It must be safe for concurrent use. The server checks that
+// ranges are not empty and lie within Info().Size. Info must not change. A method must
+// not keep a slice.
 //
-// An error that is or wraps a syscall.Errno reaches the client as the number
-// that the protocol has for it, any other as EIO. ESHUTDOWN says that the server is
-// about to end, or cannot tell whether the request will still be carried out: the
-// connection ends without an answer. When ctx ends, a method must
-// return soon: that happens only when a drain has run out of time, or never.
-// Zero, Extents and Prefetch may get the whole of a disk at once: they take memory and time
-// for what is allocated there, not for its length, and return when the client of
-// Config.CallContext ends.
-// Slices belong to the caller when a method returns.
+// An error that matches a syscall.Errno reaches the client as the protocol's number for
+// it, any other as EIO. ESHUTDOWN ends the connection without an answer. Use it if the
+// server stops, or if the request may still take effect.
+//
+// ctx ends only when a drain has run out of time; a method must then return soon. Zero,
+// Extents and Prefetch may get a whole disk at once. Their cost should follow the
+// allocated data, and they should heed Client.Present.
 type Device interface {
 	Info() Info
 
@@ -79,7 +79,7 @@ type Device interface {
 
 // An Acker is a Device whose Flush repeats an error until a client has received it.
 type Acker interface {
-	// Acked says that the client has got the answer that err was the reason for.
+	// Acked says that the client has received the reply for err.
 	Acked(err error)
 }
 

@@ -1,26 +1,18 @@
-// Package nbd serves disks over the Network Block Device protocol, to QEMU,
-// the Linux kernel, libnbd and everything else that speaks it.
+// Package nbd serves disks over the Network Block Device protocol, to QEMU, the Linux
+// kernel, libnbd and other clients. It knows nothing about sheep, and serves any Device.
 //
-// A Server offers the disks of an Exports on any number of listeners. It
-// negotiates in the fixed newstyle, with TLS where it is configured, and then
-// answers requests as they come: one goroutine per connection reads them,
-// bounded workers carry them out on the Device, and replies leave in the order
-// of completion, many in one write. Requests whose Device is known to be quick
-// are carried out by the reader itself, because waking a worker would cost more
-// than the request.
+// A Server negotiates in the fixed newstyle, with TLS if configured. One goroutine per
+// connection reads requests, and a bounded set of workers runs them. Replies leave in
+// the order of completion, many in one write. The reader runs quick requests inline,
+// because waking a worker would cost more.
 //
-// Clients that agree on extended headers may trim, zero, prefetch or map a disk of any
-// size with one request. The Device does that in one call, which ends early when
-// nobody waits for it any more; see Client.
+// With extended headers a client may trim, zero, prefetch or map a whole disk in one
+// request. Such a request ends early when the client goes; see Client.
 //
-// What a stranger can cost is bounded. Lengths are checked before anything is
-// allocated, the memory of requests comes out of a budget that no connection
-// can take whole, and a client that neither reads nor writes for long while
-// something is under way is cut off. Whenever the protocol has an error reply,
-// the error is replied and the connection goes on: the payload of a refused
-// write is read and thrown away.
+// A hostile client has a bounded cost. The server checks lengths before it allocates,
+// gives no connection all of its memory, and cuts off clients that stall. Where the
+// protocol has an error reply, the connection goes on.
 //
-// No acknowledged write is lost by a disconnection: what is in flight runs to
-// its end, and the device is flushed before it is closed. The package knows
-// nothing about sheep; what it serves is whatever implements Device.
+// A disconnection loses no acknowledged write: the server waits for the requests in
+// flight, and flushes the device before it closes it.
 package nbd

@@ -9,7 +9,7 @@ import (
 // An errno is an error number as the protocol defines them. Zero is success.
 type errno uint32
 
-// errShutdown is the cause of the end of what a drain had no time left for.
+// errShutdown is the cause with which a drain cancels requests.
 var errShutdown = errors.New("the server is shutting down")
 
 // errnoOf returns the number that carries err to a client.

@@ -23,7 +23,7 @@ func (r *request) run() {
 		r.buf = nil
 	case cmdFlush:
 		if err = dev.Flush(ctx); err != nil {
-			r.tell(err)
+			r.ackOnDelivery(err)
 		}
 	case cmdTrim:
 		err = dev.Zero(ctx, r.off, n, ZeroTrim|zeroMode(r.flags))
@@ -44,11 +44,10 @@ func (r *request) run() {
 	r.done()
 }
 
-// tell has the device know when the client has got the reply, for which err is the
-// reason.
-func (r *request) tell(err error) {
+// ackOnDelivery arranges for Acked(err) when the client has received the reply.
+func (r *request) ackOnDelivery(err error) {
 	if t, ok := r.c.dev.(Acker); ok {
-		r.once = r.c.told.Expect(func() { t.Acked(err) })
+		r.onSent = r.c.delivery.Expect(func() { t.Acked(err) })
 	}
 }
 
@@ -72,7 +71,7 @@ func (r *request) read() {
 	c, n := r.c, int(r.length)
 	start := time.Now()
 	if c.info.CheapExtents && c.opts.structured && n >= sparseRead && r.flags&cmdDF == 0 {
-		if err := r.survey(r.off, uint64(n), maxChunks); err != nil {
+		if err := r.collectExtents(r.off, uint64(n), maxChunks); err != nil {
 			r.failed(err)
 			return
 		}
@@ -94,8 +93,8 @@ func (r *request) read() {
 	}
 }
 
-// sparse answers a read whose extents are known, if there are holes in it. It
-// reads what is not a hole.
+// sparse answers a read with chunks of data and holes. It returns false, without a
+// reply, if r.extents has no hole.
 func (r *request) sparse() bool {
 	chunks := r.extents[:0] // merges what is the same for a reader, in place
 	holes := false
@@ -112,7 +111,7 @@ func (r *request) sparse() bool {
 		return false
 	}
 	if rest := r.length - r.covered; rest > 0 {
-		chunks = append(chunks, extent{length: rest}) // not surveyed
+		chunks = append(chunks, extent{length: rest}) // beyond the collected extents
 	}
 	r.extents = chunks
 	c := r.c
@@ -131,8 +130,8 @@ func (r *request) sparse() bool {
 	return true
 }
 
-// survey collects up to most extents of n bytes from off.
-func (r *request) survey(off, n uint64, most int) error {
+// collectExtents collects up to most extents of n bytes from off.
+func (r *request) collectExtents(off, n uint64, most int) error {
 	r.extents, r.covered, r.limit, r.most, r.ended = r.extents[:0], 0, n, most, 0
 	if err := r.c.dev.Extents(r.c.ctx, off, n, r.collect); err != nil {
 		return err
@@ -143,7 +142,7 @@ func (r *request) survey(off, n uint64, most int) error {
 	return nil
 }
 
-// addExtent is what survey has Device.Extents yield to.
+// addExtent is the callback for Device.Extents. It merges neighbours of equal state.
 func (r *request) addExtent(length uint64, state ExtentState) bool {
 	length = min(length, r.limit-r.covered)
 	switch k := len(r.extents); {
@@ -160,8 +159,8 @@ func (r *request) addExtent(length uint64, state ExtentState) bool {
 	return r.covered < r.limit
 }
 
-// endsAll reports whether the first range is over in all contexts that r asks about, now
-// that one with state follows.
+// endsAll reports whether an extent with state ends the first range in every requested
+// context.
 func (r *request) endsAll(state ExtentState) bool {
 	for i, m := range allContexts {
 		if m.status(state) != m.status(r.extents[0].state) {
@@ -173,7 +172,7 @@ func (r *request) endsAll(state ExtentState) bool {
 
 // blockStatus answers what is known about a range, in each context chosen.
 func (r *request) blockStatus() {
-	if err := r.survey(r.off, r.length, maxExtents); err != nil {
+	if err := r.collectExtents(r.off, r.length, maxExtents); err != nil {
 		r.failed(err)
 		return
 	}

@@ -144,8 +144,8 @@ func (c *conn) refuse(opt, typ uint32, why string) {
 	c.respond(opt, typ, []byte(why[:min(len(why), maxString)]))
 }
 
-// startTLSOption answers STARTTLS and puts TLS over the connection. What the
-// client had negotiated before could have been anybody's, and is forgotten.
+// startTLSOption answers STARTTLS and starts TLS. It forgets the earlier options, which
+// an attacker could have forged.
 func (c *conn) startTLSOption(ctx context.Context, data []byte) error {
 	switch {
 	case len(data) != 0:

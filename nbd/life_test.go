@@ -250,7 +250,7 @@ func TestAWriteThatWaitsEndsWithItsClient(t *testing.T) {
 func TestADeviceLearnsWhenTheClientHasHeardOfItsFailure(t *testing.T) {
 	for about, test := range map[string]struct {
 		client func(c *client)
-		told   int64
+		acked  int64
 	}{
 		"it asks again":      {func(c *client) { c.simple(0); c.request(cmdFlush, 0, 0, 0); c.simple(0) }, 1},
 		"it leaves in order": {func(c *client) { c.simple(0); c.request(cmdDisc, 0, 0, 0) }, 1},
@@ -279,8 +279,8 @@ func TestADeviceLearnsWhenTheClientHasHeardOfItsFailure(t *testing.T) {
 			m.set("flush", nil)
 			c.Close()
 			await(t, "the device is closed", func() bool { return m.closes.Load() == 1 })
-			if got := m.told.Load(); got < test.told || test.told == 0 && got > 0 {
-				t.Errorf("the device was told %d times, want %d", got, test.told)
+			if got := m.acked.Load(); got < test.acked || test.acked == 0 && got > 0 {
+				t.Errorf("the device was told %d times, want %d", got, test.acked)
 			}
 		})
 	}

@@ -32,7 +32,7 @@ type memory struct {
 	opens, closes atomic.Int64
 	flushes       atomic.Int64
 	yields        atomic.Int64 // of extents
-	told          atomic.Int64 // failed flushes of which the client has got the reply
+	acked         atomic.Int64 // failed flushes of which the client has got the reply
 	dirtyAtClose  atomic.Bool
 	lastMode      atomic.Int64
 }
@@ -176,7 +176,7 @@ func (m *memory) Flush(ctx context.Context) error {
 	return nil
 }
 
-func (m *memory) Acked(err error) { m.told.Add(1) }
+func (m *memory) Acked(err error) { m.acked.Add(1) }
 
 func (m *memory) Close() error {
 	m.mu.RLock()

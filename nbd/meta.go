@@ -31,31 +31,31 @@ func match(query string, listing bool) (found contexts) {
 	return found
 }
 
-// A metaAsk is the data of LIST_META_CONTEXT and SET_META_CONTEXT: the name of
+// A metaRequest is the data of LIST_META_CONTEXT and SET_META_CONTEXT: the name of
 // an export, the number of queries, the queries; strings with their lengths in
 // front.
-type metaAsk struct {
+type metaRequest struct {
 	name    string
 	queries int
 	found   contexts
 }
 
-// decodeMeta returns false if data is not exactly a metaAsk with queries that
+// decodeMeta returns false if data is not exactly a metaRequest with queries that
 // have a namespace.
-func decodeMeta(data []byte, listing bool) (metaAsk, bool) {
+func decodeMeta(data []byte, listing bool) (metaRequest, bool) {
 	name, rest, ok := cutString(data)
 	if !ok || len(rest) < 4 {
-		return metaAsk{}, false
+		return metaRequest{}, false
 	}
 	n := binary.BigEndian.Uint32(rest)
 	if rest = rest[4:]; uint64(n)*4 > uint64(len(rest)) {
-		return metaAsk{}, false
+		return metaRequest{}, false
 	}
-	a := metaAsk{name: name, queries: int(n)}
+	a := metaRequest{name: name, queries: int(n)}
 	for range n {
 		var query string
 		if query, rest, ok = cutString(rest); !ok || !strings.Contains(query, ":") {
-			return metaAsk{}, false
+			return metaRequest{}, false
 		}
 		a.found |= match(query, listing)
 	}

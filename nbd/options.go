@@ -131,29 +131,29 @@ func (c *conn) transmissionFlags(info Info) uint16 {
 	return f
 }
 
-// An ask is the data of GO and INFO.
+// An infoRequest is the data of GO and INFO.
 //
 //	size  field
 //	   4  length of the name
 //	   …  name
 //	   2  number of requests
 //	 2 ×  what to tell about the export
-type ask struct {
+type infoRequest struct {
 	name  string
 	wants map[uint16]bool
 }
 
-// decodeAsk returns false if data is not exactly an ask.
-func decodeAsk(data []byte) (ask, bool) {
+// decodeInfoRequest returns false if data is not exactly an infoRequest.
+func decodeInfoRequest(data []byte) (infoRequest, bool) {
 	name, rest, ok := cutString(data)
 	if !ok || len(rest) < 2 {
-		return ask{}, false
+		return infoRequest{}, false
 	}
 	n := int(binary.BigEndian.Uint16(rest))
 	if rest = rest[2:]; len(rest) != 2*n {
-		return ask{}, false
+		return infoRequest{}, false
 	}
-	a := ask{name: name, wants: map[uint16]bool{}}
+	a := infoRequest{name: name, wants: map[uint16]bool{}}
 	for ; n > 0; n-- {
 		a.wants[binary.BigEndian.Uint16(rest)] = true
 		rest = rest[2:]
@@ -178,9 +178,9 @@ func validName(name string) bool {
 	return len(name) <= maxString && utf8.ValidString(name) && !strings.ContainsRune(name, 0)
 }
 
-// askOf decodes the data of GO and INFO, and refuses it if it is bad.
-func (c *conn) askOf(opt uint32, data []byte) (ask, bool) {
-	a, ok := decodeAsk(data)
+// parseInfoRequest decodes the data of GO and INFO, and refuses it if it is bad.
+func (c *conn) parseInfoRequest(opt uint32, data []byte) (infoRequest, bool) {
+	a, ok := decodeInfoRequest(data)
 	switch {
 	case !ok:
 		c.refuse(opt, repErrInvalid, "the lengths do not add up")
@@ -197,7 +197,7 @@ func (c *conn) askOf(opt uint32, data []byte) (ask, bool) {
 // goOption opens the export. It returns false if it is refused; then nothing
 // of it remains.
 func (c *conn) goOption(ctx context.Context, data []byte) bool {
-	a, ok := c.askOf(optGo, data)
+	a, ok := c.parseInfoRequest(optGo, data)
 	if !ok {
 		return false
 	}
@@ -213,7 +213,7 @@ func (c *conn) goOption(ctx context.Context, data []byte) bool {
 
 // infoOption describes an export without opening it.
 func (c *conn) infoOption(ctx context.Context, data []byte) {
-	a, ok := c.askOf(optInfo, data)
+	a, ok := c.parseInfoRequest(optInfo, data)
 	if !ok {
 		return
 	}
@@ -234,9 +234,8 @@ func (c *conn) stat(ctx context.Context, name string) (Info, error) {
 	return c.restrict(info), err
 }
 
-// describe appends what was asked for, each in a reply that starts with its
-// type, and the end.
-func (c *conn) describe(opt uint32, a ask, info Info) {
+// describe appends one reply for each requested item, then the acknowledgement.
+func (c *conn) describe(opt uint32, a infoRequest, info Info) {
 	b := binary.BigEndian.AppendUint16(nil, infoExport)
 	b = binary.BigEndian.AppendUint64(b, info.Size)
 	b = binary.BigEndian.AppendUint16(b, c.transmissionFlags(info))

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// errGone is the cause of the end of what nobody waits for any more.
+// errGone is the cause with which Client.Present ends after a disconnection.
 var errGone = errors.New("the client has gone")
 
 // A Client is the other end of one connection. Only a Server makes valid Clients.
@@ -36,9 +36,8 @@ func (c Client) Present(n uint64) context.Context {
 // isLong reports whether a request has a range that only extended headers can name.
 func (h header) isLong() bool { return h.length > maxCompact }
 
-// watchClient looks, until stop is called, whether the client has hung up, and lets its
-// requests know. The reader calls it before it waits for requests in flight, when it
-// cannot read the end of the connection.
+// watchClient polls for a hang-up until stop is called. The reader needs that while it
+// waits for memory or a worker, because it cannot read EOF then.
 func (c *conn) watchClient() (stop func()) {
 	done := make(chan struct{})
 	c.readers.Go(func() {

@@ -90,7 +90,7 @@ func (r *request) chunks(list []extent) {
 	r.scratch = b
 }
 
-// status makes a block status reply of what has been surveyed: for each context
+// status makes a block status reply of the collected extents: for each context
 // a chunk with its number and the pairs of length and status. In extended chunks
 // the number of pairs is in front of them, and their integers have 8 bytes.
 func (r *request) status() {
@@ -147,10 +147,9 @@ func (r *request) appendExtents(b []byte, status func(ExtentState) uint32) []byt
 	return b
 }
 
-// failed makes the reply to a request that the device has refused. If that is because
-// the server ends, there is none, and the connection ends: the client repeats the
-// request over the next one. A request that was given up has no reply either, but the
-// others that were read are still answered.
+// failed makes the reply for an error of the device. ESHUTDOWN ends the connection
+// instead, so that the client repeats the request on the next one. An abandoned request
+// gets no reply, and the connection stays for the others.
 func (r *request) failed(err error) {
 	c := r.c
 	if errors.Is(err, errGone) || r.isLong() && c.client.long.Err() != nil {
@@ -160,9 +159,9 @@ func (r *request) failed(err error) {
 	no := errnoOf(err)
 	if no == nbdESHUTDOWN {
 		c.log.Debug("nbd request given up", "command", r.cmd, "err", err)
-		c.out.Fail(net.ErrClosed) // whoever sends r now only finishes it
+		c.out.Fail(net.ErrClosed) // sending r now only recycles it
 	}
-	if no == nbdEIO && c.mayComplain() {
+	if no == nbdEIO && c.mayLog() {
 		c.log.Error("nbd request failed", "command", r.cmd, "offset", r.off, "length", r.length, "err", err)
 	}
 	r.fail(no, err.Error())

@@ -84,15 +84,14 @@ func (h *header) decodeStatusOf(b []byte) {
 	h.flags &^= cmdPayload
 }
 
-// A request is one request from its header until its reply has left. It is
-// recycled, and so is the memory that it refers to, except buf, which goes back
-// to its pool.
+// A request lives from its header until its reply has left. It is pooled together with
+// its scratch memory; buf has its own pool.
 type request struct {
 	header
-	c    *conn
-	cost int64        // taken out of the budget
-	buf  *wire.Buffer // data of reads and writes, or nil
-	once func(error)  // if the device has to know of the reply: that it has been sent
+	c      *conn
+	cost   int64        // taken out of the budget
+	buf    *wire.Buffer // data of reads and writes, or nil
+	onSent func(error)  // tells the DeliveryTracker that the reply has left; usually nil
 
 	head    [extendedSize + 8]byte // the longest header of a reply, and an offset
 	scratch []byte                 // what else a reply consists of
@@ -124,9 +123,9 @@ func (r *request) send() { r.c.out.Append(nil, r, r.pieces...) }
 // Sent implements wire.Sent: it recycles the request and its memory.
 func (r *request) Sent(err error) {
 	c := r.c
-	if r.once != nil {
-		r.once(err)
-		r.once = nil
+	if r.onSent != nil {
+		r.onSent(err)
+		r.onSent = nil
 	}
 	c.srv.buffers.Put(r.buf)
 	cost := r.cost
@@ -140,7 +139,7 @@ func (r *request) Sent(err error) {
 	c.unreserve(cost)
 }
 
-// check returns the error that a request earns by itself.
+// check validates a header, and returns 0 or the error for the client.
 func (c *conn) check(h header) errno {
 	allowed := cmdFUA // valid everywhere, since we offer it
 	outside := nbdEINVAL
@@ -191,7 +190,8 @@ func (h header) writes() bool {
 	return h.cmd == cmdWrite || h.cmd == cmdTrim || h.cmd == cmdWriteZeroes
 }
 
-// budgeted returns what a request takes out of the budget.
+// budgeted returns what a request takes out of the budget. It counts the whole size
+// class of the buffer, since that is the memory in use.
 func (h header) budgeted() int64 {
 	switch h.cmd {
 	case cmdRead, cmdWrite:

@@ -52,11 +52,10 @@ func (s *Server) Stats() Stats {
 	return st
 }
 
-// Serve accepts clients until ctx ends or a listener fails; it closes the
-// listeners. Then it reads no more requests, answers those that it has read,
-// flushes all devices, closes the connections and returns. What has not ended
-// within the drain time-out is cancelled and stays without an answer, and Serve
-// returns an error. A Server serves once.
+// Serve accepts clients until ctx ends or a listener fails, and closes the listeners.
+// Then it drains: it answers the requests that it has read, flushes all devices and
+// closes the connections. After DrainTimeout it cancels the rest without answers, and
+// returns an error. Call Serve only once.
 func (s *Server) Serve(ctx context.Context, listeners ...net.Listener) error {
 	if len(listeners) == 0 {
 		return errors.New("serve nbd: no listener")
@@ -131,8 +130,8 @@ func (s *Server) start(work context.Context, nc net.Conn) {
 	})
 }
 
-// evict closes the oldest connection that is still in its handshake. The caller
-// holds mu.
+// evict closes the oldest connection that is still in its handshake. The caller holds
+// mu. Half-open connections thus cannot keep real clients out.
 func (s *Server) evict() bool {
 	if len(s.handshakes) == 0 {
 		return false

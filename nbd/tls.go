@@ -10,10 +10,9 @@ import (
 	"time"
 )
 
-// ServerTLS returns a configuration for Config.TLS from files in PEM. If ca is
-// not empty, clients must show a certificate signed by one of the authorities
-// in it. The files are looked at again whenever a client connects: changed ones
-// hold from then on, unless they are bad, then the last good ones stay.
+// ServerTLS returns a Config.TLS from PEM files. If ca is set, clients need a
+// certificate of one of its authorities. Each new connection reloads files that have
+// changed. If these are invalid, the last good ones stay in use.
 func ServerTLS(cert, key, ca string) (*tls.Config, error) {
 	f := &tlsFiles{cert: cert, key: key, ca: ca}
 	cfg, err := f.load()
@@ -30,7 +29,7 @@ type tlsFiles struct {
 	cert, key, ca string
 
 	mu     sync.Mutex
-	stamp  [3]fileStamp // guarded by mu; of what cfg was made from, or bad ones were found as
+	stamp  [3]fileStamp // guarded by mu; of the files at the last attempt to load
 	loaded *tls.Config  // guarded by mu; not changed once it is here
 }
 

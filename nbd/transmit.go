@@ -9,8 +9,8 @@ import (
 	"sheepdog/sheep/wire"
 )
 
-// Requests are carried out by the reader itself if the device is expected to
-// take less than this: alone, or while others are behind them.
+// The reader runs a request inline if the device's recent latency is below these limits.
+// The limit is lower while more requests are buffered.
 const (
 	quickAlone   = 40 * time.Microsecond
 	quickInRow   = 8 * time.Microsecond
@@ -27,7 +27,7 @@ func (c *conn) transmit() error {
 	}})
 	c.tasks = make(chan *request, maxWorkers)
 	c.last = make(chan error, 1)
-	c.watch = time.AfterFunc(time.Hour, c.relieve)
+	c.watch = time.AfterFunc(time.Hour, c.checkInline)
 	c.in.SetSource(&c.source)
 	c.cost[0].Store(int64(slowestCount))
 	c.cost[1].Store(int64(slowestCount))
@@ -35,7 +35,7 @@ func (c *conn) transmit() error {
 	c.limitRead(time.Time{})
 	c.log.Debug("nbd export opened", "size", c.info.Size, "readonly", c.info.ReadOnly)
 	err := c.read()
-	if err == errDeposed {
+	if err == errTakenOver {
 		err = <-c.last
 	}
 	c.watch.Stop()
@@ -56,15 +56,15 @@ func (c *conn) read() error {
 	return nil
 }
 
-// flush sends what the reader has answered itself.
+// flush sends the replies that the reader has queued.
 func (c *conn) flush() {
-	if c.unanswered {
-		c.unanswered = false
+	if c.queued {
+		c.queued = false
 		c.out.Uncork()
 	}
 }
 
-// next reads one request and sees to its answer.
+// next reads one request and dispatches it.
 func (c *conn) next() error {
 	if c.ending.Load() {
 		return io.EOF
@@ -73,9 +73,9 @@ func (c *conn) next() error {
 	if err != nil {
 		return err
 	}
-	if c.told.Open() {
+	if c.delivery.Open() {
 		c.flush()
-		c.told.Collect()
+		c.delivery.Collect()
 	}
 	h, ok := c.opts.decodeHeader(p)
 	switch {
@@ -104,7 +104,7 @@ func (c *conn) next() error {
 	return c.dispatch(r, no)
 }
 
-// statusOf reads the payload of a block status request if it may be right.
+// statusOf reads the payload of a block status request if its length is plausible.
 func (c *conn) statusOf(h *header) error {
 	var payload [8 + 4*len(allContexts)]byte
 	if h.payload > uint64(len(payload)) || h.payload < 12 || h.payload%4 != 0 {
@@ -122,7 +122,8 @@ func (c *conn) statusOf(h *header) error {
 }
 
 // receive reads the payload of a write, or throws away that of a request that is
-// refused.
+// refused. Skipping keeps the stream in step. A payload far above the limit ends the
+// connection instead.
 func (c *conn) receive(r *request, no errno) error {
 	c.source.beginPayload()
 	defer c.source.endPayload()
@@ -144,9 +145,9 @@ func (c *conn) dispatch(r *request, no errno) error {
 	case no != 0:
 		r.fail(no, "")
 	case c.quick(r.header):
-		if !c.runHere(r) {
+		if !c.runInline(r) {
 			r.send()
-			return errDeposed
+			return errTakenOver
 		}
 	default:
 		c.flush()
@@ -163,7 +164,7 @@ func (c *conn) dispatch(r *request, no errno) error {
 		return nil
 	}
 	c.out.Queue(nil, r, r.pieces...)
-	if c.unanswered = true; c.in.Buffered() < c.opts.headerSize() {
+	if c.queued = true; c.in.Buffered() < c.opts.headerSize() {
 		c.flush()
 	}
 	return nil
@@ -193,7 +194,8 @@ func (c *conn) quick(h header) bool {
 	return c.cost[h.cmd].Load() < int64(limit)
 }
 
-// took notes how long the device took for a read or a write.
+// took notes how long the device took for a read or a write. One slow request counts
+// only up to a limit, so that the average recovers quickly.
 func (c *conn) took(h header, d time.Duration) {
 	if h.cmd > cmdWrite || h.length > quickLength || h.flags&cmdFUA != 0 {
 		return

@@ -15,17 +15,15 @@ import (
 	"sheepdog/sheep/remote"
 )
 
-// A catalog knows which disks and snapshots there are.
+// A catalog lists the disks and snapshots. It asks for the state of all VDIs, and reads
+// only the inodes that are new to it.
 //
-// It asks for the state of all VDIs, which every sheep has at hand, and reads the
-// inodes only of those that it has not seen before. What it keeps of an inode
-// never changes: neither the name nor the tag of a VDI does once it is a
-// snapshot, and a number is not used again, except in clusters that recycle
-// numbers, where nothing is kept.
+// The cache is safe because a name never changes, nor does the tag of a snapshot. In a
+// cluster that recycles VDI numbers it caches nothing.
 type catalog struct {
 	tree *FS
 
-	turn chan struct{} // has room for one: held by whoever refreshes
+	loading chan struct{} // semaphore of refresh
 
 	mu     sync.Mutex
 	known  map[sheep.VDIID]listed // guarded by mu
@@ -58,15 +56,13 @@ func (l listed) label(family []listed) string {
 }
 
 func newCatalog(t *FS) *catalog {
-	return &catalog{tree: t, turn: make(chan struct{}, 1)}
+	return &catalog{tree: t, loading: make(chan struct{}, 1)}
 }
 
-// fresh is how long what was found is good enough for looking one name up: for
-// the catalog and for the kernel.
-const fresh = time.Second
+// entryTimeout is how long the catalog and the kernel may cache the lookup of a name.
+const entryTimeout = time.Second
 
-// disks returns the names of the disks, also of those of which only snapshots are
-// left.
+// disks returns the names of all disks, including those that have only snapshots left.
 func (c *catalog) disks(ctx context.Context) ([]string, error) {
 	if err := c.refresh(ctx, 0); err != nil {
 		return nil, err
@@ -87,17 +83,17 @@ func (c *catalog) family(ctx context.Context, name string) ([]listed, error) {
 	return c.names[name], nil
 }
 
-// seen reports whether there was a disk with the name a moment ago. It never asks
-// anybody.
+// seen reports whether the cached catalog is fresh and has the name. It sends no
+// request.
 func (c *catalog) seen(name string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return time.Since(c.loaded) < fresh && len(c.names[name]) > 0
+	return time.Since(c.loaded) < entryTimeout && len(c.names[name]) > 0
 }
 
 // exists reports whether there is a disk with the name, or a snapshot of one.
 func (c *catalog) exists(ctx context.Context, name string) (bool, error) {
-	if err := c.refresh(ctx, fresh); err != nil {
+	if err := c.refresh(ctx, entryTimeout); err != nil {
 		return false, err
 	}
 	c.mu.Lock()
@@ -105,19 +101,20 @@ func (c *catalog) exists(ctx context.Context, name string) (bool, error) {
 	return len(c.names[name]) > 0, nil
 }
 
-// changed forgets when the catalog was loaded: the next who asks gets a new one.
+// changed makes the next caller load the catalog again.
 func (c *catalog) changed() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.loaded = time.Time{}
 }
 
-// refresh makes the catalog at most age old.
+// refresh loads the catalog unless it is younger than age, or a load began after this
+// call.
 func (c *catalog) refresh(ctx context.Context, age time.Duration) error {
 	asked := time.Now()
 	select {
-	case c.turn <- struct{}{}:
-		defer func() { <-c.turn }()
+	case c.loading <- struct{}{}:
+		defer func() { <-c.loading }()
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
@@ -130,12 +127,13 @@ func (c *catalog) refresh(ctx context.Context, age time.Duration) error {
 	return c.load(ctx)
 }
 
-// load asks for the state of all VDIs and reads the inodes that are new.
+// load asks for the state of all VDIs and reads the inodes that are new. The result
+// counts from the start of the load, so it never seems newer than it is.
 func (c *catalog) load(ctx context.Context) error {
 	r := c.tree.remote()
 	defer r.Close()
 	began := time.Now()
-	keep, ctime, err := keepable(ctx, r)
+	keep, ctime, err := cacheable(ctx, r)
 	if err != nil {
 		return err
 	}
@@ -178,9 +176,9 @@ func (c *catalog) load(ctx context.Context) error {
 // headerWidth is how many inodes are read at once.
 const headerWidth = 64
 
-// keepable reports whether numbers of VDIs mean the same for ever, and in which
-// cluster.
-func keepable(ctx context.Context, r *remote.Cluster) (keep bool, ctime uint64, err error) {
+// cacheable reports whether the cluster never reuses VDI numbers. ctime identifies its
+// format.
+func cacheable(ctx context.Context, r *remote.Cluster) (keep bool, ctime uint64, err error) {
 	_, data, err := r.Do(ctx, remote.Request{Op: proto.OpStatCluster, Into: make([]byte, proto.EpochRecordSize(0))})
 	switch {
 	case remote.Result(err) != proto.ResultSuccess && len(data) == 0:
@@ -194,8 +192,8 @@ func keepable(ctx context.Context, r *remote.Cluster) (keep bool, ctime uint64, 
 	return e.Flags&proto.ClusterRecycleVIDs == 0, e.Ctime, err
 }
 
-// An outcome is what became of reading an inode. Without a name it is none:
-// deleted meanwhile, or lost.
+// An outcome is the result of reading an inode. The name is empty if the inode is
+// deleted or lost.
 type outcome struct {
 	listed
 	err error // why nothing can be read now

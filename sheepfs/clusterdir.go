@@ -9,13 +9,13 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// clusterDir is what concerns the cluster as a whole.
+// clusterDir returns the directory "cluster".
 func (t *FS) clusterDir() *dir {
 	return t.dir("cluster", []fixed{
 		t.reader("cluster", "info", t.clusterInfo),
 		t.reader("cluster", "epochs", t.clusterEpochs),
 		t.reader("cluster", "health", t.health),
-	}, ways{})
+	}, dirOps{})
 }
 
 // epochs returns the epochs, the newest first, and why the cluster does not run.

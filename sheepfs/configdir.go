@@ -14,16 +14,16 @@ type settings struct {
 	objectCache atomic.Bool // without effect
 }
 
-// configDir is the settings.
+// configDir returns the directory "config".
 func (t *FS) configDir() *dir {
 	return t.dir("config", []fixed{
 		t.file("config", "page_cache", flagFile(&t.settings.pageCache)),
 		t.file("config", "object_cache", flagFile(&t.settings.objectCache)),
 		t.file("config", "sheep_info", control{
-			show: func(context.Context) (content, error) { return text(t.admin.Server() + "\n"), nil },
-			obey: t.moveTo,
+			show:    func(context.Context) (content, error) { return text(t.admin.Server() + "\n"), nil },
+			execute: t.moveTo,
 		}),
-	}, ways{})
+	}, dirOps{})
 }
 
 // flagFile shows and changes a setting that is on or off.
@@ -35,7 +35,7 @@ func flagFile(flag *atomic.Bool) control {
 			}
 			return text("0\n"), nil
 		},
-		obey: func(_ context.Context, line string) error {
+		execute: func(_ context.Context, line string) error {
 			n, err := strconv.ParseInt(strings.Trim(line, " \t"), 0, 64)
 			if err != nil {
 				return refuse(syscall.EINVAL, "%q is not a number", line)
@@ -46,8 +46,8 @@ func flagFile(flag *atomic.Bool) control {
 	}
 }
 
-// moveTo goes on with another sheep of the same cluster. If it does not answer
-// all stays as it was.
+// moveTo switches to another sheep of the same cluster. It changes nothing if that sheep
+// does not answer.
 func (t *FS) moveTo(ctx context.Context, line string) error {
 	addr, err := hostPort(strings.Trim(line, " \t"))
 	if err != nil {

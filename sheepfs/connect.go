@@ -53,8 +53,7 @@ func awaitSheep(ctx context.Context, admin *client.Failover, wait time.Duration)
 // anySheep stands for the sheep that the tree is connected to.
 const anySheep = "any"
 
-// peerTimeout bounds connecting to another sheep, of which only one thing is
-// asked.
+// peerTimeout bounds connecting to one particular sheep.
 const peerTimeout = 3 * time.Second
 
 // remote returns the cluster for a few requests. The caller closes it.
@@ -67,17 +66,17 @@ func (t *FS) remoteAt(addr string) *remote.Cluster {
 
 func (t *FS) dial(ctx context.Context, addr string) (remote.Conn, error) {
 	if addr == anySheep {
-		return lent{t.admin}, nil
+		return borrowedConn{t.admin}, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
 	return client.Dial(ctx, addr)
 }
 
-// A lent is a connection that its user does not close.
-type lent struct{ client.Doer }
+// A borrowedConn is a shared connection that ignores Close.
+type borrowedConn struct{ client.Doer }
 
-func (lent) Close() error { return nil }
+func (borrowedConn) Close() error { return nil }
 
 // hostPort returns addr in the form that is dialled.
 func hostPort(addr string) (string, error) {

@@ -7,7 +7,7 @@ import (
 
 // A content is what a file shows. It does not change.
 type content interface {
-	// readAt copies from byte off to p what fits, nothing at the end.
+	// readAt copies from byte off into p. At the end it returns 0 and no error.
 	readAt(ctx context.Context, p []byte, off int64) (int, error)
 }
 
@@ -21,8 +21,7 @@ func (t text) readAt(_ context.Context, p []byte, off int64) (int, error) {
 	return copy(p, t[off:]), nil
 }
 
-// appended is a content with words behind it. The content is short: to find its
-// end it is read.
+// appended is a content followed by a text.
 type appended struct {
 	content
 	tail text
@@ -41,7 +40,7 @@ func (a appended) readAt(ctx context.Context, p []byte, off int64) (int, error) 
 	return n + m, err
 }
 
-// length returns the length of the content, of which no byte is at off or later.
+// length finds the length of the content, which is at most off, by binary search.
 func (a appended) length(ctx context.Context, off int64) (int64, error) {
 	if t, ok := a.content.(text); ok {
 		return int64(len(t)), nil
@@ -63,28 +62,27 @@ func (a appended) length(ctx context.Context, off int64) (int64, error) {
 	return low, nil
 }
 
-// A shared lets many who want the same content at the same time share the work.
-// Each gets what was made after it asked, so that nobody sees a state from
-// before.
-type shared struct {
+// A coalescer lets concurrent callers share one computation. A caller joins only a
+// computation that starts after its call, so it never gets a stale result.
+type coalescer struct {
 	mu      sync.Mutex
-	running *making // guarded by mu
-	next    *making // guarded by mu; begins when running has ended
+	running *computation // guarded by mu
+	next    *computation // guarded by mu; begins when running has ended
 }
 
-// A making is a content being made.
-type making struct {
+// A computation is one run of a coalescer.
+type computation struct {
 	done    chan struct{} // closed when content and err are set
 	content content
 	err     error
 }
 
-// do returns what make makes. The work goes on within the bounds of run when ctx
-// ends, for the others.
-func (s *shared) do(ctx context.Context, run func(func(context.Context)), show func(context.Context) (content, error)) (content, error) {
+// do returns the result of show. show gets its context from run, so it goes on for the
+// other callers when ctx ends.
+func (s *coalescer) do(ctx context.Context, run func(func(context.Context)), show func(context.Context) (content, error)) (content, error) {
 	s.mu.Lock()
 	if s.next == nil {
-		s.next = &making{done: make(chan struct{})}
+		s.next = &computation{done: make(chan struct{})}
 		if s.running == nil {
 			s.start(run, show)
 		}
@@ -102,8 +100,8 @@ func (s *shared) do(ctx context.Context, run func(func(context.Context)), show f
 	}
 }
 
-// start begins the next making. The caller holds mu.
-func (s *shared) start(run func(func(context.Context)), show func(context.Context) (content, error)) {
+// start begins the next computation. The caller holds mu.
+func (s *coalescer) start(run func(func(context.Context)), show func(context.Context) (content, error)) {
 	m := s.next
 	s.running, s.next = m, nil
 	go run(func(ctx context.Context) {

@@ -19,9 +19,9 @@ type control struct {
 	// show returns the content. If it is nil there is none.
 	show func(ctx context.Context) (content, error)
 
-	// obey acts on a line, which comes without its newline. If it is nil the
+	// execute acts on a line, which comes without its newline. If it is nil the
 	// file cannot be written.
-	obey func(ctx context.Context, line string) error
+	execute func(ctx context.Context, line string) error
 }
 
 // A controlFile is the node of a control.
@@ -30,8 +30,8 @@ type controlFile struct {
 	control
 
 	tree *FS
-	path string // in the tree: where the reason of the last failure is kept
-	once shared // makes the content
+	path string    // in the tree: where the reason of the last failure is kept
+	once coalescer // makes the content
 }
 
 var (
@@ -46,14 +46,13 @@ func (t *FS) control(path string, c control) *controlFile {
 
 // mode returns the type and the permissions, before the umask.
 func (f *controlFile) mode() uint32 {
-	if f.obey == nil {
+	if f.execute == nil {
 		return syscall.S_IFREG | 0o444
 	}
 	return syscall.S_IFREG | 0o644
 }
 
-// Getattr tells no size, as files of the kernel do: it is known once the file is
-// open.
+// Getattr reports the size 0, as files in /proc do. The content exists only after Open.
 func (f *controlFile) Getattr(_ context.Context, _ fs.FileHandle, out *fuse.AttrOut) syscall.Errno {
 	f.tree.fill(&out.Attr, f.mode())
 	out.SetTimeout(fixedTimeout)
@@ -68,7 +67,8 @@ func (f *controlFile) Setattr(ctx context.Context, _ fs.FileHandle, in *fuse.Set
 	return f.Getattr(ctx, nil, out)
 }
 
-// Open makes the content, unless the file is only written.
+// Open makes the content, unless the file is only written. It asks for direct I/O,
+// because the kernel would read nothing of a file of size 0.
 func (f *controlFile) Open(ctx context.Context, flags uint32) (fs.FileHandle, uint32, syscall.Errno) {
 	h := &controlHandle{file: f}
 	if flags&syscall.O_ACCMODE != syscall.O_WRONLY {
@@ -129,13 +129,13 @@ func (h *controlHandle) Read(ctx context.Context, p []byte, off int64) (fuse.Rea
 	return fuse.ReadResultData(p[:n]), 0
 }
 
-// Write takes what belongs to a line, wherever it is said to go, up to the end of
-// the line: then the line acts, and whoever has written more comes again with the
-// rest, as after every short write.
+// Write ignores the offset and consumes p up to the first newline. Then it executes the
+// line. The short write makes the process send the rest again, so each line gets its own
+// error.
 func (h *controlHandle) Write(ctx context.Context, p []byte, _ int64) (uint32, syscall.Errno) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.file.obey == nil {
+	if h.file.execute == nil {
 		return 0, syscall.EIO
 	}
 	part, _, ended := bytes.Cut(p, []byte{'\n'})
@@ -159,7 +159,7 @@ func (h *controlHandle) Write(ctx context.Context, p []byte, _ int64) (uint32, s
 func (h *controlHandle) act(ctx context.Context, line string) syscall.Errno {
 	ctx, cancel := h.file.tree.changing(ctx)
 	defer cancel()
-	return h.file.tree.failed(h.file.path, h.file.obey(ctx, line))
+	return h.file.tree.failed(h.file.path, h.file.execute(ctx, line))
 }
 
 // Flush, at each close, acts on a line that has not ended.
@@ -174,5 +174,5 @@ func (h *controlHandle) Flush(ctx context.Context) syscall.Errno {
 	return h.act(ctx, line)
 }
 
-// Fsync has nothing to do: what was carried out is durable.
+// Fsync has nothing to do: an executed line is durable.
 func (h *controlHandle) Fsync(context.Context, uint32) syscall.Errno { return 0 }

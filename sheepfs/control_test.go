@@ -17,7 +17,7 @@ import (
 
 func testTree(t *testing.T) *FS {
 	t.Helper()
-	tree := &FS{cfg: Config{}.withDefaults(), slots: make(chan struct{}, makers)}
+	tree := &FS{cfg: Config{}.withDefaults(), slots: make(chan struct{}, maxComputations)}
 	tree.log = tree.cfg.Log
 	tree.ctx, tree.stop = context.WithCancelCause(t.Context())
 	return tree
@@ -43,7 +43,7 @@ func TestALineActsWhenItEnds(t *testing.T) {
 		t.Run(test.about, func(t *testing.T) {
 			var lines []string
 			tree := testTree(t)
-			f := tree.control("a/file", control{obey: func(_ context.Context, line string) error {
+			f := tree.control("a/file", control{execute: func(_ context.Context, line string) error {
 				lines = append(lines, line)
 				if line == "bad" {
 					return refuse(syscall.EBUSY, "it is\nin use")
@@ -80,7 +80,7 @@ func TestALineActsWhenItEnds(t *testing.T) {
 func TestALineThatIsTooLongIsRefusedForGood(t *testing.T) {
 	tree := testTree(t)
 	acted := false
-	f := tree.control("file", control{obey: func(context.Context, string) error { acted = true; return nil }})
+	f := tree.control("file", control{execute: func(context.Context, string) error { acted = true; return nil }})
 	fh, _, _ := f.Open(t.Context(), syscall.O_WRONLY)
 	h := fh.(*controlHandle)
 	half := []byte(strings.Repeat("x", maxLine/2+1))
@@ -143,7 +143,7 @@ func TestReasonsAreBounded(t *testing.T) {
 
 func TestWhoAsksGetsWhatWasMadeAfterwards(t *testing.T) {
 	tree := testTree(t)
-	var s shared
+	var s coalescer
 	var clock atomic.Int64
 	var wg sync.WaitGroup
 	for range 8 {

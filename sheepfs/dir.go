@@ -9,16 +9,16 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 )
 
-// A dir is a directory. Its fixed children are always there; beyond them, find
-// and list say what is there at the moment.
+// A dir is a directory. It has fixed children, and may have dynamic ones that its dirOps
+// find.
 type dir struct {
 	fs.Inode
 
-	tree  *FS
-	path  string // in the tree, "" of the root
-	fixed []fixed
-	ways  ways
-	kept  map[string]*fs.Inode // children that exist once; set before the dir is used
+	tree       *FS
+	path       string // in the tree, "" of the root
+	fixed      []fixed
+	ops        dirOps
+	persistent map[string]*fs.Inode // persistent children; set before the dir is used
 }
 
 // A fixed is a child that is always there.
@@ -27,9 +27,8 @@ type fixed struct {
 	make func() node
 }
 
-// ways are what a directory can do beyond having fixed children. A nil one is
-// refused.
-type ways struct {
+// dirOps are the operations on dynamic children. A nil function refuses its operation.
+type dirOps struct {
 	// find returns the directory with the name.
 	find func(ctx context.Context, name string) (*dir, error)
 
@@ -58,20 +57,20 @@ var (
 	_ fs.NodeStatfser  = (*dir)(nil)
 )
 
-func (t *FS) dir(path string, fixed []fixed, w ways) *dir {
-	return &dir{tree: t, path: path, fixed: fixed, ways: w}
+func (t *FS) dir(path string, fixed []fixed, w dirOps) *dir {
+	return &dir{tree: t, path: path, fixed: fixed, ops: w}
 }
 
 func (d *dir) mode() uint32 { return syscall.S_IFDIR | 0o755 }
 
-// keep makes n, which exists once, a child for ever. It is to be called by OnAdd.
+// keep adds n as a persistent child. Only OnAdd may call it.
 func (d *dir) keep(ctx context.Context, name string, n fs.InodeEmbedder, mode uint32) {
 	child := d.NewPersistentInode(ctx, n, fs.StableAttr{Mode: mode})
 	d.AddChild(name, child, false)
-	if d.kept == nil {
-		d.kept = make(map[string]*fs.Inode)
+	if d.persistent == nil {
+		d.persistent = make(map[string]*fs.Inode)
 	}
-	d.kept[name] = child
+	d.persistent[name] = child
 }
 
 // in returns the path of a child.
@@ -92,7 +91,7 @@ func (t *FS) reader(path, name string, show func(context.Context) (content, erro
 	return t.file(path, name, control{show: show})
 }
 
-// Getattr tells what all directories have in common.
+// Getattr reports the attributes, which all directories share.
 func (d *dir) Getattr(_ context.Context, _ fs.FileHandle, out *fuse.AttrOut) syscall.Errno {
 	d.tree.fill(&out.Attr, d.mode())
 	out.SetTimeout(fixedTimeout)
@@ -107,31 +106,31 @@ func (d *dir) Setattr(ctx context.Context, _ fs.FileHandle, in *fuse.SetAttrIn, 
 	return d.Getattr(ctx, nil, out)
 }
 
-// fixedTimeout is how long the kernel may believe that a fixed child is there, and
-// what it was told of the attributes, which never change.
+// fixedTimeout is how long the kernel may cache fixed children and their attributes,
+// which never change.
 const fixedTimeout = time.Hour
 
-// Lookup finds a fixed child, or what find finds.
+// Lookup finds a fixed, persistent or dynamic child.
 func (d *dir) Lookup(ctx context.Context, name string, out *fuse.EntryOut) (*fs.Inode, syscall.Errno) {
 	if make := d.maker(name); make != nil {
 		out.SetEntryTimeout(fixedTimeout)
 		return d.enter(ctx, name, make(), out), 0
 	}
-	if child := d.kept[name]; child != nil {
+	if child := d.persistent[name]; child != nil {
 		d.tree.fill(&out.Attr, child.Mode()|0o755)
 		out.SetEntryTimeout(fixedTimeout)
 		return child, 0
 	}
-	if d.ways.find == nil {
+	if d.ops.find == nil {
 		return nil, syscall.ENOENT
 	}
 	ctx, cancel := d.tree.reading(ctx)
 	defer cancel()
-	n, err := d.ways.find(ctx, name)
+	n, err := d.ops.find(ctx, name)
 	if err != nil {
 		return nil, errnoOf(err)
 	}
-	out.SetEntryTimeout(fresh)
+	out.SetEntryTimeout(entryTimeout)
 	return d.enter(ctx, name, n, out), 0
 }
 
@@ -146,7 +145,7 @@ func (d *dir) enter(ctx context.Context, name string, n node, out *fuse.EntryOut
 	return d.NewInode(ctx, n, fs.StableAttr{Mode: n.mode() & syscall.S_IFMT})
 }
 
-// maker returns what makes the fixed child with the name, or nil.
+// maker returns the constructor of the fixed child with the name, or nil.
 func (d *dir) maker(name string) func() node {
 	for _, f := range d.fixed {
 		if f.name == name {
@@ -156,19 +155,19 @@ func (d *dir) maker(name string) func() node {
 	return nil
 }
 
-// Readdir returns the fixed children and what list lists.
+// Readdir lists all children.
 func (d *dir) Readdir(ctx context.Context) (fs.DirStream, syscall.Errno) {
 	entries := make([]fuse.DirEntry, 0, len(d.fixed))
 	for _, f := range d.fixed {
 		entries = append(entries, fuse.DirEntry{Name: f.name, Mode: f.make().mode()})
 	}
-	for name, child := range d.kept {
+	for name, child := range d.persistent {
 		entries = append(entries, fuse.DirEntry{Name: name, Mode: child.Mode()})
 	}
-	if d.ways.list != nil {
+	if d.ops.list != nil {
 		ctx, cancel := d.tree.reading(ctx)
 		defer cancel()
-		names, err := d.ways.list(ctx)
+		names, err := d.ops.list(ctx)
 		if err != nil {
 			return nil, errnoOf(err)
 		}
@@ -183,7 +182,7 @@ func (d *dir) Readdir(ctx context.Context) (fs.DirStream, syscall.Errno) {
 
 // Mkdir makes a directory where that means something.
 func (d *dir) Mkdir(ctx context.Context, name string, _ uint32, out *fuse.EntryOut) (*fs.Inode, syscall.Errno) {
-	if d.ways.mkdir == nil {
+	if d.ops.mkdir == nil {
 		return nil, syscall.EPERM
 	}
 	if d.maker(name) != nil {
@@ -191,7 +190,7 @@ func (d *dir) Mkdir(ctx context.Context, name string, _ uint32, out *fuse.EntryO
 	}
 	ctx, cancel := d.tree.changing(ctx)
 	defer cancel()
-	if err := d.ways.mkdir(ctx, name); err != nil {
+	if err := d.ops.mkdir(ctx, name); err != nil {
 		return nil, d.refused("mkdir", name, err)
 	}
 	return d.Lookup(ctx, name, out)
@@ -199,12 +198,12 @@ func (d *dir) Mkdir(ctx context.Context, name string, _ uint32, out *fuse.EntryO
 
 // Rmdir removes a directory where that means something.
 func (d *dir) Rmdir(ctx context.Context, name string) syscall.Errno {
-	if d.ways.rmdir == nil || d.maker(name) != nil {
+	if d.ops.rmdir == nil || d.maker(name) != nil {
 		return syscall.EPERM
 	}
 	ctx, cancel := d.tree.changing(ctx)
 	defer cancel()
-	if err := d.ways.rmdir(ctx, name); err != nil {
+	if err := d.ops.rmdir(ctx, name); err != nil {
 		return d.refused("rmdir", name, err)
 	}
 	return 0

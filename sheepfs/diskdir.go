@@ -31,13 +31,13 @@ func (t *FS) diskDir(name string) *dir {
 			show: t.aboutVDI(name, remote.Version{}, func(_ context.Context, _ *remote.Cluster, h *proto.InodeHeader) (content, error) {
 				return text(fmt.Sprintf("%d\n", h.Size)), nil
 			}),
-			obey: func(ctx context.Context, line string) error { return t.resize(ctx, name, line) },
+			execute: func(ctx context.Context, line string) error { return t.resize(ctx, name, line) },
 		}),
 		{"snapshots", func() node { return t.snapshotsDir(name) }},
-	}, ways{})
+	}, dirOps{})
 }
 
-// aboutVDI returns what makes a content from the header of a VDI.
+// aboutVDI returns a show function that first reads the header of the VDI.
 func (t *FS) aboutVDI(name string, v remote.Version, show func(context.Context, *remote.Cluster, *proto.InodeHeader) (content, error)) func(context.Context) (content, error) {
 	return func(ctx context.Context) (content, error) {
 		c := t.remote()
@@ -139,7 +139,7 @@ func lockText(l sheep.Lock) string {
 
 // snapshotsDir is the snapshots of a disk, each in a directory.
 func (t *FS) snapshotsDir(name string) *dir {
-	return t.dir("vdi/"+name+"/snapshots", nil, ways{
+	return t.dir("vdi/"+name+"/snapshots", nil, dirOps{
 		find: func(ctx context.Context, label string) (*dir, error) {
 			v, err := version(label)
 			if err != nil {
@@ -174,7 +174,7 @@ func (t *FS) snapshotDir(name, label string, v remote.Version) *dir {
 		t.reader(path, "info", t.aboutVDI(name, v, t.vdiInfo)),
 		t.reader(path, "info.json", t.aboutVDI(name, v, t.vdiJSON)),
 		t.reader(path, "objects", t.aboutVDI(name, v, t.vdiObjects)),
-	}, ways{})
+	}, dirOps{})
 }
 
 // snapshot takes a snapshot.

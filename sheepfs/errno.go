@@ -27,7 +27,8 @@ func refuse(errno syscall.Errno, format string, args ...any) error {
 	return &refusal{errno, fmt.Sprintf(format, args...)}
 }
 
-// errnoOf returns the error number that a process gets for err.
+// errnoOf returns the error number that a process gets for err. The table comes first: a
+// network error wraps the errno of a socket, which would mislead the process.
 func errnoOf(err error) syscall.Errno {
 	if err == nil {
 		return 0

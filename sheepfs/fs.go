@@ -15,12 +15,11 @@ import (
 	"sheepdog/sheep/client"
 )
 
-// A Config says what to show and how. Of its zero values only that of Server is
-// not good.
+// A Config holds the options of a mount. Only Server is required.
 type Config struct {
 	Server string // host:port of a sheep
 
-	// Wait is how long New waits for a sheep. 0 means that there has to be one.
+	// Wait is how long New waits for the sheep. 0 means that New tries once.
 	Wait time.Duration
 
 	// Timeout bounds every operation, and so how long a process can hang when
@@ -88,14 +87,14 @@ type FS struct {
 // errStopped is why work ends with the FS.
 var errStopped = errors.New("the file system is being unmounted")
 
-// makers is how many contents are made at the same time.
-const makers = 8
+// maxComputations is how many contents are made at the same time.
+const maxComputations = 8
 
 // New returns the tree of the cluster that the sheep at cfg.Server belongs to.
 // It fails if there is no sheep.
 func New(ctx context.Context, cfg Config) (*FS, error) {
 	cfg = cfg.withDefaults()
-	t := &FS{cfg: cfg, log: cfg.Log, slots: make(chan struct{}, makers), started: time.Now()}
+	t := &FS{cfg: cfg, log: cfg.Log, slots: make(chan struct{}, maxComputations), started: time.Now()}
 	t.ctx, t.stop = context.WithCancelCause(context.Background())
 	t.settings.pageCache.Store(cfg.PageCache)
 	t.settings.objectCache.Store(cfg.ObjectCache)
@@ -110,25 +109,25 @@ func New(ctx context.Context, cfg Config) (*FS, error) {
 	return t, nil
 }
 
-// Close ends the work of an FS that is not mounted, or no more. It makes durable
-// what was written to volumes and gives back their locks; if it fails to, it says so.
+// Close flushes the volumes, releases their locks and disconnects. The FS must not be
+// mounted. An error means that writes may be lost.
 func (t *FS) Close() error {
 	t.stop(errStopped)
 	t.wg.Wait()
 	return errors.Join(t.volumes.ended, t.admin.Close())
 }
 
-// reading returns a context for looking something up on behalf of a process. It
-// ends late after the process was interrupted: what takes long can be interrupted,
-// and what does not is not disturbed by the signals that programs live with.
+// reading returns the context for a read of a process. It ends interruptGrace after an
+// interrupt. So a user can abort a slow read, while a routine signal does not fail a
+// quick one.
 func (t *FS) reading(ctx context.Context) (context.Context, context.CancelFunc) {
 	detached, cancel := context.WithTimeoutCause(context.WithoutCancel(ctx), t.cfg.Timeout, errTimeout)
 	stop := context.AfterFunc(ctx, func() { time.AfterFunc(interruptGrace, cancel) })
 	return detached, func() { stop(); cancel() }
 }
 
-// changing returns a context for changing something on behalf of a process. It
-// does not end when the process is interrupted, which could not undo the change.
+// changing returns the context for a change by a process. An interrupt does not end it,
+// because that could not undo the change.
 func (t *FS) changing(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeoutCause(context.WithoutCancel(ctx), t.cfg.Timeout, errTimeout)
 }
@@ -138,7 +137,7 @@ const interruptGrace = 2 * time.Second
 
 var errTimeout = fmt.Errorf("%w: the cluster did not answer in time", sheep.ErrNetwork)
 
-// fetch runs the making of a content, a few at a time.
+// fetch runs fn when one of the slots is free, or with an expired context.
 func (t *FS) fetch(fn func(context.Context)) {
 	ctx, cancel := context.WithTimeoutCause(t.ctx, t.cfg.Timeout, errTimeout)
 	defer cancel()

@@ -12,8 +12,8 @@ import (
 // healthTimeout bounds how long the answer takes.
 const healthTimeout = 10 * time.Second
 
-// health is one word, then the reasons. It is there to be read when all else is
-// not, so it never fails.
+// health shows one word, then the reasons. It never fails: operators read it when all
+// else does.
 func (t *FS) health(ctx context.Context) (content, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, min(t.cfg.Timeout, healthTimeout), errTimeout)
 	defer cancel()

@@ -55,7 +55,7 @@ func (t *FS) Mount(dir string) error {
 			Logger:             t.stdLog(slog.LevelDebug),
 			ExtraCapabilities:  fuse.CAP_DIRECT_IO_ALLOW_MMAP | fuse.CAP_ASYNC_DIO,
 		},
-		EntryTimeout:    &none, // but for what never goes
+		EntryTimeout:    &none, // fixed children set their own
 		AttrTimeout:     &none,
 		NegativeTimeout: &none,
 		NullPermissions: true,
@@ -70,8 +70,8 @@ func (t *FS) Mount(dir string) error {
 	return nil
 }
 
-// mount is fs.Mount with a better error. For who is not root fusermount3 mounts, and
-// says only on the standard error of this process why it does not.
+// mount is fs.Mount with a better error. Without root, fusermount3 mounts, and prints
+// its reason only to the standard error of this process.
 func mount(dir string, root fs.InodeEmbedder, o *fs.Options) (*fuse.Server, error) {
 	if os.Geteuid() == 0 {
 		return fs.Mount(dir, root, o)
@@ -103,12 +103,13 @@ func Remount(dir string, cfg Config) error {
 	return nil
 }
 
-// stdLog returns a logger of the old kind that logs at a level.
+// stdLog adapts the log for go-fuse.
 func (t *FS) stdLog(level slog.Level) *log.Logger {
 	return slog.NewLogLogger(t.log.Handler(), level)
 }
 
-// kernelOptions returns the options for the mount itself.
+// kernelOptions returns the options for the mount itself. The tree checks no permissions
+// itself, so the kernel must do that for other users.
 func (t *FS) kernelOptions() []string {
 	options := slices.Clone(t.cfg.Options)
 	if t.cfg.AllowOther {
@@ -142,9 +143,8 @@ func (t *FS) Wait() { t.server.Wait() }
 // unmountTimeout is how long processes that still use the tree have to finish.
 const unmountTimeout = 5 * time.Second
 
-// Unmount takes the tree away: at once if nobody uses it, and otherwise so that no
-// new process finds it while the others have some seconds to end. It returns when
-// it is no longer served.
+// Unmount unmounts the tree. If the tree is busy, root detaches it and gives its users
+// five seconds; any other user gets an error.
 func (t *FS) Unmount() error {
 	gone := make(chan struct{})
 	go func() {
@@ -170,17 +170,17 @@ func (t *FS) Unmount() error {
 	return nil
 }
 
-// space is what df shows: asked for now and then.
+// space caches the figures that df shows.
 type space struct {
 	mu    sync.Mutex
 	all   listing.Space // guarded by mu
 	asked time.Time     // guarded by mu
 }
 
-// spaceAge is how old what df shows may be.
+// spaceAge is how long that cache is valid.
 const spaceAge = 10 * time.Second
 
-// Statfs shows the space of all nodes together. Copies need theirs of it.
+// Statfs reports the raw space of all nodes, which counts every copy.
 func (d *dir) Statfs(ctx context.Context, out *fuse.StatfsOut) syscall.Errno {
 	s := d.tree.space.of(ctx, d.tree)
 	const block = 4096
@@ -189,6 +189,8 @@ func (d *dir) Statfs(ctx context.Context, out *fuse.StatfsOut) syscall.Errno {
 	return 0
 }
 
+// of returns the cached space, or asks the nodes. It never fails and has a short
+// timeout, because df visits every mount of the machine.
 func (s *space) of(ctx context.Context, t *FS) listing.Space {
 	s.mu.Lock()
 	defer s.mu.Unlock()

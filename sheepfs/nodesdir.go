@@ -22,7 +22,7 @@ func (t *FS) nodesDir() *dir {
 	return t.dir("node", []fixed{
 		t.reader("node", "list", t.nodeList),
 		t.reader("node", "info", t.nodeInfo),
-	}, ways{find: t.findNode, list: t.nodeNames})
+	}, dirOps{find: t.findNode, list: t.nodeNames})
 }
 
 func (t *FS) members(ctx context.Context) ([]sheep.Node, error) {
@@ -78,7 +78,7 @@ func (t *FS) findNode(ctx context.Context, name string) (*dir, error) {
 		about("stat", oneNodeStat),
 		about("recovery", oneNodeRecovery),
 		about("md", oneNodeDisks),
-	}, ways{}), nil
+	}, dirOps{}), nil
 }
 
 // nodeList is what dog node list prints.

@@ -10,7 +10,7 @@ import (
 // maxReasons bounds how many files' reasons are remembered.
 const maxReasons = 4096
 
-// reasons are why the last write to files has failed, by the path of the file.
+// reasons holds the text of each file's last failed write, by path.
 type reasons struct {
 	mu    sync.Mutex
 	words map[string]string // guarded by mu
@@ -24,7 +24,7 @@ func (r *reasons) of(path string) string {
 	return r.words[path]
 }
 
-// set remembers why a write to the file has failed, or that it has not.
+// set records the outcome of a write to the file. nil clears the reason.
 func (r *reasons) set(path string, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -48,7 +48,8 @@ func (r *reasons) set(path string, err error) {
 	}
 }
 
-// printable returns s in one line without characters that terminals act on.
+// printable returns s in one line without characters that terminals act on. Names of
+// disks come from other clients, and may contain any byte.
 func printable(s string) string {
 	return strings.Map(func(c rune) rune {
 		if c < 0x20 || c == 0x7f {

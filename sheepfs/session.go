@@ -16,7 +16,7 @@ import (
 
 // disks are the volumes that processes have open.
 type disks struct {
-	shared   blockdev.Shared[blockdev.Selection, *session]
+	opened   blockdev.Shared[blockdev.Selection, *session]
 	failover *client.Failover
 	timeout  time.Duration // of a flush or a close
 }
@@ -25,7 +25,7 @@ type disks struct {
 func (s *disks) open(ctx context.Context, sel blockdev.Selection, write bool) (openDisk, error) {
 	unused := &session{disks: s, sel: sel}
 	unused.Objects = client.NewObjects(unused)
-	h, err := s.shared.Open(ctx, sel, unused, blockdev.User{Writes: write})
+	h, err := s.opened.Open(ctx, sel, unused, blockdev.User{Writes: write})
 	if err != nil {
 		return openDisk{}, err
 	}
@@ -38,7 +38,7 @@ func (s *disks) open(ctx context.Context, sel blockdev.Selection, write bool) (o
 
 // close flushes all disks and gives their locks back, even if processes have them open.
 func (s *disks) close() (err error) {
-	s.bounded(func(ctx context.Context) { err = s.shared.Close(ctx) })
+	s.bounded(func(ctx context.Context) { err = s.opened.Close(ctx) })
 	return err
 }
 
@@ -59,7 +59,7 @@ type session struct {
 	lock  atomic.Pointer[client.Lock]
 	locks atomic.Uint64 // how many there have been
 
-	flushes shared
+	flushes coalescer
 	faults  atomic.Uint64 // how many flushes have failed
 }
 
@@ -118,7 +118,8 @@ func (d openDisk) checkLock(write bool) error {
 	return nil
 }
 
-// sizeNow returns the size, also if somebody else has just changed it.
+// sizeNow reads the size from the inode, because another client may have resized the
+// disk.
 func (d openDisk) sizeNow(ctx context.Context) (uint64, error) {
 	if d.ReadOnly() {
 		return d.Size(), nil
@@ -133,10 +134,9 @@ func (d openDisk) sizeNow(ctx context.Context) (uint64, error) {
 	return d.Size(), err
 }
 
-// sync makes durable what was written before. Each user who calls it hears once of
-// each failure since its own last call, told by what it has seen. There is one
-// flush at a time, which many may share: of two at once one alone would hear of a
-// failure that concerns both.
+// sync flushes the disk. Each handle hears of each failed flush once, as with errseq in
+// Linux; seen is its position. Flushes never overlap: only one of two would get a
+// write-loss error that concerns both.
 func (d openDisk) sync(ctx context.Context, seen *atomic.Uint64) error {
 	_, err := d.Session.flushes.do(ctx, d.Session.disks.bounded, func(ctx context.Context) (content, error) {
 		err := d.Flush(ctx)

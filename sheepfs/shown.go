@@ -11,7 +11,7 @@ import (
 // maxShown bounds how many volumes may be shown by hand.
 const maxShown = 1 << 16
 
-// shown are the volumes that somebody has asked to be listed, by vdi/mount.
+// shown holds the names that users have written to vdi/mount.
 type shown struct {
 	mu    sync.Mutex
 	names map[string]bool // guarded by mu
@@ -46,19 +46,18 @@ func (s *shown) remove(name string) bool {
 	return was
 }
 
-// mountVolume lists the volume of a disk or a snapshot: NAME, NAME@TAG or
-// NAME:ID. That it is listed already is as well.
+// mountVolume adds NAME, NAME@TAG or NAME:ID to the listed volumes. It is idempotent.
 func (t *FS) mountVolume(ctx context.Context, line string) error {
 	if err := checkVolume(line); err != nil {
 		return err
 	}
-	if _, _, err := t.found(ctx, line); err != nil {
+	if _, _, err := t.resolve(ctx, line); err != nil {
 		return err
 	}
 	return t.shown.add(line)
 }
 
-// unmountVolume undoes mountVolume. What has the volume open goes on.
+// unmountVolume undoes mountVolume. Open files stay usable.
 func (t *FS) unmountVolume(_ context.Context, line string) error {
 	if !t.shown.remove(line) {
 		return refuse(syscall.EINVAL, "%q is not mounted", line)

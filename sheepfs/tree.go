@@ -14,7 +14,7 @@ func (t *FS) root() fs.InodeEmbedder {
 		{"config", func() node { return t.configDir() }},
 		{"node", func() node { return t.nodesDir() }},
 		{"vdi", func() node { return t.vdisDir() }},
-	}, ways{})}
+	}, dirOps{})}
 }
 
 // A rootDir is the root of the tree.

@@ -17,10 +17,10 @@ import (
 func (t *FS) vdisDir() *dir {
 	return t.dir("vdi", []fixed{
 		t.reader("vdi", "list", t.vdiList),
-		t.file("vdi", "create", control{obey: t.createVDI}),
-		t.file("vdi", "mount", control{obey: t.mountVolume}),
-		t.file("vdi", "unmount", control{obey: t.unmountVolume}),
-	}, ways{find: t.findDisk, list: t.catalog.disks, mkdir: t.mkdirDisk, rmdir: t.rmdirDisk})
+		t.file("vdi", "create", control{execute: t.createVDI}),
+		t.file("vdi", "mount", control{execute: t.mountVolume}),
+		t.file("vdi", "unmount", control{execute: t.unmountVolume}),
+	}, dirOps{find: t.findDisk, list: t.catalog.disks, mkdir: t.mkdirDisk, rmdir: t.rmdirDisk})
 }
 
 // vdiList is what dog vdi list prints. VDIs whose inodes cannot be read are left

@@ -35,9 +35,9 @@ const (
 	snapshotMode = syscall.S_IFREG | 0o444
 )
 
-// attributes asks what the volume is like.
+// attributes reads the size and mode of the volume from its inode.
 func (f *volumeFile) attributes(ctx context.Context, out *fuse.Attr) error {
-	_, h, err := f.tree.found(ctx, f.name)
+	_, h, err := f.tree.resolve(ctx, f.name)
 	if err != nil {
 		return err
 	}
@@ -56,11 +56,11 @@ func (f *volumeFile) fill(out *fuse.Attr, size uint64, snapshot bool) {
 	out.Blocks = (size + 511) / 512
 }
 
-// attrTimeout is how long the kernel may believe in a size. It asks before every
-// read from its page cache, which then should not cost a request to the cluster.
+// attrTimeout is how long the kernel may cache a size. The kernel checks the size before
+// each read from its page cache, and that must not cost a request.
 func (f *volumeFile) attrTimeout() time.Duration {
 	if f.tree.settings.pageCache.Load() {
-		return fresh
+		return entryTimeout
 	}
 	return 0
 }
@@ -81,8 +81,8 @@ func (f *volumeFile) Getattr(ctx context.Context, fh fs.FileHandle, out *fuse.At
 	return errnoOf(f.attributes(ctx, &out.Attr))
 }
 
-// Setattr makes the disk larger. Times are ignored. A size of 0 is, too, unless it
-// comes from ftruncate: it cannot be told from an open with O_TRUNC, as shells do.
+// Setattr grows the disk, and ignores times. It also ignores the size 0 without a file
+// handle, because an open with O_TRUNC looks the same.
 func (f *volumeFile) Setattr(ctx context.Context, fh fs.FileHandle, in *fuse.SetAttrIn, out *fuse.AttrOut) syscall.Errno {
 	if in.Valid&(fuse.FATTR_MODE|fuse.FATTR_UID|fuse.FATTR_GID) != 0 {
 		return syscall.EPERM
@@ -97,6 +97,8 @@ func (f *volumeFile) Setattr(ctx context.Context, fh fs.FileHandle, in *fuse.Set
 	return f.Getattr(ctx, fh, out)
 }
 
+// resize grows the disk as a writer. truncate(2) brings no handle, so it opens one for
+// the call, and fails with EBUSY if another client has the lock.
 func (f *volumeFile) resize(ctx context.Context, fh fs.FileHandle, size uint64) syscall.Errno {
 	h, ok := fh.(*volumeHandle)
 	if !ok || !h.write {
@@ -116,7 +118,8 @@ func (f *volumeFile) resize(ctx context.Context, fh fs.FileHandle, size uint64) 
 	return ioErrno(err)
 }
 
-// Open opens the disk that has the name now.
+// Open opens the disk that has the name now. Without the setting page_cache it uses
+// direct I/O, so that reads see the writes of other machines.
 func (f *volumeFile) Open(ctx context.Context, flags uint32) (fs.FileHandle, uint32, syscall.Errno) {
 	ctx, cancel := f.tree.changing(ctx)
 	defer cancel()
@@ -130,8 +133,9 @@ func (f *volumeFile) Open(ctx context.Context, flags uint32) (fs.FileHandle, uin
 	return h, fuse.FOPEN_DIRECT_IO | fuse.FOPEN_PARALLEL_DIRECT_WRITES, 0
 }
 
+// open returns a new handle. The handle does not hear of flushes that failed before it.
 func (f *volumeFile) open(ctx context.Context, write bool) (*volumeHandle, syscall.Errno) {
-	sel, _, err := f.tree.found(ctx, f.name)
+	sel, _, err := f.tree.resolve(ctx, f.name)
 	if err != nil {
 		return nil, errnoOf(err)
 	}

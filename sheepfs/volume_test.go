@@ -21,8 +21,8 @@ import (
 	"sheepdog/sheep/report"
 )
 
-// A ewe is a sheep with one disk of five objects of 1 MiB, and its snapshot "old".
-type ewe struct {
+// A stubSheep is a sheep with one disk of five objects of 1 MiB, and its snapshot "old".
+type stubSheep struct {
 	t    *testing.T
 	addr netip.AddrPort
 
@@ -38,28 +38,28 @@ type ewe struct {
 }
 
 const (
-	eweDisk = sheep.VDIID(9)
-	eweOld  = sheep.VDIID(8)
-	eweSize = 5 << 20
+	stubDisk = sheep.VDIID(9)
+	stubOld  = sheep.VDIID(8)
+	stubSize = 5 << 20
 )
 
-func newEwe(t *testing.T) *ewe {
+func newStubSheep(t *testing.T) *stubSheep {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { l.Close() })
-	e := &ewe{
+	e := &stubSheep{
 		t: t, addr: l.Addr().(*net.TCPAddr).AddrPort(),
 		objects: make(map[sheep.ObjectID][]byte), asked: make(map[proto.Opcode]int),
 	}
 	e.nodes = []sheep.Node{{Addr: e.addr}}
 	for id, h := range map[sheep.VDIID]*proto.InodeHeader{
-		eweDisk: {Name: "disk", VDI: eweDisk, SnapID: 2, Parent: eweOld},
-		eweOld:  {Name: "disk", Tag: "old", VDI: eweOld, SnapID: 1, SnapTime: 1},
+		stubDisk: {Name: "disk", VDI: stubDisk, SnapID: 2, Parent: stubOld},
+		stubOld:  {Name: "disk", Tag: "old", VDI: stubOld, SnapID: 1, SnapTime: 1},
 	} {
-		h.Size, h.BlockShift, h.Copies, h.CreateTime = eweSize, 20, 1, 1
+		h.Size, h.BlockShift, h.Copies, h.CreateTime = stubSize, 20, 1, 1
 		e.objects[sheep.InodeObject(id)] = append(h.Append(nil), make([]byte, 16<<10)...)
 	}
 	go func() {
@@ -74,7 +74,7 @@ func newEwe(t *testing.T) *ewe {
 	return e
 }
 
-func (e *ewe) serve(conn net.Conn) {
+func (e *stubSheep) serve(conn net.Conn) {
 	defer conn.Close()
 	var answers sync.Mutex
 	for {
@@ -100,7 +100,7 @@ func (e *ewe) serve(conn net.Conn) {
 	}
 }
 
-func (e *ewe) handle(h proto.Header, data []byte) (resp proto.Response, out []byte) {
+func (e *stubSheep) handle(h proto.Header, data []byte) (resp proto.Response, out []byte) {
 	e.mu.Lock()
 	gate := e.gate
 	e.mu.Unlock()
@@ -158,9 +158,9 @@ func (e *ewe) handle(h proto.Header, data []byte) (resp proto.Response, out []by
 		if e.locked {
 			lock = sheep.Lock{State: sheep.Exclusive, Owner: sheep.Node{Addr: e.addr}}
 		}
-		return resp, proto.VDIStateOf(sheep.VDI{ID: eweDisk, BlockShift: 20}, lock).Append(nil)
+		return resp, proto.VDIStateOf(sheep.VDI{ID: stubDisk, BlockShift: 20}, lock).Append(nil)
 	case proto.OpGetReport:
-		v := report.VDIStatus{VDI: eweDisk, Tenure: e.tenure}
+		v := report.VDIStatus{VDI: stubDisk, Tenure: e.tenure}
 		if e.locked {
 			v.Holders = []report.LockHolder{{Node: e.addr, Since: 1}}
 		}
@@ -170,61 +170,61 @@ func (e *ewe) handle(h proto.Header, data []byte) (resp proto.Response, out []by
 	return resp, nil
 }
 
-func (e *ewe) body(h proto.Header, data []byte) [28]byte {
+func (e *stubSheep) body(h proto.Header, data []byte) [28]byte {
 	switch h.Op {
 	case proto.OpGetNodeList:
 		return proto.NodeReply{Nodes: uint32(len(e.nodes)), Peer: proto.PeerVersion}.Body()
 	case proto.OpGetVDIInfo, proto.OpLockVDI:
 		_, tag, _ := proto.DecodeLookup(data)
 		if tag == "old" || proto.DecodeVDIBody(h.Body).SnapID == 1 {
-			return proto.VDIReply{VDI: eweOld}.Body()
+			return proto.VDIReply{VDI: stubOld}.Body()
 		}
-		return proto.VDIReply{VDI: eweDisk}.Body()
+		return proto.VDIReply{VDI: stubDisk}.Body()
 	}
 	return [28]byte{}
 }
 
 // count returns how often op was asked for.
-func (e *ewe) count(op proto.Opcode) int {
+func (e *stubSheep) count(op proto.Opcode) int {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.asked[op]
 }
 
-func (e *ewe) isLocked() bool {
+func (e *stubSheep) isLocked() bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.locked
 }
 
-func (e *ewe) failOnce(op proto.Opcode) {
+func (e *stubSheep) failOnce(op proto.Opcode) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.fail = op
 }
 
-func (e *ewe) setGate(gate func(h proto.Header, data []byte)) {
+func (e *stubSheep) setGate(gate func(h proto.Header, data []byte)) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.gate = gate
 }
 
 // resize makes the disk as large as another client might.
-func (e *ewe) resize(size uint64) {
+func (e *stubSheep) resize(size uint64) {
 	const sizeField = 536
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	inode := e.objects[sheep.InodeObject(eweDisk)]
+	inode := e.objects[sheep.InodeObject(stubDisk)]
 	binary.LittleEndian.PutUint64(inode[sizeField:], size)
 	if h, err := proto.DecodeInodeHeader(inode); err != nil || h.Size != size {
 		e.t.Errorf("the size is somewhere else, %v", err)
 	}
 }
 
-// volumeTree returns a tree with the volumes of a ewe.
-func volumeTree(t *testing.T) (*ewe, *volumesDir) {
+// volumeTree returns a tree with the volumes of a stubSheep.
+func volumeTree(t *testing.T) (*stubSheep, *volumesDir) {
 	t.Helper()
-	e := newEwe(t)
+	e := newStubSheep(t)
 	tree := testTree(t)
 	var err error
 	if tree.admin, err = connect(t.Context(), Config{Server: e.addr.String()}); err != nil {
@@ -266,19 +266,19 @@ func (h *volumeHandle) text(t *testing.T, n int, off int64) string {
 
 // A sheep that stops refuses new clients while it still serves other sheep.
 func TestWhatASheepThatEndsRefusesIsAskedOfAnother(t *testing.T) {
-	ewes := []*ewe{newEwe(t), newEwe(t)}
-	ewes[0].mu.Lock()
-	ewes[0].nodes = []sheep.Node{{Addr: ewes[0].addr}, {Addr: ewes[1].addr}}
-	ewes[0].mu.Unlock()
-	d, err := connect(t.Context(), Config{Server: ewes[0].addr.String()})
+	stubs := []*stubSheep{newStubSheep(t), newStubSheep(t)}
+	stubs[0].mu.Lock()
+	stubs[0].nodes = []sheep.Node{{Addr: stubs[0].addr}, {Addr: stubs[1].addr}}
+	stubs[0].mu.Unlock()
+	d, err := connect(t.Context(), Config{Server: stubs[0].addr.String()})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer d.Close()
 	for i, want := range []proto.Result{proto.ResultSuccess, proto.ResultShutdown} { // then both end
-		ewes[i].mu.Lock()
-		ewes[i].ending = true
-		ewes[i].mu.Unlock()
+		stubs[i].mu.Lock()
+		stubs[i].ending = true
+		stubs[i].mu.Unlock()
 		resp, _, err := d.Do(t.Context(), proto.Header{Op: proto.OpGetVDIInfo, Version: 2}, proto.AppendLookup(nil, "disk", ""), nil)
 		if err != nil || resp.Result != want {
 			t.Errorf("with %d sheep that end: %v, %v, want %v", i+1, resp.Result, err, want)
@@ -290,22 +290,22 @@ func TestAVolumeEndsWhereTheDiskDoes(t *testing.T) {
 	e, v := volumeTree(t)
 	h := openVolume(t, v, "disk", syscall.O_RDWR)
 	defer h.Release(t.Context())
-	h.mustWrite(t, "end", eweSize-3)
-	if got := h.text(t, 10, eweSize-3); got != "end" {
+	h.mustWrite(t, "end", stubSize-3)
+	if got := h.text(t, 10, stubSize-3); got != "end" {
 		t.Errorf("the end reads as %q", got)
 	}
-	if n, errno := h.Write(t.Context(), []byte("more"), eweSize-2); n != 2 || errno != 0 {
+	if n, errno := h.Write(t.Context(), []byte("more"), stubSize-2); n != 2 || errno != 0 {
 		t.Errorf("a write across the end: %d, %v", n, errno)
 	}
-	if n, errno := h.Write(t.Context(), []byte("more"), eweSize); n != 0 || errno != syscall.ENOSPC {
+	if n, errno := h.Write(t.Context(), []byte("more"), stubSize); n != 0 || errno != syscall.ENOSPC {
 		t.Errorf("a write at the end: %d, %v", n, errno)
 	}
-	if got := h.text(t, 10, eweSize+10); got != "" {
+	if got := h.text(t, 10, stubSize+10); got != "" {
 		t.Errorf("beyond the end it reads as %q", got)
 	}
-	e.resize(eweSize + 4096)
-	h.mustWrite(t, "more", eweSize)
-	if got := h.text(t, 6, eweSize-2); got != "momore" {
+	e.resize(stubSize + 4096)
+	h.mustWrite(t, "more", stubSize)
+	if got := h.text(t, 6, stubSize-2); got != "momore" {
 		t.Errorf("after it has grown the end reads as %q", got)
 	}
 }
@@ -365,7 +365,7 @@ func TestEachHandleHearsOnceOfAFailedFlush(t *testing.T) {
 	}
 	late := openVolume(t, v, "disk", syscall.O_RDWR)
 	if got := late.Fsync(t.Context(), 0); got != 0 {
-		t.Errorf("fsync of who was not there: %v", got)
+		t.Errorf("fsync of a handle opened later: %v", got)
 	}
 	for i, errno := range want {
 		if got := b.Flush(t.Context()); got != errno {
@@ -460,13 +460,13 @@ func TestSizesOfVolumes(t *testing.T) {
 		want  syscall.Errno
 		now   uint64
 	}{
-		{"O_TRUNC destroys nothing", nil, 0, 0, eweSize},
-		{"ftruncate to nothing", h, 0, syscall.EINVAL, eweSize},
-		{"smaller", nil, 4096, syscall.EINVAL, eweSize},
-		{"as it is", h, eweSize, 0, eweSize},
-		{"larger", h, eweSize + 512, 0, eweSize + 512},
-		{"larger by name", nil, eweSize + 1024, 0, eweSize + 1024},
-		{"far too large", h, 1 << 62, syscall.EFBIG, eweSize + 1024},
+		{"O_TRUNC destroys nothing", nil, 0, 0, stubSize},
+		{"ftruncate to nothing", h, 0, syscall.EINVAL, stubSize},
+		{"smaller", nil, 4096, syscall.EINVAL, stubSize},
+		{"as it is", h, stubSize, 0, stubSize},
+		{"larger", h, stubSize + 512, 0, stubSize + 512},
+		{"larger by name", nil, stubSize + 1024, 0, stubSize + 1024},
+		{"far too large", h, 1 << 62, syscall.EFBIG, stubSize + 1024},
 	} {
 		in := fuse.SetAttrIn{SetAttrInCommon: fuse.SetAttrInCommon{Valid: fuse.FATTR_SIZE, Size: test.size}}
 		var out fuse.AttrOut
@@ -477,16 +477,16 @@ func TestSizesOfVolumes(t *testing.T) {
 			t.Errorf("%s: stat says %d bytes, %v, want %d", test.about, out.Size, errno, test.now)
 		}
 	}
-	e.resize(eweSize) // never smaller for who has it open
+	e.resize(stubSize) // never smaller for an open handle
 	var out fuse.AttrOut
-	if errno := f.Getattr(t.Context(), h, &out); errno != 0 || out.Size != eweSize+1024 {
+	if errno := f.Getattr(t.Context(), h, &out); errno != 0 || out.Size != stubSize+1024 {
 		t.Errorf("fstat says %d bytes, %v", out.Size, errno)
 	}
 	old := &volumeFile{tree: v.tree, disks: v.disks, name: "disk@old"}
 	if _, _, errno := old.Open(t.Context(), syscall.O_RDWR); errno != syscall.EROFS {
 		t.Errorf("open of a snapshot for writing: %v", errno)
 	}
-	if errno := old.Getattr(t.Context(), nil, &out); errno != 0 || out.Size != eweSize || out.Mode&0o222 != 0 {
+	if errno := old.Getattr(t.Context(), nil, &out); errno != 0 || out.Size != stubSize || out.Mode&0o222 != 0 {
 		t.Errorf("a snapshot has %d bytes and mode %o, %v", out.Size, out.Mode, errno)
 	}
 	none := &volumeFile{tree: v.tree, disks: v.disks, name: "disk@new"}
@@ -547,8 +547,8 @@ func TestHolesOfVolumes(t *testing.T) {
 	}
 	const d, o = unix.SEEK_DATA, unix.SEEK_HOLE
 	seeks("two objects", map[[2]uint64]uint64{
-		{d, 0}: mib, {d, mib + 5}: mib + 5, {d, 2 * mib}: 3 * mib, {d, 4 * mib}: 0, {d, eweSize}: 0,
-		{o, mib}: 2 * mib, {o, 3*mib + 1}: 4 * mib, {o, 4*mib + 7}: 4*mib + 7, {o, eweSize}: 0,
+		{d, 0}: mib, {d, mib + 5}: mib + 5, {d, 2 * mib}: 3 * mib, {d, 4 * mib}: 0, {d, stubSize}: 0,
+		{o, mib}: 2 * mib, {o, 3*mib + 1}: 4 * mib, {o, 4*mib + 7}: 4*mib + 7, {o, stubSize}: 0,
 	})
 	for mode, want := range map[uint32]syscall.Errno{
 		0:                         syscall.EOPNOTSUPP,
@@ -558,7 +558,7 @@ func TestHolesOfVolumes(t *testing.T) {
 		unix.FALLOC_FL_PUNCH_HOLE | unix.FALLOC_FL_KEEP_SIZE: 0,
 		unix.FALLOC_FL_COLLAPSE_RANGE:                        syscall.EOPNOTSUPP,
 	} {
-		if got := h.Allocate(t.Context(), eweSize-10, 20, mode); got != want {
+		if got := h.Allocate(t.Context(), stubSize-10, 20, mode); got != want {
 			t.Errorf("fallocate mode %#x across the end: %v, want %v", mode, got, want)
 		}
 	}
@@ -616,7 +616,7 @@ func TestAnInterruptLetsWritesBe(t *testing.T) {
 func TestOthersChangesAreSeen(t *testing.T) {
 	e, v := volumeTree(t)
 	e.mu.Lock()
-	e.locked = true // by whoever makes the changes
+	e.locked = true // by the other client
 	e.mu.Unlock()
 	h := openVolume(t, v, "disk", syscall.O_RDONLY)
 	defer h.Release(t.Context())
@@ -624,8 +624,8 @@ func TestOthersChangesAreSeen(t *testing.T) {
 		t.Errorf("an empty disk has %q", got)
 	}
 	e.mu.Lock()
-	e.objects[sheep.DataObject(eweDisk, 0)] = []byte("hello")
-	binary.LittleEndian.PutUint32(e.objects[sheep.InodeObject(eweDisk)][proto.MapOffset:], uint32(eweDisk))
+	e.objects[sheep.DataObject(stubDisk, 0)] = []byte("hello")
+	binary.LittleEndian.PutUint32(e.objects[sheep.InodeObject(stubDisk)][proto.MapOffset:], uint32(stubDisk))
 	e.mu.Unlock()
 	if got := h.text(t, 5, 0); got != "hello" {
 		t.Errorf("it reads as %q", got)

@@ -12,8 +12,8 @@ import (
 	"sheepdog/sheep/blockdev"
 )
 
-// ioErrno returns the error number for a request about bytes. What has become of
-// the disk as a whole is an I/O error to those who have it open.
+// ioErrno returns the error number for I/O on an open volume. A deleted disk or a lost
+// lock becomes EIO.
 func ioErrno(err error) syscall.Errno {
 	switch errno := errnoOf(err); errno {
 	case 0, syscall.EINTR, syscall.EINVAL, syscall.ENOSPC, syscall.ENOMEM, syscall.EROFS, syscall.EOPNOTSUPP:
@@ -74,15 +74,16 @@ func (h *volumeHandle) Write(ctx context.Context, p []byte, off int64) (uint32, 
 	return uint32(n), 0
 }
 
-// wrote notes the end of a write: a flush that began before does not count.
+// wrote marks the handle dirty. It runs at the end of a write, because a flush that
+// began earlier does not cover the write.
 func (h *volumeHandle) wrote() {
 	if !h.dirty.Load() {
 		h.dirty.Store(true)
 	}
 }
 
-// within returns how many of n bytes from off lie within the disk. If that are not
-// all, the disk may have grown elsewhere.
+// within returns how many of n bytes from off lie within the disk. Before it cuts a
+// request short, it checks whether the disk has grown.
 func (h *volumeHandle) within(ctx context.Context, off int64, n int, write bool) (int, error) {
 	if err := h.disk.checkLock(write); err != nil {
 		return 0, err
@@ -117,8 +118,8 @@ func (h *volumeHandle) Fsync(ctx context.Context, _ uint32) syscall.Errno {
 	return h.failed("fsync", h.disk.sync(ctx, &h.seen))
 }
 
-// Flush, at each close, makes durable what was written: it is the last chance to
-// tell of what is lost.
+// Flush runs at each close. It syncs the handle's writes, because close is the last call
+// that can report their loss.
 func (h *volumeHandle) Flush(ctx context.Context) syscall.Errno {
 	if !h.dirty.Load() {
 		return 0
@@ -131,8 +132,8 @@ func (h *volumeHandle) Release(context.Context) syscall.Errno {
 	return h.failed("close", h.disk.release())
 }
 
-// Allocate makes zeroes, by punching holes. To reserve space, which a thin disk
-// does not do, and to shift contents is refused, as block devices refuse it.
+// Allocate punches holes and zeroes ranges. Like a block device, it refuses to reserve
+// space or to shift data.
 func (h *volumeHandle) Allocate(ctx context.Context, off, n uint64, mode uint32) syscall.Errno {
 	switch mode {
 	case unix.FALLOC_FL_PUNCH_HOLE | unix.FALLOC_FL_KEEP_SIZE, unix.FALLOC_FL_ZERO_RANGE, unix.FALLOC_FL_ZERO_RANGE | unix.FALLOC_FL_KEEP_SIZE:

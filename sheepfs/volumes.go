@@ -17,8 +17,8 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// A volumesDir is the directory of volumes: of each disk, and of whatever was
-// asked to be listed. Snapshots are found by name, listed or not.
+// A volumesDir is the directory "volume". It lists the disks and the names from
+// vdi/mount. Lookup also finds unlisted snapshots.
 type volumesDir struct {
 	dir
 	disks *disks
@@ -35,7 +35,7 @@ var (
 // durable what was written.
 func (t *FS) newVolumes() *volumesDir {
 	r := client.NewFailover(t.admin.Server(), client.FailoverConfig{Timeout: t.cfg.Timeout, Log: t.log})
-	v := &volumesDir{dir: *t.dir("volume", nil, ways{}), disks: &disks{failover: r, timeout: t.cfg.Timeout}}
+	v := &volumesDir{dir: *t.dir("volume", nil, dirOps{}), disks: &disks{failover: r, timeout: t.cfg.Timeout}}
 	t.wg.Go(func() {
 		<-t.ctx.Done()
 		if err := v.disks.close(); err != nil {
@@ -46,9 +46,8 @@ func (t *FS) newVolumes() *volumesDir {
 	return v
 }
 
-// glance is how long what was found with a name is good enough: the kernel looks a
-// name up, and then asks for the attributes.
-const glance = 20 * time.Millisecond
+// lookupTimeout lets the kernel reuse the attributes of a lookup for the stat that follows it.
+const lookupTimeout = 20 * time.Millisecond
 
 // Lookup finds the volume of a disk or a snapshot.
 func (v *volumesDir) Lookup(ctx context.Context, name string, out *fuse.EntryOut) (*fs.Inode, syscall.Errno) {
@@ -58,8 +57,8 @@ func (v *volumesDir) Lookup(ctx context.Context, name string, out *fuse.EntryOut
 	if err := f.attributes(ctx, &out.Attr); err != nil {
 		return nil, errnoOf(err)
 	}
-	out.SetEntryTimeout(fresh)
-	out.SetAttrTimeout(max(f.attrTimeout(), glance))
+	out.SetEntryTimeout(entryTimeout)
+	out.SetAttrTimeout(max(f.attrTimeout(), lookupTimeout))
 	if known {
 		return f.EmbeddedInode(), 0
 	}
@@ -76,7 +75,7 @@ func (v *volumesDir) child(name string) (f *volumeFile, known bool) {
 	return &volumeFile{tree: v.tree, disks: v.disks, name: name}, false
 }
 
-// Readdir lists the disks and what vdi/mount was told to.
+// Readdir lists the disks and the names from vdi/mount.
 func (v *volumesDir) Readdir(ctx context.Context) (fs.DirStream, syscall.Errno) {
 	ctx, cancel := v.tree.reading(ctx)
 	defer cancel()
@@ -116,8 +115,8 @@ func (v *volumesDir) Create(_ context.Context, name string, _, _ uint32, _ *fuse
 	return nil, nil, 0, syscall.EPERM
 }
 
-// found returns what a volume's name stands for at the moment.
-func (t *FS) found(ctx context.Context, volume string) (blockdev.Selection, *proto.InodeHeader, error) {
+// resolve returns the disk or snapshot that a volume's name means now, with its header.
+func (t *FS) resolve(ctx context.Context, volume string) (blockdev.Selection, *proto.InodeHeader, error) {
 	c := t.remote()
 	defer c.Close()
 	for _, sel := range blockdev.Selections(volume) {

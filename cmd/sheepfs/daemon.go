@@ -12,37 +12,37 @@ import (
 	"syscall"
 )
 
-// stageVar is the environment variable by which the daemon learns that it is one:
-// the number of the file on which its parent waits.
-const stageVar = "SHEEPFS_READY_FD"
+// readyFDVar marks the re-executed process as the daemon. Its value is the descriptor on
+// which the parent waits.
+const readyFDVar = "SHEEPFS_READY_FD"
 
-// started is what a daemon tells its parent when the tree is mounted. Everything
-// else is why it is not.
+// started is the daemon's report of success. Any other text is an error.
 const started = "mounted"
 
 // maxReport bounds what the parent reads of a report.
 const maxReport = 64 << 10
 
-// takeStage reports whether this process is the daemon, and removes the sign of
-// it from the environment.
-func takeStage() (*reporter, bool, error) {
-	text, ok := os.LookupEnv(stageVar)
+// takeReadyFD reports whether this process is the daemon, and removes readyFDVar from the
+// environment.
+func takeReadyFD() (*reporter, bool, error) {
+	text, ok := os.LookupEnv(readyFDVar)
 	if !ok {
 		return &reporter{}, false, nil
 	}
 	fd, err := strconv.ParseUint(text, 10, 16)
 	if err == nil {
-		err = os.Unsetenv(stageVar)
+		err = os.Unsetenv(readyFDVar)
 	}
 	if err != nil {
-		return nil, false, fmt.Errorf("%s in the environment is not of this program: %w", stageVar, err)
+		return nil, false, fmt.Errorf("%s in the environment is not of this program: %w", readyFDVar, err)
 	}
 	syscall.CloseOnExec(int(fd))
 	return &reporter{f: os.NewFile(uintptr(fd), "parent")}, true, nil
 }
 
-// daemonise starts this program again as a daemon, in a session of its own, and
-// waits until the tree is mounted or it is known that it will not be.
+// daemonise starts this program again as a daemon, in a session of its own, and waits
+// until the tree is mounted or it is known that it will not be. A Go process cannot fork
+// without exec.
 func daemonise(args []string) error {
 	r, w, err := os.Pipe()
 	if err != nil {
@@ -54,7 +54,7 @@ func daemonise(args []string) error {
 	cmd := &exec.Cmd{
 		Path:        "/proc/self/exe",
 		Args:        args,
-		Env:         append(os.Environ(), stageVar+"=3"), // the first of ExtraFiles
+		Env:         append(os.Environ(), readyFDVar+"=3"), // the first of ExtraFiles
 		ExtraFiles:  []*os.File{w},
 		SysProcAttr: &syscall.SysProcAttr{Setsid: true},
 	}

@@ -1,15 +1,10 @@
-// Sheepfs mounts a cluster of Sheepdog as a file tree; what is in it, package
-// sheepfs tells.
+// Sheepfs mounts a Sheepdog cluster as a file tree; package sheepfs describes the tree.
 //
-// This directory turns the command line, that of a user or that of mount(8), into
-// a config, and looks after the process: the daemon, its log, its signals. Called
-// by the name mount.sheepfs it is the helper by which mount and /etc/fstab know
-// the type sheepfs.
+// This command parses the options and manages the process: daemon, log and signals.
+// Under the name mount.sheepfs it is the helper for mount(8) and /etc/fstab.
 //
-// A daemon tells the truth about its start: the process that was started by hand
-// returns when the tree is mounted, with status 0, or when it is certain that it
-// will not be, with the reason and another status. At the end, by umount or by
-// SIGTERM, it makes durable what was written before it leaves.
+// It returns status 0 only when the tree is mounted, and otherwise prints the reason.
+// After umount or SIGTERM the daemon flushes all volumes before it exits.
 package main
 
 import (
@@ -42,13 +37,13 @@ type program struct {
 
 // main does everything and returns the exit status.
 func (p *program) main() int {
-	report, daemon, err := takeStage()
+	report, daemon, err := takeReadyFD()
 	if err != nil {
 		fmt.Fprintf(p.stderr, "%s: %v\n", progName, err)
 		return 1
 	}
 	cfg, err := parse(p.args)
-	switch e, ok := errors.AsType[*misuse](err); {
+	switch e, ok := errors.AsType[*usageError](err); {
 	case ok && e.help:
 		io.WriteString(p.stdout, e.text)
 		return 0

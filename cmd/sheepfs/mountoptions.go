@@ -44,7 +44,7 @@ func (c *commandLine) mountOption(name, value string) (known bool, err error) {
 	case "allow_other":
 		c.fs.AllowOther = true
 	case "allow_root":
-		if os.Geteuid() != 0 { // who else mounts is no other to root
+		if os.Geteuid() != 0 { // a mount by root needs no such option
 			err = errors.New("only root can give it; allow_other lets all users in")
 		}
 	case "page_cache", "kernel_cache":
@@ -105,8 +105,8 @@ func id(value string) (uint32, error) {
 	return uint32(n), err
 }
 
-// ignored reports whether an option is for mount(8), for systemd, or says what is
-// the case anyway.
+// ignored reports whether an option is meant for mount(8) or systemd, or has no effect
+// here.
 func ignored(name string) bool {
 	switch name {
 	case "auto", "noauto", "user", "nouser", "users", "owner", "group", "defaults", "nofail", "comment",

@@ -43,16 +43,16 @@ const (
 	toStdout = "stdout" // in fact stderr, as with sheep
 )
 
-// A misuse is a command line that is not carried out.
-type misuse struct {
+// A usageError ends the program with a text: an error in the options, or the help.
+type usageError struct {
 	text string
 	help bool // which was asked for
 }
 
-func (m *misuse) Error() string { return m.text }
+func (m *usageError) Error() string { return m.text }
 
 func wrong(format string, args ...any) error {
-	return &misuse{text: progName + ": " + fmt.Sprintf(format, args...)}
+	return &usageError{text: progName + ": " + fmt.Sprintf(format, args...)}
 }
 
 // tryHelp ends a message about the use of options.
@@ -77,7 +77,7 @@ type commandLine struct {
 	help, version bool
 }
 
-// parse returns what the command line says. An error is a *misuse.
+// parse returns what the command line says. An error is a *usageError.
 func parse(args []string) (config, error) {
 	c := &commandLine{config: config{failure: 1}}
 	c.fs.UID, c.fs.GID = uint32(os.Geteuid()), uint32(os.Getegid())
@@ -89,9 +89,9 @@ func parse(args []string) (config, error) {
 	}
 	switch {
 	case c.help:
-		return config{}, &misuse{text: help(c.flags(false)), help: true}
+		return config{}, &usageError{text: help(c.flags(false)), help: true}
 	case c.version:
-		return config{}, &misuse{text: versionText(), help: true}
+		return config{}, &usageError{text: versionText(), help: true}
 	}
 	return c.config, c.finish(flags.Args(), helper)
 }

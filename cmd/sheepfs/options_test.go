@@ -96,7 +96,7 @@ func TestParseRefuses(t *testing.T) {
 	}
 	for _, args := range []string{"sheepfs --help", "sheepfs -h", "sheepfs --version"} {
 		_, err := parse(strings.Fields(args))
-		if m, ok := err.(*misuse); !ok || !m.help || !strings.Contains(m.text, "Sheepdog file system") {
+		if m, ok := err.(*usageError); !ok || !m.help || !strings.Contains(m.text, "Sheepdog file system") {
 			t.Errorf("%s: %v", args, err)
 		}
 	}

@@ -12,8 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A Config says what to attach and how. The zero values of all but Addrs and
-// Export are good.
+// A Config says what to attach and how. Addrs and Export are required.
 type Config struct {
 	Addrs  []Address // of servers of the same export, the first one that answers is taken
 	Export string
@@ -77,7 +76,7 @@ func (h Host) Attach(ctx context.Context, cfg Config) (Device, error) {
 	if err != nil {
 		return Device{}, err
 	}
-	index, err := hand(conns, func(fds []int) (uint32, error) {
+	index, err := withFDs(conns, func(fds []int) (uint32, error) {
 		c.Sockets = fds
 		return k.Connect(ctx, c)
 	})
@@ -179,8 +178,8 @@ func (e errorList) Error() string {
 	return b.String()
 }
 
-// hand calls fn with the descriptors of the connections.
-func hand[T any](conns []net.Conn, fn func(fds []int) (T, error)) (T, error) {
+// withFDs calls fn with the descriptors of the connections.
+func withFDs[T any](conns []net.Conn, fn func(fds []int) (T, error)) (T, error) {
 	var fds []int
 	for _, nc := range conns {
 		f, err := nc.(interface{ File() (*os.File, error) }).File()

@@ -93,7 +93,7 @@ func TestAttachRefuses(t *testing.T) {
 		{"an empty disk", 0, func(*attach.Config, *fakeKernel, *attach.Host) {}, attach.ErrUnusable, "0 bytes"},
 		{"a name that is too long", diskSize, func(c *attach.Config, _ *fakeKernel, _ *attach.Host) { c.Export = strings.Repeat("x", 5000) }, attach.ErrNoExport, "5000"},
 		{"a device in use", diskSize, func(c *attach.Config, k *fakeKernel, _ *attach.Host) { c.HasIndex = true; k.refuses = syscall.EBUSY }, attach.ErrBusy, "nbd0"},
-		{"those who may not", diskSize, func(_ *attach.Config, k *fakeKernel, _ *attach.Host) { k.refuses = syscall.EPERM }, attach.ErrRights, "CAP_SYS_ADMIN"},
+		{"without permission", diskSize, func(_ *attach.Config, k *fakeKernel, _ *attach.Host) { k.refuses = syscall.EPERM }, attach.ErrRights, "CAP_SYS_ADMIN"},
 		{"whatever the kernel refuses", diskSize, func(_ *attach.Config, k *fakeKernel, _ *attach.Host) { k.refuses = syscall.EINVAL }, syscall.EINVAL, "kernel refuses"},
 		{"a kernel without NBD", diskSize, func(_ *attach.Config, k *fakeKernel, h *attach.Host) {
 			os.Remove(filepath.Join(k.dir, "sys/module/nbd"))

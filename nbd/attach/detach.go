@@ -37,8 +37,7 @@ func (h Host) Detach(ctx context.Context, index uint32, force bool) error {
 	return nil
 }
 
-// writeBack claims a device for itself, which works if nobody else has, and has
-// the kernel write what it has cached.
+// writeBack opens a device exclusively, which fails if it is mounted, and syncs it.
 func writeBack(path string) error {
 	f, err := os.OpenFile(path, os.O_RDONLY|unix.O_EXCL, 0)
 	if errors.Is(err, unix.EBUSY) {

@@ -23,7 +23,7 @@ const handshakeTime = 15 * time.Second
 // Exports returns what the server at a exports, in its order.
 func Exports(ctx context.Context, a Address) ([]Export, error) {
 	var list []Export
-	nc, err := converse(ctx, a, func(t talk) (err error) {
+	nc, err := negotiate(ctx, a, func(t negotiation) (err error) {
 		if list, err = t.list(); err != nil {
 			return err
 		}
@@ -48,7 +48,7 @@ func Exports(ctx context.Context, a Address) ([]Export, error) {
 // the connection are requests, which are for the kernel to send.
 func choose(ctx context.Context, a Address, export string) (net.Conn, Info, error) {
 	var info Info
-	nc, err := converse(ctx, a, func(t talk) (err error) {
+	nc, err := negotiate(ctx, a, func(t negotiation) (err error) {
 		info, err = t.ask(optGo, export)
 		return err
 	})
@@ -58,9 +58,9 @@ func choose(ctx context.Context, a Address, export string) (net.Conn, Info, erro
 	return nc, info, nil
 }
 
-// converse connects, greets and lets fn talk to the server. The connection is
+// negotiate connects, greets and lets fn talk to the server. The connection is
 // the caller's if there is no error.
-func converse(ctx context.Context, a Address, fn func(talk) error) (net.Conn, error) {
+func negotiate(ctx context.Context, a Address, fn func(negotiation) error) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTime)
 	defer cancel()
 	d := net.Dialer{KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: 10 * time.Second, Interval: 5 * time.Second, Count: 3}}
@@ -69,7 +69,7 @@ func converse(ctx context.Context, a Address, fn func(talk) error) (net.Conn, er
 		return nil, fmt.Errorf("connect to nbd server %v: %w", a, reason(err))
 	}
 	stop := context.AfterFunc(ctx, func() { nc.Close() })
-	t := talk{nc}
+	t := negotiation{nc}
 	if err = t.greet(); err == nil {
 		err = fn(t)
 	}
@@ -91,9 +91,9 @@ func reason(err error) error {
 	return err
 }
 
-// A talk is the negotiation over one connection. It reads no byte more than the
-// server has to send: what follows is the kernel's.
-type talk struct{ io.ReadWriter }
+// A negotiation is the handshake of one connection. It never reads ahead, because the following
+// bytes belong to the kernel.
+type negotiation struct{ io.ReadWriter }
 
 // greet reads the server's hello and answers it.
 //
@@ -101,7 +101,7 @@ type talk struct{ io.ReadWriter }
 //	     0     8  "NBDMAGIC"
 //	     8     8  "IHAVEOPT"
 //	    16     2  handshake flags
-func (t talk) greet() error {
+func (t negotiation) greet() error {
 	var b [helloSize]byte
 	if _, err := io.ReadFull(t, b[:]); err != nil {
 		return fmt.Errorf("%w: no greeting: %w", ErrServer, err)
@@ -120,14 +120,14 @@ func (t talk) greet() error {
 	return err
 }
 
-func (t talk) send(option uint32, data []byte) error {
+func (t negotiation) send(option uint32, data []byte) error {
 	_, err := t.Write(appendOption(nil, option, data))
 	return err
 }
 
 // receive returns the next reply to option. A refusal is an error that matches
 // ErrRefused.
-func (t talk) receive(option uint32) (reply, []byte, error) {
+func (t negotiation) receive(option uint32) (reply, []byte, error) {
 	var b [replySize]byte
 	if _, err := io.ReadFull(t, b[:]); err != nil {
 		return reply{}, nil, fmt.Errorf("%w: no answer: %w", ErrServer, err)
@@ -171,7 +171,7 @@ func refusal(kind uint32, text []byte) error {
 }
 
 // list asks for the names of all exports.
-func (t talk) list() ([]Export, error) {
+func (t negotiation) list() ([]Export, error) {
 	if err := t.send(optList, nil); err != nil {
 		return nil, err
 	}
@@ -198,7 +198,7 @@ func (t talk) list() ([]Export, error) {
 }
 
 // ask sends INFO or GO and returns what the server says about the export.
-func (t talk) ask(option uint32, export string) (Info, error) {
+func (t negotiation) ask(option uint32, export string) (Info, error) {
 	if len(export) > maxString {
 		return Info{}, fmt.Errorf("%w: %w: the name has %d bytes", ErrRefused, ErrNoExport, len(export))
 	}

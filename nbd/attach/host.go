@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A Host is a machine whose kernel exports are attached to. The zero value is
-// this machine; the fields are for tests and for those who may load modules.
+// A Host is the machine that attaches exports. The zero value is this machine. Tests
+// replace the paths and the kernel.
 type Host struct {
 	Sys  string // where devices are described; empty: /sys
 	Dev  string // where their nodes are; empty: /dev

@@ -18,14 +18,13 @@ type Kernel interface {
 	// Connect makes a device and returns its number. The kernel keeps
 	// references of its own to the sockets.
 	Connect(ctx context.Context, c Connection) (uint32, error)
-	// Reconfigure changes a device. Sockets take the places of dead ones; those
-	// for which there is no place are ignored.
+	// Reconfigure changes a device. New sockets replace dead ones; the kernel ignores
+	// any surplus.
 	Reconfigure(ctx context.Context, index uint32, c Connection) error
-	// Disconnect ends a device: the server is told, what waits fails.
+	// Disconnect ends a device. The kernel tells the server, and fails waiting requests.
 	Disconnect(ctx context.Context, index uint32) error
-	// Deaths calls ready when it listens, then died for each connection that
-	// dies, and lost when it may have missed some, until the context ends or it
-	// fails.
+	// Deaths watches connections until ctx ends or it fails. It calls ready once it
+	// listens, died for each dead connection, and lost if it may have missed some.
 	Deaths(ctx context.Context, ready func(), died func(index uint32), lost func()) error
 	// Close gives the resources of the Kernel back.
 	Close() error

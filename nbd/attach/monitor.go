@@ -11,8 +11,7 @@ import (
 	"time"
 )
 
-// A MonitorConfig says how to keep a device alive. Its zero value is good but
-// for Log.
+// A MonitorConfig says how to keep a device alive. Only Log is required.
 type MonitorConfig struct {
 	Addrs       []Address // tried in turn; none: where the device was attached to
 	Export      string    // needed for kernels before 5.14, which do not remember it
@@ -22,13 +21,13 @@ type MonitorConfig struct {
 }
 
 const (
-	// lookInterval is how soon a Monitor notices that the device was detached,
-	// of which the kernel tells nobody.
-	lookInterval = time.Second
+	// pollInterval is how often a Monitor checks whether the device was detached. The
+	// kernel sends no event for that.
+	pollInterval = time.Second
 
-	// secondLook is when a connection is offered again: the kernel tells of a
-	// death just before it would take another connection in its place.
-	secondLook = time.Second
+	// reofferDelay is the delay before a connection is offered again. The kernel reports a
+	// death just before it accepts a replacement.
+	reofferDelay = time.Second
 
 	firstPause, longestPause = 100 * time.Millisecond, 2 * time.Second // between attempts
 )
@@ -64,9 +63,8 @@ func (h Host) Monitor(ctx context.Context, index uint32, cfg MonitorConfig) erro
 	return m.run(ctx, cfg.Ready)
 }
 
-// source returns the servers of the device and the name of its export: what the
-// kernel remembers, unless the caller has said where, and if it does not, what
-// the caller has said.
+// source returns the servers and the export of the device. The caller's addresses
+// override the kernel's URI. The caller's export counts only if the kernel has no URI.
 func (d Device) source(addrs []Address, export string) ([]Address, string, error) {
 	if d.URI == "" {
 		if len(addrs) == 0 || export == "" {
@@ -98,7 +96,7 @@ type monitor struct {
 
 	mu      sync.Mutex
 	dead    int // guarded by mu; connections to be replaced
-	offered int // guarded by mu; connections offered since the last second look
+	offered int // guarded by mu; connections offered since the last repeated offer
 }
 
 // errDetached ends the parts of a monitor.
@@ -127,24 +125,24 @@ func (m *monitor) run(ctx context.Context, ready func()) error {
 		ready()
 	}
 	m.offerAll(ctx, m.conns) // for those that died before
-	again := time.NewTimer(secondLook)
+	again := time.NewTimer(reofferDelay)
 	defer again.Stop()
 	again.Stop()
 	for {
-		look := false
+		reoffer := false
 		select {
 		case <-ctx.Done():
 			return m.ended(ctx)
 		case <-again.C:
-			look = true
+			reoffer = true
 		case <-m.wake:
-			again.Reset(secondLook)
+			again.Reset(reofferDelay)
 		}
-		m.offerAll(ctx, m.take(look))
+		m.offerAll(ctx, m.take(reoffer))
 	}
 }
 
-// ended returns why the context has ended; a detached device is a good reason.
+// ended returns the cause of ctx, or nil if the device was detached.
 func (m *monitor) ended(ctx context.Context) error {
 	if err := context.Cause(ctx); !errors.Is(err, errDetached) {
 		return err
@@ -153,9 +151,9 @@ func (m *monitor) ended(ctx context.Context) error {
 	return nil
 }
 
-// watch ends the monitor when the device is no more what it was.
+// watch ends the monitor when the device is detached or attached anew.
 func (m *monitor) watch(ctx context.Context, cancel context.CancelCauseFunc) {
-	tick := time.NewTicker(lookInterval)
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -182,15 +180,15 @@ func (m *monitor) died(n int) {
 	}
 }
 
-// take returns how many connections are to be offered: one for each that has
-// died since the last call or, at the second look, since the last second look.
-func (m *monitor) take(look bool) int {
+// take returns how many connections to offer: one for each death since the last call. A
+// repeated offer covers all deaths since the last repeated one.
+func (m *monitor) take(reoffer bool) int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	n := m.dead
 	m.dead = 0
 	m.offered += n
-	if look {
+	if reoffer {
 		n = m.offered
 		m.offered = 0
 	}
@@ -233,7 +231,7 @@ func (m *monitor) offer(ctx context.Context) error {
 		return err
 	}
 	defer nc.Close()
-	_, err = hand([]net.Conn{nc}, func(fds []int) (struct{}, error) {
+	_, err = withFDs([]net.Conn{nc}, func(fds []int) (struct{}, error) {
 		return struct{}{}, m.kernel.Reconfigure(ctx, m.device.Index, Connection{Sockets: fds, Backend: m.device.URI})
 	})
 	if err != nil {

@@ -38,7 +38,7 @@ const (
 	infoBlockSize = protocol.NEGOTIATION_TYPE_INFO_BLOCKSIZE
 )
 
-// Sizes of what is on the wire, and the bounds of what is believed.
+// Sizes on the wire, and limits for a server's answers.
 const (
 	helloSize  = 18
 	replySize  = 20
@@ -54,7 +54,7 @@ const (
 // A Flags tells what an export can do: the transmission flags of the protocol.
 type Flags uint16
 
-// The flags that matter to those who attach.
+// The flags that matter for attaching.
 const (
 	HasFlags  = Flags(protocol.NEGOTIATION_REPLY_FLAGS_HAS_FLAGS)
 	ReadOnly  = Flags(1 << 1)

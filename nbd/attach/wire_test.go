@@ -38,7 +38,7 @@ const (
 func TestHandshake(t *testing.T) {
 	s := &script{says: bytes.NewReader([]byte(hello +
 		answer(7, 3, "\x00\x02a description") + answer(7, 3, sizeInfo) + answer(7, 3, blockInfo) + answer(7, 1, "") + "more"))}
-	c := talk{s}
+	c := negotiation{s}
 	if err := c.greet(); err != nil {
 		t.Fatal(err)
 	}
@@ -87,7 +87,7 @@ func TestBadServers(t *testing.T) {
 		{"an error that nobody knows", hello + answer(7, 1<<31|77, ""), ErrRefused},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			c := talk{&script{says: bytes.NewReader([]byte(test.says))}}
+			c := negotiation{&script{says: bytes.NewReader([]byte(test.says))}}
 			err := c.greet()
 			if err == nil {
 				_, err = c.ask(optGo, "disk")
@@ -116,7 +116,7 @@ func TestList(t *testing.T) {
 		{"a reply of another type", answer(3, 3, sizeInfo), nil, ErrServer},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			got, err := talk{&script{says: bytes.NewReader([]byte(test.says))}}.list()
+			got, err := negotiation{&script{says: bytes.NewReader([]byte(test.says))}}.list()
 			if !errors.Is(err, test.err) || len(got) != len(test.want) {
 				t.Fatalf("got %+v, %v, want %+v, %v", got, err, test.want, test.err)
 			}
@@ -136,7 +136,7 @@ func FuzzHandshake(f *testing.F) {
 	f.Add([]byte(hello + answer(7, 1<<31|6, "gone")))
 	f.Add([]byte(hello + answer(3, 2, "\x00\x00\x00\x01aone") + answer(3, 1, "")))
 	f.Fuzz(func(t *testing.T, says []byte) {
-		c := talk{&script{says: bytes.NewReader(says)}}
+		c := negotiation{&script{says: bytes.NewReader(says)}}
 		if c.greet() != nil {
 			return
 		}
@@ -145,7 +145,7 @@ func FuzzHandshake(f *testing.F) {
 				t.Errorf("believed %+v", info)
 			}
 		}
-		c = talk{&script{says: bytes.NewReader(says[helloSize:])}}
+		c = negotiation{&script{says: bytes.NewReader(says[helloSize:])}}
 		list, err := c.list()
 		if err == nil && len(list)*replySize > len(says) {
 			t.Errorf("%d exports in %d bytes", len(list), len(says))

@@ -12,27 +12,25 @@ import (
 	"sheepdog/sheep/internal/parallel"
 )
 
-// A DiskHost is where the requests of a Disk go: the Guard and the Operations of
-// this node, or a connection to a sheep.
+// A Host receives the requests of a Disk. It is the request path of this node, or a
+// client.Objects.
 type Host interface {
 	sheep.Objects
 	sheep.Flusher
 
-	// Lookup finds a VDI as Operations.Lookup does.
+	// Lookup finds a VDI as vdi.Operations.Lookup does.
 	Lookup(ctx context.Context, name, tag string, snapID uint32) (sheep.VDI, error)
 }
 
-// A MapWatcher is a DiskHost that lets a Disk keep parts of the map in memory.
-// With any other host a Disk reads a slot from the inode for every request.
+// A MapWatcher is a Host that lets a Disk cache the map. With any other host, a Disk
+// reads a slot from the inode for every request.
 type MapWatcher interface {
-	// MapVersion returns a number that changes whenever somebody may have changed
-	// the map of v without WatchMap having told. ok is false while that is possible
-	// at all, which is unless this node owns the VDI and may answer: that nobody owns
-	// it a node may have heard too long ago. For a gateway the number is the
-	// generation of its ownership.
+	// MapVersion returns a number that changes whenever WatchMap may have missed a write
+	// to the map of v. ok is false while it could miss one now. A gateway returns the
+	// generation of its ownership, and false unless it is the owner and has its lease.
 	MapVersion(v sheep.VDIID) (version uint64, ok bool)
 
-	// WatchMap is Guard.WatchMap.
+	// WatchMap reports writes to the map as vdi.Guard.WatchMap does.
 	WatchMap(v sheep.VDIID, fn func(first uint32, owners []sheep.VDIID)) (stop func())
 }
 
@@ -46,13 +44,13 @@ type LocalHost interface {
 	For(by *sheep.Caller) Host
 }
 
-// DiskConfig is what a Disk can do without.
+// Config holds the options of a Disk. The zero value works.
 type Config struct {
 	// Parallel is how many objects one request works on at a time. 0 means 16.
 	Parallel int
 
-	// MapPages is how many pages of the map, of 16 KiB for 4096 objects, are kept
-	// in memory. 0 means 64.
+	// MapPages bounds the cached pages of the map. A page takes 16 KiB and covers 4096
+	// objects. 0 means 64.
 	MapPages int
 	// Caller is the client that opens the disk, or nil: see Disk.For.
 	Caller *sheep.Caller
@@ -63,14 +61,14 @@ const (
 	defaultMapPages = 64
 )
 
-// maxAttempts is how often a request is begun anew because the map, or what it was
-// read for, has changed under it. Each time takes somebody else's change.
+// maxAttempts bounds how often a request starts again because another client has changed
+// the map or the head.
 const maxAttempts = 16
 
-// ErrDiskClosed is the answer of a Disk that has been closed.
+// ErrClosed is the error of a closed Disk or Shared.
 var ErrClosed = fmt.Errorf("the disk is closed: %w", fs.ErrClosed)
 
-// A DiskError is a request of a Disk that has failed.
+// An Error describes a failed request of a Disk.
 type Error struct {
 	Op     string // in words: "read", "write", …
 	Name   string // of the VDI
@@ -89,22 +87,18 @@ func (e *Error) Error() string {
 // Unwrap returns the cause.
 func (e *Error) Unwrap() error { return e.Err }
 
-// A Disk is a VDI as a block device. It may be used by any number of goroutines.
+// A Disk is a VDI as a block device. It is safe for concurrent use. Offsets and lengths
+// are in bytes; a range beyond the end fails with sheep.ErrInvalid.
 //
-// A Disk that was opened for the head of a name follows it: when a snapshot is
-// taken it goes on with the new head, and its users notice nothing. If the head is
-// deleted, renamed or rolled back its requests fail with sheep.ErrNoVDI. A Disk of
-// a snapshot can only be read.
+// A Disk of a head follows its name: after a snapshot it goes on with the new head, and
+// its users notice nothing. If the head is deleted, renamed or rolled back, requests
+// fail with sheep.ErrNoVDI. A Disk of a snapshot refuses changes with sheep.ErrReadOnly.
 //
-// Requests that overlap and run at the same time have no order; each byte is as
-// one of them left it. A request that has failed may have been done in part and
-// may be repeated.
+// Concurrent requests that overlap have no order. A failed request may be done in part,
+// and may be repeated. The first write takes the ownership of the VDI; opening does not.
 //
-// The first write takes the ownership of the VDI, opening takes nothing. Several
-// Disks of one VDI, and other clients, see each other's writes, also if two of them
-// make the same object at the same time: its owner merges the writes. Disks over one
-// MapWatcher share no gates; whoever wants several users of a VDI
-// on one node shares the Disk.
+// Several Disks of one VDI may create the same object at once, because the owner merges
+// the writes. Users in one process should still share one Disk: see Shared.
 type Disk struct {
 	host   Host // base, on behalf of caller
 	caller *sheep.Caller
@@ -118,19 +112,19 @@ type state struct {
 	readOnly bool
 
 	head   atomic.Pointer[head] // replaced by follow; nil when closed
-	last   atomic.Pointer[head] // when closed: what head was
+	last   atomic.Pointer[head] // the final head, after Close
 	size   atomic.Uint64        // bytes; only grows
 	dirty  atomic.Bool          // something may not be durable
-	gates  gates
+	locks  objectLocks
 	ops    sync.Pool     // of *diskOp
-	moving chan struct{} // has room for one: held while the head is looked for
+	moving chan struct{} // semaphore of follow
 
 	mu     sync.Mutex
-	former []sheep.VDIID // heads before, not flushed since; guarded by mu
+	former []sheep.VDIID // earlier heads that await a flush; guarded by mu
 }
 
-// OpenDisk opens the head of the name or, with tag or snapID, a snapshot of it,
-// as DiskHost.Lookup finds it. The caller has to close the Disk.
+// Open opens the head of the name or, with tag or snapID, a snapshot. It fails with
+// sheep.ErrNoVDI or sheep.ErrNoTag if there is none. The caller closes the Disk.
 func Open(ctx context.Context, host Host, name, tag string, snapID uint32, cfg Config) (*Disk, error) {
 	if cfg.Parallel <= 0 {
 		cfg.Parallel = defaultParallel
@@ -169,7 +163,7 @@ func (s *state) view(by *sheep.Caller) *Disk {
 	return d
 }
 
-// VDI returns what the Disk is now, the head may change, or was when it was closed.
+// VDI returns the current head or the snapshot. After Close it returns the last one.
 func (d *Disk) VDI() sheep.VDI {
 	for {
 		if h := d.head.Load(); h != nil {
@@ -187,7 +181,7 @@ func (d *Disk) ReadOnly() bool { return d.readOnly }
 // Size returns the size in bytes, as of the last Refresh or Resize.
 func (d *Disk) Size() uint64 { return d.size.Load() }
 
-// ReadAt fills p from byte off.
+// ReadAt fills p from byte off. Holes read as zeroes.
 func (d *Disk) ReadAt(ctx context.Context, p []byte, off uint64) error {
 	h, err := d.begin("read", off, uint64(len(p)))
 	if err != nil {
@@ -201,8 +195,8 @@ func (d *Disk) ReadAt(ctx context.Context, p []byte, off uint64) error {
 	})
 }
 
-// WriteAt writes p at byte off. What was written is durable when WriteAt returns
-// if durable says so, and after the next Flush otherwise.
+// WriteAt writes p at byte off. With durable set, the data is on stable storage when
+// WriteAt returns; otherwise after the next Flush.
 func (d *Disk) WriteAt(ctx context.Context, p []byte, off uint64, durable bool) error {
 	h, err := d.beginWrite("write", off, uint64(len(p)))
 	if err != nil {
@@ -217,15 +211,16 @@ func (d *Disk) WriteAt(ctx context.Context, p []byte, off uint64, durable bool) 
 	})
 }
 
-// wrote notes the end of a write: a flush that began later makes it durable.
+// wrote marks the disk dirty. It runs at the end of a write, because a flush that began
+// earlier does not cover the write.
 func (d *Disk) wrote(durable bool) {
 	if !durable && !d.dirty.Load() {
 		d.dirty.Store(true)
 	}
 }
 
-// Flush returns nil when every write that was answered before is durable. That
-// writes were lost it says until sheep.Acked has its error.
+// Flush makes all answered writes durable. It repeats a write-loss error until the
+// caller passes that error to sheep.Acked.
 func (d *Disk) Flush(ctx context.Context) error {
 	h := d.head.Load()
 	switch {
@@ -246,8 +241,8 @@ func (d *Disk) Flush(ctx context.Context) error {
 	return nil
 }
 
-// flushFormer flushes the heads before. What was written there has been flushed
-// by the snapshot; this is for the answer that it was not lost.
+// flushFormer flushes the former heads. The snapshot has made their writes durable
+// already, but only a flush returns a pending write-loss error.
 func (d *Disk) flushFormer(ctx context.Context) error {
 	d.mu.Lock()
 	former := d.former
@@ -264,9 +259,9 @@ func (d *Disk) flushFormer(ctx context.Context) error {
 	return nil
 }
 
-// Close flushes what was deferred and ends the use of the Disk. No request may be
-// under way; those that come later fail with ErrDiskClosed. That writes were lost
-// nobody may hear from Close: the next client is told.
+// Close flushes deferred writes and closes the Disk. No request may be in flight; later
+// ones fail with ErrClosed. Close does not acknowledge a write loss, so the next client
+// hears of it too.
 func (d *Disk) Close(ctx context.Context) error {
 	var err error
 	if d.head.Load() != nil && d.dirty.Load() {

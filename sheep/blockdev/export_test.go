@@ -2,10 +2,10 @@ package blockdev
 
 // LockUsers returns how many requests hold the lock of an object or wait for it.
 func LockUsers(d *Disk, index uint32) int {
-	d.gates.mu.Lock()
-	defer d.gates.mu.Unlock()
-	if g := d.gates.held[index]; g != nil {
-		return g.users
+	d.locks.mu.Lock()
+	defer d.locks.mu.Unlock()
+	if l := d.locks.held[index]; l != nil {
+		return l.users
 	}
 	return 0
 }

@@ -7,7 +7,7 @@ import (
 	"sheepdog/sheep"
 )
 
-// An Extent says what a part of a Disk is.
+// An Extent is the allocation state of a range of a Disk.
 type Extent uint8
 
 const (
@@ -31,9 +31,8 @@ func (e Extent) String() string {
 	return "shared"
 }
 
-// Extents yields what the n bytes from off are, in order and without gaps;
-// neighbours differ. It ends early only if yield returns false, or sheep.Caller(ctx) has
-// ended.
+// Extents yields the states of the n bytes from off, in order and without gaps. Adjacent
+// extents differ. It ends early if yield returns false or the caller (see For) has gone.
 func (d *Disk) Extents(ctx context.Context, off, n uint64, yield func(length uint64, e Extent) bool) error {
 	h, err := d.begin("list extents of", off, n)
 	if err != nil || n == 0 {
@@ -56,10 +55,10 @@ func (d *Disk) Extents(ctx context.Context, off, n uint64, yield func(length uin
 		part := owners[:min(last-index, cachedSlots-index%cachedSlots)]
 		next, err := index, h.owners(ctx, op, uint32(index), part)
 		if err == nil {
-			next, err = h.after(ctx, op, index+uint64(len(part)), last, part)
+			next, err = h.skipHole(ctx, op, index+uint64(len(part)), last, part)
 		}
 		if err != nil {
-			if next := d.again(ctx, h, uint32(index), err); next != nil || try == maxAttempts {
+			if next := d.prepareRetry(ctx, h, uint32(index), err); next != nil || try == maxAttempts {
 				return h.fail("list extents of", 0, cmp.Or(next, err))
 			}
 			try++
@@ -86,7 +85,7 @@ func (d *Disk) Extents(ctx context.Context, off, n uint64, yield func(length uin
 	return nil
 }
 
-// extent returns what an object of owner is to the disk.
+// extent returns the state of a slot with this owner.
 func (h *head) extent(owner sheep.VDIID) Extent {
 	switch owner {
 	case 0:

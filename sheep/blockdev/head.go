@@ -11,11 +11,12 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// errMoved says that the head is none any more: a snapshot has been taken.
+// errMoved says that the head has become a snapshot.
 var errMoved = errors.New("the head has become a snapshot")
 
-// aliveSize is how much of an inode says whether it still is what it was.
-const aliveSize = inode.VMClockField
+// identitySize covers the header fields that identify a head: name, creation time and
+// snapshot time.
+const identitySize = inode.VMClockField
 
 // A head is the inode that a Disk works on.
 type head struct {
@@ -26,10 +27,11 @@ type head struct {
 	created uint64 // time
 	cache   mapCache
 	stop    func() // ends the watching
-	guarded bool   // the host is a LocalHost
+	local   bool   // the host is a LocalHost
 }
 
-// openHead returns the head of v and the size of the disk.
+// openHead returns the head of v and the size of the disk. Clients can write inodes, so
+// it checks the size and the object size before any arithmetic uses them.
 func (d *Disk) openHead(ctx context.Context, v sheep.VDI) (*head, uint64, error) {
 	header, err := inode.ReadHeader(ctx, d.host, v)
 	size := header.Size
@@ -51,13 +53,12 @@ func (d *Disk) openHead(ctx context.Context, v sheep.VDI) (*head, uint64, error)
 	if w, ok := d.base.(MapWatcher); ok {
 		h.watcher = w
 		h.stop = w.WatchMap(v.ID, h.cache.written)
-		_, h.guarded = w.(LocalHost)
+		_, h.local = w.(LocalHost)
 	}
 	return h, size, nil
 }
 
-// fail returns err as what has happened to a request for the object at index i
-// of owner, if that is not 0.
+// fail wraps err in an Error. id is 0 if no single object is concerned.
 func (h *head) fail(op string, id sheep.ObjectID, err error) error {
 	return &Error{Op: op, Name: h.name, VDI: h.vdi.ID, Object: id, Err: err}
 }
@@ -79,14 +80,15 @@ func (h *head) version() (uint64, bool) {
 	return h.watcher.MapVersion(h.vdi.ID)
 }
 
-// owner returns who owns the object at index, 0 if there is none. It fails with
+// owner returns the VDI that owns the object at index, or 0 for a hole. It fails with
 // errMoved if the head has become a snapshot.
 func (h *head) owner(ctx context.Context, op *diskOp, index uint32) (sheep.VDIID, error) {
 	err := h.owners(ctx, op, index, op.owner[:])
 	return op.owner[0], err
 }
 
-// owners finds who owns the objects from index on, which are all in one page.
+// owners fills owners with the slots from index on, which must lie in one page. It reads
+// the inode directly if the map may not be cached or keeps changing.
 func (h *head) owners(ctx context.Context, op *diskOp, index uint32, owners []sheep.VDIID) error {
 	for range maxAttempts {
 		version, ok := h.version()
@@ -106,7 +108,7 @@ func (h *head) owners(ctx context.Context, op *diskOp, index uint32, owners []sh
 		first := index / cachedSlots * cachedSlots
 		err := h.readSlots(ctx, op, first, p.slots[:], make([]byte, cachedSlots*proto.MapEntrySize))
 		now, ok := h.version()
-		if h.cache.arrived(p, index, owners, err == nil && ok && now == version) || err != nil {
+		if h.cache.endLoad(p, index, owners, err == nil && ok && now == version) || err != nil {
 			return err
 		}
 	}
@@ -116,15 +118,15 @@ func (h *head) owners(ctx context.Context, op *diskOp, index uint32, owners []sh
 	return h.readSlots(ctx, op, index, owners, make([]byte, len(owners)*proto.MapEntrySize))
 }
 
-// certain reports whether a hole that was found is one for everybody: nobody else can
-// make an object in it now.
-func (h *head) certain() bool {
+// holesAreCertain reports whether the Disk may skip zeroing a hole. A gateway that does not own
+// the VDI may not: the owner could be creating the object.
+func (h *head) holesAreCertain() bool {
 	_, ok := h.version()
-	return ok || !h.guarded
+	return ok || !h.local
 }
 
-// readSlots reads slots from the inode, by way of buf, and looks whether the
-// inode is still that of the disk.
+// readSlots reads slots from the inode, with buf as scratch space. It checks the header
+// afterwards, because the cleared map of a deleted VDI would read as holes.
 func (h *head) readSlots(ctx context.Context, op *diskOp, first uint32, owners []sheep.VDIID, buf []byte) error {
 	var err error
 	if h.vdi.Hyper {
@@ -143,13 +145,13 @@ func (h *head) readSlots(ctx context.Context, op *diskOp, first uint32, owners [
 			owners[i] = inode.OwnerAt(buf, i)
 		}
 	}
-	return h.alive(ctx, op)
+	return h.checkHeader(ctx, op)
 }
 
-// alive returns errMoved if the head has become a snapshot, which may have been
+// checkHeader returns errMoved if the head has become a snapshot, which may have been
 // deleted since, and sheep.ErrNoVDI if the VDI is deleted or has another name.
-func (h *head) alive(ctx context.Context, op *diskOp) error {
-	b := op.alive[:]
+func (h *head) checkHeader(ctx context.Context, op *diskOp) error {
+	b := op.header[:]
 	err := op.host.Read(ctx, h.ref(), b, 0)
 	switch {
 	case errors.Is(err, sheep.ErrNoObject):
@@ -173,8 +175,8 @@ func (h *head) alive(ctx context.Context, op *diskOp) error {
 	return nil
 }
 
-// follow makes the head of the name the head of the disk, in place of old. It
-// does nothing if somebody else has done that.
+// follow replaces old by the present head of its name. It does nothing if another
+// request was first.
 func (d *Disk) follow(ctx context.Context, old *head) error {
 	select {
 	case d.moving <- struct{}{}:
@@ -217,8 +219,8 @@ func (d *Disk) follow(ctx context.Context, old *head) error {
 	return nil
 }
 
-// inherits fails if the content of h is known not to come from old: it was rolled
-// back, or it is a new VDI of the same name.
+// inherits fails with sheep.ErrNoVDI if h provably does not descend from old. After a
+// rollback, or with a new VDI of the same name, the users would see foreign data.
 func (d *Disk) inherits(ctx context.Context, h, old *head) error {
 	if h.vdi.BlockShift != old.vdi.BlockShift {
 		return fmt.Errorf("%w: the VDI was replaced", sheep.ErrNoVDI)

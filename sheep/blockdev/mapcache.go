@@ -10,13 +10,11 @@ import (
 // cachedSlots is how many slots a page of a mapCache has.
 const cachedSlots = 4096
 
-// A mapCache holds pages of the map of one inode.
+// A mapCache holds pages of the map of one inode. Three rules keep it coherent.
 //
-// It is right because of three things. What is read under one version is
-// forgotten under another. A write to the map changes the pages in memory
-// before anybody can know that it has been made. And the writes that come while a
-// page is being read are made to the page again when it has been read: they are in
-// order, so that each slot ends as the last of them has it.
+// A new version drops all pages. A write to the map updates the cached pages before it
+// is answered. Writes that arrive while a page loads are applied, in their order, when
+// the load ends.
 type mapCache struct {
 	limit int // pages at most, those being read not counted
 
@@ -30,12 +28,12 @@ type mapCache struct {
 type mapPage struct {
 	loaded chan struct{} // closed when it has been read, or could not be
 	ready  bool
-	used   bool                   // since evict looked last
+	used   bool                   // since the last pass of evict
 	missed map[uint32]sheep.VDIID // written while the page was being read
 	slots  [cachedSlots]sheep.VDIID
 }
 
-// adopt forgets what was read under another version. The caller holds c.mu.
+// adopt drops the pages of another version. The caller holds c.mu.
 func (c *mapCache) adopt(version uint64) {
 	if c.version != version || c.pages == nil {
 		c.version = version
@@ -43,8 +41,9 @@ func (c *mapCache) adopt(version uint64) {
 	}
 }
 
-// find copies the slots from first on into owners, all of one page. Otherwise it
-// returns the page, which somebody is reading; if mine, the caller has to.
+// find copies the slots from first on into owners, if their page is cached. Otherwise it
+// returns the loading page. If mine is true, the caller must read the page and call
+// endLoad.
 func (c *mapCache) find(version uint64, first uint32, owners []sheep.VDIID) (p *mapPage, mine, found bool) {
 	number := first / cachedSlots
 	c.mu.Lock()
@@ -64,9 +63,9 @@ func (c *mapCache) find(version uint64, first uint32, owners []sheep.VDIID) (p *
 	return p, false, true
 }
 
-// arrived keeps page p, which has been read, if it is fresh: the version is still
-// the one that it was asked for under. It reports whether owners, the slots from first on, may be relied on.
-func (c *mapCache) arrived(p *mapPage, first uint32, owners []sheep.VDIID, fresh bool) bool {
+// endLoad wakes the waiters of p, and keeps p if the version has not changed (fresh). It
+// reports whether it has filled owners with the slots from first on.
+func (c *mapCache) endLoad(p *mapPage, first uint32, owners []sheep.VDIID, fresh bool) bool {
 	number := first / cachedSlots
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -88,8 +87,8 @@ func (c *mapCache) arrived(p *mapPage, first uint32, owners []sheep.VDIID, fresh
 	return true
 }
 
-// evict makes room, preferably of a page that was not used since it looked last.
-// The caller holds c.mu.
+// evict drops pages above the limit, and gives recently used ones a second chance. The
+// caller holds c.mu.
 func (c *mapCache) evict(except uint32) {
 	for len(c.pages) > c.limit {
 		victim, found := uint32(0), false
@@ -110,7 +109,7 @@ func (c *mapCache) evict(except uint32) {
 	}
 }
 
-// written is the watcher of the map.
+// written is the callback of WatchMap. With nil owners it drops all pages.
 func (c *mapCache) written(first uint32, owners []sheep.VDIID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -140,14 +139,14 @@ func (c *mapCache) written(first uint32, owners []sheep.VDIID) {
 	}
 }
 
-// forget forgets the page of slot i, which does not seem to be right.
+// forget drops the page of slot i, which has named a missing object.
 func (c *mapCache) forget(i uint32) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.pages, i/cachedSlots)
 }
 
-// forgetAll forgets everything.
+// forgetAll drops all pages, including those that are loading.
 func (c *mapCache) forgetAll() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -2,72 +2,72 @@ package blockdev
 
 import "sync"
 
-// gates order what a Disk does with one data object: plain writes share it, and
-// who makes the object or gives it up has it alone. The zero gates are ready for
-// use, and need no memory once they have been used.
-type gates struct {
+// objectLocks has a reader-writer lock for each data object in use. Overwrites share the lock;
+// creation and release hold it exclusively. The zero value is ready, and recycles its
+// locks.
+type objectLocks struct {
 	mu    sync.Mutex
-	held  map[uint32]*gate // guarded by mu; only those in use
-	spare *gate            // guarded by mu; gates to be used again
+	held  map[uint32]*objectLock // guarded by mu; only those in use
+	spare *objectLock            // guarded by mu; free list
 }
 
-// A gate is that of one object.
-type gate struct {
+// An objectLock exists while a request holds it or waits for it.
+type objectLock struct {
 	sync.RWMutex
-	users int // who hold it or wait for it; guarded by gates.mu
-	next  *gate
+	users int // holders and waiters; guarded by objectLocks.mu
+	next  *objectLock
 }
 
-// get returns the gate of the object at index, which the caller has to put back.
-func (gs *gates) get(index uint32) *gate {
-	gs.mu.Lock()
-	defer gs.mu.Unlock()
-	g := gs.held[index]
-	if g == nil {
-		if g = gs.spare; g != nil {
-			gs.spare = g.next
+// get returns the lock of the object at index. The caller puts it back.
+func (ls *objectLocks) get(index uint32) *objectLock {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	l := ls.held[index]
+	if l == nil {
+		if l = ls.spare; l != nil {
+			ls.spare = l.next
 		} else {
-			g = new(gate)
+			l = new(objectLock)
 		}
-		if gs.held == nil {
-			gs.held = make(map[uint32]*gate)
+		if ls.held == nil {
+			ls.held = make(map[uint32]*objectLock)
 		}
-		gs.held[index] = g
+		ls.held[index] = l
 	}
-	g.users++
-	return g
+	l.users++
+	return l
 }
 
-func (gs *gates) put(index uint32, g *gate) {
-	gs.mu.Lock()
-	defer gs.mu.Unlock()
-	if g.users--; g.users == 0 {
-		delete(gs.held, index)
-		g.next, gs.spare = gs.spare, g
+func (ls *objectLocks) put(index uint32, l *objectLock) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	if l.users--; l.users == 0 {
+		delete(ls.held, index)
+		l.next, ls.spare = ls.spare, l
 	}
 }
 
-// share returns when nobody has the object at index alone.
-func (gs *gates) share(index uint32) *gate {
-	g := gs.get(index)
-	g.RLock()
-	return g
+// rlock takes the shared lock of the object at index.
+func (ls *objectLocks) rlock(index uint32) *objectLock {
+	l := ls.get(index)
+	l.RLock()
+	return l
 }
 
-func (gs *gates) unshare(index uint32, g *gate) {
-	g.RUnlock()
-	gs.put(index, g)
+func (ls *objectLocks) runlock(index uint32, l *objectLock) {
+	l.RUnlock()
+	ls.put(index, l)
 }
 
-// own returns when nobody else has the object at index. Who owns several takes
-// them in ascending order, and who waits for anything else owns or shares one.
-func (gs *gates) own(index uint32) *gate {
-	g := gs.get(index)
-	g.Lock()
-	return g
+// lock takes the exclusive lock of the object at index. To avoid deadlock, a caller takes
+// several locks in ascending order.
+func (ls *objectLocks) lock(index uint32) *objectLock {
+	l := ls.get(index)
+	l.Lock()
+	return l
 }
 
-func (gs *gates) disown(index uint32, g *gate) {
-	g.Unlock()
-	gs.put(index, g)
+func (ls *objectLocks) unlock(index uint32, l *objectLock) {
+	l.Unlock()
+	ls.put(index, l)
 }

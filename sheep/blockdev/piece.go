@@ -11,7 +11,7 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// A piece is the part of a request that is about one object.
+// A piece is the part of a request that lies in one object.
 type piece struct {
 	index uint32 // of the object
 	in    uint32 // offset in the object
@@ -19,7 +19,7 @@ type piece struct {
 	len   uint64
 }
 
-// pieceAt returns the piece at byte off of the disk of a request that ends at end.
+// pieceAt returns the first piece of the byte range [off, end).
 func (h *head) pieceAt(off, end uint64) piece {
 	in := off & (1<<h.vdi.BlockShift - 1)
 	return piece{index: uint32(off >> h.vdi.BlockShift), in: uint32(in), len: min(1<<h.vdi.BlockShift-in, end-off)}
@@ -42,15 +42,15 @@ func (h *head) pieces(off, n uint64) []piece {
 	return list
 }
 
-// A diskOp is the memory of one piece on its way, so that it need not be
-// allocated anew each time.
+// A diskOp is the scratch memory of one piece. It is pooled, so that requests allocate
+// nothing.
 type diskOp struct {
-	host  Host // of the view that makes the request
-	write sheep.Write
-	from  sheep.Ref
-	owner [1]sheep.VDIID
-	slot  [proto.MapEntrySize]byte
-	alive [aliveSize]byte
+	host   Host // of the view that makes the request
+	write  sheep.Write
+	from   sheep.Ref
+	owner  [1]sheep.VDIID
+	slot   [proto.MapEntrySize]byte
+	header [identitySize]byte
 }
 
 func (d *Disk) op() *diskOp {
@@ -67,10 +67,9 @@ func (d *Disk) done(op *diskOp) {
 	d.ops.Put(op)
 }
 
-// again prepares another attempt after err, if that may help: the head has moved,
-// or the map in memory was wrong. It returns err otherwise, or what has happened
-// instead.
-func (d *Disk) again(ctx context.Context, h *head, index uint32, err error) error {
+// prepareRetry follows a moved head, or drops a stale page of the map. It returns nil if
+// another attempt may succeed, and otherwise the error for the user.
+func (d *Disk) prepareRetry(ctx context.Context, h *head, index uint32, err error) error {
 	switch {
 	case errors.Is(err, errMoved), errors.Is(err, sheep.ErrReadOnly):
 		if d.readOnly {
@@ -100,13 +99,14 @@ func (d *Disk) readPiece(ctx context.Context, s piece, p []byte) error {
 		if err == nil {
 			return nil
 		}
-		if next := d.again(ctx, h, s.index, err); next != nil || try == maxAttempts {
+		if next := d.prepareRetry(ctx, h, s.index, err); next != nil || try == maxAttempts {
 			return h.fail("read", id, cmp.Or(next, err))
 		}
 	}
 }
 
-// readFrom is one attempt to read; it returns the object that it was to be.
+// readFrom makes one attempt to read. It returns the id of the object for error
+// messages.
 func (d *Disk) readFrom(ctx context.Context, h *head, s piece, p []byte, op *diskOp) (sheep.ObjectID, error) {
 	owner, err := h.owner(ctx, op, s.index)
 	if err != nil {
@@ -120,8 +120,8 @@ func (d *Disk) readFrom(ctx context.Context, h *head, s piece, p []byte, op *dis
 	return id, d.host.Read(ctx, h.vdi.Ref(id), p, s.in)
 }
 
-// writePiece writes p, or zero zeroes, into the object of s, which it makes if
-// need be. Zeroes where there is no object are there already.
+// writePiece writes p, or zero bytes of zeroes, into the object of s. It creates the
+// object if necessary, but not for zeroes in a hole.
 func (d *Disk) writePiece(ctx context.Context, s piece, p []byte, zero uint32, durable bool) error {
 	if s.len == 0 {
 		return nil
@@ -144,23 +144,23 @@ func (d *Disk) writePiece(ctx context.Context, s piece, p []byte, zero uint32, d
 		if err == nil {
 			continue // somebody else has made the object
 		}
-		if next := d.again(ctx, h, s.index, err); next != nil || try == maxAttempts {
+		if next := d.prepareRetry(ctx, h, s.index, err); next != nil || try == maxAttempts {
 			return h.fail("write", h.object(s.index), cmp.Or(next, err))
 		}
 		try++
 	}
 }
 
-// overwrite does op.write if the disk has an object of its own there, or if there
-// is none and nothing to write, as far as this node can tell.
+// overwrite does op.write in place. done is false, without an error, if the object must
+// be created first.
 func (d *Disk) overwrite(ctx context.Context, h *head, index uint32, op *diskOp) (done bool, err error) {
-	g := d.gates.share(index)
-	defer d.gates.unshare(index, g)
+	l := d.locks.rlock(index)
+	defer d.locks.runlock(index, l)
 	owner, err := h.owner(ctx, op, index)
 	switch {
 	case err != nil:
 		return false, err
-	case owner == 0 && op.write.Zero != 0 && h.certain():
+	case owner == 0 && op.write.Zero != 0 && h.holesAreCertain():
 		return true, nil
 	case owner != h.vdi.ID:
 		return false, nil
@@ -171,13 +171,12 @@ func (d *Disk) overwrite(ctx context.Context, h *head, index uint32, op *diskOp)
 	return true, nil
 }
 
-// create has the object made with op.write, as a copy of the one that is shared with a
-// parent if there is one, and entered into the map. The owner of the VDI finds out
-// whether somebody else has made it, and there is nothing but to write. It does nothing
-// if this Disk has made the object since.
+// create creates the object with op.write and enters it into the map. An object that is
+// shared with a parent is copied. If another client was first, the owner of the VDI
+// turns the creation into a write. If this Disk was first, done is false.
 func (d *Disk) create(ctx context.Context, h *head, s piece, op *diskOp) (done bool, err error) {
-	g := d.gates.own(s.index)
-	defer d.gates.disown(s.index, g)
+	l := d.locks.lock(s.index)
+	defer d.locks.unlock(s.index, l)
 	owner, err := h.owner(ctx, op, s.index)
 	if err != nil || owner == h.vdi.ID {
 		return false, err
@@ -190,20 +189,20 @@ func (d *Disk) create(ctx context.Context, h *head, s piece, op *diskOp) (done b
 	if err := d.host.Write(ctx, h.vdi.Ref(h.object(s.index)), &op.write); err != nil {
 		return false, err
 	}
-	if h.guarded {
+	if h.local {
 		return true, nil
 	}
 	if err := h.enter(ctx, op, s.index); err != nil {
 		if errors.Is(err, sheep.ErrReadOnly) || errors.Is(err, sheep.ErrNoVDI) {
-			h.unmake(ctx, op, s.index)
+			h.removeOrphan(ctx, op, s.index)
 		}
 		return false, err
 	}
 	return true, nil
 }
 
-// enter writes that the head owns the object at index, which exists, into a map that
-// no Guard of this node keeps. One elsewhere has done it already.
+// enter writes the slot of a new object. A sheep of C needs that. Ours has written the
+// slot already, and the write only updates the cached map.
 func (h *head) enter(ctx context.Context, op *diskOp, index uint32) error {
 	if h.vdi.Hyper {
 		return h.enterTree(ctx, op, []proto.BTreeEntry{{Index: index, VDI: h.vdi.ID}})
@@ -214,11 +213,10 @@ func (h *head) enter(ctx context.Context, op *diskOp, index uint32) error {
 	})
 }
 
-// unmake removes the head's own object at index, which was made when it was too
-// late to enter it into the map: the head had become a snapshot, or was deleted. If
-// that fails the object leaks. A map that has the object after all, because an
-// answer was lost, keeps it.
-func (h *head) unmake(ctx context.Context, op *diskOp, index uint32) {
+// removeOrphan removes a new object whose slot was refused because the head was frozen or
+// deleted. It keeps an object that the map names after all. If it fails, the object
+// leaks.
+func (h *head) removeOrphan(ctx context.Context, op *diskOp, index uint32) {
 	var err error
 	if h.vdi.Hyper {
 		err = inode.NewTree(op.host, h.vdi).Owners(ctx, index, op.owner[:])

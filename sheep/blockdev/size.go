@@ -11,8 +11,8 @@ import (
 	"sheepdog/sheep/inode"
 )
 
-// Refresh learns what others have done: a larger size, a snapshot, and what is in
-// the map. It fails with sheep.ErrNoVDI if the VDI has gone.
+// Refresh reads the inode again, and so picks up a larger size, a new head and changes
+// of the map. It fails with sheep.ErrNoVDI if the VDI has gone.
 func (d *Disk) Refresh(ctx context.Context) error {
 	_, err := d.refresh(ctx)
 	return err
@@ -28,7 +28,7 @@ func (d *Disk) refresh(ctx context.Context) (*head, error) {
 			return nil, ErrClosed
 		}
 		h.cache.forgetAll()
-		err := h.alive(ctx, op)
+		err := h.checkHeader(ctx, op)
 		if err == nil {
 			var size uint64
 			if size, err = h.readSize(ctx, op); err == nil {
@@ -36,7 +36,7 @@ func (d *Disk) refresh(ctx context.Context) (*head, error) {
 				return h, nil
 			}
 		}
-		if next := d.again(ctx, h, 0, err); next != nil || try == maxAttempts {
+		if next := d.prepareRetry(ctx, h, 0, err); next != nil || try == maxAttempts {
 			return nil, h.fail("refresh", 0, cmp.Or(next, err))
 		}
 	}
@@ -53,7 +53,9 @@ func (h *head) readSize(ctx context.Context, op *diskOp) (uint64, error) {
 
 func (h *head) maxSize() uint64 { return inode.MaxSize(h.vdi.BlockShift, h.vdi.Hyper) }
 
-// Resize makes the disk larger. A smaller size is refused with sheep.ErrInvalid.
+// Resize makes the disk larger. A smaller size is refused with sheep.ErrInvalid. So is a
+// size above inode.MaxSize. The new size is durable when Resize returns; other Disks see
+// it at their next Refresh.
 func (d *Disk) Resize(ctx context.Context, size uint64) error {
 	if _, err := d.beginWrite("resize", 0, 0); err != nil {
 		return err
@@ -71,8 +73,8 @@ func (d *Disk) Resize(ctx context.Context, size uint64) error {
 		case size > h.maxSize():
 			return h.fail("resize", 0, fmt.Errorf("%w: %d bytes are more than %d", sheep.ErrInvalid, size, h.maxSize()))
 		}
-		// A snapshot that is taken now may have the size, and the head has not:
-		// then the next round gives it to the head.
+		// A concurrent snapshot may get the size while the new head does not. The next
+		// attempt then resizes the new head.
 		w := sheep.Write{Off: inode.SizeField, Data: binary.LittleEndian.AppendUint64(nil, size), Durable: true}
 		failure := d.host.Write(ctx, h.ref(), &w)
 		if failure != nil && (!errors.Is(failure, sheep.ErrReadOnly) || try == maxAttempts) {

@@ -11,17 +11,16 @@ import (
 // maxInbox is how many entries are sent at once.
 const maxInbox = 1024
 
-// enterTree has the sheep enter entries, in the order of their indexes, into the
-// tree of a hyper volume. When it returns, also without entries, there is a gateway
-// that owns the VDI, and what is read follows what that has done.
+// enterTree sends entries, in ascending order, to the inbox of a hyper volume. The owner
+// of the VDI applies them to the tree.
 func (h *head) enterTree(ctx context.Context, op *diskOp, entries []proto.BTreeEntry) error {
 	inbox := h.vdi.Ref(sheep.BTreeObject(h.vdi.ID, proto.BTreeInbox))
 	for {
 		some := entries[:min(len(entries), maxInbox)]
 		leaf := proto.BTreeNode{Depth: proto.BTreeLeafDepth, Entries: some}
 		err := op.host.Write(ctx, inbox, &sheep.Write{Data: leaf.Append(nil), Durable: true})
-		if !h.guarded {
-			h.tell(some, err)
+		if !h.local {
+			h.updateCache(some, err)
 		}
 		entries = entries[len(some):]
 		if err != nil || len(entries) == 0 {
@@ -30,9 +29,9 @@ func (h *head) enterTree(ctx context.Context, op *diskOp, entries []proto.BTreeE
 	}
 }
 
-// tell makes what is in memory of the map what has been entered, unless err says
-// that nobody knows.
-func (h *head) tell(entries []proto.BTreeEntry, err error) {
+// updateCache applies entries to the cached map. After an error the tree is unknown, so it
+// drops the cache.
+func (h *head) updateCache(entries []proto.BTreeEntry, err error) {
 	if err != nil {
 		h.cache.written(0, nil)
 		return
@@ -42,8 +41,8 @@ func (h *head) tell(entries []proto.BTreeEntry, err error) {
 	}
 }
 
-// none returns entries that give up n objects from first on.
-func none(first, n uint32) []proto.BTreeEntry {
+// holes returns entries that release n objects from first on.
+func holes(first, n uint32) []proto.BTreeEntry {
 	entries := make([]proto.BTreeEntry, n)
 	for i := range entries {
 		entries[i].Index = first + uint32(i)
@@ -51,9 +50,9 @@ func none(first, n uint32) []proto.BTreeEntry {
 	return entries
 }
 
-// after returns the index from which on to go on after a part of the map, at most
-// end: next, or where the hole ends that owners, the part, are the beginning of.
-func (h *head) after(ctx context.Context, op *diskOp, next, end uint64, owners []sheep.VDIID) (uint64, error) {
+// skipHole returns the index, at most end, at which a scan goes on after the slots owners.
+// That is next, unless a hyper volume can skip a long hole.
+func (h *head) skipHole(ctx context.Context, op *diskOp, next, end uint64, owners []sheep.VDIID) (uint64, error) {
 	if !h.vdi.Hyper || next >= end {
 		return min(next, end), nil
 	}

@@ -14,35 +14,33 @@ import (
 
 // ZeroOptions say how a Disk makes zeroes.
 type ZeroOptions struct {
-	// Durable asks for the zeroes to be on stable storage when Zero returns.
-	// What frees whole objects always is.
+	// Durable puts the zeroes on stable storage before Zero returns. The release of
+	// whole objects is always durable.
 	Durable bool
 
-	// KeepAllocated asks for space that is there when it is written later: the
-	// zeroes are written as data.
+	// KeepAllocated writes the zeroes as data, so that later writes need no new space.
 	KeepAllocated bool
 
-	// Fast refuses, with sheep.ErrNotSupported and before anything is changed,
-	// what would take as long as writing data.
+	// Fast makes Zero fail with sheep.ErrNotSupported, before any change, if it would be
+	// as slow as writing data.
 	Fast bool
 }
 
-// How much is zeroed at a time: a piece of data, and objects of which a map write
-// gives up the references, and removes what nobody else has, while other writes to
-// the map wait.
+// The steps of Zero. A batch of discards is small, because other writes to the map wait
+// while its objects are removed.
 const (
 	zeroPiece    = 1 << 20
 	zeroPieces   = 1024 // of data that are planned at a time
 	discardBatch = 64
 )
 
-// zeroes is what requests write that keep space allocated. Nobody changes it.
+// zeroes is the payload for KeepAllocated. It is never written to.
 var zeroes [zeroPiece]byte
 
-// Zero makes n bytes from off read as zeroes. Objects of which all bytes within
-// the disk are zeroed are given up, and their space is free, unless opt asks to
-// keep it; of others the parts are punched out. Where there is no object nothing
-// happens. Between two steps Zero gives up if sheep.Caller(ctx) has ended.
+// Zero makes n bytes from off read as zeroes. It releases whole objects and punches
+// holes into partial ones. The last object counts as whole up to the end of the disk.
+//
+// Zero stops between two steps if the caller (see For) has gone.
 func (d *Disk) Zero(ctx context.Context, off, n uint64, opt ZeroOptions) error {
 	h, err := d.beginWrite("zero", off, n)
 	if err != nil || n == 0 {
@@ -69,12 +67,12 @@ func (d *Disk) Zero(ctx context.Context, off, n uint64, opt ZeroOptions) error {
 	return err
 }
 
-// errGrown says that a disk has become larger, so that the rest of the object in which it
-// ended may be in use.
+// errGrown says that the disk has grown, so the tail of its former last object may hold
+// data.
 var errGrown = errors.New("the disk has become larger")
 
-// zeroPlan returns the parts of objects that a request to zero has, at most two,
-// and the whole objects.
+// zeroPlan splits a range into at most two partial objects and the whole objects [first,
+// end).
 func (d *Disk) zeroPlan(h *head, off, n uint64) (parts []piece, first, end uint64) {
 	size, shift := d.size.Load(), h.vdi.BlockShift
 	to := off + n
@@ -117,7 +115,7 @@ func (d *Disk) zeroesFast(ctx context.Context, parts []piece) error {
 			if err == nil {
 				break
 			}
-			if next := d.again(ctx, h, s.index, err); next != nil || try == maxAttempts {
+			if next := d.prepareRetry(ctx, h, s.index, err); next != nil || try == maxAttempts {
 				return h.fail("zero", h.object(s.index), cmp.Or(next, err))
 			}
 		}
@@ -125,7 +123,8 @@ func (d *Disk) zeroesFast(ctx context.Context, parts []piece) error {
 	return nil
 }
 
-// zeroData writes zeroes as data.
+// zeroData writes zeroes as data. It plans a bounded number of pieces at a time, because
+// the range may be a whole disk.
 func (d *Disk) zeroData(ctx context.Context, h *head, off, n uint64, opt ZeroOptions) error {
 	if opt.Fast {
 		return h.fail("zero", 0, fmt.Errorf("%w: space is allocated by writing zeroes", sheep.ErrNotSupported))
@@ -152,8 +151,7 @@ func (d *Disk) zeroData(ctx context.Context, h *head, off, n uint64, opt ZeroOpt
 	return nil
 }
 
-// abandoned returns an error if nobody waits any more for op, the request with the
-// context ctx.
+// abandoned returns an error if the client no longer waits for the request.
 func (d *Disk) abandoned(ctx context.Context, h *head, op string) error {
 	if caller := d.caller.Waiting(ctx); caller.Err() != nil {
 		return h.fail(op, 0, context.Cause(caller))
@@ -161,8 +159,8 @@ func (d *Disk) abandoned(ctx context.Context, h *head, op string) error {
 	return nil
 }
 
-// discard gives up the objects [first, end). If the last of them has bytes from to on, which
-// were behind the end of the disk, it fails with errGrown if they are not any more.
+// discard releases the objects [first, end) for a request that ends at byte to. The last
+// object may reach beyond to. It fails with errGrown if the disk now does too.
 func (d *Disk) discard(ctx context.Context, first, end, to uint64) error {
 	if first >= end {
 		return nil
@@ -182,7 +180,7 @@ func (d *Disk) discard(ctx context.Context, first, end, to uint64) error {
 		err := h.owners(ctx, op, uint32(at), part)
 		next := at
 		if err == nil {
-			next, err = h.after(ctx, op, at+uint64(len(part)), end, part)
+			next, err = h.skipHole(ctx, op, at+uint64(len(part)), end, part)
 		}
 		if err == nil {
 			err = d.discardUsed(ctx, h, uint32(at), part, to, op)
@@ -191,7 +189,7 @@ func (d *Disk) discard(ctx context.Context, first, end, to uint64) error {
 			at, try = next, 1
 			continue
 		}
-		if next := d.again(ctx, h, uint32(at), err); next != nil || try == maxAttempts {
+		if next := d.prepareRetry(ctx, h, uint32(at), err); next != nil || try == maxAttempts {
 			return h.fail("discard", h.object(uint32(at)), cmp.Or(next, err))
 		}
 		try++
@@ -199,10 +197,10 @@ func (d *Disk) discard(ctx context.Context, first, end, to uint64) error {
 	return nil
 }
 
-// discardUsed gives up those of the objects from first on that have owners, or all if
-// others may have made some meanwhile: the owner of the VDI knows.
+// discardUsed releases the allocated objects from first on, in batches. It includes
+// holes that another gateway may have filled.
 func (d *Disk) discardUsed(ctx context.Context, h *head, first uint32, owners []sheep.VDIID, to uint64, op *diskOp) error {
-	all := !h.certain()
+	all := !h.holesAreCertain()
 	for i := 0; i < len(owners); {
 		n := 0
 		for used := 0; i+n < len(owners) && used < discardBatch && (all || owners[i+n] != 0); n++ {
@@ -225,20 +223,20 @@ func (d *Disk) discardUsed(ctx context.Context, h *head, first uint32, owners []
 	return nil
 }
 
-// discardRun gives up n objects, all at once. The head is looked at before,
-// because a host may not notice that a discard would hit a snapshot, and after,
-// because then the new head still has the objects.
+// discardRun releases n objects with one write to the map. It checks the head before,
+// because a host may let the discard hit a snapshot. It checks again afterwards, because
+// a new head would still have the objects.
 func (d *Disk) discardRun(ctx context.Context, h *head, first, n uint32, to uint64, op *diskOp) error {
-	held := make([]*gate, n)
+	held := make([]*objectLock, n)
 	for i := range held {
-		held[i] = d.gates.own(first + uint32(i))
+		held[i] = d.locks.lock(first + uint32(i))
 	}
 	defer func() {
-		for i, g := range held {
-			d.gates.disown(first+uint32(i), g)
+		for i, l := range held {
+			d.locks.unlock(first+uint32(i), l)
 		}
 	}()
-	if err := h.alive(ctx, op); err != nil {
+	if err := h.checkHeader(ctx, op); err != nil {
 		return err
 	}
 	if (uint64(first)+uint64(n))<<h.vdi.BlockShift > to {
@@ -251,11 +249,11 @@ func (d *Disk) discardRun(ctx context.Context, h *head, first, n uint32, to uint
 		}
 	}
 	if h.vdi.Hyper {
-		return h.enterTree(ctx, op, none(first, n))
+		return h.enterTree(ctx, op, holes(first, n))
 	}
 	w := sheep.Write{Off: inode.SlotOffset(first), Zero: n * proto.MapEntrySize, Durable: true}
 	if err := d.host.Write(ctx, h.ref(), &w); err != nil {
 		return err
 	}
-	return h.alive(ctx, op)
+	return h.checkHeader(ctx, op)
 }

@@ -7,13 +7,15 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// Sequence numbers are a slot's index and how often the slot has been used, so
-// that an answer that comes twice is noticed.
+// A sequence number holds the index of a slot and a count of its uses. The count exposes
+// a duplicate answer.
 const (
 	slotBits = 20
 	maxSlots = 1 << slotBits
 )
 
+// A slot matches an answer to its call. An abandoned slot stays reserved until its
+// answer comes, so a late answer never reaches a newer call.
 type slot struct {
 	call  *call
 	seq   uint32
@@ -29,9 +31,8 @@ const (
 	slotAbandoned           // nobody waits for the answer any more; call is nil
 )
 
-// A call is one request on its way. Two parties let go of it before it ends:
-// the writer, when its payload has been sent, and the reader, when its answer
-// has come; the later one completes it.
+// A call is one request in flight. The writer holds a reference until the payload is
+// sent, the reader until the answer has come. The later of the two completes the call.
 type call struct {
 	conn    *Conn
 	into    []byte
@@ -39,7 +40,7 @@ type call struct {
 	sync    bool                                // somebody waits for wake
 	wake    chan struct{}
 	pieces  [1][]byte
-	pending atomic.Int32 // parties that have not let go
+	pending atomic.Int32 // references of writer and reader
 
 	resp proto.Response
 	data []byte
@@ -64,15 +65,15 @@ func (c *Conn) recycle(cl *call) {
 
 // Sent implements wire.Sent. An error is left to the reader, which ends with
 // the connection.
-func (cl *call) Sent(error) { cl.letGo() }
+func (cl *call) Sent(error) { cl.unref() }
 
 // finish records the answer and lets go of the call.
 func (cl *call) finish(resp proto.Response, data []byte, err error) {
 	cl.resp, cl.data, cl.err = resp, data, err
-	cl.letGo()
+	cl.unref()
 }
 
-func (cl *call) letGo() {
+func (cl *call) unref() {
 	if cl.pending.Add(-1) == 0 {
 		cl.complete(cl.resp, cl.data, cl.err)
 	}
@@ -113,8 +114,8 @@ func (c *Conn) register(cl *call, seq *uint32) error {
 	return nil
 }
 
-// arriving returns the call that the answer with seq belongs to, which cannot
-// be abandoned from then on, or nil if it has been.
+// arriving returns the call for the answer with seq, or nil if it was abandoned. From
+// now on the call cannot be abandoned, because the reader fills its buffer.
 func (c *Conn) arriving(seq uint32) (*call, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -141,8 +142,8 @@ func (c *Conn) release(seq uint32) {
 	c.free = append(c.free, i)
 }
 
-// abandon ends cl with err in the reader's stead, unless its answer is arriving
-// or has arrived. The call still completes only when its payload has been sent.
+// abandon ends cl with err, unless its answer is arriving or has arrived. The call still
+// completes only when its payload has been sent.
 func (c *Conn) abandon(cl *call, err error) {
 	c.mu.Lock()
 	waiting := false

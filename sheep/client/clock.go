@@ -5,28 +5,29 @@ import (
 	"time"
 )
 
-// A clock says what another sheep's clock showed at a time of this one's, or less. What
-// it shows is as good as the quickest answer with a time in it.
+// A clock gives a lower bound of another sheep's clock. The quickest answer so far gives
+// the tightest bound.
 type clock struct {
-	mu     sync.Mutex
-	heard  time.Time     // guarded by mu; when an answer came
-	theirs time.Duration // guarded by mu; what their clock showed then, or less
+	mu       sync.Mutex
+	observed time.Time     // guarded by mu; when an answer came
+	theirs   time.Duration // guarded by mu; what their clock showed then, or less
 }
 
-// drift bounds how much two clocks part: a thousandth is far more than any do.
+// drift bounds the rate difference of two clocks as 1/drift, far above that of real
+// ones.
 const drift = 1000
 
-// hear takes note of a time that another sheep has just sent.
-func (c *clock) hear(theirs time.Duration) {
+// observe records a time that the other sheep has just sent.
+func (c *clock) observe(theirs time.Duration) {
 	now := time.Now()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.heard.IsZero() || theirs > c.at(now) {
-		c.heard, c.theirs = now, theirs
+	if c.observed.IsZero() || theirs > c.at(now) {
+		c.observed, c.theirs = now, theirs
 	}
 }
 
-// earliest returns the other clock's time at t, or an earlier one.
+// earliest returns a lower bound of the other clock at the local time t.
 func (c *clock) earliest(t time.Time) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -34,6 +35,6 @@ func (c *clock) earliest(t time.Time) time.Duration {
 }
 
 func (c *clock) at(t time.Time) time.Duration {
-	since := t.Sub(c.heard)
+	since := t.Sub(c.observed)
 	return c.theirs + since - since.Abs()/drift
 }

@@ -16,8 +16,7 @@ import (
 
 const batchLimit = 64 // completions run before gathered requests are sent
 
-// Conditions of connections. ErrProtocol matches sheep.ErrNetwork, and so does
-// every error that ends a connection.
+// Errors of connections. Every error that ends a connection matches sheep.ErrNetwork.
 var (
 	ErrProtocol = fmt.Errorf("%w: the other side does not keep to the protocol", sheep.ErrNetwork)
 	ErrClosed   = fmt.Errorf("%w: connection closed", sheep.ErrNetwork)
@@ -96,16 +95,16 @@ func (c *Conn) Close() error {
 	return nil
 }
 
-// Start sends a request and returns without waiting for anything. done is
-// called exactly once, with the answer and its payload, a prefix of into, or
-// with the error that broke the connection; a result other than success is not
-// an error here. payload and into must not be touched until then. done runs on
-// the goroutine that reads the answers and must not wait; if the connection is
-// already down, it runs before Start returns.
+// Start sends a request without waiting. It calls done exactly once: with the answer and
+// its payload, a prefix of into, or with the error that broke the connection. A result
+// other than success is no error here. The caller must not touch payload and into until
+// then.
 //
-// With a payload, or with FlagWrite set, h.DataLen becomes the payload's length;
-// without, it becomes the length of into. An answer that is longer than into
-// ends in ErrProtocol.
+// done must not wait, because it usually runs on the goroutine that reads all answers.
+// If the connection is down, it runs before Start returns.
+//
+// Start sets h.DataLen: to the length of the payload if there is one or FlagWrite is
+// set, else to the length of into. An answer longer than into ends in ErrProtocol.
 func (c *Conn) Start(h proto.Header, payload [][]byte, into []byte, done func(proto.Response, []byte, error)) {
 	cl := c.call()
 	cl.done = done
@@ -182,8 +181,8 @@ func (c *Conn) read() {
 	}
 }
 
-// readAll reads answers. What completions send while more answers are at hand
-// is gathered.
+// readAll reads answers. While more are buffered it corks the writer, so the requests of
+// several completions leave in one write.
 func (c *Conn) readAll(r *wire.Reader) error {
 	for batch := 0; ; batch++ {
 		if batch == batchLimit || r.Buffered() < proto.HeaderSize {
@@ -205,7 +204,8 @@ func (c *Conn) readAll(r *wire.Reader) error {
 	}
 }
 
-// receive reads the payload of an answer and ends its request.
+// receive reads the payload of an answer and ends its request. It skips the payload of
+// an abandoned call, whose buffer belongs to the caller again.
 func (c *Conn) receive(r *wire.Reader, resp proto.Response) error {
 	cl, err := c.arriving(resp.Seq)
 	if err != nil {

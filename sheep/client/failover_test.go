@@ -580,7 +580,7 @@ func TestASheepIsNotAskedAllTheTimeWhetherItServes(t *testing.T) {
 	})
 }
 
-func TestPatience(t *testing.T) {
+func TestARequestTimesOutWithoutASheep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHerd(t)
 		f.alive[oneAddr] = false // it is not known yet that there is another

@@ -14,12 +14,12 @@ import (
 	"sheepdog/sheep/report"
 )
 
-// A Lock is the VDI lock of a disk, held through whichever sheep a Failover is
-// with. In a cluster without locks nobody else respects it.
+// A Lock is the VDI lock of a disk. It moves with its Failover from sheep to sheep. In a
+// cluster without locks it excludes no one.
 //
-// It is a Doer as its Failover is, for the disk's writer: what was written through
-// it is repeated at another sheep only if no other client has had the lock since.
-// Nothing can be written any more once it is lost or given back.
+// The disk's writer uses the Lock as its Doer. Its writes are replayed only if no other
+// client has had the lock since. A lost or released Lock refuses changes, and still
+// passes reads and flushes.
 type Lock struct {
 	failover *Failover
 	name     string
@@ -36,35 +36,34 @@ var _ Doer = (*Lock)(nil)
 // errReleased says why nothing is written through a Lock any more.
 var errReleased = fmt.Errorf("%w: the lock has been given back", sheep.ErrIO)
 
-// Lock takes the VDI lock of the disk with the name. It fails with
-// sheep.ErrVDILocked if another client has it. If the connection breaks the lock
-// may have been taken; it ends with that then, and is asked for at another sheep. One
-// that comes after ctx has ended is given back.
-func (r *Failover) Lock(ctx context.Context, name string) (*Lock, error) {
+// Lock takes the VDI lock of the disk with the name. It fails with sheep.ErrVDILocked if
+// another client has it. The lock ends with its connection, so the request is safe to
+// repeat at another sheep. A lock that arrives after ctx has ended is released.
+func (f *Failover) Lock(ctx context.Context, name string) (*Lock, error) {
 	type result struct {
 		lock *Lock
 		err  error
 	}
 	done := make(chan result)
-	r.mu.Lock()
-	if r.ctx.Err() != nil {
-		r.mu.Unlock()
-		return nil, context.Cause(r.ctx)
+	f.mu.Lock()
+	if f.ctx.Err() != nil {
+		f.mu.Unlock()
+		return nil, context.Cause(f.ctx)
 	}
-	r.wg.Go(func() {
-		l, err := r.takeLock(r.ctx, name)
+	f.wg.Go(func() {
+		l, err := f.takeLock(f.ctx, name)
 		select {
 		case done <- result{l, err}:
 		case <-ctx.Done():
 			if err != nil {
 				return
 			}
-			if err := l.Release(r.ctx, 0); err != nil {
-				r.cfg.Log.Warn("a lock that nobody waited for any more is not given back", "name", name, "err", err)
+			if err := l.Release(f.ctx, 0); err != nil {
+				f.cfg.Log.Warn("a lock that nobody waited for any more is not given back", "name", name, "err", err)
 			}
 		}
 	})
-	r.mu.Unlock()
+	f.mu.Unlock()
 	select {
 	case got := <-done:
 		return got.lock, got.err
@@ -73,33 +72,33 @@ func (r *Failover) Lock(ctx context.Context, name string) (*Lock, error) {
 	}
 }
 
-// takeLock takes the lock of the disk with the name, which is that of vdi.
-func (r *Failover) takeLock(ctx context.Context, name string) (*Lock, error) {
+// takeLock takes the lock and registers it for renewal after a failover.
+func (f *Failover) takeLock(ctx context.Context, name string) (*Lock, error) {
 	writer := rand.Uint64() | 1
 	h, data := lockRequest(writer), proto.AppendLookup(nil, name, "")
-	c := r.prepare(nil, h, data)
+	c := f.prepare(nil, h, data)
 	c.repeat = true
-	resp, _, err := r.do(ctx, c, h, data, nil)
+	resp, _, err := f.do(ctx, c, h, data, nil)
 	if err = outcome(resp, err, 0); err != nil {
 		return nil, fmt.Errorf("lock VDI %q: %w", name, err)
 	}
 	vdi := proto.DecodeVDIReply(resp.Body).VDI
-	tenure, err := grantedTenure(ctx, r, vdi, writer)
+	tenure, err := grantedTenure(ctx, f, vdi, writer)
 	if err != nil {
 		err = fmt.Errorf("lock VDI %q: %w", name, err)
-		return nil, errors.Join(err, r.release(ctx, vdi))
+		return nil, errors.Join(err, f.release(ctx, vdi))
 	}
-	l := &Lock{failover: r, name: name, vdi: vdi, writer: writer, tenure: tenure}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.locks[l] = struct{}{}
+	l := &Lock{failover: f, name: name, vdi: vdi, writer: writer, tenure: tenure}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.locks[l] = struct{}{}
 	return l, nil
 }
 
 // Do sends a request of the disk's writer, as Failover.Do does.
 func (l *Lock) Do(ctx context.Context, h proto.Header, payload, into []byte) (proto.Response, []byte, error) {
-	r := l.failover
-	return r.do(ctx, r.prepare(l, h, payload), h, payload, into)
+	f := l.failover
+	return f.do(ctx, f.prepare(l, h, payload), h, payload, into)
 }
 
 // named returns the header of a request that is about a name.
@@ -115,7 +114,8 @@ func lockRequest(writer uint64) proto.Header {
 	return h
 }
 
-// Held reports whether there is a lock, and it is ours: nobody else writes.
+// Held reports whether the cluster locks disks and this lock is valid. No other client
+// writes then.
 func (l *Lock) Held() bool {
 	l.failover.mu.Lock()
 	defer l.failover.mu.Unlock()
@@ -130,30 +130,31 @@ func (l *Lock) Err() error {
 	return nil
 }
 
-// Release gives the lock back, which is that of vdi by now. What was written
-// through it and not flushed may be lost from then on; it is not repeated.
+// Release gives the lock back and drops its replay buffers, so flush first. A snapshot
+// moves the lock to the new head: vdi is the present head, or 0 for the one that was
+// locked.
 func (l *Lock) Release(ctx context.Context, vdi sheep.VDIID) error {
-	r := l.failover
-	r.mu.Lock()
-	delete(r.locks, l)
+	f := l.failover
+	f.mu.Lock()
+	delete(f.locks, l)
 	ours := l.lost.CompareAndSwap(nil, &errReleased) && l.tenure.Writer != 0
-	for id, v := range r.kept {
+	for id, v := range f.replay {
 		if v.lock == l {
-			r.forget(v, all)
-			delete(r.kept, id)
+			f.forget(v, all)
+			delete(f.replay, id)
 		}
 	}
-	r.mu.Unlock()
+	f.mu.Unlock()
 	if !ours {
 		return nil
 	}
-	return r.release(ctx, cmp.Or(vdi, l.vdi))
+	return f.release(ctx, cmp.Or(vdi, l.vdi))
 }
 
 func all(sheep.ObjectID) bool { return true }
 
-func (r *Failover) release(ctx context.Context, vdi sheep.VDIID) error {
-	resp, _, err := r.Do(ctx, releaseRequest(vdi), nil, nil)
+func (f *Failover) release(ctx context.Context, vdi sheep.VDIID) error {
+	resp, _, err := f.Do(ctx, releaseRequest(vdi), nil, nil)
 	if err = outcome(resp, err, 0); err != nil {
 		return fmt.Errorf("unlock VDI %v: %w", vdi, err)
 	}
@@ -195,7 +196,8 @@ func vdiStatus(ctx context.Context, do Doer, vdi sheep.VDIID) (report.VDIStatus,
 	return list.VDIs[0], nil
 }
 
-// lockOwner returns the sheep that has the lock of vdi, zero if it is not locked.
+// lockOwner returns the sheep that has the lock of vdi, zero if it is not locked. It
+// uses a request that C's sheep knows too.
 func lockOwner(ctx context.Context, do Doer, vdi sheep.VDIID) (netip.AddrPort, error) {
 	h := proto.Header{Version: proto.OpGetVDICopies.Version(), Op: proto.OpGetVDICopies}
 	for room := 1 << 20; ; room *= 4 {
@@ -219,19 +221,19 @@ func lockOwner(ctx context.Context, do Doer, vdi sheep.VDIID) (netip.AddrPort, e
 	}
 }
 
-// relock takes the locks through p that another sheep had for us. A lock that
-// another client has had meanwhile is lost, and with it what was not flushed.
-func (r *Failover) relock(p *endpoint) error {
-	r.mu.Lock()
+// relock takes all locks again through p. A lock that another client has had meanwhile
+// is lost, together with its unflushed writes.
+func (f *Failover) relock(p *endpoint) error {
+	f.mu.Lock()
 	var locks []*Lock
-	for l := range r.locks {
+	for l := range f.locks {
 		if l.lost.Load() == nil && l.tenure.Writer != 0 {
 			locks = append(locks, l)
 		}
 	}
-	r.mu.Unlock()
+	f.mu.Unlock()
 	for _, l := range locks {
-		ctx, cancel := context.WithTimeout(r.ctx, restoreTimeout)
+		ctx, cancel := context.WithTimeout(f.ctx, restoreTimeout)
 		err := l.renew(ctx, p)
 		cancel()
 		if err != nil {
@@ -241,7 +243,7 @@ func (r *Failover) relock(p *endpoint) error {
 	return nil
 }
 
-// renew takes l through p. It fails if p is no good.
+// renew takes l through p, or marks it lost. It returns an error only if p is unusable.
 func (l *Lock) renew(ctx context.Context, p *endpoint) error {
 	err := l.take(ctx, p)
 	switch {
@@ -250,24 +252,23 @@ func (l *Lock) renew(ctx context.Context, p *endpoint) error {
 	case !errors.Is(err, sheep.ErrVDILocked) && !errors.Is(err, sheep.ErrNoVDI):
 		return fmt.Errorf("lock VDI %q again: %w", l.name, err)
 	}
-	r := l.failover
-	r.cfg.Log.Warn("the lock of a disk is lost", "name", l.name, "node", p.addr, "err", err)
+	f := l.failover
+	f.cfg.Log.Warn("the lock of a disk is lost", "name", l.name, "node", p.addr, "err", err)
 	err = fmt.Errorf("lock VDI %q again: %w: %w", l.name, errTaken, err)
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	l.lost.CompareAndSwap(nil, &err)
-	for _, v := range r.kept { // of all heads that the disk has had
+	for _, v := range f.replay { // of all heads that the disk has had
 		if v.lock == l && (len(v.writes) > 0 || v.excess != 0) {
 			v.lost, v.excess = errors.Join(v.lost, err), 0
-			r.forget(v, all)
+			f.forget(v, all)
 		}
 	}
 	return nil
 }
 
-// take takes l through p. What the sheep before still has for us, because it is
-// not known to be dead or lives, is given back first. The disk may have another
-// head by now.
+// take locks the present head through p. It first releases the lock that the former
+// sheep may still hold for this writer.
 func (l *Lock) take(ctx context.Context, p *endpoint) error {
 	data := proto.AppendLookup(nil, l.name, "")
 	ask := func(h proto.Header, data []byte) (sheep.VDIID, error) {

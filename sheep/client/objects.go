@@ -20,15 +20,14 @@ type Doer interface {
 // maxTransfer is how much data one request of Objects carries.
 const maxTransfer = 4 << 20
 
-// Objects are the objects of a cluster, as a client of a sheep sees them, and
-// all that a blockdev.Disk needs of its host. Of references only the ID is sent: the
-// sheep knows the rest better.
+// Objects gives access to the objects of a cluster through the client protocol. It is a
+// blockdev.Host. Of a Ref it sends only the ID.
 //
-// Writes that need not be durable are sent with the flag CACHE, the others
-// without. The protocol of clients cannot punch holes: zeroes are sent as data.
+// Deferred writes carry the flag CACHE. The protocol cannot punch holes, so zeroes
+// travel as data.
 //
-// Objects believe that nobody else writes the maps of VDIs that are watched, as
-// QEMU does: a Disk keeps them in memory until its Refresh.
+// Like QEMU, Objects assumes that no other client writes the map. A Disk over it caches
+// the map until its Refresh.
 type Objects struct {
 	do Doer
 
@@ -115,8 +114,8 @@ func (o *Objects) Remove(ctx context.Context, ref sheep.Ref) error {
 	return nil
 }
 
-// Flush makes the deferred writes to vdi durable. A cluster that defers none says
-// so, which is no error.
+// Flush makes the deferred writes to vdi durable. C's sheep without a cache answers
+// "invalid", which counts as success.
 func (o *Objects) Flush(ctx context.Context, vdi sheep.VDIID) error {
 	_, err := o.request(ctx, proto.OpFlushVDI, proto.FlagCache, proto.ObjectBody{ID: sheep.InodeObject(vdi)}, nil, nil)
 	if err != nil && !errors.Is(err, sheep.ErrInvalid) {
@@ -157,9 +156,8 @@ func (o *Objects) Lookup(ctx context.Context, name, tag string, snapID uint32) (
 // MapVersion says that maps stay as they are: see Objects.
 func (o *Objects) MapVersion(sheep.VDIID) (version uint64, ok bool) { return 0, true }
 
-// WatchMap has fn called for every write to the map of v's inode that is made
-// through o, after it has been answered: slots first and following now name
-// owners. owners is nil if a write has failed, and nobody knows what the map has.
+// WatchMap calls fn after each write to the map of v through o. owners are the new slots
+// from first on. nil means that the map is unknown, as after a failed write.
 func (o *Objects) WatchMap(v sheep.VDIID, fn func(first uint32, owners []sheep.VDIID)) (stop func()) {
 	w := &mapWatcher{fn}
 	o.mu.Lock()

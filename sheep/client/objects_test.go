@@ -170,7 +170,7 @@ func TestObjectsLookup(t *testing.T) {
 	}
 }
 
-// TestObjectsWatchers checks what those are told who watch a map.
+// TestObjectsWatchers checks the calls that the watchers of a map get.
 func TestObjectsWatchers(t *testing.T) {
 	inode := sheep.Ref{ID: sheep.InodeObject(7)}
 	slots := func(owners ...uint32) (b []byte) {

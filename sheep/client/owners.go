@@ -9,8 +9,8 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// Owners sends requests to the gateways that own VDIs. A gateway that does not
-// answers with an error that matches sheep.ErrNotOwner.
+// Owners forwards requests to the gateways that own VDIs. A gateway that is not the
+// owner answers with sheep.ErrNotOwner.
 type Owners struct {
 	pool *Pool
 }
@@ -18,7 +18,7 @@ type Owners struct {
 // NewOwners returns Owners over pool.
 func NewOwners(pool *Pool) *Owners { return &Owners{pool: pool} }
 
-// Forget breaks off what is under way with a node that has left.
+// Forget fails the requests in flight to a node that has left.
 func (o *Owners) Forget(n sheep.Node) { o.pool.Forget(n.Addr) }
 
 // Read fills buf from offset off of the object.
@@ -78,8 +78,8 @@ func (o *Owners) Decref(ctx context.Context, owner sheep.Node, ref sheep.Ref, ge
 	return nil
 }
 
-// Visit tells the owner of vdi of a client that is new to it, and returns when the
-// client may be served.
+// Visit announces a new client to the owner of vdi. It returns when the client's older
+// requests can no longer arrive.
 func (o *Owners) Visit(ctx context.Context, owner sheep.Node, vdi sheep.VDIID) error {
 	if _, err := o.do(ctx, nil, owner, proto.OpOwnerVisit, proto.PeerBody{ID: sheep.InodeObject(vdi)}, nil, nil); err != nil {
 		return fmt.Errorf("announce a client to %v: %w", owner, err)
@@ -87,8 +87,8 @@ func (o *Owners) Visit(ctx context.Context, owner sheep.Node, vdi sheep.VDIID) e
 	return nil
 }
 
-// Settle returns when a gateway has no change to vdi under way that it had forwarded
-// before the call.
+// Settle returns when all changes to vdi that gateway had forwarded before the call have
+// ended.
 func (o *Owners) Settle(ctx context.Context, gateway sheep.Node, vdi sheep.VDIID) error {
 	if _, err := o.do(ctx, nil, gateway, proto.OpSettle, proto.PeerBody{ID: sheep.InodeObject(vdi)}, nil, nil); err != nil {
 		return fmt.Errorf("settle what %v has forwarded: %w", gateway, err)
@@ -96,8 +96,8 @@ func (o *Owners) Settle(ctx context.Context, gateway sheep.Node, vdi sheep.VDIID
 	return nil
 }
 
-// LastChange asks a node how long ago data of vdi changed in its copies before
-// generation g was granted; false if it does not know of any change.
+// LastChange asks a node for the age of its last change to the data of vdi before
+// generation g. ok is false if it knows none.
 func (o *Owners) LastChange(ctx context.Context, node sheep.Node, vdi sheep.VDIID, g sheep.Generation) (ago time.Duration, ok bool, err error) {
 	conn, err := o.pool.Conn(ctx, node.Addr)
 	if err != nil {
@@ -112,6 +112,10 @@ func (o *Owners) LastChange(ctx context.Context, node sheep.Node, vdi sheep.VDII
 	return ago, ago != 0, nil
 }
 
+// do sends a request to an owner. Two fields have another meaning here. Epoch is the log
+// index at which the client had its lock. Generation is the request's arrival time on
+// the owner's clock. By these the owner refuses the changes of former lock holders, and
+// late changes.
 func (o *Owners) do(ctx context.Context, by *sheep.Caller, owner sheep.Node, op proto.Opcode, body proto.PeerBody, payload, into []byte) (int, error) {
 	var asOf uint32
 	if op == proto.OpOwnerWrite || op == proto.OpOwnerRemove {
@@ -131,7 +135,7 @@ func (o *Owners) do(ctx context.Context, by *sheep.Caller, owner sheep.Node, op 
 	}
 	resp, data, err := conn.Do(ctx, h, payload, into)
 	if err == nil && resp.Result == proto.ResultSuccess {
-		conn.time.hear(proto.DecodePeerReply(resp.Body).Clock)
+		conn.time.observe(proto.DecodePeerReply(resp.Body).Clock)
 	}
 	return len(data), outcome(resp, err, 0)
 }

@@ -41,13 +41,11 @@ func (cfg PoolConfig) withDefaults() PoolConfig {
 	return cfg
 }
 
-// A Pool keeps one Conn to each peer. It may be used by any number of
-// goroutines.
+// A Pool keeps one Conn to each peer. It is safe for concurrent use.
 //
-// A receiver that has too much to do stops reading a connection. Requests that
-// others wait for must therefore not share one with the requests that wait:
-// use one Pool for requests to owners, one for requests to peers, and one for
-// what a peer asks while it serves one (states of copies, reads for recovery).
+// A busy receiver stops reading a connection. So a request must not share one with the
+// requests that wait for it, or both deadlock. Use separate Pools for owners, for peers,
+// and for the requests that a peer makes while it serves one.
 type Pool struct {
 	hello proto.Hello
 	cfg   PoolConfig
@@ -155,8 +153,8 @@ func (p *Pool) Close() {
 	}
 }
 
-// close ends what the peer has under way without waiting for it, so that a
-// completion may cause it. The peer is no longer in the Pool.
+// close cancels the attempt and the connection of a peer that has left the Pool. It does
+// not wait, so a completion may call it.
 func (pr *peer) close() {
 	if pr == nil {
 		return
@@ -236,7 +234,7 @@ func (p *Pool) greet(ctx context.Context, conn *Conn) error {
 	if err := resp.Result.Err(); err != nil {
 		return err
 	}
-	conn.time.hear(proto.DecodePeerReply(resp.Body).Clock)
+	conn.time.observe(proto.DecodePeerReply(resp.Body).Clock)
 	conn.peer, err = proto.DecodeHello(data)
 	if err == nil && conn.peer.Version != proto.PeerVersion {
 		err = fmt.Errorf("%w: it speaks version %d", sheep.ErrVersion, conn.peer.Version)

@@ -20,39 +20,40 @@ const (
 	// dialTimeout bounds connecting to a sheep.
 	dialTimeout = 3 * time.Second
 
-	// restoreTimeout bounds what a new sheep takes for one write. It may have to
-	// wait until the cluster is certain that the one before is dead.
+	// restoreTimeout bounds one replayed request. The new sheep may have to wait until
+	// the cluster has expelled the old one.
 	restoreTimeout = time.Minute
 
-	// listPause is how often the nodes are asked for.
-	listPause = 5 * time.Second
+	// probeInterval is how often the nodes are asked for.
+	probeInterval = 5 * time.Second
 )
 
-// failover keeps the Failover with a sheep until it is closed.
-func (r *Failover) failover() {
+// failover connects, serves and reconnects until the Failover is closed. A short-lived
+// connection does not reset the backoff.
+func (f *Failover) failover() {
 	pause := minReconnectPause
-	for r.ctx.Err() == nil {
-		round, preferred := r.beginRound()
-		p, errs := r.find()
+	for f.ctx.Err() == nil {
+		round, preferred := f.beginRound()
+		p, errs := f.find()
 		if p == nil {
-			r.missing(errors.Join(errs...))
+			f.recordFailure(errors.Join(errs...))
 			round.err = errs[0]
 			close(round.failed)
-			r.rest(pause)
+			f.backOff(pause)
 			pause = min(2*pause, maxReconnectPause)
 			continue
 		}
-		r.enter(p, preferred)
+		f.enter(p, preferred)
 		began := time.Now()
-		r.stay(p)
-		r.withdraw(p)
-		r.drain(p)
+		f.monitor(p)
+		f.withdraw(p)
+		f.drain(p)
 		p.close()
 		if time.Since(began) > maxReconnectPause {
 			pause = minReconnectPause
 			continue
 		}
-		r.rest(pause)
+		f.backOff(pause)
 		pause = min(2*pause, maxReconnectPause)
 	}
 }
@@ -67,72 +68,73 @@ func newRound() *round { return &round{failed: make(chan struct{})} }
 
 // beginRound also returns the sheep that the client prefers at this moment. A request
 // that comes later waits for the next round, and so never fails on old news.
-func (r *Failover) beginRound() (begun *round, preferred string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	begun, r.nextRound = r.nextRound, newRound()
-	return begun, r.server
+func (f *Failover) beginRound() (begun *round, preferred string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	begun, f.nextRound = f.nextRound, newRound()
+	return begun, f.server
 }
 
-func (r *Failover) rest(pause time.Duration) {
+func (f *Failover) backOff(pause time.Duration) {
 	t := time.NewTimer(pause)
 	defer t.Stop()
 	select {
 	case <-t.C:
-	case <-r.wake:
-	case <-r.ctx.Done():
+	case <-f.wake:
+	case <-f.ctx.Done():
 	}
 }
 
-// find returns a sheep that has what is kept, trying all that are known, once.
-func (r *Failover) find() (*endpoint, []error) {
+// find tries each known sheep once. It returns the first usable one, or the errors of
+// all.
+func (f *Failover) find() (*endpoint, []error) {
 	var errs []error
-	for _, addr := range r.candidates() {
-		p, err := r.try(addr)
+	for _, addr := range f.candidates() {
+		p, err := f.try(addr)
 		if err == nil {
 			return p, nil
 		}
 		errs = append(errs, err)
-		if r.ctx.Err() != nil {
+		if f.ctx.Err() != nil {
 			break
 		}
 	}
 	return nil, errs
 }
 
-// candidates returns where a sheep may be: the last one first, unless it did not
-// serve.
-func (r *Failover) candidates() []string {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	all := []string{r.server}
-	for _, n := range r.nodes {
-		if addr := net.JoinHostPort(n.Addr.Addr().String(), strconv.Itoa(int(n.Addr.Port()))); addr != r.server {
+// candidates returns the addresses to try. The current sheep comes first, or last if it
+// is avoided.
+func (f *Failover) candidates() []string {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	all := []string{f.server}
+	for _, n := range f.nodes {
+		if addr := net.JoinHostPort(n.Addr.Addr().String(), strconv.Itoa(int(n.Addr.Port()))); addr != f.server {
 			all = append(all, addr)
 		}
 	}
-	if r.server == r.avoided {
-		all = append(all[1:], r.server)
+	if f.server == f.avoided {
+		all = append(all[1:], f.server)
 	}
 	return all
 }
 
-// try connects to the sheep at addr and gives it what is kept.
-func (r *Failover) try(addr string) (*endpoint, error) {
-	ctx, cancel := context.WithTimeout(r.ctx, dialTimeout)
+// try connects to the sheep at addr, and restores locks and buffered writes there.
+func (f *Failover) try(addr string) (*endpoint, error) {
+	ctx, cancel := context.WithTimeout(f.ctx, dialTimeout)
 	defer cancel()
-	conn, err := r.cfg.Dial(ctx, addr)
+	conn, err := f.cfg.Dial(ctx, addr)
 	if err != nil {
 		return nil, err
 	}
-	probe, err := r.cfg.Dial(ctx, addr)
+	probe, err := f.cfg.Dial(ctx, addr)
 	if err != nil {
 		conn.Close()
 		return nil, err
 	}
 	p := newEndpoint(addr, conn, probe)
-	if err = r.list(p); err == nil {
-		err = r.restore(p)
+	if err = f.list(p); err == nil {
+		err = f.restore(p)
 	}
 	if err != nil {
 		p.close()
@@ -141,22 +143,22 @@ func (r *Failover) try(addr string) (*endpoint, error) {
 	return p, nil
 }
 
-// list asks p for the nodes. What p answers is not looked at unless it is a list.
-func (r *Failover) list(p *endpoint) error {
-	ctx, cancel := context.WithTimeout(r.ctx, r.cfg.ProbeTimeout)
+// list probes p by asking for the node list. It fails if p is unusable.
+func (f *Failover) list(p *endpoint) error {
+	ctx, cancel := context.WithTimeout(f.ctx, f.cfg.ProbeTimeout)
 	defer cancel()
 	h := proto.Header{Version: proto.OpGetNodeList.Version(), Op: proto.OpGetNodeList}
 	room := make([]byte, proto.MaxNodes*proto.NodeSize)
 	resp, data, err := p.probe.Do(ctx, h, nil, room)
 	switch {
-	case err != nil && r.ctx.Err() == nil && ctx.Err() != nil:
-		err = fmt.Errorf("%w: no answer for %v", sheep.ErrNetwork, r.cfg.ProbeTimeout)
-		r.avoid(p, err)
+	case err != nil && f.ctx.Err() == nil && ctx.Err() != nil:
+		err = fmt.Errorf("%w: no answer for %v", sheep.ErrNetwork, f.cfg.ProbeTimeout)
+		f.avoid(p, err)
 		return err
 	case err != nil:
 		return err
-	case !r.cfg.FailFast && sheep.OtherGateway.MayCure(resp.Result.Err()):
-		r.avoid(p, resp.Result.Err())
+	case !f.cfg.FailFast && sheep.OtherGateway.MayCure(resp.Result.Err()):
+		f.avoid(p, resp.Result.Err())
 		return resp.Result.Err()
 	case resp.Result != proto.ResultSuccess:
 		return nil
@@ -166,72 +168,72 @@ func (r *Failover) list(p *endpoint) error {
 	}
 	nodes, err := proto.DecodeNodes(data)
 	if err == nil && len(nodes) > 0 {
-		r.mu.Lock()
-		r.nodes = nodes
-		r.mu.Unlock()
+		f.mu.Lock()
+		f.nodes = nodes
+		f.mu.Unlock()
 	}
 	return err
 }
 
-// avoid notes that p is there and does not serve.
-func (r *Failover) avoid(p *endpoint, err error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.avoided != p.addr {
-		r.cfg.Log.Warn("the sheep does not serve", "node", p.addr, "err", err)
+// avoid moves p to the end of the candidates: it accepts connections but does not serve.
+func (f *Failover) avoid(p *endpoint, err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.avoided != p.addr {
+		f.cfg.Log.Warn("the sheep does not serve", "node", p.addr, "err", err)
 	}
-	r.avoided = p.addr
+	f.avoided = p.addr
 }
 
-// missing notes why there is no sheep.
-func (r *Failover) missing(err error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.why == nil {
-		r.cfg.Log.Warn("no sheep", "err", err)
+// recordFailure notes why there is no sheep.
+func (f *Failover) recordFailure(err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.lastErr == nil {
+		f.cfg.Log.Warn("no sheep", "err", err)
 	}
-	r.why = err
+	f.lastErr = err
 }
 
-// enter has requests go to p.
-func (r *Failover) enter(p *endpoint, preferred string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.server != p.addr || r.why != nil {
-		r.cfg.Log.Info("goes on with another connection", "node", p.addr)
+// enter makes p the current endpoint and wakes the waiting requests.
+func (f *Failover) enter(p *endpoint, preferred string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.server != p.addr || f.lastErr != nil {
+		f.cfg.Log.Info("goes on with another connection", "node", p.addr)
 	}
-	if r.server == preferred {
-		r.server = p.addr
-	} else if r.server != p.addr { // Move was called during the round
-		p.lives.Store(true)
+	if f.server == preferred {
+		f.server = p.addr
+	} else if f.server != p.addr { // Move was called during the round
+		p.healthy.Store(true)
 		p.leave()
 	}
-	r.why = nil
-	r.now.Store(p)
-	close(r.arrived)
+	f.lastErr = nil
+	f.now.Store(p)
+	close(f.arrived)
 }
 
-// withdraw has requests wait for the next sheep. What was answered by p and is not
-// noted yet will be sent again.
-func (r *Failover) withdraw(p *endpoint) {
+// withdraw makes requests wait for the next sheep. A write that p has answered, but that
+// is not buffered yet, will be sent again.
+func (f *Failover) withdraw(p *endpoint) {
 	p.leave()
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.now.Store(nil)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.now.Store(nil)
 	close(p.gone)
-	r.arrived = make(chan struct{})
-	if r.ctx.Err() == nil && !p.lives.Load() {
-		r.cfg.Log.Warn("lost the sheep", "node", p.addr, "err", p.conn.Err())
+	f.arrived = make(chan struct{})
+	if f.ctx.Err() == nil && !p.healthy.Load() {
+		f.cfg.Log.Warn("lost the sheep", "node", p.addr, "err", p.conn.Err())
 	}
 }
 
-// drain waits until p, which has been withdrawn and lives, has answered what it was
-// asked. Otherwise it might do that after what the next sheep is asked.
-func (r *Failover) drain(p *endpoint) {
-	if !p.lives.Load() {
+// drain waits for the requests in flight to a healthy sheep after Move. They could
+// otherwise overtake requests to the next sheep.
+func (f *Failover) drain(p *endpoint) {
+	if !p.healthy.Load() {
 		return
 	}
-	t := time.NewTimer(r.cfg.ProbeTimeout)
+	t := time.NewTimer(f.cfg.ProbeTimeout)
 	defer t.Stop()
 	for p.requests.Load() > 0 {
 		select {
@@ -240,15 +242,15 @@ func (r *Failover) drain(p *endpoint) {
 			return
 		case <-t.C:
 			return
-		case <-r.ctx.Done():
+		case <-f.ctx.Done():
 			return
 		}
 	}
 }
 
-// stay returns when requests can no longer go to p.
-func (r *Failover) stay(p *endpoint) {
-	t := time.NewTicker(listPause)
+// monitor probes p until it fails or is left.
+func (f *Failover) monitor(p *endpoint) {
+	t := time.NewTicker(probeInterval)
 	defer t.Stop()
 	for {
 		select {
@@ -256,10 +258,10 @@ func (r *Failover) stay(p *endpoint) {
 			return
 		case <-p.left:
 			return
-		case <-r.ctx.Done():
+		case <-f.ctx.Done():
 			return
 		case <-t.C:
-			if r.list(p) != nil {
+			if f.list(p) != nil {
 				return
 			}
 		}

@@ -41,7 +41,7 @@ const (
 // maxHyperSize is C Sheepdog's limit for a hyper volume: 16 PiB.
 const maxHyperSize = 1 << 54
 
-// MaxSize returns the largest size of a VDI.
+// MaxSize returns the largest size of a VDI in bytes.
 func MaxSize(blockShift uint8, hyper bool) uint64 {
 	if hyper {
 		return min(maxHyperSize, uint64(1)<<32<<blockShift)
@@ -63,7 +63,7 @@ func ReadHeader(ctx context.Context, from Reader, v sheep.VDI) (proto.InodeHeade
 	return proto.DecodeInodeHeader(buf)
 }
 
-// A MapPage is a part of an inode's map. Its memory is used again for the next.
+// A MapPage is a run of encoded slots. ReadMap reuses its memory for the next page.
 type MapPage struct {
 	First uint32 // index of the first slot
 	Slots []byte
@@ -80,8 +80,8 @@ func OwnerAt(slots []byte, i int) sheep.VDIID {
 	return sheep.VDIID(binary.LittleEndian.Uint32(slots[i*proto.MapEntrySize:]))
 }
 
-// ReadMap reads the slots [from, to) of the map of v's inode and calls fn for
-// the parts that have a slot in use, in order, until fn fails.
+// ReadMap reads the slots [from, to) of a plain VDI. It calls fn in order for each page
+// that has a used slot, and stops at the first error.
 func ReadMap(ctx context.Context, r Reader, v sheep.VDI, from, to uint32, fn func(MapPage) error) error {
 	ref := v.Ref(sheep.InodeObject(v.ID))
 	buf := make([]byte, PageSlots*proto.MapEntrySize)
@@ -104,8 +104,8 @@ func ReadMap(ctx context.Context, r Reader, v sheep.VDI, from, to uint32, fn fun
 // SlotOffset returns the offset in an inode of slot i.
 func SlotOffset(i uint32) uint32 { return proto.MapOffset + i*proto.MapEntrySize }
 
-// IsZero reports whether all bytes of b are zero: the first is, and each is like
-// the one before it. That is one comparison of memory.
+// IsZero reports whether all bytes of b are zero. It compares b with itself shifted by
+// one byte, which is faster than a loop.
 func IsZero(b []byte) bool {
 	return len(b) == 0 || b[0] == 0 && bytes.Equal(b[1:], b[:len(b)-1])
 }

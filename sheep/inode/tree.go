@@ -13,19 +13,18 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// A Tree is the map of a hyper volume: a B-tree whose root is in the inode. It can
-// be read while it is being written, because of the order of the writes, see
-// treeWriter: what is found by way of an older root is in its old place still, or
-// the leaf there ends before what the root says.
+// A Tree reads the map of a hyper volume: a B-tree whose root is in the inode. It needs
+// no lock against UpdateTree. With a stale root, a reader either finds an entry in its
+// old leaf, or sees that the leaf ends early and reads the root again.
 type Tree struct {
 	from Reader
 	v    sheep.VDI
 }
 
-// NewTree returns the tree of v, to be read by way of from.
+// NewTree returns a reader of the tree of v. It caches nothing.
 func NewTree(from Reader, v sheep.VDI) Tree { return Tree{from, v} }
 
-// A Root is the root with what the header says of the tree.
+// A Root is the root node, with the node counter from the header.
 type Root struct {
 	proto.BTreeNode
 	Counter uint32 // the number of the next node
@@ -46,7 +45,7 @@ const maxAttempts = 16
 // rootGuess is how much of the root is read before its size is known.
 const rootGuess = 4096
 
-// Root reads the root, all of it by one request.
+// Root reads the root. The result comes from a single request, so it is never torn.
 func (t Tree) Root(ctx context.Context) (Root, error) {
 	const head = proto.MapOffset - BTreeField
 	ref := t.v.Ref(sheep.InodeObject(t.v.ID))
@@ -80,14 +79,15 @@ func (t Tree) Root(ctx context.Context) (Root, error) {
 	}
 }
 
-// ErrDamaged is what is wrong with a tree that is none.
+// ErrDamaged says that a node of a tree is malformed or missing. It matches sheep.ErrIO.
 var ErrDamaged = fmt.Errorf("%w: the map of a hyper volume is damaged", sheep.ErrIO)
 
 func (t Tree) bad(id sheep.ObjectID, err error) error {
 	return fmt.Errorf("%w: node %v: %v", ErrDamaged, id, err)
 }
 
-// Leaf reads the leaf that is an object, all of it by one request.
+// Leaf reads a child of the root. The result comes from a single request, so it is never
+// torn.
 func (t Tree) Leaf(ctx context.Context, id sheep.ObjectID) ([]proto.BTreeEntry, error) {
 	for size := proto.BTreeHeaderSize + leafEntries*proto.BTreeEntrySize; ; {
 		b := make([]byte, min(size, sheep.BTreeSize))
@@ -113,9 +113,9 @@ func (t Tree) Leaf(ctx context.Context, id sheep.ObjectID) ([]proto.BTreeEntry, 
 	}
 }
 
-// each calls fn with the entries of the indexes [first, end), a leaf at a time and
-// in order, until fn fails or says that it has enough. Some may have no owner, and
-// of several with one index the first counts.
+// each calls fn with the entries of the indexes [first, end), leaf by leaf, until fn
+// fails or returns false. An entry may have no owner. Of several entries with one index,
+// the first counts.
 func (t Tree) each(ctx context.Context, first, end uint64, fn func([]proto.BTreeEntry) (more bool, err error)) error {
 	if first >= end {
 		return nil
@@ -141,8 +141,8 @@ func (t Tree) each(ctx context.Context, first, end uint64, fn func([]proto.BTree
 	return nil
 }
 
-// part reads the leaf that has the index first, and returns up to which one. If it
-// was split since the root was read, the root is read again.
+// part reads the leaf that covers the index first, and returns its last index. It reads
+// the root again if the leaf was split meanwhile.
 func (t Tree) part(ctx context.Context, root *Root, first, end uint64) (entries []proto.BTreeEntry, last uint64, err error) {
 	for range maxAttempts {
 		at := childOf(root.Children, first)
@@ -184,8 +184,8 @@ func endsBefore(entries []proto.BTreeEntry, index uint64) bool {
 	return len(entries) == 0 || uint64(entries[len(entries)-1].Index) < index
 }
 
-// between returns the entries of the indexes [first, end). Those beyond the last
-// index of a leaf are what a split has copied to the next one.
+// between returns the entries of the indexes [first, end). Callers use it to cut off
+// entries that an unfinished split has left in a leaf.
 func between(entries []proto.BTreeEntry, first, end uint64) []proto.BTreeEntry {
 	from, to := position(entries, first), position(entries, end)
 	return entries[from:to]
@@ -205,7 +205,7 @@ func childOf(children []proto.BTreeChild, index uint64) int {
 	return i
 }
 
-// Owners finds who owns the objects from index first on; 0 is nobody.
+// Owners fills owners with the slots from index first on. 0 means a hole.
 func (t Tree) Owners(ctx context.Context, first uint32, owners []sheep.VDIID) error {
 	clear(owners)
 	return t.each(ctx, uint64(first), uint64(first)+uint64(len(owners)), func(entries []proto.BTreeEntry) (bool, error) {
@@ -227,8 +227,8 @@ func inUse(entries []proto.BTreeEntry) iter.Seq[proto.BTreeEntry] {
 	}
 }
 
-// InUse yields the objects with an owner, in the order of their indexes, or an
-// error at last.
+// InUse yields the entries that have an owner, in ascending order. An error is the last
+// item.
 func (t Tree) InUse(ctx context.Context) iter.Seq2[proto.BTreeEntry, error] {
 	return func(yield func(proto.BTreeEntry, error) bool) {
 		err := t.each(ctx, 0, maxIndex+1, func(entries []proto.BTreeEntry) (bool, error) {

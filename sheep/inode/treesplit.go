@@ -11,7 +11,7 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// deepen makes two leaves of a root that is one.
+// deepen splits a root that is a leaf into two leaves.
 func (w *treeWriter) deepen(ctx context.Context) error {
 	entries := dedup(slices.Clone(w.root.Entries))
 	if len(entries) < 2 {
@@ -37,8 +37,7 @@ func (w *treeWriter) deepen(ctx context.Context) error {
 	return nil
 }
 
-// split makes room in the leaf at the position of the root, for entries at pos of
-// it: a new leaf gets its end.
+// split moves the end of child at into a new leaf, to make room at position pos.
 func (w *treeWriter) split(ctx context.Context, at int, entries []proto.BTreeEntry, pos int) error {
 	cut := w.cut(len(entries), pos)
 	for cut < len(entries) && entries[cut-1].Index == entries[cut].Index {
@@ -54,9 +53,8 @@ func (w *treeWriter) split(ctx context.Context, at int, entries []proto.BTreeEnt
 	return w.shorten(ctx, child.ID, cut)
 }
 
-// cut returns where to split a leaf of n entries that is to get one at pos. A leaf
-// that is much too large, as C's are, becomes a small one around pos and what is
-// beyond, which a split before has taken from what is in front.
+// cut returns where to split a leaf of n entries for an insertion at pos. C writes much
+// larger leaves. Two splits cut a small leaf around pos out of such a one.
 func (w *treeWriter) cut(n, pos int) int {
 	limit := w.limit()
 	switch {
@@ -73,8 +71,8 @@ func (w *treeWriter) shorten(ctx context.Context, id sheep.ObjectID, n int) erro
 	return w.put(ctx, id, 0, proto.BTreeHeader{Depth: proto.BTreeLeafDepth, Entries: uint32(n)}.Append(nil))
 }
 
-// grow makes a leaf of entries that reaches to last, and names it in the root behind
-// the child at the position, whose own last index becomes lowered if that is given.
+// grow creates a leaf of entries that reaches to last, and inserts it into the root
+// behind child at. lowered, if given, is the new last index of that child.
 func (w *treeWriter) grow(ctx context.Context, at int, entries []proto.BTreeEntry, last uint32, lowered ...uint32) error {
 	if len(w.root.Children) >= w.shape.Children {
 		return fmt.Errorf("%w: the root has %d children", sheep.ErrNoSpace, len(w.root.Children))
@@ -107,8 +105,8 @@ func (w *treeWriter) grow(ctx context.Context, at int, entries []proto.BTreeEntr
 	return err
 }
 
-// insert inserts an element at position p of a node that is too large to be written
-// at once: changed replaces the elements [from, p) and then has the new one.
+// insert adds an element at position p of a node that is too large for one atomic write.
+// changed holds the replacements for the elements [from, p), then the new element.
 func (w *treeWriter) insert(ctx context.Context, id sheep.ObjectID, old proto.BTreeNode, p, from int, changed proto.BTreeNode) error {
 	size := proto.BTreeEntrySize
 	if old.Depth == proto.BTreeRootDepth {
@@ -141,8 +139,7 @@ func (w *treeWriter) insert(ctx context.Context, id sheep.ObjectID, old proto.BT
 	return put(from, replacement)
 }
 
-// compact takes out of the root a child that it has twice, because the writer before
-// has died while it inserted one. What follows is moved down, a piece at a time.
+// compact removes the duplicate child that a crash during insert has left in the root.
 func (w *treeWriter) compact(ctx context.Context) error {
 	children := w.root.Children
 	p := 1
@@ -170,7 +167,7 @@ func (w *treeWriter) compact(ctx context.Context) error {
 	return w.put(ctx, rootID, 0, proto.BTreeHeader{Depth: proto.BTreeRootDepth, Entries: uint32(len(now))}.Append(nil))
 }
 
-// make makes a leaf.
+// make creates a leaf, or replaces a stray one.
 func (w *treeWriter) make(ctx context.Context, id sheep.ObjectID, entries []proto.BTreeEntry) error {
 	return w.links.Write(ctx, w.v.Ref(id), &sheep.Write{
 		Data:   proto.BTreeNode{Depth: proto.BTreeLeafDepth, Entries: entries}.Append(nil),
@@ -178,8 +175,7 @@ func (w *treeWriter) make(ctx context.Context, id sheep.ObjectID, entries []prot
 	})
 }
 
-// allot returns the first of n numbers that no node has, and makes the header say
-// that they are taken.
+// allot reserves n node numbers in the header, and returns the first.
 func (w *treeWriter) allot(ctx context.Context, n uint32) (uint32, error) {
 	first := uint32(0)
 	for _, c := range w.root.Children {

@@ -10,8 +10,7 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// leafEntries is how many entries fill a leaf of as many bytes as a store writes
-// at once or not at all.
+// leafEntries is how many entries fit into one atomic write.
 const leafEntries = (64<<10 - proto.BTreeHeaderSize) / proto.BTreeEntrySize
 
 // A Shape says when UpdateTree splits nodes.
@@ -23,8 +22,8 @@ type Shape struct {
 	Children int // most children of the root
 }
 
-// DefaultShape keeps leaves small, so that an entry costs one write of 64 KiB at
-// most, until the root becomes so large that it would not do for 16 PiB.
+// DefaultShape keeps leaves at 64 KiB, so that a new entry costs one write. Leaves grow
+// only when the root is half full; otherwise it could not cover 16 PiB.
 func DefaultShape() Shape {
 	return Shape{
 		Atomic: 64 << 10, Small: leafEntries, Wide: proto.MaxBTreeChildren / 2,
@@ -32,21 +31,19 @@ func DefaultShape() Shape {
 	}
 }
 
-// A treeWriter enters objects into the tree of a hyper volume. Nobody else may
-// write there meanwhile; others may read.
+// A treeWriter is one run of UpdateTree.
 //
-// Each write is durable before the next, and after each of them, done or not, the
-// tree is whole, for C Sheepdog too, and has all that was in it:
+// Each write is durable before the next begins. Between any two writes the tree is valid,
+// for C Sheepdog too, and has all its former entries:
 //
-//   - A node of up to 64 KiB is written by one request. In a larger one the end is
-//     moved up first, a piece at a time: until the new element has its place, one
-//     is there twice. The next writer takes it out of the root.
-//   - A leaf is split by making a leaf of its upper half, naming that in the root,
-//     and shortening the old one. Entries beyond what the root says are ignored.
-//   - The root says that the last leaf reaches as far as a new entry before that is
-//     there.
-//   - The number of the next node is written before the node. A node that the root
-//     does not name is replaced by the next split.
+//   - One request writes a node of up to 64 KiB. In a larger node the tail moves up
+//     piece by piece, so one element is there twice until the new one replaces it.
+//     After a crash the next writer removes such a duplicate from the root.
+//   - A split creates the new leaf, names it in the root, then shortens the old leaf.
+//     Readers ignore entries beyond the range that the root gives to a leaf.
+//   - The root extends the range of the last leaf before that gets a new entry.
+//   - The header reserves a node's number before the node is created. The next split
+//     replaces a node that the root does not name.
 type treeWriter struct {
 	links sheep.Objects // of the inode and the leaves
 	tree  Tree
@@ -68,8 +65,7 @@ func UpdateTree(ctx context.Context, links sheep.Objects, v sheep.VDI, shape Sha
 	return w.replaced, err
 }
 
-// set enters updates, in ascending order of their indexes. What it has done when it
-// fails stays, and may be done again.
+// set applies updates, which are in ascending order.
 func (w *treeWriter) set(ctx context.Context, updates []proto.BTreeEntry) error {
 	var err error
 	if w.root, err = w.tree.Root(ctx); err != nil {
@@ -90,8 +86,8 @@ func (w *treeWriter) set(ctx context.Context, updates []proto.BTreeEntry) error 
 	return nil
 }
 
-// step enters the first of updates that are in one leaf, or makes room for them,
-// and returns how many are done.
+// step applies the leading updates that fall into one leaf, and returns their number. It
+// returns 0 if it had to split first.
 func (w *treeWriter) step(ctx context.Context, updates []proto.BTreeEntry) (int, error) {
 	updates = updates[:min(len(updates), max(w.shape.Small/4, 1))]
 	if w.root.Depth == proto.BTreeLeafDepth {
@@ -129,7 +125,7 @@ func (w *treeWriter) limit() int {
 	return w.shape.Entries
 }
 
-// growth returns how many of updates are objects that entries do not have.
+// growth returns how many entries the updates would add.
 func growth(entries, updates []proto.BTreeEntry) int {
 	n := 0
 	for _, u := range updates {
@@ -140,8 +136,8 @@ func growth(entries, updates []proto.BTreeEntry) int {
 	return n
 }
 
-// extend enters the first of updates, which are beyond the last leaf, there or in a
-// new leaf, and returns how many.
+// extend appends leading updates to the last leaf or to a new one, and returns their
+// number. All updates lie beyond the last leaf.
 func (w *treeWriter) extend(ctx context.Context, updates []proto.BTreeEntry) (int, error) {
 	some := slices.DeleteFunc(slices.Clone(updates), func(u proto.BTreeEntry) bool { return u.VDI == 0 })
 	if len(some) == 0 {
@@ -186,8 +182,8 @@ func (w *treeWriter) extend(ctx context.Context, updates []proto.BTreeEntry) (in
 	return position(updates, uint64(child.Last)+1), nil
 }
 
-// enter enters the first of updates in the leaf id, which has entries and room. It
-// returns how many, and what the leaf has then.
+// enter applies leading updates to the leaf id, which has room. It returns their number
+// and the new entries of the leaf.
 func (w *treeWriter) enter(ctx context.Context, id sheep.ObjectID, entries, updates []proto.BTreeEntry) (int, []proto.BTreeEntry, error) {
 	more := growth(entries, updates)
 	large := nodeSize(len(entries)+more) > w.shape.Atomic
@@ -216,8 +212,7 @@ func (w *treeWriter) enter(ctx context.Context, id sheep.ObjectID, entries, upda
 	return len(updates), now, nil
 }
 
-// replace changes entries in their places. Updates without owner that are not there
-// change nothing.
+// replace changes existing entries in place.
 func (w *treeWriter) replace(ctx context.Context, id sheep.ObjectID, entries, updates []proto.BTreeEntry) ([]proto.BTreeEntry, error) {
 	now := slices.Clone(entries)
 	from, to := len(now), 0
@@ -241,7 +236,7 @@ func (w *treeWriter) replace(ctx context.Context, id sheep.ObjectID, entries, up
 	return now, nil
 }
 
-// drop notes what entries were that have been changed by updates.
+// drop records the entries that updates replace.
 func (w *treeWriter) drop(entries, updates []proto.BTreeEntry) {
 	for _, u := range updates {
 		at := position(entries, uint64(u.Index))
@@ -268,7 +263,7 @@ func mergeEntries(entries, updates []proto.BTreeEntry) []proto.BTreeEntry {
 	return dedup(append(now, entries...))
 }
 
-// dedup leaves of entries with the same index the first.
+// dedup keeps the first of the entries with one index.
 func dedup(entries []proto.BTreeEntry) []proto.BTreeEntry {
 	return slices.CompactFunc(entries, func(a, b proto.BTreeEntry) bool { return a.Index == b.Index })
 }
@@ -283,9 +278,9 @@ func (w *treeWriter) put(ctx context.Context, id sheep.ObjectID, off uint32, p [
 	return w.links.Write(ctx, w.v.Ref(id), &sheep.Write{Off: off, Data: p, Durable: true})
 }
 
-// EnterTree enters the entries of a leaf, p, into the tree of v as the sheep does, by
-// way of links, for clients of C's sheep, which do not. Nobody else may write to v
-// meanwhile. The objects that are given up are not removed.
+// EnterTree applies the encoded leaf p to the tree of v. It serves clients of C's sheep,
+// which has no inbox. The caller must be the only writer of v. Released objects are not
+// removed.
 func EnterTree(ctx context.Context, links sheep.Objects, v sheep.VDI, p []byte) error {
 	leaf, err := proto.DecodeBTreeNode(p)
 	if err != nil {

@@ -14,9 +14,8 @@ import (
 	"sheepdog/sheep/vdi"
 )
 
-// A diskHost is where the requests of this node's disks go: to the front, as those
-// of native clients do. It tells a disk when it may answer from the map that it
-// remembers.
+// A diskHost is the blockdev.LocalHost of this node. Its requests take the same path as
+// those of native clients.
 type diskHost struct {
 	*vdi.Guard
 	front   inflight.Tracker
@@ -38,7 +37,7 @@ func (h *diskHost) Lookup(ctx context.Context, name, tag string, snapID uint32) 
 	return h.ops.Lookup(ctx, name, tag, snapID)
 }
 
-// MapVersion is that of a blockdev.MapWatcher: the generation of this gateway's ownership.
+// MapVersion returns the generation of this gateway's ownership.
 func (h *diskHost) MapVersion(id sheep.VDIID) (version uint64, ok bool) {
 	g := h.gateway.Owns(id)
 	return uint64(g), g != 0
@@ -50,9 +49,9 @@ const (
 	leaseTimeout = 10 * time.Second
 )
 
-// Read reads again while this node has no lease, for as long as the client waits: a
-// guest should not see an error because its sheep was slow. If the lease does not come
-// back the error is sheep.ErrShutdown, and the client asks elsewhere.
+// Read retries while this node has no lease, so that a slow sheep causes no error in a
+// guest. If the lease does not return, it fails with sheep.ErrShutdown, and the client
+// goes elsewhere.
 func (h *diskHost) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) error {
 	ref.Caller = h.caller
 	err := h.front.Read(ctx, ref, p, off)

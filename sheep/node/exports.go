@@ -112,7 +112,7 @@ func (e *exports) Stat(ctx context.Context, name string) (nbd.Info, error) {
 	return e.info(sel, h.Size), nil
 }
 
-// info is what clients are told of a disk of so many bytes.
+// info describes a disk of that size to clients.
 func (e *exports) info(sel selection, bytes uint64) nbd.Info {
 	return nbd.Info{
 		Size: bytes, ReadOnly: e.cfg.ReadOnly || sel.vdi.Snapshot, MultiConn: true, Preferred: preferredBlock, CheapExtents: true,

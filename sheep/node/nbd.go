@@ -9,7 +9,7 @@ import (
 	"sheepdog/nbd"
 )
 
-// An nbdService is the NBD server with its sockets, or nothing.
+// An nbdService is the NBD server with its sockets. It is zero if NBD is off.
 type nbdService struct {
 	server    *nbd.Server
 	listeners []net.Listener

@@ -15,8 +15,8 @@ import (
 // maxProbes bounds the search for an attribute.
 const maxProbes = 1 << 16
 
-// An attrAction is what is to be done with an attribute. The log of a cluster
-// has the numbers: never renumber.
+// An attrAction says what a request does with an attribute. The cluster log stores these
+// numbers: never renumber.
 type attrAction uint8
 
 const (
@@ -38,13 +38,12 @@ func actionOf(flags proto.Flags) attrAction {
 	return attrSet
 }
 
-// Attr finds, makes, replaces or deletes the attribute that data, a whole
-// attribute object, names, as flags say. The answer says in which object the
-// attribute is: its VDI is the hash of the name, because attributes belong to
-// names and outlive snapshots.
+// Attr finds, creates, replaces or deletes an attribute, as flags say. data is a whole
+// attribute object. The reply names the object that holds the attribute. Its VDI is the
+// hash of the name, because attributes belong to names and outlive snapshots.
 //
-// It fails as Lookup does; with sheep.ErrNoObject if the attribute is not there;
-// with sheep.ErrVDIExists if it is and must not be.
+// Attr fails as Lookup does. It returns sheep.ErrNoObject for a missing attribute, and
+// sheep.ErrVDIExists if an exclusive creation finds one.
 func (o *Operations) Attr(ctx context.Context, data []byte, flags proto.Flags) (proto.VDIReply, error) {
 	a, err := proto.DecodeAttr(data)
 	if err != nil {
@@ -52,11 +51,11 @@ func (o *Operations) Attr(ctx context.Context, data []byte, flags proto.Flags) (
 	}
 	plan := attrPlan{action: actionOf(flags), attr: a}
 	if plan.action != attrGet {
-		result, err := o.planner.Plan(ctx, PlanAttr, plan.encode())
+		result, err := o.planner.Plan(ctx, planAttr, plan.encode())
 		if err != nil {
 			return proto.VDIReply{}, err
 		}
-		m, err := decodeMade(result)
+		m, err := decodeResult(result)
 		return m.reply(), err
 	}
 	q := plan.query()
@@ -71,39 +70,38 @@ func (o *Operations) Attr(ctx context.Context, data []byte, flags proto.Flags) (
 	if !found {
 		return proto.VDIReply{}, fmt.Errorf("attribute of VDI %q: %w", q.Name, sheep.ErrNoObject)
 	}
-	return attrMade(id, v).reply(), nil
+	return attrResult(id, v).reply(), nil
 }
 
-func (m made) reply() proto.VDIReply {
+func (m planResult) reply() proto.VDIReply {
 	return proto.VDIReply{VDI: m.VDI, Attr: m.Attr, Copies: m.Copies, BlockShift: m.BlockShift}
 }
 
-func attrMade(id sheep.ObjectID, v sheep.VDI) made {
+func attrResult(id sheep.ObjectID, v sheep.VDI) planResult {
 	copies, _ := v.Policy.Wire()
-	return made{VDI: id.VDI(), Attr: id.Index(), Copies: copies, BlockShift: v.BlockShift}
+	return planResult{VDI: id.VDI(), Attr: id.Index(), Copies: copies, BlockShift: v.BlockShift}
 }
 
-// query returns the query for the VDI that the attribute is of.
+// query returns the query for the attribute's VDI.
 func (p attrPlan) query() query {
 	return query{proto.Text(p.attr.Name[:]), proto.Text(p.attr.Tag[:]), p.attr.SnapID}
 }
 
-// executeAttr runs PlanAttr. Run again it may find its own effect, which is then
-// no error.
-func (o *Operations) executeAttr(ctx context.Context, p attrPlan) (made, error) {
+// executeAttr runs planAttr. A resumed plan may find its own effect; that is no error.
+func (o *Operations) executeAttr(ctx context.Context, p attrPlan) (planResult, error) {
 	q := p.query()
 	v, err := o.find(ctx, q, 0)
 	if err != nil {
-		return made{}, err
+		return planResult{}, err
 	}
 	id, found, err := o.probe(ctx, &p.attr.AttrHeader)
 	if err != nil {
-		return made{}, err
+		return planResult{}, err
 	}
 	switch p.action {
 	case attrDelete:
 		if !found && !p.retry {
-			return made{}, fmt.Errorf("attribute of VDI %q: %w", q.Name, sheep.ErrNoObject)
+			return planResult{}, fmt.Errorf("attribute of VDI %q: %w", q.Name, sheep.ErrNoObject)
 		}
 		if found { // the object stays, so that the search goes on behind it
 			w := sheep.Write{Data: []byte{0}, Durable: true}
@@ -113,17 +111,17 @@ func (o *Operations) executeAttr(ctx context.Context, p attrPlan) (made, error) 
 		mine := false
 		if found && p.retry {
 			if mine, err = o.holds(ctx, id, p.attr.Value); err != nil {
-				return made{}, err
+				return planResult{}, err
 			}
 		}
 		if found && !mine {
-			return made{}, fmt.Errorf("attribute of VDI %q: %w", q.Name, sheep.ErrVDIExists)
+			return planResult{}, fmt.Errorf("attribute of VDI %q: %w", q.Name, sheep.ErrVDIExists)
 		}
 		err = o.writeAttr(ctx, v, id, p.attr)
 	default:
 		err = o.writeAttr(ctx, v, id, p.attr)
 	}
-	return attrMade(id, v), err
+	return attrResult(id, v), err
 }
 
 func (o *Operations) writeAttr(ctx context.Context, v sheep.VDI, id sheep.ObjectID, a proto.Attr) error {
@@ -136,8 +134,8 @@ func (o *Operations) writeAttr(ctx context.Context, v sheep.VDI, id sheep.Object
 	return o.guard.Write(ctx, sheep.Ref{ID: id}, &w)
 }
 
-// probe returns the object of the attribute, or the first absent one where it
-// could be.
+// probe searches by linear probing. It returns the object of the attribute or, if there
+// is none, the first free id.
 func (o *Operations) probe(ctx context.Context, want *proto.AttrHeader) (id sheep.ObjectID, found bool, err error) {
 	hash := placement.HashName(proto.Text(want.Name[:]))
 	first := placement.AttrID(want.Name, want.Tag, want.SnapID, want.Key)

@@ -290,15 +290,15 @@ func TestADeletionIsOfOneSnapshot(t *testing.T) {
 // table hears of the one kind of copy, and recovery chooses the other.
 func tornRun(t *testing.T, base *world, op func(*world) error, n int, applied bool) *world {
 	t.Helper()
-	var told map[sheep.VDIID]sheep.VDI
+	var announced map[sheep.VDIID]sheep.VDI
 	var w *world
 	for _, applied := range []bool{!applied, applied} {
 		w = base.clone(t)
-		w.failAt, w.applied, w.restart, w.told = n, applied, true, told
+		w.failAt, w.applied, w.restart, w.announced = n, applied, true, announced
 		if err := op(w); err != nil {
 			t.Errorf("request %d reached some copies, applied %t: %v", n, applied, err)
 		}
-		told = w.told
+		announced = w.announced
 	}
 	return w
 }
@@ -316,12 +316,12 @@ func TestAPlanThatIsRunAgainKnowsAllDisks(t *testing.T) {
 		w.hook = func(sheep.ObjectID, *sheep.Write) {
 			w.mu.Lock()
 			defer w.mu.Unlock()
-			w.hook, w.untold = nil, sheep.ErrAgain
+			w.hook, w.unknownVDIs = nil, sheep.ErrAgain
 			time.AfterFunc(time.Minute, func() {
 				w.mu.Lock()
 				defer w.mu.Unlock()
-				w.untold = nil
-				w.tell()
+				w.unknownVDIs = nil
+				w.announce()
 			})
 		}
 		if _, err := g.ops.Create(t.Context(), sheep.Client{}, "test", proto.VDIBody{Size: 1 << 20}); !errors.Is(err, sheep.ErrVDIExists) {

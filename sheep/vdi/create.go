@@ -10,44 +10,44 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// executeNew runs PlanNew.
-func (o *Operations) executeNew(ctx context.Context, t Task, p newPlan) (made, []Change, error) {
+// executeNew runs planNew.
+func (o *Operations) executeNew(ctx context.Context, t Task, p newPlan) (planResult, []Change, error) {
 	if err := p.check(); err != nil {
-		return made{}, nil, err
+		return planResult{}, nil, err
 	}
 	b, err := o.prepare(ctx, t, p)
 	if err != nil {
-		return made{}, nil, err
+		return planResult{}, nil, err
 	}
-	return o.bear(ctx, t, &b)
+	return o.build(ctx, t, &b)
 }
 
-// bear makes the VDIs of births, and returns the first of them.
-func (o *Operations) bear(ctx context.Context, t Task, births ...*birth) (made, []Change, error) {
+// build freezes the VDIs involved, runs the builders, and returns the first new VDI.
+func (o *Operations) build(ctx context.Context, t Task, builders ...*builder) (planResult, []Change, error) {
 	var involved []sheep.VDIID
-	for _, b := range births {
+	for _, b := range builders {
 		involved = append(involved, b.involved()...)
 	}
 	if err := t.Freeze(ctx, involved...); err != nil {
-		return made{}, nil, err
+		return planResult{}, nil, err
 	}
-	for _, b := range births {
+	for _, b := range builders {
 		if err := o.readParents(ctx, b); err != nil {
-			return made{}, nil, err
+			return planResult{}, nil, err
 		}
 	}
-	first := births[0]
-	if err := run(ctx, births...); err != nil {
-		return made{}, nil, fmt.Errorf("make VDI %v of %q: %w", first.child.ID, first.child.Name, err)
+	first := builders[0]
+	if err := run(ctx, builders...); err != nil {
+		return planResult{}, nil, fmt.Errorf("make VDI %v of %q: %w", first.child.ID, first.child.Name, err)
 	}
 	var changes []Change
 	stale := first.stale
 	if first.frozen != nil {
 		stale = append(stale, *first.frozen)
 	}
-	for _, b := range births {
+	for _, b := range builders {
 		v := b.child
-		v.Snapshot = b.born != nil
+		v.Snapshot = b.childTag != nil
 		changes = append(changes, Change{VDI: v})
 	}
 	for _, v := range stale {
@@ -55,14 +55,15 @@ func (o *Operations) bear(ctx context.Context, t Task, births ...*birth) (made, 
 		changes = append(changes, Change{VDI: v})
 	}
 	copies, _ := first.child.Policy.Wire()
-	return made{VDI: first.child.ID, Copies: copies, BlockShift: first.child.BlockShift}, changes, nil
+	return planResult{VDI: first.child.ID, Copies: copies, BlockShift: first.child.BlockShift}, changes, nil
 }
 
-// prepare decides what p makes of what, as far as the table says it.
-func (o *Operations) prepare(ctx context.Context, t Task, p newPlan) (birth, error) {
-	ctx, cancel := o.soon(ctx)
+// prepare checks p and chooses the base, the head to freeze and the new number. It
+// changes nothing.
+func (o *Operations) prepare(ctx context.Context, t Task, p newPlan) (builder, error) {
+	ctx, cancel := o.withReadTimeout(ctx)
 	defer cancel()
-	b := birth{next: o.next, retry: t.Retry, index: t.Index, time: p.Time, log: o.cfg.Log}
+	b := builder{next: o.next, retry: t.Retry, index: t.Index, time: p.Time, log: o.cfg.Log}
 	s := search{o: o, query: query{Name: p.Name}, time: p.Time}
 	head, err := s.run(ctx)
 	switch {
@@ -90,14 +91,14 @@ func (o *Operations) prepare(ctx context.Context, t Task, p newPlan) (birth, err
 		}
 		if b.frozen == nil || base.ID != b.frozen.ID {
 			if snapshot, err := s.isSnapshot(ctx, base); err != nil {
-				return b, as(proto.ErrBaseVDIRead, err)
+				return b, withResult(proto.ErrBaseVDIRead, err)
 			} else if !snapshot {
 				return b, fmt.Errorf("%w: base VDI %v is not a snapshot", sheep.ErrInvalid, p.Base)
 			}
 		}
 		b.base = &base
 	}
-	if !o.finishing { // else rewind has waited for that
+	if !o.resumed { // else rewind has waited for that
 		if err := o.guard.cfg.AllKnown(ctx); err != nil {
 			return b, fmt.Errorf("a number for VDI %q: %w", p.Name, err)
 		}
@@ -112,8 +113,8 @@ func (o *Operations) prepare(ctx context.Context, t Task, p newPlan) (birth, err
 	return b, nil
 }
 
-// child returns the VDI that p makes. What shares objects with base also shares
-// its policy and the size of its objects, whatever the client asks for.
+// child returns the VDI that p creates. A VDI that shares objects with base gets the
+// policy and object size of base, whatever the client asks for.
 func (o *Operations) child(p newPlan, base *sheep.VDI) (sheep.VDI, error) {
 	v := sheep.VDI{Name: p.Name, SnapID: o.nextSnapID(p.Name), Parent: p.Base, Hyper: p.StorePolicy == proto.StoreHyper}
 	if base != nil {
@@ -140,19 +141,19 @@ func (o *Operations) child(p newPlan, base *sheep.VDI) (sheep.VDI, error) {
 	return v, err
 }
 
-// readParents looks at what a client may still have changed until the freeze. A
-// snapshot's successor is never smaller than the head was: the client may have
-// missed a resize.
-func (o *Operations) readParents(ctx context.Context, b *birth) error {
+// readParents reads the header of base again, because clients could change it until the
+// freeze. The new head is never smaller than the old one: the requester may have missed
+// a resize.
+func (o *Operations) readParents(ctx context.Context, b *builder) error {
 	if b.base == nil {
 		return nil
 	}
-	ctx, cancel := o.soon(ctx)
+	ctx, cancel := o.withReadTimeout(ctx)
 	defer cancel()
 	h, err := inode.ReadHeader(ctx, o.next, *b.base)
 	switch {
 	case err != nil:
-		return as(proto.ErrBaseVDIRead, err)
+		return withResult(proto.ErrBaseVDIRead, err)
 	case h.Deleted():
 		return fmt.Errorf("base VDI %v is being deleted: %w", b.base.ID, proto.ErrBaseVDIRead)
 	case b.frozen != nil && b.frozen.ID == b.base.ID:

@@ -12,43 +12,44 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// executeDelete runs PlanDelete.
-func (o *Operations) executeDelete(ctx context.Context, t Task, p deletePlan) (made, []Change, error) {
+// executeDelete runs planDelete. Once the name is gone the deletion cannot be undone.
+// The table then records it even if a later step fails.
+func (o *Operations) executeDelete(ctx context.Context, t Task, p deletePlan) (planResult, []Change, error) {
 	v, err := o.toDelete(ctx, t, p)
 	if err != nil {
-		return made{}, nil, err
+		return planResult{}, nil, err
 	}
 	if err := t.Freeze(ctx, v.ID); err != nil {
-		return made{}, nil, err
+		return planResult{}, nil, err
 	}
 	d := deletion{guard: o.guard, next: o.next, vdi: v}
 	err = d.run(ctx)
 	if d.nameless && errors.Is(err, sheep.ErrHalt) {
-		err = unlessHalted(ctx, d.run)
+		err = retryWhileHalted(ctx, d.run)
 	}
 	if err != nil {
 		err = fmt.Errorf("delete VDI %v of %q: %w", v.ID, p.Name, err)
 	}
 	if !d.nameless {
-		return made{}, nil, err
+		return planResult{}, nil, err
 	}
 	v.Name, v.Deleted = "", true
 	changes := []Change{{VDI: v}}
 	if err != nil {
-		return made{}, changes, err // what is left of it is in no use
+		return planResult{}, changes, err // its remaining objects leak
 	}
 	if o.dir.Defaults().Recycle && o.guard.cfg.AllKnown(ctx) == nil {
 		recycled, err := o.recycle(ctx, v)
 		if err != nil {
-			return made{}, changes, err
+			return planResult{}, changes, err
 		}
 		changes = recycled
 	}
-	return made{VDI: v.ID}, changes, nil
+	return planResult{VDI: v.ID}, changes, nil
 }
 
-// toDelete returns the VDI that p is about. If another execution has begun to delete it, it
-// may have no name any more, and the query would find another one.
+// toDelete returns the VDI that p names. A resumed plan takes the VDI that it has
+// frozen: that one may have lost its name, and the query would find another.
 func (o *Operations) toDelete(ctx context.Context, t Task, p deletePlan) (sheep.VDI, error) {
 	if len(t.Frozen) > 0 {
 		v, ok := o.dir.VDI(t.Frozen[0])
@@ -58,7 +59,7 @@ func (o *Operations) toDelete(ctx context.Context, t Task, p deletePlan) (sheep.
 		return v, nil
 	}
 	s := search{o: o, query: p.query, missing: true}
-	ctx, cancel := o.soon(ctx)
+	ctx, cancel := o.withReadTimeout(ctx)
 	defer cancel()
 	v, err := s.run(ctx)
 	if err != nil {
@@ -67,8 +68,8 @@ func (o *Operations) toDelete(ctx context.Context, t Task, p deletePlan) (sheep.
 	return v, o.checkLock(v, p.Requester)
 }
 
-// checkLock refuses to delete what another gateway has locked. In clusters
-// without locks nothing is ever locked.
+// checkLock refuses to delete a VDI that another gateway has locked. The requester's own
+// lock is no obstacle, because QEMU locks a snapshot before it deletes it.
 func (o *Operations) checkLock(v sheep.VDI, requester string) error {
 	if o.cfg.DeleteLocked == DeleteAnyLocked {
 		return nil
@@ -90,8 +91,8 @@ func (o *Operations) checkLock(v sheep.VDI, requester string) error {
 	return fmt.Errorf("VDI %v of %q: %w", v.ID, v.Name, sheep.ErrVDILocked)
 }
 
-// recycle returns the changes that follow the deletion of v where numbers are
-// used again: when nobody of a family is left, its inodes are removed.
+// recycle returns the changes after the deletion of v in a cluster that reuses numbers.
+// If v was the last of its family, it removes all inodes of the family.
 func (o *Operations) recycle(ctx context.Context, v sheep.VDI) ([]Change, error) {
 	family := descendants(o.dir, rootOf(o.dir, v).ID)
 	if slices.ContainsFunc(family, func(m sheep.VDI) bool { return !m.Deleted && m.ID != v.ID }) {
@@ -118,7 +119,8 @@ type deletion struct {
 	nameless bool // nobody can find the VDI any more
 }
 
-// run takes away the name, then all else. Of the header the other fields stay.
+// run clears the name first, so that no client can open a half-deleted VDI. Then it
+// releases the objects and clears map and size. It may be repeated.
 func (d *deletion) run(ctx context.Context) error {
 	header, err := inode.ReadHeader(ctx, d.next, d.vdi)
 	if errors.Is(err, sheep.ErrNoObject) {
@@ -174,9 +176,9 @@ func (d *deletion) clear(ctx context.Context, off, n uint32) error {
 
 func (d *deletion) inode() sheep.Ref { return d.vdi.Ref(sheep.InodeObject(d.vdi.ID)) }
 
-// releaseSlots releases what the slots [from, to) of page name: it marks their
-// references, releases the objects and clears the slots, each when the one
-// before is durable.
+// releaseSlots releases the objects of the slots [from, to) of page. It marks their
+// references, releases the objects, and clears the slots. Each step is durable before
+// the next begins.
 func (d *deletion) releaseSlots(ctx context.Context, page inode.MapPage, from, to int) error {
 	slots := page.Slots[from*proto.MapEntrySize : to*proto.MapEntrySize]
 	if inode.IsZero(slots) {
@@ -210,6 +212,8 @@ func (d *deletion) releaseSlots(ctx context.Context, page inode.MapPage, from, t
 	return d.clear(ctx, grefOffset(first), uint32(len(grefs)))
 }
 
+// release drops one reference. An object that was never shared has no ledger, and goes
+// straight to the trash.
 func (d *deletion) release(ctx context.Context, s drop) error {
 	if _, ok := d.guard.table.VDI(s.owner); !ok {
 		return nil // there is no telling what the slot means
@@ -220,9 +224,8 @@ func (d *deletion) release(ctx context.Context, s drop) error {
 	return ignoreMissing(d.guard.release(ctx, s))
 }
 
-// removeVMState removes the pieces of the saved state of the VM. A savevm that
-// was not finished leaves pieces that the size does not tell of; a client may
-// also have written a size without having pieces.
+// removeVMState removes the objects of a saved VM state. size is only a hint: an
+// unfinished savevm leaves more objects, and a client may write a size without any.
 func (d *deletion) removeVMState(ctx context.Context, size uint64) error {
 	const maxGap = 16 << 10
 	known := min(size>>d.vdi.BlockShift+1, maxVMStatePart)
@@ -243,9 +246,9 @@ func (d *deletion) removeVMState(ctx context.Context, size uint64) error {
 	return nil
 }
 
-// removeTree removes the objects of a hyper volume, which were never shared. Its
-// B-tree stays readable until the inode is cleared: a leaf goes when what it names
-// is gone. A leaf that cannot be read is left, with what it names.
+// removeTree removes the objects of a hyper volume, which are never shared. It removes a
+// leaf after the leaf's objects, so a resumed plan finds the rest. A damaged leaf stays,
+// and its objects leak.
 func (d *deletion) removeTree(ctx context.Context) error {
 	tree := inode.NewTree(d.next, d.vdi)
 	root, err := tree.Root(ctx)
@@ -278,8 +281,8 @@ func (d *deletion) removeTree(ctx context.Context) error {
 	return d.removeStray(ctx, end, known)
 }
 
-// removeStray removes the nodes with numbers below end that no root has named, which
-// crashes have left. It does not believe that there are many numbers without node.
+// removeStray removes the tree nodes below end that a crash left outside the root. It
+// stops at a long gap, because clients can write any counter.
 func (d *deletion) removeStray(ctx context.Context, end uint32, known map[uint32]bool) error {
 	const maxGap = 16
 	for i, missing := uint32(0), 0; i < end && missing < maxGap; i++ {

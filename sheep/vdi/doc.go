@@ -1,22 +1,14 @@
-// Package vdi is what inodes mean: to object I/O, to names, and to the
-// operations that make, snapshot, clone and delete disks.
+// Package vdi enforces the rules of VDIs on a node: for object I/O, for names, and for
+// the operations that create, snapshot, clone and delete disks.
 //
-// The Guard is the link through which clients' requests enter the chain. It
-// knows from the table of VDIs, without reading inodes, how redundant an object
-// is, how large, and whether it may be written; what clients say of copies is
-// not believed. Most requests pass through it unchanged. A write to an inode does
-// not: the header is merged with the stored one, so that a client's old copy
-// cannot undo what others have done, and a write to the map releases the data
-// objects that it no longer refers to.
+// Client requests enter the chain at the Guard. It takes an object's policy, size and
+// write protection from the table of VDIs, never from the client. Most requests pass
+// unchanged, but writes to an inode do not. The Guard merges a header with the stored
+// one, so that a stale copy undoes nothing. It also releases the objects that a write
+// drops from the map.
 //
-// A Disk is a VDI as a block device, for all front doors that are not QEMU: it
-// reads the map, makes objects and gives them up, and follows the head of its name
-// when a snapshot is taken. Its requests go through the Guard, of this node or at
-// the other end of a connection.
-//
-// Operations are what needs the whole cluster to stand still: they run as plans
-// of the cluster log. Each step may be repeated, so that another node can finish
-// what a dead one began.
+// Operations run as plans of the cluster log, one at a time. Each step may be repeated,
+// so that another node can finish the plan of a dead one.
 //
 // # References
 //

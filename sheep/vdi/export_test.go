@@ -9,20 +9,20 @@ import (
 // The decoders of plans for the fuzz target.
 func ReencodePlan(kind uint8, b []byte) ([]byte, error) {
 	switch kind {
-	case PlanNew:
+	case planNew:
 		p, err := decodeNewPlan(b)
 		return p.encode(), err
-	case PlanDelete, PlanLookup:
+	case planDelete, planLookup:
 		p, err := decodeDeletePlan(b)
 		return p.encode(), err
-	case PlanSnapshot, PlanInsert:
+	case planSnapshot, planInsert:
 		p, err := decodeSnapshotPlan(b)
 		return p.encode(), err
-	case PlanAttr:
+	case planAttr:
 		p, err := decodeAttrPlan(b)
 		return p.encode(), err
 	}
-	p, err := decodeMade(b)
+	p, err := decodeResult(b)
 	return p.encode(), err
 }
 
@@ -41,3 +41,11 @@ func ShapeTrees(g *Guard, atomic, small, wide, entries, children int) {
 
 // LeafEntries is how many entries fill a leaf at first.
 const LeafEntries = (64<<10 - proto.BTreeHeaderSize) / proto.BTreeEntrySize
+
+// The kinds of plans.
+const (
+	PlanAttr   = planAttr
+	PlanDelete = planDelete
+	PlanLookup = planLookup
+	PlanNew    = planNew
+)

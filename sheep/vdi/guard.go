@@ -18,9 +18,8 @@ var (
 	_ sheep.Flusher = (*Guard)(nil)
 )
 
-// A Guard is the link between clients and the gateway. It implements
-// sheep.Objects; of the references that it is given only the IDs count, the
-// rest it knows better.
+// A Guard is the link between clients and the gateway. It ignores the policy and size in
+// a client's Ref, and takes them from the table of VDIs. It is safe for concurrent use.
 type Guard struct {
 	*guardState
 	caller *sheep.Caller // nil unless onBehalf has made this Guard
@@ -33,36 +32,35 @@ type guardState struct {
 	table   Table
 	cfg     GuardConfig
 
-	shape    inode.Shape // of hyper volumes; set once
-	watchers watchers
-	taggings taggings
-	entries  slotWriter
+	shape       inode.Shape // of hyper volumes; set once
+	watchers    watchers
+	pendingTags pendingTags
+	entries     slotWriter
 
-	trashless atomic.Int64 // nanoseconds since 1970; until then nothing is kept in the trash
+	noTrashUntil atomic.Int64 // nanoseconds since 1970; until then nothing is kept in the trash
 }
 
-// GuardConfig is what a Guard can do without.
+// GuardConfig holds the options of a Guard. The zero value works.
 type GuardConfig struct {
-	// Attributes returns the policy of attributes whose name hash is the
-	// number of no VDI. nil means three copies.
+	// Attributes returns the policy of an attribute if no VDI has the hash of its name
+	// as number. nil means three copies.
 	Attributes func() sheep.Policy
 
-	// Sync returns when the table shows all that was decided anywhere in the cluster before
-	// the call. A request for a VDI that is not in the table waits for it. If it is nil, there
-	// is no such VDI.
+	// Sync returns when the table has caught up with the cluster log. The Guard calls it
+	// before it denies that a VDI exists. It may be nil.
 	Sync func(ctx context.Context) error
 
-	// Announce tells the cluster what a client has written into the inode of a
-	// VDI that it added without a name.
+	// Announce publishes the name and parent of a VDI whose inode a client has created
+	// itself.
 	Announce func(ctx context.Context, v sheep.VDI) error
 
-	// AllKnown returns an error while there may be VDIs that the Table lacks, because
-	// only absent nodes know of them. They may refer to any object, and have any number.
-	// nil means that there are none.
+	// AllKnown fails while absent nodes may know VDIs that the Table lacks. Such VDIs
+	// could have any number and refer to any object. nil means that the Table is
+	// complete.
 	AllKnown func(ctx context.Context) error
 
-	// Keep has the holders put the first ref.Size bytes of an inode into the trash
-	// ref.Trash, too. If it is nil, what is deleted is gone at once.
+	// Keep copies the first ref.Size bytes of an inode into the trash ref.Trash of its
+	// holders. nil switches the trash off.
 	Keep func(ctx context.Context, ref sheep.Ref) error
 
 	Log *slog.Logger // nil discards
@@ -98,13 +96,11 @@ func (g *Guard) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) e
 	return g.next.Read(ctx, ref, p, off)
 }
 
-// Write changes the object, or creates it. It refuses what a snapshot's objects
-// are safe from with sheep.ErrReadOnly. Writes to inodes are described at
-// WriteOwned.
+// Write changes or creates the object. It refuses changes to the data of a snapshot with
+// sheep.ErrReadOnly. WriteOwned describes writes to inodes.
 //
-// The entries of a leaf that is written to the inbox of a hyper volume, see
-// proto.BTreeInbox, are entered into the tree: objects that exist under the VDI's
-// own number, objects to be given up under zero.
+// A leaf written to proto.BTreeInbox updates the tree of a hyper volume. An entry with
+// the VDI's own number adds an existing object; an entry with 0 releases one.
 func (g *Guard) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
 	id, by := ref.ID, ref.Caller
 	if w.Create || id.Kind() != sheep.KindData {
@@ -166,8 +162,8 @@ func (g *Guard) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) error 
 	return g.next.Write(ctx, ref, w)
 }
 
-// Remove removes the object, whichever it is: only the inode of a VDI that
-// exists is refused.
+// Remove removes the object without counting references. It refuses the inode of an
+// existing VDI with sheep.ErrInvalid.
 func (g *Guard) Remove(ctx context.Context, ref sheep.Ref) error {
 	g, id := g.onBehalf(ref.Caller), ref.ID
 	ref, v, err := g.resolve(ctx, id)
@@ -182,14 +178,14 @@ func (g *Guard) Remove(ctx context.Context, ref sheep.Ref) error {
 			return fmt.Errorf("remove object %v: %w", id, err)
 		}
 	}
-	if id.Kind() == sheep.KindData && !live(v) { // others may be made anew under their id, and deleted then
+	if id.Kind() == sheep.KindData && !live(v) { // a head may reuse the id, so its objects skip the trash
 		ref.Trash = g.familyOf(ctx, g.next, v)
 	}
 	return g.next.Remove(ctx, ref)
 }
 
-// Discard gives up data object id: its slot in the inode of its VDI becomes
-// zero, which releases the object that the slot names.
+// Discard clears the slot of a data object, and so releases the object that the slot
+// names.
 func (g *Guard) Discard(ctx context.Context, ref sheep.Ref) error {
 	g, id := g.onBehalf(ref.Caller), ref.ID
 	_, v, err := g.resolve(ctx, id)
@@ -218,7 +214,8 @@ func (g *Guard) Flush(ctx context.Context, vdi sheep.VDIID) error {
 	return g.next.Flush(ctx, vdi)
 }
 
-// Decref counts a release of the data object that id, or the ledger id, names.
+// Decref counts a release of the data object that id, or the ledger id, names. A retry
+// never counts again, which could free the object early. It asks for a recount.
 func (g *Guard) Decref(ctx context.Context, ref sheep.Ref, generation, count uint32) error {
 	g = g.onBehalf(ref.Caller)
 	ref, _, err := g.resolve(ctx, ref.ID.Data())
@@ -229,14 +226,14 @@ func (g *Guard) Decref(ctx context.Context, ref sheep.Ref, generation, count uin
 		func() error { return g.DecrefOwned(ctx, ref, generation, count) },
 		func() error {
 			err := g.next.ForwardDecref(ctx, ref, generation, count)
-			generation, count = settle, 0 // should there be a next time: this one may have been counted
+			generation, count = recount, 0 // for a retry: this attempt may have been counted
 			return err
 		})
 }
 
-// atOwner runs local, or forward if another gateway is the owner, until the
-// owner has done it: a VDI may move meanwhile. Both wait for news of the owner
-// before they say that it is another one.
+// atOwner runs local, or forward if another gateway is the owner. It repeats that while
+// the ownership moves. The loop does not spin: both functions wait for the log before
+// they return sheep.ErrNotOwner.
 func atOwner(ctx context.Context, local, forward func() error) error {
 	for {
 		err := local()
@@ -277,7 +274,8 @@ func (g *Guard) resolveFor(ctx context.Context, by *sheep.Caller, id sheep.Objec
 	return sheep.Ref{}, sheep.VDI{}, fmt.Errorf("object %v: %w", id, sheep.ErrNoVDI)
 }
 
-// noObject turns the error of resolve into what is said of an object.
+// noObject turns a missing VDI into a missing object, as clients of object requests
+// expect.
 func noObject(err error) error {
 	if errors.Is(err, sheep.ErrNoVDI) {
 		return sheep.ErrNoObject
@@ -285,9 +283,8 @@ func noObject(err error) error {
 	return err
 }
 
-// createInode stores an inode that the client has made up itself, as the
-// restore of a cluster does after it has added the VDI. The VDI's parameters are
-// those that it was added with; the header says its name.
+// createInode stores an inode that the client has built, as in the restore of a cluster.
+// The VDI keeps the policy that it was added with, and gets its name from the header.
 func (g *Guard) createInode(ctx context.Context, v sheep.VDI, ref sheep.Ref, w *sheep.Write) error {
 	var header proto.InodeHeader
 	if w.Off == 0 && len(w.Data) >= proto.InodeHeaderSize {

@@ -330,7 +330,7 @@ func TestWhatUnknownVDIsReferToIsKept(t *testing.T) {
 	head := g.snapshot(base, "s")
 	clone := g.must(g.ops.Create(t.Context(), sheep.Client{}, "clone", proto.VDIBody{Base: base.ID}))
 	delete(w.table, clone.ID)
-	w.untold = sheep.ErrAgain
+	w.unknownVDIs = sheep.ErrAgain
 	if _, err := g.ops.Create(t.Context(), sheep.Client{}, "clone", proto.VDIBody{Size: 16 << 20}); !errors.Is(err, sheep.ErrAgain) {
 		t.Errorf("a disk that may have the number of another: %v", err)
 	}
@@ -342,7 +342,7 @@ func TestWhatUnknownVDIsReferToIsKept(t *testing.T) {
 	if err := g.guard.Remove(t.Context(), sheep.Ref{ID: sheep.DataObject(base.ID, 0)}); !errors.Is(err, sheep.ErrAgain) {
 		t.Errorf("a sweep: %v", err)
 	}
-	w.table[clone.ID], w.untold = clone, nil
+	w.table[clone.ID], w.unknownVDIs = clone, nil
 	if got, err := g.load(clone.ID, 0); err != nil || got == [64]byte{} {
 		t.Errorf("what the clone shares with the snapshot: %v, %v", got, err)
 	}

@@ -15,15 +15,15 @@ func (g *Guard) createData(ctx context.Context, ref sheep.Ref, w *sheep.Write) e
 		func() error { return g.next.ForwardWrite(ctx, ref, w) })
 }
 
-// createOwned makes data object ref.ID at the gateway that owns its VDI, and fails
-// with sheep.ErrNotOwner at any other. The map decides what that means, not the
-// client, whose map may be old: an object that it has is changed and not replaced.
-// The same client, or another one, may have made it a moment ago.
+// createOwned creates data object ref.ID. It fails with sheep.ErrNotOwner unless this
+// gateway owns the VDI.
 //
-// The object is entered into the map before another request to it begins, so that
-// whoever makes it next finds it there. What a creation has left that was broken off
-// is not in the map, and is replaced. What one has left for which there was no room is
-// removed, or it would take the room that is left.
+// The client's map may be stale, so the stored map decides. If that has the object, the
+// creation becomes a write. A new object enters the map before the next request to it
+// begins, so the next creator finds it there.
+//
+// The remains of an interrupted creation are not in the map, and are replaced. The
+// remains of one that ran out of space are removed.
 func (g *Guard) createOwned(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
 	var dropped []drop
 	err := g.exclusive(ctx, ref.ID, func(g *Guard, below sheep.Objects) error {
@@ -52,9 +52,9 @@ func (g *Guard) createOwned(ctx context.Context, ref sheep.Ref, w *sheep.Write) 
 		if owner == 0 && w.Zero != 0 {
 			return nil // zeroes are there already
 		}
-		made, err := g.creation(ctx, *w, owner, ref.ID)
+		create, err := g.creation(ctx, *w, owner, ref.ID)
 		if err == nil {
-			err = below.Write(ctx, ref, &made)
+			err = below.Write(ctx, ref, &create)
 		}
 		enters := owner != v.ID && (w.Enter || !v.Hyper) // clients of C Sheepdog write the trees of hyper volumes themselves
 		switch {
@@ -62,7 +62,7 @@ func (g *Guard) createOwned(ctx context.Context, ref sheep.Ref, w *sheep.Write) 
 			dropped, err = g.entries.enter(ctx, g, v, ref.ID.Index())
 		case errors.Is(err, sheep.ErrNoSpace) && enters: // nodes that had room have made copies, which no map names
 			if err := ignoreMissing(below.Remove(ctx, ref)); err != nil {
-				g.cfg.Log.Warn("what was made of an object is not removed, it leaks", "object", ref.ID, "err", err)
+				g.cfg.Log.Warn("what was made of an object is not removed, it leaks", "oid", ref.ID, "err", err)
 			}
 		}
 		return err
@@ -71,9 +71,8 @@ func (g *Guard) createOwned(ctx context.Context, ref sheep.Ref, w *sheep.Write) 
 	return err
 }
 
-// creation returns w as it makes data object id, in whose place the map has one of
-// owner, if any. A Disk wants what the map has, whatever it was when the Disk looked;
-// other clients say what they copy.
+// creation returns the write that creates id, whose slot names owner. With w.Enter the
+// present slot decides what is copied. Native clients name the source themselves.
 func (g *Guard) creation(ctx context.Context, w sheep.Write, owner sheep.VDIID, id sheep.ObjectID) (sheep.Write, error) {
 	if !w.Enter {
 		return w, nil
@@ -87,7 +86,7 @@ func (g *Guard) creation(ctx context.Context, w sheep.Write, owner sheep.VDIID, 
 	return w, err
 }
 
-// mapped returns who owns the object that the map of v has at index, 0 if it has none.
+// mapped returns the slot of v at index.
 func (g *Guard) mapped(ctx context.Context, v sheep.VDI, index uint32) (sheep.VDIID, error) {
 	var owner [1]sheep.VDIID
 	if v.Hyper {

@@ -23,22 +23,22 @@ func (g *Guard) writeInode(ctx context.Context, v sheep.VDI, ref sheep.Ref, w *s
 		return err
 	}
 	if !touchesMap(w) {
-		g.taggings.note(g.caller.Copy().Client.Addr, v.ID, w)
-		g = g.onBehalf(g.caller.WithoutClaim()) // whoever has the disk open: a larger size or a tag takes nothing from him
+		g.pendingTags.note(g.caller.Copy().Client.Addr, v.ID, w)
+		g = g.onBehalf(g.caller.WithoutClaim()) // a resize or a tag needs no lock
 	}
 	return atOwner(ctx,
 		func() error { return g.WriteOwned(ctx, ref, w) },
 		func() error { return g.next.ForwardWrite(ctx, ref, w) })
 }
 
-// WriteOwned changes the inode ref.ID, or makes a data object, at the gateway that owns
-// its VDI, and fails with sheep.ErrNotOwner at any other.
+// WriteOwned changes the inode ref.ID, or creates a data object. It fails with
+// sheep.ErrNotOwner unless this gateway owns the VDI. It may be repeated.
 //
-// Of a write to the header only what clients own is taken: see merge. A write to
-// the map releases the data object of each slot that it changes. What a write
-// has beyond the map, where the references are, is ignored: those are ours. It
-// may be repeated. Slots of a snapshot may be overwritten with zeroes (Data) but
-// not zeroed (Zero), so that a discard cannot hit what has become a snapshot.
+// Of the header it takes only the fields that clients own. In the map it releases the
+// former object of each changed slot. It ignores the references behind the map.
+//
+// Clients delete a snapshot by writing zeroes as Data into its slots, so that is legal.
+// A write with Zero is a discard, which a snapshot refuses.
 func (g *Guard) WriteOwned(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
 	g = g.onBehalf(ref.Caller)
 	ref, v, err := g.resolve(ctx, ref.ID)
@@ -86,7 +86,8 @@ func (g *Guard) WriteOwned(ctx context.Context, ref sheep.Ref, w *sheep.Write) e
 	return nil
 }
 
-// checkInodeWrite refuses what no client has a reason to write.
+// checkInodeWrite refuses what no client has a reason to write. That includes references
+// and partial slots, either of which would corrupt the counts.
 func checkInodeWrite(v sheep.VDI, w *sheep.Write) error {
 	end := uint64(w.Off) + uint64(w.Len())
 	switch {
@@ -123,17 +124,17 @@ func content(w *sheep.Write, from, to uint32) []byte {
 	return w.Data[from-w.Off : to-w.Off]
 }
 
-// writeSlots writes slots into the map from slot first on and releases what
-// they held. To zero slots of a snapshot is legal, that is how clients delete
-// one, unless it is meant for a head: a discard.
+// writeSlots writes slots into the map from slot first on, and releases their former
+// objects. A snapshot accepts only zeroes, and only if discard is false.
 func (g *Guard) writeSlots(ctx context.Context, v sheep.VDI, ref sheep.Ref, first uint32, slots []byte, discard bool) error {
 	drops, err := g.changeMap(ctx, v, ref, first, slots, discard)
 	g.releaseAll(ctx, v.ID, drops)
 	return err
 }
 
-// changeMap is writeSlots but for the release of what others may have, too, which it
-// returns. That may have to wait for this VDI: the caller has nothing in flight then.
+// changeMap writes slots and removes the unshared objects that they named. It returns
+// the shared ones. The caller releases these outside Exclusive, because a release may
+// wait for this VDI.
 func (g *Guard) changeMap(ctx context.Context, v sheep.VDI, ref sheep.Ref, first uint32, slots []byte, discard bool) (drops []drop, err error) {
 	err = g.exclusive(ctx, ref.ID, func(g *Guard, below sheep.Objects) error {
 		v, ok := g.table.VDI(v.ID) // a snapshot may have been taken since
@@ -153,8 +154,8 @@ func (g *Guard) changeMap(ctx context.Context, v sheep.VDI, ref sheep.Ref, first
 		if err != nil {
 			return err
 		}
-		// Before the next write to the inode: that may be the same, sent
-		// again by a client which will then create the objects anew.
+		// This must precede the next write to the inode. A client may repeat its write
+		// and then create the objects anew.
 		drops = g.removeUnshared(ctx, below, v, drops)
 		return nil
 	})
@@ -164,9 +165,9 @@ func (g *Guard) changeMap(ctx context.Context, v sheep.VDI, ref sheep.Ref, first
 	return drops, nil
 }
 
-// releaseAll releases what the map of vdi had. The write that it is a part of is done. So
-// the releases count as requests of this gateway that have come just now: however long
-// the client's has taken, newer ones do not overtake them.
+// releaseAll releases the objects that the map of vdi has dropped. The map write is
+// done, so each release counts as a fresh request of this gateway. Otherwise an owner
+// could refuse it as late, and the object would leak.
 func (g *Guard) releaseAll(ctx context.Context, vdi sheep.VDIID, drops []drop) {
 	for _, d := range drops {
 		by := g.caller.Copy()
@@ -177,8 +178,8 @@ func (g *Guard) releaseAll(ctx context.Context, vdi sheep.VDIID, drops []drop) {
 	}
 }
 
-// changeSlots writes the slots that differ from the stored ones, durably, then
-// clears their references, and returns those that were in use.
+// changeSlots durably writes the slots that differ from the stored ones, then clears
+// their references. It returns the former contents of the changed slots.
 func changeSlots(ctx context.Context, below sheep.Objects, ref sheep.Ref, first uint32, slots []byte) ([]drop, error) {
 	old := make([]byte, len(slots))
 	if err := below.Read(ctx, ref, old, inode.SlotOffset(first)); err != nil {

@@ -10,8 +10,8 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// inboxOffset is where in the inode of a hyper volume, which has no references, a
-// gateway writes what is to be entered into the tree when it forwards it.
+// inboxOffset is the offset in the inode under which a gateway forwards updates of a
+// tree. A hyper volume has no references, so the offset is free.
 const inboxOffset = proto.GRefOffset
 
 // isInbox reports whether a write to id of v is to be entered into the tree.
@@ -19,7 +19,7 @@ func isInbox(v sheep.VDI, id sheep.ObjectID) bool {
 	return v.Hyper && id.Kind() == sheep.KindBTree && id.Index() == proto.BTreeInbox
 }
 
-// writeInbox has the owner of v enter what w has into the tree.
+// writeInbox passes the leaf in w to the owner of v.
 func (g *Guard) writeInbox(ctx context.Context, v sheep.VDI, w *sheep.Write) error {
 	if w.Create || w.From != nil || w.Zero != 0 || w.Off != 0 {
 		return fmt.Errorf("%w: VDI %v has no tree node %v", sheep.ErrInvalid, v.ID, uint32(proto.BTreeInbox))
@@ -27,9 +27,8 @@ func (g *Guard) writeInbox(ctx context.Context, v sheep.VDI, w *sheep.Write) err
 	return g.writeInode(ctx, v, v.Ref(sheep.InodeObject(v.ID)), &sheep.Write{Off: inboxOffset, Data: w.Data, Durable: true})
 }
 
-// enterTree enters the entries of a leaf, p, into the tree of v. Those without owner
-// give up their objects. A leaf without entries changes nothing; who has written it
-// knows that the VDI has an owner, and thus sees what that has done.
+// enterTree checks the encoded leaf p and applies its entries to the tree of v. An entry
+// without owner releases its object.
 func (g *Guard) enterTree(ctx context.Context, v sheep.VDI, ref sheep.Ref, p []byte) error {
 	leaf, err := proto.DecodeBTreeNode(p)
 	if err != nil || leaf.Depth != proto.BTreeLeafDepth {
@@ -43,8 +42,8 @@ func (g *Guard) enterTree(ctx context.Context, v sheep.VDI, ref sheep.Ref, p []b
 	return g.changeTree(ctx, v, ref, func(treeLinks) ([]proto.BTreeEntry, error) { return leaf.Entries, nil })
 }
 
-// clearTree gives up everything that the tree of v has. A client that writes zeroes
-// over all of the map means that, as C Sheepdog's dog does before it deletes the VDI.
+// clearTree releases all objects of v. C's dog asks for that with zeroes over the whole
+// map, before it deletes the VDI.
 func (g *Guard) clearTree(ctx context.Context, v sheep.VDI, ref sheep.Ref) error {
 	return g.changeTree(ctx, v, ref, func(links treeLinks) (updates []proto.BTreeEntry, err error) {
 		for e, err := range inode.NewTree(links, v).InUse(ctx) {
@@ -57,8 +56,8 @@ func (g *Guard) clearTree(ctx context.Context, v sheep.VDI, ref sheep.Ref) error
 	})
 }
 
-// changeTree enters what fn returns into the tree of v, which nobody else changes
-// meanwhile.
+// changeTree applies the updates that fn returns, with exclusive access to the inode of
+// v.
 func (g *Guard) changeTree(ctx context.Context, v sheep.VDI, ref sheep.Ref, fn func(treeLinks) ([]proto.BTreeEntry, error)) error {
 	return g.exclusive(ctx, ref.ID, func(g *Guard, below sheep.Objects) error {
 		v, ok := g.table.VDI(v.ID)
@@ -78,8 +77,8 @@ func (g *Guard) changeTree(ctx context.Context, v sheep.VDI, ref sheep.Ref, fn f
 	})
 }
 
-// setEntries enters updates into the tree of v, tells who watches its map, and
-// removes the objects that were given up. Nothing else may touch the inode.
+// setEntries applies updates to the tree of v, notifies the watchers, and removes the
+// released objects. The caller has exclusive access to the inode.
 func (g *Guard) setEntries(ctx context.Context, below sheep.Objects, v sheep.VDI, updates []proto.BTreeEntry, shape inode.Shape) error {
 	replaced, err := inode.UpdateTree(ctx, treeLinks{inode: below, leaves: g.next}, v, shape, updates)
 	for rest := updates; len(rest) > 0 && err == nil; {
@@ -103,8 +102,9 @@ func (g *Guard) setEntries(ctx context.Context, below sheep.Objects, v sheep.VDI
 	return err
 }
 
-// treeLinks are where a tree is: its root in the inode, which nobody else touches,
-// and its leaves, which others may read at the same time.
+// treeLinks routes the requests of a tree update. The inode is held exclusively, so its
+// requests bypass the gateway. Leaves go through the gateway, which orders them against
+// readers.
 type treeLinks struct {
 	inode, leaves sheep.Objects
 }
@@ -128,10 +128,9 @@ func (l treeLinks) Remove(ctx context.Context, ref sheep.Ref) error {
 	return l.of(ref.ID).Remove(ctx, ref)
 }
 
-// mergeRoot takes over data, the root of v's tree as a client has it that writes the
-// tree itself. What was entered since the client has read the root is kept where
-// both roots are leaves. A client that does not know of leaves that are there is
-// refused: it would lose what they have.
+// mergeRoot stores the root of a client that writes the tree itself. If both roots are
+// leaves, it keeps the entries that the client has not seen. It refuses a root that
+// lacks a stored leaf, whose objects would be lost.
 func (g *Guard) mergeRoot(ctx context.Context, below sheep.Objects, v sheep.VDI, ref sheep.Ref, data []byte) error {
 	now, err := proto.DecodeBTreeNode(data)
 	if err != nil {
@@ -144,7 +143,7 @@ func (g *Guard) mergeRoot(ctx context.Context, below sheep.Objects, v sheep.VDI,
 	if now.Depth == proto.BTreeLeafDepth && stored.Depth == proto.BTreeLeafDepth {
 		updates := stored.Changes(now.Entries)
 		shape := g.shape
-		shape.Small = shape.Entries // the client goes on to believe in a leaf
+		shape.Small = shape.Entries // the client expects the root to stay a leaf
 		if len(stored.Entries) > 0 || proto.BTreeHeaderSize+len(now.Entries)*proto.BTreeEntrySize <= shape.Atomic {
 			return g.setEntries(ctx, below, v, updates, shape)
 		}
@@ -160,12 +159,12 @@ func (g *Guard) mergeRoot(ctx context.Context, below sheep.Objects, v sheep.VDI,
 		}
 	}
 	err = below.Write(ctx, ref, &sheep.Write{Off: proto.MapOffset, Data: now.Append(nil), Durable: true})
-	g.watchers.notify(v.ID, 0, nil, errForgotten)
+	g.watchers.notify(v.ID, 0, nil, errMapUnknown)
 	return err
 }
 
-// createNode makes a leaf for a client that writes the tree itself, unless it would
-// replace one that is in use: the client does not know of it.
+// createNode creates a leaf for a client that writes the tree itself. It refuses to
+// replace a leaf in use: that client's root is stale.
 func (g *Guard) createNode(ctx context.Context, v sheep.VDI, ref sheep.Ref, w *sheep.Write) error {
 	if id := ref.ID; !v.Deleted {
 		nodes, err := inode.NewTree(g.next, v).Nodes(ctx)
@@ -179,6 +178,6 @@ func (g *Guard) createNode(ctx context.Context, v sheep.VDI, ref sheep.Ref, w *s
 // writeNode writes a leaf for a client that writes the tree itself.
 func (g *Guard) writeNode(ctx context.Context, v sheep.VDI, ref sheep.Ref, w *sheep.Write) error {
 	err := g.next.Write(ctx, ref, w)
-	g.watchers.notify(v.ID, 0, nil, errForgotten)
+	g.watchers.notify(v.ID, 0, nil, errMapUnknown)
 	return err
 }

@@ -15,8 +15,8 @@ const (
 	maxVMStatePart = 1 << 20             // objects of one saved VM state
 )
 
-// mergeHeader writes what of data, a client's idea of the header of v's inode
-// from offset off on, may be taken. Only the bytes that change are written.
+// mergeHeader merges data, a client's copy of the header from offset off on, into the
+// inode of v. It writes only the bytes that change.
 func mergeHeader(ctx context.Context, below sheep.Objects, v sheep.VDI, ref sheep.Ref, off uint32, data []byte) error {
 	if v.Deleted {
 		return fmt.Errorf("write inode of deleted VDI %v: %w", v.ID, sheep.ErrNoVDI)
@@ -40,15 +40,13 @@ func mergeHeader(ctx context.Context, below sheep.Objects, v sheep.VDI, ref shee
 	return below.Write(ctx, ref, &sheep.Write{Off: off + uint32(from), Data: merged[from:to], Durable: true})
 }
 
-// merge takes over into stored, which lies at off of an inode, the fields that
-// clients own: the tag, what describes the saved VM state, the size if it grows,
-// the next B-tree node, which of a hyper volume grows, and the unused bytes. It
-// reports whether data has a smaller size, as the copy of a client has that missed
-// a resize. Of a snapshot nothing is taken.
+// merge copies the fields that clients own from data into stored; both lie at off. These
+// are the tag, the saved VM's clock and size, the size, the B-tree counter and the
+// unused bytes. The size and the counter of a hyper volume only grow. A snapshot takes
+// nothing. shrinks reports a smaller size, as from a client that has missed a resize.
 //
-// The number of copies stays. C's dog writes a new one before it asks the cluster
-// to alter it, and the cluster refuses that: the inode would tell of copies that
-// nobody makes.
+// The number of copies stays. C's dog writes a new one before it asks the cluster to
+// alter it, and the cluster refuses that request.
 func merge(stored, data []byte, off uint32, v sheep.VDI) (shrinks bool, err error) {
 	field := func(from, to uint32) (was, now []byte) {
 		end := off + uint32(len(data))
@@ -74,7 +72,7 @@ func merge(stored, data []byte, off uint32, v sheep.VDI) (shrinks bool, err erro
 			copy(was, now)
 		}
 	}
-	if v.Snapshot { // of which a client may still think that it is the head
+	if v.Snapshot { // the client may still take it for the head
 		return shrinks, nil
 	}
 	take(inode.TagField, inode.CreateField)

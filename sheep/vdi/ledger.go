@@ -18,13 +18,13 @@ const (
 	minCounters = 1024 // how far a ledger is looked through at least
 )
 
-// settle as a generation asks for an object's ledger to be computed anew, because
-// it is not known whether a release was counted.
-const settle = released
+// recount, as a generation, asks the owner to rebuild a ledger from the maps. The sender
+// does not know whether its release was counted.
+const recount = released
 
-// DecrefOwned counts a release of data object ref.ID at the gateway that owns
-// its VDI, and fails with sheep.ErrNotOwner at any other. The release must
-// follow from a map write that is durable.
+// DecrefOwned counts a release of data object ref.ID. It fails with sheep.ErrNotOwner
+// unless this gateway owns the VDI. The map write that dropped the reference must be
+// durable. The call is not idempotent.
 func (g *Guard) DecrefOwned(ctx context.Context, ref sheep.Ref, generation, count uint32) error {
 	g = g.onBehalf(ref.Caller)
 	id := ref.ID.Data()
@@ -33,8 +33,8 @@ func (g *Guard) DecrefOwned(ctx context.Context, ref sheep.Ref, generation, coun
 		return noObject(err)
 	}
 	switch {
-	case generation&settle != 0:
-		err = g.settleOwned(ctx, v, id)
+	case generation&recount != 0:
+		err = g.recountOwned(ctx, v, id)
 	case generation >= maxCounters-1:
 		err = fmt.Errorf("%w: generation %d", sheep.ErrInvalid, generation)
 	default:
@@ -48,15 +48,15 @@ func (g *Guard) DecrefOwned(ctx context.Context, ref sheep.Ref, generation, coun
 	return nil
 }
 
-// decref is DecrefOwned while nobody else touches the ledger.
+// decref counts one release. The caller has exclusive access to the ledger.
 func (g *Guard) decref(ctx context.Context, below sheep.Objects, v sheep.VDI, id sheep.ObjectID, generation, count uint32) error {
 	ledger := v.Ref(id.Ledger())
 	counters := make([]byte, 2*counterSize)
 	err := below.Read(ctx, ledger, counters, generation*counterSize)
 	first := errors.Is(err, sheep.ErrNoObject)
 	if first {
-		// A ledger is made by the first release. Where there is no object
-		// either, this is the echo of a release that was counted.
+		// The first release creates the ledger. If the object is gone too, this is a
+		// duplicate of the last release.
 		if err = below.Read(ctx, v.Ref(id), make([]byte, 1), 0); errors.Is(err, sheep.ErrNoObject) {
 			return nil
 		}
@@ -86,8 +86,8 @@ func (g *Guard) decref(ctx context.Context, below sheep.Objects, v sheep.VDI, id
 	return below.Write(ctx, ledger, &sheep.Write{Off: generation * counterSize, Data: counters, Durable: true})
 }
 
-// removeLast removes an object whose ledger says that nobody refers to it. If a
-// map does after all, the ledger was wrong and is made right.
+// removeLast removes an object whose ledger has reached zero. It reads the maps first,
+// and repairs the ledger if one still names the object.
 func (g *Guard) removeLast(ctx context.Context, below sheep.Objects, v sheep.VDI, id sheep.ObjectID) error {
 	refs, err := g.references(ctx, below, id)
 	if err != nil {
@@ -100,10 +100,10 @@ func (g *Guard) removeLast(ctx context.Context, below sheep.Objects, v sheep.VDI
 	return writeLedger(ctx, below, v, id, refs)
 }
 
-// settleOwned makes the ledger of id what the maps say, and removes the object
-// if they do not name it. The maps are read through the gateway, because a slot
-// may only count as changed when it is changed at every copy.
-func (g *Guard) settleOwned(ctx context.Context, v sheep.VDI, id sheep.ObjectID) error {
+// recountOwned rebuilds the ledger of id from the maps, or removes the object if no map
+// names it. It reads through the gateway, so it sees a change only when every copy has
+// it.
+func (g *Guard) recountOwned(ctx context.Context, v sheep.VDI, id sheep.ObjectID) error {
 	if err := g.cfg.AllKnown(ctx); err != nil {
 		return err
 	}
@@ -122,9 +122,8 @@ func (g *Guard) settleOwned(ctx context.Context, v sheep.VDI, id sheep.ObjectID)
 	})
 }
 
-// zeroOutside reports whether all counters are zero but those of generation and
-// the next. No generation is larger than there are VDIs to have handed the
-// object down, so no more of the ledger is read.
+// zeroOutside reports whether all counters are zero, except those of generation and
+// generation+1. The number of VDIs bounds the generations, and so how much it reads.
 func (g *Guard) zeroOutside(ctx context.Context, below inode.Reader, ledger sheep.Ref, generation uint32) (bool, error) {
 	n := uint32(min(max(minCounters, 2*len(g.table.VDIs())), maxCounters))
 	buf := make([]byte, min(n, 16<<10)*counterSize)
@@ -143,8 +142,8 @@ func (g *Guard) zeroOutside(ctx context.Context, below inode.Reader, ledger shee
 	return true, nil
 }
 
-// writeLedger makes the ledger of id what the references refs, at least one,
-// have still to give back.
+// writeLedger replaces the ledger of id by one that reaches zero when all refs are
+// released. refs must not be empty.
 func writeLedger(ctx context.Context, below sheep.Objects, v sheep.VDI, id sheep.ObjectID, refs []gref) error {
 	last := slices.MaxFunc(refs, func(a, b gref) int { return int(a.generation) - int(b.generation) }).generation
 	if last >= maxCounters-1 {

@@ -24,10 +24,9 @@ type query struct {
 
 func (q query) wantsSnapshot() bool { return q.Tag != "" || q.SnapID != 0 }
 
-// Lookup returns the head of the name or, if tag or snapID say so, the newest of
-// its snapshots that has either. It answers as the whole cluster has agreed when
-// Lookup was called. It fails with sheep.ErrNoVDI, or with sheep.ErrNoTag if there
-// is a head of the name but not the snapshot.
+// Lookup returns the head of the name or, with tag or snapID, the newest snapshot that
+// matches either. It sees all operations that had ended before the call. It fails with
+// sheep.ErrNoVDI, or with sheep.ErrNoTag if only the snapshot is missing.
 func (o *Operations) Lookup(ctx context.Context, name, tag string, snapID uint32) (sheep.VDI, error) {
 	if err := o.dir.Sync(ctx); err != nil {
 		return sheep.VDI{}, err
@@ -37,37 +36,37 @@ func (o *Operations) Lookup(ctx context.Context, name, tag string, snapID uint32
 	if len(s.stale) == 0 {
 		return v, err
 	}
-	// An inode says otherwise than the table. It is newer if a plan is about to
-	// end; to look again after the plan needs a plan.
-	result, err := o.planner.Plan(ctx, PlanLookup, deletePlan{query: s.query}.encode())
+	// An inode contradicts the table, perhaps because a plan is about to end. A lookup
+	// that is itself a plan runs after that one.
+	result, err := o.planner.Plan(ctx, planLookup, deletePlan{query: s.query}.encode())
 	for errors.Is(err, errUnreadable) && ctx.Err() == nil { // a guest waits; other plans have had their turn
-		result, err = o.planner.Plan(ctx, PlanLookup, deletePlan{query: s.query}.encode())
+		result, err = o.planner.Plan(ctx, planLookup, deletePlan{query: s.query}.encode())
 	}
 	if err != nil {
 		return sheep.VDI{}, err
 	}
-	return o.made(result)
+	return o.resultVDI(result)
 }
 
-// lookTimeout is how long a plan that has changed nothing waits for an inode that only an
-// absent node may have. All other plans of the cluster wait for it.
-const lookTimeout = 30 * time.Second
+// readTimeout bounds how long a plan waits for an inode before its first change. The
+// inode may be on an absent node, and all other plans wait meanwhile.
+const readTimeout = 30 * time.Second
 
 var errUnreadable = fmt.Errorf("%w: an inode waits for an absent node (see dog node recovery waiting)", sheep.ErrAgain)
 
-// soon returns the context of what a plan reads before it changes anything. One that has
-// been run in part has to be finished, however long that takes.
-func (o *Operations) soon(ctx context.Context) (context.Context, context.CancelFunc) {
-	if o.finishing {
+// withReadTimeout returns the context for the reads before a plan's first change. A resumed plan
+// has no timeout, because it must be finished.
+func (o *Operations) withReadTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
+	if o.resumed {
 		return context.WithCancel(ctx)
 	}
-	return context.WithTimeoutCause(ctx, lookTimeout, errUnreadable)
+	return context.WithTimeoutCause(ctx, readTimeout, errUnreadable)
 }
 
-// find is Lookup in what this node knows, for a plan. What became a snapshot by a plan of
-// the given time counts as the head that it was.
+// find is Lookup within a plan. A VDI that the plan with this time has frozen still
+// counts as the head.
 func (o *Operations) find(ctx context.Context, q query, time uint64) (sheep.VDI, error) {
-	ctx, cancel := o.soon(ctx)
+	ctx, cancel := o.withReadTimeout(ctx)
 	defer cancel()
 	s := search{o: o, query: q, time: time}
 	v, err := s.run(ctx)
@@ -77,15 +76,17 @@ func (o *Operations) find(ctx context.Context, q query, time uint64) (sheep.VDI,
 	return v, err
 }
 
-// A search is for the VDI that a query names.
+// A search is the state of one lookup.
 type search struct {
 	o *Operations
 	query
 	time    uint64
-	missing bool        // a VDI without inode is the one
-	stale   []sheep.VDI // what the inode says is a snapshot and the table does not
+	missing bool        // a VDI without an inode matches
+	stale   []sheep.VDI // snapshots by their inodes, heads by the table
 }
 
+// run checks the VDIs of the name, newest first. The table has no tags, so a search by
+// tag reads one inode for each snapshot.
 func (s *search) run(ctx context.Context) (sheep.VDI, error) {
 	head := false
 	family := s.o.named(s.Name)
@@ -129,9 +130,8 @@ func (s *search) run(ctx context.Context) (sheep.VDI, error) {
 	return sheep.VDI{}, fmt.Errorf("VDI %q: %w", s.Name, sheep.ErrNoVDI)
 }
 
-// isSnapshot reports whether v is a snapshot. That the table has it as none does
-// not mean much after the restore of a cluster, where clients write inodes
-// themselves; it is looked up then.
+// isSnapshot reports whether v is a snapshot. It checks a head against its inode,
+// because the restore of a cluster writes inodes without the table.
 func (s *search) isSnapshot(ctx context.Context, v sheep.VDI) (bool, error) {
 	if v.Snapshot {
 		return true, nil
@@ -182,7 +182,8 @@ func lastSnapID(list []sheep.VDI) uint32 {
 // firstNumber returns the number that the first VDI of the name gets if it is free.
 func firstNumber(name string) sheep.VDIID { return max(placement.HashName(name), 1) }
 
-// freeNumber returns the number of a new VDI of the name. It is none of those taken.
+// freeNumber returns an unused number for a new VDI of the name. It skips those in
+// taken.
 func (o *Operations) freeNumber(name string, taken ...sheep.VDIID) (sheep.VDIID, error) {
 	used := o.dir.UsedBitmap()
 	for _, v := range taken {

@@ -11,10 +11,10 @@ type Next interface {
 	sheep.Objects // ordered per object and range at the owner, forwarded there if that is another node
 	sheep.Flusher
 
-	// Exclusive runs fn as the owner of id's VDI, while no other request to id
-	// is in flight. below reaches the link under the gateway under the right
-	// generation. If another gateway owns the VDI it runs nothing and returns
-	// an error that is sheep.ErrNotOwner.
+	// Exclusive runs fn at the owner, while no other request to ref.ID is in flight.
+	// Requests to below bypass the gateway's ordering. fn names part as the Caller of its
+	// other requests, so that a drain does not wait for itself. At another gateway
+	// Exclusive fails with sheep.ErrNotOwner.
 	Exclusive(ctx context.Context, ref sheep.Ref, fn func(part *sheep.Caller, below sheep.Objects) error) error
 
 	// ForwardWrite sends a write that Exclusive refused to WriteOwned of the
@@ -26,7 +26,7 @@ type Next interface {
 	ForwardDecref(ctx context.Context, ref sheep.Ref, generation, count uint32) error
 }
 
-// A Table is what every node knows of all VDIs.
+// A Table is the list of VDIs that the cluster log gives to every node.
 type Table interface {
 	VDI(id sheep.VDIID) (sheep.VDI, bool)
 
@@ -42,8 +42,7 @@ type Directory interface {
 	LockOf(id sheep.VDIID) sheep.Lock
 	Defaults() sheep.Defaults
 
-	// Sync returns when the Directory shows all that was decided anywhere in
-	// the cluster before the call.
+	// Sync returns when the Directory has caught up with the cluster log.
 	Sync(ctx context.Context) error
 }
 
@@ -65,8 +64,8 @@ type Task struct {
 	// Frozen are the VDIs that other executions have frozen.
 	Frozen []sheep.VDIID
 
-	// Freeze takes the ownership of the VDIs for this task until its end, and
-	// returns when the gateways that had it have finished and flushed.
+	// Freeze gives this task the ownership of the VDIs until it ends. It returns when
+	// the former owners have drained and flushed.
 	Freeze func(ctx context.Context, vdis ...sheep.VDIID) error
 }
 

@@ -22,10 +22,10 @@ type Operations struct {
 	planner Planner
 	cfg     OperationsConfig
 
-	finishing bool // a plan that has been run in part
+	resumed bool // a plan that has been run in part
 }
 
-// OperationsConfig is what Operations can do without.
+// OperationsConfig holds the options of Operations.
 type OperationsConfig struct {
 	// Self is the address of this node as locks have it.
 	Self sheep.Node
@@ -49,8 +49,8 @@ const (
 	DeleteAnyLocked
 )
 
-// NewOperations returns the operations of a node. guard and next are those that
-// its clients' requests go through.
+// NewOperations returns the operations of a node. guard and next must be the links that
+// serve its clients.
 func NewOperations(guard *Guard, next Next, dir Directory, planner Planner, cfg OperationsConfig) *Operations {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
@@ -77,12 +77,12 @@ func NewOperations(guard *Guard, next Next, dir Directory, planner Planner, cfg 
 // head, also if Base is not the head any more.
 func (o *Operations) Create(ctx context.Context, by sheep.Client, name string, b proto.VDIBody) (sheep.VDI, error) {
 	if b.SnapID != 0 && b.Base != 0 {
-		if n, ok := o.guard.taggings.take(by.Addr, b.Base); ok {
+		if n, ok := o.guard.pendingTags.take(by.Addr, b.Base); ok {
 			p := snapshotPlan{Name: name, Tag: n.tag, Size: b.Size}
 			if n.saved {
 				p.Only = b.Base
 			}
-			return o.snapshot(ctx, PlanSnapshot, p)
+			return o.snapshot(ctx, planSnapshot, p)
 		}
 	}
 	plan := newPlan{
@@ -93,16 +93,16 @@ func (o *Operations) Create(ctx context.Context, by sheep.Client, name string, b
 	if err := plan.check(); err != nil {
 		return sheep.VDI{}, err
 	}
-	result, err := o.planner.Plan(ctx, PlanNew, plan.encode())
+	result, err := o.planner.Plan(ctx, planNew, plan.encode())
 	if err != nil {
 		return sheep.VDI{}, err
 	}
-	return o.made(result)
+	return o.resultVDI(result)
 }
 
-// made returns the VDI that is the result of a plan.
-func (o *Operations) made(result []byte) (sheep.VDI, error) {
-	m, err := decodeMade(result)
+// resultVDI returns the VDI that is the result of a plan.
+func (o *Operations) resultVDI(result []byte) (sheep.VDI, error) {
+	m, err := decodeResult(result)
 	if err != nil {
 		return sheep.VDI{}, err
 	}
@@ -113,7 +113,7 @@ func (o *Operations) made(result []byte) (sheep.VDI, error) {
 	return v, nil
 }
 
-// check refuses what can be seen to be wrong without knowing the cluster.
+// check makes the checks that need no state of the cluster.
 func (p newPlan) check() error {
 	switch {
 	case p.Name == "" || len(p.Name) > maxName:
@@ -132,26 +132,27 @@ func (p newPlan) check() error {
 	return nil
 }
 
-// Delete deletes the VDI that Lookup finds, gives back its space and returns what
-// is left of it. It fails as Lookup does, and with sheep.ErrVDILocked.
+// Delete deletes the VDI that Lookup finds, and releases its objects. It returns the
+// VDI's remaining entry in the table. It fails as Lookup does, and with
+// sheep.ErrVDILocked.
 func (o *Operations) Delete(ctx context.Context, name, tag string, snapID uint32) (sheep.VDI, error) {
 	if len(name) > maxName || len(tag) > proto.LabelSize {
 		return sheep.VDI{}, fmt.Errorf("%w: name %q", sheep.ErrInvalid, name)
 	}
 	plan := deletePlan{query: query{name, tag, snapID}, Requester: o.cfg.Self.Addr.String()}
-	result, err := o.planner.Plan(ctx, PlanDelete, plan.encode())
+	result, err := o.planner.Plan(ctx, planDelete, plan.encode())
 	if err != nil {
 		return sheep.VDI{}, err
 	}
-	v, err := o.made(result)
+	v, err := o.resultVDI(result)
 	if errors.Is(err, sheep.ErrNoVDI) {
 		err = nil // the number is free again
 	}
 	return v, err
 }
 
-// Execute runs a plan from its start to its end; see the package comment for
-// what it finds when another node has run a part of it.
+// Execute runs a plan from its start. The caller applies changes even after an error.
+// The package comment explains how a plan is resumed.
 func (o *Operations) Execute(ctx context.Context, t Task) (result []byte, changes []Change, err error) {
 	m, changes, err := o.execute(ctx, t)
 	if err != nil {
@@ -160,57 +161,57 @@ func (o *Operations) Execute(ctx context.Context, t Task) (result []byte, change
 	return m.encode(), changes, nil
 }
 
-func (o *Operations) execute(ctx context.Context, t Task) (made, []Change, error) {
+func (o *Operations) execute(ctx context.Context, t Task) (planResult, []Change, error) {
 	executor, by := *o, &sheep.Caller{Grant: t.Grant}
-	executor.guard, executor.next, executor.finishing = o.guard.onBehalf(by), proxy{o.next, by}, t.Retry
+	executor.guard, executor.next, executor.resumed = o.guard.onBehalf(by), proxy{o.next, by}, t.Retry
 	o = &executor
 	switch t.Kind {
-	case PlanNew:
+	case planNew:
 		plan, err := decodeNewPlan(t.Payload)
 		if err != nil {
-			return made{}, nil, err
+			return planResult{}, nil, err
 		}
 		if o, err = o.rewind(ctx, t, plan.Name, plan.Time); err != nil {
-			return made{}, nil, err
+			return planResult{}, nil, err
 		}
 		return o.executeNew(ctx, t, plan)
-	case PlanSnapshot, PlanInsert:
+	case planSnapshot, planInsert:
 		plan, err := decodeSnapshotPlan(t.Payload)
 		if err != nil {
-			return made{}, nil, err
+			return planResult{}, nil, err
 		}
 		if o, err = o.rewind(ctx, t, plan.Name, plan.Time); err != nil {
-			return made{}, nil, err
+			return planResult{}, nil, err
 		}
 		return o.executeSnapshot(ctx, t, plan)
-	case PlanDelete:
+	case planDelete:
 		plan, err := decodeDeletePlan(t.Payload)
 		if err != nil {
-			return made{}, nil, err
+			return planResult{}, nil, err
 		}
 		return o.executeDelete(ctx, t, plan)
-	case PlanAttr:
+	case planAttr:
 		plan, err := decodeAttrPlan(t.Payload)
 		if err != nil {
-			return made{}, nil, err
+			return planResult{}, nil, err
 		}
 		plan.retry = t.Retry
 		m, err := o.executeAttr(ctx, plan)
 		return m, nil, err
-	case PlanLookup:
+	case planLookup:
 		plan, err := decodeDeletePlan(t.Payload)
 		if err != nil {
-			return made{}, nil, err
+			return planResult{}, nil, err
 		}
 		v, err := o.find(ctx, plan.query, 0)
-		return made{VDI: v.ID}, nil, err
+		return planResult{VDI: v.ID}, nil, err
 	}
-	return made{}, nil, fmt.Errorf("%w: plan of kind %d", sheep.ErrNotSupported, t.Kind)
+	return planResult{}, nil, fmt.Errorf("%w: plan of kind %d", sheep.ErrNotSupported, t.Kind)
 }
 
-// as makes what a failed step of a plan means to the client out of err: meaning,
-// unless err says that it is not about the object, or what the client can do about it.
-func as(meaning, err error) error {
+// withResult wraps the error of a step in meaning, the result that C's clients expect.
+// Cancellation, lost ownership and lack of space pass unchanged.
+func withResult(meaning, err error) error {
 	if err == nil || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) ||
 		errors.Is(err, sheep.ErrStaleOwner) || errors.Is(err, sheep.ErrNotOwner) || errors.Is(err, sheep.ErrNoSpace) {
 		return err

@@ -8,21 +8,21 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// The kinds of plans. The log of a cluster has them: never renumber.
+// The kinds of plans. The cluster log stores these numbers: never renumber.
 const (
-	PlanNew    uint8 = 1
-	PlanDelete uint8 = 2
-	PlanAttr   uint8 = 3
-	PlanLookup uint8 = 4
+	planNew    uint8 = 1
+	planDelete uint8 = 2
+	planAttr   uint8 = 3
+	planLookup uint8 = 4
 
-	PlanSnapshot uint8 = 40
-	PlanInsert   uint8 = 41 // with the payload of PlanSnapshot
+	planSnapshot uint8 = 40
+	planInsert   uint8 = 41 // with the payload of planSnapshot
 )
 
 // planVersion is the first byte of every payload and result.
 const planVersion = 1
 
-// newPlan is the payload of PlanNew.
+// newPlan is the payload of planNew.
 //
 //	u8 version · u64 creation time · u64 size · u32 base · u8 copies, copy policy,
 //	store policy, block size shift, snapshot · text name
@@ -37,7 +37,7 @@ type newPlan struct {
 	Snapshot    bool
 	Time        uint64 // as inodes have it; also tells this plan from others
 
-	// Of PlanSnapshot, not in this payload.
+	// planSnapshot sets these; they are not encoded.
 	ofHead bool    // Base is the head
 	tag    *string // of the snapshot; nil leaves that of the inode
 }
@@ -61,7 +61,7 @@ func decodeNewPlan(b []byte) (newPlan, error) {
 	return p, d.end("new VDI")
 }
 
-// deletePlan is the payload of PlanDelete, and of PlanLookup.
+// deletePlan is the payload of planDelete, and of planLookup.
 //
 //	u8 version · text name, tag · u32 snapshot id · text address of the gateway
 //	that asks
@@ -84,7 +84,7 @@ func decodeDeletePlan(b []byte) (deletePlan, error) {
 	return p, d.end("delete VDI")
 }
 
-// attrPlan is the payload of PlanAttr.
+// attrPlan is the payload of planAttr.
 //
 //	u8 version, action · the header of the attribute · its value
 type attrPlan struct {
@@ -107,28 +107,28 @@ func decodeAttrPlan(b []byte) (attrPlan, error) {
 	return p, d.end("attribute")
 }
 
-// A made is the result of every plan: the VDI, and what answers show of it. Of a
+// A planResult is the result of every plan: the VDI, and what answers show of it. Of a
 // plan for an attribute VDI is the hash of the name.
 //
 //	u8 version · u32 VDI, attribute · u8 copies, block size shift
-type made struct {
+type planResult struct {
 	VDI        sheep.VDIID
 	Attr       uint32
 	Copies     uint8
 	BlockShift uint8
 }
 
-func (m made) encode() []byte {
+func (m planResult) encode() []byte {
 	le := binary.LittleEndian
 	b := le.AppendUint32([]byte{planVersion}, uint32(m.VDI))
 	b = le.AppendUint32(b, m.Attr)
 	return append(b, m.Copies, m.BlockShift)
 }
 
-func decodeMade(b []byte) (made, error) {
+func decodeResult(b []byte) (planResult, error) {
 	d := decoder{b: b}
 	d.version()
-	m := made{VDI: sheep.VDIID(d.uint32()), Attr: d.uint32(), Copies: d.uint8(), BlockShift: d.uint8()}
+	m := planResult{VDI: sheep.VDIID(d.uint32()), Attr: d.uint32(), Copies: d.uint8(), BlockShift: d.uint8()}
 	return m, d.end("result")
 }
 
@@ -144,7 +144,8 @@ func flag(on bool) byte {
 	return 0
 }
 
-// A decoder takes values from the front of b until one is not there or wrong.
+// A decoder takes values from the front of b. After the first error it returns zeroes,
+// and end reports the error.
 type decoder struct {
 	b   []byte
 	bad bool

@@ -10,8 +10,8 @@ import (
 // grefOffset returns the offset in an inode of the reference of slot i.
 func grefOffset(i uint32) uint32 { return proto.GRefOffset + i*proto.GRefSize }
 
-// released is the bit of a generation that marks a reference whose release has
-// begun, see deletion.
+// released is the bit in a generation that marks a reference whose release has begun.
+// Only deletion sets it.
 const released = 1 << 31
 
 // A gref is the reference of a slot.

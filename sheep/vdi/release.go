@@ -21,15 +21,14 @@ type drop struct {
 
 func (d drop) id() sheep.ObjectID { return sheep.DataObject(d.owner, d.index) }
 
-// unshared reports whether the object was only ever in the map of v, its owner,
-// and can be in no other: nothing that may be written was ever copied.
+// unshared reports whether only the map of v can name the object. That holds for a
+// head's own objects, because only the maps of snapshots are copied.
 func (d drop) unshared(v sheep.VDI) bool {
 	return d.owner == v.ID && !v.Snapshot && d.ref == gref{}
 }
 
-// removeUnshared removes the objects of drops that no other map can name, and
-// returns the rest. below is the link under the gateway, whose owner of v runs
-// nothing else on the inode meanwhile.
+// removeUnshared removes the objects that no other map can name, and returns the other
+// drops. The caller has exclusive access to the inode of v.
 func (g *Guard) removeUnshared(ctx context.Context, below sheep.Objects, v sheep.VDI, drops []drop) []drop {
 	var mine, rest []drop
 	for _, d := range drops {
@@ -57,13 +56,13 @@ func (g *Guard) release(ctx context.Context, d drop) error {
 	if d.ref != (gref{}) {
 		return g.Decref(ctx, sheep.Ref{ID: d.id()}, d.ref.generation, d.ref.count)
 	}
-	// Never counted as shared, but not one's own to remove either: the map had
-	// it from another client, or the VDI was a snapshot when it was written.
+	// The reference was never counted, yet the object may be shared: a client has
+	// written the slot itself, or the VDI is a snapshot. The maps decide.
 	return g.removeUnreferenced(ctx, g.next, v, d.id())
 }
 
-// removeUnreferenced removes data object id of v, and its ledger, unless a map
-// names it. remover says which way the removals go.
+// removeUnreferenced removes data object id of v and its ledger through remover, unless
+// a map names the object.
 func (g *Guard) removeUnreferenced(ctx context.Context, remover sheep.Objects, v sheep.VDI, id sheep.ObjectID) error {
 	if live(v) {
 		return nil // its own client may be making the object anew
@@ -81,9 +80,8 @@ func (g *Guard) removeUnreferenced(ctx context.Context, remover sheep.Objects, v
 // live reports whether clients may create data objects of v.
 func live(v sheep.VDI) bool { return !v.Snapshot && !v.Deleted }
 
-// removeCounted removes a data object that others than its VDI may have had, and then
-// its ledger: in this order a crash leaves a ledger that the next release of the object,
-// if there is one, removes.
+// removeCounted removes a formerly shared object, then its ledger. In the other order a
+// crash would leave an object whose count starts again.
 func (g *Guard) removeCounted(ctx context.Context, remover sheep.Objects, v sheep.VDI, id sheep.ObjectID) error {
 	if err := ignoreMissing(remover.Remove(ctx, trashed(v, id, g.familyOf(ctx, remover, v)))); err != nil {
 		return err

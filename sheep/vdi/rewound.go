@@ -13,21 +13,22 @@ import (
 	"sheepdog/sheep/inode"
 )
 
-// A rewound is a Directory as it was before a plan was begun that has been broken off.
-// Nodes that start tell the cluster of the inodes that they find, also while the plan is
-// run again, so nothing of it is looked up later. The last write of the plan may have reached
-// some copies only, and recovery may have chosen another copy than the table has heard of.
-// So the inodes decide, not the table.
+// A rewound is the Directory as it was before an interrupted plan began. It is a copy,
+// because starting nodes announce their inodes even while the plan is resumed.
+//
+// The plan's last write may have reached only some copies. Recovery may have chosen
+// another copy than the one that the table describes. So the inodes decide, not the
+// table.
 type rewound struct {
 	Directory
 	vdis map[sheep.VDIID]sheep.VDI
 	used []byte // as UsedBitmap has it
 }
 
-// rewind returns o with the Directory as it was before the plan of t, with the given time,
-// was begun, which makes VDIs of the name. If none of it has been run that is o.
+// rewind returns o with the Directory from before the plan of t. name and time identify
+// the VDIs that the plan creates. For a first execution it returns o itself.
 func (o *Operations) rewind(ctx context.Context, t Task, name string, time uint64) (*Operations, error) {
-	if !o.finishing {
+	if !o.resumed {
 		return o, nil
 	}
 	if err := o.awaitAll(ctx); err != nil {
@@ -58,9 +59,10 @@ func (o *Operations) rewind(ctx context.Context, t Task, name string, time uint6
 	return &before, nil
 }
 
-// awaitAll returns when the cluster knows all VDIs, so that the numbers that look free are.
+// awaitAll returns when the cluster knows all VDIs. Until then an unused number may be
+// taken.
 func (o *Operations) awaitAll(ctx context.Context) error {
-	return unlessHalted(ctx, func(ctx context.Context) error {
+	return retryWhileHalted(ctx, func(ctx context.Context) error {
 		if err := o.guard.cfg.AllKnown(ctx); err != nil {
 			return fmt.Errorf("%w: %w", sheep.ErrHalt, err)
 		}
@@ -68,7 +70,7 @@ func (o *Operations) awaitAll(ctx context.Context) error {
 	})
 }
 
-// rewoundNow returns what dir shows now.
+// rewoundNow copies dir. It repeats that until list and bitmap agree.
 func rewoundNow(dir Directory) rewound {
 	r := rewound{Directory: dir, used: dir.UsedBitmap()}
 	for {
@@ -104,7 +106,7 @@ func (o *Operations) forgetBegun(ctx context.Context, r rewound, t Task, name st
 	return nil
 }
 
-// forget takes a VDI out that the plan has made.
+// forget drops a VDI that the plan has created.
 func (r rewound) forget(id sheep.VDIID) {
 	delete(r.vdis, id)
 	r.used[id/8] &^= 1 << (id % 8)
@@ -127,5 +129,5 @@ func (r rewound) VDIsNamed(name string) []sheep.VDI {
 	return slices.DeleteFunc(r.VDIs(), func(v sheep.VDI) bool { return v.Name != name })
 }
 
-// UsedBitmap returns a copy, as that of a Directory belongs to its caller.
+// UsedBitmap returns a copy, because the caller may change it.
 func (r rewound) UsedBitmap() []byte { return slices.Clone(r.used) }

@@ -11,10 +11,9 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// A slotWriter enters new objects into the maps of VDIs, at the gateway that owns
-// them. While one write to an inode is under way those who come wait, and then one
-// of them writes for all: neighbours in one request. The zero slotWriter is ready
-// for use.
+// A slotWriter enters new objects into maps by group commit. While one write to an inode
+// is in flight, later creations queue. The first of them then writes for all, adjacent
+// slots in one request. The zero value is ready.
 type slotWriter struct {
 	mu      sync.Mutex
 	waiting map[sheep.VDIID][]*slotWaiter // guarded by mu; has the VDIs whose maps are being written
@@ -22,19 +21,19 @@ type slotWriter struct {
 
 type slotWaiter struct {
 	index uint32
-	woken chan slotOutcome // receives once it is written, and before if it is its turn to write
+	woken chan slotOutcome // gets the outcome, and before that perhaps the lead
 }
 
 // A slotOutcome says what has become of a slot.
 type slotOutcome struct {
-	lead    bool   // nothing: it is the waiter's turn to write
+	lead    bool   // no outcome yet: the waiter must write the batch
 	dropped []drop // what was there; the waiter has to release it
 	err     error
 }
 
-// enter writes that v owns the object at index, which exists. The map is durable when
-// it returns. The caller releases what it returns when it has nothing in flight: that
-// may have to wait for the VDI.
+// enter durably records that v owns the object at index, which must exist. The caller
+// releases the returned drops outside Exclusive, because a release may wait for this
+// VDI.
 func (sw *slotWriter) enter(ctx context.Context, g *Guard, v sheep.VDI, index uint32) ([]drop, error) {
 	w := &slotWaiter{index: index, woken: make(chan slotOutcome, 1)}
 	sw.mu.Lock()
@@ -55,7 +54,7 @@ func (sw *slotWriter) enter(ctx context.Context, g *Guard, v sheep.VDI, index ui
 	return o.dropped, o.err
 }
 
-// write writes for all who wait, and has the next write when it is done.
+// write commits the queued slots, then makes the next waiter the leader.
 func (sw *slotWriter) write(ctx context.Context, g *Guard, v sheep.VDI) {
 	sw.mu.Lock()
 	batch := sw.waiting[v.ID]
@@ -79,8 +78,8 @@ func (sw *slotWriter) write(ctx context.Context, g *Guard, v sheep.VDI) {
 	}
 }
 
-// enterRun enters the objects of those who wait, neighbours unless v is a hyper
-// volume, and tells them.
+// enterRun writes the slots of run and wakes its waiters. The slots are adjacent unless
+// v is a hyper volume.
 func enterRun(ctx context.Context, g *Guard, v sheep.VDI, run []*slotWaiter) {
 	ref := v.Ref(sheep.InodeObject(v.ID))
 	var drops []drop

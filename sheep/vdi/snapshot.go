@@ -10,40 +10,41 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// Snapshot makes the head of the name a snapshot with the tag, which may be empty,
-// and returns the new head. It is one step: of any number of snapshots that are taken
-// at once each gets its own tag. A tag that the name has already is refused with
+// Snapshot atomically makes the head of the name a snapshot, and returns the new head.
+// The tag may be empty. A tag that the name has already is refused with
 // sheep.ErrVDIExists.
 //
-// The new head goes on with what the head has, or with b.Base, if that is not 0, with
-// what that snapshot has, and then with b.Size bytes. There is a head at any time.
+// The new head has the content of the old one. If b.Base is set, it has that snapshot's
+// content instead, and b.Size bytes: a rollback.
 //
-// With b.SnapID that content does not go to the new head, but to a second snapshot, which
-// comes between the two and gets the tag. The new head goes on with what the head has.
+// If b.SnapID is set too, the content of b.Base becomes a second snapshot, which gets
+// the tag. The new head then keeps the content of the old one.
 func (o *Operations) Snapshot(ctx context.Context, name, tag string, b proto.VDIBody) (sheep.VDI, error) {
 	if len(tag) > maxName {
 		return sheep.VDI{}, fmt.Errorf("%w: a tag of %d bytes", sheep.ErrInvalid, len(tag))
 	}
-	kind := PlanSnapshot
+	kind := planSnapshot
 	if b.SnapID != 0 {
-		kind = PlanInsert
+		kind = planInsert
 	}
 	return o.snapshot(ctx, kind, snapshotPlan{Name: name, Tag: tag, Unique: tag != "", Base: b.Base, Size: b.Size})
 }
 
+// snapshot fixes the time before it logs the plan. Every execution then writes the same
+// inodes, and recognizes those of an earlier one.
 func (o *Operations) snapshot(ctx context.Context, kind uint8, p snapshotPlan) (sheep.VDI, error) {
 	p.Time = proto.WireTime(o.cfg.Now())
-	if err := p.births().check(); err != nil {
+	if err := p.successor().check(); err != nil {
 		return sheep.VDI{}, err
 	}
 	result, err := o.planner.Plan(ctx, kind, p.encode())
 	if err != nil {
 		return sheep.VDI{}, err
 	}
-	return o.made(result)
+	return o.resultVDI(result)
 }
 
-// snapshotPlan is the payload of PlanSnapshot.
+// snapshotPlan is the payload of planSnapshot.
 //
 //	u8 version · u64 time · u64 size · u32 base, only · u8 unique · text name, tag
 type snapshotPlan struct {
@@ -73,53 +74,53 @@ func decodeSnapshotPlan(b []byte) (snapshotPlan, error) {
 	return p, d.end("snapshot")
 }
 
-// births returns the plan for the successor of the head.
-func (p snapshotPlan) births() newPlan {
+// successor returns the plan for the successor of the head.
+func (p snapshotPlan) successor() newPlan {
 	return newPlan{Name: p.Name, Size: p.Size, Base: p.Base, Time: p.Time, Snapshot: true, ofHead: p.Base == 0, tag: &p.Tag}
 }
 
-// executeSnapshot runs PlanSnapshot and PlanInsert.
-func (o *Operations) executeSnapshot(ctx context.Context, t Task, p snapshotPlan) (made, []Change, error) {
+// executeSnapshot runs planSnapshot and planInsert.
+func (o *Operations) executeSnapshot(ctx context.Context, t Task, p snapshotPlan) (planResult, []Change, error) {
 	if p.Unique {
 		switch v, err := o.find(ctx, query{Name: p.Name, Tag: p.Tag}, p.Time); {
 		case err == nil:
-			return made{}, nil, fmt.Errorf("snapshot %v of %q has the tag %q: %w", v.ID, p.Name, p.Tag, sheep.ErrVDIExists)
+			return planResult{}, nil, fmt.Errorf("snapshot %v of %q has the tag %q: %w", v.ID, p.Name, p.Tag, sheep.ErrVDIExists)
 		case !errors.Is(err, sheep.ErrNoTag):
-			return made{}, nil, err
+			return planResult{}, nil, err
 		}
 	}
 	if p.Only != 0 {
 		switch head, err := o.find(ctx, query{Name: p.Name}, p.Time); {
 		case err != nil:
-			return made{}, nil, err
+			return planResult{}, nil, err
 		case head.ID != p.Only:
-			return made{}, nil, fmt.Errorf("VDI %v of %q is a snapshot already: %w", p.Only, p.Name, sheep.ErrReadOnly)
+			return planResult{}, nil, fmt.Errorf("VDI %v of %q is a snapshot already: %w", p.Only, p.Name, sheep.ErrReadOnly)
 		}
 	}
-	if t.Kind == PlanInsert {
+	if t.Kind == planInsert {
 		return o.insert(ctx, t, p)
 	}
-	return o.executeNew(ctx, t, p.births())
+	return o.executeNew(ctx, t, p.successor())
 }
 
-// insert makes a snapshot of what p.Base has, and a successor of the head, which has the
-// higher snapshot id and number of the two: by that clients know a head.
-func (o *Operations) insert(ctx context.Context, t Task, p snapshotPlan) (made, []Change, error) {
-	inserted, err := o.prepare(ctx, t, p.births())
+// insert creates a snapshot with the content of p.Base, and a new head. The head gets
+// the higher snapshot id and number, because clients recognize a head by them.
+func (o *Operations) insert(ctx context.Context, t Task, p snapshotPlan) (planResult, []Change, error) {
+	inserted, err := o.prepare(ctx, t, p.successor())
 	if err != nil {
-		return made{}, nil, err
+		return planResult{}, nil, err
 	}
 	if inserted.base == nil || inserted.base.ID == inserted.frozen.ID {
-		return made{}, nil, fmt.Errorf("%w: what is inserted into %q has to be another snapshot", sheep.ErrInvalid, p.Name)
+		return planResult{}, nil, fmt.Errorf("%w: what is inserted into %q has to be another snapshot", sheep.ErrInvalid, p.Name)
 	}
-	inserted.frozen, inserted.born = nil, &p.Tag
+	inserted.frozen, inserted.childTag = nil, &p.Tag
 	head, err := o.prepare(ctx, t, newPlan{Name: p.Name, Time: p.Time, Snapshot: true, ofHead: true})
 	if err != nil {
-		return made{}, nil, err
+		return planResult{}, nil, err
 	}
 	head.child.SnapID++
 	if head.child.ID, err = o.freeNumber(p.Name, inserted.child.ID); err != nil {
-		return made{}, nil, err
+		return planResult{}, nil, err
 	}
-	return o.bear(ctx, t, &head, &inserted)
+	return o.build(ctx, t, &head, &inserted)
 }

@@ -10,12 +10,11 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// A Sweep finds objects that nothing refers to. Read the lists of objects first,
-// then Add all VDIs, then ask Leaked.
+// A Sweep finds objects that nothing refers to. List the objects first, then Add all
+// VDIs, then call Leaked.
 //
-// On a running cluster an object may be listed after its creation and before the
-// map names it, or its release be under way. Trust only what two sweeps, some
-// minutes apart, agree on.
+// On a running cluster a sweep may see an object between its creation and its slot, or
+// during its release. Rely only on two sweeps, some minutes apart, that agree.
 type Sweep struct {
 	maps  map[sheep.VDIID]bits // by owner: which of its data objects a map names
 	known map[sheep.VDIID]sheep.VDI
@@ -29,8 +28,8 @@ func NewSweep() *Sweep {
 	}
 }
 
-// Add reads the map of v. A VDI whose inode does not exist has none. After any
-// other error the sweep is worth nothing.
+// Add reads the map of v. A missing inode counts as an empty map. After an error the
+// caller must discard the Sweep.
 func (s *Sweep) Add(ctx context.Context, r inode.Reader, v sheep.VDI) error {
 	s.known[v.ID] = v
 	if v.Deleted {
@@ -74,10 +73,9 @@ func (s *Sweep) mark(owner sheep.VDIID, index uint32) {
 	s.maps[owner].set(index)
 }
 
-// Leaked reports whether nothing refers to the object: a data object or its
-// ledger in no map, the saved state of a VM whose VDI is gone, a tree node of what
-// is no hyper volume. Inodes and attributes never leak; the former are the
-// tombstones of their numbers.
+// Leaked reports whether nothing refers to the object. Data objects and ledgers need a
+// slot, a VM state needs its VDI, and a tree node needs its hyper volume. Inodes and
+// attributes never leak: the inode of a deleted VDI reserves its number.
 func (s *Sweep) Leaked(id sheep.ObjectID) bool {
 	v, known := s.known[id.VDI()]
 	switch id.Kind() {
@@ -102,7 +100,7 @@ func (s *Sweep) All(objects iter.Seq[sheep.ObjectID]) iter.Seq[sheep.ObjectID] {
 	}
 }
 
-// bits is a set of numbers, of which neighbours take little memory.
+// bits is a sparse bitmap.
 type bits map[uint32]*[bitsPage / 64]uint64
 
 // bitsPage is how many numbers share an allocation.

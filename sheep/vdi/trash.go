@@ -11,22 +11,22 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// What is deleted with a VDI goes to the trash of the VDI's family: its inode as it was,
-// and the objects that nobody else refers to. An object that a snapshot or a clone still
-// has follows when that has given it up, by whatever request, or when a sweep finds it.
-// What a client gives up of the VDI that it writes to is gone at once.
+// A deletion puts the inode and the unshared objects into the trash of the VDI's family.
+// A shared object follows with its last reference, or when a sweep finds it. Objects
+// that a client discards on a head skip the trash.
 //
-// The trash never holds up a deletion. If it needs an inode that cannot be read, or no
-// node takes one, the VDI is deleted without it.
+// The trash never holds up a deletion. If a request for the trash fails, the VDI is
+// deleted without it.
 
 const (
 	trashTimeout = 5 * time.Second // for one request that only the trash needs
 	trashPause   = time.Minute     // without such requests after one has failed
 )
 
-// familyOf returns the family of v, or 0 if what is released of it is not kept.
+// familyOf returns the family of v, which is the creation time of its oldest ancestor. 0
+// means that the objects of v skip the trash.
 func (g *Guard) familyOf(ctx context.Context, r inode.Reader, v sheep.VDI) sheep.FamilyID {
-	if g.cfg.Keep == nil || time.Now().UnixNano() < g.trashless.Load() {
+	if g.cfg.Keep == nil || time.Now().UnixNano() < g.noTrashUntil.Load() {
 		return 0
 	}
 	ctx, cancel := context.WithTimeout(ctx, trashTimeout)
@@ -38,7 +38,7 @@ func (g *Guard) familyOf(ctx context.Context, r inode.Reader, v sheep.VDI) sheep
 	case errors.Is(err, sheep.ErrNoObject):
 		return 0
 	case err != nil:
-		g.trashless.Store(time.Now().Add(trashPause).UnixNano())
+		g.noTrashUntil.Store(time.Now().Add(trashPause).UnixNano())
 		g.cfg.Log.Warn("what is deleted is not kept in the trash for a minute", "vdi", v.ID, "err", err)
 		return 0
 	}
@@ -57,15 +57,15 @@ func rootOf(t Table, v sheep.VDI) sheep.VDI {
 	return v
 }
 
-// trashed returns the reference to an object of v that is to go to the trash of family.
+// trashed returns a Ref whose removal moves the object into the trash of family.
 func trashed(v sheep.VDI, id sheep.ObjectID, family sheep.FamilyID) sheep.Ref {
 	ref := v.Ref(id)
 	ref.Trash = family
 	return ref
 }
 
-// keep puts a copy of the inode into the trash, while it is whole. Without that copy
-// the objects are not worth their space.
+// keep copies the intact inode into the trash. If that fails, the objects skip the
+// trash: no one could restore them.
 func (d *deletion) keep(ctx context.Context, header proto.InodeHeader) {
 	if d.family == 0 {
 		return

@@ -11,19 +11,18 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// WatchMap has fn called for every write to the map of v's inode that this
-// gateway applies, as the owner, for whichever client: slots first and following
-// now name owners. The calls come in the order of the writes, before a request
-// that follows can see what was written and before an object that was released
-// is gone. fn must not wait or keep owners. If a write has failed half-way, so
-// that nobody knows what the map has, owners is nil. No call is under way or comes
-// any more when stop has returned.
+// WatchMap calls fn for every write to the map of v that this gateway applies as the
+// owner. owners are the new slots from first on. nil means that the map is unknown, as
+// after a failed write.
+//
+// The calls come in the order of the writes. Each precedes the next request to the inode
+// and the removal of released objects. fn must not wait or keep owners. No call runs
+// after stop has returned.
 func (g *Guard) WatchMap(v sheep.VDIID, fn func(first uint32, owners []sheep.VDIID)) (stop func()) {
 	return g.watchers.add(v, fn)
 }
 
-// watchers are those who want to know of map writes. The zero watchers is
-// ready for use.
+// watchers holds the callbacks of WatchMap. The zero value is ready.
 type watchers struct {
 	mu   sync.RWMutex
 	list map[sheep.VDIID][]*watcher // guarded by mu
@@ -51,10 +50,10 @@ func (ws *watchers) add(v sheep.VDIID, fn func(uint32, []sheep.VDIID)) (stop fun
 	}
 }
 
-// errForgotten is given to notify when nobody knows what the map has become.
-var errForgotten = errors.New("the map was written by somebody else")
+// errMapUnknown makes notify invalidate the whole map.
+var errMapUnknown = errors.New("the map was written by somebody else")
 
-// notifyEntries tells who watches v of entries of neighbouring objects.
+// notifyEntries is notify for tree entries with consecutive indexes.
 func (ws *watchers) notifyEntries(v sheep.VDIID, entries []proto.BTreeEntry) {
 	slots := make([]byte, 0, len(entries)*proto.MapEntrySize)
 	for _, e := range entries {
@@ -63,8 +62,8 @@ func (ws *watchers) notifyEntries(v sheep.VDIID, entries []proto.BTreeEntry) {
 	ws.notify(v, entries[0].Index, slots, nil)
 }
 
-// notify tells who watches v that slots were written from slot first on, or
-// that err has left the map in an unknown state.
+// notify passes the slots from first on to the watchers of v. After an error it passes
+// nil.
 func (ws *watchers) notify(v sheep.VDIID, first uint32, slots []byte, err error) {
 	ws.mu.RLock()
 	defer ws.mu.RUnlock()

@@ -16,9 +16,9 @@ func TestWatchMap(t *testing.T) {
 	a, b := w.gateways[0], w.gateways[1]
 	v := a.create("test", 64*mib)
 	w.owner[v.ID] = a
-	var told []string
+	var announced []string
 	stop := a.guard.WatchMap(v.ID, func(first uint32, owners []sheep.VDIID) {
-		told = append(told, fmt.Sprint(first, owners))
+		announced = append(announced, fmt.Sprint(first, owners))
 	})
 	b.guard.WatchMap(v.ID, func(uint32, []sheep.VDIID) { t.Error("told a gateway that is not the owner") })
 	a.guard.WatchMap(v.ID+1, func(uint32, []sheep.VDIID) { t.Error("told of another VDI") })
@@ -36,7 +36,7 @@ func TestWatchMap(t *testing.T) {
 	a.try(a.setSlot(v.ID, 4, 0))
 	third, fourth := fmt.Sprint(3, []sheep.VDIID{v.ID}), fmt.Sprint(4, []sheep.VDIID{v.ID})
 	want := []string{third, third, fourth, fourth, "3 [0]", "0 [0 0]", "4 []"} // the client repeats what its creations entered
-	if !slices.Equal(told, want) {
-		t.Errorf("told %q, want %q", told, want)
+	if !slices.Equal(announced, want) {
+		t.Errorf("told %q, want %q", announced, want)
 	}
 }

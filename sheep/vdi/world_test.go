@@ -96,8 +96,8 @@ type world struct {
 	repeat      bool                      // run the next plan twice
 	restart     bool                      // all nodes start again after a crash, and tell of the inodes that they have
 	later       int                       // how many calls the next execution has made by then
-	tellAt      int                       // the number of the call with which they tell of them; 0 for none
-	told        map[sheep.VDIID]sheep.VDI // the table after such a start; a test may set it beforehand
+	announceAt  int                       // the number of the call with which they tell of them; 0 for none
+	announced   map[sheep.VDIID]sheep.VDI // the table after such a start; a test may set it beforehand
 	deny        sheep.ObjectID            // the next write to it fails, unless it creates it
 	full        sheep.ObjectID            // one node has no room for it when it is made next
 	haltAt      int                       // the number of the call with which a zone is lost that writes need; 0 for none
@@ -108,8 +108,8 @@ type world struct {
 
 	overtaken sheep.VDIID // refuses what has come long ago; set before any request
 
-	absent sheep.ObjectID // only a node that is away may have it; set before any request
-	untold error          // there may be VDIs that are not in table
+	absent      sheep.ObjectID // only a node that is away may have it; set before any request
+	unknownVDIs error          // there may be VDIs that are not in table
 
 	hook func(sheep.ObjectID, *sheep.Write) // runs before each write; set before any
 
@@ -153,7 +153,7 @@ func newWorld(t testing.TB, gateways int) *world {
 			AllKnown: func(context.Context) error {
 				w.mu.Lock()
 				defer w.mu.Unlock()
-				return w.untold
+				return w.unknownVDIs
 			},
 			Keep: w.keepInode,
 		})
@@ -187,8 +187,8 @@ func (w *world) keepInode(ctx context.Context, ref sheep.Ref) error {
 // call counts a call and says whether it fails.
 func (w *world) call() error {
 	w.calls++
-	if w.tellAt != 0 && w.calls >= w.tellAt {
-		w.tell()
+	if w.announceAt != 0 && w.calls >= w.announceAt {
+		w.announce()
 	}
 	if w.failAt != 0 && w.calls >= w.failAt {
 		return errCrash
@@ -535,19 +535,19 @@ func (w *world) recover() {
 	defer w.mu.Unlock()
 	w.failAt = 0
 	switch {
-	case w.told != nil:
-		maps.Copy(w.table, w.told)
+	case w.announced != nil:
+		maps.Copy(w.table, w.announced)
 	case w.restart && w.later > 0:
-		w.tellAt = w.calls + w.later
+		w.announceAt = w.calls + w.later
 	case w.restart:
-		w.tell()
-		w.told = maps.Clone(w.table)
+		w.announce()
+		w.announced = maps.Clone(w.table)
 	}
 }
 
-// tell puts what the inodes say into the table. The caller holds mu.
-func (w *world) tell() {
-	w.tellAt = 0
+// announce puts what the inodes say into the table. The caller holds mu.
+func (w *world) announce() {
+	w.announceAt = 0
 	for id, o := range w.objects {
 		if id.Kind() != sheep.KindInode {
 			continue

@@ -85,7 +85,8 @@ func (b *batch) advance(n int) {
 	}
 }
 
-// finish tells all senders and makes the batch empty.
+// finish tells all senders and makes the batch empty. It drops the memory of an
+// unusually large batch, which an idle connection would otherwise keep.
 func (b *batch) finish(err error) {
 	for _, s := range b.sent {
 		s.Sent(err)

@@ -9,15 +9,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A DeliveryTracker finds out whether the other end of a connection has received an answer.
+// A DeliveryTracker finds out whether the other end of a connection has received an
+// answer.
 //
-// Some answers are given once: that writes were lost is told to one flush, and the
-// next succeeds. If the connection breaks before such an answer has arrived, the
-// client, which asks again on another one, must hear it there. That the bytes were
-// handed to a socket does not mean that they arrived, and no protocol of ours
-// acknowledges answers. The kernel knows, though, what the other end has not yet
-// taken: on TCP what its kernel has not acknowledged, on a Unix socket what its
-// process has not read.
+// Only one flush reports a write loss. If that answer dies with its connection, the
+// client must get it again on the next one. No protocol of ours acknowledges answers, so
+// the tracker asks the kernel. Its send queue holds the bytes that TCP has not
+// acknowledged, or that the process behind a UNIX socket has not read.
 type DeliveryTracker struct {
 	raw  syscall.RawConn // nil if conn has no descriptor: what was written has been read
 	open atomic.Bool     // there are unacknowledged answers
@@ -25,7 +23,7 @@ type DeliveryTracker struct {
 	mu      sync.Mutex
 	settled sync.Cond // signalled when sending has become less
 	sending int       // guarded by mu; answers on their way to the socket
-	sent    []func()  // guarded by mu; got of those in the socket
+	sent    []func()  // guarded by mu; callbacks of the answers in the socket
 }
 
 // NewDeliveryTracker returns the tracker of conn, which is below any encryption.
@@ -36,9 +34,8 @@ func NewDeliveryTracker(conn net.Conn) *DeliveryTracker {
 	return r
 }
 
-// Expect notes that an answer is about to be sent; got is called when the other end
-// has it, if ever. The caller calls sent, once, when the answer has been handed to the
-// socket, or with an error if it never will be.
+// Expect registers an answer before it is sent. got runs when the other end has it, if
+// ever. The caller calls sent once: when the socket has the answer, or with an error.
 func (r *DeliveryTracker) Expect(got func()) (sent func(error)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

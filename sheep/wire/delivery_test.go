@@ -53,34 +53,34 @@ func fill(t *testing.T, conn net.Conn) (n int) {
 	return n
 }
 
-func TestReceiptWhenTheOtherEndHasEverything(t *testing.T) {
+func TestAckWhenTheOtherEndHasEverything(t *testing.T) {
 	for network, addr := range map[string]string{"tcp": "127.0.0.1:0", "unix": filepath.Join(t.TempDir(), "sock")} {
 		t.Run(network, func(t *testing.T) {
 			here, there := pair(t, network, addr)
-			receipts := wire.NewDeliveryTracker(here)
+			tracker := wire.NewDeliveryTracker(here)
 			got := 0
-			sent := receipts.Expect(func() { got++ })
+			sent := tracker.Expect(func() { got++ })
 			n := fill(t, here)
 			sent(nil)
-			receipts.Collect()
-			if got != 0 || !receipts.Open() {
-				t.Fatalf("%d receipts for what the other end has not taken, open: %t", got, receipts.Open())
+			tracker.Collect()
+			if got != 0 || !tracker.Open() {
+				t.Fatalf("%d acknowledgements for what the other end has not taken, open: %t", got, tracker.Open())
 			}
 			if _, err := io.CopyN(io.Discard, there, int64(n)); err != nil {
 				t.Fatal(err)
 			}
-			for end := time.Now().Add(10 * time.Second); receipts.Open() && time.Now().Before(end); {
-				receipts.Collect() // the acknowledgement is on its way
+			for end := time.Now().Add(10 * time.Second); tracker.Open() && time.Now().Before(end); {
+				tracker.Collect() // the acknowledgement is on its way
 			}
-			receipts.Collect()
-			if got != 1 || receipts.Open() {
-				t.Errorf("%d receipts for what was read, open: %t", got, receipts.Open())
+			tracker.Collect()
+			if got != 1 || tracker.Open() {
+				t.Errorf("%d acknowledgements for what was read, open: %t", got, tracker.Open())
 			}
 		})
 	}
 }
 
-func TestNoReceiptForWhatWasNotSent(t *testing.T) {
+func TestNoAckForWhatWasNotSent(t *testing.T) {
 	for about, end := range map[string]func(here, there net.Conn, sent func(error)){
 		"it could not be sent":       func(_, _ net.Conn, sent func(error)) { sent(net.ErrClosed) },
 		"the connection is closed":   func(here, _ net.Conn, sent func(error)) { sent(nil); here.Close() },
@@ -94,26 +94,26 @@ func TestNoReceiptForWhatWasNotSent(t *testing.T) {
 	} {
 		t.Run(about, func(t *testing.T) {
 			here, there := pair(t, "unix", filepath.Join(t.TempDir(), "sock"))
-			receipts := wire.NewDeliveryTracker(here)
-			end(here, there, receipts.Expect(func() { t.Error("a receipt") }))
-			receipts.Collect()
+			tracker := wire.NewDeliveryTracker(here)
+			end(here, there, tracker.Expect(func() { t.Error("an acknowledgement") }))
+			tracker.Collect()
 		})
 	}
 }
 
-// TestCollectWaitsForAnswersOnTheirWay: who asks again at once has got the answer,
-// though whoever sent it may not yet have said so.
+// TestCollectWaitsForAnswersOnTheirWay: a client that asks again at once has got the answer,
+// though the sender may not yet have said so.
 func TestCollectWaitsForAnswersOnTheirWay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		here, there := net.Pipe()
 		defer here.Close()
 		defer there.Close()
-		receipts := wire.NewDeliveryTracker(here)
+		tracker := wire.NewDeliveryTracker(here)
 		var got atomic.Int32
-		sent := receipts.Expect(func() { got.Add(1) })
+		sent := tracker.Expect(func() { got.Add(1) })
 		var done atomic.Bool
 		go func() {
-			receipts.Collect()
+			tracker.Collect()
 			done.Store(true)
 		}()
 		synctest.Wait()
@@ -123,7 +123,7 @@ func TestCollectWaitsForAnswersOnTheirWay(t *testing.T) {
 		sent(nil)
 		synctest.Wait()
 		if !done.Load() || got.Load() != 1 {
-			t.Errorf("after the answer was sent: done %t, %d receipts", done.Load(), got.Load())
+			t.Errorf("after the answer was sent: done %t, %d acknowledgements", done.Load(), got.Load())
 		}
 	})
 }

@@ -13,16 +13,16 @@ const LargePayload = 64 << 10
 // readSize is the size of a Reader's buffer.
 const readSize = 128 << 10
 
-// A Reader reads messages from a stream through one buffer. It belongs to one
-// goroutine. While it waits for a message on a connection it has no buffer, so
-// that connections on which nothing happens cost next to nothing.
+// A Reader reads messages from a stream through one buffer. It belongs to one goroutine.
+// While it waits on a plain socket it gives the buffer back, so idle connections cost
+// almost no memory.
 type Reader struct {
 	src     io.Reader
 	raw     syscall.RawConn // of src, or nil
 	try     func(fd uintptr) bool
 	buffers *Buffers
 
-	lent *Buffer // nil while nothing is buffered, perhaps
+	lent *Buffer // may be nil while nothing is buffered
 	r, w int     // lent.B[r:w] is read from src and not yet consumed
 
 	n   int   // of try
@@ -160,8 +160,7 @@ func (r *Reader) fill() (int, error) {
 	return r.n, r.err
 }
 
-// tryRead reads what is there. If nothing is, it asks to be called again when
-// something might be.
+// tryRead reads without blocking. It returns false to wait until the socket is readable.
 func (r *Reader) tryRead(fd uintptr) bool {
 	r.borrow()
 	for {

@@ -60,9 +60,9 @@ type Writer struct {
 	corked  bool      // guarded by mu
 	err     error     // guarded by mu; set once
 
-	cur    *batch // owned by whoever set writing
-	again  bool   // owned likewise; the socket is full
-	tryErr error  // owned likewise
+	cur    *batch // owned by the goroutine that set writing
+	again  bool   // owned as cur is; the socket is full
+	tryErr error  // owned as cur is
 }
 
 // NewWriter returns a writer to conn.
@@ -75,9 +75,9 @@ func NewWriter(conn net.Conn, cfg WriterConfig) *Writer {
 	return w
 }
 
-// Append queues one message: head, which is copied, then the payloads. Small
-// payloads are copied, those of LargePayload and more are lent until sent is
-// told. sent may be nil. Append never waits for the other side.
+// Append sends one message: head, which it copies, then the payloads. The payloads are
+// lent until sent is told. sent may be nil if all are shorter than LendFrom. Append
+// never waits for the other side.
 func (w *Writer) Append(head []byte, sent Sent, payload ...[]byte) {
 	w.add(head, sent, payload, false)
 }
@@ -106,7 +106,7 @@ func (w *Writer) add(head []byte, sent Sent, payload [][]byte, more bool) {
 	small := w.fill.bytes < LargePayload
 	w.mu.Unlock()
 	if small {
-		runtime.Gosched() // whoever is about to append rides along: a third less CPU at depth 16
+		runtime.Gosched() // lets other senders join the batch: a third less CPU at depth 16
 	}
 	w.flush()
 }
@@ -118,7 +118,7 @@ func (w *Writer) Cork() {
 	w.mu.Unlock()
 }
 
-// Uncork writes what has gathered since Cork.
+// Uncork ends Cork and writes all queued messages.
 func (w *Writer) Uncork() {
 	w.mu.Lock()
 	w.corked = false
@@ -157,7 +157,9 @@ func (w *Writer) Close(err error) {
 	}
 }
 
-// flush writes batches until there is nothing left. The caller has set writing.
+// flush writes batches until there is nothing left. The caller has set writing. After a
+// few rounds it hands over to a goroutine, so that one sender does not write for the
+// others without end.
 func (w *Writer) flush() {
 	for round := 0; w.next(); round++ {
 		if round >= roundsInRow || !w.writeNow() {

@@ -13,29 +13,29 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// A birth makes the inode of a new VDI, over the map of base if there is one.
-// The package comment has its stages.
-type birth struct {
-	next   Next
-	log    *slog.Logger
-	retry  bool   // the plan may have been run in part
-	index  uint64 // of the plan
-	time   uint64 // of the plan, as inodes have it
-	child  sheep.VDI
-	size   uint64
-	base   *sheep.VDI  // shares its objects with child, or nil
-	frozen *sheep.VDI  // becomes a snapshot, or nil
-	tag    *string     // that frozen gets, or nil
-	born   *string     // the tag of child if it is a snapshot from the start, else nil
-	at     stage       // how far child has come
-	stale  []sheep.VDI // snapshots that the table has as heads
-	used   []uint32    // first slots of the pages that copyMap found in use, if it ran
+// A builder creates the inode of a new VDI, with a copy of the map of base if there is
+// one. The package comment lists its stages.
+type builder struct {
+	next     Next
+	log      *slog.Logger
+	retry    bool   // the plan may have been run in part
+	index    uint64 // of the plan
+	time     uint64 // of the plan, as inodes have it
+	child    sheep.VDI
+	size     uint64
+	base     *sheep.VDI  // shares its objects with child, or nil
+	frozen   *sheep.VDI  // becomes a snapshot, or nil
+	tag      *string     // for frozen; nil keeps its tag
+	childTag *string     // the tag of child if it is a snapshot from the start, else nil
+	at       stage       // how far child has come
+	stale    []sheep.VDI // snapshots that the table has as heads
+	used     []uint32    // first slots of the pages that copyMap found in use, if it ran
 }
 
 // A stage says how far the inode of a child has come.
 type stage uint32
 
-// The stages as inodes have them: never renumber.
+// Inodes store these numbers: never renumber.
 const (
 	nothing stage = 0
 	images  stage = 1 // being made, with base's references
@@ -51,10 +51,12 @@ const (
 //	     4     4  stage
 //	     8     8  index of the plan
 //
-// Who only knows names and policies sees the inode of a deleted VDI.
+// To C Sheepdog such an inode is that of a deleted VDI.
 const stageMagic = 0x42676853 // "ShgB"
 
-func (b *birth) involved() []sheep.VDIID {
+// involved returns the VDIs that the plan must freeze. That includes base, whose counts
+// change.
+func (b *builder) involved() []sheep.VDIID {
 	ids := []sheep.VDIID{b.child.ID}
 	if b.frozen != nil {
 		ids = append(ids, b.frozen.ID)
@@ -65,35 +67,36 @@ func (b *birth) involved() []sheep.VDIID {
 	return ids
 }
 
-// run goes through the stages of births that are still to do, and freezes the head that
-// the first of them succeeds. Nothing has a name before everything has its references. If
-// run fails until then it leaves things as they were. From then on it waits for nodes that
-// a strict cluster needs for writes: a name that the log does not know would be that of a
-// second head when nodes start.
-func run(ctx context.Context, births ...*birth) error {
-	for i, b := range births {
+// run takes builders through their remaining stages, then freezes the head that the
+// first one succeeds.
+//
+// No inode gets its name before all have their references. A failure up to that point is
+// undone. Later steps wait while the cluster is halted: an inode with a name that the
+// log does not know would be a second head after a restart.
+func run(ctx context.Context, builders ...*builder) error {
+	for i, b := range builders {
 		if err := b.begin(ctx); err != nil {
-			for _, begun := range births[:i] {
+			for _, begun := range builders[:i] {
 				begun.undo(ctx)
 			}
 			return err
 		}
 	}
-	for _, b := range births {
+	for _, b := range builders {
 		if b.at < named {
-			if err := unlessHalted(ctx, b.finish); err != nil {
-				return as(proto.ErrVDIWrite, err)
+			if err := retryWhileHalted(ctx, b.finish); err != nil {
+				return withResult(proto.ErrVDIWrite, err)
 			}
 		}
 	}
-	return unlessHalted(ctx, births[0].freeze)
+	return retryWhileHalted(ctx, builders[0].freeze)
 }
 
-// haltPause is how long a step waits that the cluster has no nodes for.
+// haltPause lies between two attempts while the cluster has too few nodes for writes.
 const haltPause = time.Second
 
-// unlessHalted runs a step, which may be repeated, until the cluster has the nodes for it.
-func unlessHalted(ctx context.Context, step func(context.Context) error) error {
+// retryWhileHalted repeats an idempotent step while it fails with sheep.ErrHalt.
+func retryWhileHalted(ctx context.Context, step func(context.Context) error) error {
 	for {
 		err := step(ctx)
 		if !errors.Is(err, sheep.ErrHalt) {
@@ -107,11 +110,11 @@ func unlessHalted(ctx context.Context, step func(context.Context) error) error {
 	}
 }
 
-// begin makes the inode without its name. If it fails it leaves things as they were.
-func (b *birth) begin(ctx context.Context) (err error) {
-	if b.retry { // else there is nothing to find, and the inode might have to wait for an absent node
+// begin creates the inode without its name. It undoes its work if it fails.
+func (b *builder) begin(ctx context.Context) (err error) {
+	if b.retry { // a first execution skips the read, which could wait for an absent node
 		if b.at, err = b.stage(ctx); err != nil {
-			return as(proto.ErrVDIWrite, err)
+			return withResult(proto.ErrVDIWrite, err)
 		}
 	}
 	if b.at < zero {
@@ -125,22 +128,22 @@ func (b *birth) begin(ctx context.Context) (err error) {
 }
 
 // freeze makes the head that child succeeds a snapshot, if there is one.
-func (b *birth) freeze(ctx context.Context) error {
+func (b *builder) freeze(ctx context.Context) error {
 	if b.frozen == nil {
 		return nil
 	}
 	if b.tag != nil {
 		label := proto.Label(*b.tag)
 		if err := write(ctx, b.next, *b.frozen, inode.TagField, label[:]); err != nil {
-			return as(proto.ErrVDIWrite, err)
+			return withResult(proto.ErrVDIWrite, err)
 		}
 	}
 	err := write(ctx, b.next, *b.frozen, inode.SnapTimeField, binary.LittleEndian.AppendUint64(nil, b.time))
-	return as(proto.ErrVDIWrite, err)
+	return withResult(proto.ErrVDIWrite, err)
 }
 
 // stage returns how far an earlier execution of this plan has come.
-func (b *birth) stage(ctx context.Context) (stage, error) {
+func (b *builder) stage(ctx context.Context) (stage, error) {
 	h, err := inode.ReadHeader(ctx, b.next, b.child)
 	switch {
 	case errors.Is(err, sheep.ErrNoObject):
@@ -157,14 +160,14 @@ func (b *birth) stage(ctx context.Context) (stage, error) {
 	return at, nil
 }
 
-// stageOf returns the stage that is recorded in the unused bytes of an inode, if the plan
-// with the index has made it.
+// stageOf decodes the stage from the unused bytes of an inode. ok is false unless the
+// plan with this index has written it.
 func stageOf(record []byte, index uint64) (at stage, ok bool) {
 	le := binary.LittleEndian
 	return stage(le.Uint32(record[4:])), le.Uint32(record) == stageMagic && le.Uint64(record[8:]) == index
 }
 
-func (b *birth) record(s stage) []byte {
+func (b *builder) record(s stage) []byte {
 	le := binary.LittleEndian
 	r := le.AppendUint32(nil, stageMagic)
 	r = le.AppendUint32(r, uint32(s))
@@ -172,7 +175,7 @@ func (b *birth) record(s stage) []byte {
 }
 
 // share makes the inode and raises the counts of base.
-func (b *birth) share(ctx context.Context, at stage) error {
+func (b *builder) share(ctx context.Context, at stage) error {
 	if at < counts {
 		nameless := b.header()
 		nameless.Name, nameless.CreateTime = "", 0
@@ -182,7 +185,7 @@ func (b *birth) share(ctx context.Context, at stage) error {
 			w.Data = proto.BTreeNode{Depth: proto.BTreeLeafDepth}.Append(w.Data)
 		}
 		if err := b.next.Write(ctx, b.child.Ref(sheep.InodeObject(b.child.ID)), &w); err != nil {
-			return as(proto.ErrVDIWrite, err)
+			return withResult(proto.ErrVDIWrite, err)
 		}
 		if b.base == nil {
 			return nil
@@ -191,24 +194,24 @@ func (b *birth) share(ctx context.Context, at stage) error {
 			return err
 		}
 		if err := write(ctx, b.next, b.child, inode.UnusedField, b.record(counts)); err != nil {
-			return as(proto.ErrVDIWrite, err)
+			return withResult(proto.ErrVDIWrite, err)
 		}
 	}
 	if err := b.countInBase(ctx, 1); err != nil {
 		return err
 	}
-	return as(proto.ErrVDIWrite, write(ctx, b.next, b.child, inode.UnusedField, b.record(zero)))
+	return withResult(proto.ErrVDIWrite, write(ctx, b.next, b.child, inode.UnusedField, b.record(zero)))
 }
 
 // copyMap copies the slots of base that are in use. A reference of the copy has
 // the next generation and, for now, the count of the original.
-func (b *birth) copyMap(ctx context.Context) error {
+func (b *builder) copyMap(ctx context.Context) error {
 	buf := make([]byte, inode.PageSlots*proto.GRefSize)
 	base := (*b.base).Ref(sheep.InodeObject(b.base.ID))
 	err := inode.ReadMap(ctx, b.next, *b.base, 0, proto.MaxMapEntries, func(page inode.MapPage) error {
 		grefs := buf[:page.Len()*proto.GRefSize]
 		if err := b.next.Read(ctx, base, grefs, grefOffset(page.First)); err != nil {
-			return as(proto.ErrBaseVDIRead, err)
+			return withResult(proto.ErrBaseVDIRead, err)
 		}
 		b.used = append(b.used, page.First)
 		for i := range page.Len() {
@@ -220,15 +223,16 @@ func (b *birth) copyMap(ctx context.Context) error {
 			putGref(grefs, i, r)
 		}
 		if err := writeRuns(ctx, b.next, b.child, inode.SlotOffset(page.First), page.Slots); err != nil {
-			return as(proto.ErrVDIWrite, err)
+			return withResult(proto.ErrVDIWrite, err)
 		}
-		return as(proto.ErrVDIWrite, writeRuns(ctx, b.next, b.child, grefOffset(page.First), grefs))
+		return withResult(proto.ErrVDIWrite, writeRuns(ctx, b.next, b.child, grefOffset(page.First), grefs))
 	})
-	return as(proto.ErrBaseVDIRead, err)
+	return withResult(proto.ErrBaseVDIRead, err)
 }
 
-// countInBase sets the counts of base to those that child keeps, plus n.
-func (b *birth) countInBase(ctx context.Context, n uint32) error {
+// countInBase sets each count of base to its saved value in child, plus n. The values
+// are absolute, so the step may be repeated.
+func (b *builder) countInBase(ctx context.Context, n uint32) error {
 	return b.eachReference(ctx, func(first uint32, grefs []byte) error {
 		return runs(grefs, func(from, to int) error {
 			part := grefs[from:to]
@@ -238,19 +242,19 @@ func (b *birth) countInBase(ctx context.Context, n uint32) error {
 				}
 			}
 			err := write(ctx, b.next, *b.base, grefOffset(first)+uint32(from), part)
-			return as(proto.ErrBaseVDIWrite, err)
+			return withResult(proto.ErrBaseVDIWrite, err)
 		})
 	})
 }
 
-// eachReference calls fn with the references of child, in parts. Every slot in
-// use has one that is not zero: it has the generation 1 at least.
-func (b *birth) eachReference(ctx context.Context, fn func(first uint32, grefs []byte) error) error {
+// eachReference calls fn with the references of child, page by page. The reference of a
+// used slot is never zero, because its generation is at least 1.
+func (b *builder) eachReference(ctx context.Context, fn func(first uint32, grefs []byte) error) error {
 	buf := make([]byte, inode.PageSlots*proto.GRefSize)
 	child := b.child.Ref(sheep.InodeObject(b.child.ID))
 	page := func(first uint32) error {
 		if err := b.next.Read(ctx, child, buf, grefOffset(first)); err != nil {
-			return as(proto.ErrVDIWrite, err)
+			return withResult(proto.ErrVDIWrite, err)
 		}
 		return fn(first, buf)
 	}
@@ -265,9 +269,9 @@ func (b *birth) eachReference(ctx context.Context, fn func(first uint32, grefs [
 	return inode.ReadMap(ctx, b.next, b.child, 0, proto.MaxMapEntries, func(p inode.MapPage) error { return page(p.First) })
 }
 
-// finish clears the counts of the child, which has not been copied yet, and then
-// gives it its header.
-func (b *birth) finish(ctx context.Context) error {
+// finish clears the counts of child, because no VDI has copied its map yet. Then it
+// writes the header, which makes the name visible.
+func (b *builder) finish(ctx context.Context) error {
 	if b.base != nil {
 		err := b.eachReference(ctx, func(first uint32, grefs []byte) error {
 			counted := false
@@ -290,7 +294,7 @@ func (b *birth) finish(ctx context.Context) error {
 }
 
 // header returns the header of the child.
-func (b *birth) header() proto.InodeHeader {
+func (b *builder) header() proto.InodeHeader {
 	copies, policy := b.child.Policy.Wire()
 	store := uint8(proto.StorePlain)
 	if b.child.Hyper {
@@ -308,16 +312,16 @@ func (b *birth) header() proto.InodeHeader {
 		VDI:         b.child.ID,
 		Parent:      b.child.Parent,
 	}
-	if b.born != nil {
-		h.Tag, h.SnapTime = *b.born, b.time
+	if b.childTag != nil {
+		h.Tag, h.SnapTime = *b.childTag, b.time
 	}
 	return h
 }
 
-// undo takes back what share has done, in an order that lets the plan be run
-// again if this node dies meanwhile. If undo fails base's references may be
-// counted once more than there are, and the inode stays without a name.
-func (b *birth) undo(ctx context.Context) {
+// undo reverses share. Another node can resume the plan after each of its steps. If undo
+// fails, a nameless inode stays, and the counts of base may be one too high: a leak,
+// never a loss.
+func (b *builder) undo(ctx context.Context) {
 	if ctx.Err() != nil {
 		return // the next executor goes on
 	}
@@ -345,7 +349,7 @@ func write(ctx context.Context, to sheep.Objects, v sheep.VDI, off uint32, p []b
 	return nil
 }
 
-// writeRuns writes the parts of p that are not zero.
+// writeRuns writes the parts of p that are not zero, so that the inode stays sparse.
 func writeRuns(ctx context.Context, to sheep.Objects, v sheep.VDI, off uint32, p []byte) error {
 	return runs(p, func(from, end int) error { return write(ctx, to, v, off+uint32(from), p[from:end]) })
 }
