@@ -12,8 +12,8 @@ import (
 	"syscall"
 )
 
-// DefaultPort is the port of the protocol.
-const DefaultPort = 10809
+// defaultPort is the port of the protocol.
+const defaultPort = 10809
 
 // An Address is where a server listens: HOST:PORT, :PORT for every address of
 // the machine, unix:PATH, or systemd for the sockets that systemd has passed.
@@ -36,7 +36,7 @@ func ParseAddress(s string) (Address, error) {
 	}
 	host, port, err := net.SplitHostPort(s)
 	if err != nil {
-		if host, port, err = net.SplitHostPort(s + ":" + strconv.Itoa(DefaultPort)); err != nil || host == "" {
+		if host, port, err = net.SplitHostPort(s + ":" + strconv.Itoa(defaultPort)); err != nil || host == "" {
 			return Address{}, fmt.Errorf("nbd address %q: neither HOST:PORT, :PORT, unix:PATH nor systemd", s)
 		}
 	}

@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// DefaultPort is the port of the protocol.
-const DefaultPort = 10809
+// defaultPort is the port of the protocol.
+const defaultPort = 10809
 
 // An Address is where an NBD server listens: HOST:PORT or unix:PATH.
 type Address struct {
@@ -27,7 +27,7 @@ func ParseAddress(s string) (Address, error) {
 	}
 	host, port, err := net.SplitHostPort(s)
 	if err != nil {
-		host, port = strings.TrimSuffix(strings.TrimPrefix(s, "["), "]"), strconv.Itoa(DefaultPort)
+		host, port = strings.TrimSuffix(strings.TrimPrefix(s, "["), "]"), strconv.Itoa(defaultPort)
 		if strings.Contains(host, ":") && net.ParseIP(host) == nil {
 			host = ""
 		}

@@ -22,7 +22,7 @@ type Host struct {
 	Proc string // empty: /proc
 
 	// Open returns the kernel's client or an error that matches
-	// os.ErrNotExist; nil is OpenKernel.
+	// os.ErrNotExist; nil is openKernel.
 	Open func() (Kernel, error)
 
 	// Load loads the kernel's module. It is called when the kernel has no
@@ -141,7 +141,7 @@ func readLine(path string) (string, error) {
 func (h Host) kernel(ctx context.Context) (Kernel, error) {
 	open := h.Open
 	if open == nil {
-		open = OpenKernel
+		open = openKernel
 	}
 	k, err := open()
 	if errors.Is(err, fs.ErrNotExist) && h.Load != nil && !h.loaded() && h.Load(ctx) == nil {

@@ -127,9 +127,9 @@ type kernel struct {
 
 var _ Kernel = (*kernel)(nil)
 
-// OpenKernel returns the NBD client of this machine's kernel. Without one it
+// openKernel returns the NBD client of this machine's kernel. Without one it
 // fails with an error that matches os.ErrNotExist.
-func OpenKernel() (Kernel, error) {
+func openKernel() (Kernel, error) {
 	conn, err := genetlink.Dial(nil)
 	if err != nil {
 		return nil, fmt.Errorf("open generic netlink: %w", err)

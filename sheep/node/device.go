@@ -22,6 +22,8 @@ type device struct {
 	writer *blockdev.Disk // the view for writes, made once to keep them free of allocations
 }
 
+var _ nbd.Acker = (*device)(nil)
+
 // view returns the disk for a request of n bytes that is dropped if the client goes first.
 func (d *device) view(n uint64, claim sheep.Claim) *blockdev.Disk {
 	by := d.caller

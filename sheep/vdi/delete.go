@@ -71,9 +71,6 @@ func (o *Operations) toDelete(ctx context.Context, t Task, p deletePlan) (sheep.
 // checkLock refuses to delete a VDI that another gateway has locked. The requester's own
 // lock is no obstacle, because QEMU locks a snapshot before it deletes it.
 func (o *Operations) checkLock(v sheep.VDI, requester string) error {
-	if o.cfg.DeleteLocked == DeleteAnyLocked {
-		return nil
-	}
 	foreign := func(n sheep.Node) bool { return n.Addr.String() != requester }
 	lock := o.dir.LockOf(v.ID)
 	switch lock.State {

@@ -30,24 +30,9 @@ type OperationsConfig struct {
 	// Self is the address of this node as locks have it.
 	Self sheep.Node
 
-	// DeleteLocked says which locks of a VDI do not protect it.
-	DeleteLocked LockPolicy
-
 	Now func() time.Time // nil: the clock
 	Log *slog.Logger     // nil discards
 }
-
-// A LockPolicy says whether a locked VDI may be deleted, in clusters that lock.
-type LockPolicy uint8
-
-const (
-	// DeleteOwnLocked lets a VDI be deleted through the gateway that locked
-	// it, and no other. QEMU locks a snapshot before it deletes it.
-	DeleteOwnLocked LockPolicy = iota
-
-	// DeleteAnyLocked ignores locks, as C Sheepdog does.
-	DeleteAnyLocked
-)
 
 // NewOperations returns the operations of a node. guard and next must be the links that
 // serve its clients.
