@@ -1,6 +1,7 @@
 package command_test
 
 import (
+	"net"
 	"net/netip"
 	"testing"
 	"testing/synctest"
@@ -18,6 +19,13 @@ const firstPort = 7000
 
 // startTime is when the cluster of a test starts.
 func startTime() time.Time { return time.Date(2026, 11, 21, 0, 7, 11, 0, time.UTC) }
+
+// TestMain makes the first lookup of a host. Package net creates its channels then, and a
+// channel of one synctest bubble would be fatal in any other.
+func TestMain(m *testing.M) {
+	_, _ = net.LookupHost("bad..name") // invalid, so no query is sent
+	m.Run()
+}
 
 // simulate runs a test beside the others, on a simulated clock that shows startTime.
 func simulate(t *testing.T, test func(*testing.T)) {
