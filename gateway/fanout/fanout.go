@@ -72,65 +72,39 @@ func New(c Cluster, local *replica.Replica, peers Peers, log *slog.Logger) *Fano
 	return f
 }
 
-// Read fills p from the nearest copy of the object.
+// A layout spreads an object over its holders. Each method makes one try in the view v,
+// whose epoch is ref.Epoch. The epoch loop repeats a try that the next epoch may cure.
+type layout interface {
+	read(ctx context.Context, v *nodes, ref sheep.Ref, p []byte, off uint32) error
+	write(ctx context.Context, v *nodes, ref sheep.Ref, w *sheep.Write) error
+	remove(ctx context.Context, v *nodes, ref sheep.Ref) error
+}
+
+// layout returns the layout of objects with the given policy.
+func (f *Fanout) layout(sheep.Policy) layout { return replicas{f} }
+
+// Read fills p from offset off of the object.
 func (f *Fanout) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) error {
 	return f.retry(ctx, "read", ref, func(v *nodes) error {
 		ref.Epoch = v.Epoch
-		holders, err := place(v, ref)
-		if err != nil {
-			return err
-		}
-		return f.readAny(ctx, v, ref, holders.list(), p, off)
+		return f.layout(ref.Policy).read(ctx, v, ref, p, off)
 	})
 }
 
-// Write changes every copy of the object.
+// Write changes the object at every holder.
 func (f *Fanout) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
 	return f.retry(ctx, "write", ref, func(v *nodes) error {
 		ref.Epoch = v.Epoch
-		holders, err := placeForWrite(v, ref)
-		if err != nil {
-			return err
-		}
-		if !w.Create {
-			f.precheck(ctx, v, ref, holders.list())
-		}
-		for {
-			recalls := f.local.Recalls(ref.ID)
-			took, err := f.writeAll(ctx, v, ref, w, holders.list())
-			if err == nil && f.local.Recalls(ref.ID) != recalls {
-				continue // a holder may have lost what it has answered
-			}
-			if err == nil && !w.Durable {
-				f.deferred.note(v, ref.ID.VDI(), took)
-			}
-			return err
-		}
+		return f.layout(ref.Policy).write(ctx, v, ref, w)
 	})
 }
 
-// Remove removes every copy of the object. If there was none it returns
-// sheep.ErrNoObject.
+// Remove removes the object at every holder. It returns sheep.ErrNoObject if no holder
+// had it.
 func (f *Fanout) Remove(ctx context.Context, ref sheep.Ref) error {
 	return f.retry(ctx, "remove", ref, func(v *nodes) error {
-		for found := false; ; {
-			recalls := f.local.Recalls(ref.ID)
-			errs, err := f.askAll(ctx, v, ref, f.local.Remove, f.peers.Remove)
-			if err != nil {
-				return err
-			}
-			err = removed(errs)
-			found = found || err == nil
-			switch missing := errors.Is(err, sheep.ErrNoObject); {
-			case err != nil && !missing:
-				return err
-			case f.local.Recalls(ref.ID) != recalls: // as in Write
-			case found:
-				return nil
-			default:
-				return err
-			}
-		}
+		ref.Epoch = v.Epoch
+		return f.layout(ref.Policy).remove(ctx, v, ref)
 	})
 }
 

@@ -41,7 +41,7 @@ func (s *prechecks) begin(e sheep.Epoch, id sheep.ObjectID) (done chan struct{},
 
 // precheck makes all holders verify their copies before the first write to the object in
 // this epoch. It ignores their errors: the write meets them again.
-func (f *Fanout) precheck(ctx context.Context, v *nodes, ref sheep.Ref, holders []int) {
+func (f replicas) precheck(ctx context.Context, v *nodes, ref sheep.Ref, holders []int) {
 	if v.complete {
 		return
 	}
@@ -54,7 +54,7 @@ func (f *Fanout) precheck(ctx context.Context, v *nodes, ref sheep.Ref, holders 
 }
 
 // checkCopies has the holders look at their copies, and waits for their answers.
-func (f *Fanout) checkCopies(ctx context.Context, v *nodes, ref sheep.Ref, holders []int) {
+func (f replicas) checkCopies(ctx context.Context, v *nodes, ref sheep.Ref, holders []int) {
 	ref.OnStale = sheep.StaleReject
 	var wg sync.WaitGroup
 	req := inflight.Of(ctx)

@@ -11,11 +11,18 @@ import (
 	"sheepdog/sheep"
 )
 
-// readAny asks the holders one after the other: this node first, and last those
-// that stand in for absent nodes. Only if none has the object are those asked again
-// that would have to fetch it. An object that no holder has does not exist; any
-// other failure of all of them is reported.
-func (f *Fanout) readAny(ctx context.Context, v *nodes, ref sheep.Ref, holders []int, p []byte, off uint32) error {
+// replicas is the layout in which every holder has a whole copy of the object.
+type replicas struct{ *Fanout }
+
+// read asks the holders one after the other. The first round skips holders that would
+// have to fetch the object; the second round makes them fetch it. The error is
+// sheep.ErrNoObject only if every holder says so.
+func (f replicas) read(ctx context.Context, v *nodes, ref sheep.Ref, p []byte, off uint32) error {
+	placed, err := place(v, ref)
+	if err != nil {
+		return err
+	}
+	holders := placed.list()
 	f.order(v, ref, holders)
 	all := len(holders)
 	var lost []int
@@ -49,7 +56,7 @@ func (f *Fanout) readAny(ctx context.Context, v *nodes, ref sheep.Ref, holders [
 const readRepairTimeout = time.Second
 
 // readRepair tells the holders in lost that the object exists. They then fetch it.
-func (f *Fanout) readRepair(ctx context.Context, v *nodes, ref sheep.Ref, lost []int) {
+func (f replicas) readRepair(ctx context.Context, v *nodes, ref sheep.Ref, lost []int) {
 	if len(lost) == 0 {
 		return
 	}
@@ -60,7 +67,7 @@ func (f *Fanout) readRepair(ctx context.Context, v *nodes, ref sheep.Ref, lost [
 }
 
 // order puts the holders into the order in which a read asks them.
-func (f *Fanout) order(v *nodes, ref sheep.Ref, holders []int) {
+func (f replicas) order(v *nodes, ref sheep.Ref, holders []int) {
 	n := v.prefer(ref, holders)
 	for _, group := range [...][]int{holders[:n], holders[n:]} {
 		if k := slices.Index(group, v.Self); k >= 0 {
@@ -80,12 +87,12 @@ func rotate(s []int, n int) {
 	slices.Reverse(s)
 }
 
-func (f *Fanout) readFrom(ctx context.Context, v *nodes, i int, ref sheep.Ref, p []byte, off uint32) error {
+func (f replicas) readFrom(ctx context.Context, v *nodes, i int, ref sheep.Ref, p []byte, off uint32) error {
 	inflight.Of(ctx).Asks(v.Epoch, v.Nodes, []int{i}, v.Self)
 	return f.readCopy(ctx, v, i, ref, p, off)
 }
 
-func (f *Fanout) readCopy(ctx context.Context, v *nodes, i int, ref sheep.Ref, p []byte, off uint32) error {
+func (f replicas) readCopy(ctx context.Context, v *nodes, i int, ref sheep.Ref, p []byte, off uint32) error {
 	if i == v.Self {
 		return f.local.Read(ctx, ref, p, off)
 	}
@@ -96,33 +103,57 @@ func (f *Fanout) readCopy(ctx context.Context, v *nodes, i int, ref sheep.Ref, p
 // fetch the object.
 const minCopiesForLaggingWrite = 3
 
-// writeAll has all holders take w, and returns those that have.
-//
-// One holder that has yet to fetch the object does not hold up the write if it is on
-// two others at least: it is told of it afterwards, and fetches what they have then.
-func (f *Fanout) writeAll(ctx context.Context, v *nodes, ref sheep.Ref, w *sheep.Write, holders []int) (took []int, err error) {
-	if w.Create || len(holders) < minCopiesForLaggingWrite {
-		return holders, f.sendAll(ctx, v, ref, w, holders)
+// write sends w to all holders. It starts again if a holder recalls the object meanwhile:
+// that holder has replaced its copy, and may have lost the write that it answered.
+func (f replicas) write(ctx context.Context, v *nodes, ref sheep.Ref, w *sheep.Write) error {
+	placed, err := placeForWrite(v, ref)
+	if err != nil {
+		return err
 	}
-	ref.OnStale = sheep.StaleReject
-	n, err := f.send(ctx, v, ref, w, holders)
-	if n == len(holders) || sheep.NextEpoch.MayCure(err) {
-		return holders, err
+	holders := placed.list()
+	if !w.Create {
+		f.precheck(ctx, v, ref, holders)
+		if len(holders) >= minCopiesForLaggingWrite {
+			ref.OnStale = sheep.StaleReject
+		}
 	}
-	took, ref.OnStale = holders, sheep.StaleSync
-	if n == len(holders)-1 {
-		took, ref.OnStale = holders[:n], sheep.StaleMarkDirty
+	for {
+		recalls := f.local.Recalls(ref.ID)
+		took, err := f.send(ctx, v, ref, w, holders)
+		if took < len(holders) && !sheep.NextEpoch.MayCure(err) {
+			more, again := f.sendToStale(ctx, v, ref, w, holders[took:])
+			took, err = took+more, worse(err, again)
+		}
+		if err != nil {
+			return err
+		}
+		if f.local.Recalls(ref.ID) != recalls {
+			continue
+		}
+		if !w.Durable {
+			f.deferred.note(v, ref.ID.VDI(), holders[:took])
+		}
+		return nil
 	}
-	return took, worse(err, f.sendAll(ctx, v, ref, w, holders[n:]))
 }
 
-// sendAll is send to holders who are to take w.
-func (f *Fanout) sendAll(ctx context.Context, v *nodes, ref sheep.Ref, w *sheep.Write, holders []int) error {
-	n, err := f.send(ctx, v, ref, w, holders)
-	if n < len(holders) {
+// sendToStale sends w again to the holders that rejected it, and returns how many of them
+// have the data then. A single stale holder only records a dirty range, because at least
+// two others have the write. Several stale holders must fetch the object first.
+func (f replicas) sendToStale(ctx context.Context, v *nodes, ref sheep.Ref, w *sheep.Write, stale []int) (took int, err error) {
+	switch {
+	case ref.OnStale != sheep.StaleReject: // they were asked to fetch it, and could not
+		return 0, sheep.ErrStaleCopy
+	case len(stale) == 1:
+		ref.OnStale = sheep.StaleMarkDirty
+	default:
+		ref.OnStale, took = sheep.StaleSync, len(stale)
+	}
+	n, err := f.send(ctx, v, ref, w, stale)
+	if n < len(stale) {
 		err = worse(err, sheep.ErrStaleCopy)
 	}
-	return err
+	return took, err
 }
 
 // send sends w to the holders at once and waits for all answers. This node's own
@@ -130,7 +161,7 @@ func (f *Fanout) sendAll(ctx context.Context, v *nodes, ref sheep.Ref, w *sheep.
 // current, and who say so, are moved behind the others, of which there are n. If some
 // have no such object and others have, it is sent to those again, as to somebody who
 // has lost it.
-func (f *Fanout) send(ctx context.Context, v *nodes, ref sheep.Ref, w *sheep.Write, holders []int) (n int, err error) {
+func (f replicas) send(ctx context.Context, v *nodes, ref sheep.Ref, w *sheep.Write, holders []int) (n int, err error) {
 	g := f.group(len(holders))
 	g.request = inflight.Of(ctx)
 	g.round = g.request.Asks(v.Epoch, v.Nodes, holders, v.Self)
@@ -180,4 +211,26 @@ func arrange(holders []int, stale, missing uint32) (took, lost int) {
 	lost = pick(missing) - took
 	pick(stale)
 	return took, lost
+}
+
+// remove removes all copies. Like write, it starts again after a recall.
+func (f replicas) remove(ctx context.Context, v *nodes, ref sheep.Ref) error {
+	for found := false; ; {
+		recalls := f.local.Recalls(ref.ID)
+		errs, err := f.askAll(ctx, v, ref, f.local.Remove, f.peers.Remove)
+		if err != nil {
+			return err
+		}
+		err = removed(errs)
+		found = found || err == nil
+		switch {
+		case err != nil && !errors.Is(err, sheep.ErrNoObject):
+			return err
+		case f.local.Recalls(ref.ID) != recalls:
+			continue
+		case found:
+			return nil
+		}
+		return err
+	}
 }
