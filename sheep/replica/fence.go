@@ -2,25 +2,12 @@ package replica
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync/atomic"
 	"time"
 
 	"sheepdog/sheep"
 )
-
-// An aheadError says that a write carries a generation of the ownership of a VDI that
-// this node does not know. A new owner may write before this node has applied the entry
-// of the log that made it one.
-type aheadError struct {
-	vdi        sheep.VDIID
-	generation sheep.Generation
-}
-
-func (e *aheadError) Error() string {
-	return fmt.Sprintf("generation %d of VDI %v is not known here", e.generation, e.vdi)
-}
 
 // A reign is what the replica knows of the owners of a VDI. Its times count from the
 // begin of the replica; 0 is never.
@@ -72,13 +59,10 @@ func (r *Replica) checkUnowned(vdi sheep.VDIID) error {
 // LastChange returns how long ago data of vdi changed here last before generation g was
 // granted, or false if that was in no reign that this replica knows of.
 func (r *Replica) LastChange(ctx context.Context, vdi sheep.VDIID, g sheep.Generation) (time.Duration, bool, error) {
-	rg := r.reign(vdi)
-	if rg.newest.Load() < uint64(g) {
-		if err := r.catchUp(ctx, &aheadError{vdi, g}); err != nil {
-			return 0, false, err
-		}
+	if err := r.awaitGeneration(ctx, vdi, g); err != nil {
+		return 0, false, err
 	}
-	last := rg.before.Load()
+	last := r.reign(vdi).before.Load()
 	return time.Since(r.began) - time.Duration(last), last != 0, nil
 }
 
@@ -98,23 +82,23 @@ func (r *Replica) checkGeneration(id sheep.ObjectID, g sheep.Generation) error {
 	case g == seen:
 		return nil
 	case g > seen:
-		return &aheadError{vdi, g}
+		return errAhead
 	}
 	return fmt.Errorf("write to VDI %v under generation %d, the newest is %d: %w", vdi, g, seen, sheep.ErrStaleOwner)
 }
 
-// catchUp returns nil if a request that has ended in err may be tried again, because
-// this node has caught up with the log. Otherwise it returns why not.
-func (r *Replica) catchUp(ctx context.Context, err error) error {
-	e, ok := errors.AsType[*aheadError](err)
-	if !ok {
-		return err
+// awaitGeneration returns nil once this node knows generation g of vdi, or a newer one. If
+// the log has never granted g, the error is sheep.ErrStaleOwner.
+func (r *Replica) awaitGeneration(ctx context.Context, vdi sheep.VDIID, g sheep.Generation) error {
+	newest := &r.reign(vdi).newest
+	if newest.Load() >= uint64(g) {
+		return nil
 	}
 	if err := r.epochs.Sync(ctx); err != nil {
-		return fmt.Errorf("ask for the owner of VDI %v: %w", e.vdi, err)
+		return fmt.Errorf("ask for the owner of VDI %v: %w", vdi, err)
 	}
-	if g := r.reign(e.vdi).newest.Load(); g < uint64(e.generation) {
-		return fmt.Errorf("write to VDI %v under generation %d, which nobody was granted: %w", e.vdi, e.generation, sheep.ErrStaleOwner)
+	if newest.Load() < uint64(g) {
+		return fmt.Errorf("write to VDI %v under generation %d, which nobody was granted: %w", vdi, g, sheep.ErrStaleOwner)
 	}
 	return nil
 }

@@ -22,11 +22,37 @@ func (l *log) Sync(context.Context) error {
 	return nil
 }
 
+func nothing() error { return nil }
+
+func TestTryAdmitLeavesUndecidedWhatIsAheadOfTheNode(t *testing.T) {
+	r := New(nil, 1, nil)
+	r.Install(3)
+	r.Fence(5, 7)
+	for _, tt := range []struct {
+		epoch        sheep.Epoch
+		generation   sheep.Generation
+		decided, ran bool
+	}{
+		{3, 7, true, true},
+		{2, 7, true, false},
+		{3, 6, true, false},
+		{4, 7, false, false},
+		{3, 8, false, false},
+	} {
+		ran := false
+		ref := sheep.Ref{ID: sheep.DataObject(5, 0), Epoch: tt.epoch, Generation: tt.generation}
+		decided, err := r.TryAdmit(t.Context(), ref, func() error { ran = true; return nil })
+		if refused := tt.decided && !tt.ran; decided != tt.decided || ran != tt.ran || (err != nil) != refused {
+			t.Errorf("got decided %v, ran %v, error %v; want %+v", decided, ran, err, tt)
+		}
+	}
+}
+
 func TestOnlyTheNewestOwnerWrites(t *testing.T) {
 	l := &log{granted: 7}
 	l.r = New(nil, 1, l)
 	write := func(g sheep.Generation) error {
-		return l.r.inEpoch(t.Context(), 0, func() error { return l.r.checkGeneration(sheep.DataObject(5, 0), g) })
+		return l.r.Admit(t.Context(), sheep.Ref{ID: sheep.DataObject(5, 0), Generation: g}, nothing)
 	}
 	for _, tt := range []struct {
 		name       string
@@ -53,7 +79,7 @@ func TestWhoKnowsOfNoOwnerReadsNothingOfItsWrites(t *testing.T) {
 	read := sheep.Ref{ID: sheep.DataObject(vdi, 0), Epoch: 3, Unowned: true}
 	expect := func(when string, want error) {
 		t.Helper()
-		if err := r.admit(read); !errors.Is(err, want) || want == nil && err != nil {
+		if err := r.Admit(t.Context(), read, nothing); !errors.Is(err, want) || want == nil && err != nil {
 			t.Errorf("%s: %v, want %v", when, err, want)
 		}
 	}

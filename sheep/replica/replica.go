@@ -19,12 +19,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/store"
@@ -119,9 +116,6 @@ type Replica struct {
 // ErrNotHolder is what a node answers that is not to hold the object.
 var ErrNotHolder = fmt.Errorf("%w: this node is not to hold it", sheep.ErrNoObject)
 
-// errAhead says that a request is of an epoch that this node has not reached.
-var errAhead = errors.New("request is ahead of this node")
-
 // New returns a replica over st that refuses everything until Serve and
 // Install are called.
 func New(st *store.Store, inc sheep.Incarnation, epochs Epochs) *Replica {
@@ -137,25 +131,8 @@ func (r *Replica) Serve(t Verifier, failed func(error)) { r.verifier, r.failed =
 // It must be called before the first request.
 func (r *Replica) Overflow(fn func() bool) { r.overflow = fn }
 
-// noRoom returns err, which a change has ended with. If that lacks room that others
-// have, the sender is to repeat it.
-func (r *Replica) noRoom(err error) error {
-	if errors.Is(err, sheep.ErrNoSpace) && r.overflow != nil && r.overflow() {
-		return fmt.Errorf("%w: the disk is full, and other nodes take objects from it: %v", sheep.ErrAgain, err)
-	}
-	return err
-}
-
 // Incarnation returns the number of this life of the daemon.
 func (r *Replica) Incarnation() sheep.Incarnation { return r.incarnation }
-
-// Install makes e the epoch that requests must carry. It returns when every
-// write admitted before has been applied or refused.
-func (r *Replica) Install(e sheep.Epoch) {
-	r.gate.Lock()
-	defer r.gate.Unlock()
-	r.epoch = e
-}
 
 // Ready returns when this node's copy, or its absence, is known to be current, or says
 // why that has no end here. That may take until absent nodes are back.
@@ -170,10 +147,44 @@ func (r *Replica) Ready(ctx context.Context, ref sheep.Ref) error {
 	return nil
 }
 
+// errNotUpToDate says that a request must wait for the verification of the copy.
+var errNotUpToDate = fmt.Errorf("%w: it is not verified", sheep.ErrStaleCopy)
+
+// whenReady calls try after Ready. It starts again if the copy has lost its state in between,
+// or if try finds the copy bad or lost.
+func (r *Replica) whenReady(ctx context.Context, ref sheep.Ref, try func(sheep.Ref) error) error {
+	for {
+		if err := r.Ready(ctx, ref); err != nil {
+			return err
+		}
+		switch err := try(ref); {
+		case ref.PeersHaveIt && errors.Is(err, sheep.ErrNoObject):
+			r.verifier.MarkBad(ref.ID)
+			ref.PeersHaveIt = false // once only: the object may have been removed since
+		case !errors.Is(err, sheep.ErrStaleCopy):
+			return err
+		case ref.OnStale == sheep.StaleMarkDirty:
+			ref.OnStale = sheep.StaleSync // no resync takes dirty ranges any more
+		}
+	}
+}
+
+// withCopy runs fn under the gate once the copy is up to date.
+func (r *Replica) withCopy(ctx context.Context, ref sheep.Ref, fn func() error) error {
+	return r.whenReady(ctx, ref, func(ref sheep.Ref) error {
+		return r.Admit(ctx, ref, func() error {
+			if !r.verifier.UpToDate(ref) {
+				return errNotUpToDate
+			}
+			return r.classifyError(ref.ID, fn())
+		})
+	})
+}
+
 // Read fills p from offset off of this node's copy.
 func (r *Replica) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) error {
-	r.throttle.served.Add(1)
-	return r.admitted(ctx, ref, nil, func() error { return r.store.Read(ref.ID, ref.Size, p, off) })
+	r.NoteRequest()
+	return r.withCopy(ctx, ref, func() error { return r.store.Read(ref.ID, ref.Size, p, off) })
 }
 
 // ReadAny is Read of a copy in any state: recovery asks for what is there.
@@ -191,170 +202,6 @@ func (r *Replica) noteBad(id sheep.ObjectID, err error) error {
 	}
 	return err
 }
-
-// Write applies w to this node's copy. When it returns nil the write is as
-// durable as w asks.
-func (r *Replica) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
-	commit, err := r.apply(ctx, ref, w)
-	if err != nil {
-		return r.noRoom(err)
-	}
-	return r.classifyError(ref, commit.Wait(ctx))
-}
-
-// StartWrite is Write that calls done instead of returning. It applies the
-// write before it returns if nothing must be waited for; done may run on the
-// caller's goroutine or another and must not block. It keeps w until done runs.
-func (r *Replica) StartWrite(ctx context.Context, ref sheep.Ref, w *sheep.Write, done func(error)) {
-	commit, now, err := r.writeNow(ctx, ref, w)
-	switch {
-	case !now:
-		go func() { done(r.Write(ctx, ref, w)) }()
-	case err != nil:
-		done(r.noRoom(r.classifyError(ref, err)))
-	case commit.Pending():
-		commit.Notify(func(err error) { done(r.classifyError(ref, err)) })
-	default:
-		done(nil)
-	}
-}
-
-// writeNow applies w if nothing must be waited for before, and reports whether
-// that was so.
-func (r *Replica) writeNow(ctx context.Context, ref sheep.Ref, w *sheep.Write) (commit store.Commit, now bool, err error) {
-	if w.Create || ref.PeersHaveIt {
-		return commit, false, nil
-	}
-	r.gate.RLock()
-	defer r.gate.RUnlock()
-	if ctx.Err() != nil {
-		return commit, true, context.Cause(ctx) // see underGate
-	}
-	if err := r.admit(ref); err != nil {
-		_, ahead := errors.AsType[*aheadError](err)
-		return commit, !ahead && !errors.Is(err, errAhead), err
-	}
-	if !r.verifier.UpToDate(ref) {
-		return commit, false, nil
-	}
-	r.throttle.served.Add(1)
-	commit, err = r.store.Write(ref.ID, ref.Size, ref.Epoch, w)
-	return commit, true, err
-}
-
-// Remove removes this node's copy, durably, and so that a node which is absent
-// learns of it. If there is no copy it does the latter and returns
-// sheep.ErrNoObject.
-func (r *Replica) Remove(ctx context.Context, ref sheep.Ref) error {
-	var commit store.Commit
-	missing := false
-	err := r.verifier.Replace(ref, func() error {
-		return r.inEpoch(ctx, ref.Epoch, func() error {
-			if err := r.checkGeneration(ref.ID, ref.Generation); err != nil {
-				return err
-			}
-			var err error
-			if ref.Trash != 0 {
-				commit, err = r.store.Trash(ref.ID, ref.Epoch, ref.Trash, r.currentAs(ref))
-			} else {
-				commit, err = r.store.Remove(ref.ID, ref.Epoch)
-			}
-			if missing = errors.Is(err, sheep.ErrNoObject); missing {
-				return nil // its absence is current from now on
-			}
-			return err
-		})
-	})
-	if err == nil {
-		err = commit.Wait(ctx)
-	}
-	if err == nil && missing {
-		return fmt.Errorf("remove object %v: %w", ref.ID, sheep.ErrNoObject)
-	}
-	return r.classifyError(ref, err)
-}
-
-// currentAs returns the epoch of ref if this node's copy is known to be current, else 0.
-func (r *Replica) currentAs(ref sheep.Ref) sheep.Epoch {
-	if r.verifier.UpToDate(ref) {
-		return ref.Epoch
-	}
-	return 0
-}
-
-// Keep puts the first ref.Size bytes of this node's copy of an inode into the trash, too.
-func (r *Replica) Keep(ctx context.Context, ref sheep.Ref) error {
-	var kept error
-	whole := ref
-	whole.Size = sheep.InodeSize
-	err := r.admitted(ctx, whole, nil, func() error {
-		kept = r.store.Keep(ref.ID, ref.Size, ref.Trash, ref.Epoch)
-		return nil // that the trash has no room says nothing of the copy
-	})
-	return errors.Join(err, kept)
-}
-
-// Flush makes every deferred write to vdi that this node has answered durable.
-// What this node may have lost of them when it started again, or others when
-// they left, it has from another node by then: should that one be the next to
-// fail, no older copy must pass for what was flushed.
-func (r *Replica) Flush(ctx context.Context, e sheep.Epoch, vdi sheep.VDIID) error {
-	if err := r.inEpoch(ctx, e, func() error { return nil }); err != nil {
-		return err
-	}
-	if !r.verifier.AllUpToDate(e) {
-		if err := r.verifyIntents(ctx, e, vdi); err != nil {
-			return fmt.Errorf("flush VDI %v: %w", vdi, r.noRoom(err))
-		}
-	}
-	for {
-		err := r.store.Flush(ctx, vdi)
-		bad := slices.DeleteFunc(r.store.BadObjects(), func(id sheep.ObjectID) bool { return id.VDI() != vdi })
-		if !errors.Is(err, sheep.ErrIO) || len(bad) == 0 || r.store.Err() != nil {
-			return r.classifyError(sheep.Ref{ID: sheep.InodeObject(vdi)}, err)
-		}
-		for _, id := range bad { // fetched from another node they are good, and durable
-			r.verifier.MarkBad(id)
-			err := r.verifier.Verify(ctx, sheep.Ref{ID: id, Epoch: e})
-			if errors.Is(err, ErrNotHolder) { // until it is removed as surplus
-				err = fmt.Errorf("%w: the surplus copy of object %v is bad", sheep.ErrIO, id)
-			}
-			if err != nil {
-				return fmt.Errorf("flush VDI %v: %w", vdi, err)
-			}
-		}
-	}
-}
-
-// verifyWidth is how many objects a flush has compared at a time. A comparison mostly
-// waits for other nodes.
-const verifyWidth = 8
-
-// verifyIntents verifies the objects of vdi that this node has written lately.
-func (r *Replica) verifyIntents(ctx context.Context, e sheep.Epoch, vdi sheep.VDIID) error {
-	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(verifyWidth)
-	for _, id := range append(r.store.Intents(), r.verifier.OwnIntents(vdi)...) {
-		if id.VDI() != vdi {
-			continue
-		}
-		group.Go(func() error {
-			err := r.verifier.Verify(ctx, sheep.Ref{ID: id, Epoch: e})
-			if errors.Is(err, ErrNotHolder) {
-				return nil
-			}
-			return err
-		})
-	}
-	return group.Wait()
-}
-
-// Recall says that a node replaces its copy of the object by that of another. It may have
-// answered a change that the other has yet to get: whoever makes one makes it again.
-func (r *Replica) Recall(id sheep.ObjectID) { r.recalls[id%256].Add(1) }
-
-// Recalls returns a number that Recall changes. Recalls of other objects may change it, too.
-func (r *Replica) Recalls(id sheep.ObjectID) uint32 { return r.recalls[id%256].Load() }
 
 // States returns the states of the objects ids, in their order.
 func (r *Replica) States(ctx context.Context, e sheep.Epoch, ids []sheep.ObjectID) ([]State, error) {
@@ -402,141 +249,4 @@ func (r *Replica) Digest(ctx context.Context, e sheep.Epoch, id sheep.ObjectID) 
 		return r.noteBad(id, err)
 	})
 	return sum, err
-}
-
-func (r *Replica) apply(ctx context.Context, ref sheep.Ref, w *sheep.Write) (commit store.Commit, err error) {
-	write := func() error {
-		commit, err = r.store.Write(ref.ID, ref.Size, ref.Epoch, w)
-		return err
-	}
-	r.throttle.served.Add(1)
-	if !w.Create {
-		err = r.admitted(ctx, ref, w, write)
-		return commit, err
-	}
-	err = r.verifier.Replace(ref, func() error {
-		return r.inEpoch(ctx, ref.Epoch, func() error {
-			if err := r.checkGeneration(ref.ID, ref.Generation); err != nil {
-				return err
-			}
-			return write()
-		})
-	})
-	return commit, r.classifyError(ref, err)
-}
-
-// admitted runs fn under the gate once the copy is up to date and ref admitted. If it
-// is not, ref says what becomes of the request, which is w if it is a write.
-func (r *Replica) admitted(ctx context.Context, ref sheep.Ref, w *sheep.Write, fn func() error) error {
-	for {
-		if err := r.Ready(ctx, ref); err != nil {
-			return err
-		}
-		err := r.underGate(ctx, func() error {
-			if err := r.admit(ref); err != nil {
-				return err
-			}
-			switch {
-			case r.verifier.UpToDate(ref):
-				return r.classifyError(ref, fn())
-			case ref.OnStale == sheep.StaleMarkDirty && w != nil && r.verifier.MarkDirty(ref, w.Off, w.Len()):
-				return nil
-			}
-			return sheep.ErrStaleCopy
-		})
-		switch {
-		case err == nil:
-			return nil
-		case errors.Is(err, errAhead):
-			if err := r.epochs.WaitEpoch(ctx, ref.Epoch); err != nil {
-				return err
-			}
-		case ref.PeersHaveIt && errors.Is(err, sheep.ErrNoObject):
-			r.verifier.MarkBad(ref.ID)
-			ref.PeersHaveIt = false // or it is elsewhere no more
-		case !errors.Is(err, sheep.ErrStaleCopy):
-			if err := r.catchUp(ctx, err); err != nil {
-				return err
-			}
-		case ref.OnStale == sheep.StaleMarkDirty:
-			ref.OnStale = sheep.StaleSync // there is nothing to be fetched, or it has just been
-		}
-	}
-}
-
-// classifyError turns an I/O error of the store into what becomes of it. If the store
-// has failed as a whole this node must go, and the request be repeated without
-// it; if only the object's file has, the copy is to be replaced by another. A
-// change for which there was no room may have reached other copies.
-func (r *Replica) classifyError(ref sheep.Ref, err error) error {
-	switch {
-	case err == nil:
-		return nil
-	case errors.Is(err, sheep.ErrNoSpace):
-		r.verifier.MarkUnverified(ref.ID)
-		return err
-	case !errors.Is(err, sheep.ErrIO):
-		return err
-	}
-	if cause := r.store.Err(); cause != nil {
-		r.failed(cause)
-		return fmt.Errorf("%w: the store of this node has failed: %v", sheep.ErrNetwork, err)
-	}
-	r.verifier.MarkBad(ref.ID)
-	return fmt.Errorf("%w: %v", sheep.ErrStaleCopy, err)
-}
-
-// inEpoch runs fn under the gate once this node is at epoch e.
-func (r *Replica) inEpoch(ctx context.Context, e sheep.Epoch, fn func() error) error {
-	for {
-		err := r.underGate(ctx, func() error {
-			if err := r.checkEpoch(e); err != nil {
-				return err
-			}
-			return fn()
-		})
-		switch {
-		case err == nil:
-			return nil
-		case errors.Is(err, errAhead):
-			err = r.epochs.WaitEpoch(ctx, e)
-		default:
-			err = r.catchUp(ctx, err)
-		}
-		if err != nil {
-			return err
-		}
-	}
-}
-
-// underGate runs fn, unless nobody waits for the request any more: its sender may have
-// repeated it, and changed the object since.
-func (r *Replica) underGate(ctx context.Context, fn func() error) error {
-	r.gate.RLock()
-	defer r.gate.RUnlock()
-	if ctx.Err() != nil {
-		return context.Cause(ctx)
-	}
-	return fn()
-}
-
-// admit checks epoch and generation. The caller holds the gate.
-func (r *Replica) admit(ref sheep.Ref) error {
-	if err := r.checkEpoch(ref.Epoch); err != nil {
-		return err
-	}
-	if ref.Unowned {
-		return r.checkUnowned(ref.ID.VDI())
-	}
-	return r.checkGeneration(ref.ID, ref.Generation)
-}
-
-func (r *Replica) checkEpoch(e sheep.Epoch) error {
-	switch {
-	case e == r.epoch:
-		return nil
-	case int32(e-r.epoch) > 0:
-		return errAhead
-	}
-	return &sheep.StaleEpochError{Sent: e, Current: r.epoch}
 }

@@ -56,6 +56,9 @@ func (c *throttle) serves(now time.Time) bool {
 	return c.busy
 }
 
+// NoteRequest counts a request of a client. Background work gives way to these.
+func (r *Replica) NoteRequest() { r.throttle.served.Add(1) }
+
 // NoteBusy says that another node, which background work makes use of, serves
 // clients at the moment.
 func (r *Replica) NoteBusy() {

@@ -1,0 +1,136 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"sheepdog/sheep"
+	"sheepdog/sheep/store"
+)
+
+// StartWrite applies w to this node's copy, and calls done once: with nil when the write is
+// as durable as w asks. StartWrite waits for no other node and for no sync. done may run on
+// the caller's goroutine or on another, and must not block. w must stay as it is until then.
+func (r *Replica) StartWrite(ctx context.Context, ref sheep.Ref, w *sheep.Write, done func(error)) {
+	r.NoteRequest()
+	if !w.Create && !ref.PeersHaveIt {
+		commit, err := r.tryWrite(ctx, ref, w)
+		if !errors.Is(err, errAhead) && !errors.Is(err, errNotUpToDate) {
+			r.answer(ref.ID, commit, err, done)
+			return
+		}
+	}
+	go r.writeWhenReady(ctx, ref, w, done)
+}
+
+// Write is StartWrite that waits for the answer.
+func (r *Replica) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
+	answer := make(chan error, 1)
+	r.StartWrite(ctx, ref, w, func(err error) { answer <- err })
+	return <-answer
+}
+
+// tryWrite is the one place where a write reaches the store. If the write has to wait,
+// the error is errAhead or errNotUpToDate.
+func (r *Replica) tryWrite(ctx context.Context, ref sheep.Ref, w *sheep.Write) (commit store.Commit, err error) {
+	r.gate.RLock()
+	defer r.gate.RUnlock()
+	switch err = r.check(ctx, ref); {
+	case err != nil:
+		return commit, err
+	case w.Create || r.verifier.UpToDate(ref):
+		commit, err = r.store.Write(ref.ID, ref.Size, ref.Epoch, w)
+		return commit, r.classifyError(ref.ID, err)
+	case ref.OnStale == sheep.StaleMarkDirty && r.verifier.MarkDirty(ref, w.Off, w.Len()):
+		return commit, nil
+	}
+	return commit, errNotUpToDate
+}
+
+// writeWhenReady repeats tryWrite until nothing is left to wait for. A creation replaces
+// the whole copy, so it waits only for a running verification, and starts none.
+func (r *Replica) writeWhenReady(ctx context.Context, ref sheep.Ref, w *sheep.Write, done func(error)) {
+	var commit store.Commit
+	write := func(ref sheep.Ref) (err error) {
+		for {
+			if commit, err = r.tryWrite(ctx, ref, w); !errors.Is(err, errAhead) {
+				return err
+			}
+			if err := r.awaitLog(ctx, ref); err != nil {
+				return err
+			}
+		}
+	}
+	var err error
+	if w.Create {
+		err = r.verifier.Replace(ref, func() error { return write(ref) })
+	} else {
+		err = r.whenReady(ctx, ref, write)
+	}
+	r.answer(ref.ID, commit, err, done)
+}
+
+// answer calls done with the outcome of a write, as soon as its commit has one.
+func (r *Replica) answer(id sheep.ObjectID, commit store.Commit, err error, done func(error)) {
+	if err != nil || !commit.Pending() {
+		done(r.retryIfFull(err))
+		return
+	}
+	commit.Notify(func(err error) { done(r.classifyError(id, err)) })
+}
+
+// Remove removes this node's copy, durably, and so that a node which is absent
+// learns of it. If there is no copy it does the latter and returns
+// sheep.ErrNoObject.
+func (r *Replica) Remove(ctx context.Context, ref sheep.Ref) error {
+	var commit store.Commit
+	missing := false
+	err := r.verifier.Replace(ref, func() error {
+		return r.Admit(ctx, ref, func() (err error) {
+			if ref.Trash != 0 {
+				commit, err = r.store.Trash(ref.ID, ref.Epoch, ref.Trash, r.currentAs(ref))
+			} else {
+				commit, err = r.store.Remove(ref.ID, ref.Epoch)
+			}
+			if missing = errors.Is(err, sheep.ErrNoObject); missing {
+				return nil // its absence is current from now on
+			}
+			return err
+		})
+	})
+	if err == nil {
+		err = commit.Wait(ctx)
+	}
+	if err == nil && missing {
+		return fmt.Errorf("remove object %v: %w", ref.ID, sheep.ErrNoObject)
+	}
+	return r.classifyError(ref.ID, err)
+}
+
+// currentAs returns the epoch of ref if this node's copy is known to be current, else 0.
+func (r *Replica) currentAs(ref sheep.Ref) sheep.Epoch {
+	if r.verifier.UpToDate(ref) {
+		return ref.Epoch
+	}
+	return 0
+}
+
+// Keep puts the first ref.Size bytes of this node's copy of an inode into the trash, too.
+func (r *Replica) Keep(ctx context.Context, ref sheep.Ref) error {
+	var kept error
+	whole := ref
+	whole.Size = sheep.InodeSize
+	err := r.withCopy(ctx, whole, func() error {
+		kept = r.store.Keep(ref.ID, ref.Size, ref.Trash, ref.Epoch)
+		return nil // that the trash has no room says nothing of the copy
+	})
+	return errors.Join(err, kept)
+}
+
+// Recall says that a node replaces its copy of the object by that of another. It may have
+// answered a change that the other has yet to get: whoever makes one makes it again.
+func (r *Replica) Recall(id sheep.ObjectID) { r.recalls[id%256].Add(1) }
+
+// Recalls returns a number that Recall changes. Recalls of other objects may change it, too.
+func (r *Replica) Recalls(id sheep.ObjectID) uint32 { return r.recalls[id%256].Load() }
