@@ -12,10 +12,39 @@ import (
 	"sheepdog/sheep/store"
 )
 
-// A source is where an object is fetched from.
+// A source supplies the bytes of an object that this node fetches.
 type source struct {
-	sheep.Node
-	upToDate bool // its copy is current, and takes all writes
+	io.ReaderAt
+	name string // for logs and errors
+
+	// upToDate says that the source takes every write, so that dirty ranges can be read
+	// from it. stillUpToDate asks the source again.
+	upToDate      bool
+	stillUpToDate func() (bool, error)
+}
+
+// peerSource returns the copy of id on node n as a source. Its requests end with ctx.
+func (r *Recoverer) peerSource(ctx context.Context, n sheep.Node, view *cluster.View, id sheep.ObjectID, upToDate bool) source {
+	to, ref := peer(view, n), r.ref(id, view.Epoch)
+	return source{
+		ReaderAt: fullReader(func(p []byte, off uint32) error { return r.peers.ReadAny(ctx, to, ref, p, off) }),
+		name:     n.String(),
+		upToDate: upToDate,
+		stillUpToDate: func() (bool, error) {
+			s, err := r.askState(ctx, n, view, id)
+			return s.UpToDate, err
+		},
+	}
+}
+
+// A fullReader is an io.ReaderAt that fills all of p or fails.
+type fullReader func(p []byte, off uint32) error
+
+func (read fullReader) ReadAt(p []byte, off int64) (int, error) {
+	if err := read(p, uint32(off)); err != nil {
+		return 0, err
+	}
+	return len(p), nil
 }
 
 // A fetchMode says whether a verification may fetch the object, and how urgently.
@@ -30,12 +59,12 @@ const (
 // fetch replaces this node's copy of id by that of another, and by what others
 // change meanwhile.
 func (r *Recoverer) fetch(ctx context.Context, from source, view *cluster.View, id sheep.ObjectID, written sheep.Epoch, mode fetchMode) error {
-	f := fetching{Recoverer: r, from: from, view: view, ref: r.ref(id, view.Epoch)}
+	f := fetching{Recoverer: r, from: from, ref: r.ref(id, view.Epoch)}
 	if r.wasDirty(id) {
 		written = view.Epoch // at the others it is
 	}
 	c := store.Copy{ID: id, Size: f.ref.Size, Epoch: written, LowPriority: mode == fetchInBackground}
-	err := r.store.Install(ctx, c, func(w io.WriterAt) error { return f.fill(ctx, w) })
+	err := r.store.Install(ctx, c, f.fill)
 	if err == nil && written != view.Epoch && r.wasDirty(id) {
 		err = r.store.Stamp(ctx, id, view.Epoch)
 	}
@@ -43,10 +72,10 @@ func (r *Recoverer) fetch(ctx context.Context, from source, view *cluster.View, 
 		r.failed(err) // a disk that takes no new file is good for nothing
 	}
 	if err != nil {
-		return fmt.Errorf("fetch object %v from %v: %w", id, from, err)
+		return fmt.Errorf("fetch object %v from %v: %w", id, from.name, err)
 	}
 	r.progress.fetched(f.ref.Size)
-	r.log.Debug("fetched object", "oid", id, "node", from, "epoch", view.Epoch)
+	r.log.Debug("fetched object", "oid", id, "node", from.name, "epoch", view.Epoch)
 	return nil
 }
 
@@ -54,7 +83,6 @@ func (r *Recoverer) fetch(ctx context.Context, from source, view *cluster.View, 
 type fetching struct {
 	*Recoverer
 	from   source
-	view   *cluster.View
 	ref    sheep.Ref
 	buf    []byte
 	remote error // the other's fault
@@ -65,35 +93,35 @@ type fetching struct {
 const openRounds = 4
 
 // fill writes the object into w, and what changes meanwhile.
-func (f *fetching) fill(ctx context.Context, w io.WriterAt) error {
+func (f *fetching) fill(w io.WriterAt) error {
 	f.buf = make([]byte, min(chunk, f.ref.Size))
 	if f.from.upToDate {
 		f.clearDirty(f.ref.ID) // it has them
 	}
-	err := f.copy(ctx, w, copies.Range{End: f.ref.Size})
+	err := f.copy(w, copies.Range{End: f.ref.Size})
 	for round := 1; err == nil && round <= openRounds; round++ {
 		var changes []copies.Range
-		changes, err = f.takeDirty(f.ref.ID, f.view.Epoch, round == openRounds)
+		changes, err = f.takeDirty(f.ref.ID, f.ref.Epoch, round == openRounds)
 		if len(changes) == 0 {
 			return err
 		}
 		for _, x := range changes {
 			if err == nil && f.from.upToDate {
-				err = f.copy(ctx, w, x)
+				err = f.copy(w, x)
 			}
 		}
 		if err == nil {
-			err = f.stillUpToDate(ctx)
+			err = f.checkSource()
 		}
 	}
 	return err
 }
 
 // copy writes an extent of the object into w.
-func (f *fetching) copy(ctx context.Context, w io.WriterAt, x copies.Range) error {
+func (f *fetching) copy(w io.WriterAt, x copies.Range) error {
 	for x.Off < x.End {
 		p := f.buf[:min(uint32(len(f.buf)), x.End-x.Off)]
-		if f.remote = f.peers.ReadAny(ctx, peer(f.view, f.from.Node), f.ref, p, x.Off); f.remote != nil {
+		if _, f.remote = f.from.ReadAt(p, int64(x.Off)); f.remote != nil {
 			return f.remote
 		}
 		if _, err := w.WriteAt(p, int64(x.Off)); err != nil {
@@ -104,11 +132,11 @@ func (f *fetching) copy(ctx context.Context, w io.WriterAt, x copies.Range) erro
 	return nil
 }
 
-// stillUpToDate returns nil if the source has all changes that were noted before.
+// checkSource returns nil if the source has all changes that were noted before.
 // One that has failed to make a change is not up to date from before it was noted.
-func (f *fetching) stillUpToDate(ctx context.Context) error {
-	s, err := f.askState(ctx, f.from.Node, f.view, f.ref.ID)
-	if err == nil && !(f.from.upToDate && s.UpToDate) {
+func (f *fetching) checkSource() error {
+	still, err := f.from.stillUpToDate()
+	if err == nil && !(f.from.upToDate && still) {
 		err = fmt.Errorf("%w: others have changed it meanwhile", sheep.ErrAgain)
 	}
 	f.remote = err

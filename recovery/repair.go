@@ -47,7 +47,7 @@ func (r *Recoverer) Repair(ctx context.Context, id sheep.ObjectID, from netip.Ad
 	case !state.UpToDate:
 		err = fmt.Errorf("repair object %v from %v, which is not certain any more: %w", id, view.Nodes[i], sheep.ErrAgain)
 	default:
-		err = r.fetch(ctx, source{view.Nodes[i], true}, view, id, state.Written, fetchNow)
+		err = r.fetch(ctx, r.peerSource(ctx, view.Nodes[i], view, id, true), view, id, state.Written, fetchNow)
 	}
 	if err != nil {
 		r.mu.Lock()

@@ -218,7 +218,7 @@ func (r *Recoverer) reconcile(ctx context.Context, id sheep.ObjectID, view *clus
 		if r.startResync(id, view.Epoch) && mode == noFetch {
 			return 0, fmt.Errorf("object %v in epoch %d: %w", id, view.Epoch, errMissing)
 		}
-		err = r.fetch(ctx, source{members[v.source], copies[v.source].UpToDate}, view, id, written, mode)
+		err = r.fetch(ctx, r.peerSource(ctx, members[v.source], view, id, copies[v.source].UpToDate), view, id, written, mode)
 		fetched = uint64(r.ref(id, view.Epoch).Size)
 	} else {
 		err = r.keep(ctx, id, view, v, written)
