@@ -1,6 +1,9 @@
 package sheep
 
-import "time"
+import (
+	"errors"
+	"time"
+)
 
 // A VDI is what every node knows of a virtual disk, without reading its inode.
 type VDI struct {
@@ -89,3 +92,10 @@ const (
 	ShareShared      ShareState = 2
 	ShareInvalidated ShareState = 3
 )
+
+// A Ticket names a period in which the owner of a VDI holds back writes in its object
+// cache. It is a random number other than 0. The cluster log ties it to a generation.
+type Ticket uint64
+
+// ErrNoTicket says that the cluster log knows no ticket of a VDI. It never crosses the wire.
+var ErrNoTicket = errors.New("the cluster log knows of no cached writes")

@@ -222,6 +222,7 @@ func (c *Cluster) buildView() *View {
 	}
 	s.healing.show(v, c.cfg.HealDelay)
 	s.deadlines.show(v)
+	v.Uncached = s.uncached
 	for i, m := range s.members {
 		v.Members[i] = Member{Node: m.node, Incarnation: m.inc, Joined: m.joined, Complete: m.complete, Durable: m.durable}
 	}

@@ -269,7 +269,7 @@ func (s *state) restart(last Entry, fx *effects) {
 		fresh.owners[vid] = owner{Ownership: s.owners[vid].Ownership}
 	}
 	fresh.healing = s.healing.afterRestart()
-	fresh.deadlines = s.deadlines
+	fresh.deadlines, fresh.uncached = s.deadlines, s.uncached
 	if !last.Fork {
 		fresh.former = s.previousRun()
 	}

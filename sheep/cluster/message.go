@@ -53,6 +53,10 @@ const (
 	kindSetLocks     messageKind = 40
 	kindQuiet        messageKind = 47
 	kindDurable      messageKind = 48
+	kindOpenTicket   messageKind = 60
+	kindCloseTicket  messageKind = 61
+	kindResumeTicket messageKind = 62
+	kindSetCaching   messageKind = 63
 )
 
 // decode reads the body of a message of kind k.
@@ -102,6 +106,14 @@ func (k messageKind) decode(d *decoder) message {
 		return decodeFreeze(d)
 	case kindDone:
 		return decodeDone(d)
+	case kindOpenTicket:
+		return openTicketMsg{d.vid(), sheep.Ticket(d.u64()), sheep.Generation(d.u64())}
+	case kindCloseTicket:
+		return closeTicketMsg{d.vid(), sheep.Ticket(d.u64()), d.bool()}
+	case kindResumeTicket:
+		return resumeTicketMsg{d.vid(), sheep.Ticket(d.u64())}
+	case kindSetCaching:
+		return setCachingMsg{d.vid(), d.bool()}
 	case kindLoss:
 		return lossMsg{vid: d.vid(), since: d.u64()}
 	case kindSetDelay:

@@ -57,6 +57,7 @@ func (s *state) setOwner(vid sheep.VDIID, o owner, fx *effects) {
 		o.Ownership = Ownership{Owner: o.prev, Node: s.member(o.prev).node, Generation: sheep.Generation(s.index)}
 	}
 	o.Draining = o.prev != 0
+	s.followOwner(vid, o)
 	if o.Owner == 0 {
 		delete(s.owners, vid)
 	} else {

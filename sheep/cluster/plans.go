@@ -228,6 +228,9 @@ func (m doneMsg) apply(s *state, from *member, _ *Entry, fx *effects) error {
 	}
 	s.vdis.moveLocks(m.changes)
 	s.vdis.moveLosses(m.changes)
+	if s.uncached.follow(&s.vdis, m.changes) {
+		fx.view = true
+	}
 	if s.deadlines.follow(&s.vdis, m.changes) {
 		fx.view = true
 	}

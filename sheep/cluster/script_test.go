@@ -164,6 +164,9 @@ func (p *player) summary() string {
 			}
 		}
 	}
+	if len(s.uncached) > 0 {
+		fmt.Fprintf(&line, " uncached %v", s.uncached)
+	}
 	if s.deadlines.cluster != 0 || len(s.deadlines.vdis) > 0 {
 		var v View
 		s.deadlines.show(&v)
@@ -361,6 +364,14 @@ func (p *player) message(verb string, rest []string) message {
 		return drainedMsg{vid(), gen()}
 	case "disown":
 		return disownMsg{vid(), gen()}
+	case "open-ticket":
+		return openTicketMsg{vid(), sheep.Ticket(number(a, "ticket", 0)), gen()}
+	case "close-ticket":
+		return closeTicketMsg{vid(), sheep.Ticket(number(a, "ticket", 0)), slices.Contains(rest, "recovered")}
+	case "resume-ticket":
+		return resumeTicketMsg{vid(), sheep.Ticket(number(a, "ticket", 0))}
+	case "caching":
+		return setCachingMsg{vid(), slices.Contains(rest, "on")}
 	case "loss":
 		return lossMsg{vid(), number(a, "since", 0)}
 	case "delay":

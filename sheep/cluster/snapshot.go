@@ -9,7 +9,8 @@ import (
 // stateVersion is the first byte of a snapshot. restoreState also reads the older
 // versions. Version 2 added deadlines and lock holders. Version 3 added state.moved.
 // Version 4 added store ids, quiet gateways and tenures.
-const stateVersion = 4
+// Version 5 added the tickets and switches of object caches.
+const stateVersion = 5
 
 // marshal encodes the state for restoreState. Equal states give equal bytes.
 func (s *state) marshal() []byte {
@@ -21,6 +22,7 @@ func (s *state) marshal() []byte {
 	b = appendBool(b, s.recoveryOff)
 	b = appendHealing(b, s.healing)
 	b = appendDeadlines(b, s.deadlines)
+	b = appendList(b, s.uncached, appendVID)
 	b = appendSettings(b, s.settings)
 	b = le.AppendUint32(b, uint32(s.epoch))
 	b = le.AppendUint64(b, uint64(s.epochTime))
@@ -64,6 +66,11 @@ func restoreState(b []byte) (*state, error) {
 	s.healing = d.healing()
 	if d.version >= 2 {
 		s.deadlines = d.deadlines()
+	}
+	if d.version >= 5 {
+		for range d.count(4) {
+			s.uncached.set(d.vid(), true)
+		}
 	}
 	s.settings = d.settings()
 	s.epoch = sheep.Epoch(d.u32())
@@ -173,6 +180,7 @@ func appendVDIState(b []byte, st *vdiState) []byte {
 	b = appendBool(b, st.orphaned)
 	b = le.AppendUint64(b, st.loss.Since)
 	b = appendBool(b, st.loss.Unverifiable)
+	b = appendTicket(appendBool(b, st.loss.Resumable), st.ticket)
 	b = le.AppendUint64(le.AppendUint64(b, st.tenure.Writer), uint64(st.tenure.Since))
 	b = append(b, byte(st.lock.State))
 	switch st.lock.State {
@@ -189,6 +197,9 @@ func (d *decoder) vdiState() *vdiState {
 	st := &vdiState{vdi: d.vdi(), used: d.bool(), epoch: sheep.Epoch(d.u32())}
 	st.orphaned = d.bool()
 	st.loss = WriteLoss{Since: d.u64(), Unverifiable: d.bool()}
+	if d.version >= 5 {
+		st.loss.Resumable, st.ticket = d.bool(), d.ticket()
+	}
 	if d.version >= 4 {
 		st.tenure = sheep.Tenure{Writer: d.u64(), Since: int64(d.u64())}
 	}

@@ -34,6 +34,7 @@ type state struct {
 	recoveryOff bool
 	healing     healing
 	deadlines   deadlines
+	uncached    uncached
 	members     []*member // in the order of their joins
 	waiting     []Entry   // joins that wait for the end of a cluster that shuts down
 	vdis        vdiTable

@@ -18,6 +18,7 @@ type vdiState struct {
 
 	orphaned bool // an owner has died since the last healed epoch
 	loss     WriteLoss
+	ticket   ticket
 }
 
 // A vdiTable holds the VDIs by number and by name.

@@ -75,6 +75,8 @@ type View struct {
 	Deadline     time.Duration                 // how long clients wait for a request; 0 is for ever
 	VDIDeadlines map[sheep.VDIID]time.Duration // of the VDIs that have one of their own
 
+	Uncached []sheep.VDIID // ascending; object caches must leave these VDIs alone
+
 	ForcedEpoch sheep.Epoch // members of older epochs that are missing were given up
 	HealedEpoch sheep.Epoch // the newest epoch that all its members were complete for
 	Joined      bool        // this node is a member

@@ -13,6 +13,7 @@ import (
 type WriteLoss struct {
 	Since        uint64 // the index of the entry that raised it; 0 if there is none
 	Unverifiable bool   // the owner, which knew the holders of the writes, has died too
+	Resumable    bool   // the object cache of the dead owner may still push the writes; see ticket
 }
 
 // A node that restarts cannot tell that it has lost deferred writes. But the log has seen
@@ -53,7 +54,7 @@ func (s *state) recordDeath(gone *member) {
 			st.loss.Unverifiable = st.loss.Since != 0
 		}
 		if (st.orphaned || o.Owner != 0) && s.mayHaveLost(st.vdi.Policy) {
-			st.loss = WriteLoss{Since: s.index, Unverifiable: st.orphaned}
+			st.loss = WriteLoss{Since: s.index, Unverifiable: st.orphaned || st.loss.Unverifiable}
 		}
 	}
 }
@@ -127,7 +128,10 @@ func (t *vdiTable) moveLosses(changes []VDIChange) {
 		}
 		if head := t.successor(c.VDI.Name, changes); head != nil {
 			head.orphaned, head.loss = st.orphaned, st.loss
-			st.orphaned, st.loss = false, WriteLoss{}
+			st.orphaned = false
+			if st.ticket.id == 0 { // the client of a cache may flush before it notices the snapshot
+				st.loss = WriteLoss{}
+			}
 		}
 	}
 }
