@@ -26,6 +26,7 @@ type disk struct {
 	lastLocal time.Time         // when the latest local request ended
 	leaving   bool              // a hand-over of own.Generation has been proposed
 	flushing  bool              // FlushAfterDeparture flushes it
+	resuming  bool              // Resume holds all requests
 	sent      *batch            // changes that are being forwarded
 	settling  []*batch          // older batches that Settle waits for
 	takeover  takeover
@@ -56,6 +57,9 @@ func (g *Gateway) disk(vdi sheep.VDIID) *disk {
 // Ownership applies a change of a VDI's owner. The calls must come in the order of the
 // cluster log. It does not wait.
 func (g *Gateway) Ownership(vdi sheep.VDIID, old, now cluster.Ownership) {
+	if !now.Draining {
+		g.releaseCache(vdi) // before the new ownership admits a request
+	}
 	d := g.disk(vdi)
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -92,7 +96,7 @@ func (d *disk) admitWrite(ctx context.Context, g *Gateway, by *sheep.Caller, loc
 			return admission{}, fmt.Errorf("write to VDI %v: %w", d.id, context.Cause(caller))
 		}
 		d.mu.Lock()
-		own, changed := d.own, d.changed
+		own, changed := d.admitting(), d.changed
 		settled := !own.Draining && !own.Plan
 		if own.Owner == g.self && settled && !d.leaving {
 			a := d.admitted(own.Generation, local)
@@ -105,7 +109,7 @@ func (d *disk) admitWrite(ctx context.Context, g *Gateway, by *sheep.Caller, loc
 			return admission{remote: own.Node, changed: changed}, nil
 		case !local:
 			return admission{}, &sheep.NotOwnerError{VDI: d.id}
-		case own.Owner == 0:
+		case own.Owner == 0 && !own.Draining:
 			inflight.Of(ctx).Waits(inflight.Log, 0, nil)
 			if err := g.own(caller, d.id); err != nil {
 				return admission{}, fmt.Errorf("take the ownership of VDI %v: %w", d.id, err)
@@ -136,7 +140,7 @@ func (d *disk) admitRead(ctx context.Context, g *Gateway, by *sheep.Caller, loca
 	}
 	for {
 		d.mu.Lock()
-		own, changed := d.own, d.changed
+		own, changed := d.admitting(), d.changed
 		if own.Owner == g.self && !own.Draining && !own.Plan {
 			a := d.admitted(own.Generation, local)
 			d.mu.Unlock()
@@ -144,7 +148,7 @@ func (d *disk) admitRead(ctx context.Context, g *Gateway, by *sheep.Caller, loca
 		}
 		d.mu.Unlock()
 		switch {
-		case own.Owner == 0:
+		case own.Owner == 0 && !own.Draining:
 			return admission{free: true, changed: changed}, nil
 		case own.Draining: // the former owner may still have writes in flight
 			inflight.Of(ctx).Waits(inflight.HandOver, 0, nil)
@@ -157,6 +161,14 @@ func (d *disk) admitRead(ctx context.Context, g *Gateway, by *sheep.Caller, loca
 			return admission{remote: own.Node, changed: changed}, nil
 		}
 	}
+}
+
+// admitting returns the ownership that decides on admissions. The replay of a cache counts as
+// the drain of this node's former life. The caller holds d.mu.
+func (d *disk) admitting() cluster.Ownership {
+	own := d.own
+	own.Draining = own.Draining || d.resuming
+	return own
 }
 
 // admitted counts a request as in flight. The caller holds d.mu.

@@ -50,7 +50,7 @@ func (g *Gateway) flush(ctx context.Context, d *disk) error {
 	unverifiable := func(forget func()) error {
 		return &sheep.LostWritesError{VDI: d.id, Why: "all nodes that held some deferred writes may be gone", Forget: forget}
 	}
-	if now := g.losses.PossibleLoss(d.id); err == nil && now.Unverifiable && now != loss {
+	if now := g.losses.PossibleLoss(d.id); err == nil && now.Unverifiable && (now.Since != loss.Since || !loss.Unverifiable) {
 		return unverifiable(func() {}) // found meanwhile; it may concern later writes, so the next flush reports it too
 	}
 	if loss.Since == 0 {
@@ -148,7 +148,7 @@ func (g *Gateway) disown(ctx context.Context, d *disk, own cluster.Ownership) er
 			return fmt.Errorf("give VDI %v up: %w", d.id, err)
 		}
 	}
-	err := g.below.Flush(ctx, d.id)
+	err := g.lastFlush(ctx, d.id)
 	g.requeueLossReport(ctx, d, err)
 	if err == nil && free {
 		err = g.ownerships.Disown(ctx, d.id, own.Generation)
@@ -162,7 +162,7 @@ func (g *Gateway) drain(ctx context.Context, d *disk, mine sheep.Generation) {
 	if err := d.waitQuiet(ctx); err != nil {
 		return
 	}
-	if err := g.below.Flush(ctx, d.id); err != nil {
+	if err := g.lastFlush(ctx, d.id); err != nil {
 		g.log.Error("cannot flush a VDI that is handed over", "vdi", d.id, "err", err)
 		g.requeueLossReport(ctx, d, err)
 	}

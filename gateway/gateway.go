@@ -16,14 +16,12 @@ package gateway
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"math"
 	"sync"
 	"time"
 
-	"sheepdog/gateway/inflight"
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
 )
@@ -96,7 +94,9 @@ const whole = math.MaxUint64
 // A Gateway serves the object requests of this node's clients. Owned serves the requests
 // that other gateways forward to it.
 type Gateway struct {
-	below      Below
+	below      Below // the cache if there is one, else direct
+	direct     Below
+	cache      Cache // may be nil
 	cluster    Membership
 	ownerships Ownerships
 	losses     Losses
@@ -113,6 +113,7 @@ type Gateway struct {
 // Parts is what a Gateway is made of.
 type Parts struct {
 	Below      Below
+	Cache      Cache // nil if the node has none
 	Cluster    Membership
 	Ownerships Ownerships
 	Losses     Losses
@@ -123,8 +124,13 @@ type Parts struct {
 
 // New returns a gateway. The caller must call Run, and Ownership for each change of an owner.
 func New(p Parts) *Gateway {
+	below := p.Below
+	if p.Cache != nil {
+		below = p.Cache
+	}
 	return &Gateway{
-		below: p.Below, cluster: p.Cluster, ownerships: p.Ownerships, losses: p.Losses, owners: p.Owners, self: p.Self, log: p.Log,
+		below: below, direct: p.Below, cache: p.Cache,
+		cluster: p.Cluster, ownerships: p.Ownerships, losses: p.Losses, owners: p.Owners, self: p.Self, log: p.Log,
 		disks:  make(map[sheep.VDIID]*disk),
 		wakeup: make(chan struct{}, 1),
 	}
@@ -148,63 +154,6 @@ func (g *Gateway) Run(ctx context.Context) error {
 			wg.Go(func() { task(ctx) })
 		}
 	}
-}
-
-// Read fills p from offset off of the object, after the earlier writes to the same range.
-// It checks the lease after it has the data, so an expelled node returns nothing outdated.
-func (g *Gateway) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) error {
-	return g.read(ctx, ref, p, off, true)
-}
-
-func (g *Gateway) read(ctx context.Context, ref sheep.Ref, p []byte, off uint32, forward bool) error {
-	d := g.disk(ref.ID.VDI())
-	for {
-		a, err := d.admitRead(ctx, g, ref.Caller, forward)
-		if err != nil {
-			return err
-		}
-		ref.Unowned = a.free
-		switch {
-		case a.owned:
-			if err = g.visit(ctx, ref.Caller, d, false, sheep.Node{}); err == nil {
-				err = g.readInOrder(ctx, d, ref, p, off)
-			}
-			d.release(a)
-		case a.remote.Addr.IsValid():
-			if !forward {
-				return &sheep.NotOwnerError{VDI: d.id, Owner: a.remote}
-			}
-			if err = g.visit(ctx, ref.Caller, d, false, a.remote); err == nil {
-				inflight.Of(ctx).AsksOwner(a.remote)
-				err = g.owners.Read(ctx, a.remote, ref, p, off)
-			}
-			if sheep.NextOwner.MayCure(err) {
-				if err = d.waitChange(ctx, g, a.changed); err == nil {
-					continue
-				}
-			}
-		default:
-			if err = g.below.Read(ctx, ref, p, off); a.free && errors.Is(err, sheep.ErrStaleOwner) {
-				if err = d.waitChange(ctx, g, a.changed); err == nil {
-					continue // a holder knows of an owner that this gateway has yet to hear of
-				}
-			}
-		}
-		if err == nil {
-			err = g.cluster.Lease()
-		}
-		return err
-	}
-}
-
-// readInOrder is read at the owner.
-func (g *Gateway) readInOrder(ctx context.Context, d *disk, ref sheep.Ref, p []byte, off uint32) error {
-	t, err := d.order.enter(ctx, ref, uint64(off), uint64(off)+uint64(len(p)), false)
-	if err != nil {
-		return err
-	}
-	defer d.order.leave(ref.ID, t)
-	return g.below.Read(ctx, ref, p, off)
 }
 
 // Write changes the object, after the earlier requests to the same range.
@@ -293,6 +242,12 @@ func (g *Gateway) write(ctx context.Context, d *disk, gen sheep.Generation, ref 
 	if w, err = g.resolveCopy(ctx, ref, w); err != nil {
 		return err
 	}
+	ref.Cache = g.wantsCache(ref)
+	if err := g.below.Write(ctx, ref, w); err != nil || !ref.Cache || g.cluster.Lease() == nil {
+		return err
+	}
+	// Without a lease only the holders know whether this gateway is still the owner.
+	ref.Cache = false
 	return g.below.Write(ctx, ref, w)
 }
 

@@ -12,7 +12,7 @@ import (
 func (g *Gateway) Owns(vdi sheep.VDIID) sheep.Generation {
 	d := g.disk(vdi)
 	d.mu.Lock()
-	own := d.own
+	own := d.admitting()
 	mine := own.Owner == g.self && !own.Plan && !own.Draining && !d.leaving
 	d.mu.Unlock()
 	if !mine || g.cluster.Lease() != nil { // the lease comes second, so it covers the ownership
@@ -34,7 +34,9 @@ func (g *Gateway) Owned(from sheep.Incarnation) Owned { return Owned{g: g, from:
 
 // Read is Gateway.Read at the owner.
 func (o Owned) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) error {
-	o.noteForwarded(ref.ID.VDI())
+	if o.g.cache == nil || !ref.ID.Metadata() { // a listing of the disks must not empty the cache
+		o.noteForwarded(ref.ID.VDI())
+	}
 	return o.g.read(ctx, ref, p, off, false)
 }
 
@@ -105,17 +107,28 @@ func (o Owned) noteForwarded(vdi sheep.VDIID) {
 	g, d := o.g, o.g.disk(vdi)
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	own := d.own
+	own := d.admitting()
 	if own.Owner != g.self || own.Plan || own.Draining || d.leaving || d.locals > 0 || time.Since(d.lastLocal) < idleAfter {
 		return
 	}
 	d.leaving = true
 	g.later(func(ctx context.Context) {
-		if err := g.ownerships.HandOver(ctx, vdi, own.Generation, o.from); err != nil {
+		if err := g.handOver(ctx, vdi, own.Generation, o.from); err != nil {
 			g.log.Debug("cannot hand a VDI over", "vdi", vdi, "err", err)
 			d.mu.Lock()
-			d.leaving = false
+			d.leaving, d.lastLocal = false, time.Now() // the next attempt comes after idleAfter
 			d.mu.Unlock()
 		}
 	})
+}
+
+// handOver proposes another owner. A drain that cannot push loses the cached writes, so the
+// VDI stays here until they are pushed.
+func (g *Gateway) handOver(ctx context.Context, vdi sheep.VDIID, gen sheep.Generation, to sheep.Incarnation) error {
+	if g.cache != nil {
+		if err := g.cache.Drain(ctx, vdi); err != nil {
+			return err
+		}
+	}
+	return g.ownerships.HandOver(ctx, vdi, gen, to)
 }

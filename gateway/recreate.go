@@ -16,7 +16,10 @@ func (g *Gateway) Recreate(ctx context.Context, ref sheep.Ref, w *sheep.Write) e
 	if err == nil {
 		defer d.release(a)
 		ref.Generation = a.generation
-		err = g.below.Write(ctx, ref, w)
+		err = g.direct.Write(ctx, ref, w) // a push of the cache may wait for the object, too
+		if g.cache != nil {
+			g.cache.Invalidate(d.id)
+		}
 	}
 	if err != nil {
 		return fmt.Errorf("recreate object %v: %w", ref.ID, err)

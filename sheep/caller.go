@@ -20,6 +20,9 @@ type Caller struct {
 	Claim  Claim // nil if no VDI lock restricts the request
 	Grant  Grant // nil unless the request is part of a plan or of an admitted request
 	Origin Origin
+
+	// WriteBack says that the client flushes, and accepts the object cache of its gateway.
+	WriteBack bool
 }
 
 // NewCaller returns the caller for the requests of c on a new connection.

@@ -27,6 +27,8 @@
 //	intent log   a store's durable list of the objects that it has written lately
 //	deferred     a write that is answered and not yet durable
 //	write loss   deferred writes that died with their holders; one flush reports it
+//	push, pull   the object cache writes dirty bytes to the cluster, or reads clean ones from it
+//	ticket       the entry of the cluster log that lets an owner hold back writes in its cache
 //	in flight    a request that has arrived and has no answer yet
 //	failover     a client's change to another node; it replays its deferred writes there
 //	report       what a node tells its operators

@@ -21,6 +21,7 @@ type Ref struct {
 	Trash FamilyID // of a removal: whose trash the copies go to; 0 gives back their space
 
 	Caller *Caller // on whose behalf the request is made; nil for the node itself
+	Cache  bool    // the object cache may serve the request; the gateway sets it
 }
 
 // A FamilyID tells a VDI, with all its snapshots and clones, from those that had the

@@ -86,7 +86,7 @@ func (f *Failover) repeat(ctx context.Context, p *endpoint, writes []bufferedWri
 	}
 	for _, w := range writes {
 		h := proto.Header{
-			Version: proto.OpWriteObj.Version(), Op: proto.OpWriteObj, Flags: proto.FlagWrite | proto.FlagCache,
+			Version: proto.OpWriteObj.Version(), Op: proto.OpWriteObj, Flags: proto.FlagWrite | proto.FlagCache | proto.FlagNoObjectCache,
 			Body: proto.ObjectBody{ID: w.id, Off: w.off}.Body(),
 		}
 		bounded, cancel := context.WithTimeout(ctx, restoreTimeout)

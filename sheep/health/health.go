@@ -157,6 +157,7 @@ type answer struct {
 	damage   report.Damage
 	scrub    report.Scrub
 	healing  report.Healing
+	cache    report.Cache
 	err      error
 }
 
@@ -180,6 +181,7 @@ func (r *Report) nodes(ctx context.Context, c *remote.Cluster, nodes []sheep.Nod
 		}
 		a.scrub, _ = remote.Report[report.Scrub](ctx, c, remote.Address(n))
 		a.damage, _ = remote.Report[report.Damage](ctx, c, remote.Address(n))
+		a.cache, _ = remote.Report[report.Cache](ctx, c, remote.Address(n))
 		return a
 	}
 	var all []answer
@@ -187,6 +189,7 @@ func (r *Report) nodes(ctx context.Context, c *remote.Cluster, nodes []sheep.Nod
 	for a := range remote.Ordered(slices.Values(nodes), askWidth, ask) {
 		all = append(all, a)
 		r.node(a)
+		r.cache(a.node, a.cache)
 		d.add(a.damage)
 	}
 	r.damage(d, func(id sheep.VDIID) string {

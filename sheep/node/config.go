@@ -41,6 +41,7 @@ type Config struct {
 	Recovery recovery.Throttle
 	Scrub    scrub.Config
 	NBD      NBDConfig
+	Cache    CacheConfig
 
 	// MaxFiles is how many files the process may have open; 0 means 1024. Native clients
 	// get a quarter of them, NBD clients an eighth. The store takes up to a half. Peers

@@ -134,6 +134,7 @@ func (e *exports) Open(ctx context.Context, name string, client nbd.Client) (nbd
 		key = diskKey{snapshot: sel.vdi.ID}
 	}
 	caller := sheep.NewCaller(sheep.Client{Kind: "nbd", Addr: client.Addr})
+	caller.WriteBack = true
 	user := blockdev.User{Caller: &caller, Writes: !e.cfg.ReadOnly && !sel.vdi.Snapshot}
 	d, err := e.disks.Open(ctx, key, newDiskSession(e.host, sel, &caller), user)
 	if err != nil {

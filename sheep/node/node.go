@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"sheepdog/cache"
 	"sheepdog/gateway"
 	"sheepdog/gateway/fanout"
 	"sheepdog/gateway/inflight"
@@ -54,6 +55,7 @@ type node struct {
 	recovery *recovery.Recoverer
 	scrub    *scrub.Scrubber
 	gateway  *gateway.Gateway
+	cache    *cache.Cache // nil if the node has none
 	fanout   *fanout.Fanout
 	requests *inflight.Table
 	ops      *vdi.Operations
@@ -91,6 +93,7 @@ func Run(ctx context.Context, cfg Config, ready func()) (err error) {
 	if err != nil {
 		return err
 	}
+	defer n.closeCache()
 	listeners, err := n.listen(ctx)
 	if err != nil {
 		return err
@@ -134,8 +137,7 @@ func newNode(cfg Config, st *store.Store) (*node, error) {
 		Node: n.self, FixedVNodes: fixed, HealDelay: cfg.HealDelay, History: history, Driver: driver,
 		Hooks: n, Executor: n, Health: st.Health, Log: cfg.Log,
 	})
-	n.build()
-	return n, nil
+	return n, n.build()
 }
 
 // holdsNothing returns an error if a gateway's store has objects. Other nodes never ask a
@@ -164,7 +166,7 @@ func selfNode(cfg Config, st *store.Store) (n sheep.Node, err error) {
 }
 
 // build makes the links and joins them, from the disk to the sockets.
-func (n *node) build() {
+func (n *node) build() error {
 	inc := n.cluster.Incarnation()
 	hello := proto.Hello{Version: proto.PeerVersion, Incarnation: inc, Node: n.self}
 	n.pools = newPools(hello, client.PoolConfig{Dial: n.cfg.Dial})
@@ -177,10 +179,10 @@ func (n *node) build() {
 	n.weights = newWeights(n)
 	n.replica.Overflow(n.weights.overflow)
 	n.fanout = fanout.New(n.cluster, n.replica, client.NewPeers(n.pools.peers), n.log)
-	n.gateway = gateway.New(gateway.Parts{
-		Below: n.fanout, Cluster: n.cluster, Ownerships: n.cluster, Losses: n.cluster,
-		Owners: client.NewOwners(n.pools.owners), Self: inc, Log: n.log,
-	})
+	if err := n.openCache(); err != nil {
+		return err
+	}
+	n.gateway = n.newGateway()
 	guard := vdi.NewGuard(n.gateway, n.cluster, vdi.GuardConfig{
 		Attributes: n.defaultPolicy, Sync: n.cluster.Sync, Announce: n.announce, AllKnown: n.allVDIsKnown, Keep: n.fanout.Keep, Log: n.log,
 	})
@@ -195,14 +197,15 @@ func (n *node) build() {
 	d := server.NewDaemon(server.Parts{
 		Guard: guard, Requests: n.requests, Operations: n.ops, Cluster: n.cluster,
 		Store: n.store, Replica: n.replica, Copies: n.replica, Changes: n.replica, Recovery: n.recovery,
-		Owner:   func(from sheep.Incarnation) server.Owner { return n.gateway.Owned(from) },
-		Settle:  n.gateway.Settle,
+		Owner:  func(from sheep.Incarnation) server.Owner { return n.gateway.Owned(from) },
+		Settle: n.gateway.Settle, ControlCache: n.controlCache,
 		Reports: n.reports(), Recreate: n.recreate, Trash: trashView{n.store}, Reweight: n.weights.measure,
 		Hello: hello, Dir: n.cfg.Dir, Locks: n.cfg.Locks, FixedVNodes: n.cfg.VNodes != 0, Kill: func() { n.stop(sheep.ErrKilled) },
 		Level: n.cfg.LogLevel, Log: n.log,
 	})
 	n.scrub = n.newScrub(d)
 	n.server = server.New(d, n.log, server.Config{Conns: max(n.cfg.MaxFiles/4, 1)})
+	return nil
 }
 
 // listen opens the sockets. It runs before the join, so a busy port costs no epoch.

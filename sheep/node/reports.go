@@ -17,6 +17,7 @@ func (n *node) reports() report.Table {
 	t := make(report.Table)
 	report.Add(t, n.members)
 	report.Add(t, n.slow)
+	report.Add(t, n.cacheReport)
 	report.Add(t, whileServing(n, n.healing))
 	report.Add(t, whileServing(n, n.waiting))
 	report.Add(t, whileServing(n, n.damage))

@@ -60,6 +60,9 @@ func (n *node) run(ctx context.Context, listeners []net.Listener, nbd nbdService
 		n.stop(memberErr)
 	})
 	back.Go(func() { _ = n.gateway.Run(inner) })
+	if n.cache != nil {
+		back.Go(func() { n.cache.Run(inner) })
+	}
 	back.Go(func() { _ = n.requests.Run(inner) })
 	back.Go(func() { _ = n.recovery.Run(inner) })
 	back.Go(func() { _ = n.scrub.Run(inner) })
@@ -110,7 +113,7 @@ func (n *node) export(ctx context.Context, nbd nbdService) error {
 
 // endService disconnects the clients, then flushes and gives up this gateway's VDIs.
 func (n *node) endService(exports *sync.WaitGroup) {
-	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout+n.pushTimeout())
 	defer cancel()
 	n.retire(exports)
 	n.flushOwned(ctx)

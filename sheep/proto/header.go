@@ -43,6 +43,8 @@ const (
 	FlagAttrCreate Flags = 0x0100 // GET_VDI_ATTR: create or set
 	FlagAttrExcl   Flags = 0x0200 // GET_VDI_ATTR: fail if it exists
 	FlagAttrDelete Flags = 0x0400 // GET_VDI_ATTR: delete
+
+	FlagNoObjectCache Flags = 0x8000 // ours: with FlagCache, defer at the holders but not in the object cache
 )
 
 // Has reports whether all of the bits are set.

@@ -96,6 +96,8 @@ const (
 
 	OpSnapshotVDI Opcode = 0xFB // VDIBody.Base and Size of a new head that is not as the one before or, with SnapID, of a second snapshot beneath it; data: name and tag; reply: VDIReply of the new head
 	OpSetLocks    Opcode = 0xFC // data: 1 if disks are to be locked, 0 if not, 4 bytes
+
+	OpControlCache Opcode = 0xFD // CacheBody
 )
 
 // Our own opcodes between daemons: never renumber.
@@ -244,6 +246,8 @@ var ops = [256]opInfo{
 
 	OpSnapshotVDI: {"SNAPSHOT_VDI", ClassInternal, ScopeCluster, false, true},
 	OpSetLocks:    {"SET_LOCKS", ClassInternal, ScopeCluster, false, true},
+
+	OpControlCache: {"CONTROL_CACHE", ClassInternal, ScopeLocal, false, false},
 
 	OpHello:       {"HELLO", ClassPeer, ScopeLocal, true, true},
 	OpPeerRead:    {"PEER_READ", ClassPeer, ScopePeer, false, false},

@@ -40,6 +40,9 @@ type Parts struct {
 	// is 0.
 	Recreate func(ctx context.Context, id, from sheep.ObjectID) error
 
+	// ControlCache carries out an order about the object cache. It may be nil.
+	ControlCache func(context.Context, proto.CacheBody) error
+
 	// Owner returns the Owner that serves the requests forwarded by one gateway.
 	Owner func(from sheep.Incarnation) Owner
 

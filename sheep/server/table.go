@@ -92,6 +92,7 @@ func operations() [256]operation {
 		proto.OpGetReport:    slow((*Daemon).getReport, proto.MaxReport),
 		proto.OpSetDeadline:  order((*Daemon).setDeadline, proto.DeadlineOrderSize),
 		proto.OpSetLocks:     order((*Daemon).setLocks, 4),
+		proto.OpControlCache: order((*Daemon).controlCache, 0),
 		proto.OpSnapshotVDI:  {run: (*Daemon).snapshotVDI, min: 2 * proto.LabelSize, max: 2 * proto.LabelSize, lasting: true},
 		proto.OpGetRecovery:  quick((*Daemon).getRecovery, proto.ThrottleSize),
 		proto.OpSetRecovery:  {run: (*Daemon).setRecovery, min: proto.ThrottleSize, inline: true},

@@ -2,8 +2,10 @@ package nodetest
 
 import (
 	"context"
+	"math/rand/v2"
 	"net"
 	"net/netip"
+	"strconv"
 	"sync"
 
 	"sheepdog/sheep"
@@ -21,6 +23,9 @@ type Machine struct {
 	Config node.Config
 	Disk   *vfstest.Memory
 
+	cacheDisk *vfstest.Memory // used if Config.Cache has a size
+	boots     int
+
 	cluster *Cluster
 	run     *run // nil while the machine is down
 }
@@ -32,6 +37,7 @@ type run struct {
 	store       *store.Store       // set before the node is ready
 	host        blockdev.LocalHost // set before the node is ready
 
+	breakCache   context.CancelCauseFunc
 	stop, unplug context.CancelFunc
 	done         chan error // gets the result of node.Run
 }
@@ -50,6 +56,9 @@ func (m *Machine) Start() {
 	r := &run{Driver: c.log.Driver(), stop: stop, unplug: unplug, done: make(chan error, 1)}
 	cfg, self := m.Config, host{plugged, m.Config.Addr}
 	cfg.Store.FS = m.Disk
+	cacheWorks, breakCache := context.WithCancelCause(plugged)
+	r.breakCache, cfg.Cache.Boot = breakCache, strconv.Itoa(m.boots)
+	cfg.Cache.FS = vfstest.Hooked(m.cacheDisk, func(vfstest.Op, string) error { return context.Cause(cacheWorks) })
 	cfg.Attach = func(h blockdev.LocalHost) { r.host = h }
 	cfg.OpenStore = func(dir string, cfg store.Config) (_ *store.Store, err error) {
 		r.store, err = store.Open(dir, cfg)
@@ -101,6 +110,16 @@ func (m *Machine) Wait() {
 
 // Crash takes the power from the machine. Its disk loses all that was not synced.
 func (m *Machine) Crash() {
+	m.Kill()
+	m.cacheDisk = m.cacheDisk.Crash(rand.New(rand.NewPCG(uint64(m.boots), 0)))
+	m.boots++
+}
+
+// BreakCacheDisk makes the disk of the object cache return err until the node ends.
+func (m *Machine) BreakCacheDisk(err error) { m.run.breakCache(err) }
+
+// Kill is Crash, except that the object cache finds all its files again, as after SIGKILL.
+func (m *Machine) Kill() {
 	m.run.unplug()
 	m.cluster.log.Expel(m.run.incarnation, "power failure")
 	m.Disk = m.Disk.Crash(nil)

@@ -52,7 +52,7 @@ func New(t testing.TB, n int, options ...func(*node.Config)) *Cluster {
 		log = slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelDebug}))
 	}
 	for i := range n {
-		m := &Machine{cluster: c, Disk: vfstest.NewMemory(1 << 40), Config: node.Config{
+		m := &Machine{cluster: c, cacheDisk: vfstest.NewMemory(1 << 40), Disk: vfstest.NewMemory(1 << 40), Config: node.Config{
 			Dir:   "/srv/sheep",
 			Addr:  netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), uint16(7000+i)),
 			Zone:  sheep.ZoneID(i),

@@ -1,0 +1,129 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"sheepdog/cache"
+	"sheepdog/gateway"
+	"sheepdog/sheep"
+	"sheepdog/sheep/client"
+	"sheepdog/sheep/proto"
+	"sheepdog/sheep/report"
+	"sheepdog/sheep/store/vfs"
+)
+
+// A CacheConfig describes the object cache of a node. A Size of 0 means that it has none.
+type CacheConfig struct {
+	cache.Config // Run sets its Log
+
+	Dir string // empty means "cache" in the store directory
+	FS  vfs.FS // takes the place of Dir, for tests
+}
+
+// openCache puts the object cache in front of the fan-out, if the node has one.
+func (n *node) openCache() (err error) {
+	cfg := n.cfg.Cache
+	if cfg.Size == 0 {
+		return nil
+	}
+	dir := cmp.Or(cfg.Dir, filepath.Join(n.cfg.Dir, "cache"))
+	if cfg.FS == nil {
+		if cfg.FS, err = vfs.OS(dir); err != nil {
+			return fmt.Errorf("open the object cache: %w", err)
+		}
+	}
+	cfg.Log = n.log
+	if n.cache, err = cache.Open(n.fanout, n.cluster, cfg.FS, cfg.Config); err != nil {
+		cfg.FS.Close()
+		return fmt.Errorf("open the object cache in %s: %v", dir, err) // vfs.ErrLocked would blame the store
+	}
+	return nil
+}
+
+func (n *node) closeCache() {
+	if n.cache == nil {
+		return
+	}
+	if err := n.cache.Close(); err != nil {
+		n.log.Warn("cannot close the object cache", "err", err)
+	}
+}
+
+// newGateway returns the gateway over the cache, or over the fan-out if there is no cache.
+func (n *node) newGateway() *gateway.Gateway {
+	parts := gateway.Parts{
+		Below: n.fanout, Cluster: n.cluster, Ownerships: n.cluster, Losses: n.cluster,
+		Owners: client.NewOwners(n.pools.owners), Self: n.cluster.Incarnation(), Log: n.log,
+	}
+	if n.cache == nil {
+		return gateway.New(parts)
+	}
+	parts.Cache = n.cache
+	g := gateway.New(parts)
+	for _, vdi := range n.cache.Unfinished() {
+		g.Resume(vdi, func(ctx context.Context) {
+			ref, _ := n.cluster.Ref(sheep.DataObject(vdi, 0)) // the log refuses an unknown VDI
+			n.cache.Resume(ctx, ref)
+		})
+	}
+	return g
+}
+
+// pushTimeout is the time that a stop adds for the dirty data of the cache. The next start
+// pushes the rest.
+func (n *node) pushTimeout() time.Duration {
+	if n.cache == nil || n.cache.Report().Dirty == 0 {
+		return 0
+	}
+	return syncTimeout
+}
+
+// controlCache carries out an operator's order. It leaves a write loss unacknowledged: the
+// disk's client has to hear of it.
+func (n *node) controlCache(ctx context.Context, b proto.CacheBody) error {
+	switch {
+	case b.Action == proto.CacheOn || b.Action == proto.CacheOff:
+		return n.cluster.SetCaching(ctx, b.VDI, b.Action == proto.CacheOn)
+	case n.cache == nil:
+		return nil
+	case b.Action == proto.CacheFlush:
+		return n.drainCache(ctx, b.VDI)
+	case b.VDI == 0:
+		n.cache.Purge()
+	default:
+		n.cache.Invalidate(b.VDI)
+	}
+	return nil
+}
+
+func (n *node) drainCache(ctx context.Context, vdi sheep.VDIID) error {
+	if err := n.cluster.Sync(ctx); err != nil { // caching may just have been switched off
+		return err
+	}
+	if own, _ := n.cluster.Owner(vdi); own.Owner != n.cluster.Incarnation() && !own.Draining {
+		return nil
+	}
+	return n.cache.Drain(ctx, vdi)
+}
+
+func (n *node) cacheReport(context.Context, sheep.VDIID) (report.Cache, error) {
+	if n.cache == nil {
+		return report.Cache{}, nil
+	}
+	r, view := n.cache.Report(), n.cluster.View()
+	for _, id := range view.Uncached {
+		if !slices.ContainsFunc(r.VDIs, func(v report.CachedVDI) bool { return v.VDI == id }) {
+			r.VDIs = append(r.VDIs, report.CachedVDI{VDI: id})
+		}
+	}
+	for i, cached := range r.VDIs {
+		v, _ := n.cluster.VDI(cached.VDI)
+		r.VDIs[i].Name, r.VDIs[i].Off = v.Name, !view.Cacheable(cached.VDI)
+	}
+	return r, nil
+}
