@@ -11,7 +11,7 @@ import (
 // settings are what can be changed while the tree is mounted.
 type settings struct {
 	pageCache   atomic.Bool // of volumes opened from now on
-	objectCache atomic.Bool // without effect
+	objectCache atomic.Bool
 }
 
 // configDir returns the directory "config".

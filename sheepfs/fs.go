@@ -27,7 +27,7 @@ type Config struct {
 	Timeout time.Duration
 
 	PageCache   bool // let the kernel keep the contents of volumes in memory
-	ObjectCache bool // remembered, and without effect: sheep have none
+	ObjectCache bool // volumes use the object cache of the sheep, if that has one
 
 	AllowOther bool   // let other users than the one who mounts use the tree
 	Mode       uint32 // permissions that files may have at most; 0 means 0700

@@ -19,6 +19,8 @@ type disks struct {
 	opened   blockdev.Shared[blockdev.Selection, *session]
 	failover *client.Failover
 	timeout  time.Duration // of a flush or a close
+
+	objectCache *atomic.Bool // the sheep may use its object cache
 }
 
 // open returns a handle of the disk of sel, which the caller releases.
@@ -101,6 +103,12 @@ func (s *session) MapVersion(sheep.VDIID) (version uint64, ok bool) {
 
 // Do implements client.Doer.
 func (s *session) Do(ctx context.Context, h proto.Header, payload, into []byte) (proto.Response, []byte, error) {
+	switch cached := s.disks.objectCache.Load(); {
+	case cached && h.Op == proto.OpReadObj:
+		h.Flags |= proto.FlagCache
+	case !cached && h.Op == proto.OpWriteObj:
+		h.Flags |= proto.FlagNoObjectCache
+	}
 	if l := s.lock.Load(); l != nil {
 		return l.Do(ctx, h, payload, into)
 	}

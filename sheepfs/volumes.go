@@ -35,7 +35,7 @@ var (
 // durable what was written.
 func (t *FS) newVolumes() *volumesDir {
 	r := client.NewFailover(t.admin.Server(), client.FailoverConfig{Timeout: t.cfg.Timeout, Log: t.log})
-	v := &volumesDir{dir: *t.dir("volume", nil, dirOps{}), disks: &disks{failover: r, timeout: t.cfg.Timeout}}
+	v := &volumesDir{dir: *t.dir("volume", nil, dirOps{}), disks: &disks{failover: r, timeout: t.cfg.Timeout, objectCache: &t.settings.objectCache}}
 	t.wg.Go(func() {
 		<-t.ctx.Done()
 		if err := v.disks.close(); err != nil {

@@ -35,7 +35,8 @@ type config struct {
 	// The store and recovery.
 	noSync      bool
 	trash       time.Duration // how long deleted VDIs can be restored; negative means not at all
-	journalSize int64         // bytes of the write journal; 0 means the store's default
+	cache       node.CacheConfig
+	journalSize int64 // bytes of the write journal; 0 means the store's default
 	recovery    recovery.Throttle
 	scrub       scrub.Config
 

@@ -17,6 +17,7 @@ func runNode(ctx context.Context, cfg config, ready func()) error {
 	for i, addr := range cfg.nbd.Addrs {
 		cfg.nbd.Addrs[i] = addr.WithActivation(activatedSockets())
 	}
+	cfg.cache.Boot = bootID()
 	return node.Run(ctx, node.Config{
 		Dir:       cfg.dir,
 		Addr:      netip.AddrPortFrom(cfg.myAddr, cfg.port),
@@ -32,6 +33,7 @@ func runNode(ctx context.Context, cfg config, ready func()) error {
 		Recovery:  cfg.recovery,
 		Scrub:     cfg.scrub,
 		NBD:       cfg.nbd,
+		Cache:     cfg.cache,
 		MaxFiles:  maxFiles(),
 		Log:       cfg.log,
 		LogLevel:  logLevel{cfg.threshold},

@@ -64,7 +64,7 @@ func options() []option {
 		}},
 		{letter: "v", name: "version", about: "show the version and exit", toggle: func(*parser) error { return &exit{stdout: versionText()} }},
 		{letter: "V", name: "vnodes", about: "fixed number of vnodes (default: by the size of the disk)", detail: vnodesHelp, set: (*parser).setVNodes},
-		{letter: "w", name: "wq-threads", alias: "cache", about: "numbers of threads (accepted, without effect)", set: (*parser).setThreads},
+		{letter: "w", name: "wq-threads", alias: "cache", about: "or --cache: object cache, size=S[,dir=D][,directio] (C 1.0: threads)", detail: cacheHelp, set: (*parser).setThreads},
 		{letter: "W", name: "wildcard-recovery", about: "search all nodes in the first recovery (accepted, without effect)", toggle: func(p *parser) error {
 			return p.info("--wildcard-recovery has no effect: recovery always searches all nodes")
 		}},

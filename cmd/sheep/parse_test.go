@@ -159,6 +159,9 @@ func TestParse(t *testing.T) {
 			}
 		}},
 		{"the size of the journal in parts", []string{"--journal-size=0.5g"}, func(c *config) { c.journalSize = 512 << 20 }},
+		{"the object cache", strings.Fields("-w size=200G,dir=/cache,directio"), func(c *config) {
+			c.cache.Size, c.cache.Dir, c.cache.DirectIO = 200<<30, "/cache", true
+		}},
 		{"threads", strings.Fields("-w net=4,gway=0,remove_peer=1 -x 12"), func(c *config) {
 			c.notices = notices("--wq-threads has no effect: this sheep has no pools of threads",
 				"--max-dynamic-threads has no effect: this sheep has no pools of threads")
@@ -306,8 +309,8 @@ func TestParseRefuses(t *testing.T) {
 		{strings.Fields("-l dst=syslog,dir=/"), "logdir (/) is specified but logging destination is syslog", ""},
 		{strings.Fields("-l dst=stdout,dir=/"), "logdir (/) is specified but logging destination is stdout", ""},
 		{strings.Fields("-l level=info,foo"), "invalid option foo", ""},
-		{strings.Fields("-w size=200G,dir=/cache,directio"), "object cache (-w size=200G,dir=/cache,directio): not supported yet", ""},
-		{strings.Fields("--cache size=200G"), "object cache (-w size=200G): not supported yet", ""},
+		{strings.Fields("-w dir=/cache,directio"), "The object cache needs a size: -w size=SIZE", ""},
+		{strings.Fields("--cache size=200"), "Invalid cache size '200': must be a size of at least 1M", ""},
 		{strings.Fields("-w net=1,io=x"), "Invalid number of threads 'io=x': must be an integer between 0 and 4294967295", ""},
 		{strings.Fields("-j size=10M"), "invalid size 10M, must be bigger than 64(M)", ""},
 		{strings.Fields("-j size=x"), "Invalid size 'x'" + units, ""},
@@ -325,7 +328,7 @@ func TestParseRefuses(t *testing.T) {
 		{strings.Fields("-p a -Q"), "Invalid port number 'a'", ""},
 		{strings.Fields("-p"), "sheep: option requires an argument -- 'p'" + try, ""},
 		{strings.Fields("-P"), "sheep: option requires an argument -- 'P'" + try, ""},
-		{strings.Fields("-w"), "sheep: option requires an argument -- 'w'" + try, ""},
+		{strings.Fields("-w"), "sheep: option requires an argument -- 'w'", "The write-back object cache"},
 		{strings.Fields("-x"), "sheep: option requires an argument -- 'x'" + try, ""},
 		{strings.Fields("--journal-size"), "sheep: option '--journal-size' requires an argument" + try, ""},
 		{strings.Fields("-fc"), "sheep: option requires an argument -- 'c'", "Drivers:\n"},
@@ -394,7 +397,7 @@ func TestWhichOptionsExplainThemselves(t *testing.T) {
 			t.Errorf("option %s needs one of set and toggle", o.name)
 		}
 	}
-	if got, want := strings.Join(letters, ""), "bcijlrRVyz"; got != want {
+	if got, want := strings.Join(letters, ""), "bcijlrRVwyz"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }

@@ -249,7 +249,7 @@ func (p *parser) setRecovery(arg string) error {
 func (p *parser) setThreads(arg string) error {
 	for item := range strings.SplitSeq(arg, ",") {
 		if strings.HasPrefix(item, "size=") || strings.HasPrefix(item, "dir=") || item == "directio" {
-			return notYet("object cache (-w " + arg + ")")
+			return p.setCache(arg)
 		}
 	}
 	names := []string{"net=", "gway=", "io=", "peer=", "reclaim=", "gway_fwd=", "remove=", "remove_peer=", "recovery=", "async="}

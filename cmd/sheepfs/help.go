@@ -17,6 +17,7 @@ Options:
 %s
 Mount options:
   page_cache          as --pagecache
+  object_cache        as --objectcache
   wait=SECONDS        wait so long for the sheep to be up; _netdev means 60
   patience=SECONDS    how long an operation may take (default 60)
   allow_other         let all users use the tree, as the permissions say

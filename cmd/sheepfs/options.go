@@ -119,7 +119,7 @@ func (c *commandLine) flags(helper bool) *pflag.FlagSet {
 	f.BoolVarP(&c.fs.Debug, "debug", "d", false, "log every request of the kernel, stay in the foreground")
 	f.BoolVarP(&c.foreground, "foreground", "f", false, "stay in the foreground, log on stderr")
 	f.BoolVarP(&c.fs.PageCache, "pagecache", "k", false, "let the kernel keep volumes in memory (default: direct I/O)")
-	f.BoolVar(&c.fs.ObjectCache, "objectcache", false, "accepted, and without effect: sheep have no object cache")
+	f.BoolVar(&c.fs.ObjectCache, "objectcache", false, "use the object cache of the sheep (sheep -w)")
 	f.StringVarP(&c.log, "log", "l", "", "level=L,dir=D,format=F,dst=default|syslog|stdout, as of sheep")
 	f.BoolVarP(&c.version, "version", "v", false, "print the version")
 	f.BoolVarP(&c.help, "help", "h", false, "print this help")

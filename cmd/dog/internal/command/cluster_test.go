@@ -50,9 +50,9 @@ type cluster struct {
 }
 
 // unformatted starts n nodes. The test must run in simulate.
-func unformatted(t *testing.T, n int) *cluster {
+func unformatted(t *testing.T, n int, options ...func(*node.Config)) *cluster {
 	t.Helper()
-	nodes := nodetest.New(t, n, func(cfg *node.Config) { cfg.LogLevel = new(logLevel(6)) })
+	nodes := nodetest.New(t, n, append(options, func(cfg *node.Config) { cfg.LogLevel = new(logLevel(6)) })...)
 	nodes.NoLatency()
 	return &cluster{nodes, newTap(t, nodes)}
 }
@@ -61,9 +61,9 @@ func unformatted(t *testing.T, n int) *cluster {
 func noCluster(t *testing.T) *cluster { return unformatted(t, 0) }
 
 // formatted starts n nodes and formats them, with objects of the default size.
-func formatted(t *testing.T, n int, copies uint8, flags proto.ClusterFlags) *cluster {
+func formatted(t *testing.T, n int, copies uint8, flags proto.ClusterFlags, options ...func(*node.Config)) *cluster {
 	t.Helper()
-	c := unformatted(t, n)
+	c := unformatted(t, n, options...)
 	synctest.Wait()
 	err := c.Machines[0].Admin().Format(t.Context(), "plain", proto.ClusterBody{
 		Ctime: proto.WireTime(time.Now()), Copies: copies, BlockShift: sheep.DefaultBlockShift, Flags: flags | proto.ClusterAutoVNodes,

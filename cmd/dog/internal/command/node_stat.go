@@ -13,6 +13,7 @@ import (
 type statReport struct {
 	listing.Stats
 	Scrub *listing.Scrub `json:"scrub,omitempty"`
+	Cache report.Cache   `json:"cache,omitzero"`
 }
 
 // nodeStat shows the request counters of the entry node. With -w it prints them every
@@ -23,10 +24,11 @@ func nodeStat(ctx context.Context, s *session) error {
 		return statFailed(err)
 	}
 	now := listing.NewStats(st)
+	cache, _ := remote.Report[report.Cache](ctx, s.Cluster, "") // C's daemons have none
 	report, err := remote.Report[report.Scrub](ctx, s.Cluster, "")
 	known := err == nil // C's daemons do not scrub
 	if s.opts.json {
-		all := statReport{Stats: now}
+		all := statReport{Stats: now, Cache: cache}
 		if known {
 			all.Scrub = new(listing.NewScrub(report))
 		}
@@ -40,6 +42,9 @@ func nodeStat(ctx context.Context, s *session) error {
 		s.printStat("Peer", now.Peer, nil)
 		if known && !s.opts.raw {
 			s.print("\n%s", listing.NewScrub(report).Lines(s.app.env.Location))
+		}
+		if cache.Size != 0 && !s.opts.raw {
+			s.print("\nCache: %s\n", s.cacheSummary(cache))
 		}
 		return nil
 	}

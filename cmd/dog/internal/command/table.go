@@ -1,6 +1,10 @@
 package command
 
-import "context"
+import (
+	"context"
+
+	"sheepdog/sheep/proto"
+)
 
 // A group is the first word of a command line.
 type group struct {
@@ -83,6 +87,15 @@ func vdiCommands() []command {
 			{name: "list", about: "list locked images", run: vdiLockList},
 			{name: "unlock", about: "break the lock of an image", needs: 1, max: 1, run: vdiLockUnlock},
 		}},
+		{name: "cache", about: "show or control the object caches", options: "saprhT", json: true, args: "[vdiname]", words: []word{
+			{name: "info", about: "show what the caches hold", nodes: true, max: 1, run: vdiCacheInfo},
+			{name: "flush", about: "push the dirty data of an image", nodes: true, needs: 1, max: 1, run: vdiCacheControl(proto.CacheFlush)},
+			{name: "delete", about: "flush an image and drop it from the caches", nodes: true, needs: 1, max: 1, run: vdiCacheControl(proto.CacheFlush, proto.CachePurge)},
+			{name: "purge", about: "drop the clean data of an image, or of all", nodes: true, max: 1, run: vdiCacheControl(proto.CachePurge)},
+			{name: "on", about: "let the caches serve an image", needs: 1, max: 1, run: vdiCacheControl(proto.CacheOn)},
+			{name: "off", about: "keep an image out of the caches", nodes: true, needs: 1, max: 1, run: vdiCacheControl(proto.CacheOff, proto.CacheFlush, proto.CachePurge)},
+		}},
+		{name: "flush", about: "the same as cache flush", options: "aphT", args: "<vdiname>", nodes: true, needs: 1, max: 1, run: vdiCacheControl(proto.CacheFlush)},
 		{name: "trash", about: "restore deleted images and snapshots", options: "saprhfvT", json: true, args: "[vdiname[@deletion]] [new name]", words: []word{
 			{name: "list", about: "list what can be restored", nodes: true, max: 1, run: vdiTrashList},
 			{name: "restore", about: "restore a deleted image", nodes: true, needs: 1, max: 2, run: vdiTrashRestore},

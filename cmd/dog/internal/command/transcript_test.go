@@ -15,6 +15,7 @@ import (
 	"unicode"
 
 	"sheepdog/cmd/dog/internal/command"
+	"sheepdog/sheep/node"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/report"
 )
@@ -136,6 +137,8 @@ func clusterOf(t *testing.T, what string) *cluster {
 		return formatted(t, 3, 2, 0)
 	case "three nodes, two copies, locking":
 		return formatted(t, 3, 2, proto.ClusterLock)
+	case "three nodes, two copies, caches":
+		return formatted(t, 3, 2, 0, func(cfg *node.Config) { cfg.Cache.Size = 8 << 20 })
 	case "three nodes, not formatted":
 		return unformatted(t, 3)
 	case "three nodes, two copies, a leader and a scrub":
