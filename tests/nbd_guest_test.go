@@ -88,9 +88,9 @@ func (g guest) run(args ...string) string {
 
 // guestCluster starts three sheep that export the disk vol at ports of
 // 127.0.0.1, which guests reach.
-func guestCluster(t *testing.T) (*harness.Cluster, []string) {
+func guestCluster(t *testing.T, args ...string) (*harness.Cluster, []string) {
 	t.Helper()
-	c := harness.New(t, harness.Config{})
+	c := harness.New(t, harness.Config{Args: args})
 	var ports []string
 	for _, n := range c.Nodes {
 		p := harness.FreePort(t)

@@ -57,6 +57,9 @@ const (
 func newStorm(t *testing.T, seed uint64) *storm {
 	t.Helper()
 	args := gossipArgs()
+	if os.Getenv("SHEEP_TEST_CACHE") == "1" {
+		args = gossipArgs(withCache()...)
+	}
 	s := &storm{
 		Hosts: harness.NewHosts(t, 6, func(i int) []string {
 			if i == gatewayHost {

@@ -29,6 +29,7 @@ type config struct {
 	copies  []int
 	only    string
 	nbd     bool
+	cache   bool
 	rebuild bool
 	sheepfs bool
 	report  string
@@ -59,6 +60,8 @@ func main() {
 	switch {
 	case cfg.nbd:
 		table = runNBD(t, cfg)
+	case cfg.cache:
+		table = runCache(t, cfg)
 	case cfg.rebuild:
 		table = runRebuild(t, cfg)
 	case cfg.sheepfs:
@@ -88,6 +91,7 @@ func parse() (config, error) {
 	copies := flag.String("copies", "1,3", "numbers of copies, separated by commas")
 	flag.StringVar(&cfg.only, "only", "", "run only the cases whose name contains this")
 	flag.BoolVar(&cfg.nbd, "nbd", false, "measure NBD beside nbdkit and qemu-nbd instead of the native protocol")
+	flag.BoolVar(&cfg.cache, "cache", false, "measure the object cache beside no cache and qemu-nbd instead")
 	flag.BoolVar(&cfg.rebuild, "rebuild", false, "measure what clients feel while a node that lost its disk recovers")
 	flag.BoolVar(&cfg.sheepfs, "sheepfs", false, "measure a mount of sheepfs beside the client library instead")
 	flag.StringVar(&cfg.report, "report", "", "file to write the table into, between its markers")

@@ -135,16 +135,22 @@ func qemuRaw(t *bench, cfg config) export {
 // sheepNBD starts one node for each copy and exports a disk from one of them. delay is
 // the latency between the nodes.
 func sheepNBD(t *bench, cfg config, name string, copies int, delay time.Duration) export {
+	_, uri := startNBD(t, cfg, copies, delay)
+	return export{"sheep, " + name, uri}
+}
+
+// startNBD starts the cluster of sheepNBD. args are further options of the exporting node.
+func startNBD(t *bench, cfg config, copies int, delay time.Duration, args ...string) (_ *harness.Cluster, uri string) {
 	c := harness.New(t, harness.Config{Nodes: copies, Delay: delay, Sheep: cfg.subject[0].sheep, Dog: cfg.subject[0].dog})
 	socket := filepath.Join(c.Nodes[0].Dir, "nbd.sock")
-	c.Nodes[0].Args = append(c.Nodes[0].Args, "--nbd", "unix:"+socket)
+	c.Nodes[0].Args = slices.Concat(c.Nodes[0].Args, args, []string{"--nbd", "unix:" + socket})
 	for _, n := range c.Nodes {
 		n.Start()
 		c.WaitJoined()
 	}
 	c.Format(copies)
 	c.Dog("vdi", "create", "bench", fmt.Sprint(cfg.size))
-	return export{"sheep, " + name, "nbd+unix:///bench?socket=" + socket}
+	return c, "nbd+unix:///bench?socket=" + socket
 }
 
 // serve runs a server on a socket of its own until the end.
