@@ -2,6 +2,7 @@ package cache_test
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -81,7 +82,7 @@ func withRig(t *testing.T, test func(*testing.T, *rig)) {
 
 func (r *rig) start(fs vfs.FS) {
 	r.hook.Store(nil)
-	c, err := cache.Open(r.next, r, vfstest.Hooked(fs, func(op vfstest.Op, _ string) error { return r.call("disk " + string(op)) }), r.cfg)
+	c, err := cache.Open(slowAnswers{r.next, r}, r, vfstest.Hooked(fs, func(op vfstest.Op, _ string) error { return r.call("disk " + string(op)) }), r.cfg)
 	check(r.t, err)
 	ctx, cancel := context.WithCancel(r.t.Context())
 	var running sync.WaitGroup
@@ -91,6 +92,16 @@ func (r *rig) start(fs vfs.FS) {
 	for range c.Unfinished() {
 		c.Resume(ctx, ref(0))
 	}
+}
+
+// slowAnswers calls the hook also when the next link has read ("answer").
+type slowAnswers struct {
+	cache.Next
+	rig *rig
+}
+
+func (s slowAnswers) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) error {
+	return cmp.Or(s.Next.Read(ctx, ref, p, off), s.rig.call("answer"))
 }
 
 // kill ends the cache without another step.
@@ -341,6 +352,37 @@ func TestAScanReadsAheadAndDisplacesNoHotData(t *testing.T) {
 			t.Errorf("the scan has displaced %d hot blocks", pulls)
 		}
 	})
+}
+
+// The gateway's range lock does not cover the bytes that a read pulls ahead.
+func TestAnOutdatedReadAheadIsNotKept(t *testing.T) {
+	for name, change := range map[string]func(*rig){
+		"a write passes through": func(r *rig) {
+			check(r.t, r.Write(r.t.Context(), ref(0), &sheep.Write{Off: 2 * block, Data: bytes.Repeat([]byte{1}, block), Durable: true}))
+		},
+		"a write is pushed and evicted": func(r *rig) {
+			r.write(2, 1)
+			for n := range 2000 {
+				r.write(256+n, 1)
+				synctest.Wait()
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRig(t, func(_ *testing.T, r *rig) {
+				r.want(r, 0, 0)
+				r.on(func(op string) error {
+					if op == "answer" {
+						r.hook.Store(nil)
+						change(r)
+					}
+					return nil
+				})
+				r.want(r, 1, 0)
+				r.want(r, 2, 1)
+			})
+		})
+	}
 }
 
 // Each goroutine owns every eighth block, so its read-ahead covers the others' writes.

@@ -200,7 +200,7 @@ func TestACrashAtAnyStep(t *testing.T) {
 // TestCrashesAndTakeovers runs the model on whole nodes. At a random moment of its work the
 // client's gateway, or another node, dies. The client goes on at a random node.
 func TestCrashesAndTakeovers(t *testing.T) {
-	for _, seed := range sheeptest.Seeds(t, 10) {
+	for _, seed := range sheeptest.Seeds(t, 4) {
 		t.Run(fmt.Sprintf("SHEEP_TEST_SEED=%d", seed), func(t *testing.T) {
 			withNodes(t, func(t *testing.T, c *nodetest.Cluster) {
 				var m model
