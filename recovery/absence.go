@@ -161,7 +161,7 @@ func (r *Recoverer) endangered(ctx context.Context, view *cluster.View, all []de
 	}
 	var ids []sheep.ObjectID
 	for _, d := range all {
-		if n := r.good(d); n == 0 || d.unplanned && n <= fewest(r.policy(d.id)) {
+		if n := r.good(d); n < r.policy(d.id).Needed() || d.unplanned && n <= r.policy(d.id).Needed() {
 			ids = append(ids, d.id)
 		}
 	}
@@ -200,14 +200,6 @@ func (r *Recoverer) missedNothingLocked(store sheep.StoreID, c proto.CopyState) 
 		}
 	}
 	return true
-}
-
-// fewest returns how many copies or strips it takes to have the data.
-func fewest(p sheep.Policy) int {
-	if p.Erasure() {
-		return int(p.Data)
-	}
-	return 1
 }
 
 // A deferredSet holds the objects whose recovery waits for absent nodes in one epoch.

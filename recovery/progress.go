@@ -48,7 +48,7 @@ type Fetched struct{ Objects, Bytes uint64 }
 func (r *Recoverer) begin(total int, s schedule) {
 	var left uint64
 	for _, id := range s.now {
-		left += uint64(r.ref(id, 0).Size)
+		left += uint64(r.ref(id, 0).StoredSize())
 	}
 	p := &r.progress
 	p.mu.Lock()

@@ -72,11 +72,12 @@ type Recoverer struct {
 	replica *replica.Replica
 	peers   Peers
 	cluster Cluster
+	strips  Strips
 	workers int
 	failed  func(error)
 	log     *slog.Logger
 
-	locks keyedMutex // one per object being verified or replaced
+	locks sheep.ObjectMutex // one per object being verified or replaced
 
 	// upToDateIn is the epoch for which every copy is up to date, or 0: what the
 	// hot path reads instead of the fields below.
@@ -211,7 +212,7 @@ func (r *Recoverer) State(id sheep.ObjectID) replica.State {
 		s.Written = max(missing, r.store.Removed(id))
 		s.Removed = s.Written != 0
 	}
-	short := err == nil && info.Size < r.ref(id, 0).Size
+	short := err == nil && info.Size < r.ref(id, 0).StoredSize()
 	r.mu.Lock()
 	s.Bad = s.Exists && (err != nil || short || r.table.Record(id).Bad || r.store.Bad(id))
 	r.mu.Unlock()
@@ -238,7 +239,7 @@ func (r *Recoverer) Replace(ref sheep.Ref, fn func() error) error {
 	if r.AllUpToDate(ref.Epoch) {
 		return fn()
 	}
-	defer r.locks.lock(ref.ID)()
+	defer r.locks.Lock(ref.ID)()
 	if err := fn(); err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -62,6 +63,10 @@ func (r *Recoverer) purgeSome(ctx context.Context, view *cluster.View, ids []she
 	roomy := room.Free >= 2*room.NearFull && !slices.ContainsFunc(view.Drained, func(n sheep.Node) bool { return n.ID() == r.id })
 	var kept error
 	for _, id := range ids {
+		if r.policy(id).Erasure() {
+			kept = cmp.Or(r.purgeStrip(ctx, view, id), kept)
+			continue
+		}
 		mine := candidate{State: r.State(id)}
 		if len(copies[id]) < holders[id] || !superfluous(mine, copies[id]) {
 			kept = fmt.Errorf("surplus copy of %v: not all who should have the object have it: %w", id, sheep.ErrAgain)
@@ -97,7 +102,7 @@ func (c candidate) missedNothing(holders []candidate) bool {
 // the object's lock: in a later epoch, in which it may belong here again, the
 // copy is verified under that lock before anybody uses it.
 func (r *Recoverer) purgeOne(view *cluster.View, id sheep.ObjectID) error {
-	defer r.locks.lock(id)()
+	defer r.locks.Lock(id)()
 	if !r.surplus(view, id) {
 		return nil
 	}

@@ -18,6 +18,9 @@ func (r *Recoverer) Repair(ctx context.Context, id sheep.ObjectID, from netip.Ad
 	if view == nil {
 		return sheep.ErrWaitForJoin
 	}
+	if r.policy(id).Erasure() {
+		return fmt.Errorf("repair object %v: %w: it has strips, not copies", id, sheep.ErrInvalid)
+	}
 	i := slices.IndexFunc(view.Nodes, func(n sheep.Node) bool { return n.Addr == from })
 	if i < 0 || from == r.self {
 		return fmt.Errorf("repair object %v from %v: %w: not another member", id, sheep.FormatAddr(from), sheep.ErrInvalid)
@@ -35,7 +38,7 @@ func (r *Recoverer) Repair(ctx context.Context, id sheep.ObjectID, from netip.Ad
 		_, err := r.verify(ctx, id, view, fetchNow)
 		return err
 	}
-	defer r.locks.lock(id)()
+	defer r.locks.Lock(id)()
 	r.mu.Lock()
 	r.markUnverifiedLocked(id)
 	r.mu.Unlock()

@@ -237,7 +237,7 @@ func (r *Recoverer) verifyAll(ctx context.Context, view *cluster.View, ids []she
 	for range r.workers {
 		wg.Go(func() {
 			for id := range work {
-				size := uint64(r.ref(id, 0).Size)
+				size := uint64(r.ref(id, 0).StoredSize())
 				err := r.replica.Background(ctx, func() error {
 					n, err := r.verify(ctx, id, view, fetchInBackground)
 					r.budget.refund(size - min(n, size))
@@ -283,7 +283,7 @@ func (r *Recoverer) await(ctx context.Context, view *cluster.View, id sheep.Obje
 			return sheep.ErrAgain
 		}
 		if claim {
-			r.budget.claim(uint64(r.ref(id, 0).Size))
+			r.budget.claim(uint64(r.ref(id, 0).StoredSize()))
 			claim = false
 		}
 		delay, reset, refunded := r.budget.due()

@@ -106,7 +106,10 @@ func (r *Recoverer) verify(ctx context.Context, id sheep.ObjectID, view *cluster
 	if err := r.gathered(ctx, view); err != nil {
 		return 0, err
 	}
-	defer r.locks.lock(id)()
+	if ref := r.ref(id, view.Epoch); ref.Policy.Erasure() {
+		return r.verifyStrip(ctx, ref, view)
+	}
+	defer r.locks.Lock(id)()
 	if r.UpToDate(sheep.Ref{ID: id, Epoch: view.Epoch}) {
 		return 0, nil
 	}

@@ -165,7 +165,7 @@ func (w *world) start(m *machine, format bool) {
 		Failed: func(err error) { w.t.Errorf("%v has failed: %v", m.node, err) }, Log: w.log.With("self", m.node.Addr.Port()),
 	})
 	l.replica.Serve(l.rec, func(err error) { w.t.Errorf("the store of %v has failed: %v", m.node, err) })
-	l.fan = fanout.New(l, l.replica, wires{l}, w.log)
+	l.fan = fanout.New(l, l.replica, wires{l}, nil, w.log)
 	in := &node.Installer{Self: l.inc, Store: st, Recovery: l.rec, Replica: slowReplica{l}}
 	if format {
 		if err := in.Format(settings, 0); err != nil {

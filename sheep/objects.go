@@ -24,6 +24,9 @@ type Ref struct {
 	Cache  bool    // the object cache may serve the request; the gateway sets it
 }
 
+// StoredSize returns how many bytes of the object one holder stores.
+func (r Ref) StoredSize() uint32 { return r.Size / uint32(r.Policy.Needed()) }
+
 // A FamilyID tells a VDI, with all its snapshots and clones, from those that had the
 // same numbers before them. It is the time at which the first of them was created.
 type FamilyID uint64

@@ -69,6 +69,9 @@ func (p Policy) Wire() (copies, copyPolicy uint8) {
 // Width returns the number of nodes that an object is spread over.
 func (p Policy) Width() int { return int(p.Copies) + int(p.Data) + int(p.Parity) }
 
+// Needed returns how many copies or strips it takes to read an object.
+func (p Policy) Needed() int { return max(int(p.Data), 1) }
+
 // Erasure reports whether p is an erasure code.
 func (p Policy) Erasure() bool { return p.Data != 0 }
 

@@ -48,3 +48,25 @@ func (r Retry) MayCure(err error) bool {
 	}
 	return false
 }
+
+// Worse returns the error that decides a request to several holders; of equals, the first.
+// A lost ownership is final. Otherwise an error that another try may cure comes first. So
+// a request fails only when every holder has taken or refused it.
+func Worse(a, b error) error {
+	if weight(b) > weight(a) {
+		return b
+	}
+	return a
+}
+
+func weight(err error) int {
+	switch {
+	case err == nil:
+		return 0
+	case errors.Is(err, ErrStaleOwner):
+		return 3
+	case NextEpoch.MayCure(err):
+		return 2
+	}
+	return 1
+}

@@ -7,6 +7,10 @@ import (
 	"math"
 )
 
+// StripeSize is the number of data bytes in a stripe. Requests that begin and end at a
+// multiple of it need not read before they write.
+const StripeSize = 512
+
 // A Term is a period in which one writer changes one erasure-coded object on one set of
 // nodes. A later term of an object compares greater. Strips that C Sheepdog wrote have
 // the zero Term.

@@ -18,13 +18,12 @@ type VDI struct {
 	Deleted    bool // its number stays taken; its inode is empty
 }
 
-// Ref returns the policy and size of object id of v. Data, saved VM state and attributes
-// have the VDI's policy. The other objects are always replicated: under an erasure code
-// they have as many copies as the code has strips.
+// Ref returns the policy and size of object id of v. Data and saved VM state have the
+// VDI's policy. Metadata is always replicated: under an erasure code it has as many copies
+// as the code has strips.
 func (v VDI) Ref(id ObjectID) Ref {
 	ref := Ref{ID: id, Policy: v.Policy, Size: id.Size(v.BlockShift)}
-	switch id.Kind() {
-	case KindInode, KindBTree, KindLedger:
+	if id.Metadata() {
 		ref.Policy = Replicated(uint8(v.Policy.Width()))
 	}
 	return ref

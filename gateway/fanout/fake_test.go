@@ -64,7 +64,7 @@ func newFleet(n int) *fleet {
 			objects: make(map[sheep.ObjectID]string),
 		})
 	}
-	f.Fanout = fanout.New(f, replica.New(nil, 0, nil), f, slog.New(slog.DiscardHandler))
+	f.Fanout = fanout.New(f, replica.New(nil, 0, nil), f, nil, slog.New(slog.DiscardHandler))
 	f.next(nil)
 	return f
 }

@@ -29,6 +29,7 @@ import (
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/replica"
+	"sheepdog/sheep/strips"
 )
 
 // Cluster is what the fan-out needs of the membership.
@@ -56,6 +57,7 @@ type Fanout struct {
 	cluster Cluster
 	local   *replica.Replica
 	peers   Peers
+	coded   *coded
 	log     *slog.Logger
 
 	deferred  deferred
@@ -66,8 +68,9 @@ type Fanout struct {
 }
 
 // New returns a fan-out over the copy of this node, local, and those of peers.
-func New(c Cluster, local *replica.Replica, peers Peers, log *slog.Logger) *Fanout {
+func New(c Cluster, local *replica.Replica, peers Peers, service *strips.Service, log *slog.Logger) *Fanout {
 	f := &Fanout{cluster: c, local: local, peers: peers, log: log}
+	f.coded = newCoded(f, service)
 	f.rotation.Store(rand.Uint32())
 	return f
 }
@@ -81,7 +84,12 @@ type layout interface {
 }
 
 // layout returns the layout of objects with the given policy.
-func (f *Fanout) layout(sheep.Policy) layout { return replicas{f} }
+func (f *Fanout) layout(p sheep.Policy) layout {
+	if p.Erasure() {
+		return f.coded
+	}
+	return replicas{f}
+}
 
 // Read fills p from offset off of the object.
 func (f *Fanout) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) error {
@@ -128,11 +136,17 @@ func (f *Fanout) askAll(ctx context.Context, v *nodes, ref sheep.Ref,
 	if err != nil {
 		return nil, err
 	}
+	return f.ask(ctx, v, ref, holders.list(), local, remote), nil
+}
+
+// ask is askAll for the given nodes.
+func (f *Fanout) ask(ctx context.Context, v *nodes, ref sheep.Ref, nodes []int,
+	local func(context.Context, sheep.Ref) error, remote func(context.Context, client.Peer, sheep.Ref) error) []error {
 	var wg sync.WaitGroup
-	errs := make([]error, holders.n)
+	errs := make([]error, len(nodes))
 	req := inflight.Of(ctx)
-	round := req.Asks(v.Epoch, v.Nodes, holders.list(), v.Self)
-	for k, i := range holders.list() {
+	round := req.Asks(v.Epoch, v.Nodes, nodes, v.Self)
+	for k, i := range nodes {
 		wg.Go(func() {
 			defer req.Answered(round, k)
 			if i == v.Self {
@@ -143,7 +157,7 @@ func (f *Fanout) askAll(ctx context.Context, v *nodes, ref sheep.Ref,
 		})
 	}
 	wg.Wait()
-	return errs, nil
+	return errs
 }
 
 // removed returns what the answers to a removal amount to: the object did not
@@ -191,9 +205,6 @@ func (f *Fanout) nodes() *nodes {
 
 // place returns the holders of the object in the epoch of v.
 func place(v *nodes, ref sheep.Ref) (h holders, err error) {
-	if ref.Policy.Erasure() {
-		return h, fmt.Errorf("object %v is erasure-coded: %w", ref.ID, sheep.ErrNotSupported)
-	}
 	h.n = len(v.Ring.AppendPlace(h.index[:0], ref.ID, ref.Policy.Width()))
 	if h.n == 0 {
 		return h, fmt.Errorf("object %v: no node stores data in epoch %d: %w", ref.ID, v.Epoch, sheep.ErrHalt)

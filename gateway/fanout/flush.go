@@ -91,16 +91,16 @@ func (f *Fanout) Safe(inc sheep.Incarnation) {
 	f.deferred.safe[inc] = true
 }
 
-// answerers are the sets of nodes that answered deferred writes, each with the
-// mark of the latest. A set is the incarnations of a write's holders, eight
-// bytes each.
+// answerers are the sets of nodes that answered deferred writes, each with the mark of its
+// latest write. A set is one byte for the number of holders that a write needs, then eight
+// bytes for the incarnation of each holder.
 type answerers map[string]*uint64
 
 // note records that the holders have answered a deferred write. It must be
 // called before the write is answered.
-func (d *deferred) note(v *nodes, vdi sheep.VDIID, holders []int) {
-	var key [8 * sheep.MaxCopies]byte
-	set := key[:0]
+func (d *deferred) note(v *nodes, ref sheep.Ref, holders []int) {
+	var key [1 + 8*sheep.MaxCopies]byte
+	vdi, set := ref.ID.VDI(), append(key[:0], byte(ref.Policy.Needed()))
 	for _, i := range holders {
 		set = binary.LittleEndian.AppendUint64(set, uint64(v.peers[i].Incarnation))
 	}
@@ -141,32 +141,27 @@ func (d *deferred) settle(vdi sheep.VDIID, mark uint64) {
 	}
 }
 
-// check returns a *sheep.LostWritesError if the writes of one of the sets have
-// lost all their holders.
+// check returns a *sheep.LostWritesError if the writes of one of the sets may be lost.
+//
+// A copy on a node that has left cleanly is safe, because requests wait for that node. A
+// strip there is no help: the primary rolls back a write that too few present strips have.
 func (d *deferred) check(sets []string, v *nodes, vdi sheep.VDIID) error {
 	d.mu.Lock()
-	alive := maps.Clone(d.safe)
-	d.mu.Unlock()
-	if alive == nil {
-		alive = make(map[sheep.Incarnation]bool, len(v.Members))
-	}
-	for _, m := range v.Members {
-		alive[m.Incarnation] = true
-	}
+	defer d.mu.Unlock()
 	for _, set := range sets {
-		if !anyAlive(alive, []byte(set)) {
-			why := fmt.Sprintf("all %d nodes that held some deferred writes are gone in epoch %d", len(set)/8, v.Epoch)
+		needed, alive, crashed := int(set[0]), 0, 0
+		for b := range slices.Chunk([]byte(set[1:]), 8) {
+			inc := sheep.Incarnation(binary.LittleEndian.Uint64(b))
+			if _, member := v.Member(inc); member || d.safe[inc] && needed == 1 {
+				alive++
+			} else if !d.safe[inc] {
+				crashed++
+			}
+		}
+		if holders := len(set) / 8; alive < needed && crashed > 0 {
+			why := fmt.Sprintf("%d of the %d nodes that held some deferred writes are gone in epoch %d", holders-alive, holders, v.Epoch)
 			return &sheep.LostWritesError{VDI: vdi, Why: why}
 		}
 	}
 	return nil
-}
-
-func anyAlive(alive map[sheep.Incarnation]bool, set []byte) bool {
-	for ; len(set) > 0; set = set[8:] {
-		if alive[sheep.Incarnation(binary.LittleEndian.Uint64(set))] {
-			return true
-		}
-	}
-	return false
 }

@@ -52,7 +52,7 @@ func (g *group) done(k int, err error) {
 		case errors.Is(err, sheep.ErrNoObject):
 			g.missing |= 1 << k
 		default:
-			g.err = worse(g.err, err)
+			g.err = sheep.Worse(g.err, err)
 		}
 		g.mu.Unlock()
 	}

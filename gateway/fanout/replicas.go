@@ -122,7 +122,7 @@ func (f replicas) write(ctx context.Context, v *nodes, ref sheep.Ref, w *sheep.W
 		took, err := f.send(ctx, v, ref, w, holders)
 		if took < len(holders) && !sheep.NextEpoch.MayCure(err) {
 			more, again := f.sendToStale(ctx, v, ref, w, holders[took:])
-			took, err = took+more, worse(err, again)
+			took, err = took+more, sheep.Worse(err, again)
 		}
 		if err != nil {
 			return err
@@ -131,7 +131,7 @@ func (f replicas) write(ctx context.Context, v *nodes, ref sheep.Ref, w *sheep.W
 			continue
 		}
 		if !w.Durable {
-			f.deferred.note(v, ref.ID.VDI(), holders[:took])
+			f.deferred.note(v, ref, holders[:took])
 		}
 		return nil
 	}
@@ -151,7 +151,7 @@ func (f replicas) sendToStale(ctx context.Context, v *nodes, ref sheep.Ref, w *s
 	}
 	n, err := f.send(ctx, v, ref, w, stale)
 	if n < len(stale) {
-		err = worse(err, sheep.ErrStaleCopy)
+		err = sheep.Worse(err, sheep.ErrStaleCopy)
 	}
 	return took, err
 }
@@ -186,11 +186,11 @@ func (f replicas) send(ctx context.Context, v *nodes, ref sheep.Ref, w *sheep.Wr
 	case lost == 0 || sheep.NextEpoch.MayCure(err):
 		return n, err
 	case lost == len(holders):
-		return lost, worse(err, fmt.Errorf("write object %v: %w", ref.ID, sheep.ErrNoObject))
+		return lost, sheep.Worse(err, fmt.Errorf("write object %v: %w", ref.ID, sheep.ErrNoObject))
 	}
 	ref.PeersHaveIt = true
 	found, again := f.send(ctx, v, ref, w, holders[n:n+lost])
-	return n + found, worse(err, again)
+	return n + found, sheep.Worse(err, again)
 }
 
 // arrange orders the holders by their answers: those who took the request, then

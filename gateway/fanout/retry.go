@@ -60,33 +60,9 @@ func (f *Fanout) retry(ctx context.Context, op string, ref sheep.Ref, try func(*
 	}
 }
 
-// worse returns the error that decides, the first of equals. That the ownership
-// has moved on is final. Otherwise an error that another try may cure comes
-// before one that waiting cannot: so a request ends in an error only when every
-// copy has taken or refused it, and those that refused know that they may
-// differ from the others.
-func worse(a, b error) error {
-	if weight(b) > weight(a) {
-		return b
-	}
-	return a
-}
-
-func weight(err error) int {
-	switch {
-	case err == nil:
-		return 0
-	case errors.Is(err, sheep.ErrStaleOwner):
-		return 3
-	case sheep.NextEpoch.MayCure(err):
-		return 2
-	}
-	return 1
-}
-
 func worst(errs []error) (err error) {
 	for _, e := range errs {
-		err = worse(err, e)
+		err = sheep.Worse(err, e)
 	}
 	return err
 }

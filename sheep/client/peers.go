@@ -31,6 +31,7 @@ func (p Peer) addr() netip.AddrPort {
 type Peers struct {
 	pool   *Pool
 	writes sync.Pool // of *writeCall
+	strips sync.Pool // of *stripCall
 }
 
 // NewPeers returns Peers over pool.

@@ -16,6 +16,8 @@ const (
 	FlagLocks     uint16 = 0x08 // LOCK_VDI locks
 	FlagRecycle   uint16 = 0x10 // numbers of deleted VDIs are used again
 	FlagAvoidFull uint16 = 0x20 // no recovery that would fill disks
+
+	flagNoParity uint16 = 0x100 // ours: see View.MinParity
 )
 
 // Settings are the parameters that a cluster gets at its format.

@@ -51,6 +51,7 @@ const (
 	kindForgetVDI    messageKind = 31
 	kindWeigh        messageKind = 37
 	kindSetLocks     messageKind = 40
+	kindMinParity    messageKind = 41
 	kindQuiet        messageKind = 47
 	kindDurable      messageKind = 48
 	kindOpenTicket   messageKind = 60
@@ -128,6 +129,8 @@ func (k messageKind) decode(d *decoder) message {
 		return setDeadlineMsg{vid: d.vid(), value: int64(d.u64())}
 	case kindForgetVDI:
 		return forgetVDIMsg{vid: d.vid(), epoch: sheep.Epoch(d.u32())}
+	case kindMinParity:
+		return minParityMsg{d.bool()}
 	case kindSetLocks:
 		return setLocksMsg{d.bool()}
 	case kindDrain:

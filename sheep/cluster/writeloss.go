@@ -62,12 +62,8 @@ func (s *state) recordDeath(gone *member) {
 // mayHaveLost reports whether the recorded deaths may have destroyed a deferred write with
 // policy p.
 func (s *state) mayHaveLost(p sheep.Policy) bool {
-	fatal := int(p.Copies)
-	if p.Erasure() {
-		fatal = int(p.Parity) + 1
-	}
 	skipped := 0 // holders in surviving zones that a write may have skipped
-	if s.moved && !p.Erasure() {
+	if s.moved {
 		skipped = 1
 	}
 	return slices.ContainsFunc(s.spans, func(e span) bool {
@@ -77,7 +73,10 @@ func (s *state) mayHaveLost(p sheep.Policy) bool {
 				dead++
 			}
 		}
-		copies := min(fatal, e.zones)
+		copies := min(p.Width(), e.zones)
+		if p.Erasure() {
+			return dead > max(copies-int(p.Data), 0)
+		}
 		return dead >= max(copies-skipped, min(copies, 2))
 	})
 }

@@ -7,21 +7,18 @@
 // strips, restore the others.
 //
 // Layout and parity are those of C Sheepdog, byte for byte. The code knows nothing of
-// versions: whoever decodes must take strips of the same writes only.
+// versions: the caller must decode strips of the same writes only.
 package erasure
 
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/klauspost/reedsolomon"
 
 	"sheepdog/sheep"
 )
-
-// StripeSize is the number of data bytes in a stripe. Requests that begin and end at a
-// multiple of it need not read before they write.
-const StripeSize = 512
 
 // ErrDamaged says that strips do not belong together, or that there are too few of them.
 var ErrDamaged = errors.New("strips are damaged")
@@ -37,15 +34,16 @@ type Codec struct {
 
 // New returns the codec of p, which must be an erasure code.
 func New(p sheep.Policy) (*Codec, error) {
-	if !p.Erasure() || StripeSize%int(p.Data) != 0 {
+	if !p.Erasure() || sheep.StripeSize%int(p.Data) != 0 {
 		return nil, fmt.Errorf("%w: redundancy %v is no erasure code", sheep.ErrInvalid, p)
 	}
 	d := int(p.Data)
-	code, err := reedsolomon.New(d, int(p.Parity), reedsolomon.WithCustomMatrix(parityRows(d, int(p.Parity))))
+	code, err := reedsolomon.New(d, int(p.Parity), reedsolomon.WithCustomMatrix(parityRows(d, int(p.Parity))),
+		reedsolomon.WithMaxGoroutines(1)) // requests already run side by side
 	if err != nil {
 		return nil, fmt.Errorf("erasure code %v: %w", p, err)
 	}
-	return &Codec{data: d, unit: StripeSize / d, code: code}, nil
+	return &Codec{data: d, unit: sheep.StripeSize / d, code: code}, nil
 }
 
 // StripSize returns how many bytes of each strip belong to n bytes of data, which are
@@ -55,20 +53,38 @@ func (c *Codec) StripSize(n int) int { return n / c.data }
 // Stripes returns the whole stripes that the bytes [off, off+n) of an object touch, as
 // a range of its bytes.
 func Stripes(off, n uint32) (from, to uint32) {
-	return off / StripeSize * StripeSize, (off + n + StripeSize - 1) / StripeSize * StripeSize
+	return off / sheep.StripeSize * sheep.StripeSize, (off + n + sheep.StripeSize - 1) / sheep.StripeSize * sheep.StripeSize
+}
+
+// ReadStripes fills p from offset off of an object of size bytes. It calls read once, for
+// whole stripes within the object. Bytes past the object's end are zero.
+func ReadStripes(p []byte, off, size uint32, read func(p []byte, off uint32) error) error {
+	n := min(uint32(len(p)), size-min(off, size))
+	clear(p[n:])
+	from, to := Stripes(off, n)
+	switch n {
+	case 0:
+		return nil
+	case to - from:
+		return read(p[:n], off)
+	}
+	whole := make([]byte, to-from)
+	err := read(whole, from)
+	copy(p[:n], whole[off-from:])
+	return err
 }
 
 // Encode fills all strips from data, which is whole stripes. Each strip must have room for
 // StripSize(len(data)) bytes.
 func (c *Codec) Encode(strips [][]byte, data []byte) error {
-	if len(data)%StripeSize != 0 {
+	if len(data)%sheep.StripeSize != 0 {
 		return fmt.Errorf("%w: %d bytes are not whole stripes", sheep.ErrInvalid, len(data))
 	}
 	for i, strip := range strips[:c.data] {
 		from := i * c.unit
 		for to := 0; to < len(strip); to += c.unit {
 			copy(strip[to:to+c.unit], data[from:])
-			from += StripeSize
+			from += sheep.StripeSize
 		}
 	}
 	return c.failed("encode", c.code.Encode(strips))
@@ -87,7 +103,7 @@ func (c *Codec) Decode(data []byte, strips [][]byte) error {
 		to := i * c.unit
 		for from := 0; from < len(strip); from += c.unit {
 			copy(data[to:], strip[from:from+c.unit])
-			to += StripeSize
+			to += sheep.StripeSize
 		}
 	}
 	return nil
@@ -101,27 +117,33 @@ func (c *Codec) Restore(strips [][]byte, i int) error {
 	return c.failed("restore", c.code.ReconstructSome(strips, wanted))
 }
 
-// Check returns nil if the strips, none of which is missing, belong together. Otherwise it
-// returns ErrDamaged, and the number of the strip that is wrong if only one can be. That
-// needs two parity strips; the number is -1 if it is not known.
+// Check returns nil if the strips that are there belong together. Otherwise it returns
+// ErrDamaged, and the index of the wrong strip if only one can be wrong. That needs two
+// strips more than the data has; the index is -1 if it is not known.
 func (c *Codec) Check(strips [][]byte) (wrong int, err error) {
-	ok, err := c.code.Verify(strips)
-	if ok || err != nil {
+	if ok, err := c.agree(slices.Clone(strips)); ok || err != nil {
 		return -1, c.failed("check", err)
 	}
-	if len(strips)-c.data >= 2 {
-		others := make([][]byte, len(strips))
-		for i := range strips {
-			copy(others, strips)
-			if c.Restore(others, i) != nil {
-				break
-			}
-			if ok, _ := c.code.Verify(others); ok {
-				return i, ErrDamaged
-			}
+	var candidates []int
+	for i := range strips {
+		others := slices.Clone(strips)
+		others[i] = nil
+		if ok, _ := c.agree(others); ok {
+			candidates = append(candidates, i)
 		}
 	}
-	return -1, ErrDamaged
+	if len(candidates) != 1 {
+		return -1, ErrDamaged
+	}
+	return candidates[0], ErrDamaged
+}
+
+// agree fills in the missing strips, and reports whether the parity fits the data.
+func (c *Codec) agree(strips [][]byte) (bool, error) {
+	if err := c.code.Reconstruct(strips); err != nil {
+		return false, err
+	}
+	return c.code.Verify(strips)
 }
 
 func (c *Codec) failed(what string, err error) error {

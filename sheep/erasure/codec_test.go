@@ -31,7 +31,7 @@ func each(t *testing.T, fn func(t *testing.T, p sheep.Policy, c *erasure.Codec))
 
 // random returns data, and its strips.
 func random(t testing.TB, p sheep.Policy, c *erasure.Codec, stripes int) (data []byte, strips [][]byte) {
-	data = make([]byte, stripes*erasure.StripeSize)
+	data = make([]byte, stripes*sheep.StripeSize)
 	rand.NewChaCha8([32]byte{p.Data, p.Parity}).Read(data)
 	strips = room(p, c, len(data))
 	if err := c.Encode(strips, data); err != nil {
@@ -58,12 +58,12 @@ func TestParityIsThatOfC(t *testing.T) {
 		16: {"c53b1f2d4faa83c2616977a6e25f373a", "7d17d71360a9a89dcda37db4ab286d1a"},
 	}
 	each(t, func(t *testing.T, p sheep.Policy, c *erasure.Codec) {
-		strips := room(p, c, erasure.StripeSize)
+		strips := room(p, c, sheep.StripeSize)
 		for j, want := range rows[p.Data][:min(len(rows[p.Data]), int(p.Parity))] {
 			var got []byte
 			for i := range int(p.Data) {
-				data := make([]byte, erasure.StripeSize)
-				data[i*erasure.StripeSize/int(p.Data)] = 1
+				data := make([]byte, sheep.StripeSize)
+				data[i*sheep.StripeSize/int(p.Data)] = 1
 				if err := c.Encode(strips, data); err != nil {
 					t.Fatal(err)
 				}
@@ -179,7 +179,7 @@ func Example() {
 	if err != nil {
 		panic(err)
 	}
-	data := bytes.Repeat([]byte("sheepdog"), erasure.StripeSize/8)
+	data := bytes.Repeat([]byte("sheepdog"), sheep.StripeSize/8)
 	strips := make([][]byte, policy.Width())
 	for i := range strips {
 		strips[i] = make([]byte, codec.StripSize(len(data)))
@@ -201,7 +201,7 @@ func Benchmark(b *testing.B) {
 			b.Fatal(err)
 		}
 		for _, n := range []int{4 << 10, 1 << 20} {
-			data, strips := random(b, p, c, n/erasure.StripeSize)
+			data, strips := random(b, p, c, n/sheep.StripeSize)
 			b.Run(fmt.Sprintf("Encode/%v/%d", p, n), func(b *testing.B) {
 				b.SetBytes(int64(n))
 				for b.Loop() {

@@ -25,6 +25,7 @@ import (
 	"sheepdog/sheep/scrub"
 	"sheepdog/sheep/server"
 	"sheepdog/sheep/store"
+	"sheepdog/sheep/strips"
 	"sheepdog/sheep/vdi"
 )
 
@@ -53,6 +54,7 @@ type node struct {
 	cluster  *cluster.Cluster
 	replica  *replica.Replica
 	recovery *recovery.Recoverer
+	strips   *strips.Service
 	scrub    *scrub.Scrubber
 	gateway  *gateway.Gateway
 	cache    *cache.Cache // nil if the node has none
@@ -178,7 +180,12 @@ func (n *node) build() error {
 	n.installer = Installer{Self: inc, Store: n.store, Recovery: n.recovery, Replica: n.replica}
 	n.weights = newWeights(n)
 	n.replica.Overflow(n.weights.overflow)
-	n.fanout = fanout.New(n.cluster, n.replica, client.NewPeers(n.pools.peers), n.log)
+	n.strips = strips.New(strips.Parts{
+		Store: n.store, Replica: n.replica, Cluster: n.cluster, Recovery: n.recovery, History: n.recovery,
+		Peers: client.NewPeers(n.pools.peers), Urgent: client.NewPeers(n.pools.urgent), Log: n.log,
+	})
+	n.recovery.Serve(n.strips)
+	n.fanout = fanout.New(n.cluster, n.replica, client.NewPeers(n.pools.peers), n.strips, n.log)
 	if err := n.openCache(); err != nil {
 		return err
 	}
@@ -196,10 +203,10 @@ func (n *node) build() error {
 	}
 	d := server.NewDaemon(server.Parts{
 		Guard: guard, Requests: n.requests, Operations: n.ops, Cluster: n.cluster,
-		Store: n.store, Replica: n.replica, Copies: n.replica, Changes: n.replica, Recovery: n.recovery,
+		Store: n.store, Replica: n.replica, Copies: n.replica, Changes: n.replica, Recovery: n.recovery, Strips: n.strips,
 		Owner:  func(from sheep.Incarnation) server.Owner { return n.gateway.Owned(from) },
 		Settle: n.gateway.Settle, ControlCache: n.controlCache,
-		Reports: n.reports(), Recreate: n.recreate, Trash: trashView{n.store}, Reweight: n.weights.measure,
+		Reports: n.reports(), Recreate: n.recreate, Trash: trashView{n.store, n.strips}, Reweight: n.weights.measure,
 		Hello: hello, Dir: n.cfg.Dir, Locks: n.cfg.Locks, FixedVNodes: n.cfg.VNodes != 0, Kill: func() { n.stop(sheep.ErrKilled) },
 		Level: n.cfg.LogLevel, Log: n.log,
 	})

@@ -65,6 +65,8 @@ func (n *node) run(ctx context.Context, listeners []net.Listener, nbd nbdService
 	}
 	back.Go(func() { _ = n.requests.Run(inner) })
 	back.Go(func() { _ = n.recovery.Run(inner) })
+	back.Go(func() { n.fanout.Run(inner) })
+	back.Go(func() { n.strips.Run(inner) })
 	back.Go(func() { _ = n.scrub.Run(inner) })
 	back.Go(func() { n.weights.run(inner) })
 	back.Go(func() { n.awaitMembership(inner, ready) })
@@ -117,6 +119,7 @@ func (n *node) endService(exports *sync.WaitGroup) {
 	defer cancel()
 	n.retire(exports)
 	n.flushOwned(ctx)
+	n.fanout.Checkpoint(ctx)
 }
 
 // retire waits until the native and the NBD clients have gone. The caller has already

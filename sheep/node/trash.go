@@ -1,14 +1,19 @@
 package node
 
 import (
+	"context"
 	"time"
 
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/store"
+	"sheepdog/sheep/strips"
 )
 
 // trashView shows the trash of the store to the server.
-type trashView struct{ store *store.Store }
+type trashView struct {
+	store  *store.Store
+	strips *strips.Service
+}
 
 func (t trashView) List(from proto.TrashKey, inodes bool, limit int) []proto.TrashEntry {
 	var entries []proto.TrashEntry
@@ -21,8 +26,8 @@ func (t trashView) List(from proto.TrashKey, inodes bool, limit int) []proto.Tra
 	return entries
 }
 
-func (t trashView) Read(key proto.TrashKey, p []byte, off uint32) error {
-	return t.store.ReadTrash(store.TrashKey(key), p, off)
+func (t trashView) Read(ctx context.Context, what proto.TrashBody, p []byte) error {
+	return t.strips.ReadTrash(ctx, store.TrashKey(what.Key), what.Size, p, what.Off)
 }
 
 func (t trashView) Purge(keys []proto.TrashKey) error {

@@ -19,6 +19,7 @@ const (
 	ClusterLock          ClusterFlags = 0x0008 // LOCK_VDI locks
 	ClusterRecycleVIDs   ClusterFlags = 0x0010 // numbers of deleted VDIs are used again
 	ClusterAvoidDiskFull ClusterFlags = 0x0020 // skip recovery that would fill disks
+	ClusterNoParity      ClusterFlags = 0x0100 // ours: erasure-coded writes need no zone for parity
 )
 
 // A Status is the state of a cluster as CLUSTER_INFO tells it.

@@ -86,6 +86,9 @@ const (
 	OpGetTrash   Opcode = 0xDE // TrashBody; reply: TrashEntry list, or bytes of an object in the trash
 	OpPurgeTrash Opcode = 0xDF // data: TrashKey list
 
+	OpCheckStrips  Opcode = 0xF9 // ObjectBody.ID; verifies and rebuilds its strips; reply: StripMap
+	OpSetMinParity Opcode = 0xFA // data: 0 or 1, 4 bytes
+
 	OpSetHealDelay Opcode = 0xF1 // data: nanoseconds, 8 bytes
 	OpMaintainNode Opcode = 0xF2 // data: NodeOrder
 	OpDrainNode    Opcode = 0xF3 // data: NodeOrder
@@ -112,6 +115,7 @@ const (
 	OpPeerIntents Opcode = 0xD7 // reply: object ids
 	OpPeerDigest  Opcode = 0xD8 // reply: SHA-1 of the whole stored object, 20 bytes
 	OpPeerKeep    Opcode = 0xE0 // PeerBody: ID; the first Size bytes of the copy are put into the trash, too
+	OpPeerStrip   Opcode = 0xEA // StripRequest
 
 	OpOwnerRead   Opcode = 0xE1
 	OpOwnerWrite  Opcode = 0xE2
@@ -236,6 +240,9 @@ var ops = [256]opInfo{
 	OpGetTrash:   {"GET_TRASH", ClassInternal, ScopeLocal, false, false},
 	OpPurgeTrash: {"PURGE_TRASH", ClassInternal, ScopeLocal, false, true},
 
+	OpCheckStrips:  {"CHECK_STRIPS", ClassInternal, ScopeLocal, false, false},
+	OpSetMinParity: {"SET_MIN_PARITY", ClassInternal, ScopeCluster, false, true},
+
 	OpSetHealDelay: {"SET_HEAL_DELAY", ClassInternal, ScopeCluster, false, true},
 	OpMaintainNode: {"MAINTAIN_NODE", ClassInternal, ScopeCluster, false, true},
 	OpDrainNode:    {"DRAIN_NODE", ClassInternal, ScopeCluster, false, true},
@@ -260,6 +267,7 @@ var ops = [256]opInfo{
 	OpPeerDigest:  {"PEER_DIGEST", ClassPeer, ScopePeer, false, false},
 	OpPeerRecall:  {"PEER_RECALL", ClassPeer, ScopePeer, false, false},
 	OpPeerKeep:    {"PEER_KEEP", ClassPeer, ScopePeer, false, false},
+	OpPeerStrip:   {"PEER_STRIP", ClassPeer, ScopePeer, false, true},
 
 	OpOwnerRead:   {"OWNER_READ", ClassOwner, ScopeGateway, false, false},
 	OpOwnerWrite:  {"OWNER_WRITE", ClassOwner, ScopeGateway, false, false},

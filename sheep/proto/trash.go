@@ -62,17 +62,19 @@ const (
 //	     0    16  key
 //	    16     4  offset in the object
 //	    20     4  question
-//	    24     8  padding
+//	    24     4  size of the object, which tells how to decode its strips
+//	    28     4  padding
 type TrashBody struct {
 	Key      TrashKey
 	Off      uint32
 	Question TrashQuestion
+	Size     uint32
 }
 
 // DecodeTrashBody decodes b.
 func DecodeTrashBody(b [32]byte) TrashBody {
 	le := binary.LittleEndian
-	return TrashBody{Key: decodeTrashKey(b[:]), Off: le.Uint32(b[16:]), Question: TrashQuestion(le.Uint32(b[20:]))}
+	return TrashBody{Key: decodeTrashKey(b[:]), Off: le.Uint32(b[16:]), Question: TrashQuestion(le.Uint32(b[20:])), Size: le.Uint32(b[24:])}
 }
 
 // Body returns the bytes of t.
@@ -81,6 +83,7 @@ func (t TrashBody) Body() (b [32]byte) {
 	t.Key.Append(b[:0])
 	le.PutUint32(b[16:], t.Off)
 	le.PutUint32(b[20:], uint32(t.Question))
+	le.PutUint32(b[24:], t.Size)
 	return b
 }
 

@@ -52,9 +52,6 @@ func settings(b proto.ClusterBody, store string) (cluster.Settings, error) {
 	if err != nil {
 		return cluster.Settings{}, err
 	}
-	if policy.Erasure() {
-		return cluster.Settings{}, fmt.Errorf("%w: erasure-coded VDIs (%v)", sheep.ErrNotSupported, policy)
-	}
 	s := cluster.Settings{Ctime: b.Ctime, BlockShift: b.BlockShift, Flags: uint16(b.Flags), Store: store}
 	s.Copies, s.CopyPolicy = policy.Wire()
 	return s, nil

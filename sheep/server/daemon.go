@@ -31,6 +31,7 @@ type Parts struct {
 	Copies     Copies
 	Changes    Changes
 	Recovery   Recovery
+	Strips     Strips
 	Reweight   func(context.Context) error // sets the weights of all nodes from their disks; may be nil
 	Reports    report.Table
 	Requests   *inflight.Table // tracks the requests for objects; nil makes a table without deadlines

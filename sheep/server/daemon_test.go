@@ -29,9 +29,9 @@ var (
 		0x86, 0x89, 0x97, 0x98, 0xA1, 0xA2, 0xA3, 0xA4, 0xA5, 0xA6, 0xA8, 0xA9, 0xB0, 0xB1, 0xB2, 0xB3, 0xB4,
 		0xB5, 0xB8, 0xBB, 0xBC, 0xBF, 0xC0, 0xC1, 0xC2, 0xC5, 0xC7, 0xC8, 0xCC, 0xCD,
 		0xD9, 0xDD, 0xDE, 0xDF, 0xF1, 0xF2, 0xF3, 0xF4, 0xF7,
-		0xFB, 0xFC,
+		0xF9, 0xFA, 0xFB, 0xFC, 0xFD,
 	}
-	ownOps = []uint8{0xD0, 0xD1, 0xD2, 0xD3, 0xD4, 0xD5, 0xD6, 0xD7, 0xD8, 0xE0, 0xE1, 0xE2, 0xE3, 0xE4, 0xE5, 0xE6, 0xE7, 0xE8, 0xE9}
+	ownOps = []uint8{0xD0, 0xD1, 0xD2, 0xD3, 0xD4, 0xD5, 0xD6, 0xD7, 0xD8, 0xE0, 0xE1, 0xE2, 0xE3, 0xE4, 0xE5, 0xE6, 0xE7, 0xE8, 0xE9, 0xEA}
 )
 
 // order returns the data of an order about a node.
@@ -104,7 +104,7 @@ func acceptable(op proto.Opcode) proto.Header {
 		proto.OpNewVDI: 256, proto.OpLockVDI: 512, proto.OpGetVDIInfo: 256, proto.OpDelVDI: 512,
 		proto.OpGetVDIAttr: 66_320, proto.OpSetVNodes: 8, proto.OpSetLogLevel: 4, proto.OpSetRecovery: 24,
 		proto.OpHello: 104, proto.OpSetHealDelay: 8, proto.OpSetHealRate: 8, proto.OpMaintainNode: 88, proto.OpDrainNode: 88,
-		proto.OpSetDeadline: 16, proto.OpSnapshotVDI: 512, proto.OpSetLocks: 4, proto.OpPurgeTrash: 16,
+		proto.OpSetDeadline: 16, proto.OpSnapshotVDI: 512, proto.OpSetLocks: 4, proto.OpSetMinParity: 4, proto.OpPurgeTrash: 16,
 	}[op]
 	if op.NeedsData() || n > 0 {
 		h.Flags, h.DataLen = proto.FlagWrite, uint32(n)
@@ -346,14 +346,13 @@ func TestOperationsAreHandedOnAsTheyCame(t *testing.T) {
 	}{
 		{"new", proto.OpNewVDI, vdi, label("a"), proto.ResultSuccess, `new "a" 1073741824`},
 		{"info", proto.OpGetVDIInfo, vdi, proto.AppendLookup(nil, "a", "t"), proto.ResultSuccess, `lookup "a" "t" 4`},
-		{"delete", proto.OpDelVDI, vdi, label("a"), proto.ResultSuccess, `lookup "a" "" 4; delete "a" "" 4`},
+		{"delete", proto.OpDelVDI, vdi, label("a"), proto.ResultSuccess, `delete "a" "" 4`},
 		{"snapshot", proto.OpSnapshotVDI, vdi, proto.AppendLookup(nil, "a", "t"), proto.ResultSuccess, `snapshot "a" "t" 1073741824`},
 		{"locks that are neither", proto.OpSetLocks, [32]byte{}, []byte{2, 0, 0, 0}, proto.ResultInvalid, ""},
 		{"attribute", proto.OpGetVDIAttr, vdi, make([]byte, sheep.AttrSize), proto.ResultSuccess, "attr 66320 0x1"},
 		{"add nothing", proto.OpNotifyVDIAdd, [32]byte{}, nil, proto.ResultInvalid, ""},
 		{"alter a VDI", proto.OpAlterVDICopy, state.Body(), nil, proto.ResultNotSupported, ""},
 		{"alter the cluster to an erasure code", proto.OpAlterClusterCopy, proto.ClusterBody{Copies: 2, CopyPolicy: 0x21}.Body(), nil, proto.ResultInvalid, ""},
-		{"format as an erasure code", proto.OpMakeFS, proto.ClusterBody{CopyPolicy: 0x22, BlockShift: 20}.Body(), []byte("plain\x00"), proto.ResultNotSupported, ""},
 		{"format another store", proto.OpMakeFS, [32]byte{}, []byte("tree\x00"), proto.ResultNoStore, ""},
 		{"format with small blocks", proto.OpMakeFS, proto.ClusterBody{BlockShift: 19}.Body(), []byte("plain"), proto.ResultInvalid, ""},
 		{"force recovery while running", proto.OpForceRecover, [32]byte{}, nil, proto.ResultForceRecover, ""},
@@ -391,19 +390,6 @@ func TestOperationsAreHandedOnAsTheyCame(t *testing.T) {
 			}
 		})
 	}
-}
-
-func TestAnErasureCodedVDIOfCIsNotDeleted(t *testing.T) {
-	w := newWorld(t)
-	coded := diskA
-	coded.Policy = sheep.Policy{Data: 2, Parity: 1}
-	must(t, w.self.AddVDI(t.Context(), 0, coded, true))
-	conn := dialClient(t, w.start(t))
-	resp, _ := ask(t, conn, proto.Header{Op: proto.OpDelVDI}, proto.AppendLookup(nil, "a", ""), 0)
-	if resp.Result != proto.ResultNotSupported {
-		t.Errorf("result %v, want that it is not supported", resp.Result)
-	}
-	want(t, w, `lookup "a" "" 0`)
 }
 
 func TestQueriesOfTheNodeAreEncoded(t *testing.T) {

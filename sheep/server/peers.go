@@ -237,7 +237,13 @@ func (d *Daemon) readPeer(r *Request) {
 	p := r.ReplyBuffer(int(r.Header.Room()))
 	d.stats.peerRead(len(p))
 	defer d.stats.peerDone()
-	if err := d.Replica.Read(r.Ctx, ref, p, b.Off); err != nil {
+	var err error
+	if ref.Policy.Erasure() {
+		err = d.Strips.ReadStrip(r.Ctx, ref, b.ECIndex, p, b.Off)
+	} else {
+		err = d.Replica.Read(r.Ctx, ref, p, b.Off)
+	}
+	if err != nil {
 		d.fail(r, err)
 		return
 	}

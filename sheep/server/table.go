@@ -89,6 +89,8 @@ func operations() [256]operation {
 		proto.OpAcceptLoss:   change((*Daemon).recreate),
 		proto.OpGetTrash:     {run: (*Daemon).getTrash, class: ClassAdmin, plan: planRead},
 		proto.OpPurgeTrash:   {run: (*Daemon).purgeTrash, min: proto.TrashKeySize, max: proto.TrashKeySize * proto.MaxTrashKeys, lasting: true},
+		proto.OpCheckStrips:  slow((*Daemon).checkStrips, proto.MaxStripMap),
+		proto.OpSetMinParity: order((*Daemon).setMinParity, 4),
 		proto.OpGetReport:    slow((*Daemon).getReport, proto.MaxReport),
 		proto.OpSetDeadline:  order((*Daemon).setDeadline, proto.DeadlineOrderSize),
 		proto.OpSetLocks:     order((*Daemon).setLocks, 4),
@@ -144,6 +146,7 @@ func ownOperations(t *[256]operation) {
 	t[proto.OpPeerIntents] = urgent(operation{run: (*Daemon).peerIntents, room: 8 * maxIDs})
 	t[proto.OpPeerRecall] = urgent(operation{run: (*Daemon).peerRecall})
 	t[proto.OpPeerDigest] = urgent(operation{run: (*Daemon).peerDigest, room: 20})
+	t[proto.OpPeerStrip] = urgent(operation{run: (*Daemon).peerStrip, max: maxIO, lasting: true, plan: planPeerStrip})
 
 	t[proto.OpOwnerRead] = owner(operation{run: (*Daemon).ownerRead, plan: planOwnerRead})
 	t[proto.OpOwnerWrite] = owner(operation{run: (*Daemon).ownerWrite, max: maxIO + proto.COWPrefixSize, lasting: true})

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"fmt"
 
 	"sheepdog/sheep"
@@ -12,8 +13,8 @@ type Trash interface {
 	// List returns at most limit entries from the key on, ascending.
 	List(from proto.TrashKey, inodes bool, limit int) []proto.TrashEntry
 
-	// Read fills p from offset off of an object. What lies past its end reads as zero.
-	Read(key proto.TrashKey, p []byte, off uint32) error
+	// Read fills p from an object. What lies past its end reads as zero.
+	Read(ctx context.Context, what proto.TrashBody, p []byte) error
 
 	// Purge removes objects for good. It ignores unknown keys.
 	Purge(keys []proto.TrashKey) error
@@ -44,7 +45,7 @@ func (d *Daemon) getTrash(r *Request) {
 		err := error(sheep.ErrNoObject)
 		p := r.ReplyBuffer(room)
 		if d.Trash != nil {
-			err = d.Trash.Read(b.Key, p, b.Off)
+			err = d.Trash.Read(r.Ctx, b, p)
 		}
 		if err != nil {
 			d.fail(r, err)

@@ -23,10 +23,6 @@ func (d *Daemon) vdiReply(r *Request, v sheep.VDI, err error) {
 // newVDI serves NEW_VDI.
 func (d *Daemon) newVDI(r *Request) {
 	b := proto.DecodeVDIBody(r.Header.Body)
-	if b.Copies != 0 && b.CopyPolicy != 0 { // below the server nothing writes strips yet
-		d.fail(r, fmt.Errorf("%w: erasure-coded VDIs", sheep.ErrNotSupported))
-		return
-	}
 	v, err := d.Operations.Create(r.Ctx, r.Caller.Client, proto.Text(r.Data), b)
 	d.vdiReply(r, v, err)
 }
@@ -42,13 +38,8 @@ func (d *Daemon) snapshotVDI(r *Request) {
 	d.vdiReply(r, v, err)
 }
 
-// delVDI serves DEL_VDI. An erasure-coded VDI, of a store that C has written, is
-// refused before anything changes: C can still read it.
+// delVDI serves DEL_VDI.
 func (d *Daemon) delVDI(r *Request) {
-	if v, err := d.lookup(r); err == nil && v.Policy.Erasure() {
-		d.fail(r, fmt.Errorf("%w: deletion of erasure-coded VDI %v", sheep.ErrNotSupported, v.ID))
-		return
-	}
 	v, err := named(r, d.Operations.Delete)
 	d.vdiReply(r, sheep.VDI{ID: v.ID}, err) // the answer has only the number
 }

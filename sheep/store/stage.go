@@ -1,6 +1,7 @@
 package store
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"math/bits"
@@ -82,6 +83,10 @@ func (st *strip) stageRecord(v sheep.StripVersion, w *sheep.Write, pos int) (r j
 	r.Off, r.Arg, r.Data = w.Off, uint64(pos)<<32|uint64(w.Len()), w.Data[pos:end]
 	return r, end == len(w.Data)
 }
+
+// SyncStaged makes every staged write durable whose Stage has returned. Unlike Flush, it
+// ignores bad objects.
+func (d *Disk) SyncStaged(ctx context.Context) error { return d.journal.Wait(ctx, d.journal.Last()) }
 
 // Staging returns the objects that have staged writes, ascending.
 func (d *Disk) Staging() []sheep.ObjectID {

@@ -1,0 +1,26 @@
+package remote
+
+import (
+	"context"
+	"encoding/binary"
+
+	"sheepdog/sheep"
+	"sheepdog/sheep/proto"
+)
+
+// CheckStrips has the cluster verify the parity of an erasure-coded object, and rebuild
+// each wrong or missing strip. The map's nodes are places in the current list of nodes. Its
+// Result and Reason say if the object is beyond repair.
+func (c *Cluster) CheckStrips(ctx context.Context, id sheep.ObjectID, p sheep.Policy) (proto.StripMap, error) {
+	_, data, err := c.Do(ctx, Request{Op: proto.OpCheckStrips, Body: proto.ObjectBody{ID: id}.Body(), Into: make([]byte, proto.MaxStripMap)})
+	if err != nil {
+		return proto.StripMap{}, err
+	}
+	return proto.DecodeStripMap(data, p.Width(), proto.MaxNodes)
+}
+
+// SetMinParity sets how many parity strips, 0 or 1, a write to an erasure-coded disk must reach.
+func (c *Cluster) SetMinParity(ctx context.Context, strips uint32) error {
+	_, _, err := c.Do(ctx, Request{Op: proto.OpSetMinParity, Data: binary.LittleEndian.AppendUint32(nil, strips)})
+	return err
+}
