@@ -98,6 +98,16 @@ type StripMap struct {
 	Reason string // for people, if it has failed
 }
 
+// Missing returns how many strips no node has.
+func (m *StripMap) Missing() (n int) {
+	for _, node := range m.Nodes {
+		if node == NoNode {
+			n++
+		}
+	}
+	return n
+}
+
 // Append appends m to b. It cuts Reason so that m takes at most MaxStripMap bytes.
 func (m *StripMap) Append(b []byte) []byte {
 	le, end := binary.LittleEndian, len(b)+MaxStripMap

@@ -189,16 +189,7 @@ func TestCheckRefusesErasureCodeWithoutZones(t *testing.T) {
 		if !strings.Contains(r.stderr, "only 2 zones") {
 			t.Fatalf("vdi create: %+v, want a warning", r)
 		}
-		mustRun(t, c, "", "vdi", "create", "test", "10M")
-		h, err := c.Machines[0].Admin().Header(t.Context(), testVDI)
-		if err != nil {
-			t.Fatal(err)
-		}
-		h.Copies, h.CopyPolicy = 3, 0x11 // 2:1
-		for _, m := range c.Machines {
-			m.WriteCopy(sheep.InodeObject(testVDI), 1, sheep.Write{Data: h.Append(nil)})
-		}
-		wantResult(t, run(t, c, "", "vdi", "check", "test"),
+		wantResult(t, run(t, c, "", "vdi", "check", "wide"),
 			result{stderr: "ABORT: Not enough active zones for consistency-checking erasure coded VDI\n", status: 1})
 	})
 }

@@ -16,10 +16,9 @@ import (
 // may write meanwhile. Package scrub chooses the right copy, so that dog and the
 // background scrub decide alike.
 type checker struct {
-	s      *session
-	ring   *placement.Ring
-	copies int
-	force  bool // decide between copies that are equally new
+	s     *session
+	ring  *placement.Ring
+	force bool // decide between copies that are equally new
 }
 
 // A repairRow is a copy that was replaced; its JSON form is fixed.
@@ -29,6 +28,8 @@ type repairRow struct {
 	Node   string `json:"node"` // host:port, whose copy was replaced
 	From   string `json:"from"` // host:port of the source
 	Why    string `json:"why"`  // why the source was chosen
+
+	Strip *int `json:"strip,omitempty"` // index of a rebuilt strip, which has no single source
 }
 
 // A verdict is the result of checking one object.
@@ -47,13 +48,16 @@ const maxAttempts = 5
 
 // check compares the copies of object id and repairs them. A write in flight also
 // makes copies differ, so check repairs only a difference that it sees twice in a row.
-func (c *checker) check(ctx context.Context, id sheep.ObjectID) verdict {
-	copies := c.queryCopies(ctx, id)
+func (c *checker) check(ctx context.Context, id sheep.ObjectID, p sheep.Policy) verdict {
+	if p.Erasure() {
+		return c.checkStrips(ctx, id, p)
+	}
+	copies := c.queryCopies(ctx, id, p)
 	for range maxAttempts {
 		if scrub.Same(copies) {
 			return verdict{}
 		}
-		again := c.queryCopies(ctx, id)
+		again := c.queryCopies(ctx, id, p)
 		if scrub.Unchanged(copies, again) {
 			return c.repair(ctx, id, again)
 		}
@@ -66,8 +70,8 @@ func (c *checker) check(ctx context.Context, id sheep.ObjectID) verdict {
 }
 
 // queryCopies asks each holder for the digest of its copy.
-func (c *checker) queryCopies(ctx context.Context, id sheep.ObjectID) []scrub.Copy {
-	holders := c.ring.Place(id, c.copies)
+func (c *checker) queryCopies(ctx context.Context, id sheep.ObjectID, p sheep.Policy) []scrub.Copy {
+	holders := c.ring.Place(id, p.Width())
 	return slices.Collect(remote.Ordered(slices.Values(holders), len(holders), func(at int) scrub.Copy {
 		n := c.ring.Nodes()[at]
 		report, err := c.s.Copy(ctx, n, id, c.s.epoch)

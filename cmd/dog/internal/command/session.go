@@ -43,6 +43,8 @@ type session struct {
 	epoch sheep.Epoch       // of nodes
 	late  sync.Once         // prints the notice of a slow request
 
+	policies remote.Policies // set by loadPolicies
+
 	*remote.Cluster
 }
 
@@ -264,4 +266,15 @@ func (s *session) open(ctx context.Context, name string, v remote.Version) (*pro
 		return nil, failed(err, "Failed to read object %v %s", sheep.InodeObject(id), remote.Text(err))
 	}
 	return h, nil
+}
+
+// loadPolicies sets s.policies, once for the command.
+func (s *session) loadPolicies(ctx context.Context) (err error) {
+	if s.policies != nil {
+		return nil
+	}
+	if s.policies, err = s.Policies(ctx); err != nil {
+		return failed(err, "Failed to get the states of the VDIs: %s", remote.Text(err))
+	}
+	return nil
 }

@@ -45,8 +45,8 @@ func (s *session) checkVDI(ctx context.Context, h *proto.InodeHeader, checked *i
 	if policy.Erasure() && zones(s.nodes.Nodes) < policy.Width() {
 		return fail(ExitFailure, "ABORT: Not enough active zones for consistency-checking erasure coded VDI")
 	}
-	if policy.Erasure() {
-		return fail(ExitFailure, "%s: check of an erasure coded VDI: not supported yet", s.app.env.Program)
+	if err := s.loadPolicies(ctx); err != nil {
+		return err
 	}
 	total, err := s.count(ctx, h)
 	if err != nil {
@@ -57,14 +57,14 @@ func (s *session) checkVDI(ctx context.Context, h *proto.InodeHeader, checked *i
 		bar = s.newProgress(s.out, s.app.env.StdoutWidth, total<<h.BlockShift, size.Human)
 	}
 	defer bar.finish()
-	c := checker{s: s, ring: placement.NewRing(s.nodes.Nodes), copies: int(h.Copies), force: force}
+	c := checker{s: s, ring: placement.NewRing(s.nodes.Nodes), force: force}
 	report := checkReport{Name: h.Name, Fixed: []repairRow{}, Broken: []string{}}
 	ids := s.objectsOf(h)
 	for verdict := range remote.Ordered(ids.all(ctx), checkWidth, func(id sheep.ObjectID) verdict {
 		if !checked.add(id) {
 			return verdict{}
 		}
-		return c.check(ctx, id)
+		return c.check(ctx, id, s.policies.Of(id, h))
 	}) {
 		if ctx.Err() != nil {
 			return interrupted()
@@ -97,6 +97,10 @@ func (s *session) showVerdict(v verdict) {
 	for _, r := range v.fixed {
 		switch {
 		case s.opts.json:
+		case r.Strip != nil && s.opts.verbose:
+			s.print("fixed missing %s, copy index %d at %s\n", r.Object, *r.Strip, r.Node)
+		case r.Strip != nil:
+			s.print("fixed missing %s, copy index %d\n", r.Object, *r.Strip)
 		case s.opts.verbose:
 			s.print("fixed %s %s at %s by the copy of %s: %s\n", r.What, r.Object, r.Node, r.From, r.Why)
 		default:
@@ -170,6 +174,9 @@ const existBatch = 8192
 
 // checkExistence reports missing copies. It reads no data objects and repairs nothing.
 func (s *session) checkExistence(ctx context.Context, h *proto.InodeHeader) error {
+	if err := s.loadPolicies(ctx); err != nil {
+		return err
+	}
 	ring := placement.NewRing(s.nodes.Nodes)
 	wanted := make([][]sheep.ObjectID, len(s.nodes.Nodes))
 	lost := 0
@@ -191,7 +198,7 @@ func (s *session) checkExistence(ctx context.Context, h *proto.InodeHeader) erro
 	}
 	ids := s.objectsOf(h)
 	for id := range ids.all(ctx) {
-		for _, at := range ring.Place(id, int(h.Copies)) {
+		for _, at := range ring.Place(id, s.policies.Of(id, h).Width()) {
 			if wanted[at] = append(wanted[at], id); len(wanted[at]) == existBatch {
 				if err := ask(at); err != nil {
 					return err

@@ -1,0 +1,73 @@
+package command
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"sheepdog/sheep"
+	"sheepdog/sheep/proto"
+	"sheepdog/sheep/remote"
+)
+
+// epochPause is how long dog waits for the nodes to agree on a new epoch.
+const epochPause = 500 * time.Millisecond
+
+// A stripMap is a map of strips with the members that its nodes are indexes of.
+type stripMap struct {
+	proto.StripMap
+	members []sheep.Node
+}
+
+// askStrips repeats ask until one epoch has lasted through it, maxAttempts times at most.
+// Rebuilt has the strips of all attempts.
+func (s *session) askStrips(ctx context.Context, ask func() (proto.StripMap, error)) (stripMap, error) {
+	before, err := s.Membership(ctx)
+	if err != nil {
+		return stripMap{}, err
+	}
+	var rebuilt uint32
+	for try := 1; ; try++ {
+		m, err := ask()
+		rebuilt |= m.Rebuilt
+		after, unknown := s.Membership(ctx)
+		switch {
+		case unknown != nil:
+			return stripMap{}, unknown
+		case err == nil && after.Epoch == before.Epoch:
+			m.Rebuilt = rebuilt
+			return stripMap{m, after.Nodes}, nil
+		case try == maxAttempts, err != nil && !sheep.NextEpoch.MayCure(err):
+			return stripMap{}, cmp.Or(err, sheep.ErrAgain)
+		case err != nil:
+			if err := s.app.env.Pause(ctx, time.Duration(try)*epochPause); err != nil {
+				return stripMap{}, err
+			}
+		}
+		before = after
+	}
+}
+
+// checkStrips has the primary of an erasure-coded object verify and repair it. Only the
+// primary can keep the writer away meanwhile.
+func (c *checker) checkStrips(ctx context.Context, id sheep.ObjectID, p sheep.Policy) (v verdict) {
+	m, err := c.s.askStrips(ctx, func() (proto.StripMap, error) { return c.s.CheckStrips(ctx, id, p) })
+	switch lost := m.Missing(); {
+	case err != nil:
+		return broken("failed to check object %v: %s", id, remote.Text(err))
+	case m.Result != proto.ResultSuccess && lost > int(p.Parity):
+		return broken("failed to rebuild object %v. %d copies get lost, more than %d", id, lost, p.Parity)
+	case m.Result == proto.ResultIO:
+		return broken("object %v is inconsistent", id)
+	case m.Result != proto.ResultSuccess:
+		return broken("failed to check %s", m.Reason)
+	case !m.Exists:
+		return broken("no node has %v", id)
+	}
+	for index, at := range m.Nodes {
+		if m.Rebuilt&(1<<index) != 0 && at != proto.NoNode {
+			v.fixed = append(v.fixed, repairRow{Object: id.String(), What: "missing", Node: m.members[at].String(), Strip: &index})
+		}
+	}
+	return v
+}
