@@ -8,11 +8,13 @@ import (
 	"net/netip"
 	"time"
 
+	"sheepdog/gateway/fanout"
 	"sheepdog/nbd"
 	"sheepdog/recovery"
 	"sheepdog/sheep"
 	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/replica"
 	"sheepdog/sheep/scrub"
 	"sheepdog/sheep/server"
 	"sheepdog/sheep/store"
@@ -53,22 +55,27 @@ type Config struct {
 	Listen func(ctx context.Context, addr string) (net.Listener, error)
 	Dial   func(ctx context.Context, addr netip.AddrPort) (net.Conn, error)
 
-	// OpenStore opens the store of Dir; nil means store.Open. Run closes the store.
-	OpenStore func(dir string, cfg store.Config) (*store.Store, error)
-	// Attach, if set, gets the host over which this process can open disks, as the NBD
-	// server does. The host serves from the moment when the node is ready.
-	Attach func(blockdev.LocalHost)
+	// Attach, if set, gets the parts of the node before they run. They serve from the
+	// moment when the node is ready until Run returns.
+	Attach func(Parts)
 
 	Log      *slog.Logger
 	LogLevel server.LogLevel // lets dog read and set the level of Log; may be nil
 }
 
+// Parts are the links of a node's chain, for a program or a test that embeds the node.
+type Parts struct {
+	Host     blockdev.LocalHost // opens disks, as the NBD server does
+	Fanout   *fanout.Fanout
+	Replica  *replica.Replica
+	Store    *store.Store
+	Recovery *recovery.Recoverer
+	Cluster  *cluster.Cluster
+}
+
 func (c Config) withDefaults() Config {
 	c.Store.Log = c.Log
 	c.MaxFiles = cmp.Or(c.MaxFiles, 1024)
-	if c.OpenStore == nil {
-		c.OpenStore = store.Open
-	}
 	if c.Listen == nil {
 		c.Listen = server.Listen
 	}

@@ -81,7 +81,7 @@ type node struct {
 // vfs.ErrLocked if another daemon uses the store.
 func Run(ctx context.Context, cfg Config, ready func()) (err error) {
 	cfg = cfg.withDefaults()
-	st, err := cfg.OpenStore(cfg.Dir, cfg.Store)
+	st, err := store.Open(cfg.Dir, cfg.Store)
 	if err != nil {
 		return err
 	}
@@ -199,7 +199,7 @@ func (n *node) build() error {
 	})
 	n.disks = &diskHost{Guard: guard, front: n.requests.Track(guard), ops: n.ops, gateway: n.gateway, cluster: n.cluster}
 	if n.cfg.Attach != nil {
-		n.cfg.Attach(n.disks)
+		n.cfg.Attach(Parts{Host: n.disks, Fanout: n.fanout, Replica: n.replica, Store: n.store, Recovery: n.recovery, Cluster: n.cluster})
 	}
 	d := server.NewDaemon(server.Parts{
 		Guard: guard, Requests: n.requests, Operations: n.ops, Cluster: n.cluster,

@@ -33,9 +33,8 @@ type Machine struct {
 // A run is one call of node.Run. It wraps the driver to learn the node's incarnation.
 type run struct {
 	cluster.Driver
-	incarnation sheep.Incarnation  // set before the node is ready
-	store       *store.Store       // set before the node is ready
-	host        blockdev.LocalHost // set before the node is ready
+	incarnation sheep.Incarnation // set before the node is ready
+	parts       node.Parts        // set before the node is ready
 
 	breakCache   context.CancelCauseFunc
 	stop, unplug context.CancelFunc
@@ -59,11 +58,7 @@ func (m *Machine) Start() {
 	cacheWorks, breakCache := context.WithCancelCause(plugged)
 	r.breakCache, cfg.Cache.Boot = breakCache, strconv.Itoa(m.boots)
 	cfg.Cache.FS = vfstest.Hooked(m.cacheDisk, func(vfstest.Op, string) error { return context.Cause(cacheWorks) })
-	cfg.Attach = func(h blockdev.LocalHost) { r.host = h }
-	cfg.OpenStore = func(dir string, cfg store.Config) (_ *store.Store, err error) {
-		r.store, err = store.Open(dir, cfg)
-		return r.store, err
-	}
+	cfg.Attach = func(p node.Parts) { r.parts = p }
 	cfg.Driver = func(func() bool) (cluster.Driver, error) { return r, nil }
 	cfg.Listen = func(_ context.Context, addr string) (net.Listener, error) { return c.net.listen(self, addr), nil }
 	cfg.Dial = func(ctx context.Context, to netip.AddrPort) (net.Conn, error) { return c.net.dial(ctx, self, to) }
@@ -83,12 +78,15 @@ func (m *Machine) Start() {
 // Running reports whether the test has started a node and has not ended it.
 func (m *Machine) Running() bool { return m.run != nil }
 
+// Parts returns the parts of the running node, so that a test can enter the chain at any link.
+func (m *Machine) Parts() node.Parts { return m.run.parts }
+
 // Host returns the request path of the running node, as its NBD server uses it.
-func (m *Machine) Host() blockdev.LocalHost { return m.run.host }
+func (m *Machine) Host() blockdev.LocalHost { return m.run.parts.Host }
 
 // Store returns the store of the running node. The node does not learn of a change that
 // a test makes there, so copies can be made to differ.
-func (m *Machine) Store() *store.Store { return m.run.store }
+func (m *Machine) Store() *store.Store { return m.run.parts.Store }
 
 // Stop ends the node in order, as SIGTERM does. It does nothing if the machine is down.
 func (m *Machine) Stop() {

@@ -21,6 +21,8 @@ type network struct {
 	listeners sync.Map      // netip.AddrPort → *listener
 	stalls    sync.Map      // route → time.Time, until which nothing arrives
 	instant   atomic.Bool   // there is no latency
+
+	interceptor atomic.Pointer[Interceptor]
 }
 
 // A route is one direction between two hosts.
@@ -61,6 +63,9 @@ func (n *network) dial(ctx context.Context, from host, to netip.AddrPort) (net.C
 	context.AfterFunc(l.host.ctx, func() { acceptor.Close() })
 	go n.relay(from, to, near, far)
 	go n.relay(l.host, from.addr, far, near)
+	if fn := n.interceptor.Load(); fn != nil && from.addr.IsValid() {
+		return intercept(dialer, route{from.addr, to}, *fn), nil
+	}
 	return dialer, nil
 }
 

@@ -14,11 +14,13 @@ import (
 	"log/slog"
 	"net/netip"
 	"os"
+	"slices"
 	"testing"
 	"time"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/client"
+	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/cluster/clustertest"
 	"sheepdog/sheep/node"
 	"sheepdog/sheep/proto"
@@ -138,3 +140,41 @@ func (c *Cluster) Stall(from, to *Machine, d time.Duration) {
 // NoLatency ends the random delays of the network. Inside testing/synctest a request
 // then takes no time, so the times that the nodes record are the same in every run.
 func (c *Cluster) NoLatency() { c.net.instant.Store(true) }
+
+// Running returns the machines that are up.
+func (c *Cluster) Running() []*Machine {
+	return slices.DeleteFunc(slices.Clone(c.Machines), func(m *Machine) bool { return !m.Running() })
+}
+
+// View waits until every running node has applied the whole cluster log. It returns the
+// view of the last of them.
+func (c *Cluster) View() (v *cluster.View) {
+	c.t.Helper()
+	for _, m := range c.Running() {
+		if err := m.Parts().Cluster.Sync(c.t.Context()); err != nil {
+			c.t.Fatalf("sync node %v: %v", m.Config.Addr, err)
+		}
+		v = m.Parts().Cluster.View()
+	}
+	return v
+}
+
+// Holders returns the machines that hold the object in the newest epoch, in placement order.
+func (c *Cluster) Holders(ref sheep.Ref) (holders []*Machine) {
+	c.t.Helper()
+	v := c.View()
+	for _, i := range v.Ring.Place(ref.ID, ref.Policy.Width()) {
+		holders = append(holders, c.At(v.Nodes[i].Addr))
+	}
+	return holders
+}
+
+// At returns the machine with the given address, which must exist.
+func (c *Cluster) At(addr netip.AddrPort) *Machine {
+	return c.Machines[slices.IndexFunc(c.Machines, func(m *Machine) bool { return m.Config.Addr == addr })]
+}
+
+// GatewayAt is an option of New. It makes the node with index i a gateway that stores nothing.
+func GatewayAt(i int) func(*node.Config) {
+	return func(cfg *node.Config) { cfg.Gateway = cfg.Gateway || cfg.Zone == sheep.ZoneID(i) }
+}
