@@ -1,325 +1,225 @@
 package scrub_test
 
 import (
-	"context"
-	"crypto/sha1"
-	"log/slog"
-	"maps"
+	"bytes"
 	"net/netip"
 	"slices"
-	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/client"
-	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/placement"
+	"sheepdog/sheep/node"
+	"sheepdog/sheep/node/nodetest"
 	"sheepdog/sheep/proto"
+	"sheepdog/sheep/remote"
 	"sheepdog/sheep/report"
 	"sheepdog/sheep/scrub"
 )
 
-// A world is three nodes in memory.
-type world struct {
-	mu      sync.Mutex
-	nodes   []*fakeNode
-	view    *cluster.View
-	changed chan struct{}
-	looks   int              // copies that were read
-	named   []sheep.ObjectID // by the map of every inode
+const (
+	objects    = 200
+	objectSize = 4 << 10
+	every      = 10 * time.Minute
+	onePass    = every + every/2 // the first pass is over by then, and the second has not begun
+)
+
+// disk has small objects and no inode, so a pass reads little.
+var disk = sheep.VDI{ID: 7, Name: "disk", Policy: sheep.Replicated(3), BlockShift: 12}
+
+func object(i int) sheep.ObjectID { return sheep.DataObject(disk.ID, uint32(i)) }
+
+// A fixture is three real nodes, each with a copy of every object of disk.
+type fixture struct {
+	*nodetest.Cluster
+	t        *testing.T
+	reads    atomic.Int64 // of copies on other nodes: two for each comparison
+	isolated atomic.Bool  // recovery of the last node gets no list of objects
 }
 
-// A fakeNode is a node's store.
-type fakeNode struct {
-	w       *world
-	at      int
-	objects map[sheep.ObjectID]string
-	state   []byte
-	settled bool
-}
-
-func newWorld() *world {
-	w := &world{changed: make(chan struct{})}
-	v := &cluster.View{Status: cluster.OK, Epoch: 3, Joined: true, Settings: cluster.Settings{Ctime: 77}}
-	for i := range 3 {
-		w.nodes = append(w.nodes, &fakeNode{w: w, at: i, objects: make(map[sheep.ObjectID]string), settled: true})
-		v.Nodes = append(v.Nodes, holder(i))
-		v.Members = append(v.Members, cluster.Member{Node: holder(i), Incarnation: sheep.Incarnation(i + 1), Complete: 3, Joined: uint64(i)})
-	}
-	v.Ring = placement.NewRing(v.Nodes)
-	w.view = v
-	return w
-}
-
-func (w *world) put(id sheep.ObjectID, content string) {
-	for _, at := range w.view.Ring.Place(id, 3) {
-		w.nodes[at].objects[id] = content
-	}
-}
-
-// equal reports whether all nodes have the objects that want has.
-func (w *world) equal(want map[sheep.ObjectID]string) bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return !slices.ContainsFunc(w.nodes, func(n *fakeNode) bool { return !maps.Equal(n.objects, want) })
-}
-
-// run runs the scrubbers of all nodes until the end of the test.
-func (w *world) run(t *testing.T, cfg scrub.Config) (scrubbers []*scrub.Scrubber, stop func()) {
-	t.Helper()
-	ctx, cancel := context.WithCancel(t.Context())
-	var wg sync.WaitGroup
-	for i, n := range w.nodes {
-		s := scrub.New(n, fakePeers{w}, seenBy{w, i}, cfg, slog.New(slog.DiscardHandler))
-		scrubbers = append(scrubbers, s)
-		wg.Go(func() { _ = s.Run(ctx) })
-	}
-	return scrubbers, func() { cancel(); wg.Wait() }
-}
-
-// seenBy is the cluster as node at sees it.
-type seenBy struct {
-	w  *world
-	at int
-}
-
-func (s seenBy) View() *cluster.View {
-	s.w.mu.Lock()
-	defer s.w.mu.Unlock()
-	v := *s.w.view
-	v.Self, v.Members = s.at, slices.Clone(v.Members)
-	return &v
-}
-func (s seenBy) Changed() <-chan struct{} { return s.w.changed }
-
-func (n *fakeNode) IDs(from sheep.ObjectID) ([]sheep.ObjectID, error) {
-	n.w.mu.Lock()
-	defer n.w.mu.Unlock()
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(n.objects)), func(id sheep.ObjectID) bool { return id < from }), nil
-}
-
-func (n *fakeNode) CopyOf(_ context.Context, id sheep.ObjectID) (proto.CopyReport, error) {
-	n.w.mu.Lock()
-	defer n.w.mu.Unlock()
-	n.w.looks++
-	r := proto.CopyReport{CopyState: proto.CopyState{ID: id, Bits: proto.CopyUpToDate}, Joined: uint64(n.at)}
-	if o, ok := n.objects[id]; ok {
-		r.Bits |= proto.CopyExists
-		r.Digest = sha1.Sum([]byte(o))
-	}
-	return r, nil
-}
-
-func (n *fakeNode) Named(context.Context, sheep.ObjectID) ([]sheep.ObjectID, error) {
-	n.w.mu.Lock()
-	defer n.w.mu.Unlock()
-	return slices.Clone(n.w.named), nil
-}
-
-func (n *fakeNode) Repair(_ context.Context, id sheep.ObjectID, from netip.AddrPort) error {
-	n.w.mu.Lock()
-	defer n.w.mu.Unlock()
-	for i, o := range n.w.nodes {
-		if holder(i).Addr == from {
-			n.objects[id] = o.objects[id]
+func withNodes(t *testing.T, cfg scrub.Config, fn func(*testing.T, *fixture)) {
+	synctest.Test(t, func(t *testing.T) {
+		f := &fixture{Cluster: nodetest.New(t, 3, func(c *node.Config) { c.Scrub = cfg }), t: t}
+		f.Intercept(func(from, _ netip.AddrPort, h proto.Header) error {
+			switch {
+			case h.Op == proto.OpGetCopy:
+				f.reads.Add(1)
+			case h.Op == proto.OpPeerList && f.isolated.Load() && f.At(from) == f.Machines[2]:
+				return sheep.ErrNetwork
+			}
+			return nil
+		})
+		f.Format(3)
+		parts := f.Machines[0].Parts()
+		f.must(parts.Cluster.AddVDI(t.Context(), 0, disk, true))
+		for i := range objects {
+			f.must(parts.Fanout.Write(t.Context(), disk.Ref(object(i)), &sheep.Write{Data: []byte(object(i).String()), Create: true}))
 		}
+		fn(t, f)
+	})
+}
+
+func (f *fixture) must(err error) {
+	f.t.Helper()
+	if err != nil {
+		f.t.Fatal(err)
 	}
-	return nil
 }
 
-func (n *fakeNode) Background(_ context.Context, fn func() error) error { return fn() }
-
-func (n *fakeNode) AllUpToDate(sheep.Epoch) bool {
-	n.w.mu.Lock()
-	defer n.w.mu.Unlock()
-	return n.settled
+func (f *fixture) report(m *nodetest.Machine) report.Scrub {
+	f.t.Helper()
+	r, err := remote.Report[report.Scrub](f.t.Context(), m.Admin(), "")
+	f.must(err)
+	return r
 }
 
-func (n *fakeNode) Policy(sheep.ObjectID) (sheep.Policy, uint32) {
-	return sheep.Replicated(3), 4 << 20
-}
-
-func (n *fakeNode) ScrubState() ([]byte, error) { return n.state, nil }
-
-func (n *fakeNode) SetScrubState(b []byte) error {
-	n.state = b
-	return nil
-}
-
-// fakePeers reaches all nodes.
-type fakePeers struct{ w *world }
-
-func (p fakePeers) node(to client.Peer) *fakeNode { return p.w.nodes[to.Incarnation-1] }
-
-func (p fakePeers) Copy(ctx context.Context, to client.Peer, id sheep.ObjectID) (proto.CopyReport, error) {
-	return p.node(to).CopyOf(ctx, id)
-}
-
-func (p fakePeers) Missing(_ context.Context, to client.Peer, ids []sheep.ObjectID) ([]sheep.ObjectID, error) {
-	p.w.mu.Lock()
-	defer p.w.mu.Unlock()
-	return slices.DeleteFunc(slices.Clone(ids), func(id sheep.ObjectID) bool { _, ok := p.node(to).objects[id]; return ok }), nil
-}
-
-func (p fakePeers) Repair(ctx context.Context, to client.Peer, id sheep.ObjectID, from netip.AddrPort) error {
-	return p.node(to).Repair(ctx, id, from)
-}
-
-const many = 200
-
-// filled returns a world with many objects, and what is in them.
-func filled() (*world, map[sheep.ObjectID]string) {
-	w, want := newWorld(), make(map[sheep.ObjectID]string)
-	for i := range many {
-		id := sheep.DataObject(7, uint32(i))
-		want[id] = id.String()
-		w.put(id, id.String())
+// findings adds up the last passes of all nodes, and collects the objects that they list.
+func (f *fixture) findings() (sum report.ScrubPass, listed []sheep.ObjectID) {
+	for _, m := range f.Machines {
+		r := f.report(m)
+		sum.Compared += r.Last.Compared
+		sum.Differing += r.Last.Differing
+		sum.Repaired += r.Last.Repaired
+		listed = append(listed, r.Left...)
 	}
-	return w, want
-}
-
-// sum adds up what the nodes have found in their last passes.
-func sum(scrubbers []*scrub.Scrubber) (p report.ScrubPass) {
-	for _, s := range scrubbers {
-		last := s.Report().Last
-		p.Compared += last.Compared
-		p.Differing += last.Differing
-		p.Repaired += last.Repaired
-	}
-	return p
+	slices.Sort(listed)
+	return sum, listed
 }
 
 func TestScrubFindsAndMends(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w, want := filled()
-		for i := range 3 { // whoever has the duty
-			w.nodes[i].objects[sheep.DataObject(7, uint32(i))] = "something else"
-			delete(w.nodes[i].objects, sheep.DataObject(7, uint32(10+i)))
+	withNodes(t, scrub.Config{Every: every}, func(t *testing.T, f *fixture) {
+		tie := object(30)
+		for i, m := range f.Machines {
+			m.WriteCopy(object(i), 1, sheep.Write{Data: []byte("something else")})
+			m.WriteCopy(tie, 1, sheep.Write{Data: []byte{byte(i)}})
+			f.Holders(disk.Ref(object(10 + i)))[i].DropCopy(object(10 + i))
 		}
-		for i := range 3 { // whoever has it, he cannot be asked for it
-			id := sheep.DataObject(7, uint32(20+i))
-			delete(w.nodes[w.view.Ring.Place(id, 3)[0]].objects, id)
+		time.Sleep(onePass)
+		// Both other holders may find the object that its first holder has lost.
+		got, listed := f.findings()
+		if got.Differing < 7 || got.Differing > 8 || got.Repaired != got.Differing-1 || got.Compared < objects {
+			t.Errorf("got %+v; of %d objects 7 differ, one of them in a tie", got, objects)
 		}
-		draw := sheep.DataObject(7, 30)
-		for i := range 3 {
-			w.nodes[i].objects[draw] = string(rune('a' + i))
+		if !slices.Equal(listed, []sheep.ObjectID{tie}) {
+			t.Errorf("listed are %v, want %v", listed, tie)
 		}
-		scrubbers, stop := w.run(t, scrub.Config{Every: time.Hour})
-		time.Sleep(90 * time.Minute)
-		stop()
-		got := sum(scrubbers)
-		if got.Differing != 10 && got.Differing != 13 || got.Repaired != got.Differing-1 || got.Compared < many {
-			t.Errorf("the scrub says %+v of %d objects, 10 of which differ and one cannot be decided", got, many)
-		}
-		left := 0
-		for _, s := range scrubbers {
-			left += len(s.Report().Left)
-		}
-		if left != 1 {
-			t.Errorf("%d objects are listed as differing, want 1", left)
-		}
-		for _, n := range w.nodes {
-			delete(n.objects, draw)
-		}
-		delete(want, draw)
-		if !w.equal(want) {
-			t.Error("copies differ after the scrub")
+		for k, m := range f.Machines {
+			for i := range objects {
+				want := []byte(object(i).String())
+				if object(i) == tie {
+					want[0] = byte(k)
+				}
+				if got := m.ReadCopy(object(i)); !bytes.HasPrefix(got, want) {
+					t.Errorf("node %d has %.16q, want %q", k, got, want)
+				}
+			}
 		}
 	})
 }
 
 func TestScrubComparesEachObjectOnceInAPass(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w, _ := filled()
-		scrubbers, stop := w.run(t, scrub.Config{Every: time.Hour})
-		time.Sleep(90 * time.Minute)
-		stop()
-		if got := sum(scrubbers); got.Compared != many || w.looks != 3*many {
-			t.Errorf("%d objects were compared by reading %d copies, want %d and %d", got.Compared, w.looks, many, 3*many)
+	withNodes(t, scrub.Config{Every: every}, func(t *testing.T, f *fixture) {
+		time.Sleep(onePass)
+		if got, _ := f.findings(); got.Compared != objects || f.reads.Load() != 2*objects {
+			t.Errorf("compared %d objects with %d remote reads, want %d and %d", got.Compared, f.reads.Load(), objects, 2*objects)
 		}
 	})
 }
 
 func TestScrubWaitsForRecoveryAndForItsHours(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w, _ := filled()
-		w.nodes[1].settled = false
-		w.view.Members[2].Complete = 2
-		began := time.Now()
-		hours := scrub.Hours{From: (began.Hour() + 5) % 24, To: (began.Hour() + 6) % 24}
-		scrubbers, stop := w.run(t, scrub.Config{Every: time.Minute, Hours: hours})
-		time.Sleep(5*time.Hour + 10*time.Minute - time.Duration(began.Minute())*time.Minute)
-		w.mu.Lock()
-		looks := w.looks
-		w.view.Members[2].Complete = 3
-		w.mu.Unlock()
-		if looks != 0 {
-			t.Errorf("%d copies were read though a node was in recovery", looks)
+	start := time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC).Local() // of the simulated clock
+	hours := scrub.Hours{From: (start.Hour() + 1) % 24, To: (start.Hour() + 2) % 24}
+	withNodes(t, scrub.Config{Every: every, Hours: hours}, func(t *testing.T, f *fixture) {
+		during := func(d time.Duration, when string, want bool) {
+			t.Helper()
+			f.reads.Store(0)
+			time.Sleep(d)
+			if got := f.reads.Load(); (got > 0) != want {
+				t.Errorf("the scrub read %d copies %s", got, when)
+			}
 		}
-		time.Sleep(20 * time.Minute)
-		w.mu.Lock()
-		looks = w.looks
-		w.mu.Unlock()
-		if looks == 0 || scrubbers[1].Report().Last.Began != 0 {
-			t.Errorf("%d copies were read when it was over, and by a node that is in recovery: %+v", looks, scrubbers[1].Report())
-		}
-		time.Sleep(45 * time.Minute)
-		w.mu.Lock()
-		before := w.looks
-		w.mu.Unlock()
-		time.Sleep(5 * time.Hour)
-		stop()
-		if w.looks != before {
-			t.Error("the scrub goes on after its hours")
-		}
+		during(time.Duration(59-start.Minute())*time.Minute, "before its hours", false)
+		f.isolated.Store(true)
+		f.Machines[2].Stop()
+		f.Machines[2].Start()
+		during(onePass, "while a node was in recovery", false)
+		f.isolated.Store(false)
+		during(62*time.Minute-onePass, "after recovery", true)
+		during(onePass, "after its hours", false)
 	})
 }
 
 func TestScrubKeepsToItsRateAndGoesOnAfterARestart(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w, _ := filled()
-		cfg := scrub.Config{Every: time.Hour, Rate: 4 << 20} // an object a second, of each node
-		_, stop := w.run(t, cfg)
-		time.Sleep(time.Hour + 30*time.Second)
-		stop()
-		if w.looks < 3*3*25 || w.looks > 3*3*32 {
-			t.Fatalf("%d copies were read in half a minute, want those of 3 objects a second", w.looks)
+	withNodes(t, scrub.Config{Every: every, Rate: objectSize}, func(t *testing.T, f *fixture) {
+		time.Sleep(every + 40*time.Second)
+		if got := f.reads.Load() / 2; got < 3*35 || got > 3*43 {
+			t.Fatalf("compared %d objects in 40 seconds, want one a second on each of three nodes", got)
 		}
-		scrubbers, stop := w.run(t, cfg)
-		time.Sleep(5 * time.Minute)
-		stop()
-		if got := sum(scrubbers); got.Compared < many || got.Compared > many+3*16 { // what was not kept is done again
-			t.Errorf("after a restart %d objects were compared in the pass, want %d", got.Compared, many)
+		for _, m := range f.Machines {
+			m.Crash()
+			m.Start()
+			f.AwaitRecovery()
+		}
+		time.Sleep(every / 2)
+		// A node repeats the work of at most 15 seconds.
+		if got, _ := f.findings(); got.Compared != objects || f.reads.Load()/2 > objects+3*16 {
+			t.Errorf("the pass counts %d objects after %d comparisons, want %d", got.Compared, f.reads.Load()/2, objects)
 		}
 	})
 }
 
 func TestScrubBeginsAnewInAnotherCluster(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w, _ := filled()
-		scrubbers, stop := w.run(t, scrub.Config{Every: time.Hour})
-		time.Sleep(90 * time.Minute)
-		stop()
-		if scrubbers[0].Report().Last.Ended == 0 {
+	withNodes(t, scrub.Config{Every: every}, func(t *testing.T, f *fixture) {
+		m := f.Machines[0]
+		time.Sleep(onePass)
+		if f.report(m).Last.Ended == 0 {
 			t.Fatal("there was no pass")
 		}
-		w.view.Settings.Ctime++
-		scrubbers, stop = w.run(t, scrub.Config{Every: time.Hour})
+		settings := f.View().Settings
+		settings.Ctime++
+		f.must(m.Parts().Cluster.Format(t.Context(), settings))
 		time.Sleep(time.Minute)
-		stop()
-		if r := scrubbers[0].Report(); r.Last.Ended != 0 || r.Next == 0 {
+		if r := f.report(m); r.Last.Ended != 0 || r.Next == 0 {
 			t.Errorf("after a format the report is %+v", r)
 		}
 	})
 }
 
-func TestWhoDoesNotScrub(t *testing.T) {
-	w, _ := filled()
-	scrubbers, stop := w.run(t, scrub.Config{})
-	stop()
-	if r := scrubbers[0].Report(); r.On || r.Running || r.Held || r.Next != 0 {
-		t.Errorf("a node without a schedule reports %+v", r)
-	}
+func TestANodeWithoutAScheduleDoesNotScrub(t *testing.T) {
+	withNodes(t, scrub.Config{}, func(t *testing.T, f *fixture) {
+		time.Sleep(time.Minute)
+		if r := f.report(f.Machines[0]); r.On || r.Running || r.Held || r.Next != 0 || f.reads.Load() != 0 {
+			t.Errorf("got %+v after %d reads", r, f.reads.Load())
+		}
+	})
+}
+
+// A map names three objects, and only the first exists.
+func TestScrubCountsWhatNobodyHas(t *testing.T) {
+	withNodes(t, scrub.Config{Every: every}, func(t *testing.T, f *fixture) {
+		admin := f.Machines[0].Admin()
+		vdi, err := admin.NewVDI(t.Context(), "mapped", proto.VDIBody{Size: 3 << 20})
+		f.must(err)
+		for i := range uint32(3) {
+			f.must(admin.Create(t.Context(), sheep.DataObject(vdi, i), 0, []byte("data"), 0, 0))
+		}
+		f.must(admin.WriteMap(t.Context(), vdi, 0, []sheep.VDIID{vdi, vdi, vdi}, 0))
+		lost := []sheep.ObjectID{sheep.DataObject(vdi, 1), sheep.DataObject(vdi, 2)}
+		for _, m := range f.Machines {
+			m.DropCopy(lost[0])
+			m.DropCopy(lost[1])
+		}
+		time.Sleep(onePass)
+		if _, got := f.findings(); !slices.Equal(got, lost) {
+			t.Errorf("listed are %v, want %v", got, lost)
+		}
+		for _, m := range f.Machines {
+			m.WriteCopy(lost[0], 1, sheep.Write{Create: true})
+		}
+		time.Sleep(time.Minute)
+		if _, got := f.findings(); !slices.Equal(got, lost[1:]) {
+			t.Errorf("after one was recreated, listed are %v, want %v", got, lost[1:])
+		}
+	})
 }
