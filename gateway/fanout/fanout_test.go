@@ -13,7 +13,7 @@ import (
 
 func TestAWriteIsAtAllCopiesAtOnceAndAnsweredByTheLast(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(4)
+		f := newFleet(t, 4)
 		holders := f.holders()
 		var holds []chan struct{}
 		for _, s := range holders {
@@ -32,7 +32,7 @@ func TestAWriteIsAtAllCopiesAtOnceAndAnsweredByTheLast(t *testing.T) {
 		for _, hold := range holds {
 			c.wantWaiting(t, "a copy has not answered")
 			close(hold)
-			synctest.Wait()
+			deliver()
 		}
 		c.wantEnd(t, nil)
 	})
@@ -50,7 +50,7 @@ func TestAWriteThatACopyMissesGoesOnInTheNextEpoch(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				f := newFleet(4)
+				f := newFleet(t, 4)
 				broken := f.holders()[1]
 				f.set(broken, func(s *storage) { s.fail = tt.fail })
 				c := begin(func() error { return f.Fanout.Write(t.Context(), ref, create("one")) })
@@ -61,8 +61,8 @@ func TestAWriteThatACopyMissesGoesOnInTheNextEpoch(t *testing.T) {
 				c.wantEnd(t, nil)
 				for i, s := range f.holders() {
 					f.set(s, func(s *storage) {
-						if s.objects[ref.ID] != "one" {
-							t.Errorf("copy %d of the new epoch has %q", i, s.objects[ref.ID])
+						if s.content() != "one" {
+							t.Errorf("copy %d of the new epoch has %q", i, s.content())
 						}
 						last := s.writes[len(s.writes)-1]
 						if last.Epoch != 2 || last.Generation != ref.Generation {
@@ -80,7 +80,7 @@ func TestAWriteThatACopyRefusesFails(t *testing.T) {
 	for _, fail := range []error{sheep.ErrNoSpace, sheep.ErrIO, sheep.ErrStaleOwner} {
 		t.Run(fail.Error(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				f := newFleet(3)
+				f := newFleet(t, 3)
 				f.set(f.holders()[2], func(s *storage) { s.fail = fail })
 				begin(func() error { return f.Fanout.Write(t.Context(), ref, create("one")) }).wantEnd(t, fail)
 				f.set(f.holders()[0], func(s *storage) {
@@ -97,7 +97,7 @@ func TestAWriteThatACopyRefusesFails(t *testing.T) {
 // that it may differ; one that never got the write does not.
 func TestAWriteIsNotGivenUpWhileACopyHasNotAnswered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(3)
+		f := newFleet(t, 3)
 		holders := f.holders()
 		f.set(holders[0], func(s *storage) { s.fail = sheep.ErrNoSpace })
 		f.set(holders[1], func(s *storage) { s.fail = sheep.ErrNetwork })
@@ -107,7 +107,7 @@ func TestAWriteIsNotGivenUpWhileACopyHasNotAnswered(t *testing.T) {
 		f.set(holders[1], func(s *storage) { s.fail = nil })
 		c.wantEnd(t, sheep.ErrNoSpace)
 		f.set(holders[1], func(s *storage) {
-			if s.objects[ref.ID] != "one" {
+			if s.content() != "one" {
 				t.Error("a copy does not have what another has")
 			}
 		})
@@ -116,7 +116,7 @@ func TestAWriteIsNotGivenUpWhileACopyHasNotAnswered(t *testing.T) {
 
 func TestALostOwnershipEndsAWriteAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(3)
+		f := newFleet(t, 3)
 		holders := f.holders()
 		f.set(holders[0], func(s *storage) { s.fail = sheep.ErrNetwork })
 		f.set(holders[2], func(s *storage) { s.fail = sheep.ErrStaleOwner })
@@ -126,12 +126,21 @@ func TestALostOwnershipEndsAWriteAtOnce(t *testing.T) {
 
 func TestTooFewZones(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(3)
-		f.leave(f.holders()[0])
+		f := newFleet(t, 3)
+		third := f.holders()[0]
+		f.leave(third)
 		if err := f.Fanout.Write(t.Context(), ref, create("one")); err != nil {
 			t.Errorf("two zones are left: %v", err)
 		}
-		f.next(func(v *cluster.View) { v.Settings.Flags |= cluster.FlagStrict })
+		third.Start()
+		third.Parts().Replica.Fence(vid, ref.Generation)
+		strict := f.View().Settings
+		strict.Ctime++
+		strict.Flags |= cluster.FlagStrict
+		f.must(f.gateway.Parts().Cluster.Format(t.Context(), strict))
+		f.addVDI()
+		f.must(f.Fanout.Write(t.Context(), ref, create("one")))
+		f.leave(third)
 		if err := f.Fanout.Write(t.Context(), ref, create("two")); !errors.Is(err, sheep.ErrHalt) {
 			t.Errorf("a strict cluster: got %v, want %v", err, sheep.ErrHalt)
 		}
@@ -139,7 +148,7 @@ func TestTooFewZones(t *testing.T) {
 		if err := f.Fanout.Read(t.Context(), ref, p, 0); err != nil || string(p) != "one" {
 			t.Errorf("a strict cluster reads %q, %v; want what was written before", p, err)
 		}
-		f.leave(f.nodes...)
+		f = newFleet(t, 0)
 		if err := f.Fanout.Write(t.Context(), ref, create("two")); !errors.Is(err, sheep.ErrHalt) {
 			t.Errorf("no node stores data: got %v, want %v", err, sheep.ErrHalt)
 		}
@@ -164,7 +173,7 @@ func TestAReadFindsTheCopyThatCanBeRead(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				f := newFleet(3)
+				f := newFleet(t, 3)
 				if err := f.Fanout.Write(t.Context(), ref, create("one")); err != nil {
 					t.Fatal(err)
 				}
@@ -195,7 +204,7 @@ func TestAReadFindsTheCopyThatCanBeRead(t *testing.T) {
 
 func TestARemovalIsAnsweredByAllCopies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(4)
+		f := newFleet(t, 4)
 		if err := f.Fanout.Write(t.Context(), ref, create("one")); err != nil {
 			t.Fatal(err)
 		}
@@ -206,7 +215,7 @@ func TestARemovalIsAnsweredByAllCopies(t *testing.T) {
 		f.set(broken, func(s *storage) { s.fail = nil })
 		c.wantEnd(t, nil)
 		for i, s := range f.holders() {
-			if _, ok := s.objects[ref.ID]; ok {
+			if s.ReadCopy(ref.ID) != nil {
 				t.Errorf("copy %d is still there", i)
 			}
 		}
@@ -216,12 +225,15 @@ func TestARemovalIsAnsweredByAllCopies(t *testing.T) {
 
 func TestOneTrashIsEnoughForAnInode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(4)
-		holders := f.holders()
+		f := newFleet(t, 3)
+		ref := sheep.Ref{ID: sheep.InodeObject(vid), Policy: ref.Policy, Size: sheep.InodeSize}
+		f.must(f.Fanout.Write(t.Context(), ref, create("disk")))
+		ref.Size, ref.Trash = 4<<10, 1
+		holders := f.nodes
 		f.set(holders[0], func(s *storage) { s.fail = sheep.ErrNetwork })
 		f.set(holders[1], func(s *storage) { s.fail = sheep.ErrNoSpace })
 		begin(func() error { return f.Fanout.Keep(t.Context(), ref) }).wantEnd(t, nil)
-		if n := len(holders[2].kept); n != 1 {
+		if n := holders[2].keeps; n != 1 {
 			t.Errorf("the node that has room was asked %d times", n)
 		}
 		for _, s := range holders {
@@ -233,7 +245,7 @@ func TestOneTrashIsEnoughForAnInode(t *testing.T) {
 
 func TestARequestEndsWithItsContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(3)
+		f := newFleet(t, 3)
 		f.set(f.holders()[1], func(s *storage) { s.fail = sheep.ErrNetwork })
 		ctx, cancel := context.WithCancelCause(t.Context())
 		c := begin(func() error { return f.Fanout.Write(ctx, ref, create("one")) })
@@ -247,13 +259,13 @@ func TestARequestEndsWithItsContext(t *testing.T) {
 func TestWhatEndsARequestIsItsErrorThoughItIsWoken(t *testing.T) {
 	for range 20 { // what a select takes is left to chance
 		synctest.Test(t, func(t *testing.T) {
-			f, hold := newFleet(3), make(chan struct{})
+			f, hold := newFleet(t, 3), make(chan struct{})
 			f.set(f.holders()[1], func(s *storage) { s.fail, s.hold = &sheep.StaleEpochError{Sent: 1, Current: 2}, hold })
 			ctx, cancel := context.WithCancelCause(t.Context())
 			c := begin(func() error { return f.Fanout.Write(ctx, ref, create("one")) })
 			c.wantWaiting(t, "a copy has not answered")
 			cancel(sheep.ErrShutdown)
-			f.set(nil, func(*storage) { f.wake() })
+			f.addVDI() // wakes the request without a new epoch
 			close(hold)
 			c.wantEnd(t, sheep.ErrShutdown)
 		})

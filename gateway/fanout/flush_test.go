@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/node/nodetest"
 )
 
 // deferredWrite writes without asking for durability.
@@ -32,9 +33,7 @@ func wantFlushes(t *testing.T, f *fleet, want ...error) {
 
 func TestAFlushAsksEveryNodeThatStores(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(5)
-		f.nodes[3].node.VNodes = 0 // a gateway
-		f.next(nil)
+		f := newFleet(t, 5, nodetest.GatewayAt(3))
 		deferredWrite(t, f)
 		wantFlushes(t, f, nil)
 		for i, s := range f.nodes {
@@ -54,8 +53,9 @@ func TestAFlushTellsOfLostWritesOnce(t *testing.T) {
 		{"all who answered live", func(t *testing.T, f *fleet) {}, nil},
 		{"one of them lives", func(t *testing.T, f *fleet) { f.restart(f.holders()[1:]...) }, nil},
 		{"one of them lives, though it holds the object no more", func(t *testing.T, f *fleet) {
-			f.restart(f.holders()[0], f.holders()[2])
-			f.next(nil)
+			holders := f.holders()
+			f.restart(holders[0], holders[2])
+			f.must(f.gateway.Parts().Cluster.Drain(t.Context(), holders[1].node.Addr, false))
 		}, nil},
 		{"all have started again", func(t *testing.T, f *fleet) { f.restart(f.holders()...) }, sheep.ErrLostWrites},
 		{"all have started again, one after the other", func(t *testing.T, f *fleet) {
@@ -75,7 +75,7 @@ func TestAFlushTellsOfLostWritesOnce(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				f := newFleet(5)
+				f := newFleet(t, 5)
 				deferredWrite(t, f)
 				tt.do(t, f)
 				wantFlushes(t, f, tt.want, nil)
@@ -86,7 +86,7 @@ func TestAFlushTellsOfLostWritesOnce(t *testing.T) {
 
 func TestDurableWritesAreNotMissedByAFlush(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(3)
+		f := newFleet(t, 3)
 		w := create("durable")
 		w.Durable = true
 		if err := f.Fanout.Write(t.Context(), ref, w); err != nil {
@@ -99,7 +99,7 @@ func TestDurableWritesAreNotMissedByAFlush(t *testing.T) {
 
 func TestAFlushThatFailedHasNotTold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(4)
+		f := newFleet(t, 4)
 		deferredWrite(t, f)
 		f.restart(f.holders()...)
 		f.set(f.nodes[3], func(s *storage) { s.fail = sheep.ErrIO })
@@ -117,7 +117,7 @@ func TestAFlushThatFailedHasNotTold(t *testing.T) {
 
 func TestAFlushGoesOnInTheNextEpoch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(4)
+		f := newFleet(t, 4)
 		deferredWrite(t, f)
 		gone := f.holders()[0]
 		f.set(gone, func(s *storage) { s.fail = sheep.ErrNetwork })
@@ -130,7 +130,7 @@ func TestAFlushGoesOnInTheNextEpoch(t *testing.T) {
 
 func TestFlushesAtTheSameTimeAllTell(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(4)
+		f := newFleet(t, 4)
 		deferredWrite(t, f)
 		f.restart(f.holders()...)
 		hold := make(chan struct{})
@@ -146,7 +146,7 @@ func TestFlushesAtTheSameTimeAllTell(t *testing.T) {
 
 func TestAWriteDuringAFlushIsTheNextOnes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(4)
+		f := newFleet(t, 4)
 		deferredWrite(t, f)
 		holders := f.holders()
 		other := f.nodes[slices.IndexFunc(f.nodes, func(s *storage) bool { return !slices.Contains(holders, s) })]

@@ -8,7 +8,6 @@ import (
 
 	"sheepdog/gateway/inflight"
 	"sheepdog/sheep"
-	"sheepdog/sheep/cluster"
 )
 
 func TestWhoeverHasNotAnsweredIsTold(t *testing.T) {
@@ -20,13 +19,13 @@ func TestWhoeverHasNotAnsweredIsTold(t *testing.T) {
 	} {
 		t.Run(op, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				f := newFleet(3)
+				f := newFleet(t, 3).withObject()
 				table := inflight.NewTable(inflight.Config{})
 				slow := f.nodes[1]
-				slow.hold = make(chan struct{})
+				f.set(slow, func(s *storage) { s.hold = make(chan struct{}) })
 				done := make(chan error, 1)
 				go func() { done <- request(table.Track(f.Fanout), t.Context()) }()
-				synctest.Wait()
+				deliver()
 				rs := table.Slow(0)
 				if len(rs) != 1 || rs[0].State != inflight.Peers || rs[0].Epoch != 1 || len(rs[0].Nodes) != 1 || rs[0].Nodes[0] != slow.node {
 					t.Errorf("in flight: %+v, want it to wait for %v in epoch 1", rs, slow.node)
@@ -46,12 +45,15 @@ func TestOnlyWhatHasNotBegunEndsWithItsCaller(t *testing.T) {
 	gone := errors.New("the caller has gone")
 	for _, begun := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
-			f := newFleet(3)
+			f := newFleet(t, 3).withObject()
 			table := inflight.NewTable(inflight.Config{})
 			if begun {
-				f.nodes[1].fail = sheep.ErrNetwork
+				f.set(f.nodes[1], func(s *storage) { s.fail = sheep.ErrNetwork })
 			} else {
-				f.next(func(v *cluster.View) { v.Status = cluster.Wait })
+				f.gateway.Crash()
+				f.leave(f.nodes...)
+				f.gateway.Start() // it waits for the others
+				f.Fanout = f.gateway.Parts().Fanout
 			}
 			caller, leave := context.WithCancelCause(t.Context())
 			done := make(chan error, 1)
@@ -60,12 +62,12 @@ func TestOnlyWhatHasNotBegunEndsWithItsCaller(t *testing.T) {
 				ref.Caller = &sheep.Caller{Present: caller}
 				done <- table.Track(f.Fanout).Write(t.Context(), ref, &sheep.Write{Data: []byte("a")})
 			}()
-			synctest.Wait()
+			deliver()
 			if rs := table.Slow(0); len(rs) != 1 || rs[0].State != inflight.Epoch || rs[0].Reason == nil {
 				t.Errorf("begun %v: in flight %+v", begun, rs)
 			}
 			leave(gone)
-			synctest.Wait()
+			deliver()
 			select {
 			case err := <-done:
 				if begun || !errors.Is(err, gone) {
@@ -77,10 +79,7 @@ func TestOnlyWhatHasNotBegunEndsWithItsCaller(t *testing.T) {
 			if !begun {
 				t.Error("it goes on though it has not begun")
 			}
-			f.mu.Lock()
-			f.nodes[1].fail = nil
-			f.mu.Unlock()
-			f.next(nil)
+			f.set(f.nodes[1], func(s *storage) { s.fail = nil })
 			if err := <-done; err != nil {
 				t.Error(err)
 			}

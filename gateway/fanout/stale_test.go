@@ -22,11 +22,11 @@ func (f *fleet) asked(s *storage) []sheep.OnStale {
 
 func TestAHolderThatLacksTheObjectIsToldOfAWriteWhenTheOthersHaveIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(3)
+		f := newFleet(t, 3).withObject()
 		h := f.holders()
 		hold := make(chan struct{})
 		f.set(h[0], func(s *storage) { s.hold = hold })
-		f.set(h[1], func(s *storage) { s.lacks = true })
+		f.set(h[1], func(s *storage) { s.stale = true })
 		c := begin(func() error { return f.Fanout.Write(t.Context(), ref, &sheep.Write{Data: []byte("new")}) })
 		c.wantWaiting(t, "a holder has not taken it")
 		if got := f.asked(h[1]); !slices.Equal(got, []sheep.OnStale{sheep.StaleReject}) {
@@ -38,8 +38,8 @@ func TestAHolderThatLacksTheObjectIsToldOfAWriteWhenTheOthersHaveIt(t *testing.T
 			t.Errorf("the one that lacks the object was asked %v", got)
 		}
 		for _, s := range []*storage{h[0], h[2]} {
-			if got := f.asked(s); !slices.Equal(got, []sheep.OnStale{sheep.StaleReject}) || s.objects[ref.ID] != "new" {
-				t.Errorf("%v was asked %v and has %q", s.node, got, s.objects[ref.ID])
+			if got := f.asked(s); !slices.Equal(got, []sheep.OnStale{sheep.StaleReject}) || s.content() != "new" {
+				t.Errorf("%v was asked %v and has %q", s.node, got, s.content())
 			}
 		}
 	})
@@ -50,19 +50,19 @@ func TestAHolderThatLacksTheObjectIsToldOfAWriteWhenTheOthersHaveIt(t *testing.T
 func TestAWriteIsNeverOnOneNodeOnly(t *testing.T) {
 	for _, copies := range []uint8{2, 3} {
 		synctest.Test(t, func(t *testing.T) {
-			f := newFleet(int(copies))
+			f := newFleet(t, int(copies)).withObject()
 			ref := ref
 			ref.Policy = sheep.Replicated(copies)
 			for _, s := range f.nodes[1:] {
-				f.set(s, func(s *storage) { s.lacks = true })
+				f.set(s, func(s *storage) { s.stale = true })
 			}
 			if err := f.Fanout.Write(t.Context(), ref, &sheep.Write{Data: []byte("new")}); err != nil {
 				t.Fatal(err)
 			}
 			want := []sheep.OnStale{sheep.StaleReject, sheep.StaleSync}
 			for _, s := range f.nodes[1:] {
-				if got := f.asked(s); !slices.Equal(got, want[3-copies:]) || s.objects[ref.ID] != "new" {
-					t.Errorf("%d copies: one that lacks the object was asked %v and has %q", copies, got, s.objects[ref.ID])
+				if got := f.asked(s); !slices.Equal(got, want[3-copies:]) || s.content() != "new" {
+					t.Errorf("%d copies: one that lacks the object was asked %v and has %q", copies, got, s.content())
 				}
 			}
 		})
@@ -74,11 +74,13 @@ func TestAWriteIsNeverOnOneNodeOnly(t *testing.T) {
 func TestWhoWaitsForAnAbsentNodeIsSentNoData(t *testing.T) {
 	for copies := uint8(1); copies <= 3; copies++ {
 		synctest.Test(t, func(t *testing.T) {
-			f := newFleet(int(copies))
+			f := newFleet(t, int(copies)).withObject()
 			ref := ref
 			ref.Policy = sheep.Replicated(copies)
+			f.must(f.gateway.Parts().Cluster.SetRecovery(t.Context(), false))
+			f.restart(f.nodes[0]) // its copies stay unverified
 			back := make(chan struct{})
-			f.set(f.nodes[0], func(s *storage) { s.absent = back })
+			f.set(f.nodes[0], func(s *storage) { s.holdReads = back })
 			table := inflight.NewTable(inflight.Config{})
 			c := begin(func() error {
 				return table.Track(f.Fanout).Write(t.Context(), ref, &sheep.Write{Data: []byte("new")})
@@ -101,9 +103,9 @@ func TestWhoWaitsForAnAbsentNodeIsSentNoData(t *testing.T) {
 // A node that has only been told of a write is no proof that it is not lost.
 func TestWhoWasToldOfAWriteDoesNotCountForAFlush(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(5)
+		f := newFleet(t, 5).withObject()
 		h := f.holders()
-		f.set(h[2], func(s *storage) { s.lacks = true })
+		f.set(h[2], func(s *storage) { s.stale = true })
 		if err := f.Fanout.Write(t.Context(), ref, &sheep.Write{Data: []byte("deferred")}); err != nil {
 			t.Fatal(err)
 		}
@@ -114,7 +116,7 @@ func TestWhoWasToldOfAWriteDoesNotCountForAFlush(t *testing.T) {
 
 func TestAReadDoesNotWaitForAHolderThatLacksTheObject(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(3)
+		f := newFleet(t, 3).withObject()
 		if err := f.Fanout.Write(t.Context(), ref, create("there")); err != nil {
 			t.Fatal(err)
 		}
@@ -131,13 +133,13 @@ func TestAReadDoesNotWaitForAHolderThatLacksTheObject(t *testing.T) {
 			}
 		}
 		for stale := range 3 {
-			f.set(h[stale], func(s *storage) { s.lacks = true })
+			f.set(h[stale], func(s *storage) { s.stale = true })
 			for range 3 {
 				read(stale + 2)
 			}
 		}
-		f.set(h[0], func(s *storage) { delete(s.objects, ref.ID) })
-		f.set(h[1], func(s *storage) { delete(s.objects, ref.ID) })
+		h[0].DropCopy(ref.ID)
+		h[1].DropCopy(ref.ID)
 		read(6 + 2) // the two that have lost it are told
 	})
 }
