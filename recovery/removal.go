@@ -72,8 +72,12 @@ func (r *Recoverer) purgeSome(ctx context.Context, view *cluster.View, ids []she
 			kept = fmt.Errorf("surplus copy of %v: not all who should have the object have it: %w", id, sheep.ErrAgain)
 			continue
 		}
-		if roomy && holders[id] < r.policy(id).Width() && mine.missedNothing(copies[id]) {
-			continue // the zones may be a mistake, and this copy the last one after the next failure
+		// Too few zones may be a mistake, and this copy the last one after the next failure.
+		if roomy && holders[id] < r.policy(id).Width() {
+			if equal, err := r.equalsHolders(ctx, view, mine, copies[id]); equal || err != nil {
+				kept = cmp.Or(err, kept)
+				continue
+			}
 		}
 		if err := r.purgeOne(view, id); err != nil {
 			return fmt.Errorf("remove surplus copy of %v: %w", id, err)
@@ -92,10 +96,18 @@ func superfluous(mine candidate, holders []candidate) bool {
 	return err == nil && v.source < 0
 }
 
-// missedNothing reports whether a copy that no longer belongs where it is is as new as those
-// of the holders.
-func (c candidate) missedNothing(holders []candidate) bool {
-	return !c.Bad && !slices.ContainsFunc(holders, func(h candidate) bool { return !h.Exists || h.Written > c.Written })
+// equalsHolders reports whether this node's surplus copy has the content of the holders'
+// copies. A newer write epoch does not rule that out: after a restart, verification stamps
+// every object of the intent log with the current epoch.
+func (r *Recoverer) equalsHolders(ctx context.Context, view *cluster.View, mine candidate, holders []candidate) (bool, error) {
+	switch {
+	case mine.Bad || slices.ContainsFunc(holders, func(h candidate) bool { return !h.Exists }):
+		return false, nil
+	case !slices.ContainsFunc(holders, func(h candidate) bool { return h.Written > mine.Written }):
+		return true, nil
+	}
+	first := view.Nodes[view.Ring.Place(mine.ID, 1)[0]]
+	return r.equal(ctx, peer(view, first), view.Epoch, mine.ID)
 }
 
 // purgeOne removes the copy of id if it does not belong here. It looks under
