@@ -1,114 +1,57 @@
 package recovery_test
 
 import (
-	"math/rand/v2"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"sheepdog/recovery"
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/placement"
+	"sheepdog/sheep/node/nodetest"
 	"sheepdog/sheep/store/vfs/vfstest"
 )
 
-// inPatientWorld runs fn with a complete cluster of five storage nodes that waits
-// for the copies of those that leave.
-func inPatientWorld(t *testing.T, delay time.Duration, fn func(t *testing.T, w *world)) {
-	inWorld(t, func(t *testing.T, w *world) {
-		settle(w)
-		w.change(func() { w.delay = delay })
-		time.Sleep(time.Second)
-		fn(t, w)
-	})
-}
-
-// fetched returns how much the storage nodes that are up have fetched in their
-// lives, together.
-func (w *world) fetched() (sum recovery.Fetched) {
-	for _, m := range w.machines {
-		if m.life != nil {
-			f := m.life.rec.Fetched()
-			sum.Objects += f.Objects
-			sum.Bytes += f.Bytes
-		}
-	}
-	return sum
-}
-
-// copies returns how many of the machines that are up have a copy of the object
-// that they trust.
-func (w *world) copies(ref sheep.Ref) int {
-	n := 0
-	for _, m := range w.machines {
-		if m.life != nil {
-			if s := m.life.rec.State(ref.ID); s.Exists && s.UpToDate {
-				n++
-			}
-		}
-	}
-	return n
-}
-
-// held returns the objects that m holds in the present epoch.
-func (w *world) held(m *machine) []int {
-	var all []int
-	for i := range objects {
-		if slices.Contains(w.holders(reference(i)), m) {
-			all = append(all, i)
-		}
-	}
-	return all
-}
-
-// leave has m leave the cluster.
-func (w *world) leave(m *machine, clean bool) {
-	w.stop(m, clean)
-	w.begin()
-}
-
 func TestADepartureStartsNoHealingBeforeItsTimeIsOver(t *testing.T) {
-	for _, clean := range []bool{true, false} {
-		inPatientWorld(t, time.Minute, func(t *testing.T, w *world) {
-			gone := w.machines[1]
-			lost := len(w.held(gone))
-			w.leave(gone, clean)
+	for _, leave := range []func(*nodetest.Machine){(*nodetest.Machine).Stop, (*nodetest.Machine).Crash} {
+		inRigWithDelay(t, time.Minute, func(t *testing.T, r *rig) {
+			gone := r.nodes[1]
+			lost := len(r.held(gone))
+			leave(gone)
 			time.Sleep(50 * time.Second)
-			gateway := w.machines[5].life
+			gateway := r.gateway
 			for i := range 3 * objects { // each holder in turn, as it would be
-				if err := gateway.fan.Read(gateway.ctx, reference(i%objects), make([]byte, slotSize), 0); err != nil {
+				if err := gateway.Fanout.Read(t.Context(), reference(i%objects), make([]byte, slotSize), 0); err != nil {
 					t.Error(err)
 				}
 			}
-			if got := w.fetched().Objects; got != 0 {
+			if got := r.fetched().Objects; got != 0 {
 				t.Errorf("%d objects were fetched before the time was over", got)
 			}
 			later := 0
-			for _, m := range w.machines {
-				if m.life == nil || m.node.VNodes == 0 {
+			for _, m := range r.nodes {
+				if !m.Running() || m.Config.Gateway {
 					continue
 				}
-				p := m.life.rec.Progress()
+				p := m.Parts().Recovery.Progress()
 				later += int(p.Later)
-				if w.completed(m) != (p.Later == 0) || p.Later > 0 && !p.Running {
-					t.Errorf("%v leaves %d objects for later; complete: %t, running: %t", m.node, p.Later, w.completed(m), p.Running)
+				if r.completed(m) != (p.Later == 0) || p.Later > 0 && !p.Running {
+					t.Errorf("%v leaves %d objects for later; complete: %t, running: %t", m.Config.Addr, p.Later, r.completed(m), p.Running)
 				}
-				if a := m.life.rec.Awaited(); p.Later > 0 && (a[0].Left > 11*time.Second || a[0].Left < 8*time.Second || a[0].Node != gone.node) {
-					t.Errorf("%v waits for %+v", m.node, a)
+				if a := m.Parts().Recovery.Awaited(); p.Later > 0 && (a[0].Left > 11*time.Second || a[0].Left < 8*time.Second || a[0].Node.Addr != gone.Config.Addr) {
+					t.Errorf("%v waits for %+v", m.Config.Addr, a)
 				}
 			}
 			if later != lost {
 				t.Errorf("%d objects are left for later, %d have lost a copy", later, lost)
 			}
 			time.Sleep(11 * time.Second)
-			settle(w)
-			if got := int(w.fetched().Objects); got != lost {
+			r.heal()
+			if got := int(r.fetched().Objects); got != lost {
 				t.Errorf("%d objects were fetched, %d have lost a copy", got, lost)
 			}
 			for i := range objects {
-				if got := w.copies(reference(i)); got != 3 {
+				if got := r.copies(reference(i)); got != 3 {
 					t.Errorf("object %d has %d copies", i, got)
 				}
 			}
@@ -117,38 +60,37 @@ func TestADepartureStartsNoHealingBeforeItsTimeIsOver(t *testing.T) {
 }
 
 func TestAShortAbsenceTransfersOnlyWhatHasChanged(t *testing.T) {
-	inPatientWorld(t, time.Hour, func(t *testing.T, w *world) {
-		gone, gateway := w.machines[1], w.machines[5].life
-		mine := w.held(gone)
+	inRigWithDelay(t, time.Hour, func(t *testing.T, r *rig) {
+		gone, gateway := r.nodes[1], r.gateway
+		mine := r.held(gone)
 		if len(mine) < 4 {
 			t.Fatalf("the node holds %d objects only", len(mine))
 		}
-		w.leave(gone, true)
+		gone.Stop()
 		time.Sleep(time.Minute)
 		for _, i := range mine[:2] {
-			if err := gateway.fan.Write(gateway.ctx, reference(i), &sheep.Write{Data: content(7)}); err != nil {
+			if err := gateway.Fanout.Write(t.Context(), reference(i), &sheep.Write{Data: content(7)}); err != nil {
 				t.Fatal(err)
 			}
 		}
 		time.Sleep(time.Minute)
-		contacts := w.fetched() // those that hold them meanwhile
+		contacts := r.fetched() // those that hold them meanwhile
 		if contacts.Objects != 2 || contacts.Bytes != 2*objectSize {
 			t.Errorf("two objects were written, and fetched for that: %+v", contacts)
 		}
-		w.start(gone, false)
-		w.begin()
-		settle(w)
-		if got := gone.life.rec.Fetched(); got.Objects != 2 || got.Bytes != 2*objectSize {
+		r.start(gone)
+		r.heal()
+		if got := gone.Parts().Recovery.Fetched(); got.Objects != 2 || got.Bytes != 2*objectSize {
 			t.Errorf("two objects were written meanwhile; fetched when the node came back: %+v", got)
 		}
-		if got := w.fetched().Objects; got != 4 {
+		if got := r.fetched().Objects; got != 4 {
 			t.Errorf("%d objects were fetched in all, want 4", got)
 		}
 		time.Sleep(time.Second)
 		for i := range objects {
-			for _, m := range w.machines[:5] {
-				if m.life.store.Has(reference(i).ID) != slices.Contains(w.holders(reference(i)), m) {
-					t.Errorf("object %d on %v: %t", i, m.node, m.life.store.Has(reference(i).ID))
+			for _, m := range r.nodes {
+				if m.Store().Has(reference(i).ID) != slices.Contains(r.Holders(reference(i)), m) {
+					t.Errorf("object %d on %v: %t", i, m.Config.Addr, m.Store().Has(reference(i).ID))
 				}
 			}
 		}
@@ -158,47 +100,47 @@ func TestAShortAbsenceTransfersOnlyWhatHasChanged(t *testing.T) {
 // TestAnObjectIsReadableWhileItsHolderIsAwaited reads what a node is to hold that
 // has not got it.
 func TestAnObjectIsReadableWhileItsHolderIsAwaited(t *testing.T) {
-	inPatientWorld(t, time.Hour, func(t *testing.T, w *world) {
-		gateway := w.machines[5].life
-		if err := gateway.fan.Write(gateway.ctx, reference(0), &sheep.Write{Data: content(7)}); err != nil {
+	inRigWithDelay(t, time.Hour, func(t *testing.T, r *rig) {
+		gateway := r.gateway
+		if err := gateway.Fanout.Write(t.Context(), reference(0), &sheep.Write{Data: content(7)}); err != nil {
 			t.Fatal(err)
 		}
-		w.leave(w.holders(reference(0))[0], false)
+		r.Holders(reference(0))[0].Crash()
 		time.Sleep(time.Second)
 		ref := reference(0)
-		ref.Epoch = w.epoch
-		for _, m := range w.holders(ref) {
+		ref.Epoch = r.View().Epoch
+		for _, m := range r.Holders(ref) {
 			p := make([]byte, slotSize)
-			if err := m.life.replica.Read(gateway.ctx, ref, p, 0); err != nil || p[0] != 7 {
-				t.Errorf("%v reads version %d, %v; want 7", m.node, p[0], err)
+			if err := m.Parts().Replica.Read(t.Context(), ref, p, 0); err != nil || p[0] != 7 {
+				t.Errorf("%v reads version %d, %v; want 7", m.Config.Addr, p[0], err)
 			}
 		}
-		if got := w.fetched().Objects; got > 1+1 { // it was hot
+		if got := r.fetched().Objects; got > 1+1 { // it was hot
 			t.Errorf("%d objects were fetched for that", got)
 		}
 	})
 }
 
 func TestTheLastCopyIsMadeAnewAtOnce(t *testing.T) {
-	inPatientWorld(t, time.Hour, func(t *testing.T, w *world) {
+	inRigWithDelay(t, time.Hour, func(t *testing.T, r *rig) {
 		ref := reference(0)
-		first := w.holders(ref)
-		w.leave(first[0], false)
+		first := r.Holders(ref)
+		first[0].Crash()
 		time.Sleep(time.Minute)
-		if got := w.fetched().Objects; got != 0 {
+		if got := r.fetched().Objects; got != 0 {
 			t.Fatalf("%d objects were fetched while two copies were left of each", got)
 		}
-		w.leave(first[1], false)
+		first[1].Crash()
 		time.Sleep(30 * time.Second)
 		down := 0
 		for i := range objects {
 			n := 0
-			for _, m := range w.holdersAmong(reference(i), first[:2]) {
-				if m.life != nil {
+			for _, m := range r.usualHolders(reference(i)) {
+				if m.Running() {
 					n++
 				}
 			}
-			copies := w.copies(reference(i))
+			copies := r.copies(reference(i))
 			switch {
 			case n == 1 && copies < 3:
 				t.Errorf("one copy was left of object %d, and now there are %d", i, copies)
@@ -209,179 +151,131 @@ func TestTheLastCopyIsMadeAnewAtOnce(t *testing.T) {
 				down++
 			}
 		}
-		if down == 0 || down == objects || w.isComplete() {
-			t.Errorf("%d of %d objects were down to one copy; complete: %t", down, objects, w.isComplete())
-		}
-	})
-}
-
-// holdersAmong returns the holders of ref if away were members, too.
-func (w *world) holdersAmong(ref sheep.Ref, away []*machine) []*machine {
-	v := w.machines[5].life.View()
-	var gone []cluster.Absence
-	for _, m := range away {
-		gone = append(gone, cluster.Absence{Node: m.node})
-	}
-	nodes := v.With(gone)
-	var all []*machine
-	for _, i := range placement.NewRing(nodes).Place(ref.ID, 3) {
-		all = append(all, w.machines[slices.IndexFunc(w.machines, func(m *machine) bool { return m.node.Addr == nodes[i].Addr })])
-	}
-	return all
-}
-
-// maintain has the log say that the machines are being maintained, and how long.
-func (w *world) maintain(d time.Duration, machines ...*machine) {
-	w.change(func() {
-		w.care = make(map[sheep.StoreID]time.Duration)
-		for _, m := range machines {
-			w.care[m.node.Store] = d
+		if down == 0 || down == objects || r.View().Complete() {
+			t.Errorf("%d of %d objects were down to one copy; complete: %t", down, objects, r.View().Complete())
 		}
 	})
 }
 
 func TestMaintenanceWaitsAsLongAsItSays(t *testing.T) {
-	inPatientWorld(t, time.Second, func(t *testing.T, w *world) {
-		holders := w.holders(reference(0))
-		w.maintain(cluster.NoEnd, holders[0], holders[1])
-		w.leave(holders[0], true)
-		w.leave(holders[1], true)
-		before := w.fetched().Objects
-		time.Sleep(24 * time.Hour)
-		if got := w.fetched().Objects - before; got > 0 || w.isComplete() {
+	inRigWithDelay(t, time.Second, func(t *testing.T, r *rig) {
+		holders := r.Holders(reference(0))
+		r.maintain(cluster.NoEnd, holders[0], holders[1])
+		holders[0].Stop()
+		holders[1].Stop()
+		before := r.fetched().Objects
+		time.Sleep(10 * time.Minute)
+		if got := r.fetched().Objects - before; got > 0 || r.View().Complete() {
 			t.Errorf("%d objects were fetched during maintenance, although one copy is left of each", got)
 		}
-		w.maintain(25*time.Hour, holders[0], holders[1])
-		time.Sleep(30 * time.Minute)
-		if got := w.fetched().Objects - before; got > 0 {
+		r.maintain(15*time.Minute, holders[0], holders[1])
+		time.Sleep(4 * time.Minute)
+		if got := r.fetched().Objects - before; got > 0 {
 			t.Errorf("%d objects were fetched before the maintenance was over", got)
 		}
-		time.Sleep(time.Hour)
-		settle(w)
+		time.Sleep(10 * time.Minute)
+		r.heal()
 	})
 }
 
 func TestANodeThatDiesDuringTheMaintenanceOfAnotherMakesLastCopiesUrgent(t *testing.T) {
-	inPatientWorld(t, time.Hour, func(t *testing.T, w *world) {
+	inRigWithDelay(t, time.Hour, func(t *testing.T, r *rig) {
 		ref := reference(0)
-		holders := w.holders(ref)
-		w.maintain(cluster.NoEnd, holders[0])
-		w.leave(holders[0], true)
+		holders := r.Holders(ref)
+		r.maintain(cluster.NoEnd, holders[0])
+		holders[0].Stop()
 		time.Sleep(time.Minute)
-		w.leave(holders[1], false)
+		holders[1].Crash()
 		time.Sleep(time.Minute)
-		if got := w.copies(ref); got < 3 || w.isComplete() {
-			t.Errorf("there are %d copies of what had one left; complete: %t", got, w.isComplete())
+		if got := r.copies(ref); got < 3 || r.View().Complete() {
+			t.Errorf("there are %d copies of what had one left; complete: %t", got, r.View().Complete())
 		}
 	})
 }
 
 func TestADelayThatIsSwitchedOffWhileNodesAreAwaitedEndsAtOnce(t *testing.T) {
-	inPatientWorld(t, time.Hour, func(t *testing.T, w *world) {
-		w.leave(w.machines[0], false)
+	inRigWithDelay(t, time.Hour, func(t *testing.T, r *rig) {
+		r.nodes[0].Crash()
 		time.Sleep(time.Minute)
-		if w.fetched().Objects > 0 {
+		if r.fetched().Objects > 0 {
 			t.Error("it did not wait")
 		}
-		w.change(func() { w.delay = 0 })
+		r.setDelay(0)
 		time.Sleep(30 * time.Second)
-		if !w.isComplete() {
+		if !r.View().Complete() {
 			t.Error("it still waits")
 		}
 	})
 }
 
 func TestMaintenanceThatIsDeclaredLateStopsHealingThatIsUnderWay(t *testing.T) {
-	inPatientWorld(t, time.Hour, func(t *testing.T, w *world) {
-		for _, m := range w.machines[:5] {
-			m.life.rec.SetThrottle(recovery.Throttle{Max: 1, Interval: time.Minute})
+	inRigWithDelay(t, time.Hour, func(t *testing.T, r *rig) {
+		for _, m := range r.nodes {
+			m.Parts().Recovery.SetThrottle(recovery.Throttle{Max: 1, Interval: time.Minute})
 		}
-		w.change(func() { w.delay = 0 })
-		gone := w.machines[0]
-		lost := len(w.held(gone))
-		w.leave(gone, false)
-		time.Sleep(90 * time.Second) // each has had one turn
-		if w.fetched().Objects == 0 {
-			t.Fatal("healing has not begun")
+		r.setDelay(0)
+		gone := r.nodes[0]
+		lost := len(r.held(gone))
+		gone.Crash()
+		for r.fetched().Objects == 0 {
+			if time.Sleep(time.Minute); r.View().Complete() {
+				t.Fatal("healing was never under way")
+			}
 		}
-		w.maintain(cluster.NoEnd, gone)
+		r.maintain(cluster.NoEnd, gone)
 		time.Sleep(time.Second)
-		before := int(w.fetched().Objects)
-		time.Sleep(time.Hour)
-		if got := int(w.fetched().Objects); got != before || got >= lost {
+		before := int(r.fetched().Objects)
+		time.Sleep(10 * time.Minute)
+		if got := int(r.fetched().Objects); got != before || got >= lost {
 			t.Errorf("fetched %d objects before and %d during the maintenance, of %d", before, got-before, lost)
 		}
-		w.start(gone, false)
-		w.begin()
-		for _, m := range w.machines[:5] {
-			m.life.rec.SetThrottle(recovery.Throttle{})
+		r.start(gone)
+		for _, m := range r.nodes {
+			m.Parts().Recovery.SetThrottle(recovery.Throttle{})
 		}
-		settle(w)
-		if got := gone.life.rec.Fetched().Objects; got != 0 {
+		r.heal()
+		if got := gone.Parts().Recovery.Fetched().Objects; got != 0 {
 			t.Errorf("the node fetched %d objects when it was back, though nothing was written", got)
 		}
 	})
 }
 
 func TestJoinsAndWeightsAreNotDelayedByAnAbsence(t *testing.T) {
-	for name, more := range map[string]func(w *world){
-		"a node that joins":         func(w *world) { w.start(w.machines[3], true) },
-		"a node that weighs more":   func(w *world) { w.machines[2].node.VNodes = 512 },
-		"a node in another zone":    func(w *world) { w.machines[2].node.Zone = w.machines[1].node.Zone },
-		"a node that weighs little": func(w *world) { w.machines[2].node.VNodes = 4 },
+	for name, more := range map[string]func(r *rig){
+		"a node that joins":         func(r *rig) { r.start(r.nodes[3]) },
+		"a node that weighs more":   func(r *rig) { r.weigh(r.nodes[2], 800) },
+		"a node in another zone":    func(r *rig) { r.rezone(r.nodes[2], r.nodes[1].Config.Zone) },
+		"a node that weighs little": func(r *rig) { r.weigh(r.nodes[2], 6) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			inWorld(t, func(t *testing.T, w *world) {
+			inRig(t, func(t *testing.T, r *rig) {
 				if name == "a node that joins" {
-					w.leave(w.machines[3], true)
-					w.machines[3].disk = vfstest.NewMemory(1 << 40)
+					r.nodes[3].Stop()
+					r.nodes[3].Disk = vfstest.NewMemory(1 << 40)
 				}
-				settle(w)
-				w.change(func() { w.delay = time.Hour })
-				gone := w.machines[0]
-				w.leave(gone, false)
+				r.heal()
+				r.setDelay(time.Hour)
+				gone := r.nodes[0]
+				gone.Crash()
 				time.Sleep(10 * time.Second)
-				before := w.fetched().Objects
-				more(w)
-				w.begin()
+				before := r.fetched().Objects
+				more(r)
 				time.Sleep(time.Minute)
-				if got := w.fetched().Objects; got == before {
+				if got := r.fetched().Objects; got == before {
 					t.Error("nothing was moved")
 				}
 				for i := range objects {
-					for _, m := range w.holdersAmong(reference(i), []*machine{gone}) {
-						if m.life != nil && !m.life.rec.State(reference(i).ID).UpToDate {
-							t.Errorf("object %d on %v waits, though that node would hold it anyway", i, m.node)
+					for _, m := range r.usualHolders(reference(i)) {
+						if slices.Contains(r.Holders(reference(i)), m) && !m.Parts().Recovery.State(reference(i).ID).UpToDate {
+							t.Errorf("object %d on %v waits, though that node would hold it anyway", i, m.Config.Addr)
 						}
 					}
 				}
-				if w.isComplete() {
+				if r.View().Complete() {
 					t.Error("nothing waits for the node that is absent")
 				}
-				w.start(gone, false)
-				w.begin()
-				settle(w)
-			})
-		})
-	}
-}
-
-// TestAClockThatIsWrongDelaysNobodyForLong: a node that joins has only the log's
-// word for how long another has been absent.
-func TestAClockThatIsWrongDelaysNobodyForLong(t *testing.T) {
-	for name, ahead := range map[string]time.Duration{"ahead": 100 * time.Hour, "behind": -100 * time.Hour} {
-		t.Run(name, func(t *testing.T) {
-			inPatientWorld(t, time.Minute, func(t *testing.T, w *world) {
-				late := w.machines[4]
-				w.leave(late, true)
-				settle(w)
-				w.stop(w.machines[0], false)
-				w.begin()
-				w.start(late, false)
-				w.change(func() { w.absences[0].Since = w.absences[0].Since.Add(ahead) })
-				w.begin()
-				time.Sleep(2 * time.Minute)
-				settle(w)
+				r.start(gone)
+				r.heal()
 			})
 		})
 	}
@@ -396,28 +290,26 @@ func TestTheBudgetIsKept(t *testing.T) {
 		"the number of objects, if it is lower": {Max: 1, Interval: 10 * time.Second, Rate: 100 * objectSize},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inWorld(t, func(t *testing.T, w *world) {
-				settle(w)
-				victim := w.machines[0]
-				n := len(w.held(victim))
-				w.leave(victim, true)
-				settle(w)
+			inRig(t, func(t *testing.T, r *rig) {
+				victim := r.nodes[0]
+				n := len(r.held(victim))
+				victim.Stop()
+				r.heal()
 				time.Sleep(time.Second)
-				victim.disk = vfstest.NewMemory(1 << 40)
-				w.start(victim, true)
-				victim.life.rec.SetThrottle(limit)
-				w.begin()
+				victim.Disk = vfstest.NewMemory(1 << 40)
+				victim.Config.Recovery = limit
+				r.start(victim)
 				time.Sleep(15 * time.Second)
-				if p := victim.life.rec.Progress(); int(p.Total) != n || p.Finished == 0 || p.Finished == p.Total ||
+				if p := victim.Parts().Recovery.Progress(); int(p.Total) != n || p.Finished == 0 || p.Finished == p.Total ||
 					p.Bytes != p.Objects*objectSize || p.Left != (p.Total-p.Finished)*objectSize || p.ETA == 0 || p.Rate == 0 {
 					t.Errorf("progress with %d objects to fetch: %+v", n, p)
 				}
 				began := time.Now()
-				settle(w)
+				r.heal()
 				if took, want := time.Since(began)+15*time.Second, time.Duration(n-2)*10*time.Second; took < want || took > want+30*time.Second {
 					t.Errorf("%d objects took %v", n, took)
 				}
-				if got := victim.life.rec.Fetched().Objects; int(got) != n {
+				if got := victim.Parts().Recovery.Fetched().Objects; int(got) != n {
 					t.Errorf("%d objects were fetched, want %d", got, n)
 				}
 			})
@@ -426,36 +318,21 @@ func TestTheBudgetIsKept(t *testing.T) {
 }
 
 func TestALimitThatIsLiftedDoesNotHoldAnyLonger(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, rand.New(rand.NewPCG(1, 1)), 5)
-		createAll(t, w)
-		for _, m := range w.machines {
-			m.life.rec.SetThrottle(recovery.Throttle{Max: 1, Interval: 24 * time.Hour})
+	inRig(t, func(t *testing.T, r *rig) {
+		for _, m := range r.nodes {
+			m.Parts().Recovery.SetThrottle(recovery.Throttle{Max: 1, Interval: 24 * time.Hour})
 		}
-		w.leave(w.machines[0], false)
+		r.nodes[0].Crash()
 		time.Sleep(time.Minute)
-		if w.isComplete() {
+		if r.View().Complete() {
 			t.Error("the limit did not hold")
 		}
-		for _, m := range w.machines[1:] {
-			m.life.rec.SetThrottle(recovery.Throttle{})
+		for _, m := range r.nodes[1:] {
+			m.Parts().Recovery.SetThrottle(recovery.Throttle{})
 		}
 		time.Sleep(time.Minute)
-		if !w.isComplete() {
+		if !r.View().Complete() {
 			t.Error("the limit still holds")
-		}
-		for _, m := range w.machines[1:] {
-			w.stop(m, true)
-		}
-	})
-}
-
-// drain has the log say that the machines are to hold nothing, in a new epoch.
-func (w *world) drain(machines ...*machine) {
-	w.beginWith(func() {
-		w.drained = nil
-		for _, m := range machines {
-			w.drained = append(w.drained, m.node)
 		}
 	})
 }
@@ -464,81 +341,36 @@ func (w *world) drain(machines ...*machine) {
 // an object, among others: it may be stopped when all are complete, and before that
 // it has what it was to have.
 func TestANodeThatIsDrainedGivesItsCopiesAway(t *testing.T) {
-	inPatientWorld(t, time.Hour, func(t *testing.T, w *world) {
-		ref, gateway := reference(0), w.machines[5].life
-		holders := w.holders(ref)
+	inRigWithDelay(t, time.Hour, func(t *testing.T, r *rig) {
+		ref, gateway := reference(0), r.gateway
+		holders := r.Holders(ref)
 		last := holders[2]
-		w.drain(holders[0], holders[1])
-		w.maintain(cluster.NoEnd, last)
-		settle(w)
-		if err := gateway.fan.Write(gateway.ctx, ref, &sheep.Write{Data: content(7)}); err != nil {
+		r.drain(holders[0], holders[1])
+		r.maintain(cluster.NoEnd, last)
+		r.heal()
+		if err := gateway.Fanout.Write(t.Context(), ref, &sheep.Write{Data: content(7)}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second)
 		for _, m := range holders[:2] {
-			if got, err := m.life.store.IDs(0); err != nil || len(got) > 0 {
-				t.Errorf("%v was drained and has %d objects, %v", m.node, len(got), err)
+			if got, err := m.Store().IDs(0); err != nil || len(got) > 0 {
+				t.Errorf("%v was drained and has %d objects, %v", m.Config.Addr, len(got), err)
 			}
-			w.leave(m, true)
+			m.Stop()
 		}
 		time.Sleep(10 * time.Second)
-		if !w.isComplete() {
+		if !r.View().Complete() {
 			t.Error("somebody waits for nodes that were drained")
 		}
-		w.drain()
+		r.undrain()
 		for _, m := range holders[:2] {
-			w.start(m, false)
-			w.begin()
+			r.start(m)
 		}
-		settle(w)
-		w.leave(last, false)
+		r.heal()
+		last.Crash()
 		p := make([]byte, slotSize)
-		if err := gateway.fan.Read(gateway.ctx, ref, p, 0); err != nil || p[0] != 7 {
+		if err := gateway.Fanout.Read(t.Context(), ref, p, 0); err != nil || p[0] != 7 {
 			t.Errorf("read version %d, %v; want 7", p[0], err)
-		}
-	})
-}
-
-// TestWhatIsFlushedOutlastsTheNodeThatIsDrained: the node with the only copy of a
-// deferred write is drained, the disk is flushed before anybody else has fetched it,
-// and then all lose their power.
-func TestWhatIsFlushedOutlastsTheNodeThatIsDrained(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		w.harsh = true
-		ref, gateway := reference(objects), w.machines[5].life
-		only, others := w.machines[0], w.machines[1:5]
-		if err := gateway.fan.Flush(gateway.ctx, disk.ID); err != nil {
-			t.Fatal(err)
-		}
-		for _, m := range others {
-			w.stop(m, true)
-		}
-		w.begin() // the others are away: one copy
-		for v := range uint64(3) {
-			if err := gateway.fan.Write(gateway.ctx, ref, &sheep.Write{Data: content(v), Create: v == 0}); err != nil {
-				t.Fatal(err)
-			}
-		}
-		w.disable(true)
-		for _, m := range others {
-			w.start(m, false)
-		}
-		w.begin()
-		w.drain(only)
-		time.Sleep(time.Second)
-		if err := gateway.fan.Flush(gateway.ctx, disk.ID); err != nil {
-			t.Fatal(err)
-		}
-		for _, m := range w.machines[:5] {
-			w.stop(m, false)
-		}
-		for _, m := range w.machines[:5] {
-			w.start(m, false)
-		}
-		w.begin()
-		p := make([]byte, slotSize)
-		if err := gateway.fan.Read(gateway.ctx, ref, p, 0); err != nil || p[0] != 2 {
-			t.Errorf("read version %d, %v; want what was flushed, 2", p[0], err)
 		}
 	})
 }
@@ -546,22 +378,22 @@ func TestWhatIsFlushedOutlastsTheNodeThatIsDrained(t *testing.T) {
 // TestWhatIsTrustedWhileHealingWaits: all that a node holds is up to date but what
 // waits, and what is not believed any more is not.
 func TestWhatIsTrustedWhileHealingWaits(t *testing.T) {
-	inPatientWorld(t, time.Hour, func(t *testing.T, w *world) {
-		gone := w.machines[1]
-		w.leave(gone, false)
+	inRigWithDelay(t, time.Hour, func(t *testing.T, r *rig) {
+		gone := r.nodes[1]
+		gone.Crash()
 		time.Sleep(time.Minute)
 		waits := 0
 		for i := range objects {
 			ref := reference(i)
-			ref.Epoch = w.epoch
-			stay := w.holdersAmong(ref, []*machine{gone})
-			for _, m := range w.machines[:5] {
-				if m.life == nil {
+			ref.Epoch = r.View().Epoch
+			stay := r.usualHolders(ref)
+			for _, m := range r.nodes {
+				if !m.Running() {
 					continue
 				}
-				holds := slices.Contains(w.holders(ref), m)
-				if got, want := m.life.rec.UpToDate(ref), holds && slices.Contains(stay, m); got != want && !w.completed(m) {
-					t.Errorf("object %d on %v, which holds it: %t; trusted: %t", i, m.node, holds, got)
+				holds := slices.Contains(r.Holders(ref), m)
+				if got, want := m.Parts().Recovery.UpToDate(ref), holds && slices.Contains(stay, m); got != want && !r.completed(m) {
+					t.Errorf("object %d on %v, which holds it: %t; trusted: %t", i, m.Config.Addr, holds, got)
 				}
 				if holds && !slices.Contains(stay, m) {
 					waits++
@@ -572,17 +404,17 @@ func TestWhatIsTrustedWhileHealingWaits(t *testing.T) {
 			t.Fatal("nothing waits")
 		}
 		ref := reference(0)
-		ref.Epoch = w.epoch
-		m := w.holdersAmong(ref, []*machine{gone})[0]
+		ref.Epoch = r.View().Epoch
+		m := r.usualHolders(ref)[0]
 		if m == gone {
-			m = w.holdersAmong(ref, []*machine{gone})[1]
+			m = r.usualHolders(ref)[1]
 		}
-		m.life.rec.MarkBad(ref.ID)
-		if m.life.rec.UpToDate(ref) {
+		m.Parts().Recovery.MarkBad(ref.ID)
+		if m.Parts().Recovery.UpToDate(ref) {
 			t.Error("a copy that cannot be read is trusted")
 		}
 		time.Sleep(time.Minute)
-		if !m.life.rec.UpToDate(ref) {
+		if !m.Parts().Recovery.UpToDate(ref) {
 			t.Error("the copy is still not mended")
 		}
 	})

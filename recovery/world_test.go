@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"sheepdog/gateway/fanout"
@@ -35,9 +36,10 @@ var disk = sheep.VDI{ID: 7, Name: "disk", Policy: sheep.Replicated(3), BlockShif
 
 var settings = cluster.Settings{Ctime: 1, Copies: 3, BlockShift: disk.BlockShift, Store: "plain"}
 
-// A world is a cluster in memory: real stores on disks that can lose their
-// power, real replicas, recoveries and fan-outs, a membership that the test
-// rules, and a network that takes its time.
+// A world is real stores, replicas, recoveries and fan-outs under a scripted membership.
+// It makes histories that a real cluster log makes rarely or never: many nodes fail within
+// one epoch, nodes serve while most members are absent, each node installs an epoch at its
+// own time. All other tests use a rig.
 type world struct {
 	t   *testing.T
 	log *slog.Logger
@@ -51,8 +53,6 @@ type world struct {
 	disabled bool          // recovery in the background is switched off
 	hold     chan struct{} // if not nil, what recovery's reads wait for
 	answers  chan struct{} // likewise, the answers to them
-	late     barriers      // for changes on their way to a node
-	asking   barriers      // for what a node asks about the intents of others
 	slow     int           // milliseconds that one change in 50 takes at most on its way
 	harsh    bool          // nothing that was not synced outlasts a loss of power
 	hot      int           // objects that the intent logs of lives to come name; 0 is what is usual
@@ -67,9 +67,6 @@ type world struct {
 	drained  []sheep.Node
 	moved    int // machines that got new addresses
 }
-
-// Barriers are what messages to nodes, or of nodes, wait for.
-type barriers map[netip.AddrPort]chan struct{}
 
 // A machine outlives the daemons that run on it.
 type machine struct {
@@ -444,7 +441,7 @@ func (n wires) StartWrite(ctx context.Context, p client.Peer, ref sheep.Ref, w *
 	mine := *w // it may arrive when the sender has given up
 	mine.Data = slices.Clone(w.Data)
 	go func() {
-		n.travel(p)
+		n.travel()
 		_, err := ask(n, p, func(l *life) (int, error) {
 			answer := make(chan error, 1)
 			l.replica.StartWrite(l.ctx, ref, &mine, func(err error) { answer <- err })
@@ -454,22 +451,19 @@ func (n wires) StartWrite(ctx context.Context, p client.Peer, ref sheep.Ref, w *
 	}()
 }
 
-// travel returns when a change that is sent to p may arrive.
-func (n wires) travel(p client.Peer) {
+// travel delays one change in 50, so that later ones overtake it.
+func (n wires) travel() {
 	w := n.from.w
 	w.mu.Lock()
-	late, slow := w.late[p.Node.Addr], w.slow > 0 && w.rng.IntN(50) == 0
+	slow := w.slow > 0 && w.rng.IntN(50) == 0
 	w.mu.Unlock()
-	if late != nil {
-		<-late
-	}
 	if slow {
 		w.pause(w.slow)
 	}
 }
 
 func (n wires) Remove(ctx context.Context, p client.Peer, ref sheep.Ref) error {
-	n.travel(p)
+	n.travel()
 	_, err := ask(n, p, func(l *life) (int, error) { return 0, l.replica.Remove(l.ctx, ref) })
 	return err
 }
@@ -509,12 +503,6 @@ func (n wires) List(ctx context.Context, p client.Peer, e sheep.Epoch, from shee
 }
 
 func (n wires) Intents(ctx context.Context, p client.Peer, e sheep.Epoch) ([]sheep.ObjectID, error) {
-	n.from.w.mu.Lock()
-	asking := n.from.w.asking[n.from.node.Addr]
-	n.from.w.mu.Unlock()
-	if asking != nil {
-		<-asking
-	}
 	return ask(n, p, func(l *life) ([]sheep.ObjectID, error) { return l.replica.Intents(l.ctx, e) })
 }
 
@@ -532,4 +520,88 @@ func (n wires) EpochNodes(ctx context.Context, p client.Peer, e sheep.Epoch) ([]
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.views[e], time.Unix(int64(e), 0), nil
+}
+
+// inWorld runs fn with a cluster of five storage nodes that hold the objects.
+func inWorld(t *testing.T, fn func(t *testing.T, w *world)) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, rand.New(rand.NewPCG(1, 1)), 5)
+		createAll(t, w)
+		fn(t, w)
+		for _, m := range w.machines {
+			if m.life != nil {
+				w.stop(m, true)
+			}
+		}
+	})
+}
+
+// holders returns the machines that hold the object of ref in the present epoch.
+func (w *world) holders(ref sheep.Ref) []*machine {
+	v := w.machines[len(w.machines)-1].life.View()
+	var all []*machine
+	for _, i := range v.Ring.Place(ref.ID, 3) {
+		all = append(all, w.machines[slices.IndexFunc(w.machines, func(m *machine) bool { return m.node.Addr == v.Nodes[i].Addr })])
+	}
+	return all
+}
+
+// disable switches recovery in the background off or on, from the next epoch on.
+func (w *world) disable(yes bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.disabled = yes
+}
+
+// completed reports whether m is complete for the present epoch.
+func (w *world) completed(m *machine) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.complete[m.life.inc] == w.epoch
+}
+
+// leave has m leave the cluster.
+func (w *world) leave(m *machine, clean bool) {
+	w.stop(m, clean)
+	w.begin()
+}
+
+// drain has the log say that the machines are to hold nothing, in a new epoch.
+func (w *world) drain(machines ...*machine) {
+	w.beginWith(func() {
+		w.drained = nil
+		for _, m := range machines {
+			w.drained = append(w.drained, m.node)
+		}
+	})
+}
+
+// move gives machines that are down other addresses: one of them a new one, and each of
+// the others that of the one before.
+func (w *world) move(down ...*machine) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.moved++
+	next := netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 2}), uint16(w.moved))
+	for _, m := range down {
+		m.node.Addr, next = next, m.node.Addr
+	}
+}
+
+// replace gives a machine that is down an empty disk.
+func (w *world) replace(m *machine) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	m.disk = vfstest.NewMemory(1 << 40)
+	m.node.Store += 100
+}
+
+// writeAll writes version i+1 into object i.
+func writeAll(t *testing.T, gateway *fanout.Fanout) {
+	t.Helper()
+	for i := range objects {
+		if err := gateway.Write(t.Context(), reference(i), &sheep.Write{Data: content(uint64(i + 1)), Durable: i%2 == 0}); err != nil {
+			t.Fatal(err)
+		}
+	}
 }

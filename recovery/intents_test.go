@@ -22,7 +22,7 @@ func TestADoubtOutlastsTheIntentLog(t *testing.T) {
 				}
 				w.begin()
 				settle(w)
-				writeAll(t, w)
+				writeAll(t, w.machines[5].life.fan)
 				ref := reference(0)
 				holders := w.holders(ref)
 				ref.Epoch = w.epoch
@@ -100,7 +100,7 @@ func TestWhatWaitsIsNotReplacedByWhatIsOlder(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(t *testing.T, w *world) {
-				writeAll(t, w)
+				writeAll(t, w.machines[5].life.fan)
 				settle(w)
 				last, gateway, ref := w.machines[0], w.machines[5].life, reference(0)
 				for _, m := range w.machines[1:5] {

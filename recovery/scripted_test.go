@@ -1,16 +1,14 @@
 package recovery_test
 
 import (
-	"bytes"
 	"context"
 	"errors"
-	"math/rand/v2"
 	"path"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"sheepdog/recovery"
@@ -19,51 +17,6 @@ import (
 	"sheepdog/sheep/store"
 	"sheepdog/sheep/store/vfs/vfstest"
 )
-
-// inWorld runs fn with a cluster of five storage nodes that hold the objects.
-func inWorld(t *testing.T, fn func(t *testing.T, w *world)) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, rand.New(rand.NewPCG(1, 1)), 5)
-		createAll(t, w)
-		fn(t, w)
-		for _, m := range w.machines {
-			if m.life != nil {
-				w.stop(m, true)
-			}
-		}
-	})
-}
-
-// holders returns the machines that hold the object of ref in the present epoch.
-func (w *world) holders(ref sheep.Ref) []*machine {
-	v := w.machines[len(w.machines)-1].life.View()
-	var all []*machine
-	for _, i := range v.Ring.Place(ref.ID, 3) {
-		all = append(all, w.machines[slices.IndexFunc(w.machines, func(m *machine) bool { return m.node.Addr == v.Nodes[i].Addr })])
-	}
-	return all
-}
-
-func TestANodeThatDoesNotHoldAnObjectSaysSo(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		w.disable(true)
-		w.begin()
-		time.Sleep(time.Second)
-		ref, holders := reference(0), w.holders(reference(0))
-		ref.Epoch = w.epoch
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		defer cancel()
-		for _, m := range w.machines[:5] {
-			var want error
-			if !slices.Contains(holders, m) {
-				want = replica.ErrNotHolder
-			}
-			if err := m.life.replica.Read(ctx, ref, make([]byte, 8), 0); !errors.Is(err, want) {
-				t.Errorf("read from %v: got %v, want %v", m.node, err, want)
-			}
-		}
-	})
-}
 
 // TestNobodyIsToldOfATrustedCopyThatIsNotThere: a node is asked for the state of an
 // object at the moment in which it has fetched it. Who heard that it knows for certain
@@ -93,82 +46,6 @@ func TestNobodyIsToldOfATrustedCopyThatIsNotThere(t *testing.T) {
 		}
 		if s := fresh.life.rec.State(ref.ID); !s.UpToDate {
 			t.Errorf("after the fetch: %+v", s)
-		}
-	})
-}
-
-func TestACopyThatHadNoRoomForAWriteIsNotReadUntilItIsEqual(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		ref, full, gateway := reference(0), w.holders(reference(0))[1], w.machines[5].life
-		full.disk.SetFree(0)
-		again := &sheep.Write{Data: content(7), Create: true}
-		if err := gateway.fan.Write(gateway.ctx, ref, again); !errors.Is(err, sheep.ErrNoSpace) {
-			t.Fatalf("got %v, want %v", err, sheep.ErrNoSpace)
-		}
-		ref.Epoch = w.epoch
-		p := make([]byte, slotSize)
-		if err := full.life.replica.Read(t.Context(), ref, p, 0); !errors.Is(err, sheep.ErrNoSpace) {
-			t.Errorf("read of the copy that lacks the write: got %v, want %v", err, sheep.ErrNoSpace)
-		}
-		if err := gateway.fan.Read(t.Context(), ref, p, 0); err != nil || p[0] != 7 {
-			t.Errorf("read: %d, %v; want it from another copy", p[0], err)
-		}
-		full.disk.SetFree(1 << 40)
-		if err := full.life.replica.Read(t.Context(), ref, p, 0); err != nil || p[0] != 7 {
-			t.Errorf("read when there is room: %d, %v", p[0], err)
-		}
-	})
-}
-
-// TestACopyThatNobodyElseHasIsReadAgain: an error that passes has hit all copies.
-func TestACopyThatNobodyElseHasIsReadAgain(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		ref, gateway := reference(0), w.machines[5].life
-		if err := gateway.fan.Write(gateway.ctx, ref, &sheep.Write{Data: content(7), Create: true}); err != nil {
-			t.Fatal(err)
-		}
-		for _, m := range w.holders(ref) {
-			m.life.rec.MarkBad(ref.ID)
-		}
-		ctx, cancel := context.WithTimeout(gateway.ctx, time.Minute)
-		defer cancel()
-		p := make([]byte, slotSize)
-		if err := gateway.fan.Read(ctx, ref, p, 0); err != nil || p[0] != 7 {
-			t.Errorf("read: %d, %v", p[0], err)
-		}
-	})
-}
-
-// TestASurplusCopyThatWasRemovedIsNoProofOfAbsence: a node held an object for
-// an epoch, removed it as surplus and started again. That it has none says
-// nothing about any epoch.
-func TestASurplusCopyThatWasRemovedIsNoProofOfAbsence(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		ref, before := reference(0), w.holders(reference(0))
-		settle(w)
-		w.stop(before[0], true)
-		w.begin()
-		time.Sleep(time.Second)
-		settle(w)
-		guest := w.holders(ref)[slices.IndexFunc(w.holders(ref), func(m *machine) bool { return !slices.Contains(before, m) })]
-		if !guest.life.store.Has(ref.ID) {
-			t.Fatal("the node that holds it meanwhile has not fetched it")
-		}
-		w.start(before[0], false)
-		w.begin()
-		settle(w)
-		time.Sleep(time.Second)
-		if guest.life.store.Has(ref.ID) {
-			t.Fatal("the surplus copy has not been removed")
-		}
-		w.stop(guest, true)
-		w.begin()
-		w.disable(true)
-		w.start(guest, false)
-		w.begin()
-		time.Sleep(time.Second)
-		if s := guest.life.rec.State(ref.ID); s.Exists || s.UpToDate || s.Current != 0 {
-			t.Errorf("got %+v, want nothing claimed", s)
 		}
 	})
 }
@@ -253,20 +130,6 @@ func TestANodeThatCameAndWentUnusedIsNotWaitedFor(t *testing.T) {
 	})
 }
 
-// disable switches recovery in the background off or on, from the next epoch on.
-func (w *world) disable(yes bool) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.disabled = yes
-}
-
-// completed reports whether m is complete for the present epoch.
-func (w *world) completed(m *machine) bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.complete[m.life.inc] == w.epoch
-}
-
 // TestWhatWasFlushedOutlastsThoseThatLostItBefore: one holder loses a deferred
 // write with its power. The write is flushed by the others, who then lose their
 // power too, before recovery is through. The first comes back before them.
@@ -300,85 +163,6 @@ func TestWhatWasFlushedOutlastsThoseThatLostItBefore(t *testing.T) {
 			}
 		}
 	})
-}
-
-// TestWritesGoOnWhileACopyIsFetched: a node lacks objects that clients write. They
-// do not wait for it, and what it has in the end is what the others have.
-func TestWritesGoOnWhileACopyIsFetched(t *testing.T) {
-	for _, when := range []string{"during the fetch", "before it", "until it is over"} {
-		t.Run(when, func(t *testing.T) {
-			inWorld(t, func(t *testing.T, w *world) {
-				ref, gateway := reference(0), w.machines[5].life
-				settle(w)
-				w.stop(w.holders(ref)[0], false)
-				w.begin()
-				settle(w)
-				fresh := w.holders(ref)[2]
-				w.stop(fresh, false)
-				fresh.disk = vfstest.NewMemory(1 << 40)
-				w.start(fresh, true)
-				hold := make(chan struct{})
-				w.mu.Lock()
-				w.hold = hold
-				w.mu.Unlock()
-				w.disable(when == "before it")
-				w.begin()
-				time.Sleep(10 * time.Second)
-				write := func(k int, v uint64) {
-					t.Helper()
-					ctx, cancel := context.WithTimeout(gateway.ctx, time.Minute)
-					defer cancel()
-					if err := gateway.fan.Write(ctx, ref, &sheep.Write{Off: uint32(k * slotSize), Data: content(v), Durable: k%2 == 0}); err != nil {
-						t.Fatal(err)
-					}
-				}
-				for v := range uint64(3) {
-					for k := range slots / 2 {
-						write(k, v+1)
-					}
-				}
-				p := make([]byte, slotSize)
-				if err := gateway.fan.Read(gateway.ctx, ref, p, 0); err != nil {
-					t.Fatal(err)
-				}
-				if v, _ := version(p); v != 3 {
-					t.Errorf("read version %d, want 3", v)
-				}
-				if fresh.life.store.Has(ref.ID) {
-					t.Fatal("the object has been fetched")
-				}
-				w.mu.Lock()
-				w.hold = nil
-				w.mu.Unlock()
-				close(hold)
-				if when == "until it is over" {
-					for v := range uint64(100) {
-						for k := range slots {
-							write(k, v+4)
-						}
-					}
-				}
-				w.change(func() { w.disabled = false })
-				settle(w)
-				var first []byte
-				for _, m := range w.holders(ref) {
-					p := make([]byte, objectSize)
-					if err := m.life.store.Read(ref.ID, 0, p, 0); err != nil {
-						t.Fatal(err)
-					}
-					if first == nil {
-						first = p
-					}
-					if info, err := m.life.store.Stat(ref.ID); !bytes.Equal(p, first) || err != nil || info.WriteEpoch != w.epoch {
-						t.Errorf("the copy of %v is another one, or not known to be of epoch %d: %+v, %v", m.node, w.epoch, info, err)
-					}
-				}
-				if v, _ := version(first); v < 3 {
-					t.Errorf("the copies have version %d", v)
-				}
-			})
-		})
-	}
 }
 
 // TestAWriteThatWasNotedOutlastsTheEpoch: a node is fetching an object when others write it, and
@@ -479,34 +263,11 @@ func TestACopyThatMissedAWriteIsNotBelievedAfterAPowerFailure(t *testing.T) {
 	}
 }
 
-// TestAWriteThatNobodyWaitsForIsNotDone: its gateway has repeated it, and written again.
-func TestAWriteThatNobodyWaitsForIsNotDone(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		settle(w)
-		ref, holder := reference(0), w.holders(reference(0))[0].life
-		ref.Epoch = w.epoch
-		gone, cancel := context.WithCancel(holder.ctx)
-		cancel()
-		write := &sheep.Write{Data: content(7)}
-		started := make(chan error, 1)
-		holder.replica.StartWrite(gone, ref, write, func(err error) { started <- err })
-		for _, err := range []error{<-started, holder.replica.Write(gone, ref, write)} {
-			if !errors.Is(err, context.Canceled) {
-				t.Errorf("got %v, want %v", err, context.Canceled)
-			}
-		}
-		p := make([]byte, slotSize)
-		if err := holder.replica.Read(holder.ctx, ref, p, 0); err != nil || p[0] != 0 {
-			t.Errorf("read version %d, %v; want none", p[0], err)
-		}
-	})
-}
-
 // TestABadCopyThatWasPutAsideIsNoProofOfARemoval: a sync of an object fails while its node stops
 // in order. The other holders are late when the cluster starts again.
 func TestABadCopyThatWasPutAsideIsNoProofOfARemoval(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
-		writeAll(t, w)
+		writeAll(t, w.machines[5].life.fan)
 		settle(w)
 		ref, holders := reference(0), w.holders(reference(0))
 		for _, m := range w.machines {
@@ -535,7 +296,7 @@ func TestABadCopyThatWasPutAsideIsNoProofOfARemoval(t *testing.T) {
 // take the disk for a broken one.
 func TestABadCopyIsNoErrorWhileAnotherMayComeBack(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
-		writeAll(t, w)
+		writeAll(t, w.machines[5].life.fan)
 		settle(w)
 		ref, holders := reference(0), w.holders(reference(0))
 		for _, m := range holders {
@@ -591,5 +352,180 @@ func TestANodeIsCompleteThoughThatCouldNotBeRecordedAtFirst(t *testing.T) {
 		if w.machines[0].broken.Load() || !w.isComplete() {
 			t.Error("the cluster has not been told that the node is complete")
 		}
+	})
+}
+
+// TestAClockThatIsWrongDelaysNobodyForLong: a node that joins has only the log's
+// word for how long another has been absent.
+func TestAClockThatIsWrongDelaysNobodyForLong(t *testing.T) {
+	for name, ahead := range map[string]time.Duration{"ahead": 100 * time.Hour, "behind": -100 * time.Hour} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(t *testing.T, w *world) {
+				settle(w)
+				w.change(func() { w.delay = time.Minute })
+				late := w.machines[4]
+				w.leave(late, true)
+				settle(w)
+				w.stop(w.machines[0], false)
+				w.begin()
+				w.start(late, false)
+				w.change(func() { w.absences[0].Since = w.absences[0].Since.Add(ahead) })
+				w.begin()
+				time.Sleep(2 * time.Minute)
+				settle(w)
+			})
+		})
+	}
+}
+
+// TestWhatIsFlushedOutlastsTheNodeThatIsDrained: the node with the only copy of a
+// deferred write is drained, the disk is flushed before anybody else has fetched it,
+// and then all lose their power.
+func TestWhatIsFlushedOutlastsTheNodeThatIsDrained(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		w.harsh = true
+		ref, gateway := reference(objects), w.machines[5].life
+		only, others := w.machines[0], w.machines[1:5]
+		if err := gateway.fan.Flush(gateway.ctx, disk.ID); err != nil {
+			t.Fatal(err)
+		}
+		for _, m := range others {
+			w.stop(m, true)
+		}
+		w.begin() // the others are away: one copy
+		for v := range uint64(3) {
+			if err := gateway.fan.Write(gateway.ctx, ref, &sheep.Write{Data: content(v), Create: v == 0}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		w.disable(true)
+		for _, m := range others {
+			w.start(m, false)
+		}
+		w.begin()
+		w.drain(only)
+		time.Sleep(time.Second)
+		if err := gateway.fan.Flush(gateway.ctx, disk.ID); err != nil {
+			t.Fatal(err)
+		}
+		for _, m := range w.machines[:5] {
+			w.stop(m, false)
+		}
+		for _, m := range w.machines[:5] {
+			w.start(m, false)
+		}
+		w.begin()
+		p := make([]byte, slotSize)
+		if err := gateway.fan.Read(gateway.ctx, ref, p, 0); err != nil || p[0] != 2 {
+			t.Errorf("read version %d, %v; want what was flushed, 2", p[0], err)
+		}
+	})
+}
+
+// TestAMissingCopyProvesARemoval only while the cluster was healed as a whole, and was not
+// forced to go on without nodes since.
+func TestAMissingCopyProvesARemoval(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		settle(w)
+		ref, healed := reference(objects+1), w.epoch
+		holder := w.holders(ref)[0].life
+		if s := holder.rec.State(ref.ID); !s.Removed || s.Written != healed {
+			t.Errorf("in a healed cluster: got %+v, want a removal by epoch %d", s, healed)
+		}
+		w.disable(true)
+		w.begin()
+		time.Sleep(time.Second)
+		if s := holder.rec.State(ref.ID); !s.Removed || s.Written != healed {
+			t.Errorf("in the next epoch: got %+v, want a removal by epoch %d", s, healed)
+		}
+		w.beginWith(func() { w.forced = w.epoch })
+		time.Sleep(time.Second)
+		if s := holder.rec.State(ref.ID); s.Removed {
+			t.Errorf("after a forced recovery: got %+v", s)
+		}
+	})
+}
+
+// TestACheckThatComesLateLeavesNoStaleCopy: it has compared copies in an epoch in which another
+// node was to hold the object. What that would get now misses the next write of the epoch.
+func TestACheckThatComesLateLeavesNoStaleCopy(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		ref, before := reference(0), w.holders(reference(0))
+		w.leave(before[0], true)
+		time.Sleep(time.Second)
+		guest := w.holders(ref)[slices.IndexFunc(w.holders(ref), func(m *machine) bool { return !slices.Contains(before, m) })]
+		w.start(before[0], false)
+		w.begin()
+		settle(w)
+		write := func(v uint64) {
+			t.Helper()
+			gateway := w.machines[5].life
+			if err := gateway.fan.Write(gateway.ctx, ref, &sheep.Write{Data: content(v), Durable: true}); err != nil {
+				t.Error(err)
+			}
+		}
+		write(1)
+		if err := guest.life.rec.Repair(guest.life.ctx, ref.ID, before[0].node.Addr); !errors.Is(err, replica.ErrNotHolder) {
+			t.Errorf("got %v, want %v", err, replica.ErrNotHolder)
+		}
+		write(2)
+		w.disable(true)
+		for _, m := range w.machines[:5] {
+			w.stop(m, true)
+		}
+		for _, m := range []*machine{guest, before[1], before[2]} {
+			w.start(m, false)
+		}
+		w.begin()
+		p, gateway := make([]byte, slotSize), w.machines[5].life
+		if err := gateway.fan.Read(gateway.ctx, ref, p, 0); err != nil || p[0] != 2 {
+			t.Errorf("read version %d, %v; want 2", p[0], err)
+		}
+	})
+}
+
+// TestAnEmptyDiskIsNotTheOneBefore has the only disk with the last write be replaced by
+// an empty one: who has an older copy waits for it, by name.
+func TestAnEmptyDiskIsNotTheOneBefore(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		writeAll(t, w.machines[5].life.fan)
+		settle(w)
+		last, gateway := w.machines[0], w.machines[5].life
+		for _, m := range w.machines[1:5] {
+			w.leave(m, true)
+		}
+		ref := reference(0)
+		if err := gateway.fan.Write(gateway.ctx, ref, &sheep.Write{Data: content(77), Durable: true}); err != nil {
+			t.Fatal(err)
+		}
+		w.stop(last, true)
+		w.replace(last)
+		for _, m := range w.machines[:5] {
+			w.start(m, m == last)
+		}
+		w.begin()
+		time.Sleep(10 * time.Second)
+		p, read := make([]byte, slotSize), make(chan error, 1)
+		go func() { read <- gateway.fan.Read(gateway.ctx, ref, p, 0) }()
+		select {
+		case err := <-read:
+			t.Fatalf("read version %d, %v; the only copy of version 77 is lost", p[0], err)
+		case <-time.After(time.Minute):
+		}
+		if w.isComplete() {
+			t.Error("all nodes are complete without the last write")
+		}
+		for _, m := range w.holders(ref) {
+			waiting := m.life.rec.Waiting()
+			if !slices.ContainsFunc(waiting, func(o recovery.Waiting) bool {
+				return o.ID == ref.ID && strings.Contains(o.Err.Error(), "the former disk of "+last.node.String())
+			}) {
+				t.Errorf("on %v wait %+v", m.node, waiting)
+			}
+		}
+		for _, m := range w.machines {
+			w.stop(m, true)
+		}
+		<-read
 	})
 }
