@@ -202,42 +202,19 @@ func (r *Recoverer) missedNothingLocked(store sheep.StoreID, c proto.CopyState) 
 	return true
 }
 
-// A deferredSet holds the objects whose recovery waits for absent nodes in one epoch.
-type deferredSet struct {
-	view  *cluster.View
-	later map[sheep.ObjectID]bool
-}
-
-// upToDateUnlessDeferred reports whether this node holds the object, and a pass has
-// verified all copies except deferred ones that do not include it.
-func (r *Recoverer) upToDateUnlessDeferred(ref sheep.Ref) bool {
-	s := r.deferred.Load()
-	if s == nil || s.view.Epoch != ref.Epoch || s.later[ref.ID] {
-		return false
-	}
-	p := r.policy(ref.ID)
-	if ref.Policy != (sheep.Policy{}) && ref.Policy != p {
-		return false // the sender knows better
-	}
-	var room [sheep.MaxCopies]int
-	for _, i := range s.view.Ring.AppendPlace(room[:0], ref.ID, p.Width()) {
-		if s.view.Nodes[i].Addr == r.self {
-			return true
-		}
-	}
-	return false
-}
-
 // deferObjects records that a pass has verified every copy except those of later. Requests
 // for the others then take the fast path. The node is not complete yet.
 func (r *Recoverer) deferObjects(view *cluster.View, later []sheep.ObjectID) {
-	s := &deferredSet{view: view, later: make(map[sheep.ObjectID]bool, len(later))}
+	deferred := make(map[sheep.ObjectID]bool, len(later))
 	for _, id := range later {
-		s.later[id] = true
+		deferred[id] = true
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.table.CheckPass(view.Epoch, s.later) == nil {
-		r.deferred.Store(s)
-	}
+	r.Defer(view.Epoch, deferred, func(ref sheep.Ref) bool {
+		p := r.policy(ref.ID)
+		if ref.Policy != (sheep.Policy{}) && ref.Policy != p {
+			return false // the sender knows a policy that the pass did not know
+		}
+		var buf [sheep.MaxCopies]int
+		return slices.Contains(view.Ring.AppendPlace(buf[:0], ref.ID, p.Width()), view.Self)
+	})
 }

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/copies"
 	"sheepdog/sheep/report"
 )
 
@@ -63,21 +64,21 @@ func (r *Recoverer) Damage() []report.Damaged {
 // addUnverified adds the objects whose copies here are not known to be current.
 func (r *Recoverer) addUnverified(classes map[sheep.ObjectID]report.DamageClass) {
 	s := r.todo.get()
-	r.mu.Lock()
 	var open []sheep.ObjectID
-	for _, ids := range [][]sheep.ObjectID{s.now, s.later} {
-		for _, id := range ids {
-			if !r.upToDateLocked(id) {
-				open = append(open, id)
+	r.With(func(t *copies.Table) {
+		for _, ids := range [][]sheep.ObjectID{s.now, s.later} {
+			for _, id := range ids {
+				if t.State(id) != copies.UpToDate {
+					open = append(open, id)
+				}
 			}
 		}
-	}
-	for _, id := range r.table.Revoked() {
-		if r.holderLocked(id, r.view.Epoch) {
-			classes[id] = report.Unrepaired
+		for _, id := range t.Revoked() {
+			if r.holder(id, r.view.Epoch) {
+				classes[id] = report.Unrepaired
+			}
 		}
-	}
-	r.mu.Unlock()
+	})
 	for _, id := range open {
 		class := report.Degraded
 		if r.store.Has(id) {

@@ -10,7 +10,14 @@ import (
 	"sheepdog/sheep/placement"
 )
 
-// holderLocked reports whether this node was to hold id in epoch e.
+// holder reports whether placement gave this node the object in epoch e.
+func (r *Recoverer) holder(id sheep.ObjectID, e sheep.Epoch) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.holderLocked(id, e)
+}
+
+// holderLocked is holder for a caller that holds r.mu.
 func (r *Recoverer) holderLocked(id sheep.ObjectID, e sheep.Epoch) bool {
 	return r.placedLocked(id, e, r.id)
 }
@@ -48,8 +55,10 @@ func (r *Recoverer) ringLocked(e sheep.Epoch) (*placement.Ring, []sheep.Node) {
 }
 
 // forgetBefore forgets the placements of older epochs, which decide nothing
-// once this node is complete. The caller holds r.mu.
+// once this node is complete.
 func (r *Recoverer) forgetBefore(e sheep.Epoch) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	for epoch := range r.rings {
 		if epoch < e {
 			delete(r.rings, epoch)

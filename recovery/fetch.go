@@ -96,7 +96,7 @@ const openRounds = 4
 func (f *fetching) fill(w io.WriterAt) error {
 	f.buf = make([]byte, min(chunk, f.ref.Size))
 	if f.from.upToDate {
-		f.clearDirty(f.ref.ID) // it has them
+		f.With(func(t *copies.Table) { t.ClearDirty(f.ref.ID) }) // the source has these writes
 	}
 	err := f.copy(w, copies.Range{End: f.ref.Size})
 	for round := 1; err == nil && round <= openRounds; round++ {

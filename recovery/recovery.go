@@ -20,7 +20,6 @@ import (
 	"log/slog"
 	"net/netip"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"sheepdog/sheep"
@@ -48,8 +47,6 @@ type Peers interface {
 
 // Cluster is what recovery needs of the membership.
 type Cluster interface {
-	View() *cluster.View
-	Changed() <-chan struct{}
 	Ref(id sheep.ObjectID) (ref sheep.Ref, known bool)
 	VDIs() []sheep.VDI
 	UnknownVDICopies() (copies int) // of VDIs that are not among these; 0 if there are none
@@ -66,6 +63,8 @@ type Config struct {
 
 // A Recoverer judges and mends the copies of one node.
 type Recoverer struct {
+	*copies.Tracker // shared with the replica
+
 	self    netip.AddrPort
 	id      sheep.StoreID // in epochs in which it may have had another address
 	store   *store.Store
@@ -77,16 +76,6 @@ type Recoverer struct {
 	failed  func(error)
 	log     *slog.Logger
 
-	locks sheep.ObjectMutex // one per object being verified or replaced
-
-	// upToDateIn is the epoch for which every copy is up to date, or 0: what the
-	// hot path reads instead of the fields below.
-	upToDateIn atomic.Uint32
-
-	// deferred lists the objects whose re-replication waits for absent nodes; all others are
-	// up to date. It may be nil. Every request reads it without mu.
-	deferred atomic.Pointer[deferredSet]
-
 	budget      budget
 	progress    progress
 	waiting     waitList
@@ -96,15 +85,15 @@ type Recoverer struct {
 	declared    sheep.Epoch // the store and the cluster know that this node is complete for it; Run's own
 	purged      sheep.Epoch // surplus copies of this epoch are gone; Run's own
 
+	past  sheep.Epoch // guarded by the Tracker's lock; the newest epoch of earlier incarnations
+	first sheep.Epoch // guarded by the Tracker's lock; this incarnation's first epoch as a member, or 0
+
+	// mu guards the fields below. The Tracker's lock comes before it.
 	mu      sync.Mutex
-	view    *cluster.View // guarded by mu; nil before the first
-	table   *copies.Table
-	past    sheep.Epoch                     // the newest epoch of lives before this one
-	first   sheep.Epoch                     // that this life has been a member in; 0 before
+	view    *cluster.View                   // nil before the first; changes under both locks
 	away    map[sheep.StoreID]sighting      // the absent nodes of view
 	rings   map[sheep.Epoch]*placement.Ring // of the epochs looked at
 	members map[sheep.Epoch][]sheep.Node    // of the same epochs
-	changed chan struct{}                   // closed and replaced when any of the above changes
 }
 
 // New returns the judge of the copies that st has, which is the store of self. Run must be running for Verify to
@@ -125,64 +114,44 @@ func New(self sheep.Node, st *store.Store, rep *replica.Replica, peers Peers, c 
 		resyncQueue: newQueue(),
 		rings:       make(map[sheep.Epoch]*placement.Ring),
 		members:     make(map[sheep.Epoch][]sheep.Node),
-		changed:     make(chan struct{}),
 	}
-	r.table = copies.NewTable(r.holderLocked, st.Complete(), st.Intents())
+	r.Tracker = copies.NewTracker(copies.Hooks{
+		Holds:    r.holder,
+		Dirty:    r.resyncQueue.add,
+		Verified: func(id sheep.ObjectID) { r.waiting.note(id, nil) },
+		Bad: func(id sheep.ObjectID) {
+			r.log.Error("a copy is missing, or cannot be read or written, and will be fetched from another node", "oid", id)
+		},
+	}, st.Complete(), st.Intents())
 	return r
 }
 
 // Install takes note of a new view. It must be called before the replica
 // installs the view's epoch, and does not wait.
 func (r *Recoverer) Install(v *cluster.View) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	old := r.view
-	r.view = v
-	r.sight(old, v)
-	if r.first == 0 && v.Self >= 0 && v.Joined && v.Status == cluster.OK {
-		r.first = max(v.Epoch, r.past+1)
-	}
-	if old != nil && old.Epoch != v.Epoch {
-		r.leaveFastPath()
-	}
-	r.table.NewEpoch(v.Epoch, old != nil && old.Epoch != v.Epoch && anyLeft(old, v))
-	r.wake()
+	r.NewView(v.Epoch, func() (memberLeft bool) {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		old := r.view
+		r.view = v
+		r.sight(old, v)
+		if r.first == 0 && v.Self >= 0 && v.Joined && v.Status == cluster.OK {
+			r.first = max(v.Epoch, r.past+1)
+		}
+		return old != nil && anyLeft(old, v)
+	})
 }
 
 // Reset forgets everything: the store has just been formatted. That it is empty does not
 // tell what it should hold, so it is complete for no epoch.
 func (r *Recoverer) Reset() {
+	r.Clear()
+	r.With(func(*copies.Table) { r.past, r.first = 0, 0 })
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	clear(r.rings)
 	clear(r.members)
-	r.table = copies.NewTable(r.holderLocked, 0, nil)
-	r.past, r.first = 0, 0
-	r.leaveFastPath()
 	r.waiting.clear()
-	r.wake()
-}
-
-// AllUpToDate reports whether every copy of this node is current in epoch e.
-func (r *Recoverer) AllUpToDate(e sheep.Epoch) bool {
-	return e != 0 && r.upToDateIn.Load() == uint32(e)
-}
-
-// UpToDate reports whether this node's copy of the object is current.
-func (r *Recoverer) UpToDate(ref sheep.Ref) bool {
-	if r.AllUpToDate(ref.Epoch) || r.upToDateUnlessDeferred(ref) {
-		return true
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.upToDateLocked(ref.ID)
-}
-
-// OwnIntents returns the unverified objects of vdi that this node has written lately.
-func (r *Recoverer) OwnIntents(vdi sheep.VDIID) []sheep.ObjectID {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.table.OwnIntents(vdi)
 }
 
 // State says what this node's copy of the object is worth.
@@ -192,20 +161,20 @@ func (r *Recoverer) OwnIntents(vdi sheep.VDIID) []sheep.ObjectID {
 // say too much: that it is certain that there is none, and others would remove theirs.
 func (r *Recoverer) State(id sheep.ObjectID) replica.State {
 	s := replica.State{ID: id, InIntentLog: r.store.InIntentLog(id)}
-	r.mu.Lock()
-	record := r.table.Record(id)
-	s.InIntentLog = s.InIntentLog || record.MayDiffer
-	if !record.Stale {
-		s.Member = r.first
-	}
 	var missing sheep.Epoch
-	if r.view != nil {
-		s.UpToDate, s.Current = r.upToDateLocked(id), r.table.AsOf(id)
-		if !record.Bad && !record.Stale {
-			missing = r.allUntilLocked(id)
+	r.With(func(t *copies.Table) {
+		record := t.Record(id)
+		s.InIntentLog = s.InIntentLog || record.MayDiffer
+		if !record.Stale {
+			s.Member = r.first
 		}
-	}
-	r.mu.Unlock()
+		if r.view != nil {
+			s.UpToDate, s.Current = t.State(id) == copies.UpToDate, t.AsOf(id)
+			if !record.Bad && !record.Stale {
+				missing = r.heldAllIn(t, id)
+			}
+		}
+	})
 	info, err := r.store.Stat(id)
 	s.Exists, s.Written = !errors.Is(err, sheep.ErrNoObject), info.WriteEpoch
 	if !s.Exists {
@@ -213,9 +182,7 @@ func (r *Recoverer) State(id sheep.ObjectID) replica.State {
 		s.Removed = s.Written != 0
 	}
 	short := err == nil && info.Size < r.ref(id, 0).StoredSize()
-	r.mu.Lock()
-	s.Bad = s.Exists && (err != nil || short || r.table.Record(id).Bad || r.store.Bad(id))
-	r.mu.Unlock()
+	s.Bad = s.Exists && (err != nil || short || r.Record(id).Bad || r.store.Bad(id))
 	s.UpToDate = s.UpToDate && !s.Bad
 	s.Current = max(s.Current, s.Written)
 	return s
@@ -226,60 +193,15 @@ func (r *Recoverer) State(id sheep.ObjectID) replica.State {
 // 0. Then an object that this node does not have was removed by the end of that epoch, or
 // was made after it. Since a forced recovery that is no proof any more: the copies that are
 // left may be all that there is, whatever they missed. The caller holds r.mu.
-func (r *Recoverer) allUntilLocked(id sheep.ObjectID) sheep.Epoch {
+func (r *Recoverer) heldAllIn(t *copies.Table, id sheep.ObjectID) sheep.Epoch {
 	healed := r.view.HealedEpoch
-	if healed == 0 || healed < r.view.ForcedEpoch || r.table.Recorded() < healed || !r.holderLocked(id, healed) {
+	if healed == 0 || healed < r.view.ForcedEpoch || t.Recorded() < healed || !r.holder(id, healed) {
 		return 0
 	}
 	return healed
 }
 
-// Replace runs fn, which replaces or removes the whole object.
-func (r *Recoverer) Replace(ref sheep.Ref, fn func() error) error {
-	if r.AllUpToDate(ref.Epoch) {
-		return fn()
-	}
-	defer r.locks.Lock(ref.ID)()
-	if err := fn(); err != nil {
-		return err
-	}
-	r.mu.Lock()
-	r.table.SetAnswered(ref.ID, true) // and not up to date if a member has just left
-	r.mu.Unlock()
-	r.markVerified(ref.ID, ref.Epoch)
-	return nil
-}
-
-// markVerified records that the copy of id is current in epoch e.
-func (r *Recoverer) markVerified(id sheep.ObjectID, e sheep.Epoch) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if !r.table.MarkVerified(id, e) {
-		return
-	}
-	r.waiting.note(id, nil)
-	if r.table.AllUpToDate() {
-		r.upToDateIn.Store(uint32(e))
-	}
-}
-
-func (r *Recoverer) upToDateLocked(id sheep.ObjectID) bool {
-	return r.table.State(id) == copies.UpToDate
-}
-
 func (r *Recoverer) policy(id sheep.ObjectID) sheep.Policy { return r.ref(id, 0).Policy }
-
-// leaveFastPath makes every request consult the table. The caller holds r.mu.
-func (r *Recoverer) leaveFastPath() {
-	r.upToDateIn.Store(0)
-	r.deferred.Store(nil)
-}
-
-// wake tells whoever waits that something changed. The caller holds r.mu.
-func (r *Recoverer) wake() {
-	close(r.changed)
-	r.changed = make(chan struct{})
-}
 
 // anyLeft reports whether a member of old is not in v.
 func anyLeft(old, v *cluster.View) bool {

@@ -9,6 +9,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/copies"
 	"sheepdog/sheep/proto"
 )
 
@@ -49,9 +50,9 @@ func (r *Recoverer) purgeSome(ctx context.Context, view *cluster.View, ids []she
 			holders[id]++
 		}
 	}
-	copies := make(map[sheep.ObjectID][]candidate)
+	candidates := make(map[sheep.ObjectID][]candidate)
 	err := r.statMany(ctx, view, asked, func(_ sheep.Node, s proto.CopyState) {
-		copies[s.ID] = append(copies[s.ID], candidate{State: stateOf(s)})
+		candidates[s.ID] = append(candidates[s.ID], candidate{State: stateOf(s)})
 	})
 	if err != nil {
 		return err
@@ -68,13 +69,13 @@ func (r *Recoverer) purgeSome(ctx context.Context, view *cluster.View, ids []she
 			continue
 		}
 		mine := candidate{State: r.State(id)}
-		if len(copies[id]) < holders[id] || !superfluous(mine, copies[id]) {
+		if len(candidates[id]) < holders[id] || !superfluous(mine, candidates[id]) {
 			kept = fmt.Errorf("surplus copy of %v: not all who should have the object have it: %w", id, sheep.ErrAgain)
 			continue
 		}
 		// Too few zones may be a mistake, and this copy the last one after the next failure.
 		if roomy && holders[id] < r.policy(id).Width() {
-			if equal, err := r.equalsHolders(ctx, view, mine, copies[id]); equal || err != nil {
+			if equal, err := r.equalsHolders(ctx, view, mine, candidates[id]); equal || err != nil {
 				kept = cmp.Or(err, kept)
 				continue
 			}
@@ -114,7 +115,7 @@ func (r *Recoverer) equalsHolders(ctx context.Context, view *cluster.View, mine 
 // the object's lock: in a later epoch, in which it may belong here again, the
 // copy is verified under that lock before anybody uses it.
 func (r *Recoverer) purgeOne(view *cluster.View, id sheep.ObjectID) error {
-	defer r.locks.Lock(id)()
+	defer r.LockObject(id)()
 	if !r.surplus(view, id) {
 		return nil
 	}
@@ -122,9 +123,7 @@ func (r *Recoverer) purgeOne(view *cluster.View, id sheep.ObjectID) error {
 	if err != nil && !errors.Is(err, sheep.ErrNoObject) {
 		return err
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.table.MarkPurged(id)
+	r.With(func(t *copies.Table) { t.MarkPurged(id) })
 	return nil
 }
 

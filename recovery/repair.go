@@ -38,10 +38,8 @@ func (r *Recoverer) Repair(ctx context.Context, id sheep.ObjectID, from netip.Ad
 		_, err := r.verify(ctx, id, view, fetchNow)
 		return err
 	}
-	defer r.locks.Lock(id)()
-	r.mu.Lock()
-	r.markUnverifiedLocked(id)
-	r.mu.Unlock()
+	defer r.LockObject(id)()
+	r.Revoke(id)
 	if err = r.recall(ctx, id, view); err == nil {
 		state, err = r.askState(ctx, view.Nodes[i], view, id)
 	}
@@ -53,43 +51,10 @@ func (r *Recoverer) Repair(ctx context.Context, id sheep.ObjectID, from netip.Ad
 		err = r.fetch(ctx, r.peerSource(ctx, view.Nodes[i], view, id, true), view, id, state.Written, fetchNow)
 	}
 	if err != nil {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		r.wake() // recovery goes on with it
+		r.Wake() // recovery goes on with it
 		return err
 	}
-	r.markVerified(id, view.Epoch)
+	r.MarkVerified(id, view.Epoch)
 	r.log.Warn("copy was wrong and has been replaced", "oid", id, "node", view.Nodes[i], "epoch", view.Epoch)
 	return nil
-}
-
-// MarkBad says that the copy of id could not be read or written, or is missing.
-// Whoever wants it waits until it has been replaced by another node's.
-func (r *Recoverer) MarkBad(id sheep.ObjectID) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if !r.table.Record(id).Bad {
-		r.log.Error("a copy is missing, or cannot be read or written, and will be fetched from another node", "oid", id)
-	}
-	r.table.MarkBad(id)
-	r.leaveFastPath()
-	r.wake()
-}
-
-// MarkUnverified says that a write may have reached the copy of id in part, or other
-// copies only. Whoever wants it waits until it has been compared with them.
-func (r *Recoverer) MarkUnverified(id sheep.ObjectID) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if !r.table.Record(id).Revoked {
-		r.markUnverifiedLocked(id)
-		r.wake()
-	}
-}
-
-// markUnverifiedLocked makes whoever wants the copy of id wait until it is verified.
-// The caller holds r.mu.
-func (r *Recoverer) markUnverifiedLocked(id sheep.ObjectID) {
-	r.leaveFastPath()
-	r.table.MarkUnverified(id)
 }

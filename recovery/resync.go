@@ -10,61 +10,27 @@ import (
 	"sheepdog/sheep/copies"
 )
 
-// missing reports whether this node has yet to fetch the object in the epoch of ref.
-func (r *Recoverer) missing(ref sheep.Ref) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.table.State(ref.ID) == copies.Missing && r.view.Epoch == ref.Epoch
-}
-
-// MarkDirty records that the other holders have changed n bytes at off, and queues the object
-// for a resync. It returns false if the write must wait for this copy instead.
-func (r *Recoverer) MarkDirty(ref sheep.Ref, off, n uint32) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if !r.table.MarkDirty(ref.ID, ref.Epoch, copies.Range{Off: off, End: off + n}) {
-		return false
-	}
-	r.resyncQueue.add(ref.ID)
-	return true
-}
-
 // startResync reports whether writes may go on while this node fetches the object in epoch
 // e. They may not if the old copy was written in e: after a crash it would pass for one
 // that has them.
-func (r *Recoverer) startResync(id sheep.ObjectID, e sheep.Epoch) bool {
+func (r *Recoverer) startResync(id sheep.ObjectID, e sheep.Epoch) (started bool) {
 	info, err := r.store.Stat(id)
 	exists := !errors.Is(err, sheep.ErrNoObject)
 	if exists && (err != nil || info.WriteEpoch >= e) {
 		return false
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.table.StartResync(id, e, exists)
+	r.With(func(t *copies.Table) { started = t.StartResync(id, e, exists) })
+	return started
 }
 
-func (r *Recoverer) clearDirty(id sheep.ObjectID) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.table.ClearDirty(id)
+func (r *Recoverer) wasDirty(id sheep.ObjectID) (dirty bool) {
+	r.With(func(t *copies.Table) { dirty = t.WasDirty(id) })
+	return dirty
 }
 
-func (r *Recoverer) wasDirty(id sheep.ObjectID) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.table.WasDirty(id)
-}
-
-func (r *Recoverer) takeDirty(id sheep.ObjectID, e sheep.Epoch, last bool) ([]copies.Range, error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.table.TakeDirty(id, e, last)
-}
-
-func (r *Recoverer) abortResync(id sheep.ObjectID) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.table.AbortResync(id)
+func (r *Recoverer) takeDirty(id sheep.ObjectID, e sheep.Epoch, last bool) (dirty []copies.Range, err error) {
+	r.With(func(t *copies.Table) { dirty, err = t.TakeDirty(id, e, last) })
+	return dirty, err
 }
 
 // resync fetches the objects that have dirty ranges, until ctx ends. They are urgent:

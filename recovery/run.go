@@ -10,6 +10,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/copies"
 )
 
 // page is how many object ids are asked for at a time.
@@ -66,7 +67,7 @@ func (r *Recoverer) pass(ctx context.Context, view *cluster.View) (recheck time.
 	if err := errors.Join(r.forgetVDIs(ctx), r.gathered(ctx, view)); err != nil {
 		return 0, err
 	}
-	if r.upToDateIn.Load() == uint32(view.Epoch) && r.declared == view.Epoch {
+	if r.AllUpToDate(view.Epoch) && r.declared == view.Epoch {
 		r.progress.end()
 		return cluster.NoEnd, r.purge(ctx, view)
 	}
@@ -114,13 +115,13 @@ func (r *Recoverer) pass(ctx context.Context, view *cluster.View) (recheck time.
 func (r *Recoverer) unverified(view *cluster.View, ids []sheep.ObjectID) []sheep.ObjectID {
 	var unverified []sheep.ObjectID
 	for part := range slices.Chunk(ids, page) { // not to stop requests for long
-		r.mu.Lock()
-		for _, id := range part {
-			if r.view.Epoch != view.Epoch || !r.upToDateLocked(id) {
-				unverified = append(unverified, id)
+		r.With(func(t *copies.Table) {
+			for _, id := range part {
+				if r.view.Epoch != view.Epoch || t.State(id) != copies.UpToDate {
+					unverified = append(unverified, id)
+				}
 			}
-		}
-		r.mu.Unlock()
+		})
 	}
 	return unverified
 }
@@ -164,9 +165,8 @@ func (r *Recoverer) fewestCopies() int {
 // gathered returns once the objects that a departed member's writes may have
 // left unequal are marked unverified.
 func (r *Recoverer) gathered(ctx context.Context, view *cluster.View) error {
-	r.mu.Lock()
-	due := r.table.AwaitsIntents()
-	r.mu.Unlock()
+	var due bool
+	r.With(func(t *copies.Table) { due = t.AwaitsIntents() })
 	if !due {
 		return nil
 	}
@@ -185,10 +185,10 @@ func (r *Recoverer) gathered(ctx context.Context, view *cluster.View) error {
 		}
 		others = append(others, ids...)
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.table.MarkIntents(view.Epoch, own, others) {
-		r.wake()
+	var marked bool
+	r.With(func(t *copies.Table) { marked = t.MarkIntents(view.Epoch, own, others) })
+	if marked {
+		r.Wake()
 	}
 	return nil
 }
@@ -215,11 +215,11 @@ func (r *Recoverer) wanted(ctx context.Context, view *cluster.View) ([]sheep.Obj
 			from = got[len(got)-1] + 1
 		}
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	ids = append(ids, r.table.Revoked()...) // nobody may have them any more
+	r.With(func(t *copies.Table) { ids = append(ids, t.Revoked()...) }) // nobody may have them any more
 	slices.Sort(ids)
 	ids = slices.Compact(ids)
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	return slices.DeleteFunc(ids, func(id sheep.ObjectID) bool {
 		return r.view.Epoch != view.Epoch || !r.holderLocked(id, view.Epoch)
 	}), nil
@@ -311,14 +311,10 @@ func (r *Recoverer) declareComplete(ctx context.Context, view *cluster.View) err
 	if err := r.store.FlushAll(ctx); err != nil {
 		return fmt.Errorf("make recovered objects durable: %w", err)
 	}
-	r.mu.Lock()
-	if err := r.table.MarkComplete(view.Epoch); err != nil {
-		r.mu.Unlock()
+	if err := r.MarkComplete(view.Epoch); err != nil {
 		return err
 	}
 	r.forgetBefore(view.Epoch)
-	r.upToDateIn.Store(uint32(view.Epoch))
-	r.mu.Unlock()
 	if err := r.store.SetComplete(view.Epoch); err != nil {
 		return fmt.Errorf("record that epoch %d is complete: %w", view.Epoch, err)
 	}

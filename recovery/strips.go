@@ -7,6 +7,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/copies"
 	"sheepdog/sheep/placement"
 	"sheepdog/sheep/proto"
 )
@@ -24,7 +25,7 @@ func (r *Recoverer) Serve(s Strips) { r.strips = s }
 // verifyStrip is verify for an erasure-coded object. It does not hold the object's lock,
 // because the primary has this node rebuild the strip through Replace.
 func (r *Recoverer) verifyStrip(ctx context.Context, ref sheep.Ref, view *cluster.View) (fetched uint64, err error) {
-	r.locks.Lock(ref.ID)() // waits for a purge of an earlier epoch
+	r.LockObject(ref.ID)() // waits for a purge of an earlier epoch
 	if r.UpToDate(ref) {
 		return 0, nil
 	}
@@ -39,7 +40,7 @@ func (r *Recoverer) verifyStrip(ctx context.Context, ref sheep.Ref, view *cluste
 	case rebuilt:
 		fetched = uint64(ref.StoredSize())
 	}
-	r.markVerified(ref.ID, view.Epoch)
+	r.MarkVerified(ref.ID, view.Epoch)
 	return fetched, nil
 }
 
@@ -54,9 +55,8 @@ func (r *Recoverer) purgeStrip(ctx context.Context, view *cluster.View, id sheep
 // StripState returns what recovery knows of this node's strip of an object. The caller
 // adds the label, the staged writes and the promise.
 func (r *Recoverer) StripState(id sheep.ObjectID) proto.StripState {
-	r.mu.Lock()
-	healed, held := r.view.HealedEpoch, r.allUntilLocked(id)
-	r.mu.Unlock()
+	var healed, held sheep.Epoch
+	r.With(func(t *copies.Table) { healed, held = r.view.HealedEpoch, r.heldAllIn(t, id) })
 	s := r.State(id)
 	if !s.Exists { // the proof of a removal must belong to the same healed epoch
 		s.Written = min(s.Written, max(held, r.store.Removed(id)))

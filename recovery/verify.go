@@ -11,6 +11,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/copies"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/replica"
 )
@@ -25,13 +26,10 @@ const retryAfter = 100 * time.Millisecond
 // Verify returns nil once this node's copy of the object, or its absence, is
 // known to be current in the epoch of ref.
 func (r *Recoverer) Verify(ctx context.Context, ref sheep.Ref) error {
-	return r.makeCurrent(ctx, ref, fetchNow)
-}
-
-// Check is Verify that does not fetch the object, if others may go on without this
-// copy until it is fetched.
-func (r *Recoverer) Check(ctx context.Context, ref sheep.Ref) error {
-	if r.missing(ref) {
+	switch {
+	case ref.OnStale != sheep.StaleReject:
+		return r.makeCurrent(ctx, ref, fetchNow)
+	case r.Missing(ref):
 		return fmt.Errorf("object %v in epoch %d: %w", ref.ID, ref.Epoch, errMissing)
 	}
 	return r.makeCurrent(ctx, ref, noFetch)
@@ -93,9 +91,10 @@ func (r *Recoverer) holds(ref sheep.Ref, view *cluster.View) error {
 }
 
 func (r *Recoverer) current() (*cluster.View, <-chan struct{}) {
+	changed := r.Changed() // first, so that no later view goes unnoticed
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.view, r.changed
+	return r.view, changed
 }
 
 // verify makes the copy of id current, or says why it can't be done now: with
@@ -109,7 +108,7 @@ func (r *Recoverer) verify(ctx context.Context, id sheep.ObjectID, view *cluster
 	if ref := r.ref(id, view.Epoch); ref.Policy.Erasure() {
 		return r.verifyStrip(ctx, ref, view)
 	}
-	defer r.locks.Lock(id)()
+	defer r.LockObject(id)()
 	if r.UpToDate(sheep.Ref{ID: id, Epoch: view.Epoch}) {
 		return 0, nil
 	}
@@ -117,21 +116,21 @@ func (r *Recoverer) verify(ctx context.Context, id sheep.ObjectID, view *cluster
 		return 0, err
 	}
 	members := r.inOrder(id, view)
-	copies := make([]candidate, len(members))
+	candidates := make([]candidate, len(members))
 	errs := make([]error, len(members))
 	var wg sync.WaitGroup
 	for i, n := range members {
 		wg.Go(func() {
 			m, _ := view.MemberAt(n)
-			copies[i].joined = m.Joined
-			copies[i].State, errs[i] = r.askState(ctx, n, view, id)
+			candidates[i].joined = m.Joined
+			candidates[i].State, errs[i] = r.askState(ctx, n, view, id)
 		})
 	}
 	wg.Wait()
 	if err := errors.Join(errs...); err != nil {
 		return 0, err
 	}
-	fetched, err = r.reconcile(ctx, id, view, members, copies, mode)
+	fetched, err = r.reconcile(ctx, id, view, members, candidates, mode)
 	if !errors.Is(err, errNoCopy) {
 		return fetched, err
 	}
@@ -147,10 +146,7 @@ func (r *Recoverer) verify(ctx context.Context, id sheep.ObjectID, view *cluster
 // recall has all gateways make again what they are changing of id, if this node may have
 // answered it in this epoch: its copy may be replaced by one that lacks the change yet.
 func (r *Recoverer) recall(ctx context.Context, id sheep.ObjectID, view *cluster.View) error {
-	r.mu.Lock()
-	answered := r.table.Record(id).Answered
-	r.mu.Unlock()
-	if !answered {
+	if !r.Record(id).Answered {
 		return nil
 	}
 	r.replica.Recall(id)
@@ -164,9 +160,7 @@ func (r *Recoverer) recall(ctx context.Context, id sheep.ObjectID, view *cluster
 	wg.Wait()
 	err := errors.Join(errs...)
 	if err == nil {
-		r.mu.Lock()
-		r.table.SetAnswered(id, false)
-		r.mu.Unlock()
+		r.With(func(t *copies.Table) { t.SetAnswered(id, false) })
 	}
 	return err
 }
@@ -174,19 +168,16 @@ func (r *Recoverer) recall(ctx context.Context, id sheep.ObjectID, view *cluster
 // readAgain reads this node's copy of id, because no node has a better one. The error
 // that has made it a bad one may have passed. It reports whether the copy can be read.
 func (r *Recoverer) readAgain(id sheep.ObjectID) bool {
-	r.mu.Lock()
-	due := r.table.TryReread(id, time.Now())
-	r.mu.Unlock()
+	var due bool
+	r.With(func(t *copies.Table) { due = t.TryReread(id, time.Now()) })
 	if !due || r.store.Bad(id) {
 		return false
 	}
 	if _, err := r.store.Digest(id); err != nil {
 		return false
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.table.MarkReadable(id)
-	r.wake()
+	r.With(func(t *copies.Table) { t.MarkReadable(id) })
+	r.Wake()
 	return true
 }
 
@@ -194,13 +185,13 @@ func (r *Recoverer) readAgain(id sheep.ObjectID) bool {
 // repair of an object whose copies may have differed is a write of the epoch:
 // an absent node that lost writes must not be believed when it comes back
 // because this one has started again, too.
-func (r *Recoverer) reconcile(ctx context.Context, id sheep.ObjectID, view *cluster.View, members []sheep.Node, copies []candidate, mode fetchMode) (fetched uint64, err error) {
+func (r *Recoverer) reconcile(ctx context.Context, id sheep.ObjectID, view *cluster.View, members []sheep.Node, candidates []candidate, mode fetchMode) (fetched uint64, err error) {
 	self := slices.IndexFunc(members, func(n sheep.Node) bool { return n.Addr == r.self })
-	if copies[self].Exists {
-		r.contradict(id, copies)
+	if candidates[self].Exists {
+		r.contradict(id, candidates)
 	}
-	v, err := chooseSource(copies, self, view.Epoch, func(e sheep.Epoch) string {
-		if r.unchanged(ctx, id, view, e, members, copies) {
+	v, err := chooseSource(candidates, self, view.Epoch, func(e sheep.Epoch) string {
+		if r.unchanged(ctx, id, view, e, members, candidates) {
 			return ""
 		}
 		return r.absent(ctx, view, e)
@@ -215,35 +206,34 @@ func (r *Recoverer) reconcile(ctx context.Context, id sheep.ObjectID, view *clus
 	}
 	written := view.Epoch
 	if v.source >= 0 && !v.stamp {
-		written = copies[v.source].Written
+		written = candidates[v.source].Written
 	}
 	if !v.same && v.source >= 0 {
 		if r.startResync(id, view.Epoch) && mode == noFetch {
 			return 0, fmt.Errorf("object %v in epoch %d: %w", id, view.Epoch, errMissing)
 		}
-		err = r.fetch(ctx, r.peerSource(ctx, members[v.source], view, id, copies[v.source].UpToDate), view, id, written, mode)
+		err = r.fetch(ctx, r.peerSource(ctx, members[v.source], view, id, candidates[v.source].UpToDate), view, id, written, mode)
 		fetched = uint64(r.ref(id, view.Epoch).Size)
 	} else {
 		err = r.keep(ctx, id, view, v, written)
 	}
 	if err != nil {
-		r.abortResync(id)
+		r.With(func(t *copies.Table) { t.AbortResync(id) })
 		return fetched, err
 	}
-	r.markVerified(id, view.Epoch)
+	r.MarkVerified(id, view.Epoch)
 	return fetched, nil
 }
 
 // contradict has those of the copies that are missing prove no removal which this node, that
 // has one, would know of: it had every object when the cluster was healed, and has answered
 // every removal since. Somebody has taken their files away.
-func (r *Recoverer) contradict(id sheep.ObjectID, copies []candidate) {
-	r.mu.Lock()
-	had := r.allUntilLocked(id)
-	r.mu.Unlock()
-	for i, c := range copies {
+func (r *Recoverer) contradict(id sheep.ObjectID, candidates []candidate) {
+	var had sheep.Epoch
+	r.With(func(t *copies.Table) { had = r.heldAllIn(t, id) })
+	for i, c := range candidates {
 		if c.Removed && c.Written <= had {
-			copies[i].Removed = false
+			candidates[i].Removed = false
 		}
 	}
 }

@@ -161,7 +161,7 @@ func (w *world) start(m *machine, format bool) {
 	l.rec = recovery.New(m.node, st, l.replica, wires{l}, l, recovery.Config{
 		Failed: func(err error) { w.t.Errorf("%v has failed: %v", m.node, err) }, Log: w.log.With("self", m.node.Addr.Port()),
 	})
-	l.replica.Serve(l.rec, func(err error) { w.t.Errorf("the store of %v has failed: %v", m.node, err) })
+	l.replica.Serve(l.rec.Tracker, l.rec, func(err error) { w.t.Errorf("the store of %v has failed: %v", m.node, err) })
 	l.fan = fanout.New(l, l.replica, wires{l}, nil, w.log)
 	in := &node.Installer{Self: l.inc, Store: st, Recovery: l.rec, Replica: slowReplica{l}}
 	if format {

@@ -11,8 +11,8 @@
 //	Unverified, Bad ── StartResync ─► Missing ── AbortResync, NewEpoch ─► as before
 //	any        ── MarkVerified ─► UpToDate
 //
-// The package is pure: it has no clock, no disk and no lock. Package recovery compares
-// and fetches the copies, and tells the Table what it has found.
+// The Table is pure: it has no clock, no disk and no lock. A Tracker adds the lock, so that
+// the replica and recovery can share it. Recovery compares and fetches the copies.
 package copies
 
 import (

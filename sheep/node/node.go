@@ -176,7 +176,7 @@ func (n *node) build() error {
 	n.recovery = recovery.New(n.self, n.store, n.replica, client.NewPeers(n.pools.urgent), n.cluster,
 		recovery.Config{Failed: n.stop, Log: n.log})
 	n.recovery.SetThrottle(n.cfg.Recovery)
-	n.replica.Serve(n.recovery, n.stop)
+	n.replica.Serve(n.recovery.Tracker, n.recovery, n.stop)
 	n.installer = Installer{Self: inc, Store: n.store, Recovery: n.recovery, Replica: n.replica}
 	n.weights = newWeights(n)
 	n.replica.Overflow(n.weights.overflow)

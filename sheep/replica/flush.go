@@ -19,7 +19,7 @@ func (r *Replica) Flush(ctx context.Context, e sheep.Epoch, vdi sheep.VDIID) err
 	if err := r.inEpoch(ctx, e, func() error { return nil }); err != nil {
 		return err
 	}
-	if !r.verifier.AllUpToDate(e) {
+	if !r.copies.AllUpToDate(e) {
 		if err := r.verifyIntents(ctx, e, vdi); err != nil {
 			return fmt.Errorf("flush VDI %v: %w", vdi, r.retryIfFull(err))
 		}
@@ -31,7 +31,7 @@ func (r *Replica) Flush(ctx context.Context, e sheep.Epoch, vdi sheep.VDIID) err
 			return r.classifyError(sheep.InodeObject(vdi), err)
 		}
 		for _, id := range bad { // fetched from another node they are good, and durable
-			r.verifier.MarkBad(id)
+			r.copies.MarkBad(id)
 			err := r.verifier.Verify(ctx, sheep.Ref{ID: id, Epoch: e})
 			if errors.Is(err, ErrNotHolder) { // until it is removed as surplus
 				err = fmt.Errorf("%w: the surplus copy of object %v is bad", sheep.ErrIO, id)
@@ -51,7 +51,7 @@ const verifyWidth = 8
 func (r *Replica) verifyIntents(ctx context.Context, e sheep.Epoch, vdi sheep.VDIID) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(verifyWidth)
-	for _, id := range append(r.store.Intents(), r.verifier.OwnIntents(vdi)...) {
+	for _, id := range append(r.store.Intents(), r.copies.OwnIntents(vdi)...) {
 		if id.VDI() != vdi {
 			continue
 		}

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/copies"
 	"sheepdog/sheep/store"
 	"sheepdog/sheep/store/vfs/vfstest"
 )
@@ -20,9 +21,6 @@ type neighbour struct {
 	Verifier
 	store *store.Store
 }
-
-func (n neighbour) AllUpToDate(sheep.Epoch) bool { return true }
-func (n neighbour) MarkBad(sheep.ObjectID)       {}
 
 func (n neighbour) Verify(ctx context.Context, ref sheep.Ref) error {
 	if ref.ID.VDI() != 5 {
@@ -47,7 +45,15 @@ func TestABadObjectFailsNoFlushOfAnotherVDI(t *testing.T) {
 	}
 	defer st.Close(false)
 	r := New(st, 1, new(log))
-	r.Serve(neighbour{store: st}, func(err error) { t.Errorf("the store has failed: %v", err) })
+	tracker := copies.NewTracker(copies.Hooks{
+		Holds: func(sheep.ObjectID, sheep.Epoch) bool { return true },
+		Bad:   func(sheep.ObjectID) {},
+	}, 0, nil)
+	tracker.NewView(1, func() bool { return false })
+	if err := tracker.MarkComplete(1); err != nil {
+		t.Fatal(err)
+	}
+	r.Serve(tracker, neighbour{store: st}, func(err error) { t.Errorf("the store has failed: %v", err) })
 	r.Install(1)
 	for _, vdi := range []sheep.VDIID{5, 6} {
 		for _, w := range []sheep.Write{{Create: true}, {Data: make([]byte, 100<<10)}} {

@@ -105,7 +105,7 @@ func (r *Replica) classifyError(id sheep.ObjectID, err error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, sheep.ErrNoSpace):
-		r.verifier.MarkUnverified(id)
+		r.copies.MarkUnverified(id)
 		return err
 	case !errors.Is(err, sheep.ErrIO):
 		return err
@@ -114,7 +114,7 @@ func (r *Replica) classifyError(id sheep.ObjectID, err error) error {
 		r.failed(cause)
 		return fmt.Errorf("%w: the store of this node has failed: %v", sheep.ErrNetwork, err)
 	}
-	r.verifier.MarkBad(id)
+	r.copies.MarkBad(id)
 	return fmt.Errorf("%w: %v", sheep.ErrStaleCopy, err)
 }
 

@@ -24,50 +24,18 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/copies"
 	"sheepdog/sheep/store"
 )
 
-// Verifier knows which copies of this node's store are current.
+// A Verifier compares this node's copies with those of other nodes. Recovery implements it.
 type Verifier interface {
-	// AllUpToDate reports, without waiting, whether all copies of this node are
-	// current in epoch e.
-	AllUpToDate(e sheep.Epoch) bool
-
-	// UpToDate reports, without waiting, whether this node's copy of the
-	// object, or its absence, is current in the epoch of ref.
-	UpToDate(ref sheep.Ref) bool
-
-	// Verify returns nil once it is, having fetched the object if need be. If
-	// this node is not to hold the object the error is ErrNotHolder: a copy
-	// that was fetched would not stay current.
+	// Verify returns nil once the copy, or its absence, is up to date in the epoch of ref.
+	// It fetches the object if necessary; with sheep.StaleReject it may return
+	// sheep.ErrStaleCopy instead. If this node is no holder, the error is ErrNotHolder.
 	Verify(ctx context.Context, ref sheep.Ref) error
 
-	// Check is Verify without fetching the object. If that is what it takes, the
-	// error is sheep.ErrStaleCopy.
-	Check(ctx context.Context, ref sheep.Ref) error
-
-	// MarkDirty takes note that other copies of the object have changed in the n bytes at
-	// off, which are then read after this call, before the copy counts as current. It
-	// reports whether it has, which it does only after Check has said so.
-	MarkDirty(ref sheep.Ref, off, n uint32) bool
-
-	// Replace runs fn, which replaces or removes the whole object, while
-	// nothing else verifies it; afterwards the copy counts as current.
-	Replace(ref sheep.Ref, fn func() error) error
-
-	// MarkBad says that the copy could not be read or written, or is missing: it is
-	// to be replaced by another node's.
-	MarkBad(id sheep.ObjectID)
-
-	// MarkUnverified says that a write may have reached this copy in part, or other
-	// copies only: it is to be compared with them.
-	MarkUnverified(id sheep.ObjectID)
-
-	// OwnIntents returns the unverified objects of vdi that this node has written lately. The
-	// write-intent log may have evicted them.
-	OwnIntents(vdi sheep.VDIID) []sheep.ObjectID
-
-	// State says what the copy is worth.
+	// State describes the copy, for a node that verifies its own.
 	State(id sheep.ObjectID) State
 }
 
@@ -99,9 +67,10 @@ type Replica struct {
 	store       *store.Store
 	incarnation sheep.Incarnation
 	epochs      Epochs
-	verifier    Verifier    // set once, by Serve
-	failed      func(error) // set once, by Serve
-	overflow    func() bool // set once, by Overflow; or nil
+	copies      *copies.Tracker // set once, by Serve
+	verifier    Verifier        // set once, by Serve
+	failed      func(error)     // set once, by Serve
+	overflow    func() bool     // set once, by Overflow; or nil
 	throttle    *throttle
 	began       time.Time
 
@@ -122,9 +91,11 @@ func New(st *store.Store, inc sheep.Incarnation, epochs Epochs) *Replica {
 	return &Replica{store: st, incarnation: inc, epochs: epochs, throttle: newThrottle(), began: time.Now()}
 }
 
-// Serve sets the judge of copies and what is called when the store has failed
-// as a whole. It must be called before the first request.
-func (r *Replica) Serve(t Verifier, failed func(error)) { r.verifier, r.failed = t, failed }
+// Serve connects the replica to recovery. The replica calls failed when the whole store has
+// failed. The node calls Serve before the first request.
+func (r *Replica) Serve(t *copies.Tracker, v Verifier, failed func(error)) {
+	r.copies, r.verifier, r.failed = t, v, failed
+}
 
 // Overflow sets what is told of changes without room. It must not wait, and reports
 // whether they are to be repeated, because this node is about to hold fewer objects.
@@ -137,14 +108,10 @@ func (r *Replica) Incarnation() sheep.Incarnation { return r.incarnation }
 // Ready returns when this node's copy, or its absence, is known to be current, or says
 // why that has no end here. That may take until absent nodes are back.
 func (r *Replica) Ready(ctx context.Context, ref sheep.Ref) error {
-	switch {
-	case r.verifier.UpToDate(ref):
-	case ref.OnStale == sheep.StaleSync:
-		return r.verifier.Verify(ctx, ref)
-	case ref.OnStale == sheep.StaleReject:
-		return r.verifier.Check(ctx, ref)
+	if ref.OnStale == sheep.StaleMarkDirty || r.copies.UpToDate(ref) {
+		return nil
 	}
-	return nil
+	return r.verifier.Verify(ctx, ref)
 }
 
 // errNotUpToDate says that a request must wait for the verification of the copy.
@@ -159,7 +126,7 @@ func (r *Replica) whenReady(ctx context.Context, ref sheep.Ref, try func(sheep.R
 		}
 		switch err := try(ref); {
 		case ref.PeersHaveIt && errors.Is(err, sheep.ErrNoObject):
-			r.verifier.MarkBad(ref.ID)
+			r.copies.MarkBad(ref.ID)
 			ref.PeersHaveIt = false // once only: the object may have been removed since
 		case !errors.Is(err, sheep.ErrStaleCopy):
 			return err
@@ -173,7 +140,7 @@ func (r *Replica) whenReady(ctx context.Context, ref sheep.Ref, try func(sheep.R
 func (r *Replica) withCopy(ctx context.Context, ref sheep.Ref, fn func() error) error {
 	return r.whenReady(ctx, ref, func(ref sheep.Ref) error {
 		return r.Admit(ctx, ref, func() error {
-			if !r.verifier.UpToDate(ref) {
+			if !r.copies.UpToDate(ref) {
 				return errNotUpToDate
 			}
 			return r.classifyError(ref.ID, fn())
@@ -198,7 +165,7 @@ func (r *Replica) ReadAny(ctx context.Context, ref sheep.Ref, p []byte, off uint
 // for it any more.
 func (r *Replica) noteBad(id sheep.ObjectID, err error) error {
 	if errors.Is(err, sheep.ErrIO) && r.store.Err() == nil {
-		r.verifier.MarkBad(id)
+		r.copies.MarkBad(id)
 	}
 	return err
 }
@@ -244,7 +211,7 @@ func (r *Replica) Digest(ctx context.Context, e sheep.Epoch, id sheep.ObjectID) 
 	err = r.inEpoch(ctx, e, func() error {
 		sum, err = r.store.Digest(id)
 		if errors.Is(err, sheep.ErrNoObject) && r.store.Vanished(id) {
-			r.verifier.MarkBad(id)
+			r.copies.MarkBad(id)
 		}
 		return r.noteBad(id, err)
 	})

@@ -39,10 +39,10 @@ func (r *Replica) tryWrite(ctx context.Context, ref sheep.Ref, w *sheep.Write) (
 	switch err = r.check(ctx, ref); {
 	case err != nil:
 		return commit, err
-	case w.Create || r.verifier.UpToDate(ref):
+	case w.Create || r.copies.UpToDate(ref):
 		commit, err = r.store.Write(ref.ID, ref.Size, ref.Epoch, w)
 		return commit, r.classifyError(ref.ID, err)
-	case ref.OnStale == sheep.StaleMarkDirty && r.verifier.MarkDirty(ref, w.Off, w.Len()):
+	case ref.OnStale == sheep.StaleMarkDirty && r.copies.MarkDirty(ref, w.Off, w.Len()):
 		return commit, nil
 	}
 	return commit, errNotUpToDate
@@ -64,7 +64,7 @@ func (r *Replica) writeWhenReady(ctx context.Context, ref sheep.Ref, w *sheep.Wr
 	}
 	var err error
 	if w.Create {
-		err = r.verifier.Replace(ref, func() error { return write(ref) })
+		err = r.copies.Replace(ref, func() error { return write(ref) })
 	} else {
 		err = r.whenReady(ctx, ref, write)
 	}
@@ -86,7 +86,7 @@ func (r *Replica) answer(id sheep.ObjectID, commit store.Commit, err error, done
 func (r *Replica) Remove(ctx context.Context, ref sheep.Ref) error {
 	var commit store.Commit
 	missing := false
-	err := r.verifier.Replace(ref, func() error {
+	err := r.copies.Replace(ref, func() error {
 		return r.Admit(ctx, ref, func() (err error) {
 			if ref.Trash != 0 {
 				commit, err = r.store.Trash(ref.ID, ref.Epoch, ref.Trash, r.currentAs(ref))
@@ -110,7 +110,7 @@ func (r *Replica) Remove(ctx context.Context, ref sheep.Ref) error {
 
 // currentAs returns the epoch of ref if this node's copy is known to be current, else 0.
 func (r *Replica) currentAs(ref sheep.Ref) sheep.Epoch {
-	if r.verifier.UpToDate(ref) {
+	if r.copies.UpToDate(ref) {
 		return ref.Epoch
 	}
 	return 0
