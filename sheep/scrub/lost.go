@@ -35,7 +35,7 @@ func (s *Scrubber) checkForced(ctx context.Context, view *cluster.View) {
 // lost returns the objects that maps name and no node has. Each node reads the maps of
 // the VDIs whose inode has its first copy there, so that together they read each once.
 func (s *Scrubber) lost(ctx context.Context) ([]sheep.ObjectID, error) {
-	ids, err := s.node.IDs(0)
+	ids, err := s.node.Store.IDs(0)
 	if err != nil {
 		return nil, err
 	}
@@ -68,7 +68,7 @@ func (s *Scrubber) lost(ctx context.Context) ([]sheep.ObjectID, error) {
 // object may be released between the look at the map and that at the copies.
 func (s *Scrubber) lostTo(ctx context.Context, view *cluster.View, inode sheep.ObjectID) ([]sheep.ObjectID, error) {
 	look := func() ([]sheep.ObjectID, error) {
-		named, err := s.node.Named(ctx, inode)
+		named, err := s.node.Mapped(ctx, inode)
 		if err != nil {
 			return nil, fmt.Errorf("map of inode %v: %w", inode, err)
 		}
@@ -121,7 +121,7 @@ func (s *Scrubber) missing(ctx context.Context, view *cluster.View, at int, ids 
 		}
 		return missing, err
 	}
-	stored, err := s.node.IDs(0)
+	stored, err := s.node.Store.IDs(0)
 	return slices.DeleteFunc(slices.Clone(ids), func(id sheep.ObjectID) bool {
 		_, found := slices.BinarySearch(stored, id)
 		return found
@@ -152,9 +152,9 @@ func (s *Scrubber) reconsider(ctx context.Context, view *cluster.View) {
 
 // places returns the nodes that are to hold the object, none if nobody knows its VDI.
 func (s *Scrubber) places(view *cluster.View, id sheep.ObjectID) []int {
-	policy, size := s.node.Policy(id)
-	if size == 0 {
+	ref, known := s.cluster.Ref(id)
+	if !known {
 		return nil
 	}
-	return view.Ring.Place(id, policy.Width())
+	return view.Ring.Place(id, ref.Policy.Width())
 }

@@ -42,11 +42,11 @@ func (s *Scrubber) duty(ctx context.Context, view *cluster.View, ids []sheep.Obj
 // holders returns the nodes that are to hold the object, none if it is not made
 // of copies.
 func (s *Scrubber) holders(view *cluster.View, id sheep.ObjectID) []int {
-	policy, _ := s.node.Policy(id)
-	if policy.Erasure() || policy.Width() < 2 {
+	ref, known := s.cluster.Ref(id)
+	if !known || ref.Policy.Erasure() || ref.Policy.Width() < 2 {
 		return nil
 	}
-	return view.Ring.Place(id, policy.Width())
+	return view.Ring.Place(id, ref.Policy.Width())
 }
 
 func peer(view *cluster.View, at int) client.Peer {
@@ -106,7 +106,7 @@ func (s *Scrubber) look(ctx context.Context, view *cluster.View, id sheep.Object
 func (s *Scrubber) differing(ctx context.Context, view *cluster.View, id sheep.ObjectID, holders []int, copies []Copy) uint32 {
 	absent := !slices.ContainsFunc(copies, func(c Copy) bool { return c.Exists() })
 	unsure := slices.ContainsFunc(copies, func(c Copy) bool { return c.Err != nil })
-	if absent || unsure || ctx.Err() != nil || s.cluster.View().Epoch != view.Epoch || !s.node.AllUpToDate(view.Epoch) {
+	if absent || unsure || ctx.Err() != nil || s.cluster.View().Epoch != view.Epoch || !s.node.Recovery.AllUpToDate(view.Epoch) {
 		return 0
 	}
 	v := Judge(copies, false)
@@ -136,7 +136,7 @@ func (s *Scrubber) differing(ctx context.Context, view *cluster.View, id sheep.O
 // mend replaces the copy of the node at by that of right.
 func (s *Scrubber) mend(ctx context.Context, view *cluster.View, id sheep.ObjectID, at int, right sheep.Node) error {
 	if at == view.Self {
-		return s.node.Repair(ctx, id, right.Addr)
+		return s.node.Recovery.Repair(ctx, id, right.Addr)
 	}
 	return s.peers.Repair(ctx, peer(view, at), id, right.Addr)
 }
@@ -146,12 +146,12 @@ const maxLeft = 1024
 
 // compared counts an object.
 func (s *Scrubber) compared(id sheep.ObjectID, differing, repaired bool) uint32 {
-	_, size := s.node.Policy(id)
+	ref, _ := s.cluster.Ref(id)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	p := &s.state.now
 	p.Compared++
-	p.Bytes += uint64(size)
+	p.Bytes += uint64(ref.Size)
 	if differing {
 		p.Differing++
 	}
@@ -165,5 +165,5 @@ func (s *Scrubber) compared(id sheep.ObjectID, differing, repaired bool) uint32 
 	case !unequal && at >= 0:
 		s.state.left = slices.Delete(s.state.left, at, at+1)
 	}
-	return size
+	return ref.Size
 }

@@ -15,33 +15,35 @@ import (
 	"sheepdog/sheep/report"
 )
 
-// Node is the node that a Scrubber works for.
-type Node interface {
-	// IDs returns the objects that the node stores, ascending, from from on.
-	IDs(from sheep.ObjectID) ([]sheep.ObjectID, error)
+// A Node is the parts of the node that a Scrubber works for. All are required.
+type Node struct {
+	Store    Store
+	Recovery Recovery
 
-	// CopyOf says what the node's copy of the object is worth and what is in it,
-	// read now.
-	CopyOf(ctx context.Context, id sheep.ObjectID) (proto.CopyReport, error)
+	// CopyOf reads the node's copy of the object, and returns its state and digest.
+	CopyOf func(ctx context.Context, id sheep.ObjectID) (proto.CopyReport, error)
 
-	// Named returns the data objects that the map of an inode names.
-	Named(ctx context.Context, inode sheep.ObjectID) ([]sheep.ObjectID, error)
-
-	// Repair replaces the node's copy by that of another member.
-	Repair(ctx context.Context, id sheep.ObjectID, from netip.AddrPort) error
+	// Mapped returns the data objects in the map of an inode.
+	Mapped func(ctx context.Context, inode sheep.ObjectID) ([]sheep.ObjectID, error)
 
 	// Background runs a step of background work, giving way to clients.
-	Background(ctx context.Context, fn func() error) error
+	Background func(ctx context.Context, fn func() error) error
+}
 
-	// AllUpToDate reports whether all copies of the node are current in epoch e.
-	AllUpToDate(e sheep.Epoch) bool
+// Store lists the node's objects, and keeps the Scrubber's state over restarts.
+type Store interface {
+	// IDs returns the stored objects in ascending order, starting at from.
+	IDs(from sheep.ObjectID) ([]sheep.ObjectID, error)
 
-	// Policy returns how the object is made redundant, and its size.
-	Policy(id sheep.ObjectID) (sheep.Policy, uint32)
-
-	// ScrubState returns what SetScrubState has kept, nil if nothing.
+	// ScrubState returns the bytes of the last SetScrubState, or nil.
 	ScrubState() ([]byte, error)
 	SetScrubState(b []byte) error
+}
+
+// Recovery knows the states of the node's copies, and replaces wrong ones.
+type Recovery interface {
+	AllUpToDate(e sheep.Epoch) bool
+	Repair(ctx context.Context, id sheep.ObjectID, from netip.AddrPort) error
 }
 
 // Peers asks other members.
@@ -55,6 +57,7 @@ type Peers interface {
 type Cluster interface {
 	View() *cluster.View
 	Changed() <-chan struct{}
+	Ref(id sheep.ObjectID) (ref sheep.Ref, known bool)
 }
 
 // How often things are looked at and kept that change without an event.
@@ -137,7 +140,7 @@ func (s *Scrubber) quiet(ctx context.Context) (*cluster.View, error) {
 		changed := s.cluster.Changed()
 		view := s.cluster.View()
 		quiet := view.Status == cluster.OK && view.Epoch != 0 && view.Self >= 0 && view.Complete() &&
-			s.node.AllUpToDate(view.Epoch) && s.cfg.Hours.Has(time.Now())
+			s.node.Recovery.AllUpToDate(view.Epoch) && s.cfg.Hours.Has(time.Now())
 		s.mu.Lock()
 		s.held = !quiet
 		s.mu.Unlock()
@@ -178,7 +181,7 @@ func (s *Scrubber) began(view *cluster.View) bool {
 	if time.Now().Before(s.due()) {
 		return false
 	}
-	ids, err := s.node.IDs(0)
+	ids, err := s.node.Store.IDs(0)
 	if err != nil {
 		s.log.Error("the scrub cannot begin", "err", err)
 		return false
@@ -195,7 +198,7 @@ func (s *Scrubber) load(ctime uint64) {
 	if s.state.ctime == ctime {
 		return
 	}
-	b, err := s.node.ScrubState()
+	b, err := s.node.Store.ScrubState()
 	if err == nil && b != nil {
 		s.state, err = decodeState(b)
 	}
@@ -211,7 +214,7 @@ func (s *Scrubber) load(ctime uint64) {
 // keepLocked has the store remember how far the pass has come. The caller holds mu.
 func (s *Scrubber) keepLocked() {
 	s.kept = time.Now()
-	if err := s.node.SetScrubState(s.state.append(nil)); err != nil {
+	if err := s.node.Store.SetScrubState(s.state.append(nil)); err != nil {
 		s.log.Error("the store does not remember how far the scrub has come", "err", err)
 	}
 }
@@ -231,7 +234,7 @@ func (s *Scrubber) pass(ctx context.Context) error {
 		s.mu.Lock()
 		from := s.state.cursor
 		s.mu.Unlock()
-		ids, err := s.node.IDs(from)
+		ids, err := s.node.Store.IDs(from)
 		ids = ids[:min(len(ids), batch)]
 		var duty, lost []sheep.ObjectID
 		switch {
@@ -294,7 +297,7 @@ func (s *Scrubber) moved(next sheep.ObjectID) {
 // end ends the pass, which has found that some objects are lost. What still differs
 // stays listed until it is equal or gone.
 func (s *Scrubber) end(lost []sheep.ObjectID) {
-	ids, err := s.node.IDs(0)
+	ids, err := s.node.Store.IDs(0)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.state.left = slices.DeleteFunc(s.state.left, func(id sheep.ObjectID) bool {
