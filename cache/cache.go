@@ -154,6 +154,8 @@ func (c *Cache) Run(ctx context.Context) {
 	}
 }
 
+// wake has the background run before its next tick. It never waits, so the caller may hold
+// mu.
 func (c *Cache) wake() {
 	select {
 	case c.wakeup <- struct{}{}:

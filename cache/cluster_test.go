@@ -20,11 +20,14 @@ import (
 
 // withNodes runs test in simulated time on three whole nodes with caches. The first object of
 // their disk "disk" exists, and the first node owns it.
-func withNodes(t *testing.T, test func(*testing.T, *nodetest.Cluster)) {
+func withNodes(t *testing.T, test func(*testing.T, *nodetest.Cluster)) { withPolicy(t, 3, 0, test) }
+
+// withPolicy is withNodes with one node for each copy or strip. policy is in its wire form.
+func withPolicy(t *testing.T, width, policy uint8, test func(*testing.T, *nodetest.Cluster)) {
 	synctest.Test(t, func(t *testing.T) {
-		c := nodetest.New(t, 3, func(cfg *node.Config) { cfg.Cache.Size = 8 << 20 })
+		c := nodetest.New(t, int(width), func(cfg *node.Config) { cfg.Cache.Size = 8 << 20 })
 		c.Format(3)
-		_, err := c.Machines[0].Admin().NewVDI(t.Context(), "disk", proto.VDIBody{Size: 4 * objectSize})
+		_, err := c.Machines[0].Admin().NewVDI(t.Context(), "disk", proto.VDIBody{Size: 4 * objectSize, Copies: width, CopyPolicy: policy})
 		check(t, err)
 		put(t, open(t, c.Machines[0], "disk"), 0)
 		test(t, c)

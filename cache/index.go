@@ -62,9 +62,13 @@ func (c *Cache) volume(id sheep.VDIID) *volume {
 // closing reports whether the ticket has to be closed before the VDI changes again.
 func (v *volume) closing() bool { return v.ticket != 0 && !v.accepting }
 
+// dirty reports whether the cluster may lack the bytes of e. They stay dirty during their
+// push, until the next link has flushed.
 func (v *volume) dirty(e extent) bool { return e.record.seq > v.durable }
 
-// object returns the entry of an object, and makes it if there is none.
+// object returns the entry of an object, and makes it if there is none. An empty entry
+// saves the next write its probe, so such entries are pruned only in bulk. A pull that
+// fills a pruned entry does no harm: nobody finds it.
 func (v *volume) object(id sheep.ObjectID) *object {
 	if o := v.objects[id]; o != nil {
 		return o
@@ -78,6 +82,8 @@ func (v *volume) object(id sheep.ObjectID) *object {
 	return o
 }
 
+// dropClean removes all clean extents, and outdates the pulls in flight. Their space stays
+// taken until reclaim reaches their segments.
 func (v *volume) dropClean() {
 	for _, o := range v.objects {
 		o.extents = slices.DeleteFunc(o.extents, func(e extent) bool { return !v.dirty(e) })

@@ -200,16 +200,18 @@ func TestACrashAtAnyStep(t *testing.T) {
 // TestCrashesAndTakeovers runs the model on whole nodes. At a random moment of its work the
 // client's gateway, or another node, dies. The client goes on at a random node.
 func TestCrashesAndTakeovers(t *testing.T) {
-	for _, seed := range sheeptest.Seeds(t, 4) {
-		t.Run(fmt.Sprintf("SHEEP_TEST_SEED=%d", seed), func(t *testing.T) {
-			withNodes(t, func(t *testing.T, c *nodetest.Cluster) {
-				var m model
-				rng := rand.New(rand.NewPCG(seed, 0))
-				for range 15 {
-					crashRound(t, c, &m, rng)
-				}
+	for name, p := range map[string]struct{ width, policy uint8 }{"3 copies": {3, 0}, "4:2": {6, 0x22}} {
+		for _, seed := range sheeptest.Seeds(t, 3) {
+			t.Run(fmt.Sprintf("%s/SHEEP_TEST_SEED=%d", name, seed), func(t *testing.T) {
+				withPolicy(t, p.width, p.policy, func(t *testing.T, c *nodetest.Cluster) {
+					var m model
+					rng := rand.New(rand.NewPCG(seed, 0))
+					for range 12 {
+						crashRound(t, c, &m, rng)
+					}
+				})
 			})
-		})
+		}
 	}
 }
 

@@ -62,6 +62,8 @@ func (c *Cache) Drain(ctx context.Context, vdi sheep.VDIID) error {
 	})
 }
 
+// flushNext flushes the next link. That also covers the deferred writes that have passed
+// through.
 func (c *Cache) flushNext(ctx context.Context, vdi sheep.VDIID) error {
 	err := c.next.Flush(ctx, vdi)
 	if errors.Is(err, sheep.ErrLostWrites) {
@@ -148,6 +150,9 @@ func (c *Cache) push(ctx context.Context, v *volume) error {
 	return err
 }
 
+// pushOnce pushes the state of v at one instant. The writes of a push are deferred, and
+// one flush makes all of them durable. The records stay until then, so the push can be
+// repeated if their holders die.
 func (c *Cache) pushOnce(ctx context.Context, v *volume) error {
 	c.mu.Lock()
 	runs, durable, last := v.dirtyRuns(), v.durable, v.last
@@ -220,6 +225,7 @@ func (c *Cache) pushRuns(ctx context.Context, ref sheep.Ref, runs []run) error {
 	return workers.Wait()
 }
 
+// pushRun needs no pins: an unpushed record holds its segment.
 func (c *Cache) pushRun(ctx context.Context, ref sheep.Ref, r run) error {
 	buf := c.buffers.Get(int(r.size()))
 	defer c.buffers.Put(buf)
@@ -230,7 +236,9 @@ func (c *Cache) pushRun(ctx context.Context, ref sheep.Ref, r run) error {
 	return c.next.Write(ctx, ref, &sheep.Write{Off: r[0].from, Data: buf.B})
 }
 
-// markClean records that the cluster has the writes of v up to last. The caller holds mu.
+// markClean records that the cluster has the writes of v up to last. It outdates the pulls
+// in flight: they may have read older bytes, which only these records have hidden. The
+// caller holds mu.
 func (c *Cache) markClean(v *volume, last uint64) {
 	n := last - v.durable
 	for _, r := range v.pending[:n] {

@@ -47,7 +47,9 @@ func (c *Cache) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) e
 	return nil
 }
 
-// lookup appends the usable extents of the bytes [from, to) to held, and pins them.
+// lookup appends the usable extents of the bytes [from, to) to held, and pins them. The
+// pull reaches from the first missing byte to the end, because one request costs less than
+// one for each hole. The caller lays the held extents over it.
 func (c *Cache) lookup(held []extent, ref sheep.Ref, from, to uint32) ([]extent, pull) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -76,7 +78,8 @@ func (c *Cache) lookup(held []extent, ref sheep.Ref, from, to uint32) ([]extent,
 }
 
 // admit counts a read that began at from, and decides what the cache keeps of its pull.
-// size is that of the object. The caller holds mu.
+// size is that of the object. A crowded cache keeps a random miss only the second time, so
+// a working set that does not fit costs few writes. The caller holds mu.
 func (c *Cache) admit(v *volume, o *object, m *pull, from, size uint32) {
 	if from != o.readEnd {
 		o.streak = 0

@@ -89,6 +89,8 @@ func (s *space) evict() *segment {
 	}
 }
 
+// takeOldest removes the oldest segment without holds. It skips the others, so a VDI that
+// cannot push does not stop reclaim.
 func takeOldest(queue *[]*segment) *segment {
 	i := slices.IndexFunc(*queue, func(s *segment) bool { return s.holds == 0 })
 	if i < 0 {
@@ -99,7 +101,8 @@ func takeOldest(queue *[]*segment) *segment {
 	return s
 }
 
-// reserve takes n bytes of the cache's size, and reports whether it has got them.
+// reserve takes n bytes of the cache's size, and reports whether it has got them. It never
+// waits for a push. It refuses a record that would displace half of the cache.
 func (c *Cache) reserve(n int64) bool {
 	for n <= c.space.limit/2 {
 		c.mu.Lock()

@@ -58,6 +58,8 @@ func (c *Cache) recover() error {
 	return nil
 }
 
+// readCheckpoint returns false for a checkpoint that is unreadable, torn or of another
+// version. Its ticket is then not resumed, and the write loss stays in the cluster log.
 func (c *Cache) readCheckpoint(name string) (checkpoint, bool) {
 	f, err := c.fs.Open(name, 0)
 	if err != nil {
@@ -114,7 +116,9 @@ func (c *Cache) verify(r *record) error {
 	return r.read(buf.B, 0)
 }
 
-// restore makes a volume of the writes of r up to the first gap.
+// restore makes a volume of the writes of r up to the first gap. So the result is a state
+// that the client has seen. Only a run under the same boot can know that no write follows
+// the last one found.
 func (c *Cache) restore(r replay, intact bool) {
 	v := newVolume(r.vdi)
 	v.ticket, v.durable, v.last = r.ticket, r.durable, r.durable
@@ -163,6 +167,7 @@ func (c *Cache) Resume(ctx context.Context, ref sheep.Ref) {
 	}
 }
 
+// resume pushes v under a new generation: the holders refuse that of the dead owner.
 func (c *Cache) resume(ctx context.Context, v *volume, ref sheep.Ref) (err error) {
 	ref.Generation, err = c.cluster.ResumeTicket(ctx, v.id, v.ticket)
 	if errors.Is(err, sheep.ErrNoTicket) && v.recovered && len(v.pending) > 0 {

@@ -73,6 +73,8 @@ func (c *Cache) load(extents []extent, p []byte, off uint32) error {
 	return nil
 }
 
+// loadExtent reads e into p. Checksums cover whole blocks, so a part of a block goes
+// through a buffer.
 func (c *Cache) loadExtent(e extent, p []byte) error {
 	r := e.record
 	from := int(e.from - r.from)
@@ -101,6 +103,8 @@ type segment struct {
 	evicted bool
 }
 
+// pin keeps the file open for a read, even if reclaim deletes it meanwhile. The caller
+// holds Cache.mu and has found the segment in the index.
 func (s *segment) pin() { s.pins.Add(1) }
 
 func (s *segment) unpin() {
@@ -176,6 +180,8 @@ func (c *Cache) allocate(a *appender, n int64) (pos int64, err error) {
 	return 0, nil
 }
 
+// create makes a new segment file. The cache reuses no file, so a replay never meets the
+// records of an older segment behind the new ones.
 func (c *Cache) create(name string) (vfs.File, error) {
 	if !c.cfg.DirectIO {
 		return c.fs.Open(name, os.O_CREATE|os.O_EXCL)

@@ -130,6 +130,8 @@ func (c *Cache) bootHash() uint64 {
 	return h.Sum64()
 }
 
+// remove deletes a file without a sync. If a crash brings the file back, its ticket is
+// closed or its records lie before the checkpoint.
 func (c *Cache) remove(name string) {
 	if err := c.fs.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		c.fail(err)

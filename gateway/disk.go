@@ -132,8 +132,9 @@ func (g *Gateway) own(ctx context.Context, vdi sheep.VDIID) error {
 	return err
 }
 
-// admitRead admits a request that goes to the owner if there is one and
-// straight down otherwise.
+// admitRead admits a read or a flush. It takes no ownership, so the target of a migration
+// may read while the source writes. During a plan it goes straight down: the former owner
+// has drained, and clients cannot write.
 func (d *disk) admitRead(ctx context.Context, g *Gateway, by *sheep.Caller, local bool) (admission, error) {
 	if a, ok := d.granted(by); ok {
 		return a, nil

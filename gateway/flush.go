@@ -108,6 +108,8 @@ func (g *Gateway) FlushAfterDeparture() {
 	}
 }
 
+// flushInBackground flushes d for no client, so it passes a write loss on to the cluster
+// log.
 func (g *Gateway) flushInBackground(ctx context.Context, d *disk) {
 	err := g.below.Flush(ctx, d.id)
 	d.mu.Lock()
@@ -156,8 +158,9 @@ func (g *Gateway) disown(ctx context.Context, d *disk, own cluster.Ownership) er
 	return err
 }
 
-// drain waits for the requests in flight under the generation mine, flushes,
-// and lets the next owner in.
+// drain waits for the requests in flight under the generation mine, flushes, and lets the
+// next owner in. It goes on after a failed flush: the next owner may be the plan that
+// frees space. The cluster log then reports the writes that are lost.
 func (g *Gateway) drain(ctx context.Context, d *disk, mine sheep.Generation) {
 	if err := d.waitQuiet(ctx); err != nil {
 		return

@@ -224,6 +224,8 @@ func (g *Gateway) checkChange(ctx context.Context, by *sheep.Caller, d *disk, ge
 	return nil
 }
 
+// write applies an admitted write under its range lock. A creation locks the whole object,
+// because it replaces all bytes.
 func (g *Gateway) write(ctx context.Context, d *disk, gen sheep.Generation, ref sheep.Ref, w *sheep.Write) error {
 	if v, ok := g.cluster.VDI(d.id); ok && v.Snapshot && ref.ID.Kind() == sheep.KindData {
 		// A snapshot was taken while the request waited for admission.
@@ -251,6 +253,7 @@ func (g *Gateway) write(ctx context.Context, d *disk, gen sheep.Generation, ref 
 	return g.below.Write(ctx, ref, w)
 }
 
+// remove applies an admitted removal under the lock of the whole object.
 func (g *Gateway) remove(ctx context.Context, d *disk, gen sheep.Generation, ref sheep.Ref) error {
 	t, err := d.order.enter(ctx, ref, 0, whole, true)
 	if err != nil {

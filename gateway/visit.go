@@ -94,7 +94,8 @@ func (g *Gateway) Settle(ctx context.Context, vdi sheep.VDIID) error {
 	return nil
 }
 
-// forward sends a change to the owner of d.
+// forward sends a change to the owner of d. It counts the change only after the visit,
+// because the owner answers a visit after this gateway has settled.
 func (g *Gateway) forward(ctx context.Context, by *sheep.Caller, d *disk, owner sheep.Node, send func(owner sheep.Node) error) error {
 	if err := g.visit(ctx, by, d, true, owner); err != nil {
 		return err

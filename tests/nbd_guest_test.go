@@ -88,9 +88,14 @@ func (g guest) run(args ...string) string {
 
 // guestCluster starts three sheep that export the disk vol at ports of
 // 127.0.0.1, which guests reach.
-func guestCluster(t *testing.T, args ...string) (*harness.Cluster, []string) {
+func guestCluster(t *testing.T) (*harness.Cluster, []string) {
 	t.Helper()
-	c := harness.New(t, harness.Config{Args: args})
+	return guestClusterWith(t, harness.Config{}, "3")
+}
+
+func guestClusterWith(t *testing.T, cfg harness.Config, redundancy string) (*harness.Cluster, []string) {
+	t.Helper()
+	c := harness.New(t, cfg)
 	var ports []string
 	for _, n := range c.Nodes {
 		p := harness.FreePort(t)
@@ -102,7 +107,7 @@ func guestCluster(t *testing.T, args ...string) (*harness.Cluster, []string) {
 		c.WaitJoined()
 	}
 	c.Format(3)
-	c.Dog("vdi", "create", "vol", "512M")
+	c.Dog("vdi", "create", "-c", redundancy, "vol", "512M")
 	return c, ports
 }
 
