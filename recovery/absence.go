@@ -12,23 +12,23 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// A sighting is what this node knows of an absence.
-type sighting struct {
+// An absenceClock measures one absence with this node's own clock.
+type absenceClock struct {
 	since time.Time     // Absence.Since: it tells the absences of a node apart
 	seen  time.Time     // when this node learned of it
 	age   time.Duration // how old it was then
 }
 
-// sight takes note of who is absent in v. How long this node has known that
-// does not depend on anybody's clock being right; if it was not there, or was
-// not yet, when the absence began, the clocks have to say. The caller holds r.mu.
-func (r *Recoverer) sight(old, v *cluster.View) {
+// timeAbsences starts a clock for each new absence in v. If this node saw the departure,
+// the absence starts now, and no wall clock matters. Otherwise its age comes from the time
+// in the log. The caller holds r.mu.
+func (r *Recoverer) timeAbsences(old, v *cluster.View) {
 	now := time.Now()
-	away := make(map[sheep.StoreID]sighting, len(v.Absences))
+	away := make(map[sheep.StoreID]absenceClock, len(v.Absences))
 	for _, a := range v.Absences {
 		s, ok := r.away[a.Node.ID()]
 		if !ok || !s.since.Equal(a.Since) {
-			s = sighting{since: a.Since, seen: now}
+			s = absenceClock{since: a.Since, seen: now}
 			if !wasMember(old, a.Node) {
 				s.age = max(0, now.Sub(a.Since))
 			}
@@ -42,13 +42,13 @@ func wasMember(v *cluster.View, n sheep.Node) bool {
 	return v != nil && slices.ContainsFunc(v.Members, func(m cluster.Member) bool { return m.Node.Is(n) })
 }
 
-// An Awaited is an absent node whose copies are not to be made anew yet.
+// An Awaited is an absent node whose heal delay is still running.
 type Awaited struct {
 	cluster.Absence
-	Left time.Duration // until they are; cluster.NoEnd is for ever
+	Left time.Duration // of the delay; cluster.NoEnd means no limit
 }
 
-// Awaited returns the absent nodes whose copies are not to be made anew yet.
+// Awaited returns the absent nodes whose heal delay is still running.
 func (r *Recoverer) Awaited() []Awaited {
 	view, _ := r.current()
 	if view == nil {
@@ -58,8 +58,8 @@ func (r *Recoverer) Awaited() []Awaited {
 	return all
 }
 
-// awaited is Awaited for a view. It also returns how long it is until that
-// changes; cluster.NoEnd if it does not by itself.
+// awaited is Awaited for a view. It also returns the time until the first delay ends, or
+// cluster.NoEnd.
 func (r *Recoverer) awaited(view *cluster.View) ([]Awaited, time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -78,17 +78,15 @@ func (r *Recoverer) awaited(view *cluster.View) ([]Awaited, time.Duration) {
 	return all, next
 }
 
-// A schedule is what a pass does with the objects that are not known to be
-// current.
+// A schedule divides the unverified objects of a pass.
 type schedule struct {
-	now     []sheep.ObjectID // in this order
-	later   []sheep.ObjectID // when their absent holders are given up
-	recheck time.Duration    // so long later stays what it is, if the view does
+	now     []sheep.ObjectID // verified by this pass, in this order
+	later   []sheep.ObjectID // deferred until a heal delay ends
+	recheck time.Duration    // until the first delay ends
 }
 
-// plan decides which of the objects are made current now. An object is left for
-// later if this node is to hold it only because a node that is awaited is
-// absent; unless there is one copy left of it, then it comes first.
+// plan schedules the objects. It defers an object if this node holds it only in place of
+// an awaited node. Endangered objects are never deferred, and come first.
 func (r *Recoverer) plan(ctx context.Context, view *cluster.View, ids []sheep.ObjectID) (schedule, error) {
 	away, left := r.awaited(view)
 	if len(away) == 0 {
@@ -134,18 +132,18 @@ func (r *Recoverer) plan(ctx context.Context, view *cluster.View, ids []sheep.Ob
 	return s, nil
 }
 
-// A deferral is an object that may be left for later.
+// A deferral is an object that the pass may defer.
 type deferral struct {
 	id        sheep.ObjectID
-	present   []sheep.Node                       // its holders that are members
-	unplanned bool                               // the others are not all being maintained
+	present   []sheep.Node                       // its usual holders that are members
+	unplanned bool                               // an absent holder is not in maintenance
 	copies    map[netip.AddrPort]proto.CopyState // of present
 }
 
-// endangered returns those of the objects that have no more copies than it takes
-// to make others, ascending. If all the missing ones are on nodes that are being
-// maintained, an object is not endangered as long as it has a copy: whoever
-// maintains a node has decided so.
+// endangered returns, in ascending order, the objects that one more failure would make
+// unreadable. If all absent holders of an object are in maintenance, the operator has
+// accepted that risk. The object is then endangered only if its usual holders cannot serve
+// it.
 func (r *Recoverer) endangered(ctx context.Context, view *cluster.View, all []deferral) ([]sheep.ObjectID, error) {
 	asked := make(map[sheep.Node][]sheep.ObjectID)
 	copies := make(map[sheep.ObjectID]map[netip.AddrPort]proto.CopyState)
@@ -169,7 +167,7 @@ func (r *Recoverer) endangered(ctx context.Context, view *cluster.View, all []de
 	return ids, nil
 }
 
-// good returns how many of the copies are as good as any.
+// good counts the present copies that have every answered write.
 func (r *Recoverer) good(d deferral) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -186,10 +184,9 @@ func (r *Recoverer) good(d deferral) int {
 	return n
 }
 
-// missedNothingLocked reports whether the copy in a store, which is not up to date at the
-// moment, lacks nothing that was answered: its node has been a member and a holder
-// since the copy was current, and whatever is answered has been verified by all
-// holders. The caller holds r.mu.
+// missedNothingLocked reports whether an unverified copy has every answered write. It does
+// if its node has run, and has been a holder, ever since the copy was up to date. The
+// caller holds r.mu.
 func (r *Recoverer) missedNothingLocked(store sheep.StoreID, c proto.CopyState) bool {
 	if c.MemberEpoch == 0 || c.UpToDateEpoch == 0 || c.MemberEpoch > c.UpToDateEpoch {
 		return false

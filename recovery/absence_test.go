@@ -115,7 +115,7 @@ func TestAnObjectIsReadableWhileItsHolderIsAwaited(t *testing.T) {
 				t.Errorf("%v reads version %d, %v; want 7", m.Config.Addr, p[0], err)
 			}
 		}
-		if got := r.fetched().Objects; got > 1+1 { // it was hot
+		if got := r.fetched().Objects; got > 1+1 { // it was in the intent log
 			t.Errorf("%d objects were fetched for that", got)
 		}
 	})
@@ -375,9 +375,9 @@ func TestANodeThatIsDrainedGivesItsCopiesAway(t *testing.T) {
 	})
 }
 
-// TestWhatIsTrustedWhileHealingWaits: all that a node holds is up to date but what
-// waits, and what is not believed any more is not.
-func TestWhatIsTrustedWhileHealingWaits(t *testing.T) {
+// While healing waits, every copy is up to date except the deferred ones and those marked
+// bad.
+func TestOnlyDeferredCopiesStayUnverified(t *testing.T) {
 	inRigWithDelay(t, time.Hour, func(t *testing.T, r *rig) {
 		gone := r.nodes[1]
 		gone.Crash()
@@ -393,7 +393,7 @@ func TestWhatIsTrustedWhileHealingWaits(t *testing.T) {
 				}
 				holds := slices.Contains(r.Holders(ref), m)
 				if got, want := m.Parts().Recovery.UpToDate(ref), holds && slices.Contains(stay, m); got != want && !r.completed(m) {
-					t.Errorf("object %d on %v, which holds it: %t; trusted: %t", i, m.Config.Addr, holds, got)
+					t.Errorf("object %d on %v, which holds it: %t; up to date: %t", i, m.Config.Addr, holds, got)
 				}
 				if holds && !slices.Contains(stay, m) {
 					waits++
@@ -411,7 +411,7 @@ func TestWhatIsTrustedWhileHealingWaits(t *testing.T) {
 		}
 		m.Parts().Recovery.MarkBad(ref.ID)
 		if m.Parts().Recovery.UpToDate(ref) {
-			t.Error("a copy that cannot be read is trusted")
+			t.Error("a copy that cannot be read is up to date")
 		}
 		time.Sleep(time.Minute)
 		if !m.Parts().Recovery.UpToDate(ref) {

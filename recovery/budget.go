@@ -5,25 +5,25 @@ import (
 	"time"
 )
 
-// A Throttle limits the background pass: to Max objects in Interval, and to Rate
-// bytes a second that are fetched. What is zero does not limit.
+// A Throttle limits the background pass to Max objects per Interval, and to Rate fetched
+// bytes per second. A zero field sets no limit.
 type Throttle struct {
 	Max      uint32
 	Interval time.Duration
 	Rate     uint64
 }
 
-// A budget spreads the work of the background pass over time. Objects are claimed
-// one after the other, each with the bytes that it may take; what it turns out not
-// to take is given back. The zero budget is unlimited.
+// A budget spreads the background pass over time. The pass claims each object with its
+// full size, and refunds the bytes that it did not have to fetch. The zero budget is
+// unlimited.
 type budget struct {
 	mu       sync.Mutex
 	throttle Throttle
 	next     time.Time     // guarded by mu; when the last claim is due by the number of objects
 	start    time.Time     // guarded by mu; when it is due by bytes
-	paid     time.Time     // guarded by mu; until then what was claimed lasts
+	paid     time.Time     // guarded by mu; when all claimed bytes are paid for
 	reset    chan struct{} // guarded by mu; closed when throttle changes; nil if nobody waits
-	refunded chan struct{} // guarded by mu; closed when bytes are given back; likewise
+	refunded chan struct{} // guarded by mu; closed by a refund; nil if nobody waits
 }
 
 func (b *budget) get() Throttle {
@@ -73,9 +73,8 @@ func (b *budget) claim(n uint64) {
 	}
 }
 
-// due returns how long it is until what was claimed last may be begun, and two
-// channels: one is closed when that has to be claimed anew, the other when it is
-// due earlier.
+// due returns the time until the last claim may start. When reset is closed, the caller
+// must claim again. When refunded is closed, the claim is due earlier.
 func (b *budget) due() (left time.Duration, reset, refunded <-chan struct{}) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

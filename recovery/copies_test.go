@@ -102,7 +102,7 @@ func TestASurplusCopyThatWasRemovedIsNoProofOfAbsence(t *testing.T) {
 		r.disable(true)
 		r.start(guest)
 		time.Sleep(time.Second)
-		if s := guest.Parts().Recovery.State(ref.ID); s.Exists || s.UpToDate || s.Current != 0 {
+		if s := guest.Parts().Recovery.State(ref.ID); s.Exists || s.UpToDate || s.UpToDateIn != 0 {
 			t.Errorf("got %+v, want nothing claimed", s)
 		}
 	})
@@ -186,11 +186,10 @@ func TestAWriteThatNobodyWaitsForIsNotDone(t *testing.T) {
 		ref.Epoch = r.View().Epoch
 		gone, cancel := context.WithCancel(t.Context())
 		cancel()
-		write := &sheep.Write{Data: content(7)}
-		started := make(chan error, 1)
-		holder.Replica.StartWrite(gone, ref, write, func(err error) { started <- err })
-		for _, err := range []error{<-started, holder.Replica.Write(gone, ref, write)} {
-			if !errors.Is(err, context.Canceled) {
+		for _, create := range []bool{false, true} { // inline, and on a goroutine
+			answer := make(chan error, 1)
+			holder.Replica.StartWrite(gone, ref, &sheep.Write{Data: content(7), Create: create}, func(err error) { answer <- err })
+			if err := <-answer; !errors.Is(err, context.Canceled) {
 				t.Errorf("got %v, want %v", err, context.Canceled)
 			}
 		}

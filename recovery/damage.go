@@ -11,7 +11,7 @@ import (
 	"sheepdog/sheep/report"
 )
 
-// A todo is the objects of the latest pass.
+// A todo holds the schedule of the latest pass, for reports.
 type todo struct {
 	mu       sync.Mutex
 	schedule // guarded by mu
@@ -29,8 +29,8 @@ func (t *todo) get() schedule {
 	return t.schedule
 }
 
-// Damage returns the objects whose copies on this node, or anywhere, are not as
-// they should be, the worst first, as far as this node knows.
+// Damage returns the objects that this node knows to be degraded, unrepaired or
+// unreadable, the worst first.
 func (r *Recoverer) Damage() []report.Damaged {
 	classes := make(map[sheep.ObjectID]report.DamageClass)
 	view, _ := r.current()
@@ -61,7 +61,7 @@ func (r *Recoverer) Damage() []report.Damaged {
 	return all
 }
 
-// addUnverified adds the objects whose copies here are not known to be current.
+// addUnverified adds the objects whose local copies are not up to date.
 func (r *Recoverer) addUnverified(classes map[sheep.ObjectID]report.DamageClass) {
 	s := r.todo.get()
 	var open []sheep.ObjectID

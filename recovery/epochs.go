@@ -22,8 +22,8 @@ func (r *Recoverer) holderLocked(id sheep.ObjectID, e sheep.Epoch) bool {
 	return r.placedLocked(id, e, r.id)
 }
 
-// placedLocked reports whether the node with the store was to hold id in epoch e,
-// whatever address it had.
+// placedLocked reports whether placement gave a store the object in epoch e. It compares
+// store ids, because addresses may have changed. The caller holds r.mu.
 func (r *Recoverer) placedLocked(id sheep.ObjectID, e sheep.Epoch, store sheep.StoreID) bool {
 	ring, nodes := r.ringLocked(e)
 	if ring == nil {
@@ -54,8 +54,8 @@ func (r *Recoverer) ringLocked(e sheep.Epoch) (*placement.Ring, []sheep.Node) {
 	return r.rings[e], nodes
 }
 
-// forgetBefore forgets the placements of older epochs, which decide nothing
-// once this node is complete.
+// forgetBefore drops the cached placements of the epochs before e. A complete node rarely
+// needs them.
 func (r *Recoverer) forgetBefore(e sheep.Epoch) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -67,8 +67,8 @@ func (r *Recoverer) forgetBefore(e sheep.Epoch) {
 	}
 }
 
-// nodesOf returns the members of epoch e, asking the others if this node was
-// not there to record them; nil if nobody knows.
+// nodesOf returns the members of epoch e, or nil if no member has a record of it. It
+// fetches and stores a record that this node has missed.
 func (r *Recoverer) nodesOf(ctx context.Context, view *cluster.View, e sheep.Epoch) []sheep.Node {
 	if nodes, _, err := r.store.Epoch(e); err == nil {
 		return nodes
@@ -89,8 +89,9 @@ func (r *Recoverer) nodesOf(ctx context.Context, view *cluster.View, e sheep.Epo
 	return nil
 }
 
-// absent names the members of epoch e that are no members of view, or says that
-// nobody knows who they are; "" if there are none.
+// absent names the storage nodes of epoch e that are not in view, or returns "". An
+// unknown epoch counts as having an absent node. A forced recovery has given up the nodes
+// of all epochs before it.
 func (r *Recoverer) absent(ctx context.Context, view *cluster.View, e sheep.Epoch) string {
 	if e < view.ForcedEpoch || e == view.Epoch {
 		return ""
@@ -108,8 +109,8 @@ func (r *Recoverer) absent(ctx context.Context, view *cluster.View, e sheep.Epoc
 	return strings.Join(names, " or ")
 }
 
-// absentHolder names an absent node that was to hold id at some time since all copies were
-// current last; "" if there is none.
+// absentHolder names an absent node that has held id since the cluster was last healed, or
+// returns "".
 func (r *Recoverer) absentHolder(ctx context.Context, id sheep.ObjectID, view *cluster.View) string {
 	for e := max(view.HealedEpoch, view.ForcedEpoch, 1); e < view.Epoch; e++ {
 		for _, n := range r.nodesOf(ctx, view, e) {
@@ -127,12 +128,11 @@ func (r *Recoverer) absentHolder(ctx context.Context, id sheep.ObjectID, view *c
 	return ""
 }
 
-// unchanged reports whether it is certain that no change of id was answered in
-// epoch e: a node that was to hold it has been a member since then, and has a copy
-// that was not written in e. Every change is answered by all holders, which take
-// note of its epoch.
+// unchanged reports whether a witness proves that no change of id was answered in epoch e.
+// A witness was a holder in e, has not restarted since, and has a copy with an older write
+// epoch. Any answered change would have raised that write epoch.
 func (r *Recoverer) unchanged(ctx context.Context, id sheep.ObjectID, view *cluster.View, e sheep.Epoch, members []sheep.Node, copies []candidate) bool {
-	if r.nodesOf(ctx, view, e) == nil { // which records them
+	if r.nodesOf(ctx, view, e) == nil { // nodesOf stores the record that ringLocked reads
 		return false
 	}
 	r.mu.Lock()

@@ -56,12 +56,12 @@ const (
 	fetchInBackground           // a nearly full disk refuses the copy
 )
 
-// fetch replaces this node's copy of id by that of another, and by what others
-// change meanwhile.
+// fetch replaces this node's copy of id with the source's content, dirty ranges included.
+// The new copy gets the write epoch written, or the current epoch if it had dirty ranges.
 func (r *Recoverer) fetch(ctx context.Context, from source, view *cluster.View, id sheep.ObjectID, written sheep.Epoch, mode fetchMode) error {
-	f := fetching{Recoverer: r, from: from, ref: r.ref(id, view.Epoch)}
+	f := transfer{Recoverer: r, from: from, ref: r.ref(id, view.Epoch)}
 	if r.wasDirty(id) {
-		written = view.Epoch // at the others it is
+		written = view.Epoch // as at the other holders
 	}
 	c := store.Copy{ID: id, Size: f.ref.Size, Epoch: written, LowPriority: mode == fetchInBackground}
 	err := r.store.Install(ctx, c, f.fill)
@@ -69,7 +69,7 @@ func (r *Recoverer) fetch(ctx context.Context, from source, view *cluster.View, 
 		err = r.store.Stamp(ctx, id, view.Epoch)
 	}
 	if f.remote == nil && errors.Is(err, sheep.ErrIO) {
-		r.failed(err) // a disk that takes no new file is good for nothing
+		r.failed(err) // the local disk cannot create files
 	}
 	if err != nil {
 		return fmt.Errorf("fetch object %v from %v: %w", id, from.name, err)
@@ -79,29 +79,29 @@ func (r *Recoverer) fetch(ctx context.Context, from source, view *cluster.View, 
 	return nil
 }
 
-// A fetching is an object on its way from another node.
-type fetching struct {
+// A transfer is one running fetch.
+type transfer struct {
 	*Recoverer
 	from   source
 	ref    sheep.Ref
 	buf    []byte
-	remote error // the other's fault
+	remote error // set if the source has failed, not the local disk
 }
 
-// openRounds is how often changes are fetched while more of them are noted. Then
-// writes have to wait.
-const openRounds = 4
+// resyncRounds bounds how often a fetch reads new dirty ranges. Writes wait during the
+// last round, so that the fetch ends.
+const resyncRounds = 4
 
-// fill writes the object into w, and what changes meanwhile.
-func (f *fetching) fill(w io.WriterAt) error {
+// fill writes the object into w, and then its dirty ranges.
+func (f *transfer) fill(w io.WriterAt) error {
 	f.buf = make([]byte, min(chunk, f.ref.Size))
 	if f.from.upToDate {
 		f.With(func(t *copies.Table) { t.ClearDirty(f.ref.ID) }) // the source has these writes
 	}
 	err := f.copy(w, copies.Range{End: f.ref.Size})
-	for round := 1; err == nil && round <= openRounds; round++ {
+	for round := 1; err == nil && round <= resyncRounds; round++ {
 		var changes []copies.Range
-		changes, err = f.takeDirty(f.ref.ID, f.ref.Epoch, round == openRounds)
+		changes, err = f.takeDirty(f.ref.ID, f.ref.Epoch, round == resyncRounds)
 		if len(changes) == 0 {
 			return err
 		}
@@ -118,7 +118,7 @@ func (f *fetching) fill(w io.WriterAt) error {
 }
 
 // copy writes an extent of the object into w.
-func (f *fetching) copy(w io.WriterAt, x copies.Range) error {
+func (f *transfer) copy(w io.WriterAt, x copies.Range) error {
 	for x.Off < x.End {
 		p := f.buf[:min(uint32(len(f.buf)), x.End-x.Off)]
 		if _, f.remote = f.from.ReadAt(p, int64(x.Off)); f.remote != nil {
@@ -132,9 +132,10 @@ func (f *fetching) copy(w io.WriterAt, x copies.Range) error {
 	return nil
 }
 
-// checkSource returns nil if the source has all changes that were noted before.
-// One that has failed to make a change is not up to date from before it was noted.
-func (f *fetching) checkSource() error {
+// checkSource returns nil if the source had all dirty ranges that were read from it. A
+// holder that fails a write loses its state before the range is marked dirty here. So it
+// is enough that the source is still up to date.
+func (f *transfer) checkSource() error {
 	still, err := f.from.stillUpToDate()
 	if err == nil && !(f.from.upToDate && still) {
 		err = fmt.Errorf("%w: others have changed it meanwhile", sheep.ErrAgain)

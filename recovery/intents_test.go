@@ -8,25 +8,27 @@ import (
 	"sheepdog/sheep"
 )
 
-// TestADoubtOutlastsTheIntentLog: a write has reached one copy only when its gateway
+// TestACopyStaysUnverifiedAfterItsIntentIsEvicted: a write has reached one copy only when its gateway
 // dies, or all nodes lose their power. Until somebody compares the copies so much else is
 // written that no intent log names the object any more.
-func TestADoubtOutlastsTheIntentLog(t *testing.T) {
+func TestACopyStaysUnverifiedAfterItsIntentIsEvicted(t *testing.T) {
 	for name, dead := range map[string]int{"the gateway dies": 5, "all lose their power": 0} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(t *testing.T, w *world) {
-				w.hot = 2
+				w.maxIntents = 2
 				for _, m := range w.machines {
 					w.stop(m, true)
 					w.start(m, false)
 				}
 				w.begin()
-				settle(w)
-				writeAll(t, w.machines[5].life.fan)
+				awaitHealed(w)
+				writeAll(t, w.machines[5].daemon.fan)
 				ref := reference(0)
 				holders := w.holders(ref)
 				ref.Epoch = w.epoch
-				if err := holders[1].life.replica.Write(t.Context(), ref, &sheep.Write{Data: content(77), Durable: true}); err != nil {
+				written := make(chan error, 1)
+				holders[1].daemon.replica.StartWrite(t.Context(), ref, &sheep.Write{Data: content(77), Durable: true}, func(err error) { written <- err })
+				if err := <-written; err != nil {
 					t.Fatal(err)
 				}
 				w.disable(true)
@@ -37,7 +39,7 @@ func TestADoubtOutlastsTheIntentLog(t *testing.T) {
 					w.start(m, false)
 				}
 				w.begin()
-				gateway := w.machines[5].life
+				gateway := w.machines[5].daemon
 				for i := 1; i < objects; i++ {
 					if err := gateway.fan.Write(gateway.ctx, reference(i), &sheep.Write{Data: content(1), Durable: true}); err != nil {
 						t.Fatal(err)
@@ -47,13 +49,13 @@ func TestADoubtOutlastsTheIntentLog(t *testing.T) {
 				ref.Epoch = w.epoch
 				read := make(map[uint64]bool)
 				for _, m := range holders {
-					if m.life.store.InIntentLog(ref.ID) {
+					if m.daemon.store.InIntentLog(ref.ID) {
 						t.Fatalf("the intent log of %v names the object still", m.node)
 					}
 				}
 				for _, m := range holders {
 					p := make([]byte, slotSize)
-					if err := m.life.replica.Read(t.Context(), ref, p, 0); err != nil {
+					if err := m.daemon.replica.Read(t.Context(), ref, p, 0); err != nil {
 						t.Fatal(err)
 					}
 					v, _ := version(p)
@@ -75,10 +77,10 @@ func TestWhatWaitsIsNotReplacedByWhatIsOlder(t *testing.T) {
 		"a check compares them": func(w *world, id sheep.ObjectID, holders []*machine) error {
 			for _, m := range holders {
 				for _, from := range holders {
-					if m == from || !from.life.store.Has(id) {
+					if m == from || !from.daemon.store.Has(id) {
 						continue
 					}
-					if err := m.life.rec.Repair(m.life.ctx, id, from.node.Addr); !errors.Is(err, sheep.ErrAgain) {
+					if err := m.daemon.rec.Repair(m.daemon.ctx, id, from.node.Addr); !errors.Is(err, sheep.ErrAgain) {
 						return errors.Join(errors.New("it was repaired"), err)
 					}
 				}
@@ -87,22 +89,22 @@ func TestWhatWaitsIsNotReplacedByWhatIsOlder(t *testing.T) {
 		},
 		"they could not be read for a moment": func(w *world, id sheep.ObjectID, holders []*machine) error {
 			for _, m := range holders {
-				m.life.rec.MarkBad(id)
+				m.daemon.rec.MarkBad(id)
 			}
 			return nil
 		},
 		"they had no room": func(w *world, id sheep.ObjectID, holders []*machine) error {
 			for _, m := range holders {
-				m.life.rec.MarkUnverified(id)
+				m.daemon.rec.MarkUnverified(id)
 			}
 			return nil
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(t *testing.T, w *world) {
-				writeAll(t, w.machines[5].life.fan)
-				settle(w)
-				last, gateway, ref := w.machines[0], w.machines[5].life, reference(0)
+				writeAll(t, w.machines[5].daemon.fan)
+				awaitHealed(w)
+				last, gateway, ref := w.machines[0], w.machines[5].daemon, reference(0)
 				for _, m := range w.machines[1:5] {
 					w.leave(m, true)
 				}
@@ -140,17 +142,17 @@ func TestWhatWaitsIsNotReplacedByWhatIsOlder(t *testing.T) {
 // power. Before the others flush it, so much else is written that no intent log names the object.
 func TestWhatWasFlushedOutlastsTheIntentLog(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
-		w.hot = 2
+		w.maxIntents = 2
 		for _, m := range w.machines {
 			w.stop(m, true)
 			w.start(m, false)
 		}
 		w.begin()
-		settle(w)
+		awaitHealed(w)
 		w.disable(true)
-		w.harsh = true
-		ref, holders, gateway := reference(0), w.holders(reference(0)), w.machines[5].life
-		for v := range uint64(3) { // the first makes the object hot, durably
+		w.loseUnsynced = true
+		ref, holders, gateway := reference(0), w.holders(reference(0)), w.machines[5].daemon
+		for v := range uint64(3) { // the first puts the object into the intent log, durably
 			if err := gateway.fan.Write(gateway.ctx, ref, &sheep.Write{Data: content(v)}); err != nil {
 				t.Fatal(err)
 			}

@@ -12,30 +12,28 @@ import (
 // errNoCopy says that an object exists and no node can read its copy.
 var errNoCopy = fmt.Errorf("%w: no copy can be read", sheep.ErrIO)
 
-// A verdict says what is to be done with this node's copy of an object.
+// A verdict says what this node must do with its copy of an object.
 type verdict struct {
-	source  int         // index of the copy that is the truth; -1 if the object does not exist
-	removed sheep.Epoch // then the epoch by which it was removed, 0 if nobody knows that it ever was
+	source  int         // index of the authoritative copy; -1 if the object does not exist
+	removed sheep.Epoch // if source is -1: the epoch of the removal, or 0 if none is known
 	compare bool        // this node's copy may be equal to the source's: compare before fetching
 	same    bool        // this node's copy is as good as the source's
-	stamp   bool        // the copy is to be known as one of this epoch, for good
+	stamp   bool        // the copy gets the current epoch as its write epoch
 }
 
-// A candidate is a copy that may be the truth.
+// A candidate is a copy that may be authoritative.
 type candidate struct {
 	replica.State
-	joined uint64 // when the life of its node began, by the index of the cluster log
+	joined uint64 // log index at which its node's incarnation joined
 }
 
-// chooseSource finds the truth about one object.
+// chooseSource picks the authoritative copy of an object. Any up-to-date copy will do.
+// Otherwise the newest copy wins, unless the object was removed later. A missing copy
+// alone proves nothing.
 //
-// copies are all members' copies in the order of preference: the
-// holders as placement orders them, then the others. self is this node's
-// place. absent names the members of an epoch that are not among those asked; it
-// returns "" if there are none.
-//
-// An up-to-date copy is the truth. Without one it is the newest of those that there are,
-// unless the object was removed later. That a node has no copy proves nothing.
+// copies has one entry for each member: the holders in placement order, then the others.
+// self is this node's index. absent names the members of an epoch that were not asked, or
+// returns "".
 func chooseSource(copies []candidate, self int, now sheep.Epoch, absent func(sheep.Epoch) string) (verdict, error) {
 	best := slices.IndexFunc(copies, func(c candidate) bool { return c.UpToDate && c.Exists })
 	if best < 0 {
@@ -59,12 +57,12 @@ func chooseSource(copies []candidate, self int, now sheep.Epoch, absent func(she
 	return v, nil
 }
 
-// newest returns the copy, or the removal, that was current last, no copy being up to date:
-// whatever was answered in the epochs up to that one is in it. Copies that were written
-// later carry the later epoch and are therefore current later. What is left are the epochs
-// after the best copy's: if a member of one of them is absent, or has a copy that cannot be
-// read and was written in one of them, there is something newer, and no older copy may
-// take its place.
+// newest returns the copy or removal that was up to date last. It has every change that
+// was answered up to that epoch.
+//
+// A later epoch may have changed the object. So newest fails with sheep.ErrAgain if a
+// member of a later epoch is absent, and with errNoCopy if a bad copy was written later.
+// An older copy must never replace a newer one.
 func newest(copies []candidate, now sheep.Epoch, absent func(sheep.Epoch) string) (int, error) {
 	best := -1
 	for i, c := range copies {
@@ -77,7 +75,7 @@ func newest(copies []candidate, now sheep.Epoch, absent func(sheep.Epoch) string
 			return -1, fmt.Errorf("object %v: %w", copies[0].ID, errNoCopy)
 		}
 	}
-	for e := copies[best].Current + 1; e <= now; e++ {
+	for e := copies[best].UpToDateIn + 1; e <= now; e++ {
 		if names := absent(e); names != "" {
 			return -1, fmt.Errorf("object %v: %s, of epoch %d, may hold a newer copy and is absent: %w",
 				copies[best].ID, names, e, sheep.ErrAgain)
@@ -86,23 +84,21 @@ func newest(copies []candidate, now sheep.Epoch, absent func(sheep.Epoch) string
 	return best, nil
 }
 
-// outlasts reports whether c has all that was ever written to bad, which cannot be read,
-// or the object was removed since.
+// outlasts reports whether c makes the unreadable copy bad unnecessary: c has all its
+// writes, or c is a later removal.
 func (c candidate) outlasts(bad candidate) bool {
 	if c.Exists {
-		return bad.Written <= c.Current
+		return bad.Written <= c.UpToDateIn
 	}
-	return c.Removed && max(bad.Written, bad.Current) < c.Written
+	return c.Removed && max(bad.Written, bad.UpToDateIn) < c.Written
 }
 
-// better reports whether copy a is to be preferred to b, neither being up to date. A removal
-// is preferred to copies that were current last before its epoch, and to nodes that know
-// nothing of the object. In one and the same epoch all holders have taken both a removal
-// and a write that were answered, so that which of the two is preferred does not matter.
+// better reports whether a beats b, where neither is up to date. A copy or a removal beats
+// a node that knows nothing. Next, the later epoch wins. Within one epoch all holders have
+// taken every answered change, so either of a copy and a removal would do.
 //
-// Of copies that were current in the same epoch, that of a node which has lived
-// since then has the deferred writes, too; one that has started again may have
-// lost them, and has joined later.
+// Among copies of one epoch, the node that joined first wins. A node that has restarted
+// may have lost deferred writes.
 func better(a, b candidate) bool {
 	if known := a.Exists || a.Removed; known != (b.Exists || b.Removed) {
 		return known
@@ -124,16 +120,16 @@ func (c candidate) asOf() sheep.Epoch {
 	if c.Removed {
 		return c.Written
 	}
-	return c.Current
+	return c.UpToDateIn
 }
 
-// accounted returns nil if the present nodes must have at least one copy of
-// every object. epochs are the members of the epochs from the last one for
-// which all copies were current, copies is the fewest that any object has.
+// accounted returns nil if the present nodes must have a copy of every object. epochs
+// lists the members of each epoch since the cluster was last healed. copies is the
+// smallest number of copies of any object.
 //
-// An object made in an epoch had a copy in as many zones of that epoch as it has copies, or
-// as there were. They stay until all copies are current again. So if fewer of these zones
-// are absent, one copy is present.
+// A new object gets a copy in min(copies, zones) zones of its epoch. No node purges a copy
+// before the cluster is healed again. So if fewer zones than that have an absent node, one
+// copy is present.
 func accounted(epochs [][]sheep.Node, present []sheep.Node, copies int) error {
 	here := make(map[sheep.StoreID]bool)
 	for _, n := range present {

@@ -12,14 +12,14 @@ import (
 
 func TestJudge(t *testing.T) {
 	exists := func(written, current sheep.Epoch) candidate {
-		return candidate{State: replica.State{Exists: true, Written: written, Current: current}}
+		return candidate{State: replica.State{Exists: true, Written: written, UpToDateIn: current}}
 	}
-	absent := func(current sheep.Epoch) candidate { return candidate{State: replica.State{Current: current}} }
+	absent := func(current sheep.Epoch) candidate { return candidate{State: replica.State{UpToDateIn: current}} }
 	removed := func(in, current sheep.Epoch) candidate {
-		return candidate{State: replica.State{Removed: true, Written: in, Current: current}}
+		return candidate{State: replica.State{Removed: true, Written: in, UpToDateIn: current}}
 	}
 	upToDate := func(c candidate) candidate { c.UpToDate = true; return c }
-	hot := func(c candidate) candidate { c.InIntentLog = true; return c }
+	withIntent := func(c candidate) candidate { c.InIntentLog = true; return c }
 	bad := func(written sheep.Epoch) candidate {
 		return candidate{State: replica.State{Exists: true, Bad: true, Written: written}}
 	}
@@ -35,17 +35,17 @@ func TestJudge(t *testing.T) {
 		err    error
 	}{
 		{
-			name:   "a trusted copy is the truth, however old its last write",
+			name:   "an up-to-date copy is the truth, however old its last write",
 			copies: []candidate{exists(9, 9), upToDate(exists(2, 10))},
 			now:    10, want: verdict{source: 1},
 		},
 		{
-			name:   "the first trusted copy in placement order is asked",
+			name:   "the first up-to-date copy in placement order is asked",
 			copies: []candidate{exists(1, 1), upToDate(exists(3, 4)), upToDate(exists(3, 4))},
 			now:    4, want: verdict{source: 1},
 		},
 		{
-			name:   "who has lost its copy, and does not know, is not believed",
+			name:   "an unnoticed loss of a copy proves no removal",
 			copies: []candidate{upToDate(absent(4)), exists(3, 3), upToDate(exists(3, 4))},
 			self:   1, now: 4, want: verdict{source: 2, same: true},
 		},
@@ -56,12 +56,12 @@ func TestJudge(t *testing.T) {
 		},
 		{
 			name:   "an equal copy that the truth's intent log names is compared",
-			copies: []candidate{hot(upToDate(exists(3, 5))), exists(3, 4)},
+			copies: []candidate{withIntent(upToDate(exists(3, 5))), exists(3, 4)},
 			self:   1, now: 5, want: verdict{source: 0, compare: true, stamp: true},
 		},
 		{
 			name:   "an equal copy that its own intent log names is compared",
-			copies: []candidate{upToDate(exists(3, 5)), hot(exists(3, 4))},
+			copies: []candidate{upToDate(exists(3, 5)), withIntent(exists(3, 4))},
 			self:   1, now: 5, want: verdict{source: 0, compare: true, stamp: true},
 		},
 		{
@@ -100,7 +100,7 @@ func TestJudge(t *testing.T) {
 			self:   1, now: 5, gone: []sheep.Epoch{4}, err: sheep.ErrAgain,
 		},
 		{
-			name:   "without a trusted copy the one that was current last decides",
+			name:   "without an up-to-date copy the one that was up to date last decides",
 			copies: []candidate{exists(3, 4), exists(2, 5), exists(2, 3)},
 			self:   2, now: 6, want: verdict{source: 1, compare: false, same: true},
 		},
@@ -116,7 +116,7 @@ func TestJudge(t *testing.T) {
 		},
 		{
 			name:   "ties go to the first in placement order, on every node alike",
-			copies: []candidate{hot(exists(5, 5)), hot(exists(5, 5))},
+			copies: []candidate{withIntent(exists(5, 5)), withIntent(exists(5, 5))},
 			self:   1, now: 5, want: verdict{source: 0, compare: true, stamp: true},
 		},
 		{
@@ -135,7 +135,7 @@ func TestJudge(t *testing.T) {
 			self:   0, now: 5, gone: []sheep.Epoch{2, 3, 4}, want: verdict{source: 0, same: true},
 		},
 		{
-			name:   "with a trusted copy absent members do not matter at all",
+			name:   "with an up-to-date copy absent members do not matter at all",
 			copies: []candidate{exists(1, 1), upToDate(exists(1, 5))},
 			self:   0, now: 5, gone: []sheep.Epoch{2, 3, 4}, want: verdict{source: 1, same: true},
 		},
@@ -161,12 +161,12 @@ func TestJudge(t *testing.T) {
 		},
 		{
 			name:   "a node that has lived on has what one that has started again may have lost",
-			copies: []candidate{joined(7, hot(exists(5, 5))), joined(3, hot(exists(5, 5)))},
+			copies: []candidate{joined(7, withIntent(exists(5, 5))), joined(3, withIntent(exists(5, 5)))},
 			self:   0, now: 7, want: verdict{source: 1, compare: true, stamp: true},
 		},
 		{
 			name:   "even if a write that was not answered has reached that one only",
-			copies: []candidate{joined(7, hot(exists(5, 5))), joined(3, hot(exists(4, 5)))},
+			copies: []candidate{joined(7, withIntent(exists(5, 5))), joined(3, withIntent(exists(4, 5)))},
 			self:   0, now: 7, want: verdict{source: 1, compare: true, stamp: true},
 		},
 		{

@@ -7,21 +7,22 @@ import (
 	"sheepdog/sheep/cluster"
 )
 
-// A Progress is how far this node is from having every copy current.
+// A Progress says how far the recovery of this node has come.
 type Progress struct {
-	Running  bool   // not every copy is known to be current, and recovery is not disabled
-	Finished uint64 // objects known to be current
+	Running  bool   // some copy is not up to date, and recovery is enabled
+	Finished uint64 // objects that are up to date
 	Total    uint64 // objects that this node should hold
-	Left     uint64 // bytes of the others, at most: copies that are equal are not fetched
+	Left     uint64 // upper bound of the bytes to fetch; equal copies need no fetch
 
-	Objects, Bytes uint64        // fetched since every copy was current
+	Objects, Bytes uint64        // fetched since this node was last complete
 	Rate           uint64        // bytes a second that are being fetched
 	ETA            time.Duration // until the end at the present speed; 0 if not known
 
 	Later uint64 // objects that wait for absent nodes
 }
 
-// window is over how long speed is measured, in samples of a second at least.
+// window is the number of samples over which the rate is measured. Samples are at least a
+// second apart.
 const window = 10
 
 // A sample is how much was done at some time.
@@ -31,20 +32,20 @@ type sample struct {
 	bytes uint64
 }
 
-// progress counts. Its zero value is ready.
+// progress counts the work of the passes. Its zero value is ready.
 type progress struct {
 	mu      sync.Mutex
-	now     Progress // guarded by mu; without what depends on the time
+	now     Progress // guarded by mu; read adds the derived fields
 	steps   uint64   // guarded by mu
-	totals  Fetched  // guarded by mu; of this life
-	base    Fetched  // guarded by mu; totals when every copy was current
+	totals  volume   // guarded by mu; since the process started
+	base    volume   // guarded by mu; totals when the node was last complete
 	samples []sample // guarded by mu; the latest last
 }
 
-// Fetched is how much a node has fetched from others.
-type Fetched struct{ Objects, Bytes uint64 }
+// A volume is an amount of fetched data.
+type volume struct{ Objects, Bytes uint64 }
 
-// begin takes note of a new pass over total objects.
+// begin starts the count of a pass. The node should hold total objects.
 func (r *Recoverer) begin(total int, s schedule) {
 	var left uint64
 	for _, id := range s.now {
@@ -59,14 +60,14 @@ func (r *Recoverer) begin(total int, s schedule) {
 	p.sampleLocked(time.Now())
 }
 
-// end takes note that every copy is current.
+// end resets the count when the node is complete.
 func (p *progress) end() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.now, p.samples, p.base = Progress{}, nil, p.totals
 }
 
-// step takes note that an object of size bytes has had its turn.
+// step counts one attempt to verify an object of size bytes.
 func (p *progress) step(done bool, size uint32) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -78,7 +79,7 @@ func (p *progress) step(done bool, size uint32) {
 	p.sampleLocked(time.Now())
 }
 
-// fetched takes note of an object that was fetched.
+// fetched counts a fetched object of size bytes.
 func (p *progress) fetched(size uint32) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -115,17 +116,10 @@ func (p *progress) read(now time.Time) Progress {
 	return got
 }
 
-// Progress returns how far this node is.
+// Progress returns how far the recovery of this node has come.
 func (r *Recoverer) Progress() Progress {
 	view, _ := r.current()
 	p := r.progress.read(time.Now())
 	p.Running = view != nil && view.Status == cluster.OK && view.Epoch != 0 && !view.RecoveryDisabled && !r.AllUpToDate(view.Epoch)
 	return p
-}
-
-// Fetched returns how much this node has fetched in this life.
-func (r *Recoverer) Fetched() Fetched {
-	r.progress.mu.Lock()
-	defer r.progress.mu.Unlock()
-	return r.progress.totals
 }

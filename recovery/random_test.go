@@ -124,7 +124,7 @@ func version(p []byte) (uint64, bool) {
 
 // work writes objects, read now and then, through the gateway, each object by
 // one worker, until stop is closed.
-func work(t *testing.T, l *life, h *history, rng *rand.Rand, mine []int, stop <-chan struct{}) {
+func work(t *testing.T, l *daemon, h *history, rng *rand.Rand, mine []int, stop <-chan struct{}) {
 	for {
 		select {
 		case <-stop:
@@ -175,8 +175,8 @@ func work(t *testing.T, l *life, h *history, rng *rand.Rand, mine []int, stop <-
 }
 
 // removeOrMake removes object i, or makes it if that is certain to be done. It reports
-// whether the life of the gateway goes on.
-func removeOrMake(t *testing.T, l *life, h *history, rng *rand.Rand, i int) bool {
+// whether the gateway still runs.
+func removeOrMake(t *testing.T, l *daemon, h *history, rng *rand.Rand, i int) bool {
 	ref, then := reference(i), existence{mayBeGone: true}
 	var err error
 	if h.is(i, nil).mayExist || rng.IntN(4) == 0 {
@@ -201,7 +201,7 @@ func removeOrMake(t *testing.T, l *life, h *history, rng *rand.Rand, i int) bool
 }
 
 // flush flushes the disk and notes what that says.
-func flush(t *testing.T, l *life, h *history) {
+func flush(t *testing.T, l *daemon, h *history) {
 	before := h.copy()
 	err := l.fan.Flush(l.ctx, disk.ID)
 	sheep.Acked(err)
@@ -222,10 +222,10 @@ func verify(t *testing.T, w *world, h *history) {
 		}
 		seen := make(map[int]uint64)
 		for _, m := range w.machines {
-			if m.life == nil {
+			if m.daemon == nil {
 				continue
 			}
-			st, err := m.life.replica.States(t.Context(), w.epoch, []sheep.ObjectID{ref.ID})
+			st, err := m.daemon.replica.States(t.Context(), w.epoch, []sheep.ObjectID{ref.ID})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -233,7 +233,7 @@ func verify(t *testing.T, w *world, h *history) {
 				continue
 			}
 			p := make([]byte, objectSize)
-			if err := m.life.store.Read(ref.ID, 0, p, 0); err != nil {
+			if err := m.daemon.store.Read(ref.ID, 0, p, 0); err != nil {
 				t.Fatal(err)
 			}
 			for k := range slots {
@@ -246,7 +246,7 @@ func verify(t *testing.T, w *world, h *history) {
 			}
 		}
 		if len(seen) == 0 {
-			t.Errorf("object %d has no trusted copy", i)
+			t.Errorf("object %d has no up-to-date copy", i)
 		}
 	}
 }
@@ -258,7 +258,7 @@ func verifyExistence(t *testing.T, w *world, h *history, i int) bool {
 	holders := w.holders(reference(i))
 	copies, width := 0, len(holders)
 	for _, m := range w.machines {
-		if m.life == nil || !m.life.store.Has(reference(i).ID) {
+		if m.daemon == nil || !m.daemon.store.Has(reference(i).ID) {
 			continue
 		}
 		if copies++; !slices.Contains(holders, m) {
@@ -280,7 +280,7 @@ func script(t *testing.T, w *world, rng *rand.Rand, steps, pause int) {
 		time.Sleep(time.Duration(rng.IntN(pause)) * time.Millisecond)
 		var up, down []*machine
 		for _, m := range storage {
-			if m.life != nil {
+			if m.daemon != nil {
 				up = append(up, m)
 			} else {
 				down = append(down, m)
@@ -288,9 +288,9 @@ func script(t *testing.T, w *world, rng *rand.Rand, steps, pause int) {
 		}
 		switch victim := up[rng.IntN(len(up))]; {
 		case rng.IntN(8) == 0:
-			w.heed(rng, up)
+			w.administer(rng, up)
 		case rng.IntN(4) == 0:
-			w.doubt(rng, up)
+			w.revokeCopy(rng, up)
 			continue
 		case len(down) > 0 && (len(up) == 1 || rng.IntN(2) == 0):
 			if rng.IntN(4) == 0 {
@@ -308,16 +308,16 @@ func script(t *testing.T, w *world, rng *rand.Rand, steps, pause int) {
 		}
 	}
 	for _, m := range storage {
-		if m.life == nil {
+		if m.daemon == nil {
 			w.start(m, false)
 			w.begin()
 		}
 	}
 }
 
-// heed does what operators do: a node is drained or is not any more, is to be
+// administer does what operators do: a node is drained or is not any more, is to be
 // waited for, or does not weigh what it did.
-func (w *world) heed(rng *rand.Rand, up []*machine) {
+func (w *world) administer(rng *rand.Rand, up []*machine) {
 	m := up[rng.IntN(len(up))]
 	others := slices.ContainsFunc(up, func(o *machine) bool { return o != m && !w.isDrained(o) })
 	switch rng.IntN(4) {
@@ -328,17 +328,17 @@ func (w *world) heed(rng *rand.Rand, up []*machine) {
 			w.beginWith(func() { w.drained = append(w.drained, m.node) })
 		}
 	case 2:
-		w.change(func() { w.care = map[sheep.StoreID]time.Duration{m.node.Store: time.Minute} })
+		w.change(func() { w.maintained = map[sheep.StoreID]time.Duration{m.node.Store: time.Minute} })
 	case 3:
 		w.beginWith(func() { m.node.VNodes = uint16(1 + rng.IntN(200)) })
 	}
 }
 
-// doubt has a node compare a copy again, because it had no room for a change, or replace
+// revokeCopy has a node compare a copy again, because it had no room for a change, or replace
 // it, because somebody has found it wrong.
-func (w *world) doubt(rng *rand.Rand, up []*machine) {
+func (w *world) revokeCopy(rng *rand.Rand, up []*machine) {
 	m, from, id := up[rng.IntN(len(up))], up[rng.IntN(len(up))], reference(rng.IntN(objects)).ID
-	l := m.life
+	l := m.daemon
 	if m == from {
 		l.rec.MarkUnverified(id)
 		return
@@ -369,7 +369,7 @@ func live(t *testing.T, rng *rand.Rand) {
 	w := newWorld(t, rand.New(rand.NewPCG(rng.Uint64(), 2)), nodes)
 	w.slow = []int{0, 20, 200}[rng.IntN(3)]
 	w.delay = []time.Duration{0, 0, 100 * time.Millisecond, time.Second, time.Hour}[rng.IntN(5)]
-	gateway := w.machines[nodes].life
+	gateway := w.machines[nodes].daemon
 	watchdog := time.AfterFunc(time.Hour, func() { panic("the requests do not end") })
 	h := &history{}
 	createAll(t, w)
@@ -395,7 +395,7 @@ func live(t *testing.T, rng *rand.Rand) {
 	close(stop)
 	workers.Wait()
 	flush(t, gateway, h)
-	settle(w)
+	awaitHealed(w)
 	verify(t, w, h)
 	watchdog.Stop()
 	for _, m := range w.machines {
@@ -403,8 +403,8 @@ func live(t *testing.T, rng *rand.Rand) {
 	}
 }
 
-// settle returns when all nodes are complete, and surplus copies are gone.
-func settle(w *world) {
+// awaitHealed returns when all nodes are complete, and surplus copies are gone.
+func awaitHealed(w *world) {
 	for {
 		if w.isComplete() {
 			time.Sleep(3 * time.Second)
@@ -428,7 +428,7 @@ func TestCopiesAreEqualWhenTheirWriterHasDied(t *testing.T) {
 		h.existAll()
 		for range 20 {
 			m := w.machines[5]
-			l := m.life
+			l := m.daemon
 			var workers sync.WaitGroup
 			for k := range 4 {
 				rng := rand.New(rand.NewPCG(rng.Uint64(), 6))
@@ -449,7 +449,7 @@ func TestCopiesAreEqualWhenTheirWriterHasDied(t *testing.T) {
 				w.start(m, false)
 				w.begin()
 			}
-			settle(w)
+			awaitHealed(w)
 			verify(t, w, h)
 			if t.Failed() {
 				break
@@ -479,9 +479,9 @@ func stopAll(t *testing.T, rng *rand.Rand) {
 	h := &history{}
 	createAll(t, w)
 	h.existAll()
-	settle(w)
+	awaitHealed(w)
 	for round := 0; round < 6 && !t.Failed(); round++ {
-		gateway, storage := w.machines[5].life, w.machines[:5]
+		gateway, storage := w.machines[5].daemon, w.machines[:5]
 		var workers sync.WaitGroup
 		for k := range 4 {
 			rng := rand.New(rand.NewPCG(rng.Uint64(), 9))
@@ -499,7 +499,7 @@ func stopAll(t *testing.T, rng *rand.Rand) {
 			time.Sleep(time.Duration(rng.IntN(100)) * time.Millisecond)
 		}
 		for _, i := range rng.Perm(len(w.machines)) {
-			if m := w.machines[i]; m.life != nil {
+			if m := w.machines[i]; m.daemon != nil {
 				w.stop(m, rng.IntN(2) == 0)
 			}
 		}
@@ -512,7 +512,7 @@ func stopAll(t *testing.T, rng *rand.Rand) {
 			w.start(m, emptied && m == victim)
 		}
 		w.begin()
-		settle(w)
+		awaitHealed(w)
 		verify(t, w, h)
 	}
 	for _, m := range w.machines {
@@ -530,7 +530,7 @@ func (h *history) existAll() {
 // createAll creates the objects.
 func createAll(t *testing.T, w *world) {
 	t.Helper()
-	l := w.machines[len(w.machines)-1].life
+	l := w.machines[len(w.machines)-1].daemon
 	for i := range objects {
 		if err := l.fan.Write(l.ctx, reference(i), &sheep.Write{Create: true}); err != nil {
 			t.Fatal(err)

@@ -1,17 +1,15 @@
-// Package recovery keeps this node's copies current.
+// Package recovery keeps this node's copies up to date.
 //
-// After every change of the membership a node may hold copies that missed
-// writes, lack copies that now belong to it, and hold some that no longer do.
-// A Recoverer knows which copies are up to date, verifies the others against
-// the copies of all members when a request needs them, works through the rest
-// in the background, and says when this node is complete for the epoch.
+// After a change of the membership a node may have stale copies, miss some, and have
+// others that now belong elsewhere. The Recoverer verifies a copy against all members when
+// a request needs it. A background pass verifies the rest, and then declares the node
+// complete for the epoch. When the cluster is healed, the node purges its surplus copies.
 //
-// Package copies has the rules that say which copies are up to date. This package asks
-// the other members, moves the data, and records the results in that table.
+// Package copies has the rules that say which copies are up to date. This package asks the
+// other members, moves the data, and records the results there.
 //
-// What the package promises: a copy never becomes up to date by existing, only by
-// being equal to the truth; and where an absent node may hold something newer,
-// requests wait and nothing older is served.
+// A copy never counts as up to date merely because it exists. If an absent node may have a
+// newer copy, requests wait and get no older data.
 package recovery
 
 import (
@@ -41,7 +39,7 @@ type Peers interface {
 	Digest(ctx context.Context, to client.Peer, e sheep.Epoch, id sheep.ObjectID) ([20]byte, error)
 	EpochNodes(ctx context.Context, to client.Peer, e sheep.Epoch) ([]sheep.Node, time.Time, error)
 
-	// Recall has another node call replica.Recall.
+	// Recall calls replica.Replica.Recall on another node.
 	Recall(ctx context.Context, to client.Peer, e sheep.Epoch, id sheep.ObjectID) error
 }
 
@@ -49,30 +47,28 @@ type Peers interface {
 type Cluster interface {
 	Ref(id sheep.ObjectID) (ref sheep.Ref, known bool)
 	VDIs() []sheep.VDI
-	UnknownVDICopies() (copies int) // of VDIs that are not among these; 0 if there are none
+	UnknownVDICopies() (copies int) // fewest copies of a VDI that VDIs omits; 0 if it omits none
 	MarkComplete(ctx context.Context, e sheep.Epoch) error
 	ForgetVDI(ctx context.Context, id sheep.VDIID, e sheep.Epoch) error
 }
 
 // A Config tunes a Recoverer. Its zero value works.
 type Config struct {
-	Workers int         // objects verified at once in the background; 0 means 4
-	Failed  func(error) // called when the store cannot take objects; may be nil
-	Log     *slog.Logger
+	Failed func(error) // called when the store cannot take objects; may be nil
+	Log    *slog.Logger
 }
 
-// A Recoverer judges and mends the copies of one node.
+// A Recoverer verifies and repairs the copies of one node.
 type Recoverer struct {
 	*copies.Tracker // shared with the replica
 
 	self    netip.AddrPort
-	id      sheep.StoreID // in epochs in which it may have had another address
+	id      sheep.StoreID // identifies this node in past epochs, whatever its address was
 	store   *store.Store
 	replica *replica.Replica
 	peers   Peers
 	cluster Cluster
 	strips  Strips
-	workers int
 	failed  func(error)
 	log     *slog.Logger
 
@@ -80,10 +76,10 @@ type Recoverer struct {
 	progress    progress
 	waiting     waitList
 	todo        todo
-	resyncQueue *queue      // objects with dirty ranges
-	told        waitNote    // Run's own
-	declared    sheep.Epoch // the store and the cluster know that this node is complete for it; Run's own
-	purged      sheep.Epoch // surplus copies of this epoch are gone; Run's own
+	resyncQueue *queue       // objects with dirty ranges
+	logged      deferredNote // Run's own
+	declared    sheep.Epoch  // Run's own; the last complete epoch that store and cluster have recorded
+	purged      sheep.Epoch  // surplus copies of this epoch are gone; Run's own
 
 	past  sheep.Epoch // guarded by the Tracker's lock; the newest epoch of earlier incarnations
 	first sheep.Epoch // guarded by the Tracker's lock; this incarnation's first epoch as a member, or 0
@@ -91,17 +87,14 @@ type Recoverer struct {
 	// mu guards the fields below. The Tracker's lock comes before it.
 	mu      sync.Mutex
 	view    *cluster.View                   // nil before the first; changes under both locks
-	away    map[sheep.StoreID]sighting      // the absent nodes of view
-	rings   map[sheep.Epoch]*placement.Ring // of the epochs looked at
+	away    map[sheep.StoreID]absenceClock  // the absent nodes of view
+	rings   map[sheep.Epoch]*placement.Ring // cached placements of past epochs
 	members map[sheep.Epoch][]sheep.Node    // of the same epochs
 }
 
-// New returns the judge of the copies that st has, which is the store of self. Run must be running for Verify to
-// make progress.
+// New returns the Recoverer of the node self, whose store is st. All copies start
+// unverified. The caller passes every view to Install, and calls Run.
 func New(self sheep.Node, st *store.Store, rep *replica.Replica, peers Peers, c Cluster, cfg Config) *Recoverer {
-	if cfg.Workers == 0 {
-		cfg.Workers = 4
-	}
 	if cfg.Failed == nil {
 		cfg.Failed = func(error) {}
 	}
@@ -109,7 +102,7 @@ func New(self sheep.Node, st *store.Store, rep *replica.Replica, peers Peers, c 
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
 	r := &Recoverer{
-		self: self.Addr, id: self.ID(), store: st, replica: rep, peers: peers, cluster: c, workers: cfg.Workers, failed: cfg.Failed, log: cfg.Log,
+		self: self.Addr, id: self.ID(), store: st, replica: rep, peers: peers, cluster: c, failed: cfg.Failed, log: cfg.Log,
 		past:        st.LatestEpoch(),
 		resyncQueue: newQueue(),
 		rings:       make(map[sheep.Epoch]*placement.Ring),
@@ -126,15 +119,15 @@ func New(self sheep.Node, st *store.Store, rep *replica.Replica, peers Peers, c 
 	return r
 }
 
-// Install takes note of a new view. It must be called before the replica
-// installs the view's epoch, and does not wait.
+// Install applies a new view. The node calls it before the replica installs the view's
+// epoch, so no request of that epoch meets the old states. It waits for no other node.
 func (r *Recoverer) Install(v *cluster.View) {
 	r.NewView(v.Epoch, func() (memberLeft bool) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		old := r.view
 		r.view = v
-		r.sight(old, v)
+		r.timeAbsences(old, v)
 		if r.first == 0 && v.Self >= 0 && v.Joined && v.Status == cluster.OK {
 			r.first = max(v.Epoch, r.past+1)
 		}
@@ -142,8 +135,8 @@ func (r *Recoverer) Install(v *cluster.View) {
 	})
 }
 
-// Reset forgets everything: the store has just been formatted. That it is empty does not
-// tell what it should hold, so it is complete for no epoch.
+// Reset forgets all copies and epochs after a format. The empty store is complete for no
+// epoch, because other nodes may already have objects that it should hold.
 func (r *Recoverer) Reset() {
 	r.Clear()
 	r.With(func(*copies.Table) { r.past, r.first = 0, 0 })
@@ -154,11 +147,11 @@ func (r *Recoverer) Reset() {
 	r.waiting.clear()
 }
 
-// State says what this node's copy of the object is worth.
+// State describes this node's copy of the object.
 //
-// First it looks what is known of the copy, then at the copy. If that is fetched or
-// written in between, the answer says too little of it. The other way round it could
-// say too much: that it is certain that there is none, and others would remove theirs.
+// It must read the table before the store. A fetch in between then makes the answer too
+// cautious. In the other order it could report an up-to-date absence, and other nodes
+// would remove their copies.
 func (r *Recoverer) State(id sheep.ObjectID) replica.State {
 	s := replica.State{ID: id, InIntentLog: r.store.InIntentLog(id)}
 	var missing sheep.Epoch
@@ -169,7 +162,7 @@ func (r *Recoverer) State(id sheep.ObjectID) replica.State {
 			s.Member = r.first
 		}
 		if r.view != nil {
-			s.UpToDate, s.Current = t.State(id) == copies.UpToDate, t.AsOf(id)
+			s.UpToDate, s.UpToDateIn = t.State(id) == copies.UpToDate, t.AsOf(id)
 			if !record.Bad && !record.Stale {
 				missing = r.heldAllIn(t, id)
 			}
@@ -184,15 +177,14 @@ func (r *Recoverer) State(id sheep.ObjectID) replica.State {
 	short := err == nil && info.Size < r.ref(id, 0).StoredSize()
 	s.Bad = s.Exists && (err != nil || short || r.Record(id).Bad || r.store.Bad(id))
 	s.UpToDate = s.UpToDate && !s.Bad
-	s.Current = max(s.Current, s.Written)
+	s.UpToDateIn = max(s.UpToDateIn, s.Written)
 	return s
 }
 
-// allUntilLocked returns the last epoch for which the whole cluster was healed, if this
-// node had every object then that it was to hold, and id was to be one of them; otherwise
-// 0. Then an object that this node does not have was removed by the end of that epoch, or
-// was made after it. Since a forced recovery that is no proof any more: the copies that are
-// left may be all that there is, whatever they missed. The caller holds r.mu.
+// heldAllIn returns the last healed epoch if this node was complete for it and was a
+// holder of id then; otherwise 0. If the node has no copy, the object did not exist at the
+// end of that epoch. A later forced recovery voids this proof, because the remaining
+// copies may be the only ones. The caller holds the Tracker's lock.
 func (r *Recoverer) heldAllIn(t *copies.Table, id sheep.ObjectID) sheep.Epoch {
 	healed := r.view.HealedEpoch
 	if healed == 0 || healed < r.view.ForcedEpoch || t.Recorded() < healed || !r.holder(id, healed) {

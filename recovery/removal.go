@@ -13,8 +13,8 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// purge removes the copies that no longer belong here once every member is
-// complete for the epoch, and the holders of each object say that they have it.
+// purge removes this node's surplus copies. It waits until the cluster is healed, and asks
+// the holders of each object before it removes the copy.
 func (r *Recoverer) purge(ctx context.Context, view *cluster.View) error {
 	if r.purged == view.Epoch || !view.Complete() {
 		return nil
@@ -33,7 +33,7 @@ func (r *Recoverer) purge(ctx context.Context, view *cluster.View) error {
 	return nil
 }
 
-// surplus reports whether this node is not to hold the object in the epoch of view.
+// surplus reports whether view is still current and gives the object to other nodes only.
 func (r *Recoverer) surplus(view *cluster.View, id sheep.ObjectID) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -87,8 +87,8 @@ func (r *Recoverer) purgeSome(ctx context.Context, view *cluster.View, ids []she
 	return kept
 }
 
-// superfluous reports whether nobody needs a copy that no longer belongs where it is:
-// all holders of the object have current ones, or it was removed.
+// superfluous reports whether a surplus copy may go: all holders have up-to-date copies,
+// or the object was removed.
 func superfluous(mine candidate, holders []candidate) bool {
 	if !slices.ContainsFunc(holders, func(c candidate) bool { return !c.Exists || !c.UpToDate }) {
 		return len(holders) > 0
@@ -111,9 +111,9 @@ func (r *Recoverer) equalsHolders(ctx context.Context, view *cluster.View, mine 
 	return r.equal(ctx, peer(view, first), view.Epoch, mine.ID)
 }
 
-// purgeOne removes the copy of id if it does not belong here. It looks under
-// the object's lock: in a later epoch, in which it may belong here again, the
-// copy is verified under that lock before anybody uses it.
+// purgeOne removes the copy of id if it is still surplus. A later epoch may give the
+// object back to this node. The object's lock keeps that epoch's verification from passing
+// a copy that is about to go.
 func (r *Recoverer) purgeOne(view *cluster.View, id sheep.ObjectID) error {
 	defer r.LockObject(id)()
 	if !r.surplus(view, id) {
@@ -143,8 +143,8 @@ func (r *Recoverer) statMany(ctx context.Context, view *cluster.View, asked map[
 	return nil
 }
 
-// drop removes the copy of an object that was removed by epoch e, and takes note of
-// that: others may have forgotten it when the next node asks.
+// drop removes the copy of an object that was removed by epoch e. It leaves a tombstone,
+// because the other nodes may have dropped theirs when the next node asks.
 func (r *Recoverer) drop(ctx context.Context, id sheep.ObjectID, e sheep.Epoch) error {
 	commit, err := r.store.Remove(id, e)
 	if err == nil || errors.Is(err, sheep.ErrNoObject) {
@@ -156,8 +156,8 @@ func (r *Recoverer) drop(ctx context.Context, id sheep.ObjectID, e sheep.Epoch) 
 	return r.forgetVDI(ctx, id, e)
 }
 
-// forgetVDI tells the cluster that object id was removed by epoch e, if it is the inode
-// of a VDI that the cluster believes to exist.
+// forgetVDI removes a VDI from the cluster's table if id is its inode. The inode was
+// removed by epoch e.
 func (r *Recoverer) forgetVDI(ctx context.Context, id sheep.ObjectID, e sheep.Epoch) error {
 	if _, known := r.cluster.Ref(id); !known || id.Kind() != sheep.KindInode {
 		return nil

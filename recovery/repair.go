@@ -9,10 +9,10 @@ import (
 	"sheepdog/sheep"
 )
 
-// Repair replaces this node's copy of the object by that of the node at from,
-// because somebody has compared them and found this one wrong. If the other is not known
-// to be current either, this one becomes what it is to be as ever, or the error says who
-// may have something newer.
+// Repair replaces this node's copy of the object with that of the node at from. A check or
+// the scrub calls it after a comparison. If the other copy is not up to date, Repair runs
+// an ordinary verification instead. Its error may then name an absent node with a newer
+// copy.
 func (r *Recoverer) Repair(ctx context.Context, id sheep.ObjectID, from netip.AddrPort) error {
 	view, _ := r.current()
 	if view == nil {
@@ -26,7 +26,7 @@ func (r *Recoverer) Repair(ctx context.Context, id sheep.ObjectID, from netip.Ad
 		return fmt.Errorf("repair object %v from %v: %w: not another member", id, sheep.FormatAddr(from), sheep.ErrInvalid)
 	}
 	if err := r.holds(r.ref(id, view.Epoch), view); err != nil {
-		return err // whoever has compared the copies may not know of the epoch yet
+		return err // the comparison may belong to an older epoch
 	}
 	state, err := r.askState(ctx, view.Nodes[i], view, id)
 	switch {
@@ -46,12 +46,12 @@ func (r *Recoverer) Repair(ctx context.Context, id sheep.ObjectID, from netip.Ad
 	switch {
 	case err != nil:
 	case !state.UpToDate:
-		err = fmt.Errorf("repair object %v from %v, which is not certain any more: %w", id, view.Nodes[i], sheep.ErrAgain)
+		err = fmt.Errorf("repair object %v from %v, whose copy is no longer up to date: %w", id, view.Nodes[i], sheep.ErrAgain)
 	default:
 		err = r.fetch(ctx, r.peerSource(ctx, view.Nodes[i], view, id, true), view, id, state.Written, fetchNow)
 	}
 	if err != nil {
-		r.Wake() // recovery goes on with it
+		r.Wake() // the background pass takes over
 		return err
 	}
 	r.MarkVerified(id, view.Epoch)

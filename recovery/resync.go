@@ -43,7 +43,7 @@ func (r *Recoverer) resync(ctx context.Context) {
 		}
 		view, changed := r.current()
 		if r.holds(sheep.Ref{ID: id, Policy: r.policy(id)}, view) != nil {
-			continue // not in this epoch
+			continue // a new epoch has moved the object away
 		}
 		if err := r.replica.Background(ctx, func() error {
 			_, err := r.verify(ctx, id, view, fetchInBackground)
@@ -60,12 +60,12 @@ func (r *Recoverer) resync(ctx context.Context) {
 	}
 }
 
-// A queue is objects in the order in which they came, each once.
+// A queue is a FIFO of objects without duplicates, for one consumer.
 type queue struct {
 	mu    sync.Mutex
 	order []sheep.ObjectID        // guarded by mu
 	in    map[sheep.ObjectID]bool // guarded by mu
-	ready chan struct{}           // has room for one: there may be some
+	ready chan struct{}           // buffered; signals a new entry
 }
 
 func newQueue() *queue {

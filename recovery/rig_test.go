@@ -189,7 +189,7 @@ func (r *rig) fetched() (sum recovery.Fetched) {
 }
 
 // copies returns how many of the machines that are up have a copy of the object
-// that they trust.
+// that is up to date.
 func (r *rig) copies(ref sheep.Ref) int {
 	n := 0
 	for _, m := range r.nodes {
@@ -213,7 +213,7 @@ func (r *rig) held(m *nodetest.Machine) []int {
 	return all
 }
 
-// allCopies checks that each object has a current copy on each of its holders, and
+// allCopies checks that each object has an up-to-date copy on each of its holders, and
 // none elsewhere, and that it is what was written last.
 func (r *rig) allCopies(t *testing.T) {
 	t.Helper()

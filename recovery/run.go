@@ -13,20 +13,23 @@ import (
 	"sheepdog/sheep/copies"
 )
 
+// workers is how many objects a pass verifies at a time.
+const workers = 4
+
 // page is how many object ids are asked for at a time.
 const page = 4096
 
-// A waitNote is what the log has been told of objects left for later.
-type waitNote struct {
+// A deferredNote is the last log line about deferred objects. A pass does not repeat it.
+type deferredNote struct {
 	epoch   sheep.Epoch
 	objects int
 }
 
-// retryPass is how long it is until a pass that failed is repeated.
+// retryPass is the wait before a failed pass or resync starts again.
 const retryPass = time.Second
 
-// Run gathers intents after departures and works through the objects that this
-// node should hold, until ctx ends.
+// Run runs the resync queue, and a pass after every change, until ctx ends. None of its
+// goroutines outlives it.
 func (r *Recoverer) Run(ctx context.Context) error {
 	var other sync.WaitGroup
 	defer other.Wait()
@@ -59,12 +62,11 @@ func (r *Recoverer) Throttle() Throttle { return r.budget.get() }
 // SetThrottle limits the background pass from now on.
 func (r *Recoverer) SetThrottle(t Throttle) { r.budget.set(t) }
 
-// pass verifies every object that this node should hold in the epoch of view,
-// and declares the node complete. If it leaves objects for later, the node is
-// not complete, and another pass is needed after recheck at the latest; what is
-// left is verified when a request needs it, as ever.
+// pass verifies every object that this node should hold in the epoch of view, and declares
+// the node complete. If it defers objects, the node is not complete, and the next pass is
+// due after recheck. A request for a deferred object still verifies it at once.
 func (r *Recoverer) pass(ctx context.Context, view *cluster.View) (recheck time.Duration, err error) {
-	if err := errors.Join(r.forgetVDIs(ctx), r.gathered(ctx, view)); err != nil {
+	if err := errors.Join(r.forgetVDIs(ctx), r.gatherIntents(ctx, view)); err != nil {
 		return 0, err
 	}
 	if r.AllUpToDate(view.Epoch) && r.declared == view.Epoch {
@@ -95,8 +97,8 @@ func (r *Recoverer) pass(ctx context.Context, view *cluster.View) (recheck time.
 		if known == nil {
 			r.deferObjects(view, s.later)
 		}
-		if told := (waitNote{view.Epoch, len(s.later)}); told != r.told {
-			r.told = told
+		if logged := (deferredNote{view.Epoch, len(s.later)}); logged != r.logged {
+			r.logged = logged
 			r.log.Info("healing waits for absent nodes", "epoch", view.Epoch, "objects", len(s.later), "left", s.recheck.Round(time.Second))
 		}
 		return s.recheck, nil
@@ -111,10 +113,10 @@ func (r *Recoverer) pass(ctx context.Context, view *cluster.View) (recheck time.
 	return cluster.NoEnd, nil
 }
 
-// unverified returns those of ids whose copies are not known to be current.
+// unverified returns the ids whose local copies are not up to date.
 func (r *Recoverer) unverified(view *cluster.View, ids []sheep.ObjectID) []sheep.ObjectID {
 	var unverified []sheep.ObjectID
-	for part := range slices.Chunk(ids, page) { // not to stop requests for long
+	for part := range slices.Chunk(ids, page) { // requests wait for the same lock
 		r.With(func(t *copies.Table) {
 			for _, id := range part {
 				if r.view.Epoch != view.Epoch || t.State(id) != copies.UpToDate {
@@ -126,7 +128,8 @@ func (r *Recoverer) unverified(view *cluster.View, ids []sheep.ObjectID) []sheep
 	return unverified
 }
 
-// AllKnown returns nil if the members together store every object that there is.
+// AllKnown returns nil if every object has a copy on some member. An object that no member
+// has then does not exist.
 func (r *Recoverer) AllKnown(ctx context.Context) error {
 	view, _ := r.current()
 	if view == nil {
@@ -135,8 +138,7 @@ func (r *Recoverer) AllKnown(ctx context.Context) error {
 	return r.allKnown(ctx, view)
 }
 
-// allKnown returns nil if the members together store every object that there
-// is, so that an object which none of them has does not exist.
+// allKnown is AllKnown for a view.
 func (r *Recoverer) allKnown(ctx context.Context, view *cluster.View) error {
 	var epochs [][]sheep.Node
 	for e := max(view.HealedEpoch, view.ForcedEpoch, 1); e < view.Epoch; e++ {
@@ -149,8 +151,7 @@ func (r *Recoverer) allKnown(ctx context.Context, view *cluster.View) error {
 	return accounted(epochs, view.Nodes, r.fewestCopies())
 }
 
-// fewestCopies returns the smallest number of copies that any object has when
-// there are nodes enough.
+// fewestCopies returns the smallest width of any policy in use.
 func (r *Recoverer) fewestCopies() int {
 	fewest := r.policy(sheep.AttrObject(0, 0)).Width()
 	for _, v := range r.cluster.VDIs() {
@@ -162,15 +163,16 @@ func (r *Recoverer) fewestCopies() int {
 	return fewest
 }
 
-// gathered returns once the objects that a departed member's writes may have
-// left unequal are marked unverified.
-func (r *Recoverer) gathered(ctx context.Context, view *cluster.View) error {
+// gatherIntents reads the intent logs of all members after a departure, and marks their
+// objects unverified. A write of the departed member may have reached only some copies of
+// these.
+func (r *Recoverer) gatherIntents(ctx context.Context, view *cluster.View) error {
 	var due bool
 	r.With(func(t *copies.Table) { due = t.AwaitsIntents() })
 	if !due {
 		return nil
 	}
-	own, err := r.replica.Intents(ctx, view.Epoch) // when what was admitted before has been applied
+	own, err := r.replica.Intents(ctx, view.Epoch) // waits for the writes of older epochs
 	if err != nil {
 		return fmt.Errorf("intents of this node: %w", err)
 	}
@@ -215,7 +217,7 @@ func (r *Recoverer) wanted(ctx context.Context, view *cluster.View) ([]sheep.Obj
 			from = got[len(got)-1] + 1
 		}
 	}
-	r.With(func(t *copies.Table) { ids = append(ids, t.Revoked()...) }) // nobody may have them any more
+	r.With(func(t *copies.Table) { ids = append(ids, t.Revoked()...) }) // perhaps no member lists them
 	slices.Sort(ids)
 	ids = slices.Compact(ids)
 	r.mu.Lock()
@@ -225,8 +227,8 @@ func (r *Recoverer) wanted(ctx context.Context, view *cluster.View) ([]sheep.Obj
 	}), nil
 }
 
-// verifyAll verifies ids, several at a time. It goes on after an object that
-// cannot be verified yet and reports the first such.
+// verifyAll verifies ids, several at a time. It goes on after a failure, and returns the
+// first one.
 func (r *Recoverer) verifyAll(ctx context.Context, view *cluster.View, ids []sheep.ObjectID) error {
 	work := make(chan sheep.ObjectID)
 	var (
@@ -234,7 +236,7 @@ func (r *Recoverer) verifyAll(ctx context.Context, view *cluster.View, ids []she
 		mu    sync.Mutex
 		first error // guarded by mu
 	)
-	for range r.workers {
+	for range workers {
 		wg.Go(func() {
 			for id := range work {
 				size := uint64(r.ref(id, 0).StoredSize())
@@ -274,8 +276,8 @@ func (r *Recoverer) feed(ctx context.Context, view *cluster.View, ids []sheep.Ob
 	return nil
 }
 
-// await returns nil when the budget has room for the object, an error when what is
-// to be done has changed.
+// await returns nil when the budget allows the object. It returns sheep.ErrAgain when a
+// new view outdates the schedule.
 func (r *Recoverer) await(ctx context.Context, view *cluster.View, id sheep.ObjectID) error {
 	for claim := true; ; {
 		now, changed := r.current()
@@ -305,8 +307,9 @@ func (r *Recoverer) await(ctx context.Context, view *cluster.View, id sheep.Obje
 	}
 }
 
-// declareComplete records that every copy of this node is current in the epoch
-// of view, and tells the cluster.
+// declareComplete records that every copy is up to date in the epoch of view. The copies
+// become durable first, then the store's record. The cluster hears it last, because other
+// nodes then purge their copies.
 func (r *Recoverer) declareComplete(ctx context.Context, view *cluster.View) error {
 	if err := r.store.FlushAll(ctx); err != nil {
 		return fmt.Errorf("make recovered objects durable: %w", err)
@@ -319,7 +322,7 @@ func (r *Recoverer) declareComplete(ctx context.Context, view *cluster.View) err
 		return fmt.Errorf("record that epoch %d is complete: %w", view.Epoch, err)
 	}
 	p := r.progress.read(time.Now())
-	r.log.Info("every copy of this node is current", "epoch", view.Epoch, "fetched", p.Objects, "bytes", p.Bytes)
+	r.log.Info("every copy of this node is up to date", "epoch", view.Epoch, "fetched", p.Objects, "bytes", p.Bytes)
 	if err := r.cluster.MarkComplete(ctx, view.Epoch); err != nil {
 		return fmt.Errorf("tell the cluster that epoch %d is complete: %w", view.Epoch, err)
 	}

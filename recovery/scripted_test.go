@@ -18,33 +18,32 @@ import (
 	"sheepdog/sheep/store/vfs/vfstest"
 )
 
-// TestNobodyIsToldOfATrustedCopyThatIsNotThere: a node is asked for the state of an
-// object at the moment in which it has fetched it. Who heard that it knows for certain
-// that there is no such object would remove the last copy.
-func TestNobodyIsToldOfATrustedCopyThatIsNotThere(t *testing.T) {
+// A fetch ends while the node describes its copy. If it reported an up-to-date absence,
+// other nodes would remove their copies.
+func TestAFetchNeverShowsAnUpToDateAbsence(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
-		settle(w)
+		awaitHealed(w)
 		w.disable(true)
 		w.stop(w.holders(reference(0))[0], true)
 		w.begin()
 		time.Sleep(time.Second)
 		ref, fresh := reference(0), w.holders(reference(0))[2]
 		ref.Epoch = w.epoch
-		if s := fresh.life.rec.State(ref.ID); s.Exists || s.UpToDate {
+		if s := fresh.daemon.rec.State(ref.ID); s.Exists || s.UpToDate {
 			t.Fatalf("the new holder has it already: %+v", s)
 		}
 		fetched := false
 		fresh.missed.Store(new(func() {
 			// The last step of a fetch. The store has locked the object, so no file is made.
-			if err := fresh.life.rec.Replace(ref, func() error { return nil }); err != nil {
+			if err := fresh.daemon.rec.Replace(ref, func() error { return nil }); err != nil {
 				t.Error(err)
 			}
 			fetched = true
 		}))
-		if s := fresh.life.rec.State(ref.ID); !fetched || !s.Exists && (s.UpToDate || s.Current == w.epoch) {
+		if s := fresh.daemon.rec.State(ref.ID); !fetched || !s.Exists && (s.UpToDate || s.UpToDateIn == w.epoch) {
 			t.Errorf("fetched meanwhile: %t; got %+v", fetched, s)
 		}
-		if s := fresh.life.rec.State(ref.ID); !s.UpToDate {
+		if s := fresh.daemon.rec.State(ref.ID); !s.UpToDate {
 			t.Errorf("after the fetch: %+v", s)
 		}
 	})
@@ -55,13 +54,13 @@ func TestNobodyIsToldOfATrustedCopyThatIsNotThere(t *testing.T) {
 // epoch in which it does not hold the object, which says nothing about that copy.
 func TestASurplusCopyThatMissedWritesIsNotBelieved(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
-		ref, gateway := reference(0), w.machines[5].life
+		ref, gateway := reference(0), w.machines[5].daemon
 		first := w.holders(ref)
-		settle(w)
+		awaitHealed(w)
 		w.stop(first[0], true)
 		w.begin()
 		time.Sleep(time.Second)
-		settle(w)
+		awaitHealed(w)
 		guest := w.holders(ref)[slices.IndexFunc(w.holders(ref), func(m *machine) bool { return !slices.Contains(first, m) })]
 		w.disable(true)
 		w.stop(guest, true)
@@ -78,7 +77,7 @@ func TestASurplusCopyThatMissedWritesIsNotBelieved(t *testing.T) {
 		w.start(first[0], false)
 		for _, m := range w.machines {
 			if m != guest {
-				m.life.rec.SetThrottle(recovery.Throttle{Max: 1, Interval: 24 * time.Hour})
+				m.daemon.rec.SetThrottle(recovery.Throttle{Max: 1, Interval: 24 * time.Hour})
 			}
 		}
 		w.disable(false)
@@ -104,11 +103,11 @@ func TestASurplusCopyThatMissedWritesIsNotBelieved(t *testing.T) {
 // its copy, and one goes again. The others know that nothing was answered meanwhile.
 func TestANodeThatCameAndWentUnusedIsNotWaitedFor(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
-		ref, gateway := reference(0), w.machines[5].life
+		ref, gateway := reference(0), w.machines[5].daemon
 		if err := gateway.fan.Write(gateway.ctx, ref, &sheep.Write{Data: content(7), Durable: true}); err != nil {
 			t.Fatal(err)
 		}
-		settle(w)
+		awaitHealed(w)
 		w.disable(true)
 		holders := w.holders(ref)
 		for _, m := range holders {
@@ -136,9 +135,9 @@ func TestANodeThatCameAndWentUnusedIsNotWaitedFor(t *testing.T) {
 func TestWhatWasFlushedOutlastsThoseThatLostItBefore(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		w.disable(true)
-		w.harsh = true
-		ref, holders, gateway := reference(0), w.holders(reference(0)), w.machines[5].life
-		for v := range uint64(3) { // the first makes the object hot, durably
+		w.loseUnsynced = true
+		ref, holders, gateway := reference(0), w.holders(reference(0)), w.machines[5].daemon
+		for v := range uint64(3) { // the first puts the object into the intent log, durably
 			if err := gateway.fan.Write(gateway.ctx, ref, &sheep.Write{Data: content(v)}); err != nil {
 				t.Fatal(err)
 			}
@@ -165,12 +164,12 @@ func TestWhatWasFlushedOutlastsThoseThatLostItBefore(t *testing.T) {
 	})
 }
 
-// TestAWriteThatWasNotedOutlastsTheEpoch: a node is fetching an object when others write it, and
+// TestADirtyRangeOutlastsTheEpoch: a node is fetching an object when others write it, and
 // has yet to read what has changed when the next epoch begins. Then all lose their power.
-func TestAWriteThatWasNotedOutlastsTheEpoch(t *testing.T) {
+func TestADirtyRangeOutlastsTheEpoch(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
-		settle(w)
-		ref, holders, gateway := reference(0), w.holders(reference(0)), w.machines[5].life
+		awaitHealed(w)
+		ref, holders, gateway := reference(0), w.holders(reference(0)), w.machines[5].daemon
 		fresh := holders[0]
 		w.stop(fresh, false)
 		fresh.disk = vfstest.NewMemory(1 << 40)
@@ -184,7 +183,7 @@ func TestAWriteThatWasNotedOutlastsTheEpoch(t *testing.T) {
 		time.Sleep(time.Second)
 		ref.Epoch = w.epoch
 		fetched := make(chan error, 1)
-		go func() { fetched <- fresh.life.rec.Verify(fresh.life.ctx, ref) }()
+		go func() { fetched <- fresh.daemon.rec.Verify(fresh.daemon.ctx, ref) }()
 		time.Sleep(time.Second)
 		if err := gateway.fan.Write(gateway.ctx, ref, &sheep.Write{Data: content(1), Durable: true}); err != nil {
 			t.Error(err)
@@ -210,12 +209,12 @@ func TestAWriteThatWasNotedOutlastsTheEpoch(t *testing.T) {
 // TestACopyThatMissedAWriteIsNotBelievedAfterAPowerFailure: a node that is complete has to
 // fetch an object again, and loses its power with all others before it has it.
 func TestACopyThatMissedAWriteIsNotBelievedAfterAPowerFailure(t *testing.T) {
-	failures := map[string]func(l *life, id sheep.ObjectID) error{
-		"it cannot be read": func(l *life, id sheep.ObjectID) error {
+	failures := map[string]func(l *daemon, id sheep.ObjectID) error{
+		"it cannot be read": func(l *daemon, id sheep.ObjectID) error {
 			l.rec.MarkBad(id)
 			return nil
 		},
-		"it is gone": func(l *life, id sheep.ObjectID) error {
+		"it is gone": func(l *daemon, id sheep.ObjectID) error {
 			commit, err := l.store.Discard(id)
 			return errors.Join(err, commit.Wait(l.ctx))
 		},
@@ -224,14 +223,14 @@ func TestACopyThatMissedAWriteIsNotBelievedAfterAPowerFailure(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(t *testing.T, w *world) {
 				w.begin()
-				settle(w) // nothing was written in this epoch
-				ref, holders, gateway := reference(0), w.holders(reference(0)), w.machines[5].life
+				awaitHealed(w) // nothing was written in this epoch
+				ref, holders, gateway := reference(0), w.holders(reference(0)), w.machines[5].daemon
 				hold := make(chan struct{})
 				release := sync.OnceFunc(func() { close(hold) })
 				w.mu.Lock()
 				w.hold = hold
 				w.mu.Unlock()
-				if err := fail(holders[0].life, ref.ID); err != nil {
+				if err := fail(holders[0].daemon, ref.ID); err != nil {
 					t.Fatal(err)
 				}
 				written := make(chan error, 1)
@@ -267,13 +266,13 @@ func TestACopyThatMissedAWriteIsNotBelievedAfterAPowerFailure(t *testing.T) {
 // in order. The other holders are late when the cluster starts again.
 func TestABadCopyThatWasPutAsideIsNoProofOfARemoval(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
-		writeAll(t, w.machines[5].life.fan)
-		settle(w)
+		writeAll(t, w.machines[5].daemon.fan)
+		awaitHealed(w)
 		ref, holders := reference(0), w.holders(reference(0))
 		for _, m := range w.machines {
 			w.stop(m, true)
 		}
-		spoil(t, holders[0], ref.ID, w.epoch)
+		failSync(t, holders[0], ref.ID, w.epoch)
 		for _, m := range w.machines {
 			if m != holders[1] && m != holders[2] {
 				w.start(m, false)
@@ -284,8 +283,8 @@ func TestABadCopyThatWasPutAsideIsNoProofOfARemoval(t *testing.T) {
 		w.start(holders[1], false)
 		w.start(holders[2], false)
 		w.begin()
-		settle(w)
-		p, gateway := make([]byte, slotSize), w.machines[5].life
+		awaitHealed(w)
+		p, gateway := make([]byte, slotSize), w.machines[5].daemon
 		if err := gateway.fan.Read(gateway.ctx, ref, p, 0); err != nil || p[0] != 1 {
 			t.Errorf("read version %d, %v; want 1", p[0], err)
 		}
@@ -296,16 +295,16 @@ func TestABadCopyThatWasPutAsideIsNoProofOfARemoval(t *testing.T) {
 // take the disk for a broken one.
 func TestABadCopyIsNoErrorWhileAnotherMayComeBack(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
-		writeAll(t, w.machines[5].life.fan)
-		settle(w)
+		writeAll(t, w.machines[5].daemon.fan)
+		awaitHealed(w)
 		ref, holders := reference(0), w.holders(reference(0))
 		for _, m := range holders {
 			w.stop(m, true)
 		}
-		spoil(t, holders[0], ref.ID, w.epoch)
+		failSync(t, holders[0], ref.ID, w.epoch)
 		w.start(holders[0], false)
 		w.begin()
-		p, read, gateway := make([]byte, slotSize), make(chan error, 1), w.machines[5].life
+		p, read, gateway := make([]byte, slotSize), make(chan error, 1), w.machines[5].daemon
 		go func() { read <- gateway.fan.Read(gateway.ctx, ref, p, 0) }()
 		select {
 		case err := <-read:
@@ -321,8 +320,8 @@ func TestABadCopyIsNoErrorWhileAnotherMayComeBack(t *testing.T) {
 	})
 }
 
-// spoil has a life of the store of m, which is down, end with a failed sync of the object.
-func spoil(t *testing.T, m *machine, id sheep.ObjectID, e sheep.Epoch) {
+// failSync opens the store of m, which is down, and closes it with a failed sync of the object.
+func failSync(t *testing.T, m *machine, id sheep.ObjectID, e sheep.Epoch) {
 	t.Helper()
 	st, err := store.Open("", store.Config{SegmentSize: 256 << 10, Segments: 3, Reserve: 1 << 10, FS: vfstest.Hooked(m.disk, func(op vfstest.Op, name string) error {
 		if (op == vfstest.OpSync || op == vfstest.OpDataSync) && path.Base(name) == id.String() {
@@ -342,8 +341,8 @@ func spoil(t *testing.T, m *machine, id sheep.ObjectID, e sheep.Epoch) {
 // TestANodeIsCompleteThoughThatCouldNotBeRecordedAtFirst: its disk had an error.
 func TestANodeIsCompleteThoughThatCouldNotBeRecordedAtFirst(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
-		settle(w)
-		l := w.machines[0].life
+		awaitHealed(w)
+		l := w.machines[0].daemon
 		changed := l.Changed()
 		w.begin()
 		<-changed
@@ -361,18 +360,18 @@ func TestAClockThatIsWrongDelaysNobodyForLong(t *testing.T) {
 	for name, ahead := range map[string]time.Duration{"ahead": 100 * time.Hour, "behind": -100 * time.Hour} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(t *testing.T, w *world) {
-				settle(w)
+				awaitHealed(w)
 				w.change(func() { w.delay = time.Minute })
 				late := w.machines[4]
 				w.leave(late, true)
-				settle(w)
+				awaitHealed(w)
 				w.stop(w.machines[0], false)
 				w.begin()
 				w.start(late, false)
 				w.change(func() { w.absences[0].Since = w.absences[0].Since.Add(ahead) })
 				w.begin()
 				time.Sleep(2 * time.Minute)
-				settle(w)
+				awaitHealed(w)
 			})
 		})
 	}
@@ -383,8 +382,8 @@ func TestAClockThatIsWrongDelaysNobodyForLong(t *testing.T) {
 // and then all lose their power.
 func TestWhatIsFlushedOutlastsTheNodeThatIsDrained(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
-		w.harsh = true
-		ref, gateway := reference(objects), w.machines[5].life
+		w.loseUnsynced = true
+		ref, gateway := reference(objects), w.machines[5].daemon
 		only, others := w.machines[0], w.machines[1:5]
 		if err := gateway.fan.Flush(gateway.ctx, disk.ID); err != nil {
 			t.Fatal(err)
@@ -426,9 +425,9 @@ func TestWhatIsFlushedOutlastsTheNodeThatIsDrained(t *testing.T) {
 // forced to go on without nodes since.
 func TestAMissingCopyProvesARemoval(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
-		settle(w)
+		awaitHealed(w)
 		ref, healed := reference(objects+1), w.epoch
-		holder := w.holders(ref)[0].life
+		holder := w.holders(ref)[0].daemon
 		if s := holder.rec.State(ref.ID); !s.Removed || s.Written != healed {
 			t.Errorf("in a healed cluster: got %+v, want a removal by epoch %d", s, healed)
 		}
@@ -456,16 +455,16 @@ func TestACheckThatComesLateLeavesNoStaleCopy(t *testing.T) {
 		guest := w.holders(ref)[slices.IndexFunc(w.holders(ref), func(m *machine) bool { return !slices.Contains(before, m) })]
 		w.start(before[0], false)
 		w.begin()
-		settle(w)
+		awaitHealed(w)
 		write := func(v uint64) {
 			t.Helper()
-			gateway := w.machines[5].life
+			gateway := w.machines[5].daemon
 			if err := gateway.fan.Write(gateway.ctx, ref, &sheep.Write{Data: content(v), Durable: true}); err != nil {
 				t.Error(err)
 			}
 		}
 		write(1)
-		if err := guest.life.rec.Repair(guest.life.ctx, ref.ID, before[0].node.Addr); !errors.Is(err, replica.ErrNotHolder) {
+		if err := guest.daemon.rec.Repair(guest.daemon.ctx, ref.ID, before[0].node.Addr); !errors.Is(err, replica.ErrNotHolder) {
 			t.Errorf("got %v, want %v", err, replica.ErrNotHolder)
 		}
 		write(2)
@@ -477,7 +476,7 @@ func TestACheckThatComesLateLeavesNoStaleCopy(t *testing.T) {
 			w.start(m, false)
 		}
 		w.begin()
-		p, gateway := make([]byte, slotSize), w.machines[5].life
+		p, gateway := make([]byte, slotSize), w.machines[5].daemon
 		if err := gateway.fan.Read(gateway.ctx, ref, p, 0); err != nil || p[0] != 2 {
 			t.Errorf("read version %d, %v; want 2", p[0], err)
 		}
@@ -488,9 +487,9 @@ func TestACheckThatComesLateLeavesNoStaleCopy(t *testing.T) {
 // an empty one: who has an older copy waits for it, by name.
 func TestAnEmptyDiskIsNotTheOneBefore(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
-		writeAll(t, w.machines[5].life.fan)
-		settle(w)
-		last, gateway := w.machines[0], w.machines[5].life
+		writeAll(t, w.machines[5].daemon.fan)
+		awaitHealed(w)
+		last, gateway := w.machines[0], w.machines[5].daemon
 		for _, m := range w.machines[1:5] {
 			w.leave(m, true)
 		}
@@ -516,7 +515,7 @@ func TestAnEmptyDiskIsNotTheOneBefore(t *testing.T) {
 			t.Error("all nodes are complete without the last write")
 		}
 		for _, m := range w.holders(ref) {
-			waiting := m.life.rec.Waiting()
+			waiting := m.daemon.rec.Waiting()
 			if !slices.ContainsFunc(waiting, func(o recovery.Waiting) bool {
 				return o.ID == ref.ID && strings.Contains(o.Err.Error(), "the former disk of "+last.node.String())
 			}) {

@@ -23,22 +23,22 @@ const chunk = 1 << 20
 // the membership changes before.
 const retryAfter = 100 * time.Millisecond
 
-// Verify returns nil once this node's copy of the object, or its absence, is
-// known to be current in the epoch of ref.
+// Verify implements replica.Verifier. It waits while a member does not answer, or while an
+// absent node may have a newer copy.
 func (r *Recoverer) Verify(ctx context.Context, ref sheep.Ref) error {
 	switch {
 	case ref.OnStale != sheep.StaleReject:
-		return r.makeCurrent(ctx, ref, fetchNow)
+		return r.verifyUntilDone(ctx, ref, fetchNow)
 	case r.Missing(ref):
 		return fmt.Errorf("object %v in epoch %d: %w", ref.ID, ref.Epoch, errMissing)
 	}
-	return r.makeCurrent(ctx, ref, noFetch)
+	return r.verifyUntilDone(ctx, ref, noFetch)
 }
 
-// errMissing says that an object is to be fetched.
+// errMissing says that this node has yet to fetch the object.
 var errMissing = fmt.Errorf("%w: it is to be fetched", sheep.ErrStaleCopy)
 
-func (r *Recoverer) makeCurrent(ctx context.Context, ref sheep.Ref, mode fetchMode) error {
+func (r *Recoverer) verifyUntilDone(ctx context.Context, ref sheep.Ref, mode fetchMode) error {
 	var logged bool
 	for {
 		if r.UpToDate(ref) {
@@ -46,7 +46,7 @@ func (r *Recoverer) makeCurrent(ctx context.Context, ref sheep.Ref, mode fetchMo
 		}
 		view, changed := r.current()
 		if view == nil || int32(view.Epoch-ref.Epoch) < 0 {
-			return nil // not there yet: the gate makes the request wait
+			return nil // this node is behind; the gate makes the request wait
 		}
 		if view.Epoch != ref.Epoch {
 			return &sheep.StaleEpochError{Sent: ref.Epoch, Current: view.Epoch}
@@ -61,7 +61,7 @@ func (r *Recoverer) makeCurrent(ctx context.Context, ref sheep.Ref, mode fetchMo
 		case errors.Is(err, replica.ErrNotHolder), errors.Is(err, errMissing):
 			return err
 		case errors.Is(err, errNoCopy), errors.Is(err, sheep.ErrNoSpace):
-			return err // waiting will not help, or too long; others may have the object
+			return err // no quick cure here; another holder may serve the request
 		}
 		if !logged {
 			r.log.Warn("object is waiting for its copies", "oid", ref.ID, "epoch", view.Epoch, "err", err)
@@ -76,8 +76,9 @@ func (r *Recoverer) makeCurrent(ctx context.Context, ref sheep.Ref, mode fetchMo
 	}
 }
 
-// holds returns nil if this node is to hold the object in the epoch of view. The
-// sender may have heard of the object's policy before this node.
+// holds returns nil if this node is a holder of the object in view, or if view is
+// outdated. The sender may know the object's policy before this node does; the error then
+// is sheep.ErrAgain.
 func (r *Recoverer) holds(ref sheep.Ref, view *cluster.View) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -97,12 +98,12 @@ func (r *Recoverer) current() (*cluster.View, <-chan struct{}) {
 	return r.view, changed
 }
 
-// verify makes the copy of id current, or says why it can't be done now: with
-// errMissing, if it is to be fetched and the caller does not want that. It returns
-// how many bytes it has fetched.
+// verify makes one attempt to bring the copy of id up to date, and returns the bytes
+// fetched. With noFetch it returns errMissing instead of fetching, if writes can go on
+// without this copy.
 func (r *Recoverer) verify(ctx context.Context, id sheep.ObjectID, view *cluster.View, mode fetchMode) (fetched uint64, err error) {
 	defer func() { r.waiting.note(id, err) }()
-	if err := r.gathered(ctx, view); err != nil {
+	if err := r.gatherIntents(ctx, view); err != nil {
 		return 0, err
 	}
 	if ref := r.ref(id, view.Epoch); ref.Policy.Erasure() {
@@ -143,8 +144,9 @@ func (r *Recoverer) verify(ctx context.Context, id sheep.ObjectID, view *cluster
 	return fetched, err
 }
 
-// recall has all gateways make again what they are changing of id, if this node may have
-// answered it in this epoch: its copy may be replaced by one that lacks the change yet.
+// recall makes all gateways repeat their in-flight changes of id, if this node may have
+// answered one. The copy is about to be replaced, and the source may not have that change
+// yet.
 func (r *Recoverer) recall(ctx context.Context, id sheep.ObjectID, view *cluster.View) error {
 	if !r.Record(id).Answered {
 		return nil
@@ -165,8 +167,8 @@ func (r *Recoverer) recall(ctx context.Context, id sheep.ObjectID, view *cluster
 	return err
 }
 
-// readAgain reads this node's copy of id, because no node has a better one. The error
-// that has made it a bad one may have passed. It reports whether the copy can be read.
+// readAgain reports whether a bad local copy can be read after all. It is the last resort
+// when no node has a better copy: the I/O error may have been transient.
 func (r *Recoverer) readAgain(id sheep.ObjectID) bool {
 	var due bool
 	r.With(func(t *copies.Table) { due = t.TryReread(id, time.Now()) })
@@ -181,14 +183,13 @@ func (r *Recoverer) readAgain(id sheep.ObjectID) bool {
 	return true
 }
 
-// reconcile brings the copy of id in line with the truth found among copies. The
-// repair of an object whose copies may have differed is a write of the epoch:
-// an absent node that lost writes must not be believed when it comes back
-// because this one has started again, too.
+// reconcile makes the local copy equal to the authoritative one. If the copies may have
+// differed, the repair counts as a write of this epoch. Otherwise an absent node that lost
+// writes could win a later comparison, once this node has restarted too.
 func (r *Recoverer) reconcile(ctx context.Context, id sheep.ObjectID, view *cluster.View, members []sheep.Node, candidates []candidate, mode fetchMode) (fetched uint64, err error) {
 	self := slices.IndexFunc(members, func(n sheep.Node) bool { return n.Addr == r.self })
 	if candidates[self].Exists {
-		r.contradict(id, candidates)
+		r.discountRemovals(id, candidates)
 	}
 	v, err := chooseSource(candidates, self, view.Epoch, func(e sheep.Epoch) string {
 		if r.unchanged(ctx, id, view, e, members, candidates) {
@@ -225,10 +226,10 @@ func (r *Recoverer) reconcile(ctx context.Context, id sheep.ObjectID, view *clus
 	return fetched, nil
 }
 
-// contradict has those of the copies that are missing prove no removal which this node, that
-// has one, would know of: it had every object when the cluster was healed, and has answered
-// every removal since. Somebody has taken their files away.
-func (r *Recoverer) contradict(id sheep.ObjectID, candidates []candidate) {
+// discountRemovals ignores the removals that this node's copy disproves. The node was
+// complete in the last healed epoch, so it took every removal up to then. A member that
+// claims such a removal has only lost its file.
+func (r *Recoverer) discountRemovals(id sheep.ObjectID, candidates []candidate) {
 	var had sheep.Epoch
 	r.With(func(t *copies.Table) { had = r.heldAllIn(t, id) })
 	for i, c := range candidates {
@@ -238,8 +239,8 @@ func (r *Recoverer) contradict(id sheep.ObjectID, candidates []candidate) {
 	}
 }
 
-// keep makes the copy of id, or its absence, current, which is as good as the
-// truth.
+// keep carries out a verdict that needs no fetch: it leaves, stamps or removes the local
+// copy.
 func (r *Recoverer) keep(ctx context.Context, id sheep.ObjectID, view *cluster.View, v verdict, written sheep.Epoch) error {
 	changes, err := r.takeDirty(id, view.Epoch, false)
 	switch {
@@ -286,10 +287,10 @@ func (r *Recoverer) askState(ctx context.Context, n sheep.Node, view *cluster.Vi
 	return s, nil
 }
 
-// stateOf returns what a node has said of its copy.
+// stateOf converts a copy's state from its wire form.
 func stateOf(s proto.CopyState) replica.State {
 	return replica.State{
-		ID: s.ID, Written: s.WriteEpoch, Current: s.UpToDateEpoch, Member: s.MemberEpoch,
+		ID: s.ID, Written: s.WriteEpoch, UpToDateIn: s.UpToDateEpoch, Member: s.MemberEpoch,
 		Exists:      s.Bits&proto.CopyExists != 0,
 		Removed:     s.Bits&proto.CopyRemoved != 0,
 		UpToDate:    s.Bits&proto.CopyUpToDate != 0,

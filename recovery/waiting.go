@@ -12,27 +12,27 @@ import (
 	"sheepdog/sheep"
 )
 
-// maxWaiting bounds the objects that are remembered to wait.
+// maxWaiting bounds the entries of a waitList.
 const maxWaiting = 10_000
 
 // unknown stands in a waitList for the objects that may be on absent nodes only.
 const unknown = sheep.ObjectID(0)
 
-// A Waiting is an object whose copy here cannot be made current yet. Its ID is 0 if
-// it stands for objects of which no present node may know.
+// A Waiting is an object whose local copy cannot be verified yet. The ID 0 stands for all
+// objects that may exist only on absent nodes.
 type Waiting struct {
 	ID    sheep.ObjectID
 	Since time.Time
-	Err   error // why, when it was tried last
+	Err   error // of the last attempt
 }
 
-// A waitList knows the objects that wait.
+// A waitList holds the objects whose last verification has failed.
 type waitList struct {
 	mu  sync.Mutex
 	all map[sheep.ObjectID]Waiting // guarded by mu
 }
 
-// note takes note of what came of an attempt at id.
+// note records the result of an attempt to verify id.
 func (l *waitList) note(id sheep.ObjectID, err error) {
 	var stale *sheep.StaleEpochError
 	l.mu.Lock()
@@ -42,7 +42,7 @@ func (l *waitList) note(id sheep.ObjectID, err error) {
 		delete(l.all, id)
 	case errors.Is(err, errMissing):
 	case errors.As(err, &stale), errors.Is(err, context.Canceled), errors.Is(err, sheep.ErrShutdown):
-		// It was broken off.
+		// An interrupted attempt says nothing about the object.
 	default:
 		w, ok := l.all[id]
 		if !ok && len(l.all) >= maxWaiting {
@@ -76,8 +76,8 @@ func (l *waitList) clear() {
 	clear(l.all)
 }
 
-// Waiting returns the objects whose copies here cannot be made current yet, those
-// that wait longest first, but before them what stands for unknown ones.
+// Waiting returns the objects whose local copies cannot be verified yet. The entry with ID
+// 0 comes first, then the longest wait.
 func (r *Recoverer) Waiting() []Waiting {
 	r.waiting.mu.Lock()
 	all := slices.Collect(maps.Values(r.waiting.all))

@@ -44,35 +44,35 @@ type world struct {
 	t   *testing.T
 	log *slog.Logger
 
-	mu       sync.Mutex
-	rng      *rand.Rand
-	index    uint64
-	epoch    sheep.Epoch
-	healed   sheep.Epoch
-	forced   sheep.Epoch
-	disabled bool          // recovery in the background is switched off
-	hold     chan struct{} // if not nil, what recovery's reads wait for
-	answers  chan struct{} // likewise, the answers to them
-	slow     int           // milliseconds that one change in 50 takes at most on its way
-	harsh    bool          // nothing that was not synced outlasts a loss of power
-	hot      int           // objects that the intent logs of lives to come name; 0 is what is usual
-	machines []*machine
-	members  []cluster.Member // of the epoch, though some may have died
-	complete map[sheep.Incarnation]sheep.Epoch
-	views    map[sheep.Epoch][]sheep.Node
+	mu           sync.Mutex
+	rng          *rand.Rand
+	index        uint64
+	epoch        sheep.Epoch
+	healed       sheep.Epoch
+	forced       sheep.Epoch
+	disabled     bool          // recovery in the background is switched off
+	hold         chan struct{} // if not nil, what recovery's reads wait for
+	answers      chan struct{} // if not nil, what the answers to these reads wait for
+	slow         int           // milliseconds that one change in 50 takes at most on its way
+	loseUnsynced bool          // nothing that was not synced outlasts a loss of power
+	maxIntents   int           // size of the intent log of daemons that start later; 0 is the default
+	machines     []*machine
+	members      []cluster.Member // of the epoch, though some may have died
+	complete     map[sheep.Incarnation]sheep.Epoch
+	views        map[sheep.Epoch][]sheep.Node
 
-	delay    time.Duration // of healing
-	absences []cluster.Absence
-	care     map[sheep.StoreID]time.Duration // nodes that are being maintained, and how long
-	drained  []sheep.Node
-	moved    int // machines that got new addresses
+	delay      time.Duration // of healing
+	absences   []cluster.Absence
+	maintained map[sheep.StoreID]time.Duration // nodes that are being maintained, and how long
+	drained    []sheep.Node
+	moved      int // machines that got new addresses
 }
 
 // A machine outlives the daemons that run on it.
 type machine struct {
-	node sheep.Node
-	disk *vfstest.Memory
-	life *life // nil while it is down; guarded by world.mu
+	node   sheep.Node
+	disk   *vfstest.Memory
+	daemon *daemon // nil while it is down; guarded by world.mu
 
 	missed atomic.Pointer[func()] // what happens next time right after a file has not been found
 	broken atomic.Bool            // the state of the copies cannot be recorded next time
@@ -101,13 +101,13 @@ func (w watched) Open(name string, flag int) (vfs.File, error) {
 	return f, err
 }
 
-// A life is one run of the daemon.
-type life struct {
+// A daemon is one incarnation of a node.
+type daemon struct {
 	w       *world
 	node    sheep.Node
 	inc     sheep.Incarnation
 	joined  uint64
-	ctx     context.Context // ends with the life
+	ctx     context.Context // ends with the daemon
 	end     context.CancelCauseFunc
 	store   *store.Store
 	replica *replica.Replica
@@ -143,17 +143,17 @@ func newWorld(t *testing.T, rng *rand.Rand, n int) *world {
 	return w
 }
 
-// start begins a life on the machine. It is a member from the next epoch on.
+// start starts a daemon on the machine. It is a member from the next epoch on.
 func (w *world) start(m *machine, format bool) {
 	w.t.Helper()
-	st, err := store.Open("", store.Config{SegmentSize: 256 << 10, Segments: 3, Reserve: 1 << 10, MaxIntents: w.hot, FS: watched{m.disk, m}})
+	st, err := store.Open("", store.Config{SegmentSize: 256 << 10, Segments: 3, Reserve: 1 << 10, MaxIntents: w.maxIntents, FS: watched{m.disk, m}})
 	if err != nil {
 		w.t.Fatal(err)
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.index++
-	l := &life{w: w, node: m.node, inc: sheep.Incarnation(1000 + w.index), joined: w.index, store: st,
+	l := &daemon{w: w, node: m.node, inc: sheep.Incarnation(1000 + w.index), joined: w.index, store: st,
 		news: make(chan *cluster.View, 1000), view: &cluster.View{Status: cluster.Wait, Self: -1}, changed: make(chan struct{})}
 	l.ctx, l.end = context.WithCancelCause(context.Background())
 	l.replica = replica.New(st, l.inc, l)
@@ -171,19 +171,19 @@ func (w *world) start(m *machine, format bool) {
 	}
 	l.running.Go(func() { _ = l.rec.Run(l.ctx) })
 	l.running.Go(func() { l.install(in) })
-	m.life = l
+	m.daemon = l
 }
 
-// stop ends the life on a machine, with or without the power. Nobody is told.
+// stop ends the daemon on a machine, with or without the power. Nobody is told.
 func (w *world) stop(m *machine, clean bool) {
 	w.t.Helper()
 	w.mu.Lock()
-	l := m.life
-	m.life = nil
+	l := m.daemon
+	m.daemon = nil
 	if !clean {
 		seed := w.rng.Uint64()
 		after := m.disk.Crash(nil)
-		if seed%2 == 0 && !w.harsh {
+		if seed%2 == 0 && !w.loseUnsynced {
 			after = m.disk.Crash(rand.New(rand.NewPCG(seed, 1)))
 		}
 		m.disk = after
@@ -210,12 +210,12 @@ func (w *world) beginWith(fn func()) {
 	before := w.members
 	w.members = nil
 	for _, m := range w.machines {
-		if l := m.life; l != nil {
+		if l := m.daemon; l != nil {
 			w.members = append(w.members, cluster.Member{Node: m.node, Incarnation: l.inc, Joined: l.joined})
 		}
 	}
 	w.miss(before)
-	w.tell()
+	w.publish()
 }
 
 // miss takes note of the members of before that are absent, and of those that
@@ -241,17 +241,17 @@ func (w *world) change(fn func()) {
 	defer w.mu.Unlock()
 	w.index++
 	fn()
-	w.tell()
+	w.publish()
 }
 
-// tell sends the view to all. The caller holds w.mu.
-func (w *world) tell() {
+// publish sends the view to all. The caller holds w.mu.
+func (w *world) publish() {
 	v := cluster.View{Status: cluster.OK, Epoch: w.epoch, EpochTime: time.Unix(int64(w.epoch), 0),
 		HealedEpoch: w.healed, ForcedEpoch: w.forced, RecoveryDisabled: w.disabled, Joined: true, Settings: settings}
 	v.HealDelay, v.Drained = w.delay, slices.Clone(w.drained)
 	for _, a := range w.absences {
 		a.HealDelay = w.delay
-		if d, ok := w.care[a.Node.Store]; ok {
+		if d, ok := w.maintained[a.Node.Store]; ok {
 			a.Maintained, a.HealDelay = true, d
 		}
 		v.Absences = append(v.Absences, a)
@@ -265,7 +265,7 @@ func (w *world) tell() {
 	v.Ring = placement.NewRing(v.Nodes)
 	w.views[v.Epoch] = v.Nodes
 	for _, m := range w.machines {
-		if l := m.life; l != nil && slices.ContainsFunc(w.members, func(m cluster.Member) bool { return m.Incarnation == l.inc }) {
+		if l := m.daemon; l != nil && slices.ContainsFunc(w.members, func(m cluster.Member) bool { return m.Incarnation == l.inc }) {
 			mine := v
 			mine.Self = slices.IndexFunc(v.Nodes, func(n sheep.Node) bool { return n.Addr == m.node.Addr })
 			l.news <- &mine
@@ -274,7 +274,7 @@ func (w *world) tell() {
 }
 
 // A slowReplica lets requests arrive between two steps of an epoch's installation.
-type slowReplica struct{ l *life }
+type slowReplica struct{ l *daemon }
 
 func (r slowReplica) Install(e sheep.Epoch) {
 	r.l.w.pause(3)
@@ -282,7 +282,7 @@ func (r slowReplica) Install(e sheep.Epoch) {
 }
 
 // install hands the views of the log to the installer of a real node.
-func (l *life) install(in *node.Installer) {
+func (l *daemon) install(in *node.Installer) {
 	for {
 		var v *cluster.View
 		select {
@@ -310,21 +310,21 @@ func (w *world) pause(n int) {
 	time.Sleep(d * time.Microsecond)
 }
 
-func (l *life) View() *cluster.View {
+func (l *daemon) View() *cluster.View {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.view
 }
 
-func (l *life) Changed() <-chan struct{} {
+func (l *daemon) Changed() <-chan struct{} {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.changed
 }
 
-func (l *life) Sync(context.Context) error { return nil }
+func (l *daemon) Sync(context.Context) error { return nil }
 
-func (l *life) WaitEpoch(ctx context.Context, e sheep.Epoch) error {
+func (l *daemon) WaitEpoch(ctx context.Context, e sheep.Epoch) error {
 	for {
 		changed := l.Changed()
 		if l.View().Epoch >= e {
@@ -340,13 +340,13 @@ func (l *life) WaitEpoch(ctx context.Context, e sheep.Epoch) error {
 	}
 }
 
-func (l *life) Ref(id sheep.ObjectID) (sheep.Ref, bool) { return disk.Ref(id), id.VDI() == disk.ID }
-func (l *life) VDIs() []sheep.VDI                       { return []sheep.VDI{disk} }
-func (l *life) UnknownVDICopies() int                   { return 0 }
+func (l *daemon) Ref(id sheep.ObjectID) (sheep.Ref, bool) { return disk.Ref(id), id.VDI() == disk.ID }
+func (l *daemon) VDIs() []sheep.VDI                       { return []sheep.VDI{disk} }
+func (l *daemon) UnknownVDICopies() int                   { return 0 }
 
-func (l *life) ForgetVDI(context.Context, sheep.VDIID, sheep.Epoch) error { return nil }
+func (l *daemon) ForgetVDI(context.Context, sheep.VDIID, sheep.Epoch) error { return nil }
 
-func (l *life) MarkComplete(_ context.Context, e sheep.Epoch) error {
+func (l *daemon) MarkComplete(_ context.Context, e sheep.Epoch) error {
 	w := l.w
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -358,7 +358,7 @@ func (l *life) MarkComplete(_ context.Context, e sheep.Epoch) error {
 	if w.allComplete() {
 		w.healed, w.absences = e, nil
 	}
-	w.tell()
+	w.publish()
 	return nil
 }
 
@@ -377,11 +377,11 @@ func (w *world) allComplete() bool {
 }
 
 // wires are the connections of one node to the others.
-type wires struct{ from *life }
+type wires struct{ from *daemon }
 
-// to returns the life that is meant, if it lives and is reached. Of what a node
+// to returns the incarnation that is meant, if it lives and is reached. Of what a node
 // has sent before it died some arrives and some does not.
-func (n wires) to(p client.Peer) (*life, error) {
+func (n wires) to(p client.Peer) (*daemon, error) {
 	n.from.w.pause(3)
 	w := n.from.w
 	w.mu.Lock()
@@ -390,8 +390,8 @@ func (n wires) to(p client.Peer) (*life, error) {
 		return nil, sheep.ErrNetwork
 	}
 	for _, m := range w.machines {
-		if m.node.Addr == p.Node.Addr && m.life != nil && m.life.inc == p.Incarnation {
-			return m.life, nil
+		if m.node.Addr == p.Node.Addr && m.daemon != nil && m.daemon.inc == p.Incarnation {
+			return m.daemon, nil
 		}
 	}
 	return nil, sheep.ErrNetwork
@@ -399,7 +399,7 @@ func (n wires) to(p client.Peer) (*life, error) {
 
 // ask runs fn at the node that is meant. What a node answers that dies
 // meanwhile does not arrive.
-func ask[T any](n wires, p client.Peer, fn func(l *life) (T, error)) (T, error) {
+func ask[T any](n wires, p client.Peer, fn func(l *daemon) (T, error)) (T, error) {
 	var none T
 	l, err := n.to(p)
 	if err != nil {
@@ -416,7 +416,7 @@ func ask[T any](n wires, p client.Peer, fn func(l *life) (T, error)) (T, error) 
 }
 
 func (n wires) Read(ctx context.Context, p client.Peer, ref sheep.Ref, b []byte, off uint32) error {
-	_, err := ask(n, p, func(l *life) (int, error) { return 0, l.replica.Read(l.ctx, ref, b, off) })
+	_, err := ask(n, p, func(l *daemon) (int, error) { return 0, l.replica.Read(l.ctx, ref, b, off) })
 	return err
 }
 
@@ -430,7 +430,7 @@ func (n wires) ReadAny(ctx context.Context, p client.Peer, ref sheep.Ref, b []by
 	n.from.w.mu.Lock()
 	answers := n.from.w.answers
 	n.from.w.mu.Unlock()
-	_, err := ask(n, p, func(l *life) (int, error) { return 0, l.replica.ReadAny(l.ctx, ref, b, off) })
+	_, err := ask(n, p, func(l *daemon) (int, error) { return 0, l.replica.ReadAny(l.ctx, ref, b, off) })
 	if answers != nil {
 		<-answers
 	}
@@ -442,7 +442,7 @@ func (n wires) StartWrite(ctx context.Context, p client.Peer, ref sheep.Ref, w *
 	mine.Data = slices.Clone(w.Data)
 	go func() {
 		n.travel()
-		_, err := ask(n, p, func(l *life) (int, error) {
+		_, err := ask(n, p, func(l *daemon) (int, error) {
 			answer := make(chan error, 1)
 			l.replica.StartWrite(l.ctx, ref, &mine, func(err error) { answer <- err })
 			return 0, <-answer
@@ -464,26 +464,26 @@ func (n wires) travel() {
 
 func (n wires) Remove(ctx context.Context, p client.Peer, ref sheep.Ref) error {
 	n.travel()
-	_, err := ask(n, p, func(l *life) (int, error) { return 0, l.replica.Remove(l.ctx, ref) })
+	_, err := ask(n, p, func(l *daemon) (int, error) { return 0, l.replica.Remove(l.ctx, ref) })
 	return err
 }
 
 func (n wires) Keep(ctx context.Context, p client.Peer, ref sheep.Ref) error {
-	_, err := ask(n, p, func(l *life) (int, error) { return 0, l.replica.Keep(l.ctx, ref) })
+	_, err := ask(n, p, func(l *daemon) (int, error) { return 0, l.replica.Keep(l.ctx, ref) })
 	return err
 }
 
 func (n wires) Flush(ctx context.Context, p client.Peer, e sheep.Epoch, vdi sheep.VDIID) error {
-	_, err := ask(n, p, func(l *life) (int, error) { return 0, l.replica.Flush(l.ctx, e, vdi) })
+	_, err := ask(n, p, func(l *daemon) (int, error) { return 0, l.replica.Flush(l.ctx, e, vdi) })
 	return err
 }
 
 func (n wires) Stat(ctx context.Context, p client.Peer, e sheep.Epoch, ids []sheep.ObjectID) ([]proto.CopyState, error) {
-	return ask(n, p, func(l *life) ([]proto.CopyState, error) {
+	return ask(n, p, func(l *daemon) ([]proto.CopyState, error) {
 		states, err := l.replica.States(l.ctx, e, ids)
 		var all []proto.CopyState
 		for _, s := range states {
-			c := proto.CopyState{ID: s.ID, WriteEpoch: s.Written, UpToDateEpoch: s.Current, MemberEpoch: s.Member}
+			c := proto.CopyState{ID: s.ID, WriteEpoch: s.Written, UpToDateEpoch: s.UpToDateIn, MemberEpoch: s.Member}
 			for bit, on := range map[proto.CopyBits]bool{
 				proto.CopyExists: s.Exists, proto.CopyUpToDate: s.UpToDate, proto.CopyIntent: s.InIntentLog, proto.CopyBad: s.Bad, proto.CopyBusy: s.Busy,
 				proto.CopyRemoved: s.Removed,
@@ -499,19 +499,19 @@ func (n wires) Stat(ctx context.Context, p client.Peer, e sheep.Epoch, ids []she
 }
 
 func (n wires) List(ctx context.Context, p client.Peer, e sheep.Epoch, from sheep.ObjectID, limit int) ([]sheep.ObjectID, error) {
-	return ask(n, p, func(l *life) ([]sheep.ObjectID, error) { return l.replica.List(l.ctx, e, from, limit) })
+	return ask(n, p, func(l *daemon) ([]sheep.ObjectID, error) { return l.replica.List(l.ctx, e, from, limit) })
 }
 
 func (n wires) Intents(ctx context.Context, p client.Peer, e sheep.Epoch) ([]sheep.ObjectID, error) {
-	return ask(n, p, func(l *life) ([]sheep.ObjectID, error) { return l.replica.Intents(l.ctx, e) })
+	return ask(n, p, func(l *daemon) ([]sheep.ObjectID, error) { return l.replica.Intents(l.ctx, e) })
 }
 
 func (n wires) Digest(ctx context.Context, p client.Peer, e sheep.Epoch, id sheep.ObjectID) ([20]byte, error) {
-	return ask(n, p, func(l *life) ([20]byte, error) { return l.replica.Digest(l.ctx, e, id) })
+	return ask(n, p, func(l *daemon) ([20]byte, error) { return l.replica.Digest(l.ctx, e, id) })
 }
 
 func (n wires) Recall(ctx context.Context, p client.Peer, _ sheep.Epoch, id sheep.ObjectID) error {
-	_, err := ask(n, p, func(l *life) (int, error) { l.replica.Recall(id); return 0, nil })
+	_, err := ask(n, p, func(l *daemon) (int, error) { l.replica.Recall(id); return 0, nil })
 	return err
 }
 
@@ -529,7 +529,7 @@ func inWorld(t *testing.T, fn func(t *testing.T, w *world)) {
 		createAll(t, w)
 		fn(t, w)
 		for _, m := range w.machines {
-			if m.life != nil {
+			if m.daemon != nil {
 				w.stop(m, true)
 			}
 		}
@@ -538,7 +538,7 @@ func inWorld(t *testing.T, fn func(t *testing.T, w *world)) {
 
 // holders returns the machines that hold the object of ref in the present epoch.
 func (w *world) holders(ref sheep.Ref) []*machine {
-	v := w.machines[len(w.machines)-1].life.View()
+	v := w.machines[len(w.machines)-1].daemon.View()
 	var all []*machine
 	for _, i := range v.Ring.Place(ref.ID, 3) {
 		all = append(all, w.machines[slices.IndexFunc(w.machines, func(m *machine) bool { return m.node.Addr == v.Nodes[i].Addr })])
@@ -557,7 +557,7 @@ func (w *world) disable(yes bool) {
 func (w *world) completed(m *machine) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.complete[m.life.inc] == w.epoch
+	return w.complete[m.daemon.inc] == w.epoch
 }
 
 // leave has m leave the cluster.

@@ -13,7 +13,7 @@
 //	node         a daemon; zone: a failure domain; vnode: a point of a node on the ring
 //	epoch        the number of one membership of the cluster; it only grows
 //	generation   the number of one ownership of a VDI by a gateway; it only grows
-//	incarnation  the number of one life of a daemon's process
+//	incarnation  the number of one run of a daemon's process
 //	gateway      the role that turns a client's request into requests to peers
 //	owner        the one gateway that may write a VDI at the moment
 //	peer         another daemon seen from this one
@@ -23,6 +23,8 @@
 //	holder       a node that placement gives a copy of an object in an epoch
 //	up to date   a copy that has every answered write; otherwise unverified, missing or bad
 //	complete     a node whose copies are all up to date; a cluster of such nodes is healed
+//	surplus      a copy on a node that is no holder; the node purges it when the cluster is healed
+//	recall       a holder's demand that gateways repeat their in-flight changes of an object
 //	dirty range  bytes that others wrote while a node fetched the object; a resync reads them
 //	intent log   a store's durable list of the objects that it has written lately
 //	deferred     a write that is answered and not yet durable

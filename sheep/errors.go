@@ -39,9 +39,9 @@ var (
 	ErrLostWrites    = errors.New("deferred writes were lost with the nodes that held them")
 	ErrStaleCopy     = errors.New("the copy is not yet known to be current")
 
-	// ErrOvertaken is the end of a change that has reached the owner of its VDI so late
-	// that its client may have given it up and gone on through another gateway. Whether
-	// that is so nobody knows but the client: it gets no answer, and its connection ends.
+	// ErrOvertaken refuses a change that reached the VDI's owner too late. The client may
+	// have given it up and written newer data through another gateway. Only the client
+	// knows, so the server closes the connection without an answer.
 	ErrOvertaken = errors.New("newer requests have overtaken this one")
 )
 

@@ -16,8 +16,7 @@ type Epoch uint32
 // the cluster log that granted the ownership, so a later one is larger.
 type Generation uint64
 
-// An Incarnation numbers the lives of daemons: no two processes of a cluster
-// ever have the same one.
+// An Incarnation identifies one run of a daemon. No two runs in a cluster have the same.
 type Incarnation uint64
 
 func (i Incarnation) String() string { return fmt.Sprintf("%016x", uint64(i)) }
@@ -25,11 +24,11 @@ func (i Incarnation) String() string { return fmt.Sprintf("%016x", uint64(i)) }
 // A ZoneID names a failure domain.
 type ZoneID uint32
 
-// A StoreID names a store from its making on, wherever it is found. A disk that was
-// emptied is another store.
+// A StoreID identifies a store for its whole lifetime, at any address. An emptied disk is
+// a new store.
 type StoreID uint64
 
-// addressed marks the ids of stores that are older than ids. See Node.ID.
+// addressed marks an id that is derived from an address. See Node.ID.
 const addressed StoreID = 1 << 63
 
 // NewStoreID makes an id of random bits.
@@ -43,11 +42,11 @@ type Node struct {
 	VNodes uint16         // points on the placement ring; 0 on a gateway-only node
 	Zone   ZoneID
 	Space  uint64  // bytes of storage
-	Store  StoreID // 0 if who recorded the node knew nothing of ids
+	Store  StoreID // 0 in records of C sheepdog and of older releases
 }
 
-// ID returns the id of the node's store. A node that was recorded without one has the
-// id that its address implies. A store that is older than ids is given the same one.
+// ID returns the id of the node's store. If the record has none, ID derives one from the
+// address. An adopted store gets that same id, so old epoch records still match it.
 func (n Node) ID() StoreID {
 	if n.Store != 0 {
 		return n.Store
@@ -68,17 +67,16 @@ func (n Node) In(nodes []Node) bool { return slices.ContainsFunc(nodes, n.Is) }
 // brackets around IPv6 addresses.
 func (n Node) String() string { return FormatAddr(n.Addr) }
 
-// Missing returns the members of an epoch that are not among the nodes that are present.
-// A gateway stores nothing: any at the same address is as good.
+// Missing returns the members of an epoch that are not present. A gateway stores nothing,
+// so any node at its address replaces it.
 func Missing(epoch, present []Node) []Node {
 	return slices.DeleteFunc(slices.Clone(epoch), func(n Node) bool {
 		return n.In(present) || n.VNodes == 0 && slices.ContainsFunc(present, func(o Node) bool { return o.Addr == n.Addr })
 	})
 }
 
-// AbsentFrom returns how people are told of n, which is absent, while other nodes are
-// there. One of them may have its address: a new store, if the disk of n was replaced
-// or emptied.
+// AbsentFrom names the absent node n in a message. If a present node has its address, the
+// disk was replaced or emptied, and the name says so.
 func (n Node) AbsentFrom(present []Node) string {
 	if slices.ContainsFunc(present, func(o Node) bool { return o.Addr == n.Addr }) {
 		return "the former disk of " + n.String()

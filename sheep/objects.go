@@ -2,23 +2,23 @@ package sheep
 
 import "context"
 
-// A Ref names an object and all that the links below need to know of it, so
-// that no link looks anything up twice. The Guard fills ID, Policy and Size,
-// the gateway Generation, the fan-out Epoch.
+// A Ref names an object and carries what the links below need, so no link looks anything
+// up twice. The Guard sets ID, Policy and Size. The gateway sets Generation, and the
+// fan-out sets Epoch.
 type Ref struct {
 	ID         ObjectID
 	Policy     Policy
 	Size       uint32     // of the whole object, bytes
 	Generation Generation // of the ownership that a write is made under; 0 on reads
 	Epoch      Epoch
-	Unowned    bool    // a read by a gateway that knows of no owner; a copy that has writes of one refuses it
+	Unowned    bool    // the reading gateway knows of no owner; a holder that knows of one refuses
 	OnStale    OnStale // the fan-out sets it
 
 	// PeersHaveIt is set when another holder has confirmed that the object exists. A holder
 	// without a copy has then lost it, and fetches it instead of answering ErrNoObject.
 	PeersHaveIt bool
 
-	Trash FamilyID // of a removal: whose trash the copies go to; 0 gives back their space
+	Trash FamilyID // a removal moves the copies to this family's trash; 0 frees their space
 
 	Caller *Caller // on whose behalf the request is made; nil for the node itself
 	Cache  bool    // the object cache may serve the request; the gateway sets it
@@ -27,21 +27,20 @@ type Ref struct {
 // StoredSize returns how many bytes of the object one holder stores.
 func (r Ref) StoredSize() uint32 { return r.Size / uint32(r.Policy.Needed()) }
 
-// A FamilyID tells a VDI, with all its snapshots and clones, from those that had the
-// same numbers before them. It is the time at which the first of them was created.
+// A FamilyID identifies a VDI with all its snapshots and clones, even after their numbers
+// are reused. It is the creation time of the first of them.
 type FamilyID uint64
 
-// An OnStale says what a holder does with a request for an object of which its
-// copy is not current.
+// An OnStale says what a holder does with a request if its copy is not up to date.
 type OnStale uint8
 
 // What holders do.
 const (
-	// StaleSync makes the copy current first, which may mean to fetch the object.
+	// StaleSync verifies the copy first, and fetches the object if necessary.
 	StaleSync OnStale = iota
 
-	// StaleReject makes the copy current first if it need not be fetched for that.
-	// Otherwise the answer is ErrStaleCopy.
+	// StaleReject verifies the copy first, but answers ErrStaleCopy instead of waiting for
+	// a fetch.
 	StaleReject
 
 	// StaleMarkDirty is for a write that the other holders have taken. A holder that has yet
@@ -64,9 +63,9 @@ type Write struct {
 	// the written range. The gateway resolves it; no link below sees it.
 	From *Ref
 
-	// Enter, with Create, asks for a data object to be entered into the map of its
-	// VDI. The Guard does so at the gateway that owns the VDI, and changes an object
-	// that the map has already instead of replacing it; no link below sees it.
+	// Enter, with Create, also enters the data object into its VDI's map. If the map has
+	// the object already, the write changes it and does not replace it. The owner's Guard
+	// resolves Enter; no link below sees it.
 	Enter bool
 
 	// Durable asks for the write to be on stable storage at every copy before

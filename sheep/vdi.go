@@ -29,7 +29,7 @@ func (v VDI) Ref(id ObjectID) Ref {
 	return ref
 }
 
-// Defaults are what new VDIs are made of unless the client says otherwise.
+// Defaults apply to a new VDI unless the client says otherwise.
 type Defaults struct {
 	Copies     uint8
 	CopyPolicy uint8
@@ -37,14 +37,13 @@ type Defaults struct {
 	Recycle    bool // numbers of deleted families are used again
 }
 
-// A Lock is the state of the VDI lock of the wire protocol. It belongs to the
-// gateways that asked, for their clients, and is not the ownership that orders
-// writes.
+// A Lock is the state of the wire protocol's VDI lock. Gateways hold it for their clients.
+// It is independent of the ownership that orders writes.
 type Lock struct {
 	State        LockState
 	Owner        Node        // if exclusive
-	Life         Incarnation // of the owner, if the lock ends with it; else 0
-	Session      uint64      // of that life, if the lock ends with that, too; else 0
+	Life         Incarnation // the lock ends with this incarnation of Owner; 0 if it outlasts restarts
+	Session      uint64      // the lock also ends with this session; 0 if it has none
 	Holder       Holder      // if exclusive
 	Participants []Participant
 }
@@ -57,8 +56,8 @@ type Tenure struct {
 	Since  int64  `json:"since"`  // its first lock, in nanoseconds since 1970; 0 if locks were switched off since
 }
 
-// A Holder is the client that a gateway has taken a lock for. It is zero if that
-// is not known: the gateway answers for the lock.
+// A Holder is the client for which a gateway has taken a lock. It is zero if the client is
+// unknown.
 type Holder struct {
 	Client Client
 	Since  time.Time
@@ -81,8 +80,8 @@ type Participant struct {
 	Holder Holder
 }
 
-// A ShareState says what a participant's cached inode is worth. The numbers
-// are the wire's: never renumber.
+// A ShareState says whether a participant's cached inode is valid. The numbers are the
+// wire's: never renumber.
 type ShareState uint32
 
 // The states of a participant.

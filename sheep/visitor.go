@@ -6,14 +6,14 @@ import (
 	"time"
 )
 
-// GiveUpAfter is how long a client waits at least before it gives up a request and
-// sends it through another gateway, while both of its connections are in use. A client
-// that comes back sooner does so on a connection that is new or was idle for as long.
+// GiveUpAfter is the least time that a client with two active connections waits before it
+// repeats a request through the other gateway. A client that fails over sooner uses a
+// connection that is new, or was idle for this long.
 const GiveUpAfter = time.Second
 
 // A Visitor remembers which VDIs a client has lately used through one connection.
 type Visitor struct {
-	turn chan struct{} // has room for one: whoever has the client announced
+	announcing chan struct{} // semaphore of one; held while the client is announced
 
 	mu     sync.Mutex
 	visits map[VDIID]visit // guarded by mu
@@ -26,7 +26,7 @@ type visit struct{ request, change time.Time }
 const maxVisits = 64
 
 func newVisitor() *Visitor {
-	return &Visitor{turn: make(chan struct{}, 1), visits: make(map[VDIID]visit)}
+	return &Visitor{announcing: make(chan struct{}, 1), visits: make(map[VDIID]visit)}
 }
 
 // Announce runs fn before a request of the client to a VDI, unless an earlier one like
@@ -37,11 +37,11 @@ func (v *Visitor) Announce(ctx context.Context, vdi VDIID, change bool, fn func(
 		return nil
 	}
 	select {
-	case v.turn <- struct{}{}:
+	case v.announcing <- struct{}{}:
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	defer func() { <-v.turn }()
+	defer func() { <-v.announcing }()
 	if v.returns(vdi, change, false) {
 		return nil
 	}

@@ -38,7 +38,7 @@ func objectsOf(t *testing.T, n *harness.Node) int {
 
 var (
 	objectName  = regexp.MustCompile(`^[0-9a-f]{16}$`)
-	allCurrent  = regexp.MustCompile(`every copy of this node is current.*fetched=(\d+)`)
+	allCurrent  = regexp.MustCompile(`every copy of this node is up to date.*fetched=(\d+)`)
 	waitingText = regexp.MustCompile(`healing waits for [^ ]+ another [0-9ms]+: [0-9]+ copies are missing`)
 )
 

@@ -1,17 +1,14 @@
-// Package fanout turns a request for an object into requests to the nodes that
-// hold its copies.
+// Package fanout turns a request for an object into requests to its holders.
 //
-// Placement names the holders for one epoch. A read asks this node's own copy
-// first and the others in turn; a write goes to all copies at once and is
-// answered when every copy of the current epoch has taken it. If one did not,
-// because its node died or moved to another epoch, the fan-out waits for the
-// next epoch and sends the whole write again: that loop, in retry.go, is the
-// only one of its kind. A client therefore sees neither half a write as a
-// success nor an error that waiting could have avoided.
+// Placement names the holders for one epoch. The object's policy selects a layout: whole
+// copies (replicas.go) or strips (strips.go). A write succeeds when every holder of the
+// current epoch has taken it. If a holder has died or is at another epoch, the fan-out
+// waits for the next epoch and sends the whole write again. No other link refreshes an
+// epoch. So a client never sees a partial write as a success, nor an error that waiting
+// could have avoided.
 //
-// The fan-out remembers which incarnations of which nodes have answered
-// deferred writes, so that a flush can tell whether what it makes durable is
-// still all there.
+// The fan-out remembers which incarnations have answered deferred writes. A flush uses
+// that to detect write loss.
 package fanout
 
 import (
@@ -67,7 +64,8 @@ type Fanout struct {
 	current   atomic.Pointer[nodes] // of the newest view that a request has met
 }
 
-// New returns a fan-out over the copy of this node, local, and those of peers.
+// New returns a fan-out that reaches this node's copies through local, other copies
+// through peers, and strips through service.
 func New(c Cluster, local *replica.Replica, peers Peers, service *strips.Service, log *slog.Logger) *Fanout {
 	f := &Fanout{cluster: c, local: local, peers: peers, log: log}
 	f.coded = newCoded(f, service)
@@ -116,8 +114,8 @@ func (f *Fanout) Remove(ctx context.Context, ref sheep.Ref) error {
 	})
 }
 
-// Keep has the holders put the first ref.Size bytes of an inode into their trashes, too.
-// One of them is enough.
+// Keep asks the holders to copy the first ref.Size bytes of an inode into their trash. It
+// succeeds if one holder does.
 func (f *Fanout) Keep(ctx context.Context, ref sheep.Ref) error {
 	return f.retry(ctx, "keep", ref, func(v *nodes) error {
 		errs, err := f.askAll(ctx, v, ref, f.local.Keep, f.peers.Keep)
@@ -160,8 +158,8 @@ func (f *Fanout) ask(ctx context.Context, v *nodes, ref sheep.Ref, nodes []int,
 	return errs
 }
 
-// removed returns what the answers to a removal amount to: the object did not
-// exist if no holder had it.
+// removed combines the holders' answers to a removal. The result is sheep.ErrNoObject only
+// if no holder had the object.
 func removed(errs []error) error {
 	missing := 0
 	for i, err := range errs {
@@ -176,13 +174,13 @@ func removed(errs []error) error {
 	return worst(errs)
 }
 
-// nodes is a view with what it takes to reach its nodes.
+// nodes is a view, with what the fan-out derives from it once for all requests.
 type nodes struct {
 	*cluster.View
 	peers    []client.Peer // of View.Nodes, index by index
-	complete bool          // every copy is known to be current
+	complete bool          // the cluster is healed
 
-	expected *expectation
+	usual *usualRing
 }
 
 // nodes returns the current view.
@@ -198,7 +196,7 @@ func (f *Fanout) nodes() *nodes {
 			n.peers[i].Incarnation = m.Incarnation
 		}
 	}
-	n.expected = n.expect()
+	n.usual = n.usualRing()
 	f.current.Store(n)
 	return n
 }

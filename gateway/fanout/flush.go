@@ -13,16 +13,14 @@ import (
 	"sheepdog/sheep"
 )
 
-// Flush makes the deferred writes to vdi durable on every node of the current
-// epoch.
+// Flush makes the deferred writes to vdi durable on every node of the current epoch. It
+// covers all writes that were answered before the call, also if other flushes run.
 //
-// A node that answered deferred writes since the last flush and has left, or
-// started again, may have taken what it had not synced with it. Each such write
-// was answered by all copies of its epoch; as long as one of them is still the
-// same incarnation it has the write, and has it durably when Flush returns nil.
-// If none is, Flush fails with a *sheep.LostWritesError, until sheep.Acked has it.
-// Of flushes at the same time each speaks for all writes that were answered
-// before it began.
+// A node that has crashed may have lost the deferred writes that it answered. A write
+// survives if enough of its holders are still the same incarnation: one for copies, the
+// number of data strips for an erasure code. Otherwise Flush returns a
+// *sheep.LostWritesError. It keeps doing so until the caller passes that error to
+// sheep.Acked.
 func (f *Fanout) Flush(ctx context.Context, vdi sheep.VDIID) error {
 	answered, mark := f.deferred.answered(vdi)
 	err := f.retry(ctx, "flush", sheep.Ref{ID: sheep.InodeObject(vdi)}, func(v *nodes) error {
@@ -31,7 +29,7 @@ func (f *Fanout) Flush(ctx context.Context, vdi sheep.VDIID) error {
 		}
 		return f.deferred.check(answered, v, vdi)
 	})
-	forget := func() { f.deferred.settle(vdi, mark) }
+	forget := func() { f.deferred.forget(vdi, mark) }
 	if err == nil {
 		forget()
 	}
@@ -71,17 +69,17 @@ func (f *Fanout) flushAll(ctx context.Context, v *nodes, vdi sheep.VDIID) error 
 	return worst(errs)
 }
 
-// deferred knows, for each VDI, who has answered deferred writes since its
-// last flush.
+// deferred records, for each VDI, which incarnations have answered deferred writes since
+// the last flush.
 type deferred struct {
 	mu   sync.Mutex
 	now  uint64                     // guarded by mu; grows with each flush that begins
 	vdis map[sheep.VDIID]answerers  // guarded by mu
-	safe map[sheep.Incarnation]bool // guarded by mu; those that have left and lost nothing
+	safe map[sheep.Incarnation]bool // guarded by mu; incarnations that synced before they left
 }
 
-// Safe notes that a node which leaves has made durable everything that it has
-// answered: no write is lost with it.
+// Safe records that a node synced all its writes before it left. Its departure then is no
+// write loss.
 func (f *Fanout) Safe(inc sheep.Incarnation) {
 	f.deferred.mu.Lock()
 	defer f.deferred.mu.Unlock()
@@ -121,8 +119,8 @@ func (d *deferred) note(v *nodes, ref sheep.Ref, holders []int) {
 	a[string(set)] = new(d.now)
 }
 
-// answered returns the sets that have answered deferred writes to vdi so far,
-// and a mark that no set of a later write is below.
+// answered returns the sets that have answered deferred writes to vdi so far. These writes
+// have marks below the returned one, and later writes do not.
 func (d *deferred) answered(vdi sheep.VDIID) (sets []string, mark uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -130,8 +128,8 @@ func (d *deferred) answered(vdi sheep.VDIID) (sets []string, mark uint64) {
 	return slices.Collect(maps.Keys(d.vdis[vdi])), d.now
 }
 
-// settle forgets what was answered before the mark.
-func (d *deferred) settle(vdi sheep.VDIID, mark uint64) {
+// forget drops the sets that have answered no write since the mark.
+func (d *deferred) forget(vdi sheep.VDIID, mark uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	a := d.vdis[vdi]

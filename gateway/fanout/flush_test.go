@@ -97,7 +97,7 @@ func TestDurableWritesAreNotMissedByAFlush(t *testing.T) {
 	})
 }
 
-func TestAFlushThatFailedHasNotTold(t *testing.T) {
+func TestAFailedFlushAcknowledgesNoLoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 4)
 		deferredWrite(t, f)

@@ -9,22 +9,23 @@ import (
 	"sheepdog/sheep"
 )
 
-// A group waits for the answers of the copies of one write.
+// A group collects the holders' answers to one write. Groups are pooled with their
+// callbacks, so a write allocates nothing.
 type group struct {
 	pending  atomic.Int32
-	answers  []func(error) // those of the copies, made once
+	answers  []func(error) // the callback of the k-th holder
 	answered chan struct{}
 
-	request *inflight.Request // whose write it is; set before anybody is asked
+	request *inflight.Request // set before the first holder is asked
 	round   uint32            // of that request; set with it
 
 	mu      sync.Mutex
-	err     error  // the one that decides so far; guarded by mu
-	stale   uint32 // a bit for each that says that its copy is not current; guarded by mu
-	missing uint32 // a bit for each holder without a copy; guarded by mu
+	err     error  // guarded by mu; the worst of the other errors
+	stale   uint32 // guarded by mu; bit k: holder k answered ErrStaleCopy
+	missing uint32 // guarded by mu; bit k: holder k answered ErrNoObject
 }
 
-// group returns a group that nobody uses, for n copies.
+// group returns an idle group that expects n answers.
 func (f *Fanout) group(n int) *group {
 	g, ok := f.groups.Get().(*group)
 	if !ok {
@@ -61,8 +62,8 @@ func (g *group) done(k int, err error) {
 	}
 }
 
-// wait returns who has said that its copy is not current, or that it has none, and
-// the error that decides of the others, once all answers are there.
+// wait returns the result once all holders have answered, and resets g. It ignores the
+// request's context, because the holders use the write's data until they answer.
 func (g *group) wait() (stale, missing uint32, err error) {
 	<-g.answered
 	stale, missing, err = g.stale, g.missing, g.err

@@ -10,7 +10,7 @@ import (
 	"sheepdog/sheep"
 )
 
-func TestWhoeverHasNotAnsweredIsTold(t *testing.T) {
+func TestTheInFlightTableNamesTheSlowHolder(t *testing.T) {
 	for op, request := range map[string]func(inflight.Tracker, context.Context) error{
 		"write": func(d inflight.Tracker, ctx context.Context) error {
 			return d.Write(ctx, ref, &sheep.Write{Data: []byte("a")})

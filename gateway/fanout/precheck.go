@@ -23,8 +23,8 @@ type prechecks struct {
 	done  map[sheep.ObjectID]chan struct{} // of epoch; closed when the holders have answered
 }
 
-// begin returns what is closed when the object has been looked at in the epoch, and
-// whether the caller has to see to that.
+// begin returns a channel that is closed when the object's check in epoch e is over. If
+// mine is set, the caller must run the check and close the channel.
 func (s *prechecks) begin(e sheep.Epoch, id sheep.ObjectID) (done chan struct{}, mine bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -53,7 +53,8 @@ func (f replicas) precheck(ctx context.Context, v *nodes, ref sheep.Ref, holders
 	}
 }
 
-// checkCopies has the holders look at their copies, and waits for their answers.
+// checkCopies reads one byte from each holder, which makes the holder verify its copy. It
+// waits for all answers.
 func (f replicas) checkCopies(ctx context.Context, v *nodes, ref sheep.Ref, holders []int) {
 	ref.OnStale = sheep.StaleReject
 	var wg sync.WaitGroup

@@ -7,36 +7,34 @@ import (
 	"sheepdog/sheep/placement"
 )
 
-// An expectation is where objects would be if the nodes that are absent were
-// back.
-type expectation struct {
+// A usualRing is the placement with all absent nodes back.
+type usualRing struct {
 	nodes []sheep.Node
 	ring  *placement.Ring
 }
 
-// expect returns the expectation of a view, nil if nobody is absent.
-func (v *nodes) expect() *expectation {
+// usualRing returns nil if no node is absent.
+func (v *nodes) usualRing() *usualRing {
 	if len(v.Absences) == 0 {
 		return nil
 	}
 	all := v.With(v.Absences)
-	return &expectation{all, placement.NewRing(all)}
+	return &usualRing{all, placement.NewRing(all)}
 }
 
-// prefer moves those of the holders to the front that hold the object whoever is
-// absent, and returns how many that are. The others hold it in the place of absent
-// nodes: to read from one that has not been asked before means that it fetches the
-// object, which is what healing waits with.
+// prefer moves the usual holders of the object to the front, and returns their number. The
+// other holders stand in for absent nodes. A read there would fetch the object and defeat
+// the heal delay. If all holders stand in, all are preferred.
 func (v *nodes) prefer(ref sheep.Ref, holders []int) int {
-	if v.expected == nil {
+	if v.usual == nil {
 		return len(holders)
 	}
-	var room [sheep.MaxCopies]int
-	places := v.expected.ring.AppendPlace(room[:0], ref.ID, ref.Policy.Width())
+	var buf [sheep.MaxCopies]int
+	places := v.usual.ring.AppendPlace(buf[:0], ref.ID, ref.Policy.Width())
 	n := 0
 	for k, i := range holders {
 		addr := v.Nodes[i].Addr
-		if slices.ContainsFunc(places, func(p int) bool { return v.expected.nodes[p].Addr == addr }) {
+		if slices.ContainsFunc(places, func(p int) bool { return v.usual.nodes[p].Addr == addr }) {
 			holders[n], holders[k] = i, holders[n]
 			n++
 		}

@@ -66,7 +66,8 @@ func (f replicas) readRepair(ctx context.Context, v *nodes, ref sheep.Ref, lost 
 	f.checkCopies(ctx, v, ref, lost)
 }
 
-// order puts the holders into the order in which a read asks them.
+// order sorts the holders for a read: the usual holders before the stand-ins, and in each
+// group this node first. The remote holders take turns, to spread the load.
 func (f replicas) order(v *nodes, ref sheep.Ref, holders []int) {
 	n := v.prefer(ref, holders)
 	for _, group := range [...][]int{holders[:n], holders[n:]} {
@@ -156,11 +157,12 @@ func (f replicas) sendToStale(ctx context.Context, v *nodes, ref sheep.Ref, w *s
 	return took, err
 }
 
-// send sends w to the holders at once and waits for all answers. This node's own
-// copy comes last: it is written while the others travel. Those whose copies are not
-// current, and who say so, are moved behind the others, of which there are n. If some
-// have no such object and others have, it is sent to those again, as to somebody who
-// has lost it.
+// send sends w to all holders at once and waits for their answers. It writes the local
+// copy last, while the other requests travel. It moves the holders that answered
+// sheep.ErrStaleCopy to holders[n:].
+//
+// If only some holders answer sheep.ErrNoObject, these have lost their copies. They get
+// the write again with PeersHaveIt.
 func (f replicas) send(ctx context.Context, v *nodes, ref sheep.Ref, w *sheep.Write, holders []int) (n int, err error) {
 	g := f.group(len(holders))
 	g.request = inflight.Of(ctx)
@@ -193,9 +195,8 @@ func (f replicas) send(ctx context.Context, v *nodes, ref sheep.Ref, w *sheep.Wr
 	return n + found, sheep.Worse(err, again)
 }
 
-// arrange orders the holders by their answers: those who took the request, then
-// those who miss the object, then those whose copies are not current; the k-th bit
-// tells of the k-th holder. It returns how many took it, and how many miss the object.
+// arrange sorts the holders into three runs: took the write, has no copy, is stale. Bit k
+// of a mask stands for holders[k]. It returns the lengths of the first two runs.
 func arrange(holders []int, stale, missing uint32) (took, lost int) {
 	was := slices.Clone(holders)
 	holders = holders[:0]

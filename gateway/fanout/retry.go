@@ -10,17 +10,17 @@ import (
 	"sheepdog/sheep"
 )
 
-// Waits between tries against nodes that do not answer, unless the membership
-// changes before.
+// The wait between two tries doubles from firstWait to lastWait. A new view ends it early.
 const (
 	firstWait = 10 * time.Millisecond
 	lastWait  = time.Second
 )
 
-// retry calls try with the current view until it succeeds or fails for a
-// reason that the next epoch cannot cure. It refreshes the epoch between the
-// calls, never the generation. It is the only loop that does. Before the first call
-// it ends with whoever waits for the request.
+// retry is the epoch loop. It calls try with the current view until try succeeds, or fails
+// with an error that no later epoch can cure. It never refreshes the generation.
+//
+// Until the first try, the request ends when its client leaves. Afterwards only ctx ends
+// it, because some holders may have the change already.
 func (f *Fanout) retry(ctx context.Context, op string, ref sheep.Ref, try func(*nodes) error) error {
 	wait, begun := firstWait, false
 	for {
@@ -32,30 +32,30 @@ func (f *Fanout) retry(ctx context.Context, op string, ref sheep.Ref, try func(*
 			begun = true
 			err = try(v)
 		case errors.Is(err, sheep.ErrShutdown), errors.Is(err, sheep.ErrKilled):
-			return fmt.Errorf("%s object %v: %w", op, ref.ID, err) // this node ends: nothing will cure that
+			return fmt.Errorf("%s object %v: %w", op, ref.ID, err) // this node is stopping
 		}
 		if !sheep.NextEpoch.MayCure(err) {
 			return err
 		}
 		if f.cluster.View() != v.View {
-			continue // already cured, perhaps
+			continue // a newer view is there already
 		}
 		f.log.Debug("waiting for the next epoch", "op", op, "oid", ref.ID, "epoch", v.Epoch, "err", err)
 		inflight.Of(ctx).Waits(inflight.Epoch, v.Epoch, err)
-		patient := ctx
+		waiting := ctx
 		if !begun {
-			patient = ref.Caller.Waiting(ctx)
+			waiting = ref.Caller.Waiting(ctx)
 		}
 		timer := time.NewTimer(wait)
 		select {
 		case <-changed:
 		case <-timer.C:
 			wait = min(2*wait, lastWait)
-		case <-patient.Done():
+		case <-waiting.Done():
 		}
 		timer.Stop()
-		if patient.Err() != nil { // which matters more than the reason to wait
-			return fmt.Errorf("%s object %v in epoch %d: %w: %v", op, ref.ID, v.Epoch, context.Cause(patient), err)
+		if waiting.Err() != nil { // also if the select took another case
+			return fmt.Errorf("%s object %v in epoch %d: %w: %v", op, ref.ID, v.Epoch, context.Cause(waiting), err)
 		}
 	}
 }

@@ -20,7 +20,7 @@ func (f *fleet) asked(s *storage) []sheep.OnStale {
 	return all
 }
 
-func TestAHolderThatLacksTheObjectIsToldOfAWriteWhenTheOthersHaveIt(t *testing.T) {
+func TestAStaleHolderMarksARangeDirtyAfterTheOthersHaveIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 3).withObject()
 		h := f.holders()
@@ -30,12 +30,12 @@ func TestAHolderThatLacksTheObjectIsToldOfAWriteWhenTheOthersHaveIt(t *testing.T
 		c := begin(func() error { return f.Fanout.Write(t.Context(), ref, &sheep.Write{Data: []byte("new")}) })
 		c.wantWaiting(t, "a holder has not taken it")
 		if got := f.asked(h[1]); !slices.Equal(got, []sheep.OnStale{sheep.StaleReject}) {
-			t.Errorf("the one that lacks the object was asked %v while another has not taken the write", got)
+			t.Errorf("the stale holder was asked %v while another has not taken the write", got)
 		}
 		close(hold)
 		c.wantEnd(t, nil)
 		if got := f.asked(h[1]); !slices.Equal(got, []sheep.OnStale{sheep.StaleReject, sheep.StaleMarkDirty}) {
-			t.Errorf("the one that lacks the object was asked %v", got)
+			t.Errorf("the stale holder was asked %v", got)
 		}
 		for _, s := range []*storage{h[0], h[2]} {
 			if got := f.asked(s); !slices.Equal(got, []sheep.OnStale{sheep.StaleReject}) || s.content() != "new" {
@@ -62,16 +62,16 @@ func TestAWriteIsNeverOnOneNodeOnly(t *testing.T) {
 			want := []sheep.OnStale{sheep.StaleReject, sheep.StaleSync}
 			for _, s := range f.nodes[1:] {
 				if got := f.asked(s); !slices.Equal(got, want[3-copies:]) || s.content() != "new" {
-					t.Errorf("%d copies: one that lacks the object was asked %v and has %q", copies, got, s.content())
+					t.Errorf("%d copies: a stale holder was asked %v and has %q", copies, got, s.content())
 				}
 			}
 		})
 	}
 }
 
-// TestWhoWaitsForAnAbsentNodeIsSentNoData: it would hold it in memory, which writes to other
+// TestAWaitingHolderIsSentNoData: it would hold it in memory, which writes to other
 // objects need.
-func TestWhoWaitsForAnAbsentNodeIsSentNoData(t *testing.T) {
+func TestAWaitingHolderIsSentNoData(t *testing.T) {
 	for copies := uint8(1); copies <= 3; copies++ {
 		synctest.Test(t, func(t *testing.T) {
 			f := newFleet(t, int(copies)).withObject()
@@ -100,8 +100,8 @@ func TestWhoWaitsForAnAbsentNodeIsSentNoData(t *testing.T) {
 	}
 }
 
-// A node that has only been told of a write is no proof that it is not lost.
-func TestWhoWasToldOfAWriteDoesNotCountForAFlush(t *testing.T) {
+// A holder that has only marked a range dirty does not have the data.
+func TestADirtyRangeDoesNotCountForAFlush(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 5).withObject()
 		h := f.holders()
@@ -114,7 +114,7 @@ func TestWhoWasToldOfAWriteDoesNotCountForAFlush(t *testing.T) {
 	})
 }
 
-func TestAReadDoesNotWaitForAHolderThatLacksTheObject(t *testing.T) {
+func TestAReadDoesNotWaitForAStaleHolder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 3).withObject()
 		if err := f.Fanout.Write(t.Context(), ref, create("there")); err != nil {

@@ -93,7 +93,7 @@ func (t *Table) State(id sheep.ObjectID) State {
 	return Unverified
 }
 
-// knows reports whether e is the current epoch, and no departure keeps all copies in doubt.
+// knows reports whether e is the current epoch, and no departure keeps all copies unverified.
 func (t *Table) knows(e sheep.Epoch) bool { return e != 0 && e == t.epoch && t.departed == 0 }
 
 // since returns the epoch in which this process found the copy of id up to date, or 0.

@@ -108,7 +108,7 @@ func (t *Table) SetAnswered(id sheep.ObjectID, answered bool) {
 	t.update(id, func(r *Record) { r.Answered = answered })
 }
 
-// MarkVerified records that the copy of id was equal to the truth in epoch e. It returns
+// MarkVerified records that the copy of id was equal to the authoritative one in epoch e. It returns
 // false and records nothing if e is over or MarkIntents is due.
 func (t *Table) MarkVerified(id sheep.ObjectID, e sheep.Epoch) bool {
 	if !t.knows(e) {

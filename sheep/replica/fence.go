@@ -9,75 +9,74 @@ import (
 	"sheepdog/sheep"
 )
 
-// A reign is what the replica knows of the owners of a VDI. Its times count from the
-// begin of the replica; 0 is never.
-type reign struct {
+// A fence is what the replica knows of the ownership of one VDI. Its times are nanoseconds
+// since Replica.began; 0 means never.
+type fence struct {
 	newest  atomic.Uint64 // generation that the log has granted
-	ended   atomic.Uint64 // generation of the last ownership after which there was none
-	changed atomic.Int64  // when data changed last, or somebody tried to change it
-	before  atomic.Int64  // likewise, under older generations
+	ended   atomic.Uint64 // last generation that ended without a successor
+	changed atomic.Int64  // time of the last attempt to change data
+	before  atomic.Int64  // value of changed when newest was granted
 }
 
-func (r *Replica) reign(vdi sheep.VDIID) *reign {
-	v, ok := r.reigns.Load(vdi)
+func (r *Replica) fence(vdi sheep.VDIID) *fence {
+	v, ok := r.fences.Load(vdi)
 	if !ok {
-		v, _ = r.reigns.LoadOrStore(vdi, new(reign))
+		v, _ = r.fences.LoadOrStore(vdi, new(fence))
 	}
-	return v.(*reign)
+	return v.(*fence)
 }
 
-// Fence takes note that the log has granted generation g of the ownership of vdi: older
-// ones are refused from now on.
+// Fence records that the log has granted generation g of vdi. From now on the replica
+// refuses older generations.
 func (r *Replica) Fence(vdi sheep.VDIID, g sheep.Generation) {
-	rg := r.reign(vdi)
+	f := r.fence(vdi)
 	for {
-		seen := rg.newest.Load()
+		seen := f.newest.Load()
 		if uint64(g) <= seen {
 			return
 		}
-		if rg.newest.CompareAndSwap(seen, uint64(g)) {
-			rg.before.Store(rg.changed.Load()) // after newest: what is admitted yet has been noted
+		if f.newest.CompareAndSwap(seen, uint64(g)) {
+			f.before.Store(f.changed.Load()) // every write that saw the old generation has set changed by now
 			return
 		}
 	}
 }
 
-// Free says that nobody owns vdi after the ownership with the generation g. Calls come in
-// the order of the cluster's log.
-func (r *Replica) Free(vdi sheep.VDIID, g sheep.Generation) { r.reign(vdi).ended.Store(uint64(g)) }
+// Free records that generation g of vdi has ended and the VDI has no owner. Calls must
+// come in log order.
+func (r *Replica) Free(vdi sheep.VDIID, g sheep.Generation) { r.fence(vdi).ended.Store(uint64(g)) }
 
-// checkUnowned refuses the read of a gateway that knows of no owner of vdi if there is
-// one, whose writes may be on some copies only. Reads go through it from now on.
+// checkUnowned refuses an Unowned read if vdi has an owner. The owner's writes may have
+// reached only some copies, so the read must go through the owner.
 func (r *Replica) checkUnowned(vdi sheep.VDIID) error {
-	rg := r.reign(vdi)
-	if g := rg.newest.Load(); rg.ended.Load() < g {
+	f := r.fence(vdi)
+	if g := f.newest.Load(); f.ended.Load() < g {
 		return fmt.Errorf("read of VDI %v, which has an owner since generation %d: %w", vdi, g, sheep.ErrStaleOwner)
 	}
 	return nil
 }
 
-// LastChange returns how long ago data of vdi changed here last before generation g was
-// granted, or false if that was in no reign that this replica knows of.
+// LastChange returns the time since the last change of vdi's data that arrived before
+// generation g was granted. It returns false if this incarnation has seen no such change.
 func (r *Replica) LastChange(ctx context.Context, vdi sheep.VDIID, g sheep.Generation) (time.Duration, bool, error) {
 	if err := r.awaitGeneration(ctx, vdi, g); err != nil {
 		return 0, false, err
 	}
-	last := r.reign(vdi).before.Load()
+	last := r.fence(vdi).before.Load()
 	return time.Since(r.began) - time.Duration(last), last != 0, nil
 }
 
-// checkGeneration refuses changes to an object under every generation but the newest.
-// Generation 0 is a read's.
+// checkGeneration accepts only the newest generation, and the generation 0 of reads.
 func (r *Replica) checkGeneration(id sheep.ObjectID, g sheep.Generation) error {
 	if g == 0 {
 		return nil
 	}
 	vdi := id.VDI()
-	rg := r.reign(vdi)
+	f := r.fence(vdi)
 	if !id.Metadata() {
-		rg.changed.Store(int64(time.Since(r.began)))
+		f.changed.Store(int64(time.Since(r.began)))
 	}
-	seen := sheep.Generation(rg.newest.Load())
+	seen := sheep.Generation(f.newest.Load())
 	switch {
 	case g == seen:
 		return nil
@@ -90,7 +89,7 @@ func (r *Replica) checkGeneration(id sheep.ObjectID, g sheep.Generation) error {
 // awaitGeneration returns nil once this node knows generation g of vdi, or a newer one. If
 // the log has never granted g, the error is sheep.ErrStaleOwner.
 func (r *Replica) awaitGeneration(ctx context.Context, vdi sheep.VDIID, g sheep.Generation) error {
-	newest := &r.reign(vdi).newest
+	newest := &r.fence(vdi).newest
 	if newest.Load() >= uint64(g) {
 		return nil
 	}

@@ -71,9 +71,9 @@ func TestOnlyTheNewestOwnerWrites(t *testing.T) {
 	}
 }
 
-// TestWhoKnowsOfNoOwnerReadsNothingOfItsWrites has reads come from gateways that have
+// TestAnUnownedReadIsRefusedWhileThereIsAnOwner has reads come from gateways that have
 // not heard of an owner, before, during and after its ownership.
-func TestWhoKnowsOfNoOwnerReadsNothingOfItsWrites(t *testing.T) {
+func TestAnUnownedReadIsRefusedWhileThereIsAnOwner(t *testing.T) {
 	r := &Replica{epoch: 3}
 	const vdi = 7
 	read := sheep.Ref{ID: sheep.DataObject(vdi, 0), Epoch: 3, Unowned: true}

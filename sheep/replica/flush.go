@@ -11,10 +11,11 @@ import (
 	"sheepdog/sheep"
 )
 
-// Flush makes every deferred write to vdi that this node has answered durable.
-// What this node may have lost of them when it started again, or others when
-// they left, it has from another node by then: should that one be the next to
-// fail, no older copy must pass for what was flushed.
+// Flush makes every deferred write to vdi durable that this node has answered.
+//
+// After a restart or a departure, a local copy may miss such writes. Flush verifies these
+// copies first. Otherwise a stale copy could pass for the flushed one after the next
+// failure.
 func (r *Replica) Flush(ctx context.Context, e sheep.Epoch, vdi sheep.VDIID) error {
 	if err := r.inEpoch(ctx, e, func() error { return nil }); err != nil {
 		return err
@@ -30,10 +31,10 @@ func (r *Replica) Flush(ctx context.Context, e sheep.Epoch, vdi sheep.VDIID) err
 		if !errors.Is(err, sheep.ErrIO) || len(bad) == 0 || r.store.Err() != nil {
 			return r.classifyError(sheep.InodeObject(vdi), err)
 		}
-		for _, id := range bad { // fetched from another node they are good, and durable
+		for _, id := range bad { // a fetched copy is durable
 			r.copies.MarkBad(id)
 			err := r.verifier.Verify(ctx, sheep.Ref{ID: id, Epoch: e})
-			if errors.Is(err, ErrNotHolder) { // until it is removed as surplus
+			if errors.Is(err, ErrNotHolder) { // flushes fail until the purge
 				err = fmt.Errorf("%w: the surplus copy of object %v is bad", sheep.ErrIO, id)
 			}
 			if err != nil {
@@ -43,8 +44,8 @@ func (r *Replica) Flush(ctx context.Context, e sheep.Epoch, vdi sheep.VDIID) err
 	}
 }
 
-// verifyWidth is how many objects a flush has compared at a time. A comparison mostly
-// waits for other nodes.
+// verifyWidth is how many objects a flush verifies at a time. A verification mostly waits
+// for other nodes.
 const verifyWidth = 8
 
 // verifyIntents verifies the objects of vdi that this node has written lately.

@@ -1,18 +1,13 @@
-// Package replica is the peer role of a node: it stands between whoever asks
-// (the fan-out of this node or of another) and the store, and decides whether
-// a request may touch the store at all.
+// Package replica is the peer role of a node. It stands between the fan-outs of all nodes
+// and the local store, and decides whether a request may reach the store.
 //
-// Three gates are checked under the lock that covers the application, not at
-// the door. The epoch: a request of an older one is refused, one of a newer
-// one waits until this node has caught up, and a new epoch is installed only
-// when everything admitted under the old one has been applied. The generation:
-// a write made under an ownership that has moved on is refused, and so is one that
-// the log has never granted. The state: a
-// copy that may have missed a write is compared with its peers before it is
-// read or changed, which recovery does on the replica's behalf.
+// The gate is a lock that covers both the checks and the store's operation. A request must
+// carry the node's epoch: an older one is refused, and a newer one waits. A write must
+// carry the newest generation that the log has granted. And the copy must be up to date:
+// otherwise recovery verifies it first.
 //
-// What the package promises: after Install(E) returns no write of an older
-// epoch reaches the store, whatever its sender or the network does.
+// After Install(E) has returned, no write of an older epoch reaches the store, whatever
+// its sender or the network does.
 package replica
 
 import (
@@ -39,7 +34,7 @@ type Verifier interface {
 	State(id sheep.ObjectID) State
 }
 
-// Epochs waits for this node to catch up.
+// Epochs lets the replica wait for the cluster log.
 type Epochs interface {
 	WaitEpoch(ctx context.Context, e sheep.Epoch) error
 
@@ -47,19 +42,19 @@ type Epochs interface {
 	Sync(ctx context.Context) error
 }
 
-// A State is what a node says of its copy of an object. If neither Exists nor
-// Removed is set the node knows nothing: that is no proof that there is no object.
+// A State describes one node's copy of an object. If neither Exists nor Removed is set,
+// the node knows nothing, and the object may still exist.
 type State struct {
 	ID          sheep.ObjectID
 	Exists      bool
 	Removed     bool        // the object was removed by the epoch Written
-	UpToDate    bool        // it is current in this epoch
+	UpToDate    bool        // the copy, or its absence, has every answered change
 	InIntentLog bool        // the intent log names it: a write may have been in flight or unsynced
 	Bad         bool        // it exists and cannot be read
 	Busy        bool        // the node serves clients at the moment
 	Written     sheep.Epoch // epoch of the latest write, or of the removal
-	Current     sheep.Epoch // the last epoch for which the copy was known to be current
-	Member      sheep.Epoch // the first epoch that this life of the node has been a member in; 0 if unknown
+	UpToDateIn  sheep.Epoch // the last epoch in which the copy was known to be up to date
+	Member      sheep.Epoch // the first epoch of the node's incarnation; 0 if unknown
 }
 
 // A Replica serves the copies that this node holds.
@@ -77,12 +72,12 @@ type Replica struct {
 	gate  sync.RWMutex
 	epoch sheep.Epoch // guarded by gate; 0 while not serving
 
-	reigns sync.Map // VDIID → *reign
+	fences sync.Map // VDIID → *fence
 
-	recalls [256]atomic.Uint32 // of the objects whose ids end in the index
+	recalls [256]atomic.Uint32 // counts recalls by the low byte of the object id
 }
 
-// ErrNotHolder is what a node answers that is not to hold the object.
+// ErrNotHolder says that placement gives the object to other nodes only.
 var ErrNotHolder = fmt.Errorf("%w: this node is not to hold it", sheep.ErrNoObject)
 
 // New returns a replica over st that refuses everything until Serve and
@@ -97,16 +92,16 @@ func (r *Replica) Serve(t *copies.Tracker, v Verifier, failed func(error)) {
 	r.copies, r.verifier, r.failed = t, v, failed
 }
 
-// Overflow sets what is told of changes without room. It must not wait, and reports
-// whether they are to be repeated, because this node is about to hold fewer objects.
-// It must be called before the first request.
+// Overflow sets a function that the replica calls when a change finds the disk full. fn
+// must not block. It returns true if this node is about to hold fewer objects; the sender
+// then repeats the change. The node calls Overflow before the first request.
 func (r *Replica) Overflow(fn func() bool) { r.overflow = fn }
 
-// Incarnation returns the number of this life of the daemon.
+// Incarnation returns this node's incarnation.
 func (r *Replica) Incarnation() sheep.Incarnation { return r.incarnation }
 
-// Ready returns when this node's copy, or its absence, is known to be current, or says
-// why that has no end here. That may take until absent nodes are back.
+// Ready verifies this node's copy as far as ref.OnStale asks. It may wait until absent
+// nodes are back.
 func (r *Replica) Ready(ctx context.Context, ref sheep.Ref) error {
 	if ref.OnStale == sheep.StaleMarkDirty || r.copies.UpToDate(ref) {
 		return nil
@@ -154,15 +149,14 @@ func (r *Replica) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32)
 	return r.withCopy(ctx, ref, func() error { return r.store.Read(ref.ID, ref.Size, p, off) })
 }
 
-// ReadAny is Read of a copy in any state: recovery asks for what is there.
+// ReadAny is Read of a copy in any state. Recovery fetches with it.
 func (r *Replica) ReadAny(ctx context.Context, ref sheep.Ref, p []byte, off uint32) error {
 	return r.inEpoch(ctx, ref.Epoch, func() error {
 		return r.noteBad(ref.ID, r.store.Read(ref.ID, ref.Size, p, off))
 	})
 }
 
-// noteBad returns err. If that says that the copy cannot be read, nobody is to ask
-// for it any more.
+// noteBad marks the copy bad if err is an I/O error of that copy alone. It returns err.
 func (r *Replica) noteBad(id sheep.ObjectID, err error) error {
 	if errors.Is(err, sheep.ErrIO) && r.store.Err() == nil {
 		r.copies.MarkBad(id)

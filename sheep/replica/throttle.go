@@ -9,37 +9,37 @@ import (
 
 // How background work gives way.
 const (
-	busyRate   = 50                     // requests a second from which on clients are at work
-	busyWindow = 100 * time.Millisecond // over which they are counted, at least
-	busyMemory = time.Second            // and at most
-	maxPause   = 400 * time.Millisecond // that a step of background work pauses, at most
+	busyRate   = 50                     // requests per second that make a node busy
+	busyWindow = 100 * time.Millisecond // shortest period over which the rate is measured
+	busyMemory = time.Second            // an older measurement is void
+	maxPause   = 400 * time.Millisecond // longest pause after a step
 )
 
-// A throttle lets background work give way to requests: while there are some, its
-// steps run one at a time, each followed by a pause of twice the time that it took.
+// A throttle makes background work give way to clients. While the node is busy, steps run
+// one at a time. Each then pauses for twice its duration.
 type throttle struct {
 	served atomic.Uint64 // requests of clients so far
-	slot   chan struct{} // has room for one: who put it in has the slot
+	slot   chan struct{} // semaphore of one; held during a step and its pause
 
 	mu    sync.Mutex
 	since time.Time // guarded by mu; the window began
 	count uint64    // guarded by mu; served at that time
 	busy  bool      // guarded by mu; in the window before
 
-	elsewhere time.Time // guarded by mu; when another node was last known to be busy
+	peerBusy time.Time // guarded by mu; when another node was last known to be busy
 }
 
 func newThrottle() *throttle { return &throttle{slot: make(chan struct{}, 1)} }
 
-// isBusy reports whether clients were at work lately, on this node or on one that
-// it works with.
+// isBusy reports whether this node, or a peer of its background work, has served clients
+// lately.
 func (c *throttle) isBusy(now time.Time) bool {
 	if c.serves(now) {
 		return true
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return now.Sub(c.elsewhere) < busyMemory
+	return now.Sub(c.peerBusy) < busyMemory
 }
 
 // serves reports whether this node has lately served clients.
@@ -59,16 +59,15 @@ func (c *throttle) serves(now time.Time) bool {
 // NoteRequest counts a request of a client. Background work gives way to these.
 func (r *Replica) NoteRequest() { r.throttle.served.Add(1) }
 
-// NoteBusy says that another node, which background work makes use of, serves
-// clients at the moment.
+// NoteBusy records that a peer of this node's background work is serving clients.
 func (r *Replica) NoteBusy() {
 	r.throttle.mu.Lock()
 	defer r.throttle.mu.Unlock()
-	r.throttle.elsewhere = time.Now()
+	r.throttle.peerBusy = time.Now()
 }
 
-// Background runs a step of background work, giving way to the requests that this
-// node, or one that said so, serves. It returns what fn returns, or why ctx has ended before fn began.
+// Background runs fn as one throttled step of background work. It returns the error of fn,
+// or the cause of ctx if fn never ran.
 func (r *Replica) Background(ctx context.Context, fn func() error) error {
 	c := r.throttle
 	if !c.isBusy(time.Now()) {

@@ -24,13 +24,6 @@ func (r *Replica) StartWrite(ctx context.Context, ref sheep.Ref, w *sheep.Write,
 	go r.writeWhenReady(ctx, ref, w, done)
 }
 
-// Write is StartWrite that waits for the answer.
-func (r *Replica) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
-	answer := make(chan error, 1)
-	r.StartWrite(ctx, ref, w, func(err error) { answer <- err })
-	return <-answer
-}
-
 // tryWrite is the one place where a write reaches the store. If the write has to wait,
 // the error is errAhead or errNotUpToDate.
 func (r *Replica) tryWrite(ctx context.Context, ref sheep.Ref, w *sheep.Write) (commit store.Commit, err error) {
@@ -80,21 +73,20 @@ func (r *Replica) answer(id sheep.ObjectID, commit store.Commit, err error, done
 	commit.Notify(func(err error) { done(r.classifyError(id, err)) })
 }
 
-// Remove removes this node's copy, durably, and so that a node which is absent
-// learns of it. If there is no copy it does the latter and returns
-// sheep.ErrNoObject.
+// Remove durably removes this node's copy, and leaves a tombstone for absent nodes.
+// Without a copy it still leaves the tombstone, and returns sheep.ErrNoObject.
 func (r *Replica) Remove(ctx context.Context, ref sheep.Ref) error {
 	var commit store.Commit
 	missing := false
 	err := r.copies.Replace(ref, func() error {
 		return r.Admit(ctx, ref, func() (err error) {
 			if ref.Trash != 0 {
-				commit, err = r.store.Trash(ref.ID, ref.Epoch, ref.Trash, r.currentAs(ref))
+				commit, err = r.store.Trash(ref.ID, ref.Epoch, ref.Trash, r.upToDateEpoch(ref))
 			} else {
 				commit, err = r.store.Remove(ref.ID, ref.Epoch)
 			}
 			if missing = errors.Is(err, sheep.ErrNoObject); missing {
-				return nil // its absence is current from now on
+				return nil // the absence is up to date from now on
 			}
 			return err
 		})
@@ -108,29 +100,31 @@ func (r *Replica) Remove(ctx context.Context, ref sheep.Ref) error {
 	return r.classifyError(ref.ID, err)
 }
 
-// currentAs returns the epoch of ref if this node's copy is known to be current, else 0.
-func (r *Replica) currentAs(ref sheep.Ref) sheep.Epoch {
+// upToDateEpoch returns ref.Epoch if this node's copy is up to date, else 0.
+func (r *Replica) upToDateEpoch(ref sheep.Ref) sheep.Epoch {
 	if r.copies.UpToDate(ref) {
 		return ref.Epoch
 	}
 	return 0
 }
 
-// Keep puts the first ref.Size bytes of this node's copy of an inode into the trash, too.
+// Keep copies the first ref.Size bytes of this node's copy of an inode into the trash.
 func (r *Replica) Keep(ctx context.Context, ref sheep.Ref) error {
 	var kept error
 	whole := ref
 	whole.Size = sheep.InodeSize
 	err := r.withCopy(ctx, whole, func() error {
 		kept = r.store.Keep(ref.ID, ref.Size, ref.Trash, ref.Epoch)
-		return nil // that the trash has no room says nothing of the copy
+		return nil // a failure of the trash must not mark the copy
 	})
 	return errors.Join(err, kept)
 }
 
-// Recall says that a node replaces its copy of the object by that of another. It may have
-// answered a change that the other has yet to get: whoever makes one makes it again.
+// Recall records that some holder is replacing its copy of the object. That holder may
+// lose a change that it has answered, so this node's fan-out repeats its in-flight
+// changes.
 func (r *Replica) Recall(id sheep.ObjectID) { r.recalls[id%256].Add(1) }
 
-// Recalls returns a number that Recall changes. Recalls of other objects may change it, too.
+// Recalls returns a counter that grows with each Recall of id. Objects share counters; a
+// false alarm costs one repeated change.
 func (r *Replica) Recalls(id sheep.ObjectID) uint32 { return r.recalls[id%256].Load() }

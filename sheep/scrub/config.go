@@ -4,8 +4,8 @@ import "time"
 
 // Defaults of Config.
 const (
-	DefaultRate  = 32 << 20
-	DefaultEvery = 7 * 24 * time.Hour
+	defaultRate  = 32 << 20
+	defaultEvery = 7 * 24 * time.Hour
 )
 
 // A Config says when and how fast a node scrubs. Its zero value does not scrub.
@@ -16,7 +16,7 @@ type Config struct {
 }
 
 // DefaultConfig scrubs once a week, slowly.
-func DefaultConfig() Config { return Config{Rate: DefaultRate, Every: DefaultEvery} }
+func DefaultConfig() Config { return Config{Rate: defaultRate, Every: defaultEvery} }
 
 // Hours are hours of the day by the local clock: From up to To, past midnight if To
 // comes before From. The zero Hours are all.

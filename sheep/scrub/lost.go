@@ -29,11 +29,11 @@ func (s *Scrubber) checkForced(ctx context.Context, view *cluster.View) {
 			s.state.left = append(s.state.left, id)
 		}
 	}
-	s.keepLocked()
+	s.saveLocked()
 }
 
-// lost returns the objects that maps name and no node has. Each node reads the maps of
-// the VDIs whose inode has its first copy there, so that together they read each once.
+// lost returns the mapped objects that no holder has. This node reads only the inodes
+// whose first holder it is, so the cluster reads each map once.
 func (s *Scrubber) lost(ctx context.Context) ([]sheep.ObjectID, error) {
 	ids, err := s.node.Store.IDs(0)
 	if err != nil {
@@ -64,30 +64,30 @@ func (s *Scrubber) lost(ctx context.Context) ([]sheep.ObjectID, error) {
 	return slices.Compact(all), nil // snapshots share objects
 }
 
-// lostTo returns the lost objects that the map of one inode names. It looks twice: an
-// object may be released between the look at the map and that at the copies.
+// lostTo returns the lost objects in the map of one inode. It searches twice, because a
+// client may release an object between the read of the map and that of the copies.
 func (s *Scrubber) lostTo(ctx context.Context, view *cluster.View, inode sheep.ObjectID) ([]sheep.ObjectID, error) {
-	look := func() ([]sheep.ObjectID, error) {
+	search := func() ([]sheep.ObjectID, error) {
 		named, err := s.node.Mapped(ctx, inode)
 		if err != nil {
 			return nil, fmt.Errorf("map of inode %v: %w", inode, err)
 		}
 		return s.nowhere(ctx, view, named)
 	}
-	first, err := look()
+	first, err := search()
 	if err != nil || len(first) == 0 {
 		return nil, err
 	}
-	if !s.sleep(ctx, blinking) {
+	if !s.sleep(ctx, rereadDelay) {
 		return nil, context.Cause(ctx)
 	}
-	again, err := look()
+	again, err := search()
 	return slices.DeleteFunc(again, func(id sheep.ObjectID) bool { return !slices.Contains(first, id) }), err
 }
 
-// nowhere returns those of ids of which no holder has a copy.
+// nowhere returns the ids of which no holder has a copy.
 func (s *Scrubber) nowhere(ctx context.Context, view *cluster.View, ids []sheep.ObjectID) ([]sheep.ObjectID, error) {
-	asked := make(map[int][]sheep.ObjectID) // by the place of the holder
+	asked := make(map[int][]sheep.ObjectID) // by the holder's index in view
 	left := make(map[sheep.ObjectID]int)    // holders that may have it
 	for _, id := range ids {
 		for _, at := range s.places(view, id) {
@@ -117,7 +117,7 @@ func (s *Scrubber) missing(ctx context.Context, view *cluster.View, at int, ids 
 	if at != view.Self {
 		missing, err := s.peers.Missing(ctx, peer(view, at), ids)
 		if err != nil {
-			err = fmt.Errorf("ask %v what it lacks: %w", view.Nodes[at], err)
+			err = fmt.Errorf("ask %v for its missing copies: %w", view.Nodes[at], err)
 		}
 		return missing, err
 	}
@@ -128,21 +128,21 @@ func (s *Scrubber) missing(ctx context.Context, view *cluster.View, at int, ids 
 	}), err
 }
 
-// reconsider looks at the next of the objects that are listed, now and then, and takes it
-// off the list if all copies are there and equal: a person has decided meanwhile.
-func (s *Scrubber) reconsider(ctx context.Context, view *cluster.View) {
+// recheckListed compares one listed object every saveEvery. If an operator has repaired
+// the object meanwhile, it leaves the list.
+func (s *Scrubber) recheckListed(ctx context.Context, view *cluster.View) {
 	s.mu.Lock()
 	listed := s.state.left
-	if len(listed) == 0 || time.Since(s.looked) < keepEvery {
+	if len(listed) == 0 || time.Since(s.rechecked) < saveEvery {
 		s.mu.Unlock()
 		return
 	}
 	id := listed[0]
-	s.state.left = append(listed[1:len(listed):len(listed)], id) // the others have their turn
+	s.state.left = append(listed[1:len(listed):len(listed)], id) // round robin
 	s.mu.Unlock()
-	s.looked = time.Now()
+	s.rechecked = time.Now()
 	holders := s.places(view, id)
-	if len(holders) > 0 && !Same(s.look(ctx, view, id, holders)) {
+	if len(holders) > 0 && !Same(s.readCopies(ctx, view, id, holders)) {
 		return
 	}
 	s.mu.Lock()
@@ -150,7 +150,7 @@ func (s *Scrubber) reconsider(ctx context.Context, view *cluster.View) {
 	s.state.left = slices.DeleteFunc(s.state.left, func(o sheep.ObjectID) bool { return o == id })
 }
 
-// places returns the nodes that are to hold the object, none if nobody knows its VDI.
+// places returns the holders of the object, or none if its VDI is unknown.
 func (s *Scrubber) places(view *cluster.View, id sheep.ObjectID) []int {
 	ref, known := s.cluster.Ref(id)
 	if !known {

@@ -13,11 +13,11 @@ import (
 	"sheepdog/sheep/cluster"
 )
 
-// duty returns those of ids that this node is to compare: those whose first copy
-// it holds, and those whose first copy is not there.
-func (s *Scrubber) duty(ctx context.Context, view *cluster.View, ids []sheep.ObjectID) ([]sheep.ObjectID, error) {
+// assigned returns the ids that this node must compare: it is their first holder, or their
+// first holder has no copy.
+func (s *Scrubber) assigned(ctx context.Context, view *cluster.View, ids []sheep.ObjectID) ([]sheep.ObjectID, error) {
 	var mine []sheep.ObjectID
-	others := make(map[int][]sheep.ObjectID) // by the node that has the duty
+	others := make(map[int][]sheep.ObjectID) // by first holder
 	for _, id := range ids {
 		holders := s.holders(view, id)
 		switch {
@@ -31,7 +31,7 @@ func (s *Scrubber) duty(ctx context.Context, view *cluster.View, ids []sheep.Obj
 	for at, theirs := range others {
 		missing, err := s.peers.Missing(ctx, peer(view, at), theirs)
 		if err != nil {
-			return nil, fmt.Errorf("ask %v what it lacks: %w", view.Nodes[at], err)
+			return nil, fmt.Errorf("ask %v for its missing copies: %w", view.Nodes[at], err)
 		}
 		mine = append(mine, missing...)
 	}
@@ -39,8 +39,8 @@ func (s *Scrubber) duty(ctx context.Context, view *cluster.View, ids []sheep.Obj
 	return mine, nil
 }
 
-// holders returns the nodes that are to hold the object, none if it is not made
-// of copies.
+// holders returns the holders whose copies the scrub compares. It returns none for strips,
+// single copies, and the remains of an unknown VDI.
 func (s *Scrubber) holders(view *cluster.View, id sheep.ObjectID) []int {
 	ref, known := s.cluster.Ref(id)
 	if !known || ref.Policy.Erasure() || ref.Policy.Width() < 2 {
@@ -54,27 +54,26 @@ func peer(view *cluster.View, at int) client.Peer {
 	return client.Peer{Node: view.Nodes[at], Incarnation: m.Incarnation}
 }
 
-// looks is how often the copies of an object that is being written are compared
-// before that is left to the next pass, and how long it pauses in between: an object
-// that is being removed has copies here and there for a moment.
+// Copies differ for a moment while a write or a removal is in flight. So the scrub reads
+// them again after rereadDelay. After maxRereads it leaves a busy object to the next pass.
 const (
-	looks    = 5
-	blinking = 300 * time.Millisecond
+	maxRereads  = 5
+	rereadDelay = 300 * time.Millisecond
 )
 
-// object compares the copies of one object, makes them equal if they are not, and
-// returns how many bytes that was about.
+// object compares and repairs the copies of one object. It returns the object's size, or 0
+// if it skipped the object.
 func (s *Scrubber) object(ctx context.Context, view *cluster.View, id sheep.ObjectID) uint32 {
 	holders := s.holders(view, id)
-	copies := s.look(ctx, view, id, holders)
-	for range looks {
+	copies := s.readCopies(ctx, view, id, holders)
+	for range maxRereads {
 		if Same(copies) {
 			return s.compared(id, false, false)
 		}
-		if !s.sleep(ctx, blinking) {
+		if !s.sleep(ctx, rereadDelay) {
 			return 0
 		}
-		again := s.look(ctx, view, id, holders)
+		again := s.readCopies(ctx, view, id, holders)
 		if Unchanged(copies, again) {
 			return s.differing(ctx, view, id, holders, again)
 		}
@@ -83,8 +82,8 @@ func (s *Scrubber) object(ctx context.Context, view *cluster.View, id sheep.Obje
 	return 0
 }
 
-// look reads all copies.
-func (s *Scrubber) look(ctx context.Context, view *cluster.View, id sheep.ObjectID, holders []int) []Copy {
+// readCopies asks all holders at once for the digests of their copies.
+func (s *Scrubber) readCopies(ctx context.Context, view *cluster.View, id sheep.ObjectID, holders []int) []Copy {
 	copies := make([]Copy, len(holders))
 	var wg sync.WaitGroup
 	for i, at := range holders {
@@ -101,15 +100,15 @@ func (s *Scrubber) look(ctx context.Context, view *cluster.View, id sheep.Object
 	return copies
 }
 
-// differing deals with copies that are not equal, unless a node does not answer,
-// the object is gone, or recovery is about to deal with it.
+// differing repairs copies that differ, and returns what object returns. It skips the
+// object if a holder did not answer, the object is gone, or recovery has started.
 func (s *Scrubber) differing(ctx context.Context, view *cluster.View, id sheep.ObjectID, holders []int, copies []Copy) uint32 {
 	absent := !slices.ContainsFunc(copies, func(c Copy) bool { return c.Exists() })
 	unsure := slices.ContainsFunc(copies, func(c Copy) bool { return c.Err != nil })
 	if absent || unsure || ctx.Err() != nil || s.cluster.View().Epoch != view.Epoch || !s.node.Recovery.AllUpToDate(view.Epoch) {
 		return 0
 	}
-	v := Judge(copies, false)
+	v := ChooseCopy(copies, false)
 	if v.Right < 0 {
 		s.log.Error("copies differ, and only a person can tell which is right: dog vdi check", "oid", id, "epoch", view.Epoch, "err", v.Why)
 		return s.compared(id, true, false)
@@ -118,10 +117,10 @@ func (s *Scrubber) differing(ctx context.Context, view *cluster.View, id sheep.O
 	var wrong []string
 	for _, i := range v.Wrong {
 		wrong = append(wrong, copies[i].Node.String())
-		errs = append(errs, s.mend(ctx, view, id, holders[i], copies[v.Right].Node))
+		errs = append(errs, s.repair(ctx, view, id, holders[i], copies[v.Right].Node))
 	}
 	err := errors.Join(errs...)
-	if err == nil && !Same(s.look(ctx, view, id, holders)) {
+	if err == nil && !Same(s.readCopies(ctx, view, id, holders)) {
 		err = errors.New("they differ again")
 	}
 	if err != nil {
@@ -133,18 +132,18 @@ func (s *Scrubber) differing(ctx context.Context, view *cluster.View, id sheep.O
 	return s.compared(id, true, err == nil)
 }
 
-// mend replaces the copy of the node at by that of right.
-func (s *Scrubber) mend(ctx context.Context, view *cluster.View, id sheep.ObjectID, at int, right sheep.Node) error {
+// repair makes the node with index at fetch the copy of right.
+func (s *Scrubber) repair(ctx context.Context, view *cluster.View, id sheep.ObjectID, at int, right sheep.Node) error {
 	if at == view.Self {
 		return s.node.Recovery.Repair(ctx, id, right.Addr)
 	}
 	return s.peers.Repair(ctx, peer(view, at), id, right.Addr)
 }
 
-// maxLeft bounds the objects that are remembered to differ.
+// maxLeft bounds the list of objects that need an operator.
 const maxLeft = 1024
 
-// compared counts an object.
+// compared counts an object, updates the list, and returns the object's size.
 func (s *Scrubber) compared(id sheep.ObjectID, differing, repaired bool) uint32 {
 	ref, _ := s.cluster.Ref(id)
 	s.mu.Lock()

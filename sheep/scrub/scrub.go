@@ -60,10 +60,10 @@ type Cluster interface {
 	Ref(id sheep.ObjectID) (ref sheep.Ref, known bool)
 }
 
-// How often things are looked at and kept that change without an event.
+// The periods of the work that no event triggers.
 const (
-	lookEvery = time.Second      // whether recovery has ended, or the hours have begun
-	keepEvery = 15 * time.Second // how far a pass has come
+	pollEvery = time.Second      // has recovery ended, have the hours begun?
+	saveEvery = 15 * time.Second // a restart repeats at most so much of a pass
 )
 
 // A Scrubber compares the copies of objects for one node.
@@ -74,9 +74,9 @@ type Scrubber struct {
 	cfg     Config
 	log     *slog.Logger
 
-	kept   time.Time   // when the state was kept last; Run's own
-	looked time.Time   // when a listed object was looked at last; Run's own
-	forced sheep.Epoch // the last forced recovery whose losses are listed; Run's own
+	saved     time.Time   // Run's own; the last save of the state
+	rechecked time.Time   // Run's own; the last recheck of a listed object
+	forced    sheep.Epoch // the last forced recovery whose losses are listed; Run's own
 
 	mu    sync.Mutex
 	state state // guarded by mu
@@ -121,8 +121,8 @@ func (s *Scrubber) Run(ctx context.Context) error {
 		}
 		if !s.began(view) {
 			s.checkForced(ctx, view)
-			s.reconsider(ctx, view)
-			if !s.sleep(ctx, lookEvery) {
+			s.recheckListed(ctx, view)
+			if !s.sleep(ctx, pollEvery) {
 				return nil
 			}
 			continue
@@ -133,8 +133,7 @@ func (s *Scrubber) Run(ctx context.Context) error {
 	}
 }
 
-// quiet returns once the cluster serves, no node is in recovery, and the hours are
-// right.
+// quiet waits until the cluster is healed and the scrub's hours have begun.
 func (s *Scrubber) quiet(ctx context.Context) (*cluster.View, error) {
 	for {
 		changed := s.cluster.Changed()
@@ -147,7 +146,7 @@ func (s *Scrubber) quiet(ctx context.Context) (*cluster.View, error) {
 		if quiet && ctx.Err() == nil {
 			return view, nil
 		}
-		timer := time.NewTimer(lookEvery)
+		timer := time.NewTimer(pollEvery)
 		select {
 		case <-changed:
 		case <-timer.C:
@@ -191,7 +190,8 @@ func (s *Scrubber) began(view *cluster.View) bool {
 	return true
 }
 
-// load makes the state that of the cluster created at ctime.
+// load reads the saved state once. It starts afresh if the state is damaged, or belongs to
+// a cluster with another creation time.
 func (s *Scrubber) load(ctime uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -207,23 +207,22 @@ func (s *Scrubber) load(ctime uint64) {
 	}
 	if s.state.ctime != ctime {
 		s.state = state{ctime: ctime, since: uint64(time.Now().Unix())}
-		s.keepLocked()
+		s.saveLocked()
 	}
 }
 
-// keepLocked has the store remember how far the pass has come. The caller holds mu.
-func (s *Scrubber) keepLocked() {
-	s.kept = time.Now()
+// saveLocked writes the state to the store. The caller holds mu.
+func (s *Scrubber) saveLocked() {
+	s.saved = time.Now()
 	if err := s.node.Store.SetScrubState(s.state.append(nil)); err != nil {
 		s.log.Error("the store does not remember how far the scrub has come", "err", err)
 	}
 }
 
-// batch is how many objects are looked at before the holders are asked which of
-// them they lack.
+// batch bounds the object ids in one request to a holder.
 const batch = 4096
 
-// pass goes on with the pass that is under way until its end.
+// pass runs the current pass from its cursor to the end. It fails only when ctx ends.
 func (s *Scrubber) pass(ctx context.Context) error {
 	pace := pacer{rate: s.cfg.Rate}
 	for {
@@ -236,11 +235,11 @@ func (s *Scrubber) pass(ctx context.Context) error {
 		s.mu.Unlock()
 		ids, err := s.node.Store.IDs(from)
 		ids = ids[:min(len(ids), batch)]
-		var duty, lost []sheep.ObjectID
+		var assigned, lost []sheep.ObjectID
 		switch {
 		case err != nil:
 		case len(ids) > 0:
-			duty, err = s.duty(ctx, view, ids)
+			assigned, err = s.assigned(ctx, view, ids)
 		default:
 			if lost, err = s.lost(ctx); err == nil {
 				s.end(lost)
@@ -249,17 +248,17 @@ func (s *Scrubber) pass(ctx context.Context) error {
 		}
 		if err != nil {
 			s.log.Debug("the scrub waits", "err", err)
-			if !s.sleep(ctx, lookEvery) {
+			if !s.sleep(ctx, pollEvery) {
 				return context.Cause(ctx)
 			}
 			continue
 		}
-		for _, id := range duty {
+		for _, id := range assigned {
 			if err := s.step(ctx, id, &pace); err != nil {
 				return err
 			}
 		}
-		s.moved(ids[len(ids)-1] + 1)
+		s.advance(ids[len(ids)-1] + 1)
 	}
 }
 
@@ -277,25 +276,25 @@ func (s *Scrubber) step(ctx context.Context, id sheep.ObjectID, pace *pacer) err
 	if err != nil || ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	s.moved(id + 1)
+	s.advance(id + 1)
 	if wait := pace.spent(time.Now(), size); wait > 0 && !s.sleep(ctx, wait) {
 		return context.Cause(ctx)
 	}
 	return nil
 }
 
-// moved says that the pass has come to the object next.
-func (s *Scrubber) moved(next sheep.ObjectID) {
+// advance sets the cursor to next, and saves the state if that is due.
+func (s *Scrubber) advance(next sheep.ObjectID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.state.cursor = next
-	if time.Since(s.kept) >= keepEvery {
-		s.keepLocked()
+	if time.Since(s.saved) >= saveEvery {
+		s.saveLocked()
 	}
 }
 
-// end ends the pass, which has found that some objects are lost. What still differs
-// stays listed until it is equal or gone.
+// end finishes the pass and lists the lost objects. An object that still differs stays
+// listed until it is repaired or removed.
 func (s *Scrubber) end(lost []sheep.ObjectID) {
 	ids, err := s.node.Store.IDs(0)
 	s.mu.Lock()
@@ -309,7 +308,7 @@ func (s *Scrubber) end(lost []sheep.ObjectID) {
 	p.Differing += uint64(len(lost))
 	p.Ended = uint64(time.Now().Unix())
 	s.state.last, s.state.now, s.state.cursor = p, report.ScrubPass{}, 0
-	s.keepLocked()
+	s.saveLocked()
 	level := slog.LevelInfo
 	if p.Differing > 0 {
 		level = slog.LevelWarn
@@ -321,7 +320,7 @@ func (s *Scrubber) end(lost []sheep.ObjectID) {
 // A pacer keeps to a rate.
 type pacer struct {
 	rate uint64    // bytes a second; 0 is no limit
-	free time.Time // when what was spent so far is paid for
+	free time.Time // when all spent bytes are paid for
 }
 
 // spent says that n bytes were spent, and returns how long to wait.
@@ -330,7 +329,7 @@ func (p *pacer) spent(now time.Time, n uint32) time.Duration {
 		return 0
 	}
 	if p.free.Before(now.Add(-time.Second)) {
-		p.free = now // what was not used in a pause is gone
+		p.free = now // a pause earns no burst
 	}
 	p.free = p.free.Add(time.Duration(float64(n) / float64(p.rate) * float64(time.Second)))
 	return p.free.Sub(now)

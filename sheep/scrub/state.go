@@ -27,13 +27,13 @@ const (
 	stateHead  = 152
 )
 
-// state is what a Scrubber has to know to go on.
+// state is what a Scrubber needs to resume after a restart.
 type state struct {
 	ctime  uint64
 	since  uint64
 	cursor sheep.ObjectID
 	last   report.ScrubPass
-	now    report.ScrubPass // runs if it has begun
+	now    report.ScrubPass // the running pass, or zero
 	left   []sheep.ObjectID
 }
 
@@ -63,7 +63,7 @@ func stateSum(b []byte) uint32 {
 	return crc32.Checksum(b[12:], crc32.MakeTable(crc32.Castagnoli))
 }
 
-// decodeState decodes b.
+// decodeState returns proto.ErrMalformed unless b is a whole, undamaged state.
 func decodeState(b []byte) (s state, err error) {
 	le := binary.LittleEndian
 	if len(b) < stateHead || string(b[:8]) != stateMagic || le.Uint32(b[8:]) != stateSum(b) || le.Uint32(b[12:]) != 0 {

@@ -50,7 +50,7 @@ func (d *Daemon) CopyOf(ctx context.Context, id sheep.ObjectID) (proto.CopyRepor
 
 // wireState encodes the replica's state of a copy.
 func wireState(s replica.State) proto.CopyState {
-	out := proto.CopyState{ID: s.ID, WriteEpoch: s.Written, UpToDateEpoch: s.Current, MemberEpoch: s.Member}
+	out := proto.CopyState{ID: s.ID, WriteEpoch: s.Written, UpToDateEpoch: s.UpToDateIn, MemberEpoch: s.Member}
 	set := func(bit proto.CopyBits, on bool) {
 		if on {
 			out.Bits |= bit

@@ -91,7 +91,7 @@ func (c *checker) repair(ctx context.Context, id sheep.ObjectID, copies []scrub.
 			present++
 		}
 	}
-	decision := scrub.Judge(copies, c.force)
+	decision := scrub.ChooseCopy(copies, c.force)
 	if decision.Right < 0 {
 		text := fmt.Sprintf("no majority of %v: %s", id, decision.Why)
 		if present == 0 {

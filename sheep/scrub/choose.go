@@ -9,8 +9,8 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// A Copy is one of the copies of an object, as the node that should hold it
-// describes it. Err is why it does not answer.
+// A Copy is a holder's report on its copy of an object. Err is set if the holder did not
+// answer.
 type Copy struct {
 	Node sheep.Node
 	proto.CopyReport
@@ -22,7 +22,7 @@ func (c *Copy) readable() bool {
 	return c.Err == nil && c.Exists() && c.Bits&proto.CopyBad == 0 && c.Read == proto.ResultSuccess
 }
 
-// agrees reports whether two copies are the same thing, wherever they are.
+// agrees reports whether both copies are readable and equal.
 func (c *Copy) agrees(o *Copy) bool {
 	return c.readable() && o.readable() && c.Digest == o.Digest
 }
@@ -37,8 +37,8 @@ func Same(copies []Copy) bool {
 	return len(copies) > 0
 }
 
-// Unchanged reports whether two looks at the copies of an object have seen the
-// same.
+// Unchanged reports whether two readings of an object's copies gave the same result. Only
+// then is a difference real, and not a write in flight.
 func Unchanged(a, b []Copy) bool {
 	return slices.EqualFunc(a, b, func(a, b Copy) bool {
 		return a.Node.Addr == b.Node.Addr && a.Exists() == b.Exists() && a.Digest == b.Digest && a.Read == b.Read &&
@@ -48,17 +48,15 @@ func Unchanged(a, b []Copy) bool {
 
 // A Verdict says which copy of an object is right.
 type Verdict struct {
-	Right int    // index of the copy that is to replace those that differ; -1 if nobody can tell
-	Wrong []int  // the copies that are to be replaced
+	Right int    // index of the right copy; -1 if there is none, or in a tie
+	Wrong []int  // indexes of the copies to replace
 	Why   string // for people: why that copy, or why none
 }
 
-// Judge decides between copies of an object that are not all the same. It is the
-// right of the majority of those that can be read; else of the one that was
-// written in the newest epoch. If several are equally new, force takes that of the
-// node which has been a member longest. Copies that wait for recovery have a say
-// only if all do.
-func Judge(copies []Copy, force bool) Verdict {
+// ChooseCopy decides between copies that differ. The majority of the readable copies wins,
+// else the newest write epoch. With force, the oldest member wins a tie. Unverified copies
+// count only if no readable copy is up to date.
+func ChooseCopy(copies []Copy, force bool) Verdict {
 	v := Verdict{Right: -1}
 	voters := electorate(copies)
 	if len(voters) == 0 {
@@ -82,19 +80,19 @@ func Judge(copies []Copy, force bool) Verdict {
 	return v
 }
 
-// electorate returns the copies that have a say.
+// electorate returns the indexes of the copies that vote.
 func electorate(copies []Copy) []int {
-	var all, trusted []int
+	var all, upToDate []int
 	for i := range copies {
 		if copies[i].readable() {
 			all = append(all, i)
 			if copies[i].UpToDate() {
-				trusted = append(trusted, i)
+				upToDate = append(upToDate, i)
 			}
 		}
 	}
-	if len(trusted) > 0 {
-		return trusted
+	if len(upToDate) > 0 {
+		return upToDate
 	}
 	return all
 }
@@ -118,8 +116,8 @@ func majority(copies []Copy, voters []int) (int, string) {
 	return -1, ""
 }
 
-// newest returns the copy that was written in the newest epoch, or -1 if copies
-// that were differ.
+// newest returns the copy with the newest write epoch. If several such copies differ, it
+// returns -1 unless force is set.
 func newest(copies []Copy, voters []int, force bool) (int, string) {
 	best := voters[0]
 	for _, i := range voters {

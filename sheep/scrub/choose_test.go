@@ -79,7 +79,7 @@ func TestWhichCopyIsRight(t *testing.T) {
 			if scrub.Same(all) {
 				t.Error("the copies count as the same")
 			}
-			v := scrub.Judge(all, test.force)
+			v := scrub.ChooseCopy(all, test.force)
 			if v.Right != test.right || !slices.Equal(v.Wrong, test.wrong) || !strings.Contains(v.Why, test.why) {
 				t.Errorf("got %+v, want %d to replace %v because of %q", v, test.right, test.wrong, test.why)
 			}
