@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"sheepdog/tests/native"
+	"sheepdog/tests/powerfs"
 )
 
 // TestAllKilledAtOnce kills all sheep at one instant under load, and starts them
@@ -25,31 +26,44 @@ func TestAllKilledAtOnce(t *testing.T) {
 	s.startShared(t)
 	begin := time.Now()
 	for round := 1; rounds == 0 && time.Since(begin) < enough || round <= rounds; round++ {
-		ctx, cancel := context.WithCancel(t.Context())
-		back.start(ctx, t, nil)
-		time.Sleep(time.Duration(100+rng.IntN(2000)) * time.Millisecond) // the moment of the failure
-		failed(t, s.clients)
-		s.Kill()
-		cancel()
-		if err := <-back.done; err != nil {
-			t.Fatalf("back: %v", err)
-		}
-		order := rng.Perm(len(s.Nodes))
-		for _, i := range order {
-			s.Nodes[i].Start()
-		}
-		t.Logf("round %d, started in the order %v: whole again after %v", round, order, s.WaitRecovered().Round(time.Millisecond))
-		dev, err := native.Open(t.Context(), native.Config{Servers: socks(s.Hosts, order[0])}, back.name)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := back.load.Verify(t.Context(), dev, true); err != nil {
-			t.Fatalf("round %d: %v", round, err)
-		}
-		dev.Close()
+		s.killAll(t, rng, nil, func() {
+			time.Sleep(time.Duration(100+rng.IntN(2000)) * time.Millisecond) // the moment of the failure
+		})
 	}
 	back.start(t.Context(), t, s.stop)
 	s.check(t)
+}
+
+// killAll runs the write-back client during before. Then it kills that client and all sheep,
+// cuts the power of the disks, restarts the sheep, and verifies what the client had flushed.
+func (s *storm) killAll(t *testing.T, rng *rand.Rand, disks []*powerfs.FS, before func()) {
+	t.Helper()
+	back := s.clients[1]
+	ctx, cancel := context.WithCancel(t.Context())
+	back.start(ctx, t, nil)
+	before()
+	failed(t, s.clients)
+	s.Kill()
+	cancel()
+	if err := <-back.done; err != nil {
+		t.Fatalf("back: %v", err)
+	}
+	for _, d := range disks {
+		d.Cut(rng.Uint64())
+	}
+	order := rng.Perm(len(s.Nodes))
+	for _, i := range order {
+		s.Nodes[i].Start()
+	}
+	t.Logf("all killed and started in the order %v: whole again after %v", order, s.WaitRecovered().Round(time.Millisecond))
+	dev, err := native.Open(t.Context(), native.Config{Servers: socks(s.Hosts, order[0])}, back.name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer dev.Close()
+	if err := back.load.Verify(t.Context(), dev, true); err != nil {
+		t.Fatal(err)
+	}
 }
 
 // killRounds returns how often to kill all: SHEEP_TEST_ROUNDS, or 0, which is as

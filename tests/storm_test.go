@@ -71,6 +71,13 @@ func newStorm(t *testing.T, seed uint64) *storm {
 	}
 	s.LimitDisk(smallHost, 2<<30)
 	form(t, s.Hosts, 3)
+	s.addClients(t, seed)
+	return s
+}
+
+// addClients makes the disks, with the cluster's default policy, and their clients.
+func (s *storm) addClients(t *testing.T, seed uint64) {
+	t.Helper()
 	s.clients = newHostClients(t, s.Hosts, seed, 32<<20)
 	s.Dog(0, nil, "cluster", "lock", "off") // several gateways use one disk
 	for i, d := range []*sharedDisk{newNativeShared(t, s.Hosts), newNBDShared(t, s.Hosts)} {
@@ -78,7 +85,6 @@ func newStorm(t *testing.T, seed uint64) *storm {
 	}
 	s.namesake = &namesake{h: s.Hosts, rng: rand.New(rand.NewPCG(seed, 5))}
 	s.snapshots = &snapshots{h: s.Hosts, rng: rand.New(rand.NewPCG(seed, 6)), disk: s.clients[0].name, sums: map[string][sha256.Size]byte{}}
-	return s
 }
 
 func (s *storm) start(t *testing.T) {
@@ -136,6 +142,14 @@ func TestStorm(t *testing.T) {
 	s := newStorm(t, seed)
 	faults := schedule(s.Hosts, rand.New(rand.NewPCG(seed, 3)), d)
 	s.start(t)
+	s.suffer(t, faults)
+	s.check(t)
+	leaks(t, s)
+}
+
+// suffer injects the faults, each at its time.
+func (s *storm) suffer(t *testing.T, faults []fault) {
+	t.Helper()
 	begin := time.Now()
 	for _, f := range faults {
 		time.Sleep(time.Until(begin.Add(f.at))) // the moment of the fault
@@ -143,8 +157,6 @@ func TestStorm(t *testing.T) {
 		t.Logf("%6.2fs %s %s", time.Since(begin).Seconds(), s.progress(), f.what)
 		f.do(t)
 	}
-	s.check(t)
-	leaks(t, s)
 }
 
 // autopsy fails the test if a client has ended. It first restarts all machines, and

@@ -44,20 +44,20 @@ func runCache(t *bench, cfg config) string {
 		for _, op := range []string{"read", "write"} {
 			for _, depth := range []int{1, 16} {
 				j := job{name: fmt.Sprintf("%s, 4 KiB random %s, depth %d", door, op, depth), write: op == "write", block: 4 << 10, depth: depth}
-				b.WriteString(cacheRow(t, cfg, j.name, devices, func(d load.Device) float64 {
+				b.WriteString(deviceRow(t, cfg, j.name, devices, func(d load.Device) float64 {
 					f, _ := measure(t, cfg, j, d)
 					return f.perSecond
 				}))
 			}
 		}
-		b.WriteString(cacheRow(t, cfg, door+", 1000 scattered blocks and a flush", devices, func(d load.Device) float64 { return scatter(t, d) }))
+		b.WriteString(deviceRow(t, cfg, door+", 1000 scattered blocks and a flush", devices, func(d load.Device) float64 { return scatter(t, d) }))
 	}
 	return b.String()
 }
 
-// cacheRow runs a case on all devices in turns. It flushes after each run, so that no push
+// deviceRow runs a case on all devices in turns. It flushes after each run, so that no push
 // disturbs the next device.
-func cacheRow(t *bench, cfg config, name string, devices []load.Device, rate func(load.Device) float64) string {
+func deviceRow(t *bench, cfg config, name string, devices []load.Device, rate func(load.Device) float64) string {
 	if !strings.Contains(name, cfg.only) {
 		return ""
 	}

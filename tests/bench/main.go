@@ -30,6 +30,7 @@ type config struct {
 	only    string
 	nbd     bool
 	cache   bool
+	erasure bool
 	rebuild bool
 	sheepfs bool
 	report  string
@@ -62,6 +63,8 @@ func main() {
 		table = runNBD(t, cfg)
 	case cfg.cache:
 		table = runCache(t, cfg)
+	case cfg.erasure:
+		table = runErasure(t, cfg)
 	case cfg.rebuild:
 		table = runRebuild(t, cfg)
 	case cfg.sheepfs:
@@ -92,6 +95,7 @@ func parse() (config, error) {
 	flag.StringVar(&cfg.only, "only", "", "run only the cases whose name contains this")
 	flag.BoolVar(&cfg.nbd, "nbd", false, "measure NBD beside nbdkit and qemu-nbd instead of the native protocol")
 	flag.BoolVar(&cfg.cache, "cache", false, "measure the object cache beside no cache and qemu-nbd instead")
+	flag.BoolVar(&cfg.erasure, "erasure", false, "measure 4:2 beside three copies on six nodes instead")
 	flag.BoolVar(&cfg.rebuild, "rebuild", false, "measure what clients feel while a node that lost its disk recovers")
 	flag.BoolVar(&cfg.sheepfs, "sheepfs", false, "measure a mount of sheepfs beside the client library instead")
 	flag.StringVar(&cfg.report, "report", "", "file to write the table into, between its markers")
