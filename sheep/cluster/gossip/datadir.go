@@ -51,6 +51,11 @@ func openDataDir(dir string, room func() bool) (*dataDir, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open the cluster's log: %w", err)
 	}
+	// The database syncs its content, but not its name. Without that name the node would
+	// forget its id and its votes in a power cut.
+	if err := cmp.Or(syncDir(dir), syncDir(filepath.Dir(dir))); err != nil {
+		return nil, errors.Join(fmt.Errorf("open the cluster's log: %w", err), s.close())
+	}
 	h := &dataDir{logStore: s, dir: dir}
 	if err := cmp.Or(h.identify(), h.resetIfAsked()); err != nil {
 		return nil, errors.Join(fmt.Errorf("open the cluster's log: %w", err), s.close())
