@@ -16,7 +16,7 @@ func TestCodedStorm(t *testing.T) {
 	seed := seed(t)
 	rng := rand.New(rand.NewPCG(seed, 7))
 	disks, dirs := newDisks(t, 6+rng.IntN(3))
-	s := &storm{Hosts: harness.NewHosts(t, len(dirs), gossipArgs()), stop: make(chan struct{})}
+	s := &storm{Hosts: harness.NewHosts(t, len(dirs), gossipArgs("--journal-size", "4M")), stop: make(chan struct{})}
 	for i, n := range s.Nodes {
 		n.Dir = dirs[i]
 	}

@@ -24,7 +24,10 @@ func runErasure(t *bench, cfg config) string {
 		} else {
 			policies, head = policies[1:], head+" C, 4:2 |"
 		}
-		c.StartAll()
+		for _, n := range c.Nodes {
+			n.Start()
+			c.WaitJoined()
+		}
 		c.Format(3)
 		for k, policy := range policies {
 			disk := func(door string, open func(name string) (load.Device, error)) {
