@@ -37,7 +37,7 @@ var (
 	ErrNotOwner      = errors.New("this gateway does not own the VDI")
 	ErrStaleOwner    = errors.New("the ownership of the VDI has moved on")
 	ErrLostWrites    = errors.New("deferred writes were lost with the nodes that held them")
-	ErrStaleCopy     = errors.New("the copy is not yet known to be current")
+	ErrStaleCopy     = errors.New("the copy is not yet known to be up to date")
 
 	// ErrOvertaken refuses a change that reached the VDI's owner too late. The client may
 	// have given it up and written newer data through another gateway. Only the client

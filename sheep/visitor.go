@@ -29,11 +29,11 @@ func newVisitor() *Visitor {
 	return &Visitor{announcing: make(chan struct{}, 1), visits: make(map[VDIID]visit)}
 }
 
-// Announce runs fn before a request of the client to a VDI, unless an earlier one like
-// it was less than GiveUpAfter ago: the client may have used another gateway since. A
-// change is like a change, a read like any request. Requests that come meanwhile wait.
+// Announce runs fn before a request if the client may have used another gateway for the
+// VDI. For a read, that is so after GiveUpAfter without any request. For a change, it is
+// so after GiveUpAfter without a change. Other such requests wait while fn runs.
 func (v *Visitor) Announce(ctx context.Context, vdi VDIID, change bool, fn func() error) error {
-	if v == nil || v.returns(vdi, change, false) {
+	if v == nil || v.renew(vdi, change, false) {
 		return nil
 	}
 	select {
@@ -42,18 +42,18 @@ func (v *Visitor) Announce(ctx context.Context, vdi VDIID, change bool, fn func(
 		return context.Cause(ctx)
 	}
 	defer func() { <-v.announcing }()
-	if v.returns(vdi, change, false) {
+	if v.renew(vdi, change, false) {
 		return nil
 	}
 	if err := fn(); err != nil {
 		return err
 	}
-	v.returns(vdi, change, true)
+	v.renew(vdi, change, true)
 	return nil
 }
 
-// Forget has the client announced again before its next request to a VDI: it was told
-// that an earlier one has failed, which may still be under way.
+// Forget makes the next Announce for the VDI run its function. The client has got an error
+// for a request that may still be in flight.
 func (v *Visitor) Forget(vdi VDIID) {
 	if v == nil {
 		return
@@ -63,9 +63,9 @@ func (v *Visitor) Forget(vdi VDIID) {
 	delete(v.visits, vdi)
 }
 
-// returns reports whether the client has used the VDI lately, and if so, or if it has
-// been announced, takes note that it uses it now.
-func (v *Visitor) returns(vdi VDIID, change, announced bool) bool {
+// renew records a request and returns true if the last visit is recent, or if the client
+// has just been announced. Otherwise it records nothing.
+func (v *Visitor) renew(vdi VDIID, change, announced bool) bool {
 	now := time.Now()
 	v.mu.Lock()
 	defer v.mu.Unlock()

@@ -135,7 +135,7 @@ type CopyBits uint8
 // The bits of a copy's state: never renumber.
 const (
 	CopyExists   CopyBits = 1
-	CopyUpToDate CopyBits = 2 // known to be current
+	CopyUpToDate CopyBits = 2 // known to be up to date
 	CopyIntent   CopyBits = 4 // in the store's intent log
 	CopyBad      CopyBits = 8 // exists but cannot be read
 

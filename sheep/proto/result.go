@@ -120,7 +120,7 @@ var results = [...]struct {
 }{
 	{ResultNotOwner, sheep.ErrNotOwner, "Gateway does not own the VDI"},
 	{ResultStaleOwner, sheep.ErrStaleOwner, "Ownership of the VDI has moved on"},
-	{ResultStaleCopy, sheep.ErrStaleCopy, "Copy is not known to be current"},
+	{ResultStaleCopy, sheep.ErrStaleCopy, "Copy is not known to be up to date"},
 	{ResultOvertaken, sheep.ErrOvertaken, "Newer requests have overtaken this one"},
 	{ResultOldEpoch, ErrOldEpoch, "Request has an old epoch"},
 	{ResultNewEpoch, ErrNewEpoch, "Request has a new epoch"},

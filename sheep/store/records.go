@@ -206,7 +206,7 @@ func (r *Records) openComplete(clean bool) error {
 type copyState struct{ complete, healed, forced sheep.Epoch }
 
 // Complete returns the last epoch for which all copies of this store were
-// known to be current.
+// known to be up to date.
 func (r *Records) Complete() sheep.Epoch {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -220,7 +220,7 @@ func (r *Records) SetComplete(e sheep.Epoch) error {
 }
 
 // Healed returns the last epoch for which all copies of all nodes of the
-// cluster were known to be current, and the last that an operator forced.
+// cluster were known to be up to date, and the last that an operator forced.
 func (r *Records) Healed() (healed, forced sheep.Epoch) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
