@@ -234,21 +234,26 @@ func TestZonesThatAreAMistakeCostNoCopies(t *testing.T) {
 		r.must(r.gateway.Cluster.AddVDI(t.Context(), 0, disk, true)) // it has no inode to be found by
 		r.heal()
 		time.Sleep(time.Minute)
-		for i := range objects {
-			copies := 0
+		stored := func(i int) (copies int) {
 			for _, m := range r.nodes {
 				if m.Store().Has(reference(i).ID) {
 					copies++
 				}
 			}
-			if copies < 3 {
-				t.Errorf("object %d has %d copies left", i, copies)
+			return copies
+		}
+		for i := range objects {
+			if got := stored(i); got < 3 {
+				t.Errorf("object %d has %d copies left", i, got)
 			}
 		}
-		gateway := r.gateway
-		if err := gateway.Fanout.Write(t.Context(), reference(0), &sheep.Write{Data: content(1)}); err != nil {
-			t.Fatal(err)
+		r.must(r.gateway.Fanout.Write(t.Context(), reference(1), &sheep.Write{Off: slotSize, Data: content(9)}))
+		r.nextEpoch()
+		r.heal()
+		if got := stored(1); got != 1 {
+			t.Errorf("an object has %d copies after a write that only one has taken", got)
 		}
+		r.must(r.gateway.Fanout.Write(t.Context(), reference(0), &sheep.Write{Data: content(1)}))
 		for i, m := range r.nodes {
 			r.rezone(m, sheep.ZoneID(i))
 		}
