@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"sheepdog/tests/harness"
@@ -25,8 +26,8 @@ type damage struct {
 }
 
 var damages = []damage{
-	{"a bit has flipped", func(t *testing.T, file, _ string) { spoil(t, file, 12345, 1) }, false},
-	{"a block is lost", func(t *testing.T, file, _ string) { spoil(t, file, 8192, 4096) }, false},
+	{"a bit has flipped", func(t *testing.T, file, _ string) { spoil(t, file, 12345, 1) }, true},
+	{"a block is lost", func(t *testing.T, file, _ string) { spoil(t, file, 8192, 4096) }, true},
 	{"its end is missing", func(t *testing.T, file, _ string) {
 		if err := os.Truncate(file, 1<<20); err != nil {
 			t.Fatal(err)
@@ -226,8 +227,8 @@ func TestDamagedCopiesAreRepaired(t *testing.T) {
 	})
 }
 
-// TestTwoCopiesThatDiffer has a bit flip in one of two copies. Nobody can tell which
-// is right, so a check overwrites neither, until a person lets it.
+// TestTwoCopiesThatDiffer flips a bit in one of two copies. The checksums tell which copy
+// is right. Without them a check overwrites neither, until an operator allows it.
 func TestTwoCopiesThatDiffer(t *testing.T) {
 	c := harness.Start(t, harness.Config{Nodes: 2})
 	c.Format(2)
@@ -243,6 +244,27 @@ func TestTwoCopiesThatDiffer(t *testing.T) {
 		files = append(files, all...)
 	}
 	spoil(t, files[1], 12345, 1)
+	for _, n := range c.Nodes {
+		if got := c.DogAt(n, nil, "vdi", "read", "disk"); !strings.HasPrefix(got, string(want)) {
+			t.Fatalf("node %d returns the flipped bit", n.ID)
+		}
+	}
+	c.Dog("vdi", "check", "disk")
+	c.WaitRecovered()
+	c.Check("disk")
+
+	// An empty intent log keeps the restart from comparing the copies.
+	c.Shutdown()
+	spoil(t, files[1], 12345, 1)
+	err := syscall.Removexattr(files[1], "user.sheep.sums")
+	for _, n := range c.Nodes {
+		err = errors.Join(err, os.Remove(filepath.Join(n.Dir, "intents.list")))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.StartAll()
+	c.WaitRecovered()
 	id := filepath.Base(files[1])
 	for range 2 {
 		r := c.RunDog(c.Nodes[0], nil, "vdi", "check", "disk")

@@ -16,7 +16,7 @@ func (r *Replica) StartWrite(ctx context.Context, ref sheep.Ref, w *sheep.Write,
 	r.NoteRequest()
 	if !w.Create && !ref.PeersHaveIt {
 		commit, err := r.tryWrite(ctx, ref, w)
-		if !errors.Is(err, errAhead) && !errors.Is(err, errNotUpToDate) {
+		if !errors.Is(err, errAhead) && !errors.Is(err, errNotUpToDate) && !errors.Is(err, store.ErrWouldWait) {
 			r.answer(ref.ID, commit, err, done)
 			return
 		}
@@ -25,7 +25,7 @@ func (r *Replica) StartWrite(ctx context.Context, ref sheep.Ref, w *sheep.Write,
 }
 
 // tryWrite is the one place where a write reaches the store. If the write has to wait,
-// the error is errAhead or errNotUpToDate.
+// the error is errAhead, errNotUpToDate or store.ErrWouldWait.
 func (r *Replica) tryWrite(ctx context.Context, ref sheep.Ref, w *sheep.Write) (commit store.Commit, err error) {
 	r.gate.RLock()
 	defer r.gate.RUnlock()
@@ -33,7 +33,7 @@ func (r *Replica) tryWrite(ctx context.Context, ref sheep.Ref, w *sheep.Write) (
 	case err != nil:
 		return commit, err
 	case w.Create || r.copies.UpToDate(ref):
-		commit, err = r.store.Write(ref.ID, ref.Size, ref.Epoch, w)
+		commit, err = r.store.TryWrite(ref.ID, ref.Size, ref.Epoch, w)
 		return commit, r.classifyError(ref.ID, err)
 	case ref.OnStale == sheep.StaleMarkDirty && r.copies.MarkDirty(ref, w.Off, w.Len()):
 		return commit, nil
@@ -47,10 +47,15 @@ func (r *Replica) writeWhenReady(ctx context.Context, ref sheep.Ref, w *sheep.Wr
 	var commit store.Commit
 	write := func(ref sheep.Ref) (err error) {
 		for {
-			if commit, err = r.tryWrite(ctx, ref, w); !errors.Is(err, errAhead) {
+			switch commit, err = r.tryWrite(ctx, ref, w); {
+			case errors.Is(err, errAhead):
+				err = r.awaitLog(ctx, ref)
+			case errors.Is(err, store.ErrWouldWait):
+				err = r.classifyError(ref.ID, commit.Wait(ctx))
+			default:
 				return err
 			}
-			if err := r.awaitLog(ctx, ref); err != nil {
+			if err != nil {
 				return err
 			}
 		}

@@ -445,8 +445,8 @@ func last(in map[sheep.ObjectID]history) map[sheep.ObjectID]history {
 	return in
 }
 
-// cold is histories without intents.
-func cold(in map[sheep.ObjectID]history) map[sheep.ObjectID]history {
+// withoutIntents is histories without intents.
+func withoutIntents(in map[sheep.ObjectID]history) map[sheep.ObjectID]history {
 	out := make(map[sheep.ObjectID]history)
 	for id, h := range in {
 		h.logged = false
@@ -486,7 +486,7 @@ func revive(t *testing.T, rng *rand.Rand, mo moment) {
 		s := openStore(t, "", cfg)
 		want := mo.want
 		if i == 0 { // it was closed clean, so it has no intents
-			want = cold(want)
+			want = withoutIntents(want)
 		}
 		check(t, s, want)
 		checkTrash(t, s, mo.trash)

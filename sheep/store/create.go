@@ -5,10 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"os"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/store/checksum"
 	"sheepdog/sheep/store/journal"
 	"sheepdog/sheep/store/vfs"
 )
@@ -34,11 +36,8 @@ func (d *Disk) create(o *object, c Copy, w *sheep.Write) (commit Commit, err err
 // createSynced makes the file as Install does: it is durable before it gets its name.
 // Only the entry in the intent log is left to the Commit.
 func (d *Disk) createSynced(o *object, c Copy, w *sheep.Write) (Commit, error) {
-	f, temp, err := d.makeFile(c, func(f vfs.File) error {
-		if err := writeSparse(f, w.Data, int64(w.Off)); err != nil {
-			return err
-		}
-		return f.Sync()
+	f, temp, err := d.makeSyncedFile(c, func(f vfs.File) error {
+		return writeSparse(f, w.Data, int64(w.Off))
 	})
 	if err != nil {
 		return Commit{}, diskError(err)
@@ -71,13 +70,18 @@ func (d *Disk) createLogged(o *object, c Copy, w *sheep.Write) (Commit, error) {
 	if err := d.fs.Rename(temp, wholeCopy.path(o.id)); err != nil {
 		return Commit{}, d.abandon(f, temp, diskError(notMissing(err)))
 	}
+	f.createdBy.Store(math.MaxUint64) // until the record exists
 	d.swap(o, f, c.Size, c.Epoch, direct)
 	d.table.addIntent(o.id)
 	r := journal.Record{Kind: journal.Create, ID: o.id, Epoch: c.Epoch, Off: off, Arg: uint64(c.Size), Data: data}
 	if direct {
 		r = journal.Record{Kind: journal.Touched, ID: o.id, Epoch: c.Epoch}
 	}
-	return d.record(o, &r, true, direct, true)
+	commit, err := d.record(o, &r, true, direct, true)
+	if err == nil {
+		f.createdBy.Store(commit.seq)
+	}
+	return commit, err
 }
 
 // swap makes f, which has the object's name by now, or nil if it was removed,
@@ -102,7 +106,7 @@ func (d *Disk) makeFile(c Copy, fill func(vfs.File) error) (*objectFile, string,
 	if err != nil {
 		return nil, "", notMissing(err)
 	}
-	f := &objectFile{File: file}
+	f := &objectFile{File: checksum.New(file, c.Size, d.era)}
 	err = f.Truncate(int64(c.Size))
 	if err == nil {
 		err = f.SetAttr(epochAttr, encodeEpoch(c.Epoch))
@@ -116,6 +120,18 @@ func (d *Disk) makeFile(c Copy, fill func(vfs.File) error) (*objectFile, string,
 		err = fill(f)
 	}
 	if err != nil {
+		return nil, "", d.abandon(f, temp, err)
+	}
+	return f, temp, nil
+}
+
+// makeSyncedFile is makeFile for a file that is durable, with its checksums, on return.
+func (d *Disk) makeSyncedFile(c Copy, fill func(vfs.File) error) (*objectFile, string, error) {
+	f, temp, err := d.makeFile(c, fill)
+	if err != nil {
+		return nil, "", err
+	}
+	if err := errors.Join(f.Save(), f.Sync()); err != nil {
 		return nil, "", d.abandon(f, temp, err)
 	}
 	return f, temp, nil

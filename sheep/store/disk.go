@@ -37,8 +37,8 @@ type Disk struct {
 	// The state of the background jobs.
 	removed  atomic.Bool               // the object directory is gone
 	lookup   atomic.Pointer[time.Time] // when the running probe began; nil between probes
-	renamed  atomic.Bool               // objects have come or gone since namesLoop listed them
-	namesDue time.Time                 // when namesLoop may list them again
+	renamed  atomic.Bool               // objects have come or gone since saveNewNames listed them
+	namesDue time.Time                 // when saveNewNames may list them again
 	deferred atomic.Bool               // flushLoop has deferred writes to flush
 	wake     chan struct{}             // buffered; wakes flushLoop
 	stop     chan struct{}             // closed by stopJobs
@@ -78,8 +78,28 @@ func (d *Disk) startJobs() {
 	d.fillSpares()
 	d.jobs.Go(d.flushLoop)
 	d.jobs.Go(d.trashLoop)
-	d.jobs.Go(d.probeLoop)
-	d.jobs.Go(d.namesLoop)
+	d.repeat(probeEvery, d.probe)
+	d.repeat(probeEvery, d.saveNewNames)
+	d.repeat(sealEvery, d.sealAll)
+}
+
+// repeat runs job once per period until stopJobs. It skips a period while the disk hangs.
+func (d *Disk) repeat(period time.Duration, job func()) {
+	d.jobs.Go(func() {
+		tick := time.NewTicker(period)
+		defer tick.Stop()
+		for {
+			select {
+			case <-d.stop:
+				return
+			case <-tick.C:
+			}
+			if d.journal.Stalled() < time.Second && d.enter() == nil {
+				job()
+				d.leave()
+			}
+		}
+	})
 }
 
 func (d *Disk) stopJobs() {
@@ -89,6 +109,7 @@ func (d *Disk) stopJobs() {
 
 // detach makes the objects and the intent log independent of the journal.
 func (d *Disk) detach(latest sheep.Epoch) error {
+	d.syncChecksums(anyObject)
 	if err := errors.Join(d.checkpoint(d.journal.Last()), d.journal.Err()); err != nil {
 		return err
 	}

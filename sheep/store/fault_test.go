@@ -127,7 +127,7 @@ func failNth(t *testing.T, n int, errno error) bool {
 					delete(want, id) // the bad object was put aside
 				}
 			}
-			checkAfterFault(t, disk.Crash(nil), cold(want), what+", closed clean")
+			checkAfterFault(t, disk.Crash(nil), withoutIntents(want), what+", closed clean")
 		}
 	} else {
 		checkAfterFault(t, disk.Crash(nil), nil, what)

@@ -137,5 +137,6 @@ func (d *Disk) syncOld() {
 	if err != nil {
 		d.log.Error("objects could not be synced", "err", err)
 	}
+	d.syncChecksums(anyObject)
 	t.evict()
 }

@@ -79,6 +79,7 @@ func (t *table) forget() {
 	clear(t.tombstones)
 	t.healed = 0
 	clear(t.intents)
+	clear(t.unsealed)
 	t.intentsFull.Store(false)
 	t.intentOrder.Init()
 }

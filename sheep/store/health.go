@@ -41,28 +41,14 @@ func (d *Disk) stalled() time.Duration {
 	return stalled
 }
 
-// probeLoop looks for the directory of the objects, and has the journal ask the disk, now
-// and then until the store is closed.
-func (d *Disk) probeLoop() {
-	tick := time.NewTicker(probeEvery)
-	defer tick.Stop()
-	for {
-		select {
-		case <-d.stop:
-			return
-		case <-tick.C:
-		}
-		if d.journal.Stalled() > 0 || d.enter() != nil {
-			continue
-		}
-		d.lookup.Store(new(time.Now()))
-		if there, err := d.fs.Exists(objectDir); err == nil && !there {
-			d.removed.Store(true)
-		}
-		d.lookup.Store(nil)
-		if seq, err := d.journal.Append(&journal.Record{Kind: journal.Intents}); err == nil { // which names no object
-			d.journal.Notify(seq, func(error) {})
-		}
-		d.leave()
+// probe looks for the object directory and makes the journal write to the disk.
+func (d *Disk) probe() {
+	d.lookup.Store(new(time.Now()))
+	if there, err := d.fs.Exists(objectDir); err == nil && !there {
+		d.removed.Store(true)
+	}
+	d.lookup.Store(nil)
+	if seq, err := d.journal.Append(&journal.Record{Kind: journal.Intents}); err == nil { // an empty list
+		d.journal.Notify(seq, func(error) {})
 	}
 }

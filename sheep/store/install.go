@@ -68,11 +68,9 @@ func (d *Disk) prepare(c Copy, fill func(io.WriterAt) error) (*objectFile, strin
 		return nil, "", err
 	}
 	var foreign error
-	f, temp, err := d.makeFile(c, func(f vfs.File) error {
-		if foreign = fill(&sparseWriter{f: f, size: int64(c.Size)}); foreign != nil {
-			return foreign
-		}
-		return f.Sync()
+	f, temp, err := d.makeSyncedFile(c, func(f vfs.File) error {
+		foreign = fill(&sparseWriter{f: f, size: int64(c.Size)})
+		return foreign
 	})
 	if err != nil && foreign == nil {
 		err = failure("prepare", c.ID, err)

@@ -53,6 +53,7 @@ func (t *table) evictIntents() {
 		}
 		t.intentOrder.Remove(last)
 		delete(t.intents, id)
+		t.unsealed[id] = true
 	}
 }
 

@@ -94,23 +94,6 @@ func (d *Disk) saveNames() error {
 	return nil
 }
 
-// namesLoop writes the list now and then until the store is closed.
-func (d *Disk) namesLoop() {
-	tick := time.NewTicker(probeEvery)
-	defer tick.Stop()
-	for {
-		select {
-		case <-d.stop:
-			return
-		case <-tick.C:
-		}
-		if d.journal.Stalled() == 0 && d.enter() == nil {
-			d.saveNewNames()
-			d.leave()
-		}
-	}
-}
-
 // saveNewNames calls saveNames if objects have come or gone since the last time. It spends
 // little of a store's time on that, however many there are.
 func (d *Disk) saveNewNames() {

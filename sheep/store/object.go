@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/store/checksum"
 	"sheepdog/sheep/store/vfs"
 )
 
@@ -46,15 +47,17 @@ type object struct {
 
 // An objectFile is the open file of a whole copy or of a strip.
 type objectFile struct {
-	vfs.File
+	*checksum.File
 	part  part
 	strip *strip // nil for a whole copy
+
+	createdBy atomic.Uint64 // the record of the creation, if the file got its name unsynced
 }
 
 // evictable reports whether the object can be forgotten: the disk has all.
 func (o *object) evictable(durable uint64) bool {
 	return o.pins.Load() == 0 && o.dirtySince == 0 && !o.direct && !o.attrDirty && !o.nameDirty &&
-		o.touched.Load() <= durable
+		o.touched.Load() <= durable && !o.checksumsDirty()
 }
 
 // lockObject begins a call that needs the object for itself. unlockObject ends the call.
@@ -134,35 +137,42 @@ func (o *object) assumeRecordsUpTo(seq uint64) {
 	o.touched.Store(seq)
 }
 
-// openFile opens the file of an object and reads what is known of it.
+// openFile opens the file of an object with its checksums and its label.
 func (d *Disk) openFile(id sheep.ObjectID) (Info, *objectFile, error) {
-	p := d.parts.of(id)
-	file, err := d.fs.Open(p.path(id), 0)
+	f := &objectFile{part: d.parts.of(id)}
+	file, err := d.fs.Open(f.part.path(id), 0)
 	if err != nil {
 		return Info{}, nil, err
 	}
-	f := &objectFile{File: file, part: p}
-	size, err := f.Size()
-	var attr []byte
+	info, err := readInfo(file)
 	if err == nil {
-		attr, err = f.Attr(epochAttr)
+		f.File, err = checksum.Open(file, info.Size, d.era)
 	}
-	if err == nil && p != wholeCopy {
+	if err == nil && f.part != wholeCopy {
 		st := &strip{id: id}
-		st.label, st.serial, err = d.readLabel(f, p)
+		st.label, st.serial, err = d.readLabel(f, f.part)
 		f.strip, st.saved = st, st.label
 	}
-	if err == nil && size > math.MaxUint32 {
-		err = fmt.Errorf("object of %d bytes", size)
-	}
 	if err != nil {
-		return Info{}, nil, errors.Join(err, f.Close())
+		return Info{}, nil, errors.Join(err, file.Close())
+	}
+	return info, f, nil
+}
+
+func readInfo(f vfs.File) (Info, error) {
+	size, err := f.Size()
+	if err != nil {
+		return Info{}, err
+	}
+	if size > math.MaxUint32 {
+		return Info{}, fmt.Errorf("object of %d bytes", size)
 	}
 	info := Info{Size: uint32(size)}
+	attr, err := f.Attr(epochAttr)
 	if len(attr) == 4 {
 		info.WriteEpoch = sheep.Epoch(binary.LittleEndian.Uint32(attr))
 	}
-	return info, f, nil
+	return info, err
 }
 
 // openWhole is openObject for callers that need a whole copy.

@@ -94,11 +94,15 @@ func (d *Disk) stat(id sheep.ObjectID) (Info, error) {
 	}
 	o.mu.Lock() // keeps the name of the file
 	defer o.mu.Unlock()
-	info, f, err := d.openFile(id)
+	file, err := d.fs.Open(d.objectPath(id), 0)
 	if err != nil {
 		return Info{}, failure("stat", id, err)
 	}
-	_ = f.Close() // nothing was written
+	defer file.Close()
+	info, err := readInfo(file)
+	if err != nil {
+		return Info{}, failure("stat", id, err)
+	}
 	return info, nil
 }
 

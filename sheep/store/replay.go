@@ -9,42 +9,70 @@ import (
 	"sheepdog/sheep/store/vfs"
 )
 
-// A horizon says which records of an object the replay must skip.
+// A horizon sums up the records of one object for the replay.
 type horizon struct {
-	synced uint64 // those up to this one: the disk has what they did
-	reset  uint64 // those before this one: it makes or removes the object
+	synced uint64 // the file has the records up to this one
+	reset  uint64 // this record makes or removes the object, so earlier ones do not matter
+
+	written  uint64 // the last record with content of a whole copy
+	unsealed bool   // the object has been in the intent log since its last seal
+	applied  bool   // a record applies writes to a strip
 }
 
-// replay applies the journal to the objects and makes them durable. It reads
-// the journal twice: what a record is worth depends on later ones.
-func (d *Disk) replay() error {
-	horizons := make(map[sheep.ObjectID]horizon)
-	var void uint64
-	records := 0
-	err := d.journal.Replay(func(r journal.Record) error {
+func (h horizon) with(r *journal.Record) horizon {
+	switch r.Kind {
+	case journal.Synced:
+		h.synced = max(h.synced, r.Arg)
+	case journal.Sealed:
+		h.unsealed = false
+	case journal.Apply:
+		h.applied = true
+	case journal.Create, journal.Remove:
+		h.reset, h.written, h.unsealed = r.Seq, r.Seq, true
+	case journal.Write, journal.Zero:
+		h.written, h.unsealed = r.Seq, true
+	default:
+		h.unsealed = true
+	}
+	return h
+}
+
+// scanJournal returns the horizons, the last Void record, and the number of records.
+func (d *Disk) scanJournal() (horizons map[sheep.ObjectID]horizon, void uint64, records int, err error) {
+	horizons = make(map[sheep.ObjectID]horizon)
+	err = d.journal.Replay(func(r journal.Record) error {
 		records++
-		h := horizons[r.ID]
 		switch r.Kind {
 		case journal.Void:
 			void = r.Seq
 			clear(horizons)
-			return nil
-		case journal.Synced:
-			h.synced = max(h.synced, r.Arg)
-		case journal.Create, journal.Remove:
-			h.reset = r.Seq
+		case journal.Intents:
+			for id := range r.IntentIDs {
+				horizons[id] = horizons[id].with(&r)
+			}
 		default:
-			return nil
+			horizons[r.ID] = horizons[r.ID].with(&r)
 		}
-		horizons[r.ID] = h
 		return nil
 	})
+	return horizons, void, records, err
+}
+
+// replay applies the journal to the objects and makes them durable. It reads the journal
+// twice, because later records decide whether an earlier one still counts.
+func (d *Disk) replay() error {
+	horizons, void, records, err := d.scanJournal()
 	if err != nil || records == 0 {
 		return err
 	}
+	for id, h := range horizons {
+		if err := d.resetChecksums(id, h); err != nil {
+			return fmt.Errorf("reset the checksums of %v: %w", id, err)
+		}
+	}
 	pieces := make(assembly)
 	err = d.journal.Replay(func(r journal.Record) error {
-		if r.Seq < void || r.Kind == journal.Void {
+		if r.Seq < void || r.Kind == journal.Void || r.Kind == journal.Sealed {
 			return nil
 		}
 		d.table.redoRemoval(&r)
@@ -57,6 +85,7 @@ func (d *Disk) replay() error {
 		return err
 	}
 	d.log.Info("the journal was replayed", "records", records)
+	d.syncChecksums(anyObject)
 	return d.checkpoint(^uint64(0))
 }
 

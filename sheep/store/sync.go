@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"sync"
+	"sync/atomic"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/store/journal"
@@ -74,13 +75,23 @@ func (d *Disk) syncObject(o *object, mark bool) error {
 // label in any case.
 func (d *Disk) syncFile(f *objectFile, attr bool) error {
 	if f.strip != nil {
-		if err := d.saveLabel(f); err != nil {
+		if err := d.saveAttrs(f); err != nil {
 			return err
 		}
 	} else if !attr {
 		return f.DataSync()
 	}
 	return f.Sync()
+}
+
+// saveAttrs writes the checksums of f, and the label of a strip, for the next Sync.
+func (d *Disk) saveAttrs(f *objectFile) error {
+	if f.strip != nil {
+		if err := d.saveLabel(f); err != nil {
+			return err
+		}
+	}
+	return d.saveChecksums(f)
 }
 
 // snapshot returns the file of o, nil if it needs no sync, and what the sync
@@ -143,93 +154,6 @@ func (t *table) synced(o *object, f *objectFile, snap snapshot, mark bool) {
 	}
 }
 
-// syncNames makes the names in the object directory durable. That it failed
-// concerns every object made lately, so it is the end of the journal.
-func (d *Disk) syncNames() error {
-	if err := d.names.do(); err != nil {
-		return d.journal.Fail(fmt.Errorf("sync directory %s: %w", objectDir, err))
-	}
-	return nil
-}
-
-// syncAllNames makes all names durable that were given so far.
-func (d *Disk) syncAllNames() error {
-	t := &d.table
-	files := make(map[*object]*objectFile)
-	t.mu.Lock()
-	for _, o := range t.objects {
-		if o.nameDirty {
-			files[o] = o.file
-		}
-	}
-	t.mu.Unlock()
-	if err := d.syncNames(); err != nil {
-		return err
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for o, f := range files {
-		if o.file == f {
-			o.nameDirty = false
-		}
-	}
-	return nil
-}
-
-// A dirSync lets all who wait for a sync of a directory share the next one.
-type dirSync struct {
-	sync func() error // set once
-
-	mu      sync.Mutex
-	running bool
-	next    *batch // those who came while a sync was running
-}
-
-// A batch is one sync that several wait for. Who came first makes it, in turn.
-type batch struct {
-	turn chan struct{} // closed when the sync before has ended
-	done chan struct{} // closed when err is set
-	err  error
-}
-
-// do returns after a sync that began after the call.
-func (d *dirSync) do() error {
-	d.mu.Lock()
-	b, first := d.next, false
-	switch {
-	case !d.running:
-		d.running = true
-		b, first = newBatch(), true
-		close(b.turn)
-	case b == nil:
-		b, first = newBatch(), true
-		d.next = b
-	}
-	d.mu.Unlock()
-	if !first {
-		<-b.done
-		return b.err
-	}
-	<-b.turn
-	b.err = d.sync()
-	close(b.done)
-	d.pass()
-	return b.err
-}
-
-func newBatch() *batch { return &batch{turn: make(chan struct{}), done: make(chan struct{})} }
-
-// pass gives the turn to those who came meanwhile.
-func (d *dirSync) pass() {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.running = d.next != nil
-	if d.next != nil {
-		close(d.next.turn)
-		d.next = nil
-	}
-}
-
 // checkpoint makes all that the records up to upTo describe durable in place.
 // The journal calls it, so it must not append.
 func (d *Disk) checkpoint(upTo uint64) error {
@@ -254,6 +178,7 @@ func (d *Disk) checkpoint(upTo uint64) error {
 	// An object whose sync failed is bad, which spoil has recorded; it holds
 	// up nothing.
 	_ = d.syncAll(objects, false)
+	d.syncChecksums(t.isUnsealed)
 	// A tombstone that is missing here is of an object whose name is synced now.
 	tombstones := d.table.changedRemovals()
 	if err := d.syncAllNames(); err != nil {
@@ -274,36 +199,33 @@ func (d *Disk) checkpoint(upTo uint64) error {
 	return d.removeObsoleteSpills()
 }
 
-// syncAll syncs objects, which are pinned, and releases them.
+// syncAll calls syncObject for pinned objects, and releases them.
 func (d *Disk) syncAll(objects []*object, mark bool) error {
-	var (
-		wg   sync.WaitGroup
-		mu   sync.Mutex
-		errs []error
-	)
-	work := func() {
-		for {
+	var mu sync.Mutex
+	var errs []error
+	inParallel(objects, func(o *object) {
+		defer d.table.release(o)
+		if err := d.syncObject(o, mark); err != nil {
 			mu.Lock()
-			if len(objects) == 0 {
-				mu.Unlock()
-				return
-			}
-			o := objects[0]
-			objects = objects[1:]
-			mu.Unlock()
-			err := d.syncObject(o, mark)
-			d.table.release(o)
-			if err != nil {
-				mu.Lock()
-				errs = append(errs, err)
-				mu.Unlock()
-			}
+			defer mu.Unlock()
+			errs = append(errs, err)
+		}
+	})
+	return errors.Join(errs...)
+}
+
+// inParallel calls fn for all items on up to syncWorkers goroutines, the caller's included.
+func inParallel[T any](items []T, fn func(T)) {
+	var taken atomic.Int64
+	work := func() {
+		for i := taken.Add(1); i <= int64(len(items)); i = taken.Add(1) {
+			fn(items[i-1])
 		}
 	}
-	for range min(len(objects), syncWorkers) - 1 {
+	var wg sync.WaitGroup
+	for range min(len(items), syncWorkers) - 1 {
 		wg.Go(work)
 	}
 	work()
 	wg.Wait()
-	return errors.Join(errs...)
 }

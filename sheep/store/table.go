@@ -34,7 +34,8 @@ type table struct {
 	healed            sheep.Epoch                    // the cluster is healed for: later removals leave tombstones
 
 	intents     map[sheep.ObjectID]*list.Element
-	intentOrder list.List // of sheep.ObjectID, the latest first
+	unsealed    map[sheep.ObjectID]bool // objects that have left the intent log since sealAll
+	intentOrder list.List               // of sheep.ObjectID, the latest first
 }
 
 // A countedMutex counts its acquisitions. All requests share the table's mutex, so a test
@@ -59,6 +60,7 @@ func (t *table) init(cfg Config) {
 	t.bad = make(map[sheep.ObjectID]uint64)
 	t.tombstones = make(map[sheep.ObjectID]sheep.Epoch)
 	t.intents = make(map[sheep.ObjectID]*list.Element)
+	t.unsealed = make(map[sheep.ObjectID]bool)
 	t.used.Init()
 	t.intentOrder.Init()
 }

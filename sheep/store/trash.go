@@ -174,17 +174,11 @@ func (d *Disk) moveToTrash(o *object, family sheep.FamilyID, current sheep.Epoch
 		}
 		current = o.epoch
 	}
-	f, _, err := d.snapshot(o)
+	fresh, err := d.prepareForTrash(o)
 	if err != nil {
 		return err
 	}
-	if f != nil && f.strip != nil {
-		if err := d.saveLabel(f); err != nil {
-			d.markBad(o, f, err)
-			return err
-		}
-	}
-	e, fresh := Trashed{key, current, time.Now().UnixNano(), d.parts.of(o.id)}, f != nil
+	e := Trashed{key, current, time.Now().UnixNano(), d.parts.of(o.id)}
 	name := e.path()
 	if fresh {
 		name += tempSuffix
@@ -194,6 +188,22 @@ func (d *Disk) moveToTrash(o *object, family sheep.FamilyID, current sheep.Epoch
 	}
 	d.trash.add(e, fresh)
 	return nil
+}
+
+// prepareForTrash writes the attributes of o's file, and reports whether its content still
+// needs a sync. A file with durable content is synced here, so that a crash keeps it.
+func (d *Disk) prepareForTrash(o *object) (fresh bool, err error) {
+	unsynced, _, err := d.snapshot(o)
+	if fresh = unsynced != nil; err != nil || !fresh && !o.checksumsDirty() {
+		return false, err
+	}
+	if err = d.saveAttrs(o.file); err == nil && !fresh {
+		err = o.file.Sync()
+	}
+	if err != nil {
+		d.markBad(o, o.file, err)
+	}
+	return fresh, err
 }
 
 // add notes that e is in the trash, and is to be synced if it is fresh.
@@ -230,17 +240,11 @@ func (d *Disk) syncFreshTrash() {
 	t.mu.Lock()
 	fresh := slices.Collect(maps.Values(t.fresh))
 	t.mu.Unlock()
-	var wg sync.WaitGroup
-	for part := range slices.Chunk(fresh, len(fresh)/syncWorkers+1) {
-		wg.Go(func() {
-			for _, e := range part {
-				if err := d.syncTrashed(e); err != nil {
-					d.log.Debug("an object in the trash is lost", "oid", e.ID, "err", errors.Join(err, d.dropTrash(e)))
-				}
-			}
-		})
-	}
-	wg.Wait()
+	inParallel(fresh, func(e Trashed) {
+		if err := d.syncTrashed(e); err != nil {
+			d.log.Debug("an object in the trash is lost", "oid", e.ID, "err", errors.Join(err, d.dropTrash(e)))
+		}
+	})
 }
 
 func (d *Disk) syncTrashed(e Trashed) error {
@@ -311,11 +315,8 @@ func (d *Disk) Keep(id sheep.ObjectID, size uint32, family sheep.FamilyID, curre
 	if err := d.admitNew(id, 0); err != nil {
 		return fmt.Errorf("keep %v: %w", id, err)
 	}
-	copied, temp, err := d.makeFile(Copy{ID: id, Size: size, Epoch: current}, func(to vfs.File) error {
-		if err := copySparse(to, f, int64(min(size, o.size))); err != nil {
-			return err
-		}
-		return to.Sync()
+	copied, temp, err := d.makeSyncedFile(Copy{ID: id, Size: size, Epoch: current}, func(to vfs.File) error {
+		return copySparse(to, f, int64(min(size, o.size)))
 	})
 	if err == nil {
 		err = copied.Close()

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/store/checksum"
 	"sheepdog/sheep/store/vfs"
 )
 
@@ -48,7 +49,7 @@ func (d *Disk) ReadTrash(key TrashKey, p []byte, off uint32) error {
 	if key.ID.Kind() == sheep.KindData {
 		d.trash.ask(key.Family)
 	}
-	f, err := d.openTrashed(e)
+	f, _, err := d.openTrashed(e)
 	if err != nil {
 		return failure("read from the trash", key.ID, err)
 	}
@@ -61,10 +62,22 @@ func (d *Disk) ReadTrash(key TrashKey, p []byte, off uint32) error {
 	return nil
 }
 
-func (d *Disk) openTrashed(e Trashed) (vfs.File, error) {
+// openTrashed returns the file of e, which verifies its checksums, and its size.
+func (d *Disk) openTrashed(e Trashed) (f vfs.File, size uint32, err error) {
 	d.trash.naming.Lock()
-	defer d.trash.naming.Unlock()
-	return d.fs.Open(d.trash.pathOf(e), 0)
+	file, err := d.fs.Open(d.trash.pathOf(e), 0)
+	d.trash.naming.Unlock()
+	if err != nil {
+		return nil, 0, err
+	}
+	info, err := readInfo(file)
+	if err == nil {
+		f, err = checksum.Open(file, info.Size, d.era)
+	}
+	if err != nil {
+		return nil, 0, errors.Join(err, file.Close())
+	}
+	return f, info.Size, nil
 }
 
 // TrashedStrip returns the label and the size in bytes of a strip in the trash. The error is
@@ -78,17 +91,14 @@ func (d *Disk) TrashedStrip(key TrashKey) (label sheep.StripLabel, size uint32, 
 	if !ok || e.part == wholeCopy {
 		return label, 0, fmt.Errorf("no strip of %v is in the trash: %w", key.ID, sheep.ErrNoObject)
 	}
-	f, err := d.openTrashed(e)
+	f, size, err := d.openTrashed(e)
 	if err != nil {
 		return label, 0, failure("read from the trash", key.ID, err)
 	}
 	defer f.Close()
-	n, err := f.Size()
-	if err == nil {
-		label, _, err = d.readLabel(f, e.part)
-	}
+	label, _, err = d.readLabel(f, e.part)
 	if err != nil {
 		return label, 0, failure("read from the trash", key.ID, err)
 	}
-	return label, uint32(n), nil
+	return label, size, nil
 }

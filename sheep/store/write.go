@@ -1,8 +1,10 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 
 	"sheepdog/sheep"
@@ -21,6 +23,24 @@ const blockSize = 4096
 // After an error any part of the change may be visible, but of a creation
 // either all or nothing.
 func (d *Disk) Write(id sheep.ObjectID, size uint32, epoch sheep.Epoch, w *sheep.Write) (Commit, error) {
+	for {
+		c, err := d.TryWrite(id, size, epoch, w)
+		if err != ErrWouldWait {
+			return c, err
+		}
+		if err := c.Wait(context.Background()); err != nil {
+			return Commit{}, fmt.Errorf("write %v: %w", id, err)
+		}
+	}
+}
+
+// ErrWouldWait means that the object's entry in the intent log is not durable yet.
+var ErrWouldWait = errors.New("the write must wait for the intent log")
+
+// TryWrite is Write for a caller that serves other requests on the same goroutine. Instead
+// of waiting for the intent log it writes nothing, and returns ErrWouldWait with the Commit
+// of the object's entry.
+func (d *Disk) TryWrite(id sheep.ObjectID, size uint32, epoch sheep.Epoch, w *sheep.Write) (Commit, error) {
 	o, err := d.lockForWrite(id, w)
 	if err != nil {
 		return Commit{}, fmt.Errorf("write %v: %w", id, err)
@@ -84,30 +104,36 @@ func (d *Disk) overwrite(o *object, size uint32, epoch sheep.Epoch, w *sheep.Wri
 	if err := d.admitWrite(o.id, f, w, false); err != nil {
 		return Commit{}, fmt.Errorf("write %v: %w", o.id, err)
 	}
+	return d.writeInPlace(o, epoch, w)
+}
+
+// writeInPlace carries out a valid write to an open whole copy. The caller holds o.mu.
+func (d *Disk) writeInPlace(o *object, epoch sheep.Epoch, w *sheep.Write) (Commit, error) {
 	direct := len(w.Data) > journal.MaxData
 	newIntent := d.table.begin(o, direct)
+	early := newIntent || o.intent > d.journal.Durable() // see checksums.go
+	var err error
 	if epoch > o.epoch {
-		newIntent = true // the record must be durable for the epoch's sake
-		err = d.setEpoch(o, f, epoch)
+		newIntent, err = true, d.setEpoch(o, o.file, epoch) // the answer waits for the epoch's record
 	}
-	if err == nil {
-		err = apply(f, w)
+	if err == nil && !early {
+		err = apply(o.file, w)
 	}
 	r := journal.Record{Kind: journal.Write, ID: o.id, Epoch: o.epoch, Off: w.Off, Data: w.Data}
 	switch {
-	case direct || err != nil:
+	case direct || early || err != nil:
 		r = journal.Record{Kind: journal.Touched, ID: o.id, Epoch: o.epoch}
 	case w.Zero != 0:
 		r.Kind, r.Arg = journal.Zero, uint64(w.Zero)
 	}
-	c, jerr := d.record(o, &r, newIntent, direct, w.Durable || d.through.Load())
-	if err != nil {
-		return Commit{}, failure("write", o.id, err)
+	switch c, jerr := d.record(o, &r, newIntent, direct, w.Durable || d.through.Load()); {
+	case err != nil || jerr != nil:
+		return Commit{}, failure("write", o.id, cmp.Or(err, jerr))
+	case early:
+		return Commit{disk: d, seq: o.intent}, ErrWouldWait
+	default:
+		return c, nil
 	}
-	if jerr != nil {
-		return Commit{}, fmt.Errorf("write %v: %w", o.id, jerr)
-	}
-	return c, nil
 }
 
 // record appends the record of a change that has been applied, and ends what

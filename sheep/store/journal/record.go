@@ -29,6 +29,8 @@ const (
 	Stage     Kind = 9
 	Apply     Kind = 10 // the staged writes up to Version belong into the strip's file
 	VoidStrip Kind = 11 // the strip's label has the void version Version and the trash Arg
+
+	Sealed Kind = 12 // the object has left the intent log, and its checksums are durable
 )
 
 // OfStrip reports whether records of this kind carry Serial and Version.
@@ -65,6 +67,8 @@ func (k Kind) String() string {
 		return "apply"
 	case VoidStrip:
 		return "void strip"
+	case Sealed:
+		return "sealed"
 	}
 	return fmt.Sprintf("kind %d", uint8(k))
 }
@@ -142,7 +146,7 @@ func DecodeRecord(b []byte) (Record, int, error) {
 		Arg:   le.Uint64(b[24:]),
 	}
 	n := le.Uint32(b[4:])
-	if r.Kind < Write || r.Kind > VoidStrip || b[1]|b[2]|b[3] != 0 {
+	if r.Kind < Write || r.Kind > Sealed || b[1]|b[2]|b[3] != 0 {
 		return Record{}, 0, fmt.Errorf("%w: record of %v", ErrMalformed, r.Kind)
 	}
 	start := r.Kind.headerSize()

@@ -245,11 +245,18 @@ func writeZeroes(f File, off, n int64) error {
 	return nil
 }
 
+// maxAttr is the size of the largest attribute that Attr reads, in bytes.
+const maxAttr = 4096
+
 func (f osFile) Attr(name string) ([]byte, error) {
-	var value [64]byte
+	value := make([]byte, 64)
 	var n int
 	err := f.control("fgetxattr", func(fd int) (err error) {
-		n, err = unix.Fgetxattr(fd, name, value[:])
+		n, err = unix.Fgetxattr(fd, name, value)
+		if err == unix.ERANGE {
+			value = make([]byte, maxAttr)
+			n, err = unix.Fgetxattr(fd, name, value)
+		}
 		return err
 	})
 	if errors.Is(err, unix.ENODATA) {
@@ -258,7 +265,7 @@ func (f osFile) Attr(name string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return append([]byte{}, value[:n]...), nil
+	return value[:n], nil
 }
 
 func (f osFile) SetAttr(name string, value []byte) error {

@@ -1,0 +1,194 @@
+// Package checksum detects damage in a file of fixed size.
+//
+// A File keeps a checksum of each block in memory. Every write updates the checksums of its
+// blocks, and every read verifies them. A block may have no checksum: the first read then
+// computes one.
+//
+// The checksums reach the disk only with Save, as an extended attribute. Between a write and
+// the next Save and Sync, a crash may leave attribute and content in disagreement. The
+// owner must know such files after a crash, and Reset them.
+package checksum
+
+import (
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"sync"
+	"sync/atomic"
+
+	"sheepdog/sheep/store/vfs"
+)
+
+// A file has the smallest block size, a power of two, that gives at most maxBlocks blocks.
+// A file that is too large for that has no checksums.
+const (
+	minBlock  = 4 << 10
+	maxBlock  = 64 << 10
+	maxBlocks = 1024 // ext4 has 4 KiB for all attributes of a file
+)
+
+// unknown stands for a missing checksum.
+const unknown = 0
+
+// ErrMismatch means that a block does not hold what was written to it.
+var ErrMismatch = errors.New("checksum mismatch")
+
+var (
+	castagnoli = crc32.MakeTable(crc32.Castagnoli)
+	zeroes     [maxBlock]byte // never written
+	scratch    = sync.Pool{New: func() any { return new([maxBlock]byte) }}
+)
+
+// sum returns the low 24 bits of the block's CRC-32C, and never unknown.
+func sum(block []byte) uint32 { return max(crc32.Checksum(block, castagnoli)&(1<<24-1), 1) }
+
+// A File is a vfs.File whose ReadAt fails with ErrMismatch for damaged blocks. Its size must
+// not change.
+type File struct {
+	vfs.File
+	size  int64 // bytes that have checksums
+	block int64 // bytes per block; the last block may be shorter
+	era   uint32
+
+	// A write holds mu while content and checksums disagree. A read takes it only to confirm
+	// a mismatch or to compute missing checksums, so a slow read does not delay writes.
+	mu      sync.RWMutex
+	sums    []atomic.Uint32
+	missing atomic.Int32 // how many sums are unknown
+
+	saving  sync.Mutex    // taken before mu
+	changes atomic.Uint64 // counts writes
+	saved   atomic.Uint64 // the value of changes that the attribute reflects
+	synced  atomic.Uint64 // the same for the attribute on stable storage
+}
+
+func newFile(file vfs.File, size, era uint32) *File {
+	f := &File{File: file, block: minBlock, era: era}
+	if size <= maxBlocks*maxBlock {
+		f.size = int64(size)
+	}
+	for f.size > maxBlocks*f.block {
+		f.block *= 2
+	}
+	f.sums = make([]atomic.Uint32, (f.size+f.block-1)/f.block)
+	f.missing.Store(int32(len(f.sums)))
+	return f
+}
+
+// New returns the File for a new file of size zero bytes. See Open for era.
+func New(file vfs.File, size, era uint32) *File {
+	f := newFile(file, size, era)
+	f.setBlocks(nil, 0, f.size)
+	f.changes.Add(1)
+	return f
+}
+
+func (f *File) set(i int64, sum uint32) {
+	switch old := f.sums[i].Swap(sum); {
+	case old == unknown && sum != unknown:
+		f.missing.Add(-1)
+	case old != unknown && sum == unknown:
+		f.missing.Add(1)
+	}
+}
+
+// blockAt returns the bounds of the block that contains off.
+func (f *File) blockAt(off int64) (start, end int64) {
+	start = off &^ (f.block - 1)
+	return start, min(start+f.block, f.size)
+}
+
+// split divides the range from off to end into a part of a block, whole blocks, and another
+// part of a block. It returns the bounds of the whole blocks. Each of the three may be empty.
+func (f *File) split(off, end int64) (from, to int64) {
+	from, to = min((off+f.block-1)&^(f.block-1), end), end
+	if end < f.size {
+		to = max(from, end&^(f.block-1))
+	}
+	return from, to
+}
+
+// ReadAt implements io.ReaderAt. It reads and verifies every block that p touches.
+func (f *File) ReadAt(p []byte, off int64) (int, error) {
+	if off >= f.size {
+		return f.File.ReadAt(p, off)
+	}
+	n := int(min(int64(len(p)), f.size-off))
+	err := ErrMismatch
+	if f.missing.Load() == 0 {
+		err = f.read(p[:n], off, false)
+	}
+	if errors.Is(err, ErrMismatch) {
+		err = f.readLocked(p[:n], off)
+	}
+	if err != nil {
+		return 0, err
+	}
+	if n < len(p) {
+		return n, io.EOF
+	}
+	return n, nil
+}
+
+// readLocked reads while no write runs. The read that completes the checksums saves them.
+func (f *File) readLocked(p []byte, off int64) error {
+	f.mu.RLock()
+	incomplete := f.missing.Load() > 0
+	err := f.read(p, off, true)
+	f.mu.RUnlock()
+	if incomplete && f.missing.Load() == 0 {
+		_ = f.Save() // after a failure the next Open finds them missing again
+	}
+	return err
+}
+
+// read fills p. With learn it computes missing checksums; without, they are mismatches.
+func (f *File) read(p []byte, off int64, learn bool) error {
+	from, to := f.split(off, off+int64(len(p)))
+	if err := f.readPart(p[:from-off], off, learn); err != nil {
+		return err
+	}
+	if err := f.readBlocks(p[from-off:to-off], from, learn); err != nil {
+		return err
+	}
+	return f.readPart(p[to-off:], to, learn)
+}
+
+// readPart is read for a part of one block.
+func (f *File) readPart(p []byte, off int64, learn bool) error {
+	if len(p) == 0 {
+		return nil
+	}
+	buf := scratch.Get().(*[maxBlock]byte)
+	defer scratch.Put(buf)
+	start, end := f.blockAt(off)
+	if err := f.readBlocks(buf[:end-start], start, learn); err != nil {
+		return err
+	}
+	copy(p, buf[off-start:])
+	return nil
+}
+
+// readBlocks is read for whole blocks.
+func (f *File) readBlocks(p []byte, off int64, learn bool) error {
+	if len(p) == 0 {
+		return nil
+	}
+	if n, err := f.File.ReadAt(p, off); err == io.EOF && n < len(p) {
+		return fmt.Errorf("the file has less than %d bytes: %w", f.size, io.ErrUnexpectedEOF)
+	} else if n < len(p) {
+		return err
+	}
+	for i := off / f.block; len(p) > 0; i++ {
+		n := min(int(f.block), len(p))
+		switch got, want := sum(p[:n]), f.sums[i].Load(); {
+		case want == unknown && learn:
+			f.set(i, got)
+		case got != want:
+			return fmt.Errorf("%w in %d bytes at %d", ErrMismatch, n, i*f.block)
+		}
+		p = p[n:]
+	}
+	return nil
+}
