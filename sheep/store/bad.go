@@ -10,19 +10,18 @@ import (
 	"sheepdog/sheep"
 )
 
-// An object is bad when a sync of its file failed: nobody can know what of it
-// is on the disk. It answers sheep.ErrIO until it is made anew, from other
-// copies or by a client, also after a restart: the file "damaged.list" names
-// the bad objects, one per line. The journal does not: its records of the
-// object go when others have been synced.
+// An object is bad when a sync of its file, or an apply to it, has failed. Its content on
+// the disk is then unknown. It answers sheep.ErrIO until recovery or a client replaces it.
+// The file "damaged.list" names the bad objects, one per line, so they stay bad after a
+// restart.
 //
-// table.bad has what the file has. The value is 0 while the object is bad;
-// when it was made anew, or removed, it is a record not later than that, and
-// when that record is checkpointed the object leaves the list. Should the node
-// crash before, the object is bad again, which does no harm.
+// table.bad mirrors that file. The value is 0 while the object is bad. A replacement or
+// removal sets it to a lower bound of its record, and the checkpoint of that record
+// unlists the object. A crash before that checkpoint makes the object bad again, which is
+// safe.
 
 // errBad is what a bad object answers.
-var errBad = fmt.Errorf("%w: a sync of the object failed before", sheep.ErrIO)
+var errBad = fmt.Errorf("%w: a write or sync of the object failed before", sheep.ErrIO)
 
 // isBad reports whether the object is bad.
 func (t *table) isBad(id sheep.ObjectID) bool {
@@ -32,10 +31,10 @@ func (t *table) isBad(id sheep.ObjectID) bool {
 	return listed && replaced == 0
 }
 
-// Bad reports whether the object answers sheep.ErrIO until it is made anew.
+// Bad reports whether the object answers sheep.ErrIO until it is replaced.
 func (d *Disk) Bad(id sheep.ObjectID) bool { return d.table.isBad(id) }
 
-// BadObjects returns all such objects, in no order.
+// BadObjects returns all bad objects, in no order.
 func (d *Disk) BadObjects() []sheep.ObjectID {
 	t := &d.table
 	t.mu.Lock()
@@ -49,7 +48,8 @@ func (d *Disk) BadObjects() []sheep.ObjectID {
 	return ids
 }
 
-// markBad makes o bad because a sync of its file f failed.
+// markBad makes o bad because its file f has failed. The staged writes go only after the
+// list is durable.
 func (d *Disk) markBad(o *object, f *objectFile, cause error) {
 	d.listBad(o, f, cause)
 	d.staging.drop(f.strip)
@@ -67,13 +67,13 @@ func (d *Disk) listBad(o *object, f *objectFile, cause error) {
 	}
 	t.mu.Unlock()
 	if first {
-		d.log.Error("a sync failed: the object must be recovered from other copies", "oid", o.id, "err", cause)
+		d.log.Error("a write or sync failed: the object must be recovered from other copies", "oid", o.id, "err", cause)
 		d.saveBadOrFail()
 	}
 }
 
-// unlistReplaced takes off the list what was made anew by a record up to upTo, and is
-// durable in place.
+// unlistReplaced unlists the bad objects whose replacement the checkpoint of upTo has made
+// durable.
 func (d *Disk) unlistReplaced(upTo uint64) {
 	t := &d.table
 	changed := false
@@ -90,11 +90,11 @@ func (d *Disk) unlistReplaced(upTo uint64) {
 	}
 }
 
-// saveBadOrFail is saveBad. If that is impossible the store must not go on:
-// after a restart a bad object would pass for a good one.
+// saveBadOrFail saves the list, or fails the store. Otherwise a bad object would look good
+// after a restart.
 func (d *Disk) saveBadOrFail() {
 	if err := d.saveBad(); err != nil {
-		_ = d.journal.Fail(err) // everybody will see it
+		_ = d.journal.Fail(err) // every later change returns the error
 	}
 }
 
@@ -116,9 +116,9 @@ func (d *Disk) saveBad() error {
 	return d.replaceFile(badFile, []byte(list.String()))
 }
 
-// loadBad reads the list of bad objects. The files that a clean stop has put aside take
-// their places again: that they are missing must not pass for a removal. If there is another
-// in its place, C has made the object anew since.
+// loadBad reads the list of bad objects. It moves quarantined files back, because a
+// missing file would look like a removal. If the object has a file again, C has recreated
+// it, and it is no longer bad.
 func (d *Disk) loadBad(clean bool) error {
 	b, err := readFile(d.fs, badFile, 64<<20)
 	if errors.Is(err, os.ErrNotExist) {
@@ -180,8 +180,8 @@ func (d *Disk) quarantined() (map[sheep.ObjectID]part, error) {
 	return parts, nil
 }
 
-// quarantine moves the files of bad objects out of the object directory, since
-// C does not know of them: for C the copies are missing. The list stays.
+// quarantine moves the files of bad objects out of the object directory. C cannot read our
+// list, but it recovers missing copies. The list stays.
 func (d *Disk) quarantine() error {
 	t := &d.table
 	if len(t.bad) == 0 {

@@ -6,14 +6,13 @@ import (
 	"sheepdog/sheep"
 )
 
-// A Commit is the durability of one change. Wait or Notify is called once.
-// The zero Commit is for a change of which nothing must be awaited: it is
-// durable, or its caller did not ask for that.
+// A Commit lets the caller wait until one change is durable. The caller calls Wait or
+// Notify once. The zero Commit needs no wait: the change is durable or deferred.
 type Commit struct {
 	disk   *Disk
 	id     sheep.ObjectID
 	seq    uint64 // the record that must be durable
-	direct bool   // so must the object's file
+	direct bool   // the object's file needs a sync too
 }
 
 // Pending reports whether there is anything to wait for.
@@ -35,8 +34,8 @@ func (c Commit) Wait(ctx context.Context) error {
 	return c.disk.journal.Wait(ctx, c.seq)
 }
 
-// Notify is Wait that calls done instead of returning: on another goroutine,
-// which done must not block, or before Notify returns.
+// Notify is Wait with a callback. done runs before Notify returns or on another goroutine,
+// and must not block.
 func (c Commit) Notify(done func(error)) {
 	switch {
 	case c.disk == nil:

@@ -84,8 +84,9 @@ func (d *Disk) createLogged(o *object, c Copy, w *sheep.Write) (Commit, error) {
 	return commit, err
 }
 
-// swap makes f, which has the object's name by now, or nil if it was removed,
-// the file of o. The caller holds o.mu, and ends the change with record.
+// swap makes f the file of o, and drops the old file with its staged writes. f has its
+// final name already, or is nil after a removal. The caller holds o.mu and ends the
+// change, as after table.begin.
 func (d *Disk) swap(o *object, f *objectFile, size uint32, epoch sheep.Epoch, direct bool) {
 	d.renamed.Store(true)
 	p := wholeCopy
@@ -95,7 +96,7 @@ func (d *Disk) swap(o *object, f *objectFile, size uint32, epoch sheep.Epoch, di
 	d.parts.set(o.id, p)
 	d.staging.drop(d.staging.of(o.id))
 	if old := d.table.replace(o, f, size, epoch, direct); old != nil {
-		_ = old.Close() // nobody will see what it holds
+		_ = old.Close() // its content no longer matters
 	}
 }
 
@@ -142,8 +143,8 @@ func (d *Disk) abandon(f *objectFile, temp string, cause error) error {
 	return errors.Join(cause, f.Close(), d.fs.Remove(temp))
 }
 
-// notMissing hides that a file could not be made because its directory is gone,
-// which must not pass for an object that does not exist.
+// notMissing turns a missing directory into sheep.ErrIO. Callers would otherwise take it
+// for a missing object.
 func notMissing(err error) error {
 	if isMissing(err) {
 		return fmt.Errorf("%w: %v", sheep.ErrIO, err)
@@ -151,8 +152,8 @@ func notMissing(err error) error {
 	return err
 }
 
-// trimZeroes cuts blocks of zeroes off both ends of what is to be written into
-// an empty file.
+// trimZeroes cuts blocks of zeroes off both ends of p, which goes into an empty file at
+// off.
 func trimZeroes(p []byte, off uint32) ([]byte, uint32) {
 	for len(p) > 0 {
 		n := min(blockSize-int(off%blockSize), len(p))
@@ -192,8 +193,8 @@ func writeSparse(f vfs.File, p []byte, off int64) error {
 	return nil
 }
 
-// run returns the length of the longest beginning of p that is either blocks
-// of zeroes or blocks of something else.
+// run returns the length of the longest prefix of p whose blocks are all zero or all
+// non-zero.
 func run(p []byte, off int64) (n int, zero bool) {
 	for n < len(p) {
 		m := min(blockSize-int((off+int64(n))%blockSize), len(p)-n)

@@ -9,12 +9,11 @@ import (
 	"sheepdog/sheep/store/vfs"
 )
 
-// Almost every call of the disk needs a file descriptor for a moment. That there is
-// none left, or no memory, says nothing about an object or the disk. The store then
-// closes files of objects and calls again.
+// Almost every file system call needs a descriptor for a moment. A shortage of descriptors
+// or memory says nothing about an object or the disk. So the store closes object files and
+// repeats the call.
 
-// shortageTimeout is how long a call is repeated. It is less than the time after which a
-// member counts as dead whose store does not answer.
+// shortageTimeout is how long the store repeats such a call. It is below diskTimeout.
 const shortageTimeout = 10 * time.Second
 
 // isShort reports whether err says that the process or the machine lacks
@@ -86,11 +85,11 @@ func (f retryingFS) Lock(name string) (lock io.Closer, err error) {
 	return lock, err
 }
 
-// shedFiles halves the number of files that are kept open. Those that need a sync
-// before they can be closed are left to the flusher.
+// shedFiles halves the limit of open files. flushLoop closes the files that need a sync
+// first.
 func (d *Disk) shedFiles() {
 	if !d.started {
-		return // what is open is being replayed
+		return // the replay uses the open files
 	}
 	t := &d.table
 	t.mu.Lock()

@@ -5,8 +5,8 @@ import (
 	"sync"
 )
 
-// syncNames makes the names in the object directory durable. That it failed
-// concerns every object made lately, so it is the end of the journal.
+// syncNames makes the names in the object directory durable. A failure concerns every
+// recent creation, so it fails the journal.
 func (d *Disk) syncNames() error {
 	if err := d.names.do(); err != nil {
 		return d.journal.Fail(fmt.Errorf("sync directory %s: %w", objectDir, err))
@@ -14,7 +14,7 @@ func (d *Disk) syncNames() error {
 	return nil
 }
 
-// syncAllNames makes all names durable that were given so far.
+// syncAllNames is syncNames that also clears nameDirty, so that the files may be closed.
 func (d *Disk) syncAllNames() error {
 	t := &d.table
 	files := make(map[*object]*objectFile)
@@ -38,16 +38,16 @@ func (d *Disk) syncAllNames() error {
 	return nil
 }
 
-// A dirSync lets all who wait for a sync of a directory share the next one.
+// A dirSync lets concurrent callers share one sync of a directory.
 type dirSync struct {
 	sync func() error // set once
 
 	mu      sync.Mutex
 	running bool
-	next    *batch // those who came while a sync was running
+	next    *batch // the callers that arrived during the running sync
 }
 
-// A batch is one sync that several wait for. Who came first makes it, in turn.
+// A batch is a group of callers that share one sync. Its first caller runs the sync.
 type batch struct {
 	turn chan struct{} // closed when the sync before has ended
 	done chan struct{} // closed when err is set
@@ -81,7 +81,7 @@ func (d *dirSync) do() error {
 
 func newBatch() *batch { return &batch{turn: make(chan struct{}), done: make(chan struct{})} }
 
-// pass gives the turn to those who came meanwhile.
+// pass starts the next batch, if there is one.
 func (d *dirSync) pass() {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -309,7 +309,7 @@ func TestBadObjectIsPutAsideByACleanStop(t *testing.T) {
 	closeStore(t, s, true)
 	s = reopen(t, disk)
 	if !s.Has(id) || s.Bad(id) {
-		t.Errorf("made anew, the object exists: %t, and is bad: %t", s.Has(id), s.Bad(id))
+		t.Errorf("recreated, the object exists: %t, and is bad: %t", s.Has(id), s.Bad(id))
 	}
 	closeStore(t, s, true)
 }

@@ -9,8 +9,9 @@ import (
 	"sheepdog/sheep"
 )
 
-// Flush makes durable every write to vdi that has returned. It fails with
-// sheep.ErrIO while an object of the VDI is bad: what was deferred there is lost.
+// Flush makes durable every write to vdi that has returned, staged ones included. It fails
+// with sheep.ErrIO while an object of the VDI is bad, because that object may have lost
+// deferred writes.
 func (d *Disk) Flush(ctx context.Context, vdi sheep.VDIID) error {
 	if err := d.enter(); err != nil {
 		return err
@@ -29,11 +30,10 @@ func (d *Disk) FlushAll(ctx context.Context) error {
 	return d.flush(ctx, anyObject)
 }
 
-// WriteThrough makes durable every write that has returned, and those that return
-// from then on, whatever they ask for.
+// WriteThrough flushes all writes, and makes every later write a durable one.
 func (d *Disk) WriteThrough(ctx context.Context) error {
 	d.through.Store(true)
-	d.gate.Lock() // writes that have not seen that return first
+	d.gate.Lock() // waits for the writes that have missed the flag
 	//lint:ignore SA2001 the lock is a barrier
 	d.gate.Unlock()
 	return d.FlushAll(ctx)
@@ -66,7 +66,7 @@ func (d *Disk) flush(ctx context.Context, match func(sheep.ObjectID) bool) error
 	return errors.Join(bad, err, d.journal.Wait(ctx, d.journal.Last()))
 }
 
-// noteDeferred makes the flusher look in FlushAge.
+// noteDeferred makes flushLoop flush within Config.FlushAge.
 func (d *Disk) noteDeferred() {
 	if !d.deferred.Load() && d.deferred.CompareAndSwap(false, true) {
 		d.wakeFlusher()
@@ -80,8 +80,8 @@ func (d *Disk) wakeFlusher() {
 	}
 }
 
-// flushLoop makes deferred writes durable in the end, though nobody asks, and
-// syncs objects when too many files are open.
+// flushLoop flushes deferred writes that no client flushes. It also refills the spare
+// files, and syncs objects when too many files are open.
 func (d *Disk) flushLoop() {
 	timer := time.NewTimer(0)
 	<-timer.C
@@ -114,7 +114,7 @@ func (d *Disk) flushLoop() {
 	}
 }
 
-// syncOld syncs what is dirty, so that files can be closed.
+// syncOld syncs all dirty objects, so that their files can be closed.
 func (d *Disk) syncOld() {
 	t := &d.table
 	t.mu.Lock()

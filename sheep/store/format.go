@@ -22,8 +22,8 @@ func (s *Store) Format(cfg proto.StoreConfig) error {
 }
 
 func (s *Store) format(cfg proto.StoreConfig) error {
-	// The order keeps a crash safe: the store is unformatted first, then no
-	// record counts any more, then the files go.
+	// This order is safe in a crash: mark the store unformatted, void the records, remove
+	// the files.
 	if err := s.setConfig(proto.StoreConfig{Space: s.config.Space}); err != nil {
 		return err
 	}
@@ -70,7 +70,7 @@ func (d *Disk) wipe() error {
 	return d.removeFiles(badFile, intentsFile, removedFile, namesFile)
 }
 
-// forget empties the table's memory of what is not open.
+// forget clears the bad objects, the tombstones and the intent log.
 func (t *table) forget() {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -9,16 +9,16 @@ import (
 )
 
 const (
-	// probeEvery is how often the disk is asked though nobody changes anything.
+	// probeEvery is how often the store tests its disk, even when it is idle.
 	probeEvery = 5 * time.Second
 
-	// diskTimeout is how long the disk may take to answer. Whoever writes to a copy in
-	// the store waits with it.
+	// diskTimeout is how long the disk may hang. Every write to a copy on this disk hangs
+	// as long.
 	diskTimeout = 15 * time.Second
 )
 
-// Health returns nil unless the others should do without this store: it refuses changes,
-// its disk hangs, or somebody has removed its directory.
+// Health returns an error if the cluster should go on without this store: its journal has
+// failed, its disk hangs, or its directory is gone.
 func (d *Disk) Health() error {
 	if err := d.journal.Err(); err != nil {
 		return err

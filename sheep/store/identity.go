@@ -13,7 +13,7 @@ import (
 	"sheepdog/sheep"
 )
 
-// Of the file "identity". Integers are little-endian.
+// The layout of the file "identity". Integers are little-endian.
 //
 //	offset  size  field
 //	     0     8  magic
@@ -24,13 +24,12 @@ const (
 	identitySize  = 20
 )
 
-// Identify returns the id of the store, which a new store is given here. addr is where
-// the other nodes find this one.
+// Identify returns the id of the store, and gives one to a new store. addr is this node's
+// address in the cluster.
 //
-// C Sheepdog, and versions of this daemon before there were ids, record the members of
-// an epoch by their addresses. If they have recorded the latest one, the store is the
-// member that was at addr, and the record is made to say so: from then on the store may
-// have any address.
+// C Sheepdog and early versions of this daemon record members by address only. If the
+// latest epoch has such a record, the store takes the id of the member at addr and adds
+// the ids to the record. From then on the store may change its address.
 func (r *Records) Identify(addr netip.AddrPort) (sheep.StoreID, error) {
 	id, err := r.identify(addr)
 	if err != nil {
@@ -63,7 +62,7 @@ func (r *Records) identify(addr netip.AddrPort) (sheep.StoreID, error) {
 		rand.Read(b[:])
 		id = sheep.NewStoreID(binary.LittleEndian.Uint64(b[:]))
 	}
-	if id != known { // before the record changes, by which it is found again
+	if id != known { // first, because after a crash only the old record yields the id
 		err = r.saveIdentity(id)
 	}
 	if err == nil && byAddress {
@@ -98,8 +97,8 @@ func (r *Records) saveIdentity(id sheep.StoreID) error {
 	return r.replaceFile(identityFile, b)
 }
 
-// resetIdentity has the store forget which one it is. The list goes last: after a crash the next
-// start does it again.
+// resetIdentity turns the store into a new one without epochs. The list of objects goes
+// last, so the start after a crash repeats the reset.
 func (r *Records) resetIdentity() error {
 	if err := r.empty(epochDir); err != nil {
 		return err

@@ -11,8 +11,7 @@ import (
 	"sheepdog/sheep/store/vfs"
 )
 
-// ErrSuperseded means that an object was written, made or removed while
-// another copy of it was being installed.
+// ErrSuperseded means that the object changed during an Install.
 var ErrSuperseded = errors.New("the object has changed meanwhile")
 
 // A Copy describes the file that Install makes.
@@ -26,11 +25,10 @@ type Copy struct {
 	LowPriority bool
 }
 
-// Install replaces the whole object, or makes it, size bytes long and last
-// written in epoch, by what fill writes; the rest is zero. When it returns nil
-// the object is durable. Until then, and after a crash in between, it is what
-// it was before. If the object was changed since the call of Install, it loses
-// and the error is ErrSuperseded.
+// Install replaces the object's file, or makes one, with the bytes that fill writes. All
+// other bytes are zero. The new file is durable when Install returns nil, and a crash
+// leaves the old file or the new one. If any other call changes the object meanwhile,
+// Install changes nothing and returns ErrSuperseded.
 func (d *Disk) Install(ctx context.Context, c Copy, fill func(io.WriterAt) error) error {
 	if err := d.install(ctx, c, fill); err != nil {
 		return fmt.Errorf("install %v: %w", c.ID, err)
@@ -78,12 +76,12 @@ func (d *Disk) prepare(c Copy, fill func(io.WriterAt) error) (*objectFile, strin
 	return f, temp, err
 }
 
-// A sparseWriter writes into a new file and leaves out the zeroes, unless they may
-// replace something.
+// A sparseWriter fills a new file. It leaves holes for zeroes, except where it may have
+// written before.
 type sparseWriter struct {
 	f    vfs.File
 	size int64
-	end  int64 // of what has been written
+	end  int64 // the highest offset written so far
 }
 
 func (w *sparseWriter) WriteAt(p []byte, off int64) (int, error) {
@@ -157,7 +155,8 @@ func (d *Disk) removeReplaced(o *object) error {
 	return d.syncNames()
 }
 
-// retireRecords makes the records of o unnecessary. The caller holds o.mu.
+// retireRecords keeps a replay from applying the present records of o. It makes the file,
+// or its absence, durable and then commits a Synced record. The caller holds o.mu.
 func (d *Disk) retireRecords(ctx context.Context, o *object) error {
 	f, err := d.openObject(o)
 	missing := isMissing(err)
@@ -188,7 +187,7 @@ func (d *Disk) retireRecords(ctx context.Context, o *object) error {
 	return d.journal.Wait(ctx, seq)
 }
 
-// installed notes that the new file of o is durable, name and all.
+// installed ends the change of an Install: file and name are durable.
 func (t *table) installed(o *object) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -11,14 +11,12 @@ import (
 	"sheepdog/sheep/store/journal"
 )
 
-// The intent log names the objects that were written lately: after a crash
-// these are the ones whose copies may differ. It is kept in the journal. Every
-// record of a change names its object; the write that makes an object hot is
-// answered when its record is durable, and later ones, deferred or not, need
-// no record of their own. Each segment of the journal begins with the whole
-// set, so that the set survives the segments that go.
+// The intent log names the recently written objects. Only their copies may differ after a
+// crash. The log lives in the journal, where every record of a change names its object.
+// The write that adds an object to the log waits for that record; later writes need not
+// wait. Each segment begins with the whole log, so a checkpoint loses no entry.
 
-// touch makes id the hottest object and reports whether it was cold. The
+// touch moves id to the front of the intent log, and reports whether the entry is new. The
 // caller holds mu.
 func (t *table) touch(id sheep.ObjectID) (newIntent bool) {
 	if e := t.intents[id]; e != nil {
@@ -40,8 +38,8 @@ func (t *table) addIntent(id sheep.ObjectID) {
 	t.touch(id)
 }
 
-// evictIntents drops the coldest objects from the set, but none with writes that are
-// not durable.
+// evictIntents drops the oldest entries of the intent log. It keeps objects whose writes
+// are not durable yet.
 func (t *table) evictIntents() {
 	durable := t.journal.Durable()
 	for e, tries := t.intentOrder.Back(), 16; e != nil && len(t.intents) > t.maxIntents && tries > 0; tries-- {
@@ -57,9 +55,8 @@ func (t *table) evictIntents() {
 	}
 }
 
-// Intents returns the objects that the intent log names, the latest first:
-// at least all whose writes might have been lost or not have reached every
-// copy if this node or a gateway died. Some may not exist any more.
+// Intents returns the objects in the intent log, the latest first. They include every
+// object whose copies may differ if this node or a gateway dies. Some may no longer exist.
 func (d *Disk) Intents() []sheep.ObjectID {
 	t := &d.table
 	t.mu.Lock()
@@ -79,20 +76,19 @@ func (d *Disk) InIntentLog(id sheep.ObjectID) bool {
 	return t.intents[id] != nil
 }
 
-// intentRecords yields the records that the intent log needs at the head of a
-// segment, the coldest object first, so that a replay restores the order.
+// intentRecords yields the intent log for the head of a segment. The oldest entry comes
+// first, so a replay restores the order.
 func (d *Disk) intentRecords(yield func(journal.Record) bool) {
 	ids := d.Intents()
 	slices.Reverse(ids)
 	journal.IntentRecords(ids)(yield)
 }
 
-// A clean stop empties the journal, and with it the intent log. What the log names may
-// differ from other copies all the same: a gateway may have died, or given up, with a
-// write on its way. So the log outlives the stop in a file that begins with the epoch
-// and has a line for each object, the coldest first.
+// A clean stop empties the journal, but copies may still differ: a gateway may have died
+// during a write. So the intent log outlives the stop in "intents.list". That file has a
+// line with the epoch, then a line for each object, the oldest first.
 
-// saveIntents writes that file. The caller holds meta.
+// saveIntents writes that file.
 func (d *Disk) saveIntents(latest sheep.Epoch) error {
 	var list strings.Builder
 	fmt.Fprintf(&list, "epoch %d\n", latest)
@@ -102,8 +98,8 @@ func (d *Disk) saveIntents(latest sheep.Epoch) error {
 	return d.replaceFile(intentsFile, []byte(list.String()))
 }
 
-// loadIntents heats the objects of that file, unless the epoch has moved on:
-// then C has run on the store, for which all its copies are current.
+// loadIntents adds the objects of that file to the intent log. If the epoch has changed, C
+// has run on the store, and all copies count as up to date.
 func (d *Disk) loadIntents(latest sheep.Epoch) error {
 	b, err := readFile(d.fs, intentsFile, 64<<20)
 	if errors.Is(err, os.ErrNotExist) {

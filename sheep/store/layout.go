@@ -12,8 +12,8 @@ import (
 	"sheepdog/sheep"
 )
 
-// What is in a store directory. The first group is C Sheepdog's, the second is
-// ours.
+// The names in a store directory. C Sheepdog defines the first group, and ignores the
+// second.
 const (
 	configFile = "config"
 	lockFile   = "lock"
@@ -46,8 +46,8 @@ func (d *Disk) tempPath(id sheep.ObjectID) string {
 	return wholeCopy.path(id) + "." + strconv.FormatUint(d.temps.Add(1), 16) + tempSuffix
 }
 
-// checkLayout makes the directories that are missing and refuses what we
-// cannot handle.
+// checkLayout makes missing directories, and refuses an unsupported layout or a journal of
+// C.
 func (d *Disk) checkLayout(layout string) error {
 	for _, dir := range []string{epochDir, objectDir, staleDir, journalDir, spillDir} {
 		if err := d.fs.Mkdir(dir); err != nil {
@@ -91,7 +91,7 @@ func (d *Disk) probeAttr() error {
 	return errors.Join(err, f.Close(), d.fs.Remove(name))
 }
 
-// sweep removes what was being made when the store was left.
+// sweep removes the temporary files of the last run.
 func (d *Disk) sweep() error {
 	for _, dir := range []string{".", epochDir, objectDir, staleDir, spillDir} {
 		names, err := d.fs.List(dir)
@@ -109,8 +109,8 @@ func (d *Disk) sweep() error {
 	return nil
 }
 
-// sweepEmpty removes objects without size: a crash came between their creation,
-// which was never answered, and the sync of the file.
+// sweepEmpty removes object files of size 0. A crash leaves them during a creation, before
+// the answer.
 func (d *Disk) sweepEmpty() error {
 	ids, err := d.ids(0)
 	if err != nil {
@@ -128,8 +128,7 @@ func (d *Disk) sweepEmpty() error {
 	return nil
 }
 
-// failure turns an error of the disk into one that the callers of the store
-// know.
+// failure wraps a disk error in the matching error of package sheep.
 func failure(op string, id sheep.ObjectID, err error) error {
 	return fmt.Errorf("%s %v: %w", op, id, diskError(err))
 }

@@ -13,26 +13,26 @@ import (
 	"sheepdog/sheep/store/journal"
 )
 
-// A node that had every object when the cluster was healed takes a missing file for a
-// removal, and other nodes remove their copies because of that. So a store that somebody
-// has taken files from must not pass for the one that it was. The file "objects.list" names
-// its objects, one per line. If some are missing at the next start, this is another store:
-// it has no identity and knows no epoch. The cluster waits for the old one where that may
-// have had something newer, and fills this one.
+// A complete node takes a missing file for a removal, and other nodes then remove their
+// copies. So a store must notice when somebody else has removed files. The file
+// "objects.list" names its objects, one per line. If a start misses some, the store loses
+// its identity and its epochs. The cluster then fills it as a new store, and waits for the
+// old one where that may have had newer data.
 //
-// The list of a clean stop is exact. After a crash there may have been removals since, and
-// only a store without any file counts as another one, unless it has removed them all.
+// The list of a clean stop is exact. After a crash it may lack recent removals. The store
+// then loses its identity only if it has no file at all, and the journal does not explain
+// that.
 
-// A listing tells the objects that the store has removed from files that somebody else has.
+// A listing tells the store's own removals from files that somebody else has removed.
 type listing struct {
-	listed []sheep.ObjectID // what the list has; one caller of saveNames at a time uses it
+	listed []sheep.ObjectID // the content of the list; only saveNames uses it
 
 	mu      sync.Mutex
-	removed map[sheep.ObjectID]bool // guarded by mu; since the list was written last
-	before  map[sheep.ObjectID]bool // guarded by mu; likewise the time before
+	removed map[sheep.ObjectID]bool // guarded by mu; the store's removals since the last list
+	before  map[sheep.ObjectID]bool // guarded by mu; its removals between the last two lists
 }
 
-// note notes that the store has removed an object.
+// note records a removal by the store.
 func (l *listing) note(id sheep.ObjectID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -42,8 +42,8 @@ func (l *listing) note(id sheep.ObjectID) {
 	l.removed[id] = true
 }
 
-// missing returns the objects that the list has and the store has neither removed nor has in
-// there, which ascends. A removal under way may pass for one of them until the next list.
+// missing returns the listed objects that are not in there, which is sorted, and that the
+// store has not removed. A running removal may appear among them until the next list.
 func (l *listing) missing(there []sheep.ObjectID) (ids []sheep.ObjectID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -62,16 +62,16 @@ func (l *listing) wrote(ids []sheep.ObjectID) {
 	l.listed, l.before, l.removed = ids, l.removed, nil
 }
 
-// forget is for a store that is formatted.
+// forget empties the listing for Format.
 func (l *listing) forget() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.listed, l.removed, l.before = nil, nil, nil
 }
 
-// saveNames writes the list of the objects. Those whose files somebody else has removed stay
-// on it. The names of the others become durable first: until a checkpoint only the journal may
-// have them, and after a power failure the list would tell of files that never were.
+// saveNames writes the list of objects. Files that somebody else has removed stay on it.
+// It syncs the directory first, or after a power cut the list would name files that only
+// the journal has.
 func (d *Disk) saveNames() error {
 	ids, err := d.ids(0)
 	if err == nil {
@@ -80,7 +80,7 @@ func (d *Disk) saveNames() error {
 	if err != nil {
 		return err
 	}
-	missing := slices.DeleteFunc(d.listing.missing(ids), d.table.isBad) // whose files were put aside
+	missing := slices.DeleteFunc(d.listing.missing(ids), d.table.isBad) // their files are in quarantine
 	ids = append(ids, missing...)
 	slices.Sort(ids)
 	var list strings.Builder
@@ -94,8 +94,8 @@ func (d *Disk) saveNames() error {
 	return nil
 }
 
-// saveNewNames calls saveNames if objects have come or gone since the last time. It spends
-// little of a store's time on that, however many there are.
+// saveNewNames calls saveNames if objects have come or gone. It pauses so that listing
+// takes at most one per cent of the time.
 func (d *Disk) saveNewNames() {
 	began := time.Now()
 	if began.Before(d.namesDue) || !d.renamed.Swap(false) {
@@ -108,7 +108,7 @@ func (d *Disk) saveNewNames() {
 	d.namesDue = began.Add(100 * time.Since(began))
 }
 
-// checkNames makes this another store if files of objects are missing, and reports that.
+// checkNames reports whether files are missing, so that the store must lose its identity.
 func (d *Disk) checkNames(last lastUse) (another bool, err error) {
 	if last == usedByC { // which may have removed objects
 		return false, nil
@@ -153,8 +153,8 @@ func (d *Disk) checkNames(last lastUse) (another bool, err error) {
 	return true, nil
 }
 
-// removedLately returns the objects that the store has removed, as far as its journal tells:
-// the last ones may have gone since the list was written.
+// removedLately returns the objects whose removal is in the journal. The list may still
+// name them.
 func (d *Disk) removedLately() (map[sheep.ObjectID]bool, error) {
 	j, err := journal.Open(d.fs, journalDir, journal.Config{SegmentSize: d.cfg.SegmentSize, Segments: d.cfg.Segments, Log: d.log}, false)
 	if err != nil {

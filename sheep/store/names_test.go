@@ -123,12 +123,12 @@ func rewrite(t *testing.T, disk *vfstest.Memory, name string) {
 	if err := disk.Remove(name); err != nil {
 		t.Fatal(err)
 	}
-	anew, err := disk.Open(name, os.O_CREATE|os.O_EXCL)
+	renewed, err := disk.Open(name, os.O_CREATE|os.O_EXCL)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer anew.Close()
-	if _, err := anew.WriteAt(b, 0); err != nil {
+	defer renewed.Close()
+	if _, err := renewed.WriteAt(b, 0); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -14,36 +14,39 @@ import (
 	"sheepdog/sheep/store/vfs"
 )
 
-// An object is what the store keeps in memory of an object in use.
+// An object is the state in memory of an object in use.
 //
-// Changes of one object are made one after the other, under mu: apply to the
-// file, then append to the journal. So records are in the order in which the
-// file was changed. The other fields are guarded by the table's mutex; file,
-// size and epoch are only changed by who holds both.
+// mu serialises changes. A change goes to the file first and then to the journal, so
+// records have the order of the changes. The table's mutex guards the other fields, except
+// the atomic ones. file, size and epoch change only under both mutexes, so either is
+// enough to read them.
 type object struct {
 	id sheep.ObjectID
 
 	mu     sync.Mutex
-	intent uint64 // guarded by mu; the record that names the object in its present epoch
+	intent uint64 // guarded by mu; the record that put the object into the intent log or raised its epoch
 
 	file  *objectFile // nil if the object is not open, or does not exist
 	size  uint32
 	epoch sheep.Epoch
 	bad   atomic.Bool // a sync failed: the content is unknown
 
-	pins    atomic.Int32 // callers that use the object; it stays in the table
+	pins    atomic.Int32 // callers that keep the object in the table; grows only under the table's mutex
 	writers atomic.Int32 // changes under way
 	changes uint64       // changes begun so far
 
-	dirtySince uint64        // the file may lack the effect of this record and later ones on the disk; 0 if it does not
-	logged     atomic.Uint64 // the newest record of a change of content, or a later one
-	touched    atomic.Uint64 // the newest record of any kind, or a later one
+	dirtySince uint64        // the first record whose effect may not be durable in the file; 0 for none
+	logged     atomic.Uint64 // upper bound of the last record with content
+	touched    atomic.Uint64 // upper bound of the last record that a caller may wait for
 	direct     bool          // the file was written without a record
 	attrDirty  bool          // the attribute is not durable
 	nameDirty  bool          // the name is not durable
 
 	used *list.Element // in table.used if file is not nil
 }
+
+// Locks are taken in this order: the volume's gate, an object's mutex, spills.mu, a strip's
+// mutexes, the table's mutex. No holder of the table's mutex waits for the disk.
 
 // An objectFile is the open file of a whole copy or of a strip.
 type objectFile struct {
@@ -54,7 +57,8 @@ type objectFile struct {
 	createdBy atomic.Uint64 // the record of the creation, if the file got its name unsynced
 }
 
-// evictable reports whether the object can be forgotten: the disk has all.
+// evictable reports whether the object is unused and wholly durable, so that the table may
+// forget it.
 func (o *object) evictable(durable uint64) bool {
 	return o.pins.Load() == 0 && o.dirtySince == 0 && !o.direct && !o.attrDirty && !o.nameDirty &&
 		o.touched.Load() <= durable && !o.checksumsDirty()
@@ -81,7 +85,7 @@ func (d *Disk) unlockObject(o *object) {
 	d.leave()
 }
 
-// release gives back an object and closes files if too many are open.
+// release unpins an object, and closes files if too many are open.
 func (d *Disk) release(o *object) {
 	d.table.release(o)
 	d.closeExcess()
@@ -93,7 +97,7 @@ func (d *Disk) closeExcess() {
 	if !excess || d.table.evict() {
 		return
 	}
-	// What is dirty cannot be closed.
+	// Dirty files need a sync first.
 	if far {
 		d.syncOld()
 	} else {

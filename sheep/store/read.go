@@ -70,8 +70,8 @@ func (f *objectFile) read(size uint32, p []byte, off uint32) error {
 	return nil
 }
 
-// Stat returns what is known of the object, a bad one included. The error is
-// sheep.ErrNoObject if it does not exist.
+// Stat returns the size and write epoch of the object's file, even of a bad one. The error
+// is sheep.ErrNoObject if there is no file.
 func (d *Disk) Stat(id sheep.ObjectID) (Info, error) {
 	if err := d.enter(); err != nil {
 		return Info{}, err
@@ -80,7 +80,7 @@ func (d *Disk) Stat(id sheep.ObjectID) (Info, error) {
 	return d.stat(id)
 }
 
-// stat does not keep the file open: listings would push out what is in use.
+// stat does not keep the file open, or a listing would evict the files in use.
 func (d *Disk) stat(id sheep.ObjectID) (Info, error) {
 	o, f := d.table.acquire(id)
 	defer d.release(o)
@@ -106,8 +106,7 @@ func (d *Disk) stat(id sheep.ObjectID) (Info, error) {
 	return info, nil
 }
 
-// Has reports whether the object exists and its file has not been taken away
-// behind the store's back.
+// Has reports whether the object directory has a file of the object.
 func (d *Disk) Has(id sheep.ObjectID) bool {
 	_, err := d.present(id)
 	return err == nil
@@ -148,8 +147,8 @@ func (d *Disk) Vanished(id sheep.ObjectID) bool {
 	return o.file != nil && errors.Is(d.checkPresent(id), sheep.ErrNoObject)
 }
 
-// IDs returns the ids of all objects from the id from on, ascending. Those that come
-// or go meanwhile may be missing.
+// IDs returns the ids of all copies and strips that are not below from, ascending. It may
+// miss objects that come or go meanwhile.
 func (d *Disk) IDs(from sheep.ObjectID) ([]sheep.ObjectID, error) {
 	if err := d.enter(); err != nil {
 		return nil, err
@@ -173,8 +172,8 @@ func (d *Disk) ids(from sheep.ObjectID) ([]sheep.ObjectID, error) {
 	return slices.Compact(ids), nil // a replacement has two files for a moment
 }
 
-// Space returns how many bytes there are for objects: what they take now and
-// what is free, the trash included. It looks at every object's file.
+// Space returns the bytes that objects may take in total, and the free part of them. The
+// trash counts as free. Space looks at every file, so it is slow.
 func (d *Disk) Space() (total, free uint64) {
 	if d.enter() != nil {
 		return 0, 0
@@ -189,8 +188,9 @@ func (d *Disk) Space() (total, free uint64) {
 	return used + free, free
 }
 
-// Digest returns the SHA-1 of the object's content, as read now: from the disk,
-// unless the object was written lately.
+// Digest returns the SHA-1 of the object's file, without staged writes. It bypasses the
+// page cache unless the object is in the intent log. The error is sheep.ErrIO if a
+// checksum does not match.
 func (d *Disk) Digest(id sheep.ObjectID) ([sha1.Size]byte, error) {
 	info, err := d.present(id)
 	if err != nil {

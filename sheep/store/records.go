@@ -66,7 +66,7 @@ func (r *Records) openConfig() (version uint16, err error) {
 	return version, nil
 }
 
-// saveConfig replaces the config file. Its caller holds meta or is alone.
+// saveConfig replaces the config file. The caller holds mu or is Open.
 func (r *Records) saveConfig(c proto.StoreConfig, version uint16) error {
 	c.Version = version
 	return r.replaceFile(configFile, c.Append(nil))
@@ -91,7 +91,7 @@ func (r *Records) SetConfig(c proto.StoreConfig) error {
 	return r.setConfig(c)
 }
 
-// setConfig is SetConfig for callers that hold meta.
+// setConfig is SetConfig for callers that hold mu.
 func (r *Records) setConfig(c proto.StoreConfig) error {
 	if err := r.saveConfig(c, openVersion); err != nil {
 		return fmt.Errorf("set config: %w", err)
@@ -141,8 +141,7 @@ func (r *Records) Epoch(e sheep.Epoch) ([]sheep.Node, time.Time, error) {
 	return nodes, began, nil
 }
 
-// LogEpoch records the members of an epoch durably, replacing what was
-// recorded of it.
+// LogEpoch durably records the members of an epoch, in place of an earlier record.
 func (r *Records) LogEpoch(e sheep.Epoch, nodes []sheep.Node, began time.Time) error {
 	if err := r.enter(); err != nil {
 		return err
@@ -157,23 +156,22 @@ func (r *Records) LogEpoch(e sheep.Epoch, nodes []sheep.Node, began time.Time) e
 	return nil
 }
 
-// Of the file "complete". Integers are little-endian.
+// The layout of the file "complete". Integers are little-endian.
 //
 //	offset  size  field
 //	     0     8  magic
 //	     8     4  CRC-32C of the bytes from 12 on
-//	    12     4  the last epoch for which all copies were current
+//	    12     4  the last epoch for which all copies were up to date
 //	    16     4  the latest epoch when this was written
-//	    20     4  the last epoch for which all copies of all nodes were current
+//	    20     4  the last epoch for which all copies of all nodes were up to date
 //	    24     4  the last epoch that was forced
 const (
 	completeMagic = "SHEEPCUR"
 	completeSize  = 28
 )
 
-// openComplete reads the file "complete". If the store was closed clean since,
-// C may have run on it: if the epoch has moved on, it did, and it has no notion
-// of a copy that is not current.
+// openComplete reads the file "complete". If the epoch has changed since a clean stop, C
+// has run on the store. All copies then count as up to date, as they do for C.
 func (r *Records) openComplete(clean bool) error {
 	b, err := readFile(r.fs, completeFile, 1<<10)
 	if errors.Is(err, os.ErrNotExist) {
@@ -205,22 +203,21 @@ func (r *Records) openComplete(clean bool) error {
 // A copyState is what the file "complete" says.
 type copyState struct{ complete, healed, forced sheep.Epoch }
 
-// Complete returns the last epoch for which all copies of this store were
-// known to be up to date.
+// Complete returns the last epoch in which all copies of this store were known to be up to
+// date.
 func (r *Records) Complete() sheep.Epoch {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.state.complete
 }
 
-// SetComplete records durably that all copies of this store are current in
-// epoch e.
+// SetComplete durably records that all copies of this store are up to date in epoch e.
 func (r *Records) SetComplete(e sheep.Epoch) error {
 	return r.setState(func(c *copyState) { c.complete = e })
 }
 
-// Healed returns the last epoch for which all copies of all nodes of the
-// cluster were known to be up to date, and the last that an operator forced.
+// Healed returns the last epoch in which all nodes were complete, and the last epoch that
+// an operator forced.
 func (r *Records) Healed() (healed, forced sheep.Epoch) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -256,5 +253,5 @@ func (r *Records) saveState(c copyState) error {
 
 func sum(b []byte) uint32 { return crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)) }
 
-// Err returns what made the store refuse changes, or nil.
+// Err returns the error that makes the store refuse all changes, or nil.
 func (r *Records) Err() error { return r.journal.Err() }

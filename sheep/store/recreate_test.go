@@ -18,9 +18,9 @@ func TestAnObjectThatIsMadeAnewIsOldOrNewAfterACrash(t *testing.T) {
 	for _, size := range []int{16 << 10, 100 << 10} {
 		t.Run(fmt.Sprintf("%d bytes", size), func(t *testing.T) {
 			id := sheep.DataObject(1, 0)
-			old, anew := make([]byte, modelSize), make([]byte, modelSize)
+			old, renewed := make([]byte, modelSize), make([]byte, modelSize)
 			copy(old, bytes.Repeat([]byte{1}, modelSize))
-			copy(anew, bytes.Repeat([]byte{2}, size))
+			copy(renewed, bytes.Repeat([]byte{2}, size))
 
 			disk := vfstest.NewMemory(1 << 40)
 			s, f := memoryStore(t, disk)
@@ -33,18 +33,18 @@ func TestAnObjectThatIsMadeAnewIsOldOrNewAfterACrash(t *testing.T) {
 				}
 				return nil
 			})
-			write(t, s, id, 1, sheep.Write{Data: anew[:size], Create: true, Durable: true})
+			write(t, s, id, 1, sheep.Write{Data: renewed[:size], Create: true, Durable: true})
 			f.set(nil)
 			answered := disk.Crash(nil)
 			closeStore(t, s, false)
 
 			for _, d := range disks {
 				got := contentAfter(t, d, id)
-				if i := slices.IndexFunc([][]byte{old, anew}, func(want []byte) bool { return bytes.Equal(got, want) }); i < 0 {
+				if i := slices.IndexFunc([][]byte{old, renewed}, func(want []byte) bool { return bytes.Equal(got, want) }); i < 0 {
 					t.Fatalf("after a crash on the way the object begins as % x", got[:16])
 				}
 			}
-			if !bytes.Equal(contentAfter(t, answered, id), anew) {
+			if !bytes.Equal(contentAfter(t, answered, id), renewed) {
 				t.Error("what was answered is not there")
 			}
 		})

@@ -12,11 +12,10 @@ import (
 	"sheepdog/sheep/store/journal"
 )
 
-// A removal leaves a tombstone: the id of the object and the epoch of the
-// removal. It proves to a node that was away, and still has a copy, that the
-// object was removed. When the cluster is healed for that epoch no tombstone is
-// needed any more: then every copy that missed the removal is older than what
-// all nodes are known to have.
+// A removal leaves a tombstone: the object's id and the epoch of the removal. It proves
+// the removal to a node that returns with a copy. The tombstone expires when the cluster
+// is healed for its epoch. Every copy that missed the removal is then older than the
+// healed epoch.
 //
 // The journal has the latest removals, the file "removed.list" the others, one
 // per line. A tombstone of an object that has a file is void: the object was
@@ -25,21 +24,22 @@ import (
 // removedFile keeps the tombstones that the journal may have no record of.
 const removedFile = "removed.list"
 
-// Discard removes this node's copy durably, which says nothing of the object's
-// other copies. The error is sheep.ErrNoObject if there is none.
+// Discard is Remove without a tombstone, so it says nothing about the object's other
+// copies.
 func (d *Disk) Discard(id sheep.ObjectID) (Commit, error) { return d.Remove(id, 0) }
 
-// Remove removes the object durably and leaves a tombstone of epoch, if the
-// cluster is not healed for that. If the object does not exist the error is
-// sheep.ErrNoObject, and the tombstone is there when the Commit is durable.
+// Remove removes the object's file and its staged writes. It leaves a tombstone of epoch,
+// unless the cluster is healed for that epoch. Both are durable when the Commit is. If
+// there is no file the error is sheep.ErrNoObject, and the Commit still covers the
+// tombstone.
 func (d *Disk) Remove(id sheep.ObjectID, epoch sheep.Epoch) (Commit, error) {
 	return d.remove(id, epoch, d.unlink)
 }
 
 func (d *Disk) unlink(o *object) error { return d.fs.Remove(d.objectPath(o.id)) }
 
-// remove is Remove. takeAway takes the file of the object, whose mutex is held, out of
-// the object directory.
+// remove implements Remove and Trash. takeAway moves the file out of the object directory,
+// under the object's mutex.
 func (d *Disk) remove(id sheep.ObjectID, epoch sheep.Epoch, takeAway func(*object) error) (Commit, error) {
 	o, err := d.lockObject(id)
 	if err != nil {
@@ -55,7 +55,7 @@ func (d *Disk) remove(id sheep.ObjectID, epoch sheep.Epoch, takeAway func(*objec
 	}
 	d.listing.note(id)
 	if d.table.isBad(id) {
-		missing = nil // its file was taken away: it is no longer bad
+		missing = nil // the removal ends the bad state even without a file
 	}
 	if !d.table.setTombstone(id, epoch) && missing != nil && d.parts.of(id) == wholeCopy {
 		return Commit{}, failure("remove", id, missing)
@@ -72,8 +72,8 @@ func (d *Disk) remove(id sheep.ObjectID, epoch sheep.Epoch, takeAway func(*objec
 	return c, nil
 }
 
-// Removed returns the epoch in which the object, which has no file, was removed,
-// 0 if the store does not know that it was.
+// Removed returns the epoch of the object's tombstone, or 0. The result means nothing if
+// the object has a file.
 func (d *Disk) Removed(id sheep.ObjectID) sheep.Epoch {
 	d.table.mu.Lock()
 	defer d.table.mu.Unlock()
@@ -95,8 +95,8 @@ func (d *Disk) RemovedInodes() map[sheep.ObjectID]sheep.Epoch {
 	return inodes
 }
 
-// setTombstone leaves a tombstone, or takes away an older one if epoch is 0 or the cluster
-// is healed for it. It reports whether there is one now.
+// setTombstone leaves a tombstone and returns true. If the cluster is healed for epoch, it
+// clears any older tombstone instead.
 func (t *table) setTombstone(id sheep.ObjectID, epoch sheep.Epoch) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -117,8 +117,7 @@ func (t *table) clearTombstone(id sheep.ObjectID) {
 	}
 }
 
-// expireTombstones takes away the tombstones that nobody needs once the cluster is healed for
-// epoch.
+// expireTombstones drops the tombstones up to epoch, for which the cluster is healed.
 func (t *table) expireTombstones(epoch sheep.Epoch) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -128,8 +127,8 @@ func (t *table) expireTombstones(epoch sheep.Epoch) {
 	t.tombstonesChanged = t.tombstonesChanged || len(t.tombstones) != before
 }
 
-// redoRemoval brings the tombstones up to a record. The order of the records is
-// enough for that, whatever the files have already.
+// redoRemoval replays a record's effect on the tombstones. It also gets the records that
+// the files no longer need.
 func (t *table) redoRemoval(r *journal.Record) {
 	switch r.Kind {
 	case journal.Remove:
@@ -141,7 +140,8 @@ func (t *table) redoRemoval(r *journal.Record) {
 	}
 }
 
-// changedRemovals returns the tombstones if the list has others, else nil.
+// changedRemovals returns a copy of the tombstones, or nil if they have not changed since
+// the last call.
 func (t *table) changedRemovals() map[sheep.ObjectID]sheep.Epoch {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -152,7 +152,7 @@ func (t *table) changedRemovals() map[sheep.ObjectID]sheep.Epoch {
 	return maps.Clone(t.tombstones)
 }
 
-// saveRemovals replaces the list of tombstones, unless buried is nil.
+// saveRemovals replaces the list, unless tombstones is nil.
 func (d *Disk) saveRemovals(tombstones map[sheep.ObjectID]sheep.Epoch) error {
 	if tombstones == nil {
 		return nil

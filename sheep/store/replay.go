@@ -108,7 +108,7 @@ func (d *Disk) redo(r *journal.Record, h horizon, pieces assembly) error {
 	if r.Kind == journal.Intents || r.Kind == journal.Synced || r.Seq <= h.synced || r.Seq < h.reset {
 		return nil
 	}
-	if bad && r.Kind != journal.Remove { // which takes away what is bad
+	if bad && r.Kind != journal.Remove { // only a removal helps a bad object
 		return nil
 	}
 	o, _ := t.acquire(r.ID)
@@ -156,8 +156,8 @@ func (d *Disk) redoRemove(o *object) error {
 	return nil
 }
 
-// redoWrite changes an object. One that does not exist was removed without a
-// record, by an operator or with its directory: it is skipped.
+// redoWrite replays a write. It skips a missing object: somebody else has removed its
+// file.
 func (d *Disk) redoWrite(o *object, r *journal.Record) error {
 	f, err := d.openObject(o)
 	if isMissing(err) || errors.Is(err, errLabel) {

@@ -6,11 +6,10 @@ import (
 	"os"
 )
 
-// scrubFile is where the background scrub keeps how far it has come. What is in
-// it is the scrub's own business.
+// scrubFile holds the progress of the background scrub. The store does not interpret it.
 const scrubFile = "scrub.state"
 
-// ScrubState returns what SetScrubState has kept, nil if nothing.
+// ScrubState returns the bytes of the last SetScrubState, or nil.
 func (r *Records) ScrubState() ([]byte, error) {
 	b, err := readFile(r.fs, scrubFile, 1<<20)
 	if errors.Is(err, os.ErrNotExist) {

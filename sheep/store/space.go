@@ -7,9 +7,8 @@ import (
 	"sheepdog/sheep/store/vfs"
 )
 
-// A disk that is full to the last byte helps nobody: what was deleted must be
-// recorded before its space is free. So the space is given out by need. Each
-// kind of use has to leave some free to the next:
+// The disk must never fill up completely, because a deletion writes before it frees space.
+// So each use has to leave some space free:
 //
 //	copies that nobody waits for    the near-full mark
 //	clients' data, new disks        the reserve
@@ -18,10 +17,11 @@ import (
 //	records of the store itself     nothing; the journal has its space from the start,
 //	                                and the rest uses spare files (spare.go)
 //
-// What needs no new space is never refused. What the trash has counts as free: it is
-// given up, the oldest first, before anything else is refused.
+// The store never refuses a write that needs no new space. Staged data counts as taken.
+// The trash counts as free: the store empties it, oldest first, before it refuses
+// anything.
 
-// The usual marks, as parts of the disk.
+// The default marks are fractions of the disk, within these bounds in bytes.
 const (
 	minReserve = 64 << 20
 	maxReserve = 8 << 30
@@ -31,18 +31,18 @@ const (
 	nearPart    = 20  // five
 )
 
-// roomStep is how much is written at most between two looks at what is free:
-// others may use the disk, too.
+// roomStep bounds the bytes written between two checks of the free space. Other programs
+// may use the disk too.
 const roomStep = 32 << 20
 
-// A Capacity is how much there is on the disk, and which marks count, in bytes.
+// A Capacity has the size, the free space and the marks of a disk, in bytes.
 type Capacity struct {
 	Size, Free uint64
 	NearFull   uint64 // with less than this free, recovery brings no more copies
 	Reserve    uint64 // with less than this free, writes that need space are refused
 }
 
-// Capacity returns how much room there is on the disk.
+// Capacity returns the present figures of the disk. The trash counts as free.
 func (d *Disk) Capacity() (Capacity, error) {
 	if err := d.enter(); err != nil {
 		return Capacity{}, err
@@ -55,8 +55,8 @@ func (d *Disk) Capacity() (Capacity, error) {
 	return r, err
 }
 
-// ensureFree returns nil if n bytes can be taken so that mark bytes stay free. The trash
-// makes room for that.
+// ensureFree returns nil if mark bytes stay free after n more are taken. It empties the
+// trash as far as necessary.
 func (d *Disk) ensureFree(mark func(Capacity) uint64, n uint64) (Capacity, error) {
 	r, err := d.capacity()
 	if err != nil {
@@ -105,8 +105,8 @@ func (r Capacity) leaves(mark, n uint64) error {
 	return fmt.Errorf("%w: %d bytes are free and %d are kept in reserve", sheep.ErrNoSpace, r.Free, mark)
 }
 
-// markOf returns how much a change of id has to leave free. Disks are given up
-// with changes of what is metadata already, and with ledgers.
+// markOf returns how many bytes a change of id must leave free. Metadata may use most of
+// the reserve, because deleting a VDI changes inodes and creates ledgers.
 func (r Capacity) markOf(id sheep.ObjectID, create bool) uint64 {
 	if !id.Metadata() || create && id.Kind() == sheep.KindInode {
 		return r.Reserve
@@ -120,8 +120,8 @@ func (d *Disk) admitNew(id sheep.ObjectID, n int) error {
 	return err
 }
 
-// admitWrite returns nil if there is room for w, which changes the object id in
-// the file f, or it needs none.
+// admitWrite returns nil if the disk has space for w, or f has allocated the range
+// already. A repair may use the reserve.
 func (d *Disk) admitWrite(id sheep.ObjectID, f vfs.File, w *sheep.Write, repair bool) error {
 	n := int64(len(w.Data))
 	if n == 0 || d.room.Add(-n) >= 0 {
@@ -134,7 +134,7 @@ func (d *Disk) admitWrite(id sheep.ObjectID, f vfs.File, w *sheep.Write, repair 
 	staged := uint64(d.staging.bytes.Load()) // admitted, and not yet taken
 	r, err := d.ensureFree(mark, staged+uint64(n))
 	if err == nil {
-		if r.Free > r.Reserve+staged { // beyond it every write is looked at
+		if r.Free > r.Reserve+staged { // within the reserve every write is checked
 			d.room.Store(int64(min(r.Free-r.Reserve-staged, roomStep)) - n)
 		}
 		return nil
@@ -145,9 +145,8 @@ func (d *Disk) admitWrite(id sheep.ObjectID, f vfs.File, w *sheep.Write, repair 
 	return err
 }
 
-// admitCopy returns nil if there is room for a copy of the object id beside the
-// others that are being installed. One that takes the place of another gives back
-// what it takes.
+// admitCopy returns nil if the disk has space for c and all other running Installs. A
+// replacement needs its space only for a moment, so it may use all of it.
 func (d *Disk) admitCopy(c Copy) error {
 	taken := uint64(d.copying.Load()) // this one included
 	exists, err := d.fs.Exists(d.objectPath(c.ID))

@@ -12,18 +12,16 @@ import (
 	"sheepdog/sheep/store/vfs"
 )
 
-// Others may fill the disk of a store to the last byte. A node must then still
-// record epochs, the state of its copies and its configuration, and replay its
-// journal. The room for that is set aside in spare files, whose blocks are
-// allocated. A small file is made out of a spare file, so that nobody else can
-// take the room in between. Whatever needs room elsewhere has spare files
-// removed. They are made again when the disk has room.
+// Other programs may fill the disk completely. The node must then still save its records
+// and replay its journal. Spare files with allocated blocks reserve the space for that.
+// The store turns a spare file into a small file by a rename, so no other program can take
+// the space. For other needs it removes spare files. It makes them again when the disk has
+// space.
 
 const (
 	spareSize = 1 << 20
 
-	// extraSpares are for small files, beside what a replay of the journal may
-	// take.
+	// extraSpares are for small files. The other spare files are for a replay or a spill.
 	extraSpares = 8
 
 	// sparePart is the part of the disk that spare files take at most.
@@ -36,16 +34,15 @@ type spares struct {
 	log  *slog.Logger
 	want int // how many there should be
 
-	trash func(n uint64) bool // gives up so much of the trash, which goes first; set once
+	trash func(n uint64) bool // frees n bytes of the trash, which goes before spare files; set once
 
 	mu    sync.Mutex
 	names []string // guarded by mu
 	next  int      // guarded by mu; the number of the next file
-	spent bool     // guarded by mu; some were used since all were there
+	spent bool     // guarded by mu; the log has reported the present shortage
 }
 
-// openSpares finds the spare files that the store has, and says how many it
-// should have.
+// openSpares finds the existing spare files and computes how many there should be.
 func (d *Disk) openSpares() error {
 	total, _, err := d.fs.Space()
 	if err != nil {
@@ -62,7 +59,7 @@ func isFull(err error) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 
-// load finds the files that a life before this one has left.
+// load finds the spare files of the last run.
 func (p *spares) load() error {
 	names, err := p.fs.List(spareDir)
 	if isMissing(err) {
@@ -131,8 +128,8 @@ func (p *spares) take(temp string) bool {
 	return p.use(0, func(name string) error { return p.fs.Rename(name, temp) })
 }
 
-// release gives room of the trash or of a spare file back to the disk. It reports
-// whether there was any.
+// release frees some of the trash, or else one spare file. It reports whether it freed
+// anything.
 func (p *spares) release() bool { return p.trash(spareSize) || p.use(0, p.fs.Remove) }
 
 // use spends a spare file if there are more than keep.
@@ -155,8 +152,7 @@ func (p *spares) use(keep int, spend func(name string) error) bool {
 	return true
 }
 
-// retryIfFull calls fn again, with one spare file less each time, while the disk has
-// no room for what fn does.
+// retryIfFull repeats fn while it fails on a full disk and release can free space.
 func (p *spares) retryIfFull(fn func() error) error {
 	for {
 		err := fn()
@@ -166,9 +162,8 @@ func (p *spares) retryIfFull(fn func() error) error {
 	}
 }
 
-// borrowSpace frees room until the disk has n bytes, for copies that give back what they
-// take when they are in place. It keeps what small files may need, and reports
-// whether there is enough.
+// borrowSpace frees space until the disk has n bytes, for a copy that replaces another. It
+// keeps extraSpares, and reports whether it succeeded.
 func (d *Disk) borrowSpace(n uint64) bool {
 	for {
 		_, free, err := d.fs.Space()
@@ -181,7 +176,7 @@ func (d *Disk) borrowSpace(n uint64) bool {
 	}
 }
 
-// refillAfter is how often it is looked whether room can be set aside again.
+// refillAfter is how often the store tries to replace spent spare files.
 const refillAfter = time.Minute
 
 // fillSpares sets room aside again if the disk has more than its reserve.
@@ -192,7 +187,6 @@ func (d *Disk) fillSpares() {
 	})
 }
 
-// MakeRoom frees room that was set aside. It is for what this node must write
-// beside its store to remain a member of the cluster, when the disk is full. It
-// reports whether there was any.
+// MakeRoom frees some reserved space, and reports whether there was any. The node calls it
+// when a full disk refuses a file that its membership depends on.
 func (d *Disk) MakeRoom() bool { return d.spares.release() }

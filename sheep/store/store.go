@@ -1,24 +1,20 @@
-// Package store keeps a node's copies of objects on its local disk.
+// Package store keeps a node's objects and records on its local disk.
 //
-// Each object is one file of fixed size, sparse where nothing was written. A
-// change is applied to the file in the page cache at once; what makes it
-// durable is the journal (package journal). Changes of at most 64 KiB are
-// recorded there whole, so that a thousand of them cost one sync, and a flush
-// costs one as well. Larger writes go only to the file, which is synced for
-// them. After a crash Open replays the journal, and the journal's checkpoints
-// sync the files, so that the journal stays short.
+// An object is one sparse file of fixed size: a whole copy, or one strip of an
+// erasure-coded object (strip.go). A write to a copy changes the file in the page cache at
+// once. The journal makes it durable: it records writes of up to 64 KiB whole, so many of
+// them share one sync. A larger write needs a sync of the file. Checkpoints sync the files
+// and keep the journal short, and Open replays it after a crash. Every read verifies
+// checksums (checksums.go).
 //
-// The directory is that of C Sheepdog 1.0, and a store that was closed clean
-// starts under either. While a store is open, and after a crash, its config
-// file carries a version of the format that C refuses; what we add lies beside
-// C's files under names that it ignores.
+// The directory has the layout of C Sheepdog 1.0, and C can use it after a clean stop. At
+// all other times the config file carries a version that C refuses. Our additional files
+// have names that C ignores.
 //
-// Promises, besides those on the methods: creation and removal are durable
-// when the Commit is, whatever the caller asked for. So is the fact that an
-// object was written at all, in this epoch and lately: see Intents. A file
-// under an object's name is never half made. A sync that failed is never
-// repeated: a failed object answers sheep.ErrIO until it is made anew, and
-// after a failure of the journal every change does.
+// Creations and removals are durable when their Commit is, whatever the caller asked for.
+// So are an object's write epoch and its entry in the intent log. The store never repeats
+// a failed sync. The object then answers sheep.ErrIO until it is replaced. After a failure
+// of the journal every change does.
 package store
 
 import (
@@ -48,7 +44,7 @@ const (
 // Bounds of the number of files that are kept open.
 const (
 	minHandles = 8
-	maxHandles = 32768 // each takes about 2 KiB of memory, most of it the kernel's
+	maxHandles = 32768 // each takes about 6 KiB of memory, with its checksums
 )
 
 // A Config tunes a store. The zero value means the defaults.
@@ -58,12 +54,12 @@ type Config struct {
 	MaxIntents  int           // objects that the intent log names
 	Handles     int           // object files that are kept open; by default, and at most, a quarter of the limit of the process
 	FlushAge    time.Duration // deferred writes become durable after this at the latest
-	Reserve     uint64        // bytes of free space that clients' data does not get; 0 is a share of the disk
-	NearFull    uint64        // bytes of free space that recovery leaves; 0 is a larger share, or twice Reserve
+	Reserve     uint64        // bytes that clients' data must leave free; 0 means a share of the disk
+	NearFull    uint64        // bytes that recovery must leave free; 0 means a larger share, at least twice Reserve
 	Trash       time.Duration // how long deleted VDIs stay recoverable, if there is room; negative: not at all
-	NoSync      bool          // never wait for the disk: a power cut may take what was answered
+	NoSync      bool          // skip all syncs: a power cut may lose answered writes
 	Log         *slog.Logger
-	FS          vfs.FS // what to use instead of the directory given to Open, for tests
+	FS          vfs.FS // replaces the directory given to Open, for tests
 }
 
 // A Store is an open store directory: the node's Records and one Disk. Its own methods are
@@ -75,9 +71,8 @@ type Store struct {
 	lock io.Closer
 }
 
-// Open opens the store in the directory dir, which it makes, but not its
-// parents, if it is missing. It replays the journal of a store that was not
-// closed clean, and adopts one of C Sheepdog.
+// Open opens the store in dir. It makes a missing directory, but not its parents. It
+// replays the journal after a crash, and adopts a store of C Sheepdog.
 func Open(dir string, cfg Config) (*Store, error) {
 	v := &volume{fs: cfg.FS, log: cfg.Log}
 	s := &Store{Records: &Records{volume: v}, Disk: newDisk(v, cfg.withDefaults()), volume: v}
@@ -130,8 +125,8 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// handles returns how many files of objects a store keeps open in a process that may
-// open limit files, if want are asked for, or as many as is good if want is 0.
+// handles returns how many object files stay open if the process may open limit files. A
+// want of 0 means the default.
 func handles(want int, limit uint64) int {
 	if want == 0 {
 		want = maxHandles
@@ -182,8 +177,8 @@ func (s *Store) open() error {
 	return s.openJournal(last != crashed || another)
 }
 
-// openJournal replays the journal and starts it anew. With discard what it
-// holds is void: the store was closed clean, and C may have changed it since.
+// openJournal replays and starts the journal. With discard it drops the records, because C
+// may have changed the objects since.
 func (s *Store) openJournal(discard bool) error {
 	j, err := journal.Open(s.fs, journalDir, journal.Config{
 		SegmentSize: s.cfg.SegmentSize,
@@ -214,7 +209,7 @@ func (s *Store) openJournal(discard bool) error {
 	return nil
 }
 
-// SetHealed records durably what Healed returns from then on.
+// SetHealed durably records the epochs that Healed returns, and expires tombstones.
 func (s *Store) SetHealed(healed, forced sheep.Epoch) error {
 	if err := s.setState(func(c *copyState) { c.healed, c.forced = healed, forced }); err != nil {
 		return err
@@ -223,10 +218,9 @@ func (s *Store) SetHealed(healed, forced sheep.Epoch) error {
 	return nil
 }
 
-// Close makes all deferred writes durable and releases the directory. With
-// clean it also syncs all objects, empties the journal and gives the config
-// file the version that C Sheepdog accepts; if any of that fails the directory
-// is left as after a crash, which loses nothing.
+// Close makes all deferred writes durable and releases the directory. With clean it also
+// syncs all objects and empties the journal. C Sheepdog then accepts the store, unless
+// writes are still staged. A failure leaves the directory as a crash does.
 func (s *Store) Close(clean bool) error {
 	s.stopJobs()
 	s.gate.Lock()

@@ -202,7 +202,7 @@ func TestDeferredWriteWaitsOnlyForItsIntent(t *testing.T) {
 		write   sheep.Write
 		pending bool
 	}{
-		{"a write to a hot object", id, 1, sheep.Write{Data: []byte("x")}, false},
+		{"a write to an object in the intent log", id, 1, sheep.Write{Data: []byte("x")}, false},
 		{"the first write of an epoch", id, 2, sheep.Write{Data: []byte("x")}, true},
 		{"the second write of an epoch", id, 2, sheep.Write{Data: []byte("x")}, false},
 		{"a durable write", id, 2, sheep.Write{Data: []byte("x"), Durable: true}, true},
@@ -242,7 +242,7 @@ func TestIntentsNameWhatWasWrittenLately(t *testing.T) {
 		t.Errorf("got intents %v, want %v", got, want)
 	}
 	if !s.InIntentLog(want[0]) || s.InIntentLog(0x100000001) {
-		t.Error("Hot and Intents differ")
+		t.Error("InIntentLog and Intents differ")
 	}
 	cfg.FS = disk.Crash(nil)
 	after := openStore(t, "", cfg)

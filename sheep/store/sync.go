@@ -11,12 +11,12 @@ import (
 	"sheepdog/sheep/store/journal"
 )
 
-// syncWorkers is how many files are synced at once. The disk and its journal
-// take them together.
+// syncWorkers is how many files the store syncs at once. The file system commits them
+// together.
 const syncWorkers = 8
 
-// syncID makes the file of id durable and returns the record that must be
-// durable for the replay to leave it alone, or 0.
+// syncID makes the file of id durable. It returns a record that the caller must wait for,
+// or a replay may overwrite the file.
 func (d *Disk) syncID(id sheep.ObjectID) (uint64, error) {
 	if err := d.enter(); err != nil {
 		return 0, err
@@ -30,7 +30,7 @@ func (d *Disk) syncID(id sheep.ObjectID) (uint64, error) {
 	return d.journal.Last(), nil // not before the Synced record
 }
 
-// A snapshot is what syncObject must know of before it syncs.
+// A snapshot is the state of an object just before a sync.
 type snapshot struct {
 	upTo    uint64 // every record up to this one is in the file
 	changes uint64
@@ -43,9 +43,9 @@ type snapshot struct {
 
 // syncObject makes the file of o, which the caller has pinned, durable.
 //
-// What was written directly must not be overwritten by a replay of older
-// records. So with mark, a Synced record follows when the file and its name are
-// durable, and only when that record is durable, too, is the direct write.
+// A replay of older records must not overwrite a direct write. So with mark, syncObject
+// appends a Synced record after the sync. The direct write is durable only when that
+// record is.
 func (d *Disk) syncObject(o *object, mark bool) error {
 	for {
 		f, snap, err := d.snapshot(o)
@@ -57,7 +57,7 @@ func (d *Disk) syncObject(o *object, mark bool) error {
 		}
 		err = d.syncFile(f, snap.attr)
 		if errors.Is(err, os.ErrClosed) {
-			continue // the object was made anew or removed meanwhile
+			continue // the file was replaced or removed meanwhile
 		}
 		if err != nil {
 			d.markBad(o, f, err)
@@ -116,7 +116,8 @@ func (d *Disk) snapshot(o *object) (*objectFile, snapshot, error) {
 	}, nil
 }
 
-// finishDirect does what is left for direct writes when the file is durable.
+// finishDirect follows the sync of a direct write: it syncs a new name and appends the
+// Synced record.
 func (d *Disk) finishDirect(o *object, snap snapshot, mark bool) error {
 	if snap.name {
 		if err := d.syncNames(); err != nil {
@@ -130,7 +131,8 @@ func (d *Disk) finishDirect(o *object, snap snapshot, mark bool) error {
 	return err
 }
 
-// synced notes that the disk has what the snapshot of o with the file f says.
+// synced records a successful sync of f. The object stays dirty if it has changed since
+// snap.
 func (t *table) synced(o *object, f *objectFile, snap snapshot, mark bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -141,7 +143,7 @@ func (t *table) synced(o *object, f *objectFile, snap snapshot, mark bool) {
 		o.nameDirty = false
 	}
 	if !snap.quiet || o.changes != snap.changes {
-		if o.dirtySince != 0 { // or a sync that began later has done it all
+		if o.dirtySince != 0 { // else a later sync has finished first
 			o.dirtySince = max(o.dirtySince, snap.upTo+1)
 		}
 		return
@@ -154,8 +156,8 @@ func (t *table) synced(o *object, f *objectFile, snap snapshot, mark bool) {
 	}
 }
 
-// checkpoint makes all that the records up to upTo describe durable in place.
-// The journal calls it, so it must not append.
+// checkpoint makes the records up to upTo unnecessary. Appenders may wait for it with an
+// object's mutex held. So it must neither append nor take such a mutex.
 func (d *Disk) checkpoint(upTo uint64) error {
 	d.spills.mu.Lock()
 	defer d.spills.mu.Unlock()
@@ -175,17 +177,17 @@ func (d *Disk) checkpoint(upTo uint64) error {
 		}
 	}
 	t.mu.Unlock()
-	// An object whose sync failed is bad, which spoil has recorded; it holds
-	// up nothing.
+	// A failed sync has marked its object bad, and does not stop the checkpoint.
 	_ = d.syncAll(objects, false)
 	d.syncChecksums(t.isUnsealed)
-	// A tombstone that is missing here is of an object whose name is synced now.
+	// The tombstones are copied first. So the sync of the names covers every creation that
+	// has cleared one.
 	tombstones := d.table.changedRemovals()
 	if err := d.syncAllNames(); err != nil {
 		return err
 	}
 	if err := d.saveRemovals(tombstones); err != nil {
-		return err // and with that the store fails
+		return err // the journal fails
 	}
 	tail := d.journal.Tail()
 	t.mu.Lock()

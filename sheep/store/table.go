@@ -29,9 +29,9 @@ type table struct {
 	removed map[sheep.ObjectID]uint64 // removed objects that the journal may name, with the record
 	bad     map[sheep.ObjectID]uint64 // see bad.go
 
-	tombstones        map[sheep.ObjectID]sheep.Epoch // tombstones, see removals.go
-	tombstonesChanged bool                           // they are not what the list has
-	healed            sheep.Epoch                    // the cluster is healed for: later removals leave tombstones
+	tombstones        map[sheep.ObjectID]sheep.Epoch // see removals.go
+	tombstonesChanged bool                           // removedFile is outdated
+	healed            sheep.Epoch                    // only removals after this epoch leave tombstones
 
 	intents     map[sheep.ObjectID]*list.Element
 	unsealed    map[sheep.ObjectID]bool // objects that have left the intent log since sealAll
@@ -84,7 +84,7 @@ func (t *table) acquire(id sheep.ObjectID) (*object, *objectFile) {
 	return o, o.file
 }
 
-// release gives back what acquire returned.
+// release unpins o. The table forgets an unused object without an open file.
 func (t *table) release(o *object) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -100,8 +100,8 @@ func (t *table) excess() (some, far bool) {
 	return open > limit, open > 2*limit
 }
 
-// evict closes files that were not used lately and need no sync, until there
-// is no excess. It reports whether that succeeded.
+// evict closes the least recently used files that need no sync. It reports whether the
+// open files are within the limit now.
 func (t *table) evict() bool {
 	var files []*objectFile
 	t.mu.Lock()
@@ -136,8 +136,8 @@ func (t *table) setFile(o *object, f *objectFile) {
 	t.open.Store(int64(t.used.Len()))
 }
 
-// begin notes that o is about to be changed. The caller holds o.mu, and calls
-// finish. It reports whether the intent log did not name the object.
+// begin starts a change of o: it marks o dirty and puts it into the intent log. It reports
+// whether that entry is new. The caller holds o.mu and calls finish.
 func (t *table) begin(o *object, direct bool) (newIntent bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -156,7 +156,7 @@ func (t *table) beginLogged(o *object) {
 	t.mark(o, false)
 }
 
-// mark notes that the file of o will not be what is on the disk.
+// mark makes o dirty. The caller holds mu.
 func (t *table) mark(o *object, direct bool) {
 	if o.dirtySince == 0 {
 		o.dirtySince = t.journal.Last() + 1
@@ -186,9 +186,8 @@ func (t *table) finish(o *object, seq uint64, content bool) {
 	}
 }
 
-// replace makes f, nil if the object was removed, the file of o, forgetting
-// all that concerned the old one, which it returns. Otherwise it is begin, but
-// leaves the intent log alone.
+// replace is beginLogged for a change that gives o the file f, or none if f is nil. It
+// returns the old file and forgets its state.
 func (t *table) replace(o *object, f *objectFile, size uint32, epoch sheep.Epoch, direct bool) (old *objectFile) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -210,15 +209,14 @@ func (t *table) replace(o *object, f *objectFile, size uint32, epoch sheep.Epoch
 	return old
 }
 
-// clean notes that the disk has all of o.
+// clean notes that o needs no sync. The caller holds mu.
 func (t *table) clean(o *object) {
 	o.dirtySince, o.direct, o.attrDirty, o.nameDirty = 0, false, false, false
 	delete(t.dirty, o)
 	delete(t.direct, o)
 }
 
-// closeAll closes all files and forgets the objects. Who has one pinned finds
-// it changed.
+// closeAll closes all files and forgets the objects. That supersedes running Installs.
 func (t *table) closeAll() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -235,6 +233,5 @@ func (t *table) closeAll() error {
 	return err
 }
 
-// isMissing reports whether the object does not exist, rather than that the
-// disk failed.
+// isMissing tells a missing file from a failure of the disk.
 func isMissing(err error) bool { return errors.Is(err, os.ErrNotExist) }

@@ -16,31 +16,30 @@ import (
 	"sheepdog/sheep/store/vfs"
 )
 
-// What was deleted with its VDI stays recoverable for a while. Store.Trash removes an
-// object as Store.Remove does, but renames the file into the directory "trash" instead
-// of unlinking it. For the journal, its replay and everything that asks for objects both
-// are the same: the object is gone, and nothing comes back from the trash by itself.
+// The objects of a deleted VDI stay recoverable for a while. Trash works like Remove, but
+// renames the file into the directory "trash". The journal and all readers see no
+// difference: the object is gone, and never returns by itself.
 //
-// A removal does not wait for the file to be synced. Until that is done the name of the
-// file ends in ".tmp", and a start after a crash removes it: so the trash never has half of an
-// object. A power failure soon after a removal may also leave the old name. The replay then
-// removes the file for good: it cannot know that the file is still what was deleted.
+// A removal does not wait for the sync of unsynced content. Until that sync the file's
+// name ends in ".tmp", and the start after a crash removes it. So the trash never holds
+// half an object. A power cut may also leave the old name. The replay then deletes the
+// file, because its content is uncertain.
 //
-// The name of a file in the trash has all that is known of it:
+// The name of a file in the trash has these parts:
 //
 //	family (16 hexadecimal digits) . object . epoch (8) . nanoseconds since 1970 (16)
 //
-// The space of the trash counts as free. The oldest file goes first as soon as space is
-// needed, but not what somebody restores: his own writes would push it out. When the trash
-// fails, objects are removed without it.
+// The space of the trash counts as free. When space is needed, the oldest file goes first.
+// A family that is being restored stays, or the restore's own writes would evict it. If
+// the trash fails, the store removes objects for good.
 
-// DefaultTrash is how long the trash keeps what was deleted.
+// DefaultTrash is how long the trash keeps deleted objects.
 const DefaultTrash = 24 * time.Hour
 
-// expireEvery is how often it is looked whether something was kept for long enough.
+// expireEvery is how often the store looks for expired objects in the trash.
 const expireEvery = time.Minute
 
-// restoreGrace is how long a family is spared after somebody has asked for its objects.
+// restoreGrace is how long a family stays protected after a request for its objects.
 const restoreGrace = time.Minute
 
 // A TrashKey names an object in the trash.
@@ -56,7 +55,7 @@ func (k TrashKey) compare(l TrashKey) int {
 // A Trashed is an object in the trash.
 type Trashed struct {
 	TrashKey
-	Epoch   sheep.Epoch // by which the copy is current
+	Epoch   sheep.Epoch // the last epoch in which the copy was up to date
 	Removed int64       // when it came to the trash, in nanoseconds since 1970
 
 	part part
@@ -66,7 +65,7 @@ func (t Trashed) path() string {
 	return fmt.Sprintf("%s/%016x.%v.%08x.%016x", trashDir, uint64(t.Family), t.part.name(t.ID), uint32(t.Epoch), t.Removed)
 }
 
-// parseTrashed returns what the name of a file in the trash says.
+// parseTrashed is the inverse of Trashed.path, without the directory.
 func parseTrashed(name string) (t Trashed, ok bool) {
 	parts := strings.Split(name, ".")
 	if len(parts) != 4 {
@@ -80,7 +79,7 @@ func parseTrashed(name string) (t Trashed, ok bool) {
 	return t, ok && errors.Join(err1, err2, err3) == nil && t.path() == trashDir+"/"+name
 }
 
-// trash is what the store knows of its trash.
+// trash is the index of the trash directory.
 type trash struct {
 	keep time.Duration // set once; 0 if nothing is kept
 
@@ -90,14 +89,14 @@ type trash struct {
 
 	mu      sync.Mutex
 	held    map[TrashKey]Trashed // guarded by mu
-	oldest  []Trashed            // all of held and some that are gone, by age; guarded by mu
+	oldest  []Trashed            // held by age, with some outdated entries; guarded by mu
 	fresh   map[TrashKey]Trashed // those whose files may not be synced; guarded by mu
 	renamed bool                 // files came here since the last sync of the directory; guarded by mu
 
-	asked map[sheep.FamilyID]time.Time // when somebody asked for objects of the family; guarded by mu
+	asked map[sheep.FamilyID]time.Time // the last request for each family's objects; guarded by mu
 }
 
-// openTrash finds out what the trash has. The store opens without it, too.
+// openTrash reads the trash directory. A failure does not stop the store.
 func (d *Disk) openTrash() {
 	d.trash.keep = max(d.cfg.Trash, 0)
 	d.trash.held = make(map[TrashKey]Trashed)
@@ -127,7 +126,7 @@ func (d *Disk) loadTrash() error {
 		if !ok {
 			continue // nothing of ours
 		}
-		if old, twice := t.held[e.TrashKey]; twice { // a crash came while one took the place of the other
+		if old, twice := t.held[e.TrashKey]; twice { // a crash interrupted a replacement
 			if e.Removed < old.Removed {
 				e, old = old, e
 			}
@@ -141,9 +140,8 @@ func (d *Disk) loadTrash() error {
 	return err
 }
 
-// Trash is Remove, but keeps the copy in the trash of the family if it can. The copy is
-// as good as one that was last written in the epoch current; 0 says that only its own
-// write epoch tells.
+// Trash is Remove, but moves the file to the trash of the family if it can. current is the
+// last epoch in which the copy was up to date; 0 stands for its write epoch.
 func (d *Disk) Trash(id sheep.ObjectID, epoch sheep.Epoch, family sheep.FamilyID, current sheep.Epoch) (Commit, error) {
 	return d.remove(id, epoch, func(o *object) error {
 		if err := d.moveToTrash(o, family, current); err != nil {
@@ -161,7 +159,8 @@ var errNotKept = errors.New("the trash has the object, or keeps nothing")
 // error it is where it was.
 func (d *Disk) moveToTrash(o *object, family sheep.FamilyID, current sheep.Epoch) error {
 	key := TrashKey{family, o.id}
-	// What a crash has brought back, and is removed again, may not be what was deleted.
+	// The trash keeps its first copy. A second one has come back through a crash, and may
+	// differ.
 	if _, held := d.trash.find(key); held || d.trash.keep == 0 {
 		return errNotKept
 	}
@@ -206,7 +205,7 @@ func (d *Disk) prepareForTrash(o *object) (fresh bool, err error) {
 	return fresh, err
 }
 
-// add notes that e is in the trash, and is to be synced if it is fresh.
+// add enters e into the index. A fresh entry still needs a sync.
 func (t *trash) add(e Trashed, fresh bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -223,8 +222,7 @@ func (t *trash) add(e Trashed, fresh bool) {
 	}
 }
 
-// pathOf returns the present name of the file of e. It is that as long as the caller
-// holds naming.
+// pathOf returns the name of e's file. The name stays valid while the caller holds naming.
 func (t *trash) pathOf(e Trashed) string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -234,7 +232,7 @@ func (t *trash) pathOf(e Trashed) string {
 	return e.path()
 }
 
-// syncFreshTrash syncs what is fresh in the trash, and gives it its final name.
+// syncFreshTrash syncs the fresh files and gives them their final names.
 func (d *Disk) syncFreshTrash() {
 	t := &d.trash
 	t.mu.Lock()
@@ -273,8 +271,8 @@ func (d *Disk) syncTrashed(e Trashed) error {
 	return nil
 }
 
-// syncTrash makes durable which files are in the trash. The store calls it before it
-// makes durable that they have left the object directory.
+// syncTrash syncs the trash directory. It precedes each sync of the object directory, so a
+// moved file always has one durable name.
 func (d *Disk) syncTrash() {
 	t := &d.trash
 	t.mu.Lock()
@@ -333,7 +331,7 @@ func (d *Disk) Keep(id sheep.ObjectID, size uint32, family sheep.FamilyID, curre
 	if err := d.fs.SyncDir(trashDir); err != nil {
 		return failure("keep", id, err)
 	}
-	if twice && old != e { // of a deletion that has failed
+	if twice && old != e { // left by a failed deletion
 		return d.fs.Remove(old.path())
 	}
 	return nil

@@ -69,7 +69,7 @@ func TestTheTrashKeepsWhatWasRemoved(t *testing.T) {
 	if len(list) != 1 || list[0].ID != a || list[0].Epoch != 3 {
 		t.Errorf("got %+v, want one object, last written in epoch 3", list)
 	}
-	write(t, s, a, 4, sheep.Write{Create: true, Data: []byte("anew")})
+	write(t, s, a, 4, sheep.Write{Create: true, Data: []byte("renewed")})
 	discard(t, s, a) // it cannot be what was deleted first
 	if got := inTrash(t, s, a, 4); string(got) != "kept" || s.Has(a) {
 		t.Errorf("got %q in the trash, and there is an object: %v", got, s.Has(a))
@@ -358,9 +358,9 @@ func TestTheTrashRevivesNothing(t *testing.T) {
 
 func trashAndRemake(t *testing.T, size int) {
 	id := sheep.DataObject(1, 0)
-	old, anew := make([]byte, modelSize), make([]byte, modelSize)
+	old, renewed := make([]byte, modelSize), make([]byte, modelSize)
 	copy(old, bytes.Repeat([]byte{1}, size))
-	copy(anew, bytes.Repeat([]byte{2}, size))
+	copy(renewed, bytes.Repeat([]byte{2}, size))
 
 	type crash struct {
 		disk  *vfstest.Memory
@@ -388,12 +388,12 @@ func trashAndRemake(t *testing.T, size int) {
 	discard(t, s, id)
 	f.set(nil)
 	cut("after the removal", nil)
-	during("the creation", nil, anew, make([]byte, modelSize))
-	write(t, s, id, 3, sheep.Write{Create: true, Data: anew[:size], Durable: true})
+	during("the creation", nil, renewed, make([]byte, modelSize))
+	write(t, s, id, 3, sheep.Write{Create: true, Data: renewed[:size], Durable: true})
 	f.set(nil)
-	cut("after the creation", anew)
+	cut("after the creation", renewed)
 	closeStore(t, s, false) // by then the trash is synced
-	cut("after the stop", anew)
+	cut("after the stop", renewed)
 
 	kept := 0
 	for _, c := range crashes {

@@ -12,9 +12,9 @@ import (
 	"sheepdog/sheep/store/vfs"
 )
 
-// Trashed returns at most limit objects in the trash, inodes only if it is told so, in
-// the order of their keys, from the key from on. Who asks for all objects of a family is
-// about to restore them.
+// Trashed lists at most limit objects in the trash, ascending from the key from. With
+// inodes it lists only inodes. Without, it expects a restore and protects the family of
+// from for a minute.
 func (d *Disk) Trashed(from TrashKey, inodes bool, limit int) []Trashed {
 	t := &d.trash
 	var list []Trashed
@@ -35,8 +35,8 @@ func (d *Disk) Trashed(from TrashKey, inodes bool, limit int) []Trashed {
 // KeptFor returns how long the trash keeps an object at most.
 func (d *Disk) KeptFor() time.Duration { return d.trash.keep }
 
-// ReadTrash fills p from offset off of an object in the trash. What lies past its end
-// reads as zero.
+// ReadTrash fills p from offset off of a copy or strip in the trash. Bytes past its end
+// read as zero. The error is sheep.ErrNoObject if the trash does not have it.
 func (d *Disk) ReadTrash(key TrashKey, p []byte, off uint32) error {
 	if err := d.enter(); err != nil {
 		return err

@@ -9,7 +9,7 @@ import (
 	"sheepdog/sheep"
 )
 
-// PurgeTrash gives back the space of those of the objects that are in the trash.
+// PurgeTrash removes objects from the trash for good. It ignores unknown keys.
 func (d *Disk) PurgeTrash(keys []TrashKey) error {
 	if err := d.enter(); err != nil {
 		return err
@@ -27,8 +27,8 @@ func (d *Disk) PurgeTrash(keys []TrashKey) error {
 	return nil
 }
 
-// dropTrash removes a file of the trash. Should that fail, the file is forgotten all the
-// same until the store is opened again: it must not hold up the others.
+// dropTrash removes a file from the trash. It forgets the file even after an error, so
+// that one file cannot block the others.
 func (d *Disk) dropTrash(e Trashed) error {
 	t := &d.trash
 	t.naming.Lock()
@@ -49,7 +49,7 @@ func (d *Disk) dropTrash(e Trashed) error {
 	return err
 }
 
-// forget notes that nothing is there any more.
+// forget empties the index for Format.
 func (t *trash) forget() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -58,14 +58,14 @@ func (t *trash) forget() {
 	t.oldest = nil
 }
 
-// ask notes that somebody restores objects of the family.
+// ask protects a family that is being restored.
 func (t *trash) ask(family sheep.FamilyID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.asked[family] = time.Now()
 }
 
-// next returns the oldest of the trash that nobody restores.
+// next returns the oldest entry that is not protected.
 func (t *trash) next() (Trashed, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -82,8 +82,7 @@ func (t *trash) next() (Trashed, bool) {
 	return Trashed{}, false
 }
 
-// trashLoop syncs what comes to the trash, and gives back the space of what was kept for
-// long enough.
+// trashLoop syncs fresh files and removes expired ones.
 func (d *Disk) trashLoop() {
 	tick := time.NewTicker(expireEvery)
 	defer tick.Stop()
@@ -136,8 +135,8 @@ func (d *Disk) trashed() uint64 {
 	return used
 }
 
-// reclaimTrash gives back n bytes of the disk, or all that the trash has, the oldest
-// first. It reports whether it has given anything.
+// reclaimTrash removes the oldest files until it has freed n bytes or none is left. It
+// reports whether it removed any.
 func (d *Disk) reclaimTrash(n uint64) bool {
 	given, objects := uint64(0), 0
 	for given < n {

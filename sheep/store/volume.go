@@ -34,8 +34,8 @@ func (v *volume) enter() error {
 
 func (v *volume) leave() { v.gate.RUnlock() }
 
-// replaceFile gives the file name the content data, atomically and durably. On a
-// full disk it makes the file out of a spare one.
+// replaceFile atomically and durably gives the file name the content data and the extended
+// attributes marks. On a full disk it uses a spare file.
 func (v *volume) replaceFile(name string, data []byte, marks ...string) error {
 	fill := func(f vfs.File) error {
 		if _, err := f.WriteAt(data, 0); err != nil {
@@ -60,8 +60,8 @@ func (v *volume) replaceFile(name string, data []byte, marks ...string) error {
 	return err
 }
 
-// replaceFile gives the file name the content data. It writes that to the
-// temporary file, which flag makes or empties.
+// replaceFile opens a temporary file with flag, has fill write it, and durably renames it
+// to name.
 func replaceFile(fs vfs.FS, name string, flag int, fill func(vfs.File) error) error {
 	temp := name + tempSuffix
 	f, err := fs.Open(temp, flag)

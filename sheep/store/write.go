@@ -15,13 +15,13 @@ import (
 // blockSize is the unit in which zeroes are left out of new files.
 const blockSize = 4096
 
-// Write changes the object id in epoch, or makes it, size bytes long, if
-// w.Create is set. When it returns nil Read sees the change; what the Commit
-// says is a second matter. Without Create the object must exist and size does
-// not matter. w.From must have been resolved.
+// Write changes the whole copy of id in epoch. With w.Create it makes the copy, size bytes
+// long. Without, the copy must exist and have at least size bytes. w.From must be nil.
+// Read sees the change when Write returns, and the caller may answer when the Commit is
+// done.
 //
-// After an error any part of the change may be visible, but of a creation
-// either all or nothing.
+// After an error any part of a write may be visible. A creation is visible wholly or not
+// at all.
 func (d *Disk) Write(id sheep.ObjectID, size uint32, epoch sheep.Epoch, w *sheep.Write) (Commit, error) {
 	for {
 		c, err := d.TryWrite(id, size, epoch, w)
@@ -76,9 +76,8 @@ func checkRange(w *sheep.Write, size uint32) error {
 	return nil
 }
 
-// evictIntents makes room in the intent log if it is full of objects with writes that
-// are not durable. It fails if the journal has: one of them that is bad does not
-// concern the others.
+// evictIntents flushes if deferred writes fill the intent log, so that it can evict them.
+// Only a failed journal is an error: a bad object must not stop writes to others.
 func (d *Disk) evictIntents() error {
 	if d.table.intentsFull.Load() {
 		_ = d.flush(context.Background(), anyObject)
@@ -86,7 +85,7 @@ func (d *Disk) evictIntents() error {
 	return d.journal.Err()
 }
 
-// overwrite changes an object of size bytes that exists. The caller holds o.mu.
+// overwrite checks and carries out a write to an existing copy. The caller holds o.mu.
 func (d *Disk) overwrite(o *object, size uint32, epoch sheep.Epoch, w *sheep.Write) (Commit, error) {
 	f, err := d.openWhole(o)
 	if err != nil {
@@ -136,9 +135,8 @@ func (d *Disk) writeInPlace(o *object, epoch sheep.Epoch, w *sheep.Write) (Commi
 	}
 }
 
-// record appends the record of a change that has been applied, and ends what
-// begin began. A direct write needs one only to make its object hot. The
-// caller holds o.mu.
+// record appends r and ends the change that table.begin started. It skips a Touched record
+// unless the intent is new. The caller holds o.mu.
 func (d *Disk) record(o *object, r *journal.Record, newIntent, direct, durable bool) (Commit, error) {
 	var seq uint64
 	var err error
@@ -162,8 +160,7 @@ func (d *Disk) record(o *object, r *journal.Record, newIntent, direct, durable b
 	return Commit{disk: d, seq: o.intent}, nil
 }
 
-// setEpoch records in the attribute of o that it is written in epoch. The
-// caller holds o.mu and has called begin.
+// setEpoch sets the write epoch of o. The caller holds o.mu and has begun a change.
 func (d *Disk) setEpoch(o *object, f vfs.File, epoch sheep.Epoch) error {
 	if err := f.SetAttr(epochAttr, encodeEpoch(epoch)); err != nil {
 		return err
@@ -177,7 +174,7 @@ func (d *Disk) setEpoch(o *object, f vfs.File, epoch sheep.Epoch) error {
 
 func encodeEpoch(e sheep.Epoch) []byte { return binary.LittleEndian.AppendUint32(nil, uint32(e)) }
 
-// apply does to the file what w says.
+// apply writes the data or the zeroes of w to f.
 func apply(f vfs.File, w *sheep.Write) error {
 	if w.Zero != 0 {
 		return f.Punch(int64(w.Off), int64(w.Zero))
@@ -185,9 +182,8 @@ func apply(f vfs.File, w *sheep.Write) error {
 	return vfs.WritePieces(f, w.Data, int64(w.Off))
 }
 
-// Stamp records durably that the object is what it is to be in epoch, as if it
-// had been written then. What it holds is durable before that record is: an
-// object must not pass for one of epoch if it may still lose what it has.
+// Stamp durably raises the object's write epoch to epoch. It syncs the content first: a
+// copy must not claim the epoch while a crash can still change it.
 func (d *Disk) Stamp(ctx context.Context, id sheep.ObjectID, epoch sheep.Epoch) error {
 	if _, err := d.syncID(id); err != nil {
 		return fmt.Errorf("stamp %v: %w", id, err)

@@ -32,8 +32,8 @@ const (
 //	    40     2  kind
 //	    42     6  zero
 //
-// The generation and the salt tell a block from those of the segment's earlier
-// lives, and from client data that looks like a block.
+// Generation and salt tell a block from leftovers of the segment's earlier generations,
+// and from client data that looks like a block.
 type blockHeader struct {
 	length  uint32
 	count   uint32
@@ -71,7 +71,7 @@ func decodeBlock(b []byte, gen, salt uint64) (h blockHeader, records []byte, ok 
 	return h, b[blockHeaderSize:], true
 }
 
-// peekBlock decodes a header that may be anything.
+// peekBlock decodes a header without verifying its checksum.
 func peekBlock(b []byte) (blockHeader, bool) {
 	le := binary.LittleEndian
 	if len(b) < blockHeaderSize || le.Uint32(b) != blockMagic {

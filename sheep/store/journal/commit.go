@@ -7,11 +7,11 @@ import (
 	"fmt"
 )
 
-// errNoSegment means that the wait for a free segment was in vain.
+// errNoSegment means that the journal failed during the wait for a free segment.
 var errNoSegment = errors.New("no free segment")
 
-// commitLoop writes what was appended, and makes it durable whenever somebody
-// waits for it.
+// commitLoop is the committer. It writes appended records, and syncs them when a caller
+// waits.
 func (j *Journal) commitLoop() {
 	for {
 		select {
@@ -119,10 +119,9 @@ func (j *Journal) write(block []byte, h blockHeader) error {
 	return nil
 }
 
-// rotate closes the current segment and opens a free one, waiting for it. The
-// old segment is durable before the new one is touched, so that only the last
-// segment can have a torn tail. And it may end only when the new one's head is
-// durable, which stands for what it says of intents.
+// rotate closes the current segment and waits for a free one. It syncs the old segment
+// first, so only the last segment can have a torn tail. A checkpoint may free the old
+// segment only after the new head is durable, because that head carries the intent log on.
 func (j *Journal) rotate() error {
 	if err := j.sync(); err != nil {
 		return err
@@ -156,9 +155,9 @@ func (j *Journal) rotate() error {
 	return nil
 }
 
-// begin starts a new life of s and makes it the current segment. The header
-// is durable before the first block is written: blocks of a new life behind a
-// damaged header are damage, not a crash.
+// begin starts a new generation of s and makes it the current segment. The header is
+// durable before the first block. So new blocks behind a broken header prove damage, not a
+// crash.
 func (j *Journal) begin(s *segment, gen uint64) error {
 	var salt [8]byte
 	if _, err := rand.Read(salt[:]); err != nil {

@@ -7,17 +7,16 @@
 // of objects beyond its records: it keeps them in order, and gives them back
 // after a crash.
 //
-// It is a ring of segment files of fixed size, written full of zeroes once
-// and then only overwritten, because extending a file on the hot path costs
-// three times as much as overwriting it. When a segment is full the next free
-// one is opened; in the background the store makes all that the full one
-// records durable in place (Config.Checkpoint) and the segment is free again.
-// If none is free, appenders wait: the journal never grows.
+// The journal is a ring of segment files of fixed size. It fills them with zeroes once and
+// then only overwrites them, because extending a file costs three times as much. When
+// segments are full, the store syncs the affected objects in the background
+// (Config.Checkpoint), and the segments are free again. If none is free, appenders wait:
+// the journal never grows.
 //
 // What it promises:
 //
-//   - Records come back in the order of Append, each at most once, and those
-//     at or below the sequence number that Wait returned nil for all of them.
+//   - Records come back in the order of Append, each at most once. None is
+//     missing up to a sequence number for which Wait has returned nil.
 //   - Replay ends quietly at a torn tail, which a crash leaves, and fails
 //     loudly for damage below a sequence number that a later block knows to
 //     be durable.
@@ -64,9 +63,8 @@ type Config struct {
 	// sequenced, and may take a quarter of a segment.
 	Head iter.Seq[Record]
 
-	// Checkpoint makes durable in place all that records up to upTo describe.
-	// It runs on a goroutine of the journal and must not append to it. If it
-	// fails the journal fails.
+	// Checkpoint makes the records up to upTo unnecessary. It runs on a goroutine of the
+	// journal and must not append. Its failure fails the journal.
 	Checkpoint func(upTo uint64) error
 
 	Log *slog.Logger
@@ -85,7 +83,7 @@ type Journal struct {
 	done      sync.WaitGroup
 
 	began     time.Time    // set by Start
-	busySince atomic.Int64 // when, since began, the committer asked the disk; 0 if it does not wait for it
+	busySince atomic.Int64 // start of the committer's disk call, relative to began; 0 if there is none
 
 	last    atomic.Uint64 // the sequence number given last
 	durable atomic.Uint64 // every record up to this one is durable
@@ -108,7 +106,7 @@ type Journal struct {
 	failed    bool       // guarded by segs; mirrors err
 	replaying []*segment // live segments found by Open, in order; until Start
 
-	// The committer's own.
+	// Only the committer uses these.
 	cur      *segment
 	off      int64 // where the next block goes
 	spare    []byte
@@ -132,14 +130,14 @@ func (j *Journal) Durable() uint64 { return j.durable.Load() }
 // still deliver.
 func (j *Journal) Tail() uint64 { return j.tail.Load() }
 
-// Err returns what the journal failed of, or nil.
+// Err returns the error that failed the journal, or nil.
 func (j *Journal) Err() error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return j.err
 }
 
-// Stalled returns for how long the disk has not answered the journal.
+// Stalled returns how long the committer's present disk call has taken, or 0.
 func (j *Journal) Stalled() time.Duration {
 	busySince := time.Duration(j.busySince.Load())
 	if busySince == 0 {
@@ -148,7 +146,7 @@ func (j *Journal) Stalled() time.Duration {
 	return time.Since(j.began) - busySince
 }
 
-// setBusy notes that the committer asks the disk from now on, or not.
+// setBusy notes that the committer begins or ends a disk call.
 func (j *Journal) setBusy(now bool) {
 	at := time.Duration(0)
 	if now {
@@ -157,10 +155,9 @@ func (j *Journal) setBusy(now bool) {
 	j.busySince.Store(int64(at))
 }
 
-// Append adds a record and returns its sequence number. It copies r.Data. It
-// waits if the journal is full. The record is written soon, though nobody waits
-// for it to be durable: if the process dies before that, but not the machine, a
-// replay puts older records over what it stands for.
+// Append adds a record and returns its sequence number. It copies r.Data, and waits if the
+// journal is full. The committer writes the record soon even if no caller waits. If the
+// process is killed before that, a replay may put older records over the change.
 func (j *Journal) Append(r *Record) (uint64, error) {
 	n := r.size()
 	j.mu.Lock()
@@ -184,8 +181,8 @@ func (j *Journal) Append(r *Record) (uint64, error) {
 	return seq, nil
 }
 
-// Wait returns nil when the record seq and all before it are durable. Waiting
-// is what makes a record durable: without it, it may stay in memory for long.
+// Wait returns nil when the record seq and all earlier ones are durable. The journal syncs
+// only for a waiter or when a segment is full.
 func (j *Journal) Wait(ctx context.Context, seq uint64) error {
 	if seq <= j.durable.Load() {
 		return nil
@@ -200,8 +197,8 @@ func (j *Journal) Wait(ctx context.Context, seq uint64) error {
 	}
 }
 
-// Notify is Wait that calls done instead of returning: from a goroutine of
-// the journal, which done must not block, or before Notify returns.
+// Notify is Wait with a callback. done runs before Notify returns or on a goroutine of the
+// journal, and must not block.
 func (j *Journal) Notify(seq uint64, done func(error)) {
 	if seq <= j.durable.Load() {
 		done(nil)
@@ -224,7 +221,7 @@ func (j *Journal) Notify(seq uint64, done func(error)) {
 	j.mu.Unlock()
 }
 
-// kick makes the committer look at what there is to do.
+// kick wakes the committer.
 func (j *Journal) kick() {
 	select {
 	case j.wake <- struct{}{}:
@@ -232,8 +229,8 @@ func (j *Journal) kick() {
 	}
 }
 
-// Fail makes the journal fail for good, tells everybody who waits, and returns
-// the error that all later calls return.
+// Fail fails the journal for good and wakes all waiters. It returns the error that all
+// later calls return.
 func (j *Journal) Fail(err error) error {
 	if !errors.Is(err, errClosed) && j.Err() == nil {
 		j.cfg.Log.Error("the journal failed: this node refuses all changes until it is restarted", "err", err)

@@ -47,9 +47,9 @@ func newJournal(fs vfs.FS, dir string, cfg Config) (*Journal, error) {
 	return j, nil
 }
 
-// Start ends the replay: the owner has made durable in place all that the
-// journal holds. It frees the old segments, makes or removes files until their
-// number and size are as configured, and starts the journal's goroutines.
+// Start ends the replay. The owner must have made the effect of all records durable. Start
+// frees the old segments, adjusts their number and size to the configuration, and starts
+// the journal's goroutines.
 func (j *Journal) Start() error {
 	if err := j.start(); err != nil {
 		return fmt.Errorf("start journal %s: %w", j.dir, err)
@@ -98,8 +98,8 @@ func (j *Journal) start() error {
 	return j.resize()
 }
 
-// firstSegment takes the segment to begin with out of the free ones, or makes
-// one. On a full disk it begins with the oldest of those that were replayed.
+// firstSegment takes a free segment or makes one. On a full disk it reuses the oldest
+// replayed segment.
 func (j *Journal) firstSegment() (*segment, error) {
 	for i, s := range j.free {
 		if s.size == j.cfg.SegmentSize {
@@ -112,8 +112,8 @@ func (j *Journal) firstSegment() (*segment, error) {
 		return s, j.fs.SyncDir(j.dir)
 	}
 	if old := j.replaying[0]; old.size == j.cfg.SegmentSize && errors.Is(err, syscall.ENOSPC) {
-		// Should the next moment bring a crash, the replay lacks this segment:
-		// all is in place, and the heads of the others have most of its ids.
+		// A crash right now loses this segment. Its changes are durable in the objects,
+		// and the other heads have most of its intents.
 		j.replaying = j.replaying[1:]
 		old.last = old.first // the mark of the end needs some number
 		return old, old.end()
@@ -121,8 +121,8 @@ func (j *Journal) firstSegment() (*segment, error) {
 	return nil, err
 }
 
-// resize makes the free segments and the current one those that the
-// configuration asks for.
+// resize makes and removes free segments until their number and size match the
+// configuration.
 func (j *Journal) resize() error {
 	want, least := j.cfg.Segments, MinSegments
 	if j.cur != nil {
@@ -213,10 +213,9 @@ func (j *Journal) checkpoint() error {
 	return nil
 }
 
-// Close stops the journal. No call may be under way. With clean the owner has
-// made all that the journal holds durable in place, and the journal is left
-// empty. Without, what nobody waited for is lost. Only a started journal may
-// be closed clean.
+// Close stops the journal. No other call may be running. With clean it empties the
+// journal: the journal must have started, and the owner must have made the effect of all
+// records durable. Without clean, records that no caller waited for may be lost.
 func (j *Journal) Close(clean bool) error {
 	err := j.Err()
 	if err == nil && !clean {

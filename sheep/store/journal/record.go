@@ -17,12 +17,12 @@ type Kind uint8
 const (
 	Write   Kind = 1 // Data was written at Off
 	Zero    Kind = 2 // Arg bytes at Off became zero
-	Create  Kind = 3 // the object was made, or made anew: Arg bytes, zero but for Data at Off
+	Create  Kind = 3 // the object was created: Arg bytes, zero except for Data at Off
 	Remove  Kind = 4 // the object was removed
 	Synced  Kind = 5 // the object is durable in place up to record Arg: do not replay what is older
-	Touched Kind = 6 // the object is about to be written by other means
+	Touched Kind = 6 // the object enters the intent log with the write epoch Epoch
 	Intents Kind = 7 // Data is a list of ids, eight bytes each, of objects written lately
-	Void    Kind = 8 // nothing before counts
+	Void    Kind = 8 // all earlier records are void
 
 	// Stage is a piece of the staged write Version, which begins at Off. The low half of Arg
 	// is the write's length, the high half the position of Data in it. Zeroes have no Data.

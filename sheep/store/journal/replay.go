@@ -9,9 +9,8 @@ import (
 	"sheepdog/sheep/store/vfs"
 )
 
-// Open opens the journal in the directory dir of fs, which must exist, and
-// checks what is to be replayed. With discard it replays nothing: what the
-// journal holds is void. Between Open and Start the owner calls Replay.
+// Open opens and verifies the journal in the existing directory dir. With discard it drops
+// all records. The owner then calls Replay and Start.
 func Open(fs vfs.FS, dir string, cfg Config, discard bool) (*Journal, error) {
 	j, err := newJournal(fs, dir, cfg)
 	if err != nil {
@@ -72,7 +71,7 @@ func (j *Journal) sort(segs []*segment, discard bool) error {
 	return nil
 }
 
-// check reads what is to be replayed and finds its end.
+// check verifies the live segments and finds the last record.
 func (j *Journal) check() error {
 	var durable uint64
 	where := "the journal"
@@ -105,8 +104,8 @@ func (j *Journal) check() error {
 	return nil
 }
 
-// scan calls fn with the blocks of the segment up to the first that is not
-// whole, and returns where that is.
+// scan calls fn with each block before the first broken one, and returns that block's
+// offset.
 func (s *segment) scan(image []byte, fn func(blockHeader, []byte) error) (end int, err error) {
 	next := s.first
 	for end = blocksOffset; end < len(image); {

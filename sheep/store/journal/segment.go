@@ -24,12 +24,12 @@ const (
 
 // The two headers of a segment begin with these.
 const (
-	liveMagic = "SHEEPJNL" // at headerOffset: the segment's present life
-	freeMagic = "SHEEPEND" // at freeOffset: the life that has ended
+	liveMagic = "SHEEPJNL" // at headerOffset: the generation that began last
+	freeMagic = "SHEEPEND" // at freeOffset: the generation that ended last
 )
 
-// A segmentHeader says which life of the segment has begun, or has ended.
-// Integers are little-endian.
+// A segmentHeader says which generation of the segment has begun or ended. Integers are
+// little-endian.
 //
 //	offset  size  field
 //	     0     8  magic
@@ -40,11 +40,9 @@ const (
 //	    32     8  sequence number of the first record; in the mark of the end: of the next one
 //	    40     8  length of the file
 //
-// A segment is live if its header is of a later generation than the mark of
-// the end. The two are on different pages, so that a torn write of one never
-// damages the other. A life has ended only when its mark is durable, the next
-// one's header is not written before that, and no block before the header is
-// durable.
+// A segment is live if its header has a later generation than its end mark. The two are on
+// different pages, so a torn write of one never damages the other. End mark, next header
+// and first block become durable in this order.
 type segmentHeader struct {
 	gen, salt, first, size uint64
 }
@@ -86,7 +84,7 @@ type segment struct {
 	name  string
 	file  vfs.File
 	size  int64
-	gen   uint64 // of the present life, or of the last one
+	gen   uint64 // the present or last generation
 	salt  uint64
 	first uint64 // sequence number of the first record
 	last  uint64 // of the last record, once the segment is full
@@ -102,7 +100,7 @@ func (s *segment) writeHeader(off int64, magic string, h segmentHeader) error {
 	return nil
 }
 
-// end makes durable that the segment's records are not needed any more.
+// end durably marks the segment's records as unnecessary.
 func (s *segment) end() error {
 	if err := s.writeHeader(freeOffset, freeMagic, segmentHeader{gen: s.gen, first: s.last + 1}); err != nil {
 		return err
@@ -129,8 +127,8 @@ func (s *segment) inspect() (live bool, next uint64, err error) {
 	begun, ok := decodeSegmentHeader(b[headerOffset:], liveMagic)
 	ended, _ := decodeSegmentHeader(b[freeOffset:], freeMagic)
 	if !ok {
-		// The header was torn when the next life began, unless blocks of a
-		// life that has not ended follow it.
+		// A crash tore the header at the start of a generation. But if blocks of a live
+		// generation follow, the header is damaged.
 		if h, found := peekBlock(b[blocksOffset:]); found && h.gen > ended.gen {
 			return false, 0, fmt.Errorf("%w: segment %s: damaged header at offset 0", ErrMalformed, s.name)
 		}
@@ -185,9 +183,8 @@ func openSegments(fs vfs.FS, dir string) ([]*segment, error) {
 	return segs, nil
 }
 
-// createSegment makes a segment file of which every byte was written. Its
-// length is durable before anybody writes a header, which says how long the
-// file is. Its name is durable after a sync of the directory.
+// createSegment makes a segment file and writes all its bytes. The length is durable
+// before a header records it. The caller syncs the directory.
 func createSegment(fs vfs.FS, dir, name string, size int64) (*segment, error) {
 	temp := path.Join(dir, name+".tmp")
 	f, err := fs.Open(temp, os.O_CREATE|os.O_TRUNC)

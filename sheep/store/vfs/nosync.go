@@ -1,8 +1,7 @@
 package vfs
 
-// NoSync returns fs without its syncs: they succeed at once and promise
-// nothing. It serves those who would rather lose what they wrote lately to a
-// power cut than wait for a disk.
+// NoSync returns fs with syncs that succeed at once and do nothing. A power cut may then
+// lose recent writes.
 func NoSync(fs FS) FS { return noSyncFS{fs} }
 
 type noSyncFS struct{ FS }

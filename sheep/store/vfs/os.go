@@ -13,7 +13,7 @@ import (
 // ErrLocked means that another process holds the lock file.
 var ErrLocked = errors.New("locked by another process")
 
-// Permissions of what is made below an FS; those that C Sheepdog gives.
+// The permissions of new files and directories are those of C Sheepdog.
 const (
 	fileMode = 0o640
 	dirMode  = 0o750
@@ -35,8 +35,8 @@ func OS(dir string) (FS, error) {
 	return osFS{root}, nil
 }
 
-// syncDir makes the names in a directory durable: whoever made the directory of
-// the store may have left that to others.
+// syncDir makes the names in a directory durable. The creator of the store's directory may
+// not have synced its parent.
 func syncDir(name string) error {
 	d, err := os.Open(name)
 	if err != nil {
@@ -138,9 +138,8 @@ func (s osFS) Used(name string) (used uint64, err error) {
 	return used, nil
 }
 
-// Lock uses a lock of the open file description. It excludes the process-wide
-// record lock that C Sheepdog takes on the same file, and unlike that one also
-// a second store in this process.
+// Lock takes an open file description lock. It conflicts with the record lock of C
+// Sheepdog, and also with a second store in this process.
 func (s osFS) Lock(name string) (io.Closer, error) {
 	f, err := s.root.OpenFile(name, os.O_RDWR|os.O_CREATE, fileMode)
 	if err != nil {
@@ -211,7 +210,7 @@ func (f osFile) Punch(off, n int64) error {
 	return err
 }
 
-// Dense asks where the first hole is. That of a file which has none is its end.
+// Dense seeks the next hole. The end of the file counts as one.
 func (f osFile) Dense(off, n int64) (dense bool, err error) {
 	err = f.control("lseek", func(fd int) error {
 		hole, err := unix.Seek(fd, off, unix.SEEK_HOLE)

@@ -1,14 +1,10 @@
-// Package vfs is the ground that the object store stands on: the few system
-// calls that it makes, as an interface.
+// Package vfs is the interface of the few system calls that the store makes.
 //
-// The store reaches its disk only through an FS, so that a test can put
-// something else under it: a disk in memory that forgets on command whatever
-// was not synced, or one whose n'th call fails (both in vfstest). OS is the
-// real thing.
+// The store reaches its disk only through an FS. OS returns the real one. Package vfstest
+// has two for tests: one loses unsynced data on command, the other fails chosen calls.
 //
-// The interface promises no more than POSIX does. What was written is durable
-// after a sync of the file; that a name exists, is gone or has another file
-// under it is durable after a sync of its directory. A rename is atomic.
+// The interface promises no more than POSIX does. Data is durable after a sync of its
+// file. A change of a name is durable after a sync of its directory. A rename is atomic.
 package vfs
 
 import "io"
@@ -64,16 +60,15 @@ func WritePieces(f File, p []byte, off int64) error {
 	return nil
 }
 
-// A File is an open file. All methods may be called concurrently, Close too:
-// a call that loses against it fails with os.ErrClosed. Files compare with ==.
+// A File is an open file. All methods may be called concurrently. A call after Close fails
+// with os.ErrClosed. Files compare with ==.
 type File interface {
 	io.ReaderAt
 	io.WriterAt
 	io.Closer
 	Size() (int64, error)
 	Truncate(size int64) error
-	// Allocate makes a file of size bytes out of one that is not larger. The disk
-	// has room for all of it from then on.
+	// Allocate extends the file to size bytes and reserves disk space for all of them.
 	Allocate(size int64) error
 	// Punch zeroes n bytes at off, giving their space back where the disk can
 	// do that. It does not change the file's size.
@@ -81,8 +76,8 @@ type File interface {
 	// Dense reports whether all of n bytes at off have their space on the disk
 	// already, so that writing them takes none.
 	Dense(off, n int64) (bool, error)
-	// Forget drops what memory has of the content and the disk has, too, so that
-	// it is read from there. It is advice.
+	// Forget advises the kernel to drop the file's clean pages, so the next read reaches
+	// the disk.
 	Forget() error
 	// Sync makes content, size and attributes durable.
 	Sync() error

@@ -1,12 +1,10 @@
 // Package vfstest has disks for tests: one in memory that can crash, and one
 // that fails on command.
 //
-// A Memory keeps what was written and, apart from it, what was synced. Crash
-// returns the disk as it might be found after a power failure: all that was
-// synced, and of the rest any part that the caller's random numbers pick, down
-// to single sectors. It is harsher than real file systems: neither size nor
-// attributes nor the order of files matter to it, only that names in one
-// directory change in order.
+// A Memory keeps written and synced data apart. Crash returns the disk after a power cut:
+// all synced data, and a random part of the rest, down to single sectors. It is harsher
+// than real file systems. Sizes, attributes and files become durable in any order; only
+// the names of one directory change in order.
 package vfstest
 
 import (
@@ -37,8 +35,8 @@ type Memory struct {
 	free   uint64
 }
 
-// A directory has the names that are seen, those that are durable, and the
-// steps from the ones to the others.
+// A directory has its visible names, its durable names, and the unsynced steps between
+// them.
 type directory struct {
 	now, durable map[string]*inode
 	steps        [][]change
@@ -74,8 +72,8 @@ func newInode() *inode {
 	}
 }
 
-// NewMemory returns an empty disk with that many bytes to spare, which are
-// not counted down.
+// NewMemory returns an empty disk that reports free bytes of free space, whatever is
+// written.
 func NewMemory(free uint64) *Memory {
 	m := &Memory{dirs: map[string]*directory{}, total: free, free: free}
 	m.dirs["."] = &directory{now: map[string]*inode{}, durable: map[string]*inode{}}
@@ -117,8 +115,8 @@ func (m *Memory) Crash(rng *rand.Rand) *Memory {
 	return after
 }
 
-// unlink takes the old names away from files whose new name, in another directory, was
-// found: a rename never leaves both.
+// unlink removes the old name of each file whose new name in another directory has
+// survived. A rename never leaves both.
 func (m *Memory) unlink(found map[*directory]map[string]*inode) {
 	moved := map[*inode]*directory{}
 	for d, names := range found {
