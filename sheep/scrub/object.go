@@ -66,9 +66,11 @@ const (
 func (s *Scrubber) object(ctx context.Context, view *cluster.View, id sheep.ObjectID) uint32 {
 	holders := s.holders(view, id)
 	copies := s.readCopies(ctx, view, id, holders)
+	// A holder that cannot read its copy fetches it by itself. That counts as a repair.
+	damaged := slices.ContainsFunc(copies, func(c Copy) bool { return errors.Is(c.Read.Err(), sheep.ErrIO) })
 	for range maxRereads {
 		if Same(copies) {
-			return s.compared(id, false, false)
+			return s.compared(id, damaged, damaged)
 		}
 		if !s.sleep(ctx, rereadDelay) {
 			return 0
