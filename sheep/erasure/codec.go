@@ -80,11 +80,9 @@ func (c *Codec) Encode(strips [][]byte, data []byte) error {
 	if len(data)%sheep.StripeSize != 0 {
 		return fmt.Errorf("%w: %d bytes are not whole stripes", sheep.ErrInvalid, len(data))
 	}
-	for i, strip := range strips[:c.data] {
-		from := i * c.unit
-		for to := 0; to < len(strip); to += c.unit {
-			copy(strip[to:to+c.unit], data[from:])
-			from += sheep.StripeSize
+	for at := 0; len(data) > 0; at += c.unit {
+		for _, strip := range strips[:c.data] {
+			data = data[copy(strip[at:at+c.unit], data):]
 		}
 	}
 	return c.failed("encode", c.code.Encode(strips))
@@ -100,10 +98,10 @@ func (c *Codec) Decode(data []byte, strips [][]byte) error {
 		if len(strip) != c.StripSize(len(data)) {
 			return fmt.Errorf("%w: %d bytes of strip %d for %d bytes of data", sheep.ErrInvalid, len(strip), i, len(data))
 		}
-		to := i * c.unit
-		for from := 0; from < len(strip); from += c.unit {
-			copy(data[to:], strip[from:from+c.unit])
-			to += sheep.StripeSize
+	}
+	for at := 0; len(data) > 0; at += c.unit {
+		for _, strip := range strips[:c.data] {
+			data = data[copy(data, strip[at:at+c.unit]):]
 		}
 	}
 	return nil
