@@ -153,6 +153,7 @@ func TestStripsOfARemovedObjectDoNotBringItBack(t *testing.T) {
 		for _, m := range d.holders()[:2] {
 			m.Stop()
 		}
+		d.AwaitRecovery() // or recovery may finish the removal first
 		check(t, d.remove())
 		d.startAll()
 		d.awaitStrips(0)
