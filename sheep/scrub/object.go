@@ -76,7 +76,8 @@ func (s *Scrubber) object(ctx context.Context, view *cluster.View, id sheep.Obje
 			return 0
 		}
 		again := s.readCopies(ctx, view, id, holders)
-		if Unchanged(copies, again) {
+		// Another node's scrub may be repairing a copy here. That soon passes.
+		if Unchanged(copies, again) && s.node.Recovery.AllUpToDate(view.Epoch) {
 			return s.differing(ctx, view, id, holders, again)
 		}
 		copies = again
@@ -103,11 +104,11 @@ func (s *Scrubber) readCopies(ctx context.Context, view *cluster.View, id sheep.
 }
 
 // differing repairs copies that differ, and returns what object returns. It skips the
-// object if a holder did not answer, the object is gone, or recovery has started.
+// object if a holder did not answer, the object is gone, or the epoch is over.
 func (s *Scrubber) differing(ctx context.Context, view *cluster.View, id sheep.ObjectID, holders []int, copies []Copy) uint32 {
 	absent := !slices.ContainsFunc(copies, func(c Copy) bool { return c.Exists() })
 	unsure := slices.ContainsFunc(copies, func(c Copy) bool { return c.Err != nil })
-	if absent || unsure || ctx.Err() != nil || s.cluster.View().Epoch != view.Epoch || !s.node.Recovery.AllUpToDate(view.Epoch) {
+	if absent || unsure || ctx.Err() != nil || s.cluster.View().Epoch != view.Epoch {
 		return 0
 	}
 	v := ChooseCopy(copies, false)
