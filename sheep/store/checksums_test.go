@@ -120,3 +120,23 @@ func TestTryWriteNeverWaitsForTheIntentLog(t *testing.T) {
 	committed(t)(s.TryWrite(id, 3, 1, w))
 	wantBytes(t, s, id, 0, w.Data)
 }
+
+func TestACrashInTheFirstWriteToACopyIsNoDamage(t *testing.T) {
+	disk, luck := vfstest.NewMemory(1<<40), rand.New(rand.NewPCG(1, 1))
+	s, f := memoryStore(t, disk)
+	id := sheep.DataObject(1, 0)
+	must(t, s.Install(t.Context(), store.Copy{ID: id, Size: objectSize}, filling([]byte("old"))))
+	var crashed []*vfstest.Memory
+	f.set(func(vfstest.Op, string) error {
+		crashed = append(crashed, disk.Crash(luck))
+		return nil
+	})
+	data := bytes.Repeat([]byte{1}, 64<<10)
+	write(t, s, id, 1, sheep.Write{Data: data, Durable: true})
+	closeStore(t, s, true)
+	for _, disk := range crashed {
+		s := reopen(t, disk)
+		wantError(t, s.Read(id, objectSize, data, 0), nil)
+		closeStore(t, s, false)
+	}
+}
