@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/cluster/internal/boottime"
 
 	"github.com/hashicorp/raft"
 )
@@ -117,7 +118,7 @@ func (d *Driver) adjustVoters(l *leadership) {
 		return
 	}
 	servers := f.Configuration().Servers
-	step, ok := l.autopilot(servers, d.members(), d.data.id, d.cfg, boottime()).next()
+	step, ok := l.autopilot(servers, d.members(), d.data.id, d.cfg, boottime.Now()).next()
 	if !ok {
 		return
 	}

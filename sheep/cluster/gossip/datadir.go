@@ -17,6 +17,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/cluster/internal/boottime"
 )
 
 // The keys of selfBucket.
@@ -215,7 +216,7 @@ func (h *dataDir) setClusterID(id clusterID) error {
 // askRecovery asks the next start to begin the timeline id. The request expires after
 // recoverWithin.
 func (h *dataDir) askRecovery(id clusterID) error {
-	return h.put(selfBucket, recoverKey, be.AppendUint64(id.append(nil), uint64(boottime())))
+	return h.put(selfBucket, recoverKey, be.AppendUint64(id.append(nil), uint64(boottime.Now())))
 }
 
 // recoverWithin is how long a request to begin a timeline stays valid. After a longer
@@ -231,7 +232,7 @@ func (h *dataDir) recovery() (id clusterID, recent bool, err error) {
 	if id, err = decodeClusterID(b[:min(len(b), clusterIDSize)]); err != nil || len(b) != clusterIDSize+8 {
 		return id, false, err
 	}
-	since := time.Duration(boottime() - int64(be.Uint64(b[clusterIDSize:])))
+	since := time.Duration(boottime.Now() - int64(be.Uint64(b[clusterIDSize:])))
 	return id, since >= 0 && since < recoverWithin, nil
 }
 

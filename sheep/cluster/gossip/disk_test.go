@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"sheepdog/sheep/cluster/internal/boottime"
+
 	"github.com/hashicorp/raft"
 )
 
@@ -186,7 +188,7 @@ func TestARecoveryIsBegunSoonOrNotAtAll(t *testing.T) {
 		t.Errorf("after the request: %v, recent %t (%v)", id, recent, err)
 	}
 	for name, ago := range map[string]time.Duration{"an hour later": time.Hour, "after a start of the machine": -time.Hour} {
-		at := be.AppendUint64(want.append(nil), uint64(boottime()-int64(ago)))
+		at := be.AppendUint64(want.append(nil), uint64(boottime.Now()-int64(ago)))
 		if err := h.put(selfBucket, recoverKey, at); err != nil {
 			t.Fatal(err)
 		}

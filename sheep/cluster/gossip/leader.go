@@ -14,6 +14,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/cluster/internal/boottime"
 )
 
 // errNotLeader refuses a request that only the leader serves. The caller retries.
@@ -101,7 +102,7 @@ func (d *Driver) establishLeadership() (*leadership, error) {
 		return nil, errNotLeader // another leader has taken over
 	}
 	l.term = latest.term
-	l.awake = boottime()
+	l.awake = boottime.Now()
 	return l, nil
 }
 
@@ -140,7 +141,7 @@ func (d *Driver) members() []cluster.Process {
 // never made.
 func (d *Driver) expelOverdue(l *leadership) {
 	members := d.members()
-	gone := l.overdue(members, d.cfg, boottime())
+	gone := l.overdue(members, d.cfg, boottime.Now())
 	if len(gone) == 0 {
 		return
 	}
@@ -172,7 +173,7 @@ func (l *leadership) watchSleep(ctx context.Context, cfg Config) {
 			return
 		}
 		l.mu.Lock()
-		l.noteSleepLocked(cfg, boottime())
+		l.noteSleepLocked(cfg, boottime.Now())
 		l.mu.Unlock()
 	}
 }
@@ -232,7 +233,7 @@ func (l *leadership) contact(inc sheep.Incarnation, id, from string) bool {
 	if l.expelling[inc] {
 		return false
 	}
-	l.lastContact[inc], l.heard[inc] = boottime(), true
+	l.lastContact[inc], l.heard[inc] = boottime.Now(), true
 	l.hosts[id] = hostOf(from)
 	delete(l.restarting, id)
 	delete(l.joining, id)

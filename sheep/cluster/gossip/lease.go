@@ -9,6 +9,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/cluster/internal/boottime"
 )
 
 // keepLease renews the lease until ctx is done.
@@ -56,7 +57,7 @@ func (d *Driver) renewOwn(ctx context.Context, ahead *target) error {
 	timeout := max(d.cfg.Lease/4, 2*d.cfg.Heartbeat)
 	asking, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	last, now := d.leaseStart.Load(), boottime()
+	last, now := d.leaseStart.Load(), boottime.Now()
 	if last < 0 {
 		return errNotMember
 	}
@@ -120,7 +121,7 @@ func (d *Driver) hasDeparted(ctx context.Context, timeout time.Duration) bool {
 // healthy returns an error if this process must not renew its lease: it lags behind the
 // log, or its store does not answer.
 func (d *Driver) healthy(ahead *target) error {
-	if late := time.Duration(boottime() - ahead.since); !d.hasApplied(ahead.raftIndex) && late > d.cfg.Lease/2 {
+	if late := time.Duration(boottime.Now() - ahead.since); !d.hasApplied(ahead.raftIndex) && late > d.cfg.Lease/2 {
 		return fmt.Errorf("%w: behind the log for %v", sheep.ErrCluster, late.Round(time.Millisecond))
 	}
 	if d.health != nil {
@@ -163,7 +164,7 @@ func (d *Driver) Lease() error {
 	if last <= 0 {
 		return errNotMember
 	}
-	if boottime()-last >= int64(d.cfg.Lease) {
+	if boottime.Now()-last >= int64(d.cfg.Lease) {
 		return errLapsed
 	}
 	return nil

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/cluster/internal/boottime"
 )
 
 var (
@@ -146,7 +147,7 @@ func (s *logStore) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{
 
 // StoreLogs implements raft.LogStore.
 func (s *logStore) StoreLogs(logs []*raft.Log) error {
-	s.storing.Store(boottime())
+	s.storing.Store(boottime.Now())
 	defer s.storing.Store(0)
 	return s.update(func(tx *bbolt.Tx) error {
 		b := tx.Bucket(logBucket)
@@ -163,7 +164,7 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 // hangs returns an error if StoreLogs has been running for longer than timeout.
 func (s *logStore) hangs(timeout time.Duration) error {
 	since := s.storing.Load()
-	if waited := time.Duration(boottime() - since); since != 0 && waited > timeout {
+	if waited := time.Duration(boottime.Now() - since); since != 0 && waited > timeout {
 		return fmt.Errorf("%w: the log has not been written for %v", sheep.ErrIO, waited.Round(time.Millisecond))
 	}
 	return nil

@@ -11,6 +11,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/cluster/internal/boottime"
 )
 
 // The bounds of the back-off between attempts. d.wake ends a pause early.
@@ -100,7 +101,7 @@ func (d *Driver) apply(ctx context.Context, body []byte, from string) error {
 		if err := d.awaitPredecessor(ctx, l, c, from); err != nil {
 			return err
 		}
-		log, ok := l.mayJoin(c, d.members(), boottime())
+		log, ok := l.mayJoin(c, d.members(), boottime.Now())
 		if !ok {
 			return errors.New("members have not been heard of yet") // it asks again
 		}
@@ -137,9 +138,9 @@ func (d *Driver) awaitPredecessor(ctx context.Context, l *leadership, c command,
 			host = hostOf(d.configuredAddress(c.id))
 		}
 		if !known {
-			last = boottime()
+			last = boottime.Now()
 		}
-		left := time.Duration(last + int64(d.cfg.ExpelAfter) - boottime())
+		left := time.Duration(last + int64(d.cfg.ExpelAfter) - boottime.Now())
 		if from == "" || host == hostOf(from) || left <= 0 {
 			continue
 		}

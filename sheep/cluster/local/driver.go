@@ -16,6 +16,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/cluster/internal/boottime"
 )
 
 // DefaultPath is the path of a cluster that was given none, the same as C
@@ -150,7 +151,7 @@ func (d *Driver) open() error {
 		return err
 	}
 	d.keepDir()
-	if d.member, err = createMember(d.dir, d.self, boottime()); err != nil {
+	if d.member, err = createMember(d.dir, d.self, boottime.Now()); err != nil {
 		d.closeDir()
 		return fmt.Errorf("local cluster: %w", err)
 	}
@@ -275,7 +276,7 @@ func (d *Driver) join(hello []byte) error {
 			return fmt.Errorf("join the cluster: %w", err)
 		}
 	}
-	now := boottime()
+	now := boottime.Now()
 	if err := d.member.beat(now); err != nil {
 		return fmt.Errorf("join the cluster: %w", err)
 	}

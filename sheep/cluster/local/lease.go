@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/cluster/internal/boottime"
 )
 
 // keepBeating renews the lease until ctx is done.
@@ -37,7 +38,7 @@ func (d *Driver) renew(ctx context.Context, ahead *goal) error {
 	if err := d.healthy(ahead); err != nil {
 		return err
 	}
-	now := boottime()
+	now := boottime.Now()
 	if now-last >= int64(d.cfg.Lease) {
 		if err := d.wake(ctx, now); err != nil {
 			return err
@@ -92,7 +93,7 @@ func (d *Driver) wake(ctx context.Context, now int64) error {
 // healthy returns an error if this process must not renew its lease: it lags behind the
 // log, or its store does not answer.
 func (d *Driver) healthy(g *goal) error {
-	now := boottime()
+	now := boottime.Now()
 	d.mu.Lock()
 	if d.cur == nil {
 		d.mu.Unlock()
@@ -139,7 +140,7 @@ func (d *Driver) Lease() error {
 	if at := d.checked.Load(); at != 0 && now-time.Duration(at) < leaseCheck {
 		return nil
 	}
-	if boottime()-last >= int64(d.cfg.Lease) {
+	if boottime.Now()-last >= int64(d.cfg.Lease) {
 		return errLapsed
 	}
 	d.checked.Store(int64(now))

@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"os"
 	"strings"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -149,14 +148,4 @@ func othersAlive(dir *os.Root, self sheep.Incarnation) (bool, error) {
 		}
 	}
 	return false, nil
-}
-
-// boottime returns the nanoseconds since the machine started, those that it
-// slept included.
-func boottime() int64 {
-	var ts unix.Timespec
-	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {
-		return int64(time.Since(time.Time{})) // cannot happen: the clock exists since Linux 2.6.39
-	}
-	return ts.Nano()
 }

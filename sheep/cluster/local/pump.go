@@ -8,6 +8,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/cluster/internal/boottime"
 )
 
 // pump applies all records that the log has now.
@@ -103,7 +104,7 @@ func (d *Driver) rotate(m cluster.Machine) error {
 // keep each generation for longer than Expel, so only a slower call needs the second
 // check.
 func (d *Driver) createNext(old uint64, r roster, snapshot []byte) error {
-	begin := boottime()
+	begin := boottime.Now()
 	if d.outrun(old + 1) {
 		return nil
 	}
@@ -111,7 +112,7 @@ func (d *Driver) createNext(old uint64, r roster, snapshot []byte) error {
 	if err != nil {
 		return err
 	}
-	if made && boottime()-begin > int64(d.cfg.Expel) && d.outrun(old+1) {
+	if made && boottime.Now()-begin > int64(d.cfg.Expel) && d.outrun(old+1) {
 		return errors.Join(fmt.Errorf("%w: the other processes are generations ahead", sheep.ErrCluster),
 			d.dir.Remove(logName(old+1)))
 	}

@@ -12,6 +12,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/cluster/internal/boottime"
 )
 
 // A teller is a machine that tells what it is told.
@@ -228,7 +229,7 @@ func TestLogOfAnotherVersionIsReplacedUnlessItIsUsed(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer dir.Close()
-	other, err := createMember(dir, 9, boottime())
+	other, err := createMember(dir, 9, boottime.Now())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/cluster/internal/boottime"
 )
 
 // A watcher detects members that have died or whose heartbeat has stopped.
@@ -29,7 +30,7 @@ type watched struct {
 
 // watch monitors the other members and tidies the directory until ctx ends.
 func (d *Driver) watch(ctx context.Context) {
-	w := &watcher{d: d, open: map[sheep.Incarnation]*watched{}, checked: boottime()}
+	w := &watcher{d: d, open: map[sheep.Incarnation]*watched{}, checked: boottime.Now()}
 	defer w.close()
 	poll := time.NewTicker(d.cfg.Poll)
 	defer poll.Stop()
@@ -60,7 +61,7 @@ func (d *Driver) watch(ctx context.Context) {
 
 // check logs the leaves of members that are dead or silent.
 func (w *watcher) check() {
-	d, now := w.d, boottime()
+	d, now := w.d, boottime.Now()
 	// A process that was itself stopped has missed heartbeats, and must count again.
 	slept := now-w.checked > int64(d.cfg.Expel-d.cfg.Lease)/2+int64(d.cfg.Poll)
 	w.checked = now
