@@ -85,16 +85,11 @@ func serve(inc sheep.Incarnation, d cluster.Driver) {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	go func() {
-		in := bufio.NewScanner(os.Stdin)
-		for in.Scan() {
-			command(ctx, cancel, d, say, strings.Fields(in.Text()))
-		}
-		os.Exit(3) // the test has died
-	}()
 	self := cluster.Self{Incarnation: inc, Hello: []byte("hello of " + inc.String())}
-	err := d.Run(ctx, self, &recorder{say: say})
-	say("ended %v", err)
+	go func() { say("ended %v", d.Run(ctx, self, &recorder{say: say})) }()
+	for in := bufio.NewScanner(os.Stdin); in.Scan(); { // also after Run: a test may still ask for the lease
+		command(ctx, cancel, d, say, strings.Fields(in.Text()))
+	}
 }
 
 // command executes one command and says what came of it.

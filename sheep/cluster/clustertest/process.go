@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -42,14 +43,15 @@ type process struct {
 	news    chan struct{}     // guarded by mu; closed at the next line
 }
 
-func start(t *testing.T, inc sheep.Incarnation, place string) *process {
+func start(t *testing.T, inc sheep.Incarnation, place string, wrapper []string) *process {
 	t.Helper()
 	r, w, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
 	}
 	p := &process{t: t, inc: inc, in: w, answers: map[string]string{}, news: make(chan struct{})}
-	p.cmd = exec.Command(os.Args[0])
+	args := slices.Concat(wrapper, os.Args[:1])
+	p.cmd = exec.Command(args[0], args[1:]...)
 	p.cmd.Env = append(os.Environ(), fmt.Sprintf("%s=%v %s", memberEnv, inc, place))
 	p.cmd.Stdin, p.cmd.Stderr = r, os.Stderr
 	out, err := p.cmd.StdoutPipe()

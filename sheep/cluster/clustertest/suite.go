@@ -3,7 +3,9 @@ package clustertest
 import (
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -24,6 +26,22 @@ type Suite struct {
 	// Steady is how many of the first members must stay alive to keep a majority of the
 	// voters. 0 means that any one member is enough.
 	Steady int
+
+	// Slow says that each death costs the time Expel. The tests then run at the same time,
+	// and with fewer rounds unless SHEEP_TEST_LONG is set.
+	Slow bool
+
+	// Wrapper precedes the command line of each member, for example to enter a namespace.
+	// It must execute the member in its own process.
+	Wrapper []string
+}
+
+// rounds returns how many of its n rounds a test runs.
+func (s Suite) rounds(n int) int {
+	if s.Slow && os.Getenv("SHEEP_TEST_LONG") == "" {
+		return n / 4
+	}
+	return n
 }
 
 // Drivers tests whether a driver keeps the contract of cluster.Driver while its
@@ -46,12 +64,19 @@ func Drivers(t *testing.T, s Suite) {
 		{"a member that wakes in time may go on", testWake},
 		{"members that come and go agree", testStorm},
 	}
+	var running sync.WaitGroup // t.Parallel would run only one idle test for each core
+	defer running.Wait()
 	for _, test := range tests {
-		t.Run(test.name, func(t *testing.T) {
-			g := &group{t: t, suite: s, place: s.Place(t)}
-			test.run(t, g)
-			g.agree()
+		running.Go(func() {
+			t.Run(test.name, func(t *testing.T) {
+				g := &group{t: t, suite: s, place: s.Place(t)}
+				test.run(t, g)
+				g.agree()
+			})
 		})
+		if !s.Slow {
+			running.Wait()
+		}
 	}
 }
 
@@ -66,7 +91,7 @@ type group struct {
 func (g *group) start() *process {
 	g.t.Helper()
 	inc := sheep.Incarnation(rand.Uint64() | 1)
-	p := start(g.t, inc, g.place)
+	p := start(g.t, inc, g.place, g.suite.Wrapper)
 	g.all = append(g.all, p)
 	return p
 }
@@ -117,7 +142,7 @@ func testAlone(t *testing.T, g *group) {
 }
 
 func testOrder(t *testing.T, g *group) {
-	const workers, messages = 4, 200
+	workers, messages := 4, g.suite.rounds(200)
 	members := []*process{g.join(), g.join(), g.join()}
 	for i, p := range members {
 		p.ask(fmt.Sprintf("burst m%d %d %d 300", i, workers, messages))
@@ -143,7 +168,7 @@ func testOrder(t *testing.T, g *group) {
 
 func testJoiner(t *testing.T, g *group) {
 	a := g.join()
-	for i := range 5 {
+	for i := range g.suite.rounds(5) {
 		a.must(fmt.Sprintf("burst early%d 2 200 200", i))
 	}
 	b := g.join()
@@ -195,7 +220,7 @@ func testKill(t *testing.T, g *group) {
 
 func testKillWriting(t *testing.T, g *group) {
 	a := g.join()
-	for i := range 8 {
+	for i := range g.suite.rounds(8) {
 		b := g.join()
 		b.ask(fmt.Sprintf("burst doomed%d 4 100000 100000", i))
 		b.find("own message", func(e entry) bool { return e.kind == cluster.EntryMessage && e.member == b.inc })
@@ -266,7 +291,7 @@ func testStorm(t *testing.T, g *group) {
 		g.join()
 	}
 	var live []*process
-	for i := range 40 {
+	for i := range g.suite.rounds(40) {
 		switch n := rng.IntN(10); {
 		case n < 5 || len(live) == 0:
 			p := g.start()
@@ -289,10 +314,12 @@ func testStorm(t *testing.T, g *group) {
 			witness.findMessage(fmt.Sprintf("storm%d", i))
 		}
 	}
+	for _, p := range live {
+		p.findJoin(p.inc) // a later joiner could get the message as part of a snapshot
+	}
 	witness.must("propose calm")
 	calm := witness.findMessage("calm")
 	for _, p := range live {
-		p.findJoin(p.inc)
 		if got := p.findMessage("calm"); got != calm {
 			t.Errorf("member %v was told %+v, not %+v", p.inc, got, calm)
 		}
