@@ -56,7 +56,7 @@ type Driver interface {
 	Run(ctx context.Context, self Self, m Machine) error
 
 	// Propose logs a message of at most MaxMessage bytes. After it returns nil, the
-	// message will be delivered unless this member is expelled first. Propose does not
+	// message will be delivered unless this member is expelled first. Propose need not
 	// wait for the delivery, and does not keep data.
 	Propose(ctx context.Context, data []byte) error
 
