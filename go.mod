@@ -16,6 +16,7 @@ require (
 )
 
 require (
+	github.com/go-zookeeper/zk v1.0.4 // the client of the cluster driver zookeeper
 	github.com/hashicorp/go-hclog v1.6.3 // raft's interface for logs, led into ours
 	github.com/hashicorp/memberlist v0.7.0 // nodes of a cluster find each other by gossip
 	github.com/hashicorp/raft v1.8.0 // the order of the cluster's log among machines

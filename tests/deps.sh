@@ -13,6 +13,7 @@ needed=(
 	nbdkit:nbdkit qemu-nbd:qemu-utils
 	qemu-system-x86_64:qemu-system-x86 python3:python3
 	gcc:gcc
+	corosync:corosync
 	ip:iproute2 nsenter:util-linux unshare:util-linux
 )
 PATH=$PATH:/usr/local/sbin:/usr/sbin:/sbin
@@ -22,6 +23,9 @@ for need in "${needed[@]}"; do
 done
 # The iSCSI driver of qemu-img is a file, not a program.
 compgen -G '/usr/lib/*/qemu/block-iscsi.so' >/dev/null || packages+=(qemu-block-extra)
+[[ -e /usr/share/zookeeper/bin/zkServer.sh ]] || packages+=(zookeeper) # not zookeeperd, which is the service
+[[ -e /usr/include/corosync/cpg.h ]] || packages+=(libcpg-dev)
+[[ -e /usr/include/corosync/cmap.h ]] || packages+=(libcmap-dev)
 ((${#packages[@]})) || exit 0
 
 run=()
@@ -35,3 +39,9 @@ fi
 export DEBIAN_FRONTEND=noninteractive
 "${run[@]}" apt-get update -qq
 "${run[@]}" apt-get install -qq -y --no-install-recommends "${packages[@]}" >/dev/null
+
+# Debian starts Corosync when it installs it. The tests run their own.
+if [[ " ${packages[*]} " == *" corosync "* ]]; then
+	"${run[@]}" invoke-rc.d --quiet corosync stop
+	"${run[@]}" update-rc.d corosync disable
+fi

@@ -67,7 +67,13 @@ func Build(t TB) Programs {
 	return p
 }
 
-var build = sync.OnceValues(func() (Programs, error) {
+var (
+	build         = sync.OnceValues(func() (Programs, error) { return buildWith("", "./cmd/...") })
+	buildCorosync = sync.OnceValues(func() (Programs, error) { return buildWith("corosync", "./cmd/sheep") })
+)
+
+// buildWith builds packages with a tag, which may be empty.
+func buildWith(tag, packages string) (Programs, error) {
 	if sheep, dog := os.Getenv("SHEEP_PROGRAM"), os.Getenv("DOG_PROGRAM"); sheep != "" && dog != "" {
 		return Programs{sheep, dog, dog}, nil
 	}
@@ -75,22 +81,23 @@ var build = sync.OnceValues(func() (Programs, error) {
 	if dir == "" {
 		return Programs{}, errors.New("harness.Main was not called")
 	}
+	dir = filepath.Join(dir, tag)
 	root, err := Root()
 	if err != nil {
 		return Programs{}, err
 	}
-	args := []string{"build", "-o", dir + "/"}
+	args := []string{"build", "-tags", tag, "-o", dir + "/"}
 	if Race() {
 		args = append(args, "-race")
 	}
-	cmd := exec.Command("go", append(args, "./cmd/...")...)
+	cmd := exec.Command("go", append(args, packages)...)
 	cmd.Dir = root
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return Programs{}, fmt.Errorf("build the programs: %w\n%s", err, out)
 	}
 	p := Programs{filepath.Join(dir, "sheep"), filepath.Join(dir, "dog"), filepath.Join(dir, "collie")}
 	return p, os.Symlink("dog", p.Collie)
-})
+}
 
 // Race reports whether Build builds with the race detector, which makes
 // everything slow.

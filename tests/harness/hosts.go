@@ -25,6 +25,7 @@ type Hosts struct {
 	Dir   string // private, removed in the end
 
 	t       TB
+	sheep   string // the program
 	hub     space
 	hosts   []space
 	dogs    []string // programs that run dog on a host
@@ -48,22 +49,17 @@ func HostAddr(i int) string { return fmt.Sprintf("10.11.12.%d", i+1) }
 // namespaces.
 func NewHosts(t TB, count int, args func(i int) []string) *Hosts {
 	t.Helper()
-	Need(t, "ip", "nsenter", "unshare")
-	if os.Geteuid() != 0 {
-		t.Skipf("only root makes network namespaces")
-	}
+	hub := newSpace(t)
 	p := Build(t)
 	dir, err := os.MkdirTemp("", "hosts")
 	if err != nil {
 		t.Fatal(err)
 	}
-	h := &Hosts{Dir: dir, t: t}
+	h := &Hosts{Dir: dir, t: t, sheep: p.Sheep, hub: hub}
 	t.Cleanup(h.cleanup)
-	h.hub = h.space()
-	h.hub.run(t, "ip", "link", "set", "lo", "up")
 	h.bridge()
 	for i := range count {
-		s := h.space()
+		s := newSpace(t)
 		h.hosts, h.at, h.wires = append(h.hosts, s), append(h.at, "br0"), append(h.wires, nil)
 		h.connect(i)
 		name := fmt.Sprintf("n%d", i)
@@ -110,35 +106,46 @@ func (h *Hosts) cleanup() {
 	}
 }
 
-// space makes a network namespace.
-func (h *Hosts) space() space {
-	h.t.Helper()
+// newSpace makes a network namespace with a loopback device, or skips the test.
+func newSpace(t TB) space {
+	t.Helper()
+	Need(t, "ip", "nsenter", "unshare")
+	if os.Geteuid() != 0 {
+		t.Skipf("only root makes network namespaces")
+	}
 	cmd := exec.Command("unshare", "--net", "cat")
 	in, err := cmd.StdinPipe()
 	if err != nil {
-		h.t.Fatal(err)
+		t.Fatal(err)
 	}
 	out, err := cmd.StdoutPipe()
 	if err != nil {
-		h.t.Fatal(err)
+		t.Fatal(err)
 	}
 	if err := Spawn(cmd); err != nil {
-		h.t.Fatal(err)
+		t.Fatal(err)
 	}
-	h.t.Cleanup(func() {
+	t.Cleanup(func() {
 		in.Close()
 		cmd.Wait()
 	})
 	fmt.Fprintln(in) // what comes back was said inside of the namespace
 	if _, err := io.ReadFull(out, make([]byte, 1)); err != nil {
-		h.t.Skipf("this machine lets the test make no network namespace")
+		t.Skipf("this machine lets the test make no network namespace")
 	}
-	return space{cmd.Process.Pid}
+	s := space{cmd.Process.Pid}
+	s.run(t, "ip", "link", "set", "lo", "up")
+	return s
+}
+
+// enter returns the command line that runs args in the namespace.
+func (s space) enter(args ...string) []string {
+	return append([]string{"nsenter", "-t", fmt.Sprint(s.pid), "-n", "--"}, args...)
 }
 
 func (s space) run(t TB, args ...string) {
 	t.Helper()
-	cmd := exec.Command("nsenter", append([]string{"-t", fmt.Sprint(s.pid), "-n", "--"}, args...)...)
+	cmd := command(s.enter(args...))
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v\n%s", strings.Join(args, " "), err, out)
 	}
@@ -167,7 +174,7 @@ func (h *Hosts) SetClocks(i int, wrong time.Duration) bool {
 	if off := after - before - wrong; off < -time.Minute || off > time.Minute {
 		return false
 	}
-	h.Nodes[i].sheep = h.wrap(h.hosts[i], Build(h.t).Sheep, fmt.Sprintf("n%d-sheep", i), means...)
+	h.Nodes[i].sheep = h.wrap(h.hosts[i], h.sheep, fmt.Sprintf("n%d-sheep", i), means...)
 	return true
 }
 
@@ -199,7 +206,6 @@ func (h *Hosts) connect(i int) {
 	s, plug := h.hosts[i], plugOf(i)
 	h.hub.run(h.t, "ip", "link", "add", plug, "type", "veth", "peer", "name", "eth0", "netns", fmt.Sprint(s.pid))
 	h.hub.run(h.t, "ip", "link", "set", plug, "master", "br0", "up")
-	s.run(h.t, "ip", "link", "set", "lo", "up")
 	s.run(h.t, "ip", "addr", "add", HostAddr(i)+"/24", "dev", "eth0")
 	s.run(h.t, "ip", "link", "set", "eth0", "up")
 }
