@@ -1,13 +1,15 @@
 # The verbs of this project. `make demo` and `make test` are the two to know.
 
 GO ?= go
+# TAGS=corosync adds that cluster driver, which needs cgo.
+TAGS ?=
 FUZZTIME ?= 10s
 UNIT = $(shell $(GO) list ./... | grep -v '/tests$$')
 
 .PHONY: build demo demo-stop deps test short nightly race check fuzz e2e bench clean
 
 build: ## bin/sheep, bin/dog, bin/sheepfs; bin/collie is dog by its old name, bin/mount.sheepfs what mount calls
-	$(GO) build -o bin/ ./cmd/...
+	$(GO) build -tags '$(TAGS)' -o bin/ ./cmd/...
 	ln -sf dog bin/collie
 	ln -sf sheepfs bin/mount.sheepfs
 
@@ -21,14 +23,18 @@ deps: ## the Debian packages that the tests use
 	tests/deps.sh
 
 test: deps ## everything: units, and real processes with real clients
-	$(GO) test -count=1 -timeout 38m ./...
+	$(GO) test -tags corosync -count=1 -timeout 38m ./...
 
 short: deps ## the same with shorter storms
-	$(GO) test -count=1 -short -timeout 15m ./...
+	$(GO) test -tags corosync -count=1 -short -timeout 15m ./...
 
 nightly: deps ## the long forms of the tests that break machines
 	SHEEP_TEST_STORM=3m SHEEP_TEST_ROUNDS=20 SHEEP_TEST_OBJECTS=2000 \
 		$(GO) test -count=1 -v -timeout 60m -run 'TestStorm$$|TestAllKilledAtOnce|TestAnEmptyNodeIsFilled' ./tests
+	SHEEP_TEST_LONG=1 $(GO) test -tags corosync -count=1 -timeout 20m ./sheep/cluster/...
+	for driver in zookeeper corosync accord; do \
+		SHEEP_TEST_DRIVER=$$driver SHEEP_TEST_STORM=3m $(GO) test -count=1 -v -timeout 15m -run 'TestStorm$$' ./tests || exit; \
+	done
 
 race: ## the unit tests with the race detector
 	$(GO) test -race -timeout 15m $(UNIT)

@@ -69,6 +69,9 @@ func newStorm(t *testing.T, seed uint64) *storm {
 		}),
 		stop: make(chan struct{}),
 	}
+	if driver := os.Getenv("SHEEP_TEST_DRIVER"); driver != "" && driver != "gossip" {
+		setDriver(s.Hosts, s.StartService(driver))
+	}
 	s.LimitDisk(smallHost, 2<<30)
 	form(t, s.Hosts, 3)
 	s.addClients(t, seed)
@@ -135,7 +138,8 @@ func (s *storm) check(t *testing.T) {
 }
 
 // TestStorm lets everything go wrong that can go wrong with machines and the
-// network between them, at random, while clients write and read.
+// network between them, at random, while clients write and read. SHEEP_TEST_DRIVER
+// names another cluster driver than gossip.
 func TestStorm(t *testing.T) {
 	d := stormLength(t)
 	seed := seed(t)

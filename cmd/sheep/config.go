@@ -31,6 +31,7 @@ type config struct {
 	driver       string // one of supportedDrivers
 	driverOption string // of the local driver: what followed its name, as an absolute path, or empty
 	gossip       gossipConfig
+	service      serviceConfig
 
 	// The store and recovery.
 	noSync      bool

@@ -12,18 +12,28 @@ import (
 	"time"
 
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/cluster/corosync"
 	"sheepdog/sheep/cluster/gossip"
 	"sheepdog/sheep/cluster/local"
 )
 
 // The cluster drivers.
 const (
-	driverLocal  = "local"
-	driverGossip = "gossip"
+	driverLocal     = "local"
+	driverGossip    = "gossip"
+	driverZooKeeper = "zookeeper"
+	driverCorosync  = "corosync"
+	driverAccord    = "accord"
 )
 
 // supportedDrivers returns the drivers that this program has.
-func supportedDrivers() []string { return []string{driverLocal, driverGossip} }
+func supportedDrivers() []string {
+	drivers := []string{driverLocal, driverGossip, driverZooKeeper, driverAccord}
+	if corosync.Supported {
+		drivers = append(drivers, driverCorosync)
+	}
+	return drivers
+}
 
 // gossipDir is where, in the store directory, the gossip driver keeps its log.
 const gossipDir = "gossip"
@@ -66,18 +76,18 @@ func newDriver(cfg config, makeRoom func() bool) (cluster.Driver, error) {
 			Seeds: cfg.gossip.seeds, Key: key, NewCluster: cfg.gossip.begin, MakeRoom: makeRoom, Log: cfg.log,
 		}), nil
 	}
-	return nil, fmt.Errorf("cluster driver %s: not supported yet", cfg.driver)
+	return newExternalDriver(cfg), nil
 }
 
-// gossipHealDelay is the default time that a gossip cluster waits for an absent node
-// before it rebuilds the copies. It covers a reboot, the usual cause of an absence.
-const gossipHealDelay = 5 * time.Minute
+// rebootHealDelay is the default time that a cluster of several machines waits for an
+// absent node before it rebuilds the copies. It covers a reboot, the usual cause.
+const rebootHealDelay = 5 * time.Minute
 
 // healDelay returns the default heal delay of the driver. The local driver has none:
 // no single node reboots there, and C Sheepdog's tests expect healing at once.
 func healDelay(cfg config) time.Duration {
-	if cfg.driver == driverGossip {
-		return gossipHealDelay
+	if cfg.driver != driverLocal {
+		return rebootHealDelay
 	}
 	return 0
 }
@@ -114,7 +124,7 @@ func (p *parser) setSeeds(arg string) error {
 		if item = strings.TrimSpace(item); item == "" {
 			continue
 		}
-		seed, ok := parseSeed(item)
+		seed, ok := parseServer(item, gossip.DefaultPort)
 		if !ok {
 			return refuse("Invalid seed '%s': must be ADDRESS or ADDRESS:PORT", item)
 		}
@@ -123,9 +133,9 @@ func (p *parser) setSeeds(arg string) error {
 	return nil
 }
 
-// parseSeed returns s as "host:port". It does not resolve a name.
-func parseSeed(s string) (string, bool) {
-	port := strconv.Itoa(gossip.DefaultPort)
+// parseServer returns s as "host:port". It does not resolve a name.
+func parseServer(s string, defaultPort int) (string, bool) {
+	port := strconv.Itoa(defaultPort)
 	if addr, err := netip.ParseAddr(strings.Trim(s, "[]")); err == nil {
 		return net.JoinHostPort(addr.Unmap().String(), port), !addr.IsUnspecified()
 	}

@@ -81,9 +81,14 @@ says otherwise it is also the address that sheep advertises.
 	              the sheep of the cluster run on many machines; without a seed this one
 	              begins a new cluster, unless its store directory knows of one or one
 	              calls this machine. Seeds may be the same on all machines
-	corosync      not supported yet
-	zookeeper:HOST:PORT[,HOST:PORT...][/PATH][,timeout=MS]
-	              not supported yet
+	zookeeper:HOST[:PORT][,HOST[:PORT]...][/PATH][,timeout=MS]
+	              a ZooKeeper ensemble keeps the cluster's log below PATH (/sheepdog);
+	              a sheep that is silent for MS milliseconds (6000) is expelled
+	corosync[:NAME]
+	              sheep run on more than half of the machines of a Corosync cluster;
+	              only in a sheep that was built with the tag corosync
+	accord:HOST[:PORT]
+	              one server of Accord, which nobody maintains: do not choose it
 
 Example:
 	$ sheep -c local:/tmp/second-cluster ...

@@ -150,6 +150,8 @@ func (p *parser) setAddress() {
 		cfg.myAddr = cfg.bind
 	case cfg.driver == driverGossip:
 		cfg.myAddr = ownAddress(cfg.gossip.seeds)
+	case cfg.driver != driverLocal:
+		cfg.myAddr = ownAddress(cfg.service.servers)
 	default:
 		cfg.myAddr = netip.AddrFrom4([4]byte{127, 0, 0, 1})
 	}

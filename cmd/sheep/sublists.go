@@ -57,13 +57,12 @@ func (p *parser) setCluster(arg string) error {
 		}
 		p.cfg.driverOption = path
 		return nil
-	case "corosync":
-		return notYet("cluster driver 'corosync'")
-	case "zookeeper":
-		if option == "" {
-			return refuse("You must specify zookeeper servers.")
-		}
-		return notYet("cluster driver 'zookeeper'")
+	case driverZooKeeper:
+		return p.setZooKeeper(option)
+	case driverCorosync:
+		return p.setCorosync(option)
+	case driverAccord:
+		return p.setAccord(option)
 	}
 	return &exit{stderr: "Invalid cluster driver '" + arg + "'", stdout: "\n" + featuresText(), code: 1}
 }
