@@ -1,9 +1,10 @@
 package tests_test
 
 import (
+	"context"
 	"math/rand/v2"
+	"slices"
 	"testing"
-	"time"
 
 	"sheepdog/tests/harness"
 )
@@ -12,7 +13,7 @@ import (
 // two machines are dead, paused or cut off at a time. Twice the whole cluster loses its
 // power. In the end dog checks the parity of every object.
 func TestCodedStorm(t *testing.T) {
-	const powerCuts = 2
+	const powerCuts, faultsPerCut = 2, 2
 	seed := seed(t)
 	rng := rand.New(rand.NewPCG(seed, 7))
 	disks, dirs := newDisks(t, 6+rng.IntN(3))
@@ -27,30 +28,44 @@ func TestCodedStorm(t *testing.T) {
 	s.clients[0].start(t.Context(), t, s.stop)
 	s.startShared(t)
 	for range powerCuts {
-		s.killAll(t, rng, disks, func() { s.suffer(t, tolerable(s.Hosts, rng, stormLength(t)/4)) })
+		s.killAll(t, rng, disks, func() {
+			for range faultsPerCut {
+				s.awaitWrites(t)
+				s.suffer(t, s.tolerable(rng))
+			}
+			s.awaitWrites(t)
+		})
 	}
 	s.clients[1].start(t.Context(), t, s.stop)
 	s.check(t)
 }
 
-// tolerable returns faults for a time d that take two machines at most, one after the other.
-func tolerable(h *harness.Hosts, rng *rand.Rand, d time.Duration) []fault {
-	p := &plan{h: h, rng: rng}
-	at := p.between(500, 2000)
-	for at < d {
-		hold, hosts := min(p.hold(), d-at), p.some(2)
-		switch rng.IntN(6) {
-		case 0:
-			p.pause(at, hold, hosts[0])
-		case 1:
-			p.end(at, hold, hosts[0])
-		case 2:
-			p.part(at, hold, hosts)
-		default:
-			p.kill(at, hold, hosts)
+// awaitWrites returns when the clients are at work, so that the next fault hits writes.
+func (s *storm) awaitWrites(t *testing.T) {
+	t.Helper()
+	more := counter(s.clients)
+	s.Until("writes of each client", func(context.Context) error {
+		failed(t, s.clients)
+		return more(100)
+	})
+}
+
+// tolerable returns a fault of one or two machines, and its end. Machines that are killed
+// stay away until clients have written without them, if a zone is left for parity.
+func (s *storm) tolerable(rng *rand.Rand) []fault {
+	p := &plan{h: s.Hosts, rng: rng}
+	hold, hosts := p.hold(), p.some(2)
+	switch rng.IntN(6) {
+	case 0:
+		p.pause(0, hold, hosts[0])
+	case 1:
+		p.end(0, hold, hosts[0])
+	case 2:
+		p.part(0, hold, hosts)
+	default:
+		if p.kill(0, hold, hosts); len(s.Nodes)-len(hosts) > 4 {
+			return slices.Insert(p.faults, 1, fault{what: "degraded writes", do: s.awaitWrites})
 		}
-		at += hold + p.between(1000, 4000)
 	}
-	p.add(at, "the power fails", func(*testing.T) {})
 	return p.faults
 }
