@@ -17,7 +17,10 @@ func (n *node) newScrub(d *server.Daemon) *scrub.Scrubber {
 	if n.self.VNodes == 0 {
 		cfg.Every = 0 // it has no copies
 	}
-	parts := scrub.Node{Store: n.store, Recovery: n.recovery, CopyOf: d.CopyOf, Mapped: n.mapped, Background: n.replica.Background}
+	parts := scrub.Node{
+		Store: n.store, Recovery: n.recovery, Background: n.replica.Background,
+		CopyOf: d.CopyOf, CheckStrips: n.strips.Check, Mapped: n.mapped,
+	}
 	return scrub.New(parts, client.NewPeers(n.pools.peers), n.cluster, cfg, n.log)
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/proto"
 )
 
 // checkForced lists the objects that a forced recovery has given up. Health would otherwise
@@ -141,13 +142,22 @@ func (s *Scrubber) recheckListed(ctx context.Context, view *cluster.View) {
 	s.state.left = append(listed[1:len(listed):len(listed)], id) // round robin
 	s.mu.Unlock()
 	s.rechecked = time.Now()
-	holders := s.places(view, id)
-	if len(holders) > 0 && !Same(s.readCopies(ctx, view, id, holders)) {
+	if !s.intact(ctx, view, id) {
 		return
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.state.left = slices.DeleteFunc(s.state.left, func(o sheep.ObjectID) bool { return o == id })
+}
+
+// intact reports whether an object needs no operator any more.
+func (s *Scrubber) intact(ctx context.Context, view *cluster.View, id sheep.ObjectID) bool {
+	if s.coded(id) {
+		m, err := s.node.CheckStrips(ctx, id)
+		return err == nil && m.Exists && m.Result == proto.ResultSuccess
+	}
+	holders := s.places(view, id)
+	return len(holders) == 0 || Same(s.readCopies(ctx, view, id, holders))
 }
 
 // places returns the holders of the object, or none if its VDI is unknown.

@@ -39,11 +39,11 @@ func (s *Scrubber) assigned(ctx context.Context, view *cluster.View, ids []sheep
 	return mine, nil
 }
 
-// holders returns the holders whose copies the scrub compares. It returns none for strips,
-// single copies, and the remains of an unknown VDI.
+// holders returns the holders whose copies or strips the scrub compares. It returns none for
+// single copies and the remains of an unknown VDI.
 func (s *Scrubber) holders(view *cluster.View, id sheep.ObjectID) []int {
 	ref, known := s.cluster.Ref(id)
-	if !known || ref.Policy.Erasure() || ref.Policy.Width() < 2 {
+	if !known || ref.Policy.Width() < 2 {
 		return nil
 	}
 	return view.Ring.Place(id, ref.Policy.Width())
@@ -64,6 +64,9 @@ const (
 // object compares and repairs the copies of one object. It returns the object's size, or 0
 // if it skipped the object.
 func (s *Scrubber) object(ctx context.Context, view *cluster.View, id sheep.ObjectID) uint32 {
+	if s.coded(id) {
+		return s.strips(ctx, view, id)
+	}
 	holders := s.holders(view, id)
 	copies := s.readCopies(ctx, view, id, holders)
 	// A holder that cannot read its copy fetches it by itself. That counts as a repair.

@@ -23,6 +23,9 @@ type Node struct {
 	// CopyOf reads the node's copy of the object, and returns its state and digest.
 	CopyOf func(ctx context.Context, id sheep.ObjectID) (proto.CopyReport, error)
 
+	// CheckStrips verifies and repairs an erasure-coded object. strips.Service has the contract.
+	CheckStrips func(ctx context.Context, id sheep.ObjectID) (proto.StripMap, error)
+
 	// Mapped returns the data objects in the map of an inode.
 	Mapped func(ctx context.Context, inode sheep.ObjectID) ([]sheep.ObjectID, error)
 
