@@ -1,6 +1,7 @@
 package server
 
 import (
+	"bytes"
 	"context"
 
 	"sheepdog/sheep"
@@ -51,6 +52,19 @@ func (d *Daemon) announceMapWrite(ctx context.Context, vdi sheep.VDIID) error {
 		return nil
 	}
 	return d.Cluster.Coherence(ctx, vdi, false)
+}
+
+// confirmsMap reports whether an iSCSI target writes slots that the map has already.
+//
+// tgt writes the slot of each object that it has created. If a snapshot comes between the
+// two, it would repeat the refused write at the snapshot for ever. The creation has entered
+// the object before the snapshot, so the write has nothing left to do.
+func (d *Daemon) confirmsMap(r *Request, id sheep.ObjectID, w *sheep.Write) bool {
+	if r.Header.Flags&proto.FlagTGT == 0 || !isMapWrite(id, w) || w.Zero != 0 {
+		return false
+	}
+	stored := make([]byte, len(w.Data))
+	return d.clients().Read(r.Ctx, r.ref(id), stored, w.Off) == nil && bytes.Equal(stored, w.Data)
 }
 
 // isMapWrite reports whether w changes slots of an inode's map and nothing else.
