@@ -68,6 +68,10 @@ type Write struct {
 	// resolves Enter; no link below sees it.
 	Enter bool
 
+	// Unshare, with Create and without data, gives a head its own copy of the object that it
+	// shares at this index. It never changes what the disk reads. No link below the Guard sees it.
+	Unshare bool
+
 	// Durable asks for the write to be on stable storage at every copy before
 	// it is answered. Creation is always durable, and so is any write to
 	// metadata (ObjectID.Metadata).

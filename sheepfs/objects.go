@@ -16,7 +16,8 @@ import (
 const objectsHeader = "Index    Object           Owner  Nodes\n"
 
 // vdiObjects says where each object of a VDI should be: the inode, then the data
-// objects in order. Nodes are in the order of the copies.
+// objects in order. Nodes are in the order of the ring, which is not always that of
+// the strips.
 func (t *FS) vdiObjects(ctx context.Context, c *remote.Cluster, h *proto.InodeHeader) (content, error) {
 	objects, err := c.Allocated(ctx, h)
 	if err != nil {
@@ -26,11 +27,11 @@ func (t *FS) vdiObjects(ctx context.Context, c *remote.Cluster, h *proto.InodeHe
 	if err != nil {
 		return nil, err
 	}
-	width := int(h.Copies)
-	if p, err := h.Policy(); err == nil {
-		width = p.Width()
+	policies, err := c.Policies(ctx)
+	if err != nil {
+		return nil, err
 	}
-	o := &objectTable{objects: objects, nodes: members.Nodes, ring: placement.NewRing(members.Nodes), width: width}
+	o := &objectTable{objects: objects, nodes: members.Nodes, ring: placement.NewRing(members.Nodes), header: h, policies: policies}
 	o.first = objectsHeader + o.line("inode", sheep.InodeObject(h.VDI), h.VDI)
 	return o, nil
 }
@@ -38,11 +39,12 @@ func (t *FS) vdiObjects(ctx context.Context, c *remote.Cluster, h *proto.InodeHe
 // An objectTable is made line by line as it is read, since that of a large disk
 // has some hundred megabytes.
 type objectTable struct {
-	first   string // the header and the line of the inode
-	objects []proto.BTreeEntry
-	nodes   []sheep.Node
-	ring    *placement.Ring
-	width   int
+	first    string // the header and the line of the inode
+	objects  []proto.BTreeEntry
+	nodes    []sheep.Node
+	ring     *placement.Ring
+	header   *proto.InodeHeader
+	policies remote.Policies
 
 	mu   sync.Mutex
 	at   int64  // guarded by mu; where buf begins
@@ -53,8 +55,12 @@ type objectTable struct {
 func (o *objectTable) line(index string, id sheep.ObjectID, owner sheep.VDIID) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%-8s %v %6v ", index, id, owner)
-	for _, i := range o.ring.Place(id, o.width) {
+	policy := o.policies.Of(id, o.header)
+	for _, i := range o.ring.Place(id, policy.Width()) {
 		b.WriteString(" " + o.nodes[i].String())
+	}
+	if policy.Erasure() {
+		fmt.Fprintf(&b, " (strips of %v)", policy)
 	}
 	b.WriteByte('\n')
 	return b.String()

@@ -33,8 +33,10 @@ type gateway struct {
 	admin *remote.Cluster // a native client
 }
 
-func newCluster(t *testing.T, nodes int) *cluster {
-	c := &cluster{Cluster: nodetest.New(t, nodes), t: t}
+func newCluster(t *testing.T, nodes int) *cluster { return formatCluster(t, nodetest.New(t, nodes)) }
+
+func formatCluster(t *testing.T, nodes *nodetest.Cluster) *cluster {
+	c := &cluster{Cluster: nodes, t: t}
 	c.NoLatency()
 	c.Format(1)
 	for _, m := range c.Machines {

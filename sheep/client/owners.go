@@ -42,6 +42,9 @@ func (o *Owners) Write(ctx context.Context, owner sheep.Node, ref sheep.Ref, w *
 	if w.Enter {
 		body.Bits |= proto.PeerEnter
 	}
+	if w.Unshare {
+		body.Bits |= proto.PeerUnshare
+	}
 	if w.From != nil {
 		body.Bits |= proto.PeerCOW
 		data = append(proto.COWPrefixOf(*w.From).Append(nil), w.Data...)

@@ -31,7 +31,7 @@ const (
 	OK          Level = iota
 	Recovering        // copies are being made or compared
 	Degraded          // it serves, but has lost redundancy or soon will
-	Stopped           // it does not serve: unformatted, without a majority, waiting for members, or shutting down
+	Stopped           // it does not serve: unformatted, without a majority, waiting for members or zones, or shutting down
 	Unreachable       // no sheep answers
 )
 
@@ -91,7 +91,7 @@ func Diagnose(ctx context.Context, c *remote.Cluster) Report {
 		r.epochs(epochs)
 	}
 	if err == nil && state == nil {
-		r.redundancy(ctx, c, members.Nodes)
+		r.redundancy(ctx, c, zones(members.Nodes))
 		r.nodes(ctx, c, members.Nodes)
 	}
 	return r
@@ -110,26 +110,6 @@ func (r *Report) epochs(epochs []proto.EpochRecord) {
 		if !n.In(epochs[0].Nodes) {
 			r.find(OK, "node %v is gone since epoch %d, %s", n, epochs[0].Epoch, epochs[0].Time.Format(time.DateTime))
 		}
-	}
-}
-
-// redundancy adds a finding if a VDI needs more zones than the cluster has.
-func (r *Report) redundancy(ctx context.Context, c *remote.Cluster, nodes []sheep.Node) {
-	states, err := c.States(ctx)
-	if err != nil {
-		r.find(Degraded, "the disks are not known: %v", err)
-		return
-	}
-	have, short, want := zones(nodes), 0, 0
-	for _, s := range states {
-		p, err := sheep.PolicyFromWire(s.Copies, s.CopyPolicy)
-		if err == nil && !s.Deleted && p.Width() > have {
-			short++
-			want = max(want, p.Width())
-		}
-	}
-	if short > 0 {
-		r.find(Degraded, "%d disks and snapshots want up to %d copies, and there are %d zones", short, want, have)
 	}
 }
 

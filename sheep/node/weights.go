@@ -131,7 +131,9 @@ func (w *weights) spaceElsewhere(ctx context.Context, v *cluster.View) (largest 
 	defer cancel()
 	copies := w.n.defaultPolicy().Width()
 	for _, d := range w.n.cluster.VDIs() {
-		copies = max(copies, d.Policy.Width())
+		if !d.Deleted {
+			copies = max(copies, d.Policy.Width())
+		}
 	}
 	zones := make(map[sheep.ZoneID]bool)
 	for i, n := range v.Nodes {

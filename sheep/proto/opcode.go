@@ -88,6 +88,8 @@ const (
 
 	OpCheckStrips  Opcode = 0xF9 // ObjectBody.ID; verifies and rebuilds its strips; reply: StripMap
 	OpSetMinParity Opcode = 0xFA // data: 0 or 1, 4 bytes
+	OpLocateStrips Opcode = 0xFE // ObjectBody.ID; reply: StripMap
+	OpUnshareObj   Opcode = 0xFF // ObjectBody.ID; see sheep.Write.Unshare
 
 	OpSetHealDelay Opcode = 0xF1 // data: nanoseconds, 8 bytes
 	OpMaintainNode Opcode = 0xF2 // data: NodeOrder
@@ -242,6 +244,8 @@ var ops = [256]opInfo{
 
 	OpCheckStrips:  {"CHECK_STRIPS", ClassInternal, ScopeLocal, false, false},
 	OpSetMinParity: {"SET_MIN_PARITY", ClassInternal, ScopeCluster, false, true},
+	OpLocateStrips: {"LOCATE_STRIPS", ClassInternal, ScopeLocal, false, false},
+	OpUnshareObj:   {"UNSHARE_OBJ", ClassInternal, ScopeGateway, false, false},
 
 	OpSetHealDelay: {"SET_HEAL_DELAY", ClassInternal, ScopeCluster, false, true},
 	OpMaintainNode: {"MAINTAIN_NODE", ClassInternal, ScopeCluster, false, true},

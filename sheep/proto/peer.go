@@ -22,9 +22,10 @@ const (
 	PeerRefuse   PeerBits = 32 // sheep.StaleReject
 	PeerNote     PeerBits = 64 // sheep.StaleMarkDirty
 
-	PeerElsewhere PeerBits = 128 // sheep.Ref.PeersHaveIt
-	PeerEnter     PeerBits = 256 // owner write: sheep.Write.Enter
-	PeerUnowned   PeerBits = 512 // sheep.Ref.Unowned
+	PeerElsewhere PeerBits = 128  // sheep.Ref.PeersHaveIt
+	PeerEnter     PeerBits = 256  // owner write: sheep.Write.Enter
+	PeerUnowned   PeerBits = 512  // sheep.Ref.Unowned
+	PeerUnshare   PeerBits = 1024 // owner write: sheep.Write.Unshare
 )
 
 // A PeerBody is the body of the requests of our own peer and owner wire that

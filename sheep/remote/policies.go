@@ -35,3 +35,22 @@ func (p Policies) Of(id sheep.ObjectID, h *proto.InodeHeader) sheep.Policy {
 	}
 	return sheep.VDI{Policy: policy}.Ref(id).Policy
 }
+
+// SetPolicy makes the working VDI a snapshot with the given tag, and returns the number of
+// the new working VDI, which has policy p. It moves no data: see Unshare.
+func (c *Cluster) SetPolicy(ctx context.Context, name, tag string, p sheep.Policy) (sheep.VDIID, error) {
+	var b proto.VDIBody
+	b.Copies, b.CopyPolicy = p.Wire()
+	return c.snapshot(ctx, name, tag, b)
+}
+
+// Unshare gives a working VDI its own durable copy of the object that it shares at index.
+// Clients may use the disk meanwhile, and the call may be repeated. The error matches
+// sheep.ErrReadOnly if the VDI has become a snapshot.
+//
+// Native clients do not notice the change, and go on reading the shared object. The caller
+// must keep a snapshot with that object until they have closed the disk.
+func (c *Cluster) Unshare(ctx context.Context, vdi sheep.VDIID, index uint32) error {
+	_, _, err := c.Do(ctx, Request{Op: proto.OpUnshareObj, Body: proto.ObjectBody{ID: sheep.DataObject(vdi, index)}.Body()})
+	return err
+}

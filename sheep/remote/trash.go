@@ -53,9 +53,10 @@ func (c *Cluster) trashPart(ctx context.Context, addr string, from proto.TrashBo
 	return proto.DecodeTrashEntries(data)
 }
 
-// ReadTrash fills p from offset off of an object in the trash of the daemon at addr.
-func (c *Cluster) ReadTrash(ctx context.Context, addr string, key proto.TrashKey, p []byte, off uint32) error {
-	body := proto.TrashBody{Key: key, Off: off, Question: proto.TrashBytes}
+// ReadTrash fills p from offset off of an object in the trash of the daemon at addr. A
+// daemon that has only a strip needs size, the bytes of the whole object, to decode it.
+func (c *Cluster) ReadTrash(ctx context.Context, addr string, key proto.TrashKey, size uint32, p []byte, off uint32) error {
+	body := proto.TrashBody{Key: key, Off: off, Question: proto.TrashBytes, Size: size}
 	_, data, err := c.Do(ctx, Request{Op: proto.OpGetTrash, To: addr, Body: body.Body(), Into: p})
 	if err == nil && len(data) != len(p) {
 		err = fmt.Errorf("%w: %d bytes of object %v instead of %d", sheep.ErrIO, len(data), key.ID, len(p))

@@ -103,7 +103,7 @@ func decodeForwardedWrite(r *Request, b proto.PeerBody) error {
 	if err := writeOf(b, data, w); err != nil {
 		return err
 	}
-	w.From, w.Enter = from, b.Bits&proto.PeerEnter != 0
+	w.From, w.Enter, w.Unshare = from, b.Bits&proto.PeerEnter != 0, b.Bits&proto.PeerUnshare != 0
 	return nil
 }
 

@@ -14,6 +14,7 @@ type Strips interface {
 	Serve(ctx context.Context, req *proto.StripRequest, into []byte, done func([]byte, error))
 	ReadStrip(ctx context.Context, ref sheep.Ref, index uint8, p []byte, off uint32) error
 	Check(ctx context.Context, id sheep.ObjectID) (proto.StripMap, error)
+	Locate(ctx context.Context, id sheep.ObjectID) (proto.StripMap, error)
 }
 
 // planPeerStrip puts an open into the class above the requests that it waits for. The
@@ -57,13 +58,18 @@ func (d *Daemon) peerStrip(r *Request) {
 }
 
 // checkStrips serves CHECK_STRIPS.
-func (d *Daemon) checkStrips(r *Request) {
+func (d *Daemon) checkStrips(r *Request) { d.stripMap(r, Strips.Check) }
+
+// locateStrips serves LOCATE_STRIPS.
+func (d *Daemon) locateStrips(r *Request) { d.stripMap(r, Strips.Locate) }
+
+func (d *Daemon) stripMap(r *Request, ask func(Strips, context.Context, sheep.ObjectID) (proto.StripMap, error)) {
 	id := proto.DecodeObjectBody(r.Header.Body).ID
 	if ref, known := d.Cluster.Ref(id); !known || !ref.Policy.Erasure() {
 		invalid(d, r)
 		return
 	}
-	m, err := d.Strips.Check(r.Ctx, id)
+	m, err := ask(d.Strips, r.Ctx, id)
 	if err != nil {
 		d.fail(r, err)
 		return

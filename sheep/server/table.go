@@ -36,6 +36,7 @@ func operations() [256]operation {
 		proto.OpWriteObj:          write((*Daemon).writeObj),
 		proto.OpRemoveObj:         {run: (*Daemon).removeObj, io: true, lasting: true},
 		proto.OpDiscardObj:        {run: (*Daemon).discardObj, io: true, lasting: true},
+		proto.OpUnshareObj:        {run: (*Daemon).unshareObj, io: true, lasting: true},
 		proto.OpDecrefObj:         change((*Daemon).decrefObj),
 		proto.OpFlushVDI:          {run: (*Daemon).flushVDI, io: true, lasting: true},
 
@@ -90,6 +91,7 @@ func operations() [256]operation {
 		proto.OpGetTrash:     {run: (*Daemon).getTrash, class: ClassAdmin, plan: planRead},
 		proto.OpPurgeTrash:   {run: (*Daemon).purgeTrash, min: proto.TrashKeySize, max: proto.TrashKeySize * proto.MaxTrashKeys, lasting: true},
 		proto.OpCheckStrips:  slow((*Daemon).checkStrips, proto.MaxStripMap),
+		proto.OpLocateStrips: slow((*Daemon).locateStrips, proto.MaxStripMap),
 		proto.OpSetMinParity: order((*Daemon).setMinParity, 4),
 		proto.OpGetReport:    slow((*Daemon).getReport, proto.MaxReport),
 		proto.OpSetDeadline:  order((*Daemon).setDeadline, proto.DeadlineOrderSize),

@@ -115,6 +115,13 @@ func (s *Service) Check(ctx context.Context, id sheep.ObjectID) (proto.StripMap,
 	return s.Group(s.Cluster.View()).askPrimary(ctx, ref, proto.ForCheck)
 }
 
+// Locate returns the map of an object's current strips, even if they are too few for a
+// read. It rebuilds nothing.
+func (s *Service) Locate(ctx context.Context, id sheep.ObjectID) (proto.StripMap, error) {
+	ref, _ := s.Cluster.Ref(id)
+	return s.Group(s.Cluster.View()).askPrimary(ctx, ref, proto.ForRead)
+}
+
 // ReadStrip fills p from offset off of one strip, on whichever node has it. C's dog asks
 // for a strip at its position on the ring. The error is sheep.ErrNoObject if it is missing.
 func (s *Service) ReadStrip(ctx context.Context, ref sheep.Ref, index uint8, p []byte, off uint32) error {

@@ -1,6 +1,7 @@
 package vdi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -114,11 +115,12 @@ func (o *Operations) prepare(ctx context.Context, t Task, p newPlan) (builder, e
 }
 
 // child returns the VDI that p creates. A VDI that shares objects with base gets the
-// policy and object size of base, whatever the client asks for.
+// policy and object size of base, whatever NEW_VDI asks for: the client may have missed
+// an alter-copy.
 func (o *Operations) child(p newPlan, base *sheep.VDI) (sheep.VDI, error) {
 	v := sheep.VDI{Name: p.Name, SnapID: o.nextSnapID(p.Name), Parent: p.Base, Hyper: p.StorePolicy == proto.StoreHyper}
 	if base != nil {
-		v.Policy, v.BlockShift = base.Policy, base.BlockShift
+		v.Policy, v.BlockShift = cmp.Or(p.policy, base.Policy), base.BlockShift
 	} else {
 		d := o.dir.Defaults()
 		if p.Copies == 0 {

@@ -35,6 +35,9 @@ func (g *Guard) createOwned(ctx context.Context, ref sheep.Ref, w *sheep.Write) 
 			return sheep.ErrReadOnly
 		case v.Deleted:
 			return sheep.ErrNoVDI
+		case w.Unshare:
+			dropped, err = g.unshare(ctx, below, v, ref)
+			return err
 		}
 		owner, err := g.mapped(ctx, v, ref.ID.Index())
 		if errors.Is(err, sheep.ErrNoObject) { // a client restores a VDI, and its inode comes last

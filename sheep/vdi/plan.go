@@ -38,8 +38,9 @@ type newPlan struct {
 	Time        uint64 // as inodes have it; also tells this plan from others
 
 	// planSnapshot sets these; they are not encoded.
-	ofHead bool    // Base is the head
-	tag    *string // of the snapshot; nil leaves that of the inode
+	ofHead bool         // Base is the head
+	tag    *string      // of the snapshot; nil leaves that of the inode
+	policy sheep.Policy // if not zero, replaces that of Base
 }
 
 func (p newPlan) encode() []byte {

@@ -19,6 +19,9 @@ import (
 //
 // If b.SnapID is set too, the content of b.Base becomes a second snapshot, which gets
 // the tag. The new head then keeps the content of the old one.
+//
+// Without b.Base, b may name a policy for the new head. The objects that the head shares
+// keep theirs until they are written or unshared.
 func (o *Operations) Snapshot(ctx context.Context, name, tag string, b proto.VDIBody) (sheep.VDI, error) {
 	if len(tag) > maxName {
 		return sheep.VDI{}, fmt.Errorf("%w: a tag of %d bytes", sheep.ErrInvalid, len(tag))
@@ -27,7 +30,14 @@ func (o *Operations) Snapshot(ctx context.Context, name, tag string, b proto.VDI
 	if b.SnapID != 0 {
 		kind = planInsert
 	}
-	return o.snapshot(ctx, kind, snapshotPlan{Name: name, Tag: tag, Unique: tag != "", Base: b.Base, Size: b.Size})
+	p := snapshotPlan{Name: name, Tag: tag, Unique: tag != "", Base: b.Base, Size: b.Size}
+	if b.Base == 0 && b.Copies != 0 {
+		var err error
+		if p.Policy, err = sheep.PolicyFromWire(b.Copies, b.CopyPolicy); err != nil {
+			return sheep.VDI{}, err
+		}
+	}
+	return o.snapshot(ctx, kind, p)
 }
 
 // snapshot fixes the time before it logs the plan. Every execution then writes the same
@@ -46,15 +56,17 @@ func (o *Operations) snapshot(ctx context.Context, kind uint8, p snapshotPlan) (
 
 // snapshotPlan is the payload of planSnapshot.
 //
-//	u8 version · u64 time · u64 size · u32 base, only · u8 unique · text name, tag
+//	u8 version · u64 time · u64 size · u32 base, only · u8 unique · text name, tag ·
+//	only with a policy: u8 copies, copy policy
 type snapshotPlan struct {
 	Name   string
 	Tag    string
-	Unique bool        // no other snapshot of the name may have the tag
-	Only   sheep.VDIID // if not 0, the head that it has to be
-	Base   sheep.VDIID // what the new head starts from; 0 is the head before
-	Size   uint64      // of the new head, in bytes; without Base the least that it has
-	Time   uint64      // as inodes have it; also tells this plan from others
+	Unique bool         // no other snapshot of the name may have the tag
+	Only   sheep.VDIID  // if not 0, the head that it has to be
+	Base   sheep.VDIID  // what the new head starts from; 0 is the head before
+	Size   uint64       // of the new head, in bytes; without Base the least that it has
+	Time   uint64       // as inodes have it; also tells this plan from others
+	Policy sheep.Policy // of the new head; if zero, that of its base
 }
 
 func (p snapshotPlan) encode() []byte {
@@ -63,7 +75,11 @@ func (p snapshotPlan) encode() []byte {
 	b = le.AppendUint64(b, p.Size)
 	b = le.AppendUint32(b, uint32(p.Base))
 	b = le.AppendUint32(b, uint32(p.Only))
-	return appendText(appendText(append(b, flag(p.Unique)), p.Name), p.Tag)
+	b = appendText(appendText(append(b, flag(p.Unique)), p.Name), p.Tag)
+	if copies, code := p.Policy.Wire(); copies != 0 {
+		b = append(b, copies, code)
+	}
+	return b
 }
 
 func decodeSnapshotPlan(b []byte) (snapshotPlan, error) {
@@ -71,12 +87,17 @@ func decodeSnapshotPlan(b []byte) (snapshotPlan, error) {
 	d.version()
 	p := snapshotPlan{Time: d.uint64(), Size: d.uint64(), Base: sheep.VDIID(d.uint32()), Only: sheep.VDIID(d.uint32())}
 	p.Unique, p.Name, p.Tag = d.flag(), d.text(), d.text()
+	if len(d.b) > 0 {
+		var err error
+		p.Policy, err = sheep.PolicyFromWire(d.uint8(), d.uint8())
+		d.bad = d.bad || err != nil
+	}
 	return p, d.end("snapshot")
 }
 
 // successor returns the plan for the successor of the head.
 func (p snapshotPlan) successor() newPlan {
-	return newPlan{Name: p.Name, Size: p.Size, Base: p.Base, Time: p.Time, Snapshot: true, ofHead: p.Base == 0, tag: &p.Tag}
+	return newPlan{Name: p.Name, Size: p.Size, Base: p.Base, Time: p.Time, Snapshot: true, ofHead: p.Base == 0, tag: &p.Tag, policy: p.Policy}
 }
 
 // executeSnapshot runs planSnapshot and planInsert.

@@ -20,10 +20,8 @@ func clusterAlterCopy(ctx context.Context, s *session) error {
 		policy = s.opts.policy
 	}
 	copies := policy.Width()
-	if have := len(s.nodes.Nodes); copies > have && !s.opts.force {
-		if err := s.confirm(fmt.Sprintf("Number of copies (%d) is larger than number of nodes (%d).\n%s", copies, have, sure)); err != nil {
-			return err
-		}
+	if err := s.confirmCopies(copies); err != nil {
+		return err
 	}
 	epochs, state, err := s.Epochs(ctx, 1, len(s.nodes.Nodes))
 	if err = cmp.Or(err, state); err != nil {
@@ -48,5 +46,13 @@ func clusterAlterCopy(ctx context.Context, s *session) error {
 		return s.recoverResult(err)
 	}
 	s.warn("The cluster's redundancy level is set to %d, the old one was %d.", copies, old)
+	return nil
+}
+
+// confirmCopies asks before it allows more copies than there are nodes.
+func (s *session) confirmCopies(copies int) error {
+	if have := len(s.nodes.Nodes); copies > have && !s.opts.force {
+		return s.confirm(fmt.Sprintf("Number of copies (%d) is larger than number of nodes (%d).\n%s", copies, have, sure))
+	}
 	return nil
 }

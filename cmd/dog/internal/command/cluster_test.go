@@ -54,6 +54,9 @@ func unformatted(t *testing.T, n int, options ...func(*node.Config)) *cluster {
 	t.Helper()
 	nodes := nodetest.New(t, n, append(options, func(cfg *node.Config) { cfg.LogLevel = new(logLevel(6)) })...)
 	nodes.NoLatency()
+	if n > 0 {
+		synctest.Wait() // every node learns of the others
+	}
 	return &cluster{nodes, newTap(t, nodes)}
 }
 
@@ -64,7 +67,6 @@ func noCluster(t *testing.T) *cluster { return unformatted(t, 0) }
 func formatted(t *testing.T, n int, copies uint8, flags proto.ClusterFlags, options ...func(*node.Config)) *cluster {
 	t.Helper()
 	c := unformatted(t, n, options...)
-	synctest.Wait()
 	err := c.Machines[0].Admin().Format(t.Context(), "plain", proto.ClusterBody{
 		Ctime: proto.WireTime(time.Now()), Copies: copies, BlockShift: sheep.DefaultBlockShift, Flags: flags | proto.ClusterAutoVNodes,
 	})

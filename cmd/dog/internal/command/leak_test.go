@@ -268,8 +268,8 @@ func TestNothingIsSweptWithoutProof(t *testing.T) {
 			unproven + "the objects of node 127.0.0.1:7003 cannot be listed: I/O error\n"},
 		{"a node does not say what it has", func(c *cluster) { c.fail(proto.OpOIDsExist, proto.ResultIO) },
 			unproven + "node 127.0.0.1:7000 does not say which objects it has: I/O error\n"},
-		{"the locks are unknown", func(c *cluster) { c.fail(proto.OpGetVDICopies, proto.ResultIO) },
-			unproven + "locks cannot be listed: I/O error\n"},
+		{"the policies are unknown", func(c *cluster) { c.fail(proto.OpGetVDICopies, proto.ResultIO) },
+			"Failed to get the states of the VDIs: I/O error\nNothing is removed while images are damaged\n"},
 		{"an image is damaged", func(c *cluster) {
 			at := c.holders(sheep.DataObject(testVDI, 0), 3)
 			c.diverge(at[0], sheep.DataObject(testVDI, 0), 1)
@@ -336,6 +336,18 @@ func TestInterruptedCheckRemovesNothing(t *testing.T) {
 		})
 		if r.status != 1 || !has(c, id) {
 			t.Errorf("got %+v, object still there %v, want status 1 and the object", r, has(c, id))
+		}
+	})
+}
+
+func TestNothingIsSweptWhileTheLocksAreUnknown(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c, _, _ := damaged(t)
+		id := sheep.DataObject(testVDI, 1)
+		c.put(id)
+		r := checkLeaks(t, c, "", func() { c.fail(proto.OpGetVDICopies, proto.ResultIO) }, "--sweep", "-f")
+		if !strings.HasSuffix(r.stderr, "locks cannot be listed: I/O error\n") || r.status != 1 || !has(c, id) {
+			t.Errorf("got %+v, want a refusal", r)
 		}
 	})
 }

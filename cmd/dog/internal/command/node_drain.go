@@ -67,15 +67,20 @@ func (s *session) drainable(ctx context.Context, n sheep.Node) error {
 	if err != nil {
 		return failed(err, "Failed to get the states of the VDIs: %s", remote.Text(err))
 	}
-	short, want := 0, 0
+	short, widest := 0, sheep.Policy{}
 	for _, v := range states {
 		if p, err := sheep.PolicyFromWire(v.Copies, v.CopyPolicy); err == nil && !v.Deleted && p.Width() > len(zones) {
 			short++
-			want = max(want, p.Width())
+			if p.Width() > widest.Width() {
+				widest = p
+			}
 		}
 	}
+	if widest.Erasure() {
+		return fail(ExitFailure, "The code %v needs %d zones, and the other nodes are in %d: add a node first", widest, widest.Width(), len(zones))
+	}
 	if short > 0 {
-		return fail(ExitFailure, "%d disks and snapshots want up to %d copies, and the other nodes are in %d zones", short, want, len(zones))
+		return fail(ExitFailure, "%d disks and snapshots want up to %d copies, and the other nodes are in %d zones", short, widest.Width(), len(zones))
 	}
 	return s.checkSpace(ctx, n, others)
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/health"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
 	"sheepdog/sheep/report"
@@ -68,18 +69,17 @@ func nodeMaintenance(ctx context.Context, s *session) error {
 		s.print("Node %v is being maintained for %s: till then its absence starts no healing.\n", n, shortDuration(d))
 	}
 	if d != 0 {
-		s.warnOfFewCopies(ctx)
+		if states, err := s.States(ctx); err == nil { // the warnings are only hints
+			s.warnOfFewCopies(states)
+			s.warnOfFewStrips(ctx, states, n)
+		}
 	}
 	return nil
 }
 
 // warnOfFewCopies warns of VDIs that have at most one copy left while a node is
 // absent.
-func (s *session) warnOfFewCopies(ctx context.Context) {
-	states, err := s.States(ctx)
-	if err != nil {
-		return // it is only a hint
-	}
+func (s *session) warnOfFewCopies(states []proto.VDIState) {
 	var single, double int
 	for _, v := range states {
 		p, err := sheep.PolicyFromWire(v.Copies, v.CopyPolicy)
@@ -96,6 +96,18 @@ func (s *session) warnOfFewCopies(ctx context.Context) {
 	}
 	if double > 0 {
 		s.warn("Take care: %d disks and snapshots have two copies, one of which is away with the node.", double)
+	}
+}
+
+// warnOfFewStrips warns of erasure-coded VDIs that lack zones while n is absent.
+func (s *session) warnOfFewStrips(ctx context.Context, states []proto.VDIState, n sheep.Node) {
+	info, err := s.Info(ctx, "")
+	if err != nil {
+		return
+	}
+	others := slices.DeleteFunc(slices.Clone(s.nodes.Nodes), func(o sheep.Node) bool { return o.Addr == n.Addr })
+	for _, short := range health.Shortages(states, info.Flags, zones(others)) {
+		s.warn("Take care: while the node is away, %s.", short.Effect)
 	}
 }
 

@@ -152,7 +152,7 @@ func (d *deletion) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32
 	}
 	failure := fmt.Errorf("object %v: %w", ref.ID, sheep.ErrNoObject)
 	for _, c := range t.copies[key] {
-		err := t.s.ReadTrash(ctx, c.addr, key, p, off)
+		err := t.s.ReadTrash(ctx, c.addr, key, ref.ID.Size(d.header.BlockShift), p, off)
 		if err == nil {
 			return nil
 		}

@@ -38,6 +38,8 @@ type locationReport struct {
 	Nodes  []locationRow `json:"nodes"`
 	*ownership
 	Expected []string `json:"expected"` // host:port, in order of the copies
+
+	Strips []stripRow `json:"strips,omitempty"` // of an erasure-coded object
 }
 
 type locationRow struct {
@@ -111,7 +113,11 @@ func (o *ownership) String() string {
 }
 
 func (s *session) showLocation(ctx context.Context, h *proto.InodeHeader, id sheep.ObjectID) error {
-	nodes, copies := s.nodes.Nodes, int(h.Copies)
+	if err := s.loadPolicies(ctx); err != nil {
+		return err
+	}
+	policy := s.policies.Of(id, h)
+	nodes, copies := s.nodes.Nodes, policy.Width()
 	if !s.opts.json {
 		if id.Kind() == sheep.KindInode {
 			s.print("Looking for the inode object 0x%x with %d nodes\n\n", uint32(h.VDI), len(nodes))
@@ -152,9 +158,11 @@ func (s *session) showLocation(ctx context.Context, h *proto.InodeHeader, id she
 	for _, at := range placement.NewRing(nodes).Place(id, copies) {
 		report.Expected = append(report.Expected, nodes[at].String())
 	}
+	report.Strips = s.locateStrips(ctx, id, policy)
 	if s.opts.json {
 		return s.writeJSON(report)
 	}
+	s.printStrips(policy, report.Strips)
 	if own != nil {
 		defer func() { s.print("\n%v\n", own) }()
 	}

@@ -14,6 +14,8 @@ type trackReport struct {
 	Object string     `json:"object"` // id of the object, hexadecimal
 	Copies int        `json:"copies"`
 	Epochs []trackRow `json:"epochs"` // newest first
+
+	Strips []stripRow `json:"strips,omitempty"` // of an erasure-coded object, at present
 }
 
 type trackRow struct {
@@ -23,7 +25,8 @@ type trackRow struct {
 }
 
 // vdiTrack shows where placement put an object in each epoch. It computes that from
-// the members of the epochs, and asks no store.
+// the members of the epochs. The index of a node's strip cannot be computed, so it shows
+// the indexes only for the present.
 func vdiTrack(ctx context.Context, s *session) error {
 	h, err := s.open(ctx, s.name(), s.opts.snapshot)
 	if err != nil {
@@ -39,7 +42,11 @@ func vdiTrack(ctx context.Context, s *session) error {
 	if err != nil {
 		return failed(err, "Failed to get the cluster's information: %s", remote.Text(err))
 	}
-	report := trackReport{Object: id.String(), Copies: int(h.Copies), Epochs: []trackRow{}}
+	if err := s.loadPolicies(ctx); err != nil {
+		return err
+	}
+	policy := s.policies.Of(id, h)
+	report := trackReport{Object: id.String(), Copies: policy.Width(), Epochs: []trackRow{}, Strips: s.locateStrips(ctx, id, policy)}
 	for _, e := range epochs {
 		row := trackRow{Epoch: uint32(e.Epoch), Time: e.Time.Unix(), Nodes: []string{}}
 		for _, at := range placement.NewRing(e.Nodes).Place(id, report.Copies) {
@@ -51,6 +58,7 @@ func vdiTrack(ctx context.Context, s *session) error {
 		return s.writeJSON(report)
 	}
 	s.printTrack(h, id, report)
+	s.printStrips(policy, report.Strips)
 	return nil
 }
 

@@ -71,3 +71,45 @@ func (c *checker) checkStrips(ctx context.Context, id sheep.ObjectID, p sheep.Po
 	}
 	return v
 }
+
+// A stripRow is one strip of an object; its JSON form is fixed.
+type stripRow struct {
+	Index int    `json:"index"`
+	Kind  string `json:"kind"` // "data" or "parity"
+	Node  string `json:"node"` // host:port; empty if no node has a current strip
+}
+
+// locateStrips returns the strips of an erasure-coded object, for -v and --json. Without
+// these options the output stays that of C's dog.
+func (s *session) locateStrips(ctx context.Context, id sheep.ObjectID, p sheep.Policy) (rows []stripRow) {
+	if !p.Erasure() || !s.opts.verbose && !s.opts.json {
+		return nil
+	}
+	m, err := s.askStrips(ctx, func() (proto.StripMap, error) { return s.LocateStrips(ctx, id, p) })
+	if err != nil && remote.Result(err) != proto.ResultInvalid { // C's daemons do not tell
+		s.warn("Failed to locate the strips of %v: %s", id, remote.Text(err))
+	}
+	if m.Reason != "" {
+		s.warn("%s", m.Reason)
+	}
+	for index, at := range m.Nodes {
+		row := stripRow{Index: index, Kind: "data"}
+		if index >= int(p.Data) {
+			row.Kind = "parity"
+		}
+		if m.Exists && at != proto.NoNode {
+			row.Node = m.members[at].String()
+		}
+		rows = append(rows, row)
+	}
+	return rows
+}
+
+func (s *session) printStrips(p sheep.Policy, rows []stripRow) {
+	if len(rows) > 0 {
+		s.print("\nThe current strips (%v):\n", p)
+	}
+	for _, r := range rows {
+		s.print("%2d %-6s %s\n", r.Index, r.Kind, cmp.Or(r.Node, "missing"))
+	}
+}

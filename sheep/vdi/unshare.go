@@ -1,0 +1,55 @@
+package vdi
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+
+	"sheepdog/sheep"
+	"sheepdog/sheep/inode"
+	"sheepdog/sheep/proto"
+)
+
+// unshare copies the object that head v shares at the index of ref into ref, which has the
+// policy of v. It does nothing for a hole or an object of v. The caller has exclusive
+// access to ref, and releases the returned drops afterwards.
+//
+// A client's write to the index needs ref, so it waits. A discard needs only the inode,
+// and may overtake the copy. The copy therefore enters the map only if the slot is unchanged.
+func (g *Guard) unshare(ctx context.Context, below sheep.Objects, v sheep.VDI, ref sheep.Ref) ([]drop, error) {
+	index := ref.ID.Index()
+	shared, err := g.mapped(ctx, v, index)
+	if err != nil || shared == 0 || shared == v.ID || v.Hyper {
+		return nil, err
+	}
+	create, err := g.creation(ctx, sheep.Write{Create: true, Enter: true, Durable: true}, shared, ref.ID)
+	if err == nil {
+		err = below.Write(ctx, ref, &create)
+	}
+	if errors.Is(err, sheep.ErrNoSpace) { // nodes that had room have made copies
+		err = errors.Join(err, ignoreMissing(below.Remove(ctx, ref)))
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	var drops []drop
+	head := v.Ref(sheep.InodeObject(v.ID))
+	err = g.exclusive(ctx, head.ID, func(g *Guard, below sheep.Objects) (err error) {
+		slot := make([]byte, proto.MapEntrySize)
+		if err := below.Read(ctx, head, slot, inode.SlotOffset(index)); err != nil {
+			return err
+		}
+		if inode.OwnerAt(slot, 0) != shared {
+			return ignoreMissing(below.Remove(ctx, ref))
+		}
+		binary.LittleEndian.PutUint32(slot, uint32(v.ID))
+		drops, err = changeSlots(ctx, below, head, index, slot)
+		g.watchers.notify(v.ID, index, slot, err)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return drops, nil
+}
