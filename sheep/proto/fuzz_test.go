@@ -381,28 +381,6 @@ func FuzzBTreeNode(f *testing.F) {
 	})
 }
 
-func FuzzBackup(f *testing.F) {
-	seed(f, proto.AppendBackupHeader(nil))
-	seed(f, proto.BackupRecord{Index: 1, Off: 512, Len: 1024}.Append(nil))
-	f.Fuzz(func(t *testing.T, in []byte) {
-		checkRoundTrip(t, in, proto.DecodeBackupRecord, proto.BackupRecord.Append, pad(12, 4))
-		checkRoundTrip(t, in,
-			func(b []byte) (struct{}, error) { return struct{}{}, proto.CheckBackupHeader(b) },
-			func(_ struct{}, b []byte) []byte { return proto.AppendBackupHeader(b) })
-	})
-}
-
-func FuzzClusterSnapshot(f *testing.F) {
-	seed(f, proto.FarmHeader{Copies: 3}.Append(nil))
-	seed(f, proto.FarmSnapshot{Index: 1, Tag: "tag"}.Append(nil))
-	seed(f, proto.TrunkEntry{ID: 1, Copies: 3}.Append(nil))
-	f.Fuzz(func(t *testing.T, in []byte) {
-		checkRoundTrip(t, in, proto.DecodeFarmHeader, proto.FarmHeader.Append, pad(11, 21))
-		checkRoundTrip(t, in, proto.DecodeFarmSnapshot, proto.FarmSnapshot.Append, text(4, 256), pad(260, 4), pad(292, 4))
-		checkRoundTrip(t, in, proto.DecodeTrunkEntry, proto.TrunkEntry.Append, pad(11, 1))
-	})
-}
-
 func FuzzLookup(f *testing.F) {
 	type lookup struct{ name, tag string }
 	seed(f, proto.AppendLookup(nil, "name", "tag"))

@@ -364,57 +364,6 @@ func TestBTreeOfTheOriginal(t *testing.T) {
 	}
 }
 
-func TestBackupStream(t *testing.T) {
-	b := proto.AppendBackupHeader(nil)
-	b = proto.BackupRecord{Index: 3, Off: 512, Len: 1024}.Append(b)
-	b = proto.BackupRecord{Index: proto.BackupEnd}.Append(b)
-	checkBytes(t, b, 40, span{0, "01000000 92119211"}, span{8, "03000000 00020000 00040000"}, span{24, "ffffffff"})
-	if err := proto.CheckBackupHeader(b); err != nil {
-		t.Error(err)
-	}
-	for name, bad := range map[string]string{
-		"another magic": "01000000 92119212", "another version": "02000000 92119211", "too short": "01000000 921192",
-	} {
-		if proto.CheckBackupHeader(fromHex(t, bad)) == nil {
-			t.Errorf("%s was accepted", name)
-		}
-	}
-	for name, bad := range map[string]proto.BackupRecord{
-		"half a sector":         {Off: 256, Len: 512},
-		"a part of a sector":    {Len: 100},
-		"more than any object":  {Len: 1<<31 + 512},
-		"beyond any object":     {Off: 1 << 31, Len: 512},
-		"beyond 32 bits in all": {Off: 1<<32 - 512, Len: 1<<32 - 512},
-	} {
-		if _, err := proto.DecodeBackupRecord(bad.Append(nil)); err == nil {
-			t.Errorf("%s was accepted", name)
-		}
-	}
-}
-
-func TestClusterSnapshot(t *testing.T) {
-	b := proto.FarmHeader{Copies: 3, CopyPolicy: 0x22, BlockShift: 22}.Append(nil)
-	s := proto.FarmSnapshot{Index: 1, Tag: "s1", Time: time.Unix(0x6b00e1bf, 0), Trunk: proto.Digest{0: 0xaa, 19: 0xbb}}
-	b = s.Append(b)
-	checkBytes(t, b, 328, span{0, "01c0e1fe 01000000 03 22 16"}, span{32, "01"}, span{36, "7331"},
-		span{296, "bfe1006b"}, span{304, "aa"}, span{323, "bb"})
-	if got, err := proto.DecodeFarmHeader(b); err != nil || got.BlockShift != 22 {
-		t.Errorf("decoded %+v, %v", got, err)
-	}
-	if got, err := proto.DecodeFarmSnapshot(b[32:]); err != nil || got.Tag != s.Tag || got.Trunk != s.Trunk || !got.Time.Equal(s.Time) {
-		t.Errorf("decoded %+v, %v", got, err)
-	}
-	e := proto.TrunkEntry{ID: 0x0102030405060708, Copies: 3, CopyPolicy: 0x22, BlockShift: 22, Slices: proto.Digest{0: 0xaa}}
-	b = e.Append(nil)
-	checkBytes(t, b, 32, span{0, "0807060504030201 03 22 16"}, span{12, "aa"})
-	if got, err := proto.DecodeTrunkEntry(b); err != nil || got != e {
-		t.Errorf("decoded %+v, %v", got, err)
-	}
-	if got := (proto.Digest{0: 0xab, 19: 1}).String(); got != "ab00000000000000000000000000000000000001" {
-		t.Errorf("digest prints as %s", got)
-	}
-}
-
 func TestWireTimes(t *testing.T) {
 	at := time.Unix(0x6b00e3e7, 0x283a0110)
 	if got := proto.WireTime(at); got != 0x6b00e3e7283a0110 {

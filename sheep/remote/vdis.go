@@ -46,6 +46,14 @@ func (c *Cluster) NewVDI(ctx context.Context, name string, b proto.VDIBody) (she
 	return proto.DecodeVDIReply(resp.Body).VDI, nil
 }
 
+// AddVDI registers the number and the policy of a VDI whose inode the caller will create.
+// The caller must know that the number is free.
+func (c *Cluster) AddVDI(ctx context.Context, h *proto.InodeHeader) error {
+	b := proto.VDIStateBody{New: h.VDI, SetBitmap: true, Copies: h.Copies, CopyPolicy: h.CopyPolicy, BlockShift: h.BlockShift}
+	_, _, err := c.Do(ctx, Request{Op: proto.OpNotifyVDIAdd, Body: b.Body()})
+	return err
+}
+
 // DeleteVDI deletes the VDI that name and v stand for. With C's daemons the caller
 // must empty the map first.
 func (c *Cluster) DeleteVDI(ctx context.Context, name string, v Version) error {

@@ -1,0 +1,177 @@
+package farm
+
+import (
+	"crypto/sha1"
+	"crypto/sha256"
+	"encoding/binary"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"sheepdog/sheep"
+	"sheepdog/sheep/proto"
+)
+
+// A Format says which hash names the blobs of a directory.
+type Format uint32
+
+// The formats are the versions in the log: never renumber.
+const (
+	SHA1   Format = 1 // C Sheepdog's
+	SHA256 Format = 2 // also protects the log by a checksum
+)
+
+// A digest holds the raw bytes of a hash.
+type digest string
+
+func (f Format) sum(b []byte) digest {
+	if f == SHA1 {
+		sum := sha1.Sum(b)
+		return digest(sum[:])
+	}
+	sum := sha256.Sum256(b)
+	return digest(sum[:])
+}
+
+func (f Format) digestSize() int {
+	if f == SHA1 {
+		return sha1.Size
+	}
+	return sha256.Size
+}
+
+// A Layout is the redundancy and the object size of a VDI, as inodes encode them.
+type Layout struct{ Copies, CopyPolicy, BlockShift uint8 }
+
+func decodeLayout(b []byte) Layout { return Layout{b[0], b[1], b[2]} }
+
+func (l Layout) append(b []byte) []byte { return append(b, l.Copies, l.CopyPolicy, l.BlockShift) }
+
+func layoutOf(h *proto.InodeHeader) Layout { return Layout{h.Copies, h.CopyPolicy, h.BlockShift} }
+
+// A Save is one record of the log. Integers are little-endian; n is the size of a digest.
+//
+//	offset  size  field
+//	     0     4  index, from 1
+//	     4   256  tag
+//	   260     4  padding
+//	   264     8  time in seconds since 1970
+//	   272     n  digest of the trunk
+//	 272+n     4  padding
+type Save struct {
+	Index uint32
+	Tag   string
+	Time  time.Time
+	trunk digest
+}
+
+// A saveLog is the content of the log.
+//
+//	offset  size  field
+//	     0     4  magic
+//	     4     4  format
+//	     8     3  default layout of the cluster
+//	    11    21  reserved
+//	    32        the saves, oldest first
+//	          32  SHA256 only: digest of all preceding bytes
+type saveLog struct {
+	format   Format
+	defaults Layout
+	saves    []Save
+}
+
+const (
+	logMagic      = 0xfee1c001
+	logHeaderSize = 32
+	saveSize      = 276 // without the digest
+	entrySize     = 12  // without the digest
+)
+
+func decodeLog(b []byte) (saveLog, error) {
+	le := binary.LittleEndian
+	if len(b) < logHeaderSize || le.Uint32(b) != logMagic {
+		return saveLog{}, fmt.Errorf("%w: %s has no header", ErrDamaged, logName)
+	}
+	l := saveLog{format: Format(le.Uint32(b[4:])), defaults: decodeLayout(b[8:])}
+	n, end := l.format.digestSize(), len(b)
+	switch l.format {
+	case SHA1:
+	case SHA256:
+		if end -= n; end < logHeaderSize || l.format.sum(b[:end]) != digest(b[end:]) {
+			return saveLog{}, fmt.Errorf("%w: %s has a wrong checksum", ErrDamaged, logName)
+		}
+	default:
+		return saveLog{}, fmt.Errorf("%s has the unknown format %d", logName, l.format)
+	}
+	for r := range slices.Chunk(b[logHeaderSize:end], saveSize+n) {
+		if len(r) < saveSize+n {
+			break // C's dog appends in place, so its crash may tear the last record
+		}
+		l.saves = append(l.saves, Save{
+			Index: le.Uint32(r), Tag: proto.Text(r[4:259]), Time: time.Unix(int64(le.Uint64(r[264:])), 0), trunk: digest(r[272:][:n]),
+		})
+	}
+	return l, nil
+}
+
+func (l saveLog) encode() []byte {
+	le := binary.LittleEndian
+	b := le.AppendUint32(nil, logMagic)
+	b = le.AppendUint32(b, uint32(l.format))
+	b = append(l.defaults.append(b), make([]byte, 21)...)
+	for _, s := range l.saves {
+		tag := proto.Label(s.Tag)
+		b = le.AppendUint32(b, s.Index)
+		b = append(append(b, tag[:]...), 0, 0, 0, 0)
+		b = le.AppendUint64(b, uint64(s.Time.Unix()))
+		b = append(append(b, s.trunk...), 0, 0, 0, 0)
+	}
+	if l.format == SHA256 {
+		b = append(b, l.format.sum(b)...)
+	}
+	return b
+}
+
+// A trunk lists the objects of one save. Its blob has the entries by ascending id.
+//
+//	offset  size  field
+//	     0     8  object id
+//	     8     3  layout of its VDI
+//	    11     1  reserved
+//	    12     n  digest of its slice list
+type trunk map[sheep.ObjectID]entry
+
+// An entry describes a saved object.
+type entry struct {
+	Layout
+	id   sheep.ObjectID
+	list digest
+}
+
+func (e entry) size() uint32 { return e.id.Size(e.BlockShift) }
+
+func decodeTrunk(b []byte, f Format) (trunk, error) {
+	size := entrySize + f.digestSize()
+	if len(b)%size != 0 {
+		return nil, fmt.Errorf("%w: trunk of %d bytes", ErrDamaged, len(b))
+	}
+	t := make(trunk, len(b)/size)
+	for r := range slices.Chunk(b, size) {
+		id := sheep.ObjectID(binary.LittleEndian.Uint64(r))
+		t[id] = entry{Layout: decodeLayout(r[8:]), id: id, list: digest(r[entrySize:])}
+	}
+	return t, nil
+}
+
+func (t trunk) ids() []sheep.ObjectID { return slices.Sorted(maps.Keys(t)) }
+
+func (t trunk) encode() []byte {
+	var b []byte
+	for _, id := range t.ids() {
+		b = binary.LittleEndian.AppendUint64(b, uint64(id))
+		b = append(t[id].append(b), 0)
+		b = append(b, t[id].list...)
+	}
+	return b
+}
