@@ -38,6 +38,10 @@ type options struct {
 	nbd                                                                          nbdSettings
 
 	lock, strict, fixedVNodes, recycle, avoidDiskFull, diff, multithread bool
+
+	farm      farmSettings
+	benchmark benchmarkSettings
+	release   string // that wrote the file to upgrade
 }
 
 // An option is a command-line option. The same letter may mean different things in
@@ -158,7 +162,7 @@ func clusterOptions() []option {
 		toggle("f", "force", "do not prompt for confirmation", func(o *options) *bool { return &o.force }),
 		toggle("F", "avoid-diskfull", "do not recover what would fill disks", func(o *options) *bool { return &o.avoidDiskFull }),
 		toggle("l", "lock", "let a VDI be opened by one user at a time", func(o *options) *bool { return &o.lock }),
-		toggle("m", "multithread", "save several objects at a time", func(o *options) *bool { return &o.multithread }),
+		toggle("m", "multithread", "has no effect: a save is always parallel", func(o *options) *bool { return &o.multithread }),
 		toggle("R", "recyclevid", "use the numbers of deleted VDIs again", func(o *options) *bool { return &o.recycle }),
 		toggle("t", "strict", "refuse to write while copies are missing", func(o *options) *bool { return &o.strict }),
 		valued("z", "block_size_shift", "make data objects of 2^this bytes by default, 20 to 31", parseShift),
@@ -182,11 +186,5 @@ func optionsOf(g group, c command) []option {
 	if c.json {
 		opts = append(opts, jsonOption())
 	}
-	if c.undo {
-		opts = append(opts, undoOption())
-	}
-	if c.sweep {
-		opts = append(opts, sweepOption())
-	}
-	return opts
+	return append(opts, c.long...)
 }

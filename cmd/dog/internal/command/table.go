@@ -19,15 +19,14 @@ type group struct {
 type command struct {
 	name    string
 	about   string
-	options string // letters, in the order of the usage line
-	json    bool   // there is --json
-	sweep   bool   // there is --sweep
-	undo    bool   // there is --undo
-	args    string // as the usage line shows them
-	nodes   bool   // fetch the list of nodes first
-	needs   int    // least number of arguments
-	max     int    // largest number of arguments, or -1
-	local   bool   // arguments are local files
+	options string   // letters, in the order of the usage line
+	json    bool     // there is --json
+	long    []option // further options, without letters
+	args    string   // as the usage line shows them
+	nodes   bool     // fetch the list of nodes first
+	needs   int      // least number of arguments
+	max     int      // largest number of arguments, or -1
+	local   bool     // arguments are local files
 	run     func(context.Context, *session) error
 	guess   func(context.Context, *session) []string // completes the first argument where it is no VDI
 	words   []word                                   // third words; each has its own run
@@ -53,6 +52,8 @@ func groups() []group {
 		{name: "node", about: "daemons", options: nodeOptions(), commands: nodeCommands()},
 		{name: "cluster", about: "the cluster", options: clusterOptions(), commands: clusterCommands()},
 		{name: "nbd", about: "disks as block devices of this machine", options: nbdOptions(), commands: nbdCommands()},
+		{name: "upgrade", about: "files of C Sheepdog 0.7 and 0.8", options: upgradeOptions(), commands: upgradeCommands()},
+		{name: "benchmark", about: "measurements", options: benchmarkOptions(), names: true, commands: benchmarkCommands()},
 	}
 }
 
@@ -122,7 +123,7 @@ func nodeCommands() []command {
 			{name: "get-throttle", about: "show the recovery throttle", nodes: true, run: nodeGetThrottle},
 		}},
 		{name: "maintenance", about: "announce the absence of a node, so that it starts no recovery", options: "aphT", args: "<node> on [duration] | <node> off", nodes: true, max: 3, run: nodeMaintenance},
-		{name: "drain", about: "move all data of a node to the other nodes", options: "aphfT", undo: true, args: "<node>", nodes: true, needs: 1, max: 1, run: nodeDrain},
+		{name: "drain", about: "move all data of a node to the other nodes", options: "aphfT", long: []option{undoOption()}, args: "<node>", nodes: true, needs: 1, max: 1, run: nodeDrain},
 		{name: "md", about: "show or change the disks of a node", options: "aprAfhT", json: true, args: "[disks]", words: []word{
 			{name: "info", about: "show the disks", nodes: true, run: nodeMDInfo},
 			{name: "plug", about: "add disks", needs: 1, max: 1, run: notSupported},
@@ -147,11 +148,13 @@ func clusterCommands() []command {
 		{name: "members", about: "show the leader, voters and followers of the cluster", options: "aprhT", json: true, run: clusterMembers},
 		{name: "format", about: "format the cluster, which destroys all images", options: "bcltaphzTVRfF", nodes: true, run: clusterFormat},
 		{name: "shutdown", about: "stop all daemons", options: "aphT", run: clusterShutdown},
-		{name: "snapshot", about: "save the cluster to a directory, or load it", options: "aphTm", args: "<tag|idx> <path> [vdi1] [vdi2] ...", words: []word{
-			{name: "save", about: "save the snapshots of images", needs: 1, max: -1, run: notSupported},
-			{name: "list", about: "list what was saved", needs: 1, max: 1, run: notSupported},
-			{name: "load", about: "format the cluster and load what was saved", needs: 1, max: -1, run: notSupported},
-			{name: "show", about: "show the images of a saved cluster", needs: 1, max: 2, run: notSupported},
+		{name: "snapshot", about: "save the cluster to a directory, or load it", options: "aphTm", long: farmOptions(), args: "<tag|idx> <path> [vdi1] [vdi2] ...", words: []word{
+			{name: "save", about: "save the snapshots of images", nodes: true, needs: 1, max: -1, run: clusterSnapshotSave},
+			{name: "list", about: "list the saves in a directory", needs: 1, max: 1, file: true, run: clusterSnapshotList},
+			{name: "load", about: "format the cluster and load a save", nodes: true, needs: 1, max: -1, run: withFarm(clusterSnapshotLoad)},
+			{name: "show", about: "list the snapshots in a save", needs: 1, max: -1, run: withFarm(clusterSnapshotShow)},
+			{name: "verify", about: "check the data of a save", needs: 1, max: -1, run: withFarm(clusterSnapshotVerify)},
+			{name: "prune", about: "remove a save and free its space", needs: 1, max: 2, run: withFarm(clusterSnapshotPrune)},
 		}},
 		{name: "recover", about: "control recovery", options: "afphT", words: []word{
 			{name: "force", about: "run without the members that are missing", run: clusterRecoverForce},
@@ -163,8 +166,24 @@ func clusterCommands() []command {
 		{name: "deadline", about: "show or set how long clients wait for a request", options: "aphT", args: "[<seconds> | forever]", max: 1, run: clusterDeadline},
 		{name: "min-parity", about: "show or set how many parity strips an erasure-coded write needs", options: "aphT", args: "[0 | 1]", max: 1, run: clusterMinParity},
 		{name: "reweight", about: "adapt the vnodes to the sizes of the disks", options: "aphT", run: clusterReweight},
-		{name: "check", about: "compare and repair the copies of all images, look for leaked objects", options: "aphvTf", sweep: true, nodes: true, run: clusterCheck},
+		{name: "check", about: "compare and repair the copies of all images, look for leaked objects", options: "aphvTf", long: []option{sweepOption()}, nodes: true, run: clusterCheck},
 		{name: "alter-copy", about: "change the default redundancy", options: "aphTcf", nodes: true, run: clusterAlterCopy},
+	}
+}
+
+func upgradeCommands() []command {
+	const files = "<old file> <new file>"
+	return []command{
+		{name: "inode-convert", about: "convert an inode of C Sheepdog 0.7 or 0.8", options: "hTo", args: files, needs: 1, max: 2, local: true, run: converter(upgradeInode)},
+		{name: "epoch-convert", about: "convert an epoch file of C Sheepdog 0.7 or 0.8", options: "hTo", args: files, needs: 1, max: 2, local: true, run: converter(upgradeEpoch)},
+		{name: "config-convert", about: "convert a config file of C Sheepdog 0.7 or 0.8", options: "hT", args: files, needs: 1, max: 2, local: true, run: converter(upgradeConfig)},
+		{name: "object-location", about: "show the first holder of an object in an epoch file", options: "hT", args: "<epoch file> <oid>", needs: 1, max: 2, local: true, run: upgradeObjectLocation},
+	}
+}
+
+func benchmarkCommands() []command {
+	return []command{
+		{name: "io", about: "time writes of zeroes over a preallocated image", options: "aprhTfwtnv", args: "<vdiname>", nodes: true, needs: 1, max: 1, run: benchmarkIO},
 	}
 }
 

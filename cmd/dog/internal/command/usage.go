@@ -43,6 +43,8 @@ func (s *session) usageLine() string {
 	}
 	for _, o := range s.known {
 		switch {
+		case o.letter == "" && o.value != nil:
+			words = append(words, "[--"+o.name+" "+o.name+"]")
 		case o.letter == "":
 			words = append(words, "[--"+o.name+"]")
 		case o.value != nil:

@@ -1,0 +1,170 @@
+package command
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io/fs"
+	"time"
+
+	"sheepdog/farm"
+	"sheepdog/sheep/proto"
+)
+
+// farmSettings holds the long options of cluster snapshot.
+type farmSettings struct {
+	sha256, full bool
+	prefix       *string // nil without --prefix
+}
+
+func farmOptions() []option {
+	return []option{
+		toggle("", "sha256", "save: make a new directory use SHA-256,\nwhich C's dog cannot read", func(o *options) *bool { return &o.farm.sha256 }),
+		toggle("", "full", "save: also read the objects that the last save has", func(o *options) *bool { return &o.farm.full }),
+		valued("", "prefix", "load: do not format; put this before each name", func(o *options, s string) error {
+			o.farm.prefix = &s
+			return nil
+		}),
+	}
+}
+
+// clusterSnapshotSave saves the snapshots of VDIs to a directory.
+func clusterSnapshotSave(ctx context.Context, s *session) error {
+	switch tag := s.args[0]; {
+	case tag == "" || len(tag) > maxName:
+		return badUsage("The tag must have 1 to %d bytes", maxName)
+	case '0' <= tag[0] && tag[0] <= '9':
+		return badUsage("Tag should not start with number.")
+	case len(s.args) < 2:
+		return badUsage("Please specify the path to save snapshot.")
+	}
+	o := farm.SaveOptions{Tag: s.args[0], Time: s.app.env.Now(), Names: s.args[2:], Full: s.opts.farm.full}
+	if s.opts.farm.sha256 {
+		o.Format = farm.SHA256
+	}
+	dir, err := farm.Create(s.args[1])
+	if err == nil {
+		defer dir.Close()
+		err = dir.Save(ctx, s.Cluster, o)
+	}
+	if err != nil {
+		return saveFailed(err, len(o.Names) > 0).and("Fail to save snapshot to path: %s.", s.args[1])
+	}
+	return nil
+}
+
+// saveFailed gives an error of a save the wording that scripts know.
+func saveFailed(err error, named bool) *failure {
+	switch {
+	case errors.Is(err, farm.ErrTagUsed):
+		return fail(ExitSystem, "Snapshot tag has already been used for another snapshot, please, use another one.")
+	case !errors.Is(err, farm.ErrNoSnapshots):
+		return fail(ExitSystem, "%v", err)
+	}
+	f := fail(ExitSystem, "Cannot execute. It may be caused by:")
+	if named {
+		return f.and("1. The specified VDIs are not found.").and("2. The specified VDIs don't have snapshots.")
+	}
+	return f.and("1. The cluster is empty.").and("2. All VDIs of the cluster don't have snapshots.")
+}
+
+// clusterSnapshotList lists the saves of a directory. A missing directory has none.
+func clusterSnapshotList(_ context.Context, s *session) error {
+	s.print("Index\t\tTag\t\tSnapshot Time\n")
+	dir, err := farm.Open(s.args[0])
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return fail(ExitSystem, "%v", err).and("Fail to list snapshot")
+	}
+	defer dir.Close()
+	for _, save := range dir.Saves() {
+		s.print("%d\t\t%s\t\t%s\n", save.Index, save.Tag, save.Time.In(s.app.env.Location).Format(time.ANSIC))
+	}
+	return nil
+}
+
+// withFarm returns a command that calls run with the directory of its second argument.
+func withFarm(run func(context.Context, *session, *farm.Dir) error) func(context.Context, *session) error {
+	return func(ctx context.Context, s *session) error {
+		if len(s.args) < 2 {
+			return badUsage("Please specify the path to %s snapshot.", s.word)
+		}
+		dir, err := farm.Open(s.args[1])
+		if err == nil {
+			defer dir.Close()
+			err = run(ctx, s, dir)
+		}
+		if _, ok := errors.AsType[*failure](err); ok || err == nil {
+			return err
+		}
+		f := fail(ExitSystem, "%v", err)
+		if errors.Is(err, farm.ErrNoSave) {
+			f = fail(ExitSystem, "Snapshot index or tag does not exist.")
+		}
+		return f.and("Fail to %s snapshot", s.word)
+	}
+}
+
+// clusterSnapshotShow lists the snapshots in a save.
+func clusterSnapshotShow(_ context.Context, s *session, dir *farm.Dir) error {
+	saved, err := dir.Select(s.args[0], s.args[2:]...)
+	if err != nil {
+		return err
+	}
+	for i, h := range saved.Headers() {
+		s.print("%d. VDI id: %v, name: %s, tag: %s\n", i+1, h.VDI, h.Name, h.Tag)
+	}
+	return nil
+}
+
+// clusterSnapshotVerify checks all data of a save against its digests.
+func clusterSnapshotVerify(ctx context.Context, s *session, dir *farm.Dir) error {
+	saved, err := dir.Select(s.args[0], s.args[2:]...)
+	if err != nil {
+		return err
+	}
+	return saved.Verify(ctx)
+}
+
+// clusterSnapshotPrune removes a save.
+func clusterSnapshotPrune(ctx context.Context, s *session, dir *farm.Dir) error {
+	return dir.Prune(ctx, s.args[0])
+}
+
+// clusterSnapshotLoad loads a save. It verifies the save first, so that a damaged
+// directory never costs the content of the cluster.
+func clusterSnapshotLoad(ctx context.Context, s *session, dir *farm.Dir) error {
+	saved, err := dir.Select(s.args[0], s.args[2:]...)
+	if err != nil {
+		return err
+	}
+	if err := saved.Verify(ctx); err != nil {
+		return err
+	}
+	if prefix := s.opts.farm.prefix; prefix != nil {
+		return saved.Import(ctx, s.Cluster, *prefix)
+	}
+	if err := s.reformat(ctx, dir.Defaults()); err != nil {
+		return err
+	}
+	return saved.Restore(ctx, s.Cluster)
+}
+
+// reformat formats the cluster for a load. The cluster keeps its store and its flags,
+// which a directory does not record.
+func (s *session) reformat(ctx context.Context, l farm.Layout) error {
+	info, err := s.Info(ctx, "")
+	if err != nil {
+		return err
+	}
+	if err := s.confirmLoss(ctx); err != nil {
+		return err
+	}
+	store := cmp.Or(info.Store, s.opts.store)
+	s.print("using backend %s store\n", store)
+	return s.Format(ctx, store, proto.ClusterBody{
+		Ctime: proto.WireTime(s.app.env.Now()), Flags: info.Flags, Copies: l.Copies, CopyPolicy: l.CopyPolicy, BlockShift: l.BlockShift,
+	})
+}
