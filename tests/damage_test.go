@@ -267,7 +267,7 @@ func TestTwoCopiesThatDiffer(t *testing.T) {
 	c.WaitRecovered()
 	id := filepath.Base(files[1])
 	for range 2 {
-		r := c.RunDog(c.Nodes[0], nil, "vdi", "check", "disk")
+		r := c.RunDog(c.Nodes[0], nil, "vdi", "check", "-v", "disk")
 		if r.Code != 1 || !strings.Contains(r.Stderr, "no majority of "+id) || !strings.Contains(r.Stderr, "equally new") || strings.Contains(r.Stdout, "fixed") {
 			t.Fatalf("check: %+v", r)
 		}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"sheepdog/cmd/dog/internal/command"
 	"sheepdog/sheep"
 	"sheepdog/sheep/proto"
 )
@@ -92,7 +93,9 @@ func TestCheckLeavesADrawToThePerson(t *testing.T) {
 		c, id, at := damaged(t)
 		c.diverge(at[0], id, 1)
 		c.Machines[at[2]].DropCopy(id)
-		r := run(t, c, "", "vdi", "check", "test")
+		wantResult(t, run(t, c, "", "vdi", "check", "test"),
+			result{stdout: "finish check&repair test\n", stderr: "no majority of " + id.String() + "\n", status: 1})
+		r := run(t, c, "", "vdi", "check", "-v", "test")
 		want := "no majority of " + id.String() + ": the copies of 127.0.0.1:"
 		if r.status != 1 || r.stdout != "finish check&repair test\n" || !strings.HasPrefix(r.stderr, want) || !strings.Contains(r.stderr, "equally new") {
 			t.Errorf("got %+v, want status 1 and %q", r, want)
@@ -185,7 +188,7 @@ func TestCheckOfExistence(t *testing.T) {
 func TestCheckRefusesErasureCodeWithoutZones(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := formatted(t, 2, 2, 0)
-		r := run(t, c, "", "vdi", "create", "-c", "2:1", "wide", "10M")
+		r := runEnv(t, c, command.Env{Args: strings.Fields("vdi create -c 2:1 wide 10M"), StderrWidth: 80})
 		if !strings.Contains(r.stderr, "only 2 zones") {
 			t.Fatalf("vdi create: %+v, want a warning", r)
 		}

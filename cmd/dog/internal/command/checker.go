@@ -93,7 +93,10 @@ func (c *checker) repair(ctx context.Context, id sheep.ObjectID, copies []scrub.
 	}
 	decision := scrub.ChooseCopy(copies, c.force)
 	if decision.Right < 0 {
-		text := fmt.Sprintf("no majority of %v: %s", id, decision.Why)
+		text := fmt.Sprintf("no majority of %v", id)
+		if c.s.interactive() || c.s.opts.verbose || c.s.opts.json {
+			text += ": " + decision.Why
+		}
 		if present == 0 {
 			text = fmt.Sprintf("no node has %v", id)
 		}

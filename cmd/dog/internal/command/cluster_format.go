@@ -29,7 +29,7 @@ func caution(lines ...string) string {
 const sure = "Are you sure you want to continue? [yes/no]: "
 
 // clusterFormat formats the cluster, which destroys all its VDIs. The option -f skips
-// the question about that, but not the question about too few zones.
+// the question about that, but not the question about too few zones for -c.
 func clusterFormat(ctx context.Context, s *session) error {
 	if err := s.checkStrategy(ctx); err != nil {
 		return err
@@ -38,7 +38,9 @@ func clusterFormat(ctx context.Context, s *session) error {
 	if s.opts.hasPolicy {
 		policy = s.opts.policy
 	}
-	if have := zones(s.nodes.Nodes); policy.Width() > have {
+	if have := zones(s.nodes.Nodes); policy.Width() > have && !s.opts.hasPolicy {
+		s.hint("The cluster has only %d zones: objects have fewer than %d copies until there are more", have, defaultCopies)
+	} else if policy.Width() > have {
 		if err := s.confirm(fmt.Sprintf("Number of copies (%d) is larger than number of zones (%d).\n%s", policy.Width(), have, sure)); err != nil {
 			return err
 		}

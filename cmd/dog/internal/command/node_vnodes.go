@@ -18,6 +18,8 @@ func nodeVNodesSet(ctx context.Context, s *session) error {
 		f := failed(err, "Failed to execute request")
 		if f.status == ExitFailure {
 			f.status = exitRefused
+		}
+		if f.status == exitRefused && s.interactive() {
 			f.and("%s", remote.Text(err))
 			if remote.Result(err) == proto.ResultVNodes {
 				f.and("The nodes have their vnodes by the sizes of their disks, see '%s cluster reweight'.", s.app.env.Program).

@@ -196,6 +196,17 @@ func (s *session) warn(format string, args ...any) {
 	fmt.Fprintf(s.app.env.Stderr, format+"\n", args...)
 }
 
+// hint is warn for a line that C's dog does not print. Only a terminal gets it, because
+// scripts compare all output.
+func (s *session) hint(format string, args ...any) {
+	if s.interactive() {
+		s.warn(format, args...)
+	}
+}
+
+// interactive reports whether standard error is a terminal.
+func (s *session) interactive() bool { return s.app.env.StderrWidth > 0 }
+
 // print prints on standard output.
 func (s *session) print(format string, args ...any) { fmt.Fprintf(s.out, format, args...) }
 

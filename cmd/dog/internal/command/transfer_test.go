@@ -88,15 +88,25 @@ func TestWriteShortInput(t *testing.T) {
 	}
 }
 
-func TestWriteBeyondTheEndIsReported(t *testing.T) {
+func TestOnlyATerminalGetsHints(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		c := formatted(t, 3, 2, 0)
-		mustRun(t, c, "", "vdi", "create", "test", "1M")
-		wantResult(t, run(t, c, strings.Repeat("x", 1<<20+1), "vdi", "write", "test"),
-			result{stderr: "The input goes on beyond the end of the VDI: the rest was not written\n"})
-		wantResult(t, run(t, c, "", "vdi", "write", "test", "1M", "1"),
-			result{stderr: "The length goes beyond the end of the VDI: 1 bytes are left out\n"})
-		wantResult(t, run(t, c, strings.Repeat("x", 1<<20), "vdi", "write", "test"), result{})
+		c := formatted(t, 1, 1, 0)
+		mustRun(t, c, "", "vdi", "create", "test", "1K")
+		for _, test := range []struct{ line, hint string }{
+			{"vdi write test 1", "The input goes on beyond the end of the VDI: the rest was not written\n"},
+			{"vdi write test 1K 1", "The length goes beyond the end of the VDI: 1 bytes are left out\n"},
+			{"vdi read test 0 2K", "1024 bytes are left out\n"},
+			{"cluster format -f", "objects have fewer than 3 copies"},
+		} {
+			args, input := strings.Fields(test.line), strings.Repeat("x", 1<<10)
+			if r := run(t, c, input, args...); r.status != 0 || r.stderr != "" {
+				t.Errorf("%s in a script: got status %d and %q", test.line, r.status, r.stderr)
+			}
+			r := runEnv(t, c, command.Env{Args: args, Stdin: strings.NewReader(input), StderrWidth: 80})
+			if !strings.Contains(r.stderr, test.hint) {
+				t.Errorf("%s on a terminal: got %q, want %q", test.line, r.stderr, test.hint)
+			}
+		}
 	})
 }
 

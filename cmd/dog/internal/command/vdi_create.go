@@ -40,7 +40,7 @@ func vdiCreate(ctx context.Context, s *session) error {
 	}
 	copies, policy := s.opts.policy.Wire()
 	if s.opts.hasPolicy && s.opts.policy.Width() > zones(s.nodes.Nodes) {
-		s.warn("%s: the cluster has only %d zones: the VDI will have less redundancy than %v until there are more",
+		s.hint("%s: the cluster has only %d zones: the VDI will have less redundancy than %v until there are more",
 			s.app.env.Program, zones(s.nodes.Nodes), s.opts.policy)
 	}
 	id, err := s.NewVDI(ctx, s.name(), proto.VDIBody{

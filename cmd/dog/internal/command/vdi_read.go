@@ -37,7 +37,7 @@ func (s *session) span(h *proto.InodeHeader, beyond string) (span, error) {
 		n, _ := size.Parse(s.args[2])
 		sp.bounded = true
 		if n > h.Size-sp.start {
-			s.warn("The length goes beyond the end of the VDI: %d bytes are left out", n-(h.Size-sp.start))
+			s.hint("The length goes beyond the end of the VDI: %d bytes are left out", n-(h.Size-sp.start))
 		} else {
 			sp.end = sp.start + n
 		}

@@ -13,15 +13,15 @@ func vdiRollback(ctx context.Context, s *session) error {
 	if !s.opts.hasSnapshot || s.opts.snapshot.Working() {
 		return badUsage("Please specify the '-s' option")
 	}
+	h, err := s.open(ctx, s.name(), s.opts.snapshot)
+	if err != nil {
+		return err
+	}
 	if !s.opts.force {
 		if err := s.confirm("This operation discards any changes made since the previous\n" +
 			"snapshot was taken.  Continue? [yes/no]: "); err != nil {
 			return err
 		}
-	}
-	h, err := s.open(ctx, s.name(), s.opts.snapshot)
-	if err != nil {
-		return err
 	}
 	release, err := s.lock(ctx, s.name(), remote.Version{}, false) // -f only skips the question here
 	switch {

@@ -111,7 +111,7 @@ func (w *vdiWriter) finish(ctx context.Context) error {
 		}
 	}
 	if !w.sp.bounded && w.input.more() {
-		w.s.warn("The input goes on beyond the end of the VDI: the rest was not written")
+		w.s.hint("The input goes on beyond the end of the VDI: the rest was not written")
 	}
 	return nil
 }
