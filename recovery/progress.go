@@ -2,6 +2,7 @@ package recovery
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"sheepdog/sheep/cluster"
@@ -19,6 +20,10 @@ type Progress struct {
 	ETA            time.Duration // until the end at the present speed; 0 if not known
 
 	Later uint64 // objects that wait for absent nodes
+
+	// Blocked says that the node has tried every object, and cannot finish without
+	// absent nodes.
+	Blocked bool
 }
 
 // window is the number of samples over which the rate is measured. Samples are at least a
@@ -40,6 +45,8 @@ type progress struct {
 	totals  volume   // guarded by mu; since the process started
 	base    volume   // guarded by mu; totals when the node was last complete
 	samples []sample // guarded by mu; the latest last
+
+	blockedIn atomic.Uint32 // the epoch whose latest pass was blocked, or 0
 }
 
 // A volume is an amount of fetched data.
@@ -121,5 +128,6 @@ func (r *Recoverer) Progress() Progress {
 	view, _ := r.current()
 	p := r.progress.read(time.Now())
 	p.Running = view != nil && view.Status == cluster.OK && view.Epoch != 0 && !view.RecoveryDisabled && !r.AllUpToDate(view.Epoch)
+	p.Blocked = p.Running && r.progress.blockedIn.Load() == uint32(view.Epoch)
 	return p
 }

@@ -90,7 +90,14 @@ func (r *Recoverer) pass(ctx context.Context, view *cluster.View) (recheck time.
 	r.waiting.note(unknown, known)
 	r.begin(len(ids), s)
 	r.todo.set(s)
-	if err := r.verifyAll(ctx, view, s.now); err != nil {
+	if known == nil {
+		r.progress.blockedIn.Store(0)
+	}
+	err = r.verifyAll(ctx, view, s.now)
+	if known != nil && len(s.later) == 0 {
+		r.progress.blockedIn.Store(uint32(view.Epoch))
+	}
+	if err != nil {
 		return 0, err
 	}
 	if len(s.later) > 0 {

@@ -148,12 +148,13 @@ func (r *Report) nodes(ctx context.Context, c *remote.Cluster, nodes []sheep.Nod
 		if a.recovery, a.err = c.Recovery(ctx, remote.Address(n)); a.err != nil {
 			return a
 		}
+		a.healing, _ = remote.Report[report.Healing](ctx, c, remote.Address(n)) // C's daemons have none
+		a.recovery.Active = a.recovery.Active || a.healing.Active               // includes a blocked recovery
 		if a.recovery.Active {
 			if a.waiting, a.err = remote.Report[report.Waiting](ctx, c, remote.Address(n)); a.err != nil {
 				return a
 			}
 		}
-		a.healing, _ = remote.Report[report.Healing](ctx, c, remote.Address(n)) // C's daemons have none
 		size, free, err := c.Space(ctx, n)
 		a.space, a.err = listing.SpaceOf(size, free), err
 		if room, err := remote.Report[report.Space](ctx, c, remote.Address(n)); err == nil { // C's daemons do not tell

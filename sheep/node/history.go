@@ -1,10 +1,13 @@
 package node
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
+	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/client"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/store"
@@ -73,4 +76,19 @@ func vdiOf(id sheep.ObjectID, header []byte) (sheep.VDI, error) {
 		ID: id.VDI(), Name: h.Name, SnapID: h.SnapID, Parent: h.Parent, Policy: policy, BlockShift: h.BlockShift,
 		Hyper: h.StorePolicy != 0, Snapshot: h.SnapTime != 0, Deleted: h.Name == "",
 	}, nil
+}
+
+// peerEpoch asks the other members for the record of an epoch that this node has missed.
+func (n *node) peerEpoch(ctx context.Context, e sheep.Epoch) ([]sheep.Node, time.Time, error) {
+	peers := client.NewPeers(n.pools.urgent)
+	for _, m := range n.cluster.View().Members {
+		if m.Incarnation == n.cluster.Incarnation() {
+			continue
+		}
+		nodes, began, err := peers.EpochNodes(ctx, client.Peer{Node: m.Node, Incarnation: m.Incarnation}, e)
+		if err == nil || ctx.Err() != nil {
+			return nodes, began, err
+		}
+	}
+	return nil, time.Time{}, fmt.Errorf("no member has a record of epoch %d", e)
 }

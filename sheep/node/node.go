@@ -205,7 +205,7 @@ func (n *node) build() error {
 		Guard: guard, Requests: n.requests, Operations: n.ops, Cluster: n.cluster,
 		Store: n.store, Replica: n.replica, Copies: n.replica, Changes: n.replica, Recovery: n.recovery, Strips: n.strips,
 		Owner:  func(from sheep.Incarnation) server.Owner { return n.gateway.Owned(from) },
-		Settle: n.gateway.Settle, ControlCache: n.controlCache,
+		Settle: n.gateway.Settle, ControlCache: n.controlCache, PeerEpoch: n.peerEpoch,
 		Reports: n.reports(), Recreate: n.recreate, Trash: trashView{n.store, n.strips}, Reweight: n.weights.measure,
 		Hello: hello, Dir: n.cfg.Dir, Locks: n.cfg.Locks, FixedVNodes: n.cfg.VNodes != 0, Kill: func() { n.stop(sheep.ErrKilled) },
 		Level: n.cfg.LogLevel, Log: n.log,

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"time"
@@ -147,6 +148,10 @@ func (d *Daemon) clusterFlags(v *cluster.View) proto.ClusterFlags {
 	return proto.ClusterFlags(v.Settings.Flags)
 }
 
+// peerEpochTimeout bounds the search for the epochs that this node has missed. Operators
+// need the answer most when other nodes hang.
+const peerEpochTimeout = time.Second
+
 // statCluster serves STAT_CLUSTER with as many epochs as fit, newest first. The result is
 // the cluster's status, so records may come with an error.
 func (d *Daemon) statCluster(r *Request) {
@@ -155,8 +160,15 @@ func (d *Daemon) statCluster(r *Request) {
 	size := proto.EpochRecordSize(slots)
 	fit := min(int(r.Header.Room()), 16<<20) / size
 	b := r.ReplyBuffer(size * min(fit, int(v.Epoch)))[:0]
+	ctx, cancel := context.WithTimeout(r.Ctx, peerEpochTimeout)
+	defer cancel()
 	for e := v.Epoch; e > 0 && fit > 0; e-- {
 		rec, ok := d.epochRecord(v, e)
+		if !ok && d.PeerEpoch != nil && ctx.Err() == nil {
+			var err error
+			rec.Nodes, rec.Time, err = d.PeerEpoch(ctx, e)
+			ok = err == nil
+		}
 		if !ok {
 			continue
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"sheepdog/gateway/inflight"
@@ -41,6 +42,9 @@ type Parts struct {
 	// is 0.
 	Recreate func(ctx context.Context, id, from sheep.ObjectID) error
 
+	// PeerEpoch fetches the record of an epoch from another member. It may be nil.
+	PeerEpoch func(context.Context, sheep.Epoch) ([]sheep.Node, time.Time, error)
+
 	// ControlCache carries out an order about the object cache. It may be nil.
 	ControlCache func(context.Context, proto.CacheBody) error
 
@@ -68,6 +72,8 @@ type Daemon struct {
 	stats  stats
 	opened opened
 	fence  connFence
+
+	throttle atomic.Pointer[proto.Throttle] // as SET_RECOVERY last gave it, or nil
 }
 
 var _ Handler = (*Daemon)(nil)

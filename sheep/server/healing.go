@@ -58,6 +58,7 @@ func (d *Daemon) setRecovery(r *Request) {
 		t := d.Recovery.Throttle()
 		t.Max, t.Interval = asked.Max, asked.Duration()
 		d.Recovery.SetThrottle(t)
+		d.throttle.Store(&asked)
 	}
 	d.finish(r, err)
 }
@@ -66,13 +67,17 @@ func (d *Daemon) setRecovery(r *Request) {
 func (d *Daemon) getRecovery(r *Request) {
 	t := d.Recovery.Throttle()
 	reply := proto.Throttle{Max: t.Max, Interval: uint64(t.Interval.Milliseconds()), On: t.Max > 0 && t.Interval > 0}
+	if asked := d.throttle.Load(); asked != nil && asked.Duration() == t.Interval {
+		reply.Interval = asked.Interval // may exceed the longest time.Duration
+	}
 	d.record(r, proto.ThrottleSize, reply.Append)
 }
 
-// statRecovery serves STAT_RECOVERY.
+// statRecovery serves STAT_RECOVERY. A blocked recovery keeps its phase but is not active,
+// because scripts wait for the end of the activity before they start the absent node.
 func (d *Daemon) statRecovery(r *Request) {
 	p := d.Recovery.Progress()
-	s := proto.RecoveryState{Active: p.Running, Finished: p.Finished, Total: p.Total}
+	s := proto.RecoveryState{Active: p.Running && !p.Blocked, Finished: p.Finished, Total: p.Total}
 	if p.Running {
 		s.Phase = proto.RecoveryRunning
 	}

@@ -118,7 +118,8 @@ func decodeNode(b []byte) Node {
 	}
 }
 
-// Recovering reports whether the node at the other end is fetching objects.
+// Recovering reports whether the node at the other end has yet to finish a recovery. One
+// that waits for absent nodes is not active, but has a phase.
 func Recovering(ctx context.Context, c *Conn) (bool, error) {
 	resp, err := c.Do(ctx, &Request{Proto: 10, Op: OpStatRecovery, Into: make([]byte, 24)})
 	if err != nil {
@@ -127,7 +128,7 @@ func Recovering(ctx context.Context, c *Conn) (bool, error) {
 	if err := resp.Err(); err != nil {
 		return false, err
 	}
-	return len(resp.Data) > 0 && resp.Data[0] != 0, nil
+	return len(resp.Data) > 4 && (resp.Data[0] != 0 || resp.Data[4] == 1), nil
 }
 
 // Ask dials server, runs fn on the connection and closes it.

@@ -378,6 +378,41 @@ Epoch Time           Version [Host:Port:V-Nodes,,,]
 	})
 }
 
+func TestANodeShowsTheEpochsThatItHasMissed(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c := formatted(t, 3, 3, 0)
+		for _, step := range []func(){c.Machines[2].Stop, c.Machines[1].Stop, c.Machines[1].Start, c.Machines[2].Start} {
+			step()
+			c.AwaitRecovery()
+		}
+		wantResult(t, run(t, c, "", "cluster", "info", "-p", "7002"), run(t, c, "", "cluster", "info"))
+	})
+}
+
+func TestWaitingForTheOnlyCopyIsNoRecovery(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c := formatted(t, 3, 1, 0)
+		mustRun(t, c, "", "vdi", "create", "-P", "-z", "20", "test", "8M")
+		c.Machines[2].Stop()
+		time.Sleep(time.Second)
+		wantResult(t, run(t, c, "", "node", "recovery", "-r"), result{})
+		if r := runEnv(t, c, command.Env{Args: []string{"node", "recovery"}, StderrWidth: 80}); !strings.Contains(r.stderr, "Node 0 cannot finish") {
+			t.Errorf("on a terminal: got %+v", r)
+		}
+		if r := run(t, c, "", "cluster", "health"); r.status == 0 || !strings.Contains(r.stdout, "127.0.0.1:7002") {
+			t.Errorf("health: got %+v", r)
+		}
+	})
+}
+
+func TestTheLargestThrottleIsNotRounded(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c := formatted(t, 1, 1, 0)
+		mustRun(t, c, "", "node", "recovery", "set-throttle", "4294967295", "9223372036854775807")
+		wantResult(t, run(t, c, "", "node", "recovery", "get-throttle"), result{stdout: "max (4294967295), interval (9223372036854775807)\n"})
+	})
+}
+
 func TestClusterStates(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		for _, test := range []struct {

@@ -63,6 +63,9 @@ func (s *session) recoveryRows(ctx context.Context) (rows []recoveryRow, status 
 	for r := range remote.Ordered(slices.Values(s.nodeRows()), queryWidth, func(n nodeRow) recoveryRow {
 		state, err := s.Recovery(ctx, remote.Address(s.nodes.Nodes[n.ID]))
 		r := recoveryRow{nodeRow: n, Finished: state.Finished, Total: state.Total, active: state.Active, err: err}
+		if !r.active && state.Phase == proto.RecoveryRunning {
+			s.hint("Node %d cannot finish without absent nodes: see '%s node recovery waiting'", n.ID, s.app.env.Program)
+		}
 		if r.active {
 			r.addHealing(remote.Report[report.Healing](ctx, s.Cluster, remote.Address(s.nodes.Nodes[n.ID])))
 		}
