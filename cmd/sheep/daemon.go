@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"strings"
 	"sync"
 	"syscall"
 
@@ -17,6 +18,11 @@ import (
 // started is the message of a daemon to its parent when the node is ready. Any other
 // message is an error text.
 const started = "ready"
+
+// refusedPrefix precedes the error text of a daemon that the cluster has not admitted.
+// C's sheep has returned 0 by then, and scripts that start nodes in a row rely on that.
+// So the parent reports this failure only to a terminal.
+const refusedPrefix = "refused: "
 
 // maxReport bounds the daemon's message to its parent, in bytes.
 const maxReport = 64 << 10
@@ -50,7 +56,11 @@ func (p *program) daemonise(cfg config, st reexecState) int {
 	}
 	if err == nil && len(report) > 0 {
 		cmd.Wait() // its report is what counts; it is about to end
-		p.complain(cfg, string(report))
+		text, refused := strings.CutPrefix(string(report), refusedPrefix)
+		if refused && !isTerminal(os.Stderr) {
+			return 0
+		}
+		p.complain(cfg, text)
 		return 1
 	}
 	err = errors.Join(err, cmd.Wait())

@@ -17,6 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/node"
 	"sheepdog/sheep/store/vfs"
 )
@@ -41,6 +42,8 @@ func fakeNode(behaviour string) func(context.Context, config, func()) error {
 		switch behaviour {
 		case "refused":
 			return errors.New("failed to join Sheepdog")
+		case "not admitted":
+			return cluster.ErrRefused
 		case "locked":
 			return fmt.Errorf("open store: %w", vfs.ErrLocked)
 		case "busy":

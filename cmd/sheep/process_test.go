@@ -53,6 +53,17 @@ func TestTheParentTellsTheTruth(t *testing.T) {
 	}
 }
 
+func TestARefusedJoinDoesNotEndAScript(t *testing.T) {
+	r := sheepIn(t, "not admitted", "ST")
+	if got := r.status(); got != 0 || r.errs.Len() != 0 {
+		t.Errorf("as a daemon: got status %d and %q, want 0 and nothing", got, &r.errs)
+	}
+	r.contains("the log", r.log(), "failed to join Sheepdog")
+	if got := sheepIn(t, "not admitted", "-f", "ST").status(); got != 1 {
+		t.Errorf("in the foreground: got status %d, want 1", got)
+	}
+}
+
 func TestBadCommandLine(t *testing.T) {
 	r := sheepIn(t, "joins", "ST", "-p", "a")
 	if got := r.status(); got != 1 || r.errs.String() != "Invalid port number 'a'\n" || r.out.Len() != 0 {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/node"
 	"sheepdog/sheep/store/vfs"
 )
@@ -101,6 +102,9 @@ func (p *program) supervise(ctx context.Context, cfg config, st reexecState, r r
 	text := explain(cfg, err)
 	for line := range strings.SplitSeq(text, "\n") {
 		r.log.Error(line)
+	}
+	if errors.Is(err, cluster.ErrRefused) {
+		r.report.say(refusedPrefix + text)
 	}
 	if r.log.terminal {
 		return 1 // the user has seen the log

@@ -87,7 +87,7 @@ func (m machine) Apply(e Entry) {
 	}
 	for _, r := range fx.refused {
 		if r.member == c.inc {
-			c.stop(r.reason)
+			c.stop(fmt.Errorf("%w: %w", ErrRefused, r.reason))
 		}
 	}
 	c.answer(e, &fx)

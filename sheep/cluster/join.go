@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -85,6 +86,9 @@ func decodeHello(b []byte) (hello, error) {
 	}
 	return h, d.end()
 }
+
+// ErrRefused says that the cluster does not admit this node. Scripts know its text.
+var ErrRefused = errors.New("failed to join Sheepdog")
 
 // join admits or refuses a node. During a shutdown it queues the join until the last
 // member has left.
