@@ -116,6 +116,8 @@ Example:
 Example:
 	$ sheep -i host=10.0.0.1,port=7002 ...
 Objects travel between the nodes by way of 10.0.0.1, all else by way of the first address.
+If 10.0.0.1 is silent for 10 s, the other nodes log a fallback and use the first address.
+They try 10.0.0.1 again when they next connect, as after a restart of this node.
 `
 	journalHelp = `Items, separated by commas:
 	size=  size of the journal, at least 64M, as --journal-size

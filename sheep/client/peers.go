@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
-	"net/netip"
 	"sync"
 	"time"
 
@@ -16,13 +15,6 @@ import (
 type Peer struct {
 	Node        sheep.Node
 	Incarnation sheep.Incarnation // 0 for any
-}
-
-func (p Peer) addr() netip.AddrPort {
-	if p.Node.IOAddr.IsValid() {
-		return p.Node.IOAddr
-	}
-	return p.Node.Addr
 }
 
 // Peers speaks the peer wire with the daemons of a Pool. Its errors match the
@@ -38,7 +30,7 @@ type Peers struct {
 func NewPeers(pool *Pool) *Peers { return &Peers{pool: pool} }
 
 // Forget breaks off what is under way with a node that has left.
-func (p *Peers) Forget(n sheep.Node) { p.pool.Forget(Peer{Node: n}.addr()) }
+func (p *Peers) Forget(n sheep.Node) { p.pool.Forget(n.Addr) }
 
 // Read fills buf from offset off of to's copy of the object.
 func (p *Peers) Read(ctx context.Context, to Peer, ref sheep.Ref, buf []byte, off uint32) error {
@@ -253,7 +245,7 @@ func (p *Peers) do(ctx context.Context, to Peer, op proto.Opcode, e sheep.Epoch,
 
 // conn returns the connection to the life of the daemon that is meant.
 func (p *Peers) conn(ctx context.Context, to Peer) (*Conn, error) {
-	conn, err := p.pool.Conn(ctx, to.addr())
+	conn, err := p.pool.connVia(ctx, to.Node.Addr, to.Node.IOAddr)
 	if err != nil {
 		return nil, err
 	}

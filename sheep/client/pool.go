@@ -3,10 +3,13 @@ package client
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/netip"
 	"sync"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/proto"
@@ -20,6 +23,8 @@ type PoolConfig struct {
 	DialTimeout time.Duration // for connecting and hello together; 0 means 5 s
 	MinPause    time.Duration // after the first failed attempt; 0 means 20 ms
 	MaxPause    time.Duration // to which the pause doubles; 0 means 500 ms
+
+	Log *slog.Logger // nil discards
 }
 
 func (cfg PoolConfig) withDefaults() PoolConfig {
@@ -28,6 +33,9 @@ func (cfg PoolConfig) withDefaults() PoolConfig {
 			d := net.Dialer{KeepAliveConfig: keepAlive()}
 			return d.DialTCP(ctx, "tcp", netip.AddrPort{}, addr)
 		}
+	}
+	if cfg.Log == nil {
+		cfg.Log = slog.New(slog.DiscardHandler)
 	}
 	if cfg.DialTimeout == 0 {
 		cfg.DialTimeout = 5 * time.Second
@@ -90,6 +98,12 @@ func NewPool(hello proto.Hello, cfg PoolConfig) *Pool {
 // none. After a failed attempt the next one waits, longer each time; every
 // caller who waits for an attempt gets its error.
 func (p *Pool) Conn(ctx context.Context, addr netip.AddrPort) (*Conn, error) {
+	return p.connVia(ctx, addr, netip.AddrPort{})
+}
+
+// connVia is Conn, but dials the sheep's second address first, unless that is zero. Both
+// addresses share one connection, because a receiver fences the older of two.
+func (p *Pool) connVia(ctx context.Context, addr, second netip.AddrPort) (*Conn, error) {
 	p.mu.Lock()
 	pr := p.peers[addr]
 	if pr != nil && pr.conn != nil {
@@ -111,7 +125,7 @@ func (p *Pool) Conn(ctx context.Context, addr netip.AddrPort) (*Conn, error) {
 		p.peers[addr] = pr
 	}
 	if pr.attempt == nil {
-		p.begin(addr, pr)
+		p.begin(addr, second, pr)
 	}
 	a := pr.attempt
 	p.mu.Unlock()
@@ -168,14 +182,14 @@ func (pr *peer) close() {
 }
 
 // begin starts an attempt. The caller holds mu.
-func (p *Pool) begin(addr netip.AddrPort, pr *peer) {
+func (p *Pool) begin(addr, second netip.AddrPort, pr *peer) {
 	a := &attempt{done: make(chan struct{})}
 	ctx, cancel := context.WithCancel(p.ctx)
 	pr.attempt, pr.cancel = a, cancel
 	wait := time.Until(pr.next)
 	p.wg.Go(func() {
 		defer cancel()
-		conn, err := p.dial(ctx, addr, wait)
+		conn, err := p.dial(ctx, addr, second, wait)
 		p.end(addr, pr, a, conn, err)
 	})
 }
@@ -199,8 +213,8 @@ func (p *Pool) end(addr netip.AddrPort, pr *peer, a *attempt, conn *Conn, err er
 	close(a.done)
 }
 
-// dial waits, connects and says hello.
-func (p *Pool) dial(ctx context.Context, addr netip.AddrPort, wait time.Duration) (*Conn, error) {
+// dial waits and connects, by the second address if that works.
+func (p *Pool) dial(ctx context.Context, addr, second netip.AddrPort, wait time.Duration) (*Conn, error) {
 	if wait > 0 {
 		timer := time.NewTimer(wait)
 		defer timer.Stop()
@@ -210,6 +224,40 @@ func (p *Pool) dial(ctx context.Context, addr netip.AddrPort, wait time.Duration
 			return nil, ErrClosed
 		}
 	}
+	if !second.IsValid() {
+		return p.connect(ctx, addr)
+	}
+	conn, secondErr := p.connect(ctx, second)
+	if secondErr == nil {
+		limitSilence(conn.nc)
+		return conn, nil
+	}
+	conn, err := p.connect(ctx, addr)
+	if err == nil {
+		p.cfg.Log.Warn("fallback to the main address: the second one does not answer", "node", addr, "err", secondErr)
+	}
+	return conn, err
+}
+
+// maxSilence is how long data may stay unacknowledged on the second network.
+const maxSilence = 10 * time.Second
+
+// limitSilence makes the kernel break a TCP connection after maxSilence. The cluster does
+// not watch the second network, so no new epoch would end the wait.
+func limitSilence(nc net.Conn) {
+	tcp, ok := nc.(*net.TCPConn)
+	if !ok {
+		return
+	}
+	if raw, err := tcp.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) { // fails only on a closed connection
+			_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(maxSilence.Milliseconds()))
+		})
+	}
+}
+
+// connect dials addr and says hello.
+func (p *Pool) connect(ctx context.Context, addr netip.AddrPort) (*Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, p.cfg.DialTimeout)
 	defer cancel()
 	nc, err := p.cfg.Dial(ctx, addr)

@@ -171,7 +171,7 @@ func selfNode(cfg Config, st *store.Store) (n sheep.Node, err error) {
 func (n *node) build() error {
 	inc := n.cluster.Incarnation()
 	hello := proto.Hello{Version: proto.PeerVersion, Incarnation: inc, Node: n.self}
-	n.pools = newPools(hello, client.PoolConfig{Dial: n.cfg.Dial})
+	n.pools = newPools(hello, client.PoolConfig{Dial: n.cfg.Dial, Log: n.log})
 	n.replica = replica.New(n.store, inc, n.cluster)
 	n.recovery = recovery.New(n.self, n.store, n.replica, client.NewPeers(n.pools.urgent), n.cluster,
 		recovery.Config{Failed: n.stop, Log: n.log})
@@ -303,9 +303,6 @@ func (p pools) all() []*client.Pool { return []*client.Pool{p.owners, p.peers, p
 func (p pools) forget(n sheep.Node) {
 	for _, pool := range p.all() {
 		pool.Forget(n.Addr)
-		if n.IOAddr.IsValid() {
-			pool.Forget(n.IOAddr)
-		}
 	}
 }
 
