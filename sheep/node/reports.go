@@ -17,6 +17,7 @@ func (n *node) reports() report.Table {
 	t := make(report.Table)
 	report.Add(t, n.members)
 	report.Add(t, n.slow)
+	report.Add(t, n.inFlight)
 	report.Add(t, n.cacheReport)
 	report.Add(t, whileServing(n, n.healing))
 	report.Add(t, whileServing(n, n.waiting))
@@ -67,7 +68,15 @@ func describePeer(view *cluster.View, p cluster.Peer) report.Peer {
 }
 
 func (n *node) slow(context.Context, sheep.VDIID) (report.Slow, error) {
-	all := n.requests.Slow(report.SlowAge)
+	return n.requestsOlderThan(report.SlowAge), nil
+}
+
+func (n *node) inFlight(context.Context, sheep.VDIID) (report.InFlight, error) {
+	return report.InFlight{Slow: n.requestsOlderThan(0), Node: n.self.Addr}, nil
+}
+
+func (n *node) requestsOlderThan(age time.Duration) report.Slow {
+	all := n.requests.Slow(age)
 	list := report.Slow{Total: uint32(len(all))}
 	for _, r := range all[:min(len(all), report.MaxSlow)] {
 		shown := report.SlowRequest{
@@ -84,7 +93,7 @@ func (n *node) slow(context.Context, sheep.VDIID) (report.Slow, error) {
 		}
 		list.Requests = append(list.Requests, shown)
 	}
-	return list, nil
+	return list
 }
 
 func (n *node) healing(context.Context, sheep.VDIID) (report.Healing, error) {

@@ -215,3 +215,9 @@ func DecodeDiskTable(b []byte) ([]Disk, error) {
 	}
 	return disks, nil
 }
+
+// The largest answers to TRACE_READ_BUF and TRACE_STATUS, in bytes.
+const (
+	MaxTrace       = 64 << 20
+	MaxTraceStatus = 4 << 10
+)

@@ -21,6 +21,14 @@ type Slow struct {
 
 func (Slow) name() string { return "slow" }
 
+// InFlight is Slow without a least age.
+type InFlight struct {
+	Slow
+	Node netip.AddrPort `json:"node"`
+}
+
+func (InFlight) name() string { return "in-flight" }
+
 // A SlowRequest is a request in flight.
 type SlowRequest struct {
 	ID      sheep.ObjectID   `json:"id"`

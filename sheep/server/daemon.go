@@ -72,6 +72,7 @@ type Daemon struct {
 	stats  stats
 	opened opened
 	fence  connFence
+	tracer tracer
 
 	throttle atomic.Pointer[proto.Throttle] // as SET_RECOVERY last gave it, or nil
 }

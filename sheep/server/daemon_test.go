@@ -370,7 +370,7 @@ func TestOperationsAreHandedOnAsTheyCame(t *testing.T) {
 		{"decref", proto.OpDecrefObj, proto.RefBody{ID: 9, Generation: 1, Count: 2}.Body(), nil, proto.ResultSuccess, "decref 0000000000000009 1 2"},
 		{"complete", proto.OpCompleteRecovery, [32]byte{}, make([]byte, 80), proto.ResultSuccess, ""},
 		{"delete the cache", proto.OpDeleteCache, [32]byte{}, nil, proto.ResultSuccess, ""},
-		{"tracing", proto.OpTraceEnable, [32]byte{}, []byte("graph\x00"), proto.ResultInvalid, ""},
+		{"an unknown tracer", proto.OpTraceEnable, [32]byte{}, []byte("graph\x00"), proto.ResultNotSupported, ""},
 		{"a peer write of C", proto.OpWritePeer, [32]byte{}, []byte("x"), proto.ResultNotSupported, ""},
 	}
 	w := newWorld(t)

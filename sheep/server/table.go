@@ -106,10 +106,10 @@ func operations() [256]operation {
 		proto.OpDrainNode:    order((*Daemon).drainNode, proto.NodeOrderSize),
 		proto.OpSetHealRate:  {run: (*Daemon).setHealRate, min: 8, inline: true},
 
-		proto.OpTraceStatus:  quick(invalid, 0),
-		proto.OpTraceReadBuf: quick(invalid, 0),
-		proto.OpTraceEnable:  quick(invalid, 0),
-		proto.OpTraceDisable: quick(invalid, 0),
+		proto.OpTraceStatus:  slow((*Daemon).traceStatus, proto.MaxTraceStatus),
+		proto.OpTraceReadBuf: slow((*Daemon).traceRead, proto.MaxTrace),
+		proto.OpTraceEnable:  slow((*Daemon).traceSwitch, 0),
+		proto.OpTraceDisable: slow((*Daemon).traceSwitch, 0),
 		proto.OpNFSCreate:    quick(invalid, 0),
 		proto.OpNFSDelete:    quick(invalid, 0),
 

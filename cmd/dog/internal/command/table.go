@@ -52,6 +52,7 @@ func groups() []group {
 		{name: "node", about: "daemons", options: nodeOptions(), commands: nodeCommands()},
 		{name: "cluster", about: "the cluster", options: clusterOptions(), commands: clusterCommands()},
 		{name: "nbd", about: "disks as block devices of this machine", options: nbdOptions(), commands: nbdCommands()},
+		{name: "trace", about: "what a daemon is doing", commands: traceCommands()},
 		{name: "upgrade", about: "files of C Sheepdog 0.7 and 0.8", options: upgradeOptions(), commands: upgradeCommands()},
 		{name: "benchmark", about: "measurements", options: benchmarkOptions(), names: true, commands: benchmarkCommands()},
 	}
@@ -168,6 +169,16 @@ func clusterCommands() []command {
 		{name: "reweight", about: "adapt the vnodes to the sizes of the disks", options: "aphT", run: clusterReweight},
 		{name: "check", about: "compare and repair the copies of all images, look for leaked objects", options: "aphvTf", long: []option{sweepOption()}, nodes: true, run: clusterCheck},
 		{name: "alter-copy", about: "change the default redundancy", options: "aphTcf", nodes: true, run: clusterAlterCopy},
+	}
+}
+
+func traceCommands() []command {
+	return []command{
+		{name: "enable", about: "start a tracer of the node", options: "aph", args: "<tracer>", needs: 1, max: 1, run: traceSwitch(true)},
+		{name: "disable", about: "stop a tracer and drop its trace", options: "aph", args: "<tracer>", needs: 1, max: 1, run: traceSwitch(false)},
+		{name: "status", about: "list the tracers of the node", options: "aph", run: traceStatus},
+		{name: "save", about: "write the recent trace to a file for 'go tool trace'", options: "aph", args: "<file>", needs: 1, max: 1, local: true, run: traceSave},
+		{name: "requests", about: "list all requests in flight at the node", options: "aprh", json: true, nodes: true, run: traceRequests},
 	}
 }
 

@@ -1,7 +1,6 @@
 package command
 
 import (
-	"bufio"
 	"context"
 	"fmt"
 	"os"
@@ -44,10 +43,7 @@ func converter(convert func(*session, []byte) ([]byte, error)) func(context.Cont
 		if b, err = convert(s, b); err != nil {
 			return err
 		}
-		return replaceFile(s.args[1], func(out *bufio.Writer) error {
-			out.Write(b) // an error stays with the writer
-			return outputFailed(out.Flush())
-		})
+		return writeFile(s.args[1], b)
 	}
 }
 
