@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -17,263 +18,104 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// A step is one command line that both dogs run, each on a newly formatted cluster of
-// C's.
+// A step is one command line that both dogs run, each on a new cluster.
 type step struct {
-	line   string                      // what the shell is to run; dog is one of the two
-	before func(*testing.T, *cCluster) // happens before it, if set
-	sorted bool                        // the order of the output's lines says nothing
-	status int                         // our exit status where it is to differ from C's, which is 0
-	leaves bool                        // ids of snapshots after a rollback are shown: C's dog uses them again
-	hint   bool                        // our dog says more about a failure
+	line   string                     // what the shell is to run; dog is one of the two
+	before func(*testing.T, *cluster) // happens before it, if set
+	sorted bool                       // the order of the output's lines says nothing
+	status int                        // our exit status where it is to differ from C's, which is 0
+	leaves bool                       // ids of snapshots after a rollback are shown: C's dog uses them again
 }
 
-// steps takes some VDIs from creation to deletion. Their names do not collide in the
-// hash.
-func steps() []step {
-	return []step{
-		{line: "dog cluster info"},
-		{line: "dog cluster info -v"},
-		{line: "dog cluster info -r"},
-		{line: "dog cluster info -d"},
-		{line: "dog node list"},
-		{line: "dog node list -r"},
-		{line: "dog node info"},
-		{line: "dog node info -r"},
-		{line: "dog node md info -A"},
-		{line: "dog node md info -r"},
-		{line: "dog node recovery"},
-		{line: "dog node recovery info -r"},
-		{line: "dog node recovery get-throttle"},
-		{line: "dog vdi list"},
-		{line: "dog vdi tree"},
-		{line: "dog vdi graph"},
-		{line: "dog vdi create test 20M -v"},
-		{line: "dog vdi create test 20M"},
-		{line: "dog vdi create other 16777216 -v -r"},
-		{line: "dog vdi create --copies=3 three 4M"},
-		{line: "dog vdi create small 8M -z 20"},
-		{line: "dog vdi create full 12M -P"},
-		{line: "dog vdi create zero 0"},
-		{line: "dog vdi create 'with space' 10M"},
-		{line: "head -c 9000000 /dev/zero | tr '\\0' a | dog vdi write test 1M 12M"},
-		{line: "printf hello | dog vdi write test 0 512"},
-		{line: "head -c 3000000 /dev/zero | tr '\\0' b | dog vdi write small 1000001 3000000"},
-		{line: "printf hello | dog vdi write nosuch"},
-		{line: "dog vdi write test 20M </dev/null"},
-		{line: "dog vdi write test 21M </dev/null"},
-		{line: "dog vdi read test | sha1sum"},
-		{line: "dog vdi read test 1000000 100000 | sha1sum"},
-		{line: "dog vdi read test 20M"},
-		{line: "dog vdi read test 21M"},
-		{line: "dog vdi read small 999999 | sha1sum"},
-		{line: "dog vdi snapshot -s snap1 test -v"},
-		{line: "dog vdi snapshot -s snap1 test"},
-		{line: "dog vdi snapshot test -v -r"},
-		{line: "dog vdi snapshot -R -v test"},
-		{line: "dog vdi snapshot -s s nosuch"},
-		{line: "dog vdi snapshot nosuch"},
-		{line: "printf changed | dog vdi write test 8M 1024"},
-		{line: "dog vdi read test | sha1sum"},
-		{line: "dog vdi read -s snap1 test | sha1sum"},
-		{line: "dog vdi read -s 2 test | sha1sum"},
-		{line: "dog vdi object map test"},
-		{line: "dog vdi object map -s snap1 test"},
-		{line: "dog vdi object map test -i 2"},
-		{line: "dog vdi object map test -i 4"},
-		{line: "dog vdi object map test -i 0x1"},
-		{line: "dog vdi object map nosuch"},
-		{line: "dog vdi object location test"},
-		{line: "dog vdi object location test -i 1"},
-		{line: "dog vdi object location test -i 4"},
-		{line: "dog vdi object location nosuch"},
-		{line: "dog vdi object location test -i foo"},
-		{line: "dog vdi backup -F snap1 -s 2 test | sha1sum"},
-		{line: "dog vdi backup -F 2 -s snap1 test | sha1sum"},
-		{line: "dog vdi backup -F nope -s snap1 test"},
-		{line: "dog vdi restore -s nope test </dev/null"},
-		{line: "dog vdi track test"},
-		{line: "dog vdi track nosuch"},
-		{line: "dog vdi clone -s snap1 test clone1 -v"},
-		{line: "dog vdi clone -s snap1 test clone1"},
-		{line: "dog vdi clone -s 2 test clone2 -v -r"},
-		{line: "dog vdi clone -n -s snap1 test deep"},
-		{line: "dog vdi clone -P -s snap1 test prealloc"},
-		{line: "dog vdi clone -s nope test c3"},
-		{line: "dog vdi clone -s nope nosuch c3"},
-		{line: "dog vdi read deep | sha1sum"},
-		{line: "dog vdi read prealloc | sha1sum"},
-		{line: "dog vdi object map prealloc"},
-		{line: "dog vdi object map deep"},
-		{line: "printf x | dog vdi write clone1 4M 1"},
-		{line: "dog vdi read clone1 | sha1sum"},
-		{line: "dog vdi list"},
-		{line: "dog vdi list -r"},
-		{line: "dog vdi list test"},
-		{line: "dog vdi list -r nosuch"},
-		{line: "dog vdi list -o 007c2b2500000001"},
-		{line: "dog vdi list -o zz"},
-		{line: "dog vdi list -o 807c2b2500000000"},
-		{line: "dog vdi tree"},
-		{line: "dog vdi graph"},
-		{line: "dog vdi resize test 40M"},
-		{line: "dog vdi resize test 40M"},
-		{line: "dog vdi resize nosuch 40M"},
-		{line: "dog vdi read test | sha1sum"},
-		{line: "dog vdi rollback -f -s snap1 test -v"},
-		{line: "dog vdi read test | sha1sum"},
-		{line: "printf yes | dog vdi rollback -s 2 test -v -r"},
-		{line: "dog vdi rollback -f -s nope test"},
-		{line: "dog vdi snapshot -s leaf1 test"},
-		{line: "dog vdi rollback -f -s snap1 test"},
-		{line: "dog vdi snapshot -s leaf2 test"},
-		{line: "dog vdi rollback -f -s snap1 test"},
-		{line: "dog vdi tree"},
-		{line: "dog vdi graph", leaves: true},
-		{line: "dog vdi list -r", leaves: true},
-		{line: "dog vdi setattr test k1 v1"},
-		{line: "dog vdi setattr -x test k1 v2"},
-		{line: "dog vdi setattr test k2 ''"},
-		{line: "printf value | dog vdi setattr test k3"},
-		{line: "dog vdi getattr test k1"},
-		{line: "dog vdi getattr test k2"},
-		{line: "dog vdi getattr test k3"},
-		{line: "dog vdi getattr test k4"},
-		{line: "dog vdi getattr nosuch k4"},
-		{line: "dog vdi setattr -d test k1"},
-		{line: "dog vdi setattr -d test k1"},
-		{line: "dog vdi setattr nosuch k v"},
-		{line: "dog vdi check test"},
-		{line: "dog vdi check -s snap1 test"},
-		{line: "dog vdi check -e test"},
-		{line: "dog vdi check nosuch"},
-		{line: "dog vdi check -e nosuch"},
-		{line: "dog cluster check", leaves: true},
-		{line: "dog vdi lock list"},
-		{line: "dog vdi lock unlock test"},
-		{line: "dog vdi lock unlock nosuch"},
-		{line: "dog vdi lock unlock -s snap1 test"},
-		{line: "dog vdi lock unlock -s 2 test"},
-		{line: "dog vdi delete -s snap1 test"},
-		{line: "dog vdi delete -s snap1 test"},
-		{line: "dog vdi delete -s 77 test"},
-		{line: "dog vdi delete test"},
-		{line: "dog vdi delete test"},
-		{line: "dog vdi delete nosuch"},
-		{line: "dog vdi delete -m 1 full"},
-		{line: "dog vdi object map full"},
-		{line: "dog vdi delete full -B 2"},
-		{line: "dog vdi delete other"},
-		{line: "dog vdi read clone1 | sha1sum"},
-		{line: "dog vdi list -r", leaves: true},
-		{line: "dog vdi tree"},
-		{line: "dog cluster recover disable"},
-		{line: "dog cluster info"},
-		{line: "dog cluster recover enable"},
-		{line: "dog cluster recover force -f"},
-		{line: "dog node recovery set-throttle 10 100"},
-		{line: "dog node recovery get-throttle"},
-		{line: "dog node recovery set-throttle 0 0"},
-		{line: "dog node log level set debug"},
-		{line: "dog node log level get"},
-		{line: "dog node log level set info"},
-		{line: "dog node log level list"},
-		{line: "dog node vnodes set 3", hint: true},
-		{line: "dog vdi list -T | head -1"},
-		{line: "dog vdi read nosuch -T"},
-	}
-}
+// A suite is the two programs of one implementation.
+type suite struct{ sheep, dog string }
 
-// lockSteps is about VDIs that are open.
-func lockSteps() []step {
-	return []step{
-		{line: "dog vdi create bar 10M"},
-		{line: "dog vdi create zero 10M"},
-		{line: "dog vdi snapshot -s s1 zero"},
-		{line: "dog vdi lock list", before: func(t *testing.T, c *cCluster) {
-			c.lock(t, "bar", "", 0, proto.LockNormal)
-			c.lock(t, "zero", "", 1, proto.LockShared)
-			c.lock(t, "zero", "", 0, proto.LockShared)
-			c.lock(t, "zero", "s1", 2, proto.LockNormal)
-		}},
-		{line: "dog vdi lock unlock bar"},
-		{line: "dog vdi lock list"},
-		{line: "dog vdi lock unlock bar"},
-		{line: "dog vdi lock unlock -s s1 zero"},
-		{line: "dog vdi lock list"},
-	}
-}
-
-// damageSteps is about copies that are lost or differ.
-func damageSteps() []step {
-	at := func(n int) string { return fmt.Sprintf("007c2b25%08x", n) }
-	return []step{
-		{line: "dog vdi create test 20M"},
-		{line: "head -c 20000000 /dev/zero | tr '\\0' a | dog vdi write test"},
-		{line: "dog vdi check test"},
-		{line: "dog vdi check -e test", sorted: true, before: func(t *testing.T, c *cCluster) {
-			c.damage(t, 0, at(0), false)
-			c.damage(t, 1, at(1), false)
-			c.damage(t, 2, at(1), false)
-			c.damage(t, 0, "807c2b2500000000", false)
-			c.damage(t, 2, at(2), true)
-		}},
-		{line: "dog vdi check test", sorted: true},
-		{line: "dog vdi check -e test"},
-		{line: "dog vdi check test"},
-		{line: "dog vdi read test | sha1sum"},
-		{line: "dog vdi check test", sorted: true, status: 1, before: func(t *testing.T, c *cCluster) {
-			for i := range 3 {
-				c.damage(t, i, at(3), false)
-			}
-		}},
-		{line: "dog cluster check", sorted: true, status: 1},
-	}
-}
-
-// TestAgainstC runs the same command lines with C's dog and with ours and
-// compares everything that they print, and what they leave behind.
-func TestAgainstC(t *testing.T) {
-	sheep, theirs := os.Getenv("C_SHEEP"), os.Getenv("C_DOG")
-	if sheep == "" || theirs == "" {
+// suites returns C's programs and ours, or skips the test.
+func suites(t *testing.T) (theirs, ours suite) {
+	theirs = suite{os.Getenv("C_SHEEP"), os.Getenv("C_DOG")}
+	if theirs.sheep == "" || theirs.dog == "" {
 		t.Skip("C_SHEEP and C_DOG do not name the programs of C Sheepdog")
 	}
-	c := startC(t, sheep, theirs)
-	ours := build(t)
+	return theirs, suite{build(t, "sheep"), build(t, "dog")}
+}
+
+// TestAgainstC runs command lines with C's dog on C's sheep. Our dog must print the same,
+// on C's sheep and on ours. Steps that show vnodes need fixed ones, because automatic ones
+// follow the free space of the machine.
+func TestAgainstC(t *testing.T) {
+	theirs, ours := suites(t)
 	for _, test := range []struct {
-		name   string
-		format string
-		steps  []step
+		name          string
+		sheep, format string // options
+		steps         []step
 	}{
-		{"the life of some VDIs", "-c 2", steps()},
-		{"VDIs that are open", "-c 2 -l", lockSteps()},
-		{"copies that are damaged", "-c 3", damageSteps()},
+		{"the life of some VDIs", "-V 128", "-c 2 -V", steps()},
+		{"VDIs that are open", "", "-c 2 -l", lockSteps()},
+		{"copies that are damaged", "", "-c 3", damageSteps()},
+		{"cluster snapshots", "", "-c 2", farmSteps()},
+		{"recycled numbers", "", "-c 2 -R", recycleSteps()},
+		{"epochs", "-V 100", "-c 2 -V", epochSteps()},
+		{"old files", "-V 128", "-c 3 -V", upgradeSteps()},
 	} {
+		play := func(t *testing.T, s suite) []string {
+			return start(t, s.sheep, s.dog, strings.Fields(test.sheep)...).play(t, s.dog, test.format, test.steps)
+		}
 		t.Run(test.name, func(t *testing.T) {
-			want, got := c.play(t, theirs, test.format, test.steps), c.play(t, ours, test.format, test.steps)
-			for i, s := range test.steps {
-				if s.status != 0 {
-					want[i] = strings.Replace(want[i], "exit status 0\n", fmt.Sprintf("exit status %d\n", s.status), 1)
-				}
-				if s.leaves {
-					want[i], got[i] = maskLeaves(want[i]), maskLeaves(got[i])
-				}
-				if s.hint {
-					said, _, _ := strings.Cut(want[i], "exit status")
-					if strings.HasPrefix(got[i], said) {
-						got[i] = said + got[i][strings.LastIndex(got[i], "exit status"):]
-					}
-				}
-				if got[i] != want[i] {
-					t.Errorf("%s\ngot:\n%s\nwant:\n%s", s.line, got[i], want[i])
-				}
+			var want []string
+			if t.Run("C", func(t *testing.T) { want = play(t, theirs) }) {
+				t.Run("our dog", func(t *testing.T) { compare(t, test.steps, play(t, suite{theirs.sheep, ours.dog}), want) })
+				t.Run("our dog and sheep", func(t *testing.T) { compare(t, test.steps, play(t, ours), want) })
 			}
 		})
 	}
 }
 
+func compare(t *testing.T, steps []step, ours, theirs []string) {
+	for i, s := range steps {
+		got, want := ours[i], theirs[i]
+		if s.status != 0 {
+			want = strings.Replace(want, "exit status 0\n", fmt.Sprintf("exit status %d\n", s.status), 1)
+		}
+		if s.leaves {
+			want, got = maskLeaves(want), maskLeaves(got)
+		}
+		if got != want {
+			t.Errorf("%s\ngot:\n%s\nwant:\n%s", s.line, got, want)
+		}
+	}
+}
+
+// TestFarmsAreExchangedWithC passes one directory back and forth. Each side loads what the
+// other has saved, and adds a snapshot.
+func TestFarmsAreExchangedWithC(t *testing.T) {
+	theirs, ours := suites(t)
+	t.Setenv("FARM", t.TempDir())
+	const describe = "dog vdi list -r | grep ^s; for v in a b '-s 1 a'; do dog vdi read $v | sha1sum; done"
+	var want string
+	for i, s := range []suite{theirs, ours, theirs, {ours.sheep, theirs.dog}} {
+		t.Run(fmt.Sprint(i), func(t *testing.T) {
+			c := start(t, s.sheep, s.dog)
+			must := func(format string, args ...any) string {
+				line := fmt.Sprintf(format, args...)
+				out := c.shell(t, s.dog, "set -e; "+line)
+				if !strings.HasSuffix(out, "exit status 0\n") {
+					t.Fatalf("%s: %s", line, out)
+				}
+				return out
+			}
+			if i == 0 {
+				must("dog cluster format -c 2; dog vdi create a 20M; dog vdi create -c 2:1 b 20M")
+			} else if got := must("dog cluster snapshot load %d $FARM >/dev/null; "+describe, i); got != want {
+				t.Fatalf("got:\n%s\nwant:\n%s", got, want)
+			}
+			must("for v in a b; do dog vdi write $v %dM 2M </dev/urandom; dog vdi snapshot $v; done", 3*i)
+			want = must("dog cluster snapshot save s%d $FARM; "+describe, i)
+		})
+	}
+}
+
 // play formats the cluster and returns what a program prints at each step.
-func (c *cCluster) play(t *testing.T, program, format string, steps []step) []string {
+func (c *cluster) play(t *testing.T, program, format string, steps []step) []string {
 	t.Helper()
 	if out := c.shell(t, program, "dog cluster format -f "+format); out != "using backend plain store\nexit status 0\n" {
 		t.Fatalf("cluster format: %s", out)
@@ -283,7 +125,7 @@ func (c *cCluster) play(t *testing.T, program, format string, steps []step) []st
 		if s.before != nil {
 			s.before(t, c)
 		}
-		out := mask(c.shell(t, program, s.line))
+		out := mask(strings.ReplaceAll(c.shell(t, program, s.line), c.dir, "DIR"))
 		if s.sorted {
 			out = strings.Join(slices.Sorted(strings.Lines(out)), "")
 		}
@@ -298,7 +140,7 @@ func mask(out string) string {
 		{`\d{4}-\d\d-\d\d`, "DATE"},
 		{`\d\d:\d\d:\d\d`, "HH:MM:SS"},
 		{`DATE \d\d:\d\d`, "DATE HH:MM"},
-		{`at [A-Z][a-z]{2} [A-Z][a-z]{2} +\d+ HH:MM:SS \d{4}`, "at CTIME"},
+		{`[A-Z][a-z]{2} [A-Z][a-z]{2} +\d+ HH:MM:SS \d{4}`, "CTIME"},
 		{`\b1[0-9]{9}\b`, "SECONDS"},
 		{`\d+\.\d{3} seconds`, "TIME seconds"},
 		{`(?m)^( *\d|Total|127\.0\.0\.1:\d+ \d)([\t ])[0-9. MGTB]+[\t ][0-9. MGTB]+[\t ][0-9. MGTB]+[\t ] *\d+%`, "${1}${2}SPACE"},
@@ -314,14 +156,14 @@ func maskLeaves(out string) string {
 	return regexp.MustCompile(`(s test |Tag: +|\(id: )[3-9]\b`).ReplaceAllString(out, "${1}ID")
 }
 
-// A cCluster is three daemons of C's.
-type cCluster struct {
+// A cluster is three daemons, ours or C's.
+type cluster struct {
 	port int
 	dir  string // of the stores n0, n1 and n2
 }
 
 // lock locks a VDI through node i.
-func (c *cCluster) lock(t *testing.T, name, tag string, i int, kind proto.LockType) {
+func (c *cluster) lock(t *testing.T, name, tag string, i int, kind proto.LockType) {
 	t.Helper()
 	conn, err := client.Dial(t.Context(), fmt.Sprintf("127.0.0.1:%d", c.port+i))
 	if err != nil {
@@ -335,13 +177,13 @@ func (c *cCluster) lock(t *testing.T, name, tag string, i int, kind proto.LockTy
 	}
 }
 
-// damage removes node i's copy of an object or replaces it by one that differs.
-func (c *cCluster) damage(t *testing.T, i int, object string, change bool) {
+// damage removes node i's copy of an object or changes one of its bytes.
+func (c *cluster) damage(t *testing.T, i int, object string, change bool) {
 	t.Helper()
 	path := filepath.Join(c.dir, fmt.Sprintf("n%d", i), "obj", object)
 	b, err := os.ReadFile(path)
-	if err == nil {
-		err = os.Remove(path) // with its attributes, where C keeps the digest
+	if err == nil && !change {
+		err = os.Remove(path)
 	}
 	if err == nil && change {
 		b[12345]++
@@ -352,23 +194,23 @@ func (c *cCluster) damage(t *testing.T, i int, object string, change bool) {
 	}
 }
 
-const firstPort = 7950
-
-// startC starts three daemons of C's that end with the test.
-func startC(t *testing.T, sheep, dog string) *cCluster {
+// start starts three daemons that end with the test.
+func start(t *testing.T, sheep, dog string, options ...string) *cluster {
 	t.Helper()
 	dir := t.TempDir()
-	c := &cCluster{port: firstPort, dir: dir}
+	c := &cluster{port: 9000 + os.Getpid()%300*3, dir: dir} // placement depends on ports, so one run keeps them
 	for i := range 3 {
 		store := filepath.Join(dir, fmt.Sprintf("n%d", i))
 		pid := store + ".pid"
-		cmd := exec.Command(sheep, "-f", "-b", "127.0.0.1", "-y", "127.0.0.1", "-c", "local:"+filepath.Join(dir, "shm"),
+		cmd := exec.Command(sheep, "-f", "-n", "-b", "127.0.0.1", "-y", "127.0.0.1", "-c", "local:"+filepath.Join(dir, "shm"),
 			"-p", fmt.Sprint(c.port+i), "-z", fmt.Sprint(i), "-P", pid, store)
+		cmd.Args = append(cmd.Args, options...)
+		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // C's sheep has a child for its log
 		if err := cmd.Start(); err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() {
-			cmd.Process.Kill() // its exit status says the same
+			syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // its exit status says the same
 			cmd.Wait()
 		})
 		c.await(t, dog, fmt.Sprintf("dog node list -r -p %d | wc -l", c.port+i), fmt.Sprint(i+1))
@@ -377,7 +219,7 @@ func startC(t *testing.T, sheep, dog string) *cCluster {
 }
 
 // await runs a line until it prints want.
-func (c *cCluster) await(t *testing.T, dog, line, want string) {
+func (c *cluster) await(t *testing.T, dog, line, want string) {
 	t.Helper()
 	var out string
 	for deadline := time.Now().Add(20 * time.Second); time.Now().Before(deadline); time.Sleep(100 * time.Millisecond) {
@@ -385,12 +227,12 @@ func (c *cCluster) await(t *testing.T, dog, line, want string) {
 			return
 		}
 	}
-	t.Fatalf("%s: got %s, want %s", line, out, want)
+	t.Fatalf("%s: got %s, want %s\n%s", line, out, want, c.shell(t, dog, "tail n?/sheep.log"))
 }
 
 // shell runs a line in which dog is the given program and returns what it
 // prints, both outputs in one, and the exit status of dog.
-func (c *cCluster) shell(t *testing.T, program, line string) string {
+func (c *cluster) shell(t *testing.T, program, line string) string {
 	t.Helper()
 	dir := t.TempDir()
 	if err := os.Symlink(program, filepath.Join(dir, "dog")); err != nil {
@@ -398,6 +240,7 @@ func (c *cCluster) shell(t *testing.T, program, line string) string {
 	}
 	cmd := exec.Command("bash", "-o", "pipefail", "-c", line)
 	cmd.Env = append(os.Environ(), "PATH="+dir+":"+os.Getenv("PATH"), fmt.Sprintf("SHEEPDOG_DOG_PORT=%d", c.port), "TZ=UTC", "LC_ALL=C")
+	cmd.Dir = c.dir
 	var out bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &out
 	err := cmd.Run()
@@ -407,11 +250,11 @@ func (c *cCluster) shell(t *testing.T, program, line string) string {
 	return out.String() + fmt.Sprintf("exit status %d\n", cmd.ProcessState.ExitCode())
 }
 
-// build builds the program under test.
-func build(t *testing.T) string {
+// build builds one of our programs.
+func build(t *testing.T, name string) string {
 	t.Helper()
-	path := filepath.Join(t.TempDir(), "dog")
-	if out, err := exec.Command("go", "build", "-o", path, ".").CombinedOutput(); err != nil {
+	path := filepath.Join(t.TempDir(), name)
+	if out, err := exec.Command("go", "build", "-o", path, "../"+name).CombinedOutput(); err != nil {
 		t.Fatalf("go build: %v\n%s", err, out)
 	}
 	return path
