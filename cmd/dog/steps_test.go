@@ -171,6 +171,7 @@ func steps() []step {
 		{line: "dog vdi snapshot bench; dog vdi write bench 0 512 <<<new; dog vdi snapshot bench"},
 		{line: "dog vdi backup -F 1 -s 2 bench >backup; dog vdi restore -s 1 bench <backup"},
 		{line: "dog vdi object dump-inode $(ls n?/obj/80$(dog vdi create -vr dump 4M)* | head -1) | grep -v time"},
+		{line: "dog vdi alter-copy -c 2 small"},
 		{line: "dog cluster alter-copy -c 2"},
 		{line: "dog cluster alter-copy -c 2:1"},
 		{line: "dog cluster alter-copy <<<yes"},

@@ -11,11 +11,12 @@ import (
 
 	"sheepdog/cmd/dog/internal/command"
 	"sheepdog/sheep"
+	"sheepdog/sheep/node/nodetest"
 )
 
 // The runtime's tracer needs real time.
 func TestAnExecutionTraceIsSaved(t *testing.T) {
-	c, path := unformatted(t, 1), filepath.Join(t.TempDir(), "trace")
+	c, path := newTap(t, nodetest.New(t, 1)), filepath.Join(t.TempDir(), "trace")
 	for _, step := range []struct{ line, want string }{
 		{"save " + path, "No tracer is enabled: run 'dog trace enable runtime' first\n"},
 		{"enable graph", "no such tracer graph\n"},
