@@ -215,7 +215,7 @@ func damageSteps() []step {
 			c.damage(t, 0, at(0), false)
 			c.damage(t, 1, at(1), false)
 			c.damage(t, 2, at(1), false)
-			c.damage(t, 0, "807c2b2500000000", false)
+			c.damage(t, 0, at(4), false) // not the inode: our sheep may repair it when dog reads it
 			c.damage(t, 2, at(2), true)
 		}},
 		{line: "dog vdi check test", sorted: true},
