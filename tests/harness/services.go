@@ -26,12 +26,12 @@ func (h *Hosts) StartService(driver string) string {
 	}
 	switch driver {
 	case "zookeeper":
-		config := "clientPort=2181\n"
+		var servers strings.Builder
 		for i, addr := range addrs[:3] {
-			config += fmt.Sprintf("server.%d=%s:2888:3888\n", i+1, addr)
+			fmt.Fprintf(&servers, "server.%d=%s:2888:3888\n", i+1, addr)
 		}
 		for i, s := range h.hosts[:3] {
-			startZooKeeper(h.t, s.enter(), i+1, config)
+			startZooKeeper(h.t, s.enter(), i+1, "clientPort=2181\n"+servers.String())
 		}
 		return "zookeeper:" + strings.Join(addrs[:3], ",")
 	case "corosync":

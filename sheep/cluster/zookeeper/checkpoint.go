@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"path"
 	"slices"
 	"strings"
 
@@ -75,11 +76,11 @@ func (l *log) restore(conn *zk.Conn) error {
 
 // found creates the cluster's path, and then an empty log in one transaction.
 func (l *log) found(conn *zk.Conn) error {
-	path := ""
+	dir := "/"
 	for part := range strings.SplitSeq(l.path[1:], "/") {
-		path += "/" + part
+		dir = path.Join(dir, part)
 		// The operator may have made the path below a znode that is closed to sheep.
-		if err := create(conn, path, nil); err != nil && !errors.Is(err, zk.ErrNodeExists) && !errors.Is(err, zk.ErrNoAuth) {
+		if err := create(conn, dir, nil); err != nil && !errors.Is(err, zk.ErrNodeExists) && !errors.Is(err, zk.ErrNoAuth) {
 			return err
 		}
 	}
