@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"strconv"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -38,6 +39,31 @@ type client struct {
 	cfg  native.Config
 	dev  *native.Disk
 	done chan error
+
+	doubt atomic.Bool // the client takes its next flush for failed
+}
+
+// A doubtingDisk fails the first flush after doubt was set.
+type doubtingDisk struct {
+	*native.Disk
+	doubt *atomic.Bool
+}
+
+func (d doubtingDisk) Flush(ctx context.Context) error {
+	err := d.Disk.Flush(ctx)
+	if d.doubt.Swap(false) {
+		return errors.Join(err, errors.New("writes may be lost"))
+	}
+	return err
+}
+
+// doubtAtDisconnects makes the client assume that its unflushed writes end with its connection.
+func (cl *client) doubtAtDisconnects() {
+	log := cl.cfg.Retries
+	cl.cfg.Retries = func(server string, err error) {
+		cl.doubt.Store(true)
+		log(server, err)
+	}
 }
 
 // newClients makes two disks for two kinds of client: one whose writes are
@@ -65,7 +91,7 @@ func (cl *client) start(ctx context.Context, t *testing.T, stop <-chan struct{})
 	cl.dev, cl.done = dev, make(chan error, 1)
 	go func() {
 		defer dev.Close()
-		cl.done <- cl.load.Run(ctx, stop, dev)
+		cl.done <- cl.load.Run(ctx, stop, doubtingDisk{dev, &cl.doubt})
 	}()
 }
 

@@ -1,6 +1,7 @@
 package tests_test
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
@@ -69,12 +70,18 @@ func newStorm(t *testing.T, seed uint64) *storm {
 		}),
 		stop: make(chan struct{}),
 	}
-	if driver := os.Getenv("SHEEP_TEST_DRIVER"); driver != "" && driver != "gossip" {
+	driver := cmp.Or(os.Getenv("SHEEP_TEST_DRIVER"), "gossip")
+	if driver != "gossip" {
 		setDriver(s.Hosts, s.StartService(driver))
 	}
 	s.LimitDisk(smallHost, 2<<30)
 	form(t, s.Hosts, 3)
 	s.addClients(t, seed)
+	if driver != "gossip" {
+		// The storm may end all members at once. Nobody then tells the write-back client what
+		// it has lost; see docs/drivers.md.
+		s.clients[1].doubtAtDisconnects()
+	}
 	return s
 }
 
