@@ -1,10 +1,13 @@
 package tests_test
 
 import (
+	"fmt"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"sheepdog/tests/harness"
 )
@@ -162,4 +165,60 @@ func TestAStoreMovesBetweenImplementations(t *testing.T) {
 	same(t, "what we wrote", second, again.Dog("vdi", "read", "-s", "two", "vol"))
 	same(t, "the snapshot of C", first, again.Dog("vdi", "read", "-s", "one", "vol"))
 	again.Check("vol")
+}
+
+// TestCodedDisksMoveBetweenImplementations does the same with strips. C's dog computes the
+// parity itself, so its check proves that both implementations have the same code.
+func TestCodedDisksMoveBetweenImplementations(t *testing.T) {
+	sheep, dog := harness.FromEnv(t, "C_SHEEP"), harness.FromEnv(t, "C_DOG")
+	rng := rand.New(rand.NewPCG(seed(t), 0))
+	policies, want := []string{"2:1", "4:2"}, make([]byte, 16<<20)
+	write := func(c *harness.Cluster, off, n int) {
+		t.Helper()
+		copy(want[off:], random(rng, n))
+		for _, name := range policies {
+			c.DogAt(c.Nodes[0], want[off:off+n], "vdi", "write", name, fmt.Sprint(off), fmt.Sprint(n))
+		}
+	}
+	verify := func(c *harness.Cluster) {
+		t.Helper()
+		for _, name := range policies {
+			wantDisk(t, c, name, want)
+			c.Check(name)
+			if got := c.RunProgram(dog, c.Nodes[0], nil, "vdi", "check", name); got != (harness.Run{Stdout: "finish check&repair " + name + "\n"}) {
+				t.Errorf("C's dog checks %s: %+v", name, got)
+			}
+		}
+	}
+	theirs := harness.Start(t, harness.Config{Nodes: 6, Sheep: sheep, Dog: dog})
+	theirs.Format(3)
+	for _, policy := range policies {
+		theirs.Dog("vdi", "create", "-c", policy, policy, "16M")
+	}
+	write(theirs, 0, 10<<20)
+	shutDownC(theirs)
+
+	ours := theirs.With(t, harness.Build(t))
+	ours.StartAll()
+	verify(ours)
+	write(ours, 7<<20+100, 6<<20) // into strips of C, and into a new object
+	verify(ours)
+	ours.Shutdown()
+
+	theirs.StartAll()
+	verify(theirs)
+	write(theirs, 6<<20, 3<<20)
+	shutDownC(theirs)
+
+	ours.StartAll()
+	verify(ours)
+}
+
+// shutDownC ends a cluster of C sheepdog. Of six of its sheep some may miss the shutdown.
+func shutDownC(c *harness.Cluster) {
+	c.Dog("cluster", "shutdown")
+	for _, n := range c.Nodes {
+		n.Wait(2 * time.Second)
+	}
+	c.Kill()
 }

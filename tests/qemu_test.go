@@ -95,6 +95,23 @@ func TestQEMUImgRedundancy(t *testing.T) {
 	}
 }
 
+func TestQEMUImgMakesACodedDisk(t *testing.T) {
+	qemu := harness.FromEnv(t, "QEMU_IMG_SHEEPDOG")
+	c := harness.Start(t, harness.Config{Nodes: 6})
+	c.Format(3)
+	url, image := urls(c, "vol")["tcp"], fileSystem(t, seed(t), 64<<20)
+	qemuImg(t, qemu, "create", "-f", "raw", "-o", "redundancy=4:2", url, "64M")
+	qemuImg(t, qemu, "convert", "-n", "-f", "raw", "-O", "raw", image, url)
+	qemuImg(t, qemu, "snapshot", "-c", "one", url)
+	if got := c.Dog("vdi", "list", "-r"); strings.Count(got, " 4:2 ") != 2 {
+		t.Errorf("the disk and its snapshot should have 4:2:\n%s", got)
+	}
+	c.Check("vol")
+	c.Nodes[1].Kill()
+	c.Nodes[2].Kill()
+	qemuImg(t, qemu, "compare", "-f", "raw", "-F", "raw", image, url)
+}
+
 func TestQEMUIO(t *testing.T) {
 	img, qio := harness.FromEnv(t, "QEMU_IMG_SHEEPDOG"), harness.FromEnv(t, "QEMU_IO_SHEEPDOG")
 	c := harness.Start(t, harness.Config{})
@@ -191,6 +208,7 @@ type openDisk struct {
 	t       *testing.T
 	in      io.Writer
 	answers *bufio.Reader
+	close   func()
 }
 
 func openQEMUIO(t *testing.T, program, url string) *openDisk {
@@ -208,11 +226,11 @@ func openQEMUIO(t *testing.T, program, url string) *openDisk {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() {
+	d := &openDisk{t, in, bufio.NewReader(out), func() {
 		in.Close()
 		cmd.Wait()
-	})
-	d := &openDisk{t, in, bufio.NewReader(out)}
+	}}
+	t.Cleanup(d.close)
 	d.answer("open")
 	return d
 }
