@@ -139,16 +139,18 @@ func (p *process) ask(command string) {
 	}
 }
 
-// answer waits for the answer of a command.
-func (p *process) answer(command string) string {
+// answer waits for the answer of a command. A burst may take any time on a busy machine,
+// as long as entries keep coming.
+func (p *process) answer(command string) (answer string) {
 	p.t.Helper()
-	var answer string
-	p.wait("answer to "+command, func() bool {
-		a, ok := p.answers[command]
-		answer = a
-		delete(p.answers, command)
-		return ok
-	})
+	for answered := false; !answered; {
+		before := len(p.delivered())
+		p.wait("answer to "+command, func() bool {
+			answer, answered = p.answers[command]
+			delete(p.answers, command)
+			return answered || command == "burst" && len(p.entries) > before
+		})
+	}
 	return answer
 }
 
