@@ -35,9 +35,27 @@
 //	failover     a client's change to another node; it replays its deferred writes there
 //	report       what a node tells its operators
 //
+// Erasure coding adds these:
+//
+//	primary      the first holder of a coded object; a gateway opens the object there
+//	term         the period in which one gateway writes an object to a fixed set of nodes
+//	version      a term and the number of a write in it
+//	staged write a write that is in a holder's journal and memory, and not yet in the strip's file
+//	peering      the primary fences the strips, finds the current ones and settles staged writes
+//
+// A checkpoint is a point before which nothing needs a replay. Three kinds concern data:
+//
+//	of the journal  a store syncs its object files, so that the journal can reuse its space
+//	of strips       a gateway has all holders make its staged writes durable, and then apply them
+//	of the cache    a small record, synced before a push, that limits the replay after a crash
+//
+// The drivers on external services also call a snapshot of the cluster log a checkpoint.
+//
 // A request goes down a chain, and each link knows only the next:
 //
 //	server → vdi.Guard → gateway → [cache] → fanout → replica → store
+//
+// For a coded object, package strips stands between the fan-out and the replica.
 //
 // The package imports nothing but the standard library and holds no state.
 package sheep
