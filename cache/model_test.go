@@ -56,9 +56,9 @@ func (m *model) current() state { return m.apply(func(write) bool { return true 
 
 func (m *model) settle(s state) { m.flushed, m.writes = s, nil }
 
-// judge checks the state after a crash. Each unflushed write may be missing, but only as a
+// checkCrash checks the state after a crash. Each unflushed write may be missing, but only as a
 // whole. If an answered write is missing, the client must have been told.
-func (m *model) judge(got state, told bool) error {
+func (m *model) checkCrash(got state, told bool) error {
 	want := m.apply(func(w write) bool { return w.answered && (w.durable || !told) || slices.Contains(got[:], w.label) })
 	if got != want {
 		return fmt.Errorf("told of a loss: %t\ngot     %v\nwant    %v\nflushed %v\nwrites  %v", told, got, want, m.flushed, m.writes)
@@ -81,7 +81,7 @@ func TestTheModelAllowsWhatAVolatileCacheMayDo(t *testing.T) {
 		{"flushed data is missing", state{2, 3, 3, 0, 4}, true, false},
 		{"a durable write is missing", state{2, 3, 3, 1, 0}, true, false},
 	} {
-		if err := m.judge(tt.got, tt.told); (err == nil) != tt.ok {
+		if err := m.checkCrash(tt.got, tt.told); (err == nil) != tt.ok {
 			t.Errorf("%s: got %v", tt.name, err)
 		}
 	}
@@ -189,7 +189,7 @@ func TestACrashAtAnyStep(t *testing.T) {
 				}
 				r.start(r.disk)
 				got, err := readState(t.Context(), firstObject{r.Cache})
-				check(t, cmp.Or(err, m.judge(got, r.lost.Swap(false))))
+				check(t, cmp.Or(err, m.checkCrash(got, r.lost.Swap(false))))
 				m.settle(got)
 				r.ticket.Store(0) // as the next ownership does
 			}
@@ -255,7 +255,7 @@ func crashRound(t *testing.T, c *nodetest.Cluster, m *model, rng *rand.Rand) {
 	}
 	c.AwaitRecovery()
 	d = own(t, next)
-	check(t, m.judge(got, flush(t, d) != nil))
+	check(t, m.checkCrash(got, flush(t, d) != nil))
 	check(t, flush(t, d))
 	m.settle(got)
 	if again, err := readState(t.Context(), open(t, gateway, "disk")); err != nil || again != got {

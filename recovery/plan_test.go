@@ -10,7 +10,7 @@ import (
 	"sheepdog/sheep/replica"
 )
 
-func TestJudge(t *testing.T) {
+func TestChooseSource(t *testing.T) {
 	exists := func(written, current sheep.Epoch) candidate {
 		return candidate{State: replica.State{Exists: true, Written: written, UpToDateIn: current}}
 	}

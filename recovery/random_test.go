@@ -45,8 +45,8 @@ type history struct {
 	exists [objects]existence
 }
 
-// remake notes that object i, which is gone, is about to be made.
-func (h *history) remake(i int) {
+// recreate notes that object i, which is gone, is about to be made.
+func (h *history) recreate(i int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.exists[i] = existence{true, true}
@@ -185,7 +185,7 @@ func removeOrMake(t *testing.T, l *daemon, h *history, rng *rand.Rand, i int) bo
 			err = nil
 		}
 	} else {
-		h.remake(i)
+		h.recreate(i)
 		then = existence{mayExist: true}
 		err = l.fan.Write(l.ctx, ref, &sheep.Write{Create: true})
 	}

@@ -40,28 +40,28 @@ type client struct {
 	dev  *native.Disk
 	done chan error
 
-	doubt atomic.Bool // the client takes its next flush for failed
+	maybeLost atomic.Bool // the client takes its next flush for failed
 }
 
-// A doubtingDisk fails the first flush after doubt was set.
-type doubtingDisk struct {
+// A lossyDisk fails the first flush after maybeLost was set.
+type lossyDisk struct {
 	*native.Disk
-	doubt *atomic.Bool
+	maybeLost *atomic.Bool
 }
 
-func (d doubtingDisk) Flush(ctx context.Context) error {
+func (d lossyDisk) Flush(ctx context.Context) error {
 	err := d.Disk.Flush(ctx)
-	if d.doubt.Swap(false) {
+	if d.maybeLost.Swap(false) {
 		return errors.Join(err, errors.New("writes may be lost"))
 	}
 	return err
 }
 
-// doubtAtDisconnects makes the client assume that its unflushed writes end with its connection.
-func (cl *client) doubtAtDisconnects() {
+// assumeLossAtDisconnects makes the client assume that its unflushed writes end with its connection.
+func (cl *client) assumeLossAtDisconnects() {
 	log := cl.cfg.Retries
 	cl.cfg.Retries = func(server string, err error) {
-		cl.doubt.Store(true)
+		cl.maybeLost.Store(true)
 		log(server, err)
 	}
 }
@@ -91,7 +91,7 @@ func (cl *client) start(ctx context.Context, t *testing.T, stop <-chan struct{})
 	cl.dev, cl.done = dev, make(chan error, 1)
 	go func() {
 		defer dev.Close()
-		cl.done <- cl.load.Run(ctx, stop, doubtingDisk{dev, &cl.doubt})
+		cl.done <- cl.load.Run(ctx, stop, lossyDisk{dev, &cl.maybeLost})
 	}()
 }
 

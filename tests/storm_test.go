@@ -80,7 +80,7 @@ func newStorm(t *testing.T, seed uint64) *storm {
 	if driver != "gossip" {
 		// The storm may end all members at once. Nobody then tells the write-back client what
 		// it has lost; see docs/drivers.md.
-		s.clients[1].doubtAtDisconnects()
+		s.clients[1].assumeLossAtDisconnects()
 	}
 	return s
 }

@@ -43,20 +43,20 @@ type DeadlineError struct {
 }
 
 func (e *DeadlineError) Error() string {
-	r := e.Status
+	status := e.Status
 	var b strings.Builder
-	fmt.Fprintf(&b, "%v object %v: given up after %v", r.Op, r.ID, e.Deadline)
-	if r.State != Working {
-		fmt.Fprintf(&b, ", waiting for: %v", r.State)
+	fmt.Fprintf(&b, "%v object %v: given up after %v", status.Op, status.ID, e.Deadline)
+	if status.State != Working {
+		fmt.Fprintf(&b, ", waiting for: %v", status.State)
 	}
-	for _, n := range r.Nodes {
+	for _, n := range status.Nodes {
 		fmt.Fprintf(&b, " %v", n)
 	}
-	if r.Epoch != 0 {
-		fmt.Fprintf(&b, " in epoch %d", r.Epoch)
+	if status.Epoch != 0 {
+		fmt.Fprintf(&b, " in epoch %d", status.Epoch)
 	}
-	if r.Reason != nil {
-		fmt.Fprintf(&b, " (%v)", r.Reason)
+	if status.Reason != nil {
+		fmt.Fprintf(&b, " (%v)", status.Reason)
 	}
 	return b.String()
 }
@@ -87,88 +87,88 @@ func (t *Table) scan(now time.Time) {
 	for i := range t.lists {
 		s := &t.lists[i]
 		s.mu.Lock()
-		for f := s.first; f != nil; f = f.next {
-			if d := f.limit.duration; d != 0 && now.Sub(f.since) >= d && !f.limit.passed() {
-				f.limit.cause.Store(new(f.status(now)))
-				over = append(over, f)
+		for r := s.first; r != nil; r = r.next {
+			if d := r.limit.duration; d != 0 && now.Sub(r.since) >= d && !r.limit.passed() {
+				r.limit.cause.Store(new(r.status(now)))
+				over = append(over, r)
 			}
 		}
 		s.mu.Unlock()
 	}
-	for _, f := range over {
-		f.caller.Visitor.Forget(f.id.VDI())
-		f.limit.cancel(errPassed)
-		close(f.limit.over)
-		t.logDeadline(*f.limit.cause.Load(), f.limit.duration)
+	for _, r := range over {
+		r.caller.Visitor.Forget(r.id.VDI())
+		r.limit.cancel(errPassed)
+		close(r.limit.over)
+		t.logDeadline(*r.limit.cause.Load(), r.limit.duration)
 	}
 }
 
 // logDeadline logs that a client has got an error.
-func (t *Table) logDeadline(r Status, after time.Duration) {
-	args := []any{"op", r.Op, "oid", r.ID, "vdi", r.ID.VDI(), "after", after, "state", r.State, "client", r.Client}
-	if len(r.Nodes) > 0 {
-		args = append(args, "node", r.Nodes)
+func (t *Table) logDeadline(status Status, after time.Duration) {
+	args := []any{"op", status.Op, "oid", status.ID, "vdi", status.ID.VDI(), "after", after, "state", status.State, "client", status.Client}
+	if len(status.Nodes) > 0 {
+		args = append(args, "node", status.Nodes)
 	}
-	if r.Epoch != 0 {
-		args = append(args, "epoch", r.Epoch)
+	if status.Epoch != 0 {
+		args = append(args, "epoch", status.Epoch)
 	}
-	if r.Reason != nil {
-		args = append(args, "err", r.Reason)
+	if status.Reason != nil {
+		args = append(args, "err", status.Reason)
 	}
 	t.cfg.Log.Warn("a client's request was given up at its deadline", args...)
 }
 
-// limit gives f the deadline d, if a client waits for it. f is not in the table yet.
-func (t *Table) limit(f *Request, d time.Duration) {
-	if f.caller.Visitor == nil {
+// limit gives r the deadline d, if a client waits for it. r is not in the table yet.
+func (t *Table) limit(r *Request, d time.Duration) {
+	if r.caller.Visitor == nil {
 		return
 	}
-	present, cancel := context.WithCancelCause(f.caller.Waiting(f.Context))
-	f.caller.Present = present
-	if !f.op.changes() {
-		f.Context = present
+	present, cancel := context.WithCancelCause(r.caller.Waiting(r.Context))
+	r.caller.Present = present
+	if !r.op.changes() {
+		r.Context = present
 	}
-	f.limit.duration, f.limit.cancel, f.limit.over = d, cancel, make(chan struct{})
+	r.limit.duration, r.limit.cancel, r.limit.over = d, cancel, make(chan struct{})
 	t.limited.Add(1)
 }
 
-// unlimit releases the resources of f's deadline.
-func (t *Table) unlimit(f *Request) {
-	f.limit.cancel(nil)
+// unlimit releases the resources of r's deadline.
+func (t *Table) unlimit(r *Request) {
+	r.limit.cancel(nil)
 	t.limited.Add(-1)
 }
 
 // done ends a request and returns what the client gets.
-func (t *Table) done(f *Request, err error) error {
-	limited := f.limit.duration != 0
-	t.leave(f)
+func (t *Table) done(r *Request, err error) error {
+	limited := r.limit.duration != 0
+	t.leave(r)
 	if !limited {
-		return err // another request may use f by now
+		return err // another request may use r by now
 	}
-	return f.limit.outcome(err)
+	return r.limit.outcome(err)
 }
 
 // outcome returns what the client gets for the outcome err of its request.
 func (l *limit) outcome(err error) error {
-	if r := l.cause.Load(); r != nil && err != nil {
-		return &DeadlineError{Status: *r, Deadline: l.duration}
+	if status := l.cause.Load(); status != nil && err != nil {
+		return &DeadlineError{Status: *status, Deadline: l.duration}
 	}
 	return err
 }
 
 // detach runs fn, a change of size bytes, in its own goroutine. It returns when fn has
 // ended or the deadline has passed.
-func (t *Table) detach(f *Request, size int, fn func() error) error {
-	vdi, size := f.id.VDI(), size+changeCost
+func (t *Table) detach(r *Request, size int, fn func() error) error {
+	vdi, size := r.id.VDI(), size+changeCost
 	if t.abandoned.full(vdi) {
-		return t.done(f, fmt.Errorf("%w: %v object %v: %d MiB that were given up are still on their way to VDI %v",
-			sheep.ErrIO, f.op, f.id, maxAbandoned>>20, vdi))
+		return t.done(r, fmt.Errorf("%w: %v object %v: %d MiB that were given up are still on their way to VDI %v",
+			sheep.ErrIO, r.op, r.id, maxAbandoned>>20, vdi))
 	}
 	ended := make(chan error, 1)
 	var left atomic.Bool // set by the client or the change, whichever ends first
 	go func() {
 		err := fn()
-		t.leave(f)
+		t.leave(r)
 		if !left.CompareAndSwap(false, true) {
 			t.abandoned.add(vdi, -size)
 		}
@@ -176,14 +176,14 @@ func (t *Table) detach(f *Request, size int, fn func() error) error {
 	}()
 	select {
 	case err := <-ended:
-		return f.limit.outcome(err)
-	case <-f.limit.over:
+		return r.limit.outcome(err)
+	case <-r.limit.over:
 	}
 	t.abandoned.add(vdi, size)
 	if !left.CompareAndSwap(false, true) {
 		t.abandoned.add(vdi, -size)
 	}
-	return f.limit.outcome(errPassed)
+	return r.limit.outcome(errPassed)
 }
 
 // abandoned counts the bytes of the changes that have outlived their deadlines.

@@ -82,76 +82,76 @@ type Request struct {
 type requestKey struct{}
 
 // Value implements context.Context.
-func (f *Request) Value(key any) any {
+func (r *Request) Value(key any) any {
 	if key == (requestKey{}) {
-		return f
+		return r
 	}
-	return f.Context.Value(key)
+	return r.Context.Value(key)
 }
 
 // Of returns the Request that ctx is for, or nil.
 func Of(ctx context.Context) *Request {
-	if f, ok := ctx.(*Request); ok {
-		return f
+	if r, ok := ctx.(*Request); ok {
+		return r
 	}
-	f, _ := ctx.Value(requestKey{}).(*Request)
-	return f
+	r, _ := ctx.Value(requestKey{}).(*Request)
+	return r
 }
 
 // Waits records what the request waits for. e may be 0, and reason nil.
-func (f *Request) Waits(s State, e sheep.Epoch, reason error) {
-	if f == nil {
+func (r *Request) Waits(s State, e sheep.Epoch, reason error) {
+	if r == nil {
 		return
 	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.state, f.epoch, f.reason = s, e, reason
-	f.asked = f.asked[:0]
-	f.round++
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.state, r.epoch, r.reason = s, e, reason
+	r.asked = r.asked[:0]
+	r.round++
 }
 
 // AsksOwner notes that the request has been sent to the owner of the VDI.
-func (f *Request) AsksOwner(owner sheep.Node) {
-	if f == nil {
+func (r *Request) AsksOwner(owner sheep.Node) {
+	if r == nil {
 		return
 	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.state, f.epoch, f.reason, f.owner = Owner, 0, nil, owner
-	f.asked = append(f.asked[:0], &f.owner)
-	f.self = -1
-	f.round++
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.state, r.epoch, r.reason, r.owner = Owner, 0, nil, owner
+	r.asked = append(r.asked[:0], &r.owner)
+	r.self = -1
+	r.round++
 }
 
 // Asks records that the request waits for the nodes at the given indexes. self is the
 // index of this node, or -1. The Request keeps nodes, so the caller must not change it.
-func (f *Request) Asks(e sheep.Epoch, nodes []sheep.Node, indexes []int, self int) (round uint32) {
-	if f == nil {
+func (r *Request) Asks(e sheep.Epoch, nodes []sheep.Node, indexes []int, self int) (round uint32) {
+	if r == nil {
 		return 0
 	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.state, f.epoch, f.reason, f.self = Peers, e, nil, -1
-	f.asked = f.asked[:0]
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.state, r.epoch, r.reason, r.self = Peers, e, nil, -1
+	r.asked = r.asked[:0]
 	for k, i := range indexes {
-		f.asked = append(f.asked, &nodes[i])
+		r.asked = append(r.asked, &nodes[i])
 		if i == self {
-			f.self = k
+			r.self = k
 		}
 	}
-	f.round++
-	return f.round
+	r.round++
+	return r.round
 }
 
 // Answered records the answer of the k'th node of a round. It ignores earlier rounds.
-func (f *Request) Answered(round uint32, k int) {
-	if f == nil {
+func (r *Request) Answered(round uint32, k int) {
+	if r == nil {
 		return
 	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if round == f.round && k < len(f.asked) {
-		f.asked[k] = nil
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if round == r.round && k < len(r.asked) {
+		r.asked[k] = nil
 	}
 }
 
@@ -168,25 +168,25 @@ type Status struct {
 	GivenUp bool         // the client does not wait any more
 }
 
-// status returns what f is at the time now. The caller holds shard.mu.
-func (f *Request) status(now time.Time) Status {
-	r := Status{Op: f.op, ID: f.id, Client: f.caller.Client, Age: now.Sub(f.since), GivenUp: f.limit.passed()}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	r.State, r.Epoch, r.Reason = f.state, f.epoch, f.reason
+// status returns what r is at the time now. The caller holds shard.mu.
+func (r *Request) status(now time.Time) Status {
+	status := Status{Op: r.op, ID: r.id, Client: r.caller.Client, Age: now.Sub(r.since), GivenUp: r.limit.passed()}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	status.State, status.Epoch, status.Reason = r.state, r.epoch, r.reason
 	own := false
-	for k, n := range f.asked {
+	for k, n := range r.asked {
 		if n != nil {
-			r.Nodes = append(r.Nodes, *n)
-			own = own || k == f.self
+			status.Nodes = append(status.Nodes, *n)
+			own = own || k == r.self
 		}
 	}
 	switch {
-	case r.State != Peers:
-	case len(r.Nodes) == 0:
-		r.State = Working
-	case own && len(r.Nodes) == 1:
-		r.State = Recovery
+	case status.State != Peers:
+	case len(status.Nodes) == 0:
+		status.State = Working
+	case own && len(status.Nodes) == 1:
+		status.State = Recovery
 	}
-	return r
+	return status
 }

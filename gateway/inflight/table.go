@@ -64,9 +64,9 @@ func (t *Table) Slow(age time.Duration) []Status {
 	for i := range t.lists {
 		s := &t.lists[i]
 		s.mu.Lock()
-		for f := s.first; f != nil; f = f.next {
-			if now.Sub(f.since) >= age {
-				slow = append(slow, f.status(now))
+		for r := s.first; r != nil; r = r.next {
+			if now.Sub(r.since) >= age {
+				slow = append(slow, r.status(now))
 			}
 		}
 		s.mu.Unlock()
@@ -77,46 +77,46 @@ func (t *Table) Slow(age time.Duration) []Status {
 
 // enter adds a request to the table, and gives it an arrival time if it has none.
 func (t *Table) enter(ctx context.Context, by *sheep.Caller, op Op, id sheep.ObjectID) *Request {
-	f, ok := t.spare.Get().(*Request)
+	r, ok := t.spare.Get().(*Request)
 	if !ok {
-		f = &Request{shard: &t.lists[t.made.Add(1)%shards]}
+		r = &Request{shard: &t.lists[t.made.Add(1)%shards]}
 	}
-	f.Context, f.op, f.id, f.since = ctx, op, id, time.Now()
-	if f.caller = by.Copy(); f.caller.Origin.Arrived.IsZero() {
-		f.caller.Origin.Arrived = t.pauses.earliest(f.since)
+	r.Context, r.op, r.id, r.since = ctx, op, id, time.Now()
+	if r.caller = by.Copy(); r.caller.Origin.Arrived.IsZero() {
+		r.caller.Origin.Arrived = t.pauses.earliest(r.since)
 	}
 	if d := t.cfg.Deadline(id.VDI()); d > 0 {
-		t.limit(f, d)
+		t.limit(r, d)
 	}
-	s := f.shard
+	s := r.shard
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if f.next = s.first; f.next != nil {
-		f.next.prev = f
+	if r.next = s.first; r.next != nil {
+		r.next.prev = r
 	}
-	s.first = f
-	return f
+	s.first = r
+	return r
 }
 
 // leave ends a request.
-func (t *Table) leave(f *Request) {
-	s := f.shard
+func (t *Table) leave(r *Request) {
+	s := r.shard
 	s.mu.Lock()
-	if f.prev != nil {
-		f.prev.next = f.next
+	if r.prev != nil {
+		r.prev.next = r.next
 	} else {
-		s.first = f.next
+		s.first = r.next
 	}
-	if f.next != nil {
-		f.next.prev = f.prev
+	if r.next != nil {
+		r.next.prev = r.prev
 	}
-	f.next, f.prev = nil, nil
+	r.next, r.prev = nil, nil
 	s.mu.Unlock()
-	if f.limit.duration != 0 {
-		t.unlimit(f)
-		return // the client still reads its outcome, so f is not reused
+	if r.limit.duration != 0 {
+		t.unlimit(r)
+		return // the client still reads its outcome, so r is not reused
 	}
-	f.Waits(Working, 0, nil)
-	f.Context, f.caller = context.Background(), sheep.Caller{}
-	t.spare.Put(f)
+	r.Waits(Working, 0, nil)
+	r.Context, r.caller = context.Background(), sheep.Caller{}
+	t.spare.Put(r)
 }

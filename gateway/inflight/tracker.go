@@ -26,21 +26,21 @@ func (t *Table) Track(next Objects) Tracker { return Tracker{t, next} }
 
 // Read implements sheep.Objects. The deadline cancels a read.
 func (t Tracker) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) error {
-	f := t.table.enter(ctx, ref.Caller, Read, ref.ID)
-	ref.Caller = &f.caller
-	return t.table.done(f, t.next.Read(f, ref, p, off))
+	r := t.table.enter(ctx, ref.Caller, Read, ref.ID)
+	ref.Caller = &r.caller
+	return t.table.done(r, t.next.Read(r, ref, p, off))
 }
 
 // Write implements sheep.Objects. A write that has begun outlives its deadline, with a
 // copy of w.
 func (t Tracker) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
-	f := t.table.enter(ctx, ref.Caller, Write, ref.ID)
-	ref.Caller = &f.caller
-	if f.limit.duration == 0 {
-		return t.table.done(f, t.next.Write(f, ref, w))
+	r := t.table.enter(ctx, ref.Caller, Write, ref.ID)
+	ref.Caller = &r.caller
+	if r.limit.duration == 0 {
+		return t.table.done(r, t.next.Write(r, ref, w))
 	}
 	own := cloneWrite(w)
-	return t.table.detach(f, len(own.Data), func() error { return t.next.Write(f, ref, own) })
+	return t.table.detach(r, len(own.Data), func() error { return t.next.Write(r, ref, own) })
 }
 
 func cloneWrite(w *sheep.Write) *sheep.Write {
@@ -60,12 +60,12 @@ func (t Tracker) Remove(ctx context.Context, ref sheep.Ref) error {
 // Change tracks a change that sheep.Objects has no method for. fn may go on after the
 // deadline has made Change return.
 func (t Tracker) Change(ctx context.Context, op Op, ref sheep.Ref, fn func(context.Context, sheep.Ref) error) error {
-	f := t.table.enter(ctx, ref.Caller, op, ref.ID)
-	ref.Caller = &f.caller
-	if f.limit.duration == 0 {
-		return t.table.done(f, fn(f, ref))
+	r := t.table.enter(ctx, ref.Caller, op, ref.ID)
+	ref.Caller = &r.caller
+	if r.limit.duration == 0 {
+		return t.table.done(r, fn(r, ref))
 	}
-	return t.table.detach(f, 0, func() error { return fn(f, ref) })
+	return t.table.detach(r, 0, func() error { return fn(r, ref) })
 }
 
 // Flush implements sheep.Flusher for a flush that no client waits for.
@@ -73,6 +73,6 @@ func (t Tracker) Flush(ctx context.Context, vdi sheep.VDIID) error { return t.Fl
 
 // FlushFor flushes on behalf of a client. The deadline cancels a flush.
 func (t Tracker) FlushFor(ctx context.Context, by *sheep.Caller, vdi sheep.VDIID) error {
-	f := t.table.enter(ctx, by, Flush, sheep.InodeObject(vdi))
-	return t.table.done(f, t.next.Flush(f, vdi))
+	r := t.table.enter(ctx, by, Flush, sheep.InodeObject(vdi))
+	return t.table.done(r, t.next.Flush(r, vdi))
 }

@@ -39,7 +39,7 @@ func (n *node) recreate(ctx context.Context, id, from sheep.ObjectID) error {
 		return err
 	}
 	n.log.Warn("an administrator has accepted the loss of an object, which has been made anew", "oid", id, "vdi", id.VDI(),
-		"from", from, "err", why)
+		"source_oid", from, "err", why)
 	return nil
 }
 

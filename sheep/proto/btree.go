@@ -10,7 +10,7 @@ import (
 // The shape of the B-tree that maps a hyper volume. The root lies at MapOffset in the
 // inode. Each leaf has an object of its own. In a small tree the root is the only leaf.
 const (
-	BTreeMagic      = 0x6274
+	btreeMagic      = 0x6274
 	BTreeHeaderSize = 8
 	BTreeLeafDepth  = 1
 	BTreeRootDepth  = 2 // of a root whose leaves are objects
@@ -63,7 +63,7 @@ func DecodeBTreeHeader(b []byte) (BTreeHeader, error) {
 		return BTreeHeader{}, short("B-tree header", len(b), BTreeHeaderSize)
 	}
 	le := binary.LittleEndian
-	if magic := le.Uint16(b); magic != BTreeMagic {
+	if magic := le.Uint16(b); magic != btreeMagic {
 		return BTreeHeader{}, fmt.Errorf("%w: B-tree node with magic %#x", ErrMalformed, magic)
 	}
 	h := BTreeHeader{Depth: le.Uint16(b[2:]), Entries: le.Uint32(b[4:])}
@@ -80,7 +80,7 @@ func DecodeBTreeHeader(b []byte) (BTreeHeader, error) {
 // Append appends the header's 8 bytes to b.
 func (h BTreeHeader) Append(b []byte) []byte {
 	le := binary.LittleEndian
-	b = le.AppendUint16(b, BTreeMagic)
+	b = le.AppendUint16(b, btreeMagic)
 	b = le.AppendUint16(b, h.Depth)
 	return le.AppendUint32(b, h.Entries)
 }

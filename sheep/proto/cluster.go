@@ -117,8 +117,8 @@ func (c ClusterInfo) Append(b []byte) []byte {
 	return append(b, make([]byte, (MaxNodes-len(nodes))*NodeSize)...)
 }
 
-// EpochRecordHead is the length of an epoch record without nodes.
-const EpochRecordHead = 48
+// epochRecordHead is the length of an epoch record without nodes.
+const epochRecordHead = 48
 
 // An EpochRecord is one of the records that STAT_CLUSTER returns, newest
 // first. Only the first has the cluster's parameters. With no room for nodes
@@ -149,7 +149,7 @@ type EpochRecord struct {
 }
 
 // EpochRecordSize returns the length of a record with room for slots nodes.
-func EpochRecordSize(slots int) int { return EpochRecordHead + slots*NodeSize }
+func EpochRecordSize(slots int) int { return epochRecordHead + slots*NodeSize }
 
 // DecodeEpochRecord decodes the record with room for slots nodes at the start
 // of b.
@@ -165,7 +165,7 @@ func DecodeEpochRecord(b []byte, slots int) (EpochRecord, error) {
 	if n > uint32(slots) {
 		return EpochRecord{}, fmt.Errorf("%w: epoch record of %d nodes in %d slots", ErrMalformed, n, slots)
 	}
-	nodes, err := DecodeNodes(b[EpochRecordHead:][:n*NodeSize])
+	nodes, err := DecodeNodes(b[epochRecordHead:][:n*NodeSize])
 	if err != nil {
 		return EpochRecord{}, err
 	}

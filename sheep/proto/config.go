@@ -11,7 +11,7 @@ import (
 // The size of the store's configuration and the version of its format that C
 // writes and accepts.
 const (
-	StoreConfigSize = 40
+	storeConfigSize = 40
 	StoreVersion    = 6
 	StoreNameSize   = 16
 )
@@ -42,8 +42,8 @@ type StoreConfig struct {
 
 // DecodeStoreConfig decodes b, the whole file. The caller checks the version.
 func DecodeStoreConfig(b []byte) (StoreConfig, error) {
-	if len(b) != StoreConfigSize {
-		return StoreConfig{}, short("store config", len(b), StoreConfigSize)
+	if len(b) != storeConfigSize {
+		return StoreConfig{}, short("store config", len(b), storeConfigSize)
 	}
 	le := binary.LittleEndian
 	return StoreConfig{

@@ -157,7 +157,6 @@ func FuzzBodies(f *testing.F) {
 		checkBody(t, b, proto.DecodePeerBody)
 		checkBody(t, b, proto.DecodeReportBody)
 		r := [28]byte(b[:])
-		checkReply(t, r, proto.DecodeObjectReply, pad(1, 3), pad(12, 16))
 		checkReply(t, r, proto.DecodeVDIReply, pad(0, 4), pad(14, 14))
 		checkReply(t, r, proto.DecodeNodeReply, pad(8, 4))
 		checkReply(t, r, proto.DecodeHashReply, pad(0, 4), pad(24, 4))

@@ -69,8 +69,6 @@ func TestBodies(t *testing.T) {
 			Len: 0x31323334, Size: 0x41424344, Copies: 0x51, CopyPolicy: 0x52, Bits: proto.PeerZero | proto.PeerCreate}.Body()),
 			[]span{{16, "0807060504030201"}, {24, "1817161514131211"}, {32, "24232221"}, {36, "34333231"},
 				{40, "44434241"}, {44, "5152"}, {46, "1100"}}},
-		{"object response", response(proto.ObjectReply{Copies: 0x21, Off: 0x0102030405060708}.Body()),
-			[]span{{20, "21"}, {24, "0807060504030201"}}},
 		{"VDI response", response(proto.VDIReply{VDI: 0x111213, Attr: 0x21222324, Copies: 0x31, BlockShift: 0x32}.Body()),
 			[]span{{24, "131211"}, {28, "24232221"}, {32, "3132"}}},
 		{"node response", response(proto.NodeReply{Nodes: 0x11121314, Peer: 0x31323334, Size: 0x0102030405060708, Free: 0x2122232425262728}.Body()),

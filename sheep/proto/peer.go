@@ -16,7 +16,7 @@ type PeerBits uint16
 const (
 	PeerCreate   PeerBits = 1  // the write makes the object, replacing one that exists
 	PeerDurable  PeerBits = 2  // answer when it is on stable storage
-	PeerRecovery PeerBits = 4  // read even a suspect copy, and never wait
+	PeerRecovery PeerBits = 4  // read even an unverified copy, and never wait
 	PeerCOW      PeerBits = 8  // owner write: the data starts with a COWPrefix
 	PeerZero     PeerBits = 16 // Len bytes are to be zeroed; there is no data
 	PeerRefuse   PeerBits = 32 // sheep.StaleReject

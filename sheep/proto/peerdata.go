@@ -63,11 +63,11 @@ func (c COWPrefix) Ref() (sheep.Ref, error) {
 	return PeerBody{ID: c.ID, Size: c.Size, Copies: c.Copies, CopyPolicy: c.CopyPolicy}.Ref(0)
 }
 
-// HelloSize is the length of a Hello, HelloMagic its first four bytes as a
+// HelloSize is the length of a Hello, helloMagic its first four bytes as a
 // number.
 const (
 	HelloSize  = 104
-	HelloMagic = 0x50454853 // "SHEP"
+	helloMagic = 0x50454853 // "SHEP"
 )
 
 // A Hello is the data of the first request on every connection between
@@ -93,7 +93,7 @@ func DecodeHello(b []byte) (Hello, error) {
 		return Hello{}, short("hello", len(b), HelloSize)
 	}
 	le := binary.LittleEndian
-	if magic := le.Uint32(b[0:]); magic != HelloMagic {
+	if magic := le.Uint32(b[0:]); magic != helloMagic {
 		return Hello{}, fmt.Errorf("%w: hello with magic %#x", ErrMalformed, magic)
 	}
 	node, err := DecodeNode(b[24:])
@@ -111,7 +111,7 @@ func DecodeHello(b []byte) (Hello, error) {
 // Append appends the 104 bytes of h to b.
 func (h Hello) Append(b []byte) []byte {
 	le := binary.LittleEndian
-	b = le.AppendUint32(b, HelloMagic)
+	b = le.AppendUint32(b, helloMagic)
 	b = le.AppendUint32(b, h.Version)
 	b = le.AppendUint64(b, uint64(h.Incarnation))
 	b = le.AppendUint64(b, h.Ctime)

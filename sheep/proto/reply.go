@@ -6,34 +6,9 @@ import (
 	"sheepdog/sheep"
 )
 
-// An ObjectReply is the body of the responses to object requests. C leaves it
-// zero.
-//
-//	offset  size  field (offsets from the start of the body, header offset 20)
-//	     0     1  copies
-//	     1     3  reserved
-//	     4     8  offset
-//	    12    16  padding
-type ObjectReply struct {
-	Copies uint8
-	Off    uint64
-}
-
-// DecodeObjectReply decodes b.
-func DecodeObjectReply(b [28]byte) ObjectReply {
-	return ObjectReply{Copies: b[0], Off: binary.LittleEndian.Uint64(b[4:])}
-}
-
-// Body returns the bytes of o.
-func (o ObjectReply) Body() (b [28]byte) {
-	b[0] = o.Copies
-	binary.LittleEndian.PutUint64(b[4:], o.Off)
-	return b
-}
-
 // A VDIReply is the body of the responses to the requests with a VDIBody.
 //
-//	offset  size  field
+//	offset  size  field (offsets from the start of the body, header offset 20)
 //	     0     4  reserved
 //	     4     4  VDI; of GET_VDI_ATTR the hash of the name
 //	     8     4  attribute id

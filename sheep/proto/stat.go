@@ -154,8 +154,8 @@ func (t Throttle) Duration() time.Duration {
 
 // Sizes of the disk table.
 const (
-	MaxDisks      = 64
-	DiskTableSize = MaxDisks*diskSize + 8
+	maxDisks      = 64
+	DiskTableSize = maxDisks*diskSize + 8
 
 	diskSize     = 4120
 	diskPathSize = 4096
@@ -180,7 +180,7 @@ type Disk struct {
 // 64 entries, then four bytes of count and four of padding.
 func AppendDiskTable(b []byte, disks []Disk) []byte {
 	le := binary.LittleEndian
-	disks = disks[:min(len(disks), MaxDisks)]
+	disks = disks[:min(len(disks), maxDisks)]
 	for _, d := range disks {
 		b = le.AppendUint32(b, d.Index)
 		b = append(b, 0, 0, 0, 0)
@@ -188,7 +188,7 @@ func AppendDiskTable(b []byte, disks []Disk) []byte {
 		b = le.AppendUint64(b, d.Used)
 		b = appendPadded(b, d.Path, diskPathSize)
 	}
-	b = append(b, make([]byte, (MaxDisks-len(disks))*diskSize)...)
+	b = append(b, make([]byte, (maxDisks-len(disks))*diskSize)...)
 	b = le.AppendUint32(b, uint32(len(disks)))
 	return append(b, 0, 0, 0, 0)
 }
@@ -199,8 +199,8 @@ func DecodeDiskTable(b []byte) ([]Disk, error) {
 		return nil, short("disk table", len(b), DiskTableSize)
 	}
 	le := binary.LittleEndian
-	n := le.Uint32(b[MaxDisks*diskSize:])
-	if n > MaxDisks {
+	n := le.Uint32(b[maxDisks*diskSize:])
+	if n > maxDisks {
 		return nil, fmt.Errorf("%w: table of %d disks", ErrMalformed, n)
 	}
 	disks := make([]Disk, n)

@@ -10,7 +10,7 @@
 //
 // ChooseCopy decides which copy is right, for dog too: the majority wins, else the newest
 // write epoch. In a tie the scrub overwrites nothing and lists the object for an operator.
-// The primary of an erasure-coded object judges its strips, and the scrub counts the result.
+// The primary of an erasure-coded object checks its strips, and the scrub counts the result.
 //
 // The scrub pauses while any node is in recovery. It keeps to a rate and to its hours,
 // gives way to clients, and resumes after a restart.

@@ -139,13 +139,13 @@ func failNth(t *testing.T, n int, errno error) bool {
 // something else.
 func play(t *testing.T, s *store.Store, m *model) {
 	t.Helper()
-	doubtful := map[sheep.ObjectID]bool{}
+	uncertain := map[sheep.ObjectID]bool{}
 	rng := rand.New(rand.NewPCG(7, 7))
 	note := func(id sheep.ObjectID, err error) bool {
 		if err == nil {
 			return true
 		}
-		doubtful[id] = true
+		uncertain[id] = true
 		if !errors.Is(err, sheep.ErrIO) && !errors.Is(err, sheep.ErrNoSpace) {
 			t.Errorf("%v: got error %v, want %v or %v", id, err, sheep.ErrIO, sheep.ErrNoSpace)
 		}
@@ -153,14 +153,14 @@ func play(t *testing.T, s *store.Store, m *model) {
 	}
 	for step := range 30 {
 		id := sheep.DataObject(1, uint32(step%5))
-		if doubtful[id] {
+		if uncertain[id] {
 			continue
 		}
 		w := worker{t: t, s: s, m: m, rng: rng, vdi: 1}
 		now := m.now(id)
 		switch {
 		case step%11 == 10:
-			if s.Flush(t.Context(), 1) == nil && len(doubtful) == 0 {
+			if s.Flush(t.Context(), 1) == nil && len(uncertain) == 0 {
 				w.settleAll()
 			}
 		case !now.exists && step%2 == 0 || step == 20:
@@ -188,7 +188,7 @@ func play(t *testing.T, s *store.Store, m *model) {
 	}
 }
 
-// tryWrite is write that lets note judge the error.
+// tryWrite is write that lets note classify the error.
 func (w *worker) tryWrite(id sheep.ObjectID, to version, note func(sheep.ObjectID, error) bool) {
 	c := w.change(!to.exists)
 	if !to.exists {

@@ -34,11 +34,11 @@ import (
 
 // Defaults of Config.
 const (
-	// DefaultMaxIntents is a compromise. A write to an object that the intent log does
+	// defaultMaxIntents is a compromise. A write to an object that the intent log does
 	// not name waits for the journal. But when a node has left, the first flush waits
 	// until all objects that the log names are compared, 10 to 20 ms for each.
-	DefaultMaxIntents = 4096
-	DefaultFlushAge   = 5 * time.Second
+	defaultMaxIntents = 4096
+	defaultFlushAge   = 5 * time.Second
 )
 
 // Bounds of the number of files that are kept open.
@@ -105,10 +105,10 @@ func (c Config) withDefaults() Config {
 		c.SegmentSize = journal.DefaultSegmentSize
 	}
 	if c.MaxIntents == 0 {
-		c.MaxIntents = DefaultMaxIntents
+		c.MaxIntents = defaultMaxIntents
 	}
 	if c.Trash == 0 {
-		c.Trash = DefaultTrash
+		c.Trash = defaultTrash
 	}
 	if c.Segments == 0 {
 		c.Segments = journal.DefaultSegments
@@ -120,7 +120,7 @@ func (c Config) withDefaults() Config {
 	_ = unix.Getrlimit(unix.RLIMIT_NOFILE, &limit) // the runtime has raised the soft limit to the hard one
 	c.Handles = handles(c.Handles, limit.Cur)
 	if c.FlushAge == 0 {
-		c.FlushAge = DefaultFlushAge
+		c.FlushAge = defaultFlushAge
 	}
 	return c
 }

@@ -33,8 +33,8 @@ import (
 // A family that is being restored stays, or the restore's own writes would evict it. If
 // the trash fails, the store removes objects for good.
 
-// DefaultTrash is how long the trash keeps deleted objects.
-const DefaultTrash = 24 * time.Hour
+// defaultTrash is how long the trash keeps deleted objects.
+const defaultTrash = 24 * time.Hour
 
 // expireEvery is how often the store looks for expired objects in the trash.
 const expireEvery = time.Minute

@@ -352,11 +352,11 @@ func TestPurgedMeansPurgedAfterACrash(t *testing.T) {
 // none or the new one, as after any removal, and the trash has the old one or nothing.
 func TestTheTrashRevivesNothing(t *testing.T) {
 	for _, size := range []int{16 << 10, 100 << 10} { // with and without a record of the content
-		t.Run(fmt.Sprintf("%d bytes", size), func(t *testing.T) { trashAndRemake(t, size) })
+		t.Run(fmt.Sprintf("%d bytes", size), func(t *testing.T) { trashAndRecreate(t, size) })
 	}
 }
 
-func trashAndRemake(t *testing.T, size int) {
+func trashAndRecreate(t *testing.T, size int) {
 	id := sheep.DataObject(1, 0)
 	old, renewed := make([]byte, modelSize), make([]byte, modelSize)
 	copy(old, bytes.Repeat([]byte{1}, size))

@@ -96,8 +96,8 @@ func (p *peering) advance(ctx context.Context, v sheep.StripVersion) error {
 // rebuild gives a current strip to each of the holders that has none. No node of the map
 // loses its strip by that.
 func (p *peering) rebuild(ctx context.Context, holders []int) error {
-	lacking := without(holders, p.Nodes)
-	if len(lacking) == 0 {
+	missing := without(holders, p.Nodes)
+	if len(missing) == 0 {
 		return nil
 	}
 	if err := p.service.rebuilds.Acquire(ctx, 1); err != nil {
@@ -108,7 +108,7 @@ func (p *peering) rebuild(ctx context.Context, holders []int) error {
 	defer r.release()
 	req.Write.Data = p.Append(nil)
 	assigned := assign(p.Nodes, p.holders)
-	for _, node := range lacking {
+	for _, node := range missing {
 		req.Index = uint8(slices.Index(assigned, node))
 		r.add(node, req)
 	}

@@ -20,8 +20,8 @@ const (
 	roundsInRow = 4         // batches that one caller writes before a goroutine takes over
 )
 
-// ErrClosed is what messages end with that were sent to a closed Writer.
-var ErrClosed = errors.New("connection closed")
+// errClosed is what messages end with that were sent to a closed Writer.
+var errClosed = errors.New("connection closed")
 
 // Sent is told when the bytes of a message have been handed to the socket, or
 // never will be. The message's payload belongs to its sender again then. Sent
@@ -144,10 +144,10 @@ func (w *Writer) Drain() {
 
 // Close closes the connection and returns when no goroutine of the Writer and
 // no payload is in use any more. Messages not yet written end with err, or
-// ErrClosed if that is nil. Only the first error counts.
+// errClosed if that is nil. Only the first error counts.
 func (w *Writer) Close(err error) {
 	if err == nil {
-		err = ErrClosed
+		err = errClosed
 	}
 	w.Fail(err)
 	w.mu.Lock()

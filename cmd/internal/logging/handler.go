@@ -100,7 +100,7 @@ func (h *Handler) Handle(_ context.Context, r slog.Record) error {
 	}
 	b = append(b, '\n')
 	*buf = b
-	return h.sink.Emit(SeverityOf(r.Level), b)
+	return h.sink.Emit(severityOf(r.Level), b)
 }
 
 // WithAttrs returns a handler that adds attrs to every record.
@@ -146,7 +146,7 @@ func (h *Handler) appendServer(b []byte, r slog.Record, p callSite, msg string) 
 		b = r.Time.AppendFormat(b, time.Stamp)
 		b = append(b, ' ')
 	}
-	s, on, off := SeverityOf(r.Level), "", ""
+	s, on, off := severityOf(r.Level), "", ""
 	if h.opts.Colour {
 		on, off = colour(s), "\x1b[0m"
 	}

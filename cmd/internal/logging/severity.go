@@ -22,8 +22,8 @@ const (
 	Debug   Severity = 7
 )
 
-// ErrSeverity says that a number or word is no severity.
-var ErrSeverity = errors.New("no such log level")
+// errSeverity says that a number or word is no severity.
+var errSeverity = errors.New("no such log level")
 
 // severities is indexed by Severity. name is for the command line, word for log lines,
 // and about for the help.
@@ -43,18 +43,18 @@ var severities = [...]struct {
 	{"debug", "DEBUG", slog.LevelDebug, "every step, for developers"},
 }
 
-// ParseSeverity returns the severity with the name. The error matches ErrSeverity.
+// ParseSeverity returns the severity with the name. The error matches errSeverity.
 func ParseSeverity(name string) (Severity, error) {
 	for i, s := range severities {
 		if s.name == name {
 			return Severity(i), nil
 		}
 	}
-	return 0, fmt.Errorf("%w: %q", ErrSeverity, name)
+	return 0, fmt.Errorf("%w: %q", errSeverity, name)
 }
 
-// SeverityOf maps a slog level to a severity. It rounds towards the less severe one.
-func SeverityOf(level slog.Level) Severity {
+// severityOf maps a slog level to a severity. It rounds towards the less severe one.
+func severityOf(level slog.Level) Severity {
 	for i, s := range severities {
 		if level >= s.level {
 			return Severity(i)
@@ -88,13 +88,13 @@ type Threshold struct {
 }
 
 // Severity returns the least severe severity that is kept.
-func (t *Threshold) Severity() Severity { return SeverityOf(t.level.Level()) }
+func (t *Threshold) Severity() Severity { return severityOf(t.level.Level()) }
 
 // Set makes the log keep s and all worse severities. For an invalid s the error
-// matches ErrSeverity.
+// matches errSeverity.
 func (t *Threshold) Set(s Severity) error {
 	if !s.Valid() {
-		return fmt.Errorf("%w: %d", ErrSeverity, int(s))
+		return fmt.Errorf("%w: %d", errSeverity, int(s))
 	}
 	t.level.Set(s.Level())
 	return nil

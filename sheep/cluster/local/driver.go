@@ -19,9 +19,9 @@ import (
 	"sheepdog/sheep/cluster/internal/boottime"
 )
 
-// DefaultPath is the path of a cluster that was given none, the same as C
+// defaultPath is the path of a cluster that was given none, the same as C
 // Sheepdog's.
-const DefaultPath = "/tmp/sheepdog_shm"
+const defaultPath = "/tmp/sheepdog_shm"
 
 // Config tunes a Driver. All members of a cluster must have the same.
 type Config struct {
@@ -111,10 +111,10 @@ type write struct {
 	done chan struct{} // closed when it is read back; may be nil
 }
 
-// New returns a driver for the cluster that path names, or DefaultPath.
+// New returns a driver for the cluster that path names, or defaultPath.
 func New(path string, cfg Config) *Driver {
 	if path == "" {
-		path = DefaultPath
+		path = defaultPath
 	}
 	return &Driver{
 		path:    path,

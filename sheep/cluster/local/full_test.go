@@ -10,7 +10,7 @@ import (
 )
 
 // A bulky machine has a state that needs much room.
-type bulky struct{ *teller }
+type bulky struct{ *spyMachine }
 
 func (bulky) Snapshot() []byte { return make([]byte, 100<<10) }
 
@@ -19,7 +19,7 @@ func (bulky) Snapshot() []byte { return make([]byte, 100<<10) }
 func TestFullDiskEndsNobody(t *testing.T) {
 	disk := powerfs.ForTest(t)
 	d := New(disk.Dir()+"/cluster", Config{MaxLog: 64 << 10})
-	m := bulky{&teller{entries: make(chan cluster.Entry, 1000)}}
+	m := bulky{&spyMachine{entries: make(chan cluster.Entry, 1000)}}
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	go func() {

@@ -15,14 +15,14 @@ import (
 	"sheepdog/sheep/cluster/internal/boottime"
 )
 
-// A teller is a machine that tells what it is told.
-type teller struct {
+// A spyMachine is a machine that passes its entries to the test.
+type spyMachine struct {
 	entries  chan cluster.Entry
 	restored []uint64
 	refuse   bool // snapshots
 }
 
-func (m *teller) Restore(index uint64, snapshot []byte) error {
+func (m *spyMachine) Restore(index uint64, snapshot []byte) error {
 	if m.refuse && len(snapshot) > 0 {
 		return sheep.ErrVersion
 	}
@@ -30,13 +30,13 @@ func (m *teller) Restore(index uint64, snapshot []byte) error {
 	return nil
 }
 
-func (m *teller) Apply(e cluster.Entry) { m.entries <- e }
-func (m *teller) Snapshot() []byte      { return []byte("snapshot") }
+func (m *spyMachine) Apply(e cluster.Entry) { m.entries <- e }
+func (m *spyMachine) Snapshot() []byte      { return []byte("snapshot") }
 
 // started runs a driver until the test ends.
 type started struct {
 	*Driver
-	machine *teller
+	machine *spyMachine
 	cancel  context.CancelFunc
 	done    chan error
 }
@@ -45,7 +45,7 @@ func startDriver(t *testing.T, path string, inc sheep.Incarnation, cfg Config) *
 	t.Helper()
 	s := &started{
 		Driver:  New(path, cfg),
-		machine: &teller{entries: make(chan cluster.Entry, 1000)},
+		machine: &spyMachine{entries: make(chan cluster.Entry, 1000)},
 		done:    make(chan error, 1),
 	}
 	ctx, cancel := context.WithCancel(context.Background())
@@ -106,7 +106,7 @@ func TestDirectoryThatCannotBeTrustedIsRefused(t *testing.T) {
 			if test.want == "no such file" {
 				path = filepath.Join(path, "sub")
 			}
-			err := New(path, Config{}).Run(t.Context(), cluster.Self{Incarnation: 1}, &teller{})
+			err := New(path, Config{}).Run(t.Context(), cluster.Self{Incarnation: 1}, &spyMachine{})
 			if err == nil || !strings.Contains(err.Error(), test.want) {
 				t.Errorf("Run returned %v, want %q", err, test.want)
 			}
@@ -236,13 +236,13 @@ func TestLogOfAnotherVersionIsReplacedUnlessItIsUsed(t *testing.T) {
 	if err := other.use(); err != nil {
 		t.Fatal(err)
 	}
-	err = New(path, Config{}).Run(t.Context(), cluster.Self{Incarnation: 1}, &teller{refuse: true})
+	err = New(path, Config{}).Run(t.Context(), cluster.Self{Incarnation: 1}, &spyMachine{refuse: true})
 	if err == nil || !strings.Contains(err.Error(), "other processes use") {
 		t.Errorf("Run returned %v", err)
 	}
 	other.close()
 	s := &started{Driver: New(path, Config{}), done: make(chan error, 1)}
-	s.machine = &teller{entries: make(chan cluster.Entry, 10), refuse: true}
+	s.machine = &spyMachine{entries: make(chan cluster.Entry, 10), refuse: true}
 	ctx, cancel := context.WithCancel(t.Context())
 	go func() { s.done <- s.Run(ctx, cluster.Self{Incarnation: 2, Hello: []byte("x")}, s.machine) }()
 	if e := <-s.machine.entries; e.Kind != cluster.EntryJoin || e.Member != 2 {
@@ -272,7 +272,7 @@ func TestUnhealthyMemberIsExpelled(t *testing.T) {
 	a := startDriver(t, path, 1, cfg)
 	a.joined(t)
 	sick := New(path, cfg)
-	m := &teller{entries: make(chan cluster.Entry, 10)}
+	m := &spyMachine{entries: make(chan cluster.Entry, 10)}
 	err := sick.Run(t.Context(), cluster.Self{Incarnation: 2, Health: func() error { return errors.New("disk hangs") }}, m)
 	if err == nil || !strings.Contains(err.Error(), "no heartbeat") {
 		t.Errorf("Run returned %v", err)
@@ -392,7 +392,7 @@ func TestGenerationsMayChangeFast(t *testing.T) {
 
 // A hanging machine does not come back from a message before it is released.
 type hanging struct {
-	teller
+	spyMachine
 	released chan struct{}
 }
 

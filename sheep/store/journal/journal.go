@@ -45,9 +45,9 @@ import (
 const (
 	DefaultSegmentSize = 32 << 20
 	DefaultSegments    = 4
-	MinSegmentSize     = 256 << 10
-	MaxSegmentSize     = 1 << 30
-	MinSegments        = 2
+	minSegmentSize     = 256 << 10
+	maxSegmentSize     = 1 << 30
+	minSegments        = 2
 
 	bufferSize = 1 << 20 // more than this waits for the committer
 	pageSize   = 4096    // writes end at multiples of this

@@ -26,12 +26,12 @@ func newJournal(fs vfs.FS, dir string, cfg Config) (*Journal, error) {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	if cfg.SegmentSize < MinSegmentSize || cfg.SegmentSize > MaxSegmentSize || cfg.SegmentSize%pageSize != 0 {
+	if cfg.SegmentSize < minSegmentSize || cfg.SegmentSize > maxSegmentSize || cfg.SegmentSize%pageSize != 0 {
 		return nil, fmt.Errorf("journal: segment of %d bytes: not a multiple of %d from %d to %d",
-			cfg.SegmentSize, pageSize, MinSegmentSize, MaxSegmentSize)
+			cfg.SegmentSize, pageSize, minSegmentSize, maxSegmentSize)
 	}
-	if cfg.Segments < MinSegments {
-		return nil, fmt.Errorf("journal: %d segments: at least %d are needed", cfg.Segments, MinSegments)
+	if cfg.Segments < minSegments {
+		return nil, fmt.Errorf("journal: %d segments: at least %d are needed", cfg.Segments, minSegments)
 	}
 	j := &Journal{
 		fs:        fs,
@@ -124,7 +124,7 @@ func (j *Journal) firstSegment() (*segment, error) {
 // resize makes and removes free segments until their number and size match the
 // configuration.
 func (j *Journal) resize() error {
-	want, least := j.cfg.Segments, MinSegments
+	want, least := j.cfg.Segments, minSegments
 	if j.cur != nil {
 		want, least = want-1, least-1
 	}

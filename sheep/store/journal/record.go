@@ -40,7 +40,7 @@ func (k Kind) headerSize() int {
 	if k.OfStrip() {
 		return StripHeaderSize
 	}
-	return RecordHeaderSize
+	return recordHeaderSize
 }
 
 func (k Kind) String() string {
@@ -75,8 +75,8 @@ func (k Kind) String() string {
 
 // Sizes of records.
 const (
-	RecordHeaderSize = 32
-	StripHeaderSize  = RecordHeaderSize + 8 + sheep.StripVersionSize
+	recordHeaderSize = 32
+	StripHeaderSize  = recordHeaderSize + 8 + sheep.StripVersionSize
 	MaxData          = 64 << 10 // bytes of data in one record
 )
 
@@ -134,7 +134,7 @@ func (r *Record) Append(b []byte) []byte {
 // DecodeRecord decodes the record at the start of b and returns its length.
 // The record's data is part of b.
 func DecodeRecord(b []byte) (Record, int, error) {
-	if len(b) < RecordHeaderSize {
+	if len(b) < recordHeaderSize {
 		return Record{}, 0, fmt.Errorf("%w: record of %d bytes", ErrMalformed, len(b))
 	}
 	le := binary.LittleEndian

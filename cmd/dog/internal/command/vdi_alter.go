@@ -26,7 +26,7 @@ type conversion struct {
 	s      *session
 	target sheep.Policy
 
-	// survey sets these.
+	// inspect sets these.
 	head    *proto.InodeHeader
 	current sheep.Policy // of head
 	old     sheep.Policy // of head, or else of an object, that differs from target; or target
@@ -41,7 +41,7 @@ func vdiAlterCopy(ctx context.Context, s *session) error {
 		s.print("The vdi's redundancy level is not specified, use %d as default.\n", defaultCopies)
 		c.target = sheep.Replicated(defaultCopies)
 	}
-	if err := c.survey(ctx); err != nil {
+	if err := c.inspect(ctx); err != nil {
 		return also(err, "Reading %s's vdi object failure.", s.name())
 	}
 	old := c.old
@@ -64,8 +64,8 @@ func vdiAlterCopy(ctx context.Context, s *session) error {
 	return c.deleteSnapshots(ctx, tags, c.mayHaveNativeClient(ctx, older))
 }
 
-// survey finds the working VDI, and what is left to do.
-func (c *conversion) survey(ctx context.Context) (err error) {
+// inspect finds the working VDI, and what is left to do.
+func (c *conversion) inspect(ctx context.Context) (err error) {
 	if c.head, err = c.s.open(ctx, c.s.name(), remote.Version{}); err != nil {
 		return err
 	}
@@ -105,7 +105,7 @@ func (c *conversion) confirm() error {
 	return s.confirm(caution("Caution! Changing VDI's redundancy level will affect", "the VDI itself only and trigger recovery.", sure))
 }
 
-// run converts until a survey finds nothing left. Each pass takes a snapshot of its own,
+// run converts until inspect finds nothing left. Each pass takes a snapshot of its own,
 // which keeps every object that the pass replaces.
 func (c *conversion) run(ctx context.Context) error {
 	for s := c.s; c.old != c.target; {
@@ -121,7 +121,7 @@ func (c *conversion) run(ctx context.Context) error {
 			}
 			return f.and("%s is intact and partly converted: the same command goes on from here.", s.name())
 		}
-		if err := c.survey(ctx); err != nil {
+		if err := c.inspect(ctx); err != nil {
 			return err
 		}
 		if c.current != c.target {

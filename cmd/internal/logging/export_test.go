@@ -1,0 +1,6 @@
+package logging
+
+var (
+	ErrSeverity = errSeverity
+	SeverityOf  = severityOf
+)

@@ -1,0 +1,6 @@
+package store
+
+const (
+	DefaultFlushAge = defaultFlushAge
+	DefaultTrash    = defaultTrash
+)

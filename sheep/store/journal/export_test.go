@@ -1,0 +1,6 @@
+package journal
+
+const (
+	MinSegmentSize   = minSegmentSize
+	RecordHeaderSize = recordHeaderSize
+)
