@@ -57,7 +57,11 @@ type Owners interface {
 	Remove(ctx context.Context, owner sheep.Node, ref sheep.Ref) error
 	Flush(ctx context.Context, owner sheep.Node, vdi sheep.VDIID) error
 	Decref(ctx context.Context, owner sheep.Node, ref sheep.Ref, generation, count uint32) error
+}
 
+// Peers asks other nodes about changes that may still be on their way. The gateway needs
+// the answers to refuse late changes; see late.go.
+type Peers interface {
 	// Visit tells the owner of a client that is new to a VDI. It returns when the
 	// client may be served.
 	Visit(ctx context.Context, owner sheep.Node, vdi sheep.VDIID) error
@@ -101,6 +105,7 @@ type Gateway struct {
 	ownerships Ownerships
 	losses     Losses
 	owners     Owners
+	peers      Peers
 	self       sheep.Incarnation
 	log        *slog.Logger
 
@@ -118,6 +123,7 @@ type Parts struct {
 	Ownerships Ownerships
 	Losses     Losses
 	Owners     Owners
+	Peers      Peers
 	Self       sheep.Incarnation
 	Log        *slog.Logger
 }
@@ -130,7 +136,8 @@ func New(p Parts) *Gateway {
 	}
 	return &Gateway{
 		below: below, direct: p.Below, cache: p.Cache,
-		cluster: p.Cluster, ownerships: p.Ownerships, losses: p.Losses, owners: p.Owners, self: p.Self, log: p.Log,
+		cluster: p.Cluster, ownerships: p.Ownerships, losses: p.Losses,
+		owners: p.Owners, peers: p.Peers, self: p.Self, log: p.Log,
 		disks:  make(map[sheep.VDIID]*disk),
 		wakeup: make(chan struct{}, 1),
 	}

@@ -27,6 +27,7 @@ const (
 type script struct {
 	Membership // the methods that no test reaches are nil
 	Owners
+	Peers
 
 	gateway *Gateway
 	store   *sheeptest.Memory
@@ -43,7 +44,7 @@ type script struct {
 
 func newScript(t *testing.T) *script {
 	s := &script{store: sheeptest.NewMemory()}
-	s.gateway = New(Parts{Below: s.store, Cluster: s, Ownerships: s, Losses: s, Owners: s, Self: self, Log: slog.New(slog.DiscardHandler)})
+	s.gateway = New(Parts{Below: s.store, Cluster: s, Ownerships: s, Losses: s, Owners: s, Peers: s, Self: self, Log: slog.New(slog.DiscardHandler)})
 	var running sync.WaitGroup
 	running.Go(func() { _ = s.gateway.Run(t.Context()) })
 	t.Cleanup(running.Wait)

@@ -81,7 +81,7 @@ func (g *Gateway) lastChange(ctx context.Context, vdi sheep.VDIID, gen sheep.Gen
 			continue // it has no copies, and its silence says nothing
 		}
 		wg.Go(func() {
-			ago, ok, err := g.owners.LastChange(ctx, m.Node, vdi, gen)
+			ago, ok, err := g.peers.LastChange(ctx, m.Node, vdi, gen)
 			if err == nil && !ok {
 				return
 			}

@@ -27,7 +27,7 @@ func (g *Gateway) visit(ctx context.Context, by *sheep.Caller, d *disk, change b
 			return nil
 		}
 		inflight.Of(ctx).AsksOwner(owner)
-		return g.owners.Visit(caller, owner, d.id)
+		return g.peers.Visit(caller, owner, d.id)
 	})
 	if err == nil && caller.Err() != nil {
 		err = context.Cause(caller) // the client has gone meanwhile
@@ -51,7 +51,7 @@ func (g *Gateway) settleOthers(ctx context.Context, d *disk) {
 			continue
 		}
 		wg.Go(func() {
-			if err := g.owners.Settle(ctx, m.Node, d.id); err != nil {
+			if err := g.peers.Settle(ctx, m.Node, d.id); err != nil {
 				g.log.Debug("a gateway does not finish what it has forwarded", "vdi", d.id, "node", m.Node, "err", err)
 				d.order.markUnsettled(m.Incarnation, now, view)
 			}

@@ -56,9 +56,10 @@ func (n *node) closeCache() {
 
 // newGateway returns the gateway over the cache, or over the fan-out if there is no cache.
 func (n *node) newGateway() *gateway.Gateway {
+	owners := client.NewOwners(n.pools.owners)
 	parts := gateway.Parts{
 		Below: n.fanout, Cluster: n.cluster, Ownerships: n.cluster, Losses: n.cluster,
-		Owners: client.NewOwners(n.pools.owners), Self: n.cluster.Incarnation(), Log: n.log,
+		Owners: owners, Peers: owners, Self: n.cluster.Incarnation(), Log: n.log,
 	}
 	if n.cache == nil {
 		return gateway.New(parts)

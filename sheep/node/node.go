@@ -202,7 +202,7 @@ func (n *node) build() error {
 		n.cfg.Attach(Parts{Host: n.disks, Fanout: n.fanout, Replica: n.replica, Store: n.store, Recovery: n.recovery, Cluster: n.cluster})
 	}
 	d := server.NewDaemon(server.Parts{
-		Guard: guard, Requests: n.requests, Operations: n.ops, Cluster: n.cluster,
+		Guard: guard, OwnerGuard: guard, Requests: n.requests, Operations: n.ops, Attributes: n.ops, Cluster: n.cluster,
 		Store: n.store, Replica: n.replica, Copies: n.replica, Changes: n.replica, Recovery: n.recovery, Strips: n.strips,
 		Owner:  func(from sheep.Incarnation) server.Owner { return n.gateway.Owned(from) },
 		Settle: n.gateway.Settle, ControlCache: n.controlCache, PeerEpoch: n.peerEpoch,

@@ -25,7 +25,9 @@ const maxOther = 64 << 10
 // allows nil. A gateway has them all, over an empty store.
 type Parts struct {
 	Guard      Guard
+	OwnerGuard OwnerGuard
 	Operations Operations
+	Attributes Attributes
 	Cluster    *cluster.Cluster
 	Store      Store
 	Replica    Replica

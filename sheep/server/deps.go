@@ -19,9 +19,11 @@ type Guard interface {
 	sheep.Flusher
 	Discard(ctx context.Context, ref sheep.Ref) error
 	Decref(ctx context.Context, ref sheep.Ref, generation, count uint32) error
+}
 
-	// WriteOwned and DecrefOwned serve forwarded requests. They return sheep.ErrNotOwner
-	// unless this node owns the VDI.
+// An OwnerGuard is the Guard for requests that another gateway has forwarded. It never
+// forwards them again: it returns sheep.ErrNotOwner unless this node owns the VDI.
+type OwnerGuard interface {
 	WriteOwned(ctx context.Context, ref sheep.Ref, w *sheep.Write) error
 	DecrefOwned(ctx context.Context, ref sheep.Ref, generation, count uint32) error
 }
@@ -42,7 +44,10 @@ type Operations interface {
 
 	// Delete serves DEL_VDI.
 	Delete(ctx context.Context, name, tag string, snapID uint32) (sheep.VDI, error)
+}
 
+// Attributes are the keys and values of a disk. *vdi.Operations implements them.
+type Attributes interface {
 	// Attr serves GET_VDI_ATTR: data is a whole attribute object.
 	Attr(ctx context.Context, data []byte, flags proto.Flags) (proto.VDIReply, error)
 }

@@ -43,7 +43,8 @@ func (w *world) daemon() *server.Daemon {
 	reports := make(report.Table)
 	report.Add(reports, w.spaceReport)
 	return server.NewDaemon(server.Parts{
-		Guard: w, Operations: w, Cluster: w.self.Cluster, Store: emptyStore{}, Replica: peerReplica{w}, Changes: peerReplica{w}, Copies: w, Recovery: fakeRecovery{w},
+		Guard: w, OwnerGuard: w, Operations: w, Attributes: w,
+		Cluster: w.self.Cluster, Store: emptyStore{}, Replica: peerReplica{w}, Changes: peerReplica{w}, Copies: w, Recovery: fakeRecovery{w},
 		Reports: reports, Recreate: w.recreate,
 		Owner:  func(from sheep.Incarnation) server.Owner { return fakeOwner{w, from} },
 		Settle: func(_ context.Context, vdi sheep.VDIID) error { return w.note("settle %v", vdi) },

@@ -81,7 +81,7 @@ func (d *Daemon) ownerWrite(r *Request) {
 	}
 	next, w := d.Requests.Track(o), &r.scratch.write
 	if kind := ref.ID.Kind(); kind == sheep.KindInode && !w.Create && w.Len() > 0 || kind == sheep.KindData && w.Create {
-		next = d.Requests.Track(ownedGuard{d.Guard})
+		next = d.Requests.Track(ownedGuard{d.Guard, d.OwnerGuard})
 	}
 	d.ownerReply(r, next.Write(r.Ctx, ref, w))
 }
@@ -108,7 +108,10 @@ func decodeForwardedWrite(r *Request, b proto.PeerBody) error {
 }
 
 // An ownedGuard is a Guard that never forwards a write.
-type ownedGuard struct{ Guard }
+type ownedGuard struct {
+	Guard
+	OwnerGuard
+}
 
 func (g ownedGuard) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
 	return g.WriteOwned(ctx, ref, w)
@@ -132,7 +135,7 @@ func (d *Daemon) ownerFlush(r *Request) {
 // ownerDecref serves OWNER_DECREF.
 func (d *Daemon) ownerDecref(r *Request) {
 	d.ownerServe(r, func(_ Owner, b proto.PeerBody, ref sheep.Ref) error {
-		return d.Guard.DecrefOwned(r.Ctx, ref, b.Off, b.Len)
+		return d.OwnerGuard.DecrefOwned(r.Ctx, ref, b.Off, b.Len)
 	})
 }
 
