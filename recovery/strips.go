@@ -61,7 +61,7 @@ func (r *Recoverer) StripState(id sheep.ObjectID) proto.StripState {
 	if !s.Exists { // the proof of a removal must belong to the same healed epoch
 		s.Written = min(s.Written, max(held, r.store.Removed(id)))
 	}
-	return proto.StripState{Exists: s.Exists, Bad: s.Bad, UpToDate: s.UpToDate, Written: s.Written, Held: held, Healed: healed}
+	return proto.StripState{Exists: s.Exists, Damaged: s.Bad, UpToDate: s.UpToDate, Written: s.Written, Held: held, Healed: healed}
 }
 
 // NoteRebuilt counts a rebuilt strip in the progress of recovery.

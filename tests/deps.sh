@@ -24,6 +24,7 @@ done
 # The iSCSI driver of qemu-img is a file, not a program.
 compgen -G '/usr/lib/*/qemu/block-iscsi.so' >/dev/null || packages+=(qemu-block-extra)
 [[ -e /usr/share/zookeeper/bin/zkServer.sh ]] || packages+=(zookeeper) # not zookeeperd, which is the service
+[[ -e /usr/include/stdlib.h ]] || packages+=(libc6-dev)
 [[ -e /usr/include/corosync/cpg.h ]] || packages+=(libcpg-dev)
 [[ -e /usr/include/corosync/cmap.h ]] || packages+=(libcmap-dev)
 ((${#packages[@]})) || exit 0
@@ -42,6 +43,6 @@ export DEBIAN_FRONTEND=noninteractive
 
 # Debian starts Corosync when it installs it. The tests run their own.
 if [[ " ${packages[*]} " == *" corosync "* ]]; then
-	"${run[@]}" invoke-rc.d --quiet corosync stop
-	"${run[@]}" update-rc.d corosync disable
+	"${run[@]}" invoke-rc.d --quiet corosync stop || true # a container may have no init system
+	"${run[@]}" update-rc.d corosync disable || true
 fi

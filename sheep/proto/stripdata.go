@@ -22,7 +22,7 @@ const (
 // A StripState is what a node knows of its strip of an object.
 //
 //	offset  size  field
-//	     0     4  exists, bad, up to date: a byte each; a zero byte
+//	     0     4  exists, bad, up to date, damaged: a byte each
 //	     4     4  written
 //	     8     4  held
 //	    12     4  healed
@@ -32,6 +32,7 @@ const (
 type StripState struct {
 	Exists   bool
 	Bad      bool        // the node cannot read the strip; the label may still be known
+	Damaged  bool        // some read of the strip has failed; its other blocks may be good
 	UpToDate bool        // the node's recovery sees no work in this object
 	Written  sheep.Epoch // of the last change; without a strip, of the removal, or 0
 	Held     sheep.Epoch // Healed, if the node was a holder of the object then; else 0
@@ -44,7 +45,7 @@ type StripState struct {
 // Append appends s to b.
 func (s *StripState) Append(b []byte) []byte {
 	le := binary.LittleEndian
-	b = append(b, bit(s.Exists), bit(s.Bad), bit(s.UpToDate), 0)
+	b = append(b, bit(s.Exists), bit(s.Bad), bit(s.UpToDate), bit(s.Damaged))
 	for _, e := range [...]sheep.Epoch{s.Written, s.Held, s.Healed} {
 		b = le.AppendUint32(b, uint32(e))
 	}
@@ -62,7 +63,7 @@ func DecodeStripState(b []byte) (StripState, error) {
 	}
 	le := binary.LittleEndian
 	s := StripState{
-		Exists: b[0] != 0, Bad: b[1] != 0, UpToDate: b[2] != 0,
+		Exists: b[0] != 0, Bad: b[1] != 0, UpToDate: b[2] != 0, Damaged: b[3] != 0,
 		Written: sheep.Epoch(le.Uint32(b[4:])), Held: sheep.Epoch(le.Uint32(b[8:])), Healed: sheep.Epoch(le.Uint32(b[12:])),
 		Promised: versionAt(b[16:]).Term, StripLabel: sheep.DecodeStripLabel([sheep.StripLabelSize]byte(b[32:])),
 	}

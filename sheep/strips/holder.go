@@ -96,7 +96,7 @@ func (s *Service) state(id sheep.ObjectID) proto.StripState {
 	if exists := !errors.Is(err, sheep.ErrNoObject); exists != state.Exists {
 		state.Exists, state.Written = exists, 0 // the epoch of a write must not pass for that of a removal
 	}
-	state.Bad = state.Exists && (state.Bad || err != nil)
+	state.Bad = state.Exists && err != nil
 	return state
 }
 

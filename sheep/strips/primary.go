@@ -69,7 +69,7 @@ func (p *peering) run(ctx context.Context, opener int) error {
 	}
 	exists, trash := p.census.exists()
 	p.Exists, p.Version = exists, p.census.newest()
-	current := p.census.current(p.Version, p.ref.Policy.Width())
+	current := p.census.sound().current(p.Version, p.ref.Policy.Width())
 	p.Nodes = current.nodes(p.ref.Policy.Width())
 
 	switch err := p.readable(ctx, len(current)); {
@@ -78,6 +78,8 @@ func (p *peering) run(ctx context.Context, opener int) error {
 	case err != nil && p.purpose == proto.ForCreate:
 		p.placeAnew()
 		return nil
+	case err != nil && p.salvage(ctx):
+		return p.prepare(ctx, opener)
 	case err != nil:
 		return err
 	case !exists:
@@ -116,7 +118,7 @@ func (p *peering) query(ctx context.Context) error {
 	p.census = nil
 	for k, state := range states {
 		if state.Healed != view.HealedEpoch { // one of the two may know of purges that the other takes for removals
-			return fmt.Errorf("object %v: %v is at another entry of the cluster log: %w", p.ref.ID, view.Nodes[nodes[k]], sheep.ErrAgain)
+			return fmt.Errorf("object %v: %v is at another entry of the cluster log: %w", p.ref.ID, view.Nodes[nodes[k]], sheep.ErrStaleCopy)
 		}
 		if state.Promised != p.Promised {
 			return p.service.outbid(state.Promised)

@@ -46,17 +46,26 @@ func (s *Service) rebuild(ctx context.Context, req *proto.StripRequest) error {
 	return s.classify(req, err)
 }
 
+// salvageSize is the chunk for a node that rebuilds its own damaged strip. The other strips
+// have bad blocks too, so each small chunk chooses its sources anew.
+const salvageSize = 4 << 10
+
 // restore writes the strip that req names into w. It copies the strip if a former holder
 // still has it, and otherwise computes it.
 func (o *Object) restore(ctx context.Context, req *proto.StripRequest, w io.WriterAt) error {
 	index, nodes, need := int(req.Index), o.Nodes, int(req.Ref.Policy.Data)
-	if from := o.Nodes[index]; from != proto.NoNode {
+	size := uint32(chunkSize)
+	switch from := o.Nodes[index]; from {
+	case proto.NoNode:
+	case o.group.view.Self:
+		size = salvageSize
+	default:
 		nodes, need = noNodes(len(nodes)), 1
 		nodes[index] = from
 	}
 	read := o.readRequest(req.Ref)
 	read.Purpose = req.Purpose
-	for off, n := range chunks(0, req.Ref.StoredSize()) {
+	for off, n := range chunks(0, req.Ref.StoredSize(), size) {
 		read.Write.Off = off
 		err := o.group.gather(ctx, read, nodes, need, n, func(strips [][]byte) (err error) {
 			if strips[index] == nil {

@@ -15,10 +15,10 @@ import (
 const chunkSize = 256 << 10
 
 // chunks yields offset and length of each chunk of a range.
-func chunks(off, end uint32) iter.Seq2[uint32, int] {
+func chunks(off, end, size uint32) iter.Seq2[uint32, int] {
 	return func(yield func(uint32, int) bool) {
-		for off < end && yield(off, int(min(chunkSize, end-off))) {
-			off += chunkSize
+		for off < end && yield(off, int(min(size, end-off))) {
+			off += size
 		}
 	}
 }
@@ -47,7 +47,7 @@ func (p *peering) settle(ctx context.Context, current census) error {
 		sources := slices.DeleteFunc(slices.Clone(current), func(r report) bool { return patch.strips&(1<<r.Index) == 0 })
 		read := p.readRequest(p.ref)
 		read.Purpose, read.Version = p.purpose, patch.version
-		for off, n := range chunks(patch.off, min(patch.end, p.ref.StoredSize())) {
+		for off, n := range chunks(patch.off, min(patch.end, p.ref.StoredSize()), chunkSize) {
 			w := sheep.Write{Off: off * uint32(d), Data: make([]byte, n*d)}
 			if err := p.decode(ctx, read, sources.nodes(len(p.Nodes)), w.Data, w.Off); err != nil {
 				return err
@@ -122,11 +122,33 @@ func (p *peering) rebuild(ctx context.Context, holders []int) error {
 	return err
 }
 
+// salvage repairs an object that has enough current strips only with the damaged ones. That
+// works if their bad blocks are in different stripes. It reports whether it has worked.
+func (p *peering) salvage(ctx context.Context) bool {
+	current := p.census.current(p.Version, len(p.Nodes))
+	p.Nodes = current.nodes(len(p.Nodes))
+	if !p.Exists || p.readable(ctx, len(current)) != nil || p.settle(ctx, current) != nil {
+		return false
+	}
+	req := p.request(proto.StripRebuild)
+	req.Write.Data = p.Append(nil)
+	for _, r := range current {
+		if req.Index = r.Index; !r.Damaged {
+			continue
+		}
+		if p.group.tell(ctx, []int{r.node}, req) != nil {
+			return false
+		}
+		p.Rebuilt |= 1 << r.Index
+	}
+	return true
+}
+
 // checkParity reads all current strips, and takes a wrong one out of the map.
 func (p *peering) checkParity(ctx context.Context) error {
 	read := p.readRequest(p.ref)
 	read.Purpose = p.purpose
-	for off, n := range chunks(0, p.ref.StoredSize()) {
+	for off, n := range chunks(0, p.ref.StoredSize(), chunkSize) {
 		read.Write.Off = off
 		err := p.group.gather(ctx, read, p.Nodes, len(p.Present()), n, func(strips [][]byte) error {
 			switch wrong, err := p.codec.Check(strips); {

@@ -89,6 +89,11 @@ func (c census) current(v sheep.StripVersion, width int) (current census) {
 	return current
 }
 
+// sound returns the census without the damaged strips.
+func (c census) sound() census {
+	return slices.DeleteFunc(slices.Clone(c), func(r report) bool { return r.Damaged })
+}
+
 // nodes returns the node of each strip, as proto.StripMap has them.
 func (c census) nodes(width int) []int {
 	nodes := noNodes(width)

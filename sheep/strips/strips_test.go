@@ -280,6 +280,27 @@ func TestParityFindsEachWrongStrip(t *testing.T) {
 	})
 }
 
+func TestDamageInAllStripsIsRepairedUnlessItMeets(t *testing.T) {
+	withDisk(t, 3, "2:1", func(t *testing.T, d *disk) {
+		want := d.fill(1)
+		damage := func(offsets ...int64) {
+			for i, m := range d.holders() {
+				m.Disk.Corrupt(fmt.Sprintf("obj/%v_%d", d.ref.ID, i), offsets[i], 1)
+			}
+		}
+		damage(0, 40_000, 80_000)
+		d.wantContent(want)
+		_, err := d.gateway.Admin().CheckStrips(t.Context(), d.ref.ID, d.policy)
+		check(t, err)
+		d.AwaitRecovery()
+		d.wantRebuilt(d.ref.ID, 0)
+
+		damage(0, 0, 80_000)
+		_, err = d.read()
+		wantError(t, err, sheep.ErrIO)
+	})
+}
+
 func TestOneParityStripOverwritesNothingByGuess(t *testing.T) {
 	withDisk(t, 3, "2:1", func(t *testing.T, d *disk) {
 		want := d.fill(1)
