@@ -37,15 +37,39 @@ func (r *Records) findLastUse(version uint16) (lastUse, error) {
 	if version != proto.StoreVersion {
 		return crashed, nil
 	}
-	f, err := r.fs.Open(configFile, 0)
-	if err != nil {
-		return 0, err
-	}
-	mark, err := f.Attr(closedAttr)
-	if err := errors.Join(err, f.Close()); err != nil || mark == nil {
+	if closed, err := r.hasMark(configFile, closedAttr); !closed {
 		return usedByC, err
 	}
 	return stoppedClean, nil
+}
+
+func (v *volume) hasMark(name, attr string) (bool, error) {
+	f, err := v.fs.Open(name, 0)
+	if err != nil {
+		return false, err
+	}
+	mark, err := f.Attr(attr)
+	err = errors.Join(err, f.Close())
+	return err == nil && mark != nil, err
+}
+
+// eraAttr marks the era file. Nobody else writes that file, so only a copy of the store
+// without extended attributes lacks the mark.
+const eraAttr = "user.sheep.era"
+
+var errLabelsLost = errors.New("its strips have lost their extended attributes: " +
+	"copy the store again with cp -a or rsync -X, or empty it and let the cluster fill it")
+
+// checkLabels refuses a store whose strips have lost their labels. Stale strips would pass
+// for current ones, and a read would decode garbage.
+func (r *Records) checkLabels() error {
+	names, err := r.fs.List(objectDir)
+	for _, name := range names {
+		if _, p, ok := parseName(name); ok && p != wholeCopy {
+			return errLabelsLost
+		}
+	}
+	return err
 }
 
 // openEra reads the era, and begins the next one if C has used the directory.
@@ -59,11 +83,20 @@ func (r *Records) openEra(last lastUse) (era uint32, err error) {
 		return 0, fmt.Errorf("%s is damaged: empty the store, and the cluster fills it again", eraFile)
 	default:
 		era = le.Uint32(b)
+		marked, err := r.hasMark(eraFile, eraAttr)
+		if err == nil && !marked {
+			if err = r.checkLabels(); err == nil {
+				err = r.replaceFile(eraFile, b, eraAttr)
+			}
+		}
+		if err != nil {
+			return 0, err
+		}
 	}
 	if last != usedByC {
 		return era, nil
 	}
 	era++
 	b := le.AppendUint32(nil, era)
-	return era, r.replaceFile(eraFile, le.AppendUint32(b, sum(b)))
+	return era, r.replaceFile(eraFile, le.AppendUint32(b, sum(b)), eraAttr)
 }

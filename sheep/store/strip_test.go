@@ -316,3 +316,23 @@ func TestAStripSurvivesACrashAtEveryCall(t *testing.T) {
 		closeStore(t, s, false)
 	}
 }
+
+func TestStripsThatWereCopiedWithoutTheirLabelsAreRefused(t *testing.T) {
+	dir, cfg := t.TempDir(), store.Config{SegmentSize: 256 << 10}
+	for _, step := range []string{"new", "copied without strips", "restarted"} {
+		s, err := store.Open(dir, cfg)
+		must(t, err)
+		if step != "new" {
+			createStrip(t, s, stripID)
+		}
+		must(t, s.Close(true))
+		if step != "copied without strips" {
+			old := dir
+			dir = t.TempDir()
+			must(t, os.CopyFS(dir, os.DirFS(old)))
+		}
+	}
+	if _, err := store.Open(dir, cfg); err == nil || !strings.Contains(err.Error(), "cp -a") {
+		t.Errorf("got %v, want advice on how to copy a store", err)
+	}
+}
