@@ -12,6 +12,14 @@ import (
 	"sheepdog/sheep/cluster"
 )
 
+// Every request begins with an admission, which says whether this gateway serves it or
+// another one does. The check of the ownership and the count of requests in flight share
+// one mutex. So once Ownership has recorded a drain, no client's request can enter under
+// the old generation. The drain only has to wait until the count is zero.
+//
+// A request with a grant skips the check. It is part of an admitted request or of a plan,
+// and would otherwise wait for a drain that waits for it.
+
 // A disk is the gateway's state of one VDI.
 type disk struct {
 	id    sheep.VDIID
@@ -72,7 +80,8 @@ func (g *Gateway) Ownership(vdi sheep.VDIID, old, now cluster.Ownership) {
 	}
 }
 
-// later queues a task for Run. It does not wait.
+// later queues a task for Run. It does not wait. Ownership needs it, because its caller
+// applies the cluster log, and a drain waits for that log.
 func (g *Gateway) later(task func(context.Context)) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -71,7 +71,9 @@ func (g granted) Remove(ctx context.Context, ref sheep.Ref) error {
 	return g.gateway.below.Remove(ctx, ref)
 }
 
-// ForwardWrite sends a write that Exclusive refused to the owner.
+// ForwardWrite sends a write that Exclusive refused to the owner. After a
+// *sheep.NotOwnerError the caller starts again with Exclusive, because this gateway may be
+// the owner by then.
 func (g *Gateway) ForwardWrite(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
 	return g.forwardOnce(ctx, ref, sheep.NextOwner.MayCure, func(owner sheep.Node) error { return g.owners.Write(ctx, owner, ref, w) })
 }

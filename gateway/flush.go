@@ -12,6 +12,14 @@ import (
 	"sheepdog/sheep/cluster"
 )
 
+// A flush learns of lost writes from two sources. The links below know which nodes have
+// answered this gateway's deferred writes. The cluster log knows of owners that have died
+// with that knowledge.
+//
+// Both keep reporting a loss until it is acknowledged, which happens only after a client
+// has the error. A crash in between makes a second flush fail. The opposite order could
+// let a flush succeed over lost data.
+
 // Flush makes all answered writes to a VDI durable, at the owner if there is one. It
 // reports a write loss until the caller passes that error to sheep.Acked.
 func (g *Gateway) Flush(ctx context.Context, vdi sheep.VDIID) error {

@@ -9,6 +9,14 @@ import (
 	"sheepdog/sheep"
 )
 
+// The holders of an object apply writes as they arrive. Two overlapping writes in flight
+// could arrive in different orders, and leave different copies. A read beside a write
+// could see the new bytes at one holder, and the next read the old ones at another. So the
+// owner lets only one of two conflicting requests go down at a time.
+//
+// A request also waits for earlier requests that are still waiting. So reads cannot starve
+// a write.
+
 // order holds the range locks of one VDI. A write waits for every earlier request to its
 // range, and a read for every earlier write. The zero order is ready for use.
 type order struct {

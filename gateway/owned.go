@@ -101,8 +101,9 @@ func (o Owned) admit(ctx context.Context, by *sheep.Caller, vdi sheep.VDIID) (*d
 	return d, a, err
 }
 
-// noteForwarded hands vdi over to the gateway that forwards if this node's own
-// clients have left it alone for a while.
+// noteForwarded hands vdi over to the gateway that forwards if this node's own clients
+// have left it alone for a while. So the ownership follows a guest that has migrated, and
+// its requests save a hop.
 func (o Owned) noteForwarded(vdi sheep.VDIID) {
 	g, d := o.g, o.g.disk(vdi)
 	d.mu.Lock()

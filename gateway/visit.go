@@ -11,6 +11,10 @@ import (
 	"sheepdog/sheep"
 )
 
+// A gateway announces each new client to the owner: a visit. The owner then has all other
+// gateways settle, that is, wait for the answers to the changes that they have forwarded.
+// Only then does it serve the client. late.go says why.
+
 // settleTimeout is how long a client that is new to a VDI waits for other gateways.
 const settleTimeout = time.Second
 
@@ -68,7 +72,7 @@ type batch struct {
 }
 
 // Settle returns when the owner of a VDI has answered all changes that this gateway has
-// forwarded until now.
+// forwarded until now. Later changes go into a new batch, so a busy gateway still settles.
 func (g *Gateway) Settle(ctx context.Context, vdi sheep.VDIID) error {
 	g.mu.Lock()
 	d := g.disks[vdi]

@@ -106,7 +106,8 @@ func (c *conn) serve(ctx context.Context) {
 	}
 }
 
-// limitRead sets the limit of the next reads, or clears it if t is zero.
+// limitRead sets the limit of the next reads, or clears it if t is zero. It cannot lift
+// the deadline that drain has set.
 func (c *conn) limitRead(t time.Time) {
 	c.limits.Lock()
 	defer c.limits.Unlock()
@@ -171,7 +172,8 @@ func (c *conn) close(err error) error {
 	return err
 }
 
-// startTLS puts TLS over the connection.
+// startTLS puts TLS over the connection. c.raw stays the plain socket, so other goroutines
+// can still end the connection through it.
 func (c *conn) startTLS(ctx context.Context) error {
 	t := tls.Server(c.raw, c.srv.cfg.TLS)
 	if err := t.HandshakeContext(ctx); err != nil {

@@ -67,6 +67,8 @@ func zeroMode(flags uint16) (m ZeroMode) {
 // sparseRead is the length from which reads look for holes first.
 const sparseRead = 32 << 10
 
+// read has all data before it builds the reply. A simple reply cannot report an error once
+// its header is sent.
 func (r *request) read() {
 	c, n := r.c, int(r.length)
 	start := time.Now()
@@ -130,7 +132,8 @@ func (r *request) sparse() bool {
 	return true
 }
 
-// collectExtents collects up to most extents of n bytes from off.
+// collectExtents collects up to most extents of n bytes from off. They may cover less than
+// n bytes; r.covered says how many.
 func (r *request) collectExtents(off, n uint64, most int) error {
 	r.extents, r.covered, r.limit, r.most, r.ended = r.extents[:0], 0, n, most, 0
 	if err := r.c.dev.Extents(r.c.ctx, off, n, r.collect); err != nil {

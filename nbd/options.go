@@ -10,7 +10,9 @@ import (
 	"unicode/utf8"
 )
 
-// negotiate answers one option. It returns true if the transmission is to begin.
+// negotiate answers one option. It returns true if the transmission is to begin. An error
+// ends the connection. A refused option is no error: the client gets a reply, and may try
+// another.
 func (c *conn) negotiate(ctx context.Context, opt uint32, data []byte) (bool, error) {
 	switch opt {
 	case optExportName:
@@ -78,7 +80,8 @@ func (c *conn) exportName(ctx context.Context, name string) error {
 	return nil
 }
 
-// open opens the export that is called name.
+// open opens the export that is called name. It drops the metadata contexts if the client
+// chose them for another export, as the protocol demands.
 func (c *conn) open(ctx context.Context, name string) error {
 	name, err := c.resolve(name)
 	if err != nil {

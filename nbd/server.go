@@ -166,7 +166,8 @@ func (s *Server) ending() bool {
 	return s.draining
 }
 
-// drain ends all connections.
+// drain ends all connections. After the timeout it closes the sockets before it cancels
+// the requests. So no client receives the error of a cancelled request.
 func (s *Server) drain(abort context.CancelCauseFunc) error {
 	s.mu.Lock()
 	s.draining = true

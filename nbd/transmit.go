@@ -9,6 +9,14 @@ import (
 	"sheepdog/sheep/wire"
 )
 
+// The reader takes a request's memory from the budget before it reads the payload. So a
+// client that sends too fast waits in TCP, and gets no error.
+//
+// Running a request inline is a bet on the device's recent latency. A connection starts
+// with workers until the device has proved quick. If an inline request blocks all the
+// same, checkInline starts another reader. The old one sends its reply and ends with
+// errTakenOver.
+
 // The reader runs a request inline if the device's recent latency is below these limits.
 // The limit is lower while more requests are buffered.
 const (

@@ -12,6 +12,13 @@ import (
 	"sheepdog/sheep/proto"
 )
 
+// A node that leaves often returns within minutes. Placement gives its objects to other
+// nodes at once, but copying them would be wasted work. So these stand-ins defer their
+// fetches until the heal delay of the absence ends.
+//
+// No entry of the log marks that end. Each node times the delay by itself. Nodes need not
+// agree on it, because it decides only when a copy is fetched, never which copy is true.
+
 // An absenceClock measures one absence with this node's own clock.
 type absenceClock struct {
 	since time.Time     // Absence.Since: it tells the absences of a node apart

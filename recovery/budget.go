@@ -32,6 +32,7 @@ func (b *budget) get() Throttle {
 	return b.throttle
 }
 
+// set forgets all claims, so that the debt of a low limit does not delay a higher one.
 func (b *budget) set(t Throttle) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -52,7 +53,8 @@ func (b *budget) refund(n uint64) {
 	fire(&b.refunded)
 }
 
-// claim asks for an object that may take n bytes.
+// claim asks for an object that may take n bytes. It does not wait; see due. Idle time
+// earns no credit, so no burst follows a pause.
 func (b *budget) claim(n uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -30,7 +30,8 @@ func (t *todo) get() schedule {
 }
 
 // Damage returns the objects that this node knows to be degraded, unrepaired or
-// unreadable, the worst first.
+// unreadable, the worst first. It asks no other node. The damage of a cluster is the union
+// of all nodes' answers.
 func (r *Recoverer) Damage() []report.Damaged {
 	classes := make(map[sheep.ObjectID]report.DamageClass)
 	view, _ := r.current()

@@ -10,6 +10,10 @@ import (
 	"sheepdog/sheep/placement"
 )
 
+// The members of an epoch determine its placement, and stores keep the member lists of
+// past epochs. So a node can compute who held an object in any of them. Recovery uses that
+// to decide whether an absent node may have a newer copy.
+
 // holder reports whether placement gave this node the object in epoch e.
 func (r *Recoverer) holder(id sheep.ObjectID, e sheep.Epoch) bool {
 	r.mu.Lock()

@@ -12,6 +12,14 @@ import (
 	"sheepdog/sheep/store"
 )
 
+// A fetch copies an object while clients may go on writing it at the other holders. This
+// node answers such a write by recording its range as dirty. The fetch first reads the
+// whole object, then the ranges that became dirty meanwhile, as a live migration does with
+// memory.
+//
+// All of it goes into a temporary file. The old copy stays until the new one is whole and
+// durable, so an interrupted fetch destroys nothing.
+
 // A source supplies the bytes of an object that this node fetches.
 type source struct {
 	io.ReaderAt

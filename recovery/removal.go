@@ -13,6 +13,13 @@ import (
 	"sheepdog/sheep/proto"
 )
 
+// Recovery deletes a copy for two reasons. purge deletes a surplus copy: the object lives
+// on elsewhere, so no tombstone may remain. drop deletes the copy of an object that was
+// removed while this node was away, and leaves a tombstone.
+//
+// Both need a proof. That other nodes have no copy is none, because their disks may be
+// new. docs/guarantees.md lists the proofs under "Removals".
+
 // purge removes this node's surplus copies. It waits until the cluster is healed, and asks
 // the holders of each object before it removes the copy.
 func (r *Recoverer) purge(ctx context.Context, view *cluster.View) error {

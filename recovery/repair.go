@@ -13,6 +13,10 @@ import (
 // the scrub calls it after a comparison. If the other copy is not up to date, Repair runs
 // an ordinary verification instead. Its error may then name an absent node with a newer
 // copy.
+//
+// The error is sheep.ErrInvalid for an erasure-coded object, or if from is not another
+// member. It is sheep.ErrNoObject if from has no copy. After a failed fetch the local copy
+// stays out of service until it is verified.
 func (r *Recoverer) Repair(ctx context.Context, id sheep.ObjectID, from netip.AddrPort) error {
 	view, _ := r.current()
 	if view == nil {

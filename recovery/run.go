@@ -13,6 +13,14 @@ import (
 	"sheepdog/sheep/copies"
 )
 
+// Recovery pulls: each node fetches what it should hold, and no node coordinates the
+// others. A pass lists the objects of all members, keeps those that placement gives this
+// node, and verifies them.
+//
+// The pass keeps no cursor. The table of copies says what is done, so a new epoch or an
+// error just starts another pass. A request does not wait for the pass to reach its
+// object; it calls Verify.
+
 // workers is how many objects a pass verifies at a time.
 const workers = 4
 
@@ -29,7 +37,7 @@ type deferredNote struct {
 const retryPass = time.Second
 
 // Run runs the resync queue, and a pass after every change, until ctx ends. None of its
-// goroutines outlives it.
+// goroutines outlives it. It logs and repeats a failed pass, and always returns nil.
 func (r *Recoverer) Run(ctx context.Context) error {
 	var other sync.WaitGroup
 	defer other.Wait()
@@ -59,7 +67,8 @@ func (r *Recoverer) Run(ctx context.Context) error {
 // Throttle returns the limit of the background pass.
 func (r *Recoverer) Throttle() Throttle { return r.budget.get() }
 
-// SetThrottle limits the background pass from now on.
+// SetThrottle limits the background pass from now on. The limit applies neither to the
+// objects that requests wait for, nor to the resync queue.
 func (r *Recoverer) SetThrottle(t Throttle) { r.budget.set(t) }
 
 // pass verifies every object that this node should hold in the epoch of view, and declares
@@ -202,7 +211,9 @@ func (r *Recoverer) gatherIntents(ctx context.Context, view *cluster.View) error
 	return nil
 }
 
-// wanted returns the objects stored anywhere that this node should hold.
+// wanted returns the objects stored anywhere that this node should hold. They are in
+// ascending order. One silent member fails the call, because it may have the only copy of
+// an object.
 func (r *Recoverer) wanted(ctx context.Context, view *cluster.View) ([]sheep.ObjectID, error) {
 	ids, err := r.store.IDs(0)
 	if err != nil {

@@ -16,6 +16,17 @@ import (
 	"sheepdog/sheep/replica"
 )
 
+// The verification of a copy has four steps, under the object's lock:
+//
+//  1. Recall the changes in flight that this node has answered.
+//  2. Ask every storing member for the state of its copy. A former holder may have the
+//     only one.
+//  3. Let chooseSource pick the authoritative copy, or say which absent node to wait for.
+//  4. Keep, stamp, replace or remove the local copy.
+//
+// A node changes only its own copy. So several holders may verify one object at the same
+// time.
+
 // chunk is how much of an object is fetched at a time, in bytes.
 const chunk = 1 << 20
 
@@ -25,6 +36,10 @@ const retryAfter = 100 * time.Millisecond
 
 // Verify implements replica.Verifier. It waits while a member does not answer, or while an
 // absent node may have a newer copy.
+//
+// The error is a *sheep.StaleEpochError once ref.Epoch is over, and replica.ErrNotHolder
+// if the object belongs elsewhere. With sheep.StaleReject it may return sheep.ErrStaleCopy
+// instead of fetching the object.
 func (r *Recoverer) Verify(ctx context.Context, ref sheep.Ref) error {
 	switch {
 	case ref.OnStale != sheep.StaleReject:
@@ -91,6 +106,8 @@ func (r *Recoverer) holds(ref sheep.Ref, view *cluster.View) error {
 	return fmt.Errorf("object %v in epoch %d: %w", ref.ID, view.Epoch, replica.ErrNotHolder)
 }
 
+// current returns the latest view, or nil before the first one. The channel is closed at
+// the next change.
 func (r *Recoverer) current() (*cluster.View, <-chan struct{}) {
 	changed := r.Changed() // first, so that no later view goes unnoticed
 	r.mu.Lock()

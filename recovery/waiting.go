@@ -26,7 +26,8 @@ type Waiting struct {
 	Err   error // of the last attempt
 }
 
-// A waitList holds the objects whose last verification has failed.
+// A waitList holds the objects whose last verification has failed. It serves only reports,
+// so a full list may omit objects: the next pass tries them all the same.
 type waitList struct {
 	mu  sync.Mutex
 	all map[sheep.ObjectID]Waiting // guarded by mu

@@ -12,6 +12,11 @@ import (
 	"sheepdog/sheep/strips"
 )
 
+// A holder may apply a staged write only when all holders have it durably. Otherwise a
+// crash could leave too few strips of both the old and the new stripe. Only the gateway
+// sees all answers, so it starts the checkpoints. One checkpoint covers all open objects,
+// which then share the syncs of each holder.
+
 // Holders keep a staged write in memory until this gateway's next checkpoint. These
 // limits bound that memory, in bytes at one holder.
 const (
@@ -40,7 +45,9 @@ func newCheckpoints() *checkpoints {
 	}
 }
 
-// stage sends a write of whole stripes as the next one of the session.
+// stage sends a write of whole stripes as the next one of the session. It waits while
+// maxStagedBytes are staged. A failed write stays unfinished, so no checkpoint of the
+// session passes it. The next peering decides whether it counts.
 func (c *checkpoints) stage(ctx context.Context, s *session, ref sheep.Ref, w *sheep.Write) error {
 	cost := int64(max(len(w.Data)/int(ref.Policy.Data), minWriteCost))
 	if c.room.Acquire(ctx, cost) != nil {

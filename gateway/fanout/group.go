@@ -43,6 +43,8 @@ func (g *group) expect(n int) {
 	g.pending.Store(int32(n))
 }
 
+// done records the answer of holder k. It may run on a connection's reader, so it never
+// waits.
 func (g *group) done(k int, err error) {
 	g.request.Answered(g.round, k)
 	if err != nil {

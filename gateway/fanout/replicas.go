@@ -11,7 +11,9 @@ import (
 	"sheepdog/sheep"
 )
 
-// replicas is the layout in which every holder has a whole copy of the object.
+// replicas is the layout in which every holder has a whole copy of the object. A write
+// needs an answer from every holder, and so a read needs only one. Each method makes one
+// attempt in one epoch; retry repeats it.
 type replicas struct{ *Fanout }
 
 // read asks the holders one after the other. The first round skips holders that would
@@ -214,7 +216,8 @@ func arrange(holders []int, stale, missing uint32) (took, lost int) {
 	return took, lost
 }
 
-// remove removes all copies. Like write, it starts again after a recall.
+// remove removes all copies. Like write, it starts again after a recall. The error is
+// sheep.ErrNoObject only if no round has found a copy.
 func (f replicas) remove(ctx context.Context, v *nodes, ref sheep.Ref) error {
 	for found := false; ; {
 		recalls := f.local.Recalls(ref.ID)

@@ -46,7 +46,8 @@ func (s *session) serves(v *nodes, ref sheep.Ref, purpose proto.StripPurpose) bo
 	return purpose == proto.ForRead && s.healed == v.HealedEpoch
 }
 
-// sessions caches the open objects. It may forget any of them.
+// sessions caches the open objects. It may forget any of them. That costs the next request
+// an open at the primary, and loses nothing: the holders have the staged writes.
 type sessions struct {
 	opening sheep.ObjectMutex // two opens of one object would fence each other
 
@@ -98,7 +99,8 @@ func (t *sessions) put(s *session) {
 	t.all[s.ref.ID] = s
 }
 
-// forget drops the session s of an object, or with nil whichever it has.
+// forget drops the session s of an object, or with nil whichever it has. A request that
+// has failed passes its own session, so it cannot drop a newer one.
 func (t *sessions) forget(id sheep.ObjectID, s *session) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -163,6 +163,8 @@ func (c *coded) create(ctx context.Context, v *nodes, ref sheep.Ref, w *sheep.Wr
 	return nil
 }
 
+// remove voids all strips before it deletes any. Otherwise an interrupted removal would
+// look like an object that has lost too many strips.
 func (c *coded) remove(ctx context.Context, v *nodes, ref sheep.Ref) error {
 	defer c.sessions.forget(ref.ID, nil)
 	o, err := c.service.Group(v.View).Open(ctx, ref, proto.ForRemove)

@@ -33,6 +33,9 @@ func (e Extent) String() string {
 
 // Extents yields the states of the n bytes from off, in order and without gaps. Adjacent
 // extents differ. It ends early if yield returns false or the caller (see For) has gone.
+//
+// It reads only the map, so the state changes only at the borders of objects. A concurrent
+// write may or may not show.
 func (d *Disk) Extents(ctx context.Context, off, n uint64, yield func(length uint64, e Extent) bool) error {
 	h, err := d.begin("list extents of", off, n)
 	if err != nil || n == 0 {

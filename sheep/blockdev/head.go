@@ -11,6 +11,11 @@ import (
 	"sheepdog/sheep/proto"
 )
 
+// A snapshot turns the VDI of an open Disk read-only, and gives the name to a new VDI.
+// Nobody tells the Disk. A request finds out when its write is refused, or when it reads
+// the header. It then looks the name up, switches the Disk to the new head, and starts
+// again. The users of the Disk notice nothing, unless the name now stands for other data.
+
 // errMoved says that the head has become a snapshot.
 var errMoved = errors.New("the head has become a snapshot")
 
@@ -89,6 +94,9 @@ func (h *head) owner(ctx context.Context, op *diskOp, index uint32) (sheep.VDIID
 
 // owners fills owners with the slots from index on, which must lie in one page. It reads
 // the inode directly if the map may not be cached or keeps changing.
+//
+// One request loads a missing page, and the others wait for it. The page is kept only if
+// the map's version is the same before and after the read.
 func (h *head) owners(ctx context.Context, op *diskOp, index uint32, owners []sheep.VDIID) error {
 	for range maxAttempts {
 		version, ok := h.version()

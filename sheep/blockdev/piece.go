@@ -122,6 +122,9 @@ func (d *Disk) readFrom(ctx context.Context, h *head, s piece, p []byte, op *dis
 
 // writePiece writes p, or zero bytes of zeroes, into the object of s. It creates the
 // object if necessary, but not for zeroes in a hole.
+//
+// It tries an overwrite first, under the shared lock. A creation needs the exclusive lock,
+// and reads the slot again because the lock was free in between.
 func (d *Disk) writePiece(ctx context.Context, s piece, p []byte, zero uint32, durable bool) error {
 	if s.len == 0 {
 		return nil

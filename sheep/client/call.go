@@ -90,7 +90,8 @@ func (cl *call) complete(resp proto.Response, data []byte, err error) {
 	done(resp, data, err)
 }
 
-// register gives cl a slot and a sequence number.
+// register gives cl a slot and a sequence number. It fails once the connection has ended,
+// so no call can slip in behind takeAll.
 func (c *Conn) register(cl *call, seq *uint32) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

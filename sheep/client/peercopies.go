@@ -10,7 +10,8 @@ import (
 	"sheepdog/sheep/report"
 )
 
-// Copy returns what to says of its copy of the object, which it reads for that.
+// Copy returns the state and the digest of the peer's copy. The peer reads the whole
+// object for that. A missing or unreadable copy is no error; the report says so.
 func (p *Peers) Copy(ctx context.Context, to Peer, id sheep.ObjectID) (proto.CopyReport, error) {
 	data, err := p.admin(ctx, to, proto.OpGetCopy, proto.ObjectBody{ID: id}.Body(), make([]byte, proto.CopyReportSize))
 	if err != nil {
@@ -19,7 +20,7 @@ func (p *Peers) Copy(ctx context.Context, to Peer, id sheep.ObjectID) (proto.Cop
 	return proto.DecodeCopyReport(data)
 }
 
-// Room returns how full the disk of to is.
+// Room returns how full the peer's disk is.
 func (p *Peers) Room(ctx context.Context, to Peer) (report.Space, error) {
 	space, err := report.Get[report.Space](0, func(body [32]byte, into []byte) ([]byte, error) {
 		return p.admin(ctx, to, proto.OpGetReport, body, into)
@@ -30,8 +31,8 @@ func (p *Peers) Room(ctx context.Context, to Peer) (report.Space, error) {
 	return space, nil
 }
 
-// Capacity returns how many bytes the disks of to have for objects, those that it has
-// included.
+// Capacity returns the bytes that the peer has for objects, used and free. The peer looks
+// at every file, so the call is slow.
 func (p *Peers) Capacity(ctx context.Context, to Peer) (sum uint64, err error) {
 	data, err := p.admin(ctx, to, proto.OpMDInfo, [32]byte{}, make([]byte, proto.DiskTableSize))
 	if err != nil {
@@ -44,7 +45,8 @@ func (p *Peers) Capacity(ctx context.Context, to Peer) (sum uint64, err error) {
 	return sum, err
 }
 
-// Missing returns those of ids that to does not store.
+// Missing returns the ids for which the peer has no file. It says nothing about the state
+// of the other copies.
 func (p *Peers) Missing(ctx context.Context, to Peer, ids []sheep.ObjectID) ([]sheep.ObjectID, error) {
 	conn, err := p.conn(ctx, to)
 	if err != nil {
@@ -60,7 +62,7 @@ func (p *Peers) Missing(ctx context.Context, to Peer, ids []sheep.ObjectID) ([]s
 	return nil, outcome(resp, err, 0)
 }
 
-// Repair makes to replace its copy of the object by that of the node at from.
+// Repair makes the peer replace its copy of the object by that of the node at from.
 func (p *Peers) Repair(ctx context.Context, to Peer, id sheep.ObjectID, from netip.AddrPort) error {
 	_, err := p.admin(ctx, to, proto.OpRepairReplica, proto.ForwBody{ID: id, From: from}.Body(), nil)
 	if err != nil {

@@ -32,7 +32,8 @@ func NewPeers(pool *Pool) *Peers { return &Peers{pool: pool} }
 // Forget breaks off what is under way with a node that has left.
 func (p *Peers) Forget(n sheep.Node) { p.pool.Forget(n.Addr) }
 
-// Read fills buf from offset off of to's copy of the object.
+// Read fills buf from offset off of to's copy of the object. It fills all of buf or fails.
+// After an error buf may hold anything.
 func (p *Peers) Read(ctx context.Context, to Peer, ref sheep.Ref, buf []byte, off uint32) error {
 	return p.read(ctx, to, ref, buf, off, 0)
 }
@@ -56,8 +57,11 @@ func (p *Peers) read(ctx context.Context, to Peer, ref sheep.Ref, buf []byte, of
 	return nil
 }
 
-// StartWrite sends a write to to's copy of the object. done is called once with
-// the outcome, on a goroutine that must not wait; w must not be touched before.
+// StartWrite sends a write to to's copy of the object. done is called once with the
+// outcome, on a goroutine that must not wait; w must not be touched before.
+//
+// ctx bounds only the dial. A write that was sent ends with its answer or with the
+// connection. After sheep.ErrNetwork the peer may or may not have applied it.
 func (p *Peers) StartWrite(ctx context.Context, to Peer, ref sheep.Ref, w *sheep.Write, done func(error)) {
 	conn, err := p.conn(ctx, to)
 	if err != nil {
@@ -151,7 +155,8 @@ func (p *Peers) Flush(ctx context.Context, to Peer, e sheep.Epoch, vdi sheep.VDI
 	return nil
 }
 
-// Stat returns what to says of its copies of ids, in their order.
+// Stat returns what to says of its copies of ids, in their order. The caller passes at
+// most proto.MaxPeerStat ids.
 func (p *Peers) Stat(ctx context.Context, to Peer, e sheep.Epoch, ids []sheep.ObjectID) ([]proto.CopyState, error) {
 	into := make([]byte, len(ids)*proto.CopyStateSize)
 	data, err := p.do(ctx, to, proto.OpPeerStat, e, proto.PeerBody{}, proto.AppendObjectIDs(nil, ids), into)
@@ -165,7 +170,8 @@ func (p *Peers) Stat(ctx context.Context, to Peer, e sheep.Epoch, ids []sheep.Ob
 	return states, err
 }
 
-// List returns the ids of at most limit objects that to stores, from from on.
+// List returns the ids of at most limit objects that the peer stores, ascending and not
+// below from. A shorter list is the last one.
 func (p *Peers) List(ctx context.Context, to Peer, e sheep.Epoch, from sheep.ObjectID, limit int) ([]sheep.ObjectID, error) {
 	into := make([]byte, limit*8)
 	body := proto.PeerBody{ID: from, Len: uint32(limit)}
@@ -214,7 +220,8 @@ func (p *Peers) Digest(ctx context.Context, to Peer, e sheep.Epoch, id sheep.Obj
 	return sum, nil
 }
 
-// EpochNodes returns the members of epoch e and when it began.
+// EpochNodes returns the members of epoch e and when it began. The time has whole seconds.
+// The error is sheep.ErrNoTag if the peer has no record of e.
 func (p *Peers) EpochNodes(ctx context.Context, to Peer, e sheep.Epoch) ([]sheep.Node, time.Time, error) {
 	conn, err := p.conn(ctx, to)
 	if err != nil {
@@ -243,7 +250,9 @@ func (p *Peers) do(ctx context.Context, to Peer, op proto.Opcode, e sheep.Epoch,
 	return data, outcome(resp, err, e)
 }
 
-// conn returns the connection to the life of the daemon that is meant.
+// conn returns the connection to the peer. It fails with sheep.ErrNetwork if another
+// incarnation answers at that address. A restarted daemon may have lost deferred writes,
+// so it must not answer a flush for its predecessor.
 func (p *Peers) conn(ctx context.Context, to Peer) (*Conn, error) {
 	conn, err := p.pool.connVia(ctx, to.Node.Addr, to.Node.IOAddr)
 	if err != nil {

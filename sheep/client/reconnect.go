@@ -12,6 +12,14 @@ import (
 	"sheepdog/sheep/proto"
 )
 
+// One goroutine owns the connections of a Failover. Requests never dial: they use the
+// current endpoint, or wait for the next one. An endpoint becomes current only after the
+// locks and the unflushed writes are restored there. So no new request can overtake a
+// replayed write.
+//
+// The probes notice a sheep that hangs with its connection open. They also keep the list
+// of nodes fresh, so the client needs only one address to begin with.
+
 const (
 	// How long between two rounds of attempts to find a sheep.
 	minReconnectPause = 20 * time.Millisecond

@@ -11,6 +11,11 @@ import (
 	"sheepdog/sheep/proto"
 )
 
+// A sheep that dies may take deferred writes with it. The client still has them in its
+// replay buffer. It may send them again only if no other client can have written since,
+// because a replay would undo the newer data. Otherwise it reads the ranges back, and a
+// difference makes the next flush fail.
+
 // restoreWidth is how many objects are restored at the same time.
 const restoreWidth = 16
 

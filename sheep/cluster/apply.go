@@ -10,6 +10,17 @@ import (
 	"sheepdog/sheep/placement"
 )
 
+// This file connects the pure state to the node. For each entry, state.apply returns the
+// effects, and the runtime carries them out in this order:
+//
+//  1. It installs the new view and publishes it.
+//  2. It passes changes of ownership to the node, and starts the node's turn of a plan.
+//  3. It wakes the callers that wait for the entry.
+//
+// So a proposer finds the effect of its message in View when its call returns. The hooks
+// run on the goroutine that applies the log. A hook must therefore never wait for a
+// proposal.
+
 // machine is the Cluster as its driver sees it.
 type machine struct{ c *Cluster }
 
@@ -54,6 +65,8 @@ func (m machine) Restore(index uint64, snapshot []byte) error {
 	return nil
 }
 
+// Snapshot implements Machine. The bytes hold only the replicated state, so any member can
+// restore them.
 func (m machine) Snapshot() []byte {
 	m.c.mu.RLock()
 	defer m.c.mu.RUnlock()
@@ -263,7 +276,8 @@ func (c *Cluster) answer(e Entry, fx *effects) {
 	}
 }
 
-// stop ends Run with the reason.
+// stop ends Run with the reason. It ends the lease before it calls the hook, so the node
+// answers no read while it stops.
 func (c *Cluster) stop(reason error) {
 	if c.applying.reason == nil {
 		c.applying.reason = reason

@@ -48,6 +48,7 @@ func appendAddr(b []byte, a netip.AddrPort) []byte {
 	return le.AppendUint16(b, a.Port())
 }
 
+// appendNode appends n without the id of its store.
 func appendNode(b []byte, n sheep.Node) []byte {
 	b = appendAddr(b, n.Addr)
 	b = appendAddr(b, n.IOAddr)
@@ -117,6 +118,7 @@ func (d *decoder) end() error {
 	return nil
 }
 
+// take returns the next n bytes, or nil. They share the memory of the input.
 func (d *decoder) take(n int) []byte {
 	if d.bad || n < 0 || n > len(d.b) {
 		d.bad = true

@@ -10,7 +10,9 @@ import (
 
 // Messages about the cluster as a whole and its members.
 
-// formatMsg makes an empty cluster of the present members.
+// formatMsg makes an empty cluster of the present members. It ends all ownerships and
+// plans. Epochs begin again at 1, and Settings.Ctime tells the new cluster from the old
+// one.
 type formatMsg struct{ settings Settings }
 
 func (formatMsg) kind() messageKind        { return kindFormat }
@@ -110,8 +112,8 @@ func (m setRecoveryMsg) apply(s *state, _ *member, _ *Entry, fx *effects) error 
 	return nil
 }
 
-// updateNodeMsg changes the proposer's weight or space. A zero leaves the value
-// as it is.
+// updateNodeMsg changes the proposer's weight or space. A zero leaves the value as it is.
+// A change may move objects, so a running cluster begins an epoch.
 type updateNodeMsg struct {
 	vnodes uint16
 	space  uint64
@@ -166,7 +168,10 @@ func (m alterClusterMsg) apply(s *state, _ *member, _ *Entry, fx *effects) error
 	return nil
 }
 
-// completeMsg says that all copies of the proposer are up to date for an epoch.
+// completeMsg says that all copies of the proposer are up to date for an epoch. The last
+// such message heals the cluster: nodes may then purge surplus copies and drop tombstones.
+// A message for an earlier epoch is refused, because the proposer may have other objects
+// to hold by now.
 type completeMsg struct{ epoch sheep.Epoch }
 
 func (completeMsg) kind() messageKind        { return kindComplete }

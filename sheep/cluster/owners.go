@@ -7,6 +7,17 @@ import (
 	"sheepdog/sheep"
 )
 
+// The ownership of a VDI changes by these entries:
+//
+//   - ownMsg gives a free VDI to the proposer, which may write at once.
+//   - handOverMsg and freezeMsg name the next owner. If the VDI had an owner, it drains.
+//   - drainedMsg, or the leave of the previous owner, ends the drain.
+//   - disownMsg, the owner's leave and the end of a plan free the VDI.
+//
+// A VDI may get several new owners during one drain. None of them could write, so only the
+// first previous owner has to drain. A generation is the index of an entry. It therefore
+// needs no counter that would outlive the ownership.
+
 // An Ownership says which gateway may write a VDI. The zero value is none.
 type Ownership struct {
 	Owner      sheep.Incarnation
@@ -94,7 +105,8 @@ func (s *state) disownGone(inc sheep.Incarnation, fx *effects) {
 	}
 }
 
-// ownedBy returns the VDIs whose owners match, ascending.
+// ownedBy returns the VDIs whose owners match, ascending. The order makes the effects
+// equal on all members.
 func (s *state) ownedBy(match func(owner) bool) []sheep.VDIID {
 	var vids []sheep.VDIID
 	for vid, o := range s.owners {
@@ -120,7 +132,8 @@ func validVID(vid sheep.VDIID) error {
 	return nil
 }
 
-// ownMsg asks for a VDI that nobody owns.
+// ownMsg asks for a VDI that nobody owns. Losing the race is no error: the reply names the
+// gateway that has won.
 type ownMsg struct{ vid sheep.VDIID }
 
 func (ownMsg) kind() messageKind        { return kindOwn }

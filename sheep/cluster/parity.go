@@ -24,6 +24,8 @@ func (c *Cluster) SetMinParity(ctx context.Context, strips uint32) error {
 	return c.command(ctx, "set the minimum parity", minParityMsg{none: strips == 0})
 }
 
+// minParityMsg allows or forbids writes without parity. It moves no object, so it begins
+// no epoch.
 type minParityMsg struct{ none bool }
 
 func (minParityMsg) kind() messageKind        { return kindMinParity }

@@ -8,6 +8,15 @@ import (
 	"sheepdog/sheep"
 )
 
+// A plan takes three kinds of entries. planMsg queues it. When it is first in the queue,
+// its executor takes the VDIs that it will change with freezeMsg, and writes their
+// objects. doneMsg then changes the VDI table and frees these VDIs, in one entry. So no
+// client can write between the end of the freeze and the change of the table.
+//
+// The log does not interpret a plan's payload, and does not record its progress. The next
+// executor starts from the beginning, under new generations. These fence the writes that
+// the former executor still has on their way.
+
 // A plan is a logged cluster operation. Plans form a queue. Only the first is open, and
 // only its executor may act.
 type plan struct {
@@ -180,7 +189,8 @@ func (m freezeMsg) apply(s *state, from *member, _ *Entry, fx *effects) error {
 	return nil
 }
 
-// doneMsg ends the open plan.
+// doneMsg ends the open plan. Its changes apply even if the plan has failed: a deletion
+// that stops half-way has still taken the disk's name.
 type doneMsg struct {
 	plan    uint64
 	fail    string // why it failed; empty if it did not

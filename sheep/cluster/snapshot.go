@@ -6,6 +6,10 @@ import (
 	"sheepdog/sheep"
 )
 
+// A snapshot stands for all entries up to its index. A member that restores one must apply
+// later entries exactly as a member that has seen the whole log. So a new field of the
+// state needs a place in marshal and in restoreState, and a new stateVersion.
+
 // stateVersion is the first byte of a snapshot. restoreState also reads the older
 // versions. Version 2 added deadlines and lock holders. Version 3 added state.moved.
 // Version 4 added store ids, quiet gateways and tenures.
@@ -50,7 +54,8 @@ func (s *state) marshal() []byte {
 	return appendBool(b, s.quieting)
 }
 
-// restoreState is the inverse of marshal.
+// restoreState is the inverse of marshal. The error is sheep.ErrVersion for a snapshot of
+// a newer build.
 func restoreState(b []byte) (*state, error) {
 	d := &decoder{b: b}
 	if d.version = d.u8(); d.version == 0 || d.version > stateVersion {

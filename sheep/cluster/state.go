@@ -69,11 +69,15 @@ type effects struct {
 	reply    *reply // to the proposer of a message
 }
 
+// A refusal rejects a join. Every member computes it, and only the refused node acts on
+// it.
 type refusal struct {
 	member sheep.Incarnation
 	reason error
 }
 
+// A reply is the result of a message. It never travels: the proposer computes it from its
+// own copy of the log.
 type reply struct {
 	member    sheep.Incarnation
 	seq       uint64
@@ -114,7 +118,8 @@ func (s *state) apply(e Entry) effects {
 	return fx
 }
 
-// message applies a member's proposal, unless it is a repetition.
+// message applies a member's proposal, unless it is a repetition. It ignores the proposal
+// of a member that has left, so an expelled process can decide nothing.
 func (s *state) message(e Entry, fx *effects) {
 	m := s.member(e.Member)
 	if m == nil {

@@ -22,6 +22,10 @@ type vdiState struct {
 }
 
 // A vdiTable holds the VDIs by number and by name.
+//
+// The inodes in the stores are the durable record of the VDIs. When a cluster starts, its
+// members fill the table from their copies of the inodes. From then on the log's decisions
+// change it, and no contributed copy overrides these.
 type vdiTable struct {
 	all   map[sheep.VDIID]*vdiState
 	named map[string][]sheep.VDIID // each ascending

@@ -55,6 +55,8 @@ func (n *node) closeCache() {
 }
 
 // newGateway returns the gateway over the cache, or over the fan-out if there is no cache.
+// The gateway holds all requests for a VDI while the cache has writes of the last run to
+// replay for it.
 func (n *node) newGateway() *gateway.Gateway {
 	owners := client.NewOwners(n.pools.owners)
 	parts := gateway.Parts{
@@ -102,6 +104,8 @@ func (n *node) controlCache(ctx context.Context, b proto.CacheBody) error {
 	return nil
 }
 
+// drainCache pushes the dirty data of a VDI. Only an owner has any, or a former owner that
+// still drains.
 func (n *node) drainCache(ctx context.Context, vdi sheep.VDIID) error {
 	if err := n.cluster.Sync(ctx); err != nil { // caching may just have been switched off
 		return err

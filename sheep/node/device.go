@@ -72,6 +72,8 @@ func extentState(x blockdev.Extent) nbd.ExtentState {
 
 func (d *device) Flush(ctx context.Context) error { return withErrno(d.disk.Flush(ctx)) }
 
+// Acked implements nbd.Acker. The client has received the write loss err, so later flushes
+// need not report it.
 func (d *device) Acked(err error) { sheep.Acked(err) }
 
 // closeTimeout bounds the flush and the release of the lock at the end of a connection.
@@ -83,7 +85,8 @@ func (d *device) Close() error {
 	return d.disk.Close(ctx)
 }
 
-// withErrno returns err with the error number that an NBD client is to get.
+// withErrno returns err with the error number that an NBD client is to get. Unlisted
+// errors become EIO.
 func withErrno(err error) error {
 	if err == nil {
 		return nil

@@ -47,6 +47,8 @@ func (s *diskSession) Open(ctx context.Context) (*blockdev.Disk, error) {
 	return d, err
 }
 
+// Lock does nothing in a cluster without locks. If another client has the disk, the error
+// is sheep.ErrVDILocked and names that client.
 func (s *diskSession) Lock(ctx context.Context) error {
 	if !s.needsLock() {
 		return nil
@@ -58,7 +60,9 @@ func (s *diskSession) needsLock() bool {
 	return s.id.Load() == 0 && s.host.cluster.View().Settings.Flags&cluster.FlagLocks != 0
 }
 
-// lock takes the lock of head, or of the VDI that has replaced it meanwhile.
+// lock takes the lock of head, or of the VDI that has replaced it meanwhile. A snapshot
+// may come between the lookup and the lock, so lock looks the name up again once it has
+// the lock.
 func (s *diskSession) lock(ctx context.Context, client sheep.Client, head sheep.VDIID) error {
 	c := s.host.cluster
 	want := cluster.LockRequest{Session: c.NewSession(), Client: client}
@@ -112,6 +116,8 @@ func (s *diskSession) beforeWrite(ctx context.Context, client sheep.Client, d *b
 	return err
 }
 
+// Unlock ends the session instead of naming a VDI, because snapshots move the lock to the
+// new head.
 func (s *diskSession) Unlock(ctx context.Context, _ sheep.VDIID) error {
 	if id := s.id.Load(); id != 0 {
 		return s.host.cluster.EndSession(ctx, id)

@@ -123,7 +123,9 @@ func (e *exports) info(sel selection, bytes uint64) nbd.Info {
 // preferredBlock is the size from which on a write does not cost a read.
 const preferredBlock = 4096
 
-// Open opens the disk that name stands for.
+// Open opens the disk that name stands for. Connections to the same disk share one
+// blockdev.Disk, so a flush on any of them covers the writes of all. The error is ENOENT
+// for an unknown name, and EBUSY if another client has locked the disk.
 func (e *exports) Open(ctx context.Context, name string, client nbd.Client) (nbd.Device, error) {
 	sel, err := e.find(ctx, name)
 	if err != nil {
@@ -145,7 +147,8 @@ func (e *exports) Open(ctx context.Context, name string, client nbd.Client) (nbd
 	return dev, nil
 }
 
-// find returns what name stands for.
+// find returns what name stands for. A name with "@" or ":" has several readings, and the
+// first one that exists counts. A disk outside NBDConfig.Globs looks like a missing one.
 func (e *exports) find(ctx context.Context, name string) (selection, error) {
 	waiting := e.cluster.View().Serving()
 	for _, sel := range blockdev.Selections(name) {

@@ -8,7 +8,12 @@ import (
 	"sheepdog/sheep/vdi"
 )
 
-// Install implements cluster.Hooks.
+// The cluster calls its hooks in the order of the log, and applies no further entry
+// meanwhile. So a hook hands all work that needs the log to another goroutine. Execute is
+// no hook: it runs beside the log, and may propose.
+
+// Install implements cluster.Hooks. The cluster publishes v only afterwards. An error
+// stops the node, which must not serve in an epoch that it could not record.
 func (n *node) Install(v *cluster.View, epochChanged bool) error {
 	if err := n.installer.Install(v, epochChanged); err != nil {
 		return err

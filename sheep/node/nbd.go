@@ -15,7 +15,9 @@ type nbdService struct {
 	listeners []net.Listener
 }
 
-// openNBD opens the sockets of the NBD server.
+// openNBD opens the sockets of the NBD server. NBD without TLS has no authentication. So
+// openNBD refuses a socket that other machines can reach, unless TLS is required or the
+// operator has accepted the risk.
 func (n *node) openNBD(ctx context.Context) (s nbdService, err error) {
 	cfg := n.cfg.NBD
 	if len(cfg.Addrs) == 0 {

@@ -167,7 +167,9 @@ func selfNode(cfg Config, st *store.Store) (n sheep.Node, err error) {
 	return n, nil
 }
 
-// build makes the links and joins them, from the disk to the sockets.
+// build makes the links and joins them, from the disk to the sockets. Some links need each
+// other, such as the replica and recovery. A call of Serve closes each of these circles
+// before any request arrives.
 func (n *node) build() error {
 	inc := n.cluster.Incarnation()
 	hello := proto.Hello{Version: proto.PeerVersion, Incarnation: inc, Node: n.self}

@@ -146,6 +146,8 @@ func (n *node) scrubState(context.Context, sheep.VDIID) (report.Scrub, error) {
 	return n.scrub.Report(), nil
 }
 
+// vdis reports on the VDI only. If that is 0, it reports on all VDIs that have an owner, a
+// lock or a deadline of their own.
 func (n *node) vdis(_ context.Context, only sheep.VDIID) (report.VDIs, error) {
 	view := n.cluster.View()
 	list := report.VDIs{Deadline: view.Deadline}

@@ -14,6 +14,14 @@ import (
 	"sheepdog/sheep/wire"
 )
 
+// One goroutine reads each connection. It serves quick requests itself and gives the
+// others to workers. Answers leave in the order of completion.
+//
+// A client that goes does not cancel its changes, because half a write would leave the
+// copies different. So a lasting request runs under the context work, which outlives the
+// client. Its Caller has the context present, with which the links drop a change that has
+// not begun. All other requests run under the context reads.
+
 const (
 	overhead   = 1 << 10 // what a request costs besides its payloads
 	batchLimit = 64      // requests handled before gathered answers are sent
@@ -88,7 +96,8 @@ func clientAddr(nc net.Conn) string {
 }
 
 // serve reads and dispatches requests until the client goes or the server stops. It then
-// waits for the requests in flight and closes the connection.
+// waits for the requests in flight and closes the connection. The handler hears of the end
+// last, so its flush covers every write of the session.
 func (c *conn) serve() {
 	defer close(c.done)
 	defer c.abort(errGone)
@@ -305,6 +314,8 @@ func (c *conn) cork() {
 	}
 }
 
+// uncork sends the gathered answers. The reading goroutine must call it before it waits:
+// the client may send nothing more until it has them.
 func (c *conn) uncork() {
 	c.batch = 0
 	if c.corked {

@@ -9,7 +9,7 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// setHealDelay serves SET_HEAL_DELAY.
+// setHealDelay serves SET_HEAL_DELAY. The payload is the delay in nanoseconds.
 func (d *Daemon) setHealDelay(r *Request) {
 	n := binary.LittleEndian.Uint64(r.Data)
 	if n > math.MaxInt64 {
@@ -31,7 +31,7 @@ func (d *Daemon) maintainNode(r *Request) {
 	d.finish(r, err)
 }
 
-// drainNode serves DRAIN_NODE.
+// drainNode serves DRAIN_NODE. The value 1 begins a drain, and 0 cancels it.
 func (d *Daemon) drainNode(r *Request) {
 	o, err := proto.DecodeNodeOrder(r.Data)
 	if err == nil && o.Value > 1 {
@@ -43,7 +43,8 @@ func (d *Daemon) drainNode(r *Request) {
 	d.finish(r, err)
 }
 
-// setHealRate serves SET_HEAL_RATE.
+// setHealRate serves SET_HEAL_RATE. The payload is in bytes per second, and 0 lifts the
+// limit. It concerns only this node, until its next start.
 func (d *Daemon) setHealRate(r *Request) {
 	t := d.Recovery.Throttle()
 	t.Rate = binary.LittleEndian.Uint64(r.Data)

@@ -18,7 +18,8 @@ func splitAddr(addr string) (network, address string) {
 	return "tcp", addr
 }
 
-// removeStale removes a socket on which nobody listens any more.
+// removeStale removes a socket on which nobody listens any more. A killed daemon leaves
+// one behind. Any other file at path is an error, and stays.
 func removeStale(ctx context.Context, path string) error {
 	info, err := os.Lstat(path)
 	if errors.Is(err, os.ErrNotExist) {

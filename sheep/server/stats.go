@@ -63,7 +63,8 @@ func (s *stats) peerRemove() {
 
 func (s *stats) peerDone() { s.peer.active.Add(-1) }
 
-// Stat returns the counters.
+// Stat returns the counters. It reads them one by one, so under load they need not add up
+// exactly.
 func (d *Daemon) Stat() proto.Stat {
 	g, p := &d.stats.gateway, &d.stats.peer
 	n := func(c *atomic.Int64) uint64 { return uint64(max(c.Load(), 0)) }

@@ -7,6 +7,10 @@ import (
 
 // operations returns the opcode table. Package proto has each opcode's name and version,
 // and says whether a waiting cluster serves it.
+//
+// An entry's limits let the server refuse a request, or reserve its memory, from the
+// header alone. min and max bound the payload, so a handler may index r.Data below min
+// without a check. A quick handler runs on the reading goroutine and must not wait.
 func operations() [256]operation {
 	const bitmap = sheep.MaxVDIs / 8
 	read := func(run func(*Daemon, *Request)) operation {
@@ -131,7 +135,9 @@ func operations() [256]operation {
 // maxIDs bounds the object ids of one answer to a peer.
 const maxIDs = 1 << 16
 
-// ownOperations adds our own operations between sheep.
+// ownOperations adds our own operations between sheep. An owner's request waits for peer
+// requests, and these may wait for the urgent requests of recovery. Each class has its own
+// memory, so waiting requests cannot use up what they wait for.
 func ownOperations(t *[256]operation) {
 	peer := func(o operation) operation { o.class = ClassPeer; return o }
 	urgent := func(o operation) operation { o.class = ClassUrgent; return o }

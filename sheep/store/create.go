@@ -15,6 +15,10 @@ import (
 	"sheepdog/sheep/store/vfs"
 )
 
+// The store builds each new file under a temporary name and then renames it. So a reader
+// finds the old object or the whole new one. The next start deletes the temporary files
+// that a crash has left.
+
 // create makes the file c with the content w, in place of any other. The caller holds o.mu.
 func (d *Disk) create(o *object, c Copy, w *sheep.Write) (commit Commit, err error) {
 	if err = checkRange(w, c.Size); err == nil {

@@ -54,7 +54,8 @@ type batch struct {
 	err  error
 }
 
-// do returns after a sync that began after the call.
+// do returns after a sync that began after the call. A sync that is already running may
+// have missed the caller's rename, so the caller joins the next batch.
 func (d *dirSync) do() error {
 	d.mu.Lock()
 	b, first := d.next, false

@@ -57,7 +57,8 @@ func newDisk(v *volume, cfg Config) *Disk {
 }
 
 // restore brings the objects up to the end of j and makes them durable. latest is the
-// node's newest epoch.
+// node's newest epoch. The spill files come first, because records in the journal may
+// apply their staged writes.
 func (d *Disk) restore(j *journal.Journal, afterCrash bool, latest sheep.Epoch) error {
 	d.journal, d.table.journal = j, j
 	err := d.loadSpills()

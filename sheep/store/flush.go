@@ -30,7 +30,8 @@ func (d *Disk) FlushAll(ctx context.Context) error {
 	return d.flush(ctx, anyObject)
 }
 
-// WriteThrough flushes all writes, and makes every later write a durable one.
+// WriteThrough flushes all writes, and makes every later write a durable one. It cannot be
+// undone. A node calls it when it stops, so that no answered write depends on its memory.
 func (d *Disk) WriteThrough(ctx context.Context) error {
 	d.through.Store(true)
 	d.gate.Lock() // waits for the writes that have missed the flag
@@ -42,8 +43,9 @@ func (d *Disk) WriteThrough(ctx context.Context) error {
 // anyObject matches all objects.
 func anyObject(sheep.ObjectID) bool { return true }
 
-// flush syncs the directly written objects that match, then commits the
-// journal.
+// flush syncs the directly written objects that match, then commits the journal. Logged
+// writes need no sync of their files, because a replay restores them. A bad object does
+// not keep the others from becoming durable.
 func (d *Disk) flush(ctx context.Context, match func(sheep.ObjectID) bool) error {
 	t := &d.table
 	var objects []*object

@@ -8,8 +8,9 @@ import (
 	"sheepdog/sheep/store/journal"
 )
 
-// Format removes all objects, epochs and intents, and gives the store a new
-// configuration. If it is interrupted the store counts as unformatted.
+// Format removes all objects, epochs and intents, and gives the store a new configuration.
+// If it is interrupted the store counts as unformatted. It waits for running calls, and
+// empties the trash too.
 func (s *Store) Format(cfg proto.StoreConfig) error {
 	s.gate.Lock()
 	defer s.gate.Unlock()

@@ -29,6 +29,9 @@ type Copy struct {
 // other bytes are zero. The new file is durable when Install returns nil, and a crash
 // leaves the old file or the new one. If any other call changes the object meanwhile,
 // Install changes nothing and returns ErrSuperseded.
+//
+// fill runs without any lock of the store, so it may wait for the network. It may write
+// ranges in any order and more than once, but not concurrently.
 func (d *Disk) Install(ctx context.Context, c Copy, fill func(io.WriterAt) error) error {
 	if err := d.install(ctx, c, fill); err != nil {
 		return fmt.Errorf("install %v: %w", c.ID, err)

@@ -133,6 +133,8 @@ func failure(op string, id sheep.ObjectID, err error) error {
 	return fmt.Errorf("%s %v: %w", op, id, diskError(err))
 }
 
+// diskError classifies an error of the file system. Callers take sheep.ErrIO for a damaged
+// copy, so a lack of space, descriptors or memory must map to another error.
 func diskError(err error) error {
 	switch {
 	case errors.Is(err, sheep.ErrIO), errors.Is(err, sheep.ErrNoSpace):

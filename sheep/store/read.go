@@ -18,7 +18,9 @@ type Info struct {
 }
 
 // Read fills p from offset off of a whole copy of size bytes. Bytes past that size read as
-// zero. The error is sheep.ErrIO for a strip and for a damaged copy.
+// zero. The error is sheep.ErrIO for a strip and for a damaged copy. It is
+// sheep.ErrNoObject if there is no file. Read does not order itself against a concurrent
+// write to the same bytes; the gateway does that.
 func (d *Disk) Read(id sheep.ObjectID, size uint32, p []byte, off uint32) error {
 	return d.withFile(id, func(f *objectFile) error {
 		if f.strip != nil {
@@ -148,7 +150,8 @@ func (d *Disk) Vanished(id sheep.ObjectID) bool {
 }
 
 // IDs returns the ids of all copies and strips that are not below from, ascending. It may
-// miss objects that come or go meanwhile.
+// miss objects that come or go meanwhile. Each call lists and sorts the directory, so it
+// does not belong on the path of a client's request.
 func (d *Disk) IDs(from sheep.ObjectID) ([]sheep.ObjectID, error) {
 	if err := d.enter(); err != nil {
 		return nil, err

@@ -9,6 +9,14 @@ import (
 	"sheepdog/sheep/store/vfs"
 )
 
+// After a crash a file may have any subset of the writes since its last sync. The replay
+// repeats the journal's records in order. That is harmless for a write that the file has
+// already, and so a crash during the replay is harmless too.
+//
+// But the journal lacks the data of direct writes and of installed files. An older record
+// must not overwrite that data. So the store logs a Synced record for the object, and the
+// replay skips the records that it covers.
+
 // A horizon sums up the records of one object for the replay.
 type horizon struct {
 	synced uint64 // the file has the records up to this one

@@ -112,7 +112,7 @@ func (d *Disk) writeSpill(f vfs.File, file *spillFile) error {
 	return out.Flush()
 }
 
-// An retryingWriter spends spare files when the disk is full.
+// A retryingWriter spends spare files when the disk is full.
 type retryingWriter struct {
 	file   vfs.File
 	spares *spares

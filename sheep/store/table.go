@@ -12,6 +12,10 @@ import (
 )
 
 // A table holds the objects in use, with their open files.
+//
+// The table closes a file only when all its changes are durable. The kernel may forget a
+// failed write-back once a file is closed, and a later sync would then succeed. So the
+// limit of open files is soft: above it, dirty files are synced first.
 type table struct {
 	journal    *journal.Journal // set once, before the first use
 	maxIntents int
@@ -65,7 +69,8 @@ func (t *table) init(cfg Config) {
 	t.intentOrder.Init()
 }
 
-// acquire returns the object id, pinned, and its file if it is open and good.
+// acquire returns the object id, pinned, and its file if it is open and good. It opens
+// nothing. The caller releases the object.
 func (t *table) acquire(id sheep.ObjectID) (*object, *objectFile) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -101,7 +106,8 @@ func (t *table) excess() (some, far bool) {
 }
 
 // evict closes the least recently used files that need no sync. It reports whether the
-// open files are within the limit now.
+// open files are within the limit now. It looks at a bounded number of files and closes
+// them outside mu, because every request needs that mutex.
 func (t *table) evict() bool {
 	var files []*objectFile
 	t.mu.Lock()

@@ -99,6 +99,8 @@ func (d *Disk) trashLoop() {
 	}
 }
 
+// expire removes the files whose time is over. It leaves the gate after each file, so a
+// large trash does not hold up Close.
 func (d *Disk) expire() {
 	for d.enter() == nil {
 		e, ok := d.trash.next()

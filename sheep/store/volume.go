@@ -22,7 +22,7 @@ type volume struct {
 	closed bool         // guarded by gate
 }
 
-// enter begins a call; leave ends it.
+// enter begins a call; leave ends it. After Close it returns sheep.ErrShutdown.
 func (v *volume) enter() error {
 	v.gate.RLock()
 	if v.closed {

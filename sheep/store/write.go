@@ -12,6 +12,14 @@ import (
 	"sheepdog/sheep/store/vfs"
 )
 
+// An overwrite changes the file at once, and becomes durable in one of two ways. A logged
+// write has at most journal.MaxData bytes. Its data also goes into the journal, where many
+// writes share one sync. A larger write is direct: it reaches the disk only once, and
+// needs a sync of its file. "Direct" does not mean O_DIRECT.
+//
+// In both cases the object's entry in the intent log is durable before the file's content
+// changes. So after a crash the log names every copy that may hold a part of a write.
+
 // blockSize is the unit in which zeroes are left out of new files.
 const blockSize = 4096
 
@@ -22,6 +30,9 @@ const blockSize = 4096
 //
 // After an error any part of a write may be visible. A creation is visible wholly or not
 // at all.
+//
+// The error is sheep.ErrNoObject for a missing copy, sheep.ErrInvalid for a range outside
+// it, sheep.ErrNoSpace on a full disk, and sheep.ErrIO for a bad copy or a strip.
 func (d *Disk) Write(id sheep.ObjectID, size uint32, epoch sheep.Epoch, w *sheep.Write) (Commit, error) {
 	for {
 		c, err := d.TryWrite(id, size, epoch, w)
@@ -137,6 +148,9 @@ func (d *Disk) writeInPlace(o *object, epoch sheep.Epoch, w *sheep.Write) (Commi
 
 // record appends r and ends the change that table.begin started. It skips a Touched record
 // unless the intent is new. The caller holds o.mu.
+//
+// The Commit of a deferred write waits only for the intent log. The Commit of a durable
+// write, and of any write to metadata, waits for the content too.
 func (d *Disk) record(o *object, r *journal.Record, newIntent, direct, durable bool) (Commit, error) {
 	var seq uint64
 	var err error

@@ -12,6 +12,10 @@ import (
 	"sheepdog/sheep/proto"
 )
 
+// The attributes of a name form a hash table with open addressing, one object for each
+// entry. A search ends at the first missing object. A deletion therefore only clears the
+// name in its entry. Changes run as plans, so two nodes cannot take the same free entry.
+
 // maxProbes bounds the search for an attribute.
 const maxProbes = 1 << 16
 

@@ -23,7 +23,9 @@ func (o *Operations) executeNew(ctx context.Context, t Task, p newPlan) (planRes
 	return o.build(ctx, t, &b)
 }
 
-// build freezes the VDIs involved, runs the builders, and returns the first new VDI.
+// build freezes the VDIs involved, runs the builders, and returns the first new VDI. It
+// freezes all of them before it reads any parent, so a snapshot has every write that was
+// answered before it.
 func (o *Operations) build(ctx context.Context, t Task, builders ...*builder) (planResult, []Change, error) {
 	var involved []sheep.VDIID
 	for _, b := range builders {

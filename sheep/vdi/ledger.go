@@ -12,6 +12,13 @@ import (
 	"sheepdog/sheep/proto"
 )
 
+// The package comment explains the counters of a ledger. A snapshot or clone changes only
+// inodes; a ledger comes into being at the object's first release. Releases may come in
+// any order, so a counter may be below zero for a while.
+//
+// An update reads and rewrites counters. So only the owner of the object's VDI makes it,
+// with exclusive access to the ledger.
+
 const (
 	counterSize = 4
 	maxCounters = sheep.LedgerSize / counterSize

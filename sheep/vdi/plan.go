@@ -8,6 +8,10 @@ import (
 	"sheepdog/sheep/proto"
 )
 
+// Another node may have to finish a plan, and has only the log and the objects for that.
+// So a payload carries all that the proposer alone knows, such as its time and its
+// address.
+
 // The kinds of plans. The cluster log stores these numbers: never renumber.
 const (
 	planNew    uint8 = 1

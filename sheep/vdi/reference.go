@@ -14,7 +14,9 @@ func grefOffset(i uint32) uint32 { return proto.GRefOffset + i*proto.GRefSize }
 // Only deletion sets it.
 const released = 1 << 31
 
-// A gref is the reference of a slot.
+// A gref is the reference of a slot. generation counts the copies between the original map
+// and this one; it has nothing to do with a sheep.Generation. count says how often the
+// slot was copied.
 type gref struct {
 	generation uint32
 	count      uint32
@@ -34,7 +36,8 @@ func putGref(b []byte, i int, g gref) {
 	binary.LittleEndian.PutUint32(b[i*proto.GRefSize+4:], g.count)
 }
 
-// runs calls fn for the runs of 4 KiB pieces of b that are not all zero.
+// runs calls fn for the runs of 4 KiB pieces of b that are not all zero. Writing only
+// these keeps an inode's file sparse.
 func runs(b []byte, fn func(from, to int) error) error {
 	const piece = 4096
 	start := -1

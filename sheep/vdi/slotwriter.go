@@ -54,7 +54,8 @@ func (sw *slotWriter) enter(ctx context.Context, g *Guard, v sheep.VDI, index ui
 	return o.dropped, o.err
 }
 
-// write commits the queued slots, then makes the next waiter the leader.
+// write commits the queued slots, then makes the next waiter the leader. A leader writes
+// one batch only, so a stream of creations cannot hold up its own answer.
 func (sw *slotWriter) write(ctx context.Context, g *Guard, v sheep.VDI) {
 	sw.mu.Lock()
 	batch := sw.waiting[v.ID]
