@@ -43,11 +43,11 @@
 //	staged write a write that is in a holder's journal and memory, and not yet in the strip's file
 //	peering      the primary fences the strips, finds the current ones and settles staged writes
 //
-// A checkpoint is a point before which nothing needs a replay. Three kinds concern data:
+// A checkpoint bounds the replay after a crash. Three kinds concern data:
 //
 //	of the journal  a store syncs its object files, so that the journal can reuse its space
 //	of strips       a gateway has all holders make its staged writes durable, and then apply them
-//	of the cache    a small record, synced before a push, that limits the replay after a crash
+//	of the cache    a small record, synced before a push, so that no replay undoes the push
 //
 // The drivers on external services also call a snapshot of the cluster log a checkpoint.
 //

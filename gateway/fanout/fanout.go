@@ -65,7 +65,8 @@ type Fanout struct {
 }
 
 // New returns a fan-out that reaches this node's copies through local, other copies
-// through peers, and strips through service.
+// through peers, and strips through service. The caller must start Run, or writes to
+// erasure-coded objects soon wait for ever.
 func New(c Cluster, local *replica.Replica, peers Peers, service *strips.Service, log *slog.Logger) *Fanout {
 	f := &Fanout{cluster: c, local: local, peers: peers, log: log}
 	f.coded = newCoded(f, service)
@@ -89,7 +90,8 @@ func (f *Fanout) layout(p sheep.Policy) layout {
 	return replicas{f}
 }
 
-// Read fills p from offset off of the object.
+// Read fills p from offset off of the object. It ignores ref.Epoch, and waits while a
+// later epoch may help. The error is sheep.ErrNoObject if no holder has the object.
 func (f *Fanout) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) error {
 	return f.retry(ctx, "read", ref, func(v *nodes) error {
 		ref.Epoch = v.Epoch
@@ -97,7 +99,12 @@ func (f *Fanout) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) 
 	})
 }
 
-// Write changes the object at every holder.
+// Write changes the object at every holder. The caller must not have overlapping writes in
+// flight, and may reuse w when Write returns. After an error some holders may have the
+// change.
+//
+// The error is sheep.ErrStaleOwner if a holder knows a newer generation than ref's, and
+// sheep.ErrHalt if the epoch has too few zones.
 func (f *Fanout) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
 	return f.retry(ctx, "write", ref, func(v *nodes) error {
 		ref.Epoch = v.Epoch

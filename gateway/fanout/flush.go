@@ -39,6 +39,8 @@ func (f *Fanout) Flush(ctx context.Context, vdi sheep.VDIID) error {
 	return err
 }
 
+// flushAll asks every storage node, not only those that have answered this gateway. Only
+// the stores know what is unsynced, including the writes of a former owner.
 func (f *Fanout) flushAll(ctx context.Context, v *nodes, vdi sheep.VDIID) error {
 	var holders []int
 	for i, n := range v.Nodes {
@@ -70,7 +72,8 @@ func (f *Fanout) flushAll(ctx context.Context, v *nodes, vdi sheep.VDIID) error 
 }
 
 // deferred records, for each VDI, which incarnations have answered deferred writes since
-// the last flush.
+// the last flush. It keeps one entry for each list of holders, not for each write, so its
+// size does not grow with the data.
 type deferred struct {
 	mu   sync.Mutex
 	now  uint64                     // guarded by mu; grows with each flush that begins

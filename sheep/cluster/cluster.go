@@ -178,7 +178,7 @@ func (c *Cluster) end(reason error) {
 // Incarnation returns the number that identifies this run of the daemon.
 func (c *Cluster) Incarnation() sheep.Incarnation { return c.inc }
 
-// Node returns this node as it was given to New.
+// Node returns this node as the log carries it.
 func (c *Cluster) Node() sheep.Node { return c.self }
 
 // View returns the current view. It never returns nil and takes no lock.
@@ -225,7 +225,8 @@ func (c *Cluster) Sync(ctx context.Context) error {
 }
 
 // Lease returns nil while this node may answer requests: it is a member, and no other node
-// can have declared it dead. It is cheap enough for every request.
+// can have declared it dead. It is cheap enough for every request. A reader checks it
+// after it has the data, because the process may have been stopped in between.
 func (c *Cluster) Lease() error {
 	if !c.lease.Load() {
 		if err := c.stopReason(); err != nil {
@@ -242,7 +243,8 @@ func (c *Cluster) stopReason() error {
 	return c.stopped
 }
 
-// propose logs a message and waits until it is applied here.
+// propose logs a message and waits until it is applied here. The sequence number lets the
+// state drop a message that the driver has logged twice.
 func (c *Cluster) propose(ctx context.Context, m message) (outcome, error) {
 	done := make(chan outcome, 1)
 	seq := c.seq.Add(1)

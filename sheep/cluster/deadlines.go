@@ -130,7 +130,8 @@ func (c *Cluster) SetDeadline(ctx context.Context, d time.Duration) error {
 }
 
 // SetVDIDeadline sets the deadline of a VDI and of its later heads. With 0, its clients
-// wait for ever. AsCluster restores the cluster's deadline.
+// wait for ever. AsCluster restores the cluster's deadline. The error is sheep.ErrNoVDI
+// for an unknown or deleted VDI.
 func (c *Cluster) SetVDIDeadline(ctx context.Context, vid sheep.VDIID, d time.Duration) error {
 	if err := validVID(vid); err != nil {
 		return err

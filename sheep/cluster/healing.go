@@ -326,14 +326,16 @@ func (s *state) widest() int {
 }
 
 // SetHealDelay sets how long recovery waits for an absent node before it replaces the
-// node's copies.
+// node's copies. The delay also applies to nodes that are absent already. A negative one
+// is sheep.ErrInvalid.
 func (c *Cluster) SetHealDelay(ctx context.Context, d time.Duration) error {
 	return c.command(ctx, "set the delay of healing", setDelayMsg{int64(d)})
 }
 
 // Maintain postpones the healing for the node at addr, which may already be absent. The
 // maintenance ends after d, or when the node joins again. d is positive or NoEnd; 0 ends
-// the maintenance now.
+// the maintenance now. The error is sheep.ErrInvalid if no storage node is at addr or
+// absent from it.
 func (c *Cluster) Maintain(ctx context.Context, addr netip.AddrPort, d time.Duration) error {
 	m := maintainMsg{addr: addr, on: d != 0, duration: int64(d)}
 	if d == NoEnd {
@@ -344,7 +346,7 @@ func (c *Cluster) Maintain(ctx context.Context, addr netip.AddrPort, d time.Dura
 
 // Drain begins an epoch in which the node at addr holds no objects. With undo, the node
 // gets its weight back. The error is sheep.ErrHalt if the other nodes have too few zones
-// for all copies.
+// for all copies. Drain does not wait for the objects to move.
 func (c *Cluster) Drain(ctx context.Context, addr netip.AddrPort, undo bool) error {
 	return c.command(ctx, fmt.Sprintf("drain %v", addr), drainMsg{addr, !undo})
 }

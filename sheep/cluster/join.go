@@ -10,13 +10,22 @@ import (
 	"sheepdog/sheep"
 )
 
+// A driver delivers every join, and the state decides whether it counts. In a running
+// cluster a join or a leave begins an epoch. Entries with More form a step with the entry
+// after them, and a whole step begins only one.
+//
+// A waiting cluster learns its history from the hellos instead. It adopts the newest epoch
+// that any store has, and waits for the members of that epoch. A missing member may have
+// gone on in a later epoch, and have the only copies of later writes. start.go has the
+// exceptions.
+
 // protocolVersion is the version of the messages. All members must have the same.
 const protocolVersion = 2
 
 // A hello is what a node says of itself when it joins:
 //
 //	offset  size  field
-//	     0     1  protocol version; what follows is laid out by version 1
+//	     0     1  protocol version; what follows is laid out by that version
 //	     1     1  1 if the operator gave the number of vnodes
 //	     2        node
 //	           4  newest epoch of its store

@@ -13,7 +13,9 @@ import (
 // maxParticipants bounds the gateways that share a lock.
 const maxParticipants = 31
 
-// lockMsg locks a VDI for the proposer's gateway.
+// lockMsg locks a VDI for the proposer's gateway. A lock is no ownership: it says which
+// client may use a disk, and an ownership says which gateway orders the writes. In a
+// cluster without locks the message succeeds and records nothing.
 type lockMsg struct {
 	vid     sheep.VDIID
 	shared  bool
@@ -284,8 +286,10 @@ func (m setLocksMsg) apply(s *state, _ *member, _ *Entry, fx *effects) error {
 	return nil
 }
 
-// coherenceMsg says that the proposer's gateway changed the inode of a shared
-// VDI, or with validate that it has read the current one.
+// coherenceMsg says that the proposer's gateway changed the inode of a shared VDI, or with
+// validate that it has read the current one. The states are those of an MSI cache
+// protocol. A change invalidates all other participants, and a validation ends the
+// modified state of the last writer.
 type coherenceMsg struct {
 	vid      sheep.VDIID
 	validate bool

@@ -53,7 +53,8 @@ func (c *Cluster) VDIsNamed(name string) []sheep.VDI {
 	return vdis
 }
 
-// VDIs returns all VDIs, ascending by number.
+// VDIs returns all VDIs, ascending by number. Deleted ones are included. The caller owns
+// the slice.
 func (c *Cluster) VDIs() []sheep.VDI {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
@@ -139,6 +140,8 @@ func (c *Cluster) TenureOf(id sheep.VDIID) sheep.Tenure {
 }
 
 // Owner returns the ownership of a VDI, or false if it has no owner. It does not allocate.
+// The result may be ahead of the view and of the node's hooks, so it is no permission to
+// write.
 func (c *Cluster) Owner(id sheep.VDIID) (Ownership, bool) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
@@ -147,7 +150,8 @@ func (c *Cluster) Owner(id sheep.VDIID) (Ownership, bool) {
 }
 
 // WaitOwner calls ok with the current ownership of a VDI and with later ones. It returns
-// the first that ok accepts. The zero Ownership means no owner.
+// the first that ok accepts. The zero Ownership means no owner. It may skip ownerships,
+// and fails if ctx or the membership ends first.
 func (c *Cluster) WaitOwner(ctx context.Context, id sheep.VDIID, ok func(Ownership) bool) (Ownership, error) {
 	for {
 		advanced := c.advanced.channel()

@@ -9,6 +9,11 @@ import (
 	"sheepdog/sheep"
 )
 
+// The stores alone cannot prove that their newest epoch was the last one. A log that has
+// survived the stop of all members can. With that proof a cluster may start without some
+// members, and needs no operator to force it. It first waits a while for them, because a
+// start with the same nodes needs no new epoch.
+
 // A previousRun describes the cluster at the time when its last member left.
 type previousRun struct {
 	ctime uint64      // of the cluster

@@ -37,7 +37,7 @@ func newTurn(index uint64, kind uint8, payload []byte, retry bool,
 
 // Freeze takes the ownership of VDIs for this node until the plan ends. It returns when
 // their previous owners have drained or left. This node's gateway drains like any other.
-// The VDIs need not exist.
+// The VDIs need not exist. The error is sheep.ErrStaleOwner if the turn is over.
 func (t *Turn) Freeze(ctx context.Context, vids ...sheep.VDIID) error {
 	if len(vids) == 0 {
 		return nil

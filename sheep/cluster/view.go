@@ -118,7 +118,8 @@ func (v *View) Member(inc sheep.Incarnation) (Member, bool) {
 	return v.Members[i], true
 }
 
-// MemberAt returns the member that has the node's address.
+// MemberAt returns the member that has the node's address. That member may have another
+// store than n; sheep.Node.Is tells.
 func (v *View) MemberAt(n sheep.Node) (Member, bool) {
 	i, ok := slices.BinarySearchFunc(v.Members, n, func(m Member, n sheep.Node) int {
 		return sheep.CompareAddr(m.Node.Addr, n.Addr)

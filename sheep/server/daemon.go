@@ -189,7 +189,8 @@ func (d *Daemon) Serve(r *Request) {
 func (d *Daemon) Epoch() sheep.Epoch { return d.Cluster.View().Epoch }
 
 // Closed implements Handler. It flushes the client's deferred writes, and then releases
-// the locks of its session.
+// the locks of its session. In that order, the next holder of a lock finds these writes
+// durable.
 func (d *Daemon) Closed(ctx context.Context, s *Session) {
 	if s.peer.Load() != nil {
 		d.fence.forget(s)

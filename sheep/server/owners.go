@@ -37,6 +37,10 @@ func (d *Daemon) timed() proto.Response {
 
 // forwarded decodes a forwarded request and sets its Origin. It refuses a gateway that has
 // left the cluster: its clients have failed over, so its requests are late.
+//
+// A forwarded request needs no epoch and no generation, so the wire reuses both fields.
+// The epoch carries the sender's claim to the VDI lock. The generation carries the
+// request's arrival, in nanoseconds of this node's clock.
 func (d *Daemon) forwarded(r *Request) (Owner, proto.PeerBody, sheep.Ref, error) {
 	d.fence.supersede(r)
 	b, ref, err := d.peerRef(r)
@@ -152,7 +156,8 @@ func (d *Daemon) settle(r *Request) {
 	d.ownerReply(r, err)
 }
 
-// lastChange serves LAST_CHANGE.
+// lastChange serves LAST_CHANGE. The answer's Clock is the time since the change, and 0
+// means that this node knows of none.
 func (d *Daemon) lastChange(r *Request) {
 	b := proto.DecodePeerBody(r.Header.Body)
 	reply := proto.PeerReply{Incarnation: d.Hello.Incarnation}

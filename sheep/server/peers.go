@@ -83,7 +83,8 @@ func (d *Daemon) peerReply(r *Request, err error, data ...[]byte) {
 	r.Reply(proto.Response{Body: proto.PeerReply{Incarnation: d.Hello.Incarnation}.Body()}, data...)
 }
 
-// peerRead serves PEER_READ.
+// peerRead serves PEER_READ. It checks the lease after the read: an expelled node may have
+// missed writes.
 func (d *Daemon) peerRead(r *Request) {
 	b, ref, err := d.peerRef(r)
 	d.stats.peerRead(int(b.Len))
@@ -205,7 +206,8 @@ func (d *Daemon) peerList(r *Request) {
 	d.peerReply(r, err, proto.AppendObjectIDs(nil, ids))
 }
 
-// peerIntents serves PEER_INTENTS.
+// peerIntents serves PEER_INTENTS. It fails if the list does not fit, because a short list
+// would hide copies that differ.
 func (d *Daemon) peerIntents(r *Request) {
 	ids, err := d.Copies.Intents(r.Ctx, r.Header.Epoch)
 	if len(ids) > int(r.Header.DataLen/8) {

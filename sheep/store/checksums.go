@@ -79,6 +79,8 @@ func (d *Disk) sealAll() {
 	}
 }
 
+// seal logs that the checksums of an object are durable, unless it has been written again.
+// It does not wait for the record: a lost seal only makes the replay reset good checksums.
 func (d *Disk) seal(id sheep.ObjectID) {
 	t := &d.table
 	o, _ := t.acquire(id)

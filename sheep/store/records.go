@@ -141,7 +141,9 @@ func (r *Records) Epoch(e sheep.Epoch) ([]sheep.Node, time.Time, error) {
 	return nodes, began, nil
 }
 
-// LogEpoch durably records the members of an epoch, in place of an earlier record.
+// LogEpoch durably records the members of an epoch, in place of an earlier record. Epochs
+// may come in any order and with gaps, because a node learns later of those that it has
+// missed.
 func (r *Records) LogEpoch(e sheep.Epoch, nodes []sheep.Node, began time.Time) error {
 	if err := r.enter(); err != nil {
 		return err
@@ -211,7 +213,8 @@ func (r *Records) Complete() sheep.Epoch {
 	return r.state.complete
 }
 
-// SetComplete durably records that all copies of this store are up to date in epoch e.
+// SetComplete durably records that all copies of this store are up to date in epoch e. The
+// caller must have made these copies durable.
 func (r *Records) SetComplete(e sheep.Epoch) error {
 	return r.setState(func(c *copyState) { c.complete = e })
 }

@@ -152,7 +152,8 @@ func (p *spares) use(keep int, spend func(name string) error) bool {
 	return true
 }
 
-// retryIfFull repeats fn while it fails on a full disk and release can free space.
+// retryIfFull repeats fn while it fails on a full disk and release can free space. fn must
+// be safe to repeat after it has done a part of its work.
 func (p *spares) retryIfFull(fn func() error) error {
 	for {
 		err := fn()

@@ -26,6 +26,8 @@ const (
 // Versions may arrive in any order. The error is sheep.ErrInvalid if v is staged or applied
 // already, and sheep.ErrAgain if too much is staged. A repair is exempt from that limit and
 // may use the disk's reserve.
+//
+// Stage copies the data, so the caller may reuse w at once.
 func (d *Disk) Stage(id sheep.ObjectID, epoch sheep.Epoch, v sheep.StripVersion, w *sheep.Write, repair bool) (c Commit, err error) {
 	o, err := d.lockForWrite(id, w)
 	if err == nil {

@@ -11,6 +11,10 @@ import (
 	"sheepdog/sheep/store/journal"
 )
 
+// A sync runs without the object's mutex, so writes go on meanwhile. It takes a snapshot
+// of the object's counters first. If they are unchanged afterwards, the object is clean.
+// Otherwise the sync counts only for the records up to the snapshot.
+
 // syncWorkers is how many files the store syncs at once. The file system commits them
 // together.
 const syncWorkers = 8

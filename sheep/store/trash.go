@@ -295,8 +295,9 @@ func (t *trash) find(key TrashKey) (Trashed, bool) {
 	return e, ok
 }
 
-// Keep puts a copy of the first size bytes of the object into the trash of the family.
-// It is durable when Keep returns nil; the object itself does not change.
+// Keep puts a copy of the first size bytes of the object into the trash of the family. It
+// is durable when Keep returns nil; the object itself does not change. The error is
+// sheep.ErrNotSupported if the trash is switched off.
 func (d *Disk) Keep(id sheep.ObjectID, size uint32, family sheep.FamilyID, current sheep.Epoch) error {
 	o, err := d.lockObject(id)
 	if err != nil {

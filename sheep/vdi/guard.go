@@ -80,8 +80,8 @@ func NewGuard(next Next, table Table, cfg GuardConfig) *Guard {
 	return &Guard{next: next, guardState: &guardState{gateway: next, table: table, cfg: cfg, shape: inode.DefaultShape()}}
 }
 
-// Read fills p from offset off of the object. What lies past its end reads as
-// zero.
+// Read fills p from offset off of the object. What lies past its end reads as zero. The
+// error is sheep.ErrNoObject if the object or its VDI does not exist.
 func (g *Guard) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) error {
 	by := ref.Caller
 	ref, _, err := g.resolveFor(ctx, by, ref.ID)
@@ -185,7 +185,8 @@ func (g *Guard) Remove(ctx context.Context, ref sheep.Ref) error {
 }
 
 // Discard clears the slot of a data object, and so releases the object that the slot
-// names.
+// names. The range then reads as zeroes, even if a parent has data there. The change is
+// durable on return.
 func (g *Guard) Discard(ctx context.Context, ref sheep.Ref) error {
 	g, id := g.onBehalf(ref.Caller), ref.ID
 	_, v, err := g.resolve(ctx, id)
@@ -203,7 +204,8 @@ func (g *Guard) Discard(ctx context.Context, ref sheep.Ref) error {
 	})
 }
 
-// Flush returns nil when every write to vdi that was answered is durable.
+// Flush returns nil when every write to vdi that was answered is durable. An unknown VDI
+// has no such writes, and is no error.
 func (g *Guard) Flush(ctx context.Context, vdi sheep.VDIID) error {
 	switch _, _, err := g.resolve(ctx, sheep.InodeObject(vdi)); {
 	case errors.Is(err, sheep.ErrNoVDI):

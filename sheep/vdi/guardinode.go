@@ -10,6 +10,13 @@ import (
 	"sheepdog/sheep/proto"
 )
 
+// A change of a map has three steps: write the slots, clear their references, release the
+// former objects. Each step is durable before the next begins. So a crash can leak an
+// object, but cannot leave a slot that names a removed one.
+//
+// The Guard compares the new slots with the stored ones. A client that repeats its write
+// changes no slot, and so releases nothing twice.
+
 // chunkSlots is how many slots of a map are written, and their objects
 // released, while other requests to the inode wait.
 const chunkSlots = 4096

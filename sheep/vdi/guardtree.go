@@ -10,6 +10,12 @@ import (
 	"sheepdog/sheep/proto"
 )
 
+// The map of a hyper volume is a B-tree with its root in the inode. Clients change it in
+// one of two ways. Ours write the changed entries to the inbox, a tree node that is never
+// stored, and the owner updates the tree. Clients of C Sheepdog write the root and the
+// leaves themselves, from a copy that may be stale. The Guard merges such a root where it
+// can, and refuses one that would lose a leaf.
+
 // inboxOffset is the offset in the inode under which a gateway forwards updates of a
 // tree. A hyper volume has no references, so the offset is free.
 const inboxOffset = proto.GRefOffset

@@ -182,8 +182,8 @@ func lastSnapID(list []sheep.VDI) uint32 {
 // firstNumber returns the number that the first VDI of the name gets if it is free.
 func firstNumber(name string) sheep.VDIID { return max(placement.HashName(name), 1) }
 
-// freeNumber returns an unused number for a new VDI of the name. It skips those in
-// taken.
+// freeNumber returns an unused number for a new VDI of the name. It skips those in taken.
+// It reserves nothing. That is safe within a plan, because plans run one at a time.
 func (o *Operations) freeNumber(name string, taken ...sheep.VDIID) (sheep.VDIID, error) {
 	used := o.dir.UsedBitmap()
 	for _, v := range taken {

@@ -60,6 +60,9 @@ func NewOperations(guard *Guard, next Next, dir Directory, planner Planner, cfg 
 //
 // A client that has just written a tag into the inode of Base means a snapshot of the
 // head, also if Base is not the head any more.
+//
+// The error is sheep.ErrVDIExists if b.SnapID is 0 and the name has a head, and
+// sheep.ErrFullVDI if no number is free. If ctx ends first, the plan may still run.
 func (o *Operations) Create(ctx context.Context, by sheep.Client, name string, b proto.VDIBody) (sheep.VDI, error) {
 	if b.SnapID != 0 && b.Base != 0 {
 		if n, ok := o.guard.pendingTags.take(by.Addr, b.Base); ok {
