@@ -18,7 +18,8 @@ var errCheckpointed = errors.New("a checkpoint has overtaken the record")
 //
 // Apply skips an entry if the object is no good strip, has reached the version, or knows
 // nothing of the version's term. A strip that cannot be written turns bad. The error is
-// then sheep.ErrIO, and the other entries still take effect.
+// then sheep.ErrIO, and the other entries still take effect. A full disk only delays an
+// entry, with sheep.ErrNoSpace.
 func (d *Disk) Apply(ctx context.Context, stable []sheep.StableVersion) error {
 	var failed error
 	for len(stable) > 0 {
@@ -121,6 +122,9 @@ func (d *Disk) applyStaged(o *object, f *objectFile, r *journal.Record) error {
 		err := checkRange(w, o.size)
 		if err == nil {
 			err = d.spares.retryIfFull(func() error { return apply(f, w) })
+		}
+		if isFull(err) {
+			return diskError(err) // the writes stay staged, and hide the half-written range
 		}
 		if err != nil {
 			d.listBad(o, f, err)

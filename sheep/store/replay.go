@@ -216,7 +216,7 @@ func (d *Disk) redoStrip(r *journal.Record, pieces assembly, from origin) error 
 			d.staging.add(f.strip, r.Version, w, from)
 		}
 	case journal.Apply:
-		_ = d.applyStaged(o, f, r) // the strip turns bad, and the store opens without it
+		_ = d.applyStaged(o, f, r) // the strip turns bad or keeps its writes staged; the store opens
 	case journal.VoidStrip:
 		f.strip.setVoid(r.Version, sheep.FamilyID(r.Arg))
 	}

@@ -54,6 +54,12 @@ func (d *Disk) stage(o *object, epoch sheep.Epoch, v sheep.StripVersion, w *shee
 	if err := d.admitWrite(o.id, f, w, repair); err != nil {
 		return Commit{}, err
 	}
+	// Apply cannot refuse a write, so the space is taken now. Other programs share the disk.
+	if len(w.Data) > 0 {
+		if err := f.Reserve(int64(w.Off), int64(len(w.Data))); err != nil {
+			return Commit{}, diskError(err)
+		}
+	}
 	newIntent := d.table.begin(o, false)
 	if epoch > o.epoch {
 		newIntent, err = true, d.setEpoch(o, f, epoch)

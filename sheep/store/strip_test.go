@@ -215,6 +215,25 @@ func TestAStripThatCannotBeWrittenTurnsBad(t *testing.T) {
 	closeStore(t, s, true)
 }
 
+func TestAFullDiskCostsNoStrip(t *testing.T) {
+	disk := vfstest.NewMemory(1 << 40)
+	s, f := memoryStore(t, disk)
+	createStrip(t, s, stripID)
+	stage(t, s, 1, 0, "a")
+	f.set(func(op vfstest.Op, name string) error {
+		if op == vfstest.OpWrite && strings.HasPrefix(name, "obj/") {
+			return syscall.ENOSPC
+		}
+		return nil
+	})
+	wantError(t, applyUpTo(t, s, term.At(1)), sheep.ErrNoSpace)
+	closeStore(t, s, true)
+	s = reopen(t, disk)
+	defer closeStore(t, s, true)
+	must(t, applyUpTo(t, s, term.At(1)))
+	wantStrip(t, s, labelAt(1), 0, "a")
+}
+
 func TestStagedWritesGoWithTheirStrip(t *testing.T) {
 	disk := vfstest.NewMemory(1 << 40)
 	s := reopen(t, disk)

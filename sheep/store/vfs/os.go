@@ -200,6 +200,17 @@ func (f osFile) Allocate(size int64) error {
 	return writeZeroes(f, 0, size)
 }
 
+func (f osFile) Reserve(off, n int64) error {
+	err := f.control("fallocate", func(fd int) error { return unix.Fallocate(fd, unix.FALLOC_FL_KEEP_SIZE, off, n) })
+	if err == nil || errors.Is(err, unix.EOPNOTSUPP) {
+		return nil
+	}
+	if dense, _ := f.Dense(off, n); dense { // a full disk may refuse even a call that needs nothing
+		return nil
+	}
+	return err
+}
+
 func (f osFile) Punch(off, n int64) error {
 	err := f.control("fallocate", func(fd int) error {
 		return unix.Fallocate(fd, unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, off, n)

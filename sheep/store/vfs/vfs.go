@@ -70,6 +70,9 @@ type File interface {
 	Truncate(size int64) error
 	// Allocate extends the file to size bytes and reserves disk space for all of them.
 	Allocate(size int64) error
+	// Reserve takes disk space for n bytes at off, within the file, where the disk can do
+	// that. The content does not change.
+	Reserve(off, n int64) error
 	// Punch zeroes n bytes at off, giving their space back where the disk can
 	// do that. It does not change the file's size.
 	Punch(off, n int64) error

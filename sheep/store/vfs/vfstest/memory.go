@@ -494,6 +494,9 @@ func (f *memoryFile) Truncate(size int64) error {
 
 func (f *memoryFile) Allocate(size int64) error { return f.Truncate(size) }
 
+// Reserve does nothing, because a write to memory never lacks space.
+func (f *memoryFile) Reserve(_, _ int64) error { return nil }
+
 func (f *memoryFile) Punch(off, n int64) error {
 	if err := f.use("punch"); err != nil {
 		return err
