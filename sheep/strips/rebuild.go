@@ -46,10 +46,6 @@ func (s *Service) rebuild(ctx context.Context, req *proto.StripRequest) error {
 	return s.classify(req, err)
 }
 
-// salvageSize is the chunk for a node that rebuilds its own damaged strip. The other strips
-// have bad blocks too, so each small chunk chooses its sources anew.
-const salvageSize = 4 << 10
-
 // restore writes the strip that req names into w. It copies the strip if a former holder
 // still has it, and otherwise computes it.
 func (o *Object) restore(ctx context.Context, req *proto.StripRequest, w io.WriterAt) error {
@@ -58,7 +54,7 @@ func (o *Object) restore(ctx context.Context, req *proto.StripRequest, w io.Writ
 	switch from := o.Nodes[index]; from {
 	case proto.NoNode:
 	case o.group.view.Self:
-		size = salvageSize
+		size = blockSize // a salvage: the other strips have bad blocks too
 	default:
 		nodes, need = noNodes(len(nodes)), 1
 		nodes[index] = from

@@ -1,6 +1,7 @@
 package strips
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -11,8 +12,11 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// chunkSize is how many bytes of each strip a repair handles at a time.
-const chunkSize = 256 << 10
+// Sizes in a strip, in bytes.
+const (
+	chunkSize = 256 << 10 // a repair handles so much at a time
+	blockSize = 4 << 10   // a store's unit of holes and of checksums
+)
 
 // chunks yields offset and length of each chunk of a range.
 func chunks(off, end, size uint32) iter.Seq2[uint32, int] {
@@ -48,17 +52,38 @@ func (p *peering) settle(ctx context.Context, current census) error {
 		read := p.readRequest(p.ref)
 		read.Purpose, read.Version = p.purpose, patch.version
 		for off, n := range chunks(patch.off, min(patch.end, p.ref.StoredSize()), chunkSize) {
-			w := sheep.Write{Off: off * uint32(d), Data: make([]byte, n*d)}
-			if err := p.decode(ctx, read, sources.nodes(len(p.Nodes)), w.Data, w.Off); err != nil {
+			data, at := make([]byte, n*d), off*uint32(d)
+			if err := p.decode(ctx, read, sources.nodes(len(p.Nodes)), data, at); err != nil {
 				return err
 			}
-			if err := p.stagePatch(ctx, next, &w); err != nil {
-				return err
+			for _, w := range sparse(data, at, blockSize*uint32(d)) {
+				if err := p.stagePatch(ctx, next, &w); err != nil {
+					return err
+				}
+				next.Seq++
 			}
-			next.Seq++
 		}
 	}
 	return p.advance(ctx, next)
+}
+
+// sparse cuts data, which lies at off, into writes of data and writes of zeroes, at
+// multiples of block. A roll-back to a hole then works on a full disk.
+func sparse(data []byte, off, block uint32) (writes []sheep.Write) {
+	for len(data) > 0 {
+		n := min(uint32(len(data)), block-off%block)
+		zero := len(bytes.TrimLeft(data[:n], "\x00")) == 0
+		if len(writes) == 0 || zero != (writes[len(writes)-1].Zero != 0) {
+			writes = append(writes, sheep.Write{Off: off, Data: data[:0]})
+		}
+		if w := &writes[len(writes)-1]; zero {
+			w.Zero += n
+		} else {
+			w.Data = w.Data[:len(w.Data)+int(n)]
+		}
+		data, off = data[n:], off+n
+	}
+	return writes
 }
 
 // stagePatch stages w at the current strips. A strip on a full disk falls behind, so that
