@@ -99,13 +99,19 @@ func (d *Disk) seal(id sheep.ObjectID) {
 	}
 }
 
-// resetChecksums forgets the checksums that a crash may have left outdated.
-func (d *Disk) resetChecksums(id sheep.ObjectID, h horizon) error {
-	outdated := h.applied
-	if d.parts.of(id) == wholeCopy {
-		outdated = h.unsealed || h.written > h.synced
+// resetStaged forgets the checksums of the blocks that a strip's writes up to v touch. No
+// other block can have changed since the label was saved.
+func (f *objectFile) resetStaged(v sheep.StripVersion) {
+	f.strip.mu.RLock()
+	defer f.strip.mu.RUnlock()
+	for _, w := range f.strip.upTo(v) {
+		f.ResetRange(int64(w.Off), int64(w.Len))
 	}
-	if !outdated {
+}
+
+// resetChecksums forgets the checksums of a whole copy that a crash may have left outdated.
+func (d *Disk) resetChecksums(id sheep.ObjectID, h horizon) error {
+	if d.parts.of(id) != wholeCopy || !h.unsealed && h.written <= h.synced {
 		return nil
 	}
 	o, err := d.lockObject(id)

@@ -9,6 +9,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/store"
+	"sheepdog/sheep/store/vfs/vfstest"
 )
 
 // identify opens the store in dir as that of the node at addr, records an epoch if
@@ -65,5 +66,18 @@ func TestTheIdentityOfAStore(t *testing.T) {
 	defer st.Close(true)
 	if _, err := st.Identify(here); err == nil {
 		t.Error("a damaged identity is believed")
+	}
+}
+
+func TestAStoreWithoutItsFileCompleteClaimsNothing(t *testing.T) {
+	disk := vfstest.NewMemory(1 << 40)
+	s := reopen(t, disk)
+	must(t, s.LogEpoch(3, nil, time.Now()))
+	closeStore(t, s, true)
+	must(t, disk.Remove("complete"))
+	s = reopen(t, disk)
+	defer closeStore(t, s, true)
+	if got := s.Complete(); got != 0 {
+		t.Errorf("the store is complete for epoch %d, want for none", got)
 	}
 }

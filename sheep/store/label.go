@@ -2,6 +2,7 @@ package store
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 
 	"sheepdog/sheep"
@@ -57,8 +58,8 @@ func (d *Disk) saveLabel(f *objectFile) error {
 	if label == st.saved {
 		return nil
 	}
-	if label.Applied != st.saved.Applied {
-		if err := f.DataSync(); err != nil {
+	if label.Applied != st.saved.Applied { // a replay repairs neither data nor checksums of these writes
+		if err := errors.Join(d.saveChecksums(f), f.Sync()); err != nil {
 			return err
 		}
 	}

@@ -174,10 +174,10 @@ const (
 
 // openComplete reads the file "complete". If the epoch has changed since a clean stop, C
 // has run on the store. All copies then count as up to date, as they do for C.
-func (r *Records) openComplete(clean bool) error {
+func (r *Records) openComplete(last lastUse) error {
 	b, err := readFile(r.fs, completeFile, 1<<10)
 	if errors.Is(err, os.ErrNotExist) {
-		if !clean || r.latest == 0 {
+		if last != usedByC || r.latest == 0 {
 			return nil
 		}
 		r.state = copyState{complete: r.latest, healed: r.latest}
@@ -195,7 +195,7 @@ func (r *Records) openComplete(clean bool) error {
 		healed:   sheep.Epoch(le.Uint32(b[20:])),
 		forced:   sheep.Epoch(le.Uint32(b[24:])),
 	}
-	if clean && sheep.Epoch(le.Uint32(b[16:])) != r.latest {
+	if last != crashed && sheep.Epoch(le.Uint32(b[16:])) != r.latest {
 		r.state = copyState{complete: r.latest, healed: r.latest}
 		return r.saveState(r.state)
 	}

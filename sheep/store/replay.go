@@ -24,7 +24,6 @@ type horizon struct {
 
 	written  uint64 // the last record with content of a whole copy
 	unsealed bool   // the object has been in the intent log since its last seal
-	applied  bool   // a record applies writes to a strip
 }
 
 func (h horizon) with(r *journal.Record) horizon {
@@ -33,8 +32,6 @@ func (h horizon) with(r *journal.Record) horizon {
 		h.synced = max(h.synced, r.Arg)
 	case journal.Sealed:
 		h.unsealed = false
-	case journal.Apply:
-		h.applied = true
 	case journal.Create, journal.Remove:
 		h.reset, h.written, h.unsealed = r.Seq, r.Seq, true
 	case journal.Write, journal.Zero:
@@ -216,6 +213,7 @@ func (d *Disk) redoStrip(r *journal.Record, pieces assembly, from origin) error 
 			d.staging.add(f.strip, r.Version, w, from)
 		}
 	case journal.Apply:
+		f.resetStaged(r.Version)
 		_ = d.applyStaged(o, f, r) // the strip turns bad or keeps its writes staged; the store opens
 	case journal.VoidStrip:
 		f.strip.setVoid(r.Version, sheep.FamilyID(r.Arg))

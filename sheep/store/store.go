@@ -167,7 +167,7 @@ func (s *Store) open() error {
 	if err := s.openEpochs(); err != nil {
 		return err
 	}
-	if err := s.openComplete(last != crashed); err != nil {
+	if err := s.openComplete(last); err != nil {
 		return err
 	}
 	s.table.expireTombstones(s.state.healed)

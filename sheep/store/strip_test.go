@@ -215,6 +215,21 @@ func TestAStripThatCannotBeWrittenTurnsBad(t *testing.T) {
 	closeStore(t, s, true)
 }
 
+func TestACrashHidesNoDamageBesideAWriteToAStrip(t *testing.T) {
+	disk := vfstest.NewMemory(1 << 40)
+	s := reopen(t, disk)
+	createStrip(t, s, stripID)
+	stage(t, s, 1, 8192, "a")
+	must(t, applyUpTo(t, s, term.At(1)))
+	disk = disk.Crash(nil)
+	closeStore(t, s, false)
+	disk.Corrupt(stripFile, 0, 1)
+	s = reopen(t, disk)
+	defer closeStore(t, s, true)
+	must(t, errorOf(s.ReadStrip(stripID, stripSize, term.End(), make([]byte, 1), 8192)))
+	wantError(t, errorOf(s.ReadStrip(stripID, stripSize, term.End(), make([]byte, 1), 0)), sheep.ErrIO)
+}
+
 func TestAFullDiskCostsNoStrip(t *testing.T) {
 	disk := vfstest.NewMemory(1 << 40)
 	s, f := memoryStore(t, disk)

@@ -96,9 +96,12 @@ func (f *File) unset(off, end int64) {
 }
 
 // Reset forgets all checksums. The file is then dirty.
-func (f *File) Reset() {
+func (f *File) Reset() { f.ResetRange(0, f.size) }
+
+// ResetRange is Reset for the blocks that n bytes at off touch.
+func (f *File) ResetRange(off, n int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.changes.Add(1)
-	f.unset(0, f.size)
+	f.unset(off, min(off+n, f.size))
 }
