@@ -29,6 +29,8 @@ func (m formatMsg) apply(s *state, _ *member, e *Entry, fx *effects) error {
 		if !m.settings.fits(other.fixed) {
 			return fmt.Errorf("format: %w: %s", sheep.ErrInvalid, strategyMismatch(other.node, m.settings))
 		}
+	}
+	for _, other := range s.members {
 		other.owed = 0
 	}
 	s.dropOwners(fx)
@@ -229,7 +231,7 @@ func (m contributeMsg) apply(s *state, from *member, e *Entry, fx *effects) erro
 		}
 	}
 	from.owed -= min(from.owed, uint32(len(m.vdis)))
-	fx.view = from.owed == 0
+	fx.view = fx.view || from.owed == 0
 	s.start(e.Time, fx)
 	return nil
 }
