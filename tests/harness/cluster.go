@@ -73,6 +73,7 @@ func New(t TB, cfg Config) *Cluster {
 			delay(t, n.Port, cfg.Delay)
 			n.host = delayed
 		}
+		t.Cleanup(c.Kill) // the cleanup of a proxy waits for the connections of the nodes
 	}
 	return c
 }
