@@ -24,14 +24,16 @@ func withNodes(t *testing.T, test func(*testing.T, *nodetest.Cluster)) { withPol
 
 // withPolicy is withNodes with one node for each copy or strip. policy is in its wire form.
 func withPolicy(t *testing.T, width, policy uint8, test func(*testing.T, *nodetest.Cluster)) {
-	synctest.Test(t, func(t *testing.T) {
-		c := nodetest.New(t, int(width), func(cfg *node.Config) { cfg.Cache.Size = 8 << 20 })
-		c.Format(3)
-		_, err := c.Machines[0].Admin().NewVDI(t.Context(), "disk", proto.VDIBody{Size: 4 * objectSize, Copies: width, CopyPolicy: policy})
-		check(t, err)
-		put(t, open(t, c.Machines[0], "disk"), 0)
-		test(t, c)
-	})
+	synctest.Test(t, func(t *testing.T) { test(t, startNodes(t, int(width), width, policy)) })
+}
+
+func startNodes(t *testing.T, n int, width, policy uint8) *nodetest.Cluster {
+	c := nodetest.New(t, n, func(cfg *node.Config) { cfg.Cache.Size = 8 << 20 })
+	c.Format(3)
+	_, err := c.Machines[0].Admin().NewVDI(t.Context(), "disk", proto.VDIBody{Size: 4 * objectSize, Copies: width, CopyPolicy: policy})
+	check(t, err)
+	put(t, open(t, c.Machines[0], "disk"), 0)
+	return c
 }
 
 // open opens a disk as an NBD client of m does.

@@ -99,6 +99,7 @@ func handles(t *testing.T, pid int) holding {
 			t.Fatal(err)
 		case strings.Contains(to, "/obj/"):
 			kinds["open objects"]++ // kept for the next use
+		case strings.Contains(to, "/cache/") && !strings.HasSuffix(to, "(deleted)"): // the size of the cache bounds them
 		case strings.HasPrefix(to, "/"):
 			kinds["open file"]++
 		default:
