@@ -23,14 +23,14 @@ deps: ## the Debian packages that the tests use
 	tests/deps.sh
 
 test: deps ## everything: units, and real processes with real clients
-	$(GO) test -tags corosync -count=1 -timeout 38m ./...
+	$(GO) test -tags corosync -count=1 -timeout 41m ./...
 
 short: deps ## the same with shorter storms
 	$(GO) test -tags corosync -count=1 -short -timeout 15m ./...
 
 nightly: deps ## the long forms of the tests that break machines
 	SHEEP_TEST_STORM=3m SHEEP_TEST_ROUNDS=20 SHEEP_TEST_OBJECTS=2000 \
-		$(GO) test -count=1 -v -timeout 60m -run 'TestStorm$$|TestAllKilledAtOnce|TestAnEmptyNodeIsFilled' ./tests
+		$(GO) test -count=1 -v -timeout 60m -run 'Storm$$|TestAllKilledAtOnce|TestAnEmptyNodeIsFilled' ./tests
 	SHEEP_TEST_LONG=1 $(GO) test -tags corosync -count=1 -timeout 20m ./sheep/cluster/...
 	for driver in zookeeper corosync accord; do \
 		SHEEP_TEST_DRIVER=$$driver SHEEP_TEST_STORM=3m $(GO) test -count=1 -v -timeout 15m -run 'TestStorm$$' ./tests || exit; \

@@ -48,6 +48,7 @@ func awaitProgress(t *testing.T, c *harness.Cluster, clients []*client, n int64)
 // TestCacheUnderKills kills three nodes in turn, so also the client's gateway and the holders
 // of a push. In between, the disk gets a snapshot and its caching is switched off and on.
 func TestCacheUnderKills(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Config{Nodes: 4, Args: withCache()})
 	c.Format(3)
 	clients, stop := newClients(t, c, seed(t), 32<<20)[1:], make(chan struct{})
@@ -217,6 +218,7 @@ func crashedGuest(t *testing.T, nodes int, redundancy string) (boot func() repor
 }
 
 func TestCacheUnderAGuest(t *testing.T) {
+	t.Parallel()
 	t.Run("3 copies", func(t *testing.T) {
 		boot := crashedGuest(t, 3, "3")
 		first, second := boot(), boot()

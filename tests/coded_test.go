@@ -112,6 +112,7 @@ func awaitUnlocked(c *harness.Cluster) {
 }
 
 func TestTheLifeOfACodedDisk(t *testing.T) {
+	t.Parallel()
 	for _, test := range []struct {
 		name   string
 		attach frontEnd
@@ -227,6 +228,7 @@ func TestAFlippedByteInAnyStripIsRepairedAndNeverRead(t *testing.T) {
 }
 
 func TestAGuestOutlivesTwoNodesOfItsCodedDisk(t *testing.T) {
+	t.Parallel()
 	g := newGuest(t)
 	c, port := harness.New(t, harness.Config{Nodes: 8}), harness.FreePort(t)
 	c.Nodes[0].Args = []string{"--nbd", port.String()}

@@ -167,6 +167,7 @@ func (d *insistent) Flush(ctx context.Context) error {
 // TestWhatWasGivenUpHarmsNothing stops a node again and again, for longer than its
 // clients wait, at last until the others go on without it.
 func TestWhatWasGivenUpHarmsNothing(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Config{Nodes: 3})
 	c.Format(3)
 	clients := newClients(t, c, seed(t), 32<<20)

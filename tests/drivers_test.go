@@ -18,6 +18,7 @@ import (
 // and back, as docs/drivers.md describes it. In between it cuts one machine off, and then
 // all from each other.
 func TestExternalDrivers(t *testing.T) {
+	t.Parallel()
 	var running sync.WaitGroup // the tests mostly wait for timeouts
 	defer running.Wait()
 	for _, driver := range []string{"zookeeper", "corosync", "accord"} {

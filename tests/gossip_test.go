@@ -110,6 +110,7 @@ func without(n, gone int) []int {
 // TestGossipClusterSurvives kills one of five machines, cuts two off, and has
 // them come back.
 func TestGossipClusterSurvives(t *testing.T) {
+	t.Parallel()
 	h := harness.NewHosts(t, 5, gossipArgs())
 	if took := form(t, h, 3); took > joinBound && !harness.Race() {
 		t.Errorf("that took %v, more than %v", took, joinBound)
@@ -154,6 +155,7 @@ func TestGossipClusterSurvives(t *testing.T) {
 // answer no I/O from the end of their leases on, the majority goes on, and when
 // the cut heals all are one cluster again without anybody's help.
 func TestGossipMinorityDoesNotServe(t *testing.T) {
+	t.Parallel()
 	t.Run("one machine, which leads", func(t *testing.T) {
 		h := startHosts(t, 5, 3)
 		data := noise(4 << 20)
@@ -190,6 +192,7 @@ func TestGossipMinorityDoesNotServe(t *testing.T) {
 // it. After the cut, Raft sends it nothing, and the leader that it knows no longer
 // leads.
 func TestGossipReplacedVoterComesBack(t *testing.T) {
+	t.Parallel()
 	h := startHosts(t, 6, 3)
 	roles := func(i int) map[string]string {
 		var rows []struct{ Node, Role string }

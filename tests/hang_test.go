@@ -16,6 +16,7 @@ const hangBound = 35 * time.Second
 // TestADiskThatHangsStopsNobodyElse hangs the disk of the leader, then that of another
 // node. The cluster goes on without the node, which returns when its disk does.
 func TestADiskThatHangsStopsNobodyElse(t *testing.T) {
+	t.Parallel()
 	disks, dirs := newDisks(t, 3)
 	h := harness.NewHosts(t, 3, gossipArgs("--journal-size", "16M"))
 	for i, n := range h.Nodes {

@@ -181,6 +181,7 @@ func nothingStored(t *testing.T, c *harness.Cluster) {
 // TestHyperVolumeGrows makes more objects than a leaf of the tree has room for,
 // and has leaves split by clients of two sheep that make objects at the same time.
 func TestHyperVolumeGrows(t *testing.T) {
+	t.Parallel()
 	c := nbdCluster(t, 2, 1)
 	const objects = 8600 // more than 8191
 	c.Dog("vdi", "create", "-y", "-P", "big", fmt.Sprint(objects*objectLen))

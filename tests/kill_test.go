@@ -114,6 +114,7 @@ func (cl *client) verify(t *testing.T, c *harness.Cluster, lost bool) {
 // TestKilledSheepLoseNothing kills a random sheep every second, the one that
 // was killed before it coming back, while two clients write.
 func TestKilledSheepLoseNothing(t *testing.T) {
+	t.Parallel()
 	d := 60 * time.Second
 	if testing.Short() {
 		d = 10 * time.Second

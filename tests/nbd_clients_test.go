@@ -169,6 +169,7 @@ func fioNBD(t *testing.T, uri string, d time.Duration) *exec.Cmd {
 // TestNBDFio lets fio write at random and verify, while the sheep of another
 // node is killed and comes back.
 func TestNBDFio(t *testing.T) {
+	t.Parallel()
 	harness.Need(t, "fio")
 	d := 60 * time.Second
 	if testing.Short() {

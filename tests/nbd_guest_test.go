@@ -114,6 +114,7 @@ func guestClusterWith(t *testing.T, cfg harness.Config, redundancy string) (*har
 // TestKernelClient lets Linux's own NBD client work with a file system over four
 // connections, attach it again, and read what it wrote.
 func TestKernelClient(t *testing.T) {
+	t.Parallel()
 	g := newGuest(t)
 	c, ports := guestCluster(t)
 	got := g.run("--nbd", ports[0], "--export", "vol", "--conns", "4", "--fs", "ext4,xfs")
@@ -128,6 +129,7 @@ func TestKernelClient(t *testing.T) {
 // files, each synced before the next. All that were must be there when it boots
 // again. The NBD client is the kernel's, or QEMU of which the guest knows nothing.
 func TestGuestLossOfPower(t *testing.T) {
+	t.Parallel()
 	for _, test := range []struct {
 		name, fs string
 		disk     func(port string) []string
@@ -160,6 +162,7 @@ func TestGuestLossOfPower(t *testing.T) {
 // attached is written to, the sheep that it is connected to is killed, and later
 // the one that it is connected to then; the file system notices nothing.
 func TestDogAttach(t *testing.T) {
+	t.Parallel()
 	g := newGuest(t)
 	c, ports := guestCluster(t)
 	c.Dog("vdi", "create", "other", "8M")

@@ -24,6 +24,7 @@ func (p pair) Flush(ctx context.Context) error { return p.flusher.Flush(ctx) }
 // TestNBDLossOfPower takes the power from all machines while NBD clients write:
 // one whose writes carry FUA, and one that flushes over a second connection.
 func TestNBDLossOfPower(t *testing.T) {
+	t.Parallel()
 	const size = 32 << 20
 	rounds := 6
 	if testing.Short() {

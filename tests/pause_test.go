@@ -15,6 +15,7 @@ import (
 // clients only feel, and until the others have expelled it. Then it goes on, and
 // must not disturb the cluster that has gone on without it, but join anew.
 func TestStoppedSheep(t *testing.T) {
+	t.Parallel()
 	seed := seed(t)
 	c := harness.Start(t, harness.Config{})
 	c.Format(3)

@@ -67,6 +67,7 @@ func storeOn(t *testing.T, disk *powerfs.FS) string {
 // acknowledged as durable is there afterwards, whatever else the disks happened
 // to keep.
 func TestLossOfPower(t *testing.T) {
+	t.Parallel()
 	rounds := 20
 	if testing.Short() {
 		rounds = 4

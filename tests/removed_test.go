@@ -152,6 +152,7 @@ func TestWhatWasRemovedStaysAway(t *testing.T) {
 
 // TestARemovedFolderStopsNobodyElse removes the store of a sheep that runs.
 func TestARemovedFolderStopsNobodyElse(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Config{})
 	c.Format(2)
 	c.Dog("vdi", "create", "disk", "64M")

@@ -23,6 +23,7 @@ import (
 // mount uses when it has written a part. What cp writes comes through a pipe, so
 // that it cannot be through before.
 func TestSheepfsCopySurvivesItsSheep(t *testing.T) {
+	t.Parallel()
 	harness.Need(t, "cp")
 	for _, test := range []struct {
 		about string

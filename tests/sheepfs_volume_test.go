@@ -165,6 +165,7 @@ func (d *modelDisk) seek(off int64) error {
 }
 
 func TestSheepfsVolumeModel(t *testing.T) {
+	t.Parallel()
 	c := sheepfsCluster(t)
 	seed := seed(t)
 	for _, run := range []struct {

@@ -13,6 +13,7 @@ import (
 // two machines are dead, paused or cut off at a time. Twice the whole cluster loses its
 // power. In the end dog checks the parity of every object.
 func TestCodedStorm(t *testing.T) {
+	t.Parallel()
 	const powerCuts, faultsPerCut = 2, 2
 	seed := seed(t)
 	rng := rand.New(rand.NewPCG(seed, 7))

@@ -16,6 +16,7 @@ import (
 // in a random order, again and again. The write-through clients live through it;
 // the write-back client dies too, as nobody could tell it what it has lost.
 func TestAllKilledAtOnce(t *testing.T) {
+	t.Parallel()
 	const enough = 30 * time.Second
 	rounds := killRounds(t)
 	seed := seed(t)

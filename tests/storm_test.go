@@ -148,6 +148,7 @@ func (s *storm) check(t *testing.T) {
 // network between them, at random, while clients write and read. SHEEP_TEST_DRIVER
 // names another cluster driver than gossip.
 func TestStorm(t *testing.T) {
+	t.Parallel()
 	d := stormLength(t)
 	seed := seed(t)
 	s := newStorm(t, seed)

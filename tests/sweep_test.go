@@ -196,6 +196,7 @@ func vidOf(t *testing.T, c *harness.Cluster, name string) uint32 {
 // a disk whose objects a clone shares, again and again. A sweep then leaves no
 // object of what was deleted, and nothing that lives has changed.
 func TestSweepAfterDeathInDeletion(t *testing.T) {
+	t.Parallel()
 	rounds, objects := 3, 120
 	if testing.Short() {
 		rounds, objects = 1, 60
