@@ -98,14 +98,15 @@ func (w *world) contents() map[string]string {
 	for v := range vdis {
 		w.want(v.Err, nil)
 		h := v.Header
-		s := fmt.Sprint(h.Snapshot(), h.Size, h.Copies, h.CopyPolicy, h.BlockShift, h.VMClock)
+		var s strings.Builder
+		fmt.Fprint(&s, h.Snapshot(), h.Size, h.Copies, h.CopyPolicy, h.BlockShift, h.VMClock)
 		for _, o := range v.Objects {
-			s += fmt.Sprintf(" %d:%s", o.Index, w.text(sheep.DataObject(o.VDI, o.Index), textOffset(h)))
+			fmt.Fprintf(&s, " %d:%s", o.Index, w.text(sheep.DataObject(o.VDI, o.Index), textOffset(h)))
 		}
 		if h.VMStateSize > 0 {
-			s += " " + w.text(sheep.VMStateObject(h.VDI, 0), 0)
+			s.WriteString(" " + w.text(sheep.VMStateObject(h.VDI, 0), 0))
 		}
-		all[h.Name+"@"+h.Tag] = s
+		all[h.Name+"@"+h.Tag] = s.String()
 	}
 	return all
 }

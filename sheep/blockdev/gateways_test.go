@@ -18,10 +18,10 @@ import (
 )
 
 // openAll opens the head of a name through every gateway.
-func (w *cluster) openAll(name string) []*blockdev.Disk {
-	w.t.Helper()
+func (c *cluster) openAll(name string) []*blockdev.Disk {
+	c.t.Helper()
 	var disks []*blockdev.Disk
-	for _, g := range w.gateways {
+	for _, g := range c.gateways {
 		d, h := g.open(name)
 		h.linger()
 		disks = append(disks, d)

@@ -73,15 +73,16 @@ func deviceRow(t *bench, cfg config, name string, devices []load.Device, rate fu
 			}
 		}
 	}
-	row := "| " + name + " |"
+	var row strings.Builder
+	row.WriteString("| " + name + " |")
 	for _, f := range figures {
 		if f != nil {
-			row += fmt.Sprintf(" %.0f", median(f).perSecond)
+			fmt.Fprintf(&row, " %.0f", median(f).perSecond)
 		}
-		row += " |"
+		row.WriteString(" |")
 	}
-	t.Logf("%s", row)
-	return row + "\n"
+	t.Logf("%s", row.String())
+	return row.String() + "\n"
 }
 
 // scatter writes 1000 random blocks in one batch, flushes, and returns the blocks per second.
