@@ -7,7 +7,7 @@ import (
 	"io/fs"
 	"time"
 
-	"sheepdog/farm"
+	"sheepdog/sheep/farm"
 	"sheepdog/sheep/proto"
 )
 

@@ -14,8 +14,8 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"sheepdog/farm"
 	"sheepdog/sheep"
+	"sheepdog/sheep/farm"
 	"sheepdog/sheep/node/nodetest"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
