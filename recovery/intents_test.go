@@ -32,13 +32,7 @@ func TestACopyStaysUnverifiedAfterItsIntentIsEvicted(t *testing.T) {
 					t.Fatal(err)
 				}
 				w.disable(true)
-				for _, m := range w.machines[dead:] {
-					w.stop(m, false)
-				}
-				for _, m := range w.machines[dead:] {
-					w.start(m, false)
-				}
-				w.begin()
+				w.powerCycle(w.machines[dead:])
 				gateway := w.machines[5].daemon
 				for i := 1; i < objects; i++ {
 					if err := gateway.fan.Write(gateway.ctx, reference(i), &sheep.Write{Data: content(1), Durable: true}); err != nil {

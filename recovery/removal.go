@@ -51,7 +51,14 @@ func (r *Recoverer) surplus(view *cluster.View, id sheep.ObjectID) bool {
 func (r *Recoverer) purgeSome(ctx context.Context, view *cluster.View, ids []sheep.ObjectID) error {
 	asked := make(map[sheep.Node][]sheep.ObjectID)
 	holders := make(map[sheep.ObjectID]int)
+	var whole []sheep.ObjectID
+	var kept error
 	for _, id := range ids {
+		if r.policy(id).Erasure() {
+			kept = cmp.Or(r.purgeStrip(ctx, view, id), kept)
+			continue
+		}
+		whole = append(whole, id)
 		for _, i := range view.Ring.Place(id, r.policy(id).Width()) {
 			asked[view.Nodes[i]] = append(asked[view.Nodes[i]], id)
 			holders[id]++
@@ -69,12 +76,7 @@ func (r *Recoverer) purgeSome(ctx context.Context, view *cluster.View, ids []she
 		return err
 	}
 	roomy := room.Free >= 2*room.NearFull && !slices.ContainsFunc(view.Drained, func(n sheep.Node) bool { return n.ID() == r.id })
-	var kept error
-	for _, id := range ids {
-		if r.policy(id).Erasure() {
-			kept = cmp.Or(r.purgeStrip(ctx, view, id), kept)
-			continue
-		}
+	for _, id := range whole {
 		mine := candidate{State: r.State(id)}
 		if len(candidates[id]) < holders[id] || !superfluous(mine, candidates[id]) {
 			kept = fmt.Errorf("surplus copy of %v: not all who should have the object have it: %w", id, sheep.ErrAgain)

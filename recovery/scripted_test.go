@@ -110,13 +110,7 @@ func TestANodeThatCameAndWentUnusedIsNotWaitedFor(t *testing.T) {
 		awaitHealed(w)
 		w.disable(true)
 		holders := w.holders(ref)
-		for _, m := range holders {
-			w.stop(m, false)
-		}
-		for _, m := range holders {
-			w.start(m, false)
-		}
-		w.begin()
+		w.powerCycle(holders)
 		time.Sleep(time.Second)
 		w.stop(holders[0], false)
 		w.begin()
@@ -192,13 +186,7 @@ func TestADirtyRangeOutlastsTheEpoch(t *testing.T) {
 		time.Sleep(time.Second)
 		close(answers)
 		<-fetched // in vain, as the epoch is over
-		for _, m := range holders {
-			w.stop(m, false)
-		}
-		for _, m := range holders {
-			w.start(m, false)
-		}
-		w.begin()
+		w.powerCycle(holders)
 		p := make([]byte, slotSize)
 		if err := gateway.fan.Read(gateway.ctx, ref, p, 0); err != nil || p[0] != 1 {
 			t.Errorf("read version %d, %v; want 1", p[0], err)
@@ -246,13 +234,7 @@ func TestACopyThatMissedAWriteIsNotBelievedAfterAPowerFailure(t *testing.T) {
 					t.Fatal(err)
 				}
 				time.AfterFunc(time.Second, release)
-				for _, m := range holders {
-					w.stop(m, false)
-				}
-				for _, m := range holders {
-					w.start(m, false)
-				}
-				w.begin()
+				w.powerCycle(holders)
 				p := make([]byte, slotSize)
 				if err := gateway.fan.Read(gateway.ctx, ref, p, 0); err != nil || p[0] != 7 {
 					t.Errorf("read version %d, %v; want what was answered, 7", p[0], err)
@@ -407,13 +389,7 @@ func TestWhatIsFlushedOutlastsTheNodeThatIsDrained(t *testing.T) {
 		if err := gateway.fan.Flush(gateway.ctx, disk.ID); err != nil {
 			t.Fatal(err)
 		}
-		for _, m := range w.machines[:5] {
-			w.stop(m, false)
-		}
-		for _, m := range w.machines[:5] {
-			w.start(m, false)
-		}
-		w.begin()
+		w.powerCycle(w.machines[:5])
 		p := make([]byte, slotSize)
 		if err := gateway.fan.Read(gateway.ctx, ref, p, 0); err != nil || p[0] != 2 {
 			t.Errorf("read version %d, %v; want what was flushed, 2", p[0], err)
@@ -527,4 +503,16 @@ func TestAnEmptyDiskIsNotTheOneBefore(t *testing.T) {
 		}
 		<-read
 	})
+}
+
+// powerCycle takes the power from the machines, restarts them, and begins an epoch.
+func (w *world) powerCycle(machines []*machine) {
+	w.t.Helper()
+	for _, m := range machines {
+		w.stop(m, false)
+	}
+	for _, m := range machines {
+		w.start(m, false)
+	}
+	w.begin()
 }

@@ -80,7 +80,7 @@ func admitWrite(v *nodes, ref sheep.Ref, w *sheep.Write) error {
 		return fmt.Errorf("%w: write of %d bytes at %d of object %v", sheep.ErrInvalid, w.Len(), w.Off, ref.ID)
 	}
 	d := int(ref.Policy.Data)
-	switch zones, safe := v.Ring.Zones(), d+min(v.MinParity(), int(ref.Policy.Parity)); {
+	switch zones, safe := v.Ring.Zones(), d+v.MinParity(); {
 	case zones >= ref.Policy.Width():
 		return nil
 	case zones < d:

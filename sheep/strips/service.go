@@ -141,8 +141,12 @@ func (s *Service) ReadStrip(ctx context.Context, ref sheep.Ref, index uint8, p [
 
 // peered reports whether the last peering was in epoch e and has advanced this node's strip.
 func (s *Service) peered(id sheep.ObjectID, e sheep.Epoch) bool {
-	state, promised := s.state(id), s.promises.of(id)
-	return promised.Epoch == e && state.Exists && !state.Bad && !state.Damaged && state.Applied.Term.Compare(settleTerm(promised)) >= 0
+	promised := s.promises.of(id)
+	if promised.Epoch != e {
+		return false
+	}
+	state := s.state(id)
+	return state.Exists && !state.Bad && !state.Damaged && state.Applied.Term.Compare(settleTerm(promised)) >= 0
 }
 
 // Needed reports whether the object still needs the strip of this node, which is no
