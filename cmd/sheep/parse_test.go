@@ -267,7 +267,7 @@ func TestParseRefuses(t *testing.T) {
 	bad("-r", "'%s' is not a valid driver name", "foo", "swiftly")
 	bad("-r", "--http: not supported yet", "", "swift", "host=h,port=8000,buffer=32M,swift")
 	bad("--journal-size", "Invalid size '%s'"+units, "", "x", "M", "1GB", "-1", "1e", "1.2.3M", "inf", "nan", "1_0")
-	bad("--journal-size", "Invalid journal size '%s': must be between 4M and 1T", "0", "1", "4194303", "1025G", "9999999P")
+	bad("--journal-size", "Invalid journal size '%s': must be between 4M and 4G", "0", "1", "4194303", "1025G", "9999999P")
 	if !corosync.Supported {
 		bad("-c", "This sheep was built without the cluster driver corosync: 'make build TAGS=corosync' adds it", "corosync")
 	}

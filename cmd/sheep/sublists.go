@@ -129,10 +129,10 @@ func (p *parser) setJournal(arg string) error {
 }
 
 // The bounds of the journal's size in bytes. A smaller journal would stall writes for
-// its checkpoints, and a larger one is a typing error.
+// its checkpoints, and the store makes no larger one.
 const (
 	minJournalSize = 4 << 20
-	maxJournalSize = 1 << 40
+	maxJournalSize = 4 << 30
 )
 
 func (p *parser) setJournalSize(arg string) error {
@@ -141,7 +141,7 @@ func (p *parser) setJournalSize(arg string) error {
 		return err
 	}
 	if n < minJournalSize || n > maxJournalSize {
-		return refuse("Invalid journal size '%s': must be between 4M and 1T", arg)
+		return refuse("Invalid journal size '%s': must be between 4M and 4G", arg)
 	}
 	p.cfg.journalSize = int64(n)
 	return nil

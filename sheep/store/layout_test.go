@@ -22,6 +22,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/store"
+	"sheepdog/sheep/store/vfs/vfstest"
 )
 
 // epochTime is that of the example of the format's description.
@@ -344,4 +345,22 @@ func TestFilesAreSparse(t *testing.T) {
 		t.Errorf("got digest %x, %v, want that of zeroes", sum, err)
 	}
 	closeStore(t, s, true)
+}
+
+func TestTheJournalFitsItsDisk(t *testing.T) {
+	for name, c := range map[string]struct{ disk, segment, want int64 }{
+		"the default on a small disk": {64 << 20, 0, 2 << 20},
+		"more than the disk has":      {32 << 20, 1 << 40, 16 << 20},
+		"an odd size":                 {1 << 30, 1<<20 + 77, 4 << 20},
+	} {
+		t.Run(name, func(t *testing.T) {
+			disk := vfstest.NewMemory(uint64(c.disk))
+			s := openStore(t, "", store.Config{FS: disk, SegmentSize: c.segment})
+			defer s.Close(true)
+			write(t, s, sheep.DataObject(1, 0), 1, sheep.Write{Create: true, Data: []byte("there is room")})
+			if got, err := disk.Used("journal"); err != nil || int64(got) != c.want {
+				t.Errorf("the journal takes %d bytes (%v), want %d", got, err, c.want)
+			}
+		})
+	}
 }

@@ -29,6 +29,7 @@ const (
 
 	reservePart = 100 // one per cent
 	nearPart    = 20  // five
+	smallPart   = 16  // on a small disk this part takes the place of minReserve
 )
 
 // roomStep bounds the bytes written between two checks of the free space. Other programs
@@ -88,7 +89,7 @@ func (d *Disk) capacity() (Capacity, error) {
 	}
 	r := Capacity{Size: total, Free: free, Reserve: d.cfg.Reserve, NearFull: d.cfg.NearFull}
 	if r.Reserve == 0 {
-		r.Reserve = max(minReserve, min(total/reservePart, maxReserve))
+		r.Reserve = max(min(minReserve, total/smallPart), min(total/reservePart, maxReserve))
 		r.NearFull = max(r.NearFull, min(total/nearPart, maxNear))
 	}
 	if d.cfg.NearFull == 0 {

@@ -4,13 +4,13 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"math/bits"
 	"slices"
 	"sync"
 	"sync/atomic"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/store/journal"
+	"sheepdog/sheep/wire"
 )
 
 // Limits of staged writes, which live in memory.
@@ -107,7 +107,7 @@ func (d *Disk) Staging() []sheep.ObjectID {
 type stagedWrite struct {
 	sheep.StagedWrite
 	origin
-	data *[]byte // from staging.buffers; nil for zeroes
+	data *wire.Buffer // from staging.buffers; nil for zeroes
 }
 
 // An origin says where a restart would find a staged write.
@@ -119,7 +119,7 @@ type origin struct {
 func (w *stagedWrite) write() *sheep.Write {
 	out := sheep.Write{Off: w.Off, Zero: w.Len}
 	if w.data != nil {
-		out.Data, out.Zero = *w.data, 0
+		out.Data, out.Zero = w.data.B, 0
 	}
 	return &out
 }
@@ -133,14 +133,14 @@ func (w *stagedWrite) overlay(p []byte, off uint32) {
 	case w.data == nil:
 		clear(p[from:to])
 	default:
-		copy(p[from:to], (*w.data)[from-shift:])
+		copy(p[from:to], w.data.B[from-shift:])
 	}
 }
 
 // staging holds the strips that have staged writes. Their files may be closed.
 type staging struct {
 	bytes   atomic.Int64 // of all staged data
-	buffers bufferPool
+	buffers wire.Buffers
 
 	mu     sync.Mutex // taken after a strip's mutex
 	strips map[sheep.ObjectID]*strip
@@ -172,8 +172,8 @@ func (g *staging) add(st *strip, v sheep.StripVersion, w *sheep.Write, from orig
 	}
 	staged := stagedWrite{StagedWrite: sheep.StagedWrite{Version: v, Off: w.Off, Len: w.Len()}, origin: from}
 	if len(w.Data) > 0 {
-		staged.data = g.buffers.get(len(w.Data))
-		g.bytes.Add(int64(copy(*staged.data, w.Data)))
+		staged.data = g.buffers.Get(len(w.Data))
+		g.bytes.Add(int64(copy(staged.data.B, w.Data)))
 	}
 	if st.staged = slices.Insert(st.staged, i, staged); len(st.staged) == 1 {
 		g.mu.Lock()
@@ -188,7 +188,7 @@ func (g *staging) forget(st *strip, n int) {
 	for _, w := range st.staged[:n] {
 		if w.data != nil {
 			g.bytes.Add(-int64(w.Len))
-			g.buffers.put(w.data)
+			g.buffers.Put(w.data)
 		}
 	}
 	if st.staged = slices.Delete(st.staged, 0, n); n > 0 && len(st.staged) == 0 {
@@ -234,19 +234,3 @@ func (g *staging) all() []*strip {
 	defer g.mu.Unlock()
 	return slices.Collect(maps.Values(g.strips))
 }
-
-// A bufferPool recycles buffers. Pool i holds those with a capacity of 2^i bytes.
-type bufferPool [32]sync.Pool
-
-// get returns a buffer of n > 0 bytes with undefined content.
-func (p *bufferPool) get(n int) *[]byte {
-	class := bits.Len(uint(n - 1))
-	b, ok := p[class].Get().(*[]byte)
-	if !ok {
-		b = new(make([]byte, 1<<class))
-	}
-	*b = (*b)[:n]
-	return b
-}
-
-func (p *bufferPool) put(b *[]byte) { p[bits.Len(uint(cap(*b)-1))].Put(b) }

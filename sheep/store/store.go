@@ -49,7 +49,7 @@ const (
 
 // A Config tunes a store. The zero value means the defaults.
 type Config struct {
-	SegmentSize int64         // bytes of a journal segment
+	SegmentSize int64         // bytes of a journal segment; a small disk gets smaller ones
 	Segments    int           // number of journal segments
 	MaxIntents  int           // objects that the intent log names
 	Handles     int           // object files that are kept open; by default, and at most, a quarter of the limit of the process
@@ -75,7 +75,7 @@ type Store struct {
 // replays the journal after a crash, and adopts a store of C Sheepdog.
 func Open(dir string, cfg Config) (*Store, error) {
 	v := &volume{fs: cfg.FS, log: cfg.Log}
-	s := &Store{Records: &Records{volume: v}, Disk: newDisk(v, cfg.withDefaults()), volume: v}
+	s := &Store{Records: &Records{volume: v}, volume: v}
 	if s.log == nil {
 		s.log = slog.New(slog.DiscardHandler)
 	}
@@ -85,6 +85,11 @@ func Open(dir string, cfg Config) (*Store, error) {
 			return nil, fmt.Errorf("open store: %w", err)
 		}
 	}
+	total, _, err := s.fs.Space()
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("open store %s: %w", dir, err), s.fs.Close())
+	}
+	s.Disk = newDisk(v, cfg.withDefaults(total))
 	if cfg.NoSync {
 		s.fs = vfs.NoSync(s.fs)
 	}
@@ -100,10 +105,8 @@ func Open(dir string, cfg Config) (*Store, error) {
 	return s, nil
 }
 
-func (c Config) withDefaults() Config {
-	if c.SegmentSize == 0 {
-		c.SegmentSize = journal.DefaultSegmentSize
-	}
+// withDefaults completes c for a store on a file system of total bytes.
+func (c Config) withDefaults(total uint64) Config {
 	if c.MaxIntents == 0 {
 		c.MaxIntents = defaultMaxIntents
 	}
@@ -113,6 +116,7 @@ func (c Config) withDefaults() Config {
 	if c.Segments == 0 {
 		c.Segments = journal.DefaultSegments
 	}
+	c.SegmentSize = journal.FitSegment(c.SegmentSize, c.Segments, total)
 	// The intent log may grow to twice its size, takes eight bytes for each
 	// object, and must fit into a quarter of a segment.
 	c.MaxIntents = max(1, min(c.MaxIntents, int(c.SegmentSize/4/8/2)-1024))

@@ -53,6 +53,17 @@ const (
 	pageSize   = 4096    // writes end at multiples of this
 )
 
+// FitSegment returns the valid segment size nearest to want, in bytes, with which a journal
+// of that many segments takes at most half of a disk of total bytes. A want of 0 means the
+// default, which takes at most 1/32 of the disk.
+func FitSegment(want int64, segments int, total uint64) int64 {
+	room := total / 2
+	if want == 0 {
+		want, room = DefaultSegmentSize, total/32
+	}
+	return max(minSegmentSize, int64(min(uint64(want), room/uint64(segments), maxSegmentSize))&^(pageSize-1))
+}
+
 // A Config says how large a journal is and what it asks of its owner. The
 // zero sizes mean the defaults; both functions may be nil.
 type Config struct {
