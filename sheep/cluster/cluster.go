@@ -234,6 +234,9 @@ func (c *Cluster) Lease() error {
 		}
 		return fmt.Errorf("%w: this node is not a member yet", sheep.ErrCluster)
 	}
+	if c.applying.ctx.Err() != nil {
+		return errStopped // the others act on a voluntary leave at once, perhaps before it arrives here
+	}
 	return c.cfg.Driver.Lease()
 }
 

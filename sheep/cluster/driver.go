@@ -66,7 +66,8 @@ type Driver interface {
 
 	// Lease returns nil while this member may answer requests: no other member
 	// acts on its death before Lease has begun to fail. It is cheap and may be
-	// called for every request.
+	// called for every request. Its answer means nothing once the context of
+	// Run has ended.
 	Lease() error
 }
 

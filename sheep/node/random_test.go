@@ -29,7 +29,7 @@ const (
 
 // TestForwardedWritesAreLinearizable has clients share a disk through all gateways of
 // whole nodes. The clients give requests up and go on elsewhere. Meanwhile connections
-// stall, and nodes stop, lose their power and lose their disks.
+// stall, and nodes lag behind the log, stop, lose their power and lose their disks.
 //
 // The seed decides the faults and the requests, not the order of goroutines.
 func TestForwardedWritesAreLinearizable(t *testing.T) {
@@ -83,6 +83,9 @@ func injectFault(t *testing.T, c *nodetest.Cluster, rng *rand.Rand) {
 	for _, to := range c.Machines {
 		if rng.IntN(2) == 0 {
 			c.Stall(m, to, time.Duration(rng.Int64N(int64(maxStall))))
+		}
+		if rng.IntN(3) == 0 {
+			to.Lag(time.Duration(rng.Int64N(int64(maxStall))))
 		}
 	}
 	pause()

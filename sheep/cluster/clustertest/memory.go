@@ -239,12 +239,13 @@ func (d *driver) Sync(ctx context.Context) error {
 	}
 }
 
+// Lease outlasts a voluntary leave until Run returns, as the contract allows.
 func (d *driver) Lease() error {
-	inc := d.incarnation()
-	d.log.mu.Lock()
-	defer d.log.mu.Unlock()
-	if _, ok := d.log.seq.Member(inc); !ok {
-		return cmp.Or(d.log.expelled[inc], errNotMember)
+	d.mu.Lock()
+	inc, ended := d.self, d.ended
+	d.mu.Unlock()
+	if err := d.log.reason(inc); err != nil || inc != 0 && !ended {
+		return err
 	}
-	return nil
+	return errNotMember
 }

@@ -7,6 +7,8 @@ import (
 	"net/netip"
 	"strconv"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/blockdev"
@@ -36,6 +38,8 @@ type run struct {
 	incarnation sheep.Incarnation // set before the node is ready
 	parts       node.Parts        // set before the node is ready
 
+	lag atomic.Int64 // a time.Duration; see Lag
+
 	breakCache   context.CancelCauseFunc
 	stop, unplug context.CancelFunc
 	done         chan error // gets the result of node.Run
@@ -43,8 +47,25 @@ type run struct {
 
 func (r *run) Run(ctx context.Context, self cluster.Self, m cluster.Machine) error {
 	r.incarnation = self.Incarnation
-	return r.Driver.Run(ctx, self, m)
+	return r.Driver.Run(ctx, self, lagging{m, &r.lag})
 }
+
+// A lagging state machine delays one change of the membership.
+type lagging struct {
+	cluster.Machine
+	lag *atomic.Int64
+}
+
+func (l lagging) Apply(e cluster.Entry) {
+	if e.Kind != cluster.EntryMessage {
+		time.Sleep(time.Duration(l.lag.Swap(0)))
+	}
+	l.Machine.Apply(e)
+}
+
+// Lag makes the running node learn of the next join or leave d late, and so of all later
+// entries of the cluster log. The node serves on meanwhile.
+func (m *Machine) Lag(d time.Duration) { m.run.lag.Store(int64(d)) }
 
 // Start starts a node on the machine and returns when it is ready.
 func (m *Machine) Start() {
@@ -92,10 +113,13 @@ func (m *Machine) Store() *store.Store { return m.run.parts.Store }
 func (m *Machine) Stop() {
 	m.cluster.t.Helper()
 	if m.Running() {
-		m.run.stop()
+		m.BeginStop()
 		m.Wait()
 	}
 }
+
+// BeginStop is Stop for a running node, without the Wait.
+func (m *Machine) BeginStop() { m.run.stop() }
 
 // Wait returns when the node has ended. It fails the test unless that was a clean stop.
 func (m *Machine) Wait() {

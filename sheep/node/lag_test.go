@@ -1,0 +1,38 @@
+package node_test
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"sheepdog/sheep"
+	"sheepdog/sheep/node/nodetest"
+)
+
+// TestADepartedHolderAnswersNoRead reads through a gateway that has heard neither of a holder's
+// departure nor of the next owner. The holder has stopped in order and has not heard of its
+// own leave yet. It alone is still in the gateway's epoch, and it has missed the owner's write.
+func TestADepartedHolderAnswersNoRead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := nodetest.New(t, 4, nodetest.GatewayAt(3))
+		c.Format(3)
+		writer, departed, reader := c.Machines[0], c.Machines[1], c.Machines[3]
+		ref := sheep.Ref{ID: sheep.DataObject(createDisk(t, c, "disk"), 0)}
+		check(t, writer.Host().Write(t.Context(), ref, &sheep.Write{Data: []byte("old"), Create: true}))
+		writer.Stop() // nobody owns the disk from now on
+		writer.Start()
+		c.AwaitRecovery()
+		epoch := c.View().Epoch
+
+		reader.Lag(3 * time.Second)
+		departed.Lag(3 * time.Second)
+		departed.BeginStop()
+		check(t, writer.Parts().Cluster.WaitEpoch(t.Context(), epoch+1))
+		check(t, writer.Host().Write(t.Context(), ref, &sheep.Write{Data: []byte("new"), Durable: true}))
+		got := make([]byte, 3)
+		check(t, reader.Host().Read(t.Context(), ref, got, 0))
+		if string(got) != "new" {
+			t.Errorf("read %q after the answered write of %q", got, "new")
+		}
+	})
+}
