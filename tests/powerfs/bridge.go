@@ -281,12 +281,16 @@ func (b *bridge) Link(_ <-chan struct{}, in *fuse.LinkIn, name string, out *fuse
 
 func (b *bridge) Access(_ <-chan struct{}, _ *fuse.AccessIn) fuse.Status { return fuse.OK }
 
+// minSize is the least size in bytes that statfs reports. A smaller capacity looks like a
+// disk that other programs have filled, so a store keeps its usual reserve.
+const minSize = 1 << 30
+
 func (b *bridge) StatFs(_ <-chan struct{}, _ *fuse.InHeader, out *fuse.StatfsOut) fuse.Status {
 	b.disk.mu.Lock()
 	defer b.disk.mu.Unlock()
 	free := max(0, b.disk.capacity-b.disk.used)
 	out.Bsize, out.Frsize, out.NameLen = pageSize, pageSize, 255
-	out.Blocks, out.Bfree, out.Bavail = uint64(b.disk.capacity), uint64(free), uint64(free)
+	out.Blocks, out.Bfree, out.Bavail = uint64(max(b.disk.capacity, minSize/pageSize)), uint64(free), uint64(free)
 	out.Files, out.Ffree = 1<<20, 1<<20
 	return fuse.OK
 }

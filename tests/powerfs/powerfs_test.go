@@ -285,7 +285,7 @@ func TestAFullDiskSaysSo(t *testing.T) {
 	}
 	var st syscall.Statfs_t
 	w.must(syscall.Statfs(w.disk.Dir(), &st))
-	if st.Blocks*uint64(st.Bsize) != 10*4096 || st.Bfree > 2 {
+	if st.Blocks*uint64(st.Bsize) != 1<<30 || st.Bfree > 2 {
 		t.Errorf("statfs says %d of %d blocks are free", st.Bfree, st.Blocks)
 	}
 	w.write("a", "overwriting needs no room", 0)
