@@ -20,7 +20,7 @@ var errCheckpointed = errors.New("a checkpoint has overtaken the record")
 // nothing of the version's term. A strip that cannot be written turns bad. The error is
 // then sheep.ErrIO, and the other entries still take effect. A full disk only delays an
 // entry, with sheep.ErrNoSpace.
-func (d *Disk) Apply(ctx context.Context, stable []sheep.StableVersion) error {
+func (d *Disks) Apply(ctx context.Context, stable []sheep.StableVersion) error {
 	var failed error
 	for len(stable) > 0 {
 		records := make([]journal.Record, 0, len(stable))
@@ -51,7 +51,7 @@ func (d *Disk) Apply(ctx context.Context, stable []sheep.StableVersion) error {
 }
 
 // logApply appends the record for v and returns it. Its Seq is 0 if Apply skips v.
-func (d *Disk) logApply(v sheep.StableVersion) (r journal.Record, err error) {
+func (d *Disks) logApply(v sheep.StableVersion) (r journal.Record, err error) {
 	o, err := d.lockObject(v.ID)
 	if err != nil {
 		return r, err
@@ -71,7 +71,7 @@ func (d *Disk) logApply(v sheep.StableVersion) (r journal.Record, err error) {
 
 // goodStrip is openStrip, but returns nil and no error if the object is missing, damaged
 // or a whole copy.
-func (d *Disk) goodStrip(o *object) (*objectFile, error) {
+func (d *Disks) goodStrip(o *object) (*objectFile, error) {
 	f, err := d.openStrip(o)
 	if err == nil || isMissing(err) || errors.Is(err, sheep.ErrIO) {
 		return f, nil
@@ -89,7 +89,7 @@ func (st *strip) awaits(v sheep.StripVersion) bool {
 }
 
 // finishApply carries out a durable record, unless its strip was replaced meanwhile.
-func (d *Disk) finishApply(r *journal.Record) error {
+func (d *Disks) finishApply(r *journal.Record) error {
 	o, err := d.lockObject(r.ID)
 	if err != nil {
 		return err
@@ -106,7 +106,7 @@ func (d *Disk) finishApply(r *journal.Record) error {
 
 // applyStaged does what the Apply record r says. The caller holds o.mu and has marked o
 // dirty. So a checkpoint that begins after the test of r.Seq syncs the result.
-func (d *Disk) applyStaged(o *object, f *objectFile, r *journal.Record) error {
+func (d *Disks) applyStaged(o *object, f *objectFile, r *journal.Record) error {
 	st := f.strip
 	st.mu.Lock()
 	defer st.mu.Unlock()

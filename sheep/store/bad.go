@@ -32,10 +32,10 @@ func (t *table) isBad(id sheep.ObjectID) bool {
 }
 
 // Bad reports whether the object answers sheep.ErrIO until it is replaced.
-func (d *Disk) Bad(id sheep.ObjectID) bool { return d.table.isBad(id) }
+func (d *Disks) Bad(id sheep.ObjectID) bool { return d.table.isBad(id) }
 
 // BadObjects returns all bad objects, in no order.
-func (d *Disk) BadObjects() []sheep.ObjectID {
+func (d *Disks) BadObjects() []sheep.ObjectID {
 	t := &d.table
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -50,13 +50,13 @@ func (d *Disk) BadObjects() []sheep.ObjectID {
 
 // markBad makes o bad because its file f has failed. The staged writes go only after the
 // list is durable.
-func (d *Disk) markBad(o *object, f *objectFile, cause error) {
+func (d *Disks) markBad(o *object, f *objectFile, cause error) {
 	d.listBad(o, f, cause)
 	d.staging.drop(f.strip)
 }
 
 // listBad durably puts o on the list of bad objects, if f is still its file.
-func (d *Disk) listBad(o *object, f *objectFile, cause error) {
+func (d *Disks) listBad(o *object, f *objectFile, cause error) {
 	t := &d.table
 	t.mu.Lock()
 	first := !o.bad.Load() && o.file == f
@@ -74,7 +74,7 @@ func (d *Disk) listBad(o *object, f *objectFile, cause error) {
 
 // unlistReplaced unlists the bad objects whose replacement the checkpoint of upTo has made
 // durable.
-func (d *Disk) unlistReplaced(upTo uint64) {
+func (d *Disks) unlistReplaced(upTo uint64) {
 	t := &d.table
 	changed := false
 	t.mu.Lock()
@@ -92,14 +92,14 @@ func (d *Disk) unlistReplaced(upTo uint64) {
 
 // saveBadOrFail saves the list, or fails the store. Otherwise a bad object would look good
 // after a restart.
-func (d *Disk) saveBadOrFail() {
+func (d *Disks) saveBadOrFail() {
 	if err := d.saveBad(); err != nil {
 		_ = d.journal.Fail(err) // every later change returns the error
 	}
 }
 
 // saveBad replaces the list of bad objects.
-func (d *Disk) saveBad() error {
+func (d *Disks) saveBad() error {
 	d.badFile.Lock()
 	defer d.badFile.Unlock()
 	d.table.mu.Lock()
@@ -119,7 +119,7 @@ func (d *Disk) saveBad() error {
 // loadBad reads the list of bad objects. It moves quarantined files back, because a
 // missing file would look like a removal. If the object has a file again, C has recreated
 // it, and it is no longer bad.
-func (d *Disk) loadBad(clean bool) error {
+func (d *Disks) loadBad(clean bool) error {
 	b, err := readFile(d.fs, badFile, 64<<20)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
@@ -161,12 +161,12 @@ func (d *Disk) loadBad(clean bool) error {
 }
 
 // damagedPath returns where a clean stop puts the file of a bad object.
-func (d *Disk) damagedPath(id sheep.ObjectID) string {
+func (d *Disks) damagedPath(id sheep.ObjectID) string {
 	return damagedDir + "/" + d.parts.of(id).name(id)
 }
 
 // quarantined returns the files that quarantine has moved.
-func (d *Disk) quarantined() (map[sheep.ObjectID]part, error) {
+func (d *Disks) quarantined() (map[sheep.ObjectID]part, error) {
 	names, err := d.fs.List(damagedDir)
 	if err != nil && !isMissing(err) {
 		return nil, err
@@ -182,7 +182,7 @@ func (d *Disk) quarantined() (map[sheep.ObjectID]part, error) {
 
 // quarantine moves the files of bad objects out of the object directory. C cannot read our
 // list, but it recovers missing copies. The list stays.
-func (d *Disk) quarantine() error {
+func (d *Disks) quarantine() error {
 	t := &d.table
 	if len(t.bad) == 0 {
 		return nil

@@ -24,7 +24,7 @@ const sealEvery = time.Minute
 
 // saveChecksums writes the checksums of f to its attribute, for the next Sync. It skips a
 // new file that no durable record names yet.
-func (d *Disk) saveChecksums(f *objectFile) error {
+func (d *Disks) saveChecksums(f *objectFile) error {
 	if !f.Dirty() || f.createdBy.Load() > d.journal.Durable() {
 		return nil
 	}
@@ -33,7 +33,7 @@ func (d *Disk) saveChecksums(f *objectFile) error {
 
 // syncChecksums makes the checksums of the matching objects durable. An object for which
 // that fails turns bad. match runs under the table's mutex.
-func (d *Disk) syncChecksums(match func(sheep.ObjectID) bool) {
+func (d *Disks) syncChecksums(match func(sheep.ObjectID) bool) {
 	t := &d.table
 	files := make(map[*object]*objectFile)
 	t.mu.Lock()
@@ -69,7 +69,7 @@ func (t *table) isUnsealed(id sheep.ObjectID) bool { return t.unsealed[id] }
 // sealAll saves the checksums of the objects that have left the intent log, and tells the
 // replay to keep them. Large writes hardly fill the journal. Without seals their old
 // entries would stay there for months, and a crash would reset all these checksums.
-func (d *Disk) sealAll() {
+func (d *Disks) sealAll() {
 	d.syncChecksums(d.table.isUnsealed)
 	d.table.mu.Lock()
 	ids := slices.Collect(maps.Keys(d.table.unsealed))
@@ -81,7 +81,7 @@ func (d *Disk) sealAll() {
 
 // seal logs that the checksums of an object are durable, unless it has been written again.
 // It does not wait for the record: a lost seal only makes the replay reset good checksums.
-func (d *Disk) seal(id sheep.ObjectID) {
+func (d *Disks) seal(id sheep.ObjectID) {
 	t := &d.table
 	o, _ := t.acquire(id)
 	defer t.release(o)
@@ -110,7 +110,7 @@ func (f *objectFile) resetStaged(v sheep.StripVersion) {
 }
 
 // resetChecksums forgets the checksums of a whole copy that a crash may have left outdated.
-func (d *Disk) resetChecksums(id sheep.ObjectID, h horizon) error {
+func (d *Disks) resetChecksums(id sheep.ObjectID, h horizon) error {
 	if d.parts.of(id) != wholeCopy || !h.unsealed && h.written <= h.synced {
 		return nil
 	}

@@ -9,7 +9,7 @@ import (
 // A Commit lets the caller wait until one change is durable. The caller calls Wait or
 // Notify once. The zero Commit needs no wait: the change is durable or deferred.
 type Commit struct {
-	disk   *Disk
+	disk   *Disks
 	id     sheep.ObjectID
 	seq    uint64 // the record that must be durable
 	direct bool   // the object's file needs a sync too

@@ -20,7 +20,7 @@ import (
 // that a crash has left.
 
 // create makes the file c with the content w, in place of any other. The caller holds o.mu.
-func (d *Disk) create(o *object, c Copy, w *sheep.Write) (commit Commit, err error) {
+func (d *Disks) create(o *object, c Copy, w *sheep.Write) (commit Commit, err error) {
 	if err = checkRange(w, c.Size); err == nil {
 		err = d.admitNew(o.id, len(w.Data))
 	}
@@ -39,7 +39,7 @@ func (d *Disk) create(o *object, c Copy, w *sheep.Write) (commit Commit, err err
 
 // createSynced makes the file as Install does: it is durable before it gets its name.
 // Only the entry in the intent log is left to the Commit.
-func (d *Disk) createSynced(o *object, c Copy, w *sheep.Write) (Commit, error) {
+func (d *Disks) createSynced(o *object, c Copy, w *sheep.Write) (Commit, error) {
 	f, temp, err := d.makeSyncedFile(c, func(f vfs.File) error {
 		return writeSparse(f, w.Data, int64(w.Off))
 	})
@@ -55,7 +55,7 @@ func (d *Disk) createSynced(o *object, c Copy, w *sheep.Write) (Commit, error) {
 
 // createLogged makes a whole copy. Little data goes into a record, from which a replay
 // makes the file again. With more data the Commit syncs the file and its name.
-func (d *Disk) createLogged(o *object, c Copy, w *sheep.Write) (Commit, error) {
+func (d *Disks) createLogged(o *object, c Copy, w *sheep.Write) (Commit, error) {
 	data, off := trimZeroes(w.Data, w.Off)
 	direct := len(data) > journal.MaxData
 	_, err := d.openObject(o)
@@ -91,7 +91,7 @@ func (d *Disk) createLogged(o *object, c Copy, w *sheep.Write) (Commit, error) {
 // swap makes f the file of o, and drops the old file with its staged writes. f has its
 // final name already, or is nil after a removal. The caller holds o.mu and ends the
 // change, as after table.begin.
-func (d *Disk) swap(o *object, f *objectFile, size uint32, epoch sheep.Epoch, direct bool) {
+func (d *Disks) swap(o *object, f *objectFile, size uint32, epoch sheep.Epoch, direct bool) {
 	d.renamed.Store(true)
 	p := wholeCopy
 	if f != nil {
@@ -105,7 +105,7 @@ func (d *Disk) swap(o *object, f *objectFile, size uint32, epoch sheep.Epoch, di
 }
 
 // makeFile makes the file c under a temporary name, which it returns.
-func (d *Disk) makeFile(c Copy, fill func(vfs.File) error) (*objectFile, string, error) {
+func (d *Disks) makeFile(c Copy, fill func(vfs.File) error) (*objectFile, string, error) {
 	temp := d.tempPath(c.ID)
 	file, err := d.fs.Open(temp, os.O_CREATE|os.O_EXCL)
 	if err != nil {
@@ -131,7 +131,7 @@ func (d *Disk) makeFile(c Copy, fill func(vfs.File) error) (*objectFile, string,
 }
 
 // makeSyncedFile is makeFile for a file that is durable, with its checksums, on return.
-func (d *Disk) makeSyncedFile(c Copy, fill func(vfs.File) error) (*objectFile, string, error) {
+func (d *Disks) makeSyncedFile(c Copy, fill func(vfs.File) error) (*objectFile, string, error) {
 	f, temp, err := d.makeFile(c, fill)
 	if err != nil {
 		return nil, "", err
@@ -143,7 +143,7 @@ func (d *Disk) makeSyncedFile(c Copy, fill func(vfs.File) error) (*objectFile, s
 }
 
 // abandon closes and removes a file of makeFile, and returns cause.
-func (d *Disk) abandon(f *objectFile, temp string, cause error) error {
+func (d *Disks) abandon(f *objectFile, temp string, cause error) error {
 	return errors.Join(cause, f.Close(), d.fs.Remove(temp))
 }
 

@@ -87,7 +87,7 @@ func (f retryingFS) Lock(name string) (lock io.Closer, err error) {
 
 // shedFiles halves the limit of open files. flushLoop closes the files that need a sync
 // first.
-func (d *Disk) shedFiles() {
+func (d *Disks) shedFiles() {
 	if !d.started {
 		return // the replay uses the open files
 	}

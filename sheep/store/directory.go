@@ -77,10 +77,10 @@ func (x *partIndex) reset() {
 }
 
 // objectPath returns the present name of the object's file.
-func (d *Disk) objectPath(id sheep.ObjectID) string { return d.parts.of(id).path(id) }
+func (d *Disks) objectPath(id sheep.ObjectID) string { return d.parts.of(id).path(id) }
 
 // loadParts fills the index from the object directory, and leaves one file per object.
-func (d *Disk) loadParts(clean bool) error {
+func (d *Disks) loadParts(clean bool) error {
 	names, err := d.fs.List(objectDir)
 	if err != nil {
 		return err
@@ -109,7 +109,7 @@ func (d *Disk) loadParts(clean bool) error {
 // dropDuplicate takes an object's second file out of the object directory. After a crash
 // the two are the old and the new file of an unanswered replacement: both are complete,
 // so either may stay. After a clean stop the file is not ours to delete.
-func (d *Disk) dropDuplicate(name string, clean bool) error {
+func (d *Disks) dropDuplicate(name string, clean bool) error {
 	if !clean {
 		return d.fs.Remove(path.Join(objectDir, name))
 	}

@@ -7,7 +7,7 @@ import (
 
 // syncNames makes the names in the object directory durable. A failure concerns every
 // recent creation, so it fails the journal.
-func (d *Disk) syncNames() error {
+func (d *Disks) syncNames() error {
 	if err := d.names.do(); err != nil {
 		return d.journal.Fail(fmt.Errorf("sync directory %s: %w", objectDir, err))
 	}
@@ -15,7 +15,7 @@ func (d *Disk) syncNames() error {
 }
 
 // syncAllNames is syncNames that also clears nameDirty, so that the files may be closed.
-func (d *Disk) syncAllNames() error {
+func (d *Disks) syncAllNames() error {
 	t := &d.table
 	files := make(map[*object]*objectFile)
 	t.mu.Lock()

@@ -12,7 +12,7 @@ import (
 // Flush makes durable every write to vdi that has returned, staged ones included. It fails
 // with sheep.ErrIO while an object of the VDI is bad, because that object may have lost
 // deferred writes.
-func (d *Disk) Flush(ctx context.Context, vdi sheep.VDIID) error {
+func (d *Disks) Flush(ctx context.Context, vdi sheep.VDIID) error {
 	if err := d.enter(); err != nil {
 		return err
 	}
@@ -22,7 +22,7 @@ func (d *Disk) Flush(ctx context.Context, vdi sheep.VDIID) error {
 
 // FlushAll makes durable every write that has returned. It fails with
 // sheep.ErrIO while any object is bad.
-func (d *Disk) FlushAll(ctx context.Context) error {
+func (d *Disks) FlushAll(ctx context.Context) error {
 	if err := d.enter(); err != nil {
 		return err
 	}
@@ -32,7 +32,7 @@ func (d *Disk) FlushAll(ctx context.Context) error {
 
 // WriteThrough flushes all writes, and makes every later write a durable one. It cannot be
 // undone. A node calls it when it stops, so that no answered write depends on its memory.
-func (d *Disk) WriteThrough(ctx context.Context) error {
+func (d *Disks) WriteThrough(ctx context.Context) error {
 	d.through.Store(true)
 	d.gate.Lock() // waits for the writes that have missed the flag
 	//lint:ignore SA2001 the lock is a barrier
@@ -46,7 +46,7 @@ func anyObject(sheep.ObjectID) bool { return true }
 // flush syncs the directly written objects that match, then commits the journal. Logged
 // writes need no sync of their files, because a replay restores them. A bad object does
 // not keep the others from becoming durable.
-func (d *Disk) flush(ctx context.Context, match func(sheep.ObjectID) bool) error {
+func (d *Disks) flush(ctx context.Context, match func(sheep.ObjectID) bool) error {
 	t := &d.table
 	var objects []*object
 	var bad error
@@ -69,13 +69,13 @@ func (d *Disk) flush(ctx context.Context, match func(sheep.ObjectID) bool) error
 }
 
 // noteDeferred makes flushLoop flush within Config.FlushAge.
-func (d *Disk) noteDeferred() {
+func (d *Disks) noteDeferred() {
 	if !d.deferred.Load() && d.deferred.CompareAndSwap(false, true) {
 		d.wakeFlusher()
 	}
 }
 
-func (d *Disk) wakeFlusher() {
+func (d *Disks) wakeFlusher() {
 	select {
 	case d.wake <- struct{}{}:
 	default:
@@ -84,7 +84,7 @@ func (d *Disk) wakeFlusher() {
 
 // flushLoop flushes deferred writes that no client flushes. It also refills the spare
 // files, and syncs objects when too many files are open.
-func (d *Disk) flushLoop() {
+func (d *Disks) flushLoop() {
 	timer := time.NewTimer(0)
 	<-timer.C
 	defer timer.Stop()
@@ -117,7 +117,7 @@ func (d *Disk) flushLoop() {
 }
 
 // syncOld syncs all dirty objects, so that their files can be closed.
-func (d *Disk) syncOld() {
+func (d *Disks) syncOld() {
 	t := &d.table
 	t.mu.Lock()
 	var objects []*object

@@ -42,7 +42,7 @@ func (s *Store) format(cfg proto.StoreConfig) error {
 }
 
 // wipe voids all records and removes all objects. The caller holds the gate for writing.
-func (d *Disk) wipe() error {
+func (d *Disks) wipe() error {
 	seq, err := d.journal.Append(&journal.Record{Kind: journal.Void})
 	if err == nil {
 		err = d.journal.Wait(context.Background(), seq)

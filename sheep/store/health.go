@@ -19,7 +19,7 @@ const (
 
 // Health returns an error if the cluster should go on without this store: its journal has
 // failed, its disk hangs, or its directory is gone.
-func (d *Disk) Health() error {
+func (d *Disks) Health() error {
 	if err := d.journal.Err(); err != nil {
 		return err
 	}
@@ -33,7 +33,7 @@ func (d *Disk) Health() error {
 }
 
 // stalled returns how long the journal or the probe has been waiting for the disk.
-func (d *Disk) stalled() time.Duration {
+func (d *Disks) stalled() time.Duration {
 	stalled := d.journal.Stalled()
 	if began := d.lookup.Load(); began != nil {
 		stalled = max(stalled, time.Since(*began))
@@ -42,7 +42,7 @@ func (d *Disk) stalled() time.Duration {
 }
 
 // probe looks for the object directory and makes the journal write to the disk.
-func (d *Disk) probe() {
+func (d *Disks) probe() {
 	d.lookup.Store(new(time.Now()))
 	if there, err := d.fs.Exists(objectDir); err == nil && !there {
 		d.removed.Store(true)

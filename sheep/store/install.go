@@ -32,14 +32,14 @@ type Copy struct {
 //
 // fill runs without any lock of the store, so it may wait for the network. It may write
 // ranges in any order and more than once, but not concurrently.
-func (d *Disk) Install(ctx context.Context, c Copy, fill func(io.WriterAt) error) error {
+func (d *Disks) Install(ctx context.Context, c Copy, fill func(io.WriterAt) error) error {
 	if err := d.install(ctx, c, fill); err != nil {
 		return fmt.Errorf("install %v: %w", c.ID, err)
 	}
 	return nil
 }
 
-func (d *Disk) install(ctx context.Context, c Copy, fill func(io.WriterAt) error) error {
+func (d *Disks) install(ctx context.Context, c Copy, fill func(io.WriterAt) error) error {
 	if err := d.enter(); err != nil {
 		return err
 	}
@@ -61,7 +61,7 @@ func (d *Disk) install(ctx context.Context, c Copy, fill func(io.WriterAt) error
 
 // prepare makes the file of an object under a temporary name, filled and
 // durable.
-func (d *Disk) prepare(c Copy, fill func(io.WriterAt) error) (*objectFile, string, error) {
+func (d *Disks) prepare(c Copy, fill func(io.WriterAt) error) (*objectFile, string, error) {
 	if c.Size == 0 {
 		return nil, "", fmt.Errorf("%w: no size", sheep.ErrInvalid)
 	}
@@ -106,7 +106,7 @@ func (w *sparseWriter) WriteAt(p []byte, off int64) (int, error) {
 }
 
 // publishUnchanged calls publish if the object's count of changes is still changes.
-func (d *Disk) publishUnchanged(ctx context.Context, o *object, changes uint64, c Copy, f *objectFile, temp string) error {
+func (d *Disks) publishUnchanged(ctx context.Context, o *object, changes uint64, c Copy, f *objectFile, temp string) error {
 	if err := d.enter(); err != nil {
 		return d.abandon(f, temp, err)
 	}
@@ -126,7 +126,7 @@ func (d *Disk) publishUnchanged(ctx context.Context, o *object, changes uint64, 
 //
 // A replay must not apply the old file's records to the new one, so retireRecords comes first.
 // An old file under another name goes last. A crash may leave both: see dropDuplicate.
-func (d *Disk) publish(ctx context.Context, o *object, c Copy, f *objectFile, temp string) error {
+func (d *Disks) publish(ctx context.Context, o *object, c Copy, f *objectFile, temp string) error {
 	if err := d.retireRecords(ctx, o); err != nil {
 		return d.abandon(f, temp, err)
 	}
@@ -148,7 +148,7 @@ func (d *Disk) publish(ctx context.Context, o *object, c Copy, f *objectFile, te
 
 // removeReplaced durably removes the old file of o, if there is one. The store fails if
 // that file stays, because the next start might prefer it to the new one.
-func (d *Disk) removeReplaced(o *object) error {
+func (d *Disks) removeReplaced(o *object) error {
 	switch err := d.unlink(o); {
 	case isMissing(err):
 		return nil
@@ -160,7 +160,7 @@ func (d *Disk) removeReplaced(o *object) error {
 
 // retireRecords keeps a replay from applying the present records of o. It makes the file,
 // or its absence, durable and then commits a Synced record. The caller holds o.mu.
-func (d *Disk) retireRecords(ctx context.Context, o *object) error {
+func (d *Disks) retireRecords(ctx context.Context, o *object) error {
 	f, err := d.openObject(o)
 	missing := isMissing(err)
 	d.table.mu.Lock()
@@ -199,7 +199,7 @@ func (t *table) installed(o *object) {
 }
 
 // unlistInstalled takes an installed object off the list of bad ones.
-func (d *Disk) unlistInstalled(id sheep.ObjectID) {
+func (d *Disks) unlistInstalled(id sheep.ObjectID) {
 	d.table.mu.Lock()
 	_, listed := d.table.bad[id]
 	delete(d.table.bad, id)

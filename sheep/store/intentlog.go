@@ -57,7 +57,7 @@ func (t *table) evictIntents() {
 
 // Intents returns the objects in the intent log, the latest first. They include every
 // object whose copies may differ if this node or a gateway dies. Some may no longer exist.
-func (d *Disk) Intents() []sheep.ObjectID {
+func (d *Disks) Intents() []sheep.ObjectID {
 	t := &d.table
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -69,7 +69,7 @@ func (d *Disk) Intents() []sheep.ObjectID {
 }
 
 // InIntentLog reports whether the intent log names id.
-func (d *Disk) InIntentLog(id sheep.ObjectID) bool {
+func (d *Disks) InIntentLog(id sheep.ObjectID) bool {
 	t := &d.table
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -78,7 +78,7 @@ func (d *Disk) InIntentLog(id sheep.ObjectID) bool {
 
 // intentRecords yields the intent log for the head of a segment. The oldest entry comes
 // first, so a replay restores the order.
-func (d *Disk) intentRecords(yield func(journal.Record) bool) {
+func (d *Disks) intentRecords(yield func(journal.Record) bool) {
 	ids := d.Intents()
 	slices.Reverse(ids)
 	journal.IntentRecords(ids)(yield)
@@ -89,7 +89,7 @@ func (d *Disk) intentRecords(yield func(journal.Record) bool) {
 // line with the epoch, then a line for each object, the oldest first.
 
 // saveIntents writes that file.
-func (d *Disk) saveIntents(latest sheep.Epoch) error {
+func (d *Disks) saveIntents(latest sheep.Epoch) error {
 	var list strings.Builder
 	fmt.Fprintf(&list, "epoch %d\n", latest)
 	for _, id := range slices.Backward(d.Intents()) {
@@ -100,7 +100,7 @@ func (d *Disk) saveIntents(latest sheep.Epoch) error {
 
 // loadIntents adds the objects of that file to the intent log. If the epoch has changed, C
 // has run on the store, and all copies count as up to date.
-func (d *Disk) loadIntents(latest sheep.Epoch) error {
+func (d *Disks) loadIntents(latest sheep.Epoch) error {
 	b, err := readFile(d.fs, intentsFile, 64<<20)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil

@@ -25,7 +25,7 @@ const (
 	labelAttrSize = sheep.StripLabelSize + 12
 )
 
-func (d *Disk) writeLabel(f vfs.File, label sheep.StripLabel, serial uint64) error {
+func (d *Disks) writeLabel(f vfs.File, label sheep.StripLabel, serial uint64) error {
 	le := binary.LittleEndian
 	b := label.Append(make([]byte, 0, labelAttrSize))
 	return f.SetAttr(labelAttr, le.AppendUint32(le.AppendUint64(b, serial), d.era))
@@ -33,7 +33,7 @@ func (d *Disk) writeLabel(f vfs.File, label sheep.StripLabel, serial uint64) err
 
 // readLabel returns the label and the serial number of the strip in f. A strip of
 // C Sheepdog has only its index, and the serial number 0.
-func (d *Disk) readLabel(f vfs.File, p part) (label sheep.StripLabel, serial uint64, err error) {
+func (d *Disks) readLabel(f vfs.File, p part) (label sheep.StripLabel, serial uint64, err error) {
 	le := binary.LittleEndian
 	b, err := f.Attr(labelAttr)
 	switch {
@@ -50,7 +50,7 @@ func (d *Disk) readLabel(f vfs.File, p part) (label sheep.StripLabel, serial uin
 var errLabel = fmt.Errorf("%w: the label of the strip is damaged", sheep.ErrIO)
 
 // saveLabel brings the attribute of a strip up to date. The next Sync makes it durable.
-func (d *Disk) saveLabel(f *objectFile) error {
+func (d *Disks) saveLabel(f *objectFile) error {
 	st := f.strip
 	st.saving.Lock()
 	defer st.saving.Unlock()

@@ -42,13 +42,13 @@ const tempSuffix = ".tmp"
 const epochAttr = "user.sheep.epoch"
 
 // tempPath returns a name under which to make the file of an object.
-func (d *Disk) tempPath(id sheep.ObjectID) string {
+func (d *Disks) tempPath(id sheep.ObjectID) string {
 	return wholeCopy.path(id) + "." + strconv.FormatUint(d.temps.Add(1), 16) + tempSuffix
 }
 
 // checkLayout makes missing directories, and refuses an unsupported layout or a journal of
 // C.
-func (d *Disk) checkLayout(layout string) error {
+func (d *Disks) checkLayout(layout string) error {
 	for _, dir := range []string{epochDir, objectDir, staleDir, journalDir, spillDir} {
 		if err := d.fs.Mkdir(dir); err != nil {
 			return err
@@ -78,7 +78,7 @@ func (d *Disk) checkLayout(layout string) error {
 }
 
 // probeAttr finds out whether the disk can keep extended attributes.
-func (d *Disk) probeAttr() error {
+func (d *Disks) probeAttr() error {
 	name := path.Join(objectDir, "xattr"+tempSuffix)
 	f, err := d.fs.Open(name, os.O_CREATE|os.O_TRUNC)
 	if err != nil {
@@ -92,7 +92,7 @@ func (d *Disk) probeAttr() error {
 }
 
 // sweep removes the temporary files of the last run.
-func (d *Disk) sweep() error {
+func (d *Disks) sweep() error {
 	for _, dir := range []string{".", epochDir, objectDir, staleDir, spillDir} {
 		names, err := d.fs.List(dir)
 		if err != nil {
@@ -111,7 +111,7 @@ func (d *Disk) sweep() error {
 
 // sweepEmpty removes object files of size 0. A crash leaves them during a creation, before
 // the answer.
-func (d *Disk) sweepEmpty() error {
+func (d *Disks) sweepEmpty() error {
 	ids, err := d.ids(0)
 	if err != nil {
 		return err

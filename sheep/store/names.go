@@ -72,7 +72,7 @@ func (l *listing) forget() {
 // saveNames writes the list of objects. Files that somebody else has removed stay on it.
 // It syncs the directory first, or after a power cut the list would name files that only
 // the journal has.
-func (d *Disk) saveNames() error {
+func (d *Disks) saveNames() error {
 	ids, err := d.ids(0)
 	if err == nil {
 		err = d.syncNames()
@@ -96,7 +96,7 @@ func (d *Disk) saveNames() error {
 
 // saveNewNames calls saveNames if objects have come or gone. It pauses so that listing
 // takes at most one per cent of the time.
-func (d *Disk) saveNewNames() {
+func (d *Disks) saveNewNames() {
 	began := time.Now()
 	if began.Before(d.namesDue) || !d.renamed.Swap(false) {
 		return
@@ -109,7 +109,7 @@ func (d *Disk) saveNewNames() {
 }
 
 // checkNames reports whether files are missing, so that the store must lose its identity.
-func (d *Disk) checkNames(last lastUse) (another bool, err error) {
+func (d *Disks) checkNames(last lastUse) (another bool, err error) {
 	if last == usedByC { // which may have removed objects
 		return false, nil
 	}
@@ -155,7 +155,7 @@ func (d *Disk) checkNames(last lastUse) (another bool, err error) {
 
 // removedLately returns the objects whose removal is in the journal. The list may still
 // name them.
-func (d *Disk) removedLately() (map[sheep.ObjectID]bool, error) {
+func (d *Disks) removedLately() (map[sheep.ObjectID]bool, error) {
 	j, err := journal.Open(d.fs, journalDir, journal.Config{SegmentSize: d.cfg.SegmentSize, Segments: d.cfg.Segments, Log: d.log}, false)
 	if err != nil {
 		return nil, err

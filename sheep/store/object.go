@@ -65,7 +65,7 @@ func (o *object) evictable(durable uint64) bool {
 }
 
 // lockObject begins a call that needs the object for itself. unlockObject ends the call.
-func (d *Disk) lockObject(id sheep.ObjectID) (*object, error) {
+func (d *Disks) lockObject(id sheep.ObjectID) (*object, error) {
 	if err := d.enter(); err != nil {
 		return nil, err
 	}
@@ -74,7 +74,7 @@ func (d *Disk) lockObject(id sheep.ObjectID) (*object, error) {
 	return o, nil
 }
 
-func (d *Disk) unlockObject(o *object) {
+func (d *Disks) unlockObject(o *object) {
 	if o.file != nil {
 		o.pins.Add(-1) // an open object stays in the table, so this needs no lock
 	} else {
@@ -86,13 +86,13 @@ func (d *Disk) unlockObject(o *object) {
 }
 
 // release unpins an object, and closes files if too many are open.
-func (d *Disk) release(o *object) {
+func (d *Disks) release(o *object) {
 	d.table.release(o)
 	d.closeExcess()
 }
 
 // closeExcess closes files if too many are open.
-func (d *Disk) closeExcess() {
+func (d *Disks) closeExcess() {
 	excess, far := d.table.excess()
 	if !excess || d.table.evict() {
 		return
@@ -106,7 +106,7 @@ func (d *Disk) closeExcess() {
 }
 
 // openObject returns the file of o, and opens it if necessary. The caller holds o.mu.
-func (d *Disk) openObject(o *object) (*objectFile, error) {
+func (d *Disks) openObject(o *object) (*objectFile, error) {
 	if o.file != nil {
 		if o.bad.Load() {
 			return nil, errBad
@@ -142,7 +142,7 @@ func (o *object) assumeRecordsUpTo(seq uint64) {
 }
 
 // openFile opens the file of an object with its checksums and its label.
-func (d *Disk) openFile(id sheep.ObjectID) (Info, *objectFile, error) {
+func (d *Disks) openFile(id sheep.ObjectID) (Info, *objectFile, error) {
 	f := &objectFile{part: d.parts.of(id)}
 	file, err := d.fs.Open(f.part.path(id), 0)
 	if err != nil {
@@ -180,7 +180,7 @@ func readInfo(f vfs.File) (Info, error) {
 }
 
 // openWhole is openObject for callers that need a whole copy.
-func (d *Disk) openWhole(o *object) (*objectFile, error) {
+func (d *Disks) openWhole(o *object) (*objectFile, error) {
 	f, err := d.openObject(o)
 	if err == nil && f.strip != nil {
 		return nil, errIsStrip

@@ -21,7 +21,7 @@ type Info struct {
 // zero. The error is sheep.ErrIO for a strip and for a damaged copy. It is
 // sheep.ErrNoObject if there is no file. Read does not order itself against a concurrent
 // write to the same bytes; the gateway does that.
-func (d *Disk) Read(id sheep.ObjectID, size uint32, p []byte, off uint32) error {
+func (d *Disks) Read(id sheep.ObjectID, size uint32, p []byte, off uint32) error {
 	return d.withFile(id, func(f *objectFile) error {
 		if f.strip != nil {
 			return errIsStrip
@@ -32,7 +32,7 @@ func (d *Disk) Read(id sheep.ObjectID, size uint32, p []byte, off uint32) error 
 
 // withFile calls read with the object's file, without the object's mutex. If read returns
 // os.ErrClosed, the file was replaced or removed meanwhile, and withFile starts over.
-func (d *Disk) withFile(id sheep.ObjectID, read func(*objectFile) error) error {
+func (d *Disks) withFile(id sheep.ObjectID, read func(*objectFile) error) error {
 	if err := d.enter(); err != nil {
 		return err
 	}
@@ -74,7 +74,7 @@ func (f *objectFile) read(size uint32, p []byte, off uint32) error {
 
 // Stat returns the size and write epoch of the object's file, even of a bad one. The error
 // is sheep.ErrNoObject if there is no file.
-func (d *Disk) Stat(id sheep.ObjectID) (Info, error) {
+func (d *Disks) Stat(id sheep.ObjectID) (Info, error) {
 	if err := d.enter(); err != nil {
 		return Info{}, err
 	}
@@ -83,7 +83,7 @@ func (d *Disk) Stat(id sheep.ObjectID) (Info, error) {
 }
 
 // stat does not keep the file open, or a listing would evict the files in use.
-func (d *Disk) stat(id sheep.ObjectID) (Info, error) {
+func (d *Disks) stat(id sheep.ObjectID) (Info, error) {
 	o, f := d.table.acquire(id)
 	defer d.release(o)
 	if f != nil {
@@ -109,13 +109,13 @@ func (d *Disk) stat(id sheep.ObjectID) (Info, error) {
 }
 
 // Has reports whether the object directory has a file of the object.
-func (d *Disk) Has(id sheep.ObjectID) bool {
+func (d *Disks) Has(id sheep.ObjectID) bool {
 	_, err := d.present(id)
 	return err == nil
 }
 
 // present is Stat that also notices an open file without a name.
-func (d *Disk) present(id sheep.ObjectID) (Info, error) {
+func (d *Disks) present(id sheep.ObjectID) (Info, error) {
 	info, err := d.Stat(id)
 	if err != nil || d.checkPresent(id) == nil {
 		return info, err
@@ -129,7 +129,7 @@ func (d *Disk) present(id sheep.ObjectID) (Info, error) {
 }
 
 // checkPresent returns sheep.ErrNoObject if the directory has no file of the object.
-func (d *Disk) checkPresent(id sheep.ObjectID) error {
+func (d *Disks) checkPresent(id sheep.ObjectID) error {
 	switch ok, err := d.fs.Exists(d.objectPath(id)); {
 	case err != nil:
 		return failure("look for", id, err)
@@ -140,7 +140,7 @@ func (d *Disk) checkPresent(id sheep.ObjectID) error {
 }
 
 // Vanished reports whether somebody else has removed a file that the store has open.
-func (d *Disk) Vanished(id sheep.ObjectID) bool {
+func (d *Disks) Vanished(id sheep.ObjectID) bool {
 	o, err := d.lockObject(id)
 	if err != nil {
 		return false
@@ -152,7 +152,7 @@ func (d *Disk) Vanished(id sheep.ObjectID) bool {
 // IDs returns the ids of all copies and strips that are not below from, ascending. It may
 // miss objects that come or go meanwhile. Each call lists and sorts the directory, so it
 // does not belong on the path of a client's request.
-func (d *Disk) IDs(from sheep.ObjectID) ([]sheep.ObjectID, error) {
+func (d *Disks) IDs(from sheep.ObjectID) ([]sheep.ObjectID, error) {
 	if err := d.enter(); err != nil {
 		return nil, err
 	}
@@ -160,7 +160,7 @@ func (d *Disk) IDs(from sheep.ObjectID) ([]sheep.ObjectID, error) {
 	return d.ids(from)
 }
 
-func (d *Disk) ids(from sheep.ObjectID) ([]sheep.ObjectID, error) {
+func (d *Disks) ids(from sheep.ObjectID) ([]sheep.ObjectID, error) {
 	names, err := d.fs.List(objectDir)
 	if err != nil {
 		return nil, fmt.Errorf("list the objects: %w: %w", sheep.ErrIO, err)
@@ -177,7 +177,7 @@ func (d *Disk) ids(from sheep.ObjectID) ([]sheep.ObjectID, error) {
 
 // Space returns the bytes that objects may take in total, and the free part of them. The
 // trash counts as free. Space looks at every file, so it is slow.
-func (d *Disk) Space() (total, free uint64) {
+func (d *Disks) Space() (total, free uint64) {
 	if d.enter() != nil {
 		return 0, 0
 	}
@@ -194,7 +194,7 @@ func (d *Disk) Space() (total, free uint64) {
 // Digest returns the SHA-1 of the object's file, without staged writes. It bypasses the
 // page cache unless the object is in the intent log. The error is sheep.ErrIO if a
 // checksum does not match.
-func (d *Disk) Digest(id sheep.ObjectID) ([sha1.Size]byte, error) {
+func (d *Disks) Digest(id sheep.ObjectID) ([sha1.Size]byte, error) {
 	info, err := d.present(id)
 	if err != nil {
 		return [sha1.Size]byte{}, err
@@ -216,7 +216,7 @@ func (d *Disk) Digest(id sheep.ObjectID) ([sha1.Size]byte, error) {
 }
 
 // forgetCached drops the object from the page cache, if the kernel allows it.
-func (d *Disk) forgetCached(id sheep.ObjectID) {
+func (d *Disks) forgetCached(id sheep.ObjectID) {
 	if err := d.withFile(id, (*objectFile).Forget); err != nil {
 		d.log.Debug("an object is compared as it is in memory", "oid", id, "err", err)
 	}

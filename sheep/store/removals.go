@@ -26,21 +26,21 @@ const removedFile = "removed.list"
 
 // Discard is Remove without a tombstone, so it says nothing about the object's other
 // copies.
-func (d *Disk) Discard(id sheep.ObjectID) (Commit, error) { return d.Remove(id, 0) }
+func (d *Disks) Discard(id sheep.ObjectID) (Commit, error) { return d.Remove(id, 0) }
 
 // Remove removes the object's file and its staged writes. It leaves a tombstone of epoch,
 // unless the cluster is healed for that epoch. Both are durable when the Commit is. If
 // there is no file the error is sheep.ErrNoObject, and the Commit still covers the
 // tombstone.
-func (d *Disk) Remove(id sheep.ObjectID, epoch sheep.Epoch) (Commit, error) {
+func (d *Disks) Remove(id sheep.ObjectID, epoch sheep.Epoch) (Commit, error) {
 	return d.remove(id, epoch, d.unlink)
 }
 
-func (d *Disk) unlink(o *object) error { return d.fs.Remove(d.objectPath(o.id)) }
+func (d *Disks) unlink(o *object) error { return d.fs.Remove(d.objectPath(o.id)) }
 
 // remove implements Remove and Trash. takeAway moves the file out of the object directory,
 // under the object's mutex.
-func (d *Disk) remove(id sheep.ObjectID, epoch sheep.Epoch, takeAway func(*object) error) (Commit, error) {
+func (d *Disks) remove(id sheep.ObjectID, epoch sheep.Epoch, takeAway func(*object) error) (Commit, error) {
 	o, err := d.lockObject(id)
 	if err != nil {
 		return Commit{}, err
@@ -74,7 +74,7 @@ func (d *Disk) remove(id sheep.ObjectID, epoch sheep.Epoch, takeAway func(*objec
 
 // Removed returns the epoch of the object's tombstone, or 0. The result means nothing if
 // the object has a file.
-func (d *Disk) Removed(id sheep.ObjectID) sheep.Epoch {
+func (d *Disks) Removed(id sheep.ObjectID) sheep.Epoch {
 	d.table.mu.Lock()
 	defer d.table.mu.Unlock()
 	return d.table.tombstones[id]
@@ -82,7 +82,7 @@ func (d *Disk) Removed(id sheep.ObjectID) sheep.Epoch {
 
 // RemovedInodes returns the inodes that the store knows to be removed, each with the
 // epoch.
-func (d *Disk) RemovedInodes() map[sheep.ObjectID]sheep.Epoch {
+func (d *Disks) RemovedInodes() map[sheep.ObjectID]sheep.Epoch {
 	inodes := make(map[sheep.ObjectID]sheep.Epoch)
 	d.table.mu.Lock()
 	for id, e := range d.table.tombstones {
@@ -153,7 +153,7 @@ func (t *table) changedRemovals() map[sheep.ObjectID]sheep.Epoch {
 }
 
 // saveRemovals replaces the list, unless tombstones is nil.
-func (d *Disk) saveRemovals(tombstones map[sheep.ObjectID]sheep.Epoch) error {
+func (d *Disks) saveRemovals(tombstones map[sheep.ObjectID]sheep.Epoch) error {
 	if tombstones == nil {
 		return nil
 	}
@@ -165,7 +165,7 @@ func (d *Disk) saveRemovals(tombstones map[sheep.ObjectID]sheep.Epoch) error {
 }
 
 // loadRemovals reads the list of tombstones.
-func (d *Disk) loadRemovals() error {
+func (d *Disks) loadRemovals() error {
 	b, err := readFile(d.fs, removedFile, 1<<30)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil

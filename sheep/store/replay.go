@@ -43,7 +43,7 @@ func (h horizon) with(r *journal.Record) horizon {
 }
 
 // scanJournal returns the horizons, the last Void record, and the number of records.
-func (d *Disk) scanJournal() (horizons map[sheep.ObjectID]horizon, void uint64, records int, err error) {
+func (d *Disks) scanJournal() (horizons map[sheep.ObjectID]horizon, void uint64, records int, err error) {
 	horizons = make(map[sheep.ObjectID]horizon)
 	err = d.journal.Replay(func(r journal.Record) error {
 		records++
@@ -65,7 +65,7 @@ func (d *Disk) scanJournal() (horizons map[sheep.ObjectID]horizon, void uint64, 
 
 // replay applies the journal to the objects and makes them durable. It reads the journal
 // twice, because later records decide whether an earlier one still counts.
-func (d *Disk) replay() error {
+func (d *Disks) replay() error {
 	horizons, void, records, err := d.scanJournal()
 	if err != nil || records == 0 {
 		return err
@@ -95,7 +95,7 @@ func (d *Disk) replay() error {
 }
 
 // redo applies one record, unless it must be skipped.
-func (d *Disk) redo(r *journal.Record, h horizon, pieces assembly) error {
+func (d *Disks) redo(r *journal.Record, h horizon, pieces assembly) error {
 	t := &d.table
 	t.mu.Lock()
 	if r.Kind == journal.Intents {
@@ -129,7 +129,7 @@ func (d *Disk) redo(r *journal.Record, h horizon, pieces assembly) error {
 	return d.redoWrite(o, r)
 }
 
-func (d *Disk) redoCreate(o *object, r *journal.Record) error {
+func (d *Disks) redoCreate(o *object, r *journal.Record) error {
 	if r.Arg == 0 || r.Arg > 1<<32-1 || uint64(r.Off)+uint64(len(r.Data)) > r.Arg {
 		return fmt.Errorf("%w: %d bytes at %d of %d", journal.ErrMalformed, len(r.Data), r.Off, r.Arg)
 	}
@@ -152,7 +152,7 @@ func (d *Disk) redoCreate(o *object, r *journal.Record) error {
 	return nil
 }
 
-func (d *Disk) redoRemove(o *object) error {
+func (d *Disks) redoRemove(o *object) error {
 	if err := d.fs.Remove(d.objectPath(o.id)); err != nil && !isMissing(err) {
 		return err
 	}
@@ -163,7 +163,7 @@ func (d *Disk) redoRemove(o *object) error {
 
 // redoWrite replays a write. It skips a missing object: somebody else has removed its
 // file.
-func (d *Disk) redoWrite(o *object, r *journal.Record) error {
+func (d *Disks) redoWrite(o *object, r *journal.Record) error {
 	f, err := d.openObject(o)
 	if isMissing(err) || errors.Is(err, errLabel) {
 		return nil
@@ -190,7 +190,7 @@ func (d *Disk) redoWrite(o *object, r *journal.Record) error {
 }
 
 // redoStrip applies a record of a strip if the file that it names is still there.
-func (d *Disk) redoStrip(r *journal.Record, pieces assembly, from origin) error {
+func (d *Disks) redoStrip(r *journal.Record, pieces assembly, from origin) error {
 	o, err := d.lockObject(r.ID)
 	if err != nil {
 		return err

@@ -44,7 +44,7 @@ type Capacity struct {
 }
 
 // Capacity returns the present figures of the disk. The trash counts as free.
-func (d *Disk) Capacity() (Capacity, error) {
+func (d *Disks) Capacity() (Capacity, error) {
 	if err := d.enter(); err != nil {
 		return Capacity{}, err
 	}
@@ -58,7 +58,7 @@ func (d *Disk) Capacity() (Capacity, error) {
 
 // ensureFree returns nil if mark bytes stay free after n more are taken. It empties the
 // trash as far as necessary.
-func (d *Disk) ensureFree(mark func(Capacity) uint64, n uint64) (Capacity, error) {
+func (d *Disks) ensureFree(mark func(Capacity) uint64, n uint64) (Capacity, error) {
 	r, err := d.capacity()
 	if err != nil {
 		return r, err
@@ -82,7 +82,7 @@ func reserve(r Capacity) uint64  { return r.Reserve }
 func nearFull(r Capacity) uint64 { return r.NearFull }
 func nothing(Capacity) uint64    { return 0 }
 
-func (d *Disk) capacity() (Capacity, error) {
+func (d *Disks) capacity() (Capacity, error) {
 	total, free, err := d.fs.Space()
 	if err != nil {
 		return Capacity{}, fmt.Errorf("%w: how much space is free: %w", sheep.ErrIO, err)
@@ -116,14 +116,14 @@ func (r Capacity) markOf(id sheep.ObjectID, create bool) uint64 {
 }
 
 // admitNew returns nil if there is room for the object id with n bytes of data.
-func (d *Disk) admitNew(id sheep.ObjectID, n int) error {
+func (d *Disks) admitNew(id sheep.ObjectID, n int) error {
 	_, err := d.ensureFree(func(r Capacity) uint64 { return r.markOf(id, true) }, uint64(d.staging.bytes.Load())+uint64(n))
 	return err
 }
 
 // admitWrite returns nil if the disk has space for w, or f has allocated the range
 // already. A repair may use the reserve.
-func (d *Disk) admitWrite(id sheep.ObjectID, f vfs.File, w *sheep.Write, repair bool) error {
+func (d *Disks) admitWrite(id sheep.ObjectID, f vfs.File, w *sheep.Write, repair bool) error {
 	n := int64(len(w.Data))
 	if n == 0 || d.room.Add(-n) >= 0 {
 		return nil
@@ -148,7 +148,7 @@ func (d *Disk) admitWrite(id sheep.ObjectID, f vfs.File, w *sheep.Write, repair 
 
 // admitCopy returns nil if the disk has space for c and all other running Installs. A
 // replacement needs its space only for a moment, so it may use all of it.
-func (d *Disk) admitCopy(c Copy) error {
+func (d *Disks) admitCopy(c Copy) error {
 	taken := uint64(d.copying.Load()) // this one included
 	exists, err := d.fs.Exists(d.objectPath(c.ID))
 	switch {

@@ -43,7 +43,7 @@ type spares struct {
 }
 
 // openSpares finds the existing spare files and computes how many there should be.
-func (d *Disk) openSpares() error {
+func (d *Disks) openSpares() error {
 	total, _, err := d.fs.Space()
 	if err != nil {
 		return err
@@ -165,7 +165,7 @@ func (p *spares) retryIfFull(fn func() error) error {
 
 // borrowSpace frees space until the disk has n bytes, for a copy that replaces another. It
 // keeps extraSpares, and reports whether it succeeded.
-func (d *Disk) borrowSpace(n uint64) bool {
+func (d *Disks) borrowSpace(n uint64) bool {
 	for {
 		_, free, err := d.fs.Space()
 		if err != nil || free >= n {
@@ -181,7 +181,7 @@ func (d *Disk) borrowSpace(n uint64) bool {
 const refillAfter = time.Minute
 
 // fillSpares sets room aside again if the disk has more than its reserve.
-func (d *Disk) fillSpares() {
+func (d *Disks) fillSpares() {
 	d.spares.fill(func() error {
 		_, err := d.ensureFree(reserve, spareSize)
 		return err
@@ -190,4 +190,4 @@ func (d *Disk) fillSpares() {
 
 // MakeRoom frees some reserved space, and reports whether there was any. The node calls it
 // when a full disk refuses a file that its membership depends on.
-func (d *Disk) MakeRoom() bool { return d.spares.release() }
+func (d *Disks) MakeRoom() bool { return d.spares.release() }

@@ -61,7 +61,7 @@ func (g *staging) eachStaged(fn func(*strip, *stagedWrite)) {
 
 // spill makes the staged writes independent of the records up to upTo and of obsolete
 // spill files. The caller holds spills.mu. After an error the journal must fail.
-func (d *Disk) spill(upTo uint64) error {
+func (d *Disks) spill(upTo uint64) error {
 	for _, f := range d.spills.files {
 		f.live = 0
 	}
@@ -93,7 +93,7 @@ func (d *Disk) spill(upTo uint64) error {
 }
 
 // writeSpill writes to f the staged writes that spill has assigned to file.
-func (d *Disk) writeSpill(f vfs.File, file *spillFile) error {
+func (d *Disks) writeSpill(f vfs.File, file *spillFile) error {
 	out := bufio.NewWriterSize(io.NewOffsetWriter(retryingWriter{f, &d.spares}, 0), vfs.PieceSize)
 	crc := crc32.New(crc32.MakeTable(crc32.Castagnoli))
 	var b []byte
@@ -125,7 +125,7 @@ func (w retryingWriter) WriteAt(p []byte, off int64) (n int, err error) {
 
 // removeObsoleteSpills ends a checkpoint. Each write in an obsolete file is by now in a
 // newer spill file, durable in its strip, or gone with its strip.
-func (d *Disk) removeObsoleteSpills() error {
+func (d *Disks) removeObsoleteSpills() error {
 	if !slices.ContainsFunc(d.spills.files, (*spillFile).obsolete) {
 		return nil
 	}
@@ -142,7 +142,7 @@ func (d *Disk) removeObsoleteSpills() error {
 }
 
 // loadSpills stages the writes of all spill files again, before the journal's replay.
-func (d *Disk) loadSpills() error {
+func (d *Disks) loadSpills() error {
 	names, err := d.fs.List(spillDir)
 	if err != nil || len(names) == 0 {
 		return err
@@ -161,7 +161,7 @@ func (d *Disk) loadSpills() error {
 	return d.fs.SyncDir(spillDir) // a killed process may have left a name unsynced
 }
 
-func (d *Disk) loadSpill(file *spillFile) error {
+func (d *Disks) loadSpill(file *spillFile) error {
 	b, err := readFile(d.fs, file.name, 1<<32)
 	if err != nil {
 		return err

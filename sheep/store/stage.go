@@ -28,7 +28,7 @@ const (
 // may use the disk's reserve.
 //
 // Stage copies the data, so the caller may reuse w at once.
-func (d *Disk) Stage(id sheep.ObjectID, epoch sheep.Epoch, v sheep.StripVersion, w *sheep.Write, repair bool) (c Commit, err error) {
+func (d *Disks) Stage(id sheep.ObjectID, epoch sheep.Epoch, v sheep.StripVersion, w *sheep.Write, repair bool) (c Commit, err error) {
 	o, err := d.lockForWrite(id, w)
 	if err == nil {
 		defer d.unlockObject(o)
@@ -40,7 +40,7 @@ func (d *Disk) Stage(id sheep.ObjectID, epoch sheep.Epoch, v sheep.StripVersion,
 	return c, nil
 }
 
-func (d *Disk) stage(o *object, epoch sheep.Epoch, v sheep.StripVersion, w *sheep.Write, repair bool) (Commit, error) {
+func (d *Disks) stage(o *object, epoch sheep.Epoch, v sheep.StripVersion, w *sheep.Write, repair bool) (Commit, error) {
 	f, err := d.openStrip(o)
 	if err != nil {
 		return Commit{}, diskError(err)
@@ -94,10 +94,10 @@ func (st *strip) stageRecord(v sheep.StripVersion, w *sheep.Write, pos int) (r j
 
 // SyncStaged makes every staged write durable whose Stage has returned. Unlike Flush, it
 // ignores bad objects.
-func (d *Disk) SyncStaged(ctx context.Context) error { return d.journal.Wait(ctx, d.journal.Last()) }
+func (d *Disks) SyncStaged(ctx context.Context) error { return d.journal.Wait(ctx, d.journal.Last()) }
 
 // Staging returns the objects that have staged writes, ascending.
-func (d *Disk) Staging() []sheep.ObjectID {
+func (d *Disks) Staging() []sheep.ObjectID {
 	d.staging.mu.Lock()
 	defer d.staging.mu.Unlock()
 	return slices.Sorted(maps.Keys(d.staging.strips))

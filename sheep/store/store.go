@@ -62,11 +62,11 @@ type Config struct {
 	FS          vfs.FS // replaces the directory given to Open, for tests
 }
 
-// A Store is an open store directory: the node's Records and one Disk. Its own methods are
+// A Store is an open store directory: the node's Records and Disks. Its own methods are
 // those that concern both. All methods except Close may be called concurrently.
 type Store struct {
 	*Records
-	*Disk
+	*Disks
 	*volume
 	lock io.Closer
 }
@@ -89,7 +89,7 @@ func Open(dir string, cfg Config) (*Store, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("open store %s: %w", dir, err), s.fs.Close())
 	}
-	s.Disk = newDisk(v, cfg.withDefaults(total))
+	s.Disks = newDisks(v, cfg.withDefaults(total))
 	if cfg.NoSync {
 		s.fs = vfs.NoSync(s.fs)
 	}

@@ -70,7 +70,7 @@ func (st *strip) record(kind journal.Kind, v sheep.StripVersion) journal.Record 
 }
 
 // openStrip is openObject for callers that need a strip.
-func (d *Disk) openStrip(o *object) (*objectFile, error) {
+func (d *Disks) openStrip(o *object) (*objectFile, error) {
 	f, err := d.openObject(o)
 	if err == nil && f.strip == nil {
 		return nil, errIsWhole
@@ -81,7 +81,7 @@ func (d *Disk) openStrip(o *object) (*objectFile, error) {
 // CreateStrip makes a strip of size bytes that is zero except for w. It replaces any file
 // of the object. The call waits for the disk, because a crash must leave the strip complete
 // and labelled, or absent.
-func (d *Disk) CreateStrip(id sheep.ObjectID, size uint32, epoch sheep.Epoch, label sheep.StripLabel, w *sheep.Write) (Commit, error) {
+func (d *Disks) CreateStrip(id sheep.ObjectID, size uint32, epoch sheep.Epoch, label sheep.StripLabel, w *sheep.Write) (Commit, error) {
 	o, err := d.lockForWrite(id, w)
 	if err != nil {
 		return Commit{}, fmt.Errorf("create %v: %w", id, err)
@@ -93,7 +93,7 @@ func (d *Disk) CreateStrip(id sheep.ObjectID, size uint32, epoch sheep.Epoch, la
 // Strip returns the label and the staged writes of a strip, ascending by version, as they
 // were at one moment. The error is sheep.ErrNoObject if the object has no file. It is
 // sheep.ErrIO for a whole copy and for a bad strip, whose last known label comes with it.
-func (d *Disk) Strip(id sheep.ObjectID) (sheep.StripLabel, []sheep.StagedWrite, error) {
+func (d *Disks) Strip(id sheep.ObjectID) (sheep.StripLabel, []sheep.StagedWrite, error) {
 	o, err := d.lockObject(id)
 	if err != nil {
 		return sheep.StripLabel{}, nil, err
@@ -120,7 +120,7 @@ func (d *Disk) Strip(id sheep.ObjectID) (sheep.StripLabel, []sheep.StagedWrite, 
 }
 
 // lastLabel returns the label of a bad strip, or the zero label. The caller holds o.mu.
-func (d *Disk) lastLabel(o *object) sheep.StripLabel {
+func (d *Disks) lastLabel(o *object) sheep.StripLabel {
 	if d.parts.of(o.id) == wholeCopy {
 		return sheep.StripLabel{}
 	}
@@ -137,7 +137,7 @@ func (d *Disk) lastLabel(o *object) sheep.StripLabel {
 
 // ReadStrip is Read for a strip of size bytes. It lays the staged writes up to the version
 // upTo over the file, and returns the label that the file had during the read.
-func (d *Disk) ReadStrip(id sheep.ObjectID, size uint32, upTo sheep.StripVersion, p []byte, off uint32) (label sheep.StripLabel, err error) {
+func (d *Disks) ReadStrip(id sheep.ObjectID, size uint32, upTo sheep.StripVersion, p []byte, off uint32) (label sheep.StripLabel, err error) {
 	err = d.withFile(id, func(f *objectFile) error {
 		st := f.strip
 		if st == nil {
@@ -162,7 +162,7 @@ func (d *Disk) ReadStrip(id sheep.ObjectID, size uint32, upTo sheep.StripVersion
 
 // Void sets the fields Void and Trash of a strip's label. They are durable when the Commit
 // is. Void works on a full disk.
-func (d *Disk) Void(id sheep.ObjectID, v sheep.StripVersion, trash sheep.FamilyID) (Commit, error) {
+func (d *Disks) Void(id sheep.ObjectID, v sheep.StripVersion, trash sheep.FamilyID) (Commit, error) {
 	o, err := d.lockObject(id)
 	if err != nil {
 		return Commit{}, err

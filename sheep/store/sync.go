@@ -21,7 +21,7 @@ const syncWorkers = 8
 
 // syncID makes the file of id durable. It returns a record that the caller must wait for,
 // or a replay may overwrite the file.
-func (d *Disk) syncID(id sheep.ObjectID) (uint64, error) {
+func (d *Disks) syncID(id sheep.ObjectID) (uint64, error) {
 	if err := d.enter(); err != nil {
 		return 0, err
 	}
@@ -50,7 +50,7 @@ type snapshot struct {
 // A replay of older records must not overwrite a direct write. So with mark, syncObject
 // appends a Synced record after the sync. The direct write is durable only when that
 // record is.
-func (d *Disk) syncObject(o *object, mark bool) error {
+func (d *Disks) syncObject(o *object, mark bool) error {
 	for {
 		f, snap, err := d.snapshot(o)
 		if err != nil {
@@ -77,7 +77,7 @@ func (d *Disk) syncObject(o *object, mark bool) error {
 
 // syncFile makes the content of f durable, with attr also the write epoch, and a strip's
 // label in any case.
-func (d *Disk) syncFile(f *objectFile, attr bool) error {
+func (d *Disks) syncFile(f *objectFile, attr bool) error {
 	if f.strip != nil {
 		if err := d.saveAttrs(f); err != nil {
 			return err
@@ -89,7 +89,7 @@ func (d *Disk) syncFile(f *objectFile, attr bool) error {
 }
 
 // saveAttrs writes the checksums of f, and the label of a strip, for the next Sync.
-func (d *Disk) saveAttrs(f *objectFile) error {
+func (d *Disks) saveAttrs(f *objectFile) error {
 	if f.strip != nil {
 		if err := d.saveLabel(f); err != nil {
 			return err
@@ -100,7 +100,7 @@ func (d *Disk) saveAttrs(f *objectFile) error {
 
 // snapshot returns the file of o, nil if it needs no sync, and what the sync
 // will make durable. A change is applied before its record is appended.
-func (d *Disk) snapshot(o *object) (*objectFile, snapshot, error) {
+func (d *Disks) snapshot(o *object) (*objectFile, snapshot, error) {
 	d.table.mu.Lock()
 	defer d.table.mu.Unlock()
 	switch {
@@ -122,7 +122,7 @@ func (d *Disk) snapshot(o *object) (*objectFile, snapshot, error) {
 
 // finishDirect follows the sync of a direct write: it syncs a new name and appends the
 // Synced record.
-func (d *Disk) finishDirect(o *object, snap snapshot, mark bool) error {
+func (d *Disks) finishDirect(o *object, snap snapshot, mark bool) error {
 	if snap.name {
 		if err := d.syncNames(); err != nil {
 			return err
@@ -162,7 +162,7 @@ func (t *table) synced(o *object, f *objectFile, snap snapshot, mark bool) {
 
 // checkpoint makes the records up to upTo unnecessary. Appenders may wait for it with an
 // object's mutex held. So it must neither append nor take such a mutex.
-func (d *Disk) checkpoint(upTo uint64) error {
+func (d *Disks) checkpoint(upTo uint64) error {
 	d.spills.mu.Lock()
 	defer d.spills.mu.Unlock()
 	d.checkpointing.Store(min(upTo, d.journal.Last())) // Last is 0 during the replay
@@ -206,7 +206,7 @@ func (d *Disk) checkpoint(upTo uint64) error {
 }
 
 // syncAll calls syncObject for pinned objects, and releases them.
-func (d *Disk) syncAll(objects []*object, mark bool) error {
+func (d *Disks) syncAll(objects []*object, mark bool) error {
 	var mu sync.Mutex
 	var errs []error
 	inParallel(objects, func(o *object) {

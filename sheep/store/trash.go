@@ -97,7 +97,7 @@ type trash struct {
 }
 
 // openTrash reads the trash directory. A failure does not stop the store.
-func (d *Disk) openTrash() {
+func (d *Disks) openTrash() {
 	d.trash.keep = max(d.cfg.Trash, 0)
 	d.trash.held = make(map[TrashKey]Trashed)
 	d.trash.fresh = make(map[TrashKey]Trashed)
@@ -108,7 +108,7 @@ func (d *Disk) openTrash() {
 	}
 }
 
-func (d *Disk) loadTrash() error {
+func (d *Disks) loadTrash() error {
 	if err := d.fs.Mkdir(trashDir); err != nil {
 		return err
 	}
@@ -142,7 +142,7 @@ func (d *Disk) loadTrash() error {
 
 // Trash is Remove, but moves the file to the trash of the family if it can. current is the
 // last epoch in which the copy was up to date; 0 stands for its write epoch.
-func (d *Disk) Trash(id sheep.ObjectID, epoch sheep.Epoch, family sheep.FamilyID, current sheep.Epoch) (Commit, error) {
+func (d *Disks) Trash(id sheep.ObjectID, epoch sheep.Epoch, family sheep.FamilyID, current sheep.Epoch) (Commit, error) {
 	return d.remove(id, epoch, func(o *object) error {
 		if err := d.moveToTrash(o, family, current); err != nil {
 			d.log.Debug("a removed object is not kept in the trash", "oid", id, "err", err)
@@ -157,7 +157,7 @@ var errNotKept = errors.New("the trash has the object, or keeps nothing")
 
 // moveToTrash moves the file of o, whose mutex the caller holds, to the trash. After an
 // error it is where it was.
-func (d *Disk) moveToTrash(o *object, family sheep.FamilyID, current sheep.Epoch) error {
+func (d *Disks) moveToTrash(o *object, family sheep.FamilyID, current sheep.Epoch) error {
 	key := TrashKey{family, o.id}
 	// The trash keeps its first copy. A second one has come back through a crash, and may
 	// differ.
@@ -191,7 +191,7 @@ func (d *Disk) moveToTrash(o *object, family sheep.FamilyID, current sheep.Epoch
 
 // prepareForTrash writes the attributes of o's file, and reports whether its content still
 // needs a sync. A file with durable content is synced here, so that a crash keeps it.
-func (d *Disk) prepareForTrash(o *object) (fresh bool, err error) {
+func (d *Disks) prepareForTrash(o *object) (fresh bool, err error) {
 	unsynced, _, err := d.snapshot(o)
 	if fresh = unsynced != nil; err != nil || !fresh && !o.checksumsDirty() {
 		return false, err
@@ -233,7 +233,7 @@ func (t *trash) pathOf(e Trashed) string {
 }
 
 // syncFreshTrash syncs the fresh files and gives them their final names.
-func (d *Disk) syncFreshTrash() {
+func (d *Disks) syncFreshTrash() {
 	t := &d.trash
 	t.mu.Lock()
 	fresh := slices.Collect(maps.Values(t.fresh))
@@ -245,7 +245,7 @@ func (d *Disk) syncFreshTrash() {
 	})
 }
 
-func (d *Disk) syncTrashed(e Trashed) error {
+func (d *Disks) syncTrashed(e Trashed) error {
 	if err := d.enter(); err != nil {
 		return err
 	}
@@ -273,7 +273,7 @@ func (d *Disk) syncTrashed(e Trashed) error {
 
 // syncTrash syncs the trash directory. It precedes each sync of the object directory, so a
 // moved file always has one durable name.
-func (d *Disk) syncTrash() {
+func (d *Disks) syncTrash() {
 	t := &d.trash
 	t.mu.Lock()
 	renamed := t.renamed
@@ -298,7 +298,7 @@ func (t *trash) find(key TrashKey) (Trashed, bool) {
 // Keep puts a copy of the first size bytes of the object into the trash of the family. It
 // is durable when Keep returns nil; the object itself does not change. The error is
 // sheep.ErrNotSupported if the trash is switched off.
-func (d *Disk) Keep(id sheep.ObjectID, size uint32, family sheep.FamilyID, current sheep.Epoch) error {
+func (d *Disks) Keep(id sheep.ObjectID, size uint32, family sheep.FamilyID, current sheep.Epoch) error {
 	o, err := d.lockObject(id)
 	if err != nil {
 		return err

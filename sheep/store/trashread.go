@@ -15,7 +15,7 @@ import (
 // Trashed lists at most limit objects in the trash, ascending from the key from. With
 // inodes it lists only inodes. Without, it expects a restore and protects the family of
 // from for a minute.
-func (d *Disk) Trashed(from TrashKey, inodes bool, limit int) []Trashed {
+func (d *Disks) Trashed(from TrashKey, inodes bool, limit int) []Trashed {
 	t := &d.trash
 	var list []Trashed
 	t.mu.Lock()
@@ -33,11 +33,11 @@ func (d *Disk) Trashed(from TrashKey, inodes bool, limit int) []Trashed {
 }
 
 // KeptFor returns how long the trash keeps an object at most.
-func (d *Disk) KeptFor() time.Duration { return d.trash.keep }
+func (d *Disks) KeptFor() time.Duration { return d.trash.keep }
 
 // ReadTrash fills p from offset off of a copy or strip in the trash. Bytes past its end
 // read as zero. The error is sheep.ErrNoObject if the trash does not have it.
-func (d *Disk) ReadTrash(key TrashKey, p []byte, off uint32) error {
+func (d *Disks) ReadTrash(key TrashKey, p []byte, off uint32) error {
 	if err := d.enter(); err != nil {
 		return err
 	}
@@ -63,7 +63,7 @@ func (d *Disk) ReadTrash(key TrashKey, p []byte, off uint32) error {
 }
 
 // openTrashed returns the file of e, which verifies its checksums, and its size.
-func (d *Disk) openTrashed(e Trashed) (f vfs.File, size uint32, err error) {
+func (d *Disks) openTrashed(e Trashed) (f vfs.File, size uint32, err error) {
 	d.trash.naming.Lock()
 	file, err := d.fs.Open(d.trash.pathOf(e), 0)
 	d.trash.naming.Unlock()
@@ -82,7 +82,7 @@ func (d *Disk) openTrashed(e Trashed) (f vfs.File, size uint32, err error) {
 
 // TrashedStrip returns the label and the size in bytes of a strip in the trash. The error is
 // sheep.ErrNoObject if the trash has nothing or a whole copy under the key.
-func (d *Disk) TrashedStrip(key TrashKey) (label sheep.StripLabel, size uint32, err error) {
+func (d *Disks) TrashedStrip(key TrashKey) (label sheep.StripLabel, size uint32, err error) {
 	if err := d.enter(); err != nil {
 		return label, 0, err
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 // PurgeTrash removes objects from the trash for good. It ignores unknown keys.
-func (d *Disk) PurgeTrash(keys []TrashKey) error {
+func (d *Disks) PurgeTrash(keys []TrashKey) error {
 	if err := d.enter(); err != nil {
 		return err
 	}
@@ -29,7 +29,7 @@ func (d *Disk) PurgeTrash(keys []TrashKey) error {
 
 // dropTrash removes a file from the trash. It forgets the file even after an error, so
 // that one file cannot block the others.
-func (d *Disk) dropTrash(e Trashed) error {
+func (d *Disks) dropTrash(e Trashed) error {
 	t := &d.trash
 	t.naming.Lock()
 	defer t.naming.Unlock()
@@ -83,7 +83,7 @@ func (t *trash) next() (Trashed, bool) {
 }
 
 // trashLoop syncs fresh files and removes expired ones.
-func (d *Disk) trashLoop() {
+func (d *Disks) trashLoop() {
 	tick := time.NewTicker(expireEvery)
 	defer tick.Stop()
 	for {
@@ -101,7 +101,7 @@ func (d *Disk) trashLoop() {
 
 // expire removes the files whose time is over. It leaves the gate after each file, so a
 // large trash does not hold up Close.
-func (d *Disk) expire() {
+func (d *Disks) expire() {
 	for d.enter() == nil {
 		e, ok := d.trash.next()
 		old := ok && (d.trash.keep == 0 || time.Since(time.Unix(0, e.Removed)) >= d.trash.keep)
@@ -123,7 +123,7 @@ func (d *Disk) expire() {
 }
 
 // trashed returns how many bytes of the disk the trash has.
-func (d *Disk) trashed() uint64 {
+func (d *Disks) trashed() uint64 {
 	d.trash.mu.Lock()
 	empty := len(d.trash.held) == 0
 	d.trash.mu.Unlock()
@@ -139,7 +139,7 @@ func (d *Disk) trashed() uint64 {
 
 // reclaimTrash removes the oldest files until it has freed n bytes or none is left. It
 // reports whether it removed any.
-func (d *Disk) reclaimTrash(n uint64) bool {
+func (d *Disks) reclaimTrash(n uint64) bool {
 	given, objects := uint64(0), 0
 	for given < n {
 		e, ok := d.trash.next()

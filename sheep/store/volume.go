@@ -12,7 +12,7 @@ import (
 	"sheepdog/sheep/store/vfs"
 )
 
-// A volume is the directory that Records and a Disk keep their files in.
+// A volume is the directory that Records and Disks keep their files in.
 type volume struct {
 	fs     vfs.FS       // set once
 	log    *slog.Logger // set once

@@ -33,7 +33,7 @@ const blockSize = 4096
 //
 // The error is sheep.ErrNoObject for a missing copy, sheep.ErrInvalid for a range outside
 // it, sheep.ErrNoSpace on a full disk, and sheep.ErrIO for a bad copy or a strip.
-func (d *Disk) Write(id sheep.ObjectID, size uint32, epoch sheep.Epoch, w *sheep.Write) (Commit, error) {
+func (d *Disks) Write(id sheep.ObjectID, size uint32, epoch sheep.Epoch, w *sheep.Write) (Commit, error) {
 	for {
 		c, err := d.TryWrite(id, size, epoch, w)
 		if err != ErrWouldWait {
@@ -51,7 +51,7 @@ var ErrWouldWait = errors.New("the write must wait for the intent log")
 // TryWrite is Write for a caller that serves other requests on the same goroutine. Instead
 // of waiting for the intent log it writes nothing, and returns ErrWouldWait with the Commit
 // of the object's entry.
-func (d *Disk) TryWrite(id sheep.ObjectID, size uint32, epoch sheep.Epoch, w *sheep.Write) (Commit, error) {
+func (d *Disks) TryWrite(id sheep.ObjectID, size uint32, epoch sheep.Epoch, w *sheep.Write) (Commit, error) {
 	o, err := d.lockForWrite(id, w)
 	if err != nil {
 		return Commit{}, fmt.Errorf("write %v: %w", id, err)
@@ -64,7 +64,7 @@ func (d *Disk) TryWrite(id sheep.ObjectID, size uint32, epoch sheep.Epoch, w *sh
 }
 
 // lockForWrite is lockObject that also checks w and makes room in the intent log.
-func (d *Disk) lockForWrite(id sheep.ObjectID, w *sheep.Write) (*object, error) {
+func (d *Disks) lockForWrite(id sheep.ObjectID, w *sheep.Write) (*object, error) {
 	if w.From != nil || w.Zero != 0 && len(w.Data) != 0 {
 		return nil, sheep.ErrInvalid
 	}
@@ -89,7 +89,7 @@ func checkRange(w *sheep.Write, size uint32) error {
 
 // evictIntents flushes if deferred writes fill the intent log, so that it can evict them.
 // Only a failed journal is an error: a bad object must not stop writes to others.
-func (d *Disk) evictIntents() error {
+func (d *Disks) evictIntents() error {
 	if d.table.intentsFull.Load() {
 		_ = d.flush(context.Background(), anyObject)
 	}
@@ -97,7 +97,7 @@ func (d *Disk) evictIntents() error {
 }
 
 // overwrite checks and carries out a write to an existing copy. The caller holds o.mu.
-func (d *Disk) overwrite(o *object, size uint32, epoch sheep.Epoch, w *sheep.Write) (Commit, error) {
+func (d *Disks) overwrite(o *object, size uint32, epoch sheep.Epoch, w *sheep.Write) (Commit, error) {
 	f, err := d.openWhole(o)
 	if err != nil {
 		return Commit{}, failure("write", o.id, err)
@@ -118,7 +118,7 @@ func (d *Disk) overwrite(o *object, size uint32, epoch sheep.Epoch, w *sheep.Wri
 }
 
 // writeInPlace carries out a valid write to an open whole copy. The caller holds o.mu.
-func (d *Disk) writeInPlace(o *object, epoch sheep.Epoch, w *sheep.Write) (Commit, error) {
+func (d *Disks) writeInPlace(o *object, epoch sheep.Epoch, w *sheep.Write) (Commit, error) {
 	direct := len(w.Data) > journal.MaxData
 	newIntent := d.table.begin(o, direct)
 	early := newIntent || o.intent > d.journal.Durable() // see checksums.go
@@ -151,7 +151,7 @@ func (d *Disk) writeInPlace(o *object, epoch sheep.Epoch, w *sheep.Write) (Commi
 //
 // The Commit of a deferred write waits only for the intent log. The Commit of a durable
 // write, and of any write to metadata, waits for the content too.
-func (d *Disk) record(o *object, r *journal.Record, newIntent, direct, durable bool) (Commit, error) {
+func (d *Disks) record(o *object, r *journal.Record, newIntent, direct, durable bool) (Commit, error) {
 	var seq uint64
 	var err error
 	if newIntent || r.Kind != journal.Touched {
@@ -175,7 +175,7 @@ func (d *Disk) record(o *object, r *journal.Record, newIntent, direct, durable b
 }
 
 // setEpoch sets the write epoch of o. The caller holds o.mu and has begun a change.
-func (d *Disk) setEpoch(o *object, f vfs.File, epoch sheep.Epoch) error {
+func (d *Disks) setEpoch(o *object, f vfs.File, epoch sheep.Epoch) error {
 	if err := f.SetAttr(epochAttr, encodeEpoch(epoch)); err != nil {
 		return err
 	}
@@ -198,7 +198,7 @@ func apply(f vfs.File, w *sheep.Write) error {
 
 // Stamp durably raises the object's write epoch to epoch. It syncs the content first: a
 // copy must not claim the epoch while a crash can still change it.
-func (d *Disk) Stamp(ctx context.Context, id sheep.ObjectID, epoch sheep.Epoch) error {
+func (d *Disks) Stamp(ctx context.Context, id sheep.ObjectID, epoch sheep.Epoch) error {
 	if _, err := d.syncID(id); err != nil {
 		return fmt.Errorf("stamp %v: %w", id, err)
 	}
@@ -212,7 +212,7 @@ func (d *Disk) Stamp(ctx context.Context, id sheep.ObjectID, epoch sheep.Epoch) 
 	return nil
 }
 
-func (d *Disk) stamp(id sheep.ObjectID, epoch sheep.Epoch) (Commit, error) {
+func (d *Disks) stamp(id sheep.ObjectID, epoch sheep.Epoch) (Commit, error) {
 	o, err := d.lockObject(id)
 	if err != nil {
 		return Commit{}, err

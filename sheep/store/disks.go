@@ -10,9 +10,9 @@ import (
 	"sheepdog/sheep/store/journal"
 )
 
-// A Disk holds objects: whole copies and strips. It logs their changes in the journal of the
-// node's Records, and knows nothing else of them. All methods may be called concurrently.
-type Disk struct {
+// Disks hold objects: whole copies and strips. They log their changes in the journal of the
+// node's Records, and know nothing else of them. All methods may be called concurrently.
+type Disks struct {
 	*volume
 	cfg     Config // set once, like the next three
 	journal *journal.Journal
@@ -45,8 +45,8 @@ type Disk struct {
 	jobs     sync.WaitGroup
 }
 
-func newDisk(v *volume, cfg Config) *Disk {
-	d := &Disk{volume: v, cfg: cfg, wake: make(chan struct{}, 1), stop: make(chan struct{})}
+func newDisks(v *volume, cfg Config) *Disks {
+	d := &Disks{volume: v, cfg: cfg, wake: make(chan struct{}, 1), stop: make(chan struct{})}
 	d.table.init(cfg)
 	d.staging.strips = make(map[sheep.ObjectID]*strip)
 	d.names.sync = func() error {
@@ -59,7 +59,7 @@ func newDisk(v *volume, cfg Config) *Disk {
 // restore brings the objects up to the end of j and makes them durable. latest is the
 // node's newest epoch. The spill files come first, because records in the journal may
 // apply their staged writes.
-func (d *Disk) restore(j *journal.Journal, afterCrash bool, latest sheep.Epoch) error {
+func (d *Disks) restore(j *journal.Journal, afterCrash bool, latest sheep.Epoch) error {
 	d.journal, d.table.journal = j, j
 	err := d.loadSpills()
 	if err == nil {
@@ -74,7 +74,7 @@ func (d *Disk) restore(j *journal.Journal, afterCrash bool, latest sheep.Epoch) 
 	return d.loadIntents(latest) // also after a crash, which may have interrupted a clean stop
 }
 
-func (d *Disk) startJobs() {
+func (d *Disks) startJobs() {
 	d.started = true
 	d.fillSpares()
 	d.jobs.Go(d.flushLoop)
@@ -85,7 +85,7 @@ func (d *Disk) startJobs() {
 }
 
 // repeat runs job once per period until stopJobs. It skips a period while the disk hangs.
-func (d *Disk) repeat(period time.Duration, job func()) {
+func (d *Disks) repeat(period time.Duration, job func()) {
 	d.jobs.Go(func() {
 		tick := time.NewTicker(period)
 		defer tick.Stop()
@@ -103,13 +103,13 @@ func (d *Disk) repeat(period time.Duration, job func()) {
 	})
 }
 
-func (d *Disk) stopJobs() {
+func (d *Disks) stopJobs() {
 	close(d.stop)
 	d.jobs.Wait()
 }
 
 // detach makes the objects and the intent log independent of the journal.
-func (d *Disk) detach(latest sheep.Epoch) error {
+func (d *Disks) detach(latest sheep.Epoch) error {
 	d.syncChecksums(anyObject)
 	if err := errors.Join(d.checkpoint(d.journal.Last()), d.journal.Err()); err != nil {
 		return err
