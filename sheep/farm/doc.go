@@ -1,13 +1,14 @@
-// Package farm saves the snapshots of a cluster's VDIs to a local directory, and loads
+// Package farm saves the snapshots of a cluster's VDIs to an archive, and loads
 // them into a cluster. It is a client, and works with our daemons and with C Sheepdog's.
 //
-// A directory stores blobs under the digests of their contents, so equal data is stored
+// An archive stores blobs under the digests of their contents, so equal data is stored
 // once. Everything hangs from one mutable file, the log:
 //
-//	log → trunk, one for each save → slice list, one for each object → slices of 128 KiB
+//	log → trunk, one for each save → slice list, one for each object → slices
 //
-// The log names only durable blobs, and a rename replaces it. So a crash leaves a save
-// either complete or absent. Every read checks the digest of its blob.
+// The log names only durable blobs, and is replaced atomically. So a crash leaves a save
+// either complete or absent. Every read checks the digest of its blob. Package storage
+// keeps the files. A backup is a save of a single snapshot.
 //
 // A load does not copy inodes. Their parents and reference counts include VDIs that were
 // not saved, so a later deletion would leak objects or free shared ones. A load instead

@@ -16,6 +16,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/farm"
+	"sheepdog/sheep/farm/storage"
 	"sheepdog/sheep/node/nodetest"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
@@ -24,10 +25,10 @@ import (
 // A world is a cluster and a directory. Its data objects hold short texts.
 type world struct {
 	*remote.Cluster
-	t     *testing.T
-	nodes *nodetest.Cluster
-	path  string
-	dir   *farm.Dir
+	t       *testing.T
+	nodes   *nodetest.Cluster
+	path    string
+	archive *farm.Archive
 }
 
 func simulate(t *testing.T, nodes int, test func(*testing.T, *world)) {
@@ -36,10 +37,11 @@ func simulate(t *testing.T, nodes int, test func(*testing.T, *world)) {
 		w := &world{t: t, nodes: nodetest.New(t, nodes), path: filepath.Join(t.TempDir(), "farm")}
 		w.nodes.Format(1)
 		w.Cluster = w.nodes.Machines[0].Admin()
-		var err error
-		w.dir, err = farm.Create(w.path)
+		files, err := storage.OpenDir(w.path, true)
 		w.want(err, nil)
-		defer w.dir.Close()
+		w.archive, err = farm.Open(t.Context(), files)
+		w.want(err, nil)
+		defer w.archive.Close()
 		test(t, w)
 	})
 }
@@ -145,11 +147,11 @@ func (w *world) deleteAll() {
 	w.wantDataObjects(0)
 }
 
-func (w *world) save(o farm.SaveOptions) error { return w.dir.Save(w.t.Context(), w.Cluster, o) }
+func (w *world) save(o farm.SaveOptions) error { return w.archive.Save(w.t.Context(), w.Cluster, o) }
 
 func (w *world) selection(key string, names ...string) *farm.Selection {
 	w.t.Helper()
-	s, err := w.dir.Select(key, names...)
+	s, err := w.archive.Select(w.t.Context(), key, names...)
 	w.want(err, nil)
 	return s
 }
@@ -264,7 +266,7 @@ func (w *world) saveWithSpy(tag string, before func(sheep.ObjectID) error) error
 		conn, err := w.nodes.Dial(ctx, addr)
 		return spy{conn, before}, err
 	}
-	return w.dir.Save(w.t.Context(), remote.New(dial, "127.0.0.1:7000", nil), farm.SaveOptions{Tag: tag})
+	return w.archive.Save(w.t.Context(), remote.New(dial, "127.0.0.1:7000", nil), farm.SaveOptions{Tag: tag})
 }
 
 func TestASaveReadsOnlyNewObjects(t *testing.T) {
@@ -280,7 +282,7 @@ func TestASaveReadsOnlyNewObjects(t *testing.T) {
 		w.want(w.save(farm.SaveOptions{Tag: "first"}), nil)
 		w.snapshot("a", "two", 1)
 		w.want(w.saveWithSpy("second", notTheFirst), nil)
-		w.want(w.selection("second").Verify(t.Context()), nil)
+		w.want(w.selection("second").Verify(t.Context(), nil), nil)
 
 		w.nodes.Format(1) // the same ids now name other objects
 		w.create("a", proto.VDIBody{})
@@ -294,8 +296,8 @@ func TestASaveFailsIfItsSnapshotIsDeleted(t *testing.T) {
 		w.create("a", proto.VDIBody{})
 		w.snapshot("a", "one", 0)
 		err := w.saveWithSpy("s", func(sheep.ObjectID) error { return w.DeleteVDI(t.Context(), "a", remote.Version{ID: 1}) })
-		if err == nil || !strings.Contains(err.Error(), "deleted during the save") || len(w.dir.Saves()) > 0 {
-			t.Errorf("got %v and the saves %v", err, w.dir.Saves())
+		if err == nil || !strings.Contains(err.Error(), "deleted during the save") || len(w.archive.Saves()) > 0 {
+			t.Errorf("got %v and the saves %v", err, w.archive.Saves())
 		}
 	})
 }
@@ -313,16 +315,16 @@ func TestDamageToAnyBlobIsFoundAndRepaired(t *testing.T) {
 			b, err := os.ReadFile(path)
 			w.want(err, nil)
 			w.want(os.WriteFile(path, bytes.Repeat([]byte{1}, len(b)), 0), nil)
-			s, err := w.dir.Select("s")
+			s, err := w.archive.Select(w.t.Context(), "s")
 			if err == nil {
-				err = s.Verify(t.Context())
+				err = s.Verify(t.Context(), nil)
 			}
 			w.want(err, farm.ErrDamaged)
 			w.want(os.WriteFile(path, b, 0), nil)
 		}
 		w.want(os.Truncate(w.slicePath("one"), 1), nil)
-		w.want(w.save(farm.SaveOptions{Tag: "again", Full: true}), nil)
-		w.want(w.selection("s").Verify(t.Context()), nil)
+		w.want(w.save(farm.SaveOptions{Tag: "again", Options: farm.Options{Full: true}}), nil)
+		w.want(w.selection("s").Verify(t.Context(), nil), nil)
 	})
 }
 
@@ -334,20 +336,21 @@ func TestPruneKeepsWhatOtherSavesNeed(t *testing.T) {
 		w.want(w.save(farm.SaveOptions{Tag: "first"}), nil)
 		w.delete("a@old")
 		w.want(w.save(farm.SaveOptions{Tag: "second"}), nil)
-		w.want(w.dir.Prune(t.Context(), "first"), nil)
-		w.want(w.dir.Prune(t.Context(), "1"), farm.ErrNoSave)
-		w.want(w.selection("2").Verify(t.Context()), nil)
-		_, err := os.Stat(w.slicePath("old"))
+		w.want(w.archive.Prune(t.Context(), w.archive.Saves()[0]), nil)
+		_, err := w.archive.Find("1")
+		w.want(err, farm.ErrNoSave)
+		w.want(w.selection("2").Verify(t.Context(), nil), nil)
+		_, err = os.Stat(w.slicePath("old"))
 		w.want(err, os.ErrNotExist)
 	})
 }
 
 func TestAWriterNeedsTheDirectoryAlone(t *testing.T) {
 	simulate(t, 1, func(t *testing.T, w *world) {
-		reader, err := farm.Open(w.path)
+		reader, err := storage.OpenDir(w.path, false)
 		w.want(err, nil)
 		defer reader.Close()
-		w.want(w.save(farm.SaveOptions{Tag: "s"}), farm.ErrBusy)
-		w.want(w.dir.Prune(t.Context(), "s"), farm.ErrBusy)
+		w.want(w.save(farm.SaveOptions{Tag: "s"}), storage.ErrBusy)
+		w.want(w.archive.Prune(t.Context()), storage.ErrBusy)
 	})
 }

@@ -10,19 +10,32 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/farm/storage"
 	"sheepdog/sheep/proto"
 )
 
-// A Format says which hash names the blobs of a directory.
+// A Format says how an archive names and encodes its blobs.
 type Format uint32
 
 // The formats are the versions in the log: never renumber.
 const (
-	SHA1   Format = 1 // C Sheepdog's
-	SHA256 Format = 2 // also protects the log by a checksum
+	SHA1      Format = 1 // C Sheepdog's
+	rawSHA256 Format = 2 // also protects the log by a checksum; no new archive gets it
+	SHA256    Format = 3 // also has larger slices, and each blob is a Zstandard frame
 )
 
-// A digest holds the raw bytes of a hash.
+func (f Format) compressed() bool { return f == SHA256 }
+
+// sliceSize returns the size of a slice in bytes. Only the last slice of an inode is
+// shorter. Large slices compress better, and cost a bucket fewer requests.
+func (f Format) sliceSize() uint32 {
+	if f.compressed() {
+		return 1 << 20
+	}
+	return 128 << 10
+}
+
+// A digest holds the raw bytes of a hash. It covers a blob before compression.
 type digest string
 
 func (f Format) sum(b []byte) digest {
@@ -55,15 +68,16 @@ func layoutOf(h *proto.InodeHeader) Layout { return Layout{h.Copies, h.CopyPolic
 //	offset  size  field
 //	     0     4  index, from 1
 //	     4   256  tag
-//	   260     4  padding
+//	   260     4  1 for a backup, else 0; padding with SHA1
 //	   264     8  time in seconds since 1970
 //	   272     n  digest of the trunk
 //	 272+n     4  padding
 type Save struct {
-	Index uint32
-	Tag   string
-	Time  time.Time
-	trunk digest
+	Index  uint32
+	Tag    string
+	Time   time.Time
+	trunk  digest
+	backup bool
 }
 
 // A saveLog is the content of the log.
@@ -74,7 +88,7 @@ type Save struct {
 //	     8     3  default layout of the cluster
 //	    11    21  reserved
 //	    32        the saves, oldest first
-//	          32  SHA256 only: digest of all preceding bytes
+//	          32  not with SHA1: digest of all preceding bytes
 type saveLog struct {
 	format   Format
 	defaults Layout
@@ -91,18 +105,18 @@ const (
 func decodeLog(b []byte) (saveLog, error) {
 	le := binary.LittleEndian
 	if len(b) < logHeaderSize || le.Uint32(b) != logMagic {
-		return saveLog{}, fmt.Errorf("%w: %s has no header", ErrDamaged, logName)
+		return saveLog{}, fmt.Errorf("%w: %s has no header", ErrDamaged, storage.LogName)
 	}
 	l := saveLog{format: Format(le.Uint32(b[4:])), defaults: decodeLayout(b[8:])}
 	n, end := l.format.digestSize(), len(b)
 	switch l.format {
 	case SHA1:
-	case SHA256:
+	case rawSHA256, SHA256:
 		if end -= n; end < logHeaderSize || l.format.sum(b[:end]) != digest(b[end:]) {
-			return saveLog{}, fmt.Errorf("%w: %s has a wrong checksum", ErrDamaged, logName)
+			return saveLog{}, fmt.Errorf("%w: %s has a wrong checksum", ErrDamaged, storage.LogName)
 		}
 	default:
-		return saveLog{}, fmt.Errorf("%s has the unknown format %d", logName, l.format)
+		return saveLog{}, fmt.Errorf("%s has the unknown format %d", storage.LogName, l.format)
 	}
 	for r := range slices.Chunk(b[logHeaderSize:end], saveSize+n) {
 		if len(r) < saveSize+n {
@@ -110,6 +124,7 @@ func decodeLog(b []byte) (saveLog, error) {
 		}
 		l.saves = append(l.saves, Save{
 			Index: le.Uint32(r), Tag: proto.Text(r[4:259]), Time: time.Unix(int64(le.Uint64(r[264:])), 0), trunk: digest(r[272:][:n]),
+			backup: l.format != SHA1 && le.Uint32(r[260:]) == 1,
 		})
 	}
 	return l, nil
@@ -123,11 +138,15 @@ func (l saveLog) encode() []byte {
 	for _, s := range l.saves {
 		tag := proto.Label(s.Tag)
 		b = le.AppendUint32(b, s.Index)
-		b = append(append(b, tag[:]...), 0, 0, 0, 0)
+		var kind uint32
+		if s.backup {
+			kind = 1
+		}
+		b = le.AppendUint32(append(b, tag[:]...), kind)
 		b = le.AppendUint64(b, uint64(s.Time.Unix()))
 		b = append(append(b, s.trunk...), 0, 0, 0, 0)
 	}
-	if l.format == SHA256 {
+	if l.format != SHA1 {
 		b = append(b, l.format.sum(b)...)
 	}
 	return b

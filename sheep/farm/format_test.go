@@ -10,7 +10,7 @@ import (
 )
 
 func sampleLog(f Format) saveLog {
-	return saveLog{f, Layout{3, 0x11, 22}, []Save{{1, "one", time.Unix(0x6b2dd27c, 0), f.sum(nil)}}}
+	return saveLog{f, Layout{3, 0x11, 22}, []Save{{1, "one", time.Unix(0x6b2dd27c, 0), f.sum(nil), f != SHA1}}}
 }
 
 func TestTheBytesAreThoseOfC(t *testing.T) {

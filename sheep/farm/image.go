@@ -18,8 +18,8 @@ type image struct {
 }
 
 // readImage decodes a saved inode.
-func (d *Dir) readImage(e entry) (*image, error) {
-	b, err := d.read(e, 0, proto.InodeHeaderSize)
+func (a *Archive) readImage(ctx context.Context, e entry) (*image, error) {
+	b, err := a.read(ctx, e, 0, proto.InodeHeaderSize)
 	if err != nil {
 		return nil, err
 	}
@@ -34,7 +34,7 @@ func (d *Dir) readImage(e entry) (*image, error) {
 	if _, err := h.Policy(); err != nil || h.Hyper() || h.Deleted() || !h.Snapshot() || h.VMStateSize>>h.BlockShift > proto.MaxMapEntries {
 		return nil, fmt.Errorf("object %v is not the inode of a snapshot", e.id)
 	}
-	if b, err = d.read(e, 0, inode.SlotOffset(uint32(n))); err != nil {
+	if b, err = a.read(ctx, e, 0, inode.SlotOffset(uint32(n))); err != nil {
 		return nil, err
 	}
 	im := &image{InodeHeader: h, owners: make([]sheep.VDIID, n)}
@@ -66,30 +66,45 @@ func (im *image) objects() []sheep.ObjectID {
 	return ids
 }
 
-// A Selection is a set of snapshots from one save. It is valid while its Dir is open.
+// inCluster reports whether the cluster is known to have the snapshot, with the same map.
+// Its object ids then still name the saved contents.
+func (im *image) inCluster(ctx context.Context, c *remote.Cluster) bool {
+	h, err := c.Header(ctx, im.VDI)
+	if err != nil || !sameSnapshot(h, &im.InodeHeader) {
+		return false
+	}
+	owners, err := c.Map(ctx, h)
+	return err == nil && slices.Equal(owners, im.owners)
+}
+
+// A Selection is a set of snapshots from one save. It is valid while its Archive is open.
 type Selection struct {
-	dir    *Dir
-	trunk  trunk
-	images []*image // by ascending VDI number
+	archive *Archive
+	trunk   trunk
+	images  []*image // by ascending VDI number
 }
 
 // Select returns the snapshots of the named VDIs, or of all if there are no names. key is
 // the tag or the decimal index of a save. The error matches ErrNoSave for an unknown key,
 // and ErrNoSnapshots if the save lacks one of the names.
-func (d *Dir) Select(key string, names ...string) (*Selection, error) {
-	i, err := d.find(key)
+func (a *Archive) Select(ctx context.Context, key string, names ...string) (*Selection, error) {
+	save, err := a.Find(key)
 	if err != nil {
 		return nil, err
 	}
-	s := &Selection{dir: d}
-	if s.trunk, err = d.trunkOf(d.log.saves[i]); err != nil {
+	return a.selectFrom(ctx, save, names...)
+}
+
+func (a *Archive) selectFrom(ctx context.Context, save Save, names ...string) (s *Selection, err error) {
+	s = &Selection{archive: a}
+	if s.trunk, err = a.trunkOf(ctx, save); err != nil {
 		return nil, err
 	}
 	for _, id := range s.trunk.ids() {
 		if id.Kind() != sheep.KindInode {
 			continue
 		}
-		im, err := d.readImage(s.trunk[id])
+		im, err := a.readImage(ctx, s.trunk[id])
 		if err != nil {
 			return nil, err
 		}
@@ -99,7 +114,7 @@ func (d *Dir) Select(key string, names ...string) (*Selection, error) {
 	}
 	for _, name := range names {
 		if !slices.ContainsFunc(s.images, func(im *image) bool { return im.Name == name }) {
-			return nil, fmt.Errorf("save %q has %w of %q", key, ErrNoSnapshots, name)
+			return nil, fmt.Errorf("save %q has %w of %q", save.Tag, ErrNoSnapshots, name)
 		}
 	}
 	return s, nil
@@ -116,25 +131,28 @@ func (s *Selection) Headers() []proto.InodeHeader {
 
 // Verify reads every blob of the snapshots. The error matches ErrDamaged and names the
 // first one that is missing or has changed.
-func (s *Selection) Verify(ctx context.Context) error {
-	needed := make(trunk)
+func (s *Selection) Verify(ctx context.Context, p Progress) error {
+	var needed []*entry
+	seen := make(map[sheep.ObjectID]bool)
 	for _, im := range s.images {
 		for _, id := range append(im.objects(), sheep.InodeObject(im.VDI)) {
 			e, ok := s.trunk[id]
 			if !ok || e.size() != id.Size(im.BlockShift) {
 				return fmt.Errorf("%w: the save lacks object %v of %q", ErrDamaged, id, im.Name)
 			}
-			needed[id] = e
+			if !seen[id] {
+				needed, seen[id] = append(needed, &e), true
+			}
 		}
 	}
-	return each(ctx, needed.ids(), func(id sheep.ObjectID) error {
-		list, err := s.dir.slicesOf(needed[id])
+	return transfer(ctx, needed, p, func(e *entry) error {
+		list, err := s.archive.slicesOf(ctx, *e)
 		if err != nil {
 			return err
 		}
 		for _, g := range slices.Compact(list) { // most slices of an inode are zeroes
-			if _, err := s.dir.get(g); err != nil {
-				return fmt.Errorf("object %v: %w", id, err)
+			if _, err := s.archive.get(ctx, g); err != nil {
+				return fmt.Errorf("object %v: %w", e.id, err)
 			}
 		}
 		return nil

@@ -88,12 +88,12 @@ func (s *Selection) copyObject(ctx context.Context, c *remote.Cluster, from, to 
 		return fmt.Errorf("%w: the save lacks object %v", ErrDamaged, from)
 	}
 	for off := uint32(0); off < e.size(); off += pieceSize {
-		p, err := s.dir.read(e, off, pieceSize)
+		p, err := s.archive.read(ctx, e, off, pieceSize)
 		switch {
 		case err != nil:
 			return err
 		case off == 0:
-			err = c.Create(ctx, to, 0, p, 0, 0)
+			err = c.Create(context.WithoutCancel(ctx), to, 0, p, 0, 0) // the caller must learn the outcome
 		case !inode.IsZero(p):
 			err = c.Write(ctx, to, p, off, 0)
 		}

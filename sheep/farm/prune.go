@@ -2,43 +2,35 @@ package farm
 
 import (
 	"context"
-	"encoding/hex"
-	"errors"
-	"io/fs"
-	"path"
+	"maps"
 	"slices"
-	"syscall"
+	"sync"
 )
 
-// Prune removes the save with this tag or decimal index, and all blobs that no other save
-// needs. It changes nothing if it cannot tell what the others need. The log changes
-// first, so a crash leaves only blobs for the next Prune.
-func (d *Dir) Prune(ctx context.Context, key string) error {
-	if err := d.lock(syscall.LOCK_EX); err != nil {
+// Prune removes saves, and all blobs that no other save needs. It changes nothing if it
+// cannot tell what the others need. The log changes first, so a crash leaves only blobs
+// for the next Prune.
+func (a *Archive) Prune(ctx context.Context, saves ...Save) error {
+	if err := a.Lock(ctx, 0); err != nil {
 		return err
 	}
-	i, err := d.find(key)
+	rest := a.log
+	rest.saves = slices.DeleteFunc(a.Saves(), func(s Save) bool {
+		return slices.ContainsFunc(saves, func(old Save) bool { return old.Index == s.Index && old.Tag == s.Tag && old.trunk == s.trunk })
+	})
+	needed, err := a.reachable(ctx, rest.saves)
 	if err != nil {
 		return err
 	}
-	rest := d.log
-	rest.saves = slices.Delete(d.Saves(), i, i+1)
-	needed, err := d.reachable(ctx, rest.saves)
-	if err != nil {
-		return err
-	}
-	if err := d.commit(rest); err != nil {
-		return err
-	}
-	return eachBlobDir(func(dir string) error { return errors.Join(d.sweep(dir, needed), context.Cause(ctx)) })
+	return a.commit(ctx, rest, func(g string) bool { return needed[digest(g)] })
 }
 
 // reachable returns the blobs of the saves.
-func (d *Dir) reachable(ctx context.Context, saves []Save) (map[digest]bool, error) {
+func (a *Archive) reachable(ctx context.Context, saves []Save) (map[digest]bool, error) {
 	blobs := make(map[digest]bool)
 	lists := make(map[digest]entry)
 	for _, s := range saves {
-		t, err := d.trunkOf(s)
+		t, err := a.trunkOf(ctx, s)
 		if err != nil {
 			return nil, err
 		}
@@ -47,31 +39,14 @@ func (d *Dir) reachable(ctx context.Context, saves []Save) (map[digest]bool, err
 			lists[e.list] = e
 		}
 	}
-	for _, e := range lists {
-		list, err := d.slicesOf(e)
-		if err := errors.Join(err, context.Cause(ctx)); err != nil {
-			return nil, err
-		}
+	var mu sync.Mutex
+	return blobs, each(ctx, slices.Collect(maps.Values(lists)), func(e entry) error {
+		list, err := a.slicesOf(ctx, e)
+		mu.Lock()
+		defer mu.Unlock()
 		for _, g := range append(list, e.list) {
 			blobs[g] = true
 		}
-	}
-	return blobs, nil
-}
-
-// sweep removes unneeded blobs and temporary files from one subdirectory.
-func (d *Dir) sweep(dir string, needed map[digest]bool) error {
-	files, err := fs.ReadDir(d.root.FS(), dir)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) { // a copy of the directory may lack the empty ones
 		return err
-	}
-	for _, f := range files {
-		if g, err := hex.DecodeString(path.Base(dir) + f.Name()); err == nil && needed[digest(g)] {
-			continue
-		}
-		if err := d.root.Remove(path.Join(dir, f.Name())); err != nil {
-			return err
-		}
-	}
-	return nil
+	})
 }

@@ -2,12 +2,10 @@ package farm
 
 import (
 	"bytes"
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
-	"syscall"
+	"sync/atomic"
 	"time"
 
 	"sheepdog/sheep"
@@ -15,63 +13,91 @@ import (
 	"sheepdog/sheep/remote"
 )
 
-// SaveOptions holds the choices of a save.
-type SaveOptions struct {
-	Tag    string    // 1 to 255 bytes; must not look like an index
-	Time   time.Time // for the log
-	Names  []string  // of the VDIs to save; none means all
-	Format Format    // 0 means that of the directory, and SHA1 for a new one
-	Full   bool      // read every object from the cluster, which repairs damaged blobs
+// Options holds the choices that saves and backups have in common.
+type Options struct {
+	Time     time.Time // for the log
+	Full     bool      // read every object from the cluster, which repairs damaged blobs
+	Progress Progress
 }
 
-// Save adds the snapshots of the cluster's VDIs to the directory. Clients may use the
+// SaveOptions holds the choices of a save.
+type SaveOptions struct {
+	Options
+	Tag    string   // 1 to 255 bytes; must not look like an index
+	Names  []string // of the VDIs to save; none means all
+	Format Format   // see Archive.Lock
+}
+
+// A Result describes a completed save.
+type Result struct {
+	Index   uint32
+	Read    uint64 // bytes of data objects and VM state that were read from the cluster
+	Written uint64 // bytes that were written to the archive
+}
+
+// Save adds the snapshots of the cluster's VDIs to the archive. Clients may use the
 // cluster meanwhile. The error matches ErrTagUsed or ErrNoSnapshots if Save does not
 // begin. A save that fails later leaves only unreferenced blobs.
-func (d *Dir) Save(ctx context.Context, c *remote.Cluster, o SaveOptions) error {
-	if err := d.prepare(o); err != nil {
+func (a *Archive) Save(ctx context.Context, c *remote.Cluster, o SaveOptions) error {
+	if err := a.Lock(ctx, o.Format); err != nil {
 		return err
 	}
-	info, err := c.Info(ctx, "")
-	if err != nil {
-		return err
+	if _, err := a.Find(o.Tag); err == nil {
+		return ErrTagUsed
 	}
 	headers, err := snapshots(ctx, c, o.Names)
 	if err != nil {
 		return err
 	}
-	s := saver{dir: d, cluster: c, trunk: make(trunk), previous: new(Selection)}
-	record := Save{Index: 1, Tag: o.Tag, Time: o.Time}
-	if n := len(d.log.saves); n > 0 {
-		last := d.log.saves[n-1]
-		record.Index = last.Index + 1
-		if previous, err := d.Select(last.Tag); err == nil && !o.Full { // a damaged save must not prevent the next
-			s.previous = previous
-		}
-	}
-	if record.trunk, err = s.run(ctx, headers); err != nil {
-		return err
-	}
-	if err := d.syncBlobs(); err != nil {
-		return err
-	}
-	return d.commit(saveLog{
-		format: d.log.format, defaults: Layout{info.Copies, info.CopyPolicy, info.BlockShift}, saves: append(d.Saves(), record),
-	})
+	_, err = a.add(ctx, c, Save{Tag: o.Tag}, headers, o.Options)
+	return err
 }
 
-// prepare locks the directory, checks the options, and creates the subdirectories.
-func (d *Dir) prepare(o SaveOptions) error {
-	if err := d.lock(syscall.LOCK_EX); err != nil {
-		return err
+// add stores the snapshots, completes the record, and appends it to the locked log.
+func (a *Archive) add(ctx context.Context, c *remote.Cluster, record Save, headers []*proto.InodeHeader, o Options) (Result, error) {
+	info, err := c.Info(ctx, "")
+	if err != nil {
+		return Result{}, err
 	}
-	if _, err := d.find(o.Tag); err == nil {
-		return ErrTagUsed
+	s := saver{archive: a, cluster: c, trunk: make(trunk)}
+	if !o.Full {
+		s.unchanged = a.unchanged(ctx, c, record)
 	}
-	d.log.format = cmp.Or(d.log.format, o.Format, SHA1)
-	if o.Format != 0 && o.Format != d.log.format {
-		return errors.New("the directory uses another hash: save to a new one")
+	record.Index, record.Time = 1, o.Time
+	if n := len(a.log.saves); n > 0 {
+		record.Index = a.log.saves[n-1].Index + 1
 	}
-	return eachBlobDir(func(name string) error { return d.root.MkdirAll(name, dirMode) })
+	if record.trunk, err = s.run(ctx, headers, o.Progress); err != nil {
+		return Result{}, err
+	}
+	l := saveLog{format: a.log.format, defaults: Layout{info.Copies, info.CopyPolicy, info.BlockShift}, saves: append(a.Saves(), record)}
+	return Result{Index: record.Index, Read: s.read, Written: s.written.Load()}, a.commit(ctx, l, nil)
+}
+
+// unchanged returns the objects that next need not read: those of its predecessor's
+// snapshots that the cluster still has. The predecessor of a backup is the last backup of
+// the same VDI.
+func (a *Archive) unchanged(ctx context.Context, c *remote.Cluster, next Save) trunk {
+	earlier := slices.DeleteFunc(a.Saves(), func(s Save) bool { return s.backup != next.backup || s.backup && s.Tag != next.Tag })
+	if len(earlier) == 0 {
+		return nil
+	}
+	previous, err := a.selectFrom(ctx, earlier[len(earlier)-1])
+	if err != nil {
+		return nil // a damaged save must not prevent the next
+	}
+	known := make(trunk)
+	for _, im := range previous.images {
+		if !im.inCluster(ctx, c) {
+			continue
+		}
+		for _, id := range im.objects() {
+			if e, ok := previous.trunk[id]; ok {
+				known[id] = e
+			}
+		}
+	}
+	return known
 }
 
 // snapshots returns the headers of the snapshots of the named VDIs, or of all.
@@ -97,40 +123,47 @@ func snapshots(ctx context.Context, c *remote.Cluster, names []string) ([]*proto
 
 // A saver holds the state of one save.
 type saver struct {
-	dir      *Dir
-	cluster  *remote.Cluster
-	previous *Selection // empty if all objects are to be read
-	trunk    trunk      // the objects that are stored
+	archive   *Archive
+	cluster   *remote.Cluster
+	unchanged trunk // the objects that an earlier save has stored
+	trunk     trunk // the objects of this save
+
+	read    uint64 // see Result
+	written atomic.Uint64
 }
 
 // run stores the snapshots and returns the digest of the trunk.
-func (s *saver) run(ctx context.Context, headers []*proto.InodeHeader) (digest, error) {
-	var images []*image
+func (s *saver) run(ctx context.Context, headers []*proto.InodeHeader, p Progress) (digest, error) {
+	var pending []*entry
 	for _, h := range headers {
-		id := sheep.InodeObject(h.VDI)
-		if err := s.add(ctx, layoutOf(h), id); err != nil {
+		e := entry{Layout: layoutOf(h), id: sheep.InodeObject(h.VDI)}
+		if err := s.store(ctx, &e); err != nil {
 			return "", err
 		}
-		im, err := s.dir.readImage(s.trunk[id])
+		s.trunk[e.id] = e
+		im, err := s.archive.readImage(ctx, e)
 		if err != nil {
 			return "", err
 		}
-		s.reuse(im)
-		images = append(images, im)
+		pending = append(pending, s.enter(im)...)
 	}
-	for _, im := range images {
-		if err := s.add(ctx, layoutOf(&im.InodeHeader), im.objects()...); err != nil {
-			return "", err
-		}
+	if err := transfer(ctx, pending, p, func(e *entry) error { return s.store(ctx, e) }); err != nil {
+		return "", err
+	}
+	s.read = sizeOf(pending)
+	for _, e := range pending {
+		s.trunk[e.id] = *e
+	}
+	for _, h := range headers {
 		// A deletion empties the map, so the saved one might have holes.
-		switch now, err := s.cluster.Header(ctx, im.VDI); {
+		switch now, err := s.cluster.Header(ctx, h.VDI); {
 		case err != nil:
-			return "", fmt.Errorf("read the inode of VDI %v: %w", im.VDI, err)
-		case !sameSnapshot(now, &im.InodeHeader):
-			return "", fmt.Errorf("snapshot %d of %q was deleted during the save", im.SnapID, im.Name)
+			return "", fmt.Errorf("read the inode of VDI %v: %w", h.VDI, err)
+		case !sameSnapshot(now, h):
+			return "", fmt.Errorf("snapshot %d of %q was deleted during the save", h.SnapID, h.Name)
 		}
 	}
-	return s.dir.put(s.trunk.encode())
+	return s.put(ctx, s.trunk.encode())
 }
 
 // sameSnapshot reports whether two headers describe the same content. Numbers alone do
@@ -139,38 +172,23 @@ func sameSnapshot(a, b *proto.InodeHeader) bool {
 	return a.VDI == b.VDI && a.Name == b.Name && a.CreateTime == b.CreateTime && a.SnapTime == b.SnapTime
 }
 
-// reuse takes the objects of im from the previous save, if that has the same snapshot.
-func (s *saver) reuse(im *image) {
-	for _, old := range s.previous.images {
-		if !sameSnapshot(&old.InodeHeader, &im.InodeHeader) || !slices.Equal(old.owners, im.owners) {
+// enter adds the objects of im to the trunk, and returns those that must be stored.
+func (s *saver) enter(im *image) (pending []*entry) {
+	for _, id := range im.objects() {
+		if _, ok := s.trunk[id]; ok {
 			continue
 		}
-		for _, id := range im.objects() {
-			if e, ok := s.previous.trunk[id]; ok {
-				s.trunk[id] = e
-			}
+		e, ok := s.unchanged[id]
+		if !ok {
+			e = entry{Layout: layoutOf(&im.InodeHeader), id: id}
+			pending = append(pending, &e)
 		}
+		s.trunk[id] = e
 	}
+	return pending
 }
 
-// add stores the objects that the trunk lacks, and enters them.
-func (s *saver) add(ctx context.Context, l Layout, ids ...sheep.ObjectID) error {
-	var entries []*entry
-	for _, id := range ids {
-		if _, ok := s.trunk[id]; !ok {
-			entries = append(entries, &entry{Layout: l, id: id})
-		}
-	}
-	if err := each(ctx, entries, func(e *entry) error { return s.store(ctx, e) }); err != nil {
-		return err
-	}
-	for _, e := range entries {
-		s.trunk[e.id] = *e
-	}
-	return nil
-}
-
-// store copies an object from the cluster to the directory, and sets e.list.
+// store copies an object from the cluster to the archive, and sets e.list.
 func (s *saver) store(ctx context.Context, e *entry) (err error) {
 	var list []byte
 	buf := make([]byte, min(pieceSize, e.size()))
@@ -181,15 +199,21 @@ func (s *saver) store(ctx context.Context, e *entry) (err error) {
 		}
 		var last []byte
 		var g digest
-		for slice := range slices.Chunk(piece, sliceSize) {
+		for slice := range slices.Chunk(piece, int(s.archive.log.format.sliceSize())) {
 			if !bytes.Equal(slice, last) { // a run of zeroes is hashed once
-				if g, err = s.dir.put(slice); err != nil {
+				if g, err = s.put(ctx, slice); err != nil {
 					return err
 				}
 			}
 			list, last = append(list, g...), slice
 		}
 	}
-	e.list, err = s.dir.put(list)
+	e.list, err = s.put(ctx, list)
 	return err
+}
+
+func (s *saver) put(ctx context.Context, b []byte) (digest, error) {
+	g, n, err := s.archive.put(ctx, b)
+	s.written.Add(uint64(n))
+	return g, err
 }

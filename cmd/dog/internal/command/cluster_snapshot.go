@@ -11,15 +11,17 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// farmSettings holds the long options of cluster snapshot.
+// farmSettings holds the long options of the commands that use archives.
 type farmSettings struct {
 	sha256, full bool
 	prefix       *string // nil without --prefix
+	archive      string
+	keep, backup int64 // 0 without the option
 }
 
 func farmOptions() []option {
 	return []option{
-		toggle("", "sha256", "save: make a new directory use SHA-256,\nwhich C's dog cannot read", func(o *options) *bool { return &o.farm.sha256 }),
+		toggle("", "sha256", "save: make a new archive use SHA-256 and\ncompression, which C's dog cannot read", func(o *options) *bool { return &o.farm.sha256 }),
 		toggle("", "full", "save: also read the objects that the last save has", func(o *options) *bool { return &o.farm.full }),
 		valued("", "prefix", "load: do not format; put this before each name", func(o *options, s string) error {
 			o.farm.prefix = &s
@@ -28,7 +30,7 @@ func farmOptions() []option {
 	}
 }
 
-// clusterSnapshotSave saves the snapshots of VDIs to a directory.
+// clusterSnapshotSave saves the snapshots of VDIs to an archive.
 func clusterSnapshotSave(ctx context.Context, s *session) error {
 	switch tag := s.args[0]; {
 	case tag == "" || len(tag) > maxName:
@@ -38,14 +40,16 @@ func clusterSnapshotSave(ctx context.Context, s *session) error {
 	case len(s.args) < 2:
 		return badUsage("Please specify the path to save snapshot.")
 	}
-	o := farm.SaveOptions{Tag: s.args[0], Time: s.app.env.Now(), Names: s.args[2:], Full: s.opts.farm.full}
+	bar := &archiveBar{s: s}
+	defer bar.finish()
+	o := farm.SaveOptions{Options: s.saveOptions(bar), Tag: s.args[0], Names: s.args[2:]}
 	if s.opts.farm.sha256 {
 		o.Format = farm.SHA256
 	}
-	dir, err := farm.Create(s.args[1])
+	archive, err := s.openArchive(ctx, s.args[1], true)
 	if err == nil {
-		defer dir.Close()
-		err = dir.Save(ctx, s.Cluster, o)
+		defer archive.Close()
+		err = archive.Save(ctx, s.Cluster, o)
 	}
 	if err != nil {
 		return saveFailed(err, len(o.Names) > 0).and("Fail to save snapshot to path: %s.", s.args[1])
@@ -68,33 +72,33 @@ func saveFailed(err error, named bool) *failure {
 	return f.and("1. The cluster is empty.").and("2. All VDIs of the cluster don't have snapshots.")
 }
 
-// clusterSnapshotList lists the saves of a directory. A missing directory has none.
-func clusterSnapshotList(_ context.Context, s *session) error {
+// clusterSnapshotList lists the saves of an archive. A missing directory has none.
+func clusterSnapshotList(ctx context.Context, s *session) error {
 	s.print("Index\t\tTag\t\tSnapshot Time\n")
-	dir, err := farm.Open(s.args[0])
+	archive, err := s.openArchive(ctx, s.args[0], false)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if err != nil {
 		return fail(ExitSystem, "%v", err).and("Fail to list snapshot")
 	}
-	defer dir.Close()
-	for _, save := range dir.Saves() {
+	defer archive.Close()
+	for _, save := range archive.Saves() {
 		s.print("%d\t\t%s\t\t%s\n", save.Index, save.Tag, save.Time.In(s.app.env.Location).Format(time.ANSIC))
 	}
 	return nil
 }
 
-// withFarm returns a command that calls run with the directory of its second argument.
-func withFarm(run func(context.Context, *session, *farm.Dir) error) func(context.Context, *session) error {
+// withFarm returns a command that calls run with the archive of its second argument.
+func withFarm(run func(context.Context, *session, *farm.Archive) error) func(context.Context, *session) error {
 	return func(ctx context.Context, s *session) error {
 		if len(s.args) < 2 {
 			return badUsage("Please specify the path to %s snapshot.", s.word)
 		}
-		dir, err := farm.Open(s.args[1])
+		archive, err := s.openArchive(ctx, s.args[1], false)
 		if err == nil {
-			defer dir.Close()
-			err = run(ctx, s, dir)
+			defer archive.Close()
+			err = run(ctx, s, archive)
 		}
 		if _, ok := errors.AsType[*failure](err); ok || err == nil {
 			return err
@@ -108,8 +112,8 @@ func withFarm(run func(context.Context, *session, *farm.Dir) error) func(context
 }
 
 // clusterSnapshotShow lists the snapshots in a save.
-func clusterSnapshotShow(_ context.Context, s *session, dir *farm.Dir) error {
-	saved, err := dir.Select(s.args[0], s.args[2:]...)
+func clusterSnapshotShow(ctx context.Context, s *session, archive *farm.Archive) error {
+	saved, err := archive.Select(ctx, s.args[0], s.args[2:]...)
 	if err != nil {
 		return err
 	}
@@ -120,40 +124,44 @@ func clusterSnapshotShow(_ context.Context, s *session, dir *farm.Dir) error {
 }
 
 // clusterSnapshotVerify checks all data of a save against its digests.
-func clusterSnapshotVerify(ctx context.Context, s *session, dir *farm.Dir) error {
-	saved, err := dir.Select(s.args[0], s.args[2:]...)
+func clusterSnapshotVerify(ctx context.Context, s *session, archive *farm.Archive) error {
+	saved, err := archive.Select(ctx, s.args[0], s.args[2:]...)
 	if err != nil {
 		return err
 	}
-	return saved.Verify(ctx)
+	return s.verifySaved(ctx, saved)
 }
 
 // clusterSnapshotPrune removes a save.
-func clusterSnapshotPrune(ctx context.Context, s *session, dir *farm.Dir) error {
-	return dir.Prune(ctx, s.args[0])
+func clusterSnapshotPrune(ctx context.Context, s *session, archive *farm.Archive) error {
+	save, err := archive.Find(s.args[0])
+	if err != nil {
+		return err
+	}
+	return archive.Prune(ctx, save)
 }
 
 // clusterSnapshotLoad loads a save. It verifies the save first, so that a damaged
 // directory never costs the content of the cluster.
-func clusterSnapshotLoad(ctx context.Context, s *session, dir *farm.Dir) error {
-	saved, err := dir.Select(s.args[0], s.args[2:]...)
+func clusterSnapshotLoad(ctx context.Context, s *session, archive *farm.Archive) error {
+	saved, err := archive.Select(ctx, s.args[0], s.args[2:]...)
 	if err != nil {
 		return err
 	}
-	if err := saved.Verify(ctx); err != nil {
+	if err := s.verifySaved(ctx, saved); err != nil {
 		return err
 	}
 	if prefix := s.opts.farm.prefix; prefix != nil {
 		return saved.Import(ctx, s.Cluster, *prefix)
 	}
-	if err := s.reformat(ctx, dir.Defaults()); err != nil {
+	if err := s.reformat(ctx, archive.Defaults()); err != nil {
 		return err
 	}
 	return saved.Restore(ctx, s.Cluster)
 }
 
 // reformat formats the cluster for a load. The cluster keeps its store and its flags,
-// which a directory does not record.
+// which an archive does not record.
 func (s *session) reformat(ctx context.Context, l farm.Layout) error {
 	info, err := s.Info(ctx, "")
 	if err != nil {

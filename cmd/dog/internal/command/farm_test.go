@@ -40,7 +40,7 @@ func TestALoadAsksAndVerifiesBeforeItFormats(t *testing.T) {
 		wantText("test", "old")
 		wantResult(t, run(t, c, "", "cluster", "lock"), result{stdout: locks})
 
-		zeroes := sha256.Sum256(make([]byte, 128<<10))
+		zeroes := sha256.Sum256(make([]byte, 1<<20))
 		if err := os.Remove(fmt.Sprintf("%s/objects/%x/%x", dir, zeroes[:1], zeroes[1:])); err != nil {
 			t.Fatal(err)
 		}

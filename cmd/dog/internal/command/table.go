@@ -82,8 +82,13 @@ func vdiCommands() []command {
 		{name: "resize", about: "make an image larger", options: "aphT", args: "<vdiname> <new size>", needs: 1, max: 2, run: vdiResize},
 		{name: "read", about: "copy an image to standard output", options: "saphT", args: "<vdiname> [<offset> [<len>]]", needs: 1, max: 3, run: vdiRead},
 		{name: "write", about: "write standard input to an image", options: "apwhTf", args: "<vdiname> [<offset> [<len>]]", needs: 1, max: 3, run: vdiWrite},
-		{name: "backup", about: "write what changed between two snapshots to standard output or a file", options: "sFaphT", args: "<vdiname> [file]", nodes: true, needs: 1, max: 2, run: vdiBackup},
-		{name: "restore", about: "create a snapshot from a backup on standard input", options: "saphTBIv", args: "<vdiname>", nodes: true, needs: 1, max: 1, run: vdiRestore},
+		{name: "backup", about: "copy an image to an archive, or write what changed between two snapshots", options: "sFaphT", long: backupOptions(), args: "<vdiname> [file]", nodes: true, needs: 1, max: 2, run: vdiBackup},
+		{name: "restore", about: "create an image from an archive, or a snapshot from standard input", options: "saphTBIvc", long: restoreOptions(), args: "<vdiname> [new name]", nodes: true, needs: 1, max: 2, run: vdiRestore},
+		{name: "archive", about: "manage the backups in an archive", options: "hT", json: true, args: "<archive> [vdiname|number...]", words: []word{
+			{name: "list", about: "list the backups, or those of one image", file: true, needs: 1, max: 2, run: withBackups(vdiArchiveList)},
+			{name: "verify", about: "check all data of the backups, or of those of one image", file: true, needs: 1, max: 2, run: withBackups(vdiArchiveVerify)},
+			{name: "delete", about: "delete the backups with these numbers", file: true, needs: 2, max: -1, run: withBackups(vdiArchiveDelete)},
+		}},
 		{name: "alter-copy", about: "change the redundancy of an image", options: "caphTf", args: "<vdiname>", nodes: true, needs: 1, max: 1, run: vdiAlterCopy},
 		{name: "lock", about: "show or break the locks of images", options: "saphvT", json: true, args: "[vdiname]", words: []word{
 			{name: "list", about: "list locked images", run: vdiLockList},

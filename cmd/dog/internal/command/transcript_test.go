@@ -39,7 +39,10 @@ func runEnv(t *testing.T, c *cluster, env command.Env) result {
 	t.Helper()
 	var stdout, stderr bytes.Buffer
 	env.Program, env.Version = "dog", "1.2"
-	env.Stdout, env.Stderr, env.Dial, env.Now = &stdout, &stderr, c.dial, startTime
+	env.Stdout, env.Stderr, env.Dial = &stdout, &stderr, c.dial
+	if env.Now == nil {
+		env.Now = startTime
+	}
 	if env.Stdin == nil {
 		env.Stdin = strings.NewReader("")
 	}

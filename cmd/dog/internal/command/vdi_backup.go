@@ -20,7 +20,12 @@ const compareWidth = 8
 // vdiBackup writes the difference between two snapshots of a VDI. It writes the end
 // marker last, so a restore recognises an incomplete backup.
 func vdiBackup(ctx context.Context, s *session) error {
-	if s.opts.from.Working() || s.opts.snapshot.Working() {
+	switch o := s.opts.farm; {
+	case o.archive != "":
+		return backUpToArchive(ctx, s)
+	case o.keep != 0 || o.full:
+		return badUsage("--keep and --full need --archive")
+	case s.opts.from.Working() || s.opts.snapshot.Working():
 		return badUsage("Please specify snapshots with '-F' and '-s' options")
 	}
 	from, err := s.open(ctx, s.name(), s.opts.from)

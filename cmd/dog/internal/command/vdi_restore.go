@@ -21,6 +21,10 @@ import (
 // changes nothing.
 func vdiRestore(ctx context.Context, s *session) error {
 	switch {
+	case s.opts.farm.archive != "":
+		return restoreFromArchive(ctx, s)
+	case len(s.args) > 1 || s.opts.farm.backup != 0 || s.opts.hasPolicy:
+		return badUsage("A new name, --backup and -c need --archive")
 	case s.opts.snapshot.Working():
 		return badUsage("We can restore a backup file only to snapshots").and("Please specify the '-s' option")
 	case s.app.env.StdinWidth > 0:

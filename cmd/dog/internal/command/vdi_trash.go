@@ -224,8 +224,7 @@ func vdiTrashRestore(ctx context.Context, s *session) error {
 	return nil
 }
 
-// restoreByDraft builds the content in a draft and then clones the draft as target. So
-// target is complete as soon as it exists.
+// restoreByDraft restores a VDI that is complete as soon as it exists.
 func (s *session) restoreByDraft(ctx context.Context, d *deletion, target string, ids []sheep.ObjectID) (sheep.VDIID, error) {
 	switch _, err := s.Lookup(ctx, target, remote.Version{}); {
 	case err == nil:
@@ -233,13 +232,19 @@ func (s *session) restoreByDraft(ctx context.Context, d *deletion, target string
 	case !missing(err):
 		return 0, openFailed(target, remote.Version{}, err)
 	}
-	body := d.body()
+	fill := func(draft *proto.InodeHeader) error { return s.refill(ctx, d, draft.Name, ids) }
+	return s.createByDraft(ctx, target, d.body(), fill)
+}
+
+// createByDraft lets fill build the content in a draft, and then clones the draft as
+// target. So target is complete as soon as it exists.
+func (s *session) createByDraft(ctx context.Context, target string, body proto.VDIBody, fill func(draft *proto.InodeHeader) error) (sheep.VDIID, error) {
 	draft, err := s.createDraft(ctx, target, body)
 	if err != nil {
 		return 0, err
 	}
 	var id, rest sheep.VDIID // rest is the draft's working VDI after the snapshot
-	err = s.refill(ctx, d, draft.Name, ids)
+	err = fill(draft)
 	ctx = context.WithoutCancel(ctx) // nothing is to be left half done
 	if err == nil {
 		rest, err = s.takeSnapshot(ctx, draft, "")
@@ -247,7 +252,7 @@ func (s *session) restoreByDraft(ctx context.Context, d *deletion, target string
 	if err == nil {
 		body.Base = draft.VDI
 		if id, err = s.NewVDI(ctx, target, body); err != nil {
-			err = d.notCreated(target, err)
+			err = failed(err, "Failed to create VDI %s: %s", target, remote.Text(err))
 		}
 	}
 	left := s.deleteDraft(ctx, draft)

@@ -1,0 +1,116 @@
+package command_test
+
+import (
+	"crypto/sha256"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"sheepdog/cmd/dog/internal/command"
+	"sheepdog/sheep/farm/storage"
+)
+
+// An archivist runs dog against a cluster with the disk web, which has two objects.
+type archivist struct {
+	t    *testing.T
+	c    *cluster
+	path string
+}
+
+func newArchivist(t *testing.T, archive string) archivist {
+	c := formatted(t, 1, 1, 0)
+	mustRun(t, c, "", "vdi", "create", "-z", "20", "web", "1G")
+	mustRun(t, c, "one", "vdi", "write", "web")
+	mustRun(t, c, "far", "vdi", "write", "web", "5M")
+	return archivist{t, c, filepath.Join(t.TempDir(), archive)}
+}
+
+// vdi runs a vdi command, in which @ stands for the archive. Its output must match pattern.
+func (a archivist) vdi(line string, status int, pattern string) {
+	a.t.Helper()
+	time.Sleep(time.Second) // simulated; the tags of snapshots contain the time
+	args := strings.Fields("vdi " + strings.ReplaceAll(line, "@", a.path))
+	r := runEnv(a.t, a.c, command.Env{Args: args, Now: time.Now})
+	if r.status != status || !regexp.MustCompile(pattern).MatchString(r.stderr+r.stdout) {
+		a.t.Fatalf("%s: got %+v, want status %d and %q", line, r, status, pattern)
+	}
+}
+
+// slicePath returns the file of the slice that starts with text.
+func (a archivist) slicePath(text string) string {
+	sum := sha256.Sum256(append([]byte(text), make([]byte, 1<<20-len(text))...))
+	return filepath.Join(a.path, storage.BlobName(string(sum[:])))
+}
+
+func TestBackupsAreIncrementalAndExpire(t *testing.T) {
+	t.Parallel()
+	for _, archive := range []string{"directory", "file.zip"} {
+		simulateCase(t, archive, func(t *testing.T) {
+			a := newArchivist(t, archive)
+			a.vdi("create other 1M", 0, "")
+			a.vdi("snapshot -s mine web", 0, "")
+			a.vdi("backup --archive @ -s mine web", 0, `^Backup 1 of web: read 2.0 MB, stored 0.0 MB\n$`)
+			a.vdi("backup --archive @ other", 0, "^Backup 2 of other")
+			mustRun(t, a.c, "two", "vdi", "write", "web")
+			a.vdi("backup --archive @ --keep 2 web", 0, `^Backup 3 of web: read 1.0 MB.*\n$`)
+			a.vdi("restore --archive @ -s mine web first", 0, "^Restored backup 1 of web as first\n$")
+			a.vdi("read first 0 3", 0, "^one$")
+			mustRun(t, a.c, "new", "vdi", "write", "web")
+			a.vdi("backup --archive @ --keep 2 web", 0, `read 1.0 MB.*\nDeleted backup 1 of web\n$`)
+			a.vdi("list -r web", 0, `^s web 1 .* mine .*\ns web 3 .* backup-.*\n= web .*\n$`)
+			a.vdi("archive list @", 0, `Tag\n2 +other.*\n3 +web +1.0 GB +2.0 MB.*\n4 +web.*\n$`)
+
+			mustRun(t, a.c, "", "cluster", "format", "-f", "-c", "1")
+			a.vdi("restore --archive @ --backup 3 web second", 0, "")
+			a.vdi("read second 0 3", 0, "^two$")
+			a.vdi("archive delete @ 2 3", 0, "^$")
+			a.vdi("archive verify @", 0, "^Backup 4 of web is intact\n$")
+			a.vdi("restore --archive @ web", 0, "")
+			a.vdi("read web 0 3", 0, "^new$")
+			a.vdi("read web 5M 3", 0, "^far$")
+			a.vdi("backup --archive @ web", 0, "read 2.0 MB")
+		})
+	}
+}
+
+func TestADamagedBackupIsNotRestored(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a := newArchivist(t, "directory")
+		a.vdi("backup --archive @ web", 0, "")
+		if err := os.Truncate(a.slicePath("far"), 9); err != nil {
+			t.Fatal(err)
+		}
+		a.vdi("archive verify @", 2, "^Backup 1 of web: .* does not match its digest\n.*--full")
+		a.vdi("restore --archive @ web copy", 2, "does not match its digest")
+		a.vdi("list -r", 0, `^s web .*\n= web .*\n$`)
+		a.vdi("backup --archive @ --full web", 0, "read 2.0 MB")
+		a.vdi("restore --archive @ --backup 1 web copy", 0, "")
+		a.vdi("read copy 5M 3", 0, "^far$")
+	})
+}
+
+func TestAFailedBackupCommandChangesNothing(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a := newArchivist(t, "directory")
+		a.vdi("backup --archive @ nobody", 1, "No VDI found")
+		a.vdi("archive list @", 2, "no such file")
+		a.vdi("backup --archive @ web", 0, "")
+		a.vdi("backup --archive @ --keep 0 web", 1, "at least 1")
+		a.vdi("backup --keep 1 web", 64, "need --archive")
+		a.vdi("backup --archive https://host/bucket web", 2, "s3://BUCKET")
+		a.vdi("restore --archive @ web", 1, "web exists")
+		a.vdi("restore --archive @ --backup 2 web copy", 5, "No such backup")
+		a.vdi("archive verify @ wbe", 5, "No such backup")
+		a.vdi("archive delete @ 1 web", 5, "No such backup")
+		mustRun(t, a.c, "two", "vdi", "write", "web")
+		if err := os.Mkdir(a.slicePath("two"), 0o700); err != nil { // the slice cannot be stored
+			t.Fatal(err)
+		}
+		a.vdi("backup --archive @ --keep 1 web", 2, "rename")
+		a.vdi("list -r", 0, `^s web 1 .*\n= web .*\n$`)
+		a.vdi("archive verify @", 0, "^Backup 1 of web is intact\n$")
+	})
+}

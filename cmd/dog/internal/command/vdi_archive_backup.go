@@ -1,0 +1,121 @@
+package command
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"sheepdog/sheep/farm"
+	"sheepdog/sheep/proto"
+	"sheepdog/sheep/remote"
+)
+
+// backupTag is the time layout of the tags of the snapshots that vdi backup takes itself.
+const backupTag = "backup-20060102T150405.000Z"
+
+func backupOptions() []option {
+	return []option{
+		archiveOption(),
+		valued("", "keep", "then delete all but this many backups of the image", func(o *options, s string) (err error) {
+			o.farm.keep, err = parsePositive(s, "The number of backups to keep must be at least 1")
+			return err
+		}),
+		toggle("", "full", "read all objects, and repair the archive with them", func(o *options) *bool { return &o.farm.full }),
+	}
+}
+
+// backUpToArchive adds a backup to an archive: of the snapshot of -s, or of a new one.
+func backUpToArchive(ctx context.Context, s *session) error {
+	if s.opts.hasFrom || len(s.args) > 1 {
+		return badUsage("--archive takes neither -F nor a file: the archive knows what has changed")
+	}
+	h, err := s.open(ctx, s.name(), s.opts.snapshot)
+	if err != nil {
+		return err
+	}
+	if h.Hyper() {
+		return fail(ExitFailure, "%s is a hyper volume, which has no snapshots: copy it with qemu-img convert", h.Name)
+	}
+	return s.useArchive(ctx, s.opts.farm.archive, true, func(archive *farm.Archive) error {
+		if err := archive.Lock(ctx, farm.SHA256); err != nil {
+			return err
+		}
+		backUp := s.backUpWorking
+		if h.Snapshot() {
+			backUp = s.backUpSnapshot
+		}
+		if err := backUp(ctx, archive, h); err != nil {
+			return err
+		}
+		return s.expireBackups(ctx, archive)
+	})
+}
+
+// backUpWorking takes a snapshot and backs it up. The snapshot stays as the base of the
+// next backup, and replaces the one that the previous backup has taken.
+func (s *session) backUpWorking(ctx context.Context, archive *farm.Archive, working *proto.InodeHeader) error {
+	earlier := archive.Backups(s.name())
+	taken := remote.Version{Tag: s.app.env.Now().UTC().Format(backupTag)}
+	if _, err := s.takeSnapshot(ctx, working, taken.Tag); err != nil {
+		return err
+	}
+	h, err := s.open(ctx, s.name(), taken)
+	if err == nil {
+		err = s.backUpSnapshot(ctx, archive, h)
+	}
+	if err != nil {
+		s.dropSnapshot(ctx, taken.Tag)
+		return err
+	}
+	for _, save := range slices.Backward(earlier) {
+		b, err := archive.OpenBackup(ctx, save)
+		if err != nil || !isBackupTag(b.Header().Tag) {
+			continue
+		}
+		if b.InCluster(ctx, s.Cluster) {
+			s.dropSnapshot(ctx, b.Header().Tag)
+		}
+		break
+	}
+	return nil
+}
+
+func isBackupTag(tag string) bool {
+	_, err := time.Parse(backupTag, tag)
+	return err == nil
+}
+
+// dropSnapshot deletes a snapshot that vdi backup has taken. A failure only costs space.
+func (s *session) dropSnapshot(ctx context.Context, tag string) {
+	if err := s.deleteVDI(context.WithoutCancel(ctx), s.name(), remote.Version{Tag: tag}, false); err != nil && !missing(err) {
+		s.warn("Snapshot %s of %s is left over: delete it (%v)", tag, s.name(), err)
+	}
+}
+
+func (s *session) backUpSnapshot(ctx context.Context, archive *farm.Archive, h *proto.InodeHeader) error {
+	bar := &archiveBar{s: s}
+	defer bar.finish()
+	r, err := archive.BackUp(ctx, s.Cluster, h, s.saveOptions(bar))
+	if err != nil {
+		return err
+	}
+	s.print("Backup %d of %s: read %s, stored %s\n", r.Index, h.Name, s.size(r.Read), s.size(r.Written))
+	return nil
+}
+
+// expireBackups carries out --keep.
+func (s *session) expireBackups(ctx context.Context, archive *farm.Archive) error {
+	backups, keep := archive.Backups(s.name()), int(s.opts.farm.keep)
+	if keep == 0 || len(backups) <= keep {
+		return nil
+	}
+	expired := backups[:len(backups)-keep]
+	if err := archive.Prune(ctx, expired...); err != nil {
+		return fmt.Errorf("delete old backups: %w", err)
+	}
+	for _, b := range expired {
+		s.print("Deleted backup %d of %s\n", b.Index, b.Tag)
+	}
+	return nil
+}

@@ -1,0 +1,80 @@
+package command
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"sheepdog/sheep/farm"
+	"sheepdog/sheep/proto"
+	"sheepdog/sheep/remote"
+)
+
+func restoreOptions() []option {
+	return []option{
+		archiveOption(),
+		valued("", "backup", "choose the backup with this number (default: the newest)", func(o *options, s string) (err error) {
+			o.farm.backup, err = parsePositive(s, "The number of a backup must be a positive integer")
+			return err
+		}),
+	}
+}
+
+// restoreFromArchive creates a VDI from a backup. It never overwrites a VDI.
+func restoreFromArchive(ctx context.Context, s *session) error {
+	target := s.args[len(s.args)-1]
+	if err := checkName(target); err != nil {
+		return err
+	}
+	switch _, err := s.Lookup(ctx, target, remote.Version{}); {
+	case err == nil:
+		return fail(ExitFailure, "VDI %s exists: give a new name as the second argument", target)
+	case !missing(err):
+		return openFailed(target, remote.Version{}, err)
+	}
+	return s.useArchive(ctx, s.opts.farm.archive, false, func(archive *farm.Archive) error {
+		b, err := s.chooseBackup(ctx, archive)
+		if err != nil {
+			return err
+		}
+		return s.restoreBackup(ctx, b, target)
+	})
+}
+
+// chooseBackup returns the newest backup that matches --backup and -s. A damaged
+// candidate is an error: the user must not get an older state unawares.
+func (s *session) chooseBackup(ctx context.Context, archive *farm.Archive) (farm.Backup, error) {
+	number, v := s.opts.farm.backup, s.opts.snapshot
+	for _, save := range slices.Backward(archive.Backups(s.name())) {
+		if number != 0 && number != int64(save.Index) {
+			continue
+		}
+		b, err := archive.OpenBackup(ctx, save)
+		if err != nil {
+			return b, fmt.Errorf("backup %d: %w", save.Index, err)
+		}
+		if h := b.Header(); v.Working() || v.ID == h.SnapID || v.Tag != "" && v.Tag == h.Tag {
+			return b, nil
+		}
+	}
+	return farm.Backup{}, s.noBackup(s.opts.farm.archive)
+}
+
+// restoreBackup creates the VDI target, which appears only when all its data
+// has been verified and is durable.
+func (s *session) restoreBackup(ctx context.Context, b farm.Backup, target string) error {
+	h := b.Header()
+	body := proto.VDIBody{Size: h.Size, Copies: h.Copies, CopyPolicy: h.CopyPolicy, BlockShift: h.BlockShift}
+	if s.opts.hasPolicy {
+		body.Copies, body.CopyPolicy = s.opts.policy.Wire()
+	}
+	_, err := s.createByDraft(ctx, target, body, func(draft *proto.InodeHeader) error {
+		bar := &archiveBar{s: s}
+		defer bar.finish()
+		return archiveFailed(ctx, s.opts.farm.archive, b.Fill(ctx, s.Cluster, draft.VDI, bar.report))
+	})
+	if err == nil {
+		s.print("Restored backup %d of %s as %s\n", b.Index, h.Name, target)
+	}
+	return err
+}

@@ -1,0 +1,76 @@
+package farm
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"sheepdog/sheep"
+	"sheepdog/sheep/proto"
+	"sheepdog/sheep/remote"
+)
+
+// A Backup is a save of exactly one snapshot. Its tag is the name of the VDI, so the
+// backups of a VDI share their tag. It is valid while its Archive is open.
+type Backup struct {
+	Save
+	*Selection
+}
+
+// BackUp adds a backup of the snapshot h. If the cluster still has the snapshot of the
+// VDI's previous backup, BackUp reads only the objects that differ from it. Each backup
+// is complete by itself: it shares blobs with others, but depends on none of them.
+func (a *Archive) BackUp(ctx context.Context, c *remote.Cluster, h *proto.InodeHeader, o Options) (Result, error) {
+	if err := a.Lock(ctx, SHA256); err != nil {
+		return Result{}, err
+	}
+	return a.add(ctx, c, Save{Tag: h.Name, backup: true}, []*proto.InodeHeader{h}, o)
+}
+
+// Backups returns the backups of the named VDI, or of all if name is empty, oldest first.
+func (a *Archive) Backups(name string) []Save {
+	return slices.DeleteFunc(a.Saves(), func(s Save) bool { return !s.backup || name != "" && s.Tag != name })
+}
+
+// OpenBackup reads the metadata of one of Backups.
+func (a *Archive) OpenBackup(ctx context.Context, s Save) (Backup, error) {
+	all, err := a.selectFrom(ctx, s)
+	if err == nil && len(all.images) != 1 {
+		err = fmt.Errorf("%w: %d snapshots", ErrDamaged, len(all.images))
+	}
+	if err != nil {
+		return Backup{}, err
+	}
+	return Backup{s, all}, nil
+}
+
+// Header returns the inode header of the snapshot.
+func (b Backup) Header() *proto.InodeHeader { return &b.images[0].InodeHeader }
+
+// Allocated returns the size of the snapshot's objects, in bytes.
+func (b Backup) Allocated() uint64 {
+	return uint64(len(b.images[0].objects())) << b.Header().BlockShift
+}
+
+// InCluster reports whether the cluster is known to have the snapshot still.
+func (b Backup) InCluster(ctx context.Context, c *remote.Cluster) bool {
+	return b.images[0].inCluster(ctx, c)
+}
+
+// Fill durably copies the disk's data to an empty VDI of the same size and object size.
+// It enters each object into the map at once, so deleting the VDI frees them after a
+// failure.
+func (b Backup) Fill(ctx context.Context, c *remote.Cluster, to sheep.VDIID, p Progress) error {
+	var data []*entry
+	for _, id := range b.images[0].objects() {
+		if id.Kind() == sheep.KindData {
+			data = append(data, &entry{Layout: layoutOf(b.Header()), id: id})
+		}
+	}
+	return transfer(ctx, data, p, func(e *entry) error {
+		if err := b.copyObject(ctx, c, e.id, sheep.DataObject(to, e.id.Index())); err != nil {
+			return err
+		}
+		return c.WriteMap(context.WithoutCancel(ctx), to, e.id.Index(), []sheep.VDIID{to}, 0)
+	})
+}
