@@ -63,6 +63,10 @@ type conn struct {
 
 	limits sync.Mutex
 	until  time.Time // guarded by limits; when all reading ends, once the server drains
+
+	throttler Throttler     // the device, if it is one
+	throttled chan struct{} // a semaphore of the requests under its limit
+	retaking  sync.Mutex    // held by the throttled request that waits for memory
 }
 
 func newConn(s *Server, nc net.Conn) *conn {

@@ -34,6 +34,8 @@ func (c *conn) transmit() error {
 		c.gone(errGone) // before the client can notice and go on elsewhere
 	}})
 	c.tasks = make(chan *request, maxWorkers)
+	c.throttler, _ = c.dev.(Throttler)
+	c.throttled = make(chan struct{}, maxThrottled)
 	c.last = make(chan error, 1)
 	c.watch = time.AfterFunc(time.Hour, c.checkInline)
 	c.in.SetSource(&c.source)
@@ -102,12 +104,17 @@ func (c *conn) next() error {
 	if no == 0 {
 		cost = h.budgeted()
 	}
+	throttled := no == 0 && c.enterThrottled(h)
 	c.reserve(cost)
 	r := c.srv.requests.Get().(*request)
 	r.header, r.c, r.cost = h, c, cost
 	if err := c.receive(r, no); err != nil {
 		r.Sent(err)
 		return err
+	}
+	if throttled {
+		c.workers.Go(r.runThrottled)
+		return nil
 	}
 	return c.dispatch(r, no)
 }

@@ -274,3 +274,15 @@ func outcome(resp proto.Response, err error, sent sheep.Epoch) error {
 	}
 	return resp.Result.Err()
 }
+
+// TakeTokens takes tokens from the arbiter's bucket of a disk. It returns the delay after
+// which they are valid.
+func (p *Peers) TakeTokens(ctx context.Context, arbiter sheep.Node, name string, t sheep.Tokens) (time.Duration, error) {
+	conn, err := p.conn(ctx, Peer{Node: arbiter})
+	if err != nil {
+		return 0, err
+	}
+	h := proto.Header{Version: proto.PeerVersion, Op: proto.OpTakeTokens, Flags: proto.FlagWrite, Body: proto.TokensBody(t).Body()}
+	resp, _, err := conn.Do(ctx, h, []byte(name), nil)
+	return proto.DecodePeerReply(resp.Body).Clock, outcome(resp, err, 0)
+}

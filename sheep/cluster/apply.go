@@ -236,6 +236,7 @@ func (c *Cluster) buildView() *View {
 	s.healing.show(v, c.cfg.HealDelay)
 	s.deadlines.show(v)
 	v.Uncached = s.uncached
+	v.Limits = s.limits
 	for i, m := range s.members {
 		v.Members[i] = Member{Node: m.node, Incarnation: m.inc, Joined: m.joined, Complete: m.complete, Durable: m.durable}
 	}
@@ -298,18 +299,18 @@ func (c *Cluster) stopHook(reason error) {
 // contributionSize bounds the encoded VDIs of one message.
 const contributionSize = MaxMessage / 2
 
-// contribute proposes the VDIs of this node's store, if the cluster expects them. It uses
+// contribute proposes the limits and VDIs of this node's store, if the cluster lacks them. It uses
 // another goroutine, because a proposal waits for the one that applies the log.
 func (c *Cluster) contribute() {
 	c.mu.RLock()
 	m := c.state.member(c.inc)
 	owed := m != nil && m.owed > 0
 	c.mu.RUnlock()
-	if !owed {
-		return
-	}
 	c.applying.wg.Go(func() {
-		for vdis := c.cfg.History.VDIs; len(vdis) > 0; {
+		if err := c.offerLimits(c.applying.ctx); err != nil { // first, because the last VDI starts the cluster
+			c.log.Error("tell the cluster the limits that this store has kept", "err", err)
+		}
+		for vdis := c.cfg.History.VDIs; owed && len(vdis) > 0; {
 			n := fitting(vdis)
 			if _, err := c.propose(c.applying.ctx, contributeMsg{vdis[:n]}); err != nil {
 				c.log.Error("tell the cluster the VDIs of this store", "err", err)

@@ -49,6 +49,7 @@ type History struct {
 	Forced   sheep.Epoch // the newest forced epoch known, 0 if none or not recorded
 	Healed   sheep.Epoch // the newest epoch known that all its members were complete for
 	VDIs     []KnownVDI  // of the inodes in the store, each VDI once
+	Limits   Limits
 }
 
 // A KnownVDI is a VDI as one store's copy of its inode describes it.

@@ -58,6 +58,8 @@ const (
 	kindCloseTicket  messageKind = 61
 	kindResumeTicket messageKind = 62
 	kindSetCaching   messageKind = 63
+	kindSetLimit     messageKind = 80
+	kindOfferLimits  messageKind = 81
 )
 
 // decode reads the body of a message of kind k.
@@ -115,6 +117,10 @@ func (k messageKind) decode(d *decoder) message {
 		return resumeTicketMsg{d.vid(), sheep.Ticket(d.u64())}
 	case kindSetCaching:
 		return setCachingMsg{d.vid(), d.bool()}
+	case kindSetLimit:
+		return setLimitMsg{d.string(), d.limit()}
+	case kindOfferLimits:
+		return offerLimitsMsg{d.limits()}
 	case kindLoss:
 		return lossMsg{vid: d.vid(), since: d.u64()}
 	case kindSetDelay:

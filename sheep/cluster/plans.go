@@ -229,6 +229,7 @@ func (m doneMsg) apply(s *state, from *member, _ *Entry, fx *effects) error {
 			return err
 		}
 	}
+	limited := s.limitedNames(m.changes)
 	for _, c := range m.changes {
 		if c.Drop {
 			s.vdis.drop(c.VDI.ID)
@@ -238,6 +239,7 @@ func (m doneMsg) apply(s *state, from *member, _ *Entry, fx *effects) error {
 	}
 	s.vdis.moveLocks(m.changes)
 	s.vdis.moveLosses(m.changes)
+	s.dropUnusedLimits(limited, fx)
 	if s.uncached.follow(&s.vdis, m.changes) {
 		fx.view = true
 	}

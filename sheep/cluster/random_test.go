@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+	"time"
 
 	"sheepdog/sheep"
 )
@@ -171,7 +172,7 @@ func (g *generator) message(s *state, m *member) message {
 	if s.quieting && g.rng.IntN(3) == 0 {
 		return quietMsg{}
 	}
-	switch g.rng.IntN(25) {
+	switch g.rng.IntN(26) {
 	case 0:
 		if s.epoch == 0 || g.rng.IntN(20) == 0 {
 			return formatMsg{Settings{Ctime: g.index, Copies: 2, BlockShift: 22, Flags: FlagAutoVNode | FlagLocks, Store: "tree"}}
@@ -218,6 +219,8 @@ func (g *generator) message(s *state, m *member) message {
 		return endSessionMsg{g.rng.Uint64N(3)}
 	case 23:
 		return setDeadlineMsg{sheep.VDIID(g.rng.IntN(6)), int64(g.rng.IntN(4)) - 1}
+	case 24:
+		return setLimitMsg{v.Name, sheep.Limit{IOPS: g.rng.Uint64N(3), Burst: time.Second * time.Duration(g.rng.IntN(2))}}
 	}
 	return contributeMsg{[]KnownVDI{{v, sheep.Epoch(g.rng.IntN(5))}}}
 }

@@ -14,7 +14,8 @@ import (
 // versions. Version 2 added deadlines and lock holders. Version 3 added state.moved.
 // Version 4 added store ids, quiet gateways and tenures.
 // Version 5 added the tickets and switches of object caches.
-const stateVersion = 5
+// Version 6 added the limits of disks.
+const stateVersion = 6
 
 // marshal encodes the state for restoreState. Equal states give equal bytes.
 func (s *state) marshal() []byte {
@@ -27,6 +28,7 @@ func (s *state) marshal() []byte {
 	b = appendHealing(b, s.healing)
 	b = appendDeadlines(b, s.deadlines)
 	b = appendList(b, s.uncached, appendVID)
+	b = s.limits.Append(b)
 	b = appendSettings(b, s.settings)
 	b = le.AppendUint32(b, uint32(s.epoch))
 	b = le.AppendUint64(b, uint64(s.epochTime))
@@ -76,6 +78,9 @@ func restoreState(b []byte) (*state, error) {
 		for range d.count(4) {
 			s.uncached.set(d.vid(), true)
 		}
+	}
+	if d.version >= 6 {
+		s.limits = d.limits()
 	}
 	s.settings = d.settings()
 	s.epoch = sheep.Epoch(d.u32())

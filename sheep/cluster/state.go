@@ -35,6 +35,7 @@ type state struct {
 	healing     healing
 	deadlines   deadlines
 	uncached    uncached
+	limits      Limits
 	members     []*member // in the order of their joins
 	waiting     []Entry   // joins that wait for the end of a cluster that shuts down
 	vdis        vdiTable

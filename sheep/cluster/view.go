@@ -76,6 +76,7 @@ type View struct {
 	VDIDeadlines map[sheep.VDIID]time.Duration // of the VDIs that have one of their own
 
 	Uncached []sheep.VDIID // ascending; object caches must leave these VDIs alone
+	Limits   Limits
 
 	ForcedEpoch sheep.Epoch // members of older epochs that are missing were given up
 	HealedEpoch sheep.Epoch // the newest epoch that all its members were complete for

@@ -22,7 +22,10 @@ type device struct {
 	writer *blockdev.Disk // the view for writes, made once to keep them free of allocations
 }
 
-var _ nbd.Acker = (*device)(nil)
+var (
+	_ nbd.Acker     = (*device)(nil)
+	_ nbd.Throttler = (*device)(nil)
+)
 
 // view returns the disk for a request of n bytes that is dropped if the client goes first.
 func (d *device) view(n uint64, claim sheep.Claim) *blockdev.Disk {
@@ -71,6 +74,18 @@ func extentState(x blockdev.Extent) nbd.ExtentState {
 }
 
 func (d *device) Flush(ctx context.Context) error { return withErrno(d.disk.Flush(ctx)) }
+
+// Limited implements nbd.Throttler.
+func (d *device) Limited() bool {
+	s := d.disk.Session
+	return s.host.limiter.Limited(s.sel.Name)
+}
+
+// Throttle implements nbd.Throttler.
+func (d *device) Throttle(ctx context.Context, n uint32) error {
+	s := d.disk.Session
+	return s.host.limiter.Wait(ctx, s.sel.Name, n)
+}
 
 // Acked implements nbd.Acker. The client has received the write loss err, so later flushes
 // need not report it.

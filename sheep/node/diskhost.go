@@ -11,6 +11,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/qos"
 	"sheepdog/sheep/vdi"
 )
 
@@ -22,6 +23,7 @@ type diskHost struct {
 	ops     *vdi.Operations
 	gateway *gateway.Gateway
 	cluster *cluster.Cluster
+	limiter *qos.Limiter
 	caller  *sheep.Caller // nil for the node itself
 }
 

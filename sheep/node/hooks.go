@@ -18,6 +18,7 @@ func (n *node) Install(v *cluster.View, epochChanged bool) error {
 	if err := n.installer.Install(v, epochChanged); err != nil {
 		return err
 	}
+	n.saveLimits(v)
 	n.forgetDeparted(v)
 	n.view = v
 	if epochChanged {
@@ -50,6 +51,7 @@ func (n *node) forgetDeparted(v *cluster.View) {
 // Format implements cluster.Hooks: it wipes the store.
 func (n *node) Format(s cluster.Settings) error {
 	n.log.Warn("formatting the store", "copies", s.Copies, "store", s.Store)
+	n.savedLimits = cluster.Limits{}
 	return n.installer.Format(s, n.self.Space)
 }
 

@@ -21,6 +21,7 @@ import (
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/placement"
 	"sheepdog/sheep/proto"
+	"sheepdog/sheep/qos"
 	"sheepdog/sheep/replica"
 	"sheepdog/sheep/scrub"
 	"sheepdog/sheep/server"
@@ -60,14 +61,16 @@ type node struct {
 	cache    *cache.Cache // nil if the node has none
 	fanout   *fanout.Fanout
 	requests *inflight.Table
+	limiter  *qos.Limiter
 	ops      *vdi.Operations
 	disks    *diskHost
 	server   *server.Server
 	pools    pools
 	weights  *weights
 
-	view      *cluster.View // the last installed; of the apply goroutine
-	installer Installer     // of the apply goroutine
+	view        *cluster.View  // the last installed; of the apply goroutine
+	installer   Installer      // of the apply goroutine
+	savedLimits cluster.Limits // as the store has them; of the apply goroutine
 
 	stopped   chan struct{} // closed when the cluster wants this node to stop
 	once      sync.Once
@@ -130,6 +133,10 @@ func newNode(cfg Config, st *store.Store) (*node, error) {
 	history, err := readHistory(st, n.log)
 	if err != nil {
 		return nil, err
+	}
+	if history.Epoch != 0 {
+		history.Limits = n.readLimits()
+		n.savedLimits = history.Limits
 	}
 	driver, err := cfg.Driver(st.MakeRoom)
 	if err != nil {
@@ -199,7 +206,8 @@ func (n *node) build() error {
 	n.requests = inflight.NewTable(inflight.Config{
 		Deadline: func(id sheep.VDIID) time.Duration { return n.cluster.View().DeadlineOf(id) }, Log: n.log,
 	})
-	n.disks = &diskHost{Guard: guard, front: n.requests.Track(guard), ops: n.ops, gateway: n.gateway, cluster: n.cluster}
+	n.limiter = qos.New(n.cluster, client.NewPeers(n.pools.urgent), func(string, time.Duration) {})
+	n.disks = &diskHost{Guard: guard, front: n.requests.Track(guard), ops: n.ops, gateway: n.gateway, cluster: n.cluster, limiter: n.limiter}
 	if n.cfg.Attach != nil {
 		n.cfg.Attach(Parts{Host: n.disks, Fanout: n.fanout, Replica: n.replica, Store: n.store, Recovery: n.recovery, Cluster: n.cluster})
 	}
@@ -207,7 +215,7 @@ func (n *node) build() error {
 		Guard: guard, OwnerGuard: guard, Requests: n.requests, Operations: n.ops, Attributes: n.ops, Cluster: n.cluster,
 		Store: n.store, Replica: n.replica, Copies: n.replica, Changes: n.replica, Recovery: n.recovery, Strips: n.strips,
 		Owner:  func(from sheep.Incarnation) server.Owner { return n.gateway.Owned(from) },
-		Settle: n.gateway.Settle, ControlCache: n.controlCache, PeerEpoch: n.peerEpoch,
+		Settle: n.gateway.Settle, ControlCache: n.controlCache, PeerEpoch: n.peerEpoch, Limiter: n.limiter,
 		Reports: n.reports(), Recreate: n.recreate, Trash: trashView{n.store, n.strips}, Reweight: n.weights.measure,
 		Hello: hello, Dir: n.cfg.Dir, Locks: n.cfg.Locks, FixedVNodes: n.cfg.VNodes != 0, Kill: func() { n.stop(sheep.ErrKilled) },
 		Level: n.cfg.LogLevel, Log: n.log,

@@ -25,6 +25,7 @@ func (n *node) reports() report.Table {
 	report.Add(t, whileServing(n, n.space))
 	report.Add(t, whileServing(n, n.scrubState))
 	report.Add(t, whileServing(n, n.vdis))
+	report.Add(t, whileServing(n, n.limits))
 	return t
 }
 

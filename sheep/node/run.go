@@ -75,6 +75,7 @@ func (n *node) run(ctx context.Context, listeners []net.Listener, nbd nbdService
 	case <-ctx.Done():
 	case <-n.stopped:
 	}
+	n.limiter.Lift()
 	stopExporting()
 	if !n.hasFailed() {
 		n.endService(&exports)

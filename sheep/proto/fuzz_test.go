@@ -146,6 +146,8 @@ func FuzzBodies(f *testing.F) {
 	f.Fuzz(func(t *testing.T, in []byte) {
 		var b [32]byte
 		copy(b[:], in)
+		checkBody(t, b, proto.DecodeLimitBody, pad(24, 8))
+		checkBody(t, b, proto.DecodeTokensBody, pad(8, 24))
 		checkBody(t, b, proto.DecodeObjectBody, truth(19, 1), pad(28, 4))
 		checkBody(t, b, proto.DecodeVDIBody, pad(24, 8))
 		checkBody(t, b, proto.DecodeClusterBody, pad(0, 8), pad(29, 3))

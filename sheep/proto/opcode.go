@@ -103,6 +103,7 @@ const (
 	OpSetLocks    Opcode = 0xFC // data: 1 if disks are to be locked, 0 if not, 4 bytes
 
 	OpControlCache Opcode = 0xFD // CacheBody
+	OpSetLimit     Opcode = 0xEE // LimitBody; data: name
 )
 
 // Our own opcodes between daemons: never renumber.
@@ -118,6 +119,7 @@ const (
 	OpPeerDigest  Opcode = 0xD8 // reply: SHA-1 of the whole stored object, 20 bytes
 	OpPeerKeep    Opcode = 0xE0 // PeerBody: ID; the first Size bytes of the copy are put into the trash, too
 	OpPeerStrip   Opcode = 0xEA // StripRequest
+	OpTakeTokens  Opcode = 0xEF // TokensBody; data: name; reply: PeerReply.Clock is the delay until the tokens are valid
 
 	OpOwnerRead   Opcode = 0xE1
 	OpOwnerWrite  Opcode = 0xE2
@@ -259,6 +261,7 @@ var ops = [256]opInfo{
 	OpSetLocks:    {"SET_LOCKS", ClassInternal, ScopeCluster, false, true},
 
 	OpControlCache: {"CONTROL_CACHE", ClassInternal, ScopeLocal, false, false},
+	OpSetLimit:     {"SET_LIMIT", ClassInternal, ScopeCluster, false, true},
 
 	OpHello:       {"HELLO", ClassPeer, ScopeLocal, true, true},
 	OpPeerRead:    {"PEER_READ", ClassPeer, ScopePeer, false, false},
@@ -272,6 +275,7 @@ var ops = [256]opInfo{
 	OpPeerRecall:  {"PEER_RECALL", ClassPeer, ScopePeer, false, false},
 	OpPeerKeep:    {"PEER_KEEP", ClassPeer, ScopePeer, false, false},
 	OpPeerStrip:   {"PEER_STRIP", ClassPeer, ScopePeer, false, true},
+	OpTakeTokens:  {"TAKE_TOKENS", ClassPeer, ScopePeer, false, false},
 
 	OpOwnerRead:   {"OWNER_READ", ClassOwner, ScopeGateway, false, false},
 	OpOwnerWrite:  {"OWNER_WRITE", ClassOwner, ScopeGateway, false, false},

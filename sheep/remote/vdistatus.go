@@ -30,3 +30,10 @@ func (c *Cluster) SetDeadline(ctx context.Context, vdi sheep.VDIID, d time.Durat
 	_, _, err := c.Do(ctx, Request{Op: proto.OpSetDeadline, Data: proto.DeadlineOrder{VDI: vdi, Deadline: d}.Append(nil)})
 	return err
 }
+
+// SetLimit sets the I/O limit of a disk, or removes it if limit is zero. The error matches
+// sheep.ErrNoVDI for an unknown name, and sheep.ErrInvalid for a limit out of bounds.
+func (c *Cluster) SetLimit(ctx context.Context, name string, limit sheep.Limit) error {
+	_, _, err := c.Do(ctx, Request{Op: proto.OpSetLimit, Body: proto.LimitBody(limit).Body(), Data: proto.AppendName(nil, name)})
+	return err
+}

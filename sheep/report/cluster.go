@@ -31,6 +31,11 @@ type VDIs struct {
 
 func (VDIs) name() string { return "vdis" }
 
+// Limits reports the I/O limits by the names of their disks.
+type Limits map[string]sheep.Limit
+
+func (Limits) name() string { return "limits" }
+
 // A VDIStatus says who uses a VDI.
 type VDIStatus struct {
 	VDI        sheep.VDIID      `json:"vdi"`

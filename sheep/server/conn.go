@@ -50,6 +50,7 @@ type conn struct {
 	stop      chan struct{} // closed when the server stops reading
 	active    atomic.Bool   // it has sent a request lately, or is new
 	halted    sync.Once
+	retaking  sync.Mutex // held by the throttled request that waits for memory
 
 	corked bool        // the reading goroutine's
 	batch  int         // the reading goroutine's; requests since the last Uncork
@@ -272,6 +273,11 @@ func (c *conn) leave(n int64) {
 	c.bytes -= n
 	c.count--
 	c.mu.Unlock()
+	c.wake()
+}
+
+// wake tells the reading goroutine that the connection holds less.
+func (c *conn) wake() {
 	select {
 	case c.freed <- struct{}{}:
 	default:

@@ -39,6 +39,7 @@ type Parts struct {
 	Reports    report.Table
 	Requests   *inflight.Table // tracks the requests for objects; nil makes a table without deadlines
 	Trash      Trash           // nil if there is none
+	Limiter    Limiter         // nil if no limit applies
 
 	// Recreate recreates an unreadable object as a copy of from, or with zeroes if from
 	// is 0.

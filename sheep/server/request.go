@@ -49,10 +49,15 @@ func (r *Request) reserve(n int) {
 	if b := c.server.budgets[r.plan.Class]; !b.TryTake(int64(n), nil) {
 		b.Take(int64(n), nil, nil)
 	}
-	r.cost += int64(n)
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.bytes += int64(n)
+	r.account(int64(n))
+}
+
+// account adds n to the bytes that r and its connection hold.
+func (r *Request) account(n int64) {
+	r.cost += n
+	r.conn.mu.Lock()
+	defer r.conn.mu.Unlock()
+	r.conn.bytes += n
 }
 
 // Reply answers the request. The server fills in opcode, sequence number, epoch and

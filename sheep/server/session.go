@@ -17,8 +17,9 @@ type Session struct {
 	peer  atomic.Pointer[peer] // who is at the other end, once it has said so
 	claim atomic.Pointer[cluster.Claim]
 
-	began    time.Time   // set once
-	emptying atomic.Bool // see emptiesDisk
+	began    time.Time     // set once
+	emptying atomic.Bool   // see emptiesDisk
+	head     atomic.Uint32 // see diskOf
 
 	creations creations
 

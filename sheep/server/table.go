@@ -100,6 +100,7 @@ func operations() [256]operation {
 		proto.OpGetReport:    slow((*Daemon).getReport, proto.MaxReport),
 		proto.OpSetDeadline:  order((*Daemon).setDeadline, proto.DeadlineOrderSize),
 		proto.OpSetLocks:     order((*Daemon).setLocks, 4),
+		proto.OpSetLimit:     order((*Daemon).setLimit, proto.LabelSize),
 		proto.OpControlCache: order((*Daemon).controlCache, 0),
 		proto.OpSnapshotVDI:  {run: (*Daemon).snapshotVDI, min: 2 * proto.LabelSize, max: 2 * proto.LabelSize, lasting: true},
 		proto.OpGetRecovery:  quick((*Daemon).getRecovery, proto.ThrottleSize),
@@ -155,6 +156,7 @@ func ownOperations(t *[256]operation) {
 	t[proto.OpPeerRecall] = urgent(operation{run: (*Daemon).peerRecall})
 	t[proto.OpPeerDigest] = urgent(operation{run: (*Daemon).peerDigest, room: 20})
 	t[proto.OpPeerStrip] = urgent(operation{run: (*Daemon).peerStrip, max: maxIO, lasting: true, plan: planPeerStrip})
+	t[proto.OpTakeTokens] = urgent(operation{run: (*Daemon).takeTokens, max: proto.LabelSize, inline: true})
 
 	t[proto.OpOwnerRead] = owner(operation{run: (*Daemon).ownerRead, plan: planOwnerRead})
 	t[proto.OpOwnerWrite] = owner(operation{run: (*Daemon).ownerWrite, max: maxIO + proto.COWPrefixSize, lasting: true})

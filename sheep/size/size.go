@@ -129,3 +129,11 @@ func Human(n uint64) string {
 
 // Raw prints n for scripts: plain bytes.
 func Raw(n uint64) string { return strconv.FormatUint(n, 10) }
+
+// Rate formats n bytes a second for people.
+func Rate(n uint64) string {
+	if n < 1<<20 {
+		return fmt.Sprintf("%.0f KB/s", float64(n)/(1<<10))
+	}
+	return Human(n) + "/s"
+}

@@ -34,7 +34,7 @@ func (s *Store) format(cfg proto.StoreConfig) error {
 	if err := s.empty(epochDir); err != nil {
 		return err
 	}
-	if err := s.removeFiles(completeFile, scrubFile); err != nil {
+	if err := s.removeFiles(completeFile, scrubFile, limitsFile); err != nil {
 		return err
 	}
 	s.latest, s.state = 0, copyState{}

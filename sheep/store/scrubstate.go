@@ -22,15 +22,18 @@ func (r *Records) ScrubState() ([]byte, error) {
 }
 
 // SetScrubState keeps b, durably.
-func (r *Records) SetScrubState(b []byte) error {
+func (r *Records) SetScrubState(b []byte) error { return r.keep(scrubFile, b) }
+
+// keep replaces a file that the store does not interpret.
+func (r *Records) keep(name string, b []byte) error {
 	if err := r.enter(); err != nil {
 		return err
 	}
 	defer r.leave()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if err := r.replaceFile(scrubFile, b); err != nil {
-		return fmt.Errorf("state of the scrub: %w", err)
+	if err := r.replaceFile(name, b); err != nil {
+		return fmt.Errorf("write the file %s: %w", name, err)
 	}
 	return nil
 }

@@ -41,6 +41,7 @@ type options struct {
 
 	farm      farmSettings
 	benchmark benchmarkSettings
+	limit     limitSettings
 	release   string // that wrote the file to upgrade
 }
 

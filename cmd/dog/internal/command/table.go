@@ -70,6 +70,7 @@ func vdiCommands() []command {
 		{name: "tree", about: "show the ancestry of images as a tree", options: "aphT", run: vdiTree},
 		{name: "graph", about: "print the ancestry of images for Graphviz", options: "aphT", run: vdiGraph},
 		{name: "deadline", about: "show or set how long clients of an image wait for a request", options: "saphT", args: "<vdiname> [<seconds> | forever | cluster]", needs: 1, max: 2, run: vdiDeadline},
+		{name: "limit", about: "show or set the IOPS and the bandwidth that an image may use", options: "aprhT", json: true, long: limitOptions(), args: "[vdiname]", max: 1, run: vdiLimit},
 		{name: "object", about: "show the objects of an image", options: "isafphvT", json: true, args: "<vdiname>", words: []word{
 			{name: "location", about: "show which nodes have an object", nodes: true, needs: 1, max: 1, run: vdiObjectLocation},
 			{name: "map", about: "show which objects are allocated", needs: 1, max: 1, run: vdiObjectMap},

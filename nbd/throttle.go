@@ -1,0 +1,79 @@
+package nbd
+
+import "context"
+
+// A Throttler is a Device that may limit the rate of reads, writes, trims and zeroings.
+//
+// The server delays a read before it runs. It runs a change at once and delays the reply,
+// because a change that waited could be overtaken by its own repetition elsewhere. A
+// delayed request holds no memory of the budget, so it takes nothing from other clients.
+type Throttler interface {
+	// Limited reports whether the device has a limit now. It must not wait.
+	Limited() bool
+
+	// Throttle returns when the limit allows a request with n bytes of data. It fails only
+	// with the cause of ctx. The owner of the server ends these waits before a drain.
+	Throttle(ctx context.Context, n uint32) error
+}
+
+// maxThrottled bounds the delayed requests of a connection.
+const maxThrottled = 1024
+
+// enterThrottled reports whether the request is subject to a limit. If so, it has taken a
+// slot of c.throttled, and the caller frees that.
+func (c *conn) enterThrottled(h header) bool {
+	counts := h.cmd == cmdRead || h.cmd == cmdWrite || h.cmd == cmdTrim || h.cmd == cmdWriteZeroes
+	if c.throttler == nil || !counts || !c.throttler.Limited() {
+		return false
+	}
+	c.flush()
+	if len(c.throttled) == maxThrottled {
+		defer c.watchClient()()
+	}
+	c.throttled <- struct{}{}
+	return true
+}
+
+// runThrottled carries out a request under the limit and answers it. It has a goroutine of
+// its own: requests that queued for a worker would hold the memory that it waits for.
+func (r *request) runThrottled() {
+	c := r.c
+	defer func() { <-c.throttled }()
+	if r.cmd != cmdRead {
+		r.run()
+	}
+	if r.awaitLimit() && r.cmd == cmdRead {
+		r.run()
+	}
+	r.send()
+}
+
+// awaitLimit waits without memory, and then takes what the reply needs. It returns false
+// if the client has gone.
+func (r *request) awaitLimit() bool {
+	c, present, need := r.c, r.c.client.short, int64(minCost)
+	if r.cmd == cmdRead {
+		need = r.cost
+	}
+	c.unreserve(r.cost)
+	r.cost = 0
+	if c.throttler.Throttle(present, r.dataBytes()) != nil {
+		return false
+	}
+	c.retaking.Lock() // the budget must see one request's bytes before it admits the next
+	defer c.retaking.Unlock()
+	if !c.srv.budget.TryTake(need, c) && !c.srv.budget.Take(need, c, present.Done()) {
+		return false
+	}
+	c.held.Add(need)
+	r.cost = need
+	return true
+}
+
+// dataBytes returns how many bytes a checked request reads or writes.
+func (h header) dataBytes() uint32 {
+	if h.cmd == cmdRead || h.cmd == cmdWrite {
+		return uint32(h.length)
+	}
+	return 0
+}
