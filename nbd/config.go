@@ -37,8 +37,8 @@ type Config struct {
 	HandshakeTimeout time.Duration
 
 	// StallTimeout is how long a client may make no progress within a reply or a payload
-	// (60 s). Then it is cut off. Within a payload it has only two seconds if it holds
-	// over a sixteenth of MaxInFlight while others wait.
+	// (60 s). Then it is cut off. While others wait for memory it has less time: see
+	// wire.Watchdog.
 	StallTimeout time.Duration
 
 	// DrainTimeout is how long requests in flight and flushes may take when the

@@ -38,7 +38,8 @@ type conn struct {
 	flags  uint16
 	out    *wire.Writer
 	held   atomic.Int64 // bytes taken out of the budget
-	closed atomic.Bool  // out has closed the socket
+	ended  atomic.Int64 // bytes given back to it
+	closed atomic.Bool  // the server has closed the socket
 
 	tasks   chan *request
 	workers sync.WaitGroup

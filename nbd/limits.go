@@ -1,8 +1,6 @@
 package nbd
 
 import (
-	"errors"
-	"os"
 	"time"
 )
 
@@ -25,13 +23,8 @@ func (s *source) Read(p []byte) (int, error) {
 		return c.nc.Read(p)
 	}
 	s.limited = true
-	for left := c.srv.cfg.StallTimeout; ; left -= pollInterval {
-		c.limitRead(time.Now().Add(min(pollInterval, left)))
-		n, err := c.nc.Read(p)
-		if n > 0 || !errors.Is(err, os.ErrDeadlineExceeded) || left <= pollInterval || c.hoards() {
-			return n, err
-		}
-	}
+	c.limitRead(time.Now().Add(c.srv.cfg.StallTimeout))
+	return c.nc.Read(p)
 }
 
 func (s *source) beginPayload() { s.inPayload = true }
@@ -43,10 +36,21 @@ func (s *source) endPayload() {
 	s.inPayload, s.limited = false, false
 }
 
-// hoards reports whether the connection holds much memory while requests wait for some.
-func (c *conn) hoards() bool {
-	return c.Held() > c.srv.budget.Size/16 && c.srv.budget.Contended()
+// evictStalled closes the connection for the server's wire.Watchdog.
+func (c *conn) evictStalled() {
+	c.log.Warn("a stalled nbd client is cut off, because others wait for its memory", "bytes", c.Held())
+	c.closing()
+	c.raw.Close()
 }
+
+// closing gives the client up, before it can notice and go on elsewhere.
+func (c *conn) closing() {
+	c.closed.Store(true)
+	c.gone(errGone)
+}
+
+// Completed implements wire.Holder.
+func (c *conn) Completed() int64 { return c.ended.Load() }
 
 // Held implements wire.Holder.
 func (c *conn) Held() int64 { return c.held.Load() }
@@ -64,5 +68,6 @@ func (c *conn) reserve(n int64) {
 
 func (c *conn) unreserve(n int64) {
 	c.held.Add(-n)
+	c.ended.Add(n)
 	c.srv.budget.Put(n)
 }

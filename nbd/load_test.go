@@ -196,3 +196,27 @@ func TestSilentWritersGiveWay(t *testing.T) {
 		}
 	})
 }
+
+// TestManySmallStallsGiveWay has each stalled client hold little, and all of them the
+// whole budget.
+func TestManySmallStallsGiveWay(t *testing.T) {
+	for _, stalled := range [][]byte{request(cmdWrite, 0, 0, 0, 128<<10), request(cmdRead, 0, 0, 0, 128<<10)} {
+		synctest.Test(t, func(t *testing.T) {
+			l := newPipes()
+			serveAt(t, exports{"a": newMemory(4 << 20)}, nbd.Config{MaxRequest: 1 << 20, MaxInFlight: 4 << 20}, l)
+			for range 30 {
+				hog := l.dial(t)
+				hog.choose("a")
+				hog.Write(stalled)
+			}
+			synctest.Wait()
+			c := l.dial(t)
+			c.choose("a")
+			start := time.Now()
+			c.request(cmdWrite, 0, 2, 1<<20, make([]byte, 1<<20))
+			if no := c.simple(2); no != 0 || time.Since(start) > 3*time.Second {
+				t.Errorf("a large write answers %d after %v", no, time.Since(start))
+			}
+		})
+	}
+}

@@ -32,6 +32,7 @@ type Server struct {
 func NewServer(exports Exports, cfg Config) *Server {
 	s := &Server{exports: exports, cfg: cfg.withDefaults(), conns: map[*conn]struct{}{}}
 	s.budget.Size, s.budget.PerHolder = s.cfg.MaxInFlight, s.cfg.MaxInFlightConn
+	s.budget.Watchdog = new(wire.Watchdog)
 	s.requests.New = func() any { return newRequest() }
 	return s
 }

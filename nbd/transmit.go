@@ -29,10 +29,8 @@ const (
 // transmit answers requests until the client leaves or the server ends. It
 // closes the device.
 func (c *conn) transmit() error {
-	c.out = wire.NewWriter(c.nc, wire.WriterConfig{StallTimeout: c.srv.cfg.StallTimeout, LendFrom: lendFrom, Closing: func() {
-		c.closed.Store(true)
-		c.gone(errGone) // before the client can notice and go on elsewhere
-	}})
+	c.out = wire.NewWriter(c.nc, wire.WriterConfig{StallTimeout: c.srv.cfg.StallTimeout, LendFrom: lendFrom, Closing: c.closing})
+	defer c.srv.budget.Watchdog.Watch(c, c.in, c.out, c.evictStalled)()
 	c.tasks = make(chan *request, maxWorkers)
 	c.throttler, _ = c.dev.(Throttler)
 	c.throttled = make(chan struct{}, maxThrottled)

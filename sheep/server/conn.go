@@ -50,7 +50,8 @@ type conn struct {
 	stop      chan struct{} // closed when the server stops reading
 	active    atomic.Bool   // it has sent a request lately, or is new
 	halted    sync.Once
-	retaking  sync.Mutex // held by the throttled request that waits for memory
+	retaking  sync.Mutex  // held by the throttled request that waits for memory
+	evicted   atomic.Bool // its buffered requests are dropped
 
 	corked bool        // the reading goroutine's
 	batch  int         // the reading goroutine's; requests since the last Uncork
@@ -59,6 +60,7 @@ type conn struct {
 
 	mu    sync.Mutex
 	bytes int64         // guarded by mu; held by requests not yet answered
+	ended int64         // guarded by mu; bytes of all requests that have ended
 	count int           // guarded by mu; of those requests
 	freed chan struct{} // signalled when a request has ended
 }
@@ -74,7 +76,8 @@ func newConn(s *Server, nc net.Conn) *conn {
 	}
 	c.active.Store(true)
 	c.session.began = time.Now()
-	c.w = wire.NewWriter(nc, wire.WriterConfig{StallTimeout: s.cfg.StallTimeout, GiveUp: s.anyShort})
+	c.w = wire.NewWriter(nc, wire.WriterConfig{})
+	c.r = wire.NewReader(nc, &s.buffers)
 	c.work, c.abort = context.WithCancelCause(s.work)
 	c.reads, c.stopReads = context.WithCancelCause(c.work)
 	c.present, c.gone = context.WithCancelCause(c.work)
@@ -102,7 +105,7 @@ func clientAddr(nc net.Conn) string {
 func (c *conn) serve() {
 	defer close(c.done)
 	defer c.abort(errGone)
-	c.r = wire.NewReader(c.nc, &c.server.buffers)
+	defer c.server.watchdog.Watch(c, c.r, c.w, c.evictStalled)()
 	err := c.readAll()
 	c.r.Close()
 	c.uncork()
@@ -112,7 +115,7 @@ func (c *conn) serve() {
 	}
 	timeout := time.Duration(0)
 	if errors.Is(err, io.EOF) || c.stopped() { // it may still read answers
-		timeout = c.server.cfg.StallTimeout
+		timeout = c.server.cfg.Linger
 	}
 	timer := time.AfterFunc(timeout, func() { c.stopReads(errGone) })
 	defer timer.Stop()
@@ -131,6 +134,9 @@ func (c *conn) serve() {
 // readAll returns when no further request can be read.
 func (c *conn) readAll() error {
 	for {
+		if c.evicted.Load() {
+			return errGone
+		}
 		if c.r.Buffered() < proto.HeaderSize || c.batch >= batchLimit {
 			c.uncork()
 		}
@@ -256,6 +262,13 @@ func (c *conn) Held() int64 {
 	return c.bytes
 }
 
+// Completed implements wire.Holder.
+func (c *conn) Completed() int64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.ended
+}
+
 // fits reports whether the connection may hold n more bytes. An idle connection admits a
 // request of any size. A true result stays valid, because only the reading goroutine
 // admits requests. ConnRequests does not apply to other nodes, whose requests may wait for
@@ -271,6 +284,7 @@ func (c *conn) fits(n int64) bool {
 func (c *conn) leave(n int64) {
 	c.mu.Lock()
 	c.bytes -= n
+	c.ended += n
 	c.count--
 	c.mu.Unlock()
 	c.wake()

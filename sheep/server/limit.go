@@ -17,7 +17,7 @@ func (s *Server) admit(c *conn) bool {
 	if clients >= s.cfg.Conns {
 		if quiet := s.quietest(); quiet != nil {
 			s.log.Debug("an idle client is evicted for a new one", "client", quiet.nc.RemoteAddr())
-			quiet.cut()
+			quiet.evict()
 			delete(s.conns, quiet)
 		} else if clients >= 2*s.cfg.Conns {
 			return false
@@ -41,21 +41,43 @@ func (s *Server) countClients() (n int) {
 	return n
 }
 
-// quietest returns a client connection without requests in flight, or nil. It approximates
-// the least recently used one with the second-chance algorithm. The caller holds s.mu.
+// quietest returns a client connection that only waits for its client, or nil.
+// It approximates the least recently used one with the second-chance algorithm. The
+// caller holds s.mu.
 func (s *Server) quietest() *conn {
 	var idle *conn
 	for c := range s.conns {
-		if c.session.peer.Load() != nil || !c.empty() {
+		if c.session.peer.Load() != nil || !c.awaitsClient() {
 			continue
 		}
 		if !c.active.Load() {
 			return c
 		}
-		idle = c
+		if idle == nil || c.empty() {
+			idle = c
+		}
 	}
 	for c := range s.conns {
 		c.active.Store(false)
 	}
 	return idle
+}
+
+// awaitsClient reports whether the connection is idle, or waits for the client within a
+// payload or an answer.
+func (c *conn) awaitsClient() bool { return c.empty() || c.r.Blocked() || c.w.Blocked() }
+
+// evict closes the connection, and drops its requests that have not begun. It does not
+// wait.
+func (c *conn) evict() {
+	c.evicted.Store(true)
+	c.gone(errGone) // before the client can notice and go on elsewhere
+	c.cut()
+	c.stopReads(errGone)
+	c.halt()
+}
+
+func (c *conn) evictStalled() {
+	c.server.log.Warn("a stalled client is cut off, because others wait for its memory", "client", clientAddr(c.nc), "bytes", c.Held())
+	c.evict()
 }

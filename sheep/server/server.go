@@ -72,7 +72,7 @@ type Config struct {
 	Bytes        int64         // that requests of one class may hold in all; 0 means 128 MiB
 	ConnBytes    int64         // that requests of one connection may hold; 0 means 32 MiB
 	ConnRequests int           // of a client in flight on one connection; 0 means 1024
-	StallTimeout time.Duration // with a client that accepts no answers while memory is short; 0 means 30 s
+	Linger       time.Duration // of the reads of a client that has stopped sending; 0 means 30 s
 	Grace        time.Duration // for requests in flight at the end; 0 means 20 s
 }
 
@@ -89,8 +89,8 @@ func (cfg Config) withDefaults() Config {
 	if cfg.ConnRequests == 0 {
 		cfg.ConnRequests = 1024
 	}
-	if cfg.StallTimeout == 0 {
-		cfg.StallTimeout = 30 * time.Second
+	if cfg.Linger == 0 {
+		cfg.Linger = 30 * time.Second
 	}
 	if cfg.Grace == 0 {
 		cfg.Grace = 20 * time.Second
@@ -113,6 +113,7 @@ type Server struct {
 	requests sync.Pool // of *Request
 	workers  workers
 	budgets  [classes]*wire.Budget
+	watchdog wire.Watchdog
 
 	work     context.Context // of requests; outlives Serve's until they are finished
 	stopWork context.CancelCauseFunc
@@ -129,7 +130,7 @@ func New(handler Handler, log *slog.Logger, cfg Config) *Server {
 	s.workers.run = handler.Serve
 	s.work, s.stopWork = context.WithCancelCause(context.Background())
 	for i := range s.budgets {
-		s.budgets[i] = &wire.Budget{Size: s.cfg.Bytes, FIFO: true}
+		s.budgets[i] = &wire.Budget{Size: s.cfg.Bytes, FIFO: !Class(i).open(), Watchdog: &s.watchdog}
 	}
 	return s
 }
@@ -236,14 +237,4 @@ func (s *Server) request() *Request {
 		return r
 	}
 	return new(Request)
-}
-
-// anyShort reports whether any request waits for memory.
-func (s *Server) anyShort() bool {
-	for _, b := range s.budgets {
-		if b.Contended() {
-			return true
-		}
-	}
-	return false
 }

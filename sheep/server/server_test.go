@@ -397,7 +397,7 @@ func TestClientsWhoseRequestsHangLeaveRoomForOthers(t *testing.T) {
 
 func TestAStuckClientIsCutOffWhenOthersWaitForItsMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		dial, stop := serve(t, newHandler(), server.Config{Bytes: 1 << 20, StallTimeout: time.Minute})
+		dial, stop := serve(t, newHandler(), server.Config{Bytes: 1 << 20})
 		defer stop()
 		stuck, other := dial(), dial()
 		defer other.Close()
@@ -473,7 +473,7 @@ func TestAClientThatTakesNoAnswersDoesNotHoldUpTheEnd(t *testing.T) {
 func TestWhenTheClientGoesOnlyReadsAreGivenUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHandler()
-		dial, stop := serve(t, h, server.Config{StallTimeout: time.Minute})
+		dial, stop := serve(t, h, server.Config{Linger: time.Minute})
 		defer stop()
 		conn := dial()
 		send(conn, read(idBlock, 1, 10), read(idLast, 2, 10))

@@ -3,6 +3,14 @@ package wire
 import (
 	"slices"
 	"sync"
+	"time"
+)
+
+// The reserve of a Budget, and the credit of a connection.
+const (
+	reserveShare = 4        // the reserve is 1/4 of the budget
+	creditShare  = 16       // the credit grows by 1/16 of each completed request
+	firstCredit  = 16 << 10 // bytes
 )
 
 // A Budget bounds the memory of the requests of all connections of a server.
@@ -11,6 +19,9 @@ import (
 // gets half, and the next connection still finds room. A request that exceeds these
 // limits is admitted when it is alone.
 //
+// Evicted clients may come back and stall again. So after an eviction the Budget keeps a
+// reserve, which a connection may use only up to the credit that it has earned.
+//
 // Set the fields before the first call. The methods are safe for concurrent use.
 type Budget struct {
 	Size      int64 // bytes
@@ -18,9 +29,13 @@ type Budget struct {
 	// FIFO makes requests queue behind one that exceeds the free bytes, so that small
 	// requests cannot starve a large one.
 	FIFO bool
+	// Watchdog, if set, evicts stalled connections while requests wait. The budgets of one
+	// server share it.
+	Watchdog *Watchdog
 
 	mu      sync.Mutex
 	used    int64    // guarded by mu
+	alert   bool     // guarded by mu; the reserve is kept
 	waiters []waiter // guarded by mu; oldest first
 }
 
@@ -30,6 +45,9 @@ type Holder interface {
 	// Held returns the bytes of the connection's requests. The Budget calls it with its
 	// lock held. The number must drop before the matching Put, which may wake this holder.
 	Held() int64
+
+	// Completed returns the bytes of all requests of the connection that have ended.
+	Completed() int64
 }
 
 type waiter struct {
@@ -51,16 +69,47 @@ func (b *Budget) TryTake(n int64, h Holder) bool {
 
 // Take waits for n bytes for h. It returns false, with nothing taken, if stop is closed first.
 func (b *Budget) Take(n int64, h Holder, stop <-chan struct{}) bool {
+	b.evictStalled(h)
 	ready := make(chan struct{})
 	b.mu.Lock()
 	b.waiters = append(b.waiters, waiter{n, h, ready})
 	b.grant()
 	b.mu.Unlock()
-	select {
-	case <-ready:
-		return true
-	case <-stop:
+	check := time.NewTimer(checkInterval)
+	defer check.Stop()
+	for {
+		select {
+		case <-ready:
+			return true
+		case <-check.C:
+			b.evictStalled(h)
+			check.Reset(checkInterval)
+		case <-stop:
+			b.withdraw(n, ready)
+			return false
+		}
 	}
+}
+
+// evictStalled runs the Watchdog for a waiter.
+func (b *Budget) evictStalled(waiter Holder) {
+	if b.Watchdog == nil {
+		return
+	}
+	victims, alert := b.Watchdog.check(waiter, b.Size)
+	b.mu.Lock()
+	if alert != b.alert {
+		b.alert = alert
+		b.grant()
+	}
+	b.mu.Unlock()
+	for _, c := range victims {
+		c.evict()
+	}
+}
+
+// withdraw ends the wait for n bytes.
+func (b *Budget) withdraw(n int64, ready chan struct{}) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if i := slices.IndexFunc(b.waiters, func(w waiter) bool { return w.ready == ready }); i >= 0 {
@@ -69,7 +118,6 @@ func (b *Budget) Take(n int64, h Holder, stop <-chan struct{}) bool {
 		b.used -= n // granted meanwhile
 	}
 	b.grant()
-	return false
 }
 
 // Put gives n bytes back.
@@ -87,13 +135,6 @@ func (b *Budget) Used() int64 {
 	return b.used
 }
 
-// Contended reports whether a request waits for memory.
-func (b *Budget) Contended() bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return len(b.waiters) > 0
-}
-
 // fits reports whether n bytes are free. The caller holds mu.
 func (b *Budget) fits(n int64) bool { return b.used == 0 || b.used+n <= b.Size }
 
@@ -103,6 +144,9 @@ func (b *Budget) fair(n int64, h Holder) bool {
 		return true
 	}
 	share := b.Size - b.used - n
+	if b.alert && h.Held()+n > firstCredit+h.Completed()/creditShare {
+		share -= b.Size / reserveShare
+	}
 	if b.PerHolder > 0 {
 		share = min(share, b.PerHolder)
 	}

@@ -8,5 +8,6 @@
 //
 // A Reader parses from one buffer, which large payloads bypass. Buffers recycles memory,
 // so that a busy connection allocates nothing. A Writer does not bound its queue; a
-// server admits requests through a Budget.
+// server admits requests through a Budget. A Watchdog takes that memory back from
+// connections that stall.
 package wire

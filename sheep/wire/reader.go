@@ -21,6 +21,7 @@ type Reader struct {
 	raw     syscall.RawConn // of src, or nil
 	try     func(fd uintptr) bool
 	buffers *Buffers
+	meter   meter
 
 	lent *Buffer // may be nil while nothing is buffered
 	r, w int     // lent.B[r:w] is read from src and not yet consumed
@@ -84,6 +85,10 @@ func (r *Reader) Consume(n int) { r.r += n }
 // ReadFull fills p. The part of a large payload that is not yet in the buffer
 // goes straight from the source to p.
 func (r *Reader) ReadFull(p []byte) error {
+	if len(p) > r.Buffered() {
+		r.meter.size.Store(int64(len(p)))
+		defer r.meter.size.Store(0)
+	}
 	large := len(p) >= LargePayload
 	for {
 		if r.Buffered() > 0 {
@@ -95,8 +100,7 @@ func (r *Reader) ReadFull(p []byte) error {
 			return nil
 		}
 		if large {
-			_, err := io.ReadFull(r.src, p)
-			return unexpected(err)
+			return r.readDirect(p)
 		}
 		if err := r.need(1); err != nil {
 			return unexpected(err)
@@ -104,8 +108,27 @@ func (r *Reader) ReadFull(p []byte) error {
 	}
 }
 
+// readDirect fills p from the source.
+func (r *Reader) readDirect(p []byte) error {
+	for len(p) > 0 {
+		n, err := io.ReadAtLeast(r.src, p, 1)
+		if err != nil {
+			return unexpected(err)
+		}
+		r.meter.moved.Add(int64(n))
+		p = p[n:]
+	}
+	return nil
+}
+
+// Blocked reports whether ReadFull or Skip waits for the other side. Any goroutine may
+// call it.
+func (r *Reader) Blocked() bool { return r.meter.size.Load() > 0 }
+
 // Skip reads n bytes and forgets them.
 func (r *Reader) Skip(n int64) error {
+	r.meter.size.Store(n)
+	defer r.meter.size.Store(0)
 	for n > 0 {
 		if err := r.need(1); err != nil {
 			return unexpected(err)
@@ -129,6 +152,7 @@ func (r *Reader) need(n int) error {
 	for idle := 0; r.w-r.r < n; {
 		k, err := r.fill()
 		r.w += k
+		r.meter.moved.Add(int64(k))
 		if r.w-r.r >= n {
 			return nil
 		}

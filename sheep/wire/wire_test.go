@@ -192,14 +192,10 @@ func TestCloseTellsEverySenderOnceWhileTheSocketIsStuck(t *testing.T) {
 	})
 }
 
-func TestAStuckReaderIsGivenUpOnlyWhenAsked(t *testing.T) {
+func TestAStuckReaderIsGivenUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		out, _ := net.Pipe()
-		var asked atomic.Int32
-		w := wire.NewWriter(out, wire.WriterConfig{
-			StallTimeout: time.Minute,
-			GiveUp:       func() bool { return asked.Add(1) == 3 },
-		})
+		w := wire.NewWriter(out, wire.WriterConfig{StallTimeout: 3 * time.Minute})
 		var told counter
 		begin := time.Now()
 		w.Append([]byte("head"), &told)

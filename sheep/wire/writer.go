@@ -16,7 +16,7 @@ import (
 const (
 	corkLimit   = 128 << 10 // a corked Writer writes all the same when this much has gathered
 	keepBatch   = 256 << 10 // larger batch memory is not kept
-	tlsWrite    = 256 << 10 // most bytes under one deadline: TLS cannot go on after a timeout
+	slowWrite   = 256 << 10 // most bytes of a write that waits, so that its progress shows
 	roundsInRow = 4         // batches that one caller writes before a goroutine takes over
 )
 
@@ -32,13 +32,9 @@ type Sent interface {
 
 // WriterConfig holds the rarely needed choices of a Writer.
 type WriterConfig struct {
-	// StallTimeout is how long the other side may accept nothing before GiveUp is
-	// asked; zero means for ever.
+	// StallTimeout is how long the other side may accept nothing before the Writer fails.
+	// Zero means for ever.
 	StallTimeout time.Duration
-
-	// GiveUp reports whether a connection that has been stuck for StallTimeout
-	// should be closed. Nil means yes.
-	GiveUp func() bool
 	// LendFrom is the size in bytes from which a payload is not copied. 0 means LargePayload.
 	LendFrom int
 	// Closing, if set, runs once, before the Writer closes the connection.
@@ -47,10 +43,11 @@ type WriterConfig struct {
 
 // A Writer combines the messages of many goroutines into few writes.
 type Writer struct {
-	conn net.Conn
-	raw  syscall.RawConn // nil if conn has no descriptor of its own
-	try  func(fd uintptr) bool
-	cfg  WriterConfig
+	conn  net.Conn
+	raw   syscall.RawConn // nil if conn has no descriptor of its own
+	try   func(fd uintptr) bool
+	cfg   WriterConfig
+	meter meter
 
 	mu      sync.Mutex
 	idle    sync.Cond // signalled when writing becomes false
@@ -239,13 +236,11 @@ func (w *Writer) writeSlowly() error {
 	if w.cfg.StallTimeout > 0 {
 		defer w.conn.SetWriteDeadline(time.Time{}) // an expired deadline would fail writeNow
 	}
-	limit := w.cur.bytes
-	if w.raw == nil {
-		limit = tlsWrite
-	}
+	w.meter.size.Store(int64(w.cur.bytes))
+	defer w.meter.size.Store(0)
 	room := make([][]byte, 0, min(len(w.cur.segs), maxPieces))
 	for {
-		rest := net.Buffers(w.cur.unwritten(room, limit))
+		rest := net.Buffers(w.cur.unwritten(room, slowWrite))
 		if len(rest) == 0 {
 			return nil
 		}
@@ -256,15 +251,15 @@ func (w *Writer) writeSlowly() error {
 		}
 		n, err := rest.WriteTo(w.conn)
 		w.cur.advance(int(n))
-		switch {
-		case err == nil:
-		case !errors.Is(err, os.ErrDeadlineExceeded) || w.Err() != nil:
-			return err
-		case n == 0 && (w.cfg.GiveUp == nil || w.cfg.GiveUp()):
+		w.meter.moved.Add(n)
+		if err != nil && (n == 0 || !errors.Is(err, os.ErrDeadlineExceeded) || w.Err() != nil) {
 			return err
 		}
 	}
 }
+
+// Blocked reports whether the Writer waits for the other side.
+func (w *Writer) Blocked() bool { return w.meter.size.Load() > 0 }
 
 // Err returns why the Writer has failed or been closed, or nil.
 func (w *Writer) Err() error {
