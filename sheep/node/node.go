@@ -128,7 +128,7 @@ func newNode(cfg Config, st *store.Store) (*node, error) {
 	}
 	var err error
 	if n.self, err = selfNode(cfg, st); err != nil {
-		return nil, err
+		return nil, fmt.Errorf("%s: %w", cfg.Dir, err)
 	}
 	history, err := readHistory(st, n.log)
 	if err != nil {

@@ -27,7 +27,7 @@ const storeMark = "STORE-ID"
 //	offset  size  field
 //	     0     8  storeMark, else the next 16 bytes are arbitrary
 //	     8     8  id of the store
-//	    16     8  reserved
+//	    16     8  reserved; an epoch file has its checksum here
 //	    24    40  node id, see AppendNodeID
 //	    64     2  vnodes, 0 on a gateway-only node
 //	    66     2  padding

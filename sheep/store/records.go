@@ -134,9 +134,9 @@ func (r *Records) Epoch(e sheep.Epoch) ([]sheep.Node, time.Time, error) {
 	if err != nil {
 		return nil, time.Time{}, fmt.Errorf("read epoch %d: %w", e, err)
 	}
-	nodes, began, err := proto.DecodeEpochLog(b)
+	nodes, began, err := decodeEpochFile(e, b)
 	if err != nil {
-		return nil, time.Time{}, fmt.Errorf("read epoch %d: %w", e, err)
+		return nil, time.Time{}, fmt.Errorf("%s is damaged (%w): replace it with the same file of another node's store", epochPath(e), err)
 	}
 	return nodes, began, nil
 }
@@ -151,7 +151,7 @@ func (r *Records) LogEpoch(e sheep.Epoch, nodes []sheep.Node, began time.Time) e
 	defer r.leave()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if err := r.replaceFile(epochPath(e), proto.AppendEpochLog(nil, nodes, began)); err != nil {
+	if err := r.replaceFile(epochPath(e), encodeEpochFile(e, nodes, began)); err != nil {
 		return fmt.Errorf("log epoch %d: %w", e, err)
 	}
 	r.latest = max(r.latest, e)
