@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"sheepdog/cmd/internal/logging"
+	"sheepdog/cmd/internal/nofollow"
 )
 
 // An openLog is the daemon's logger with its sink.
@@ -42,7 +43,7 @@ func openLogs(cfg config) (*openLog, error) {
 		sink, late = logging.NewSyslog(progName)
 		l.sink, opts.Stamped = sink, true
 		// The runtime can write a crash only to a file, not to syslog.
-		if f, err := os.OpenFile(filepath.Join(cfg.logs.dir, logging.FileName(progName)), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644); err == nil {
+		if f, err := nofollow.OpenFile(filepath.Join(cfg.logs.dir, logging.FileName(progName)), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644); err == nil {
 			catchCrash(f)
 			f.Close()
 		}

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"net/netip"
+	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -43,7 +44,7 @@ type parser struct {
 }
 
 const (
-	defaultDir  = "/tmp"
+	defaultDir  = "/var/lib/sheepdog"
 	defaultPort = 7000
 )
 
@@ -112,6 +113,9 @@ func (p *parser) finish(rest []string) error {
 	}
 	if err := p.setPath(path); err != nil {
 		return err
+	}
+	if _, err := os.Stat(cfg.dir); err != nil && !strings.ContainsAny(path, "/,") {
+		return refuse("sheep: '%s' is no directory, and sheep has no commands: see 'dog --help', or write ./%[1]s for a new store", path)
 	}
 	if len(rest) > 1 {
 		p.warn("only the first argument is the store directory, ignored: " + strings.Join(rest[1:], " "))

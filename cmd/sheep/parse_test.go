@@ -29,14 +29,14 @@ func here() (string, error) { return "/here", nil }
 // plain returns the config of an empty command line.
 func plain() config {
 	return config{
-		dir:    "/tmp",
+		dir:    "/var/lib/sheepdog",
 		port:   7000,
 		myAddr: netip.MustParseAddr("127.0.0.1"),
 		zone:   16777343,
 		driver: "local",
 		nbd:    node.NBDConfig{MaxConns: 256, MaxMemory: 256 << 20, HandshakeTimeout: 10 * time.Second},
 		scrub:  scrub.Config{Every: 7 * 24 * time.Hour, Rate: 32 << 20},
-		logs:   logConfig{severity: logging.Info, format: logging.Server, destination: toFile, dir: "/tmp"},
+		logs:   logConfig{severity: logging.Info, format: logging.Server, destination: toFile, dir: "/var/lib/sheepdog"},
 	}
 }
 
@@ -367,7 +367,7 @@ func TestParseRefuses(t *testing.T) {
 
 func TestHelpAndVersionEndAtOnce(t *testing.T) {
 	tests := []struct{ args, stdout string }{
-		{"-h", "Sheepdog daemon (version " + sheep.Version() + ")\nUsage: sheep [OPTION]... [PATH] (default: /tmp)\nOptions:\n"},
+		{"-h", "Sheepdog daemon (version " + sheep.Version() + ")\nUsage: sheep [OPTION]... [PATH] (default: /var/lib/sheepdog)\nOptions:\n"},
 		{"--help --foo", "Sheepdog daemon (version "},
 		{"-hQ", "Sheepdog daemon (version "},
 		{"-v", "Sheepdog daemon version " + sheep.Version() + "\n\nSupported features:\n\tCluster drivers: " + wantDrivers() + "\n\tMiscellaneous: none\n"},

@@ -6,6 +6,8 @@ import (
 	"io/fs"
 	"os"
 
+	"sheepdog/cmd/internal/nofollow"
+
 	"golang.org/x/sys/unix"
 )
 
@@ -42,7 +44,7 @@ func openPidFile(path string, fd int) (*pidFile, error) {
 // between the two steps; lockPidFile then tries again.
 func lockPidFile(path string) (*os.File, error) {
 	for {
-		f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
+		f, err := nofollow.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 		if err != nil {
 			return nil, err
 		}

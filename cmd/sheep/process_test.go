@@ -235,7 +235,7 @@ func TestStoppedWhileItStarts(t *testing.T) {
 func TestAnExpelledNodeBeginsAgain(t *testing.T) {
 	for _, foreground := range []bool{false, true} {
 		t.Run(fmt.Sprintf("foreground %v", foreground), func(t *testing.T) {
-			r := sheepIn(t, "expelled once", "st", "-P", "pid", "-l", "dir=.")
+			r := sheepIn(t, "expelled once", "./st", "-P", "pid", "-l", "dir=.")
 			pid := 0
 			if foreground {
 				r.cmd.Args = append(r.cmd.Args, "-f")

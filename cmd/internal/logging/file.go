@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"sync"
 	"time"
+
+	"sheepdog/cmd/internal/nofollow"
 )
 
 // FileName returns the name of a program's log in its directory.
@@ -131,7 +133,7 @@ func (f *File) freeName() (string, error) {
 
 // reopen opens the path, and closes the previous file only after that has worked.
 func (f *File) reopen() error {
-	next, err := os.OpenFile(f.path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
+	next, err := nofollow.OpenFile(f.path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	if err != nil {
 		return fmt.Errorf("open the log: %w", err)
 	}
