@@ -70,7 +70,7 @@ func TestALineActsWhenItEnds(t *testing.T) {
 			if !slices.Equal(lines, test.lines) {
 				t.Errorf("lines %q acted, want %q", lines, test.lines)
 			}
-			if got := strings.ReplaceAll(tree.reasons.of("a/file"), "?", " "); got != test.reason {
+			if got := strings.ReplaceAll(tree.reasons.of("a/file"), `\n`, " "); got != test.reason {
 				t.Errorf("the reason is %q, want %q", got, test.reason)
 			}
 		})
@@ -121,7 +121,7 @@ func TestReasonFollowsTheContent(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 	tree.failed("file", errors.New("no \x1b[2J"))
-	if got := read(); got != "1\nerror: no ?[2J\n" {
+	if got := read(); got != "1\nerror: no \\x1b[2J\n" {
 		t.Errorf("after a failure got %q", got)
 	}
 	tree.failed("file", nil)

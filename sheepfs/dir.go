@@ -5,6 +5,8 @@ import (
 	"syscall"
 	"time"
 
+	"sheepdog/sheep"
+
 	"github.com/hanwen/go-fuse/v2/fs"
 	"github.com/hanwen/go-fuse/v2/fuse"
 )
@@ -220,6 +222,6 @@ func (d *dir) Create(context.Context, string, uint32, uint32, *fuse.EntryOut) (*
 // refused logs why something could not be done to a directory.
 func (d *dir) refused(op, name string, err error) syscall.Errno {
 	errno := errnoOf(err)
-	d.tree.log.Info("refused", "op", op, "file", printable(d.in(name)), "err", printable(err.Error()), "errno", int(errno))
+	d.tree.log.Info("refused", "op", op, "file", sheep.Printable(d.in(name)), "err", sheep.Printable(err.Error()), "errno", int(errno))
 	return errno
 }

@@ -82,9 +82,9 @@ func (t *FS) vdiInfo(ctx context.Context, c *remote.Cluster, h *proto.InodeHeade
 	}
 	const layout = "2006-01-02 15:04:05"
 	var b strings.Builder
-	fmt.Fprintf(&b, "Name: %s\n", printable(v.Name))
+	fmt.Fprintf(&b, "Name: %s\n", sheep.Printable(v.Name))
 	if h.Snapshot() {
-		fmt.Fprintf(&b, "Tag: %s\nSnapshot id: %d\nTaken: %s\n", printable(v.Tag), v.SnapshotID, proto.TimeFromWire(h.SnapTime).In(t.cfg.Zone).Format(layout))
+		fmt.Fprintf(&b, "Tag: %s\nSnapshot id: %d\nTaken: %s\n", sheep.Printable(v.Tag), v.SnapshotID, proto.TimeFromWire(h.SnapTime).In(t.cfg.Zone).Format(layout))
 	}
 	fmt.Fprintf(&b, "Kind: %s\nSize: %s (%d bytes)\nUsed: %s\nShared: %s\n", v.Kind, size.Human(v.Size), v.Size, size.Human(v.Used), size.Human(v.Shared))
 	fmt.Fprintf(&b, "Created: %s\nVDI id: %s\nParent VDI id: %s\n", proto.TimeFromWire(h.CreateTime).In(t.cfg.Zone).Format(layout), v.ID, v.Parent)

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"sheepdog/sheep"
 	"sheepdog/sheep/health"
 )
 
@@ -23,7 +24,7 @@ func (t *FS) health(ctx context.Context) (content, error) {
 	var b strings.Builder
 	fmt.Fprintln(&b, report.Level)
 	for _, r := range report.Reasons {
-		fmt.Fprintln(&b, printable(r))
+		fmt.Fprintln(&b, sheep.Printable(r))
 	}
 	return text(b.String()), nil
 }

@@ -2,9 +2,10 @@ package sheepfs
 
 import (
 	"slices"
-	"strings"
 	"sync"
 	"syscall"
+
+	"sheepdog/sheep"
 )
 
 // maxReasons bounds how many files' reasons are remembered.
@@ -41,22 +42,11 @@ func (r *reasons) set(path string, err error) {
 	if _, ok := r.words[path]; !ok {
 		r.order = append(r.order, path)
 	}
-	r.words[path] = "error: " + printable(err.Error()) + "\n"
+	r.words[path] = "error: " + sheep.Printable(err.Error()) + "\n"
 	for len(r.order) > maxReasons {
 		delete(r.words, r.order[0])
 		r.order = r.order[1:]
 	}
-}
-
-// printable returns s in one line without characters that terminals act on. Names of
-// disks come from other clients, and may contain any byte.
-func printable(s string) string {
-	return strings.Map(func(c rune) rune {
-		if c < 0x20 || c == 0x7f {
-			return '?'
-		}
-		return c
-	}, s)
 }
 
 // failed notes the outcome of a write to the file, and returns its number.
@@ -66,6 +56,6 @@ func (t *FS) failed(path string, err error) syscall.Errno {
 		return 0
 	}
 	errno := errnoOf(err)
-	t.log.Info("refused", "file", path, "err", printable(err.Error()), "errno", int(errno))
+	t.log.Info("refused", "file", path, "err", sheep.Printable(err.Error()), "errno", int(errno))
 	return errno
 }

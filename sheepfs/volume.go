@@ -141,7 +141,7 @@ func (f *volumeFile) open(ctx context.Context, write bool) (*volumeHandle, sysca
 	}
 	d, err := f.disks.open(ctx, sel, write)
 	if err != nil {
-		f.tree.log.Info("refused", "op", "open", "file", printable("volume/"+f.name), "write", write, "err", printable(err.Error()))
+		f.tree.log.Info("refused", "op", "open", "file", sheep.Printable("volume/"+f.name), "write", write, "err", sheep.Printable(err.Error()))
 		return nil, errnoOf(err)
 	}
 	h := &volumeHandle{file: f, disk: d, write: write}

@@ -9,6 +9,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
+	"sheepdog/sheep"
 	"sheepdog/sheep/blockdev"
 )
 
@@ -105,7 +106,7 @@ func (h *volumeHandle) within(ctx context.Context, off int64, n int, write bool)
 func (h *volumeHandle) failed(op string, err error) syscall.Errno {
 	errno := ioErrno(err)
 	if errno != 0 && errno != syscall.EINTR {
-		h.file.tree.log.Warn("request failed", "op", op, "file", printable("volume/"+h.file.name), "err", printable(err.Error()))
+		h.file.tree.log.Warn("request failed", "op", op, "file", sheep.Printable("volume/"+h.file.name), "err", sheep.Printable(err.Error()))
 	}
 	return errno
 }

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -8,6 +9,7 @@ import (
 	"strings"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
 	"sheepdog/sheep/report"
 )
@@ -20,12 +22,25 @@ const maxListed = 1000
 type VDI struct {
 	ID         sheep.VDIID
 	Name       string // empty if it cannot be read
+	Snapshot   string // its tag, or its id if it has none; empty for a working VDI
 	Degraded   uint64 // a copy is missing or unverified
 	Unrepaired uint64 // copies may differ
 	Unreadable uint64 // no copy can be read at present
 }
 
 func (v VDI) String() string {
+	name := v.Name
+	if name == "" {
+		name = fmt.Sprintf("number %v", v.ID)
+	}
+	if v.Snapshot != "" {
+		name += ", snapshot " + v.Snapshot
+	}
+	return fmt.Sprintf("VDI %s: %s", name, v.counts())
+}
+
+// counts returns the numbers of damaged objects in words.
+func (v VDI) counts() string {
 	var words []string
 	for _, count := range []struct {
 		n    uint64
@@ -35,11 +50,14 @@ func (v VDI) String() string {
 			words = append(words, fmt.Sprintf("%d %v", count.n, count.what))
 		}
 	}
-	name := v.Name
-	if name == "" {
-		name = fmt.Sprintf("number %v", v.ID)
+	return strings.Join(words, ", ") + " objects"
+}
+
+func (v VDI) level() Level {
+	if v.Unreadable > 0 {
+		return Degraded
 	}
-	return fmt.Sprintf("VDI %s: %s objects", name, strings.Join(words, ", "))
+	return Recovering
 }
 
 // damage merges the damage reports of all nodes.
@@ -95,22 +113,39 @@ func (d *damage) unreadable() (ids []sheep.ObjectID) {
 	return ids
 }
 
-// damage adds the findings about damaged objects. name reads the name of a VDI. damage
-// does not call it for an unreadable inode, because that read could hang.
-func (r *Report) damage(d damage, name func(sheep.VDIID) string) {
+// damage adds the findings about damaged objects. header reads the header of a VDI, or
+// returns nil. damage does not call it for an unreadable inode, because that read could
+// hang.
+//
+// All deleted VDIs share one finding. Their objects still count, because snapshots and
+// clones may use them.
+func (r *Report) damage(d damage, header func(sheep.VDIID) *proto.InodeHeader) {
+	var deleted VDI
 	vdis := d.vdis()
-	r.VDIs, r.Plans = vdis[:min(len(vdis), maxListed)], d.plans
-	for i := range r.VDIs {
-		v := &r.VDIs[i]
+	for _, v := range vdis[:min(len(vdis), maxListed)] {
+		var h *proto.InodeHeader
 		if d.objects[sheep.InodeObject(v.ID)] != report.Unreadable {
-			v.Name = name(v.ID)
+			h = header(v.ID)
 		}
-		level := Recovering
-		if v.Unreadable > 0 {
-			level = Degraded
+		switch {
+		case h == nil:
+		case h.Deleted():
+			deleted.Degraded += v.Degraded
+			deleted.Unrepaired += v.Unrepaired
+			deleted.Unreadable += v.Unreadable
+			continue
+		case h.Snapshot():
+			v.Name, v.Snapshot = h.Name, cmp.Or(h.Tag, fmt.Sprint(h.SnapID))
+		default:
+			v.Name = h.Name
 		}
-		r.find(level, "%v", *v)
+		r.VDIs = append(r.VDIs, v)
+		r.find(v.level(), "%v", v)
 	}
+	if deleted != (VDI{}) {
+		r.find(deleted.level(), "left by deleted VDIs, perhaps shared with others: %s", deleted.counts())
+	}
+	r.Plans = d.plans
 	if d.more > 0 {
 		r.find(Recovering, "and up to %d more objects", d.more)
 	}

@@ -173,12 +173,12 @@ func (r *Report) nodes(ctx context.Context, c *remote.Cluster, nodes []sheep.Nod
 		r.cache(a.node, a.cache)
 		d.add(a.damage)
 	}
-	r.damage(d, func(id sheep.VDIID) string {
+	r.damage(d, func(id sheep.VDIID) *proto.InodeHeader {
 		h, err := c.Header(ctx, id)
 		if err != nil {
-			return ""
+			return nil
 		}
-		return h.Name
+		return h
 	})
 	r.suspects(ctx, c)
 	r.healing(all)

@@ -143,9 +143,9 @@ func (v VDI) Flag() string {
 
 // Line returns a line of the table VDIs.
 func (v VDI) Line(zone *time.Location) string {
-	return fmt.Sprintf("%s %-8s %5d %7s %7s %7s %s  %7s %6s %13s %3d\n", v.Flag(), v.Name, v.SnapshotID,
+	return fmt.Sprintf("%s %-8s %5d %7s %7s %7s %s  %7s %6s %13s %3d\n", v.Flag(), sheep.Printable(v.Name), v.SnapshotID,
 		size.Human(v.Size), size.Human(v.Used), size.Human(v.Shared),
-		v.created.In(zone).Format("2006-01-02 15:04"), v.ID, v.Redundancy, v.Tag, v.Shift)
+		v.created.In(zone).Format("2006-01-02 15:04"), v.ID, v.Redundancy, sheep.Printable(v.Tag), v.Shift)
 }
 
 // Status returns the state of a cluster in words. Both arguments come from

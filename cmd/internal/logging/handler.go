@@ -18,8 +18,9 @@ import (
 	"strings"
 	"sync"
 	"time"
-	"unicode"
 	"unicode/utf8"
+
+	"sheepdog/sheep"
 )
 
 // A Format is a layout of lines.
@@ -230,27 +231,7 @@ func appendAttr(b []byte, prefix string, a slog.Attr) []byte {
 }
 
 // appendClean appends s and escapes unprintable characters and invalid UTF-8.
-func appendClean(b []byte, s string) []byte {
-	for i, w := 0, 0; i < len(s); i += w {
-		var r rune
-		r, w = utf8.DecodeRuneInString(s[i:])
-		switch {
-		case r == utf8.RuneError && w == 1:
-			b = fmt.Appendf(b, `\x%02x`, s[i])
-		case r == '\n':
-			b = append(b, `\n`...)
-		case r == '\t':
-			b = append(b, `\t`...)
-		case unicode.IsPrint(r):
-			b = utf8.AppendRune(b, r)
-		case r < 0x80:
-			b = fmt.Appendf(b, `\x%02x`, r)
-		default:
-			b = fmt.Appendf(b, `\u{%x}`, r)
-		}
-	}
-	return b
-}
+func appendClean(b []byte, s string) []byte { return append(b, sheep.Printable(s)...) }
 
 // A callSite is the function and the line that made a record.
 type callSite struct {

@@ -36,7 +36,7 @@ func (d *Driver) peers(ctx context.Context) ([]cluster.Peer, error) {
 	var peers []cluster.Peer
 	for _, s := range servers {
 		p := cluster.Peer{
-			ID: string(s.ID), Addr: string(s.Address),
+			ID: string(s.ID), Addr: cmp.Or(d.addressOf(string(s.ID)), string(s.Address)),
 			Voter: s.Suffrage == raft.Voter, Leader: string(s.ID) == d.data.id,
 			Suspect: missing[string(s.ID)],
 		}

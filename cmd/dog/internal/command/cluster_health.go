@@ -25,6 +25,7 @@ type healthReport struct {
 type vdiHealthRow struct {
 	ID         string `json:"vdi_id"` // hexadecimal
 	Name       string `json:"name"`
+	Snapshot   string `json:"snapshot,omitempty"` // tag or id
 	Degraded   uint64 `json:"degraded"`
 	Unrepaired uint64 `json:"unrepaired"`
 	Unreadable uint64 `json:"unreadable"`
@@ -36,7 +37,7 @@ func newHealthReport(r health.Report) healthReport {
 		VDIs: []vdiHealthRow{}, Unreadable: []string{}, Plans: r.Plans,
 	}
 	for _, v := range r.VDIs {
-		report.VDIs = append(report.VDIs, vdiHealthRow{v.ID.String(), v.Name, v.Degraded, v.Unrepaired, v.Unreadable})
+		report.VDIs = append(report.VDIs, vdiHealthRow{v.ID.String(), v.Name, v.Snapshot, v.Degraded, v.Unrepaired, v.Unreadable})
 	}
 	for _, id := range r.Unreadable {
 		report.Unreadable = append(report.Unreadable, id.String())

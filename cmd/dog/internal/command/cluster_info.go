@@ -79,7 +79,7 @@ func clusterInfo(ctx context.Context, s *session) error {
 		return nil
 	}
 	if !s.opts.raw {
-		s.print("%s\n%s", listing.Created(newest, s.app.env.Location), listing.Epochs)
+		s.print("%s", listing.Created(newest, s.app.env.Location)+"\n"+listing.Epochs)
 	}
 	for i, e := range epochs {
 		var before *proto.EpochRecord
@@ -89,7 +89,7 @@ func clusterInfo(ctx context.Context, s *session) error {
 		s.printEpoch(e, before)
 	}
 	if h, err := remote.Report[report.Healing](ctx, s.Cluster, ""); err == nil && len(h.Absent) > 0 && !s.opts.raw {
-		s.print("\n%s", absenceLines(h))
+		s.print("%s", "\n"+absenceLines(h))
 	}
 	return nil
 }

@@ -40,7 +40,7 @@ func clusterMembers(ctx context.Context, s *session) error {
 		rows := []memberRow{}
 		for _, p := range peers {
 			rows = append(rows, memberRow{
-				Node: p.Node.Addr.String(), Role: roleOf(p), Present: p.Member,
+				Node: addressOf(p), Role: roleOf(p), Present: p.Member,
 				Suspect: p.Suspect, Contact: p.Silent.Seconds(),
 			})
 		}
@@ -54,9 +54,16 @@ func clusterMembers(ctx context.Context, s *session) error {
 		s.print("  Node                    Role      Last contact  State\n")
 	}
 	for _, p := range peers {
-		s.print("  %-22v  %-8s  %12s  %s\n", p.Node.Addr, roleOf(p), contactOf(p, leads), stateOf(p, leads))
+		s.print("  %-22v  %-8s  %12s  %s\n", addressOf(p), roleOf(p), contactOf(p, leads), stateOf(p, leads))
 	}
 	return nil
+}
+
+func addressOf(p report.Peer) string {
+	if !p.Node.Addr.IsValid() {
+		return "unknown"
+	}
+	return p.Node.Addr.String()
 }
 
 func roleOf(p report.Peer) string {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"sheepdog/sheep"
 	"sheepdog/sheep/remote"
 )
 
@@ -45,7 +46,7 @@ func (s *session) complete(leaf *cobra.Command, args []string, _ string) ([]stri
 	return s.names(leaf.Context()), cobra.ShellCompDirectiveNoFileComp
 }
 
-// names returns the names of the working VDIs, or nil after any error.
+// names returns the printable names of the working VDIs, or nil after any error.
 func (s *session) names(ctx context.Context) []string {
 	s.app.env.Stderr = io.Discard // a prompt is no place for complaints
 	ctx, cancel := context.WithTimeout(ctx, completeTime)
@@ -61,7 +62,7 @@ func (s *session) names(ctx context.Context) []string {
 	}
 	var names []string
 	for v := range vdis {
-		if v.Err == nil && !v.Header.Snapshot() {
+		if v.Err == nil && !v.Header.Snapshot() && v.Header.Name == sheep.Printable(v.Header.Name) {
 			names = append(names, v.Header.Name)
 		}
 	}

@@ -26,7 +26,7 @@ func (f *failure) Error() string {
 
 // fail returns a failure with one line.
 func fail(status int, format string, args ...any) *failure {
-	return &failure{status: status, lines: []string{fmt.Sprintf(format, args...)}}
+	return &failure{status: status, lines: []string{sprintf(format, args...)}}
 }
 
 // quiet returns a failure without text, for a command that has printed the cause
@@ -40,7 +40,7 @@ func badUsage(format string, args ...any) *failure {
 
 // and adds a line.
 func (f *failure) and(format string, args ...any) *failure {
-	f.lines = append(f.lines, fmt.Sprintf(format, args...))
+	f.lines = append(f.lines, sprintf(format, args...))
 	return f
 }
 

@@ -120,7 +120,7 @@ func (s *session) printNBD(rows []nbdRow) {
 			s.print("%s %s %s %s\n", flagText(r.ReadOnly), fmt.Sprintf("%q", name), size, device)
 			continue
 		}
-		s.print("%s %-20s  %7s  %-12s  %s\n", flag, printable(name), size, device, printable(about))
+		s.print("%s %-20s  %7s  %-12s  %s\n", flag, name, size, device, about)
 	}
 }
 
@@ -130,13 +130,4 @@ func flagText(readOnly bool) string {
 		return "r"
 	}
 	return "-"
-}
-
-// printable quotes s if it has special characters, so that a server cannot send escape
-// sequences to the terminal.
-func printable(s string) string {
-	if q := fmt.Sprintf("%q", s); q != `"`+s+`"` {
-		return q
-	}
-	return s
 }

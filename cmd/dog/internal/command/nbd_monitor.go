@@ -7,6 +7,7 @@ import (
 	"log/syslog"
 	"os"
 
+	"sheepdog/cmd/internal/nofollow"
 	"sheepdog/nbd/attach"
 )
 
@@ -49,7 +50,7 @@ func (s *session) monitor(ctx context.Context, d attach.Device, export string, r
 func (s *session) monitorLog() (log *slog.Logger, done func() error, err error) {
 	switch {
 	case s.opts.nbd.log != "":
-		f, err := os.OpenFile(s.opts.nbd.log, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o640)
+		f, err := nofollow.OpenFile(s.opts.nbd.log, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o640)
 		if err != nil {
 			return nil, nil, err
 		}

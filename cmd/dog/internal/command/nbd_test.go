@@ -132,7 +132,7 @@ func TestNBDAttachAndDetach(t *testing.T) {
 	w := newNBDWorld(t)
 	none := "  Name                     Size  Device        Description\n" +
 		"  alice                   64 MB  -             a disk\n" +
-		"r alice@one               32 MB  -             \"a \\x1b[1m snapshot\"\n"
+		"r alice@one               32 MB  -             a \\x1b[1m snapshot\n"
 	for _, step := range []struct {
 		args string
 		want result

@@ -26,7 +26,7 @@ func nodeLogLevel(ctx context.Context, s *session) error {
 		s.print("%s (%d)\n", name, level)
 	case action == "list" && len(s.args) == 1:
 		for _, line := range levelList() {
-			s.print("%s\n", line)
+			s.print("%s", line+"\n")
 		}
 	case action == "set" && len(s.args) == 2:
 		level := slices.Index(logLevels(), s.args[1])

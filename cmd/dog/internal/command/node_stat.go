@@ -41,7 +41,7 @@ func nodeStat(ctx context.Context, s *session) error {
 		s.printStat("Client", now.Client, nil)
 		s.printStat("Peer", now.Peer, nil)
 		if known && !s.opts.raw {
-			s.print("\n%s", listing.NewScrub(report).Lines(s.app.env.Location))
+			s.print("%s", "\n"+listing.NewScrub(report).Lines(s.app.env.Location))
 		}
 		if cache.Size != 0 && !s.opts.raw {
 			s.print("\nCache: %s\n", s.cacheSummary(cache))

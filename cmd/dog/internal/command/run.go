@@ -113,7 +113,7 @@ type app struct {
 	out    *output
 	groups []group
 
-	usage func() // prints the usage of the command that runs
+	usage func(*failure) // prints the usage of the command that has failed
 
 	stderr sync.Mutex // held while a line is printed: requests that run at once may warn
 }
@@ -127,6 +127,9 @@ func (a *app) dispatch(ctx context.Context) error {
 		return nil
 	}
 	switch args[0] {
+	case "--version", "version":
+		fmt.Fprintf(a.out, "Sheepdog administrator utility version %s\n", a.env.Version)
+		return nil
 	case "completion":
 		if len(args) < 2 || !slices.Contains([]string{"bash", "zsh", "fish", "powershell", "-h", "--help"}, args[1]) {
 			return fail(ExitUsage, "Please name the shell: bash, zsh, fish or powershell")
@@ -193,7 +196,7 @@ func (a *app) leaf(g group, c command) *cobra.Command {
 	}
 	s.addFlags(leaf.Flags())
 	leaf.SetFlagErrorFunc(func(_ *cobra.Command, err error) error {
-		a.usage = s.printUsage
+		a.usage = s.explainUsage
 		return flagFailure(a.env.Program, err)
 	})
 	leaf.SetHelpFunc(func(*cobra.Command, []string) { s.printUsage() })
@@ -208,7 +211,7 @@ func (a *app) report(err error) int {
 	}
 	f, ok := errors.AsType[*failure](err)
 	if !ok {
-		f = fail(ExitFailure, "%s", remote.Text(err))
+		f = fail(ExitFailure, "%v", remote.Text(err))
 		if unreachable(err) {
 			f = &failure{status: ExitSystem}
 		}
@@ -217,7 +220,7 @@ func (a *app) report(err error) int {
 		fmt.Fprintln(a.env.Stderr, line)
 	}
 	if f.usage && a.usage != nil {
-		a.usage()
+		a.usage(f)
 	}
 	return f.status
 }

@@ -43,7 +43,8 @@ type session struct {
 	epoch sheep.Epoch       // of nodes
 	late  sync.Once         // prints the notice of a slow request
 
-	policies remote.Policies // set by loadPolicies
+	dialErrors sync.Map        // the lines that dialFailed has printed
+	policies   remote.Policies // set by loadPolicies
 
 	*remote.Cluster
 }
@@ -57,7 +58,7 @@ func newSession(a *app, g group, c command) *session {
 
 // main runs the command after its options have been parsed.
 func (s *session) main(ctx context.Context, args []string) error {
-	s.app.usage = s.printUsage
+	s.app.usage = s.explainUsage
 	started := s.app.env.Now()
 	run, err := s.prepare(args)
 	if err != nil {
@@ -143,7 +144,15 @@ func (s *session) environment() error {
 // connect sets s.Cluster, which dials at its first request. Its connections close when
 // last ends.
 func (s *session) connect(last context.Context) {
-	s.Cluster = remote.New(s.dialer(last), s.entry(), func(e *remote.ConnectError) { s.warn("%v", e) })
+	s.Cluster = remote.New(s.dialer(last), s.entry(), s.dialFailed)
+}
+
+// dialFailed reports a failed attempt to connect. A terminal gets each line once. A
+// script gets one for each attempt, as from C's dog.
+func (s *session) dialFailed(e *remote.ConnectError) {
+	if _, again := s.dialErrors.LoadOrStore(e.Error(), nil); !again || !s.interactive() {
+		s.warn("%v", e)
+	}
 }
 
 // entry returns the address of the entry node for dialling.
@@ -193,7 +202,7 @@ func (s *session) arg(i int) string {
 func (s *session) warn(format string, args ...any) {
 	s.app.stderr.Lock()
 	defer s.app.stderr.Unlock()
-	fmt.Fprintf(s.app.env.Stderr, format+"\n", args...)
+	fmt.Fprintln(s.app.env.Stderr, sprintf(format, args...))
 }
 
 // hint is warn for a line that C's dog does not print. Only a terminal gets it, because
@@ -207,8 +216,15 @@ func (s *session) hint(format string, args ...any) {
 // interactive reports whether standard error is a terminal.
 func (s *session) interactive() bool { return s.app.env.StderrWidth > 0 }
 
-// print prints on standard output.
-func (s *session) print(format string, args ...any) { fmt.Fprintf(s.out, format, args...) }
+// print prints on standard output, as sprintf formats. Only a script that asks for raw
+// output gets the exact bytes of names.
+func (s *session) print(format string, args ...any) {
+	if s.opts.raw && !s.out.terminal {
+		fmt.Fprintf(s.out, format, args...)
+		return
+	}
+	fmt.Fprint(s.out, sprintf(format, args...))
+}
 
 // size formats n bytes: as a plain number with -r, otherwise with a unit.
 func (s *session) size(n uint64) string {
@@ -235,10 +251,15 @@ func (s *session) time(wire uint64) time.Time {
 
 // writeJSON prints v.
 func (s *session) writeJSON(v any) error {
-	e := json.NewEncoder(s.out)
+	var text strings.Builder
+	e := json.NewEncoder(&text)
 	e.SetEscapeHTML(false)
 	e.SetIndent("", "  ")
-	return e.Encode(v)
+	if err := e.Encode(v); err != nil {
+		return err
+	}
+	_, err := fmt.Fprint(s.out, escapeC1(text.String()))
+	return err
 }
 
 // confirm prints a question and reads the answer. Anything but yes is a failure.

@@ -120,7 +120,7 @@ func vmCommands() []command {
 
 func nodeCommands() []command {
 	return []command{
-		{name: "kill", about: "stop a daemon", options: "aprhlT", args: "<node id>", nodes: true, max: 1, run: nodeKill},
+		{name: "kill", about: "stop a daemon", options: "aprhlTf", args: "<node id|address>", nodes: true, max: 1, run: nodeKill},
 		{name: "list", about: "list nodes", options: "aprhT", json: true, nodes: true, run: nodeList},
 		{name: "info", about: "show how full the nodes are", options: "aprhT", json: true, nodes: true, run: nodeInfo},
 		{name: "recovery", about: "show or throttle the recovery of nodes", options: "aphPrwT", json: true, args: "<max> <interval> [rate]", words: []word{

@@ -5,6 +5,19 @@ import (
 	"strings"
 )
 
+// explainUsage follows the lines of a usage error. On a terminal it leaves the options
+// out, which would bury these lines.
+func (s *session) explainUsage(f *failure) {
+	if !s.interactive() || len(s.cmd.words) > 0 && s.word == "" && len(f.lines) == 0 {
+		s.printUsage()
+		return
+	}
+	if len(f.lines) == 0 {
+		s.warn("An argument is missing")
+	}
+	s.warn("%s\nTry '%s %s --help' for more information.", s.usageLine(), s.app.env.Program, s.fullName())
+}
+
 // printUsage prints how the command is used.
 func (s *session) printUsage() {
 	fmt.Fprintln(s.out, s.usageLine())

@@ -1,9 +1,11 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"sheepdog/sheep"
@@ -23,7 +25,32 @@ func vdiDelete(ctx context.Context, s *session) error {
 		s.warn("%s", openFailed(s.name(), s.opts.snapshot, err).Error())
 		return nil
 	}
+	if err == nil && s.interactive() && s.opts.snapshot.Working() && s.opts.maxReclaim < 0 {
+		s.hintSnapshots(ctx)
+	}
 	return err
+}
+
+// hintSnapshots names the snapshots that a deleted disk leaves behind. It is silent after
+// an error, because the deletion has succeeded.
+func (s *session) hintSnapshots(ctx context.Context) {
+	const timeout = 2 * time.Second // the inode of another disk may hang
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	vdis, err := s.VDIs(ctx, remote.Query{})
+	if err != nil {
+		return
+	}
+	var labels []string
+	for v := range vdis {
+		if h := v.Header; v.Err == nil && h.Name == s.name() && h.Snapshot() {
+			labels = append(labels, cmp.Or(h.Tag, fmt.Sprint(h.SnapID)))
+		}
+	}
+	if len(labels) > 0 {
+		s.hint("These snapshots of %s stay, and keep their space: %s", s.name(), strings.Join(labels, ", "))
+		s.hint("Delete each with '%s vdi delete -s SNAPSHOT %s'", s.app.env.Program, s.name())
+	}
 }
 
 // missing reports whether err says that a VDI or its tag does not exist.

@@ -36,7 +36,7 @@ func vdiTree(ctx context.Context, s *session) error {
 	}
 	for _, root := range f.roots {
 		s.print("%s---", root.Name)
-		s.drawTree(f, root, strings.Repeat(" ", len(root.Name)+len("---")))
+		s.drawTree(f, root, strings.Repeat(" ", len(sheep.Printable(root.Name))+len("---")))
 	}
 	return nil
 }
@@ -69,7 +69,7 @@ func (s *session) drawTree(f family, h *proto.InodeHeader, indent string) {
 	}
 	indent += strings.Repeat(" ", len(label))
 	if !h.Snapshot() && s.app.env.StdoutWidth > 0 {
-		label = "\x1b[1m" + label + "\x1b[0m"
+		label = bold(label).String()
 	}
 	s.print("%s", label)
 	children := f.children[h.VDI]

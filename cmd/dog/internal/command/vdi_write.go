@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"sheepdog/sheep/blockdev"
+	"sheepdog/sheep/inode"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
 	"sheepdog/sheep/size"
@@ -48,6 +49,7 @@ func vdiWrite(ctx context.Context, s *session) error {
 		return err
 	}
 	w := &vdiWriter{s: s, h: h, sp: sp, disk: disk, input: newInput(s.app.env.Stdin)}
+	w.image = imageOf(s.app.env.Stdin, disk, sp.end)
 	return w.run(ctx)
 }
 
@@ -59,6 +61,7 @@ type vdiWriter struct {
 	sp    span
 	disk  *blockdev.Disk
 	input *input
+	image *image // nil unless the input is a regular file
 
 	failure error     // the first; ends the transfer
 	buffers sync.Pool // of *[writePiece]byte
@@ -77,7 +80,7 @@ func (w *vdiWriter) run(ctx context.Context) error {
 	bar := w.s.newProgress(w.s.app.env.Stderr, w.s.transferBar(false), w.sp.end-w.sp.start, size.Human)
 	defer bar.finish()
 	requests := context.WithoutCancel(ctx)
-	w.write(w.parts(ctx), func(p part) error {
+	w.write(w.parts(ctx, bar), func(p part) error {
 		return w.disk.WriteAt(requests, p.data, p.at(w.h), !w.s.opts.writeback)
 	}, bar)
 	defer w.disk.Close(requests) // has nothing left to flush, or the failure is known
@@ -116,15 +119,22 @@ func (w *vdiWriter) finish(ctx context.Context) error {
 	return nil
 }
 
-// parts reads the input and yields it in pieces.
-func (w *vdiWriter) parts(ctx context.Context) func(func(part) bool) {
+// parts reads the input and yields it in pieces. It adds the zeroes that it skips to bar.
+func (w *vdiWriter) parts(ctx context.Context, bar *progress) func(func(part) bool) {
 	return func(yield func(part) bool) {
 		for at := w.sp.start; at < w.sp.end && w.failure == nil; {
+			hole := w.image.diskHole(ctx, at)
+			if hole > 0 {
+				if n, err := w.image.skipHole(hole); n > 0 || err != nil {
+					w.noteInput(err)
+					bar.add(n)
+					at += n
+					continue
+				}
+			}
 			p := part{piece: pieceAt(at, w.sp.end, w.h.BlockShift, writePiece), buf: w.buffer()}
 			n, err := w.input.fill(ctx, p.buf[:p.len])
-			if err != nil && !errors.Is(err, io.EOF) {
-				w.failure = fail(ExitSystem, "Failed to read the input: %v", err).and("Failed to write VDI")
-			}
+			w.noteInput(err)
 			if err != nil && w.sp.bounded && w.failure == nil {
 				clear(p.buf[n:p.len])
 				n = int(p.len)
@@ -133,11 +143,24 @@ func (w *vdiWriter) parts(ctx context.Context) func(func(part) bool) {
 				return
 			}
 			p.len, p.data = uint32(n), p.buf[:n]
-			if !yield(p) || err != nil {
+			if uint64(n) <= hole && inode.IsZero(p.data) {
+				bar.add(uint64(n))
+				w.buffers.Put(p.buf)
+			} else if !yield(p) {
+				return
+			}
+			if err != nil {
 				return
 			}
 			at += uint64(n)
 		}
+	}
+}
+
+// noteInput ends the transfer if err is a failure of the input.
+func (w *vdiWriter) noteInput(err error) {
+	if err != nil && !errors.Is(err, io.EOF) {
+		w.failure = fail(ExitSystem, "Failed to read the input: %v", err).and("Failed to write VDI")
 	}
 }
 

@@ -81,8 +81,9 @@ func (s *session) printVM(vm vmRow, at []sheep.Node) {
 		s.print("%s %d %d %d %s\n", escape(vm.Name), vm.Size, vm.Allocated, vm.Shared, status)
 		return
 	}
+	shown := any(status)
 	if vm.Running && s.app.env.StdoutWidth > 0 {
-		status = "\x1b[1m" + status + "\x1b[0m"
+		shown = bold(status)
 	}
-	s.print("%-16s|%9s|%9s|%9s| %s\n", vm.Name, size.Human(vm.Size), size.Human(vm.Allocated), size.Human(vm.Shared), status)
+	s.print("%-16s|%9s|%9s|%9s| %s\n", vm.Name, size.Human(vm.Size), size.Human(vm.Allocated), size.Human(vm.Shared), shown)
 }
