@@ -6,7 +6,7 @@ TAGS ?=
 FUZZTIME ?= 10s
 UNIT = $(shell $(GO) list ./... | grep -v '/tests$$')
 
-.PHONY: build demo demo-stop deps test short nightly race check fuzz e2e bench clean
+.PHONY: build demo demo-stop deps test short nightly race check fuzz e2e bench bench-growth clean
 
 build: ## bin/sheep, bin/dog, bin/sheepfs; bin/collie is dog by its old name, bin/mount.sheepfs what mount calls
 	$(GO) build -tags '$(TAGS)' -o bin/ ./cmd/...
@@ -55,6 +55,9 @@ fuzz: ## every fuzz target for FUZZTIME
 
 bench: build ## figures beside those of the raw disk, and of C_SHEEP if it is set
 	$(GO) run ./tests/bench
+
+bench-growth: build ## how costs grow with size, objects, disks and snapshots
+	$(GO) run ./tests/bench -growth
 
 clean: ## remove what make build made
 	rm -rf bin

@@ -32,6 +32,8 @@ type config struct {
 	cache   bool
 	erasure bool
 	rebuild bool
+	growth  bool
+	objects int64
 	sheepfs bool
 	report  string
 	machine string
@@ -65,6 +67,8 @@ func main() {
 		table = runCache(t, cfg)
 	case cfg.erasure:
 		table = runErasure(t, cfg)
+	case cfg.growth:
+		table = runGrowth(t, cfg)
 	case cfg.rebuild:
 		table = runRebuild(t, cfg)
 	case cfg.sheepfs:
@@ -96,6 +100,8 @@ func parse() (config, error) {
 	flag.BoolVar(&cfg.nbd, "nbd", false, "measure NBD beside nbdkit and qemu-nbd instead of the native protocol")
 	flag.BoolVar(&cfg.cache, "cache", false, "measure the object cache beside no cache and qemu-nbd instead")
 	flag.BoolVar(&cfg.erasure, "erasure", false, "measure 4:2 beside three copies on six nodes instead")
+	flag.BoolVar(&cfg.growth, "growth", false, "measure how costs grow with size, objects, disks and snapshots instead")
+	flag.Int64Var(&cfg.objects, "objects", 20_000, "objects of the large disk of -growth")
 	flag.BoolVar(&cfg.rebuild, "rebuild", false, "measure what clients feel while a node that lost its disk recovers")
 	flag.BoolVar(&cfg.sheepfs, "sheepfs", false, "measure a mount of sheepfs beside the client library instead")
 	flag.StringVar(&cfg.report, "report", "", "file to write the table into, between its markers")
@@ -107,6 +113,9 @@ func parse() (config, error) {
 	cfg.size = *mib << 20
 	if cfg.rounds < 1 || cfg.size < 1<<20 {
 		return cfg, errors.New("-rounds and -size must be at least 1")
+	}
+	if cfg.objects < 200 {
+		return cfg, errors.New("-objects must be at least 200")
 	}
 	for f := range strings.SplitSeq(*copies, ",") {
 		n, err := strconv.Atoi(f)

@@ -5,8 +5,6 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
-
-	"sheepdog/sheep/store/vfs"
 )
 
 // A rawFile is a file used like a disk of the cluster.
@@ -29,7 +27,7 @@ func newRawFile(t *bench, size int64) *rawFile {
 	}
 	t.Cleanup(func() { f.Close() })
 	r := &rawFile{f: f, size: size}
-	fill(t, r, size, vfs.PieceSize) // as the stores do, or small writes would be slower here
+	fill(t, r, size, 64<<10) // larger pieces make large folios, which slow small writes down
 	return r
 }
 

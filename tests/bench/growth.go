@@ -1,0 +1,166 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"sheepdog/tests/harness"
+	"sheepdog/tests/load"
+	"sheepdog/tests/native"
+)
+
+const (
+	objectSize  = 4 << 20
+	growthBlock = 4 << 10
+)
+
+// A growth measures how the cost of operations changes with the number of objects, disks
+// and snapshots. Each row of its table has a small and a large case.
+type growth struct {
+	t     *bench
+	cfg   config
+	c     *harness.Cluster
+	table strings.Builder
+}
+
+func runGrowth(t *bench, cfg config) string {
+	g := &growth{t: t, cfg: cfg, c: start(t, cfg, cfg.subject[0], 3)}
+	g.table.WriteString("| case | small | time | large | time | ratio |\n|---|---|---|---|---|---|\n")
+	for _, part := range []struct {
+		name string
+		run  func()
+	}{{"size", g.size}, {"objects", g.objects}, {"disks", g.disks}, {"snapshots", g.snapshots}} {
+		if strings.Contains(part.name, cfg.only) {
+			part.run()
+		}
+	}
+	return g.table.String()
+}
+
+// size compares snapshots of disks that differ only in their size.
+func (g *growth) size() {
+	const objects = 1000
+	for _, layout := range []string{"adjacent", "scattered"} {
+		var commands []string
+		for _, tib := range []int64{1, 4} {
+			name, stride := fmt.Sprint(layout, tib), int64(objectSize)
+			if layout == "scattered" {
+				stride *= tib << 40 / objectSize / objects
+			}
+			g.thinDisk(name, tib<<40, objects, stride).Close()
+			commands = append(commands, "vdi snapshot "+name)
+		}
+		took := g.medians(commands...)
+		g.row(fmt.Sprintf("snapshot, %d %s objects", objects, layout), "1 TiB", took[0], "4 TiB", took[1])
+	}
+}
+
+// objects compares writes to, and deletions of, disks with few and with many objects.
+func (g *growth) objects() {
+	few, many := g.cfg.objects*3/20, g.cfg.objects
+	writes := func(name string, objects int64) time.Duration {
+		d := g.thinDisk(name, objects*objectSize, objects, objectSize)
+		defer d.Close()
+		return g.writes(firstBlocks{d}).P50
+	}
+	small, large := fmt.Sprint(few, " objects"), fmt.Sprint(many, " objects")
+	g.row("4 KiB overwrite, median", small, writes("few", few), large, writes("many", many))
+
+	other := open(g.t, g.c, 64)
+	defer other.Close()
+	quiet := g.writes(other).P99
+	deletion := g.dog("vdi delete many")
+	g.row("4 KiB write to another disk, 99%", "before the deletion", quiet, "just after it", g.writes(other).P99)
+	g.row("dog vdi delete", small, g.dog("vdi delete few"), large, deletion)
+	g.dog("vdi trash purge -f") // waits for the deletions, which would disturb the next rows
+}
+
+func (g *growth) disks() {
+	g.repeat("disks", "vdi list", func(i int) string { return fmt.Sprintf("vdi create disk%d 1G", i) })
+}
+
+func (g *growth) snapshots() {
+	g.repeat("snapshots", "vdi snapshot bench", func(int) string { return "vdi snapshot bench" })
+}
+
+// repeat measures a command after 20 and after 200 commands of grow.
+func (g *growth) repeat(unit, command string, grow func(i int) string) {
+	const few, many = 20, 200
+	var small time.Duration
+	for i := range many {
+		if i == few {
+			small = g.medians(command)[0]
+		}
+		g.dog(grow(i))
+	}
+	g.row("dog "+command, fmt.Sprint(few, " ", unit), small, fmt.Sprint(many, " ", unit), g.medians(command)[0])
+}
+
+// thinDisk creates a disk of size bytes with one block at each of the first multiples of stride.
+func (g *growth) thinDisk(name string, size, objects, stride int64) *native.Disk {
+	g.c.Dog("vdi", "create", name, fmt.Sprint(size))
+	d, err := native.Open(g.t.ctx, native.Config{Servers: g.c.Addrs(0)[:1], WriteBack: true}, name)
+	if err != nil {
+		g.t.Fatal(err)
+	}
+	var writers errgroup.Group
+	writers.SetLimit(32)
+	block := load.Noise(growthBlock)
+	for i := range objects {
+		writers.Go(func() error { return d.WriteAt(g.t.ctx, block, i*stride) })
+	}
+	if err := writers.Wait(); err != nil {
+		g.t.Fatal(err)
+	}
+	return d
+}
+
+// firstBlocks shows only the first block of each object to a writer.
+type firstBlocks struct{ *native.Disk }
+
+func (d firstBlocks) Size() int64 { return d.Disk.Size() / objectSize * growthBlock }
+
+func (d firstBlocks) WriteAt(ctx context.Context, p []byte, off int64) error {
+	return d.Disk.WriteAt(ctx, p, off/growthBlock*objectSize)
+}
+
+func (g *growth) writes(dev load.Device) load.Speed {
+	s, err := load.Measure(g.t.ctx, load.Job{Write: true, Block: growthBlock, Depth: 16, Flush: 64}, dev, g.cfg.time)
+	if err != nil {
+		g.t.Fatal(err)
+	}
+	return s
+}
+
+// dog returns how long a command of dog takes.
+func (g *growth) dog(command string) time.Duration {
+	began := time.Now()
+	g.c.Dog(strings.Fields(command)...)
+	return time.Since(began)
+}
+
+// medians runs the commands in turn for all rounds, and returns the median time of each.
+func (g *growth) medians(commands ...string) (medians []time.Duration) {
+	times := make([][]time.Duration, len(commands))
+	for range g.cfg.rounds {
+		for i, command := range commands {
+			times[i] = append(times[i], g.dog(command))
+		}
+	}
+	for _, all := range times {
+		slices.Sort(all)
+		medians = append(medians, all[len(all)/2])
+	}
+	return medians
+}
+
+func (g *growth) row(name, small string, a time.Duration, large string, b time.Duration) {
+	line := fmt.Sprintf("| %s | %s | %.1f ms | %s | %.1f ms | %.2f |", name, small, 1000*a.Seconds(), large, 1000*b.Seconds(), b.Seconds()/a.Seconds())
+	g.t.Logf("%s", line)
+	g.table.WriteString(line + "\n")
+}
