@@ -68,7 +68,7 @@ func TotalSpace(s Space, virtual uint64) string {
 
 // Disk returns a line of the table Disks.
 func Disk(d proto.Disk) string {
-	return fmt.Sprintf("%2d\t%s\t%s\n", d.Index, Space{Size: d.Used + d.Free, Used: d.Used, Free: d.Free}.columns(), d.Path)
+	return fmt.Sprintf("%2d\t%s\t%s\n", d.Index, Space{Size: d.Used + d.Free, Used: d.Used, Free: d.Free}.columns(), sheep.Printable(d.Path))
 }
 
 // Percent returns used as a percentage of size, rounded down. It returns 0 if size is
