@@ -65,7 +65,7 @@ func (t *FS) resize(ctx context.Context, name, line string) error {
 		return err
 	}
 	defer d.Close(ctx)
-	return d.Resize(ctx, bytes)
+	return d.Resize(ctx, size.WholeSectors(bytes))
 }
 
 // vdiRow returns the line of a VDI, with what it uses.

@@ -63,7 +63,7 @@ func (t *FS) createVDI(ctx context.Context, line string) error {
 	if err != nil {
 		return err
 	}
-	body := proto.VDIBody{Size: bytes}
+	body := proto.VDIBody{Size: size.WholeSectors(bytes)}
 	if len(args) == 3 {
 		p, err := sheep.ParsePolicy(args[2])
 		if err != nil {

@@ -53,6 +53,7 @@ func (f *volumeFile) fill(out *fuse.Attr, size uint64, snapshot bool) {
 	f.tree.fill(out, mode)
 	out.Size = size
 	out.Blksize = maxTransfer
+	// With fewer blocks cp would skip holes, and a volume as its target would keep old data there.
 	out.Blocks = (size + 511) / 512
 }
 

@@ -301,6 +301,10 @@ func TestSheepfsVolumeWithPrograms(t *testing.T) {
 	if err := syscall.Stat(c.Dir+"/copy", &info); err != nil || info.Blocks*512 > 16<<20 {
 		t.Errorf("the sparse copy has %d blocks (%v)", info.Blocks, err)
 	}
+	// cp would skip the holes of a volume that reports fewer blocks than its size.
+	m.must("vdi/create", "empty 32M\n")
+	run(t, "cp", m.path("volume/empty"), volume)
+	run(t, "cmp", m.path("volume/empty"), volume)
 	// Two writers at once, each its half.
 	var wg sync.WaitGroup
 	for i := range 2 {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -211,7 +212,7 @@ func (h Host) explain(cfg Config, err error) error {
 // nodeTime is how long udev may take to make the node of a device.
 const nodeTime = 5 * time.Second
 
-// await waits until the device can be opened.
+// await waits until the device and its partitions can be opened.
 func (h Host) await(ctx context.Context, index uint32) (Device, error) {
 	ctx, cancel := context.WithTimeout(ctx, nodeTime)
 	defer cancel()
@@ -222,15 +223,39 @@ func (h Host) await(ctx context.Context, index uint32) (Device, error) {
 		if err != nil {
 			return Device{}, err
 		}
-		if _, err = os.Stat(d.Path); err == nil {
+		missing := h.missingNode(d)
+		if missing == "" {
 			return d, nil
 		}
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
+			if missing != d.Path && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+				return d, nil // a container may have been given only the whole device
+			}
 			number, _ := readLine(h.sys("block", fmt.Sprintf("nbd%d", index), "dev"))
 			return Device{}, fmt.Errorf("%s: %w: is this a container? Then give it the host's /dev/nbd* (major:minor is %s here)",
 				d.Path, ErrNoNode, number)
 		}
 	}
+}
+
+// missingNode returns the path of d or of a partition that has no node yet, or "". It opens
+// the device, because the kernel reads the partition table only at the first open.
+func (h Host) missingNode(d Device) string {
+	switch f, err := os.Open(d.Path); {
+	case errors.Is(err, os.ErrNotExist):
+		return d.Path
+	case err == nil:
+		f.Close()
+	}
+	dir, name := filepath.Split(d.Path)
+	partitions, _ := filepath.Glob(h.sys("block", name, name+"p*"))
+	for _, p := range partitions {
+		node := dir + filepath.Base(p)
+		if _, err := os.Stat(node); err != nil {
+			return node
+		}
+	}
+	return ""
 }

@@ -137,3 +137,10 @@ func Rate(n uint64) string {
 	}
 	return Human(n) + "/s"
 }
+
+// WholeSectors rounds the size of a disk up to a multiple of 512 bytes, because QEMU cannot
+// write a partial sector. A size that would overflow stays as it is.
+func WholeSectors(n uint64) uint64 {
+	const sector = 512
+	return max(n, (n+sector-1)&^(sector-1))
+}

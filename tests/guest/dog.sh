@@ -50,6 +50,15 @@ dev=$($dog nbd attach "$name" --no-monitor --read-only) || die "dog nbd attach -
 [ "$(cat /sys/block/${dev#/dev/}/ro)" = 1 ] || die "$dev can be written to"
 run $dog nbd detach $dev
 
+# A partition is there when attach returns. The table has one of 2048 sectors at sector 2048.
+dev=$($dog nbd attach other --no-monitor) || die "dog nbd attach -> $?"
+printf '\203\0\0\0\0\10\0\0\0\10\0\0' | dd of=$dev bs=1 seek=450 conv=notrunc
+printf '\125\252' | dd of=$dev bs=1 seek=510 conv=notrunc,fsync
+run $dog nbd detach $dev
+dev=$($dog nbd attach other /dev/nbd3 --no-monitor) || die "dog nbd attach -> $?"
+[ "$(blockdev --getsize64 ${dev}p1)" = 1048576 ] || die "${dev}p1 is not there"
+run $dog nbd detach $dev
+
 # In the foreground; a signal detaches.
 $dog nbd attach "$name" /dev/nbd1 --foreground >/tmp/foreground 2>&1 &
 i=0

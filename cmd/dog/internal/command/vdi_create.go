@@ -6,6 +6,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/size"
 )
 
 // maxHyperSize is the size of the largest hyper volume.
@@ -44,7 +45,7 @@ func vdiCreate(ctx context.Context, s *session) error {
 			s.app.env.Program, zones(s.nodes.Nodes), s.opts.policy)
 	}
 	id, err := s.NewVDI(ctx, s.name(), proto.VDIBody{
-		Size: n, Copies: copies, CopyPolicy: policy, StorePolicy: store, BlockShift: s.opts.shift,
+		Size: size.WholeSectors(n), Copies: copies, CopyPolicy: policy, StorePolicy: store, BlockShift: s.opts.shift,
 	})
 	if err != nil {
 		return failed(err, "Failed to create VDI %s: %s", s.name(), remote.Text(err))

@@ -6,6 +6,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/size"
 )
 
 // vdiResize makes a VDI larger.
@@ -17,6 +18,7 @@ func vdiResize(ctx context.Context, s *session) error {
 	if err != nil {
 		return err
 	}
+	n = size.WholeSectors(n)
 	h, err := s.open(ctx, s.name(), remote.Version{})
 	if err != nil {
 		return err
