@@ -178,6 +178,37 @@ func TestTheWritesOfADeadGatewayAreReportedOnceAndNeverReappear(t *testing.T) {
 	}
 }
 
+func TestALossOutlivesAllNodesUntilItIsReported(t *testing.T) {
+	withNodes(t, func(t *testing.T, c *nodetest.Cluster) {
+		dirty(t, c.Machines[0])
+		c.Machines[0].Crash()
+		wantLabel(t, open(t, c.Machines[1], "disk"), 1)
+		c.Machines[0].Start() // its cache drops write 2
+		for _, report := range []error{sheep.ErrLostWrites, nil} {
+			c.AwaitRecovery()
+			c.PowerCut(nil)
+			for _, m := range c.Machines {
+				m.Start()
+			}
+			c.AwaitRecovery()
+			wantError(t, "flush", flush(t, open(t, c.Machines[1], "disk")), report)
+		}
+	})
+}
+
+func TestAnOperatorsFlushShowsALossAndLeavesItToTheClient(t *testing.T) {
+	withNodes(t, func(t *testing.T, c *nodetest.Cluster) {
+		dirty(t, c.Machines[0])
+		c.Machines[0].Crash()
+		admin := c.Machines[1].Admin()
+		id, err := admin.Lookup(t.Context(), "disk", remote.Version{})
+		check(t, err)
+		wantError(t, "the operator's flush", admin.ControlCache(t.Context(), "", id, proto.CacheFlush), sheep.ErrIO)
+		wantError(t, "the client's flush", flush(t, open(t, c.Machines[1], "disk")), sheep.ErrLostWrites)
+		check(t, admin.ControlCache(t.Context(), "", id, proto.CacheFlush))
+	})
+}
+
 func TestTheDeathOfAnIdleGatewayIsNoLoss(t *testing.T) {
 	withNodes(t, func(t *testing.T, c *nodetest.Cluster) {
 		dirty(t, c.Machines[0])

@@ -272,7 +272,8 @@ func (s *state) leave(e Entry, fx *effects) {
 
 // restart resets the state after the last member has left; the stores will supply most of
 // it again. It keeps the open plan with its frozen VDIs, the newest epoch, the deadlines,
-// the heal delay and the drained nodes. Then it admits the queued joins.
+// the heal delay, the drained nodes and the write losses of caches. Then it admits the
+// queued joins.
 func (s *state) restart(last Entry, fx *effects) {
 	waiting := s.waiting
 	fresh := newState()
@@ -282,7 +283,7 @@ func (s *state) restart(last Entry, fx *effects) {
 		fresh.owners[vid] = owner{Ownership: s.owners[vid].Ownership}
 	}
 	fresh.healing = s.healing.afterRestart()
-	fresh.deadlines, fresh.uncached = s.deadlines, s.uncached
+	fresh.deadlines, fresh.uncached, fresh.lostInCache = s.deadlines, s.uncached, s.lostInCache
 	if !last.Fork {
 		fresh.former = s.previousRun()
 	}

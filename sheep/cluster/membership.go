@@ -35,7 +35,7 @@ func (m formatMsg) apply(s *state, _ *member, e *Entry, fx *effects) error {
 	}
 	s.dropOwners(fx)
 	s.dropPlans(fmt.Errorf("%w: the cluster was formatted", sheep.ErrAgain), fx)
-	s.vdis, s.uncached = newVDITable(), nil
+	s.vdis, s.uncached, s.lostInCache = newVDITable(), nil, nil
 	s.limits = Limits{}
 	s.settings, s.healing, s.deadlines = m.settings, newHealing(), deadlines{}
 	s.status, s.started = OK, true
@@ -229,6 +229,7 @@ func (m contributeMsg) apply(s *state, from *member, e *Entry, fx *effects) erro
 	for _, v := range m.vdis {
 		if validVDI(v.VDI) == nil && s.mayLearn(v) {
 			s.vdis.contribute(v)
+			s.restoreLoss(v.VDI.ID)
 		}
 	}
 	from.owed -= min(from.owed, uint32(len(m.vdis)))

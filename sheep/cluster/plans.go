@@ -240,6 +240,7 @@ func (m doneMsg) apply(s *state, from *member, _ *Entry, fx *effects) error {
 	s.vdis.moveLocks(m.changes)
 	s.vdis.moveLosses(m.changes)
 	s.dropUnusedLimits(limited, fx)
+	s.lostInCache.follow(&s.vdis, m.changes)
 	if s.uncached.follow(&s.vdis, m.changes) {
 		fx.view = true
 	}

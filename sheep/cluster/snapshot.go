@@ -14,7 +14,7 @@ import (
 // versions. Version 2 added deadlines and lock holders. Version 3 added state.moved.
 // Version 4 added store ids, quiet gateways and tenures.
 // Version 5 added the tickets and switches of object caches.
-// Version 6 added the limits of disks.
+// Version 6 added the limits of disks and state.lostInCache.
 const stateVersion = 6
 
 // marshal encodes the state for restoreState. Equal states give equal bytes.
@@ -28,6 +28,7 @@ func (s *state) marshal() []byte {
 	b = appendHealing(b, s.healing)
 	b = appendDeadlines(b, s.deadlines)
 	b = appendList(b, s.uncached, appendVID)
+	b = appendList(b, s.lostInCache, appendVID)
 	b = s.limits.Append(b)
 	b = appendSettings(b, s.settings)
 	b = le.AppendUint32(b, uint32(s.epoch))
@@ -75,9 +76,10 @@ func restoreState(b []byte) (*state, error) {
 		s.deadlines = d.deadlines()
 	}
 	if d.version >= 5 {
-		for range d.count(4) {
-			s.uncached.set(d.vid(), true)
-		}
+		s.uncached = d.vdiSet()
+	}
+	if d.version >= 6 {
+		s.lostInCache = d.vdiSet()
 	}
 	if d.version >= 6 {
 		s.limits = d.limits()

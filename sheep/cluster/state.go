@@ -34,7 +34,8 @@ type state struct {
 	recoveryOff bool
 	healing     healing
 	deadlines   deadlines
-	uncached    uncached
+	uncached    vdiSet // object caches must leave these alone
+	lostInCache vdiSet // their unacknowledged write loss began with a ticket
 	limits      Limits
 	members     []*member // in the order of their joins
 	waiting     []Entry   // joins that wait for the end of a cluster that shuts down

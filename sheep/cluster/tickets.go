@@ -39,9 +39,18 @@ func (s *state) followOwner(vid sheep.VDIID, o owner) {
 	if t := &st.ticket; t.generation != 0 && t.generation != o.Generation && t.generation != o.prevGen {
 		t.generation, t.lostAt, t.earlier = 0, s.index, st.loss
 		st.loss = WriteLoss{Since: s.index, Unverifiable: true, Resumable: true}
+		s.lostInCache.set(vid, true)
 	}
 	if o.Owner != 0 {
 		st.loss.Resumable = false
+	}
+}
+
+// restoreLoss raises a cache's write loss again after all members have left. The client may
+// have outlived them, and no store knows of the loss.
+func (s *state) restoreLoss(vid sheep.VDIID) {
+	if st := s.vdis.all[vid]; st.loss.Since == 0 && s.lostInCache.has(vid) {
+		st.loss = WriteLoss{Since: s.index, Unverifiable: true}
 	}
 }
 
@@ -90,6 +99,7 @@ func (m closeTicketMsg) apply(s *state, _ *member, _ *Entry, _ *effects) error {
 	}
 	if m.recovered && st.loss.Since == st.ticket.lostAt {
 		st.loss = st.ticket.earlier
+		s.lostInCache.set(m.vid, st.loss.Since != 0)
 	}
 	st.ticket, st.loss.Resumable = ticket{id: m.id}, false
 	return nil
@@ -114,7 +124,7 @@ func (m resumeTicketMsg) apply(s *state, from *member, _ *Entry, fx *effects) er
 		return s.serving()
 	case st == nil:
 		return sheep.ErrNoVDI
-	case st.ticket.id == 0 && s.owners[m.vid].Owner == 0:
+	case st.ticket.id == 0 && s.owners[m.vid].Owner == 0 && st.loss.Since == 0:
 		return sheep.ErrNoTicket
 	case st.ticket.id != m.id || st.ticket.generation != 0 || !st.loss.Resumable:
 		return sheep.ErrStaleOwner
@@ -140,7 +150,7 @@ func (c *Cluster) CloseTicket(ctx context.Context, vid sheep.VDIID, t sheep.Tick
 
 // ResumeTicket makes this node the owner of a VDI whose last owner has died with the ticket
 // open. The error is sheep.ErrStaleOwner if the VDI has been used since, and
-// sheep.ErrNoTicket if it has no owner and this log has never seen a ticket for it.
+// sheep.ErrNoTicket if this log knows no ticket, owner or write loss of it.
 func (c *Cluster) ResumeTicket(ctx context.Context, vid sheep.VDIID, t sheep.Ticket) (sheep.Generation, error) {
 	out, err := c.propose(ctx, resumeTicketMsg{vid, t})
 	if err != nil {

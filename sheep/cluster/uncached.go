@@ -3,49 +3,12 @@ package cluster
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	"sheepdog/sheep"
 )
 
-// uncached lists, in ascending order, the VDIs that object caches must leave alone. Views
-// share the list, so a change makes a new one.
-type uncached []sheep.VDIID
-
-func (u uncached) has(vid sheep.VDIID) bool {
-	_, found := slices.BinarySearch(u, vid)
-	return found
-}
-
-func (u *uncached) set(vid sheep.VDIID, off bool) {
-	switch i, found := slices.BinarySearch(*u, vid); {
-	case off && !found:
-		*u = slices.Insert(slices.Clone(*u), i, vid)
-	case !off && found:
-		*u = slices.Delete(slices.Clone(*u), i, i+1)
-	}
-}
-
-// follow passes the setting from a new snapshot on to its head, and forgets deleted VDIs.
-// It reports whether a listed VDI has changed.
-func (u *uncached) follow(t *vdiTable, changes []VDIChange) (changed bool) {
-	for _, c := range changes {
-		if !u.has(c.VDI.ID) {
-			continue
-		}
-		changed = true
-		switch head := t.successor(c.VDI.Name, changes); {
-		case c.Drop || c.VDI.Deleted:
-			u.set(c.VDI.ID, false)
-		case c.VDI.Snapshot && head != nil:
-			u.set(head.vdi.ID, true)
-		}
-	}
-	return changed
-}
-
 // Cacheable reports whether object caches may serve a VDI.
-func (v *View) Cacheable(vid sheep.VDIID) bool { return !uncached(v.Uncached).has(vid) }
+func (v *View) Cacheable(vid sheep.VDIID) bool { return !vdiSet(v.Uncached).has(vid) }
 
 // setCachingMsg switches the caching of a VDI and its snapshots on or off.
 type setCachingMsg struct {

@@ -153,6 +153,7 @@ func (m lossMsg) apply(s *state, _ *member, _ *Entry, _ *effects) error {
 		st.loss = WriteLoss{Since: s.index, Unverifiable: true}
 	case st.loss.Since == m.since:
 		st.loss = WriteLoss{}
+		s.lostInCache.set(m.vid, false)
 	}
 	return nil
 }

@@ -92,10 +92,10 @@ func (n *node) controlCache(ctx context.Context, b proto.CacheBody) error {
 	switch {
 	case b.Action == proto.CacheOn || b.Action == proto.CacheOff:
 		return n.cluster.SetCaching(ctx, b.VDI, b.Action == proto.CacheOn)
-	case n.cache == nil:
-		return nil
 	case b.Action == proto.CacheFlush:
 		return n.drainCache(ctx, b.VDI)
+	case n.cache == nil:
+		return nil
 	case b.VDI == 0:
 		n.cache.Purge()
 	default:
@@ -105,15 +105,20 @@ func (n *node) controlCache(ctx context.Context, b proto.CacheBody) error {
 }
 
 // drainCache pushes the dirty data of a VDI. Only an owner has any, or a former owner that
-// still drains.
+// still drains. The error is sheep.ErrLostWrites if some can no longer be pushed.
 func (n *node) drainCache(ctx context.Context, vdi sheep.VDIID) error {
 	if err := n.cluster.Sync(ctx); err != nil { // caching may just have been switched off
 		return err
 	}
-	if own, _ := n.cluster.Owner(vdi); own.Owner != n.cluster.Incarnation() && !own.Draining {
-		return nil
+	if own, _ := n.cluster.Owner(vdi); n.cache != nil && (own.Owner == n.cluster.Incarnation() || own.Draining) {
+		if err := n.cache.Drain(ctx, vdi); err != nil {
+			return err
+		}
 	}
-	return n.cache.Drain(ctx, vdi)
+	if n.cluster.PossibleLoss(vdi).Unverifiable {
+		return fmt.Errorf("flush VDI %v: %w", vdi, sheep.ErrLostWrites)
+	}
+	return nil
 }
 
 func (n *node) cacheReport(context.Context, sheep.VDIID) (report.Cache, error) {

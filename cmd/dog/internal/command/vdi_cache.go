@@ -3,8 +3,10 @@ package command
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/proto"
@@ -108,12 +110,30 @@ func vdiCacheControl(actions ...proto.CacheAction) func(context.Context, *sessio
 				}
 				continue
 			}
-			if err := s.eachCache(func(_ nodeRow, addr string) error { return s.ControlCache(ctx, addr, id, action) }); err != nil {
+			if err := s.controlCaches(ctx, id, action); err != nil {
 				return err
 			}
 		}
 		return nil
 	}
+}
+
+// controlCaches carries out an action at all nodes. All of them know of a write loss, so it is
+// reported once.
+func (s *session) controlCaches(ctx context.Context, id sheep.VDIID, action proto.CacheAction) error {
+	var lost atomic.Bool
+	err := s.eachCache(func(_ nodeRow, addr string) error {
+		err := s.ControlCache(ctx, addr, id, action)
+		if action == proto.CacheFlush && errors.Is(err, sheep.ErrIO) {
+			lost.Store(true)
+			return nil
+		}
+		return err
+	})
+	if lost.Load() {
+		return fail(ExitFailure, "Some writes to %s may be lost or cannot be pushed; its client's next flush fails. See dog cluster health.", s.name())
+	}
+	return err
 }
 
 // cachedVDI returns the image that the command line names, or 0 if it names none.
