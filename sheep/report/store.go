@@ -52,3 +52,28 @@ type ScrubPass struct {
 	Repaired  uint64 `json:"repaired"`  // of these
 	Bytes     uint64 `json:"bytes"`     // of the objects that were compared
 }
+
+// Disks lists the disks of one node, the failed ones included.
+type Disks []Disk
+
+func (Disks) name() string { return "disks" }
+
+// A Disk is one directory in which a node keeps objects. Sizes are in bytes.
+type Disk struct {
+	Path     string    `json:"path"`
+	State    DiskState `json:"state"`
+	Problem  string    `json:"problem,omitempty"` // why the disk has failed, or cannot be drained
+	Used     uint64    `json:"used"`              // by objects
+	Free     uint64    `json:"free"`              // includes the trash
+	Overhead uint64    `json:"overhead"`          // journal and spare files
+}
+
+// A DiskState says what a node does with a disk.
+type DiskState string
+
+// The states of a disk.
+const (
+	DiskActive   DiskState = "active"
+	DiskDraining DiskState = "draining" // its objects move to the other disks
+	DiskFailed   DiskState = "failed"   // the node fetches its objects from other nodes
+)

@@ -121,7 +121,7 @@ func (d *Disks) applyStaged(o *object, f *objectFile, r *journal.Record) error {
 		w := due[i].write()
 		err := checkRange(w, o.size)
 		if err == nil {
-			err = d.spares.retryIfFull(func() error { return apply(f, w) })
+			err = f.disk.spares.retryIfFull(func() error { return apply(f, w) })
 		}
 		if isFull(err) {
 			return diskError(err) // the writes stay staged, and hide the half-written range

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/store/catalog"
 )
 
 // An object is bad when a sync of its file, or an apply to it, has failed. Its content on
@@ -72,6 +73,17 @@ func (d *Disks) listBad(o *object, f *objectFile, cause error) {
 	}
 }
 
+// condemnLocked makes an object of a faulty disk bad. A disk takes many objects with it, so
+// the list becomes durable only with the next syncNames. The caller holds mu.
+func (t *table) condemnLocked(id sheep.ObjectID) {
+	t.bad[id] = 0
+	if o := t.objects[id]; o != nil {
+		o.bad.Store(true)
+		t.clean(o)
+	}
+	t.badUnsaved.Store(true)
+}
+
 // unlistReplaced unlists the bad objects whose replacement the checkpoint of upTo has made
 // durable.
 func (d *Disks) unlistReplaced(upTo uint64) {
@@ -93,9 +105,7 @@ func (d *Disks) unlistReplaced(upTo uint64) {
 // saveBadOrFail saves the list, or fails the store. Otherwise a bad object would look good
 // after a restart.
 func (d *Disks) saveBadOrFail() {
-	if err := d.saveBad(); err != nil {
-		_ = d.journal.Fail(err) // every later change returns the error
-	}
+	_ = d.orFail(d.saveBad()) // every later change returns the error
 }
 
 // saveBad replaces the list of bad objects.
@@ -137,19 +147,18 @@ func (d *Disks) loadBad(clean bool) error {
 		if err != nil {
 			return fmt.Errorf("%s: %w", badFile, err)
 		}
-		there, err := d.fs.Exists(d.objectPath(id))
-		if err != nil {
+		there, err := d.exists(id)
+		if err != nil && !errors.Is(err, errDisk) {
 			return err
 		}
-		p, aside := quarantined[id]
+		e, aside := quarantined[id]
 		if clean && there && aside {
 			recreated = true
 			continue
 		}
 		d.table.bad[id] = 0
 		if aside && !there {
-			d.parts.set(id, p)
-			if err := d.fs.Rename(d.damagedPath(id), d.objectPath(id)); err != nil {
+			if err := d.unquarantine(id, e); err != nil {
 				return err
 			}
 		}
@@ -161,40 +170,48 @@ func (d *Disks) loadBad(clean bool) error {
 }
 
 // damagedPath returns where a clean stop puts the file of a bad object.
-func (d *Disks) damagedPath(id sheep.ObjectID) string {
-	return damagedDir + "/" + d.parts.of(id).name(id)
+func (k *disk) damagedPath(id sheep.ObjectID, p part) string {
+	return k.private(damagedDir) + "/" + p.name(id)
 }
 
 // quarantined returns the files that quarantine has moved.
-func (d *Disks) quarantined() (map[sheep.ObjectID]part, error) {
-	names, err := d.fs.List(damagedDir)
-	if err != nil && !isMissing(err) {
-		return nil, err
-	}
-	parts := make(map[sheep.ObjectID]part)
-	for _, name := range names {
-		if id, p, ok := parseName(name); ok {
-			parts[id] = p
+func (d *Disks) quarantined() (map[sheep.ObjectID]catalog.Entry, error) {
+	entries := make(map[sheep.ObjectID]catalog.Entry)
+	for _, k := range d.working() {
+		names, err := k.fs.List(k.private(damagedDir))
+		if err := d.giveUp(k, ignoreMissing(err)); err != nil {
+			return nil, err
+		}
+		for _, name := range names {
+			if id, p, ok := parseName(name); ok {
+				entries[id] = k.entry(p, 0)
+			}
 		}
 	}
-	return parts, nil
+	return entries, nil
+}
+
+// unquarantine moves the quarantined file e back into the object directory.
+func (d *Disks) unquarantine(id sheep.ObjectID, e catalog.Entry) error {
+	was, _ := d.catalog.Lookup(id)
+	k, p := d.member(e.Disk), part(e.Part)
+	d.catalog.Set(id, k.entry(p, was.Epoch))
+	return d.giveUp(k, k.rename(k.damagedPath(id, p), d.pathOn(k, id, p)))
 }
 
 // quarantine moves the files of bad objects out of the object directory. C cannot read our
-// list, but it recovers missing copies. The list stays.
+// list, but it recovers missing copies. The list stays. The caller syncs the names.
 func (d *Disks) quarantine() error {
-	t := &d.table
-	if len(t.bad) == 0 {
-		return nil
-	}
-	if err := d.fs.Mkdir(damagedDir); err != nil {
-		return err
-	}
-	for id := range t.bad {
-		err := d.fs.Rename(d.objectPath(id), d.damagedPath(id))
-		if err != nil && !isMissing(err) {
+	for id := range d.table.bad {
+		k, name := d.locate(id)
+		err := k.fs.Mkdir(k.private(damagedDir))
+		if err == nil {
+			k.changed(".")
+			err = k.rename(name, k.damagedPath(id, d.partOf(id)))
+		}
+		if err := d.giveUp(k, ignoreMissing(err)); err != nil {
 			return err
 		}
 	}
-	return errors.Join(d.fs.SyncDir(damagedDir), d.fs.SyncDir(objectDir), d.fs.SyncDir("."))
+	return nil
 }

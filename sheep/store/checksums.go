@@ -28,7 +28,7 @@ func (d *Disks) saveChecksums(f *objectFile) error {
 	if !f.Dirty() || f.createdBy.Load() > d.journal.Durable() {
 		return nil
 	}
-	return d.spares.retryIfFull(f.Save)
+	return f.disk.spares.retryIfFull(f.Save)
 }
 
 // syncChecksums makes the checksums of the matching objects durable. An object for which
@@ -111,7 +111,7 @@ func (f *objectFile) resetStaged(v sheep.StripVersion) {
 
 // resetChecksums forgets the checksums of a whole copy that a crash may have left outdated.
 func (d *Disks) resetChecksums(id sheep.ObjectID, h horizon) error {
-	if d.parts.of(id) != wholeCopy || !h.unsealed && h.written <= h.synced {
+	if d.partOf(id) != wholeCopy || !h.unsealed && h.written <= h.synced {
 		return nil
 	}
 	o, err := d.lockObject(id)

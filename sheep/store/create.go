@@ -22,14 +22,17 @@ import (
 // create makes the file c with the content w, in place of any other. The caller holds o.mu.
 func (d *Disks) create(o *object, c Copy, w *sheep.Write) (commit Commit, err error) {
 	if err = checkRange(w, c.Size); err == nil {
-		err = d.admitNew(o.id, len(w.Data))
-	}
-	switch {
-	case err != nil:
-	case c.Strip != nil || d.parts.of(o.id) != wholeCopy:
-		commit, err = d.createSynced(o, c, w)
-	default:
-		commit, err = d.createLogged(o, c, w)
+		err = d.onAnyDisk(o.id, func(k *disk) error {
+			if err := d.admitNew(k, o.id, len(w.Data)); err != nil {
+				return err
+			}
+			if was, _ := d.locate(o.id); c.Strip != nil || d.partOf(o.id) != wholeCopy || was != k && was != d.nowhere {
+				commit, err = d.createSynced(k, o, c, w)
+			} else {
+				commit, err = d.createLogged(k, o, c, w)
+			}
+			return err
+		})
 	}
 	if err != nil {
 		return Commit{}, fmt.Errorf("create %v: %w", o.id, err)
@@ -39,8 +42,8 @@ func (d *Disks) create(o *object, c Copy, w *sheep.Write) (commit Commit, err er
 
 // createSynced makes the file as Install does: it is durable before it gets its name.
 // Only the entry in the intent log is left to the Commit.
-func (d *Disks) createSynced(o *object, c Copy, w *sheep.Write) (Commit, error) {
-	f, temp, err := d.makeSyncedFile(c, func(f vfs.File) error {
+func (d *Disks) createSynced(k *disk, o *object, c Copy, w *sheep.Write) (Commit, error) {
+	f, temp, err := d.makeSyncedFile(k, c, func(f vfs.File) error {
 		return writeSparse(f, w.Data, int64(w.Off))
 	})
 	if err != nil {
@@ -55,12 +58,12 @@ func (d *Disks) createSynced(o *object, c Copy, w *sheep.Write) (Commit, error) 
 
 // createLogged makes a whole copy. Little data goes into a record, from which a replay
 // makes the file again. With more data the Commit syncs the file and its name.
-func (d *Disks) createLogged(o *object, c Copy, w *sheep.Write) (Commit, error) {
+func (d *Disks) createLogged(k *disk, o *object, c Copy, w *sheep.Write) (Commit, error) {
 	data, off := trimZeroes(w.Data, w.Off)
 	direct := len(data) > journal.MaxData
 	_, err := d.openObject(o)
 	fresh := isMissing(err)
-	f, temp, err := d.makeFile(c, func(f vfs.File) error {
+	f, temp, err := d.makeFile(k, c, func(f vfs.File) error {
 		if err := writeSparse(f, data, int64(off)); err != nil || fresh {
 			return err
 		}
@@ -71,8 +74,8 @@ func (d *Disks) createLogged(o *object, c Copy, w *sheep.Write) (Commit, error) 
 	if err != nil {
 		return Commit{}, diskError(err)
 	}
-	if err := d.fs.Rename(temp, wholeCopy.path(o.id)); err != nil {
-		return Commit{}, d.abandon(f, temp, diskError(notMissing(err)))
+	if err := k.rename(temp, d.pathOn(k, o.id, wholeCopy)); err != nil {
+		return Commit{}, d.abandon(f, temp, diskError(k.notMissing(err)))
 	}
 	f.createdBy.Store(math.MaxUint64) // until the record exists
 	d.swap(o, f, c.Size, c.Epoch, direct)
@@ -93,11 +96,11 @@ func (d *Disks) createLogged(o *object, c Copy, w *sheep.Write) (Commit, error) 
 // change, as after table.begin.
 func (d *Disks) swap(o *object, f *objectFile, size uint32, epoch sheep.Epoch, direct bool) {
 	d.renamed.Store(true)
-	p := wholeCopy
 	if f != nil {
-		p = f.part
+		d.catalog.Set(o.id, f.disk.entry(f.part, epoch))
+	} else {
+		d.catalog.Delete(o.id)
 	}
-	d.parts.set(o.id, p)
 	d.staging.drop(d.staging.of(o.id))
 	if old := d.table.replace(o, f, size, epoch, direct); old != nil {
 		_ = old.Close() // its content no longer matters
@@ -105,13 +108,13 @@ func (d *Disks) swap(o *object, f *objectFile, size uint32, epoch sheep.Epoch, d
 }
 
 // makeFile makes the file c under a temporary name, which it returns.
-func (d *Disks) makeFile(c Copy, fill func(vfs.File) error) (*objectFile, string, error) {
-	temp := d.tempPath(c.ID)
-	file, err := d.fs.Open(temp, os.O_CREATE|os.O_EXCL)
+func (d *Disks) makeFile(k *disk, c Copy, fill func(vfs.File) error) (*objectFile, string, error) {
+	temp := d.tempPath(k, c.ID)
+	file, err := k.fs.Open(temp, os.O_CREATE|os.O_EXCL)
 	if err != nil {
-		return nil, "", notMissing(err)
+		return nil, "", k.notMissing(err)
 	}
-	f := &objectFile{File: checksum.New(file, c.Size, d.era)}
+	f := &objectFile{File: checksum.New(file, c.Size, d.era), disk: k}
 	err = f.Truncate(int64(c.Size))
 	if err == nil {
 		err = f.SetAttr(epochAttr, encodeEpoch(c.Epoch))
@@ -131,8 +134,8 @@ func (d *Disks) makeFile(c Copy, fill func(vfs.File) error) (*objectFile, string
 }
 
 // makeSyncedFile is makeFile for a file that is durable, with its checksums, on return.
-func (d *Disks) makeSyncedFile(c Copy, fill func(vfs.File) error) (*objectFile, string, error) {
-	f, temp, err := d.makeFile(c, fill)
+func (d *Disks) makeSyncedFile(k *disk, c Copy, fill func(vfs.File) error) (*objectFile, string, error) {
+	f, temp, err := d.makeFile(k, c, fill)
 	if err != nil {
 		return nil, "", err
 	}
@@ -144,16 +147,7 @@ func (d *Disks) makeSyncedFile(c Copy, fill func(vfs.File) error) (*objectFile, 
 
 // abandon closes and removes a file of makeFile, and returns cause.
 func (d *Disks) abandon(f *objectFile, temp string, cause error) error {
-	return errors.Join(cause, f.Close(), d.fs.Remove(temp))
-}
-
-// notMissing turns a missing directory into sheep.ErrIO. Callers would otherwise take it
-// for a missing object.
-func notMissing(err error) error {
-	if isMissing(err) {
-		return fmt.Errorf("%w: %v", sheep.ErrIO, err)
-	}
-	return err
+	return errors.Join(cause, f.Close(), ignoreMissing(f.disk.fs.Remove(temp)))
 }
 
 // trimZeroes cuts blocks of zeroes off both ends of p, which goes into an empty file at

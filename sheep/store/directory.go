@@ -1,13 +1,14 @@
 package store
 
 import (
-	"errors"
+	"encoding/hex"
 	"path"
 	"strconv"
 	"strings"
-	"sync"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/store/catalog"
+	"sheepdog/sheep/store/vfs"
 )
 
 // A part says what a file holds of its object: a whole copy, or the strip with the
@@ -28,8 +29,6 @@ func (p part) name(id sheep.ObjectID) string {
 	return id.String() + "_" + strconv.Itoa(int(p.index()))
 }
 
-func (p part) path(id sheep.ObjectID) string { return objectDir + "/" + p.name(id) }
-
 // parseName is the inverse of part.name.
 func parseName(name string) (id sheep.ObjectID, p part, ok bool) {
 	number, suffix, isStrip := strings.Cut(name, "_")
@@ -46,73 +45,96 @@ func parseName(name string) (id sheep.ObjectID, p part, ok bool) {
 // the attributes of a coded VDI, and this daemon replicates them.
 func ignored(id sheep.ObjectID, p part) bool { return p != wholeCopy && id.Kind() == sheep.KindAttr }
 
-// A partIndex remembers which objects are strips, because a file's name does not follow
-// from the id alone. An entry changes only under the mutex of its object.
-type partIndex struct {
-	mu     sync.Mutex
-	strips map[sheep.ObjectID]part
+func isObjectName(name string) bool {
+	id, p, ok := parseName(name)
+	return ok && !ignored(id, p)
 }
 
-// of returns wholeCopy also for an object without a file.
-func (x *partIndex) of(id sheep.ObjectID) part {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	return x.strips[id]
-}
+// In the plain layout all files are in the object directory. The tree layout has metaDir
+// below it, and one directory for each low byte of a VDI's number.
+const metaDir = "meta"
 
-func (x *partIndex) set(id sheep.ObjectID, p part) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	if p == wholeCopy {
-		delete(x.strips, id)
-	} else {
-		x.strips[id] = p
+// objectDirs returns the directories that hold the files in a layout.
+func (k *disk) objectDirs(tree bool) []string {
+	if !tree {
+		return []string{k.root}
 	}
-}
-
-func (x *partIndex) reset() {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	x.strips = make(map[sheep.ObjectID]part)
-}
-
-// objectPath returns the present name of the object's file.
-func (d *Disks) objectPath(id sheep.ObjectID) string { return d.parts.of(id).path(id) }
-
-// loadParts fills the index from the object directory, and leaves one file per object.
-func (d *Disks) loadParts(clean bool) error {
-	names, err := d.fs.List(objectDir)
-	if err != nil {
-		return err
+	dirs := []string{path.Join(k.root, metaDir)}
+	for i := range 256 {
+		dirs = append(dirs, path.Join(k.root, hexByte(byte(i))))
 	}
-	d.parts.reset()
-	seen := make(map[sheep.ObjectID]bool, len(names))
-	attributes := 0
-	for _, name := range names {
-		switch id, p, ok := parseName(name); {
-		case !ok:
-		case ignored(id, p):
-			attributes++
-		case seen[id]:
-			err = errors.Join(err, d.dropDuplicate(name, clean), d.fs.SyncDir(objectDir))
-		default:
-			seen[id] = true
-			d.parts.set(id, p)
+	return dirs
+}
+
+func hexByte(b byte) string { return hex.EncodeToString([]byte{b}) }
+
+// pathOn returns the name of a part of an object on k.
+func (d *Disks) pathOn(k *disk, id sheep.ObjectID, p part) string {
+	switch kind := id.Kind(); {
+	case !d.tree.Load():
+		return path.Join(k.root, p.name(id))
+	case kind == sheep.KindInode, kind == sheep.KindVMState, kind == sheep.KindAttr:
+		return path.Join(k.root, metaDir, p.name(id))
+	}
+	return path.Join(k.root, hexByte(byte(id.VDI())), p.name(id))
+}
+
+// eachFile calls fn for the object files on k, until it returns an error.
+func (d *Disks) eachFile(k *disk, fn func(sheep.ObjectID, part) error) error {
+	for _, dir := range k.objectDirs(d.tree.Load()) {
+		names, err := k.fs.List(dir)
+		for _, name := range names {
+			if id, p, ok := parseName(name); ok && err == nil {
+				err = fn(id, p)
+			}
+		}
+		if err != nil {
+			return err
 		}
 	}
-	if attributes > 0 {
-		d.log.Warn("erasure-coded VDI attributes of C Sheepdog are ignored: set them again", "files", attributes)
-	}
-	return err
+	return nil
 }
 
-// dropDuplicate takes an object's second file out of the object directory. After a crash
-// the two are the old and the new file of an unanswered replacement: both are complete,
-// so either may stay. After a clean stop the file is not ours to delete.
-func (d *Disks) dropDuplicate(name string, clean bool) error {
-	if !clean {
-		return d.fs.Remove(path.Join(objectDir, name))
+func (k *disk) entry(p part, epoch sheep.Epoch) catalog.Entry {
+	return catalog.Entry{Disk: k.number, Part: uint16(p), Epoch: epoch}
+}
+
+// partOf returns wholeCopy also for an object without a file.
+func (d *Disks) partOf(id sheep.ObjectID) part {
+	e, _ := d.catalog.Lookup(id)
+	return part(e.Part)
+}
+
+// locate returns the disk and the name of the object's file. They change only under the
+// object's mutex.
+func (d *Disks) locate(id sheep.ObjectID) (*disk, string) {
+	e, known := d.catalog.Lookup(id)
+	if !known && d.catalog.Complete() {
+		return d.nowhere, ""
 	}
-	d.log.Warn("an object has two files: one moves to "+staleDir, "file", name)
-	return d.fs.Rename(path.Join(objectDir, name), path.Join(staleDir, name+".0"))
+	k := d.member(e.Disk)
+	return k, d.pathOn(k, id, part(e.Part))
+}
+
+// openNamed opens the file that has the object's name. A file that a complete catalog names
+// is lost if it is missing.
+func (d *Disks) openNamed(id sheep.ObjectID) (vfs.File, *disk, error) {
+	k, name := d.locate(id)
+	f, err := k.fs.Open(name, 0)
+	if isMissing(err) && k != d.nowhere && d.catalog.Complete() {
+		err = diskFault(err)
+	}
+	return f, k, err
+}
+
+// exists reports whether a working disk has a file of the object.
+func (d *Disks) exists(id sheep.ObjectID) (bool, error) {
+	if k, name := d.locate(id); k.works() {
+		return k.fs.Exists(name)
+	}
+	return false, nil
+}
+
+func (d *Disks) objectsOn(k *disk) []sheep.ObjectID {
+	return d.catalog.Select(func(_ sheep.ObjectID, e catalog.Entry) bool { return e.Disk == k.number })
 }

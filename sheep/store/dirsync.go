@@ -1,17 +1,32 @@
 package store
 
 import (
-	"fmt"
 	"sync"
 )
 
-// syncNames makes the names in the object directory durable. A failure concerns every
-// recent creation, so it fails the journal.
-func (d *Disks) syncNames() error {
-	if err := d.names.do(); err != nil {
-		return d.journal.Fail(fmt.Errorf("sync directory %s: %w", objectDir, err))
+// syncNames makes the names of the objects durable, except on the disks that have failed by
+// its end. An error concerns every recent creation, so it fails the journal.
+func (d *Disks) syncNames() error { return d.orFail(d.names.do()) }
+
+// commitNames syncs the directories before the catalog. So the catalog names no file that
+// a crash can take away.
+func (d *Disks) commitNames() error {
+	if disks := d.members(); !d.catalog.Complete() {
+		return disks[0].syncDirs(d.log)
 	}
-	return nil
+	records, off := d.catalog.TakeLog()
+	inParallel(d.working(), func(k *disk) {
+		if err := k.syncDirs(d.log); err != nil {
+			k.trip(err)
+		}
+	})
+	if err := d.recordFailures(); err != nil || len(records) == 0 {
+		return err
+	}
+	if off == 0 {
+		return d.replaceFile(catalogFile, records)
+	}
+	return d.spares.retryIfFull(func() error { return writeSynced(d.fs, catalogFile, 0, records, off) })
 }
 
 // syncAllNames is syncNames that also clears nameDirty, so that the files may be closed.
@@ -41,6 +56,7 @@ func (d *Disks) syncAllNames() error {
 // A dirSync lets concurrent callers share one sync of a directory.
 type dirSync struct {
 	sync func() error // set once
+	err  error        // of the running batch; a failed sync is never repeated
 
 	mu      sync.Mutex
 	running bool
@@ -74,7 +90,10 @@ func (d *dirSync) do() error {
 		return b.err
 	}
 	<-b.turn
-	b.err = d.sync()
+	if d.err == nil {
+		d.err = d.sync()
+	}
+	b.err = d.err
 	close(b.done)
 	d.pass()
 	return b.err

@@ -2,11 +2,15 @@ package store
 
 import (
 	"errors"
+	"math"
+	"os"
+	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/store/catalog"
 	"sheepdog/sheep/store/journal"
 )
 
@@ -19,40 +23,54 @@ type Disks struct {
 	era     uint32
 	started bool // the replay is over
 
+	homePath string      // of the home disk; set once, like the next two
+	nowhere  *disk       // has the objects without a file
+	gone     *disk       // has the lost objects of disks that have left
+	tree     atomic.Bool // the layout
+	changing sync.Mutex  // serialises changes of the members; taken before the gate
+	listMu   sync.Mutex  // guards list and changes of set
+	list     diskList
+	set      atomic.Pointer[[]*disk] // the members
+
 	table   table
-	parts   partIndex
+	catalog *catalog.Catalog
 	staging staging
 	spills  spills
 	trash   trash
-	names   dirSync // of the object directory
+	names   dirSync // of the object directories and the catalog
 	listing listing
 	badFile sync.Mutex // serialises changes of the list of bad objects
 
 	checkpointing atomic.Uint64 // the last record that a checkpoint has begun to free
 	temps         atomic.Uint64 // numbers temporary files
-	room          atomic.Int64  // bytes that writes may take before the next look at the free space
 	copying       atomic.Int64  // bytes that running Installs will take
 	through       atomic.Bool   // WriteThrough has ended all deferring
 
 	// The state of the background jobs.
-	removed  atomic.Bool               // the object directory is gone
-	lookup   atomic.Pointer[time.Time] // when the running probe began; nil between probes
-	renamed  atomic.Bool               // objects have come or gone since saveNewNames listed them
-	namesDue time.Time                 // when saveNewNames may list them again
-	deferred atomic.Bool               // flushLoop has deferred writes to flush
-	wake     chan struct{}             // buffered; wakes flushLoop
-	stop     chan struct{}             // closed by stopJobs
-	jobs     sync.WaitGroup
+	moves      moves
+	unreadable idQueue
+	failures   chan struct{}             // buffered; a disk has failed
+	removed    atomic.Bool               // the object directory is gone
+	lookup     atomic.Pointer[time.Time] // when the running probe began; nil between probes
+	renamed    atomic.Bool               // objects have come or gone since saveNewNames listed them
+	namesDue   time.Time                 // when saveNewNames may list them again
+	deferred   atomic.Bool               // flushLoop has deferred writes to flush
+	wake       chan struct{}             // buffered; wakes flushLoop
+	stop       chan struct{}             // closed by stopJobs
+	jobs       sync.WaitGroup
 }
 
-func newDisks(v *volume, cfg Config) *Disks {
+func newDisks(v *volume, dir string, cfg Config) *Disks {
 	d := &Disks{volume: v, cfg: cfg, wake: make(chan struct{}, 1), stop: make(chan struct{})}
 	d.table.init(cfg)
 	d.staging.strips = make(map[sheep.ObjectID]*strip)
-	d.names.sync = func() error {
-		d.syncTrash()
-		return d.fs.SyncDir(objectDir)
-	}
+	d.catalog, d.homePath = catalog.New(), filepath.Join(dir, objectDir)
+	d.nowhere, d.gone = deadDisk(os.ErrNotExist), deadDisk(diskFault(errUnplugged))
+	d.gone.number = math.MaxUint32
+	d.set.Store(new([]*disk))
+	d.failures, d.moves.wake, d.unreadable.ready = make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{}, 1)
+	d.names.sync = d.commitNames
+	d.trash.init(cfg.Trash)
 	return d
 }
 
@@ -75,10 +93,14 @@ func (d *Disks) restore(j *journal.Journal, afterCrash bool, latest sheep.Epoch)
 }
 
 func (d *Disks) startJobs() {
-	d.started = true
 	d.fillSpares()
 	d.jobs.Go(d.flushLoop)
 	d.jobs.Go(d.trashLoop)
+	d.jobs.Go(d.failureLoop)
+	d.jobs.Go(d.moveLoop)
+	if d.catalog.Complete() {
+		d.moves.request()
+	}
 	d.repeat(probeEvery, d.probe)
 	d.repeat(probeEvery, d.saveNewNames)
 	d.repeat(sealEvery, d.sealAll)
@@ -103,6 +125,38 @@ func (d *Disks) repeat(period time.Duration, job func()) {
 	})
 }
 
+// pause waits, and returns false if the jobs are to stop.
+func (d *Disks) pause(period time.Duration) bool {
+	select {
+	case <-d.stop:
+		return false
+	case <-time.After(period):
+		return true
+	}
+}
+
+// signal wakes the job that waits on the buffered channel wake.
+func signal(wake chan<- struct{}) {
+	select {
+	case wake <- struct{}{}:
+	default:
+	}
+}
+
+// orFail fails the store unless err is nil. Every later change returns the error.
+func (d *Disks) orFail(err error) error {
+	if err == nil {
+		return nil
+	}
+	return d.journal.Fail(err)
+}
+
+func (d *Disks) closeDisks() {
+	for _, k := range d.members() {
+		k.close()
+	}
+}
+
 func (d *Disks) stopJobs() {
 	close(d.stop)
 	d.jobs.Wait()
@@ -114,7 +168,7 @@ func (d *Disks) detach(latest sheep.Epoch) error {
 	if err := errors.Join(d.checkpoint(d.journal.Last()), d.journal.Err()); err != nil {
 		return err
 	}
-	if err := d.quarantine(); err != nil {
+	if err := errors.Join(d.quarantine(), d.advanceMarkers(), d.syncNames()); err != nil {
 		return err
 	}
 	return d.saveIntents(latest)

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 
+	"sheepdog/sheep"
 	"sheepdog/sheep/proto"
+	"sheepdog/sheep/store/catalog"
 )
 
 // C Sheepdog changes objects and leaves our extended attributes as they are. So the store
@@ -62,20 +64,17 @@ var errLabelsLost = errors.New("its strips have lost their extended attributes: 
 
 // checkLabels refuses a store whose strips have lost their labels. Stale strips would pass
 // for current ones, and a read would decode garbage.
-func (r *Records) checkLabels() error {
-	names, err := r.fs.List(objectDir)
-	for _, name := range names {
-		if _, p, ok := parseName(name); ok && p != wholeCopy {
-			return errLabelsLost
-		}
+func (d *Disks) checkLabels() error {
+	if len(d.catalog.Select(func(_ sheep.ObjectID, e catalog.Entry) bool { return part(e.Part) != wholeCopy })) > 0 {
+		return errLabelsLost
 	}
-	return err
+	return nil
 }
 
 // openEra reads the era, and begins the next one if C has used the directory.
-func (r *Records) openEra(last lastUse) (era uint32, err error) {
+func (d *Disks) openEra(last lastUse) (era uint32, err error) {
 	le := binary.LittleEndian
-	switch b, err := readFile(r.fs, eraFile, 1<<10); {
+	switch b, err := readFile(d.fs, eraFile, 1<<10); {
 	case isMissing(err):
 	case err != nil:
 		return 0, err
@@ -83,10 +82,10 @@ func (r *Records) openEra(last lastUse) (era uint32, err error) {
 		return 0, fmt.Errorf("%s is damaged: empty the store, and the cluster fills it again", eraFile)
 	default:
 		era = le.Uint32(b)
-		marked, err := r.hasMark(eraFile, eraAttr)
+		marked, err := d.hasMark(eraFile, eraAttr)
 		if err == nil && !marked {
-			if err = r.checkLabels(); err == nil {
-				err = r.replaceFile(eraFile, b, eraAttr)
+			if err = d.checkLabels(); err == nil {
+				err = d.replaceFile(eraFile, b, eraAttr)
 			}
 		}
 		if err != nil {
@@ -98,5 +97,5 @@ func (r *Records) openEra(last lastUse) (era uint32, err error) {
 	}
 	era++
 	b := le.AppendUint32(nil, era)
-	return era, r.replaceFile(eraFile, le.AppendUint32(b, sum(b)), eraAttr)
+	return era, d.replaceFile(eraFile, le.AppendUint32(b, sum(b)), eraAttr)
 }

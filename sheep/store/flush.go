@@ -75,12 +75,7 @@ func (d *Disks) noteDeferred() {
 	}
 }
 
-func (d *Disks) wakeFlusher() {
-	select {
-	case d.wake <- struct{}{}:
-	default:
-	}
-}
+func (d *Disks) wakeFlusher() { signal(d.wake) }
 
 // flushLoop flushes deferred writes that no client flushes. It also refills the spare
 // files, and syncs objects when too many files are open.

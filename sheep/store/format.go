@@ -2,7 +2,9 @@ package store
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"path"
 
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/store/journal"
@@ -12,6 +14,8 @@ import (
 // If it is interrupted the store counts as unformatted. It waits for running calls, and
 // empties the trash too.
 func (s *Store) Format(cfg proto.StoreConfig) error {
+	s.changing.Lock()
+	defer s.changing.Unlock()
 	s.gate.Lock()
 	defer s.gate.Unlock()
 	s.mu.Lock()
@@ -28,10 +32,10 @@ func (s *Store) format(cfg proto.StoreConfig) error {
 	if err := s.setConfig(proto.StoreConfig{Space: s.config.Space}); err != nil {
 		return err
 	}
-	if err := s.wipe(); err != nil {
+	if err := s.wipe(cfg.Store); err != nil {
 		return err
 	}
-	if err := s.empty(epochDir); err != nil {
+	if err := emptyDir(s.fs, epochDir); err != nil {
 		return err
 	}
 	if err := s.removeFiles(completeFile, scrubFile, limitsFile); err != nil {
@@ -41,8 +45,9 @@ func (s *Store) format(cfg proto.StoreConfig) error {
 	return s.setConfig(cfg)
 }
 
-// wipe voids all records and removes all objects. The caller holds the gate for writing.
-func (d *Disks) wipe() error {
+// wipe voids all records and removes all objects, and changes to layout. The caller
+// holds the gate for writing.
+func (d *Disks) wipe(layout string) error {
 	seq, err := d.journal.Append(&journal.Record{Kind: journal.Void})
 	if err == nil {
 		err = d.journal.Wait(context.Background(), seq)
@@ -54,7 +59,10 @@ func (d *Disks) wipe() error {
 		return err
 	}
 	d.table.forget()
-	d.parts.reset()
+	d.catalog.Clear()
+	if err := d.syncNames(); err != nil {
+		return err
+	}
 	for _, st := range d.staging.all() {
 		d.staging.drop(st)
 	}
@@ -63,12 +71,31 @@ func (d *Disks) wipe() error {
 	d.spills.files = nil
 	d.trash.forget()
 	d.listing.forget()
-	for _, dir := range []string{objectDir, staleDir, damagedDir, trashDir, spillDir} {
-		if err := d.empty(dir); err != nil {
+	if err := errors.Join(d.setLayout(layout), emptyDir(d.fs, spillDir)); err != nil {
+		return err
+	}
+	for _, k := range d.working() {
+		if err := d.giveUp(k, d.wipeDisk(k)); err != nil {
 			return err
 		}
 	}
 	return d.removeFiles(badFile, intentsFile, removedFile, namesFile)
+}
+
+// wipeDisk removes the objects of both layouts, and makes the directories of the present
+// one. It leaves other files alone, because a disk may be any directory.
+func (d *Disks) wipeDisk(k *disk) error {
+	err := removeMatching(k.fs, k.root, beginsWithID)
+	for _, dir := range k.objectDirs(true) {
+		if there, _ := k.fs.Exists(dir); there {
+			err = errors.Join(err, removeMatching(k.fs, dir, beginsWithID))
+			_ = k.fs.Remove(dir) // it stays if it has other files
+		}
+	}
+	for _, dir := range []string{path.Join(k.root, staleDir), k.private(damagedDir), k.private(trashDir)} {
+		err = errors.Join(err, emptyDir(k.fs, dir))
+	}
+	return errors.Join(err, d.makeDirs(k))
 }
 
 // forget clears the bad objects, the tombstones and the intent log.

@@ -18,7 +18,7 @@ const (
 )
 
 // Health returns an error if the cluster should go on without this store: its journal has
-// failed, its disk hangs, or its directory is gone.
+// failed, a disk hangs, no disk works, or its directory is gone.
 func (d *Disks) Health() error {
 	if err := d.journal.Err(); err != nil {
 		return err
@@ -41,14 +41,25 @@ func (d *Disks) stalled() time.Duration {
 	return stalled
 }
 
-// probe looks for the object directory and makes the journal write to the disk.
+// probe looks for the store directory, and writes to every disk and to the journal.
 func (d *Disks) probe() {
 	d.lookup.Store(new(time.Now()))
-	if there, err := d.fs.Exists(objectDir); err == nil && !there {
+	if there, err := d.fs.Exists(d.vitalName()); err == nil && !there {
 		d.removed.Store(true)
+	}
+	if d.journal.Err() == nil {
+		_ = d.orFail(d.advanceMarkers()) // Health reports it
 	}
 	d.lookup.Store(nil)
 	if seq, err := d.journal.Append(&journal.Record{Kind: journal.Intents}); err == nil { // an empty list
 		d.journal.Notify(seq, func(error) {})
 	}
+}
+
+// vitalName returns a name in the store directory without which the store cannot go on.
+func (d *Disks) vitalName() string {
+	if d.catalog.Complete() {
+		return catalogFile
+	}
+	return objectDir
 }

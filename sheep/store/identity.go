@@ -100,7 +100,8 @@ func (r *Records) saveIdentity(id sheep.StoreID) error {
 // resetIdentity turns the store into a new one without epochs. The list of objects goes
 // last, so the start after a crash repeats the reset.
 func (r *Records) resetIdentity() error {
-	if err := r.empty(epochDir); err != nil {
+	r.latest = 0
+	if err := emptyDir(r.fs, epochDir); err != nil {
 		return err
 	}
 	return r.removeFiles(identityFile, completeFile, intentsFile, removedFile, namesFile)

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,12 +29,17 @@ type Copy struct {
 // Install replaces the object's file, or makes one, with the bytes that fill writes. All
 // other bytes are zero. The new file is durable when Install returns nil, and a crash
 // leaves the old file or the new one. If any other call changes the object meanwhile,
-// Install changes nothing and returns ErrSuperseded.
+// Install changes nothing and returns ErrSuperseded. After a fault of one of several disks the
+// error is sheep.ErrAgain.
 //
 // fill runs without any lock of the store, so it may wait for the network. It may write
 // ranges in any order and more than once, but not concurrently.
 func (d *Disks) Install(ctx context.Context, c Copy, fill func(io.WriterAt) error) error {
-	if err := d.install(ctx, c, fill); err != nil {
+	err := d.install(ctx, c, fill)
+	if errors.Is(err, errDisk) && d.journal.Err() == nil {
+		err = fmt.Errorf("%w: %v", sheep.ErrAgain, err)
+	}
+	if err != nil {
 		return fmt.Errorf("install %v: %w", c.ID, err)
 	}
 	return nil
@@ -65,11 +71,12 @@ func (d *Disks) prepare(c Copy, fill func(io.WriterAt) error) (*objectFile, stri
 	if c.Size == 0 {
 		return nil, "", fmt.Errorf("%w: no size", sheep.ErrInvalid)
 	}
-	if err := d.admitCopy(c); err != nil {
+	k, err := d.choose(c.ID, func(k *disk) error { return d.admitCopy(k, c) })
+	if err != nil {
 		return nil, "", err
 	}
 	var foreign error
-	f, temp, err := d.makeSyncedFile(c, func(f vfs.File) error {
+	f, temp, err := d.makeSyncedFile(k, c, func(f vfs.File) error {
 		foreign = fill(&sparseWriter{f: f, size: int64(c.Size)})
 		return foreign
 	})
@@ -125,20 +132,12 @@ func (d *Disks) publishUnchanged(ctx context.Context, o *object, changes uint64,
 // publish durably makes f, a synced file of makeFile, the file of o. The caller holds o.mu.
 //
 // A replay must not apply the old file's records to the new one, so retireRecords comes first.
-// An old file under another name goes last. A crash may leave both: see dropDuplicate.
 func (d *Disks) publish(ctx context.Context, o *object, c Copy, f *objectFile, temp string) error {
 	if err := d.retireRecords(ctx, o); err != nil {
 		return d.abandon(f, temp, err)
 	}
-	if err := d.fs.Rename(temp, f.part.path(o.id)); err != nil {
-		return d.abandon(f, temp, diskError(notMissing(err)))
-	}
-	err := d.syncNames()
-	if err == nil && d.parts.of(o.id) != f.part {
-		err = d.removeReplaced(o)
-	}
-	if err != nil {
-		return errors.Join(err, f.Close())
+	if err := d.switchFile(o, f, temp, c.Epoch); err != nil {
+		return err
 	}
 	d.swap(o, f, c.Size, c.Epoch, false)
 	d.table.installed(o)
@@ -146,16 +145,39 @@ func (d *Disks) publish(ctx context.Context, o *object, c Copy, f *objectFile, t
 	return nil
 }
 
-// removeReplaced durably removes the old file of o, if there is one. The store fails if
-// that file stays, because the next start might prefer it to the new one.
-func (d *Disks) removeReplaced(o *object) error {
-	switch err := d.unlink(o); {
-	case isMissing(err):
-		return nil
-	case err != nil:
-		return d.journal.Fail(err)
+// switchFile durably gives the synced file f its name, then enters it into the catalog, and
+// then removes an old file of o under another name. A crash may leave both files: see
+// reconcile and dropDuplicate. After an error f is closed.
+func (d *Disks) switchFile(o *object, f *objectFile, temp string, epoch sheep.Epoch) error {
+	k, name := f.disk, d.pathOn(f.disk, o.id, f.part)
+	was, oldName := d.locate(o.id)
+	if err := k.rename(temp, name); err != nil {
+		return d.abandon(f, temp, diskError(k.notMissing(err)))
 	}
-	return d.syncNames()
+	err := cmp.Or(d.syncNames(), k.Tripped())
+	if err == nil {
+		d.catalog.Set(o.id, k.entry(f.part, epoch))
+		if d.catalog.Complete() {
+			err = d.syncNames()
+		}
+	}
+	if err == nil && (was != k || oldName != name) {
+		err = d.removeReplaced(was, oldName)
+	}
+	if err != nil {
+		return errors.Join(err, f.Close())
+	}
+	return nil
+}
+
+// removeReplaced durably removes an old file, if there is one. Its disk fails if the file
+// stays, because a later start might take it for the object.
+func (d *Disks) removeReplaced(k *disk, name string) error {
+	err := k.remove(name)
+	if isMissing(err) {
+		return nil
+	}
+	return cmp.Or(d.orFail(d.giveUp(k, err)), d.syncNames())
 }
 
 // retireRecords keeps a replay from applying the present records of o. It makes the file,
@@ -164,7 +186,7 @@ func (d *Disks) retireRecords(ctx context.Context, o *object) error {
 	f, err := d.openObject(o)
 	missing := isMissing(err)
 	d.table.mu.Lock()
-	if err != nil && !missing && !o.bad.Load() && !errors.Is(err, errLabel) {
+	if err != nil && !missing && !o.bad.Load() && !sheep.IsAny(err, errLabel, errDisk) {
 		d.table.mu.Unlock()
 		return failure("open", o.id, err)
 	}

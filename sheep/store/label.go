@@ -63,7 +63,7 @@ func (d *Disks) saveLabel(f *objectFile) error {
 			return err
 		}
 	}
-	if err := d.spares.retryIfFull(func() error { return d.writeLabel(f, label, st.serial) }); err != nil {
+	if err := f.disk.spares.retryIfFull(func() error { return d.writeLabel(f, label, st.serial) }); err != nil {
 		return err
 	}
 	st.saved = label

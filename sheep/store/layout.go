@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -19,7 +20,7 @@ const (
 	lockFile   = "lock"
 	epochDir   = "epoch"
 	objectDir  = "obj"
-	staleDir   = "obj/.stale"
+	staleDir   = ".stale" // in each object directory
 
 	journalDir   = "journal"
 	identityFile = "identity"
@@ -27,6 +28,8 @@ const (
 	badFile      = "damaged.list"
 	namesFile    = "objects.list" // see names.go
 	intentsFile  = "intents.list" // only between a clean stop and the next start
+	disksFile    = "disks"        // see disklist.go
+	catalogFile  = "catalog"      // see package catalog
 	damagedDir   = "damaged"
 	spareDir     = "spare"  // see spare.go
 	spillDir     = "staged" // see spill.go
@@ -42,27 +45,20 @@ const tempSuffix = ".tmp"
 const epochAttr = "user.sheep.epoch"
 
 // tempPath returns a name under which to make the file of an object.
-func (d *Disks) tempPath(id sheep.ObjectID) string {
-	return wholeCopy.path(id) + "." + strconv.FormatUint(d.temps.Add(1), 16) + tempSuffix
+func (d *Disks) tempPath(k *disk, id sheep.ObjectID) string {
+	return d.pathOn(k, id, wholeCopy) + "." + strconv.FormatUint(d.temps.Add(1), 16) + tempSuffix
 }
 
-// checkLayout makes missing directories, and refuses an unsupported layout or a journal of
+// checkLayout makes missing directories, and refuses an unknown layout or a journal of
 // C.
 func (d *Disks) checkLayout(layout string) error {
-	for _, dir := range []string{epochDir, objectDir, staleDir, journalDir, spillDir} {
+	for _, dir := range []string{epochDir, journalDir, spillDir} {
 		if err := d.fs.Mkdir(dir); err != nil {
 			return err
 		}
 	}
-	if err := errors.Join(d.fs.SyncDir("."), d.fs.SyncDir(objectDir)); err != nil {
+	if err := errors.Join(d.fs.SyncDir("."), d.setLayout(layout)); err != nil {
 		return err
-	}
-	switch layout {
-	case "", "plain":
-	case "tree":
-		return errors.New("the store has the tree layout, which is not supported yet")
-	default:
-		return fmt.Errorf("the store has the unknown layout %q", layout)
 	}
 	for _, name := range []string{"journal_file0", "journal_file1"} {
 		size, err := fileSize(d.fs, name)
@@ -74,13 +70,31 @@ func (d *Disks) checkLayout(layout string) error {
 				"or remove the file if its content may be lost", name)
 		}
 	}
-	return d.spares.retryIfFull(d.probeAttr)
+	return nil
+}
+
+func (d *Disks) setLayout(layout string) error {
+	if layout != "" && layout != "plain" && layout != "tree" {
+		return fmt.Errorf("the store has the unknown layout %q", layout)
+	}
+	d.tree.Store(layout == "tree")
+	return nil
+}
+
+// makeDirs durably makes the directories of the layout on k.
+func (d *Disks) makeDirs(k *disk) error {
+	for _, dir := range append([]string{k.root, path.Join(k.root, staleDir)}, k.objectDirs(d.tree.Load())...) {
+		if err := k.fs.Mkdir(dir); err != nil {
+			return err
+		}
+	}
+	return errors.Join(k.fs.SyncDir("."), k.fs.SyncDir(k.root))
 }
 
 // probeAttr finds out whether the disk can keep extended attributes.
-func (d *Disks) probeAttr() error {
-	name := path.Join(objectDir, "xattr"+tempSuffix)
-	f, err := d.fs.Open(name, os.O_CREATE|os.O_TRUNC)
+func (k *disk) probeAttr() error {
+	name := path.Join(k.root, "xattr"+tempSuffix)
+	f, err := k.fs.Open(name, os.O_CREATE|os.O_TRUNC)
 	if err != nil {
 		return err
 	}
@@ -88,25 +102,33 @@ func (d *Disks) probeAttr() error {
 	if errors.Is(err, syscall.EOPNOTSUPP) {
 		err = fmt.Errorf("the file system does not keep user extended attributes: mount it with user_xattr or use another one: %w", err)
 	}
-	return errors.Join(err, f.Close(), d.fs.Remove(name))
+	return errors.Join(err, f.Close(), k.fs.Remove(name))
 }
 
-// sweep removes the temporary files of the last run.
-func (d *Disks) sweep() error {
-	for _, dir := range []string{".", epochDir, objectDir, staleDir, spillDir} {
-		names, err := d.fs.List(dir)
-		if err != nil {
-			return err
-		}
-		for _, name := range names {
-			if strings.HasSuffix(name, tempSuffix) {
-				if err := d.fs.Remove(path.Join(dir, name)); err != nil {
-					return err
-				}
-			}
-		}
+// sweep removes the temporary files of the last run from the store directory.
+func (d *Disks) sweep() (err error) {
+	for _, dir := range []string{".", epochDir, spillDir} {
+		err = errors.Join(err, removeMatching(d.fs, dir, isTemp))
 	}
-	return nil
+	return err
+}
+
+// sweepDisk is sweep for the object directories of k. It also makes the names durable that
+// a killed process has left unsynced.
+func (d *Disks) sweepDisk(k *disk) (err error) {
+	for _, dir := range append(k.objectDirs(d.tree.Load()), path.Join(k.root, staleDir)) {
+		err = cmp.Or(err, removeMatching(k.fs, dir, func(name string) bool { return isTemp(name) && beginsWithID(name) }))
+	}
+	return err
+}
+
+func isTemp(name string) bool { return strings.HasSuffix(name, tempSuffix) }
+
+// beginsWithID reports whether name is that of an object's file, with or without a suffix.
+func beginsWithID(name string) bool {
+	name, _, _ = strings.Cut(name, ".")
+	_, _, ok := parseName(name)
+	return ok
 }
 
 // sweepEmpty removes object files of size 0. A crash leaves them during a creation, before
@@ -117,11 +139,13 @@ func (d *Disks) sweepEmpty() error {
 		return err
 	}
 	for _, id := range ids {
-		size, err := fileSize(d.fs, d.objectPath(id))
-		if err == nil && size == 0 {
-			err = d.fs.Remove(d.objectPath(id))
+		k, name := d.locate(id)
+		size, err := fileSize(k.fs, name)
+		if err == nil && size == 0 && d.checkPresent(id) == nil {
+			err = d.takeAway(&object{id: id}, d.unlink)
+			d.catalog.Delete(id)
 		}
-		if err != nil {
+		if err != nil && !errors.Is(err, errDisk) {
 			return err
 		}
 	}

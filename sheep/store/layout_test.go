@@ -209,7 +209,6 @@ func TestWhatCannotBeHandledIsRefused(t *testing.T) {
 		want    string
 	}{
 		"an older format":        {withConfig(func(c *proto.StoreConfig) { c.Version = 5 }), "version 5"},
-		"the tree layout":        {withConfig(func(c *proto.StoreConfig) { c.Store = "tree" }), "not supported yet"},
 		"an unknown layout":      {withConfig(func(c *proto.StoreConfig) { c.Store = "bush" }), "unknown layout"},
 		"a torn config":          {set("config", "torn"), "config"},
 		"a journal of C":         {set("journal_file1", "x"), "journal_file1"},

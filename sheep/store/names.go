@@ -22,6 +22,8 @@ import (
 // The list of a clean stop is exact. After a crash it may lack recent removals. The store
 // then loses its identity only if it has no file at all, and the journal does not explain
 // that.
+//
+// A store with several disks has no such list. Its catalog tells which objects are lost.
 
 // A listing tells the store's own removals from files that somebody else has removed.
 type listing struct {
@@ -73,6 +75,9 @@ func (l *listing) forget() {
 // It syncs the directory first, or after a power cut the list would name files that only
 // the journal has.
 func (d *Disks) saveNames() error {
+	if d.catalog.Complete() {
+		return nil
+	}
 	ids, err := d.ids(0)
 	if err == nil {
 		err = d.syncNames()
@@ -110,7 +115,7 @@ func (d *Disks) saveNewNames() {
 
 // checkNames reports whether files are missing, so that the store must lose its identity.
 func (d *Disks) checkNames(last lastUse) (another bool, err error) {
-	if last == usedByC { // which may have removed objects
+	if last == usedByC || d.catalog.Complete() { // C may have removed objects
 		return false, nil
 	}
 	closed := last == stoppedClean

@@ -51,6 +51,7 @@ type object struct {
 // An objectFile is the open file of a whole copy or of a strip.
 type objectFile struct {
 	*checksum.File
+	disk  *disk
 	part  part
 	strip *strip // nil for a whole copy
 
@@ -60,8 +61,12 @@ type objectFile struct {
 // evictable reports whether the object is unused and wholly durable, so that the table may
 // forget it.
 func (o *object) evictable(durable uint64) bool {
-	return o.pins.Load() == 0 && o.dirtySince == 0 && !o.direct && !o.attrDirty && !o.nameDirty &&
-		o.touched.Load() <= durable && !o.checksumsDirty()
+	return o.pins.Load() == 0 && !o.unsynced() && o.touched.Load() <= durable
+}
+
+// unsynced reports whether the disk may lack a change of o. The caller holds the table's mutex.
+func (o *object) unsynced() bool {
+	return o.dirtySince != 0 || o.direct || o.attrDirty || o.nameDirty || o.checksumsDirty()
 }
 
 // lockObject begins a call that needs the object for itself. unlockObject ends the call.
@@ -111,6 +116,9 @@ func (d *Disks) openObject(o *object) (*objectFile, error) {
 		if o.bad.Load() {
 			return nil, errBad
 		}
+		if err := o.file.disk.Tripped(); err != nil {
+			return nil, err
+		}
 		return o.file, nil
 	}
 	t := &d.table
@@ -143,11 +151,11 @@ func (o *object) assumeRecordsUpTo(seq uint64) {
 
 // openFile opens the file of an object with its checksums and its label.
 func (d *Disks) openFile(id sheep.ObjectID) (Info, *objectFile, error) {
-	f := &objectFile{part: d.parts.of(id)}
-	file, err := d.fs.Open(f.part.path(id), 0)
+	file, k, err := d.openNamed(id)
 	if err != nil {
 		return Info{}, nil, err
 	}
+	f := &objectFile{disk: k, part: d.partOf(id)}
 	info, err := readInfo(file)
 	if err == nil {
 		f.File, err = checksum.Open(file, info.Size, d.era)

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/store/catalog"
 )
 
 // Info is what the store knows of an object without reading it.
@@ -73,30 +74,36 @@ func (f *objectFile) read(size uint32, p []byte, off uint32) error {
 }
 
 // Stat returns the size and write epoch of the object's file, even of a bad one. The error
-// is sheep.ErrNoObject if there is no file.
+// is sheep.ErrNoObject if there is no file. It is sheep.ErrIO if the file was lost with its
+// disk, and an upper bound of the write epoch comes with it.
 func (d *Disks) Stat(id sheep.ObjectID) (Info, error) {
 	if err := d.enter(); err != nil {
 		return Info{}, err
 	}
 	defer d.leave()
-	return d.stat(id)
+	info, err := d.stat(id)
+	if errors.Is(err, errDisk) {
+		e, _ := d.catalog.Lookup(id)
+		info.WriteEpoch = e.Epoch
+	}
+	return info, err
 }
 
 // stat does not keep the file open, or a listing would evict the files in use.
 func (d *Disks) stat(id sheep.ObjectID) (Info, error) {
 	o, f := d.table.acquire(id)
 	defer d.release(o)
-	if f != nil {
+	if f != nil && f.disk.works() {
 		d.table.mu.Lock()
-		defer d.table.mu.Unlock()
-		if o.file != nil {
-			return Info{Size: o.size, WriteEpoch: o.epoch}, nil
+		info, open := Info{Size: o.size, WriteEpoch: o.epoch}, o.file != nil
+		d.table.mu.Unlock()
+		if open {
+			return info, nil
 		}
-		return Info{}, fmt.Errorf("stat %v: %w", id, sheep.ErrNoObject)
 	}
 	o.mu.Lock() // keeps the name of the file
 	defer o.mu.Unlock()
-	file, err := d.fs.Open(d.objectPath(id), 0)
+	file, _, err := d.openNamed(id)
 	if err != nil {
 		return Info{}, failure("stat", id, err)
 	}
@@ -128,13 +135,48 @@ func (d *Disks) present(id sheep.ObjectID) (Info, error) {
 	return info, d.checkPresent(id)
 }
 
-// checkPresent returns sheep.ErrNoObject if the directory has no file of the object.
+// checkPresent returns sheep.ErrNoObject if the directory has no file of the object, and
+// sheep.ErrIO if the file is lost.
 func (d *Disks) checkPresent(id sheep.ObjectID) error {
-	switch ok, err := d.fs.Exists(d.objectPath(id)); {
+	switch ok, err := d.exists(id); {
 	case err != nil:
 		return failure("look for", id, err)
+	case !ok && d.catalog.Complete() && d.catalogued(id):
+		return diskFault(fmt.Errorf("the file of %v is lost", id))
 	case !ok:
 		return fmt.Errorf("the file of %v is gone: %w", id, sheep.ErrNoObject)
+	}
+	return nil
+}
+
+func (d *Disks) catalogued(id sheep.ObjectID) bool {
+	_, ok := d.catalog.Lookup(id)
+	return ok
+}
+
+// checkSameFile returns sheep.ErrIO if the object's name belongs to another file than the
+// open one. The next start would use that other file.
+func (d *Disks) checkSameFile(id sheep.ObjectID) error {
+	o, err := d.lockObject(id)
+	if err != nil {
+		return err
+	}
+	defer d.unlockObject(o)
+	if o.file == nil {
+		return nil
+	}
+	named, _, err := d.openNamed(id)
+	if err != nil {
+		return failure("open", id, err)
+	}
+	defer named.Close()
+	want, err1 := o.file.Inode()
+	got, err2 := named.Inode()
+	if err = errors.Join(err1, err2); err == nil && got != want {
+		err = errors.New("somebody has replaced its file")
+	}
+	if err != nil {
+		return failure("look at", id, err)
 	}
 	return nil
 }
@@ -149,9 +191,9 @@ func (d *Disks) Vanished(id sheep.ObjectID) bool {
 	return o.file != nil && errors.Is(d.checkPresent(id), sheep.ErrNoObject)
 }
 
-// IDs returns the ids of all copies and strips that are not below from, ascending. It may
-// miss objects that come or go meanwhile. Each call lists and sorts the directory, so it
-// does not belong on the path of a client's request.
+// IDs returns the ids of all copies and strips that are not below from, ascending, the
+// lost ones included. It may miss objects that come or go meanwhile. Each call lists and
+// sorts all objects, so it does not belong on the path of a client's request.
 func (d *Disks) IDs(from sheep.ObjectID) ([]sheep.ObjectID, error) {
 	if err := d.enter(); err != nil {
 		return nil, err
@@ -160,42 +202,32 @@ func (d *Disks) IDs(from sheep.ObjectID) ([]sheep.ObjectID, error) {
 	return d.ids(from)
 }
 
-func (d *Disks) ids(from sheep.ObjectID) ([]sheep.ObjectID, error) {
-	names, err := d.fs.List(objectDir)
+func (d *Disks) ids(from sheep.ObjectID) (ids []sheep.ObjectID, err error) {
+	if d.catalog.Complete() {
+		ids = d.catalog.Select(func(id sheep.ObjectID, _ catalog.Entry) bool { return id >= from })
+	} else {
+		err = d.eachFile(d.members()[0], func(id sheep.ObjectID, p part) error {
+			if !ignored(id, p) && id >= from {
+				ids = append(ids, id)
+			}
+			return nil
+		})
+	}
 	if err != nil {
 		return nil, fmt.Errorf("list the objects: %w: %w", sheep.ErrIO, err)
-	}
-	ids := make([]sheep.ObjectID, 0, len(names))
-	for _, name := range names {
-		if id, p, ok := parseName(name); ok && !ignored(id, p) && id >= from {
-			ids = append(ids, id)
-		}
 	}
 	slices.Sort(ids)
 	return slices.Compact(ids), nil // a replacement has two files for a moment
 }
 
-// Space returns the bytes that objects may take in total, and the free part of them. The
-// trash counts as free. Space looks at every file, so it is slow.
-func (d *Disks) Space() (total, free uint64) {
-	if d.enter() != nil {
-		return 0, 0
-	}
-	defer d.leave()
-	_, free, err := d.fs.Space()
-	used, usedErr := d.fs.Used(objectDir)
-	if err := errors.Join(err, usedErr); err != nil {
-		d.log.Error("the space that is used and free is not known", "err", err)
-	}
-	free += d.trashed()
-	return used + free, free
-}
-
 // Digest returns the SHA-1 of the object's file, without staged writes. It bypasses the
 // page cache unless the object is in the intent log. The error is sheep.ErrIO if a
-// checksum does not match.
+// checksum does not match, or if somebody has replaced the file while it is open.
 func (d *Disks) Digest(id sheep.ObjectID) ([sha1.Size]byte, error) {
 	info, err := d.present(id)
+	if err == nil {
+		err = d.checkSameFile(id)
+	}
 	if err != nil {
 		return [sha1.Size]byte{}, err
 	}

@@ -36,11 +36,35 @@ func (d *Disks) Remove(id sheep.ObjectID, epoch sheep.Epoch) (Commit, error) {
 	return d.remove(id, epoch, d.unlink)
 }
 
-func (d *Disks) unlink(o *object) error { return d.fs.Remove(d.objectPath(o.id)) }
+func (d *Disks) unlink(o *object) error {
+	k, name := d.locate(o.id)
+	return k.remove(name)
+}
 
-// remove implements Remove and Trash. takeAway moves the file out of the object directory,
+// takeAway calls dispose, which moves the file of o out of the object directory. A complete
+// catalog durably forgets the file first, or a crash would make it look lost.
+func (d *Disks) takeAway(o *object, dispose func(*object) error) error {
+	e, known := d.catalog.Lookup(o.id)
+	if !known || !d.catalog.Complete() {
+		return dispose(o)
+	}
+	d.catalog.Withdraw(o.id)
+	if err := d.syncNames(); err != nil {
+		return err
+	}
+	err := ignoreMissing(dispose(o))
+	if errors.Is(err, errDisk) {
+		return d.giveUp(d.member(e.Disk), err)
+	}
+	if err != nil {
+		d.catalog.Set(o.id, e)
+	}
+	return err
+}
+
+// remove implements Remove and Trash. dispose moves the file out of the object directory,
 // under the object's mutex.
-func (d *Disks) remove(id sheep.ObjectID, epoch sheep.Epoch, takeAway func(*object) error) (Commit, error) {
+func (d *Disks) remove(id sheep.ObjectID, epoch sheep.Epoch, dispose func(*object) error) (Commit, error) {
 	o, err := d.lockObject(id)
 	if err != nil {
 		return Commit{}, err
@@ -49,7 +73,7 @@ func (d *Disks) remove(id sheep.ObjectID, epoch sheep.Epoch, takeAway func(*obje
 	if err := d.journal.Err(); err != nil {
 		return Commit{}, fmt.Errorf("remove %v: %w", id, err)
 	}
-	missing := takeAway(o)
+	missing := d.takeAway(o, dispose)
 	if missing != nil && !isMissing(missing) {
 		return Commit{}, failure("remove", id, missing)
 	}
@@ -57,7 +81,7 @@ func (d *Disks) remove(id sheep.ObjectID, epoch sheep.Epoch, takeAway func(*obje
 	if d.table.isBad(id) {
 		missing = nil // the removal ends the bad state even without a file
 	}
-	if !d.table.setTombstone(id, epoch) && missing != nil && d.parts.of(id) == wholeCopy {
+	if !d.table.setTombstone(id, epoch) && missing != nil && d.partOf(id) == wholeCopy {
 		return Commit{}, failure("remove", id, missing)
 	}
 	d.swap(o, nil, 0, 0, false)
@@ -91,7 +115,7 @@ func (d *Disks) RemovedInodes() map[sheep.ObjectID]sheep.Epoch {
 		}
 	}
 	d.table.mu.Unlock()
-	maps.DeleteFunc(inodes, func(id sheep.ObjectID, _ sheep.Epoch) bool { return d.Has(id) })
+	maps.DeleteFunc(inodes, func(id sheep.ObjectID, _ sheep.Epoch) bool { return d.catalogued(id) || d.Has(id) })
 	return inodes
 }
 

@@ -81,7 +81,11 @@ func (d *Disks) replay() error {
 			return nil
 		}
 		d.table.redoRemoval(&r)
-		if err := d.spares.retryIfFull(func() error { return d.redo(&r, horizons[r.ID], pieces) }); err != nil {
+		d.catalog.Raise(r.ID, r.Epoch)
+		k, _ := d.locate(r.ID)
+		if err := k.spares.retryIfFull(func() error { return d.redo(&r, horizons[r.ID], pieces) }); errors.Is(err, errDisk) {
+			d.missRecord(&r)
+		} else if err != nil {
 			return fmt.Errorf("replay record %d, %v of %v: %w", r.Seq, r.Kind, r.ID, err)
 		}
 		return nil
@@ -92,6 +96,17 @@ func (d *Disks) replay() error {
 	d.log.Info("the journal was replayed", "records", records)
 	d.syncChecksums(anyObject)
 	return d.checkpoint(^uint64(0))
+}
+
+// missRecord makes an object bad because its disk cannot take the record r. The file must
+// not count when the disk returns.
+func (d *Disks) missRecord(r *journal.Record) {
+	if !d.catalogued(r.ID) {
+		d.catalog.Set(r.ID, d.gone.entry(wholeCopy, r.Epoch))
+	}
+	d.table.mu.Lock()
+	defer d.table.mu.Unlock()
+	d.table.condemnLocked(r.ID)
 }
 
 // redo applies one record, unless it must be skipped.
@@ -133,19 +148,31 @@ func (d *Disks) redoCreate(o *object, r *journal.Record) error {
 	if r.Arg == 0 || r.Arg > 1<<32-1 || uint64(r.Off)+uint64(len(r.Data)) > r.Arg {
 		return fmt.Errorf("%w: %d bytes at %d of %d", journal.ErrMalformed, len(r.Data), r.Off, r.Arg)
 	}
-	if d.parts.of(o.id) != wholeCopy { // the replay has skipped the strip's removal
+	if d.partOf(o.id) != wholeCopy { // the replay has skipped the strip's removal
 		if err := d.redoRemove(o); err != nil {
 			return err
 		}
 	}
-	f, temp, err := d.makeFile(Copy{ID: o.id, Size: uint32(r.Arg), Epoch: r.Epoch}, func(f vfs.File) error {
+	if k, _ := d.locate(o.id); k.works() {
+		return d.redoCreateOn(k, o, r)
+	}
+	return d.onAnyDisk(o.id, func(k *disk) error {
+		if err := k.spares.retryIfFull(func() error { return d.redoCreateOn(k, o, r) }); err != nil {
+			return diskError(err)
+		}
+		return nil
+	})
+}
+
+func (d *Disks) redoCreateOn(k *disk, o *object, r *journal.Record) error {
+	f, temp, err := d.makeFile(k, Copy{ID: o.id, Size: uint32(r.Arg), Epoch: r.Epoch}, func(f vfs.File) error {
 		return writeSparse(f, r.Data, int64(r.Off))
 	})
 	if err != nil {
 		return err
 	}
-	if err := d.fs.Rename(temp, d.objectPath(o.id)); err != nil {
-		return err
+	if err := k.rename(temp, d.pathOn(k, o.id, wholeCopy)); err != nil {
+		return d.abandon(f, temp, err)
 	}
 	d.swap(o, f, uint32(r.Arg), r.Epoch, false)
 	d.table.finish(o, 0, false)
@@ -153,7 +180,7 @@ func (d *Disks) redoCreate(o *object, r *journal.Record) error {
 }
 
 func (d *Disks) redoRemove(o *object) error {
-	if err := d.fs.Remove(d.objectPath(o.id)); err != nil && !isMissing(err) {
+	if err := d.takeAway(o, d.unlink); err != nil && !isMissing(err) {
 		return err
 	}
 	d.swap(o, nil, 0, 0, false)
@@ -196,6 +223,9 @@ func (d *Disks) redoStrip(r *journal.Record, pieces assembly, from origin) error
 		return err
 	}
 	defer d.unlockObject(o)
+	if _, err := d.openObject(o); errors.Is(err, errDisk) {
+		d.missRecord(r)
+	}
 	f, err := d.goodStrip(o)
 	if f == nil || f.strip.serial != r.Serial {
 		return err

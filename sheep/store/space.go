@@ -1,9 +1,12 @@
 package store
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/report"
 	"sheepdog/sheep/store/vfs"
 )
 
@@ -43,23 +46,81 @@ type Capacity struct {
 	Reserve    uint64 // with less than this free, writes that need space are refused
 }
 
-// Capacity returns the present figures of the disk. The trash counts as free.
+// Capacity returns the present figures, summed over the disks. The trash counts as free.
 func (d *Disks) Capacity() (Capacity, error) {
 	if err := d.enter(); err != nil {
 		return Capacity{}, err
 	}
 	defer d.leave()
-	r, err := d.capacity()
-	if err == nil {
-		r.Free += d.trashed()
+	var all Capacity
+	for _, k := range d.working() {
+		c, err := d.capacity(k.fs)
+		if err != nil && !errors.Is(err, errDisk) {
+			return Capacity{}, err
+		}
+		all.Size += c.Size
+		all.Free += c.Free + d.trashed(k)
+		all.NearFull += c.NearFull
+		all.Reserve += c.Reserve
 	}
-	return r, err
+	return all, nil
+}
+
+// Space returns the bytes that objects may take in total, and the free part of them. The
+// trash counts as free. Space looks at every file, so it is slow.
+func (d *Disks) Space() (total, free uint64) {
+	for _, u := range d.Usage() {
+		total, free = total+u.Used+u.Free, free+u.Free
+	}
+	return total, free
+}
+
+// Usage describes each disk, in the order of their arrival. It is as slow as Space.
+func (d *Disks) Usage() (all report.Disks) {
+	if d.enter() != nil {
+		return nil
+	}
+	disks := d.members() // no change of the members is half done
+	d.leave()
+	for _, k := range disks {
+		all = append(all, d.usage(k))
+	}
+	return all
+}
+
+func (d *Disks) usage(k *disk) report.Disk {
+	u := report.Disk{Path: k.path, State: report.DiskActive, Problem: k.problem()}
+	switch {
+	case !k.works():
+		u.State = report.DiskFailed
+		return u
+	case k.draining.Load():
+		u.State = report.DiskDraining
+	}
+	_, free, err := k.fs.Space()
+	for _, dir := range k.objectDirs(d.tree.Load()) {
+		used, usedErr := k.fs.Used(dir)
+		u.Used, err = u.Used+used, cmp.Or(err, usedErr)
+	}
+	if err != nil {
+		d.log.Error("the space that is used and free is not known", "disk", k.path, "err", err)
+	}
+	for _, dir := range []string{spareDir, journalDir} {
+		used, _ := k.fs.Used(k.private(dir)) // either may be missing
+		u.Overhead += used
+	}
+	marker, _ := k.fs.Used(k.markerPath())
+	if !d.tree.Load() {
+		u.Used -= min(u.Used, marker)
+	}
+	u.Free = free + d.trashed(k)
+	return u
 }
 
 // ensureFree returns nil if mark bytes stay free after n more are taken. It empties the
 // trash as far as necessary.
-func (d *Disks) ensureFree(mark func(Capacity) uint64, n uint64) (Capacity, error) {
-	r, err := d.capacity()
+func (d *Disks) ensureFree(k *disk, mark func(Capacity) uint64, n uint64) (Capacity, error) {
+	r, err := d.capacity(k.fs)
 	if err != nil {
 		return r, err
 	}
@@ -69,10 +130,10 @@ func (d *Disks) ensureFree(mark func(Capacity) uint64, n uint64) (Capacity, erro
 	d.trash.making.Lock()
 	defer d.trash.making.Unlock()
 	for {
-		if r, lerr := d.capacity(); lerr != nil || r.leaves(mark(r), n) == nil {
+		if r, lerr := d.capacity(k.fs); lerr != nil || r.leaves(mark(r), n) == nil {
 			return r, lerr
 		}
-		if !d.reclaimTrash(mark(r) + n - min(r.Free, mark(r)+n) + roomStep) {
+		if !d.reclaimTrash(k, mark(r)+n-min(r.Free, mark(r)+n)+roomStep) {
 			return r, err
 		}
 	}
@@ -82,8 +143,8 @@ func reserve(r Capacity) uint64  { return r.Reserve }
 func nearFull(r Capacity) uint64 { return r.NearFull }
 func nothing(Capacity) uint64    { return 0 }
 
-func (d *Disks) capacity() (Capacity, error) {
-	total, free, err := d.fs.Space()
+func (d *Disks) capacity(fs vfs.FS) (Capacity, error) {
+	total, free, err := fs.Space()
 	if err != nil {
 		return Capacity{}, fmt.Errorf("%w: how much space is free: %w", sheep.ErrIO, err)
 	}
@@ -116,16 +177,18 @@ func (r Capacity) markOf(id sheep.ObjectID, create bool) uint64 {
 }
 
 // admitNew returns nil if there is room for the object id with n bytes of data.
-func (d *Disks) admitNew(id sheep.ObjectID, n int) error {
-	_, err := d.ensureFree(func(r Capacity) uint64 { return r.markOf(id, true) }, uint64(d.staging.bytes.Load())+uint64(n))
+func (d *Disks) admitNew(k *disk, id sheep.ObjectID, n int) error {
+	_, err := d.ensureFree(k, func(r Capacity) uint64 { return r.markOf(id, true) }, uint64(d.staging.bytes.Load())+uint64(n))
 	return err
 }
 
-// admitWrite returns nil if the disk has space for w, or f has allocated the range
-// already. A repair may use the reserve.
-func (d *Disks) admitWrite(id sheep.ObjectID, f vfs.File, w *sheep.Write, repair bool) error {
+// admitWrite returns nil if the disk has space for w, or the file has allocated the range
+// already. A repair may use the reserve. If only another disk has space, o moves there and
+// gets a new open file.
+func (d *Disks) admitWrite(o *object, w *sheep.Write, repair bool) error {
+	id, f, k := o.id, o.file, o.file.disk
 	n := int64(len(w.Data))
-	if n == 0 || d.room.Add(-n) >= 0 {
+	if n == 0 || k.room.Add(-n) >= 0 {
 		return nil
 	}
 	mark := func(r Capacity) uint64 { return r.markOf(id, false) }
@@ -133,14 +196,14 @@ func (d *Disks) admitWrite(id sheep.ObjectID, f vfs.File, w *sheep.Write, repair
 		mark = nothing
 	}
 	staged := uint64(d.staging.bytes.Load()) // admitted, and not yet taken
-	r, err := d.ensureFree(mark, staged+uint64(n))
+	r, err := d.ensureFree(k, mark, staged+uint64(n))
 	if err == nil {
 		if r.Free > r.Reserve+staged { // within the reserve every write is checked
-			d.room.Store(int64(min(r.Free-r.Reserve-staged, roomStep)) - n)
+			k.room.Store(int64(min(r.Free-r.Reserve-staged, roomStep)) - n)
 		}
 		return nil
 	}
-	if dense, derr := f.Dense(int64(w.Off), n); derr == nil && dense {
+	if dense, derr := f.Dense(int64(w.Off), n); derr == nil && dense || d.escape(o) {
 		return nil
 	}
 	return err
@@ -148,21 +211,21 @@ func (d *Disks) admitWrite(id sheep.ObjectID, f vfs.File, w *sheep.Write, repair
 
 // admitCopy returns nil if the disk has space for c and all other running Installs. A
 // replacement needs its space only for a moment, so it may use all of it.
-func (d *Disks) admitCopy(c Copy) error {
+func (d *Disks) admitCopy(k *disk, c Copy) error {
 	taken := uint64(d.copying.Load()) // this one included
-	exists, err := d.fs.Exists(d.objectPath(c.ID))
+	exists, err := k.fs.Exists(d.pathOn(k, c.ID, d.partOf(c.ID)))
 	switch {
 	case err == nil && exists:
-		if d.borrowSpace(taken) {
+		if d.borrowSpace(k, taken) {
 			return nil
 		}
-		_, err = d.ensureFree(nothing, taken)
+		_, err = d.ensureFree(k, nothing, taken)
 		return err
 	case !c.LowPriority:
-		_, err = d.ensureFree(reserve, taken)
+		_, err = d.ensureFree(k, reserve, taken)
 		return err
 	}
-	if _, err := d.ensureFree(nearFull, taken); err != nil {
+	if _, err := d.ensureFree(k, nearFull, taken); err != nil {
 		return fmt.Errorf("the disk of this node is nearly full: %w", err)
 	}
 	return nil

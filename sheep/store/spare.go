@@ -4,6 +4,7 @@ import (
 	"errors"
 	"log/slog"
 	"os"
+	"slices"
 	"strconv"
 	"sync"
 	"syscall"
@@ -28,9 +29,10 @@ const (
 	sparePart = 20
 )
 
-// spares are the spare files of a store.
+// spares are the spare files of the store directory, or of one disk.
 type spares struct {
-	fs   vfs.FS // set once, like log and want
+	fs   vfs.FS // set once, like the next three
+	dir  string
 	log  *slog.Logger
 	want int // how many there should be
 
@@ -42,15 +44,21 @@ type spares struct {
 	spent bool     // guarded by mu; the log has reported the present shortage
 }
 
-// openSpares finds the existing spare files and computes how many there should be.
+// openSpares opens the spare files of the store directory, which the home disk shares.
 func (d *Disks) openSpares() error {
-	total, _, err := d.fs.Space()
+	p := &d.spares
+	p.fs, p.dir, p.log = d.fs, spareDir, d.log
+	p.trash = func(n uint64) bool { return d.reclaimTrash(d.memberAt(d.homePath), n) }
+	return p.open(d.cfg)
+}
+
+// open finds the existing spare files and computes how many there should be.
+func (p *spares) open(cfg Config) error {
+	total, _, err := p.fs.Space()
 	if err != nil {
 		return err
 	}
-	p := &d.spares
-	p.fs, p.log, p.trash = d.fs, d.log, d.reclaimTrash
-	p.want = min(d.cfg.Segments*int(d.cfg.SegmentSize/spareSize)+extraSpares, int(total/sparePart/spareSize))
+	p.want = min(cfg.Segments*int(cfg.SegmentSize/spareSize)+extraSpares, int(total/sparePart/spareSize))
 	return p.load()
 }
 
@@ -61,7 +69,7 @@ func isFull(err error) bool {
 
 // load finds the spare files of the last run.
 func (p *spares) load() error {
-	names, err := p.fs.List(spareDir)
+	names, err := p.fs.List(p.dir)
 	if isMissing(err) {
 		return nil
 	}
@@ -73,7 +81,7 @@ func (p *spares) load() error {
 		if err != nil {
 			continue
 		}
-		name = spareDir + "/" + name
+		name = p.dir + "/" + name
 		size, err := fileSize(p.fs, name)
 		if err != nil {
 			return err
@@ -99,9 +107,9 @@ func (p *spares) fill(room func() error) {
 		p.spent = false
 		return
 	}
-	err := p.fs.Mkdir(spareDir)
+	err := p.fs.Mkdir(p.dir)
 	for err == nil && len(p.names) < p.want && room() == nil {
-		name := spareDir + "/" + strconv.Itoa(p.next)
+		name := p.dir + "/" + strconv.Itoa(p.next)
 		if err = p.make(name); err == nil {
 			p.names = append(p.names, name)
 			p.next++
@@ -165,13 +173,13 @@ func (p *spares) retryIfFull(fn func() error) error {
 
 // borrowSpace frees space until the disk has n bytes, for a copy that replaces another. It
 // keeps extraSpares, and reports whether it succeeded.
-func (d *Disks) borrowSpace(n uint64) bool {
+func (d *Disks) borrowSpace(k *disk, n uint64) bool {
 	for {
-		_, free, err := d.fs.Space()
+		_, free, err := k.fs.Space()
 		if err != nil || free >= n {
 			return err == nil
 		}
-		if !d.reclaimTrash(n-free) && !d.spares.use(extraSpares, d.fs.Remove) {
+		if !d.reclaimTrash(k, n-free) && !k.spares.use(extraSpares, k.fs.Remove) {
 			return false
 		}
 	}
@@ -180,12 +188,18 @@ func (d *Disks) borrowSpace(n uint64) bool {
 // refillAfter is how often the store tries to replace spent spare files.
 const refillAfter = time.Minute
 
-// fillSpares sets room aside again if the disk has more than its reserve.
+// fillSpares sets room aside again wherever more than the reserve is free.
 func (d *Disks) fillSpares() {
-	d.spares.fill(func() error {
-		_, err := d.ensureFree(reserve, spareSize)
-		return err
-	})
+	disks := d.working()
+	if !slices.ContainsFunc(disks, (*disk).isHome) {
+		disks = append(disks, &disk{fs: d.fs, spares: &d.spares}) // the records need room too
+	}
+	for _, k := range disks {
+		k.spares.fill(func() error {
+			_, err := d.ensureFree(k, reserve, spareSize)
+			return err
+		})
+	}
 }
 
 // MakeRoom frees some reserved space, and reports whether there was any. The node calls it

@@ -166,13 +166,13 @@ func (d *Disks) loadSpill(file *spillFile) error {
 	if err != nil {
 		return err
 	}
-	end := len(b) - 4
-	if end < 0 || binary.LittleEndian.Uint32(b[end:]) != sum(b[:end]) {
+	b, ok := cutSum(b)
+	if !ok {
 		return errors.New("the file is damaged: empty the store, and the cluster fills it again")
 	}
-	file.size = int64(end)
+	file.size = int64(len(b))
 	pieces := make(assembly)
-	for b = b[:end]; len(b) > 0; {
+	for len(b) > 0 {
 		r, n, err := journal.DecodeRecord(b)
 		if err == nil {
 			err = d.redoStrip(&r, pieces, origin{spill: file})

@@ -51,9 +51,10 @@ func (d *Disks) stage(o *object, epoch sheep.Epoch, v sheep.StripVersion, w *she
 	if err := d.staging.admit(f.strip, v, len(w.Data), repair); err != nil {
 		return Commit{}, err
 	}
-	if err := d.admitWrite(o.id, f, w, repair); err != nil {
+	if err := d.admitWrite(o, w, repair); err != nil {
 		return Commit{}, err
 	}
+	f = o.file
 	// Apply cannot refuse a write, so the space is taken now. Other programs share the disk.
 	if len(w.Data) > 0 {
 		if err := f.Reserve(int64(w.Off), int64(len(w.Data))); err != nil {

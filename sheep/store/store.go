@@ -1,4 +1,4 @@
-// Package store keeps a node's objects and records on its local disk.
+// Package store keeps a node's objects and records on its local disks.
 //
 // An object is one sparse file of fixed size: a whole copy, or one strip of an
 // erasure-coded object (strip.go). A write to a copy changes the file in the page cache at
@@ -6,6 +6,10 @@
 // them share one sync. A larger write needs a sync of the file. Checkpoints sync the files
 // and keep the journal short, and Open replays it after a crash. Every read verifies
 // checksums (checksums.go).
+//
+// Objects may lie on several disks (disk.go), which share the journal. Disks come and go
+// while the store runs (plug.go, move.go), and a failed one costs only its objects
+// (failure.go).
 //
 // The directory has the layout of C Sheepdog 1.0, and C can use it after a clean stop. At
 // all other times the config file carries a version that C refuses. Our additional files
@@ -18,6 +22,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -58,8 +63,12 @@ type Config struct {
 	NearFull    uint64        // bytes that recovery must leave free; 0 means a larger share, at least twice Reserve
 	Trash       time.Duration // how long deleted VDIs stay recoverable, if there is room; negative: not at all
 	NoSync      bool          // skip all syncs: a power cut may lose answered writes
+	Disks       []string      // absolute paths of the directories for objects; none means "obj" in the store directory
+	DiskErrors  int           // one of several disks fails when so many of its files have I/O errors within an hour
+	Gateway     bool          // the node stores no objects, so it misses no disk
 	Log         *slog.Logger
-	FS          vfs.FS // replaces the directory given to Open, for tests
+	FS          vfs.FS                            // replaces the directory given to Open, for tests
+	OpenDisk    func(path string) (vfs.FS, error) // replaces vfs.OS for further disks, for tests
 }
 
 // A Store is an open store directory: the node's Records and Disks. Its own methods are
@@ -89,26 +98,40 @@ func Open(dir string, cfg Config) (*Store, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("open store %s: %w", dir, err), s.fs.Close())
 	}
-	s.Disks = newDisks(v, cfg.withDefaults(total))
-	if cfg.NoSync {
-		s.fs = vfs.NoSync(s.fs)
-	}
-	s.fs = retryingFS{s.fs, s.shedFiles}
+	s.Disks = newDisks(v, dir, cfg.withDefaults(total))
+	s.fs = s.wrapFS(s.fs)
 	if s.lock, err = s.fs.Lock(lockFile); err != nil {
 		return nil, errors.Join(fmt.Errorf("open store %s: lock file: %w", dir, err), s.fs.Close())
 	}
 	if err := s.open(); err != nil {
 		err = fmt.Errorf("open store %s: %w", dir, err)
+		s.closeDisks()
 		return nil, errors.Join(err, s.table.closeAll(), s.lock.Close(), s.fs.Close())
+	}
+	s.started = true
+	if err := s.plugConfigured(); err != nil {
+		return nil, errors.Join(fmt.Errorf("open store %s: %w", dir, err), s.Close(true))
 	}
 	s.startJobs()
 	return s, nil
+}
+
+// wrapFS applies the configuration to the store directory or to a disk.
+func (d *Disks) wrapFS(fs vfs.FS) vfs.FS {
+	if d.cfg.NoSync {
+		fs = vfs.NoSync(fs)
+	}
+	return retryingFS{fs, d.shedFiles}
 }
 
 // withDefaults completes c for a store on a file system of total bytes.
 func (c Config) withDefaults(total uint64) Config {
 	if c.MaxIntents == 0 {
 		c.MaxIntents = defaultMaxIntents
+	}
+	c.DiskErrors = cmp.Or(c.DiskErrors, defaultDiskErrors)
+	if c.OpenDisk == nil {
+		c.OpenDisk = vfs.OS
 	}
 	if c.Trash == 0 {
 		c.Trash = defaultTrash
@@ -143,7 +166,6 @@ func (s *Store) open() error {
 	if err := s.openSpares(); err != nil {
 		return err
 	}
-	s.openTrash()
 	version, err := s.openConfig()
 	if err != nil {
 		return err
@@ -155,10 +177,13 @@ func (s *Store) open() error {
 	if err != nil {
 		return err
 	}
-	if s.era, err = s.openEra(last); err != nil {
+	if err := s.openEpochs(); err != nil {
 		return err
 	}
-	if err := s.loadParts(last != crashed); err != nil {
+	if err := s.assemble(last, s.latest); err != nil {
+		return err
+	}
+	if s.era, err = s.openEra(last); err != nil {
 		return err
 	}
 	another, err := s.checkNames(last)
@@ -166,9 +191,6 @@ func (s *Store) open() error {
 		err = s.resetIdentity()
 	}
 	if err := errors.Join(err, s.sweep()); err != nil {
-		return err
-	}
-	if err := s.openEpochs(); err != nil {
 		return err
 	}
 	if err := s.openComplete(last); err != nil {
@@ -224,7 +246,7 @@ func (s *Store) SetHealed(healed, forced sheep.Epoch) error {
 
 // Close makes all deferred writes durable and releases the directory. With clean it also
 // syncs all objects and empties the journal. C Sheepdog then accepts the store, unless
-// writes are still staged. A failure leaves the directory as a crash does.
+// the log says why not. A failure leaves the directory as a crash does.
 func (s *Store) Close(clean bool) error {
 	s.stopJobs()
 	s.gate.Lock()
@@ -236,6 +258,7 @@ func (s *Store) Close(clean bool) error {
 	} else {
 		err = errors.Join(s.flush(context.Background(), anyObject), s.Records.journal.Close(false))
 	}
+	s.closeDisks()
 	err = errors.Join(err, s.table.closeAll(), s.lock.Close(), s.fs.Close())
 	if err != nil {
 		return fmt.Errorf("close store: %w", err)
@@ -255,8 +278,8 @@ func (s *Store) closeClean() error {
 	if err := errors.Join(s.saveState(s.state), s.saveNames()); err != nil {
 		return err
 	}
-	if n := len(s.Staging()); n > 0 {
-		s.log.Warn("strips have staged writes: C Sheepdog will refuse this store", "objects", n)
+	if reason := s.unfitForC(); reason != "" {
+		s.log.Warn(reason + ": C Sheepdog will refuse this store")
 		return nil
 	}
 	// Version and mark appear together, or the next start would believe that C has run.

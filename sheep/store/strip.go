@@ -121,7 +121,7 @@ func (d *Disks) Strip(id sheep.ObjectID) (sheep.StripLabel, []sheep.StagedWrite,
 
 // lastLabel returns the label of a bad strip, or the zero label. The caller holds o.mu.
 func (d *Disks) lastLabel(o *object) sheep.StripLabel {
-	if d.parts.of(o.id) == wholeCopy {
+	if d.partOf(o.id) == wholeCopy {
 		return sheep.StripLabel{}
 	}
 	if o.file != nil {

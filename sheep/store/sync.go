@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -67,7 +68,7 @@ func (d *Disks) syncObject(o *object, mark bool) error {
 			d.markBad(o, f, err)
 			return failure("sync", o.id, err)
 		}
-		if err := d.finishDirect(o, snap, mark); err != nil {
+		if err := d.finishDirect(o, f, snap, mark); err != nil {
 			return fmt.Errorf("sync %v: %w", o.id, err)
 		}
 		d.table.synced(o, f, snap, mark)
@@ -122,9 +123,9 @@ func (d *Disks) snapshot(o *object) (*objectFile, snapshot, error) {
 
 // finishDirect follows the sync of a direct write: it syncs a new name and appends the
 // Synced record.
-func (d *Disks) finishDirect(o *object, snap snapshot, mark bool) error {
+func (d *Disks) finishDirect(o *object, f *objectFile, snap snapshot, mark bool) error {
 	if snap.name {
-		if err := d.syncNames(); err != nil {
+		if err := cmp.Or(d.syncNames(), f.disk.Tripped()); err != nil {
 			return err
 		}
 	}

@@ -25,6 +25,8 @@ type table struct {
 	open        atomic.Int64 // used.Len()
 	intentsFull atomic.Bool  // the intent log has twice its size, because it could evict nothing
 
+	badUnsaved atomic.Bool // the next syncNames saves the list of bad objects
+
 	mu      countedMutex
 	objects map[sheep.ObjectID]*object
 	used    list.List                 // of *object with an open file, the latest first
@@ -241,3 +243,10 @@ func (t *table) closeAll() error {
 
 // isMissing tells a missing file from a failure of the disk.
 func isMissing(err error) bool { return errors.Is(err, os.ErrNotExist) }
+
+func ignoreMissing(err error) error {
+	if isMissing(err) {
+		return nil
+	}
+	return err
+}

@@ -7,6 +7,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"sort"
 	"strconv"
 	"strings"
 	"sync"
@@ -58,15 +59,18 @@ type Trashed struct {
 	Epoch   sheep.Epoch // the last epoch in which the copy was up to date
 	Removed int64       // when it came to the trash, in nanoseconds since 1970
 
+	disk *disk
 	part part
 }
 
-func (t Trashed) path() string {
-	return fmt.Sprintf("%s/%016x.%v.%08x.%016x", trashDir, uint64(t.Family), t.part.name(t.ID), uint32(t.Epoch), t.Removed)
+func (t Trashed) path() string { return t.disk.private(trashDir) + "/" + t.name() }
+
+func (t Trashed) name() string {
+	return fmt.Sprintf("%016x.%v.%08x.%016x", uint64(t.Family), t.part.name(t.ID), uint32(t.Epoch), t.Removed)
 }
 
-// parseTrashed is the inverse of Trashed.path, without the directory.
-func parseTrashed(name string) (t Trashed, ok bool) {
+// parseTrashed is the inverse of Trashed.name.
+func parseTrashed(k *disk, name string) (t Trashed, ok bool) {
 	parts := strings.Split(name, ".")
 	if len(parts) != 4 {
 		return t, false
@@ -75,11 +79,11 @@ func parseTrashed(name string) (t Trashed, ok bool) {
 	id, p, ok := parseName(parts[1])
 	epoch, err2 := strconv.ParseUint(parts[2], 16, 32)
 	removed, err3 := strconv.ParseInt(parts[3], 16, 64)
-	t = Trashed{TrashKey{sheep.FamilyID(family), id}, sheep.Epoch(epoch), removed, p}
-	return t, ok && errors.Join(err1, err2, err3) == nil && t.path() == trashDir+"/"+name
+	t = Trashed{TrashKey{sheep.FamilyID(family), id}, sheep.Epoch(epoch), removed, k, p}
+	return t, ok && errors.Join(err1, err2, err3) == nil && t.name() == name
 }
 
-// trash is the index of the trash directory.
+// trash is the index of the trash directories of all disks.
 type trash struct {
 	keep time.Duration // set once; 0 if nothing is kept
 
@@ -87,42 +91,46 @@ type trash struct {
 	making sync.Mutex    // held while the trash makes room, so that it gives no more than is needed
 	naming sync.Mutex    // held while a file is looked up, gets its final name or is removed
 
-	mu      sync.Mutex
-	held    map[TrashKey]Trashed // guarded by mu
-	oldest  []Trashed            // held by age, with some outdated entries; guarded by mu
-	fresh   map[TrashKey]Trashed // those whose files may not be synced; guarded by mu
-	renamed bool                 // files came here since the last sync of the directory; guarded by mu
+	mu     sync.Mutex
+	held   map[TrashKey]Trashed // guarded by mu
+	oldest []Trashed            // held by age, with some outdated entries; guarded by mu
+	fresh  map[TrashKey]Trashed // those whose files may not be synced; guarded by mu
 
 	asked map[sheep.FamilyID]time.Time // the last request for each family's objects; guarded by mu
 }
 
-// openTrash reads the trash directory. A failure does not stop the store.
-func (d *Disks) openTrash() {
-	d.trash.keep = max(d.cfg.Trash, 0)
-	d.trash.held = make(map[TrashKey]Trashed)
-	d.trash.fresh = make(map[TrashKey]Trashed)
-	d.trash.asked = make(map[sheep.FamilyID]time.Time)
-	d.trash.wake = make(chan struct{}, 1)
-	if err := d.loadTrash(); err != nil {
-		d.log.Warn("the trash cannot be read", "err", err)
+func (t *trash) init(keep time.Duration) {
+	t.keep = max(keep, 0)
+	t.held = make(map[TrashKey]Trashed)
+	t.fresh = make(map[TrashKey]Trashed)
+	t.asked = make(map[sheep.FamilyID]time.Time)
+	t.wake = make(chan struct{}, 1)
+}
+
+// loadTrash adds the trash directory of k to the index. A failure does not stop the store.
+func (d *Disks) loadTrash(k *disk) {
+	if err := d.trash.load(k); err != nil {
+		d.log.Warn("the trash cannot be read", "disk", k.path, "err", err)
 	}
 }
 
-func (d *Disks) loadTrash() error {
-	if err := d.fs.Mkdir(trashDir); err != nil {
+func (t *trash) load(k *disk) error {
+	dir := k.private(trashDir)
+	if err := k.fs.Mkdir(dir); err != nil {
 		return err
 	}
-	names, err := d.fs.List(trashDir)
+	names, err := k.fs.List(dir)
 	if err != nil {
 		return err
 	}
-	t := &d.trash
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	for _, name := range names {
 		if strings.HasSuffix(name, tempSuffix) {
-			err = errors.Join(err, d.fs.Remove(trashDir+"/"+name))
+			err = errors.Join(err, k.fs.Remove(dir+"/"+name))
 			continue
 		}
-		e, ok := parseTrashed(name)
+		e, ok := parseTrashed(k, name)
 		if !ok {
 			continue // nothing of ours
 		}
@@ -130,7 +138,7 @@ func (d *Disks) loadTrash() error {
 			if e.Removed < old.Removed {
 				e, old = old, e
 			}
-			err = errors.Join(err, d.fs.Remove(old.path()))
+			err = errors.Join(err, old.disk.fs.Remove(old.path()))
 		}
 		t.held[e.TrashKey] = e
 	}
@@ -177,12 +185,13 @@ func (d *Disks) moveToTrash(o *object, family sheep.FamilyID, current sheep.Epoc
 	if err != nil {
 		return err
 	}
-	e := Trashed{key, current, time.Now().UnixNano(), d.parts.of(o.id)}
+	k, from := d.locate(o.id)
+	e := Trashed{key, current, time.Now().UnixNano(), k, d.partOf(o.id)}
 	name := e.path()
 	if fresh {
 		name += tempSuffix
 	}
-	if err := d.fs.Rename(d.objectPath(o.id), name); err != nil {
+	if err := k.rename(from, name); err != nil {
 		return err
 	}
 	d.trash.add(e, fresh)
@@ -210,16 +219,13 @@ func (t *trash) add(e Trashed, fresh bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.held[e.TrashKey] = e
-	t.oldest = append(t.oldest, e)
-	t.renamed = true
+	at := sort.Search(len(t.oldest), func(i int) bool { return t.oldest[i].Removed > e.Removed })
+	t.oldest = slices.Insert(t.oldest, at, e) // at the end, unless e comes from another disk
 	if !fresh {
 		return
 	}
 	t.fresh[e.TrashKey] = e
-	select {
-	case t.wake <- struct{}{}:
-	default:
-	}
+	signal(t.wake)
 }
 
 // pathOf returns the name of e's file. The name stays valid while the caller holds naming.
@@ -251,7 +257,7 @@ func (d *Disks) syncTrashed(e Trashed) error {
 	}
 	defer d.leave()
 	temp := e.path() + tempSuffix
-	f, err := d.fs.Open(temp, 0)
+	f, err := e.disk.fs.Open(temp, 0)
 	if err != nil {
 		return err
 	}
@@ -261,30 +267,13 @@ func (d *Disks) syncTrashed(e Trashed) error {
 	t := &d.trash
 	t.naming.Lock()
 	defer t.naming.Unlock()
-	if err := d.fs.Rename(temp, e.path()); err != nil {
+	if err := e.disk.rename(temp, e.path()); err != nil {
 		return err
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	delete(t.fresh, e.TrashKey)
-	t.renamed = true
 	return nil
-}
-
-// syncTrash syncs the trash directory. It precedes each sync of the object directory, so a
-// moved file always has one durable name.
-func (d *Disks) syncTrash() {
-	t := &d.trash
-	t.mu.Lock()
-	renamed := t.renamed
-	t.renamed = false
-	t.mu.Unlock()
-	if !renamed {
-		return
-	}
-	if err := d.fs.SyncDir(trashDir); err != nil {
-		d.log.Warn("a power failure may empty the trash: its directory cannot be synced", "err", err)
-	}
 }
 
 // find returns what the trash has under the key.
@@ -311,35 +300,38 @@ func (d *Disks) Keep(id sheep.ObjectID, size uint32, family sheep.FamilyID, curr
 	if err != nil {
 		return failure("keep", id, err)
 	}
-	if err := d.admitNew(id, 0); err != nil {
+	if err := d.admitNew(f.disk, id, 0); err != nil {
 		return fmt.Errorf("keep %v: %w", id, err)
 	}
-	copied, temp, err := d.makeSyncedFile(Copy{ID: id, Size: size, Epoch: current}, func(to vfs.File) error {
-		return copySparse(to, f, int64(min(size, o.size)))
-	})
-	if err == nil {
-		err = copied.Close()
-	}
-	if err != nil {
-		return failure("keep", id, err)
-	}
-	e := Trashed{TrashKey{family, id}, current, time.Now().UnixNano(), wholeCopy}
+	e := Trashed{TrashKey{family, id}, current, time.Now().UnixNano(), f.disk, wholeCopy}
 	old, twice := d.trash.find(e.TrashKey)
-	if err := d.fs.Rename(temp, e.path()); err != nil {
-		return failure("keep", id, errors.Join(notMissing(err), d.fs.Remove(temp)))
-	}
-	d.trash.add(e, false)
-	if err := d.fs.SyncDir(trashDir); err != nil {
+	if err := d.copyToTrash(e, Copy{ID: id, Size: size, Epoch: current}, f, min(size, o.size)); err != nil {
 		return failure("keep", id, err)
 	}
 	if twice && old != e { // left by a failed deletion
-		return d.fs.Remove(old.path())
+		return old.disk.fs.Remove(old.path())
 	}
 	return nil
 }
 
+// copyToTrash durably makes the file c for the entry e, with the first n bytes of from.
+func (d *Disks) copyToTrash(e Trashed, c Copy, from vfs.File, n uint32) error {
+	k := e.disk
+	f, temp, err := d.makeSyncedFile(k, c, func(to vfs.File) error { return copySparse(to, from, int64(n)) })
+	if err != nil {
+		return err
+	}
+	if err := k.rename(temp, e.path()); isMissing(err) { // of the trash directory, not of the object
+		return d.abandon(f, temp, fmt.Errorf("%w: %v", sheep.ErrIO, err))
+	} else if err != nil {
+		return d.abandon(f, temp, err)
+	}
+	d.trash.add(e, false)
+	return errors.Join(f.Close(), k.fs.SyncDir(k.private(trashDir)))
+}
+
 // copySparse copies the first n bytes of a file into an empty one.
-func copySparse(to, from vfs.File, n int64) error {
+func copySparse(to vfs.File, from io.ReaderAt, n int64) error {
 	buf := make([]byte, min(n, vfs.PieceSize))
 	for off := int64(0); off < n; off += int64(len(buf)) {
 		buf = buf[:min(int64(len(buf)), n-off)]

@@ -65,7 +65,7 @@ func (d *Disks) ReadTrash(key TrashKey, p []byte, off uint32) error {
 // openTrashed returns the file of e, which verifies its checksums, and its size.
 func (d *Disks) openTrashed(e Trashed) (f vfs.File, size uint32, err error) {
 	d.trash.naming.Lock()
-	file, err := d.fs.Open(d.trash.pathOf(e), 0)
+	file, err := e.disk.fs.Open(d.trash.pathOf(e), 0)
 	d.trash.naming.Unlock()
 	if err != nil {
 		return nil, 0, err

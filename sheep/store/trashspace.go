@@ -33,7 +33,7 @@ func (d *Disks) dropTrash(e Trashed) error {
 	t := &d.trash
 	t.naming.Lock()
 	defer t.naming.Unlock()
-	err := d.fs.Remove(t.pathOf(e))
+	err := e.disk.fs.Remove(t.pathOf(e))
 	if isMissing(err) { // somebody else has emptied the directory
 		err = nil
 	}
@@ -41,6 +41,8 @@ func (d *Disks) dropTrash(e Trashed) error {
 	defer t.mu.Unlock()
 	if t.held[e.TrashKey] == e {
 		delete(t.held, e.TrashKey)
+	}
+	if t.fresh[e.TrashKey] == e {
 		delete(t.fresh, e.TrashKey)
 	}
 	if len(t.oldest) > 2*len(t.held)+1000 {
@@ -58,6 +60,26 @@ func (t *trash) forget() {
 	t.oldest = nil
 }
 
+// forgetDisk drops the entries of a failed disk.
+func (t *trash) forgetDisk(k *disk) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	maps.DeleteFunc(t.held, func(_ TrashKey, e Trashed) bool { return e.disk == k })
+}
+
+// on returns the entries whose files are on k.
+func (t *trash) on(k *disk) []Trashed {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.DeleteFunc(slices.Collect(maps.Values(t.held)), func(e Trashed) bool { return e.disk != k })
+}
+
+func (t *trash) has(k *disk) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.ContainsFunc(t.oldest, func(e Trashed) bool { return e.disk == k && t.held[e.TrashKey] == e })
+}
+
 // ask protects a family that is being restored.
 func (t *trash) ask(family sheep.FamilyID) {
 	t.mu.Lock()
@@ -65,8 +87,8 @@ func (t *trash) ask(family sheep.FamilyID) {
 	t.asked[family] = time.Now()
 }
 
-// next returns the oldest entry that is not protected.
-func (t *trash) next() (Trashed, bool) {
+// next returns the oldest matching entry that is not protected.
+func (t *trash) next(match func(Trashed) bool) (Trashed, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	maps.DeleteFunc(t.asked, func(_ sheep.FamilyID, at time.Time) bool { return time.Since(at) >= restoreGrace })
@@ -75,7 +97,7 @@ func (t *trash) next() (Trashed, bool) {
 		t.oldest = t.oldest[1:]
 	}
 	for _, e := range t.oldest {
-		if _, protected := t.asked[e.Family]; !protected && !gone(e) {
+		if _, protected := t.asked[e.Family]; match(e) && !protected && !gone(e) {
 			return e, true
 		}
 	}
@@ -103,7 +125,7 @@ func (d *Disks) trashLoop() {
 // large trash does not hold up Close.
 func (d *Disks) expire() {
 	for d.enter() == nil {
-		e, ok := d.trash.next()
+		e, ok := d.trash.next(func(Trashed) bool { return true })
 		old := ok && (d.trash.keep == 0 || time.Since(time.Unix(0, e.Removed)) >= d.trash.keep)
 		if old {
 			if err := d.dropTrash(e); err != nil {
@@ -122,31 +144,28 @@ func (d *Disks) expire() {
 	}
 }
 
-// trashed returns how many bytes of the disk the trash has.
-func (d *Disks) trashed() uint64 {
-	d.trash.mu.Lock()
-	empty := len(d.trash.held) == 0
-	d.trash.mu.Unlock()
-	if empty {
+// trashed returns how many bytes of k the trash has.
+func (d *Disks) trashed(k *disk) uint64 {
+	if !d.trash.has(k) {
 		return 0
 	}
-	used, err := d.fs.Used(trashDir)
+	used, err := k.fs.Used(k.private(trashDir))
 	if err != nil {
 		d.log.Error("the space of the trash is not known", "err", err)
 	}
 	return used
 }
 
-// reclaimTrash removes the oldest files until it has freed n bytes or none is left. It
+// reclaimTrash removes the oldest files of k until it has freed n bytes or none is left. It
 // reports whether it removed any.
-func (d *Disks) reclaimTrash(n uint64) bool {
+func (d *Disks) reclaimTrash(k *disk, n uint64) bool {
 	given, objects := uint64(0), 0
 	for given < n {
-		e, ok := d.trash.next()
+		e, ok := d.trash.next(func(e Trashed) bool { return e.disk == k })
 		if !ok {
 			break
 		}
-		used, err := d.fs.Used(d.trash.pathOf(e))
+		used, err := k.fs.Used(d.trash.pathOf(e))
 		if isMissing(err) {
 			used, err = 0, nil
 		}

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -33,6 +34,16 @@ func (v *volume) enter() error {
 }
 
 func (v *volume) leave() { v.gate.RUnlock() }
+
+// exclusively runs fn while no other call runs. After Close it returns sheep.ErrShutdown.
+func (v *volume) exclusively(fn func() error) error {
+	v.gate.Lock()
+	defer v.gate.Unlock()
+	if v.closed {
+		return sheep.ErrShutdown
+	}
+	return fn()
+}
 
 // replaceFile atomically and durably gives the file name the content data and the extended
 // attributes marks. On a full disk it uses a spare file.
@@ -115,9 +126,14 @@ func fileSize(fs vfs.FS, name string) (int64, error) {
 	return f.Size()
 }
 
-// empty removes all files of a directory, if it exists.
-func (v *volume) empty(dir string) error {
-	names, err := v.fs.List(dir)
+// emptyDir durably removes all files of a directory, if it exists.
+func emptyDir(fs vfs.FS, dir string) error {
+	return removeMatching(fs, dir, func(string) bool { return true })
+}
+
+// removeMatching durably removes the matching files of a directory, if it exists.
+func removeMatching(fs vfs.FS, dir string, match func(name string) bool) error {
+	names, err := fs.List(dir)
 	if isMissing(err) {
 		return nil
 	}
@@ -125,11 +141,32 @@ func (v *volume) empty(dir string) error {
 		return err
 	}
 	for _, name := range names {
-		if name := path.Join(dir, name); name != staleDir {
-			err = errors.Join(err, v.fs.Remove(name))
+		if match(name) {
+			err = errors.Join(err, fs.Remove(path.Join(dir, name)))
 		}
 	}
-	return errors.Join(err, v.fs.SyncDir(dir))
+	return errors.Join(err, fs.SyncDir(dir))
+}
+
+// writeSynced durably writes b at off into the file name, which it opens with flag.
+func writeSynced(fs vfs.FS, name string, flag int, b []byte, off int64) error {
+	f, err := fs.Open(name, flag)
+	if err != nil {
+		return err
+	}
+	if _, err = f.WriteAt(b, off); err == nil {
+		err = f.DataSync()
+	}
+	return errors.Join(err, f.Close())
+}
+
+// cutSum returns b without its last four bytes, and whether these are its CRC-32C.
+func cutSum(b []byte) ([]byte, bool) {
+	end := len(b) - 4
+	if end < 0 {
+		return nil, false
+	}
+	return b[:end], binary.LittleEndian.Uint32(b[end:]) == sum(b[:end])
 }
 
 // removeFiles durably removes, in order, those of the top-level files that exist.

@@ -98,8 +98,7 @@ func (d *Disks) evictIntents() error {
 
 // overwrite checks and carries out a write to an existing copy. The caller holds o.mu.
 func (d *Disks) overwrite(o *object, size uint32, epoch sheep.Epoch, w *sheep.Write) (Commit, error) {
-	f, err := d.openWhole(o)
-	if err != nil {
+	if _, err := d.openWhole(o); err != nil {
 		return Commit{}, failure("write", o.id, err)
 	}
 	if o.size < size {
@@ -111,7 +110,7 @@ func (d *Disks) overwrite(o *object, size uint32, epoch sheep.Epoch, w *sheep.Wr
 	if w.Len() == 0 {
 		return Commit{}, nil
 	}
-	if err := d.admitWrite(o.id, f, w, false); err != nil {
+	if err := d.admitWrite(o, w, false); err != nil {
 		return Commit{}, fmt.Errorf("write %v: %w", o.id, err)
 	}
 	return d.writeInPlace(o, epoch, w)
@@ -179,6 +178,7 @@ func (d *Disks) setEpoch(o *object, f vfs.File, epoch sheep.Epoch) error {
 	if err := f.SetAttr(epochAttr, encodeEpoch(epoch)); err != nil {
 		return err
 	}
+	d.catalog.Raise(o.id, epoch)
 	d.table.mu.Lock()
 	defer d.table.mu.Unlock()
 	o.epoch = epoch

@@ -95,6 +95,24 @@ func (s osFS) SyncDir(name string) error {
 	return d.Sync()
 }
 
+func (s osFS) DirAttr(dir, name string) ([]byte, error) {
+	d, err := s.dir(dir)
+	if err != nil {
+		return nil, err
+	}
+	defer d.Close()
+	return osFile{d}.Attr(name)
+}
+
+func (s osFS) SetDirAttr(dir, name string, value []byte) error {
+	d, err := s.dir(dir)
+	if err != nil {
+		return err
+	}
+	defer d.Close()
+	return osFile{d}.SetAttr(name, value)
+}
+
 func (s osFS) Space() (total, free uint64, err error) {
 	d, err := s.dir(".")
 	if err != nil {
@@ -158,6 +176,12 @@ func (s osFS) Lock(name string) (io.Closer, error) {
 }
 
 type osFile struct{ *os.File }
+
+func (f osFile) Inode() (uint64, error) {
+	var st unix.Stat_t
+	err := f.control("fstat", func(fd int) error { return unix.Fstat(fd, &st) })
+	return st.Ino, err
+}
 
 func (f osFile) Size() (int64, error) {
 	info, err := f.Stat()

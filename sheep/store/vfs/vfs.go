@@ -29,6 +29,10 @@ type FS interface {
 	List(name string) ([]string, error)
 	// SyncDir makes the names in a directory durable.
 	SyncDir(name string) error
+	// DirAttr returns an extended attribute of a directory, or nil if it is missing.
+	DirAttr(dir, name string) ([]byte, error)
+	// SetDirAttr sets such an attribute. SyncDir makes it durable.
+	SetDirAttr(dir, name string, value []byte) error
 	// Space returns the size of the disk and how many bytes may still be written
 	// to it.
 	Space() (total, free uint64, err error)
@@ -66,6 +70,8 @@ type File interface {
 	io.ReaderAt
 	io.WriterAt
 	io.Closer
+	// Inode returns a number that no other open file of the disk has.
+	Inode() (uint64, error)
 	Size() (int64, error)
 	Truncate(size int64) error
 	// Allocate extends the file to size bytes and reserves disk space for all of them.

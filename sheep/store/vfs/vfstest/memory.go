@@ -15,6 +15,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path"
+	"reflect"
 	"slices"
 	"sync"
 
@@ -40,6 +41,7 @@ type Memory struct {
 type directory struct {
 	now, durable map[string]*inode
 	steps        [][]change
+	attrs        map[string][]byte // durable at once; replaced, never changed
 }
 
 // A change gives a name to a file, or takes it away if node is nil.
@@ -110,7 +112,7 @@ func (m *Memory) Crash(rng *rand.Rand) *Memory {
 			}
 			names[name] = inodes[old]
 		}
-		after.dirs[name] = &directory{now: names, durable: maps.Clone(names)}
+		after.dirs[name] = &directory{now: names, durable: maps.Clone(names), attrs: m.dirs[name].attrs}
 	}
 	return after
 }
@@ -277,6 +279,10 @@ func (m *Memory) Mkdir(name string) error {
 func (m *Memory) Remove(name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if d := m.dirs[name]; d != nil && len(d.now) == 0 {
+		delete(m.dirs, name)
+		return nil
+	}
 	if _, err := m.find(name); err != nil {
 		return err
 	}
@@ -333,6 +339,30 @@ func (m *Memory) SyncDir(name string) error {
 	}
 	d.durable = maps.Clone(d.now)
 	d.steps = nil
+	return nil
+}
+
+// DirAttr implements vfs.FS.
+func (m *Memory) DirAttr(dir, name string) ([]byte, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if d := m.dirs[dir]; d != nil {
+		return d.attrs[name], nil
+	}
+	return nil, notFound("getxattr", dir)
+}
+
+// SetDirAttr implements vfs.FS.
+func (m *Memory) SetDirAttr(dir, name string, value []byte) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	d := m.dirs[dir]
+	if d == nil {
+		return notFound("setxattr", dir)
+	}
+	attrs := make(map[string][]byte)
+	maps.Copy(attrs, d.attrs)
+	attrs[name], d.attrs = slices.Clone(value), attrs
 	return nil
 }
 
@@ -408,6 +438,8 @@ func (f *memoryFile) use(op string) error {
 	}
 	return nil
 }
+
+func (f *memoryFile) Inode() (uint64, error) { return uint64(reflect.ValueOf(f.n).Pointer()), nil }
 
 func (f *memoryFile) ReadAt(p []byte, off int64) (int, error) {
 	if err := f.use("read"); err != nil {
