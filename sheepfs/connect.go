@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"sheepdog/sheep/client"
+	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
 )
 
@@ -77,6 +78,11 @@ func (t *FS) dial(ctx context.Context, addr string) (remote.Conn, error) {
 type borrowedConn struct{ client.Doer }
 
 func (borrowedConn) Close() error { return nil }
+
+func (c borrowedConn) Do(ctx context.Context, h proto.Header, payload, into []byte) (proto.Response, []byte, error) {
+	h.Flags |= proto.FlagSheepfs
+	return c.Doer.Do(ctx, h, payload, into)
+}
 
 // hostPort returns addr in the form that is dialled.
 func hostPort(addr string) (string, error) {

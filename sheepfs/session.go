@@ -103,6 +103,7 @@ func (s *session) MapVersion(sheep.VDIID) (version uint64, ok bool) {
 
 // Do implements client.Doer.
 func (s *session) Do(ctx context.Context, h proto.Header, payload, into []byte) (proto.Response, []byte, error) {
+	h.Flags |= proto.FlagSheepfs
 	switch cached := s.disks.objectCache.Load(); {
 	case cached && h.Op == proto.OpReadObj:
 		h.Flags |= proto.FlagCache

@@ -1,5 +1,6 @@
 #!/bin/bash
 # Installs the Debian packages that the tests use and this machine lacks.
+# Arguments name further ones, as program:package.
 set -euo pipefail
 
 # program:Debian package; /sbin is not in everybody's PATH
@@ -14,11 +15,12 @@ needed=(
 	qemu-system-x86_64:qemu-system-x86 python3:python3
 	gcc:gcc
 	corosync:corosync
+	prometheus:prometheus promtool:prometheus
 	ip:iproute2 nsenter:util-linux unshare:util-linux
 )
 PATH=$PATH:/usr/local/sbin:/usr/sbin:/sbin
 packages=()
-for need in "${needed[@]}"; do
+for need in "${needed[@]}" "$@"; do
 	command -v "${need%%:*}" >/dev/null || packages+=("${need##*:}")
 done
 # The iSCSI driver of qemu-img is a file, not a program.
@@ -41,8 +43,10 @@ export DEBIAN_FRONTEND=noninteractive
 "${run[@]}" apt-get update -qq
 "${run[@]}" apt-get install -qq -y --no-install-recommends "${packages[@]}" >/dev/null
 
-# Debian starts Corosync when it installs it. The tests run their own.
-if [[ " ${packages[*]} " == *" corosync "* ]]; then
-	"${run[@]}" invoke-rc.d --quiet corosync stop || true # a container may have no init system
-	"${run[@]}" update-rc.d corosync disable || true
-fi
+# Debian starts these services when it installs them. The tests run their own.
+for service in corosync prometheus; do
+	if [[ " ${packages[*]} " == *" $service "* ]]; then
+		"${run[@]}" invoke-rc.d --quiet $service stop || true # a container may have no init system
+		"${run[@]}" update-rc.d $service disable || true
+	fi
+done

@@ -43,6 +43,8 @@ type config struct {
 
 	nbd node.NBDConfig
 
+	metrics string // host:port of the HTTP server; empty means none
+
 	// The process.
 	foreground bool
 	pidFile    string // empty means none

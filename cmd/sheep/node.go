@@ -34,6 +34,7 @@ func runNode(ctx context.Context, cfg config, ready func()) error {
 		Scrub:     cfg.scrub,
 		NBD:       cfg.nbd,
 		Cache:     cfg.cache,
+		Metrics:   cfg.metrics,
 		MaxFiles:  maxFiles(),
 		Log:       cfg.log,
 		LogLevel:  logLevel{cfg.threshold},

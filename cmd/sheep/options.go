@@ -39,6 +39,7 @@ func options() []option {
 		{letter: "j", name: "journal", about: "the write journal, as C has it: size=S[,dir=D][,skip]", detail: journalHelp, set: (*parser).setJournal},
 		{name: "journal-size", about: "size of the write journal, e.g. 256M (minimum: 4M)", set: (*parser).setJournalSize},
 		{letter: "l", name: "log", about: "the log: level=,dir=,format=,dst= (default level: info)", detail: logHelp(), set: (*parser).setLog},
+		{name: "metrics", about: "serve a status page and Prometheus metrics at ADDRESS:PORT", detail: metricsHelp, set: (*parser).setMetrics},
 		{name: "nbd", about: "export the disks over NBD at this address (repeatable)", detail: nbdHelp, set: (*parser).setNBD},
 		{name: "nbd-default-export", about: "the disk of NBD clients that name none (default: none)", set: func(p *parser, arg string) error { p.cfg.nbd.DefaultExport = arg; return nil }},
 		{name: "nbd-exports", about: "export only disks of these names: GLOB[,GLOB]...", set: (*parser).setNBDExports},

@@ -22,6 +22,9 @@ type Config struct {
 	// ever. nil means that all wait for ever.
 	Deadline func(sheep.VDIID) time.Duration
 
+	// Took gets the duration of each request. It may be nil.
+	Took func(time.Duration)
+
 	Log *slog.Logger // nil discards
 }
 
@@ -100,6 +103,9 @@ func (t *Table) enter(ctx context.Context, by *sheep.Caller, op Op, id sheep.Obj
 
 // leave ends a request.
 func (t *Table) leave(r *Request) {
+	if t.cfg.Took != nil {
+		t.cfg.Took(time.Since(r.since))
+	}
 	s := r.shard
 	s.mu.Lock()
 	if r.prev != nil {

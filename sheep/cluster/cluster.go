@@ -249,6 +249,9 @@ func (c *Cluster) stopReason() error {
 // propose logs a message and waits until it is applied here. The sequence number lets the
 // state drop a message that the driver has logged twice.
 func (c *Cluster) propose(ctx context.Context, m message) (outcome, error) {
+	if took := c.cfg.ProposalTook; took != nil {
+		defer func(began time.Time) { took(time.Since(began)) }(time.Now())
+	}
 	done := make(chan outcome, 1)
 	seq := c.seq.Add(1)
 	data := appendMessage(nil, seq, m)

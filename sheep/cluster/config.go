@@ -79,6 +79,9 @@ type Config struct {
 	// without. It counts from the latest join. 0 means 20 s.
 	StartTimeout time.Duration
 
+	// ProposalTook gets the time until this node has applied each of its proposals. It may be nil.
+	ProposalTook func(time.Duration)
+
 	History  History
 	Driver   Driver
 	Hooks    Hooks

@@ -176,3 +176,10 @@ func (c *Cluster) OpenPlans() int {
 	defer c.mu.RUnlock()
 	return len(c.state.plans)
 }
+
+// Index returns the index of the last entry that this node has applied.
+func (c *Cluster) Index() uint64 {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	return c.state.index
+}

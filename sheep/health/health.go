@@ -47,6 +47,7 @@ const nearlyFull = 90
 type Report struct {
 	Level   Level
 	Reasons []string // in the order found; level OK may have some, too
+	Worst   []string // the reasons that have this Level
 
 	VDIs       []VDI            // with damaged objects, ascending
 	Unreadable []sheep.ObjectID // the objects that nobody can read at present, ascending
@@ -54,8 +55,13 @@ type Report struct {
 }
 
 func (r *Report) find(l Level, format string, args ...any) {
-	r.Level = max(r.Level, l)
 	r.Reasons = append(r.Reasons, fmt.Sprintf(format, args...))
+	if l > r.Level {
+		r.Level, r.Worst = l, nil
+	}
+	if l == r.Level {
+		r.Worst = append(r.Worst, r.Reasons[len(r.Reasons)-1])
+	}
 }
 
 // Diagnose asks all nodes and returns the findings. It changes nothing. The caller

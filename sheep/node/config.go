@@ -45,6 +45,8 @@ type Config struct {
 	NBD      NBDConfig
 	Cache    CacheConfig
 
+	Metrics string // host:port of the metrics and the status page; empty switches all measuring off
+
 	// MaxFiles is how many files the process may have open; 0 means 1024. Native clients
 	// get a quarter of them, NBD clients an eighth. The store takes up to a half. Peers
 	// and the driver use the rest.

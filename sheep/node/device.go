@@ -10,6 +10,7 @@ import (
 	"sheepdog/nbd"
 	"sheepdog/sheep"
 	"sheepdog/sheep/blockdev"
+	"sheepdog/sheep/metrics"
 )
 
 // A device is a disk as one NBD client sees it.
@@ -36,18 +37,21 @@ func (d *device) view(n uint64, claim sheep.Claim) *blockdev.Disk {
 
 func (d *device) Info() nbd.Info { return d.info }
 
-func (d *device) Read(ctx context.Context, p []byte, off uint64) error {
+func (d *device) Read(ctx context.Context, p []byte, off uint64) (err error) {
+	defer d.record(metrics.Read, len(p), d.now(), &err)
 	return withErrno(d.disk.ReadAt(ctx, p, off))
 }
 
-func (d *device) Write(ctx context.Context, p []byte, off uint64, fua bool) error {
+func (d *device) Write(ctx context.Context, p []byte, off uint64, fua bool) (err error) {
+	defer d.record(metrics.Write, len(p), d.now(), &err)
 	if err := d.disk.Session.beforeWrite(ctx, d.caller.Client, d.writer); err != nil {
 		return withErrno(err)
 	}
 	return withErrno(d.writer.WriteAt(ctx, p, off, fua))
 }
 
-func (d *device) Zero(ctx context.Context, off, n uint64, mode nbd.ZeroMode) error {
+func (d *device) Zero(ctx context.Context, off, n uint64, mode nbd.ZeroMode) (err error) {
+	defer d.record(metrics.Discard, 0, d.now(), &err)
 	if err := d.disk.Session.beforeWrite(ctx, d.caller.Client, d.writer); err != nil {
 		return withErrno(err)
 	}
@@ -73,7 +77,32 @@ func extentState(x blockdev.Extent) nbd.ExtentState {
 	return 0
 }
 
-func (d *device) Flush(ctx context.Context) error { return withErrno(d.disk.Flush(ctx)) }
+func (d *device) Flush(ctx context.Context) (err error) {
+	defer d.record(metrics.Flush, 0, d.now(), &err)
+	return withErrno(d.disk.Flush(ctx))
+}
+
+// now reads the clock only if the node has metrics.
+func (d *device) now() (t time.Time) {
+	if d.disk.Session.host.metrics != nil {
+		t = time.Now()
+	}
+	return t
+}
+
+// record adds a request of n bytes to the metrics. A request whose client has gone is no failure.
+func (d *device) record(op metrics.Op, n int, began time.Time, err *error) {
+	s := d.disk.Session
+	if s.host.metrics == nil {
+		return
+	}
+	q := metrics.Request{Frontend: metrics.Vhost, Op: op, VDI: s.sel.Name, Bytes: uint32(n), Took: time.Since(began)}
+	if d.caller.Client.Kind == "nbd" {
+		q.Frontend = metrics.NBD
+	}
+	q.Failed = *err != nil && sheep.IsAny(*err, syscall.EIO, syscall.ENOSPC) && d.client.Present(0).Err() == nil
+	s.host.metrics.Client(q)
+}
 
 // Limited implements nbd.Throttler.
 func (d *device) Limited() bool {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"time"
 
 	"sheepdog/gateway"
@@ -11,6 +12,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/metrics"
 	"sheepdog/sheep/qos"
 	"sheepdog/sheep/vdi"
 )
@@ -24,6 +26,8 @@ type diskHost struct {
 	gateway *gateway.Gateway
 	cluster *cluster.Cluster
 	limiter *qos.Limiter
+	metrics *metrics.Recorder // may be nil
+	log     *slog.Logger
 	caller  *sheep.Caller // nil for the node itself
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/audit"
 	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/cluster"
 )
@@ -77,6 +78,7 @@ func (s *diskSession) lock(ctx context.Context, client sheep.Client, head sheep.
 		now, err := s.host.Lookup(ctx, s.sel.Name, "", 0)
 		if err == nil && now.ID == head {
 			s.id.Store(want.Session)
+			audit.Event{Action: audit.Lock, Name: s.sel.Name, VDI: head, Client: client}.Log(s.host.log)
 			return nil
 		}
 		if err := errors.Join(err, c.EndSession(ctx, want.Session)); err != nil {
@@ -118,11 +120,14 @@ func (s *diskSession) beforeWrite(ctx context.Context, client sheep.Client, d *b
 
 // Unlock ends the session instead of naming a VDI, because snapshots move the lock to the
 // new head.
-func (s *diskSession) Unlock(ctx context.Context, _ sheep.VDIID) error {
-	if id := s.id.Load(); id != 0 {
-		return s.host.cluster.EndSession(ctx, id)
+func (s *diskSession) Unlock(ctx context.Context, head sheep.VDIID) error {
+	id := s.id.Load()
+	if id == 0 {
+		return nil
 	}
-	return nil
+	err := s.host.cluster.EndSession(ctx, id)
+	audit.Event{Action: audit.Unlock, Name: s.sel.Name, VDI: head, Client: s.opener.Client, Err: err}.Log(s.host.log)
+	return err
 }
 
 // Expired reports whether the lock was taken away. The present connections then get

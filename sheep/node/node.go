@@ -19,6 +19,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/metrics"
 	"sheepdog/sheep/placement"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/qos"
@@ -62,6 +63,7 @@ type node struct {
 	fanout   *fanout.Fanout
 	requests *inflight.Table
 	limiter  *qos.Limiter
+	metrics  *metrics.Recorder // nil without Config.Metrics
 	ops      *vdi.Operations
 	disks    *diskHost
 	server   *server.Server
@@ -84,6 +86,11 @@ type node struct {
 // vfs.ErrLocked if another daemon uses the store.
 func Run(ctx context.Context, cfg Config, ready func()) (err error) {
 	cfg = cfg.withDefaults()
+	var recorder *metrics.Recorder
+	if cfg.Metrics != "" {
+		recorder = metrics.NewRecorder()
+		cfg.Store.SyncTook, cfg.Store.CommitTook = recorder.Timer(metrics.Sync), recorder.Timer(metrics.Journal)
+	}
 	st, err := store.Open(cfg.Dir, cfg.Store)
 	if err != nil {
 		return err
@@ -94,11 +101,16 @@ func Run(ctx context.Context, cfg Config, ready func()) (err error) {
 			err = errors.Join(err, fmt.Errorf("close the store: %w", cerr))
 		}
 	}()
-	n, err := newNode(cfg, st)
+	n, err := newNode(cfg, st, recorder)
 	if err != nil {
 		return err
 	}
 	defer n.closeCache()
+	stopMonitor, err := n.startMonitor()
+	if err != nil {
+		return err
+	}
+	defer stopMonitor()
 	listeners, err := n.listen(ctx)
 	if err != nil {
 		return err
@@ -114,8 +126,8 @@ func Run(ctx context.Context, cfg Config, ready func()) (err error) {
 }
 
 // newNode builds the chain over st.
-func newNode(cfg Config, st *store.Store) (*node, error) {
-	n := &node{cfg: cfg, log: cfg.Log, store: st, stopped: make(chan struct{})}
+func newNode(cfg Config, st *store.Store, recorder *metrics.Recorder) (*node, error) {
+	n := &node{cfg: cfg, log: cfg.Log, store: st, metrics: recorder, stopped: make(chan struct{})}
 	conf := st.Config()
 	fixed := cfg.VNodes != 0
 	if conf.Ctime != 0 && !cfg.Gateway && fixed == (conf.Flags&proto.ClusterAutoVNodes != 0) {
@@ -144,7 +156,7 @@ func newNode(cfg Config, st *store.Store) (*node, error) {
 	}
 	n.cluster = cluster.New(cluster.Config{
 		Node: n.self, FixedVNodes: fixed, HealDelay: cfg.HealDelay, History: history, Driver: driver,
-		Hooks: n, Executor: n, Health: st.Health, Log: cfg.Log,
+		Hooks: n, Executor: n, ProposalTook: recorder.Timer(metrics.Log), Health: st.Health, Log: cfg.Log,
 	})
 	return n, n.build()
 }
@@ -205,9 +217,13 @@ func (n *node) build() error {
 	n.ops = vdi.NewOperations(guard, n.gateway, n.cluster, n.cluster, vdi.OperationsConfig{Self: n.self, Log: n.log})
 	n.requests = inflight.NewTable(inflight.Config{
 		Deadline: func(id sheep.VDIID) time.Duration { return n.cluster.View().DeadlineOf(id) }, Log: n.log,
+		Took: n.metrics.Timer(metrics.Gateway),
 	})
-	n.limiter = qos.New(n.cluster, client.NewPeers(n.pools.urgent), func(string, time.Duration) {})
-	n.disks = &diskHost{Guard: guard, front: n.requests.Track(guard), ops: n.ops, gateway: n.gateway, cluster: n.cluster, limiter: n.limiter}
+	n.limiter = qos.New(n.cluster, client.NewPeers(n.pools.urgent), n.metrics.Throttled)
+	n.disks = &diskHost{
+		Guard: guard, front: n.requests.Track(guard), ops: n.ops, gateway: n.gateway, cluster: n.cluster,
+		limiter: n.limiter, metrics: n.metrics, log: n.log,
+	}
 	if n.cfg.Attach != nil {
 		n.cfg.Attach(Parts{Host: n.disks, Fanout: n.fanout, Replica: n.replica, Store: n.store, Recovery: n.recovery, Cluster: n.cluster})
 	}
@@ -215,7 +231,7 @@ func (n *node) build() error {
 		Guard: guard, OwnerGuard: guard, Requests: n.requests, Operations: n.ops, Attributes: n.ops, Cluster: n.cluster,
 		Store: n.store, Replica: n.replica, Copies: n.replica, Changes: n.replica, Recovery: n.recovery, Strips: n.strips,
 		Owner:  func(from sheep.Incarnation) server.Owner { return n.gateway.Owned(from) },
-		Settle: n.gateway.Settle, ControlCache: n.controlCache, PeerEpoch: n.peerEpoch, Limiter: n.limiter,
+		Settle: n.gateway.Settle, ControlCache: n.controlCache, PeerEpoch: n.peerEpoch, Limiter: n.limiter, Metrics: n.metrics,
 		Reports: n.reports(), Recreate: n.recreate, Trash: trashView{n.store, n.strips}, Reweight: n.weights.measure,
 		Hello: hello, Dir: n.cfg.Dir, Locks: n.cfg.Locks, FixedVNodes: n.cfg.VNodes != 0, Kill: func() { n.stop(sheep.ErrKilled) },
 		Level: n.cfg.LogLevel, Log: n.log,

@@ -18,6 +18,7 @@ func (n *node) reports() report.Table {
 	report.Add(t, n.members)
 	report.Add(t, n.slow)
 	report.Add(t, n.inFlight)
+	report.Add(t, n.load)
 	report.Add(t, n.cacheReport)
 	report.Add(t, whileServing(n, n.healing))
 	report.Add(t, whileServing(n, n.waiting))

@@ -45,6 +45,7 @@ const (
 	FlagAttrDelete Flags = 0x0400 // GET_VDI_ATTR: delete
 
 	FlagNoObjectCache Flags = 0x8000 // ours: with FlagCache, defer at the holders but not in the object cache
+	FlagSheepfs       Flags = 0x4000 // ours: the sender is sheepfs; only metrics and audit lines heed it
 )
 
 // Has reports whether all of the bits are set.

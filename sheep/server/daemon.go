@@ -10,6 +10,7 @@ import (
 	"sheepdog/gateway/inflight"
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/metrics"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/report"
 )
@@ -37,9 +38,10 @@ type Parts struct {
 	Strips     Strips
 	Reweight   func(context.Context) error // sets the weights of all nodes from their disks; may be nil
 	Reports    report.Table
-	Requests   *inflight.Table // tracks the requests for objects; nil makes a table without deadlines
-	Trash      Trash           // nil if there is none
-	Limiter    Limiter         // nil if no limit applies
+	Requests   *inflight.Table   // tracks the requests for objects; nil makes a table without deadlines
+	Trash      Trash             // nil if there is none
+	Limiter    Limiter           // nil if no limit applies
+	Metrics    *metrics.Recorder // nil if the node measures nothing
 
 	// Recreate recreates an unreadable object as a copy of from, or with zeroes if from
 	// is 0.
@@ -183,6 +185,9 @@ func (d *Daemon) Serve(r *Request) {
 	if op.order {
 		r.Ctx = r.Caller.Waiting(r.Ctx)
 	}
+	if d.Metrics != nil {
+		d.measure(r)
+	}
 	op.run(d, r)
 }
 
@@ -209,8 +214,8 @@ func (d *Daemon) Closed(ctx context.Context, s *Session) {
 			d.Log.Warn("flush after the client has gone", "vdi", vdi, "err", err)
 		}
 	}
-	if session := s.locking(); session != 0 {
-		if err := d.Cluster.EndSession(ctx, session); err != nil {
+	if s.locking() != 0 {
+		if err := d.endSession(ctx, s); err != nil {
 			d.Log.Warn("the locks of a client that has gone are not released: use dog vdi lock unlock", "err", err)
 		}
 	}

@@ -43,7 +43,7 @@ func version(op uint8) uint8 {
 	switch {
 	case op < 0x80:
 		return 2
-	case op >= 0xD0 && (op < 0xD9 || op > 0xDF && op < 0xF0):
+	case slices.Contains(ownOps, op):
 		return proto.PeerVersion
 	}
 	return 10

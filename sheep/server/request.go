@@ -33,6 +33,8 @@ type Request struct {
 	out    *wire.Buffer // lent by ReplyBuffer
 	onSent func(error)  // set by AckOnDelivery; called when the answer has been sent
 
+	measurement measurement
+
 	scratch // of the handlers
 }
 
@@ -74,6 +76,9 @@ func (r *Request) Reply(resp proto.Response, data ...[]byte) {
 	}
 	if n > 0 && !r.mayReturn(n) {
 		data, n = nil, 0
+	}
+	if r.measurement.recorder != nil {
+		r.record(resp.Result, n)
 	}
 	resp.DataLen = uint32(n)
 	var head [proto.HeaderSize]byte

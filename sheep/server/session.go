@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/audit"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/proto"
 )
@@ -25,6 +26,7 @@ type Session struct {
 
 	mu       sync.Mutex
 	deferred map[sheep.VDIID]struct{} // guarded by mu
+	unlocks  map[string]audit.Event   // guarded by mu; by name, the lines for the end of its locks
 	locks    uint64                   // guarded by mu; the number that its locks end with; 0 if it has taken none
 }
 

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/audit"
 	"sheepdog/sheep/proto"
 )
 
@@ -78,7 +79,10 @@ func (d *Daemon) throttleAnswer(r *Request, id sheep.ObjectID) {
 }
 
 func (d *Daemon) awaitLimit(r *Request, name string, n int) error {
-	return d.Limiter.Wait(r.conn.present, name, uint32(n))
+	began := time.Now()
+	err := d.Limiter.Wait(r.conn.present, name, uint32(n))
+	r.measurement.began = r.measurement.began.Add(time.Since(began))
+	return err
 }
 
 // releaseMemory gives back the payload and the room for the answer, and returns their bytes.
@@ -107,7 +111,9 @@ func (r *Request) retakeMemory(n int64) bool {
 // setLimit serves SET_LIMIT.
 func (d *Daemon) setLimit(r *Request) {
 	name, limit := proto.Text(r.Data[:proto.LabelSize]), sheep.Limit(proto.DecodeLimitBody(r.Header.Body))
-	d.finish(r, d.Cluster.SetLimit(r.Ctx, name, limit))
+	err := d.Cluster.SetLimit(r.Ctx, name, limit)
+	r.event(audit.Limit, name, 0, err, "iops", limit.IOPS, "bandwidth", limit.Bandwidth, "burst", limit.Burst).Log(d.Log)
+	d.finish(r, err)
 }
 
 // takeTokens serves TAKE_TOKENS.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/audit"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/proto"
 )
@@ -24,6 +25,7 @@ func (d *Daemon) vdiReply(r *Request, v sheep.VDI, err error) {
 func (d *Daemon) newVDI(r *Request) {
 	b := proto.DecodeVDIBody(r.Header.Body)
 	v, err := d.Operations.Create(r.Ctx, r.Caller.Client, proto.Text(r.Data), b)
+	d.auditCreation(r, b, v, err)
 	d.vdiReply(r, v, err)
 }
 
@@ -35,12 +37,14 @@ func (d *Daemon) snapshotVDI(r *Request) {
 		return
 	}
 	v, err := d.Operations.Snapshot(r.Ctx, name, tag, proto.DecodeVDIBody(r.Header.Body))
+	r.event(audit.Snapshot, name, v.ID, err, "tag", tag).Log(d.Log)
 	d.vdiReply(r, v, err)
 }
 
 // delVDI serves DEL_VDI.
 func (d *Daemon) delVDI(r *Request) {
 	v, err := named(r, d.Operations.Delete)
+	d.auditDeletion(r, v.ID, err)
 	d.vdiReply(r, sheep.VDI{ID: v.ID}, err) // the answer has only the number
 }
 
@@ -67,7 +71,9 @@ func named(r *Request, fn func(ctx context.Context, name, tag string, snapID uin
 func (d *Daemon) lockVDI(r *Request) {
 	v, err := d.lookup(r)
 	if err == nil && d.Cluster.View().Settings.Flags&cluster.FlagLocks != 0 {
-		v, err = d.lock(r, v)
+		if v, err = d.lock(r, v); err == nil {
+			d.auditLock(r, v)
+		}
 	}
 	if err == nil {
 		d.opened.note(v.ID)
@@ -150,8 +156,8 @@ func (d *Daemon) lockRequest(r *Request) (want cluster.LockRequest, err error) {
 // client has no other way to learn of it.
 func (d *Daemon) releaseVDI(r *Request) {
 	b := proto.DecodeVDIBody(r.Header.Body)
-	if session := r.Session.locking(); b.Type == proto.LockCommand && session != 0 {
-		d.finish(r, d.Cluster.EndSession(r.Ctx, session))
+	if b.Type == proto.LockCommand && r.Session.locking() != 0 {
+		d.finish(r, d.endSession(r.Ctx, r.Session))
 		return
 	}
 	if b.Base == 0 || b.Base >= sheep.MaxVDIs {
@@ -167,10 +173,12 @@ func (d *Daemon) releaseVDI(r *Request) {
 		d.flushed(r, flushed)
 		return
 	}
+	was := d.Cluster.LockOf(b.Base)
 	if err := d.Cluster.Unlock(r.Ctx, b.Base, b.Type == proto.LockShared, d.Hello.Node); err != nil {
 		d.fail(r, err)
 		return
 	}
+	d.auditUnlock(r, b.Base, was)
 	d.flushed(r, flushed)
 }
 

@@ -69,6 +69,9 @@ type Config struct {
 	Log         *slog.Logger
 	FS          vfs.FS                            // replaces the directory given to Open, for tests
 	OpenDisk    func(path string) (vfs.FS, error) // replaces vfs.OS for further disks, for tests
+
+	// SyncTook and CommitTook get the durations of syncs and of group commits. They may be nil.
+	SyncTook, CommitTook func(time.Duration)
 }
 
 // A Store is an open store directory: the node's Records and Disks. Its own methods are
@@ -118,6 +121,7 @@ func Open(dir string, cfg Config) (*Store, error) {
 
 // wrapFS applies the configuration to the store directory or to a disk.
 func (d *Disks) wrapFS(fs vfs.FS) vfs.FS {
+	fs = vfs.TimeSyncs(fs, d.cfg.SyncTook)
 	if d.cfg.NoSync {
 		fs = vfs.NoSync(fs)
 	}
@@ -207,6 +211,7 @@ func (s *Store) open() error {
 // may have changed the objects since.
 func (s *Store) openJournal(discard bool) error {
 	j, err := journal.Open(s.fs, journalDir, journal.Config{
+		CommitTook:  s.cfg.CommitTook,
 		SegmentSize: s.cfg.SegmentSize,
 		Segments:    s.cfg.Segments,
 		Head:        s.intentRecords,

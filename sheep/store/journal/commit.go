@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"time"
 )
 
 // errNoSegment means that the journal failed during the wait for a free segment.
@@ -41,6 +42,9 @@ func (j *Journal) commit() bool {
 	j.room.Broadcast()
 	j.mu.Unlock()
 
+	if took := j.cfg.CommitTook; took != nil && sync {
+		defer func(began time.Time) { took(time.Since(began)) }(time.Now())
+	}
 	j.setBusy(true)
 	defer j.setBusy(false)
 	err := j.write(block, blockHeader{kind: recordBlock, first: first, count: count})

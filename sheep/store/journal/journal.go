@@ -78,6 +78,9 @@ type Config struct {
 	// journal and must not append. Its failure fails the journal.
 	Checkpoint func(upTo uint64) error
 
+	// CommitTook gets the time that each group commit needs to write and sync. It may be nil.
+	CommitTook func(time.Duration)
+
 	Log *slog.Logger
 }
 

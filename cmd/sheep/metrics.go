@@ -1,0 +1,28 @@
+package main
+
+import (
+	"net/netip"
+	"strings"
+)
+
+const metricsHelp = `Where to serve HTTP: the status page at /, and Prometheus metrics at /metrics:
+	ADDRESS:PORT  an IP address of this machine, e.g. 127.0.0.1:9700
+	:PORT         all of them
+
+Whoever reaches the address sees the names of the disks, and can change nothing.
+
+Example:
+	$ sheep --metrics 127.0.0.1:9700 ...
+`
+
+func (p *parser) setMetrics(arg string) error {
+	full := arg
+	if strings.HasPrefix(arg, ":") {
+		full = "0.0.0.0" + arg
+	}
+	if addr, err := netip.ParseAddrPort(full); err != nil || addr.Port() == 0 {
+		return refuse("Invalid metrics address '%s': must be IP-ADDRESS:PORT or :PORT", arg)
+	}
+	p.cfg.metrics = arg
+	return nil
+}

@@ -1,0 +1,124 @@
+# Alert rules for Prometheus. Each cluster is one job, whose name begins with "sheepdog".
+groups:
+  - name: sheepdog
+    rules:
+      - alert: SheepdogNodeDown
+        expr: up{job=~"sheepdog.*"} == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not answer"
+          description: Start its sheep. dog cluster health shows what its absence costs.
+
+      - alert: SheepdogNodeNotServing
+        expr: sheepdog_node_serving == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} serves no clients"
+          description: It waits for a format, for members or for a majority. Ask it with dog cluster health.
+
+      - alert: SheepdogQuorumAtRisk
+        expr: min by (job) (sheepdog_raft_healthy_voters < sheepdog_raft_voters
+          and sheepdog_raft_healthy_voters - 1 <= sheepdog_raft_voters / 2)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} stops if one more voter fails"
+          description: Start the absent nodes; dog cluster members lists them.
+
+      - alert: SheepdogMembershipFlaps
+        expr: max by (job) (changes(sheepdog_cluster_epoch[30m])) > 10
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Nodes keep leaving and joining {{ $labels.job }}"
+          description: dog cluster info names them. Check their network and their disks.
+
+      - alert: SheepdogObjectsUnreadable
+        expr: sheepdog_damaged_objects{class="unreadable"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} finds no readable copy of some objects"
+          description: dog cluster health names the disks. Start the absent nodes.
+
+      - alert: SheepdogCopiesMissing
+        expr: sum by (job) (sheepdog_damaged_objects{class!="unreadable"}) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has lacked copies for an hour"
+          description: See dog node recovery and dog node recovery waiting.
+
+      - alert: SheepdogTooFewZones
+        expr: max by (job) (sheepdog_cluster_undersized_vdis) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has fewer zones than its disks want copies"
+          description: Start the absent nodes, or add nodes in new zones.
+
+      - alert: SheepdogRecoveryOff
+        expr: min by (job) (sheepdog_recovery_enabled) == 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} replaces no lost copies"
+          description: Run dog cluster recover enable.
+
+      - alert: SheepdogCopiesDiffer
+        expr: sheepdog_scrub_unrepaired_objects > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has found differing copies that it cannot repair"
+          description: dog cluster health names an object. Run dog vdi check.
+
+      - alert: SheepdogStoreFillsUp
+        expr: sheepdog_store_free_bytes / sheepdog_store_size_bytes < 0.15
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has less than 15 % of its space left"
+          description: Add nodes or disks, or delete snapshots.
+
+      - alert: SheepdogStoreFull
+        expr: sheepdog_store_free_bytes < sheepdog_store_near_full_bytes
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has no room for recovery, and soon none for clients"
+          description: Add nodes or disks, or delete snapshots.
+
+      - alert: SheepdogRequestsStuck
+        expr: sheepdog_slow_request_age_seconds > 20
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Clients of {{ $labels.instance }} stand still"
+          description: dog node slow shows what they wait for.
+
+      - alert: SheepdogClientErrors
+        expr: sum without (frontend, op) (increase(sheepdog_client_errors_total[5m])) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Clients of {{ $labels.instance }} get I/O errors"
+          description: See dog cluster health and the log of the node.
+
+      - alert: SheepdogSlowDisk
+        expr: rate(sheepdog_stage_duration_seconds_sum{stage="sync"}[5m])
+          / rate(sheepdog_stage_duration_seconds_count{stage="sync"}[5m]) > 0.25
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} needs over 250 ms for a sync"
+          description: Every durable write waits for its slowest copy. Check the disk, or run dog node drain.
+
+      - alert: SheepdogCacheStuck
+        expr: sheepdog_cache_failed == 1 or sheepdog_cache_dirty_age_seconds > 600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The object cache of {{ $labels.instance }} has failed or cannot push"
+          description: dog vdi cache info gives the reason.

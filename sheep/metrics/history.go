@@ -1,0 +1,69 @@
+package metrics
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"sheepdog/sheep/report"
+)
+
+// How far the graphs of the status page reach back.
+const (
+	nodeSamples = int(5 * time.Minute / report.LoadInterval)
+	vdiSamples  = int(time.Minute / report.LoadInterval)
+)
+
+// Run takes the samples for Load, and drops the series of idle disks, until ctx ends.
+func (r *Recorder) Run(ctx context.Context) {
+	for tick := time.Tick(report.LoadInterval); ; {
+		select {
+		case <-tick:
+			r.clients.sample(nodeSamples)
+			r.peers.sample(nodeSamples)
+			r.vdis.sample()
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// Load returns the recent requests.
+func (r *Recorder) Load() report.Load {
+	load := report.Load{Clients: r.clients.recent(), Peers: r.peers.recent(), VDIs: make(map[string][]report.Traffic)}
+	for name, s := range r.vdis.all() {
+		load.VDIs[name] = s.history.recent()
+	}
+	return load
+}
+
+// A history sums up requests by intervals.
+type history struct {
+	requests, bytes, nanos atomic.Uint64 // of the running interval
+
+	mu      sync.Mutex
+	samples []report.Traffic // guarded by mu; oldest first
+}
+
+func (h *history) add(bytes uint32, took time.Duration) {
+	h.requests.Add(1)
+	h.bytes.Add(uint64(bytes))
+	h.nanos.Add(uint64(took))
+}
+
+// sample ends the running interval and returns its sums. The newest keep samples remain.
+func (h *history) sample(keep int) report.Traffic {
+	t := report.Traffic{Requests: h.requests.Swap(0), Bytes: h.bytes.Swap(0), Time: time.Duration(h.nanos.Swap(0))}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.samples = append(h.samples[max(len(h.samples)+1-keep, 0):], t)
+	return t
+}
+
+func (h *history) recent() []report.Traffic {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return slices.Clone(h.samples)
+}

@@ -1,0 +1,108 @@
+package metrics
+
+import (
+	"flag"
+	"fmt"
+	"maps"
+	"net/http/httptest"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/prometheus/common/expfmt"
+	"github.com/prometheus/common/model"
+
+	"sheepdog/sheep"
+	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/placement"
+	"sheepdog/sheep/report"
+)
+
+var update = flag.Bool("update", false, "rewrite testdata")
+
+// scrape returns the metrics of a node that has every feature.
+func scrape(r *Recorder) string {
+	limits := cluster.Limits{ByName: map[string]sheep.Limit{"disk": {IOPS: 1, Bandwidth: 1}}}
+	state := State{
+		View:    &cluster.View{Status: cluster.OK, Ring: placement.NewRing(nil), Limits: limits},
+		Members: &report.Members{}, Space: &report.Space{Size: 1}, Healing: &report.Healing{}, Waiting: &report.Waiting{},
+		Scrub: &report.Scrub{On: true}, Cache: &report.Cache{Size: 1},
+	}
+	w := httptest.NewRecorder()
+	r.Handler(func() State { return state }).ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))
+	return w.Body.String()
+}
+
+func TestTheListOfMetrics(t *testing.T) {
+	r := NewRecorder()
+	r.Client(Request{VDI: "disk"})
+	r.Client(Request{VDI: "no UTF-8: \xff\n\""})
+	parser := expfmt.NewTextParser(model.LegacyValidation)
+	families, err := parser.TextToMetricFamilies(strings.NewReader(scrape(r)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var got []byte
+	for _, name := range slices.Sorted(maps.Keys(families)) {
+		if f := families[name]; strings.HasPrefix(name, prefix) {
+			var labels []string
+			for _, l := range f.Metric[0].Label {
+				labels = append(labels, l.GetName())
+			}
+			got = fmt.Appendf(got, "%s{%s} %s\n\t%s\n", name, strings.Join(labels, ","), strings.ToLower(f.GetType().String()), f.GetHelp())
+		}
+	}
+	const golden = "testdata/metrics.txt"
+	if *update {
+		if err := os.WriteFile(golden, got, 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if want, err := os.ReadFile(golden); err != nil || string(got) != string(want) {
+		t.Errorf("the metrics differ from %s (%v); got:\n%s", golden, err, got)
+	}
+}
+
+func TestTheSeriesOfDisksAreBoundedAndExpire(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := NewRecorder()
+		go r.Run(t.Context())
+		for i := range maxVDIs + 100 {
+			r.Client(Request{VDI: fmt.Sprint("disk", i)})
+		}
+		want := func(disks int, line string) {
+			t.Helper()
+			text := scrape(r)
+			if got := strings.Count(text, "sheepdog_vdi_request_duration_seconds_count{"); got != disks || !strings.Contains(text, line+"\n") {
+				t.Errorf("got series of %d disks, want %d and the line %s", got, disks, line)
+			}
+		}
+		want(maxVDIs+1, `sheepdog_vdi_requests_total{op="read",vdi="(other)"} 100`)
+		for range 20 {
+			time.Sleep(time.Minute)
+			r.Client(Request{VDI: "disk0"})
+		}
+		r.Client(Request{VDI: "new"})
+		want(2, `sheepdog_vdi_requests_total{op="read",vdi="disk0"} 21`)
+		if got := len(r.Load().Clients); got != nodeSamples {
+			t.Errorf("got %d samples, want %d", got, nodeSamples)
+		}
+	})
+}
+
+func TestRecordingAllocatesNothing(t *testing.T) {
+	r := NewRecorder()
+	if got := testing.AllocsPerRun(100, func() { r.Client(Request{VDI: "disk"}); r.Peer(1, 1) }); got != 0 {
+		t.Errorf("got %v allocations", got)
+	}
+}
+
+func BenchmarkClient(b *testing.B) {
+	r := NewRecorder()
+	for b.Loop() {
+		r.Client(Request{VDI: "disk", Bytes: 4096, Took: time.Millisecond})
+	}
+}

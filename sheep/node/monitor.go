@@ -1,0 +1,132 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/http/pprof"
+	"net/netip"
+	"sync"
+	"time"
+
+	"golang.org/x/net/netutil"
+
+	"sheepdog/sheep"
+	"sheepdog/sheep/client"
+	"sheepdog/sheep/metrics"
+	"sheepdog/sheep/remote"
+	"sheepdog/sheep/report"
+	"sheepdog/sheep/status"
+)
+
+// The bounds of the monitor, the HTTP server of --metrics.
+const (
+	monitorConns        = 64
+	monitorHeaderBytes  = 16 << 10
+	monitorReadTimeout  = 5 * time.Second // also of an idle connection
+	monitorWriteTimeout = 30 * time.Second
+
+	// leaderTimeout bounds a scrape's wait for the leader. Prometheus gives up after 10 s.
+	leaderTimeout = time.Second
+)
+
+// startMonitor serves the metrics, the status page and the profiles until stop is called.
+// It serves before the node has joined, because an operator then wants to see why it waits.
+func (n *node) startMonitor() (stop func(), err error) {
+	if n.metrics == nil {
+		return func() {}, nil
+	}
+	l, err := net.Listen("tcp", n.cfg.Metrics)
+	if err != nil {
+		return nil, fmt.Errorf("open the socket of --metrics: %w", err)
+	}
+	n.log.Info("the status page and /metrics are served", "url", "http://"+l.Addr().String())
+	ctx, cancel := context.WithCancel(context.Background())
+	srv := &http.Server{
+		Handler: n.routes(ctx), ErrorLog: slog.NewLogLogger(n.log.Handler(), slog.LevelWarn),
+		ReadTimeout: monitorReadTimeout, WriteTimeout: monitorWriteTimeout, MaxHeaderBytes: monitorHeaderBytes,
+	}
+	var wg sync.WaitGroup
+	wg.Go(func() { n.metrics.Run(ctx) })
+	wg.Go(func() {
+		if err := srv.Serve(netutil.LimitListener(l, monitorConns)); !errors.Is(err, http.ErrServerClosed) {
+			n.log.Error("the node serves no metrics until it is restarted", "err", err)
+		}
+	})
+	return func() {
+		cancel()
+		srv.Close()
+		wg.Wait()
+	}, nil
+}
+
+func (n *node) routes(ctx context.Context) http.Handler {
+	mux := http.NewServeMux()
+	mux.Handle("GET /{$}", status.NewHandler(n.cluster, n.fanout, n.remote))
+	mux.Handle("GET /metrics", n.metrics.Handler(func() metrics.State { return n.state(ctx) }))
+	mux.Handle("GET /debug/pprof/", localOnly(pprof.Index))
+	mux.Handle("GET /debug/pprof/profile", localOnly(pprof.Profile))
+	mux.Handle("GET /debug/pprof/trace", localOnly(pprof.Trace))
+	return mux
+}
+
+// localOnly keeps other machines from the profiles, which slow a node down.
+func localOnly(next http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		from, _ := netip.ParseAddrPort(r.RemoteAddr)
+		to, _ := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
+		if !from.Addr().IsLoopback() && from.Addr() != to.AddrPort().Addr().Unmap() {
+			http.Error(w, "sheep serves profiles only to its own machine", http.StatusForbidden)
+			return
+		}
+		next(w, r)
+	}
+}
+
+// remote returns the cluster as dog sees it through this node.
+func (n *node) remote() *remote.Cluster {
+	dial := func(ctx context.Context, addr string) (remote.Conn, error) { return client.Dial(ctx, addr) }
+	return remote.New(dial, remote.Address(n.self), func(*remote.ConnectError) {})
+}
+
+// state collects what a scrape shows. It asks no other node but the leader.
+func (n *node) state(ctx context.Context) metrics.State {
+	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
+	defer cancel()
+	s := metrics.State{
+		Self: n.self, View: n.cluster.View(), Leased: n.cluster.Lease() == nil, LogIndex: n.cluster.Index(),
+		VDIs: n.cluster.VDIs(), Slow: n.requestsOlderThan(report.SlowAge), Damage: make(map[report.DamageClass]int),
+		Cache: orNil(ctx, n.cacheReport),
+	}
+	if s.View.Joined {
+		s.Members = orNil(ctx, n.members)
+	}
+	if s.View.Serving() != nil {
+		return s
+	}
+	s.Space, s.Scrub = orNil(ctx, n.space), orNil(ctx, n.scrubState)
+	s.Healing, s.Waiting = orNil(ctx, n.healing), orNil(ctx, n.waiting)
+	for _, d := range n.recovery.Damage() {
+		s.Damage[d.Class]++
+	}
+	return s
+}
+
+// orNil returns a report, or nil if its source fails.
+func orNil[R report.Report](ctx context.Context, source report.Source[R]) *R {
+	r, err := source(ctx, 0)
+	if err != nil {
+		return nil
+	}
+	return &r
+}
+
+func (n *node) load(context.Context, sheep.VDIID) (report.Load, error) {
+	if n.metrics == nil {
+		return report.Load{}, fmt.Errorf("%w: node %v runs without --metrics", sheep.ErrNotSupported, n.self)
+	}
+	return n.metrics.Load(), nil
+}
