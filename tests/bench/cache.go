@@ -29,6 +29,8 @@ func runCache(t *bench, cfg config) string {
 		cacheCluster(t, cfg, "cache of half the disk", cfg.size/2, 0),
 		cacheCluster(t, cfg, "1 ms, no cache", 0, delay),
 		cacheCluster(t, cfg, "1 ms, cache", 8*cfg.size, delay),
+		cacheCluster(t, cfg, "1 ms, no local copy, no cache", 0, delay, "-g"),
+		cacheCluster(t, cfg, "1 ms, no local copy, cache", 8*cfg.size, delay, "-g"),
 	}
 	var b strings.Builder
 	b.WriteString("| per second |")
@@ -100,11 +102,11 @@ func scatter(t *bench, d load.Device) float64 {
 	return blocks / time.Since(begin).Seconds()
 }
 
-// cacheCluster starts three nodes with a full disk. The gateway has a cache of size bytes.
-func cacheCluster(t *bench, cfg config, name string, size int64, delay time.Duration) cacheSubject {
-	var args []string
+// cacheCluster starts three storage nodes with a full disk. The gateway gets args, and has a
+// cache of size bytes.
+func cacheCluster(t *bench, cfg config, name string, size int64, delay time.Duration, args ...string) cacheSubject {
 	if size != 0 {
-		args = []string{"-w", fmt.Sprint("size=", size)}
+		args = append(args, "-w", fmt.Sprint("size=", size))
 	}
 	c, uri := startNBD(t, cfg, 3, delay, args...)
 	nbd := dialExport(t, export{uri: uri})

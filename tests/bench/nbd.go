@@ -141,7 +141,11 @@ func sheepNBD(t *bench, cfg config, name string, copies int, delay time.Duration
 
 // startNBD starts the cluster of sheepNBD. args are further options of the exporting node.
 func startNBD(t *bench, cfg config, copies int, delay time.Duration, args ...string) (_ *harness.Cluster, uri string) {
-	c := harness.New(t, harness.Config{Nodes: copies, Delay: delay, Sheep: cfg.subject[0].sheep, Dog: cfg.subject[0].dog})
+	nodes := copies
+	if slices.Contains(args, "-g") { // the gateway holds no copy
+		nodes++
+	}
+	c := harness.New(t, harness.Config{Nodes: nodes, Delay: delay, Sheep: cfg.subject[0].sheep, Dog: cfg.subject[0].dog})
 	socket := filepath.Join(c.Nodes[0].Dir, "nbd.sock")
 	c.Nodes[0].Args = slices.Concat(c.Nodes[0].Args, args, []string{"--nbd", "unix:" + socket})
 	for _, n := range c.Nodes {
