@@ -223,6 +223,7 @@ func (c *Cluster) buildView() *View {
 	s, last := c.state, c.View()
 	v := &View{
 		Status:           s.status,
+		Level:            s.level,
 		Epoch:            s.epoch,
 		EpochTime:        unixTime(s.epochTime),
 		Nodes:            slices.Clone(s.nodes),

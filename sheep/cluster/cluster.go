@@ -125,6 +125,7 @@ func canonical(n sheep.Node) sheep.Node {
 func (c *Cluster) Run(ctx context.Context) error {
 	h := hello{
 		version:  protocolVersion,
+		level:    BuildLevel,
 		fixed:    c.cfg.FixedVNodes,
 		node:     c.self,
 		epoch:    c.cfg.History.Epoch,
@@ -251,6 +252,9 @@ func (c *Cluster) stopReason() error {
 func (c *Cluster) propose(ctx context.Context, m message) (outcome, error) {
 	if took := c.cfg.ProposalTook; took != nil {
 		defer func(began time.Time) { took(time.Since(began)) }(time.Now())
+	}
+	if err := c.View().permits(m); err != nil {
+		return outcome{}, err
 	}
 	done := make(chan outcome, 1)
 	seq := c.seq.Add(1)

@@ -19,8 +19,9 @@ import (
 // gone on in a later epoch, and have the only copies of later writes. start.go has the
 // exceptions.
 
-// protocolVersion is the version of the messages. All members must have the same.
-const protocolVersion = 2
+// protocolVersion is the version of the messages. All members must have the same, so a
+// new one costs operators a shutdown. New features raise the Level instead.
+const protocolVersion = 3
 
 // A hello is what a node says of itself when it joins:
 //
@@ -35,8 +36,9 @@ const protocolVersion = 2
 //	              settings
 //	              nodes of the epoch
 //	           4  number of VDIs that it has to contribute
-//	           8  id of the node's store; hellos of older daemons end here
+//	           8  id of the node's store
 //	              ids of the epoch's nodes, 8 bytes each
+//	           1  feature level of its build
 type hello struct {
 	version  uint8
 	fixed    bool
@@ -48,6 +50,7 @@ type hello struct {
 	settings Settings
 	nodes    []sheep.Node
 	owed     uint32
+	level    Level
 }
 
 func (h hello) append(b []byte) []byte {
@@ -65,7 +68,7 @@ func (h hello) append(b []byte) []byte {
 	for _, n := range h.nodes {
 		b = le.AppendUint64(b, uint64(n.Store))
 	}
-	return b
+	return append(b, byte(h.level))
 }
 
 // decodeHello is the inverse of append. It stops after the version if that is not ours.
@@ -87,12 +90,11 @@ func decodeHello(b []byte) (hello, error) {
 	h.settings = d.settings()
 	h.nodes = d.nodes()
 	h.owed = d.u32()
-	if len(d.b) > 0 {
-		h.node.Store = sheep.StoreID(d.u64())
-		for i := range h.nodes {
-			h.nodes[i].Store = sheep.StoreID(d.u64())
-		}
+	h.node.Store = sheep.StoreID(d.u64())
+	for i := range h.nodes {
+		h.nodes[i].Store = sheep.StoreID(d.u64())
 	}
+	h.level = Level(d.u8())
 	return h, d.end()
 }
 
@@ -121,7 +123,7 @@ func (s *state) join(e Entry, fx *effects) {
 		fx.refused = append(fx.refused, refusal{e.Member, err})
 		return
 	}
-	m := &member{inc: e.Member, node: h.node, fixed: h.fixed, joined: e.Index}
+	m := &member{inc: e.Member, node: h.node, fixed: h.fixed, joined: e.Index, level: h.level}
 	s.members = append(s.members, m)
 	s.healing.joined(m.node)
 	fx.view = true
@@ -156,6 +158,9 @@ func (s *state) admissible(h hello) error {
 	}
 	if !h.node.Addr.IsValid() {
 		return fmt.Errorf("%w: the node has no address", sheep.ErrInvalid)
+	}
+	if err := s.admitsLevel(h); err != nil {
+		return err
 	}
 	for _, m := range s.members {
 		if m.node.Addr == h.node.Addr {
@@ -272,12 +277,12 @@ func (s *state) leave(e Entry, fx *effects) {
 
 // restart resets the state after the last member has left; the stores will supply most of
 // it again. It keeps the open plan with its frozen VDIs, the newest epoch, the deadlines,
-// the heal delay, the drained nodes and the write losses of caches. Then it admits the
-// queued joins.
+// the level, the heal delay, the drained nodes and the write losses of caches. Then it
+// admits the queued joins.
 func (s *state) restart(last Entry, fx *effects) {
 	waiting := s.waiting
 	fresh := newState()
-	fresh.index = s.index
+	fresh.index, fresh.level = s.index, s.level
 	fresh.plans = s.plans[:min(len(s.plans), 1)]
 	for _, vid := range s.frozen() {
 		fresh.owners[vid] = owner{Ownership: s.owners[vid].Ownership}

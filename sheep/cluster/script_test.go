@@ -129,6 +129,9 @@ func (p *player) summary() string {
 	var line strings.Builder
 	fmt.Fprintf(&line, "[%d] %v epoch %d{%s} members %s", s.index, s.status, s.epoch,
 		strings.Join(nodes, " "), strings.Join(members, " "))
+	if s.level > 0 {
+		fmt.Fprintf(&line, " level %d", s.level)
+	}
 	if s.forced > 0 {
 		fmt.Fprintf(&line, " forced %d", s.forced)
 	}
@@ -262,7 +265,7 @@ func testNode(name string) sheep.Node {
 }
 
 func (p *player) hello(name string, a map[string]string) hello {
-	h := hello{version: uint8(number(a, "version", protocolVersion)), node: testNode(name)}
+	h := hello{version: uint8(number(a, "version", protocolVersion)), level: Level(number(a, "level", 0)), node: testNode(name)}
 	h.node.VNodes = uint16(number(a, "vnodes", 128))
 	h.node.Space = number(a, "space", h.node.Space)
 	if h.node.VNodes == 0 {

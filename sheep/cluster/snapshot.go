@@ -8,18 +8,20 @@ import (
 
 // A snapshot stands for all entries up to its index. A member that restores one must apply
 // later entries exactly as a member that has seen the whole log. So a new field of the
-// state needs a place in marshal and in restoreState, and a new stateVersion.
+// state needs a place in marshal and in restoreState. Both must skip it while
+// state.level is below the field's Level, so that the previous release reads the snapshot.
 
 // stateVersion is the first byte of a snapshot. restoreState also reads the older
 // versions. Version 2 added deadlines and lock holders. Version 3 added state.moved.
 // Version 4 added store ids, quiet gateways and tenures.
 // Version 5 added the tickets and switches of object caches.
 // Version 6 added the limits of disks and state.lostInCache.
-const stateVersion = 6
+// Version 7 added the feature levels.
+const stateVersion = 7
 
 // marshal encodes the state for restoreState. Equal states give equal bytes.
 func (s *state) marshal() []byte {
-	b := []byte{stateVersion, byte(s.status)}
+	b := []byte{stateVersion, byte(s.status), byte(s.level)}
 	b = le.AppendUint64(b, s.index)
 	b = appendBool(b, s.started)
 	b = appendBool(b, s.stopping)
@@ -66,6 +68,9 @@ func restoreState(b []byte) (*state, error) {
 	}
 	s := newState()
 	s.status = Status(d.u8())
+	if d.version >= 7 {
+		s.level = Level(d.u8())
+	}
 	s.index = d.u64()
 	s.started = d.bool()
 	s.stopping = d.bool()
@@ -145,7 +150,7 @@ func appendMember(b []byte, m *member) []byte {
 	b = le.AppendUint32(b, uint32(m.complete))
 	b = le.AppendUint64(b, m.proposed.low)
 	b = appendList(b, m.proposed.ahead, le.AppendUint64)
-	return appendBool(appendBool(b, m.quiet), m.durable)
+	return append(appendBool(appendBool(b, m.quiet), m.durable), byte(m.level))
 }
 
 func (d *decoder) member() *member {
@@ -160,6 +165,9 @@ func (d *decoder) member() *member {
 	}
 	if d.version >= 4 {
 		m.quiet, m.durable = d.bool(), d.bool()
+	}
+	if d.version >= 7 {
+		m.level = Level(d.u8())
 	}
 	return m
 }

@@ -14,6 +14,7 @@ import (
 type state struct {
 	index     uint64 // of the last entry
 	status    Status
+	level     Level
 	started   bool // the status has been OK since the last restart
 	stopping  bool // shuts down when the open plan is done
 	quieting  bool // shuts down when all gateways are quiet
@@ -49,6 +50,7 @@ type member struct {
 	inc      sheep.Incarnation
 	node     sheep.Node // VNodes as given
 	fixed    bool       // VNodes were given by the operator
+	level    Level      // of its build
 	joined   uint64
 	owed     uint32 // VDIs that it has still to contribute
 	complete sheep.Epoch

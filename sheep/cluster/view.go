@@ -54,6 +54,7 @@ type PastEpoch struct {
 // changes: callers must not modify it.
 type View struct {
 	Status    Status
+	Level     Level // the features that nodes may use; 0 before the first healed epoch
 	Epoch     sheep.Epoch
 	EpochTime time.Time       // when the epoch began, the same on every node
 	Nodes     []sheep.Node    // of the epoch, sorted, with effective VNodes

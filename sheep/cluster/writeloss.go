@@ -101,6 +101,7 @@ func (s *state) noteMoves(next []sheep.Node) {
 // count.
 func (s *state) markHealed() {
 	s.healed = s.epoch
+	s.raiseLevel()
 	s.healing.absences = nil // nothing depends on them
 	s.deaths, s.spans, s.moved = nil, nil, false
 	s.noteZones()

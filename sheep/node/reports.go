@@ -16,6 +16,7 @@ import (
 func (n *node) reports() report.Table {
 	t := make(report.Table)
 	report.Add(t, n.members)
+	report.Add(t, n.version)
 	report.Add(t, n.slow)
 	report.Add(t, n.inFlight)
 	report.Add(t, n.load)
@@ -39,6 +40,10 @@ func whileServing[R report.Report](n *node, source report.Source[R]) report.Sour
 		}
 		return source(ctx, only)
 	}
+}
+
+func (n *node) version(context.Context, sheep.VDIID) (report.Version, error) {
+	return report.Version{Version: sheep.Version(), Level: uint8(cluster.BuildLevel), ClusterLevel: uint8(n.cluster.View().Level)}, nil
 }
 
 // membersTimeout bounds the wait for the leader's list of members.

@@ -17,7 +17,10 @@ type nodeRow struct {
 }
 
 // nodeList lists the nodes.
-func nodeList(_ context.Context, s *session) error {
+func nodeList(ctx context.Context, s *session) error {
+	if s.opts.verbose {
+		return s.listVersions(ctx)
+	}
 	if s.opts.json {
 		return s.writeJSON(s.nodeRows())
 	}

@@ -121,7 +121,7 @@ func vmCommands() []command {
 func nodeCommands() []command {
 	return []command{
 		{name: "kill", about: "stop a daemon", options: "aprhlTf", args: "<node id|address>", nodes: true, max: 1, run: nodeKill},
-		{name: "list", about: "list nodes", options: "aprhT", json: true, nodes: true, run: nodeList},
+		{name: "list", about: "list nodes", options: "aprvhT", json: true, nodes: true, run: nodeList},
 		{name: "info", about: "show how full the nodes are", options: "aprhT", json: true, nodes: true, run: nodeInfo},
 		{name: "recovery", about: "show or throttle the recovery of nodes", options: "aphPrwT", json: true, args: "<max> <interval> [rate]", words: []word{
 			{name: "info", about: "show which nodes are in recovery (default)", byDefault: true, nodes: true, run: nodeRecoveryInfo},

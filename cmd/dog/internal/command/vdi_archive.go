@@ -43,7 +43,7 @@ func vdiArchiveList(ctx context.Context, s *session, archive *farm.Archive) erro
 	table := tabwriter.NewWriter(s.out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "Backup\tName\tSize\tUsed\tSnapshot time\tId\tTag")
 	for _, r := range rows {
-		fmt.Fprintf(table, "%d\t%s\t%s\t%s\t%s\t%d\t%s\n", r.Backup, r.Name, s.size(r.Size), s.size(r.Used), r.Time.Format(time.DateTime), r.SnapshotID, r.Tag)
+		fmt.Fprint(table, sprintf("%d\t%s\t%s\t%s\t%s\t%d\t%s\n", r.Backup, r.Name, s.size(r.Size), s.size(r.Used), r.Time.Format(time.DateTime), r.SnapshotID, r.Tag))
 	}
 	return errors.Join(damage, table.Flush())
 }

@@ -1,0 +1,58 @@
+package cluster
+
+import (
+	"fmt"
+
+	"sheepdog/sheep"
+)
+
+// A Level numbers a set of features that all members must understand before one uses them:
+// kinds of messages, fields of snapshots, requests between nodes, and records in stores.
+// Each level includes those below it.
+//
+// The cluster has a level of its own, which never falls and which no member is below. So a
+// node that has seen a level in its View may use that level's features with every member,
+// now and later.
+type Level uint8
+
+// BuildLevel is the highest level that this build understands. A release raises it by at
+// most one. Level 1 is release 2.0.
+const BuildLevel Level = 1
+
+// A gatedMessage is a message of a level above 1.
+type gatedMessage interface{ level() Level }
+
+// permits keeps a message out of the log while older members would ignore it. Their states
+// would diverge.
+func (v *View) permits(m message) error {
+	if g, ok := m.(gatedMessage); ok && g.level() > v.Level {
+		return fmt.Errorf("%w: this needs feature level %d, and the cluster has %d: upgrade the nodes that 'dog node list -v' shows behind",
+			sheep.ErrVersion, g.level(), v.Level)
+	}
+	return nil
+}
+
+// admitsLevel refuses a node that is too old for the cluster, or too far from a member. It
+// must not look at BuildLevel: members of different builds have to decide alike.
+func (s *state) admitsLevel(h hello) error {
+	if h.level < s.level {
+		return fmt.Errorf("%w: the cluster uses feature level %d, and %v has only %d: upgrade that node", sheep.ErrVersion, s.level, h.node, h.level)
+	}
+	for _, m := range s.members {
+		if max(m.level, h.level)-min(m.level, h.level) > 1 {
+			return fmt.Errorf("%w: %v has feature level %d, and the member %v has %d: upgrade by one release at a time",
+				sheep.ErrVersion, h.node, h.level, m.node, m.level)
+		}
+	}
+	return nil
+}
+
+// raiseLevel switches on the features that all members have. It runs only when the cluster
+// is healed, so it never locks out an older node whose copies are still needed.
+func (s *state) raiseLevel() {
+	for i, m := range s.members {
+		if i == 0 || m.level < s.level {
+			s.level = m.level
+		}
+	}
+}
