@@ -6,12 +6,15 @@ TAGS ?=
 FUZZTIME ?= 10s
 UNIT = $(shell $(GO) list ./... | grep -v '/tests$$')
 
-.PHONY: build demo demo-stop deps test short nightly race check fuzz e2e bench bench-growth clean
+.PHONY: build deb rpm demo demo-stop deps test short nightly race check fuzz e2e bench bench-growth clean
 
 build: ## bin/sheep, bin/dog, bin/sheepfs; bin/collie is dog by its old name, bin/mount.sheepfs what mount calls
 	$(GO) build -tags '$(TAGS)' -o bin/ ./cmd/...
 	ln -sf dog bin/collie
 	ln -sf sheepfs bin/mount.sheepfs
+
+deb rpm: ## a package in bin/; cmd/packaging/build.sh lists the variables, such as VERSION
+	GO='$(GO)' TAGS='$(TAGS)' cmd/packaging/build.sh bin $@
 
 demo: build ## three sheep on this machine, a disk on them, one sheep killed
 	tests/demo/demo.sh start

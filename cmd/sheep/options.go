@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"time"
 
+	"sheepdog/cmd/internal/manual"
 	"sheepdog/cmd/sheep/internal/getopt"
 )
 
@@ -34,6 +35,7 @@ func options() []option {
 		}},
 		{letter: "f", name: "foreground", about: "do not become a daemon", toggle: func(p *parser) error { p.cfg.foreground = true; return nil }},
 		{letter: "g", name: "gateway", about: "serve clients, but store nothing", toggle: func(p *parser) error { p.cfg.gateway = true; return nil }},
+		{name: "generate", about: manual.About, set: generate},
 		{letter: "h", name: "help", about: "show this help and exit", toggle: func(*parser) error { return &exit{stdout: help()} }},
 		{letter: "i", name: "ioaddr", about: "second address for object traffic: host=H[,port=P] (default: none)", detail: ioAddrHelp, set: (*parser).setIOAddr},
 		{letter: "j", name: "journal", about: "the write journal, as C has it: size=S[,dir=D][,skip]", detail: journalHelp, set: (*parser).setJournal},

@@ -83,6 +83,9 @@ func (p *program) supervise(ctx context.Context, cfg config, st reexecState, r r
 		once.Do(func() {
 			r.log.Info(fmt.Sprintf("sheepdog daemon (version %s) started", sheep.Version()))
 			r.report.ready()
+			if err := notifyReady(); err != nil {
+				r.log.Warn("the service manager was not told of the start", "err", err)
+			}
 			joined.Store(true)
 		})
 	})

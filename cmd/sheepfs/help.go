@@ -16,7 +16,10 @@ Usage: sheepfs [OPTION]... [HOST:PORT] MOUNTPOINT
 Options:
 %s
 Mount options:
-  page_cache          as --pagecache
+%s`, sheep.Version(), flags.FlagUsages(), mountHelp)
+}
+
+const mountHelp = `  page_cache          as --pagecache
   object_cache        as --objectcache
   wait=SECONDS        wait so long for the sheep to be up; _netdev means 60
   patience=SECONDS    how long an operation may take (default 60)
@@ -27,8 +30,7 @@ Mount options:
                       as of other file systems
   loglevel=L, logdir=D, logformat=F, logdst=default|syslog|stdout
                       the log (default: the system's, or stderr with -f)
-`, sheep.Version(), flags.FlagUsages())
-}
+`
 
 // versionText returns what --version prints.
 func versionText() string {

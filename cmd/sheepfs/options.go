@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"sheepdog/cmd/internal/logging"
+	"sheepdog/cmd/internal/manual"
 	"sheepdog/sheepfs"
 )
 
@@ -73,6 +74,7 @@ type commandLine struct {
 	address, port string
 	lists         []string // of -o
 	log           string
+	generate      string
 	sloppy        bool
 	help, version bool
 }
@@ -90,6 +92,8 @@ func parse(args []string) (config, error) {
 	switch {
 	case c.help:
 		return config{}, &usageError{text: help(c.flags(false)), help: true}
+	case flags.Changed("generate"):
+		return config{}, generate(flags, c.generate)
 	case c.version:
 		return config{}, &usageError{text: versionText(), help: true}
 	}
@@ -121,6 +125,7 @@ func (c *commandLine) flags(helper bool) *pflag.FlagSet {
 	f.BoolVarP(&c.fs.PageCache, "pagecache", "k", false, "let the kernel keep volumes in memory (default: direct I/O)")
 	f.BoolVar(&c.fs.ObjectCache, "objectcache", false, "use the object cache of the sheep (sheep -w)")
 	f.StringVarP(&c.log, "log", "l", "", "level=L,dir=D,format=F,dst=default|syslog|stdout, as of sheep")
+	f.StringVar(&c.generate, "generate", "", manual.About)
 	f.BoolVarP(&c.version, "version", "v", false, "print the version")
 	f.BoolVarP(&c.help, "help", "h", false, "print this help")
 	return f

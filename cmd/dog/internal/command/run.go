@@ -130,6 +130,12 @@ func (a *app) dispatch(ctx context.Context) error {
 	case "--version", "version":
 		fmt.Fprintf(a.out, "Sheepdog administrator utility version %s\n", a.env.Version)
 		return nil
+	case "manual":
+		if len(args) > 1 {
+			return fail(ExitUsage, "Unexpected argument '%s'", args[1])
+		}
+		_, err := io.WriteString(a.out, a.manual())
+		return outputFailed(err)
 	case "completion":
 		if len(args) < 2 || !slices.Contains([]string{"bash", "zsh", "fish", "powershell", "-h", "--help"}, args[1]) {
 			return fail(ExitUsage, "Please name the shell: bash, zsh, fish or powershell")
@@ -235,6 +241,7 @@ func (a *app) overview() {
 		}
 	}
 	fmt.Fprintf(a.out, "  %-24s%s\n", "completion SHELL", "print a script that completes command lines in bash, zsh, fish or powershell")
+	fmt.Fprintf(a.out, "  %-24s%s\n", "manual", "print the source of the manual page")
 	fmt.Fprintf(a.out, "\nFor more information, run '%s <command> <subcommand> --help'.\n", a.env.Program)
 }
 
