@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+
+	"sheepdog/sheep/wire"
 )
 
 // defaultPort is the port of the protocol.
@@ -101,7 +103,7 @@ func Listen(ctx context.Context, a Address) ([]net.Listener, error) {
 	case "systemd":
 		return activated(a.passed)
 	case "unix":
-		l, err = listenUnix(ctx, a.where)
+		l, err = wire.ListenUnix(ctx, a.where)
 	case "tcp":
 		var lc net.ListenConfig
 		l, err = lc.Listen(ctx, a.network, a.where)
@@ -112,42 +114,6 @@ func Listen(ctx context.Context, a Address) ([]net.Listener, error) {
 		return nil, fmt.Errorf("listen for nbd clients at %v: %w", a, err)
 	}
 	return []net.Listener{l}, nil
-}
-
-// listenUnix binds a socket that is private from its first moment: the mode of
-// the unbound socket is what the file gets.
-func listenUnix(ctx context.Context, path string) (net.Listener, error) {
-	if err := removeStale(ctx, path); err != nil {
-		return nil, err
-	}
-	lc := net.ListenConfig{Control: func(_, _ string, rc syscall.RawConn) error {
-		var err error
-		return errors.Join(rc.Control(func(fd uintptr) { err = syscall.Fchmod(int(fd), 0o600) }), err)
-	}}
-	return lc.Listen(ctx, "unix", path)
-}
-
-// removeStale removes the socket at path if nobody listens there.
-func removeStale(ctx context.Context, path string) error {
-	info, err := os.Lstat(path)
-	switch {
-	case errors.Is(err, os.ErrNotExist):
-		return nil
-	case err != nil:
-		return err
-	case info.Mode().Type() != os.ModeSocket:
-		return fmt.Errorf("%s is in the way: %w", path, os.ErrExist)
-	}
-	var d net.Dialer
-	nc, err := d.DialContext(ctx, "unix", path)
-	switch {
-	case err == nil:
-		nc.Close()
-		return fmt.Errorf("%s: %w", path, syscall.EADDRINUSE)
-	case errors.Is(err, syscall.ECONNREFUSED):
-		return os.Remove(path)
-	}
-	return err
 }
 
 // firstActivated is the first descriptor that systemd passes.
