@@ -73,7 +73,7 @@ func (c *Caller) WithoutClaim() *Caller {
 
 // A Client names the sender of a request, for people.
 type Client struct {
-	Kind string // "native", "nbd", "sheepfs", or "node" for a gateway that forwards
+	Kind string // "native", "nbd", "vhost-user", "sheepfs", or "node" for a gateway that forwards
 	Addr string // host:port, or "unix"
 }
 

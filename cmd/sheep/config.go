@@ -41,7 +41,8 @@ type config struct {
 	recovery    recovery.Throttle
 	scrub       scrub.Config
 
-	nbd node.NBDConfig
+	nbd       node.NBDConfig
+	vhostUser node.VhostUserConfig
 
 	metrics string // host:port of the HTTP server; empty means none
 

@@ -145,6 +145,16 @@ Example:
 	$ sheep --nbd 127.0.0.1:10809 --nbd unix:/run/sheepdog/nbd.sock ...
 	$ qemu-img info nbd://127.0.0.1/Alice
 `
+	vhostUserHelp = `A directory in which sheep keeps the socket NAME.sock for each disk. A guest on this
+machine then sends its requests through shared memory.
+
+Example:
+	$ sheep --vhost-user-blk /run/sheepdog/vhost ...
+	$ qemu-system-x86_64 -m 4G -M memory-backend=ram \
+		-object memory-backend-memfd,id=ram,size=4G,share=on \
+		-chardev socket,id=disk,path=/run/sheepdog/vhost/Alice.sock,reconnect=1 \
+		-device vhost-user-blk-pci,chardev=disk ...
+`
 	recoveryHelp = `Items, separated by commas:
 	max=       recover at most this many objects in an interval
 	interval=  length of the interval in milliseconds

@@ -37,14 +37,18 @@ func (p *parser) setNBD(arg string) error {
 	return nil
 }
 
-func (p *parser) setNBDExports(arg string) error {
-	for glob := range strings.SplitSeq(arg, ",") {
-		if _, err := path.Match(glob, ""); err != nil || glob == "" {
-			return refuse("Invalid pattern of NBD exports '%s'", arg)
+// setGlobs returns the setter of an option that chooses the exports of a protocol.
+func setGlobs(protocol string, field func(*config) *[]string) func(*parser, string) error {
+	return func(p *parser, arg string) error {
+		globs := field(&p.cfg)
+		for glob := range strings.SplitSeq(arg, ",") {
+			if _, err := path.Match(glob, ""); err != nil || glob == "" {
+				return refuse("Invalid pattern of %s exports '%s'", protocol, arg)
+			}
+			*globs = append(*globs, glob)
 		}
-		p.cfg.nbd.Globs = append(p.cfg.nbd.Globs, glob)
+		return nil
 	}
-	return nil
 }
 
 // setFile returns the setter of an option that names a file.

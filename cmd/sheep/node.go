@@ -33,6 +33,7 @@ func runNode(ctx context.Context, cfg config, ready func()) error {
 		Recovery:  cfg.recovery,
 		Scrub:     cfg.scrub,
 		NBD:       cfg.nbd,
+		VhostUser: cfg.vhostUser,
 		Cache:     cfg.cache,
 		Metrics:   cfg.metrics,
 		MaxFiles:  maxFiles(),

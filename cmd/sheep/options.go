@@ -44,7 +44,7 @@ func options() []option {
 		{name: "metrics", about: "serve a status page and Prometheus metrics at ADDRESS:PORT", detail: metricsHelp, set: (*parser).setMetrics},
 		{name: "nbd", about: "export the disks over NBD at this address (repeatable)", detail: nbdHelp, set: (*parser).setNBD},
 		{name: "nbd-default-export", about: "the disk of NBD clients that name none (default: none)", set: func(p *parser, arg string) error { p.cfg.nbd.DefaultExport = arg; return nil }},
-		{name: "nbd-exports", about: "export only disks of these names: GLOB[,GLOB]...", set: (*parser).setNBDExports},
+		{name: "nbd-exports", about: "export only disks of these names: GLOB[,GLOB]...", set: setGlobs("NBD", func(c *config) *[]string { return &c.nbd.Globs })},
 		{name: "nbd-handshake-timeout", about: "seconds an NBD client has to choose a disk (default: 10)", set: (*parser).setNBDHandshake},
 		{name: "nbd-insecure", about: "allow NBD without TLS at addresses that others can reach", toggle: func(p *parser) error { p.cfg.nbd.Insecure = true; return nil }},
 		{name: "nbd-max-connections", about: "most NBD connections at once (default: 256)", set: (*parser).setNBDConns},
@@ -66,6 +66,8 @@ func options() []option {
 			return p.info("--upgrade: there is nothing to upgrade, every layout that can be read is used as it is")
 		}},
 		{letter: "v", name: "version", about: "show the version and exit", toggle: func(*parser) error { return &exit{stdout: versionText()} }},
+		{name: "vhost-user-blk", about: "offer each disk to QEMU at a socket in this directory", detail: vhostUserHelp, set: setFile("vhost-user directory", func(c *config) *string { return &c.vhostUser.Dir })},
+		{name: "vhost-user-exports", about: "offer only disks of these names: GLOB[,GLOB]...", set: setGlobs("vhost-user", func(c *config) *[]string { return &c.vhostUser.Globs })},
 		{letter: "V", name: "vnodes", about: "fixed number of vnodes (default: by the size of the disk)", detail: vnodesHelp, set: (*parser).setVNodes},
 		{letter: "w", name: "wq-threads", alias: "cache", about: "or --cache: object cache, size=S[,dir=D][,directio] (C 1.0: threads)", detail: cacheHelp, set: (*parser).setThreads},
 		{letter: "W", name: "wildcard-recovery", about: "search all nodes in the first recovery (accepted, without effect)", toggle: func(p *parser) error {

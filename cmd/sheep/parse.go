@@ -101,6 +101,9 @@ func (p *parser) finish(rest []string) error {
 	if cfg.logs.dir != "" && cfg.logs.destination != toFile {
 		return refuse("logdir (%s) is specified but logging destination is %s", cfg.logs.dir, cfg.logs.destination)
 	}
+	if cfg.vhostUser.Dir == "" && len(cfg.vhostUser.Globs) > 0 {
+		return refuse("Option '--vhost-user-exports' needs '--vhost-user-blk'")
+	}
 	if err := checkNBD(cfg.nbd); err != nil {
 		return err
 	}

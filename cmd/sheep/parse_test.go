@@ -248,6 +248,8 @@ func TestParseRefuses(t *testing.T) {
 	bad("--nbd", "Invalid NBD address '%s': must be ADDRESS:PORT, :PORT, unix:PATH or systemd", "", "1:2:3", ":", ":x", ":65536", "unix:")
 	bad("--nbd", "NBD address %s can be reached from other machines, and without TLS everybody could read and write every disk: "+
 		"use --nbd-tls=require with a certificate, or say --nbd-insecure", ":10809", "0.0.0.0:10809", "[::]:10809", "192.168.1.5:1", "a.b:10809")
+	bad("--vhost-user-blk", "Invalid vhost-user directory '%s': no path", "")
+	bad("--vhost-user-exports", "Invalid pattern of vhost-user exports '%s'", "", "[")
 	bad("--nbd-exports", "Invalid pattern of NBD exports '%s'", "", "[", "a,,b")
 	bad("--nbd-tls", "Invalid use of TLS '%s': must be require or allow", "", "yes")
 	bad("--nbd-tls", "NBD over TLS needs --nbd-tls-cert and --nbd-tls-key", "require")

@@ -103,6 +103,7 @@ func (m machine) Apply(e Entry) {
 			c.stop(fmt.Errorf("%w: %w", ErrRefused, r.reason))
 		}
 	}
+	c.applied.fire()
 	c.answer(e, &fx)
 }
 

@@ -47,6 +47,7 @@ type Cluster struct {
 
 	changed  event // a new view was published
 	advanced event // an owner has changed
+	applied  event // an entry has been applied
 
 	applying applier // of the apply goroutine
 }
@@ -188,6 +189,9 @@ func (c *Cluster) View() *View { return c.view.Load() }
 // Changed returns a channel that is closed at the next change of the view. A caller that
 // calls Changed before View misses no change.
 func (c *Cluster) Changed() <-chan struct{} { return c.changed.channel() }
+
+// Applied is Changed for any entry of the log, such as one that makes or deletes a VDI.
+func (c *Cluster) Applied() <-chan struct{} { return c.applied.channel() }
 
 // Wait calls ok with the current view and with later ones, until ok returns true. It may
 // skip views. It returns an error if ctx or the membership ends first.

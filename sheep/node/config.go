@@ -47,9 +47,11 @@ type Config struct {
 
 	Metrics string // host:port of the metrics and the status page; empty switches all measuring off
 
+	VhostUser VhostUserConfig
+
 	// MaxFiles is how many files the process may have open; 0 means 1024. Native clients
-	// get a quarter of them, NBD clients an eighth. The store takes up to a half. Peers
-	// and the driver use the rest.
+	// get a quarter of them, NBD clients an eighth, vhost-user a sixteenth. The store
+	// takes up to a half. Peers and the driver use the rest.
 	MaxFiles int
 
 	// Listen and Dial open the sockets of the native protocol. Listen gets "host:port" or

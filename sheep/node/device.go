@@ -13,14 +13,14 @@ import (
 	"sheepdog/sheep/metrics"
 )
 
-// A device is a disk as one NBD client sees it.
+// A device is a disk as one NBD client or guest sees it.
 type device struct {
 	disk *blockdev.Handle[*diskSession]
 	info nbd.Info // as the client was told
 
-	client nbd.Client
-	caller sheep.Caller
-	writer *blockdev.Disk // the view for writes, made once to keep them free of allocations
+	present func(n uint64) context.Context // as nbd.Client.Present
+	caller  sheep.Caller
+	writer  *blockdev.Disk // the view for writes, made once to keep them free of allocations
 }
 
 var (
@@ -31,7 +31,7 @@ var (
 // view returns the disk for a request of n bytes that is dropped if the client goes first.
 func (d *device) view(n uint64, claim sheep.Claim) *blockdev.Disk {
 	by := d.caller
-	by.Present, by.Claim = d.client.Present(n), claim
+	by.Present, by.Claim = d.present(n), claim
 	return d.disk.For(&by)
 }
 
@@ -100,7 +100,7 @@ func (d *device) record(op metrics.Op, n int, began time.Time, err *error) {
 	if d.caller.Client.Kind == "nbd" {
 		q.Frontend = metrics.NBD
 	}
-	q.Failed = *err != nil && sheep.IsAny(*err, syscall.EIO, syscall.ENOSPC) && d.client.Present(0).Err() == nil
+	q.Failed = *err != nil && sheep.IsAny(*err, syscall.EIO, syscall.ENOSPC) && d.present(0).Err() == nil
 	s.host.metrics.Client(q)
 }
 

@@ -15,14 +15,14 @@ import (
 	"sheepdog/sheep/cluster"
 )
 
-// A diskKey says which NBD connections share a disk: those to the head of one name,
-// whichever VDI that is, and those to one snapshot.
+// A diskKey says which NBD and vhost-user connections share a disk: those to the head of
+// one name, whichever VDI that is, and those to one snapshot.
 type diskKey struct {
 	name     string // of a head
 	snapshot sheep.VDIID
 }
 
-// A diskSession is the blockdev.Session of the NBD connections to one disk. Its VDI lock
+// A diskSession is the blockdev.Session of the connections to one disk. Its VDI lock
 // belongs to a session of the cluster log, and so ends with this daemon at the latest.
 type diskSession struct {
 	host   *diskHost

@@ -23,7 +23,7 @@ import (
 // exports offers the disks of the cluster to NBD clients: each by its name, its
 // snapshots as NAME@TAG and NAME:ID, read-only.
 type exports struct {
-	disks   blockdev.Shared[diskKey, *diskSession]
+	disks   *blockdev.Shared[diskKey, *diskSession] // the same for all front doors
 	host    *diskHost
 	cluster *cluster.Cluster
 	cfg     NBDConfig
@@ -131,18 +131,27 @@ func (e *exports) Open(ctx context.Context, name string, client nbd.Client) (nbd
 	if err != nil {
 		return nil, err
 	}
+	dev, err := e.open(ctx, sel, sheep.Client{Kind: "nbd", Addr: client.Addr}, client.Present)
+	if err != nil {
+		return nil, err
+	}
+	return dev, nil
+}
+
+// open opens sel for a client of any front door.
+func (e *exports) open(ctx context.Context, sel selection, client sheep.Client, present func(uint64) context.Context) (*device, error) {
 	key := diskKey{name: sel.Name}
 	if sel.vdi.Snapshot {
 		key = diskKey{snapshot: sel.vdi.ID}
 	}
-	caller := sheep.NewCaller(sheep.Client{Kind: "nbd", Addr: client.Addr})
+	caller := sheep.NewCaller(client)
 	caller.WriteBack = true
 	user := blockdev.User{Caller: &caller, Writes: !e.cfg.ReadOnly && !sel.vdi.Snapshot}
 	d, err := e.disks.Open(ctx, key, newDiskSession(e.host, sel, &caller), user)
 	if err != nil {
 		return nil, withErrno(err)
 	}
-	dev := &device{disk: d, info: e.info(sel, d.Size()), client: client, caller: caller}
+	dev := &device{disk: d, info: e.info(sel, d.Size()), present: present, caller: caller}
 	dev.writer = dev.view(0, d.Session.claim)
 	return dev, nil
 }

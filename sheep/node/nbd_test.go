@@ -20,13 +20,13 @@ import (
 func socket(zone sheep.ZoneID) string { return fmt.Sprintf("unix:%d.sock", zone) }
 
 // exportDisk starts two nodes that export "disk". They run in real time: NBD uses real sockets.
-func exportDisk(t *testing.T) (*nodetest.Cluster, sheep.VDIID) {
+func exportDisk(t *testing.T, options ...func(*node.Config)) (*nodetest.Cluster, sheep.VDIID) {
 	t.Chdir(t.TempDir()) // keeps the paths of the sockets short
-	c := nodetest.New(t, 2, func(cfg *node.Config) {
+	c := nodetest.New(t, 2, append(options, func(cfg *node.Config) {
 		addr, err := nbd.ParseAddress(socket(cfg.Zone))
 		check(t, err)
 		cfg.NBD.Addrs = []nbd.Address{addr}
-	})
+	})...)
 	c.Format(2)
 	return c, createDisk(t, c, "disk")
 }

@@ -17,6 +17,7 @@ import (
 	"sheepdog/gateway/inflight"
 	"sheepdog/recovery"
 	"sheepdog/sheep"
+	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/metrics"
@@ -66,6 +67,7 @@ type node struct {
 	metrics  *metrics.Recorder // nil without Config.Metrics
 	ops      *vdi.Operations
 	disks    *diskHost
+	open     blockdev.Shared[diskKey, *diskSession]
 	server   *server.Server
 	pools    pools
 	weights  *weights
@@ -111,6 +113,9 @@ func Run(ctx context.Context, cfg Config, ready func()) (err error) {
 		return err
 	}
 	defer stopMonitor()
+	if err := cfg.VhostUser.makeDir(); err != nil {
+		return err
+	}
 	listeners, err := n.listen(ctx)
 	if err != nil {
 		return err

@@ -55,6 +55,7 @@ func (n *node) run(ctx context.Context, listeners []net.Listener, nbd nbdService
 		n.stop(socketErr)
 	})
 	exports.Go(func() { nbdErr = n.export(exporting, nbd) })
+	exports.Go(func() { n.serveVhostUser(exporting) })
 	membership.Go(func() {
 		memberErr = n.cluster.Run(member)
 		n.stop(memberErr)
@@ -123,7 +124,7 @@ func (n *node) endService(exports *sync.WaitGroup) {
 	n.fanout.Checkpoint(ctx)
 }
 
-// retire waits until the native and the NBD clients have gone. The caller has already
+// retire waits until the clients of all front doors have gone. The caller has already
 // cancelled the exports.
 func (n *node) retire(exports *sync.WaitGroup) {
 	ctx, cancel := context.WithTimeout(context.Background(), drainTimeout)

@@ -29,6 +29,7 @@ type config struct {
 	copies  []int
 	only    string
 	nbd     bool
+	vhost   bool
 	cache   bool
 	erasure bool
 	rebuild bool
@@ -63,6 +64,8 @@ func main() {
 	switch {
 	case cfg.nbd:
 		table = runNBD(t, cfg)
+	case cfg.vhost:
+		table = runVhostUser(t, cfg)
 	case cfg.cache:
 		table = runCache(t, cfg)
 	case cfg.erasure:
@@ -98,6 +101,7 @@ func parse() (config, error) {
 	copies := flag.String("copies", "1,3", "numbers of copies, separated by commas")
 	flag.StringVar(&cfg.only, "only", "", "run only the cases whose name contains this")
 	flag.BoolVar(&cfg.nbd, "nbd", false, "measure NBD beside nbdkit and qemu-nbd instead of the native protocol")
+	flag.BoolVar(&cfg.vhost, "vhost-user", false, "measure vhost-user-blk beside NBD over a UNIX socket instead")
 	flag.BoolVar(&cfg.cache, "cache", false, "measure the object cache beside no cache and qemu-nbd instead")
 	flag.BoolVar(&cfg.erasure, "erasure", false, "measure 4:2 beside three copies on six nodes instead")
 	flag.BoolVar(&cfg.growth, "growth", false, "measure how costs grow with size, objects, disks and snapshots instead")

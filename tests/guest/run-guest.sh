@@ -7,6 +7,8 @@
 #   run-guest.sh --drive 'SPEC' [options]
 #       boots with one virtio disk; SPEC goes to -drive as it is, such as
 #       'file=nbd://127.0.0.1:7810/vol,format=raw,cache=none' or 'file=sheepdog:vol,format=raw'
+#   run-guest.sh --vhost-user SOCKET [options]
+#       boots with one vhost-user-blk disk, which QEMU reconnects to
 #
 # options: --stage all|write|verify|ack|acked|raw|extra   (default all)
 #   --fs ext4|xfs (stage all: ext4,xfs for both)  --files N  --kb N  --seed N  --acked N  --bs N
@@ -16,19 +18,22 @@
 #   --kill-after N kills the machine after the Nth "GUEST-ACK" line (stage ack), exit 0; prints ACKED=N
 #   --net          gives the guest a network with --drive too, or instead of a disk
 #   --arg K=V      a parameter of run.sh: def K DEFAULT is V there (repeatable)
-#   --timeout S (default 180)  --mem MiB (512)  --smp N (2)  --log FILE
+#   --qemu ARG     a further argument of QEMU (repeatable)
+#   --timeout S (default 180)  --mem SIZE (512M)  --smp N (2)  --log FILE
 # environment: QEMU (default qemu-system-x86_64), GUEST_CACHE, ACCEL (default tcg)
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 cache=$(realpath -m "${GUEST_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/sheepdog-guest}")
 qemu=${QEMU:-qemu-system-x86_64} accel=${ACCEL:-tcg,thread=multi}
-drive='' append='' timeout=180 mem=512 smp=2 log='' kill_after=0 net=0 extra=()
+drive='' append='' timeout=180 mem=512M smp=2 log='' kill_after=0 net=0 extra=() vhost='' more=()
 while (($#)); do
 	case $1 in
 	--nbd) append+=" g.mode=nbd g.port=$2"; shift ;;
 	--drive) drive=$2; append+=" g.mode=blk"; shift ;;
 	--host | --export | --conns | --stage | --fs | --files | --kb | --seed | --acked | --bs | --mountopts | --mkfsopts | --rawmb | --discard)
 		append+=" g.${1#--}=$2"; shift ;;
+	--vhost-user) vhost=$2; append+=" g.mode=blk"; shift ;;
+	--qemu) more+=("$2"); shift ;;
 	--net) net=1 ;;
 	--arg) append+=" g.$2"; shift ;;
 	--extra) extra+=("$2"); shift ;;
@@ -43,7 +48,7 @@ while (($#)); do
 	shift
 done
 [[ $append == *g.mode=* || $net = 0 ]] || append+=" g.mode=net"
-[[ $append == *g.mode=* ]] || { echo "run-guest: --nbd PORT or --drive SPEC" >&2; exit 2; }
+[[ $append == *g.mode=* ]] || { echo "run-guest: --nbd PORT, --drive SPEC or --vhost-user SOCKET" >&2; exit 2; }
 GUEST_CACHE=$cache "$here/build-initramfs.sh" >&2
 tmp=$(mktemp -d)
 pid=''
@@ -64,6 +69,9 @@ args=(-accel "$accel" -M pc -cpu max -m "$mem" -smp "$smp" -nodefaults -no-user-
 # Only when needed: a QEMU built without slirp has no user network.
 [[ $append != *g.mode=nbd* && $net = 0 ]] || args+=(-netdev user,id=n0 -device virtio-net-pci,netdev=n0,romfile=)
 [[ -z $drive ]] || args+=(-drive "if=virtio,$drive")
+[[ -z $vhost ]] || args+=(-object "memory-backend-memfd,id=ram,size=$mem,share=on" -M memory-backend=ram
+	-chardev "socket,id=disk,path=$vhost,reconnect=1" -device vhost-user-blk-pci,chardev=disk)
+args+=("${more[@]}")
 : >"$log"
 start=$SECONDS
 "$qemu" "${args[@]}" </dev/null 2>"$tmp/qemu.err" &

@@ -1,0 +1,153 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/url"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"sheepdog/sheep/vhostuser"
+	"sheepdog/sheep/wire"
+)
+
+// A VhostUserConfig says which disks a node offers as vhost-user-blk devices. The protocol
+// has no names of exports, so each disk gets a socket of its own.
+type VhostUserConfig struct {
+	Dir   string   // of the sockets; empty switches vhost-user off
+	Globs []string // patterns of the names of offered disks; none means all
+}
+
+const (
+	// maxSocketPath is the kernel's limit, in bytes.
+	maxSocketPath = 107
+
+	// socketRetry is how soon the node tries again to make a socket.
+	socketRetry = 5 * time.Second
+)
+
+// socketPath returns the socket of a disk. A name may contain any byte, also a slash.
+func (c VhostUserConfig) socketPath(name string) (string, error) {
+	path := filepath.Join(c.Dir, url.PathEscape(name)+".sock")
+	if len(path) > maxSocketPath {
+		return "", fmt.Errorf("the path %s has more than %d bytes; choose a shorter directory or name", path, maxSocketPath)
+	}
+	return path, nil
+}
+
+// makeDir makes the directory, and fails if no socket could be made in it.
+func (c VhostUserConfig) makeDir() error {
+	if c.Dir == "" {
+		return nil
+	}
+	_, err := c.socketPath("NAME")
+	if err == nil {
+		err = os.MkdirAll(c.Dir, 0o700)
+	}
+	if err == nil {
+		err = unix.Access(c.Dir, unix.W_OK|unix.X_OK)
+	}
+	if err != nil {
+		return fmt.Errorf("directory %s for vhost-user sockets: %w", c.Dir, err)
+	}
+	return nil
+}
+
+// vhostSockets keeps a socket for each offered disk. One goroutine owns it.
+type vhostSockets struct {
+	cfg     VhostUserConfig
+	exports *exports
+	server  *vhostuser.Server
+	limit   int // of listeners
+	log     *slog.Logger
+
+	listeners map[string]*net.UnixListener // by the disk's name
+	failed    map[string]bool              // disks without a socket; the log has said why
+	serving   sync.WaitGroup
+}
+
+// serveVhostUser serves guests until ctx ends. It makes no socket before the cluster serves,
+// because a front end copes better with a missing socket than with a failed handshake.
+func (n *node) serveVhostUser(ctx context.Context) {
+	cfg, files := n.cfg.VhostUser, max(n.cfg.MaxFiles/32, 1) // for the sockets, and again for their connections
+	if cfg.Dir == "" {
+		return
+	}
+	s := &vhostSockets{
+		cfg: cfg, limit: files, log: n.log, listeners: make(map[string]*net.UnixListener),
+		exports: &exports{disks: &n.open, host: n.disks, cluster: n.cluster, cfg: NBDConfig{Globs: cfg.Globs}},
+		server:  vhostuser.NewServer(vhostuser.Config{MaxFiles: files, DrainTimeout: drainTimeout, Log: n.log}),
+	}
+	defer s.serving.Wait()
+	n.log.Info("disks are exported over vhost-user", "dir", cfg.Dir)
+	for ctx.Err() == nil {
+		changed, begin := n.cluster.Applied(), time.Now()
+		if n.cluster.View().Serving() == nil {
+			s.update(ctx)
+		}
+		select {
+		case <-time.After(10 * time.Since(begin)): // a busy log and many VDIs cost a tenth of a core at most
+		case <-ctx.Done():
+		}
+		select {
+		case <-changed:
+		case <-time.After(socketRetry):
+		case <-ctx.Done():
+		}
+	}
+}
+
+// update makes the sockets of new disks, and removes those of deleted ones.
+func (s *vhostSockets) update(ctx context.Context) {
+	disks, failed := make(map[string]bool), make(map[string]bool)
+	for _, v := range s.exports.visible() {
+		if v.Snapshot {
+			continue
+		}
+		disks[v.Name] = true
+		if err := s.offer(ctx, v.Name); err != nil {
+			if failed[v.Name] = true; !s.failed[v.Name] {
+				s.log.Warn("the disk has no vhost-user socket", "vdi", v.Name, "err", err)
+			}
+		}
+	}
+	s.failed = failed
+	for name, l := range s.listeners {
+		if !disks[name] {
+			l.Close()
+			delete(s.listeners, name)
+		}
+	}
+}
+
+// offer serves the disk, unless it has a socket already.
+func (s *vhostSockets) offer(ctx context.Context, name string) error {
+	if s.listeners[name] != nil {
+		return nil
+	}
+	if len(s.listeners) >= s.limit {
+		return fmt.Errorf("%d disks have one; raise the limit of open files, or use --vhost-user-exports", s.limit)
+	}
+	path, err := s.cfg.socketPath(name)
+	if err != nil {
+		return err
+	}
+	l, err := wire.ListenUnix(ctx, path)
+	if err != nil {
+		return err
+	}
+	if err := os.Chmod(path, 0o660); err != nil { // the directory decides whether a group gets in
+		return errors.Join(err, l.Close())
+	}
+	listener := l.(*net.UnixListener)
+	s.listeners[name] = listener
+	s.serving.Go(func() { s.server.Serve(ctx, listener, vhostExport{s.exports, name}) })
+	return nil
+}

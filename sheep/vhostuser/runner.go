@@ -1,0 +1,213 @@
+package vhostuser
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+)
+
+// One goroutine at a time, the poller, takes requests from a ring. It gives them to
+// workers, unless the Device has lately been faster than that hand-over. If such an inline
+// request blocks all the same, a timer starts a new poller.
+const (
+	inlineAlone   = 40 * time.Microsecond // latency up to which a lone request runs inline
+	inlineInRow   = 10 * time.Microsecond // the same while more requests are available
+	inlineBytes   = 64 << 10
+	inlineTimeout = 5 * time.Millisecond
+	maxSample     = 200 * time.Microsecond // what one slow request counts for in the average
+
+	// pollWindow is how long the poller watches an empty ring after an inline request. It
+	// does so only while the driver has been sending its next request within this time.
+	pollWindow = 50 * time.Microsecond
+
+	// maxIdleWorkers bounds the workers that a queue keeps, with their grown stacks.
+	maxIdleWorkers = 32
+)
+
+// A runner serves a queue from a start to the next stop.
+type runner struct {
+	conn         *conn
+	queue        *queue
+	dev          Device
+	writeThrough bool // the driver knows no flush
+
+	taking context.Context // ends when the runner is to take no more requests
+	drain  context.CancelFunc
+
+	goroutines sync.WaitGroup
+	tasks      chan *request // to idle workers; the last poller closes it
+	idle       atomic.Int32
+	latency    [2]atomic.Int64 // smoothed nanoseconds of small reads and writes
+}
+
+// startRunner serves q until drain is called. ctx is for the calls of the Device.
+func startRunner(ctx context.Context, q *queue) *runner {
+	r := &runner{conn: q.conn, queue: q, writeThrough: !q.conn.mem.has(featureFlush), tasks: make(chan *request)}
+	r.taking, r.drain = context.WithCancel(q.conn.client.Present)
+	r.goroutines.Go(func() {
+		left, err := q.ring.resume()
+		if err != nil {
+			r.broken(err)
+			return
+		}
+		q.call.signal() // an earlier server may have died between a completion and its interrupt
+		giveUp := r.taking.Done()
+		if left > 0 { // a stopped queue must have no request in flight
+			giveUp = q.conn.client.Present.Done()
+		}
+		if r.dev = q.conn.disk.open(ctx, giveUp); r.dev != nil {
+			r.poll(ctx)
+		}
+	})
+	return r
+}
+
+func (r *runner) wait() { r.goroutines.Wait() }
+
+// broken gives the queue up. The connection stays: a front end would reconnect with the
+// same ring.
+func (r *runner) broken(err error) {
+	r.drain()
+	r.conn.log.warn("a vhost-user queue stands still until the guest resets the device", fmt.Errorf("queue %d: %w", r.queue.ring.queue, err))
+}
+
+// poll is the poller. It returns when the queue drains, or another poller has taken over.
+func (r *runner) poll(ctx context.Context) {
+	replaced := make(chan struct{})
+	takeover := time.AfterFunc(time.Hour, func() {
+		r.goroutines.Go(func() { r.poll(ctx) })
+		close(replaced)
+	})
+	takeover.Stop()
+	for spin := false; ; {
+		since := time.Now()
+		req, alone := r.next(spin)
+		if req == nil {
+			close(r.tasks)
+			return
+		}
+		if !r.quick(req, alone) {
+			spin = false
+			r.delegate(ctx, req)
+			continue
+		}
+		spin = time.Since(since) < pollWindow
+		takeover.Reset(inlineTimeout)
+		r.serve(ctx, req)
+		if !takeover.Stop() {
+			<-replaced
+			return
+		}
+	}
+}
+
+// next waits for a request and for its memory. It returns nil if no more are to be taken.
+// alone says that no other request is available.
+func (r *runner) next(spin bool) (req *request, alone bool) {
+	req = r.conn.srv.requests.Get().(*request)
+	for since := time.Now(); ; {
+		draining := r.taking.Err() != nil
+		pending, err := r.queue.ring.pop(&req.chain, draining)
+		if err == nil && pending == 0 && !draining && (!spin || time.Since(since) > pollWindow) {
+			err = r.queue.kick.await(r.queue.ring.requestKick)
+		}
+		switch {
+		case err != nil && !errors.Is(err, os.ErrDeadlineExceeded):
+			r.broken(err)
+			return nil, false
+		case pending > 0 && r.admit(req):
+			return req, pending == 1
+		case draining:
+			return nil, false
+		}
+	}
+}
+
+// admit reads the header of req, and waits for the I/O limit and the budget. It returns
+// false if the front end leaves first.
+func (r *runner) admit(req *request) bool {
+	c := r.conn
+	req.begin(&c.mem)
+	switch req.kind { // a drain cuts the wait short, because the front end stands still meanwhile
+	case blkRead, blkWrite:
+		_ = r.dev.Throttle(r.taking, uint32(req.length))
+	case blkDiscard, blkWriteZeroes:
+		_ = r.dev.Throttle(r.taking, 0)
+	}
+	if !c.srv.budget.TryTake(req.cost, c) && !c.srv.budget.Take(req.cost, c, c.client.Present.Done()) {
+		return false
+	}
+	c.held.Add(req.cost)
+	return true
+}
+
+func (r *runner) quick(req *request, alone bool) bool {
+	limit := inlineInRow
+	if alone {
+		limit = inlineAlone
+	}
+	return req.small() && r.latency[req.kind].Load() < int64(limit)
+}
+
+// delegate gives req to an idle worker, or to a new one. The budget bounds their number.
+func (r *runner) delegate(ctx context.Context, req *request) {
+	select {
+	case r.tasks <- req:
+	default:
+		r.goroutines.Go(func() { r.work(ctx, req) })
+	}
+}
+
+func (r *runner) work(ctx context.Context, req *request) {
+	for req != nil {
+		r.serve(ctx, req)
+		if req = nil; r.idle.Add(1) <= maxIdleWorkers {
+			req = <-r.tasks
+		}
+		r.idle.Add(-1)
+	}
+}
+
+// serve carries out req, completes it and frees it.
+func (r *runner) serve(ctx context.Context, req *request) {
+	c, start := r.conn, time.Now()
+	err := r.execute(ctx, req)
+	if req.small() {
+		average := &r.latency[req.kind]
+		old := average.Load()
+		average.Store(old + (int64(min(time.Since(start), maxSample))-old)/32) // a lost update does no harm
+	}
+	c.held.Add(-req.cost)
+	c.srv.budget.Put(req.cost)
+	if errors.Is(err, syscall.ESHUTDOWN) {
+		c.end(err)
+	}
+	if c.client.Present.Err() == nil { // otherwise the request stays in flight for the next connection
+		r.complete(req, err)
+	}
+	c.srv.requests.Put(req)
+}
+
+// complete gives the result of req to the guest.
+func (r *runner) complete(req *request, result error) {
+	status := statusOf(result)
+	if status == statusIOError {
+		r.conn.log.warn("vhost-user request failed", result)
+	}
+	interrupt, err := r.queue.ring.push(&req.chain, status, req.written)
+	if err != nil {
+		r.broken(err)
+		return
+	}
+	if interrupt {
+		r.queue.call.signal()
+	}
+	if req.kind == blkFlush && result != nil {
+		r.dev.Acked(result)
+	}
+}

@@ -1,0 +1,116 @@
+package tests_test
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"sheepdog/tests/harness"
+)
+
+func vhostSocket(n *harness.Node) string { return filepath.Join(n.Dir, "vhost", "vol.sock") }
+
+// vhostCluster starts three sheep that lock disks and offer the disk vol.
+func vhostCluster(t *testing.T) *harness.Cluster {
+	c := harness.New(t, harness.Config{})
+	for _, n := range c.Nodes {
+		n.Args = append(n.Args[:len(n.Args):len(n.Args)], "--vhost-user-blk", filepath.Dir(vhostSocket(n)))
+		n.Start()
+		c.WaitJoined()
+	}
+	c.Format(3)
+	c.Dog("cluster", "lock", "on")
+	c.Dog("vdi", "create", "vol", "64M")
+	for _, n := range c.Nodes {
+		awaitSocket(c, vhostSocket(n))
+	}
+	return c
+}
+
+func awaitSocket(c *harness.Cluster, path string) {
+	c.Until(path, func(context.Context) error {
+		_, err := os.Stat(path)
+		return err
+	})
+}
+
+// migratableMemory is no multiple of 256 KiB. With such a multiple, QEMU's software emulation
+// can miss writes of the guest's own processors during a migration, whatever the disk.
+const migratableMemory = "262152K"
+
+// TestVhostUserGuest has Linux write and check a disk while its sheep is killed and stopped,
+// while the machine migrates to another sheep, and while the disk gets a snapshot and grows.
+func TestVhostUserGuest(t *testing.T) {
+	t.Parallel()
+	g, c := newGuest(t), vhostCluster(t)
+	source, target := c.Nodes[0], c.Nodes[1]
+	monitor, incoming := filepath.Join(source.Dir, "monitor"), filepath.Join(target.Dir, "incoming")
+	boot := func(n *harness.Node, option, value string) (console, wait func() string) {
+		return g.boot("--vhost-user", vhostSocket(n), "--mem", migratableMemory, "--timeout", "600", "--qemu", option, "--qemu", value,
+			"--stage", "extra", "--extra", g.script("vhost-user.sh"), "--files", "4", "--kb", "64")
+	}
+
+	console, _ := boot(source, "-monitor", "unix:"+monitor+",server=on,wait=off")
+	awaitRounds(t, "the boot", console)
+	if got := console(); !strings.Contains(got, "67108864 bytes, cache 'write back'") || !strings.Contains(got, "serial vol, 2 queues") {
+		t.Errorf("the guest does not see its disk with a cache and two queues:\n%s", got)
+	}
+	source.Kill()
+	source.Start()
+	awaitRounds(t, "a crash of sheep", console)
+	source.Stop()
+	source.Start()
+	awaitRounds(t, "a restart of sheep", console)
+
+	console, wait := boot(target, "-incoming", "unix:"+incoming)
+	awaitSocket(c, incoming)
+	commands, err := net.Dial("unix", monitor)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer commands.Close()
+	fmt.Fprintf(commands, "migrate_set_parameter downtime-limit 2000\nmigrate unix:%s\n", incoming)
+	awaitRounds(t, "the migration", console)
+	if locks := c.Dog("vdi", "lock", "list"); !strings.Contains(locks, fmt.Sprint(target.Port.Number)) {
+		t.Errorf("the lock has not moved to %s:\n%s", target.Addr(), locks)
+	}
+
+	c.Dog("vdi", "snapshot", "vol")
+	c.Dog("vdi", "resize", "vol", "96M")
+	if got := wait(); !strings.Contains(got, "grown to 100663296 bytes") {
+		t.Errorf("the guest does not see the new size:\n%s", got)
+	}
+	c.WaitRecovered()
+	c.Check("vol")
+}
+
+// awaitRounds waits until the guest has begun and ended another round on both queues.
+func awaitRounds(t *testing.T, after string, console func() string) {
+	t.Helper()
+	seen := len(console())
+	for deadline := time.Now().Add(5 * time.Minute); ; time.Sleep(50 * time.Millisecond) {
+		got := console()[seen:]
+		if strings.Contains(got, "GUEST-RESULT") || strings.Contains(got, "Kernel panic") || time.Now().After(deadline) {
+			t.Fatalf("the guest does not go on after %s:\n%s", after, console())
+		}
+		if strings.Count(got, "GUEST-ROUND 0") >= 2 && strings.Count(got, "GUEST-ROUND 1") >= 2 {
+			return
+		}
+	}
+}
+
+// TestVhostUserLibblkio uses a front end that shares no code with QEMU's device.
+func TestVhostUserLibblkio(t *testing.T) {
+	t.Parallel()
+	qemuIO := harness.FromEnv(t, "QEMU_IO_BLKIO")
+	c := vhostCluster(t)
+	tool(t, qemuIO, "--image-opts", "driver=virtio-blk-vhost-user,cache.direct=on,discard=unmap,path="+vhostSocket(c.Nodes[0]),
+		"-c", "write -P 7 512 9M", "-c", "flush", "-c", "write -z 1M 1M", "-c", "discard 2M 1M",
+		"-c", "read -P 0 1M 2M", "-c", "read -P 7 3M 6M")
+	c.Check("vol")
+}
