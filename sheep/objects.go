@@ -55,6 +55,10 @@ type Write struct {
 	Data []byte // the receiver must not keep or change it after returning
 	Zero uint32
 
+	// Allocate, with Zero and without Create, reserves the space of the zeroes instead of
+	// punching a hole.
+	Allocate bool
+
 	// Create makes the object, replacing one that exists: bytes outside the
 	// written range become zero. Without it the object must exist.
 	Create bool
@@ -71,6 +75,11 @@ type Write struct {
 	// Unshare, with Create and without data, gives a head its own copy of the object that it
 	// shares at this index. It never changes what the disk reads. No link below the Guard sees it.
 	Unshare bool
+
+	// Reclaim, with Create and without data, releases a head's own object if it holds only
+	// zeroes. The search for data begins at Off. Reclaim never changes what the disk reads.
+	// No link below the Guard sees it.
+	Reclaim bool
 
 	// Durable asks for the write to be on stable storage at every copy before
 	// it is answered. Creation is always durable, and so is any write to

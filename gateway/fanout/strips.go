@@ -113,6 +113,9 @@ func (c *coded) overwrite(ctx context.Context, s *session, ref sheep.Ref, w *she
 			if clear(piece.Data[skip : skip+n]); w.Zero == 0 {
 				copy(piece.Data[skip:], w.Data[off-w.Off:])
 			}
+		case w.Allocate: // a staged write reserves space only for data
+			n = min(n, sheep.MaxStaged*uint32(ref.Policy.Data))
+			piece.Data = make([]byte, n)
 		case w.Zero != 0:
 			piece.Zero = n
 		default:

@@ -204,10 +204,10 @@ func (d *Disk) WriteAt(ctx context.Context, p []byte, off uint64, durable bool) 
 	}
 	defer d.wrote(durable)
 	if one, ok := h.single(off, uint64(len(p))); ok {
-		return d.writePiece(ctx, one, p, 0, durable)
+		return d.writePiece(ctx, one, sheep.Write{Data: p, Durable: durable})
 	}
 	return parallel.Each(h.pieces(off, uint64(len(p))), d.cfg.Parallel, func(s piece) error {
-		return d.writePiece(ctx, s, p[s.at:][:s.len], 0, durable)
+		return d.writePiece(ctx, s, sheep.Write{Data: p[s.at:][:s.len], Durable: durable})
 	})
 }
 

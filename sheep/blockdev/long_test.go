@@ -48,7 +48,7 @@ func TestLongRequestsEndBetweenTwoSteps(t *testing.T) {
 		"discard": func(ctx context.Context, d *blockdev.Disk) error {
 			return d.Zero(ctx, 0, largest, blockdev.ZeroOptions{})
 		},
-		"zeroes as data": func(ctx context.Context, d *blockdev.Disk) error {
+		"allocation": func(ctx context.Context, d *blockdev.Disk) error {
 			return d.Zero(ctx, 0, largest, blockdev.ZeroOptions{KeepAllocated: true})
 		},
 		"extents": func(ctx context.Context, d *blockdev.Disk) error {

@@ -65,7 +65,7 @@ func (m *modelled) step(ctx context.Context, r *rand.Rand, l region) error {
 		err = repeat(func() error { return m.d.WriteAt(ctx, p, off, kind == 0) })
 		copy(m.want[off:], p)
 	case 4, 5:
-		opt := blockdev.ZeroOptions{Durable: r.IntN(2) == 0, KeepAllocated: r.IntN(4) == 0, Fast: r.IntN(4) == 0}
+		opt := blockdev.ZeroOptions{Durable: r.IntN(2) == 0, KeepAllocated: r.IntN(4) == 0, Fast: r.IntN(4) == 0, Reclaim: kind == 5}
 		err = repeat(func() error { return m.d.Zero(ctx, off, n, opt) })
 		if opt.Fast && errors.Is(err, sheep.ErrNotSupported) {
 			return nil

@@ -120,32 +120,34 @@ func (d *Disk) readFrom(ctx context.Context, h *head, s piece, p []byte, op *dis
 	return id, d.host.Read(ctx, h.vdi.Ref(id), p, s.in)
 }
 
-// writePiece writes p, or zero bytes of zeroes, into the object of s. It creates the
-// object if necessary, but not for zeroes in a hole.
+// writePiece carries out w at the place of s. It creates the object if necessary, but not
+// for zeroes that may stay a hole.
 //
 // It tries an overwrite first, under the shared lock. A creation needs the exclusive lock,
 // and reads the slot again because the lock was free in between.
-func (d *Disk) writePiece(ctx context.Context, s piece, p []byte, zero uint32, durable bool) error {
+func (d *Disk) writePiece(ctx context.Context, s piece, w sheep.Write) error {
 	if s.len == 0 {
 		return nil
 	}
 	op := d.op()
 	defer d.done(op)
+	w.Off = s.in
 	for try := 1; ; {
 		h := d.head.Load()
 		if h == nil {
 			return ErrClosed
 		}
-		op.write = sheep.Write{Off: s.in, Data: p, Zero: zero, Durable: durable}
+		op.write = w
 		done, err := d.overwrite(ctx, h, s.index, op)
 		if !done && err == nil {
 			done, err = d.create(ctx, h, s, op)
+			done = done && !w.Allocate // a new object is sparse
 		}
 		if done {
 			return nil
 		}
 		if err == nil {
-			continue // somebody else has made the object
+			continue // the object exists now
 		}
 		if next := d.prepareRetry(ctx, h, s.index, err); next != nil || try == maxAttempts {
 			return h.fail("write", h.object(s.index), cmp.Or(next, err))
@@ -163,7 +165,7 @@ func (d *Disk) overwrite(ctx context.Context, h *head, index uint32, op *diskOp)
 	switch {
 	case err != nil:
 		return false, err
-	case owner == 0 && op.write.Zero != 0 && h.holesAreCertain():
+	case owner == 0 && op.write.Zero != 0 && !op.write.Allocate && h.holesAreCertain():
 		return true, nil
 	case owner != h.vdi.ID:
 		return false, nil
@@ -184,7 +186,10 @@ func (d *Disk) create(ctx context.Context, h *head, s piece, op *diskOp) (done b
 	if err != nil || owner == h.vdi.ID {
 		return false, err
 	}
-	op.write.Create, op.write.Enter = true, true
+	if owner == 0 && op.write.Allocate {
+		op.write = sheep.Write{} // the owner creates no object for zeroes
+	}
+	op.write.Create, op.write.Enter, op.write.Allocate = true, true, false
 	if owner != 0 && s.len < 1<<h.vdi.BlockShift {
 		op.from = h.vdi.Ref(sheep.DataObject(owner, s.index))
 		op.write.From = &op.from

@@ -18,8 +18,12 @@ type ZeroOptions struct {
 	// whole objects is always durable.
 	Durable bool
 
-	// KeepAllocated writes the zeroes as data, so that later writes need no new space.
+	// KeepAllocated reserves the space of the zeroes, so that later writes need no more.
 	KeepAllocated bool
+
+	// Reclaim also releases an object that the range covers in part, if only zeroes are
+	// left in it. That costs reads, and needs a LocalHost.
+	Reclaim bool
 
 	// Fast makes Zero fail with sheep.ErrNotSupported, before any change, if it would be
 	// as slow as writing data.
@@ -29,13 +33,9 @@ type ZeroOptions struct {
 // The steps of Zero. A batch of discards is small, because other writes to the map wait
 // while its objects are removed.
 const (
-	zeroPiece    = 1 << 20
-	zeroPieces   = 1024 // of data that are planned at a time
+	zeroPieces   = 1024 // objects whose allocation is planned at a time
 	discardBatch = 64
 )
-
-// zeroes is the payload for KeepAllocated. It is never written to.
-var zeroes [zeroPiece]byte
 
 // Zero makes n bytes from off read as zeroes. It releases whole objects and punches
 // holes into partial ones. The last object counts as whole up to the end of the disk.
@@ -48,7 +48,7 @@ func (d *Disk) Zero(ctx context.Context, off, n uint64, opt ZeroOptions) error {
 	}
 	defer d.wrote(opt.Durable)
 	if opt.KeepAllocated {
-		return d.zeroData(ctx, h, off, n, opt)
+		return d.allocate(ctx, h, off, n, opt)
 	}
 	parts, first, end := d.zeroPlan(h, off, n)
 	if opt.Fast {
@@ -57,7 +57,7 @@ func (d *Disk) Zero(ctx context.Context, off, n uint64, opt ZeroOptions) error {
 		}
 	}
 	for _, s := range parts {
-		if err := d.writePiece(ctx, s, nil, uint32(s.len), opt.Durable); err != nil {
+		if err := d.zeroPart(ctx, s, opt); err != nil {
 			return err
 		}
 	}
@@ -65,6 +65,22 @@ func (d *Disk) Zero(ctx context.Context, off, n uint64, opt ZeroOptions) error {
 		return d.Zero(ctx, off, n, opt)
 	}
 	return err
+}
+
+// zeroPart punches a hole into the object of s. Only the owner of the VDI can reclaim the
+// object then, because other clients may be writing to the rest of it.
+func (d *Disk) zeroPart(ctx context.Context, s piece, opt ZeroOptions) error {
+	err := d.writePiece(ctx, s, sheep.Write{Zero: uint32(s.len), Durable: opt.Durable})
+	h := d.head.Load()
+	if err != nil || !opt.Reclaim || h == nil || !h.local {
+		return err
+	}
+	id := h.object(s.index)
+	err = d.host.Write(ctx, h.vdi.Ref(id), &sheep.Write{Off: s.in + uint32(s.len), Create: true, Enter: true, Reclaim: true})
+	if err != nil && !errors.Is(err, sheep.ErrReadOnly) { // a new snapshot keeps the object
+		return h.fail("reclaim", id, err)
+	}
+	return nil
 }
 
 // errGrown says that the disk has grown, so the tail of its former last object may hold
@@ -123,18 +139,17 @@ func (d *Disk) zeroesFast(ctx context.Context, parts []piece) error {
 	return nil
 }
 
-// zeroData writes zeroes as data. It plans a bounded number of pieces at a time, because
-// the range may be a whole disk.
-func (d *Disk) zeroData(ctx context.Context, h *head, off, n uint64, opt ZeroOptions) error {
+// allocate makes zeroes that keep their space. It plans a bounded number of pieces at a
+// time, because the range may be a whole disk.
+func (d *Disk) allocate(ctx context.Context, h *head, off, n uint64, opt ZeroOptions) error {
 	if opt.Fast {
-		return h.fail("zero", 0, fmt.Errorf("%w: space is allocated by writing zeroes", sheep.ErrNotSupported))
+		return h.fail("zero", 0, fmt.Errorf("%w: each object would have to be allocated", sheep.ErrNotSupported))
 	}
 	var list []piece
 	for end := off + n; off < end; {
 		list = list[:0]
 		for off < end && len(list) < zeroPieces {
 			s := h.pieceAt(off, end)
-			s.len = min(s.len, zeroPiece)
 			list = append(list, s)
 			off += s.len
 		}
@@ -142,7 +157,7 @@ func (d *Disk) zeroData(ctx context.Context, h *head, off, n uint64, opt ZeroOpt
 			if err := d.abandoned(ctx, h, "zero"); err != nil {
 				return err
 			}
-			return d.writePiece(ctx, s, zeroes[:s.len], 0, opt.Durable)
+			return d.writePiece(ctx, s, sheep.Write{Zero: uint32(s.len), Allocate: true, Durable: opt.Durable})
 		})
 		if err != nil {
 			return err

@@ -45,6 +45,9 @@ func (o *Owners) Write(ctx context.Context, owner sheep.Node, ref sheep.Ref, w *
 	if w.Unshare {
 		body.Bits |= proto.PeerUnshare
 	}
+	if w.Reclaim {
+		body.Bits |= proto.PeerReclaim
+	}
 	if w.From != nil {
 		body.Bits |= proto.PeerCOW
 		data = append(proto.COWPrefixOf(*w.From).Append(nil), w.Data...)

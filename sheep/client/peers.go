@@ -125,6 +125,9 @@ func writeBody(ref sheep.Ref, w *sheep.Write) proto.PeerBody {
 		body.Bits |= proto.PeerZero
 		body.Len = w.Zero
 	}
+	if w.Allocate {
+		body.Bits |= proto.PeerAllocate
+	}
 	return body
 }
 

@@ -58,6 +58,7 @@ func (d *device) Zero(ctx context.Context, off, n uint64, mode nbd.ZeroMode) (er
 	return withErrno(d.view(n, d.disk.Session.claim).Zero(ctx, off, n, blockdev.ZeroOptions{
 		Durable:       mode&nbd.ZeroFUA != 0,
 		KeepAllocated: mode&nbd.ZeroNoHole != 0,
+		Reclaim:       mode&nbd.ZeroTrim != 0,
 		Fast:          mode&nbd.ZeroFast != 0,
 	}))
 }

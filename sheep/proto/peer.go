@@ -26,6 +26,8 @@ const (
 	PeerEnter     PeerBits = 256  // owner write: sheep.Write.Enter
 	PeerUnowned   PeerBits = 512  // sheep.Ref.Unowned
 	PeerUnshare   PeerBits = 1024 // owner write: sheep.Write.Unshare
+	PeerAllocate  PeerBits = 2048 // sheep.Write.Allocate
+	PeerReclaim   PeerBits = 4096 // owner write: sheep.Write.Reclaim
 )
 
 // A PeerBody is the body of the requests of our own peer and owner wire that

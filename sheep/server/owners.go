@@ -108,6 +108,7 @@ func decodeForwardedWrite(r *Request, b proto.PeerBody) error {
 		return err
 	}
 	w.From, w.Enter, w.Unshare = from, b.Bits&proto.PeerEnter != 0, b.Bits&proto.PeerUnshare != 0
+	w.Reclaim = b.Bits&proto.PeerReclaim != 0
 	return nil
 }
 

@@ -153,7 +153,7 @@ func writeOf(b proto.PeerBody, data []byte, w *sheep.Write) error {
 		if len(data) > 0 {
 			return fmt.Errorf("%w: zeroes with %d bytes of data", sheep.ErrInvalid, len(data))
 		}
-		w.Data, w.Zero = nil, b.Len
+		w.Data, w.Zero, w.Allocate = nil, b.Len, b.Bits&proto.PeerAllocate != 0
 	}
 	if uint64(w.Off)+uint64(w.Len()) > uint64(b.Size) {
 		return fmt.Errorf("%w: write of %d bytes at %d of %v of %d bytes", sheep.ErrInvalid, w.Len(), w.Off, b.ID, b.Size)

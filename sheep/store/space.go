@@ -188,6 +188,9 @@ func (d *Disks) admitNew(k *disk, id sheep.ObjectID, n int) error {
 func (d *Disks) admitWrite(o *object, w *sheep.Write, repair bool) error {
 	id, f, k := o.id, o.file, o.file.disk
 	n := int64(len(w.Data))
+	if w.Allocate {
+		n = int64(w.Zero)
+	}
 	if n == 0 || k.room.Add(-n) >= 0 {
 		return nil
 	}

@@ -118,7 +118,7 @@ func (d *Disks) overwrite(o *object, size uint32, epoch sheep.Epoch, w *sheep.Wr
 
 // writeInPlace carries out a valid write to an open whole copy. The caller holds o.mu.
 func (d *Disks) writeInPlace(o *object, epoch sheep.Epoch, w *sheep.Write) (Commit, error) {
-	direct := len(w.Data) > journal.MaxData
+	direct := len(w.Data) > journal.MaxData || w.Allocate // no record reserves space
 	newIntent := d.table.begin(o, direct)
 	early := newIntent || o.intent > d.journal.Durable() // see checksums.go
 	var err error
@@ -191,7 +191,10 @@ func encodeEpoch(e sheep.Epoch) []byte { return binary.LittleEndian.AppendUint32
 // apply writes the data or the zeroes of w to f.
 func apply(f vfs.File, w *sheep.Write) error {
 	if w.Zero != 0 {
-		return f.Punch(int64(w.Off), int64(w.Zero))
+		if err := f.Punch(int64(w.Off), int64(w.Zero)); err != nil || !w.Allocate {
+			return err
+		}
+		return f.Reserve(int64(w.Off), int64(w.Zero))
 	}
 	return vfs.WritePieces(f, w.Data, int64(w.Off))
 }

@@ -35,6 +35,8 @@ func (g *Guard) createOwned(ctx context.Context, ref sheep.Ref, w *sheep.Write) 
 			return sheep.ErrReadOnly
 		case v.Deleted:
 			return sheep.ErrNoVDI
+		case w.Reclaim:
+			return g.reclaim(ctx, below, v, ref, w.Off)
 		case w.Unshare:
 			dropped, err = g.unshare(ctx, below, v, ref)
 			return err

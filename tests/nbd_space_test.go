@@ -1,0 +1,53 @@
+package tests_test
+
+import (
+	"os"
+	"path/filepath"
+	"syscall"
+	"testing"
+
+	"sheepdog/tests/harness"
+)
+
+// TestNBDReservesAndFreesSpace looks at the stores' files after zeroes with NO_HOLE, and
+// after trims that are smaller than an object.
+func TestNBDReservesAndFreesSpace(t *testing.T) {
+	t.Parallel()
+	harness.Need(t, "qemu-io")
+	c := nbdCluster(t, 3, 3)
+	for _, disk := range []struct {
+		name, redundancy string
+		stored           int64
+	}{{"copied", "3", 24 << 20}, {"coded", "2:1", 12 << 20}} {
+		qemuIO := func(args ...string) {
+			tool(t, "qemu-io", append(args, "-f", "raw", "-d", "unmap", nbdURI(c.Nodes[0], disk.name))...)
+		}
+		c.Dog("vdi", "create", "-c", disk.redundancy, disk.name, "8M")
+		qemuIO("-c", "write -P 1 1M 4k", "-c", "write -z 0 8M")
+		c.Kill() // the replay of the journal must keep the space
+		c.StartAll()
+		c.WaitRecovered()
+		qemuIO("-c", "read -P 0 0 8M", "-c", "write -P 1 3M 2M")
+		if _, got := dataFiles(c); got < disk.stored {
+			t.Errorf("%s: %d bytes are allocated, want %d", disk.name, got, disk.stored)
+		}
+		c.Check(disk.name)
+		qemuIO("-c", "discard 3584k 1M", "-c", "read -P 1 3M 512k", "-c", "discard 3M 512k", "-c", "discard 4608k 512k")
+		if files, _ := dataFiles(c); files != 0 {
+			t.Errorf("%s: %d files are left of a disk without data", disk.name, files)
+		}
+	}
+}
+
+// dataFiles counts the files of the data objects of all nodes, and their allocated bytes.
+func dataFiles(c *harness.Cluster) (files int, bytes int64) {
+	for _, n := range c.Nodes {
+		paths, _ := filepath.Glob(filepath.Join(n.Dir, "obj", "00*"))
+		for _, path := range paths {
+			if info, err := os.Stat(path); err == nil {
+				files, bytes = files+1, bytes+info.Sys().(*syscall.Stat_t).Blocks*512
+			}
+		}
+	}
+	return files, bytes
+}
