@@ -34,6 +34,7 @@ var (
 	ErrBufferSmall   = errors.New("the buffer is too small")
 	ErrAgain         = errors.New("ask to try again")
 	ErrCluster       = errors.New("cluster driver error")
+	ErrDenied        = errors.New("permission denied")
 	ErrNotOwner      = errors.New("this gateway does not own the VDI")
 	ErrStaleOwner    = errors.New("the ownership of the VDI has moved on")
 	ErrLostWrites    = errors.New("deferred writes were lost with the nodes that held them")

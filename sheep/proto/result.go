@@ -77,6 +77,10 @@ const (
 	ResultOvertaken  Result = 0xE3
 )
 
+// ResultDenied refuses a request that needs a higher sheep.Role: never renumber. C's clients
+// know no such result, and show it as an invalid error code.
+const ResultDenied Result = 0xD0
+
 // The errors of results that package sheep does not define. Mostly administration tools
 // see them.
 var (
@@ -172,6 +176,7 @@ var results = [...]struct {
 	{ResultGatewayMode, ErrGatewayMode, "Targeted node is gateway mode"},
 	{ResultVNodes, ErrVNodesStrategy, "Invalid cluster vnodes strategy"},
 	{ResultNoCheckpoint, ErrNoCheckpoint, ""},
+	{ResultDenied, sheep.ErrDenied, "Permission denied"},
 	{ResultNoObject, sheep.ErrNoObject, "No object found"},
 }
 
