@@ -3,6 +3,7 @@ package nbd
 import (
 	"crypto/tls"
 	"log/slog"
+	"net"
 	"time"
 
 	"sheepdog/sheep/wire"
@@ -14,6 +15,10 @@ type Config struct {
 	// TLSRequire nothing is told to a client before TLS is up.
 	TLS        *tls.Config
 	TLSRequire bool
+
+	// Admit decides on each new connection before the server sends anything; nil admits
+	// all. The server calls leave when the connection has ended, admitted or not.
+	Admit func(net.Conn) (leave func(), ok bool)
 
 	DefaultExport string // what the empty name means; "" means nothing
 	ReadOnly      bool   // refuse all writes

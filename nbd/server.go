@@ -112,17 +112,28 @@ func (s *Server) accept(ctx, work context.Context, l net.Listener) error {
 
 // start serves one client on a goroutine of its own, if there is room.
 func (s *Server) start(work context.Context, nc net.Conn) {
+	leave, ok := func() {}, true
+	if s.cfg.Admit != nil {
+		leave, ok = s.cfg.Admit(nc)
+	}
+	if !ok {
+		nc.Close()
+		leave()
+		return
+	}
 	c := newConn(s, nc)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.draining || len(s.conns) >= s.cfg.MaxConns && !s.evict() {
 		s.cfg.Log.Warn("nbd client refused: too many connections", "client", nc.RemoteAddr())
 		nc.Close()
+		leave()
 		return
 	}
 	s.conns[c] = struct{}{}
 	s.handshakes = append(s.handshakes, c)
 	s.serving.Go(func() {
+		defer leave()
 		c.serve(work)
 		s.mu.Lock()
 		defer s.mu.Unlock()

@@ -2,12 +2,15 @@ package sheepfs
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"strconv"
 	"syscall"
 	"time"
 
+	"sheepdog/sheep"
+	"sheepdog/sheep/auth"
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
@@ -26,12 +29,23 @@ func connect(ctx context.Context, cfg Config) (*client.Failover, error) {
 	if err != nil {
 		return nil, err
 	}
-	admin := client.NewFailover(addr, client.FailoverConfig{Timeout: cfg.Timeout, ProbeTimeout: probeTimeout, FailFast: true})
+	admin := client.NewFailover(addr, client.FailoverConfig{Dial: cfg.dial, Timeout: cfg.Timeout, ProbeTimeout: probeTimeout, FailFast: true})
 	if err := awaitSheep(ctx, admin, cfg.Wait); err != nil {
 		admin.Close()
+		if errors.Is(err, sheep.ErrDenied) && cfg.Keys.Open() {
+			err = fmt.Errorf("sheep at %s: %w", addr, cfg.Keys.Refused())
+		}
 		return nil, err
 	}
 	return admin, nil
+}
+
+// dial connects to a sheep, as an administrator if there is a key.
+func (c Config) dial(ctx context.Context, addr string) (*client.Conn, error) {
+	if err := c.Keys.Reload(); err != nil {
+		c.Log.Debug("the cluster keys stay as they are", "err", err)
+	}
+	return client.DialAs(ctx, addr, auth.Credentials{Keys: c.Keys, Role: sheep.RoleAdmin})
 }
 
 // awaitSheep tries to reach a sheep for the time wait, or once if that is not positive.
@@ -71,7 +85,7 @@ func (t *FS) dial(ctx context.Context, addr string) (remote.Conn, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
-	return client.Dial(ctx, addr)
+	return t.cfg.dial(ctx, addr)
 }
 
 // A borrowedConn is a shared connection that ignores Close.

@@ -43,6 +43,7 @@ func errnoOf(err error) syscall.Errno {
 		{sheep.ErrVDILocked, syscall.EBUSY},
 		{sheep.ErrNoSpace, syscall.ENOSPC},
 		{sheep.ErrFullVDI, syscall.ENOSPC},
+		{sheep.ErrDenied, syscall.EACCES},
 		{sheep.ErrReadOnly, syscall.EROFS},
 		{sheep.ErrInvalid, syscall.EINVAL},
 		{size.ErrInvalid, syscall.EINVAL},

@@ -12,12 +12,17 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/auth"
 	"sheepdog/sheep/client"
 )
 
 // A Config holds the options of a mount. Only Server is required.
 type Config struct {
 	Server string // host:port of a sheep
+
+	// Keys are proved to each sheep; nil proves none. The tree reloads them for each
+	// connection, so it follows a rotation.
+	Keys *auth.Keyring
 
 	// Wait is how long New waits for the sheep. 0 means that New tries once.
 	Wait time.Duration

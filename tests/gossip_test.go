@@ -6,8 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -356,30 +354,4 @@ func TestGossipStartsAgain(t *testing.T) {
 			t.Fatalf("other data after start %d", round)
 		}
 	}
-}
-
-// TestGossipKeyIsNeeded keeps a machine without the key out.
-func TestGossipKeyIsNeeded(t *testing.T) {
-	key := filepath.Join(t.TempDir(), "key")
-	if err := os.WriteFile(key, []byte("a key that nobody else has\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	args := gossipArgs("--cluster-key", key)
-	h := harness.NewHosts(t, 3, func(i int) []string {
-		if i == 2 {
-			return gossipArgs()(i)
-		}
-		return args(i)
-	})
-	for _, n := range h.Nodes {
-		n.Start()
-	}
-	h.WaitMembers([]int{0, 1}, []int{0, 1})
-	h.Until("the complaint of the node without the key", func(context.Context) error {
-		if !strings.Contains(h.Nodes[2].Log(), "found no cluster that lets this node in") {
-			return errors.New("not yet")
-		}
-		return nil
-	})
-	h.WaitMembers([]int{0, 1}, []int{0, 1})
 }

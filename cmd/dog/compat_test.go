@@ -204,6 +204,7 @@ func start(t *testing.T, sheep, dog string, options ...string) *cluster {
 		pid := store + ".pid"
 		cmd := exec.Command(sheep, "-f", "-n", "-b", "127.0.0.1", "-y", "127.0.0.1", "-c", "local:"+filepath.Join(dir, "shm"),
 			"-p", fmt.Sprint(c.port+i), "-z", fmt.Sprint(i), "-P", pid, store)
+		cmd.Env = append(os.Environ(), "SHEEPDOG_CLUSTER_KEY=none")
 		cmd.Args = append(cmd.Args, options...)
 		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // C's sheep has a child for its log
 		if err := cmd.Start(); err != nil {
@@ -239,7 +240,7 @@ func (c *cluster) shell(t *testing.T, program, line string) string {
 		t.Fatal(err)
 	}
 	cmd := exec.Command("bash", "-o", "pipefail", "-c", line)
-	cmd.Env = append(os.Environ(), "PATH="+dir+":"+os.Getenv("PATH"), fmt.Sprintf("SHEEPDOG_DOG_PORT=%d", c.port), "TZ=UTC", "LC_ALL=C")
+	cmd.Env = append(os.Environ(), "PATH="+dir+":"+os.Getenv("PATH"), fmt.Sprintf("SHEEPDOG_DOG_PORT=%d", c.port), "SHEEPDOG_CLUSTER_KEY=none", "TZ=UTC", "LC_ALL=C")
 	cmd.Dir = c.dir
 	var out bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &out

@@ -9,6 +9,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"os"
 	"os/signal"
@@ -21,6 +22,7 @@ import (
 	"sheepdog/cmd/dog/internal/command"
 	"sheepdog/nbd/attach"
 	"sheepdog/sheep"
+	"sheepdog/sheep/auth"
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/remote"
 )
@@ -43,6 +45,7 @@ func main() {
 		StderrWidth: width(os.Stderr),
 		Getenv:      os.Getenv,
 		Location:    time.Local,
+		KeyFile:     cmp.Or(os.Getenv(auth.FileVariable), auth.DefaultFile),
 		Dial:        dial,
 		Host:        attach.Host{Load: loadNBD},
 		Background:  background,
@@ -71,8 +74,8 @@ func width(f *os.File) int {
 
 // dial connects to a daemon. After an error it returns a nil interface, not one that
 // holds a nil pointer.
-func dial(ctx context.Context, addr string) (remote.Conn, error) {
-	conn, err := client.Dial(ctx, addr)
+func dial(ctx context.Context, addr string, as auth.Credentials) (remote.Conn, error) {
+	conn, err := client.DialAs(ctx, addr, as)
 	if err != nil {
 		return nil, err
 	}

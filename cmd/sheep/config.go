@@ -8,6 +8,7 @@ import (
 	"sheepdog/cmd/internal/logging"
 	"sheepdog/recovery"
 	"sheepdog/sheep"
+	"sheepdog/sheep/auth"
 	"sheepdog/sheep/node"
 	"sheepdog/sheep/scrub"
 )
@@ -32,6 +33,12 @@ type config struct {
 	driverOption string // of the local driver: what followed its name, as an absolute path, or empty
 	gossip       gossipConfig
 	service      serviceConfig
+
+	// Who may do what.
+	keyFile     string // of --cluster-key, or empty
+	socketGroup *int   // nil leaves the group as it is
+	insecure    bool
+	access      auth.Policy // loadKeys sets its Keys
 
 	// The store and recovery.
 	noSync      bool

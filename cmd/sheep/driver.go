@@ -1,11 +1,9 @@
 package main
 
 import (
-	"bytes"
 	"fmt"
 	"net"
 	"net/netip"
-	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -48,7 +46,6 @@ type gossipConfig struct {
 	bind      netip.AddrPort // zero parts follow from other options
 	advertise netip.AddrPort // zero parts follow from other options
 	port      uint16         // 0 means by the port of the sheep
-	key       string         // file, or empty
 	begin     bool           // start a new cluster if the store directory knows none
 }
 
@@ -67,13 +64,10 @@ func newDriver(cfg config, makeRoom func() bool) (cluster.Driver, error) {
 		}
 		return local.New(cfg.driverOption, local.Config{Log: cfg.log}), nil
 	case driverGossip:
-		key, err := readClusterKey(cfg.gossip.key)
-		if err != nil {
-			return nil, err
-		}
 		return gossip.New(gossip.Config{
 			Dir: filepath.Join(cfg.dir, gossipDir), Bind: cfg.gossip.bind, Advertise: cfg.gossip.advertise,
-			Seeds: cfg.gossip.seeds, Key: key, NewCluster: cfg.gossip.begin, MakeRoom: makeRoom, Log: cfg.log,
+			Seeds: cfg.gossip.seeds, NewCluster: cfg.gossip.begin, MakeRoom: makeRoom, Log: cfg.log,
+			Keys: cfg.access.Keys, NoOpenFounding: wantsKey(cfg),
 		}), nil
 	}
 	return newExternalDriver(cfg), nil
@@ -90,31 +84,6 @@ func healDelay(cfg config) time.Duration {
 		return rebootHealDelay
 	}
 	return 0
-}
-
-// readClusterKey returns the key in file without surrounding white space, or nil if
-// file is empty. It refuses a file that other users can access.
-func readClusterKey(file string) ([]byte, error) {
-	if file == "" {
-		return nil, nil
-	}
-	info, err := os.Stat(file)
-	if err != nil {
-		return nil, fmt.Errorf("read the cluster's key: %w", err)
-	}
-	if mode := info.Mode().Perm(); mode&0o077 != 0 {
-		return nil, fmt.Errorf("read the cluster's key: others may read %s (mode %04o); make it 0600", file, mode)
-	}
-	b, err := os.ReadFile(file)
-	if err != nil {
-		return nil, fmt.Errorf("read the cluster's key: %w", err)
-	}
-	key := bytes.TrimSpace(b)
-	if len(key) < gossip.MinKey {
-		return nil, fmt.Errorf("read the cluster's key: %s has %d bytes, a key needs %d; "+
-			"'openssl rand -base64 32' makes a good one", file, len(key), gossip.MinKey)
-	}
-	return key, nil
 }
 
 // setSeeds parses the list after "gossip:".
@@ -196,7 +165,7 @@ func (p *parser) setClusterPort(arg string) error {
 func (p *parser) finishCluster() error {
 	cfg, g := &p.cfg, &p.cfg.gossip
 	if cfg.driver != driverGossip {
-		if g.bind.IsValid() || g.advertise.IsValid() || g.port != 0 || g.key != "" || g.begin {
+		if g.bind.IsValid() || g.advertise.IsValid() || g.port != 0 || g.begin {
 			return refuse("The options --cluster-... and --new-cluster need the driver gossip (-c gossip)")
 		}
 		return nil

@@ -101,13 +101,12 @@ also be the same on all machines, the own one among them: -c gossip:192.168.1.1,
 The sheep talk on TCP and UDP port 7900, or 900 above the port of -p. One machine is no majority of
 two: three make a cluster that survives the death of any, and one may be a gateway (-g).
 `
-	clusterKeyHelp = `A file that only its owner may read, the same on all nodes, with at least 16 bytes.
-A node needs the key to join the cluster and to read its membership traffic.
-The data of disks is not encrypted.
+	clusterKeyHelp = `A file that only its owner may read, the same on all nodes, or "none". Each line is a key:
+sheep uses the first and accepts all. SIGHUP makes it read the file again.
+The first sheep of a new cluster with -c gossip creates the file. So does "dog key new".
 
 Example:
-	$ openssl rand -base64 32 >/etc/sheepdog.key && chmod 600 /etc/sheepdog.key
-	$ sheep -c gossip:192.168.1.1 --cluster-key /etc/sheepdog.key ...
+	$ sheep -c gossip:192.168.1.1 --cluster-key /srv/cluster.key ...
 `
 	ioAddrHelp = `Items, separated by commas:
 	host=  IP address for the traffic of objects between nodes

@@ -55,6 +55,9 @@ func (p *program) main() int {
 		p.complain(cfg, err.Error())
 		return 1
 	}
+	if err := p.loadKeys(&cfg, st); err != nil {
+		return p.fail(cfg, newReporter(st), err)
+	}
 	if !st.Reexecuted {
 		if !cfg.foreground {
 			return p.daemonise(cfg, st)

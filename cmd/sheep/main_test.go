@@ -17,6 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"sheepdog/sheep/auth"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/node"
 	"sheepdog/sheep/store/vfs"
@@ -29,6 +30,7 @@ const nodeVar = "SHEEPDOG_TEST_NODE"
 func TestMain(m *testing.M) {
 	behaviour, ok := os.LookupEnv(nodeVar)
 	if !ok {
+		os.Setenv(auth.FileVariable, auth.NoFile)
 		os.Exit(m.Run())
 	}
 	p := program{args: os.Args, stdout: os.Stdout, stderr: os.Stderr, node: fakeNode(behaviour)}

@@ -8,6 +8,7 @@ import (
 
 	"sheepdog/cmd/internal/manual"
 	"sheepdog/cmd/sheep/internal/getopt"
+	"sheepdog/sheep/auth"
 )
 
 // An option is one option of the daemon.
@@ -25,10 +26,14 @@ type option struct {
 func options() []option {
 	return []option{
 		{letter: "b", name: "bindaddr", about: "listen on this IP address only (default: all addresses)", detail: bindHelp, set: (*parser).setBind},
+		{name: "clients", about: "hosts that use disks without the key: CIDR[,CIDR]... (default: this one)", set: (*parser).setClients},
+		{name: "clients-admin", about: "clients without the key may also delete disks and administer", toggle: func(p *parser) error { p.cfg.access.ClientsAdmin = true; return nil }},
+		{name: "clients-group", about: "the group that may use the socket in the store (default: none)", set: (*parser).setClientsGroup},
 		{letter: "c", name: "cluster", about: "how nodes find each other: driver[:option] (default: local)", detail: clusterHelp, set: (*parser).setCluster},
 		{name: "cluster-advertise", about: "tell other nodes this ADDRESS[:PORT] of the cluster's traffic", set: (*parser).setClusterAdvertise},
 		{name: "cluster-bind", about: "listen for the cluster's traffic at ADDRESS[:PORT]", set: (*parser).setClusterBind},
-		{name: "cluster-key", about: "file with the key that the nodes of the cluster share", detail: clusterKeyHelp, set: setFile("cluster key", func(c *config) *string { return &c.gossip.key })},
+		{name: "cluster-encrypt", about: "use TLS for the traffic of nodes, dog and sheepfs on the port of -p", toggle: func(p *parser) error { p.cfg.access.Encrypt = true; return nil }},
+		{name: "cluster-key", about: "file with the cluster's key (default: " + auth.DefaultFile + ")", detail: clusterKeyHelp, set: (*parser).setKeyFile},
 		{name: "cluster-port", about: "port of the cluster's traffic, TCP and UDP (default: 900 above -p)", set: (*parser).setClusterPort},
 		{letter: "D", name: "directio", about: "bypass the page cache (accepted, without effect)", toggle: func(p *parser) error {
 			return p.info("--directio has no effect: objects are always read and written through the page cache")
@@ -37,6 +42,7 @@ func options() []option {
 		{letter: "g", name: "gateway", about: "serve clients, but store nothing", toggle: func(p *parser) error { p.cfg.gateway = true; return nil }},
 		{name: "generate", about: manual.About, set: generate},
 		{letter: "h", name: "help", about: "show this help and exit", toggle: func(*parser) error { return &exit{stdout: help()} }},
+		{name: "insecure", about: "run without a key: anybody who reaches this node may do anything", toggle: func(p *parser) error { p.cfg.insecure = true; return nil }},
 		{letter: "i", name: "ioaddr", about: "second address for object traffic: host=H[,port=P] (default: none)", detail: ioAddrHelp, set: (*parser).setIOAddr},
 		{letter: "j", name: "journal", about: "the write journal, as C has it: size=S[,dir=D][,skip]", detail: journalHelp, set: (*parser).setJournal},
 		{name: "journal-size", about: "size of the write journal, e.g. 256M (minimum: 4M)", set: (*parser).setJournalSize},

@@ -117,8 +117,9 @@ func TestParse(t *testing.T) {
 			c.gossip = gossipConfig{
 				seeds: []string{"10.0.0.2:7900", "h:8000", "[fd00::1]:9", "[fd00::2]:7900", "[fd00::3]:7900"},
 				bind:  netip.MustParseAddrPort("0.0.0.0:8100"), advertise: netip.MustParseAddrPort("10.0.0.9:8100"),
-				port: 7901, key: "/here/k",
+				port: 7901,
 			}
+			c.keyFile = "/here/k"
 		}},
 		{"another port of the cluster's", strings.Fields("-c gossip -b 10.0.0.1 -z 1 --cluster-port 5"), func(c *config) {
 			c.driver, c.bind, c.myAddr, c.zone = "gossip", netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("10.0.0.1"), 1

@@ -40,7 +40,7 @@ func (p *program) serve(cfg config, st reexecState) int {
 func (p *program) serveLogged(cfg config, st reexecState, log *openLog, report *reporter) int {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	defer cancel(nil)
-	signals := handleSignals(log, cancel)
+	signals := handleSignals(log, cfg.access.Keys, cancel)
 	defer signals.stop()
 
 	pid, err := p.preparePid(cfg, st)
@@ -81,6 +81,7 @@ func (p *program) supervise(ctx context.Context, cfg config, st reexecState, r r
 	var joined atomic.Bool
 	err := p.node(ctx, cfg, func() {
 		once.Do(func() {
+			recordAccess(cfg)
 			r.log.Info(fmt.Sprintf("sheepdog daemon (version %s) started", sheep.Version()))
 			r.report.ready()
 			if err := notifyReady(); err != nil {

@@ -6,12 +6,16 @@ import (
 	"os/signal"
 	"sync"
 	"syscall"
+
+	"sheepdog/sheep/auth"
 )
 
 // signals handles the signals of a running sheep. The first SIGTERM or SIGINT stops
-// the node in order, and the second ends the process at once. SIGHUP rotates the log.
+// the node in order, and the second ends the process at once. SIGHUP rotates the log
+// and reloads the cluster keys.
 type signals struct {
 	log    *openLog
+	keys   *auth.Keyring
 	cancel context.CancelCauseFunc
 	once   sync.Once
 	done   chan struct{} // closed by stop
@@ -21,8 +25,8 @@ type signals struct {
 }
 
 // handleSignals starts the handler. The caller ends it with stop.
-func handleSignals(log *openLog, cancel context.CancelCauseFunc) *signals {
-	s := &signals{log: log, cancel: cancel, done: make(chan struct{})}
+func handleSignals(log *openLog, keys *auth.Keyring, cancel context.CancelCauseFunc) *signals {
+	s := &signals{log: log, keys: keys, cancel: cancel, done: make(chan struct{})}
 	c := make(chan os.Signal, 8)
 	signal.Ignore(syscall.SIGPIPE, syscall.SIGUSR1)
 	signal.Notify(c, syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP)
@@ -56,6 +60,7 @@ func (s *signals) act(sig os.Signal) {
 		if err := s.log.sink.Rotate(); err != nil {
 			s.log.Error("the log could not be rotated", "err", err)
 		}
+		reloadKeys(s.keys, s.log.Logger)
 	case s.stopping:
 		s.log.Error("stopped at once by a second signal", "signal", sig.String())
 		os.Exit(1)

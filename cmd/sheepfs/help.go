@@ -21,6 +21,7 @@ Mount options:
 
 const mountHelp = `  page_cache          as --pagecache
   object_cache        as --objectcache
+  cluster_key=FILE    as --cluster-key
   wait=SECONDS        wait so long for the sheep to be up; _netdev means 60
   patience=SECONDS    how long an operation may take (default 60)
   allow_other         let all users use the tree, as the permissions say

@@ -8,6 +8,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,6 +19,7 @@ import (
 	"syscall"
 
 	"sheepdog/cmd/internal/logging"
+	"sheepdog/sheep/auth"
 	"sheepdog/sheepfs"
 )
 
@@ -83,6 +85,10 @@ func serve(cfg config, report *reporter) error {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	defer cancel(nil)
 	defer handleSignals(log, cancel)()
+	if cfg.fs.Keys, err = auth.LoadForClient(cfg.keyFile, cmp.Or(os.Getenv(auth.FileVariable), auth.DefaultFile)); err != nil {
+		report.failed(err)
+		return err
+	}
 	if err := os.Chdir("/"); err != nil { // a process in its own mount deadlocks
 		report.failed(err)
 		return err

@@ -53,6 +53,8 @@ func (c *commandLine) mountOption(name, value string) (known bool, err error) {
 		c.fs.PageCache = false
 	case "object_cache":
 		c.fs.ObjectCache = true
+	case "cluster_key":
+		c.keyFile = value
 	case "fsname":
 		c.fs.Source = value
 	case "address":

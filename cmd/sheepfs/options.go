@@ -15,6 +15,7 @@ import (
 
 	"sheepdog/cmd/internal/logging"
 	"sheepdog/cmd/internal/manual"
+	"sheepdog/sheep/auth"
 	"sheepdog/sheepfs"
 )
 
@@ -22,6 +23,7 @@ import (
 type config struct {
 	fs         sheepfs.Config
 	point      string // absolute
+	keyFile    string // of --cluster-key, or empty
 	foreground bool
 	fake       bool // check the command line only
 	remount    bool // change a mount that there is
@@ -120,6 +122,7 @@ func (c *commandLine) flags(helper bool) *pflag.FlagSet {
 	}
 	f.StringVarP(&c.address, "address", "a", "", "address of a sheep (default "+defaultAddress+")")
 	f.StringVarP(&c.port, "port", "p", "", "port of the sheep (default "+defaultPort+")")
+	f.StringVar(&c.keyFile, "cluster-key", "", "file with the cluster's key (default "+auth.DefaultFile+")")
 	f.BoolVarP(&c.fs.Debug, "debug", "d", false, "log every request of the kernel, stay in the foreground")
 	f.BoolVarP(&c.foreground, "foreground", "f", false, "stay in the foreground, log on stderr")
 	f.BoolVarP(&c.fs.PageCache, "pagecache", "k", false, "let the kernel keep volumes in memory (default: direct I/O)")

@@ -7,9 +7,11 @@ import (
 	"net"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/auth"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/wire"
 )
@@ -42,8 +44,17 @@ type Conn struct {
 	spare sync.Pool // of *call
 }
 
-// Dial connects to a sheep at addr: host:port, or unix:path.
+// Dial connects to a sheep at addr: host:port, or unix:path. It proves no key.
 func Dial(ctx context.Context, addr string) (*Conn, error) {
+	return DialAs(ctx, addr, auth.Credentials{})
+}
+
+// proofTimeout bounds the proof of a key. The kernel accepts connections for a sheep that hangs.
+const proofTimeout = 10 * time.Second
+
+// DialAs is Dial with credentials. If either side refuses the other's key, the error
+// matches sheep.ErrDenied.
+func DialAs(ctx context.Context, addr string, as auth.Credentials) (*Conn, error) {
 	network, address := "tcp", addr
 	if path, ok := strings.CutPrefix(addr, "unix:"); ok {
 		network, address = "unix", path
@@ -53,7 +64,17 @@ func Dial(ctx context.Context, addr string) (*Conn, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: connect to %s: %w", sheep.ErrNetwork, addr, err)
 	}
-	return NewConn(nc), nil
+	ctx, cancel := context.WithTimeoutCause(ctx, proofTimeout, syscall.ETIMEDOUT)
+	defer cancel()
+	secured, _, err := as.Prove(ctx, nc)
+	if err != nil {
+		nc.Close()
+		if !sheep.IsAny(err, sheep.ErrDenied, sheep.ErrNotSupported) {
+			err = fmt.Errorf("%w: hello to %s: %w", sheep.ErrNetwork, addr, err)
+		}
+		return nil, err
+	}
+	return NewConn(secured), nil
 }
 
 // NewConn returns a Conn over nc, which it owns from then on.

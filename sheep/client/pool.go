@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/auth"
 	"sheepdog/sheep/proto"
 )
 
@@ -19,6 +20,10 @@ import (
 type PoolConfig struct {
 	// Dial connects to a peer; nil means TCP.
 	Dial func(ctx context.Context, addr netip.AddrPort) (net.Conn, error)
+
+	// Keys are proved to each peer. A connection closes when its key retires.
+	Keys    *auth.Keyring
+	Encrypt bool // ask for TLS on connections that prove a key
 
 	DialTimeout time.Duration // for connecting and hello together; 0 means 5 s
 	MinPause    time.Duration // after the first failed attempt; 0 means 20 ms
@@ -245,6 +250,9 @@ const maxSilence = 10 * time.Second
 // limitSilence makes the kernel break a TCP connection after maxSilence. The cluster does
 // not watch the second network, so no new epoch would end the wait.
 func limitSilence(nc net.Conn) {
+	if secured, ok := nc.(interface{ NetConn() net.Conn }); ok {
+		nc = secured.NetConn()
+	}
 	tcp, ok := nc.(*net.TCPConn)
 	if !ok {
 		return
@@ -264,11 +272,32 @@ func (p *Pool) connect(ctx context.Context, addr netip.AddrPort) (*Conn, error) 
 	if err != nil {
 		return nil, fmt.Errorf("%w: connect to %s: %w", sheep.ErrNetwork, sheep.FormatAddr(addr), err)
 	}
-	conn := NewConn(nc)
-	if err := p.greet(ctx, conn); err != nil {
-		conn.Close()
+	conn, err := p.open(ctx, nc)
+	if err != nil {
 		return nil, fmt.Errorf("%w: hello to %s: %w", sheep.ErrNetwork, sheep.FormatAddr(addr), err)
 	}
+	return conn, nil
+}
+
+// open proves the cluster key over nc and greets the peer. It closes nc after an error.
+func (p *Pool) open(ctx context.Context, nc net.Conn) (*Conn, error) {
+	keys := p.cfg.Keys
+	as := auth.Credentials{Keys: keys, Role: sheep.RoleNode, Encrypt: p.cfg.Encrypt && keys.Secret() != auth.None()}
+	secured, key, err := as.Prove(ctx, nc)
+	if err != nil {
+		nc.Close()
+		return nil, err
+	}
+	conn := NewConn(secured)
+	if err := p.greet(ctx, conn); err != nil {
+		conn.Close()
+		return nil, err
+	}
+	stop := keys.OnRetire(key, func() { conn.fail(ErrClosed) })
+	p.wg.Go(func() {
+		<-conn.Done()
+		stop()
+	})
 	return conn, nil
 }
 

@@ -168,6 +168,8 @@ func (f *Failover) list(p *endpoint) error {
 	case !f.cfg.FailFast && sheep.OtherGateway.MayCure(resp.Result.Err()):
 		f.avoid(p, resp.Result.Err())
 		return resp.Result.Err()
+	case resp.Result == proto.ResultDenied:
+		return sheep.ErrDenied
 	case resp.Result != proto.ResultSuccess:
 		return nil
 	}

@@ -144,6 +144,7 @@ type answer struct {
 	scrub    report.Scrub
 	healing  report.Healing
 	cache    report.Cache
+	access   report.Access
 	err      error
 }
 
@@ -166,6 +167,7 @@ func (r *Report) nodes(ctx context.Context, c *remote.Cluster, nodes []sheep.Nod
 		if room, err := remote.Report[report.Space](ctx, c, remote.Address(n)); err == nil { // C's daemons do not tell
 			a.full, a.space = room.Full(), listing.SpaceOf(room.Size, room.Free)
 		}
+		a.access, _ = remote.Report[report.Access](ctx, c, remote.Address(n))
 		a.scrub, _ = remote.Report[report.Scrub](ctx, c, remote.Address(n))
 		a.damage, _ = remote.Report[report.Damage](ctx, c, remote.Address(n))
 		a.cache, _ = remote.Report[report.Cache](ctx, c, remote.Address(n))
@@ -188,6 +190,7 @@ func (r *Report) nodes(ctx context.Context, c *remote.Cluster, nodes []sheep.Nod
 	})
 	r.suspects(ctx, c)
 	r.healing(all)
+	r.access(all)
 }
 
 // node adds the findings of one node. A recovery of zero objects is none: every node
@@ -203,6 +206,8 @@ func (r *Report) node(a answer) {
 	}
 	switch {
 	case errors.Is(a.err, sheep.ErrWaitForFormat):
+	case errors.Is(a.err, sheep.ErrDenied):
+		r.find(Degraded, "node %v tells its state only to holders of its key, and to its --clients", a.node)
 	case a.err != nil:
 		r.find(Degraded, "node %v does not answer: %v", a.node, a.err)
 	case len(waiting) > 0:

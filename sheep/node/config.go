@@ -12,6 +12,7 @@ import (
 	"sheepdog/nbd"
 	"sheepdog/recovery"
 	"sheepdog/sheep"
+	"sheepdog/sheep/auth"
 	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/replica"
@@ -27,6 +28,9 @@ type Config struct {
 	Addr   netip.AddrPort // where the other nodes reach this one
 	IOAddr netip.AddrPort // second address for object traffic, or zero
 	Bind   netip.Addr     // where the node listens, at the port of Addr; zero means everywhere
+
+	Access   auth.Policy // whom the node serves; the zero value is everybody
+	CheckKey bool        // the driver admits nodes without the key, so the node asks the members after its join
 
 	Zone    sheep.ZoneID
 	VNodes  uint16 // fixed weight; 0 derives the weight from the size of the disk

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/net/netutil"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/auth"
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/metrics"
 	"sheepdog/sheep/remote"
@@ -88,7 +89,8 @@ func localOnly(next http.HandlerFunc) http.HandlerFunc {
 
 // remote returns the cluster as dog sees it through this node.
 func (n *node) remote() *remote.Cluster {
-	dial := func(ctx context.Context, addr string) (remote.Conn, error) { return client.Dial(ctx, addr) }
+	as := auth.Credentials{Keys: n.cfg.Access.Keys, Role: sheep.RoleAdmin}
+	dial := func(ctx context.Context, addr string) (remote.Conn, error) { return client.DialAs(ctx, addr, as) }
 	return remote.New(dial, remote.Address(n.self), func(*remote.ConnectError) {})
 }
 

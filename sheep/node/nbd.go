@@ -49,7 +49,7 @@ func (n *node) openNBD(ctx context.Context) (s nbdService, err error) {
 	s.server = nbd.NewServer(&exports{disks: &n.open, host: n.disks, cluster: n.cluster, cfg: cfg}, nbd.Config{
 		TLS: crypt, TLSRequire: cfg.TLS.Require, DefaultExport: cfg.DefaultExport, ReadOnly: cfg.ReadOnly,
 		MaxConns: min(cfg.MaxConns, max(n.cfg.MaxFiles/8, 1)), MaxInFlight: cfg.MaxMemory, HandshakeTimeout: cfg.HandshakeTimeout,
-		DrainTimeout: drainTimeout, Log: n.log,
+		Admit: n.admitNBD(s.listeners), DrainTimeout: drainTimeout, Log: n.log,
 	})
 	for _, l := range s.listeners {
 		n.log.Info("disks are exported over NBD", "addr", l.Addr())

@@ -17,6 +17,7 @@ import (
 	"sheepdog/gateway/inflight"
 	"sheepdog/recovery"
 	"sheepdog/sheep"
+	"sheepdog/sheep/auth"
 	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/cluster"
@@ -53,6 +54,9 @@ type node struct {
 	log   *slog.Logger
 	self  sheep.Node
 	store *store.Store
+
+	gate   *auth.Gate
+	public bool // a native socket listens beyond the loopback; set before the node serves
 
 	cluster  *cluster.Cluster
 	replica  *replica.Replica
@@ -125,6 +129,7 @@ func Run(ctx context.Context, cfg Config, ready func()) (err error) {
 		closeAll(listeners)
 		return err
 	}
+	n.announceAccess(listeners)
 	err = n.run(ctx, listeners, nbd, ready)
 	clean = err == nil
 	return err
@@ -197,7 +202,8 @@ func selfNode(cfg Config, st *store.Store) (n sheep.Node, err error) {
 func (n *node) build() error {
 	inc := n.cluster.Incarnation()
 	hello := proto.Hello{Version: proto.PeerVersion, Incarnation: inc, Node: n.self}
-	n.pools = newPools(hello, client.PoolConfig{Dial: n.cfg.Dial, Log: n.log})
+	n.pools = newPools(hello, n.poolConfig())
+	n.gate = auth.NewGate(n.cfg.Access, n.cfg.Addr, n.cfg.IOAddr)
 	n.replica = replica.New(n.store, inc, n.cluster)
 	n.recovery = recovery.New(n.self, n.store, n.replica, client.NewPeers(n.pools.urgent), n.cluster,
 		recovery.Config{Failed: n.stop, Log: n.log})
@@ -239,10 +245,10 @@ func (n *node) build() error {
 		Settle: n.gateway.Settle, ControlCache: n.controlCache, PeerEpoch: n.peerEpoch, Limiter: n.limiter, Metrics: n.metrics,
 		Reports: n.reports(), Recreate: n.recreate, Trash: trashView{n.store, n.strips}, Reweight: n.weights.measure,
 		Hello: hello, Dir: n.cfg.Dir, Locks: n.cfg.Locks, FixedVNodes: n.cfg.VNodes != 0, Kill: func() { n.stop(sheep.ErrKilled) },
-		Level: n.cfg.LogLevel, Log: n.log,
+		Keys: n.cfg.Access.Keys, Level: n.cfg.LogLevel, Log: n.log,
 	})
 	n.scrub = n.newScrub(d)
-	n.server = server.New(d, n.log, server.Config{Conns: max(n.cfg.MaxFiles/4, 1)})
+	n.server = server.New(d, n.log, server.Config{Gate: n.gate, Conns: max(n.cfg.MaxFiles/4, 1)})
 	return nil
 }
 
@@ -288,10 +294,15 @@ func (n *node) awaitMembership(ctx context.Context, ready func()) {
 		ready()
 		err = n.cluster.Wait(ctx, joined)
 	}
-	if err == nil {
-		n.wasMember.Store(true)
-		ready()
+	if err != nil {
+		return
 	}
+	n.wasMember.Store(true)
+	if err := n.checkKey(ctx); err != nil {
+		n.stop(err)
+		return
+	}
+	ready()
 }
 
 // epilogue turns the reason of the stop into what Run returns.

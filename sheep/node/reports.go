@@ -15,6 +15,7 @@ import (
 // reports returns what this node tells its operators.
 func (n *node) reports() report.Table {
 	t := make(report.Table)
+	report.Add(t, n.access)
 	report.Add(t, n.members)
 	report.Add(t, n.version)
 	report.Add(t, n.slow)

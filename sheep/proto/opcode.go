@@ -91,6 +91,8 @@ const (
 	OpLocateStrips Opcode = 0xFE // ObjectBody.ID; reply: StripMap
 	OpUnshareObj   Opcode = 0xFF // ObjectBody.ID; see sheep.Write.Unshare
 
+	OpChangeKeys Opcode = 0xED // data: a Change of package auth; only over TLS
+
 	OpSetHealDelay Opcode = 0xF1 // data: nanoseconds, 8 bytes
 	OpMaintainNode Opcode = 0xF2 // data: NodeOrder
 	OpDrainNode    Opcode = 0xF3 // data: NodeOrder
@@ -248,6 +250,8 @@ var ops = [256]opInfo{
 	OpSetMinParity: {"SET_MIN_PARITY", ClassInternal, ScopeCluster, false, true},
 	OpLocateStrips: {"LOCATE_STRIPS", ClassInternal, ScopeLocal, false, false},
 	OpUnshareObj:   {"UNSHARE_OBJ", ClassInternal, ScopeGateway, false, false},
+
+	OpChangeKeys: {"CHANGE_KEYS", ClassInternal, ScopeLocal, true, true},
 
 	OpSetHealDelay: {"SET_HEAL_DELAY", ClassInternal, ScopeCluster, false, true},
 	OpMaintainNode: {"MAINTAIN_NODE", ClassInternal, ScopeCluster, false, true},

@@ -83,6 +83,9 @@ func Text(err error) string {
 	if e, ok := errors.AsType[*ResultError](err); ok {
 		return e.Error()
 	}
+	if errors.Is(err, sheep.ErrDenied) {
+		return proto.ResultDenied.String()
+	}
 	if _, ok := errors.AsType[*ConnectError](err); ok {
 		return proto.ResultIO.String()
 	}
@@ -168,6 +171,9 @@ func (c *Cluster) conn(ctx context.Context, addr string) (Conn, error) {
 			failed := &ConnectError{Addr: plainAddr(addr), Err: l.err}
 			c.report(failed)
 			l.conn, l.err = nil, failed
+			if errors.Is(failed, sheep.ErrDenied) {
+				return
+			}
 		}
 	})
 	return l.conn, l.err

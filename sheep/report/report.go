@@ -21,19 +21,25 @@ import (
 
 // A Report is one of the reports of this package.
 type Report interface {
-	name() string // on the wire, at most 28 bytes: never rename
+	name() string     // on the wire, at most 28 bytes: never rename
+	role() sheep.Role // the least one that may fetch it; see roles.go
 }
 
 // A Source makes a report. A report about VDIs covers only the given one, unless that is 0.
 type Source[R Report] func(ctx context.Context, only sheep.VDIID) (R, error)
 
 // A Table holds the sources of a node's reports by name.
-type Table map[string]Source[Report]
+type Table map[string]entry
+
+type entry struct {
+	role   sheep.Role
+	source Source[Report]
+}
 
 // Add makes source the source of the reports of type R.
 func Add[R Report](t Table, source Source[R]) {
 	var r R
-	t[r.name()] = func(ctx context.Context, only sheep.VDIID) (Report, error) { return source(ctx, only) }
+	t[r.name()] = entry{r.role(), func(ctx context.Context, only sheep.VDIID) (Report, error) { return source(ctx, only) }}
 }
 
 // Answer returns the JSON that answers a GET_REPORT request. The error is that of the
@@ -41,11 +47,11 @@ func Add[R Report](t Table, source Source[R]) {
 // offers too little room.
 func (t Table) Answer(ctx context.Context, h proto.Header) ([]byte, error) {
 	body := proto.DecodeReportBody(h.Body)
-	source, ok := t[body.Name]
+	e, ok := t[body.Name]
 	if !ok {
 		return nil, fmt.Errorf("report %q: %w", body.Name, sheep.ErrNotSupported)
 	}
-	r, err := source(ctx, body.VDI)
+	r, err := e.source(ctx, body.VDI)
 	if err != nil {
 		return nil, err
 	}

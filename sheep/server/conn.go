@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/auth"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/wire"
 )
@@ -37,6 +38,7 @@ type conn struct {
 	r        *wire.Reader
 	delivery *wire.DeliveryTracker // tracks answers that report a write loss
 	session  Session
+	pass     *auth.Pass
 
 	work  context.Context // of all requests, and of what is left to do after them
 	abort context.CancelCauseFunc
@@ -69,6 +71,7 @@ func newConn(s *Server, nc net.Conn) *conn {
 	c := &conn{
 		server:   s,
 		nc:       nc,
+		pass:     s.cfg.Gate.Enter(nc),
 		stop:     make(chan struct{}),
 		done:     make(chan struct{}),
 		freed:    make(chan struct{}, 1),
@@ -104,6 +107,7 @@ func clientAddr(nc net.Conn) string {
 // last, so its flush covers every write of the session.
 func (c *conn) serve() {
 	defer close(c.done)
+	defer c.pass.Leave()
 	defer c.abort(errGone)
 	defer c.server.watchdog.Watch(c, c.r, c.w, c.evictStalled)()
 	err := c.readAll()
@@ -133,6 +137,12 @@ func (c *conn) serve() {
 
 // readAll returns when no further request can be read.
 func (c *conn) readAll() error {
+	if err := c.authenticate(); err != nil {
+		return err
+	}
+	if c.pass.Role() == sheep.RoleStranger {
+		return c.turnAway()
+	}
 	for {
 		if c.evicted.Load() {
 			return errGone
@@ -165,7 +175,7 @@ func (c *conn) readAll() error {
 // request reads the payload of a request and dispatches it. It takes the memory from the
 // budget before it reads, so an overloaded server pushes back through TCP.
 func (c *conn) request(r *Request) error {
-	plan := c.server.handler.Plan(&r.Header)
+	plan := c.plan(&r.Header)
 	if c.server.retired.Load() && plan.Class.open() && c.session.peer.Load() == nil {
 		plan.Result = proto.ResultShutdown
 	}

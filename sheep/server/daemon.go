@@ -9,6 +9,7 @@ import (
 
 	"sheepdog/gateway/inflight"
 	"sheepdog/sheep"
+	"sheepdog/sheep/auth"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/metrics"
 	"sheepdog/sheep/proto"
@@ -42,6 +43,7 @@ type Parts struct {
 	Trash      Trash             // nil if there is none
 	Limiter    Limiter           // nil if no limit applies
 	Metrics    *metrics.Recorder // nil if the node measures nothing
+	Keys       *auth.Keyring     // nil if the node has no key file
 
 	// Recreate recreates an unreadable object as a copy of from, or with zeroes if from
 	// is 0.

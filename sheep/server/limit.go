@@ -11,7 +11,7 @@ func (s *Server) admit(c *conn) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	clients := 0
-	if len(s.conns) >= s.cfg.Conns {
+	if len(s.conns) >= s.cfg.Conns && c.isClient() {
 		clients = s.countClients()
 	}
 	if clients >= s.cfg.Conns {
@@ -34,7 +34,7 @@ func (s *Server) admit(c *conn) bool {
 // countClients returns how many connections are of clients. The caller holds s.mu.
 func (s *Server) countClients() (n int) {
 	for c := range s.conns {
-		if c.session.peer.Load() == nil {
+		if c.isClient() {
 			n++
 		}
 	}
@@ -47,7 +47,7 @@ func (s *Server) countClients() (n int) {
 func (s *Server) quietest() *conn {
 	var idle *conn
 	for c := range s.conns {
-		if c.session.peer.Load() != nil || !c.awaitsClient() {
+		if !c.isClient() || !c.awaitsClient() {
 			continue
 		}
 		if !c.active.Load() {

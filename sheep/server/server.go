@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/auth"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/wire"
 )
@@ -68,6 +69,8 @@ type Handler interface {
 
 // Config holds the limits of a Server. The zero value works.
 type Config struct {
+	Gate *auth.Gate // gives connections their roles; nil means an open node
+
 	Conns        int           // of clients at the same time; 0 means 4096
 	Bytes        int64         // that requests of one class may hold in all; 0 means 128 MiB
 	ConnBytes    int64         // that requests of one connection may hold; 0 means 32 MiB
@@ -77,6 +80,9 @@ type Config struct {
 }
 
 func (cfg Config) withDefaults() Config {
+	if cfg.Gate == nil {
+		cfg.Gate = auth.NewGate(auth.Policy{})
+	}
 	if cfg.Conns == 0 {
 		cfg.Conns = 4096
 	}
@@ -112,6 +118,7 @@ type Server struct {
 	buffers  wire.Buffers
 	requests sync.Pool // of *Request
 	workers  workers
+	refusals auth.RefusalLog
 	budgets  [classes]*wire.Budget
 	watchdog wire.Watchdog
 
@@ -210,6 +217,7 @@ func (s *Server) accept(ctx context.Context, l net.Listener, serving *sync.WaitG
 		}
 		c := newConn(s, nc)
 		if !s.admit(c) {
+			c.pass.Leave()
 			nc.Close()
 			continue
 		}

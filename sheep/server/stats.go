@@ -104,6 +104,10 @@ func (d *Daemon) record(r *Request, size int, appendTo func([]byte) []byte) {
 
 // getReport serves GET_REPORT.
 func (d *Daemon) getReport(r *Request) {
+	if !d.Reports.Permits(r.conn.pass.Role(), r.Header) {
+		d.deny(r)
+		return
+	}
 	data, err := d.Reports.Answer(r.Ctx, r.Header)
 	if err != nil {
 		d.fail(r, err)

@@ -106,6 +106,8 @@ func operations() [256]operation {
 		proto.OpGetRecovery:  quick((*Daemon).getRecovery, proto.ThrottleSize),
 		proto.OpSetRecovery:  {run: (*Daemon).setRecovery, min: proto.ThrottleSize, inline: true},
 
+		proto.OpChangeKeys: slow((*Daemon).changeKeys, 0),
+
 		proto.OpSetHealDelay: order((*Daemon).setHealDelay, 8),
 		proto.OpMaintainNode: order((*Daemon).maintainNode, proto.NodeOrderSize),
 		proto.OpDrainNode:    order((*Daemon).drainNode, proto.NodeOrderSize),

@@ -72,6 +72,10 @@ func NewWriter(conn net.Conn, cfg WriterConfig) *Writer {
 	return w
 }
 
+// SetConn makes the Writer use conn, such as TLS over its first connection. The caller must
+// not have sent any message.
+func (w *Writer) SetConn(conn net.Conn) { w.conn, w.raw = conn, rawConn(conn) }
+
 // Append sends one message: head, which it copies, then the payloads. The payloads are
 // lent until sent is told. sent may be nil if all are shorter than LendFrom. Append
 // never waits for the other side.

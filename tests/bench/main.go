@@ -18,6 +18,7 @@ import (
 	"strings"
 	"time"
 
+	"sheepdog/sheep/auth"
 	"sheepdog/tests/harness"
 )
 
@@ -46,6 +47,7 @@ type config struct {
 type subject struct{ name, sheep, dog string }
 
 func main() {
+	os.Setenv(auth.FileVariable, auth.NoFile)                                           // the clusters are not this machine's
 	if len(os.Args) == 4 && (os.Args[1] == serveLoopback || os.Args[1] == serveEmpty) { // as runSheepfs calls it
 		if err := serveFiles(os.Args[1], os.Args[2], os.Args[3]); err != nil {
 			fmt.Fprintln(os.Stderr, "bench:", err)

@@ -8,6 +8,7 @@ top=$PWD
 demo=${DEMO_DIR:-$top/.demo}
 bin=${DEMO_BIN:-$top/bin}
 port=${DEMO_PORT:-7000}
+export SHEEPDOG_CLUSTER_KEY=none # the demo is open, and listens on the loopback only
 [[ -f $demo/port && ${1:-} == stop ]] && port=$(<"$demo/port")
 
 say() { printf '\n\033[1m%s\033[0m\n' "$*"; }

@@ -17,6 +17,8 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+
+	"sheepdog/sheep/auth"
 )
 
 // A TB is the part of testing.TB that the harness uses. A benchmark program can
@@ -40,7 +42,7 @@ type Programs struct {
 }
 
 // Main runs the tests of a package; its TestMain must call it. Main creates and
-// removes the directory of Build.
+// removes the directory of Build. It keeps all programs away from the machine's key file.
 func Main(m *testing.M) {
 	dir, err := os.MkdirTemp("", "sheepbin")
 	if err != nil {
@@ -48,6 +50,7 @@ func Main(m *testing.M) {
 		os.Exit(1)
 	}
 	os.Setenv(programsVar, dir)
+	os.Setenv(auth.FileVariable, auth.NoFile)
 	code := m.Run()
 	os.RemoveAll(dir)
 	os.Exit(code)

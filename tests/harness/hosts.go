@@ -15,11 +15,13 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"sheepdog/sheep/auth"
 	"sheepdog/tests/native"
 )
 
 // Hosts are simulated machines with one sheep each: network namespaces on a bridge.
 // The namespaces have no names and end with this process, so suites cannot collide.
+// Each host has its own key file. All begin with the same key, so their cluster is closed.
 type Hosts struct {
 	Nodes []*Node
 	Dir   string // private, removed in the end
@@ -72,6 +74,7 @@ func NewHosts(t TB, count int, args func(i int) []string) *Hosts {
 		h.Nodes = append(h.Nodes, n)
 		h.dogs = append(h.dogs, h.wrap(s, p.Dog, name+"-dog"))
 	}
+	h.shareKey()
 	return h
 }
 
@@ -156,7 +159,8 @@ func (s space) run(t TB, args ...string) {
 func (h *Hosts) wrap(s space, program, name string, means ...string) string {
 	h.t.Helper()
 	path := filepath.Join(h.Dir, name)
-	script := fmt.Sprintf("#!/bin/sh\nexec nsenter -t %d -n -- %s %s \"$@\"\n", s.pid, strings.Join(means, " "), program)
+	script := fmt.Sprintf("#!/bin/sh\nexport %s=%s\nexec nsenter -t %d -n -- %s %s \"$@\"\n",
+		auth.FileVariable, h.keyFile(s), s.pid, strings.Join(means, " "), program)
 	if err := os.WriteFile(path, []byte(script), 0o755); err != nil {
 		h.t.Fatal(err)
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/auth"
 )
 
 // DefaultPort is the port of the cluster's traffic: TCP and UDP.
@@ -23,7 +24,11 @@ type Config struct {
 	Bind      netip.AddrPort // to listen on; all addresses if the address is zero
 	Advertise netip.AddrPort // told to the others; with port 0 the one that is listened on
 	Seeds     []string       // "host:port" of nodes whose cluster this one joins, or begins with them
-	Key       []byte         // what all members share, or nil for no encryption
+	Keys      *auth.Keyring  // what all members share; nil for an open cluster
+
+	// NoOpenFounding keeps a node without a key from founding a cluster. It may still join
+	// an open one.
+	NoOpenFounding bool
 
 	// NewCluster makes a node without a cluster found one at once. It ignores its seeds
 	// and calls from other clusters.

@@ -207,6 +207,9 @@ func (d *Driver) request(ctx context.Context, addr, path string, body []byte) (*
 		return resp, err
 	}
 	defer resp.Body.Close()
+	if resp.StatusCode == http.StatusUnauthorized {
+		return nil, fmt.Errorf("%s: %w", addr, d.cfg.Keys.Refused())
+	}
 	b, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
 	if err != nil {
 		return nil, err

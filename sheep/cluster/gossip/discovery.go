@@ -46,7 +46,7 @@ func newDiscovery(d *Driver) *discovery {
 }
 
 // start starts to gossip. It finds nobody before run runs.
-func (g *discovery) start(s secrets, log *libraryLog) error {
+func (g *discovery) start(log *libraryLog) error {
 	d := g.d
 	conf := memberlist.DefaultLANConfig()
 	conf.Name = d.data.id + "." + d.inc.String() // each incarnation is new to memberlist
@@ -54,7 +54,6 @@ func (g *discovery) start(s secrets, log *libraryLog) error {
 	conf.BindPort, conf.AdvertisePort = int(d.mux.advertise.Port()), int(d.mux.advertise.Port())
 	conf.AdvertiseAddr = d.mux.advertise.Addr().String()
 	conf.TCPTimeout = gossipStream
-	conf.SecretKey = s.packets
 	conf.Delegate, conf.Events, conf.Alive, conf.Merge = g, g, g, g
 	conf.Logger = log.standard()
 	list, err := memberlist.Create(conf)

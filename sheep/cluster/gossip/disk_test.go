@@ -2,10 +2,7 @@ package gossip
 
 import (
 	"bytes"
-	"context"
 	"errors"
-	"io"
-	"net"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -90,68 +87,6 @@ func TestRottenLogEntryIsRefused(t *testing.T) {
 			t.Errorf("byte %d flipped: %v", i, err)
 		}
 	}
-}
-
-// TestStreamsNeedTheKey connects both ends with several keys and looks at what
-// goes over the wire.
-func TestStreamsNeedTheKey(t *testing.T) {
-	tests := []struct {
-		name           string
-		client, server string
-		ok             bool
-	}{
-		{"the same key", "0123456789abcdef", "0123456789abcdef", true},
-		{"another key", "0123456789abcdef", "0123456789abcdeF", false},
-		{"a client without a key", "", "0123456789abcdef", false},
-		{"a server without a key", "0123456789abcdef", "", false},
-	}
-	for _, test := range tests {
-		t.Run(test.name, func(t *testing.T) {
-			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
-			defer cancel()
-			a, b := net.Pipe()
-			defer a.Close()
-			wire := &tapped{Conn: b}
-			sa, err := newSecrets([]byte(test.client))
-			if err != nil {
-				t.Fatal(err)
-			}
-			sb, err := newSecrets([]byte(test.server))
-			if err != nil {
-				t.Fatal(err)
-			}
-			const text = "a very secret sentence"
-			go func() {
-				defer a.Close()
-				if conn, err := sa.client(ctx, a); err == nil {
-					io.WriteString(conn, text)
-				}
-			}()
-			got := make([]byte, len(text))
-			conn, err := sb.server(ctx, wire)
-			if err == nil {
-				_, err = io.ReadFull(conn, got)
-			}
-			if ok := err == nil && string(got) == text; ok != test.ok {
-				t.Errorf("read %q (%v)", got, err)
-			}
-			if test.client != "" && bytes.Contains(wire.seen.Bytes(), []byte(text)) {
-				t.Error("the text can be read on the wire")
-			}
-		})
-	}
-}
-
-// tapped is a connection whose bytes are seen.
-type tapped struct {
-	net.Conn
-	seen bytes.Buffer
-}
-
-func (c *tapped) Read(p []byte) (int, error) {
-	n, err := c.Conn.Read(p)
-	c.seen.Write(p[:n])
-	return n, err
 }
 
 // TestAClusterThatWasBeingBegunIsNotForgotten ends a node when it has noted that it begins a

@@ -37,4 +37,5 @@
 //
 // One TCP and UDP port carries all traffic. With a cluster key, every stream is TLS 1.3
 // with a certificate derived from the key. A second derived key seals the gossip packets.
+// Package auth does both, and closes a stream when its key retires.
 package gossip

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -31,6 +30,9 @@ func (d *Driver) search(ctx context.Context) error {
 		return nil
 	}
 	if d.cfg.NewCluster {
+		if err := d.checkKey(nil); err != nil {
+			return err
+		}
 		return d.found()
 	}
 	seeds := d.askSeeds(ctx)
@@ -42,6 +44,9 @@ func (d *Driver) search(ctx context.Context) error {
 		d.log.Info("this node joins the cluster of a seed", "node", member.addr, "cluster", id)
 		d.setClusterID(id)
 		return nil
+	}
+	if err := d.checkKey(seeds); err != nil {
+		return err
 	}
 	if err := d.mayFound(seeds); err != nil {
 		return err
@@ -236,4 +241,4 @@ func (d *Driver) isBlank() bool {
 }
 
 // isFinal reports whether err ends the search for a cluster.
-func isFinal(err error) bool { return errors.Is(err, errOtherCluster) || errors.Is(err, errCalled) }
+func isFinal(err error) bool { return sheep.IsAny(err, errOtherCluster, errCalled, errKey) }

@@ -12,6 +12,9 @@ import (
 	"sync"
 	"time"
 
+	"sheepdog/sheep"
+	"sheepdog/sheep/auth"
+
 	"github.com/hashicorp/memberlist"
 )
 
@@ -35,12 +38,9 @@ var preambleMagic = []byte("SHEEP\x01")
 // preambleTimeout bounds the TLS handshake and the preamble of a stream.
 const preambleTimeout = 5 * time.Second
 
-// maxHandshakes bounds the streams whose preambles have not come.
-const maxHandshakes = 256
-
 // A mux is the one TCP and UDP port of the cluster's traffic.
 type mux struct {
-	secrets   secrets
+	keys      *auth.Keyring
 	advertise netip.AddrPort   // with the port that is listened on
 	clusterID func() clusterID // this node's
 	log       *slog.Logger
@@ -52,7 +52,8 @@ type mux struct {
 	gossip        chan net.Conn
 	packets       chan *memberlist.Packet
 	closed        chan struct{}
-	handshakes    chan struct{} // has an element for each stream without its preamble
+	lobby         auth.Lobby // of the streams without their preambles
+	refusals      auth.RefusalLog
 	once          sync.Once
 	wg            sync.WaitGroup
 
@@ -61,14 +62,13 @@ type mux struct {
 }
 
 // listen opens the port.
-func listen(cfg Config, s secrets, clusterID func() clusterID) (*mux, error) {
+func listen(cfg Config, clusterID func() clusterID) (*mux, error) {
 	m := &mux{
-		secrets: s, clusterID: clusterID, log: cfg.Log,
-		gossip:     make(chan net.Conn),
-		packets:    make(chan *memberlist.Packet, 64),
-		closed:     make(chan struct{}),
-		handshakes: make(chan struct{}, maxHandshakes),
-		streams:    map[string]int{},
+		keys: cfg.Keys, clusterID: clusterID, log: cfg.Log,
+		gossip:  make(chan net.Conn),
+		packets: make(chan *memberlist.Packet, 64),
+		closed:  make(chan struct{}),
+		streams: map[string]int{},
 	}
 	if err := m.bind(cfg.Bind); err != nil {
 		return nil, fmt.Errorf("listen for the cluster's traffic: %w", err)
@@ -140,16 +140,7 @@ func (m *mux) accept() {
 		if conn = m.count(conn); conn == nil {
 			continue
 		}
-		select {
-		case m.handshakes <- struct{}{}:
-		default:
-			conn.Close()
-			continue
-		}
-		m.wg.Go(func() {
-			defer func() { <-m.handshakes }()
-			m.serveConn(ctx, conn)
-		})
+		m.wg.Go(func() { m.serveConn(ctx, conn) })
 	}
 }
 
@@ -167,12 +158,13 @@ func (m *mux) serveConn(ctx context.Context, raw net.Conn) {
 	ctx, cancel := context.WithTimeout(ctx, preambleTimeout)
 	defer cancel()
 	stop := context.AfterFunc(ctx, func() { raw.Close() })
-	conn, kind, err := m.readPreamble(ctx, raw)
-	if !stop() {
+	conn, kind, err := m.admit(raw)
+	stop() // if it is too late, the stream's user finds it closed
+	if errors.Is(err, sheep.ErrDenied) {
+		m.refusals.Log(m.log, "refused a node without this cluster's key", "node", raw.RemoteAddr())
 		return
 	}
 	if err != nil {
-		raw.Close()
 		m.log.Debug("refused a stream of the cluster's", "node", raw.RemoteAddr(), "err", err)
 		return
 	}
@@ -190,34 +182,49 @@ func (m *mux) serveConn(ctx context.Context, raw net.Conn) {
 	}
 }
 
-// readPreamble secures a stream and reads its preamble.
-func (m *mux) readPreamble(ctx context.Context, raw net.Conn) (net.Conn, byte, error) {
-	conn, err := m.secrets.server(ctx, raw)
+// admit secures a stream and reads its preamble. It closes the stream after an error.
+func (m *mux) admit(raw net.Conn) (net.Conn, byte, error) {
+	defer m.lobby.Enter(raw)()
+	conn, err := m.keys.AcceptStream(raw)
+	if errors.Is(err, auth.ErrPlain) {
+		askForKey(raw)
+	}
 	if err != nil {
+		raw.Close()
 		return nil, 0, err
 	}
+	kind, err := m.readPreamble(conn)
+	if err != nil {
+		conn.Close()
+		return nil, 0, err
+	}
+	return conn, kind, nil
+}
+
+// readPreamble returns what a stream is for.
+func (m *mux) readPreamble(conn net.Conn) (byte, error) {
 	var b [preambleSize]byte
 	if _, err := io.ReadFull(conn, b[:]); err != nil {
-		return nil, 0, fmt.Errorf("read the preamble of a stream: %w", err)
+		return 0, fmt.Errorf("read the preamble of a stream: %w", err)
 	}
 	if !bytes.HasPrefix(b[:], preambleMagic) {
-		return nil, 0, errors.New("a stream of another program, of another version, or encrypted while this node has no key")
+		return 0, errors.New("a stream of another program or version")
 	}
 	theirs, err := decodeClusterID(b[7:])
 	if err != nil {
-		return nil, 0, err
+		return 0, err
 	}
 	switch kind := b[6]; kind {
 	case streamControl, streamGossip:
-		return conn, kind, nil
+		return kind, nil
 	case streamRaft:
 		// A node without a cluster accepts no Raft stream, so a caller cannot adopt it.
 		if own := m.clusterID(); !own.known() || theirs != own {
-			return nil, 0, fmt.Errorf("a stream of cluster %v, this node belongs to %v", theirs, own)
+			return 0, fmt.Errorf("a stream of cluster %v, this node belongs to %v", theirs, own)
 		}
-		return conn, kind, nil
+		return kind, nil
 	default:
-		return nil, 0, fmt.Errorf("a stream for %q", kind)
+		return 0, fmt.Errorf("a stream for %q", kind)
 	}
 }
 
@@ -231,8 +238,10 @@ func (m *mux) dial(ctx context.Context, kind byte, addr string) (net.Conn, error
 		return nil, err
 	}
 	stop := context.AfterFunc(ctx, func() { raw.Close() })
-	conn, err := m.secrets.client(ctx, raw)
-	if err == nil {
+	conn, err := m.keys.DialStream(raw)
+	if err != nil {
+		conn = raw
+	} else {
 		b := append(append([]byte{}, preambleMagic...), kind)
 		_, err = conn.Write(m.clusterID().append(b))
 	}
@@ -240,7 +249,7 @@ func (m *mux) dial(ctx context.Context, kind byte, addr string) (net.Conn, error
 		err = context.Cause(ctx)
 	}
 	if err != nil {
-		raw.Close()
+		conn.Close()
 		return nil, fmt.Errorf("open a stream to %s: %w", addr, err)
 	}
 	return conn, nil
@@ -248,17 +257,21 @@ func (m *mux) dial(ctx context.Context, kind byte, addr string) (net.Conn, error
 
 // receive takes packets until the port is closed.
 func (m *mux) receive() {
+	buf := make([]byte, 64<<10)
 	for {
-		buf := make([]byte, 64<<10)
 		n, from, err := m.udp.ReadFrom(buf)
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}
-		if err != nil || n < 1 {
+		if err != nil {
 			continue // an error of something sent before
 		}
+		packet, ok := m.keys.Unseal(buf[:n])
+		if !ok || len(packet) == 0 {
+			continue
+		}
 		select {
-		case m.packets <- &memberlist.Packet{Buf: buf[:n:n], From: from, Timestamp: time.Now()}:
+		case m.packets <- &memberlist.Packet{Buf: bytes.Clone(packet), From: from, Timestamp: time.Now()}:
 		case <-m.closed:
 			return
 		}

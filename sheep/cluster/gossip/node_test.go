@@ -186,7 +186,7 @@ func begin(t *testing.T, count int) []*node {
 	return nodes
 }
 
-func await(t *testing.T, what string, ok func() bool) {
+func await(t testing.TB, what string, ok func() bool) {
 	t.Helper()
 	deadline := time.Now().Add(timeout)
 	for !ok() {

@@ -15,10 +15,7 @@ import (
 
 // open opens the directory and the port, and starts Raft and gossip.
 func (d *Driver) open(ctx context.Context, wg *sync.WaitGroup, m cluster.Machine) error {
-	s, err := newSecrets(d.cfg.Key)
-	if err != nil {
-		return fmt.Errorf("gossip cluster: %w", err)
-	}
+	var err error
 	if d.data, err = openDataDir(d.cfg.Dir, d.cfg.MakeRoom); err != nil {
 		return err
 	}
@@ -37,7 +34,7 @@ func (d *Driver) open(ctx context.Context, wg *sync.WaitGroup, m cluster.Machine
 		return err
 	}
 	d.discovery = newDiscovery(d)
-	if d.mux, err = listen(d.cfg, s, d.clusterID); err != nil {
+	if d.mux, err = listen(d.cfg, d.clusterID); err != nil {
 		return err
 	}
 	d.client = d.newClient()
@@ -49,7 +46,7 @@ func (d *Driver) open(ctx context.Context, wg *sync.WaitGroup, m cluster.Machine
 		return err
 	}
 	wg.Go(func() { d.trans.run(ctx) })
-	if err := d.discovery.start(s, libLog); err != nil {
+	if err := d.discovery.start(libLog); err != nil {
 		return err
 	}
 	d.mu.Lock()

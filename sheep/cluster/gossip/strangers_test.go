@@ -1,6 +1,7 @@
 package gossip_test
 
 import (
+	"errors"
 	"fmt"
 	"net/netip"
 	"os"
@@ -8,28 +9,34 @@ import (
 	"testing"
 	"time"
 
+	"sheepdog/sheep"
+	"sheepdog/sheep/auth"
+	"sheepdog/sheep/auth/authtest"
 	"sheepdog/sheep/cluster/gossip"
 )
 
 func TestKeyIsNeeded(t *testing.T) {
 	t.Parallel()
-	key, other := []byte("0123456789abcdef"), []byte("0123456789abcdeF")
+	key, other := authtest.NewKeyring(t), authtest.NewKeyring(t)
 	first := newNode(t)
-	first.cfg.Key = key
+	first.cfg.Keys = key
 	first.start()
 	awaitMembers(t, []*node{first}, 1)
 	var strangers []*node
-	for _, k := range [][]byte{nil, other} {
+	for _, k := range []*auth.Keyring{nil, other} {
 		n := newNode(t, first.addr())
-		n.cfg.Key = k
+		n.cfg.Keys = k
 		strangers = append(strangers, n.start())
 	}
 	friend := newNode(t, first.addr())
-	friend.cfg.Key = key
+	friend.cfg.Keys = key
 	friend.start()
 	awaitMembers(t, []*node{first, friend}, 2)
 	propose(t, []*node{first, friend}, "secret")
 	for _, n := range strangers {
+		if err := <-n.done; !errors.Is(err, sheep.ErrDenied) {
+			t.Errorf("a stranger has ended with %v, want a denial", err)
+		}
 		if members, messages, _ := n.state(); members != 0 || len(messages) != 0 || n.Lease() == nil {
 			t.Errorf("a stranger was told of %d members and %v", members, messages)
 		}
@@ -45,7 +52,7 @@ func TestNodeWithoutKeyIsNotHeardByOneWithKey(t *testing.T) {
 	first := newNode(t).start()
 	awaitMembers(t, []*node{first}, 1)
 	n := newNode(t, first.addr())
-	n.cfg.Key = []byte("0123456789abcdef")
+	n.cfg.Keys = authtest.NewKeyring(t)
 	n.start()
 	second := newNode(t, first.addr()).start()
 	awaitMembers(t, []*node{first, second}, 2)
@@ -161,7 +168,6 @@ func TestConfigThatCannotWorkIsRefused(t *testing.T) {
 		{"expulsion before the end of the lease", func(c *gossip.Config) { c.ExpelAfter = c.Lease }},
 		{"a lease that is not renewed in time", func(c *gossip.Config) { c.Heartbeat = c.Lease }},
 		{"no address", func(c *gossip.Config) { c.Advertise = netip.AddrPort{} }},
-		{"a short key", func(c *gossip.Config) { c.Key = []byte("short") }},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {

@@ -47,7 +47,7 @@ func (t gossipTransport) WriteTo(b []byte, addr string) (time.Time, error) {
 	if err != nil {
 		return time.Time{}, err
 	}
-	if _, err = t.udp.WriteTo(b, to); errors.Is(err, net.ErrClosed) {
+	if _, err = t.udp.WriteTo(t.keys.Seal(b), to); errors.Is(err, net.ErrClosed) {
 		err = nil // memberlist stops a little later than the port
 	}
 	return time.Now(), err

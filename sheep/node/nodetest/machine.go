@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/auth"
 	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/node"
@@ -152,6 +153,7 @@ func (m *Machine) Kill() {
 // Admin returns the cluster as dog sees it through this machine. It does not reconnect
 // to a node that has restarted.
 func (m *Machine) Admin() *remote.Cluster {
-	dial := func(ctx context.Context, addr string) (remote.Conn, error) { return m.cluster.Dial(ctx, addr) }
+	as := auth.Credentials{Keys: m.Config.Access.Keys, Role: sheep.RoleAdmin}
+	dial := func(ctx context.Context, addr string) (remote.Conn, error) { return m.cluster.dialAs(ctx, addr, as) }
 	return remote.New(dial, m.Config.Addr.String(), func(*remote.ConnectError) {})
 }

@@ -12,6 +12,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"net"
 	"net/netip"
 	"os"
 	"slices"
@@ -19,6 +20,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/auth"
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/cluster/clustertest"
@@ -120,15 +122,27 @@ func (c *Cluster) Until(what string, check func(context.Context) error) {
 // Dial connects a client to the node at addr, which is "host:port". The error is
 // syscall.ECONNREFUSED if that node is down.
 func (c *Cluster) Dial(ctx context.Context, addr string) (*client.Conn, error) {
+	return c.dialAs(ctx, addr, auth.Credentials{})
+}
+
+func (c *Cluster) dialAs(ctx context.Context, addr string, as auth.Credentials) (*client.Conn, error) {
 	to, err := netip.ParseAddrPort(addr)
 	if err != nil {
 		return nil, err
 	}
-	conn, err := c.net.dial(ctx, host{ctx: c.t.Context()}, to)
+	conn, err := c.DialRaw(ctx, to)
+	if err == nil {
+		conn, _, err = as.Prove(ctx, conn)
+	}
 	if err != nil {
 		return nil, err
 	}
 	return client.NewConn(conn), nil
+}
+
+// DialRaw is Dial without a client.
+func (c *Cluster) DialRaw(ctx context.Context, to netip.AddrPort) (net.Conn, error) {
+	return c.net.dial(ctx, host{ctx: c.t.Context()}, to)
 }
 
 // Stall holds back for d what one machine sends to another. The bytes arrive afterwards,

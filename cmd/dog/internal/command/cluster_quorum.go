@@ -64,7 +64,7 @@ func (s *session) awaitSurvivors(ctx context.Context, lost *remote.LostMajority)
 // Otherwise done is false and err gives the reason. Each call dials again, because a
 // remote.Cluster never reconnects.
 func (s *session) reviveOnce(ctx context.Context, want int) (done bool, err error) {
-	c := remote.New(s.app.env.Dial, s.entry(), func(*remote.ConnectError) {})
+	c := remote.New(s.dial, s.entry(), func(*remote.ConnectError) {})
 	defer c.Close()
 	peers, err := remote.Report[report.Members](ctx, c, "")
 	if err != nil {

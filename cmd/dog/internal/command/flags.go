@@ -34,6 +34,7 @@ func (s *session) addFlags(flags *pflag.FlagSet) {
 			flags.BoolVarP(o.set(&s.opts), o.name, o.letter, false, strings.Join(o.text, " "))
 		}
 	}
+	flags.StringVar(&s.opts.keyFile, "cluster-key", "", "file with the cluster's key") // not in the usage, which is C's
 	flags.SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
 		return pflag.NormalizedName(completeName(names, name))
 	})

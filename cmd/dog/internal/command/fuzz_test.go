@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 
 	"sheepdog/cmd/dog/internal/command"
+	"sheepdog/sheep/auth"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
 )
@@ -54,8 +55,8 @@ func FuzzAnswers(f *testing.F) {
 			c := formatted(t, 1, 1, 0)
 			mustRun(t, c, "", "vdi", "create", "web", "4M")
 			mustRun(t, c, "wool", "vdi", "write", "web")
-			dial := func(ctx context.Context, addr string) (remote.Conn, error) {
-				conn, err := c.dial(ctx, addr)
+			dial := func(ctx context.Context, addr string, as auth.Credentials) (remote.Conn, error) {
+				conn, err := c.dial(ctx, addr, as)
 				return lyingConn{conn, ops[int(op)%len(ops)], int(off), lie, truncate}, err
 			}
 			for _, line := range []string{

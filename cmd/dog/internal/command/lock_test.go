@@ -1,10 +1,12 @@
 package command_test
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"testing"
 
+	"sheepdog/sheep/auth"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
 )
@@ -12,7 +14,10 @@ import (
 // lock locks a VDI through the node on the given port.
 func lock(t *testing.T, c *cluster, name string, port int, kind proto.LockType) {
 	t.Helper()
-	cluster := remote.New(c.dial, fmt.Sprintf("127.0.0.1:%d", port), func(e *remote.ConnectError) { t.Error(e) })
+	dial := func(ctx context.Context, addr string) (remote.Conn, error) {
+		return c.dial(ctx, addr, auth.Credentials{})
+	}
+	cluster := remote.New(dial, fmt.Sprintf("127.0.0.1:%d", port), func(e *remote.ConnectError) { t.Error(e) })
 	defer cluster.Close()
 	_, _, err := cluster.Do(t.Context(), remote.Request{
 		Op: proto.OpLockVDI, Body: proto.VDIBody{Type: kind}.Body(), Data: proto.AppendLookup(nil, name, ""),

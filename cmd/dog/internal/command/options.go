@@ -13,6 +13,7 @@ import (
 type options struct {
 	address string
 	port    string
+	keyFile string
 
 	raw, verbose, json, elapsed bool
 

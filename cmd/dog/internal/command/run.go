@@ -30,6 +30,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"sheepdog/nbd/attach"
+	"sheepdog/sheep/auth"
 	"sheepdog/sheep/remote"
 )
 
@@ -66,7 +67,10 @@ type Env struct {
 	// is nil, dog uses a timer.
 	Pause func(context.Context, time.Duration) error
 
-	Dial remote.Dialer
+	// Dial connects to a daemon at host:port or unix:path, and proves the credentials.
+	Dial func(ctx context.Context, addr string, as auth.Credentials) (remote.Conn, error)
+
+	KeyFile string // has the cluster key unless --cluster-key names another; empty means none
 
 	Host attach.Host // whose kernel gets block devices
 
@@ -242,7 +246,8 @@ func (a *app) overview() {
 	}
 	fmt.Fprintf(a.out, "  %-24s%s\n", "completion SHELL", "print a script that completes command lines in bash, zsh, fish or powershell")
 	fmt.Fprintf(a.out, "  %-24s%s\n", "manual", "print the source of the manual page")
-	fmt.Fprintf(a.out, "\nFor more information, run '%s <command> <subcommand> --help'.\n", a.env.Program)
+	fmt.Fprintf(a.out, "\nEvery command takes --cluster-key FILE (default: %s).\n", auth.DefaultFile)
+	fmt.Fprintf(a.out, "For more information, run '%s <command> <subcommand> --help'.\n", a.env.Program)
 }
 
 // join is strings.Join with blanks.

@@ -43,6 +43,7 @@ type session struct {
 	epoch sheep.Epoch       // of nodes
 	late  sync.Once         // prints the notice of a slow request
 
+	denied     sync.Once       // prints the reason of a denial
 	dialErrors sync.Map        // the lines that dialFailed has printed
 	policies   remote.Policies // set by loadPolicies
 
@@ -165,6 +166,9 @@ func (s *session) entry() string {
 
 // start runs the command, with the list of nodes if it needs that.
 func (s *session) start(ctx context.Context, run word) error {
+	if err := s.checkRole(ctx); err != nil {
+		return err
+	}
 	if run.nodes {
 		var err error
 		if s.nodes, err = s.Membership(ctx); err != nil {

@@ -51,6 +51,7 @@ func groups() []group {
 		{name: "vm", about: "virtual machines", options: vdiOptions(), commands: vmCommands()},
 		{name: "node", about: "daemons", options: nodeOptions(), commands: nodeCommands()},
 		{name: "cluster", about: "the cluster", options: clusterOptions(), commands: clusterCommands()},
+		{name: "key", about: "the cluster key", options: keyOptions(), commands: keyCommands()},
 		{name: "nbd", about: "disks as block devices of this machine", options: nbdOptions(), commands: nbdCommands()},
 		{name: "trace", about: "what a daemon is doing", commands: traceCommands()},
 		{name: "upgrade", about: "files of C Sheepdog 0.7 and 0.8", options: upgradeOptions(), commands: upgradeCommands()},
@@ -154,6 +155,7 @@ func clusterCommands() []command {
 		{name: "health", about: "show the health of the cluster, for people and monitors", options: "aphT", json: true, run: clusterHealth},
 		{name: "members", about: "show the leader, voters and followers of the cluster", options: "aprhT", json: true, run: clusterMembers},
 		{name: "format", about: "format the cluster, which destroys all images", options: "bcltaphzTVRfF", nodes: true, run: clusterFormat},
+		{name: "secure", about: "give an open cluster a key, and shut out all who lack it", options: "aphfT", run: clusterSecure},
 		{name: "shutdown", about: "stop all daemons", options: "aphT", run: clusterShutdown},
 		{name: "snapshot", about: "save the cluster to a directory, or load it", options: "aphTm", long: farmOptions(), args: "<tag|idx> <path> [vdi1] [vdi2] ...", words: []word{
 			{name: "save", about: "save the snapshots of images", nodes: true, needs: 1, max: -1, run: clusterSnapshotSave},
@@ -195,6 +197,13 @@ func upgradeCommands() []command {
 		{name: "epoch-convert", about: "convert an epoch file of C Sheepdog 0.7 or 0.8", options: "hTo", args: files, needs: 1, max: 2, local: true, run: converter(upgradeEpoch)},
 		{name: "config-convert", about: "convert a config file of C Sheepdog 0.7 or 0.8", options: "hT", args: files, needs: 1, max: 2, local: true, run: converter(upgradeConfig)},
 		{name: "object-location", about: "show the first holder of an object in an epoch file", options: "hT", args: "<epoch file> <oid>", needs: 1, max: 2, local: true, run: upgradeObjectLocation},
+	}
+}
+
+func keyCommands() []command {
+	return []command{
+		{name: "new", about: "create the key file of a new cluster", options: "hT", run: keyNew},
+		{name: "rotate", about: "replace the key of a running cluster", options: "aphfT", run: keyRotate},
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/auth"
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/node/nodetest"
 	"sheepdog/sheep/proto"
@@ -90,7 +91,7 @@ func (p *tap) takeRequests() []string {
 }
 
 // dial is a remote.Dialer.
-func (p *tap) dial(ctx context.Context, addr string) (remote.Conn, error) {
+func (p *tap) dial(ctx context.Context, addr string, _ auth.Credentials) (remote.Conn, error) {
 	n := p.byAddr[addr]
 	if n == nil || n.unreachable {
 		return nil, syscall.ECONNREFUSED

@@ -9,6 +9,7 @@ import (
 
 	"sheepdog/cmd/dog/internal/command"
 	"sheepdog/sheep"
+	"sheepdog/sheep/auth"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
 )
@@ -34,8 +35,8 @@ func killedAfter(t *testing.T, c *cluster, requests int, args ...string) bool {
 	left.Store(int64(requests))
 	return command.Run(t.Context(), command.Env{
 		Program: "dog", Args: args, Stdin: strings.NewReader(""), Stdout: io.Discard, Stderr: io.Discard,
-		Dial: func(ctx context.Context, addr string) (remote.Conn, error) {
-			conn, err := c.dial(ctx, addr)
+		Dial: func(ctx context.Context, addr string, _ auth.Credentials) (remote.Conn, error) {
+			conn, err := c.dial(ctx, addr, auth.Credentials{})
 			if err != nil {
 				return nil, err
 			}

@@ -47,7 +47,7 @@ func (s *session) dialer(last context.Context) remote.Dialer {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		defer context.AfterFunc(last, cancel)()
-		conn, err := s.app.env.Dial(ctx, addr)
+		conn, err := s.dial(ctx, addr)
 		if err != nil {
 			return nil, err
 		}
@@ -74,5 +74,9 @@ func (c watchedConn) Do(ctx context.Context, h proto.Header, payload, into []byt
 		})
 	})
 	defer late.Stop()
-	return c.Conn.Do(ctx, h, payload, into)
+	resp, data, err := c.Conn.Do(ctx, h, payload, into)
+	if resp.Result == proto.ResultDenied {
+		c.s.explainDenial(c.addr)
+	}
+	return resp, data, err
 }

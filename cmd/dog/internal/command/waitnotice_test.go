@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"sheepdog/cmd/dog/internal/command"
+	"sheepdog/sheep/auth"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
 )
@@ -31,7 +32,7 @@ func TestALongWaitPrintsOneNotice(t *testing.T) {
 			var stderr bytes.Buffer
 			command.Run(ctx, command.Env{
 				Program: "dog", Args: []string{"vdi", "delete", "disk"}, Stdin: strings.NewReader(""), Stdout: new(bytes.Buffer), Stderr: &stderr,
-				Dial: func(context.Context, string) (remote.Conn, error) { return silent{}, nil },
+				Dial: func(context.Context, string, auth.Credentials) (remote.Conn, error) { return silent{}, nil },
 			})
 			if got := strings.Count(stderr.String(), "'dog cluster health' says how the cluster is"); got != want {
 				t.Errorf("after %v it was told %d times, want %d:\n%s", wait, got, want, &stderr)

@@ -1,0 +1,166 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"math"
+	"net"
+	"net/netip"
+	"os"
+	"os/user"
+	"path/filepath"
+	"strings"
+	"syscall"
+
+	"sheepdog/sheep/auth"
+	"sheepdog/sheep/server"
+)
+
+// closedFile, in the store directory, records that the node has served with a key. Such a
+// node does not start without one, so the loss of the key file does not open it.
+const closedFile = "closed"
+
+func (p *parser) setKeyFile(arg string) error {
+	if arg == auth.NoFile {
+		p.cfg.keyFile = arg
+		return nil
+	}
+	return setFile("cluster key", func(c *config) *string { return &c.keyFile })(p, arg)
+}
+
+func (p *parser) setClients(arg string) error {
+	for item := range strings.SplitSeq(arg, ",") {
+		network, err := netip.ParsePrefix(item)
+		if addr, addrErr := netip.ParseAddr(item); addrErr == nil {
+			network, err = addr.Prefix(addr.BitLen())
+		}
+		if err != nil || network.Addr().Is4In6() {
+			return refuse("Invalid network of clients '%s': must be ADDRESS or ADDRESS/BITS", item)
+		}
+		if network != network.Masked() {
+			return refuse("Invalid network of clients '%s': say %v for the host, or %v for its network", item, network.Addr(), network.Masked())
+		}
+		p.cfg.access.Clients = append(p.cfg.access.Clients, network)
+	}
+	return nil
+}
+
+func (p *parser) setClientsGroup(arg string) error {
+	id := arg
+	if group, err := user.LookupGroup(arg); err == nil {
+		id = group.Gid
+	}
+	gid, ok := parseNumber(id, 0, math.MaxInt32)
+	if !ok {
+		return refuse("Invalid group of clients '%s': this machine has no such group", arg)
+	}
+	p.cfg.socketGroup = new(int(gid))
+	return nil
+}
+
+// listenFor returns a node.Config.Listen that opens UNIX sockets to a group, or nil for nil.
+func listenFor(gid *int) func(context.Context, string) (net.Listener, error) {
+	if gid == nil {
+		return nil
+	}
+	return func(ctx context.Context, addr string) (net.Listener, error) {
+		l, err := server.Listen(ctx, addr)
+		path, unix := strings.CutPrefix(addr, "unix:")
+		if err != nil || !unix {
+			return l, err
+		}
+		if err := errors.Join(os.Lchown(path, -1, *gid), os.Chmod(path, 0o660)); err != nil {
+			l.Close()
+			return nil, fmt.Errorf("--clients-group: %w; sheep's user must be a member of the group", err)
+		}
+		return l, nil
+	}
+}
+
+// loadKeys sets cfg.access.Keys. It creates the key of a new cluster, and refuses a start
+// that would be open against the operator's intent.
+func (p *program) loadKeys(cfg *config, st reexecState) (err error) {
+	file := cmp.Or(cfg.keyFile, os.Getenv(auth.FileVariable), auth.DefaultFile)
+	if file != auth.NoFile && !filepath.IsAbs(file) {
+		file = filepath.Join(st.Dir, file)
+	}
+	keys, err := auth.Load(file)
+	if err != nil {
+		return err
+	}
+	cfg.access.Keys = keys
+	wasClosed := exists(filepath.Join(cfg.dir, closedFile))
+	switch {
+	case cfg.insecure && !keys.Open() && !wasClosed && !isFormatted(cfg.dir):
+		return fmt.Errorf("--insecure contradicts the key in %s: remove one of them, or add --cluster-key %s", file, auth.NoFile)
+	case cfg.insecure && !keys.Open(): // dog cluster secure does not change command lines
+		cfg.notices = append(cfg.notices, notice{slog.LevelWarn, "--insecure has no effect while there is a key in " + file})
+	case cfg.insecure || keys.Secret() != auth.None():
+	case wasClosed:
+		return fmt.Errorf("%s belongs to a closed cluster: copy the key file of another node to %s, or say --insecure", cfg.dir, cmp.Or(keys.File(), auth.DefaultFile))
+	case wantsKey(*cfg) && len(cfg.gossip.seeds) == 0 && !exists(filepath.Join(cfg.dir, gossipDir)):
+		return p.createKey(keys)
+	case keys != nil && cfg.keyFile != "" || cfg.access.Encrypt:
+		return fmt.Errorf("there is no cluster key in %s: copy the key file of another node there, or say --insecure", file)
+	}
+	return nil
+}
+
+// wantsKey reports whether a cluster that this node founds has to be closed. A store that
+// was in use without a key runs on.
+func wantsKey(cfg config) bool {
+	return cfg.driver == driverGossip && !cfg.insecure && cfg.access.Keys != nil && !isFormatted(cfg.dir)
+}
+
+// isFormatted reports whether the store in dir has the record of an epoch.
+func isFormatted(dir string) bool {
+	epochs, _ := fs.Glob(os.DirFS(dir), "epoch/[0-9]*") // the pattern is valid
+	return len(epochs) > 0
+}
+
+func exists(path string) bool {
+	_, err := os.Lstat(path)
+	return !errors.Is(err, fs.ErrNotExist)
+}
+
+// createKey creates the key of a new cluster, and tells the operator what to do with it.
+func (p *program) createKey(keys *auth.Keyring) error {
+	file := keys.File()
+	if err := auth.Create(file); err != nil {
+		return fmt.Errorf("%w; choose another file with --cluster-key, or say --insecure", err)
+	}
+	fmt.Fprintf(p.stderr, "Created the key of the new cluster. %s\n", auth.CopyAdvice(file))
+	return keys.Reload()
+}
+
+// recordAccess keeps closedFile up to date for the rest of the process's life. The caller
+// has locked the store.
+func recordAccess(cfg config) {
+	path, keys := filepath.Join(cfg.dir, closedFile), cfg.access.Keys
+	if keys.Secret() == auth.None() {
+		os.Remove(path) // if it stays, the next start needs --insecure again
+	}
+	keys.OnRetire(auth.None(), func() {
+		f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|syscall.O_NOFOLLOW, 0o640)
+		if err == nil {
+			err = errors.Join(f.Sync(), f.Close())
+		}
+		if err != nil {
+			cfg.log.Warn("this node would start open if it lost its key file", "err", err)
+		}
+	})
+}
+
+// reloadKeys reads the key file again, and logs a change.
+func reloadKeys(keys *auth.Keyring, log *slog.Logger) {
+	before := keys.String()
+	if err := keys.Reload(); err != nil {
+		log.Error("the cluster keys stay as they are", "err", err)
+	} else if now := keys.String(); now != before {
+		log.Info("the cluster keys have changed", "file", keys.File(), "keys", now)
+	}
+}

@@ -1,0 +1,97 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"time"
+
+	"sheepdog/nbd"
+	"sheepdog/sheep"
+	"sheepdog/sheep/auth"
+	"sheepdog/sheep/client"
+	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/proto"
+	"sheepdog/sheep/report"
+)
+
+// keyTimeout bounds the wait for the other members' verdict on this node's key.
+const keyTimeout = time.Second
+
+// keyWitnesses bounds how many members are asked for that verdict.
+const keyWitnesses = 3
+
+func (n *node) poolConfig() client.PoolConfig {
+	return client.PoolConfig{Dial: n.cfg.Dial, Keys: n.cfg.Access.Keys, Encrypt: n.cfg.Access.Encrypt, Log: n.log}
+}
+
+// announceAccess logs whom the node serves at its native sockets.
+func (n *node) announceAccess(listeners []net.Listener) {
+	n.public = slices.ContainsFunc(listeners, nbd.PublicListener)
+	switch keys := n.cfg.Access.Keys; {
+	case !keys.Open():
+		n.log.Info("this node asks for the cluster key", "file", keys.File(), "keys", keys.String())
+	case n.public:
+		n.log.Warn(report.OpenWarning(n.self.Addr))
+	default:
+		n.log.Info(report.OpenWarning(n.self.Addr))
+	}
+}
+
+func (n *node) access(context.Context, sheep.VDIID) (report.Access, error) {
+	keys := n.cfg.Access.Keys
+	return report.Access{Open: keys.Open(), Public: n.public, KeyFile: keys.File(), Unlisted: n.gate.Unlisted()}, nil
+}
+
+// checkKey returns an error if older members refuse this node's key, and none accepts it.
+// A driver on another service lets such a node join. All writes to its copies would then
+// wait for ever.
+func (n *node) checkKey(ctx context.Context) error {
+	if !n.cfg.CheckKey {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, keyTimeout)
+	defer cancel()
+	inc := n.cluster.Incarnation()
+	pool := client.NewPool(proto.Hello{Version: proto.PeerVersion, Incarnation: inc, Node: n.self}, n.poolConfig())
+	defer pool.Close()
+	byAge := slices.SortedFunc(slices.Values(n.cluster.View().Members), func(a, b cluster.Member) int { return cmp.Compare(a.Joined, b.Joined) })
+	var refusal error
+	for i, m := range byAge {
+		if m.Incarnation == inc || i == keyWitnesses {
+			break
+		}
+		switch _, err := pool.Conn(ctx, m.Node.Addr); {
+		case err == nil:
+			return nil
+		case errors.Is(err, sheep.ErrDenied):
+			refusal = fmt.Errorf("node %v refuses this one: %w", m.Node, n.cfg.Access.Keys.Refused())
+		}
+	}
+	return refusal
+}
+
+// admitNBD returns the nbd.Config.Admit of this node. NBD clients cannot prove the cluster
+// key. Unless all need a certificate, a closed node admits them as it does native clients
+// without a key.
+func (n *node) admitNBD(listeners []net.Listener) func(net.Conn) (func(), bool) {
+	if tls := n.cfg.NBD.TLS; tls.Require && tls.CA != "" {
+		return nil
+	}
+	const remedy = "name the clients with --clients, or use --nbd-tls=require with --nbd-tls-ca"
+	if p := n.cfg.Access; !p.Keys.Open() && len(p.Clients) == 0 && slices.ContainsFunc(listeners, nbd.PublicListener) {
+		n.log.Warn("the cluster is closed, so NBD serves no other machine: " + remedy)
+	}
+	var refusals auth.RefusalLog
+	return func(conn net.Conn) (func(), bool) {
+		pass := n.gate.Enter(conn)
+		if pass.Role() < sheep.RoleClient {
+			refusals.Log(n.log, "refused an NBD client: "+remedy, "client", conn.RemoteAddr())
+			return pass.Leave, false
+		}
+		return pass.Leave, true
+	}
+}

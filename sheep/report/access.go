@@ -1,0 +1,23 @@
+package report
+
+import (
+	"fmt"
+	"net/netip"
+)
+
+// Access reports whom a node serves. It holds no secret.
+type Access struct {
+	Open    bool   `json:"open"`     // the node asks for no key
+	Public  bool   `json:"public"`   // the node listens beyond the loopback
+	KeyFile string `json:"key_file"` // empty if the node has no place for keys
+
+	// Unlisted are the hosts of connected clients that the node serves only while it is open.
+	Unlisted []netip.Addr `json:"unlisted"`
+}
+
+func (Access) name() string { return "access" }
+
+// OpenWarning returns the sentence with which the log and the health report name an open node.
+func OpenWarning(addr netip.AddrPort) string {
+	return fmt.Sprintf("anybody who reaches %v can read, change and delete every disk: see docs/security.md", addr)
+}
