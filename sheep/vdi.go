@@ -15,7 +15,8 @@ type VDI struct {
 	BlockShift uint8
 	Hyper      bool // a hyper volume: its inode holds a B-tree
 	Snapshot   bool // frozen: its data objects are read-only
-	Deleted    bool // its number stays taken; its inode is empty
+	Deleted    bool // its number stays taken; its inode has no name
+	Reclaiming bool // deleted, but its map still has objects to release
 }
 
 // Ref returns the policy and size of object id of v. Data and saved VM state have the

@@ -234,6 +234,7 @@ func TestHyperVolumeGrows(t *testing.T) {
 		t.Error(got)
 	}
 	c.Dog("vdi", "delete", "big")
+	c.Dog("vdi", "trash", "purge", "big") // waits for the deletion
 	nothingStored(t, c)
 }
 

@@ -79,9 +79,10 @@ func appendSettings(b []byte, s Settings) []byte {
 
 // The bits of a VDI's flag byte.
 const (
-	vdiHyper    = 1
-	vdiSnapshot = 2
-	vdiDeleted  = 4
+	vdiHyper      = 1
+	vdiSnapshot   = 2
+	vdiDeleted    = 4
+	vdiReclaiming = 8
 )
 
 func appendVDI(b []byte, v sheep.VDI) []byte {
@@ -94,6 +95,9 @@ func appendVDI(b []byte, v sheep.VDI) []byte {
 	}
 	if v.Deleted {
 		flags |= vdiDeleted
+	}
+	if v.Reclaiming {
+		flags |= vdiReclaiming
 	}
 	b = le.AppendUint32(b, uint32(v.ID))
 	b = appendString(b, v.Name)
@@ -253,7 +257,8 @@ func (d *decoder) vdi() sheep.VDI {
 	v.Hyper = flags&vdiHyper != 0
 	v.Snapshot = flags&vdiSnapshot != 0
 	v.Deleted = flags&vdiDeleted != 0
-	if flags > vdiHyper|vdiSnapshot|vdiDeleted {
+	v.Reclaiming = flags&vdiReclaiming != 0
+	if flags > vdiHyper|vdiSnapshot|vdiDeleted|vdiReclaiming {
 		d.bad = true
 	}
 	return v

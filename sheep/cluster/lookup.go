@@ -116,6 +116,18 @@ func (c *Cluster) DeletedBitmap() []byte {
 	return c.state.vdis.bitmap(func(st *vdiState) bool { return st.vdi.Deleted })
 }
 
+// Reclaiming returns the deleted VDIs that still have objects to release, ascending.
+func (c *Cluster) Reclaiming() (ids []sheep.VDIID) {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	for _, id := range c.state.vdis.named[""] {
+		if c.state.vdis.all[id].vdi.Reclaiming {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
 // LockOf returns the lock of a VDI. The caller owns it.
 func (c *Cluster) LockOf(id sheep.VDIID) sheep.Lock {
 	c.mu.RLock()

@@ -74,7 +74,7 @@ func vdiOf(id sheep.ObjectID, header []byte) (sheep.VDI, error) {
 	}
 	return sheep.VDI{
 		ID: id.VDI(), Name: h.Name, SnapID: h.SnapID, Parent: h.Parent, Policy: policy, BlockShift: h.BlockShift,
-		Hyper: h.StorePolicy != 0, Snapshot: h.SnapTime != 0, Deleted: h.Name == "",
+		Hyper: h.StorePolicy != 0, Snapshot: h.SnapTime != 0, Deleted: h.Name == "", Reclaiming: h.Reclaiming(),
 	}, nil
 }
 

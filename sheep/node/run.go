@@ -69,6 +69,7 @@ func (n *node) run(ctx context.Context, listeners []net.Listener, nbd nbdService
 	back.Go(func() { n.fanout.Run(inner) })
 	back.Go(func() { n.strips.Run(inner) })
 	back.Go(func() { _ = n.scrub.Run(inner) })
+	back.Go(func() { n.reclaim(inner) })
 	back.Go(func() { n.weights.run(inner) })
 	back.Go(func() { n.awaitMembership(inner, ready) })
 

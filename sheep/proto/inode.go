@@ -131,6 +131,15 @@ func (h *InodeHeader) Snapshot() bool { return h.SnapTime != 0 }
 // Deleted reports whether the VDI was deleted: its name is gone.
 func (h *InodeHeader) Deleted() bool { return h.Name == "" }
 
+// ReclaimMark starts the unused bytes of a deleted inode whose objects are being released
+// in the background. C Sheepdog ignores it.
+const ReclaimMark = "ShgD"
+
+// Reclaiming reports whether the VDI was deleted, and still has objects to release.
+func (h *InodeHeader) Reclaiming() bool {
+	return h.Deleted() && string(h.Unused[:len(ReclaimMark)]) == ReclaimMark
+}
+
 // Hyper reports whether the VDI is a hyper volume.
 func (h *InodeHeader) Hyper() bool { return h.StorePolicy == StoreHyper }
 
@@ -156,5 +165,6 @@ func (h *InodeHeader) Summary() (sheep.VDI, error) {
 		Hyper:      h.Hyper(),
 		Snapshot:   h.Snapshot(),
 		Deleted:    h.Deleted(),
+		Reclaiming: h.Reclaiming(),
 	}, nil
 }

@@ -30,6 +30,7 @@ type builder struct {
 	at       stage       // how far child has come
 	stale    []sheep.VDI // snapshots that the table has as heads
 	used     []uint32    // first slots of the pages that copyMap found in use, if it ran
+	counted  bool        // copyMap has copied a count other than 0
 }
 
 // A stage says how far the inode of a child has come.
@@ -219,6 +220,7 @@ func (b *builder) copyMap(ctx context.Context) error {
 			if page.Owner(i) != 0 {
 				r = grefAt(grefs, i)
 				r.generation++
+				b.counted = b.counted || r.count != 0
 			}
 			putGref(grefs, i, r)
 		}
@@ -272,7 +274,7 @@ func (b *builder) eachReference(ctx context.Context, fn func(first uint32, grefs
 // finish clears the counts of child, because no VDI has copied its map yet. Then it
 // writes the header, which makes the name visible.
 func (b *builder) finish(ctx context.Context) error {
-	if b.base != nil {
+	if b.base != nil && (b.counted || b.retry) {
 		err := b.eachReference(ctx, func(first uint32, grefs []byte) error {
 			counted := false
 			for i := range len(grefs) / proto.GRefSize {

@@ -27,6 +27,9 @@ func (o *Operations) executeDelete(ctx context.Context, t Task, p deletePlan) (p
 	if d.nameless && errors.Is(err, sheep.ErrHalt) {
 		err = retryWhileHalted(ctx, d.run)
 	}
+	if v.Reclaiming = errors.Is(err, errUnfinished); v.Reclaiming {
+		err = nil
+	}
 	if err != nil {
 		err = fmt.Errorf("delete VDI %v of %q: %w", v.ID, p.Name, err)
 	}
@@ -34,11 +37,16 @@ func (o *Operations) executeDelete(ctx context.Context, t Task, p deletePlan) (p
 		return planResult{}, nil, err
 	}
 	v.Name, v.Deleted = "", true
-	changes := []Change{{VDI: v}}
 	if err != nil {
-		return planResult{}, changes, err // its remaining objects leak
+		return planResult{}, []Change{{VDI: v}}, err // its remaining objects leak
 	}
-	if o.dir.Defaults().Recycle && o.guard.cfg.AllKnown(ctx) == nil {
+	return o.endDeletion(ctx, v)
+}
+
+// endDeletion returns the outcome of a plan that has deleted or emptied v.
+func (o *Operations) endDeletion(ctx context.Context, v sheep.VDI) (planResult, []Change, error) {
+	changes := []Change{{VDI: v}}
+	if !v.Reclaiming && o.dir.Defaults().Recycle && o.guard.cfg.AllKnown(ctx) == nil {
 		recycled, err := o.recycle(ctx, v)
 		if err != nil {
 			return planResult{}, changes, err
@@ -92,7 +100,7 @@ func (o *Operations) checkLock(v sheep.VDI, requester string) error {
 // If v was the last of its family, it removes all inodes of the family.
 func (o *Operations) recycle(ctx context.Context, v sheep.VDI) ([]Change, error) {
 	family := descendants(o.dir, rootOf(o.dir, v).ID)
-	if slices.ContainsFunc(family, func(m sheep.VDI) bool { return !m.Deleted && m.ID != v.ID }) {
+	if slices.ContainsFunc(family, func(m sheep.VDI) bool { return (!m.Deleted || m.Reclaiming) && m.ID != v.ID }) {
 		return []Change{{VDI: v}}, nil
 	}
 	var changes []Change
@@ -113,11 +121,16 @@ type deletion struct {
 	vdi    sheep.VDI
 	family sheep.FamilyID // whose trash the objects go to, or 0
 
+	background bool   // the plan releases one batch of a large VDI
+	from       uint32 // index of the data object at which the batch begins
+	quota      int    // objects that the batch may still take
+
 	nameless bool // nobody can find the VDI any more
 }
 
 // run clears the name first, so that no client can open a half-deleted VDI. Then it
-// releases the objects and clears map and size. It may be repeated.
+// releases the objects and clears map and size. It may be repeated. It returns
+// errUnfinished if it leaves objects for another plan.
 func (d *deletion) run(ctx context.Context) error {
 	header, err := inode.ReadHeader(ctx, d.next, d.vdi)
 	if errors.Is(err, sheep.ErrNoObject) {
@@ -128,32 +141,43 @@ func (d *deletion) run(ctx context.Context) error {
 		return err
 	}
 	d.family = d.guard.familyOf(ctx, d.next, d.vdi)
+	marked := header.Reclaiming()
 	if !header.Deleted() {
+		if d.background {
+			return fmt.Errorf("%w: its inode has a name", sheep.ErrInvalid)
+		}
+		if marked, err = d.markIfLarge(ctx, header.Size); err != nil {
+			return err
+		}
 		d.keep(ctx, header)
 		if err := d.clear(ctx, inode.NameField, proto.LabelSize); err != nil {
 			return err
 		}
 	}
 	d.nameless = true
-	if err := d.removeVMState(ctx, header.VMStateSize); err != nil {
+	if marked && !d.background {
+		return errUnfinished
+	}
+	if err := d.empty(ctx, header); err != nil || !marked {
 		return err
 	}
+	return d.clear(ctx, inode.UnusedField, uint32(len(proto.ReclaimMark)))
+}
+
+// empty releases the objects of a nameless VDI, and clears its map and its size.
+func (d *deletion) empty(ctx context.Context, header proto.InodeHeader) (err error) {
 	if d.vdi.Hyper {
 		if err = d.removeTree(ctx); errors.Is(err, inode.ErrDamaged) {
 			d.guard.cfg.Log.Warn("the map of a hyper volume cannot be read, its objects leak", "vdi", d.vdi.ID, "err", err)
 			err = nil
 		}
 	} else {
-		err = inode.ReadMap(ctx, d.next, d.vdi, 0, proto.MaxMapEntries, func(page inode.MapPage) error {
-			for from := 0; from < page.Len(); from += chunkSlots {
-				if err := d.releaseSlots(ctx, page, from, min(from+chunkSlots, page.Len())); err != nil {
-					return err
-				}
-			}
-			return nil
-		})
+		err = inode.ReadMap(ctx, d.next, d.vdi, d.from, proto.MaxMapEntries, func(page inode.MapPage) error { return d.releasePage(ctx, page) })
 	}
 	if err != nil {
+		return err
+	}
+	if err := d.removeVMState(ctx, header.VMStateSize); err != nil {
 		return err
 	}
 	if err := d.clear(ctx, proto.MapOffset, sheep.InodeSize-proto.MapOffset); err != nil {
@@ -199,7 +223,7 @@ func (d *deletion) releaseSlots(ctx context.Context, page inode.MapPage, from, t
 	if err := writeRuns(ctx, d.next, d.vdi, grefOffset(first), grefs); err != nil {
 		return err
 	}
-	if err := parallel.Each(drops, removals, func(s drop) error { return d.release(ctx, s) }); err != nil {
+	if err := parallel.Each(drops, d.width(), func(s drop) error { return d.release(ctx, s) }); err != nil {
 		return err
 	}
 	clear(grefs)
@@ -252,7 +276,7 @@ func (d *deletion) removeTree(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := d.removeLeaf(ctx, root.Entries); err != nil {
+	if err := d.releaseLeaf(ctx, root.Entries); err != nil {
 		return err
 	}
 	end := root.Counter // of the numbers of nodes
@@ -266,7 +290,7 @@ func (d *deletion) removeTree(ctx context.Context) error {
 			continue
 		}
 		if err == nil {
-			err = d.removeLeaf(ctx, entries)
+			err = d.releaseLeaf(ctx, entries)
 		}
 		if err == nil {
 			err = d.next.Remove(ctx, trashed(d.vdi, child.ID, d.family))
@@ -299,8 +323,8 @@ func (d *deletion) removeStray(ctx context.Context, end uint32, known map[uint32
 	return nil
 }
 
-func (d *deletion) removeLeaf(ctx context.Context, entries []proto.BTreeEntry) error {
-	return parallel.Each(entries, removals, func(e proto.BTreeEntry) error {
+func (d *deletion) releaseEntries(ctx context.Context, entries []proto.BTreeEntry) error {
+	return parallel.Each(entries, d.width(), func(e proto.BTreeEntry) error {
 		if e.VDI != d.vdi.ID {
 			return nil
 		}

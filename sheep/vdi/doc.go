@@ -51,4 +51,7 @@
 // says that the release may have been counted already, and the object's ledger is
 // then computed anew from the maps of its family. A deletion that fails can be
 // repeated by deleting the VDI again.
+//
+// The deletion of a large VDI ends when the name is gone. Further plans release its
+// objects in the same steps (deletelarge.go).
 package vdi

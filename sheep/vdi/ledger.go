@@ -175,7 +175,7 @@ func addCounter(counters []byte, i, n uint32) {
 func (g *Guard) references(ctx context.Context, r inode.Reader, id sheep.ObjectID) ([]gref, error) {
 	var refs []gref
 	for _, v := range descendants(g.table, id.VDI()) {
-		if v.Deleted || v.Hyper {
+		if v.Deleted && !v.Reclaiming || v.Hyper {
 			continue
 		}
 		ref := v.Ref(sheep.InodeObject(v.ID))

@@ -122,7 +122,7 @@ func (p newPlan) check() error {
 
 // Delete deletes the VDI that Lookup finds, and releases its objects. It returns the
 // VDI's remaining entry in the table. It fails as Lookup does, and with
-// sheep.ErrVDILocked.
+// sheep.ErrVDILocked. A large VDI keeps its objects for Reclaim.
 func (o *Operations) Delete(ctx context.Context, name, tag string, snapID uint32) (sheep.VDI, error) {
 	if len(name) > maxName || len(tag) > proto.LabelSize {
 		return sheep.VDI{}, fmt.Errorf("%w: name %q", sheep.ErrInvalid, name)
@@ -178,6 +178,12 @@ func (o *Operations) execute(ctx context.Context, t Task) (planResult, []Change,
 			return planResult{}, nil, err
 		}
 		return o.executeDelete(ctx, t, plan)
+	case planReclaim:
+		plan, err := decodeReclaimPlan(t.Payload)
+		if err != nil {
+			return planResult{}, nil, err
+		}
+		return o.executeReclaim(ctx, t, plan)
 	case planAttr:
 		plan, err := decodeAttrPlan(t.Payload)
 		if err != nil {

@@ -14,10 +14,11 @@ import (
 
 // The kinds of plans. The cluster log stores these numbers: never renumber.
 const (
-	planNew    uint8 = 1
-	planDelete uint8 = 2
-	planAttr   uint8 = 3
-	planLookup uint8 = 4
+	planNew     uint8 = 1
+	planDelete  uint8 = 2
+	planAttr    uint8 = 3
+	planLookup  uint8 = 4
+	planReclaim uint8 = 5
 
 	planSnapshot uint8 = 40
 	planInsert   uint8 = 41 // with the payload of planSnapshot
@@ -113,7 +114,8 @@ func decodeAttrPlan(b []byte) (attrPlan, error) {
 }
 
 // A planResult is the result of every plan: the VDI, and what answers show of it. Of a
-// plan for an attribute VDI is the hash of the name.
+// plan for an attribute VDI is the hash of the name. Of planReclaim Attr is the index of the
+// data object at which the next batch begins, or 0 after the last one.
 //
 //	u8 version · u32 VDI, attribute · u8 copies, block size shift
 type planResult struct {

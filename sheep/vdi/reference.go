@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 
 	"sheepdog/sheep/inode"
+	"sheepdog/sheep/internal/parallel"
 	"sheepdog/sheep/proto"
 )
 
@@ -36,24 +37,24 @@ func putGref(b []byte, i int, g gref) {
 	binary.LittleEndian.PutUint32(b[i*proto.GRefSize+4:], g.count)
 }
 
-// runs calls fn for the runs of 4 KiB pieces of b that are not all zero. Writing only
-// these keeps an inode's file sparse.
+// runWidth is how many runs are written at a time. They share the journal's syncs.
+const runWidth = 64
+
+// runs calls fn concurrently for the runs of 4 KiB pieces of b that are not all zero.
+// Writing only these keeps an inode's file sparse. A run includes short gaps, which cost
+// less than another request.
 func runs(b []byte, fn func(from, to int) error) error {
-	const piece = 4096
-	start := -1
-	for i := 0; i < len(b); i += piece {
-		switch zero := inode.IsZero(b[i:min(i+piece, len(b))]); {
-		case !zero && start < 0:
-			start = i
-		case zero && start >= 0:
-			if err := fn(start, i); err != nil {
-				return err
-			}
-			start = -1
+	const piece, maxGap = 4 << 10, 12 << 10
+	type span struct{ from, to int }
+	var all []span
+	for from := 0; from < len(b); from += piece {
+		switch to, n := min(from+piece, len(b)), len(all); {
+		case inode.IsZero(b[from:to]):
+		case n > 0 && from-all[n-1].to <= maxGap:
+			all[n-1].to = to
+		default:
+			all = append(all, span{from, to})
 		}
 	}
-	if start < 0 {
-		return nil
-	}
-	return fn(start, len(b))
+	return parallel.Each(all, runWidth, func(s span) error { return fn(s.from, s.to) })
 }

@@ -3,6 +3,7 @@ package vdi
 import (
 	"context"
 	"errors"
+	"fmt"
 	"iter"
 
 	"sheepdog/sheep"
@@ -32,7 +33,10 @@ func NewSweep() *Sweep {
 // caller must discard the Sweep.
 func (s *Sweep) Add(ctx context.Context, r inode.Reader, v sheep.VDI) error {
 	s.known[v.ID] = v
-	if v.Deleted {
+	if v.Reclaiming && v.Hyper { // its tree lacks leaves, so the objects that it still has cannot be told
+		return fmt.Errorf("the deletion of VDI %v is under way: try again later", v.ID)
+	}
+	if v.Deleted && !v.Reclaiming {
 		return nil
 	}
 	if v.Hyper {
@@ -82,7 +86,7 @@ func (s *Sweep) Leaked(id sheep.ObjectID) bool {
 	case sheep.KindData, sheep.KindLedger:
 		return !s.maps[id.VDI()].has(id.Index())
 	case sheep.KindVMState:
-		return !known || v.Deleted
+		return !known || v.Deleted && !v.Reclaiming
 	case sheep.KindBTree:
 		return !known || v.Deleted || !v.Hyper
 	}

@@ -564,7 +564,7 @@ func (w *world) announce() {
 		}
 		w.table[id.VDI()] = sheep.VDI{
 			ID: id.VDI(), Name: h.Name, SnapID: h.SnapID, Parent: h.Parent, Policy: policy, BlockShift: h.BlockShift,
-			Hyper: h.StorePolicy != 0, Snapshot: h.SnapTime != 0, Deleted: h.Name == "",
+			Hyper: h.StorePolicy != 0, Snapshot: h.SnapTime != 0, Deleted: h.Name == "", Reclaiming: h.Reclaiming(),
 		}
 	}
 }

@@ -186,7 +186,7 @@ func (s *session) everyVDI(ctx context.Context) ([]sheep.VDI, error) {
 		if l.Err != nil {
 			return nil, unreadable(l.VDI, l.Err)
 		}
-		all = append(all, sheep.VDI{ID: l.VDI, Name: l.Header.Name, Hyper: l.Header.Hyper(), Deleted: l.Deleted && l.Header.Deleted()})
+		all = append(all, sheep.VDI{ID: l.VDI, Name: l.Header.Name, Hyper: l.Header.Hyper(), Deleted: l.Deleted && l.Header.Deleted(), Reclaiming: l.Header.Reclaiming()})
 	}
 	return all, nil
 }
@@ -203,7 +203,7 @@ type cachedMap struct {
 // cacheMap reads the map of v, if it has one.
 func (s *session) cacheMap(ctx context.Context, v sheep.VDI) cachedMap {
 	m := cachedMap{s: s, vdi: v}
-	if !v.Deleted && !v.Hyper {
+	if (!v.Deleted || v.Reclaiming) && !v.Hyper {
 		m.slots = make([]byte, proto.MaxMapEntries*proto.MapEntrySize)
 		m.err = s.Read(ctx, sheep.InodeObject(v.ID), m.slots, proto.MapOffset)
 	}

@@ -43,6 +43,8 @@ type deletion struct {
 	removed time.Time
 	until   time.Time // when the trash drops it at the latest
 	alive   bool      // no other VDI has reused its number
+
+	reclaiming bool // objects are still on their way to the trash
 }
 
 // openTrash lists the deleted VDIs of all nodes, the latest first. It warns of a VDI
@@ -125,8 +127,25 @@ func (t *trash) load(ctx context.Context, family sheep.FamilyID) ([]proto.TrashE
 	return all, nil
 }
 
-// open reads the header from the trash. It also compares the creation time with that
-// of the cluster's inode, because a new VDI may have reused the number.
+// awaitReclaimed waits until the deletions that wanted selects have moved all their objects
+// to the trash. Large VDIs do that in the background.
+func (s *session) awaitReclaimed(ctx context.Context, all []*deletion, wanted func(*deletion) bool) error {
+	for _, d := range all {
+		if !d.reclaiming || !wanted(d) {
+			continue
+		}
+		s.hint("Waiting for the objects of %s to reach the trash", d.header.Name)
+		for d.reclaiming {
+			if err := s.app.env.Pause(ctx, time.Second); err != nil {
+				return err
+			}
+			d.lookAtInode(ctx)
+		}
+	}
+	return nil
+}
+
+// open reads the header from the trash.
 func (d *deletion) open(ctx context.Context) error {
 	b := make([]byte, proto.InodeHeaderSize)
 	err := d.Read(ctx, sheep.Ref{ID: d.key.ID}, b, 0)
@@ -136,9 +155,16 @@ func (d *deletion) open(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	d.lookAtInode(ctx)
+	return nil
+}
+
+// lookAtInode reads the cluster's inode. It compares the creation times, because a new VDI
+// may have reused the number.
+func (d *deletion) lookAtInode(ctx context.Context) {
 	now, err := d.trash.s.Header(ctx, d.key.ID.VDI())
 	d.alive = err == nil && now.CreateTime == d.header.CreateTime
-	return nil
+	d.reclaiming = d.alive && now.Reclaiming()
 }
 
 // Read fills p from an object of the deleted VDI. It tries the copies in the trash, the

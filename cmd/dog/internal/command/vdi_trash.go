@@ -116,6 +116,11 @@ func vdiTrashPurge(ctx context.Context, s *session) error {
 
 // purgeAll empties the trashes of all nodes.
 func (s *session) purgeAll(ctx context.Context) error {
+	if _, all, err := s.openTrash(ctx); err == nil { // nodes that answer are purged in any case
+		if err := s.awaitReclaimed(ctx, all, func(*deletion) bool { return true }); err != nil {
+			return err
+		}
+	}
 	var failure error
 	for _, n := range s.nodes.Nodes {
 		entries, err := s.Trash(ctx, remote.Address(n), remote.Everything)
@@ -151,6 +156,9 @@ func (t *trash) purge(ctx context.Context, all []*deletion, purged func(*deletio
 		if purged(d) {
 			families[d.key.Family] = true
 		}
+	}
+	if err := t.s.awaitReclaimed(ctx, all, func(d *deletion) bool { return families[d.key.Family] }); err != nil {
+		return err
 	}
 	for _, d := range all {
 		if purged(d) || !families[d.key.Family] {
@@ -206,6 +214,9 @@ func vdiTrashRestore(ctx context.Context, s *session) error {
 		target = s.args[1]
 	}
 	if err := checkName(target); err != nil {
+		return err
+	}
+	if err := s.awaitReclaimed(ctx, all, func(other *deletion) bool { return other.key.Family == d.key.Family }); err != nil {
 		return err
 	}
 	ids, err := d.check(ctx)
