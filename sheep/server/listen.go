@@ -5,38 +5,27 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"strings"
 	"syscall"
 	"time"
+
+	"sheepdog/sheep/wire"
 )
 
-func splitAddr(addr string) (network, address string) {
+// Listen opens a listener at addr: host:port, or unix:path as wire.ListenUnix does.
+func Listen(ctx context.Context, addr string) (l net.Listener, err error) {
 	if path, ok := strings.CutPrefix(addr, "unix:"); ok {
-		return "unix", path
-	}
-	return "tcp", addr
-}
-
-// removeStale removes a socket on which nobody listens any more. A killed daemon leaves
-// one behind. Any other file at path is an error, and stays.
-func removeStale(ctx context.Context, path string) error {
-	info, err := os.Lstat(path)
-	if errors.Is(err, os.ErrNotExist) {
-		return nil
+		l, err = wire.ListenUnix(ctx, path)
+	} else {
+		cfg := net.ListenConfig{KeepAliveConfig: net.KeepAliveConfig{
+			Enable: true, Idle: 30 * time.Second, Interval: 10 * time.Second, Count: 6,
+		}}
+		l, err = cfg.Listen(ctx, "tcp", addr)
 	}
 	if err != nil {
-		return err
+		return nil, fmt.Errorf("listen on %s: %w", addr, err)
 	}
-	if info.Mode()&os.ModeSocket == 0 {
-		return fmt.Errorf("%s exists and is not a socket", path)
-	}
-	var d net.Dialer
-	if nc, err := d.DialContext(ctx, "unix", path); err == nil {
-		nc.Close()
-		return fmt.Errorf("%s is in use by another process", path)
-	}
-	return os.Remove(path)
+	return l, nil
 }
 
 // outOfFiles reports whether an error of Accept is temporary.

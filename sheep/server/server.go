@@ -142,25 +142,6 @@ func New(handler Handler, log *slog.Logger, cfg Config) *Server {
 	return s
 }
 
-// Listen opens a listener at addr: host:port, or unix:path. A socket that a
-// dead process left at path is replaced.
-func Listen(ctx context.Context, addr string) (net.Listener, error) {
-	network, address := splitAddr(addr)
-	if network == "unix" {
-		if err := removeStale(ctx, address); err != nil {
-			return nil, fmt.Errorf("listen on %s: %w", addr, err)
-		}
-	}
-	cfg := net.ListenConfig{KeepAliveConfig: net.KeepAliveConfig{
-		Enable: true, Idle: 30 * time.Second, Interval: 10 * time.Second, Count: 6,
-	}}
-	l, err := cfg.Listen(ctx, network, address)
-	if err != nil {
-		return nil, fmt.Errorf("listen on %s: %w", addr, err)
-	}
-	return l, nil
-}
-
 // Serve serves the listeners until ctx ends or one of them fails. It then closes the
 // listeners, stops reading, and answers the requests in flight. After Grace it cancels the
 // remaining requests, and soon cuts off clients that do not read their answers.

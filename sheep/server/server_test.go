@@ -8,8 +8,10 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"os"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -578,4 +580,17 @@ func TestListenReplacesTheSocketOfADeadProcessOnly(t *testing.T) {
 		t.Fatalf("a stale socket was not replaced: %v", err)
 	}
 	second.Close()
+}
+
+func TestTheSocketIsPrivateWhateverTheUmask(t *testing.T) {
+	defer syscall.Umask(syscall.Umask(0))
+	path := t.TempDir() + "/sock"
+	l, err := server.Listen(t.Context(), "unix:"+path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 {
+		t.Errorf("got %v, %v, want mode 0600", info, err)
+	}
 }
