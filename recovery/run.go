@@ -42,6 +42,7 @@ func (r *Recoverer) Run(ctx context.Context) error {
 	var other sync.WaitGroup
 	defer other.Wait()
 	other.Go(func() { r.resync(ctx) })
+	other.Go(func() { r.watchDisks(ctx) })
 	for {
 		view, changed := r.current()
 		var again <-chan time.Time
@@ -121,6 +122,9 @@ func (r *Recoverer) pass(ctx context.Context, view *cluster.View) (recheck time.
 	}
 	if known != nil {
 		return 0, known
+	}
+	if err := r.purgeBad(ctx, view); err != nil {
+		return 0, err
 	}
 	if err := r.declareComplete(ctx, view); err != nil {
 		return 0, err

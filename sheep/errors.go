@@ -103,3 +103,6 @@ func (e *NotOwnerError) Error() string {
 
 // Is reports whether target is ErrNotOwner.
 func (e *NotOwnerError) Is(target error) bool { return target == ErrNotOwner }
+
+// ErrUnchanged means that a disk is plugged or unplugged already.
+var ErrUnchanged = errors.New("nothing has changed")

@@ -59,7 +59,7 @@ func TestASheepThatCannotStart(t *testing.T) {
 			disk.SetCapacity(0)
 		}, "no space left on device"},
 		{"a pid file that cannot be", func(_ *testing.T, n *harness.Node) { n.Args = []string{"-P", "/no/such/pid"} }, "/no/such/pid"},
-		{"a disk directory that is another node's store", func(_ *testing.T, n *harness.Node) { n.Dir += "," + c.Nodes[0].Dir }, "is meta-store|not supported yet"},
+		{"a disk directory that is another node's store", func(_ *testing.T, n *harness.Node) { n.Dir += "," + c.Nodes[0].Dir }, "is meta-store"},
 		{"a driver that does not exist", func(_ *testing.T, n *harness.Node) { n.Args = []string{"-c", "foo"} }, "invalid cluster driver 'foo'"},
 		{"a bad port", func(_ *testing.T, n *harness.Node) { n.Args = []string{"-p", "1a"} }, "invalid port number '1a'"},
 		{"a bad zone", func(_ *testing.T, n *harness.Node) { n.Args = []string{"-z", "-1"} }, "invalid zone id '-1'"},

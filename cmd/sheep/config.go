@@ -41,6 +41,8 @@ type config struct {
 	access      auth.Policy // loadKeys sets its Keys
 
 	// The store and recovery.
+	disks       []string // directories for objects; none means that dir has them
+	diskErrors  int      // files with I/O errors that fail a disk; 0 means the default
 	noSync      bool
 	trash       time.Duration // how long deleted VDIs can be restored; negative means not at all
 	cache       node.CacheConfig

@@ -24,7 +24,8 @@ func help() string {
 		}
 		fmt.Fprintf(&b, "%s\n", o.about)
 	}
-	b.WriteString("\nMost options explain themselves when they come last and without their argument, e.g. 'sheep -c'.\n")
+	b.WriteString("\nPATH is DIR[,DISK...]. With disks, DIR keeps the journal and the records, and the disks keep the objects.\n")
+	b.WriteString("Most options explain themselves when they come last and without their argument, e.g. 'sheep -c'.\n")
 	return b.String()
 }
 

@@ -32,7 +32,7 @@ func runNode(ctx context.Context, cfg config, ready func()) error {
 		Driver:    func(makeRoom func() bool) (cluster.Driver, error) { return newDriver(cfg, makeRoom) },
 		HealDelay: healDelay(cfg),
 		Locks:     cfg.driver == driverGossip,
-		Store:     store.Config{NoSync: cfg.noSync, Trash: cfg.trash, SegmentSize: cfg.journalSize / journal.DefaultSegments},
+		Store:     storeConfig(cfg),
 		Recovery:  cfg.recovery,
 		Scrub:     cfg.scrub,
 		NBD:       cfg.nbd,
@@ -43,6 +43,13 @@ func runNode(ctx context.Context, cfg config, ready func()) error {
 		Log:       cfg.log,
 		LogLevel:  logLevel{cfg.threshold},
 	}, ready)
+}
+
+func storeConfig(cfg config) store.Config {
+	return store.Config{
+		Disks: cfg.disks, DiskErrors: cfg.diskErrors, NoSync: cfg.noSync, Trash: cfg.trash,
+		SegmentSize: cfg.journalSize / journal.DefaultSegments,
+	}
 }
 
 // maxActivated bounds LISTEN_FDS.

@@ -45,6 +45,7 @@ func options() []option {
 		{name: "insecure", about: "run without a key: anybody who reaches this node may do anything", toggle: func(p *parser) error { p.cfg.insecure = true; return nil }},
 		{letter: "i", name: "ioaddr", about: "second address for object traffic: host=H[,port=P] (default: none)", detail: ioAddrHelp, set: (*parser).setIOAddr},
 		{letter: "j", name: "journal", about: "the write journal, as C has it: size=S[,dir=D][,skip]", detail: journalHelp, set: (*parser).setJournal},
+		{name: "disk-errors", about: "give up one of several disks after errors in so many files within an hour (default: 8)", set: (*parser).setDiskErrors},
 		{name: "journal-size", about: "size of the write journal, e.g. 256M (minimum: 4M)", set: (*parser).setJournalSize},
 		{letter: "l", name: "log", about: "the log: level=,dir=,format=,dst= (default level: info)", detail: logHelp(), set: (*parser).setLog},
 		{name: "metrics", about: "serve a status page and Prometheus metrics at ADDRESS:PORT", detail: metricsHelp, set: (*parser).setMetrics},

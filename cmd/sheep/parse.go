@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -136,14 +137,30 @@ func (p *parser) setPath(arg string) error {
 	if len(dirs) == 0 {
 		return refuse("cannot create the directory %s (%s)", arg, reason(syscall.ENOENT))
 	}
-	if len(dirs) > 1 {
-		return notYet("several disks (" + arg + ")")
+	for i, dir := range dirs {
+		path, err := p.absolute(dir)
+		switch {
+		case err != nil:
+			return refuse("cannot create the directory %s (%s)", dir, reason(err))
+		case i == 0:
+			p.cfg.dir = path
+		case path == p.cfg.dir:
+			return refuse("%s is meta-store, abort", path)
+		case slices.Contains(p.cfg.disks, path):
+			p.warn("duplicate path " + path)
+		default:
+			p.cfg.disks = append(p.cfg.disks, path)
+		}
 	}
-	path, err := p.absolute(dirs[0])
-	if err != nil {
-		return refuse("cannot create the directory %s (%s)", dirs[0], reason(err))
+	return nil
+}
+
+func (p *parser) setDiskErrors(arg string) error {
+	n, ok := parseNumber(arg, 1, 10000)
+	if !ok {
+		return refuse("Invalid number of disk errors '%s': must be an integer between 1 and 10000", arg)
 	}
-	p.cfg.dir = path
+	p.cfg.diskErrors = int(n)
 	return nil
 }
 

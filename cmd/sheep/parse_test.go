@@ -149,6 +149,10 @@ func TestParse(t *testing.T) {
 		{"half a throttle", []string{"-R", "max=50"}, func(c *config) {
 			c.notices = notices("--recovery has no effect: a throttle needs a maximum and an interval above zero")
 		}},
+		{"several disks", []string{"--disk-errors=3", "/s,/d1/,/d2,/d1"}, func(c *config) {
+			c.dir, c.logs.dir, c.disks, c.diskErrors = "/s", "/s", []string{"/d1", "/d2"}, 3
+			c.notices = []notice{{slog.LevelWarn, "duplicate path /d1"}}
+		}},
 		{"the size of the journal", []string{"--journal-size", "256M"}, func(c *config) { c.journalSize = 256 << 20 }},
 		{"the first recovery", []string{"-W"}, func(c *config) {
 			c.notices = notices("--wildcard-recovery has no effect: recovery always searches all nodes")
@@ -281,7 +285,8 @@ func TestParseRefuses(t *testing.T) {
 	}
 	bad("-c", "Name exactly one Accord server, as accord:HOST or accord:HOST:PORT", "accord", "accord:", "accord:a,b", "accord:a:0")
 	bad("-c", "You must specify zookeeper servers.", "zookeeper", "zookeeper:", "zookeeper:/p", "zookeeper:,timeout=5000")
-	bad("", "several disks (%s): not supported yet", "/srv/s1,/srv/d1", "/srv/s1,/srv/d1,/srv/d2")
+	bad("", "/srv/s1 is meta-store, abort", "/srv/s1,/srv/s1", "/srv/s1,/srv/d1,/srv/s1/")
+	bad("--disk-errors", "Invalid number of disk errors '%s': must be an integer between 1 and 10000", "0", "x", "10001")
 	for _, seed := range []string{"h:0", "h:x", "a b", "0.0.0.0", "/tmp/x", ":7900"} {
 		bad("-c", "Invalid seed '"+seed+"': must be ADDRESS or ADDRESS:PORT", "gossip:"+seed)
 	}

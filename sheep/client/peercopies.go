@@ -31,18 +31,15 @@ func (p *Peers) Room(ctx context.Context, to Peer) (report.Space, error) {
 	return space, nil
 }
 
-// Capacity returns the bytes that the peer has for objects, used and free. The peer looks
-// at every file, so the call is slow.
-func (p *Peers) Capacity(ctx context.Context, to Peer) (sum uint64, err error) {
-	data, err := p.admin(ctx, to, proto.OpMDInfo, [32]byte{}, make([]byte, proto.DiskTableSize))
+// Disks returns the disks of the peer. The peer looks at every file, so the call is slow.
+func (p *Peers) Disks(ctx context.Context, to Peer) (report.Disks, error) {
+	disks, err := report.Get[report.Disks](0, func(body [32]byte, into []byte) ([]byte, error) {
+		return p.admin(ctx, to, proto.OpGetReport, body, into)
+	})
 	if err != nil {
-		return 0, fmt.Errorf("disks of %v: %w", to.Node, err)
+		return nil, fmt.Errorf("disks of %v: %w", to.Node, err)
 	}
-	disks, err := proto.DecodeDiskTable(data)
-	for _, d := range disks {
-		sum += d.Used + d.Free
-	}
-	return sum, err
+	return disks, nil
 }
 
 // Missing returns the ids for which the peer has no file. It says nothing about the state

@@ -123,6 +123,9 @@ func (s *state) join(e Entry, fx *effects) {
 		fx.refused = append(fx.refused, refusal{e.Member, err})
 		return
 	}
+	if h.epoch == 0 {
+		h.node.Space = s.nearWeight(h.node.Space)
+	}
 	m := &member{inc: e.Member, node: h.node, fixed: h.fixed, joined: e.Index, level: h.level}
 	s.members = append(s.members, m)
 	s.healing.joined(m.node)

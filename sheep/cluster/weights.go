@@ -16,6 +16,18 @@ type Weight struct {
 	Space uint64 // bytes, not 0
 }
 
+// nearWeight returns the space of the oldest member that is within 1/20 of a new store's space,
+// or else that space. Equal disks never measure quite the same: on a shared file system each
+// store finds the journals of the earlier ones. The ring spreads objects less evenly than that.
+func (s *state) nearWeight(space uint64) uint64 {
+	for _, m := range s.members {
+		if other := m.node.Space; max(space, other)-min(space, other) <= other/20 {
+			return other
+		}
+	}
+	return space
+}
+
 // weighMsg changes the space of nodes in one step.
 type weighMsg struct{ weights []Weight }
 

@@ -102,6 +102,17 @@ func (t *Tracker) MarkBad(id sheep.ObjectID) {
 	t.wake()
 }
 
+// MarkLost is MarkBad for the many copies of a failed disk. It calls no hook.
+func (t *Tracker) MarkLost(ids []sheep.ObjectID) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.leaveFastPaths()
+	for _, id := range ids {
+		t.table.MarkBad(id)
+	}
+	t.wake()
+}
+
 // MarkUnverified records that a write may have reached the copy of id in part, or only
 // other copies. Requests then wait until recovery has compared the copies.
 func (t *Tracker) MarkUnverified(id sheep.ObjectID) {

@@ -145,6 +145,7 @@ type answer struct {
 	healing  report.Healing
 	cache    report.Cache
 	access   report.Access
+	disks    report.Disks
 	err      error
 }
 
@@ -168,6 +169,7 @@ func (r *Report) nodes(ctx context.Context, c *remote.Cluster, nodes []sheep.Nod
 			a.full, a.space = room.Full(), listing.SpaceOf(room.Size, room.Free)
 		}
 		a.access, _ = remote.Report[report.Access](ctx, c, remote.Address(n))
+		a.disks, _ = remote.Report[report.Disks](ctx, c, remote.Address(n))
 		a.scrub, _ = remote.Report[report.Scrub](ctx, c, remote.Address(n))
 		a.damage, _ = remote.Report[report.Damage](ctx, c, remote.Address(n))
 		a.cache, _ = remote.Report[report.Cache](ctx, c, remote.Address(n))
@@ -178,6 +180,7 @@ func (r *Report) nodes(ctx context.Context, c *remote.Cluster, nodes []sheep.Nod
 	for a := range remote.Ordered(slices.Values(nodes), askWidth, ask) {
 		all = append(all, a)
 		r.node(a)
+		r.disks(a.node, a.disks)
 		r.cache(a.node, a.cache)
 		d.add(a.damage)
 	}

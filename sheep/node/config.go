@@ -43,7 +43,7 @@ type Config struct {
 	HealDelay time.Duration // how long a new cluster waits for the copies of an absent node
 	Locks     bool          // a new cluster locks its disks by default
 
-	Store    store.Config // Run sets its Log
+	Store    store.Config // Run sets its Log and Gateway
 	Recovery recovery.Throttle
 	Scrub    scrub.Config
 	NBD      NBDConfig
@@ -82,7 +82,7 @@ type Parts struct {
 }
 
 func (c Config) withDefaults() Config {
-	c.Store.Log = c.Log
+	c.Store.Log, c.Store.Gateway = c.Log, c.Gateway
 	c.MaxFiles = cmp.Or(c.MaxFiles, 1024)
 	if c.Listen == nil {
 		c.Listen = server.Listen

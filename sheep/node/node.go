@@ -244,7 +244,7 @@ func (n *node) build() error {
 		Owner:  func(from sheep.Incarnation) server.Owner { return n.gateway.Owned(from) },
 		Settle: n.gateway.Settle, ControlCache: n.controlCache, PeerEpoch: n.peerEpoch, Limiter: n.limiter, Metrics: n.metrics,
 		Reports: n.reports(), Recreate: n.recreate, Trash: trashView{n.store, n.strips}, Reweight: n.weights.measure,
-		Hello: hello, Dir: n.cfg.Dir, Locks: n.cfg.Locks, FixedVNodes: n.cfg.VNodes != 0, Kill: func() { n.stop(sheep.ErrKilled) },
+		Hello: hello, Disks: n.store, Locks: n.cfg.Locks, FixedVNodes: n.cfg.VNodes != 0, Kill: func() { n.stop(sheep.ErrKilled) },
 		Keys: n.cfg.Access.Keys, Level: n.cfg.LogLevel, Log: n.log,
 	})
 	n.scrub = n.newScrub(d)

@@ -22,6 +22,7 @@ func (n *node) reports() report.Table {
 	report.Add(t, n.inFlight)
 	report.Add(t, n.load)
 	report.Add(t, n.cacheReport)
+	report.Add(t, n.diskUsage)
 	report.Add(t, whileServing(n, n.healing))
 	report.Add(t, whileServing(n, n.waiting))
 	report.Add(t, whileServing(n, n.damage))
@@ -148,6 +149,10 @@ func (n *node) space(context.Context, sheep.VDIID) (report.Space, error) {
 	}
 	r, err := n.store.Capacity()
 	return report.Space{Size: r.Size, Free: r.Free, NearFull: r.NearFull, Reserve: r.Reserve}, err
+}
+
+func (n *node) diskUsage(context.Context, sheep.VDIID) (report.Disks, error) {
+	return n.store.Usage(), nil
 }
 
 func (n *node) scrubState(context.Context, sheep.VDIID) (report.Scrub, error) {

@@ -9,6 +9,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/report"
 )
 
 // One disk may fill up while others are nearly empty: placement is random, and other
@@ -179,11 +180,19 @@ func (w *weights) measure(ctx context.Context) error {
 	return w.n.cluster.Weigh(ctx, all)
 }
 
-// capacity returns the bytes that a member has for objects, used and free.
-func (w *weights) capacity(ctx context.Context, m cluster.Member) (uint64, error) {
+// capacity returns the bytes that a member's active disks would have free without its store.
+// A new node measures the same.
+func (w *weights) capacity(ctx context.Context, m cluster.Member) (sum uint64, err error) {
+	var disks report.Disks
 	if m.Incarnation == w.n.cluster.Incarnation() {
-		total, _ := w.n.store.Space()
-		return total, nil
+		disks = w.n.store.Usage()
+	} else {
+		disks, err = w.peers.Disks(ctx, client.Peer{Node: m.Node, Incarnation: m.Incarnation})
 	}
-	return w.peers.Capacity(ctx, client.Peer{Node: m.Node, Incarnation: m.Incarnation})
+	for _, d := range disks {
+		if d.State == report.DiskActive {
+			sum += d.Weight()
+		}
+	}
+	return sum, err
 }

@@ -122,6 +122,17 @@ func (c *Cluster) Disks(ctx context.Context, addr string) ([]proto.Disk, error) 
 	return proto.DecodeDiskTable(data)
 }
 
+// reasonRoom is how many bytes a daemon gets to say why it refuses a change of its disks.
+const reasonRoom = 1024
+
+// ChangeDisks sends proto.OpMDPlug or proto.OpMDUnplug to the entry. paths are separated by
+// commas. After a refusal it returns the daemon's reason; C's daemons give none.
+func (c *Cluster) ChangeDisks(ctx context.Context, op proto.Opcode, paths string) (reason string, err error) {
+	padded := append([]byte(paths), make([]byte, reasonRoom)...) // the answer is at most as long
+	_, data, err := c.Do(ctx, Request{Op: op, Flags: proto.FlagPiggyback, Data: padded, Into: make([]byte, len(padded))})
+	return proto.Text(data), err
+}
+
 // AcceptLoss makes the daemon at addr recreate an unreadable object as a copy of from,
 // or with zeroes if from is 0. The result is ResultNotOwner if another gateway owns
 // the VDI.

@@ -68,6 +68,9 @@ type Disk struct {
 	Overhead uint64    `json:"overhead"`          // journal and spare files
 }
 
+// Weight returns the bytes that would be free without the store.
+func (d Disk) Weight() uint64 { return d.Used + d.Free + d.Overhead }
+
 // A DiskState says what a node does with a disk.
 type DiskState string
 

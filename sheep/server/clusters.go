@@ -12,7 +12,7 @@ import (
 )
 
 // storeNames is the answer to GET_STORE_LIST: the layouts that a format accepts.
-const storeNames = "plain \x00"
+const storeNames = "tree plain \x00"
 
 // defaultCopies applies to a format that gives no number of copies.
 const defaultCopies = 3
@@ -31,7 +31,7 @@ func (d *Daemon) makeFS(r *Request) {
 
 // settings validates the parameters of a format and fills in defaults.
 func settings(b proto.ClusterBody, store string) (cluster.Settings, error) {
-	if store != "plain" {
+	if store != "plain" && store != "tree" {
 		return cluster.Settings{}, fmt.Errorf("store %q: %w", store, proto.ErrNoStore)
 	}
 	if b.Flags&proto.ClusterDiskMode != 0 {

@@ -32,6 +32,7 @@ type Parts struct {
 	Attributes Attributes
 	Cluster    *cluster.Cluster
 	Store      Store
+	Disks      Disks
 	Replica    Replica
 	Copies     Copies
 	Changes    Changes
@@ -63,7 +64,6 @@ type Parts struct {
 	Settle func(ctx context.Context, vdi sheep.VDIID) error
 
 	Hello       proto.Hello // identifies this node to peers; the Daemon fills in Ctime
-	Dir         string      // of the store, shown to operators
 	Locks       bool        // new clusters lock disks, even if the format does not ask for it
 	FixedVNodes bool        // the operator gave this node's number of vnodes
 	Kill        func()      // begins the end of this daemon

@@ -354,7 +354,7 @@ func TestOperationsAreHandedOnAsTheyCame(t *testing.T) {
 		{"add nothing", proto.OpNotifyVDIAdd, [32]byte{}, nil, proto.ResultInvalid, ""},
 		{"alter a VDI", proto.OpAlterVDICopy, state.Body(), nil, proto.ResultNotSupported, ""},
 		{"alter the cluster to an erasure code", proto.OpAlterClusterCopy, proto.ClusterBody{Copies: 2, CopyPolicy: 0x21}.Body(), nil, proto.ResultInvalid, ""},
-		{"format another store", proto.OpMakeFS, [32]byte{}, []byte("tree\x00"), proto.ResultNoStore, ""},
+		{"format another store", proto.OpMakeFS, [32]byte{}, []byte("farm\x00"), proto.ResultNoStore, ""},
 		{"format with small blocks", proto.OpMakeFS, proto.ClusterBody{BlockShift: 19}.Body(), []byte("plain"), proto.ResultInvalid, ""},
 		{"force recovery while running", proto.OpForceRecover, [32]byte{}, nil, proto.ResultForceRecover, ""},
 		{"no vnodes", proto.OpSetVNodes, [32]byte{}, []byte{0, 0, 0, 0}, proto.ResultInvalid, ""},
@@ -415,7 +415,7 @@ func TestQueriesOfTheNodeAreEncoded(t *testing.T) {
 	if got := proto.DecodeNodeReply(resp.Body); got.Size != 1000 || got.Free != 400 {
 		t.Errorf("sizes %+v", got)
 	}
-	if _, data = query(proto.OpGetStoreList, 512, none, proto.ResultSuccess); string(data) != "plain \x00" {
+	if _, data = query(proto.OpGetStoreList, 512, none, proto.ResultSuccess); string(data) != "tree plain \x00" {
 		t.Errorf("stores %q", data)
 	}
 	resp, _ = query(proto.OpGetClusterDefault, 0, none, proto.ResultSuccess)

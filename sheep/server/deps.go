@@ -9,6 +9,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/replica"
+	"sheepdog/sheep/report"
 	"sheepdog/sheep/vdi"
 )
 
@@ -111,6 +112,14 @@ type Store interface {
 	IDs(from sheep.ObjectID) ([]sheep.ObjectID, error) // ascending, from from on
 	Space() (total, free uint64)
 	Epoch(e sheep.Epoch) ([]sheep.Node, time.Time, error)
+}
+
+// Disks are the directories in which the node keeps objects. store.Store has the contract.
+type Disks interface {
+	Usage() report.Disks
+	Plug(paths []string) error
+	Unplug(paths []string) error
+	Moving() (done, total uint64, moving bool)
 }
 
 // A Recovery fetches the copies that this node is missing.

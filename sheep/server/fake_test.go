@@ -49,7 +49,7 @@ func (w *world) daemon() *server.Daemon {
 		Owner:  func(from sheep.Incarnation) server.Owner { return fakeOwner{w, from} },
 		Settle: func(_ context.Context, vdi sheep.VDIID) error { return w.note("settle %v", vdi) },
 		Hello:  proto.Hello{Version: proto.PeerVersion, Incarnation: 9, Node: self},
-		Dir:    "/var/lib/sheepdog",
+		Disks:  oneDisk{},
 		Kill:   func() {},
 		Level:  &level{n: 6},
 		Log:    slog.New(slog.DiscardHandler),
@@ -314,3 +314,12 @@ func (w *world) start(t testing.TB) string {
 	t.Helper()
 	return startServer(t, w.daemon(), server.Config{})
 }
+
+type oneDisk struct{}
+
+func (oneDisk) Usage() report.Disks {
+	return report.Disks{{Path: "/var/lib/sheepdog/obj", Used: 600, Free: 400}}
+}
+func (oneDisk) Plug([]string) error                       { return sheep.ErrUnchanged }
+func (oneDisk) Unplug([]string) error                     { return sheep.ErrUnchanged }
+func (oneDisk) Moving() (done, total uint64, moving bool) { return 0, 0, false }

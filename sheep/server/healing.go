@@ -82,5 +82,8 @@ func (d *Daemon) statRecovery(r *Request) {
 	if p.Running {
 		s.Phase = proto.RecoveryRunning
 	}
+	if done, total, moving := d.Disks.Moving(); moving && !s.Active { // scripts wait for this after a plug
+		s = proto.RecoveryState{Active: true, Phase: proto.RecoveryRunning, Finished: done, Total: total}
+	}
 	d.record(r, proto.RecoveryStateSize, s.Append)
 }

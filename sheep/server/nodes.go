@@ -3,7 +3,6 @@ package server
 import (
 	"encoding/binary"
 	"errors"
-	"path/filepath"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
@@ -104,20 +103,6 @@ func (d *Daemon) getEpoch(r *Request) {
 		return
 	}
 	r.Reply(proto.Response{}, b)
-}
-
-// mdInfo serves MD_INFO: one disk.
-func (d *Daemon) mdInfo(r *Request) {
-	if r.Header.Room() != proto.DiskTableSize {
-		invalid(d, r)
-		return
-	}
-	var disks []proto.Disk
-	if d.stores() {
-		total, free := d.Store.Space()
-		disks = []proto.Disk{{Free: free, Used: total - free, Path: filepath.Join(d.Dir, "obj")}}
-	}
-	r.Reply(proto.Response{}, proto.AppendDiskTable(r.ReplyBuffer(proto.DiskTableSize)[:0], disks))
 }
 
 // setVNodes serves SET_VNODES. dog sends eight bytes of which four count.

@@ -52,7 +52,7 @@ func (d *Disks) adoptDisk(name string) error {
 		return err
 	}
 	d.loadTrash(k)
-	return d.enrol(k)
+	return cmp.Or(d.weigh(k), d.enrol(k))
 }
 
 // usedBefore reports whether either implementation has prepared k for objects.
@@ -60,7 +60,7 @@ func (k *disk) usedBefore() (bool, error) { return k.fs.Exists(path.Join(k.root,
 
 // checkHomeOfC returns an error if C Sheepdog has kept the objects on other disks.
 func (d *Disks) checkHomeOfC(home *disk) error {
-	if used, err := home.usedBefore(); used || err != nil || d.cfg.Gateway || d.checkEmpty(home) != nil {
+	if used, err := home.usedBefore(); used || err != nil || d.cfg.Gateway || home.checkEmpty() != nil {
 		return err
 	}
 	return errors.New("the store comes from C Sheepdog, which has kept its objects on other disks: name them as in DIR,DISK1,DISK2")
@@ -78,7 +78,7 @@ func (d *Disks) dropDiskList() error {
 		if err != nil {
 			continue
 		}
-		err = d.checkEmpty(k)
+		err = k.checkEmpty()
 		k.close()
 		if err != nil {
 			return fmt.Errorf("disk %s has objects and is not on the command line: name it if C Sheepdog has used it last, or else empty it", name)

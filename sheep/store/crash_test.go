@@ -2,6 +2,7 @@ package store_test
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -370,22 +371,22 @@ func TestWhatWasAnsweredLivesThroughACrash(t *testing.T) {
 	for round := range 2 {
 		seed := rand.Uint64()
 		t.Run(fmt.Sprintf("seed %#x", seed), func(t *testing.T) {
-			crashes(t, rand.New(rand.NewPCG(seed, uint64(round))))
+			crashes(t, rand.New(rand.NewPCG(seed, uint64(round))), round == 1)
 		})
 	}
 }
 
 // crashes runs workers, keeps the disk as it would be after crashes at random
-// moments, and looks at all of them.
-func crashes(t *testing.T, rng *rand.Rand) {
-	disk := vfstest.NewMemory(1 << 40)
+// moments, and looks at all of them. With plugging, disks come and go meanwhile.
+func crashes(t *testing.T, rng *rand.Rand, plugging bool) {
+	disk := vfstest.NewMemory(1 << 32)
 	m := newModel()
 	var moments []moment
 	var over bool
 	hook := func(op vfstest.Op, name string) error {
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		if !over && rng.IntN(250) == 0 && len(moments) < 25 {
+		if !over && op != vfstest.OpList && rng.IntN(250) == 0 && len(moments) < 25 {
 			moments = append(moments, moment{disk.Crash(pick(rng)), m.snapshot(), m.trash, maps.Clone(m.strips)})
 		}
 		return nil
@@ -393,6 +394,7 @@ func crashes(t *testing.T, rng *rand.Rand) {
 	cfg := small
 	cfg.Handles = 8
 	cfg.FS = vfstest.Hooked(disk, hook)
+	cfg.OpenDisk = vfstest.Subdisks(cfg.FS)
 	s := openStore(t, "", cfg)
 	var epoch atomic.Uint32
 	epoch.Store(2)
@@ -406,6 +408,14 @@ func crashes(t *testing.T, rng *rand.Rand) {
 		} else {
 			wg.Go(func() { w.runStrips(200) })
 		}
+	}
+	working, done := context.WithCancel(t.Context())
+	go func() { wg.Wait(); done() }()
+	for i, old := 0, "obj"; plugging && working.Err() == nil; i++ {
+		next := fmt.Sprint("/d", i%3)
+		must(t, errors.Join(s.Plug([]string{next}), s.Unplug([]string{old})))
+		awaitMoves(s)
+		old = next
 	}
 	wg.Wait()
 	m.mu.Lock()
@@ -471,6 +481,7 @@ func revive(t *testing.T, rng *rand.Rand, mo moment) {
 		}
 		return nil
 	})
+	cfg.OpenDisk = vfstest.Subdisks(cfg.FS)
 	s := openStore(t, "", cfg)
 	mu.Lock()
 	opened = true
@@ -482,7 +493,7 @@ func revive(t *testing.T, rng *rand.Rand, mo moment) {
 		t.Fatal(err)
 	}
 	for i, disk := range disks {
-		cfg.FS = disk
+		cfg.FS, cfg.OpenDisk = disk, vfstest.Subdisks(disk)
 		s := openStore(t, "", cfg)
 		want := mo.want
 		if i == 0 { // it was closed clean, so it has no intents

@@ -80,8 +80,7 @@ func (d *Disks) weigh(k *disk) error {
 	le := binary.LittleEndian
 	b, err := k.fs.DirAttr(k.root, weightAttr)
 	if err == nil && len(b) != 8 {
-		u := d.usage(k)
-		b = le.AppendUint64(nil, u.Used+u.Free+u.Overhead)
+		b = le.AppendUint64(nil, d.usage(k).Weight())
 		err = k.spares.retryIfFull(func() error { return k.fs.SetDirAttr(k.root, weightAttr, b) })
 	}
 	if err != nil {

@@ -17,13 +17,13 @@ import (
 // maxDisks is how many disks the answer to MD_INFO can describe.
 const maxDisks = 64
 
-// ErrUnchanged means that a disk is plugged or unplugged already.
-var ErrUnchanged = errors.New("nothing has changed")
-
 // Plug durably adds the directories at the absolute paths as disks. Objects then move to
 // them in the background. A directory must hold no objects, unless it is a failed disk of
 // this store. A draining disk becomes active again. If Plug refuses one path, it adds none.
 func (s *Store) Plug(paths []string) error {
+	if s.cfg.Gateway {
+		return errors.New("this node is a gateway (-g), and stores nothing")
+	}
 	s.changing.Lock()
 	defer s.changing.Unlock()
 	if err := s.releaseFailed(); err != nil {
@@ -97,7 +97,7 @@ func (d *Disks) candidate(name string, others []*disk) (*disk, error) {
 	case !filepath.IsAbs(name):
 		return nil, errors.New("the path is not absolute")
 	case k != nil && k.active():
-		return nil, fmt.Errorf("it is plugged already: %w", ErrUnchanged)
+		return nil, fmt.Errorf("it is plugged already: %w", sheep.ErrUnchanged)
 	case k != nil && k.works():
 		return k, nil
 	case k == nil && len(d.members())+len(others) >= maxDisks:
@@ -128,7 +128,7 @@ func (d *Disks) vet(k *disk) error {
 	_, err := d.recognise(k)
 	returns := err == nil
 	if sheep.IsAny(err, errNoMarker, errDiskIsOlder) {
-		err = cmp.Or(d.checkEmpty(k), k.checkNotPrivate())
+		err = cmp.Or(k.checkEmpty(), k.checkNotPrivate())
 	}
 	if err == nil {
 		err = d.setUp(k)
@@ -137,13 +137,13 @@ func (d *Disks) vet(k *disk) error {
 	case err != nil:
 		return err
 	case returns: // most stale files go here, while requests go on
-		return cmp.Or(d.weigh(k), d.reconcile(k, false, 0))
+		err = d.reconcile(k, false, 0)
 	}
-	return cmp.Or(emptyDir(k.fs, k.private(trashDir)), d.enrol(k))
+	return cmp.Or(err, d.weigh(k))
 }
 
 // checkEmpty returns an error if k has objects, in either layout.
-func (d *Disks) checkEmpty(k *disk) error {
+func (k *disk) checkEmpty() error {
 	for _, dir := range append(k.objectDirs(true), k.root) {
 		names, err := k.fs.List(dir)
 		if err != nil && !isMissing(err) {
@@ -168,13 +168,10 @@ func (k *disk) checkNotPrivate() error {
 	return nil
 }
 
-// enrol durably gives a new disk its weight and its marker.
+// enrol durably gives a new disk its marker.
 func (d *Disks) enrol(k *disk) error {
 	if d.list.ID == 0 {
 		d.list.ID = newListID()
-	}
-	if err := d.weigh(k); err != nil {
-		return err
 	}
 	if err := k.spares.retryIfFull(func() error { return k.advance(d.list.ID, os.O_CREATE|os.O_TRUNC) }); err != nil {
 		return err
@@ -186,7 +183,7 @@ func (d *Disks) enrol(k *disk) error {
 func (d *Disks) join(disks []*disk, latest sheep.Epoch) error {
 	fresh := slices.DeleteFunc(slices.Clone(disks), func(k *disk) bool { return slices.Contains(d.members(), k) })
 	for _, k := range fresh {
-		if err := d.reconcile(k, false, 0); err != nil {
+		if err := d.finishVetting(k); err != nil {
 			return fmt.Errorf("disk %s: %w", k.path, err)
 		}
 	}
@@ -212,11 +209,19 @@ func (d *Disks) join(disks []*disk, latest sheep.Epoch) error {
 	return d.orFail(d.saveDiskList())
 }
 
+// finishVetting marks a new disk, or removes the last stale files of one that returns.
+func (d *Disks) finishVetting(k *disk) error {
+	if d.member(k.number) != d.gone {
+		return d.reconcile(k, false, 0)
+	}
+	return cmp.Or(emptyDir(k.fs, k.private(trashDir)), d.enrol(k))
+}
+
 // completeCatalog prepares a store with only its home disk for further ones.
 func (d *Disks) completeCatalog(latest sheep.Epoch) error {
 	home := d.members()[0]
 	ids, err := d.ids(0)
-	if err := cmp.Or(err, d.enrol(home), d.removeFiles(namesFile)); err != nil {
+	if err := cmp.Or(err, d.weigh(home), d.enrol(home), d.removeFiles(namesFile)); err != nil {
 		return fmt.Errorf("disk %s: %w", home.path, err)
 	}
 	entries := make(map[sheep.ObjectID]catalog.Entry, len(ids))

@@ -162,12 +162,16 @@ func (d *Disks) checkSameFile(id sheep.ObjectID) error {
 		return err
 	}
 	defer d.unlockObject(o)
+	return d.checkSameFileLocked(o)
+}
+
+func (d *Disks) checkSameFileLocked(o *object) error {
 	if o.file == nil {
 		return nil
 	}
-	named, _, err := d.openNamed(id)
+	named, _, err := d.openNamed(o.id)
 	if err != nil {
-		return failure("open", id, err)
+		return failure("open", o.id, err)
 	}
 	defer named.Close()
 	want, err1 := o.file.Inode()
@@ -176,7 +180,7 @@ func (d *Disks) checkSameFile(id sheep.ObjectID) error {
 		err = errors.New("somebody has replaced its file")
 	}
 	if err != nil {
-		return failure("look at", id, err)
+		return failure("look at", o.id, err)
 	}
 	return nil
 }

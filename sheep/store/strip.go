@@ -103,7 +103,9 @@ func (d *Disks) Strip(id sheep.ObjectID) (sheep.StripLabel, []sheep.StagedWrite,
 	if err != nil {
 		return d.lastLabel(o), nil, failure("look at", id, err)
 	}
-	if err := d.checkPresent(id); err != nil {
+	if err := d.checkSameFileLocked(o); errors.Is(err, sheep.ErrIO) {
+		return d.lastLabel(o), nil, err
+	} else if err != nil {
 		return sheep.StripLabel{}, nil, err
 	}
 	st := f.strip

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"path"
 	"slices"
+
+	"sheepdog/sheep"
 )
 
 // Unplug durably begins to remove the disks at paths. A failed disk leaves at once. Any other
@@ -17,7 +19,7 @@ func (d *Disks) Unplug(paths []string) error {
 	for _, name := range distinct(paths) {
 		k := d.memberAt(name)
 		if k == nil {
-			return fmt.Errorf("%s is no disk of this node (see dog node md info): %w", name, ErrUnchanged)
+			return fmt.Errorf("%s is no disk of this node (see dog node md info): %w", name, sheep.ErrUnchanged)
 		}
 		leaving = append(leaving, k)
 	}

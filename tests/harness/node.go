@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"syscall"
 	"time"
 
@@ -16,10 +17,11 @@ import (
 
 // A Node is one sheep, running or not.
 type Node struct {
-	ID   int
-	Port Port
-	Dir  string   // store directory
-	Args []string // further arguments; may be changed before the next Start
+	ID    int
+	Port  Port
+	Dir   string   // store directory
+	Disks []string // directories for objects, if Dir is not to keep them
+	Args  []string // further arguments; may be changed before the next Start
 
 	// Doomed says that the process may end by itself at any time.
 	Doomed bool
@@ -57,7 +59,7 @@ func (n *Node) Start() {
 		"-f", "-b", "127.0.0.1", "-y", n.host, "-p", strconv.Itoa(n.Port.Number),
 		"-z", strconv.Itoa(n.ID), "-c", n.cluster, "-l", "level=" + logLevel() + ",dst=stdout",
 	}
-	cmd := exec.Command(n.sheep, append(append(args, n.Args...), n.Dir)...)
+	cmd := exec.Command(n.sheep, append(append(args, n.Args...), strings.Join(append([]string{n.Dir}, n.Disks...), ","))...)
 	cmd.Stdout, cmd.Stderr = log, log
 	fmt.Fprintf(log, "--- %s starting %q\n", time.Now().Format("15:04:05.000"), cmd.Args)
 	if err := Spawn(cmd); err != nil {

@@ -2,11 +2,13 @@ package command
 
 import (
 	"context"
+	"strings"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/listing"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/report"
 )
 
 // A diskRow is one disk of a node; its JSON form is fixed.
@@ -46,11 +48,22 @@ func nodeMDInfo(ctx context.Context, s *session) error {
 			rows = append(rows, row)
 			s.printDisk(row)
 		}
+		s.warnOfDisks(ctx, addr, shown)
 	}
 	if s.opts.json {
 		return s.writeJSON(rows)
 	}
 	return nil
+}
+
+// warnOfDisks names the failed and the draining disks, for which C's table has no column.
+func (s *session) warnOfDisks(ctx context.Context, addr, node string) {
+	disks, _ := remote.Report[report.Disks](ctx, s.Cluster, addr) // C's daemons have none
+	for _, d := range disks {
+		if d.State != report.DiskActive {
+			s.warn("Disk %s of node %s: %s", d.Path, node, strings.TrimSuffix(string(d.State)+": "+d.Problem, ": "))
+		}
+	}
 }
 
 func (s *session) printDisk(d diskRow) {

@@ -134,8 +134,8 @@ func nodeCommands() []command {
 		{name: "drain", about: "move all data of a node to the other nodes", options: "aphfT", long: []option{undoOption()}, args: "<node>", nodes: true, needs: 1, max: 1, run: nodeDrain},
 		{name: "md", about: "show or change the disks of a node", options: "aprAfhT", json: true, args: "[disks]", words: []word{
 			{name: "info", about: "show the disks", nodes: true, run: nodeMDInfo},
-			{name: "plug", about: "add disks", needs: 1, max: 1, run: notSupported},
-			{name: "unplug", about: "remove disks", needs: 1, max: 1, run: notSupported},
+			{name: "plug", about: "add disks", needs: 1, max: 1, run: nodeMDPlug},
+			{name: "unplug", about: "move the objects off disks, and remove the disks", needs: 1, max: 1, run: nodeMDUnplug},
 		}},
 		{name: "slow", about: "show the requests that have been in flight for long, and what they wait for", options: "aprhT", json: true, args: "[node]", nodes: true, max: 1, run: nodeSlow},
 		{name: "stat", about: "show the request counters of the node", options: "aprwhT", json: true, run: nodeStat},
@@ -220,9 +220,4 @@ func nbdCommands() []command {
 		{name: "detach", about: "detach a block device", options: "nfhT", args: "<export> | /dev/nbdN", needs: 1, max: 1, run: nbdDetach, guess: guessDevice},
 		{name: "monitor", about: "replace dead connections of a block device (attach starts it)", options: "nclhT", args: "<export> | /dev/nbdN [export]", needs: 1, max: 2, run: nbdMonitor, guess: guessDevice},
 	}
-}
-
-// notSupported stands for the commands of C's dog that this dog lacks.
-func notSupported(_ context.Context, s *session) error {
-	return fail(ExitFailure, "%s: %s: not supported yet", s.app.env.Program, s.fullName())
 }
