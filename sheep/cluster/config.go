@@ -55,7 +55,7 @@ type History struct {
 // A KnownVDI is a VDI as one store's copy of its inode describes it.
 type KnownVDI struct {
 	VDI   sheep.VDI
-	Epoch sheep.Epoch // the write epoch of that copy of the inode
+	Epoch sheep.Epoch // the write epoch of that copy of the inode; 0 if the copy is unreadable
 }
 
 // Config is what a Cluster needs. Node, Driver, Hooks and Executor are required.

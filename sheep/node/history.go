@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
 	"time"
 
 	"sheepdog/sheep"
@@ -33,12 +34,16 @@ func readHistory(st *store.Store, log *slog.Logger) (cluster.History, error) {
 	return h, err
 }
 
-// readVDIs returns the VDIs whose inodes the store has. It skips a damaged inode, because
-// other nodes have copies and this one must be able to start.
+// readVDIs returns the VDIs whose inodes the store has. An unreadable inode does not stop
+// the start. The saved description stands in for it, and yields to any other node's copy.
 func readVDIs(st *store.Store, log *slog.Logger) ([]cluster.KnownVDI, error) {
 	ids, err := st.IDs(0)
 	if err != nil {
 		return nil, err
+	}
+	saved, err := st.SavedVDIs()
+	if err != nil {
+		log.Warn("VDIs are known only from readable inodes", "err", err)
 	}
 	var vdis []cluster.KnownVDI
 	buf := make([]byte, proto.InodeHeaderSize)
@@ -56,11 +61,38 @@ func readVDIs(st *store.Store, log *slog.Logger) ([]cluster.KnownVDI, error) {
 		}
 		if err != nil {
 			log.Error("a copy of an inode is damaged: dog cluster check repairs it", "oid", id, "err", err)
+			if i := slices.IndexFunc(saved, func(v sheep.VDI) bool { return v.ID == id.VDI() }); i >= 0 {
+				vdis = append(vdis, cluster.KnownVDI{VDI: saved[i]})
+			}
 			continue
 		}
 		vdis = append(vdis, cluster.KnownVDI{VDI: v, Epoch: max(info.WriteEpoch, 1)})
 	}
 	return vdis, nil
+}
+
+// saveVDIsEvery bounds the age of the saved VDIs after a crash.
+const saveVDIsEvery = 5 * time.Second
+
+func (n *node) keepVDIsSaved(ctx context.Context) {
+	for {
+		select {
+		case <-time.After(saveVDIsEvery):
+			n.saveVDIs()
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// saveVDIs has the store describe its inodes, unless the table may be incomplete.
+func (n *node) saveVDIs() {
+	if v := n.cluster.View(); !v.Joined || v.Status == cluster.Wait {
+		return
+	}
+	if err := n.store.SaveVDIs(n.cluster.VDIs); err != nil {
+		n.log.Warn("a start without one of the disks may not know the latest VDIs", "err", err)
+	}
 }
 
 func vdiOf(id sheep.ObjectID, header []byte) (sheep.VDI, error) {

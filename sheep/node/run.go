@@ -71,6 +71,7 @@ func (n *node) run(ctx context.Context, listeners []net.Listener, nbd nbdService
 	back.Go(func() { _ = n.scrub.Run(inner) })
 	back.Go(func() { n.reclaim(inner) })
 	back.Go(func() { n.weights.run(inner) })
+	back.Go(func() { n.keepVDIsSaved(inner) })
 	back.Go(func() { n.awaitMembership(inner, ready) })
 
 	select {
@@ -83,6 +84,7 @@ func (n *node) run(ctx context.Context, listeners []net.Listener, nbd nbdService
 		n.endService(&exports)
 		n.awaitQuiet()
 		n.deferNothing()
+		n.saveVDIs()
 	}
 	leave()
 	membership.Wait()

@@ -85,7 +85,7 @@ func (d *Disks) dropDiskList() error {
 		}
 	}
 	d.list = diskList{}
-	return d.removeFiles(disksFile, catalogFile)
+	return d.removeFiles(disksFile, catalogFile, vdisFile)
 }
 
 // survey returns the entries of all files on the disks, and leaves one file per object.

@@ -28,7 +28,7 @@ type Disks struct {
 	gone     *disk       // has the lost objects of disks that have left
 	tree     atomic.Bool // the layout
 	changing sync.Mutex  // serialises changes of the members; taken before the gate
-	listMu   sync.Mutex  // guards list and changes of set
+	listMu   sync.Mutex  // guards list, and changes of set and of vdisFile
 	list     diskList
 	set      atomic.Pointer[[]*disk] // the members
 

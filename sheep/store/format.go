@@ -79,7 +79,7 @@ func (d *Disks) wipe(layout string) error {
 			return err
 		}
 	}
-	return d.removeFiles(badFile, intentsFile, removedFile, namesFile)
+	return d.removeFiles(badFile, intentsFile, removedFile, namesFile, vdisFile)
 }
 
 // wipeDisk removes the objects of both layouts, and makes the directories of the present
