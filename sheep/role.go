@@ -1,5 +1,7 @@
 package sheep
 
+import "fmt"
+
 // A Role says what a connection may ask of a node. Each role may do all that the lower
 // ones may. An open node gives every connection the highest role.
 type Role uint8
@@ -11,3 +13,10 @@ const (
 	RoleAdmin    Role = 2 // deletes disks, and changes nodes and the cluster
 	RoleNode     Role = 3 // reads and writes single copies, and forwards requests to owners
 )
+
+func (r Role) String() string {
+	if r > RoleNode {
+		return fmt.Sprintf("role %d", uint8(r))
+	}
+	return [...]string{"stranger", "client", "admin", "node"}[r]
+}

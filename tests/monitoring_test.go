@@ -13,21 +13,28 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"sheepdog/sheep/auth"
 	"sheepdog/tests/harness"
 	"sheepdog/tests/native"
+	"sheepdog/tests/vhostclient"
 )
 
 const monitoringDir = "../docs/monitoring/"
 
-// monitoredCluster starts a formatted cluster on gossip with NBD and --metrics. It also
-// returns the HTTP addresses of the nodes.
+// monitoredCluster starts a closed, formatted cluster on gossip with all front doors and
+// --metrics. It also returns the HTTP addresses of the nodes.
 func monitoredCluster(t *testing.T, nodes int, args ...string) (c *harness.Cluster, addrs []string) {
 	t.Helper()
-	c = harness.New(t, harness.Config{Nodes: nodes, Args: args})
+	key := filepath.Join(t.TempDir(), "cluster.key")
+	if err := auth.Create(key); err != nil {
+		t.Fatal(err)
+	}
+	c = harness.New(t, harness.Config{Nodes: nodes, Args: append(args, "--cluster-key", key, "--clients-admin")})
 	withNBD(c.Nodes)
 	driver := []string{"-c", "gossip", "--new-cluster"}
 	for _, n := range c.Nodes {
@@ -35,6 +42,7 @@ func monitoredCluster(t *testing.T, nodes int, args ...string) (c *harness.Clust
 		bind := fmt.Sprint("127.0.0.2:", gossip) // the harness holds that UDP port of 127.0.0.1
 		n.Args = append(append(n.Args, driver...), "--metrics", web, "--cluster-bind", bind, "--cluster-advertise", bind)
 		addrs, driver = append(addrs, web), []string{"-c", "gossip:" + bind}
+		n.Args = append(n.Args, "--vhost-user-blk", filepath.Join(n.Dir, "vhost"))
 		n.Start()
 		c.WaitJoined()
 	}
@@ -132,11 +140,21 @@ func TestMonitoring(t *testing.T) {
 			awaitWebPage(c, prometheus+"/api/v1/query?query="+url.QueryEscape(q), `"value":`)
 		}
 	}
-	for _, name := range []string{"native", "nbd", "sheepfs", "<script>"} {
+	for _, name := range []string{"native", "nbd", "sheepfs", "vhost", "<script>"} {
 		c.Dog("vdi", "create", name, "16M")
 		c.Dog("vdi", "limit", name, "--bandwidth", "4M", "--burst", "100ms")
 	}
+	if !regexp.MustCompile(`action=create name=nbd .* role=admin`).MatchString(c.Nodes[0].Log()) {
+		t.Error("no audit line names the administrator")
+	}
 	mount, conn := mountSheepfs(t, c, c.Nodes[0]), dialNBD(t, c.Nodes[0], "nbd")
+	socket := filepath.Join(c.Nodes[0].Dir, "vhost", "vhost.sock")
+	awaitSocket(c, socket)
+	guest, err := vhostclient.Dial(socket)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer guest.Close()
 	await("sum(sheepdog_node_serving) == 3", "sum(sheepdog_raft_leader) == 1")
 
 	data := bytes.Repeat([]byte("x"), 4<<20)
@@ -144,6 +162,12 @@ func TestMonitoring(t *testing.T) {
 		"native":  func() error { c.DogAt(c.Nodes[0], data, "vdi", "write", "native"); return nil },
 		"nbd":     func() error { return conn.WriteAt(t.Context(), data, 0) },
 		"sheepfs": func() error { return os.WriteFile(filepath.Join(mount.dir, "volume/sheepfs"), data, 0) },
+		"vhost": func() (err error) {
+			for piece := range slices.Chunk(data, 64<<10) {
+				err = errors.Join(err, guest.WriteAt(t.Context(), piece, 0))
+			}
+			return err
+		},
 	} {
 		begin := time.Now()
 		if err := write(); err != nil || time.Since(begin) < 800*time.Millisecond {
@@ -195,7 +219,7 @@ func TestAuditLines(t *testing.T) {
 		})
 	}
 	c.Dog("cluster", "lock", "on")
-	const dog = `client="native 127.0.0.1:\d+".*`
+	const dog = `client="native 127.0.0.1:\d+" role=anybody.*`
 	for _, step := range []struct{ command, line string }{
 		{"create disk 4M", `create name=disk vdi=\w+ ` + dog + "size=4194304\n"},
 		{"resize disk 8M", `resize name=disk vdi=\w+ ` + dog + "size=8388608\n"},

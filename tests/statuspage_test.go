@@ -28,6 +28,11 @@ func TestTheStatusPageInABrowser(t *testing.T) {
 	} {
 		c.Dog(strings.Fields("vdi " + command)...)
 	}
+	disk, err := os.MkdirTemp(c.Dir, "disk")
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.Dog("node", "md", "plug", "-f", disk)
 	for i, name := range []string{"postgres", "web-1"} {
 		spawnUntilCleanup(t, "fio", "--name=guest", "--thread", "--ioengine=nbd", "--uri="+nbdURI(c.Nodes[i], name), "--rw=randrw", "--bs=16k",
 			"--size=128M", "--rate_iops=60", "--rate_process=poisson", "--time_based", "--runtime=1h")

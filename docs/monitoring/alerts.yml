@@ -75,6 +75,14 @@ groups:
           summary: "{{ $labels.instance }} has found differing copies that it cannot repair"
           description: dog cluster health names an object. Run dog vdi check.
 
+      - alert: SheepdogDiskFailed
+        expr: sheepdog_store_disk_failed == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has given up its disk {{ $labels.path }}"
+          description: dog node md info gives the reason. Replace the disk.
+
       - alert: SheepdogStoreFillsUp
         expr: sheepdog_store_free_bytes / sheepdog_store_size_bytes < 0.15
         for: 15m

@@ -24,6 +24,8 @@ tests:
       - {series: 'sheepdog_recovery_enabled{job="sheepdog-bad"}', values: 0+0x90}
       - {series: 'sheepdog_scrub_unrepaired_objects{job="sheepdog-good"}', values: 0+0x90}
       - {series: 'sheepdog_scrub_unrepaired_objects{job="sheepdog-bad"}', values: 1+0x90}
+      - {series: 'sheepdog_store_disk_failed{job="sheepdog-good"}', values: 0+0x90}
+      - {series: 'sheepdog_store_disk_failed{job="sheepdog-bad"}', values: 1+0x90}
       - {series: 'sheepdog_store_size_bytes{job="sheepdog-good"}', values: 100+0x90}
       - {series: 'sheepdog_store_size_bytes{job="sheepdog-bad"}', values: 100+0x90}
       - {series: 'sheepdog_store_free_bytes{job="sheepdog-good"}', values: 16+0x90}
@@ -55,6 +57,7 @@ tests:
           - {labels: '{alertname="SheepdogTooFewZones",job="sheepdog-bad"}', value: 1}
           - {labels: '{alertname="SheepdogRecoveryOff",job="sheepdog-bad"}', value: 1}
           - {labels: '{alertname="SheepdogCopiesDiffer",job="sheepdog-bad"}', value: 1}
+          - {labels: '{alertname="SheepdogDiskFailed",job="sheepdog-bad"}', value: 1}
           - {labels: '{alertname="SheepdogStoreFillsUp",job="sheepdog-bad"}', value: 1}
           - {labels: '{alertname="SheepdogStoreFull",job="sheepdog-bad"}', value: 1}
           - {labels: '{alertname="SheepdogRequestsStuck",job="sheepdog-bad"}', value: 1}

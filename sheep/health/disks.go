@@ -6,7 +6,7 @@ import (
 )
 
 // disks adds a finding for each disk of n that needs an operator.
-func (r *Report) disks(n sheep.Node, disks report.Disks) {
+func (r *Report) disks(n sheep.Node, disks report.DiskSpaces) {
 	for _, d := range disks {
 		switch {
 		case d.State == report.DiskFailed:

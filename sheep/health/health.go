@@ -145,7 +145,7 @@ type answer struct {
 	healing  report.Healing
 	cache    report.Cache
 	access   report.Access
-	disks    report.Disks
+	disks    report.DiskSpaces
 	err      error
 }
 
@@ -163,13 +163,14 @@ func (r *Report) nodes(ctx context.Context, c *remote.Cluster, nodes []sheep.Nod
 				return a
 			}
 		}
-		size, free, err := c.Space(ctx, n)
-		a.space, a.err = listing.SpaceOf(size, free), err
-		if room, err := remote.Report[report.Space](ctx, c, remote.Address(n)); err == nil { // C's daemons do not tell
+		if room, err := remote.Report[report.Space](ctx, c, remote.Address(n)); err == nil {
 			a.full, a.space = room.Full(), listing.SpaceOf(room.Size, room.Free)
+		} else { // C's daemons have only this request, which looks at every file
+			size, free, err := c.Space(ctx, n)
+			a.space, a.err = listing.SpaceOf(size, free), err
 		}
 		a.access, _ = remote.Report[report.Access](ctx, c, remote.Address(n))
-		a.disks, _ = remote.Report[report.Disks](ctx, c, remote.Address(n))
+		a.disks, _ = remote.Report[report.DiskSpaces](ctx, c, remote.Address(n))
 		a.scrub, _ = remote.Report[report.Scrub](ctx, c, remote.Address(n))
 		a.damage, _ = remote.Report[report.Damage](ctx, c, remote.Address(n))
 		a.cache, _ = remote.Report[report.Cache](ctx, c, remote.Address(n))

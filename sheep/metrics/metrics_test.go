@@ -29,7 +29,7 @@ func scrape(r *Recorder) string {
 	state := State{
 		View:    &cluster.View{Status: cluster.OK, Ring: placement.NewRing(nil), Limits: limits},
 		Members: &report.Members{}, Space: &report.Space{Size: 1}, Healing: &report.Healing{}, Waiting: &report.Waiting{},
-		Scrub: &report.Scrub{On: true}, Cache: &report.Cache{Size: 1},
+		Scrub: &report.Scrub{On: true}, Cache: &report.Cache{Size: 1}, Disks: &report.DiskSpaces{{Path: "/disk"}},
 	}
 	w := httptest.NewRecorder()
 	r.Handler(func() State { return state }).ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))

@@ -24,6 +24,7 @@ type State struct {
 
 	Members *report.Members
 	Space   *report.Space
+	Disks   *report.DiskSpaces
 	Healing *report.Healing
 	Waiting *report.Waiting
 	Scrub   *report.Scrub
@@ -47,6 +48,7 @@ func (c stateCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 	ifKnown(s.Members, func(m report.Members) { e.raft(m, s.Self) })
 	ifKnown(s.Space, e.space)
+	ifKnown(s.Disks, e.disks)
 	ifKnown(s.Healing, e.healing)
 	ifKnown(s.Waiting, e.waiting)
 	ifKnown(s.Scrub, e.scrub)
@@ -137,6 +139,16 @@ func (e emitter) space(s report.Space) {
 	e.gauge("store_free_bytes", "Free space of the store.", float64(s.Free))
 	e.gauge("store_near_full_bytes", "With less free space, recovery brings no more copies.", float64(s.NearFull))
 	e.gauge("store_reserve_bytes", "With less free space, the store refuses writes that need space.", float64(s.Reserve))
+}
+
+func (e emitter) disks(disks report.DiskSpaces) {
+	for _, d := range disks {
+		e.gauge("store_disk_failed", "1 if the node has given up this disk of its store.", bit(d.State == report.DiskFailed), "path", d.Path)
+		if d.State != report.DiskFailed {
+			e.gauge("store_disk_size_bytes", "Capacity of one disk of the store.", float64(d.Size), "path", d.Path)
+			e.gauge("store_disk_free_bytes", "Free space of one disk of the store.", float64(d.Free), "path", d.Path)
+		}
+	}
 }
 
 func (e emitter) healing(h report.Healing) {

@@ -109,7 +109,7 @@ func (n *node) state(ctx context.Context) metrics.State {
 	if s.View.Serving() != nil {
 		return s
 	}
-	s.Space, s.Scrub = orNil(ctx, n.space), orNil(ctx, n.scrubState)
+	s.Space, s.Disks, s.Scrub = orNil(ctx, n.space), orNil(ctx, n.diskSpaces), orNil(ctx, n.scrubState)
 	s.Healing, s.Waiting = orNil(ctx, n.healing), orNil(ctx, n.waiting)
 	for _, d := range n.recovery.Damage() {
 		s.Damage[d.Class]++

@@ -23,6 +23,7 @@ func (n *node) reports() report.Table {
 	report.Add(t, n.load)
 	report.Add(t, n.cacheReport)
 	report.Add(t, n.diskUsage)
+	report.Add(t, n.diskSpaces)
 	report.Add(t, whileServing(n, n.healing))
 	report.Add(t, whileServing(n, n.waiting))
 	report.Add(t, whileServing(n, n.damage))
@@ -153,6 +154,10 @@ func (n *node) space(context.Context, sheep.VDIID) (report.Space, error) {
 
 func (n *node) diskUsage(context.Context, sheep.VDIID) (report.Disks, error) {
 	return n.store.Usage(), nil
+}
+
+func (n *node) diskSpaces(context.Context, sheep.VDIID) (report.DiskSpaces, error) {
+	return n.store.DiskSpaces(), nil
 }
 
 func (n *node) scrubState(context.Context, sheep.VDIID) (report.Scrub, error) {

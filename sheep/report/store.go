@@ -71,6 +71,21 @@ type Disk struct {
 // Weight returns the bytes that would be free without the store.
 func (d Disk) Weight() uint64 { return d.Used + d.Free + d.Overhead }
 
+// DiskSpaces reports the state and the file system of each disk. Unlike Disks it looks at
+// no object, so a monitor may ask often.
+type DiskSpaces []DiskSpace
+
+func (DiskSpaces) name() string { return "disk-spaces" }
+
+// A DiskSpace has the fields of a Disk that are quick to get, and the size of its file system.
+type DiskSpace struct {
+	Path    string    `json:"path"`
+	State   DiskState `json:"state"`
+	Problem string    `json:"problem,omitempty"`
+	Size    uint64    `json:"size"` // bytes; 0 if it is not known
+	Free    uint64    `json:"free"`
+}
+
 // A DiskState says what a node does with a disk.
 type DiskState string
 

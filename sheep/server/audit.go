@@ -24,6 +24,11 @@ func (r *Request) event(action audit.Action, name string, id sheep.VDIID, err er
 
 // identity returns the keys and values that say who the client is.
 func (c *conn) identity() (who []any) {
+	role := c.pass.Role().String()
+	if c.pass.Role() == sheep.RoleNode && c.session.peer.Load() == nil {
+		role = "anybody" // an open node gives this role without a proof
+	}
+	who = []any{"role", role}
 	local, ok := c.nc.(*net.UnixConn)
 	if !ok {
 		return who

@@ -63,7 +63,8 @@ type node struct {
 
 // A disk is one directory of a node's store.
 type disk struct {
-	Path string
+	Path  string
+	State report.DiskState
 	listing.Space
 }
 
@@ -144,15 +145,17 @@ func (n *node) ask(ctx context.Context, c *remote.Cluster) {
 	space, _ := remote.Report[report.Space](ctx, c, addr)
 	n.Space = listing.SpaceOf(space.Size, space.Free)
 	n.Space.Full = space.Full()
-	disks, _ := c.Disks(ctx, addr)
+	disks, _ := remote.Report[report.DiskSpaces](ctx, c, addr)
 	for _, d := range disks {
-		n.Disks = append(n.Disks, disk{d.Path, listing.SpaceOf(d.Used+d.Free, d.Free)})
+		n.Disks = append(n.Disks, disk{d.Path, d.State, listing.SpaceOf(d.Size, d.Free)})
 	}
 	n.State, n.Level = n.grade()
 }
 
 func (n *node) grade() (string, health.Level) {
 	switch {
+	case slices.ContainsFunc(n.Disks, func(d disk) bool { return d.State == report.DiskFailed }):
+		return "disk failed", health.Degraded
 	case n.Space.Full != "":
 		return n.Space.Full, health.Degraded
 	case n.Healing.IsDrained(n.Node):

@@ -77,25 +77,49 @@ func (d *Disks) Space() (total, free uint64) {
 
 // Usage describes each disk, in the order of their arrival. It is as slow as Space.
 func (d *Disks) Usage() (all report.Disks) {
-	if d.enter() != nil {
-		return nil
-	}
-	disks := d.members() // no change of the members is half done
-	d.leave()
-	for _, k := range disks {
+	for _, k := range d.settledMembers() {
 		all = append(all, d.usage(k))
 	}
 	return all
 }
 
-func (d *Disks) usage(k *disk) report.Disk {
-	u := report.Disk{Path: k.path, State: report.DiskActive, Problem: k.problem()}
+// DiskSpaces is Usage without a look at the files.
+func (d *Disks) DiskSpaces() (all report.DiskSpaces) {
+	for _, k := range d.settledMembers() {
+		s := report.DiskSpace{Path: k.path, State: k.reportedState(), Problem: k.problem()}
+		if s.State != report.DiskFailed {
+			if total, free, err := k.fs.Space(); err == nil {
+				s.Size, s.Free = total, free+d.trashed(k)
+			}
+		}
+		all = append(all, s)
+	}
+	return all
+}
+
+// settledMembers returns the disks at a moment when no change of them is half done.
+func (d *Disks) settledMembers() []*disk {
+	if d.enter() != nil {
+		return nil
+	}
+	defer d.leave()
+	return d.members()
+}
+
+func (k *disk) reportedState() report.DiskState {
 	switch {
 	case !k.works():
-		u.State = report.DiskFailed
-		return u
+		return report.DiskFailed
 	case k.draining.Load():
-		u.State = report.DiskDraining
+		return report.DiskDraining
+	}
+	return report.DiskActive
+}
+
+func (d *Disks) usage(k *disk) report.Disk {
+	u := report.Disk{Path: k.path, State: k.reportedState(), Problem: k.problem()}
+	if u.State == report.DiskFailed {
+		return u
 	}
 	_, free, err := k.fs.Space()
 	for _, dir := range k.objectDirs(d.tree.Load()) {
