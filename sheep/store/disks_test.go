@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -331,6 +332,25 @@ func TestARefusedChangeOfDisksChangesNothing(t *testing.T) {
 		s.want("/a active, /b active")
 		if s.has("/c", ".disk") {
 			t.Error("a disk that was not plugged has a marker")
+		}
+	})
+}
+
+func TestForeignFilesOnADiskStay(t *testing.T) {
+	withShelf(t, "tree", func(t *testing.T, s *shelf) {
+		disk, names := s.disks["/c"], []string{"notes.tmp", ".trash/letter", "meta/data"}
+		for _, name := range names {
+			must(t, errors.Join(disk.Mkdir(path.Dir(name)), errorOf(disk.Open(name, os.O_CREATE))))
+		}
+		must(t, errors.Join(s.Plug([]string{"/c"}), s.Format(proto.StoreConfig{Ctime: 2, Store: "plain"})))
+		s.ids = nil
+		s.restart()
+		must(t, s.Unplug([]string{"/c"}))
+		s.want("/a active, /b active")
+		for _, name := range names {
+			if !s.has("/c", name) {
+				t.Errorf("%s is gone", name)
+			}
 		}
 	})
 }

@@ -45,8 +45,8 @@ func (s *Store) format(cfg proto.StoreConfig) error {
 	return s.setConfig(cfg)
 }
 
-// wipe voids all records and removes all objects, and changes to layout. The caller
-// holds the gate for writing.
+// wipe voids all records, removes all objects, and changes to layout. The caller holds the
+// gate for writing.
 func (d *Disks) wipe(layout string) error {
 	seq, err := d.journal.Append(&journal.Record{Kind: journal.Void})
 	if err == nil {
@@ -92,10 +92,10 @@ func (d *Disks) wipeDisk(k *disk) error {
 			_ = k.fs.Remove(dir) // it stays if it has other files
 		}
 	}
-	for _, dir := range []string{path.Join(k.root, staleDir), k.private(damagedDir), k.private(trashDir)} {
+	for _, dir := range []string{path.Join(k.root, staleDir), k.private(damagedDir)} {
 		err = errors.Join(err, emptyDir(k.fs, dir))
 	}
-	return errors.Join(err, d.makeDirs(k))
+	return errors.Join(err, k.emptyTrash(), d.makeDirs(k))
 }
 
 // forget clears the bad objects, the tombstones and the intent log.

@@ -45,7 +45,7 @@ type object struct {
 	used *list.Element // in table.used if file is not nil
 }
 
-// Locks are taken in this order: the volume's gate, an object's mutex, spills.mu, a strip's
+// Locks are taken in this order: changing, the gate, an object's mutex, spills.mu, a strip's
 // mutexes, the table's mutex. No holder of the table's mutex waits for the disk.
 
 // An objectFile is the open file of a whole copy or of a strip.

@@ -163,7 +163,7 @@ func (k *disk) checkNotPrivate() error {
 		return nil
 	}
 	if _, err := os.Stat(filepath.Join(parent, configFile)); err == nil {
-		return fmt.Errorf("it belongs to the store in %s", parent)
+		return fmt.Errorf("it belongs to the store in %s", filepath.Clean(parent))
 	}
 	return nil
 }
@@ -214,7 +214,7 @@ func (d *Disks) finishVetting(k *disk) error {
 	if d.member(k.number) != d.gone {
 		return d.reconcile(k, false, 0)
 	}
-	return cmp.Or(emptyDir(k.fs, k.private(trashDir)), d.enrol(k))
+	return cmp.Or(k.emptyTrash(), d.enrol(k))
 }
 
 // completeCatalog prepares a store with only its home disk for further ones.

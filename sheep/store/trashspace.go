@@ -4,6 +4,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"sheepdog/sheep"
@@ -58,6 +59,15 @@ func (t *trash) forget() {
 	clear(t.held)
 	clear(t.fresh)
 	t.oldest = nil
+}
+
+// emptyTrash removes the objects in the trash of k. Other programs may use a directory of
+// that name too, and their files stay.
+func (k *disk) emptyTrash() error {
+	return removeMatching(k.fs, k.private(trashDir), func(name string) bool {
+		_, ours := parseTrashed(k, strings.TrimSuffix(name, tempSuffix))
+		return ours
+	})
 }
 
 // forgetDisk drops the entries of a failed disk.

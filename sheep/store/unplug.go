@@ -101,6 +101,8 @@ func (d *Disks) removeDrained(k *disk) error {
 	_ = k.fs.Remove(path.Join(k.root, staleDir))
 	if !k.isHome() {
 		_ = emptyDir(k.fs, k.spares.dir)
+		_ = k.fs.Remove(k.spares.dir)
+		_ = k.fs.Remove(k.private(trashDir))
 	}
 	d.log.Info("a disk is unplugged: it holds no objects", "disk", k.path)
 	return nil
