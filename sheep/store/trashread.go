@@ -65,6 +65,9 @@ func (d *Disks) ReadTrash(key TrashKey, p []byte, off uint32) error {
 // openTrashed returns the file of e, which verifies its checksums, and its size.
 func (d *Disks) openTrashed(e Trashed) (f vfs.File, size uint32, err error) {
 	d.trash.naming.Lock()
+	if now, ok := d.trash.find(e.TrashKey); ok {
+		e = now // an unplug may have moved the file
+	}
 	file, err := e.disk.fs.Open(d.trash.pathOf(e), 0)
 	d.trash.naming.Unlock()
 	if err != nil {
