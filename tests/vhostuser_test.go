@@ -1,6 +1,7 @@
 package tests_test
 
 import (
+	"bufio"
 	"context"
 	"fmt"
 	"net"
@@ -39,8 +40,8 @@ func awaitSocket(c *harness.Cluster, path string) {
 	})
 }
 
-// migratableMemory is no multiple of 256 KiB. With such a multiple, QEMU's software emulation
-// can miss writes of the guest's own processors during a migration, whatever the disk.
+// migratableMemory is no multiple of 256 KiB, as a precaution. Some versions of QEMU's
+// software emulation can miss the processors' own writes while they migrate such a multiple.
 const migratableMemory = "262152K"
 
 // TestVhostUserGuest has Linux write and check a disk while its sheep is killed and stopped,
@@ -69,12 +70,7 @@ func TestVhostUserGuest(t *testing.T) {
 
 	console, wait := boot(target, "-incoming", "unix:"+incoming)
 	awaitSocket(c, incoming)
-	commands, err := net.Dial("unix", monitor)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer commands.Close()
-	fmt.Fprintf(commands, "migrate_set_parameter downtime-limit 2000\nmigrate unix:%s\n", incoming)
+	migrate(t, monitor, incoming)
 	awaitRounds(t, "the migration", console)
 	if locks := c.Dog("vdi", "lock", "list"); !strings.Contains(locks, fmt.Sprint(target.Port.Number)) {
 		t.Errorf("the lock has not moved to %s:\n%s", target.Addr(), locks)
@@ -87,6 +83,25 @@ func TestVhostUserGuest(t *testing.T) {
 	}
 	c.WaitRecovered()
 	c.Check("vol")
+}
+
+// migrate has the QEMU behind monitor send its machine to the socket incoming.
+func migrate(t *testing.T, monitor, incoming string) {
+	t.Helper()
+	conn, err := net.Dial("unix", monitor)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	conn.SetDeadline(time.Now().Add(5 * time.Minute))
+	fmt.Fprintf(conn, "migrate_set_parameter downtime-limit 2000\nmigrate unix:%s\ninfo migrate\n", incoming)
+	lines := bufio.NewScanner(conn)
+	lines.Buffer(nil, 1<<20) // the monitor echoes the whole line after each character
+	for lines.Scan() && !strings.Contains(strings.ToLower(lines.Text()), "status:") {
+	}
+	if !strings.Contains(lines.Text(), "completed") {
+		t.Fatalf("the migration ends with %q, %v", lines.Text(), lines.Err())
+	}
 }
 
 // awaitRounds waits until the guest has begun and ended another round on both queues.
