@@ -234,7 +234,7 @@ func (g *Gateway) checkChange(ctx context.Context, by *sheep.Caller, d *disk, ge
 // write applies an admitted write under its range lock. A creation locks the whole object,
 // because it replaces all bytes.
 func (g *Gateway) write(ctx context.Context, d *disk, gen sheep.Generation, ref sheep.Ref, w *sheep.Write) error {
-	if v, ok := g.cluster.VDI(d.id); ok && v.Snapshot && ref.ID.Kind() == sheep.KindData {
+	if v, ok := g.cluster.VDI(d.id); ok && v.Snapshot && (ref.ID.Kind() == sheep.KindData || ref.ID.Kind() == sheep.KindBTree) {
 		// A snapshot was taken while the request waited for admission.
 		return fmt.Errorf("write object %v: %w", ref.ID, sheep.ErrReadOnly)
 	}

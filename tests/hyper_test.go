@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -137,12 +138,17 @@ func TestHyperVolume(t *testing.T) {
 	s.trim(t, dev)
 	s.expect(t, dialNBD(t, c.Nodes[1], "big"))
 
-	for _, args := range []string{"vdi snapshot -s one big", "vdi snapshot big"} {
-		r := c.RunDog(c.Nodes[0], nil, strings.Fields(args)...)
-		if r.Code != 1 || r.Stderr != "creating a snapshot of hypervolume is not supported\n" {
-			t.Errorf("dog %s: status %d, %s", args, r.Code, r.Stderr)
-		}
-	}
+	c.Dog("vdi", "snapshot", "-s", "one", "big")
+	c.Dog("vdi", "clone", "-s", "one", "big", "clone")
+	before := *s
+	before.content = maps.Clone(s.content)
+	s.trim(t, dev) // follows the snapshot
+	c.Dog("vdi", "delete", "-s", "one", "big")
+	s.expect(t, dev)
+	clone := dialNBD(t, c.Nodes[0], "clone")
+	before.expect(t, clone)
+	clone.Close()
+	c.Dog("vdi", "delete", "clone")
 	dev.Close()
 	c.Dog("vdi", "delete", "big")
 	nothingStored(t, c)
@@ -290,6 +296,9 @@ func TestHyperVolumeOfTheOriginal(t *testing.T) {
 	mixed.Dog("vdi", "create", "-y", "two", "8T")
 	one, two := newScattered(t, "one", 8*tebibyte), newScattered(t, "two", 8*tebibyte)
 	for i, c := range []*harness.Cluster{ours, mixed, ours, mixed} {
+		if i == 2 {
+			ours.Dog("vdi", "snapshot", "two")
+		}
 		for _, s := range []*scattered{one, two} {
 			s.putDog(t, c, ours.Nodes[i%3], s.offset())
 		}
@@ -320,6 +329,9 @@ func TestHyperVolumeOfTheOriginal(t *testing.T) {
 		s.putDog(t, reverse, theirs.Nodes[2], s.offset()) // our dog writes the tree itself
 	}
 	check(theirs, reverse)
+	if r := reverse.RunDog(theirs.Nodes[0], nil, "vdi", "snapshot", "one"); r.Stderr != "creating a snapshot of hypervolume is not supported\n" {
+		t.Errorf("a snapshot with C's sheep: %+v", r)
+	}
 	theirs.Shutdown()
 
 	ours = ours.With(t, programs)
@@ -327,6 +339,8 @@ func TestHyperVolumeOfTheOriginal(t *testing.T) {
 	copyNodes(mixed, ours)
 	check(ours, mixed)
 	ours.Dog("vdi", "delete", "one")
+	mixed.Dog("vdi", "delete", "-s", "1", "two")
+	two.expectDog(t, ours, ours.Nodes[0])
 	mixed.Dog("vdi", "delete", "two")
 	nothingStored(t, ours)
 }

@@ -163,7 +163,7 @@ func steps() []step {
 		{line: "dog vdi read small 7M 2M | sha1sum"},
 		{line: "dog vdi create -c 5 five 4M"},
 		{line: "dog vdi rollback -s nope small <<<yes"},
-		{line: "dog vdi create -y hyper 5T; dog vdi snapshot hyper"},
+		{line: "dog vdi create -y hyper 5T"},
 		{line: "dog vdi create -P bench 8M; dog benchmark io -t 2 bench <<<yes"},
 		{line: "dog benchmark io -f five"},
 		{line: "dog benchmark io -f nosuch"},

@@ -60,7 +60,7 @@ func (b Backup) InCluster(ctx context.Context, c *remote.Cluster) bool {
 // Fill durably copies the disk's data to an empty VDI of the same size and object size.
 // It enters each object into the map at once, so deleting the VDI frees them after a
 // failure.
-func (b Backup) Fill(ctx context.Context, c *remote.Cluster, to sheep.VDIID, p Progress) error {
+func (b Backup) Fill(ctx context.Context, c *remote.Cluster, to *proto.InodeHeader, p Progress) error {
 	var data []*entry
 	for _, id := range b.images[0].objects() {
 		if id.Kind() == sheep.KindData {
@@ -68,9 +68,9 @@ func (b Backup) Fill(ctx context.Context, c *remote.Cluster, to sheep.VDIID, p P
 		}
 	}
 	return transfer(ctx, data, p, func(e *entry) error {
-		if err := b.copyObject(ctx, c, e.id, sheep.DataObject(to, e.id.Index())); err != nil {
+		if err := b.copyObject(ctx, c, e.id, sheep.DataObject(to.VDI, e.id.Index())); err != nil {
 			return err
 		}
-		return c.WriteMap(context.WithoutCancel(ctx), to, e.id.Index(), []sheep.VDIID{to}, 0)
+		return c.UpdateMap(context.WithoutCancel(ctx), to, []proto.BTreeEntry{{Index: e.id.Index(), VDI: to.VDI}})
 	})
 }

@@ -14,11 +14,12 @@ import (
 // An image is one saved snapshot of a VDI.
 type image struct {
 	proto.InodeHeader
-	owners []sheep.VDIID // the map: the owner of each data object, or 0
+	entries inode.Entries // the map
 }
 
 // readImage decodes a saved inode.
-func (a *Archive) readImage(ctx context.Context, e entry) (*image, error) {
+func (a *Archive) readImage(ctx context.Context, t trunk, id sheep.ObjectID) (*image, error) {
+	e := t[id]
 	b, err := a.read(ctx, e, 0, proto.InodeHeaderSize)
 	if err != nil {
 		return nil, err
@@ -31,34 +32,58 @@ func (a *Archive) readImage(ctx context.Context, e entry) (*image, error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, err := h.Policy(); err != nil || h.Hyper() || h.Deleted() || !h.Snapshot() || h.VMStateSize>>h.BlockShift > proto.MaxMapEntries {
+	if _, err := h.Policy(); err != nil || h.Deleted() || !h.Snapshot() || h.VMStateSize>>h.BlockShift > proto.MaxMapEntries {
 		return nil, fmt.Errorf("object %v is not the inode of a snapshot", e.id)
+	}
+	im := &image{InodeHeader: h}
+	if h.Hyper() {
+		return im, im.readTree(ctx, savedObjects{a, t})
 	}
 	if b, err = a.read(ctx, e, 0, inode.SlotOffset(uint32(n))); err != nil {
 		return nil, err
 	}
-	im := &image{InodeHeader: h, owners: make([]sheep.VDIID, n)}
-	for i := range im.owners {
-		im.owners[i] = inode.OwnerAt(b[proto.MapOffset:], i)
+	for i := range n {
+		if owner := inode.OwnerAt(b[proto.MapOffset:], i); owner != 0 {
+			im.entries = append(im.entries, proto.BTreeEntry{Index: uint32(i), VDI: owner})
+		}
 	}
 	return im, nil
 }
 
-// owner returns slot i of the map, or 0 beyond its end.
-func (im *image) owner(i int) sheep.VDIID {
-	if i >= len(im.owners) {
-		return 0
+// readTree reads the map of a hyper volume.
+func (im *image) readTree(ctx context.Context, from savedObjects) error {
+	for e, err := range inode.NewTree(from, sheep.VDI{ID: im.VDI, Hyper: true}).InUse(ctx) {
+		if err != nil {
+			return err
+		}
+		im.entries = append(im.entries, e)
 	}
-	return im.owners[i]
+	return nil
+}
+
+// savedObjects is an inode.Reader of one save.
+type savedObjects struct {
+	archive *Archive
+	trunk   trunk
+}
+
+func (s savedObjects) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) error {
+	e, ok := s.trunk[ref.ID]
+	if !ok {
+		return fmt.Errorf("%w: the save lacks object %v", ErrDamaged, ref.ID)
+	}
+	b, err := s.archive.read(ctx, e, 0, off+uint32(len(p)))
+	if err == nil {
+		copy(p, b[off:])
+	}
+	return err
 }
 
 // objects returns the data objects, own or shared, and then those of the saved VM state.
 func (im *image) objects() []sheep.ObjectID {
 	var ids []sheep.ObjectID
-	for i, owner := range im.owners {
-		if owner != 0 {
-			ids = append(ids, sheep.DataObject(owner, uint32(i)))
-		}
+	for _, e := range im.entries {
+		ids = append(ids, sheep.DataObject(e.VDI, e.Index))
 	}
 	for i := uint64(0); i<<im.BlockShift < im.VMStateSize; i++ {
 		ids = append(ids, sheep.VMStateObject(im.VDI, uint32(i)))
@@ -73,8 +98,8 @@ func (im *image) inCluster(ctx context.Context, c *remote.Cluster) bool {
 	if err != nil || !sameSnapshot(h, &im.InodeHeader) {
 		return false
 	}
-	owners, err := c.Map(ctx, h)
-	return err == nil && slices.Equal(owners, im.owners)
+	entries, err := c.Allocated(ctx, h)
+	return err == nil && slices.Equal(entries, im.entries)
 }
 
 // A Selection is a set of snapshots from one save. It is valid while its Archive is open.
@@ -104,7 +129,7 @@ func (a *Archive) selectFrom(ctx context.Context, save Save, names ...string) (s
 		if id.Kind() != sheep.KindInode {
 			continue
 		}
-		im, err := a.readImage(ctx, s.trunk[id])
+		im, err := a.readImage(ctx, s.trunk, id)
 		if err != nil {
 			return nil, err
 		}

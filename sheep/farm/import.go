@@ -70,11 +70,17 @@ func (s *Selection) replay(ctx context.Context, c *remote.Cluster, st *step) err
 	if err := s.upload(ctx, c, st); err != nil {
 		return err
 	}
-	if err := writeChangedSlots(ctx, c, st); err != nil {
-		return err
-	}
 	h, err := c.Header(ctx, st.id)
 	if err != nil {
+		return err
+	}
+	updates := st.base.entries.Diff(st.entries)
+	for i, e := range updates {
+		if e.VDI != 0 {
+			updates[i].VDI = st.id
+		}
+	}
+	if err := c.UpdateMap(ctx, h, updates); err != nil {
 		return err
 	}
 	h.Tag, h.VMClock, h.VMStateSize = st.Tag, st.VMClock, st.VMStateSize
@@ -85,23 +91,4 @@ func (s *Selection) replay(ctx context.Context, c *remote.Cluster, st *step) err
 	body.SnapID = 1
 	_, err = c.NewVDI(ctx, h.Name, body)
 	return err
-}
-
-// writeChangedSlots sends one request for each run of slots that differ from the base.
-func writeChangedSlots(ctx context.Context, c *remote.Cluster, st *step) error {
-	var run []sheep.VDIID
-	for i := range max(len(st.owners), len(st.base.owners)) + 1 { // the extra slot ends the last run
-		switch {
-		case !st.inherits(i) && st.owner(i) == 0:
-			run = append(run, 0)
-		case !st.inherits(i):
-			run = append(run, st.id)
-		case len(run) > 0:
-			if err := c.WriteMap(ctx, st.id, uint32(i-len(run)), run, 0); err != nil {
-				return err
-			}
-			run = nil
-		}
-	}
-	return nil
 }

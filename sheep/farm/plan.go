@@ -61,11 +61,11 @@ func closest(im *image, users map[sheep.ObjectID]*step) (best *step) {
 }
 
 // inherits reports whether slot i is the same as in the base.
-func (st *step) inherits(i int) bool { return st.owner(i) == st.base.owner(i) }
+func (st *step) inherits(i uint32) bool { return st.entries.Owner(i) == st.base.entries.Owner(i) }
 
 // body returns the request for a VDI with the step's size and layout.
 func (st *step) body(base sheep.VDIID) proto.VDIBody {
-	return proto.VDIBody{Size: st.Size, Base: base, Copies: st.Copies, CopyPolicy: st.CopyPolicy, BlockShift: st.BlockShift}
+	return proto.VDIBody{Size: st.Size, Base: base, Copies: st.Copies, CopyPolicy: st.CopyPolicy, StorePolicy: st.StorePolicy, BlockShift: st.BlockShift}
 }
 
 // upload creates the objects that the step owns. The caller enters them into the map.
@@ -74,7 +74,7 @@ func (s *Selection) upload(ctx context.Context, c *remote.Cluster, st *step) err
 		switch {
 		case id.Kind() == sheep.KindVMState:
 			return s.copyObject(ctx, c, id, sheep.VMStateObject(st.id, id.Index()))
-		case st.inherits(int(id.Index())):
+		case st.inherits(id.Index()):
 			return nil
 		}
 		return s.copyObject(ctx, c, id, sheep.DataObject(st.id, id.Index()))

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/inode"
@@ -14,7 +15,8 @@ import (
 )
 
 // Restore loads the snapshots into an empty cluster, with their ids and times. Each name
-// then gets a working VDI with the content of its newest snapshot.
+// then gets a working VDI with the content of its newest snapshot. Hyper volumes get new ids
+// and times, because a daemon takes their objects only after their inode.
 //
 // Restore chooses the VDI numbers itself, so no other client may create VDIs meanwhile.
 // After an error the cluster needs a new format.
@@ -25,7 +27,8 @@ func (s *Selection) Restore(ctx context.Context, c *remote.Cluster) error {
 	case !inode.IsZero(used):
 		return errors.New("the cluster is not empty")
 	}
-	steps := s.plan()
+	plain, hyper := s.splitHyper()
+	steps := plain.plan()
 	number(steps)
 	slots := countReferences(steps)
 	for _, st := range steps {
@@ -41,7 +44,19 @@ func (s *Selection) Restore(ctx context.Context, c *remote.Cluster) error {
 			return fmt.Errorf("create VDI %q: %w", st.Name, err)
 		}
 	}
-	return nil
+	return hyper.Import(ctx, c, "")
+}
+
+// splitHyper separates the names that have a snapshot of a hyper volume from the others.
+func (s *Selection) splitHyper() (plain, hyper Selection) {
+	names := make(map[string]bool)
+	for _, im := range s.images {
+		names[im.Name] = names[im.Name] || im.Hyper()
+	}
+	plain, hyper = *s, *s
+	plain.images = slices.DeleteFunc(slices.Clone(s.images), func(im *image) bool { return names[im.Name] })
+	hyper.images = slices.DeleteFunc(slices.Clone(s.images), func(im *image) bool { return !names[im.Name] })
+	return plain, hyper
 }
 
 // number gives each step the first free number from the hash of its name. The saved
@@ -68,10 +83,12 @@ type slot struct {
 func countReferences(steps []*step) map[*step][]slot {
 	all := make(map[*step][]slot)
 	for _, st := range steps {
-		slots, base := make([]slot, len(st.owners)), all[st.base]
-		for i, owner := range st.owners {
-			switch {
-			case owner == 0:
+		if len(st.entries) == 0 {
+			continue
+		}
+		slots, base := make([]slot, st.entries[len(st.entries)-1].Index+1), all[st.base]
+		for _, e := range st.entries {
+			switch i := e.Index; {
 			case st.inherits(i):
 				slots[i] = slot{owner: base[i].owner, generation: base[i].generation + 1}
 				base[i].count++

@@ -136,12 +136,7 @@ type saver struct {
 func (s *saver) run(ctx context.Context, headers []*proto.InodeHeader, p Progress) (digest, error) {
 	var pending []*entry
 	for _, h := range headers {
-		e := entry{Layout: layoutOf(h), id: sheep.InodeObject(h.VDI)}
-		if err := s.store(ctx, &e); err != nil {
-			return "", err
-		}
-		s.trunk[e.id] = e
-		im, err := s.archive.readImage(ctx, e)
+		im, err := s.storeImage(ctx, h)
 		if err != nil {
 			return "", err
 		}
@@ -170,6 +165,22 @@ func (s *saver) run(ctx context.Context, headers []*proto.InodeHeader, p Progres
 // not tell, because a format or recycling gives them out again.
 func sameSnapshot(a, b *proto.InodeHeader) bool {
 	return a.VDI == b.VDI && a.Name == b.Name && a.CreateTime == b.CreateTime && a.SnapTime == b.SnapTime
+}
+
+// storeImage stores the inode of a snapshot, and the leaves of its map if it has any.
+func (s *saver) storeImage(ctx context.Context, h *proto.InodeHeader) (*image, error) {
+	leaves, err := s.cluster.TreeNodes(ctx, h)
+	if err != nil {
+		return nil, err
+	}
+	for _, id := range append(leaves, sheep.InodeObject(h.VDI)) {
+		e := entry{Layout: layoutOf(h), id: id}
+		if err := s.store(ctx, &e); err != nil {
+			return nil, err
+		}
+		s.trunk[id] = e
+	}
+	return s.archive.readImage(ctx, s.trunk, sheep.InodeObject(h.VDI))
 }
 
 // enter adds the objects of im to the trunk, and returns those that must be stored.

@@ -5,7 +5,7 @@
 // B-tree of two levels, which this package also updates. The layouts are those of C
 // Sheepdog.
 //
-// The package holds no state and takes no locks. It never has a whole map in memory.
+// The package holds no state and takes no locks. It never reads a whole map at once.
 // Package vdi decides who may change an inode.
 package inode
 

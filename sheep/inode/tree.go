@@ -216,6 +216,27 @@ func (t Tree) Owners(ctx context.Context, first uint32, owners []sheep.VDIID) er
 	})
 }
 
+// Lacks returns those of entries that the tree does not have with the same owner.
+func (t Tree) Lacks(ctx context.Context, entries Entries) (Entries, error) {
+	if len(entries) == 0 {
+		return nil, nil
+	}
+	found := make(map[uint32]bool)
+	first, last := entries[0].Index, entries[len(entries)-1].Index
+	err := t.each(ctx, uint64(first), uint64(last)+1, func(leaf []proto.BTreeEntry) (bool, error) {
+		for e := range inUse(leaf) {
+			if entries.Owner(e.Index) == e.VDI {
+				found[e.Index] = true
+			}
+		}
+		return true, nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(slices.Clone(entries), func(e proto.BTreeEntry) bool { return found[e.Index] }), nil
+}
+
 // inUse yields the entries that have an owner.
 func inUse(entries []proto.BTreeEntry) iter.Seq[proto.BTreeEntry] {
 	return func(yield func(proto.BTreeEntry) bool) {

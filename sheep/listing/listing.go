@@ -112,7 +112,7 @@ func NewVDI(l remote.Listed) VDI {
 	if p, err := h.Policy(); err == nil {
 		v.Redundancy = p.String()
 	}
-	v.Used = l.Own << h.BlockShift
+	v.Used, v.Shared = l.Own<<h.BlockShift, l.Shared<<h.BlockShift
 	for _, o := range l.Objects {
 		if o.VDI == l.VDI {
 			v.Used += 1 << h.BlockShift

@@ -3,6 +3,7 @@ package remote
 import (
 	"context"
 	"iter"
+	"slices"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/inode"
@@ -30,8 +31,8 @@ func (c *Cluster) Objects(ctx context.Context, h *proto.InodeHeader) iter.Seq2[p
 }
 
 // Allocated collects all that Objects yields.
-func (c *Cluster) Allocated(ctx context.Context, h *proto.InodeHeader) ([]proto.BTreeEntry, error) {
-	var entries []proto.BTreeEntry
+func (c *Cluster) Allocated(ctx context.Context, h *proto.InodeHeader) (inode.Entries, error) {
+	var entries inode.Entries
 	for e, err := range c.Objects(ctx, h) {
 		if err != nil {
 			return nil, err
@@ -54,6 +55,35 @@ func (c *Cluster) Owner(ctx context.Context, h *proto.InodeHeader, index uint32)
 		return 0, err
 	}
 	return m[index], nil
+}
+
+// inboxEntries is how many updates of a tree UpdateMap sends at once.
+const inboxEntries = 1024
+
+// UpdateMap durably applies updates, in ascending order, to the map of the working VDI h.
+// An update names an existing object of h, or has no owner and makes a hole. For a hyper
+// volume C's daemons answer ResultNoObject.
+func (c *Cluster) UpdateMap(ctx context.Context, h *proto.InodeHeader, updates []proto.BTreeEntry) error {
+	if h.Hyper() {
+		for some := range slices.Chunk(updates, inboxEntries) {
+			leaf := proto.BTreeNode{Depth: proto.BTreeLeafDepth, Entries: some}
+			if err := c.Write(ctx, sheep.BTreeObject(h.VDI, proto.BTreeInbox), leaf.Append(nil), 0, 0); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	var run []sheep.VDIID // adjacent slots share a request
+	for i, e := range updates {
+		if run = append(run, e.VDI); i+1 < len(updates) && updates[i+1].Index == e.Index+1 {
+			continue
+		}
+		if err := c.WriteMap(ctx, h.VDI, e.Index+1-uint32(len(run)), run, 0); err != nil {
+			return err
+		}
+		run = nil
+	}
+	return nil
 }
 
 // TreeNodes returns the B-tree objects of a hyper volume, or nil for a plain VDI.

@@ -19,7 +19,8 @@ type Listed struct {
 	Deleted bool // its bit in the bitmap of deleted VDIs
 	Header  *proto.InodeHeader
 	Objects []proto.BTreeEntry // with Query.Map, of a plain VDI
-	Own     uint64             // with Query.Map, the number of objects of a hyper volume
+	Own     uint64             // with Query.Map, the number of objects that a hyper volume owns
+	Shared  uint64             // with Query.Map, the number of its other objects
 	Err     error
 }
 
@@ -116,12 +117,15 @@ func (c *Cluster) listMap(ctx context.Context, id sheep.VDIID, q Query) Listed {
 		return l
 	}
 	if h.Hyper() {
-		for _, err := range c.Objects(ctx, &h) {
-			if err != nil {
+		for e, err := range c.Objects(ctx, &h) {
+			switch {
+			case err != nil:
 				l.Err = err
-				return l
+			case e.VDI == id:
+				l.Own++
+			default:
+				l.Shared++
 			}
-			l.Own++
 		}
 		return l
 	}

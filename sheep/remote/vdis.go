@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/inode"
 	"sheepdog/sheep/proto"
 )
 
@@ -38,7 +39,18 @@ func (c *Cluster) Lookup(ctx context.Context, name string, v Version) (sheep.VDI
 // NewVDI creates a VDI and returns its number. With b.Base it is a clone. With
 // b.SnapID it replaces the working VDI of the name, which becomes a snapshot.
 // Otherwise the result for a name in use is ResultVDIExists.
+//
+// It refuses to share a hyper volume through C's daemons, which would damage its tree. The
+// result is then ResultNotSupported.
 func (c *Cluster) NewVDI(ctx context.Context, name string, b proto.VDIBody) (sheep.VDIID, error) {
+	if b.StorePolicy == proto.StoreHyper && b.Base != 0 {
+		switch ours, err := c.Ours(ctx); {
+		case err != nil:
+			return 0, err
+		case !ours:
+			return 0, &ResultError{Op: proto.OpNewVDI, Result: proto.ResultNotSupported}
+		}
+	}
 	resp, _, err := c.Do(ctx, Request{Op: proto.OpNewVDI, Body: b.Body(), Data: proto.AppendName(nil, name)})
 	if err != nil {
 		return 0, err
@@ -111,7 +123,7 @@ func Slots(h *proto.InodeHeader) (int, error) {
 	if n<<h.BlockShift < h.Size {
 		n++
 	}
-	if n > proto.MaxMapEntries {
+	if h.Size > inode.MaxSize(h.BlockShift, h.Hyper()) {
 		return 0, fmt.Errorf("inode of VDI %v: %w: size %d", h.VDI, sheep.ErrInvalid, h.Size)
 	}
 	return int(n), nil

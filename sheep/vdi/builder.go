@@ -18,9 +18,10 @@ import (
 type builder struct {
 	next     Next
 	log      *slog.Logger
-	retry    bool   // the plan may have been run in part
-	index    uint64 // of the plan
-	time     uint64 // of the plan, as inodes have it
+	shape    inode.Shape // of a hyper volume
+	retry    bool        // the plan may have been run in part
+	index    uint64      // of the plan
+	time     uint64      // of the plan, as inodes have it
 	child    sheep.VDI
 	size     uint64
 	base     *sheep.VDI  // shares its objects with child, or nil
@@ -207,6 +208,9 @@ func (b *builder) share(ctx context.Context, at stage) error {
 // copyMap copies the slots of base that are in use. A reference of the copy has
 // the next generation and, for now, the count of the original.
 func (b *builder) copyMap(ctx context.Context) error {
+	if b.child.Hyper {
+		return withResult(proto.ErrVDIWrite, inode.CopyTree(ctx, b.next, *b.base, b.child, b.shape))
+	}
 	buf := make([]byte, inode.PageSlots*proto.GRefSize)
 	base := (*b.base).Ref(sheep.InodeObject(b.base.ID))
 	err := inode.ReadMap(ctx, b.next, *b.base, 0, proto.MaxMapEntries, func(page inode.MapPage) error {
@@ -250,8 +254,11 @@ func (b *builder) countInBase(ctx context.Context, n uint32) error {
 }
 
 // eachReference calls fn with the references of child, page by page. The reference of a
-// used slot is never zero, because its generation is at least 1.
+// used slot is never zero, because its generation is at least 1. A hyper volume has none.
 func (b *builder) eachReference(ctx context.Context, fn func(first uint32, grefs []byte) error) error {
+	if b.child.Hyper {
+		return nil
+	}
 	buf := make([]byte, inode.PageSlots*proto.GRefSize)
 	child := b.child.Ref(sheep.InodeObject(b.child.ID))
 	page := func(first uint32) error {
@@ -292,6 +299,13 @@ func (b *builder) finish(ctx context.Context) error {
 		}
 	}
 	header := b.header()
+	if b.child.Hyper && b.base != nil {
+		stored, err := inode.ReadHeader(ctx, b.next, b.child)
+		if err != nil {
+			return err
+		}
+		header.BTreeCounter = stored.BTreeCounter
+	}
 	return write(ctx, b.next, b.child, inode.NameField, header.Append(nil))
 }
 
@@ -334,12 +348,25 @@ func (b *builder) undo(ctx context.Context) {
 	if err == nil && at == counts {
 		err = b.countInBase(ctx, 0)
 	}
+	if err == nil && b.child.Hyper && b.base != nil {
+		err = b.removeLeaves(ctx)
+	}
 	if err == nil {
 		err = ignoreMissing(b.next.Remove(ctx, b.child.Ref(sheep.InodeObject(b.child.ID))))
 	}
 	if err != nil {
 		b.log.Warn("a VDI that could not be made left its inode behind", "vdi", b.child.ID, "err", err)
 	}
+}
+
+// removeLeaves removes the copy of the tree of base. It sets the stage back first, so that
+// a resumed plan copies the tree again.
+func (b *builder) removeLeaves(ctx context.Context) error {
+	err := write(ctx, b.next, b.child, inode.UnusedField, b.record(images))
+	for i := uint32(0); err == nil; i++ {
+		err = b.next.Remove(ctx, b.child.Ref(sheep.BTreeObject(b.child.ID, i)))
+	}
+	return ignoreMissing(err)
 }
 
 // write writes p into the inode of v, durably.

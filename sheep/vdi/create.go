@@ -66,14 +66,12 @@ func (o *Operations) build(ctx context.Context, t Task, builders ...*builder) (p
 func (o *Operations) prepare(ctx context.Context, t Task, p newPlan) (builder, error) {
 	ctx, cancel := o.withReadTimeout(ctx)
 	defer cancel()
-	b := builder{next: o.next, retry: t.Retry, index: t.Index, time: p.Time, log: o.cfg.Log}
+	b := builder{next: o.next, shape: o.guard.shape, retry: t.Retry, index: t.Index, time: p.Time, log: o.cfg.Log}
 	s := search{o: o, query: query{Name: p.Name}, time: p.Time}
 	head, err := s.run(ctx)
 	switch {
 	case p.Snapshot && err != nil:
 		return b, err
-	case p.Snapshot && head.Hyper:
-		return b, fmt.Errorf("%w: hyper volume %v cannot be shared", sheep.ErrInvalid, head.ID)
 	case p.Snapshot:
 		b.frozen, b.tag = &head, p.tag
 		if p.ofHead {
@@ -88,9 +86,6 @@ func (o *Operations) prepare(ctx context.Context, t Task, p newPlan) (builder, e
 		base, ok := o.dir.VDI(p.Base)
 		if !ok || base.Deleted {
 			return b, fmt.Errorf("base VDI %v: %w", p.Base, proto.ErrBaseVDIRead)
-		}
-		if base.Hyper {
-			return b, fmt.Errorf("%w: hyper volume %v cannot be shared", sheep.ErrInvalid, p.Base)
 		}
 		if b.frozen == nil || base.ID != b.frozen.ID {
 			if snapshot, err := s.isSnapshot(ctx, base); err != nil {
@@ -122,7 +117,7 @@ func (o *Operations) prepare(ctx context.Context, t Task, p newPlan) (builder, e
 func (o *Operations) child(p newPlan, base *sheep.VDI) (sheep.VDI, error) {
 	v := sheep.VDI{Name: p.Name, SnapID: o.nextSnapID(p.Name), Parent: p.Base, Hyper: p.StorePolicy == proto.StoreHyper}
 	if base != nil {
-		v.Policy, v.BlockShift = cmp.Or(p.policy, base.Policy), base.BlockShift
+		v.Policy, v.BlockShift, v.Hyper = cmp.Or(p.policy, base.Policy), base.BlockShift, base.Hyper
 	} else {
 		d := o.dir.Defaults()
 		if p.Copies == 0 {

@@ -267,7 +267,7 @@ func (d *deletion) removeVMState(ctx context.Context, size uint64) error {
 	return nil
 }
 
-// removeTree removes the objects of a hyper volume, which are never shared. It removes a
+// removeTree releases the objects of a hyper volume. It removes a
 // leaf after the leaf's objects, so a resumed plan finds the rest. A damaged leaf stays,
 // and its objects leak.
 func (d *deletion) removeTree(ctx context.Context) error {
@@ -323,11 +323,25 @@ func (d *deletion) removeStray(ctx context.Context, end uint32, known map[uint32
 	return nil
 }
 
+// releaseEntries releases objects of one leaf. Those that a head owns go straight to the
+// trash. After a crash the table may have a snapshot as a head, but that has a successor.
 func (d *deletion) releaseEntries(ctx context.Context, entries []proto.BTreeEntry) error {
-	return parallel.Each(entries, d.width(), func(e proto.BTreeEntry) error {
-		if e.VDI != d.vdi.ID {
-			return nil
+	head := !d.vdi.Snapshot && len(descendants(d.guard.table, d.vdi.ID)) == 1
+	var own, shared inode.Entries
+	for i, e := range entries {
+		switch {
+		case e.VDI == 0, i > 0 && e.Index == entries[i-1].Index:
+		case e.VDI == d.vdi.ID && head:
+			own = append(own, e)
+		default:
+			shared = append(shared, e)
 		}
+	}
+	err := parallel.Each(own, d.width(), func(e proto.BTreeEntry) error {
 		return ignoreMissing(d.next.Remove(ctx, trashed(d.vdi, sheep.DataObject(e.VDI, e.Index), d.family)))
 	})
+	if err != nil {
+		return err
+	}
+	return d.guard.releaseEntries(ctx, d.vdi, shared, d.width())
 }

@@ -25,6 +25,8 @@
 // object is removed the maps that could name it are read. So a miscount can keep
 // an object for nothing but cannot take one away; Sweep finds the leaks.
 //
+// Hyper volumes share objects without counts: see treerelease.go.
+//
 // # Crashes
 //
 // A plan that was begun is run again by another node, from its start. Nodes that have started

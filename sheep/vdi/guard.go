@@ -136,6 +136,8 @@ func (g *Guard) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) error 
 		switch {
 		case isInbox(v, id):
 			return g.writeInbox(ctx, v, w)
+		case v.Snapshot:
+			return sheep.ErrReadOnly
 		case v.Hyper && w.Create && w.From == nil:
 			return g.createNode(ctx, v, ref, w)
 		case v.Hyper && w.From == nil:

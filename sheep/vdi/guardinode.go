@@ -3,6 +3,7 @@ package vdi
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"sheepdog/sheep"
@@ -69,16 +70,18 @@ func (g *Guard) WriteOwned(ctx context.Context, ref sheep.Ref, w *sheep.Write) e
 		return g.clearTree(ctx, v, ref)
 	}
 	if w.Off < proto.MapOffset {
+		var drops []drop
 		err := g.exclusive(ctx, ref.ID, func(g *Guard, below sheep.Objects) error {
 			if now, ok := g.table.VDI(v.ID); ok {
 				v = now // a snapshot may have been taken since
 			}
 			err := mergeHeader(ctx, below, v, ref, w.Off, content(w, w.Off, min(end, proto.MapOffset)))
 			if err == nil && v.Hyper && end > proto.MapOffset { // the tree's root goes with the header
-				err = g.mergeRoot(ctx, below, v, ref, content(w, proto.MapOffset, min(end, proto.MapEnd)))
+				drops, err = g.mergeRoot(ctx, below, v, ref, content(w, proto.MapOffset, min(end, proto.MapEnd)))
 			}
 			return err
 		})
+		g.releaseAll(ctx, v.ID, drops)
 		if err != nil || v.Hyper {
 			return err
 		}
@@ -176,10 +179,24 @@ func (g *Guard) changeMap(ctx context.Context, v sheep.VDI, ref sheep.Ref, first
 // done, so each release counts as a fresh request of this gateway. Otherwise an owner
 // could refuse it as late, and the object would leak.
 func (g *Guard) releaseAll(ctx context.Context, vdi sheep.VDIID, drops []drop) {
-	for _, d := range drops {
-		by := g.caller.Copy()
+	if len(drops) == 0 {
+		return
+	}
+	fresh := func() *Guard {
+		by := g.caller.WithoutClaim().Copy()
 		by.Present, by.Origin = nil, sheep.Origin{Arrived: time.Now()}
-		if err := g.onBehalf(&by).release(ctx, d); err != nil {
+		return g.onBehalf(&by)
+	}
+	if v, _ := g.table.VDI(vdi); v.Hyper {
+		for some := range slices.Chunk(drops, releaseBatch) {
+			if err := fresh().releaseEntries(ctx, v, entriesOf(some), removals); err != nil {
+				g.cfg.Log.Warn("released objects were not removed, they may leak", "vdi", vdi, "err", err)
+			}
+		}
+		return
+	}
+	for _, d := range drops {
+		if err := fresh().release(ctx, d); err != nil {
 			g.cfg.Log.Warn("a released object was not counted, it may leak", "oid", d.id(), "vdi", vdi, "err", err)
 		}
 	}

@@ -45,13 +45,18 @@ func (g *Guard) enterTree(ctx context.Context, v sheep.VDI, ref sheep.Ref, p []b
 			return fmt.Errorf("%w: entry %+v for the tree of VDI %v", sheep.ErrInvalid, e, v.ID)
 		}
 	}
-	return g.changeTree(ctx, v, ref, func(treeLinks) ([]proto.BTreeEntry, error) { return leaf.Entries, nil })
+	drops, err := g.changeTree(ctx, v, ref, func(treeLinks) ([]proto.BTreeEntry, error) { return leaf.Entries, nil })
+	g.releaseAll(ctx, v.ID, drops)
+	return err
 }
 
 // clearTree releases all objects of v. C's dog asks for that with zeroes over the whole
-// map, before it deletes the VDI.
+// map, before it deletes the VDI. A snapshot keeps its tree until that deletion.
 func (g *Guard) clearTree(ctx context.Context, v sheep.VDI, ref sheep.Ref) error {
-	return g.changeTree(ctx, v, ref, func(links treeLinks) (updates []proto.BTreeEntry, err error) {
+	if v.Snapshot {
+		return nil
+	}
+	drops, err := g.changeTree(ctx, v, ref, func(links treeLinks) (updates []proto.BTreeEntry, err error) {
 		for e, err := range inode.NewTree(links, v).InUse(ctx) {
 			if err != nil {
 				return nil, err
@@ -60,32 +65,37 @@ func (g *Guard) clearTree(ctx context.Context, v sheep.VDI, ref sheep.Ref) error
 		}
 		return updates, nil
 	})
+	g.releaseAll(ctx, v.ID, drops)
+	return err
 }
 
 // changeTree applies the updates that fn returns, with exclusive access to the inode of
-// v.
-func (g *Guard) changeTree(ctx context.Context, v sheep.VDI, ref sheep.Ref, fn func(treeLinks) ([]proto.BTreeEntry, error)) error {
-	return g.exclusive(ctx, ref.ID, func(g *Guard, below sheep.Objects) error {
+// v. It returns the shared objects that v has dropped, as changeMap does.
+func (g *Guard) changeTree(ctx context.Context, v sheep.VDI, ref sheep.Ref, fn func(treeLinks) ([]proto.BTreeEntry, error)) (drops []drop, err error) {
+	err = g.exclusive(ctx, ref.ID, func(g *Guard, below sheep.Objects) error {
 		v, ok := g.table.VDI(v.ID)
 		switch {
 		case !ok:
 			return sheep.ErrNoObject
+		case v.Snapshot: // also a deleted one: the client goes on with the new head
+			return sheep.ErrReadOnly
 		case v.Deleted:
 			return sheep.ErrNoVDI
-		case v.Snapshot:
-			return sheep.ErrReadOnly
 		}
 		updates, err := fn(treeLinks{inode: below, leaves: g.next})
 		if err != nil {
 			return err
 		}
-		return g.setEntries(ctx, below, v, updates, g.shape)
+		drops, err = g.setEntries(ctx, below, v, updates, g.shape)
+		return err
 	})
+	return drops, err
 }
 
 // setEntries applies updates to the tree of v, notifies the watchers, and removes the
-// released objects. The caller has exclusive access to the inode.
-func (g *Guard) setEntries(ctx context.Context, below sheep.Objects, v sheep.VDI, updates []proto.BTreeEntry, shape inode.Shape) error {
+// released objects that v owns. It returns the shared ones, also after an error. The
+// caller has exclusive access to the inode.
+func (g *Guard) setEntries(ctx context.Context, below sheep.Objects, v sheep.VDI, updates []proto.BTreeEntry, shape inode.Shape) ([]drop, error) {
 	replaced, err := inode.UpdateTree(ctx, treeLinks{inode: below, leaves: g.next}, v, shape, updates)
 	for rest := updates; len(rest) > 0 && err == nil; {
 		n := 1
@@ -100,12 +110,9 @@ func (g *Guard) setEntries(ctx context.Context, below sheep.Objects, v sheep.VDI
 	}
 	var drops []drop
 	for _, e := range replaced {
-		if e.VDI == v.ID {
-			drops = append(drops, drop{owner: e.VDI, index: e.Index})
-		}
+		drops = append(drops, drop{owner: e.VDI, index: e.Index})
 	}
-	g.removeUnshared(ctx, below, v, drops)
-	return err
+	return g.removeUnshared(ctx, below, v, drops), err
 }
 
 // treeLinks routes the requests of a tree update. The inode is held exclusively, so its
@@ -136,18 +143,22 @@ func (l treeLinks) Remove(ctx context.Context, ref sheep.Ref) error {
 
 // mergeRoot stores the root of a client that writes the tree itself. If both roots are
 // leaves, it keeps the entries that the client has not seen. It refuses a root that
-// lacks a stored leaf, whose objects would be lost.
-func (g *Guard) mergeRoot(ctx context.Context, below sheep.Objects, v sheep.VDI, ref sheep.Ref, data []byte) error {
+// lacks a stored leaf, whose objects would be lost. It returns what setEntries does.
+func (g *Guard) mergeRoot(ctx context.Context, below sheep.Objects, v sheep.VDI, ref sheep.Ref, data []byte) ([]drop, error) {
+	if v.Snapshot {
+		return nil, sheep.ErrReadOnly
+	}
 	now, err := proto.DecodeBTreeNode(data)
 	if err != nil {
-		return fmt.Errorf("%w: root of the tree of VDI %v: %w", sheep.ErrInvalid, v.ID, err)
+		return nil, fmt.Errorf("%w: root of the tree of VDI %v: %w", sheep.ErrInvalid, v.ID, err)
 	}
 	stored, err := inode.NewTree(below, v).Root(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if now.Depth == proto.BTreeLeafDepth && stored.Depth == proto.BTreeLeafDepth {
-		updates := stored.Changes(now.Entries)
+		// A shared entry that differs from the stored one is stale.
+		updates := slices.DeleteFunc(stored.Changes(now.Entries), func(e proto.BTreeEntry) bool { return e.VDI != 0 && e.VDI != v.ID })
 		shape := g.shape
 		shape.Small = shape.Entries // the client expects the root to stay a leaf
 		if len(stored.Entries) > 0 || proto.BTreeHeaderSize+len(now.Entries)*proto.BTreeEntrySize <= shape.Atomic {
@@ -156,17 +167,17 @@ func (g *Guard) mergeRoot(ctx context.Context, below sheep.Objects, v sheep.VDI,
 	}
 	for _, c := range stored.Children {
 		if !slices.ContainsFunc(now.Children, func(n proto.BTreeChild) bool { return n.ID == c.ID }) {
-			return fmt.Errorf("%w: the client's root of VDI %v is out of date, it lacks leaf %v", sheep.ErrInvalid, v.ID, c.ID)
+			return nil, fmt.Errorf("%w: the client's root of VDI %v is out of date, it lacks leaf %v", sheep.ErrInvalid, v.ID, c.ID)
 		}
 	}
 	for _, c := range now.Children {
 		if c.ID.Kind() != sheep.KindBTree || c.ID.VDI() != v.ID || c.ID.Index() == proto.BTreeInbox {
-			return fmt.Errorf("%w: %v is no leaf of VDI %v", sheep.ErrInvalid, c.ID, v.ID)
+			return nil, fmt.Errorf("%w: %v is no leaf of VDI %v", sheep.ErrInvalid, c.ID, v.ID)
 		}
 	}
 	err = below.Write(ctx, ref, &sheep.Write{Off: proto.MapOffset, Data: now.Append(nil), Durable: true})
 	g.watchers.notify(v.ID, 0, nil, errMapUnknown)
-	return err
+	return nil, err
 }
 
 // createNode creates a leaf for a client that writes the tree itself. It refuses to

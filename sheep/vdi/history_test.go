@@ -377,9 +377,6 @@ func TestHyperVolumesOfNativeClients(t *testing.T) {
 	if err := g.setSlot(v.ID, 0, v.ID); !errors.Is(err, sheep.ErrInvalid) {
 		t.Errorf("map write: %v, want refused", err)
 	}
-	if _, err := g.ops.Create(t.Context(), sheep.Client{}, "big", proto.VDIBody{Base: v.ID, SnapID: 1}); !errors.Is(err, sheep.ErrInvalid) {
-		t.Errorf("snapshot: %v, want refused", err)
-	}
 	g.must(g.ops.Delete(t.Context(), "big", "", 0))
 	if len(w.objects) != 1 {
 		t.Errorf("%d objects left, want the inode", len(w.objects))

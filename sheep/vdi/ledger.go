@@ -40,6 +40,8 @@ func (g *Guard) DecrefOwned(ctx context.Context, ref sheep.Ref, generation, coun
 		return noObject(err)
 	}
 	switch {
+	case v.Hyper:
+		err = fmt.Errorf("%w: a hyper volume has no ledgers", sheep.ErrInvalid)
 	case generation&recount != 0:
 		err = g.recountOwned(ctx, v, id)
 	case generation >= maxCounters-1:

@@ -56,7 +56,7 @@ func NewOperations(guard *Guard, next Next, dir Directory, planner Planner, cfg 
 //	                       from Base
 //
 // The VDI returned is the new head, also of a snapshot. What shares objects with
-// a base has the base's policy and block size, whatever b says.
+// a base has the base's policy, block size and kind of map, whatever b says.
 //
 // A client that has just written a tag into the inode of Base means a snapshot of the
 // head, also if Base is not the head any more.
@@ -110,8 +110,6 @@ func (p newPlan) check() error {
 		return fmt.Errorf("%w: base VDI %v", sheep.ErrInvalid, p.Base)
 	case p.StorePolicy != proto.StorePlain && p.StorePolicy != proto.StoreHyper:
 		return fmt.Errorf("%w: store policy %d", sheep.ErrNotSupported, p.StorePolicy)
-	case p.StorePolicy == proto.StoreHyper && (p.Base != 0 || p.Snapshot):
-		return fmt.Errorf("%w: a hyper volume shares nothing", sheep.ErrInvalid)
 	case p.StorePolicy == proto.StoreHyper && p.BlockShift != 0 && p.BlockShift != sheep.DefaultBlockShift:
 		return fmt.Errorf("%w: a hyper volume has objects of 4 MiB", sheep.ErrInvalid)
 	case p.BlockShift != 0 && (p.BlockShift < sheep.MinBlockShift || p.BlockShift > sheep.MaxBlockShift):

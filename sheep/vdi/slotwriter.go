@@ -86,7 +86,7 @@ func enterRun(ctx context.Context, g *Guard, v sheep.VDI, run []*slotWaiter) {
 	var drops []drop
 	var err error
 	if v.Hyper {
-		err = g.changeTree(ctx, v, ref, func(treeLinks) ([]proto.BTreeEntry, error) { return own(v.ID, run), nil })
+		drops, err = g.changeTree(ctx, v, ref, func(treeLinks) ([]proto.BTreeEntry, error) { return own(v.ID, run), nil })
 	} else {
 		slots := make([]byte, 0, len(run)*proto.MapEntrySize)
 		for range run {

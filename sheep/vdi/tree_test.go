@@ -149,17 +149,11 @@ func TestHyperVolumeIsMade(t *testing.T) {
 	for what, b := range map[string]proto.VDIBody{
 		"too large":         {Size: 1<<54 + 1, StorePolicy: 1},
 		"other objects":     {Size: 1, StorePolicy: 1, BlockShift: 20},
-		"a snapshot":        {Size: 1 << 54, SnapID: 1, Base: v.ID},
-		"a plain successor": {Size: 1 << 20, SnapID: 1},
-		"a clone":           {Size: 1 << 54, Base: v.ID},
+		"a clone of a head": {Size: 1 << 54, Base: v.ID},
 		"made of something": {Size: 1, StorePolicy: 1, Base: v.ID},
 		"an unknown policy": {Size: 1, StorePolicy: 2},
 	} {
-		name := "other"
-		if b.SnapID != 0 {
-			name = "test"
-		}
-		if _, err := g.ops.Create(t.Context(), sheep.Client{}, name, b); err == nil {
+		if _, err := g.ops.Create(t.Context(), sheep.Client{}, "other", b); err == nil {
 			t.Errorf("%s was made", what)
 		}
 	}

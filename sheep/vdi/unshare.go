@@ -19,7 +19,7 @@ import (
 func (g *Guard) unshare(ctx context.Context, below sheep.Objects, v sheep.VDI, ref sheep.Ref) ([]drop, error) {
 	index := ref.ID.Index()
 	shared, err := g.mapped(ctx, v, index)
-	if err != nil || shared == 0 || shared == v.ID || v.Hyper {
+	if err != nil || shared == 0 || shared == v.ID {
 		return nil, err
 	}
 	create, err := g.creation(ctx, sheep.Write{Create: true, Enter: true, Durable: true}, shared, ref.ID)
@@ -32,8 +32,30 @@ func (g *Guard) unshare(ctx context.Context, below sheep.Objects, v sheep.VDI, r
 	if err != nil {
 		return nil, err
 	}
+	if v.Hyper {
+		return g.replaceEntry(ctx, v, ref, shared)
+	}
+	return g.replaceSlot(ctx, v, ref, shared)
+}
 
-	var drops []drop
+// replaceEntry is replaceSlot for a hyper volume.
+func (g *Guard) replaceEntry(ctx context.Context, v sheep.VDI, ref sheep.Ref, shared sheep.VDIID) ([]drop, error) {
+	return g.changeTree(ctx, v, v.Ref(sheep.InodeObject(v.ID)), func(links treeLinks) ([]proto.BTreeEntry, error) {
+		var owner [1]sheep.VDIID
+		if err := inode.NewTree(links, v).Owners(ctx, ref.ID.Index(), owner[:]); err != nil {
+			return nil, err
+		}
+		if owner[0] != shared {
+			return nil, ignoreMissing(links.inode.Remove(ctx, ref)) // past the gateway, where ref is held
+		}
+		return []proto.BTreeEntry{{Index: ref.ID.Index(), VDI: v.ID}}, nil
+	})
+}
+
+// replaceSlot enters the copy ref into the map of v if its slot still names shared.
+// Otherwise it removes the copy.
+func (g *Guard) replaceSlot(ctx context.Context, v sheep.VDI, ref sheep.Ref, shared sheep.VDIID) (drops []drop, err error) {
+	index := ref.ID.Index()
 	head := v.Ref(sheep.InodeObject(v.ID))
 	err = g.exclusive(ctx, head.ID, func(g *Guard, below sheep.Objects) (err error) {
 		slot := make([]byte, proto.MapEntrySize)

@@ -93,9 +93,6 @@ func (c *conversion) inspect(ctx context.Context) (err error) {
 // confirm refuses what cannot work, and asks the user.
 func (c *conversion) confirm() error {
 	s := c.s
-	if c.head.Hyper() {
-		return fail(ExitFailure, "%s is a hyper volume, whose redundancy level cannot be changed.", s.name())
-	}
 	if have := zones(s.nodes.Nodes); c.target.Erasure() && have < c.target.Width() {
 		return fail(ExitFailure, "The code %v needs %d zones, and there are %d.", c.target, c.target.Width(), have)
 	}

@@ -34,9 +34,6 @@ func backUpToArchive(ctx context.Context, s *session) error {
 	if err != nil {
 		return err
 	}
-	if h.Hyper() {
-		return fail(ExitFailure, "%s is a hyper volume, which has no snapshots: copy it with qemu-img convert", h.Name)
-	}
 	return s.useArchive(ctx, s.opts.farm.archive, true, func(archive *farm.Archive) error {
 		if err := archive.Lock(ctx, farm.SHA256); err != nil {
 			return err

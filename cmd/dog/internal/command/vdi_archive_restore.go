@@ -64,14 +64,14 @@ func (s *session) chooseBackup(ctx context.Context, archive *farm.Archive) (farm
 // has been verified and is durable.
 func (s *session) restoreBackup(ctx context.Context, b farm.Backup, target string) error {
 	h := b.Header()
-	body := proto.VDIBody{Size: h.Size, Copies: h.Copies, CopyPolicy: h.CopyPolicy, BlockShift: h.BlockShift}
+	body := proto.VDIBody{Size: h.Size, Copies: h.Copies, CopyPolicy: h.CopyPolicy, StorePolicy: h.StorePolicy, BlockShift: h.BlockShift}
 	if s.opts.hasPolicy {
 		body.Copies, body.CopyPolicy = s.opts.policy.Wire()
 	}
 	_, err := s.createByDraft(ctx, target, body, func(draft *proto.InodeHeader) error {
 		bar := &archiveBar{s: s}
 		defer bar.finish()
-		return archiveFailed(ctx, s.opts.farm.archive, b.Fill(ctx, s.Cluster, draft.VDI, bar.report))
+		return archiveFailed(ctx, s.opts.farm.archive, b.Fill(ctx, s.Cluster, draft, bar.report))
 	})
 	if err == nil {
 		s.print("Restored backup %d of %s as %s\n", b.Index, h.Name, target)

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/inode"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
 	"sheepdog/sheep/size"
@@ -60,23 +61,23 @@ type change struct {
 // object is equal by definition and is never read. Like C's dog, it ignores slots
 // beyond the end of to.
 func (s *session) changesBetween(ctx context.Context, from, to *proto.InodeHeader) ([]change, error) {
-	var maps [2][]sheep.VDIID
+	var maps [2]inode.Entries
 	for i, h := range []*proto.InodeHeader{from, to} {
-		m, err := s.Map(ctx, h)
+		m, err := s.Allocated(ctx, h)
 		if err != nil {
 			return nil, failed(err, "Failed to read object %v %s", sheep.InodeObject(h.VDI), remote.Text(err))
 		}
 		maps[i] = m
 	}
 	var changes []change
-	for i, owner := range maps[1] {
-		c := change{index: uint32(i), to: owner}
-		if i < len(maps[0]) {
-			c.from = maps[0][i]
+	for _, e := range maps[0].Diff(maps[1]) {
+		if uint64(e.Index)<<to.BlockShift >= to.Size {
+			break
 		}
-		if c.from != c.to {
-			changes = append(changes, c)
+		if e.Index == backupEnd {
+			return nil, fail(ExitFailure, "The last object of %s has changed, and a backup ends one object before 16 PB: use '%s vdi read'", s.name(), s.app.env.Program)
 		}
+		changes = append(changes, change{index: e.Index, from: maps[0].Owner(e.Index), to: e.VDI})
 	}
 	return changes, nil
 }

@@ -2,6 +2,7 @@ package command
 
 import (
 	"context"
+	"iter"
 	"slices"
 
 	"sheepdog/sheep"
@@ -26,10 +27,7 @@ func vdiClone(ctx context.Context, s *session) error {
 	if err != nil {
 		return err
 	}
-	if h.Hyper() {
-		return fail(ExitFailure, "creating a clone of hypervolume is not supported")
-	}
-	indexes, source, err := s.cloneObjects(ctx, h)
+	indexes, n, source, err := s.cloneObjects(ctx, h)
 	if err != nil {
 		return err
 	}
@@ -44,7 +42,7 @@ func vdiClone(ctx context.Context, s *session) error {
 	if err != nil {
 		return failed(err, "Failed to create VDI %s: %s", target, remote.Text(err))
 	}
-	if len(indexes) > 0 {
+	if n > 0 {
 		release, err := s.lock(ctx, target, remote.Version{}, false) // fill would overwrite a client's data
 		if err != nil {
 			return also(err, "The clone %s is incomplete: delete it", target)
@@ -53,34 +51,36 @@ func vdiClone(ctx context.Context, s *session) error {
 	}
 	clone := *h
 	clone.VDI = id
-	if err := s.fill(ctx, &clone, slices.Values(indexes), uint64(len(indexes)), source); err != nil {
+	if err := s.fill(ctx, &clone, indexes, n, source); err != nil {
 		return also(err, "The clone %s is incomplete: delete it", target)
 	}
 	s.printID(id, "VDI ID of newly created clone: %x\n")
 	return nil
 }
 
-// cloneObjects returns the indexes of the objects that the clone of h must own, and a
+// cloneObjects returns the indexes of the n objects that the clone of h must own, and a
 // function that gives the source of each. A plain clone owns none.
-func (s *session) cloneObjects(ctx context.Context, h *proto.InodeHeader) ([]uint32, func(uint32) sheep.ObjectID, error) {
+func (s *session) cloneObjects(ctx context.Context, h *proto.InodeHeader) (indexes iter.Seq[uint32], n uint64, source func(uint32) sheep.ObjectID, err error) {
 	if !s.opts.noShare && !s.opts.prealloc {
-		return nil, nil, nil
+		return countUp(0), 0, nil, nil
 	}
-	owners, err := s.Map(ctx, h)
+	entries, err := s.Allocated(ctx, h)
 	if err != nil {
-		return nil, nil, failed(err, "Failed to read object %v %s", sheep.InodeObject(h.VDI), remote.Text(err))
+		return nil, 0, nil, failed(err, "Failed to read object %v %s", sheep.InodeObject(h.VDI), remote.Text(err))
 	}
-	source := func(i uint32) sheep.ObjectID {
-		if owners[i] == 0 {
-			return 0
+	source = func(i uint32) sheep.ObjectID {
+		if owner := entries.Owner(i); owner != 0 {
+			return sheep.DataObject(owner, i)
 		}
-		return sheep.DataObject(owners[i], i)
+		return 0
 	}
-	var indexes []uint32
-	for i, owner := range owners {
-		if owner != 0 || s.opts.prealloc {
-			indexes = append(indexes, uint32(i))
-		}
+	if s.opts.prealloc {
+		slots, err := remote.Slots(h)
+		return countUp(uint64(slots)), uint64(slots), source, err
 	}
-	return indexes, source, nil
+	used := make([]uint32, len(entries))
+	for i, e := range entries {
+		used[i] = e.Index
+	}
+	return slices.Values(used), uint64(len(used)), source, nil
 }

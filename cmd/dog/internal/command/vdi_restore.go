@@ -46,9 +46,6 @@ func vdiRestore(ctx context.Context, s *session) error {
 	if err != nil {
 		return err
 	}
-	if working.Hyper() {
-		return fail(ExitFailure, "creating a snapshot of hypervolume is not supported")
-	}
 	r := &restorer{vdiWriter: vdiWriter{s: s, input: newInput(s.app.env.Stdin)}}
 	if err := r.readHeader(ctx); err != nil {
 		return unchanged(err)

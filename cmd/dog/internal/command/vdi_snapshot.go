@@ -32,9 +32,6 @@ func vdiSnapshot(ctx context.Context, s *session) error {
 	if err != nil {
 		return snapshotFailed(name, err)
 	}
-	if h.Hyper() {
-		return fail(ExitFailure, "creating a snapshot of hypervolume is not supported")
-	}
 	if s.opts.reduce {
 		if skip, err := s.unchanged(ctx, h); skip || err != nil {
 			return err
@@ -89,6 +86,8 @@ func (s *session) takeSnapshot(ctx context.Context, h *proto.InodeHeader, tag st
 		return id, err
 	case remote.Result(e.Err) == proto.ResultVDIExists: // another client took the tag first
 		return 0, tagExists(h.Name, tag)
+	case remote.Result(e.Err) == proto.ResultNotSupported && h.Hyper() && e.Remains == nil: // by C's daemons
+		return 0, fail(ExitFailure, "creating a snapshot of hypervolume is not supported")
 	case e.Tagging:
 		return 0, failed(err, "Failed to write object %v: %s", sheep.InodeObject(h.VDI), remote.Text(e.Err))
 	case e.Remains != nil:

@@ -223,11 +223,7 @@ func vdiTrashRestore(ctx context.Context, s *session) error {
 	if err != nil {
 		return err.(*failure).and("Nothing was changed")
 	}
-	restore := s.restoreByDraft
-	if d.header.Hyper() {
-		restore = s.restoreInPlace // a draft needs a snapshot, and a hyper volume has none
-	}
-	id, err := restore(ctx, d, target, ids)
+	id, err := s.restoreByDraft(ctx, d, target, ids)
 	if err != nil {
 		return err
 	}
@@ -272,19 +268,6 @@ func (s *session) createByDraft(ctx context.Context, target string, body proto.V
 		return 0, s.undone(ctx, draft.Name, left, err, draft.VDI, rest)
 	case left != nil:
 		return 0, fail(ExitFailure, "%s is restored", target).and("%s is left over: delete it (%v)", draft.Name, left)
-	}
-	return id, nil
-}
-
-// restoreInPlace builds the content in target itself, which is incomplete until then.
-func (s *session) restoreInPlace(ctx context.Context, d *deletion, target string, ids []sheep.ObjectID) (sheep.VDIID, error) {
-	id, err := s.NewVDI(ctx, target, d.body())
-	if err != nil {
-		return 0, d.notCreated(target, err)
-	}
-	if err := s.refill(ctx, d, target, ids); err != nil {
-		ctx = context.WithoutCancel(ctx)
-		return 0, s.undone(ctx, target, s.DeleteVDI(ctx, target, remote.Version{}), err, id)
 	}
 	return id, nil
 }
