@@ -116,7 +116,7 @@ func (m setRecoveryMsg) apply(s *state, _ *member, _ *Entry, fx *effects) error 
 }
 
 // updateNodeMsg changes the proposer's weight or space. A zero leaves the value as it is.
-// A change may move objects, so a running cluster begins an epoch.
+// A running cluster begins an epoch even if nothing changes, as C Sheepdog does.
 type updateNodeMsg struct {
 	vnodes uint16
 	space  uint64
@@ -136,15 +136,11 @@ func (m updateNodeMsg) apply(s *state, from *member, e *Entry, fx *effects) erro
 	if m.vnodes != 0 && s.settings.Flags&FlagAutoVNode != 0 {
 		return fmt.Errorf("%w: the cluster has automatic weights", sheep.ErrInvalid)
 	}
-	before := from.node
 	if m.vnodes != 0 {
 		from.node.VNodes = m.vnodes
 	}
 	if m.space != 0 {
 		from.node.Space = m.space
-	}
-	if from.node == before {
-		return nil
 	}
 	fx.view = true
 	if s.status == OK {

@@ -28,8 +28,7 @@ const (
 	kindSetRecovery  messageKind = 5
 	kindUpdateNode   messageKind = 6
 	kindAlterCluster messageKind = 7
-	kindAlterVDI     messageKind = 8
-	kindComplete     messageKind = 9
+	kindComplete     messageKind = 9 // 8 is retired
 	kindAddVDI       messageKind = 10
 	kindLock         messageKind = 11
 	kindUnlock       messageKind = 12
@@ -83,8 +82,6 @@ func (k messageKind) decode(d *decoder) message {
 		return updateNodeMsg{vnodes: d.u16(), space: d.u64()}
 	case kindAlterCluster:
 		return alterClusterMsg{d.u8()}
-	case kindAlterVDI:
-		return alterVDIMsg{vid: d.vid(), copies: d.u8()}
 	case kindComplete:
 		return completeMsg{sheep.Epoch(d.u32())}
 	case kindAddVDI:

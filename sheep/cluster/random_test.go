@@ -182,7 +182,7 @@ func (g *generator) message(s *state, m *member) message {
 		if g.rng.IntN(20) == 0 {
 			return shutdownMsg{}
 		}
-		return alterVDIMsg{vid, uint8(g.rng.IntN(4))}
+		return alterClusterMsg{uint8(g.rng.IntN(4))}
 	case 2:
 		return updateNodeMsg{space: uint64(1+g.rng.IntN(3)) << 30}
 	case 3:

@@ -323,8 +323,6 @@ func (p *player) message(verb string, rest []string) message {
 		return updateNodeMsg{vnodes: uint16(number(a, "vnodes", 0)), space: number(a, "space", 0)}
 	case "copies":
 		return alterClusterMsg{uint8(number(a, "n", 0))}
-	case "vdicopies":
-		return alterVDIMsg{vid(), uint8(number(a, "n", 0))}
 	case "complete":
 		return completeMsg{sheep.Epoch(number(a, "epoch", 0))}
 	case "contribute":
@@ -335,7 +333,9 @@ func (p *player) message(verb string, rest []string) message {
 		}
 		return m
 	case "add":
-		return addVDIMsg{old: sheep.VDIID(number(a, "old", 0)), vdi: testVDI(rest[0], rest[1]), used: true}
+		v := testVDI(rest[0], rest[1])
+		v.Policy = sheep.Replicated(uint8(number(a, "n", 3)))
+		return addVDIMsg{old: sheep.VDIID(number(a, "old", 0)), vdi: v, used: true}
 	case "forget":
 		return forgetVDIMsg{vid(), sheep.Epoch(number(a, "epoch", 0))}
 	case "lock":

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 
@@ -138,34 +137,5 @@ func (m forgetVDIMsg) apply(s *state, _ *member, _ *Entry, _ *effects) error {
 	if st := s.vdis.all[m.vid]; st != nil && st.epoch != 0 && st.epoch < m.epoch {
 		s.vdis.drop(m.vid)
 	}
-	return nil
-}
-
-// alterVDIMsg changes the number of copies of a replicated VDI. It begins an
-// epoch, so that every node looks for the copies that it should now have.
-type alterVDIMsg struct {
-	vid    sheep.VDIID
-	copies uint8
-}
-
-func (alterVDIMsg) kind() messageKind        { return kindAlterVDI }
-func (m alterVDIMsg) append(b []byte) []byte { return append(appendVID(b, m.vid), m.copies) }
-
-func (m alterVDIMsg) apply(s *state, _ *member, e *Entry, fx *effects) error {
-	if err := s.serving(); err != nil {
-		return err
-	}
-	st := s.vdis.all[m.vid]
-	if st == nil {
-		return sheep.ErrNoVDI
-	}
-	if m.copies == 0 || m.copies > sheep.MaxCopies || st.vdi.Policy.Erasure() {
-		return fmt.Errorf("%w: %d copies of VDI %v (%v)", sheep.ErrInvalid, m.copies, m.vid, st.vdi.Policy)
-	}
-	if st.vdi.Policy == sheep.Replicated(m.copies) {
-		return nil
-	}
-	st.vdi.Policy = sheep.Replicated(m.copies)
-	s.beginEpoch(e.Time, fx)
 	return nil
 }
