@@ -77,3 +77,10 @@ func (p *Peers) admin(ctx context.Context, to Peer, op proto.Opcode, body [32]by
 	resp, data, err := conn.Do(ctx, proto.Header{Version: op.Version(), Op: op, Body: body}, nil, into)
 	return data, outcome(resp, err, 0)
 }
+
+// Damage returns the objects of a VDI that the peer knows to be damaged.
+func (p *Peers) Damage(ctx context.Context, to Peer, vdi sheep.VDIID) (report.Damage, error) {
+	return report.Get[report.Damage](vdi, func(body [32]byte, into []byte) ([]byte, error) {
+		return p.admin(ctx, to, proto.OpGetReport, body, into)
+	})
+}

@@ -2,18 +2,22 @@ package node
 
 import (
 	"context"
-	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/client"
+	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/report"
 )
 
-// lossTimeout is how long a read must wait before its object counts as lost.
+// lossTimeout bounds a trial read, and then the question why that read waits.
 const lossTimeout = 3 * time.Second
 
 // recreate replaces a lost object by a copy of from, or by zeroes if from is 0. It refuses
-// metadata and readable objects.
+// metadata and readable objects with sheep.ErrInvalid, and objects that may only be slow
+// with sheep.ErrAgain.
 func (n *node) recreate(ctx context.Context, id, from sheep.ObjectID) error {
 	if k := id.Kind(); k != sheep.KindData && k != sheep.KindVMState {
 		return fmt.Errorf("give up object %v: %w: it is metadata", id, sheep.ErrInvalid)
@@ -22,9 +26,12 @@ func (n *node) recreate(ctx context.Context, id, from sheep.ObjectID) error {
 	if !ok {
 		return fmt.Errorf("give up object %v: %w", id, sheep.ErrNoVDI)
 	}
-	why := n.readable(ctx, ref)
-	if why == nil {
+	why := n.tryRead(ctx, ref)
+	switch {
+	case why == nil:
 		return fmt.Errorf("give up object %v: %w: it can be read", id, sheep.ErrInvalid)
+	case !n.lost(ctx, ref, why):
+		return fmt.Errorf("give up object %v: %w: no holder reports it as lost: %v", id, sheep.ErrAgain, why)
 	}
 	w := sheep.Write{Create: true, Durable: true}
 	if from != 0 {
@@ -43,17 +50,50 @@ func (n *node) recreate(ctx context.Context, id, from sheep.ObjectID) error {
 	return nil
 }
 
-// readable returns the error of a trial read. It returns nil if ctx ends, so that a
-// cancelled command destroys nothing.
-func (n *node) readable(ctx context.Context, ref sheep.Ref) error {
-	soon, cancel := context.WithTimeoutCause(ctx, lossTimeout, fmt.Errorf("%w: it cannot be read in %v", sheep.ErrIO, lossTimeout))
+// tryRead reads the first sector of an object.
+func (n *node) tryRead(ctx context.Context, ref sheep.Ref) error {
+	ctx, cancel := context.WithTimeout(ctx, lossTimeout)
 	defer cancel()
-	err := n.gateway.Read(soon, ref, make([]byte, 512), 0)
-	if ctx.Err() != nil {
-		return nil // nobody wants to know any more
+	return n.gateway.Read(ctx, ref, make([]byte, 512), 0)
+}
+
+// lost reports whether the holders have found the object unreadable. A read that waits
+// proves nothing: it waits for a slow node just as for an absent one.
+func (n *node) lost(ctx context.Context, ref sheep.Ref, readErr error) bool {
+	if sheep.IsAny(readErr, sheep.ErrIO, sheep.ErrNoObject) {
+		return true
 	}
-	if err != nil && errors.Is(err, sheep.ErrNetwork) {
-		err = fmt.Errorf("%w: %w", sheep.ErrIO, err)
+	ctx, cancel := context.WithTimeout(ctx, lossTimeout)
+	defer cancel()
+	view := n.cluster.View()
+	if view.Serving() != nil {
+		return false
 	}
-	return err
+	if ref.Policy.Erasure() {
+		ref.Epoch = view.Epoch
+		return n.strips.Group(view).Unreadable(ctx, ref)
+	}
+	return n.copiesLost(ctx, view, ref)
+}
+
+// copiesLost reports whether all holders answer, and one has found that no present node
+// has a good copy. The trial read has made a holder search for one.
+func (n *node) copiesLost(ctx context.Context, view *cluster.View, ref sheep.Ref) (lost bool) {
+	for _, i := range view.Ring.Place(ref.ID, ref.Policy.Width()) {
+		damage, err := n.damageAt(ctx, view, i, ref.ID.VDI())
+		if err != nil {
+			return false
+		}
+		lost = lost || slices.Contains(damage.Objects, report.Damaged{ID: ref.ID, Class: report.Unreadable})
+	}
+	return lost
+}
+
+// damageAt returns the damaged objects of a VDI that node i of view knows.
+func (n *node) damageAt(ctx context.Context, view *cluster.View, i int, vdi sheep.VDIID) (report.Damage, error) {
+	if i == view.Self {
+		return n.damage(ctx, vdi)
+	}
+	m, _ := view.MemberAt(view.Nodes[i])
+	return client.NewPeers(n.pools.peers).Damage(ctx, client.Peer{Node: view.Nodes[i], Incarnation: m.Incarnation}, vdi)
 }

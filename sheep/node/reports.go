@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"net/netip"
+	"slices"
 	"strings"
 	"time"
 
@@ -137,8 +138,9 @@ func (n *node) waiting(context.Context, sheep.VDIID) (report.Waiting, error) {
 	return list, nil
 }
 
-func (n *node) damage(context.Context, sheep.VDIID) (report.Damage, error) {
-	all := n.recovery.Damage()
+// damage reports the objects of one VDI, or of all if vdi is 0.
+func (n *node) damage(_ context.Context, vdi sheep.VDIID) (report.Damage, error) {
+	all := slices.DeleteFunc(n.recovery.Damage(), func(d report.Damaged) bool { return vdi != 0 && d.ID.VDI() != vdi })
 	return report.Damage{
 		Total: uint64(len(all)), Plans: uint64(n.cluster.OpenPlans()), Objects: all[:min(len(all), report.MaxDamaged)],
 	}, nil

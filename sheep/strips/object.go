@@ -33,6 +33,12 @@ func (g *Group) Open(ctx context.Context, ref sheep.Ref, purpose proto.StripPurp
 	return g.object(ref, m)
 }
 
+// Unreadable reports whether the primary answers that too few current strips are present.
+func (g *Group) Unreadable(ctx context.Context, ref sheep.Ref) bool {
+	m, err := g.askPrimary(ctx, ref, proto.ForRead)
+	return err == nil && m.Result != proto.ResultSuccess
+}
+
 func (g *Group) askPrimary(ctx context.Context, ref sheep.Ref, purpose proto.StripPurpose) (proto.StripMap, error) {
 	holders := g.holders(ref)
 	if len(holders) == 0 {

@@ -11,8 +11,8 @@ import (
 	"sheepdog/sheep/remote"
 )
 
-// lossTimeout is how long dog tries to read an object before it counts as lost. The
-// read itself may wait for absent nodes for ever.
+// lossTimeout is how long dog tries to read an object before it asks the user. The read
+// itself may wait for absent nodes for ever. The daemon decides whether the object is lost.
 const lossTimeout = 5 * time.Second
 
 // vdiObjectAcceptLoss recreates an object that no node can read. The new content is
@@ -132,6 +132,9 @@ func (s *session) acceptLoss(ctx context.Context, id, from sheep.ObjectID) error
 		if remote.Result(err) != proto.ResultNotOwner && !unreachable(err) {
 			break
 		}
+	}
+	if remote.Result(err) == proto.ResultAgain {
+		return fail(ExitFailure, "Object %v may only be slow, for no node reports it as lost; nothing was changed: see '%s cluster health'", id, s.app.env.Program)
 	}
 	return fail(ExitFailure, "Failed to accept the loss of object %v: %s", id, remote.Text(err))
 }
