@@ -54,3 +54,17 @@ func (c *Cluster) Unshare(ctx context.Context, vdi sheep.VDIID, index uint32) er
 	_, _, err := c.Do(ctx, Request{Op: proto.OpUnshareObj, Body: proto.ObjectBody{ID: sheep.DataObject(vdi, index)}.Body()})
 	return err
 }
+
+// AlterCopies changes the number of copies of the VDI h at C's daemons, whose recovery
+// then adds the missing ones. Our daemons answer ResultNotSupported. It ignores the end
+// of ctx, because the inode and the daemons disagree between its two requests.
+func (c *Cluster) AlterCopies(ctx context.Context, h proto.InodeHeader, copies uint8) error {
+	ctx = context.WithoutCancel(ctx)
+	h.Copies = copies
+	if err := c.Write(ctx, sheep.InodeObject(h.VDI), h.Append(nil), 0, 0); err != nil {
+		return err
+	}
+	body := proto.VDIStateBody{New: h.VDI, Copies: copies, BlockShift: h.BlockShift}
+	_, _, err := c.Do(ctx, Request{Op: proto.OpAlterVDICopy, Body: body.Body()})
+	return err
+}

@@ -8,6 +8,9 @@ import (
 	"sheepdog/sheep"
 )
 
+// codedTarget refuses -c D:P in the words that scripts know.
+const codedTarget = "Changing redundancy level of erasure coded vdi is not supported yet."
+
 // clusterAlterCopy sets the default number of copies. Existing VDIs keep theirs.
 func clusterAlterCopy(ctx context.Context, s *session) error {
 	policy := sheep.Replicated(defaultCopies)
@@ -15,7 +18,7 @@ func clusterAlterCopy(ctx context.Context, s *session) error {
 	case !s.opts.hasPolicy:
 		s.print("The cluster's redundancy level is not specified, use %d as default.\n", defaultCopies)
 	case s.opts.policy.Erasure():
-		return badUsage("Changing redundancy level of erasure coded vdi is not supported yet.")
+		return badUsage(codedTarget)
 	default:
 		policy = s.opts.policy
 	}

@@ -44,6 +44,13 @@ func vdiAlterCopy(ctx context.Context, s *session) error {
 	if err := c.inspect(ctx); err != nil {
 		return also(err, "Reading %s's vdi object failure.", s.name())
 	}
+	ours, err := s.Ours(ctx)
+	if err != nil {
+		return requestFailed(err)
+	}
+	if !ours {
+		return c.alterInPlace(ctx)
+	}
 	old := c.old
 	if old != c.target {
 		if err := c.confirm(); err != nil {
@@ -52,16 +59,46 @@ func vdiAlterCopy(ctx context.Context, s *session) error {
 		if err := c.run(ctx); err != nil {
 			return err
 		}
-		s.warn("%s's redundancy level is set to %v, the old one was %v.", s.name(), c.target, old)
+		c.printChange(old)
 	}
-	tags, older, err := c.snapshots(ctx)
+	deleted, err := c.deleteSnapshots(ctx)
+	if err == nil && old == c.target && !deleted {
+		return c.alreadySet()
+	}
+	return err
+}
+
+func (c *conversion) printChange(old sheep.Policy) {
+	c.s.warn("%s's redundancy level is set to %v, the old one was %v.", c.s.name(), c.target, old)
+}
+
+func (c *conversion) alreadySet() error {
+	return fail(ExitFailure, "%s's redundancy level is already set to %v, nothing changed.", c.s.name(), c.target)
+}
+
+// alterInPlace serves C's daemons. They change only the number of whole copies, and only
+// of a VDI that shares nothing. Scripts compare the texts of the refusals.
+func (c *conversion) alterInPlace(ctx context.Context) error {
+	s := c.s
 	switch {
-	case err != nil:
-		return err
-	case old == c.target && len(tags) == 0:
-		return fail(ExitFailure, "%s's redundancy level is already set to %v, nothing changed.", s.name(), old)
+	case c.target.Erasure():
+		return badUsage(codedTarget)
+	case c.current.Erasure():
+		return fail(ExitFailure, "%s's copy policy is erasure code, changing it is not supported yet.", s.name())
+	case c.current == c.target:
+		return c.alreadySet()
+	case c.head.Parent != 0:
+		return fail(ExitFailure, "Only standalone vdi supports changing redundancy level.").
+			and("Please clone %s with -n (--no-share) option first.", s.name())
 	}
-	return c.deleteSnapshots(ctx, tags, c.mayHaveNativeClient(ctx, older))
+	if err := c.confirm(); err != nil {
+		return err
+	}
+	if err := s.AlterCopies(ctx, *c.head, uint8(c.target.Width())); err != nil {
+		return failed(err, "Failed to change the redundancy level of %s: %s", s.name(), remote.Text(err))
+	}
+	c.printChange(c.current)
+	return nil
 }
 
 // inspect finds the working VDI, and what is left to do.
@@ -175,34 +212,45 @@ func (c *conversion) snapshots(ctx context.Context) (tags []string, ids []sheep.
 	return tags, ids, nil
 }
 
-// deleteSnapshots frees the old objects, or tells the user when and how to do that.
-func (c *conversion) deleteSnapshots(ctx context.Context, tags []string, inUse bool) error {
+// deleteSnapshots frees the old objects, or tells the user when and how to do that. In a
+// cluster without locks that advice follows every conversion, so scripts do not get it.
+func (c *conversion) deleteSnapshots(ctx context.Context) (deleted bool, err error) {
 	s := c.s
-	if inUse {
-		s.warn("A native client (QEMU, tgt) may have %s open, and would still read the old objects.", s.name())
-		s.warn("If none has, or when it has closed the disk once, free their space:")
-		for _, tag := range tags {
-			s.warn("  %s vdi delete -f -s %s %s", s.app.env.Program, tag, s.name())
-		}
-		return nil
+	tags, older, err := c.snapshots(ctx)
+	if err != nil || len(tags) == 0 {
+		return false, err
+	}
+	switch info, err := s.Info(ctx, ""); {
+	case err == nil && info.Flags&proto.ClusterLock == 0:
+		s.hint("%s", c.advice(tags))
+		return false, nil
+	case err != nil, c.mayHaveNativeClient(ctx, older):
+		s.warn("%s", c.advice(tags))
+		return false, nil
 	}
 	for _, tag := range tags {
 		if err := s.DeleteVDI(ctx, s.name(), remote.Version{Tag: tag}); err != nil {
-			return failed(err, "Failed to delete the snapshot %s of %s: %s", tag, s.name(), remote.Text(err))
+			return false, failed(err, "Failed to delete the snapshot %s of %s: %s", tag, s.name(), remote.Text(err))
 		}
 	}
-	return nil
+	return true, nil
 }
 
-// mayHaveNativeClient reports whether a client may still use a map from before the
-// conversion. Only a lock can rule that out: NBD, sheepfs and dog bind theirs to a
-// connection, and these clients follow the map. The lock of an idle tgt stays at one of
-// the snapshots.
-func (c *conversion) mayHaveNativeClient(ctx context.Context, snapshots []sheep.VDIID) bool {
-	info, err := c.s.Info(ctx, "")
-	if err != nil || info.Flags&proto.ClusterLock == 0 {
-		return true
+// advice says why the snapshots with these tags stay, and how to delete them.
+func (c *conversion) advice(tags []string) string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "A native client (QEMU, tgt) may have %s open, and would still read the old objects.\n", c.s.name())
+	b.WriteString("If none has, or when it has closed the disk once, free their space:")
+	for _, tag := range tags {
+		fmt.Fprintf(&b, "\n  %s vdi delete -f -s %s %s", c.s.app.env.Program, tag, c.s.name())
 	}
+	return b.String()
+}
+
+// mayHaveNativeClient reports whether a holder of the lock may still use a map from before
+// the conversion. NBD, sheepfs and dog bind their locks to a connection, and these clients
+// follow the map. The lock of an idle tgt stays at one of the snapshots.
+func (c *conversion) mayHaveNativeClient(ctx context.Context, snapshots []sheep.VDIID) bool {
 	for _, id := range append(snapshots, c.head.VDI) {
 		if status, err := c.s.Status(ctx, id); err != nil || len(status.Holders) > 0 && !status.Bound {
 			return true
