@@ -55,6 +55,11 @@ func (l listed) label(family []listed) string {
 	return l.tag
 }
 
+// mayBeRenumbered reports whether l may stem from a restore, whose last step lowers its id.
+func (l listed) mayBeRenumbered(family []listed) bool {
+	return l.snapshot && l.tag == "" && l == family[len(family)-1]
+}
+
 func newCatalog(t *FS) *catalog {
 	return &catalog{tree: t, loading: make(chan struct{}, 1)}
 }
@@ -142,7 +147,7 @@ func (c *catalog) load(ctx context.Context) error {
 		return err
 	}
 	c.mu.Lock()
-	known := c.known
+	known, names := c.known, c.names
 	if !keep || ctime != c.ctime {
 		known = nil
 	}
@@ -153,7 +158,7 @@ func (c *catalog) load(ctx context.Context) error {
 		l, ok := known[s.VDI]
 		switch {
 		case s.Deleted:
-		case ok && l.snapshot == s.Snapshot:
+		case ok && l.snapshot == s.Snapshot && !l.mayBeRenumbered(names[l.name]):
 			now[s.VDI] = l
 		default:
 			unknown = append(unknown, s.VDI)

@@ -110,7 +110,7 @@ func TestBackupsAreExchangedWithC(t *testing.T) {
 	}
 	c.DogAt(c.Nodes[2], []byte(of.Stdout), "vdi", "restore", "-s", "one", "disk")
 	want := c.Dog("vdi", "read", "-s", "two", "disk")
-	for _, id := range []string{"3", "5"} {
+	for _, id := range []string{"3", "4"} {
 		if c.Dog("vdi", "read", "-s", id, "disk") != want {
 			t.Errorf("the restored snapshot %s differs:\n%s", id, c.Dog("vdi", "list", "disk"))
 		}

@@ -34,6 +34,7 @@ const (
 	SizeField     = 536
 	VMStateField  = 544
 	PolicyField   = 552
+	SnapIDField   = 556
 	BTreeField    = 568
 	UnusedField   = 572
 )

@@ -102,6 +102,7 @@ const (
 	OpSetDeadline Opcode = 0xF7 // data: DeadlineOrder
 
 	OpSnapshotVDI Opcode = 0xFB // VDIBody.Base and Size of a new head that is not as the one before or, with SnapID, of a second snapshot beneath it; data: name and tag; reply: VDIReply of the new head
+	OpRenumberVDI Opcode = 0xEC // the newest VDIBody.Copies VDIs get the snapshot ids from VDIBody.SnapID on; data: name, empty tag
 	OpSetLocks    Opcode = 0xFC // data: 1 if disks are to be locked, 0 if not, 4 bytes
 
 	OpControlCache Opcode = 0xFD // CacheBody
@@ -262,6 +263,7 @@ var ops = [256]opInfo{
 	OpSetDeadline: {"SET_DEADLINE", ClassInternal, ScopeCluster, false, true},
 
 	OpSnapshotVDI: {"SNAPSHOT_VDI", ClassInternal, ScopeCluster, false, true},
+	OpRenumberVDI: {"RENUMBER_VDI", ClassInternal, ScopeCluster, false, true},
 	OpSetLocks:    {"SET_LOCKS", ClassInternal, ScopeCluster, false, true},
 
 	OpControlCache: {"CONTROL_CACHE", ClassInternal, ScopeLocal, false, false},

@@ -23,7 +23,7 @@ func (o Opcode) Role() (least sheep.Role, stated bool) {
 		return sheep.RoleClient, true
 
 	case // deletion, and other changes of disks as a whole
-		OpDelVDI, OpRemoveObj, OpGetTrash, OpPurgeTrash, OpAcceptLoss, OpUnshareObj,
+		OpDelVDI, OpRemoveObj, OpGetTrash, OpPurgeTrash, OpAcceptLoss, OpUnshareObj, OpRenumberVDI,
 		OpAlterVDICopy, OpNotifyVDIAdd, OpNotifyVDIDel, OpSetDeadline, OpSetLimit, OpControlCache,
 
 		// the cluster

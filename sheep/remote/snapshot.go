@@ -144,6 +144,18 @@ func (c *Cluster) insertInSteps(ctx context.Context, name string, body proto.VDI
 	return made.SnapID, before, nil
 }
 
+// Renumber gives the n newest VDIs of name the snapshot ids from deleted on. That is the
+// id of a snapshot that Rollback or InsertSnapshot has made, and the caller has deleted.
+// It returns false if the ids stay: with C's daemons, or after another client's snapshot.
+func (c *Cluster) Renumber(ctx context.Context, name string, deleted uint32, n uint8) (bool, error) {
+	body := proto.VDIBody{SnapID: deleted, Copies: n}
+	_, _, err := c.Do(ctx, Request{Op: proto.OpRenumberVDI, Body: body.Body(), Data: proto.AppendLookup(nil, name, "")})
+	if r := Result(err); r == proto.ResultInvalid || r == proto.ResultAgain {
+		return false, nil
+	}
+	return err == nil, err
+}
+
 // tagAndFreeze is TakeSnapshot for C's daemons: it writes the tag, then asks for the
 // snapshot. It clears the tag only after a refusal. Without an answer the snapshot may
 // exist.

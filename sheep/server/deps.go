@@ -39,6 +39,9 @@ type Operations interface {
 	// Snapshot serves SNAPSHOT_VDI.
 	Snapshot(ctx context.Context, name, tag string, b proto.VDIBody) (sheep.VDI, error)
 
+	// Renumber serves RENUMBER_VDI.
+	Renumber(ctx context.Context, name string, first uint32, n uint8) error
+
 	// Lookup finds a working VDI, or with a tag or snapshot id a snapshot. It
 	// sees everything that was answered before the call by any node.
 	Lookup(ctx context.Context, name, tag string, snapID uint32) (sheep.VDI, error)

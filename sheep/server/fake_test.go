@@ -149,6 +149,8 @@ func (w *world) Create(_ context.Context, _ sheep.Client, name string, b proto.V
 	return diskA, w.note("new %q %d", name, b.Size)
 }
 
+func (w *world) Renumber(context.Context, string, uint32, uint8) error { return nil }
+
 func (w *world) Snapshot(_ context.Context, name, tag string, b proto.VDIBody) (sheep.VDI, error) {
 	return diskA, w.note("snapshot %q %q %d", name, tag, b.Size)
 }

@@ -103,6 +103,7 @@ func operations() [256]operation {
 		proto.OpSetLimit:     order((*Daemon).setLimit, proto.LabelSize),
 		proto.OpControlCache: order((*Daemon).controlCache, 0),
 		proto.OpSnapshotVDI:  {run: (*Daemon).snapshotVDI, min: 2 * proto.LabelSize, max: 2 * proto.LabelSize, lasting: true},
+		proto.OpRenumberVDI:  {run: (*Daemon).renumberVDI, min: 2 * proto.LabelSize, max: 2 * proto.LabelSize, lasting: true},
 		proto.OpGetRecovery:  quick((*Daemon).getRecovery, proto.ThrottleSize),
 		proto.OpSetRecovery:  {run: (*Daemon).setRecovery, min: proto.ThrottleSize, inline: true},
 

@@ -41,6 +41,16 @@ func (d *Daemon) snapshotVDI(r *Request) {
 	d.vdiReply(r, v, err)
 }
 
+// renumberVDI serves RENUMBER_VDI.
+func (d *Daemon) renumberVDI(r *Request) {
+	name, _, err := proto.DecodeLookup(r.Data)
+	if err == nil {
+		b := proto.DecodeVDIBody(r.Header.Body)
+		err = d.Operations.Renumber(r.Ctx, name, b.SnapID, b.Copies)
+	}
+	d.finish(r, err)
+}
+
 // delVDI serves DEL_VDI.
 func (d *Daemon) delVDI(r *Request) {
 	v, err := named(r, d.Operations.Delete)

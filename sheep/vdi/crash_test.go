@@ -92,6 +92,9 @@ func TestPlansSurviveCrashes(t *testing.T) {
 		{"delete head", remove("test", "")},
 		{"delete oldest snapshot", remove("test", "one")},
 		{"delete snapshot", remove("test", "two")},
+		{"delete oldest snapshot and renumber", func(w *world) error {
+			return errors.Join(remove("test", "one")(w), w.gateways[0].ops.Renumber(context.Background(), "test", 1, 2))
+		}},
 		{"delete clone", remove("clone", "")},
 		{"set attribute", func(w *world) error {
 			_, err := w.gateways[0].ops.Attr(context.Background(), attr("x"), proto.FlagAttrCreate)

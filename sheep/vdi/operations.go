@@ -182,6 +182,13 @@ func (o *Operations) execute(ctx context.Context, t Task) (planResult, []Change,
 			return planResult{}, nil, err
 		}
 		return o.executeReclaim(ctx, t, plan)
+	case planRenumber:
+		plan, err := decodeRenumberPlan(t.Payload)
+		if err != nil {
+			return planResult{}, nil, err
+		}
+		changes, err := o.executeRenumber(ctx, t, plan)
+		return planResult{}, changes, err
 	case planAttr:
 		plan, err := decodeAttrPlan(t.Payload)
 		if err != nil {

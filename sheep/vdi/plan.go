@@ -22,6 +22,7 @@ const (
 
 	planSnapshot uint8 = 40
 	planInsert   uint8 = 41 // with the payload of planSnapshot
+	planRenumber uint8 = 42
 )
 
 // planVersion is the first byte of every payload and result.

@@ -133,10 +133,10 @@ func TestARestoredDiskIsSparse(t *testing.T) {
 		mustRun(t, c, "", "vdi", "snapshot", "-s", "full", "test")
 		backup := mustRun(t, c, "", "vdi", "backup", "-F", "full", "-s", "empty", "test")
 		mustRun(t, c, backup, "vdi", "restore", "-s", "full", "test")
-		if got := mustRun(t, c, "", "vdi", "object", "map", "-s", "4", "test"); got != "Index       VID\n" {
+		if got := mustRun(t, c, "", "vdi", "object", "map", "-s", "3", "test"); got != "Index       VID\n" {
 			t.Errorf("the restored snapshot has objects:\n%s", got)
 		}
-		if got := mustRun(t, c, "", "vdi", "read", "-s", "4", "test"); got != strings.Repeat("\x00", 12<<20) {
+		if got := mustRun(t, c, "", "vdi", "read", "-s", "3", "test"); got != strings.Repeat("\x00", 12<<20) {
 			t.Error("the restored snapshot is not empty")
 		}
 	})

@@ -41,17 +41,17 @@ func TestHyperVolumesShareObjects(t *testing.T) {
 		dog("", "cluster snapshot save all "+farm)
 
 		dog(dog("", "vdi backup -F one -s two big"), "vdi restore -s one big")
-		want("-s 4 big", "the new end")
+		want("-s 3 big", "the new end")
 		dog("", "vdi rollback -f -s one big")
 		wantResult(t, run(t, c, "", "vdi", "alter-copy", "-f", "-c", "2:1", "big"),
 			result{stderr: "big's redundancy level is set to 2:1, the old one was 1.\n"})
-		for _, snapshot := range []string{"one", "two", "4"} {
+		for _, snapshot := range []string{"one", "two", "3"} {
 			dog("", "vdi delete -s "+snapshot+" big")
 		}
+		dog("", "vdi trash restore -s two big again")
 		c.restart()
 		want("big", "the old end")
 		want("clone", "the old end")
-		dog("", "vdi trash restore -s two big again")
 		want("again", "the new end")
 		dog("", "cluster check")
 

@@ -269,6 +269,12 @@ func (r *restorer) cleanUp(ctx context.Context, err error) error {
 	if left := s.deleteVDI(ctx, s.name(), remote.Version{ID: r.before}, false); left != nil && !missing(left) {
 		return also(left, "The backup is restored as snapshot %d. Snapshot %d is left over: delete it", r.snapshot, r.before)
 	}
+	switch done, err := s.Renumber(ctx, s.name(), r.before, 2); {
+	case err != nil:
+		return failed(err, "The backup is restored as snapshot %d or %d, see '%s vdi list': %s", r.before, r.snapshot, s.app.env.Program, remote.Text(err))
+	case done:
+		r.snapshot = r.before
+	}
 	if s.opts.verbose {
 		s.print("Snapshot id of the restored backup: %d\n", r.snapshot)
 	}

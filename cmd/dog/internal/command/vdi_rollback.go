@@ -39,6 +39,9 @@ func vdiRollback(ctx context.Context, s *session) error {
 		if err := s.deleteVDI(ctx, s.name(), remote.Version{ID: before}, false); err != nil && !missing(err) {
 			return also(err, "The VDI is set back. What it was is its snapshot %d: delete that", before)
 		}
+		if _, err := s.Renumber(ctx, s.name(), before, 1); err != nil {
+			s.hint("The next snapshot of %s may skip an id: %s", s.name(), remote.Text(err))
+		}
 	}
 	s.printID(id, "New VDI ID of rollbacked VDI: %x\n")
 	return nil
