@@ -63,20 +63,20 @@ func TestAgainstC(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			var want []string
 			if t.Run("C", func(t *testing.T) { want = play(t, theirs) }) {
-				t.Run("our dog", func(t *testing.T) { compare(t, test.steps, play(t, suite{theirs.sheep, ours.dog}), want) })
-				t.Run("our dog and sheep", func(t *testing.T) { compare(t, test.steps, play(t, ours), want) })
+				t.Run("our dog", func(t *testing.T) { compare(t, test.steps, play(t, suite{theirs.sheep, ours.dog}), want, true) })
+				t.Run("our dog and sheep", func(t *testing.T) { compare(t, test.steps, play(t, ours), want, false) })
 			}
 		})
 	}
 }
 
-func compare(t *testing.T, steps []step, ours, theirs []string) {
+func compare(t *testing.T, steps []step, ours, theirs []string, theirSheep bool) {
 	for i, s := range steps {
 		got, want := ours[i], theirs[i]
 		if s.status != 0 {
 			want = strings.Replace(want, "exit status 0\n", fmt.Sprintf("exit status %d\n", s.status), 1)
 		}
-		if s.leaves {
+		if s.leaves && theirSheep {
 			want, got = maskLeaves(want), maskLeaves(got)
 		}
 		if got != want {
@@ -151,7 +151,7 @@ func mask(out string) string {
 }
 
 // maskLeaves hides snapshot ids from 3 on. In a rollback our dog turns the working VDI
-// into a snapshot before it deletes it, which uses up an id.
+// into a snapshot before it deletes it, which uses up an id with C's sheep.
 func maskLeaves(out string) string {
 	return regexp.MustCompile(`(s test |Tag: +|\(id: )[3-9]\b`).ReplaceAllString(out, "${1}ID")
 }

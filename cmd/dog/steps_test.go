@@ -172,6 +172,9 @@ func steps() []step {
 		{line: "dog vdi backup -F 1 -s 2 bench >backup; dog vdi restore -s 1 bench <backup"},
 		{line: "dog vdi object dump-inode $(ls n?/obj/80$(dog vdi create -vr dump 4M)* | head -1) | grep -v time"},
 		{line: "dog vdi alter-copy -c 2 small"},
+		{line: "dog vdi alter-copy -c 3 small <<<yes"},
+		{line: "dog vdi alter-copy -c 3 small"},
+		{line: "dog vdi list -r small | grep ^= | cut -d' ' -f9; dog vdi read small | sha1sum"},
 		{line: "dog cluster alter-copy -c 2"},
 		{line: "dog cluster alter-copy -c 2:1"},
 		{line: "dog cluster alter-copy <<<yes"},
@@ -261,6 +264,7 @@ func recycleSteps() []step {
 		{line: "dog vdi delete c; dog vdi create -v e 4M; dog vdi read e | sha1sum"},
 		{line: "dog vdi snapshot -v -s s d; dog vdi create d 4M; dog vdi snapshot -s s d"},
 		{line: "dog vdi delete b; dog vdi create -v b 4M; dog vdi list -r"},
+		{line: "dog vdi delete d; dog vdi create d 4M"},
 	}
 }
 
@@ -269,6 +273,7 @@ func epochSteps() []step {
 	return []step{
 		{line: "dog node vnodes set 0"},
 		{line: "dog node vnodes set 64; until dog node list -r | grep ' 64 '; do :; done"},
+		{line: "dog node vnodes set 64; until dog cluster info -r | grep -q ' 3 \\['; do :; done"},
 		{line: "dog cluster info -r"},
 		{line: "dog node kill 2; until [ $(dog node list -r | wc -l) = 2 ]; do :; done; dog cluster info -r"},
 		{line: "dog cluster format -V"},
