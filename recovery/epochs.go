@@ -134,7 +134,8 @@ func (r *Recoverer) absentHolder(ctx context.Context, id sheep.ObjectID, view *c
 
 // unchanged reports whether a witness proves that no change of id was answered in epoch e.
 // A witness was a holder in e, has not restarted since, and has a copy with an older write
-// epoch. Any answered change would have raised that write epoch.
+// epoch. Any answered change would have raised that write epoch. A holder that has yet to
+// fetch the object is a witness too: a change would have made it fetch, or made it stale.
 func (r *Recoverer) unchanged(ctx context.Context, id sheep.ObjectID, view *cluster.View, e sheep.Epoch, members []sheep.Node, copies []candidate) bool {
 	if r.nodesOf(ctx, view, e) == nil { // nodesOf stores the record that ringLocked reads
 		return false
@@ -149,11 +150,26 @@ func (r *Recoverer) unchanged(ctx context.Context, id sheep.ObjectID, view *clus
 		return false
 	}
 	holders := ring.Place(id, r.policy(id).Width())
+	exists := slices.ContainsFunc(copies, func(c candidate) bool { return c.Exists })
 	for i, c := range copies {
-		lived := c.Exists && !c.Bad && c.Written < e && c.Member != 0 && c.Member <= e
-		if lived && slices.ContainsFunc(holders, func(at int) bool { return nodes[at].Is(members[i]) }) {
+		lived := !c.Bad && c.Written < e && c.Member != 0 && c.Member <= e
+		if !lived || !slices.ContainsFunc(holders, func(at int) bool { return nodes[at].Is(members[i]) }) {
+			continue
+		}
+		if c.Exists || exists && c.UpToDateIn < e && r.heldSinceLocked(id, e, members[i].ID()) {
 			return true
 		}
 	}
 	return false
+}
+
+// heldSinceLocked reports whether a store has been a holder of id in every epoch from e on.
+// It then has purged neither its copy nor its record of a missed write.
+func (r *Recoverer) heldSinceLocked(id sheep.ObjectID, e sheep.Epoch, store sheep.StoreID) bool {
+	for ; e <= r.view.Epoch; e++ {
+		if !r.placedLocked(id, e, store) {
+			return false
+		}
+	}
+	return true
 }

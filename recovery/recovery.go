@@ -173,6 +173,9 @@ func (r *Recoverer) State(id sheep.ObjectID) replica.State {
 	if !s.Exists {
 		s.Written = max(missing, r.store.Removed(id))
 		s.Removed = s.Written != 0
+		if r.Record(id).Revoked {
+			s.Member = 0 // a node that has lost its copy is no witness
+		}
 	}
 	short := err == nil && info.Size < r.ref(id, 0).StoredSize()
 	s.Bad = s.Exists && (err != nil || short || r.Record(id).Bad || r.store.Bad(id))

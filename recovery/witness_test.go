@@ -1,0 +1,52 @@
+package recovery_test
+
+import (
+	"context"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"sheepdog/sheep"
+	"sheepdog/sheep/node/nodetest"
+	"sheepdog/sheep/proto"
+)
+
+// An object with two copies moves to a new node, and its other holder dies. The former
+// holder's copy is right, unless the object was written meanwhile.
+func TestAHolderThatHasYetToFetchIsAWitness(t *testing.T) {
+	for name, written := range map[string]bool{"unchanged": false, "written, and the new copy lost": true} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r := &rig{Cluster: nodetest.New(t, 4, nodetest.GatewayAt(3)), t: t}
+				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+				defer cancel()
+				dying, joiner, admin := r.Machines[0], r.Machines[2], r.Machines[3].Admin()
+				joiner.Stop()
+				r.Format(2)
+				vdi, err := admin.NewVDI(ctx, "disk", proto.VDIBody{Size: 16 << 20})
+				r.must(err)
+				var ids []sheep.ObjectID
+				for i := range uint32(16) {
+					ids = append(ids, sheep.DataObject(vdi, i))
+					r.must(admin.Create(ctx, ids[i], 0, []byte("old"), 0, 0))
+				}
+				r.must(admin.Simple(ctx, proto.OpDisableRecover, ""))
+				joiner.Start()
+				id := ids[slices.IndexFunc(ids, func(id sheep.ObjectID) bool {
+					return !slices.Contains(r.Holders(sheep.Ref{ID: id, Policy: sheep.Replicated(2)}), r.Machines[1])
+				})]
+				if written {
+					r.must(admin.Write(ctx, id, []byte("new"), 0, 0))
+					joiner.DropCopy(id)
+				}
+				dying.Crash()
+				got := make([]byte, 3)
+				err = admin.Read(ctx, id, got, 0)
+				if served := err == nil && string(got) == "old"; served == written {
+					t.Errorf("read %q, %v", got, err)
+				}
+			})
+		})
+	}
+}
