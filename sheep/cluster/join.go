@@ -183,7 +183,7 @@ func (s *state) admissible(h hello) error {
 	if h.epoch > s.epoch && s.status == Wait {
 		settings = h.settings
 	}
-	if (s.epoch > 0 || h.epoch > 0) && !settings.fits(h.fixed) {
+	if (s.epoch > 0 || h.epoch > 0) && !settings.fits(h.node, h.fixed) {
 		return fmt.Errorf("%w: %v", sheep.ErrInvalid, strategyMismatch(h.node, settings))
 	}
 	if s.status == Wait && h.epoch > 0 && h.epoch == s.epoch && !sameNodes(s.nodes, h.nodes) {
@@ -200,7 +200,7 @@ func (s *state) adopt(h hello, fx *effects) {
 	s.nodes = slices.Clone(h.nodes)
 	slices.SortFunc(s.nodes, func(a, b sheep.Node) int { return sheep.CompareAddr(a.Addr, b.Addr) })
 	s.members = slices.DeleteFunc(s.members, func(m *member) bool {
-		if s.settings.fits(m.fixed) {
+		if s.settings.fits(m.node, m.fixed) {
 			return false
 		}
 		reason := fmt.Errorf("%w: %v", sheep.ErrInvalid, strategyMismatch(m.node, s.settings))
@@ -302,8 +302,11 @@ func (s *state) restart(last Entry, fx *effects) {
 	}
 }
 
-// fits reports whether the settings admit a node with fixed, or automatic, vnodes.
-func (s Settings) fits(fixed bool) bool { return fixed == (s.Flags&FlagAutoVNode == 0) }
+// fits reports whether the settings admit a node with fixed, or automatic, vnodes. A
+// gateway has none, and fits every cluster.
+func (s Settings) fits(n sheep.Node, fixed bool) bool {
+	return n.VNodes == 0 || fixed == (s.Flags&FlagAutoVNode == 0)
+}
 
 func strategyMismatch(n sheep.Node, s Settings) string {
 	if s.Flags&FlagAutoVNode != 0 {

@@ -26,7 +26,7 @@ func (m formatMsg) apply(s *state, _ *member, e *Entry, fx *effects) error {
 		return fmt.Errorf("format: %w", err)
 	}
 	for _, other := range s.members {
-		if !m.settings.fits(other.fixed) {
+		if !m.settings.fits(other.node, other.fixed) {
 			return fmt.Errorf("format: %w: %s", sheep.ErrInvalid, strategyMismatch(other.node, m.settings))
 		}
 	}

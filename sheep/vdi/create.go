@@ -81,6 +81,8 @@ func (o *Operations) prepare(ctx context.Context, t Task, p newPlan) (builder, e
 		return b, fmt.Errorf("VDI %q: %w", p.Name, sheep.ErrVDIExists)
 	case !errors.Is(err, sheep.ErrNoVDI):
 		return b, err
+	case p.Base == 0 && o.dir.Defaults().Recycle && len(o.named(p.Name)) > 0: // as in C
+		return b, fmt.Errorf("VDI %q still has snapshots: %w", p.Name, sheep.ErrVDIExists)
 	}
 	if p.Base != 0 {
 		base, ok := o.dir.VDI(p.Base)

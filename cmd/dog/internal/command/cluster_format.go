@@ -38,8 +38,8 @@ func clusterFormat(ctx context.Context, s *session) error {
 	if s.opts.hasPolicy {
 		policy = s.opts.policy
 	}
-	if have := zones(s.nodes.Nodes); policy.Width() > have && !s.opts.hasPolicy {
-		s.hint("The cluster has only %d zones: objects have fewer than %d copies until there are more", have, defaultCopies)
+	if have := zones(s.nodes.Nodes); policy.Width() > have && (!s.opts.hasPolicy || policy.Width() <= allZones(s.nodes.Nodes)) {
+		s.hint("The cluster has only %d zones: objects have fewer than %d copies until there are more", have, policy.Width())
 	} else if policy.Width() > have {
 		if err := s.confirm(fmt.Sprintf("Number of copies (%d) is larger than number of zones (%d).\n%s", policy.Width(), have, sure)); err != nil {
 			return err
@@ -69,10 +69,23 @@ func clusterFormat(ctx context.Context, s *session) error {
 	return nil
 }
 
+// allZones counts the zones of gateways, too. C's dog does that, so scripts expect no
+// question while there are enough of these.
+func allZones(nodes []sheep.Node) int {
+	seen := make(map[sheep.ZoneID]bool)
+	for _, n := range nodes {
+		seen[n.Zone] = true
+	}
+	return len(seen)
+}
+
 // checkStrategy fails unless dog and all nodes agree on -V. A cluster cannot mix fixed
 // and automatic weights.
 func (s *session) checkStrategy(ctx context.Context) error {
 	for _, n := range s.nodes.Nodes {
+		if n.VNodes == 0 {
+			continue // a gateway has no weight
+		}
 		info, err := s.Info(ctx, remote.Address(n))
 		if err != nil {
 			return failed(err, "Failed to get the information of node %v: %s", n, remote.Text(err))

@@ -85,7 +85,8 @@ func vdiList(ctx context.Context, s *session) error {
 		s.printVDI(row)
 	}
 	if shown == 0 && unread > 0 { // scripts would take empty output for no VDIs
-		return fail(ExitFailure, "None of the VDIs could be read: see '%s cluster health'", s.app.env.Program)
+		s.hint("None of the VDIs could be read: see '%s cluster health'", s.app.env.Program)
+		return quiet(ExitFailure)
 	}
 	if s.opts.json {
 		return s.writeJSON(s.vdiRows(ctx, rows))

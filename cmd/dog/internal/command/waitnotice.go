@@ -69,7 +69,7 @@ func (c watchedConn) Do(ctx context.Context, h proto.Header, payload, into []byt
 	late := time.AfterFunc(noticeDelay, func() {
 		c.s.late.Do(func() {
 			program := c.s.app.env.Program
-			c.s.warn("Still waiting for the answer of %s to %v: '%s cluster health' says how the cluster is, '%s node slow' what hangs",
+			c.s.hint("Still waiting for the answer of %s to %v: '%s cluster health' says how the cluster is, '%s node slow' what hangs",
 				c.addr, h.Op, program, program)
 		})
 	})

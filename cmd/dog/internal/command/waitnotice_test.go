@@ -31,7 +31,7 @@ func TestALongWaitPrintsOneNotice(t *testing.T) {
 			defer cancel()
 			var stderr bytes.Buffer
 			command.Run(ctx, command.Env{
-				Program: "dog", Args: []string{"vdi", "delete", "disk"}, Stdin: strings.NewReader(""), Stdout: new(bytes.Buffer), Stderr: &stderr,
+				Program: "dog", Args: []string{"vdi", "delete", "disk"}, Stdin: strings.NewReader(""), Stdout: new(bytes.Buffer), Stderr: &stderr, StderrWidth: 80,
 				Dial: func(context.Context, string, auth.Credentials) (remote.Conn, error) { return silent{}, nil },
 			})
 			if got := strings.Count(stderr.String(), "'dog cluster health' says how the cluster is"); got != want {
