@@ -50,10 +50,10 @@ func clusterFormat(ctx context.Context, s *session) error {
 			return err
 		}
 	}
+	s.print("using backend %s store\n", s.opts.store)
 	if err := s.checkStore(ctx); err != nil {
 		return err
 	}
-	s.print("using backend %s store\n", s.opts.store)
 	copies, copyPolicy := policy.Wire()
 	body := proto.ClusterBody{
 		Ctime: proto.WireTime(s.app.env.Now()), Copies: copies, CopyPolicy: copyPolicy,
