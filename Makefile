@@ -6,7 +6,7 @@ TAGS ?=
 FUZZTIME ?= 10s
 UNIT = $(shell $(GO) list ./... | grep -v '/tests$$')
 
-.PHONY: build deb rpm demo demo-stop deps test short nightly race check fuzz e2e bench bench-growth clean
+.PHONY: build deb rpm demo demo-stop deps test short day nightly race check fuzz e2e bench bench-growth clean
 
 build: ## bin/sheep, bin/dog, bin/sheepfs; bin/collie is dog by its old name, bin/mount.sheepfs what mount calls
 	$(GO) build -tags '$(TAGS)' -o bin/ ./cmd/...
@@ -31,7 +31,11 @@ test: deps ## everything: units, and real processes with real clients
 short: deps ## the same with shorter storms
 	$(GO) test -tags corosync -count=1 -short -timeout 15m ./...
 
-nightly: deps ## the long forms of the tests that break machines
+day: ## the packages under systemd: five machines through an administrator's day
+	tests/deps.sh systemd-nspawn:systemd-container pgrep:procps rpm:rpm man:man-db chromium:chromium
+	SHEEP_TEST_LONG=1 $(GO) test -count=1 -v -timeout 30m -run 'TestTheLifeOfAPackage|TestAnAdministratorsDay' ./tests
+
+nightly: deps day ## the long forms of the tests that break machines
 	SHEEP_TEST_STORM=3m SHEEP_TEST_ROUNDS=20 SHEEP_TEST_OBJECTS=2000 \
 		$(GO) test -count=1 -v -timeout 60m -run 'Storm$$|TestAllKilledAtOnce|TestAnEmptyNodeIsFilled' ./tests
 	SHEEP_TEST_LONG=1 $(GO) test -tags corosync -count=1 -timeout 20m ./sheep/cluster/...

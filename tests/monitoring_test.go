@@ -98,14 +98,18 @@ func spawnUntilCleanup(t *testing.T, program string, args ...string) {
 func startPrometheus(t *testing.T, targets []string) string {
 	t.Helper()
 	dir, addr := t.TempDir(), harness.FreePort(t).String()
-	config := fmt.Sprintf("global: {scrape_interval: 1s, evaluation_interval: 1s}\nrule_files: [alerts.yml]\n"+
-		"scrape_configs: [{job_name: sheepdog, static_configs: [{targets: ['%s']}]}]\n", strings.Join(targets, "', '"))
 	file := filepath.Join(dir, "prometheus.yml")
-	if err := errors.Join(os.CopyFS(dir, os.DirFS(monitoringDir)), os.WriteFile(file, []byte(config), 0o600)); err != nil {
+	if err := errors.Join(os.CopyFS(dir, os.DirFS(monitoringDir)), os.WriteFile(file, []byte(prometheusConfig(targets)), 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	spawnUntilCleanup(t, "prometheus", "--config.file", file, "--storage.tsdb.path", filepath.Join(dir, "data"), "--web.listen-address", addr, "--log.level", "warn")
 	return addr
+}
+
+// prometheusConfig expects our alerts.yml beside the configuration.
+func prometheusConfig(targets []string) string {
+	return fmt.Sprintf("global: {scrape_interval: 1s, evaluation_interval: 1s}\nrule_files: [alerts.yml]\n"+
+		"scrape_configs: [{job_name: sheepdog, static_configs: [{targets: ['%s']}]}]\n", strings.Join(targets, "', '"))
 }
 
 // shippedQueries returns the queries of the dashboard, and the selectors of the alerts.

@@ -3,6 +3,7 @@ package main
 import (
 	"sheepdog/cmd/internal/manual"
 	"sheepdog/sheep"
+	"sheepdog/sheep/auth"
 )
 
 const description = `sheep is one node of a Sheepdog cluster. It stores copies of virtual disks in the directory
@@ -24,8 +25,8 @@ func generate(_ *parser, kind string) error {
 			}},
 			{Title: "FILES", Items: []manual.Item{
 				{Term: "/etc/default/sheepdog", Text: "The options of sheepdog.service."},
-				{Term: "/etc/sheepdog/cluster.key", Text: "The key of the cluster."},
-				{Term: "/var/lib/sheepdog", Text: "The store."},
+				{Term: auth.DefaultFile, Text: "The key of the cluster."},
+				{Term: defaultDir, Text: "The store."},
 			}},
 		},
 	}

@@ -56,24 +56,33 @@ func (h *Hosts) RemoveKeys(hosts ...int) {
 // after the harness's timeout, and closes when the test ends.
 func (h *Hosts) DialFrom(i, to, port int) net.Conn {
 	h.t.Helper()
+	var conn net.Conn
+	h.On(i, func() (err error) {
+		conn, err = net.DialTimeout("tcp", net.JoinHostPort(HostAddr(to), strconv.Itoa(port)), timeout)
+		return err
+	})
+	h.t.Cleanup(func() { conn.Close() })
+	conn.SetDeadline(time.Now().Add(timeout))
+	return conn
+}
+
+// On calls open in the network of host i, where its sockets stay. The test ends if open fails.
+func (h *Hosts) On(i int, open func() error) {
+	h.t.Helper()
 	ns, err := os.Open(fmt.Sprintf("/proc/%d/ns/net", h.hosts[i].pid))
 	if err != nil {
 		h.t.Fatal(err)
 	}
 	defer ns.Close()
-	var conn net.Conn
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		runtime.LockOSThread() // the thread ends with the goroutine
 		if err = unix.Setns(int(ns.Fd()), unix.CLONE_NEWNET); err == nil {
-			conn, err = net.DialTimeout("tcp", net.JoinHostPort(HostAddr(to), strconv.Itoa(port)), timeout)
+			err = open()
 		}
 	})
 	wg.Wait()
 	if err != nil {
 		h.t.Fatal(err)
 	}
-	h.t.Cleanup(func() { conn.Close() })
-	conn.SetDeadline(time.Now().Add(timeout))
-	return conn
 }
