@@ -24,10 +24,10 @@ require (
 )
 
 require (
-	github.com/johannesboyne/gofakes3 v1.4.0
-	github.com/klauspost/compress v1.21.0
+	github.com/johannesboyne/gofakes3 v1.4.0 // tests: an S3 server
+	github.com/klauspost/compress v1.21.0 // Zstandard, for archives
 	github.com/klauspost/reedsolomon v1.14.2
-	github.com/minio/minio-go/v7 v7.4.1
+	github.com/minio/minio-go/v7 v7.4.1 // archives in S3 buckets
 )
 
 require (
