@@ -12,6 +12,8 @@ import (
 	"sync"
 	"testing"
 
+	"golang.org/x/sync/errgroup"
+
 	"sheepdog/tests/harness"
 	"sheepdog/tests/nbdclient"
 )
@@ -190,8 +192,16 @@ func TestHyperVolumeGrows(t *testing.T) {
 	t.Parallel()
 	c := nbdCluster(t, 2, 1)
 	const objects = 8600 // more than 8191
-	c.Dog("vdi", "create", "-y", "-P", "big", fmt.Sprint(objects*objectLen))
-	c.Dog("vdi", "resize", "big", "1P")
+	c.Dog("vdi", "create", "-y", "big", "1P")
+	var filling errgroup.Group
+	filling.SetLimit(64)
+	filler := dialNBD(t, c.Nodes[0], "big")
+	for i := range int64(objects) {
+		filling.Go(func() error { return filler.WriteAt(t.Context(), []byte{1}, i*objectLen) })
+	}
+	if err := filling.Wait(); err != nil {
+		t.Fatal(err)
+	}
 	first, each := int64(objects), int64(400)
 	var wg sync.WaitGroup
 	for k := range int64(2) {

@@ -9,8 +9,8 @@ import (
 	"sheepdog/tests/harness"
 )
 
-// TestNBDReservesAndFreesSpace looks at the stores' files after zeroes with NO_HOLE, and
-// after trims that are smaller than an object.
+// TestNBDReservesAndFreesSpace looks at the stores' files after zeroes with NO_HOLE, after
+// trims that are smaller than an object, and after a preallocation.
 func TestNBDReservesAndFreesSpace(t *testing.T) {
 	t.Parallel()
 	harness.Need(t, "qemu-io")
@@ -40,6 +40,11 @@ func TestNBDReservesAndFreesSpace(t *testing.T) {
 		if files, _ := dataFiles(c); files != 0 {
 			t.Errorf("%s: %d files are left of a disk without data", disk.name, files)
 		}
+		c.Dog("vdi", "create", "-P", "-c", disk.redundancy, "thick", "8M")
+		if _, got := dataFiles(c); got < disk.stored {
+			t.Errorf("%s: -P has allocated %d bytes, want %d", disk.name, got, disk.stored)
+		}
+		c.Dog("vdi", "delete", "thick")
 	}
 }
 

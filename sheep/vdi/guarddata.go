@@ -61,6 +61,9 @@ func (g *Guard) createOwned(ctx context.Context, ref sheep.Ref, w *sheep.Write) 
 		if err == nil {
 			err = below.Write(ctx, ref, &create)
 		}
+		if err == nil && preallocates(w) {
+			err = below.Write(ctx, ref, &sheep.Write{Zero: ref.Size, Allocate: true, Durable: true})
+		}
 		enters := owner != v.ID && (w.Enter || !v.Hyper) // clients of C Sheepdog write the trees of hyper volumes themselves
 		switch {
 		case err == nil && enters:
@@ -75,6 +78,10 @@ func (g *Guard) createOwned(ctx context.Context, ref sheep.Ref, w *sheep.Write) 
 	g.releaseAll(ctx, ref.ID.VDI(), dropped)
 	return err
 }
+
+// preallocates reports whether the creation w asks for nothing but space, as that of
+// dog vdi create -P does.
+func preallocates(w *sheep.Write) bool { return w.Len() == 0 && w.From == nil && !w.Enter }
 
 // creation returns the write that creates id, whose slot names owner. With w.Enter the
 // present slot decides what is copied. Native clients name the source themselves.
