@@ -14,7 +14,7 @@ func TestVDIsThatOnlyAbsentNodesKnow(t *testing.T) {
 		want   int // copies of VDIs that nobody has told of
 	}{
 		{"join a; join b; join c; a format copies=2", 0},
-		{"a add 10 disk; a vdicopies 10 n=1; leave c", 0}, // epoch 3, and the members still know the disk
+		{"a add 10 disk n=1; a update; leave c", 0}, // epoch 3, and the members still know the disk
 		{"leave a more; leave b; join a2 epoch=3 nodes=a,b copies=2; join b2 epoch=3 nodes=a,b copies=2", 1},
 		{"leave a2 more; leave b2; join a3 epoch=3 nodes=a,b copies=2; join b3 epoch=3 nodes=a,b copies=2", 1},
 		{"join c2 epoch=2 nodes=a,b,c; a3 complete epoch=4; b3 complete epoch=4", 1},
