@@ -75,14 +75,15 @@ func (m *Machine) PowerOn() {
 	m.Await("systemctl is-active multi-user.target")
 }
 
-// makeCgroups makes a group in each hierarchy that systemd tracks processes in.
+// makeCgroups makes a group in each hierarchy that systemd tracks processes in. All have
+// the same name, because systemd-nspawn copies the name from one hierarchy to the other.
 func (m *Machine) makeCgroups() {
 	for _, hierarchy := range []string{"/sys/fs/cgroup", "/sys/fs/cgroup/unified", "/sys/fs/cgroup/systemd"} {
 		if _, err := os.Stat(filepath.Join(hierarchy, "cgroup.procs")); err != nil {
 			continue
 		}
-		dir, err := os.MkdirTemp(hierarchy, "sheeptest")
-		if err != nil {
+		dir := filepath.Join(hierarchy, "sheeptest-"+filepath.Base(m.dir))
+		if err := os.Mkdir(dir, 0o755); err != nil {
 			m.h.t.Skipf("this machine lets the test make no control group: %v", err)
 		}
 		m.cgroups = append(m.cgroups, dir)
