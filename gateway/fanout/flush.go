@@ -144,8 +144,9 @@ func (d *deferred) forget(vdi sheep.VDIID, mark uint64) {
 
 // check returns a *sheep.LostWritesError if the writes of one of the sets may be lost.
 //
-// A copy on a node that has left cleanly is safe, because requests wait for that node. A
-// strip there is no help: the primary rolls back a write that too few present strips have.
+// Holders that have left cleanly lose nothing, but they do not make up for one that has
+// crashed. Its copy may be chosen over theirs, and a primary rolls back a write that too few
+// present strips have.
 func (d *deferred) check(sets []string, v *nodes, vdi sheep.VDIID) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -153,7 +154,7 @@ func (d *deferred) check(sets []string, v *nodes, vdi sheep.VDIID) error {
 		needed, alive, crashed := int(set[0]), 0, 0
 		for b := range slices.Chunk([]byte(set[1:]), 8) {
 			inc := sheep.Incarnation(binary.LittleEndian.Uint64(b))
-			if _, member := v.Member(inc); member || d.safe[inc] && needed == 1 {
+			if _, member := v.Member(inc); member {
 				alive++
 			} else if !d.safe[inc] {
 				crashed++

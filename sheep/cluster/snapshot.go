@@ -16,7 +16,7 @@ import (
 // Version 4 added store ids, quiet gateways and tenures.
 // Version 5 added the tickets and switches of object caches.
 // Version 6 added the limits of disks and state.lostInCache.
-// Version 7 added the feature levels.
+// Version 7 added the feature levels and death.orderly.
 const stateVersion = 7
 
 // marshal encodes the state for restoreState. Equal states give equal bytes.
@@ -41,7 +41,7 @@ func (s *state) marshal() []byte {
 	b = append(le.AppendUint32(b, uint32(s.former.epoch)), s.former.spare)
 	b = appendList(b, s.nodes, appendNodeAndStore)
 	b = appendList(b, s.deaths, func(b []byte, d death) []byte {
-		return le.AppendUint64(le.AppendUint32(b, uint32(d.zone)), d.index)
+		return appendBool(le.AppendUint64(le.AppendUint32(b, uint32(d.zone)), d.index), d.orderly)
 	})
 	b = appendList(b, s.spans, func(b []byte, e span) []byte {
 		return le.AppendUint64(le.AppendUint32(b, uint32(e.zones)), e.since)
@@ -96,7 +96,7 @@ func restoreState(b []byte) (*state, error) {
 	s.healed = sheep.Epoch(d.u32())
 	s.former = previousRun{ctime: d.u64(), epoch: sheep.Epoch(d.u32()), spare: d.u8()}
 	s.nodes = list(d, nodeSize, (*decoder).nodeAndStore)
-	s.deaths = list(d, 12, func(d *decoder) death { return death{sheep.ZoneID(d.u32()), d.u64()} })
+	s.deaths = list(d, 12, func(d *decoder) death { return death{sheep.ZoneID(d.u32()), d.u64(), d.version >= 7 && d.bool()} })
 	s.spans = list(d, 12, func(d *decoder) span { return span{int(d.u32()), d.u64()} })
 	if d.version >= 3 {
 		s.moved = d.bool()

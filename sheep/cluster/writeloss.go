@@ -29,6 +29,10 @@ type WriteLoss struct {
 type death struct {
 	zone  sheep.ZoneID
 	index uint64 // of its entry
+
+	// orderly says that all nodes which the zone has lost had synced. Such a departure counts
+	// only beside a crash, because the crashed node's copy may be chosen over its own.
+	orderly bool
 }
 
 // A span stands for all epochs with the same number of zones.
@@ -43,9 +47,10 @@ func (s *state) recordDeath(gone *member) {
 	if s.status == Shutdown {
 		return
 	}
-	if gone.node.VNodes > 0 && !gone.durable {
+	if gone.node.VNodes > 0 {
+		crashed := slices.ContainsFunc(s.deaths, func(d death) bool { return d.zone == gone.node.Zone && !d.orderly })
 		s.deaths = slices.DeleteFunc(s.deaths, func(d death) bool { return d.zone == gone.node.Zone })
-		s.deaths = append(s.deaths, death{gone.node.Zone, s.index})
+		s.deaths = append(s.deaths, death{gone.node.Zone, s.index, gone.durable && !crashed})
 	}
 	for id, st := range s.vdis.all {
 		o := s.owners[id]
@@ -62,6 +67,9 @@ func (s *state) recordDeath(gone *member) {
 // mayHaveLost reports whether the recorded deaths may have destroyed a deferred write with
 // policy p.
 func (s *state) mayHaveLost(p sheep.Policy) bool {
+	if !slices.ContainsFunc(s.deaths, func(d death) bool { return !d.orderly }) {
+		return false
+	}
 	skipped := 0 // holders in surviving zones that a write may have skipped
 	if s.moved {
 		skipped = 1

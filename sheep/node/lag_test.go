@@ -36,3 +36,37 @@ func TestADepartedHolderAnswersNoRead(t *testing.T) {
 		}
 	})
 }
+
+// TestAStoppedHolderDoesNotVouchForACrashedOne stops one holder of a deferred write in order, and
+// takes the power from the other. Either copy may win when both are back.
+func TestAStoppedHolderDoesNotVouchForACrashedOne(t *testing.T) {
+	for name, ownerDies := range map[string]bool{"the owner lives": false, "the owner dies": true} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := nodetest.New(t, 4, nodetest.GatewayAt(3))
+				c.Format(2)
+				disk := createDisk(t, c, "disk")
+				ref := sheep.Ref{ID: sheep.DataObject(disk, 0), Policy: sheep.Replicated(2)}
+				crashed, stopped, owner := c.Holders(ref)[0], c.Holders(ref)[1], c.Machines[3]
+				check(t, owner.Host().Write(t.Context(), ref, &sheep.Write{Data: []byte("old"), Create: true}))
+				check(t, owner.Host().Write(t.Context(), ref, &sheep.Write{Data: []byte("new")}))
+
+				for _, m := range c.Running() {
+					m.Lag(time.Second) // nobody flushes or recovers between the two departures
+				}
+				stopped.Lag(0)
+				stopped.Stop()
+				crashed.Crash()
+				if ownerDies {
+					owner.Crash()
+				}
+				crashed.Start()
+				stopped.Start()
+				c.AwaitRecovery()
+				if err := stopped.Host().Flush(t.Context(), disk); !sheep.IsAny(err, sheep.ErrLostWrites, sheep.ErrIO) {
+					t.Errorf("the flush returns %v, and hides the loss", err)
+				}
+			})
+		})
+	}
+}
