@@ -74,7 +74,7 @@ func newStorm(t *testing.T, seed uint64) *storm {
 	if driver != "gossip" {
 		setDriver(s.Hosts, s.StartService(driver))
 	}
-	s.LimitDisk(smallHost, 2<<30)
+	s.LimitDisk(smallHost, 1<<30)
 	form(t, s.Hosts, 3)
 	s.addClients(t, seed)
 	if driver != "gossip" {
@@ -221,7 +221,7 @@ func stormLength(t *testing.T) time.Duration {
 func newHostClients(t *testing.T, h *harness.Hosts, seed uint64, size int64) []*client {
 	t.Helper()
 	last := len(h.Nodes) - 1
-	const timeout = 2 * time.Minute // longer than it can storm without a break
+	const timeout = 5 * time.Minute // rolling restarts on a bad network can follow each other for minutes
 	clients := []*client{
 		{name: "through", cfg: native.Config{Servers: socks(h, last), AwaitSpace: true}, load: load.New(load.Config{Seed: seed, Timeout: timeout}, size)},
 		{name: "back", cfg: native.Config{Servers: socks(h, 1), WriteBack: true, AwaitSpace: true}, load: load.New(load.Config{Seed: seed + 1, FlushEvery: 64, Timeout: timeout}, size)},
