@@ -39,6 +39,17 @@ func (v VDI) String() string {
 	return fmt.Sprintf("VDI %s: %s", name, v.counts())
 }
 
+func (v *VDI) count(class report.DamageClass) {
+	switch class {
+	case report.Unreadable:
+		v.Unreadable++
+	case report.Unrepaired:
+		v.Unrepaired++
+	default:
+		v.Degraded++
+	}
+}
+
 // counts returns the numbers of damaged objects in words.
 func (v VDI) counts() string {
 	var words []string
@@ -63,6 +74,7 @@ func (v VDI) level() Level {
 // damage merges the damage reports of all nodes.
 type damage struct {
 	objects map[sheep.ObjectID]report.DamageClass
+	heirs   map[sheep.ObjectID][]sheep.VDIID // see findHeirs
 	plans   uint64
 	more    uint64 // objects that were counted and not named
 }
@@ -82,18 +94,15 @@ func (d *damage) add(r report.Damage) {
 func (d *damage) vdis() []VDI {
 	all := make(map[sheep.VDIID]*VDI)
 	for id, class := range d.objects {
-		v := all[id.VDI()]
-		if v == nil {
-			v = &VDI{ID: id.VDI()}
-			all[v.ID] = v
+		users := d.heirs[id]
+		if len(users) == 0 {
+			users = []sheep.VDIID{id.VDI()}
 		}
-		switch class {
-		case report.Unreadable:
-			v.Unreadable++
-		case report.Unrepaired:
-			v.Unrepaired++
-		default:
-			v.Degraded++
+		for _, user := range users {
+			if all[user] == nil {
+				all[user] = &VDI{ID: user}
+			}
+			all[user].count(class)
 		}
 	}
 	var list []VDI
@@ -143,7 +152,7 @@ func (r *Report) damage(d damage, header func(sheep.VDIID) *proto.InodeHeader) {
 		r.find(v.level(), "%v", v)
 	}
 	if deleted != (VDI{}) {
-		r.find(deleted.level(), "left by deleted VDIs, perhaps shared with others: %s", deleted.counts())
+		r.find(deleted.level(), "written by VDIs that are deleted, perhaps still used by their successors: %s", deleted.counts())
 	}
 	r.Plans = d.plans
 	if d.more > 0 {

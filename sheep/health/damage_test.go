@@ -1,10 +1,13 @@
 package health
 
 import (
+	"context"
+	"slices"
 	"strings"
 	"testing"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/inode"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/report"
 )
@@ -23,7 +26,7 @@ func TestObjectsAreCountedOnceWithTheWorst(t *testing.T) {
 	got := strings.Join(r.Reasons, "\n")
 	want := `VDI seven: 1 unreadable, 1 unrepaired objects
 VDI eight, snapshot monday: 1 degraded objects
-left by deleted VDIs, perhaps shared with others: 1 degraded objects
+written by VDIs that are deleted, perhaps still used by their successors: 1 degraded objects
 and up to 5 more objects
 1 objects cannot be read at present: 0000000700000001
 1 operations on disks are under way`
@@ -35,5 +38,35 @@ and up to 5 more objects
 	well.damage(damage{}, nil)
 	if well.Level != OK || well.Reasons != nil {
 		t.Errorf("nothing is damaged, and the report is %+v", well)
+	}
+}
+
+// fakeCatalog holds the maps of VDIs. A deleted VDI has nil.
+type fakeCatalog map[sheep.VDIID]inode.Entries
+
+func (c fakeCatalog) States(context.Context) (states []proto.VDIState, _ error) {
+	for id, entries := range c {
+		states = append(states, proto.VDIState{VDI: id, Deleted: entries == nil})
+	}
+	return states, nil
+}
+
+func (fakeCatalog) Header(_ context.Context, id sheep.VDIID) (*proto.InodeHeader, error) {
+	return &proto.InodeHeader{VDI: id}, nil
+}
+
+func (c fakeCatalog) Allocated(_ context.Context, h *proto.InodeHeader) (inode.Entries, error) {
+	return c[h.VDI], nil
+}
+
+func TestUnreadableObjectsOfADeletedSnapshotCountForTheirUsers(t *testing.T) {
+	var d damage
+	for i := range uint32(3) {
+		d.add(report.Damage{Objects: []report.Damaged{{ID: sheep.DataObject(7, i), Class: report.Unreadable}}})
+	}
+	d.findHeirs(t.Context(), fakeCatalog{7: nil, 8: {{Index: 0, VDI: 7}, {Index: 1, VDI: 7}}, 9: {{Index: 1, VDI: 7}, {Index: 2, VDI: 9}}})
+	want := []VDI{{ID: 7, Unreadable: 1}, {ID: 8, Unreadable: 2}, {ID: 9, Unreadable: 1}}
+	if got := d.vdis(); !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }

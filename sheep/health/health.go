@@ -185,6 +185,7 @@ func (r *Report) nodes(ctx context.Context, c *remote.Cluster, nodes []sheep.Nod
 		r.cache(a.node, a.cache)
 		d.add(a.damage)
 	}
+	d.findHeirs(ctx, c)
 	r.damage(d, func(id sheep.VDIID) *proto.InodeHeader {
 		h, err := c.Header(ctx, id)
 		if err != nil {
