@@ -89,10 +89,31 @@ func (s *session) deleteVDI(ctx context.Context, name string, v remote.Version, 
 			return err
 		}
 	}
-	if err := s.DeleteVDI(ctx, name, v); err != nil {
-		return failed(err, "Failed to delete %s: %s", name, remote.Text(err))
+	return s.requestDeletion(ctx, h, v)
+}
+
+// requestDeletion has the daemon delete version v, whose header is h. The daemon takes the
+// name first. If it fails after that, the VDI is gone, and requestDeletion only warns.
+func (s *session) requestDeletion(ctx context.Context, h *proto.InodeHeader, v remote.Version) error {
+	err := s.DeleteVDI(ctx, h.Name, v)
+	if err == nil {
+		return nil
 	}
+	if missing(err) || unreachable(err) || !s.isDeleted(ctx, h.VDI) {
+		return failed(err, "Failed to delete %s: %s", h.Name, remote.Text(err))
+	}
+	what := "VDI"
+	if h.Snapshot() {
+		what = fmt.Sprintf("Snapshot %d of", h.SnapID)
+	}
+	s.warn("%s %s is deleted, but its objects may leak (%s): see '%s cluster check'", what, h.Name, remote.Text(err), s.app.env.Program)
 	return nil
+}
+
+// isDeleted reports whether a VDI is known to have lost its name.
+func (s *session) isDeleted(ctx context.Context, id sheep.VDIID) bool {
+	h, err := s.Header(ctx, id)
+	return err == nil && h.Deleted()
 }
 
 // reclaim empties the map of a VDI, which releases its data objects. The options -B,
