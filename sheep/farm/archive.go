@@ -30,8 +30,10 @@ type Archive struct {
 	decoder *zstd.Decoder
 }
 
-// Open reads the log of an archive. A storage without a log is an empty archive. The
-// Archive owns files from now on: Close or a failed Open closes it.
+// Open reads the log of an archive. A storage without log and blobs is an empty archive.
+// If it has blobs but no log, the error matches ErrDamaged.
+//
+// The Archive owns files from now on: Close or a failed Open closes it.
 func Open(ctx context.Context, files storage.Storage) (*Archive, error) {
 	encoder, encErr := zstd.NewWriter(nil, zstd.WithEncoderCRC(false), zstd.WithWindowSize(int(SHA256.sliceSize())))
 	decoder, decErr := zstd.NewReader(nil, zstd.WithDecoderMaxMemory(storage.MaxFile))
@@ -45,13 +47,22 @@ func Open(ctx context.Context, files storage.Storage) (*Archive, error) {
 func (a *Archive) readLog(ctx context.Context) error {
 	b, err := a.files.Get(ctx, storage.LogName)
 	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		return nil
-	case err != nil || len(b) == 0: // C's dog creates an empty log first
+	case errors.Is(err, fs.ErrNotExist), err == nil && len(b) == 0: // C's dog creates an empty log first
+		return a.checkUnused(ctx)
+	case err != nil:
 		return err
 	}
 	a.log, err = decodeLog(b)
 	return err
+}
+
+// checkUnused tells a new archive from one that has lost its log. A writer commits a log
+// before its first blob.
+func (a *Archive) checkUnused(ctx context.Context) error {
+	if used, err := a.files.HasBlobs(ctx); err != nil || !used {
+		return err
+	}
+	return fmt.Errorf("%w: it has data, but %s is missing or empty: put that file back, or start another archive", ErrDamaged, storage.LogName)
 }
 
 // Close releases the archive.
@@ -76,7 +87,7 @@ func (a *Archive) Lock(ctx context.Context, f Format) error {
 	return nil
 }
 
-// Saves returns the saves, oldest first.
+// Saves returns the saves in the order in which they were added.
 func (a *Archive) Saves() []Save { return slices.Clone(a.log.saves) }
 
 // Defaults returns the default layout of the cluster that was saved last.
@@ -91,7 +102,9 @@ func (a *Archive) Find(key string) (found Save, err error) {
 		case strconv.FormatUint(uint64(s.Index), 10):
 			return s, nil
 		case s.Tag:
-			found, err = s, nil
+			if err != nil || !s.Time.Before(found.Time) {
+				found, err = s, nil
+			}
 		}
 	}
 	return found, err

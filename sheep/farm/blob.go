@@ -79,6 +79,20 @@ func (a *Archive) slicesOf(ctx context.Context, e entry) ([]digest, error) {
 	return list, nil
 }
 
+// verify reads every blob of an object.
+func (a *Archive) verify(ctx context.Context, e entry) error {
+	list, err := a.slicesOf(ctx, e)
+	if err != nil {
+		return err
+	}
+	for _, g := range slices.Compact(list) { // most slices of an inode are zeroes
+		if _, err := a.get(ctx, g); err != nil {
+			return fmt.Errorf("object %v: %w", e.id, err)
+		}
+	}
+	return nil
+}
+
 // read returns up to n bytes of an object from off, a multiple of pieceSize within it.
 func (a *Archive) read(ctx context.Context, e entry, off, n uint32) ([]byte, error) {
 	list, err := a.slicesOf(ctx, e)

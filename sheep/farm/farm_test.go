@@ -323,8 +323,22 @@ func TestDamageToAnyBlobIsFoundAndRepaired(t *testing.T) {
 			w.want(os.WriteFile(path, b, 0), nil)
 		}
 		w.want(os.Truncate(w.slicePath("one"), 1), nil)
-		w.want(w.save(farm.SaveOptions{Tag: "again", Options: farm.Options{Full: true}}), nil)
+		w.want(w.save(farm.SaveOptions{Tag: "again"}), nil)
 		w.want(w.selection("s").Verify(t.Context(), nil), nil)
+	})
+}
+
+func TestALostLogIsNotANewArchive(t *testing.T) {
+	simulate(t, 1, func(t *testing.T, w *world) {
+		w.create("a", proto.VDIBody{})
+		w.snapshot("a", "one", 0)
+		w.want(w.saveWithSpy("s", func(sheep.ObjectID) error { return sheep.ErrIO }), sheep.ErrIO)
+		w.want(w.save(farm.SaveOptions{Tag: "s"}), nil) // the blobs of a failed first save are no damage
+		for _, lose := range []func(string) error{func(path string) error { return os.Truncate(path, 0) }, os.Remove} {
+			w.want(lose(filepath.Join(w.path, storage.LogName)), nil)
+			w.want(w.save(farm.SaveOptions{Tag: "next"}), farm.ErrDamaged)
+			w.want(w.archive.Prune(t.Context()), farm.ErrDamaged)
+		}
 	})
 }
 

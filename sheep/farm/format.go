@@ -71,11 +71,11 @@ func layoutOf(h *proto.InodeHeader) Layout { return Layout{h.Copies, h.CopyPolic
 //	   260     4  1 for a backup, else 0; padding with SHA1
 //	   264     8  time in seconds since 1970
 //	   272     n  digest of the trunk
-//	 272+n     4  padding
+//	 272+n     4  nanoseconds of the time for a backup, else padding
 type Save struct {
 	Index  uint32
 	Tag    string
-	Time   time.Time
+	Time   time.Time // of the save; for a backup, of its snapshot
 	trunk  digest
 	backup bool
 }
@@ -87,7 +87,7 @@ type Save struct {
 //	     4     4  format
 //	     8     3  default layout of the cluster
 //	    11    21  reserved
-//	    32        the saves, oldest first
+//	    32        the saves, as they were added
 //	          32  not with SHA1: digest of all preceding bytes
 type saveLog struct {
 	format   Format
@@ -122,10 +122,14 @@ func decodeLog(b []byte) (saveLog, error) {
 		if len(r) < saveSize+n {
 			break // C's dog appends in place, so its crash may tear the last record
 		}
-		l.saves = append(l.saves, Save{
+		s := Save{
 			Index: le.Uint32(r), Tag: proto.Text(r[4:259]), Time: time.Unix(int64(le.Uint64(r[264:])), 0), trunk: digest(r[272:][:n]),
 			backup: l.format != SHA1 && le.Uint32(r[260:]) == 1,
-		})
+		}
+		if s.backup {
+			s.Time = time.Unix(s.Time.Unix(), int64(le.Uint32(r[272+n:])))
+		}
+		l.saves = append(l.saves, s)
 	}
 	return l, nil
 }
@@ -138,13 +142,13 @@ func (l saveLog) encode() []byte {
 	for _, s := range l.saves {
 		tag := proto.Label(s.Tag)
 		b = le.AppendUint32(b, s.Index)
-		var kind uint32
+		var kind, nanoseconds uint32
 		if s.backup {
-			kind = 1
+			kind, nanoseconds = 1, uint32(s.Time.Nanosecond())
 		}
 		b = le.AppendUint32(append(b, tag[:]...), kind)
 		b = le.AppendUint64(b, uint64(s.Time.Unix()))
-		b = append(append(b, s.trunk...), 0, 0, 0, 0)
+		b = le.AppendUint32(append(b, s.trunk...), nanoseconds)
 	}
 	if l.format != SHA1 {
 		b = append(b, l.format.sum(b)...)

@@ -170,16 +170,5 @@ func (s *Selection) Verify(ctx context.Context, p Progress) error {
 			}
 		}
 	}
-	return transfer(ctx, needed, p, func(e *entry) error {
-		list, err := s.archive.slicesOf(ctx, *e)
-		if err != nil {
-			return err
-		}
-		for _, g := range slices.Compact(list) { // most slices of an inode are zeroes
-			if _, err := s.archive.get(ctx, g); err != nil {
-				return fmt.Errorf("object %v: %w", e.id, err)
-			}
-		}
-		return nil
-	})
+	return transfer(ctx, needed, p, func(e *entry) error { return s.archive.verify(ctx, *e) })
 }

@@ -15,17 +15,17 @@ import (
 
 // Options holds the choices that saves and backups have in common.
 type Options struct {
-	Time     time.Time // for the log
-	Full     bool      // read every object from the cluster, which repairs damaged blobs
+	Full     bool // read every object from the cluster, even if the archive has it
 	Progress Progress
 }
 
 // SaveOptions holds the choices of a save.
 type SaveOptions struct {
 	Options
-	Tag    string   // 1 to 255 bytes; must not look like an index
-	Names  []string // of the VDIs to save; none means all
-	Format Format   // see Archive.Lock
+	Time   time.Time // for the log
+	Tag    string    // 1 to 255 bytes; must not look like an index
+	Names  []string  // of the VDIs to save; none means all
+	Format Format    // see Archive.Lock
 }
 
 // A Result describes a completed save.
@@ -49,7 +49,7 @@ func (a *Archive) Save(ctx context.Context, c *remote.Cluster, o SaveOptions) er
 	if err != nil {
 		return err
 	}
-	_, err = a.add(ctx, c, Save{Tag: o.Tag}, headers, o.Options)
+	_, err = a.add(ctx, c, Save{Tag: o.Tag, Time: o.Time}, headers, o.Options)
 	return err
 }
 
@@ -63,22 +63,28 @@ func (a *Archive) add(ctx context.Context, c *remote.Cluster, record Save, heade
 	if !o.Full {
 		s.unchanged = a.unchanged(ctx, c, record)
 	}
-	record.Index, record.Time = 1, o.Time
+	l := saveLog{format: a.log.format, defaults: Layout{info.Copies, info.CopyPolicy, info.BlockShift}}
+	record.Index = 1
 	if n := len(a.log.saves); n > 0 {
 		record.Index = a.log.saves[n-1].Index + 1
+	} else if err := a.commit(ctx, l, nil); err != nil { // blobs without a log would count as damage
+		return Result{}, err
 	}
 	if record.trunk, err = s.run(ctx, headers, o.Progress); err != nil {
 		return Result{}, err
 	}
-	l := saveLog{format: a.log.format, defaults: Layout{info.Copies, info.CopyPolicy, info.BlockShift}, saves: append(a.Saves(), record)}
-	return Result{Index: record.Index, Read: s.read, Written: s.written.Load()}, a.commit(ctx, l, nil)
+	l.saves = append(a.Saves(), record)
+	return Result{Index: record.Index, Read: s.read.Load(), Written: s.written.Load()}, a.commit(ctx, l, nil)
 }
 
-// unchanged returns the objects that next need not read: those of its predecessor's
-// snapshots that the cluster still has. The predecessor of a backup is the last backup of
+// unchanged returns the objects that next may take over: those of its predecessor's
+// snapshots that the cluster still has. The predecessor of a backup is the newest backup of
 // the same VDI.
 func (a *Archive) unchanged(ctx context.Context, c *remote.Cluster, next Save) trunk {
-	earlier := slices.DeleteFunc(a.Saves(), func(s Save) bool { return s.backup != next.backup || s.backup && s.Tag != next.Tag })
+	earlier := slices.DeleteFunc(a.Saves(), func(s Save) bool { return s.backup })
+	if next.backup {
+		earlier = a.Backups(next.Tag)
+	}
 	if len(earlier) == 0 {
 		return nil
 	}
@@ -128,8 +134,7 @@ type saver struct {
 	unchanged trunk // the objects that an earlier save has stored
 	trunk     trunk // the objects of this save
 
-	read    uint64 // see Result
-	written atomic.Uint64
+	read, written atomic.Uint64 // see Result
 }
 
 // run stores the snapshots and returns the digest of the trunk.
@@ -142,10 +147,9 @@ func (s *saver) run(ctx context.Context, headers []*proto.InodeHeader, p Progres
 		}
 		pending = append(pending, s.enter(im)...)
 	}
-	if err := transfer(ctx, pending, p, func(e *entry) error { return s.store(ctx, e) }); err != nil {
+	if err := transfer(ctx, pending, p, func(e *entry) error { return s.ensure(ctx, e) }); err != nil {
 		return "", err
 	}
-	s.read = sizeOf(pending)
 	for _, e := range pending {
 		s.trunk[e.id] = *e
 	}
@@ -183,7 +187,7 @@ func (s *saver) storeImage(ctx context.Context, h *proto.InodeHeader) (*image, e
 	return s.archive.readImage(ctx, s.trunk, sheep.InodeObject(h.VDI))
 }
 
-// enter adds the objects of im to the trunk, and returns those that must be stored.
+// enter adds the objects of im to the trunk, and returns those that are new to it.
 func (s *saver) enter(im *image) (pending []*entry) {
 	for _, id := range im.objects() {
 		if _, ok := s.trunk[id]; ok {
@@ -192,11 +196,20 @@ func (s *saver) enter(im *image) (pending []*entry) {
 		e, ok := s.unchanged[id]
 		if !ok {
 			e = entry{Layout: layoutOf(&im.InodeHeader), id: id}
-			pending = append(pending, &e)
 		}
+		pending = append(pending, &e)
 		s.trunk[id] = e
 	}
 	return pending
+}
+
+// ensure stores an object, unless an earlier save has stored it and all its blobs are intact.
+func (s *saver) ensure(ctx context.Context, e *entry) error {
+	if e.list != "" && s.archive.verify(ctx, *e) == nil {
+		return nil
+	}
+	s.read.Add(uint64(e.size()))
+	return s.store(ctx, e)
 }
 
 // store copies an object from the cluster to the archive, and sets e.list.

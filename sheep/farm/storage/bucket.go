@@ -64,6 +64,11 @@ func (b *bucket) download(ctx context.Context, name string) ([]byte, error) {
 	return readFile(name, body, info.Size)
 }
 
+func (b *bucket) HasBlobs(ctx context.Context) (found bool, err error) {
+	err = b.list(ctx, blobDir, func(name string, _ time.Time) { found = found || isBlob(name) })
+	return found, err
+}
+
 // wrap adds the request to an error, which may be nil.
 func (b *bucket) wrap(verb, name string, err error) error {
 	if err == nil {

@@ -70,6 +70,16 @@ func flock(f *os.File, how int) error {
 
 func (d *dir) Get(_ context.Context, name string) ([]byte, error) { return d.root.ReadFile(name) }
 
+func (d *dir) HasBlobs(context.Context) (found bool, err error) {
+	err = fs.WalkDir(d.root.FS(), blobDir, func(name string, _ fs.DirEntry, err error) error {
+		if found = isBlob(name); found || name == blobDir && errors.Is(err, fs.ErrNotExist) {
+			return fs.SkipAll
+		}
+		return err
+	})
+	return found, err
+}
+
 // Lock also creates the subdirectories. A copy of an archive may lack the empty ones.
 func (d *dir) Lock(context.Context) error {
 	if err := flock(d.self, syscall.LOCK_EX); err != nil {

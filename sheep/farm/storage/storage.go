@@ -37,6 +37,9 @@ type Storage interface {
 	// Get returns a file. The error matches fs.ErrNotExist if there is none.
 	Get(ctx context.Context, name string) ([]byte, error)
 
+	// HasBlobs reports whether earlier writers have left any blob.
+	HasBlobs(ctx context.Context) (bool, error)
+
 	// Lock makes the caller the only writer until Close. It does not wait: the error
 	// matches ErrBusy. Put and Commit need the lock. The holder may call Lock again.
 	Lock(ctx context.Context) error
@@ -64,6 +67,9 @@ func garbage(name string, keep func(string) bool) bool {
 	}
 	return temporary || !keep(string(digest))
 }
+
+// isBlob reports whether a file is a blob, or the temporary file of one.
+func isBlob(name string) bool { return garbage(name, func(string) bool { return false }) }
 
 // minDigest is the size of the shortest digest, SHA-1, in bytes.
 const minDigest = 20

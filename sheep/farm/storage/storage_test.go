@@ -35,6 +35,13 @@ func wantFile(t *testing.T, s storage.Storage, name, text string) {
 	}
 }
 
+func wantBlobs(t *testing.T, s storage.Storage, want bool) {
+	t.Helper()
+	if got, err := s.HasBlobs(t.Context()); err != nil || got != want {
+		t.Fatalf("HasBlobs: got %v, %v, want %v", got, err, want)
+	}
+}
+
 // conform checks the contract of Storage. Each call of open opens the same archive.
 func conform(t *testing.T, open func() (storage.Storage, error)) {
 	ctx := t.Context()
@@ -44,7 +51,9 @@ func conform(t *testing.T, open func() (storage.Storage, error)) {
 	want(t, err, nil)
 	_, err = s.Get(ctx, storage.LogName)
 	want(t, err, fs.ErrNotExist)
+	wantBlobs(t, s, false)
 	want(t, s.Lock(ctx), nil)
+	wantBlobs(t, s, false)
 	for _, name := range []string{kept, dropped, foreign} {
 		want(t, s.Put(ctx, name, []byte("old")), nil)
 		wantFile(t, s, name, "old")
@@ -67,6 +76,7 @@ func conform(t *testing.T, open func() (storage.Storage, error)) {
 	want(t, err, nil)
 	defer s.Close()
 	wantFile(t, s, storage.LogName, "second")
+	wantBlobs(t, s, true)
 	wantFile(t, s, kept, "new")
 	wantFile(t, s, foreign, "old")
 	_, err = s.Get(ctx, dropped)

@@ -95,6 +95,10 @@ func (z *zipFile) Get(_ context.Context, name string) ([]byte, error) {
 	return readFile(name, r, int64(m.UncompressedSize64))
 }
 
+func (z *zipFile) HasBlobs(context.Context) (bool, error) {
+	return slices.ContainsFunc(slices.Collect(maps.Keys(z.members)), isBlob), nil
+}
+
 func (z *zipFile) Lock(context.Context) error {
 	if err := flock(z.file, syscall.LOCK_EX); err != nil || z.spool != nil {
 		return err

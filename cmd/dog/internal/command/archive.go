@@ -109,7 +109,7 @@ func (b *archiveBar) report(done, total uint64) {
 func (b *archiveBar) finish() { b.bar.finish() }
 
 func (s *session) saveOptions(bar *archiveBar) farm.Options {
-	return farm.Options{Time: s.app.env.Now(), Full: s.opts.farm.full, Progress: bar.report}
+	return farm.Options{Full: s.opts.farm.full, Progress: bar.report}
 }
 
 // verifySaved checks all data of saved snapshots, with a progress bar.

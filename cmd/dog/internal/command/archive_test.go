@@ -1,6 +1,7 @@
 package command_test
 
 import (
+	"context"
 	"crypto/sha256"
 	"os"
 	"path/filepath"
@@ -10,7 +11,10 @@ import (
 	"time"
 
 	"sheepdog/cmd/dog/internal/command"
+	"sheepdog/sheep/auth"
 	"sheepdog/sheep/farm/storage"
+	"sheepdog/sheep/proto"
+	"sheepdog/sheep/remote"
 )
 
 // An archivist runs dog against a cluster with the disk web, which has two objects.
@@ -31,7 +35,7 @@ func newArchivist(t *testing.T, archive string) archivist {
 // vdi runs a vdi command, in which @ stands for the archive. Its output must match pattern.
 func (a archivist) vdi(line string, status int, pattern string) {
 	a.t.Helper()
-	time.Sleep(time.Second) // simulated; the tags of snapshots contain the time
+	time.Sleep(time.Millisecond) // simulated; the tags of snapshots contain the time
 	args := strings.Fields("vdi " + strings.ReplaceAll(line, "@", a.path))
 	r := runEnv(a.t, a.c, command.Env{Args: args, Now: time.Now})
 	if r.status != status || !regexp.MustCompile(pattern).MatchString(r.stderr+r.stdout) {
@@ -43,6 +47,13 @@ func (a archivist) vdi(line string, status int, pattern string) {
 func (a archivist) slicePath(text string) string {
 	sum := sha256.Sum256(append([]byte(text), make([]byte, 1<<20-len(text))...))
 	return filepath.Join(a.path, storage.BlobName(string(sum[:])))
+}
+
+func (a archivist) loseSlice(text string) {
+	a.t.Helper()
+	if err := os.Remove(a.slicePath(text)); err != nil {
+		a.t.Fatal(err)
+	}
 }
 
 func TestBackupsAreIncrementalAndExpire(t *testing.T) {
@@ -83,7 +94,7 @@ func TestADamagedBackupIsNotRestored(t *testing.T) {
 		if err := os.Truncate(a.slicePath("far"), 9); err != nil {
 			t.Fatal(err)
 		}
-		a.vdi("archive verify @", 2, "^Backup 1 of web: .* does not match its digest\n.*--full")
+		a.vdi("archive verify @", 2, "^Backup 1 of web: .* does not match its digest\n.*vdi backup")
 		a.vdi("restore --archive @ web copy", 2, "does not match its digest")
 		a.vdi("list -r", 0, `^s web .*\n= web .*\n$`)
 		a.vdi("backup --archive @ --full web", 0, "read 2.0 MB")
@@ -112,5 +123,51 @@ func TestAFailedBackupCommandChangesNothing(t *testing.T) {
 		a.vdi("backup --archive @ --keep 1 web", 2, "rename")
 		a.vdi("list -r", 0, `^s web 1 .*\n= web .*\n$`)
 		a.vdi("archive verify @", 0, "^Backup 1 of web is intact\n$")
+	})
+}
+
+func TestABackupFetchesWhatTheArchiveHasLost(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a := newArchivist(t, "directory")
+		a.vdi("backup --archive @ web", 0, "")
+		a.loseSlice("far")
+		a.vdi("backup --archive @ --keep 1 web", 0, "read 1.0 MB")
+		a.vdi("archive verify @", 0, "^Backup 2 of web is intact\n$")
+	})
+}
+
+func TestTheNewestBackupIsThatOfTheNewestSnapshot(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a := newArchivist(t, "directory")
+		a.vdi("snapshot -s old web", 0, "")
+		mustRun(t, a.c, "two", "vdi", "write", "web")
+		a.vdi("backup --archive @ web", 0, "")
+		a.vdi("backup --archive @ -s old web", 0, "")
+		a.vdi("backup --archive @ --keep 1 -s old web", 0, `^Backup 3 .*\nDeleted backup 2 of web\n$`)
+		a.vdi("restore --archive @ web copy", 0, "^Restored backup 1 ")
+		mustRun(t, a.c, "", "cluster", "snapshot", "load", "--prefix", "new-", "web", a.path)
+		a.vdi("read new-web 0 3", 0, "^two$")
+
+		a.loseSlice("two")
+		a.vdi("backup --archive @ --keep 1 -s old web", 2, "delete old backups: backup 1: .* is missing")
+		a.vdi("archive list @", 0, `Tag\n3 .*\n4 .*\n1 .*\n$`)
+	})
+}
+
+func TestASnapshotThatHasLostItsNameIsNotLeftOver(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a := newArchivist(t, "directory")
+		a.vdi("backup --archive @ web", 0, "")
+		var said strings.Builder
+		command.Run(t.Context(), command.Env{
+			Program: "dog", Args: []string{"vdi", "backup", "--archive", a.path, "web"}, Stdout: &said, Stderr: &said, Now: startTime,
+			Dial: func(ctx context.Context, addr string, creds auth.Credentials) (remote.Conn, error) {
+				conn, err := a.c.dial(ctx, addr, creds)
+				return lyingConn{Conn: conn, op: proto.OpDelVDI, lie: proto.Response{Result: proto.ResultIO}.Append(nil)}, err
+			},
+		})
+		if got := said.String(); !strings.Contains(got, "Snapshot 1 of web is deleted, but") || strings.Contains(got, "left over") {
+			t.Errorf("dog says:\n%s", got)
+		}
 	})
 }

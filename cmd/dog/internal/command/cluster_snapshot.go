@@ -42,7 +42,7 @@ func clusterSnapshotSave(ctx context.Context, s *session) error {
 	}
 	bar := &archiveBar{s: s}
 	defer bar.finish()
-	o := farm.SaveOptions{Options: s.saveOptions(bar), Tag: s.args[0], Names: s.args[2:]}
+	o := farm.SaveOptions{Options: s.saveOptions(bar), Time: s.app.env.Now(), Tag: s.args[0], Names: s.args[2:]}
 	if s.opts.farm.sha256 {
 		o.Format = farm.SHA256
 	}

@@ -59,7 +59,7 @@ func (s *session) eachBackup(ctx context.Context, archive *farm.Archive, f func(
 		switch {
 		case errors.Is(err, farm.ErrDamaged):
 			s.warn("Backup %d of %s: %v", save.Index, save.Tag, err)
-			damage = fail(ExitSystem, "'%s vdi backup --full' replaces the damaged data that the cluster still has", s.app.env.Program)
+			damage = fail(ExitSystem, "'%s vdi backup' replaces the damaged data that its snapshot has", s.app.env.Program)
 		case err != nil:
 			return err
 		}

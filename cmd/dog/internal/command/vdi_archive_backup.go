@@ -21,7 +21,7 @@ func backupOptions() []option {
 			o.farm.keep, err = parsePositive(s, "The number of backups to keep must be at least 1")
 			return err
 		}),
-		toggle("", "full", "read all objects, and repair the archive with them", func(o *options) *bool { return &o.farm.full }),
+		toggle("", "full", "also read the objects that the archive has", func(o *options) *bool { return &o.farm.full }),
 	}
 }
 
@@ -42,28 +42,29 @@ func backUpToArchive(ctx context.Context, s *session) error {
 		if h.Snapshot() {
 			backUp = s.backUpSnapshot
 		}
-		if err := backUp(ctx, archive, h); err != nil {
+		added, err := backUp(ctx, archive, h)
+		if err != nil {
 			return err
 		}
-		return s.expireBackups(ctx, archive)
+		return s.expireBackups(ctx, archive, added)
 	})
 }
 
 // backUpWorking takes a snapshot and backs it up. The snapshot stays as the base of the
 // next backup, and replaces the one that the previous backup has taken.
-func (s *session) backUpWorking(ctx context.Context, archive *farm.Archive, working *proto.InodeHeader) error {
+func (s *session) backUpWorking(ctx context.Context, archive *farm.Archive, working *proto.InodeHeader) (index uint32, err error) {
 	earlier := archive.Backups(s.name())
 	taken := remote.Version{Tag: s.app.env.Now().UTC().Format(backupTag)}
 	if _, err := s.takeSnapshot(ctx, working, taken.Tag); err != nil {
-		return err
+		return 0, err
 	}
 	h, err := s.open(ctx, s.name(), taken)
 	if err == nil {
-		err = s.backUpSnapshot(ctx, archive, h)
+		index, err = s.backUpSnapshot(ctx, archive, h)
 	}
 	if err != nil {
 		s.dropSnapshot(ctx, taken.Tag)
-		return err
+		return 0, err
 	}
 	for _, save := range slices.Backward(earlier) {
 		b, err := archive.OpenBackup(ctx, save)
@@ -75,7 +76,7 @@ func (s *session) backUpWorking(ctx context.Context, archive *farm.Archive, work
 		}
 		break
 	}
-	return nil
+	return index, nil
 }
 
 func isBackupTag(tag string) bool {
@@ -86,29 +87,28 @@ func isBackupTag(tag string) bool {
 // dropSnapshot deletes a snapshot that vdi backup has taken. A failure only costs space.
 func (s *session) dropSnapshot(ctx context.Context, tag string) {
 	if err := s.deleteVDI(context.WithoutCancel(ctx), s.name(), remote.Version{Tag: tag}, false); err != nil && !missing(err) {
-		s.warn("Snapshot %s of %s is left over: delete it (%v)", tag, s.name(), err)
+		s.warn("Snapshot %s of %s may be left over: delete it (%v)", tag, s.name(), err)
 	}
 }
 
-func (s *session) backUpSnapshot(ctx context.Context, archive *farm.Archive, h *proto.InodeHeader) error {
+func (s *session) backUpSnapshot(ctx context.Context, archive *farm.Archive, h *proto.InodeHeader) (index uint32, err error) {
 	bar := &archiveBar{s: s}
 	defer bar.finish()
 	r, err := archive.BackUp(ctx, s.Cluster, h, s.saveOptions(bar))
 	if err != nil {
-		return err
+		return 0, err
 	}
 	s.print("Backup %d of %s: read %s, stored %s\n", r.Index, h.Name, s.size(r.Read), s.size(r.Written))
-	return nil
+	return r.Index, nil
 }
 
-// expireBackups carries out --keep.
-func (s *session) expireBackups(ctx context.Context, archive *farm.Archive) error {
-	backups, keep := archive.Backups(s.name()), int(s.opts.farm.keep)
-	if keep == 0 || len(backups) <= keep {
+// expireBackups carries out --keep after the backup with the index added.
+func (s *session) expireBackups(ctx context.Context, archive *farm.Archive, added uint32) error {
+	if s.opts.farm.keep == 0 {
 		return nil
 	}
-	expired := backups[:len(backups)-keep]
-	if err := archive.Prune(ctx, expired...); err != nil {
+	expired, err := archive.Expire(ctx, s.name(), int(s.opts.farm.keep), added)
+	if err != nil {
 		return fmt.Errorf("delete old backups: %w", err)
 	}
 	for _, b := range expired {
