@@ -196,6 +196,7 @@ func TestTreeAgainstModel(t *testing.T) {
 				treeModel{}.same(t, w.gateways[0], v)
 			}
 			w.gateways[1].must(w.gateways[1].ops.Delete(t.Context(), "test", "", 0))
+			w.gateways[0].try(w.gateways[0].ops.Reclaim(t.Context(), v.ID))
 			if len(w.objects) != 1 {
 				t.Errorf("%d objects are left, want the inode", len(w.objects))
 			}
