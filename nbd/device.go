@@ -5,9 +5,9 @@ import "context"
 // An Exports is the set of disks that a Server offers. It must be safe for concurrent
 // use.
 //
-// An error that matches syscall.ENOENT means that there is no such export. ESHUTDOWN
-// means that the server is about to end. Any other error refuses the client, which sees
-// its text.
+// An error that matches syscall.ENOENT or EIO means that the export is not available.
+// ESHUTDOWN means that the server is about to end. Any other error forbids the client the
+// export. The client always gets the error's text.
 type Exports interface {
 	// List returns the exports in a stable order.
 	List(ctx context.Context) ([]Export, error)

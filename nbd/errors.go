@@ -49,7 +49,7 @@ func optionError(err error) uint32 {
 	}
 	if no, ok := errors.AsType[syscall.Errno](err); ok {
 		switch no {
-		case syscall.ENOENT:
+		case syscall.ENOENT, syscall.EIO: // the protocol's "not available"; it has no reply for a fault
 			return repErrUnknown
 		case syscall.ESHUTDOWN:
 			return repErrShutdown

@@ -217,6 +217,9 @@ func (e exports) Stat(_ context.Context, name string) (nbd.Info, error) {
 }
 
 func (e exports) Open(ctx context.Context, name string, _ nbd.Client) (nbd.Device, error) {
+	if name == "unreadable" {
+		return nil, syscall.EIO
+	}
 	if name == "locked" {
 		return nil, fmt.Errorf("disk %q is locked by 10.0.0.7: %w", name, syscall.EBUSY)
 	}

@@ -124,6 +124,7 @@ func TestRefusedOptionsLeaveTheNegotiationGoing(t *testing.T) {
 		{"INFO for a disk that is not there", optInfo, ask("c"), errUnknown},
 		{"GO for the default disk where there is none", optGo, ask(""), errUnknown},
 		{"GO for a locked disk", optGo, ask("locked"), errPolicy},
+		{"GO for an unreadable disk", optGo, ask("unreadable"), errUnknown},
 		{"GO without data", optGo, nil, errInvalid},
 		{"GO with a name that is longer than the data", optGo, []byte{0xff, 0xff, 0xff, 0xff, 'a', 0, 0}, errInvalid},
 		{"GO with fewer requests than it says", optGo, append(lenString("a"), 0, 2, 0, 0), errInvalid},

@@ -29,7 +29,7 @@ var (
 	ErrBusy        = errors.New("in use")
 	ErrNotAttached = errors.New("not attached")
 	ErrRefused     = errors.New("refused") // by the server, whatever the reason
-	ErrNoExport    = errors.New("no such export")
+	ErrNoExport    = errors.New("the export is not available")
 	ErrNeedsTLS    = errors.New("the server demands TLS, which the kernel's NBD client cannot do: use its UNIX socket, or a sheep on this machine")
 	ErrUnusable    = errors.New("not usable as a block device")
 	ErrServer      = errors.New("bad answer of the NBD server")

@@ -156,7 +156,7 @@ func refusal(kind uint32, text []byte) error {
 	case repErrTLSReqd:
 		err = ErrNeedsTLS
 	case repErrUnknown:
-		return fmt.Errorf("%w: %w", ErrRefused, ErrNoExport)
+		err = ErrNoExport
 	case repErrUnsup:
 		err = errors.New("the server does not know the option")
 	case repErrPolicy:

@@ -142,7 +142,7 @@ func TestNBDAttachAndDetach(t *testing.T) {
 		{"list -r", result{stdout: "- \"alice\" 67108864 DIR/dev/nbd1\nr \"alice@one\" 33554432 -\n"}},
 		{"attach alice", result{status: 1, stderr: "alice is attached already, as DIR/dev/nbd1\n"}},
 		{"attach alice@one -M", result{stdout: "DIR/dev/nbd0\n"}},
-		{"attach nosuch", result{status: 1, stderr: "Failed: nbd export \"nosuch\": nbd server ADDR: refused: no such export\n"}},
+		{"attach nosuch", result{status: 1, stderr: "Failed: nbd export \"nosuch\": nbd server ADDR: refused: the export is not available: \"no such file or directory\"\n"}},
 		{"attach alice@one nbd2 -b 4096 -c 65", result{status: 1, stderr: "The number of connections must be between 1 and 64\n"}},
 		{"list --json", result{stdout: `[
   {
