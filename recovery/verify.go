@@ -119,7 +119,7 @@ func (r *Recoverer) current() (*cluster.View, <-chan struct{}) {
 // fetched. With noFetch it returns errMissing instead of fetching, if writes can go on
 // without this copy.
 func (r *Recoverer) verify(ctx context.Context, id sheep.ObjectID, view *cluster.View, mode fetchMode) (fetched uint64, err error) {
-	defer func() { r.waiting.note(id, err) }()
+	defer func() { r.waiting.noteAttempt(ctx, id, err) }()
 	if err := r.gatherIntents(ctx, view); err != nil {
 		return 0, err
 	}

@@ -60,6 +60,14 @@ func (l *waitList) note(id sheep.ObjectID, err error) {
 	}
 }
 
+// noteAttempt is note, but ignores an attempt that its caller has cancelled. The cause may
+// be the error of another object of the same request.
+func (l *waitList) noteAttempt(ctx context.Context, id sheep.ObjectID, err error) {
+	if ctx.Err() != context.Canceled || !errors.Is(err, context.Cause(ctx)) {
+		l.note(id, err)
+	}
+}
+
 // keep forgets all but ids, which are ascending.
 func (l *waitList) keep(ids []sheep.ObjectID) {
 	l.mu.Lock()

@@ -132,7 +132,8 @@ func (n *node) waiting(context.Context, sheep.VDIID) (report.Waiting, error) {
 	all := n.recovery.Waiting()
 	list := report.Waiting{Total: uint32(len(all))}
 	for _, w := range all[:min(len(all), report.MaxWaiting)] {
-		reason := strings.TrimSuffix(w.Err.Error(), ": "+sheep.ErrAgain.Error()) // of no use to an operator
+		reason, _, _ := strings.Cut(w.Err.Error(), "\n")                 // the first of joined errors
+		reason = strings.TrimSuffix(reason, ": "+sheep.ErrAgain.Error()) // of no use to an operator
 		list.Objects = append(list.Objects, report.WaitingObject{ID: w.ID, Since: w.Since.Unix(), Reason: reason})
 	}
 	return list, nil
