@@ -89,6 +89,7 @@ func TestANodeOutlivesItsDisks(t *testing.T) {
 
 	c.Kill()
 	noError(t, os.RemoveAll(diskOf(n, 1)))
+	n.Args = slices.Concat(n.Args, []string{"--start-without", diskOf(n, 1)})
 	c.StartAll()
 	refetched(diskOf(n, 1))
 	c.Dog("node", "md", "plug", "-f", diskOf(n, 0))
@@ -121,7 +122,9 @@ func TestTheOnlyCopySurvivesChangesOfDisks(t *testing.T) {
 			}
 		}
 		noError(t, os.RemoveAll(disk), os.Rename(disk+".unmounted", disk))
-		c.Dog("node", "md", "plug", "-f", disk)
+		if r := c.RunDog(n, nil, "node", "md", "plug", "-f", disk); r.Code != 0 || !strings.Contains(r.Stderr, "still unreadable") {
+			t.Fatalf("plug fails, or does not count the lost objects: %+v", r)
+		}
 		awaitHealth(c, 0, "ok")
 		wantDisk(t, c, "1", content)
 	}

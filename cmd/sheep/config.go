@@ -41,14 +41,15 @@ type config struct {
 	access      auth.Policy // loadKeys sets its Keys
 
 	// The store and recovery.
-	disks       []string // directories for objects; none means that dir has them
-	diskErrors  int      // files with I/O errors that fail a disk; 0 means the default
-	noSync      bool
-	trash       time.Duration // how long deleted VDIs can be restored; negative means not at all
-	cache       node.CacheConfig
-	journalSize int64 // bytes of the write journal; 0 means the store's default
-	recovery    recovery.Throttle
-	scrub       scrub.Config
+	disks        []string // directories for objects; none means that dir has them
+	startWithout []string // disks that may be absent although the journal has writes for them
+	diskErrors   int      // files with I/O errors that fail a disk; 0 means the default
+	noSync       bool
+	trash        time.Duration // how long deleted VDIs can be restored; negative means not at all
+	cache        node.CacheConfig
+	journalSize  int64 // bytes of the write journal; 0 means the store's default
+	recovery     recovery.Throttle
+	scrub        scrub.Config
 
 	nbd       node.NBDConfig
 	vhostUser node.VhostUserConfig

@@ -47,7 +47,7 @@ func runNode(ctx context.Context, cfg config, ready func()) error {
 
 func storeConfig(cfg config) store.Config {
 	return store.Config{
-		Disks: cfg.disks, DiskErrors: cfg.diskErrors, NoSync: cfg.noSync, Trash: cfg.trash,
+		Disks: cfg.disks, DiskErrors: cfg.diskErrors, StartWithout: cfg.startWithout, NoSync: cfg.noSync, Trash: cfg.trash,
 		SegmentSize: cfg.journalSize / journal.DefaultSegments,
 	}
 }

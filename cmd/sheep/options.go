@@ -46,6 +46,7 @@ func options() []option {
 		{letter: "i", name: "ioaddr", about: "second address for object traffic: host=H[,port=P] (default: none)", detail: ioAddrHelp, set: (*parser).setIOAddr},
 		{letter: "j", name: "journal", about: "the write journal, as C has it: size=S[,dir=D][,skip]", detail: journalHelp, set: (*parser).setJournal},
 		{name: "disk-errors", about: "give up one of several disks after errors in so many files within an hour (default: 8)", set: (*parser).setDiskErrors},
+		{name: "start-without", about: "start without these absent disks, and give up the copies that the journal has writes for", set: (*parser).setStartWithout},
 		{name: "journal-size", about: "size of the write journal, e.g. 256M (minimum: 4M)", set: (*parser).setJournalSize},
 		{letter: "l", name: "log", about: "the log: level=,dir=,format=,dst= (default level: info)", detail: logHelp(), set: (*parser).setLog},
 		{name: "metrics", about: "serve a status page and Prometheus metrics at ADDRESS:PORT", detail: metricsHelp, set: (*parser).setMetrics},

@@ -155,6 +155,16 @@ func (p *parser) setPath(arg string) error {
 	return nil
 }
 
+func (p *parser) setStartWithout(arg string) error {
+	for disk := range strings.SplitSeq(arg, ",") {
+		if !strings.HasPrefix(disk, "/") {
+			return refuse("Invalid disk '%s': must be an absolute path", disk)
+		}
+		p.cfg.startWithout = append(p.cfg.startWithout, disk)
+	}
+	return nil
+}
+
 func (p *parser) setDiskErrors(arg string) error {
 	n, ok := parseNumber(arg, 1, 10000)
 	if !ok {

@@ -286,6 +286,7 @@ func TestParseRefuses(t *testing.T) {
 	bad("-c", "Name exactly one Accord server, as accord:HOST or accord:HOST:PORT", "accord", "accord:", "accord:a,b", "accord:a:0")
 	bad("-c", "You must specify zookeeper servers.", "zookeeper", "zookeeper:", "zookeeper:/p", "zookeeper:,timeout=5000")
 	bad("", "/srv/s1 is meta-store, abort", "/srv/s1,/srv/s1", "/srv/s1,/srv/d1,/srv/s1/")
+	bad("--start-without", "Invalid disk '%s': must be an absolute path", "d1")
 	bad("--disk-errors", "Invalid number of disk errors '%s': must be an integer between 1 and 10000", "0", "x", "10001")
 	for _, seed := range []string{"h:0", "h:x", "a b", "0.0.0.0", "/tmp/x", ":7900"} {
 		bad("-c", "Invalid seed '"+seed+"': must be ADDRESS or ADDRESS:PORT", "gossip:"+seed)

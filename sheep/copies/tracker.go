@@ -102,12 +102,14 @@ func (t *Tracker) MarkBad(id sheep.ObjectID) {
 	t.wake()
 }
 
-// MarkLost is MarkBad for the many copies of a failed disk. It calls no hook.
+// MarkLost is MarkBad for the many copies of a failed disk. It calls no hook. The disk may
+// have just returned, so the next attempt to read the copies is due at once.
 func (t *Tracker) MarkLost(ids []sheep.ObjectID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.leaveFastPaths()
 	for _, id := range ids {
+		t.table.MarkReadable(id) // forgets the last attempt
 		t.table.MarkBad(id)
 	}
 	t.wake()

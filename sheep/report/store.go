@@ -66,6 +66,7 @@ type Disk struct {
 	Used     uint64    `json:"used"`              // by objects
 	Free     uint64    `json:"free"`              // includes the trash
 	Overhead uint64    `json:"overhead"`          // journal and spare files
+	Lost     int       `json:"lost,omitempty"`    // objects of a failed disk that the node has not fetched again
 }
 
 // Weight returns the bytes that would be free without the store.

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"path"
 	"slices"
+	"strings"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/store/catalog"
@@ -66,7 +67,7 @@ func (d *Disks) checkHomeOfC(home *disk) error {
 	return errors.New("the store comes from C Sheepdog, which has kept its objects on other disks: name them as in DIR,DISK1,DISK2")
 }
 
-// dropDiskList removes the list and the catalog, which C Sheepdog has outdated.
+// dropDiskList removes the list, the backlogs and the catalog, which C Sheepdog has outdated.
 func (d *Disks) dropDiskList() error {
 	named := distinct(d.cfg.Disks)
 	for _, r := range d.list.Disks {
@@ -81,10 +82,13 @@ func (d *Disks) dropDiskList() error {
 		err = k.checkEmpty()
 		k.close()
 		if err != nil {
-			return fmt.Errorf("disk %s has objects and is not on the command line: name it if C Sheepdog has used it last, or else empty it", name)
+			return fmt.Errorf("disk %s has objects and is not on the command line: name it if C Sheepdog has used it last, or else unmount or rename it", name)
 		}
 	}
 	d.list = diskList{}
+	if err := removeMatching(d.fs, ".", func(name string) bool { return strings.HasPrefix(name, backlogPrefix) }); err != nil {
+		return err
+	}
 	return d.removeFiles(disksFile, catalogFile, vdisFile)
 }
 

@@ -14,7 +14,7 @@ import (
 // assemble finds the disks that the store had at its last use, and their files. latest is
 // the node's newest epoch.
 func (d *Disks) assemble(last lastUse, latest sheep.Epoch) error {
-	if err := d.loadDiskList(); err != nil {
+	if err := d.loadJSON(disksFile, &d.list); err != nil {
 		return err
 	}
 	if last == usedByC && d.list.ID != 0 {
@@ -66,6 +66,9 @@ func (d *Disks) setUp(k *disk) (err error) {
 // A disk that it does not find has failed.
 func (d *Disks) assembleListed(latest sheep.Epoch) error {
 	b, err := readFile(d.fs, catalogFile, 1<<36)
+	if isMissing(err) {
+		return fmt.Errorf("the file %q is missing, which says what each disk holds: put it back (no older version), or %s", catalogFile, startAfresh)
+	}
 	if err != nil {
 		return err
 	}
@@ -76,11 +79,7 @@ func (d *Disks) assembleListed(latest sheep.Epoch) error {
 	d.catalog.SetAll(entries)
 	paths := d.configured()
 	for _, r := range d.list.Disks {
-		k := deadDisk(diskFault(errNoMarker))
-		k.number, k.path = r.Number, cmp.Or(r.Path, d.homePath)
-		k.generation.Store(r.Generation)
-		k.draining.Store(r.Draining)
-		k.retired.Store(r.Failed)
+		k := d.absentDisk(r)
 		d.addMember(k)
 		paths = append(paths, k.path)
 	}
@@ -96,10 +95,6 @@ func (d *Disks) assembleListed(latest sheep.Epoch) error {
 	if len(d.working()) == 0 {
 		k := d.members()[0]
 		return fmt.Errorf("no disk works (%s: %s): mount them, or %s", k.path, k.problem(), startAfresh)
-	}
-	for _, k := range d.membersWhere(func(k *disk) bool { return !k.works() }) {
-		d.logFailure(k)
-		k.retired.Store(true)
 	}
 	return d.advanceMarkers()
 }
@@ -121,8 +116,8 @@ func distinct(paths []string) (first []string) {
 
 var (
 	errNoMarker     = errors.New("the directory lacks the disk's marker: it is not mounted, or was emptied")
-	errDiskIsOlder  = errors.New("the directory is an older image of the disk: empty it")
-	errStoreIsOlder = errors.New("the store directory is an older image than this disk: " + startAfresh)
+	errDiskIsOlder  = errors.New("the directory is an older image of the disk: mount the disk itself")
+	errStoreIsOlder = errors.New("the store directory is an older image than this disk: mount the current one, or " + startAfresh)
 )
 
 // assembleOne puts the disk at name in the place of the absent member that its marker names.
@@ -139,7 +134,7 @@ func (d *Disks) assembleOne(name string, latest sheep.Epoch) error {
 		err = d.weigh(k)
 	}
 	if err == nil {
-		err = d.reconcile(k, !absent.retired.Load(), latest)
+		err = d.reconcile(k, absent.awaited, latest)
 	}
 	if err != nil {
 		k.close()
@@ -151,10 +146,10 @@ func (d *Disks) assembleOne(name string, latest sheep.Epoch) error {
 	return nil
 }
 
-// recognise returns the failed member that the marker of k names, and gives k its identity.
+// recognise returns the failed or former member that the marker of k names, and gives k its identity.
 func (d *Disks) recognise(k *disk) (*disk, error) {
-	m, err := k.readMarker()
-	was := d.member(m.number)
+	m, backup, err := k.readMarker()
+	was := d.memberOrFormer(m.number)
 	switch listed := was.generation.Load(); {
 	case err != nil:
 		return nil, err
@@ -168,7 +163,12 @@ func (d *Disks) recognise(k *disk) (*disk, error) {
 		return nil, errStoreIsOlder
 	}
 	if weight, err := k.fs.DirAttr(k.root, weightAttr); weight == nil { // then labels and write epochs are gone too
-		return nil, cmp.Or(err, errors.New("the disk was copied without extended attributes: copy it again with cp -a, or empty it"))
+		return nil, cmp.Or(err, errors.New("the disk was copied without extended attributes: copy it again with cp -a"))
+	}
+	if backup {
+		if err := k.restoreMarker(m); err != nil {
+			return nil, err
+		}
 	}
 	k.number = m.number
 	k.generation.Store(was.generation.Load())

@@ -84,6 +84,13 @@ func (t *table) condemnLocked(id sheep.ObjectID) {
 	t.badUnsaved.Store(true)
 }
 
+// condemn is condemnLocked for a caller that does not hold mu.
+func (t *table) condemn(id sheep.ObjectID) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.condemnLocked(id)
+}
+
 // unlistReplaced unlists the bad objects whose replacement the checkpoint of upTo has made
 // durable.
 func (d *Disks) unlistReplaced(upTo uint64) {

@@ -35,6 +35,7 @@ type disk struct {
 	draining   atomic.Bool           // the disk takes no new files
 	stuck      atomic.Pointer[error] // why the last attempt to drain the disk failed
 	retired    atomic.Bool           // the failure is durable
+	awaited    bool                  // the disk is absent since this start, and the replay has not ended
 	closing    sync.Once
 
 	room atomic.Int64 // bytes that writes may take before the next look at the free space

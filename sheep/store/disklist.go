@@ -15,6 +15,7 @@ type diskList struct {
 	ID        uint64       `json:"id"`   // random, never 0
 	Last      uint32       `json:"last"` // the highest number of a disk so far
 	Disks     []diskRecord `json:"disks"`
+	Former    []diskRecord `json:"former"`    // failed disks that were given up, and may yet return
 	Unplugged []string     `json:"unplugged"` // a start ignores these paths
 }
 
@@ -26,22 +27,45 @@ type diskRecord struct {
 	Failed     bool   `json:"failed"` // the disk may have files that the store has removed since
 }
 
-// loadDiskList leaves the list zero if the store has none.
-func (d *Disks) loadDiskList() error {
-	b, err := readFile(d.fs, disksFile, 16<<20)
+// loadJSON reads a file that saveJSON has written. It leaves v alone if the file is missing.
+func (d *Disks) loadJSON(name string, v any) error {
+	b, err := readFile(d.fs, name, 64<<20)
 	if isMissing(err) {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	if b, ok := cutSum(b); !ok || json.Unmarshal(b, &d.list) != nil {
-		return fmt.Errorf("the file %q is damaged: %s", disksFile, startAfresh)
+	if b, ok := cutSum(b); !ok || json.Unmarshal(b, v) != nil {
+		return fmt.Errorf("the file %q is damaged: %s", name, startAfresh)
 	}
 	return nil
 }
 
-const startAfresh = "empty the store directory and its disks, and the cluster fills them again"
+// saveJSON durably replaces a file with v and its checksum.
+func (d *Disks) saveJSON(name string, v any) error {
+	b, err := json.Marshal(v)
+	if err != nil {
+		return err
+	}
+	return d.replaceFile(name, binary.LittleEndian.AppendUint32(b, sum(b)))
+}
+
+// Advice for the operator. Files that the store cannot use may still be the only copies.
+const (
+	keepFiles   = "keep the old files until dog cluster check finds every object"
+	startAfresh = "start with a new store directory and new disk directories, which the cluster fills; " + keepFiles
+)
+
+// absentDisk returns the failed disk that stands for r until the store finds it.
+func (d *Disks) absentDisk(r diskRecord) *disk {
+	k := deadDisk(diskFault(errNoMarker))
+	k.number, k.path, k.awaited = r.Number, cmp.Or(r.Path, d.homePath), !r.Failed
+	k.generation.Store(r.Generation)
+	k.draining.Store(r.Draining)
+	k.retired.Store(true)
+	return k
+}
 
 // saveDiskList durably records the present members.
 func (d *Disks) saveDiskList() error {
@@ -49,17 +73,13 @@ func (d *Disks) saveDiskList() error {
 	defer d.listMu.Unlock()
 	d.list.Disks = nil
 	for _, k := range d.members() {
-		r := diskRecord{Number: k.number, Generation: k.generation.Load(), Draining: k.draining.Load(), Failed: k.retired.Load()}
+		r := diskRecord{Number: k.number, Generation: k.generation.Load(), Draining: k.draining.Load(), Failed: k.retired.Load() && !k.awaited}
 		if k.path != d.homePath {
 			r.Path = k.path
 		}
 		d.list.Disks = append(d.list.Disks, r)
 	}
-	b, err := json.Marshal(d.list)
-	if err != nil {
-		return err
-	}
-	return d.replaceFile(disksFile, binary.LittleEndian.AppendUint32(b, sum(b)))
+	return d.saveJSON(disksFile, d.list)
 }
 
 // addMember makes k a member, in place of the failed disk that has its number.
@@ -69,16 +89,20 @@ func (d *Disks) addMember(k *disk) {
 	set := append(d.membersWhere(func(m *disk) bool { return m.number != k.number }), k)
 	slices.SortFunc(set, func(a, b *disk) int { return cmp.Compare(a.number, b.number) })
 	d.set.Store(&set)
+	d.list.Former = slices.DeleteFunc(d.list.Former, func(r diskRecord) bool { return r.Number == k.number })
 	d.list.Last = max(d.list.Last, k.number)
 	d.list.Unplugged = slices.DeleteFunc(d.list.Unplugged, func(name string) bool { return name == k.path })
 }
 
-// dropMember ends the membership of k.
+// dropMember ends the membership of k. The list remembers a failed disk, which still has files.
 func (d *Disks) dropMember(k *disk) {
 	d.listMu.Lock()
 	defer d.listMu.Unlock()
 	d.set.Store(new(d.membersWhere(func(m *disk) bool { return m != k })))
 	d.list.Unplugged = append(d.list.Unplugged, k.path)
+	if !k.works() {
+		d.list.Former = append(d.list.Former, diskRecord{Number: k.number, Path: k.path, Generation: k.generation.Load(), Failed: true})
+	}
 }
 
 // memberAt returns the member with that path, or nil. It prefers a failed one, whose path
@@ -100,4 +124,16 @@ func (d *Disks) member(number uint32) *disk {
 		}
 	}
 	return d.gone
+}
+
+// memberOrFormer is member, but also knows the failed disks that were given up.
+func (d *Disks) memberOrFormer(number uint32) *disk {
+	d.listMu.Lock()
+	defer d.listMu.Unlock()
+	for _, r := range d.list.Former {
+		if r.Number == number {
+			return d.absentDisk(r)
+		}
+	}
+	return d.member(number)
 }

@@ -2,6 +2,7 @@ package store
 
 import (
 	"errors"
+	"fmt"
 	"math"
 	"os"
 	"path/filepath"
@@ -79,9 +80,17 @@ func newDisks(v *volume, dir string, cfg Config) *Disks {
 // apply their staged writes.
 func (d *Disks) restore(j *journal.Journal, afterCrash bool, latest sheep.Epoch) error {
 	d.journal, d.table.journal = j, j
+	for _, k := range d.working() {
+		if err := d.applyBacklog(k); err != nil && k.works() {
+			return fmt.Errorf("disk %s: %w", k.path, err)
+		}
+	}
 	err := d.loadSpills()
 	if err == nil {
 		err = d.replay()
+	}
+	if err == nil {
+		err = d.stopAwaiting()
 	}
 	if err == nil && afterCrash {
 		err = d.sweepEmpty()

@@ -188,6 +188,7 @@ func TestADiskThatIsNotAsItWasLeftCostsItsObjects(t *testing.T) {
 					s.stop(clean)
 					genuine := s.disks["/a"]
 					s.disks["/a"] = replace(image)
+					s.cfg.StartWithout = []string{"/a"}
 					must(t, s.open())
 					s.want("/a failed, /b active", s.onA...)
 					if info, _ := s.Stat(written); info.WriteEpoch != 9 {
@@ -310,8 +311,8 @@ func TestDisksAreKnownByTheirMarkers(t *testing.T) {
 
 func TestARefusedChangeOfDisksChangesNothing(t *testing.T) {
 	withShelf(t, "plain", func(t *testing.T, s *shelf) {
-		s.disks["/image"], s.disks["/meta"], s.disks["/foreign"] = s.disks["/a"].Crash(nil), s.disks[""].Crash(nil), s.disks["/a"].Crash(nil)
-		must(t, s.disks["/foreign"].Remove(".disk"))
+		s.disks["/image"], s.disks["/meta"], s.disks["/foreign"] = s.disks["/a"].Crash(nil), s.disks[""].Crash(nil), vfstest.NewMemory(1<<32)
+		must(t, errorOf(s.disks["/foreign"].Open(s.ids[0].String(), os.O_CREATE)))
 		s.disks["/b"].SetFree(0)
 		for want, err := range map[string]error{
 			"not absolute":         s.Plug([]string{"c"}),
@@ -320,7 +321,7 @@ func TestARefusedChangeOfDisksChangesNothing(t *testing.T) {
 			"overlaps":             s.Plug([]string{"/a/below"}),
 			"an image of it":       s.Plug([]string{"/image"}),
 			"meta-store":           s.Plug([]string{"/meta"}),
-			"empty it first":       s.Plug([]string{"/foreign"}),
+			"keep the old files":   s.Plug([]string{"/foreign"}),
 			"is no disk":           s.Unplug([]string{"/b", "/c"}),
 			"no disk would remain": s.Unplug([]string{"/a", "/b"}),
 			"have room for":        s.Unplug([]string{"/a"}),

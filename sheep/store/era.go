@@ -60,7 +60,7 @@ func (v *volume) hasMark(name, attr string) (bool, error) {
 const eraAttr = "user.sheep.era"
 
 var errLabelsLost = errors.New("its strips have lost their extended attributes: " +
-	"copy the store again with cp -a or rsync -X, or empty it and let the cluster fill it")
+	"copy the store again with cp -a or rsync -X, or " + startAfresh)
 
 // checkLabels refuses a store whose strips have lost their labels. Stale strips would pass
 // for current ones, and a read would decode garbage.
@@ -79,7 +79,7 @@ func (d *Disks) openEra(last lastUse) (era uint32, err error) {
 	case err != nil:
 		return 0, err
 	case len(b) != 8 || le.Uint32(b[4:]) != sum(b[:4]):
-		return 0, fmt.Errorf("%s is damaged: empty the store, and the cluster fills it again", eraFile)
+		return 0, fmt.Errorf("%s is damaged: %s", eraFile, startAfresh)
 	default:
 		era = le.Uint32(b)
 		marked, err := d.hasMark(eraFile, eraAttr)

@@ -243,7 +243,8 @@ func (q *idQueue) add(ids ...sheep.ObjectID) {
 }
 
 // NextUnreadable waits until the store has found objects that it cannot read, such as those
-// of a failed disk. It returns them for recovery to replace. The error is the cause of ctx.
+// of a failed disk. It returns them for recovery to replace, and again when the disk is
+// plugged. The error is the cause of ctx.
 func (d *Disks) NextUnreadable(ctx context.Context) (ids []sheep.ObjectID, err error) {
 	q := &d.unreadable
 	select {

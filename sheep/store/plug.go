@@ -19,7 +19,8 @@ const maxDisks = 64
 
 // Plug durably adds the directories at the absolute paths as disks. Objects then move to
 // them in the background. A directory must hold no objects, unless it is a failed disk of
-// this store. A draining disk becomes active again. If Plug refuses one path, it adds none.
+// this store, even an unplugged one. A draining disk becomes active again.
+// If Plug refuses one path, it adds none.
 func (s *Store) Plug(paths []string) error {
 	if s.cfg.Gateway {
 		return errors.New("this node is a gateway (-g), and stores nothing")
@@ -150,7 +151,7 @@ func (k *disk) checkEmpty() error {
 			return err
 		}
 		if slices.ContainsFunc(names, isObjectName) {
-			return errors.New("it holds objects that are outdated or belong to another store: empty it first")
+			return errors.New("it holds objects that may be outdated or belong to another store: plug another directory, and " + keepFiles)
 		}
 	}
 	return nil
@@ -201,6 +202,7 @@ func (d *Disks) join(disks []*disk, latest sheep.Epoch) error {
 		}
 		d.addMember(k)
 		d.loadTrash(k)
+		d.unreadable.add(d.objectsOn(k)...) // recovery looks at the returned copies again
 	}
 	for _, k := range disks {
 		k.draining.Store(false)
@@ -209,10 +211,10 @@ func (d *Disks) join(disks []*disk, latest sheep.Epoch) error {
 	return d.orFail(d.saveDiskList())
 }
 
-// finishVetting marks a new disk, or removes the last stale files of one that returns.
+// finishVetting marks a new disk, or brings one that returns up to date.
 func (d *Disks) finishVetting(k *disk) error {
-	if d.member(k.number) != d.gone {
-		return d.reconcile(k, false, 0)
+	if d.memberOrFormer(k.number) != d.gone {
+		return cmp.Or(d.reconcile(k, false, 0), d.applyBacklog(k))
 	}
 	return cmp.Or(k.emptyTrash(), d.enrol(k))
 }

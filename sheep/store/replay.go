@@ -24,6 +24,9 @@ type horizon struct {
 
 	written  uint64 // the last record with content of a whole copy
 	unsealed bool   // the object has been in the intent log since its last seal
+
+	touched uint64      // the last Touched record
+	epoch   sheep.Epoch // of that record
 }
 
 func (h horizon) with(r *journal.Record) horizon {
@@ -36,10 +39,20 @@ func (h horizon) with(r *journal.Record) horizon {
 		h.reset, h.written, h.unsealed = r.Seq, r.Seq, true
 	case journal.Write, journal.Zero:
 		h.written, h.unsealed = r.Seq, true
+	case journal.Touched:
+		h.touched, h.epoch, h.unsealed = r.Seq, r.Epoch, true
 	default:
 		h.unsealed = true
 	}
 	return h
+}
+
+// touchedEpoch returns the write epoch of the last Touched record, or 0 if the replay skips it.
+func (h horizon) touchedEpoch() sheep.Epoch {
+	if h.touched <= max(h.synced, h.reset) {
+		return 0
+	}
+	return h.epoch
 }
 
 // scanJournal returns the horizons, the last Void record, and the number of records.
@@ -84,29 +97,21 @@ func (d *Disks) replay() error {
 		d.catalog.Raise(r.ID, r.Epoch)
 		k, _ := d.locate(r.ID)
 		if err := k.spares.retryIfFull(func() error { return d.redo(&r, horizons[r.ID], pieces) }); errors.Is(err, errDisk) {
-			d.missRecord(&r)
+			return d.missRecord(&r)
 		} else if err != nil {
 			return fmt.Errorf("replay record %d, %v of %v: %w", r.Seq, r.Kind, r.ID, err)
 		}
 		return nil
 	})
+	if err == nil {
+		err = d.saveBacklogs(horizons)
+	}
 	if err != nil {
 		return err
 	}
 	d.log.Info("the journal was replayed", "records", records)
 	d.syncChecksums(anyObject)
 	return d.checkpoint(^uint64(0))
-}
-
-// missRecord makes an object bad because its disk cannot take the record r. The file must
-// not count when the disk returns.
-func (d *Disks) missRecord(r *journal.Record) {
-	if !d.catalogued(r.ID) {
-		d.catalog.Set(r.ID, d.gone.entry(wholeCopy, r.Epoch))
-	}
-	d.table.mu.Lock()
-	defer d.table.mu.Unlock()
-	d.table.condemnLocked(r.ID)
 }
 
 // redo applies one record, unless it must be skipped.
@@ -224,7 +229,7 @@ func (d *Disks) redoStrip(r *journal.Record, pieces assembly, from origin) error
 	}
 	defer d.unlockObject(o)
 	if _, err := d.openObject(o); errors.Is(err, errDisk) {
-		d.missRecord(r)
+		return d.missRecord(r)
 	}
 	f, err := d.goodStrip(o)
 	if f == nil || f.strip.serial != r.Serial {

@@ -119,6 +119,7 @@ func (k *disk) reportedState() report.DiskState {
 func (d *Disks) usage(k *disk) report.Disk {
 	u := report.Disk{Path: k.path, State: k.reportedState(), Problem: k.problem()}
 	if u.State == report.DiskFailed {
+		u.Lost = len(d.objectsOn(k))
 		return u
 	}
 	_, free, err := k.fs.Space()

@@ -168,7 +168,7 @@ func (d *Disks) loadSpill(file *spillFile) error {
 	}
 	b, ok := cutSum(b)
 	if !ok {
-		return errors.New("the file is damaged: empty the store, and the cluster fills it again")
+		return errors.New("the file is damaged: " + startAfresh)
 	}
 	file.size = int64(len(b))
 	pieces := make(assembly)

@@ -70,6 +70,10 @@ type Config struct {
 	FS          vfs.FS                            // replaces the directory given to Open, for tests
 	OpenDisk    func(path string) (vfs.FS, error) // replaces vfs.OS for further disks, for tests
 
+	// StartWithout has the paths of disks that may be absent although the journal has writes
+	// for them. The written objects then turn bad.
+	StartWithout []string
+
 	// SyncTook and CommitTook get the durations of syncs and of group commits. They may be nil.
 	SyncTook, CommitTook func(time.Duration)
 }

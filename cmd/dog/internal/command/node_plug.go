@@ -41,6 +41,7 @@ func nodeMDUnplug(ctx context.Context, s *session) error {
 }
 
 func (s *session) changeDisks(ctx context.Context, op proto.Opcode, warning string) error {
+	s.warnOfLostObjects(ctx, op)
 	if !s.opts.force {
 		if err := s.confirm(caution(warning, sure)); err != nil {
 			return err
@@ -56,6 +57,23 @@ func (s *session) changeDisks(ctx context.Context, op proto.Opcode, warning stri
 		s.warn("Node %s refuses: %s", s.entryName(), reason)
 	}
 	return failed(err, "Failed to execute request, look for sheep.log for more information")
+}
+
+// warnOfLostObjects counts the objects that depend on the failed disks that op may give up.
+func (s *session) warnOfLostObjects(ctx context.Context, op proto.Opcode) {
+	effect := "Unplugging gives the disk up."
+	if op == proto.OpMDPlug {
+		effect = "If the directory is empty, plugging it gives the disk up."
+	}
+	disks, _ := remote.Report[report.Disks](ctx, s.Cluster, "") // C's daemons have none
+	for name := range strings.SplitSeq(s.args[0], ",") {
+		for _, d := range disks {
+			if d.Lost > 0 && d.Path == path.Clean(name) {
+				s.warn("%d objects of the failed disk %s are still unreadable on node %s.", d.Lost, d.Path, s.entryName())
+				s.warn("%s Keep its files: they may be the only copies, and plug takes them back.", effect)
+			}
+		}
+	}
 }
 
 // followUnplug waits until the entry node no longer has the disk.
