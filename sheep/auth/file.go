@@ -18,7 +18,7 @@ const DefaultFile = "/etc/sheepdog/cluster.key"
 // FileVariable is the environment variable that replaces DefaultFile.
 const FileVariable = "SHEEPDOG_CLUSTER_KEY"
 
-// NoFile, in place of a file's name, makes a program work without a key.
+// NoFile is the file name that makes a program work without a key.
 const NoFile = noKey
 
 // maxFile bounds a key file, in bytes.
