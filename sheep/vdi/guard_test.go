@@ -250,8 +250,8 @@ func TestUnsharedMapWritesAreSmall(t *testing.T) {
 	g := w.gateways[0]
 	v := g.create("test", 64<<20)
 	w.calls, w.readBytes, w.written = 0, 0, 0
-	g.try(g.guard.Write(t.Context(), sheep.Ref{ID: sheep.DataObject(v.ID, 0)}, &sheep.Write{Create: true}))
-	if w.calls > 5 || w.readBytes > 16 || w.written != 4 {
+	g.try(g.guard.Write(t.Context(), sheep.Ref{ID: sheep.DataObject(v.ID, 0)}, &sheep.Write{Create: true, Data: []byte{1}}))
+	if w.calls > 5 || w.readBytes > 16 || w.written != 1+4 {
 		t.Errorf("a creation took %d calls, read %d bytes and wrote %d", w.calls, w.readBytes, w.written)
 	}
 	w.calls, w.readBytes, w.written = 0, 0, 0
