@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/inode"
 	"sheepdog/sheep/internal/parallel"
 )
 
@@ -42,6 +43,8 @@ type LocalHost interface {
 	MapWatcher
 	// For returns the host whose requests are made on behalf of by.
 	For(by *sheep.Caller) Host
+	// AwaitCreations is that of vdi.Guard.
+	AwaitCreations(ctx context.Context, via inode.Reader, v sheep.VDIID, first uint32, n int) error
 }
 
 // Config holds the options of a Disk. The zero value works.

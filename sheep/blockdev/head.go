@@ -98,6 +98,11 @@ func (h *head) owner(ctx context.Context, op *diskOp, index uint32) (sheep.VDIID
 // One request loads a missing page, and the others wait for it. The page is kept only if
 // the map's version is the same before and after the read.
 func (h *head) owners(ctx context.Context, op *diskOp, index uint32, owners []sheep.VDIID) error {
+	if local, ok := h.watcher.(LocalHost); ok {
+		if err := local.AwaitCreations(ctx, op.host, h.vdi.ID, index, len(owners)); err != nil {
+			return err
+		}
+	}
 	for range maxAttempts {
 		version, ok := h.version()
 		if !ok {

@@ -241,7 +241,7 @@ func (n *node) build() error {
 	d := server.NewDaemon(server.Parts{
 		Guard: guard, OwnerGuard: guard, Requests: n.requests, Operations: n.ops, Attributes: n.ops, Cluster: n.cluster,
 		Store: n.store, Replica: n.replica, Copies: n.replica, Changes: n.replica, Recovery: n.recovery, Strips: n.strips,
-		Owner:  func(from sheep.Incarnation) server.Owner { return n.gateway.Owned(from) },
+		Owner:  func(from sheep.Incarnation) server.Owner { return owner{n.gateway.Owned(from), guard} },
 		Settle: n.gateway.Settle, ControlCache: n.controlCache, PeerEpoch: n.peerEpoch, Limiter: n.limiter, Metrics: n.metrics,
 		Reports: n.reports(), Recreate: n.recreate, Trash: trashView{n.store, n.strips}, Reweight: n.weights.measure,
 		Hello: hello, Disks: n.store, Locks: n.cfg.Locks, FixedVNodes: n.cfg.VNodes != 0, Kill: func() { n.stop(sheep.ErrKilled) },

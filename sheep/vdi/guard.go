@@ -36,6 +36,7 @@ type guardState struct {
 	watchers    watchers
 	pendingTags pendingTags
 	entries     slotWriter
+	creations   creations
 
 	noTrashUntil atomic.Int64 // nanoseconds since 1970; until then nothing is kept in the trash
 }

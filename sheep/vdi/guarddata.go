@@ -41,6 +41,7 @@ func (g *Guard) createOwned(ctx context.Context, ref sheep.Ref, w *sheep.Write) 
 			dropped, err = g.unshare(ctx, below, v, ref)
 			return err
 		}
+		defer g.creations.begin(ref.ID)()
 		owner, err := g.mapped(ctx, v, ref.ID.Index())
 		if errors.Is(err, sheep.ErrNoObject) { // a client restores a VDI, and its inode comes last
 			return below.Write(ctx, ref, w)

@@ -137,6 +137,11 @@ func content(w *sheep.Write, from, to uint32) []byte {
 // writeSlots writes slots into the map from slot first on, and releases their former
 // objects. A snapshot accepts only zeroes, and only if discard is false.
 func (g *Guard) writeSlots(ctx context.Context, v sheep.VDI, ref sheep.Ref, first uint32, slots []byte, discard bool) error {
+	if inode.IsZero(slots) {
+		if err := g.AwaitCreations(ctx, g.next, v.ID, first, len(slots)/proto.MapEntrySize); err != nil {
+			return err
+		}
+	}
 	drops, err := g.changeMap(ctx, v, ref, first, slots, discard)
 	g.releaseAll(ctx, v.ID, drops)
 	return err

@@ -44,6 +44,9 @@ func (g *Guard) enterTree(ctx context.Context, v sheep.VDI, ref sheep.Ref, p []b
 		if e.VDI != v.ID && e.VDI != 0 || i > 0 && e.Index == leaf.Entries[i-1].Index {
 			return fmt.Errorf("%w: entry %+v for the tree of VDI %v", sheep.ErrInvalid, e, v.ID)
 		}
+		if err := g.AwaitCreations(ctx, g.next, v.ID, e.Index, 1); err != nil {
+			return err
+		}
 	}
 	drops, err := g.changeTree(ctx, v, ref, func(treeLinks) ([]proto.BTreeEntry, error) { return leaf.Entries, nil })
 	g.releaseAll(ctx, v.ID, drops)
