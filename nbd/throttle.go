@@ -62,7 +62,7 @@ func (r *request) awaitLimit() bool {
 	}
 	c.retaking.Lock() // the budget must see one request's bytes before it admits the next
 	defer c.retaking.Unlock()
-	if !c.srv.budget.TryTake(need, c) && !c.srv.budget.Take(need, c, present.Done()) {
+	if !c.srv.budget.Take(need, c, present.Done()) {
 		return false
 	}
 	c.held.Add(need)

@@ -47,10 +47,7 @@ func (r *Request) ReplyBuffer(n int) []byte {
 
 // reserve takes n more bytes from the budget of r's class, for ReplyBuffer. It may wait.
 func (r *Request) reserve(n int) {
-	c := r.conn
-	if b := c.server.budgets[r.plan.Class]; !b.TryTake(int64(n), nil) {
-		b.Take(int64(n), nil, nil)
-	}
+	r.conn.server.budgets[r.plan.Class].Take(int64(n), nil, nil)
 	r.account(int64(n))
 }
 

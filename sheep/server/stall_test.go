@@ -107,6 +107,22 @@ func TestAPausedClientThatOnlyWaitsForItselfStays(t *testing.T) {
 	})
 }
 
+func TestAClientAtItsOwnLimitEvictsNobody(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dial, stop := serve(t, newHandler(), server.Config{Bytes: stallBudget, ConnRequests: 1})
+		defer stop()
+		paused, busy := dial(), dial()
+		send(paused, read(idEcho, 1, 1<<20))
+		for range 100 {
+			send(busy, bytes.Repeat(read(idEcho, 1, 512), 2))
+			time.Sleep(time.Second)
+			receive(t, busy)
+			receive(t, busy)
+		}
+		receive(t, paused)
+	})
+}
+
 func TestASmallStallDoesNotHoldUpTheLargestRequestForEver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dial, stop := serve(t, newHandler(), server.Config{Bytes: stallBudget})

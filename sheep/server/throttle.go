@@ -101,7 +101,7 @@ func (r *Request) retakeMemory(n int64) bool {
 	c := r.conn
 	c.retaking.Lock() // the budget must see one request's bytes before it admits the next
 	defer c.retaking.Unlock()
-	if b := c.server.budgets[r.plan.Class]; !b.TryTake(n, c) && !b.Take(n, c, c.present.Done()) {
+	if !c.server.budgets[r.plan.Class].Take(n, c, c.present.Done()) {
 		return false
 	}
 	r.account(n)

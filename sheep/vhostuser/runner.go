@@ -139,7 +139,7 @@ func (r *runner) admit(req *request) bool {
 	case blkDiscard, blkWriteZeroes:
 		_ = r.dev.Throttle(r.taking, 0)
 	}
-	if !c.srv.budget.TryTake(req.cost, c) && !c.srv.budget.Take(req.cost, c, c.client.Present.Done()) {
+	if !c.srv.budget.Take(req.cost, c, c.client.Present.Done()) {
 		return false
 	}
 	c.held.Add(req.cost)

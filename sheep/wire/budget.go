@@ -69,6 +69,9 @@ func (b *Budget) TryTake(n int64, h Holder) bool {
 
 // Take waits for n bytes for h. It returns false, with nothing taken, if stop is closed first.
 func (b *Budget) Take(n int64, h Holder, stop <-chan struct{}) bool {
+	if b.TryTake(n, h) {
+		return true // the Watchdog must not count h as a waiter
+	}
 	b.evictStalled(h)
 	ready := make(chan struct{})
 	b.mu.Lock()
