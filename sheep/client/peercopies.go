@@ -22,9 +22,7 @@ func (p *Peers) Copy(ctx context.Context, to Peer, id sheep.ObjectID) (proto.Cop
 
 // Room returns how full the peer's disk is.
 func (p *Peers) Room(ctx context.Context, to Peer) (report.Space, error) {
-	space, err := report.Get[report.Space](0, func(body [32]byte, into []byte) ([]byte, error) {
-		return p.admin(ctx, to, proto.OpGetReport, body, into)
-	})
+	space, err := report.Get[report.Space](0, p.reportSender(ctx, to))
 	if err != nil {
 		return report.Space{}, fmt.Errorf("room at %v: %w", to.Node, err)
 	}
@@ -33,9 +31,7 @@ func (p *Peers) Room(ctx context.Context, to Peer) (report.Space, error) {
 
 // Disks returns the disks of the peer. The peer looks at every file, so the call is slow.
 func (p *Peers) Disks(ctx context.Context, to Peer) (report.Disks, error) {
-	disks, err := report.Get[report.Disks](0, func(body [32]byte, into []byte) ([]byte, error) {
-		return p.admin(ctx, to, proto.OpGetReport, body, into)
-	})
+	disks, err := report.Get[report.Disks](0, p.reportSender(ctx, to))
 	if err != nil {
 		return nil, fmt.Errorf("disks of %v: %w", to.Node, err)
 	}
@@ -80,7 +76,12 @@ func (p *Peers) admin(ctx context.Context, to Peer, op proto.Opcode, body [32]by
 
 // Damage returns the objects of a VDI that the peer knows to be damaged.
 func (p *Peers) Damage(ctx context.Context, to Peer, vdi sheep.VDIID) (report.Damage, error) {
-	return report.Get[report.Damage](vdi, func(body [32]byte, into []byte) ([]byte, error) {
+	return report.Get[report.Damage](vdi, p.reportSender(ctx, to))
+}
+
+// reportSender returns the function by which report.Get asks the peer.
+func (p *Peers) reportSender(ctx context.Context, to Peer) func(body [32]byte, into []byte) ([]byte, error) {
+	return func(body [32]byte, into []byte) ([]byte, error) {
 		return p.admin(ctx, to, proto.OpGetReport, body, into)
-	})
+	}
 }
