@@ -100,14 +100,8 @@ func vdiOf(id sheep.ObjectID, header []byte) (sheep.VDI, error) {
 	if err != nil {
 		return sheep.VDI{}, err
 	}
-	policy, err := sheep.PolicyFromWire(h.Copies, h.CopyPolicy)
-	if err != nil {
-		return sheep.VDI{}, err
-	}
-	return sheep.VDI{
-		ID: id.VDI(), Name: h.Name, SnapID: h.SnapID, Parent: h.Parent, Policy: policy, BlockShift: h.BlockShift,
-		Hyper: h.StorePolicy != 0, Snapshot: h.SnapTime != 0, Deleted: h.Name == "", Reclaiming: h.Reclaiming(),
-	}, nil
+	h.VDI = id.VDI() // the object's name decides
+	return h.Summary()
 }
 
 // peerEpoch asks the other members for the record of an epoch that this node has missed.
