@@ -1,11 +1,14 @@
 package command_test
 
 import (
+	"errors"
 	"strings"
 	"testing"
 	"time"
 
+	"sheepdog/sheep"
 	"sheepdog/sheep/proto"
+	"sheepdog/sheep/remote"
 )
 
 func TestHyperVolumesShareObjects(t *testing.T) {
@@ -58,5 +61,44 @@ func TestHyperVolumesShareObjects(t *testing.T) {
 		dog("yes\n", "cluster snapshot load all "+farm)
 		want("-s one big", "the old end")
 		want("big", "the new end")
+	})
+}
+
+// splitRoot moves the entries of a small hyper volume into a leaf, as C's clients do with a
+// large one.
+func splitRoot(t *testing.T, c *remote.Cluster, name string) {
+	t.Helper()
+	ctx := t.Context()
+	id, err := c.Lookup(ctx, name, remote.Version{})
+	h, headerErr := c.Header(ctx, id)
+	if err := errors.Join(err, headerErr); err != nil {
+		t.Fatal(err)
+	}
+	entries, err := c.Allocated(ctx, h)
+	if err != nil {
+		t.Fatal(err)
+	}
+	child := proto.BTreeChild{Last: entries[len(entries)-1].Index, ID: sheep.BTreeObject(id, 0)}
+	leaf := proto.BTreeNode{Depth: proto.BTreeLeafDepth, Entries: entries}
+	root := proto.BTreeNode{Depth: proto.BTreeLeafDepth + 1, Children: []proto.BTreeChild{child}}
+	header := h.Append(make([]byte, 0, proto.MapOffset))[:proto.MapOffset]
+	err = errors.Join(c.Create(ctx, child.ID, 0, leaf.Append(nil), 0, 0), c.Write(ctx, sheep.InodeObject(id), root.Append(header), 0, 0))
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestAPurgeKeepsTheTreesOfOtherDeletions(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c := formatted(t, 1, 1, 0)
+		mustRun(t, c, "", "vdi", "create", "-y", "big", "1T")
+		mustRun(t, c, "wool", "vdi", "write", "big")
+		mustRun(t, c, "", "vdi", "snapshot", "-s", "one", "big")
+		splitRoot(t, c.nodes.Machines[0].Admin(), "big")
+		for _, line := range []string{"delete -s one big", "delete big", "trash purge -s one big", "trash restore big"} {
+			time.Sleep(time.Second) // the cluster tells operations apart by their simulated times
+			mustRun(t, c, "", strings.Fields("vdi "+line)...)
+		}
+		wantResult(t, run(t, c, "", "vdi", "read", "big", "0", "4"), result{stdout: "wool"})
 	})
 }

@@ -221,6 +221,16 @@ func (d *deletion) objects(ctx context.Context) (ids []sheep.ObjectID, err error
 	return ids, err
 }
 
+// needs returns all objects that a restore reads: the data, the leaves of the map, and the inode.
+func (d *deletion) needs(ctx context.Context) ([]sheep.ObjectID, error) {
+	ids, err := d.objects(ctx)
+	var leaves []sheep.ObjectID
+	if err == nil && d.header.Hyper() {
+		leaves, err = inode.NewTree(d, sheep.VDI{ID: d.key.ID.VDI(), Hyper: true}).Nodes(ctx)
+	}
+	return append(append(ids, leaves...), d.key.ID), err
+}
+
 // id returns a short code that distinguishes deletions of the same name.
 func (d *deletion) id() string {
 	return fmt.Sprintf("%08x", crc32.ChecksumIEEE(d.key.Append(nil)))

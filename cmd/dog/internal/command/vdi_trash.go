@@ -164,8 +164,7 @@ func (t *trash) purge(ctx context.Context, all []*deletion, purged func(*deletio
 		if purged(d) || !families[d.key.Family] {
 			continue
 		}
-		needed[d.key] = true
-		ids, err := d.objects(ctx)
+		ids, err := d.needs(ctx)
 		if err != nil {
 			return failed(err, "Failed to read the map of %s, deletion %s, which may need the same objects: %s", d.header.Name, d.id(), remote.Text(err))
 		}
