@@ -3,6 +3,7 @@ package command_test
 import (
 	"context"
 	"crypto/sha256"
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -168,6 +169,35 @@ func TestASnapshotThatHasLostItsNameIsNotLeftOver(t *testing.T) {
 		})
 		if got := said.String(); !strings.Contains(got, "Snapshot 1 of web is deleted, but") || strings.Contains(got, "left over") {
 			t.Errorf("dog says:\n%s", got)
+		}
+	})
+}
+
+// TestAnArchiveOutlivesACutConnection cuts dog off at every request of a backup that expires
+// its predecessor, and then at every request of a restore.
+func TestAnArchiveOutlivesACutConnection(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a := newArchivist(t, "file.zip")
+		a.vdi("backup --archive @ web", 0, "")
+		mustRun(t, a.c, "two", "vdi", "write", "web")
+		wantDisk := func(name, start string) {
+			t.Helper()
+			a.vdi("read "+name+" 0 3", 0, start)
+			a.vdi("read "+name+" 5M 3", 0, "^far$")
+		}
+		for n, done := 0, false; !done; n++ {
+			name := fmt.Sprint("after", n)
+			time.Sleep(time.Millisecond) // simulated; the tags of snapshots contain the time
+			done = killedAfter(t, a.c, n, "vdi", "backup", "--archive", a.path, "--keep", "1", "web")
+			a.vdi("restore --archive @ web "+name, 0, "")
+			wantDisk(name, "^(one|two)$")
+		}
+		for n, done := 0, false; !done; n++ {
+			name := fmt.Sprint("cut", n)
+			done = killedAfter(t, a.c, n, "vdi", "restore", "--archive", a.path, "web", name)
+			if done || mustRun(t, a.c, "", "vdi", "list", "-r", name) != "" {
+				wantDisk(name, "^two$")
+			}
 		}
 	})
 }
