@@ -90,7 +90,7 @@ func (s *session) locateStrips(ctx context.Context, id sheep.ObjectID, p sheep.P
 		s.warn("Failed to locate the strips of %v: %s", id, remote.Text(err))
 	}
 	if m.Reason != "" {
-		s.warn("%s", m.Reason)
+		s.warn("%v", m.Reason)
 	}
 	for index, at := range m.Nodes {
 		row := stripRow{Index: index, Kind: "data"}

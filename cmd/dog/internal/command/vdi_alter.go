@@ -238,13 +238,12 @@ func (c *conversion) deleteSnapshots(ctx context.Context) (deleted bool, err err
 
 // advice says why the snapshots with these tags stay, and how to delete them.
 func (c *conversion) advice(tags []string) string {
-	var b strings.Builder
-	fmt.Fprintf(&b, "A native client (QEMU, tgt) may have %s open, and would still read the old objects.\n", c.s.name())
-	b.WriteString("If none has, or when it has closed the disk once, free their space:")
+	text := sprintf("A native client (QEMU, tgt) may have %s open, and would still read the old objects.\n", c.s.name()) +
+		"If none has, or when it has closed the disk once, free their space:"
 	for _, tag := range tags {
-		fmt.Fprintf(&b, "\n  %s vdi delete -f -s %s %s", c.s.app.env.Program, tag, c.s.name())
+		text += sprintf("\n  %s vdi delete -f -s %s %s", c.s.app.env.Program, tag, c.s.name())
 	}
-	return b.String()
+	return text
 }
 
 // mayHaveNativeClient reports whether a holder of the lock may still use a map from before
