@@ -65,7 +65,7 @@ func (st *step) inherits(i uint32) bool { return st.entries.Owner(i) == st.base.
 
 // body returns the request for a VDI with the step's size and layout.
 func (st *step) body(base sheep.VDIID) proto.VDIBody {
-	return proto.VDIBody{Size: st.Size, Base: base, Copies: st.Copies, CopyPolicy: st.CopyPolicy, StorePolicy: st.StorePolicy, BlockShift: st.BlockShift}
+	return remote.BodyLike(&st.InodeHeader, base)
 }
 
 // upload creates the objects that the step owns. The caller enters them into the map.

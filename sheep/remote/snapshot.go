@@ -61,10 +61,7 @@ func (c *Cluster) snapshot(ctx context.Context, name, tag string, b proto.VDIBod
 // which the caller may delete. before is 0 if the name had no working VDI. The name
 // never loses its working VDI in between.
 func (c *Cluster) Rollback(ctx context.Context, h *proto.InodeHeader) (id sheep.VDIID, before uint32, err error) {
-	body := proto.VDIBody{
-		Size: h.Size, Base: h.VDI, Copies: h.Copies, CopyPolicy: h.CopyPolicy,
-		StorePolicy: h.StorePolicy, BlockShift: h.BlockShift,
-	}
+	body := BodyLike(h, h.VDI)
 	for {
 		id, err = c.snapshot(ctx, h.Name, "", body)
 		if Result(err) == proto.ResultInvalid {
@@ -96,10 +93,8 @@ func (c *Cluster) Rollback(ctx context.Context, h *proto.InodeHeader) (id sheep.
 // base between two steps. If the second fails, InsertSnapshot returns before with the
 // error, so that the user can roll back.
 func (c *Cluster) InsertSnapshot(ctx context.Context, name string, base *proto.InodeHeader) (inserted, before uint32, err error) {
-	body := proto.VDIBody{
-		Size: base.Size, Base: base.VDI, Copies: base.Copies, CopyPolicy: base.CopyPolicy,
-		StorePolicy: base.StorePolicy, BlockShift: base.BlockShift, SnapID: 1,
-	}
+	body := BodyLike(base, base.VDI)
+	body.SnapID = 1
 	id, err := c.snapshot(ctx, name, "", body)
 	if Result(err) == proto.ResultInvalid {
 		return c.insertInSteps(ctx, name, body)
@@ -164,10 +159,9 @@ func (c *Cluster) tagAndFreeze(ctx context.Context, h *proto.InodeHeader, tag st
 	if err := c.Write(ctx, inode, label[:], tagOffset, 0); err != nil {
 		return 0, &SnapshotError{Tagging: true, Err: err}
 	}
-	id, err := c.NewVDI(ctx, h.Name, proto.VDIBody{
-		Size: h.Size, Base: h.VDI, Copies: h.Copies, CopyPolicy: h.CopyPolicy,
-		StorePolicy: h.StorePolicy, BlockShift: h.BlockShift, SnapID: 1,
-	})
+	body := BodyLike(h, h.VDI)
+	body.SnapID = 1
+	id, err := c.NewVDI(ctx, h.Name, body)
 	if err == nil {
 		return id, nil
 	}

@@ -36,6 +36,12 @@ func (c *Cluster) Lookup(ctx context.Context, name string, v Version) (sheep.VDI
 	return proto.DecodeVDIReply(resp.Body).VDI, nil
 }
 
+// BodyLike returns the parameters of a new VDI with the size and the layout of h. It is a
+// clone of base, or empty if base is 0.
+func BodyLike(h *proto.InodeHeader, base sheep.VDIID) proto.VDIBody {
+	return proto.VDIBody{Size: h.Size, Base: base, Copies: h.Copies, CopyPolicy: h.CopyPolicy, StorePolicy: h.StorePolicy, BlockShift: h.BlockShift}
+}
+
 // NewVDI creates a VDI and returns its number. With b.Base it is a clone. With
 // b.SnapID it replaces the working VDI of the name, which becomes a snapshot.
 // Otherwise the result for a name in use is ResultVDIExists.

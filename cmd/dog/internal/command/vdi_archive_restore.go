@@ -64,7 +64,7 @@ func (s *session) chooseBackup(ctx context.Context, archive *farm.Archive) (farm
 // has been verified and is durable.
 func (s *session) restoreBackup(ctx context.Context, b farm.Backup, target string) error {
 	h := b.Header()
-	body := proto.VDIBody{Size: h.Size, Copies: h.Copies, CopyPolicy: h.CopyPolicy, StorePolicy: h.StorePolicy, BlockShift: h.BlockShift}
+	body := remote.BodyLike(h, 0)
 	if s.opts.hasPolicy {
 		body.Copies, body.CopyPolicy = s.opts.policy.Wire()
 	}

@@ -31,10 +31,7 @@ func vdiClone(ctx context.Context, s *session) error {
 	if err != nil {
 		return err
 	}
-	body := proto.VDIBody{
-		Size: h.Size, Base: h.VDI, Copies: h.Copies, CopyPolicy: h.CopyPolicy,
-		StorePolicy: h.StorePolicy, BlockShift: h.BlockShift,
-	}
+	body := remote.BodyLike(h, h.VDI)
 	if s.opts.noShare {
 		body.Base = 0
 	}

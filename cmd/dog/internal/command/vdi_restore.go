@@ -50,10 +50,9 @@ func vdiRestore(ctx context.Context, s *session) error {
 	if err := r.readHeader(ctx); err != nil {
 		return unchanged(err)
 	}
-	r.h, err = s.createDraft(ctx, s.name(), proto.VDIBody{
-		Size: max(base.Size, working.Size), Base: base.VDI, Copies: base.Copies, CopyPolicy: base.CopyPolicy,
-		StorePolicy: base.StorePolicy, BlockShift: base.BlockShift,
-	})
+	body := remote.BodyLike(base, base.VDI)
+	body.Size = max(base.Size, working.Size)
+	r.h, err = s.createDraft(ctx, s.name(), body)
 	if err != nil {
 		return err
 	}

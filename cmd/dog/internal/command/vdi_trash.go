@@ -239,7 +239,7 @@ func (s *session) restoreByDraft(ctx context.Context, d *deletion, target string
 		return 0, openFailed(target, remote.Version{}, err)
 	}
 	fill := func(draft *proto.InodeHeader) error { return s.refill(ctx, d, draft.Name, ids) }
-	return s.createByDraft(ctx, target, d.body(), fill)
+	return s.createByDraft(ctx, target, remote.BodyLike(&d.header, 0), fill)
 }
 
 // createByDraft lets fill build the content in a draft, and then clones the draft as
@@ -269,12 +269,6 @@ func (s *session) createByDraft(ctx context.Context, target string, body proto.V
 		return 0, fail(ExitFailure, "%s is restored", target).and("%s is left over: delete it (%v)", draft.Name, left)
 	}
 	return id, nil
-}
-
-// body returns the parameters for a new VDI like the deleted one.
-func (d *deletion) body() proto.VDIBody {
-	h := &d.header
-	return proto.VDIBody{Size: h.Size, Copies: h.Copies, CopyPolicy: h.CopyPolicy, StorePolicy: h.StorePolicy, BlockShift: h.BlockShift}
 }
 
 // notCreated returns the failure of making target.
