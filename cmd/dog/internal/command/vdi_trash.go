@@ -234,7 +234,8 @@ func vdiTrashRestore(ctx context.Context, s *session) error {
 func (s *session) restoreByDraft(ctx context.Context, d *deletion, target string, ids []sheep.ObjectID) (sheep.VDIID, error) {
 	switch _, err := s.Lookup(ctx, target, remote.Version{}); {
 	case err == nil:
-		return 0, d.notCreated(target, &remote.ResultError{Op: proto.OpNewVDI, Result: proto.ResultVDIExists})
+		return 0, fail(ExitFailure, "Failed to create VDI %s: %v", target, proto.ResultVDIExists).
+			and("Choose another name: '%s vdi trash restore %s@%s NEWNAME'", s.app.env.Program, d.header.Name, d.id())
 	case !missing(err):
 		return 0, openFailed(target, remote.Version{}, err)
 	}
@@ -269,15 +270,6 @@ func (s *session) createByDraft(ctx context.Context, target string, body proto.V
 		return 0, fail(ExitFailure, "%s is restored", target).and("%s is left over: delete it (%v)", draft.Name, left)
 	}
 	return id, nil
-}
-
-// notCreated returns the failure of making target.
-func (d *deletion) notCreated(target string, err error) *failure {
-	f := failed(err, "Failed to create VDI %s: %s", target, remote.Text(err))
-	if remote.Result(err) == proto.ResultVDIExists {
-		f.and("Choose another name: '%s vdi trash restore %s@%s NEWNAME'", d.trash.s.app.env.Program, d.header.Name, d.id())
-	}
-	return f
 }
 
 // choose returns the latest deletion that the arguments select. A bare name never
