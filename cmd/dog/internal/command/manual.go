@@ -32,7 +32,6 @@ func (a *app) manual() string {
 			}},
 			{Title: "ENVIRONMENT", Items: []manual.Item{
 				{Term: "SHEEPDOG_DOG_ADDR, SHEEPDOG_DOG_PORT", Text: "The defaults of -a and -p."},
-				{Term: auth.FileVariable, Text: "The key file, instead of " + auth.DefaultFile + "."},
 				{Term: nbdVar, Text: "The default of --nbd-addr."},
 				{Term: auth.FileVariable, Text: "The file with the cluster key, or none (default: " + auth.DefaultFile + "). --cluster-key overrides it."},
 				{Term: "AWS_ENDPOINT_URL, AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY", Text: "The server of an archive in S3, and the credentials."},
