@@ -120,7 +120,8 @@ func (c *Cluster) Header(ctx context.Context, vdi sheep.VDIID) (*proto.InodeHead
 }
 
 // Slots returns the number of map entries of a VDI with the header h. It returns
-// sheep.ErrInvalid for an impossible header, so the caller may allocate that many.
+// sheep.ErrInvalid for an impossible header, so for a plain VDI the caller may allocate
+// that many. A hyper volume may have billions.
 func Slots(h *proto.InodeHeader) (int, error) {
 	if h.BlockShift < sheep.MinBlockShift || h.BlockShift > sheep.MaxBlockShift {
 		return 0, fmt.Errorf("inode of VDI %v: %w: block size shift %d", h.VDI, sheep.ErrInvalid, h.BlockShift)
