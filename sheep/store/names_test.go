@@ -200,3 +200,36 @@ func TestTheListOfAHealthyStore(t *testing.T) {
 		})
 	}
 }
+
+func TestAFailedPlugKeepsTheListOfObjects(t *testing.T) {
+	for _, broken := range []string{"obj/.disk", "catalog", "disks"} {
+		disk, id := vfstest.NewMemory(1<<32), sheep.DataObject(1, 0)
+		s := reopen(t, disk)
+		must(t, s.LogEpoch(1, twoMembers, epochTime))
+		write(t, s, id, 1, sheep.Write{Create: true, Data: []byte("data")})
+		closeStore(t, s, true)
+
+		cfg := small
+		cfg.OpenDisk = vfstest.Subdisks(disk)
+		cfg.FS = vfstest.Hooked(disk, func(op vfstest.Op, name string) error {
+			if op == vfstest.OpWrite && strings.HasPrefix(name, broken) {
+				return syscall.EIO
+			}
+			return nil
+		})
+		s = openStore(t, "", cfg)
+		wantError(t, s.Plug([]string{"/a"}), syscall.EIO)
+		intact, emptied := disk.Crash(nil), disk.Crash(nil)
+		s.Close(false) // the store may have failed
+
+		s = reopen(t, intact)
+		wantBytes(t, s, id, 0, []byte("data"))
+		closeStore(t, s, true)
+
+		must(t, emptied.Remove("obj/"+id.String()))
+		if s = reopen(t, emptied); s.LatestEpoch() != 0 {
+			t.Errorf("after an error in %s, an emptied store passes for the one before", broken)
+		}
+		closeStore(t, s, true)
+	}
+}

@@ -208,7 +208,11 @@ func (d *Disks) join(disks []*disk, latest sheep.Epoch) error {
 		k.draining.Store(false)
 		k.stuck.Store(nil)
 	}
-	return d.orFail(d.saveDiskList())
+	if err := d.orFail(d.saveDiskList()); err != nil {
+		return err
+	}
+	_ = d.removeFiles(namesFile) // a start needs it until the disk list exists, and ignores it then
+	return nil
 }
 
 // finishVetting marks a new disk, or brings one that returns up to date.
@@ -223,7 +227,7 @@ func (d *Disks) finishVetting(k *disk) error {
 func (d *Disks) completeCatalog(latest sheep.Epoch) error {
 	home := d.members()[0]
 	ids, err := d.ids(0)
-	if err := cmp.Or(err, d.weigh(home), d.enrol(home), d.removeFiles(namesFile)); err != nil {
+	if err := cmp.Or(err, d.weigh(home), d.enrol(home)); err != nil {
 		return fmt.Errorf("disk %s: %w", home.path, err)
 	}
 	entries := make(map[sheep.ObjectID]catalog.Entry, len(ids))
