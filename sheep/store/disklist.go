@@ -2,7 +2,6 @@ package store
 
 import (
 	"cmp"
-	"encoding/binary"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -48,7 +47,7 @@ func (d *Disks) saveJSON(name string, v any) error {
 	if err != nil {
 		return err
 	}
-	return d.replaceFile(name, binary.LittleEndian.AppendUint32(b, sum(b)))
+	return d.replaceFile(name, appendSum(b))
 }
 
 // Advice for the operator. Files that the store cannot use may still be the only copies.

@@ -96,6 +96,5 @@ func (d *Disks) openEra(last lastUse) (era uint32, err error) {
 		return era, nil
 	}
 	era++
-	b := le.AppendUint32(nil, era)
-	return era, d.replaceFile(eraFile, le.AppendUint32(b, sum(b)), eraAttr)
+	return era, d.replaceFile(eraFile, appendSum(le.AppendUint32(nil, era)), eraAttr)
 }

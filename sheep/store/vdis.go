@@ -2,7 +2,6 @@ package store
 
 import (
 	"bytes"
-	"encoding/binary"
 	"encoding/gob"
 	"fmt"
 	"slices"
@@ -32,7 +31,7 @@ func (d *Disks) SaveVDIs(table func() []sheep.VDI) error {
 	if err := gob.NewEncoder(&b).Encode(vdis); err != nil {
 		return err
 	}
-	return d.replaceFile(vdisFile, binary.LittleEndian.AppendUint32(b.Bytes(), sum(b.Bytes())))
+	return d.replaceFile(vdisFile, appendSum(b.Bytes()))
 }
 
 // SavedVDIs returns what SaveVDIs has recorded last. Their inodes may have changed or gone since.

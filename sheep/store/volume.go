@@ -160,6 +160,9 @@ func writeSynced(fs vfs.FS, name string, flag int, b []byte, off int64) error {
 	return errors.Join(err, f.Close())
 }
 
+// appendSum appends the CRC-32C of b in four little-endian bytes.
+func appendSum(b []byte) []byte { return binary.LittleEndian.AppendUint32(b, sum(b)) }
+
 // cutSum returns b without its last four bytes, and whether these are its CRC-32C.
 func cutSum(b []byte) ([]byte, bool) {
 	end := len(b) - 4
