@@ -85,8 +85,6 @@ func restoreState(b []byte) (*state, error) {
 	}
 	if d.version >= 6 {
 		s.lostInCache = d.vdiSet()
-	}
-	if d.version >= 6 {
 		s.limits = d.limits()
 	}
 	s.settings = d.settings()
