@@ -18,6 +18,9 @@ func ReencodePlan(kind uint8, b []byte) ([]byte, error) {
 	case planSnapshot, planInsert:
 		p, err := decodeSnapshotPlan(b)
 		return p.encode(), err
+	case planReclaim:
+		p, err := decodeReclaimPlan(b)
+		return p.encode(), err
 	case planRenumber:
 		p, err := decodeRenumberPlan(b)
 		return p.encode(), err
