@@ -221,7 +221,7 @@ func stormLength(t *testing.T) time.Duration {
 func newHostClients(t *testing.T, h *harness.Hosts, seed uint64, size int64) []*client {
 	t.Helper()
 	last := len(h.Nodes) - 1
-	const timeout = 5 * time.Minute // rolling restarts on a bad network can follow each other for minutes
+	const timeout = 2 * time.Minute // longer than it can storm without a break
 	clients := []*client{
 		{name: "through", cfg: native.Config{Servers: socks(h, last), AwaitSpace: true}, load: load.New(load.Config{Seed: seed, Timeout: timeout}, size)},
 		{name: "back", cfg: native.Config{Servers: socks(h, 1), WriteBack: true, AwaitSpace: true}, load: load.New(load.Config{Seed: seed + 1, FlushEvery: 64, Timeout: timeout}, size)},
