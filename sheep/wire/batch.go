@@ -7,10 +7,11 @@ const (
 
 // A batch is a run of messages that are written together.
 type batch struct {
-	small []byte // heads and small payloads, one after the other
-	segs  []segment
-	sent  []Sent
-	bytes int // not yet written
+	small    []byte // heads and small payloads, one after the other
+	segs     []segment
+	sent     []Sent
+	messages int
+	bytes    int // not yet written
 
 	seg, off int // where writing has got to
 }
@@ -24,6 +25,7 @@ type segment struct {
 func (b *batch) empty() bool { return len(b.segs) == 0 && len(b.sent) == 0 }
 
 func (b *batch) add(head []byte, sent Sent, payload [][]byte, lendFrom int) {
+	b.messages++
 	b.copy(head)
 	for _, p := range payload {
 		switch {

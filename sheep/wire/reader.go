@@ -1,7 +1,6 @@
 package wire
 
 import (
-	"errors"
 	"io"
 	"os"
 	"syscall"
@@ -188,16 +187,16 @@ func (r *Reader) fill() (int, error) {
 func (r *Reader) tryRead(fd uintptr) bool {
 	r.borrow()
 	for {
-		n, err := syscall.Read(int(fd), r.lent.B[r.w:])
+		n, err := readSocket(fd, r.lent.B[r.w:])
 		switch {
-		case errors.Is(err, syscall.EINTR):
+		case err == syscall.EINTR:
 			continue
-		case errors.Is(err, syscall.EAGAIN):
+		case err == syscall.EAGAIN:
 			if r.w == 0 {
 				r.Close()
 			}
 			return false
-		case err != nil:
+		case err != 0:
 			r.err = os.NewSyscallError("read", err)
 		case n == 0:
 			r.err = io.EOF

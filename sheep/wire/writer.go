@@ -9,8 +9,6 @@ import (
 	"sync"
 	"syscall"
 	"time"
-
-	"golang.org/x/sys/unix"
 )
 
 const (
@@ -19,6 +17,10 @@ const (
 	slowWrite   = 256 << 10 // most bytes of a write that waits, so that its progress shows
 	roundsInRow = 4         // batches that one caller writes before a goroutine takes over
 )
+
+// A sender yields before it writes, and that wakes another thread. After maxLone batches that
+// no other sender has joined, only one sender in maxLone still tries it.
+const maxLone = 16
 
 // errClosed is what messages end with that were sent to a closed Writer.
 var errClosed = errors.New("connection closed")
@@ -54,6 +56,7 @@ type Writer struct {
 	fill    *batch    // guarded by mu; what is appended to
 	spare   *batch    // guarded by mu; the other one while nobody writes
 	writing bool      // guarded by mu; somebody owns cur
+	lone    uint      // guarded by mu; batches in a row that had one message
 	corked  bool      // guarded by mu
 	err     error     // guarded by mu; set once
 
@@ -104,9 +107,9 @@ func (w *Writer) add(head []byte, sent Sent, payload [][]byte, more bool) {
 		return
 	}
 	w.writing = true
-	small := w.fill.bytes < LargePayload
+	yield := w.fill.bytes < LargePayload && (w.lone < maxLone || w.lone%maxLone == 0)
 	w.mu.Unlock()
-	if small {
+	if yield {
 		runtime.Gosched() // lets other senders join the batch: a third less CPU at depth 16
 	}
 	w.flush()
@@ -198,6 +201,9 @@ func (w *Writer) next() bool {
 		w.idle.Broadcast()
 		return false
 	}
+	if w.lone++; w.fill.messages > 1 {
+		w.lone = 0
+	}
 	w.cur, w.fill, w.spare = w.fill, w.spare, nil
 	w.again, w.tryErr = false, nil
 	return true
@@ -217,16 +223,16 @@ func (w *Writer) writeNow() bool {
 
 // tryWrite runs with the descriptor locked and never blocks.
 func (w *Writer) tryWrite(fd uintptr) bool {
-	var room [8][]byte // as many as Writev takes without an allocation
+	var room [maxVector][]byte
 	for w.cur.bytes > 0 {
-		n, err := unix.Writev(int(fd), w.cur.unwritten(room[:0], w.cur.bytes))
+		n, err := writeSocket(fd, w.cur.unwritten(room[:0], w.cur.bytes))
 		switch {
 		case err == syscall.EINTR:
 			continue
 		case err == syscall.EAGAIN:
 			w.again = true
 			return true
-		case err != nil:
+		case err != 0:
 			w.tryErr = os.NewSyscallError("write", err)
 			return true
 		}
