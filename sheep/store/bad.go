@@ -9,6 +9,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/store/catalog"
+	"sheepdog/sheep/store/overlay"
 )
 
 // An object is bad when a sync of its file, or an apply to it, has failed. Its content on
@@ -51,7 +52,13 @@ func (d *Disks) BadObjects() []sheep.ObjectID {
 
 // markBad makes o bad because its file f has failed. The staged writes go only after the
 // list is durable.
+//
+// A lack of space fails the store instead. The journal then keeps the writes for the next start.
 func (d *Disks) markBad(o *object, f *objectFile, cause error) {
+	if errors.Is(cause, overlay.ErrNoSpace) {
+		_ = d.orFail(cause) // every later change returns the error
+		return
+	}
 	d.listBad(o, f, cause)
 	d.staging.drop(f.strip)
 }

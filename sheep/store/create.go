@@ -114,7 +114,8 @@ func (d *Disks) makeFile(k *disk, c Copy, fill func(vfs.File) error) (*objectFil
 	if err != nil {
 		return nil, "", k.notMissing(err)
 	}
-	f := &objectFile{File: checksum.New(file, c.Size, d.era), disk: k}
+	f := d.newObjectFile(file, k)
+	f.File = checksum.New(f.overlay, c.Size, d.era)
 	err = f.Truncate(int64(c.Size))
 	if err == nil {
 		err = f.SetAttr(epochAttr, encodeEpoch(c.Epoch))

@@ -13,6 +13,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/store/catalog"
 	"sheepdog/sheep/store/journal"
+	"sheepdog/sheep/store/overlay"
 )
 
 // Disks hold objects: whole copies and strips. They log their changes in the journal of the
@@ -33,19 +34,21 @@ type Disks struct {
 	list     diskList
 	set      atomic.Pointer[[]*disk] // the members
 
-	table   table
-	catalog *catalog.Catalog
-	staging staging
-	spills  spills
-	trash   trash
-	names   dirSync // of the object directories and the catalog
-	listing listing
-	badFile sync.Mutex // serialises changes of the list of bad objects
+	table    table
+	catalog  *catalog.Catalog
+	overlays *overlay.Pool
+	staging  staging
+	spills   spills
+	trash    trash
+	names    dirSync // of the object directories and the catalog
+	listing  listing
+	badFile  sync.Mutex // serialises changes of the list of bad objects
 
 	checkpointing atomic.Uint64 // the last record that a checkpoint has begun to free
 	temps         atomic.Uint64 // numbers temporary files
 	copying       atomic.Int64  // bytes that running Installs will take
 	through       atomic.Bool   // WriteThrough has ended all deferring
+	flushes       flushCounts
 
 	// The state of the background jobs.
 	moves      moves
@@ -64,6 +67,7 @@ type Disks struct {
 func newDisks(v *volume, dir string, cfg Config) *Disks {
 	d := &Disks{volume: v, cfg: cfg, wake: make(chan struct{}, 1), stop: make(chan struct{})}
 	d.table.init(cfg)
+	d.overlays = overlay.NewPool(overlaySize)
 	d.staging.strips = make(map[sheep.ObjectID]*strip)
 	d.catalog, d.homePath = catalog.New(), filepath.Join(dir, objectDir)
 	d.nowhere, d.gone = deadDisk(os.ErrNotExist), deadDisk(diskFault(errUnplugged))
@@ -104,6 +108,7 @@ func (d *Disks) restore(j *journal.Journal, afterCrash bool, latest sheep.Epoch)
 func (d *Disks) startJobs() {
 	d.fillSpares()
 	d.jobs.Go(d.flushLoop)
+	d.jobs.Go(func() { d.overlays.Run(d.stop) })
 	d.jobs.Go(d.trashLoop)
 	d.jobs.Go(d.failureLoop)
 	d.jobs.Go(d.moveLoop)

@@ -11,6 +11,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/store/checksum"
+	"sheepdog/sheep/store/overlay"
 	"sheepdog/sheep/store/vfs"
 )
 
@@ -25,6 +26,7 @@ type object struct {
 
 	mu     sync.Mutex
 	intent uint64 // guarded by mu; the record that put the object into the intent log or raised its epoch
+	stream stream // guarded by mu
 
 	file  *objectFile // nil if the object is not open, or does not exist
 	size  uint32
@@ -51,11 +53,26 @@ type object struct {
 // An objectFile is the open file of a whole copy or of a strip.
 type objectFile struct {
 	*checksum.File
-	disk  *disk
-	part  part
-	strip *strip // nil for a whole copy
+	overlay *overlay.File // below the checksums
+	disk    *disk
+	part    part
+	strip   *strip // nil for a whole copy
 
 	createdBy atomic.Uint64 // the record of the creation, if the file got its name unsynced
+}
+
+// newObjectFile puts an overlay on file. The caller adds the checksums.
+func (d *Disks) newObjectFile(file vfs.File, k *disk) *objectFile {
+	f := &objectFile{disk: k}
+	f.overlay = d.overlays.Wrap(file, f.mayHold)
+	return f
+}
+
+// mayHold admits overwrites of data to the overlay, because these need no space. A file
+// system that copies on write takes it from the reserve, which must be untouched. The writes
+// of a strip have been in memory already.
+func (f *objectFile) mayHold(off, n int64) bool {
+	return f.strip == nil && f.disk.room.Load() > 0 && f.disk.works() && f.HasData(off, n)
 }
 
 // evictable reports whether the object is unused and wholly durable, so that the table may
@@ -155,10 +172,11 @@ func (d *Disks) openFile(id sheep.ObjectID) (Info, *objectFile, error) {
 	if err != nil {
 		return Info{}, nil, err
 	}
-	f := &objectFile{disk: k, part: d.partOf(id)}
+	f := d.newObjectFile(file, k)
+	f.part = d.partOf(id)
 	info, err := readInfo(file)
 	if err == nil {
-		f.File, err = checksum.Open(file, info.Size, d.era)
+		f.File, err = checksum.Open(f.overlay, info.Size, d.era)
 	}
 	if err == nil && f.part != wholeCopy {
 		st := &strip{id: id}

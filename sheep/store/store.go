@@ -46,6 +46,10 @@ const (
 	defaultFlushAge   = 5 * time.Second
 )
 
+// overlaySize is the memory for small overwrites, in bytes. The default journal begins a
+// checkpoint after so many.
+const overlaySize = 64 << 20
+
 // Bounds of the number of files that are kept open.
 const (
 	minHandles = 8

@@ -185,6 +185,9 @@ func (d *Disks) checkpoint(upTo uint64) error {
 	// A failed sync has marked its object bad, and does not stop the checkpoint.
 	_ = d.syncAll(objects, false)
 	d.syncChecksums(t.isUnsealed)
+	if err := d.journal.Err(); err != nil {
+		return err // an overlay may still need the records
+	}
 	// The tombstones are copied first. So the sync of the names covers every creation that
 	// has cleared one.
 	tombstones := d.table.changedRemovals()

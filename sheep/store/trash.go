@@ -205,7 +205,7 @@ func (d *Disks) prepareForTrash(o *object) (fresh bool, err error) {
 	if fresh = unsynced != nil; err != nil || !fresh && !o.checksumsDirty() {
 		return false, err
 	}
-	if err = d.saveAttrs(o.file); err == nil && !fresh {
+	if err = errors.Join(o.file.overlay.WriteOut(), d.saveAttrs(o.file)); err == nil && !fresh {
 		err = o.file.Sync()
 	}
 	if err != nil {

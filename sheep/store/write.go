@@ -118,7 +118,7 @@ func (d *Disks) overwrite(o *object, size uint32, epoch sheep.Epoch, w *sheep.Wr
 
 // writeInPlace carries out a valid write to an open whole copy. The caller holds o.mu.
 func (d *Disks) writeInPlace(o *object, epoch sheep.Epoch, w *sheep.Write) (Commit, error) {
-	direct := len(w.Data) > journal.MaxData || w.Allocate // no record reserves space
+	direct := d.isDirect(o, w)
 	newIntent := d.table.begin(o, direct)
 	early := newIntent || o.intent > d.journal.Durable() // see checksums.go
 	var err error

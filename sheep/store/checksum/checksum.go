@@ -37,6 +37,7 @@ var ErrMismatch = errors.New("checksum mismatch")
 var (
 	castagnoli = crc32.MakeTable(crc32.Castagnoli)
 	zeroes     [maxBlock]byte // never written
+	zeroSum    = sum(zeroes[:minBlock])
 	scratch    = sync.Pool{New: func() any { return new([maxBlock]byte) }}
 )
 
@@ -191,4 +192,18 @@ func (f *File) readBlocks(p []byte, off int64, learn bool) error {
 		p = p[n:]
 	}
 	return nil
+}
+
+// HasData reports whether every block that n bytes at off touch is known to hold other bytes
+// than zeroes. Such a range has no hole. HasData takes no lock.
+func (f *File) HasData(off, n int64) bool {
+	if f.block != minBlock || off+n > f.size&^(minBlock-1) { // a larger block may have both
+		return false
+	}
+	for i := off / minBlock; i*minBlock < off+n; i++ {
+		if s := f.sums[i].Load(); s == unknown || s == zeroSum {
+			return false
+		}
+	}
+	return true
 }

@@ -53,6 +53,9 @@ const (
 	pageSize   = 4096    // writes end at multiples of this
 )
 
+// writeDelay is how long records gather in the buffer if nobody waits for them.
+const writeDelay = 20 * time.Millisecond
+
 // FitSegment returns the valid segment size nearest to want, in bytes, with which a journal
 // of that many segments takes at most half of a disk of total bytes. A want of 0 means the
 // default, which takes at most 1/32 of the disk.
@@ -110,6 +113,7 @@ type Journal struct {
 	count    uint32
 	want     uint64 // the highest sequence number that somebody waits for
 	writeDue bool   // the committer is asked to write though nobody waits
+	timed    bool   // writeLate will run
 	waiters  []waiter
 	err      error
 
@@ -170,8 +174,8 @@ func (j *Journal) setBusy(now bool) {
 }
 
 // Append adds a record and returns its sequence number. It copies r.Data, and waits if the
-// journal is full. The committer writes the record soon even if no caller waits. If the
-// process is killed before that, a replay may put older records over the change.
+// journal is full. The committer writes the record after writeDelay even if no caller
+// waits. A process that is killed before that loses the record.
 func (j *Journal) Append(r *Record) (uint64, error) {
 	n := r.size()
 	j.mu.Lock()
@@ -188,11 +192,24 @@ func (j *Journal) Append(r *Record) (uint64, error) {
 	j.count++
 	seq := j.first + uint64(j.count) - 1
 	j.last.Store(seq)
-	if !j.writeDue {
+	if len(j.buf) >= j.maxBuffer/2 {
+		j.writeDue = true
+		j.kick()
+	} else if !j.timed {
+		j.timed = true
+		time.AfterFunc(writeDelay, j.writeLate)
+	}
+	return seq, nil
+}
+
+// writeLate has the committer write the records that nobody has waited for.
+func (j *Journal) writeLate() {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.timed = false; j.count > 0 {
 		j.writeDue = true
 		j.kick()
 	}
-	return seq, nil
 }
 
 // Wait returns nil when the record seq and all earlier ones are durable. The journal syncs
