@@ -50,15 +50,12 @@ type conn struct {
 	gone       context.CancelCauseFunc // ends both contexts of client
 	cancelLong context.CancelCauseFunc // ends the one for long requests
 
-	ending atomic.Bool     // no request is read any more
-	cost   [2]atomic.Int64 // smoothed nanoseconds of reads and of writes
+	ending atomic.Bool // no request is read any more
 
-	inlineSeq atomic.Uint64  // odd while the reader carries out a request itself
-	watched   atomic.Bool    // watch will fire
-	watch     *time.Timer    // runs checkInline
-	seen      uint64         // inlineSeq at the last tick; owned by checkInline
-	readers   sync.WaitGroup // the goroutines that read after the first
-	last      chan error     // what the last of them ended with
+	latency [2]wire.Latency // of small reads and of small writes
+	inline  wire.Inline
+	readers sync.WaitGroup // the goroutines that read after the first
+	last    chan error     // what the last of them ended with
 
 	lastLogged atomic.Int64 // when a failed request was logged, in nanoseconds
 

@@ -11,20 +11,6 @@ import (
 
 // The reader takes a request's memory from the budget before it reads the payload. So a
 // client that sends too fast waits in TCP, and gets no error.
-//
-// Running a request inline is a bet on the device's recent latency. A connection starts
-// with workers until the device has proved quick. If an inline request blocks all the
-// same, checkInline starts another reader. The old one sends its reply and ends with
-// errTakenOver.
-
-// The reader runs a request inline if the device's recent latency is below these limits.
-// The limit is lower while more requests are buffered.
-const (
-	quickAlone   = 40 * time.Microsecond
-	quickInRow   = 8 * time.Microsecond
-	quickLength  = 64 << 10
-	slowestCount = 2 * time.Millisecond // what a slow one counts for at most
-)
 
 // transmit answers requests until the client leaves or the server ends. It
 // closes the device.
@@ -35,18 +21,15 @@ func (c *conn) transmit() error {
 	c.throttler, _ = c.dev.(Throttler)
 	c.throttled = make(chan struct{}, maxThrottled)
 	c.last = make(chan error, 1)
-	c.watch = time.AfterFunc(time.Hour, c.checkInline)
+	c.inline.TakeOver = c.takeOver
 	c.in.SetSource(&c.source)
-	c.cost[0].Store(int64(slowestCount))
-	c.cost[1].Store(int64(slowestCount))
 	c.nc.SetWriteDeadline(time.Time{})
 	c.limitRead(time.Time{})
 	c.log.Debug("nbd export opened", "size", c.info.Size, "readonly", c.info.ReadOnly)
 	err := c.read()
-	if err == errTakenOver {
+	if err == wire.ErrTakenOver {
 		err = <-c.last
 	}
-	c.watch.Stop()
 	return c.close(err)
 }
 
@@ -62,6 +45,18 @@ func (c *conn) read() error {
 		}
 	}
 	return nil
+}
+
+// takeOver starts a new reader, which gives the next requests to workers.
+func (c *conn) takeOver() {
+	c.latency[cmdRead].Reset()
+	c.latency[cmdWrite].Reset()
+	c.readers.Go(func() {
+		c.flush()
+		if err := c.read(); err != wire.ErrTakenOver {
+			c.last <- err
+		}
+	})
 }
 
 // flush sends the replies that the reader has queued.
@@ -158,9 +153,9 @@ func (c *conn) dispatch(r *request, no errno) error {
 	case no != 0:
 		r.fail(no, "")
 	case c.quick(r.header):
-		if !c.runInline(r) {
+		if err := c.inline.Run(r.run); err != nil {
 			r.send()
-			return errTakenOver
+			return err
 		}
 	default:
 		c.flush()
@@ -197,24 +192,19 @@ func (c *conn) queue(r *request) {
 // quick reports whether a request is expected to take less time than handing it
 // to a worker is worth.
 func (c *conn) quick(h header) bool {
-	if h.cmd > cmdWrite || h.length > quickLength || h.flags&cmdFUA != 0 {
-		return false
-	}
-	limit := quickAlone
-	if c.in.Buffered() >= c.opts.headerSize() {
-		limit = quickInRow
-	}
-	return c.cost[h.cmd].Load() < int64(limit)
+	return h.small() && c.latency[h.cmd].Quick(c.in.Buffered() < c.opts.headerSize())
 }
 
-// took notes how long the device took for a read or a write. One slow request counts
-// only up to a limit, so that the average recovers quickly.
+// took notes how long the device took for a read or a write.
 func (c *conn) took(h header, d time.Duration) {
-	if h.cmd > cmdWrite || h.length > quickLength || h.flags&cmdFUA != 0 {
-		return
+	if h.small() {
+		c.latency[h.cmd].Note(d)
 	}
-	old := c.cost[h.cmd].Load()
-	c.cost[h.cmd].Store(old + (int64(min(d, slowestCount))-old)/8) // a lost update is no loss
+}
+
+// small reports whether h is a read or a write that may run inline.
+func (h header) small() bool {
+	return h.cmd <= cmdWrite && h.length <= wire.LargePayload && h.flags&cmdFUA == 0
 }
 
 // work carries out requests until there are no more, or enough workers are

@@ -55,6 +55,10 @@ type conn struct {
 	retaking  sync.Mutex  // held by the throttled request that waits for memory
 	evicted   atomic.Bool // its buffered requests are dropped
 
+	latency wire.Latency // of small reads
+	inline  wire.Inline
+	readers sync.WaitGroup // the reading goroutines after the first
+
 	corked bool        // the reading goroutine's
 	batch  int         // the reading goroutine's; requests since the last Uncork
 	waits  atomic.Bool // the reading goroutine waits for requests in flight
@@ -78,6 +82,7 @@ func newConn(s *Server, nc net.Conn) *conn {
 		delivery: wire.NewDeliveryTracker(nc),
 	}
 	c.active.Store(true)
+	c.inline.TakeOver = c.takeOver
 	c.session.began = time.Now()
 	c.w = wire.NewWriter(nc, wire.WriterConfig{})
 	c.r = wire.NewReader(nc, &s.buffers)
@@ -102,15 +107,40 @@ func clientAddr(nc net.Conn) string {
 	return "unix"
 }
 
-// serve reads and dispatches requests until the client goes or the server stops. It then
-// waits for the requests in flight and closes the connection. The handler hears of the end
-// last, so its flush covers every write of the session.
+// serve reads and dispatches requests until the client goes or the server stops. It returns
+// when the connection is closed.
 func (c *conn) serve() {
 	defer close(c.done)
 	defer c.pass.Leave()
 	defer c.abort(errGone)
 	defer c.server.watchdog.Watch(c, c.r, c.w, c.evictStalled)()
-	err := c.readAll()
+	defer c.readers.Wait()
+	switch err := c.authenticate(); {
+	case err != nil:
+		c.close(err)
+	case c.pass.Role() == sheep.RoleStranger:
+		c.close(c.turnAway())
+	default:
+		c.read()
+	}
+}
+
+// read is the reading goroutine. The last of them closes the connection.
+func (c *conn) read() {
+	if err := c.readAll(); err != wire.ErrTakenOver {
+		c.close(err)
+	}
+}
+
+// takeOver starts a new reading goroutine, which gives the next reads to workers.
+func (c *conn) takeOver() {
+	c.latency.Reset()
+	c.readers.Go(c.read)
+}
+
+// close waits for the requests in flight and closes the connection. err has ended the reading.
+// The handler hears of the end last, so its flush covers every write of the session.
+func (c *conn) close(err error) {
 	c.r.Close()
 	c.uncork()
 
@@ -137,12 +167,6 @@ func (c *conn) serve() {
 
 // readAll returns when no further request can be read.
 func (c *conn) readAll() error {
-	if err := c.authenticate(); err != nil {
-		return err
-	}
-	if c.pass.Role() == sheep.RoleStranger {
-		return c.turnAway()
-	}
 	for {
 		if c.evicted.Load() {
 			return errGone
@@ -211,6 +235,8 @@ func (c *conn) request(r *Request) error {
 		r.Reply(proto.Response{Result: plan.Result})
 	case plan.Inline:
 		c.server.handler.Serve(r)
+	case plan.SmallRead && c.latency.Quick(!c.corked):
+		return c.inline.Run(func() { c.server.handle(r) })
 	default:
 		c.server.workers.do(r)
 	}

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"net"
+	"time"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/proto"
@@ -29,6 +30,7 @@ type Request struct {
 	plan   Plan
 	first  bool // of its connection
 	cost   int64
+	began  time.Time    // of the service of a small read
 	in     *wire.Buffer // under Data
 	out    *wire.Buffer // lent by ReplyBuffer
 	onSent func(error)  // set by AckOnDelivery; called when the answer has been sent
@@ -64,6 +66,9 @@ func (r *Request) account(n int64) {
 // the client does not expect.
 func (r *Request) Reply(resp proto.Response, data ...[]byte) {
 	c := r.conn
+	if r.plan.SmallRead {
+		c.latency.Note(time.Since(r.began))
+	}
 	resp.Op = r.Header.Op
 	resp.Seq = r.Header.Seq
 	resp.Epoch = c.server.handler.Epoch()

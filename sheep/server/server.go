@@ -42,11 +42,12 @@ type Plan struct {
 	// Result, if it is not success, is the answer; the payload is skipped.
 	Result proto.Result
 
-	Class   Class
-	Room    int  // bytes that the answer may take
-	Inline  bool // serving it never waits
-	Lasting bool // it is finished even if the client goes
-	Again   bool // a client that loses its connection asks for it again
+	Class     Class
+	Room      int  // bytes that the answer may take
+	Inline    bool // serving it never waits
+	SmallRead bool // serving it may wait, and is often quick
+	Lasting   bool // it is finished even if the client goes
+	Again     bool // a client that loses its connection asks for it again
 }
 
 // A Handler gives requests their meaning. Its methods may be called
@@ -134,7 +135,7 @@ type Server struct {
 // New returns a server of handler. It serves once.
 func New(handler Handler, log *slog.Logger, cfg Config) *Server {
 	s := &Server{handler: handler, log: log, cfg: cfg.withDefaults(), conns: make(map[*conn]struct{})}
-	s.workers.run = handler.Serve
+	s.workers.run = s.handle
 	s.work, s.stopWork = context.WithCancelCause(context.Background())
 	for i := range s.budgets {
 		s.budgets[i] = &wire.Budget{Size: s.cfg.Bytes, FIFO: !Class(i).open(), Watchdog: &s.watchdog}
@@ -226,4 +227,12 @@ func (s *Server) request() *Request {
 		return r
 	}
 	return new(Request)
+}
+
+// handle passes a request that may wait to the handler.
+func (s *Server) handle(r *Request) {
+	if r.plan.SmallRead {
+		r.began = time.Now()
+	}
+	s.handler.Serve(r)
 }

@@ -3,6 +3,7 @@ package server
 import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/proto"
+	"sheepdog/sheep/wire"
 )
 
 // operations returns the opcode table. Package proto has each opcode's name and version,
@@ -174,6 +175,7 @@ func ownOperations(t *[256]operation) {
 // planRead reserves what a read of an object returns.
 func planRead(h *proto.Header, p *Plan) {
 	p.Room = int(h.Room())
+	p.SmallRead = h.Op == proto.OpReadObj && p.Room <= wire.LargePayload
 	if p.Room > maxIO {
 		p.Result = proto.ResultInvalid
 	}

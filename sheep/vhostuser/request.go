@@ -61,7 +61,7 @@ func (req *request) begin(mem *memory) {
 }
 
 // small reports whether req is a read or a write that may run inline.
-func (req *request) small() bool { return req.kind <= blkWrite && req.length <= inlineBytes }
+func (req *request) small() bool { return req.kind <= blkWrite && req.length <= wire.LargePayload }
 
 func statusOf(err error) byte {
 	switch {

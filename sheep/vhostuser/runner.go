@@ -9,18 +9,14 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"sheepdog/sheep/wire"
 )
 
 // One goroutine at a time, the poller, takes requests from a ring. It gives them to
 // workers, unless the Device has lately been faster than that hand-over. If such an inline
-// request blocks all the same, a timer starts a new poller.
+// request blocks all the same, wire.Inline starts a new poller.
 const (
-	inlineAlone   = 40 * time.Microsecond // latency up to which a lone request runs inline
-	inlineInRow   = 10 * time.Microsecond // the same while more requests are available
-	inlineBytes   = 64 << 10
-	inlineTimeout = 5 * time.Millisecond
-	maxSample     = 200 * time.Microsecond // what one slow request counts for in the average
-
 	// pollWindow is how long the poller watches an empty ring after an inline request. It
 	// does so only while the driver has been sending its next request within this time.
 	pollWindow = 50 * time.Microsecond
@@ -42,13 +38,19 @@ type runner struct {
 	goroutines sync.WaitGroup
 	tasks      chan *request // to idle workers; the last poller closes it
 	idle       atomic.Int32
-	latency    [2]atomic.Int64 // smoothed nanoseconds of small reads and writes
+	latency    [2]wire.Latency // of small reads and writes
+	inline     wire.Inline
 }
 
 // startRunner serves q until drain is called. ctx is for the calls of the Device.
 func startRunner(ctx context.Context, q *queue) *runner {
 	r := &runner{conn: q.conn, queue: q, writeThrough: !q.conn.mem.has(featureFlush), tasks: make(chan *request)}
 	r.taking, r.drain = context.WithCancel(q.conn.client.Present)
+	r.inline.TakeOver = func() {
+		r.latency[blkRead].Reset()
+		r.latency[blkWrite].Reset()
+		r.goroutines.Go(func() { r.poll(ctx) })
+	}
 	r.goroutines.Go(func() {
 		left, err := q.ring.resume()
 		if err != nil {
@@ -78,12 +80,6 @@ func (r *runner) broken(err error) {
 
 // poll is the poller. It returns when the queue drains, or another poller has taken over.
 func (r *runner) poll(ctx context.Context) {
-	replaced := make(chan struct{})
-	takeover := time.AfterFunc(time.Hour, func() {
-		r.goroutines.Go(func() { r.poll(ctx) })
-		close(replaced)
-	})
-	takeover.Stop()
 	for spin := false; ; {
 		since := time.Now()
 		req, alone := r.next(spin)
@@ -91,16 +87,13 @@ func (r *runner) poll(ctx context.Context) {
 			close(r.tasks)
 			return
 		}
-		if !r.quick(req, alone) {
+		if !req.small() || !r.latency[req.kind].Quick(alone) {
 			spin = false
 			r.delegate(ctx, req)
 			continue
 		}
 		spin = time.Since(since) < pollWindow
-		takeover.Reset(inlineTimeout)
-		r.serve(ctx, req)
-		if !takeover.Stop() {
-			<-replaced
+		if r.inline.Run(func() { r.serve(ctx, req) }) != nil {
 			return
 		}
 	}
@@ -146,14 +139,6 @@ func (r *runner) admit(req *request) bool {
 	return true
 }
 
-func (r *runner) quick(req *request, alone bool) bool {
-	limit := inlineInRow
-	if alone {
-		limit = inlineAlone
-	}
-	return req.small() && r.latency[req.kind].Load() < int64(limit)
-}
-
 // delegate gives req to an idle worker, or to a new one. The budget bounds their number.
 func (r *runner) delegate(ctx context.Context, req *request) {
 	select {
@@ -178,9 +163,7 @@ func (r *runner) serve(ctx context.Context, req *request) {
 	c, start := r.conn, time.Now()
 	err := r.execute(ctx, req)
 	if req.small() {
-		average := &r.latency[req.kind]
-		old := average.Load()
-		average.Store(old + (int64(min(time.Since(start), maxSample))-old)/32) // a lost update does no harm
+		r.latency[req.kind].Note(time.Since(start))
 	}
 	c.held.Add(-req.cost)
 	c.srv.budget.Put(req.cost)

@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"fmt"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -113,9 +112,9 @@ func compare(t *bench, cfg config, j job, copies int, file *rawFile, cs []*harne
 		raw[round], _ = measure(t, cfg, j, file)
 		for i, c := range cs {
 			d := open(t, c, j.flush)
-			before := cpu(c)
+			before := cpu(c.Nodes...)
 			f, n := measure(t, cfg, j, d)
-			f.cpu = (cpu(c) - before) / time.Duration(max(1, n))
+			f.cpu = (settledCPU(c.Nodes...) - before) / time.Duration(max(1, n))
 			by[i] = append(by[i], f)
 			d.Close()
 		}
@@ -133,24 +132,6 @@ func compare(t *bench, cfg config, j job, copies int, file *rawFile, cs []*harne
 func median(figures []figure) figure {
 	slices.SortFunc(figures, func(a, b figure) int { return cmp.Compare(a.perSecond, b.perSecond) })
 	return figures[len(figures)/2]
-}
-
-// cpu returns the processor time that the daemons have used.
-func cpu(c *harness.Cluster) time.Duration {
-	var ticks int64
-	for _, n := range c.Nodes {
-		b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", n.Pid()))
-		if err != nil {
-			continue
-		}
-		_, rest, _ := strings.Cut(string(b), ") ")
-		fields := strings.Fields(rest) // the state is the first: user and system time are 14 and 15 of all
-		for _, f := range fields[11:13] {
-			v, _ := strconv.ParseInt(f, 10, 64)
-			ticks += v
-		}
-	}
-	return time.Duration(ticks) * time.Second / 100
 }
 
 // fill writes noise over the whole device, piece bytes at a time.
@@ -198,21 +179,18 @@ func (r results) table() string {
 	for _, s := range r.subjects {
 		fmt.Fprintf(&b, " %s | of raw | 99%% | daemons' time |", s)
 	}
-	if len(r.subjects) == 2 {
-		b.WriteString(" Go : C |")
+	for _, s := range r.subjects[1:] {
+		fmt.Fprintf(&b, " Go : %s |", s)
 	}
 	b.WriteString("\n|---|---|---|" + strings.Repeat("---|---|---|---|", len(r.subjects)))
-	if len(r.subjects) == 2 {
-		b.WriteString("---|")
-	}
-	b.WriteByte('\n')
+	b.WriteString(strings.Repeat("---|", len(r.subjects)-1) + "\n")
 	for _, row := range r.rows {
 		fmt.Fprintf(&b, "| %d | %s | %s |", row.copies, row.job.name, row.raw.rate(row.job))
 		for _, f := range row.by {
 			fmt.Fprintf(&b, " %s | %.2f | %v | %v |", f.rate(row.job), f.perSecond/row.raw.perSecond, f.p99.Round(10*time.Microsecond), f.cpu.Round(time.Microsecond))
 		}
-		if len(row.by) == 2 {
-			fmt.Fprintf(&b, " %.2f |", row.by[0].perSecond/row.by[1].perSecond)
+		for _, other := range row.by[1:] {
+			fmt.Fprintf(&b, " %.2f |", row.by[0].perSecond/other.perSecond)
 		}
 		b.WriteByte('\n')
 	}

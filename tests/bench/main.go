@@ -115,6 +115,7 @@ func parse() (config, error) {
 	flag.StringVar(&cfg.date, "date", time.Now().Format(time.DateOnly), "what the report says about the date")
 	sheep := flag.String("sheep", "bin/sheep", "the daemon to measure")
 	dog := flag.String("dog", "bin/dog", "its administration program")
+	base := flag.String("base", "", "directory with the sheep and dog of an earlier build, to measure beside this one")
 	flag.Parse()
 	cfg.size = *mib << 20
 	if cfg.rounds < 1 || cfg.size < 1<<20 {
@@ -131,6 +132,9 @@ func parse() (config, error) {
 		cfg.copies = append(cfg.copies, n)
 	}
 	cfg.subject = append(cfg.subject, subject{"Go", *sheep, *dog})
+	if *base != "" {
+		cfg.subject = append(cfg.subject, subject{"base", filepath.Join(*base, "sheep"), filepath.Join(*base, "dog")})
+	}
 	if c, d := os.Getenv("C_SHEEP"), os.Getenv("C_DOG"); c != "" && d != "" {
 		cfg.subject = append(cfg.subject, subject{"C", c, d})
 	}
