@@ -473,8 +473,8 @@ func (n wires) Keep(ctx context.Context, p client.Peer, ref sheep.Ref) error {
 	return err
 }
 
-func (n wires) Flush(ctx context.Context, p client.Peer, e sheep.Epoch, vdi sheep.VDIID) error {
-	_, err := ask(n, p, func(l *daemon) (int, error) { return 0, l.replica.Flush(l.ctx, e, vdi) })
+func (n wires) Flush(ctx context.Context, p client.Peer, e sheep.Epoch, vdi sheep.VDIID, scope []sheep.ObjectID) error {
+	_, err := ask(n, p, func(l *daemon) (int, error) { return 0, l.replica.Flush(l.ctx, e, vdi, scope) })
 	return err
 }
 

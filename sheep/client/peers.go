@@ -149,9 +149,10 @@ func (p *Peers) Keep(ctx context.Context, to Peer, ref sheep.Ref) error {
 	return nil
 }
 
-// Flush makes to's deferred writes to vdi durable.
-func (p *Peers) Flush(ctx context.Context, to Peer, e sheep.Epoch, vdi sheep.VDIID) error {
-	_, err := p.do(ctx, to, proto.OpPeerFlush, e, proto.PeerBody{ID: sheep.InodeObject(vdi)}, nil, nil)
+// Flush makes to's deferred writes to vdi durable. scope has at most proto.MaxFlushScope
+// objects; see replica.Replica.Flush.
+func (p *Peers) Flush(ctx context.Context, to Peer, e sheep.Epoch, vdi sheep.VDIID, scope []sheep.ObjectID) error {
+	_, err := p.do(ctx, to, proto.OpPeerFlush, e, proto.PeerBody{ID: sheep.InodeObject(vdi)}, proto.AppendObjectIDs(nil, scope), nil)
 	if err != nil {
 		return fmt.Errorf("flush VDI %v on %v: %w", vdi, to.Node, err)
 	}

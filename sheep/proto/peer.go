@@ -30,6 +30,9 @@ const (
 	PeerReclaim   PeerBits = 4096 // owner write: sheep.Write.Reclaim
 )
 
+// MaxFlushScope bounds the object ids in the payload of PEER_FLUSH.
+const MaxFlushScope = 8192
+
 // A PeerBody is the body of the requests of our own peer and owner wire that
 // name an object.
 //

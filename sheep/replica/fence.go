@@ -42,6 +42,11 @@ func (r *Replica) Fence(vdi sheep.VDIID, g sheep.Generation) {
 	}
 }
 
+// Generation returns the newest generation of vdi that the log has granted, or 0.
+func (r *Replica) Generation(vdi sheep.VDIID) sheep.Generation {
+	return sheep.Generation(r.fence(vdi).newest.Load())
+}
+
 // Free records that generation g of vdi has ended and the VDI has no owner. Calls must
 // come in log order.
 func (r *Replica) Free(vdi sheep.VDIID, g sheep.Generation) { r.fence(vdi).ended.Store(uint64(g)) }

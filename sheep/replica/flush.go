@@ -15,13 +15,13 @@ import (
 //
 // After a restart or a departure, a local copy may miss such writes. Flush verifies these
 // copies first. Otherwise a stale copy could pass for the flushed one after the next
-// failure.
-func (r *Replica) Flush(ctx context.Context, e sheep.Epoch, vdi sheep.VDIID) error {
+// failure. If scope is not empty, the caller knows that no other object has unflushed writes.
+func (r *Replica) Flush(ctx context.Context, e sheep.Epoch, vdi sheep.VDIID, scope []sheep.ObjectID) error {
 	if err := r.inEpoch(ctx, e, func() error { return nil }); err != nil {
 		return err
 	}
 	if !r.copies.AllUpToDate(e) {
-		if err := r.verifyIntents(ctx, e, vdi); err != nil {
+		if err := r.verifyIntents(ctx, e, vdi, scope); err != nil {
 			return fmt.Errorf("flush VDI %v: %w", vdi, r.retryIfFull(err))
 		}
 	}
@@ -48,12 +48,13 @@ func (r *Replica) Flush(ctx context.Context, e sheep.Epoch, vdi sheep.VDIID) err
 // for other nodes.
 const verifyWidth = 8
 
-// verifyIntents verifies the objects of vdi that this node has written lately.
-func (r *Replica) verifyIntents(ctx context.Context, e sheep.Epoch, vdi sheep.VDIID) error {
+// verifyIntents verifies the objects of vdi and of the scope that this node has written lately.
+func (r *Replica) verifyIntents(ctx context.Context, e sheep.Epoch, vdi sheep.VDIID, scope []sheep.ObjectID) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(verifyWidth)
+	scope = slices.Sorted(slices.Values(scope))
 	for _, id := range append(r.store.Intents(), r.copies.OwnIntents(vdi)...) {
-		if id.VDI() != vdi {
+		if _, named := slices.BinarySearch(scope, id); id.VDI() != vdi || len(scope) > 0 && !named {
 			continue
 		}
 		group.Go(func() error {

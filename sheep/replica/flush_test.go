@@ -71,10 +71,10 @@ func TestABadObjectFailsNoFlushOfAnotherVDI(t *testing.T) {
 		}
 		failing.Store(false)
 	}
-	if err := r.Flush(t.Context(), 1, 5); err != nil {
+	if err := r.Flush(t.Context(), 1, 5, nil); err != nil {
 		t.Errorf("flush of the disk whose object has another copy: %v", err)
 	}
-	if err := r.Flush(t.Context(), 1, 6); err == nil {
+	if err := r.Flush(t.Context(), 1, 6, nil); err == nil {
 		t.Error("flush of the disk whose object has none succeeds")
 	}
 }

@@ -237,7 +237,7 @@ func (w *world) Flush(ctx context.Context, vdi sheep.VDIID) error { return w.not
 // peerReplica is the world as a replica, whose Flush has an epoch.
 type peerReplica struct{ *world }
 
-func (p peerReplica) Flush(_ context.Context, e sheep.Epoch, vdi sheep.VDIID) error {
+func (p peerReplica) Flush(_ context.Context, e sheep.Epoch, vdi sheep.VDIID, _ []sheep.ObjectID) error {
 	return p.note("peer flush %v epoch %d", vdi, e)
 }
 

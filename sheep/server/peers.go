@@ -177,7 +177,10 @@ func (d *Daemon) peerRemove(r *Request) {
 
 // peerFlush serves PEER_FLUSH.
 func (d *Daemon) peerFlush(r *Request) {
-	err := d.Replica.Flush(r.Ctx, r.Header.Epoch, proto.DecodePeerBody(r.Header.Body).ID.VDI())
+	scope, err := proto.DecodeObjectIDs(r.Data)
+	if err == nil {
+		err = d.Replica.Flush(r.Ctx, r.Header.Epoch, proto.DecodePeerBody(r.Header.Body).ID.VDI(), scope)
+	}
 	d.peerReply(r, err)
 }
 

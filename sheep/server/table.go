@@ -153,7 +153,7 @@ func ownOperations(t *[256]operation) {
 	t[proto.OpPeerWrite] = peer(operation{run: (*Daemon).peerWrite, max: maxIO, lasting: true, plan: planPeerWrite})
 	t[proto.OpPeerRemove] = peer(operation{run: (*Daemon).peerRemove, lasting: true})
 	t[proto.OpPeerKeep] = peer(operation{run: (*Daemon).peerKeep, lasting: true})
-	t[proto.OpPeerFlush] = peer(operation{run: (*Daemon).peerFlush, lasting: true})
+	t[proto.OpPeerFlush] = peer(operation{run: (*Daemon).peerFlush, max: 8 * proto.MaxFlushScope, lasting: true})
 	t[proto.OpPeerStat] = urgent(operation{run: (*Daemon).peerStat, max: 8 * proto.MaxPeerStat, room: proto.MaxPeerStat * proto.CopyStateSize})
 	t[proto.OpPeerList] = urgent(operation{run: (*Daemon).peerList, room: 8 * maxIDs})
 	t[proto.OpPeerIntents] = urgent(operation{run: (*Daemon).peerIntents, room: 8 * maxIDs})

@@ -1,0 +1,148 @@
+package fanout
+
+import (
+	"encoding/binary"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+
+	"sheepdog/sheep"
+	"sheepdog/sheep/proto"
+)
+
+// deferred records, for each VDI, which incarnations have answered deferred writes since
+// the last flush. It keeps one entry for each list of holders and for a bounded number of
+// objects, so its size does not grow with the data.
+type deferred struct {
+	mu   sync.Mutex
+	now  uint64                     // guarded by mu; grows with each flush that begins
+	vdis map[sheep.VDIID]*backlog   // guarded by mu
+	safe map[sheep.Incarnation]bool // guarded by mu; incarnations that synced before they left
+}
+
+// Safe records that a node synced all its writes before it left. Its departure then is no
+// write loss.
+func (f *Fanout) Safe(inc sheep.Incarnation) {
+	f.deferred.mu.Lock()
+	defer f.deferred.mu.Unlock()
+	if f.deferred.safe == nil {
+		f.deferred.safe = make(map[sheep.Incarnation]bool)
+	}
+	f.deferred.safe[inc] = true
+}
+
+// A backlog has the deferred writes to one VDI. Its maps give the mark of the latest write.
+type backlog struct {
+	// A set is one byte for the number of holders that a write needs, then eight bytes for
+	// the incarnation of each holder that has answered.
+	sets       map[string]*uint64
+	objects    map[sheep.ObjectID]uint64
+	overflow   uint64           // objects may lack writes up to this mark
+	generation sheep.Generation // of the latest write
+
+	// flushedUnder is the generation of the last complete flush. While that generation lasts,
+	// objects names every object with unflushed writes.
+	flushedUnder sheep.Generation
+}
+
+// unflushed is a backlog at the beginning of a flush.
+type unflushed struct {
+	mark                     uint64 // earlier writes have lower marks, and later writes do not
+	sets                     []string
+	objects                  []sheep.ObjectID
+	generation, flushedUnder sheep.Generation
+}
+
+// note records that the holders have answered a deferred write. It must be
+// called before the write is answered.
+func (d *deferred) note(v *nodes, ref sheep.Ref, holders []int) {
+	var key [1 + 8*sheep.MaxCopies]byte
+	vdi, set := ref.ID.VDI(), append(key[:0], byte(ref.Policy.Needed()))
+	for _, i := range holders {
+		set = binary.LittleEndian.AppendUint64(set, uint64(v.peers[i].Incarnation))
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	b := d.vdis[vdi]
+	if b == nil {
+		b = &backlog{sets: make(map[string]*uint64)}
+		if d.vdis == nil {
+			d.vdis = make(map[sheep.VDIID]*backlog)
+		}
+		d.vdis[vdi] = b
+	}
+	b.noteObject(ref, d.now)
+	if latest, ok := b.sets[string(set)]; ok {
+		*latest = d.now
+	} else {
+		b.sets[string(set)] = new(d.now)
+	}
+}
+
+func (b *backlog) noteObject(ref sheep.Ref, mark uint64) {
+	if len(b.objects) == proto.MaxFlushScope-1 { // the inode comes on top
+		b.objects, b.overflow, b.flushedUnder = nil, mark, 0
+	}
+	if b.objects == nil {
+		b.objects = make(map[sheep.ObjectID]uint64)
+	}
+	b.objects[ref.ID], b.generation = mark, ref.Generation
+}
+
+// begin returns the deferred writes to vdi so far.
+func (d *deferred) begin(vdi sheep.VDIID) unflushed {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.now++
+	due := unflushed{mark: d.now}
+	if b := d.vdis[vdi]; b != nil {
+		due.sets, due.objects = slices.Collect(maps.Keys(b.sets)), slices.Collect(maps.Keys(b.objects))
+		due.generation, due.flushedUnder = b.generation, b.flushedUnder
+	}
+	return due
+}
+
+// forget drops the writes that all nodes have flushed.
+func (d *deferred) forget(vdi sheep.VDIID, flushed unflushed) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	b := d.vdis[vdi]
+	if b == nil {
+		return
+	}
+	maps.DeleteFunc(b.sets, func(_ string, latest *uint64) bool { return *latest < flushed.mark })
+	maps.DeleteFunc(b.objects, func(_ sheep.ObjectID, latest uint64) bool { return latest < flushed.mark })
+	if len(b.objects) == 0 {
+		b.objects = nil // a map never shrinks
+	}
+	if b.overflow < flushed.mark {
+		b.flushedUnder = flushed.generation
+	}
+}
+
+// check returns a *sheep.LostWritesError if the writes of one of the sets may be lost.
+//
+// Holders that have left cleanly lose nothing, but they do not make up for one that has
+// crashed. Its copy may be chosen over theirs, and a primary rolls back a write that too few
+// present strips have.
+func (d *deferred) check(sets []string, v *nodes, vdi sheep.VDIID) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, set := range sets {
+		needed, alive, crashed := int(set[0]), 0, 0
+		for b := range slices.Chunk([]byte(set[1:]), 8) {
+			inc := sheep.Incarnation(binary.LittleEndian.Uint64(b))
+			if _, member := v.Member(inc); member {
+				alive++
+			} else if !d.safe[inc] {
+				crashed++
+			}
+		}
+		if holders := len(set) / 8; alive < needed && crashed > 0 {
+			why := fmt.Sprintf("%d of the %d nodes that held some deferred writes are gone in epoch %d", holders-alive, holders, v.Epoch)
+			return &sheep.LostWritesError{VDI: vdi, Why: why}
+		}
+	}
+	return nil
+}
