@@ -70,6 +70,7 @@ func (t *table) isUnsealed(id sheep.ObjectID) bool { return t.unsealed[id] }
 // replay to keep them. Large writes hardly fill the journal. Without seals their old
 // entries would stay there for months, and a crash would reset all these checksums.
 func (d *Disks) sealAll() {
+	d.table.ageIntents()
 	d.syncChecksums(d.table.isUnsealed)
 	d.table.mu.Lock()
 	ids := slices.Collect(maps.Keys(d.table.unsealed))

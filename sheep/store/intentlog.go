@@ -16,17 +16,27 @@ import (
 // The write that adds an object to the log waits for that record; later writes need not
 // wait. Each segment begins with the whole log, so a checkpoint loses no entry.
 
+// idleIntents is how many entries the intent log keeps when the writes pause. A write to an
+// object outside the log waits for the journal. But when a node has left, recovery compares
+// every object in the log, which takes 10 to 20 ms for each.
+const idleIntents = 4096
+
+// An intent is an entry of the intent log.
+type intent struct {
+	id    sheep.ObjectID
+	round uint32 // table.round at the last write
+}
+
 // touch moves id to the front of the intent log, and reports whether the entry is new. The
 // caller holds mu.
 func (t *table) touch(id sheep.ObjectID) (newIntent bool) {
 	if e := t.intents[id]; e != nil {
+		e.Value.(*intent).round = t.round
 		t.intentOrder.MoveToFront(e)
 		return false
 	}
-	t.intents[id] = t.intentOrder.PushFront(id)
-	if len(t.intents) > t.maxIntents {
-		t.evictIntents()
-	}
+	t.intents[id] = t.intentOrder.PushFront(&intent{id, t.round})
+	t.evictIntents(t.maxIntents, 16)
 	t.intentsFull.Store(len(t.intents) >= 2*t.maxIntents)
 	return true
 }
@@ -38,12 +48,24 @@ func (t *table) addIntent(id sheep.ObjectID) {
 	t.touch(id)
 }
 
-// evictIntents drops the oldest entries of the intent log. It keeps objects whose writes
-// are not durable yet.
-func (t *table) evictIntents() {
+// ageIntents drops the entries without a write since the last call, down to idleIntents.
+func (t *table) ageIntents() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	idle := 0
+	for e := t.intentOrder.Back(); e != nil && e.Value.(*intent).round != t.round; e = e.Prev() {
+		idle++
+	}
+	t.evictIntents(idleIntents, idle)
+	t.round++
+}
+
+// evictIntents drops up to tries of the oldest entries while the intent log has more than
+// limit. It keeps objects whose writes are not durable yet.
+func (t *table) evictIntents(limit, tries int) {
 	durable := t.journal.Durable()
-	for e, tries := t.intentOrder.Back(), 16; e != nil && len(t.intents) > t.maxIntents && tries > 0; tries-- {
-		id := e.Value.(sheep.ObjectID)
+	for e := t.intentOrder.Back(); e != nil && len(t.intents) > limit && tries > 0; tries-- {
+		id := e.Value.(*intent).id
 		last := e
 		e = e.Prev()
 		if o := t.objects[id]; o != nil && (o.writers.Load() > 0 || o.direct || o.touched.Load() > durable) {
@@ -63,7 +85,7 @@ func (d *Disks) Intents() []sheep.ObjectID {
 	defer t.mu.Unlock()
 	ids := make([]sheep.ObjectID, 0, len(t.intents))
 	for e := t.intentOrder.Front(); e != nil; e = e.Next() {
-		ids = append(ids, e.Value.(sheep.ObjectID))
+		ids = append(ids, e.Value.(*intent).id)
 	}
 	return ids
 }

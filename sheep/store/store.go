@@ -39,10 +39,7 @@ import (
 
 // Defaults of Config.
 const (
-	// defaultMaxIntents is a compromise. A write to an object that the intent log does
-	// not name waits for the journal. But when a node has left, the first flush waits
-	// until all objects that the log names are compared, 10 to 20 ms for each.
-	defaultMaxIntents = 4096
+	defaultMaxIntents = 30_000 // twice as many fit into one answer to a peer
 	defaultFlushAge   = 5 * time.Second
 )
 

@@ -41,7 +41,8 @@ type table struct {
 
 	intents     map[sheep.ObjectID]*list.Element
 	unsealed    map[sheep.ObjectID]bool // objects that have left the intent log since sealAll
-	intentOrder list.List               // of sheep.ObjectID, the latest first
+	intentOrder list.List               // of *intent, the latest first
+	round       uint32                  // counts the calls of ageIntents
 }
 
 // A countedMutex counts its acquisitions. All requests share the table's mutex, so a test
