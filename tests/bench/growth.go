@@ -17,6 +17,7 @@ import (
 const (
 	objectSize  = 4 << 20
 	growthBlock = 4 << 10
+	manyDisks   = 200
 )
 
 // A growth measures how the cost of operations changes with the number of objects, disks
@@ -29,14 +30,16 @@ type growth struct {
 }
 
 func runGrowth(t *bench, cfg config) string {
-	g := &growth{t: t, cfg: cfg, c: start(t, cfg, cfg.subject[0], 3)}
-	g.table.WriteString("| case | small | time | large | time | ratio |\n|---|---|---|---|---|---|\n")
+	g := &growth{t: t, cfg: cfg}
+	g.table.WriteString("| case | first | cost | second | cost | ratio |\n|---|---|---|---|---|---|\n")
 	for _, part := range []struct {
 		name string
 		run  func()
-	}{{"size", g.size}, {"objects", g.objects}, {"disks", g.disks}, {"snapshots", g.snapshots}} {
+	}{{"size", g.size}, {"objects", g.objects}, {"restart", g.restart}, {"clone", g.clone}, {"stream", g.stream}, {"disks", g.disks}, {"snapshots", g.snapshots}} {
 		if strings.Contains(part.name, cfg.only) {
+			g.c = start(t, cfg, cfg.subject[0], 3)
 			part.run()
+			t.finish()
 		}
 	}
 	return g.table.String()
@@ -63,13 +66,16 @@ func (g *growth) size() {
 // objects compares writes to, and deletions of, disks with few and with many objects.
 func (g *growth) objects() {
 	few, many := g.cfg.objects*3/20, g.cfg.objects
-	writes := func(name string, objects int64) time.Duration {
+	costs := func(name string, objects int64) (overwrite time.Duration, memory int64) {
 		d := g.thinDisk(name, objects*objectSize, objects, objectSize)
 		defer d.Close()
-		return g.writes(firstBlocks{d}).P50
+		return g.overwrite(firstBlocks{d}), g.c.Nodes[0].Memory()
 	}
 	small, large := fmt.Sprint(few, " objects"), fmt.Sprint(many, " objects")
-	g.row("4 KiB overwrite, median", small, writes("few", few), large, writes("many", many))
+	fewWrite, fewMemory := costs("few", few)
+	manyWrite, manyMemory := costs("many", many)
+	g.row("4 KiB overwrite, daemons' time", small, fewWrite, large, manyWrite)
+	g.sizeRow("memory of a busy daemon", small, fewMemory, large, manyMemory)
 
 	other := open(g.t, g.c, 64)
 	defer other.Close()
@@ -77,11 +83,60 @@ func (g *growth) objects() {
 	deletion := g.dog("vdi delete many")
 	g.row("4 KiB write to another disk, 99%", "before the deletion", quiet, "just after it", g.writes(other).P99)
 	g.row("dog vdi delete", small, g.dog("vdi delete few"), large, deletion)
-	g.dog("vdi trash purge -f") // waits for the deletions, which would disturb the next rows
+}
+
+// overwrite returns the daemons' processor time for one small write to dev.
+func (g *growth) overwrite(dev load.Device) time.Duration {
+	before := settledCPU(g.c.Nodes...)
+	count := g.writes(dev).Count
+	return (settledCPU(g.c.Nodes...) - before) / time.Duration(max(count, 1))
+}
+
+// restart compares the processor time of a start just after the creation of many objects,
+// with and without a journal to replay.
+func (g *growth) restart() {
+	g.thinDisk("many", g.cfg.objects*objectSize, g.cfg.objects, objectSize).Close()
+	g.c.Kill()
+	n := g.c.Nodes[0]
+	n.Start()
+	killed := settledCPU(n)
+	n.Stop()
+	n.Start()
+	g.row(fmt.Sprintf("start with %d objects, daemon's time", g.cfg.objects), "after a stop", settledCPU(n), "after kill -9", killed)
+}
+
+// clone compares the first write into each object of a clone with an overwrite.
+func (g *growth) clone() {
+	g.dog("vdi snapshot -s base bench")
+	g.dog("vdi clone -s base bench clone")
+	d := g.open("clone")
+	defer d.Close()
+	before := settledCPU(g.c.Nodes...)
+	fill(g.t, firstBlocks{d}, firstBlocks{d}.Size(), growthBlock)
+	first := (settledCPU(g.c.Nodes...) - before) / time.Duration(max(d.Size()/objectSize, 1))
+	g.row("4 KiB into a clone, daemons' time", "overwrite", g.overwrite(d), "first write", first)
+}
+
+// stream compares what a sequential writer sends with what reaches one node's disk.
+func (g *growth) stream() {
+	d := g.thinDisk("stream", g.cfg.size, 0, 0)
+	defer d.Close()
+	settledCPU(g.c.Nodes...)
+	before := written(g.t, g.c.Nodes[0])
+	fill(g.t, d, g.cfg.size, 64<<10)
+	settledCPU(g.c.Nodes...)
+	g.sizeRow("a stream of 64 KiB writes", "sent", g.cfg.size, "on one disk", written(g.t, g.c.Nodes[0])-before)
 }
 
 func (g *growth) disks() {
 	g.repeat("disks", "vdi list", func(i int) string { return fmt.Sprintf("vdi create disk%d 1G", i) })
+	closed := g.c.Nodes[0].Memory()
+	for i := range manyDisks {
+		d := g.open(fmt.Sprint("disk", i))
+		defer d.Close()
+		fill(g.t, d, growthBlock, growthBlock)
+	}
+	g.sizeRow(fmt.Sprintf("memory with %d disks", manyDisks), "closed", closed, "open", g.c.Nodes[0].Memory())
 }
 
 func (g *growth) snapshots() {
@@ -90,7 +145,7 @@ func (g *growth) snapshots() {
 
 // repeat measures a command after 20 and after 200 commands of grow.
 func (g *growth) repeat(unit, command string, grow func(i int) string) {
-	const few, many = 20, 200
+	const few, many = manyDisks / 10, manyDisks
 	var small time.Duration
 	for i := range many {
 		if i == few {
@@ -104,10 +159,7 @@ func (g *growth) repeat(unit, command string, grow func(i int) string) {
 // thinDisk creates a disk of size bytes with one block at each of the first multiples of stride.
 func (g *growth) thinDisk(name string, size, objects, stride int64) *native.Disk {
 	g.c.Dog("vdi", "create", name, fmt.Sprint(size))
-	d, err := native.Open(g.t.ctx, native.Config{Servers: g.c.Addrs(0)[:1], WriteBack: true}, name)
-	if err != nil {
-		g.t.Fatal(err)
-	}
+	d := g.open(name)
 	var writers errgroup.Group
 	writers.SetLimit(32)
 	block := load.Noise(growthBlock)
@@ -115,6 +167,14 @@ func (g *growth) thinDisk(name string, size, objects, stride int64) *native.Disk
 		writers.Go(func() error { return d.WriteAt(g.t.ctx, block, i*stride) })
 	}
 	if err := writers.Wait(); err != nil {
+		g.t.Fatal(err)
+	}
+	return d
+}
+
+func (g *growth) open(name string) *native.Disk {
+	d, err := native.Open(g.t.ctx, native.Config{Servers: g.c.Addrs(0)[:1], WriteBack: true}, name)
+	if err != nil {
 		g.t.Fatal(err)
 	}
 	return d
@@ -160,7 +220,15 @@ func (g *growth) medians(commands ...string) (medians []time.Duration) {
 }
 
 func (g *growth) row(name, small string, a time.Duration, large string, b time.Duration) {
-	line := fmt.Sprintf("| %s | %s | %.1f ms | %s | %.1f ms | %.2f |", name, small, 1000*a.Seconds(), large, 1000*b.Seconds(), b.Seconds()/a.Seconds())
+	g.print("| %s | %s | %.2f ms | %s | %.2f ms | %.2f |", name, small, 1000*a.Seconds(), large, 1000*b.Seconds(), b.Seconds()/a.Seconds())
+}
+
+func (g *growth) sizeRow(name, small string, a int64, large string, b int64) {
+	g.print("| %s | %s | %d MiB | %s | %d MiB | %.2f |", name, small, a>>20, large, b>>20, float64(b)/float64(a))
+}
+
+func (g *growth) print(format string, args ...any) {
+	line := fmt.Sprintf(format, args...)
 	g.t.Logf("%s", line)
 	g.table.WriteString(line + "\n")
 }

@@ -40,18 +40,14 @@ func settledCPU(nodes ...*harness.Node) time.Duration {
 	}
 }
 
-// written returns the bytes that the daemons have written to their disks.
-func written(t *bench, nodes ...*harness.Node) (total int64) {
-	for _, n := range nodes {
-		var bytes int64
-		b, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", n.Pid()))
-		if _, rest, _ := strings.Cut(string(b), "\nwrite_bytes:"); err == nil {
-			_, err = fmt.Sscan(rest, &bytes)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		total += bytes
+// written returns the bytes that a daemon has written to its disk.
+func written(t *bench, n *harness.Node) (bytes int64) {
+	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", n.Pid()))
+	if _, rest, _ := strings.Cut(string(b), "\nwrite_bytes:"); err == nil {
+		_, err = fmt.Sscan(rest, &bytes)
 	}
-	return total
+	if err != nil {
+		t.Fatal(err)
+	}
+	return bytes
 }
