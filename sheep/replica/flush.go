@@ -52,9 +52,18 @@ const verifyWidth = 8
 func (r *Replica) verifyIntents(ctx context.Context, e sheep.Epoch, vdi sheep.VDIID, scope []sheep.ObjectID) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(verifyWidth)
-	scope = slices.Sorted(slices.Values(scope))
-	for _, id := range append(r.store.Intents(), r.copies.OwnIntents(vdi)...) {
-		if _, named := slices.BinarySearch(scope, id); id.VDI() != vdi || len(scope) > 0 && !named {
+	if len(scope) == 0 {
+		scope = append(r.store.Intents(), r.copies.OwnIntents(vdi)...)
+	} else {
+		own := r.copies.OwnIntents(vdi)
+		slices.Sort(own)
+		scope = slices.DeleteFunc(slices.Clone(scope), func(id sheep.ObjectID) bool {
+			_, named := slices.BinarySearch(own, id)
+			return !named && !r.store.InIntentLog(id)
+		})
+	}
+	for _, id := range scope {
+		if id.VDI() != vdi {
 			continue
 		}
 		group.Go(func() error {

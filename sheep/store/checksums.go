@@ -31,8 +31,8 @@ func (d *Disks) saveChecksums(f *objectFile) error {
 	return f.disk.spares.retryIfFull(f.Save)
 }
 
-// syncChecksums makes the checksums of the matching objects durable. An object for which
-// that fails turns bad. match runs under the table's mutex.
+// syncChecksums makes the checksums of the matching objects durable, and their content
+// with them. An object for which that fails turns bad. match runs under the table's mutex.
 func (d *Disks) syncChecksums(match func(sheep.ObjectID) bool) {
 	t := &d.table
 	files := make(map[*object]*objectFile)
@@ -46,16 +46,23 @@ func (d *Disks) syncChecksums(match func(sheep.ObjectID) bool) {
 	t.mu.Unlock()
 	// All attributes come before the first sync, so one commit of the file system takes them.
 	objects := slices.Collect(maps.Keys(files))
-	for _, step := range []func(*objectFile) error{d.saveChecksums, (*objectFile).Sync} {
+	forAll := func(step func(*object, *objectFile) error) {
 		inParallel(objects, func(o *object) {
 			if o.bad.Load() {
 				return
 			}
-			if err := step(files[o]); err != nil && !errors.Is(err, os.ErrClosed) {
+			if err := step(o, files[o]); err != nil && !errors.Is(err, os.ErrClosed) {
 				d.markBad(o, files[o], err)
 			}
 		})
 	}
+	forAll(func(_ *object, f *objectFile) error { return d.saveChecksums(f) })
+	forAll(func(o *object, f *objectFile) error {
+		if d.syncObject(o, false) != nil || !f.Dirty() { // syncObject deals with its failure
+			return nil
+		}
+		return f.Sync()
+	})
 	for _, o := range objects {
 		t.release(o)
 	}

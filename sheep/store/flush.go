@@ -114,6 +114,8 @@ func (d *Disks) flushLoop() {
 
 // syncOld syncs all dirty objects, so that their files can be closed.
 func (d *Disks) syncOld() {
+	d.commitIfStarted() // new files get their checksums only after their records
+	d.syncChecksums(anyObject)
 	t := &d.table
 	t.mu.Lock()
 	var objects []*object
@@ -129,12 +131,15 @@ func (d *Disks) syncOld() {
 	}
 	t.mu.Unlock()
 	err := errors.Join(d.syncAll(objects, d.started), d.syncAllNames())
-	if d.started {
-		err = errors.Join(err, d.journal.Wait(context.Background(), d.journal.Last()))
-	}
+	d.commitIfStarted()
 	if err != nil {
 		d.log.Error("objects could not be synced", "err", err)
 	}
-	d.syncChecksums(anyObject)
 	t.evict()
+}
+
+func (d *Disks) commitIfStarted() {
+	if d.started {
+		_ = d.journal.Wait(context.Background(), d.journal.Last()) // the journal logs its failure
+	}
 }

@@ -84,6 +84,9 @@ func (d *Disks) replay() error {
 		return err
 	}
 	for id, h := range horizons {
+		if h.reset > h.synced && !d.table.isBad(id) {
+			continue // the replay makes or removes the file
+		}
 		if err := d.resetChecksums(id, h); err != nil {
 			return fmt.Errorf("reset the checksums of %v: %w", id, err)
 		}

@@ -77,13 +77,13 @@ func (d *Disks) syncObject(o *object, mark bool) error {
 }
 
 // syncFile makes the content of f durable, with attr also the write epoch, and a strip's
-// label in any case.
+// label in any case. Checksums that wait in the attribute share the sync.
 func (d *Disks) syncFile(f *objectFile, attr bool) error {
 	if f.strip != nil {
 		if err := d.saveAttrs(f); err != nil {
 			return err
 		}
-	} else if !attr {
+	} else if !attr && !f.Saved() {
 		return f.DataSync()
 	}
 	return f.Sync()

@@ -89,3 +89,6 @@ func (f *File) Sync() error {
 
 // Dirty reports whether the file needs a Save and a Sync before it is closed.
 func (f *File) Dirty() bool { return f.synced.Load() != f.changes.Load() }
+
+// Saved reports whether the result of a Save waits for a Sync.
+func (f *File) Saved() bool { return f.saved.Load() > f.synced.Load() }

@@ -123,6 +123,7 @@ type Journal struct {
 	closed    []*segment // guarded by segs; full ones in order, not yet checkpointed
 	failed    bool       // guarded by segs; mirrors err
 	replaying []*segment // live segments found by Open, in order; until Start
+	image     []byte     // one of them; until Start
 
 	// Only the committer uses these.
 	cur      *segment

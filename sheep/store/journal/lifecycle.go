@@ -94,7 +94,7 @@ func (j *Journal) start() error {
 		}
 	}
 	j.free = append(j.free, j.replaying...)
-	j.replaying = nil
+	j.replaying, j.image = nil, nil
 	return j.resize()
 }
 

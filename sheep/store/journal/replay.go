@@ -2,6 +2,7 @@ package journal
 
 import (
 	"cmp"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
@@ -80,7 +81,7 @@ func (j *Journal) check() error {
 			return fmt.Errorf("%w: damage at %s: record %d is missing", ErrMalformed, where, j.written+1)
 		}
 		j.written = s.first - 1
-		image, err := s.image()
+		image, err := j.read(s)
 		if err != nil {
 			return err
 		}
@@ -102,6 +103,15 @@ func (j *Journal) check() error {
 			ErrMalformed, where, j.written+1, durable)
 	}
 	return nil
+}
+
+// read returns the whole of s, in memory that the next call reuses.
+func (j *Journal) read(s *segment) ([]byte, error) {
+	j.image = slices.Grow(j.image[:0], int(s.size))[:s.size]
+	if _, err := s.file.ReadAt(j.image, 0); err != nil {
+		return nil, fmt.Errorf("read segment %s: %w", s.name, err)
+	}
+	return j.image, nil
 }
 
 // scan calls fn with each block before the first broken one, and returns that block's
@@ -128,6 +138,9 @@ func (s *segment) scan(image []byte, fn func(blockHeader, []byte) error) (end in
 // highest sequence number that one of them knows to be durable.
 func (s *segment) search(image []byte, off int) (durable uint64) {
 	for off = (off + 7) &^ 7; off+blockHeaderSize <= len(image); off += 8 {
+		if binary.LittleEndian.Uint32(image[off:]) != blockMagic {
+			continue
+		}
 		if h, _, ok := decodeBlock(image[off:], s.gen, s.salt); ok {
 			durable = max(durable, h.durable)
 		}
@@ -139,7 +152,7 @@ func (s *segment) search(image []byte, off int) (durable uint64) {
 // It may be called several times, but only before Start.
 func (j *Journal) Replay(fn func(Record) error) error {
 	for _, s := range j.replaying {
-		image, err := s.image()
+		image, err := j.read(s)
 		if err != nil {
 			return err
 		}

@@ -142,15 +142,6 @@ func (s *segment) inspect() (live bool, next uint64, err error) {
 	return begun.gen > ended.gen, max(begun.first, ended.first), nil
 }
 
-// image reads the whole segment.
-func (s *segment) image() ([]byte, error) {
-	b := make([]byte, s.size)
-	if _, err := s.file.ReadAt(b, 0); err != nil {
-		return nil, fmt.Errorf("read segment %s: %w", s.name, err)
-	}
-	return b, nil
-}
-
 // openSegments opens all segment files of the directory, in no order.
 func openSegments(fs vfs.FS, dir string) ([]*segment, error) {
 	names, err := fs.List(dir)

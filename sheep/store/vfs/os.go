@@ -49,7 +49,7 @@ func syncDir(name string) error {
 type osFS struct{ root *os.Root }
 
 func (s osFS) Open(name string, flag int) (File, error) {
-	f, err := s.root.OpenFile(name, os.O_RDWR|flag, fileMode)
+	f, err := s.root.OpenFile(name, os.O_RDWR|unix.O_NONBLOCK|flag, fileMode) // spares package os four calls of fcntl
 	if err != nil {
 		return nil, err
 	}
@@ -284,14 +284,10 @@ func writeZeroes(f File, off, n int64) error {
 const maxAttr = 4096
 
 func (f osFile) Attr(name string) ([]byte, error) {
-	value := make([]byte, 64)
+	var value [maxAttr]byte
 	var n int
 	err := f.control("fgetxattr", func(fd int) (err error) {
-		n, err = unix.Fgetxattr(fd, name, value)
-		if err == unix.ERANGE {
-			value = make([]byte, maxAttr)
-			n, err = unix.Fgetxattr(fd, name, value)
-		}
+		n, err = unix.Fgetxattr(fd, name, value[:])
 		return err
 	})
 	if errors.Is(err, unix.ENODATA) {
@@ -300,7 +296,7 @@ func (f osFile) Attr(name string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return value[:n], nil
+	return append([]byte{}, value[:n]...), nil
 }
 
 func (f osFile) SetAttr(name string, value []byte) error {
