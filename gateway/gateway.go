@@ -16,6 +16,7 @@ package gateway
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"math"
@@ -248,6 +249,11 @@ func (g *Gateway) write(ctx context.Context, d *disk, gen sheep.Generation, ref 
 	}
 	defer d.order.leave(ref.ID, t)
 	ref.Generation = gen
+	if g.holdersMayCopy(ref, w) {
+		if err := g.below.Write(ctx, ref, w); !errors.Is(err, sheep.ErrNotSupported) {
+			return err
+		}
+	}
 	if w, err = g.resolveCopy(ctx, ref, w); err != nil {
 		return err
 	}
@@ -269,28 +275,4 @@ func (g *Gateway) remove(ctx context.Context, d *disk, gen sheep.Generation, ref
 	defer d.order.leave(ref.ID, t)
 	ref.Generation = gen
 	return g.below.Remove(ctx, ref)
-}
-
-// resolveCopy turns a copy-on-write into a plain creation. It returns other writes as they are.
-func (g *Gateway) resolveCopy(ctx context.Context, ref sheep.Ref, w *sheep.Write) (*sheep.Write, error) {
-	if w.From == nil {
-		return w, nil
-	}
-	merged := sheep.Write{Data: w.Data, Create: true, Durable: w.Durable}
-	if w.Off != 0 || w.Len() != ref.Size {
-		merged.Data = make([]byte, ref.Size)
-		source := *w.From
-		source.Caller = ref.Caller
-		if err := g.Read(ctx, source, merged.Data, 0); err != nil {
-			return nil, err
-		}
-		if w.Zero != 0 {
-			clear(merged.Data[w.Off : w.Off+w.Zero])
-		} else {
-			copy(merged.Data[w.Off:], w.Data)
-		}
-	} else if w.Zero != 0 {
-		merged.Zero = w.Zero
-	}
-	return &merged, nil
 }

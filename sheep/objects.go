@@ -64,7 +64,8 @@ type Write struct {
 	Create bool
 
 	// From, with Create, names an object whose bytes fill the new one outside
-	// the written range. The gateway resolves it; no link below sees it.
+	// the written range. Below the gateway that object never changes, and a link may
+	// answer ErrNotSupported. The gateway then reads the bytes and sends them.
 	From *Ref
 
 	// Enter, with Create, also enters the data object into its VDI's map. If the map has

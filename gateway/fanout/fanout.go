@@ -104,12 +104,25 @@ func (f *Fanout) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) 
 // change.
 //
 // The error is sheep.ErrStaleOwner if a holder knows a newer generation than ref's, and
-// sheep.ErrHalt if the epoch has too few zones.
+// sheep.ErrHalt if the epoch has too few zones. With w.From it is sheep.ErrNotSupported
+// unless every holder has a good copy of that object.
 func (f *Fanout) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
 	return f.retry(ctx, "write", ref, func(v *nodes) error {
 		ref.Epoch = v.Epoch
+		if w.From != nil && !colocated(v, ref, *w.From) {
+			return sheep.ErrNotSupported
+		}
 		return f.layout(ref.Policy).write(ctx, v, ref, w)
 	})
+}
+
+// colocated reports whether every holder of ref has a whole copy of source.
+func colocated(v *nodes, ref, source sheep.Ref) bool {
+	if ref.Policy.Erasure() || source.Policy.Erasure() || ref.Size != source.Size {
+		return false
+	}
+	sources := v.Ring.Place(source.ID, source.Policy.Width())
+	return !slices.ContainsFunc(v.Ring.Place(ref.ID, ref.Policy.Width()), func(i int) bool { return !slices.Contains(sources, i) })
 }
 
 // Remove removes the object at every holder. It returns sheep.ErrNoObject if no holder

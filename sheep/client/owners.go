@@ -38,7 +38,7 @@ func (o *Owners) Read(ctx context.Context, owner sheep.Node, ref sheep.Ref, buf 
 // Write changes the object.
 func (o *Owners) Write(ctx context.Context, owner sheep.Node, ref sheep.Ref, w *sheep.Write) error {
 	body := writeBody(ref, w)
-	data := w.Data
+	data := writeData(w)
 	if w.Enter {
 		body.Bits |= proto.PeerEnter
 	}
@@ -47,10 +47,6 @@ func (o *Owners) Write(ctx context.Context, owner sheep.Node, ref sheep.Ref, w *
 	}
 	if w.Reclaim {
 		body.Bits |= proto.PeerReclaim
-	}
-	if w.From != nil {
-		body.Bits |= proto.PeerCOW
-		data = append(proto.COWPrefixOf(*w.From).Append(nil), w.Data...)
 	}
 	if _, err := o.do(ctx, ref.Caller, owner, proto.OpOwnerWrite, body, data, nil); err != nil {
 		return fmt.Errorf("write object %v through %v: %w", ref.ID, owner, err)

@@ -70,9 +70,9 @@ func (p *Peers) StartWrite(ctx context.Context, to Peer, ref sheep.Ref, w *sheep
 	}
 	c := p.writeCall()
 	c.to, c.id, c.epoch, c.done = to.Node, ref.ID, ref.Epoch, done
-	c.payload[0] = w.Data
+	c.payload[0] = writeData(w)
 	payload := c.payload[:]
-	if len(w.Data) == 0 {
+	if len(payload[0]) == 0 {
 		payload = nil
 	}
 	h := proto.Header{Version: proto.PeerVersion, Op: proto.OpPeerWrite, Flags: proto.FlagWrite, Epoch: ref.Epoch,
@@ -110,8 +110,7 @@ func (c *writeCall) end(resp proto.Response, _ []byte, err error) {
 	done(err)
 }
 
-// writeBody returns the body of a peer or owner write. Where the write copies
-// from another object its prefix is the caller's to send.
+// writeBody returns the body of a peer or owner write.
 func writeBody(ref sheep.Ref, w *sheep.Write) proto.PeerBody {
 	body := proto.PeerBodyOf(ref)
 	body.Off = w.Off
@@ -125,10 +124,21 @@ func writeBody(ref sheep.Ref, w *sheep.Write) proto.PeerBody {
 		body.Bits |= proto.PeerZero
 		body.Len = w.Zero
 	}
+	if w.From != nil {
+		body.Bits |= proto.PeerCOW
+	}
 	if w.Allocate {
 		body.Bits |= proto.PeerAllocate
 	}
 	return body
+}
+
+// writeData returns the payload of a peer or owner write.
+func writeData(w *sheep.Write) []byte {
+	if w.From == nil {
+		return w.Data
+	}
+	return append(proto.COWPrefixOf(*w.From).Append(nil), w.Data...)
 }
 
 // Remove removes to's copy of the object.

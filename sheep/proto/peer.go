@@ -17,7 +17,7 @@ const (
 	PeerCreate   PeerBits = 1  // the write makes the object, replacing one that exists
 	PeerDurable  PeerBits = 2  // answer when it is on stable storage
 	PeerRecovery PeerBits = 4  // read even an unverified copy, and never wait
-	PeerCOW      PeerBits = 8  // owner write: the data starts with a COWPrefix
+	PeerCOW      PeerBits = 8  // sheep.Write.From: the data starts with a COWPrefix
 	PeerZero     PeerBits = 16 // Len bytes are to be zeroed; there is no data
 	PeerRefuse   PeerBits = 32 // sheep.StaleReject
 	PeerNote     PeerBits = 64 // sheep.StaleMarkDirty

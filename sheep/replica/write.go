@@ -32,6 +32,8 @@ func (r *Replica) tryWrite(ctx context.Context, ref sheep.Ref, w *sheep.Write) (
 	switch err = r.check(ctx, ref); {
 	case err != nil:
 		return commit, err
+	case w.From != nil && !r.copies.UpToDate(sheep.Ref{ID: w.From.ID, Policy: w.From.Policy, Epoch: ref.Epoch}):
+		return commit, fmt.Errorf("%w: the copy of %v is not verified", sheep.ErrNotSupported, w.From.ID)
 	case w.Create || r.copies.UpToDate(ref):
 		commit, err = r.store.TryWrite(ref.ID, ref.Size, ref.Epoch, w)
 		return commit, r.classifyError(ref.ID, err)

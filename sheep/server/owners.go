@@ -92,22 +92,11 @@ func (d *Daemon) ownerWrite(r *Request) {
 
 // decodeForwardedWrite fills r.scratch.write.
 func decodeForwardedWrite(r *Request, b proto.PeerBody) error {
-	data, w := r.Data, &r.scratch.write
-	var from *sheep.Ref
-	if b.Bits&proto.PeerCOW != 0 {
-		c, err := proto.DecodeCOWPrefix(data)
-		if err != nil {
-			return err
-		}
-		if r.scratch.from, err = c.Ref(); err != nil {
-			return err
-		}
-		from, data = &r.scratch.from, data[proto.COWPrefixSize:]
-	}
-	if err := writeOf(b, data, w); err != nil {
+	if err := r.decodeWrite(b); err != nil {
 		return err
 	}
-	w.From, w.Enter, w.Unshare = from, b.Bits&proto.PeerEnter != 0, b.Bits&proto.PeerUnshare != 0
+	w := &r.scratch.write
+	w.Enter, w.Unshare = b.Bits&proto.PeerEnter != 0, b.Bits&proto.PeerUnshare != 0
 	w.Reclaim = b.Bits&proto.PeerReclaim != 0
 	return nil
 }

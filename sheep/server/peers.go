@@ -125,7 +125,7 @@ func (d *Daemon) peerWrite(r *Request) {
 	}
 	r.scratch.daemon = d
 	if err == nil {
-		err = writeOf(b, r.Data, &r.scratch.write)
+		err = r.decodeWrite(b)
 	}
 	if err != nil {
 		r.peerWritten(err)
@@ -141,12 +141,25 @@ func (r *Request) peerWritten(err error) {
 	d.peerReply(r, err)
 }
 
-// writeOf turns the body and data of a write into w. A write that would not
+// decodeWrite turns the body and data of a write into r.scratch.write. A write that would not
 // end within the object is refused.
-func writeOf(b proto.PeerBody, data []byte, w *sheep.Write) error {
+func (r *Request) decodeWrite(b proto.PeerBody) error {
+	data, w := r.Data, &r.scratch.write
+	var from *sheep.Ref
+	if b.Bits&proto.PeerCOW != 0 {
+		c, err := proto.DecodeCOWPrefix(data)
+		if err != nil {
+			return err
+		}
+		if r.scratch.from, err = c.Ref(); err != nil {
+			return err
+		}
+		from, data = &r.scratch.from, data[proto.COWPrefixSize:]
+	}
 	*w = sheep.Write{
 		Off:     b.Off,
 		Data:    data,
+		From:    from,
 		Create:  b.Bits&proto.PeerCreate != 0,
 		Durable: b.Bits&proto.PeerDurable != 0,
 	}

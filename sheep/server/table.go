@@ -150,7 +150,7 @@ func ownOperations(t *[256]operation) {
 
 	t[proto.OpHello] = urgent(operation{run: (*Daemon).hello, min: proto.HelloSize, max: proto.HelloSize, room: proto.HelloSize, inline: true})
 	t[proto.OpPeerRead] = peer(operation{run: (*Daemon).peerRead, plan: planPeerRead})
-	t[proto.OpPeerWrite] = peer(operation{run: (*Daemon).peerWrite, max: maxIO, lasting: true, plan: planPeerWrite})
+	t[proto.OpPeerWrite] = peer(operation{run: (*Daemon).peerWrite, max: maxIO + proto.COWPrefixSize, lasting: true, plan: planPeerWrite})
 	t[proto.OpPeerRemove] = peer(operation{run: (*Daemon).peerRemove, lasting: true})
 	t[proto.OpPeerKeep] = peer(operation{run: (*Daemon).peerKeep, lasting: true})
 	t[proto.OpPeerFlush] = peer(operation{run: (*Daemon).peerFlush, max: 8 * proto.MaxFlushScope, lasting: true})

@@ -60,7 +60,6 @@ func (d *Disks) createSynced(k *disk, o *object, c Copy, w *sheep.Write) (Commit
 // makes the file again. With more data the Commit syncs the file and its name.
 func (d *Disks) createLogged(k *disk, o *object, c Copy, w *sheep.Write) (Commit, error) {
 	data, off := trimZeroes(w.Data, w.Off)
-	direct := len(data) > journal.MaxData
 	_, err := d.openObject(o)
 	fresh := isMissing(err)
 	f, temp, err := d.makeFile(k, c, func(f vfs.File) error {
@@ -74,17 +73,24 @@ func (d *Disks) createLogged(k *disk, o *object, c Copy, w *sheep.Write) (Commit
 	if err != nil {
 		return Commit{}, diskError(err)
 	}
+	r := journal.Record{Kind: journal.Create, ID: o.id, Epoch: c.Epoch, Off: off, Arg: uint64(c.Size), Data: data}
+	if len(data) > journal.MaxData {
+		r = journal.Record{Kind: journal.Touched, ID: o.id, Epoch: c.Epoch}
+	}
+	return d.publishUnsynced(o, c, f, temp, &r)
+}
+
+// publishUnsynced makes f, a file of makeFile, the whole copy of o, and logs r. If r is no
+// Create record, the Commit syncs the file and its name.
+func (d *Disks) publishUnsynced(o *object, c Copy, f *objectFile, temp string, r *journal.Record) (Commit, error) {
+	k, direct := f.disk, r.Kind != journal.Create
 	if err := k.rename(temp, d.pathOn(k, o.id, wholeCopy)); err != nil {
 		return Commit{}, d.abandon(f, temp, diskError(k.notMissing(err)))
 	}
 	f.createdBy.Store(math.MaxUint64) // until the record exists
 	d.swap(o, f, c.Size, c.Epoch, direct)
 	d.table.addIntent(o.id)
-	r := journal.Record{Kind: journal.Create, ID: o.id, Epoch: c.Epoch, Off: off, Arg: uint64(c.Size), Data: data}
-	if direct {
-		r = journal.Record{Kind: journal.Touched, ID: o.id, Epoch: c.Epoch}
-	}
-	commit, err := d.record(o, &r, true, direct, true)
+	commit, err := d.record(o, r, true, direct, true)
 	if err == nil {
 		f.createdBy.Store(commit.seq)
 	}

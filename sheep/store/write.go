@@ -24,7 +24,7 @@ import (
 const blockSize = 4096
 
 // Write changes the whole copy of id in epoch. With w.Create it makes the copy, size bytes
-// long. Without, the copy must exist and have at least size bytes. w.From must be nil.
+// long. Without, the copy must exist and have at least size bytes. For w.From see clone.go.
 // Read sees the change when Write returns, and the caller may answer when the Commit is
 // done.
 //
@@ -52,6 +52,9 @@ var ErrWouldWait = errors.New("the write must wait for the intent log")
 // of waiting for the intent log it writes nothing, and returns ErrWouldWait with the Commit
 // of the object's entry.
 func (d *Disks) TryWrite(id sheep.ObjectID, size uint32, epoch sheep.Epoch, w *sheep.Write) (Commit, error) {
+	if w.Create && w.From != nil {
+		return d.clone(Copy{ID: id, Size: size, Epoch: epoch}, *w)
+	}
 	o, err := d.lockForWrite(id, w)
 	if err != nil {
 		return Commit{}, fmt.Errorf("write %v: %w", id, err)

@@ -105,3 +105,13 @@ func (f *File) ResetRange(off, n int64) {
 	f.changes.Add(1)
 	f.unset(off, min(off+n, f.size))
 }
+
+// CopySums records that f has got the content of from, a file of the same size, without a write.
+func (f *File) CopySums(from *File) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.changes.Add(1)
+	for i := range f.sums {
+		f.set(int64(i), from.sums[i].Load())
+	}
+}

@@ -57,6 +57,10 @@ func (s breakerFS) Rename(from, to string) error {
 	return guard(s.b, from, func() error { return s.fs.Rename(from, to) })
 }
 
+func (s breakerFS) Reflink(from, to string) error {
+	return guard(s.b, to, func() error { return s.fs.Reflink(from, to) })
+}
+
 func (s breakerFS) Exists(name string) (ok bool, err error) {
 	err = guard(s.b, name, func() error { ok, err = s.fs.Exists(name); return err })
 	return ok, err

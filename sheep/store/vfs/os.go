@@ -245,15 +245,9 @@ func (f osFile) Punch(off, n int64) error {
 	return err
 }
 
-// Dense seeks the next hole. The end of the file counts as one. So does space that Reserve
-// has taken, which only the file's extents show.
 func (f osFile) Dense(off, n int64) (dense bool, err error) {
-	err = f.control("lseek", func(fd int) error {
-		hole, err := unix.Seek(fd, off, unix.SEEK_HOLE)
-		dense = hole >= off+n || err == nil && allocated(fd, off, off+n)
-		if err == unix.ENXIO { // off is behind the end
-			dense, err = false, nil
-		}
+	err = f.control("lseek", func(fd int) (err error) {
+		dense, err = allocated(fd, off, off+n)
 		return err
 	})
 	return dense, err

@@ -23,6 +23,9 @@ type FS interface {
 	Remove(name string) error
 	// Rename renames a file and replaces the one that has the new name.
 	Rename(from, to string) error
+	// Reflink makes the existing file to share all extents of from. If the disk cannot do
+	// that, it changes nothing and fails with errors.ErrUnsupported.
+	Reflink(from, to string) error
 	// Exists reports whether there is a file or a directory of the name.
 	Exists(name string) (bool, error)
 	// List returns the names in a directory, in no order.

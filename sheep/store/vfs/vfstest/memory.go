@@ -8,6 +8,7 @@
 package vfstest
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"io/fs"
@@ -311,6 +312,9 @@ func (m *Memory) Rename(from, to string) error {
 	source.step(change{path.Base(from), nil})
 	return nil
 }
+
+// Reflink implements vfs.FS. A Memory shares no extents.
+func (m *Memory) Reflink(_, _ string) error { return errors.ErrUnsupported }
 
 // List implements vfs.FS.
 func (m *Memory) List(name string) ([]string, error) {

@@ -25,6 +25,7 @@ func (s subFS) in(name string) string { return path.Join(s.dir, name) }
 
 func (s subFS) Open(name string, flag int) (vfs.File, error) { return s.FS.Open(s.in(name), flag) }
 func (s subFS) Rename(from, to string) error                 { return s.FS.Rename(s.in(from), s.in(to)) }
+func (s subFS) Reflink(from, to string) error                { return s.FS.Reflink(s.in(from), s.in(to)) }
 func (s subFS) Mkdir(name string) error                      { return s.FS.Mkdir(s.in(name)) }
 func (s subFS) Remove(name string) error                     { return s.FS.Remove(s.in(name)) }
 func (s subFS) SyncDir(name string) error                    { return s.FS.SyncDir(s.in(name)) }
