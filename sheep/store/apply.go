@@ -123,7 +123,7 @@ func (d *Disks) applyStaged(o *object, f *objectFile, r *journal.Record) error {
 		if err == nil {
 			err = f.disk.spares.retryIfFull(func() error { return apply(f, w) })
 		}
-		if isFull(err) {
+		if isFull(err) || isShort(err) {
 			return diskError(err) // the writes stay staged, and hide the half-written range
 		}
 		if err != nil {

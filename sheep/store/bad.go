@@ -6,6 +6,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"syscall"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/store/catalog"
@@ -53,9 +54,10 @@ func (d *Disks) BadObjects() []sheep.ObjectID {
 // markBad makes o bad because its file f has failed. The staged writes go only after the
 // list is durable.
 //
-// A lack of space fails the store instead. The journal then keeps the writes for the next start.
+// A lasting lack of space or descriptors fails the store instead. The journal then keeps the
+// writes for the next start.
 func (d *Disks) markBad(o *object, f *objectFile, cause error) {
-	if errors.Is(cause, overlay.ErrNoSpace) {
+	if errors.Is(cause, overlay.ErrNoSpace) || sheep.IsAny(cause, syscall.EMFILE, syscall.ENFILE) {
 		_ = d.orFail(cause) // every later change returns the error
 		return
 	}

@@ -392,7 +392,7 @@ func crashes(t *testing.T, rng *rand.Rand, plugging bool) {
 		return nil
 	}
 	cfg := small
-	cfg.Handles = 8
+	cfg.Handles, cfg.MaxOpen = 8, 12
 	cfg.FS = vfstest.Hooked(disk, hook)
 	cfg.OpenDisk = vfstest.Subdisks(cfg.FS)
 	s := openStore(t, "", cfg)

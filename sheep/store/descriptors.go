@@ -85,24 +85,12 @@ func (f retryingFS) Lock(name string) (lock io.Closer, err error) {
 	return lock, err
 }
 
-// shedFiles halves the limit of open files. flushLoop closes the files that need a sync
-// first.
+// shedFiles halves the descriptors that objects may have.
 func (d *Disks) shedFiles() {
-	if !d.started {
-		return // the replay uses the open files
-	}
-	t := &d.table
-	t.mu.Lock()
-	t.handles.Store(max(minHandles, min(t.handles.Load(), t.open.Load())/2))
-	t.mu.Unlock()
-	if !t.evict() {
-		d.wakeFlusher()
-	}
+	d.descriptors.Resize(func(limit, used int) int { return max(minHandles, min(limit, used)/2) })
 }
 
-// allowMore lets the store keep more files open again, step by step.
-func (t *table) allowMore(limit int) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.handles.Store(min(2*t.handles.Load(), int64(limit)))
+// allowMoreFiles undoes one shedFiles.
+func (d *Disks) allowMoreFiles() {
+	d.descriptors.Resize(func(limit, _ int) int { return min(2*limit, d.cfg.Handles) })
 }

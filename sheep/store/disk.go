@@ -56,7 +56,7 @@ func deadDisk(err error) *disk {
 func (d *Disks) openDisk(name string) (*disk, error) {
 	k := &disk{path: name, root: objectDir, spares: &d.spares}
 	k.limit, k.isolated, k.wake = d.cfg.DiskErrors, d.catalog.Complete, d.failures
-	k.fs = vfs.WithBreaker(d.fs, k)
+	k.fs = d.descriptors.Wrap(vfs.WithBreaker(d.fs, k))
 	if name == d.homePath {
 		return k, nil
 	}
@@ -64,7 +64,7 @@ func (d *Disks) openDisk(name string) (*disk, error) {
 	if err != nil {
 		return nil, err
 	}
-	k.fs, k.root = vfs.WithBreaker(d.wrapFS(fs), k), "."
+	k.fs, k.root = d.descriptors.Wrap(vfs.WithBreaker(d.wrapFS(fs), k)), "."
 	k.spares = &spares{fs: k.fs, dir: k.private(spareDir), log: d.log.With("disk", name)}
 	k.spares.trash = func(n uint64) bool { return d.reclaimTrash(k, n) }
 	return k, nil

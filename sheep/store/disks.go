@@ -12,6 +12,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/store/catalog"
+	"sheepdog/sheep/store/fdcache"
 	"sheepdog/sheep/store/journal"
 	"sheepdog/sheep/store/overlay"
 )
@@ -34,15 +35,16 @@ type Disks struct {
 	list     diskList
 	set      atomic.Pointer[[]*disk] // the members
 
-	table    table
-	catalog  *catalog.Catalog
-	overlays *overlay.Pool
-	staging  staging
-	spills   spills
-	trash    trash
-	names    dirSync // of the object directories and the catalog
-	listing  listing
-	badFile  sync.Mutex // serialises changes of the list of bad objects
+	table       table
+	catalog     *catalog.Catalog
+	descriptors *fdcache.Cache
+	overlays    *overlay.Pool
+	staging     staging
+	spills      spills
+	trash       trash
+	names       dirSync // of the object directories and the catalog
+	listing     listing
+	badFile     sync.Mutex // serialises changes of the list of bad objects
 
 	checkpointing atomic.Uint64 // the last record that a checkpoint has begun to free
 	temps         atomic.Uint64 // numbers temporary files
@@ -67,7 +69,7 @@ type Disks struct {
 func newDisks(v *volume, dir string, cfg Config) *Disks {
 	d := &Disks{volume: v, cfg: cfg, wake: make(chan struct{}, 1), stop: make(chan struct{})}
 	d.table.init(cfg)
-	d.overlays = overlay.NewPool(overlaySize)
+	d.descriptors, d.overlays = fdcache.New(cfg.Handles), overlay.NewPool(overlaySize)
 	d.staging.strips = make(map[sheep.ObjectID]*strip)
 	d.catalog, d.homePath = catalog.New(), filepath.Join(dir, objectDir)
 	d.nowhere, d.gone = deadDisk(os.ErrNotExist), deadDisk(diskFault(errUnplugged))

@@ -364,7 +364,7 @@ func TestNothingOfABadObjectComesBack(t *testing.T) {
 	disk := vfstest.NewMemory(1 << 40)
 	f := &fault{}
 	cfg := small
-	cfg.Handles = 8
+	cfg.Handles, cfg.MaxOpen = 8, 16
 	cfg.FS = vfstest.Hooked(disk, f.call)
 	s := openStore(t, "", cfg)
 	id := sheep.DataObject(1, 0)

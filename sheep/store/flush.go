@@ -103,7 +103,7 @@ func (d *Disks) flushLoop() {
 			}
 		case <-refill.C:
 			d.fillSpares()
-			d.table.allowMore(d.cfg.Handles)
+			d.allowMoreFiles()
 		}
 		if excess, _ := d.table.excess(); excess && !d.table.evict() && d.enter() == nil {
 			d.syncOld()

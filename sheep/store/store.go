@@ -40,6 +40,7 @@ import (
 // Defaults of Config.
 const (
 	defaultMaxIntents = 30_000 // twice as many fit into one answer to a peer
+	defaultMaxOpen    = 32768  // each takes up to 6 KiB of memory
 	defaultFlushAge   = 5 * time.Second
 )
 
@@ -47,10 +48,10 @@ const (
 // checkpoint after so many.
 const overlaySize = 64 << 20
 
-// Bounds of the number of files that are kept open.
+// Bounds of the number of descriptors for objects.
 const (
 	minHandles = 8
-	maxHandles = 32768 // each takes about 6 KiB of memory, with its checksums
+	maxHandles = defaultMaxOpen
 )
 
 // A Config tunes a store. The zero value means the defaults.
@@ -58,7 +59,8 @@ type Config struct {
 	SegmentSize int64         // bytes of a journal segment; a small disk gets smaller ones
 	Segments    int           // number of journal segments
 	MaxIntents  int           // objects that the intent log names
-	Handles     int           // object files that are kept open; by default, and at most, a quarter of the limit of the process
+	Handles     int           // descriptors of objects; by default, and at most, a quarter of the limit of the process
+	MaxOpen     int           // objects that are kept open, with their checksums in memory
 	FlushAge    time.Duration // deferred writes become durable after this at the latest
 	Reserve     uint64        // bytes that clients' data must leave free; 0 means a share of the disk
 	NearFull    uint64        // bytes that recovery must leave free; 0 means a larger share, at least twice Reserve
@@ -138,6 +140,7 @@ func (c Config) withDefaults(total uint64) Config {
 	if c.MaxIntents == 0 {
 		c.MaxIntents = defaultMaxIntents
 	}
+	c.MaxOpen = cmp.Or(c.MaxOpen, defaultMaxOpen)
 	c.DiskErrors = cmp.Or(c.DiskErrors, defaultDiskErrors)
 	if c.OpenDisk == nil {
 		c.OpenDisk = vfs.OS
@@ -161,7 +164,7 @@ func (c Config) withDefaults(total uint64) Config {
 	return c
 }
 
-// handles returns how many object files stay open if the process may open limit files. A
+// handles returns how many descriptors the objects get if the process may open limit files. A
 // want of 0 means the default.
 func handles(want int, limit uint64) int {
 	if want == 0 {

@@ -432,7 +432,7 @@ func TestFormatWipesEverything(t *testing.T) {
 func TestManyObjectsNeedFewOpenFiles(t *testing.T) {
 	var mu sync.Mutex
 	cfg := small
-	cfg.Handles = 8
+	cfg.Handles, cfg.MaxOpen = 8, 16
 	cfg.FS = vfstest.NewMemory(1 << 40)
 	s := openStore(t, "", cfg)
 	var wg sync.WaitGroup

@@ -15,13 +15,14 @@ import (
 //
 // The table closes a file only when all its changes are durable. The kernel may forget a
 // failed write-back once a file is closed, and a later sync would then succeed. So the
-// limit of open files is soft: above it, dirty files are synced first.
+// limit of open files is soft: above it, dirty files are synced first. An open file need not
+// have a descriptor: see package fdcache.
 type table struct {
 	journal    *journal.Journal // set once, before the first use
 	maxIntents int
+	maxOpen    int64
 
 	// These change under mu. Every write reads them without it.
-	handles     atomic.Int64 // how many files may stay open
 	open        atomic.Int64 // used.Len()
 	intentsFull atomic.Bool  // the intent log has twice its size, because it could evict nothing
 
@@ -59,7 +60,7 @@ func (m *countedMutex) Lock() {
 
 func (t *table) init(cfg Config) {
 	t.maxIntents = cfg.MaxIntents
-	t.handles.Store(int64(cfg.Handles))
+	t.maxOpen = int64(cfg.MaxOpen)
 	t.objects = make(map[sheep.ObjectID]*object)
 	t.dirty = make(map[*object]struct{})
 	t.direct = make(map[*object]struct{})
@@ -104,7 +105,7 @@ func (t *table) release(o *object) {
 
 // excess reports whether too many files are open, and whether more than twice the limit.
 func (t *table) excess() (some, far bool) {
-	open, limit := t.open.Load(), t.handles.Load()
+	open, limit := t.open.Load(), t.maxOpen
 	return open > limit, open > 2*limit
 }
 
@@ -115,7 +116,7 @@ func (t *table) evict() bool {
 	var files []*objectFile
 	t.mu.Lock()
 	durable := t.journal.Durable()
-	for e, tries := t.used.Back(), 64; e != nil && t.open.Load() > t.handles.Load() && tries > 0; tries-- {
+	for e, tries := t.used.Back(), 64; e != nil && t.open.Load() > t.maxOpen && tries > 0; tries-- {
 		o := e.Value.(*object)
 		e = e.Prev()
 		if o.evictable(durable) {
@@ -124,7 +125,7 @@ func (t *table) evict() bool {
 			delete(t.objects, o.id)
 		}
 	}
-	fits := t.open.Load() <= t.handles.Load()
+	fits := t.open.Load() <= t.maxOpen
 	t.mu.Unlock()
 	for _, f := range files {
 		_ = f.Close() // everything was synced

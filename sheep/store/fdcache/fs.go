@@ -1,0 +1,82 @@
+package fdcache
+
+import (
+	"slices"
+	"sync"
+
+	"sheepdog/sheep/store/vfs"
+)
+
+// Wrap returns fs with files whose descriptors belong to c. The caller must not open a name
+// while it renames or removes it.
+func (c *Cache) Wrap(fs vfs.FS) vfs.FS {
+	return &cachedFS{FS: fs, cache: c, named: make(map[string][]*file)}
+}
+
+type cachedFS struct {
+	vfs.FS
+	cache *Cache
+
+	mu    sync.Mutex         // taken after a file's mutex
+	named map[string][]*file // guarded by mu; the open files
+}
+
+func (s *cachedFS) Open(name string, flag int) (vfs.File, error) {
+	fd, err := s.FS.Open(name, flag)
+	if err != nil {
+		return nil, err
+	}
+	f := &file{fs: s, fd: fd, referenced: true}
+	s.setName(f, name)
+	s.cache.add(f)
+	s.cache.trim()
+	return f, nil
+}
+
+func (s *cachedFS) Remove(name string) error {
+	return s.changeName(name, "", func() error { return s.FS.Remove(name) })
+}
+
+func (s *cachedFS) Rename(from, to string) error {
+	return s.changeName(from, to, func() error {
+		return s.changeName(to, "", func() error { return s.FS.Rename(from, to) })
+	})
+}
+
+// changeName runs change, which gives the file from the name to, or no name. The file has a
+// descriptor meanwhile, and without a name until it is closed.
+func (s *cachedFS) changeName(from, to string, change func() error) error {
+	s.mu.Lock()
+	files := slices.Clone(s.named[from])
+	s.mu.Unlock()
+	files = slices.DeleteFunc(files, func(f *file) bool {
+		_, err := f.acquire()
+		return err != nil // the file is closed or lost
+	})
+	err := change()
+	for _, f := range files {
+		f.mu.Lock()
+		if err == nil && !f.closed {
+			s.setName(f, to)
+		}
+		if f.name != "" {
+			f.users--
+		}
+		f.mu.Unlock()
+	}
+	return err
+}
+
+// setName files f under name, or under none. The caller holds f.mu, or has just made f.
+func (s *cachedFS) setName(f *file, name string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if others := slices.DeleteFunc(s.named[f.name], func(other *file) bool { return other == f }); len(others) > 0 {
+		s.named[f.name] = others
+	} else {
+		delete(s.named, f.name)
+	}
+	if f.name = name; name != "" {
+		s.named[name] = append(s.named[name], f)
+	}
+}
