@@ -29,13 +29,14 @@ func Open(file vfs.File, size, era uint32) (*File, error) {
 		return nil, err
 	}
 	f, le := newFile(file, size, era), binary.LittleEndian
-	if len(b) != headerSize+sumSize*len(f.sums) || le.Uint32(b) != crc32.Checksum(b[4:], castagnoli) ||
+	if len(b) != headerSize+sumSize*int(f.sums.len) || le.Uint32(b) != crc32.Checksum(b[4:], castagnoli) ||
 		le.Uint32(b[4:]) != era || le.Uint32(b[8:]) != size {
+		f.sums.fill(unknownPage)
 		return f, nil
 	}
-	for i := range int64(len(f.sums)) {
+	for i := range f.sums.len {
 		s := b[headerSize+sumSize*i:]
-		f.set(i, uint32(s[0])|uint32(s[1])<<8|uint32(s[2])<<16)
+		f.sums.set(i, uint32(s[0])|uint32(s[1])<<8|uint32(s[2])<<16)
 	}
 	return f, nil
 }
@@ -45,10 +46,10 @@ func (f *File) encode() (b []byte, changes uint64) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	le := binary.LittleEndian
-	b = make([]byte, 4, headerSize+sumSize*len(f.sums))
+	b = make([]byte, 4, headerSize+sumSize*int(f.sums.len))
 	b = le.AppendUint32(le.AppendUint32(b, f.era), uint32(f.size))
-	for i := range f.sums {
-		s := f.sums[i].Load()
+	for i := range f.sums.len {
+		s := f.sums.get(i)
 		b = append(b, byte(s), byte(s>>8), byte(s>>16))
 	}
 	le.PutUint32(b, crc32.Checksum(b[4:], castagnoli))

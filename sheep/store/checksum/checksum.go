@@ -54,9 +54,8 @@ type File struct {
 
 	// A write holds mu while content and checksums disagree. A read takes it only to confirm
 	// a mismatch or to compute missing checksums, so a slow read does not delay writes.
-	mu      sync.RWMutex
-	sums    []atomic.Uint32
-	missing atomic.Int32 // how many sums are unknown
+	mu   sync.RWMutex
+	sums table
 
 	saving  sync.Mutex    // taken before mu
 	changes atomic.Uint64 // counts writes
@@ -72,8 +71,8 @@ func newFile(file vfs.File, size, era uint32) *File {
 	for f.size > maxBlocks*f.block {
 		f.block *= 2
 	}
-	f.sums = make([]atomic.Uint32, (f.size+f.block-1)/f.block)
-	f.missing.Store(int32(len(f.sums)))
+	f.sums.len = (f.size + f.block - 1) / f.block
+	f.sums.fill(zeroPage)
 	return f
 }
 
@@ -83,15 +82,6 @@ func New(file vfs.File, size, era uint32) *File {
 	f.setBlocks(nil, 0, f.size)
 	f.changes.Add(1)
 	return f
-}
-
-func (f *File) set(i int64, sum uint32) {
-	switch old := f.sums[i].Swap(sum); {
-	case old == unknown && sum != unknown:
-		f.missing.Add(-1)
-	case old != unknown && sum == unknown:
-		f.missing.Add(1)
-	}
 }
 
 // blockAt returns the bounds of the block that contains off.
@@ -117,7 +107,7 @@ func (f *File) ReadAt(p []byte, off int64) (int, error) {
 	}
 	n := int(min(int64(len(p)), f.size-off))
 	err := ErrMismatch
-	if f.missing.Load() == 0 {
+	if f.sums.missing.Load() == 0 {
 		err = f.read(p[:n], off, false)
 	}
 	if errors.Is(err, ErrMismatch) {
@@ -135,10 +125,10 @@ func (f *File) ReadAt(p []byte, off int64) (int, error) {
 // readLocked reads while no write runs. The read that completes the checksums saves them.
 func (f *File) readLocked(p []byte, off int64) error {
 	f.mu.RLock()
-	incomplete := f.missing.Load() > 0
+	incomplete := f.sums.missing.Load() > 0
 	err := f.read(p, off, true)
 	f.mu.RUnlock()
-	if incomplete && f.missing.Load() == 0 {
+	if incomplete && f.sums.missing.Load() == 0 {
 		_ = f.Save() // after a failure the next Open finds them missing again
 	}
 	return err
@@ -183,9 +173,9 @@ func (f *File) readBlocks(p []byte, off int64, learn bool) error {
 	}
 	for i := off / f.block; len(p) > 0; i++ {
 		n := min(int(f.block), len(p))
-		switch got, want := sum(p[:n]), f.sums[i].Load(); {
+		switch got, want := sum(p[:n]), f.sums.get(i); {
 		case want == unknown && learn:
-			f.set(i, got)
+			f.sums.set(i, got)
 		case got != want:
 			return fmt.Errorf("%w in %d bytes at %d", ErrMismatch, n, i*f.block)
 		}
@@ -201,7 +191,7 @@ func (f *File) HasData(off, n int64) bool {
 		return false
 	}
 	for i := off / minBlock; i*minBlock < off+n; i++ {
-		if s := f.sums[i].Load(); s == unknown || s == zeroSum {
+		if s := f.sums.get(i); s == unknown || s == zeroSum {
 			return false
 		}
 	}

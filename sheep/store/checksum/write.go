@@ -37,11 +37,11 @@ func (f *File) change(p []byte, off, end int64, write func() error) error {
 		return err
 	}
 	if off < from {
-		f.set(off/f.block, head)
+		f.sums.set(off/f.block, head)
 	}
 	f.setBlocks(skip(p, from-off), from, to)
 	if to < end {
-		f.set(to/f.block, tail)
+		f.sums.set(to/f.block, tail)
 	}
 	return nil
 }
@@ -64,7 +64,7 @@ func (f *File) patchedSum(p []byte, off, end int64) (uint32, error) {
 	start, stop := f.blockAt(off)
 	block := buf[:stop-start]
 	if err := f.readBlocks(block, start, true); errors.Is(err, ErrMismatch) {
-		return f.sums[off/f.block].Load(), nil
+		return f.sums.get(off / f.block), nil
 	} else if err != nil {
 		return unknown, err
 	}
@@ -85,13 +85,17 @@ func (f *File) setBlocks(p []byte, off, end int64) {
 		case at == off || n < f.block: // the other blocks of zeroes repeat the first
 			s = sum(zeroes[:n])
 		}
-		f.set(at/f.block, s)
+		f.sums.set(at/f.block, s)
 	}
 }
 
 func (f *File) unset(off, end int64) {
+	if off == 0 && end == f.size {
+		f.sums.fill(unknownPage)
+		return
+	}
 	for i := off / f.block; i*f.block < end; i++ {
-		f.set(i, unknown)
+		f.sums.set(i, unknown)
 	}
 }
 
@@ -111,7 +115,7 @@ func (f *File) CopySums(from *File) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.changes.Add(1)
-	for i := range f.sums {
-		f.set(int64(i), from.sums[i].Load())
+	for i := range f.sums.len {
+		f.sums.set(i, from.sums.get(i))
 	}
 }
