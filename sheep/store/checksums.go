@@ -35,6 +35,7 @@ func (d *Disks) saveChecksums(f *objectFile) error {
 // with them. An object for which that fails turns bad. match runs under the table's mutex.
 func (d *Disks) syncChecksums(match func(sheep.ObjectID) bool) {
 	t := &d.table
+	d.resetOutdated(match)
 	files := make(map[*object]*objectFile)
 	t.mu.Lock()
 	for id, o := range t.objects {
@@ -97,7 +98,7 @@ func (d *Disks) seal(id sheep.ObjectID) {
 	defer o.mu.Unlock()
 	t.mu.Lock()
 	logged := t.intents[id] != nil
-	sealed := !logged && !o.checksumsDirty()
+	sealed := !logged && !o.checksumsDirty() && !t.outdated[id]
 	if sealed || logged && o.intent <= d.journal.Durable() {
 		delete(t.unsealed, id)
 	}
@@ -117,21 +118,39 @@ func (f *objectFile) resetStaged(v sheep.StripVersion) {
 	}
 }
 
-// resetChecksums forgets the checksums of a whole copy that a crash may have left outdated.
-func (d *Disks) resetChecksums(id sheep.ObjectID, h horizon) error {
-	if d.partOf(id) != wholeCopy || !h.unsealed && h.written <= h.synced {
-		return nil
+// noteOutdated lists the whole copies whose saved checksums a crash may have left outdated.
+// A start opens none of them. Their checksums are reset when they are opened, or else when
+// they leave the intent log.
+func (d *Disks) noteOutdated(horizons map[sheep.ObjectID]horizon) {
+	for id, h := range horizons {
+		if d.partOf(id) == wholeCopy && (h.unsealed || h.written > h.synced) {
+			d.table.outdated[id] = true // nothing else runs yet
+		}
 	}
-	o, err := d.lockObject(id)
-	if err != nil {
-		return err
-	}
-	defer d.unlockObject(o)
-	switch f, err := d.openObject(o); {
-	case err == nil:
-		f.Reset()
-	case !isMissing(err) && !errors.Is(err, sheep.ErrIO): // neither gone nor known to be bad
-		return err
-	}
-	return nil
+}
+
+func (t *table) isOutdated(id sheep.ObjectID) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.outdated[id]
+}
+
+// resetOutdated durably resets the outdated checksums of the matching objects. It takes no
+// object's mutex: at worst it resets checksums that have just been saved.
+func (d *Disks) resetOutdated(match func(sheep.ObjectID) bool) {
+	t := &d.table
+	t.mu.Lock()
+	ids := slices.DeleteFunc(slices.Collect(maps.Keys(t.outdated)), func(id sheep.ObjectID) bool { return !match(id) })
+	t.mu.Unlock()
+	inParallel(ids, func(id sheep.ObjectID) {
+		k, _ := d.locate(id)
+		err := k.spares.retryIfFull(func() error { return d.catchUp(k, id, wholeCopy, 0) })
+		if isFull(err) || isShort(err) {
+			_ = d.orFail(err) // the journal keeps naming the object
+			return
+		}
+		t.mu.Lock() // after other errors, reads find the file missing or damaged
+		defer t.mu.Unlock()
+		delete(t.outdated, id)
+	})
 }

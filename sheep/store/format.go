@@ -108,6 +108,7 @@ func (t *table) forget() {
 	t.healed = 0
 	clear(t.intents)
 	clear(t.unsealed)
+	clear(t.outdated)
 	t.intentsFull.Store(false)
 	t.intentOrder.Init()
 }

@@ -168,6 +168,7 @@ func (o *object) assumeRecordsUpTo(seq uint64) {
 
 // openFile opens the file of an object with its checksums and its label.
 func (d *Disks) openFile(id sheep.ObjectID) (Info, *objectFile, error) {
+	outdated := d.table.isOutdated(id) // first, because resetOutdated may run meanwhile
 	file, k, err := d.openNamed(id)
 	if err != nil {
 		return Info{}, nil, err
@@ -177,6 +178,9 @@ func (d *Disks) openFile(id sheep.ObjectID) (Info, *objectFile, error) {
 	info, err := readInfo(file)
 	if err == nil {
 		f.File, err = checksum.Open(f.overlay, info.Size, d.era)
+	}
+	if err == nil && outdated {
+		f.Reset()
 	}
 	if err == nil && f.part != wholeCopy {
 		st := &strip{id: id}

@@ -83,14 +83,7 @@ func (d *Disks) replay() error {
 	if err != nil || records == 0 {
 		return err
 	}
-	for id, h := range horizons {
-		if h.reset > h.synced && !d.table.isBad(id) {
-			continue // the replay makes or removes the file
-		}
-		if err := d.resetChecksums(id, h); err != nil {
-			return fmt.Errorf("reset the checksums of %v: %w", id, err)
-		}
-	}
+	d.noteOutdated(horizons)
 	pieces := make(assembly)
 	err = d.journal.Replay(func(r journal.Record) error {
 		if r.Seq < void || r.Kind == journal.Void || r.Kind == journal.Sealed {
@@ -113,7 +106,6 @@ func (d *Disks) replay() error {
 		return err
 	}
 	d.log.Info("the journal was replayed", "records", records)
-	d.syncChecksums(anyObject)
 	return d.checkpoint(^uint64(0))
 }
 

@@ -42,6 +42,7 @@ type table struct {
 
 	intents     map[sheep.ObjectID]*list.Element
 	unsealed    map[sheep.ObjectID]bool // objects that have left the intent log since sealAll
+	outdated    map[sheep.ObjectID]bool // see noteOutdated; none of them is open
 	intentOrder list.List               // of *intent, the latest first
 	round       uint32                  // counts the calls of ageIntents
 }
@@ -69,6 +70,7 @@ func (t *table) init(cfg Config) {
 	t.tombstones = make(map[sheep.ObjectID]sheep.Epoch)
 	t.intents = make(map[sheep.ObjectID]*list.Element)
 	t.unsealed = make(map[sheep.ObjectID]bool)
+	t.outdated = make(map[sheep.ObjectID]bool)
 	t.used.Init()
 	t.intentOrder.Init()
 }
@@ -139,6 +141,7 @@ func (t *table) setFile(o *object, f *objectFile) {
 	switch {
 	case f != nil && o.used == nil:
 		o.used = t.used.PushFront(o)
+		delete(t.outdated, o.id)
 	case f == nil && o.used != nil:
 		t.used.Remove(o.used)
 		o.used = nil

@@ -175,11 +175,11 @@ func (d *Disks) moveToTrash(o *object, family sheep.FamilyID, current sheep.Epoc
 	if d.table.isBad(o.id) {
 		return errBad
 	}
-	if current == 0 {
+	if current == 0 || d.table.isOutdated(o.id) {
 		if _, err := d.openObject(o); err != nil {
 			return err
 		}
-		current = o.epoch
+		current = cmp.Or(current, o.epoch)
 	}
 	fresh, err := d.prepareForTrash(o)
 	if err != nil {

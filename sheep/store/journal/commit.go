@@ -102,7 +102,8 @@ func (j *Journal) write(block []byte, h blockHeader) error {
 	if h.count == 0 {
 		return nil
 	}
-	if j.off+int64(len(block)) > j.cur.size {
+	if j.off+int64(len(block)) > j.cur.size || h.kind == recordBlock && j.creations.Load() > maxCreations {
+		j.creations.Store(0)
 		if err := j.rotate(); err != nil {
 			return err
 		}

@@ -53,6 +53,9 @@ const (
 	pageSize   = 4096    // writes end at multiples of this
 )
 
+// maxCreations ends a segment early. A Create record may be tiny, but its replay makes a file.
+const maxCreations = 512
+
 // writeDelay is how long records gather in the buffer if nobody waits for them.
 const writeDelay = 20 * time.Millisecond
 
@@ -105,6 +108,8 @@ type Journal struct {
 	last    atomic.Uint64 // the sequence number given last
 	durable atomic.Uint64 // every record up to this one is durable
 	tail    atomic.Uint64 // records before this one will never be replayed
+
+	creations atomic.Int32 // Create records since the current segment began
 
 	mu       sync.Mutex
 	room     sync.Cond // signalled when the buffer was taken or the journal failed
@@ -191,6 +196,9 @@ func (j *Journal) Append(r *Record) (uint64, error) {
 	}
 	j.buf = r.Append(j.buf)
 	j.count++
+	if r.Kind == Create {
+		j.creations.Add(1)
+	}
 	seq := j.first + uint64(j.count) - 1
 	j.last.Store(seq)
 	if len(j.buf) >= j.maxBuffer/2 {
