@@ -2,26 +2,38 @@ package gateway
 
 import (
 	"context"
+	"errors"
 
 	"sheepdog/sheep"
 )
 
-// holdersMayCopy reports whether w is a copy-on-write that the holders may carry out on their
-// own disks. That bypasses the order at the source's owner, so the source must be a snapshot.
+// copyOnWrite creates an object from w.From, with w laid over it.
+func (g *Gateway) copyOnWrite(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
+	if g.holdersMayCopy(ref, w) {
+		if err := g.below.Write(ctx, ref, w); !errors.Is(err, sheep.ErrNotSupported) {
+			return err
+		}
+	}
+	w, err := g.resolveCopy(ctx, ref, w)
+	if err != nil {
+		return err
+	}
+	return g.below.Write(ctx, ref, w)
+}
+
+// holdersMayCopy reports whether the holders may carry out the copy-on-write w on their own
+// disks. That bypasses the order at the source's owner, so the source must be a snapshot.
 // A write without data asks for space of its own, which a shared extent is not.
 func (g *Gateway) holdersMayCopy(ref sheep.Ref, w *sheep.Write) bool {
-	if w.From == nil || len(w.Data) == 0 || w.Len() == ref.Size || w.From.ID.Kind() != sheep.KindData {
+	if !w.Create || len(w.Data) == 0 || w.Len() == ref.Size || w.From.ID.Kind() != sheep.KindData {
 		return false
 	}
 	source, known := g.cluster.VDI(w.From.ID.VDI())
 	return known && source.Snapshot
 }
 
-// resolveCopy turns a copy-on-write into a plain creation. It returns other writes as they are.
+// resolveCopy turns a copy-on-write into a plain creation.
 func (g *Gateway) resolveCopy(ctx context.Context, ref sheep.Ref, w *sheep.Write) (*sheep.Write, error) {
-	if w.From == nil {
-		return w, nil
-	}
 	merged := sheep.Write{Data: w.Data, Create: true, Durable: w.Durable}
 	if w.Off != 0 || w.Len() != ref.Size {
 		merged.Data = make([]byte, ref.Size)

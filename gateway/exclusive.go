@@ -59,9 +59,8 @@ func (g granted) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) 
 
 func (g granted) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
 	ref.Caller, ref.Generation = g.by, g.by.Grant.Generation(ref.ID.VDI())
-	w, err := g.gateway.resolveCopy(ctx, ref, w)
-	if err != nil {
-		return err
+	if w.From != nil {
+		return g.gateway.copyOnWrite(ctx, ref, w)
 	}
 	return g.gateway.below.Write(ctx, ref, w)
 }

@@ -16,7 +16,6 @@ package gateway
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"math"
@@ -249,13 +248,8 @@ func (g *Gateway) write(ctx context.Context, d *disk, gen sheep.Generation, ref 
 	}
 	defer d.order.leave(ref.ID, t)
 	ref.Generation = gen
-	if g.holdersMayCopy(ref, w) {
-		if err := g.below.Write(ctx, ref, w); !errors.Is(err, sheep.ErrNotSupported) {
-			return err
-		}
-	}
-	if w, err = g.resolveCopy(ctx, ref, w); err != nil {
-		return err
+	if w.From != nil {
+		return g.copyOnWrite(ctx, ref, w)
 	}
 	ref.Cache = g.wantsCache(ref)
 	if err := g.below.Write(ctx, ref, w); err != nil || !ref.Cache || g.cluster.Lease() == nil {
