@@ -134,22 +134,28 @@ func beginsWithID(name string) bool {
 // sweepEmpty removes object files of size 0. A crash leaves them during a creation, before
 // the answer.
 func (d *Disks) sweepEmpty() error {
-	ids, err := d.ids(0)
-	if err != nil {
-		return err
-	}
-	for _, id := range ids {
-		k, name := d.locate(id)
-		size, err := fileSize(k.fs, name)
-		if err == nil && size == 0 && d.checkPresent(id) == nil {
-			err = d.takeAway(&object{id: id}, d.unlink)
-			d.catalog.Delete(id)
-		}
-		if err != nil && !errors.Is(err, errDisk) {
-			return err
+	for _, k := range d.working() {
+		for _, dir := range k.objectDirs(d.tree.Load()) {
+			names, err := k.fs.Empty(dir)
+			for _, name := range names {
+				err = errors.Join(err, d.removeEmpty(k, name))
+			}
+			if err != nil && !errors.Is(err, errDisk) {
+				return err
+			}
 		}
 	}
 	return nil
+}
+
+// removeEmpty removes the object whose file on k has that name, if there is one.
+func (d *Disks) removeEmpty(k *disk, name string) error {
+	id, p, ok := parseName(name)
+	if holder, _ := d.locate(id); !ok || holder != k || p != d.partOf(id) {
+		return nil
+	}
+	defer d.catalog.Delete(id)
+	return d.takeAway(&object{id: id}, d.unlink)
 }
 
 // failure wraps a disk error in the matching error of package sheep.

@@ -139,21 +139,37 @@ func (s osFS) Used(name string) (used uint64, err error) {
 	if own.Mode&unix.S_IFMT == unix.S_IFREG {
 		return uint64(own.Blocks) * 512, nil
 	}
-	names, err := d.Readdirnames(-1)
+	err = statFiles(d, func(_ string, st *unix.Stat_t) { used += uint64(st.Blocks) * 512 })
+	return used, err
+}
+
+func (s osFS) Empty(name string) (empty []string, err error) {
+	d, err := s.dir(name)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
-	for _, file := range names {
-		var st unix.Stat_t
-		switch err := unix.Fstatat(int(d.Fd()), file, &st, unix.AT_SYMLINK_NOFOLLOW); {
+	defer d.Close()
+	err = statFiles(d, func(file string, st *unix.Stat_t) {
+		if st.Size == 0 {
+			empty = append(empty, file)
+		}
+	})
+	return empty, err
+}
+
+// statFiles calls fn with each regular file of the directory d. It goes on after an error.
+func statFiles(d *os.File, fn func(name string, st *unix.Stat_t)) error {
+	names, failure := d.Readdirnames(-1)
+	var st unix.Stat_t
+	for _, name := range names {
+		switch err := unix.Fstatat(int(d.Fd()), name, &st, unix.AT_SYMLINK_NOFOLLOW); {
 		case err == nil && st.Mode&unix.S_IFMT == unix.S_IFREG:
-			used += uint64(st.Blocks) * 512
-		case err == nil:
-		case err != unix.ENOENT: // gone since it was listed
-			return 0, os.NewSyscallError("fstatat", err)
+			fn(name, &st)
+		case err != nil && err != unix.ENOENT: // gone since it was listed
+			failure = os.NewSyscallError("fstatat", err)
 		}
 	}
-	return used, nil
+	return failure
 }
 
 // Lock takes an open file description lock. It conflicts with the record lock of C

@@ -30,6 +30,8 @@ type FS interface {
 	Exists(name string) (bool, error)
 	// List returns the names in a directory, in no order.
 	List(name string) ([]string, error)
+	// Empty is List for the files of size 0.
+	Empty(name string) ([]string, error)
 	// SyncDir makes the names in a directory durable.
 	SyncDir(name string) error
 	// DirAttr returns an extended attribute of a directory, or nil if it is missing.
