@@ -89,8 +89,9 @@ func decodeSnapshotPlan(b []byte) (snapshotPlan, error) {
 	p.Unique, p.Name, p.Tag = d.flag(), d.text(), d.text()
 	if len(d.b) > 0 {
 		var err error
-		p.Policy, err = sheep.PolicyFromWire(d.uint8(), d.uint8())
-		d.bad = d.bad || err != nil
+		copies := d.uint8()
+		p.Policy, err = sheep.PolicyFromWire(copies, d.uint8())
+		d.bad = d.bad || err != nil || p.Policy.Width() != int(copies)
 	}
 	return p, d.end("snapshot")
 }
