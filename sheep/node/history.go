@@ -74,17 +74,6 @@ func readVDIs(st *store.Store, log *slog.Logger) ([]cluster.KnownVDI, error) {
 // saveVDIsEvery bounds the age of the saved VDIs after a crash.
 const saveVDIsEvery = 5 * time.Second
 
-func (n *node) keepVDIsSaved(ctx context.Context) {
-	for {
-		select {
-		case <-time.After(saveVDIsEvery):
-			n.saveVDIs()
-		case <-ctx.Done():
-			return
-		}
-	}
-}
-
 // saveVDIs has the store describe its inodes, unless the table may be incomplete.
 func (n *node) saveVDIs() {
 	if v := n.cluster.View(); !v.Joined || v.Status == cluster.Wait {

@@ -71,7 +71,8 @@ func (n *node) run(ctx context.Context, listeners []net.Listener, nbd nbdService
 	back.Go(func() { _ = n.scrub.Run(inner) })
 	back.Go(func() { n.reclaim(inner) })
 	back.Go(func() { n.weights.run(inner) })
-	back.Go(func() { n.keepVDIsSaved(inner) })
+	back.Go(func() { every(inner, saveVDIsEvery, n.saveVDIs) })
+	back.Go(func() { every(inner, ageIntentsEvery, n.ageIntents) })
 	back.Go(func() { n.awaitMembership(inner, ready) })
 
 	select {
@@ -196,4 +197,16 @@ func (n *node) stopReason() error {
 func (n *node) hasFailed() bool {
 	reason := n.stopReason()
 	return reason != nil && !sheep.IsAny(reason, sheep.ErrShutdown, sheep.ErrKilled)
+}
+
+// every runs job after each pause, until ctx ends.
+func every(ctx context.Context, pause time.Duration, job func()) {
+	for {
+		select {
+		case <-time.After(pause):
+			job()
+		case <-ctx.Done():
+			return
+		}
+	}
 }

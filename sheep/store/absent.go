@@ -16,7 +16,7 @@ import (
 // If the journal or a spill file has content for the disk, the store does not open, and so
 // keeps that content. Config.StartWithout overrides this, and makes these objects bad.
 //
-// An object that is only in the intent log has all durable writes in its file. The replay
+// An object that is only in the intent log has all durable writes in its file. The store
 // would just reset its checksums and raise its write epoch. That work goes into the disk's
 // backlog, and is done before the disk serves again.
 

@@ -6,7 +6,6 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"syscall"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/store/catalog"
@@ -52,12 +51,10 @@ func (d *Disks) BadObjects() []sheep.ObjectID {
 }
 
 // markBad makes o bad because its file f has failed. The staged writes go only after the
-// list is durable.
-//
-// A lasting lack of space or descriptors fails the store instead. The journal then keeps the
-// writes for the next start.
+// list is durable. A lasting lack of space, descriptors or memory fails the store instead.
+// The journal then keeps the writes for the next start.
 func (d *Disks) markBad(o *object, f *objectFile, cause error) {
-	if errors.Is(cause, overlay.ErrNoSpace) || sheep.IsAny(cause, syscall.EMFILE, syscall.ENFILE) {
+	if errors.Is(cause, overlay.ErrNoSpace) || isShort(cause) {
 		_ = d.orFail(cause) // every later change returns the error
 		return
 	}

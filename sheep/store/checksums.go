@@ -13,7 +13,8 @@ import (
 
 // Writes update checksums in memory only (package checksum). One invariant keeps a crash from
 // looking like damage: while the checksums on the disk may disagree with the file, a durable
-// record of the journal names the object. The replay resets the checksums of these objects.
+// record of the journal names the object. The next run resets the checksums of these objects
+// (outdated.go).
 //
 // For a strip that record is its Apply, and every sync saves the checksums. For a whole copy
 // it is the entry in the intent log. So a write waits for that entry before it changes the
@@ -78,7 +79,6 @@ func (t *table) isUnsealed(id sheep.ObjectID) bool { return t.unsealed[id] }
 // replay to keep them. Large writes hardly fill the journal. Without seals their old
 // entries would stay there for months, and a crash would reset all these checksums.
 func (d *Disks) sealAll() {
-	d.table.ageIntents()
 	d.syncChecksums(d.table.isUnsealed)
 	d.table.mu.Lock()
 	ids := slices.Collect(maps.Keys(d.table.unsealed))
@@ -116,41 +116,4 @@ func (f *objectFile) resetStaged(v sheep.StripVersion) {
 	for _, w := range f.strip.upTo(v) {
 		f.ResetRange(int64(w.Off), int64(w.Len))
 	}
-}
-
-// noteOutdated lists the whole copies whose saved checksums a crash may have left outdated.
-// A start opens none of them. Their checksums are reset when they are opened, or else when
-// they leave the intent log.
-func (d *Disks) noteOutdated(horizons map[sheep.ObjectID]horizon) {
-	for id, h := range horizons {
-		if d.partOf(id) == wholeCopy && (h.unsealed || h.written > h.synced) {
-			d.table.outdated[id] = true // nothing else runs yet
-		}
-	}
-}
-
-func (t *table) isOutdated(id sheep.ObjectID) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.outdated[id]
-}
-
-// resetOutdated durably resets the outdated checksums of the matching objects. It takes no
-// object's mutex: at worst it resets checksums that have just been saved.
-func (d *Disks) resetOutdated(match func(sheep.ObjectID) bool) {
-	t := &d.table
-	t.mu.Lock()
-	ids := slices.DeleteFunc(slices.Collect(maps.Keys(t.outdated)), func(id sheep.ObjectID) bool { return !match(id) })
-	t.mu.Unlock()
-	inParallel(ids, func(id sheep.ObjectID) {
-		k, _ := d.locate(id)
-		err := k.spares.retryIfFull(func() error { return d.catchUp(k, id, wholeCopy, 0) })
-		if isFull(err) || isShort(err) {
-			_ = d.orFail(err) // the journal keeps naming the object
-			return
-		}
-		t.mu.Lock() // after other errors, reads find the file missing or damaged
-		defer t.mu.Unlock()
-		delete(t.outdated, id)
-	})
 }

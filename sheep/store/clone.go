@@ -23,7 +23,7 @@ func (d *Disks) clone(c Copy, w sheep.Write) (commit Commit, err error) {
 	defer d.table.release(pinned)
 	var source *objectFile
 	if err = d.withFile(from, func(f *objectFile) error { source = f; return nil }); err == nil {
-		commit, err = d.cloneFile(c, from, source, &w)
+		commit, err = d.cloneFile(c, pinned, source, &w)
 	}
 	if err != nil { // a damaged source must not make the new copy bad
 		return Commit{}, fmt.Errorf("%w: create %v from %v: %v", sheep.ErrNotSupported, c.ID, from, err)
@@ -32,7 +32,7 @@ func (d *Disks) clone(c Copy, w sheep.Write) (commit Commit, err error) {
 }
 
 // cloneFile is clone with the open file of the object from.
-func (d *Disks) cloneFile(c Copy, from sheep.ObjectID, source *objectFile, w *sheep.Write) (Commit, error) {
+func (d *Disks) cloneFile(c Copy, from *object, source *objectFile, w *sheep.Write) (Commit, error) {
 	o, err := d.lockForWrite(c.ID, w)
 	if err != nil {
 		return Commit{}, err
@@ -52,8 +52,8 @@ func (d *Disks) cloneFile(c Copy, from sheep.ObjectID, source *objectFile, w *sh
 	if err != nil {
 		return Commit{}, err
 	}
-	if err = source.overlay.WriteOut(); err == nil {
-		err = f.fillFrom(source, temp, d.pathOn(source.disk, from, wholeCopy), c.Size)
+	if err = d.reflink(f, temp, from, source); errors.Is(err, errors.ErrUnsupported) {
+		err = copySparse(f, source, int64(c.Size))
 	}
 	if err == nil {
 		err = apply(f, w)
@@ -64,16 +64,23 @@ func (d *Disks) cloneFile(c Copy, from sheep.ObjectID, source *objectFile, w *sh
 	return d.publishUnsynced(o, c, f, temp, &journal.Record{Kind: journal.Touched, ID: c.ID, Epoch: c.Epoch})
 }
 
-// fillFrom gives the empty file f the content of source. A reflink reads nothing, so f takes
-// the checksums over, and damage in the source stays detectable.
-func (f *objectFile) fillFrom(source *objectFile, name, sourceName string, size uint32) error {
-	err := errors.ErrUnsupported
-	if f.disk == source.disk {
-		err = f.disk.fs.Reflink(sourceName, name)
+// reflink makes the empty file f share the extents of source, the file of from. It reads
+// nothing, so f takes the checksums over, and damage in the source stays detectable. The caller
+// holds another object's mutex, so reflink does not wait for that of from.
+func (d *Disks) reflink(f *objectFile, name string, from *object, source *objectFile) error {
+	if f.disk != source.disk || !from.mu.TryLock() {
+		return errors.ErrUnsupported
 	}
-	if errors.Is(err, errors.ErrUnsupported) {
-		return copySparse(f, source, int64(size))
+	defer from.mu.Unlock()
+	if from.file != source {
+		return os.ErrClosed
 	}
-	f.CopySums(source.File)
+	err := source.overlay.WriteOut()
+	if err == nil {
+		err = f.disk.fs.Reflink(d.pathOn(f.disk, from.id, wholeCopy), name)
+	}
+	if err == nil {
+		f.CopySums(source.File)
+	}
 	return err
 }

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -51,6 +52,7 @@ func (d *Disks) flush(ctx context.Context, match func(sheep.ObjectID) bool) erro
 	t := &d.table
 	var objects []*object
 	var bad error
+	d.resetOutdated(match)
 	t.mu.Lock()
 	for o := range t.direct {
 		if match(o.id) {
@@ -66,7 +68,7 @@ func (d *Disks) flush(ctx context.Context, match func(sheep.ObjectID) bool) erro
 	}
 	t.mu.Unlock()
 	err := d.syncAll(objects, true)
-	return errors.Join(bad, err, d.journal.Wait(ctx, d.journal.Last()))
+	return errors.Join(bad, err, cmp.Or(d.journal.Err(), d.journal.Wait(ctx, d.journal.Last())))
 }
 
 // noteDeferred makes flushLoop flush within Config.FlushAge.

@@ -37,7 +37,6 @@ func (t *table) touch(id sheep.ObjectID) (newIntent bool) {
 	}
 	t.intents[id] = t.intentOrder.PushFront(&intent{id, t.round})
 	t.evictIntents(t.maxIntents, 16)
-	t.intentsFull.Store(len(t.intents) >= 2*t.maxIntents)
 	return true
 }
 
@@ -48,8 +47,11 @@ func (t *table) addIntent(id sheep.ObjectID) {
 	t.touch(id)
 }
 
-// ageIntents drops the entries without a write since the last call, down to idleIntents.
-func (t *table) ageIntents() {
+// AgeIntents drops the entries of the intent log that had no write since the last call,
+// but keeps the latest 4096. The caller must know that no node has yet to compare their
+// copies.
+func (d *Disks) AgeIntents() {
+	t := &d.table
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	idle := 0
@@ -75,6 +77,7 @@ func (t *table) evictIntents(limit, tries int) {
 		delete(t.intents, id)
 		t.unsealed[id] = true
 	}
+	t.intentsFull.Store(len(t.intents) >= 2*t.maxIntents)
 }
 
 // Intents returns the objects in the intent log, the latest first. They include every

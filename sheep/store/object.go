@@ -155,7 +155,10 @@ func (d *Disks) openObject(o *object) (*objectFile, error) {
 	if isMissing(err) {
 		o.assumeRecordsUpTo(t.removed[o.id])
 	}
-	t.setFile(o, f)
+	if t.setFile(o, f); f != nil && t.outdated[o.id] {
+		delete(t.outdated, o.id)
+		t.mark(o, d.started) // the replay ends with a sync in any case
+	}
 	o.size, o.epoch = info.Size, info.WriteEpoch
 	return f, err
 }
@@ -168,7 +171,7 @@ func (o *object) assumeRecordsUpTo(seq uint64) {
 
 // openFile opens the file of an object with its checksums and its label.
 func (d *Disks) openFile(id sheep.ObjectID) (Info, *objectFile, error) {
-	outdated := d.table.isOutdated(id) // first, because resetOutdated may run meanwhile
+	outdated := d.table.isOutdated(id) // first, because resetIfOutdated may run meanwhile
 	file, k, err := d.openNamed(id)
 	if err != nil {
 		return Info{}, nil, err

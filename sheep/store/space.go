@@ -226,8 +226,8 @@ func (d *Disks) admitWrite(o *object, w *sheep.Write, repair bool) error {
 	staged := uint64(d.staging.bytes.Load()) // admitted, and not yet taken
 	r, err := d.ensureFree(k, mark, staged+uint64(n))
 	if err == nil {
-		if r.Free > r.Reserve+staged { // within the reserve every write is checked
-			k.room.Store(int64(min(r.Free-r.Reserve-staged, roomStep)) - n)
+		if taken := r.Reserve + staged + d.overlays.Held(); r.Free > taken { // else every write is checked
+			k.room.Store(int64(min(r.Free-taken, roomStep)) - n)
 		}
 		return nil
 	}

@@ -1,10 +1,10 @@
 // Package store keeps a node's objects and records on its local disks.
 //
 // An object is one sparse file of fixed size: a whole copy, or one strip of an
-// erasure-coded object (strip.go). A write to a copy changes the file in the page cache at
-// once. The journal makes it durable: it records writes of up to 64 KiB whole, so many of
-// them share one sync. A larger write needs a sync of the file. Checkpoints sync the files
-// and keep the journal short, and Open replays it after a crash. Every read verifies
+// erasure-coded object (strip.go). A write to a copy changes the page cache, or an overlay
+// above it. The journal makes it durable: it records writes of up to 64 KiB whole, so many of
+// them share one sync. Larger writes and streams need a sync of the file. Checkpoints sync the
+// files and keep the journal short, and Open replays it after a crash. Every read verifies
 // checksums (checksums.go).
 //
 // Objects may lie on several disks (disk.go), which share the journal. Disks come and go

@@ -27,6 +27,7 @@ func (d *Disks) syncID(id sheep.ObjectID) (uint64, error) {
 		return 0, err
 	}
 	defer d.leave()
+	d.resetIfOutdated(id)
 	o, _ := d.table.acquire(id)
 	defer d.release(o)
 	if err := d.syncObject(o, true); err != nil {
@@ -182,7 +183,7 @@ func (d *Disks) checkpoint(upTo uint64) error {
 		}
 	}
 	t.mu.Unlock()
-	// A failed sync has marked its object bad, and does not stop the checkpoint.
+	// A failed sync has marked its object bad, or has failed the journal.
 	_ = d.syncAll(objects, false)
 	d.syncChecksums(t.isUnsealed)
 	if err := d.journal.Err(); err != nil {

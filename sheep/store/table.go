@@ -42,9 +42,9 @@ type table struct {
 
 	intents     map[sheep.ObjectID]*list.Element
 	unsealed    map[sheep.ObjectID]bool // objects that have left the intent log since sealAll
-	outdated    map[sheep.ObjectID]bool // see noteOutdated; none of them is open
+	outdated    map[sheep.ObjectID]bool // see outdated.go; none of them is open
 	intentOrder list.List               // of *intent, the latest first
-	round       uint32                  // counts the calls of ageIntents
+	round       uint32                  // counts the calls of AgeIntents
 }
 
 // A countedMutex counts its acquisitions. All requests share the table's mutex, so a test
@@ -141,7 +141,6 @@ func (t *table) setFile(o *object, f *objectFile) {
 	switch {
 	case f != nil && o.used == nil:
 		o.used = t.used.PushFront(o)
-		delete(t.outdated, o.id)
 	case f == nil && o.used != nil:
 		t.used.Remove(o.used)
 		o.used = nil
@@ -205,6 +204,7 @@ func (t *table) replace(o *object, f *objectFile, size uint32, epoch sheep.Epoch
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	old = o.file
+	delete(t.outdated, o.id)
 	t.clean(o)
 	if _, listed := t.bad[o.id]; listed {
 		t.bad[o.id] = t.journal.Last() + 1

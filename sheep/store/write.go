@@ -12,10 +12,10 @@ import (
 	"sheepdog/sheep/store/vfs"
 )
 
-// An overwrite changes the file at once, and becomes durable in one of two ways. A logged
-// write has at most journal.MaxData bytes. Its data also goes into the journal, where many
-// writes share one sync. A larger write is direct: it reaches the disk only once, and
-// needs a sync of its file. "Direct" does not mean O_DIRECT.
+// An overwrite changes the file or its overlay at once, and becomes durable in one of two ways.
+// A logged write has at most journal.MaxData bytes. Its data also goes into the journal, where
+// many writes share one sync. A larger write, or one of a stream (stream.go), is direct: it
+// reaches the disk only once, and needs a sync of its file. "Direct" does not mean O_DIRECT.
 //
 // In both cases the object's entry in the intent log is durable before the file's content
 // changes. So after a crash the log names every copy that may hold a part of a write.

@@ -1,14 +1,17 @@
 package fdcache
 
 import (
+	"cmp"
+	"errors"
+	"os"
 	"slices"
 	"sync"
 
 	"sheepdog/sheep/store/vfs"
 )
 
-// Wrap returns fs with files whose descriptors belong to c. The caller must not open a name
-// while it renames or removes it.
+// Wrap returns fs with files whose descriptors belong to c. A file that is opened during its
+// rename or removal may get lost.
 func (c *Cache) Wrap(fs vfs.FS) vfs.FS {
 	return &cachedFS{FS: fs, cache: c, named: make(map[string][]*file)}
 }
@@ -49,11 +52,17 @@ func (s *cachedFS) changeName(from, to string, change func() error) error {
 	s.mu.Lock()
 	files := slices.Clone(s.named[from])
 	s.mu.Unlock()
+	var err error
 	files = slices.DeleteFunc(files, func(f *file) bool {
-		_, err := f.acquire()
-		return err != nil // the file is closed or lost
+		_, failure := f.acquire()
+		if to != "" && !errors.Is(failure, os.ErrClosed) && !errors.Is(failure, ErrLost) {
+			err = cmp.Or(err, failure) // the file would miss its new name
+		}
+		return failure != nil
 	})
-	err := change()
+	if err == nil {
+		err = change()
+	}
 	for _, f := range files {
 		f.mu.Lock()
 		if err == nil && !f.closed {

@@ -49,7 +49,7 @@ type block struct {
 func (b block) offset() int64 { return int64(b.index) * blockSize }
 
 // Wrap returns file with an overlay in the memory of p. mayHold must report true only if the
-// disk has space for the n bytes at off: a write that the overlay holds can no longer fail.
+// disk has space for the n bytes at off: the writer hears of no later failure.
 func (p *Pool) Wrap(file vfs.File, mayHold func(off, n int64) bool) *File {
 	return &File{File: file, pool: p, mayHold: mayHold}
 }

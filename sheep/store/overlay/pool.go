@@ -43,6 +43,13 @@ func NewPool(size int) *Pool {
 	return p
 }
 
+// Held returns the bytes in all overlays.
+func (p *Pool) Held() uint64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return uint64(int(p.unused)-len(p.free)) * blockSize
+}
+
 func (p *Pool) bytes(s slot) []byte { return p.memory[int(s)*blockSize:][:blockSize] }
 
 // take returns a slot for f, unless the pool or the machine has no memory left.

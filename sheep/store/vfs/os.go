@@ -262,7 +262,7 @@ func (f osFile) Punch(off, n int64) error {
 }
 
 func (f osFile) Dense(off, n int64) (dense bool, err error) {
-	err = f.control("lseek", func(fd int) (err error) {
+	err = f.control("look for holes", func(fd int) (err error) {
 		dense, err = allocated(fd, off, off+n)
 		return err
 	})
