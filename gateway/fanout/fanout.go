@@ -109,7 +109,7 @@ func (f *Fanout) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) 
 func (f *Fanout) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
 	return f.retry(ctx, "write", ref, func(v *nodes) error {
 		ref.Epoch = v.Epoch
-		if w.From != nil && !colocated(v, ref, *w.From) {
+		if w.From != nil && (v.Level < cluster.LevelHolderCopy || !colocated(v, ref, *w.From)) {
 			return sheep.ErrNotSupported
 		}
 		return f.layout(ref.Policy).write(ctx, v, ref, w)

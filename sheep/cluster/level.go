@@ -16,8 +16,11 @@ import (
 type Level uint8
 
 // BuildLevel is the highest level that this build understands. A release raises it by at
-// most one. Level 1 is release 2.0.
-const BuildLevel Level = 1
+// most one.
+const BuildLevel Level = 2
+
+// LevelHolderCopy brings peer writes with sheep.Write.From.
+const LevelHolderCopy Level = 2
 
 // A gatedMessage is a message of a level above 1.
 type gatedMessage interface{ level() Level }

@@ -30,7 +30,8 @@ const (
 	PeerReclaim   PeerBits = 4096 // owner write: sheep.Write.Reclaim
 )
 
-// MaxFlushScope bounds the object ids in the payload of PEER_FLUSH.
+// MaxFlushScope bounds the object ids in the payload of PEER_FLUSH. Nodes of feature level 1
+// ignore that payload, and refuse a larger one.
 const MaxFlushScope = 8192
 
 // A PeerBody is the body of the requests of our own peer and owner wire that

@@ -42,9 +42,13 @@ func (r *Replica) Fence(vdi sheep.VDIID, g sheep.Generation) {
 	}
 }
 
-// Generation returns the newest generation of vdi that the log has granted, or 0.
+// Generation returns the generation under which vdi has an owner, or 0.
 func (r *Replica) Generation(vdi sheep.VDIID) sheep.Generation {
-	return sheep.Generation(r.fence(vdi).newest.Load())
+	f := r.fence(vdi)
+	if g := f.newest.Load(); f.ended.Load() < g {
+		return sheep.Generation(g)
+	}
+	return 0
 }
 
 // Free records that generation g of vdi has ended and the VDI has no owner. Calls must
@@ -54,8 +58,7 @@ func (r *Replica) Free(vdi sheep.VDIID, g sheep.Generation) { r.fence(vdi).ended
 // checkUnowned refuses an Unowned read if vdi has an owner. The owner's writes may have
 // reached only some copies, so the read must go through the owner.
 func (r *Replica) checkUnowned(vdi sheep.VDIID) error {
-	f := r.fence(vdi)
-	if g := f.newest.Load(); f.ended.Load() < g {
+	if g := r.Generation(vdi); g != 0 {
 		return fmt.Errorf("read of VDI %v, which has an owner since generation %d: %w", vdi, g, sheep.ErrStaleOwner)
 	}
 	return nil
