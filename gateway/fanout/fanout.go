@@ -107,6 +107,9 @@ func (f *Fanout) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) 
 // sheep.ErrHalt if the epoch has too few zones. With w.From it is sheep.ErrNotSupported
 // unless every holder has a good copy of that object.
 func (f *Fanout) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
+	if !w.Durable {
+		defer f.local.WriteOut()
+	}
 	return f.retry(ctx, "write", ref, func(v *nodes) error {
 		ref.Epoch = v.Epoch
 		if w.From != nil && (v.Level < cluster.LevelHolderCopy || !colocated(v, ref, *w.From)) {

@@ -248,7 +248,7 @@ func (n *node) build() error {
 		Keys: n.cfg.Access.Keys, Level: n.cfg.LogLevel, Log: n.log,
 	})
 	n.scrub = n.newScrub(d)
-	n.server = server.New(d, n.log, server.Config{Gate: n.gate, Conns: max(n.cfg.MaxFiles/4, 1)})
+	n.server = server.New(d, n.log, server.Config{WriteOut: n.replica.WriteOut, Gate: n.gate, Conns: max(n.cfg.MaxFiles/4, 1)})
 	return nil
 }
 

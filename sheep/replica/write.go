@@ -24,6 +24,10 @@ func (r *Replica) StartWrite(ctx context.Context, ref sheep.Ref, w *sheep.Write,
 	go r.writeWhenReady(ctx, ref, w, done)
 }
 
+// WriteOut must run before the answer to a deferred write leaves this node. The write then
+// outlives a kill of the daemon, which nobody could report if it hit all nodes.
+func (r *Replica) WriteOut() { r.store.WriteOut() }
+
 // tryWrite is the one place where a write reaches the store. If the write has to wait,
 // the error is errAhead, errNotUpToDate or store.ErrWouldWait.
 func (r *Replica) tryWrite(ctx context.Context, ref sheep.Ref, w *sheep.Write) (commit store.Commit, err error) {

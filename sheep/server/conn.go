@@ -53,6 +53,7 @@ type conn struct {
 	active    atomic.Bool   // it has sent a request lately, or is new
 	halted    sync.Once
 	retaking  sync.Mutex  // held by the throttled request that waits for memory
+	deferred  atomic.Bool // an answer to a deferred write waits for Config.WriteOut
 	evicted   atomic.Bool // its buffered requests are dropped
 
 	latency wire.Latency // of small reads
@@ -84,7 +85,7 @@ func newConn(s *Server, nc net.Conn) *conn {
 	c.active.Store(true)
 	c.inline.TakeOver = c.takeOver
 	c.session.began = time.Now()
-	c.w = wire.NewWriter(nc, wire.WriterConfig{})
+	c.w = wire.NewWriter(nc, wire.WriterConfig{BeforeBatch: c.beforeAnswers})
 	c.r = wire.NewReader(nc, &s.buffers)
 	c.work, c.abort = context.WithCancelCause(s.work)
 	c.reads, c.stopReads = context.WithCancelCause(c.work)
@@ -357,6 +358,13 @@ func (c *conn) stopped() bool {
 		return true
 	default:
 		return false
+	}
+}
+
+// beforeAnswers runs before a batch of answers leaves.
+func (c *conn) beforeAnswers() {
+	if writeOut := c.server.cfg.WriteOut; c.deferred.Swap(false) && writeOut != nil {
+		writeOut()
 	}
 }
 

@@ -138,6 +138,9 @@ func (d *Daemon) peerWrite(r *Request) {
 func (r *Request) peerWritten(err error) {
 	d := r.scratch.daemon
 	d.stats.peerDone()
+	if !r.scratch.write.Durable {
+		r.conn.deferred.Store(true)
+	}
 	d.peerReply(r, err)
 }
 

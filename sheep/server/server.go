@@ -70,6 +70,10 @@ type Handler interface {
 
 // Config holds the limits of a Server. The zero value works.
 type Config struct {
+	// WriteOut runs before answers to deferred peer writes leave: see replica.Replica.WriteOut.
+	// It may be nil.
+	WriteOut func()
+
 	Gate *auth.Gate // gives connections their roles; nil means an open node
 
 	Conns        int           // of clients at the same time; 0 means 4096

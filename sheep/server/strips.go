@@ -52,6 +52,9 @@ func (d *Daemon) peerStrip(r *Request) {
 		if err == nil && len(reply) > 0 {
 			err = d.leased()
 		}
+		if req.Verb == proto.StripStage && !req.Write.Durable {
+			r.conn.deferred.Store(true)
+		}
 		d.stats.peerDone()
 		d.peerReply(r, err, reply)
 	})

@@ -129,7 +129,9 @@ func (d *Disks) writeInPlace(o *object, epoch sheep.Epoch, w *sheep.Write) (Comm
 		newIntent, err = true, d.setEpoch(o, o.file, epoch) // the answer waits for the epoch's record
 	}
 	if err == nil && !early {
-		err = apply(o.file, w)
+		if err = apply(o.file, w); err == nil && direct {
+			err = o.file.overlay.WriteOut() // no record keeps the write if the process is killed
+		}
 	}
 	r := journal.Record{Kind: journal.Write, ID: o.id, Epoch: o.epoch, Off: w.Off, Data: w.Data}
 	switch {

@@ -39,6 +39,9 @@ type WriterConfig struct {
 	StallTimeout time.Duration
 	// LendFrom is the size in bytes from which a payload is not copied. 0 means LargePayload.
 	LendFrom int
+	// BeforeBatch, if set, runs when a batch is complete, before its first byte leaves.
+	BeforeBatch func()
+
 	// Closing, if set, runs once, before the Writer closes the connection.
 	Closing func()
 }
@@ -191,6 +194,14 @@ func (w *Writer) drain() {
 // next makes the filled batch the current one. It returns false, and gives up
 // writing, if there is none.
 func (w *Writer) next() bool {
+	more := w.swap()
+	if more && w.cfg.BeforeBatch != nil {
+		w.cfg.BeforeBatch()
+	}
+	return more
+}
+
+func (w *Writer) swap() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.cur != nil {

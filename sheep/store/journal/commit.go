@@ -30,25 +30,13 @@ func (j *Journal) commitLoop() {
 func (j *Journal) commit() bool {
 	j.mu.Lock()
 	sync := j.want > j.durable.Load()
-	if j.err != nil || !sync && !j.writeDue {
-		j.mu.Unlock()
+	due := j.err == nil && (sync || j.writeDue)
+	j.mu.Unlock()
+	if !due {
 		return false
 	}
-	block, first, count := j.buf, j.first, j.count
-	j.buf = j.spare[:blockHeaderSize]
-	j.first += uint64(count)
-	j.count = 0
-	j.writeDue = false
-	j.room.Broadcast()
-	j.mu.Unlock()
-
-	if took := j.cfg.CommitTook; took != nil && sync {
-		defer func(began time.Time) { took(time.Since(began)) }(time.Now())
-	}
-	j.setBusy(true)
-	defer j.setBusy(false)
-	err := j.write(block, blockHeader{kind: recordBlock, first: first, count: count})
-	j.spare = block
+	began := time.Now()
+	err := j.writeBuffer()
 	if err == nil && sync {
 		err = j.sync()
 	}
@@ -58,20 +46,54 @@ func (j *Journal) commit() bool {
 	}
 	if sync {
 		j.notifyDurable()
+		if j.cfg.CommitTook != nil {
+			j.cfg.CommitTook(time.Since(began))
+		}
 	}
 	return true
 }
 
-// sync makes what was written to the current segment durable.
-func (j *Journal) sync() error {
-	if j.unsynced {
-		if err := j.cur.sync(); err != nil {
-			return err
+// WriteOut hands all records to the kernel, so that they outlive the process. It waits for a
+// sync only when a segment is full. Err reports a failure.
+func (j *Journal) WriteOut() {
+	if j.written.Load() < j.last.Load() {
+		if err := j.writeBuffer(); err != nil {
+			_ = j.Fail(err)
 		}
-		j.unsynced = false
 	}
-	j.durable.Store(j.written)
-	return nil
+}
+
+// writeBuffer writes the buffered records as one block.
+func (j *Journal) writeBuffer() error {
+	return j.writing.do(func() error {
+		j.mu.Lock()
+		if j.err != nil {
+			defer j.mu.Unlock()
+			return j.err
+		}
+		block, h := j.buf, blockHeader{kind: recordBlock, first: j.first, count: j.count}
+		j.buf, j.spare = j.spare[:blockHeaderSize], block
+		j.first += uint64(j.count)
+		j.count, j.writeDue = 0, false
+		j.room.Broadcast()
+		j.mu.Unlock()
+		return j.write(block, h)
+	})
+}
+
+// sync makes the written records durable. Writes go on meanwhile.
+func (j *Journal) sync() error {
+	return j.syncing.do(func() error {
+		written := j.written.Load()
+		if written == j.durable.Load() {
+			return nil
+		}
+		err := j.cur.sync()
+		if err == nil {
+			j.durable.Store(written)
+		}
+		return err
+	})
 }
 
 // notifyDurable calls the waiters whose records are durable.
@@ -117,9 +139,8 @@ func (j *Journal) write(block []byte, h blockHeader) error {
 		return fmt.Errorf("write segment %s: %w", j.cur.name, err)
 	}
 	j.off += int64(n)
-	j.unsynced = true
 	if h.kind == recordBlock {
-		j.written = h.first + uint64(h.count) - 1
+		j.written.Store(h.first + uint64(h.count) - 1)
 	}
 	return nil
 }
@@ -131,15 +152,15 @@ func (j *Journal) rotate() error {
 	if err := j.sync(); err != nil {
 		return err
 	}
-	j.notifyDurable()
+	j.done.Go(j.notifyDurable) // a waiter may call WriteOut
 	old := j.cur
-	old.last = j.written
-	j.setBusy(false) // a checkpoint of many objects may take long
+	old.last = j.written.Load()
+	j.writing.setBusy(false) // a checkpoint of many objects may take long
 	j.segs.Lock()
 	for len(j.free) == 0 && !j.failed {
 		j.freed.Wait()
 	}
-	j.setBusy(true)
+	j.writing.setBusy(true)
 	if j.failed {
 		j.segs.Unlock()
 		return errNoSegment
@@ -168,14 +189,14 @@ func (j *Journal) begin(s *segment, gen uint64) error {
 	if _, err := rand.Read(salt[:]); err != nil {
 		return err
 	}
-	s.gen, s.salt, s.first = gen, binary.LittleEndian.Uint64(salt[:]), j.written+1
+	s.gen, s.salt, s.first = gen, binary.LittleEndian.Uint64(salt[:]), j.written.Load()+1
 	if err := s.writeHeader(headerOffset, liveMagic, segmentHeader{gen: s.gen, salt: s.salt, first: s.first}); err != nil {
 		return err
 	}
 	if err := s.sync(); err != nil {
 		return err
 	}
-	j.cur, j.off, j.unsynced = s, blocksOffset, false
+	j.cur, j.off = s, blocksOffset // all records are durable, so no sync uses cur
 	if j.cfg.Head == nil {
 		return nil
 	}
@@ -184,7 +205,7 @@ func (j *Journal) begin(s *segment, gen uint64) error {
 		if j.off+int64(len(block)) > blocksOffset+s.size/4 {
 			return fmt.Errorf("the head of segment %s does not fit", s.name)
 		}
-		if err := j.write(block, blockHeader{kind: headBlock, first: j.written + 1, count: 1}); err != nil {
+		if err := j.write(block, blockHeader{kind: headBlock, first: j.written.Load() + 1, count: 1}); err != nil {
 			return err
 		}
 	}

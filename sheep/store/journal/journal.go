@@ -102,10 +102,8 @@ type Journal struct {
 	stop      chan struct{} // closed by Close
 	done      sync.WaitGroup
 
-	began     time.Time    // set by Start
-	busySince atomic.Int64 // start of the committer's disk call, relative to began; 0 if there is none
-
 	last    atomic.Uint64 // the sequence number given last
+	written atomic.Uint64 // every record up to this one is written
 	durable atomic.Uint64 // every record up to this one is durable
 	tail    atomic.Uint64 // records before this one will never be replayed
 
@@ -130,12 +128,11 @@ type Journal struct {
 	replaying []*segment // live segments found by Open, in order; until Start
 	image     []byte     // one of them; until Start
 
-	// Only the committer uses these.
-	cur      *segment
-	off      int64 // where the next block goes
-	spare    []byte
-	unsynced bool   // blocks were written to cur since its last sync
-	written  uint64 // every record up to this one is written
+	writing stage // guards the next three; taken before syncing and mu
+	cur     *segment
+	off     int64 // where the next block goes
+	spare   []byte
+	syncing stage
 }
 
 // A waiter is told when the record seq is durable.
@@ -161,23 +158,8 @@ func (j *Journal) Err() error {
 	return j.err
 }
 
-// Stalled returns how long the committer's present disk call has taken, or 0.
-func (j *Journal) Stalled() time.Duration {
-	busySince := time.Duration(j.busySince.Load())
-	if busySince == 0 {
-		return 0
-	}
-	return time.Since(j.began) - busySince
-}
-
-// setBusy notes that the committer begins or ends a disk call.
-func (j *Journal) setBusy(now bool) {
-	at := time.Duration(0)
-	if now {
-		at = max(time.Since(j.began), 1)
-	}
-	j.busySince.Store(int64(at))
-}
+// Stalled returns how long the present write or sync has taken, or 0.
+func (j *Journal) Stalled() time.Duration { return max(j.writing.stalled(), j.syncing.stalled()) }
 
 // Append adds a record and returns its sequence number. It copies r.Data, and waits if the
 // journal is full. The committer writes the record after writeDelay even if no caller

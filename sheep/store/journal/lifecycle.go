@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strconv"
 	"syscall"
-	"time"
 
 	"sheepdog/sheep/store/vfs"
 )
@@ -54,10 +53,9 @@ func (j *Journal) Start() error {
 	if err := j.start(); err != nil {
 		return fmt.Errorf("start journal %s: %w", j.dir, err)
 	}
-	j.began = time.Now()
-	j.first = j.written + 1
-	j.last.Store(j.written)
-	j.durable.Store(j.written)
+	j.first = j.written.Load() + 1
+	j.last.Store(j.written.Load())
+	j.durable.Store(j.written.Load())
 	j.tail.Store(j.first)
 	j.buf = make([]byte, blockHeaderSize, j.maxBuffer+pageSize)
 	j.spare = make([]byte, blockHeaderSize, j.maxBuffer+pageSize)
@@ -84,11 +82,8 @@ func (j *Journal) start() error {
 	if err := j.begin(first, gen+1); err != nil {
 		return err
 	}
-	if err := j.sync(); err != nil {
-		return err
-	}
 	for _, s := range j.replaying {
-		s.last = j.written
+		s.last = j.written.Load()
 		if err := s.end(); err != nil {
 			return err
 		}
@@ -213,7 +208,7 @@ func (j *Journal) checkpoint() error {
 	return nil
 }
 
-// Close stops the journal. No other call may be running. With clean it empties the
+// Close stops the journal. Only WriteOut may be running. With clean it empties the
 // journal: the journal must have started, and the owner must have made the effect of all
 // records durable. Without clean, records that no caller waited for may be lost.
 func (j *Journal) Close(clean bool) error {
@@ -221,6 +216,7 @@ func (j *Journal) Close(clean bool) error {
 	if err == nil && !clean {
 		_ = j.Fail(errClosed)
 	}
+	_ = j.writing.do(func() error { return errClosed }) // a late WriteOut does nothing
 	close(j.stop)
 	j.done.Wait()
 	segs := slices.Concat(j.free, j.closed, j.replaying)

@@ -68,7 +68,7 @@ func (j *Journal) sort(segs []*segment, discard bool) error {
 				ErrMalformed, j.replaying[i-1].name, s.name)
 		}
 	}
-	j.written = next - 1
+	j.written.Store(next - 1)
 	return nil
 }
 
@@ -77,10 +77,10 @@ func (j *Journal) check() error {
 	var durable uint64
 	where := "the journal"
 	for i, s := range j.replaying {
-		if i > 0 && s.first != j.written+1 {
-			return fmt.Errorf("%w: damage at %s: record %d is missing", ErrMalformed, where, j.written+1)
+		if i > 0 && s.first != j.written.Load()+1 {
+			return fmt.Errorf("%w: damage at %s: record %d is missing", ErrMalformed, where, j.written.Load()+1)
 		}
-		j.written = s.first - 1
+		j.written.Store(s.first - 1)
 		image, err := j.read(s)
 		if err != nil {
 			return err
@@ -88,7 +88,7 @@ func (j *Journal) check() error {
 		end, err := s.scan(image, func(h blockHeader, records []byte) error {
 			durable = max(durable, h.durable)
 			if h.kind == recordBlock {
-				j.written = h.first + uint64(h.count) - 1
+				j.written.Store(h.first + uint64(h.count) - 1)
 			}
 			return h.eachRecord(records, func(Record) error { return nil })
 		})
@@ -98,9 +98,9 @@ func (j *Journal) check() error {
 		where = fmt.Sprintf("segment %s, offset %d", s.name, end)
 		durable = max(durable, s.search(image, end))
 	}
-	if durable > j.written {
+	if durable > j.written.Load() {
 		return fmt.Errorf("%w: damage at %s: record %d is missing, and records up to %d were durable",
-			ErrMalformed, where, j.written+1, durable)
+			ErrMalformed, where, j.written.Load()+1, durable)
 	}
 	return nil
 }
