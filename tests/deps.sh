@@ -9,6 +9,7 @@ needed=(
 	qemu-img:qemu-utils qemu-io:qemu-utils
 	fusermount3:fuse3
 	mkfs.ext4:e2fsprogs debugfs:e2fsprogs
+	mkfs.xfs:xfsprogs
 	fio:fio
 	nbdinfo:libnbd-bin nbdcopy:libnbd-bin nbdsh:python3-libnbd
 	nbdkit:nbdkit qemu-nbd:qemu-utils

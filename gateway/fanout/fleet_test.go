@@ -45,6 +45,7 @@ type storage struct {
 
 	writes                []sheep.Ref
 	reads, keeps, flushes int
+	scope                 int // objects that the last flush has named
 }
 
 // newFleet returns n storage nodes in their first epoch.
@@ -110,7 +111,7 @@ func (f *fleet) record(s *storage, h proto.Header) (hold chan struct{}, err erro
 	case proto.OpPeerWrite:
 		s.writes, hold = append(s.writes, ref), s.hold
 	case proto.OpPeerFlush:
-		s.flushes, hold = s.flushes+1, s.hold
+		s.flushes, s.scope, hold = s.flushes+1, int(h.Payload()/8), s.hold
 	case proto.OpPeerKeep:
 		s.keeps++
 	case proto.OpPeerRemove:

@@ -161,3 +161,32 @@ func TestAWriteDuringAFlushIsTheNextOnes(t *testing.T) {
 		wantFlushes(t, f, sheep.ErrLostWrites, nil)
 	})
 }
+
+func TestOnlyAnOwnerThatHasFlushedLimitsTheScope(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t, 4)
+		local := f.gateway.Parts().Replica
+		local.Fence(vid, ref.Generation)
+		f.must(f.gateway.Parts().Cluster.SetRecovery(t.Context(), false))
+		f.nodes[3].Crash()
+		deliver()
+		wantScope := func(when string, want int) {
+			t.Helper()
+			wantFlushes(t, f, nil)
+			f.set(f.nodes[0], func(s *storage) {
+				if s.scope != want {
+					t.Errorf("%s: the flush names %d objects, want %d", when, s.scope, want)
+				}
+			})
+		}
+		deferredWrite(t, f)
+		wantScope("at first", 0)
+		deferredWrite(t, f)
+		wantScope("after a write", 2)
+		wantScope("without a write", 1)
+		local.Free(vid, ref.Generation)
+		wantScope("without an owner", 0)
+		local.Fence(vid, ref.Generation+1)
+		wantScope("under the next owner", 0)
+	})
+}

@@ -25,6 +25,8 @@ import (
 // what was asked for, filled with the low byte of the offset. The first byte of
 // a request's object id chooses what happens.
 type handler struct {
+	smallReads bool // the value of Plan.SmallRead
+
 	release chan struct{} // requests of object 1 wait for it
 	plans   atomic.Int64
 	served  atomic.Int64
@@ -52,7 +54,7 @@ func kind(h *proto.Header) byte { return byte(proto.DecodeObjectBody(h.Body).ID)
 
 func (t *handler) Plan(h *proto.Header) server.Plan {
 	t.plans.Add(1)
-	p := server.Plan{Room: int(h.Room())}
+	p := server.Plan{Room: int(h.Room()), SmallRead: t.smallReads}
 	switch kind(h) {
 	case idInline, idLater:
 		p.Inline = true
@@ -593,4 +595,29 @@ func TestTheSocketIsPrivateWhateverTheUmask(t *testing.T) {
 	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("got %v, %v, want mode 0600", info, err)
 	}
+}
+
+func TestAnInlineReadThatWaitsHoldsUpNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHandler()
+		h.smallReads = true
+		dial, stop := serve(t, h, server.Config{})
+		defer stop()
+		conn := dial()
+		for seq := range uint32(100) {
+			send(conn, read(idEcho, seq, 8))
+			receive(t, conn)
+		}
+		began := time.Now()
+		send(conn, read(idBlock, 100, 8), read(idEcho, 101, 8))
+		resp, _ := receive(t, conn)
+		if took := time.Since(began); resp.Seq != 101 || took == 0 || took > 10*time.Millisecond {
+			t.Errorf("answer %d after %v, want 101 after a takeover", resp.Seq, took)
+		}
+		conn.Close()
+		time.Sleep(time.Minute)
+		if h.closed.Load() != 1 {
+			t.Error("the read has outlived its client")
+		}
+	})
 }

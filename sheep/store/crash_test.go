@@ -251,6 +251,9 @@ func (w *worker) change(create bool) *sheep.Write {
 	}
 	n := sectors * sectorSize
 	c.Off = w.rng.Uint32N(modelSize/sectorSize-sectors+1) * sectorSize
+	if w.rng.IntN(2) == 0 && n >= 4096 { // only whole blocks enter the overlay
+		c.Off, n = c.Off&^4095, n&^4095
+	}
 	if !create && w.rng.IntN(5) == 0 {
 		c.Zero = n
 	} else {

@@ -4,3 +4,5 @@ const (
 	DefaultFlushAge = defaultFlushAge
 	DefaultTrash    = defaultTrash
 )
+
+func (s *Store) JournalRecords() uint64 { return s.Disks.journal.Last() }

@@ -377,7 +377,7 @@ func TestInvalidWritesAreRefused(t *testing.T) {
 	write(t, s, id, 1, sheep.Write{Create: true})
 	for name, w := range map[string]sheep.Write{
 		"data and zeroes":                   {Data: []byte("x"), Zero: 1},
-		"an unresolved source":              {Create: true, From: &sheep.Ref{}},
+		"a source without a creation":       {From: &sheep.Ref{}},
 		"data past the end":                 {Off: objectSize - 1, Data: []byte("xx")},
 		"an offset past the end":            {Off: 1<<32 - 1, Data: []byte("x")},
 		"zeroes past the end":               {Off: 1, Zero: 1<<32 - 1},

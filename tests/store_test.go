@@ -1,0 +1,90 @@
+package tests_test
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"sheepdog/tests/harness"
+	"sheepdog/tests/load"
+	"sheepdog/tests/native"
+)
+
+// writeBlocks makes deferred writes of 4 KiB, stride bytes apart, to the disk and to its
+// image. The disk stays open.
+func writeBlocks(t *testing.T, c *harness.Cluster, name string, image []byte, stride int) {
+	t.Helper()
+	d, err := native.Open(t.Context(), native.Config{Servers: c.Addrs(0), WriteBack: true}, name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { d.Close() })
+	for off := stride / 2; off < len(image); off += stride {
+		n := copy(image[off:], load.Noise(4096))
+		if err := d.WriteAt(t.Context(), image[off:off+n], int64(off)); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// fullDisk creates a disk of noise, and returns its image.
+func fullDisk(c *harness.Cluster, name string) []byte {
+	image := load.Noise(16 << 20)
+	c.Dog("vdi", "create", name, fmt.Sprint(len(image)))
+	c.DogAt(c.Nodes[0], image, "vdi", "write", name)
+	return image
+}
+
+// No node lives to report a loss, so there must be none.
+func TestAKillOfAllDaemonsKeepsUnflushedSmallWrites(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Config{})
+	c.Format(1) // some objects are with the gateway, some with its peers
+	image := fullDisk(c, "vol")
+	for range 3 {
+		writeBlocks(t, c, "vol", image, 1<<20)
+		c.Kill()
+		c.StartAll()
+		wantDisk(t, c, "vol", image)
+	}
+}
+
+func TestAClonesFirstWritesShareExtentsOnXFS(t *testing.T) {
+	t.Parallel()
+	mkfs := harness.Need(t, "mkfs.xfs")[0]
+	if known, _ := os.ReadFile("/proc/filesystems"); !bytes.Contains(known, []byte("\txfs\n")) {
+		t.Skip("the kernel has no XFS: try modprobe xfs")
+	}
+	file := filepath.Join(t.TempDir(), "xfs")
+	run(t, mkfs, "-q", "-d", "file,size=1g,name="+file)
+	dir := loopMount(t, file).dir
+	used := func() int64 {
+		var st unix.Statfs_t
+		if err := unix.Statfs(dir, &st); err != nil {
+			t.Fatal(err)
+		}
+		return int64(st.Blocks-st.Bfree) * st.Bsize
+	}
+	c := harness.New(t, harness.Config{})
+	for _, n := range c.Nodes {
+		n.Dir = filepath.Join(dir, fmt.Sprint(n.ID))
+		n.Start()
+	}
+	c.WaitJoined()
+	c.Format(3)
+	base := fullDisk(c, "base")
+	c.Dog("vdi", "snapshot", "-s", "gold", "base")
+	c.Dog("vdi", "clone", "-s", "gold", "base", "clone")
+	image, before := bytes.Clone(base), used()
+	writeBlocks(t, c, "clone", image, 4<<20)
+	if took := used() - before; took > 4<<20 {
+		t.Errorf("four small writes take %d MiB", took>>20)
+	}
+	wantDisk(t, c, "base", base)
+	wantDisk(t, c, "clone", image)
+	c.Check("clone")
+}
