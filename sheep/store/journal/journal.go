@@ -56,6 +56,10 @@ const (
 // maxCreations ends a segment early. A Create record may be tiny, but its replay makes a file.
 const maxCreations = 512
 
+// maxUnwanted is how many bytes gather before the committer syncs them unasked. Otherwise all
+// writes would stand still while a whole segment goes to the disk.
+const maxUnwanted = 2 << 20
+
 // writeDelay is how long records gather in the buffer if nobody waits for them.
 const writeDelay = 20 * time.Millisecond
 
@@ -115,6 +119,7 @@ type Journal struct {
 	first    uint64
 	count    uint32
 	want     uint64 // the highest sequence number that somebody waits for
+	unwanted int    // bytes appended since somebody began to wait
 	writeDue bool   // the committer is asked to write though nobody waits
 	timed    bool   // writeLate will run
 	waiters  []waiter
@@ -183,7 +188,10 @@ func (j *Journal) Append(r *Record) (uint64, error) {
 	}
 	seq := j.first + uint64(j.count) - 1
 	j.last.Store(seq)
-	if len(j.buf) >= j.maxBuffer/2 {
+	if j.unwanted += n; j.unwanted >= maxUnwanted {
+		j.want, j.unwanted = seq, 0
+		j.kick()
+	} else if len(j.buf) >= j.maxBuffer/2 {
 		j.writeDue = true
 		j.kick()
 	} else if !j.timed {
@@ -203,8 +211,7 @@ func (j *Journal) writeLate() {
 	}
 }
 
-// Wait returns nil when the record seq and all earlier ones are durable. The journal syncs
-// only for a waiter or when a segment is full.
+// Wait returns nil when the record seq and all earlier ones are durable.
 func (j *Journal) Wait(ctx context.Context, seq uint64) error {
 	if seq <= j.durable.Load() {
 		return nil
@@ -238,7 +245,7 @@ func (j *Journal) Notify(seq uint64, done func(error)) {
 		return
 	}
 	j.waiters = append(j.waiters, waiter{seq, done})
-	j.want = max(j.want, seq)
+	j.want, j.unwanted = max(j.want, seq), 0
 	j.kick()
 	j.mu.Unlock()
 }
