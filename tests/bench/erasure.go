@@ -22,7 +22,7 @@ func runErasure(t *bench, cfg config) string {
 		if i == 0 {
 			c.Nodes[0].Args = slices.Concat(c.Nodes[0].Args, []string{"--nbd", socket})
 		} else {
-			policies, head = policies[1:], head+" C, 4:2 |"
+			policies, head = policies[1:], head+" "+s.name+", 4:2 |"
 		}
 		for _, n := range c.Nodes {
 			n.Start()
