@@ -133,7 +133,7 @@ func benchmarkCreate(b *testing.B, n, parallel int) {
 }
 
 // BenchmarkManyObjects writes 4 KiB at a time, with a flush every 64 writes, into more
-// objects than the store keeps open, and into as many.
+// objects than the store has descriptors, and into as many.
 func BenchmarkManyObjects(b *testing.B) {
 	const objects = 4500
 	for _, handles := range []int{4096, objects} {

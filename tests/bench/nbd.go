@@ -28,6 +28,7 @@ func nbdJobs() []nbdJob {
 		{"4 KiB random read, depth 1", "randread", "4k", 1},
 		{"4 KiB random read, depth 32", "randread", "4k", 32},
 		{"4 KiB random write, depth 1", "randwrite", "4k", 1},
+		{"4 KiB random write, depth 16", "randwrite", "4k", 16},
 		{"4 KiB random write, depth 32", "randwrite", "4k", 32},
 		{"4 KiB random write, depth 64", "randwrite", "4k", 64},
 		{"1 MiB sequential read, depth 4", "read", "1M", 4},
