@@ -56,9 +56,9 @@ const (
 // maxCreations ends a segment early. A Create record may be tiny, but its replay makes a file.
 const maxCreations = 512
 
-// maxUnwanted is how many bytes gather before the committer syncs them unasked. Otherwise all
+// maxUnsynced is how many bytes gather before the committer syncs them unasked. Otherwise all
 // writes would stand still while a whole segment goes to the disk.
-const maxUnwanted = 2 << 20
+const maxUnsynced = 2 << 20
 
 // writeDelay is how long records gather in the buffer if nobody waits for them.
 const writeDelay = 20 * time.Millisecond
@@ -119,7 +119,7 @@ type Journal struct {
 	first    uint64
 	count    uint32
 	want     uint64 // the highest sequence number that somebody waits for
-	unwanted int    // bytes appended since somebody began to wait
+	unsynced int    // bytes appended since somebody began to wait
 	writeDue bool   // the committer is asked to write though nobody waits
 	timed    bool   // writeLate will run
 	waiters  []waiter
@@ -133,11 +133,11 @@ type Journal struct {
 	replaying []*segment // live segments found by Open, in order; until Start
 	image     []byte     // one of them; until Start
 
-	writing stage // guards the next three; taken before syncing and mu
+	writing serializer // guards the next three; taken before syncing and mu
 	cur     *segment
 	off     int64 // where the next block goes
 	spare   []byte
-	syncing stage
+	syncing serializer
 }
 
 // A waiter is told when the record seq is durable.
@@ -167,8 +167,8 @@ func (j *Journal) Err() error {
 func (j *Journal) Stalled() time.Duration { return max(j.writing.stalled(), j.syncing.stalled()) }
 
 // Append adds a record and returns its sequence number. It copies r.Data, and waits if the
-// journal is full. The committer writes the record after writeDelay even if no caller
-// waits. A process that is killed before that loses the record.
+// journal is full. The record reaches the kernel with the next Wait or WriteOut, or after
+// 20 ms. A process that is killed before that loses it.
 func (j *Journal) Append(r *Record) (uint64, error) {
 	n := r.size()
 	j.mu.Lock()
@@ -188,8 +188,8 @@ func (j *Journal) Append(r *Record) (uint64, error) {
 	}
 	seq := j.first + uint64(j.count) - 1
 	j.last.Store(seq)
-	if j.unwanted += n; j.unwanted >= maxUnwanted {
-		j.want, j.unwanted = seq, 0
+	if j.unsynced += n; j.unsynced >= maxUnsynced {
+		j.want, j.unsynced = seq, 0
 		j.kick()
 	} else if len(j.buf) >= j.maxBuffer/2 {
 		j.writeDue = true
@@ -245,7 +245,7 @@ func (j *Journal) Notify(seq uint64, done func(error)) {
 		return
 	}
 	j.waiters = append(j.waiters, waiter{seq, done})
-	j.want, j.unwanted = max(j.want, seq), 0
+	j.want, j.unsynced = max(j.want, seq), 0
 	j.kick()
 	j.mu.Unlock()
 }

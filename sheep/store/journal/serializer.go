@@ -5,16 +5,16 @@ import (
 	"time"
 )
 
-// A stage runs the journal's writes, or its syncs, one at a time. After a failure it runs none.
-type stage struct {
+// A serializer runs the journal's writes, or its syncs, one at a time. After a failure it runs none.
+type serializer struct {
 	mu  sync.Mutex
 	err error // guarded by mu
 
 	clock     sync.Mutex
-	busySince time.Time // guarded by clock; zero unless the stage waits for the disk
+	busySince time.Time // guarded by clock; zero unless the serializer waits for the disk
 }
 
-func (s *stage) do(call func() error) error {
+func (s *serializer) do(call func() error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.err == nil {
@@ -25,7 +25,7 @@ func (s *stage) do(call func() error) error {
 	return s.err
 }
 
-func (s *stage) setBusy(busy bool) {
+func (s *serializer) setBusy(busy bool) {
 	s.clock.Lock()
 	defer s.clock.Unlock()
 	if s.busySince = (time.Time{}); busy {
@@ -33,7 +33,7 @@ func (s *stage) setBusy(busy bool) {
 	}
 }
 
-func (s *stage) stalled() time.Duration {
+func (s *serializer) stalled() time.Duration {
 	s.clock.Lock()
 	defer s.clock.Unlock()
 	if s.busySince.IsZero() {
