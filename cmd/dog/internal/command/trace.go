@@ -3,6 +3,7 @@ package command
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/proto"
@@ -33,7 +34,10 @@ func traceStatus(ctx context.Context, s *session) error {
 	if err != nil {
 		return requestFailed(err)
 	}
-	s.print("%s", lines)
+	for line := range strings.Lines(lines) {
+		name, state, _ := strings.Cut(strings.TrimSuffix(line, "\n"), "\t")
+		s.print("%s\t%s\n", name, state)
+	}
 	return nil
 }
 

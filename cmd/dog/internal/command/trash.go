@@ -139,7 +139,9 @@ func (s *session) awaitReclaimed(ctx context.Context, all []*deletion, wanted fu
 			if err := s.app.env.Pause(ctx, time.Second); err != nil {
 				return err
 			}
-			d.lookAtInode(ctx)
+			if err := d.lookAtInode(ctx); err != nil {
+				return requestFailed(err)
+			}
 		}
 	}
 	return nil
@@ -155,16 +157,20 @@ func (d *deletion) open(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	d.lookAtInode(ctx)
+	_ = d.lookAtInode(ctx) // the trash can be read without the live inode
 	return nil
 }
 
 // lookAtInode reads the cluster's inode. It compares the creation times, because a new VDI
-// may have reused the number.
-func (d *deletion) lookAtInode(ctx context.Context) {
+// may have reused the number. A missing inode is no error.
+func (d *deletion) lookAtInode(ctx context.Context) error {
 	now, err := d.trash.s.Header(ctx, d.key.ID.VDI())
 	d.alive = err == nil && now.CreateTime == d.header.CreateTime
 	d.reclaiming = d.alive && now.Reclaiming()
+	if sheep.IsAny(err, sheep.ErrNoObject, sheep.ErrNoVDI) {
+		return nil
+	}
+	return err
 }
 
 // Read fills p from an object of the deleted VDI. It tries the copies in the trash, the
