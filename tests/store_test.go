@@ -53,38 +53,63 @@ func TestAKillOfAllDaemonsKeepsUnflushedSmallWrites(t *testing.T) {
 	}
 }
 
-func TestAClonesFirstWritesShareExtentsOnXFS(t *testing.T) {
-	t.Parallel()
+// cloneOnXFS starts three nodes on one XFS, and makes the disks "base" and "clone" of image.
+func cloneOnXFS(t *testing.T) (c *harness.Cluster, image []byte, dir string) {
 	mkfs := harness.Need(t, "mkfs.xfs")[0]
 	if known, _ := os.ReadFile("/proc/filesystems"); !bytes.Contains(known, []byte("\txfs\n")) {
 		t.Skip("the kernel has no XFS: try modprobe xfs")
 	}
 	file := filepath.Join(t.TempDir(), "xfs")
 	run(t, mkfs, "-q", "-d", "file,size=1g,name="+file)
-	dir := loopMount(t, file).dir
-	used := func() int64 {
-		var st unix.Statfs_t
-		if err := unix.Statfs(dir, &st); err != nil {
-			t.Fatal(err)
-		}
-		return int64(st.Blocks-st.Bfree) * st.Bsize
-	}
-	c := harness.New(t, harness.Config{})
+	dir = loopMount(t, file).dir
+	c = harness.New(t, harness.Config{})
 	for _, n := range c.Nodes {
 		n.Dir = filepath.Join(dir, fmt.Sprint(n.ID))
 		n.Start()
 	}
 	c.WaitJoined()
 	c.Format(3)
-	base := fullDisk(c, "base")
+	image = fullDisk(c, "base")
 	c.Dog("vdi", "snapshot", "-s", "gold", "base")
 	c.Dog("vdi", "clone", "-s", "gold", "base", "clone")
-	image, before := bytes.Clone(base), used()
+	return c, image, dir
+}
+
+func freeBytes(t *testing.T, dir string) int64 {
+	var st unix.Statfs_t
+	if err := unix.Statfs(dir, &st); err != nil {
+		t.Fatal(err)
+	}
+	return int64(st.Bavail) * st.Bsize
+}
+
+func TestAClonesFirstWritesShareExtentsOnXFS(t *testing.T) {
+	t.Parallel()
+	c, base, dir := cloneOnXFS(t)
+	image, before := bytes.Clone(base), freeBytes(t, dir)
 	writeBlocks(t, c, "clone", image, 4<<20)
-	if took := used() - before; took > 4<<20 {
+	if took := before - freeBytes(t, dir); took > 4<<20 {
 		t.Errorf("four small writes take %d MiB", took>>20)
 	}
 	wantDisk(t, c, "base", base)
 	wantDisk(t, c, "clone", image)
 	c.Check("clone")
+}
+
+func TestAFullXFSRefusesOverwritesOfSharedExtents(t *testing.T) {
+	t.Parallel()
+	c, image, dir := cloneOnXFS(t)
+	writeBlocks(t, c, "clone", image, 4<<20)
+	d := open(t, c, "clone")
+	err := d.WriteAt(t.Context(), image[:4096], 0) // the stores look at their free space
+	run(t, "fallocate", "-l", fmt.Sprint(freeBytes(t, dir)-2<<20), filepath.Join(dir, "filler"))
+	for off := 0; err == nil && off < len(image); off += 16 << 10 {
+		err = d.WriteAt(t.Context(), image[off:][:4096], int64(off))
+	}
+	if err == nil {
+		t.Error("the stores have answered writes for which they have no space")
+	}
+	run(t, "rm", filepath.Join(dir, "filler"))
+	wantDisk(t, c, "clone", image)
+	c.Shutdown()
 }

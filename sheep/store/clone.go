@@ -80,6 +80,7 @@ func (d *Disks) reflink(f *objectFile, name string, from *object, source *object
 		err = f.disk.fs.Reflink(d.pathOn(f.disk, from.id, wholeCopy), name)
 	}
 	if err == nil {
+		f.shared = true
 		f.CopySums(source.File)
 	}
 	return err

@@ -57,6 +57,7 @@ type objectFile struct {
 	disk    *disk
 	part    part
 	strip   *strip // nil for a whole copy
+	shared  bool   // it shared extents with another file when it was opened or made
 
 	createdBy atomic.Uint64 // the record of the creation, if the file got its name unsynced
 }
@@ -68,11 +69,11 @@ func (d *Disks) newObjectFile(file vfs.File, k *disk) *objectFile {
 	return f
 }
 
-// mayHold admits overwrites of data to the overlay, because these need no space. A file
-// system that copies on write takes it from the reserve, which must be untouched. The writes
-// of a strip have been in memory already.
+// mayHold admits overwrites of the file's own data to the overlay, because these need no
+// space. A file system that always copies on write takes it from the reserve, which must
+// be untouched. The writes of a strip have been in memory already.
 func (f *objectFile) mayHold(off, n int64) bool {
-	return f.strip == nil && f.disk.room.Load() > 0 && f.disk.works() && f.HasData(off, n)
+	return f.strip == nil && !f.shared && f.disk.room.Load() > 0 && f.disk.works() && f.HasData(off, n)
 }
 
 // evictable reports whether the object is unused and wholly durable, so that the table may
@@ -181,6 +182,9 @@ func (d *Disks) openFile(id sheep.ObjectID) (Info, *objectFile, error) {
 	info, err := readInfo(file)
 	if err == nil {
 		f.File, err = checksum.Open(f.overlay, info.Size, d.era)
+	}
+	if err == nil {
+		f.shared, err = file.Shared()
 	}
 	if err == nil && outdated {
 		f.Reset()

@@ -39,6 +39,9 @@ const (
 // may use the disk too.
 const roomStep = 32 << 20
 
+// cowExtent is the unit in which XFS takes space for an overwrite of a shared extent, in bytes.
+const cowExtent = 128 << 10
+
 // A Capacity has the size, the free space and the marks of a disk, in bytes.
 type Capacity struct {
 	Size, Free uint64
@@ -216,7 +219,11 @@ func (d *Disks) admitWrite(o *object, w *sheep.Write, repair bool) error {
 	if w.Allocate {
 		n = int64(w.Zero)
 	}
-	if n == 0 || k.room.Add(-n) >= 0 {
+	need := n
+	if f.shared {
+		need += 2 * cowExtent
+	}
+	if n == 0 || k.room.Add(-need) >= 0 {
 		return nil
 	}
 	mark := func(r Capacity) uint64 { return r.markOf(id, false) }
@@ -224,10 +231,10 @@ func (d *Disks) admitWrite(o *object, w *sheep.Write, repair bool) error {
 		mark = nothing
 	}
 	staged := uint64(d.staging.bytes.Load()) // admitted, and not yet taken
-	r, err := d.ensureFree(k, mark, staged+uint64(n))
+	r, err := d.ensureFree(k, mark, staged+uint64(need))
 	if err == nil {
 		if taken := r.Reserve + staged + d.overlays.Held(); r.Free > taken { // else every write is checked
-			k.room.Store(int64(min(r.Free-taken, roomStep)) - n)
+			k.room.Store(int64(min(r.Free-taken, roomStep)) - need)
 		}
 		return nil
 	}

@@ -151,6 +151,11 @@ func (f *file) Dense(off, n int64) (dense bool, err error) {
 	return dense, err
 }
 
+func (f *file) Shared() (shared bool, err error) {
+	err = f.use(look, func(fd vfs.File) error { shared, err = fd.Shared(); return err })
+	return shared, err
+}
+
 func (f *file) Attr(name string) (value []byte, err error) {
 	err = f.use(look, func(fd vfs.File) error { value, err = fd.Attr(name); return err })
 	return value, err

@@ -1,6 +1,7 @@
 package vfs
 
 import (
+	"math"
 	"os"
 	"unsafe"
 
@@ -10,39 +11,63 @@ import (
 // fiemapRequest is FS_IOC_FIEMAP, for which package unix has no call.
 const fiemapRequest = 0xc020660b
 
-// A fiemap is the kernel's struct fiemap with room for one extent.
+// A fiemap is the kernel's struct fiemap.
 type fiemap struct {
 	start, length      uint64
 	_, mapped, room, _ uint32
-	extent             struct {
-		logical, _, length uint64
-		_                  [2]uint64
-		flags              uint32
-		_                  [3]uint32
-	}
+	extents            [32]extent
+}
+
+type extent struct {
+	logical, _, length int64
+	_                  [2]uint64
+	flags              uint32
+	_                  [3]uint32
 }
 
 // extentShared is FIEMAP_EXTENT_SHARED.
 const extentShared = 0x2000
 
-// allocated reports whether extents of its own cover the bytes [off, end) of a file, written
-// or not.
-func allocated(fd int, off, end int64) (bool, error) {
+// scanExtents looks at the extents in the bytes [off, end) of a file, written or not. It reports
+// whether they leave a hole, and whether one belongs to another file too.
+func scanExtents(fd int, off, end int64) (hole, shared bool, err error) {
 	for off < end {
-		m := fiemap{start: uint64(off), length: uint64(end - off), room: 1}
+		m := fiemap{start: uint64(off), length: uint64(end - off)}
+		m.room = uint32(len(m.extents))
 		if _, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(fd), fiemapRequest, uintptr(unsafe.Pointer(&m))); errno != 0 {
-			return holeless(fd, off, end)
+			return false, false, errno
 		}
-		next := int64(m.extent.logical + m.extent.length)
-		if m.mapped == 0 || int64(m.extent.logical) > off || next <= off || m.extent.flags&extentShared != 0 {
-			return false, nil
+		for _, e := range m.extents[:m.mapped] {
+			hole, shared = hole || e.logical > off, shared || e.flags&extentShared != 0
+			off = e.logical + e.length
 		}
-		off = next
+		if m.mapped < m.room || off <= int64(m.start) {
+			break
+		}
 	}
-	return true, nil
+	return hole || off < end, shared, nil
 }
 
-// holeless is allocated for a file system that shows no extents. Space that Reserve has taken
+func (f osFile) Shared() (shared bool, err error) {
+	err = f.control("fiemap", func(fd int) error {
+		_, shared, _ = scanExtents(fd, 0, math.MaxUint32) // a file system that shows no extents shares none
+		return nil
+	})
+	return shared, err
+}
+
+func (f osFile) Dense(off, n int64) (dense bool, err error) {
+	err = f.control("look for holes", func(fd int) error {
+		hole, shared, err := scanExtents(fd, off, off+n)
+		if dense = !hole && !shared; err != nil {
+			dense, err = holeless(fd, off, off+n)
+		}
+		return err
+	})
+	return dense, err
+}
+
+// holeless is Dense for a file system that shows no extents. Space that Reserve has taken
 // looks like a hole there, so it counts only if the whole file is allocated.
 func holeless(fd int, off, end int64) (bool, error) {
 	var stat unix.Stat_t

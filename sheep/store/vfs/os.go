@@ -261,14 +261,6 @@ func (f osFile) Punch(off, n int64) error {
 	return err
 }
 
-func (f osFile) Dense(off, n int64) (dense bool, err error) {
-	err = f.control("look for holes", func(fd int) (err error) {
-		dense, err = allocated(fd, off, off+n)
-		return err
-	})
-	return dense, err
-}
-
 func (f osFile) Forget() error {
 	return f.control("fadvise64", func(fd int) error { return unix.Fadvise(fd, 0, 0, unix.FADV_DONTNEED) })
 }

@@ -90,6 +90,9 @@ type File interface {
 	// Dense reports whether all of n bytes at off have their space on the disk
 	// already, so that writing them takes none.
 	Dense(off, n int64) (bool, error)
+	// Shared reports whether the file shares an extent with another one. An overwrite of
+	// that extent takes new space.
+	Shared() (bool, error)
 	// Forget advises the kernel to drop the file's clean pages, so the next read reaches
 	// the disk.
 	Forget() error
