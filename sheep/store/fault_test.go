@@ -739,6 +739,11 @@ func TestNoSyncNeverSyncs(t *testing.T) {
 // TestAFullDiskRecordsEpochs has a disk without room for a new file. What the node must
 // record goes into a file that has its room.
 func TestAFullDiskRecordsEpochs(t *testing.T) {
+	t.Run("ext4", func(t *testing.T) { recordEpochWhenFull(t, vfstest.OpWrite) })
+	t.Run("XFS", func(t *testing.T) { recordEpochWhenFull(t, vfstest.OpWrite, vfstest.OpRename) })
+}
+
+func recordEpochWhenFull(t *testing.T, refused ...vfstest.Op) {
 	disk := vfstest.NewMemory(1 << 40)
 	s, f := memoryStore(t, disk)
 	spares := func() int {
@@ -750,7 +755,7 @@ func TestAFullDiskRecordsEpochs(t *testing.T) {
 	}
 	before := spares()
 	f.set(func(op vfstest.Op, name string) error {
-		if op == vfstest.OpWrite && spares() == before {
+		if slices.Contains(refused, op) && spares() == before {
 			return syscall.ENOSPC
 		}
 		return nil

@@ -153,7 +153,9 @@ func (p *spares) use(keep int, spend func(name string) error) bool {
 	}
 	last := len(p.names) - 1
 	if err := spend(p.names[last]); err != nil {
-		p.log.Error("room that was set aside cannot be used", "err", err)
+		if !isFull(err) {
+			p.log.Error("room that was set aside cannot be used", "err", err)
+		}
 		return false
 	}
 	p.names = p.names[:last]

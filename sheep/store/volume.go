@@ -68,6 +68,9 @@ func (v *volume) replaceFile(name string, data []byte, marks ...string) error {
 			err = replaceFile(v.fs, name, os.O_CREATE|os.O_TRUNC, fill)
 		}
 	}
+	for isFull(err) && v.spares.release() { // a full XFS refuses even the rename of a spare file
+		err = replaceFile(v.fs, name, os.O_CREATE|os.O_TRUNC, fill)
+	}
 	return err
 }
 
