@@ -238,12 +238,14 @@ func (c *conversion) deleteSnapshots(ctx context.Context) (deleted bool, err err
 
 // advice says why the snapshots with these tags stay, and how to delete them.
 func (c *conversion) advice(tags []string) string {
-	text := sprintf("A native client (QEMU, tgt) may have %s open, and would still read the old objects.\n", c.s.name()) +
-		"If none has, or when it has closed the disk once, free their space:"
-	for _, tag := range tags {
-		text += sprintf("\n  %s vdi delete -f -s %s %s", c.s.app.env.Program, tag, c.s.name())
+	lines := []string{
+		sprintf("A native client (QEMU, tgt) may have %s open, and would still read the old objects.", c.s.name()),
+		"If none has, or when it has closed the disk once, free their space:",
 	}
-	return text
+	for _, tag := range tags {
+		lines = append(lines, sprintf("  %s vdi delete -f -s %s %s", c.s.app.env.Program, tag, c.s.name()))
+	}
+	return strings.Join(lines, "\n")
 }
 
 // mayHaveNativeClient reports whether a holder of the lock may still use a map from before
