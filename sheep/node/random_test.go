@@ -20,7 +20,7 @@ import (
 
 const (
 	objectSize      = 1 << 20 // as nodetest formats clusters
-	blockSize       = 512     // a disk does not tear it
+	blockSize       = 4096    // enters the overlay; its value lies in one sector, which no disk tears
 	objects         = 3
 	blocksPerObject = 2
 
