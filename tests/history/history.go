@@ -53,6 +53,7 @@ type Op struct {
 	call     time.Duration // since the recorder began
 	back     time.Duration // guarded by recorder.mu; zero until the answer
 	over     time.Duration // when the client had the answer to a later write; set by blocks
+	givenUp  bool          // back is a bound, not the time of an answer; set by resolve
 	optional bool          // it may not have taken effect; set by resolve
 }
 
@@ -242,6 +243,7 @@ func resolve(block Block, ops []Op) ([]Op, error) {
 	var resolved []Op
 	for _, op := range ops {
 		if op.back == 0 && op.write {
+			op.givenUp = true
 			first, ok := seen[op.value]
 			switch {
 			case !ok || op.value == 0 && zeroSeen < op.call:
@@ -284,6 +286,9 @@ func (op Op) String() string {
 	what := "read"
 	if op.write {
 		what = "write"
+	}
+	if op.givenUp {
+		what = "unanswered write"
 	}
 	return fmt.Sprintf("%s %d", what, op.value)
 }
