@@ -24,7 +24,7 @@ func (r *Replica) StartWrite(ctx context.Context, ref sheep.Ref, w *sheep.Write,
 	go r.writeWhenReady(ctx, ref, w, done)
 }
 
-// WriteOut must run before the answer to a deferred write leaves this node. The write then
+// WriteOut must run before the answer to a deferred write leaves this node. A logged write then
 // outlives a kill of the daemon, which nobody could report if it hit all nodes.
 func (r *Replica) WriteOut() { r.store.WriteOut() }
 

@@ -42,7 +42,7 @@ func (d *Disks) WriteThrough(ctx context.Context) error {
 	return d.FlushAll(ctx)
 }
 
-// WriteOut makes the deferred writes that have returned outlive the process, though not the
+// WriteOut makes the logged writes that have returned outlive the process, though not the
 // machine. A node calls it before their answers leave, so many of them share one system call.
 func (d *Disks) WriteOut() { d.journal.WriteOut() }
 
