@@ -60,9 +60,6 @@ const maxCreations = 512
 // writes would stand still while a whole segment goes to the disk.
 const maxUnsynced = 2 << 20
 
-// writeDelay is how long records gather in the buffer if nobody waits for them.
-const writeDelay = 20 * time.Millisecond
-
 // FitSegment returns the valid segment size nearest to want, in bytes, with which a journal
 // of that many segments takes at most half of a disk of total bytes. A want of 0 means the
 // default, which takes at most 1/32 of the disk.
@@ -121,7 +118,6 @@ type Journal struct {
 	want     uint64 // the highest sequence number that somebody waits for
 	unsynced int    // bytes appended since somebody began to wait
 	writeDue bool   // the committer is asked to write though nobody waits
-	timed    bool   // writeLate will run
 	waiters  []waiter
 	err      error
 
@@ -167,8 +163,8 @@ func (j *Journal) Err() error {
 func (j *Journal) Stalled() time.Duration { return max(j.writing.stalled(), j.syncing.stalled()) }
 
 // Append adds a record and returns its sequence number. It copies r.Data, and waits if the
-// journal is full. The record reaches the kernel with the next Wait or WriteOut, or after
-// 20 ms. A process that is killed before that loses it.
+// journal is full. The record reaches the kernel with the next Wait or WriteOut at the
+// latest. A process that is killed before that may lose it.
 func (j *Journal) Append(r *Record) (uint64, error) {
 	n := r.size()
 	j.mu.Lock()
@@ -194,21 +190,8 @@ func (j *Journal) Append(r *Record) (uint64, error) {
 	} else if len(j.buf) >= j.maxBuffer/2 {
 		j.writeDue = true
 		j.kick()
-	} else if !j.timed {
-		j.timed = true
-		time.AfterFunc(writeDelay, j.writeLate)
 	}
 	return seq, nil
-}
-
-// writeLate has the committer write the records that nobody has waited for.
-func (j *Journal) writeLate() {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	if j.timed = false; j.count > 0 {
-		j.writeDue = true
-		j.kick()
-	}
 }
 
 // Wait returns nil when the record seq and all earlier ones are durable.
