@@ -47,7 +47,8 @@ func TestAStalledWriteIsReportedWithItsPeer(t *testing.T) {
 		c.Stall(gateway, peer, 5*time.Second)
 		done := make(chan error, 1)
 		go func() { done <- gateway.Admin().Write(t.Context(), sheep.DataObject(disk, 0), []byte("x"), 0, 0) }()
-		got := awaitReport(c, gateway, func(r report.Slow) bool { return r.Total == 1 }).Requests[0]
+		// A new client first waits a second for the stalled peer to settle. Only then are the holders asked.
+		got := awaitReport(c, gateway, func(r report.Slow) bool { return r.Total == 1 && r.Requests[0].Age > 2*time.Second }).Requests[0]
 		if got.Name != "disk" || got.Op != "write" || !slices.Equal(got.Nodes, []netip.AddrPort{peer.Config.Addr}) {
 			t.Errorf("got %+v, want a write to disk that waits for %v", got, peer.Config.Addr)
 		}
