@@ -132,14 +132,18 @@ func (r *Recoverer) absentHolder(ctx context.Context, id sheep.ObjectID, view *c
 	return ""
 }
 
-// unchanged reports whether a witness proves that no change of id was answered in epoch e.
+// unchanged reports whether a witness proves that the copy best missed nothing in epoch e.
 // A witness was a holder in e, has not restarted since, and has a copy with an older write
 // epoch. Any answered change would have raised that write epoch. A holder that has yet to
 // fetch the object is a witness too: a change would have made it fetch, or made it stale.
-func (r *Recoverer) unchanged(ctx context.Context, id sheep.ObjectID, view *cluster.View, e sheep.Epoch, members []sheep.Node, copies []candidate) bool {
+//
+// But if copies may have differed, an absent holder may have chosen another one in e, and
+// served reads and flushes from it. Only a rival would have heard of that.
+func (r *Recoverer) unchanged(ctx context.Context, best candidate, view *cluster.View, e sheep.Epoch, members []sheep.Node, copies []candidate) bool {
 	if r.nodesOf(ctx, view, e) == nil { // nodesOf stores the record that ringLocked reads
 		return false
 	}
+	differed := r.mayHaveDiffered(ctx, best, view, e)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.view.Epoch != view.Epoch {
@@ -149,14 +153,34 @@ func (r *Recoverer) unchanged(ctx context.Context, id sheep.ObjectID, view *clus
 	if ring == nil {
 		return false
 	}
+	id := best.ID
 	holders := ring.Place(id, r.policy(id).Width())
+	disputed := differed && slices.ContainsFunc(holders, func(at int) bool { return !nodes[at].In(view.Nodes) })
 	exists := slices.ContainsFunc(copies, func(c candidate) bool { return c.Exists })
 	for i, c := range copies {
 		lived := !c.Bad && c.Written < e && c.Member != 0 && c.Member <= e
-		if !lived || !slices.ContainsFunc(holders, func(at int) bool { return nodes[at].Is(members[i]) }) {
+		if !lived || disputed && !c.rival() || !slices.ContainsFunc(holders, func(at int) bool { return nodes[at].Is(members[i]) }) {
 			continue
 		}
 		if c.Exists || exists && c.UpToDateIn < e && r.heldSinceLocked(id, e, members[i].ID()) {
+			return true
+		}
+	}
+	return false
+}
+
+// mayHaveDiffered reports whether c may have differed from other copies in epoch e. That
+// takes a recent write, and then a restart of its node or the departure of any member.
+func (r *Recoverer) mayHaveDiffered(ctx context.Context, c candidate, view *cluster.View, e sheep.Epoch) bool {
+	if !c.Exists || !c.InIntentLog {
+		return false
+	}
+	if c.Member == 0 || c.Member > c.UpToDateIn {
+		return true
+	}
+	for ; e > c.UpToDateIn; e-- {
+		before, after := r.nodesOf(ctx, view, e-1), r.nodesOf(ctx, view, e)
+		if before == nil || slices.ContainsFunc(before, func(n sheep.Node) bool { return !n.In(after) }) {
 			return true
 		}
 	}

@@ -32,9 +32,9 @@ type candidate struct {
 // alone proves nothing.
 //
 // copies has one entry for each member: the holders in placement order, then the others.
-// self is this node's index. absent names the members of an epoch that were not asked, or
-// returns "".
-func chooseSource(copies []candidate, self int, now sheep.Epoch, absent func(sheep.Epoch) string) (verdict, error) {
+// self is this node's index. absent names the members of an epoch that were not asked and may have
+// a better copy than the given one, or returns "".
+func chooseSource(copies []candidate, self int, now sheep.Epoch, absent func(sheep.Epoch, candidate) string) (verdict, error) {
 	best := slices.IndexFunc(copies, func(c candidate) bool { return c.UpToDate && c.Exists })
 	if best < 0 {
 		var err error
@@ -46,7 +46,7 @@ func chooseSource(copies []candidate, self int, now sheep.Epoch, absent func(she
 	if !its.Exists {
 		return verdict{source: -1, removed: its.Written, same: !mine.Exists}, nil
 	}
-	v := verdict{source: best, stamp: mine.InIntentLog || its.InIntentLog}
+	v := verdict{source: best, stamp: mine.InIntentLog || its.InIntentLog || undecided(copies)}
 	switch {
 	case best == self:
 		v.same = true
@@ -57,13 +57,25 @@ func chooseSource(copies []candidate, self int, now sheep.Epoch, absent func(she
 	return v, nil
 }
 
+// undecided reports whether the copies may differ, and no holder serves one of them yet.
+func undecided(copies []candidate) bool {
+	return slices.ContainsFunc(copies, func(c candidate) bool { return c.InIntentLog }) &&
+		!slices.ContainsFunc(copies, func(c candidate) bool { return c.UpToDate && c.Exists })
+}
+
+// rival reports whether c could win on its own word once the other holders are away. Its
+// node has run in every epoch after the one in which the copy was last up to date.
+func (c candidate) rival() bool {
+	return c.Exists && !c.Bad && c.Member != 0 && c.Member <= c.UpToDateIn+1
+}
+
 // newest returns the copy or removal that was up to date last. It has every change that
 // was answered up to that epoch.
 //
 // A later epoch may have changed the object. So newest fails with sheep.ErrAgain if a
 // member of a later epoch is absent, and with errNoCopy if a bad copy was written later.
 // An older copy must never replace a newer one.
-func newest(copies []candidate, now sheep.Epoch, absent func(sheep.Epoch) string) (int, error) {
+func newest(copies []candidate, now sheep.Epoch, absent func(sheep.Epoch, candidate) string) (int, error) {
 	best := -1
 	for i, c := range copies {
 		if !c.Bad && (best < 0 || better(c, copies[best])) {
@@ -76,7 +88,7 @@ func newest(copies []candidate, now sheep.Epoch, absent func(sheep.Epoch) string
 		}
 	}
 	for e := copies[best].UpToDateIn + 1; e <= now; e++ {
-		if names := absent(e); names != "" {
+		if names := absent(e, copies[best]); names != "" {
 			return -1, fmt.Errorf("object %v: %s, of epoch %d, may hold a newer copy and is absent: %w",
 				copies[best].ID, names, e, sheep.ErrAgain)
 		}

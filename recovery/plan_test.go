@@ -182,7 +182,7 @@ func TestChooseSource(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			got, err := chooseSource(tt.copies, tt.self, tt.now, func(e sheep.Epoch) string {
+			got, err := chooseSource(tt.copies, tt.self, tt.now, func(e sheep.Epoch, _ candidate) string {
 				if slices.Contains(tt.gone, e) {
 					return "10.0.0.9:7000"
 				}

@@ -20,6 +20,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"sheepdog/sheep"
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/cluster"
@@ -38,6 +40,9 @@ type Peers interface {
 	ReadAny(ctx context.Context, to client.Peer, ref sheep.Ref, p []byte, off uint32) error
 	Digest(ctx context.Context, to client.Peer, e sheep.Epoch, id sheep.ObjectID) ([20]byte, error)
 	EpochNodes(ctx context.Context, to client.Peer, e sheep.Epoch) ([]sheep.Node, time.Time, error)
+
+	// Align calls Recoverer.Align on another node.
+	Align(ctx context.Context, to client.Peer, e sheep.Epoch, id sheep.ObjectID) error
 
 	// Recall calls replica.Replica.Recall on another node.
 	Recall(ctx context.Context, to client.Peer, e sheep.Epoch, id sheep.ObjectID) error
@@ -76,10 +81,11 @@ type Recoverer struct {
 	progress    progress
 	waiting     waitList
 	todo        todo
-	resyncQueue *queue       // objects with dirty ranges
-	logged      deferredNote // Run's own
-	declared    sheep.Epoch  // Run's own; the last complete epoch that store and cluster have recorded
-	purged      sheep.Epoch  // surplus copies of this epoch are gone; Run's own
+	aligning    *semaphore.Weighted // what is left of maxAligning
+	resyncQueue *queue              // objects with dirty ranges
+	logged      deferredNote        // Run's own
+	declared    sheep.Epoch         // Run's own; the last complete epoch that store and cluster have recorded
+	purged      sheep.Epoch         // surplus copies of this epoch are gone; Run's own
 
 	past  sheep.Epoch // guarded by the Tracker's lock; the newest epoch of earlier incarnations
 	first sheep.Epoch // guarded by the Tracker's lock; this incarnation's first epoch as a member, or 0
@@ -104,6 +110,7 @@ func New(self sheep.Node, st *store.Store, rep *replica.Replica, peers Peers, c 
 	r := &Recoverer{
 		self: self.Addr, id: self.ID(), store: st, replica: rep, peers: peers, cluster: c, failed: cfg.Failed, log: cfg.Log,
 		past:        st.LatestEpoch(),
+		aligning:    semaphore.NewWeighted(maxAligning),
 		resyncQueue: newQueue(),
 		rings:       make(map[sheep.Epoch]*placement.Ring),
 		members:     make(map[sheep.Epoch][]sheep.Node),

@@ -16,13 +16,14 @@ import (
 	"sheepdog/sheep/replica"
 )
 
-// The verification of a copy has four steps, under the object's lock:
+// The verification of a copy has five steps. The first four run under the object's lock.
 //
 //  1. Recall the changes in flight that this node has answered.
 //  2. Ask every storing member for the state of its copy. A former holder may have the
 //     only one.
 //  3. Let chooseSource pick the authoritative copy, or say which absent node to wait for.
 //  4. Keep, stamp, replace or remove the local copy.
+//  5. If no copy was up to date, wait until the rival holders have done the same (align.go).
 //
 // A node changes only its own copy. So several holders may verify one object at the same
 // time.
@@ -126,14 +127,15 @@ func (r *Recoverer) verify(ctx context.Context, id sheep.ObjectID, view *cluster
 	if ref := r.ref(id, view.Epoch); ref.Policy.Erasure() {
 		return r.verifyStrip(ctx, ref, view)
 	}
-	defer r.LockObject(id)()
-	if r.UpToDate(sheep.Ref{ID: id, Epoch: view.Epoch}) {
-		return 0, nil
+	fetched, rivals, err := r.align(ctx, id, view, mode)
+	if err == nil && len(rivals) > 0 {
+		err = r.awaitRivals(ctx, id, view, rivals)
 	}
-	if err := r.recall(ctx, id, view); err != nil {
-		return 0, err
-	}
-	members := r.inOrder(id, view)
+	return fetched, err
+}
+
+// survey asks the members for the states of their copies of id.
+func (r *Recoverer) survey(ctx context.Context, id sheep.ObjectID, view *cluster.View, members []sheep.Node) ([]candidate, error) {
 	candidates := make([]candidate, len(members))
 	errs := make([]error, len(members))
 	var wg sync.WaitGroup
@@ -145,20 +147,21 @@ func (r *Recoverer) verify(ctx context.Context, id sheep.ObjectID, view *cluster
 		})
 	}
 	wg.Wait()
-	if err := errors.Join(errs...); err != nil {
-		return 0, err
-	}
-	fetched, err = r.reconcile(ctx, id, view, members, candidates, mode)
+	return candidates, errors.Join(errs...)
+}
+
+// retryIfCurable turns errNoCopy into sheep.ErrAgain if a readable copy may still turn up.
+func (r *Recoverer) retryIfCurable(ctx context.Context, id sheep.ObjectID, view *cluster.View, err error) error {
 	if !errors.Is(err, errNoCopy) {
-		return fetched, err
+		return err
 	}
 	if r.readAgain(id) {
-		return fetched, fmt.Errorf("object %v can be read here after all: %w", id, sheep.ErrAgain)
+		return fmt.Errorf("object %v can be read here after all: %w", id, sheep.ErrAgain)
 	}
 	if away := r.absentHolder(ctx, id, view); away != "" {
-		return fetched, fmt.Errorf("object %v: no copy can be read but perhaps that of %s, which is absent: %w", id, away, sheep.ErrAgain)
+		return fmt.Errorf("object %v: no copy can be read but perhaps that of %s, which is absent: %w", id, away, sheep.ErrAgain)
 	}
-	return fetched, err
+	return err
 }
 
 // recall makes all gateways repeat their in-flight changes of id, if this node may have
@@ -208,8 +211,8 @@ func (r *Recoverer) reconcile(ctx context.Context, id sheep.ObjectID, view *clus
 	if candidates[self].Exists {
 		r.discountRemovals(id, candidates)
 	}
-	v, err := chooseSource(candidates, self, view.Epoch, func(e sheep.Epoch) string {
-		if r.unchanged(ctx, id, view, e, members, candidates) {
+	v, err := chooseSource(candidates, self, view.Epoch, func(e sheep.Epoch, best candidate) string {
+		if r.unchanged(ctx, best, view, e, members, candidates) {
 			return ""
 		}
 		return r.absent(ctx, view, e)
@@ -237,10 +240,8 @@ func (r *Recoverer) reconcile(ctx context.Context, id sheep.ObjectID, view *clus
 	}
 	if err != nil {
 		r.With(func(t *copies.Table) { t.AbortResync(id) })
-		return fetched, err
 	}
-	r.MarkVerified(id, view.Epoch)
-	return fetched, nil
+	return fetched, err
 }
 
 // discountRemovals ignores the removals that this node's copy disproves. The node was

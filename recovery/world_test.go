@@ -510,6 +510,11 @@ func (n wires) Digest(ctx context.Context, p client.Peer, e sheep.Epoch, id shee
 	return ask(n, p, func(l *daemon) ([20]byte, error) { return l.replica.Digest(l.ctx, e, id) })
 }
 
+func (n wires) Align(ctx context.Context, p client.Peer, e sheep.Epoch, id sheep.ObjectID) error {
+	_, err := ask(n, p, func(l *daemon) (int, error) { return 0, l.replica.Align(l.ctx, e, id) })
+	return err
+}
+
 func (n wires) Recall(ctx context.Context, p client.Peer, _ sheep.Epoch, id sheep.ObjectID) error {
 	_, err := ask(n, p, func(l *daemon) (int, error) { l.replica.Recall(id); return 0, nil })
 	return err

@@ -216,6 +216,15 @@ func (p *Peers) Recall(ctx context.Context, to Peer, e sheep.Epoch, id sheep.Obj
 	return nil
 }
 
+// Align returns when to's copy of the object is equal to the authoritative one. A build that
+// lacks the request answers sheep.ErrInvalid.
+func (p *Peers) Align(ctx context.Context, to Peer, e sheep.Epoch, id sheep.ObjectID) error {
+	if _, err := p.do(ctx, to, proto.OpPeerAlign, e, proto.PeerBody{ID: id}, nil, nil); err != nil {
+		return fmt.Errorf("align object %v on %v: %w", id, to.Node, err)
+	}
+	return nil
+}
+
 // Digest returns the SHA-1 of to's copy of the object, read afresh.
 func (p *Peers) Digest(ctx context.Context, to Peer, e sheep.Epoch, id sheep.ObjectID) (sum [20]byte, err error) {
 	conn, err := p.conn(ctx, to)

@@ -43,6 +43,7 @@ type Record struct {
 	Stale     bool // the copy has missed a write since the process started
 	MayDiffer bool // a write may have reached some copies only
 	Answered  bool // the copy may have answered a write of this epoch that others lack yet
+	Aligned   bool // the copy is equal to the authoritative one of this epoch, and others may not be
 
 	ownIntent bool        // MayDiffer because of a write that this node has seen
 	asOf      sheep.Epoch // if Revoked, the last epoch in which it was; 0 if unknown

@@ -120,7 +120,7 @@ func (t *Tracker) MarkLost(ids []sheep.ObjectID) {
 func (t *Tracker) MarkUnverified(id sheep.ObjectID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if !t.table.Record(id).Revoked {
+	if r := t.table.Record(id); !r.Revoked || r.Aligned {
 		t.leaveFastPaths()
 		t.table.MarkUnverified(id)
 		t.wake()

@@ -39,7 +39,7 @@ func (t *Table) NewEpoch(e sheep.Epoch, memberLeft bool) {
 	}
 	t.epoch = e
 	for id := range t.records {
-		t.update(id, func(r *Record) { r.resync, r.Answered = nil, false })
+		t.update(id, func(r *Record) { r.resync, r.Answered, r.Aligned = nil, false, false })
 	}
 }
 
@@ -73,7 +73,7 @@ func (t *Table) MarkUnverified(id sheep.ObjectID) {
 	}
 	asOf := min(t.AsOf(id), t.epoch-1)
 	t.update(id, func(r *Record) {
-		r.Revoked, r.asOf = true, asOf
+		r.Revoked, r.asOf, r.Aligned = true, asOf, false
 		r.MayDiffer, r.ownIntent, r.Answered = true, true, true
 	})
 }
@@ -106,6 +106,13 @@ func (t *Table) MarkReadable(id sheep.ObjectID) {
 // SetAnswered sets Record.Answered after a write, or clears it after a recall.
 func (t *Table) SetAnswered(id sheep.ObjectID, answered bool) {
 	t.update(id, func(r *Record) { r.Answered = answered })
+}
+
+// MarkAligned sets Record.Aligned, unless epoch e is over. The copy stays unverified.
+func (t *Table) MarkAligned(id sheep.ObjectID, e sheep.Epoch) {
+	if t.knows(e) {
+		t.update(id, func(r *Record) { r.Aligned, r.Bad = true, false })
+	}
 }
 
 // MarkVerified records that the copy of id was equal to the authoritative one in epoch e. It returns

@@ -133,6 +133,7 @@ const (
 	OpSettle      Opcode = 0xE7 // by an owner: finish what you have forwarded to the VDI of PeerBody.ID
 	OpLastChange  Opcode = 0xE8 // PeerBody: ID of a VDI, Generation; reply: PeerReply.Clock says how long ago data changed before that, or 0
 	OpPeerRecall  Opcode = 0xE9 // a holder may lose acknowledged changes of PeerBody.ID; the gateway repeats those in flight
+	OpPeerAlign   Opcode = 0xEB // a holder makes its copy of PeerBody.ID equal to the authoritative one
 )
 
 // A Class says which of the three opcode tables an opcode belongs to.
@@ -278,6 +279,7 @@ var ops = [256]opInfo{
 	OpPeerList:    {"PEER_LIST", ClassPeer, ScopePeer, false, false},
 	OpPeerIntents: {"PEER_INTENTS", ClassPeer, ScopePeer, false, false},
 	OpPeerDigest:  {"PEER_DIGEST", ClassPeer, ScopePeer, false, false},
+	OpPeerAlign:   {"PEER_ALIGN", ClassPeer, ScopePeer, false, false},
 	OpPeerRecall:  {"PEER_RECALL", ClassPeer, ScopePeer, false, false},
 	OpPeerKeep:    {"PEER_KEEP", ClassPeer, ScopePeer, false, false},
 	OpPeerStrip:   {"PEER_STRIP", ClassPeer, ScopePeer, false, true},

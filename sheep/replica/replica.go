@@ -30,6 +30,10 @@ type Verifier interface {
 	// sheep.ErrStaleCopy instead. If this node is no holder, the error is ErrNotHolder.
 	Verify(ctx context.Context, ref sheep.Ref) error
 
+	// Align makes one attempt to make the copy equal to the authoritative one in epoch e.
+	// Unlike Verify, it waits for no other holder to do the same.
+	Align(ctx context.Context, e sheep.Epoch, id sheep.ObjectID) error
+
 	// State describes the copy, for a node that verifies its own.
 	State(id sheep.ObjectID) State
 }
@@ -176,6 +180,14 @@ func (r *Replica) States(ctx context.Context, e sheep.Epoch, ids []sheep.ObjectI
 		return nil
 	})
 	return states, err
+}
+
+// Align is Verifier.Align, once this node is in epoch e.
+func (r *Replica) Align(ctx context.Context, e sheep.Epoch, id sheep.ObjectID) error {
+	if err := r.inEpoch(ctx, e, func() error { return nil }); err != nil {
+		return err
+	}
+	return r.verifier.Align(ctx, e, id)
 }
 
 // List returns the ids of at most limit objects that this node stores, in

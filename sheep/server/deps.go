@@ -96,6 +96,9 @@ type Changes interface {
 	// acknowledged.
 	Recall(id sheep.ObjectID)
 
+	// Align makes this node's copy equal to the authoritative one.
+	Align(ctx context.Context, e sheep.Epoch, id sheep.ObjectID) error
+
 	// LastChange returns the age of the last local change of a VDI's data before
 	// generation g. ok is false if no such change is known.
 	LastChange(ctx context.Context, vdi sheep.VDIID, g sheep.Generation) (ago time.Duration, ok bool, err error)

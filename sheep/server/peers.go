@@ -242,6 +242,11 @@ func (d *Daemon) peerRecall(r *Request) {
 	d.peerReply(r, nil)
 }
 
+// peerAlign serves PEER_ALIGN.
+func (d *Daemon) peerAlign(r *Request) {
+	d.peerReply(r, d.Changes.Align(r.Ctx, r.Header.Epoch, proto.DecodePeerBody(r.Header.Body).ID))
+}
+
 // peerDigest serves PEER_DIGEST.
 func (d *Daemon) peerDigest(r *Request) {
 	sum, err := d.Copies.Digest(r.Ctx, r.Header.Epoch, proto.DecodePeerBody(r.Header.Body).ID)

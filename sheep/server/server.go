@@ -18,7 +18,7 @@ import (
 
 // A Class groups requests by what they may wait for. Client requests wait for owners and
 // peers, owner requests for peers, and peer requests for urgent ones. Urgent requests wait
-// for no other node.
+// for no other node, except PEER_ALIGN: it has no data, and a node sends only a few at a time.
 //
 // Each class has its own memory budget, so two nodes cannot deadlock on each other's
 // memory. Administration has one too, so an operator can ask why clients hang.

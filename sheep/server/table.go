@@ -158,6 +158,7 @@ func ownOperations(t *[256]operation) {
 	t[proto.OpPeerList] = urgent(operation{run: (*Daemon).peerList, room: 8 * maxIDs})
 	t[proto.OpPeerIntents] = urgent(operation{run: (*Daemon).peerIntents, room: 8 * maxIDs})
 	t[proto.OpPeerRecall] = urgent(operation{run: (*Daemon).peerRecall})
+	t[proto.OpPeerAlign] = urgent(operation{run: (*Daemon).peerAlign})
 	t[proto.OpPeerDigest] = urgent(operation{run: (*Daemon).peerDigest, room: 20})
 	t[proto.OpPeerStrip] = urgent(operation{run: (*Daemon).peerStrip, max: maxIO, lasting: true, plan: planPeerStrip})
 	t[proto.OpTakeTokens] = urgent(operation{run: (*Daemon).takeTokens, max: proto.LabelSize, inline: true})
