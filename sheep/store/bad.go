@@ -97,6 +97,14 @@ func (t *table) condemn(id sheep.ObjectID) {
 	t.condemnLocked(id)
 }
 
+// saveCondemned saves the list if condemnLocked has changed it.
+func (d *Disks) saveCondemned() error {
+	if !d.table.badUnsaved.Swap(false) {
+		return nil
+	}
+	return d.saveBad()
+}
+
 // unlistReplaced unlists the bad objects whose replacement the checkpoint of upTo has made
 // durable.
 func (d *Disks) unlistReplaced(upTo uint64) {

@@ -59,6 +59,7 @@ func (d *Disks) syncChecksums(match func(sheep.ObjectID) bool) {
 		})
 	}
 	forAll(func(_ *object, f *objectFile) error { return d.saveChecksums(f) })
+	d.syncInBulk(objects)
 	forAll(func(o *object, f *objectFile) error {
 		if d.syncObject(o, false) != nil || !f.Dirty() { // syncObject deals with its failure
 			return nil

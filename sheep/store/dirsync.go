@@ -1,6 +1,7 @@
 package store
 
 import (
+	"errors"
 	"sync"
 )
 
@@ -12,7 +13,7 @@ func (d *Disks) syncNames() error { return d.orFail(d.names.do()) }
 // a crash can take away.
 func (d *Disks) commitNames() error {
 	if disks := d.members(); !d.catalog.Complete() {
-		return disks[0].syncDirs(d.log)
+		return errors.Join(disks[0].syncDirs(d.log), d.saveCondemned())
 	}
 	records, off := d.catalog.TakeLog()
 	inParallel(d.working(), func(k *disk) {

@@ -131,10 +131,8 @@ func (d *Disks) recordFailures() error {
 		})
 		k.retired.Store(true)
 	}
-	if d.table.badUnsaved.Swap(false) {
-		if err := d.saveBad(); err != nil {
-			return err
-		}
+	if err := d.saveCondemned(); err != nil {
+		return err
 	}
 	if len(failed) == 0 {
 		return nil

@@ -4,11 +4,14 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"math"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/store/fdcache"
 	"sheepdog/sheep/store/journal"
 )
 
@@ -19,6 +22,10 @@ import (
 // syncWorkers is how many files the store syncs at once. The file system commits them
 // together.
 const syncWorkers = 8
+
+// maxBulk is how many files share one sync of their disk. A file that is written during that
+// sync needs its own after all, and commits of the journal queue behind it.
+const maxBulk = 1024
 
 // syncID makes the file of id durable. It returns a record that the caller must wait for,
 // or a replay may overwrite the file.
@@ -214,15 +221,32 @@ func (d *Disks) checkpoint(upTo uint64) error {
 func (d *Disks) syncAll(objects []*object, mark bool) error {
 	var mu sync.Mutex
 	var errs []error
-	inParallel(objects, func(o *object) {
-		defer d.table.release(o)
-		if err := d.syncObject(o, mark); err != nil {
-			mu.Lock()
-			defer mu.Unlock()
-			errs = append(errs, err)
-		}
-	})
+	for some := range slices.Chunk(objects, maxBulk) {
+		d.syncInBulk(some)
+		inParallel(some, func(o *object) {
+			defer d.table.release(o)
+			if err := d.syncObject(o, mark); err != nil {
+				mu.Lock()
+				defer mu.Unlock()
+				errs = append(errs, err)
+			}
+		})
+	}
 	return errors.Join(errs...)
+}
+
+// syncInBulk spares many pinned objects the cost of their own syncs, if their disks can do
+// that. These syncs must still follow, and they report the failures.
+func (d *Disks) syncInBulk(objects []*object) {
+	if len(objects) < fdcache.MinSyncAll {
+		return
+	}
+	for _, o := range objects {
+		if f, _, _ := d.snapshot(o); f != nil {
+			_ = f.overlay.WriteOut()
+		}
+	}
+	inParallel(d.working(), func(k *disk) { _ = k.fs.SyncAll(math.MaxInt64) })
 }
 
 // inParallel calls fn for all items on up to syncWorkers goroutines, the caller's included.

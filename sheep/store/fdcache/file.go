@@ -29,7 +29,7 @@ type file struct {
 	failure error    // of park
 
 	referenced bool // used since the Cache looked
-	durable    bool // park has synced the file, and nobody has used it since
+	durable    bool // park or SyncAll has synced the file, and nobody has used it since
 	closed     bool
 }
 
@@ -72,12 +72,14 @@ func (f *file) reopen() error {
 func (f *file) park() {
 	defer f.mu.Unlock()
 	if f.synced != f.changes && f.failure == nil {
+		f.fs.syncNextVictims()
 		f.failure = f.fd.Sync()
 		f.durable = true
 	}
 	inode, err := f.fd.Inode()
 	f.failure = cmp.Or(f.failure, err, f.fd.Close())
-	f.fd, f.inode, f.synced = nil, inode, f.changes
+	f.fd, f.inode = nil, inode
+	f.cover(f.changes)
 }
 
 // What a call adds to file.changes.
@@ -96,6 +98,9 @@ func (f *file) use(changes uint64, call func(vfs.File) error) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.users--
+	if changes != look && f.changes == f.synced && !f.closed {
+		f.fs.setChanged(f, true)
+	}
 	f.changes += changes
 	return err
 }
@@ -119,6 +124,14 @@ func (f *file) sync(call func(vfs.File) error) error {
 func (f *file) covered(changes uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	f.cover(changes)
+}
+
+// cover records that a sync has covered so many changes. The caller holds mu.
+func (f *file) cover(changes uint64) {
+	if changes > f.synced && changes == f.changes {
+		f.fs.setChanged(f, false)
+	}
 	f.synced = max(f.synced, changes)
 }
 
@@ -189,6 +202,7 @@ func (f *file) Close() error {
 	}
 	f.closed = true
 	f.fs.setName(f, "")
+	f.fs.setChanged(f, false)
 	if f.fd == nil {
 		return nil
 	}

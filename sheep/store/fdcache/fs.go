@@ -6,6 +6,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"sheepdog/sheep/store/vfs"
 )
@@ -13,15 +14,19 @@ import (
 // Wrap returns fs with files whose descriptors belong to c. A file that is opened during its
 // rename or removal may get lost.
 func (c *Cache) Wrap(fs vfs.FS) vfs.FS {
-	return &cachedFS{FS: fs, cache: c, named: make(map[string][]*file)}
+	return &cachedFS{FS: fs, cache: c, named: make(map[string][]*file), changed: make(map[*file]bool)}
 }
 
 type cachedFS struct {
 	vfs.FS
 	cache *Cache
 
-	mu    sync.Mutex         // taken after a file's mutex
-	named map[string][]*file // guarded by mu; the open files
+	syncing sync.Mutex    // held during SyncAll
+	victims atomic.Uint32 // changed files that have lost their descriptors
+
+	mu      sync.Mutex         // taken after a file's mutex
+	named   map[string][]*file // guarded by mu; the open files
+	changed map[*file]bool     // guarded by mu; those with changes that no sync has covered
 }
 
 func (s *cachedFS) Open(name string, flag int) (vfs.File, error) {

@@ -80,6 +80,14 @@ func (s breakerFS) SyncDir(name string) error {
 	return guard(s.b, name, func() error { return s.fs.SyncDir(name) })
 }
 
+// SyncAll counts no failure, which may be that of another program's file.
+func (s breakerFS) SyncAll(maxDirty int64) error {
+	if err := s.b.Tripped(); err != nil {
+		return err
+	}
+	return s.fs.SyncAll(maxDirty)
+}
+
 func (s breakerFS) DirAttr(dir, name string) (value []byte, err error) {
 	err = guard(s.b, dir, func() error { value, err = s.fs.DirAttr(dir, name); return err })
 	return value, err

@@ -7,6 +7,7 @@ func NoSync(fs FS) FS { return noSyncFS{fs} }
 type noSyncFS struct{ FS }
 
 func (noSyncFS) SyncDir(string) error { return nil }
+func (noSyncFS) SyncAll(int64) error  { return nil }
 
 func (s noSyncFS) Open(name string, flag int) (File, error) {
 	f, err := s.FS.Open(name, flag)

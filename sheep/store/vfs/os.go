@@ -32,7 +32,11 @@ func OS(dir string) (FS, error) {
 	if err != nil {
 		return nil, err
 	}
-	return osFS{root}, nil
+	top, err := root.Open(".")
+	if err != nil {
+		return nil, errors.Join(err, root.Close())
+	}
+	return osFS{root, newFileSystem(osFile{top})}, nil
 }
 
 // syncDir makes the names in a directory durable. The creator of the store's directory may
@@ -46,7 +50,10 @@ func syncDir(name string) error {
 	return d.Sync()
 }
 
-type osFS struct{ root *os.Root }
+type osFS struct {
+	root *os.Root
+	*fileSystem
+}
 
 func (s osFS) Open(name string, flag int) (File, error) {
 	f, err := s.root.OpenFile(name, os.O_RDWR|unix.O_NONBLOCK|flag, fileMode) // spares package os four calls of fcntl
@@ -66,7 +73,7 @@ func (s osFS) Mkdir(name string) error {
 
 func (s osFS) Remove(name string) error          { return s.root.Remove(name) }
 func (s osFS) Rename(from, to string) error      { return s.root.Rename(from, to) }
-func (s osFS) Close() error                      { return s.root.Close() }
+func (s osFS) Close() error                      { return errors.Join(s.top.Close(), s.root.Close()) }
 func (s osFS) dir(name string) (*os.File, error) { return s.root.Open(name) }
 
 func (s osFS) List(name string) ([]string, error) {
@@ -114,16 +121,8 @@ func (s osFS) SetDirAttr(dir, name string, value []byte) error {
 }
 
 func (s osFS) Space() (total, free uint64, err error) {
-	d, err := s.dir(".")
-	if err != nil {
-		return 0, 0, err
-	}
-	defer d.Close()
-	var st unix.Statfs_t
-	if err := unix.Fstatfs(int(d.Fd()), &st); err != nil {
-		return 0, 0, os.NewSyscallError("fstatfs", err)
-	}
-	return st.Blocks * uint64(st.Bsize), st.Bavail * uint64(st.Bsize), nil
+	st, err := s.top.statFS()
+	return st.Blocks * uint64(st.Bsize), st.Bavail * uint64(st.Bsize), err
 }
 
 func (s osFS) Used(name string) (used uint64, err error) {

@@ -34,6 +34,11 @@ type FS interface {
 	Empty(name string) ([]string, error)
 	// SyncDir makes the names in a directory durable.
 	SyncDir(name string) error
+	// SyncAll is Sync for all files of the disk, those of other programs included. It fails with
+	// errors.ErrUnsupported if the disk cannot do that, or might have more than maxDirty bytes
+	// to write. An error says nothing about any one file; its own Sync does.
+	SyncAll(maxDirty int64) error
+
 	// DirAttr returns an extended attribute of a directory, or nil if it is missing.
 	DirAttr(dir, name string) ([]byte, error)
 	// SetDirAttr sets such an attribute. SyncDir makes it durable.

@@ -15,6 +15,7 @@ const (
 	OpRemove   Op = "remove"
 	OpRename   Op = "rename"
 	OpSyncDir  Op = "syncdir"
+	OpSyncAll  Op = "syncall"
 	OpWrite    Op = "write"
 	OpTruncate Op = "truncate"
 	OpPunch    Op = "punch"
@@ -73,6 +74,13 @@ func (h hookedFS) Rename(from, to string) error {
 		return err
 	}
 	return h.FS.Rename(from, to)
+}
+
+func (h hookedFS) SyncAll(maxDirty int64) error {
+	if err := h.hook(OpSyncAll, "."); err != nil {
+		return err
+	}
+	return h.FS.SyncAll(maxDirty)
 }
 
 func (h hookedFS) SyncDir(name string) error {

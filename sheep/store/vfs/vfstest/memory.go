@@ -357,6 +357,18 @@ func (m *Memory) SyncDir(name string) error {
 	return nil
 }
 
+// SyncAll implements vfs.FS.
+func (m *Memory) SyncAll(int64) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, d := range m.dirs {
+		for _, n := range d.now {
+			n.sync(true)
+		}
+	}
+	return nil
+}
+
 // DirAttr implements vfs.FS.
 func (m *Memory) DirAttr(dir, name string) ([]byte, error) {
 	m.mu.Lock()
@@ -588,7 +600,11 @@ func (f *memoryFile) sync(attrs bool) error {
 		return err
 	}
 	defer f.m.mu.Unlock()
-	n := f.n
+	f.n.sync(attrs)
+	return nil
+}
+
+func (n *inode) sync(attrs bool) {
 	for i := range n.unsynced {
 		if p := n.now.pages[i]; p != nil {
 			n.durable.pages[i] = p
@@ -601,7 +617,6 @@ func (f *memoryFile) sync(attrs bool) error {
 	if attrs {
 		n.durable.attrs = maps.Clone(n.now.attrs)
 	}
-	return nil
 }
 
 func (f *memoryFile) Attr(name string) ([]byte, error) {
