@@ -22,17 +22,27 @@ import (
 
 // missRecord deals with a record that the object's disk cannot take.
 func (d *Disks) missRecord(r *journal.Record) error {
-	switch k, _ := d.locate(r.ID); {
+	k, _ := d.locate(r.ID)
+	if k == d.nowhere && r.Kind == journal.Clone { // it was on the disk of its source
+		if source, _ := d.locate(sheep.ObjectID(r.Arg)); d.mustAwait(source) {
+			k = source
+		}
+	}
+	switch {
 	case k == d.nowhere:
 		d.catalog.Set(r.ID, d.gone.entry(wholeCopy, r.Epoch))
 	case r.Kind == journal.Touched && !k.works():
 		return nil // see saveBacklogs
-	case k.awaited && !slices.Contains(distinct(d.cfg.StartWithout), k.path):
+	case d.mustAwait(k):
 		return fmt.Errorf("the journal has writes for the absent disk %s (%s): mount it and start again, "+
 			"or give up this node's copies of the written objects with --start-without %[1]s", k.path, k.problem())
 	}
 	d.table.condemn(r.ID)
 	return nil
+}
+
+func (d *Disks) mustAwait(k *disk) bool {
+	return k.awaited && !slices.Contains(distinct(d.cfg.StartWithout), k.path)
 }
 
 // stopAwaiting durably fails the disks without which the replay has ended.

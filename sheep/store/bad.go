@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/store/backing"
 	"sheepdog/sheep/store/catalog"
 	"sheepdog/sheep/store/overlay"
 )
@@ -54,7 +55,7 @@ func (d *Disks) BadObjects() []sheep.ObjectID {
 // list is durable. A lasting lack of space, descriptors or memory fails the store instead.
 // The journal then keeps the writes for the next start.
 func (d *Disks) markBad(o *object, f *objectFile, cause error) {
-	if errors.Is(cause, overlay.ErrNoSpace) || isShort(cause) {
+	if sheep.IsAny(cause, overlay.ErrNoSpace, backing.ErrNoSpace) || isShort(cause) {
 		_ = d.orFail(cause) // every later change returns the error
 		return
 	}

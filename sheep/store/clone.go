@@ -12,7 +12,9 @@ import (
 
 // A creation with Write.From copies another object of the store, which must no longer change.
 // XFS and Btrfs share the extents of the two files (reflink); elsewhere the store copies the
-// bytes. This is a shortcut for the usual case. In every other the answer is
+// bytes, if it can after its answer (lazyclone.go).
+//
+// This is a shortcut for the usual case. In every other the answer is
 // sheep.ErrNotSupported, and the gateway sends the whole object.
 
 // clone makes the whole copy c from w.From, with w laid over it.
@@ -48,40 +50,54 @@ func (d *Disks) cloneFile(c Copy, from *object, source *objectFile, w *sheep.Wri
 	if err != nil {
 		return Commit{}, err
 	}
-	f, temp, err := d.makeFile(k, c, func(vfs.File) error { return nil })
+	// The caller holds another object's mutex, so it must not wait for that of from.
+	nearby := k == source.disk && from.mu.TryLock()
+	if nearby {
+		defer from.mu.Unlock()
+		nearby = from.file == source && !d.isLazy(from)
+	}
+	if nearby && d.admitLazy(from, w) {
+		return d.cloneLazily(o, c, from, w)
+	}
+	f, temp, err := d.makeClone(k, c, w, func(f *objectFile, temp string) error {
+		if nearby {
+			if err := d.reflink(f, temp, from); !errors.Is(err, errors.ErrUnsupported) {
+				return err
+			}
+		}
+		return copySparse(f, source, int64(c.Size))
+	})
 	if err != nil {
 		return Commit{}, err
-	}
-	if err = d.reflink(f, temp, from, source); errors.Is(err, errors.ErrUnsupported) {
-		err = copySparse(f, source, int64(c.Size))
-	}
-	if err == nil {
-		err = apply(f, w)
-	}
-	if err != nil {
-		return Commit{}, d.abandon(f, temp, err)
 	}
 	return d.publishUnsynced(o, c, f, temp, &journal.Record{Kind: journal.Touched, ID: c.ID, Epoch: c.Epoch})
 }
 
-// reflink makes the empty file f share the extents of source, the file of from. It reads
-// nothing, so f takes the checksums over, and damage in the source stays detectable. The caller
-// holds another object's mutex, so reflink does not wait for that of from.
-func (d *Disks) reflink(f *objectFile, name string, from *object, source *objectFile) error {
-	if f.disk != source.disk || !from.mu.TryLock() {
-		return errors.ErrUnsupported
+// makeClone is makeFile for a file that gets its content from inherit, with w laid over it.
+func (d *Disks) makeClone(k *disk, c Copy, w *sheep.Write, inherit func(f *objectFile, temp string) error) (*objectFile, string, error) {
+	f, temp, err := d.makeFile(k, c, func(vfs.File) error { return nil })
+	if err != nil {
+		return nil, "", err
 	}
-	defer from.mu.Unlock()
-	if from.file != source {
-		return os.ErrClosed
+	if err = inherit(f, temp); err == nil {
+		err = apply(f, w)
 	}
-	err := source.overlay.WriteOut()
+	if err != nil {
+		return nil, "", d.abandon(f, temp, err)
+	}
+	return f, temp, nil
+}
+
+// reflink makes the empty file f share the extents of from, whose mutex the caller holds. It
+// reads nothing, so f takes the checksums over, and damage in the source stays detectable.
+func (d *Disks) reflink(f *objectFile, name string, from *object) error {
+	err := from.file.overlay.WriteOut()
 	if err == nil {
 		err = f.disk.fs.Reflink(d.pathOn(f.disk, from.id, wholeCopy), name)
 	}
 	if err == nil {
 		f.shared = true
-		f.CopySums(source.File)
+		f.CopySums(from.file.File)
 	}
 	return err
 }

@@ -80,10 +80,10 @@ func (d *Disks) createLogged(k *disk, o *object, c Copy, w *sheep.Write) (Commit
 	return d.publishUnsynced(o, c, f, temp, &r)
 }
 
-// publishUnsynced makes f, a file of makeFile, the whole copy of o, and logs r. If r is no
-// Create record, the Commit syncs the file and its name.
+// publishUnsynced makes f, a file of makeFile, the whole copy of o, and logs r. If r is a
+// Touched record, the Commit syncs the file and its name.
 func (d *Disks) publishUnsynced(o *object, c Copy, f *objectFile, temp string, r *journal.Record) (Commit, error) {
-	k, direct := f.disk, r.Kind != journal.Create
+	k, direct := f.disk, r.Kind == journal.Touched
 	if err := k.rename(temp, d.pathOn(k, o.id, wholeCopy)); err != nil {
 		return Commit{}, d.abandon(f, temp, diskError(k.notMissing(err)))
 	}

@@ -54,6 +54,7 @@ type Disks struct {
 
 	// The state of the background jobs.
 	moves      moves
+	clones     lazyClones
 	unreadable idQueue
 	failures   chan struct{}             // buffered; a disk has failed
 	removed    atomic.Bool               // the object directory is gone
@@ -76,6 +77,7 @@ func newDisks(v *volume, dir string, cfg Config) *Disks {
 	d.gone.number = math.MaxUint32
 	d.set.Store(new([]*disk))
 	d.failures, d.moves.wake, d.unreadable.ready = make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{}, 1)
+	d.clones.wake = make(chan struct{}, 1)
 	d.names.sync = d.commitNames
 	d.trash.init(cfg.Trash)
 	return d
@@ -114,6 +116,7 @@ func (d *Disks) startJobs() {
 	d.jobs.Go(d.trashLoop)
 	d.jobs.Go(d.failureLoop)
 	d.jobs.Go(d.moveLoop)
+	d.jobs.Go(d.cloneLoop)
 	if d.catalog.Complete() {
 		d.moves.request()
 	}

@@ -183,6 +183,9 @@ func (d *Disks) removeReplaced(k *disk, name string) error {
 // retireRecords keeps a replay from applying the present records of o. It makes the file,
 // or its absence, durable and then commits a Synced record. The caller holds o.mu.
 func (d *Disks) retireRecords(ctx context.Context, o *object) error {
+	if err := d.finishClones(o, true); err != nil {
+		return err
+	}
 	f, err := d.openObject(o)
 	missing := isMissing(err)
 	d.table.mu.Lock()

@@ -152,6 +152,9 @@ func (d *Disks) escape(o *object) bool {
 // move puts the open file of o on another disk. It verifies the checksums on the way. The
 // caller holds o.mu.
 func (d *Disks) move(o *object, to *disk) error {
+	if err := d.finishClones(o, true); err != nil {
+		return err
+	}
 	old := o.file
 	f, temp, err := d.makeSyncedFile(to, Copy{ID: o.id, Size: o.size, Epoch: o.epoch}, func(f vfs.File) error {
 		if err := copySparse(f, watchedReader{old, d, o.id}, int64(o.size)); err != nil || old.strip == nil {

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -70,7 +71,7 @@ func (d *Disks) remove(id sheep.ObjectID, epoch sheep.Epoch, dispose func(*objec
 		return Commit{}, err
 	}
 	defer d.unlockObject(o)
-	if err := d.journal.Err(); err != nil {
+	if err := cmp.Or(d.journal.Err(), d.finishClones(o, true)); err != nil {
 		return Commit{}, fmt.Errorf("remove %v: %w", id, err)
 	}
 	missing := d.takeAway(o, dispose)
@@ -157,7 +158,7 @@ func (t *table) redoRemoval(r *journal.Record) {
 	switch r.Kind {
 	case journal.Remove:
 		t.setTombstone(r.ID, r.Epoch)
-	case journal.Create:
+	case journal.Create, journal.Clone:
 		t.mu.Lock()
 		t.clearTombstone(r.ID)
 		t.mu.Unlock()

@@ -35,7 +35,7 @@ func (h horizon) with(r *journal.Record) horizon {
 		h.synced = max(h.synced, r.Arg)
 	case journal.Sealed:
 		h.unsealed = false
-	case journal.Create, journal.Remove:
+	case journal.Create, journal.Clone, journal.Remove:
 		h.reset, h.written, h.unsealed = r.Seq, r.Seq, true
 	case journal.Write, journal.Zero:
 		h.written, h.unsealed = r.Seq, true
@@ -138,6 +138,8 @@ func (d *Disks) redo(r *journal.Record, h horizon, pieces assembly) error {
 	switch r.Kind {
 	case journal.Create:
 		return d.redoCreate(o, r)
+	case journal.Clone:
+		return d.redoClone(o, r)
 	case journal.Remove:
 		return d.redoRemove(o)
 	}
@@ -165,16 +167,22 @@ func (d *Disks) redoCreate(o *object, r *journal.Record) error {
 }
 
 func (d *Disks) redoCreateOn(k *disk, o *object, r *journal.Record) error {
-	f, temp, err := d.makeFile(k, Copy{ID: o.id, Size: uint32(r.Arg), Epoch: r.Epoch}, func(f vfs.File) error {
+	c := Copy{ID: o.id, Size: uint32(r.Arg), Epoch: r.Epoch}
+	f, temp, err := d.makeFile(k, c, func(f vfs.File) error {
 		return writeSparse(f, r.Data, int64(r.Off))
 	})
 	if err != nil {
 		return err
 	}
-	if err := k.rename(temp, d.pathOn(k, o.id, wholeCopy)); err != nil {
+	return d.republish(o, c, f, temp)
+}
+
+// republish makes f, a file of makeFile, the whole copy of o. Its record exists already.
+func (d *Disks) republish(o *object, c Copy, f *objectFile, temp string) error {
+	if err := f.disk.rename(temp, d.pathOn(f.disk, o.id, wholeCopy)); err != nil {
 		return d.abandon(f, temp, err)
 	}
-	d.swap(o, f, uint32(r.Arg), r.Epoch, false)
+	d.swap(o, f, c.Size, c.Epoch, false)
 	d.table.finish(o, 0, false)
 	return nil
 }

@@ -75,7 +75,7 @@ func (d *Disks) lockForWrite(id sheep.ObjectID, w *sheep.Write) (*object, error)
 	if err != nil {
 		return nil, err
 	}
-	if err := d.evictIntents(); err != nil {
+	if err := cmp.Or(d.evictIntents(), d.finishClones(o, w.Create)); err != nil {
 		d.unlockObject(o)
 		return nil, err
 	}

@@ -111,10 +111,18 @@ func (g *growth) clone() {
 	g.dog("vdi clone -s base bench clone")
 	d := g.open("clone")
 	defer d.Close()
+	objects := time.Duration(max(d.Size()/objectSize, 1))
+	writeEach := func() time.Duration {
+		began := time.Now()
+		fill(g.t, firstBlocks{d}, firstBlocks{d}.Size(), growthBlock)
+		return time.Since(began) / objects
+	}
 	before := settledCPU(g.c.Nodes...)
-	fill(g.t, firstBlocks{d}, firstBlocks{d}.Size(), growthBlock)
-	first := (settledCPU(g.c.Nodes...) - before) / time.Duration(max(d.Size()/objectSize, 1))
-	g.row("4 KiB into a clone, daemons' time", "overwrite", g.overwrite(d), "first write", first)
+	latency := writeEach()
+	time.Sleep(time.Second) // the stores begin to copy after a pause, which looks like rest
+	work := (settledCPU(g.c.Nodes...) - before) / objects
+	g.row("4 KiB into a clone, client's time", "overwrite", writeEach(), "first write", latency)
+	g.row("4 KiB into a clone, daemons' time", "overwrite", g.overwrite(d), "first write", work)
 }
 
 // stream compares what a sequential writer sends with what reaches one node's disk.

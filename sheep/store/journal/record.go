@@ -31,6 +31,7 @@ const (
 	VoidStrip Kind = 11 // the strip's label has the void version Version and the trash Arg
 
 	Sealed Kind = 12 // the object has left the intent log, and its checksums are durable
+	Clone  Kind = 13 // the object was made as a copy of the object Arg, with Data at Off
 )
 
 // OfStrip reports whether records of this kind carry Serial and Version.
@@ -69,6 +70,8 @@ func (k Kind) String() string {
 		return "void strip"
 	case Sealed:
 		return "sealed"
+	case Clone:
+		return "clone"
 	}
 	return fmt.Sprintf("kind %d", uint8(k))
 }
@@ -146,7 +149,7 @@ func DecodeRecord(b []byte) (Record, int, error) {
 		Arg:   le.Uint64(b[24:]),
 	}
 	n := le.Uint32(b[4:])
-	if r.Kind < Write || r.Kind > Sealed || b[1]|b[2]|b[3] != 0 {
+	if r.Kind < Write || r.Kind > Clone || b[1]|b[2]|b[3] != 0 {
 		return Record{}, 0, fmt.Errorf("%w: record of %v", ErrMalformed, r.Kind)
 	}
 	start := r.Kind.headerSize()
