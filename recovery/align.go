@@ -63,7 +63,7 @@ func (r *Recoverer) align(ctx context.Context, id sheep.ObjectID, view *cluster.
 	}
 	if undecided(candidates) {
 		for i := range view.Ring.Place(id, r.policy(id).Width()) { // the holders come first
-			if c := candidates[i]; c.rival() && c.Written < view.Epoch && members[i].Addr != r.self {
+			if c := candidates[i]; c.rival() && members[i].Addr != r.self {
 				rivals = append(rivals, members[i])
 			}
 		}

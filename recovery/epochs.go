@@ -2,6 +2,7 @@ package recovery
 
 import (
 	"context"
+	"math"
 	"slices"
 	"strings"
 
@@ -93,6 +94,28 @@ func (r *Recoverer) nodesOf(ctx context.Context, view *cluster.View, e sheep.Epo
 	return nil
 }
 
+// noteDepartures sets candidate.left for the copies that tie for the newest epoch.
+func (r *Recoverer) noteDepartures(ctx context.Context, view *cluster.View, members []sheep.Node, copies []candidate) {
+	var newest sheep.Epoch
+	for _, c := range copies {
+		if c.Exists && !c.Bad {
+			newest = max(newest, c.UpToDateIn)
+		}
+	}
+	for i := range copies {
+		switch c := &copies[i]; {
+		case !c.Exists || c.UpToDateIn != newest:
+		case c.Member != 0 && c.Member <= newest:
+			c.left = math.MaxUint32
+		default:
+			c.left = newest + 1
+			for c.left <= view.Epoch && c.left != c.Member && members[i].In(r.nodesOf(ctx, view, c.left)) {
+				c.left++
+			}
+		}
+	}
+}
+
 // absent names the storage nodes of epoch e that are not in view, or returns "". An
 // unknown epoch counts as having an absent node. A forced recovery has given up the nodes
 // of all epochs before it.
@@ -137,8 +160,8 @@ func (r *Recoverer) absentHolder(ctx context.Context, id sheep.ObjectID, view *c
 // epoch. Any answered change would have raised that write epoch. A holder that has yet to
 // fetch the object is a witness too: a change would have made it fetch, or made it stale.
 //
-// But if copies may have differed, an absent holder may have chosen another one in e, and
-// served reads and flushes from it. Only a rival would have heard of that.
+// But if copies may have differed, an absent holder, or former holder, may have served reads
+// and flushes from another one in e. Only a rival would have heard of that.
 func (r *Recoverer) unchanged(ctx context.Context, best candidate, view *cluster.View, e sheep.Epoch, members []sheep.Node, copies []candidate) bool {
 	if r.nodesOf(ctx, view, e) == nil { // nodesOf stores the record that ringLocked reads
 		return false
@@ -155,7 +178,9 @@ func (r *Recoverer) unchanged(ctx context.Context, best candidate, view *cluster
 	}
 	id := best.ID
 	holders := ring.Place(id, r.policy(id).Width())
-	disputed := differed && slices.ContainsFunc(holders, func(at int) bool { return !nodes[at].In(view.Nodes) })
+	disputed := differed && slices.ContainsFunc(sheep.Missing(nodes, view.Nodes), func(n sheep.Node) bool {
+		return r.placedLocked(id, e, n.ID()) || r.placedLocked(id, best.UpToDateIn, n.ID())
+	})
 	exists := slices.ContainsFunc(copies, func(c candidate) bool { return c.Exists })
 	for i, c := range copies {
 		lived := !c.Bad && c.Written < e && c.Member != 0 && c.Member <= e
@@ -170,9 +195,10 @@ func (r *Recoverer) unchanged(ctx context.Context, best candidate, view *cluster
 }
 
 // mayHaveDiffered reports whether c may have differed from other copies in epoch e. That
-// takes a recent write, and then a restart of its node or the departure of any member.
+// takes a restart of its node or the departure of any member. Its own intent log cannot rule it
+// out, because the write may have reached only the others.
 func (r *Recoverer) mayHaveDiffered(ctx context.Context, c candidate, view *cluster.View, e sheep.Epoch) bool {
-	if !c.Exists || !c.InIntentLog {
+	if !c.Exists {
 		return false
 	}
 	if c.Member == 0 || c.Member > c.UpToDateIn {

@@ -25,6 +25,10 @@ type verdict struct {
 type candidate struct {
 	replica.State
 	joined uint64 // log index at which its node's incarnation joined
+
+	// left is the first epoch after UpToDateIn that the node began by a restart, or missed. It is
+	// beyond the current epoch if there is none, and largest if the copy missed no write either.
+	left sheep.Epoch
 }
 
 // chooseSource picks the authoritative copy of an object. Any up-to-date copy will do.
@@ -109,8 +113,8 @@ func (c candidate) outlasts(bad candidate) bool {
 // a node that knows nothing. Next, the later epoch wins. Within one epoch all holders have
 // taken every answered change, so either of a copy and a removal would do.
 //
-// Among copies of one epoch, the node that joined first wins. A node that has restarted
-// may have lost deferred writes.
+// Among copies of one epoch, the node that failed last wins. The others may have lost
+// deferred writes, and it may have served reads and flushes without them.
 func better(a, b candidate) bool {
 	if known := a.Exists || a.Removed; known != (b.Exists || b.Removed) {
 		return known
@@ -120,6 +124,9 @@ func better(a, b candidate) bool {
 	}
 	if a.Exists != b.Exists {
 		return a.Exists
+	}
+	if a.left != b.left {
+		return a.left > b.left
 	}
 	if a.joined != b.joined {
 		return a.joined < b.joined

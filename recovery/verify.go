@@ -211,6 +211,7 @@ func (r *Recoverer) reconcile(ctx context.Context, id sheep.ObjectID, view *clus
 	if candidates[self].Exists {
 		r.discountRemovals(id, candidates)
 	}
+	r.noteDepartures(ctx, view, members, candidates)
 	v, err := chooseSource(candidates, self, view.Epoch, func(e sheep.Epoch, best candidate) string {
 		if r.unchanged(ctx, best, view, e, members, candidates) {
 			return ""

@@ -127,6 +127,13 @@ func (t *Tracker) MarkUnverified(id sheep.ObjectID) {
 	}
 }
 
+// MarkRefused is MarkUnverified for a write that this copy has refused. Clients may read that
+// write from other copies, so this one loses ties with them.
+func (t *Tracker) MarkRefused(id sheep.ObjectID) {
+	t.With(func(table *Table) { table.update(id, func(r *Record) { r.Stale = true }) })
+	t.MarkUnverified(id)
+}
+
 // Revoke is MarkUnverified for a caller that repairs the copy itself. It does not wake recovery.
 func (t *Tracker) Revoke(id sheep.ObjectID) {
 	t.mu.Lock()

@@ -105,7 +105,7 @@ func (r *Replica) classifyError(id sheep.ObjectID, err error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, sheep.ErrNoSpace):
-		r.copies.MarkUnverified(id)
+		r.copies.MarkRefused(id)
 		return err
 	case !errors.Is(err, sheep.ErrIO):
 		return err

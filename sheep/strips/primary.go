@@ -142,7 +142,8 @@ func (s *Service) outbid(t sheep.Term) error {
 
 // readable returns nil if the census has found the last version, and enough strips of it.
 // A writer begins its term on all holders of its epoch. So one present holder of each
-// epoch proves that there is no later term.
+// epoch proves that there is no later term. But D strips settle writes without the holders
+// that stand in for absent ones. If D holders are absent, only a current strip is a witness.
 func (p *peering) readable(ctx context.Context, current int) error {
 	view, d := p.group.view, int(p.ref.Policy.Data)
 	var absent []string
@@ -157,6 +158,10 @@ func (p *peering) readable(ctx context.Context, current int) error {
 		}
 		if len(holders) >= d && len(names) == len(holders) && e >= p.Version.Term.Epoch {
 			return p.unreadable(sheep.ErrAgain, "all its holders of epoch %d are absent (%s)", e, strings.Join(names, ", "))
+		}
+		witness := slices.ContainsFunc(p.Present(), func(i int) bool { return view.Nodes[i].In(holders) })
+		if p.Exists && len(names) >= d && !witness && e >= p.Version.Term.Epoch {
+			return p.unreadable(sheep.ErrAgain, "its absent holders of epoch %d may have newer strips (%s)", e, strings.Join(names, ", "))
 		}
 		if absent = append(absent, names...); len(holders) < d && e > view.ForcedEpoch {
 			absent = append(absent, "the nodes that left before") // the cluster may have healed without them
