@@ -221,6 +221,7 @@ func (d *Disks) checkpoint(upTo uint64) error {
 func (d *Disks) syncAll(objects []*object, mark bool) error {
 	var mu sync.Mutex
 	var errs []error
+	slices.SortFunc(objects, func(a, b *object) int { return cmp.Compare(a.id, b.id) }) // neighbours are often close on the disk
 	for some := range slices.Chunk(objects, maxBulk) {
 		d.syncInBulk(some)
 		inParallel(some, func(o *object) {

@@ -22,7 +22,7 @@ type file struct {
 	mu      sync.Mutex // guards the rest; held while the descriptor comes or goes
 	name    string
 	fd      vfs.File // nil while parked
-	inode   uint64   // while parked
+	inode   uint64   // 0 until it is first parked
 	users   int      // callers that need fd
 	changes uint64   // that have ended
 	synced  uint64   // changes that a sync has covered
@@ -76,9 +76,12 @@ func (f *file) park() {
 		f.failure = f.fd.Sync()
 		f.durable = true
 	}
-	inode, err := f.fd.Inode()
+	var err error
+	if f.inode == 0 {
+		f.inode, err = f.fd.Inode()
+	}
 	f.failure = cmp.Or(f.failure, err, f.fd.Close())
-	f.fd, f.inode = nil, inode
+	f.fd = nil
 	f.cover(f.changes)
 }
 

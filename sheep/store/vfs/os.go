@@ -56,11 +56,30 @@ type osFS struct {
 }
 
 func (s osFS) Open(name string, flag int) (File, error) {
+	if flag == 0 {
+		if f, err := s.openExisting(name); err == nil {
+			return f, nil
+		}
+	}
 	f, err := s.root.OpenFile(name, os.O_RDWR|unix.O_NONBLOCK|flag, fileMode) // spares package os four calls of fcntl
 	if err != nil {
 		return nil, err
 	}
 	return osFile{f}, nil
+}
+
+// openExisting opens a file in two system calls, where os.Root takes five. A store with more
+// objects than descriptors does that for most writes. Linux has openat2 since 5.6.
+func (s osFS) openExisting(name string) (File, error) {
+	var fd int
+	err := s.top.control("openat2", func(top int) (err error) {
+		fd, err = unix.Openat2(top, name, &unix.OpenHow{Flags: unix.O_RDWR | unix.O_CLOEXEC, Resolve: unix.RESOLVE_BENEATH})
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return osFile{os.NewFile(uintptr(fd), s.root.Name()+"/"+name)}, nil
 }
 
 func (s osFS) Mkdir(name string) error {
