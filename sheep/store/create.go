@@ -94,6 +94,9 @@ func (d *Disks) publishUnsynced(o *object, c Copy, f *objectFile, temp string, r
 	if err == nil {
 		f.createdBy.Store(commit.seq)
 	}
+	if !direct {
+		o.footprint = footprint{creation: commit.seq}
+	}
 	return commit, err
 }
 

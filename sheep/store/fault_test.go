@@ -420,7 +420,7 @@ func TestABadObjectDoesNotConcernOthers(t *testing.T) {
 	cfg.FS = vfstest.Hooked(disk, f.call)
 	s := openStore(t, "", cfg)
 	for i := range uint32(30) {
-		write(t, s, sheep.DataObject(1, i), 1, sheep.Write{Create: true})
+		write(t, s, sheep.DataObject(1, i), 1, sheep.Write{Create: true, Data: filled(1, 100<<10)})
 	}
 	f.set(badSync(sheep.DataObject(1, 0).String()))
 	for i := range uint32(30) {
@@ -586,10 +586,11 @@ func TestDeferredWritesBecomeDurableWithAge(t *testing.T) {
 		if err := s.FlushAll(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		write(t, s, a, 1, sheep.Write{Data: []byte("small")})
 		write(t, s, b, 1, sheep.Write{Data: big})
+		write(t, s, a, 1, sheep.Write{Data: []byte("small")})
 		lost := reopen(t, disk.Crash(nil))
 		wantBytes(t, lost, a, 0, make([]byte, 5))
+		wantBytes(t, lost, b, 0, make([]byte, len(big)))
 		closeStore(t, lost, false)
 		sleep(store.DefaultFlushAge)
 		kept := reopen(t, disk.Crash(nil))

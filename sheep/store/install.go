@@ -8,7 +8,6 @@ import (
 	"io"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/store/journal"
 	"sheepdog/sheep/store/vfs"
 )
 
@@ -207,8 +206,7 @@ func (d *Disks) retireRecords(ctx context.Context, o *object) error {
 	if err := d.syncNames(); err != nil {
 		return err
 	}
-	r := journal.Record{Kind: journal.Synced, ID: o.id, Arg: upTo}
-	seq, err := d.journal.Append(&r)
+	seq, err := d.logSynced(o, upTo)
 	if err != nil {
 		return err
 	}

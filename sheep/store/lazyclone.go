@@ -141,7 +141,7 @@ func (d *Disks) retireClone(o *object, seq uint64) error {
 	if err := d.syncNames(); err != nil {
 		return err
 	}
-	synced, err := d.journal.Append(&journal.Record{Kind: journal.Synced, ID: o.id, Arg: seq})
+	synced, err := d.logSynced(o, seq)
 	if err != nil {
 		return err
 	}

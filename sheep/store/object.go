@@ -24,9 +24,10 @@ import (
 type object struct {
 	id sheep.ObjectID
 
-	mu     sync.Mutex
-	intent uint64 // guarded by mu; the record that put the object into the intent log or raised its epoch
-	stream stream // guarded by mu
+	mu        sync.Mutex
+	intent    uint64    // guarded by mu; the record that put the object into the intent log or raised its epoch
+	stream    stream    // guarded by mu
+	footprint footprint // guarded by mu
 
 	file  *objectFile // nil if the object is not open, or does not exist
 	size  uint32
@@ -40,6 +41,7 @@ type object struct {
 	dirtySince uint64        // the first record whose effect may not be durable in the file; 0 for none
 	logged     atomic.Uint64 // upper bound of the last record with content
 	touched    atomic.Uint64 // upper bound of the last record that a caller may wait for
+	retired    atomic.Uint64 // a replay skips the records up to this one
 	direct     bool          // the file was written without a record
 	attrDirty  bool          // the attribute is not durable
 	nameDirty  bool          // the name is not durable
@@ -164,7 +166,7 @@ func (d *Disks) openObject(o *object) (*objectFile, error) {
 	return f, err
 }
 
-// assumeRecordsUpTo bounds the records of an object that the table had forgotten.
+// assumeRecordsUpTo sets the upper bound of all records of o.
 func (o *object) assumeRecordsUpTo(seq uint64) {
 	o.logged.Store(seq)
 	o.touched.Store(seq)

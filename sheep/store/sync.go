@@ -12,7 +12,6 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/store/fdcache"
-	"sheepdog/sheep/store/journal"
 )
 
 // A sync runs without the object's mutex, so writes go on meanwhile. It takes a snapshot
@@ -140,7 +139,7 @@ func (d *Disks) finishDirect(o *object, f *objectFile, snap snapshot, mark bool)
 	if !mark || !snap.direct || !snap.live {
 		return nil
 	}
-	_, err := d.journal.Append(&journal.Record{Kind: journal.Synced, ID: o.id, Arg: snap.upTo})
+	_, err := d.logSynced(o, snap.upTo)
 	return err
 }
 

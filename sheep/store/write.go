@@ -45,12 +45,11 @@ func (d *Disks) Write(id sheep.ObjectID, size uint32, epoch sheep.Epoch, w *shee
 	}
 }
 
-// ErrWouldWait means that the object's entry in the intent log is not durable yet.
-var ErrWouldWait = errors.New("the write must wait for the intent log")
+// ErrWouldWait means that the object's entry in the intent log, or its new file, is not durable yet.
+var ErrWouldWait = errors.New("the write must wait for a sync")
 
 // TryWrite is Write for a caller that serves other requests on the same goroutine. Instead
-// of waiting for the intent log it writes nothing, and returns ErrWouldWait with the Commit
-// of the object's entry.
+// of waiting for a sync it writes nothing, and returns ErrWouldWait with the Commit to wait for.
 func (d *Disks) TryWrite(id sheep.ObjectID, size uint32, epoch sheep.Epoch, w *sheep.Write) (Commit, error) {
 	if w.Create && w.From != nil {
 		return d.clone(Copy{ID: id, Size: size, Epoch: epoch}, *w)
@@ -123,15 +122,14 @@ func (d *Disks) overwrite(o *object, size uint32, epoch sheep.Epoch, w *sheep.Wr
 func (d *Disks) writeInPlace(o *object, epoch sheep.Epoch, w *sheep.Write) (Commit, error) {
 	direct := d.isDirect(o, w)
 	newIntent := d.table.begin(o, direct)
-	early := newIntent || o.intent > d.journal.Durable() // see checksums.go
+	remade := direct && !w.Durable && d.replays(o, o.footprint.creation) // see footprint.go
+	early := remade || newIntent || o.intent > d.journal.Durable()       // see checksums.go
 	var err error
 	if epoch > o.epoch {
 		newIntent, err = true, d.setEpoch(o, o.file, epoch) // the answer waits for the epoch's record
 	}
 	if err == nil && !early {
-		if err = apply(o.file, w); err == nil && direct {
-			err = o.file.overlay.WriteOut() // no record keeps the write if the process is killed
-		}
+		err = d.applyInPlace(o, w, direct)
 	}
 	r := journal.Record{Kind: journal.Write, ID: o.id, Epoch: o.epoch, Off: w.Off, Data: w.Data}
 	switch {
@@ -144,10 +142,25 @@ func (d *Disks) writeInPlace(o *object, epoch sheep.Epoch, w *sheep.Write) (Comm
 	case err != nil || jerr != nil:
 		return Commit{}, failure("write", o.id, cmp.Or(err, jerr))
 	case early:
-		return Commit{disk: d, seq: o.intent}, ErrWouldWait
+		return Commit{disk: d, id: o.id, seq: o.intent, direct: remade}, ErrWouldWait
 	default:
 		return c, nil
 	}
+}
+
+// applyInPlace changes the file of o. A direct write then outlives a kill of the process.
+func (d *Disks) applyInPlace(o *object, w *sheep.Write, direct bool) error {
+	if err := apply(o.file, w); err != nil {
+		return err
+	}
+	if !direct {
+		d.noteLogged(o, w)
+		return nil
+	}
+	if err := o.file.overlay.WriteOut(); err != nil || w.Durable {
+		return err
+	}
+	return d.logOverlap(o, w)
 }
 
 // record appends r and ends the change that table.begin started. It skips a Touched record

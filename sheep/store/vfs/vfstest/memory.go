@@ -357,6 +357,18 @@ func (m *Memory) SyncDir(name string) error {
 	return nil
 }
 
+// Kill returns the disk that the next process finds when only the process has died.
+func (m *Memory) Kill() *Memory {
+	_ = m.SyncAll(0)
+	m.mu.Lock()
+	dirs := slices.Collect(maps.Keys(m.dirs))
+	m.mu.Unlock()
+	for _, dir := range dirs {
+		_ = m.SyncDir(dir) // it may be gone
+	}
+	return m.Crash(nil)
+}
+
 // SyncAll implements vfs.FS.
 func (m *Memory) SyncAll(int64) error {
 	m.mu.Lock()
