@@ -50,7 +50,7 @@ type Disks struct {
 	temps         atomic.Uint64 // numbers temporary files
 	copying       atomic.Int64  // bytes that running Installs will take
 	through       atomic.Bool   // WriteThrough has ended all deferring
-	flushes       flushCounts
+	writes        [251]vdiWrites
 
 	// The state of the background jobs.
 	moves      moves

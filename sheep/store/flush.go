@@ -18,7 +18,7 @@ func (d *Disks) Flush(ctx context.Context, vdi sheep.VDIID) error {
 		return err
 	}
 	defer d.leave()
-	d.flushes.of(vdi).Add(1)
+	d.writesOf(vdi).flushes.Add(1)
 	return d.flush(ctx, func(id sheep.ObjectID) bool { return id.VDI() == vdi })
 }
 

@@ -36,11 +36,15 @@ func (s *stream) next(off, n, flushes uint32) bool {
 	return s.long
 }
 
-// flushCounts counts the flushes of clients. VDIs share counters; a foreign flush may keep a
-// stream in the journal.
-type flushCounts [251]atomic.Uint32
+// A vdiWrites is what the streams of one VDI share.
+type vdiWrites struct {
+	flushes atomic.Uint32 // of clients
+	next    atomic.Uint64 // the object into which a stream is about to cross, or 0
+}
 
-func (c *flushCounts) of(vdi sheep.VDIID) *atomic.Uint32 { return &c[int(vdi)%len(c)] }
+// writesOf returns the state of vdi. VDIs share states; a foreign flush may keep a stream in
+// the journal.
+func (d *Disks) writesOf(vdi sheep.VDIID) *vdiWrites { return &d.writes[int(vdi)%len(d.writes)] }
 
 // isDirect reports whether w bypasses the journal. The caller holds o.mu.
 func (d *Disks) isDirect(o *object, w *sheep.Write) bool {
@@ -50,5 +54,14 @@ func (d *Disks) isDirect(o *object, w *sheep.Write) bool {
 	case w.Durable, w.Zero != 0, o.id.Metadata():
 		return false
 	}
-	return o.stream.next(w.Off, w.Len(), d.flushes.of(o.id.VDI()).Load())
+	vdi := d.writesOf(o.id.VDI())
+	flushes := vdi.flushes.Load()
+	if w.Off < minStream && vdi.next.CompareAndSwap(uint64(o.id), 0) {
+		o.stream = stream{flushes: flushes, long: true}
+	}
+	direct := o.stream.next(w.Off, w.Len(), flushes)
+	if direct && w.Off+w.Len() == o.size {
+		vdi.next.Store(uint64(o.id) + 1)
+	}
+	return direct
 }

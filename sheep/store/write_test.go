@@ -129,6 +129,22 @@ func TestOnlyStreamsBypassTheJournal(t *testing.T) {
 	}
 }
 
+func TestAStreamGoesOnInTheNextObject(t *testing.T) {
+	s := reopen(t, vfstest.NewMemory(1<<40))
+	for i := range uint32(2) {
+		id := sheep.DataObject(1, i)
+		write(t, s, id, 1, sheep.Write{Create: true, Data: filled(1, objectSize)})
+		before := s.JournalRecords()
+		for off := uint32(0); off < objectSize; off += 64 << 10 {
+			write(t, s, id, 1, sheep.Write{Off: off, Data: filled(2, 64<<10)})
+		}
+		if n := s.JournalRecords() - before; (n == 0) != (i == 1) {
+			t.Errorf("%d records for object %d", n, i)
+		}
+	}
+	closeStore(t, s, true)
+}
+
 func TestWritesOfAKilledProcessBecomeDurable(t *testing.T) {
 	id := sheep.DataObject(1, 0)
 	for name, secure := range map[string]func(*store.Store) error{
