@@ -71,7 +71,7 @@ func (d *Disks) flush(ctx context.Context, match func(sheep.ObjectID) bool) erro
 		}
 	}
 	t.mu.Unlock()
-	err := d.syncAll(objects, true)
+	err := d.syncAll(objects, true, syncWorkers)
 	return errors.Join(bad, err, cmp.Or(d.journal.Err(), d.journal.Wait(ctx, d.journal.Last())))
 }
 
@@ -136,7 +136,7 @@ func (d *Disks) syncOld() {
 		}
 	}
 	t.mu.Unlock()
-	err := errors.Join(d.syncAll(objects, d.started), d.syncAllNames())
+	err := errors.Join(d.syncAll(objects, d.started, syncWorkers), d.syncAllNames())
 	d.commitIfStarted()
 	if err != nil {
 		d.log.Error("objects could not be synced", "err", err)

@@ -22,6 +22,11 @@ import (
 // together.
 const syncWorkers = 8
 
+// checkpointRounds is the least number of steps in which a checkpoint syncs its files. Commits of
+// the journal wait behind each step in the disk's queue. With few files, eight syncs at once made
+// the slowest writes five times slower at the same rate.
+const checkpointRounds = 32
+
 // maxBulk is how many files share one sync of their disk. A file that is written during that
 // sync needs its own after all, and commits of the journal queue behind it.
 const maxBulk = 1024
@@ -190,7 +195,7 @@ func (d *Disks) checkpoint(upTo uint64) error {
 	}
 	t.mu.Unlock()
 	// A failed sync has marked its object bad, or has failed the journal.
-	_ = d.syncAll(objects, false)
+	_ = d.syncAll(objects, false, min(syncWorkers, len(d.working())*max(1, len(objects)/checkpointRounds)))
 	d.syncChecksums(t.isUnsealed)
 	if err := d.journal.Err(); err != nil {
 		return err // an overlay may still need the records
@@ -217,13 +222,13 @@ func (d *Disks) checkpoint(upTo uint64) error {
 }
 
 // syncAll calls syncObject for pinned objects, and releases them.
-func (d *Disks) syncAll(objects []*object, mark bool) error {
+func (d *Disks) syncAll(objects []*object, mark bool, workers int) error {
 	var mu sync.Mutex
 	var errs []error
 	slices.SortFunc(objects, func(a, b *object) int { return cmp.Compare(a.id, b.id) }) // neighbours are often close on the disk
 	for some := range slices.Chunk(objects, maxBulk) {
 		d.syncInBulk(some)
-		inParallel(some, func(o *object) {
+		withWorkers(workers, some, func(o *object) {
 			defer d.table.release(o)
 			if err := d.syncObject(o, mark); err != nil {
 				mu.Lock()
@@ -249,8 +254,11 @@ func (d *Disks) syncInBulk(objects []*object) {
 	inParallel(d.working(), func(k *disk) { _ = k.fs.SyncAll(math.MaxInt64) })
 }
 
-// inParallel calls fn for all items on up to syncWorkers goroutines, the caller's included.
-func inParallel[T any](items []T, fn func(T)) {
+// inParallel is withWorkers for syncWorkers.
+func inParallel[T any](items []T, fn func(T)) { withWorkers(syncWorkers, items, fn) }
+
+// withWorkers calls fn for all items on up to so many goroutines, the caller's included.
+func withWorkers[T any](workers int, items []T, fn func(T)) {
 	var taken atomic.Int64
 	work := func() {
 		for i := taken.Add(1); i <= int64(len(items)); i = taken.Add(1) {
@@ -258,7 +266,7 @@ func inParallel[T any](items []T, fn func(T)) {
 		}
 	}
 	var wg sync.WaitGroup
-	for range min(len(items), syncWorkers) - 1 {
+	for range min(len(items), workers) - 1 {
 		wg.Go(work)
 	}
 	work()
