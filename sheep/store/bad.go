@@ -69,9 +69,7 @@ func (d *Disks) listBad(o *object, f *objectFile, cause error) {
 	t.mu.Lock()
 	first := !o.bad.Load() && o.file == f
 	if first {
-		o.bad.Store(true)
-		t.bad[o.id] = 0
-		t.clean(o)
+		t.condemnLocked(o.id) // no checkpoint ends before the list is durable
 	}
 	t.mu.Unlock()
 	if first {

@@ -19,13 +19,13 @@ import (
 
 // clone makes the whole copy c from w.From, with w laid over it.
 func (d *Disks) clone(c Copy, w sheep.Write) (commit Commit, err error) {
-	from := w.From.ID
+	from, redundant := w.From.ID, w.From.Policy.Width() > 1
 	w.From = nil
 	pinned, _ := d.table.acquire(from) // keeps the file open
 	defer d.table.release(pinned)
 	var source *objectFile
 	if err = d.withFile(from, func(f *objectFile) error { source = f; return nil }); err == nil {
-		commit, err = d.cloneFile(c, pinned, source, &w)
+		commit, err = d.cloneFile(c, pinned, source, &w, redundant)
 	}
 	if err != nil { // a damaged source must not make the new copy bad
 		return Commit{}, fmt.Errorf("%w: create %v from %v: %v", sheep.ErrNotSupported, c.ID, from, err)
@@ -34,7 +34,7 @@ func (d *Disks) clone(c Copy, w sheep.Write) (commit Commit, err error) {
 }
 
 // cloneFile is clone with the open file of the object from.
-func (d *Disks) cloneFile(c Copy, from *object, source *objectFile, w *sheep.Write) (Commit, error) {
+func (d *Disks) cloneFile(c Copy, from *object, source *objectFile, w *sheep.Write, redundant bool) (Commit, error) {
 	o, err := d.lockForWrite(c.ID, w)
 	if err != nil {
 		return Commit{}, err
@@ -56,7 +56,7 @@ func (d *Disks) cloneFile(c Copy, from *object, source *objectFile, w *sheep.Wri
 		defer from.mu.Unlock()
 		nearby = from.file == source && !d.isLazy(from)
 	}
-	if nearby && d.admitLazy(from, w) {
+	if nearby && redundant && d.admitLazy(from, w) {
 		return d.cloneLazily(o, c, from, w)
 	}
 	f, temp, err := d.makeClone(k, c, w, func(f *objectFile, temp string) error {

@@ -48,6 +48,7 @@ type disk struct {
 func deadDisk(err error) *disk {
 	k := &disk{spares: &spares{trash: func(uint64) bool { return false }}}
 	k.fs = vfs.WithBreaker(nil, k)
+	k.spares.fs = k.fs
 	k.failure.Store(&err)
 	return k
 }

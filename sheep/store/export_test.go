@@ -6,3 +6,6 @@ const (
 )
 
 func (s *Store) JournalRecords() uint64 { return s.Disks.journal.Last() }
+
+// Fail fails the journal.
+func (s *Store) Fail(err error) { _ = s.orFail(err) }

@@ -20,6 +20,10 @@ import (
 // The store finishes the clone soon after: it copies the rest, syncs the file, and retires the
 // record. Until then the source must not change, and neither file may go or move. So such a
 // call finishes the clone first.
+//
+// Damage in the source shows only after the answer, and makes the clone bad. So an object
+// with a single copy is never cloned lazily. A crash before the record may leave a file with
+// holes; that creation had no answer, so no map names it.
 
 // finishAfter is how long the first of some lazy clones waits. The rest of a burst then does
 // not compete with the copying.
@@ -76,7 +80,8 @@ func (d *Disks) isLazy(o *object) bool {
 // larger than the journal, for which the disk has spare files.
 func (d *Disks) admitLazy(from *object, w *sheep.Write) bool {
 	d.table.mu.Lock()
-	replayable := !from.direct && w.Zero == 0 && len(w.Data) <= journal.MaxData
+	_, wasBad := d.table.bad[from.id] // and is so again after a crash
+	replayable := !wasBad && !from.direct && w.Zero == 0 && len(w.Data) <= journal.MaxData
 	d.table.mu.Unlock()
 	limit := int64(d.cfg.Segments) * d.cfg.SegmentSize
 	if c, err := d.capacity(from.file.disk.fs); !replayable || err != nil || c.leaves(c.NearFull, uint64(limit)) != nil {
@@ -96,7 +101,7 @@ func (d *Disks) cloneLazily(o *object, c Copy, from *object, w *sheep.Write) (co
 		r := journal.Record{Kind: journal.Clone, ID: c.ID, Epoch: c.Epoch, Off: w.Off, Arg: uint64(from.id), Data: w.Data}
 		commit, err = d.publishUnsynced(o, c, f, temp, &r)
 	}
-	if err != nil {
+	if o.file == nil { // a published file needs its source even after an error
 		d.clones.bytes.Add(-int64(c.Size))
 		return Commit{}, err
 	}
@@ -114,7 +119,7 @@ func (d *Disks) cloneLazily(o *object, c Copy, from *object, w *sheep.Write) (co
 		return nil
 	})
 	d.clones.add(lazy)
-	return commit, nil
+	return commit, err
 }
 
 // makeLazyFile is makeClone on the disk of from, without copying.
@@ -123,7 +128,7 @@ func (d *Disks) makeLazyFile(c Copy, from *object, w *sheep.Write) (*objectFile,
 		if err := d.reflink(f, temp, from); !errors.Is(err, errors.ErrUnsupported) {
 			return err
 		}
-		backed, err := backing.New(f.overlay.File, int64(c.Size), from.file.overlay)
+		backed, err := backing.New(f.overlay.File, int64(c.Size), from.file.File)
 		if err == nil {
 			f.overlay.File = backed
 			f.CopySums(from.file.File)
@@ -189,7 +194,8 @@ func (d *Disks) finishOldest() bool {
 func (d *Disks) redoClone(o *object, r *journal.Record) error {
 	from, _ := d.table.acquire(sheep.ObjectID(r.Arg)) // nothing else runs, so it needs no lock
 	defer d.table.release(from)
-	err := d.redoCloneOf(from, o, r)
+	k, _ := d.locate(from.id)
+	err := k.spares.retryIfFull(func() error { return d.redoCloneOf(from, o, r) })
 	if err != nil && !isFull(err) && !isShort(err) {
 		d.log.Error("an object cannot be copied from its source, and must be recovered from other copies", "oid", o.id, "source", from.id, "err", err)
 		return diskFault(err)

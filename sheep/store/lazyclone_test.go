@@ -5,6 +5,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -14,6 +15,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/store"
+	"sheepdog/sheep/store/vfs"
 	"sheepdog/sheep/store/vfs/vfstest"
 )
 
@@ -52,10 +54,14 @@ func (r *cloneRig) write(id sheep.ObjectID, w sheep.Write) {
 	r.wait(r.Write(id, cloneSize, 1, &w))
 }
 
+func cloneOf(source sheep.ObjectID) *sheep.Write {
+	return &sheep.Write{Create: true, From: &sheep.Ref{ID: source, Policy: sheep.Replicated(3)}, Data: filled(3, 4096)}
+}
+
 // clone makes id a clone with a block of its own, and returns its content.
 func (r *cloneRig) clone(id sheep.ObjectID) []byte {
 	r.t.Helper()
-	r.write(id, sheep.Write{Create: true, From: &sheep.Ref{ID: cloneSource}, Data: filled(3, 4096)})
+	r.write(id, *cloneOf(cloneSource))
 	return slices.Concat(filled(3, 4096), r.content[4096:])
 }
 
@@ -161,11 +167,80 @@ func TestALazyCloneDoesNotHideDamageOfItsSource(t *testing.T) {
 	inCloneRig(t, func(t *testing.T, r *cloneRig) {
 		id := sheep.DataObject(2, 0)
 		r.disk.Corrupt("obj/"+cloneSource.String(), 8192, 1)
-		want := r.clone(id)
-		for range 2 { // before and after the copy
-			wantBytes(t, r.Store, id, 0, want[:8192])
-			wantError(t, r.Read(id, cloneSize, make([]byte, 1), 8192), sheep.ErrIO)
-			time.Sleep(time.Second)
-		}
+		single := sheep.Ref{ID: cloneSource, Policy: sheep.Replicated(1)}
+		_, err := r.Write(id, cloneSize, 1, &sheep.Write{Create: true, From: &single, Data: filled(3, 4096)})
+		wantError(t, err, sheep.ErrNotSupported)
+
+		r.write(cloneSource, sheep.Write{Off: 196 << 10, Data: filled(2, 4096)}) // the store learns that the disk has room
+		r.clone(id)
+		wantError(t, r.Read(id, cloneSize, make([]byte, 1), 8192), sheep.ErrIO)
+		time.Sleep(time.Second)
+		after := reopen(t, r.disk.Crash(nil)) // which resets the clone's checksums
+		wantError(t, after.Read(id, cloneSize, make([]byte, 1), 8192), sheep.ErrIO)
+		wantError(t, after.Close(false), sheep.ErrIO)
+		r.wait(r.Remove(id, 1))
 	})
+}
+
+func TestACloneDoesNotDependOnASourceThatACrashMakesBadAgain(t *testing.T) {
+	inCloneRig(t, func(t *testing.T, r *cloneRig) {
+		r.set(badSync(cloneSource.String()))
+		c, err := r.Write(cloneSource, cloneSize, 1, &sheep.Write{Data: r.content, Durable: true})
+		wantError(t, errors.Join(err, c.Wait(t.Context())), sheep.ErrIO)
+		r.set(nil)
+		r.write(cloneSource, sheep.Write{Create: true, Data: r.content})
+		want := r.clone(sheep.DataObject(2, 0))
+		after := reopen(t, r.disk.Crash(nil))
+		wantBytes(t, after, sheep.DataObject(2, 0), 0, want)
+		wantError(t, after.Close(false), sheep.ErrIO)
+	})
+}
+
+func TestTheReplayOfACloneUsesTheSpareFilesOfItsDisk(t *testing.T) {
+	withShelf(t, "plain", func(t *testing.T, s *shelf) {
+		id := s.onA[1]
+		committed(t)(s.Remove(id, 0))
+		s.restart()
+		must(t, errors.Join(s.disks["/a"].SyncAll(0), s.disks["/a"].SyncDir(".spare")))
+		committed(t)(s.Write(id, 4096, 3, cloneOf(s.onA[0])))
+		s.stop(false)
+		var freed atomic.Bool
+		s.cfg.OpenDisk = func(path string) (vfs.FS, error) {
+			return vfstest.Hooked(s.disks[path], func(op vfstest.Op, name string) error {
+				if op == vfstest.OpRemove && strings.Contains(name, "spare") {
+					freed.Store(true)
+				}
+				if op == vfstest.OpWrite && strings.Contains(name, id.String()) && !freed.Load() {
+					return syscall.ENOSPC
+				}
+				return nil
+			}), nil
+		}
+		must(t, s.open())
+		wantBytes(t, s.Store, id, 0, filled(3, 4096))
+	})
+}
+
+func TestACloneKeepsItsSourceOpenWhenTheJournalFails(t *testing.T) {
+	f, cfg, id := &fault{}, small, sheep.DataObject(2, 0)
+	cfg.MaxOpen, cfg.FS = 2, vfstest.Hooked(vfstest.NewMemory(1<<40), f.call)
+	r := &cloneRig{t: t, Store: openStore(t, "", cfg)}
+	for i := range uint32(4) {
+		r.write(sheep.DataObject(1, i), sheep.Write{Create: true, Data: filled(1, cloneSize)})
+	}
+	closeStore(t, r.Store, true)
+	s := openStore(t, "", cfg)
+	f.set(func(op vfstest.Op, _ string) error {
+		if op == vfstest.OpRename {
+			s.Fail(syscall.EIO)
+		}
+		return nil
+	})
+	_, err := s.Write(id, cloneSize, 1, cloneOf(cloneSource))
+	wantError(t, err, sheep.ErrNotSupported)
+	for i := range uint32(3) { // would evict the source
+		wantBytes(t, s, sheep.DataObject(1, i+1), 0, []byte{1})
+	}
+	wantBytes(t, s, id, 100<<10, []byte{1})
+	wantError(t, s.Close(false), sheep.ErrIO)
 }
