@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"sheepdog/gateway/inflight"
@@ -22,8 +23,9 @@ import (
 
 // A disk is the gateway's state of one VDI.
 type disk struct {
-	id    sheep.VDIID
-	order order
+	id       sheep.VDIID
+	order    order
+	reported atomic.Uint64 // WriteLoss.Since of the last loss that a client has received
 
 	mu        sync.Mutex
 	own       cluster.Ownership // as the log says; guarded by mu

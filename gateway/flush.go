@@ -50,7 +50,7 @@ func (g *Gateway) Flush(ctx context.Context, vdi sheep.VDIID) error {
 // flush flushes a VDI that no other gateway owns. It acknowledges a possible write loss
 // once the client has the error, or once the flush has proved that nothing is lost.
 func (g *Gateway) flush(ctx context.Context, d *disk) error {
-	loss := g.losses.PossibleLoss(d.id)
+	loss := g.unreportedLoss(d)
 	err := g.below.Flush(ctx, d.id)
 	if err != nil && !errors.Is(err, sheep.ErrLostWrites) {
 		return err
@@ -58,7 +58,7 @@ func (g *Gateway) flush(ctx context.Context, d *disk) error {
 	unverifiable := func(forget func()) error {
 		return &sheep.LostWritesError{VDI: d.id, Why: "all nodes that held some deferred writes may be gone", Forget: forget}
 	}
-	if now := g.losses.PossibleLoss(d.id); err == nil && now.Unverifiable && (now.Since != loss.Since || !loss.Unverifiable) {
+	if now := g.unreportedLoss(d); err == nil && now.Unverifiable && (now.Since != loss.Since || !loss.Unverifiable) {
 		return unverifiable(func() {}) // found meanwhile; it may concern later writes, so the next flush reports it too
 	}
 	if loss.Since == 0 {
@@ -71,17 +71,27 @@ func (g *Gateway) flush(ctx context.Context, d *disk) error {
 			}
 		})
 	}
+	reported := func() { d.reported.Store(loss.Since); settle() }
 	lost, ok := errors.AsType[*sheep.LostWritesError](err)
 	switch {
 	case ok:
 		forget := lost.Forget
-		lost.Forget = func() { forget(); settle() }
+		lost.Forget = func() { forget(); reported() }
 	case loss.Unverifiable:
-		err = unverifiable(settle)
+		err = unverifiable(reported)
 	default:
 		settle() // the owner knows that nothing was lost
 	}
 	return err
+}
+
+// unreportedLoss returns the possible write loss of d, unless a client has received it. The
+// request that proves the receipt may be the next flush, and the log has yet to hear of it then.
+func (g *Gateway) unreportedLoss(d *disk) cluster.WriteLoss {
+	if loss := g.losses.PossibleLoss(d.id); loss.Since != d.reported.Load() {
+		return loss
+	}
+	return cluster.WriteLoss{}
 }
 
 // requeueLossReport stores a write-loss error in the cluster log when no client waited for

@@ -50,7 +50,7 @@ func TestAFlushReportsWritesThatDiedWithTheirOwner(t *testing.T) {
 				lock(t, alive, name)
 			}
 			flush(t, dev, tt.lost)
-			c.Until("the flush to be taken note of", dev.Flush)
+			flush(t, dev, false)
 			change(t, dev)
 			flush(t, dev, false)
 		})
