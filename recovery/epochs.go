@@ -178,6 +178,15 @@ func (r *Recoverer) unchanged(ctx context.Context, best candidate, view *cluster
 	}
 	id := best.ID
 	holders := ring.Place(id, r.policy(id).Width())
+	present := make([]candidate, 0, len(holders))
+	for i, c := range copies {
+		if slices.ContainsFunc(holders, func(at int) bool { return nodes[at].Is(members[i]) }) {
+			present = append(present, c)
+		}
+	}
+	if len(present) >= len(holders)-1 && jointWitness(present, e) {
+		return true
+	}
 	disputed := differed && slices.ContainsFunc(sheep.Missing(nodes, view.Nodes), func(n sheep.Node) bool {
 		return r.placedLocked(id, e, n.ID()) || r.placedLocked(id, best.UpToDateIn, n.ID())
 	})
@@ -192,6 +201,15 @@ func (r *Recoverer) unchanged(ctx context.Context, best candidate, view *cluster
 		}
 	}
 	return false
+}
+
+// jointWitness reports whether the copies of all holders of epoch e but one prove together that
+// nothing happened in e, although their nodes may have restarted. An answered change durably
+// raises the write epoch of at least two holders. And one of the newest copies was there in e
+// without a break, so it has taken part in every flush and choice.
+func jointWitness(copies []candidate, e sheep.Epoch) bool {
+	return slices.ContainsFunc(copies, func(c candidate) bool { return c.left > e }) &&
+		!slices.ContainsFunc(copies, func(c candidate) bool { return !c.Exists || c.Bad || c.Written >= e })
 }
 
 // mayHaveDiffered reports whether c may have differed from other copies in epoch e. That

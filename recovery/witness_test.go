@@ -50,3 +50,15 @@ func TestAHolderThatHasYetToFetchIsAWitness(t *testing.T) {
 		})
 	}
 }
+
+// One holder restarts. Before anybody has verified its copy, another one dies, and the remaining
+// two restart.
+func TestTwoRestartedHoldersDoNotWaitForTheThird(t *testing.T) {
+	withEachHolderFirst(t, "holder", func(r *rig, holders []*nodetest.Machine) {
+		r.drain(slices.DeleteFunc(slices.Clone(r.nodes), func(m *nodetest.Machine) bool { return slices.Contains(holders, m) })...)
+		r.restart(holders[1])
+		holders[2].Crash()
+		r.restart(holders[:2]...)
+		r.wantVersion(r.read(holders[0]), 0)
+	})
+}
