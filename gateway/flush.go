@@ -67,6 +67,7 @@ func (g *Gateway) flush(ctx context.Context, d *disk) error {
 	settle := func() {
 		g.later(func(ctx context.Context) { // after the answer: two reports are better than none
 			if err := g.losses.AckLoss(ctx, d.id, loss); err != nil && ctx.Err() == nil {
+				d.reported.CompareAndSwap(loss.Since, 0) // the next flush reports it, and tries again
 				g.log.Error("cannot tell the cluster that a client knows of lost writes", "vdi", d.id, "err", err)
 			}
 		})

@@ -56,6 +56,17 @@ func (r *rig) restart(machines ...*nodetest.Machine) {
 	}
 }
 
+// restartAll cuts the power. The nodes come back in the same epoch, and begin no pass.
+func (r *rig) restartAll() {
+	r.PowerCut(nil)
+	r.hold(func(_, _ netip.AddrPort, h proto.Header) bool { return h.Op == proto.OpPeerList })
+	for _, m := range r.Machines {
+		m.Start()
+	}
+	r.View()
+	r.must(r.Machines[5].Parts().Cluster.AddVDI(r.t.Context(), 0, disk, true))
+}
+
 // withEachHolderFirst runs fn three times without background recovery.
 func withEachHolderFirst(t *testing.T, name string, fn func(r *rig, holders []*nodetest.Machine)) {
 	for i := range 3 {
@@ -73,16 +84,8 @@ func withEachHolderFirst(t *testing.T, name string, fn func(r *rig, holders []*n
 // a client has read must stay.
 func TestAReadOutlastsTheHolderThatServedIt(t *testing.T) {
 	for name, interrupt := range map[string]func(*rig){
-		"the gateway dies": func(r *rig) { r.Machines[5].Crash() },
-		"all restart in the same epoch": func(r *rig) {
-			r.PowerCut(nil)
-			r.hold(func(_, _ netip.AddrPort, h proto.Header) bool { return h.Op == proto.OpPeerList })
-			for _, m := range r.Machines {
-				m.Start()
-			}
-			r.View()
-			r.must(r.Machines[5].Parts().Cluster.AddVDI(r.t.Context(), 0, disk, true))
-		},
+		"the gateway dies":              func(r *rig) { r.Machines[5].Crash() },
+		"all restart in the same epoch": (*rig).restartAll,
 	} {
 		for written := range 3 {
 			withEachHolderFirst(t, name, func(r *rig, holders []*nodetest.Machine) {
@@ -160,5 +163,19 @@ func TestTheCopyThatFailedLastWins(t *testing.T) {
 		r.wantVersion(r.readAt(holders[1]), 0)
 		r.restart(holders...)
 		r.wantVersion(r.read(holders[1]), 0)
+	})
+}
+
+func TestARestartOfAllIsNoLaterFailure(t *testing.T) {
+	withEachHolderFirst(t, "holder", func(r *rig, holders []*nodetest.Machine) {
+		r.restartAll()
+		for _, m := range holders {
+			r.wantVersion(r.readAt(m), 0)
+		}
+		r.writeOnly(holders[1:]...) // a deferred write, which the crash takes from the first
+		r.Machines[5].Crash()
+		holders[0].Crash()
+		r.start(holders[0])
+		r.wantVersion(r.read(holders[0]), 1)
 	})
 }

@@ -105,11 +105,11 @@ func (r *Recoverer) noteDepartures(ctx context.Context, view *cluster.View, memb
 	for i := range copies {
 		switch c := &copies[i]; {
 		case !c.Exists || c.UpToDateIn != newest:
-		case c.Member != 0 && c.Member <= newest:
+		case c.rival():
 			c.left = math.MaxUint32
 		default:
 			c.left = newest + 1
-			for c.left <= view.Epoch && c.left != c.Member && members[i].In(r.nodesOf(ctx, view, c.left)) {
+			for c.left <= view.Epoch && members[i].In(r.nodesOf(ctx, view, c.left)) {
 				c.left++
 			}
 		}
@@ -208,7 +208,7 @@ func (r *Recoverer) unchanged(ctx context.Context, best candidate, view *cluster
 // raises the write epoch of at least two holders. And one of the newest copies was there in e
 // without a break, so it has taken part in every flush and choice.
 func jointWitness(copies []candidate, e sheep.Epoch) bool {
-	return slices.ContainsFunc(copies, func(c candidate) bool { return c.left > e }) &&
+	return slices.ContainsFunc(copies, func(c candidate) bool { return c.left > e && c.Member != 0 }) &&
 		!slices.ContainsFunc(copies, func(c candidate) bool { return !c.Exists || c.Bad || c.Written >= e })
 }
 

@@ -26,8 +26,8 @@ type candidate struct {
 	replica.State
 	joined uint64 // log index at which its node's incarnation joined
 
-	// left is the first epoch after UpToDateIn that the node began by a restart, or missed. It is
-	// beyond the current epoch if there is none, and largest if the copy missed no write either.
+	// left is the first epoch after UpToDateIn of which the node was no member. It is beyond
+	// the current epoch if there is none, and largest for a rival.
 	left sheep.Epoch
 }
 
