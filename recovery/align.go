@@ -32,6 +32,8 @@ func (r *Recoverer) Align(ctx context.Context, e sheep.Epoch, id sheep.ObjectID)
 		return fmt.Errorf("align object %v after epoch %d: %w", id, e, sheep.ErrAgain)
 	case ref.Policy.Erasure():
 		return fmt.Errorf("align object %v: %w: it has strips, not copies", id, sheep.ErrInvalid)
+	case r.Record(id).Aligned:
+		return nil
 	}
 	if err := r.holds(ref, view); err != nil {
 		return err

@@ -92,8 +92,11 @@ func TestAReadOutlastsTheHolderThatServedIt(t *testing.T) {
 				r.writeOnly(holders[written])
 				interrupt(r)
 				first := r.readAt(holders[0])
+				if first == waits {
+					r.t.Fatal("the read waits although all holders are there")
+				}
 				holders[0].Crash()
-				r.wantVersion(r.read(holders[1]), max(first, 0))
+				r.wantVersion(r.read(holders[1]), first)
 			})
 		}
 	}

@@ -178,10 +178,11 @@ func (r *Recoverer) unchanged(ctx context.Context, best candidate, view *cluster
 	}
 	id := best.ID
 	holders := ring.Place(id, r.policy(id).Width())
-	present := make([]candidate, 0, len(holders))
+	var present []candidate
+	var stores []sheep.StoreID // of present
 	for i, c := range copies {
 		if slices.ContainsFunc(holders, func(at int) bool { return nodes[at].Is(members[i]) }) {
-			present = append(present, c)
+			present, stores = append(present, c), append(stores, members[i].ID())
 		}
 	}
 	if len(present) >= len(holders)-1 && jointWitness(present, e) {
@@ -191,12 +192,12 @@ func (r *Recoverer) unchanged(ctx context.Context, best candidate, view *cluster
 		return r.placedLocked(id, e, n.ID()) || r.placedLocked(id, best.UpToDateIn, n.ID())
 	})
 	exists := slices.ContainsFunc(copies, func(c candidate) bool { return c.Exists })
-	for i, c := range copies {
+	for i, c := range present {
 		lived := !c.Bad && c.Written < e && c.Member != 0 && c.Member <= e
-		if !lived || disputed && !c.rival() || !slices.ContainsFunc(holders, func(at int) bool { return nodes[at].Is(members[i]) }) {
+		if !lived || disputed && !c.rival() {
 			continue
 		}
-		if c.Exists || exists && c.UpToDateIn < e && r.heldSinceLocked(id, e, members[i].ID()) {
+		if c.Exists || exists && c.UpToDateIn < e && r.heldSinceLocked(id, e, stores[i]) {
 			return true
 		}
 	}
@@ -224,7 +225,7 @@ func (r *Recoverer) mayHaveDiffered(ctx context.Context, c candidate, view *clus
 	}
 	for ; e > c.UpToDateIn; e-- {
 		before, after := r.nodesOf(ctx, view, e-1), r.nodesOf(ctx, view, e)
-		if before == nil || slices.ContainsFunc(before, func(n sheep.Node) bool { return !n.In(after) }) {
+		if before == nil || len(sheep.Missing(before, after)) > 0 {
 			return true
 		}
 	}

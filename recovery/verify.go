@@ -213,10 +213,10 @@ func (r *Recoverer) reconcile(ctx context.Context, id sheep.ObjectID, view *clus
 	}
 	r.noteDepartures(ctx, view, members, candidates)
 	v, err := chooseSource(candidates, self, view.Epoch, func(e sheep.Epoch, best candidate) string {
-		if r.unchanged(ctx, best, view, e, members, candidates) {
-			return ""
+		if names := r.absent(ctx, view, e); names != "" && !r.unchanged(ctx, best, view, e, members, candidates) {
+			return names
 		}
-		return r.absent(ctx, view, e)
+		return ""
 	})
 	if err != nil {
 		return 0, err

@@ -9,6 +9,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/store/checksum"
 	"sheepdog/sheep/store/journal"
+	"sheepdog/sheep/store/vfs"
 )
 
 // A disk may be absent at a start only because it is mounted late. That must lose nothing.
@@ -103,7 +104,7 @@ func (d *Disks) applyBacklog(k *disk) error {
 		}
 		err := k.spares.retryIfFull(func() error { return d.catchUp(k, id, part(e.Part), epoch) })
 		switch {
-		case !k.works() || isFull(err) || isShort(err):
+		case !k.works() || vfs.IsFull(err) || isShort(err):
 			return cmp.Or(err, k.Tripped())
 		case err != nil:
 			d.table.condemn(id)

@@ -8,6 +8,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/store/journal"
+	"sheepdog/sheep/store/vfs"
 )
 
 // errCheckpointed means that a checkpoint is freeing a record whose effect is not in place.
@@ -123,7 +124,7 @@ func (d *Disks) applyStaged(o *object, f *objectFile, r *journal.Record) error {
 		if err == nil {
 			err = f.disk.spares.retryIfFull(func() error { return apply(f, w) })
 		}
-		if isFull(err) || isShort(err) {
+		if vfs.IsFull(err) || isShort(err) {
 			return diskError(err) // the writes stay staged, and hide the half-written range
 		}
 		if err != nil {

@@ -8,9 +8,8 @@ import (
 	"strings"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/store/backing"
 	"sheepdog/sheep/store/catalog"
-	"sheepdog/sheep/store/overlay"
+	"sheepdog/sheep/store/vfs"
 )
 
 // An object is bad when a sync of its file, or an apply to it, has failed. Its content on
@@ -55,7 +54,7 @@ func (d *Disks) BadObjects() []sheep.ObjectID {
 // list is durable. A lasting lack of space, descriptors or memory fails the store instead.
 // The journal then keeps the writes for the next start.
 func (d *Disks) markBad(o *object, f *objectFile, cause error) {
-	if sheep.IsAny(cause, overlay.ErrNoSpace, backing.ErrNoSpace) || isShort(cause) {
+	if errors.Is(cause, vfs.ErrOvercommitted) || isShort(cause) {
 		_ = d.orFail(cause) // every later change returns the error
 		return
 	}

@@ -70,7 +70,7 @@ func (b *breaker) Tripped() error {
 
 // Observe implements vfs.Breaker. It counts files, so one bad sector never fails a disk.
 func (b *breaker) Observe(name string, err error) error {
-	if !b.isolated() || isFull(err) || isShort(err) ||
+	if !b.isolated() || vfs.IsFull(err) || isShort(err) ||
 		sheep.IsAny(err, io.EOF, os.ErrNotExist, os.ErrClosed, vfs.ErrLocked, errors.ErrUnsupported, syscall.E2BIG, syscall.ERANGE) {
 		return cmp.Or(b.Tripped(), err)
 	}

@@ -23,7 +23,7 @@ func TestAKillUndoesNoAnsweredWrite(t *testing.T) {
 				w.Create = true
 				clear(want)
 			case 1:
-				r.wait(r.Remove(id, 1))
+				committed(r.t)(r.Remove(id, 1))
 				want = r.clone(id)
 			case 2:
 				must(t, r.Flush(t.Context(), id.VDI()))
@@ -31,7 +31,7 @@ func TestAKillUndoesNoAnsweredWrite(t *testing.T) {
 				w.Data, w.Zero, w.Allocate = nil, uint32(n), step%2 == 0
 				clear(want[w.Off:][:n])
 			}
-			r.wait(r.Write(id, cloneSize, 1, &w))
+			committed(r.t)(r.Write(id, cloneSize, 1, &w))
 			copy(want[w.Off:], w.Data)
 			r.WriteOut()
 			synctest.Wait()

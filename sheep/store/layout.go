@@ -11,6 +11,7 @@ import (
 	"syscall"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/store/vfs"
 )
 
 // The names in a store directory. C Sheepdog defines the first group, and ignores the
@@ -173,7 +174,7 @@ func diskError(err error) error {
 		return fmt.Errorf("%w: %w", sheep.ErrNoObject, err)
 	case isShort(err):
 		return fmt.Errorf("%w: %w", sheep.ErrAgain, err)
-	case isFull(err):
+	case vfs.IsFull(err):
 		return fmt.Errorf("%w: %w", sheep.ErrNoSpace, err)
 	}
 	return fmt.Errorf("%w: %w", sheep.ErrIO, err)

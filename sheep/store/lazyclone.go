@@ -11,6 +11,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/store/backing"
 	"sheepdog/sheep/store/journal"
+	"sheepdog/sheep/store/vfs"
 )
 
 // A lazy clone is answered as soon as its Clone record is durable. That record names the source
@@ -196,7 +197,7 @@ func (d *Disks) redoClone(o *object, r *journal.Record) error {
 	defer d.table.release(from)
 	k, _ := d.locate(from.id)
 	err := k.spares.retryIfFull(func() error { return d.redoCloneOf(from, o, r) })
-	if err != nil && !isFull(err) && !isShort(err) {
+	if err != nil && !vfs.IsFull(err) && !isShort(err) {
 		d.log.Error("an object cannot be copied from its source, and must be recovered from other copies", "oid", o.id, "source", from.id, "err", err)
 		return diskFault(err)
 	}

@@ -43,15 +43,10 @@ func inCloneRig(t *testing.T, fn func(*testing.T, *cloneRig)) {
 	})
 }
 
-func (r *cloneRig) wait(c store.Commit, err error) {
-	r.t.Helper()
-	must(r.t, errors.Join(err, c.Wait(r.t.Context())))
-}
-
 func (r *cloneRig) write(id sheep.ObjectID, w sheep.Write) {
 	r.t.Helper()
 	w.Durable = true
-	r.wait(r.Write(id, cloneSize, 1, &w))
+	committed(r.t)(r.Write(id, cloneSize, 1, &w))
 }
 
 func cloneOf(source sheep.ObjectID) *sheep.Write {
@@ -94,8 +89,8 @@ func TestALazyCloneOutlivesAPowerCutAtEachStep(t *testing.T) {
 	id := sheep.DataObject(2, 0)
 	for name, next := range map[string]func(*cloneRig){
 		"nothing happens":           func(*cloneRig) {},
-		"the source is removed":     func(r *cloneRig) { r.wait(r.Remove(cloneSource, 1)) },
-		"the source is trashed":     func(r *cloneRig) { r.wait(r.Trash(cloneSource, 1, 1, 1)) },
+		"the source is removed":     func(r *cloneRig) { committed(r.t)(r.Remove(cloneSource, 1)) },
+		"the source is trashed":     func(r *cloneRig) { committed(r.t)(r.Trash(cloneSource, 1, 1, 1)) },
 		"the source is overwritten": func(r *cloneRig) { r.write(cloneSource, sheep.Write{Data: filled(9, cloneSize)}) },
 		"the source is made anew":   func(r *cloneRig) { r.write(cloneSource, sheep.Write{Create: true}) },
 		"the source is installed": func(r *cloneRig) {
@@ -159,7 +154,7 @@ func TestALazyCloneOfALostSourceIsBad(t *testing.T) {
 		if ids, err := r.NextUnreadable(t.Context()); err != nil || !slices.Contains(ids, id) || !r.Bad(id) {
 			t.Errorf("recovery hears of %v, %v; want the bad clone", ids, err)
 		}
-		r.wait(r.Remove(id, 1))
+		committed(r.t)(r.Remove(id, 1))
 	})
 }
 
@@ -178,7 +173,7 @@ func TestALazyCloneDoesNotHideDamageOfItsSource(t *testing.T) {
 		after := reopen(t, r.disk.Crash(nil)) // which resets the clone's checksums
 		wantError(t, after.Read(id, cloneSize, make([]byte, 1), 8192), sheep.ErrIO)
 		wantError(t, after.Close(false), sheep.ErrIO)
-		r.wait(r.Remove(id, 1))
+		committed(r.t)(r.Remove(id, 1))
 	})
 }
 

@@ -8,6 +8,7 @@ import (
 	"path"
 
 	"sheepdog/sheep/placement"
+	"sheepdog/sheep/store/vfs"
 )
 
 // A marker identifies a disk, wherever it is mounted. Its generation grows at every start,
@@ -75,7 +76,7 @@ func (d *Disks) advanceMarkers() error {
 		return nil
 	}
 	inParallel(d.working(), func(k *disk) {
-		if err := k.advance(d.list.ID, 0); err != nil && !isFull(err) && !isShort(err) {
+		if err := k.advance(d.list.ID, 0); err != nil && !vfs.IsFull(err) && !isShort(err) {
 			k.trip(err)
 		}
 	})

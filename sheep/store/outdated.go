@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/store/vfs"
 )
 
 // After a crash, the whole copies that the journal names are outdated in two ways. Their saved
@@ -46,7 +47,7 @@ func (d *Disks) resetIfOutdated(id sheep.ObjectID) {
 	}
 	k, _ := d.locate(id)
 	err := ignoreMissing(k.spares.retryIfFull(func() error { return d.catchUp(k, id, wholeCopy, 0) }))
-	if isFull(err) || isShort(err) {
+	if vfs.IsFull(err) || isShort(err) {
 		_ = d.orFail(err) // the journal keeps naming the object
 		return
 	}

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strconv"
 	"sync"
-	"syscall"
 	"time"
 
 	"sheepdog/sheep/store/vfs"
@@ -62,11 +61,6 @@ func (p *spares) open(cfg Config) error {
 	return p.load()
 }
 
-// isFull reports whether err says that the disk has no room.
-func isFull(err error) bool {
-	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
-}
-
 // load finds the spare files of the last run.
 func (p *spares) load() error {
 	names, err := p.fs.List(p.dir)
@@ -115,7 +109,7 @@ func (p *spares) fill(room func() error) {
 			p.next++
 		}
 	}
-	if err != nil && !isFull(err) {
+	if err != nil && !vfs.IsFull(err) {
 		p.log.Warn("room for a full disk cannot be set aside", "err", err)
 	}
 }
@@ -153,7 +147,7 @@ func (p *spares) use(keep int, spend func(name string) error) bool {
 	}
 	last := len(p.names) - 1
 	if err := spend(p.names[last]); err != nil {
-		if !isFull(err) {
+		if !vfs.IsFull(err) {
 			p.log.Error("room that was set aside cannot be used", "err", err)
 		}
 		return false
@@ -167,7 +161,7 @@ func (p *spares) use(keep int, spend func(name string) error) bool {
 func (p *spares) retryIfFull(fn func() error) error {
 	for {
 		err := fn()
-		if !isFull(err) || !p.release() {
+		if !vfs.IsFull(err) || !p.release() {
 			return err
 		}
 	}

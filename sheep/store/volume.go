@@ -60,15 +60,15 @@ func (v *volume) replaceFile(name string, data []byte, marks ...string) error {
 		return f.Truncate(int64(len(data)))
 	}
 	err := replaceFile(v.fs, name, os.O_CREATE|os.O_TRUNC, fill)
-	for isFull(err) && v.spares.trash(spareSize) {
+	for vfs.IsFull(err) && v.spares.trash(spareSize) {
 		err = replaceFile(v.fs, name, os.O_CREATE|os.O_TRUNC, fill)
 	}
-	for isFull(err) && v.spares.take(name+tempSuffix) {
-		if err = replaceFile(v.fs, name, 0, fill); isFull(err) { // the directory needs room, too
+	for vfs.IsFull(err) && v.spares.take(name+tempSuffix) {
+		if err = replaceFile(v.fs, name, 0, fill); vfs.IsFull(err) { // the directory needs room, too
 			err = replaceFile(v.fs, name, os.O_CREATE|os.O_TRUNC, fill)
 		}
 	}
-	for isFull(err) && v.spares.release() { // a full XFS refuses even the rename of a spare file
+	for vfs.IsFull(err) && v.spares.release() { // a full XFS refuses even the rename of a spare file
 		err = replaceFile(v.fs, name, os.O_CREATE|os.O_TRUNC, fill)
 	}
 	return err

@@ -233,3 +233,33 @@ func TestACloneIsDurableOrRefused(t *testing.T) {
 	wantBytes(t, after, source, 0, []byte("source"))
 	must(t, errors.Join(s.Close(true), after.Close(true)))
 }
+
+func TestAPowerCutAfterABulkSync(t *testing.T) {
+	for name, failure := range map[string]error{"it succeeds": nil, "it fails": syscall.EIO} {
+		t.Run(name, func(t *testing.T) {
+			const objects = 300
+			disk := vfstest.NewMemory(1 << 40)
+			var tried atomic.Bool
+			s := openStore(t, "", store.Config{SegmentSize: 4 << 20, Handles: 2 * objects, FS: vfstest.Hooked(disk, func(op vfstest.Op, _ string) error {
+				if op != vfstest.OpSyncAll {
+					return nil
+				}
+				tried.Store(true)
+				return failure
+			})})
+			for i := range uint32(objects) {
+				write(t, s, sheep.DataObject(1, i), 1, sheep.Write{Create: true, Data: filled(1, 4096)})
+				write(t, s, sheep.DataObject(1, i), 1, sheep.Write{Data: filled(byte(i), 4096)})
+			}
+			closeStore(t, s, true) // empties the journal
+			if !tried.Load() {
+				t.Error("the store has not synced in bulk")
+			}
+			s = reopen(t, disk.Crash(nil))
+			for i := range uint32(objects) {
+				wantBytes(t, s, sheep.DataObject(1, i), 0, filled(byte(i), 4096))
+			}
+			closeStore(t, s, true)
+		})
+	}
+}

@@ -10,20 +10,14 @@ package backing
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 	"io"
 	"sync"
-	"syscall"
 
 	"sheepdog/sheep/store/vfs"
 )
 
 const chunkSize = 64 << 10
-
-// ErrNoSpace means that the disk has not kept its reservation, as happens on file systems that
-// copy on write.
-var ErrNoSpace = errors.New("no space for an answered copy")
 
 var (
 	zeroes  [chunkSize]byte // never written
@@ -92,10 +86,8 @@ func (f *File) Sync() error { return f.afterFill(f.File.Sync) }
 func (f *File) DataSync() error { return f.afterFill(f.File.DataSync) }
 
 func (f *File) afterFill(sync func() error) error {
-	if err := f.fillRange(0, f.size); errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
-		return fmt.Errorf("%w: %w", ErrNoSpace, err)
-	} else if err != nil {
-		return err
+	if err := f.fillRange(0, f.size); err != nil {
+		return vfs.MarkOvercommitted(err)
 	}
 	f.mu.Lock()
 	f.source, f.copied = nil, nil

@@ -10,12 +10,9 @@ package overlay
 
 import (
 	"cmp"
-	"errors"
-	"fmt"
 	"os"
 	"slices"
 	"sync"
-	"syscall"
 
 	"sheepdog/sheep/store/vfs"
 )
@@ -24,10 +21,6 @@ const (
 	blockSize = 4 << 10
 	maxWrite  = 32 << 10 // a larger write gains less than its extra copy costs
 )
-
-// ErrNoSpace means that a file system that copies on write has no room for the blocks. The
-// File keeps them.
-var ErrNoSpace = errors.New("no space for answered writes")
 
 // A File is a vfs.File with an overlay. Its size must not change while it holds blocks.
 type File struct {
@@ -152,10 +145,7 @@ func (f *File) WriteOut() (err error) {
 		}
 		f.mu.Unlock()
 	}
-	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
-		return fmt.Errorf("%w: %w", ErrNoSpace, err)
-	}
-	return err
+	return vfs.MarkOvercommitted(err)
 }
 
 // writeBlocks moves f.blocks[from:to] into the file, with one call for each run of

@@ -100,8 +100,8 @@ func TestBlocksOutliveAFullDisk(t *testing.T) {
 	f := newRig(t, overlay.NewPool(size))
 	f.fail = syscall.ENOSPC
 	must(t, vfs.WritePieces(f, filled(1), 0))
-	if err := f.Sync(); !errors.Is(err, overlay.ErrNoSpace) {
-		t.Errorf("got %v, want %v", err, overlay.ErrNoSpace)
+	if err := f.Sync(); !errors.Is(err, vfs.ErrOvercommitted) {
+		t.Errorf("got %v, want %v", err, vfs.ErrOvercommitted)
 	}
 	wantBytes(t, f, 0, filled(1))
 	f.fail = nil

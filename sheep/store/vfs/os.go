@@ -59,6 +59,8 @@ func (s osFS) Open(name string, flag int) (File, error) {
 	if flag == 0 {
 		if f, err := s.openExisting(name); err == nil {
 			return f, nil
+		} else if errors.Is(err, unix.ENOENT) { // every creation looks for the file first
+			return nil, &os.PathError{Op: "openat", Path: name, Err: unix.ENOENT}
 		}
 	}
 	f, err := s.root.OpenFile(name, os.O_RDWR|unix.O_NONBLOCK|flag, fileMode) // spares package os four calls of fcntl

@@ -38,7 +38,6 @@ type FS interface {
 	// errors.ErrUnsupported if the disk cannot do that, or might have more than maxDirty bytes
 	// to write. An error says nothing about any one file; its own Sync does.
 	SyncAll(maxDirty int64) error
-
 	// DirAttr returns an extended attribute of a directory, or nil if it is missing.
 	DirAttr(dir, name string) ([]byte, error)
 	// SetDirAttr sets such an attribute. SyncDir makes it durable.
