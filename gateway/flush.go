@@ -35,7 +35,7 @@ func (g *Gateway) Flush(ctx context.Context, vdi sheep.VDIID) error {
 			d.release(a)
 		case a.remote.Addr.IsValid():
 			inflight.Of(ctx).AsksOwner(a.remote)
-			if err = g.owners.Flush(ctx, a.remote, vdi); sheep.NextOwner.MayCure(err) {
+			if err = g.forwardFlush(ctx, d, a.remote); sheep.NextOwner.MayCure(err) {
 				if err = d.waitChange(ctx, g, a.changed); err == nil {
 					continue
 				}
@@ -47,43 +47,73 @@ func (g *Gateway) Flush(ctx context.Context, vdi sheep.VDIID) error {
 	}
 }
 
-// flush flushes a VDI that no other gateway owns. It acknowledges a possible write loss
-// once the client has the error, or once the flush has proved that nothing is lost.
+// flush flushes a VDI that no other gateway owns.
 func (g *Gateway) flush(ctx context.Context, d *disk) error {
 	loss := g.unreportedLoss(d)
+	if err := g.flushBelow(ctx, d, loss); err != nil {
+		return err
+	}
+	return g.checkLog(d, loss)
+}
+
+// flushBelow flushes the next link. If that reports lost writes, the error stands for the
+// log's loss too.
+func (g *Gateway) flushBelow(ctx context.Context, d *disk, loss cluster.WriteLoss) error {
 	err := g.below.Flush(ctx, d.id)
-	if err != nil && !errors.Is(err, sheep.ErrLostWrites) {
-		return err
-	}
-	unverifiable := func(forget func()) error {
-		return &sheep.LostWritesError{VDI: d.id, Why: "all nodes that held some deferred writes may be gone", Forget: forget}
-	}
-	if now := g.unreportedLoss(d); err == nil && now.Unverifiable && (now.Since != loss.Since || !loss.Unverifiable) {
-		return unverifiable(func() {}) // found meanwhile; it may concern later writes, so the next flush reports it too
-	}
-	if loss.Since == 0 {
-		return err
-	}
-	settle := func() {
-		g.later(func(ctx context.Context) { // after the answer: two reports are better than none
-			if err := g.losses.AckLoss(ctx, d.id, loss); err != nil && ctx.Err() == nil {
-				d.reported.CompareAndSwap(loss.Since, 0) // the next flush reports it, and tries again
-				g.log.Error("cannot tell the cluster that a client knows of lost writes", "vdi", d.id, "err", err)
-			}
-		})
-	}
-	reported := func() { d.reported.Store(loss.Since); settle() }
-	lost, ok := errors.AsType[*sheep.LostWritesError](err)
-	switch {
-	case ok:
+	if lost, ok := errors.AsType[*sheep.LostWritesError](err); ok && loss.Since != 0 {
 		forget := lost.Forget
-		lost.Forget = func() { forget(); reported() }
-	case loss.Unverifiable:
-		err = unverifiable(reported)
-	default:
-		settle() // the owner knows that nothing was lost
+		lost.Forget = func() { forget(); g.lossDelivered(d, loss) }
 	}
 	return err
+}
+
+// checkLog ends a flush that has succeeded below. loss is what the log said before that flush.
+func (g *Gateway) checkLog(d *disk, loss cluster.WriteLoss) error {
+	switch now := g.unreportedLoss(d); {
+	case now.Unverifiable && (now.Since != loss.Since || !loss.Unverifiable):
+		return unverifiable(d, func() {}) // found meanwhile; it may concern later writes, so the next flush reports it too
+	case loss.Unverifiable:
+		return unverifiable(d, func() { g.lossDelivered(d, loss) })
+	case loss.Since != 0:
+		g.ackLoss(d, loss) // the owner knows that nothing was lost
+	}
+	return nil
+}
+
+// forwardFlush has the owner flush. Only this gateway learns whether the client receives the
+// error, so it acknowledges the loss. The wire carries a write loss as sheep.ErrIO.
+func (g *Gateway) forwardFlush(ctx context.Context, d *disk, owner sheep.Node) error {
+	loss := g.losses.PossibleLoss(d.id)
+	delivered := loss.Since != 0 && loss.Since == d.reported.Load()
+	if delivered {
+		_ = g.losses.AckLoss(ctx, d.id, loss) // after a failure the owner reports the loss again
+	}
+	err := g.owners.Flush(ctx, owner, d.id)
+	if loss.Unverifiable && !delivered && errors.Is(err, sheep.ErrIO) {
+		return unverifiable(d, func() { g.lossDelivered(d, loss) })
+	}
+	return err
+}
+
+// unverifiable returns the error for a write loss that only the log knows of.
+func unverifiable(d *disk, forget func()) error {
+	return &sheep.LostWritesError{VDI: d.id, Why: "all nodes that held some deferred writes may be gone", Forget: forget}
+}
+
+// lossDelivered records that a client has received loss.
+func (g *Gateway) lossDelivered(d *disk, loss cluster.WriteLoss) {
+	d.reported.Store(loss.Since)
+	g.ackLoss(d, loss)
+}
+
+// ackLoss takes loss out of the log, and does not wait for that.
+func (g *Gateway) ackLoss(d *disk, loss cluster.WriteLoss) {
+	g.later(func(ctx context.Context) {
+		if err := g.losses.AckLoss(ctx, d.id, loss); err != nil && ctx.Err() == nil {
+			d.reported.CompareAndSwap(loss.Since, 0) // the next flush reports it, and tries again
+			g.log.Error("cannot tell the cluster that a client knows of lost writes", "vdi", d.id, "err", err)
+		}
+	})
 }
 
 // unreportedLoss returns the possible write loss of d, unless a client has received it. The

@@ -40,6 +40,7 @@ type Losses interface {
 	PossibleLoss(vdi sheep.VDIID) cluster.WriteLoss
 	ReportLoss(ctx context.Context, vdi sheep.VDIID) error
 	AckLoss(ctx context.Context, vdi sheep.VDIID, d cluster.WriteLoss) error
+	Sync(ctx context.Context) error
 }
 
 // Membership is what this node knows of the cluster.

@@ -62,7 +62,7 @@ func TestAPossibleLossIsReportedUnlessTheOwnerKnowsBetter(t *testing.T) {
 		after uint64 // Since of the loss that is left
 	}{
 		{"the owner has lost nothing", cluster.WriteLoss{Since: 9}, nil, nil, 0},
-		{"the owner has lost something", cluster.WriteLoss{Since: 9}, sheep.ErrLostWrites, sheep.ErrLostWrites, 0},
+		{"the owner has lost something", cluster.WriteLoss{Since: 9}, &sheep.LostWritesError{Forget: func() {}}, sheep.ErrLostWrites, 0},
 		{"nobody knows", cluster.WriteLoss{Since: 9, Unverifiable: true}, nil, sheep.ErrLostWrites, 0},
 		{"a flush that did not get through says nothing", cluster.WriteLoss{Since: 9, Unverifiable: true}, sheep.ErrNetwork, sheep.ErrNetwork, 9},
 	} {

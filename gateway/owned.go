@@ -68,16 +68,22 @@ func (o Owned) Remove(ctx context.Context, ref sheep.Ref) error {
 }
 
 // Flush is Gateway.Flush at the owner. The owner cannot tell whether its answer reaches
-// the client, so it also reports a write loss to the cluster log.
+// the client. So a write loss stays in the cluster log until the other gateway acknowledges it.
 func (o Owned) Flush(ctx context.Context, vdi sheep.VDIID) error {
 	d, a, err := o.admit(ctx, nil, vdi)
 	if err != nil {
 		return err
 	}
 	defer d.release(a)
-	err = o.g.flush(ctx, d)
-	o.g.requeueLossReport(ctx, d, err)
-	return err
+	if o.g.unreportedLoss(d).Unverifiable {
+		_ = o.g.losses.Sync(ctx) // without the latest acknowledgement the client hears of the loss again
+	}
+	loss := o.g.unreportedLoss(d)
+	if err := o.g.flushBelow(ctx, d, loss); err != nil {
+		o.g.requeueLossReport(ctx, d, err)
+		return err
+	}
+	return o.g.checkLog(d, loss)
 }
 
 // Visit returns when the other gateway may serve a client that is new to the VDI.

@@ -126,6 +126,8 @@ func (s *script) AckLoss(_ context.Context, _ sheep.VDIID, loss cluster.WriteLos
 	return nil
 }
 
+func (s *script) Sync(context.Context) error { return nil }
+
 func (s *script) Lease() error { return nil }
 
 func (s *script) VDI(id sheep.VDIID) (sheep.VDI, bool) { return sheep.VDI{ID: id}, true }
