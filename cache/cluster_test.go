@@ -2,7 +2,9 @@ package cache_test
 
 import (
 	"fmt"
+	"net/netip"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -24,16 +26,23 @@ func withNodes(t *testing.T, test func(*testing.T, *nodetest.Cluster)) { withPol
 
 // withPolicy is withNodes with one node for each copy or strip. policy is in its wire form.
 func withPolicy(t *testing.T, width, policy uint8, test func(*testing.T, *nodetest.Cluster)) {
-	synctest.Test(t, func(t *testing.T) { test(t, startNodes(t, int(width), width, policy)) })
+	synctest.Test(t, func(t *testing.T) {
+		c := newNodes(t, int(width))
+		createDisk(t, c, width, policy)
+		test(t, c)
+	})
 }
 
-func startNodes(t *testing.T, n int, width, policy uint8) *nodetest.Cluster {
-	c := nodetest.New(t, n, func(cfg *node.Config) { cfg.Cache.Size = 8 << 20 })
+func newNodes(t *testing.T, n int) *nodetest.Cluster {
+	return nodetest.New(t, n, func(cfg *node.Config) { cfg.Cache.Size = 8 << 20 })
+}
+
+// createDisk formats c, and has the first node write to a new "disk".
+func createDisk(t *testing.T, c *nodetest.Cluster, width, policy uint8) {
 	c.Format(3)
 	_, err := c.Machines[0].Admin().NewVDI(t.Context(), "disk", proto.VDIBody{Size: 4 * objectSize, Copies: width, CopyPolicy: policy})
 	check(t, err)
 	put(t, open(t, c.Machines[0], "disk"), 0)
-	return c
 }
 
 // open opens a disk as an NBD client of m does.
@@ -176,6 +185,47 @@ func TestTheWritesOfADeadGatewayAreReportedOnceAndNeverReappear(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestALossIsReportedOnceWhileAnotherGatewayOwnsTheDisk(t *testing.T) {
+	withNodes(t, func(t *testing.T, c *nodetest.Cluster) {
+		a := c.Machines[0]
+		dirty(t, a)
+		a.Kill()
+		wantLabel(t, open(t, c.Machines[1], "disk"), 1) // takes the ownership
+		a.Start()
+		c.AwaitRecovery()
+		d := open(t, a, "disk")
+		err := d.Flush(t.Context())
+		wantError(t, "the first flush", err, sheep.ErrLostWrites)
+		wantError(t, "a flush before the client has that answer", d.Flush(t.Context()), sheep.ErrLostWrites)
+		sheep.Acked(err)
+		check(t, flush(t, d))
+		check(t, flush(t, open(t, c.Machines[2], "disk")))
+	})
+}
+
+func TestASnapshotThatCannotPushFailsAndKeepsTheDataDirty(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var full atomic.Bool
+		c := newNodes(t, 3)
+		c.Intercept(func(_, _ netip.AddrPort, h proto.Header) error {
+			if full.Load() && h.Op == proto.OpPeerWrite && h.DataLen == sectors*sector {
+				return sheep.ErrNoSpace
+			}
+			return nil
+		})
+		createDisk(t, c, 3, 0)
+		d, admin := dirty(t, c.Machines[0]), c.Machines[2].Admin()
+		head, err := admin.Lookup(t.Context(), "disk", remote.Version{})
+		check(t, err)
+		full.Store(true)
+		_, err = admin.NewVDI(t.Context(), "disk", proto.VDIBody{Size: 4 * objectSize, Base: head, SnapID: 1})
+		wantError(t, "snapshot", err, sheep.ErrNoSpace)
+		full.Store(false)
+		wantLabel(t, d, 2)
+		check(t, flush(t, d))
+	})
 }
 
 func TestALossOutlivesAllNodesUntilItIsReported(t *testing.T) {

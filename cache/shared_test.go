@@ -22,7 +22,8 @@ import (
 func TestASharedDiskIsLinearizable(t *testing.T) {
 	for _, seed := range sheeptest.Seeds(t, 3) {
 		t.Run(fmt.Sprintf("SHEEP_TEST_SEED=%d", seed), func(t *testing.T) {
-			c, recorder := startNodes(t, 4, 3, 0), history.NewRecorder()
+			c, recorder := newNodes(t, 4), history.NewRecorder()
+			createDisk(t, c, 3, 0)
 			c.NoLatency()
 			disks := []*blockdev.Disk{open(t, c.Machines[0], "disk"), open(t, c.Machines[1], "disk")}
 			var clients errgroup.Group

@@ -136,6 +136,14 @@ func (m resumeTicketMsg) apply(s *state, from *member, _ *Entry, fx *effects) er
 	return nil
 }
 
+// HasOpenTicket reports whether the owner of a VDI may have writes that only its cache holds.
+func (c *Cluster) HasOpenTicket(vid sheep.VDIID) bool {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	st := c.state.vdis.all[vid]
+	return st != nil && st.ticket.generation != 0
+}
+
 // OpenTicket says that this node is about to hold back writes to a VDI. The error is
 // sheep.ErrStaleOwner unless the node owns the VDI with the generation.
 func (c *Cluster) OpenTicket(ctx context.Context, vid sheep.VDIID, t sheep.Ticket, gen sheep.Generation) error {

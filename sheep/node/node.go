@@ -225,7 +225,9 @@ func (n *node) build() error {
 	guard := vdi.NewGuard(n.gateway, n.cluster, vdi.GuardConfig{
 		Attributes: n.defaultPolicy, Sync: n.cluster.Sync, Announce: n.announce, AllKnown: n.allVDIsKnown, Keep: n.fanout.Keep, Log: n.log,
 	})
-	n.ops = vdi.NewOperations(guard, n.gateway, n.cluster, n.cluster, vdi.OperationsConfig{Self: n.self, Log: n.log})
+	n.ops = vdi.NewOperations(guard, n.gateway, n.cluster, n.cluster, vdi.OperationsConfig{
+		Self: n.self, Cached: n.cluster.HasOpenTicket, Log: n.log,
+	})
 	n.requests = inflight.NewTable(inflight.Config{
 		Deadline: func(id sheep.VDIID) time.Duration { return n.cluster.View().DeadlineOf(id) }, Log: n.log,
 		Took: n.metrics.Timer(metrics.Gateway),

@@ -30,6 +30,10 @@ type OperationsConfig struct {
 	// Self is the address of this node as locks have it.
 	Self sheep.Node
 
+	// Cached reports whether an object cache may hold unflushed writes to a VDI. nil means
+	// that none does.
+	Cached func(sheep.VDIID) bool
+
 	Now func() time.Time // nil: the clock
 	Log *slog.Logger     // nil discards
 }
@@ -37,6 +41,9 @@ type OperationsConfig struct {
 // NewOperations returns the operations of a node. guard and next must be the links that
 // serve its clients.
 func NewOperations(guard *Guard, next Next, dir Directory, planner Planner, cfg OperationsConfig) *Operations {
+	if cfg.Cached == nil {
+		cfg.Cached = func(sheep.VDIID) bool { return false }
+	}
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
@@ -80,6 +87,11 @@ func (o *Operations) Create(ctx context.Context, by sheep.Client, name string, b
 	}
 	if err := plan.check(); err != nil {
 		return sheep.VDI{}, err
+	}
+	if plan.Snapshot {
+		if err := o.pushCachedWrites(ctx, name); err != nil {
+			return sheep.VDI{}, err
+		}
 	}
 	result, err := o.planner.Plan(ctx, planNew, plan.encode())
 	if err != nil {

@@ -47,11 +47,29 @@ func (o *Operations) snapshot(ctx context.Context, kind uint8, p snapshotPlan) (
 	if err := p.successor().check(); err != nil {
 		return sheep.VDI{}, err
 	}
+	if err := o.pushCachedWrites(ctx, p.Name); err != nil {
+		return sheep.VDI{}, err
+	}
 	result, err := o.planner.Plan(ctx, kind, p.encode())
 	if err != nil {
 		return sheep.VDI{}, err
 	}
 	return o.resultVDI(result)
+}
+
+// pushCachedWrites precedes the plan of a snapshot, whose freeze drops what the owner cannot
+// push. It fails if the cluster has too little space or too few nodes for these writes. The
+// freeze meets any other error again, and a write loss stays for the disk's client.
+func (o *Operations) pushCachedWrites(ctx context.Context, name string) error {
+	for _, v := range o.dir.VDIsNamed(name) {
+		if !o.cfg.Cached(v.ID) {
+			continue
+		}
+		if err := o.next.Flush(ctx, v.ID); sheep.IsAny(err, sheep.ErrNoSpace, sheep.ErrHalt) {
+			return fmt.Errorf("push the cached writes of %q: %w", name, err)
+		}
+	}
+	return nil
 }
 
 // snapshotPlan is the payload of planSnapshot.
