@@ -28,6 +28,10 @@ const (
 	// two entries of the cluster log.
 	idleAfter = 10 * time.Second
 
+	// maxTicketAge is the age from which a ticket ends at the next lull. A copy of the cache's
+	// directory that is older than the ticket cannot be replayed over newer data.
+	maxTicketAge = 30 * time.Second
+
 	// maxBacklog bounds the bytes of unpushed records, and so the time of a flush.
 	maxBacklog = 1 << 30
 )

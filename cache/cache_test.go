@@ -320,6 +320,23 @@ func TestTheBackgroundPushesOldDataAndThenRests(t *testing.T) {
 	})
 }
 
+// The cache's disk is set back to a copy, as by the restore of a backup. The client has never
+// paused in between.
+func TestAnOldCopyOfTheCacheOverwritesNothing(t *testing.T) {
+	withRig(t, func(t *testing.T, r *rig) {
+		r.write(0, 1)
+		backup := r.disk.Kill()
+		for range 40 {
+			r.write(0, 2)
+			check(t, r.flush())
+			time.Sleep(time.Second)
+		}
+		r.kill()
+		r.start(backup)
+		r.want(r.next, 0, 2)
+	})
+}
+
 func TestTheCacheKeepsItsSizeAndItsDirtyMark(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		for n := range 3000 {

@@ -26,6 +26,7 @@ type volume struct {
 	// Only the job changes these, so it reads them without the mutex.
 	ticket    sheep.Ticket // 0 if none is open
 	ref       sheep.Ref    // policy, size and generation for pushes
+	opened    time.Time    // when the ticket began
 	recovered bool         // a crash has lost no record of the ticket
 
 	accepting bool // the ticket takes new writes

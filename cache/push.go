@@ -116,6 +116,7 @@ func (c *Cache) commit(ctx context.Context, v *volume) error {
 	if err := c.push(ctx, v); err != nil {
 		return err
 	}
+	defer c.expireTicket(v) // last, so that a flush does not wait for the cluster log
 	return c.closeIfDue(ctx, v)
 }
 

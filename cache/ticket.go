@@ -33,7 +33,7 @@ func (c *Cache) openTicket(ctx context.Context, v *volume, ref sheep.Ref) error 
 		return sheep.ErrNoSpace
 	}
 	c.mu.Lock()
-	v.ticket = sheep.Ticket(rand.Uint64() | 1)
+	v.ticket, v.opened = sheep.Ticket(rand.Uint64()|1), time.Now()
 	v.ref = sheep.Ref{Policy: ref.Policy, Size: ref.Size, Generation: ref.Generation}
 	last := v.last
 	c.mu.Unlock()
@@ -43,6 +43,15 @@ func (c *Cache) openTicket(ctx context.Context, v *volume, ref sheep.Ref) error 
 	defer c.mu.Unlock()
 	v.accepting, v.written = err == nil && c.failure == nil && !v.released, time.Now()
 	return err
+}
+
+// expireTicket lets an old ticket close. Writes wait for its last push, so that push must be short.
+func (c *Cache) expireTicket(v *volume) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if time.Since(v.opened) >= maxTicketAge && len(v.pending) <= pushWorkers {
+		v.accepting = false
+	}
 }
 
 // closeIfDue pushes the last writes of a closing ticket and takes it out of the cluster
