@@ -131,15 +131,18 @@ func (s *session) controlCaches(ctx context.Context, id sheep.VDIID, action prot
 		return err
 	})
 	if lost.Load() {
-		return fail(ExitFailure, "Some writes to %s may be lost or cannot be pushed; its client's next flush fails. See dog cluster health.", s.name())
+		return fail(ExitFailure, "Some writes to %s may be lost; its client's next flush fails. dog vdi cache info shows whether a cache still has them.", s.name())
 	}
 	return err
 }
 
 // cachedVDI returns the image that the command line names, or 0 if it names none.
 func (s *session) cachedVDI(ctx context.Context) (sheep.VDIID, error) {
-	if len(s.args) == 0 {
+	switch {
+	case len(s.args) == 0 && s.opts.snapshot.Working():
 		return 0, nil
+	case len(s.args) == 0:
+		return 0, badUsage("Please name the image that the snapshot belongs to")
 	}
 	id, err := s.Lookup(ctx, s.name(), s.opts.snapshot)
 	if err != nil {
