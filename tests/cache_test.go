@@ -115,16 +115,18 @@ func TestCacheLossOfPower(t *testing.T) {
 
 // TestCacheDiskFails lets the disk of a cache fill up, or return errors, under load.
 func TestCacheDiskFails(t *testing.T) {
-	t.Run("full", func(t *testing.T) {
-		dir := t.TempDir()
-		if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=2m"); err != nil {
-			t.Skipf("cannot mount a small disk: %v", err)
-		}
-		t.Cleanup(func() { syscall.Unmount(dir, syscall.MNT_DETACH) })
-		if n := loadFailingCache(t, dir, func() {}).FailedFlushes(); n != 0 {
-			t.Errorf("%d flushes have failed", n)
-		}
-	})
+	for name, flags := range map[string]uintptr{"full": 0, "read-only at the start": syscall.MS_RDONLY} {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			if err := syscall.Mount("tmpfs", dir, "tmpfs", flags, "size=2m"); err != nil {
+				t.Skipf("cannot mount a small disk: %v", err)
+			}
+			t.Cleanup(func() { syscall.Unmount(dir, syscall.MNT_DETACH) })
+			if n := loadFailingCache(t, dir, func() {}).FailedFlushes(); n != 0 {
+				t.Errorf("%d flushes have failed", n)
+			}
+		})
+	}
 	t.Run("broken", func(t *testing.T) {
 		disks, dirs := newDisks(t, 1)
 		loadFailingCache(t, dirs[0], func() { disks[0].Cut(0) })

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"syscall"
 	"time"
 
 	"sheepdog/cache"
@@ -25,24 +26,36 @@ type CacheConfig struct {
 	FS  vfs.FS // takes the place of Dir, for tests
 }
 
-// openCache puts the object cache in front of the fan-out, if the node has one.
-func (n *node) openCache() (err error) {
+// openCache puts the object cache in front of the fan-out, if the node has one. If the cache's
+// disk has failed, the node starts without it. A wrong directory is an error.
+func (n *node) openCache() error {
 	cfg := n.cfg.Cache
 	if cfg.Size == 0 {
 		return nil
 	}
-	dir := cmp.Or(cfg.Dir, filepath.Join(n.cfg.Dir, "cache"))
-	if cfg.FS == nil {
-		if cfg.FS, err = vfs.OS(dir); err != nil {
-			return fmt.Errorf("open the object cache: %w", err)
-		}
-	}
-	cfg.Log = n.log
-	if n.cache, err = cache.Open(n.fanout, n.cluster, cfg.FS, cfg.Config); err != nil {
-		cfg.FS.Close()
-		return fmt.Errorf("open the object cache in %s: %v", dir, err) // vfs.ErrLocked would blame the store
+	cfg.Dir, cfg.Log = cmp.Or(cfg.Dir, filepath.Join(n.cfg.Dir, "cache")), n.log
+	var err error
+	switch n.cache, err = n.newCache(cfg); {
+	case err == nil:
+	case vfs.IsFull(err), sheep.IsAny(err, syscall.EIO, syscall.EROFS, syscall.EUCLEAN):
+		n.log.Error("the object cache is off; repair its disk, then restart sheep", "dir", cfg.Dir, "err", err)
+		n.cacheFailure = fmt.Sprintf("%v; sheep has started without it, and needs a restart", err)
+	default:
+		return fmt.Errorf("open the object cache in %s: %v", cfg.Dir, err) // vfs.ErrLocked would blame the store
 	}
 	return nil
+}
+
+func (n *node) newCache(cfg CacheConfig) (c *cache.Cache, err error) {
+	if cfg.FS == nil {
+		if cfg.FS, err = vfs.OS(cfg.Dir); err != nil {
+			return nil, err
+		}
+	}
+	if c, err = cache.Open(n.fanout, n.cluster, cfg.FS, cfg.Config); err != nil {
+		cfg.FS.Close()
+	}
+	return c, err
 }
 
 func (n *node) closeCache() {
@@ -123,7 +136,7 @@ func (n *node) drainCache(ctx context.Context, vdi sheep.VDIID) error {
 
 func (n *node) cacheReport(context.Context, sheep.VDIID) (report.Cache, error) {
 	if n.cache == nil {
-		return report.Cache{}, nil
+		return report.Cache{Size: uint64(n.cfg.Cache.Size), Failure: n.cacheFailure}, nil
 	}
 	r, view := n.cache.Report(), n.cluster.View()
 	for _, id := range view.Uncached {

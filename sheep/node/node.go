@@ -76,6 +76,8 @@ type node struct {
 	pools    pools
 	weights  *weights
 
+	cacheFailure string // why the node has started without its cache; set before it serves
+
 	view        *cluster.View  // the last installed; of the apply goroutine
 	installer   Installer      // of the apply goroutine
 	savedLimits cluster.Limits // as the store has them; of the apply goroutine
