@@ -270,9 +270,12 @@ func TestAReadOfWhatIsAwayEndsAtItsDeadline(t *testing.T) {
 	if took := time.Since(begin); err != nil || resp.Result != native.IOError || took < 3*time.Second || took > 10*time.Second {
 		t.Errorf("got %+v, %v after %v; want %v", resp, err, took, native.IOError)
 	}
-	if !strings.Contains(stale.Log(), "state=recovery") {
-		t.Error("the log does not say what the request waited for")
-	}
+	c.Until("the log line of the request", func(context.Context) error { // it may follow the answer
+		if !strings.Contains(stale.Log(), "state=recovery") {
+			return errors.New("the log does not say what the request waited for")
+		}
+		return nil
+	})
 	for _, n := range newest {
 		n.Start()
 	}

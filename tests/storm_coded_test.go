@@ -52,7 +52,8 @@ func (s *storm) awaitWrites(t *testing.T) {
 }
 
 // tolerable returns a fault of one or two machines, and its end. Machines that are killed
-// stay away until clients have written without them, if a zone is left for parity.
+// stay away until clients have written without them, if a zone is left for parity. tolerable
+// then first awaits recovery: a stale strip of the last fault would be a third loss.
 func (s *storm) tolerable(rng *rand.Rand) []fault {
 	p := &plan{h: s.Hosts, rng: rng}
 	hold, hosts := p.hold(), p.some(2)
@@ -65,6 +66,7 @@ func (s *storm) tolerable(rng *rand.Rand) []fault {
 		p.part(0, hold, hosts)
 	default:
 		if p.kill(0, hold, hosts); len(s.Nodes)-len(hosts) > 4 {
+			s.WaitRecovered()
 			return slices.Insert(p.faults, 1, fault{what: "degraded writes", do: s.awaitWrites})
 		}
 	}
