@@ -74,28 +74,30 @@ func (g granted) Remove(ctx context.Context, ref sheep.Ref) error {
 // *sheep.NotOwnerError the caller starts again with Exclusive, because this gateway may be
 // the owner by then.
 func (g *Gateway) ForwardWrite(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
-	return g.forwardOnce(ctx, ref, sheep.NextOwner.MayCure, func(owner sheep.Node) error { return g.owners.Write(ctx, owner, ref, w) })
+	return g.forwardOnce(ctx, ref, func(owner sheep.Node) error { return g.owners.Write(ctx, owner, ref, w) })
 }
 
-// ForwardDecref sends a dereference that Exclusive refused to the owner. It
-// must not be done twice: an owner that did not answer may have done it.
-func (g *Gateway) ForwardDecref(ctx context.Context, ref sheep.Ref, generation, count uint32) error {
-	refused := func(err error) bool { return errors.Is(err, sheep.ErrNotOwner) }
-	return g.forwardOnce(ctx, ref, refused, func(owner sheep.Node) error {
-		return g.owners.Decref(ctx, owner, ref, generation, count)
+// ForwardDecref is ForwardWrite for a release. With uncertain, the owner has failed and may
+// have counted the release, so the caller must not send it again.
+func (g *Gateway) ForwardDecref(ctx context.Context, ref sheep.Ref, generation, count uint32) (uncertain bool, err error) {
+	err = g.forwardOnce(ctx, ref, func(owner sheep.Node) error {
+		err := g.owners.Decref(ctx, owner, ref, generation, count)
+		uncertain = err != nil && !errors.Is(err, sheep.ErrNotOwner)
+		return err
 	})
+	return uncertain, err
 }
 
-// forwardOnce sends a change to the owner once. If again allows another attempt,
+// forwardOnce sends a change to the owner once. If another attempt may succeed,
 // forwardOnce pauses and returns a *sheep.NotOwnerError, so that the caller begins anew.
-func (g *Gateway) forwardOnce(ctx context.Context, ref sheep.Ref, again func(error) bool, send func(sheep.Node) error) error {
+func (g *Gateway) forwardOnce(ctx context.Context, ref sheep.Ref, send func(sheep.Node) error) error {
 	d := g.disk(ref.ID.VDI())
 	own, changed := d.now()
 	if own.Owner == 0 || own.Owner == g.self {
 		return &sheep.NotOwnerError{VDI: d.id}
 	}
 	err := g.forward(ctx, ref.Caller, d, own.Node, send)
-	if !again(err) {
+	if !sheep.NextOwner.MayCure(err) {
 		return err
 	}
 	if err := d.waitChange(ref.Caller.Waiting(ctx), g, changed); err != nil {

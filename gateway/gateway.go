@@ -16,6 +16,7 @@ package gateway
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"math"
@@ -191,16 +192,18 @@ func (g *Gateway) Remove(ctx context.Context, ref sheep.Ref) error {
 // is the outcome of the change: that of send, or a *sheep.NotOwnerError if send is nil.
 func (g *Gateway) route(ctx context.Context, by *sheep.Caller, d *disk, send func(owner sheep.Node) error) (admission, error) {
 	for {
-		a, err := d.admitWrite(ctx, g, by, true)
+		a, err := d.admitWrite(ctx, g, by, !by.Forwarded())
 		switch {
 		case err != nil:
 			return admission{}, err
 		case a.owned:
-			if err := g.checkChange(ctx, by, d, a.generation); err != nil {
-				d.release(a)
-				return admission{}, err
+			if err = g.checkChange(ctx, by, d, a.generation); err == nil {
+				return a, nil
 			}
-			return a, nil
+			if d.release(a); errors.Is(err, sheep.ErrNotOwner) {
+				continue // a drain has begun
+			}
+			return admission{}, err
 		case send == nil:
 			return admission{}, &sheep.NotOwnerError{VDI: d.id, Owner: a.remote}
 		}

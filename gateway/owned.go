@@ -93,8 +93,7 @@ func (o Owned) Visit(ctx context.Context, vdi sheep.VDIID) error {
 		return err
 	}
 	defer d.release(a)
-	o.g.settleOthers(ctx, d)
-	return nil
+	return o.g.settleOthers(ctx, d)
 }
 
 // admit admits a request if this gateway owns the VDI. The caller releases the disk.

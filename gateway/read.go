@@ -48,7 +48,7 @@ func (g *Gateway) readAdmitted(ctx context.Context, d *disk, a admission, ref sh
 	case a.owned:
 		defer d.release(a)
 		if err := g.visit(ctx, ref.Caller, d, false, sheep.Node{}); err != nil {
-			return false, err
+			return errors.Is(err, sheep.ErrNotOwner), err
 		}
 		return false, g.readInOrder(ctx, d, ref, p, off)
 	case a.remote.Addr.IsValid():

@@ -38,8 +38,9 @@ type script struct {
 	loss  cluster.WriteLoss
 
 	reporting chan struct{} // if not nil, ReportLoss waits until it is closed
+	released  error         // what Decref answers
 	changed   time.Time     // what LastChange answers
-	answers   chan struct{} // if not nil, LastChange waits until it is closed
+	answers   chan struct{} // if not nil, LastChange waits until it is closed; Settle always does
 }
 
 func newScript(t *testing.T) *script {
@@ -147,6 +148,19 @@ func (s *script) Write(ctx context.Context, _ sheep.Node, ref sheep.Ref, w *shee
 
 func (s *script) Remove(ctx context.Context, _ sheep.Node, ref sheep.Ref) error {
 	return s.store.Remove(ctx, ref)
+}
+
+func (s *script) Decref(context.Context, sheep.Node, sheep.Ref, uint32, uint32) error {
+	return s.released
+}
+
+func (s *script) Settle(ctx context.Context, _ sheep.Node, _ sheep.VDIID) error {
+	select {
+	case <-s.answers:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
 }
 
 func (s *script) LastChange(_ context.Context, n sheep.Node, _ sheep.VDIID, _ sheep.Generation) (time.Duration, bool, error) {

@@ -4,11 +4,11 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"sheepdog/gateway/inflight"
 	"sheepdog/sheep"
+	"sheepdog/sheep/cluster"
 )
 
 // A gateway announces each new client to the owner: a visit. The owner then has all other
@@ -21,14 +21,13 @@ const settleTimeout = time.Second
 // visit announces a client to the owner of d, if the client is new to the VDI. The zero
 // owner is this gateway.
 func (g *Gateway) visit(ctx context.Context, by *sheep.Caller, d *disk, change bool, owner sheep.Node) error {
-	if by == nil || by.Origin.From != 0 || by.Granted() {
+	if by == nil || by.Forwarded() || by.Granted() {
 		return nil // the forwarding gateway or the enclosing request has announced it
 	}
 	caller := by.Waiting(ctx)
 	err := by.Visitor.Announce(caller, d.id, change, func() error {
 		if !owner.Addr.IsValid() {
-			g.settleOthers(ctx, d)
-			return nil
+			return g.settleOthers(ctx, d)
 		}
 		inflight.Of(ctx).AsksOwner(owner)
 		return g.peers.Visit(caller, owner, d.id)
@@ -45,23 +44,42 @@ func (g *Gateway) visit(ctx context.Context, by *sheep.Caller, d *disk, change b
 // settleOthers makes sure that no old change of a new client can overwrite its next ones.
 // It asks all members: the client's former gateway may have yet to forward its first
 // change.
-func (g *Gateway) settleOthers(ctx context.Context, d *disk) {
+//
+// A drain ends the wait with a *sheep.NotOwnerError. The drain waits for the admitted caller,
+// and a forwarded change may wait for the drain.
+func (g *Gateway) settleOthers(ctx context.Context, d *disk) error {
+	own, changed := d.now()
+	if own.Draining {
+		return &sheep.NotOwnerError{VDI: d.id}
+	}
 	view, now := g.cluster.View(), time.Now()
 	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
 	defer cancel()
-	var wg sync.WaitGroup
+	answers, asked := make(chan settled, len(view.Members)), 0
 	for _, m := range view.Members {
-		if m.Incarnation == g.self {
-			continue
+		if m.Incarnation != g.self {
+			asked++
+			go func() { answers <- settled{m, g.peers.Settle(ctx, m.Node, d.id)} }() // ends with ctx
 		}
-		wg.Go(func() {
-			if err := g.peers.Settle(ctx, m.Node, d.id); err != nil {
-				g.log.Debug("a gateway does not finish what it has forwarded", "vdi", d.id, "node", m.Node, "err", err)
-				d.order.markUnsettled(m.Incarnation, now, view)
-			}
-		})
 	}
-	wg.Wait()
+	for range asked {
+		select {
+		case <-changed:
+			return &sheep.NotOwnerError{VDI: d.id}
+		case a := <-answers:
+			if a.err != nil {
+				g.log.Debug("a gateway does not finish what it has forwarded", "vdi", d.id, "node", a.Node, "err", a.err)
+				d.order.markUnsettled(a.Incarnation, now, view)
+			}
+		}
+	}
+	return nil
+}
+
+// settled is a gateway's answer to Settle.
+type settled struct {
+	cluster.Member
+	err error
 }
 
 // A batch counts the changes that were forwarded between two calls of Settle. disk.mu

@@ -56,6 +56,10 @@ func (c *Caller) Arrival() Origin {
 // Granted reports whether the request has a Grant.
 func (c *Caller) Granted() bool { return c != nil && c.Grant != nil }
 
+// Forwarded reports whether another gateway has sent the request itself. A part of such a
+// request does not count.
+func (c *Caller) Forwarded() bool { return c != nil && c.Origin.From != 0 && c.Grant == nil }
+
 // Check is Claim.Check. It allows every change if there is no Claim.
 func (c *Caller) Check(v VDIID) (asOf uint32, err error) {
 	if c == nil || c.Claim == nil {

@@ -50,6 +50,6 @@ func (p proxy) ForwardWrite(ctx context.Context, ref sheep.Ref, w *sheep.Write) 
 	return p.Next.ForwardWrite(ctx, p.sign(ref), w)
 }
 
-func (p proxy) ForwardDecref(ctx context.Context, ref sheep.Ref, generation, count uint32) error {
+func (p proxy) ForwardDecref(ctx context.Context, ref sheep.Ref, generation, count uint32) (bool, error) {
 	return p.Next.ForwardDecref(ctx, p.sign(ref), generation, count)
 }

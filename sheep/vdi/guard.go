@@ -219,8 +219,9 @@ func (g *Guard) Flush(ctx context.Context, vdi sheep.VDIID) error {
 	return g.next.Flush(ctx, vdi)
 }
 
-// Decref counts a release of the data object that id, or the ledger id, names. A retry
-// never counts again, which could free the object early. It asks for a recount.
+// Decref counts a release of the data object that id, or the ledger id, names. If an owner
+// may have counted it, the retry asks for a recount. A mere refusal must not cause one,
+// because a recount misses the releases that run beside it, and the object then leaks.
 func (g *Guard) Decref(ctx context.Context, ref sheep.Ref, generation, count uint32) error {
 	g = g.onBehalf(ref.Caller)
 	ref, _, err := g.resolve(ctx, ref.ID.Data())
@@ -230,8 +231,10 @@ func (g *Guard) Decref(ctx context.Context, ref sheep.Ref, generation, count uin
 	return atOwner(ctx,
 		func() error { return g.DecrefOwned(ctx, ref, generation, count) },
 		func() error {
-			err := g.next.ForwardDecref(ctx, ref, generation, count)
-			generation, count = recount, 0 // for a retry: this attempt may have been counted
+			uncertain, err := g.next.ForwardDecref(ctx, ref, generation, count)
+			if uncertain {
+				generation, count = recount, 0
+			}
 			return err
 		})
 }

@@ -182,14 +182,15 @@ func (g *Guard) changeMap(ctx context.Context, v sheep.VDI, ref sheep.Ref, first
 
 // releaseAll releases the objects that the map of vdi has dropped. The map write is
 // done, so each release counts as a fresh request of this gateway. Otherwise an owner
-// could refuse it as late, and the object would leak.
+// could refuse it as late, and the object would leak. A release announces no client, because
+// the owner would then wait for the answer to the map write.
 func (g *Guard) releaseAll(ctx context.Context, vdi sheep.VDIID, drops []drop) {
 	if len(drops) == 0 {
 		return
 	}
 	fresh := func() *Guard {
 		by := g.caller.WithoutClaim().Copy()
-		by.Present, by.Origin = nil, sheep.Origin{Arrived: time.Now()}
+		by.Present, by.Visitor, by.Origin = nil, nil, sheep.Origin{Arrived: time.Now()}
 		return g.onBehalf(&by)
 	}
 	if v, _ := g.table.VDI(vdi); v.Hyper {

@@ -22,8 +22,8 @@ type Next interface {
 	ForwardWrite(ctx context.Context, ref sheep.Ref, w *sheep.Write) error
 
 	// ForwardDecref sends a release that Exclusive refused to DecrefOwned of
-	// the owner's Guard. Once sent it is not repeated.
-	ForwardDecref(ctx context.Context, ref sheep.Ref, generation, count uint32) error
+	// the owner's Guard. With uncertain, the owner may have counted it despite the error.
+	ForwardDecref(ctx context.Context, ref sheep.Ref, generation, count uint32) (uncertain bool, err error)
 }
 
 // A Table is the list of VDIs that the cluster log gives to every node.

@@ -413,13 +413,13 @@ func (g *gateway) ForwardWrite(ctx context.Context, ref sheep.Ref, wr *sheep.Wri
 	return g.ownerOf(ref.ID).guard.WriteOwned(ctx, ref, wr)
 }
 
-func (g *gateway) ForwardDecref(ctx context.Context, ref sheep.Ref, generation, count uint32) error {
+func (g *gateway) ForwardDecref(ctx context.Context, ref sheep.Ref, generation, count uint32) (bool, error) {
 	err := g.ownerOf(ref.ID).guard.DecrefOwned(ctx, ref, generation, count)
 	if err == nil && g.w.lose {
 		g.w.lose = false
-		return &sheep.NotOwnerError{}
+		return true, &sheep.NotOwnerError{}
 	}
-	return err
+	return false, err
 }
 
 func (g *gateway) ownerOf(id sheep.ObjectID) *gateway {
