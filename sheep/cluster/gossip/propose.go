@@ -114,6 +114,7 @@ func (d *Driver) apply(ctx context.Context, body []byte, from string) error {
 	d.commits.notify(d.raft)
 	if c.kind == commandJoin {
 		l.contact(c.inc, c.id, from)
+		d.wake.fire() // the new member may get the vote now, not only at the next tick
 	}
 	if err, ok := f.Response().(error); ok {
 		return err
