@@ -18,12 +18,6 @@ import (
 func TestGossipMajorityLostForEver(t *testing.T) {
 	t.Parallel()             // most of it is waiting
 	h := startHosts(t, 5, 4) // of each object the two that are left have a copy
-	h.Until("five voters", func(context.Context) error {
-		if got := h.Dog(0, nil, "cluster", "members", "-r"); strings.Count(got, " voter ") != 4 {
-			return errors.New(got)
-		}
-		return nil
-	})
 	data := noise(9 << 20)
 	h.Dog(4, nil, "vdi", "create", "disk", "32M")
 	h.Dog(4, data, "vdi", "write", "disk", "0", "9M")
@@ -127,12 +121,6 @@ func TestGossipStartsWithoutALostMember(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			h := startHosts(t, 3, 2)
-			h.Until("three voters", func(context.Context) error {
-				if got := h.Dog(0, nil, "cluster", "members", "-r"); strings.Count(got, " voter ") != 2 {
-					return errors.New(got)
-				}
-				return nil
-			})
 			data := noise(4 << 20)
 			h.Dog(0, nil, "vdi", "create", "disk", "8M")
 			h.Dog(0, data, "vdi", "write", "disk", "0", "4M")
@@ -164,12 +152,6 @@ func TestGossipStartsWithoutALostMember(t *testing.T) {
 func TestGossipNodesMove(t *testing.T) {
 	t.Parallel() // most of it is waiting
 	h := startHosts(t, 3, 2)
-	h.Until("three voters", func(context.Context) error {
-		if got := h.Dog(1, nil, "cluster", "members", "-r"); strings.Count(got, " voter ") != 2 {
-			return errors.New(got)
-		}
-		return nil
-	})
 	data := noise(8 << 20)
 	h.Dog(1, nil, "vdi", "create", "disk", "8M")
 	h.Dog(1, data, "vdi", "write", "disk", "0", "8M")

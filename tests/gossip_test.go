@@ -57,11 +57,27 @@ func form(t *testing.T, h *harness.Hosts, copies int) time.Duration {
 	}
 	all := hostsUpTo(len(h.Nodes))
 	took := h.WaitMembers(all, all)
+	awaitVoters(h)
 	h.Dog(0, nil, "cluster", "format", "-c", string(rune('0'+copies)))
 	h.Dog(0, nil, "cluster", "lock", "off") // several clients write one disk
 	awaitService(h, all)
 	t.Logf("a cluster of %d after %v", len(h.Nodes), took.Round(time.Millisecond))
 	return took
+}
+
+// awaitVoters waits until a cluster of the gossip driver has given out its votes. Until then
+// it does not survive its founder.
+func awaitVoters(h *harness.Hosts) {
+	if args := h.Nodes[0].Args; !strings.HasPrefix(args[slices.Index(args, "-c")+1], "gossip") {
+		return
+	}
+	besideLeader := min(4, (len(h.Nodes)-1)/2*2)
+	h.Until("the voters", func(context.Context) error {
+		if got := h.Dog(0, nil, "cluster", "members", "-r"); strings.Count(got, " voter ") != besideLeader {
+			return errors.New(got)
+		}
+		return nil
+	})
 }
 
 // awaitService waits until hosts serve.
@@ -212,12 +228,6 @@ func TestGossipReplacedVoterComesBack(t *testing.T) {
 		}
 		return n
 	}
-	h.Until("five voters", func(context.Context) error {
-		if n := voters(0); n != 5 {
-			return fmt.Errorf("%d vote", n)
-		}
-		return nil
-	})
 	first := func(role string) int {
 		return slices.IndexFunc(h.Nodes, func(n *harness.Node) bool { return roles(0)[harness.HostAddr(n.ID)+":7000"] == role })
 	}

@@ -194,12 +194,6 @@ func TestAnEmptiedMachineIsNotTheOneBefore(t *testing.T) {
 		}
 		return args(i)
 	})
-	h.Until("three voters", func(context.Context) error {
-		if got := h.Dog(0, nil, "cluster", "members", "-r"); strings.Count(got, " voter ") != 2 {
-			return errors.New(got)
-		}
-		return nil
-	})
 	older, newer := noise(1<<20), noise(1<<20)
 	h.Dog(0, nil, "vdi", "create", "disk", "4M")
 	h.Dog(0, older, "vdi", "write", "disk", "0", "1M")
