@@ -161,15 +161,16 @@ func (r *Recoverer) Reset() {
 // would remove their copies.
 func (r *Recoverer) State(id sheep.ObjectID) replica.State {
 	s := replica.State{ID: id, InIntentLog: r.store.InIntentLog(id)}
-	var missing sheep.Epoch
+	var missing, healed sheep.Epoch
+	var record copies.Record
 	r.With(func(t *copies.Table) {
-		record := t.Record(id)
+		record = t.Record(id)
 		s.InIntentLog = s.InIntentLog || record.MayDiffer
 		if !record.Stale {
 			s.Member = r.first
 		}
 		if r.view != nil {
-			s.UpToDate, s.UpToDateIn = t.State(id) == copies.UpToDate, t.AsOf(id)
+			s.UpToDate, s.UpToDateIn, healed = t.State(id) == copies.UpToDate, t.AsOf(id), r.view.HealedEpoch
 			if !record.Bad && !record.Stale {
 				missing = r.heldAllIn(t, id)
 			}
@@ -187,6 +188,7 @@ func (r *Recoverer) State(id sheep.ObjectID) replica.State {
 	short := err == nil && info.Size < r.ref(id, 0).StoredSize()
 	s.Bad = s.Exists && (err != nil || short || r.Record(id).Bad || r.store.Bad(id))
 	s.UpToDate = s.UpToDate && !s.Bad
+	s.Flushed = s.Exists && !s.Bad && r.flushed(id, record, s.Written, healed)
 	s.UpToDateIn = max(s.UpToDateIn, s.Written)
 	return s
 }

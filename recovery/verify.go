@@ -314,6 +314,7 @@ func stateOf(s proto.CopyState) replica.State {
 		Removed:     s.Bits&proto.CopyRemoved != 0,
 		UpToDate:    s.Bits&proto.CopyUpToDate != 0,
 		InIntentLog: s.Bits&proto.CopyIntent != 0,
+		Flushed:     s.Bits&proto.CopyFlushed != 0,
 		Bad:         s.Bits&proto.CopyBad != 0,
 		Busy:        s.Bits&proto.CopyBusy != 0,
 	}

@@ -473,8 +473,8 @@ func (n wires) Keep(ctx context.Context, p client.Peer, ref sheep.Ref) error {
 	return err
 }
 
-func (n wires) Flush(ctx context.Context, p client.Peer, e sheep.Epoch, vdi sheep.VDIID, scope []sheep.ObjectID) error {
-	_, err := ask(n, p, func(l *daemon) (int, error) { return 0, l.replica.Flush(l.ctx, e, vdi, scope) })
+func (n wires) Flush(ctx context.Context, p client.Peer, f sheep.Flush) error {
+	_, err := ask(n, p, func(l *daemon) (int, error) { return 0, l.replica.Flush(l.ctx, f) })
 	return err
 }
 
@@ -486,7 +486,7 @@ func (n wires) Stat(ctx context.Context, p client.Peer, e sheep.Epoch, ids []she
 			c := proto.CopyState{ID: s.ID, WriteEpoch: s.Written, UpToDateEpoch: s.UpToDateIn, MemberEpoch: s.Member}
 			for bit, on := range map[proto.CopyBits]bool{
 				proto.CopyExists: s.Exists, proto.CopyUpToDate: s.UpToDate, proto.CopyIntent: s.InIntentLog, proto.CopyBad: s.Bad, proto.CopyBusy: s.Busy,
-				proto.CopyRemoved: s.Removed,
+				proto.CopyRemoved: s.Removed, proto.CopyFlushed: s.Flushed,
 			} {
 				if on {
 					c.Bits |= bit

@@ -122,3 +122,17 @@ type Flusher interface {
 	// call is durable at every copy.
 	Flush(ctx context.Context, vdi VDIID) error
 }
+
+// A Flush is a gateway's request to one node to make the deferred writes to a VDI durable.
+type Flush struct {
+	VDI   VDIID
+	Epoch Epoch
+
+	// Scope is empty, or the gateway knows that no other object has unflushed writes.
+	Scope []ObjectID
+
+	// Generation is 0 unless the gateway owns the VDI. Round then grows by one whenever the
+	// writes from before the last round are flushed.
+	Generation Generation
+	Round      uint32
+}

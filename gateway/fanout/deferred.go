@@ -44,6 +44,21 @@ type backlog struct {
 	// flushedUnder is the generation of the last complete flush. While that generation lasts,
 	// objects names every object with unflushed writes.
 	flushedUnder sheep.Generation
+
+	rounds rounds
+}
+
+// backlog returns the backlog of vdi. The caller holds mu.
+func (d *deferred) backlog(vdi sheep.VDIID) *backlog {
+	b := d.vdis[vdi]
+	if b == nil {
+		b = &backlog{sets: make(map[string]*uint64)}
+		if d.vdis == nil {
+			d.vdis = make(map[sheep.VDIID]*backlog)
+		}
+		d.vdis[vdi] = b
+	}
+	return b
 }
 
 // unflushed is a backlog at the beginning of a flush.
@@ -52,6 +67,7 @@ type unflushed struct {
 	sets                     []string
 	objects                  []sheep.ObjectID
 	generation, flushedUnder sheep.Generation
+	drained                  uint32 // see rounds.drained
 }
 
 // note records that the holders have answered a deferred write. It must be
@@ -64,14 +80,7 @@ func (d *deferred) note(v *nodes, ref sheep.Ref, holders []int) {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	b := d.vdis[vdi]
-	if b == nil {
-		b = &backlog{sets: make(map[string]*uint64)}
-		if d.vdis == nil {
-			d.vdis = make(map[sheep.VDIID]*backlog)
-		}
-		d.vdis[vdi] = b
-	}
+	b := d.backlog(vdi)
 	b.noteObject(ref, d.now)
 	if latest, ok := b.sets[string(set)]; ok {
 		*latest = d.now
@@ -98,7 +107,7 @@ func (d *deferred) begin(vdi sheep.VDIID) unflushed {
 	due := unflushed{mark: d.now}
 	if b := d.vdis[vdi]; b != nil {
 		due.sets, due.objects = slices.Collect(maps.Keys(b.sets)), slices.Collect(maps.Keys(b.objects))
-		due.generation, due.flushedUnder = b.generation, b.flushedUnder
+		due.generation, due.flushedUnder, due.drained = b.generation, b.flushedUnder, b.rounds.drained()
 	}
 	return due
 }

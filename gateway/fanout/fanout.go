@@ -41,7 +41,7 @@ type Peers interface {
 	StartWrite(ctx context.Context, to client.Peer, ref sheep.Ref, w *sheep.Write, done func(error))
 	Remove(ctx context.Context, to client.Peer, ref sheep.Ref) error
 	Keep(ctx context.Context, to client.Peer, ref sheep.Ref) error
-	Flush(ctx context.Context, to client.Peer, e sheep.Epoch, vdi sheep.VDIID, scope []sheep.ObjectID) error
+	Flush(ctx context.Context, to client.Peer, f sheep.Flush) error
 }
 
 var (
@@ -108,6 +108,7 @@ func (f *Fanout) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) 
 // unless every holder has a good copy of that object.
 func (f *Fanout) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
 	if !w.Durable {
+		defer f.deferred.startWrite(ref.ID.VDI()).Add(-1)
 		defer f.local.WriteOut()
 	}
 	return f.retry(ctx, "write", ref, func(v *nodes) error {

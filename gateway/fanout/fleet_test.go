@@ -38,10 +38,11 @@ type storage struct {
 	*nodetest.Machine
 	node sheep.Node
 
-	fail      error         // answers every request
-	stale     bool          // requests with sheep.StaleReject are rejected
-	hold      chan struct{} // if not nil, writes and flushes wait for it
-	holdReads chan struct{} // if not nil, reads wait for it
+	fail       error         // answers every request
+	failWrites error         // answers every write
+	stale      bool          // requests with sheep.StaleReject are rejected
+	hold       chan struct{} // if not nil, writes and flushes wait for it
+	holdReads  chan struct{} // if not nil, reads wait for it
 
 	writes                []sheep.Ref
 	reads, keeps, flushes int
@@ -110,6 +111,9 @@ func (f *fleet) record(s *storage, h proto.Header) (hold chan struct{}, err erro
 		s.reads, hold = s.reads+1, s.holdReads
 	case proto.OpPeerWrite:
 		s.writes, hold = append(s.writes, ref), s.hold
+		if s.failWrites != nil {
+			return hold, s.failWrites
+		}
 	case proto.OpPeerFlush:
 		s.flushes, s.scope, hold = s.flushes+1, int(h.Payload()/8), s.hold
 	case proto.OpPeerKeep:

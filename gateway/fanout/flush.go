@@ -19,8 +19,10 @@ import (
 // sheep.Acked.
 func (f *Fanout) Flush(ctx context.Context, vdi sheep.VDIID) error {
 	due := f.deferred.begin(vdi)
+	var req sheep.Flush
 	err := f.retry(ctx, "flush", sheep.Ref{ID: sheep.InodeObject(vdi)}, func(v *nodes) error {
-		if err := f.flushAll(ctx, v, vdi, f.scope(v, vdi, due)); err != nil {
+		req = f.flushRequest(v, vdi, due)
+		if err := f.flushAll(ctx, v, req); err != nil {
 			return err
 		}
 		return f.deferred.check(due.sets, v, vdi)
@@ -29,25 +31,35 @@ func (f *Fanout) Flush(ctx context.Context, vdi sheep.VDIID) error {
 	if err == nil {
 		forget()
 	}
+	if err == nil && req.Generation != 0 {
+		f.deferred.advance(vdi, req.Round, due.drained)
+	}
 	if lost, ok := errors.AsType[*sheep.LostWritesError](err); ok {
 		lost.Forget = forget
 	}
 	return err
 }
 
-// scope returns the objects that the holders must verify before they answer a flush during
-// recovery, or nil for all in their intent logs. Only an owner that has flushed under its
-// present generation knows that no other object has unflushed writes.
-func (f *Fanout) scope(v *nodes, vdi sheep.VDIID, due unflushed) []sheep.ObjectID {
-	if v.complete || due.flushedUnder == 0 || due.flushedUnder != f.local.Generation(vdi) {
-		return nil
+// flushRequest returns the flush for the nodes of v. During recovery it names a scope if it
+// can: only an owner that has flushed under its present generation knows that no other object
+// has unflushed writes.
+func (f *Fanout) flushRequest(v *nodes, vdi sheep.VDIID, due unflushed) sheep.Flush {
+	req, owner := sheep.Flush{VDI: vdi, Epoch: v.Epoch}, f.local.Generation(vdi)
+	if owner == 0 {
+		return req
 	}
-	return append(due.objects, sheep.InodeObject(vdi)) // never empty
+	if due.generation == owner {
+		req.Generation, req.Round = owner, f.deferred.round(vdi, owner, v.Epoch)
+	}
+	if !v.complete && due.flushedUnder == owner {
+		req.Scope = append(due.objects, sheep.InodeObject(vdi)) // never empty
+	}
+	return req
 }
 
 // flushAll asks every storage node, not only those that have answered this gateway. Only
 // the stores know what is unsynced, including the writes of a former owner.
-func (f *Fanout) flushAll(ctx context.Context, v *nodes, vdi sheep.VDIID, scope []sheep.ObjectID) error {
+func (f *Fanout) flushAll(ctx context.Context, v *nodes, flush sheep.Flush) error {
 	var holders []int
 	for i, n := range v.Nodes {
 		if v.Stores(n) || i == v.Self {
@@ -65,12 +77,12 @@ func (f *Fanout) flushAll(ctx context.Context, v *nodes, vdi sheep.VDIID, scope 
 			continue
 		}
 		wg.Go(func() {
-			errs[k] = f.peers.Flush(ctx, v.peers[i], v.Epoch, vdi, scope)
+			errs[k] = f.peers.Flush(ctx, v.peers[i], flush)
 			req.Answered(round, k)
 		})
 	}
 	if own >= 0 {
-		errs[own] = f.local.Flush(ctx, v.Epoch, vdi, scope)
+		errs[own] = f.local.Flush(ctx, flush)
 		req.Answered(round, own)
 	}
 	wg.Wait()

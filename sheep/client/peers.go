@@ -159,12 +159,12 @@ func (p *Peers) Keep(ctx context.Context, to Peer, ref sheep.Ref) error {
 	return nil
 }
 
-// Flush makes to's deferred writes to vdi durable. scope has at most proto.MaxFlushScope
+// Flush makes to's deferred writes to f.VDI durable. f.Scope has at most proto.MaxFlushScope
 // objects; see replica.Replica.Flush.
-func (p *Peers) Flush(ctx context.Context, to Peer, e sheep.Epoch, vdi sheep.VDIID, scope []sheep.ObjectID) error {
-	_, err := p.do(ctx, to, proto.OpPeerFlush, e, proto.PeerBody{ID: sheep.InodeObject(vdi)}, proto.AppendObjectIDs(nil, scope), nil)
-	if err != nil {
-		return fmt.Errorf("flush VDI %v on %v: %w", vdi, to.Node, err)
+func (p *Peers) Flush(ctx context.Context, to Peer, f sheep.Flush) error {
+	body := proto.PeerBody{ID: sheep.InodeObject(f.VDI), Generation: f.Generation, Off: f.Round}
+	if _, err := p.do(ctx, to, proto.OpPeerFlush, f.Epoch, body, proto.AppendObjectIDs(nil, f.Scope), nil); err != nil {
+		return fmt.Errorf("flush VDI %v on %v: %w", f.VDI, to.Node, err)
 	}
 	return nil
 }

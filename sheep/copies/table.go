@@ -42,13 +42,13 @@ type Record struct {
 	Bad       bool // a read or a write has failed
 	Stale     bool // the copy has missed a write since the process started
 	MayDiffer bool // a write may have reached some copies only
+	OwnIntent bool // MayDiffer because of a write that this node has seen
 	Answered  bool // the copy may have answered a write of this epoch that others lack yet
 	Aligned   bool // the copy is equal to the authoritative one of this epoch, and others may not be
 
-	ownIntent bool        // MayDiffer because of a write that this node has seen
-	asOf      sheep.Epoch // if Revoked, the last epoch in which it was; 0 if unknown
-	reread    time.Time   // when the node last tried to read the bad copy
-	resync    *resync     // of this epoch, or nil
+	asOf   sheep.Epoch // if Revoked, the last epoch in which it was; 0 if unknown
+	reread time.Time   // when the node last tried to read the bad copy
+	resync *resync     // of this epoch, or nil
 }
 
 // A Table holds the states of all copies of a node. It is not safe for concurrent use.
@@ -76,7 +76,7 @@ func NewTable(holds func(sheep.ObjectID, sheep.Epoch) bool, recorded sheep.Epoch
 		verified: make(map[sheep.ObjectID]sheep.Epoch), records: make(map[sheep.ObjectID]Record),
 	}
 	for _, id := range intents {
-		t.records[id] = Record{MayDiffer: true, ownIntent: true}
+		t.records[id] = Record{MayDiffer: true, OwnIntent: true}
 	}
 	return t
 }
@@ -142,7 +142,7 @@ func (t *Table) Revoked() []sheep.ObjectID {
 // OwnIntents lists the objects of vdi whose copies may differ because of a write that this
 // node has seen. The write-intent log may have evicted them since.
 func (t *Table) OwnIntents(vdi sheep.VDIID) []sheep.ObjectID {
-	return t.list(func(id sheep.ObjectID, r Record) bool { return r.ownIntent && id.VDI() == vdi })
+	return t.list(func(id sheep.ObjectID, r Record) bool { return r.OwnIntent && id.VDI() == vdi })
 }
 
 func (t *Table) list(match func(sheep.ObjectID, Record) bool) (ids []sheep.ObjectID) {

@@ -57,7 +57,7 @@ func (t *Table) MarkIntents(e sheep.Epoch, own, others []sheep.ObjectID) bool {
 				r.Revoked, r.asOf = true, asOf
 			}
 			if asOf > 0 || t.holds(id, e) {
-				r.MayDiffer, r.ownIntent = true, r.ownIntent || i < len(own)
+				r.MayDiffer, r.OwnIntent = true, r.OwnIntent || i < len(own)
 			}
 		})
 	}
@@ -74,7 +74,7 @@ func (t *Table) MarkUnverified(id sheep.ObjectID) {
 	asOf := min(t.AsOf(id), t.epoch-1)
 	t.update(id, func(r *Record) {
 		r.Revoked, r.asOf, r.Aligned = true, asOf, false
-		r.MayDiffer, r.ownIntent, r.Answered = true, true, true
+		r.MayDiffer, r.OwnIntent, r.Answered = true, true, true
 	})
 }
 
@@ -138,7 +138,7 @@ func (t *Table) MarkComplete(e sheep.Epoch) error {
 		t.update(id, func(r *Record) {
 			r.Revoked, r.asOf = false, 0
 			if t.holds(id, e) {
-				r.MayDiffer, r.ownIntent = false, false
+				r.MayDiffer, r.OwnIntent = false, false
 			}
 		})
 	}
@@ -147,5 +147,5 @@ func (t *Table) MarkComplete(e sheep.Epoch) error {
 
 // MarkPurged records that the node has removed its surplus copy of id.
 func (t *Table) MarkPurged(id sheep.ObjectID) {
-	t.update(id, func(r *Record) { r.Stale, r.MayDiffer, r.ownIntent = false, false, false })
+	t.update(id, func(r *Record) { r.Stale, r.MayDiffer, r.OwnIntent = false, false, false })
 }

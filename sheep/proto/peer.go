@@ -41,7 +41,7 @@ const MaxFlushScope = 8192
 //	     0     8  object
 //	     8     8  generation of the ownership that a write is made under; of a change that is
 //	              forwarded to an owner: when it arrived from the client, by the owner's clock
-//	    16     4  offset in the object; of a decref its reference generation
+//	    16     4  offset in the object; of a decref its reference generation; of a flush its round
 //	    20     4  bytes to read or to zero; of a list its most entries, of a decref its count
 //	    16     8  of a removal and of PEER_KEEP: sheep.Ref.Trash
 //	    24     4  size of the whole object
@@ -149,6 +149,7 @@ const (
 	CopyBusy CopyBits = 16 // of the node: it serves clients at the moment
 
 	CopyRemoved CopyBits = 32 // the object was removed by the write epoch
+	CopyFlushed CopyBits = 64 // no write that the copy has taken waits for a client's flush
 )
 
 // A PeerReply is the body of the responses to peer requests.

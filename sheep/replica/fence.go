@@ -16,6 +16,7 @@ type fence struct {
 	ended   atomic.Uint64 // last generation that ended without a successor
 	changed atomic.Int64  // time of the last attempt to change data
 	before  atomic.Int64  // value of changed when newest was granted
+	rounds  rounds
 }
 
 func (r *Replica) fence(vdi sheep.VDIID) *fence {

@@ -11,17 +11,18 @@ import (
 	"sheepdog/sheep"
 )
 
-// Flush makes every deferred write to vdi durable that this node has answered.
+// Flush makes every deferred write to f.VDI durable that this node has answered.
 //
 // After a restart or a departure, a local copy may miss such writes. Flush verifies these
 // copies first. Otherwise a stale copy could pass for the flushed one after the next
-// failure. If scope is not empty, the caller knows that no other object has unflushed writes.
-func (r *Replica) Flush(ctx context.Context, e sheep.Epoch, vdi sheep.VDIID, scope []sheep.ObjectID) error {
-	if err := r.inEpoch(ctx, e, func() error { return nil }); err != nil {
+// failure.
+func (r *Replica) Flush(ctx context.Context, f sheep.Flush) error {
+	e, vdi := f.Epoch, f.VDI
+	if err := r.inEpoch(ctx, e, func() error { r.noteRound(f); return nil }); err != nil {
 		return err
 	}
 	if !r.copies.AllUpToDate(e) {
-		if err := r.verifyIntents(ctx, e, vdi, scope); err != nil {
+		if err := r.verifyIntents(ctx, f); err != nil {
 			return fmt.Errorf("flush VDI %v: %w", vdi, r.retryIfFull(err))
 		}
 	}
@@ -48,26 +49,26 @@ func (r *Replica) Flush(ctx context.Context, e sheep.Epoch, vdi sheep.VDIID, sco
 // for other nodes.
 const verifyWidth = 8
 
-// verifyIntents verifies the objects of vdi and of the scope that this node has written lately.
-func (r *Replica) verifyIntents(ctx context.Context, e sheep.Epoch, vdi sheep.VDIID, scope []sheep.ObjectID) error {
-	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(verifyWidth)
-	if len(scope) == 0 {
-		scope = append(r.store.Intents(), r.copies.OwnIntents(vdi)...)
+// verifyIntents verifies the objects that this node has written lately, and that f must cover.
+func (r *Replica) verifyIntents(ctx context.Context, f sheep.Flush) error {
+	ids := r.copies.OwnIntents(f.VDI)
+	if len(f.Scope) == 0 {
+		ids = slices.DeleteFunc(append(ids, r.store.Intents()...), func(id sheep.ObjectID) bool { return id.VDI() != f.VDI })
+		slices.Sort(ids)
+		ids = r.verifier.Unflushed(ctx, f.Epoch, slices.Compact(ids))
 	} else {
-		own := r.copies.OwnIntents(vdi)
+		own := ids
 		slices.Sort(own)
-		scope = slices.DeleteFunc(slices.Clone(scope), func(id sheep.ObjectID) bool {
+		ids = slices.DeleteFunc(slices.Clone(f.Scope), func(id sheep.ObjectID) bool {
 			_, named := slices.BinarySearch(own, id)
-			return !named && !r.store.InIntentLog(id)
+			return id.VDI() != f.VDI || !named && !r.store.InIntentLog(id)
 		})
 	}
-	for _, id := range scope {
-		if id.VDI() != vdi {
-			continue
-		}
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(verifyWidth)
+	for _, id := range ids {
 		group.Go(func() error {
-			err := r.verifier.Verify(ctx, sheep.Ref{ID: id, Epoch: e})
+			err := r.verifier.Verify(ctx, sheep.Ref{ID: id, Epoch: f.Epoch})
 			if errors.Is(err, ErrNotHolder) {
 				return nil
 			}

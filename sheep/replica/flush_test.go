@@ -29,6 +29,10 @@ func (n neighbour) Verify(ctx context.Context, ref sheep.Ref) error {
 	return n.store.Install(ctx, store.Copy{ID: ref.ID, Size: 1 << 20, Epoch: ref.Epoch}, func(io.WriterAt) error { return nil })
 }
 
+func (neighbour) Unflushed(_ context.Context, _ sheep.Epoch, ids []sheep.ObjectID) []sheep.ObjectID {
+	return ids
+}
+
 // TestABadObjectFailsNoFlushOfAnotherVDI has syncs of two disks' objects fail. Only one of
 // them has another copy.
 func TestABadObjectFailsNoFlushOfAnotherVDI(t *testing.T) {
@@ -71,10 +75,10 @@ func TestABadObjectFailsNoFlushOfAnotherVDI(t *testing.T) {
 		}
 		failing.Store(false)
 	}
-	if err := r.Flush(t.Context(), 1, 5, nil); err != nil {
+	if err := r.Flush(t.Context(), sheep.Flush{Epoch: 1, VDI: 5}); err != nil {
 		t.Errorf("flush of the disk whose object has another copy: %v", err)
 	}
-	if err := r.Flush(t.Context(), 1, 6, nil); err == nil {
+	if err := r.Flush(t.Context(), sheep.Flush{Epoch: 1, VDI: 6}); err == nil {
 		t.Error("flush of the disk whose object has none succeeds")
 	}
 }

@@ -34,6 +34,9 @@ type Verifier interface {
 	// Unlike Verify, it waits for no other holder to do the same.
 	Align(ctx context.Context, e sheep.Epoch, id sheep.ObjectID) error
 
+	// Unflushed removes the objects from ids that a flush in epoch e need not verify.
+	Unflushed(ctx context.Context, e sheep.Epoch, ids []sheep.ObjectID) []sheep.ObjectID
+
 	// State describes the copy, for a node that verifies its own.
 	State(id sheep.ObjectID) State
 }
@@ -54,6 +57,7 @@ type State struct {
 	Removed     bool        // the object was removed by the epoch Written
 	UpToDate    bool        // the copy, or its absence, has every answered change
 	InIntentLog bool        // the intent log names it: a write may have been in flight or unsynced
+	Flushed     bool        // no write that the copy has taken waits for a client's flush
 	Bad         bool        // it exists and cannot be read
 	Busy        bool        // the node serves clients at the moment
 	Written     sheep.Epoch // epoch of the latest write, or of the removal

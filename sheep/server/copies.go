@@ -62,6 +62,7 @@ func wireState(s replica.State) proto.CopyState {
 	set(proto.CopyBad, s.Bad)
 	set(proto.CopyBusy, s.Busy)
 	set(proto.CopyRemoved, s.Removed)
+	set(proto.CopyFlushed, s.Flushed)
 	return out
 }
 

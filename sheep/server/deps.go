@@ -77,7 +77,7 @@ type Replica interface {
 
 	Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) error
 	Remove(ctx context.Context, ref sheep.Ref) error
-	Flush(ctx context.Context, e sheep.Epoch, vdi sheep.VDIID, scope []sheep.ObjectID) error
+	Flush(ctx context.Context, f sheep.Flush) error
 
 	// Keep puts the first ref.Size bytes of the copy of an inode into the trash, too.
 	Keep(ctx context.Context, ref sheep.Ref) error

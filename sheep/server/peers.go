@@ -195,7 +195,8 @@ func (d *Daemon) peerRemove(r *Request) {
 func (d *Daemon) peerFlush(r *Request) {
 	scope, err := proto.DecodeObjectIDs(r.Data)
 	if err == nil {
-		err = d.Replica.Flush(r.Ctx, r.Header.Epoch, proto.DecodePeerBody(r.Header.Body).ID.VDI(), scope)
+		b := proto.DecodePeerBody(r.Header.Body)
+		err = d.Replica.Flush(r.Ctx, sheep.Flush{VDI: b.ID.VDI(), Epoch: r.Header.Epoch, Scope: scope, Generation: b.Generation, Round: b.Off})
 	}
 	d.peerReply(r, err)
 }

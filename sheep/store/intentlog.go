@@ -23,21 +23,51 @@ const idleIntents = 4096
 
 // An intent is an entry of the intent log.
 type intent struct {
-	id    sheep.ObjectID
-	round uint32 // table.round at the last write
+	id      sheep.ObjectID
+	used    Tick // of the last write or stamp
+	written Tick // of the last write
 }
 
-// touch moves id to the front of the intent log, and reports whether the entry is new. The
-// caller holds mu.
+// A Tick is a time of the intent log's logical clock. It means nothing after a restart.
+type Tick uint64
+
+// Tick returns a time that is later than all writes that have begun, and no later than any other.
+func (d *Disks) Tick() Tick {
+	d.table.mu.Lock()
+	defer d.table.mu.Unlock()
+	d.table.now++
+	return d.table.now
+}
+
+// touch records a write in the intent log, and reports whether the entry is new. The caller
+// holds mu.
 func (t *table) touch(id sheep.ObjectID) (newIntent bool) {
+	entry, newIntent := t.renew(id)
+	entry.written = t.now
+	return newIntent
+}
+
+// renew moves id to the front of the intent log. A new entry counts as written. The caller
+// holds mu.
+func (t *table) renew(id sheep.ObjectID) (entry *intent, isNew bool) {
 	if e := t.intents[id]; e != nil {
-		e.Value.(*intent).round = t.round
+		entry = e.Value.(*intent)
+		entry.used = t.now
 		t.intentOrder.MoveToFront(e)
-		return false
+		return entry, false
 	}
-	t.intents[id] = t.intentOrder.PushFront(&intent{id, t.round})
+	entry = &intent{id, t.now, t.now}
+	t.intents[id] = t.intentOrder.PushFront(entry)
 	t.evictIntents(t.maxIntents, 16)
-	return true
+	return entry, true
+}
+
+// beginStamp is begin for a change that leaves the content alone.
+func (t *table) beginStamp(o *object) {
+	t.beginLogged(o)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.renew(o.id)
 }
 
 // addIntent is touch for a change whose record follows in any case.
@@ -55,11 +85,12 @@ func (d *Disks) AgeIntents() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	idle := 0
-	for e := t.intentOrder.Back(); e != nil && e.Value.(*intent).round != t.round; e = e.Prev() {
+	for e := t.intentOrder.Back(); e != nil && e.Value.(*intent).used < t.aged; e = e.Prev() {
 		idle++
 	}
 	t.evictIntents(idleIntents, idle)
-	t.round++
+	t.now++
+	t.idle, t.aged = t.aged, t.now
 }
 
 // evictIntents drops up to tries of the oldest entries while the intent log has more than
@@ -99,6 +130,16 @@ func (d *Disks) InIntentLog(id sheep.ObjectID) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.intents[id] != nil
+}
+
+// WrittenSince reports whether the intent log names id, and if so, whether the last write
+// came at since or later. An entry that AgeIntents could have dropped counts as older.
+func (d *Disks) WrittenSince(id sheep.ObjectID, since Tick) (logged, written bool) {
+	t := &d.table
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	e := t.intents[id]
+	return e != nil, e != nil && e.Value.(*intent).written >= max(since, t.idle)
 }
 
 // intentRecords yields the intent log for the head of a segment. The oldest entry comes

@@ -44,7 +44,8 @@ type table struct {
 	unsealed    map[sheep.ObjectID]bool // objects that have left the intent log since sealAll
 	outdated    map[sheep.ObjectID]bool // see outdated.go; none of them is open
 	intentOrder list.List               // of *intent, the latest first
-	round       uint32                  // counts the calls of AgeIntents
+	now         Tick
+	aged, idle  Tick // the last call of AgeIntents, and the one before
 }
 
 // A countedMutex counts its acquisitions. All requests share the table's mutex, so a test

@@ -243,7 +243,7 @@ func (d *Disks) stamp(id sheep.ObjectID, epoch sheep.Epoch) (Commit, error) {
 	if err != nil {
 		return Commit{}, diskError(err)
 	}
-	d.table.begin(o, false)
+	d.table.beginStamp(o)
 	if epoch > o.epoch {
 		err = d.setEpoch(o, f, epoch)
 	}

@@ -35,7 +35,10 @@ func runGrowth(t *bench, cfg config) string {
 	for _, part := range []struct {
 		name string
 		run  func()
-	}{{"size", g.size}, {"objects", g.objects}, {"restart", g.restart}, {"clone", g.clone}, {"stream", g.stream}, {"disks", g.disks}, {"snapshots", g.snapshots}} {
+	}{
+		{"size", g.size}, {"objects", g.objects}, {"restart", g.restart}, {"failover", g.failover},
+		{"clone", g.clone}, {"stream", g.stream}, {"disks", g.disks}, {"snapshots", g.snapshots},
+	} {
 		if strings.Contains(part.name, cfg.only) {
 			g.c = start(t, cfg, cfg.subject[0], 3)
 			part.run()
@@ -103,6 +106,31 @@ func (g *growth) restart() {
 	n.Stop()
 	n.Start()
 	g.row(fmt.Sprintf("start with %d objects, daemon's time", g.cfg.objects), "after a stop", settledCPU(n), "after kill -9", killed)
+}
+
+// failover compares the first flush after the restart of a disk's owner, for few and for many
+// objects that were written and flushed before.
+func (g *growth) failover() {
+	const unflushed = 16
+	firstFlush := func(objects int64) time.Duration {
+		name := fmt.Sprint("written", objects)
+		d := g.thinDisk(name, objects*objectSize, objects, objectSize)
+		defer d.Close()
+		for range 4 { // as a file system commits
+			fill(g.t, firstBlocks{d}, unflushed*growthBlock, growthBlock)
+		}
+		g.c.Nodes[0].Kill()
+		g.c.Nodes[0].Start()
+		g.c.WaitRunning()
+		again := g.open(name)
+		defer again.Close()
+		began := time.Now()
+		fill(g.t, again, growthBlock, growthBlock)
+		defer g.c.WaitRecovered()
+		return time.Since(began)
+	}
+	few, many := g.cfg.objects/100, g.cfg.objects/5
+	g.row("write and flush after the owner's restart", fmt.Sprint(few, " objects"), firstFlush(few), fmt.Sprint(many, " objects"), firstFlush(many))
 }
 
 // clone compares the first write into each object of a clone with an overwrite.

@@ -1,0 +1,81 @@
+package recovery
+
+import (
+	"context"
+	"slices"
+
+	"sheepdog/sheep"
+	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/copies"
+	"sheepdog/sheep/proto"
+)
+
+// A flush owes nothing to the writes that an earlier flush has covered. The intent log names
+// thousands of such objects. They stay unverified until a request or the pass meets them, but
+// no flush waits for them.
+//
+// A node that has kept running knows them from the owner's flushes. A node that has restarted
+// asks the other holders.
+
+// Unflushed implements replica.Verifier. A holder that does not answer proves nothing.
+func (r *Recoverer) Unflushed(ctx context.Context, e sheep.Epoch, ids []sheep.ObjectID) []sheep.ObjectID {
+	view, _ := r.current()
+	if view == nil || view.Epoch != e {
+		return ids
+	}
+	asOf := make(map[sheep.ObjectID]sheep.Epoch) // of the good copies that another holder may clear
+	ids = slices.DeleteFunc(ids, func(id sheep.ObjectID) bool {
+		switch ref := r.ref(id, e); {
+		case r.UpToDate(ref):
+			return true
+		case ref.Policy.Erasure(): // the primary compares versions, not contents
+			return false
+		}
+		mine := r.State(id)
+		if mine.Exists && !mine.Bad && !mine.Flushed {
+			asOf[id] = mine.UpToDateIn
+		}
+		return mine.Flushed
+	})
+	cleared := r.flushedElsewhere(ctx, view, asOf)
+	return slices.DeleteFunc(ids, func(id sheep.ObjectID) bool { return cleared[id] })
+}
+
+// flushedElsewhere returns the objects of asOf that another holder knows to be flushed. That
+// holder's copy must have been up to date as long as this node's, or it has missed writes.
+func (r *Recoverer) flushedElsewhere(ctx context.Context, view *cluster.View, asOf map[sheep.ObjectID]sheep.Epoch) map[sheep.ObjectID]bool {
+	held := make([][]sheep.ObjectID, len(view.Nodes))
+	for id := range asOf {
+		for _, i := range view.Ring.Place(id, r.policy(id).Width()) {
+			if i != view.Self {
+				held[i] = append(held[i], id)
+			}
+		}
+	}
+	flushed := make(map[sheep.ObjectID]bool)
+	for i, ids := range held {
+		ids = slices.DeleteFunc(ids, func(id sheep.ObjectID) bool { return flushed[id] })
+		for some := range slices.Chunk(ids, proto.MaxPeerStat) {
+			states, err := r.peers.Stat(ctx, peer(view, view.Nodes[i]), view.Epoch, some)
+			if err != nil {
+				break
+			}
+			for k, s := range states {
+				flushed[some[k]] = stateOf(s).Flushed && s.UpToDateEpoch >= asOf[some[k]]
+			}
+		}
+	}
+	return flushed
+}
+
+// flushed reports whether no write to a good copy can wait for a client's flush. A copy outside
+// the intent log may have been fetched with such a write, unless the cluster has healed since.
+func (r *Recoverer) flushed(id sheep.ObjectID, record copies.Record, written, healed sheep.Epoch) bool {
+	if record.Stale || record.Answered {
+		return false
+	}
+	if logged, unflushed := r.replica.Unflushed(id); logged {
+		return !unflushed
+	}
+	return !record.OwnIntent && written <= healed
+}
