@@ -68,7 +68,7 @@ func (g *Gateway) Resume(vdi sheep.VDIID, replay func(context.Context)) {
 	d.resuming = true
 	a := d.admitted(0, false) // a drain waits for the replay
 	d.mu.Unlock()
-	g.later(func(ctx context.Context) {
+	g.Go(func(ctx context.Context) {
 		if g.cluster.Wait(ctx, func(v *cluster.View) bool { return v.Serving() == nil }) == nil {
 			replay(ctx)
 		}

@@ -78,13 +78,13 @@ func (g *Gateway) Ownership(vdi sheep.VDIID, old, now cluster.Ownership) {
 	close(d.changed)
 	d.changed = make(chan struct{})
 	if now.Draining && old.Owner == g.self && !old.Draining {
-		g.later(func(ctx context.Context) { g.drain(ctx, d, old.Generation) })
+		g.Go(func(ctx context.Context) { g.drain(ctx, d, old.Generation) })
 	}
 }
 
-// later queues a task for Run. It does not wait. Ownership needs it, because its caller
+// Go queues a task for Run. It does not wait. Ownership needs it, because its caller
 // applies the cluster log, and a drain waits for that log.
-func (g *Gateway) later(task func(context.Context)) {
+func (g *Gateway) Go(task func(context.Context)) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.tasks = append(g.tasks, task)

@@ -108,7 +108,7 @@ func (g *Gateway) lossDelivered(d *disk, loss cluster.WriteLoss) {
 
 // ackLoss takes loss out of the log, and does not wait for that.
 func (g *Gateway) ackLoss(d *disk, loss cluster.WriteLoss) {
-	g.later(func(ctx context.Context) {
+	g.Go(func(ctx context.Context) {
 		if err := g.losses.AckLoss(ctx, d.id, loss); err != nil && ctx.Err() == nil {
 			d.reported.CompareAndSwap(loss.Since, 0) // the next flush reports it, and tries again
 			g.log.Error("cannot tell the cluster that a client knows of lost writes", "vdi", d.id, "err", err)
@@ -152,7 +152,7 @@ func (g *Gateway) FlushAfterDeparture() {
 		d.flushing = d.flushing || flush
 		d.mu.Unlock()
 		if flush {
-			g.later(func(ctx context.Context) { g.flushInBackground(ctx, d) })
+			g.Go(func(ctx context.Context) { g.flushInBackground(ctx, d) })
 		}
 	}
 }

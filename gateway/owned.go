@@ -118,7 +118,7 @@ func (o Owned) noteForwarded(vdi sheep.VDIID) {
 		return
 	}
 	d.leaving = true
-	g.later(func(ctx context.Context) {
+	g.Go(func(ctx context.Context) {
 		if err := g.handOver(ctx, vdi, own.Generation, o.from); err != nil {
 			g.log.Debug("cannot hand a VDI over", "vdi", vdi, "err", err)
 			d.mu.Lock()

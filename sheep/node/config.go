@@ -19,6 +19,7 @@ import (
 	"sheepdog/sheep/scrub"
 	"sheepdog/sheep/server"
 	"sheepdog/sheep/store"
+	"sheepdog/sheep/vdi"
 )
 
 // A Config describes a node. Dir, Addr, Driver and Log are required.
@@ -74,6 +75,7 @@ type Config struct {
 // Parts are the links of a node's chain, for a program or a test that embeds the node.
 type Parts struct {
 	Host     blockdev.LocalHost // opens disks, as the NBD server does
+	Guard    *vdi.Guard
 	Fanout   *fanout.Fanout
 	Replica  *replica.Replica
 	Store    *store.Store

@@ -225,7 +225,8 @@ func (n *node) build() error {
 	}
 	n.gateway = n.newGateway()
 	guard := vdi.NewGuard(n.gateway, n.cluster, vdi.GuardConfig{
-		Attributes: n.defaultPolicy, Sync: n.cluster.Sync, Announce: n.announce, AllKnown: n.allVDIsKnown, Keep: n.fanout.Keep, Log: n.log,
+		Attributes: n.defaultPolicy, Sync: n.cluster.Sync, Announce: n.announce, AllKnown: n.allVDIsKnown, Keep: n.fanout.Keep,
+		Go: n.gateway.Go, Log: n.log,
 	})
 	n.ops = vdi.NewOperations(guard, n.gateway, n.cluster, n.cluster, vdi.OperationsConfig{
 		Self: n.self, Cached: n.cluster.HasOpenTicket, Log: n.log,
@@ -240,7 +241,9 @@ func (n *node) build() error {
 		limiter: n.limiter, metrics: n.metrics, log: n.log,
 	}
 	if n.cfg.Attach != nil {
-		n.cfg.Attach(Parts{Host: n.disks, Fanout: n.fanout, Replica: n.replica, Store: n.store, Recovery: n.recovery, Cluster: n.cluster})
+		n.cfg.Attach(Parts{
+			Host: n.disks, Guard: guard, Fanout: n.fanout, Replica: n.replica, Store: n.store, Recovery: n.recovery, Cluster: n.cluster,
+		})
 	}
 	d := server.NewDaemon(server.Parts{
 		Guard: guard, OwnerGuard: guard, Requests: n.requests, Operations: n.ops, Attributes: n.ops, Cluster: n.cluster,

@@ -20,6 +20,9 @@ const (
 	// drainTimeout bounds the first of these steps, the end of the service for clients.
 	drainTimeout = 3 * time.Second
 
+	// releaseTimeout bounds the wait for releases, which must leave the flush its time.
+	releaseTimeout = time.Second
+
 	// syncTimeout bounds the wait for this node's own disk.
 	syncTimeout = 30 * time.Second
 
@@ -124,6 +127,7 @@ func (n *node) endService(exports *sync.WaitGroup) {
 	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout+n.pushTimeout())
 	defer cancel()
 	n.retire(exports)
+	n.finishReleases()
 	n.flushOwned(ctx)
 	n.fanout.Checkpoint(ctx)
 }
@@ -137,6 +141,15 @@ func (n *node) retire(exports *sync.WaitGroup) {
 		n.log.Warn("some clients have to repeat requests that this node could not finish", "err", err)
 	}
 	exports.Wait() // its timeout is its own
+}
+
+// finishReleases waits until the ledgers count the objects that clients have replaced.
+func (n *node) finishReleases() {
+	ctx, cancel := context.WithTimeout(context.Background(), releaseTimeout)
+	defer cancel()
+	if err := n.disks.FinishReleases(ctx); err != nil {
+		n.log.Warn("some released objects are not counted, they may leak", "err", err)
+	}
 }
 
 // flushOwned makes what this node's clients have written durable everywhere, and

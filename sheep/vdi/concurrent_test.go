@@ -3,9 +3,12 @@ package vdi_test
 import (
 	"context"
 	"errors"
+	"net/netip"
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/client"
@@ -140,6 +143,9 @@ func TestSnapshotsWhileClientsWrite(t *testing.T) {
 	stop()
 	wg.Wait()
 
+	for _, m := range nodes.Machines {
+		admin.check(m.Parts().Guard.FinishReleases(t.Context()))
+	}
 	shown[admin.head()] = last
 	sweep := vdi.NewSweep()
 	for v, want := range shown {
@@ -155,4 +161,37 @@ func TestSnapshotsWhileClientsWrite(t *testing.T) {
 			t.Errorf("%v leaks", id)
 		}
 	}
+}
+
+// The owner of the snapshot keeps its ledgers, and the guest's gateway cannot reach it for a while.
+func TestAFirstWriteDoesNotWaitForTheLedgerButAStopDoes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const delay = 500 * time.Millisecond
+		nodes := nodetest.New(t, 3)
+		nodes.Intercept(func(_, _ netip.AddrPort, h proto.Header) error {
+			if h.Op == proto.OpOwnerDecref {
+				time.Sleep(delay)
+			}
+			return nil
+		})
+		nodes.Format(3)
+		first, second := dialNative(t, nodes, 0), dialNative(t, nodes, 1)
+		_, err := first.NewVDI(t.Context(), "test", proto.VDIBody{Size: 64 * mib})
+		first.check(err)
+		base := first.head()
+		first.check(first.store(base, 1, 1))
+		_, err = first.NewVDI(t.Context(), "test", proto.VDIBody{Size: 64 * mib, Base: base, SnapID: 1})
+		first.check(err)
+		head := first.head()
+		_, err = nodes.Machines[0].Parts().Cluster.Own(t.Context(), base)
+		first.check(err)
+
+		began := time.Now()
+		second.check(second.store(head, 1, 2))
+		if took := time.Since(began); took >= delay {
+			t.Errorf("the write took %v", took)
+		}
+		nodes.Machines[1].Stop()
+		first.check(first.Read(t.Context(), sheep.DataObject(base, 1).Ledger(), make([]byte, 4), 0))
+	})
 }

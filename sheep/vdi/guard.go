@@ -8,6 +8,8 @@ import (
 	"math"
 	"sync/atomic"
 
+	"golang.org/x/sync/semaphore"
+
 	"sheepdog/sheep"
 	"sheepdog/sheep/inode"
 	"sheepdog/sheep/proto"
@@ -37,6 +39,7 @@ type guardState struct {
 	pendingTags pendingTags
 	entries     slotWriter
 	creations   creations
+	releasing   *semaphore.Weighted // what is left of maxReleasing
 
 	noTrashUntil atomic.Int64 // nanoseconds since 1970; until then nothing is kept in the trash
 }
@@ -64,6 +67,9 @@ type GuardConfig struct {
 	// holders. nil switches the trash off.
 	Keep func(ctx context.Context, ref sheep.Ref) error
 
+	// Go runs a task that outlives its request. With nil the request runs the task itself.
+	Go func(task func(context.Context))
+
 	Log *slog.Logger // nil discards
 }
 
@@ -78,7 +84,8 @@ func NewGuard(next Next, table Table, cfg GuardConfig) *Guard {
 	if cfg.AllKnown == nil {
 		cfg.AllKnown = func(context.Context) error { return nil }
 	}
-	return &Guard{next: next, guardState: &guardState{gateway: next, table: table, cfg: cfg, shape: inode.DefaultShape()}}
+	state := &guardState{gateway: next, table: table, cfg: cfg, shape: inode.DefaultShape(), releasing: semaphore.NewWeighted(maxReleasing)}
+	return &Guard{next: next, guardState: state}
 }
 
 // Read fills p from offset off of the object. What lies past its end reads as zero. The

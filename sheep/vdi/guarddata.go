@@ -76,7 +76,11 @@ func (g *Guard) createOwned(ctx context.Context, ref sheep.Ref, w *sheep.Write) 
 		}
 		return err
 	})
-	g.releaseAll(ctx, ref.ID.VDI(), dropped)
+	if w.Unshare { // its caller reports that nothing is shared any more
+		g.releaseAll(ctx, ref.ID.VDI(), dropped)
+	} else {
+		g.releaseSoon(ctx, ref.ID.VDI(), dropped)
+	}
 	return err
 }
 

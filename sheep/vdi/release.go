@@ -45,6 +45,29 @@ func (g *Guard) removeUnshared(ctx context.Context, below sheep.Objects, v sheep
 	return rest
 }
 
+// maxReleasing bounds the releases that run after their requests. A crash leaks their objects.
+const maxReleasing = 16
+
+// releaseSoon is releaseAll without the wait, while few releases run. The ledger took two
+// fifths of the first write to a shared object.
+func (g *Guard) releaseSoon(ctx context.Context, vdi sheep.VDIID, drops []drop) {
+	if len(drops) == 0 || g.cfg.Go == nil || !g.releasing.TryAcquire(1) {
+		g.releaseAll(ctx, vdi, drops)
+		return
+	}
+	own := &Guard{guardState: g.guardState, next: g.gateway} // the caller ends with its request
+	g.cfg.Go(func(ctx context.Context) {
+		defer g.releasing.Release(1)
+		own.releaseAll(ctx, vdi, drops)
+	})
+}
+
+// FinishReleases waits for the releases that have outlived their requests. From then on every
+// request waits for its own. A node calls it once, before it stops.
+func (g *Guard) FinishReleases(ctx context.Context) error {
+	return g.releasing.Acquire(ctx, maxReleasing)
+}
+
 // release counts d as released, and removes the object if that was the last
 // reference. The slot of d must be durably empty or marked.
 func (g *Guard) release(ctx context.Context, d drop) error {
