@@ -265,19 +265,22 @@ func (s *Scrubber) pass(ctx context.Context) error {
 	}
 }
 
-// step compares one object once all is quiet.
+// step compares one object once all is quiet. It starts again if a new epoch has spoiled that.
 func (s *Scrubber) step(ctx context.Context, id sheep.ObjectID, pace *pacer) error {
-	view, err := s.quiet(ctx)
-	if err != nil {
-		return err
-	}
 	var size uint32
-	err = s.node.Background(ctx, func() error {
-		size = s.object(ctx, view, id)
-		return nil
-	})
-	if err != nil || ctx.Err() != nil {
-		return context.Cause(ctx)
+	for again := true; again; {
+		view, err := s.quiet(ctx)
+		if err != nil {
+			return err
+		}
+		err = s.node.Background(ctx, func() error {
+			size = s.object(ctx, view, id)
+			return nil
+		})
+		if err != nil || ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		again = size == 0 && s.cluster.View().Epoch != view.Epoch
 	}
 	s.advance(id + 1)
 	if wait := pace.spent(time.Now(), size); wait > 0 && !s.sleep(ctx, wait) {
