@@ -9,7 +9,7 @@ import (
 // cache adds the findings about the object cache of a node.
 func (r *Report) cache(n sheep.Node, c report.Cache) {
 	if c.Failure != "" {
-		r.find(Degraded, "the object cache of node %v is off (%s): repair its disk, then run dog vdi cache purge", n, c.Failure)
+		r.find(Degraded, "the object cache of node %v is off: %s", n, c.Failure)
 	}
 	for _, v := range c.VDIs {
 		if v.PushError != "" {

@@ -39,7 +39,7 @@ func (n *node) openCache() error {
 	case err == nil:
 	case vfs.IsFull(err), sheep.IsAny(err, syscall.EIO, syscall.EROFS, syscall.EUCLEAN):
 		n.log.Error("the object cache is off; repair its disk, then restart sheep", "dir", cfg.Dir, "err", err)
-		n.cacheFailure = fmt.Sprintf("%v; sheep has started without it, and needs a restart", err)
+		n.cacheFailure = err.Error() + "; repair its disk, then restart sheep"
 	default:
 		return fmt.Errorf("open the object cache in %s: %v", cfg.Dir, err) // vfs.ErrLocked would blame the store
 	}

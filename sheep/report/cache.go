@@ -15,7 +15,7 @@ type Cache struct {
 	DirtyAge time.Duration `json:"dirty_age"` // of the oldest unpushed write
 	Hits     uint64        `json:"hits"`
 	Misses   uint64        `json:"misses"`
-	Failure  string        `json:"failure,omitempty"` // why the cache has turned itself off
+	Failure  string        `json:"failure,omitempty"` // why the cache is off, and the next step
 	VDIs     []CachedVDI   `json:"vdis,omitempty"`
 }
 
