@@ -5,14 +5,15 @@ import (
 	"sync"
 )
 
-// Size classes of Buffers are powers of two between these.
-const (
-	minClass = 9  // 512 bytes
-	maxClass = 26 // 64 MiB
-)
-
 // MaxBuffer is the size in bytes of the largest Buffer that is recycled.
-const MaxBuffer = 1 << maxClass
+const MaxBuffer = 64 << 20
+
+// Buffers has four size classes for each power of two. An inode is a little larger than
+// 4 MiB, and would take 8 MiB otherwise.
+const (
+	minBuffer = 512
+	maxClass  = 99 // of MaxBuffer
+)
 
 // A Buffer is a piece of memory lent by Buffers.
 type Buffer struct {
@@ -28,7 +29,7 @@ type Buffers struct {
 
 // Get returns a buffer with n bytes. Sizes above 64 MiB are allocated afresh.
 func (p *Buffers) Get(n int) *Buffer {
-	class := classOf(n)
+	class, size := classOf(n)
 	if class > maxClass {
 		return &Buffer{B: make([]byte, n), class: class}
 	}
@@ -36,7 +37,7 @@ func (p *Buffers) Get(n int) *Buffer {
 		b.B = b.B[:n]
 		return b
 	}
-	return &Buffer{B: make([]byte, n, 1<<class), class: class}
+	return &Buffer{B: make([]byte, n, size), class: class}
 }
 
 // Put takes b back. The caller must not use it any more. A nil b is ignored.
@@ -49,6 +50,15 @@ func (p *Buffers) Put(b *Buffer) {
 }
 
 // BufferSize returns the bytes of memory behind a Buffer of n bytes, up to MaxBuffer.
-func BufferSize(n int) int64 { return 1 << classOf(n) }
+func BufferSize(n int) int64 {
+	_, size := classOf(n)
+	return int64(size)
+}
 
-func classOf(n int) int { return bits.Len(uint(max(n, 1<<minClass) - 1)) }
+// classOf returns the smallest class that holds n bytes, and its size in bytes.
+func classOf(n int) (class, size int) {
+	last := max(n, minBuffer) - 1
+	shift := bits.Len(uint(last)) - 3
+	top := last >> shift // 4 to 7
+	return 4*shift + top, (top + 1) << shift
+}

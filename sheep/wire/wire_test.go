@@ -280,6 +280,20 @@ func TestBuffersKeepTheLengthAndReuseTheMemory(t *testing.T) {
 	}
 }
 
+func TestABufferWastesLessThanAQuarter(t *testing.T) {
+	var p wire.Buffers
+	for n := 512; n <= wire.MaxBuffer; n += n/7 + 1 {
+		b := p.Get(n)
+		if got := cap(b.B); got > n+n/4 || int64(got) != wire.BufferSize(n) {
+			t.Errorf("Get(%d) takes %d bytes, and BufferSize says %d", n, got, wire.BufferSize(n))
+		}
+		p.Put(b)
+	}
+	if got := cap(p.Get(wire.MaxBuffer - 1).B); got != wire.MaxBuffer {
+		t.Errorf("the largest class has %d bytes, want %d", got, wire.MaxBuffer)
+	}
+}
+
 // TestAWriterLeavesNoDeadlineBehind: it would end a healthy connection one StallTimeout
 // after its socket was full.
 func TestAWriterLeavesNoDeadlineBehind(t *testing.T) {
