@@ -158,7 +158,8 @@ func (r *Recoverer) absentHolder(ctx context.Context, id sheep.ObjectID, view *c
 // unchanged reports whether a witness proves that the copy best missed nothing in epoch e.
 // A witness was a holder in e, has not restarted since, and has a copy with an older write
 // epoch. Any answered change would have raised that write epoch. A holder that has yet to
-// fetch the object is a witness too: a change would have made it fetch, or made it stale.
+// fetch the object is a witness too: a change would have made it fetch, or made it stale. So is a
+// holder of a removed object, because it would have taken a new creation.
 //
 // But if copies may have differed, an absent holder, or former holder, may have served reads
 // and flushes from another one in e. Only a rival would have heard of that.
@@ -197,11 +198,21 @@ func (r *Recoverer) unchanged(ctx context.Context, best candidate, view *cluster
 		if !lived || disputed && !c.rival() {
 			continue
 		}
-		if c.Exists || exists && c.UpToDateIn < e && r.heldSinceLocked(id, e, stores[i]) {
+		if c.Exists || c.lacksRightly(best, exists, e) && r.heldSinceLocked(id, e, stores[i]) {
 			return true
 		}
 	}
 	return false
+}
+
+// lacksRightly reports whether a holder of epoch e has a reason to be without a copy: it has yet
+// to fetch one, or the object was removed. exists says whether any member has a copy. A holder
+// that claims a removal may then have lost its file, and with it a write of its intent log.
+func (c candidate) lacksRightly(best candidate, exists bool, e sheep.Epoch) bool {
+	if exists {
+		return c.UpToDateIn < e && !(c.Removed && c.InIntentLog)
+	}
+	return best.Removed && (c.Removed || c.UpToDateIn < e)
 }
 
 // jointWitness reports whether the copies of all holders of epoch e but one prove together that

@@ -181,7 +181,7 @@ func (r *Recoverer) State(id sheep.ObjectID) replica.State {
 	if !s.Exists {
 		s.Written = max(missing, r.store.Removed(id))
 		s.Removed = s.Written != 0
-		if r.Record(id).Revoked {
+		if !s.Removed && r.Record(id).Revoked {
 			s.Member = 0 // a node that has lost its copy is no witness
 		}
 	}

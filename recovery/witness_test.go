@@ -62,3 +62,41 @@ func TestTwoRestartedHoldersDoNotWaitForTheThird(t *testing.T) {
 		r.wantVersion(r.read(holders[0]), 0)
 	})
 }
+
+// Two nodes die at once, so the second is a member of one more epoch. The intent logs still name
+// the objects that were removed before.
+func TestRemovedObjectsDoNotWaitForAbsentNodes(t *testing.T) {
+	withEachHolderFirst(t, "holder", func(r *rig, holders []*nodetest.Machine) {
+		for i := range objects {
+			r.must(r.gateway.Fanout.Remove(r.t.Context(), reference(i)))
+		}
+		r.crashInTurn(holders[:2]...)
+		r.disable(false)
+		r.heal()
+	})
+}
+
+// An object is removed, and made again in an epoch whose holders are all absent now.
+func TestAnObjectThatWasMadeAgainWaitsForItsHolders(t *testing.T) {
+	withEachHolderFirst(t, "holder", func(r *rig, holders []*nodetest.Machine) {
+		r.must(r.gateway.Fanout.Remove(r.t.Context(), reference(0)))
+		r.drain(holders[0])
+		r.must(r.gateway.Fanout.Write(r.t.Context(), reference(0), &sheep.Write{Create: true, Data: content(1), Durable: true}))
+		later := r.Holders(reference(0))
+		r.undrain()
+		r.crashInTurn(later...)
+		r.wantVersion(r.read(holders[0]), waits)
+		r.start(later[0])
+		r.start(later[1])
+		r.start(later[2])
+		r.wantVersion(r.read(holders[0]), 1)
+	})
+}
+
+// crashInTurn gives each crash an epoch of its own.
+func (r *rig) crashInTurn(machines ...*nodetest.Machine) {
+	for _, m := range machines {
+		m.Crash()
+		r.View()
+	}
+}
