@@ -7,6 +7,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/node/nodetest"
+	"sheepdog/sheep/proto"
 )
 
 // TestADepartedHolderAnswersNoRead reads through a gateway that has heard neither of a holder's
@@ -69,4 +70,16 @@ func TestAStoppedHolderDoesNotVouchForACrashedOne(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestEveryNodeServesOnceTheFormatHasReturned(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := nodetest.New(t, 4)
+		late := c.Machines[2]
+		late.Lag(5 * time.Second)
+		c.Machines[3].Stop() // the lag begins with a departure
+		check(t, c.Machines[0].Admin().Format(t.Context(), "plain", proto.ClusterBody{Flags: proto.ClusterAutoVNodes}))
+		_, err := late.Admin().NewVDI(t.Context(), "disk", proto.VDIBody{Size: 1 << 20})
+		check(t, err)
+	})
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"time"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/proto"
@@ -23,10 +24,40 @@ func (c *Cluster) ForceRecover(ctx context.Context) error {
 	return err
 }
 
-// Format formats the cluster with the named store driver. It destroys all VDIs.
+// Format formats the cluster with the named store driver. It destroys all VDIs. It then waits
+// for the other nodes, so that the caller's next request may go to any of them.
 func (c *Cluster) Format(ctx context.Context, store string, b proto.ClusterBody) error {
 	_, _, err := c.Do(ctx, Request{Op: proto.OpMakeFS, Body: b.Body(), Data: append([]byte(store), 0)})
+	if err == nil {
+		c.awaitFormat(ctx)
+	}
 	return err
+}
+
+// Format waits so long for the other nodes, and asks them at this interval.
+const (
+	formatTimeout = 10 * time.Second
+	formatPoll    = 10 * time.Millisecond
+)
+
+// awaitFormat returns when all nodes that answer have the entry's format, or after formatTimeout.
+func (c *Cluster) awaitFormat(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, formatTimeout)
+	defer cancel()
+	entry, _ := c.Info(ctx, "") // has no nodes after an error
+	for _, n := range entry.Nodes {
+		for {
+			info, err := c.Info(ctx, Address(n))
+			if err != nil || info.Ctime == entry.Ctime {
+				break
+			}
+			select {
+			case <-time.After(formatPoll):
+			case <-ctx.Done():
+				return
+			}
+		}
+	}
 }
 
 // AlterClusterCopies changes how many copies new VDIs have.
