@@ -28,6 +28,9 @@ type Client struct {
 // An error that matches syscall.ESHUTDOWN ends the connection, and leaves the request to
 // the front end's next connection. The guest sees any other error as an I/O error.
 type Device interface {
+	// Limited reports whether the disk has an I/O limit. It does not wait.
+	Limited() bool
+
 	// Throttle returns when the disk's I/O limit allows a request with n bytes of data. It
 	// fails only if ctx ends.
 	Throttle(ctx context.Context, n uint32) error

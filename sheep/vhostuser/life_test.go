@@ -124,12 +124,37 @@ func TestAGuestWaitsForADiskInUseAndCanBeStopped(t *testing.T) {
 
 func TestALimitDelaysARequestButNotAStop(t *testing.T) {
 	w := started(t)
+	w.disk.limited.Store(true)
 	w.disk.hold("Throttle 1024")
 	w.send(0, vc.Write, 0, 1024)
 	w.await("Throttle 1024")
 	w.want("Write", 0)
 	w.try(w.Set(vc.GetVringBase, vc.Words(0)))
 	w.completes(0, ok)
+}
+
+// Quick requests in a row share an interrupt.
+func TestAnInterruptDoesNotWaitForTheNextRequest(t *testing.T) {
+	for _, event := range []string{"Throttle 1024", "Read 4096"} {
+		t.Run(event, func(t *testing.T) {
+			w := started(t)
+			for range 20 { // a busy machine may make a try too slow to run inline
+				w.disk.limited.Store(false)
+				for range 200 {
+					w.Prepare(0, vc.Read, 0, 512)
+					w.try(w.SubmitAndSleep(0))
+					w.completes(0, ok)
+				}
+				w.disk.limited.Store(event == "Throttle 1024")
+				release := w.disk.hold(event)
+				w.Prepare(1, vc.Read, 8, 1024)
+				w.try(w.SubmitAndSleep(0, 1))
+				w.completes(0, ok)
+				release <- nil
+				w.completes(1, ok)
+			}
+		})
+	}
 }
 
 func TestTheFrontEndHearsOfALargerDisk(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -23,6 +24,9 @@ const (
 
 	// maxIdleWorkers bounds the workers that a queue keeps, with their grown stacks.
 	maxIdleWorkers = 32
+
+	// maxBatch bounds the inline requests that share one interrupt.
+	maxBatch = 16
 )
 
 // A runner serves a queue from a start to the next stop.
@@ -38,6 +42,7 @@ type runner struct {
 	goroutines sync.WaitGroup
 	tasks      chan *request // to idle workers; the last poller closes it
 	idle       atomic.Int32
+	owed       atomic.Bool     // the driver wants an interrupt for a completed request
 	latency    [2]wire.Latency // of small reads and writes
 	inline     wire.Inline
 }
@@ -80,7 +85,11 @@ func (r *runner) broken(err error) {
 
 // poll is the poller. It returns when the queue drains, or another poller has taken over.
 func (r *runner) poll(ctx context.Context) {
-	for spin := false; ; {
+	defer r.interrupt()
+	for spin, batch := false, 0; ; batch++ {
+		if batch%maxBatch == 0 {
+			r.interrupt()
+		}
 		since := time.Now()
 		req, alone := r.next(spin)
 		if req == nil {
@@ -106,6 +115,9 @@ func (r *runner) next(spin bool) (req *request, alone bool) {
 	for since := time.Now(); ; {
 		draining := r.taking.Err() != nil
 		pending, err := r.queue.ring.pop(&req.chain, draining)
+		if pending == 0 {
+			r.interrupt()
+		}
 		if err == nil && pending == 0 && !draining && (!spin || time.Since(since) > pollWindow) {
 			err = r.queue.kick.await(r.queue.ring.requestKick)
 		}
@@ -126,17 +138,29 @@ func (r *runner) next(spin bool) (req *request, alone bool) {
 func (r *runner) admit(req *request) bool {
 	c := r.conn
 	req.begin(&c.mem)
-	switch req.kind { // a drain cuts the wait short, because the front end stands still meanwhile
+	if r.dev.Limited() {
+		r.interrupt()
+		r.throttle(req)
+	}
+	if !c.srv.budget.TryTake(req.cost, c) {
+		r.interrupt()
+		if !c.srv.budget.Take(req.cost, c, c.client.Present.Done()) {
+			return false
+		}
+	}
+	c.held.Add(req.cost)
+	return true
+}
+
+// throttle waits for the I/O limit. A drain cuts the wait short, because the front end stands
+// still meanwhile.
+func (r *runner) throttle(req *request) {
+	switch req.kind {
 	case blkRead, blkWrite:
 		_ = r.dev.Throttle(r.taking, uint32(req.length))
 	case blkDiscard, blkWriteZeroes:
 		_ = r.dev.Throttle(r.taking, 0)
 	}
-	if !c.srv.budget.Take(req.cost, c, c.client.Present.Done()) {
-		return false
-	}
-	c.held.Add(req.cost)
-	return true
 }
 
 // delegate gives req to an idle worker, or to a new one. The budget bounds their number.
@@ -151,6 +175,10 @@ func (r *runner) delegate(ctx context.Context, req *request) {
 func (r *runner) work(ctx context.Context, req *request) {
 	for req != nil {
 		r.serve(ctx, req)
+		if r.owed.Load() && r.conn.held.Load() > 0 {
+			runtime.Gosched() // lets other workers share the interrupt
+		}
+		r.interrupt()
 		if req = nil; r.idle.Add(1) <= maxIdleWorkers {
 			req = <-r.tasks
 		}
@@ -176,7 +204,7 @@ func (r *runner) serve(ctx context.Context, req *request) {
 	c.srv.requests.Put(req)
 }
 
-// complete gives the result of req to the guest.
+// complete gives the result of req to the guest. The caller then calls interrupt.
 func (r *runner) complete(req *request, result error) {
 	status := statusOf(result)
 	if status == statusIOError {
@@ -188,9 +216,17 @@ func (r *runner) complete(req *request, result error) {
 		return
 	}
 	if interrupt {
-		r.queue.call.signal()
+		r.owed.Store(true)
 	}
 	if req.kind == blkFlush && result != nil {
 		r.dev.Acked(result)
+	}
+}
+
+// interrupt tells the guest of the completed requests, if it has asked for that. The poller
+// calls it before every wait, so requests in a row share one interrupt.
+func (r *runner) interrupt() {
+	if r.owed.Load() && r.owed.Swap(false) {
+		r.queue.call.signal()
 	}
 }

@@ -22,8 +22,9 @@ const diskSize = 8 << 20
 
 // A memoryDisk is an Export and its Device. It reports calls and log lines as events.
 type memoryDisk struct {
-	size   atomic.Uint64
-	locked atomic.Bool
+	size    atomic.Uint64
+	locked  atomic.Bool
+	limited atomic.Bool
 
 	mu     sync.Mutex
 	data   []byte
@@ -76,6 +77,8 @@ func (d *memoryDisk) Open(ctx context.Context, _ vhostuser.Client) (vhostuser.De
 	}
 	return d, d.call(ctx, "Open")
 }
+
+func (d *memoryDisk) Limited() bool { return d.limited.Load() }
 
 func (d *memoryDisk) Throttle(ctx context.Context, n uint32) error {
 	return d.call(ctx, "Throttle %d", n)

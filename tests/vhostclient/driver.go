@@ -108,14 +108,31 @@ func (f *Frontend) Await() (Slot, error) {
 		if f.word(usedEvent).Store(uint32(f.used)); f.Completed() != f.used {
 			break
 		}
-		f.call.SetReadDeadline(time.Now().Add(timeout))
-		if _, err := f.call.Read(make([]byte, 8)); err != nil {
+		if err := f.awaitInterrupt(); err != nil {
 			return 0, err
 		}
 	}
 	s := Slot(le.Uint32(f.Memory[UsedRing+4+8*(f.used%QueueSize):]))
 	f.used++
 	return s, nil
+}
+
+// SubmitAndSleep is Submit for a driver that has taken all completions and does not poll. It
+// returns after the interrupt for the next completion.
+func (f *Frontend) SubmitAndSleep(slots ...Slot) error {
+	f.word(usedEvent).Store(uint32(f.used))
+	f.Submit(slots...)
+	for {
+		if err := f.awaitInterrupt(); err != nil || f.Completed() != f.used {
+			return err
+		}
+	}
+}
+
+func (f *Frontend) awaitInterrupt() error {
+	f.call.SetReadDeadline(time.Now().Add(timeout))
+	_, err := f.call.Read(make([]byte, 8))
+	return err
 }
 
 func (f *Frontend) word(addr int) *atomic.Uint32 {
