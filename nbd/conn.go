@@ -128,10 +128,10 @@ func (c *conn) idleOut() { c.raw.SetReadDeadline(past) }
 // drain stops reading, and returns at once. Requests that were read get their answers.
 // The others get none, so the client repeats them; an error would reach the guest.
 func (c *conn) drain() {
-	c.ending.Store(true)
-	c.cancelLong(errShutdown)
 	c.limits.Lock()
 	defer c.limits.Unlock()
+	c.ending.Store(true)
+	c.cancelLong(errShutdown)
 	c.until = past
 	c.raw.SetReadDeadline(past)
 }
@@ -151,12 +151,7 @@ func (c *conn) close(err error) error {
 	} else {
 		c.out.Fail(net.ErrClosed) // nobody is there to read replies
 	}
-	if !c.end && !c.ending.Load() { // a client that ends in order may still read answers
-		c.gone(errGone)
-	}
-	close(c.tasks)
-	c.readers.Wait()
-	c.workers.Wait()
+	c.finishRequests()
 	if orderly {
 		c.out.Drain()
 		c.delivery.Collect()
@@ -172,6 +167,24 @@ func (c *conn) close(err error) error {
 		return nil // as most clients do it
 	}
 	return err
+}
+
+// finishRequests waits for the requests in flight. A client that ends in order may still read
+// their answers, and so may the client of a draining server until it hangs up.
+func (c *conn) finishRequests() {
+	c.limits.Lock() // waits until drain has set its deadline
+	draining := c.ending.Load()
+	c.limits.Unlock()
+	switch {
+	case c.end:
+	case draining:
+		defer wire.WatchHangUp(c.raw, func() { c.gone(errGone) })()
+	default:
+		c.gone(errGone)
+	}
+	close(c.tasks)
+	c.readers.Wait()
+	c.workers.Wait()
 }
 
 // startTLS puts TLS over the connection. c.raw stays the plain socket, so other goroutines

@@ -228,6 +228,25 @@ func TestAWriteThatWaitsEndsWithItsClient(t *testing.T) {
 		q.turn <- struct{}{}
 		await(t, "the device is closed", func() bool { return q.closes.Load() == 1 })
 	})
+	t.Run("the client goes while the server ends", func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
+			l, q := newPipes(), queue{memory: newMemory(1 << 20), turn: make(chan struct{})}
+			s := serveAt(t, q, nbd.Config{}, l)
+			c := l.dial(t)
+			c.choose("a")
+			c.request(cmdWrite, 0, 0, 4, []byte("ewes"))
+			synctest.Wait()
+			s.stop()
+			synctest.Wait()
+			c.Close()
+			synctest.Wait()
+			close(q.turn)
+			synctest.Wait()
+			if q.data[0] != 0 {
+				t.Error("a write was carried out though its client had gone")
+			}
+		})
+	})
 	t.Run("the server ends", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			l, q := newPipes(), queue{memory: newMemory(1 << 20), turn: make(chan struct{})}

@@ -145,7 +145,11 @@ func (c *conn) close(err error) {
 	c.r.Close()
 	c.uncork()
 
-	if !c.stopped() {
+	stopWatching := func() {}
+	if c.stopped() {
+		c.halt() // waits until the first call has set its deadline
+		stopWatching = wire.WatchHangUp(c.nc, func() { c.gone(errGone) })
+	} else {
 		c.gone(errGone)
 	}
 	timeout := time.Duration(0)
@@ -157,6 +161,7 @@ func (c *conn) close(err error) {
 	for !c.empty() {
 		<-c.freed
 	}
+	stopWatching()
 	c.stopReads(errGone)
 	c.gone(errGone)
 	if errors.Is(err, io.EOF) {

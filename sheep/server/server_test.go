@@ -524,6 +524,28 @@ func TestChangesKnowThatTheirClientHasGoneThoughNothingIsRead(t *testing.T) {
 	}
 }
 
+func TestChangesKnowThatTheirClientHasGoneWhileTheServerRetires(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, l := newHandler(), newPipes()
+		s := server.New(h, slog.New(slog.DiscardHandler), server.Config{})
+		go s.Serve(t.Context(), l)
+		defer close(h.release)
+		conn := l.dial()
+		send(conn, read(idLast, 1, 0))
+		synctest.Wait()
+		go s.Retire(t.Context())
+		synctest.Wait()
+		if h.left.Load() != 0 {
+			t.Error("the change has ended although its client waits")
+		}
+		conn.Close()
+		synctest.Wait()
+		if h.left.Load() != 1 {
+			t.Error("the change does not know that its client has gone")
+		}
+	})
+}
+
 func TestInlineAnswersAreGatheredButNotWithheld(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dial, stop := serve(t, newHandler(), server.Config{})
