@@ -21,7 +21,8 @@ import (
 // its older changes are unsettled: any later request makes the owner refuse them.
 //
 // A change of a data object conflicts with the requests in its bucket of objects. A change
-// of metadata conflicts with all requests.
+// of metadata conflicts with all requests. Reads of metadata do not count, because monitors
+// send them through every gateway.
 type late struct {
 	objects   [32]arrivals // of data objects, by their ids
 	all       arrivals
@@ -31,6 +32,9 @@ type late struct {
 // admit records the arrival of a request, or refuses it with sheep.ErrOvertaken. It never
 // refuses a part of an admitted request.
 func (l *late) admit(by *sheep.Caller, id sheep.ObjectID, change bool) error {
+	if !change && id.Metadata() {
+		return nil
+	}
 	o := by.Arrival()
 	t := &l.all
 	if !id.Metadata() {

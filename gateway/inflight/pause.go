@@ -29,14 +29,14 @@ func (p *pauses) tick(now time.Time) {
 	p.last.Store(&now)
 }
 
-// earliest returns the arrival time for a request that is read now. Soon after a pause,
+// earliest returns the arrival time for a request that was read at t. Soon after a pause,
 // that is the start of the pause.
-func (p *pauses) earliest(now time.Time) time.Time {
-	if last := p.last.Load(); last != nil && now.Sub(*last) > minPause {
+func (p *pauses) earliest(t time.Time) time.Time {
+	if last := p.last.Load(); last != nil && t.Sub(*last) > minPause {
 		return *last // the next tick will record this pause
 	}
-	if s := p.pause.Load(); s != nil && now.Sub(s.to) < backlogTime {
+	if s := p.pause.Load(); s != nil && t.After(s.from) && t.Sub(s.to) < backlogTime {
 		return s.from
 	}
-	return now
+	return t
 }

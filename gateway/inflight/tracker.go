@@ -35,6 +35,9 @@ func (t Tracker) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) 
 // copy of w.
 func (t Tracker) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
 	r := t.table.enter(ctx, ref.Caller, Write, ref.ID)
+	if !w.Arrived.IsZero() {
+		r.caller.Origin.Arrived = t.table.pauses.earliest(w.Arrived)
+	}
 	ref.Caller = &r.caller
 	if r.limit.duration == 0 {
 		return t.table.done(r, t.next.Write(r, ref, w))

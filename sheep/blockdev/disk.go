@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/inode"
@@ -206,11 +207,12 @@ func (d *Disk) WriteAt(ctx context.Context, p []byte, off uint64, durable bool) 
 		return err
 	}
 	defer d.wrote(durable)
+	arrived := time.Now()
 	if one, ok := h.single(off, uint64(len(p))); ok {
-		return d.writePiece(ctx, one, sheep.Write{Data: p, Durable: durable})
+		return d.writePiece(ctx, one, sheep.Write{Data: p, Durable: durable, Arrived: arrived})
 	}
 	return parallel.Each(h.pieces(off, uint64(len(p))), d.cfg.Parallel, func(s piece) error {
-		return d.writePiece(ctx, s, sheep.Write{Data: p[s.at:][:s.len], Durable: durable})
+		return d.writePiece(ctx, s, sheep.Write{Data: p[s.at:][:s.len], Durable: durable, Arrived: arrived})
 	})
 }
 

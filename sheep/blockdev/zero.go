@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/inode"
@@ -50,6 +51,7 @@ func (d *Disk) Zero(ctx context.Context, off, n uint64, opt ZeroOptions) error {
 	if opt.KeepAllocated {
 		return d.allocate(ctx, h, off, n, opt)
 	}
+	arrived := time.Now()
 	parts, first, end := d.zeroPlan(h, off, n)
 	if opt.Fast {
 		if err := d.zeroesFast(ctx, parts); err != nil {
@@ -57,11 +59,11 @@ func (d *Disk) Zero(ctx context.Context, off, n uint64, opt ZeroOptions) error {
 		}
 	}
 	for _, s := range parts {
-		if err := d.zeroPart(ctx, s, opt); err != nil {
+		if err := d.zeroPart(ctx, s, opt, arrived); err != nil {
 			return err
 		}
 	}
-	if err = d.discard(ctx, first, end, off+n); errors.Is(err, errGrown) {
+	if err = d.discard(ctx, first, end, off+n, arrived); errors.Is(err, errGrown) {
 		return d.Zero(ctx, off, n, opt)
 	}
 	return err
@@ -69,8 +71,8 @@ func (d *Disk) Zero(ctx context.Context, off, n uint64, opt ZeroOptions) error {
 
 // zeroPart punches a hole into the object of s. Only the owner of the VDI can reclaim the
 // object then, because other clients may be writing to the rest of it.
-func (d *Disk) zeroPart(ctx context.Context, s piece, opt ZeroOptions) error {
-	err := d.writePiece(ctx, s, sheep.Write{Zero: uint32(s.len), Durable: opt.Durable})
+func (d *Disk) zeroPart(ctx context.Context, s piece, opt ZeroOptions, arrived time.Time) error {
+	err := d.writePiece(ctx, s, sheep.Write{Zero: uint32(s.len), Durable: opt.Durable, Arrived: arrived})
 	h := d.head.Load()
 	if err != nil || !opt.Reclaim || h == nil || !h.local {
 		return err
@@ -157,7 +159,7 @@ func (d *Disk) allocate(ctx context.Context, h *head, off, n uint64, opt ZeroOpt
 			if err := d.abandoned(ctx, h, "zero"); err != nil {
 				return err
 			}
-			return d.writePiece(ctx, s, sheep.Write{Zero: uint32(s.len), Allocate: true, Durable: opt.Durable})
+			return d.writePiece(ctx, s, sheep.Write{Zero: uint32(s.len), Allocate: true, Durable: opt.Durable, Arrived: time.Now()})
 		})
 		if err != nil {
 			return err
@@ -176,12 +178,15 @@ func (d *Disk) abandoned(ctx context.Context, h *head, op string) error {
 
 // discard releases the objects [first, end) for a request that ends at byte to. The last
 // object may reach beyond to. It fails with errGrown if the disk now does too.
-func (d *Disk) discard(ctx context.Context, first, end, to uint64) error {
+//
+// Each step after the first counts as a new request, or a long discard would always be late.
+func (d *Disk) discard(ctx context.Context, first, end, to uint64, arrived time.Time) error {
 	if first >= end {
 		return nil
 	}
 	op := d.op()
 	defer d.done(op)
+	op.step = arrived
 	owners := make([]sheep.VDIID, min(end-first, cachedSlots))
 	for at, try := first, 1; at < end; {
 		h := d.head.Load()
@@ -201,7 +206,7 @@ func (d *Disk) discard(ctx context.Context, first, end, to uint64) error {
 			err = d.discardUsed(ctx, h, uint32(at), part, to, op)
 		}
 		if err == nil {
-			at, try = next, 1
+			at, try, op.step = next, 1, time.Now()
 			continue
 		}
 		if next := d.prepareRetry(ctx, h, uint32(at), err); next != nil || try == maxAttempts {
@@ -233,7 +238,7 @@ func (d *Disk) discardUsed(ctx context.Context, h *head, first uint32, owners []
 		if err := d.discardRun(ctx, h, first+uint32(i), uint32(n), to, op); err != nil {
 			return err
 		}
-		i += n
+		i, op.step = i+n, time.Now()
 	}
 	return nil
 }
@@ -266,7 +271,7 @@ func (d *Disk) discardRun(ctx context.Context, h *head, first, n uint32, to uint
 	if h.vdi.Hyper {
 		return h.enterTree(ctx, op, holes(first, n))
 	}
-	w := sheep.Write{Off: inode.SlotOffset(first), Zero: n * proto.MapEntrySize, Durable: true}
+	w := sheep.Write{Off: inode.SlotOffset(first), Zero: n * proto.MapEntrySize, Durable: true, Arrived: op.step}
 	if err := d.host.Write(ctx, h.ref(), &w); err != nil {
 		return err
 	}

@@ -1,6 +1,8 @@
 package node_test
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"net/netip"
 	"testing"
@@ -30,12 +32,7 @@ func TestAnObjectThatIsBeingCreatedIsNoHole(t *testing.T) {
 					c.Format(3)
 					_, err := c.Machines[0].Admin().NewVDI(t.Context(), "disk", proto.VDIBody{Size: 2 * objectSize})
 					check(t, err)
-					open := func(i int) *blockdev.Disk {
-						d, err := blockdev.Open(t.Context(), c.Machines[i].Host(), "disk", "", 0, blockdev.Config{})
-						check(t, err)
-						return d
-					}
-					first, second, created := open(0), open(gateway), make(chan error, 1)
+					first, second, created := openDisk(t, c.Machines[0]), openDisk(t, c.Machines[gateway]), make(chan error, 1)
 					go func() { created <- first.WriteAt(t.Context(), []byte{1}, 0, true) }()
 					time.Sleep(2 * sheep.GiveUpAfter)
 
@@ -51,4 +48,64 @@ func TestAnObjectThatIsBeingCreatedIsNoHole(t *testing.T) {
 			})
 		}
 	}
+}
+
+// A gateway reads the map before it changes an object, and its link to the owner stalls there. The
+// client has gone on through the owner, and the gateway has not heard of that.
+func TestAChangeThatHasWaitedForTheMapIsLate(t *testing.T) {
+	for name, change := range map[string]func(context.Context, *blockdev.Disk) error{
+		"write": func(ctx context.Context, d *blockdev.Disk) error { return d.WriteAt(ctx, []byte{1}, 0, true) },
+		"zero":  func(ctx context.Context, d *blockdev.Disk) error { return d.Zero(ctx, 0, 1, blockdev.ZeroOptions{}) },
+		"discard": func(ctx context.Context, d *blockdev.Disk) error {
+			return d.Zero(ctx, 0, objectSize, blockdev.ZeroOptions{})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := nodetest.New(t, 3, nodetest.GatewayAt(2))
+				c.Format(2)
+				createDisk(t, c, "disk")
+				owner, other := c.Machines[0], c.Machines[2]
+				first, second := openDisk(t, other), openDisk(t, owner)
+				check(t, second.WriteAt(t.Context(), []byte{1}, 0, true))
+				c.Stall(other, owner, 3*sheep.GiveUpAfter)
+				late := make(chan error, 1)
+				go func() { late <- change(t.Context(), first) }()
+				time.Sleep(2 * sheep.GiveUpAfter)
+
+				check(t, second.WriteAt(t.Context(), []byte{2}, 0, true))
+				err := <-late
+				var got [1]byte
+				check(t, second.ReadAt(t.Context(), got[:], 0))
+				if got[0] != 2 || !errors.Is(err, sheep.ErrOvertaken) {
+					t.Errorf("read version %d after version 2; the late change ended with %v", got[0], err)
+				}
+			})
+		})
+	}
+}
+
+// A monitor that lists the disks through another node must not end a guest's connection.
+func TestAListingOvertakesNoDiscard(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := nodetest.New(t, 3, nodetest.GatewayAt(2))
+		c.Format(2)
+		id := createDisk(t, c, "disk")
+		owner, other := c.Machines[0], c.Machines[2]
+		d := openDisk(t, other)
+		c.Stall(other, owner, 3*sheep.GiveUpAfter)
+		discarded := make(chan error, 1)
+		go func() { discarded <- d.Zero(t.Context(), 0, objectSize, blockdev.ZeroOptions{}) }()
+		time.Sleep(2 * sheep.GiveUpAfter)
+		_, err := owner.Admin().Header(t.Context(), id)
+		check(t, err)
+		check(t, <-discarded)
+	})
+}
+
+func openDisk(t *testing.T, m *nodetest.Machine) *blockdev.Disk {
+	t.Helper()
+	d, err := blockdev.Open(t.Context(), m.Host(), "disk", "", 0, blockdev.Config{})
+	check(t, err)
+	return d
 }
