@@ -158,7 +158,9 @@ func (r *request) failed(err error) {
 	}
 	no := errnoOf(err)
 	if no == nbdESHUTDOWN {
-		c.log.Debug("nbd request given up", "command", r.cmd, "err", err)
+		if c.mayLog() {
+			c.log.Info("the server ends an nbd connection, so that its client repeats a request", "command", r.cmd, "err", err)
+		}
 		c.out.Fail(net.ErrClosed) // sending r now only recycles it
 	}
 	if no == nbdEIO && c.mayLog() {
