@@ -36,8 +36,12 @@ func (h *takeover) observe(own cluster.Ownership, self sheep.Incarnation) {
 // former owner may have served later requests. While the first such change asks the
 // holders, all other changes wait. One of them may be its repetition, followed by newer
 // data.
+//
+// The wait for the map does not count. The holders cannot tell whose changes they have taken
+// meanwhile, and those of the same client would end its connection.
 func (g *Gateway) checkTakeover(ctx context.Context, by *sheep.Caller, d *disk, gen sheep.Generation) error {
-	limit := by.Arrival().Arrived.Add(sheep.GiveUpAfter)
+	o := by.Arrival()
+	limit := o.Arrived.Add(o.MapWait + sheep.GiveUpAfter)
 	d.mu.Lock()
 	old := limit.Before(d.takeover.since)
 	ask := old && d.takeover.asked != gen

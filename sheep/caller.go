@@ -108,4 +108,7 @@ type Grant interface {
 type Origin struct {
 	From    Incarnation // the gateway that has forwarded it; 0 if none has
 	Arrived time.Time   // the request reached the client's gateway then, or later
+
+	// MapWait is how long the request then waited for the disk's map. It is not forwarded.
+	MapWait time.Duration
 }
