@@ -230,14 +230,7 @@ func TestAWriteThatWaitsEndsWithItsClient(t *testing.T) {
 	})
 	t.Run("the client goes while the server ends", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			l, q := newPipes(), queue{memory: newMemory(1 << 20), turn: make(chan struct{})}
-			s := serveAt(t, q, nbd.Config{}, l)
-			c := l.dial(t)
-			c.choose("a")
-			c.request(cmdWrite, 0, 0, 4, []byte("ewes"))
-			synctest.Wait()
-			s.stop()
-			synctest.Wait()
+			c, q := stopDuringWrite(t)
 			c.Close()
 			synctest.Wait()
 			close(q.turn)
@@ -249,14 +242,7 @@ func TestAWriteThatWaitsEndsWithItsClient(t *testing.T) {
 	})
 	t.Run("the server ends", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			l, q := newPipes(), queue{memory: newMemory(1 << 20), turn: make(chan struct{})}
-			s := serveAt(t, q, nbd.Config{}, l)
-			c := l.dial(t)
-			c.choose("a")
-			c.request(cmdWrite, 0, 0, 4, []byte("ewes"))
-			synctest.Wait()
-			s.stop()
-			synctest.Wait()
+			c, q := stopDuringWrite(t)
 			close(q.turn)
 			if no := c.simple(0); no != 0 {
 				t.Errorf("the write answers %d", no)
@@ -264,6 +250,19 @@ func TestAWriteThatWaitsEndsWithItsClient(t *testing.T) {
 			c.closed()
 		})
 	})
+}
+
+// stopDuringWrite returns the client of a draining server, whose write waits in the queue.
+func stopDuringWrite(t *testing.T) (*client, queue) {
+	l, q := newPipes(), queue{memory: newMemory(1 << 20), turn: make(chan struct{})}
+	s := serveAt(t, q, nbd.Config{}, l)
+	c := l.dial(t)
+	c.choose("a")
+	c.request(cmdWrite, 0, 0, 4, []byte("ewes"))
+	synctest.Wait()
+	s.stop()
+	synctest.Wait()
+	return c, q
 }
 
 func TestADeviceLearnsWhenTheClientHasHeardOfItsFailure(t *testing.T) {
