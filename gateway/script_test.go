@@ -40,6 +40,7 @@ type script struct {
 	reporting chan struct{} // if not nil, ReportLoss waits until it is closed
 	released  error         // what Decref answers
 	changed   time.Time     // what LastChange answers
+	silent    bool          // LastChange fails
 	answers   chan struct{} // if not nil, LastChange waits until it is closed; Settle always does
 }
 
@@ -164,7 +165,7 @@ func (s *script) Settle(ctx context.Context, _ sheep.Node, _ sheep.VDIID) error 
 }
 
 func (s *script) LastChange(_ context.Context, n sheep.Node, _ sheep.VDIID, _ sheep.Generation) (time.Duration, bool, error) {
-	if n.VNodes == 0 {
+	if n.VNodes == 0 || s.silent {
 		return 0, false, sheep.ErrNetwork // a pure gateway that is cut off must not matter
 	}
 	if s.answers != nil {

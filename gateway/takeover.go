@@ -14,11 +14,19 @@ import (
 // requests it has served, and it may be dead. So the new owner asks the holders when data
 // changed last. disk.mu guards it.
 type takeover struct {
-	served  sheep.Incarnation // the last gateway that served clients as the owner
-	since   time.Time         // when this gateway took over
-	asked   sheep.Generation  // the generation for which the holders were asked
-	answer  chan struct{}     // closed when they have answered; nil while nobody asks
-	changed time.Time         // their answer; see lastChange
+	served sheep.Incarnation // the last gateway that served clients as the owner
+	since  time.Time         // when this gateway took over
+	asked  sheep.Generation  // the generation for which the holders were asked
+	answer chan struct{}     // closed when they have answered; nil while nobody asks
+	last   lastChange        // their answer
+
+	forwarded time.Time // when an owner last carried out a change of this gateway
+}
+
+// A lastChange is what the holders know of the changes under earlier owners.
+type lastChange struct {
+	at     time.Time // an upper bound for the latest one
+	silent bool      // a storage node has not answered
 }
 
 // observe records an ownership that serves clients.
@@ -37,24 +45,28 @@ func (h *takeover) observe(own cluster.Ownership, self sheep.Incarnation) {
 // holders, all other changes wait. One of them may be its repetition, followed by newer
 // data.
 //
-// The wait for the map does not count. The holders cannot tell whose changes they have taken
-// meanwhile, and those of the same client would end its connection.
+// The holders cannot tell whose changes they have taken. A client's own changes may get
+// through while one of them waits for the map, and must not end its connection. So that wait
+// counts only from the last change that this gateway got through, and only against what the
+// holders report.
 func (g *Gateway) checkTakeover(ctx context.Context, by *sheep.Caller, d *disk, gen sheep.Generation) error {
 	o := by.Arrival()
-	limit := o.Arrived.Add(o.MapWait + sheep.GiveUpAfter)
 	d.mu.Lock()
+	excused := min(max(d.takeover.forwarded.Sub(o.Arrived), 0), o.MapWait)
+	limit := o.Arrived.Add(excused + sheep.GiveUpAfter)
+	waited := o.Arrived.Add(o.MapWait + sheep.GiveUpAfter).Before(d.takeover.since)
 	old := limit.Before(d.takeover.since)
 	ask := old && d.takeover.asked != gen
 	if ask {
 		d.takeover.asked, d.takeover.answer = gen, make(chan struct{})
 	}
-	answer, changed := d.takeover.answer, d.takeover.changed
+	answer, last := d.takeover.answer, d.takeover.last
 	d.mu.Unlock()
 	if answer != nil {
 		if ask {
-			last := g.lastChange(ctx, d.id, gen)
+			last = g.askHolders(ctx, d.id, gen)
 			d.mu.Lock()
-			d.takeover.changed, d.takeover.answer = last, nil
+			d.takeover.last, d.takeover.answer = last, nil
 			d.mu.Unlock()
 			close(answer)
 		}
@@ -63,18 +75,17 @@ func (g *Gateway) checkTakeover(ctx context.Context, by *sheep.Caller, d *disk, 
 			return fmt.Errorf("change VDI %v: %w", d.id, context.Cause(caller))
 		}
 		d.mu.Lock()
-		changed = d.takeover.changed
+		last = d.takeover.last
 		d.mu.Unlock()
 	}
-	if old && changed.After(limit) {
+	if old && last.at.After(limit) || waited && last.silent {
 		return fmt.Errorf("change VDI %v, which another gateway has owned since: %w", d.id, sheep.ErrOvertaken)
 	}
 	return nil
 }
 
-// lastChange returns an upper bound for the time at which data of a VDI changed last
-// before generation gen. A silent storage node counts as changed just now.
-func (g *Gateway) lastChange(ctx context.Context, vdi sheep.VDIID, gen sheep.Generation) (last time.Time) {
+// askHolders finds out when data of a VDI changed last before generation gen.
+func (g *Gateway) askHolders(ctx context.Context, vdi sheep.VDIID, gen sheep.Generation) (last lastChange) {
 	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
 	defer cancel()
 	var mu sync.Mutex
@@ -86,13 +97,12 @@ func (g *Gateway) lastChange(ctx context.Context, vdi sheep.VDIID, gen sheep.Gen
 		}
 		wg.Go(func() {
 			ago, ok, err := g.peers.LastChange(ctx, m.Node, vdi, gen)
-			if err == nil && !ok {
-				return
-			}
 			mu.Lock()
 			defer mu.Unlock()
-			if at := time.Now().Add(-ago); at.After(last) {
-				last = at
+			if at := time.Now().Add(-ago); err != nil {
+				last.silent = true
+			} else if ok && at.After(last.at) {
+				last.at = at
 			}
 		})
 	}

@@ -24,22 +24,34 @@ func afterOther(t *testing.T) *script {
 // A new owner asks the holders when the dead one wrote last.
 func TestANewOwnerTakesWhatNothingHasOvertaken(t *testing.T) {
 	for _, tt := range []struct {
-		name  string
-		wrote time.Duration // the owner before, after the change had arrived elsewhere
-		want  error
+		name    string
+		wrote   time.Duration // the owner before, after the change had arrived elsewhere
+		own     bool          // that write came through this gateway
+		silent  bool          // the holders do not answer
+		mapWait time.Duration
+		want    error
 	}{
-		{"the owner died at once", 10 * time.Millisecond, nil},
-		{"the owner has served others for long", 3 * time.Second, sheep.ErrOvertaken},
+		{name: "the owner died at once", wrote: 10 * time.Millisecond},
+		{name: "the owner has served others for long", wrote: 3 * time.Second, want: sheep.ErrOvertaken},
+		{name: "nobody knows", silent: true, want: sheep.ErrOvertaken},
+		{name: "others wrote during the wait for the map", wrote: 3 * time.Second, mapWait: 15 * time.Second, want: sheep.ErrOvertaken},
+		{name: "the client wrote during the wait for the map", wrote: 3 * time.Second, own: true, mapWait: 15 * time.Second},
+		{name: "nobody knows after the wait for the map", silent: true, mapWait: 15 * time.Second},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				l := afterOther(t)
 				arrived := time.Now()
-				l.changed = arrived.Add(tt.wrote)
-				time.Sleep(15 * time.Second)
+				time.Sleep(tt.wrote)
+				if l.changed, l.silent = time.Now(), tt.silent; tt.own {
+					if err := l.gateway.Write(t.Context(), testRef(0), &sheep.Write{Data: []byte{'0'}}); err != nil {
+						t.Fatal(err)
+					}
+				}
+				time.Sleep(15*time.Second - tt.wrote)
 				l.set(cluster.Ownership{})
 				write := func(arrived time.Time) error {
-					ref := by(testRef(0), sheep.Caller{Origin: sheep.Origin{Arrived: arrived}})
+					ref := by(testRef(0), sheep.Caller{Origin: sheep.Origin{Arrived: arrived, MapWait: tt.mapWait}})
 					return l.gateway.Write(t.Context(), ref, &sheep.Write{Data: []byte{'1'}})
 				}
 				if err := write(arrived); !errors.Is(err, tt.want) {

@@ -127,14 +127,18 @@ func (g *Gateway) forward(ctx context.Context, by *sheep.Caller, d *disk, owner 
 	w := d.sent
 	w.count++
 	d.mu.Unlock()
-	defer d.answered(w)
-	return send(owner)
+	err := send(owner)
+	d.answered(w, err)
+	return err
 }
 
 // answered takes a change out of its batch.
-func (d *disk) answered(w *batch) {
+func (d *disk) answered(w *batch, outcome error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if outcome == nil {
+		d.takeover.forwarded = time.Now()
+	}
 	if w.count--; w.count == 0 && w.over != nil {
 		close(w.over)
 		d.settling = slices.DeleteFunc(d.settling, func(v *batch) bool { return v == w })
