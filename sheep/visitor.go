@@ -19,8 +19,16 @@ type Visitor struct {
 	visits map[VDIID]visit // guarded by mu
 }
 
-// A visit is when a client sent its last request, and its last change, to a VDI.
-type visit struct{ request, change time.Time }
+// A visit is how a client has last used a VDI.
+type visit struct {
+	request, change time.Time // the last ones that Announce has let pass
+	received        time.Time // the last call of Barrier
+	barrier         Barrier
+}
+
+// A Barrier holds back the answers to a new client. Each change calls it at its end, and
+// may be answered once the channel is closed.
+type Barrier func() (lifted <-chan struct{})
 
 // maxVisits bounds what a Visitor remembers.
 const maxVisits = 64
@@ -52,8 +60,24 @@ func (v *Visitor) Announce(ctx context.Context, vdi VDIID, change bool, fn func(
 	return nil
 }
 
-// Forget makes the next Announce for the VDI run its function. The client has got an error
-// for a request that may still be in flight.
+// Barrier returns the barrier for a change that has just arrived. It calls raise for a new
+// one after GiveUpAfter without a change, because the client may have used another
+// connection. raise must not wait.
+func (v *Visitor) Barrier(vdi VDIID, raise func() Barrier) Barrier {
+	now := time.Now()
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	last := v.visits[vdi]
+	if now.Sub(last.received) >= GiveUpAfter {
+		last.barrier = raise()
+	}
+	last.received = now
+	v.record(vdi, last)
+	return last.barrier
+}
+
+// Forget makes the client new to the VDI. It has got an error for a request that may still
+// be in flight.
 func (v *Visitor) Forget(vdi VDIID) {
 	if v == nil {
 		return
@@ -77,13 +101,18 @@ func (v *Visitor) renew(vdi VDIID, change, announced bool) bool {
 	if !announced && now.Sub(before) >= GiveUpAfter {
 		return false
 	}
-	if len(v.visits) >= maxVisits && last == (visit{}) {
-		clear(v.visits)
-	}
 	last.request = now
 	if change {
 		last.change = now
 	}
-	v.visits[vdi] = last
+	v.record(vdi, last)
 	return true
+}
+
+// record stores a visit. It forgets all others if there are too many. The caller holds mu.
+func (v *Visitor) record(vdi VDIID, last visit) {
+	if v.visits[vdi] = last; len(v.visits) > maxVisits {
+		clear(v.visits)
+		v.visits[vdi] = last
+	}
 }

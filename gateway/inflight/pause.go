@@ -40,3 +40,12 @@ func (p *pauses) earliest(t time.Time) time.Time {
 	}
 	return t
 }
+
+// backlog returns for how long after now the process may still read requests that it has
+// missed during a pause.
+func (p *pauses) backlog(now time.Time) time.Duration {
+	if p.earliest(now).Before(now) {
+		return backlogTime
+	}
+	return 0
+}

@@ -6,7 +6,8 @@
 // allocation, and no lock that all requests share.
 //
 // The Table also enforces deadlines. At its deadline the client gets an error, and the
-// request fares as if the client had gone: see sheep.Caller.
+// request fares as if the client had gone: see sheep.Caller. And it holds back the answers
+// to a client that has failed over, until its old changes have ended: see Table.Receive.
 package inflight
 
 import (

@@ -22,6 +22,10 @@ type Config struct {
 	// ever. nil means that all wait for ever.
 	Deadline func(sheep.VDIID) time.Duration
 
+	// SettleOthers returns nil when Table.Settle has returned nil on all other nodes. nil
+	// means that there are none.
+	SettleOthers func(context.Context, sheep.VDIID) error
+
 	// Took gets the duration of each request. It may be nil.
 	Took func(time.Duration)
 
@@ -39,6 +43,7 @@ type Table struct {
 
 	abandoned abandoned
 	pauses    pauses
+	received  received
 }
 
 // A shard is a list of requests, padded to a cache line.
@@ -53,10 +58,13 @@ func NewTable(cfg Config) *Table {
 	if cfg.Deadline == nil {
 		cfg.Deadline = func(sheep.VDIID) time.Duration { return 0 }
 	}
+	if cfg.SettleOthers == nil {
+		cfg.SettleOthers = func(context.Context, sheep.VDIID) error { return nil }
+	}
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	return &Table{cfg: cfg}
+	return &Table{cfg: cfg, received: received{changes: make(map[uint64]receipt)}}
 }
 
 // Slow returns the requests that have been in flight for at least age, the

@@ -98,6 +98,16 @@ func (o *Owners) Settle(ctx context.Context, gateway sheep.Node, vdi sheep.VDIID
 	return nil
 }
 
+// SettleReceived is Settle for all changes that gateway had received from its clients. A
+// gateway of an earlier build waits only for those that it has forwarded.
+func (o *Owners) SettleReceived(ctx context.Context, gateway sheep.Node, vdi sheep.VDIID) error {
+	body := proto.PeerBody{ID: sheep.InodeObject(vdi), Bits: proto.PeerReceived}
+	if _, err := o.do(ctx, nil, gateway, proto.OpSettle, body, nil, nil); err != nil {
+		return fmt.Errorf("settle what %v has received: %w", gateway, err)
+	}
+	return nil
+}
+
 // LastChange asks a node for the age of its last change to the data of vdi before
 // generation g. ok is false if it knows none.
 func (o *Owners) LastChange(ctx context.Context, node sheep.Node, vdi sheep.VDIID, g sheep.Generation) (ago time.Duration, ok bool, err error) {

@@ -44,22 +44,28 @@ func (d *device) Read(ctx context.Context, p []byte, off uint64) (err error) {
 
 func (d *device) Write(ctx context.Context, p []byte, off uint64, fua bool) (err error) {
 	defer d.record(metrics.Write, len(p), d.now(), &err)
-	if err := d.disk.Session.beforeWrite(ctx, d.caller.Client, d.writer); err != nil {
-		return withErrno(err)
-	}
-	return withErrno(d.writer.WriteAt(ctx, p, off, fua))
+	return d.change(ctx, func() error { return d.writer.WriteAt(ctx, p, off, fua) })
 }
 
 func (d *device) Zero(ctx context.Context, off, n uint64, mode nbd.ZeroMode) (err error) {
 	defer d.record(metrics.Discard, 0, d.now(), &err)
-	if err := d.disk.Session.beforeWrite(ctx, d.caller.Client, d.writer); err != nil {
-		return withErrno(err)
-	}
-	return withErrno(d.view(n, d.disk.Session.claim).Zero(ctx, off, n, blockdev.ZeroOptions{
+	opt := blockdev.ZeroOptions{
 		Durable:       mode&nbd.ZeroFUA != 0,
 		KeepAllocated: mode&nbd.ZeroNoHole != 0,
 		Reclaim:       mode&nbd.ZeroTrim != 0,
 		Fast:          mode&nbd.ZeroFast != 0,
+	}
+	return d.change(ctx, func() error { return d.view(n, d.disk.Session.claim).Zero(ctx, off, n, opt) })
+}
+
+// change runs fn, which writes or zeroes, and returns what the client is to get.
+func (d *device) change(ctx context.Context, fn func() error) error {
+	s := d.disk.Session
+	return withErrno(s.host.requests.Receive(ctx, &d.caller, d.writer.VDI().ID, func() error {
+		if err := s.beforeWrite(ctx, d.caller.Client, d.writer); err != nil {
+			return err
+		}
+		return fn()
 	}))
 }
 

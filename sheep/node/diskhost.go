@@ -21,14 +21,15 @@ import (
 // those of native clients.
 type diskHost struct {
 	*vdi.Guard
-	front   inflight.Tracker
-	ops     *vdi.Operations
-	gateway *gateway.Gateway
-	cluster *cluster.Cluster
-	limiter *qos.Limiter
-	metrics *metrics.Recorder // may be nil
-	log     *slog.Logger
-	caller  *sheep.Caller // nil for the node itself
+	requests *inflight.Table
+	front    inflight.Tracker
+	ops      *vdi.Operations
+	gateway  *gateway.Gateway
+	cluster  *cluster.Cluster
+	limiter  *qos.Limiter
+	metrics  *metrics.Recorder // may be nil
+	log      *slog.Logger
+	caller   *sheep.Caller // nil for the node itself
 }
 
 // For implements blockdev.LocalHost.

@@ -19,14 +19,19 @@ import (
 
 func socket(zone sheep.ZoneID) string { return fmt.Sprintf("unix:%d.sock", zone) }
 
-// exportDisk starts two nodes that export "disk". They run in real time: NBD uses real sockets.
-func exportDisk(t *testing.T, options ...func(*node.Config)) (*nodetest.Cluster, sheep.VDIID) {
+// exportingNodes starts two nodes that serve NBD. They run in real time: NBD uses real sockets.
+func exportingNodes(t *testing.T, options ...func(*node.Config)) *nodetest.Cluster {
 	t.Chdir(t.TempDir()) // keeps the paths of the sockets short
-	c := nodetest.New(t, 2, append(options, func(cfg *node.Config) {
+	return nodetest.New(t, 2, append(options, func(cfg *node.Config) {
 		addr, err := nbd.ParseAddress(socket(cfg.Zone))
 		check(t, err)
 		cfg.NBD.Addrs = []nbd.Address{addr}
 	})...)
+}
+
+// exportDisk starts two nodes that export "disk".
+func exportDisk(t *testing.T, options ...func(*node.Config)) (*nodetest.Cluster, sheep.VDIID) {
+	c := exportingNodes(t, options...)
 	c.Format(2)
 	return c, createDisk(t, c, "disk")
 }

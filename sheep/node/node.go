@@ -233,11 +233,11 @@ func (n *node) build() error {
 	})
 	n.requests = inflight.NewTable(inflight.Config{
 		Deadline: func(id sheep.VDIID) time.Duration { return n.cluster.View().DeadlineOf(id) }, Log: n.log,
-		Took: n.metrics.Timer(metrics.Gateway),
+		SettleOthers: n.settleOthers, Took: n.metrics.Timer(metrics.Gateway),
 	})
 	n.limiter = qos.New(n.cluster, client.NewPeers(n.pools.urgent), n.metrics.Throttled)
 	n.disks = &diskHost{
-		Guard: guard, front: n.requests.Track(guard), ops: n.ops, gateway: n.gateway, cluster: n.cluster,
+		Guard: guard, requests: n.requests, front: n.requests.Track(guard), ops: n.ops, gateway: n.gateway, cluster: n.cluster,
 		limiter: n.limiter, metrics: n.metrics, log: n.log,
 	}
 	if n.cfg.Attach != nil {

@@ -5,6 +5,9 @@ import (
 
 	"sheepdog/gateway"
 	"sheepdog/sheep"
+	"sheepdog/sheep/client"
+	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/internal/parallel"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/vdi"
 )
@@ -37,4 +40,16 @@ type forwarded struct {
 func (f forwarded) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) error {
 	ref.Caller = f.by
 	return f.owned.Read(ctx, ref, p, off)
+}
+
+// settleOthers returns when the changes to a VDI that the other members have received from
+// their clients have ended.
+func (n *node) settleOthers(ctx context.Context, id sheep.VDIID) error {
+	gateways, members := client.NewOwners(n.pools.owners), n.cluster.View().Members
+	return parallel.Each(members, len(members), func(m cluster.Member) error {
+		if m.Incarnation == n.cluster.Incarnation() {
+			return nil
+		}
+		return gateways.SettleReceived(ctx, m.Node, id)
+	})
 }

@@ -130,7 +130,7 @@ const (
 	OpOwnerFlush  Opcode = 0xE4
 	OpOwnerDecref Opcode = 0xE5 // PeerBody: ID the data object, Off the generation, Len the count
 	OpOwnerVisit  Opcode = 0xE6 // a client is new to the VDI of PeerBody.ID
-	OpSettle      Opcode = 0xE7 // by an owner: finish what you have forwarded to the VDI of PeerBody.ID
+	OpSettle      Opcode = 0xE7 // finish the changes to the VDI of PeerBody.ID that you have forwarded; see PeerReceived
 	OpLastChange  Opcode = 0xE8 // PeerBody: ID of a VDI, Generation; reply: PeerReply.Clock says how long ago data changed before that, or 0
 	OpPeerRecall  Opcode = 0xE9 // a holder may lose acknowledged changes of PeerBody.ID; the gateway repeats those in flight
 	OpPeerAlign   Opcode = 0xEB // a holder makes its copy of PeerBody.ID equal to the authoritative one

@@ -28,6 +28,7 @@ const (
 	PeerUnshare   PeerBits = 1024 // owner write: sheep.Write.Unshare
 	PeerAllocate  PeerBits = 2048 // sheep.Write.Allocate
 	PeerReclaim   PeerBits = 4096 // owner write: sheep.Write.Reclaim
+	PeerReceived  PeerBits = 8192 // settle: also the changes that are not forwarded yet
 )
 
 // MaxFlushScope bounds the object ids in the payload of PEER_FLUSH. Nodes of feature level 1

@@ -142,8 +142,11 @@ func (d *Daemon) ownerVisit(r *Request) {
 
 // settle serves SETTLE.
 func (d *Daemon) settle(r *Request) {
-	err := d.Settle(r.Ctx, proto.DecodePeerBody(r.Header.Body).ID.VDI())
-	d.ownerReply(r, err)
+	b, settle := proto.DecodePeerBody(r.Header.Body), d.Settle
+	if b.Bits&proto.PeerReceived != 0 {
+		settle = d.Requests.Settle
+	}
+	d.ownerReply(r, settle(r.Ctx, b.ID.VDI()))
 }
 
 // lastChange serves LAST_CHANGE. The answer's Clock is the time since the change, and 0
