@@ -78,8 +78,8 @@ func (d *Disk) zeroPart(ctx context.Context, s piece, opt ZeroOptions, arrived t
 		return err
 	}
 	id := h.object(s.index)
-	err = d.host.Write(ctx, h.vdi.Ref(id), &sheep.Write{Off: s.in + uint32(s.len), Create: true, Enter: true, Reclaim: true})
-	if err != nil && !errors.Is(err, sheep.ErrReadOnly) { // a new snapshot keeps the object
+	err = d.host.Write(ctx, h.vdi.Ref(id), &sheep.Write{Off: s.in + uint32(s.len), Create: true, Enter: true, Reclaim: true, Arrived: arrived})
+	if err != nil && !sheep.IsAny(err, sheep.ErrReadOnly, sheep.ErrOvertaken) { // a new snapshot or a later request keeps the object
 		return h.fail("reclaim", id, err)
 	}
 	return nil

@@ -103,6 +103,23 @@ func TestAListingOvertakesNoDiscard(t *testing.T) {
 	})
 }
 
+// A trim ends with a look at the rest of its object. That is no new request of its client, and
+// must not end the connection of another one.
+func TestTheEndOfASlowTrimOvertakesNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := nodetest.New(t, 3, nodetest.GatewayAt(1), nodetest.GatewayAt(2))
+		c.Format(1)
+		createDisk(t, c, "disk")
+		owner, trimmer, writer := c.Machines[0], openDisk(t, c.Machines[1]), openDisk(t, c.Machines[2])
+		c.Stall(c.Machines[1], owner, 3*sheep.GiveUpAfter/2)
+		c.Stall(c.Machines[2], owner, 19*sheep.GiveUpAfter/10)
+		written := make(chan error, 1)
+		go func() { written <- writer.WriteAt(t.Context(), []byte{1}, blockSize, true) }()
+		check(t, trimmer.Zero(t.Context(), 0, 1, blockdev.ZeroOptions{Reclaim: true}))
+		check(t, <-written)
+	})
+}
+
 func openDisk(t *testing.T, m *nodetest.Machine) *blockdev.Disk {
 	t.Helper()
 	d, err := blockdev.Open(t.Context(), m.Host(), "disk", "", 0, blockdev.Config{})
