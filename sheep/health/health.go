@@ -103,18 +103,21 @@ func Diagnose(ctx context.Context, c *remote.Cluster) Report {
 	return r
 }
 
-// epochs adds the findings from the epoch log, which is newest first and not empty. A
-// node that has left does not lower the level by itself.
+// epochs adds the findings from the epoch log, which is newest first and not empty. It
+// names the nodes that have left since the last join. They do not lower the level by themselves.
 func (r *Report) epochs(epochs []proto.EpochRecord) {
 	if epochs[0].RecoveryDisabled {
 		r.find(Degraded, "recovery is disabled: dog cluster recover enable")
 	}
-	if len(epochs) < 2 {
-		return
-	}
-	for _, n := range epochs[1].Nodes {
-		if !n.In(epochs[0].Nodes) {
-			r.find(OK, "node %v is gone since epoch %d, %s", n, epochs[0].Epoch, epochs[0].Time.Format(time.DateTime))
+	for ; len(epochs) > 1; epochs = epochs[1:] {
+		e, before := epochs[0], epochs[1].Nodes
+		for _, n := range before {
+			if !n.In(e.Nodes) {
+				r.find(OK, "node %v is gone since epoch %d, %s", n, e.Epoch, e.Time.Format(time.DateTime))
+			}
+		}
+		if slices.ContainsFunc(e.Nodes, func(n sheep.Node) bool { return !n.In(before) }) {
+			return
 		}
 	}
 }

@@ -45,3 +45,19 @@ func TestWhatANodeTellsOfTheHealth(t *testing.T) {
 		})
 	}
 }
+
+func TestAllNodesThatLeftSinceTheLastJoinAreNamed(t *testing.T) {
+	var nodes []sheep.Node
+	for i := range 4 {
+		nodes = append(nodes, sheep.Node{Addr: netip.MustParseAddrPort(fmt.Sprintf("10.0.0.%d:7000", i))})
+	}
+	var epochs []proto.EpochRecord
+	for i, members := range []int{2, 3, 4, 3, 4} { // newest first
+		epochs = append(epochs, proto.EpochRecord{Epoch: sheep.Epoch(5 - i), Nodes: nodes[:members]})
+	}
+	var r Report
+	r.epochs(epochs)
+	if len(r.Reasons) != 2 || !strings.Contains(r.Reasons[0], "10.0.0.2:7000 is gone since epoch 5") || !strings.Contains(r.Reasons[1], "10.0.0.3:7000 is gone since epoch 4") {
+		t.Errorf("got %q", r.Reasons)
+	}
+}
