@@ -146,7 +146,7 @@ func (c *Cache) push(ctx context.Context, v *volume) error {
 	}
 	c.mu.Unlock()
 	if err != nil && first && ctx.Err() == nil {
-		c.cfg.Log.Warn("the object cache cannot push; the data stays dirty", "vdi", v.id, "err", err)
+		c.cfg.Log.Warn("the object cache cannot push", "vdi", v.id, "err", err)
 	}
 	return err
 }

@@ -37,7 +37,7 @@ var (
 	ErrDenied        = errors.New("permission denied")
 	ErrNotOwner      = errors.New("this gateway does not own the VDI")
 	ErrStaleOwner    = errors.New("the ownership of the VDI has moved on")
-	ErrLostWrites    = errors.New("deferred writes were lost with the nodes that held them")
+	ErrLostWrites    = errors.New("writes that were not flushed are lost")
 	ErrStaleCopy     = errors.New("the copy is not yet known to be up to date")
 
 	// ErrOvertaken refuses a change that reached the VDI's owner too late. The client may
