@@ -64,6 +64,13 @@ func (g *Gateway) disk(vdi sheep.VDIID) *disk {
 	return d
 }
 
+// known returns the state of vdi, or nil if this gateway has none.
+func (g *Gateway) known(vdi sheep.VDIID) *disk {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.disks[vdi]
+}
+
 // Ownership applies a change of a VDI's owner. The calls must come in the order of the
 // cluster log. It does not wait.
 func (g *Gateway) Ownership(vdi sheep.VDIID, old, now cluster.Ownership) {
@@ -74,7 +81,7 @@ func (g *Gateway) Ownership(vdi sheep.VDIID, old, now cluster.Ownership) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.own, d.leaving = now, false
-	d.takeover.observe(now, g.self)
+	d.takeover.observe(now)
 	close(d.changed)
 	d.changed = make(chan struct{})
 	if now.Draining && old.Owner == g.self && !old.Draining {

@@ -74,6 +74,9 @@ type Peers interface {
 	// LastChange asks a node how long ago data of a VDI changed in its copies before
 	// generation g was granted; ok is false if it knows of no change.
 	LastChange(ctx context.Context, node sheep.Node, vdi sheep.VDIID, g sheep.Generation) (ago time.Duration, ok bool, err error)
+
+	// LastForeignChange calls Owned.LastForeignChange on another node.
+	LastForeignChange(ctx context.Context, gateway sheep.Node, vdi sheep.VDIID) (ago time.Duration, ok bool, err error)
 }
 
 // Below is the next link.
@@ -224,6 +227,9 @@ func (g *Gateway) checkChange(ctx context.Context, by *sheep.Caller, d *disk, ge
 		return nil // the enclosing request or plan has passed the checks
 	}
 	if err := g.visit(ctx, by, d, true, sheep.Node{}); err != nil {
+		return err
+	}
+	if err := g.checkFormerOwners(ctx, by, d); err != nil {
 		return err
 	}
 	if err := g.checkTakeover(ctx, by, d, gen); err != nil {

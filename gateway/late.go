@@ -26,6 +26,7 @@ import (
 type late struct {
 	objects   [32]arrivals // of data objects, by their ids
 	all       arrivals
+	changes   arrivals                        // of the changes that clients have made to data or to the map
 	unsettled map[sheep.Incarnation]time.Time // by gateway: changes that arrived there earlier are unsettled
 }
 
@@ -53,7 +54,17 @@ func (l *late) admit(by *sheep.Caller, id sheep.ObjectID, change bool) error {
 	if t != &l.all {
 		l.all.add(o)
 	}
+	if k := id.Kind(); change && by.IsClient() && (k == sheep.KindData || k == sheep.KindInode) {
+		l.changes.add(o)
+	}
 	return nil
+}
+
+// lastChange returns the latest arrival of a client's change at any gateway but from.
+func (o *order) lastChange(from sheep.Incarnation) time.Time {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.late.changes.others(from)
 }
 
 // arrivals remembers the latest arrival times at two different gateways.

@@ -174,6 +174,10 @@ func (s *script) LastChange(_ context.Context, n sheep.Node, _ sheep.VDIID, _ sh
 	return time.Since(s.changed), !s.changed.IsZero(), nil
 }
 
+func (s *script) LastForeignChange(context.Context, sheep.Node, sheep.VDIID) (time.Duration, bool, error) {
+	return 0, false, nil
+}
+
 func by(ref sheep.Ref, c sheep.Caller) sheep.Ref {
 	ref.Caller = &c
 	return ref

@@ -3,7 +3,6 @@ package gateway
 import (
 	"context"
 	"fmt"
-	"sync"
 	"time"
 
 	"sheepdog/sheep"
@@ -15,12 +14,13 @@ import (
 // changed last. disk.mu guards it.
 type takeover struct {
 	served sheep.Incarnation // the last gateway that served clients as the owner
-	since  time.Time         // when this gateway took over
+	since  time.Time         // when this gateway learned that served had taken over
 	asked  sheep.Generation  // the generation for which the holders were asked
 	answer chan struct{}     // closed when they have answered; nil while nobody asks
 	last   lastChange        // their answer
 
 	forwarded time.Time // when an owner last carried out a change of this gateway
+	former    *inquiry  // nil until an old change has asked the former owners; see former.go
 }
 
 // A lastChange is what the holders know of the changes under earlier owners.
@@ -30,14 +30,11 @@ type lastChange struct {
 }
 
 // observe records an ownership that serves clients.
-func (h *takeover) observe(own cluster.Ownership, self sheep.Incarnation) {
+func (h *takeover) observe(own cluster.Ownership) {
 	if own.Owner == 0 || own.Draining || own.Plan || own.Owner == h.served {
 		return
 	}
-	if own.Owner == self {
-		h.since = time.Now()
-	}
-	h.served = own.Owner
+	h.served, h.since, h.former = own.Owner, time.Now(), nil
 }
 
 // checkTakeover refuses a change that arrived long before this gateway owned d, if the
@@ -70,9 +67,8 @@ func (g *Gateway) checkTakeover(ctx context.Context, by *sheep.Caller, d *disk, 
 			d.mu.Unlock()
 			close(answer)
 		}
-		<-answer
-		if caller := by.Waiting(ctx); caller.Err() != nil { // the client has gone meanwhile
-			return fmt.Errorf("change VDI %v: %w", d.id, context.Cause(caller))
+		if err := awaitAnswer(by.Waiting(ctx), d.id, answer); err != nil {
+			return err
 		}
 		d.mu.Lock()
 		last = d.takeover.last
@@ -86,26 +82,12 @@ func (g *Gateway) checkTakeover(ctx context.Context, by *sheep.Caller, d *disk, 
 
 // askHolders finds out when data of a VDI changed last before generation gen.
 func (g *Gateway) askHolders(ctx context.Context, vdi sheep.VDIID, gen sheep.Generation) (last lastChange) {
-	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
-	defer cancel()
-	var mu sync.Mutex
-	var wg sync.WaitGroup
 	view := g.cluster.View()
-	for _, m := range view.Members {
+	last.at, last.silent = g.askAll(ctx, func(ctx context.Context, m cluster.Member) (time.Duration, bool, error) {
 		if !view.Stores(m.Node) {
-			continue // it has no copies, and its silence says nothing
+			return 0, false, nil // it has no copies, and its silence says nothing
 		}
-		wg.Go(func() {
-			ago, ok, err := g.peers.LastChange(ctx, m.Node, vdi, gen)
-			mu.Lock()
-			defer mu.Unlock()
-			if at := time.Now().Add(-ago); err != nil {
-				last.silent = true
-			} else if ok && at.After(last.at) {
-				last.at = at
-			}
-		})
-	}
-	wg.Wait()
+		return g.peers.LastChange(ctx, m.Node, vdi, gen)
+	})
 	return last
 }

@@ -92,9 +92,7 @@ type batch struct {
 // Settle returns when the owner of a VDI has answered all changes that this gateway has
 // forwarded until now. Later changes go into a new batch, so a busy gateway still settles.
 func (g *Gateway) Settle(ctx context.Context, vdi sheep.VDIID) error {
-	g.mu.Lock()
-	d := g.disks[vdi]
-	g.mu.Unlock()
+	d := g.known(vdi)
 	if d == nil {
 		return nil
 	}
@@ -120,6 +118,9 @@ func (g *Gateway) Settle(ctx context.Context, vdi sheep.VDIID) error {
 // because the owner answers a visit after this gateway has settled.
 func (g *Gateway) forward(ctx context.Context, by *sheep.Caller, d *disk, owner sheep.Node, send func(owner sheep.Node) error) error {
 	if err := g.visit(ctx, by, d, true, owner); err != nil {
+		return err
+	}
+	if err := g.checkFormerOwners(ctx, by, d); err != nil {
 		return err
 	}
 	inflight.Of(ctx).AsksOwner(owner)

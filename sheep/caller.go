@@ -21,6 +21,10 @@ type Caller struct {
 	Grant  Grant // nil unless the request is part of a plan or of an admitted request
 	Origin Origin
 
+	// Greeted, unless it is zero, is when this node ended a handshake with the client. No
+	// request of the connection is older.
+	Greeted time.Time
+
 	// WriteBack says that the client flushes, and accepts the object cache of its gateway.
 	WriteBack bool
 }
@@ -59,6 +63,12 @@ func (c *Caller) Granted() bool { return c != nil && c.Grant != nil }
 // Forwarded reports whether another gateway has sent the request itself. A part of such a
 // request does not count.
 func (c *Caller) Forwarded() bool { return c != nil && c.Origin.From != 0 && c.Grant == nil }
+
+// IsClient reports whether the request is that of a client, here or at the gateway that has
+// forwarded it. A part of such a request does not count.
+func (c *Caller) IsClient() bool {
+	return c.Forwarded() || c != nil && c.Visitor != nil && c.Grant == nil
+}
 
 // Check is Claim.Check. It allows every change if there is no Claim.
 func (c *Caller) Check(v VDIID) (asOf uint32, err error) {

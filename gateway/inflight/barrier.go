@@ -48,7 +48,7 @@ func (t *Table) Receive(ctx context.Context, by *sheep.Caller, vdi sheep.VDIID, 
 // The owner cannot tell the connections of one gateway apart, and refuses none of their
 // changes. So the time limit for these starts only when a change of v has got through.
 func (t *Table) raise(ctx context.Context, v *sheep.Visitor, vdi sheep.VDIID) sheep.Barrier {
-	older := t.received.watch(vdi, v)
+	older := t.watch(vdi, v)
 	through, lifted := make(chan struct{}, 1), make(chan struct{})
 	go func() { // ends soon after the first call of the barrier
 		defer close(lifted)
@@ -80,7 +80,7 @@ func (t *Table) Settle(ctx context.Context, vdi sheep.VDIID) error {
 			return context.Cause(ctx)
 		}
 	}
-	if err := await(ctx, t.received.watch(vdi, nil)); err != nil {
+	if err := await(ctx, t.watch(vdi, nil)); err != nil {
 		return fmt.Errorf("settle VDI %v: %w", vdi, err)
 	}
 	return nil
@@ -130,13 +130,15 @@ func (r *received) remove(ticket uint64) {
 	delete(r.changes, ticket)
 }
 
-// watch returns a channel for each change to vdi, but for those of one connection. The
-// channel is closed when the change has ended.
-func (r *received) watch(vdi sheep.VDIID, except *sheep.Visitor) (ends []chan struct{}) {
+// watch returns a channel for each change to the disk of vdi, but for those of one connection.
+// The channel is closed when the change has ended. A client may not know of the latest
+// snapshots yet, and these may be deleted. So a VDI without a name may be any disk's.
+func (t *Table) watch(vdi sheep.VDIID, except *sheep.Visitor) (ends []chan struct{}) {
+	r, name := &t.received, t.cfg.Name(vdi)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for ticket, c := range r.changes {
-		if c.vdi != vdi || c.by == except {
+		if other := t.cfg.Name(c.vdi); c.by == except || other != name && other != "" && name != "" {
 			continue
 		}
 		if c.ended == nil {

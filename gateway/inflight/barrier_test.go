@@ -36,10 +36,12 @@ func sleep(ctx context.Context, d time.Duration) error {
 
 func newClient() *sheep.Caller { return new(sheep.NewCaller(sheep.Client{})) }
 
+var names = map[sheep.VDIID]string{0: "disk", 1: "disk", 2: "", 7: "other"}
+
 // twoNodes returns the tables of two nodes that settle each other.
 func twoNodes() (tables [2]*inflight.Table) {
 	for i := range tables {
-		tables[i] = inflight.NewTable(inflight.Config{SettleOthers: func(ctx context.Context, vdi sheep.VDIID) error {
+		tables[i] = inflight.NewTable(inflight.Config{Name: func(v sheep.VDIID) string { return names[v] }, SettleOthers: func(ctx context.Context, vdi sheep.VDIID) error {
 			return tables[1-i].Settle(ctx, vdi)
 		}})
 	}
@@ -57,6 +59,8 @@ func TestANewClientIsAnsweredAfterOlderChanges(t *testing.T) {
 	}{
 		{name: "at another node", node: 1, older: moment, want: moment},
 		{name: "at this node", older: moment, want: moment},
+		{name: "of a former head", node: 1, vdi: 1, older: moment, want: moment},
+		{name: "of a deleted snapshot", node: 1, vdi: 2, older: moment, want: moment},
 		{name: "of another disk", node: 1, vdi: 7, older: moment},
 		{name: "of the same connection", sameConnection: true, older: moment},
 		{name: "stuck at another node", node: 1, older: long, want: 1100 * time.Millisecond},
@@ -121,15 +125,40 @@ func TestAnUnreachableNodeHoldsASuccessButNoError(t *testing.T) {
 	})
 }
 
+// afterPause returns the table of a process that has just been stopped for d.
+func afterPause(t *testing.T, d time.Duration) *inflight.Table {
+	table := inflight.NewTable(inflight.Config{})
+	ticking, stop := context.WithCancel(t.Context())
+	stop()
+	if err := table.Run(ticking); err != nil { // it ticks once
+		t.Fatal(err)
+	}
+	time.Sleep(d)
+	return table
+}
+
+func TestNoRequestIsOlderThanItsHandshake(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		stopped := time.Now()
+		var arrived time.Time
+		tracker := afterPause(t, long).Track(link{func(_ context.Context, by *sheep.Caller, _ []byte) error {
+			arrived = by.Origin.Arrived
+			return nil
+		}})
+		for greeted, want := range map[time.Time]time.Time{{}: stopped, time.Now(): time.Now()} {
+			for _, read := range []time.Time{{}, time.Now()} {
+				err := tracker.Write(t.Context(), sheep.Ref{Caller: &sheep.Caller{Greeted: greeted}}, &sheep.Write{Arrived: read})
+				if err != nil || !arrived.Equal(want) {
+					t.Errorf("greeted at %v: arrived at %v, want %v; %v", greeted, arrived, want, err)
+				}
+			}
+		}
+	})
+}
+
 func TestANodeThatWasStoppedSettlesWhatIsInItsSockets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		table := inflight.NewTable(inflight.Config{})
-		ticking, stop := context.WithCancel(t.Context())
-		stop()
-		if err := table.Run(ticking); err != nil { // it ticks once
-			t.Fatal(err)
-		}
-		time.Sleep(2 * moment)
+		table := afterPause(t, 2*moment)
 		time.AfterFunc(time.Millisecond, func() { receive(t, table, newClient(), 0, 2*moment) })
 		begin := time.Now()
 		if err := table.Settle(t.Context(), 0); err != nil || time.Since(begin) < 2*moment {

@@ -22,6 +22,10 @@ type Config struct {
 	// ever. nil means that all wait for ever.
 	Deadline func(sheep.VDIID) time.Duration
 
+	// Name returns the name of a VDI, or "" if it has none any more. The heads that a disk has
+	// before and after a snapshot share it. nil means that no two VDIs belong together.
+	Name func(sheep.VDIID) string
+
 	// SettleOthers returns nil when Table.Settle has returned nil on all other nodes. nil
 	// means that there are none.
 	SettleOthers func(context.Context, sheep.VDIID) error
@@ -57,6 +61,9 @@ type shard struct {
 func NewTable(cfg Config) *Table {
 	if cfg.Deadline == nil {
 		cfg.Deadline = func(sheep.VDIID) time.Duration { return 0 }
+	}
+	if cfg.Name == nil {
+		cfg.Name = sheep.VDIID.String
 	}
 	if cfg.SettleOthers == nil {
 		cfg.SettleOthers = func(context.Context, sheep.VDIID) error { return nil }
@@ -94,7 +101,7 @@ func (t *Table) enter(ctx context.Context, by *sheep.Caller, op Op, id sheep.Obj
 	}
 	r.Context, r.op, r.id, r.since = ctx, op, id, time.Now()
 	if r.caller = by.Copy(); r.caller.Origin.Arrived.IsZero() {
-		r.caller.Origin.Arrived = t.pauses.earliest(r.since)
+		r.caller.Origin.Arrived = t.arrival(&r.caller, r.since)
 	}
 	if d := t.cfg.Deadline(id.VDI()); d > 0 {
 		t.limit(r, d)
@@ -107,6 +114,15 @@ func (t *Table) enter(ctx context.Context, by *sheep.Caller, op Op, id sheep.Obj
 	}
 	s.first = r
 	return r
+}
+
+// arrival returns the earliest time at which a request of by, which the node has read at
+// the time read, may have reached the node.
+func (t *Table) arrival(by *sheep.Caller, read time.Time) time.Time {
+	if at := t.pauses.earliest(read); at.After(by.Greeted) {
+		return at
+	}
+	return by.Greeted
 }
 
 // leave ends a request.

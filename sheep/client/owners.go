@@ -111,14 +111,24 @@ func (o *Owners) SettleReceived(ctx context.Context, gateway sheep.Node, vdi she
 // LastChange asks a node for the age of its last change to the data of vdi before
 // generation g. ok is false if it knows none.
 func (o *Owners) LastChange(ctx context.Context, node sheep.Node, vdi sheep.VDIID, g sheep.Generation) (ago time.Duration, ok bool, err error) {
+	return o.lastChange(ctx, node, proto.PeerBody{ID: sheep.InodeObject(vdi), Generation: g})
+}
+
+// LastForeignChange asks a gateway for the age of the last change that it has taken, as the
+// owner of vdi or of its ancestors, from clients of any gateway but this one. A node of an
+// earlier build answers as to LastChange, which may be too young.
+func (o *Owners) LastForeignChange(ctx context.Context, gateway sheep.Node, vdi sheep.VDIID) (ago time.Duration, ok bool, err error) {
+	return o.lastChange(ctx, gateway, proto.PeerBody{ID: sheep.InodeObject(vdi), Bits: proto.PeerForeign})
+}
+
+func (o *Owners) lastChange(ctx context.Context, node sheep.Node, body proto.PeerBody) (ago time.Duration, ok bool, err error) {
 	conn, err := o.pool.Conn(ctx, node.Addr)
 	if err != nil {
 		return 0, false, err
 	}
-	body := proto.PeerBody{ID: sheep.InodeObject(vdi), Generation: g}
 	resp, _, err := conn.Do(ctx, proto.Header{Version: proto.PeerVersion, Op: proto.OpLastChange, Body: body.Body()}, nil, nil)
 	if err := outcome(resp, err, 0); err != nil {
-		return 0, false, fmt.Errorf("ask %v for the last change of VDI %v: %w", node, vdi, err)
+		return 0, false, fmt.Errorf("ask %v for the last change of VDI %v: %w", node, body.ID.VDI(), err)
 	}
 	ago = proto.DecodePeerReply(resp.Body).Clock
 	return ago, ago != 0, nil

@@ -85,6 +85,55 @@ func TestAChangeThatHasWaitedForTheMapIsLate(t *testing.T) {
 	}
 }
 
+// A gateway is cut off with a write. Its client goes on through another one, and then a
+// snapshot gives the disk a head that nobody has written yet.
+func TestASnapshotHidesNoNewerWrite(t *testing.T) {
+	for name, tt := range map[string]struct {
+		writer int  // the node through which version 2 is written meanwhile
+		reader bool // it only reads
+		owns   bool // it keeps writing another object of the new head
+		want   error
+	}{
+		"the late gateway owns the new head": {want: sheep.ErrOvertaken},
+		"the former owner owns the new head": {owns: true, want: sheep.ErrOvertaken},
+		"a third gateway owns the new head":  {writer: 1, owns: true, want: sheep.ErrOvertaken},
+		"the other client only reads":        {reader: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := nodetest.New(t, 3, nodetest.GatewayAt(2))
+				c.Format(2)
+				id := createDisk(t, c, "disk")
+				first, second := openDisk(t, c.Machines[2]), openDisk(t, c.Machines[tt.writer])
+				for _, m := range c.Machines[:2] {
+					c.Stall(c.Machines[2], m, 8*sheep.GiveUpAfter)
+				}
+				late := make(chan error, 1)
+				go func() { late <- first.WriteAt(t.Context(), []byte{1}, 0, true) }()
+				time.Sleep(2 * sheep.GiveUpAfter)
+
+				var got [1]byte
+				if tt.reader {
+					check(t, second.ReadAt(t.Context(), got[:], 0))
+				} else {
+					check(t, second.WriteAt(t.Context(), []byte{2}, 0, true))
+				}
+				_, err := c.Machines[0].Admin().NewVDI(t.Context(), "disk", proto.VDIBody{Size: objects * objectSize, Base: id, SnapID: 1})
+				check(t, err)
+				for tt.owns && len(late) == 0 {
+					check(t, second.WriteAt(t.Context(), []byte{2}, objectSize, true))
+					time.Sleep(sheep.GiveUpAfter / 2)
+				}
+				err = <-late
+				check(t, second.ReadAt(t.Context(), got[:], 0))
+				if !errors.Is(err, tt.want) || (got[0] == 1) != (tt.want == nil) {
+					t.Errorf("read version %d; the late write ended with %v, want %v", got[0], err, tt.want)
+				}
+			})
+		})
+	}
+}
+
 // A monitor that lists the disks through another node must not end a guest's connection.
 func TestAListingOvertakesNoDiscard(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -122,7 +171,7 @@ func TestTheEndOfASlowTrimOvertakesNothing(t *testing.T) {
 
 func openDisk(t *testing.T, m *nodetest.Machine) *blockdev.Disk {
 	t.Helper()
-	d, err := blockdev.Open(t.Context(), m.Host(), "disk", "", 0, blockdev.Config{})
+	d, err := blockdev.Open(t.Context(), m.Host(), "disk", "", 0, blockdev.Config{Caller: new(sheep.NewCaller(sheep.Client{}))})
 	check(t, err)
 	return d
 }

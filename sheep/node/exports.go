@@ -145,7 +145,7 @@ func (e *exports) open(ctx context.Context, sel selection, client sheep.Client, 
 		key = diskKey{snapshot: sel.vdi.ID}
 	}
 	caller := sheep.NewCaller(client)
-	caller.WriteBack = true
+	caller.WriteBack, caller.Greeted = true, time.Now()
 	user := blockdev.User{Caller: &caller, Writes: !e.cfg.ReadOnly && !sel.vdi.Snapshot}
 	d, err := e.disks.Open(ctx, key, newDiskSession(e.host, sel, &caller), user)
 	if err != nil {

@@ -233,7 +233,7 @@ func (n *node) build() error {
 	})
 	n.requests = inflight.NewTable(inflight.Config{
 		Deadline: func(id sheep.VDIID) time.Duration { return n.cluster.View().DeadlineOf(id) }, Log: n.log,
-		SettleOthers: n.settleOthers, Took: n.metrics.Timer(metrics.Gateway),
+		Name: n.nameOf, SettleOthers: n.settleOthers, Took: n.metrics.Timer(metrics.Gateway),
 	})
 	n.limiter = qos.New(n.cluster, client.NewPeers(n.pools.urgent), n.metrics.Throttled)
 	n.disks = &diskHost{

@@ -53,3 +53,8 @@ func (n *node) settleOthers(ctx context.Context, id sheep.VDIID) error {
 		return gateways.SettleReceived(ctx, m.Node, id)
 	})
 }
+
+func (n *node) nameOf(id sheep.VDIID) string {
+	v, _ := n.cluster.VDI(id)
+	return v.Name
+}

@@ -22,13 +22,14 @@ const (
 	PeerRefuse   PeerBits = 32 // sheep.StaleReject
 	PeerNote     PeerBits = 64 // sheep.StaleMarkDirty
 
-	PeerElsewhere PeerBits = 128  // sheep.Ref.PeersHaveIt
-	PeerEnter     PeerBits = 256  // owner write: sheep.Write.Enter
-	PeerUnowned   PeerBits = 512  // sheep.Ref.Unowned
-	PeerUnshare   PeerBits = 1024 // owner write: sheep.Write.Unshare
-	PeerAllocate  PeerBits = 2048 // sheep.Write.Allocate
-	PeerReclaim   PeerBits = 4096 // owner write: sheep.Write.Reclaim
-	PeerReceived  PeerBits = 8192 // settle: also the changes that are not forwarded yet
+	PeerElsewhere PeerBits = 128   // sheep.Ref.PeersHaveIt
+	PeerEnter     PeerBits = 256   // owner write: sheep.Write.Enter
+	PeerUnowned   PeerBits = 512   // sheep.Ref.Unowned
+	PeerUnshare   PeerBits = 1024  // owner write: sheep.Write.Unshare
+	PeerAllocate  PeerBits = 2048  // sheep.Write.Allocate
+	PeerReclaim   PeerBits = 4096  // owner write: sheep.Write.Reclaim
+	PeerReceived  PeerBits = 8192  // settle: also the changes that are not forwarded yet
+	PeerForeign   PeerBits = 16384 // last change: that of another gateway's client, as an owner saw it
 )
 
 // MaxFlushScope bounds the object ids in the payload of PEER_FLUSH. Nodes of feature level 1

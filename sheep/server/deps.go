@@ -67,6 +67,10 @@ type Owner interface {
 
 	// Visit returns when the gateway may serve a client that is new to the VDI.
 	Visit(ctx context.Context, vdi sheep.VDIID) error
+
+	// LastForeignChange returns the age of the last change of the disk that came through any
+	// gateway but the one that asks. This node need not be the owner any more.
+	LastForeignChange(ctx context.Context, vdi sheep.VDIID) (ago time.Duration, ok bool, err error)
 }
 
 // A Replica serves this node's copies to peers. Ref.Epoch is checked against

@@ -232,6 +232,10 @@ func (o fakeOwner) Visit(_ context.Context, vdi sheep.VDIID) error {
 	return o.note("owner visit %v for %v", vdi, o.from)
 }
 
+func (o fakeOwner) LastForeignChange(_ context.Context, vdi sheep.VDIID) (time.Duration, bool, error) {
+	return 0, false, o.note("last change of %v but for %v", vdi, o.from)
+}
+
 func (w *world) Flush(ctx context.Context, vdi sheep.VDIID) error { return w.note("flush %v", vdi) }
 
 // peerReplica is the world as a replica, whose Flush has an epoch.

@@ -154,7 +154,7 @@ func (d *Daemon) settle(r *Request) {
 func (d *Daemon) lastChange(r *Request) {
 	b := proto.DecodePeerBody(r.Header.Body)
 	reply := proto.PeerReply{Incarnation: d.Hello.Incarnation}
-	ago, ok, err := d.Changes.LastChange(r.Ctx, b.ID.VDI(), b.Generation)
+	ago, ok, err := d.ageOfChange(r, b)
 	if err != nil {
 		d.fail(r, err)
 		return
@@ -163,4 +163,12 @@ func (d *Daemon) lastChange(r *Request) {
 		reply.Clock = max(ago, 1)
 	}
 	r.Reply(proto.Response{Body: reply.Body()})
+}
+
+// ageOfChange asks the gateway or the replica, as b says.
+func (d *Daemon) ageOfChange(r *Request, b proto.PeerBody) (ago time.Duration, ok bool, err error) {
+	if b.Bits&proto.PeerForeign != 0 {
+		return r.Session.peer.Load().owner.LastForeignChange(r.Ctx, b.ID.VDI())
+	}
+	return d.Changes.LastChange(r.Ctx, b.ID.VDI(), b.Generation)
 }
