@@ -3,6 +3,7 @@ package wire
 import (
 	"math/bits"
 	"sync"
+	"weak"
 )
 
 // MaxBuffer is the size in bytes of the largest Buffer that is recycled.
@@ -15,6 +16,10 @@ const (
 	maxClass  = 99 // of MaxBuffer
 )
 
+// maxPooled is the size in bytes of the largest Buffer in a sync.Pool. Such a pool keeps one
+// for each processor, even if only one is in use at a time.
+const maxPooled = 2 << 20
+
 // A Buffer is a piece of memory lent by Buffers.
 type Buffer struct {
 	B     []byte // of the length that was asked for
@@ -25,6 +30,9 @@ type Buffer struct {
 // number of goroutines. Its contents are not cleared between uses.
 type Buffers struct {
 	classes [maxClass + 1]sync.Pool
+
+	mu    sync.Mutex
+	large [maxClass + 1][]weak.Pointer[Buffer] // guarded by mu; idle until the next garbage collection
 }
 
 // Get returns a buffer with n bytes. Sizes above 64 MiB are allocated afresh.
@@ -33,11 +41,25 @@ func (p *Buffers) Get(n int) *Buffer {
 	if class > maxClass {
 		return &Buffer{B: make([]byte, n), class: class}
 	}
-	if b, ok := p.classes[class].Get().(*Buffer); ok {
+	if b := p.idle(class, size); b != nil {
 		b.B = b.B[:n]
 		return b
 	}
 	return &Buffer{B: make([]byte, n, size), class: class}
+}
+
+// idle takes an idle buffer of a class, or returns nil.
+func (p *Buffers) idle(class, size int) (b *Buffer) {
+	if size <= maxPooled {
+		b, _ = p.classes[class].Get().(*Buffer)
+		return b
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for last := len(p.large[class]) - 1; b == nil && last >= 0; last-- {
+		b, p.large[class] = p.large[class][last].Value(), p.large[class][:last]
+	}
+	return b
 }
 
 // Put takes b back. The caller must not use it any more. A nil b is ignored.
@@ -46,7 +68,13 @@ func (p *Buffers) Put(b *Buffer) {
 		return
 	}
 	b.B = b.B[:0]
-	p.classes[b.class].Put(b)
+	if cap(b.B) <= maxPooled {
+		p.classes[b.class].Put(b)
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.large[b.class] = append(p.large[b.class], weak.Make(b))
 }
 
 // BufferSize returns the bytes of memory behind a Buffer of n bytes, up to MaxBuffer.

@@ -9,11 +9,14 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"runtime"
+	"runtime/debug"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+	"weak"
 
 	"sheepdog/sheep/wire"
 )
@@ -277,6 +280,31 @@ func TestBuffersKeepTheLengthAndReuseTheMemory(t *testing.T) {
 	p.Put(nil)
 	if n := testing.AllocsPerRun(100, func() { p.Put(p.Get(5000)) }); n > 0.5 {
 		t.Errorf("%v allocations per use, want none", n)
+	}
+}
+
+func TestAnIdleLargeBufferIsSharedUntilTheNextGarbageCollection(t *testing.T) {
+	defer debug.SetGCPercent(debug.SetGCPercent(-1))
+	const inode = 4<<20 + 4664
+	var p wire.Buffers
+	first := weak.Make(p.Get(inode))
+	for range 100 {
+		var wg sync.WaitGroup
+		p.Put(first.Value())
+		wg.Go(func() {
+			if p.Get(inode) != first.Value() {
+				t.Error("got a new buffer, want the idle one")
+			}
+		})
+		wg.Wait()
+	}
+	p.Put(first.Value())
+	runtime.GC()
+	if first.Value() != nil {
+		t.Error("the idle buffer has outlived a garbage collection")
+	}
+	if got := len(p.Get(inode).B); got != inode {
+		t.Errorf("the next buffer has %d bytes, want %d", got, inode)
 	}
 }
 
