@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime/debug"
 	"strconv"
 	"strings"
 	"syscall"
@@ -58,6 +59,8 @@ func fakeNode(behaviour string) func(context.Context, config, func()) error {
 			os.WriteFile(filepath.Join(cfg.dir, "joining"), nil, 0o600)
 			<-ctx.Done()
 			return context.Cause(ctx)
+		case "tells GOGC":
+			return os.WriteFile(filepath.Join(cfg.dir, "gogc"), fmt.Append(nil, debug.SetGCPercent(100)), 0o600)
 		case "expelled at the door":
 			return node.ErrExpelled
 		}

@@ -55,6 +55,7 @@ func (p *program) serveLogged(cfg config, st reexecState, log *openLog, report *
 		log.Log(ctx, n.level, n.text)
 	}
 	checkFiles(log.Logger)
+	limitGarbage()
 	return p.supervise(ctx, cfg, st, run{log: log, report: report, pid: pid, signals: signals})
 }
 
