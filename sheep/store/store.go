@@ -44,9 +44,9 @@ const (
 	defaultFlushAge   = 5 * time.Second
 )
 
-// overlaySize is the memory for small overwrites, in bytes. The default journal begins a
-// checkpoint after so many.
-const overlaySize = 64 << 20
+// overlaySize is the memory for small overwrites, in bytes. Twice as much saves less than a
+// microsecond more for each write.
+const overlaySize = 32 << 20
 
 // Bounds of the number of descriptors for objects.
 const (
