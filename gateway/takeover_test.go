@@ -26,7 +26,6 @@ func TestANewOwnerTakesWhatNothingHasOvertaken(t *testing.T) {
 	for _, tt := range []struct {
 		name    string
 		wrote   time.Duration // the owner before, after the change had arrived elsewhere
-		own     bool          // that write came through this gateway
 		silent  bool          // the holders do not answer
 		mapWait time.Duration
 		want    error
@@ -34,21 +33,15 @@ func TestANewOwnerTakesWhatNothingHasOvertaken(t *testing.T) {
 		{name: "the owner died at once", wrote: 10 * time.Millisecond},
 		{name: "the owner has served others for long", wrote: 3 * time.Second, want: sheep.ErrOvertaken},
 		{name: "nobody knows", silent: true, want: sheep.ErrOvertaken},
-		{name: "others wrote during the wait for the map", wrote: 3 * time.Second, mapWait: 15 * time.Second, want: sheep.ErrOvertaken},
-		{name: "the client wrote during the wait for the map", wrote: 3 * time.Second, own: true, mapWait: 15 * time.Second},
+		{name: "the client wrote during the wait for the map", wrote: 3 * time.Second, mapWait: 15 * time.Second},
 		{name: "nobody knows after the wait for the map", silent: true, mapWait: 15 * time.Second},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				l := afterOther(t)
 				arrived := time.Now()
-				time.Sleep(tt.wrote)
-				if l.changed, l.silent = time.Now(), tt.silent; tt.own {
-					if err := l.gateway.Write(t.Context(), testRef(0), &sheep.Write{Data: []byte{'0'}}); err != nil {
-						t.Fatal(err)
-					}
-				}
-				time.Sleep(15*time.Second - tt.wrote)
+				l.changed, l.silent = arrived.Add(tt.wrote), tt.silent
+				time.Sleep(15 * time.Second)
 				l.set(cluster.Ownership{})
 				write := func(arrived time.Time) error {
 					ref := by(testRef(0), sheep.Caller{Origin: sheep.Origin{Arrived: arrived, MapWait: tt.mapWait}})

@@ -128,18 +128,14 @@ func (g *Gateway) forward(ctx context.Context, by *sheep.Caller, d *disk, owner 
 	w := d.sent
 	w.count++
 	d.mu.Unlock()
-	err := send(owner)
-	d.answered(w, err)
-	return err
+	defer d.answered(w)
+	return send(owner)
 }
 
 // answered takes a change out of its batch.
-func (d *disk) answered(w *batch, outcome error) {
+func (d *disk) answered(w *batch) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if outcome == nil {
-		d.takeover.forwarded = time.Now()
-	}
 	if w.count--; w.count == 0 && w.over != nil {
 		close(w.over)
 		d.settling = slices.DeleteFunc(d.settling, func(v *batch) bool { return v == w })
