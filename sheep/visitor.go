@@ -22,7 +22,7 @@ type Visitor struct {
 // A visit is how a client has last used a VDI.
 type visit struct {
 	request, change time.Time // the last ones that Announce has let pass
-	received        time.Time // the last call of Barrier
+	received        time.Time // the last call of Barrier or Held
 	barrier         Barrier
 }
 
@@ -74,6 +74,17 @@ func (v *Visitor) Barrier(vdi VDIID, raise func() Barrier) Barrier {
 	last.received = now
 	v.record(vdi, last)
 	return last.barrier
+}
+
+// Held records that a barrier has held an answer until now. The client was not idle then.
+// Otherwise a silent node would make each of its changes wait anew.
+func (v *Visitor) Held(vdi VDIID) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if last := v.visits[vdi]; last.barrier != nil {
+		last.received = time.Now()
+		v.record(vdi, last)
+	}
 }
 
 // Forget makes the client new to the VDI. It has got an error for a request that may still

@@ -38,6 +38,12 @@ func (t *Table) Receive(ctx context.Context, by *sheep.Caller, vdi sheep.VDIID, 
 	}
 	select {
 	case <-lifted:
+		return nil
+	default:
+	}
+	select {
+	case <-lifted:
+		by.Visitor.Held(vdi)
 	case <-by.Waiting(ctx).Done():
 	}
 	return nil

@@ -112,7 +112,7 @@ func TestNewClientsDoNotWaitForEachOther(t *testing.T) {
 }
 
 // An unreachable node may still reach the owner.
-func TestAnUnreachableNodeHoldsASuccessButNoError(t *testing.T) {
+func TestAnUnreachableNodeHoldsOneSuccessAndNoError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		table := inflight.NewTable(inflight.Config{SettleOthers: func(context.Context, sheep.VDIID) error { return sheep.ErrNetwork }})
 		client, begin := newClient(), time.Now()
@@ -121,6 +121,9 @@ func TestAnUnreachableNodeHoldsASuccessButNoError(t *testing.T) {
 		}
 		if got := receive(t, table, client, 0, 0); got <= sheep.GiveUpAfter {
 			t.Errorf("answered after %v, before the owner refuses old changes", got)
+		}
+		if got := receive(t, table, client, 0, 0); got != 0 {
+			t.Errorf("the next change was held for %v", got)
 		}
 	})
 }
