@@ -8,6 +8,7 @@
 // The Table also enforces deadlines. At its deadline the client gets an error, and the
 // request fares as if the client had gone: see sheep.Caller. And it holds back the answers
 // to a client that has failed over, until its old changes have ended: see Table.Receive.
+// For that all changes of clients share one lock, at their arrival and at their end.
 package inflight
 
 import (
