@@ -41,6 +41,8 @@ type conn struct {
 	ended  atomic.Int64 // bytes given back to it
 	closed atomic.Bool  // the server has closed the socket
 
+	grown atomic.Uint64 // the size that a Grower has last told
+
 	tasks   chan *request
 	workers sync.WaitGroup
 	started atomic.Int32 // workers

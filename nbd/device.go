@@ -33,6 +33,7 @@ type Info struct {
 	MultiConn   bool   // a flush on one connection covers the writes of the others
 	Preferred   uint32 // preferred block size in bytes, a power of two; 0 means 4096
 	Description string
+	Grows       bool // its Devices are Growers
 
 	// CheapExtents says that Extents costs next to nothing beside reading. Then
 	// long reads ask it first and send holes as such.
@@ -40,8 +41,8 @@ type Info struct {
 }
 
 // A Device is an open export. It must be safe for concurrent use. The server checks that
-// ranges are not empty and lie within Info().Size. Info must not change. A method must
-// not keep a slice.
+// ranges are not empty and lie within Info().Size, or within the size of a Grower. Info must
+// not change. A method must not keep a slice.
 //
 // An error that matches a syscall.Errno reaches the client as the protocol's number for
 // it, any other as EIO. ESHUTDOWN ends the connection without an answer. Use it if the

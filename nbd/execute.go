@@ -8,6 +8,9 @@ import (
 
 // run carries out a request that has been checked, and makes its reply.
 func (r *request) run() {
+	if !r.checkRange() {
+		return
+	}
 	dev, ctx := r.c.dev, r.c.ctx
 	n := r.length
 	var err error

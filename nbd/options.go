@@ -250,6 +250,9 @@ func (c *conn) describe(opt uint32, a infoRequest, info Info) {
 	if a.wants[infoDescription] && info.Description != "" {
 		c.respond(opt, repInfo, append(binary.BigEndian.AppendUint16(nil, infoDescription), short(info.Description)...))
 	}
+	if a.wants[infoGrows] && info.Grows {
+		c.respond(opt, repInfo, binary.BigEndian.AppendUint16(nil, infoGrows))
+	}
 	if a.wants[infoBlockSize] {
 		b := binary.BigEndian.AppendUint16(nil, infoBlockSize)
 		b = binary.BigEndian.AppendUint32(b, 1)

@@ -139,10 +139,10 @@ func (r *request) Sent(err error) {
 	c.unreserve(cost)
 }
 
-// check validates a header, and returns 0 or the error for the client.
+// check validates a header, and returns 0 or the error for the client. It leaves the range
+// to checkRange, which may have to wait for the device.
 func (c *conn) check(h header) errno {
 	allowed := cmdFUA // valid everywhere, since we offer it
-	outside := nbdEINVAL
 	switch h.cmd {
 	case cmdRead:
 		if c.opts.structured {
@@ -152,13 +152,11 @@ func (c *conn) check(h header) errno {
 			return nbdEOVERFLOW
 		}
 	case cmdWrite:
-		outside = nbdENOSPC
 		if h.length > uint64(c.srv.cfg.MaxRequest) {
 			return nbdEINVAL
 		}
 	case cmdWriteZeroes:
 		allowed |= cmdNoHole | cmdFastZero
-		outside = nbdENOSPC
 	case cmdTrim, cmdCache:
 	case cmdBlockStatus:
 		allowed |= cmdReqOne
@@ -178,8 +176,6 @@ func (c *conn) check(h header) errno {
 		return nbdEINVAL
 	case c.info.ReadOnly && h.writes():
 		return nbdEPERM
-	case h.off > c.info.Size || h.length > c.info.Size-h.off:
-		return outside
 	case h.length == 0:
 		return nbdEINVAL
 	}

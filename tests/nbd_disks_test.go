@@ -102,6 +102,7 @@ func TestNBDDisksChange(t *testing.T) {
 	data := put(t, old, rng, 3<<20, 2<<20)
 
 	c.DogAt(c.Nodes[1], nil, "vdi", "resize", "vol", "128M")
+	expect(t, old, 90<<20, put(t, old, rng, 90<<20, 4096)) // behind the size that it was told
 	bigger := dialNBD(t, c.Nodes[0], "vol")
 	if bigger.Size() != 128<<20 {
 		t.Errorf("after a resize a new client sees %d bytes", bigger.Size())
@@ -110,8 +111,8 @@ func TestNBDDisksChange(t *testing.T) {
 	expect(t, bigger, 3<<20, data)
 	expect(t, old, 3<<20, data)
 	data = put(t, old, rng, 3<<20, 1<<20)
-	if err := old.ReadAt(t.Context(), make([]byte, 512), 64<<20); err == nil {
-		t.Error("a client reads beyond the size that it was told")
+	if err := old.ReadAt(t.Context(), make([]byte, 512), 128<<20); err == nil {
+		t.Error("a client reads beyond the end of the disk")
 	}
 	expect(t, dialNBD(t, c.Nodes[2], "vol"), 100<<20, tail)
 

@@ -160,7 +160,8 @@ func TestGuestLossOfPower(t *testing.T) {
 
 // TestDogAttach runs dog in the guest. While a file system on the device that it
 // attached is written to, the sheep that it is connected to is killed, and later
-// the one that it is connected to then; the file system notices nothing.
+// the one that it is connected to then; the file system notices nothing. Then the
+// disk is resized, and the mounted device grows.
 func TestDogAttach(t *testing.T) {
 	t.Parallel()
 	g := newGuest(t)
@@ -194,6 +195,7 @@ func TestDogAttach(t *testing.T) {
 		node.Start()
 		c.WaitRecovered()
 	}
+	c.Dog("vdi", "resize", "vol", "640M")
 	seen("the device without a monitor", func(got string) bool { return strings.Contains(got, "GUEST-ALONE") })
 	c.Nodes[0].Kill()
 	c.Nodes[0].Start()

@@ -44,6 +44,8 @@ func ParseAddress(s string) (Address, error) {
 // maxSocketPath is the longest path that the kernel takes for a UNIX socket.
 const maxSocketPath = 107
 
+func (a Address) isTCP() bool { return a.network == "tcp" }
+
 func (a Address) String() string {
 	if a.network == "unix" {
 		return "unix:" + a.where

@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -21,7 +22,7 @@ type Config struct {
 	Index    uint32 // of the device, if HasIndex; otherwise the kernel chooses
 	HasIndex bool
 
-	Connections int           // 0: 4 if the server allows several, else 1
+	Connections int           // 0: 4 over UNIX sockets if the server allows several, else 1
 	Timeout     time.Duration // of a request, after which its connection is given up; 0: 30 s
 	DeadTime    time.Duration // how long requests wait for a new connection before they fail; 0: 10 min
 	BlockSize   uint32        // of the device, 0: 512, or more if the server wants more
@@ -127,7 +128,9 @@ func connectAll(ctx context.Context, cfg Config) (conns []net.Conn, at Address, 
 	}
 	conns = append(conns, first)
 	n := cfg.Connections
-	if n == 0 && info.Flags&MultiConn != 0 {
+	// The kernel repeats a request that timed out on another connection. The first attempt may
+	// still be in the network then, and would overwrite newer data when it arrives.
+	if n == 0 && info.Flags&MultiConn != 0 && !slices.ContainsFunc(cfg.Addrs, Address.isTCP) {
 		n = defaultConnections
 	}
 	if n > 1 && info.Flags&MultiConn == 0 {

@@ -79,6 +79,16 @@ func equal(a, b attach.Connection) bool {
 		a.Timeout == b.Timeout && a.DeadTime == b.DeadTime && a.Flags == b.Flags
 }
 
+func TestOneConnectionIfAServerIsBehindTCP(t *testing.T) {
+	s, k := serve(t, diskSize, attach.MultiConn), newKernel(t)
+	remote, _ := attach.ParseAddress("192.0.2.1")
+	cfg := config(s)
+	cfg.Addrs = append(cfg.Addrs, remote)
+	if d, err := k.host().Attach(t.Context(), cfg); err != nil || d.Connections != 1 {
+		t.Errorf("got %d connections, %v; want 1", d.Connections, err)
+	}
+}
+
 func TestAttachRefuses(t *testing.T) {
 	for _, test := range []struct {
 		name   string
@@ -177,7 +187,7 @@ func monitor(t *testing.T, k *fakeKernel, conns int, servers ...*fakeServer) wat
 	ctx, cancel := context.WithCancel(t.Context())
 	w := watch{cancel, make(chan error, 1)}
 	ready := make(chan struct{})
-	cfg := attach.MonitorConfig{Connections: conns, Log: slog.New(slog.DiscardHandler), Ready: func() { close(ready) }}
+	cfg := attach.MonitorConfig{Connections: conns, Log: slog.New(slog.DiscardHandler), Ready: func() { close(ready) }, SizeInterval: 10 * time.Millisecond}
 	for _, s := range servers {
 		cfg.Addrs = append(cfg.Addrs, s.addr)
 	}
@@ -241,8 +251,8 @@ func TestMonitor(t *testing.T) {
 }
 
 // TestMonitorWaits has the server be away for a while and the disk be larger
-// when it comes back: connections that are still there know the old size, so the
-// device keeps it.
+// when it comes back. The server does not say that its connections follow the size, so
+// the device keeps the old one.
 func TestMonitorWaits(t *testing.T) {
 	s, k := serve(t, diskSize, 0), newKernel(t)
 	if _, err := k.host().Attach(t.Context(), config(s)); err != nil {
@@ -267,6 +277,36 @@ func TestMonitorWaits(t *testing.T) {
 	if c := <-k.offers; c.Size != 0 || len(c.Sockets) != 1 {
 		t.Errorf("the kernel got %+v", c)
 	}
+}
+
+func TestMonitorGrowsTheDevice(t *testing.T) {
+	s, k := serve(t, diskSize, 0), newKernel(t)
+	cfg := config(s)
+	cfg.BlockSize = 4096
+	d, err := k.host().Attach(t.Context(), cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	monitor(t, k, 1, s)
+	<-k.offers
+	unheeded := func(why string) {
+		t.Helper()
+		for range 4 { // the monitor has dealt with a new answer before it asks for the last
+			<-s.asked
+		}
+		if len(k.offers) != 0 {
+			t.Fatalf("%s: the kernel got %+v", why, <-k.offers)
+		}
+	}
+	s.becomes(2*diskSize, 0)
+	unheeded("connections that keep their size")
+	s.growsTo(3<<20 + 512)
+	if c := <-k.offers; c.Size != 3<<20 || len(c.Sockets) != 0 || c.Backend != d.URI {
+		t.Errorf("the kernel got %+v, want a size of 3 MiB", c)
+	}
+	unheeded("the same size")
+	s.growsTo(diskSize)
+	unheeded("a smaller size")
 }
 
 // TestMonitorOfOldKernels has a kernel that does not remember exports.

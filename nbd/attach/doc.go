@@ -11,6 +11,7 @@
 // the attachment allows. Monitor provides it: the kernel tells when a connection
 // has died, and Monitor connects to the first address that serves the export
 // and hands the new connection over. Applications notice a delay, no error.
+// Monitor also grows the device when the export has grown.
 //
 // Everything a server sends is checked before it is used, and what the kernel's
 // client cannot do is refused before anything is attached: TLS, several

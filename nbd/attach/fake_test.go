@@ -1,6 +1,7 @@
 package attach_test
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"fmt"
@@ -17,11 +18,13 @@ import (
 
 // A fakeServer is an NBD server that negotiates and then keeps connections open.
 type fakeServer struct {
-	addr attach.Address
+	addr  attach.Address
+	asked chan struct{} // gets a value when a client has only asked, if somebody waits
 
 	mu    sync.Mutex
 	flags uint16     // guarded by mu
 	size  uint64     // guarded by mu
+	grows bool       // guarded by mu; open connections follow the size
 	conns []net.Conn // guarded by mu; those that chose an export
 }
 
@@ -37,7 +40,7 @@ func serve(t *testing.T, size uint64, flags attach.Flags) *fakeServer {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &fakeServer{addr: addr, flags: uint16(attach.HasFlags | flags), size: size}
+	s := &fakeServer{addr: addr, flags: uint16(attach.HasFlags | flags), size: size, asked: make(chan struct{})}
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		for {
@@ -63,10 +66,20 @@ func (s *fakeServer) becomes(size uint64, flags attach.Flags) {
 	s.size, s.flags = size, uint16(attach.HasFlags|flags)
 }
 
-func (s *fakeServer) info() []byte {
+func (s *fakeServer) infos() [][]byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return exportInfo(s.size, s.flags)
+	if s.grows {
+		return [][]byte{exportInfo(s.size, s.flags), []byte("SD")}
+	}
+	return [][]byte{exportInfo(s.size, s.flags)}
+}
+
+// growsTo changes the size, also for open connections.
+func (s *fakeServer) growsTo(size uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.size, s.grows = size, true
 }
 
 // chosen returns how many connections have chosen the export.
@@ -101,6 +114,10 @@ func (s *fakeServer) negotiate(nc net.Conn) {
 		answer := func(kind uint32, data []byte) { nc.Write(replyBytes(option, kind, data)) }
 		switch option {
 		case 2: // ABORT
+			select {
+			case s.asked <- struct{}{}:
+			default:
+			}
 			answer(1, nil)
 			nc.Close()
 			return
@@ -108,11 +125,13 @@ func (s *fakeServer) negotiate(nc net.Conn) {
 			answer(2, append([]byte{0, 0, 0, 4}, "diskan example"...))
 			answer(1, nil)
 		case 6, 7: // INFO, GO
-			if string(data[4:len(data)-4]) != "disk" {
+			if string(data[4:][:binary.BigEndian.Uint32(data)]) != "disk" {
 				answer(1<<31|6, []byte("no such disk"))
 				continue
 			}
-			answer(3, s.info())
+			for _, info := range s.infos() {
+				answer(3, info)
+			}
 			if option == 7 { // before the client can know
 				s.mu.Lock()
 				s.conns = append(s.conns, nc)
@@ -172,9 +191,10 @@ func (k *fakeKernel) host() attach.Host {
 // made describes a device under sys.
 func (k *fakeKernel) made(index uint32, files map[string]string) {
 	dir := filepath.Join(k.dir, fmt.Sprintf("sys/block/nbd%d", index))
-	if err := os.MkdirAll(dir, 0o755); err != nil {
+	if err := os.MkdirAll(filepath.Join(dir, "queue"), 0o755); err != nil {
 		k.t.Error(err)
 	}
+	files["queue/logical_block_size"] = cmp.Or(files["queue/logical_block_size"], "512")
 	for name, text := range files {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text+"\n"), 0o644); err != nil {
 			k.t.Error(err)
@@ -200,7 +220,8 @@ func (k *fakeKernel) Connect(_ context.Context, c attach.Connection) (uint32, er
 	if c.Flags&attach.ReadOnly != 0 {
 		ro = "1"
 	}
-	k.made(index, map[string]string{"pid": "77", "size": fmt.Sprint(c.Size / 512), "ro": ro, "backend": c.Backend, "dev": "43:0"})
+	k.made(index, map[string]string{"pid": "77", "size": fmt.Sprint(c.Size / 512), "ro": ro, "backend": c.Backend, "dev": "43:0",
+		"queue/logical_block_size": fmt.Sprint(c.BlockSize)})
 	if k.noNodes {
 		return index, nil
 	}

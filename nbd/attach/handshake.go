@@ -44,6 +44,20 @@ func Exports(ctx context.Context, a Address) ([]Export, error) {
 	return list, nc.Close()
 }
 
+// stat returns what the server at a says about the export, without opening it.
+func stat(ctx context.Context, a Address, export string) (info Info, err error) {
+	nc, err := negotiate(ctx, a, func(t negotiation) (err error) {
+		if info, err = t.ask(optInfo, export); err != nil {
+			return err
+		}
+		return t.send(optAbort, nil)
+	})
+	if err != nil {
+		return Info{}, err
+	}
+	return info, nc.Close()
+}
+
 // choose connects to the server at a and chooses the export. The next bytes on
 // the connection are requests, which are for the kernel to send.
 func choose(ctx context.Context, a Address, export string) (net.Conn, Info, error) {

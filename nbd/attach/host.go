@@ -33,11 +33,12 @@ type Host struct {
 // A Device is a block device that is attached to an export, perhaps by
 // another program.
 type Device struct {
-	Index    uint32
-	Path     string // of its node, which may be missing
-	Size     uint64 // bytes
-	ReadOnly bool
-	URI      string // of the export; empty if the kernel does not know
+	Index     uint32
+	Path      string // of its node, which may be missing
+	Size      uint64 // bytes
+	BlockSize uint64 // bytes
+	ReadOnly  bool
+	URI       string // of the export; empty if the kernel does not know
 
 	Connections int // as Attach made it; 0 means unknown
 
@@ -109,15 +110,15 @@ func (h Host) Device(index uint32) (Device, error) {
 	if d.id, err = readLine(filepath.Join(dir, "pid")); errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ENODEV) {
 		return Device{}, fmt.Errorf("%s: %w", d.Path, ErrNotAttached)
 	}
-	size, ro := "", ""
+	ro := ""
 	if err == nil {
-		size, err = readLine(filepath.Join(dir, "size"))
+		d.Size, err = readNumber(filepath.Join(dir, "size"))
 	}
 	if err == nil {
 		ro, err = readLine(filepath.Join(dir, "ro"))
 	}
 	if err == nil {
-		d.Size, err = strconv.ParseUint(size, 10, 54)
+		d.BlockSize, err = readNumber(filepath.Join(dir, "queue", "logical_block_size"))
 	}
 	if err != nil {
 		return Device{}, fmt.Errorf("look at %s: %w", d.Path, err)
@@ -130,6 +131,15 @@ func (h Host) Device(index uint32) (Device, error) {
 
 // sector is the unit in which the kernel tells sizes.
 const sector = 512
+
+// readNumber reads a number that is small enough to count sectors.
+func readNumber(path string) (uint64, error) {
+	s, err := readLine(path)
+	if err != nil {
+		return 0, err
+	}
+	return strconv.ParseUint(s, 10, 54)
+}
 
 func readLine(path string) (string, error) {
 	b, err := os.ReadFile(path)

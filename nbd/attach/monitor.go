@@ -1,6 +1,7 @@
 package attach
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,9 +16,11 @@ import (
 type MonitorConfig struct {
 	Addrs       []Address // tried in turn; none: where the device was attached to
 	Export      string    // needed for kernels before 5.14, which do not remember it
-	Connections int       // of the device; 0: those of Attach's default
+	Connections int       // of the device; 0: the most that Attach makes by default
 	Log         *slog.Logger
 	Ready       func() // called when no death goes unnoticed any more; may be nil
+
+	SizeInterval time.Duration // between two questions for the size of the export; 0: 5 s
 }
 
 const (
@@ -32,9 +35,9 @@ const (
 	firstPause, longestPause = 100 * time.Millisecond, 2 * time.Second // between attempts
 )
 
-// Monitor replaces the connections of a device that die, and returns nil when
-// the device has been detached. If the context ends it leaves the device as it
-// is.
+// Monitor replaces the connections of a device that die, and grows the device with
+// its export. It returns nil when the device has been detached. If the context ends it
+// leaves the device as it is.
 //
 // It starts by offering connections in place of those that died before it
 // listened.
@@ -58,7 +61,8 @@ func (h Host) Monitor(ctx context.Context, index uint32, cfg MonitorConfig) erro
 	m := &monitor{
 		host: h, device: d, addrs: addrs, export: export, kernel: k,
 		conns: cfg.Connections, log: cfg.Log.With("device", d.Path),
-		wake: make(chan struct{}, 1),
+		sizeInterval: cmp.Or(cfg.SizeInterval, defaultSizeInterval),
+		wake:         make(chan struct{}, 1), sizes: make(chan uint64),
 	}
 	return m.run(ctx, cfg.Ready)
 }
@@ -86,13 +90,16 @@ func (d Device) source(addrs []Address, export string) ([]Address, string, error
 type monitor struct {
 	host   Host
 	device Device
-	addrs  []Address // the one to try next is the first
+	addrs  []Address // the one to try next is the first; run reorders them under mu
 	export string
 	kernel Kernel
 	conns  int
 	log    *slog.Logger
 
-	wake chan struct{} // has room for one: dead has changed
+	sizeInterval time.Duration
+
+	wake  chan struct{} // has room for one: dead has changed
+	sizes chan uint64   // of the export; never closed
 
 	mu      sync.Mutex
 	dead    int // guarded by mu; connections to be replaced
@@ -108,6 +115,7 @@ func (m *monitor) run(ctx context.Context, ready func()) error {
 	defer wg.Wait()
 	defer cancel(nil)
 	wg.Go(func() { m.watch(ctx, cancel) })
+	wg.Go(func() { m.watchSize(ctx) })
 	listening := make(chan struct{}) // closed when no death goes unnoticed any more
 	wg.Go(func() {
 		cancel(m.kernel.Deaths(ctx, func() { close(listening) }, func(index uint32) {
@@ -133,6 +141,9 @@ func (m *monitor) run(ctx context.Context, ready func()) error {
 		select {
 		case <-ctx.Done():
 			return m.ended(ctx)
+		case size := <-m.sizes:
+			m.grow(ctx, size)
+			continue
 		case <-again.C:
 			reoffer = true
 		case <-m.wake:
@@ -248,7 +259,9 @@ func (m *monitor) connect(ctx context.Context) (net.Conn, error) {
 		nc, info, err := choose(ctx, a, m.export)
 		if err == nil {
 			if err = m.same(info); err == nil {
+				m.mu.Lock()
 				m.addrs[0], m.addrs[i] = m.addrs[i], m.addrs[0]
+				m.mu.Unlock()
 				return nc, nil
 			}
 			nc.Close()
@@ -258,8 +271,7 @@ func (m *monitor) connect(ctx context.Context) (net.Conn, error) {
 	return nil, all(failed)
 }
 
-// same refuses an export that cannot be the disk that was attached. A larger one
-// can: the device keeps its size.
+// same refuses an export that cannot be the disk that was attached. A larger one can.
 func (m *monitor) same(info Info) error {
 	switch {
 	case info.Size&^(sector-1) < m.device.Size:

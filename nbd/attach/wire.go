@@ -36,6 +36,7 @@ const (
 
 	infoExport    = protocol.NEGOTIATION_TYPE_INFO_EXPORT
 	infoBlockSize = protocol.NEGOTIATION_TYPE_INFO_BLOCKSIZE
+	infoGrows     = 0x5344 // private to sheep
 )
 
 // Sizes on the wire, and limits for a server's answers.
@@ -67,6 +68,7 @@ type Info struct {
 	Size     uint64 // bytes
 	Flags    Flags
 	MinBlock uint32 // requests must be aligned to it, a power of two; 0 if the server does not say
+	Grows    bool   // connections that are open accept requests up to a larger size
 }
 
 // A reply is the header of a server's answer to an option.
@@ -106,12 +108,13 @@ func appendOption(b []byte, option uint32, data []byte) []byte {
 }
 
 // appendAsk appends the data of INFO and GO: the name with its length in front,
-// and what is wanted besides the size, which is the block size.
+// and what is wanted besides the size, which is the block size and Info.Grows.
 func appendAsk(b []byte, export string) []byte {
 	b = binary.BigEndian.AppendUint32(b, uint32(len(export)))
 	b = append(b, export...)
-	b = binary.BigEndian.AppendUint16(b, 1)
-	return binary.BigEndian.AppendUint16(b, infoBlockSize)
+	b = binary.BigEndian.AppendUint16(b, 2)
+	b = binary.BigEndian.AppendUint16(b, infoBlockSize)
+	return binary.BigEndian.AppendUint16(b, infoGrows)
 }
 
 // decodeServer decodes the data of a reply to LIST: a name with its length in
@@ -144,6 +147,8 @@ func (i *Info) decode(b []byte) error {
 		if i.Flags&HasFlags == 0 || i.Size > maxSize {
 			return fmt.Errorf("%w: an export of %d bytes with the flags %#x", ErrServer, i.Size, uint16(i.Flags))
 		}
+	case infoGrows:
+		i.Grows = true
 	case infoBlockSize:
 		if len(b) != blocksSize {
 			return fmt.Errorf("%w: %d bytes about the block size", ErrServer, len(b))

@@ -46,7 +46,7 @@ func TestHandshake(t *testing.T) {
 	if want := (Info{Size: 1 << 30, Flags: 0x10d, MinBlock: 512}); err != nil || info != want {
 		t.Errorf("got %+v, %v, want %+v", info, err, want)
 	}
-	want := "\x00\x00\x00\x03" + "IHAVEOPT" + "\x00\x00\x00\x07" + "\x00\x00\x00\x0c" + "\x00\x00\x00\x04disk" + "\x00\x01" + "\x00\x03"
+	want := "\x00\x00\x00\x03" + "IHAVEOPT" + "\x00\x00\x00\x07" + "\x00\x00\x00\x0e" + "\x00\x00\x00\x04disk" + "\x00\x02" + "\x00\x03SD"
 	if got := s.heard.String(); got != want {
 		t.Errorf("it says %q, want %q", got, want)
 	}

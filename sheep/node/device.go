@@ -37,6 +37,12 @@ func (d *device) view(n uint64, claim sheep.Claim) *blockdev.Disk {
 
 func (d *device) Info() nbd.Info { return d.info }
 
+// Size implements nbd.Grower.
+func (d *device) Size(ctx context.Context) (uint64, error) {
+	err := d.view(0, nil).Refresh(ctx)
+	return d.disk.Size(), withErrno(err)
+}
+
 func (d *device) Read(ctx context.Context, p []byte, off uint64) (err error) {
 	defer d.record(metrics.Read, len(p), d.now(), &err)
 	return withErrno(d.disk.ReadAt(ctx, p, off))

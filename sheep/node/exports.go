@@ -115,7 +115,7 @@ func (e *exports) Stat(ctx context.Context, name string) (nbd.Info, error) {
 // info describes a disk of that size to clients.
 func (e *exports) info(sel selection, bytes uint64) nbd.Info {
 	return nbd.Info{
-		Size: bytes, ReadOnly: e.cfg.ReadOnly || sel.vdi.Snapshot, MultiConn: true, Preferred: preferredBlock, CheapExtents: true,
+		Size: bytes, ReadOnly: e.cfg.ReadOnly || sel.vdi.Snapshot, MultiConn: true, Preferred: preferredBlock, CheapExtents: true, Grows: true,
 		Description: fmt.Sprintf("redundancy %v, objects of %d MiB", sel.vdi.Policy, 1<<sel.vdi.BlockShift>>20),
 	}
 }

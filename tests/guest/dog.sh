@@ -29,6 +29,16 @@ run $dog nbd list --json
 makefs; mountit "$opts"
 status 1 $dog nbd detach "$name"
 ackloop
+
+# The host resizes the disk. The device and its mounted file system grow.
+i=0
+until [ "$(blockdev --getsize64 $dev)" = 671088640 ]; do
+	i=$((i + 1))
+	[ $i -lt 300 ] || die "$dev has not grown: $(cat $log)"
+	usleep 100000
+done
+run dd if=/bin/busybox of=$dev bs=4k count=1 seek=163839 oflag=direct
+run /sbin/resize2fs $dev
 sed 's/^/monitor: /' $log
 grep -q 'connections are complete' $log || die "the monitor has replaced nothing"
 run umount $mnt

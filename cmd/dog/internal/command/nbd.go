@@ -37,7 +37,7 @@ func nbdOptions() []option {
 	return []option{
 		valued("n", "nbd-addr", "specify the NBD address of a sheep, HOST[:PORT] or\nunix:PATH; of several (a,b or -n a -n b) the first\nthat answers is taken (default: $"+nbdVar+",\n"+nbdSocket+" if it exists, "+nbdAddress+")",
 			parseNBDAddresses),
-		valued("c", "connections", "number of connections (default: 4)", func(o *options, s string) error {
+		valued("c", "connections", "number of connections (default: 1 over TCP, else 4)", func(o *options, s string) error {
 			n, err := parsePositive(s, "The number of connections must be between 1 and 64")
 			if err == nil && n > attach.MaxConnections {
 				err = fail(ExitFailure, "The number of connections must be between 1 and 64")

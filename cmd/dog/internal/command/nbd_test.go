@@ -51,11 +51,13 @@ type kernel struct{ dir string }
 
 func (k kernel) Connect(_ context.Context, c attach.Connection) (uint32, error) {
 	dir := filepath.Join(k.dir, "sys/block", fmt.Sprintf("nbd%d", c.Index))
-	if err := os.MkdirAll(dir, 0o755); err != nil {
+	if err := os.MkdirAll(filepath.Join(dir, "queue"), 0o755); err != nil {
 		return 0, err
 	}
 	ro := fmt.Sprint(c.Flags >> 1 & 1)
-	for name, text := range map[string]string{"pid": "1", "size": fmt.Sprint(c.Size / 512), "ro": ro, "backend": c.Backend} {
+	for name, text := range map[string]string{
+		"pid": "1", "size": fmt.Sprint(c.Size / 512), "ro": ro, "backend": c.Backend, "queue/logical_block_size": fmt.Sprint(c.BlockSize),
+	} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text+"\n"), 0o644); err != nil {
 			return 0, err
 		}
