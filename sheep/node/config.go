@@ -89,6 +89,9 @@ func (c Config) withDefaults() Config {
 	if c.Listen == nil {
 		c.Listen = server.Listen
 	}
+	if c.NBD.Listen == nil {
+		c.NBD.Listen = nbd.Listen
+	}
 	return c
 }
 
@@ -101,6 +104,9 @@ type NBDConfig struct {
 	Insecure      bool // allows public addresses without TLS
 
 	TLS TLSConfig
+
+	// Listen opens the sockets of one address. If it is nil, the node uses nbd.Listen.
+	Listen func(ctx context.Context, addr nbd.Address) ([]net.Listener, error)
 
 	MaxConns         int           // connections at once
 	MaxMemory        int64         // bytes of requests in flight

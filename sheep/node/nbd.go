@@ -29,7 +29,7 @@ func (n *node) openNBD(ctx context.Context) (s nbdService, err error) {
 		}
 	}()
 	for _, addr := range cfg.Addrs {
-		l, err := nbd.Listen(ctx, addr)
+		l, err := cfg.Listen(ctx, addr)
 		if err != nil {
 			return s, err
 		}
