@@ -78,7 +78,7 @@ const (
 	OpGetVNodes          Opcode = 0xCD
 )
 
-// Our own opcodes of administration: never renumber. Earlier builds used 0xCE, 0xCF, 0xDA to
+// Our own opcodes of administration: never renumber. Earlier builds used 0xCE, 0xDA to
 // 0xDC, 0xF0, 0xF5 and 0xF6 for single reports.
 const (
 	OpGetCopy    Opcode = 0xD9 // ObjectBody.ID; reply: CopyReport of the answering node's copy
@@ -107,6 +107,7 @@ const (
 
 	OpControlCache Opcode = 0xFD // CacheBody
 	OpSetLimit     Opcode = 0xEE // LimitBody; data: name
+	OpSetAccess    Opcode = 0xCF // first byte of the body: sheep.AccessOrder; data: name and holder, a label each
 )
 
 // Our own opcodes between daemons: never renumber.
@@ -269,6 +270,7 @@ var ops = [256]opInfo{
 
 	OpControlCache: {"CONTROL_CACHE", ClassInternal, ScopeLocal, false, false},
 	OpSetLimit:     {"SET_LIMIT", ClassInternal, ScopeCluster, false, true},
+	OpSetAccess:    {"SET_ACCESS", ClassInternal, ScopeCluster, false, true},
 
 	OpHello:       {"HELLO", ClassPeer, ScopeLocal, true, true},
 	OpPeerRead:    {"PEER_READ", ClassPeer, ScopePeer, false, false},

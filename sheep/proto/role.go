@@ -24,7 +24,7 @@ func (o Opcode) Role() (least sheep.Role, stated bool) {
 
 	case // deletion, and other changes of disks as a whole
 		OpDelVDI, OpRemoveObj, OpGetTrash, OpPurgeTrash, OpAcceptLoss, OpUnshareObj, OpRenumberVDI,
-		OpAlterVDICopy, OpNotifyVDIAdd, OpNotifyVDIDel, OpSetDeadline, OpSetLimit, OpControlCache,
+		OpAlterVDICopy, OpNotifyVDIAdd, OpNotifyVDIDel, OpSetDeadline, OpSetLimit, OpSetAccess, OpControlCache,
 
 		// the cluster
 		OpMakeFS, OpShutdown, OpForceRecover, OpEnableRecover, OpDisableRecover, OpCleanup,

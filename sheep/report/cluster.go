@@ -36,6 +36,12 @@ type Limits map[string]sheep.Limit
 
 func (Limits) name() string { return "limits" }
 
+// Attachments reports who has the disks, by their names. It omits a disk of which there is
+// nothing to say. It is empty while the cluster has a feature level without attachments.
+type Attachments map[string]sheep.DiskAccess
+
+func (Attachments) name() string { return "attachments" }
+
 // A VDIStatus says who uses a VDI.
 type VDIStatus struct {
 	VDI        sheep.VDIID      `json:"vdi"`

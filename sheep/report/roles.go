@@ -13,19 +13,20 @@ func (t Table) Permits(role sheep.Role, h proto.Header) bool {
 
 // A client needs these reports to use disks, and to see the health of the cluster.
 
-func (Access) role() sheep.Role     { return sheep.RoleClient }
-func (Cache) role() sheep.Role      { return sheep.RoleClient }
-func (Damage) role() sheep.Role     { return sheep.RoleClient }
-func (Disks) role() sheep.Role      { return sheep.RoleClient }
-func (DiskSpaces) role() sheep.Role { return sheep.RoleClient }
-func (Healing) role() sheep.Role    { return sheep.RoleClient }
-func (Limits) role() sheep.Role     { return sheep.RoleClient }
-func (Members) role() sheep.Role    { return sheep.RoleClient }
-func (Scrub) role() sheep.Role      { return sheep.RoleClient }
-func (Space) role() sheep.Role      { return sheep.RoleClient }
-func (VDIs) role() sheep.Role       { return sheep.RoleClient }
-func (Version) role() sheep.Role    { return sheep.RoleClient }
-func (Waiting) role() sheep.Role    { return sheep.RoleClient }
+func (Access) role() sheep.Role      { return sheep.RoleClient }
+func (Attachments) role() sheep.Role { return sheep.RoleClient }
+func (Cache) role() sheep.Role       { return sheep.RoleClient }
+func (Damage) role() sheep.Role      { return sheep.RoleClient }
+func (Disks) role() sheep.Role       { return sheep.RoleClient }
+func (DiskSpaces) role() sheep.Role  { return sheep.RoleClient }
+func (Healing) role() sheep.Role     { return sheep.RoleClient }
+func (Limits) role() sheep.Role      { return sheep.RoleClient }
+func (Members) role() sheep.Role     { return sheep.RoleClient }
+func (Scrub) role() sheep.Role       { return sheep.RoleClient }
+func (Space) role() sheep.Role       { return sheep.RoleClient }
+func (VDIs) role() sheep.Role        { return sheep.RoleClient }
+func (Version) role() sheep.Role     { return sheep.RoleClient }
+func (Waiting) role() sheep.Role     { return sheep.RoleClient }
 
 // These reports show what other clients do.
 
