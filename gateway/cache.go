@@ -73,14 +73,8 @@ func (g *Gateway) Resume(vdi sheep.VDIID, replay func(context.Context)) {
 			replay(ctx)
 		}
 		d.release(a)
-		// A new generation makes checkTakeover see the replayed writes.
-		if own, _ := d.now(); own.Owner == g.self {
-			if err := g.disown(ctx, d, own); err != nil && ctx.Err() == nil {
-				g.log.Warn("cannot give up a VDI after the replay of its cache", "vdi", vdi, "err", err)
-			}
-		}
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		d.resuming, d.leaving = false, false
+		d.resuming = false
 	})
 }

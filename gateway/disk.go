@@ -37,9 +37,6 @@ type disk struct {
 	leaving   bool              // a hand-over of own.Generation has been proposed
 	flushing  bool              // FlushAfterDeparture flushes it
 	resuming  bool              // Resume holds all requests
-	sent      *batch            // changes that are being forwarded
-	settling  []*batch          // older batches that Settle waits for
-	takeover  takeover
 }
 
 // An admission says where a request is served.
@@ -58,17 +55,10 @@ func (g *Gateway) disk(vdi sheep.VDIID) *disk {
 	defer g.mu.Unlock()
 	d := g.disks[vdi]
 	if d == nil {
-		d = &disk{id: vdi, changed: make(chan struct{}), sent: new(batch)}
+		d = &disk{id: vdi, changed: make(chan struct{})}
 		g.disks[vdi] = d
 	}
 	return d
-}
-
-// known returns the state of vdi, or nil if this gateway has none.
-func (g *Gateway) known(vdi sheep.VDIID) *disk {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.disks[vdi]
 }
 
 // Ownership applies a change of a VDI's owner. The calls must come in the order of the
@@ -81,7 +71,6 @@ func (g *Gateway) Ownership(vdi sheep.VDIID, old, now cluster.Ownership) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.own, d.leaving = now, false
-	d.takeover.observe(now)
 	close(d.changed)
 	d.changed = make(chan struct{})
 	if now.Draining && old.Owner == g.self && !old.Draining {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"sheepdog/gateway/inflight"
 	"sheepdog/sheep"
 )
 
@@ -96,7 +97,8 @@ func (g *Gateway) forwardOnce(ctx context.Context, ref sheep.Ref, send func(shee
 	if own.Owner == 0 || own.Owner == g.self {
 		return &sheep.NotOwnerError{VDI: d.id}
 	}
-	err := g.forward(ctx, ref.Caller, d, own.Node, send)
+	inflight.Of(ctx).AsksOwner(own.Node)
+	err := send(own.Node)
 	if !sheep.NextOwner.MayCure(err) {
 		return err
 	}

@@ -47,24 +47,24 @@ func (g *Gateway) Flush(ctx context.Context, vdi sheep.VDIID) error {
 	}
 }
 
-// flush flushes a VDI that no other gateway owns.
+// flush flushes a VDI that no other gateway owns. A loss that the next link finds goes into the
+// log first, so that every client of the VDI can hear of it.
 func (g *Gateway) flush(ctx context.Context, d *disk) error {
 	loss := g.unreportedLoss(d)
-	if err := g.flushBelow(ctx, d, loss); err != nil {
+	err := g.below.Flush(ctx, d.id)
+	lost, ok := errors.AsType[*sheep.LostWritesError](err)
+	switch {
+	case err == nil:
+		return g.checkLog(d, loss)
+	case !ok:
 		return err
 	}
-	return g.checkLog(d, loss)
-}
-
-// flushBelow flushes the next link. If that reports lost writes, the error stands for the
-// log's loss too.
-func (g *Gateway) flushBelow(ctx context.Context, d *disk, loss cluster.WriteLoss) error {
-	err := g.below.Flush(ctx, d.id)
-	if lost, ok := errors.AsType[*sheep.LostWritesError](err); ok && loss.Since != 0 {
-		forget := lost.Forget
-		lost.Forget = func() { forget(); g.lossDelivered(d, loss) }
+	if err := g.losses.ReportLoss(ctx, d.id); err != nil {
+		return err
 	}
-	return err
+	sheep.Acked(lost)
+	loss = g.losses.PossibleLoss(d.id)
+	return &sheep.LostWritesError{VDI: d.id, Why: lost.Why, Forget: func() { g.lossDelivered(d, loss) }}
 }
 
 // checkLog ends a flush that has succeeded below. loss is what the log said before that flush.
@@ -84,12 +84,14 @@ func (g *Gateway) checkLog(d *disk, loss cluster.WriteLoss) error {
 // error, so it acknowledges the loss. The wire carries a write loss as sheep.ErrIO.
 func (g *Gateway) forwardFlush(ctx context.Context, d *disk, owner sheep.Node) error {
 	loss := g.losses.PossibleLoss(d.id)
-	delivered := loss.Since != 0 && loss.Since == d.reported.Load()
-	if delivered {
+	if loss.Since != 0 && loss.Since == d.reported.Load() {
 		_ = g.losses.AckLoss(ctx, d.id, loss) // after a failure the owner reports the loss again
 	}
 	err := g.owners.Flush(ctx, owner, d.id)
-	if loss.Unverifiable && !delivered && errors.Is(err, sheep.ErrIO) {
+	if !errors.Is(err, sheep.ErrIO) || g.losses.Sync(ctx) != nil {
+		return err
+	}
+	if loss := g.unreportedLoss(d); loss.Unverifiable {
 		return unverifiable(d, func() { g.lossDelivered(d, loss) })
 	}
 	return err
@@ -102,6 +104,9 @@ func unverifiable(d *disk, forget func()) error {
 
 // lossDelivered records that a client has received loss.
 func (g *Gateway) lossDelivered(d *disk, loss cluster.WriteLoss) {
+	if loss.Since == 0 {
+		return // another client was faster
+	}
 	d.reported.Store(loss.Since)
 	g.ackLoss(d, loss)
 }

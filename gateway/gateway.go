@@ -6,9 +6,9 @@
 // ownership. The other gateways forward their writes to the owner. They forward their reads
 // too, so no client reads a write and then its absence.
 //
-// A living owner loses a VDI to a plan, or to a gateway that forwards while the owner's own
-// clients are idle. The owner then drains: it admits no more requests, waits for those in
-// flight, flushes, and says so in the log.
+// A living owner loses a VDI to a plan, to a client that moves, or to a gateway that forwards
+// while the owner's own clients are idle. The owner then drains: it admits no more requests,
+// waits for those in flight, flushes, and says so in the log.
 //
 // A change that has begun runs to its end, so its context must last as long as the daemon.
 // A change that still waits ends with its client: see sheep.Caller.
@@ -16,13 +16,13 @@ package gateway
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"math"
 	"sync"
 	"time"
 
+	"sheepdog/gateway/inflight"
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
 )
@@ -61,24 +61,6 @@ type Owners interface {
 	Decref(ctx context.Context, owner sheep.Node, ref sheep.Ref, generation, count uint32) error
 }
 
-// Peers asks other nodes about changes that may still be on their way. The gateway needs
-// the answers to refuse late changes; see late.go.
-type Peers interface {
-	// Visit tells the owner of a client that is new to a VDI. It returns when the
-	// client may be served.
-	Visit(ctx context.Context, owner sheep.Node, vdi sheep.VDIID) error
-
-	// Settle calls Gateway.Settle on another node.
-	Settle(ctx context.Context, gateway sheep.Node, vdi sheep.VDIID) error
-
-	// LastChange asks a node how long ago data of a VDI changed in its copies before
-	// generation g was granted; ok is false if it knows of no change.
-	LastChange(ctx context.Context, node sheep.Node, vdi sheep.VDIID, g sheep.Generation) (ago time.Duration, ok bool, err error)
-
-	// LastForeignChange calls Owned.LastForeignChange on another node.
-	LastForeignChange(ctx context.Context, gateway sheep.Node, vdi sheep.VDIID) (ago time.Duration, ok bool, err error)
-}
-
 // Below is the next link.
 type Below interface {
 	sheep.Objects
@@ -110,7 +92,6 @@ type Gateway struct {
 	ownerships Ownerships
 	losses     Losses
 	owners     Owners
-	peers      Peers
 	self       sheep.Incarnation
 	log        *slog.Logger
 
@@ -128,7 +109,6 @@ type Parts struct {
 	Ownerships Ownerships
 	Losses     Losses
 	Owners     Owners
-	Peers      Peers
 	Self       sheep.Incarnation
 	Log        *slog.Logger
 }
@@ -142,7 +122,7 @@ func New(p Parts) *Gateway {
 	return &Gateway{
 		below: below, direct: p.Below, cache: p.Cache,
 		cluster: p.Cluster, ownerships: p.Ownerships, losses: p.Losses,
-		owners: p.Owners, peers: p.Peers, self: p.Self, log: p.Log,
+		owners: p.Owners, self: p.Self, log: p.Log,
 		disks:  make(map[sheep.VDIID]*disk),
 		wakeup: make(chan struct{}, 1),
 	}
@@ -200,17 +180,16 @@ func (g *Gateway) route(ctx context.Context, by *sheep.Caller, d *disk, send fun
 		case err != nil:
 			return admission{}, err
 		case a.owned:
-			if err = g.checkChange(ctx, by, d, a.generation); err == nil {
-				return a, nil
+			if err := checkClaim(by, d); err != nil {
+				d.release(a)
+				return admission{}, err
 			}
-			if d.release(a); errors.Is(err, sheep.ErrNotOwner) {
-				continue // a drain has begun
-			}
-			return admission{}, err
+			return a, nil
 		case send == nil:
 			return admission{}, &sheep.NotOwnerError{VDI: d.id, Owner: a.remote}
 		}
-		if err := g.forward(ctx, by, d, a.remote, send); !sheep.NextOwner.MayCure(err) {
+		inflight.Of(ctx).AsksOwner(a.remote)
+		if err := send(a.remote); !sheep.NextOwner.MayCure(err) {
 			return admission{}, err
 		}
 		if err := d.waitChange(by.Waiting(ctx), g, a.changed); err != nil {
@@ -219,21 +198,11 @@ func (g *Gateway) route(ctx context.Context, by *sheep.Caller, d *disk, send fun
 	}
 }
 
-// checkChange refuses an admitted change that is late or whose client lacks the VDI lock.
-// The lock comes last, because the other checks may wait. If the client loses the lock
-// afterwards, the next holder waits for this change.
-func (g *Gateway) checkChange(ctx context.Context, by *sheep.Caller, d *disk, gen sheep.Generation) error {
+// checkClaim refuses an admitted change whose connection may not change the disk. If the
+// connection loses that right afterwards, the owner drains, and so waits for this change.
+func checkClaim(by *sheep.Caller, d *disk) error {
 	if by.Granted() {
-		return nil // the enclosing request or plan has passed the checks
-	}
-	if err := g.visit(ctx, by, d, true, sheep.Node{}); err != nil {
-		return err
-	}
-	if err := g.checkFormerOwners(ctx, by, d); err != nil {
-		return err
-	}
-	if err := g.checkTakeover(ctx, by, d, gen); err != nil {
-		return err
+		return nil // the enclosing request or plan has passed the check
 	}
 	if _, err := by.Check(d.id); err != nil {
 		return fmt.Errorf("change VDI %v: %w", d.id, err)

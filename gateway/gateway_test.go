@@ -143,10 +143,10 @@ func TestNoFlushSucceedsBeforeTheLogKnowsOfALoss(t *testing.T) {
 		c.reporting = make(chan struct{})
 		c.gateway.FlushAfterDeparture()
 		synctest.Wait()
+		time.AfterFunc(time.Second, func() { close(c.reporting) })
 		if err := c.gateway.Flush(t.Context(), testVDI); !errors.Is(err, sheep.ErrLostWrites) {
 			t.Errorf("a flush while the log is told: %v", err)
 		}
-		close(c.reporting)
 		synctest.Wait()
 		for _, want := range []error{sheep.ErrLostWrites, nil} {
 			c.wantFlush(t, want)
@@ -284,7 +284,7 @@ func TestAForwardedWriteDoesNotWaitAtTheOwner(t *testing.T) {
 		c.set(cluster.Ownership{Owner: self, Draining: true, Plan: true})
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		begin, ref := time.Now(), by(testRef(0), sheep.Caller{Origin: sheep.Origin{From: other}})
+		begin, ref := time.Now(), by(testRef(0), sheep.Caller{From: other})
 		for name, err := range map[string]error{
 			"overwrite": c.gateway.Owned(other).Write(ctx, ref, &sheep.Write{Data: []byte("new")}),
 			"creation":  c.gateway.Exclusive(ctx, ref, func(*sheep.Caller, sheep.Objects) error { return nil }),
@@ -294,43 +294,6 @@ func TestAForwardedWriteDoesNotWaitAtTheOwner(t *testing.T) {
 			}
 		}
 	})
-}
-
-// The other gateway does not settle, as if its forwarded change waited for the drain.
-func TestADrainDoesNotWaitForTheVisitOfANewClient(t *testing.T) {
-	ref := func() sheep.Ref { return by(testRef(0), sheep.NewCaller(sheep.Client{})) }
-	for _, test := range []struct {
-		name  string
-		visit func(context.Context, *Gateway) error
-		want  error
-	}{
-		{"write", func(ctx context.Context, g *Gateway) error { return g.Write(ctx, ref(), &sheep.Write{Zero: 1}) }, nil},
-		{"read", func(ctx context.Context, g *Gateway) error { return g.Read(ctx, ref(), make([]byte, 1), 0) }, nil},
-		{"forwarded", func(ctx context.Context, g *Gateway) error { return g.Owned(other).Visit(ctx, testVDI) }, sheep.ErrNotOwner},
-	} {
-		t.Run(test.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				c := newScript(t)
-				if err := c.gateway.Write(t.Context(), testRef(0), &sheep.Write{Create: true}); err != nil {
-					t.Fatal(err)
-				}
-				c.answers = make(chan struct{})
-				done := make(chan error, 1)
-				go func() { done <- test.visit(t.Context(), c.gateway) }()
-				synctest.Wait()
-				c.set(cluster.Ownership{Owner: self, Draining: true, Plan: true})
-				synctest.Wait()
-				if c.owner().Draining {
-					t.Error("the drain waits")
-				}
-				close(c.answers)
-				c.set(cluster.Ownership{})
-				if err := <-done; !errors.Is(err, test.want) {
-					t.Errorf("got %v, want %v", err, test.want)
-				}
-			})
-		})
-	}
 }
 
 func TestOnlyAReleaseWithoutAnAnswerIsUncertain(t *testing.T) {

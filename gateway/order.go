@@ -23,7 +23,6 @@ type order struct {
 	mu    sync.Mutex
 	locks map[sheep.ObjectID]*rangeLock // guarded by mu; only objects with requests
 	spare *waiter                       // guarded by mu; waiters to be used again, linked by next
-	late  late                          // guarded by mu
 }
 
 // A rangeLock queues the requests to one object in the order of their arrival.
@@ -41,14 +40,10 @@ type waiter struct {
 }
 
 // enter locks the bytes [from, to) of an object. After success the caller must call leave.
-// enter fails if the client goes while it waits, or if the write is late.
+// enter fails if the client goes while it waits.
 func (o *order) enter(ctx context.Context, ref sheep.Ref, from, to uint64, write bool) (*waiter, error) {
 	id := ref.ID
 	o.mu.Lock()
-	if err := o.late.admit(ref.Caller, id, write); err != nil {
-		o.mu.Unlock()
-		return nil, err
-	}
 	p := o.spare
 	if p != nil {
 		o.spare = p.next

@@ -48,7 +48,7 @@ func (o Owned) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
 		return err
 	}
 	defer d.release(a)
-	if err := o.g.checkChange(ctx, ref.Caller, d, a.generation); err != nil {
+	if err := checkClaim(ref.Caller, d); err != nil {
 		return err
 	}
 	return o.g.write(ctx, d, a.generation, ref, w)
@@ -61,7 +61,7 @@ func (o Owned) Remove(ctx context.Context, ref sheep.Ref) error {
 		return err
 	}
 	defer d.release(a)
-	if err := o.g.checkChange(ctx, ref.Caller, d, a.generation); err != nil {
+	if err := checkClaim(ref.Caller, d); err != nil {
 		return err
 	}
 	return o.g.remove(ctx, d, a.generation, ref)
@@ -78,22 +78,7 @@ func (o Owned) Flush(ctx context.Context, vdi sheep.VDIID) error {
 	if o.g.unreportedLoss(d).Unverifiable {
 		_ = o.g.losses.Sync(ctx) // without the latest acknowledgement the client hears of the loss again
 	}
-	loss := o.g.unreportedLoss(d)
-	if err := o.g.flushBelow(ctx, d, loss); err != nil {
-		o.g.requeueLossReport(ctx, d, err)
-		return err
-	}
-	return o.g.checkLog(d, loss)
-}
-
-// Visit returns when the other gateway may serve a client that is new to the VDI.
-func (o Owned) Visit(ctx context.Context, vdi sheep.VDIID) error {
-	d, a, err := o.admit(ctx, nil, vdi)
-	if err != nil {
-		return err
-	}
-	defer d.release(a)
-	return o.g.settleOthers(ctx, d)
+	return o.g.flush(ctx, d)
 }
 
 // admit admits a request if this gateway owns the VDI. The caller releases the disk.

@@ -47,15 +47,10 @@ func (g *Gateway) readAdmitted(ctx context.Context, d *disk, a admission, ref sh
 	switch {
 	case a.owned:
 		defer d.release(a)
-		if err := g.visit(ctx, ref.Caller, d, false, sheep.Node{}); err != nil {
-			return errors.Is(err, sheep.ErrNotOwner), err
-		}
 		return false, g.readInOrder(ctx, d, ref, p, off)
 	case a.remote.Addr.IsValid():
-		if err = g.visit(ctx, ref.Caller, d, false, a.remote); err == nil {
-			inflight.Of(ctx).AsksOwner(a.remote)
-			err = g.owners.Read(ctx, a.remote, ref, p, off)
-		}
+		inflight.Of(ctx).AsksOwner(a.remote)
+		err = g.owners.Read(ctx, a.remote, ref, p, off)
 		return sheep.NextOwner.MayCure(err), err
 	case a.free && !ref.ID.Metadata() && g.losses.PossibleLoss(d.id).Resumable:
 		// The client is about to miss the cached writes of a dead owner. A new ownership

@@ -8,7 +8,6 @@ import (
 	"net/netip"
 	"sync"
 	"testing"
-	"time"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
@@ -27,7 +26,6 @@ const (
 type script struct {
 	Membership // the methods that no test reaches are nil
 	Owners
-	Peers
 
 	gateway *Gateway
 	store   *sheeptest.Memory
@@ -39,17 +37,24 @@ type script struct {
 
 	reporting chan struct{} // if not nil, ReportLoss waits until it is closed
 	released  error         // what Decref answers
-	changed   time.Time     // what LastChange answers
-	silent    bool          // LastChange fails
-	answers   chan struct{} // if not nil, LastChange waits until it is closed; Settle always does
 }
 
 func newScript(t *testing.T) *script {
 	s := &script{store: sheeptest.NewMemory()}
-	s.gateway = New(Parts{Below: s.store, Cluster: s, Ownerships: s, Losses: s, Owners: s, Peers: s, Self: self, Log: slog.New(slog.DiscardHandler)})
+	s.gateway = New(Parts{Below: s.store, Cluster: s, Ownerships: s, Losses: s, Owners: s, Self: self, Log: slog.New(slog.DiscardHandler)})
 	var running sync.WaitGroup
 	running.Go(func() { _ = s.gateway.Run(t.Context()) })
 	t.Cleanup(running.Wait)
+	return s
+}
+
+// afterOther returns a script whose VDI the other gateway owns and has written.
+func afterOther(t *testing.T) *script {
+	s := newScript(t)
+	s.set(cluster.Ownership{Owner: other})
+	if err := s.gateway.Write(t.Context(), testRef(0), &sheep.Write{Create: true}); err != nil {
+		t.Fatal(err)
+	}
 	return s
 }
 
@@ -153,29 +158,6 @@ func (s *script) Remove(ctx context.Context, _ sheep.Node, ref sheep.Ref) error 
 
 func (s *script) Decref(context.Context, sheep.Node, sheep.Ref, uint32, uint32) error {
 	return s.released
-}
-
-func (s *script) Settle(ctx context.Context, _ sheep.Node, _ sheep.VDIID) error {
-	select {
-	case <-s.answers:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
-}
-
-func (s *script) LastChange(_ context.Context, n sheep.Node, _ sheep.VDIID, _ sheep.Generation) (time.Duration, bool, error) {
-	if n.VNodes == 0 || s.silent {
-		return 0, false, sheep.ErrNetwork // a pure gateway that is cut off must not matter
-	}
-	if s.answers != nil {
-		<-s.answers
-	}
-	return time.Since(s.changed), !s.changed.IsZero(), nil
-}
-
-func (s *script) LastForeignChange(context.Context, sheep.Node, sheep.VDIID) (time.Duration, bool, error) {
-	return 0, false, nil
 }
 
 func by(ref sheep.Ref, c sheep.Caller) sheep.Ref {

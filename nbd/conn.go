@@ -89,7 +89,7 @@ func clientName(nc net.Conn) string {
 func (c *conn) serve(ctx context.Context) {
 	defer c.raw.Close()
 	defer c.in.Close()
-	c.ctx, c.client.Addr = ctx, clientName(c.raw)
+	c.ctx, c.client = ctx, Client{Addr: clientName(c.raw), Conn: c.raw, left: new(atomic.Bool)}
 	c.client.short, c.gone = context.WithCancelCause(ctx)
 	c.client.long, c.cancelLong = context.WithCancelCause(c.client.short)
 	defer c.gone(nil)
@@ -147,6 +147,7 @@ func (c *conn) mayLog() bool {
 // close ends the transmission: what is in flight runs to its end, then the
 // device is flushed and closed.
 func (c *conn) close(err error) error {
+	c.client.left.Store(c.end || err == io.EOF && !c.ending.Load())
 	orderly := c.end || err == io.EOF || errors.Is(err, os.ErrDeadlineExceeded) && c.srv.ending()
 	if orderly {
 		err = nil
@@ -195,6 +196,9 @@ func (c *conn) startTLS(ctx context.Context) error {
 	t := tls.Server(c.raw, c.srv.cfg.TLS)
 	if err := t.HandshakeContext(ctx); err != nil {
 		return err
+	}
+	if certs := t.ConnectionState().PeerCertificates; len(certs) > 0 {
+		c.client.Name = certs[0].Subject.CommonName
 	}
 	c.nc = t
 	c.in.SetSource(t)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -15,7 +16,11 @@ var errGone = errors.New("the client has gone")
 
 // A Client is the other end of one connection. Only a Server makes valid Clients.
 type Client struct {
-	Addr string // host:port, or "unix"
+	Addr string   // host:port, or "unix"
+	Conn net.Conn // as accepted; only to find out who is at the other end
+	Name string   // the common name of its certificate, or empty
+
+	left *atomic.Bool
 
 	short, long context.Context
 }
@@ -32,6 +37,11 @@ func (c Client) Present(n uint64) context.Context {
 	}
 	return c.short
 }
+
+// Left reports whether the client itself has ended the connection, by DISC or by closing its
+// socket. It is false if the connection has broken, or the server has ended it. A Device may
+// call it from Close.
+func (c Client) Left() bool { return c.left.Load() }
 
 // isLong reports whether a request has a range that only extended headers can name.
 func (h header) isLong() bool { return h.length > maxCompact }

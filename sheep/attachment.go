@@ -131,3 +131,10 @@ const (
 	OrderShare   AccessOrder = 4 // lets several clients write at once; it has no holder
 	OrderUnshare AccessOrder = 5 // the opposite
 )
+
+func (o AccessOrder) String() string {
+	if names := [...]string{1: "allow", "detach", "unblock", "share", "unshare"}; o > 0 && int(o) < len(names) {
+		return names[o]
+	}
+	return fmt.Sprintf("order %d", uint8(o))
+}

@@ -28,11 +28,14 @@
 //	dirty range  bytes that others wrote while a node fetched the object; a resync reads them
 //	intent log   a store's durable list of the objects that it has written lately
 //	deferred     a write that is answered and not yet durable
-//	write loss   deferred writes that died with their holders; one flush reports it
+//	write loss   deferred writes that died with their holders; each client that it concerns hears of it once
 //	push, pull   the object cache writes dirty bytes to the cluster, or reads clean ones from it
 //	ticket       the entry of the cluster log that lets an owner hold back writes in its cache
 //	in flight    a request that has arrived and has no answer yet
 //	failover     a client's change to another node; it replays its deferred writes there
+//	attachment   the entry of the cluster log that lets one client change a disk
+//	claim        the entry by which a connection begins to change a disk
+//	blocklist    the clients and machines that have lost a disk and may not open it
 //	report       what a node tells its operators
 //
 // Erasure coding adds these:

@@ -40,10 +40,10 @@ var (
 	ErrLostWrites    = errors.New("writes that were not flushed are lost")
 	ErrStaleCopy     = errors.New("the copy is not yet known to be up to date")
 
-	// ErrOvertaken refuses a change that reached the VDI's owner too late. The client may
-	// have given it up and written newer data through another gateway. Only the client
-	// knows, so the server closes the connection without an answer.
-	ErrOvertaken = errors.New("newer requests have overtaken this one")
+	// ErrOvertaken refuses a change on a connection that is older than its client's latest
+	// claim elsewhere. The client may have given the change up and written newer data. Only
+	// the client knows, so the server closes the connection without an answer.
+	ErrOvertaken = errors.New("the client has gone on through a newer connection")
 )
 
 // A StaleEpochError says that a request was sent in another epoch than its

@@ -1,9 +1,6 @@
 package sheep
 
-import (
-	"context"
-	"time"
-)
+import "context"
 
 // A Ref names an object and carries what the links below need, so no link looks anything
 // up twice. The Guard sets ID, Policy and Size. The gateway sets Generation, and the
@@ -89,10 +86,6 @@ type Write struct {
 	// it is answered. Creation is always durable, and so is any write to
 	// metadata (ObjectID.Metadata).
 	Durable bool
-
-	// Arrived, unless it is zero, is when the client's request reached this node. A request
-	// that has waited for the map must not pass for a new one: see ErrOvertaken.
-	Arrived time.Time
 }
 
 // Len returns the number of bytes that w covers.

@@ -90,10 +90,6 @@ func (s *session) Unlock(ctx context.Context, head sheep.VDIID) error {
 	return s.lock.Load().Release(ctx, head)
 }
 
-// Expired is false even after the loss of the lock. The failover client reports lost
-// writes once for each VDI, and a second session could take that report from the first.
-func (s *session) Expired(sheep.VDIID) bool { return false }
-
 // MapVersion lets the Disk cache its map only under the lock, when no other client writes.
 func (s *session) MapVersion(sheep.VDIID) (version uint64, ok bool) {
 	version = s.locks.Load()

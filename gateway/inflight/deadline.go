@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -12,7 +13,7 @@ import (
 	"sheepdog/sheep"
 )
 
-// scanEvery is the precision of deadlines, and the interval at which pauses are detected.
+// scanEvery is the precision of deadlines.
 const scanEvery = 100 * time.Millisecond
 
 // maxAbandoned bounds the bytes of the writes to one VDI that go on without
@@ -69,7 +70,6 @@ func (t *Table) Run(ctx context.Context) error {
 	tick := time.NewTicker(scanEvery)
 	defer tick.Stop()
 	for {
-		t.pauses.tick(time.Now())
 		select {
 		case <-tick.C:
 			if t.limited.Load() > 0 {
@@ -96,7 +96,6 @@ func (t *Table) scan(now time.Time) {
 		s.mu.Unlock()
 	}
 	for _, r := range over {
-		r.caller.Visitor.Forget(r.id.VDI())
 		r.limit.cancel(errPassed)
 		close(r.limit.over)
 		t.logDeadline(*r.limit.cause.Load(), r.limit.duration)
@@ -120,7 +119,7 @@ func (t *Table) logDeadline(status Status, after time.Duration) {
 
 // limit gives r the deadline d, if a client waits for it. r is not in the table yet.
 func (t *Table) limit(r *Request, d time.Duration) {
-	if r.caller.Visitor == nil {
+	if !r.caller.Waits {
 		return
 	}
 	present, cancel := context.WithCancelCause(r.caller.Waiting(r.Context))
@@ -159,58 +158,91 @@ func (l *limit) outcome(err error) error {
 // detach runs fn, a change of size bytes, in its own goroutine. It returns when fn has
 // ended or the deadline has passed.
 func (t *Table) detach(r *Request, size int, fn func() error) error {
-	vdi, size := r.id.VDI(), size+changeCost
-	if t.abandoned.full(vdi) {
+	c := &change{id: r.id, size: size + changeCost, ended: make(chan struct{})}
+	before, full := t.abandoned.ahead(r.id)
+	if full {
 		return t.done(r, fmt.Errorf("%w: %v object %v: %d MiB that were given up are still on their way to VDI %v",
-			sheep.ErrIO, r.op, r.id, maxAbandoned>>20, vdi))
+			sheep.ErrIO, r.op, r.id, maxAbandoned>>20, r.id.VDI()))
 	}
-	ended := make(chan error, 1)
-	var left atomic.Bool // set by the client or the change, whichever ends first
+	var err error
 	go func() {
-		err := fn()
-		t.leave(r)
-		if !left.CompareAndSwap(false, true) {
-			t.abandoned.add(vdi, -size)
+		defer close(c.ended)
+		defer t.abandoned.remove(c)
+		defer t.leave(r)
+		if err = r.await(before); err == nil {
+			err = fn()
 		}
-		ended <- err
 	}()
 	select {
-	case err := <-ended:
+	case <-c.ended:
 		return r.limit.outcome(err)
 	case <-r.limit.over:
 	}
-	t.abandoned.add(vdi, size)
-	if !left.CompareAndSwap(false, true) {
-		t.abandoned.add(vdi, -size)
-	}
+	t.abandoned.add(c)
 	return r.limit.outcome(errPassed)
 }
 
-// abandoned counts the bytes of the changes that have outlived their deadlines.
+// await returns when the changes have ended, or the client of r has gone.
+func (r *Request) await(changes []*change) error {
+	for _, c := range changes {
+		r.Waits(RangeLock, 0, nil)
+		select {
+		case <-c.ended:
+		case <-r.caller.Present.Done():
+			return context.Cause(r.caller.Present)
+		}
+	}
+	return nil
+}
+
+// A change is one that has a deadline.
+type change struct {
+	id    sheep.ObjectID
+	size  int           // bytes
+	ended chan struct{} // closed at its end
+	over  bool          // guarded by abandoned.mu; it has ended
+}
+
+// abandoned holds the changes that have outlived their deadlines.
 type abandoned struct {
-	total atomic.Int64 // saves the mutex while nothing is abandoned
-
-	mu    sync.Mutex
-	bytes map[sheep.VDIID]int // guarded by mu
+	mu      sync.Mutex
+	changes map[sheep.VDIID][]*change // guarded by mu
 }
 
-func (a *abandoned) full(vdi sheep.VDIID) bool {
-	if a.total.Load() == 0 {
-		return false
-	}
+// ahead returns the abandoned changes that a new change of an object must not overtake. Their
+// clients have had an error, and may now send newer data. A change of a map concerns all
+// objects. full says that the VDI can take no more.
+func (a *abandoned) ahead(id sheep.ObjectID) (before []*change, full bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.bytes[vdi] >= maxAbandoned
+	size := 0
+	for _, c := range a.changes[id.VDI()] {
+		if size += c.size; c.id == id || c.id.Metadata() || id.Metadata() {
+			before = append(before, c)
+		}
+	}
+	return before, size >= maxAbandoned
 }
 
-func (a *abandoned) add(vdi sheep.VDIID, n int) {
+func (a *abandoned) add(c *change) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.bytes == nil {
-		a.bytes = make(map[sheep.VDIID]int)
+	if a.changes == nil {
+		a.changes = make(map[sheep.VDIID][]*change)
 	}
-	if a.bytes[vdi] += n; a.bytes[vdi] <= 0 {
-		delete(a.bytes, vdi)
+	if vdi := c.id.VDI(); !c.over {
+		a.changes[vdi] = append(a.changes[vdi], c)
 	}
-	a.total.Add(int64(n))
+}
+
+func (a *abandoned) remove(c *change) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	vdi := c.id.VDI()
+	c.over = true
+	if rest := slices.DeleteFunc(a.changes[vdi], func(o *change) bool { return o == c }); len(rest) > 0 {
+		a.changes[vdi] = rest
+	} else {
+		delete(a.changes, vdi)
+	}
 }

@@ -129,6 +129,26 @@ func TestWhoHasNoClientHasNoDeadline(t *testing.T) {
 	}
 }
 
+// The client has had an error for its first write, so its second one must be the last.
+func TestNoChangeOvertakesOneThatWasGivenUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var done []byte
+		_, tracker, _ := limited(t, link{func(_ context.Context, _ *sheep.Caller, p []byte) error {
+			if p[0] == '1' {
+				time.Sleep(deadline + time.Second)
+			}
+			done = append(done, p...)
+			return nil
+		}})
+		if err := tracker.Write(t.Context(), ref, &sheep.Write{Data: []byte("1")}); !errors.Is(err, sheep.ErrIO) {
+			t.Errorf("got %v, want %v", err, sheep.ErrIO)
+		}
+		if err := tracker.Write(t.Context(), ref, &sheep.Write{Data: []byte("2")}); err != nil || string(done) != "12" {
+			t.Errorf("got %v and the order %q, want the writes in order", err, done)
+		}
+	})
+}
+
 // A client that does not stop trying must not fill the memory with writes that
 // go on without it.
 func TestWritesThatWereGivenUpAreBounded(t *testing.T) {
@@ -142,8 +162,8 @@ func TestWritesThatWereGivenUpAreBounded(t *testing.T) {
 			}
 			return time.Since(begin)
 		}
-		for range 8 {
-			if d := write(ref.ID); d < deadline {
+		for i := range sheep.ObjectID(8) {
+			if d := write(ref.ID + i); d < deadline {
 				t.Fatalf("given up after %v", d)
 			}
 		}

@@ -6,9 +6,7 @@
 // allocation, and no lock that all requests share.
 //
 // The Table also enforces deadlines. At its deadline the client gets an error, and the
-// request fares as if the client had gone: see sheep.Caller. And it holds back the answers
-// to a client that has failed over, until its old changes have ended: see Table.Receive.
-// For that all changes of clients share one lock, at their arrival and at their end.
+// request fares as if the client had gone: see sheep.Caller.
 package inflight
 
 import (
@@ -29,9 +27,12 @@ const (
 	Remove
 	Discard
 	Flush
+	Attach // the first change of a connection claims the disk
 )
 
-func (o Op) String() string { return [...]string{"read", "write", "remove", "discard", "flush"}[o] }
+func (o Op) String() string {
+	return [...]string{"read", "write", "remove", "discard", "flush", "attach"}[o]
+}
 
 // changes reports whether o must run to its end once it has begun.
 func (o Op) changes() bool { return o != Read && o != Flush }
@@ -49,10 +50,11 @@ const (
 	Epoch                  // for the cluster to serve, or for its next epoch
 	Peers                  // for the answers of holders
 	Recovery               // for this node's copy to be up to date
+	Holder                 // for another client to leave the disk
 )
 
 func (s State) String() string {
-	return [...]string{"working", "log", "hand-over", "owner", "range-lock", "epoch", "peer", "recovery"}[s]
+	return [...]string{"working", "log", "hand-over", "owner", "range-lock", "epoch", "peer", "recovery", "holder"}[s]
 }
 
 // A Request is one request in flight. The methods that record a wait accept a nil Request,
@@ -67,7 +69,7 @@ type Request struct {
 	since time.Time
 	limit limit
 
-	caller sheep.Caller // what the links below get: with the arrival time and the deadline
+	caller sheep.Caller // what the links below get: with the deadline
 
 	next, prev *Request // guarded by shard.mu
 

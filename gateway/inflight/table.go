@@ -22,14 +22,6 @@ type Config struct {
 	// ever. nil means that all wait for ever.
 	Deadline func(sheep.VDIID) time.Duration
 
-	// Name returns the name of a VDI, or "" if it has none any more. The heads that a disk has
-	// before and after a snapshot share it. nil means that no two VDIs belong together.
-	Name func(sheep.VDIID) string
-
-	// SettleOthers returns nil when Table.Settle has returned nil on all other nodes. nil
-	// means that there are none.
-	SettleOthers func(context.Context, sheep.VDIID) error
-
 	// Took gets the duration of each request. It may be nil.
 	Took func(time.Duration)
 
@@ -46,8 +38,6 @@ type Table struct {
 	limited atomic.Int64  // requests with a deadline
 
 	abandoned abandoned
-	pauses    pauses
-	received  received
 }
 
 // A shard is a list of requests, padded to a cache line.
@@ -62,16 +52,10 @@ func NewTable(cfg Config) *Table {
 	if cfg.Deadline == nil {
 		cfg.Deadline = func(sheep.VDIID) time.Duration { return 0 }
 	}
-	if cfg.Name == nil {
-		cfg.Name = sheep.VDIID.String
-	}
-	if cfg.SettleOthers == nil {
-		cfg.SettleOthers = func(context.Context, sheep.VDIID) error { return nil }
-	}
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	return &Table{cfg: cfg, received: received{changes: make(map[uint64]receipt)}}
+	return &Table{cfg: cfg}
 }
 
 // Slow returns the requests that have been in flight for at least age, the
@@ -93,16 +77,14 @@ func (t *Table) Slow(age time.Duration) []Status {
 	return slow
 }
 
-// enter adds a request to the table, and gives it an arrival time if it has none.
+// enter adds a request to the table.
 func (t *Table) enter(ctx context.Context, by *sheep.Caller, op Op, id sheep.ObjectID) *Request {
 	r, ok := t.spare.Get().(*Request)
 	if !ok {
 		r = &Request{shard: &t.lists[t.made.Add(1)%shards]}
 	}
 	r.Context, r.op, r.id, r.since = ctx, op, id, time.Now()
-	if r.caller = by.Copy(); r.caller.Origin.Arrived.IsZero() {
-		r.caller.Origin.Arrived = t.arrival(&r.caller, r.since)
-	}
+	r.caller = by.Copy()
 	if d := t.cfg.Deadline(id.VDI()); d > 0 {
 		t.limit(r, d)
 	}
@@ -114,15 +96,6 @@ func (t *Table) enter(ctx context.Context, by *sheep.Caller, op Op, id sheep.Obj
 	}
 	s.first = r
 	return r
-}
-
-// arrival returns the earliest time at which a request of by, which the node has read at
-// the time read, may have reached the node.
-func (t *Table) arrival(by *sheep.Caller, read time.Time) time.Time {
-	if at := t.pauses.earliest(read); at.After(by.Greeted) {
-		return at
-	}
-	return by.Greeted
 }
 
 // leave ends a request.

@@ -35,10 +35,6 @@ func (t Tracker) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) 
 // copy of w.
 func (t Tracker) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
 	r := t.table.enter(ctx, ref.Caller, Write, ref.ID)
-	if !w.Arrived.IsZero() {
-		o, arrived := &r.caller.Origin, t.table.arrival(&r.caller, w.Arrived)
-		o.Arrived, o.MapWait = arrived, max(o.Arrived.Sub(arrived), 0)
-	}
 	ref.Caller = &r.caller
 	if r.limit.duration == 0 {
 		return t.table.done(r, t.next.Write(r, ref, w))

@@ -24,6 +24,10 @@ const (
 	Limit    Action = "limit"
 	Lock     Action = "lock"
 	Unlock   Action = "unlock"
+	Attach   Action = "attach"
+	Detach   Action = "detach"
+	Refuse   Action = "refuse"
+	Access   Action = "access"
 )
 
 // An Event is one line.

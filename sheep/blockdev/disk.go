@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/inode"
@@ -155,9 +154,12 @@ func Open(ctx context.Context, host Host, name, tag string, snapID uint32, cfg C
 }
 
 // For returns a view of the same disk whose requests are made on behalf of by. A
-// LocalHost checks the lock and the deadline of that client. Long requests end early
+// LocalHost checks the claim and the deadline of that client. Long requests end early
 // when by.Present ends. Closing one view closes all.
 func (d *Disk) For(by *sheep.Caller) *Disk { return d.view(by) }
+
+// Caller returns the client on whose behalf the view makes its requests, or nil.
+func (d *Disk) Caller() *sheep.Caller { return d.caller }
 
 func (s *state) view(by *sheep.Caller) *Disk {
 	d := &Disk{host: s.base, caller: by, state: s}
@@ -207,12 +209,11 @@ func (d *Disk) WriteAt(ctx context.Context, p []byte, off uint64, durable bool) 
 		return err
 	}
 	defer d.wrote(durable)
-	arrived := time.Now()
 	if one, ok := h.single(off, uint64(len(p))); ok {
-		return d.writePiece(ctx, one, sheep.Write{Data: p, Durable: durable, Arrived: arrived})
+		return d.writePiece(ctx, one, sheep.Write{Data: p, Durable: durable})
 	}
 	return parallel.Each(h.pieces(off, uint64(len(p))), d.cfg.Parallel, func(s piece) error {
-		return d.writePiece(ctx, s, sheep.Write{Data: p[s.at:][:s.len], Durable: durable, Arrived: arrived})
+		return d.writePiece(ctx, s, sheep.Write{Data: p[s.at:][:s.len], Durable: durable})
 	})
 }
 

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"time"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/inode"
@@ -48,7 +47,6 @@ func (h *head) pieces(off, n uint64) []piece {
 type diskOp struct {
 	host   Host // of the view that makes the request
 	write  sheep.Write
-	step   time.Time // when a discard began, or finished its last step
 	from   sheep.Ref
 	owner  [1]sheep.VDIID
 	slot   [proto.MapEntrySize]byte
@@ -65,7 +63,7 @@ func (d *Disk) op() *diskOp {
 }
 
 func (d *Disk) done(op *diskOp) {
-	op.write, op.step = sheep.Write{}, time.Time{}
+	op.write = sheep.Write{}
 	d.ops.Put(op)
 }
 
@@ -189,7 +187,7 @@ func (d *Disk) create(ctx context.Context, h *head, s piece, op *diskOp) (done b
 		return false, err
 	}
 	if owner == 0 && op.write.Allocate {
-		op.write = sheep.Write{Arrived: op.write.Arrived} // the owner creates no object for zeroes
+		op.write = sheep.Write{} // the owner creates no object for zeroes
 	}
 	op.write.Create, op.write.Enter, op.write.Allocate = true, true, false
 	if owner != 0 && s.len < 1<<h.vdi.BlockShift {

@@ -13,17 +13,19 @@ import (
 	"sheepdog/sheep"
 )
 
-// A Session ties one shared Disk to the cluster: it opens the Disk and holds its VDI
-// lock. Shared never calls two methods of a Session at once.
+// A Session ties one shared Disk to the cluster. Shared never calls two of its methods at once.
 type Session interface {
-	// Open opens the Disk. If the first user is a writer, Lock has run before.
+	// Open opens the Disk. If the first user is a writer, Locker.Lock has run before.
 	Open(ctx context.Context) (*Disk, error)
+}
+
+// A Locker is a Session that takes the VDI lock for its writers, as a client outside the
+// daemon does.
+type Locker interface {
 	// Lock takes the VDI lock, if the cluster has locks. After an error it holds none.
 	Lock(ctx context.Context) error
 	// Unlock gives the lock back. head is the Disk's last known VDI, or 0 if Open failed.
 	Unlock(ctx context.Context, head sheep.VDIID) error
-	// Expired reports whether new users need a new Session. The present users keep this one.
-	Expired(head sheep.VDIID) bool
 }
 
 // Shared is the set of disks that the users of one front door have open. Users with the
@@ -51,10 +53,12 @@ type instance[S Session] struct {
 	writers int // of the users; the session has the lock while there is one
 }
 
+func (in *instance[S]) locker() Locker { return any(in.session).(Locker) }
+
 // A User is a connection or an open file that wants a disk.
 type User struct {
 	Caller *sheep.Caller // as for Disk.For; may be nil
-	Writes bool
+	Writes bool          // the Session, which must be a Locker, is to hold the lock for this user
 }
 
 // A Handle is one user's share of a Disk. The user calls Close of the Handle, once, and
@@ -70,7 +74,7 @@ type Handle[S Session] struct {
 }
 
 // Open returns a handle of the disk with the key. It uses session only if that disk is
-// not open yet, has been deleted, or has an expired Session. It fails as the Session
+// not open yet, or has been deleted. It fails as the Session
 // does, and with ErrClosed after Close.
 func (s *Shared[K, S]) Open(ctx context.Context, key K, session S, u User) (_ *Handle[S], err error) {
 	e, unref := s.ref(key)
@@ -136,7 +140,7 @@ func (e *entry[S]) revalidate(ctx context.Context, u User) error {
 		return nil
 	}
 	err := e.current.disk.For(u.Caller).Refresh(ctx)
-	if errors.Is(err, sheep.ErrNoVDI) || err == nil && e.current.session.Expired(e.current.disk.VDI().ID) {
+	if errors.Is(err, sheep.ErrNoVDI) {
 		e.current = nil
 		return nil
 	}
@@ -148,7 +152,7 @@ func (e *entry[S]) revalidate(ctx context.Context, u User) error {
 func (in *instance[S]) join(ctx context.Context, u User) (err error) {
 	locks := u.Writes && in.writers == 0
 	if locks {
-		if err := in.session.Lock(ctx); err != nil {
+		if err := in.locker().Lock(ctx); err != nil {
 			return err
 		}
 	}
@@ -160,7 +164,7 @@ func (in *instance[S]) join(ctx context.Context, u User) (err error) {
 	}
 	switch {
 	case err != nil && locks:
-		return errors.Join(err, in.session.Unlock(ctx, head))
+		return errors.Join(err, in.locker().Unlock(ctx, head))
 	case err != nil:
 		return err
 	case u.Writes:
@@ -190,7 +194,7 @@ func (h *Handle[S]) Close(ctx context.Context) (err error) {
 		err = in.disk.For(nil).Flush(ctx)
 	}
 	if unlocks {
-		err = errors.Join(err, in.session.Unlock(ctx, in.disk.VDI().ID))
+		err = errors.Join(err, in.locker().Unlock(ctx, in.disk.VDI().ID))
 	}
 	return err
 }
@@ -222,5 +226,5 @@ func (e *entry[S]) stopWriters(ctx context.Context) error {
 	}
 	in.writers = 0
 	err := in.disk.For(nil).Flush(ctx)
-	return errors.Join(err, in.session.Unlock(ctx, in.disk.VDI().ID))
+	return errors.Join(err, in.locker().Unlock(ctx, in.disk.VDI().ID))
 }

@@ -12,9 +12,8 @@ import (
 // A recorder is a Session that records its calls and the flushes of its Disk.
 type recorder struct {
 	blockdev.Host
-	calls   []string
-	fail    string // the call that fails
-	expired bool
+	calls []string
+	fail  string // the call that fails
 }
 
 func (r *recorder) call(name string) error {
@@ -34,8 +33,6 @@ func (r *recorder) Open(ctx context.Context) (*blockdev.Disk, error) {
 func (r *recorder) Lock(context.Context) error                { return r.call("lock") }
 func (r *recorder) Unlock(context.Context, sheep.VDIID) error { return r.call("unlock") }
 func (r *recorder) Flush(context.Context, sheep.VDIID) error  { return r.call("flush") }
-func (r *recorder) Expired(sheep.VDIID) bool                  { return r.expired }
-
 func TestShared(t *testing.T) {
 	for _, test := range []struct{ name, script, fail, want string }{
 		{"readers take no lock", "reader reader close close", "", "open"},
@@ -46,7 +43,6 @@ func TestShared(t *testing.T) {
 		{"a refused writer counts for nothing", "reader writer close reader", "lock", "open lock error open"},
 		{"a failed open unlocks", "writer", "open", "lock open unlock error"},
 		{"a failed flush unlocks", "writer close", "flush", "lock open flush unlock error"},
-		{"an expired session is not shared", "writer expire writer", "", "lock open lock open"},
 		{"a replaced disk is not shared", "reader replace reader", "", "open open"},
 		{"the end unlocks once and refuses users", "writer end close reader", "", "lock open flush unlock error"},
 	} {
@@ -80,8 +76,6 @@ func (r *recorder) play(g *gateway, script string) {
 			}
 		case "close":
 			err, open = open[last].Close(ctx), open[:last]
-		case "expire":
-			r.expired = true
 		case "replace":
 			g.delete("test", "")
 			g.create("test", mib)

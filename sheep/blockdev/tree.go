@@ -18,7 +18,7 @@ func (h *head) enterTree(ctx context.Context, op *diskOp, entries []proto.BTreeE
 	for {
 		some := entries[:min(len(entries), maxInbox)]
 		leaf := proto.BTreeNode{Depth: proto.BTreeLeafDepth, Entries: some}
-		err := op.host.Write(ctx, inbox, &sheep.Write{Data: leaf.Append(nil), Durable: true, Arrived: op.step})
+		err := op.host.Write(ctx, inbox, &sheep.Write{Data: leaf.Append(nil), Durable: true})
 		if !h.local {
 			h.updateCache(some, err)
 		}

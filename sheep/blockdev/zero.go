@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/inode"
@@ -51,7 +50,6 @@ func (d *Disk) Zero(ctx context.Context, off, n uint64, opt ZeroOptions) error {
 	if opt.KeepAllocated {
 		return d.allocate(ctx, h, off, n, opt)
 	}
-	arrived := time.Now()
 	parts, first, end := d.zeroPlan(h, off, n)
 	if opt.Fast {
 		if err := d.zeroesFast(ctx, parts); err != nil {
@@ -59,11 +57,11 @@ func (d *Disk) Zero(ctx context.Context, off, n uint64, opt ZeroOptions) error {
 		}
 	}
 	for _, s := range parts {
-		if err := d.zeroPart(ctx, s, opt, arrived); err != nil {
+		if err := d.zeroPart(ctx, s, opt); err != nil {
 			return err
 		}
 	}
-	if err = d.discard(ctx, first, end, off+n, arrived); errors.Is(err, errGrown) {
+	if err = d.discard(ctx, first, end, off+n); errors.Is(err, errGrown) {
 		return d.Zero(ctx, off, n, opt)
 	}
 	return err
@@ -71,15 +69,15 @@ func (d *Disk) Zero(ctx context.Context, off, n uint64, opt ZeroOptions) error {
 
 // zeroPart punches a hole into the object of s. Only the owner of the VDI can reclaim the
 // object then, because other clients may be writing to the rest of it.
-func (d *Disk) zeroPart(ctx context.Context, s piece, opt ZeroOptions, arrived time.Time) error {
-	err := d.writePiece(ctx, s, sheep.Write{Zero: uint32(s.len), Durable: opt.Durable, Arrived: arrived})
+func (d *Disk) zeroPart(ctx context.Context, s piece, opt ZeroOptions) error {
+	err := d.writePiece(ctx, s, sheep.Write{Zero: uint32(s.len), Durable: opt.Durable})
 	h := d.head.Load()
 	if err != nil || !opt.Reclaim || h == nil || !h.local {
 		return err
 	}
 	id := h.object(s.index)
-	err = d.host.Write(ctx, h.vdi.Ref(id), &sheep.Write{Off: s.in + uint32(s.len), Create: true, Enter: true, Reclaim: true, Arrived: arrived})
-	if err != nil && !sheep.IsAny(err, sheep.ErrReadOnly, sheep.ErrOvertaken) { // a new snapshot or a later request keeps the object
+	err = d.host.Write(ctx, h.vdi.Ref(id), &sheep.Write{Off: s.in + uint32(s.len), Create: true, Enter: true, Reclaim: true})
+	if err != nil && !errors.Is(err, sheep.ErrReadOnly) { // a new snapshot keeps the object
 		return h.fail("reclaim", id, err)
 	}
 	return nil
@@ -159,7 +157,7 @@ func (d *Disk) allocate(ctx context.Context, h *head, off, n uint64, opt ZeroOpt
 			if err := d.abandoned(ctx, h, "zero"); err != nil {
 				return err
 			}
-			return d.writePiece(ctx, s, sheep.Write{Zero: uint32(s.len), Allocate: true, Durable: opt.Durable, Arrived: time.Now()})
+			return d.writePiece(ctx, s, sheep.Write{Zero: uint32(s.len), Allocate: true, Durable: opt.Durable})
 		})
 		if err != nil {
 			return err
@@ -178,15 +176,12 @@ func (d *Disk) abandoned(ctx context.Context, h *head, op string) error {
 
 // discard releases the objects [first, end) for a request that ends at byte to. The last
 // object may reach beyond to. It fails with errGrown if the disk now does too.
-//
-// Each step after the first counts as a new request, or a long discard would always be late.
-func (d *Disk) discard(ctx context.Context, first, end, to uint64, arrived time.Time) error {
+func (d *Disk) discard(ctx context.Context, first, end, to uint64) error {
 	if first >= end {
 		return nil
 	}
 	op := d.op()
 	defer d.done(op)
-	op.step = arrived
 	owners := make([]sheep.VDIID, min(end-first, cachedSlots))
 	for at, try := first, 1; at < end; {
 		h := d.head.Load()
@@ -206,7 +201,7 @@ func (d *Disk) discard(ctx context.Context, first, end, to uint64, arrived time.
 			err = d.discardUsed(ctx, h, uint32(at), part, to, op)
 		}
 		if err == nil {
-			at, try, op.step = next, 1, time.Now()
+			at, try = next, 1
 			continue
 		}
 		if next := d.prepareRetry(ctx, h, uint32(at), err); next != nil || try == maxAttempts {
@@ -238,7 +233,7 @@ func (d *Disk) discardUsed(ctx context.Context, h *head, first uint32, owners []
 		if err := d.discardRun(ctx, h, first+uint32(i), uint32(n), to, op); err != nil {
 			return err
 		}
-		i, op.step = i+n, time.Now()
+		i += n
 	}
 	return nil
 }
@@ -271,7 +266,7 @@ func (d *Disk) discardRun(ctx context.Context, h *head, first, n uint32, to uint
 	if h.vdi.Hyper {
 		return h.enterTree(ctx, op, holes(first, n))
 	}
-	w := sheep.Write{Off: inode.SlotOffset(first), Zero: n * proto.MapEntrySize, Durable: true, Arrived: op.step}
+	w := sheep.Write{Off: inode.SlotOffset(first), Zero: n * proto.MapEntrySize, Durable: true}
 	if err := d.host.Write(ctx, h.ref(), &w); err != nil {
 		return err
 	}

@@ -27,12 +27,12 @@ var (
 // A Conn is one connection to a sheep. It may be used by any number of
 // goroutines.
 type Conn struct {
-	nc   net.Conn
-	name string // for errors
-	w    *wire.Writer
-	done chan struct{} // closed when the reader has stopped
-	peer proto.Hello   // set before the Conn is shared; zero without hello
-	time clock         // of the other side; set by hello
+	nc      net.Conn
+	name    string // for errors
+	w       *wire.Writer
+	done    chan struct{} // closed when the reader has stopped
+	peer    proto.Hello   // set before the Conn is shared; zero without hello
+	started time.Time     // when the clock of the other side showed 0; set by hello
 
 	corked bool // the reading goroutine's
 

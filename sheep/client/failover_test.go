@@ -859,7 +859,7 @@ func TestNothingIsRepeatedWhenTheLockHasBeenGivenBack(t *testing.T) {
 			if err := o.Flush(t.Context(), herdVDI); !errors.Is(err, sheep.ErrNetwork) {
 				t.Errorf("Flush without a cluster: %v", err)
 			}
-			if err := l.Release(t.Context(), herdVDI); (err != nil) != locking {
+			if err := l.Release(t.Context(), herdVDI); err == nil {
 				t.Errorf("Release without a cluster: %v", err)
 			}
 			f.asked()
@@ -886,8 +886,8 @@ func TestAClusterWithoutLocks(t *testing.T) {
 			t.Fatalf("Lock: %v, held %v", err, l.Held())
 		}
 		f.asked()
-		if err := l.Release(t.Context(), herdVDI); err != nil || f.asked() != "" {
-			t.Errorf("Release: %v", err)
+		if err := l.Release(t.Context(), herdVDI); err != nil || f.asked() == "" {
+			t.Errorf("Release: %v; want a request that ends the attachment", err)
 		}
 	})
 }

@@ -15,7 +15,8 @@ import (
 )
 
 // A Lock is the VDI lock of a disk. It moves with its Failover from sheep to sheep. In a
-// cluster without locks it excludes no one.
+// cluster without locks it excludes no one. It still names the client, so that a request on a
+// connection that the Failover has given up cannot undo a later one.
 //
 // The disk's writer uses the Lock as its Doer. Its writes are replayed only if no other
 // client has had the lock since. A lost or released Lock refuses changes, and still
@@ -86,7 +87,7 @@ func (f *Failover) takeLock(ctx context.Context, name string) (*Lock, error) {
 	tenure, err := grantedTenure(ctx, f, vdi, writer)
 	if err != nil {
 		err = fmt.Errorf("lock VDI %q: %w", name, err)
-		return nil, errors.Join(err, f.release(ctx, vdi))
+		return nil, errors.Join(err, f.release(ctx, vdi, writer))
 	}
 	l := &Lock{failover: f, name: name, vdi: vdi, writer: writer, tenure: tenure}
 	f.mu.Lock()
@@ -137,7 +138,7 @@ func (l *Lock) Release(ctx context.Context, vdi sheep.VDIID) error {
 	f := l.failover
 	f.mu.Lock()
 	delete(f.locks, l)
-	ours := l.lost.CompareAndSwap(nil, &errReleased) && l.tenure.Writer != 0
+	ours := l.lost.CompareAndSwap(nil, &errReleased)
 	for id, v := range f.replay {
 		if v.lock == l {
 			f.forget(v, all)
@@ -148,23 +149,23 @@ func (l *Lock) Release(ctx context.Context, vdi sheep.VDIID) error {
 	if !ours {
 		return nil
 	}
-	return f.release(ctx, cmp.Or(vdi, l.vdi))
+	return f.release(ctx, cmp.Or(vdi, l.vdi), l.writer)
 }
 
 func all(sheep.ObjectID) bool { return true }
 
-func (f *Failover) release(ctx context.Context, vdi sheep.VDIID) error {
-	resp, _, err := f.Do(ctx, releaseRequest(vdi), nil, nil)
+func (f *Failover) release(ctx context.Context, vdi sheep.VDIID, writer uint64) error {
+	resp, _, err := f.Do(ctx, releaseRequest(vdi, writer), nil, nil)
 	if err = outcome(resp, err, 0); err != nil {
 		return fmt.Errorf("unlock VDI %v: %w", vdi, err)
 	}
 	return nil
 }
 
-func releaseRequest(vdi sheep.VDIID) proto.Header {
+func releaseRequest(vdi sheep.VDIID, writer uint64) proto.Header {
 	return proto.Header{
 		Version: proto.OpReleaseVDI.Version(), Op: proto.OpReleaseVDI,
-		Body: proto.VDIBody{Base: vdi, Type: proto.LockNormal}.Body(),
+		Body: proto.VDIBody{Base: vdi, Type: proto.LockSession, Size: writer}.Body(),
 	}
 }
 
@@ -227,7 +228,7 @@ func (f *Failover) relock(p *endpoint) error {
 	f.mu.Lock()
 	var locks []*Lock
 	for l := range f.locks {
-		if l.lost.Load() == nil && l.tenure.Writer != 0 {
+		if l.lost.Load() == nil {
 			locks = append(locks, l)
 		}
 	}
@@ -267,8 +268,8 @@ func (l *Lock) renew(ctx context.Context, p *endpoint) error {
 	return nil
 }
 
-// take locks the present head through p. It first releases the lock that the former
-// sheep may still hold for this writer.
+// take locks the present head through p. At feature level 2 the former sheep may still hold
+// the lock for this writer, and take releases it there.
 func (l *Lock) take(ctx context.Context, p *endpoint) error {
 	data := proto.AppendLookup(nil, l.name, "")
 	ask := func(h proto.Header, data []byte) (sheep.VDIID, error) {
@@ -282,21 +283,25 @@ func (l *Lock) take(ctx context.Context, p *endpoint) error {
 	if err != nil {
 		return err
 	}
-	switch status, failed := vdiStatus(ctx, p.conn, vdi); {
-	case failed != nil:
-		err = failed
-	case status.Tenure.Writer != l.writer && status.Tenure.Since != 0:
-		err = sheep.ErrVDILocked // even if the other client has closed the disk again
-	case status.Tenure.Writer == l.writer && len(status.Holders) > 0:
-		_, err = ask(releaseRequest(vdi), nil)
+	var status report.VDIStatus
+	if l.Held() {
+		if status, err = vdiStatus(ctx, p.conn, vdi); err != nil {
+			return err
+		}
+	}
+	if status.Tenure.Writer != l.writer && status.Tenure.Since != 0 {
+		return sheep.ErrVDILocked // even if the other client has closed the disk again
+	}
+	head, err := ask(lockRequest(l.writer), data)
+	if errors.Is(err, sheep.ErrVDILocked) && status.Tenure.Writer == l.writer && len(status.Holders) > 0 {
+		if _, err = ask(releaseRequest(vdi, l.writer), nil); err == nil {
+			head, err = ask(lockRequest(l.writer), data)
+		}
 	}
 	if err != nil {
 		return err
 	}
-	if vdi, err = ask(lockRequest(l.writer), data); err != nil {
-		return err
-	}
-	tenure, err := grantedTenure(ctx, p.conn, vdi, l.writer)
+	tenure, err := grantedTenure(ctx, p.conn, head, l.writer)
 	if err != nil {
 		return err
 	}

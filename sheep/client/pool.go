@@ -311,7 +311,7 @@ func (p *Pool) greet(ctx context.Context, conn *Conn) error {
 	if err := resp.Result.Err(); err != nil {
 		return err
 	}
-	conn.time.observe(proto.DecodePeerReply(resp.Body).Clock)
+	conn.started = time.Now().Add(-proto.DecodePeerReply(resp.Body).Clock)
 	conn.peer, err = proto.DecodeHello(data)
 	if err == nil && conn.peer.Version != proto.PeerVersion {
 		err = fmt.Errorf("%w: it speaks version %d", sheep.ErrVersion, conn.peer.Version)

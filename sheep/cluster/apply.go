@@ -84,7 +84,7 @@ func (m machine) Apply(e Entry) {
 		c.mu.Unlock()
 		return
 	}
-	c.fences.raise(fx.unlocked, e.Index)
+	c.fences.raise(fx.fenced, e.Index)
 	if fx.epoch && !a.member {
 		a.miss(c.state)
 	}
@@ -301,7 +301,7 @@ func (c *Cluster) stopHook(reason error) {
 // contributionSize bounds the encoded VDIs of one message.
 const contributionSize = MaxMessage / 2
 
-// contribute proposes the limits and VDIs of this node's store, if the cluster lacks them. It uses
+// contribute proposes the limits, attachments and VDIs of this node's store, if the cluster lacks them. It uses
 // another goroutine, because a proposal waits for the one that applies the log.
 func (c *Cluster) contribute() {
 	c.mu.RLock()
@@ -311,6 +311,9 @@ func (c *Cluster) contribute() {
 	c.applying.wg.Go(func() {
 		if err := c.offerLimits(c.applying.ctx); err != nil { // first, because the last VDI starts the cluster
 			c.log.Error("tell the cluster the limits that this store has kept", "err", err)
+		}
+		if err := c.offerAttachments(c.applying.ctx); err != nil {
+			c.log.Error("tell the cluster the attachments that this store has kept", "err", err)
 		}
 		for vdis := c.cfg.History.VDIs; owed && len(vdis) > 0; {
 			n := fitting(vdis)

@@ -1,98 +1,88 @@
 package cluster
 
 import (
-	"maps"
+	"context"
+	"errors"
+	"fmt"
 	"math"
 	"net/netip"
-	"sync"
 
 	"sheepdog/sheep"
 )
 
-// Locks gives a Claim the VDI locks. *Cluster implements it.
-type Locks interface {
-	// Claimed returns a VDI, its lock, and the low 32 bits of the log index at which both
-	// were read. The zero lock excludes no client.
-	Claimed(v sheep.VDIID) (sheep.VDI, sheep.Lock, uint32)
+// Admits returns a *Refusal if w may not even open the disk: it is on the blocklist, or the
+// disk is allowed to other machines only. A client that has the disk is no obstacle.
+func (c *Cluster) Admits(disk string, w *Writer) error {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	d := c.state.attachments.of(disk)
+	return about(disk, d.admits(w, d.find(w, c.state.gate(c.inc, c.self))))
 }
 
-// A Claim decides which disks one client may change. The client is a connection, or all
-// connections that share an NBD disk. A client that has lost the lock of a disk may not
-// change the disk again, even if the lock is free.
-//
-// A native client locks on one connection and writes on another. So a connection inherits
-// the lock that its machine holds when the connection first uses the disk.
-type Claim struct {
-	locks   Locks
-	inc     sheep.Incarnation // of the gateway
-	session func() uint64     // returns the client's session, or 0
-	machine netip.Addr        // of a native client; else none
-
-	mu  sync.Mutex
-	had map[sheep.VDIID]lockID // guarded by mu; the locks that the client has, or had
-}
-
-// A lockID identifies one acquisition of a lock. It stays the same when the lock moves to
-// a new head.
-type lockID struct {
-	node   netip.AddrPort
-	client sheep.Client
-	since  int64
-}
-
-func idOf(l sheep.Lock) lockID {
-	return lockID{l.Owner.Addr, l.Holder.Client, unixNano(l.Holder.Since)}
-}
-
-// NewClaim returns the claim of a client of the gateway with incarnation inc. The client
-// holds the locks of its session. A native client also holds those of its machine; other
-// clients pass the zero address.
-func NewClaim(locks Locks, inc sheep.Incarnation, session func() uint64, machine netip.Addr) *Claim {
-	return &Claim{locks: locks, inc: inc, session: session, machine: machine, had: map[sheep.VDIID]lockID{}}
-}
-
-// Check implements sheep.Claim. It admits snapshots, which the Guard protects, and shared
-// locks, which exclude no client.
-func (c *Claim) Check(id sheep.VDIID) (uint32, error) {
-	v, lock, asOf := c.locks.Claimed(id)
-	if v.Snapshot || lock.State != sheep.Exclusive && lock.State != sheep.Unlocked {
-		return asOf, nil
+// Judge returns nil if w may change the VDI now, and asOf as sheep.Claim.Check does. Otherwise
+// the error is ErrUnclaimed, sheep.ErrOvertaken, or matches sheep.ErrVDILocked. Judge admits
+// what is no head, because the Guard protects that. It does not allocate unless it fails.
+func (c *Cluster) Judge(id sheep.VDIID, w *Writer) (asOf uint32, err error) {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	s := c.state
+	switch st, at := s.vdis.all[id], s.gate(c.inc, c.self); {
+	case st == nil || !st.isHead():
+	case s.level < LevelAttachments:
+		err = s.judgeLock(st, w, at)
+	default:
+		_, err = s.attachments.of(st.vdi.Name).judge(w, at)
+		err = about(st.vdi.Name, err)
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	had, ok := c.had[id]
-	if !ok {
-		had, ok = c.had[v.Parent] // a snapshot was taken: the lock goes on
-	}
-	switch {
-	case lock.Life != 0 && c.has(lock):
-	case ok && (lock.State != sheep.Exclusive || idOf(lock) != had):
-		return 0, sheep.ErrVDILocked
-	case lock.State != sheep.Exclusive:
-		return asOf, nil
-	case !ok && !c.has(lock):
-		return 0, sheep.ErrVDILocked
-	}
-	c.had[id] = idOf(lock)
-	return asOf, nil
+	return AsOf(s.index), err
 }
 
-// Release records that the client gives up the lock of a VDI. Unlike a client that has
-// lost the lock, it may use the disk again.
-func (c *Claim) Release(id sheep.VDIID) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if had, ok := c.had[id]; ok {
-		maps.DeleteFunc(c.had, func(_ sheep.VDIID, l lockID) bool { return l == had })
-	}
+// AsOf returns a log index as forwarded requests carry it: its low half, and never 0.
+func AsOf(index uint64) uint32 { return max(uint32(index), 1) }
+
+// A Standing is what the log says of one client of a disk.
+type Standing struct {
+	State sheep.AttachmentState // empty if the client has no attachment
+	Loss  uint64                // the log index of a write loss that it has yet to hear of, or 0
 }
 
-// has reports whether a lock is the client's.
-func (c *Claim) has(l sheep.Lock) bool {
-	if l.Life != 0 {
-		return l.Life == c.inc && l.Session != 0 && l.Session == c.session()
+// StandingOf returns the standing of w's client. It does not allocate.
+func (c *Cluster) StandingOf(disk string, w *Writer) (s Standing) {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	d := c.state.attachments.of(disk)
+	if r := d.find(w, c.state.gate(c.inc, c.self)); r != nil && r.state != ended {
+		if s.State = r.state; d.lost > r.told && !r.flushed {
+			s.Loss = d.lost
+		}
 	}
-	return c.machine.IsValid() && (l.Holder.Client == sheep.Client{} || MachineOf(l.Holder.Client, l.Owner) == c.machine)
+	return s
+}
+
+// Claim attaches the client of a connection, or moves its attachment to that connection. It
+// does not wait for another client. The errors are those of Judge but for ErrUnclaimed, and
+// sheep.ErrNoVDI. logged is false at feature level 2, where a lock takes the place of the claim.
+func (c *Cluster) Claim(ctx context.Context, claim Claim) (logged bool, err error) {
+	if c.View().Level < LevelAttachments {
+		if err := c.lockFor(ctx, claim); !errors.Is(err, sheep.ErrAgain) {
+			return false, err
+		}
+	}
+	_, err = c.propose(ctx, claimMsg{claim})
+	return err == nil, err
+}
+
+// Report tells the log what this gateway has seen of a client.
+func (c *Cluster) Report(ctx context.Context, disk string, w Writer, seen Sighting) error {
+	if c.View().Level < LevelAttachments {
+		return c.unlockFor(ctx, disk, &w, seen)
+	}
+	return c.command(ctx, fmt.Sprintf("report on client %v of VDI %q", w.Client, disk), sightingMsg{disk, w, seen})
+}
+
+// Told records that Standing.Loss need not be reported to the client any more.
+func (c *Cluster) Told(ctx context.Context, disk string, w Writer, loss uint64) error {
+	return c.command(ctx, fmt.Sprintf("record that client %v of VDI %q knows of lost writes", w.Client, disk), toldMsg{disk, w, loss})
 }
 
 // MachineOf returns the address of the machine on which a client of gateway runs.
@@ -104,8 +94,8 @@ func MachineOf(c sheep.Client, gateway sheep.Node) netip.Addr {
 	return addr.Addr().Unmap().WithZone("")
 }
 
-// fences holds, for each VDI, the log index at which its last lock ended. A claim that
-// another gateway checked at an older index is void.
+// fences holds, for each VDI, the last log entry that a gateway must know before it forwards a
+// request: one that has ended the right of some connection, or has recorded a write loss.
 type fences struct {
 	all   uint64 // for those not in ended
 	ended map[sheep.VDIID]uint64
@@ -128,22 +118,6 @@ func (f *fences) raise(vids []sheep.VDIID, index uint64) {
 	}
 }
 
-// Claimed implements Locks. It returns the zero lock if locking is off, or if the holder's
-// gateway is absent. The caller must not change the lock.
-func (c *Cluster) Claimed(id sheep.VDIID) (sheep.VDI, sheep.Lock, uint32) {
-	c.mu.RLock()
-	defer c.mu.RUnlock()
-	asOf := max(uint32(c.state.index), 1)
-	st := c.state.vdis.all[id]
-	switch {
-	case st == nil:
-		return sheep.VDI{}, sheep.Lock{}, asOf
-	case c.state.settings.Flags&FlagLocks == 0, st.lock.State == sheep.Exclusive && !c.state.isPresent(st.lock.Owner):
-		return st.vdi, sheep.Lock{}, asOf
-	}
-	return st.vdi, st.lock, asOf
-}
-
 // Forwarded returns the claim of another gateway's client. That gateway has checked the
 // claim at log index asOf; see sheep.Claim.
 func (c *Cluster) Forwarded(asOf uint32) sheep.Claim { return forwarded{c, asOf} }
@@ -153,8 +127,8 @@ type forwarded struct {
 	asOf    uint32
 }
 
-// Check returns a *sheep.NotOwnerError if a lock of the VDI has ended since asOf. The
-// other gateway then checks its client again.
+// Check returns a *sheep.NotOwnerError if the VDI has a fence after asOf. The other gateway then
+// checks its client again.
 func (f forwarded) Check(id sheep.VDIID) (uint32, error) {
 	f.cluster.mu.RLock()
 	defer f.cluster.mu.RUnlock()

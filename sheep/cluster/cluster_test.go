@@ -481,7 +481,7 @@ func TestDeadlinesAreSeenByAll(t *testing.T) {
 func TestSessionsEndTheirLocks(t *testing.T) {
 	var l clustertest.Log
 	nodes := form(t, &l, 2)
-	must(t, nodes[0].AddVDI(t.Context(), 0, sheep.VDI{ID: 5, Name: "disk", Policy: sheep.Replicated(2), BlockShift: 22}, true))
+	must(t, nodes[0].AddVDI(t.Context(), 0, sheep.VDI{ID: 5, Name: "disk", Policy: sheep.Replicated(2), BlockShift: 22, Snapshot: true}, true))
 	client := sheep.Client{Kind: "nbd", Addr: "10.0.0.9:1234"}
 	session, other := nodes[0].NewSession(), nodes[0].NewSession()
 	must(t, nodes[0].Lock(t.Context(), 5, cluster.LockRequest{Client: client, Session: session}))
@@ -514,7 +514,7 @@ func TestASessionEndsThoughNobodyWaitsForIt(t *testing.T) {
 		n := run(t, cfg)
 		must(t, n.Wait(t.Context(), func(v *cluster.View) bool { return v.Joined }))
 		must(t, n.Format(t.Context(), settings()))
-		must(t, n.AddVDI(t.Context(), 0, sheep.VDI{ID: 5, Name: "disk", Policy: sheep.Replicated(2), BlockShift: 22}, true))
+		must(t, n.AddVDI(t.Context(), 0, sheep.VDI{ID: 5, Name: "disk", Policy: sheep.Replicated(2), BlockShift: 22, Snapshot: true}, true))
 		session := n.NewSession()
 		must(t, n.Lock(t.Context(), 5, cluster.LockRequest{Session: session}))
 		late, cancel := context.WithCancel(t.Context())
@@ -546,7 +546,7 @@ func TestLocksAreSeenByAll(t *testing.T) {
 	if got := nodes[0].LockOf(5).Participants; len(got) != 1 {
 		t.Errorf("after unlocking the participants are %v", got)
 	}
-	if err := nodes[0].Lock(t.Context(), 5, cluster.LockRequest{}); !errors.Is(err, sheep.ErrVDILocked) {
+	if _, err := nodes[0].Claim(t.Context(), cluster.Claim{Disk: "disk", Lock: true}); !errors.Is(err, sheep.ErrVDILocked) {
 		t.Errorf("an exclusive lock was answered %v", err)
 	}
 }

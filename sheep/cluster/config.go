@@ -50,6 +50,8 @@ type History struct {
 	Healed   sheep.Epoch // the newest epoch known that all its members were complete for
 	VDIs     []KnownVDI  // of the inodes in the store, each VDI once
 	Limits   Limits
+
+	Attachments AttachmentTable
 }
 
 // A KnownVDI is a VDI as one store's copy of its inode describes it.

@@ -260,6 +260,7 @@ func (s *state) leave(e Entry, fx *effects) {
 	s.recordDeath(gone)
 	s.disownGone(gone.inc, fx)
 	s.unlockGone(gone, fx)
+	s.detachGone(gone.inc)
 	s.passTurn(gone.inc, fx)
 	switch {
 	case len(s.members) == 0:
@@ -280,8 +281,8 @@ func (s *state) leave(e Entry, fx *effects) {
 
 // restart resets the state after the last member has left; the stores will supply most of
 // it again. It keeps the open plan with its frozen VDIs, the newest epoch, the deadlines,
-// the level, the heal delay, the drained nodes and the write losses of caches. Then it
-// admits the queued joins.
+// the level, the heal delay, the drained nodes, the attachments and the write losses of caches.
+// Then it admits the queued joins.
 func (s *state) restart(last Entry, fx *effects) {
 	waiting := s.waiting
 	fresh := newState()
@@ -290,6 +291,8 @@ func (s *state) restart(last Entry, fx *effects) {
 	for _, vid := range s.frozen() {
 		fresh.owners[vid] = owner{Ownership: s.owners[vid].Ownership}
 	}
+	s.confirmLosses()
+	fresh.attachments = s.attachments
 	fresh.healing = s.healing.afterRestart()
 	fresh.deadlines, fresh.uncached, fresh.lostInCache = s.deadlines, s.uncached, s.lostInCache
 	if !last.Fork {

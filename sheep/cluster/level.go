@@ -1,7 +1,9 @@
 package cluster
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 
 	"sheepdog/sheep"
 )
@@ -17,10 +19,13 @@ type Level uint8
 
 // BuildLevel is the highest level that this build understands. A release raises it by at
 // most one.
-const BuildLevel Level = 2
+const BuildLevel Level = 3
 
 // LevelHolderCopy brings peer writes with sheep.Write.From.
 const LevelHolderCopy Level = 2
+
+// LevelAttachments brings attachments, and version 8 of the state.
+const LevelAttachments Level = 3
 
 // A gatedMessage is a message of a level above 1.
 type gatedMessage interface{ level() Level }
@@ -53,9 +58,14 @@ func (s *state) admitsLevel(h hello) error {
 // raiseLevel switches on the features that all members have. It runs only when the cluster
 // is healed, so it never locks out an older node whose copies are still needed.
 func (s *state) raiseLevel() {
-	for i, m := range s.members {
-		if i == 0 || m.level < s.level {
-			s.level = m.level
-		}
+	if len(s.members) > 0 {
+		s.setLevel(slices.MinFunc(s.members, func(a, b *member) int { return cmp.Compare(a.level, b.level) }).level)
 	}
+}
+
+func (s *state) setLevel(l Level) {
+	if s.level < LevelAttachments && l >= LevelAttachments {
+		s.adoptLocks()
+	}
+	s.level = l
 }

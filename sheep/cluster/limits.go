@@ -73,26 +73,10 @@ func (d *decoder) limit() sheep.Limit {
 	return sheep.Limit{IOPS: d.u64(), Bandwidth: d.u64(), Burst: time.Duration(d.u64())}
 }
 
-// exists reports whether a disk or a snapshot has the name.
-func (t *vdiTable) exists(name string) bool {
-	return name != "" && slices.ContainsFunc(t.named[name], func(id sheep.VDIID) bool { return !t.all[id].vdi.Deleted })
-}
-
-// limitedNames returns the limited names that the changes concern. The caller has yet to
-// apply the changes, because a deletion erases the name.
-func (s *state) limitedNames(changes []VDIChange) (names []string) {
-	for _, c := range changes {
-		if st := s.vdis.all[c.VDI.ID]; st != nil && s.limits.ByName[st.vdi.Name] != (sheep.Limit{}) {
-			names = append(names, st.vdi.Name)
-		}
-	}
-	return names
-}
-
 // dropUnusedLimits ends the limits of those names that no VDI has any more.
 func (s *state) dropUnusedLimits(names []string, fx *effects) {
 	for _, name := range names {
-		if !s.vdis.exists(name) {
+		if s.limits.ByName[name] != (sheep.Limit{}) && !s.vdis.exists(name) {
 			s.limits.set(name, sheep.Limit{}, s.epoch)
 			fx.view = true
 		}

@@ -7,8 +7,9 @@ import (
 	"sheepdog/sheep"
 )
 
-// Messages about the VDI locks of the wire protocol. A lock belongs to the
-// gateway that asked.
+// Messages about the VDI locks of the wire protocol. A lock belongs to the gateway that asked.
+// The locks are those of snapshots, and the shared locks of iSCSI targets. The exclusive lock
+// of a head is an attachment, from feature level 3 on.
 
 // maxParticipants bounds the gateways that share a lock.
 const maxParticipants = 31
@@ -71,6 +72,11 @@ func (m lockMsg) apply(s *state, from *member, e *Entry, fx *effects) error {
 		return sheep.ErrNoVDI
 	case s.settings.Flags&FlagLocks == 0:
 		return nil
+	case s.level < LevelAttachments || !st.isHead():
+	case !m.shared:
+		return sheep.ErrAgain // the proposer has to claim the disk instead
+	case !s.attachments.of(st.vdi.Name).shared && len(s.attachments.of(st.vdi.Name).holders()) > 0:
+		return sheep.ErrVDILocked
 	}
 	if st.lock.State == sheep.Exclusive && !s.isPresent(st.lock.Owner) {
 		s.endLock(m.vid, fx) // its client has lost the disk with its gateway
@@ -111,10 +117,7 @@ func (m lockMsg) isFailover(l sheep.Lock, gateway sheep.Node) bool {
 // other request, and refuses later ones.
 func (s *state) endLock(vid sheep.VDIID, fx *effects) {
 	s.vdis.all[vid].lock = sheep.Lock{State: sheep.Unlocked}
-	fx.unlocked = append(fx.unlocked, vid)
-	if o := s.owners[vid]; o.Owner != 0 && o.prev == 0 && !o.Plan {
-		s.grant(vid, s.member(o.Owner), false, fx)
-	}
+	s.fenceVDI(vid, nil, fx)
 }
 
 // isPresent reports whether a member has the address of n.

@@ -128,7 +128,18 @@ func (c *Cluster) Reclaiming() (ids []sheep.VDIID) {
 	return ids
 }
 
-// LockOf returns the lock of a VDI. The caller owns it.
+// Head returns the VDI that the clients of a name write to.
+func (c *Cluster) Head(name string) (sheep.VDIID, bool) {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	if heads := c.state.vdis.heads(name); len(heads) > 0 {
+		return heads[0].vdi.ID, true
+	}
+	return 0, false
+}
+
+// LockOf returns the lock of a VDI as the wire protocol has it. In a cluster that locks, an
+// attachment is an exclusive lock. The caller owns the result.
 func (c *Cluster) LockOf(id sheep.VDIID) sheep.Lock {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
@@ -138,6 +149,14 @@ func (c *Cluster) LockOf(id sheep.VDIID) sheep.Lock {
 	}
 	l := st.lock
 	l.Participants = slices.Clone(l.Participants)
+	if l.State != sheep.Unlocked || !st.isHead() || c.state.settings.Flags&FlagLocks == 0 {
+		return l
+	}
+	for _, r := range c.state.attachments.of(st.vdi.Name).records {
+		if r.state.Holds() {
+			return r.lock()
+		}
+	}
 	return l
 }
 

@@ -36,7 +36,10 @@ func (m formatMsg) apply(s *state, _ *member, e *Entry, fx *effects) error {
 	s.dropOwners(fx)
 	s.dropPlans(fmt.Errorf("%w: the cluster was formatted", sheep.ErrAgain), fx)
 	s.vdis, s.uncached, s.lostInCache = newVDITable(), nil, nil
-	s.limits = Limits{}
+	s.limits, s.attachments = Limits{}, AttachmentTable{revision: s.attachments.revision}
+	if s.level >= LevelAttachments {
+		s.attachments.touch(s.index)
+	}
 	s.settings, s.healing, s.deadlines = m.settings, newHealing(), deadlines{}
 	s.status, s.started = OK, true
 	s.epoch, s.forced, s.former = 0, 0, previousRun{}

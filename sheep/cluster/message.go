@@ -59,6 +59,12 @@ const (
 	kindSetCaching   messageKind = 63
 	kindSetLimit     messageKind = 80
 	kindOfferLimits  messageKind = 81
+
+	kindClaim            messageKind = 90
+	kindSighting         messageKind = 91
+	kindTold             messageKind = 92
+	kindAccess           messageKind = 93
+	kindOfferAttachments messageKind = 94
 )
 
 // decode reads the body of a message of kind k.
@@ -118,6 +124,16 @@ func (k messageKind) decode(d *decoder) message {
 		return setLimitMsg{d.string(), d.limit()}
 	case kindOfferLimits:
 		return offerLimitsMsg{d.limits()}
+	case kindClaim:
+		return decodeClaim(d)
+	case kindSighting:
+		return sightingMsg{d.string(), d.writer(), Sighting(d.u8())}
+	case kindTold:
+		return toldMsg{d.string(), d.writer(), d.u64()}
+	case kindAccess:
+		return accessMsg{d.string(), sheep.AccessOrder(d.u8()), d.string()}
+	case kindOfferAttachments:
+		return offerAttachmentsMsg{d.attachments()}
 	case kindLoss:
 		return lossMsg{vid: d.vid(), since: d.u64()}
 	case kindSetDelay:

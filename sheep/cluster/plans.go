@@ -229,7 +229,7 @@ func (m doneMsg) apply(s *state, from *member, _ *Entry, fx *effects) error {
 			return err
 		}
 	}
-	limited := s.limitedNames(m.changes)
+	names := s.vdis.namesOf(m.changes)
 	for _, c := range m.changes {
 		if c.Drop {
 			s.vdis.drop(c.VDI.ID)
@@ -239,7 +239,8 @@ func (m doneMsg) apply(s *state, from *member, _ *Entry, fx *effects) error {
 	}
 	s.vdis.moveLocks(m.changes)
 	s.vdis.moveLosses(m.changes)
-	s.dropUnusedLimits(limited, fx)
+	s.dropUnusedLimits(names, fx)
+	s.dropUnusedAttachments(names)
 	s.lostInCache.follow(&s.vdis, m.changes)
 	if s.uncached.follow(&s.vdis, m.changes) {
 		fx.view = true

@@ -60,6 +60,7 @@ func (quietMsg) append(b []byte) []byte { return b }
 
 func (quietMsg) apply(s *state, from *member, _ *Entry, fx *effects) error {
 	from.quiet = true
+	s.eachAt(from.inc, func(d *diskRecords, r *record) { r.suspend(d, s.index) })
 	s.stopWhenQuiet(fx)
 	return nil
 }

@@ -17,7 +17,8 @@ import (
 // Version 5 added the tickets and switches of object caches.
 // Version 6 added the limits of disks and state.lostInCache.
 // Version 7 added the feature levels and death.orderly.
-const stateVersion = 7
+// Version 8 added the attachments. A cluster below LevelAttachments writes version 7.
+const stateVersion = 8
 
 // marshal encodes the state for restoreState. Equal states give equal bytes.
 func (s *state) marshal() []byte {
@@ -56,7 +57,11 @@ func (s *state) marshal() []byte {
 		return appendOwner(b, id, s.owners[id])
 	})
 	b = appendList(b, s.plans, appendPlan)
-	return appendBool(b, s.quieting)
+	if b = appendBool(b, s.quieting); s.level < LevelAttachments {
+		b[0] = 7
+		return b
+	}
+	return s.attachments.append(b)
 }
 
 // restoreState is the inverse of marshal. The error is sheep.ErrVersion for a snapshot of
@@ -111,6 +116,9 @@ func restoreState(b []byte) (*state, error) {
 	s.plans = list(d, 30, (*decoder).plan)
 	if d.version >= 4 {
 		s.quieting = d.bool()
+	}
+	if d.version >= 8 {
+		s.attachments = d.attachments()
 	}
 	if err := d.end(); err != nil {
 		return nil, fmt.Errorf("state of the cluster: %w", err)

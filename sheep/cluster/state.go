@@ -38,6 +38,7 @@ type state struct {
 	uncached    vdiSet // object caches must leave these alone
 	lostInCache vdiSet // their unacknowledged write loss began with a ticket
 	limits      Limits
+	attachments AttachmentTable
 	members     []*member // in the order of their joins
 	waiting     []Entry   // joins that wait for the end of a cluster that shuts down
 	vdis        vdiTable
@@ -67,7 +68,7 @@ type effects struct {
 	shutdown bool // all nodes are to end their service
 	refused  []refusal
 	owners   []ownerChange
-	unlocked []sheep.VDIID // whose exclusive locks have ended
+	fenced   []sheep.VDIID // see fences
 	turn     *turn         // the open plan has an executor that is to start
 	done     []planDone
 	reply    *reply // to the proposer of a message

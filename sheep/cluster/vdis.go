@@ -70,6 +70,35 @@ func (t *vdiTable) unname(v sheep.VDI) {
 	t.named[v.Name] = ids
 }
 
+// isHead reports whether clients write to the VDI.
+func (st *vdiState) isHead() bool { return st.vdi.Name != "" && !st.vdi.Snapshot && !st.vdi.Deleted }
+
+// heads returns the VDIs of a name that clients write to. A sound disk has one.
+func (t *vdiTable) heads(name string) (heads []*vdiState) {
+	for _, id := range t.named[name] {
+		if st := t.all[id]; st.isHead() {
+			heads = append(heads, st)
+		}
+	}
+	return heads
+}
+
+// exists reports whether a disk or a snapshot has the name.
+func (t *vdiTable) exists(name string) bool {
+	return name != "" && slices.ContainsFunc(t.named[name], func(id sheep.VDIID) bool { return !t.all[id].vdi.Deleted })
+}
+
+// namesOf returns the names that the changes concern. The caller has yet to apply the changes,
+// because a deletion erases the name.
+func (t *vdiTable) namesOf(changes []VDIChange) (names []string) {
+	for _, c := range changes {
+		if st := t.all[c.VDI.ID]; st != nil {
+			names = append(names, st.vdi.Name)
+		}
+	}
+	return names
+}
+
 // contribute merges one store's copy of an inode. The newest write epoch wins.
 func (t *vdiTable) contribute(k KnownVDI) {
 	if st := t.all[k.VDI.ID]; st != nil && st.epoch >= k.Epoch {

@@ -153,7 +153,7 @@ type lossMsg struct {
 func (lossMsg) kind() messageKind        { return kindLoss }
 func (m lossMsg) append(b []byte) []byte { return le.AppendUint64(appendVID(b, m.vid), m.since) }
 
-func (m lossMsg) apply(s *state, _ *member, _ *Entry, _ *effects) error {
+func (m lossMsg) apply(s *state, _ *member, _ *Entry, fx *effects) error {
 	st := s.vdis.all[m.vid]
 	switch {
 	case st == nil:
@@ -161,10 +161,35 @@ func (m lossMsg) apply(s *state, _ *member, _ *Entry, _ *effects) error {
 	case m.since == 0:
 		st.loss = WriteLoss{Since: s.index, Unverifiable: true}
 	case st.loss.Since == m.since:
+		if st.loss.Unverifiable && s.confirmLoss(st) {
+			fx.fenced = append(fx.fenced, m.vid)
+		}
 		st.loss = WriteLoss{}
 		s.lostInCache.set(m.vid, false)
 	}
 	return nil
+}
+
+// confirmLoss hands the write loss of st on to the clients that have the disk. The disk keeps
+// its index for ever, and each client hears of it by itself. confirmLoss reports whether the
+// disk has ever had a client.
+func (s *state) confirmLoss(st *vdiState) bool {
+	if s.attachments.disks[st.vdi.Name] == nil {
+		return false
+	}
+	d := s.attachments.edit(st.vdi.Name, s.index)
+	d.lost = max(d.lost, st.loss.Since)
+	return true
+}
+
+// confirmLosses confirms all possible losses. The last member has left, and no owner is there
+// to disprove one.
+func (s *state) confirmLosses() {
+	for _, id := range s.vdis.sorted() {
+		if st := s.vdis.all[id]; st.loss.Since != 0 {
+			s.confirmLoss(st)
+		}
+	}
 }
 
 // PossibleLoss returns the unacknowledged write loss of a VDI, or the zero value. It does
@@ -185,7 +210,7 @@ func (c *Cluster) ReportLoss(ctx context.Context, id sheep.VDIID) error {
 }
 
 // AckLoss clears the loss d, after a client has received it or the owner has disproved it.
-// A newer loss stays.
+// A newer loss stays. An unverifiable loss passes to the attachments: see Standing.
 func (c *Cluster) AckLoss(ctx context.Context, id sheep.VDIID, d WriteLoss) error {
 	return c.command(ctx, fmt.Sprintf("acknowledge the write loss of VDI %v", id), lossMsg{id, d.Since})
 }

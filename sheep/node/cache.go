@@ -13,6 +13,7 @@ import (
 	"sheepdog/gateway"
 	"sheepdog/sheep"
 	"sheepdog/sheep/client"
+	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/report"
 	"sheepdog/sheep/store/vfs"
@@ -71,10 +72,10 @@ func (n *node) closeCache() {
 // The gateway holds all requests for a VDI while the cache has writes of the last run to
 // replay for it.
 func (n *node) newGateway() *gateway.Gateway {
-	owners := client.NewOwners(n.pools.owners)
+	owners := client.NewOwners(n.pools.owners, func() uint32 { return cluster.AsOf(n.cluster.Index()) })
 	parts := gateway.Parts{
 		Below: n.fanout, Cluster: n.cluster, Ownerships: n.cluster, Losses: n.cluster,
-		Owners: owners, Peers: owners, Self: n.cluster.Incarnation(), Log: n.log,
+		Owners: owners, Self: n.cluster.Incarnation(), Log: n.log,
 	}
 	if n.cache == nil {
 		return gateway.New(parts)

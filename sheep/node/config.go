@@ -12,6 +12,7 @@ import (
 	"sheepdog/nbd"
 	"sheepdog/recovery"
 	"sheepdog/sheep"
+	"sheepdog/sheep/attachment"
 	"sheepdog/sheep/auth"
 	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/cluster"
@@ -74,13 +75,14 @@ type Config struct {
 
 // Parts are the links of a node's chain, for a program or a test that embeds the node.
 type Parts struct {
-	Host     blockdev.LocalHost // opens disks, as the NBD server does
-	Guard    *vdi.Guard
-	Fanout   *fanout.Fanout
-	Replica  *replica.Replica
-	Store    *store.Store
-	Recovery *recovery.Recoverer
-	Cluster  *cluster.Cluster
+	Host        blockdev.LocalHost // opens disks, as the NBD server does
+	Attachments *attachment.Host
+	Guard       *vdi.Guard
+	Fanout      *fanout.Fanout
+	Replica     *replica.Replica
+	Store       *store.Store
+	Recovery    *recovery.Recoverer
+	Cluster     *cluster.Cluster
 }
 
 func (c Config) withDefaults() Config {

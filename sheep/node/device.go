@@ -9,18 +9,20 @@ import (
 
 	"sheepdog/nbd"
 	"sheepdog/sheep"
+	"sheepdog/sheep/attachment"
 	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/metrics"
 )
 
 // A device is a disk as one NBD client or guest sees it.
 type device struct {
-	disk *blockdev.Handle[*diskSession]
-	info nbd.Info // as the client was told
+	connection
+	session *attachment.Session // nil for a snapshot
+	disk    *blockdev.Handle[opener]
+	info    nbd.Info // as the client was told
 
-	present func(n uint64) context.Context // as nbd.Client.Present
-	caller  sheep.Caller
-	writer  *blockdev.Disk // the view for writes, made once to keep them free of allocations
+	caller sheep.Caller
+	writer *blockdev.Disk // the view for writes, made once to keep them free of allocations
 }
 
 var (
@@ -33,6 +35,14 @@ func (d *device) view(n uint64, claim sheep.Claim) *blockdev.Disk {
 	by := d.caller
 	by.Present, by.Claim = d.present(n), claim
 	return d.disk.For(&by)
+}
+
+// writerFor is view for a change.
+func (d *device) writerFor(n uint64) *blockdev.Disk {
+	if d.session == nil {
+		return d.view(n, nil)
+	}
+	return d.view(n, d.session)
 }
 
 func (d *device) Info() nbd.Info { return d.info }
@@ -50,7 +60,7 @@ func (d *device) Read(ctx context.Context, p []byte, off uint64) (err error) {
 
 func (d *device) Write(ctx context.Context, p []byte, off uint64, fua bool) (err error) {
 	defer d.record(metrics.Write, len(p), d.now(), &err)
-	return d.change(ctx, func() error { return d.writer.WriteAt(ctx, p, off, fua) })
+	return d.change(ctx, !fua, func() error { return d.writer.WriteAt(ctx, p, off, fua) })
 }
 
 func (d *device) Zero(ctx context.Context, off, n uint64, mode nbd.ZeroMode) (err error) {
@@ -61,18 +71,15 @@ func (d *device) Zero(ctx context.Context, off, n uint64, mode nbd.ZeroMode) (er
 		Reclaim:       mode&nbd.ZeroTrim != 0,
 		Fast:          mode&nbd.ZeroFast != 0,
 	}
-	return d.change(ctx, func() error { return d.view(n, d.disk.Session.claim).Zero(ctx, off, n, opt) })
+	return d.change(ctx, !opt.Durable, func() error { return d.writerFor(n).Zero(ctx, off, n, opt) })
 }
 
 // change runs fn, which writes or zeroes, and returns what the client is to get.
-func (d *device) change(ctx context.Context, fn func() error) error {
-	s := d.disk.Session
-	return withErrno(s.host.requests.Receive(ctx, &d.caller, d.writer.VDI().ID, func() error {
-		if err := s.beforeWrite(ctx, d.caller.Client, d.writer); err != nil {
-			return err
-		}
-		return fn()
-	}))
+func (d *device) change(ctx context.Context, deferred bool, fn func() error) error {
+	if d.session == nil {
+		return withErrno(sheep.ErrReadOnly)
+	}
+	return withErrno(d.session.Change(ctx, d.writer.Caller(), d.writer.VDI().ID, deferred, fn))
 }
 
 func (d *device) Extents(ctx context.Context, off, n uint64, yield func(length uint64, state nbd.ExtentState) bool) error {
@@ -92,7 +99,10 @@ func extentState(x blockdev.Extent) nbd.ExtentState {
 
 func (d *device) Flush(ctx context.Context) (err error) {
 	defer d.record(metrics.Flush, 0, d.now(), &err)
-	return withErrno(d.disk.Flush(ctx))
+	if d.session == nil {
+		return nil
+	}
+	return withErrno(d.session.Flush(ctx, func() error { return d.disk.Flush(ctx) }))
 }
 
 // now reads the clock only if the node has metrics.
@@ -110,7 +120,7 @@ func (d *device) record(op metrics.Op, n int, began time.Time, err *error) {
 		return
 	}
 	q := metrics.Request{Frontend: metrics.Vhost, Op: op, VDI: s.sel.Name, Bytes: uint32(n), Took: time.Since(began)}
-	if d.caller.Client.Kind == "nbd" {
+	if d.caller.Client.Kind == sheep.KindNBD {
 		q.Frontend = metrics.NBD
 	}
 	q.Failed = *err != nil && sheep.IsAny(*err, syscall.EIO, syscall.ENOSPC) && d.present(0).Err() == nil
@@ -133,13 +143,17 @@ func (d *device) Throttle(ctx context.Context, n uint32) error {
 // need not report it.
 func (d *device) Acked(err error) { sheep.Acked(err) }
 
-// closeTimeout bounds the flush and the release of the lock at the end of a connection.
+// closeTimeout bounds the flush and the end of the attachment at the end of a connection.
 const closeTimeout = 30 * time.Second
 
 func (d *device) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
-	return d.disk.Close(ctx)
+	err := d.disk.Close(ctx)
+	if d.session != nil {
+		err = errors.Join(err, d.session.Close(ctx, d.left()))
+	}
+	return err
 }
 
 // withErrno returns err with the error number that an NBD client is to get. Unlisted
@@ -154,7 +168,7 @@ func withErrno(err error) error {
 	}{
 		{sheep.ErrNoSpace, syscall.ENOSPC},
 		{sheep.ErrReadOnly, syscall.EPERM},
-		{sheep.ErrVDILocked, syscall.EBUSY},
+		{sheep.ErrVDILocked, syscall.EPERM},
 		{sheep.ErrNoVDI, syscall.ENOENT},
 		{sheep.ErrNoTag, syscall.ENOENT},
 		{sheep.ErrInvalid, syscall.EINVAL},

@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"time"
 
 	"sheepdog/gateway"
 	"sheepdog/gateway/inflight"
 	"sheepdog/sheep"
+	"sheepdog/sheep/attachment"
 	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/metrics"
@@ -21,15 +21,14 @@ import (
 // those of native clients.
 type diskHost struct {
 	*vdi.Guard
-	requests *inflight.Table
-	front    inflight.Tracker
-	ops      *vdi.Operations
-	gateway  *gateway.Gateway
-	cluster  *cluster.Cluster
-	limiter  *qos.Limiter
-	metrics  *metrics.Recorder // may be nil
-	log      *slog.Logger
-	caller   *sheep.Caller // nil for the node itself
+	attachments *attachment.Host
+	front       inflight.Tracker
+	ops         *vdi.Operations
+	gateway     *gateway.Gateway
+	cluster     *cluster.Cluster
+	limiter     *qos.Limiter
+	metrics     *metrics.Recorder // may be nil
+	caller      *sheep.Caller     // nil for the node itself
 }
 
 // For implements blockdev.LocalHost.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"path"
 	"slices"
 	"strings"
@@ -13,6 +14,7 @@ import (
 
 	"sheepdog/nbd"
 	"sheepdog/sheep"
+	"sheepdog/sheep/attachment"
 	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/inode"
@@ -21,9 +23,9 @@ import (
 )
 
 // exports offers the disks of the cluster to NBD clients: each by its name, its
-// snapshots as NAME@TAG and NAME:ID, read-only.
+// snapshots as NAME@TAG and NAME:ID, read-only. A client names itself by NAME/client=ID.
 type exports struct {
-	disks   *blockdev.Shared[diskKey, *diskSession] // the same for all front doors
+	disks   *blockdev.Shared[diskKey, opener] // the same for all front doors
 	host    *diskHost
 	cluster *cluster.Cluster
 	cfg     NBDConfig
@@ -32,7 +34,26 @@ type exports struct {
 // A selection is the disk or the snapshot that the name of an export stands for.
 type selection struct {
 	blockdev.Selection
-	vdi sheep.VDI
+	vdi    sheep.VDI
+	client string // the name that the client has given itself, or empty
+}
+
+// A diskKey says which NBD and vhost-user connections share a disk: those to the head of
+// one name, whichever VDI that is, and those to one snapshot.
+type diskKey struct {
+	name     string // of a head
+	snapshot sheep.VDIID
+}
+
+// An opener is the blockdev.Session of a disk that this node exports.
+type opener struct {
+	host *diskHost
+	sel  selection
+	by   *sheep.Caller // the first connection
+}
+
+func (o opener) Open(ctx context.Context) (*blockdev.Disk, error) {
+	return blockdev.Open(ctx, o.host, o.sel.Name, o.sel.Tag, o.sel.SnapID, blockdev.Config{Caller: o.by})
 }
 
 // List returns the disks, each followed by its snapshots.
@@ -125,48 +146,91 @@ const preferredBlock = 4096
 
 // Open opens the disk that name stands for. Connections to the same disk share one
 // blockdev.Disk, so a flush on any of them covers the writes of all. The error is ENOENT
-// for an unknown name, and EBUSY if another client has locked the disk.
+// for an unknown name, and EPERM if the client may not open the disk.
 func (e *exports) Open(ctx context.Context, name string, client nbd.Client) (nbd.Device, error) {
 	sel, err := e.find(ctx, name)
 	if err != nil {
 		return nil, err
 	}
-	dev, err := e.open(ctx, sel, sheep.Client{Kind: "nbd", Addr: client.Addr}, client.Present)
+	if sel.client == "" && sheep.ValidClientName(client.Name) {
+		sel.client = client.Name
+	}
+	dev, err := e.open(ctx, sel, connection{sheep.Client{Kind: sheep.KindNBD, Addr: client.Addr}, client.Conn, client.Present, client.Left})
 	if err != nil {
 		return nil, err
 	}
 	return dev, nil
 }
 
-// open opens sel for a client of any front door.
-func (e *exports) open(ctx context.Context, sel selection, client sheep.Client, present func(uint64) context.Context) (*device, error) {
-	key := diskKey{name: sel.Name}
-	if sel.vdi.Snapshot {
-		key = diskKey{snapshot: sel.vdi.ID}
+// A connection is what any front door knows of its client.
+type connection struct {
+	client  sheep.Client
+	socket  net.Conn
+	present func(n uint64) context.Context // as nbd.Client.Present
+	left    func() bool                    // as nbd.Client.Left
+}
+
+// open opens sel for a client of any front door. It takes nothing: the first change does.
+func (e *exports) open(ctx context.Context, sel selection, c connection) (_ *device, err error) {
+	dev := &device{connection: c, caller: sheep.NewCaller(c.client)}
+	dev.caller.WriteBack = true
+	key := diskKey{snapshot: sel.vdi.ID}
+	if !sel.vdi.Snapshot {
+		key = diskKey{name: sel.Name}
+		dev.session = e.host.attachments.Open(sel.Name, e.identify(sel, c), c.client.Addr, e.cluster.Index()) // the lookup has synced
+		defer func() {
+			if err != nil {
+				_ = dev.session.Close(ctx, false) // it has claimed nothing
+			}
+		}()
+		if err := dev.session.Admitted(); err != nil {
+			return nil, withErrno(err)
+		}
 	}
-	caller := sheep.NewCaller(client)
-	caller.WriteBack, caller.Greeted = true, time.Now()
-	user := blockdev.User{Caller: &caller, Writes: !e.cfg.ReadOnly && !sel.vdi.Snapshot}
-	d, err := e.disks.Open(ctx, key, newDiskSession(e.host, sel, &caller), user)
-	if err != nil {
+	if dev.disk, err = e.disks.Open(ctx, key, opener{e.host, sel, &dev.caller}, blockdev.User{Caller: &dev.caller}); err != nil {
 		return nil, withErrno(err)
 	}
-	dev := &device{disk: d, info: e.info(sel, d.Size()), present: present, caller: caller}
-	dev.writer = dev.view(0, d.Session.claim)
+	dev.info, dev.writer = e.info(sel, dev.disk.Size()), dev.writerFor(0)
 	return dev, nil
+}
+
+// identify returns the best identity that a connection offers.
+func (e *exports) identify(sel selection, c connection) sheep.Initiator {
+	who := sheep.Initiator{Kind: c.client.Kind, Machine: cluster.MachineOf(c.client, e.cluster.Node()), Name: sel.client}
+	if who.Name == "" {
+		who.Process = attachment.ProcessOf(c.socket)
+	}
+	return who
+}
+
+// clientMark stands between the name of a disk and that of its client.
+const clientMark = "/client="
+
+// readings returns the possible meanings of the name of an export.
+func readings(name string) (all []selection) {
+	for _, sel := range blockdev.Selections(name) {
+		all = append(all, selection{Selection: sel})
+	}
+	if i := strings.LastIndex(name, clientMark); i > 0 && sheep.ValidClientName(name[i+len(clientMark):]) {
+		for _, sel := range blockdev.Selections(name[:i]) {
+			all = append(all, selection{Selection: sel, client: name[i+len(clientMark):]})
+		}
+	}
+	return all
 }
 
 // find returns what name stands for. A name with "@" or ":" has several readings, and the
 // first one that exists counts. A disk outside NBDConfig.Globs looks like a missing one.
 func (e *exports) find(ctx context.Context, name string) (selection, error) {
 	waiting := e.cluster.View().Serving()
-	for _, sel := range blockdev.Selections(name) {
+	for _, sel := range readings(name) {
 		if sel.Name == "" || !e.exported(sel.Name) {
 			continue
 		}
 		v, err := e.host.Lookup(ctx, sel.Name, sel.Tag, sel.SnapID)
 		if err == nil {
-			return selection{sel, v}, nil
+			sel.vdi = v
+			return sel, nil
 		}
 		if !errors.Is(err, sheep.ErrNoVDI) && !errors.Is(err, sheep.ErrNoTag) {
 			return selection{}, withErrno(fmt.Errorf("look up %s: %w", name, err))

@@ -64,24 +64,24 @@ func TestANodeThatWaitsForOthersDeniesNoExport(t *testing.T) {
 	}
 }
 
-func TestNBDClientsOfANodeShareTheLockAndLoseItTogether(t *testing.T) {
+func TestTheConnectionsOfAClientShareTheDiskAndLoseItTogether(t *testing.T) {
 	c, disk := exportDisk(t)
-	open := func(zone sheep.ZoneID) *nbdclient.Client {
-		conn, err := nbdclient.Dial(t.Context(), socket(zone), "disk")
+	open := func(zone sheep.ZoneID, client string) *nbdclient.Client {
+		conn, err := nbdclient.Dial(t.Context(), socket(zone), "disk/client="+client)
 		check(t, err)
 		t.Cleanup(func() { conn.Close() })
 		return conn
 	}
-	first, second := open(0), open(0)
+	first, second := open(0, "a"), open(0, "a")
 	check(t, first.WriteAt(t.Context(), []byte("data"), 0))
 	check(t, second.Zero(t.Context(), 1, 2))
 	check(t, second.Flush(t.Context()))
-	if _, err := nbdclient.Dial(t.Context(), socket(1), "disk"); err == nil {
-		t.Error("a client of another node has opened the locked disk")
-	}
 
 	check(t, c.Machines[0].Admin().Release(t.Context(), disk, proto.LockNormal, ""))
-	next := open(1)
+	if _, err := nbdclient.Dial(t.Context(), socket(1), "disk/client=a"); err == nil {
+		t.Error("a client on the blocklist has opened the disk")
+	}
+	next := open(1, "b")
 	for _, former := range []*nbdclient.Client{first, second} {
 		if err := former.WriteAt(t.Context(), []byte("late"), 0); err == nil {
 			t.Error("a client writes without the lock")

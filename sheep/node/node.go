@@ -17,6 +17,7 @@ import (
 	"sheepdog/gateway/inflight"
 	"sheepdog/recovery"
 	"sheepdog/sheep"
+	"sheepdog/sheep/attachment"
 	"sheepdog/sheep/auth"
 	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/client"
@@ -71,7 +72,7 @@ type node struct {
 	metrics  *metrics.Recorder // nil without Config.Metrics
 	ops      *vdi.Operations
 	disks    *diskHost
-	open     blockdev.Shared[diskKey, *diskSession]
+	open     blockdev.Shared[diskKey, opener]
 	server   *server.Server
 	pools    pools
 	weights  *weights
@@ -81,6 +82,11 @@ type node struct {
 	view        *cluster.View  // the last installed; of the apply goroutine
 	installer   Installer      // of the apply goroutine
 	savedLimits cluster.Limits // as the store has them; of the apply goroutine
+
+	savedAttachments struct {
+		sync.Mutex
+		revision uint64 // of the store's table
+	}
 
 	stopped   chan struct{} // closed when the cluster wants this node to stop
 	once      sync.Once
@@ -159,7 +165,7 @@ func newNode(cfg Config, st *store.Store, recorder *metrics.Recorder) (*node, er
 		return nil, err
 	}
 	if history.Epoch != 0 {
-		history.Limits = n.readLimits()
+		history.Limits, history.Attachments = n.readLimits(), n.readAttachments()
 		n.savedLimits = history.Limits
 	}
 	driver, err := cfg.Driver(st.MakeRoom)
@@ -233,23 +239,24 @@ func (n *node) build() error {
 	})
 	n.requests = inflight.NewTable(inflight.Config{
 		Deadline: func(id sheep.VDIID) time.Duration { return n.cluster.View().DeadlineOf(id) }, Log: n.log,
-		Name: n.nameOf, SettleOthers: n.settleOthers, Took: n.metrics.Timer(metrics.Gateway),
+		Took: n.metrics.Timer(metrics.Gateway),
 	})
 	n.limiter = qos.New(n.cluster, client.NewPeers(n.pools.urgent), n.metrics.Throttled)
 	n.disks = &diskHost{
-		Guard: guard, requests: n.requests, front: n.requests.Track(guard), ops: n.ops, gateway: n.gateway, cluster: n.cluster,
-		limiter: n.limiter, metrics: n.metrics, log: n.log,
+		Guard: guard, front: n.requests.Track(guard), ops: n.ops, gateway: n.gateway, cluster: n.cluster,
+		limiter: n.limiter, metrics: n.metrics,
 	}
+	n.disks.attachments = attachment.NewHost(n.cluster, n.disks.front, n.gateway.Go, n.log)
 	if n.cfg.Attach != nil {
 		n.cfg.Attach(Parts{
-			Host: n.disks, Guard: guard, Fanout: n.fanout, Replica: n.replica, Store: n.store, Recovery: n.recovery, Cluster: n.cluster,
+			Host: n.disks, Attachments: n.disks.attachments, Guard: guard, Fanout: n.fanout, Replica: n.replica, Store: n.store, Recovery: n.recovery, Cluster: n.cluster,
 		})
 	}
 	d := server.NewDaemon(server.Parts{
 		Guard: guard, OwnerGuard: guard, Requests: n.requests, Operations: n.ops, Attributes: n.ops, Cluster: n.cluster,
 		Store: n.store, Replica: n.replica, Copies: n.replica, Changes: n.replica, Recovery: n.recovery, Strips: n.strips,
-		Owner:  func(from sheep.Incarnation) server.Owner { return owner{n.gateway.Owned(from), guard} },
-		Settle: n.gateway.Settle, ControlCache: n.controlCache, PeerEpoch: n.peerEpoch, Limiter: n.limiter, Metrics: n.metrics,
+		Owner:       func(from sheep.Incarnation) server.Owner { return owner{n.gateway.Owned(from), guard} },
+		Attachments: n.disks.attachments, ControlCache: n.controlCache, PeerEpoch: n.peerEpoch, Limiter: n.limiter, Metrics: n.metrics,
 		Reports: n.reports(), Recreate: n.recreate, Trash: trashView{n.store, n.strips}, Reweight: n.weights.measure,
 		Hello: hello, Disks: n.store, Locks: n.cfg.Locks, FixedVNodes: n.cfg.VNodes != 0, Kill: func() { n.stop(sheep.ErrKilled) },
 		Keys: n.cfg.Access.Keys, Level: n.cfg.LogLevel, Log: n.log,

@@ -5,9 +5,6 @@ import (
 
 	"sheepdog/gateway"
 	"sheepdog/sheep"
-	"sheepdog/sheep/client"
-	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/internal/parallel"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/vdi"
 )
@@ -30,8 +27,7 @@ func (o owner) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) er
 	return o.Owned.Read(ctx, ref, p, off)
 }
 
-// forwarded reads on behalf of a forwarded request. A read without that caller would count
-// as a later request of this gateway, and make other forwarded changes late.
+// forwarded reads on behalf of a forwarded request.
 type forwarded struct {
 	owned gateway.Owned
 	by    *sheep.Caller
@@ -40,21 +36,4 @@ type forwarded struct {
 func (f forwarded) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) error {
 	ref.Caller = f.by
 	return f.owned.Read(ctx, ref, p, off)
-}
-
-// settleOthers returns when the changes to a VDI that the other members have received from
-// their clients have ended.
-func (n *node) settleOthers(ctx context.Context, id sheep.VDIID) error {
-	gateways, members := client.NewOwners(n.pools.owners), n.cluster.View().Members
-	return parallel.Each(members, len(members), func(m cluster.Member) error {
-		if m.Incarnation == n.cluster.Incarnation() {
-			return nil
-		}
-		return gateways.SettleReceived(ctx, m.Node, id)
-	})
-}
-
-func (n *node) nameOf(id sheep.VDIID) string {
-	v, _ := n.cluster.VDI(id)
-	return v.Name
 }

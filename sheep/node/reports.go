@@ -32,6 +32,7 @@ func (n *node) reports() report.Table {
 	report.Add(t, whileServing(n, n.scrubState))
 	report.Add(t, whileServing(n, n.vdis))
 	report.Add(t, whileServing(n, n.limits))
+	report.Add(t, whileServing(n, n.attachments))
 	return t
 }
 

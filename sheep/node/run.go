@@ -59,6 +59,7 @@ func (n *node) run(ctx context.Context, listeners []net.Listener, nbd nbdService
 	})
 	exports.Go(func() { nbdErr = n.export(exporting, nbd) })
 	exports.Go(func() { n.serveVhostUser(exporting) })
+	exports.Go(func() { n.disks.attachments.Run(exporting) })
 	membership.Go(func() {
 		memberErr = n.cluster.Run(member)
 		n.stop(memberErr)
@@ -75,6 +76,7 @@ func (n *node) run(ctx context.Context, listeners []net.Listener, nbd nbdService
 	back.Go(func() { n.reclaim(inner) })
 	back.Go(func() { n.weights.run(inner) })
 	back.Go(func() { every(inner, saveVDIsEvery, n.saveVDIs) })
+	back.Go(func() { every(inner, saveAttachmentsEvery, n.saveAttachments) })
 	back.Go(func() { every(inner, ageIntentsEvery, n.ageIntents) })
 	back.Go(func() { n.awaitMembership(inner, ready) })
 
@@ -89,6 +91,7 @@ func (n *node) run(ctx context.Context, listeners []net.Listener, nbd nbdService
 		n.awaitQuiet()
 		n.deferNothing()
 		n.saveVDIs()
+		n.saveAttachments()
 	}
 	leave()
 	membership.Wait()

@@ -37,7 +37,8 @@ func (e vhostExport) Open(ctx context.Context, client vhostuser.Client) (vhostus
 		return nil, fmt.Errorf("look up %s: %w", e.name, err)
 	}
 	present := func(uint64) context.Context { return client.Present }
-	dev, err := e.exports.open(ctx, selection{blockdev.Selection{Name: e.name}, v}, sheep.Client{Kind: "vhost-user", Addr: "unix"}, present)
+	dev, err := e.exports.open(ctx, selection{Selection: blockdev.Selection{Name: e.name}, vdi: v},
+		connection{sheep.Client{Kind: sheep.KindVhostUser, Addr: "unix"}, client.Conn, present, client.Left})
 	if err != nil {
 		return nil, err
 	}

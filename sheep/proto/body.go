@@ -56,9 +56,6 @@ func (o ObjectBody) Body() (b [32]byte) {
 	return b
 }
 
-// KindCommand is the kind of client that a command of dog is.
-const KindCommand = "dog"
-
 // A LockType says how LOCK_VDI locks and RELEASE_VDI unlocks.
 type LockType uint32
 

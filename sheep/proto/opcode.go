@@ -130,11 +130,13 @@ const (
 	OpOwnerRemove Opcode = 0xE3
 	OpOwnerFlush  Opcode = 0xE4
 	OpOwnerDecref Opcode = 0xE5 // PeerBody: ID the data object, Off the generation, Len the count
-	OpOwnerVisit  Opcode = 0xE6 // a client is new to the VDI of PeerBody.ID
-	OpSettle      Opcode = 0xE7 // finish the changes to the VDI of PeerBody.ID that you have forwarded; see PeerReceived
-	OpLastChange  Opcode = 0xE8 // PeerBody: ID of a VDI, Generation; reply: PeerReply.Clock says how long ago data changed before that, or 0
 	OpPeerRecall  Opcode = 0xE9 // a holder may lose acknowledged changes of PeerBody.ID; the gateway repeats those in flight
 	OpPeerAlign   Opcode = 0xEB // a holder makes its copy of PeerBody.ID equal to the authoritative one
+
+	// Only a node of feature level 2 sends these. An empty answer tells it to go on.
+	OpOwnerVisit Opcode = 0xE6
+	OpSettle     Opcode = 0xE7
+	OpLastChange Opcode = 0xE8
 )
 
 // A Class says which of the three opcode tables an opcode belongs to.

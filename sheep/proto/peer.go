@@ -22,14 +22,12 @@ const (
 	PeerRefuse   PeerBits = 32 // sheep.StaleReject
 	PeerNote     PeerBits = 64 // sheep.StaleMarkDirty
 
-	PeerElsewhere PeerBits = 128   // sheep.Ref.PeersHaveIt
-	PeerEnter     PeerBits = 256   // owner write: sheep.Write.Enter
-	PeerUnowned   PeerBits = 512   // sheep.Ref.Unowned
-	PeerUnshare   PeerBits = 1024  // owner write: sheep.Write.Unshare
-	PeerAllocate  PeerBits = 2048  // sheep.Write.Allocate
-	PeerReclaim   PeerBits = 4096  // owner write: sheep.Write.Reclaim
-	PeerReceived  PeerBits = 8192  // settle: also the changes that are not forwarded yet
-	PeerForeign   PeerBits = 16384 // last change: that of another gateway's client, as an owner saw it
+	PeerElsewhere PeerBits = 128  // sheep.Ref.PeersHaveIt
+	PeerEnter     PeerBits = 256  // owner write: sheep.Write.Enter
+	PeerUnowned   PeerBits = 512  // sheep.Ref.Unowned
+	PeerUnshare   PeerBits = 1024 // owner write: sheep.Write.Unshare
+	PeerAllocate  PeerBits = 2048 // sheep.Write.Allocate
+	PeerReclaim   PeerBits = 4096 // owner write: sheep.Write.Reclaim
 )
 
 // MaxFlushScope bounds the object ids in the payload of PEER_FLUSH. Nodes of feature level 1
@@ -41,8 +39,8 @@ const MaxFlushScope = 8192
 //
 //	offset  size  field (offsets from the start of the body)
 //	     0     8  object
-//	     8     8  generation of the ownership that a write is made under; of a change that is
-//	              forwarded to an owner: when it arrived from the client, by the owner's clock
+//	     8     8  generation of the ownership that a write is made under; an owner of
+//	              feature level 2 takes it for the arrival of the request, by its clock
 //	    16     4  offset in the object; of a decref its reference generation; of a flush its round
 //	    20     4  bytes to read or to zero; of a list its most entries, of a decref its count
 //	    16     8  of a removal and of PEER_KEEP: sheep.Ref.Trash
@@ -159,11 +157,11 @@ const (
 //	offset  size  field
 //	     0     4  padding
 //	     4     8  incarnation of the answering daemon
-//	    12     8  of HELLO and of an owner: the daemon's clock, in nanoseconds
+//	    12     8  of HELLO at feature level 2: the daemon's clock; of TAKE_TOKENS: a delay; in nanoseconds
 //	    20     8  padding
 type PeerReply struct {
 	Incarnation sheep.Incarnation
-	Clock       time.Duration // on a monotonic clock of the daemon
+	Clock       time.Duration
 }
 
 // DecodePeerReply decodes b.

@@ -4,19 +4,15 @@ import (
 	"context"
 	"fmt"
 	"sync/atomic"
-	"time"
 
 	"sheepdog/sheep"
 )
 
-// A fence is what the replica knows of the ownership of one VDI. Its times are nanoseconds
-// since Replica.began; 0 means never.
+// A fence is what the replica knows of the ownership of one VDI.
 type fence struct {
-	newest  atomic.Uint64 // generation that the log has granted
-	ended   atomic.Uint64 // last generation that ended without a successor
-	changed atomic.Int64  // time of the last attempt to change data
-	before  atomic.Int64  // value of changed when newest was granted
-	rounds  rounds
+	newest atomic.Uint64 // generation that the log has granted
+	ended  atomic.Uint64 // last generation that ended without a successor
+	rounds rounds
 }
 
 func (r *Replica) fence(vdi sheep.VDIID) *fence {
@@ -37,7 +33,6 @@ func (r *Replica) Fence(vdi sheep.VDIID, g sheep.Generation) {
 			return
 		}
 		if f.newest.CompareAndSwap(seen, uint64(g)) {
-			f.before.Store(f.changed.Load()) // every write that saw the old generation has set changed by now
 			return
 		}
 	}
@@ -65,16 +60,6 @@ func (r *Replica) checkUnowned(vdi sheep.VDIID) error {
 	return nil
 }
 
-// LastChange returns the time since the last change of vdi's data that arrived before
-// generation g was granted. It returns false if this incarnation has seen no such change.
-func (r *Replica) LastChange(ctx context.Context, vdi sheep.VDIID, g sheep.Generation) (time.Duration, bool, error) {
-	if err := r.awaitGeneration(ctx, vdi, g); err != nil {
-		return 0, false, err
-	}
-	last := r.fence(vdi).before.Load()
-	return time.Since(r.began) - time.Duration(last), last != 0, nil
-}
-
 // checkGeneration accepts only the newest generation, and the generation 0 of reads.
 func (r *Replica) checkGeneration(id sheep.ObjectID, g sheep.Generation) error {
 	if g == 0 {
@@ -82,9 +67,6 @@ func (r *Replica) checkGeneration(id sheep.ObjectID, g sheep.Generation) error {
 	}
 	vdi := id.VDI()
 	f := r.fence(vdi)
-	if !id.Metadata() {
-		f.changed.Store(int64(time.Since(r.began)))
-	}
 	seen := sheep.Generation(f.newest.Load())
 	switch {
 	case g == seen:

@@ -75,7 +75,6 @@ type Replica struct {
 	failed      func(error)     // set once, by Serve
 	overflow    func() bool     // set once, by Overflow; or nil
 	throttle    *throttle
-	began       time.Time
 
 	gate  sync.RWMutex
 	epoch sheep.Epoch // guarded by gate; 0 while not serving
@@ -91,7 +90,7 @@ var ErrNotHolder = fmt.Errorf("%w: this node is not to hold it", sheep.ErrNoObje
 // New returns a replica over st that refuses everything until Serve and
 // Install are called.
 func New(st *store.Store, inc sheep.Incarnation, epochs Epochs) *Replica {
-	return &Replica{store: st, incarnation: inc, epochs: epochs, throttle: newThrottle(), began: time.Now()}
+	return &Replica{store: st, incarnation: inc, epochs: epochs, throttle: newThrottle()}
 }
 
 // Serve connects the replica to recovery. The replica calls failed when the whole store has

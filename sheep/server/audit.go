@@ -17,7 +17,7 @@ import (
 func (r *Request) event(action audit.Action, name string, id sheep.VDIID, err error, details ...any) audit.Event {
 	client := r.Caller.Client
 	if r.Header.Flags.Has(proto.FlagSheepfs) || r.Header.Op == proto.OpLockVDI && proto.DecodeVDIBody(r.Header.Body).Type == proto.LockSession {
-		client.Kind = "sheepfs"
+		client.Kind = sheep.KindSheepfs
 	}
 	return audit.Event{Action: action, Name: name, VDI: id, Client: client, Details: append(r.conn.identity(), details...), Err: err}
 }

@@ -90,15 +90,12 @@ func newConn(s *Server, nc net.Conn) *conn {
 	c.work, c.abort = context.WithCancelCause(s.work)
 	c.reads, c.stopReads = context.WithCancelCause(c.work)
 	c.present, c.gone = context.WithCancelCause(c.work)
-	c.identify(sheep.Client{Kind: "native", Addr: clientAddr(nc)})
+	c.identify(sheep.Client{Kind: sheep.KindNative, Addr: clientAddr(nc)})
 	return c
 }
 
 // identify sets the client of all later requests. Only the reading goroutine may call it.
-func (c *conn) identify(client sheep.Client) {
-	c.caller = sheep.NewCaller(client)
-	c.caller.Claim = &c.session
-}
+func (c *conn) identify(client sheep.Client) { c.caller = sheep.NewCaller(client) }
 
 // clientAddr returns the client's TCP address, or "unix".
 func clientAddr(nc net.Conn) string {
@@ -168,6 +165,7 @@ func (c *conn) close(err error) {
 		c.delivery.Collect()
 	}
 	c.w.Close(nil)
+	c.session.left = errors.Is(err, io.EOF) && !c.stopped()
 	c.server.handler.Closed(c.work, &c.session)
 }
 

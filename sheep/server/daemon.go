@@ -9,6 +9,7 @@ import (
 
 	"sheepdog/gateway/inflight"
 	"sheepdog/sheep"
+	"sheepdog/sheep/attachment"
 	"sheepdog/sheep/auth"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/metrics"
@@ -26,25 +27,26 @@ const maxOther = 64 << 10
 // Parts are the parts of a node that a Daemon calls. Each is required unless its comment
 // allows nil. A gateway has them all, over an empty store.
 type Parts struct {
-	Guard      Guard
-	OwnerGuard OwnerGuard
-	Operations Operations
-	Attributes Attributes
-	Cluster    *cluster.Cluster
-	Store      Store
-	Disks      Disks
-	Replica    Replica
-	Copies     Copies
-	Changes    Changes
-	Recovery   Recovery
-	Strips     Strips
-	Reweight   func(context.Context) error // sets the weights of all nodes from their disks; may be nil
-	Reports    report.Table
-	Requests   *inflight.Table   // tracks the requests for objects; nil makes a table without deadlines
-	Trash      Trash             // nil if there is none
-	Limiter    Limiter           // nil if no limit applies
-	Metrics    *metrics.Recorder // nil if the node measures nothing
-	Keys       *auth.Keyring     // nil if the node has no key file
+	Guard       Guard
+	OwnerGuard  OwnerGuard
+	Operations  Operations
+	Attributes  Attributes
+	Cluster     *cluster.Cluster
+	Attachments *attachment.Host
+	Store       Store
+	Disks       Disks
+	Replica     Replica
+	Copies      Copies
+	Changes     Changes
+	Recovery    Recovery
+	Strips      Strips
+	Reweight    func(context.Context) error // sets the weights of all nodes from their disks; may be nil
+	Reports     report.Table
+	Requests    *inflight.Table   // tracks the requests for objects; nil makes a table without deadlines
+	Trash       Trash             // nil if there is none
+	Limiter     Limiter           // nil if no limit applies
+	Metrics     *metrics.Recorder // nil if the node measures nothing
+	Keys        *auth.Keyring     // nil if the node has no key file
 
 	// Recreate recreates an unreadable object as a copy of from, or with zeroes if from
 	// is 0.
@@ -59,10 +61,6 @@ type Parts struct {
 	// Owner returns the Owner that serves the requests forwarded by one gateway.
 	Owner func(from sheep.Incarnation) Owner
 
-	// Settle returns when the owner of a VDI has answered all changes that this node has
-	// forwarded.
-	Settle func(ctx context.Context, vdi sheep.VDIID) error
-
 	Hello       proto.Hello // identifies this node to peers; the Daemon fills in Ctime
 	Locks       bool        // new clusters lock disks, even if the format does not ask for it
 	FixedVNodes bool        // the operator gave this node's number of vnodes
@@ -75,7 +73,6 @@ type Parts struct {
 type Daemon struct {
 	Parts
 	table  [256]operation // by opcode; set once
-	began  time.Time      // set once; zero of the clock in answers to other gateways
 	stats  stats
 	opened opened
 	fence  connFence
@@ -91,7 +88,7 @@ func NewDaemon(p Parts) *Daemon {
 	if p.Requests == nil {
 		p.Requests = inflight.NewTable(inflight.Config{})
 	}
-	return &Daemon{Parts: p, table: operations(), began: time.Now(), fence: connFence{latest: make(map[stream]*conn)}}
+	return &Daemon{Parts: p, table: operations(), fence: connFence{latest: make(map[stream]*conn)}}
 }
 
 // clients returns the Guard as the requests of clients reach it.
@@ -178,11 +175,7 @@ func (d *Daemon) Serve(r *Request) {
 		invalid(d, r) // HELLO must come first
 		return
 	}
-	r.first = r.Session.claim.Load() == nil
-	if r.first {
-		machine := cluster.MachineOf(r.Caller.Client, d.Hello.Node)
-		r.first = r.Session.claim.CompareAndSwap(nil, cluster.NewClaim(d.Cluster, d.Hello.Incarnation, r.Session.locking, machine))
-	}
+	r.first = !r.Session.used.Load() && !r.Session.used.Swap(true)
 	op := &d.table[r.Header.Op]
 	if op.order {
 		r.Ctx = r.Caller.Waiting(r.Ctx)
@@ -196,25 +189,19 @@ func (d *Daemon) Serve(r *Request) {
 // Epoch implements Handler.
 func (d *Daemon) Epoch() sheep.Epoch { return d.Cluster.View().Epoch }
 
-// Closed implements Handler. It flushes the client's deferred writes, and then releases
-// the locks of its session. In that order, the next holder of a lock finds these writes
-// durable.
+// Closed implements Handler. It flushes the client's deferred writes, and then gives its
+// disks back. In that order, the next client finds these writes durable.
 func (d *Daemon) Closed(ctx context.Context, s *Session) {
 	if s.peer.Load() != nil {
 		d.fence.forget(s)
 	}
 	for _, vdi := range s.Unflushed() {
-		err := d.clients().Flush(ctx, vdi)
-		if errors.Is(err, sheep.ErrLostWrites) { // it may come back on another connection
-			if raised := d.Cluster.ReportLoss(ctx, vdi); raised == nil {
-				sheep.Acked(err)
-			} else {
-				err = errors.Join(err, raised)
-			}
-		}
-		if err != nil {
+		if err := d.clients().Flush(ctx, vdi); err != nil { // the log keeps a write loss
 			d.Log.Warn("flush after the client has gone", "vdi", vdi, "err", err)
 		}
+	}
+	if err := s.disks.close(ctx, s.left, func(sheep.Initiator) bool { return true }); err != nil {
+		d.Log.Warn("a client that has gone may still be attached", "err", err)
 	}
 	if s.locking() != 0 {
 		if err := d.endSession(ctx, s); err != nil {

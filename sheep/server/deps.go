@@ -64,13 +64,6 @@ var _ Operations = (*vdi.Operations)(nil)
 type Owner interface {
 	sheep.Objects
 	sheep.Flusher
-
-	// Visit returns when the gateway may serve a client that is new to the VDI.
-	Visit(ctx context.Context, vdi sheep.VDIID) error
-
-	// LastForeignChange returns the age of the last change of the disk that came through any
-	// gateway but the one that asks. This node need not be the owner any more.
-	LastForeignChange(ctx context.Context, vdi sheep.VDIID) (ago time.Duration, ok bool, err error)
 }
 
 // A Replica serves this node's copies to peers. Ref.Epoch is checked against
@@ -102,10 +95,6 @@ type Changes interface {
 
 	// Align makes this node's copy equal to the authoritative one.
 	Align(ctx context.Context, e sheep.Epoch, id sheep.ObjectID) error
-
-	// LastChange returns the age of the last local change of a VDI's data before
-	// generation g. ok is false if no such change is known.
-	LastChange(ctx context.Context, vdi sheep.VDIID, g sheep.Generation) (ago time.Duration, ok bool, err error)
 }
 
 // Copies reports the state and content of this node's copies.

@@ -10,8 +10,10 @@ import (
 	"testing"
 	"time"
 
+	"sheepdog/gateway/inflight"
 	"sheepdog/recovery"
 	"sheepdog/sheep"
+	"sheepdog/sheep/attachment"
 	"sheepdog/sheep/cluster/clustertest"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/replica"
@@ -46,13 +48,13 @@ func (w *world) daemon() *server.Daemon {
 		Guard: w, OwnerGuard: w, Operations: w, Attributes: w,
 		Cluster: w.self.Cluster, Store: emptyStore{}, Replica: peerReplica{w}, Changes: peerReplica{w}, Copies: w, Recovery: fakeRecovery{w},
 		Reports: reports, Recreate: w.recreate,
-		Owner:  func(from sheep.Incarnation) server.Owner { return fakeOwner{w, from} },
-		Settle: func(_ context.Context, vdi sheep.VDIID) error { return w.note("settle %v", vdi) },
-		Hello:  proto.Hello{Version: proto.PeerVersion, Incarnation: 9, Node: self},
-		Disks:  oneDisk{},
-		Kill:   func() {},
-		Level:  &level{n: 6},
-		Log:    slog.New(slog.DiscardHandler),
+		Owner:       func(from sheep.Incarnation) server.Owner { return fakeOwner{w, from} },
+		Attachments: attachment.NewHost(w.self.Cluster, inflight.NewTable(inflight.Config{}).Track(w), func(task func(context.Context)) { task(context.Background()) }, slog.New(slog.DiscardHandler)),
+		Hello:       proto.Hello{Version: proto.PeerVersion, Incarnation: 9, Node: self},
+		Disks:       oneDisk{},
+		Kill:        func() {},
+		Level:       &level{n: 6},
+		Log:         slog.New(slog.DiscardHandler),
 	})
 }
 
@@ -228,14 +230,6 @@ func (o fakeOwner) Flush(_ context.Context, vdi sheep.VDIID) error {
 	return o.note("owner flush %v for %v", vdi, o.from)
 }
 
-func (o fakeOwner) Visit(_ context.Context, vdi sheep.VDIID) error {
-	return o.note("owner visit %v for %v", vdi, o.from)
-}
-
-func (o fakeOwner) LastForeignChange(_ context.Context, vdi sheep.VDIID) (time.Duration, bool, error) {
-	return 0, false, o.note("last change of %v but for %v", vdi, o.from)
-}
-
 func (w *world) Flush(ctx context.Context, vdi sheep.VDIID) error { return w.note("flush %v", vdi) }
 
 // peerReplica is the world as a replica, whose Flush has an epoch.
@@ -271,10 +265,6 @@ func (p peerReplica) Align(_ context.Context, _ sheep.Epoch, id sheep.ObjectID) 
 }
 
 func (p peerReplica) Recall(id sheep.ObjectID) { _ = p.note("recall %v", id) }
-
-func (p peerReplica) LastChange(_ context.Context, vdi sheep.VDIID, g sheep.Generation) (time.Duration, bool, error) {
-	return time.Second, true, p.note("last change of %v before %d", vdi, g)
-}
 
 type fakeRecovery struct{ w *world }
 

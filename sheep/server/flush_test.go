@@ -66,10 +66,8 @@ func TestDeferredWritesAreFlushedByRequestByReleaseAndWhenTheClientGoes(t *testi
 		t.Errorf("flush after a loss: %v, want %v", resp.Result, proto.ResultIO)
 	}
 	w.took()
-	w.fail(sheep.ErrLostWrites)
 	conn.Close()
-	eventually(t, func() bool { return w.self.PossibleLoss(5).Since != 0 })
-	want(t, w, "flush 5")
+	eventually(t, func() bool { return slices.Equal(w.took(), []string{"flush 5"}) })
 }
 
 // TestAWriteThatAFlushHasNotMetIsFlushedWhenTheClientGoes: it was answered after the flush
@@ -116,8 +114,8 @@ func TestAWriteLossIsAcknowledgedOnDelivery(t *testing.T) {
 	flush := proto.Header{Op: proto.OpFlushVDI, Body: proto.ObjectBody{ID: sheep.InodeObject(5)}.Body()}
 	flush.Version = version(uint8(flush.Op))
 	for about, test := range map[string]struct {
-		client   func(t *testing.T, addr string)
-		requeued bool // the cluster log keeps the loss for the next client
+		client func(t *testing.T, addr string)
+		acks   int32
 	}{
 		"it asks again": {func(t *testing.T, addr string) {
 			conn := dialClient(t, addr)
@@ -126,12 +124,12 @@ func TestAWriteLossIsAcknowledgedOnDelivery(t *testing.T) {
 					t.Errorf("got %v, want %v", resp.Result, want)
 				}
 			}
-		}, false},
+		}, 1},
 		"it goes": {func(t *testing.T, addr string) {
 			conn := dialClient(t, addr)
 			ask(t, conn, flush, nil, 0)
 			conn.Close()
-		}, false},
+		}, 1},
 		"it breaks off before it has read the answer": {func(t *testing.T, addr string) {
 			conn, err := net.Dial("tcp", addr)
 			if err != nil {
@@ -150,7 +148,7 @@ func TestAWriteLossIsAcknowledgedOnDelivery(t *testing.T) {
 				return arrived
 			})
 			conn.Close()
-		}, true},
+		}, 0},
 	} {
 		t.Run(about, func(t *testing.T) {
 			w := &losing{world: newWorld(t)}
@@ -158,10 +156,9 @@ func TestAWriteLossIsAcknowledgedOnDelivery(t *testing.T) {
 			d.Guard = w
 			test.client(t, startServer(t, d, server.Config{}))
 			var took []string
-			eventually(t, func() bool { took = append(took, w.took()...); return len(took) >= 2 && w.acked.Load() > 0 })
-			requeued := w.self.PossibleLoss(5).Since != 0
-			if len(took) != 2 || requeued != test.requeued || w.acked.Load() != 1 {
-				t.Errorf("got %q, requeued %t, %d acknowledgements; want two flushes, %t, one", took, requeued, w.acked.Load(), test.requeued)
+			eventually(t, func() bool { took = append(took, w.took()...); return len(took) >= 2 })
+			if len(took) != 2 || w.acked.Load() != test.acks {
+				t.Errorf("got %q and %d acknowledgements; want two flushes and %d", took, w.acked.Load(), test.acks)
 			}
 		})
 	}

@@ -1,6 +1,7 @@
 package server_test
 
 import (
+	"net/netip"
 	"testing"
 
 	"sheepdog/sheep"
@@ -128,22 +129,24 @@ func TestALockMovesWithASnapshot(t *testing.T) {
 
 // TestAQEMUThatClosesADiskLeavesTheLocksOfOthers: it may have lost its own.
 func TestAQEMUThatClosesADiskLeavesTheLocksOfOthers(t *testing.T) {
-	here, away := sheep.Client{Kind: "native", Addr: "127.0.0.1:5"}, sheep.Client{Kind: "native", Addr: "10.0.0.9:5"}
+	here := sheep.Initiator{Kind: sheep.KindNative, Machine: netip.MustParseAddr("127.0.0.1")}
+	away := sheep.Initiator{Kind: sheep.KindNative, Machine: netip.MustParseAddr("10.0.0.9")}
 	for _, tt := range []struct {
 		name    string
-		lock    cluster.LockRequest
+		holder  sheep.Initiator
 		payload string
 		unlocks bool
 	}{
-		{"of its machine", cluster.LockRequest{Client: here}, "a\x00", true},
-		{"of another machine", cluster.LockRequest{Client: away}, "a\x00", false},
-		{"that ends with its client", cluster.LockRequest{Client: here, Session: 3}, "a\x00", false},
-		{"of somebody unknown", cluster.LockRequest{}, "a\x00", true},
-		{"taken away by dog", cluster.LockRequest{Client: away}, "", true},
+		{"of its machine", here, "a\x00", true},
+		{"of another machine", away, "a\x00", false},
+		{"of another door", sheep.Initiator{Kind: sheep.KindNBD, Machine: here.Machine}, "a\x00", false},
+		{"taken away by dog", away, "", true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			w := newWorld(t)
-			must(t, w.self.Lock(t.Context(), 5, tt.lock))
+			v, _ := w.self.VDI(5)
+			_, err := w.self.Claim(t.Context(), cluster.Claim{Disk: v.Name, Writer: cluster.Writer{Client: tt.holder}, Lock: true})
+			must(t, err)
 			release := proto.Header{Op: proto.OpReleaseVDI, Body: proto.VDIBody{Base: 5}.Body()}
 			if resp, _ := ask(t, dialClient(t, w.start(t)), release, []byte(tt.payload), 0); resp.Result != proto.ResultSuccess {
 				t.Errorf("RELEASE_VDI: %v", resp.Result)
@@ -171,14 +174,11 @@ func TestALockOfASessionEndsWithItsConnection(t *testing.T) {
 	w := newWorld(t)
 	conn := dialClient(t, w.start(t))
 	lock := proto.Header{Op: proto.OpLockVDI, Body: proto.VDIBody{Type: proto.LockSession}.Body()}
-	for range 2 {
-		must(t, w.self.Unlock(t.Context(), 5, false, self))
-		if resp, _ := ask(t, conn, lock, proto.AppendLookup(nil, "a", ""), 0); resp.Result != proto.ResultSuccess {
-			t.Fatal(resp.Result)
-		}
-		if got := w.self.LockOf(5); got.Session != 1 || got.Holder.Client.Kind != "sheepfs" {
-			t.Errorf("got lock %+v, want one of session 1 of sheepfs", got)
-		}
+	if resp, _ := ask(t, conn, lock, proto.AppendLookup(nil, "a", ""), 0); resp.Result != proto.ResultSuccess {
+		t.Fatal(resp.Result)
+	}
+	if got := w.self.LockOf(5); got.Holder.Client.Kind != sheep.KindSheepfs {
+		t.Errorf("got lock %+v, want one of sheepfs", got)
 	}
 	conn.Close()
 	eventually(t, func() bool { return w.self.LockOf(5).State == sheep.Unlocked })

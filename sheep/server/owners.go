@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"time"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/proto"
@@ -20,27 +19,20 @@ func (d *Daemon) ownerServe(r *Request, fn func(o Owner, b proto.PeerBody, ref s
 	d.ownerReply(r, err)
 }
 
-// ownerReply answers another gateway. A success carries this node's clock.
+// ownerReply answers another gateway.
 func (d *Daemon) ownerReply(r *Request, err error, data ...[]byte) {
 	if err != nil {
 		d.fail(r, err)
 		return
 	}
-	r.Reply(d.timed(), data...)
+	r.Reply(proto.Response{}, data...)
 }
 
-// timed returns a response with this node's clock. The other gateway dates its forwarded
-// requests by it.
-func (d *Daemon) timed() proto.Response {
-	return proto.Response{Body: proto.PeerReply{Incarnation: d.Hello.Incarnation, Clock: time.Since(d.began)}.Body()}
-}
-
-// forwarded decodes a forwarded request and sets its Origin. It refuses a gateway that has
-// left the cluster: its clients have failed over, so its requests are late.
+// forwarded decodes a forwarded request. It refuses a gateway that has left the cluster: its
+// clients have failed over, so its requests are late.
 //
-// A forwarded request needs no epoch and no generation, so the wire reuses both fields.
-// The epoch carries the sender's claim to the VDI lock. The generation carries the
-// request's arrival, in nanoseconds of this node's clock.
+// A forwarded request needs no epoch. That field carries the log index at which its gateway
+// has checked it.
 func (d *Daemon) forwarded(r *Request) (Owner, proto.PeerBody, sheep.Ref, error) {
 	d.fence.supersede(r)
 	b, ref, err := d.peerRef(r)
@@ -52,7 +44,7 @@ func (d *Daemon) forwarded(r *Request) (Owner, proto.PeerBody, sheep.Ref, error)
 	if asOf := uint32(r.Header.Epoch); asOf != 0 { // requests to owners have no epoch
 		r.Caller.Claim = d.Cluster.Forwarded(asOf)
 	}
-	r.Caller.Origin = sheep.Origin{From: p.hello.Incarnation, Arrived: d.began.Add(time.Duration(b.Generation))}
+	r.Caller.From = p.hello.Incarnation
 	ref.Caller = &r.Caller
 	ref.Epoch, ref.Generation = 0, 0 // the owner knows them
 	return p.owner, b, ref, err
@@ -119,10 +111,15 @@ func (d *Daemon) ownerRemove(r *Request) {
 	})
 }
 
-// ownerFlush serves OWNER_FLUSH.
+// ownerFlush serves OWNER_FLUSH. A success counts only if the other gateway knows of all write
+// losses, because it has to tell its client of them.
 func (d *Daemon) ownerFlush(r *Request) {
 	d.ownerServe(r, func(o Owner, b proto.PeerBody, _ sheep.Ref) error {
-		return d.Requests.Track(o).FlushFor(r.Ctx, &r.Caller, b.ID.VDI())
+		err := d.Requests.Track(o).FlushFor(r.Ctx, &r.Caller, b.ID.VDI())
+		if err == nil {
+			_, err = r.Caller.Check(b.ID.VDI())
+		}
+		return err
 	})
 }
 
@@ -131,44 +128,4 @@ func (d *Daemon) ownerDecref(r *Request) {
 	d.ownerServe(r, func(_ Owner, b proto.PeerBody, ref sheep.Ref) error {
 		return d.OwnerGuard.DecrefOwned(r.Ctx, ref, b.Off, b.Len)
 	})
-}
-
-// ownerVisit serves OWNER_VISIT.
-func (d *Daemon) ownerVisit(r *Request) {
-	d.ownerServe(r, func(o Owner, b proto.PeerBody, _ sheep.Ref) error {
-		return o.Visit(r.Ctx, b.ID.VDI())
-	})
-}
-
-// settle serves SETTLE.
-func (d *Daemon) settle(r *Request) {
-	b, settle := proto.DecodePeerBody(r.Header.Body), d.Settle
-	if b.Bits&proto.PeerReceived != 0 {
-		settle = d.Requests.Settle
-	}
-	d.ownerReply(r, settle(r.Ctx, b.ID.VDI()))
-}
-
-// lastChange serves LAST_CHANGE. The answer's Clock is the time since the change, and 0
-// means that this node knows of none.
-func (d *Daemon) lastChange(r *Request) {
-	b := proto.DecodePeerBody(r.Header.Body)
-	reply := proto.PeerReply{Incarnation: d.Hello.Incarnation}
-	ago, ok, err := d.ageOfChange(r, b)
-	if err != nil {
-		d.fail(r, err)
-		return
-	}
-	if ok {
-		reply.Clock = max(ago, 1)
-	}
-	r.Reply(proto.Response{Body: reply.Body()})
-}
-
-// ageOfChange asks the gateway or the replica, as b says.
-func (d *Daemon) ageOfChange(r *Request, b proto.PeerBody) (ago time.Duration, ok bool, err error) {
-	if b.Bits&proto.PeerForeign != 0 {
-		return r.Session.peer.Load().owner.LastForeignChange(r.Ctx, b.ID.VDI())
-	}
-	return d.Changes.LastChange(r.Ctx, b.ID.VDI(), b.Generation)
 }

@@ -258,10 +258,9 @@ func TestWhatGatewaysForwardReachesTheOwner(t *testing.T) {
 		{"a release", proto.OpOwnerDecref, body(5<<32, 0), nil, 0, "owned decref 0000000500000000 4664 2"},
 		{"a flush", proto.OpOwnerFlush, body(inode, 0), nil, 0, "owner flush 5 for 000000000000002a"},
 		{"a removal", proto.OpOwnerRemove, body(5<<32, 0), nil, 0, "remove 0000000500000000"},
-		{"a new client", proto.OpOwnerVisit, body(inode, 0), nil, 0, "owner visit 5 for 000000000000002a"},
-		{"a new owner", proto.OpLastChange, proto.PeerBody{ID: inode, Generation: 7}.Body(), nil, 0, "last change of 5 before 7"},
-		{"a former owner", proto.OpLastChange, body(inode, proto.PeerForeign), nil, 0, "last change of 5 but for 000000000000002a"},
-		{"a new client elsewhere", proto.OpSettle, body(inode, 0), nil, 0, "settle 5"},
+		{"a visit of level 2", proto.OpOwnerVisit, body(inode, 0), nil, 0, ""},
+		{"a question of level 2", proto.OpLastChange, body(inode, 0), nil, 0, ""},
+		{"a barrier of level 2", proto.OpSettle, body(inode, 0), nil, 0, ""},
 		{"a copy that may differ", proto.OpPeerAlign, body(5<<32, 0), nil, 0, "align 0000000500000000"},
 		{"a copy that may lose changes", proto.OpPeerRecall, body(5<<32, 0), nil, 0, "recall 0000000500000000"},
 	}

@@ -58,7 +58,7 @@ func (d *Daemon) hello(r *Request) {
 		r.conn.pass.MarkNode()
 		r.conn.identify(sheep.Client{Kind: "node", Addr: theirs.Node.String()}) // HELLO is served by the reading goroutine
 	}
-	r.Reply(d.timed(), mine.Append(r.ReplyBuffer(proto.HelloSize)[:0]))
+	r.Reply(proto.Response{Body: proto.PeerReply{Incarnation: mine.Incarnation}.Body()}, mine.Append(r.ReplyBuffer(proto.HelloSize)[:0]))
 }
 
 // peerRef decodes the object of a peer or owner request. A peer that only inspects a copy

@@ -7,22 +7,23 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/audit"
-	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/proto"
 )
 
-// A Session is the state of a connection between requests: its peer, its locks, and the
+// A Session is the state of a connection between requests: its peer, its disks, and the
 // VDIs with deferred writes. The server flushes these VDIs when the client goes, because
 // qemu-img convert never does.
 type Session struct {
-	peer  atomic.Pointer[peer] // who is at the other end, once it has said so
-	claim atomic.Pointer[cluster.Claim]
+	peer atomic.Pointer[peer] // who is at the other end, once it has said so
+	used atomic.Bool          // it has sent a request
+	left bool                 // the client itself has closed the connection; set before Handler.Closed
 
 	began    time.Time     // set once
 	emptying atomic.Bool   // see emptiesDisk
 	head     atomic.Uint32 // see diskOf
 
 	creations creations
+	disks     openDisks
 
 	mu       sync.Mutex
 	deferred map[sheep.VDIID]struct{} // guarded by mu
@@ -54,16 +55,6 @@ func (s *Session) locking() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.locks
-}
-
-// Check implements sheep.Claim. It admits everything from another node, which has checked
-// its own clients.
-func (s *Session) Check(v sheep.VDIID) (uint32, error) {
-	claim := s.claim.Load()
-	if claim == nil || s.peer.Load() != nil {
-		return 0, nil
-	}
-	return claim.Check(v)
 }
 
 // Deferred marks vdi as having deferred writes.

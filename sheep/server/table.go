@@ -102,6 +102,7 @@ func operations() [256]operation {
 		proto.OpSetDeadline:  order((*Daemon).setDeadline, proto.DeadlineOrderSize),
 		proto.OpSetLocks:     order((*Daemon).setLocks, 4),
 		proto.OpSetLimit:     order((*Daemon).setLimit, proto.LabelSize),
+		proto.OpSetAccess:    order((*Daemon).setAccess, 2*proto.LabelSize),
 		proto.OpControlCache: order((*Daemon).controlCache, 0),
 		proto.OpSnapshotVDI:  {run: (*Daemon).snapshotVDI, min: 2 * proto.LabelSize, max: 2 * proto.LabelSize, lasting: true},
 		proto.OpRenumberVDI:  {run: (*Daemon).renumberVDI, min: 2 * proto.LabelSize, max: 2 * proto.LabelSize, lasting: true},
@@ -168,9 +169,9 @@ func ownOperations(t *[256]operation) {
 	t[proto.OpOwnerRemove] = owner(operation{run: (*Daemon).ownerRemove, lasting: true})
 	t[proto.OpOwnerFlush] = owner(operation{run: (*Daemon).ownerFlush, lasting: true})
 	t[proto.OpOwnerDecref] = owner(operation{run: (*Daemon).ownerDecref, lasting: true})
-	t[proto.OpOwnerVisit] = owner(operation{run: (*Daemon).ownerVisit})
-	t[proto.OpSettle] = owner(operation{run: (*Daemon).settle})
-	t[proto.OpLastChange] = owner(operation{run: (*Daemon).lastChange})
+	for _, op := range []proto.Opcode{proto.OpOwnerVisit, proto.OpSettle, proto.OpLastChange} { // of feature level 2
+		t[op] = owner(operation{run: succeed, inline: true})
+	}
 }
 
 // planRead reserves what a read of an object returns.

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 
 	"sheepdog/sheep"
@@ -75,12 +76,18 @@ func named(r *Request, fn func(ctx context.Context, name, tag string, snapID uin
 	return fn(r.Ctx, name, tag, proto.DecodeVDIBody(r.Header.Body).SnapID)
 }
 
-// lockVDI serves LOCK_VDI. It looks the VDI up, and locks it if locking is on. An
-// exclusive open clears an earlier write loss, because the lost writes were not this
-// client's.
+// lockVDI serves LOCK_VDI. It looks the VDI up, and attaches the client to it. An exclusive open
+// settles an earlier write loss, because the lost writes were not this client's.
 func (d *Daemon) lockVDI(r *Request) {
+	b := proto.DecodeVDIBody(r.Header.Body)
 	v, err := d.lookup(r)
-	if err == nil && d.Cluster.View().Settings.Flags&cluster.FlagLocks != 0 {
+	switch {
+	case err != nil:
+	case !v.Snapshot && (b.Type == proto.LockNormal || b.Type == proto.LockSession || b.Type == proto.LockCommand):
+		if err = d.attach(r, v.Name, b); err == nil {
+			v, err = d.lookup(r) // the name may have got a new head meanwhile
+		}
+	case d.Cluster.View().Settings.Flags&cluster.FlagLocks != 0:
 		if v, err = d.lock(r, v); err == nil {
 			d.auditLock(r, v)
 		}
@@ -88,15 +95,14 @@ func (d *Daemon) lockVDI(r *Request) {
 	if err == nil {
 		d.opened.note(v.ID)
 	}
-	kind := proto.DecodeVDIBody(r.Header.Body).Type
-	if loss := d.Cluster.PossibleLoss(v.ID); err == nil && loss.Since != 0 && kind != proto.LockShared && kind != proto.LockCommand {
+	if loss := d.Cluster.PossibleLoss(v.ID); err == nil && loss.Since != 0 && b.Type != proto.LockShared && b.Type != proto.LockCommand {
 		err = d.Cluster.AckLoss(r.Ctx, v.ID, loss)
 	}
 	d.vdiReply(r, v, err)
 }
 
-// lock locks v and returns it. If the name gets a new head meanwhile, lock returns that
-// head, locked.
+// lock takes the lock of a snapshot, or a share of the lock of a head, and returns v. If the
+// name gets a new head meanwhile, lock returns that head, locked.
 func (d *Daemon) lock(r *Request, v sheep.VDI) (sheep.VDI, error) {
 	want, err := d.lockRequest(r)
 	if err != nil {
@@ -107,11 +113,8 @@ func (d *Daemon) lock(r *Request, v sheep.VDI) (sheep.VDI, error) {
 			return v, err
 		}
 		now, err := d.lookup(r)
-		if err == nil && (now.ID == v.ID || d.hasMoved(want, now.ID)) {
-			if want.Session != 0 {
-				_, err = r.Session.Check(now.ID) // from now on this is its lock
-			}
-			return now, err
+		if err == nil && now.ID == v.ID {
+			return now, nil
 		}
 		if e := d.Cluster.Unlock(r.Ctx, v.ID, want.Shared, d.Hello.Node); e != nil {
 			return v, e
@@ -121,14 +124,6 @@ func (d *Daemon) lock(r *Request, v sheep.VDI) (sheep.VDI, error) {
 		}
 		v = now
 	}
-}
-
-// hasMoved reports whether a snapshot has moved the requested lock to the head id. It
-// returns false for a UNIX client without a session, because such clients all look alike.
-func (d *Daemon) hasMoved(want cluster.LockRequest, id sheep.VDIID) bool {
-	l := d.Cluster.LockOf(id)
-	return l.State == sheep.Exclusive && l.Owner.Addr == d.Hello.Node.Addr && l.Session == want.Session &&
-		l.Holder.Client == want.Client && (want.Session != 0 || want.Client.Addr != "unix")
 }
 
 // setLocks serves SET_LOCKS.
@@ -150,11 +145,11 @@ func (d *Daemon) lockRequest(r *Request) (want cluster.LockRequest, err error) {
 	case proto.LockShared:
 		want.Shared = true
 	case proto.LockSession:
-		want.Client.Kind = "sheepfs" // the only user of this type
+		want.Client.Kind = sheep.KindSheepfs // the only user of this type
 		want.Writer = b.Size
 		want.Session = r.Session.number(d.Cluster.NewSession)
 	case proto.LockCommand:
-		want.Client.Kind = proto.KindCommand
+		want.Client.Kind = sheep.KindCommand
 		want.Session = r.Session.number(d.Cluster.NewSession)
 	default:
 		err = fmt.Errorf("%w: lock type %d", sheep.ErrVDILocked, b.Type)
@@ -166,8 +161,12 @@ func (d *Daemon) lockRequest(r *Request) (want cluster.LockRequest, err error) {
 // client has no other way to learn of it.
 func (d *Daemon) releaseVDI(r *Request) {
 	b := proto.DecodeVDIBody(r.Header.Body)
-	if b.Type == proto.LockCommand && r.Session.locking() != 0 {
-		d.finish(r, d.endSession(r.Ctx, r.Session))
+	if b.Type == proto.LockCommand {
+		err := r.Session.disks.close(r.Ctx, true, func(who sheep.Initiator) bool { return who.Kind == sheep.KindCommand })
+		if r.Session.locking() != 0 {
+			err = errors.Join(err, d.endSession(r.Ctx, r.Session))
+		}
+		d.finish(r, err)
 		return
 	}
 	if b.Base == 0 || b.Base >= sheep.MaxVDIs {
@@ -175,21 +174,31 @@ func (d *Daemon) releaseVDI(r *Request) {
 		return
 	}
 	var flushed error
-	if _, ok := d.Cluster.VDI(b.Base); ok {
+	v, ok := d.Cluster.VDI(b.Base)
+	if ok {
 		flushed = d.flush(r, b.Base)
 	}
-	r.Session.claim.Load().Release(b.Base)
-	if d.closesOnly(r, b.Base) {
-		d.flushed(r, flushed)
-		return
-	}
-	was := d.Cluster.LockOf(b.Base)
-	if err := d.Cluster.Unlock(r.Ctx, b.Base, b.Type == proto.LockShared, d.Hello.Node); err != nil {
+	if err := d.release(r, v, b); err != nil {
 		d.fail(r, err)
 		return
 	}
-	d.auditUnlock(r, b.Base, was)
 	d.flushed(r, flushed)
+}
+
+// release ends an attachment or a lock. v is the VDI b.Base, or zero if that is not known.
+func (d *Daemon) release(r *Request, v sheep.VDI, b proto.VDIBody) error {
+	if v.Name != "" && b.Type != proto.LockShared && (!v.Snapshot || b.Type == proto.LockSession) {
+		return d.detach(r, v, b)
+	}
+	if d.closesOnly(r, b.Base) {
+		return nil
+	}
+	was := d.Cluster.LockOf(b.Base)
+	if err := d.Cluster.Unlock(r.Ctx, b.Base, b.Type == proto.LockShared, d.Hello.Node); err != nil {
+		return err
+	}
+	d.auditUnlock(r, b.Base, was)
+	return nil
 }
 
 // closesOnly reports whether a QEMU closes a disk whose lock now belongs to another

@@ -38,7 +38,7 @@ func (s *Store) format(cfg proto.StoreConfig) error {
 	if err := emptyDir(s.fs, epochDir); err != nil {
 		return err
 	}
-	if err := s.removeFiles(completeFile, scrubFile, limitsFile); err != nil {
+	if err := s.removeFiles(completeFile, scrubFile, limitsFile, attachmentsFile); err != nil {
 		return err
 	}
 	s.latest, s.state = 0, copyState{}

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"slices"
 	"testing"
-	"time"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/proto"
@@ -286,16 +285,15 @@ func TestOwnersAreFollowed(t *testing.T) {
 	}
 }
 
-// TestNothingOvertakesARelease has a write take so long that others have used the snapshot
-// meanwhile.
-func TestNothingOvertakesARelease(t *testing.T) {
+// The client has made its write, and may have lost the disk or hung up since.
+func TestAReleaseNeedsNoClient(t *testing.T) {
 	w := newWorld(t, 1)
 	g := w.gateways[0]
 	base := g.create("test", 16<<20)
 	g.try(g.store(base.ID, 0, 1))
 	head := g.snapshot(base, "s")
-	w.overtaken = base.ID
-	slow := &sheep.Caller{Origin: sheep.Origin{Arrived: time.Now().Add(-time.Hour)}}
+	w.unattached = base.ID
+	slow := &sheep.Caller{Present: t.Context(), Waits: true}
 	source := sheep.Ref{ID: sheep.DataObject(base.ID, 0)}
 	g.try(g.guard.Write(t.Context(), sheep.Ref{ID: sheep.DataObject(head.ID, 0), Caller: slow}, &sheep.Write{Data: []byte{2}, Create: true, From: &source}))
 	if got := w.ledger(base.ID, 0); !slices.Equal(got, []int32{1, -1, 0, 0}) {

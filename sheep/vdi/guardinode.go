@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/inode"
@@ -181,28 +180,22 @@ func (g *Guard) changeMap(ctx context.Context, v sheep.VDI, ref sheep.Ref, first
 }
 
 // releaseAll releases the objects that the map of vdi has dropped. The map write is
-// done, so each release counts as a fresh request of this gateway. Otherwise an owner
-// could refuse it as late, and the object would leak. A release announces no client, because
-// the owner would then wait for the answer to the map write.
+// done, so the releases go on without the client.
 func (g *Guard) releaseAll(ctx context.Context, vdi sheep.VDIID, drops []drop) {
 	if len(drops) == 0 {
 		return
 	}
-	fresh := func() *Guard {
-		by := g.caller.WithoutClaim().Copy()
-		by.Present, by.Visitor, by.Origin = nil, nil, sheep.Origin{Arrived: time.Now()}
-		return g.onBehalf(&by)
-	}
+	g = g.onBehalf(&sheep.Caller{Client: g.caller.Copy().Client, Grant: g.caller.Copy().Grant})
 	if v, _ := g.table.VDI(vdi); v.Hyper {
 		for some := range slices.Chunk(drops, releaseBatch) {
-			if err := fresh().releaseEntries(ctx, v, entriesOf(some), removals); err != nil {
+			if err := g.releaseEntries(ctx, v, entriesOf(some), removals); err != nil {
 				g.cfg.Log.Warn("released objects were not removed, they may leak", "vdi", vdi, "err", err)
 			}
 		}
 		return
 	}
 	for _, d := range drops {
-		if err := fresh().release(ctx, d); err != nil {
+		if err := g.release(ctx, d); err != nil {
 			g.cfg.Log.Warn("a released object was not counted, it may leak", "oid", d.id(), "vdi", vdi, "err", err)
 		}
 	}

@@ -106,7 +106,7 @@ type world struct {
 	lose        bool                      // the answer to the next release that is forwarded
 	interrupted bool                      // a client's request was
 
-	overtaken sheep.VDIID // refuses what has come long ago; set before any request
+	unattached sheep.VDIID // refuses the requests of clients; set before any request
 
 	absent      sheep.ObjectID // only a node that is away may have it; set before any request
 	unknownVDIs error          // there may be VDIs that are not in table
@@ -387,7 +387,7 @@ func (g *gateway) Flush(context.Context, sheep.VDIID) error { return nil }
 
 func (g *gateway) Exclusive(_ context.Context, ref sheep.Ref, fn func(*sheep.Caller, sheep.Objects) error) error {
 	w, id := g.w, ref.ID
-	if id.VDI() == w.overtaken && time.Since(ref.Caller.Arrival().Arrived) > time.Minute {
+	if id.VDI() == w.unattached && ref.Caller.Copy().Present != nil {
 		return sheep.ErrOvertaken
 	}
 	w.mu.Lock()

@@ -35,6 +35,7 @@ type conn struct {
 func newConn(s *Server, socket *net.UnixConn, export Export, log *limitedLog) *conn {
 	c := &conn{srv: s, socket: socket, log: log, queues: make(map[uint32]*queue), backend: noFD}
 	c.client.Present, c.end = context.WithCancelCause(context.Background())
+	c.client.Conn = socket
 	c.disk = &disk{export: export, client: c.client, interval: s.cfg.PollInterval, log: log, sem: make(chan struct{}, 1)}
 	return c
 }
@@ -198,6 +199,7 @@ func (c *conn) close(ctx context.Context) {
 	}
 	c.srv.files.Release(queueFiles * int64(len(c.queues)))
 	c.mem.close()
+	c.end(nil) // see Client.Left
 	c.disk.close(ctx)
 	closeFD(c.backend)
 }

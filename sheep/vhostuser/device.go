@@ -1,6 +1,11 @@
 package vhostuser
 
-import "context"
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+)
 
 // An Export is the disk behind one socket. It must be safe for concurrent use.
 type Export interface {
@@ -20,6 +25,15 @@ type Client struct {
 	// Present ends when the front end has gone. It may repeat its requests on a new
 	// connection, so a Device must not begin a change after that.
 	Present context.Context
+
+	Conn net.Conn // only to find out who is at the other end
+}
+
+// Left reports whether the front end has hung up, or has handed its guest to the target of a
+// migration. It is false if the server has ended the connection. A Device may call it from
+// Close.
+func (c Client) Left() bool {
+	return c.Present.Err() == nil || errors.Is(context.Cause(c.Present), io.EOF)
 }
 
 // A Device is an open Export. It must be safe for concurrent use, and must not keep a

@@ -43,7 +43,7 @@ func (s *session) lock(ctx context.Context, name string, v remote.Version, take 
 				return nil, err
 			}
 			continue
-		case locked(state) && (len(status.Holders) == 0 || status.Holders[0].Client.Kind != proto.KindCommand):
+		case locked(state) && (len(status.Holders) == 0 || status.Holders[0].Client.Kind != sheep.KindCommand):
 			return nil, s.inUse(name, state, status)
 		}
 		if err := s.app.env.Pause(ctx, lockPoll); err != nil {

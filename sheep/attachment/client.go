@@ -1,0 +1,169 @@
+package attachment
+
+import (
+	"context"
+	"math"
+	"slices"
+	"sync"
+
+	"sheepdog/sheep"
+)
+
+// flushed is the value of client.unflushed while all writes are flushed.
+const flushed = math.MaxUint64
+
+// A client is what the sessions of one identity with one disk share.
+type client struct {
+	who    sheep.Initiator
+	number uint64        // cluster.Writer.Session
+	turn   chan struct{} // semaphore of one; held while a session claims the disk or gives it back
+
+	mu        sync.Mutex
+	sessions  []*Session // guarded by mu; the oldest first
+	inflight  int        // guarded by mu; changes of all sessions
+	events    uint64     // guarded by mu; grows whenever a change begins or a session opens
+	unflushed uint64     // guarded by mu; no unflushed write is older than this log index
+	told      uint64     // guarded by mu; the last write loss that is settled, perhaps not yet in the log
+	failed    bool       // guarded by mu; a change has failed, and may still be on its way
+}
+
+// A batch counts those changes of a session that began between two claims of its siblings.
+type batch struct {
+	count int
+	over  chan struct{} // closed when count drops to 0; nil unless a sibling waits
+}
+
+func newClient(who sheep.Initiator, number uint64) *client {
+	return &client{who: who, number: number, turn: make(chan struct{}, 1)}
+}
+
+// add adds a session. The client may have written through another gateway before.
+func (c *client) add(s *Session) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.sessions, c.unflushed = append(c.sessions, s), 0
+	c.events++
+}
+
+// remove returns how many sessions are left.
+func (c *client) remove(s *Session) int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.sessions = slices.DeleteFunc(c.sessions, func(o *Session) bool { return o == s })
+	return len(c.sessions)
+}
+
+// begin counts a change of s as in flight.
+func (c *client) begin(s *Session, deferred bool) *batch {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if deferred && c.unflushed == flushed {
+		c.unflushed = s.host.cluster.Index()
+	}
+	b := s.batches[len(s.batches)-1]
+	b.count++
+	c.inflight++
+	c.events++
+	return b
+}
+
+// end ends a change that begin has counted.
+func (c *client) end(s *Session, b *batch, ok bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.inflight--
+	c.failed = c.failed || !ok
+	if b.count--; b.count == 0 && b.over != nil {
+		close(b.over)
+		s.batches = slices.DeleteFunc(s.batches, func(o *batch) bool { return o == b })
+	}
+}
+
+// awaitOlder returns when the changes have ended that the sessions before s have begun so far.
+// s may be the successor of one of them, whose client has given those changes up.
+func (c *client) awaitOlder(ctx context.Context, s *Session) error {
+	var ends []chan struct{}
+	c.mu.Lock()
+	for _, older := range c.sessions[:max(slices.Index(c.sessions, s), 0)] {
+		if last := older.batches[len(older.batches)-1]; last.count > 0 {
+			last.over = make(chan struct{})
+			older.batches = append(older.batches, new(batch))
+		}
+		for _, b := range older.batches[:len(older.batches)-1] {
+			ends = append(ends, b.over)
+		}
+	}
+	c.mu.Unlock()
+	for _, over := range ends {
+		select {
+		case <-over:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+	return nil
+}
+
+// takeTurn waits until no sibling claims the disk or gives it back. The caller calls endTurn.
+func (c *client) takeTurn(ctx context.Context) error {
+	select {
+	case c.turn <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+func (c *client) endTurn() { <-c.turn }
+
+// beginFlush returns the mark for endFlush; 0 if the flush cannot cover all changes.
+func (c *client) beginFlush() (mark uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.inflight > 0 {
+		return 0
+	}
+	return c.events
+}
+
+// endFlush records a flush that has reached the stores. loss is the log index of the latest
+// write loss that the log has yet to tell the client, or 0. hit says that the loss may have
+// taken writes of the client. spared says that it cannot have, and that the log should know.
+func (c *client) endFlush(mark, loss uint64) (hit, spared bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if loss > c.told {
+		if loss > c.unflushed {
+			return true, false
+		}
+		c.told, spared = loss, true
+	}
+	if mark == c.events {
+		c.unflushed = flushed
+	}
+	return false, spared
+}
+
+// tell records that the client has received the error for a loss.
+func (c *client) tell(loss uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.told = max(c.told, loss)
+}
+
+// A farewell says what the end of one session means for its client.
+type farewell struct {
+	last       bool // no other session is left
+	lastWriter bool // none is left that has changed the disk
+	flushed    bool // all writes of the client are flushed
+	failed     bool // see client.failed
+}
+
+func (c *client) farewell(s *Session) farewell {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return farewell{
+		last: len(c.sessions) == 1, flushed: c.unflushed == flushed, failed: c.failed || c.inflight > 0,
+		lastWriter: !slices.ContainsFunc(c.sessions, func(o *Session) bool { return o != s && o.wrote.Load() }),
+	}
+}

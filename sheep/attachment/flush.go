@@ -1,0 +1,77 @@
+package attachment
+
+import (
+	"context"
+	"errors"
+
+	"sheepdog/sheep"
+	"sheepdog/sheep/cluster"
+)
+
+// The gateway reports a write loss to whoever flushes, until somebody acknowledges it. That
+// may be another client than the one whose writes are lost. So a session acknowledges the loss
+// itself. The log then keeps it for the disk, and each attachment hears of it on its own.
+
+// Flush runs flush, which flushes the disk and may run more than once. The error is a
+// *sheep.LostWritesError if writes of this client may be lost. Flush repeats that error until
+// the caller passes it to sheep.Acked. A client without an attachment has lost nothing.
+func (s *Session) Flush(ctx context.Context, flush func() error) error {
+	c, mark := s.host.cluster, s.client.beginFlush()
+	for {
+		before := c.StandingOf(s.disk, &s.writer)
+		err := flush()
+		now := c.StandingOf(s.disk, &s.writer)
+		lost, isLoss := errors.AsType[*sheep.LostWritesError](err)
+		switch {
+		case err == nil:
+			return s.settle(mark, now.Loss)
+		case isLoss && now.State == "":
+			if s.writer.Anonymous() || s.wrote.Load() || c.View().Level < cluster.LevelAttachments {
+				return err // the log does not know who has written
+			}
+			return nil
+		case isLoss:
+			if err := s.confirm(ctx, lost); err != nil {
+				return err
+			}
+		case !errors.Is(err, sheep.ErrIO) || now.Loss == before.Loss:
+			return err
+		}
+		// Otherwise another client has confirmed the loss that the owner has answered with.
+	}
+}
+
+// confirm hands the loss that a flush has met on to the attachments.
+func (s *Session) confirm(ctx context.Context, lost *sheep.LostWritesError) error {
+	c := s.host.cluster
+	if loss := c.PossibleLoss(lost.VDI); loss.Unverifiable {
+		return c.AckLoss(ctx, lost.VDI, loss)
+	}
+	return nil
+}
+
+// settle ends a flush that has reached the stores. loss is cluster.Standing.Loss.
+func (s *Session) settle(mark, loss uint64) error {
+	hit, spared := s.client.endFlush(mark, loss)
+	if spared {
+		s.logTold(loss)
+	}
+	if !hit {
+		return nil
+	}
+	head, _ := s.host.cluster.Head(s.disk)
+	return &sheep.LostWritesError{VDI: head, Why: "the nodes that held some deferred writes are gone", Forget: func() {
+		s.client.tell(loss)
+		s.logTold(loss)
+	}}
+}
+
+// logTold tells the log that a loss is settled, and does not wait for that. After a failure
+// the client may hear of the loss again at another gateway.
+func (s *Session) logTold(loss uint64) {
+	s.host.spawn(func(ctx context.Context) {
+		if err := s.host.cluster.Told(ctx, s.disk, s.writer, loss); err != nil && ctx.Err() == nil {
+			s.host.log.Warn("a client may hear of a write loss twice", "name", s.disk, "err", err)
+		}
+	})
+}

@@ -1,0 +1,194 @@
+package attachment
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+
+	"github.com/mdlayher/netlink"
+	"golang.org/x/sys/unix"
+
+	"sheepdog/sheep"
+)
+
+// ProcessOf returns the process at the other end of conn, or the zero Process if it runs on
+// another machine. A daemon that may not look into other processes learns only the control
+// group of a TCP client. libvirt and Proxmox VE give each guest a group of its own.
+func ProcessOf(conn net.Conn) sheep.Process {
+	switch conn := conn.(type) {
+	case *net.UnixConn:
+		return processWithID(peerID(conn))
+	case *net.TCPConn:
+		inode, cgroup := peerSocket(conn)
+		if pid := holderOfSocket(inode); pid != 0 {
+			return processWithID(pid)
+		}
+		if cgroup != 0 {
+			p := kernel()
+			p.Start = cgroup
+			return p
+		}
+	}
+	return sheep.Process{}
+}
+
+// isAlive reports whether p runs. known is false if this daemon cannot tell. p must be a
+// process of this machine.
+func isAlive(p sheep.Process) (alive, known bool) {
+	switch here := kernel(); {
+	case p.Boot == 0 || here.Boot == 0:
+		return false, false
+	case p.Boot != here.Boot:
+		return false, true
+	case p.PID == 0 || p.Namespace != here.Namespace:
+		return false, false
+	}
+	if errors.Is(unix.Kill(int(p.PID), 0), unix.ESRCH) {
+		return false, true
+	}
+	start, zombie := readStat(p.PID)
+	return !zombie && (start == p.Start || start == 0 || p.Start == 0), true
+}
+
+// kernel returns the fields that all processes of this daemon's name space share.
+var kernel = sync.OnceValue(func() (p sheep.Process) {
+	if id, err := os.ReadFile("/proc/sys/kernel/random/boot_id"); err == nil {
+		digits := strings.ReplaceAll(string(id), "-", "")
+		p.Boot, _ = strconv.ParseUint(digits[:min(len(digits), 16)], 16, 64)
+	}
+	var st unix.Stat_t
+	if unix.Stat("/proc/self/ns/pid", &st) == nil {
+		p.Namespace = st.Ino
+	}
+	return p
+})
+
+func processWithID(pid uint32) sheep.Process {
+	if pid == 0 {
+		return sheep.Process{} // it runs in a name space that this daemon cannot see
+	}
+	p := kernel()
+	p.PID = pid
+	p.Start, _ = readStat(pid)
+	return p
+}
+
+// readStat returns the start time of a process, or 0 if /proc hides it. See proc_pid_stat(5).
+func readStat(pid uint32) (start uint64, zombie bool) {
+	b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	fields := bytes.Fields(b[bytes.LastIndexByte(b, ')')+1:]) // from the third one on
+	if len(fields) < 20 {
+		return 0, false
+	}
+	start, _ = strconv.ParseUint(string(fields[19]), 10, 64)
+	return start, string(fields[0]) == "Z" && string(fields[17]) == "1" // with more threads, only the first has ended
+}
+
+// peerID returns the process that has connected, or 0.
+func peerID(conn syscall.Conn) (pid uint32) {
+	if raw, err := conn.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) { // fails only if the socket is closed
+			if cred, err := unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED); err == nil {
+				pid = uint32(cred.Pid)
+			}
+		})
+	}
+	return pid
+}
+
+// The layout of sock_diag(7).
+const (
+	diagReplySize    = 72 // struct inet_diag_msg
+	diagInodeField   = 68
+	diagStateField   = 1
+	diagCgroupID     = 21 // INET_DIAG_CGROUP_ID
+	tcpStateListener = 10
+)
+
+// peerSocket returns the inode and the control group of the socket at the other end of conn.
+// Both are 0 unless that socket is in this daemon's network name space.
+func peerSocket(conn *net.TCPConn) (inode uint32, cgroup uint64) {
+	diag, err := netlink.Dial(unix.NETLINK_SOCK_DIAG, nil)
+	if err != nil {
+		return 0, 0
+	}
+	defer diag.Close()
+	replies, err := diag.Execute(netlink.Message{
+		Header: netlink.Header{Type: unix.SOCK_DIAG_BY_FAMILY, Flags: netlink.Request},
+		Data:   diagRequest(conn.RemoteAddr().(*net.TCPAddr).AddrPort(), conn.LocalAddr().(*net.TCPAddr).AddrPort()),
+	})
+	if err != nil || len(replies) != 1 || len(replies[0].Data) < diagReplySize {
+		return 0, 0
+	}
+	reply := replies[0].Data
+	if reply[diagStateField] == tcpStateListener { // the kernel falls back on one with the client's port
+		return 0, 0
+	}
+	if attrs, err := netlink.NewAttributeDecoder(reply[diagReplySize:]); err == nil {
+		for attrs.Next() {
+			if attrs.Type() == diagCgroupID {
+				cgroup = attrs.Uint64()
+			}
+		}
+	}
+	return binary.NativeEndian.Uint32(reply[diagInodeField:]), cgroup
+}
+
+// diagRequest returns the struct inet_diag_req_v2 for the TCP socket from one address to another.
+func diagRequest(from, to netip.AddrPort) []byte {
+	b := make([]byte, 56)
+	if b[0], b[1] = unix.AF_INET6, unix.IPPROTO_TCP; from.Addr().Unmap().Is4() {
+		b[0] = unix.AF_INET
+	}
+	binary.NativeEndian.PutUint32(b[4:], ^uint32(0)) // all states
+	binary.BigEndian.PutUint16(b[8:], from.Port())
+	binary.BigEndian.PutUint16(b[10:], to.Port())
+	copy(b[12:], from.Addr().Unmap().AsSlice())
+	copy(b[28:], to.Addr().Unmap().AsSlice())
+	binary.NativeEndian.PutUint64(b[48:], ^uint64(0)) // any cookie
+	return b
+}
+
+// holderOfSocket returns a process that has the socket open, or 0. The kernel keeps no such
+// index, so this searches /proc. It begins with the youngest processes.
+func holderOfSocket(inode uint32) uint32 {
+	if inode == 0 {
+		return 0
+	}
+	var pids []uint32
+	for _, name := range namesIn("/proc") {
+		if pid, err := strconv.ParseUint(name, 10, 32); err == nil {
+			pids = append(pids, uint32(pid))
+		}
+	}
+	want := fmt.Sprintf("socket:[%d]", inode)
+	for _, pid := range slices.Backward(pids) {
+		dir := fmt.Sprintf("/proc/%d/fd/", pid)
+		for _, fd := range namesIn(dir) {
+			if target, _ := os.Readlink(dir + fd); target == want {
+				return pid
+			}
+		}
+	}
+	return 0
+}
+
+// namesIn returns the names in a directory, as far as it can be read.
+func namesIn(dir string) []string {
+	f, err := os.Open(dir)
+	if err != nil {
+		return nil
+	}
+	defer f.Close()
+	names, _ := f.Readdirnames(0)
+	return names
+}

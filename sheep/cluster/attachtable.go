@@ -1,0 +1,224 @@
+package cluster
+
+import (
+	"context"
+	"maps"
+	"net/netip"
+	"slices"
+
+	"sheepdog/sheep"
+)
+
+// An AttachmentTable holds the clients of all disks.
+//
+// Some drivers lose their log when all nodes stop. So each store keeps the table too, and its
+// node offers it to the starting cluster. The highest revision wins.
+type AttachmentTable struct {
+	revision uint64                  // grows with each change
+	offered  uint64                  // the revision of the offer that the table came from
+	disks    map[string]*diskRecords // by name
+}
+
+// of returns the records of a disk. The caller may change them only if the disk has some, and
+// then calls edit.
+func (t *AttachmentTable) of(disk string) *diskRecords {
+	if d := t.disks[disk]; d != nil {
+		return d
+	}
+	return new(diskRecords)
+}
+
+// edit returns the records of a disk for a change by the entry with the index.
+func (t *AttachmentTable) edit(disk string, index uint64) *diskRecords {
+	d := t.of(disk)
+	if t.disks == nil {
+		t.disks = make(map[string]*diskRecords)
+	}
+	t.disks[disk] = d
+	t.touch(index)
+	return d
+}
+
+func (t *AttachmentTable) touch(index uint64) { t.revision = max(t.revision+1, index) }
+
+// dropUnusedAttachments drops the records of those names that no VDI has any more.
+func (s *state) dropUnusedAttachments(names []string) {
+	for _, name := range names {
+		if s.attachments.disks[name] != nil && !s.vdis.exists(name) {
+			delete(s.attachments.disks, name)
+			s.attachments.touch(s.index)
+		}
+	}
+}
+
+// SavedAttachments returns the table for a store, if its revision is above the given one.
+// Otherwise it returns nil and that revision.
+func (c *Cluster) SavedAttachments(saved uint64) (table []byte, revision uint64) {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	if t := &c.state.attachments; c.state.started && t.revision > saved {
+		return t.append(nil), t.revision
+	}
+	return nil, saved
+}
+
+// DecodeAttachments decodes the table of SavedAttachments.
+func DecodeAttachments(b []byte) (AttachmentTable, error) {
+	d := &decoder{b: b, version: stateVersion}
+	t := d.attachments()
+	return t, d.end()
+}
+
+// offerAttachmentsMsg carries a part of the table that a store has kept.
+type offerAttachmentsMsg struct{ part AttachmentTable }
+
+func (offerAttachmentsMsg) kind() messageKind        { return kindOfferAttachments }
+func (m offerAttachmentsMsg) append(b []byte) []byte { return m.part.append(b) }
+
+// apply also raises the level, which a new log does not know: the table proves that the cluster
+// had it. A member of level 2 ignores the message, so all others do, too.
+func (m offerAttachmentsMsg) apply(s *state, _ *member, _ *Entry, fx *effects) error {
+	if slices.ContainsFunc(s.members, func(m *member) bool { return m.level < LevelAttachments }) {
+		return sheep.ErrVersion
+	}
+	t := &s.attachments
+	if m.part.revision > t.revision {
+		*t = AttachmentTable{revision: m.part.revision, offered: m.part.revision, disks: make(map[string]*diskRecords)}
+	}
+	if m.part.revision != t.offered {
+		return nil
+	}
+	for name, d := range m.part.disks {
+		if t.disks[name] == nil && t.disks != nil {
+			t.disks[name] = d.inNewLog(s.index)
+		}
+	}
+	s.setLevel(max(s.level, LevelAttachments))
+	fx.view = true
+	return nil
+}
+
+// inNewLog returns d without the indexes of the lost log. No connection has outlived that log,
+// and no gateway knows what was flushed. So each holder has a write loss, unless it had left
+// nothing unflushed.
+func (d *diskRecords) inNewLog(index uint64) *diskRecords {
+	next := &diskRecords{shared: d.shared, machines: d.machines, lost: index}
+	for _, r := range d.records {
+		if r.state == ended || r.client.Kind == sheep.KindCommand {
+			continue
+		}
+		kept := &record{client: r.client, addr: r.addr, state: r.state, since: r.since, gateway: r.gateway, opens: r.opens, flushed: r.flushed}
+		if r.state.Holds() {
+			kept.wentAway(index)
+		}
+		next.records = append(next.records, kept)
+	}
+	return next
+}
+
+// offerAttachments proposes the store's table if it is newer than the cluster's.
+func (c *Cluster) offerAttachments(ctx context.Context) error {
+	kept := &c.cfg.History.Attachments
+	c.mu.RLock()
+	have := &c.state.attachments
+	more := kept.revision > have.revision || kept.revision == have.offered && len(kept.disks) > len(have.disks) && !c.state.started
+	c.mu.RUnlock()
+	for names := slices.Sorted(maps.Keys(kept.disks)); more; more = len(names) > 0 {
+		part := AttachmentTable{revision: kept.revision, disks: make(map[string]*diskRecords)}
+		for size := 0; len(names) > 0; names = names[1:] {
+			d := kept.disks[names[0]]
+			if size += len(appendDiskRecords(nil, d)) + len(names[0]); size > contributionSize && len(part.disks) > 0 {
+				break
+			}
+			part.disks[names[0]] = d
+		}
+		if _, err := c.propose(ctx, offerAttachmentsMsg{part}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (t *AttachmentTable) append(b []byte) []byte {
+	b = le.AppendUint64(le.AppendUint64(b, t.revision), t.offered)
+	return appendList(b, slices.Sorted(maps.Keys(t.disks)), func(b []byte, name string) []byte {
+		return appendDiskRecords(appendString(b, name), t.disks[name])
+	})
+}
+
+func (d *decoder) attachments() AttachmentTable {
+	t, last := AttachmentTable{revision: d.u64(), offered: d.u64(), disks: make(map[string]*diskRecords)}, ""
+	for range d.count(27) {
+		name := d.string()
+		d.bad = d.bad || name <= last
+		t.disks[name], last = d.diskRecords(), name
+	}
+	return t
+}
+
+func appendDiskRecords(b []byte, d *diskRecords) []byte {
+	b = le.AppendUint64(le.AppendUint64(appendBool(b, d.shared), d.floor), d.lost)
+	b = appendList(b, d.machines, func(b []byte, m sheep.MachineRule) []byte {
+		return le.AppendUint64(appendBool(appendMachine(b, m.Machine), m.Allowed), uint64(unixNano(m.Since)))
+	})
+	return appendList(b, d.records, appendRecord)
+}
+
+func (d *decoder) diskRecords() *diskRecords {
+	return &diskRecords{
+		shared: d.bool(), floor: d.u64(), lost: d.u64(),
+		machines: list(d, 10, func(d *decoder) sheep.MachineRule {
+			return sheep.MachineRule{Machine: d.machine(), Allowed: d.bool(), Since: unixTime(int64(d.u64()))}
+		}),
+		records: list(d, 100, (*decoder).record),
+	}
+}
+
+func appendRecord(b []byte, r *record) []byte {
+	b = appendString(appendString(appendInitiator(b, r.client), r.addr), string(r.state))
+	b = appendBool(le.AppendUint32(appendNode(b, r.gateway), r.opens), r.flushed)
+	for _, n := range [...]uint64{
+		uint64(r.since), uint64(r.life), uint64(r.group.gateway), r.group.session, r.claimed, r.foreign, r.evicted, r.left, r.told,
+	} {
+		b = le.AppendUint64(b, n)
+	}
+	return b
+}
+
+func (d *decoder) record() *record {
+	return &record{
+		client: d.initiator(), addr: d.string(), state: sheep.AttachmentState(d.string()),
+		gateway: d.node(), opens: d.u32(), flushed: d.bool(),
+		since: int64(d.u64()), life: d.inc(), group: group{d.inc(), d.u64()},
+		claimed: d.u64(), foreign: d.u64(), evicted: d.u64(), left: d.u64(), told: d.u64(),
+	}
+}
+
+func appendWriter(b []byte, w Writer) []byte {
+	return le.AppendUint64(le.AppendUint64(appendString(appendInitiator(b, w.Client), w.Addr), w.Session), w.Birth)
+}
+
+func (d *decoder) writer() Writer {
+	return Writer{Client: d.initiator(), Addr: d.string(), Session: d.u64(), Birth: d.u64()}
+}
+
+func appendInitiator(b []byte, i sheep.Initiator) []byte {
+	b = le.AppendUint64(appendString(appendMachine(appendString(b, i.Kind), i.Machine), i.Name), i.Token)
+	p := i.Process
+	return le.AppendUint64(le.AppendUint32(le.AppendUint64(le.AppendUint64(b, p.Boot), p.Namespace), p.PID), p.Start)
+}
+
+func (d *decoder) initiator() sheep.Initiator {
+	return sheep.Initiator{
+		Kind: d.string(), Machine: d.machine(), Name: d.string(), Token: d.u64(),
+		Process: sheep.Process{Boot: d.u64(), Namespace: d.u64(), PID: d.u32(), Start: d.u64()},
+	}
+}
+
+func appendMachine(b []byte, a netip.Addr) []byte { return appendAddr(b, netip.AddrPortFrom(a, 0)) }
+
+func (d *decoder) machine() netip.Addr {
+	a := d.addr()
+	d.bad = d.bad || a.Port() != 0
+	return a.Addr()
+}
