@@ -23,7 +23,7 @@ type Initiator struct {
 	Machine netip.Addr `json:"machine"`
 	Name    string     `json:"name,omitzero"`    // stated by the client, or by its certificate
 	Token   uint64     `json:"token,omitzero"`   // random number of a mount or a command
-	Process Process    `json:"process,omitzero"` // known only to a gateway on the same machine
+	Process Process    `json:"process,omitzero"` // known only to a gateway on the same machine; with a Name, only Boot
 }
 
 // A Process identifies a program on the machine of a gateway, even after its number is reused.
@@ -34,17 +34,19 @@ type Process struct {
 	Start     uint64 `json:"start"`     // clock ticks since the boot, or 0; without PID, the id of the control group
 }
 
-// Is reports whether i and other may be the same client. A token decides alone. Otherwise a
-// name decides among the clients of one machine, and without a name the process does. A
-// gateway on another machine sees no process, so an unknown process matches every process.
+// Is reports whether i and other may be the same client. A token decides alone. Otherwise the
+// kinds and the names must be equal, and so must the processes. A gateway on another machine
+// sees no process, so an unknown process matches every process of its machine.
 func (i Initiator) Is(other Initiator) bool {
 	switch {
 	case i.Token != 0 || other.Token != 0:
 		return i.Token == other.Token
-	case i.Kind != other.Kind || i.Machine != other.Machine || i.Name != other.Name:
+	case i.Kind != other.Kind || i.Name != other.Name:
 		return false
+	case i.Process.Boot != 0 && other.Process.Boot != 0:
+		return i.Process == other.Process
 	}
-	return i.Name != "" || i.Process == other.Process || i.Process == Process{} || other.Process == Process{}
+	return i.Machine == other.Machine
 }
 
 // Exact reports whether no other client of the machine can have this identity.

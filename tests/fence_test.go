@@ -8,7 +8,6 @@ import (
 
 	"sheepdog/tests/harness"
 	"sheepdog/tests/native"
-	"sheepdog/tests/nbdclient"
 )
 
 // A qemu is a native client that has a disk open as QEMU has: it locks on a connection
@@ -122,7 +121,7 @@ func TestAClientThatLosesItsLockIsFenced(t *testing.T) {
 	}
 }
 
-// Locks can be switched on while disks are open. The next writer then has the disk.
+// Locks can be switched on while disks are open. Those who have a disk keep it, and nobody joins them.
 func TestLocksAreSwitchedOnAndOff(t *testing.T) {
 	c := harness.New(t, harness.Config{})
 	withNBD(c.Nodes)
@@ -132,25 +131,21 @@ func TestLocksAreSwitchedOnAndOff(t *testing.T) {
 	}
 	c.Format(2)
 	c.Dog("vdi", "create", "disk", "8M")
-	first, second := dialNBD(t, c.Nodes[0], "disk"), dialNBD(t, c.Nodes[1], "disk")
-	block := make([]byte, 4096)
-	for _, dev := range []*nbdclient.Client{first, second} {
-		if err := dev.WriteAt(t.Context(), block, 0); err != nil {
-			t.Fatalf("without locks: %v", err)
-		}
+	write := func(n *harness.Node, client string) error {
+		return dialNBD(t, n, "disk/client="+client).WriteAt(t.Context(), make([]byte, 4096), 0)
+	}
+	if err := write(c.Nodes[0], "first"); err != nil {
+		t.Fatalf("without locks: %v", err)
 	}
 	if got := c.Dog("cluster", "lock", "on"); got != "Cluster locks: on\n" {
 		t.Errorf("got %q", got)
 	}
-	if err := first.WriteAt(t.Context(), block, 0); err != nil {
-		t.Errorf("who writes first: %v", err)
-	}
-	if err := second.WriteAt(t.Context(), block, 0); err == nil {
-		t.Error("two clients write a disk that is locked")
-	}
 	wantHolder(t, c, c.Nodes[2], c.Nodes[0], "disk", "nbd unix", true)
+	if r := c.RunDog(c.Nodes[1], []byte("dog"), "vdi", "write", "disk"); r.Code != 1 {
+		t.Errorf("a second writer with locks on: status %d, %s", r.Code, r.Stderr)
+	}
 	c.Dog("cluster", "lock", "off")
-	if err := second.WriteAt(t.Context(), block, 0); err != nil {
+	if err := write(c.Nodes[1], "second"); err != nil {
 		t.Errorf("when locks are off again: %v", err)
 	}
 }

@@ -27,12 +27,13 @@ func startLate(t *testing.T) *harness.Hosts {
 	})
 }
 
-// shareBlock makes a disk that the owner owns, and returns its first block as a client
-// of each gateway uses it.
-func shareBlock(t *testing.T, h *harness.Hosts, disk string) (first, second *block) {
+// shareBlock makes a shared disk that the owner owns. It returns the first block as a client of
+// the gateway via uses it.
+func shareBlock(t *testing.T, h *harness.Hosts, disk string) *block {
 	t.Helper()
 	h.Dog(owner, nil, "vdi", "create", "-P", disk, "8M")
-	first, second = dialBlock(t, h.Nodes[via], disk), dialBlock(t, h.Nodes[owner], disk)
+	h.Dog(owner, nil, "vdi", "share", disk, "on")
+	first, local := dialBlock(t, h.Nodes[via], disk, moving), dialBlock(t, h.Nodes[owner], disk, staying)
 	owned := func() error {
 		if out := h.Dog(owner, nil, "vdi", "list", disk, "-r", "--json"); !strings.Contains(out, harness.HostAddr(owner)) {
 			return errors.New(out)
@@ -40,24 +41,26 @@ func shareBlock(t *testing.T, h *harness.Hosts, disk string) (first, second *blo
 		return nil
 	}
 	h.Until("the owner to own the disk", func(context.Context) error {
-		second.mustWrite(t, 1) // it gets the disk from a gateway whose clients are idle
+		local.mustWrite(t, 1) // it gets the disk from a gateway whose clients are idle
 		if err := owned(); err != nil {
 			return err
 		}
-		second.mustWrite(t, 1) // an owner that has served no client of its own gives the disk away
+		local.mustWrite(t, 1) // an owner that has served no client of its own gives the disk away
 		first.mustWrite(t, 2)
 		return owned()
 	})
-	return first, second
+	return first
 }
 
+// The tokens of two clients.
+const moving, staying = 1, 2
+
 // TestALateWriteOutlivesItsOwner kills the owner of two disks while another gateway
-// cannot reach it. The next owner executes that gateway's waiting write, unless the
-// dead owner had served newer requests.
+// cannot reach it. The next owner executes that gateway's waiting write, unless its client has
+// gone on through another connection.
 func TestALateWriteOutlivesItsOwner(t *testing.T) {
 	h := startLate(t)
-	alone, _ := shareBlock(t, h, "alone")
-	first, second := shareBlock(t, h, "shared")
+	alone, first := shareBlock(t, h, "alone"), shareBlock(t, h, "moved")
 	h.SetLinkFaults(via, harness.LinkFaults{Strangers: []int{owner}})
 	outcomes := make(map[*block]chan error)
 	for _, b := range []*block{alone, first} {
@@ -65,7 +68,7 @@ func TestALateWriteOutlivesItsOwner(t *testing.T) {
 		outcomes[b] = done
 		go func() { done <- b.write(t.Context(), 3) }()
 	}
-	time.Sleep(2 * time.Second) // longer than clients wait at least
+	second := dialBlock(t, h.Nodes[owner], "moved", moving)
 	for version := byte(4); version <= 6; version++ {
 		second.mustWrite(t, version)
 	}
@@ -77,7 +80,7 @@ func TestALateWriteOutlivesItsOwner(t *testing.T) {
 	if err := <-outcomes[first]; !errors.Is(err, native.ErrLost) {
 		t.Errorf("the write that was overtaken: %v", err)
 	}
-	if got := dialBlock(t, h.Nodes[via], "shared").read(t); got != 6 {
+	if got := dialBlock(t, h.Nodes[via], "moved", moving).read(t); got != 6 {
 		t.Errorf("version %d has replaced version 6", got)
 	}
 }
@@ -110,16 +113,15 @@ func TestALateWriteReplacesNothing(t *testing.T) {
 		}},
 	} {
 		t.Run(tt.disk, func(t *testing.T) {
-			first, second := shareBlock(t, h, tt.disk)
+			first := shareBlock(t, h, tt.disk)
 			tt.begin()
-			begin := time.Now()
 			ctx, giveUp := context.WithTimeout(t.Context(), time.Second)
 			defer giveUp()
 			if err := first.write(ctx, 3); !errors.Is(err, context.DeadlineExceeded) {
 				t.Errorf("write 3 ended with %v", err)
 			}
+			second := dialBlock(t, h.Nodes[owner], tt.disk, moving)
 			second.mustWrite(t, 3)
-			time.Sleep(time.Until(begin.Add(2500 * time.Millisecond))) // so long the fault lasts
 			for version := byte(4); version <= 6; version++ {
 				second.mustWrite(t, version)
 			}
@@ -131,7 +133,7 @@ func TestALateWriteReplacesNothing(t *testing.T) {
 				return nil
 			})
 			h.Until("another write the same way", func(ctx context.Context) error {
-				other, err := openBlock(ctx, h.Nodes[via], tt.disk)
+				other, err := openBlock(ctx, h.Nodes[via], tt.disk, staying)
 				if err != nil {
 					return err
 				}
@@ -158,12 +160,15 @@ type block struct {
 
 const blockSize = 4096
 
-func openBlock(ctx context.Context, n *harness.Node, disk string) (*block, error) {
+func openBlock(ctx context.Context, n *harness.Node, disk string, token uint64) (*block, error) {
 	conn, err := native.Dial(ctx, n.Sock())
 	if err != nil {
 		return nil, err
 	}
 	vid, err := native.LookUp(ctx, conn, disk)
+	if err == nil {
+		err = native.Attach(ctx, conn, disk, token)
+	}
 	if err != nil {
 		conn.Close()
 		return nil, err
@@ -171,9 +176,9 @@ func openBlock(ctx context.Context, n *harness.Node, disk string) (*block, error
 	return &block{conn: conn, id: native.DataID(vid, 0)}, nil
 }
 
-func dialBlock(t *testing.T, n *harness.Node, disk string) *block {
+func dialBlock(t *testing.T, n *harness.Node, disk string, token uint64) *block {
 	t.Helper()
-	b, err := openBlock(t.Context(), n, disk)
+	b, err := openBlock(t.Context(), n, disk, token)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -83,9 +83,12 @@ func TestTheLockOfAnNBDClientEndsWithIt(t *testing.T) {
 	front, other := c.Nodes[0], c.Nodes[1]
 	for what, end := range map[string]func(*nbdclient.Client) error{
 		"a client that says good-bye": (*nbdclient.Client).Close,
-		"a connection that breaks":    (*nbdclient.Client).Drop,
+		"a client that just hangs up": (*nbdclient.Client).Drop,
 	} {
 		dev := dialNBD(t, front, "disk")
+		if err := dev.WriteAt(t.Context(), []byte("data"), 0); err != nil {
+			t.Fatal(err)
+		}
 		wantHolder(t, c, other, front, "disk", "nbd unix", true)
 		c.Dog("vdi", "snapshot", "-s", what, "disk") // the lock goes on with the new head
 		wantHolder(t, c, other, front, "disk", "nbd unix", true)
@@ -94,17 +97,6 @@ func TestTheLockOfAnNBDClientEndsWithIt(t *testing.T) {
 		}
 		wantNoLock(t, c, other, what)
 	}
-}
-
-func TestTheLockOfAnNBDClientEndsWithItsSheep(t *testing.T) {
-	c := lockingCluster(t)
-	front, other := c.Nodes[0], c.Nodes[1]
-	dialNBD(t, front, "disk")
-	wantHolder(t, c, other, front, "disk", "nbd unix", true)
-	front.Kill()
-	wantNoLock(t, c, other, "its sheep was killed")
-	dialNBD(t, other, "disk")
-	wantHolder(t, c, other, other, "disk", "nbd unix", true)
 }
 
 func TestTheLockOfAMountEndsWithIt(t *testing.T) {

@@ -1,7 +1,9 @@
 package tests_test
 
 import (
+	"fmt"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"sheepdog/tests/harness"
@@ -36,9 +38,13 @@ func nbdURI(n *harness.Node, export string) string {
 	return "nbd+unix:///" + export + "?socket=" + nbdSocket(n)
 }
 
-// dialNBD connects to an export of n until the test ends.
+// dialNBD connects to an export of n until the test ends. Unless the export names a client, the
+// connections to each node are one client. The test's process would pass for one that fails over.
 func dialNBD(t *testing.T, n *harness.Node, export string) *nbdclient.Client {
 	t.Helper()
+	if !strings.Contains(export, "/client=") {
+		export += fmt.Sprintf("/client=node%d", n.ID)
+	}
 	dev, err := nbdclient.Dial(t.Context(), "unix:"+nbdSocket(n), export)
 	if err != nil {
 		t.Fatal(err)

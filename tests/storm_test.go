@@ -89,8 +89,12 @@ func newStorm(t *testing.T, seed uint64) *storm {
 func (s *storm) addClients(t *testing.T, seed uint64) {
 	t.Helper()
 	s.clients = newHostClients(t, s.Hosts, seed, 32<<20)
-	s.Dog(0, nil, "cluster", "lock", "off") // several gateways use one disk
+	s.Dog(0, nil, "cluster", "lock", "on")
+	for _, cl := range s.clients {
+		cl.cfg.Lock = true
+	}
 	for i, d := range []*sharedDisk{newNativeShared(t, s.Hosts), newNBDShared(t, s.Hosts)} {
+		s.Dog(0, nil, "vdi", "share", d.name, "on")
 		s.witnesses = append(s.witnesses, newWitnesses(t, s.Hosts, d, seed+uint64(i)))
 	}
 	s.namesake = &namesake{h: s.Hosts, rng: rand.New(rand.NewPCG(seed, 5))}

@@ -33,7 +33,7 @@ type sharedDisk struct {
 	objects int  // of its size
 	blocks  int  // that are used, spread over the objects
 	zeroes  bool // the clients zero blocks and whole objects, too
-	dial    func(ctx context.Context, n *harness.Node) (blockDevice, error)
+	dial    func(ctx context.Context, n *harness.Node, client int) (blockDevice, error)
 }
 
 // A blockDevice is one client's connection to a disk. Its writes are durable when
@@ -72,9 +72,16 @@ func newNativeShared(t *testing.T, h *harness.Hosts) *sharedDisk {
 	if err != nil {
 		t.Fatal(err)
 	}
-	d.dial = func(ctx context.Context, n *harness.Node) (blockDevice, error) {
+	d.dial = func(ctx context.Context, n *harness.Node, client int) (blockDevice, error) {
 		c, err := native.Dial(ctx, n.Sock())
-		return nativeBlocks{c, vid}, err
+		if err != nil {
+			return nil, err
+		}
+		if err := native.Attach(ctx, c, d.name, uint64(client+1)); err != nil {
+			c.Close()
+			return nil, err
+		}
+		return nativeBlocks{c, vid}, nil
 	}
 	return d
 }
@@ -84,8 +91,8 @@ func newNBDShared(t *testing.T, h *harness.Hosts) *sharedDisk {
 	t.Helper()
 	d := &sharedDisk{name: "exported", objects: 16, blocks: 64, zeroes: true}
 	h.Dog(0, nil, "vdi", "create", d.name, fmt.Sprint(int64(d.objects)*witnessObject))
-	d.dial = func(ctx context.Context, n *harness.Node) (blockDevice, error) {
-		c, err := nbdclient.Dial(ctx, "unix:"+nbdSocket(n), d.name)
+	d.dial = func(ctx context.Context, n *harness.Node, client int) (blockDevice, error) {
+		c, err := nbdclient.Dial(ctx, "unix:"+nbdSocket(n), fmt.Sprintf("%s/client=w%d", d.name, client))
 		if err != nil {
 			return nil, err
 		}
@@ -329,7 +336,7 @@ func (x *witness) connect(ctx context.Context) error {
 	if x.dev != nil {
 		return nil
 	}
-	dev, err := x.w.disk.dial(ctx, x.w.h.Nodes[x.server%len(x.w.h.Nodes)])
+	dev, err := x.w.disk.dial(ctx, x.w.h.Nodes[x.server%len(x.w.h.Nodes)], x.id)
 	if err != nil {
 		x.server++
 		return fmt.Errorf("%w: %w", errNoServer, err)

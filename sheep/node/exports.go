@@ -197,8 +197,8 @@ func (e *exports) open(ctx context.Context, sel selection, c connection) (_ *dev
 // identify returns the best identity that a connection offers.
 func (e *exports) identify(sel selection, c connection) sheep.Initiator {
 	who := sheep.Initiator{Kind: c.client.Kind, Machine: cluster.MachineOf(c.client, e.cluster.Node()), Name: sel.client}
-	if who.Name == "" {
-		who.Process = attachment.ProcessOf(c.socket)
+	if who.Process = attachment.ProcessOf(c.socket); who.Name != "" {
+		who.Process = sheep.Process{Boot: who.Process.Boot} // the name passes from process to process
 	}
 	return who
 }

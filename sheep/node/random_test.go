@@ -13,6 +13,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/node/nodetest"
+	"sheepdog/sheep/proto"
 	"sheepdog/sheep/sheeptest"
 	"sheepdog/sheep/store/vfs/vfstest"
 	"sheepdog/tests/history"
@@ -52,6 +53,7 @@ func simulate(t *testing.T, seed uint64) (recorder *history.Recorder) {
 		c := nodetest.New(t, 4)
 		c.Format(2 + uint8(seed%2))
 		disk := createDisk(t, c, "shared")
+		check(t, c.Machines[0].Admin().SetAccess(t.Context(), "shared", sheep.OrderShare, ""))
 		ctx, stop := context.WithCancel(t.Context())
 		var guests sync.WaitGroup
 		defer guests.Wait()
@@ -121,20 +123,33 @@ func (g *guest) run(ctx context.Context, t *testing.T, c *nodetest.Cluster) {
 		if err != nil {
 			continue
 		}
-		for err == nil {
+		for err = g.lock(ctx, conn); err == nil; {
 			time.Sleep(time.Duration(1+g.rng.IntN(100)) * time.Millisecond)
 			err = g.request(ctx, client.NewObjects(conn))
 		}
-		conn.Close()
+		context.AfterFunc(ctx, func() { conn.Close() }) // the gateway sees no hang-up
 		if !sheep.IsAny(err, sheep.ErrNetwork, sheep.ErrWaitForJoin, sheep.ErrWaitForFormat, context.DeadlineExceeded, context.Canceled) {
 			t.Errorf("guest %d sees an error of its disk: %v", g.id, err)
 		}
 	}
 }
 
+// lock names the guest on a new connection, as sheepfs does.
+func (g *guest) lock(ctx context.Context, conn *client.Conn) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	body := proto.VDIBody{Type: proto.LockSession, Size: uint64(g.id + 1)}
+	h := proto.Header{Version: proto.OpLockVDI.Version(), Op: proto.OpLockVDI, Flags: proto.FlagWrite, Body: body.Body()}
+	resp, _, err := conn.Do(ctx, h, proto.AppendLookup(nil, "shared", ""), nil)
+	if err != nil {
+		return err
+	}
+	return resp.Result.Err()
+}
+
 // request reads or writes one block, and records that.
 func (g *guest) request(ctx context.Context, gateway sheep.Objects) error {
-	ctx, cancel := context.WithTimeout(ctx, time.Duration(1100+g.rng.IntN(500))*time.Millisecond)
+	ctx, cancel := context.WithTimeout(ctx, time.Duration(50+g.rng.IntN(1500))*time.Millisecond)
 	defer cancel()
 	block := g.rng.Uint32N(objects * blocksPerObject)
 	ref := sheep.Ref{ID: sheep.DataObject(g.disk, block/blocksPerObject), Size: objectSize}

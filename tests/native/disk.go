@@ -15,6 +15,7 @@ type Config struct {
 	Servers    []string // where to connect, in order of preference
 	WriteBack  bool     // say CACHE instead of DIRECT
 	AwaitSpace bool     // repeat what a full disk refuses, as a hypervisor does that pauses its guest
+	Lock       bool     // open the disk with LOCK_VDI, as QEMU does; nothing gives the lock back
 	Retries    func(server string, err error)
 }
 
@@ -39,8 +40,8 @@ type Disk struct {
 	dialling sync.Mutex // held while a new connection is made
 }
 
-// Open opens the working VDI of that name without a lock, as tests open the
-// same disk many times.
+// Open opens the working VDI of that name. It takes no lock unless cfg says so, as tests
+// open the same disk many times.
 func Open(ctx context.Context, cfg Config, name string) (*Disk, error) {
 	d := &Disk{cfg: cfg, name: name}
 	if err := d.load(ctx); err != nil {
@@ -74,7 +75,11 @@ func (d *Disk) Server() string {
 }
 
 func (d *Disk) load(ctx context.Context) error {
-	vid, err := d.lookup(ctx)
+	op := uint8(OpGetVDIInfo)
+	if d.cfg.Lock {
+		op = OpLockVDI
+	}
+	vid, err := d.lookup(ctx, op)
 	if err != nil {
 		return err
 	}
@@ -105,9 +110,9 @@ func (d *Disk) setHead(vid uint32, copies uint8) {
 	d.vid, d.copies = vid, copies
 }
 
-func (d *Disk) lookup(ctx context.Context) (uint32, error) {
+func (d *Disk) lookup(ctx context.Context, op uint8) (uint32, error) {
 	resp, err := d.call(ctx, func() *Request {
-		return &Request{Proto: 1, Op: OpGetVDIInfo, Flags: FlagWrite, Data: append(Name(d.name), Name("")...)}
+		return &Request{Proto: 1, Op: op, Flags: FlagWrite, Data: append(Name(d.name), Name("")...)}
 	})
 	if err != nil {
 		return 0, fmt.Errorf("look up: %w", err)
@@ -131,7 +136,7 @@ func (d *Disk) readInode(ctx context.Context, vid uint32, n int) ([]byte, error)
 // follow moves to the new working VDI after another client has taken a snapshot. The
 // new map starts as a copy of the known one.
 func (d *Disk) follow(ctx context.Context) error {
-	vid, err := d.lookup(ctx)
+	vid, err := d.lookup(ctx, OpGetVDIInfo)
 	if err != nil {
 		return err
 	}

@@ -71,6 +71,22 @@ func LookUp(ctx context.Context, c *Conn, name string) (uint32, error) {
 	return binary.LittleEndian.Uint32(resp.Body[4:]), nil
 }
 
+// Attach names the client of c by a token other than 0, as sheepfs does on each of its
+// connections. The cluster then orders the client's connections.
+func Attach(ctx context.Context, c *Conn, name string, token uint64) error {
+	const lockSession = 0x80
+	resp, err := c.Do(ctx, &Request{
+		Proto: 1, Op: OpLockVDI, Flags: FlagWrite, Data: append(Name(name), Name("")...), Body: VDIBody(token, 0, 0, 0, 0, 0, lockSession),
+	})
+	if err == nil {
+		err = resp.Err()
+	}
+	if err != nil {
+		return fmt.Errorf("attach to %q: %w", name, err)
+	}
+	return nil
+}
+
 // A Node is an entry of the node list.
 type Node struct {
 	Addr   netip.AddrPort
