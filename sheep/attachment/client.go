@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/cluster"
 )
 
 // flushed is the value of client.unflushed while all writes are flushed.
@@ -126,17 +127,20 @@ func (c *client) beginFlush() (mark uint64) {
 	return c.events
 }
 
-// endFlush records a flush that has reached the stores. loss is the log index of the latest
-// write loss that the log has yet to tell the client, or 0. hit says that the loss may have
-// taken writes of the client. spared says that it cannot have, and that the log should know.
-func (c *client) endFlush(mark, loss uint64) (hit, spared bool) {
+// endFlush records a flush that has reached the stores. hit says that the loss of the standing
+// may have taken writes of the client. spared says that it cannot have, and that the log should
+// know.
+func (c *client) endFlush(mark uint64, s cluster.Standing) (hit, spared bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if loss > c.told {
-		if loss > c.unflushed {
+	if !s.Claimant {
+		c.unflushed = 0 // this gateway does not know what the client has written elsewhere
+	}
+	if s.Loss > c.told {
+		if s.Loss > c.unflushed {
 			return true, false
 		}
-		c.told, spared = loss, true
+		c.told, spared = s.Loss, true
 	}
 	if mark == c.events {
 		c.unflushed = flushed

@@ -24,14 +24,14 @@ func (s *Session) Flush(ctx context.Context, flush func() error) error {
 		lost, isLoss := errors.AsType[*sheep.LostWritesError](err)
 		switch {
 		case err == nil:
-			return s.settle(mark, now.Loss)
+			return s.settle(mark, now)
 		case isLoss && now.State == "":
 			if s.writer.Anonymous() || s.wrote.Load() || c.View().Level < cluster.LevelAttachments {
 				return err // the log does not know who has written
 			}
 			return nil
 		case isLoss:
-			if err := s.confirm(ctx, lost); err != nil {
+			if err := s.host.confirm(ctx, lost); err != nil {
 				return err
 			}
 		case !errors.Is(err, sheep.ErrIO) || now.Loss == before.Loss:
@@ -42,17 +42,18 @@ func (s *Session) Flush(ctx context.Context, flush func() error) error {
 }
 
 // confirm hands the loss that a flush has met on to the attachments.
-func (s *Session) confirm(ctx context.Context, lost *sheep.LostWritesError) error {
-	c := s.host.cluster
+func (h *Host) confirm(ctx context.Context, lost *sheep.LostWritesError) error {
+	c := h.cluster
 	if loss := c.PossibleLoss(lost.VDI); loss.Unverifiable {
 		return c.AckLoss(ctx, lost.VDI, loss)
 	}
 	return nil
 }
 
-// settle ends a flush that has reached the stores. loss is cluster.Standing.Loss.
-func (s *Session) settle(mark, loss uint64) error {
-	hit, spared := s.client.endFlush(mark, loss)
+// settle ends a flush that has reached the stores.
+func (s *Session) settle(mark uint64, standing cluster.Standing) error {
+	loss := standing.Loss
+	hit, spared := s.client.endFlush(mark, standing)
 	if spared {
 		s.logTold(loss)
 	}

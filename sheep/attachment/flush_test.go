@@ -63,3 +63,18 @@ func TestAClientThatHangsUpOverALossKeepsItsAttachment(t *testing.T) {
 		w.want(w.open(1, alice).flush(), sheep.ErrLostWrites)
 	})
 }
+
+// The first connection knows of no unflushed write, because the client has gone on elsewhere.
+func TestAnOlderConnectionTakesNoLossAway(t *testing.T) {
+	run(t, func(t *testing.T, w world) {
+		first := w.open(0, alice)
+		w.check(first.write('1'))
+		w.check(first.flush())
+		second := w.open(1, alice)
+		w.check(second.write('2'))
+		w.restart((*nodetest.Machine).Crash, w.Machines[storage])
+		_ = first.Flush(t.Context(), func() error { return first.disk.Flush(t.Context()) }) // nobody reads the answer
+		time.Sleep(time.Second)                                                             // simulated time for the log
+		w.want(second.flush(), sheep.ErrLostWrites)
+	})
+}

@@ -103,7 +103,7 @@ func TestDetachIsAFence(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			run(t, func(t *testing.T, w world) {
 				guest := w.open(0, alice)
-				for range 2 { // until its gateway owns the disk
+				for range 3 { // until its gateway owns the disk, and has the map
 					w.check(guest.write('0'))
 					time.Sleep(3 * time.Second)
 				}
@@ -113,6 +113,7 @@ func TestDetachIsAFence(t *testing.T) {
 				if len(admitted) == 0 {
 					t.Error("detach has returned while a write was on its way")
 				}
+				w.check(<-admitted)
 				w.want(guest.write('2'), sheep.ErrVDILocked)
 				w.check(w.open(1, bob).write('3'))
 				w.check(w.order(sheep.OrderDetach, holder)) // a late repetition

@@ -12,6 +12,7 @@ package attachment
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"slices"
 	"sync"
@@ -127,8 +128,9 @@ func (h *Host) Fence(ctx context.Context, disk string) error {
 	if !ok {
 		return nil
 	}
-	if err := h.requests.Flush(ctx, head); !sheep.IsAny(err, sheep.ErrLostWrites) {
-		return err
+	err := h.requests.Flush(ctx, head)
+	if lost, ok := errors.AsType[*sheep.LostWritesError](err); ok {
+		return h.confirm(ctx, lost) // or the cache of a dead gateway could still replay its writes
 	}
-	return nil
+	return err
 }

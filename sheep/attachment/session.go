@@ -38,9 +38,12 @@ func (s *Session) Client() sheep.Initiator { return s.writer.Client }
 // Admitted returns a *cluster.Refusal if the client may not even open the disk.
 func (s *Session) Admitted() error { return s.host.cluster.Admits(s.disk, &s.writer) }
 
+// HasWritten reports whether the session has had the right to change the disk.
+func (s *Session) HasWritten() bool { return s.wrote.Load() }
+
 // Check implements sheep.Claim.
 func (s *Session) Check(v sheep.VDIID) (asOf uint32, err error) {
-	return s.host.cluster.Judge(v, &s.writer)
+	return s.host.cluster.Judge(v, &s.writer, s.logged.Load())
 }
 
 // Change runs fn, which is all the work for one change that by asks of the VDI, and returns its
@@ -63,7 +66,7 @@ func (s *Session) Change(ctx context.Context, by *sheep.Caller, v sheep.VDIID, d
 	}()
 	// The first change claims the disk even if it finds nothing to do, as the trim of a hole
 	// does. A native client has claimed it by its lock, or needs no claim.
-	if err = cluster.ErrUnclaimed; s.wrote.Load() || s.writer.Anonymous() {
+	if err = cluster.ErrUnclaimed; s.HasWritten() || s.writer.Anonymous() {
 		err = fn()
 	}
 	for errors.Is(err, cluster.ErrUnclaimed) || !s.writer.Anonymous() && s.overlooks(err) {

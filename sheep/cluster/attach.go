@@ -85,7 +85,7 @@ func (m claimMsg) apply(s *state, from *member, e *Entry, fx *effects) error {
 func (m *claimMsg) judge(d *diskRecords, at gate) (*record, error) {
 	w := &m.Writer
 	if !m.Lock {
-		r, err := d.judge(w, at)
+		r, err := d.judge(w, at, false)
 		if refusal, ok := err.(*Refusal); err == ErrUnclaimed || ok && refusal.Reason == InUse {
 			err = nil
 		}
@@ -124,7 +124,11 @@ func (m *claimMsg) grant(s *state, r *record, displaced []*record, from *member,
 	d, w := s.attachments.edit(m.Disk, s.index), &m.Writer
 	alone, g := !d.shared && s.gate(from.inc, from.node).locks, w.groupAt(from.inc)
 	for _, other := range displaced {
-		other.evict(sheep.Displaced, e)
+		if other == r {
+			r.end() // a new QEMU on the same machine
+		} else {
+			other.evict(sheep.Displaced, e)
+		}
 	}
 	r = d.raise(r, w, from.node)
 	if len(displaced) > 0 || r.state.Holds() && r.group != g {
@@ -254,12 +258,13 @@ func (m sightingMsg) apply(s *state, from *member, _ *Entry, fx *effects) error 
 	if r == nil || r.state == ended {
 		return nil
 	}
-	here := r.life == from.inc && (w.Client.Token == 0 || w.Session == 0 || r.group == w.groupAt(from.inc))
+	claimant := r.group == w.groupAt(from.inc)
+	here := r.life == from.inc && (w.Client.Token == 0 || w.Session == 0 || claimant)
 	switch {
 	case m.seen == Released && w.Anonymous() && r.state.Holds() && r.opens > 1:
 		r.opens--
 	case m.seen == Released && r.state.Holds() && (here || w.Anonymous() || w.Session == 0),
-		m.seen == Closed && (here || r.state == sheep.Away && w.Client.Token == 0 && w.Client.Exact()),
+		m.seen == Closed && (here && claimant || (here || r.state == sheep.Away) && w.Client.Token == 0 && w.Client.Exact()),
 		m.seen == Exited && r.client == w.Client:
 		if r.state.Holds() && m.seen != Closed {
 			s.fence(m.disk, nil, fx)

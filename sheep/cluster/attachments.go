@@ -153,9 +153,10 @@ func (d *diskRecords) find(w *Writer, at gate) (best *record) {
 	return best
 }
 
-// judge returns nil if w may change the disk now. Otherwise the error is ErrUnclaimed,
-// sheep.ErrOvertaken or a *Refusal. The record is that of w's client, or nil.
-func (d *diskRecords) judge(w *Writer, at gate) (*record, error) {
+// judge returns nil if w may change the disk now. claimed says that the log has granted a claim
+// of w itself. The error is ErrUnclaimed, sheep.ErrOvertaken or a *Refusal. The record is that
+// of w's client, or nil.
+func (d *diskRecords) judge(w *Writer, at gate, claimed bool) (*record, error) {
 	r, g := d.find(w, at), w.groupAt(at.life)
 	if err := d.admits(w, r); err != nil {
 		return r, err
@@ -170,7 +171,7 @@ func (d *diskRecords) judge(w *Writer, at gate) (*record, error) {
 		return r, sheep.ErrOvertaken
 	case r == nil && w.Birth < d.floor && w.Client.Process.PID == 0:
 		return r, sheep.ErrOvertaken // its record may have been dropped
-	case holds && r.group == g && r.life == at.life && r.claimed > w.Birth:
+	case holds && r.group == g && r.life == at.life && claimed:
 		return r, nil
 	case holds:
 		return r, ErrUnclaimed

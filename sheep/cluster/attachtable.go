@@ -56,7 +56,7 @@ func (s *state) dropUnusedAttachments(names []string) {
 func (c *Cluster) SavedAttachments(saved uint64) (table []byte, revision uint64) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	if t := &c.state.attachments; c.state.started && t.revision > saved {
+	if t := &c.state.attachments; c.View().Joined && c.state.started && t.revision > saved {
 		return t.append(nil), t.revision
 	}
 	return nil, saved

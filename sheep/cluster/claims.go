@@ -21,8 +21,9 @@ func (c *Cluster) Admits(disk string, w *Writer) error {
 
 // Judge returns nil if w may change the VDI now, and asOf as sheep.Claim.Check does. Otherwise
 // the error is ErrUnclaimed, sheep.ErrOvertaken, or matches sheep.ErrVDILocked. Judge admits
-// what is no head, because the Guard protects that. It does not allocate unless it fails.
-func (c *Cluster) Judge(id sheep.VDIID, w *Writer) (asOf uint32, err error) {
+// what is no head, because the Guard protects that. claimed says that the log has granted a
+// claim of w itself. Judge does not allocate unless it fails.
+func (c *Cluster) Judge(id sheep.VDIID, w *Writer, claimed bool) (asOf uint32, err error) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	s := c.state
@@ -31,7 +32,7 @@ func (c *Cluster) Judge(id sheep.VDIID, w *Writer) (asOf uint32, err error) {
 	case s.level < LevelAttachments:
 		err = s.judgeLock(st, w, at)
 	default:
-		_, err = s.attachments.of(st.vdi.Name).judge(w, at)
+		_, err = s.attachments.of(st.vdi.Name).judge(w, at, claimed)
 		err = about(st.vdi.Name, err)
 	}
 	return AsOf(s.index), err
@@ -44,6 +45,10 @@ func AsOf(index uint64) uint32 { return max(uint32(index), 1) }
 type Standing struct {
 	State sheep.AttachmentState // empty if the client has no attachment
 	Loss  uint64                // the log index of a write loss that it has yet to hear of, or 0
+
+	// Claimant says that the last claim is that of the connection's group. Otherwise the
+	// client may have written through another gateway.
+	Claimant bool
 }
 
 // StandingOf returns the standing of w's client. It does not allocate.
@@ -52,7 +57,8 @@ func (c *Cluster) StandingOf(disk string, w *Writer) (s Standing) {
 	defer c.mu.RUnlock()
 	d := c.state.attachments.of(disk)
 	if r := d.find(w, c.state.gate(c.inc, c.self)); r != nil && r.state != ended {
-		if s.State = r.state; d.lost > r.told && !r.flushed {
+		s.State, s.Claimant = r.state, r.group == w.groupAt(c.inc)
+		if d.lost > r.told && !r.flushed {
 			s.Loss = d.lost
 		}
 	}

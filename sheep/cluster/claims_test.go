@@ -32,7 +32,7 @@ func TestAForwardedClaimHoldsInALogThatHasBegunAnew(t *testing.T) {
 		c.fences.raise([]sheep.VDIID{5}, 1<<60)
 		m.Apply(Entry{Index: 1<<60 + step, Kind: EntryLeave})
 		for _, vid := range []sheep.VDIID{5, 6} {
-			asOf, _ := c.Judge(vid, new(Writer))
+			asOf, _ := c.Judge(vid, new(Writer), false)
 			if _, err := c.Forwarded(asOf).Check(vid); err != nil {
 				t.Errorf("%#x entries later, no lock of VDI %v has ended: %v", step, vid, err)
 			}

@@ -43,7 +43,7 @@ func (c *Cluster) lockFor(ctx context.Context, claim Claim) error {
 	if !ok {
 		return sheep.ErrNoVDI
 	}
-	if _, err := c.Judge(head, w); !claim.Lock && !errors.Is(err, ErrUnclaimed) {
+	if _, err := c.Judge(head, w, false); !claim.Lock && !errors.Is(err, ErrUnclaimed) {
 		return err
 	}
 	want := LockRequest{Client: sheep.Client{Kind: w.Client.Kind, Addr: w.Addr}, Writer: w.Client.Token}

@@ -94,6 +94,13 @@ func (v *invariants) test(t *testing.T, s *state, fx effects) {
 			t.Fatalf("[%d] %v is frozen for a plan that is not open: %v", s.index, vid, o.Ownership)
 		}
 	}
+	for name, d := range s.attachments.disks {
+		for _, r := range d.records {
+			if (r.state == sheep.Attached) != (s.member(r.life) != nil) {
+				t.Fatalf("[%d] client %v of %q is %q at the gateway %v", s.index, r.client, name, r.state, r.life)
+			}
+		}
+	}
 	for _, p := range s.plans {
 		if s.member(p.executor) == nil && s.started {
 			t.Fatalf("[%d] executor of plan %d is no member", s.index, p.index)
@@ -133,6 +140,10 @@ func (g *generator) entry(s *state) Entry {
 		g.next++
 		e.Kind, e.Member = EntryJoin, g.next
 		h := hello{version: protocolVersion, node: testNode(fmt.Sprintf("%x", 1+g.rng.IntN(8))), owed: uint32(g.rng.IntN(2))}
+		h.level = LevelAttachments - 1
+		if g.index > 2000 || g.rng.IntN(2) == 0 {
+			h.level = LevelAttachments
+		}
 		h.node.Store = sheep.StoreID(g.rng.IntN(12)) // wherever it is; 0 is one that is known by its address
 		if g.rng.IntN(4) == 0 {
 			h.node.VNodes, h.node.Space = 0, 0
@@ -171,6 +182,9 @@ func (g *generator) message(s *state, m *member) message {
 	}
 	if s.quieting && g.rng.IntN(3) == 0 {
 		return quietMsg{}
+	}
+	if s.level >= LevelAttachments && g.rng.IntN(3) == 0 {
+		return g.aboutClient(s, v.Name)
 	}
 	switch g.rng.IntN(26) {
 	case 0:
@@ -223,6 +237,29 @@ func (g *generator) message(s *state, m *member) message {
 		return setLimitMsg{v.Name, sheep.Limit{IOPS: g.rng.Uint64N(3), Burst: time.Second * time.Duration(g.rng.IntN(2))}}
 	}
 	return contributeMsg{[]KnownVDI{{v, sheep.Epoch(g.rng.IntN(5))}}}
+}
+
+// aboutClient returns a message about a client of a disk.
+func (g *generator) aboutClient(s *state, disk string) message {
+	w := Writer{Session: g.rng.Uint64N(3), Birth: g.index - g.rng.Uint64N(20), Client: sheep.Initiator{
+		Kind:    []string{sheep.KindNative, sheep.KindNBD, sheep.KindCommand}[g.rng.IntN(3)],
+		Machine: testNode(fmt.Sprint(1 + g.rng.IntN(3))).Addr.Addr(), Token: g.rng.Uint64N(2) * g.rng.Uint64N(4),
+	}}
+	if g.rng.IntN(2) == 0 {
+		w.Client.Process = sheep.Process{Boot: 1, PID: g.rng.Uint32N(30)}
+	}
+	switch g.rng.IntN(20) {
+	case 0, 1, 2:
+		holder := []string{"", w.Client.String(), w.Client.Machine.String()}[g.rng.IntN(3)]
+		return accessMsg{disk, []sheep.AccessOrder{1, 2, 3, 3, 4, 5, 6, orderEvict}[g.rng.IntN(8)], holder}
+	case 3:
+		return toldMsg{disk, w, g.index}
+	case 4:
+		return offerAttachmentsMsg{AttachmentTable{revision: g.index + 1, disks: s.attachments.disks}}
+	case 5, 6, 7, 8, 9, 10:
+		return sightingMsg{disk, w, Sighting(g.rng.IntN(8))}
+	}
+	return claimMsg{Claim{Disk: disk, Writer: w, Lock: g.rng.IntN(3) == 0, Overdue: g.index / 2, Final: g.rng.IntN(2) == 0}}
 }
 
 func TestSequenceCountsEachNumberOnce(t *testing.T) {

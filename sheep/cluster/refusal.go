@@ -33,7 +33,7 @@ type Refusal struct {
 }
 
 func (r *Refusal) Error() string {
-	disk, other, since := sheep.Printable(r.Disk), r.Other, r.Other.Since.Local().Format(time.DateTime)
+	disk, other, since := sheep.Printable(r.Disk), r.Other, r.Other.Since.UTC().Format(time.DateTime)+" UTC"
 	switch r.Reason {
 	case InUse:
 		return fmt.Sprintf("%s is in use by %v through sheep %v since %s; 'dog vdi detach %s %v' ends that",

@@ -3,6 +3,7 @@ package cluster
 import (
 	"flag"
 	"fmt"
+	"maps"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -73,6 +74,7 @@ type player struct {
 	state *state
 	index uint64
 	seqs  map[string]uint64
+	saved []byte // the table of attachments, as the stores have it
 }
 
 func (p *player) event(f []string) []string {
@@ -80,6 +82,9 @@ func (p *player) event(f []string) []string {
 	p.index++
 	e := Entry{Index: p.index, Time: int64(p.index) * 1e9}
 	switch f[0] {
+	case "lose-log":
+		p.saved, p.state = p.state.attachments.append(nil), newState()
+		return nil
 	case "join":
 		e.Kind, e.Member, e.Data = EntryJoin, inc(p.t, f[1]), p.hello(f[1], args(f[2:])).append(nil)
 		e.More = slices.Contains(f, "more")
@@ -167,6 +172,7 @@ func (p *player) summary() string {
 			}
 		}
 	}
+	line.WriteString(attachmentsText(s))
 	if len(s.uncached) > 0 {
 		fmt.Fprintf(&line, " uncached %v", s.uncached)
 	}
@@ -179,6 +185,24 @@ func (p *player) summary() string {
 		fmt.Fprintf(&line, " plan %d by %x", q.index, uint64(q.executor))
 	}
 	return line.String()
+}
+
+// attachmentsText shows the clients of all disks, each with its gateway.
+func attachmentsText(s *state) string {
+	var out strings.Builder
+	for _, name := range slices.Sorted(maps.Keys(s.attachments.disks)) {
+		d := s.attachments.disks[name]
+		for _, r := range d.records {
+			if r.state == ended {
+				continue
+			}
+			fmt.Fprintf(&out, " %s:%v=%s/%s", name, r.client, r.state, letter(r.gateway))
+			if d.lost > r.told && !r.flushed {
+				out.WriteString("/loss")
+			}
+		}
+	}
+	return out.String()
 }
 
 // holderText shows the client that has a lock, if that is known.
@@ -299,6 +323,12 @@ func testVDI(id, name string) sheep.VDI {
 	return sheep.VDI{ID: sheep.VDIID(n), Name: name, SnapID: 1, Policy: sheep.Replicated(3), BlockShift: 22}
 }
 
+// writer returns a connection that is born now, from the machine of a member.
+func (p *player) writer(a map[string]string) Writer {
+	who := sheep.Initiator{Kind: a["client"], Machine: testNode(a["from"]).Addr.Addr()}
+	return Writer{Client: who, Birth: number(a, "birth", p.index-1)}
+}
+
 func (p *player) message(verb string, rest []string) message {
 	p.t.Helper()
 	a := args(rest)
@@ -343,6 +373,17 @@ func (p *player) message(verb string, rest []string) message {
 			vid: vid(), shared: slices.Contains(rest, "shared"), bound: slices.Contains(rest, "bound"),
 			session: number(args(rest), "session", 0), client: sheep.Client{Kind: args(rest)["client"], Addr: args(rest)["at"]},
 		}
+	case "claim":
+		return claimMsg{Claim{Disk: rest[0], Writer: p.writer(a), Lock: slices.Contains(rest, "lock"), Overdue: number(a, "overdue", 0)}}
+	case "sees":
+		seen := slices.Index([]string{"", "closed", "released", "exited", "broken", "suspended", "reappeared"}, rest[1])
+		return sightingMsg{rest[0], p.writer(a), Sighting(seen)}
+	case "offer":
+		table, err := DecodeAttachments(p.saved)
+		if err != nil {
+			p.t.Fatal(err)
+		}
+		return offerAttachmentsMsg{table}
 	case "end":
 		return endSessionMsg{number(args(rest), "session", 0)}
 	case "deadline":

@@ -12,6 +12,7 @@ import (
 	"sheepdog/sheep/node"
 	"sheepdog/sheep/node/nodetest"
 	"sheepdog/sheep/proto"
+	"sheepdog/sheep/remote"
 	"sheepdog/sheep/store/vfs/vfstest"
 	"sheepdog/tests/harness"
 	"sheepdog/tests/nbdclient"
@@ -91,5 +92,21 @@ func TestTheConnectionsOfAClientShareTheDiskAndLoseItTogether(t *testing.T) {
 	check(t, next.ReadAt(t.Context(), got, 0))
 	if want := "d\x00\x00a"; string(got) != want {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestAClientOfADeletedDiskClaimsNoNamesake(t *testing.T) {
+	c, _ := exportDisk(t)
+	conn, err := nbdclient.Dial(t.Context(), socket(0), "disk")
+	check(t, err)
+	defer conn.Close()
+	admin := c.Machines[0].Admin()
+	check(t, admin.DeleteVDI(t.Context(), "disk", remote.Version{}))
+	createDisk(t, c, "disk")
+	if err := conn.WriteAt(t.Context(), []byte("data"), 0); err == nil {
+		t.Error("the client writes to another disk")
+	}
+	if got := c.Machines[0].Parts().Cluster.Attachments(); len(got) > 0 {
+		t.Errorf("got %+v, want no attachment", got)
 	}
 }
