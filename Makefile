@@ -39,7 +39,8 @@ nightly: deps day ## the long forms of the tests that break machines
 	SHEEP_TEST_STORM=3m SHEEP_TEST_ROUNDS=20 SHEEP_TEST_OBJECTS=2000 \
 		$(GO) test -count=1 -v -timeout 60m -run 'Storm$$|TestAllKilledAtOnce|TestAnEmptyNodeIsFilled' ./tests
 	SHEEP_TEST_LONG=1 $(GO) test -tags corosync -count=1 -timeout 20m ./sheep/cluster/...
-	tests/deps.sh chromium:chromium
+	tests/deps.sh chromium:chromium spin:spin
+	tests/model/check.sh
 	SHEEP_TEST_LONG=1 $(GO) test -count=1 -timeout 15m -run TestTheStatusPageInABrowser ./tests
 	for driver in zookeeper corosync accord; do \
 		SHEEP_TEST_DRIVER=$$driver SHEEP_TEST_STORM=3m $(GO) test -count=1 -v -timeout 15m -run 'TestStorm$$' ./tests || exit; \

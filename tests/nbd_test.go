@@ -42,7 +42,7 @@ func nbdURI(n *harness.Node, export string) string {
 // connections to each node are one client. The test's process would pass for one that fails over.
 func dialNBD(t *testing.T, n *harness.Node, export string) *nbdclient.Client {
 	t.Helper()
-	if !strings.Contains(export, "/client=") {
+	if export != "" && !strings.Contains(export, "/client=") {
 		export += fmt.Sprintf("/client=node%d", n.ID)
 	}
 	dev, err := nbdclient.Dial(t.Context(), "unix:"+nbdSocket(n), export)

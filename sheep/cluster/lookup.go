@@ -139,7 +139,8 @@ func (c *Cluster) Head(name string) (sheep.VDIID, bool) {
 }
 
 // LockOf returns the lock of a VDI as the wire protocol has it. In a cluster that locks, an
-// attachment is an exclusive lock. The caller owns the result.
+// attachment is an exclusive lock. Of the clients of a shared disk it shows a native one, because
+// that keeps its own map. The caller owns the result.
 func (c *Cluster) LockOf(id sheep.VDIID) sheep.Lock {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
@@ -153,8 +154,8 @@ func (c *Cluster) LockOf(id sheep.VDIID) sheep.Lock {
 		return l
 	}
 	for _, r := range c.state.attachments.of(st.vdi.Name).records {
-		if r.state.Holds() {
-			return r.lock()
+		if r.state.Holds() && (l.State == sheep.Unlocked || r.client.Kind == sheep.KindNative) {
+			l = r.lock()
 		}
 	}
 	return l
