@@ -473,9 +473,8 @@ func (n wires) Keep(ctx context.Context, p client.Peer, ref sheep.Ref) error {
 	return err
 }
 
-func (n wires) Flush(ctx context.Context, p client.Peer, f sheep.Flush) error {
-	_, err := ask(n, p, func(l *daemon) (int, error) { return 0, l.replica.Flush(l.ctx, f) })
-	return err
+func (n wires) Flush(ctx context.Context, p client.Peer, f sheep.Flush) (uint64, error) {
+	return ask(n, p, func(l *daemon) (uint64, error) { return l.replica.Flush(l.ctx, f) })
 }
 
 func (n wires) Stat(ctx context.Context, p client.Peer, e sheep.Epoch, ids []sheep.ObjectID) ([]proto.CopyState, error) {

@@ -46,6 +46,31 @@ type backlog struct {
 	flushedUnder sheep.Generation
 
 	rounds rounds
+
+	failed map[sheep.Incarnation]failures // holders that have reported failed copies of the VDI
+}
+
+// failures is what a holder has last reported.
+type failures struct {
+	count   uint64
+	mark    uint64 // writes up to this mark may have been in a copy that failed
+	pending bool   // no flush has covered these writes yet
+}
+
+// noteFailures records a holder's count of failed copies of a VDI.
+func (d *deferred) noteFailures(vdi sheep.VDIID, holder sheep.Incarnation, count uint64) {
+	if count == 0 {
+		return
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	b := d.backlog(vdi)
+	if b.failed == nil {
+		b.failed = make(map[sheep.Incarnation]failures)
+	}
+	if count > b.failed[holder].count {
+		b.failed[holder] = failures{count, d.now, true}
+	}
 }
 
 // backlog returns the backlog of vdi. The caller holds mu.
@@ -122,6 +147,11 @@ func (d *deferred) forget(vdi sheep.VDIID, flushed unflushed) {
 	}
 	maps.DeleteFunc(b.sets, func(_ string, latest *uint64) bool { return *latest < flushed.mark })
 	maps.DeleteFunc(b.objects, func(_ sheep.ObjectID, latest uint64) bool { return latest < flushed.mark })
+	for holder, f := range b.failed {
+		if f.mark < flushed.mark {
+			b.failed[holder] = failures{count: f.count}
+		}
+	}
 	if len(b.objects) == 0 {
 		b.objects = nil // a map never shrinks
 	}
@@ -132,19 +162,20 @@ func (d *deferred) forget(vdi sheep.VDIID, flushed unflushed) {
 
 // check returns a *sheep.LostWritesError if the writes of one of the sets may be lost.
 //
-// Holders that have left cleanly lose nothing, but they do not make up for one that has
+// Holders that have left cleanly, or have replaced a failed copy, do not make up for one that has
 // crashed. Its copy may be chosen over theirs, and a primary rolls back a write that too few
 // present strips have.
-func (d *deferred) check(sets []string, v *nodes, vdi sheep.VDIID) error {
+func (d *deferred) check(due unflushed, v *nodes, vdi sheep.VDIID) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for _, set := range sets {
+	for _, set := range due.sets {
 		needed, alive, crashed := int(set[0]), 0, 0
 		for b := range slices.Chunk([]byte(set[1:]), 8) {
 			inc := sheep.Incarnation(binary.LittleEndian.Uint64(b))
-			if _, member := v.Member(inc); member {
+			switch _, member := v.Member(inc); {
+			case member && !d.vdis[vdi].failed[inc].pending:
 				alive++
-			} else if !d.safe[inc] {
+			case !member && !d.safe[inc]:
 				crashed++
 			}
 		}

@@ -41,7 +41,7 @@ type Peers interface {
 	StartWrite(ctx context.Context, to client.Peer, ref sheep.Ref, w *sheep.Write, done func(error))
 	Remove(ctx context.Context, to client.Peer, ref sheep.Ref) error
 	Keep(ctx context.Context, to client.Peer, ref sheep.Ref) error
-	Flush(ctx context.Context, to client.Peer, f sheep.Flush) error
+	Flush(ctx context.Context, to client.Peer, f sheep.Flush) (failures uint64, err error)
 }
 
 var (

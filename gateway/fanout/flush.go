@@ -13,8 +13,8 @@ import (
 // covers all writes that were answered before the call, also if other flushes run.
 //
 // A node that has crashed may have lost the deferred writes that it answered. A write
-// survives if enough of its holders are still the same incarnation: one for copies, the
-// number of data strips for an erasure code. Otherwise Flush returns a
+// survives if enough of its holders are still the same incarnation, and no copy of the VDI has
+// failed there: one for copies, the number of data strips for an erasure code. Otherwise Flush returns a
 // *sheep.LostWritesError. It keeps doing so until the caller passes that error to
 // sheep.Acked.
 func (f *Fanout) Flush(ctx context.Context, vdi sheep.VDIID) error {
@@ -25,7 +25,7 @@ func (f *Fanout) Flush(ctx context.Context, vdi sheep.VDIID) error {
 		if err := f.flushAll(ctx, v, req); err != nil {
 			return err
 		}
-		return f.deferred.check(due.sets, v, vdi)
+		return f.deferred.check(due, v, vdi)
 	})
 	forget := func() { f.deferred.forget(vdi, due) }
 	if err == nil {
@@ -70,6 +70,11 @@ func (f *Fanout) flushAll(ctx context.Context, v *nodes, flush sheep.Flush) erro
 	var wg sync.WaitGroup
 	req := inflight.Of(ctx)
 	round := req.Asks(v.Epoch, v.Nodes, holders, v.Self)
+	answered := func(k int, failures uint64, err error) {
+		errs[k] = err
+		f.deferred.noteFailures(flush.VDI, v.peers[holders[k]].Incarnation, failures)
+		req.Answered(round, k)
+	}
 	own := -1
 	for k, i := range holders {
 		if i == v.Self {
@@ -77,13 +82,13 @@ func (f *Fanout) flushAll(ctx context.Context, v *nodes, flush sheep.Flush) erro
 			continue
 		}
 		wg.Go(func() {
-			errs[k] = f.peers.Flush(ctx, v.peers[i], flush)
-			req.Answered(round, k)
+			failures, err := f.peers.Flush(ctx, v.peers[i], flush)
+			answered(k, failures, err)
 		})
 	}
 	if own >= 0 {
-		errs[own] = f.local.Flush(ctx, flush)
-		req.Answered(round, own)
+		failures, err := f.local.Flush(ctx, flush)
+		answered(own, failures, err)
 	}
 	wg.Wait()
 	return worst(errs)

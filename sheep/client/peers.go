@@ -161,12 +161,13 @@ func (p *Peers) Keep(ctx context.Context, to Peer, ref sheep.Ref) error {
 
 // Flush makes to's deferred writes to f.VDI durable. f.Scope has at most proto.MaxFlushScope
 // objects; see replica.Replica.Flush.
-func (p *Peers) Flush(ctx context.Context, to Peer, f sheep.Flush) error {
+func (p *Peers) Flush(ctx context.Context, to Peer, f sheep.Flush) (failures uint64, err error) {
 	body := proto.PeerBody{ID: sheep.InodeObject(f.VDI), Generation: f.Generation, Off: f.Round}
-	if _, err := p.do(ctx, to, proto.OpPeerFlush, f.Epoch, body, proto.AppendObjectIDs(nil, f.Scope), nil); err != nil {
-		return fmt.Errorf("flush VDI %v on %v: %w", f.VDI, to.Node, err)
+	resp, _, err := p.exchange(ctx, to, proto.OpPeerFlush, f.Epoch, body, proto.AppendObjectIDs(nil, f.Scope), nil)
+	if err != nil {
+		return 0, fmt.Errorf("flush VDI %v on %v: %w", f.VDI, to.Node, err)
 	}
-	return nil
+	return proto.DecodePeerReply(resp.Body).Failures, nil
 }
 
 // Stat returns what to says of its copies of ids, in their order. The caller passes at
@@ -264,13 +265,19 @@ func (p *Peers) EpochNodes(ctx context.Context, to Peer, e sheep.Epoch) ([]sheep
 }
 
 func (p *Peers) do(ctx context.Context, to Peer, op proto.Opcode, e sheep.Epoch, body proto.PeerBody, payload, into []byte) ([]byte, error) {
+	_, data, err := p.exchange(ctx, to, op, e, body, payload, into)
+	return data, err
+}
+
+// exchange is do for a caller that needs the response.
+func (p *Peers) exchange(ctx context.Context, to Peer, op proto.Opcode, e sheep.Epoch, body proto.PeerBody, payload, into []byte) (proto.Response, []byte, error) {
 	conn, err := p.conn(ctx, to)
 	if err != nil {
-		return nil, err
+		return proto.Response{}, nil, err
 	}
 	h := proto.Header{Version: proto.PeerVersion, Op: op, Epoch: e, Body: body.Body()}
 	resp, data, err := conn.Do(ctx, h, payload, into)
-	return data, outcome(resp, err, e)
+	return resp, data, outcome(resp, err, e)
 }
 
 // conn returns the connection to the peer. It fails with sheep.ErrNetwork if another

@@ -1,6 +1,10 @@
 package node_test
 
 import (
+	"errors"
+	"strings"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -8,6 +12,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/node/nodetest"
 	"sheepdog/sheep/proto"
+	"sheepdog/sheep/store/vfs/vfstest"
 )
 
 // TestADepartedHolderAnswersNoRead reads through a gateway that has heard neither of a holder's
@@ -81,5 +86,40 @@ func TestEveryNodeServesOnceTheFormatHasReturned(t *testing.T) {
 		check(t, c.Machines[0].Admin().Format(t.Context(), "plain", proto.ClusterBody{Flags: proto.ClusterAutoVNodes}))
 		_, err := late.Admin().NewVDI(t.Context(), "disk", proto.VDIBody{Size: 1 << 20})
 		check(t, err)
+	})
+}
+
+// One holder of a deferred write loses its power, and the other one then fails to sync. It
+// replaces its copy by that of the first.
+func TestAHolderThatFailedToSyncDoesNotVouchForACrashedOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := nodetest.New(t, 3, nodetest.GatewayAt(2))
+		c.Format(2)
+		disk := createDisk(t, c, "disk")
+		crashed, failing, owner := c.Machines[0], c.Machines[1], c.Machines[2]
+		ref := sheep.Ref{ID: sheep.DataObject(disk, 0)}
+		var armed atomic.Bool
+		failing.Stop()
+		failing.DiskHook = func(op vfstest.Op, name string) error {
+			if (op == vfstest.OpSync || op == vfstest.OpDataSync) && strings.Contains(name, ref.ID.String()) && armed.Swap(false) {
+				return syscall.EIO
+			}
+			return nil
+		}
+		failing.Start()
+		c.AwaitRecovery()
+		check(t, owner.Host().Write(t.Context(), ref, &sheep.Write{Data: []byte("old"), Create: true}))
+		crashed.Stop() // its journal no longer has the creation
+		crashed.Start()
+		c.AwaitRecovery()
+		check(t, owner.Host().Write(t.Context(), ref, &sheep.Write{Data: make([]byte, 128<<10)})) // past the journal
+
+		armed.Store(true)
+		crashed.Crash()
+		crashed.Start()
+		c.AwaitRecovery()
+		if err := owner.Host().Flush(t.Context(), disk); !errors.Is(err, sheep.ErrLostWrites) || armed.Load() {
+			t.Errorf("the flush returns %v, and hides the loss; a sync has failed: %t", err, !armed.Load())
+		}
 	})
 }

@@ -163,7 +163,7 @@ func FuzzBodies(f *testing.F) {
 		checkReply(t, r, proto.DecodeNodeReply, pad(8, 4))
 		checkReply(t, r, proto.DecodeHashReply, pad(0, 4), pad(24, 4))
 		checkReply(t, r, proto.DecodeClusterDefaultReply, pad(3, 25))
-		checkReply(t, r, proto.DecodePeerReply, pad(0, 4), pad(20, 8))
+		checkReply(t, r, proto.DecodePeerReply, pad(0, 4))
 		checkReply(t, r, proto.DecodeNotOwnerReply, pad(22, 6))
 	})
 }

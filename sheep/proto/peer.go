@@ -158,16 +158,17 @@ const (
 //	     0     4  padding
 //	     4     8  incarnation of the answering daemon
 //	    12     8  of HELLO at feature level 2: the daemon's clock; of TAKE_TOKENS: a delay; in nanoseconds
-//	    20     8  padding
+//	    20     8  of PEER_FLUSH: how many copies of the VDI have failed in this incarnation
 type PeerReply struct {
 	Incarnation sheep.Incarnation
 	Clock       time.Duration
+	Failures    uint64
 }
 
 // DecodePeerReply decodes b.
 func DecodePeerReply(b [28]byte) PeerReply {
 	le := binary.LittleEndian
-	return PeerReply{Incarnation: sheep.Incarnation(le.Uint64(b[4:])), Clock: time.Duration(le.Uint64(b[12:]))}
+	return PeerReply{Incarnation: sheep.Incarnation(le.Uint64(b[4:])), Clock: time.Duration(le.Uint64(b[12:])), Failures: le.Uint64(b[20:])}
 }
 
 // Body returns the bytes of p.
@@ -175,6 +176,7 @@ func (p PeerReply) Body() (b [28]byte) {
 	le := binary.LittleEndian
 	le.PutUint64(b[4:], uint64(p.Incarnation))
 	le.PutUint64(b[12:], uint64(p.Clock))
+	le.PutUint64(b[20:], p.Failures)
 	return b
 }
 

@@ -16,7 +16,15 @@ import (
 // After a restart or a departure, a local copy may miss such writes. Flush verifies these
 // copies first. Otherwise a stale copy could pass for the flushed one after the next
 // failure.
-func (r *Replica) Flush(ctx context.Context, f sheep.Flush) error {
+//
+// failures is store.Disks.Failures. If it has grown, this node may have replaced deferred writes
+// by the copy of another node, and that node may have lost them.
+func (r *Replica) Flush(ctx context.Context, f sheep.Flush) (failures uint64, err error) {
+	err = r.flush(ctx, f)
+	return r.store.Failures(f.VDI), err
+}
+
+func (r *Replica) flush(ctx context.Context, f sheep.Flush) error {
 	e, vdi := f.Epoch, f.VDI
 	if err := r.inEpoch(ctx, e, func() error { r.noteRound(f); return nil }); err != nil {
 		return err

@@ -75,10 +75,10 @@ func TestABadObjectFailsNoFlushOfAnotherVDI(t *testing.T) {
 		}
 		failing.Store(false)
 	}
-	if err := r.Flush(t.Context(), sheep.Flush{Epoch: 1, VDI: 5}); err != nil {
+	if _, err := r.Flush(t.Context(), sheep.Flush{Epoch: 1, VDI: 5}); err != nil {
 		t.Errorf("flush of the disk whose object has another copy: %v", err)
 	}
-	if err := r.Flush(t.Context(), sheep.Flush{Epoch: 1, VDI: 6}); err == nil {
+	if _, err := r.Flush(t.Context(), sheep.Flush{Epoch: 1, VDI: 6}); err == nil {
 		t.Error("flush of the disk whose object has none succeeds")
 	}
 }

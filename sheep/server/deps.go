@@ -74,7 +74,7 @@ type Replica interface {
 
 	Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) error
 	Remove(ctx context.Context, ref sheep.Ref) error
-	Flush(ctx context.Context, f sheep.Flush) error
+	Flush(ctx context.Context, f sheep.Flush) (failures uint64, err error)
 
 	// Keep puts the first ref.Size bytes of the copy of an inode into the trash, too.
 	Keep(ctx context.Context, ref sheep.Ref) error

@@ -235,8 +235,8 @@ func (w *world) Flush(ctx context.Context, vdi sheep.VDIID) error { return w.not
 // peerReplica is the world as a replica, whose Flush has an epoch.
 type peerReplica struct{ *world }
 
-func (p peerReplica) Flush(_ context.Context, f sheep.Flush) error {
-	return p.note("peer flush %v epoch %d", f.VDI, f.Epoch)
+func (p peerReplica) Flush(_ context.Context, f sheep.Flush) (uint64, error) {
+	return 0, p.note("peer flush %v epoch %d", f.VDI, f.Epoch)
 }
 
 func (p peerReplica) Ready(ctx context.Context, _ sheep.Ref) error {

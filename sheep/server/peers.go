@@ -193,12 +193,17 @@ func (d *Daemon) peerRemove(r *Request) {
 
 // peerFlush serves PEER_FLUSH.
 func (d *Daemon) peerFlush(r *Request) {
+	reply := proto.PeerReply{Incarnation: d.Hello.Incarnation}
 	scope, err := proto.DecodeObjectIDs(r.Data)
 	if err == nil {
 		b := proto.DecodePeerBody(r.Header.Body)
-		err = d.Replica.Flush(r.Ctx, sheep.Flush{VDI: b.ID.VDI(), Epoch: r.Header.Epoch, Scope: scope, Generation: b.Generation, Round: b.Off})
+		reply.Failures, err = d.Replica.Flush(r.Ctx, sheep.Flush{VDI: b.ID.VDI(), Epoch: r.Header.Epoch, Scope: scope, Generation: b.Generation, Round: b.Off})
 	}
-	d.peerReply(r, err)
+	if err != nil {
+		d.fail(r, err)
+		return
+	}
+	r.Reply(proto.Response{Body: reply.Body()})
 }
 
 // peerStat serves PEER_STAT.

@@ -80,12 +80,24 @@ func (d *Disks) listBad(o *object, f *objectFile, cause error) {
 // condemnLocked makes an object of a faulty disk bad. A disk takes many objects with it, so
 // the list becomes durable only with the next syncNames. The caller holds mu.
 func (t *table) condemnLocked(id sheep.ObjectID) {
+	if t.failures == nil {
+		t.failures = make(map[sheep.VDIID]uint64)
+	}
+	t.failures[id.VDI()]++
 	t.bad[id] = 0
 	if o := t.objects[id]; o != nil {
 		o.bad.Store(true)
 		t.clean(o)
 	}
 	t.badUnsaved.Store(true)
+}
+
+// Failures counts the objects of a VDI that have become bad since the store was opened. Each may
+// have taken deferred writes with it.
+func (d *Disks) Failures(vdi sheep.VDIID) uint64 {
+	d.table.mu.Lock()
+	defer d.table.mu.Unlock()
+	return d.table.failures[vdi]
 }
 
 // condemn is condemnLocked for a caller that does not hold mu.

@@ -28,13 +28,14 @@ type table struct {
 
 	badUnsaved atomic.Bool // the next syncNames saves the list of bad objects
 
-	mu      countedMutex
-	objects map[sheep.ObjectID]*object
-	used    list.List                 // of *object with an open file, the latest first
-	dirty   map[*object]struct{}      // those with dirtySince set
-	direct  map[*object]struct{}      // those with direct set
-	removed map[sheep.ObjectID]uint64 // removed objects that the journal may name, with the record
-	bad     map[sheep.ObjectID]uint64 // see bad.go
+	mu       countedMutex
+	objects  map[sheep.ObjectID]*object
+	used     list.List                 // of *object with an open file, the latest first
+	dirty    map[*object]struct{}      // those with dirtySince set
+	direct   map[*object]struct{}      // those with direct set
+	removed  map[sheep.ObjectID]uint64 // removed objects that the journal may name, with the record
+	bad      map[sheep.ObjectID]uint64 // see bad.go
+	failures map[sheep.VDIID]uint64    // see Disks.Failures
 
 	tombstones        map[sheep.ObjectID]sheep.Epoch // see removals.go
 	tombstonesChanged bool                           // removedFile is outdated

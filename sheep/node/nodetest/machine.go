@@ -26,6 +26,9 @@ type Machine struct {
 	Config node.Config
 	Disk   *vfstest.Memory
 
+	// DiskHook, unless it is nil, may fail the calls of the store as in vfstest.Hooked.
+	DiskHook func(op vfstest.Op, name string) error
+
 	cacheDisk *vfstest.Memory // used if Config.Cache has a size
 	boots     int
 
@@ -76,7 +79,9 @@ func (m *Machine) Start() {
 	plugged, unplug := context.WithCancel(context.Background())
 	r := &run{Driver: c.log.Driver(), stop: stop, unplug: unplug, done: make(chan error, 1)}
 	cfg, self := m.Config, host{plugged, m.Config.Addr}
-	cfg.Store.FS = m.Disk
+	if cfg.Store.FS = m.Disk; m.DiskHook != nil {
+		cfg.Store.FS = vfstest.Hooked(m.Disk, m.DiskHook)
+	}
 	cacheWorks, breakCache := context.WithCancelCause(plugged)
 	r.breakCache, cfg.Cache.Boot = breakCache, strconv.Itoa(m.boots)
 	cfg.Cache.FS = vfstest.Hooked(m.cacheDisk, func(vfstest.Op, string) error { return context.Cause(cacheWorks) })
