@@ -5,10 +5,9 @@ import (
 	"errors"
 	"net"
 	"sync/atomic"
-	"syscall"
 	"time"
 
-	"golang.org/x/sys/unix"
+	"sheepdog/sheep/wire"
 )
 
 // errGone is the cause with which Client.Present ends after a disconnection.
@@ -59,27 +58,10 @@ func (c *conn) watchClient() (stop func()) {
 				return
 			case <-t.C:
 			}
-			if hungUp(c.raw) {
+			if wire.HungUp(c.raw) {
 				c.gone(errGone)
 			}
 		}
 	})
 	return func() { close(done) }
-}
-
-// hungUp reports whether the other end of nc will send no more.
-func hungUp(nc net.Conn) (hung bool) {
-	sc, ok := nc.(syscall.Conn)
-	if !ok {
-		return false
-	}
-	raw, err := sc.SyscallConn()
-	if err != nil {
-		return false
-	}
-	raw.Control(func(fd uintptr) {
-		n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLRDHUP}}, 0)
-		hung = err == nil && n > 0
-	})
-	return hung
 }

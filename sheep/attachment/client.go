@@ -8,6 +8,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/wire"
 )
 
 // flushed is the value of client.unflushed while all writes are flushed.
@@ -54,10 +55,13 @@ func (c *client) remove(s *Session) int {
 	return len(c.sessions)
 }
 
-// begin counts a change of s as in flight.
-func (c *client) begin(s *Session, deferred bool) *batch {
+// begin counts a change of s as in flight, unless s may not change the disk any more.
+func (c *client) begin(s *Session, deferred bool) (*batch, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if err := s.refused.Load(); err != nil {
+		return nil, *err
+	}
 	if deferred && c.unflushed == flushed {
 		c.unflushed = s.host.cluster.Index()
 	}
@@ -65,7 +69,7 @@ func (c *client) begin(s *Session, deferred bool) *batch {
 	b.count++
 	c.inflight++
 	c.events++
-	return b
+	return b, nil
 }
 
 // end ends a change that begin has counted.
@@ -81,11 +85,15 @@ func (c *client) end(s *Session, b *batch, ok bool) {
 }
 
 // awaitOlder returns when the changes have ended that the sessions before s have begun so far.
-// s may be the successor of one of them, whose client has given those changes up.
+// s may be the successor of one of them, whose client has given those changes up. One that has
+// hung up begins no further change, though its socket may still have some.
 func (c *client) awaitOlder(ctx context.Context, s *Session) error {
 	var ends []chan struct{}
 	c.mu.Lock()
 	for _, older := range c.sessions[:max(slices.Index(c.sessions, s), 0)] {
+		if wire.HungUp(older.socket) {
+			older.refused.CompareAndSwap(nil, new(sheep.ErrOvertaken))
+		}
 		if last := older.batches[len(older.batches)-1]; last.count > 0 {
 			last.over = make(chan struct{})
 			older.batches = append(older.batches, new(batch))

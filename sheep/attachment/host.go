@@ -14,6 +14,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -56,12 +57,21 @@ func NewHost(c *cluster.Cluster, requests inflight.Tracker, spawn func(func(cont
 	return &Host{cluster: c, requests: requests, spawn: spawn, log: log, clients: make(map[string][]*client)}
 }
 
+// A Connection is what a front door knows of a client's connection.
+type Connection struct {
+	Client sheep.Initiator
+	Addr   string   // for people
+	Socket net.Conn // only to see a hang-up; may be nil
+
+	// Birth is a log index that this node had applied before the client could send a change. The
+	// node should have synced with the log by then, because an older birth may cost a reconnect.
+	Birth uint64
+}
+
 // Open begins the session of a connection with the head of a disk. It changes nothing in the
-// log. addr is the connection's, for people. The caller must close the session.
-//
-// birth is a log index that this node had applied before the client could send a change. The
-// node should have synced with the log by then, because an older birth may cost a reconnect.
-func (h *Host) Open(disk string, who sheep.Initiator, addr string, birth uint64) *Session {
+// log. The caller must close the session.
+func (h *Host) Open(disk string, conn Connection) *Session {
+	who := conn.Client
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	i := slices.IndexFunc(h.clients[disk], func(c *client) bool { return c.who == who && who.Token == 0 })
@@ -70,8 +80,8 @@ func (h *Host) Open(disk string, who sheep.Initiator, addr string, birth uint64)
 		h.clients[disk] = append(h.clients[disk], newClient(who, h.cluster.NewSession()))
 	}
 	c := h.clients[disk][i]
-	s := &Session{host: h, client: c, disk: disk, batches: []*batch{{}}}
-	s.writer = cluster.Writer{Client: who, Addr: addr, Session: c.number, Birth: birth}
+	s := &Session{host: h, client: c, disk: disk, socket: conn.Socket, batches: []*batch{{}}}
+	s.writer = cluster.Writer{Client: who, Addr: conn.Addr, Session: c.number, Birth: conn.Birth}
 	c.add(s)
 	return s
 }

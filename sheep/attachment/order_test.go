@@ -1,6 +1,8 @@
 package attachment_test
 
 import (
+	"net"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -97,5 +99,30 @@ func TestASilentNodeDelaysNoNewOrIdleConnection(t *testing.T) {
 			}
 			time.Sleep(5 * time.Second)
 		}
+	})
+}
+
+// The gateway reads the old connection's request only after it has served the new connection.
+func TestASiblingThatHasHungUpBeginsNoChange(t *testing.T) {
+	l, err := net.Listen("unix", filepath.Join(t.TempDir(), "s"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	near, err := net.Dial("unix", l.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	far, err := l.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer far.Close()
+	run(t, func(t *testing.T, w world) {
+		first := w.openOver(far, 0, alice)
+		w.check(first.write('0'))
+		near.Close()
+		w.check(w.open(0, alice).write('2'))
+		w.want(first.write('1'), sheep.ErrOvertaken)
 	})
 }

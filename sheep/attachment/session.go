@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"sync/atomic"
 	"time"
 
@@ -20,6 +21,7 @@ type Session struct {
 	client *client
 	disk   string
 	writer cluster.Writer
+	socket net.Conn
 
 	batches []*batch // guarded by client.mu; new changes go into the last one
 
@@ -54,10 +56,10 @@ func (s *Session) Check(v sheep.VDIID) (asOf uint32, err error) {
 // sheep.ErrVDILocked if the client may not have the disk; all later changes then fail alike.
 // After sheep.ErrOvertaken the caller must close the connection without an answer.
 func (s *Session) Change(ctx context.Context, by *sheep.Caller, v sheep.VDIID, deferred bool, fn func() error) (err error) {
-	if err := s.refused.Load(); err != nil {
-		return *err
+	b, err := s.client.begin(s, deferred)
+	if err != nil {
+		return err
 	}
-	b := s.client.begin(s, deferred)
 	defer func() {
 		s.client.end(s, b, err == nil)
 		if errors.Is(err, sheep.ErrOvertaken) || by.Waiting(ctx).Err() != nil {

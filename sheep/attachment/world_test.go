@@ -3,6 +3,7 @@ package attachment_test
 import (
 	"context"
 	"errors"
+	"net"
 	"net/netip"
 	"testing"
 	"testing/synctest"
@@ -119,11 +120,13 @@ type conn struct {
 	disk *blockdev.Disk
 }
 
-func (w world) open(gateway int, who sheep.Initiator) conn {
+func (w world) open(gateway int, who sheep.Initiator) conn { return w.openOver(nil, gateway, who) }
+
+func (w world) openOver(socket net.Conn, gateway int, who sheep.Initiator) conn {
 	w.t.Helper()
 	p, by := w.Machines[gateway].Parts(), sheep.NewCaller(sheep.Client{})
 	w.check(p.Cluster.Sync(w.t.Context()))
-	s := p.Attachments.Open("disk", who, "test", p.Cluster.Index())
+	s := p.Attachments.Open("disk", attachment.Connection{Client: who, Socket: socket, Birth: p.Cluster.Index()})
 	by.Claim = s
 	disk, err := blockdev.Open(w.t.Context(), p.Host, "disk", "", 0, blockdev.Config{Caller: &by})
 	w.check(err)

@@ -177,7 +177,9 @@ func (e *exports) open(ctx context.Context, sel selection, c connection) (_ *dev
 	key := diskKey{snapshot: sel.vdi.ID}
 	if !sel.vdi.Snapshot {
 		key = diskKey{name: sel.Name}
-		dev.session = e.host.attachments.Open(sel.Name, e.identify(sel, c), c.client.Addr, e.cluster.Index()) // the lookup has synced
+		dev.session = e.host.attachments.Open(sel.Name, attachment.Connection{
+			Client: e.identify(sel, c), Addr: c.client.Addr, Socket: c.socket, Birth: e.cluster.Index(), // the lookup has synced
+		})
 		defer func() {
 			if err != nil {
 				_ = dev.session.Close(ctx, false) // it has claimed nothing

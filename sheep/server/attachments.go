@@ -110,6 +110,10 @@ func (d *Daemon) lockingClient(r *Request, b proto.VDIBody) sheep.Initiator {
 	return who
 }
 
+func (d *Daemon) open(r *Request, name string, who sheep.Initiator, birth uint64) *attachment.Session {
+	return d.Attachments.Open(name, attachment.Connection{Client: who, Addr: r.Caller.Client.Addr, Socket: r.conn.nc, Birth: birth})
+}
+
 // sessionFor returns the session of r's connection with the disk of a VDI. It returns nil for
 // another node, which has checked its own clients, and for a VDI that belongs to no disk.
 func (d *Daemon) sessionFor(r *Request, id sheep.ObjectID) (*attachment.Session, error) {
@@ -135,7 +139,7 @@ func (d *Daemon) sessionFor(r *Request, id sheep.ObjectID) (*attachment.Session,
 		if o.byName == nil {
 			o.byName = make(map[string]openDisk)
 		}
-		disk.Session = d.Attachments.Open(v.Name, d.nativeClient(r), r.Caller.Client.Addr, birth)
+		disk.Session = d.open(r, v.Name, d.nativeClient(r), birth)
 		o.byName[v.Name] = disk
 	}
 	return disk.Session, nil
@@ -161,7 +165,7 @@ func (d *Daemon) attach(r *Request, name string, b proto.VDIBody) error {
 	if held, ok := disks.get(name); ok && who.Kind == sheep.KindCommand && held.Client().Kind == who.Kind {
 		return nil
 	}
-	s := d.Attachments.Open(name, who, r.Caller.Client.Addr, d.Cluster.Index())
+	s := d.open(r, name, who, d.Cluster.Index())
 	if err := s.Lock(r.Caller.Waiting(r.Ctx)); err != nil {
 		return errors.Join(err, s.Close(r.Ctx, true))
 	}

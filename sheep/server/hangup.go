@@ -1,11 +1,9 @@
 package server
 
 import (
-	"net"
-	"syscall"
 	"time"
 
-	"golang.org/x/sys/unix"
+	"sheepdog/sheep/wire"
 )
 
 // hangupPoll is how often a connection that is not being read is polled for a hang-up.
@@ -30,26 +28,9 @@ func (c *conn) watchClient() (stop func()) {
 // pollHangup cancels the client's waiting changes if it has hung up.
 func (c *conn) pollHangup() {
 	switch {
-	case hungUp(c.nc):
+	case wire.HungUp(c.nc):
 		c.gone(errGone)
 	case c.waits.Load():
 		c.watch.Reset(hangupPoll)
 	}
-}
-
-// hungUp reports whether the other end of nc will send no more.
-func hungUp(nc net.Conn) (hung bool) {
-	sc, ok := nc.(syscall.Conn)
-	if !ok {
-		return false
-	}
-	raw, err := sc.SyscallConn()
-	if err != nil {
-		return false
-	}
-	err = raw.Control(func(fd uintptr) {
-		n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLRDHUP}}, 0)
-		hung = err == nil && n > 0
-	})
-	return hung || err != nil
 }

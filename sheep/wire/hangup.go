@@ -7,6 +7,8 @@ import (
 	"os"
 	"sync"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // WatchHangUp calls gone if the other side closes conn before stop is called. A server that
@@ -24,4 +26,18 @@ func WatchHangUp(conn net.Conn, gone func()) (stop func()) {
 		conn.SetReadDeadline(time.Unix(1, 0))
 		reader.Wait()
 	}
+}
+
+// HungUp reports whether the other end of conn will send no more, or conn is closed. It does not
+// read, so it sees a hang-up behind unread requests. It returns false if conn has no descriptor.
+func HungUp(conn net.Conn) (hung bool) {
+	raw := rawConn(conn)
+	if raw == nil {
+		return false
+	}
+	err := raw.Control(func(fd uintptr) {
+		n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLRDHUP}}, 0)
+		hung = err == nil && n > 0
+	})
+	return hung || err != nil
 }
