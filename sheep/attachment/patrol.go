@@ -60,7 +60,7 @@ func (h *Host) look(disk string, a sheep.Attachment) cluster.Sighting {
 	native, mine := a.Client.Kind == sheep.KindNative, a.Gateway == h.cluster.Node().Addr
 	present := !native && h.connected(disk, a.Client)
 	if mine && !present {
-		alive, known := isAlive(a.Client.Process)
+		alive, known := isAlive(a.Client.Process, a.Client.Machine == a.Gateway.Addr())
 		if known && !alive {
 			return cluster.Exited
 		}

@@ -41,14 +41,14 @@ func ProcessOf(conn net.Conn) sheep.Process {
 	return sheep.Process{}
 }
 
-// isAlive reports whether p runs. known is false if this daemon cannot tell. p must be a
-// process of this machine.
-func isAlive(p sheep.Process) (alive, known bool) {
+// isAlive reports whether p runs. known is false if this daemon cannot tell. local says
+// that p has run on this machine, so that another boot id proves a restart.
+func isAlive(p sheep.Process, local bool) (alive, known bool) {
 	switch here := kernel(); {
 	case p.Boot == 0 || here.Boot == 0:
 		return false, false
 	case p.Boot != here.Boot:
-		return false, true
+		return false, local
 	case p.PID == 0 || p.Namespace != here.Namespace:
 		return false, false
 	}

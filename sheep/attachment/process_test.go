@@ -47,11 +47,12 @@ func TestAProcessIsGoneOnlyWithAProof(t *testing.T) {
 		}
 	}
 	pair := func(alive, known bool) [2]bool { return [2]bool{alive, known} }
-	want("running", pair(isAlive(p)), true, true)
-	want("of an earlier boot", pair(isAlive(rebooted)), false, true)
-	want("a number used again", pair(isAlive(reused)), false, true)
-	want("in another name space", pair(isAlive(hidden)), false, false)
+	want("running", pair(isAlive(p, true)), true, true)
+	want("of an earlier boot", pair(isAlive(rebooted, true)), false, true)
+	want("of another machine", pair(isAlive(rebooted, false)), false, false)
+	want("a number used again", pair(isAlive(reused, true)), false, true)
+	want("in another name space", pair(isAlive(hidden, true)), false, false)
 	_ = child.Process.Kill() // Wait reports the signal
 	_ = child.Wait()
-	want("killed", pair(isAlive(p)), false, true)
+	want("killed", pair(isAlive(p, true)), false, true)
 }
