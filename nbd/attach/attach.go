@@ -27,6 +27,8 @@ type Config struct {
 	DeadTime    time.Duration // how long requests wait for a new connection before they fail; 0: 10 min
 	BlockSize   uint32        // of the device, 0: 512, or more if the server wants more
 	ReadOnly    bool          // though the server would allow writes
+
+	client string // set by withDefaults
 }
 
 const (
@@ -49,6 +51,7 @@ func (c Config) withDefaults() Config {
 	if c.DeadTime <= 0 {
 		c.DeadTime = defaultDeadTime
 	}
+	c.client = newClient()
 	return c
 }
 
@@ -89,7 +92,7 @@ func (h Host) Attach(ctx context.Context, cfg Config) (Device, error) {
 	if err != nil {
 		return Device{}, errors.Join(err, k.Disconnect(context.WithoutCancel(ctx), index))
 	}
-	d.Connections = len(conns)
+	d.Connections, d.Client = len(conns), cfg.client
 	return d, nil
 }
 
@@ -99,7 +102,7 @@ func (c Config) connection(at Address, info Info) (Connection, error) {
 	if block == 0 {
 		block = max(sector, info.MinBlock)
 	}
-	uri := at.URI(c.Export)
+	uri := at.URI(c.Export) + clientFragment + c.client
 	switch {
 	case block < sector || block > maxBlockSize || block&(block-1) != 0 || block < info.MinBlock:
 		return Connection{}, fmt.Errorf("nbd export %q: %w: the kernel cannot use blocks of %d bytes, only powers of two from %d to %d",
@@ -123,7 +126,7 @@ func (c Config) connection(at Address, info Info) (Connection, error) {
 // offers the export. The caller closes them even if there is an error.
 func connectAll(ctx context.Context, cfg Config) (conns []net.Conn, at Address, info Info, err error) {
 	var first net.Conn
-	if first, at, info, err = chooseFirst(ctx, cfg.Addrs, cfg.Export); err != nil {
+	if first, at, info, err = chooseFirst(ctx, cfg); err != nil {
 		return nil, at, info, err
 	}
 	conns = append(conns, first)
@@ -137,7 +140,7 @@ func connectAll(ctx context.Context, cfg Config) (conns []net.Conn, at Address, 
 		return conns, at, info, fmt.Errorf("nbd export %q: %w", cfg.Export, ErrNoMultiConn)
 	}
 	for len(conns) < n {
-		nc, _, err := choose(ctx, at, cfg.Export)
+		nc, _, err := choose(ctx, at, cfg.Export, cfg.client)
 		if err != nil {
 			return conns, at, info, err
 		}
@@ -147,10 +150,10 @@ func connectAll(ctx context.Context, cfg Config) (conns []net.Conn, at Address, 
 }
 
 // chooseFirst connects to the first server that offers the export.
-func chooseFirst(ctx context.Context, addrs []Address, export string) (net.Conn, Address, Info, error) {
+func chooseFirst(ctx context.Context, cfg Config) (net.Conn, Address, Info, error) {
 	var failed []error
-	for _, a := range addrs {
-		nc, info, err := choose(ctx, a, export)
+	for _, a := range cfg.Addrs {
+		nc, info, err := choose(ctx, a, cfg.Export, cfg.client)
 		if err == nil {
 			return nc, a, info, nil
 		}

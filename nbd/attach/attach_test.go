@@ -50,7 +50,7 @@ func TestAttachTellsTheKernel(t *testing.T) {
 				t.Errorf("got the device %+v", d)
 			}
 			got := k.attached[0]
-			if len(got.Sockets) != test.conns || got.Backend != uri {
+			if len(got.Sockets) != test.conns || got.Backend != uri+"#client="+d.Client {
 				t.Errorf("the kernel got %+v", got)
 			}
 			got.Sockets, got.Backend = nil, ""
@@ -212,15 +212,14 @@ func TestMonitor(t *testing.T) {
 	first, second, k := serve(t, diskSize, attach.MultiConn), serve(t, diskSize, attach.MultiConn), newKernel(t)
 	cfg := config(first)
 	cfg.Connections = 2
-	d, err := k.host().Attach(t.Context(), cfg)
-	if err != nil {
+	if _, err := k.host().Attach(t.Context(), cfg); err != nil {
 		t.Fatal(err)
 	}
 	w := monitor(t, k, 2, first, second)
 	offered := func(n int) {
 		t.Helper()
 		for range n {
-			if c := <-k.offers; len(c.Sockets) != 1 || c.Backend != d.URI || c.Size != 0 {
+			if c := <-k.offers; len(c.Sockets) != 1 || c.Backend != k.attached[0].Backend || c.Size != 0 {
 				t.Fatalf("the kernel got %+v", c)
 			}
 		}
@@ -283,8 +282,7 @@ func TestMonitorGrowsTheDevice(t *testing.T) {
 	s, k := serve(t, diskSize, 0), newKernel(t)
 	cfg := config(s)
 	cfg.BlockSize = 4096
-	d, err := k.host().Attach(t.Context(), cfg)
-	if err != nil {
+	if _, err := k.host().Attach(t.Context(), cfg); err != nil {
 		t.Fatal(err)
 	}
 	monitor(t, k, 1, s)
@@ -301,7 +299,7 @@ func TestMonitorGrowsTheDevice(t *testing.T) {
 	s.becomes(2*diskSize, 0)
 	unheeded("connections that keep their size")
 	s.growsTo(3<<20 + 512)
-	if c := <-k.offers; c.Size != 3<<20 || len(c.Sockets) != 0 || c.Backend != d.URI {
+	if c := <-k.offers; c.Size != 3<<20 || len(c.Sockets) != 0 || c.Backend != k.attached[0].Backend {
 		t.Errorf("the kernel got %+v, want a size of 3 MiB", c)
 	}
 	unheeded("the same size")

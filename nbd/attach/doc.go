@@ -7,6 +7,9 @@
 // URI with the device, so that List can say later what is attached where,
 // without any state of our own.
 //
+// Each device has a random name, which the kernel keeps with the URI. The device
+// states it to a sheep, so that its attachment outlives its connections.
+//
 // A connection may die, and the kernel waits then for a new one, for as long as
 // the attachment allows. Monitor provides it: the kernel tells when a connection
 // has died, and Monitor connects to the first address that serves the export

@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -21,11 +22,13 @@ type fakeServer struct {
 	addr  attach.Address
 	asked chan struct{} // gets a value when a client has only asked, if somebody waits
 
-	mu    sync.Mutex
-	flags uint16     // guarded by mu
-	size  uint64     // guarded by mu
-	grows bool       // guarded by mu; open connections follow the size
-	conns []net.Conn // guarded by mu; those that chose an export
+	mu     sync.Mutex
+	flags  uint16     // guarded by mu
+	size   uint64     // guarded by mu
+	grows  bool       // guarded by mu; open connections follow the size
+	conns  []net.Conn // guarded by mu; those that chose an export
+	names  []string   // guarded by mu; the names under which they did
+	fenced bool       // guarded by mu; it refuses clients that state a name
 }
 
 // serve starts a server with one export, disk.
@@ -82,6 +85,13 @@ func (s *fakeServer) growsTo(size uint64) {
 	s.size, s.grows = size, true
 }
 
+// knows reports whether name stands for the export. A server that grows takes names of clients.
+func (s *fakeServer) knows(name string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return name == "disk" || s.grows && !s.fenced && strings.HasPrefix(name, "disk/client=")
+}
+
 // chosen returns how many connections have chosen the export.
 func (s *fakeServer) chosen() int {
 	s.mu.Lock()
@@ -125,7 +135,8 @@ func (s *fakeServer) negotiate(nc net.Conn) {
 			answer(2, append([]byte{0, 0, 0, 4}, "diskan example"...))
 			answer(1, nil)
 		case 6, 7: // INFO, GO
-			if string(data[4:][:binary.BigEndian.Uint32(data)]) != "disk" {
+			name := string(data[4:][:binary.BigEndian.Uint32(data)])
+			if !s.knows(name) {
 				answer(1<<31|6, []byte("no such disk"))
 				continue
 			}
@@ -134,7 +145,7 @@ func (s *fakeServer) negotiate(nc net.Conn) {
 			}
 			if option == 7 { // before the client can know
 				s.mu.Lock()
-				s.conns = append(s.conns, nc)
+				s.conns, s.names = append(s.conns, nc), append(s.names, name)
 				s.mu.Unlock()
 			}
 			answer(1, nil)

@@ -30,7 +30,7 @@ func (m *monitor) grow(ctx context.Context, size uint64) {
 	if size <= m.device.Size {
 		return
 	}
-	if err := m.kernel.Reconfigure(ctx, m.device.Index, Connection{Size: size, Backend: m.device.URI}); err != nil {
+	if err := m.kernel.Reconfigure(ctx, m.device.Index, Connection{Size: size, Backend: m.device.backend}); err != nil {
 		m.log.Warn("the kernel refuses the new size", "size", size, "err", err)
 		return
 	}

@@ -60,10 +60,10 @@ func stat(ctx context.Context, a Address, export string) (info Info, err error) 
 
 // choose connects to the server at a and chooses the export. The next bytes on
 // the connection are requests, which are for the kernel to send.
-func choose(ctx context.Context, a Address, export string) (net.Conn, Info, error) {
+func choose(ctx context.Context, a Address, export, client string) (net.Conn, Info, error) {
 	var info Info
 	nc, err := negotiate(ctx, a, func(t negotiation) (err error) {
-		info, err = t.ask(optGo, export)
+		info, err = t.open(export, client)
 		return err
 	})
 	if err != nil {

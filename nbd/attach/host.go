@@ -39,10 +39,12 @@ type Device struct {
 	BlockSize uint64 // bytes
 	ReadOnly  bool
 	URI       string // of the export; empty if the kernel does not know
+	Client    string // the name by which a cluster knows the device; empty if it is not known
 
 	Connections int // as Attach made it; 0 means unknown
 
-	id string // changes when the device is attached again
+	id      string // changes when the device is attached again
+	backend string // as the kernel has it: URI and Client
 }
 
 func (h Host) sys(parts ...string) string {
@@ -125,7 +127,8 @@ func (h Host) Device(index uint32) (Device, error) {
 	}
 	d.Size *= sector
 	d.ReadOnly = ro == "1"
-	d.URI, _ = readLine(filepath.Join(dir, "backend")) // kernels before 5.14 have none
+	d.backend, _ = readLine(filepath.Join(dir, "backend")) // kernels before 5.14 have none
+	d.URI, d.Client, _ = strings.Cut(d.backend, clientFragment)
 	return d, nil
 }
 

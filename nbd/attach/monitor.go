@@ -16,6 +16,7 @@ import (
 type MonitorConfig struct {
 	Addrs       []Address // tried in turn; none: where the device was attached to
 	Export      string    // needed for kernels before 5.14, which do not remember it
+	Client      string    // Device.Client; needed for the same kernels
 	Connections int       // of the device; 0: the most that Attach makes by default
 	Log         *slog.Logger
 	Ready       func() // called when no death goes unnoticed any more; may be nil
@@ -50,6 +51,7 @@ func (h Host) Monitor(ctx context.Context, index uint32, cfg MonitorConfig) erro
 	if err != nil {
 		return err
 	}
+	d.Client = cmp.Or(d.Client, cfg.Client)
 	k, err := h.kernel(ctx)
 	if err != nil {
 		return err
@@ -173,7 +175,7 @@ func (m *monitor) watch(ctx context.Context, cancel context.CancelCauseFunc) {
 		case <-tick.C:
 		}
 		d, err := m.host.Device(m.device.Index)
-		if errors.Is(err, ErrNotAttached) || err == nil && (d.id != m.device.id || d.URI != m.device.URI) {
+		if errors.Is(err, ErrNotAttached) || err == nil && (d.id != m.device.id || d.backend != m.device.backend) {
 			cancel(errDetached)
 			return
 		}
@@ -243,7 +245,7 @@ func (m *monitor) offer(ctx context.Context) error {
 	}
 	defer nc.Close()
 	_, err = withFDs([]net.Conn{nc}, func(fds []int) (struct{}, error) {
-		return struct{}{}, m.kernel.Reconfigure(ctx, m.device.Index, Connection{Sockets: fds, Backend: m.device.URI})
+		return struct{}{}, m.kernel.Reconfigure(ctx, m.device.Index, Connection{Sockets: fds, Backend: m.device.backend})
 	})
 	if err != nil {
 		return fmt.Errorf("the kernel refuses the connection: %w", err)
@@ -256,7 +258,7 @@ func (m *monitor) offer(ctx context.Context) error {
 func (m *monitor) connect(ctx context.Context) (net.Conn, error) {
 	var failed []error
 	for i, a := range m.addrs {
-		nc, info, err := choose(ctx, a, m.export)
+		nc, info, err := choose(ctx, a, m.export, m.device.Client)
 		if err == nil {
 			if err = m.same(info); err == nil {
 				m.mu.Lock()

@@ -15,8 +15,9 @@ import (
 const completeTime = 2 * time.Second
 
 // complete returns the completions of the next argument: third words of the command,
-// or names of VDIs.
+// names of VDIs, or what follows such a name.
 func (s *session) complete(leaf *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
+	second := s.cmd.second
 	if len(s.cmd.words) > 0 {
 		w, rest, ok := s.pick(args)
 		if !ok || len(args) == 0 {
@@ -29,7 +30,7 @@ func (s *session) complete(leaf *cobra.Command, args []string, _ string) ([]stri
 		if w.file {
 			return nil, cobra.ShellCompDirectiveDefault
 		}
-		args = rest
+		args, second = rest, w.second
 	}
 	if s.cmd.local {
 		return nil, cobra.ShellCompDirectiveDefault
@@ -40,14 +41,18 @@ func (s *session) complete(leaf *cobra.Command, args []string, _ string) ([]stri
 		defer cancel()
 		return s.cmd.guess(ctx, s), cobra.ShellCompDirectiveNoFileComp
 	}
-	if !s.group.names || len(args) > 0 {
-		return nil, cobra.ShellCompDirectiveNoFileComp
+	var guesses []string
+	switch s.args = args; {
+	case s.group.names && len(args) == 0:
+		guesses = s.askCluster(leaf.Context(), guessNames)
+	case second != nil && len(args) == 1:
+		guesses = s.askCluster(leaf.Context(), second)
 	}
-	return s.names(leaf.Context()), cobra.ShellCompDirectiveNoFileComp
+	return guesses, cobra.ShellCompDirectiveNoFileComp
 }
 
-// names returns the printable names of the working VDIs, or nil after any error.
-func (s *session) names(ctx context.Context) []string {
+// askCluster connects to the cluster for guess, silently and for a short time.
+func (s *session) askCluster(ctx context.Context, guess func(context.Context, *session) []string) []string {
 	s.app.env.Stderr = io.Discard // a prompt is no place for complaints
 	ctx, cancel := context.WithTimeout(ctx, completeTime)
 	defer cancel()
@@ -56,6 +61,11 @@ func (s *session) names(ctx context.Context) []string {
 	}
 	s.connect(ctx)
 	defer s.Close()
+	return guess(ctx, s)
+}
+
+// guessNames returns the printable names of the working VDIs, or nil after any error.
+func guessNames(ctx context.Context, s *session) []string {
 	vdis, err := s.VDIs(ctx, remote.Query{})
 	if err != nil {
 		return nil

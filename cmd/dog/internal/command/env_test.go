@@ -124,7 +124,8 @@ func TestNoOpcodeOfOursReachesC(t *testing.T) {
 			"node slow", "node recovery", "node recovery waiting", "node maintenance on 0", "node drain 1", "node md info",
 			"vdi create -P test 12M", "vdi write test", "vdi snapshot -s one test", "vdi snapshot test", "vdi clone -s one test other",
 			"vdi rollback -f -s one test", "vdi check test", "vdi track test", "vdi list", "vdi status", "vdi object location test",
-			"vdi lock list", "vdi resize test 20M", "vdi read test", "vdi delete -s one test", "vdi delete test", "vdi trash list",
+			"vdi lock list", "vdi lock list --json", "vm list", "vdi attachments", "vdi attach test 10.0.0.1", "vdi detach test 10.0.0.1",
+			"vdi share test on", "vdi blocklist clear test", "vdi resize test 20M", "vdi read test", "vdi delete -s one test", "vdi delete test", "vdi trash list",
 		} {
 			run(t, c, "data", strings.Fields(line)...) // some are refused
 			if t.Failed() {

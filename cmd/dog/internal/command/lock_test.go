@@ -53,7 +53,7 @@ func TestLockList(t *testing.T) {
 func TestWhoHoldsALockIsListed(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		want := `  Name         Id  VDI id  Tag            Node                  Since                Client
-  bar           0  39461a                 127.0.0.1:7000        2026-11-21 00:07:11  native unix
+  bar           0  39461a                 127.0.0.1:7000        2026-11-21 00:07:11  native@127.0.0.1
   zero          0  60a383                 127.0.0.1:7001        2026-11-21 00:07:11  native unix
   zero          0  60a383                 127.0.0.1:7000        2026-11-21 00:07:11  native unix
 `
@@ -149,8 +149,8 @@ func TestCommandsRespectLocks(t *testing.T) {
 		c := locking(t)
 		for _, args := range []string{"vdi write bar", "vdi delete bar"} {
 			wantResult(t, run(t, c, "x", strings.Fields(args)...), result{
-				stderr: "bar: VDI is already locked, by native unix through 127.0.0.1:7000 since 2026-11-21 00:07:11; " +
-					"close it there, or take it away with 'dog vdi lock unlock bar'\n",
+				stderr: "bar: VDI is already locked, by native@127.0.0.1 through 127.0.0.1:7000 since 2026-11-21 00:07:11; " +
+					"close it there, or take it away with 'dog vdi detach bar native@127.0.0.1'\n",
 				status: 1,
 			})
 		}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"sheepdog/nbd/attach"
+	"sheepdog/sheep"
 )
 
 // Without -n, dog takes the NBD server from nbdVar. If that is not set, it uses
@@ -30,7 +31,7 @@ type nbdSettings struct {
 	timeout, deadTime               time.Duration
 	blockSize                       uint32
 	readOnly, noMonitor, foreground bool
-	log                             string
+	log, client                     string
 }
 
 func nbdOptions() []option {
@@ -73,6 +74,16 @@ func nbdOptions() []option {
 		}),
 		toggle("f", "force", "do it though the device is in use, or the disk\nattached already", func(o *options) *bool { return &o.force }),
 	}
+}
+
+func clientOption() option {
+	return valued("", "client", "the name of the device in 'vdi attachments'; only\nkernels before 5.14 do not remember it", func(o *options, s string) error {
+		if !sheep.ValidClientName(s) {
+			return fail(ExitFailure, "Invalid name of a client '%s'", s)
+		}
+		o.nbd.client = s
+		return nil
+	})
 }
 
 func parseNBDAddresses(o *options, s string) error {

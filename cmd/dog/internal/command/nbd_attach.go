@@ -103,7 +103,7 @@ func (s *session) leaveMonitor(ctx context.Context, d attach.Device) error {
 	if s.app.env.Background == nil {
 		return fmt.Errorf("start a monitor: not possible here")
 	}
-	args := []string{"nbd", "monitor", "--connections", fmt.Sprint(d.Connections)}
+	args := []string{"nbd", "monitor", "--connections", fmt.Sprint(d.Connections), "--client", d.Client}
 	for _, a := range s.opts.nbd.addrs {
 		args = append(args, "--nbd-addr", a.String())
 	}

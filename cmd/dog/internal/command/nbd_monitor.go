@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"log/slog"
@@ -33,7 +34,7 @@ func (s *session) monitor(ctx context.Context, d attach.Device, export string, r
 	defer done()
 	o := s.opts.nbd
 	err = s.app.env.Host.Monitor(ctx, d.Index, attach.MonitorConfig{
-		Addrs: o.addrs, Export: export, Connections: o.connections, Log: log, Ready: ready,
+		Addrs: o.addrs, Export: export, Client: cmp.Or(d.Client, o.client), Connections: o.connections, Log: log, Ready: ready,
 	})
 	if err != nil && ctx.Err() != nil {
 		return err // the user has ended it

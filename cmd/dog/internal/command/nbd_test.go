@@ -176,7 +176,11 @@ func TestNBDAttachAndDetach(t *testing.T) {
 	} {
 		t.Run(step.args, func(t *testing.T) { wantResult(t, w.run(t, strings.Fields(step.args)...), step.want) })
 	}
-	want := [][]string{{"nbd", "monitor", "--connections", "2", "--nbd-addr", w.addr, "--log", "/log", "--", filepath.Join(w.dir, "dev/nbd1"), "alice"}}
+	const nameAt = 5 // it is random
+	if len(w.started) != 1 || !strings.HasPrefix(w.started[0][nameAt], "dev-") {
+		t.Fatalf("started in the background: %q, want a monitor with the name of the device", w.started)
+	}
+	want := [][]string{{"nbd", "monitor", "--connections", "2", "--client", w.started[0][nameAt], "--nbd-addr", w.addr, "--log", "/log", "--", filepath.Join(w.dir, "dev/nbd1"), "alice"}}
 	if fmt.Sprint(w.started) != fmt.Sprint(want) {
 		t.Errorf("started in the background: %q, want %q", w.started, want)
 	}

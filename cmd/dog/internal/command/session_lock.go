@@ -2,6 +2,7 @@ package command
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"sheepdog/sheep"
@@ -17,8 +18,8 @@ const lockPoll = 100 * time.Millisecond
 // frees all locks of the session, not only this one.
 //
 // lock waits for another command, because that will end. It fails if a client has the
-// VDI open, unless take is set: then it breaks any lock. If the VDI does not exist,
-// the error satisfies missing.
+// VDI, unless take is set: then it breaks any lock. If the VDI does not exist, the error
+// satisfies missing.
 func (s *session) lock(ctx context.Context, name string, v remote.Version, take bool) (release func(), err error) {
 	for {
 		err := s.Lock(ctx, name, v)
@@ -39,17 +40,37 @@ func (s *session) lock(ctx context.Context, name string, v remote.Version, take 
 		case remote.Result(err) == proto.ResultInvalid && !locked(state):
 			return func() {}, nil // a daemon of C, which does not know such locks
 		case locked(state) && take:
-			if err := s.unlock(ctx, state); err != nil {
+			if err := s.unlock(ctx, name, v, state); err != nil {
 				return nil, err
 			}
 			continue
 		case locked(state) && (len(status.Holders) == 0 || status.Holders[0].Client.Kind != sheep.KindCommand):
-			return nil, s.inUse(name, state, status)
+			return nil, s.inUse(ctx, name, v, state, status)
 		}
 		if err := s.app.env.Pause(ctx, lockPoll); err != nil {
 			return nil, err
 		}
 	}
+}
+
+// lockToDestroy is lock for a command that cannot be undone. lock would wait for a client that
+// is away, and then displace it. lockToDestroy treats that client like any other.
+func (s *session) lockToDestroy(ctx context.Context, name string, v remote.Version, take bool) (release func(), err error) {
+	clients, err := s.clientsOf(ctx, name, v)
+	if slices.ContainsFunc(clients, func(a sheep.Attachment) bool { return a.State == sheep.Away }) {
+		var state proto.VDIState
+		switch state, err = s.lockState(ctx, name, v); {
+		case err != nil || !locked(state): // a cluster without locks protects nobody
+		case take:
+			err = s.detach(ctx, name, clients)
+		default:
+			err = s.attachedBy(name, clients)
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	return s.lock(ctx, name, v, take)
 }
 
 // lockState returns the state of a VDI with its lock.
@@ -72,7 +93,14 @@ func (s *session) lockState(ctx context.Context, name string, v remote.Version) 
 
 // inUse returns the failure for a VDI that a client has open. It names the client if
 // the daemon knows it.
-func (s *session) inUse(name string, state proto.VDIState, status report.VDIStatus) error {
+func (s *session) inUse(ctx context.Context, name string, v remote.Version, state proto.VDIState, status report.VDIStatus) error {
+	clients, err := s.clientsOf(ctx, name, v)
+	if err != nil {
+		return err
+	}
+	if len(clients) > 0 {
+		return s.attachedBy(name, clients)
+	}
 	who := ownerText(state.Lock)
 	if len(status.Holders) > 0 {
 		h := status.Holders[0]
@@ -85,4 +113,15 @@ func (s *session) inUse(name string, state proto.VDIState, status report.VDIStat
 	}
 	return fail(ExitFailure, "%s: %s, %s; close it there, or take it away with '%s vdi lock unlock %s'",
 		name, proto.ResultVDILocked, who, s.app.env.Program, name)
+}
+
+// attachedBy returns the failure for a disk that clients have, with a line for each.
+func (s *session) attachedBy(name string, clients []sheep.Attachment) error {
+	f := quiet(ExitFailure)
+	for _, a := range clients {
+		client := a.Client.String()
+		f.and("%s: %s, by %s through %v since %s; close it there, or take it away with %s",
+			name, proto.ResultVDILocked, client, a.Gateway, a.Since.In(s.app.env.Location).Format(time.DateTime), s.commandLine("vdi detach", name, client))
+	}
+	return f
 }

@@ -3,6 +3,7 @@ package command
 import (
 	"context"
 
+	"sheepdog/sheep/listing"
 	"sheepdog/sheep/proto"
 )
 
@@ -29,6 +30,7 @@ type command struct {
 	local   bool     // arguments are local files
 	run     func(context.Context, *session) error
 	guess   func(context.Context, *session) []string // completes the first argument where it is no VDI
+	second  func(context.Context, *session) []string // completes the argument after a VDI
 	words   []word                                   // third words; each has its own run
 }
 
@@ -42,6 +44,7 @@ type word struct {
 	max       int
 	file      bool // the first argument is a local file, not a VDI
 	run       func(context.Context, *session) error
+	second    func(context.Context, *session) []string // as that of a command
 }
 
 // groups is the whole tree of commands.
@@ -92,9 +95,17 @@ func vdiCommands() []command {
 			{name: "delete", about: "delete the backups with these numbers", file: true, needs: 2, max: -1, run: withBackups(vdiArchiveDelete)},
 		}},
 		{name: "alter-copy", about: "change the redundancy of an image", options: "caphTf", args: "<vdiname>", nodes: true, needs: 1, max: 1, run: vdiAlterCopy},
+		{name: "attachments", about: "list the clients that have images, the allowed machines, and the shared images", options: "aprhT", json: true, args: "[vdiname]", max: 1, run: vdiAttachments},
+		{name: "attach", about: "allow an image to a machine, and keep off the machines that are not allowed", options: "aphT", args: "<vdiname> <machine>", nodes: true, needs: 2, max: 2, run: vdiAttach, second: guessMachines},
+		{name: "detach", about: "take an image from a client or a machine, and put that on the blocklist", options: "aphT", args: "<vdiname> <client|machine>", nodes: true, needs: 2, max: 2, run: vdiDetach, second: guessHolders(listing.Attachments)},
+		{name: "blocklist", about: "show or admit the clients and machines that are kept off images", options: "aprhT", json: true, args: "[vdiname [client|machine]]", words: []word{
+			{name: "list", about: "list the blocklists, or that of one image (default)", byDefault: true, max: 1, run: vdiBlocklistList},
+			{name: "clear", about: "take a client, a machine or everybody off the blocklist of an image", nodes: true, needs: 1, max: 2, run: vdiBlocklistClear, second: guessHolders(listing.Blocklist)},
+		}},
+		{name: "share", about: "show or set whether several clients may write an image at once", options: "aphT", args: "<vdiname> [on | off]", needs: 1, max: 2, run: vdiShare, second: guessOnOff},
 		{name: "lock", about: "show or break the locks of images", options: "saphvT", json: true, args: "[vdiname]", words: []word{
 			{name: "list", about: "list locked images", run: vdiLockList},
-			{name: "unlock", about: "break the lock of an image", needs: 1, max: 1, run: vdiLockUnlock},
+			{name: "unlock", about: "break the lock of an image, and put its clients on the blocklist", needs: 1, max: 1, run: vdiLockUnlock},
 		}},
 		{name: "cache", about: "show or control the object caches", options: "saprhT", json: true, args: "[vdiname]", words: []word{
 			{name: "info", about: "show what the caches hold", nodes: true, max: 1, run: vdiCacheInfo},
@@ -115,7 +126,7 @@ func vdiCommands() []command {
 
 func vmCommands() []command {
 	return []command{
-		{name: "list", about: "list images and who has them open", options: "aprhT", json: true, max: 1, run: vmList},
+		{name: "list", about: "list images and where they are in use", options: "aprhT", json: true, max: 1, run: vmList},
 	}
 }
 
@@ -171,7 +182,7 @@ func clusterCommands() []command {
 			{name: "disable", about: "do not recover after membership changes", run: clusterRecoverDisable},
 			{name: "delay", about: "show or set how long recovery waits for an absent node", max: 1, run: clusterRecoverDelay},
 		}},
-		{name: "lock", about: "show or set whether an image is opened by one client at a time", options: "aphT", args: "[on | off]", max: 1, run: clusterLock},
+		{name: "lock", about: "show or set whether an image that is not shared has one writer at a time", options: "aphT", args: "[on | off]", max: 1, run: clusterLock},
 		{name: "deadline", about: "show or set how long clients wait for a request", options: "aphT", args: "[<seconds> | forever]", max: 1, run: clusterDeadline},
 		{name: "min-parity", about: "show or set how many parity strips an erasure-coded write needs", options: "aphT", args: "[0 | 1]", max: 1, run: clusterMinParity},
 		{name: "reweight", about: "adapt the vnodes to the sizes of the disks", options: "aphT", run: clusterReweight},
@@ -218,6 +229,6 @@ func nbdCommands() []command {
 		{name: "list", about: "list what a sheep exports and what is attached here", options: "nrhT", json: true, run: nbdList},
 		{name: "attach", about: "make an exported disk a block device of this machine", options: "nctdbRMFlfhT", args: "<export> [/dev/nbdN]", needs: 1, max: 2, run: nbdAttach, guess: guessExport},
 		{name: "detach", about: "detach a block device", options: "nfhT", args: "<export> | /dev/nbdN", needs: 1, max: 1, run: nbdDetach, guess: guessDevice},
-		{name: "monitor", about: "replace dead connections of a block device (attach starts it)", options: "nclhT", args: "<export> | /dev/nbdN [export]", needs: 1, max: 2, run: nbdMonitor, guess: guessDevice},
+		{name: "monitor", about: "replace dead connections of a block device (attach starts it)", options: "nclhT", long: []option{clientOption()}, args: "<export> | /dev/nbdN [export]", needs: 1, max: 2, run: nbdMonitor, guess: guessDevice},
 	}
 }

@@ -140,6 +140,8 @@ func clusterOf(t *testing.T, what string) *cluster {
 		return formatted(t, 3, 2, 0)
 	case "three nodes, two copies, locking":
 		return formatted(t, 3, 2, proto.ClusterLock)
+	case "three nodes, locking, QEMU has bar and tgt has zero":
+		return locking(t)
 	case "three nodes, two copies, caches":
 		return formatted(t, 3, 2, 0, func(cfg *node.Config) { cfg.Cache.Size = 8 << 20 })
 	case "three nodes, not formatted":

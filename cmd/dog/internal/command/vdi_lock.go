@@ -1,9 +1,10 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"fmt"
-	"strings"
+	"slices"
 	"time"
 
 	"sheepdog/sheep"
@@ -34,6 +35,10 @@ type holderRow struct {
 	Client string     `json:"client"`          // kind and address; empty if not known
 	Since  *time.Time `json:"since,omitempty"` // RFC 3339
 	Bound  bool       `json:"ends_with_client"`
+
+	// Of an attachment.
+	Holder string `json:"holder,omitzero"` // the word that vdi detach takes
+	State  string `json:"state,omitzero"`
 }
 
 // newHolder returns the row of one of the nodes that have a lock. Status may be nil.
@@ -54,6 +59,15 @@ func newHolder(n sheep.Node, status *report.VDIStatus) holderRow {
 		}
 	}
 	return row
+}
+
+// attachmentRow returns the row of an attached client.
+func attachmentRow(a sheep.Attachment) holderRow {
+	h := listing.ClientHolder(a)
+	return holderRow{
+		Node: h.Node, Client: sheep.Client{Kind: h.Kind, Addr: h.Machine.String()}.String(), Since: &h.Since,
+		Bound: h.Kind != sheep.KindNative, Holder: h.Holder, State: h.State,
+	}
 }
 
 // locked reports whether somebody holds the lock.
@@ -96,7 +110,8 @@ func nodeText(n sheep.Node) string {
 	return fmt.Sprintf("%s ip:%v port:%d", family, n.Addr.Addr(), n.Addr.Port())
 }
 
-// vdiLockList lists the VDIs that are locked.
+// vdiLockList lists the VDIs that are locked. With -v and --json it adds the attachments,
+// also those of a cluster without locks.
 func vdiLockList(ctx context.Context, s *session) error {
 	rows, err := s.locks(ctx)
 	if err != nil {
@@ -125,30 +140,30 @@ func (s *session) printHolders(rows []lockRow) {
 			if h.Since != nil {
 				since = h.Since.In(s.app.env.Location).Format(time.DateTime)
 			}
-			s.print("%s %-8s  %5d  %6s  %-13s  %-20s  %-19s  %s\n", r.flag, r.Name, r.SnapshotID, r.ID, r.Tag, h.Node, since, dash(h.Client))
+			client := dash(cmp.Or(h.Holder, h.Client))
+			if h.State == string(sheep.Away) {
+				client += " (away)"
+			}
+			s.print("%s %-8s  %5d  %6s  %-13s  %-20s  %-19s  %s\n", r.flag, r.Name, r.SnapshotID, r.ID, r.Tag, h.Node, since, client)
 		}
 	}
 }
 
-// locks returns a row for each locked VDI.
+// locks returns a row for each VDI that is in use.
 func (s *session) locks(ctx context.Context) ([]lockRow, error) {
 	states, err := s.States(ctx)
 	if err != nil {
 		return nil, failed(err, "Failed to get VDI state")
 	}
-	status := make(map[sheep.VDIID]*report.VDIStatus)
+	var details lockDetails
 	if s.opts.verbose || s.opts.json { // the plain table needs no report
-		list, err := remote.Report[report.VDIs](ctx, s.Cluster, "")
-		if err != nil && s.opts.verbose {
-			return nil, requestFailed(err)
-		}
-		for i, v := range list.VDIs {
-			status[v.VDI] = &list.VDIs[i]
+		if details, err = s.lockDetails(ctx); err != nil {
+			return nil, err
 		}
 	}
 	rows := []lockRow{}
 	for _, state := range states {
-		if !locked(state) {
+		if !locked(state) && len(details.clients[state.VDI]) == 0 {
 			continue
 		}
 		h, err := s.Header(ctx, state.VDI)
@@ -158,69 +173,66 @@ func (s *session) locks(ctx context.Context) ([]lockRow, error) {
 		}
 		v := listing.NewVDI(remote.Listed{VDI: state.VDI, Header: h})
 		row := lockRow{
-			Name: h.Name, SnapshotID: v.SnapshotID, Tag: h.Tag, ID: v.ID,
-			Shared: state.Lock.State == sheep.Shared, Owners: []string{}, Holders: []holderRow{}, text: ownerText(state.Lock),
-			flag: v.Flag(),
+			Name: h.Name, SnapshotID: v.SnapshotID, Tag: h.Tag, ID: v.ID, Holders: details.holders(state),
+			Shared: state.Lock.State != sheep.Exclusive, text: ownerText(state.Lock), flag: v.Flag(),
 		}
-		for _, n := range holders(state.Lock) {
-			row.Owners = append(row.Owners, n.String())
-			row.Holders = append(row.Holders, newHolder(n, status[state.VDI]))
+		for _, h := range row.Holders {
+			if !slices.Contains(row.Owners, h.Node) {
+				row.Owners = append(row.Owners, h.Node)
+			}
 		}
 		rows = append(rows, row)
 	}
 	return rows, nil
 }
 
-// vdiLockUnlock breaks the lock of a VDI.
-func vdiLockUnlock(ctx context.Context, s *session) error {
-	id, err := s.Lookup(ctx, s.name(), s.opts.snapshot)
-	if err != nil {
-		return failed(err, "Failed to find VDI %s: %s", s.describe(0), remote.Text(err))
-	}
-	states, err := s.States(ctx)
-	if err != nil {
-		return failed(err, "Failed to get VDI state")
-	}
-	for _, state := range states {
-		if state.VDI == id && locked(state) {
-			return s.unlock(ctx, state)
-		}
-	}
-	return fail(ExitFailure, "VDI %s is not locked", s.describe(id))
+// lockDetails is what our daemons know beyond C's list of locks.
+type lockDetails struct {
+	status  map[sheep.VDIID]*report.VDIStatus
+	clients map[sheep.VDIID][]sheep.Attachment
 }
 
-// unlock releases the lock. For a shared lock it asks every holder, because a daemon
-// releases only its own share.
-func (s *session) unlock(ctx context.Context, state proto.VDIState) error {
-	if state.Lock.State == sheep.Exclusive {
-		if err := s.Release(ctx, state.VDI, proto.LockNormal, ""); err != nil {
-			return failed(err, "Failed to unlock VDI %s: %s", s.describe(state.VDI), remote.Text(err))
-		}
-		return nil
+func (s *session) lockDetails(ctx context.Context) (lockDetails, error) {
+	d := lockDetails{make(map[sheep.VDIID]*report.VDIStatus), make(map[sheep.VDIID][]sheep.Attachment)}
+	list, err := remote.Report[report.VDIs](ctx, s.Cluster, "")
+	if err != nil && s.opts.verbose {
+		return d, requestFailed(err)
 	}
-	var failure error
+	for i, v := range list.VDIs {
+		d.status[v.VDI] = &list.VDIs[i]
+	}
+	all, err := s.attachments(ctx)
+	if err != nil {
+		return d, requestFailed(err)
+	}
+	for name, access := range all {
+		id, err := s.Lookup(ctx, name, remote.Version{})
+		if missing(err) {
+			continue // deleted meanwhile
+		}
+		if err != nil {
+			return d, openFailed(name, remote.Version{}, err)
+		}
+		d.clients[id] = attached(access)
+	}
+	return d, nil
+}
+
+// holders returns the nodes that have the lock of a VDI, with their clients, and then the
+// other attached clients.
+func (d lockDetails) holders(state proto.VDIState) (rows []holderRow) {
+	clients := d.clients[state.VDI]
 	for _, n := range holders(state.Lock) {
-		if err := s.Release(ctx, state.VDI, proto.LockShared, remote.Address(n)); err != nil {
-			failure = failed(err, "Failed to unlock VDI %s at %v: %s", s.describe(state.VDI), n, remote.Text(err))
+		if !slices.ContainsFunc(clients, func(a sheep.Attachment) bool { return a.Gateway == n.Addr }) {
+			rows = append(rows, newHolder(n, d.status[state.VDI]))
 		}
 	}
-	return failure
-}
-
-// describe names the VDI that the command is about, with its number if that is
-// known.
-func (s *session) describe(id sheep.VDIID) string {
-	var words []string
-	if v := s.opts.snapshot; v.ID != 0 {
-		words = append(words, fmt.Sprintf("snapid=%d", v.ID))
-	} else if v.Tag != "" {
-		words = append(words, "tag="+v.Tag)
+	for i, a := range clients {
+		row := attachmentRow(a)
+		if i == 0 && state.Lock.State == sheep.Exclusive { // the lock stands for it, and knows its address
+			row.Client = cmp.Or(newHolder(state.Lock.Owner, d.status[state.VDI]).Client, row.Client)
+		}
+		rows = append(rows, row)
 	}
-	if id != 0 {
-		words = append(words, fmt.Sprintf("vid=%x", uint32(id)))
-	}
-	if len(words) == 0 {
-		return s.name()
-	}
-	return fmt.Sprintf("%s (%s)", s.name(), strings.Join(words, ", "))
+	return rows
 }

@@ -2,6 +2,8 @@ package command
 
 import (
 	"context"
+	"net/netip"
+	"slices"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/listing"
@@ -18,10 +20,35 @@ type vmRow struct {
 	Shared    uint64   `json:"shared"`
 	Running   bool     `json:"running"`
 	Nodes     []string `json:"nodes"` // host:port of the daemons it is open at
+
+	Clients []listing.Holder `json:"clients"` // those that are attached
+
+	at   []netip.AddrPort
+	away bool // no client has a connection
 }
 
-// vmList lists the working VDIs and the nodes at which they are open. It derives that
-// from the locks, so a cluster without locks shows nothing as running.
+// newVM returns the row of a disk, with the nodes that have its lock or serve its clients.
+func newVM(v listing.VDI, lockers []sheep.Node, clients []sheep.Attachment) vmRow {
+	vm := vmRow{Name: v.Name, Size: v.Size, Allocated: v.Used, Shared: v.Shared, Nodes: []string{}, Clients: []listing.Holder{}, away: len(clients) > 0}
+	for _, n := range lockers {
+		vm.at = append(vm.at, n.Addr)
+	}
+	for _, a := range clients {
+		if !slices.Contains(vm.at, a.Gateway) {
+			vm.at = append(vm.at, a.Gateway)
+		}
+		vm.Clients = append(vm.Clients, listing.ClientHolder(a))
+		vm.away = vm.away && a.State == sheep.Away
+	}
+	for _, addr := range vm.at {
+		vm.Nodes = append(vm.Nodes, sheep.FormatAddr(addr))
+	}
+	vm.Running = len(vm.at) > 0
+	return vm
+}
+
+// vmList lists the working VDIs and the nodes at which they are in use. C's daemons know
+// that only from the locks.
 func vmList(ctx context.Context, s *session) error {
 	if !s.opts.raw && !s.opts.json {
 		s.print("Name            |Vdi size |Allocated| Shared  | Status\n")
@@ -36,6 +63,10 @@ func vmList(ctx context.Context, s *session) error {
 	states, err := s.States(ctx)
 	if err != nil {
 		return failed(err, "Failed to get VDI state")
+	}
+	access, err := s.attachments(ctx)
+	if err != nil {
+		return requestFailed(err)
 	}
 	running := make(map[sheep.VDIID][]sheep.Node)
 	for _, state := range states {
@@ -52,15 +83,10 @@ func vmList(ctx context.Context, s *session) error {
 		if v.Header.Snapshot() || s.arg(0) != "" && v.Header.Name != s.arg(0) {
 			continue
 		}
-		row := listing.NewVDI(v)
-		vm := vmRow{Name: row.Name, Size: row.Size, Allocated: row.Used, Shared: row.Shared, Nodes: []string{}}
-		for _, n := range running[v.VDI] {
-			vm.Running = true
-			vm.Nodes = append(vm.Nodes, n.String())
-		}
+		vm := newVM(listing.NewVDI(v), running[v.VDI], attached(access[v.Header.Name]))
 		rows = append(rows, vm)
 		if !s.opts.json {
-			s.printVM(vm, running[v.VDI])
+			s.printVM(vm)
 		}
 	}
 	if s.opts.json {
@@ -69,13 +95,16 @@ func vmList(ctx context.Context, s *session) error {
 	return nil
 }
 
-func (s *session) printVM(vm vmRow, at []sheep.Node) {
+func (s *session) printVM(vm vmRow) {
 	status := "not running"
 	if vm.Running {
 		status = "running on"
-		for _, n := range at {
-			status = join(status, n.Addr.Addr().String())
+		for _, addr := range vm.at {
+			status = join(status, addr.Addr().String())
 		}
+	}
+	if vm.away {
+		status += " (away)"
 	}
 	if s.opts.raw {
 		s.print("%s %d %d %d %s\n", escape(vm.Name), vm.Size, vm.Allocated, vm.Shared, status)
