@@ -23,6 +23,8 @@ func (t *FS) diskDir(name string) *dir {
 		return t.reader(path, file, t.aboutVDI(name, remote.Version{}, show))
 	}
 	return t.dir(path, []fixed{
+		about("attachments", t.vdiAccess(listing.Attachments)),
+		about("blocklist", t.vdiAccess(listing.Blocklist)),
 		about("info", t.vdiInfo),
 		about("info.json", t.vdiJSON),
 		about("lock", t.vdiLock),
@@ -106,6 +108,18 @@ func (t *FS) vdiJSON(ctx context.Context, c *remote.Cluster, h *proto.InodeHeade
 		return nil, err
 	}
 	return text(b.String()), nil
+}
+
+// vdiAccess returns a show function for what dog vdi attachments, or dog vdi blocklist list,
+// prints for the disk.
+func (t *FS) vdiAccess(view func(string, sheep.DiskAccess) listing.Access) func(context.Context, *remote.Cluster, *proto.InodeHeader) (content, error) {
+	return func(ctx context.Context, c *remote.Cluster, h *proto.InodeHeader) (content, error) {
+		all, err := c.Attachments(ctx, h.Name)
+		if err != nil {
+			return nil, err
+		}
+		return text(listing.Accesses + view(h.Name, all[h.Name]).Lines(t.cfg.Zone)), nil
+	}
 }
 
 // vdiLock says who has the disk locked.

@@ -189,7 +189,7 @@ func TestMonitoring(t *testing.T) {
 		t.Errorf("promtool: %v\n%s", err, out)
 	}
 	awaitWebPage(c, addrs[0]+"/debug/pprof/goroutine?debug=1", "goroutine profile")
-	awaitWebPage(c, addrs[1], "<b>Healthy</b>", "3 of 3 up", "<b>&lt;script&gt;</b>", "≤ 4.0 MB/s", `Throughput, peak [1-9]`, "locked by nbd")
+	awaitWebPage(c, addrs[1], "<b>Healthy</b>", "3 of 3 up", "<b>&lt;script&gt;</b>", "≤ 4.0 MB/s", `Throughput, peak [1-9]`, `attached: nbd:pid\d+@127`)
 
 	c.Nodes[2].Kill()
 	await(`count(ALERTS{alertname=~"Sheepdog(NodeDown|TooFewZones)"}) == 2`, `absent(ALERTS{alertname="SheepdogClientErrors"})`)

@@ -76,8 +76,11 @@ func (h *Handler) gather(ctx context.Context, c *remote.Cluster) page {
 	wg.Go(func() { p.Health = health.Diagnose(ctx, c) })
 	wg.Go(func() { each(p.Nodes, func(n *node) { n.ask(ctx, c) }) })
 	wg.Go(func() { each(p.Tree.Rows, func(v *vdi) { v.readHeader(ctx, h.inodes) }) })
+	var access report.Attachments
+	wg.Go(func() { access, _ = c.Attachments(ctx) })           // without them the page shows the locks
 	epochs, _, _ := c.Epochs(ctx, view.Epoch, len(view.Nodes)) // the diagnosis reports a failure
 	wg.Wait()
+	p.Tree.addAccess(access)
 	if len(epochs) > 1 && p.Health.Level != health.OK { // a healthy cluster does not miss a node that has left
 		p.Nodes = withAbsent(p.Nodes, epochs[1].Nodes)
 	}

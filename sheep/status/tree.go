@@ -9,7 +9,9 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/inode"
+	"sheepdog/sheep/listing"
 	"sheepdog/sheep/proto"
+	"sheepdog/sheep/report"
 )
 
 const (
@@ -32,6 +34,8 @@ type vdi struct {
 	Lock  sheep.Lock
 	Load  load
 
+	Access, Blocklist listing.Access
+
 	// From the inode; zero if it was not readable.
 	Tag   string
 	Size  uint64
@@ -50,6 +54,13 @@ func newTree(source Source) (t tree) {
 		t.Rows[i].Limit, t.Rows[i].Lock = source.View().Limits.ByName[v.Name], source.LockOf(v.ID)
 	}
 	return t
+}
+
+// addAccess tells each disk who has it.
+func (t tree) addAccess(all report.Attachments) {
+	for i, v := range t.Rows {
+		t.Rows[i].Access, t.Rows[i].Blocklist = listing.Attachments(v.Name, all[v.Name]), listing.Blocklist(v.Name, all[v.Name])
+	}
 }
 
 // Omitted returns how many VDIs have no row.
