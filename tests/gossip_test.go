@@ -51,6 +51,14 @@ func startHostsWith(t *testing.T, count, copies int, args func(i int) []string) 
 // long it took until all were members.
 func form(t *testing.T, h *harness.Hosts, copies int) time.Duration {
 	t.Helper()
+	took := formWithDefaults(t, h, copies)
+	h.Dog(0, nil, "cluster", "lock", "off") // several clients write one disk
+	return took
+}
+
+// formWithDefaults is form for a cluster that keeps its locks.
+func formWithDefaults(t *testing.T, h *harness.Hosts, copies int) time.Duration {
+	t.Helper()
 	withNBD(h.Nodes)
 	for _, n := range h.Nodes {
 		n.Start()
@@ -59,7 +67,6 @@ func form(t *testing.T, h *harness.Hosts, copies int) time.Duration {
 	took := h.WaitMembers(all, all)
 	awaitVoters(h)
 	h.Dog(0, nil, "cluster", "format", "-c", string(rune('0'+copies)))
-	h.Dog(0, nil, "cluster", "lock", "off") // several clients write one disk
 	awaitService(h, all)
 	t.Logf("a cluster of %d after %v", len(h.Nodes), took.Round(time.Millisecond))
 	return took

@@ -40,6 +40,12 @@ func startMachine(t *testing.T, n *harness.Node, export string) *qmpMachine {
 	if err := errors.Join(inErr, outErr, harness.Spawn(cmd)); err != nil {
 		t.Fatal(err)
 	}
+	return newMonitor(t, in, out)
+}
+
+// newMonitor begins to talk to the monitor of a QEMU.
+func newMonitor(t *testing.T, in io.Writer, out io.Reader) *qmpMachine {
+	t.Helper()
 	m := &qmpMachine{t: t, in: in, out: json.NewDecoder(out), events: make(map[string]bool)}
 	m.must("qmp_capabilities", "{}")
 	return m

@@ -1,7 +1,6 @@
 package tests_test
 
 import (
-	"bufio"
 	"bytes"
 	"fmt"
 	"io"
@@ -201,64 +200,6 @@ func TestQEMUWritesWhileSnapshotsAreTaken(t *testing.T) {
 	t.Logf("%d snapshots were taken", <-taken)
 	qemuIO(t, qio, urls(c, "vol")["tcp"], reads...)
 	c.Check("vol")
-}
-
-// An openDisk is a qemu-io that keeps a disk open.
-type openDisk struct {
-	t       *testing.T
-	in      io.Writer
-	answers *bufio.Reader
-	close   func()
-}
-
-func openQEMUIO(t *testing.T, program, url string) *openDisk {
-	t.Helper()
-	cmd := exec.CommandContext(t.Context(), program, "-f", "raw", "-t", "writeback", url)
-	in, err := cmd.StdinPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	out, err := cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	cmd.Stderr = cmd.Stdout
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	d := &openDisk{t, in, bufio.NewReader(out), func() {
-		in.Close()
-		cmd.Wait()
-	}}
-	t.Cleanup(d.close)
-	d.answer("open")
-	return d
-}
-
-// do runs one command and ends the test if it fails.
-func (d *openDisk) do(command string) {
-	d.t.Helper()
-	if _, err := fmt.Fprintln(d.in, command); err != nil {
-		d.t.Fatal(err)
-	}
-	d.answer(command)
-}
-
-// answer reads up to the next prompt.
-func (d *openDisk) answer(command string) {
-	d.t.Helper()
-	const prompt = "qemu-io> "
-	var said []byte
-	for !bytes.HasSuffix(said, []byte(prompt)) {
-		b, err := d.answers.ReadByte()
-		if err != nil {
-			d.t.Fatalf("qemu-io %q: %v\n%s", command, err, said)
-		}
-		said = append(said, b)
-	}
-	if strings.Contains(string(said), "failed") {
-		d.t.Fatalf("qemu-io %q:\n%s", command, said)
-	}
 }
 
 // TestQEMUDiscardsAfterASnapshot takes snapshots under a QEMU that has the disk open, and

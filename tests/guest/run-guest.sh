@@ -19,13 +19,14 @@
 #   --net          gives the guest a network with --drive too, or instead of a disk
 #   --arg K=V      a parameter of run.sh: def K DEFAULT is V there (repeatable)
 #   --qemu ARG     a further argument of QEMU (repeatable)
+#   --export-to DIR boots nothing, and copies vmlinuz and initrd.gz to DIR, for another launcher
 #   --timeout S (default 180)  --mem SIZE (512M)  --smp N (2)  --log FILE
 # environment: QEMU (default qemu-system-x86_64), GUEST_CACHE, ACCEL (default tcg)
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 cache=$(realpath -m "${GUEST_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/sheepdog-guest}")
 qemu=${QEMU:-qemu-system-x86_64} accel=${ACCEL:-tcg,thread=multi}
-drive='' append='' timeout=180 mem=512M smp=2 log='' kill_after=0 net=0 extra=() vhost='' more=()
+drive='' append='' timeout=180 mem=512M smp=2 log='' kill_after=0 net=0 extra=() vhost='' export_to='' more=()
 while (($#)); do
 	case $1 in
 	--nbd) append+=" g.mode=nbd g.port=$2"; shift ;;
@@ -34,6 +35,7 @@ while (($#)); do
 		append+=" g.${1#--}=$2"; shift ;;
 	--vhost-user) vhost=$2; append+=" g.mode=blk"; shift ;;
 	--qemu) more+=("$2"); shift ;;
+	--export-to) export_to=$2; shift ;;
 	--net) net=1 ;;
 	--arg) append+=" g.$2"; shift ;;
 	--extra) extra+=("$2"); shift ;;
@@ -42,13 +44,13 @@ while (($#)); do
 	--mem) mem=$2; shift ;;
 	--smp) smp=$2; shift ;;
 	--log) log=$2; shift ;;
-	-h | --help) sed -n '2,26s/^# \{0,1\}//p' "$0"; exit 0 ;;
+	-h | --help) sed -n '2,25s/^# \{0,1\}//p' "$0"; exit 0 ;;
 	*) echo "run-guest: unknown argument $1" >&2; exit 2 ;;
 	esac
 	shift
 done
 [[ $append == *g.mode=* || $net = 0 ]] || append+=" g.mode=net"
-[[ $append == *g.mode=* ]] || { echo "run-guest: --nbd PORT, --drive SPEC or --vhost-user SOCKET" >&2; exit 2; }
+[[ $append == *g.mode=* || -n $export_to ]] || { echo "run-guest: --nbd PORT, --drive SPEC or --vhost-user SOCKET" >&2; exit 2; }
 GUEST_CACHE=$cache "$here/build-initramfs.sh" >&2
 tmp=$(mktemp -d)
 pid=''
@@ -62,6 +64,7 @@ if ((${#extra[@]})); then # a second archive after the first: the kernel unpacks
 	cat "$cache/initrd.gz" "$tmp/x.gz" >"$tmp/initrd.gz"
 	initrd=$tmp/initrd.gz
 fi
+[[ -z $export_to ]] || { install -m644 "$cache/vmlinuz" "$initrd" "$export_to"; exit 0; }
 args=(-accel "$accel" -M pc -cpu max -m "$mem" -smp "$smp" -nodefaults -no-user-config -display none -no-reboot
 	-kernel "$cache/vmlinuz" -initrd "$initrd" -append "console=ttyS0 panic=-1 quiet random.trust_cpu=on mitigations=off tsc=unstable$append"
 	-serial "file:$log" -monitor none

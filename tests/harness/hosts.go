@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -161,6 +162,8 @@ func (h *Hosts) wrap(s space, program, name string, means ...string) string {
 	path := filepath.Join(h.Dir, name)
 	script := fmt.Sprintf("#!/bin/sh\nexport %s=%s\nexec nsenter -t %d -n -- %s %s \"$@\"\n",
 		auth.FileVariable, h.keyFile(s), s.pid, strings.Join(means, " "), program)
+	syscall.ForkLock.RLock() // a child that inherits the open file would make it "text file busy"
+	defer syscall.ForkLock.RUnlock()
 	if err := os.WriteFile(path, []byte(script), 0o755); err != nil {
 		h.t.Fatal(err)
 	}

@@ -1,0 +1,242 @@
+package tests_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"sheepdog/tests/harness"
+)
+
+// A door returns the arguments of run-guest.sh that give a guest the disk vol at a sheep.
+type door func(n *harness.Node) []string
+
+func nbdDoor(n *harness.Node) []string {
+	return []string{"--drive", "file=" + nbdURI(n, "vol") + ",format=raw,cache=none,werror=report"}
+}
+
+func vhostDoor(n *harness.Node) []string { return []string{"--vhost-user", vhostSocket(n)} }
+
+// TestLiveMigration moves a guest that writes and verifies between two sheep, in a cluster
+// with locks. Then it starts the guest a second time.
+func TestLiveMigration(t *testing.T) {
+	newGuest(t)
+	sideBySide(t, map[string]func(*testing.T){
+		"NBD":        func(t *testing.T) { testMigration(t, nbdDoor) },
+		"vhost-user": func(t *testing.T) { testMigration(t, vhostDoor) },
+	})
+}
+
+func testMigration(t *testing.T, d door) {
+	s := startGuestSite(t)
+	m := s.boot(0, d, false)
+	m.goesOn("the boot")
+
+	m.must("migrate-set-parameters", `{"max-bandwidth":1000000}`)
+	m.cancelAt("active", s.boot(1, d, true))
+	m.must("migrate-set-parameters", `{"max-bandwidth":1000000000}`)
+	m.must("migrate-set-capabilities", `{"capabilities":[{"capability":"pause-before-switchover","state":true}]}`)
+	m.cancelAt("pre-switchover", s.boot(1, d, true))
+	m.must("migrate-set-capabilities", `{"capabilities":[{"capability":"pause-before-switchover","state":false}]}`)
+
+	for _, machine := range []int{1, 0} {
+		m = m.moveTo(s.boot(machine, d, true))
+	}
+	s.boot(0, d, false).isRefused()
+	m.goesOn("a second start")
+	s.wantRounds(m.quit())
+	s.Check(0, "vol")
+}
+
+// TestAReplacedVhostUserGuestStaysOut restarts both sheep under a guest and its successor.
+func TestAReplacedVhostUserGuestStaysOut(t *testing.T) {
+	harness.FromEnv(t, "SHEEP_TEST_LONG")
+	s := startGuestSite(t)
+	old := s.boot(0, vhostDoor, false)
+	old.goesOn("the boot")
+	s.Nodes[0].Kill()
+	s.WaitMembers([]int{1, 2}, []int{1, 2})
+	successor := s.boot(1, vhostDoor, false)
+	successor.goesOn("the boot of the successor")
+	last := lastRound(old.console())
+	s.Nodes[0].Start()
+	s.WaitRecovered()
+	s.Nodes[1].Stop()
+	s.Nodes[1].Start()
+	s.WaitRecovered()
+	successor.goesOn("the restart of its sheep")
+	if got := lastRound(old.console()); got != last {
+		t.Errorf("the old guest has gone on from round %d to %d", last, got)
+	}
+	if got := s.holders("vdi blocklist list vol"); len(got) != 1 || got[0].State != "displaced" {
+		t.Errorf("the blocklist is %+v, want the old guest", got)
+	}
+	s.wantRounds(successor.quit())
+}
+
+// startGuestSite starts a site with the disk vol, which has room for the rounds of migrate.sh.
+func startGuestSite(t *testing.T) site {
+	t.Helper()
+	newGuest(t)
+	s := startSite(t)
+	s.dog("vdi create vol 8G")
+	for _, n := range s.Nodes {
+		s.connect(vhostSocket(n)).Close()
+	}
+	return s
+}
+
+// connect waits for a UNIX socket.
+func (s site) connect(path string) (conn net.Conn) {
+	s.t.Helper()
+	s.Until(path, func(context.Context) (err error) {
+		conn, err = net.Dial("unix", path)
+		return err
+	})
+	s.t.Cleanup(func() { conn.Close() })
+	noError(s.t, conn.SetDeadline(time.Now().Add(10*time.Minute)))
+	return conn
+}
+
+// A runningGuest is a QEMU whose guest runs migrate.sh, or that waits for such a guest.
+type runningGuest struct {
+	*qmpMachine
+	site     site
+	console  func() string
+	incoming string // the URI at which it waits
+}
+
+// boot starts a QEMU at the sheep of a machine.
+func (s site) boot(machine int, d door, incoming bool) runningGuest {
+	s.t.Helper()
+	g, dir := guest{s.t}, s.t.TempDir()
+	monitor := filepath.Join(dir, "qmp")
+	m := runningGuest{site: s}
+	args := append(d(s.Nodes[machine]), "--mem", migratableMemory, "--smp", "1", "--timeout", "600",
+		"--stage", "extra", "--extra", g.script("migrate.sh"), "--qemu", "-qmp", "--qemu", "unix:"+monitor+",server=on,wait=off")
+	if incoming {
+		m.incoming = "unix:" + filepath.Join(dir, "in")
+		args = append(args, "--qemu", "-incoming", "--qemu", m.incoming)
+	}
+	m.console, _ = g.boot(args...)
+	conn := s.connect(monitor)
+	m.qmpMachine = newMonitor(s.t, conn, conn)
+	m.must("migrate-set-parameters", `{"downtime-limit":2000,"max-bandwidth":1000000000}`)
+	return m
+}
+
+// migrate starts a migration and waits until it has a status.
+func (m runningGuest) migrate(target runningGuest, status string) {
+	m.t.Helper()
+	m.must("migrate", fmt.Sprintf(`{"uri":%q}`, target.incoming))
+	m.awaitMigration(status)
+}
+
+func (m runningGuest) awaitMigration(status string) {
+	m.t.Helper()
+	m.site.Until("a migration that is "+status, func(context.Context) error {
+		got := m.must("query-migrate", "{}")
+		if strings.Contains(got, `"status": "failed"`) {
+			m.t.Fatalf("the migration has failed: %s", got)
+		}
+		if !strings.Contains(got, `"status": "`+status+`"`) {
+			return errors.New(got)
+		}
+		return nil
+	})
+}
+
+// cancelAt cancels a migration when it has a status. The target ends by itself.
+func (m runningGuest) cancelAt(status string, target runningGuest) {
+	m.t.Helper()
+	m.migrate(target, status)
+	m.must("migrate_cancel", "{}")
+	m.awaitMigration("cancelled")
+	m.goesOn("a migration that was cancelled as " + status)
+}
+
+// moveTo migrates the guest and ends its former QEMU, as libvirt does.
+func (m runningGuest) moveTo(target runningGuest) runningGuest {
+	m.t.Helper()
+	m.goesOn("the start of the target") // the disk gains objects that the target has not seen
+	m.migrate(target, "completed")
+	m.quit()
+	target.goesOn("the migration")
+	return target
+}
+
+// quit ends QEMU, and returns the last round that its guest has finished.
+func (m runningGuest) quit() int {
+	fmt.Fprintln(m.in, `{"execute":"quit"}`) // QEMU may end before it answers
+	return lastRound(m.console())
+}
+
+func (m runningGuest) goesOn(after string) {
+	m.t.Helper()
+	m.site.awaitMoreRounds(after, m.console)
+}
+
+// isRefused waits until the guest has failed in its first write.
+func (m runningGuest) isRefused() {
+	m.t.Helper()
+	m.site.Until("the refusal of the second guest", func(context.Context) error {
+		got := m.console()
+		if lastRound(got) >= 0 {
+			m.t.Fatal("a second guest writes the disk")
+		}
+		if !strings.Contains(got, "GUEST-RESULT: FAIL write of round 0") {
+			return errors.New(got)
+		}
+		return nil
+	})
+}
+
+// roundsPerObject follows from the distance of the blocks in migrate.sh.
+const roundsPerObject = 16
+
+// awaitMoreRounds waits until a guest has gone on into another object.
+func (s site) awaitMoreRounds(after string, console func() string) {
+	s.t.Helper()
+	seen := strings.Count(console(), "GUEST-ROUND")
+	s.Until("the guest after "+after, func(context.Context) error {
+		got := console()
+		if strings.Contains(got, "GUEST-RESULT") || strings.Contains(got, "Kernel panic") {
+			s.t.Fatalf("the guest has failed after %s:\n%s", after, got)
+		}
+		if strings.Count(got, "GUEST-ROUND") <= seen+roundsPerObject {
+			return errors.New(got)
+		}
+		return nil
+	})
+}
+
+// lastRound returns the last round that a console shows, or -1.
+func lastRound(console string) int {
+	all := regexp.MustCompile(`GUEST-ROUND (\d+)\.`).FindAllStringSubmatch(console, -1)
+	if len(all) == 0 {
+		return -1
+	}
+	n, _ := strconv.Atoi(all[len(all)-1][1]) // it has only digits
+	return n
+}
+
+// wantRounds checks the blocks of all rounds up to last, through the third sheep.
+func (s site) wantRounds(last int) {
+	s.t.Helper()
+	dev, block := dialNBD(s.t, s.Nodes[2], "vol"), make([]byte, 4096)
+	for round := range last + 1 {
+		noError(s.t, dev.ReadAt(s.t.Context(), block, int64(round)<<22/roundsPerObject))
+		if got, want := string(bytes.TrimRight(block, "\x00")), fmt.Sprintf("round %d\n", round); got != want {
+			s.t.Fatalf("the disk has %.40q, want %q", got, want)
+		}
+	}
+	s.t.Logf("the blocks of %d rounds are right", last+1)
+}
