@@ -8,6 +8,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/attachment"
 	"sheepdog/sheep/node/nodetest"
+	"sheepdog/sheep/remote"
 )
 
 func TestALookTakesNothing(t *testing.T) {
@@ -159,5 +160,15 @@ func TestABrokenConnectionKeepsTheDisk(t *testing.T) {
 		w.wantState(alice, sheep.Away)
 		w.check(w.open(0, alice).write('2'))
 		w.wantState(alice, sheep.Attached)
+	})
+}
+
+func TestACommandDisplacesNobody(t *testing.T) {
+	run(t, func(t *testing.T, w world) {
+		w.check(w.open(0, alice).write('1'))
+		w.Machines[0].Crash()
+		time.Sleep(2 * attachment.GraceTime)
+		w.want(w.Machines[1].Admin().Lock(t.Context(), "disk", remote.Version{}), sheep.ErrVDILocked)
+		w.wantState(alice, sheep.Away)
 	})
 }

@@ -146,7 +146,8 @@ func holderOf(err error) *cluster.Refusal {
 }
 
 // Lock attaches the client ahead of its changes, for LOCK_VDI. It fails at once if another
-// client is attached, and waits for one that is away.
+// client is attached, and waits for one that is away. A command of dog may destroy the disk, so
+// it displaces nobody. It waits only until a gateway could have seen the client's process end.
 func (s *Session) Lock(ctx context.Context) error {
 	if err := s.contend(ctx, nil, true); err != nil {
 		return err
@@ -162,7 +163,7 @@ func (s *Session) contend(ctx context.Context, progress *inflight.Request, lock 
 	for {
 		progress.Waits(inflight.Log, 0, nil)
 		before := c.StandingOf(s.disk, &s.writer).State
-		claim.Overdue = s.host.overdue.Load()
+		claim.Overdue = s.overdue()
 		logged, err := c.Claim(ctx, claim)
 		holder := holderOf(err)
 		switch {
@@ -185,8 +186,18 @@ func (s *Session) contend(ctx context.Context, progress *inflight.Request, lock 
 	}
 }
 
+// overdue returns cluster.Claim.Overdue.
+func (s *Session) overdue() uint64 {
+	if s.isCommand() {
+		return 0
+	}
+	return s.host.overdue.Load()
+}
+
+func (s *Session) isCommand() bool { return s.writer.Client.Kind == sheep.KindCommand }
+
 // awaitHolder returns when the standing of the holder has changed, or its time is over. With
-// final, the holder is there and has not closed the disk within HandOverTime after began.
+// final, the client has waited long enough since began.
 func (s *Session) awaitHolder(ctx context.Context, holder *cluster.Refusal, began time.Time) (final bool, err error) {
 	c, other := s.host.cluster, cluster.Writer{Client: holder.Other.Client}
 	tick := time.NewTicker(patrolEvery)
@@ -194,9 +205,9 @@ func (s *Session) awaitHolder(ctx context.Context, holder *cluster.Refusal, bega
 	for {
 		applied := c.Applied()
 		switch state := c.StandingOf(s.disk, &other).State; {
-		case state != holder.Other.State, state == sheep.Away && holder.Left <= s.host.overdue.Load():
+		case state != holder.Other.State, state == sheep.Away && holder.Left <= s.overdue():
 			return false, nil
-		case state == sheep.Attached && time.Since(began) >= HandOverTime:
+		case state == sheep.Attached && time.Since(began) >= HandOverTime, s.isCommand() && time.Since(began) >= 2*patrolEvery:
 			return true, nil
 		case c.View().Status == cluster.Killed:
 			return false, sheep.ErrKilled
@@ -252,7 +263,7 @@ func (s *Session) sighting(left bool) cluster.Sighting {
 	switch {
 	case ends && !f.failed:
 		return cluster.Closed
-	case ends, s.writer.Client.Kind == sheep.KindCommand:
+	case ends, s.isCommand():
 		return cluster.Released
 	case !f.last:
 		return 0

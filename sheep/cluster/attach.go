@@ -69,7 +69,7 @@ func (m claimMsg) apply(s *state, from *member, e *Entry, fx *effects) error {
 		return err
 	}
 	if slices.ContainsFunc(rivals, func(r *record) bool { return r.state != sheep.Away || r.left > m.Overdue }) {
-		if m.Final && w.Client.Process.PID != 0 && w.Client.Name == "" {
+		if m.Final && !m.Lock && w.Client.Process.PID != 0 {
 			d = s.attachments.edit(m.Disk, s.index)
 			d.raise(r, w, from.node).evict(sheep.Refused, e)
 			d.trim()

@@ -2,7 +2,6 @@ package command
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"sheepdog/sheep"
@@ -51,26 +50,6 @@ func (s *session) lock(ctx context.Context, name string, v remote.Version, take 
 			return nil, err
 		}
 	}
-}
-
-// lockToDestroy is lock for a command that cannot be undone. lock would wait for a client that
-// is away, and then displace it. lockToDestroy treats that client like any other.
-func (s *session) lockToDestroy(ctx context.Context, name string, v remote.Version, take bool) (release func(), err error) {
-	clients, err := s.clientsOf(ctx, name, v)
-	if slices.ContainsFunc(clients, func(a sheep.Attachment) bool { return a.State == sheep.Away }) {
-		var state proto.VDIState
-		switch state, err = s.lockState(ctx, name, v); {
-		case err != nil || !locked(state): // a cluster without locks protects nobody
-		case take:
-			err = s.detach(ctx, name, clients)
-		default:
-			err = s.attachedBy(name, clients)
-		}
-	}
-	if err != nil {
-		return nil, err
-	}
-	return s.lock(ctx, name, v, take)
 }
 
 // lockState returns the state of a VDI with its lock.

@@ -64,7 +64,7 @@ func missing(err error) bool {
 // Our daemons delete the objects with the VDI. C's daemons expect the client to empty
 // the map first. Otherwise they report success but only hide the VDI.
 func (s *session) deleteVDI(ctx context.Context, name string, v remote.Version, take bool) error {
-	release, err := s.lockToDestroy(ctx, name, v, take)
+	release, err := s.lock(ctx, name, v, take)
 	if err != nil {
 		return err
 	}

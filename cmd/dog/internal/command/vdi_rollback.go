@@ -23,7 +23,7 @@ func vdiRollback(ctx context.Context, s *session) error {
 			return err
 		}
 	}
-	release, err := s.lockToDestroy(ctx, s.name(), remote.Version{}, false) // -f only skips the question here
+	release, err := s.lock(ctx, s.name(), remote.Version{}, false) // -f only skips the question here
 	switch {
 	case err == nil:
 		defer release()
