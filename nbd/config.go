@@ -38,7 +38,7 @@ type Config struct {
 	MaxRequest uint32
 
 	// HandshakeTimeout is how long a client may take from connecting to the
-	// first request (30 s).
+	// first request (30 s). The server's own time does not count.
 	HandshakeTimeout time.Duration
 
 	// StallTimeout is how long a client may make no progress within a reply or a payload

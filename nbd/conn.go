@@ -31,6 +31,8 @@ type conn struct {
 	queued bool   // replies were appended to out and not flushed
 	end    bool   // DISC was read
 
+	due time.Time // the client must have chosen its export by then
+
 	// Set when the handshake is over.
 	ctx    context.Context // of device calls
 	dev    Device
@@ -93,11 +95,9 @@ func (c *conn) serve(ctx context.Context) {
 	c.client.short, c.gone = context.WithCancelCause(ctx)
 	c.client.long, c.cancelLong = context.WithCancelCause(c.client.short)
 	defer c.gone(nil)
-	now := time.Now()
-	c.raw.SetDeadline(now.Add(c.srv.cfg.HandshakeTimeout))
-	hs, cancel := context.WithDeadline(ctx, now.Add(c.srv.cfg.HandshakeTimeout))
-	err := c.handshake(hs)
-	cancel()
+	c.due = time.Now().Add(c.srv.cfg.HandshakeTimeout)
+	c.raw.SetDeadline(c.due)
+	err := c.handshake(ctx)
 	switch {
 	case errors.Is(err, errAborted), errors.Is(err, io.EOF):
 		return

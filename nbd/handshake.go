@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"time"
 )
 
 var (
@@ -121,7 +122,22 @@ func (c *conn) option(ctx context.Context) (done bool, err error) {
 		c.refuse(opt, repErrTLSReqd, "TLS comes first here")
 		return false, nil
 	}
+	defer c.excuse(time.Now())
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
 	return c.negotiate(ctx, opt, data)
+}
+
+// lookupTimeout bounds the server's own work on one option. A lookup may have to outlast the
+// expulsion of a node and an election.
+const lookupTimeout = time.Minute
+
+// excuse extends the client's time for the handshake by the time that the server has taken.
+func (c *conn) excuse(since time.Time) {
+	c.due = c.due.Add(time.Since(since))
+	if c.raw.SetDeadline(c.due); c.srv.ending() {
+		c.idleOut()
+	}
 }
 
 // respond appends one reply to an option.

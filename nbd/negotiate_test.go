@@ -2,6 +2,7 @@ package nbd_test
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"net"
 	"runtime"
@@ -300,6 +301,26 @@ func TestHandshakeTimesOut(t *testing.T) {
 		if d := time.Since(start); d != 7*time.Second {
 			t.Errorf("a silent client is cut off after %v", d)
 		}
+	})
+}
+
+// slowExports takes longer for an export than a client may take for its handshake.
+type slowExports struct{ exports }
+
+func (e slowExports) Open(ctx context.Context, name string, client nbd.Client) (nbd.Device, error) {
+	select {
+	case <-time.After(20 * time.Second):
+		return e.exports.Open(ctx, name, client)
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+func TestTheServersOwnDelayEndsNoHandshake(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newPipes()
+		serveAt(t, slowExports{twoDisks()}, nbd.Config{HandshakeTimeout: 7 * time.Second}, l)
+		l.dial(t).choose("a")
 	})
 }
 
