@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/netip"
 	"slices"
 	"strings"
 
@@ -74,9 +73,6 @@ func (s *session) holder(ctx context.Context, arg string) (string, error) {
 // machine returns the address of a machine, which arg gives by its address or its name. Of
 // several addresses it takes the one that a node has.
 func (s *session) machine(ctx context.Context, arg string) (string, error) {
-	if addr, err := netip.ParseAddr(arg); err == nil {
-		return addr.Unmap().String(), nil
-	}
 	addrs, err := net.DefaultResolver.LookupNetIP(ctx, "ip", arg)
 	if err != nil {
 		return "", fail(ExitFailure, "Unknown machine '%s': say a host name or an address", arg)
@@ -90,8 +86,11 @@ func (s *session) machine(ctx context.Context, arg string) (string, error) {
 		words = append(words, addr.String())
 	}
 	// Debian resolves a machine's own name to 127.0.1.1, which no other machine sees.
-	if len(addrs) > 1 || addrs[0].IsLoopback() {
-		return "", fail(ExitFailure, "%s stands for %s: say the address by which the nodes know the machine", arg, strings.Join(words, ", "))
+	if addr := addrs[0].Unmap(); len(addrs) > 1 || addr.IsLoopback() || addr.IsUnspecified() {
+		if all := strings.Join(words, ", "); all != arg {
+			arg += ", which stands for " + all + ","
+		}
+		return "", fail(ExitFailure, "%s is no single machine: say the address by which the nodes know the machine", arg)
 	}
 	return words[0], nil
 }

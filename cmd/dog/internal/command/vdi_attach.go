@@ -59,16 +59,16 @@ func vdiDetach(ctx context.Context, s *session) error {
 	if err != nil {
 		return err
 	}
-	holders := listing.Attachments(s.name(), before)
+	holders := holderText(listing.Attachments(s.name(), sheep.DiskAccess{Attachments: before.Attachments}))
 	switch err := s.SetAccess(ctx, s.name(), sheep.OrderDetach, holder); {
 	case errors.Is(err, sheep.ErrInvalid):
-		return fail(ExitFailure, "Cannot detach %s from %s, whose holders are: %s", holder, s.name(), holderText(holders))
+		return fail(ExitFailure, "Cannot detach %s from %s, whose holders are: %s", holder, s.name(), holders)
 	case err != nil:
 		return s.accessFailed(err)
 	}
-	named := slices.DeleteFunc(slices.Clone(holders.Holders), func(h listing.Holder) bool { return !h.Is(holder) })
+	named := slices.DeleteFunc(listing.Attachments(s.name(), before).Holders, func(h listing.Holder) bool { return !h.Is(holder) })
 	if len(named) == 0 { // a fence in advance, a repeated command, or a mistake
-		s.warn("%s did not have %s, whose holders are: %s", holder, s.name(), holderText(holders))
+		s.warn("%s did not have %s, whose holders are: %s", holder, s.name(), holders)
 	}
 	for _, h := range named {
 		s.print("Detached %s from %s.\n", h.Holder, s.name())
