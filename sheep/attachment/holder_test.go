@@ -8,6 +8,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/attachment"
 	"sheepdog/sheep/node/nodetest"
+	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
 )
 
@@ -149,6 +150,23 @@ func TestSharingIsAPropertyOfTheDisk(t *testing.T) {
 		b.close()
 		w.check(w.order(sheep.OrderUnshare, ""))
 		w.want(w.open(1, bob).write('3'), sheep.ErrVDILocked)
+	})
+}
+
+func TestANewDiskInheritsNothingThroughTheSnapshotsOfItsName(t *testing.T) {
+	run(t, func(t *testing.T, w world) {
+		w.check(w.order(sheep.OrderShare, ""))
+		w.check(w.order(sheep.OrderDetach, alice.Machine.String()))
+		w.snapshot()
+		w.want(w.open(0, alice).Admitted(), sheep.ErrVDILocked)
+
+		admin := w.Machines[storage].Admin()
+		w.check(admin.DeleteVDI(t.Context(), "disk", remote.Version{}))
+		_, err := admin.NewVDI(t.Context(), "disk", proto.VDIBody{Size: objectSize})
+		w.check(err)
+		if all := w.Machines[storage].Parts().Cluster.Attachments(); len(all) > 0 {
+			t.Errorf("the new disk has %+v", all)
+		}
 	})
 }
 

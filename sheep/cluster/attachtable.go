@@ -51,6 +51,22 @@ func (s *state) dropUnusedAttachments(names []string) {
 	}
 }
 
+// resetAccess drops the rules and the blocklist that a new disk would inherit through the
+// snapshots of a deleted namesake. The caller has yet to apply the changes.
+func (s *state) resetAccess(changes []VDIChange) {
+	for _, c := range changes {
+		v := c.VDI
+		isNamesake := func(id sheep.VDIID) bool { return slices.Contains(s.vdis.named[v.Name], id) }
+		if c.Drop || v.Snapshot || v.Deleted || s.attachments.disks[v.Name] == nil || isNamesake(v.ID) || isNamesake(v.Parent) || len(s.vdis.heads(v.Name)) > 0 {
+			continue
+		}
+		d := s.attachments.edit(v.Name, s.index)
+		d.shared, d.machines = false, nil
+		accessMsg{}.unblock(d)
+		d.trim()
+	}
+}
+
 // SavedAttachments returns the table for a store, if its revision is above the given one.
 // Otherwise it returns nil and that revision.
 func (c *Cluster) SavedAttachments(saved uint64) (table []byte, revision uint64) {
