@@ -23,10 +23,10 @@ type Initiator struct {
 	Machine netip.Addr `json:"machine"`
 	Name    string     `json:"name,omitzero"`    // stated by the client, or by its certificate
 	Token   uint64     `json:"token,omitzero"`   // random number of a mount or a command
-	Process Process    `json:"process,omitzero"` // known only to a gateway on the same machine; with a Name, only Boot
+	Process Process    `json:"process,omitzero"` // known only if a sheep runs on the machine; with a Name, only Boot
 }
 
-// A Process identifies a program on the machine of a gateway, even after its number is reused.
+// A Process identifies a program on the machine of a sheep, even after its number is reused.
 type Process struct {
 	Boot      uint64 `json:"boot"`      // a part of the kernel's boot id
 	Namespace uint64 `json:"namespace"` // inode of the name space in which PID counts
@@ -35,8 +35,8 @@ type Process struct {
 }
 
 // Is reports whether i and other may be the same client. A token decides alone. Otherwise the
-// kinds and the names must be equal, and so must the processes. A gateway on another machine
-// sees no process, so an unknown process matches every process of its machine.
+// kinds and the names must be equal, and so must the processes. Only a sheep on the client's
+// machine sees a process, so an unknown one matches every process of its machine.
 func (i Initiator) Is(other Initiator) bool {
 	switch {
 	case i.Token != 0 || other.Token != 0:

@@ -86,11 +86,12 @@ func testReplacedGuest(t *testing.T) {
 }
 
 func testStartedTwice(t *testing.T, s site) {
-	s.create("unix", "tcp", "machines")
+	s.create("unix", "tcp", "machines", "sheep")
 	type pair struct{ first, second *openDisk }
 	pairs := map[string]pair{
 		"unix":     {s.qemu(0, nbdURI(s.Nodes[0], "unix")), s.qemu(0, nbdURI(s.Nodes[0], "unix"))},
 		"tcp":      {s.qemu(0, "nbd://127.0.0.1/tcp"), s.qemu(0, tcpURI(0, "tcp"))},
+		"sheep":    {s.qemu(1, "nbd://127.0.0.1/sheep"), s.qemu(1, tcpURI(0, "sheep"))},
 		"machines": {s.qemu(1, tcpURI(0, "machines")), s.qemu(2, tcpURI(0, "machines"))},
 	}
 	for _, p := range pairs {
@@ -106,10 +107,16 @@ func testStartedTwice(t *testing.T, s site) {
 	holder := localClient(0, p.first)
 	since := s.holders("vdi attachments unix")[0].Since
 	s.wantHolders("vdi attachments unix", holder+" attached")
-	s.wantHolders("vdi attachments machines", "nbd@"+harness.HostAddr(1)+" attached")
+	s.wantHolders("vdi attachments machines", localClient(1, pairs["machines"].first)+" attached")
 	s.wantHolders("vdi blocklist list unix", localClient(0, p.second)+" refused")
 	wantText(t, "the log", s.Nodes[0].Log(), "dog vdi detach unix "+holder)
 	wantText(t, "dog vdi delete", s.Run(2, nil, "vdi", "delete", "unix").Stderr, "dog vdi detach unix "+holder, since.Local().Format(time.DateTime))
+
+	remote := pairs["machines"]
+	noError(t, syscall.Kill(remote.first.pid, syscall.SIGKILL))
+	noError(t, syscall.Kill(remote.second.pid, syscall.SIGKILL))
+	s.qemu(1, tcpURI(0, "machines")).do("write -P 4 0 4k")
+	s.wantHolders("vdi blocklist list machines") // each machine's own sheep has seen the end
 
 	p.first.close()
 	s.wantHolders("vdi attachments unix")
@@ -166,6 +173,8 @@ func testAllowedMachines(t *testing.T, s site) {
 			t.Fatalf("machine %d has opened the disk:\n%s", machine, out)
 		}
 	}
+	s.Run(1, nil, "vdi", "attach", "moved", "0.0.0.0")
+	s.Run(1, nil, "vdi", "detach", "moved", "127.0.0.1")
 	s.dog("vdi attach moved " + from)
 	source := s.qemu(0, tcpURI(0, "moved/client=source"))
 	source.do("write -P 1 0 4k")

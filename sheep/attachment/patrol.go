@@ -59,12 +59,12 @@ func (h *Host) patrol(ctx context.Context) error {
 func (h *Host) look(disk string, a sheep.Attachment) cluster.Sighting {
 	native, mine := a.Client.Kind == sheep.KindNative, a.Gateway == h.cluster.Node().Addr
 	present := !native && h.connected(disk, a.Client)
-	if mine && !present {
-		alive, known := isAlive(a.Client.Process, a.Client.Machine == a.Gateway.Addr())
+	if local := a.Client.Machine == h.cluster.Node().Addr.Addr(); !present && (mine || local) {
+		alive, known := isAlive(a.Client.Process, local)
 		if known && !alive {
 			return cluster.Exited
 		}
-		present = native || alive && a.Client.Token == 0
+		present = mine && (native || alive && a.Client.Token == 0)
 	}
 	switch {
 	case present && a.State == sheep.Away:

@@ -21,24 +21,33 @@ import (
 )
 
 // ProcessOf returns the process at the other end of conn, or the zero Process if it runs on
-// another machine. A daemon that may not look into other processes learns only the control
-// group of a TCP client. libvirt and Proxmox VE give each guest a group of its own.
+// another machine.
 func ProcessOf(conn net.Conn) sheep.Process {
 	switch conn := conn.(type) {
 	case *net.UnixConn:
 		return processWithID(peerID(conn))
 	case *net.TCPConn:
-		inode, cgroup := peerSocket(conn)
-		if pid := holderOfSocket(inode); pid != 0 {
-			return processWithID(pid)
-		}
-		if cgroup != 0 {
-			p := kernel()
-			p.Start = cgroup
-			return p
-		}
+		return ProcessAt(Ends(conn))
 	}
 	return sheep.Process{}
+}
+
+// Ends returns the addresses of the client and of the server of an accepted connection.
+func Ends(conn *net.TCPConn) (from, to netip.AddrPort) {
+	return conn.RemoteAddr().(*net.TCPAddr).AddrPort(), conn.LocalAddr().(*net.TCPAddr).AddrPort()
+}
+
+// ProcessAt returns the process of this machine that has the TCP connection from one address to
+// another, or the zero Process. A daemon that may not look into other processes learns only the
+// control group. libvirt and Proxmox VE give each guest a group of its own.
+func ProcessAt(from, to netip.AddrPort) sheep.Process {
+	inode, cgroup := findSocket(from, to)
+	if pid := holderOfSocket(inode); pid != 0 || cgroup == 0 {
+		return processWithID(pid)
+	}
+	p := kernel()
+	p.Start = cgroup
+	return p
 }
 
 // isAlive reports whether p runs. known is false if this daemon cannot tell. local says
@@ -114,9 +123,9 @@ const (
 	tcpStateListener = 10
 )
 
-// peerSocket returns the inode and the control group of the socket at the other end of conn.
-// Both are 0 unless that socket is in this daemon's network name space.
-func peerSocket(conn *net.TCPConn) (inode uint32, cgroup uint64) {
+// findSocket returns the inode and the control group of the TCP socket from one address to
+// another. Both are 0 unless that socket is in this daemon's network name space.
+func findSocket(from, to netip.AddrPort) (inode uint32, cgroup uint64) {
 	diag, err := netlink.Dial(unix.NETLINK_SOCK_DIAG, nil)
 	if err != nil {
 		return 0, 0
@@ -124,7 +133,7 @@ func peerSocket(conn *net.TCPConn) (inode uint32, cgroup uint64) {
 	defer diag.Close()
 	replies, err := diag.Execute(netlink.Message{
 		Header: netlink.Header{Type: unix.SOCK_DIAG_BY_FAMILY, Flags: netlink.Request},
-		Data:   diagRequest(conn.RemoteAddr().(*net.TCPAddr).AddrPort(), conn.LocalAddr().(*net.TCPAddr).AddrPort()),
+		Data:   diagRequest(from, to),
 	})
 	if err != nil || len(replies) != 1 || len(replies[0].Data) < diagReplySize {
 		return 0, 0

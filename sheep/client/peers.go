@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"net/netip"
 	"sync"
 	"time"
 
@@ -315,4 +316,19 @@ func (p *Peers) TakeTokens(ctx context.Context, arbiter sheep.Node, name string,
 	h := proto.Header{Version: proto.PeerVersion, Op: proto.OpTakeTokens, Flags: proto.FlagWrite, Body: proto.TokensBody(t).Body()}
 	resp, _, err := conn.Do(ctx, h, []byte(name), nil)
 	return proto.DecodePeerReply(resp.Body).Clock, outcome(resp, err, 0)
+}
+
+// Process asks a node which process of its machine has the TCP connection from one address to
+// another. The result is zero if the node finds none.
+func (p *Peers) Process(ctx context.Context, n sheep.Node, from, to netip.AddrPort) (sheep.Process, error) {
+	conn, err := p.conn(ctx, Peer{Node: n})
+	if err != nil {
+		return sheep.Process{}, err
+	}
+	h := proto.Header{Version: proto.PeerVersion, Op: proto.OpPeerProcess, Flags: proto.FlagWrite}
+	resp, _, err := conn.Do(ctx, h, proto.AppendLookup(nil, from.String(), to.String()), nil)
+	if err := outcome(resp, err, 0); err != nil {
+		return sheep.Process{}, err
+	}
+	return sheep.Process(proto.DecodeProcessReply(resp.Body)), nil
 }

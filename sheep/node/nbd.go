@@ -46,7 +46,7 @@ func (n *node) openNBD(ctx context.Context) (s nbdService, err error) {
 			return s, err
 		}
 	}
-	s.server = nbd.NewServer(&exports{disks: &n.open, host: n.disks, cluster: n.cluster, cfg: cfg}, nbd.Config{
+	s.server = nbd.NewServer(n.exports(cfg), nbd.Config{
 		TLS: crypt, TLSRequire: cfg.TLS.Require, DefaultExport: cfg.DefaultExport, ReadOnly: cfg.ReadOnly,
 		MaxConns: min(cfg.MaxConns, max(n.cfg.MaxFiles/8, 1)), MaxInFlight: cfg.MaxMemory, HandshakeTimeout: cfg.HandshakeTimeout,
 		Admit: n.admitNBD(s.listeners), DrainTimeout: drainTimeout, Log: n.log,

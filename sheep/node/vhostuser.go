@@ -82,7 +82,7 @@ func (n *node) serveVhostUser(ctx context.Context) {
 	}
 	s := &vhostSockets{
 		cfg: cfg, limit: files, log: n.log, listeners: make(map[string]*net.UnixListener),
-		exports: &exports{disks: &n.open, host: n.disks, cluster: n.cluster, cfg: NBDConfig{Globs: cfg.Globs}},
+		exports: n.exports(NBDConfig{Globs: cfg.Globs}),
 		server:  vhostuser.NewServer(vhostuser.Config{MaxFiles: files, DrainTimeout: drainTimeout, Log: n.log}),
 	}
 	defer s.serving.Wait()

@@ -78,7 +78,7 @@ const (
 	OpGetVNodes          Opcode = 0xCD
 )
 
-// Our own opcodes of administration: never renumber. Earlier builds used 0xCE, 0xDA to
+// Our own opcodes of administration: never renumber. Earlier builds used 0xDA to
 // 0xDC, 0xF0, 0xF5 and 0xF6 for single reports.
 const (
 	OpGetCopy    Opcode = 0xD9 // ObjectBody.ID; reply: CopyReport of the answering node's copy
@@ -124,6 +124,7 @@ const (
 	OpPeerKeep    Opcode = 0xE0 // PeerBody: ID; the first Size bytes of the copy are put into the trash, too
 	OpPeerStrip   Opcode = 0xEA // StripRequest
 	OpTakeTokens  Opcode = 0xEF // TokensBody; data: name; reply: PeerReply.Clock is the delay until the tokens are valid
+	OpPeerProcess Opcode = 0xCE // data: local and remote address of a TCP socket on this machine, a label each; reply: ProcessReply
 
 	OpOwnerRead   Opcode = 0xE1
 	OpOwnerWrite  Opcode = 0xE2
@@ -287,6 +288,7 @@ var ops = [256]opInfo{
 	OpPeerRecall:  {"PEER_RECALL", ClassPeer, ScopePeer, false, false},
 	OpPeerKeep:    {"PEER_KEEP", ClassPeer, ScopePeer, false, false},
 	OpPeerStrip:   {"PEER_STRIP", ClassPeer, ScopePeer, false, true},
+	OpPeerProcess: {"PEER_PROCESS", ClassPeer, ScopePeer, false, false},
 	OpTakeTokens:  {"TAKE_TOKENS", ClassPeer, ScopePeer, false, false},
 
 	OpOwnerRead:   {"OWNER_READ", ClassOwner, ScopeGateway, false, false},

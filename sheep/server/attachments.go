@@ -6,6 +6,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"net"
+	"net/netip"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -208,4 +209,16 @@ func (d *Daemon) setAccess(r *Request) {
 	}
 	r.event(audit.Access, name, 0, err, "order", order.String(), "holder", holder).Log(d.Log)
 	d.finish(r, err)
+}
+
+// peerProcess serves PEER_PROCESS.
+func (d *Daemon) peerProcess(r *Request) {
+	local, remote, _ := proto.DecodeLookup(r.Data)
+	from, _ := netip.ParseAddrPort(local)
+	to, _ := netip.ParseAddrPort(remote)
+	if !from.IsValid() || !to.IsValid() {
+		d.finish(r, sheep.ErrInvalid)
+		return
+	}
+	r.Reply(proto.Response{Body: proto.ProcessReply(attachment.ProcessAt(from, to)).Body()})
 }

@@ -162,6 +162,7 @@ func ownOperations(t *[256]operation) {
 	t[proto.OpPeerAlign] = urgent(operation{run: (*Daemon).peerAlign})
 	t[proto.OpPeerDigest] = urgent(operation{run: (*Daemon).peerDigest, room: 20})
 	t[proto.OpPeerStrip] = urgent(operation{run: (*Daemon).peerStrip, max: maxIO, lasting: true, plan: planPeerStrip})
+	t[proto.OpPeerProcess] = urgent(operation{run: (*Daemon).peerProcess, max: 2 * proto.LabelSize})
 	t[proto.OpTakeTokens] = urgent(operation{run: (*Daemon).takeTokens, max: proto.LabelSize, inline: true})
 
 	t[proto.OpOwnerRead] = owner(operation{run: (*Daemon).ownerRead, plan: planOwnerRead})
