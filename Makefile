@@ -35,10 +35,12 @@ day: ## the packages under systemd: five machines through an administrator's day
 	tests/deps.sh systemd-nspawn:systemd-container pgrep:procps rpm:rpm man:man-db chromium:chromium
 	SHEEP_TEST_LONG=1 $(GO) test -count=1 -v -timeout 30m -run 'TestTheLifeOfAPackage|TestAnAdministratorsDay' ./tests
 
-nightly: deps day ## the long forms of the tests that break machines
+nightly: deps day ## the long forms of the tests that break machines; with SHEEP_TEST_PREVIOUS=DIR, an upgrade from the programs there
 	SHEEP_TEST_STORM=3m SHEEP_TEST_ROUNDS=20 SHEEP_TEST_OBJECTS=2000 \
 		$(GO) test -count=1 -v -timeout 60m -run 'Storm$$|TestAllKilledAtOnce|TestAnEmptyNodeIsFilled' ./tests
 	SHEEP_TEST_LONG=1 $(GO) test -tags corosync -count=1 -timeout 20m ./sheep/cluster/...
+	tests/deps.sh virsh:libvirt-clients libvirtd:libvirt-daemon libvirtd:libvirt-daemon-driver-qemu
+	SHEEP_TEST_LONG=1 $(GO) test -count=1 -v -timeout 20m -run 'UnderLibvirt|ReplacedVhostUser|FromThePreviousRelease' ./tests
 	tests/deps.sh chromium:chromium spin:spin
 	tests/model/check.sh
 	SHEEP_TEST_LONG=1 $(GO) test -count=1 -timeout 15m -run TestTheStatusPageInABrowser ./tests

@@ -54,10 +54,12 @@ func TestMigrationUnderLibvirt(t *testing.T) {
 	uris := []string{s.startLibvirt(0, dir), s.startLibvirt(1, dir)}
 
 	tool(t, "virsh", "-c", uris[0], "create", domain)
-	s.awaitMoreRounds("the boot", console)
+	awaitMoreRounds(t, "the boot", console)
 	for _, to := range []int{1, 0, 1, 0} {
+		before := roundsOf(console())
 		tool(t, "virsh", "-c", uris[1-to], "migrate", "--live", "guest", uris[to], "tcp://"+harness.HostAddr(to))
-		s.awaitMoreRounds("the migration", console)
+		awaitMoreRounds(t, "the migration", console)
+		logPause(t, before, roundsOf(console())[len(before):])
 		if got := s.holders("vdi attachments vol"); len(got) != 1 || !strings.HasSuffix(got[0].Holder, "@"+harness.HostAddr(to)) {
 			t.Fatalf("the attachments are %+v, want one of machine %d", got, to)
 		}

@@ -1,14 +1,11 @@
 package tests_test
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"net"
 	"path/filepath"
-	"regexp"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -170,6 +167,7 @@ func (m runningGuest) moveTo(target runningGuest) runningGuest {
 	m.migrate(target, "completed")
 	m.quit()
 	target.goesOn("the migration")
+	logPause(m.t, roundsOf(m.console()), roundsOf(target.console()))
 	return target
 }
 
@@ -181,62 +179,16 @@ func (m runningGuest) quit() int {
 
 func (m runningGuest) goesOn(after string) {
 	m.t.Helper()
-	m.site.awaitMoreRounds(after, m.console)
+	awaitMoreRounds(m.t, after, m.console)
 }
 
 // isRefused waits until the guest has failed in its first write.
 func (m runningGuest) isRefused() {
 	m.t.Helper()
-	m.site.Until("the refusal of the second guest", func(context.Context) error {
-		got := m.console()
-		if lastRound(got) >= 0 {
+	awaitConsole(m.t, "the refusal of the second guest", m.console, func(got string) bool {
+		if len(roundsOf(got)) > 0 {
 			m.t.Fatal("a second guest writes the disk")
 		}
-		if !strings.Contains(got, "GUEST-RESULT: FAIL write of round 0") {
-			return errors.New(got)
-		}
-		return nil
+		return strings.Contains(got, "GUEST-RESULT: FAIL write of round 0")
 	})
-}
-
-// roundsPerObject follows from the distance of the blocks in migrate.sh.
-const roundsPerObject = 16
-
-// awaitMoreRounds waits until a guest has gone on into another object.
-func (s site) awaitMoreRounds(after string, console func() string) {
-	s.t.Helper()
-	seen := strings.Count(console(), "GUEST-ROUND")
-	s.Until("the guest after "+after, func(context.Context) error {
-		got := console()
-		if strings.Contains(got, "GUEST-RESULT") || strings.Contains(got, "Kernel panic") {
-			s.t.Fatalf("the guest has failed after %s:\n%s", after, got)
-		}
-		if strings.Count(got, "GUEST-ROUND") <= seen+roundsPerObject {
-			return errors.New(got)
-		}
-		return nil
-	})
-}
-
-// lastRound returns the last round that a console shows, or -1.
-func lastRound(console string) int {
-	all := regexp.MustCompile(`GUEST-ROUND (\d+)\.`).FindAllStringSubmatch(console, -1)
-	if len(all) == 0 {
-		return -1
-	}
-	n, _ := strconv.Atoi(all[len(all)-1][1]) // it has only digits
-	return n
-}
-
-// wantRounds checks the blocks of all rounds up to last, through the third sheep.
-func (s site) wantRounds(last int) {
-	s.t.Helper()
-	dev, block := dialNBD(s.t, s.Nodes[2], "vol"), make([]byte, 4096)
-	for round := range last + 1 {
-		noError(s.t, dev.ReadAt(s.t.Context(), block, int64(round)<<22/roundsPerObject))
-		if got, want := string(bytes.TrimRight(block, "\x00")), fmt.Sprintf("round %d\n", round); got != want {
-			s.t.Fatalf("the disk has %.40q, want %q", got, want)
-		}
-	}
-	s.t.Logf("the blocks of %d rounds are right", last+1)
 }

@@ -108,15 +108,13 @@ func migrate(t *testing.T, monitor, incoming string) {
 func awaitRounds(t *testing.T, after string, console func() string) {
 	t.Helper()
 	seen := len(console())
-	for deadline := time.Now().Add(5 * time.Minute); ; time.Sleep(50 * time.Millisecond) {
-		got := console()[seen:]
-		if strings.Contains(got, "GUEST-RESULT") || strings.Contains(got, "Kernel panic") || time.Now().After(deadline) {
-			t.Fatalf("the guest does not go on after %s:\n%s", after, console())
+	awaitConsole(t, "the guest after "+after, console, func(all string) bool {
+		got := all[seen:]
+		if strings.Contains(got, "GUEST-RESULT") || strings.Contains(got, "Kernel panic") {
+			t.Fatalf("the guest does not go on after %s:\n%s", after, all)
 		}
-		if strings.Count(got, "GUEST-ROUND 0") >= 2 && strings.Count(got, "GUEST-ROUND 1") >= 2 {
-			return
-		}
-	}
+		return strings.Count(got, "GUEST-ROUND 0") >= 2 && strings.Count(got, "GUEST-ROUND 1") >= 2
+	})
 }
 
 // TestVhostUserLibblkio uses a front end that shares no code with QEMU's device.
