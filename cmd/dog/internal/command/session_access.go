@@ -73,24 +73,21 @@ func (s *session) holder(ctx context.Context, arg string) (string, error) {
 // machine returns the address of a machine, which arg gives by its address or its name. Of
 // several addresses it takes the one that a node has.
 func (s *session) machine(ctx context.Context, arg string) (string, error) {
-	addrs, err := net.DefaultResolver.LookupNetIP(ctx, "ip", arg)
+	addrs, err := net.DefaultResolver.LookupNetIP(ctx, "ip", arg) // an address stands for itself
 	if err != nil {
 		return "", fail(ExitFailure, "Unknown machine '%s': say a host name or an address", arg)
 	}
 	var words []string
 	for _, addr := range addrs {
-		addr = addr.Unmap()
+		addr = addr.Unmap().WithZone("")
 		if slices.ContainsFunc(s.nodes.Nodes, func(n sheep.Node) bool { return n.Addr.Addr() == addr }) {
 			return addr.String(), nil
 		}
 		words = append(words, addr.String())
 	}
-	// Debian resolves a machine's own name to 127.0.1.1, which no other machine sees.
-	if addr := addrs[0].Unmap(); len(addrs) > 1 || addr.IsLoopback() || addr.IsUnspecified() {
-		if all := strings.Join(words, ", "); all != arg {
-			arg += ", which stands for " + all + ","
-		}
-		return "", fail(ExitFailure, "%s is no single machine: say the address by which the nodes know the machine", arg)
+	// A node knows the clients on its loopback by its own address.
+	if addr := addrs[0].Unmap(); len(addrs) > 1 || !addr.IsGlobalUnicast() && !addr.IsLinkLocalUnicast() {
+		return "", fail(ExitFailure, "%s is no address of one machine: say the one by which the nodes know it", strings.Join(words, ", "))
 	}
 	return words[0], nil
 }

@@ -59,26 +59,36 @@ func vdiDetach(ctx context.Context, s *session) error {
 	if err != nil {
 		return err
 	}
-	holders := holderText(listing.Attachments(s.name(), sheep.DiskAccess{Attachments: before.Attachments}))
+	clients := listing.Attachments(s.name(), sheep.DiskAccess{Attachments: before.Attachments})
 	switch err := s.SetAccess(ctx, s.name(), sheep.OrderDetach, holder); {
 	case errors.Is(err, sheep.ErrInvalid):
-		return fail(ExitFailure, "Cannot detach %s from %s, whose holders are: %s", holder, s.name(), holders)
+		return fail(ExitFailure, "Cannot detach %s from %s, whose clients are: %s", holder, s.name(), holderText(clients))
 	case err != nil:
 		return s.accessFailed(err)
 	}
-	named := slices.DeleteFunc(listing.Attachments(s.name(), before).Holders, func(h listing.Holder) bool { return !h.Is(holder) })
-	if len(named) == 0 { // a fence in advance, a repeated command, or a mistake
-		s.warn("%s did not have %s, whose holders are: %s", holder, s.name(), holders)
-	}
-	for _, h := range named {
-		s.print("Detached %s from %s.\n", h.Holder, s.name())
-	}
-	s.print("%s\n", s.fenced(s.name(), holder))
+	s.printDetached(holder, clients)
 	after, err := s.access(ctx)
 	if err == nil && len(allowed(after)) != len(allowed(before)) {
 		s.printAllowed(after)
 	}
 	return err
+}
+
+// printDetached says what a detach has done to the clients that the disk had before. A holder
+// without a client is a fence in advance, a repeated command, or a mistake.
+func (s *session) printDetached(holder string, clients listing.Access) {
+	named := slices.DeleteFunc(slices.Clone(clients.Holders), func(h listing.Holder) bool { return !h.Is(holder) })
+	if len(named) == 0 {
+		s.print("%s is on the blocklist of %s; %s admits it again.\n", holder, s.name(), s.commandLine("vdi blocklist clear", s.name(), holder))
+		if len(clients.Holders) > 0 {
+			s.warn("No client was detached. These still have %s: %s", s.name(), holderText(clients))
+		}
+		return
+	}
+	for _, h := range named {
+		s.print("Detached %s from %s.\n", h.Holder, s.name())
+	}
+	s.print("%s\n", s.fenced(s.name(), holder))
 }
 
 // vdiShare shows or sets whether several clients may write a disk at once.
