@@ -190,3 +190,48 @@ func TestACommandDisplacesNobody(t *testing.T) {
 		w.wantState(alice, sheep.Away)
 	})
 }
+
+// lock sends the LOCK_VDI of a native client, on a connection of its own.
+func (w world) lock(gateway int, who sheep.Initiator) error {
+	c := w.open(gateway, who)
+	defer c.close()
+	return c.Lock(w.t.Context())
+}
+
+func TestAReplacedNativeClientStaysOutBesideItsSuccessor(t *testing.T) {
+	unknown := sheep.Initiator{Kind: sheep.KindNative, Machine: alice.Machine}
+	process := func(pid uint32) sheep.Initiator {
+		who := unknown
+		who.Process = sheep.Process{Boot: 1, PID: pid}
+		return who
+	}
+	for name, c := range map[string]struct {
+		old, successor sheep.Initiator
+		gateway        int // of the successor
+	}{
+		"another process": {process(1), process(2), 0},
+		"another sheep":   {unknown, unknown, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(t *testing.T, w world) {
+				w.check(w.lock(0, c.old))
+				w.check(w.order(sheep.OrderDetach, c.old.String()))
+				w.check(w.lock(c.gateway, c.successor))
+				w.check(w.open(c.gateway, c.successor).write('1'))
+				w.want(w.open(0, c.old).write('2'), sheep.ErrVDILocked)
+				w.wantData('1')
+			})
+		})
+	}
+	t.Run("no difference", func(t *testing.T) {
+		run(t, func(t *testing.T, w world) {
+			w.check(w.lock(0, unknown))
+			old := w.open(0, unknown)
+			w.check(old.write('1'))
+			w.check(w.order(sheep.OrderDetach, unknown.String()))
+			w.want(w.lock(0, unknown), sheep.ErrVDILocked)
+			old.close()
+			w.check(w.lock(0, unknown))
+		})
+	})
+}

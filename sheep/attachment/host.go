@@ -41,6 +41,7 @@ const (
 // A Host holds the sessions of one gateway. It is safe for concurrent use.
 type Host struct {
 	cluster  *cluster.Cluster
+	peers    Peers
 	requests inflight.Tracker
 	spawn    func(func(context.Context))
 	log      *slog.Logger
@@ -53,8 +54,8 @@ type Host struct {
 
 // NewHost returns the host of c's node. requests is the first link for the requests of
 // clients. spawn runs a task that outlives its request. The caller must call Run.
-func NewHost(c *cluster.Cluster, requests inflight.Tracker, spawn func(func(context.Context)), log *slog.Logger) *Host {
-	return &Host{cluster: c, requests: requests, spawn: spawn, log: log, clients: make(map[string][]*client)}
+func NewHost(c *cluster.Cluster, peers Peers, requests inflight.Tracker, spawn func(func(context.Context)), log *slog.Logger) *Host {
+	return &Host{cluster: c, peers: peers, requests: requests, spawn: spawn, log: log, clients: make(map[string][]*client)}
 }
 
 // A Connection is what a front door knows of a client's connection.

@@ -2,6 +2,7 @@ package attachment
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -13,12 +14,38 @@ import (
 	"strings"
 	"sync"
 	"syscall"
+	"time"
 
 	"github.com/mdlayher/netlink"
 	"golang.org/x/sys/unix"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/cluster"
 )
+
+// Peers asks another node for what ProcessAt returns there.
+type Peers interface {
+	Process(ctx context.Context, n sheep.Node, from, to netip.AddrPort) (sheep.Process, error)
+}
+
+// askProcessTime is how long a new connection waits for the sheep on its client's machine.
+const askProcessTime = time.Second
+
+// ProcessOn returns the process at the other end of conn, which runs on machine. It asks the
+// sheep of another machine. The result is zero if there is none, or if it does not answer.
+func (h *Host) ProcessOn(ctx context.Context, machine netip.Addr, conn net.Conn) sheep.Process {
+	view, here := h.cluster.View(), ProcessOf(conn)
+	i := slices.IndexFunc(view.Nodes, func(n sheep.Node) bool { return n.Addr.Addr() == machine })
+	tcp, ok := conn.(*net.TCPConn)
+	if here.Boot != 0 || !ok || i < 0 || machine == h.cluster.Node().Addr.Addr() || view.Level < cluster.LevelAttachments {
+		return here
+	}
+	ctx, cancel := context.WithTimeout(ctx, askProcessTime)
+	defer cancel()
+	from, to := ends(tcp)
+	p, _ := h.peers.Process(ctx, view.Nodes[i], from, to)
+	return p
+}
 
 // ProcessOf returns the process at the other end of conn, or the zero Process if it runs on
 // another machine.
@@ -27,13 +54,13 @@ func ProcessOf(conn net.Conn) sheep.Process {
 	case *net.UnixConn:
 		return processWithID(peerID(conn))
 	case *net.TCPConn:
-		return ProcessAt(Ends(conn))
+		return ProcessAt(ends(conn))
 	}
 	return sheep.Process{}
 }
 
-// Ends returns the addresses of the client and of the server of an accepted connection.
-func Ends(conn *net.TCPConn) (from, to netip.AddrPort) {
+// ends returns the addresses of the client and of the server of an accepted connection.
+func ends(conn *net.TCPConn) (from, to netip.AddrPort) {
 	return conn.RemoteAddr().(*net.TCPAddr).AddrPort(), conn.LocalAddr().(*net.TCPAddr).AddrPort()
 }
 
@@ -64,8 +91,8 @@ func isAlive(p sheep.Process, local bool) (alive, known bool) {
 	if errors.Is(unix.Kill(int(p.PID), 0), unix.ESRCH) {
 		return false, true
 	}
-	start, zombie := readStat(p.PID)
-	return !zombie && (start == p.Start || start == 0 || p.Start == 0), true
+	st := readStat(p.PID)
+	return !st.zombie && (st.start == p.Start || st.start == 0 || p.Start == 0), true
 }
 
 // kernel returns the fields that all processes of this daemon's name space share.
@@ -87,19 +114,26 @@ func processWithID(pid uint32) sheep.Process {
 	}
 	p := kernel()
 	p.PID = pid
-	p.Start, _ = readStat(pid)
+	p.Start = readStat(pid).start
 	return p
 }
 
-// readStat returns the start time of a process, or 0 if /proc hides it. See proc_pid_stat(5).
-func readStat(pid uint32) (start uint64, zombie bool) {
+// A stat is a part of proc_pid_stat(5). It is zero if /proc hides the process.
+type stat struct {
+	parent uint32
+	start  uint64
+	zombie bool
+}
+
+func readStat(pid uint32) stat {
 	b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	fields := bytes.Fields(b[bytes.LastIndexByte(b, ')')+1:]) // from the third one on
 	if len(fields) < 20 {
-		return 0, false
+		return stat{}
 	}
-	start, _ = strconv.ParseUint(string(fields[19]), 10, 64)
-	return start, string(fields[0]) == "Z" && string(fields[17]) == "1" // with more threads, only the first has ended
+	parent, _ := strconv.ParseUint(string(fields[1]), 10, 32)
+	start, _ := strconv.ParseUint(string(fields[19]), 10, 64)
+	return stat{uint32(parent), start, string(fields[0]) == "Z" && string(fields[17]) == "1"} // with more threads, only the first has ended
 }
 
 // peerID returns the process that has connected, or 0.
@@ -168,7 +202,8 @@ func diagRequest(from, to netip.AddrPort) []byte {
 }
 
 // holderOfSocket returns a process that has the socket open, or 0. The kernel keeps no such
-// index, so this searches /proc. It begins with the youngest processes.
+// index, so this searches /proc. It begins with the youngest processes. A child that shares the
+// socket with its parent may be about to start another program, so the parent counts.
 func holderOfSocket(inode uint32) uint32 {
 	if inode == 0 {
 		return 0
@@ -180,10 +215,16 @@ func holderOfSocket(inode uint32) uint32 {
 		}
 	}
 	want := fmt.Sprintf("socket:[%d]", inode)
-	for _, pid := range slices.Backward(pids) {
+	holds := func(pid uint32) bool {
 		dir := fmt.Sprintf("/proc/%d/fd/", pid)
-		for _, fd := range namesIn(dir) {
-			if target, _ := os.Readlink(dir + fd); target == want {
+		return slices.ContainsFunc(namesIn(dir), func(fd string) bool {
+			target, _ := os.Readlink(dir + fd)
+			return target == want
+		})
+	}
+	for _, pid := range slices.Backward(pids) {
+		if holds(pid) {
+			if st := readStat(pid); st != (stat{}) && !holds(st.parent) {
 				return pid
 			}
 		}

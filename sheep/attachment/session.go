@@ -148,7 +148,12 @@ func holderOf(err error) *cluster.Refusal {
 // Lock attaches the client ahead of its changes, for LOCK_VDI. It fails at once if another
 // client is attached, and waits for one that is away. A command of dog may destroy the disk, so
 // it displaces nobody. It waits only until a gateway could have seen the client's process end.
+//
+// A native client takes the place of a like one on the blocklist, unless that is still connected.
 func (s *Session) Lock(ctx context.Context) error {
+	if err := s.Admitted(); err != nil && !s.client.farewell(s).last {
+		return err
+	}
 	if err := s.contend(ctx, nil, true); err != nil {
 		return err
 	}

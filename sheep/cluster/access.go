@@ -175,14 +175,14 @@ type Concern struct {
 }
 
 // Concerning returns the clients that this gateway has to look after, in the order of their
-// disks. These are its own, those of its machine that no gateway serves, and those of the open
-// disks that are away. open is sorted.
+// disks. These are its own, those of its machine that may have no connection, and those of
+// the open disks that are away. open is sorted.
 func (c *Cluster) Concerning(open []string) (all []Concern) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	for name, d := range c.state.attachments.disks {
 		for _, r := range d.records {
-			unserved := r.state != sheep.Attached && r.client.Machine == c.self.Addr.Addr()
+			unserved := (r.state != sheep.Attached || r.client.Kind == sheep.KindNative) && r.client.Machine == c.self.Addr.Addr()
 			mine := r.state != ended && (unserved || r.gateway.Addr == c.self.Addr)
 			if !mine && r.state == sheep.Away {
 				_, mine = slices.BinarySearch(open, name)

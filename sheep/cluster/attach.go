@@ -95,8 +95,8 @@ func (m *claimMsg) judge(d *diskRecords, at gate) (*record, error) {
 	if !w.Anonymous() {
 		return r, d.admits(w, r)
 	}
-	if r != nil && r.state.Holds() && r.gateway.Addr != at.addr && (d.shared || !at.locks) {
-		r = nil // another client of the same machine
+	if r != nil && r.gateway.Addr != at.addr {
+		r = nil // QEMU's driver knows one sheep, so this is another client of the same machine
 	}
 	return r, d.admits(w, nil)
 }
@@ -129,6 +129,9 @@ func (m *claimMsg) grant(s *state, r *record, displaced []*record, from *member,
 		} else {
 			other.evict(sheep.Displaced, e)
 		}
+	}
+	if w.Anonymous() && !m.Lock {
+		w.Client = r.client // only its lock names a native client
 	}
 	r = d.raise(r, w, from.node)
 	if len(displaced) > 0 || r.state.Holds() && r.group != g {

@@ -65,6 +65,18 @@ func (c *Cluster) StandingOf(disk string, w *Writer) (s Standing) {
 	return s
 }
 
+// NativeProcesses returns the known processes that have sent LOCK_VDI for a disk, now or lately.
+func (c *Cluster) NativeProcesses(disk string) (all []sheep.Process) {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	for _, r := range c.state.attachments.of(disk).records {
+		if r.client.Kind == sheep.KindNative && r.client.Process.Boot != 0 {
+			all = append(all, r.client.Process)
+		}
+	}
+	return all
+}
+
 // Claim attaches the client of a connection, or moves its attachment to that connection. It
 // does not wait for another client. The errors are those of Judge but for ErrUnclaimed, and
 // sheep.ErrNoVDI. logged is false at feature level 2, where a lock takes the place of the claim.

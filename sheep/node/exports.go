@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/netip"
 	"path"
 	"slices"
 	"strings"
@@ -17,7 +16,6 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/attachment"
 	"sheepdog/sheep/blockdev"
-	"sheepdog/sheep/client"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/inode"
 	"sheepdog/sheep/proto"
@@ -30,12 +28,11 @@ type exports struct {
 	disks   *blockdev.Shared[diskKey, opener] // the same for all front doors
 	host    *diskHost
 	cluster *cluster.Cluster
-	peers   *client.Peers
 	cfg     NBDConfig
 }
 
 func (n *node) exports(cfg NBDConfig) *exports {
-	return &exports{disks: &n.open, host: n.disks, cluster: n.cluster, peers: client.NewPeers(n.pools.urgent), cfg: cfg}
+	return &exports{disks: &n.open, host: n.disks, cluster: n.cluster, cfg: cfg}
 }
 
 // A selection is the disk or the snapshot that the name of an export stands for.
@@ -206,32 +203,12 @@ func (e *exports) open(ctx context.Context, sel selection, c connection) (_ *dev
 // identify returns the best identity that a connection offers.
 func (e *exports) identify(ctx context.Context, sel selection, c connection) sheep.Initiator {
 	who := sheep.Initiator{Kind: c.client.Kind, Machine: cluster.MachineOf(c.client, e.cluster.Node()), Name: sel.client}
-	switch who.Process = attachment.ProcessOf(c.socket); {
-	case who.Name != "":
-		who.Process = sheep.Process{Boot: who.Process.Boot} // the name passes from process to process
-	case who.Process.Boot == 0:
-		who.Process = e.remoteProcess(ctx, who.Machine, c.socket)
+	if who.Name != "" {
+		who.Process.Boot = attachment.ProcessOf(c.socket).Boot // the name passes from process to process
+	} else {
+		who.Process = e.host.attachments.ProcessOn(ctx, who.Machine, c.socket)
 	}
 	return who
-}
-
-// askProcessTime is how long a new connection waits for the sheep on its client's machine.
-const askProcessTime = time.Second
-
-// remoteProcess asks a sheep on the client's machine for the process at the other end of
-// socket. The result is zero if none answers. The client then passes for its machine.
-func (e *exports) remoteProcess(ctx context.Context, machine netip.Addr, socket net.Conn) sheep.Process {
-	view := e.cluster.View()
-	i := slices.IndexFunc(view.Nodes, func(n sheep.Node) bool { return n.Addr.Addr() == machine })
-	tcp, ok := socket.(*net.TCPConn)
-	if !ok || i < 0 || machine == e.cluster.Node().Addr.Addr() || view.Level < cluster.LevelAttachments {
-		return sheep.Process{}
-	}
-	ctx, cancel := context.WithTimeout(ctx, askProcessTime)
-	defer cancel()
-	from, to := attachment.Ends(tcp)
-	p, _ := e.peers.Process(ctx, view.Nodes[i], from, to)
-	return p
 }
 
 // clientMark stands between the name of a disk and that of its client.

@@ -246,7 +246,7 @@ func (n *node) build() error {
 		Guard: guard, front: n.requests.Track(guard), ops: n.ops, gateway: n.gateway, cluster: n.cluster,
 		limiter: n.limiter, metrics: n.metrics,
 	}
-	n.disks.attachments = attachment.NewHost(n.cluster, n.disks.front, n.gateway.Go, n.log)
+	n.disks.attachments = attachment.NewHost(n.cluster, client.NewPeers(n.pools.urgent), n.disks.front, n.gateway.Go, n.log)
 	if n.cfg.Attach != nil {
 		n.cfg.Attach(Parts{
 			Host: n.disks, Attachments: n.disks.attachments, Guard: guard, Fanout: n.fanout, Replica: n.replica, Store: n.store, Recovery: n.recovery, Cluster: n.cluster,

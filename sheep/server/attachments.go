@@ -5,7 +5,6 @@ import (
 	"errors"
 	"maps"
 	"math/rand/v2"
-	"net"
 	"net/netip"
 	"slices"
 	"sync"
@@ -19,8 +18,8 @@ import (
 )
 
 // sheepfs and dog name themselves in LOCK_VDI, and write on the same connection. QEMU locks on
-// one connection and writes on another. So a connection without a name belongs to the
-// attachment of its machine, if there is one. Otherwise it may change the disks that nobody has.
+// one connection and writes on another. So a connection without a name belongs to the lock of its
+// process, or else to that of its machine. Otherwise it may change the disks that nobody has.
 
 // openDisks holds the disks that one connection has locked, changed or flushed.
 type openDisks struct {
@@ -85,24 +84,28 @@ func (d *Daemon) born(r *Request) uint64 {
 	return birth.Load()
 }
 
-// nativeClient returns the identity of a client that has stated no name.
-func (d *Daemon) nativeClient(r *Request) sheep.Initiator {
+// nativeClient returns the identity of the client of a disk that has stated no name. Its process
+// counts only if that has locked the disk. So C's dog may work beside a QEMU of its machine.
+func (d *Daemon) nativeClient(r *Request, name string) sheep.Initiator {
 	who := sheep.Initiator{Kind: sheep.KindNative, Machine: cluster.MachineOf(r.Caller.Client, d.Hello.Node)}
-	if _, local := r.conn.nc.(*net.UnixConn); local {
-		who.Process = attachment.ProcessOf(r.conn.nc)
+	if lockers := d.Cluster.NativeProcesses(name); len(lockers) > 0 {
+		if p := d.Attachments.ProcessOn(r.Ctx, who.Machine, r.conn.nc); slices.Contains(lockers, p) {
+			who.Process = p
+		}
 	}
 	return who
 }
 
 // lockingClient returns the identity of a client that sends LOCK_VDI or RELEASE_VDI.
 func (d *Daemon) lockingClient(r *Request, b proto.VDIBody) sheep.Initiator {
-	who := d.nativeClient(r)
+	who := sheep.Initiator{Machine: cluster.MachineOf(r.Caller.Client, d.Hello.Node)}
 	switch b.Type {
 	case proto.LockSession:
 		who.Kind, who.Token, who.Process = sheep.KindSheepfs, b.Size, attachment.ProcessOf(r.conn.nc)
 	case proto.LockCommand:
 		who.Kind = sheep.KindCommand
 	default:
+		who.Kind, who.Process = sheep.KindNative, d.Attachments.ProcessOn(r.Ctx, who.Machine, r.conn.nc)
 		return who
 	}
 	if who.Token == 0 {
@@ -140,7 +143,7 @@ func (d *Daemon) sessionFor(r *Request, id sheep.ObjectID) (*attachment.Session,
 		if o.byName == nil {
 			o.byName = make(map[string]openDisk)
 		}
-		disk.Session = d.open(r, v.Name, d.nativeClient(r), birth)
+		disk.Session = d.open(r, v.Name, d.nativeClient(r, v.Name), birth)
 		o.byName[v.Name] = disk
 	}
 	return disk.Session, nil

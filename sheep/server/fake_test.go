@@ -49,7 +49,7 @@ func (w *world) daemon() *server.Daemon {
 		Cluster: w.self.Cluster, Store: emptyStore{}, Replica: peerReplica{w}, Changes: peerReplica{w}, Copies: w, Recovery: fakeRecovery{w},
 		Reports: reports, Recreate: w.recreate,
 		Owner:       func(from sheep.Incarnation) server.Owner { return fakeOwner{w, from} },
-		Attachments: attachment.NewHost(w.self.Cluster, inflight.NewTable(inflight.Config{}).Track(w), func(task func(context.Context)) { task(context.Background()) }, slog.New(slog.DiscardHandler)),
+		Attachments: attachment.NewHost(w.self.Cluster, nil, inflight.NewTable(inflight.Config{}).Track(w), func(task func(context.Context)) { task(context.Background()) }, slog.New(slog.DiscardHandler)),
 		Hello:       proto.Hello{Version: proto.PeerVersion, Incarnation: 9, Node: self},
 		Disks:       oneDisk{},
 		Kill:        func() {},
