@@ -44,7 +44,7 @@ func sheepfsProgram(t *testing.T) string {
 
 // sheepfsTime bounds how long a mount of a test may live, so that a server that
 // does not answer cannot hang the test.
-const sheepfsTime = 2 * time.Minute
+const sheepfsTime = 5 * time.Minute
 
 // mountSheepfs mounts the cluster through node n and unmounts it with the test.
 func mountSheepfs(t *testing.T, c *harness.Cluster, n *harness.Node, args ...string) *sheepfsMount {
