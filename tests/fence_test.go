@@ -82,7 +82,7 @@ func TestAClientThatLosesItsLockIsFenced(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := c.RunDog(c.Nodes[1], []byte("dog"), "vdi", "write", "disk")
-	if r.Code != 1 || !strings.Contains(r.Stderr, "VDI is already locked, by nbd unix through "+c.Nodes[0].Addr()+" since ") {
+	if r.Code != 1 || !strings.Contains(r.Stderr, "VDI is already locked, by nbd:node0@127.0.0.1 through "+c.Nodes[0].Addr()+" since ") {
 		t.Errorf("dog vdi write to a disk that a client has open: status %d, %s", r.Code, r.Stderr)
 	}
 	c.Dog("vdi", "lock", "unlock", "disk")

@@ -142,7 +142,7 @@ func TestTheLockOfANativeClientOutlivesItsConnection(t *testing.T) {
 	c := lockingCluster(t)
 	lock(t, c.Nodes[0], "disk")
 	wantHolder(t, c, c.Nodes[1], c.Nodes[0], "disk", "native 127.0.0.1:", false)
-	if got := c.Dog("vdi", "lock", "list", "-v"); !strings.Contains(got, c.Nodes[0].Addr()) || !strings.Contains(got, "native 127.0.0.1:") {
+	if got := c.Dog("vdi", "lock", "list", "-v"); !strings.Contains(got, c.Nodes[0].Addr()) || !strings.Contains(got, fmt.Sprintf("native:pid%d@127.0.0.1", os.Getpid())) {
 		t.Errorf("got:\n%s", got)
 	}
 	c.Dog("vdi", "lock", "unlock", "disk")

@@ -189,7 +189,7 @@ func TestMonitoring(t *testing.T) {
 		t.Errorf("promtool: %v\n%s", err, out)
 	}
 	awaitWebPage(c, addrs[0]+"/debug/pprof/goroutine?debug=1", "goroutine profile")
-	awaitWebPage(c, addrs[1], "<b>Healthy</b>", "3 of 3 up", "<b>&lt;script&gt;</b>", "≤ 4.0 MB/s", `Throughput, peak [1-9]`, `attached: nbd:pid\d+@127`)
+	awaitWebPage(c, addrs[1], "<b>Healthy</b>", "3 of 3 up", "<b>&lt;script&gt;</b>", "≤ 4.0 MB/s", `Throughput, peak [1-9]`, `attached: nbd:node0@127`)
 
 	c.Nodes[2].Kill()
 	await(`count(ALERTS{alertname=~"Sheepdog(NodeDown|TooFewZones)"}) == 2`, `absent(ALERTS{alertname="SheepdogClientErrors"})`)
@@ -230,18 +230,24 @@ func TestAuditLines(t *testing.T) {
 		{"snapshot -s one disk", `snapshot name=disk vdi=\w+ ` + dog + "tag=one\n"},
 		{"clone -s one disk twin", `clone name=twin vdi=\w+ ` + dog + "base="},
 		{"limit twin --iops 9", `limit name=twin ` + dog + "iops=9 "},
-		{"write twin", `lock name=twin .*\n(?s:.*)action=unlock name=twin ` + dog},
+		{"write twin", `attach name=twin .*\n(?s:.*)action=detach name=twin vdi=\w+ client="dog 127.0.0.1:\d+" holder=dog:`},
 		{"delete -s one disk", `delete name=disk vdi=\w+ ` + dog + "(tag=one|snapshot=1)\n"},
 	} {
 		c.Dog(strings.Fields("vdi " + step.command)...)
 		want(step.line)
 	}
-	dialNBD(t, node, "disk").Close()
-	want(`lock name=disk vdi=\w+ client="nbd unix"`)
-	want(`unlock name=disk vdi=\w+ client="nbd unix"`)
-	dialNBD(t, node, "twin")
+	const guest = `vdi=\w+ client="nbd unix" holder=nbd:node0@127.0.0.1`
+	writeTo := func(disk string) io.Closer {
+		conn := dialNBD(t, node, disk)
+		noError(t, conn.WriteAt(t.Context(), make([]byte, 512), 0))
+		return conn
+	}
+	writeTo("disk").Close()
+	want("attach name=disk " + guest)
+	want("detach name=disk " + guest)
+	writeTo("twin")
 	c.Dog("vdi", "lock", "unlock", "twin")
-	want(`unlock name=twin vdi=\w+ ` + dog + `holder="nbd unix"`)
+	want(`access name=twin ` + dog + `order=detach holder=nbd:node0@127.0.0.1`)
 
 	_, err := native.Ask(t.Context(), node.Sock(), func(ctx context.Context, conn *native.Conn) (uint32, error) {
 		return native.CreateVDI(ctx, conn, "forged\nline", 1<<62, 1)
