@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"net"
-	"net/netip"
 	"slices"
 	"time"
 
@@ -46,26 +45,7 @@ func (d *Driver) isSelf(ctx context.Context, seed string) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
-	addrs, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
-	if err != nil {
-		return false
-	}
-	locals, err := net.InterfaceAddrs()
-	for _, a := range addrs {
-		if a.Unmap() == own.Addr() || err == nil && isLocal(a.Unmap(), locals) {
-			return true
-		}
-	}
-	return false
-}
-
-func isLocal(a netip.Addr, locals []net.Addr) bool {
-	for _, l := range locals {
-		if p, err := netip.ParsePrefix(l.String()); err == nil && p.Addr().Unmap() == a {
-			return true
-		}
-	}
-	return false
+	return d.cfg.Network.IsLocal(ctx, host, own.Addr())
 }
 
 // addressOf returns where a node is, or an empty string.

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/cluster/internal/boottime"
 
 	"github.com/hashicorp/raft"
 )
@@ -118,7 +117,7 @@ func (d *Driver) adjustVoters(l *leadership) {
 		return
 	}
 	servers := f.Configuration().Servers
-	step, ok := l.autopilot(servers, d.members(), d.data.id, d.cfg, boottime.Now()).next()
+	step, ok := l.autopilot(servers, d.members(), d.data.id, d.cfg, d.cfg.Clock()).next()
 	if !ok {
 		return
 	}

@@ -8,6 +8,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/auth"
+	"sheepdog/sheep/cluster/internal/boottime"
 )
 
 // DefaultPort is the port of the cluster's traffic: TCP and UDP.
@@ -17,8 +18,8 @@ const DefaultPort = 7900
 // entry.
 const maxVoters = 5
 
-// Config says where a Driver lives and tunes it. Dir and Advertise are
-// required. All members of a cluster must have the same times and key.
+// Config says where a Driver lives and tunes it. Advertise is required, and Dir or
+// OpenStorage. All members of a cluster must have the same times and key.
 type Config struct {
 	Dir       string         // where log, snapshots and peers are kept; made if it does not exist
 	Bind      netip.AddrPort // to listen on; all addresses if the address is zero
@@ -51,6 +52,11 @@ type Config struct {
 	MakeRoom func() bool
 
 	Log *slog.Logger // nil discards
+
+	// The surroundings of the driver. Package gossiptest simulates them.
+	Network     Network                 // TCP and UDP if nil
+	OpenStorage func() (Storage, error) // files in Dir if nil
+	Clock       func() int64            // for leases: positive nanoseconds; CLOCK_BOOTTIME if nil
 }
 
 func (c Config) withDefaults() Config {
@@ -77,6 +83,20 @@ func (c Config) withDefaults() Config {
 	}
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)
+	}
+	return c.withSurroundings()
+}
+
+// withSurroundings fills in those of the operating system.
+func (c Config) withSurroundings() Config {
+	if c.Network == nil {
+		c.Network = systemNetwork{}
+	}
+	if c.OpenStorage == nil {
+		c.OpenStorage = func() (Storage, error) { return openDirectory(c.Dir, c.MakeRoom, newLibraryLog(c.Log).hclog()) }
+	}
+	if c.Clock == nil {
+		c.Clock = boottime.Now
 	}
 	return c
 }

@@ -8,16 +8,11 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
-	"go.etcd.io/bbolt"
-
 	"sheepdog/sheep"
-	"sheepdog/sheep/cluster/internal/boottime"
 )
 
 // The keys of selfBucket.
@@ -39,30 +34,24 @@ const dataVersion = 1
 // addresses of its peers, and Raft's log and snapshots.
 type dataDir struct {
 	*logStore
-	dir string
-	id  string
+	storage Storage
+	id      string
 }
 
-// openDataDir opens the directory, and makes it first if it does not exist.
-func openDataDir(dir string, room func() bool) (*dataDir, error) {
-	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, os.ErrExist) {
-		return nil, fmt.Errorf("open the cluster's log: %w", err)
-	}
-	s, err := openLogStore(filepath.Join(dir, "raft.db"), room)
+// openDataDir opens the storage of a configuration with defaults.
+func openDataDir(cfg Config) (*dataDir, error) {
+	s, err := cfg.OpenStorage()
 	if err != nil {
 		return nil, fmt.Errorf("open the cluster's log: %w", err)
 	}
-	// The database syncs its content, but not its name. Without that name the node would
-	// forget its id and its votes in a power cut.
-	if err := cmp.Or(syncDir(dir), syncDir(filepath.Dir(dir))); err != nil {
-		return nil, errors.Join(fmt.Errorf("open the cluster's log: %w", err), s.close())
-	}
-	h := &dataDir{logStore: s, dir: dir}
+	h := &dataDir{logStore: &logStore{db: s, clock: cfg.Clock}, storage: s}
 	if err := cmp.Or(h.identify(), h.resetIfAsked()); err != nil {
-		return nil, errors.Join(fmt.Errorf("open the cluster's log: %w", err), s.close())
+		return nil, errors.Join(fmt.Errorf("open the cluster's log: %w", err), s.Close())
 	}
 	return h, nil
 }
+
+func (h *dataDir) close() error { return h.storage.Close() }
 
 // identify reads this node's ID, or draws one.
 func (h *dataDir) identify() error {
@@ -86,16 +75,6 @@ func (h *dataDir) identify() error {
 	return err
 }
 
-// Directories beside the log.
-const (
-	snapshotsDir = "snapshots" // as raft.FileSnapshotStore names it
-	fetchedDir   = "fetched"   // has snapshots of a timeline that the next start follows
-	asidePrefix  = "old-"      // followed by the timeline of a log that was given up
-)
-
-// maxAside is how many abandoned logs a node keeps.
-const maxAside = 4
-
 // resetIfAsked carries out a request of rejoin. It sets the old log aside, and continues
 // with the fetched snapshot or an empty log. It removes the request last, so the next
 // start finishes the work after a crash.
@@ -113,82 +92,17 @@ func (h *dataDir) resetIfAsked() error {
 		return err
 	}
 	if old != id { // else it crashed after that
-		name := fmt.Sprintf("%s%v-%x", asidePrefix, old, asked[clusterIDSize:])
-		if err := h.setAside(filepath.Join(h.dir, name)); err != nil {
+		if err := h.storage.SetAside(fmt.Sprintf("%v-%x", old, asked[clusterIDSize:])); err != nil {
 			return err
 		}
 	}
-	return cmp.Or(h.wipe(), h.setClusterID(id), h.remove(selfBucket, rejoinKey))
-}
-
-// setAside moves the log and its snapshots to the directory old, and puts the fetched
-// snapshots in their place. It is idempotent.
-//
-// The moves are durable when it returns. Otherwise a power cut could bring the old
-// snapshots back, and their voters could form a second majority in the new timeline.
-func (h *dataDir) setAside(old string) error {
-	kept := filepath.Join(old, "raft.db")
-	if _, err := os.Stat(kept); errors.Is(err, os.ErrNotExist) {
-		if err := cmp.Or(os.MkdirAll(old, 0o700), h.copyTo(kept)); err != nil {
-			return err
-		}
-	}
-	own := filepath.Join(h.dir, snapshotsDir)
-	if _, err := os.Stat(filepath.Join(old, snapshotsDir)); errors.Is(err, os.ErrNotExist) {
-		if err := cmp.Or(os.MkdirAll(own, 0o700), os.Rename(own, filepath.Join(old, snapshotsDir))); err != nil {
-			return err
-		}
-	}
-	err := os.Rename(filepath.Join(h.dir, fetchedDir, snapshotsDir), own)
-	if err != nil && !errors.Is(err, os.ErrNotExist) {
+	if err := h.wipe(); err != nil {
 		return err
 	}
-	return cmp.Or(syncDir(old), syncDir(h.dir), h.dropOldest())
-}
-
-// syncDir makes the names in a directory durable.
-func syncDir(path string) error {
-	d, err := os.Open(path)
-	if err != nil {
+	if err := h.setClusterID(id); err != nil {
 		return err
 	}
-	return errors.Join(d.Sync(), d.Close())
-}
-
-// copyTo copies the database without the rejoin request, so an operator can go back to the
-// copy.
-func (h *dataDir) copyTo(path string) error {
-	tmp := path + ".tmp"
-	err := h.db.View(func(tx *bbolt.Tx) error { return tx.CopyFile(tmp, 0o600) })
-	if err != nil {
-		return err
-	}
-	s, err := openLogStore(tmp, h.room)
-	if err != nil {
-		return err
-	}
-	return cmp.Or(s.remove(selfBucket, rejoinKey), s.close(), os.Rename(tmp, path))
-}
-
-// dropOldest removes all but the newest maxAside abandoned logs.
-func (h *dataDir) dropOldest() error {
-	all, err := filepath.Glob(filepath.Join(h.dir, asidePrefix+"*"))
-	if err != nil {
-		return err
-	}
-	age := func(path string) int64 {
-		if fi, err := os.Stat(path); err == nil {
-			return fi.ModTime().UnixNano()
-		}
-		return 0
-	}
-	slices.SortFunc(all, func(a, b string) int { return cmp.Compare(age(b), age(a)) })
-	for _, path := range all[min(len(all), maxAside):] {
-		if err := os.RemoveAll(path); err != nil {
-			return err
-		}
-	}
-	return nil
+	return h.remove(selfBucket, rejoinKey)
 }
 
 // rejoin asks the next start to set the log aside and follow the timeline id.
@@ -216,7 +130,7 @@ func (h *dataDir) setClusterID(id clusterID) error {
 // askRecovery asks the next start to begin the timeline id. The request expires after
 // recoverWithin.
 func (h *dataDir) askRecovery(id clusterID) error {
-	return h.put(selfBucket, recoverKey, be.AppendUint64(id.append(nil), uint64(boottime.Now())))
+	return h.put(selfBucket, recoverKey, be.AppendUint64(id.append(nil), uint64(h.clock())))
 }
 
 // recoverWithin is how long a request to begin a timeline stays valid. After a longer
@@ -232,7 +146,7 @@ func (h *dataDir) recovery() (id clusterID, recent bool, err error) {
 	if id, err = decodeClusterID(b[:min(len(b), clusterIDSize)]); err != nil || len(b) != clusterIDSize+8 {
 		return id, false, err
 	}
-	since := time.Duration(boottime.Now() - int64(be.Uint64(b[clusterIDSize:])))
+	since := time.Duration(h.clock() - int64(be.Uint64(b[clusterIDSize:])))
 	return id, since >= 0 && since < recoverWithin, nil
 }
 

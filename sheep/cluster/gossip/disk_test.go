@@ -3,19 +3,16 @@ package gossip
 import (
 	"bytes"
 	"errors"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
-
-	"sheepdog/sheep/cluster/internal/boottime"
 
 	"github.com/hashicorp/raft"
 )
 
 func TestLogStore(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "raft.db")
-	s, err := openLogStore(path, nil)
+	cfg := Config{Dir: t.TempDir()}.withDefaults()
+	s, err := openDataDir(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -44,7 +41,7 @@ func TestLogStore(t *testing.T) {
 	if err := s.close(); err != nil {
 		t.Fatal(err)
 	}
-	if s, err = openLogStore(path, nil); err != nil {
+	if s, err = openDataDir(cfg); err != nil {
 		t.Fatal(err)
 	}
 	defer s.close()
@@ -69,7 +66,7 @@ func TestLogStore(t *testing.T) {
 	if n, err := s.GetUint64([]byte("term")); n != 1<<40 || err != nil {
 		t.Errorf("term %d (%v)", n, err)
 	}
-	if _, err := openLogStore(path, nil); err == nil || !strings.Contains(err.Error(), "another process") {
+	if _, err := openDataDir(cfg); err == nil || !strings.Contains(err.Error(), "another process") {
 		t.Errorf("a second one opens: %v", err)
 	}
 }
@@ -92,15 +89,15 @@ func TestRottenLogEntryIsRefused(t *testing.T) {
 // TestAClusterThatWasBeingBegunIsNotForgotten ends a node when it has noted that it begins a
 // cluster, and not yet that it belongs to it. Another one may have heard of that cluster.
 func TestAClusterThatWasBeingBegunIsNotForgotten(t *testing.T) {
-	dir, want := t.TempDir(), clusterID{uuid: [16]byte{1}}
-	h, err := openDataDir(dir, nil)
+	cfg, want := Config{Dir: t.TempDir()}.withDefaults(), clusterID{uuid: [16]byte{1}}
+	h, err := openDataDir(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if err := errors.Join(h.put(selfBucket, foundedKey, want.append(nil)), h.close()); err != nil {
 		t.Fatal(err)
 	}
-	if h, err = openDataDir(dir, nil); err != nil {
+	if h, err = openDataDir(cfg); err != nil {
 		t.Fatal(err)
 	}
 	defer h.close()
@@ -110,7 +107,7 @@ func TestAClusterThatWasBeingBegunIsNotForgotten(t *testing.T) {
 }
 
 func TestARecoveryIsBegunSoonOrNotAtAll(t *testing.T) {
-	h, err := openDataDir(t.TempDir(), nil)
+	h, err := openDataDir(Config{Dir: t.TempDir()}.withDefaults())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -123,7 +120,7 @@ func TestARecoveryIsBegunSoonOrNotAtAll(t *testing.T) {
 		t.Errorf("after the request: %v, recent %t (%v)", id, recent, err)
 	}
 	for name, ago := range map[string]time.Duration{"an hour later": time.Hour, "after a start of the machine": -time.Hour} {
-		at := be.AppendUint64(want.append(nil), uint64(boottime.Now()-int64(ago)))
+		at := be.AppendUint64(want.append(nil), uint64(h.clock()-int64(ago)))
 		if err := h.put(selfBucket, recoverKey, at); err != nil {
 			t.Fatal(err)
 		}

@@ -38,4 +38,9 @@
 // One TCP and UDP port carries all traffic. With a cluster key, every stream is TLS 1.3
 // with a certificate derived from the key. A second derived key seals the gossip packets.
 // Package auth does both, and closes a stream when its key retires.
+//
+// # Simulation
+//
+// The driver reaches sockets, files and the clock of leases only through its Config.
+// Package gossiptest replaces them, so that whole clusters run under testing/synctest.
 package gossip

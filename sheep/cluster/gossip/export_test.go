@@ -12,16 +12,6 @@ func (d *Driver) IsCalled() bool {
 	return len(d.callers) > 0
 }
 
-// HangDisk has nothing be written to this node's log until the function that it returns
-// is called.
-func (d *Driver) HangDisk() (release func() error, err error) {
-	tx, err := d.data.db.Begin(true)
-	if err != nil {
-		return nil, err
-	}
-	return tx.Rollback, nil
-}
-
 // Leads reports whether Raft takes this node for the leader.
 func (d *Driver) Leads() bool { return d.ended() == nil && d.raft.State() == raft.Leader }
 

@@ -11,7 +11,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/cluster/internal/boottime"
 )
 
 // searchReport is how often a node says in its log that it finds no cluster.
@@ -66,7 +65,7 @@ func (d *Driver) logJoin(ctx context.Context, hello []byte) error {
 	c := command{kind: commandJoin, inc: d.inc, time: time.Now().UnixNano(), id: d.data.id, data: hello}
 	body := c.append(nil)
 	return d.retry(ctx, func(ctx context.Context) error {
-		asked := boottime.Now()
+		asked := d.cfg.Clock()
 		err := d.askLeader(ctx, pathApply, body, nil, func() error { return d.apply(ctx, body, "") })
 		if err == nil {
 			d.leaseStart.CompareAndSwap(0, asked)
@@ -204,7 +203,7 @@ func (d *Driver) addServer(ctx context.Context, q addServerRequest) (addServerAn
 		return a, fmt.Errorf("%w: the leader does not reach the node at %s: %w", errNotLeader, q.Addr, err)
 	}
 	l.mu.Lock()
-	l.joining[q.ID] = boottime.Now()
+	l.joining[q.ID] = d.cfg.Clock()
 	l.mu.Unlock()
 	if d.configuredAddress(q.ID) == q.Addr {
 		return a, nil

@@ -14,7 +14,6 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/cluster/internal/boottime"
 )
 
 // errNotLeader refuses a request that only the leader serves. The caller retries.
@@ -102,7 +101,7 @@ func (d *Driver) establishLeadership() (*leadership, error) {
 		return nil, errNotLeader // another leader has taken over
 	}
 	l.term = latest.term
-	l.awake = boottime.Now()
+	l.awake = d.cfg.Clock()
 	return l, nil
 }
 
@@ -141,7 +140,7 @@ func (d *Driver) members() []cluster.Process {
 // never made.
 func (d *Driver) expelOverdue(l *leadership) {
 	members := d.members()
-	gone := l.overdue(members, d.cfg, boottime.Now())
+	gone := l.overdue(members, d.cfg, d.cfg.Clock())
 	if len(gone) == 0 {
 		return
 	}
@@ -173,7 +172,7 @@ func (l *leadership) watchSleep(ctx context.Context, cfg Config) {
 			return
 		}
 		l.mu.Lock()
-		l.noteSleepLocked(cfg, boottime.Now())
+		l.noteSleepLocked(cfg, cfg.Clock())
 		l.mu.Unlock()
 	}
 }
@@ -227,13 +226,13 @@ func (l *leadership) overdue(members []cluster.Process, cfg Config, now int64) m
 
 // contact records a heartbeat of a member. It returns false if the member is being
 // expelled.
-func (l *leadership) contact(inc sheep.Incarnation, id, from string) bool {
+func (l *leadership) contact(inc sheep.Incarnation, id, from string, now int64) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.expelling[inc] {
 		return false
 	}
-	l.lastContact[inc], l.heard[inc] = boottime.Now(), true
+	l.lastContact[inc], l.heard[inc] = now, true
 	l.hosts[id] = hostOf(from)
 	delete(l.restarting, id)
 	delete(l.joining, id)

@@ -73,7 +73,7 @@ func TestNodesJoinTogetherAfterAllHaveDied(t *testing.T) {
 	if _, ok := l.mayJoin(join("b", 12), members[:2], now+int64(time.Minute)); ok {
 		t.Error("a node that has not asked for long is taken along")
 	}
-	l.contact(1, "a", "10.0.0.1:1")
+	l.contact(1, "a", "10.0.0.1:1", now)
 	if c, ok := l.mayJoin(join("b", 12), members[:2], now+int64(time.Minute)); !ok || c.kind != commandJoin {
 		t.Errorf("with all heard of: %+v, %t", c, ok)
 	}

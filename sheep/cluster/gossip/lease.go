@@ -9,7 +9,6 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/cluster/internal/boottime"
 )
 
 // keepLease renews the lease until ctx is done.
@@ -57,7 +56,7 @@ func (d *Driver) renewOwn(ctx context.Context, ahead *target) error {
 	timeout := max(d.cfg.Lease/4, 2*d.cfg.Heartbeat)
 	asking, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	last, now := d.leaseStart.Load(), boottime.Now()
+	last, now := d.leaseStart.Load(), d.cfg.Clock()
 	if last < 0 {
 		return errNotMember
 	}
@@ -121,7 +120,7 @@ func (d *Driver) hasDeparted(ctx context.Context, timeout time.Duration) bool {
 // healthy returns an error if this process must not renew its lease: it lags behind the
 // log, or its store does not answer.
 func (d *Driver) healthy(ahead *target) error {
-	if late := time.Duration(boottime.Now() - ahead.since); !d.hasApplied(ahead.raftIndex) && late > d.cfg.Lease/2 {
+	if late := time.Duration(d.cfg.Clock() - ahead.since); !d.hasApplied(ahead.raftIndex) && late > d.cfg.Lease/2 {
 		return fmt.Errorf("%w: behind the log for %v", sheep.ErrCluster, late.Round(time.Millisecond))
 	}
 	if d.health != nil {
@@ -152,7 +151,7 @@ func (d *Driver) renew(ctx context.Context, q renewRequest, from string) (indexA
 	case q.Unfit:
 		return indexAnswer{}, errNotLeader // still a member, but without a renewal
 	}
-	if !l.contact(q.Member, m.NodeID, from) {
+	if !l.contact(q.Member, m.NodeID, from, d.cfg.Clock()) {
 		return indexAnswer{}, errors.New("the member is being expelled")
 	}
 	return indexAnswer{last}, d.verifyLeader(ctx, l)
@@ -164,7 +163,7 @@ func (d *Driver) Lease() error {
 	if last <= 0 {
 		return errNotMember
 	}
-	if boottime.Now()-last >= int64(d.cfg.Lease) {
+	if d.cfg.Clock()-last >= int64(d.cfg.Lease) {
 		return errLapsed
 	}
 	return nil

@@ -5,17 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"os"
 	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
-	"go.etcd.io/bbolt"
-	bolterrors "go.etcd.io/bbolt/errors"
-	"golang.org/x/sys/unix"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/cluster/internal/boottime"
 )
 
 var (
@@ -24,23 +19,19 @@ var (
 )
 
 // The buckets of the database, as disks have them.
-var (
-	logBucket    = []byte("log")    // Raft's entries, by index
-	stableBucket = []byte("stable") // Raft's term and vote
-	selfBucket   = []byte("self")   // what this node knows of itself and its peers
+const (
+	logBucket    = "log"    // Raft's entries, by index
+	stableBucket = "stable" // Raft's term and vote
+	selfBucket   = "self"   // what this node knows of itself and its peers
 )
 
 // errCorrupt reports a corrupt entry on the disk.
 var errCorrupt = errors.New("checksum of a log entry does not match")
 
-// logSpace is how many bytes the database preallocates. A log needs a quarter of that
-// between two snapshots.
-const logSpace = 16 << 20
-
 // A logStore keeps Raft's log and state in a database.
 type logStore struct {
-	db      *bbolt.DB
-	room    func() bool  // see Config.MakeRoom
+	db      Database
+	clock   func() int64 // see Config.Clock
 	storing atomic.Int64 // since when Raft waits for entries to be stored; 0 if it does not
 }
 
@@ -49,97 +40,42 @@ var (
 	_ raft.StableStore = (*logStore)(nil)
 )
 
-// openLogStore opens the database at path, which nobody else may have open.
-func openLogStore(path string, room func() bool) (*logStore, error) {
-	db, err := bbolt.Open(path, 0o600, &bbolt.Options{
-		Timeout:        2 * time.Second,
-		NoFreelistSync: true,
-		FreelistType:   bbolt.FreelistMapType,
-	})
-	if errors.Is(err, bolterrors.ErrTimeout) {
-		return nil, fmt.Errorf("open %s: another process uses it", path)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("open %s: %w", path, err)
-	}
-	s := &logStore{db: db, room: room}
-	if err := allocate(path); err != nil && !isFull(err) {
-		return nil, errors.Join(fmt.Errorf("open %s: %w", path, err), db.Close())
-	}
-	err = s.update(func(tx *bbolt.Tx) error {
-		for _, name := range [][]byte{logBucket, stableBucket, selfBucket} {
-			if _, err := tx.CreateBucketIfNotExists(name); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-	if err != nil {
-		return nil, errors.Join(fmt.Errorf("open %s: %w", path, err), db.Close())
-	}
-	return s, nil
-}
-
-// allocate preallocates logSpace for the file at path.
-func allocate(path string) error {
-	f, err := os.OpenFile(path, os.O_RDWR, 0)
-	if err != nil {
-		return err
-	}
-	err = unix.Fallocate(int(f.Fd()), 0, 0, logSpace)
-	if errors.Is(err, unix.EOPNOTSUPP) {
-		err = nil // such a disk gives no room in advance
-	}
-	return errors.Join(err, f.Close())
-}
-
-// isFull reports whether err says that the disk has no room.
-func isFull(err error) bool { return errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) }
-
-// update is bbolt's Update, but frees reserved space and retries on a full disk. Raft ends
-// the process if it cannot record its term or vote.
-func (s *logStore) update(fn func(*bbolt.Tx) error) error {
-	for {
-		err := s.db.Update(fn)
-		if !isFull(err) || !s.room() {
-			return err
-		}
-	}
-}
-
 // FirstIndex implements raft.LogStore.
 func (s *logStore) FirstIndex() (uint64, error) {
-	return s.edge((*bbolt.Cursor).First)
+	first, _, err := s.db.Bounds(logBucket)
+	return indexOf(first), err
 }
 
 // LastIndex implements raft.LogStore.
 func (s *logStore) LastIndex() (uint64, error) {
-	return s.edge((*bbolt.Cursor).Last)
+	_, last, err := s.db.Bounds(logBucket)
+	return indexOf(last), err
 }
 
-func (s *logStore) edge(move func(*bbolt.Cursor) ([]byte, []byte)) (index uint64, err error) {
-	err = s.db.View(func(tx *bbolt.Tx) error {
-		if key, _ := move(tx.Bucket(logBucket).Cursor()); key != nil {
-			index = be.Uint64(key)
-		}
-		return nil
-	})
-	return index, err
+func keyOf(index uint64) []byte { return be.AppendUint64(nil, index) }
+
+// indexOf is the inverse of keyOf. It returns 0 for nil.
+func indexOf(key []byte) uint64 {
+	if key == nil {
+		return 0
+	}
+	return be.Uint64(key)
 }
 
 // GetLog implements raft.LogStore.
 func (s *logStore) GetLog(index uint64, l *raft.Log) error {
-	return s.db.View(func(tx *bbolt.Tx) error {
-		v := tx.Bucket(logBucket).Get(be.AppendUint64(nil, index))
-		if v == nil {
-			return raft.ErrLogNotFound
-		}
-		if err := decodeLog(v, l); err != nil {
-			return fmt.Errorf("entry %d: %w", index, err)
-		}
-		l.Index = index
-		return nil
-	})
+	v, err := s.db.Get(logBucket, keyOf(index))
+	if err != nil {
+		return err
+	}
+	if v == nil {
+		return raft.ErrLogNotFound
+	}
+	if err := decodeLog(v, l); err != nil {
+		return fmt.Errorf("entry %d: %w", index, err)
+	}
+	l.Index = index
+	return nil
 }
 
 // StoreLog implements raft.LogStore.
@@ -147,24 +83,19 @@ func (s *logStore) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{
 
 // StoreLogs implements raft.LogStore.
 func (s *logStore) StoreLogs(logs []*raft.Log) error {
-	s.storing.Store(boottime.Now())
+	s.storing.Store(s.clock())
 	defer s.storing.Store(0)
-	return s.update(func(tx *bbolt.Tx) error {
-		b := tx.Bucket(logBucket)
-		b.FillPercent = 0.9 // indexes grow: no page is split in the middle
-		for _, l := range logs {
-			if err := b.Put(be.AppendUint64(nil, l.Index), appendLog(nil, l)); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
+	pairs := make([]Pair, len(logs))
+	for i, l := range logs {
+		pairs[i] = Pair{keyOf(l.Index), appendLog(nil, l)}
+	}
+	return s.db.Put(logBucket, pairs...)
 }
 
 // hangs returns an error if StoreLogs has been running for longer than timeout.
 func (s *logStore) hangs(timeout time.Duration) error {
 	since := s.storing.Load()
-	if waited := time.Duration(boottime.Now() - since); since != 0 && waited > timeout {
+	if waited := time.Duration(s.clock() - since); since != 0 && waited > timeout {
 		return fmt.Errorf("%w: the log has not been written for %v", sheep.ErrIO, waited.Round(time.Millisecond))
 	}
 	return nil
@@ -172,15 +103,7 @@ func (s *logStore) hangs(timeout time.Duration) error {
 
 // DeleteRange implements raft.LogStore.
 func (s *logStore) DeleteRange(low, high uint64) error {
-	return s.update(func(tx *bbolt.Tx) error {
-		c := tx.Bucket(logBucket).Cursor()
-		for key, _ := c.Seek(be.AppendUint64(nil, low)); key != nil && be.Uint64(key) <= high; key, _ = c.Next() {
-			if err := c.Delete(); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
+	return s.db.Delete(logBucket, keyOf(low), keyOf(high))
 }
 
 // logHeader is what precedes the data of an entry. Integers are little-endian.
@@ -209,7 +132,7 @@ func appendLog(b []byte, l *raft.Log) []byte {
 	return b
 }
 
-// decodeLog decodes what appendLog wrote. It copies what l keeps.
+// decodeLog decodes what appendLog wrote. The entry keeps parts of v.
 func decodeLog(v []byte, l *raft.Log) error {
 	if len(v) < logHeader || le.Uint32(v) != crc32.Checksum(v[4:], crc32.MakeTable(crc32.Castagnoli)) {
 		return errCorrupt
@@ -222,7 +145,7 @@ func decodeLog(v []byte, l *raft.Log) error {
 	if at := int64(le.Uint64(v[13:])); at != 0 {
 		l.AppendedAt = time.Unix(0, at)
 	}
-	body := append([]byte(nil), v[logHeader:]...)
+	body := v[logHeader:]
 	if ext > 0 {
 		l.Extensions = body[:ext:ext]
 	}
@@ -264,38 +187,16 @@ func (s *logStore) GetUint64(key []byte) (uint64, error) {
 	return le.Uint64(v), nil
 }
 
-func (s *logStore) put(bucket, key, value []byte) error {
-	return s.update(func(tx *bbolt.Tx) error { return tx.Bucket(bucket).Put(key, value) })
+func (s *logStore) put(bucket string, key, value []byte) error {
+	return s.db.Put(bucket, Pair{key, value})
 }
 
-func (s *logStore) remove(bucket, key []byte) error {
-	return s.update(func(tx *bbolt.Tx) error { return tx.Bucket(bucket).Delete(key) })
-}
+func (s *logStore) remove(bucket string, key []byte) error { return s.db.Delete(bucket, key, key) }
 
 // get returns a copy of a value, or nil.
-func (s *logStore) get(bucket, key []byte) (value []byte, err error) {
-	err = s.db.View(func(tx *bbolt.Tx) error {
-		if v := tx.Bucket(bucket).Get(key); v != nil {
-			value = append([]byte{}, v...)
-		}
-		return nil
-	})
-	return value, err
-}
+func (s *logStore) get(bucket string, key []byte) ([]byte, error) { return s.db.Get(bucket, key) }
 
 // wipe removes Raft's log, term and vote. It keeps selfBucket.
 func (s *logStore) wipe() error {
-	return s.update(func(tx *bbolt.Tx) error {
-		for _, name := range [][]byte{logBucket, stableBucket} {
-			if err := tx.DeleteBucket(name); err != nil {
-				return err
-			}
-			if _, err := tx.CreateBucket(name); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
+	return errors.Join(s.db.Delete(logBucket, nil, nil), s.db.Delete(stableBucket, nil, nil))
 }
-
-func (s *logStore) close() error { return s.db.Close() }

@@ -40,13 +40,14 @@ const preambleTimeout = 5 * time.Second
 
 // A mux is the one TCP and UDP port of the cluster's traffic.
 type mux struct {
+	network   Network
 	keys      *auth.Keyring
 	advertise netip.AddrPort   // with the port that is listened on
 	clusterID func() clusterID // this node's
 	log       *slog.Logger
 
 	tcp net.Listener
-	udp *net.UDPConn
+	udp net.PacketConn
 
 	raft, control *listener
 	gossip        chan net.Conn
@@ -64,13 +65,14 @@ type mux struct {
 // listen opens the port.
 func listen(cfg Config, clusterID func() clusterID) (*mux, error) {
 	m := &mux{
-		keys: cfg.Keys, clusterID: clusterID, log: cfg.Log,
+		network: cfg.Network, keys: cfg.Keys, clusterID: clusterID, log: cfg.Log,
 		gossip:  make(chan net.Conn),
 		packets: make(chan *memberlist.Packet, 64),
 		closed:  make(chan struct{}),
 		streams: map[string]int{},
 	}
-	if err := m.bind(cfg.Bind); err != nil {
+	var err error
+	if m.tcp, m.udp, err = cfg.Network.Listen(cfg.Bind); err != nil {
 		return nil, fmt.Errorf("listen for the cluster's traffic: %w", err)
 	}
 	m.advertise = cfg.Advertise
@@ -82,32 +84,6 @@ func listen(cfg Config, clusterID func() clusterID) (*mux, error) {
 	m.wg.Go(m.accept)
 	m.wg.Go(m.receive)
 	return m, nil
-}
-
-// bind opens the TCP and the UDP socket. It retries if the system has chosen a TCP port
-// whose UDP port is in use.
-func (m *mux) bind(at netip.AddrPort) error {
-	host := ""
-	if at.Addr().IsValid() {
-		host = at.Addr().String()
-	}
-	for try := 0; ; try++ {
-		tcp, err := net.Listen("tcp", net.JoinHostPort(host, fmt.Sprint(at.Port())))
-		if err != nil {
-			return err
-		}
-		number := tcp.Addr().(*net.TCPAddr).Port
-		udp, err := net.ListenUDP("udp", &net.UDPAddr{IP: at.Addr().AsSlice(), Port: number})
-		if err == nil {
-			m.tcp, m.udp = tcp, udp
-			udp.SetReadBuffer(2 << 20) // gossip lives with less
-			return nil
-		}
-		tcp.Close()
-		if at.Port() != 0 || try == 20 {
-			return err
-		}
-	}
 }
 
 // close closes the port and waits for its goroutines. Accepted streams stay open; their
@@ -232,8 +208,7 @@ func (m *mux) readPreamble(conn net.Conn) (byte, error) {
 func (m *mux) dial(ctx context.Context, kind byte, addr string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, preambleTimeout)
 	defer cancel()
-	var d net.Dialer
-	raw, err := d.DialContext(ctx, "tcp", addr)
+	raw, err := m.network.Dial(ctx, addr)
 	if err != nil {
 		return nil, err
 	}

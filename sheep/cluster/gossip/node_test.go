@@ -6,12 +6,15 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/cluster/gossip"
+	"sheepdog/sheep/cluster/gossip/gossiptest"
+	"sheepdog/sheep/store/vfs/vfstest"
 )
 
 // timeout is how long a test waits for what must happen.
@@ -111,6 +114,11 @@ type node struct {
 	*machine
 	cancel context.CancelFunc
 	done   chan error
+
+	site    *site // nil if the node has real sockets and files
+	process *gossiptest.Process
+	disk    *vfstest.Memory
+	hung    atomic.Pointer[chan struct{}] // see hangDisk
 }
 
 var lives struct {
@@ -118,19 +126,13 @@ var lives struct {
 	n uint64
 }
 
-// newNode makes a node with a port of its own.
+// newNode makes a node with a real port and real files.
 func newNode(t *testing.T, seeds ...string) *node {
 	cfg := hasty()
 	cfg.Dir, cfg.Seeds = quickDir(t)+"/gossip", seeds
-	n := &node{t: t, cfg: cfg}
-	n.move()
-	return n
-}
-
-// move gives the node another address.
-func (n *node) move() {
-	n.cfg.Bind = freeAddress()
-	n.cfg.Advertise = n.cfg.Bind
+	cfg.Bind = freeAddress()
+	cfg.Advertise = cfg.Bind
+	return &node{t: t, cfg: cfg}
 }
 
 func (n *node) addr() string { return n.cfg.Advertise.String() }
@@ -146,7 +148,10 @@ func (n *node) start() *node {
 
 // live starts the driver with the incarnation that the node has.
 func (n *node) live() *node {
-	ctx, cancel := context.WithCancel(context.Background())
+	if n.site != nil {
+		n.boot()
+	}
+	ctx, cancel := context.WithCancel(n.t.Context())
 	n.Driver, n.machine = gossip.New(n.cfg), &machine{}
 	n.cancel, n.done = cancel, make(chan error, 1)
 	d, m, done, inc, addr := n.Driver, n.machine, n.done, n.inc, n.addr()
@@ -158,10 +163,7 @@ func (n *node) live() *node {
 		done <- err
 		close(done)
 	}()
-	n.t.Cleanup(func() {
-		cancel()
-		<-done
-	})
+	n.t.Cleanup(func() { <-done })
 	return n
 }
 
@@ -174,13 +176,18 @@ func (n *node) stop() {
 	}
 }
 
-// begin starts a cluster of count nodes.
+// begin starts a cluster of count nodes with real ports and real files.
 func begin(t *testing.T, count int) []*node {
 	t.Helper()
-	first := newNode(t).start()
+	return form(t, func(seeds ...string) *node { return newNode(t, seeds...) }, count)
+}
+
+func form(t *testing.T, newNode func(seeds ...string) *node, count int) []*node {
+	t.Helper()
+	first := newNode().start()
 	nodes := []*node{first}
 	for range count - 1 {
-		nodes = append(nodes, newNode(t, first.addr()).start())
+		nodes = append(nodes, newNode(first.addr()).start())
 	}
 	awaitMembers(t, nodes, count)
 	return nodes

@@ -11,7 +11,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/cluster/internal/boottime"
 )
 
 var _ cluster.Reporter = (*Driver)(nil)
@@ -25,7 +24,7 @@ func (d *Driver) peers(ctx context.Context) ([]cluster.Peer, error) {
 	if err := d.verifyLeader(ctx, l); err != nil {
 		return nil, err
 	}
-	servers, members, now := d.servers(), d.members(), boottime.Now()
+	servers, members, now := d.servers(), d.members(), d.cfg.Clock()
 	var ids []string
 	for _, s := range servers {
 		ids = append(ids, string(s.ID))

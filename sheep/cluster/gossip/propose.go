@@ -11,7 +11,6 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/cluster/internal/boottime"
 )
 
 // The bounds of the back-off between attempts. d.wake ends a pause early.
@@ -101,7 +100,7 @@ func (d *Driver) apply(ctx context.Context, body []byte, from string) error {
 		if err := d.awaitPredecessor(ctx, l, c, from); err != nil {
 			return err
 		}
-		log, ok := l.mayJoin(c, d.members(), boottime.Now())
+		log, ok := l.mayJoin(c, d.members(), d.cfg.Clock())
 		if !ok {
 			return errors.New("members have not been heard of yet") // it asks again
 		}
@@ -113,7 +112,7 @@ func (d *Driver) apply(ctx context.Context, body []byte, from string) error {
 	}
 	d.commits.notify(d.raft)
 	if c.kind == commandJoin {
-		l.contact(c.inc, c.id, from)
+		l.contact(c.inc, c.id, from, d.cfg.Clock())
 		d.wake.fire() // the new member may get the vote now, not only at the next tick
 	}
 	if err, ok := f.Response().(error); ok {
@@ -139,9 +138,9 @@ func (d *Driver) awaitPredecessor(ctx context.Context, l *leadership, c command,
 			host = hostOf(d.configuredAddress(c.id))
 		}
 		if !known {
-			last = boottime.Now()
+			last = d.cfg.Clock()
 		}
-		left := time.Duration(last + int64(d.cfg.ExpelAfter) - boottime.Now())
+		left := time.Duration(last + int64(d.cfg.ExpelAfter) - d.cfg.Clock())
 		if from == "" || host == hostOf(from) || left <= 0 {
 			continue
 		}

@@ -213,10 +213,10 @@ func TestLeaderCountsFromWhatItHeard(t *testing.T) {
 		t.Errorf("%v are gone, want the one that was never heard of", g)
 	}
 	l.hosts, l.heard = map[string]string{}, map[sheep.Incarnation]bool{}
-	if l.contact(2, "b", "10.0.0.2:1") {
+	if l.contact(2, "b", "10.0.0.2:1", now) {
 		t.Error("a expelling member is heard")
 	}
-	if !l.contact(1, "a", "10.0.0.1:1") || l.hosts["a"] != "10.0.0.1" {
+	if !l.contact(1, "a", "10.0.0.1:1", now) || l.hosts["a"] != "10.0.0.1" {
 		t.Error("a living member is not heard")
 	}
 	l.expelling, l.lastContact = map[sheep.Incarnation]bool{}, map[sheep.Incarnation]int64{1: now, 2: now}

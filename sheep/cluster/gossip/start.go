@@ -16,7 +16,7 @@ import (
 // open opens the directory and the port, and starts Raft and gossip.
 func (d *Driver) open(ctx context.Context, wg *sync.WaitGroup, m cluster.Machine) error {
 	var err error
-	if d.data, err = openDataDir(d.cfg.Dir, d.cfg.MakeRoom); err != nil {
+	if d.data, err = openDataDir(d.cfg); err != nil {
 		return err
 	}
 	id, err := d.data.clusterID()
@@ -62,7 +62,7 @@ func (d *Driver) open(ctx context.Context, wg *sync.WaitGroup, m cluster.Machine
 // the cluster or timeline that this node has to begin.
 func (d *Driver) startRaft(ctx context.Context, libLog *libraryLog, m cluster.Machine) error {
 	conf := d.raftConfig(libLog)
-	files, err := raft.NewFileSnapshotStoreWithLogger(d.cfg.Dir, 2, conf.Logger)
+	files, err := d.data.storage.Snapshots()
 	if err != nil {
 		return fmt.Errorf("open the cluster's snapshots: %w", err)
 	}

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"os"
 	"strings"
 	"testing"
 	"time"
@@ -62,94 +61,95 @@ func TestNodeWithoutKeyIsNotHeardByOneWithKey(t *testing.T) {
 }
 
 // beginOnPurpose starts a node that keeps its empty cluster when another cluster calls it.
-func beginOnPurpose(t *testing.T) *node {
-	n := newNode(t)
+func beginOnPurpose(s *site) *node {
+	n := s.newNode()
 	n.cfg.NewCluster = true
 	return n.start()
 }
 
 func TestNodeOfAnotherClusterIsRefused(t *testing.T) {
-	t.Parallel()
-	a, b := newNode(t).start(), beginOnPurpose(t)
-	awaitMembers(t, []*node{a}, 1)
-	awaitMembers(t, []*node{b}, 1)
-	c := newNode(t, a.addr()).start()
-	awaitMembers(t, []*node{a, c}, 2)
-	c.stop()
-	a.stop() // nobody of its cluster is left, and then it asks the other
-	c.cfg.Seeds = []string{b.addr()}
-	c.start()
-	select {
-	case err := <-c.done:
-		if err == nil || !strings.Contains(err.Error(), "another cluster") {
-			t.Errorf("Run returned %v", err)
+	simulate(t, func(t *testing.T, s *site) {
+		a, b := s.newNode().start(), beginOnPurpose(s)
+		awaitMembers(t, []*node{a}, 1)
+		awaitMembers(t, []*node{b}, 1)
+		c := s.newNode(a.addr()).start()
+		awaitMembers(t, []*node{a, c}, 2)
+		c.stop()
+		a.stop() // nobody of its cluster is left, and then it asks the other
+		c.cfg.Seeds = []string{b.addr()}
+		c.start()
+		select {
+		case err := <-c.done:
+			if err == nil || !strings.Contains(err.Error(), "another cluster") {
+				t.Errorf("Run returned %v", err)
+			}
+		case <-time.After(timeout):
+			t.Error("the node of another cluster was not refused")
 		}
-	case <-time.After(timeout):
-		t.Error("the node of another cluster was not refused")
-	}
+	})
 }
 
 // TestAnotherClusterExpelsNobody has a member lose the others. One of the addresses that
 // it knows is that of another cluster's leader by now.
 func TestAnotherClusterExpelsNobody(t *testing.T) {
-	t.Parallel()
-	other := beginOnPurpose(t)
-	nodes := begin(t, 3)
-	awaitVoters(t, nodes[0], 3, 0)
-	n := nodes[2]
-	n.stop()
-	n.cfg.Seeds = []string{other.addr()}
-	n.start()
-	awaitMembers(t, nodes, 3)
-	nodes[0].stop()
-	nodes[1].stop()
-	await(t, "end of the lease", func() bool { return n.Lease() != nil })
-	time.Sleep(10 * hasty().Heartbeat) // for questions, of which there is no sign if they change nothing
-	nodes[0].start()
-	awaitMembers(t, []*node{n, nodes[0]}, 2)
-	select {
-	case err := <-n.done:
-		t.Errorf("Run returned %v", err)
-	default:
-	}
+	simulate(t, func(t *testing.T, s *site) {
+		other := beginOnPurpose(s)
+		nodes := s.begin(3)
+		awaitVoters(t, nodes[0], 3, 0)
+		n := nodes[2]
+		n.stop()
+		n.cfg.Seeds = []string{other.addr()}
+		n.start()
+		awaitMembers(t, nodes, 3)
+		nodes[0].stop()
+		nodes[1].stop()
+		await(t, "end of the lease", func() bool { return n.Lease() != nil })
+		time.Sleep(5 * time.Second) // for questions, of which there is no sign if they change nothing
+		nodes[0].start()
+		awaitMembers(t, []*node{n, nodes[0]}, 2)
+		select {
+		case err := <-n.done:
+			t.Errorf("Run returned %v", err)
+		default:
+		}
+	})
 }
 
 // TestACopyOfANodeIsRefused copies a directory, and starts both copies: that of the leader
 // and that of a follower; at last the copy is first.
 func TestACopyOfANodeIsRefused(t *testing.T) {
-	t.Parallel()
-	nodes := begin(t, 3)
-	awaitVoters(t, nodes[0], 3, 0)
-	refused := func(n *node) {
-		t.Helper()
-		select {
-		case err := <-n.done:
-			if err == nil || !strings.Contains(err.Error(), "is a copy of") {
-				t.Errorf("Run returned %v", err)
+	simulate(t, func(t *testing.T, s *site) {
+		nodes := s.begin(3)
+		awaitVoters(t, nodes[0], 3, 0)
+		refused := func(n *node) {
+			t.Helper()
+			select {
+			case err := <-n.done:
+				if err == nil || !strings.Contains(err.Error(), "is a copy of") {
+					t.Errorf("Run returned %v", err)
+				}
+			case <-time.After(timeout):
+				t.Error("the copy was not refused")
 			}
-		case <-time.After(timeout):
-			t.Error("the copy was not refused")
 		}
-	}
-	copied := func(n *node) *node {
-		t.Helper()
-		n.stop()
-		c := newNode(t, nodes[1].addr())
-		if err := os.CopyFS(c.cfg.Dir, os.DirFS(n.cfg.Dir)); err != nil {
-			t.Fatal(err)
+		copied := func(n *node) *node {
+			t.Helper()
+			n.stop()
+			c := s.newNode(nodes[1].addr())
+			c.disk = n.disk.Kill()
+			return c
 		}
-		return c
-	}
-	for _, n := range []*node{nodes[0], nodes[2]} {
-		c := copied(n)
-		n.start()
-		awaitMembers(t, nodes, 3)
-		refused(c.start())
-	}
-	c := copied(nodes[2])
-	awaitMembers(t, []*node{nodes[0], nodes[1], c.start()}, 3)
-	refused(nodes[2].start())
-	propose(t, []*node{nodes[0], nodes[1], c}, "end")
+		for _, n := range []*node{nodes[0], nodes[2]} {
+			c := copied(n)
+			n.start()
+			awaitMembers(t, nodes, 3)
+			refused(c.start())
+		}
+		c := copied(nodes[2])
+		awaitMembers(t, []*node{nodes[0], nodes[1], c.start()}, 3)
+		refused(nodes[2].start())
+		propose(t, []*node{nodes[0], nodes[1], c}, "end")
+	})
 }
 
 func TestSeedsMayNameTheNodeItself(t *testing.T) {

@@ -9,8 +9,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os"
-	"path/filepath"
 	"slices"
 	"time"
 
@@ -143,11 +141,7 @@ func (d *Driver) keep(meta raft.SnapshotMeta, r io.Reader, id clusterID) error {
 	if err != nil {
 		return err
 	}
-	fetched := filepath.Join(d.cfg.Dir, fetchedDir)
-	if err := os.RemoveAll(fetched); err != nil { // it may have the state of a timeline that has lost to this one, at a later index
-		return err
-	}
-	store, err := raft.NewFileSnapshotStoreWithLogger(fetched, 1, newLibraryLog(d.log).hclog())
+	store, err := d.data.storage.Staging()
 	if err != nil {
 		return err
 	}

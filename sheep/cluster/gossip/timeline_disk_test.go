@@ -15,6 +15,11 @@ import (
 // first one was given up meanwhile, at a later place of its log.
 func TestFetchedStateIsThatOfTheTimelineToFollow(t *testing.T) {
 	d := New(Config{Dir: t.TempDir()})
+	var err error
+	if d.data, err = openDataDir(d.cfg); err != nil {
+		t.Fatal(err)
+	}
+	defer d.data.close()
 	fetch := func(id clusterID, term, index uint64) {
 		t.Helper()
 		b := (&fsmState{cluster: id}).append(nil)
@@ -46,8 +51,8 @@ func TestFetchedStateIsThatOfTheTimelineToFollow(t *testing.T) {
 // of another timeline in their place.
 func TestSnapshotsThatWereGivenUpStayAside(t *testing.T) {
 	disk := powerfs.ForTest(t)
-	h := &dataDir{dir: filepath.Join(disk.Dir(), "gossip")}
-	old := filepath.Join(h.dir, "old")
+	h := &directory{dir: filepath.Join(disk.Dir(), "gossip")}
+	old := filepath.Join(h.dir, asidePrefix+"1")
 	mkdir := func(path string) {
 		t.Helper()
 		if err := os.MkdirAll(path, 0o700); err != nil {
@@ -62,7 +67,7 @@ func TestSnapshotsThatWereGivenUpStayAside(t *testing.T) {
 	mkdir(filepath.Join(h.dir, snapshotsDir, "given-up"))
 	mkdir(filepath.Join(h.dir, fetchedDir, snapshotsDir, "fetched"))
 	mkdir(filepath.Join(old, "raft.db")) // the database was copied before
-	if err := h.setAside(old); err != nil {
+	if err := h.SetAside("1"); err != nil {
 		t.Fatal(err)
 	}
 	disk.Cut(0)
