@@ -3,6 +3,7 @@ package gossip_test
 import (
 	"log/slog"
 	"net/netip"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 
@@ -15,15 +16,16 @@ import (
 // A site has simulated machines. Their drivers have the default times.
 type site struct {
 	*gossiptest.Network
-	t    *testing.T
-	last netip.Addr // of the newest host
+	t     *testing.T
+	last  netip.Addr // of the newest host
+	dials atomic.Int64
 }
 
 // simulate runs a test under synctest.
 func simulate(t *testing.T, test func(*testing.T, *site)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		test(t, &site{gossiptest.NewNetwork(t), t, netip.AddrFrom4([4]byte{10})})
+		test(t, &site{Network: gossiptest.NewNetwork(t), t: t, last: netip.AddrFrom4([4]byte{10})})
 	})
 }
 
@@ -73,7 +75,7 @@ func (n *node) empty() { n.disk = vfstest.NewMemory(1 << 30) }
 func (n *node) boot() {
 	n.process = n.site.Start(n.host())
 	cfg := n.process.Config(n.hangable())
-	n.cfg.Network, n.cfg.OpenStorage, n.cfg.Clock = cfg.Network, cfg.OpenStorage, cfg.Clock
+	n.cfg.Network, n.cfg.OpenStorage, n.cfg.Clock = countingNetwork{cfg.Network, &n.site.dials}, cfg.OpenStorage, cfg.Clock
 }
 
 // hangable returns the node's disk as hangDisk affects it.

@@ -3,6 +3,7 @@ package gossip
 import (
 	"context"
 	"sync"
+	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -49,6 +50,10 @@ func (d *Driver) verifyLeader(ctx context.Context, l *leadership) error {
 	}
 }
 
+// stragglerTimeout is how long the other voters may answer after a round is decided. A
+// cancelled request closes its stream, and the next one would need a handshake of TLS.
+const stragglerTimeout = 10 * time.Millisecond
+
 // startRound makes the next round the current one; the caller holds the
 // verifier's lock.
 func (d *Driver) startRound(l *leadership) {
@@ -57,8 +62,8 @@ func (d *Driver) startRound(l *leadership) {
 	v.current, v.next = batch, nil
 	go func() {
 		ctx, cancel := context.WithTimeout(context.Background(), d.cfg.Lease/2)
-		defer cancel()
 		batch.err = d.askVoters(ctx, l.term)
+		time.AfterFunc(stragglerTimeout, cancel)
 		close(batch.done)
 		v.mu.Lock()
 		defer v.mu.Unlock()
@@ -69,7 +74,7 @@ func (d *Driver) startRound(l *leadership) {
 	}()
 }
 
-// askVoters asks the voters once.
+// askVoters asks the voters once. It does not wait for more answers than it needs.
 func (d *Driver) askVoters(ctx context.Context, term uint64) error {
 	var voters []raft.Server
 	for _, s := range d.servers() {
@@ -77,8 +82,6 @@ func (d *Driver) askVoters(ctx context.Context, term uint64) error {
 			voters = append(voters, s)
 		}
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
 	answers := make(chan bool, len(voters))
 	for _, s := range voters {
 		go func() { answers <- d.askVoter(ctx, s, term) == nil }()
