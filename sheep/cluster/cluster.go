@@ -141,7 +141,7 @@ func (c *Cluster) Run(ctx context.Context) error {
 	defer cancel(nil)
 	c.applying.ctx, c.applying.cancel = ctx, cancel
 	c.applying.wg.Go(func() { c.startInTime(ctx) })
-	err := c.cfg.Driver.Run(ctx, Self{Incarnation: c.inc, Hello: h.append(nil), Health: c.cfg.Health}, machine{c})
+	err := c.cfg.Driver.Run(ctx, Self{Incarnation: c.inc, Hello: h.append(nil), Health: c.cfg.Health, Locate: c.locate}, machine{c})
 	c.lease.Store(false)
 	if c.applying.reason != nil {
 		err = c.applying.reason

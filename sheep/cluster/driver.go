@@ -79,6 +79,10 @@ type Self struct {
 	// Health returns an error if this member's store fails or hangs. The driver then stops
 	// renewing the lease. Health may be nil.
 	Health func() error
+
+	// Locate returns the node of a member whose join the machine has applied. The driver may
+	// call it from any goroutine. Locate may be nil.
+	Locate func(sheep.Incarnation) (sheep.Node, bool)
 }
 
 // A Machine is what the log drives. The driver makes all calls from one

@@ -24,6 +24,17 @@ type Reporter interface {
 	Peers(ctx context.Context) ([]Peer, error)
 }
 
+// locate implements Self.Locate. It reads the state, because a node has no view of the
+// members before it has joined.
+func (c *Cluster) locate(inc sheep.Incarnation) (sheep.Node, bool) {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	if m := c.state.member(inc); m != nil {
+		return m.node, true
+	}
+	return sheep.Node{}, false
+}
+
 // Peers returns the nodes as the leader of the cluster sees them, or
 // sheep.ErrNotSupported if the driver knows of no leader.
 func (c *Cluster) Peers(ctx context.Context) ([]Peer, error) {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
 
 	"github.com/hashicorp/raft"
@@ -16,6 +17,8 @@ import (
 type autopilot struct {
 	servers []raft.Server            // of Raft's configuration
 	members []cluster.Process        // in the order of their joins
+	zones   map[string]sheep.ZoneID  // of the members, by ID
+	unknown bool                     // the zone of a member is not known yet
 	self    string                   // the leader's ID
 	absent  map[string]time.Duration // for how long those servers have not been members
 	joining map[string]bool          // servers that are about to be members
@@ -32,10 +35,11 @@ type change struct {
 
 // next returns the next change, or false if none is needed or safe.
 //
-// The aim is an odd number of voters, at most maxVoters, all of them members. An absent
-// voter is removed when a follower can replace it, or after the timeout. Until then it
-// counts, so a cluster that restarts as a whole finds its majority. The removal comes
-// before the promotion, because the other order would need a larger majority.
+// The aim is an odd number of voters, at most maxVoters, all of them members and spread
+// evenly over the zones. An absent voter is removed when a follower can replace it, or
+// after the timeout. Until then it counts, so a cluster that restarts as a whole finds its
+// majority. The removal comes before the promotion, because the other order would need a
+// larger majority.
 //
 // Raft commits a change with a majority of the new voters. So the remaining voters and the
 // promoted one must be alive. Otherwise the change would never commit, and no absent voter
@@ -56,9 +60,7 @@ func (a autopilot) next() (change, bool) {
 		}
 	}
 	ready = slices.DeleteFunc(ready, func(s raft.Server) bool { return a.silent[string(s.ID)] > a.recent })
-	a.sort(present)
-	a.sort(ready)
-	voters, want := len(present)+len(absent), odd(min(len(a.members), maxVoters))
+	voters := len(present) + len(absent)
 	if len(present) <= voters/2 {
 		return change{}, false // no majority would agree to it
 	}
@@ -69,17 +71,37 @@ func (a autopilot) next() (change, bool) {
 			return change{"remove", s.ID}, true
 		}
 	}
-	if !a.agree(present, voters, a.recent) {
+	if a.unknown || !a.agree(present, voters, a.recent) {
 		return change{}, false
 	}
-	if len(ready) > 0 && voters < want && voters+len(ready) >= want {
-		return change{"promote", ready[0].ID}, true
+	if len(absent) == 0 && voters > a.wanted() {
+		return a.demotion(present)
 	}
-	if len(absent) == 0 && voters > want {
-		for _, s := range slices.Backward(present) {
-			if string(s.ID) != a.self {
-				return change{"demote", s.ID}, true
-			}
+	return a.promotion(a.byClaim(ready, present), present, voters)
+}
+
+// promotion gives the first of the ready followers a vote if one is missing. It also does
+// so to move a vote to another zone while all voters live. A demotion then follows.
+func (a autopilot) promotion(ready, present []raft.Server, voters int) (change, bool) {
+	if len(ready) == 0 {
+		return change{}, false
+	}
+	want := a.wanted()
+	missing := voters < want && voters+len(ready) >= want
+	moves := voters == want && a.heard(present, a.recent) == voters && a.spreads(ready[0], present)
+	if !missing && !moves {
+		return change{}, false
+	}
+	return change{"promote", ready[0].ID}, true
+}
+
+// demotion takes the vote with the worst claim, unless that is the leader's or the others
+// would lack a majority.
+func (a autopilot) demotion(voters []raft.Server) (change, bool) {
+	for _, s := range slices.Backward(a.byClaim(voters, voters)) {
+		rest := slices.DeleteFunc(slices.Clone(voters), func(v raft.Server) bool { return v == s })
+		if string(s.ID) != a.self && a.agree(rest, len(rest), a.recent) {
+			return change{"demote", s.ID}, true
 		}
 	}
 	return change{}, false
@@ -88,13 +110,17 @@ func (a autopilot) next() (change, bool) {
 // agree reports whether the present voters with a heartbeat within the given time are a
 // majority of voters.
 func (a autopilot) agree(present []raft.Server, voters int, within time.Duration) bool {
-	heard := 0
-	for _, s := range present {
+	return a.heard(present, within) > voters/2
+}
+
+// heard counts the servers with a heartbeat within the given time.
+func (a autopilot) heard(servers []raft.Server, within time.Duration) (n int) {
+	for _, s := range servers {
 		if a.silent[string(s.ID)] <= within {
-			heard++
+			n++
 		}
 	}
-	return heard > voters/2
+	return n
 }
 
 func (a autopilot) isMember(id raft.ServerID) bool { return a.rank(id) >= 0 }
@@ -103,13 +129,6 @@ func (a autopilot) rank(id raft.ServerID) int {
 	return slices.IndexFunc(a.members, func(m cluster.Process) bool { return m.NodeID == string(id) })
 }
 
-func (a autopilot) sort(servers []raft.Server) {
-	slices.SortStableFunc(servers, func(x, y raft.Server) int { return a.rank(x.ID) - a.rank(y.ID) })
-}
-
-// odd returns the largest odd number that is not above n, but at least 1.
-func odd(n int) int { return max(1, n-(n+1)%2) }
-
 // adjustVoters takes a step towards the right voters.
 func (d *Driver) adjustVoters(l *leadership) {
 	f := d.raft.GetConfiguration()
@@ -117,7 +136,12 @@ func (d *Driver) adjustVoters(l *leadership) {
 		return
 	}
 	servers := f.Configuration().Servers
-	step, ok := l.autopilot(servers, d.members(), d.data.id, d.cfg, d.cfg.Clock()).next()
+	a := l.autopilot(servers, d.members(), d.data.id, d.cfg, d.cfg.Clock())
+	for _, m := range a.members {
+		n, known := d.locate(m.Incarnation)
+		a.zones[m.NodeID], a.unknown = n.Zone, a.unknown || !known
+	}
+	step, ok := a.next()
 	if !ok {
 		return
 	}
@@ -153,6 +177,7 @@ func configuredAddress(servers []raft.Server, id raft.ServerID) raft.ServerAddre
 func (l *leadership) autopilot(servers []raft.Server, members []cluster.Process, self string, cfg Config, now int64) autopilot {
 	a := autopilot{
 		servers: servers, members: members, self: self, recent: cfg.Lease / 2, timeout: cfg.VoterTimeout,
+		zones:  map[string]sheep.ZoneID{},
 		absent: map[string]time.Duration{}, joining: map[string]bool{}, silent: map[string]time.Duration{},
 	}
 	l.mu.Lock()

@@ -6,8 +6,9 @@
 //
 // Each node keeps the Raft log in its store directory. One, three or five nodes are
 // voters. The others are non-voters, here called followers. The leader's autopilot
-// replaces a dead voter by a living follower. The log carries commands: joins, leaves,
-// messages, and the start of each leadership. A cluster.Sequencer turns them into entries.
+// replaces a dead voter by a living follower, and spreads the voters over the zones. The
+// log carries commands: joins, leaves, messages, and the start of each leadership. A
+// cluster.Sequencer turns them into entries.
 //
 // # Leases
 //

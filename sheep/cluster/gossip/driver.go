@@ -50,6 +50,7 @@ type Driver struct {
 	client    *http.Client
 	inc       sheep.Incarnation
 	health    func() error
+	locate    func(sheep.Incarnation) (sheep.Node, bool)
 
 	deliveries chan delivery // from Raft to the goroutine of Run
 	failed     chan error    // has one element when this process cannot go on
@@ -109,6 +110,9 @@ func (d *Driver) Run(ctx context.Context, self cluster.Self, m cluster.Machine) 
 		return fmt.Errorf("join the cluster: %w: %d bytes", sheep.ErrInvalid, len(self.Hello))
 	}
 	d.inc, d.health, d.began = self.Incarnation, self.Health, time.Now()
+	if d.locate = self.Locate; d.locate == nil { // all members are in one zone
+		d.locate = func(sheep.Incarnation) (sheep.Node, bool) { return sheep.Node{}, true }
+	}
 	work, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	var wg sync.WaitGroup
 	err := d.open(work, &wg, m)

@@ -150,6 +150,9 @@ func (d *Driver) deliver(v delivery, m cluster.Machine) error {
 	}
 	for _, e := range v.entries {
 		m.Apply(e)
+		if e.Kind == cluster.EntryJoin {
+			d.wake.fire() // the autopilot waits for the member's zone
+		}
 		if e.Member == d.inc && e.Kind == cluster.EntryLeave {
 			d.depart(string(e.Data))
 			break

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"net"
+	"net/netip"
 	"slices"
 	"sync"
 	"time"
@@ -149,13 +150,18 @@ func (d *Driver) expelOverdue(l *leadership) {
 		members: slices.Sorted(maps.Keys(gone)),
 		reason:  fmt.Sprintf("not heard of for %v", d.cfg.ExpelAfter),
 	}
+	addrs := map[sheep.Incarnation]netip.AddrPort{}
+	for inc := range gone {
+		n, _ := d.locate(inc) // the machine forgets it with the leave
+		addrs[inc] = n.Addr
+	}
 	c := command{kind: commandExpel, time: time.Now().UnixNano(), leadership: l.id, data: x.append(nil)}
 	if err := d.raft.Apply(c.append(nil), applyTimeout).Error(); err != nil {
 		d.log.Debug("expel members", "err", err)
 		return // Raft has another leader, or will elect this one anew
 	}
 	for inc, silent := range gone {
-		d.log.Warn("a member is gone", "incarnation", inc, "silent", silent.Round(time.Millisecond))
+		d.log.Warn("a member is gone", "node", addrs[inc], "incarnation", inc, "silent", silent.Round(time.Millisecond))
 	}
 }
 

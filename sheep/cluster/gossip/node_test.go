@@ -98,6 +98,13 @@ func (m *machine) Snapshot() []byte {
 	return []byte(b.String())
 }
 
+// locate implements cluster.Self.Locate; see node.start.
+func (m *machine) locate(inc sheep.Incarnation) (sheep.Node, bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return sheep.Node{Zone: sheep.ZoneID(inc)}, slices.Contains(m.members, inc)
+}
+
 func (m *machine) state() (members int, messages []string, index uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -106,9 +113,10 @@ func (m *machine) state() (members int, messages []string, index uint64) {
 
 // A node is one node directory and the driver that lives in it.
 type node struct {
-	t   *testing.T
-	cfg gossip.Config
-	inc sheep.Incarnation // of the latest incarnation
+	t    *testing.T
+	cfg  gossip.Config
+	inc  sheep.Incarnation // of the latest incarnation
+	zone sheep.ZoneID
 
 	*gossip.Driver
 	*machine
@@ -137,11 +145,11 @@ func newNode(t *testing.T, seeds ...string) *node {
 
 func (n *node) addr() string { return n.cfg.Advertise.String() }
 
-// start starts an incarnation of the node.
+// start starts an incarnation of the node. Its low bits are the zone.
 func (n *node) start() *node {
 	lives.Lock()
 	lives.n++
-	n.inc = sheep.Incarnation(uint64(time.Now().UnixNano())<<8 | lives.n&0xff)
+	n.inc = sheep.Incarnation(lives.n<<32 | uint64(n.zone))
 	lives.Unlock()
 	return n.live()
 }
@@ -156,7 +164,7 @@ func (n *node) live() *node {
 	n.cancel, n.done = cancel, make(chan error, 1)
 	d, m, done, inc, addr := n.Driver, n.machine, n.done, n.inc, n.addr()
 	go func() {
-		err := d.Run(ctx, cluster.Self{Incarnation: inc, Hello: []byte("hello")}, m)
+		err := d.Run(ctx, cluster.Self{Incarnation: inc, Hello: []byte("hello"), Locate: m.locate}, m)
 		if err != nil {
 			n.t.Logf("the node at %s has ended: %v", addr, err)
 		}

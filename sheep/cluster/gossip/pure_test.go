@@ -91,6 +91,39 @@ func TestAutopilot(t *testing.T) {
 	}
 }
 
+// TestAutopilotSpreadsTheVoters names each node after its zone. The leader is a1.
+func TestAutopilotSpreadsTheVoters(t *testing.T) {
+	for _, test := range []struct{ name, servers, silent, want string }{
+		{"the zone with the fewest votes gets the next", "a1 a2- b1- c1-", "", "promote b1"},
+		{"a vote moves to a new zone", "a1 a2 a3 b1 b2 c1-", "", "promote c1"},
+		{"the crowded zone then loses one", "a1 a2 a3 b1 b2 c1", "", "demote a3"},
+		{"an even spread stays", "a1 a2 a3- b1 b2 c1 c2-", "", ""},
+		{"no vote moves while a voter may be dead", "a1 a2 a3 b1 b2 c1-", "b2", ""},
+		{"no vote moves to a node that may be dead", "a1 a2 a3 b1 b2 c1-", "c1", ""},
+		{"three voters survive a zone where five would not", "a1 a2 a3 b1 c1", "", "demote a3"},
+		{"and they stay three", "a1 a2- a3- b1 c1", "", ""},
+		{"the living keep their majority", "a1 a2 a3 b1 c1", "a2 b1", "demote a2"},
+		{"two zones have five voters", "a1 a2 b1 a3- a4-", "", "promote a3"},
+		{"the leader keeps its vote", "a2 a1 b1 c1", "", "demote a2"},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			a := autopilot{
+				servers: servers(test.servers), members: membersOf(strings.ReplaceAll(test.servers, "-", "")), self: "a1",
+				zones: map[string]sheep.ZoneID{}, silent: map[string]time.Duration{},
+			}
+			for _, m := range a.members {
+				a.zones[m.NodeID] = sheep.ZoneID(m.NodeID[0])
+			}
+			for id := range strings.FieldsSeq(test.silent) {
+				a.silent[id] = time.Second
+			}
+			if step, _ := a.next(); strings.TrimSpace(fmt.Sprint(step.op, " ", step.id)) != test.want {
+				t.Errorf("got %v, want %q", step, test.want)
+			}
+		})
+	}
+}
+
 // TestAutopilotCountsOnTheLiving has a voter leave while another one may be dead.
 func TestAutopilotCountsOnTheLiving(t *testing.T) {
 	a := autopilot{
