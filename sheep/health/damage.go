@@ -2,7 +2,6 @@ package health
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -10,7 +9,6 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/proto"
-	"sheepdog/sheep/remote"
 	"sheepdog/sheep/report"
 )
 
@@ -183,11 +181,7 @@ func shortList(ids []sheep.ObjectID) string {
 
 // suspects adds the members whose contact with the leader is overdue. A driver without
 // a leader reports none.
-func (r *Report) suspects(ctx context.Context, c *remote.Cluster) {
-	peers, err := remote.Report[report.Members](ctx, c, "")
-	if err != nil {
-		return
-	}
+func (r *Report) suspects(peers report.Members) {
 	for _, p := range peers {
 		if p.Suspect && p.Member {
 			r.find(Degraded, "node %v is suspect: it was not heard from for %v", p.Node, p.Silent)

@@ -2,7 +2,7 @@
 //
 // A diagnosis asks every node for its reports, and compares the zones with the
 // redundancy of the disks. Each finding has a level and a reason in words. The worst
-// finding decides the level of the cluster.
+// finding decides the level of the cluster. A forecast says what the loss of a zone would do.
 //
 // Operators ask when things are broken, so a diagnosis never fails. A node that does
 // not answer is a finding.
@@ -52,6 +52,7 @@ type Report struct {
 	VDIs       []VDI            // with damaged objects, ascending
 	Unreadable []sheep.ObjectID // the objects that nobody can read at present, ascending
 	Plans      uint64           // cluster operations that are open
+	ZoneLoss   Forecast
 }
 
 func (r *Report) find(l Level, format string, args ...any) {
@@ -97,10 +98,18 @@ func Diagnose(ctx context.Context, c *remote.Cluster) Report {
 		r.epochs(epochs)
 	}
 	if err == nil && state == nil {
-		r.redundancy(ctx, c, zones(members.Nodes))
-		r.nodes(ctx, c, members.Nodes)
+		r.running(ctx, c, members.Nodes)
 	}
 	return r
+}
+
+// running adds the findings of a cluster that has started.
+func (r *Report) running(ctx context.Context, c *remote.Cluster, nodes []sheep.Node) {
+	var l layout
+	l.peers, _ = remote.Report[report.Members](ctx, c, "") // most drivers have no voters
+	l.policies, l.flags = r.redundancy(ctx, c, zones(nodes))
+	l.nodes = r.nodes(ctx, c, nodes, l.peers)
+	r.forecast(l)
 }
 
 // epochs adds the findings from the epoch log, which is newest first and not empty. It
@@ -143,6 +152,7 @@ type answer struct {
 	waiting  report.Waiting
 	space    listing.Space
 	full     string // near full, or full
+	nearFull uint64 // see report.Space
 	damage   report.Damage
 	scrub    report.Scrub
 	healing  report.Healing
@@ -152,8 +162,8 @@ type answer struct {
 	err      error
 }
 
-// nodes fetches the reports of all nodes and adds their findings.
-func (r *Report) nodes(ctx context.Context, c *remote.Cluster, nodes []sheep.Node) {
+// nodes fetches the reports of all nodes, adds their findings, and returns them.
+func (r *Report) nodes(ctx context.Context, c *remote.Cluster, nodes []sheep.Node, peers report.Members) []answer {
 	ask := func(n sheep.Node) answer {
 		a := answer{node: n}
 		if a.recovery, a.err = c.Recovery(ctx, remote.Address(n)); a.err != nil {
@@ -167,7 +177,7 @@ func (r *Report) nodes(ctx context.Context, c *remote.Cluster, nodes []sheep.Nod
 			}
 		}
 		if room, err := remote.Report[report.Space](ctx, c, remote.Address(n)); err == nil {
-			a.full, a.space = room.Full(), listing.SpaceOf(room.Size, room.Free)
+			a.full, a.nearFull, a.space = room.Full(), room.NearFull, listing.SpaceOf(room.Size, room.Free)
 		} else { // C's daemons have only this request, which looks at every file
 			size, free, err := c.Space(ctx, n)
 			a.space, a.err = listing.SpaceOf(size, free), err
@@ -196,9 +206,10 @@ func (r *Report) nodes(ctx context.Context, c *remote.Cluster, nodes []sheep.Nod
 		}
 		return h
 	})
-	r.suspects(ctx, c)
+	r.suspects(peers)
 	r.healing(all)
 	r.access(all)
+	return all
 }
 
 // node adds the findings of one node. A recovery of zero objects is none: every node

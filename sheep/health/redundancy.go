@@ -1,7 +1,6 @@
 package health
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -12,12 +11,13 @@ import (
 	"sheepdog/sheep/remote"
 )
 
-// redundancy adds findings if VDIs need more zones than the cluster has.
-func (r *Report) redundancy(ctx context.Context, c *remote.Cluster, zones int) {
+// redundancy adds findings if VDIs need more zones than the cluster has. It returns the
+// policies in use and the flags of the cluster, if it has learnt them.
+func (r *Report) redundancy(ctx context.Context, c *remote.Cluster, zones int) ([]sheep.Policy, proto.ClusterFlags) {
 	states, err := c.States(ctx)
 	if err != nil {
 		r.find(Degraded, "the disks are not known: %v", err)
-		return
+		return nil, 0
 	}
 	short, want := 0, 0
 	for _, s := range states {
@@ -33,11 +33,12 @@ func (r *Report) redundancy(ctx context.Context, c *remote.Cluster, zones int) {
 	info, err := c.Info(ctx, "")
 	if err != nil {
 		r.find(Degraded, "the settings of the cluster are not known: %v", err)
-		return
+		return nil, 0
 	}
 	for _, s := range Shortages(states, info.Flags, zones) {
 		r.find(s.Level, "%s; %s", s.Effect, s.Remedy)
 	}
+	return policiesOf(states, info), info.Flags
 }
 
 // A Shortage says what too few zones do to the VDIs of one erasure code.
@@ -56,7 +57,6 @@ func Shortages(states []proto.VDIState, flags proto.ClusterFlags, zones int) (al
 			count[p]++
 		}
 	}
-	byWidth := func(a, b sheep.Policy) int { return cmp.Or(a.Width()-b.Width(), a.Needed()-b.Needed()) }
 	for _, p := range slices.SortedFunc(maps.Keys(count), byWidth) {
 		s := shortage(p, flags, zones)
 		s.Effect = fmt.Sprintf("%d disks and snapshots with the code %v have %d of %d zones: %s", count[p], p, zones, p.Width(), s.Effect)

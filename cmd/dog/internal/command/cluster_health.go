@@ -19,6 +19,8 @@ type healthReport struct {
 	VDIs       []vdiHealthRow `json:"vdis"`       // with damaged objects
 	Unreadable []string       `json:"unreadable"` // objects
 	Plans      uint64         `json:"plans"`      // cluster operations that are open
+
+	SurvivesZoneLoss bool `json:"survives_zone_loss"`
 }
 
 // A vdiHealthRow counts the damaged objects of a VDI.
@@ -34,7 +36,7 @@ type vdiHealthRow struct {
 func newHealthReport(r health.Report) healthReport {
 	report := healthReport{
 		Health: r.Level.String(), Reasons: append([]string{}, r.Reasons...),
-		VDIs: []vdiHealthRow{}, Unreadable: []string{}, Plans: r.Plans,
+		VDIs: []vdiHealthRow{}, Unreadable: []string{}, Plans: r.Plans, SurvivesZoneLoss: r.ZoneLoss.Survives,
 	}
 	for _, v := range r.VDIs {
 		report.VDIs = append(report.VDIs, vdiHealthRow{v.ID.String(), v.Name, v.Snapshot, v.Degraded, v.Unrepaired, v.Unreadable})
@@ -60,6 +62,9 @@ func clusterHealth(ctx context.Context, s *session) error {
 		s.print("%v\n", r.Level)
 		for _, reason := range r.Reasons {
 			s.print("%s\n", reason)
+		}
+		if r.ZoneLoss.Survives {
+			s.print("%v\n", r.ZoneLoss)
 		}
 	}
 	switch {
