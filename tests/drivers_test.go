@@ -98,6 +98,9 @@ func openThrough(t *testing.T, h *harness.Hosts, i int) (mustRefuse func()) {
 		if dev.ReadAt(ctx, b, 0) == nil {
 			t.Errorf("node %d answers a read without a majority", i)
 		}
+		if r := h.Run(i, nil, "cluster", "health"); r.Code != 2 {
+			t.Errorf("node %d serves nobody, and its health is, with status %d,\n%s", i, r.Code, r.Stdout)
+		}
 	}
 }
 

@@ -31,7 +31,7 @@ const (
 	OK          Level = iota
 	Recovering        // copies are being made or compared
 	Degraded          // it serves, but has lost redundancy or soon will
-	Stopped           // it does not serve: unformatted, without a majority, waiting for members or zones, or shutting down
+	Stopped           // it does not serve: unformatted, without a majority or a lease, waiting for members or zones, or shutting down
 	Unreachable       // no sheep answers
 )
 
@@ -105,6 +105,10 @@ func Diagnose(ctx context.Context, c *remote.Cluster) Report {
 
 // running adds the findings of a cluster that has started.
 func (r *Report) running(ctx context.Context, c *remote.Cluster, nodes []sheep.Node) {
+	if s, _ := remote.Report[report.Service](ctx, c, ""); s.Refusal != "" { // older daemons do not tell
+		r.find(Stopped, "this node serves no client: %s", s.Refusal)
+		return // the cluster may have changed without it
+	}
 	var l layout
 	l.peers, _ = remote.Report[report.Members](ctx, c, "") // most drivers have no voters
 	l.policies, l.flags = r.redundancy(ctx, c, zones(nodes))

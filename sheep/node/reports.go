@@ -18,6 +18,7 @@ func (n *node) reports() report.Table {
 	t := make(report.Table)
 	report.Add(t, n.access)
 	report.Add(t, n.members)
+	report.Add(t, n.service)
 	report.Add(t, n.version)
 	report.Add(t, n.slow)
 	report.Add(t, n.inFlight)

@@ -22,6 +22,14 @@ type Peer struct {
 	Suspect bool          `json:"suspect"` // the last contact is too long ago
 }
 
+// Service reports whether the node would serve a new client now. For that it needs its
+// lease, and an answer from the cluster's log.
+type Service struct {
+	Refusal string `json:"refusal,omitempty"` // why it would not
+}
+
+func (Service) name() string { return "service" }
+
 // VDIs reports what the cluster log says of one VDI, or of all VDIs that have an owner, a
 // lock or their own deadline.
 type VDIs struct {

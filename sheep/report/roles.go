@@ -23,6 +23,7 @@ func (Healing) role() sheep.Role     { return sheep.RoleClient }
 func (Limits) role() sheep.Role      { return sheep.RoleClient }
 func (Members) role() sheep.Role     { return sheep.RoleClient }
 func (Scrub) role() sheep.Role       { return sheep.RoleClient }
+func (Service) role() sheep.Role     { return sheep.RoleClient }
 func (Space) role() sheep.Role       { return sheep.RoleClient }
 func (VDIs) role() sheep.Role        { return sheep.RoleClient }
 func (Version) role() sheep.Role     { return sheep.RoleClient }

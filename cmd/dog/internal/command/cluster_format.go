@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/report"
 )
 
 // defaultCopies is the redundancy of a cluster that is formatted without -c.
@@ -31,6 +33,9 @@ const sure = "Are you sure you want to continue? [yes/no]: "
 // clusterFormat formats the cluster, which destroys all its VDIs. The option -f skips
 // the question about that, but not the question about too few zones for -c.
 func clusterFormat(ctx context.Context, s *session) error {
+	if err := s.awaitJoin(ctx); err != nil {
+		return err
+	}
 	if err := s.checkStrategy(ctx); err != nil {
 		return err
 	}
@@ -65,6 +70,33 @@ func clusterFormat(ctx context.Context, s *session) error {
 			f.status = ExitSystem
 		}
 		return f
+	}
+	return nil
+}
+
+// joinTimeout is how long a format waits for a sheep that has just started, and joinPoll
+// how often it looks.
+const joinTimeout, joinPoll = 15 * time.Second, 100 * time.Millisecond
+
+// awaitJoin waits until the sheep has joined or founded its cluster. Until then it lists
+// only itself, and knows of no VDI.
+func (s *session) awaitJoin(ctx context.Context) (err error) {
+	for deadline := time.Now().Add(joinTimeout); ; {
+		service, _ := remote.Report[report.Service](ctx, s.Cluster, "") // C's daemons do not tell
+		if service.Refusal == "" {
+			break
+		}
+		if time.Now().After(deadline) {
+			return fail(ExitSystem, "Format failed: %s; the log of the sheep says what it waits for", service.Refusal)
+		}
+		select {
+		case <-time.After(joinPoll):
+		case <-ctx.Done():
+			return requestFailed(context.Cause(ctx))
+		}
+	}
+	if s.nodes, err = s.Membership(ctx); err != nil {
+		return requestFailed(err)
 	}
 	return nil
 }

@@ -314,6 +314,41 @@ func TestAClusterWithoutAMajorityIsStopped(t *testing.T) {
 	})
 }
 
+func TestANodeThatTheLogDoesNotReachIsStopped(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c := formatted(t, 3, 2, 0)
+		want := "ok\ncopies and space suffice for the loss of any one zone\n"
+		if got := mustRun(t, c, "", "cluster", "health"); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+		c.Machines[0].Lag(time.Minute)
+		c.Machines[2].Kill()
+		want = "stopped\nthis node serves no client: the cluster's log has not answered for 5s\n"
+		if r := run(t, c, "", "cluster", "health"); r.status != command.ExitSystem || r.stdout != want {
+			t.Errorf("got %+v, want status %d and %q", r, command.ExitSystem, want)
+		}
+	})
+}
+
+func TestAFormatWaitsForASheepThatHasJustStarted(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c := unformatted(t, 3)
+		joins := time.Now().Add(20 * time.Second)
+		report.Add(c.node(0).reports, func(context.Context, sheep.VDIID) (s report.Service, _ error) {
+			if time.Now().Before(joins) {
+				s.Refusal = "this node is not a member yet"
+			}
+			return s, nil
+		})
+		if r := run(t, c, "", "cluster", "format"); r.status != command.ExitSystem || !strings.Contains(r.stderr, "not a member yet") {
+			t.Errorf("the first format: %+v", r)
+		}
+		if mustRun(t, c, "", "cluster", "format"); time.Now().Before(joins) {
+			t.Error("the second format has not waited")
+		}
+	})
+}
+
 // A node that asks for its cluster must not look like one that waits to be formatted.
 func TestANodeThatHasFoundNoClusterSaysSo(t *testing.T) {
 	simulate(t, func(t *testing.T) {
