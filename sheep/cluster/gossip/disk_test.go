@@ -69,6 +69,14 @@ func TestLogStore(t *testing.T) {
 	if _, err := openDataDir(cfg); err == nil || !strings.Contains(err.Error(), "another process") {
 		t.Errorf("a second one opens: %v", err)
 	}
+	if err := errors.Join(s.SetUint64([]byte("a"), 1), s.SetUint64([]byte("z"), 1), s.wipe()); err != nil {
+		t.Fatal(err)
+	}
+	for _, bucket := range []string{logBucket, stableBucket} {
+		if left, _, err := s.db.Bounds(bucket); left != nil || err != nil {
+			t.Errorf("a wipe has left the key %q in %s (%v)", left, bucket, err)
+		}
+	}
 }
 
 func TestRottenLogEntryIsRefused(t *testing.T) {
