@@ -113,6 +113,9 @@ func (r *Report) running(ctx context.Context, c *remote.Cluster, nodes []sheep.N
 	l.peers, _ = remote.Report[report.Members](ctx, c, "") // most drivers have no voters
 	l.policies, l.flags = r.redundancy(ctx, c, zones(nodes))
 	l.nodes = r.nodes(ctx, c, nodes, l.peers)
+	if len(l.spaceRisks(l.stores())) > 0 {
+		l.countObjects(ctx, c)
+	}
 	r.forecast(l)
 }
 

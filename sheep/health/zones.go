@@ -2,13 +2,16 @@ package health
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/proto"
+	"sheepdog/sheep/remote"
 	"sheepdog/sheep/report"
 )
 
@@ -122,7 +125,7 @@ func (l layout) copyRisks(zones int) (risks []string) {
 
 // A store is the space of one zone, in bytes.
 type store struct {
-	used uint64 // of the file systems, so by other programs too
+	used uint64
 	room uint64 // what recovery may still fill
 }
 
@@ -136,6 +139,22 @@ func (l layout) stores() map[sheep.ZoneID]store {
 		}
 	}
 	return all
+}
+
+// countTimeout bounds the wait for the counts of all nodes.
+const countTimeout = 3 * time.Second
+
+// countObjects replaces the used space of each file system by what the objects take, if
+// the node tells that in time. Other programs may use the file system too.
+func (l *layout) countObjects(ctx context.Context, c *remote.Cluster) {
+	ctx, cancel := context.WithTimeout(ctx, countTimeout)
+	defer cancel()
+	l.nodes = slices.Collect(remote.Ordered(slices.Values(l.nodes), askWidth, func(a answer) answer {
+		if stored, err := remote.Report[report.Stored](ctx, c, remote.Address(a.node)); err == nil {
+			a.space.Used = stored.Bytes
+		}
+		return a
+	}))
 }
 
 // spaceRisks names the zones whose copies the others have no room for. It takes all data

@@ -26,6 +26,7 @@ func (n *node) reports() report.Table {
 	report.Add(t, n.cacheReport)
 	report.Add(t, n.diskUsage)
 	report.Add(t, n.diskSpaces)
+	report.Add(t, storedCounter(n.store.Usage))
 	report.Add(t, whileServing(n, n.healing))
 	report.Add(t, whileServing(n, n.waiting))
 	report.Add(t, whileServing(n, n.damage))

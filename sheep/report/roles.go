@@ -25,6 +25,7 @@ func (Members) role() sheep.Role     { return sheep.RoleClient }
 func (Scrub) role() sheep.Role       { return sheep.RoleClient }
 func (Service) role() sheep.Role     { return sheep.RoleClient }
 func (Space) role() sheep.Role       { return sheep.RoleClient }
+func (Stored) role() sheep.Role      { return sheep.RoleClient }
 func (VDIs) role() sheep.Role        { return sheep.RoleClient }
 func (Version) role() sheep.Role     { return sheep.RoleClient }
 func (Waiting) role() sheep.Role     { return sheep.RoleClient }

@@ -26,6 +26,14 @@ func (s Space) Full() string {
 	return ""
 }
 
+// Stored reports the space that the objects of a node take. A large store counts them
+// rarely, so a monitor may ask often.
+type Stored struct {
+	Bytes uint64 `json:"bytes"`
+}
+
+func (Stored) name() string { return "stored" }
+
 // MaxScrubLeft bounds the objects that a Scrub report lists.
 const MaxScrubLeft = 256
 

@@ -330,6 +330,25 @@ func TestANodeThatTheLogDoesNotReachIsStopped(t *testing.T) {
 	})
 }
 
+func TestTheForecastOfSpaceCountsOnlyObjects(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c := formatted(t, 3, 2, 0)
+		for _, m := range c.Machines {
+			m.Disk.SetFree(200 << 30) // of 1 TiB
+		}
+		const risk = "may lack the space to heal"
+		if got := mustRun(t, c, "", "cluster", "health"); strings.Contains(got, risk) {
+			t.Errorf("with the files of other programs:\n%s", got)
+		}
+		for i := range c.Machines {
+			setReport(c, i, report.Stored{Bytes: 800 << 30})
+		}
+		if got := mustRun(t, c, "", "cluster", "health"); !strings.Contains(got, risk) {
+			t.Errorf("with as many objects:\n%s", got)
+		}
+	})
+}
+
 func TestAFormatWaitsForASheepThatHasJustStarted(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := unformatted(t, 3)
