@@ -98,12 +98,16 @@ func (c *conn) setFeatures(m, _ *message) error {
 // bytes each.
 const configHeader = 12
 
+// maxConfig is the largest configuration space that the protocol allows, in bytes. Older
+// versions of Cloud Hypervisor add it to every offset, as the MMIO transport of virtio does.
+const maxConfig = 0x100
+
 func (c *conn) getConfig(m, reply *message) error {
 	c.knownSize = c.disk.size.Load()
 	config := configSpace(c.knownSize)
 	reply.payload = slices.Clone(m.payload)
 	clear(reply.payload[configHeader:])
-	copy(reply.payload[configHeader:], config[min(m.u32(0), uint32(len(config))):])
+	copy(reply.payload[configHeader:], config[min(m.u32(0)%maxConfig, uint32(len(config))):])
 	return nil
 }
 

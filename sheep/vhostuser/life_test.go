@@ -176,6 +176,17 @@ func TestTheFrontEndHearsOfALargerDisk(t *testing.T) {
 	w.want("Refresh", 1)
 }
 
+func TestTheConfigurationIsAlsoAtTheOffsetOfMMIO(t *testing.T) {
+	w := started(t)
+	for _, off := range []uint64{0, 0x100} {
+		reply, err := w.Call(vc.GetConfig, vc.Words(8<<32|off, 0, 0)[:20])
+		w.try(err)
+		if got, want := reply[12:], vc.Words(diskSize/512); !bytes.Equal(got, want) {
+			t.Errorf("at offset %#x: got %x sectors, want %x", off, got, want)
+		}
+	}
+}
+
 func TestRequestsGoOnWhileARegionIsSplit(t *testing.T) {
 	w, cut := started(t), vc.Slot(0).Data()+4096
 	w.try(w.Set(vc.RemoveRegion, vc.Words(0, 0, vc.MemorySize, vc.UserBase, 0)))
