@@ -70,11 +70,11 @@ func (t *FS) Mount(dir string) error {
 	return nil
 }
 
-// mount is fs.Mount with a better error. Without root, fusermount3 mounts, and prints
+// mount is serve with a better error. Without root, fusermount3 mounts, and prints
 // its reason only to the standard error of this process.
 func mount(dir string, root fs.InodeEmbedder, o *fs.Options) (*fuse.Server, error) {
 	if os.Geteuid() == 0 {
-		return fs.Mount(dir, root, o)
+		return serve(dir, root, o)
 	}
 	r, w, err := os.Pipe()
 	if err != nil {
@@ -83,7 +83,7 @@ func mount(dir string, root fs.InodeEmbedder, o *fs.Options) (*fuse.Server, erro
 	defer r.Close()
 	stderr := os.Stderr
 	os.Stderr = w
-	server, err := fs.Mount(dir, root, o)
+	server, err := serve(dir, root, o)
 	os.Stderr = stderr
 	w.Close()
 	if err != nil {
@@ -92,6 +92,16 @@ func mount(dir string, root fs.InodeEmbedder, o *fs.Options) (*fuse.Server, erro
 		}
 	}
 	return server, err
+}
+
+// serve mounts root, and answers the kernel's requests until the unmount.
+func serve(dir string, root fs.InodeEmbedder, o *fs.Options) (*fuse.Server, error) {
+	server, err := fuse.NewServer(syncWrites{fs.NewNodeFS(root, o)}, dir, &o.MountOptions)
+	if err != nil {
+		return nil, err
+	}
+	go server.Serve()
+	return server, server.WaitMount()
 }
 
 // Remount changes the flags of a mount as cfg says. Everything else stays as it is.
@@ -132,6 +142,8 @@ func (t *FS) mountFlags() uintptr {
 			flags &^= syscall.MS_NOSUID
 		case "noexec":
 			flags |= syscall.MS_NOEXEC
+		case "sync":
+			flags |= syscall.MS_SYNCHRONOUS
 		}
 	}
 	return flags

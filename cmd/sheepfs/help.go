@@ -27,7 +27,7 @@ const mountHelp = `  page_cache          as --pagecache
   allow_other         let all users use the tree, as the permissions say
   umask=MODE,uid=N,gid=N
                       the permissions of all files (default 077), and the owner
-  ro, dev, suid, noexec, fsname=TEXT
+  ro, sync, dev, suid, noexec, fsname=TEXT
                       as of other file systems
   loglevel=L, logdir=D, logformat=F, logdst=default|syslog|stdout
                       the log (default: the system's, or stderr with -f)

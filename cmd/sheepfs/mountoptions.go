@@ -37,7 +37,7 @@ func (c *commandLine) mountOption(name, value string) (known bool, err error) {
 		c.fs.ReadOnly = true
 	case "rw":
 		c.fs.ReadOnly = false
-	case "dev", "nodev", "suid", "nosuid", "exec", "noexec":
+	case "dev", "nodev", "suid", "nosuid", "exec", "noexec", "sync":
 		c.fs.Options = append(c.fs.Options, name)
 	case "remount":
 		c.remount = true

@@ -21,8 +21,12 @@ type Disk struct {
 }
 
 // Dial starts a guest with the disk at the socket path.
-func Dial(path string) (*Disk, error) {
+func Dial(path string) (*Disk, error) { return DialWith(path, BaseFeatures|FeatureFlush) }
+
+// DialWith is Dial for a driver that knows these features.
+func DialWith(path string, features uint64) (*Disk, error) {
 	f, err := New()
+	f.Features = features
 	d := &Disk{Frontend: f, free: make(chan Slot, QueueSize)}
 	if err == nil {
 		err = f.Connect(path)
