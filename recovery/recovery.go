@@ -52,6 +52,7 @@ type Peers interface {
 type Cluster interface {
 	Ref(id sheep.ObjectID) (ref sheep.Ref, known bool)
 	VDIs() []sheep.VDI
+	Owner(id sheep.VDIID) (cluster.Ownership, bool)
 	UnknownVDICopies() (copies int) // fewest copies of a VDI that VDIs omits; 0 if it omits none
 	MarkComplete(ctx context.Context, e sheep.Epoch) error
 	ForgetVDI(ctx context.Context, id sheep.VDIID, e sheep.Epoch) error
@@ -81,6 +82,7 @@ type Recoverer struct {
 	progress    progress
 	waiting     waitList
 	todo        todo
+	told        plannedRefs
 	aligning    *semaphore.Weighted // what is left of maxAligning
 	resyncQueue *queue              // objects with dirty ranges
 	logged      deferredNote        // Run's own
@@ -112,6 +114,7 @@ func New(self sheep.Node, st *store.Store, rep *replica.Replica, peers Peers, c 
 		past:        st.LatestEpoch(),
 		aligning:    semaphore.NewWeighted(maxAligning),
 		resyncQueue: newQueue(),
+		told:        plannedRefs{policies: make(map[sheep.VDIID]sheep.Policy)},
 		rings:       make(map[sheep.Epoch]*placement.Ring),
 		members:     make(map[sheep.Epoch][]sheep.Node),
 	}

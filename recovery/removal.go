@@ -27,6 +27,9 @@ func (r *Recoverer) purge(ctx context.Context, view *cluster.View) error {
 		return nil
 	}
 	ids, err := r.store.IDs(0)
+	if err == nil {
+		err = r.awaitPlans(ids)
+	}
 	if err != nil {
 		return err
 	}

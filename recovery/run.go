@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -86,10 +87,12 @@ func (r *Recoverer) pass(ctx context.Context, view *cluster.View) (recheck time.
 	if view.RecoveryDisabled {
 		return cluster.NoEnd, r.purge(ctx, view)
 	}
-	ids, err := r.wanted(ctx, view)
+	ids, err := r.stored(ctx, view)
 	if err != nil {
 		return 0, err
 	}
+	unsettled := r.awaitPlans(ids) // first, so that wanted knows the policies of all others
+	ids = r.wanted(view, ids)
 	r.waiting.keep(ids)
 	unverified := r.unverified(view, ids)
 	s, err := r.plan(ctx, view, unverified)
@@ -107,7 +110,7 @@ func (r *Recoverer) pass(ctx context.Context, view *cluster.View) (recheck time.
 	if known != nil && len(s.later) == 0 {
 		r.progress.blockedIn.Store(uint32(view.Epoch))
 	}
-	if err != nil {
+	if err := cmp.Or(err, unsettled); err != nil {
 		return 0, err
 	}
 	if len(s.later) > 0 {
@@ -215,10 +218,9 @@ func (r *Recoverer) gatherIntents(ctx context.Context, view *cluster.View) error
 	return nil
 }
 
-// wanted returns the objects stored anywhere that this node should hold. They are in
-// ascending order. One silent member fails the call, because it may have the only copy of
-// an object.
-func (r *Recoverer) wanted(ctx context.Context, view *cluster.View) ([]sheep.ObjectID, error) {
+// stored returns the objects of all members, in ascending order. One silent member fails
+// the call, because it may have the only copy of an object.
+func (r *Recoverer) stored(ctx context.Context, view *cluster.View) ([]sheep.ObjectID, error) {
 	ids, err := r.store.IDs(0)
 	if err != nil {
 		return nil, err
@@ -241,12 +243,16 @@ func (r *Recoverer) wanted(ctx context.Context, view *cluster.View) ([]sheep.Obj
 	}
 	r.With(func(t *copies.Table) { ids = append(ids, t.Revoked()...) }) // perhaps no member lists them
 	slices.Sort(ids)
-	ids = slices.Compact(ids)
+	return slices.Compact(ids), nil
+}
+
+// wanted reduces ids to the objects that this node should hold.
+func (r *Recoverer) wanted(view *cluster.View, ids []sheep.ObjectID) []sheep.ObjectID {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return slices.DeleteFunc(ids, func(id sheep.ObjectID) bool {
 		return r.view.Epoch != view.Epoch || !r.holderLocked(id, view.Epoch)
-	}), nil
+	})
 }
 
 // verifyAll verifies ids, several at a time. It goes on after a failure, and returns the

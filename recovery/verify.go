@@ -42,6 +42,7 @@ const retryAfter = 100 * time.Millisecond
 // if the object belongs elsewhere. With sheep.StaleReject it may return sheep.ErrStaleCopy
 // instead of fetching the object.
 func (r *Recoverer) Verify(ctx context.Context, ref sheep.Ref) error {
+	r.learnPolicy(ref)
 	switch {
 	case ref.OnStale != sheep.StaleReject:
 		return r.verifyUntilDone(ctx, ref, fetchNow)
@@ -332,10 +333,4 @@ func (r *Recoverer) equal(ctx context.Context, from client.Peer, e sheep.Epoch, 
 		return false, fmt.Errorf("digest of object %v on %v: %w", id, from.Node, peerErr)
 	}
 	return err == nil && mine == its, nil // an unreadable copy of ours is fetched again
-}
-
-func (r *Recoverer) ref(id sheep.ObjectID, e sheep.Epoch) sheep.Ref {
-	ref, _ := r.cluster.Ref(id)
-	ref.Epoch = e
-	return ref
 }

@@ -344,6 +344,8 @@ func (l *daemon) Ref(id sheep.ObjectID) (sheep.Ref, bool) { return disk.Ref(id),
 func (l *daemon) VDIs() []sheep.VDI                       { return []sheep.VDI{disk} }
 func (l *daemon) UnknownVDICopies() int                   { return 0 }
 
+func (l *daemon) Owner(sheep.VDIID) (o cluster.Ownership, owned bool) { return o, false }
+
 func (l *daemon) ForgetVDI(context.Context, sheep.VDIID, sheep.Epoch) error { return nil }
 
 func (l *daemon) MarkComplete(_ context.Context, e sheep.Epoch) error {
