@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"bytes"
 	"context"
 	"errors"
 
@@ -14,11 +15,7 @@ func (g *Gateway) copyOnWrite(ctx context.Context, ref sheep.Ref, w *sheep.Write
 			return err
 		}
 	}
-	w, err := g.resolveCopy(ctx, ref, w)
-	if err != nil {
-		return err
-	}
-	return g.below.Write(ctx, ref, w)
+	return g.copyThrough(ctx, g.below, ref, w)
 }
 
 // holdersMayCopy reports whether the holders may carry out the copy-on-write w on their own
@@ -32,23 +29,44 @@ func (g *Gateway) holdersMayCopy(ref sheep.Ref, w *sheep.Write) bool {
 	return known && source.Snapshot
 }
 
-// resolveCopy turns a copy-on-write into a plain creation.
-func (g *Gateway) resolveCopy(ctx context.Context, ref sheep.Ref, w *sheep.Write) (*sheep.Write, error) {
-	merged := sheep.Write{Data: w.Data, Create: true, Durable: w.Durable}
-	if w.Off != 0 || w.Len() != ref.Size {
-		merged.Data = make([]byte, ref.Size)
-		source := *w.From
-		source.Caller = ref.Caller
-		if err := g.Read(ctx, source, merged.Data, 0); err != nil {
-			return nil, err
-		}
-		if w.Zero != 0 {
-			clear(merged.Data[w.Off : w.Off+w.Zero])
-		} else {
-			copy(merged.Data[w.Off:], w.Data)
-		}
-	} else if w.Zero != 0 {
-		merged.Zero = w.Zero
+// copyPiece bounds the bytes of one read and one write of copyThrough. An object may be
+// larger than any message.
+const copyPiece = 1 << sheep.DefaultBlockShift
+
+// copyThrough carries out the copy-on-write w as a plain creation, and as further writes if
+// the object has several pieces. A failure may leave a part of the object. No map names that
+// part, and the next creation replaces it.
+func (g *Gateway) copyThrough(ctx context.Context, to sheep.Objects, ref sheep.Ref, w *sheep.Write) error {
+	if w.Off == 0 && w.Len() == ref.Size {
+		return to.Write(ctx, ref, &sheep.Write{Data: w.Data, Zero: w.Zero, Create: true, Durable: w.Durable})
 	}
-	return &merged, nil
+	source := *w.From
+	source.Caller = ref.Caller
+	buf := make([]byte, min(ref.Size, copyPiece))
+	for off := uint32(0); off < ref.Size; off += copyPiece {
+		p := buf[:min(ref.Size-off, copyPiece)]
+		if err := g.Read(ctx, source, p, off); err != nil {
+			return err
+		}
+		overlay(p, off, w)
+		if off > 0 && w.Len() > 0 && bytes.Count(p, []byte{0}) == len(p) { // a write without data wants all the space
+			continue
+		}
+		if err := to.Write(ctx, ref, &sheep.Write{Off: off, Data: p, Create: off == 0, Durable: true}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// overlay applies w to p, which holds the object's bytes from off.
+func overlay(p []byte, off uint32, w *sheep.Write) {
+	from, to := max(off, w.Off), min(off+uint32(len(p)), w.Off+w.Len())
+	switch {
+	case from >= to:
+	case w.Zero != 0:
+		clear(p[from-off : to-off])
+	default:
+		copy(p[from-off:], w.Data[from-w.Off:])
+	}
 }

@@ -37,10 +37,7 @@ func (n *node) recreate(ctx context.Context, id, from sheep.ObjectID) error {
 	if from != 0 {
 		source := ref
 		source.ID = from
-		w.Data = make([]byte, ref.Size)
-		if err := n.gateway.Read(ctx, source, w.Data, 0); err != nil {
-			return fmt.Errorf("give up object %v: %w", id, err)
-		}
+		w.From = &source
 	}
 	if err := n.gateway.Recreate(ctx, ref, &w); err != nil {
 		return err
