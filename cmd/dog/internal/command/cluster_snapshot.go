@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"time"
 
+	"sheepdog/sheep"
 	"sheepdog/sheep/farm"
 	"sheepdog/sheep/proto"
 )
@@ -141,8 +143,8 @@ func clusterSnapshotPrune(ctx context.Context, s *session, archive *farm.Archive
 	return archive.Prune(ctx, save)
 }
 
-// clusterSnapshotLoad loads a save. It verifies the save first, so that a damaged
-// directory never costs the content of the cluster.
+// clusterSnapshotLoad loads a save. It verifies the save first, and checks that it fits.
+// So a load that cannot succeed does not cost the content of the cluster.
 func clusterSnapshotLoad(ctx context.Context, s *session, archive *farm.Archive) error {
 	saved, err := archive.Select(ctx, s.args[0], s.args[2:]...)
 	if err != nil {
@@ -154,7 +156,7 @@ func clusterSnapshotLoad(ctx context.Context, s *session, archive *farm.Archive)
 	if prefix := s.opts.farm.prefix; prefix != nil {
 		return saved.Import(ctx, s.Cluster, *prefix)
 	}
-	if err := s.reformat(ctx, archive.Defaults()); err != nil {
+	if err := s.reformat(ctx, saved, archive.Defaults()); err != nil {
 		return err
 	}
 	return saved.Restore(ctx, s.Cluster)
@@ -162,10 +164,17 @@ func clusterSnapshotLoad(ctx context.Context, s *session, archive *farm.Archive)
 
 // reformat formats the cluster for a load. The cluster keeps its store and its flags,
 // which an archive does not record.
-func (s *session) reformat(ctx context.Context, l farm.Layout) error {
+func (s *session) reformat(ctx context.Context, saved *farm.Selection, l farm.Layout) error {
 	info, err := s.Info(ctx, "")
 	if err != nil {
 		return err
+	}
+	room, err := s.room(ctx, info.Flags)
+	if err == nil {
+		err = saved.Fits(ctx, room)
+	}
+	if err != nil {
+		return fmt.Errorf("%w; nothing was changed", err)
 	}
 	if err := s.confirmLoss(ctx); err != nil {
 		return err
@@ -175,4 +184,24 @@ func (s *session) reformat(ctx context.Context, l farm.Layout) error {
 	return s.Format(ctx, store, proto.ClusterBody{
 		Ctime: proto.WireTime(s.app.env.Now()), Flags: info.Flags, Copies: l.Copies, CopyPolicy: l.CopyPolicy, BlockShift: l.BlockShift,
 	})
+}
+
+// room describes the cluster as it is after a format with these flags.
+func (s *session) room(ctx context.Context, flags proto.ClusterFlags) (room farm.Room, err error) {
+	room = farm.Room{Zones: make(map[sheep.ZoneID]uint64), Strict: flags&proto.ClusterStrict != 0, Parity: 1}
+	if flags&proto.ClusterNoParity != 0 {
+		room.Parity = 0
+	}
+	for _, n := range s.nodes.Nodes {
+		if n.VNodes == 0 {
+			continue
+		}
+		size, _, err := s.Space(ctx, n)
+		if err != nil {
+			return room, fmt.Errorf("the space of node %v: %w", n, err)
+		}
+		room.Zones[n.Zone] += size
+	}
+	room.Hyper, err = s.Ours(ctx)
+	return room, err
 }

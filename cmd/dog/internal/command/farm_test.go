@@ -52,3 +52,37 @@ func TestALoadAsksAndVerifiesBeforeItFormats(t *testing.T) {
 		wantResult(t, snapshot("", "show", "s", dir), result{status: 2, stderr: "Snapshot index or tag does not exist.\nFail to show snapshot\n"})
 	})
 }
+
+func TestALoadThatCannotFitFormatsNothing(t *testing.T) {
+	for _, test := range []struct {
+		name, policy string
+		nodes        int
+		flags        proto.ClusterFlags
+		space        uint64
+		want         string // empty if the save fits
+	}{
+		{"too few zones for the strips", "2:1", 2, 0, 1 << 30, "needs 3 zones, and the cluster has 2"},
+		{"too few zones for a strict cluster", "3", 2, proto.ClusterStrict, 1 << 30, "needs 3 zones, and the cluster has 2"},
+		{"too little space", "3", 2, 0, 2 << 20, "at least 6.0 MB with its redundancy, and the zones can take 4.0 MB"},
+		{"fewer copies, and no room for the zeroes", "3", 2, 0, 3 << 20, ""},
+	} {
+		simulateCase(t, test.name, func(t *testing.T) {
+			from, dir := formatted(t, 3, 1, 0), t.TempDir()
+			mustRun(t, from, "", "vdi", "create", "-c", test.policy, "saved", "8M")
+			mustRun(t, from, strings.Repeat("x", 3<<20), "vdi", "write", "saved")
+			mustRun(t, from, "", "vdi", "snapshot", "saved")
+			mustRun(t, from, "", "vdi", "snapshot", "saved") // shares its data
+			mustRun(t, from, "", "cluster", "snapshot", "save", "--sha256", "s", dir)
+
+			to := formatted(t, test.nodes, 1, test.flags)
+			mustRun(t, to, "", "vdi", "create", "present", "1M")
+			to.space = test.space
+			time.Sleep(time.Second) // the cluster tells operations apart by their simulated times
+			r := run(t, to, "yes\n", "cluster", "snapshot", "load", "s", dir)
+			kept := mustRun(t, to, "", "vdi", "list", "-r", "present") != ""
+			if refused := test.want != ""; refused != kept || refused != (r.status != 0) || !strings.Contains(r.stderr, test.want) {
+				t.Errorf("got %+v, want %q; the disk is kept: %v", r, test.want, kept)
+			}
+		})
+	}
+}

@@ -23,7 +23,8 @@ type tap struct {
 	t     *testing.T
 	nodes *nodetest.Cluster
 
-	likeC    bool // the nodes pass for daemons of C Sheepdog
+	likeC    bool   // the nodes pass for daemons of C Sheepdog
+	space    uint64 // if not 0, the bytes that each node claims to have
 	failures map[proto.Opcode]proto.Result
 	delays   map[proto.Opcode]time.Duration
 	byAddr   map[string]*tappedNode
@@ -127,6 +128,9 @@ func (c tappedConn) Do(ctx context.Context, h proto.Header, payload, into []byte
 	}
 	if data := c.node.answer(ctx, h); data != nil {
 		return proto.Response{}, into[:copy(into, data)], nil
+	}
+	if c.tap.space != 0 && h.Op == proto.OpStatSheep {
+		return proto.Response{Body: proto.NodeReply{Size: c.tap.space}.Body()}, nil, nil
 	}
 	resp, data, err := c.Conn.Do(ctx, h, payload, into)
 	if c.tap.likeC && h.Op == proto.OpGetNodeList {
