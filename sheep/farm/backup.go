@@ -1,6 +1,7 @@
 package farm
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -18,42 +19,49 @@ type Backup struct {
 }
 
 // BackUp adds a backup of the snapshot h. If the cluster still has the snapshot of the
-// VDI's newest backup, BackUp reads only the objects that differ from it, or that are
+// disk's newest backup, BackUp reads only the objects that differ from it, or that are
 // damaged in the archive. Each backup is complete by itself: it shares blobs with others,
 // but depends on none of them.
 func (a *Archive) BackUp(ctx context.Context, c *remote.Cluster, h *proto.InodeHeader, o Options) (Result, error) {
 	if err := a.Lock(ctx, SHA256); err != nil {
 		return Result{}, err
 	}
-	return a.add(ctx, c, Save{Tag: h.Name, Time: proto.TimeFromWire(h.SnapTime), backup: true}, []*proto.InodeHeader{h}, o)
+	at, previous, err := a.place(ctx, c, h)
+	if err != nil {
+		return Result{}, err
+	}
+	return a.add(ctx, c, Save{Tag: h.Name, Time: at, backup: true}, []*proto.InodeHeader{h}, previous, o)
 }
 
-// Backups returns the backups of the named VDI, or of all if name is empty. The backup of
-// the oldest snapshot comes first, whenever it was copied.
+// Backups returns the backups of all disks with the name, or of all disks if name is empty.
+// The backup of a disk's oldest snapshot comes first, whenever it was copied.
 func (a *Archive) Backups(name string) []Save {
 	backups := slices.DeleteFunc(a.Saves(), func(s Save) bool { return !s.backup || name != "" && s.Tag != name })
 	slices.SortStableFunc(backups, func(x, y Save) int { return x.Time.Compare(y.Time) })
 	return backups
 }
 
-// Expire removes all but the keep newest backups of the named VDI, and returns the removed
-// ones. keep is at least 1. added is the index that BackUp has just returned: that backup
-// stays in any case. Expire removes nothing unless the newest backup is intact.
-func (a *Archive) Expire(ctx context.Context, name string, keep int, added uint32) ([]Save, error) {
-	backups := a.Backups(name)
-	expired := slices.DeleteFunc(backups[:max(0, len(backups)-keep)], func(s Save) bool { return s.Index == added })
-	if len(expired) == 0 {
-		return nil, nil
-	}
-	if newest := backups[len(backups)-1]; newest.Index != added { // BackUp has verified its own
-		b, err := a.OpenBackup(ctx, newest)
-		if err == nil {
-			err = b.Verify(ctx, nil)
+// Expire removes all but the keep newest backups of the disk that h belongs to, and returns
+// the removed ones. keep is at least 1. added is the index that BackUp has just returned: that
+// backup stays in any case. Expire removes nothing unless the newest backup is intact.
+func (a *Archive) Expire(ctx context.Context, c *remote.Cluster, h *proto.InodeHeader, keep int, added uint32) (expired []Save, err error) {
+	var newest Backup
+	err = a.History(ctx, c, h, func(b Backup, _ bool) bool {
+		newest = cmp.Or(newest, b)
+		if keep--; keep < 0 && b.Index != added {
+			expired = append(expired, b.Save)
 		}
-		if err != nil {
+		return true
+	})
+	if err != nil || len(expired) == 0 {
+		return nil, err
+	}
+	if newest.Index != added { // BackUp has verified its own
+		if err := newest.Verify(ctx, nil); err != nil {
 			return nil, fmt.Errorf("backup %d: %w", newest.Index, err)
 		}
 	}
+	slices.Reverse(expired)
 	return expired, a.Prune(ctx, expired...)
 }
 

@@ -75,7 +75,7 @@ func layoutOf(h *proto.InodeHeader) Layout { return Layout{h.Copies, h.CopyPolic
 type Save struct {
 	Index  uint32
 	Tag    string
-	Time   time.Time // of the save; for a backup, of its snapshot
+	Time   time.Time // of the save; orders the backups of a name, and is near that of the snapshot
 	trunk  digest
 	backup bool
 }

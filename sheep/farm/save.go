@@ -49,19 +49,20 @@ func (a *Archive) Save(ctx context.Context, c *remote.Cluster, o SaveOptions) er
 	if err != nil {
 		return err
 	}
-	_, err = a.add(ctx, c, Save{Tag: o.Tag, Time: o.Time}, headers, o.Options)
+	_, err = a.add(ctx, c, Save{Tag: o.Tag, Time: o.Time}, headers, a.lastSave(ctx), o.Options)
 	return err
 }
 
-// add stores the snapshots, completes the record, and appends it to the locked log.
-func (a *Archive) add(ctx context.Context, c *remote.Cluster, record Save, headers []*proto.InodeHeader, o Options) (Result, error) {
+// add stores the snapshots, completes the record, and appends it to the locked log. It may
+// take objects over from previous, which may be nil.
+func (a *Archive) add(ctx context.Context, c *remote.Cluster, record Save, headers []*proto.InodeHeader, previous *Selection, o Options) (Result, error) {
 	info, err := c.Info(ctx, "")
 	if err != nil {
 		return Result{}, err
 	}
 	s := saver{archive: a, cluster: c, trunk: make(trunk)}
-	if !o.Full {
-		s.unchanged = a.unchanged(ctx, c, record)
+	if !o.Full && previous != nil {
+		s.unchanged = previous.unchanged(ctx, c)
 	}
 	l := saveLog{format: a.log.format, defaults: Layout{info.Copies, info.CopyPolicy, info.BlockShift}}
 	record.Index = 1
@@ -77,28 +78,25 @@ func (a *Archive) add(ctx context.Context, c *remote.Cluster, record Save, heade
 	return Result{Index: record.Index, Read: s.read.Load(), Written: s.written.Load()}, a.commit(ctx, l, nil)
 }
 
-// unchanged returns the objects that next may take over: those of its predecessor's
-// snapshots that the cluster still has. The predecessor of a backup is the newest backup of
-// the same VDI.
-func (a *Archive) unchanged(ctx context.Context, c *remote.Cluster, next Save) trunk {
-	earlier := slices.DeleteFunc(a.Saves(), func(s Save) bool { return s.backup })
-	if next.backup {
-		earlier = a.Backups(next.Tag)
-	}
-	if len(earlier) == 0 {
+// lastSave returns the snapshots of the last save that is no backup, or nil.
+func (a *Archive) lastSave(ctx context.Context) *Selection {
+	saves := slices.DeleteFunc(a.Saves(), func(s Save) bool { return s.backup })
+	if len(saves) == 0 {
 		return nil
 	}
-	previous, err := a.selectFrom(ctx, earlier[len(earlier)-1])
-	if err != nil {
-		return nil // a damaged save must not prevent the next
-	}
+	s, _ := a.selectFrom(ctx, saves[len(saves)-1]) // a damaged save must not prevent the next
+	return s
+}
+
+// unchanged returns the objects of those snapshots that the cluster still has.
+func (s *Selection) unchanged(ctx context.Context, c *remote.Cluster) trunk {
 	known := make(trunk)
-	for _, im := range previous.images {
+	for _, im := range s.images {
 		if !im.inCluster(ctx, c) {
 			continue
 		}
 		for _, id := range im.objects() {
-			if e, ok := previous.trunk[id]; ok {
+			if e, ok := s.trunk[id]; ok {
 				known[id] = e
 			}
 		}

@@ -3,6 +3,7 @@ package command_test
 import (
 	"context"
 	"crypto/sha256"
+	"encoding/binary"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -12,8 +13,10 @@ import (
 	"time"
 
 	"sheepdog/cmd/dog/internal/command"
+	"sheepdog/sheep"
 	"sheepdog/sheep/auth"
 	"sheepdog/sheep/farm/storage"
+	"sheepdog/sheep/inode"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
 )
@@ -155,6 +158,64 @@ func TestTheNewestBackupIsThatOfTheNewestSnapshot(t *testing.T) {
 	})
 }
 
+func TestRetentionLeavesOtherDisksOfTheNameAlone(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a := newArchivist(t, "directory")
+		time.Sleep(time.Second) // simulated; no two clusters create a disk in the same nanosecond
+		b := newArchivist(t, "")
+		b.path = a.path
+		a.vdi("backup --archive @ --keep 1 web", 0, `^Backup 1 .*\n$`)
+		b.vdi("backup --archive @ --keep 1 web", 0, `^Backup 2 .*\n$`)
+		a.vdi("restore --archive @ web copy", 1, "Backup 2 of web comes from another cluster, and backup 1 from this one")
+		a.vdi("backup --archive @ --keep 1 web", 0, `^Backup 3 of web: read 0.0 MB.*\nDeleted backup 1 of web\n$`)
+		a.vdi("list -r", 0, `^s web .*\n= web .*\n$`)
+
+		a.vdi("snapshot -s template web", 0, "")
+		for _, want := range []string{`^Backup 4 .*\n$`, `^Backup 5 .*\n$`} { // two clones, one after the other
+			a.vdi("clone -s template web vm", 0, "")
+			a.vdi("backup --archive @ --keep 1 vm", 0, want)
+			a.vdi("delete vm", 0, "")
+			a.vdi("delete -s 1 vm", 0, "")
+		}
+	})
+}
+
+func TestRetentionFollowsADiskThroughARollback(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a := newArchivist(t, "directory")
+		a.vdi("snapshot -s fork web", 0, "")
+		a.vdi("snapshot -s abandoned web", 0, "")
+		a.vdi("backup --archive @ web", 0, "")
+		a.vdi("rollback -f -s fork web", 0, "")
+		a.vdi("delete -s fork web", 0, "")
+		a.vdi("backup --archive @ --keep 1 web", 0, `\nDeleted backup 1 of web\n$`)
+		a.vdi("backup --archive @ -s abandoned web", 0, "")
+		a.vdi("restore --archive @ web copy", 0, "^Restored backup 2 ")
+	})
+}
+
+func TestAClockThatWasAheadOrdersNoBackups(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a := newArchivist(t, "directory")
+		const tag = "backup-20991231T000000.000Z"
+		a.vdi("snapshot -s "+tag+" web", 0, "")
+		id, err := a.c.Machines[0].Admin().Lookup(t.Context(), "web", remote.Version{Tag: tag})
+		if err != nil {
+			t.Fatal(err)
+		}
+		ahead := binary.LittleEndian.AppendUint64(nil, proto.WireTime(time.Now().AddDate(1, 0, 0)))
+		a.c.Machines[0].WriteCopy(sheep.InodeObject(id), 1, sheep.Write{Off: inode.SnapTimeField, Data: ahead})
+		a.vdi("backup --archive @ -s "+tag+" web", 0, "")
+		for _, text := range []string{"two", "new"} {
+			mustRun(t, a.c, text, "vdi", "write", "web")
+			a.vdi("backup --archive @ --keep 2 web", 0, "")
+		}
+		a.vdi("list -r", 0, `^s web .*\n= web .*\n$`)
+		a.vdi("archive list @", 0, `Tag\n2 .*\n3 .*\n$`)
+		a.vdi("restore --archive @ web copy", 0, "^Restored backup 3 ")
+	})
+}
+
 func TestASnapshotThatHasLostItsNameIsNotLeftOver(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		a := newArchivist(t, "directory")
@@ -185,8 +246,15 @@ func TestAnArchiveOutlivesACutConnection(t *testing.T) {
 			a.vdi("read "+name+" 0 3", 0, start)
 			a.vdi("read "+name+" 5M 3", 0, "^far$")
 		}
+		first, err := os.ReadFile(a.path)
+		if err != nil {
+			t.Fatal(err)
+		}
 		for n, done := 0, false; !done; n++ {
 			name := fmt.Sprint("after", n)
+			if err := os.WriteFile(a.path, first, 0); err != nil { // each backup in it costs a request
+				t.Fatal(err)
+			}
 			time.Sleep(time.Millisecond) // simulated; the tags of snapshots contain the time
 			done = killedAfter(t, a.c, n, "vdi", "backup", "--archive", a.path, "--keep", "1", "web")
 			a.vdi("restore --archive @ web "+name, 0, "")

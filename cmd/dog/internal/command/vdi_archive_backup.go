@@ -3,7 +3,6 @@ package command
 import (
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	"sheepdog/sheep/farm"
@@ -38,45 +37,44 @@ func backUpToArchive(ctx context.Context, s *session) error {
 		if err := archive.Lock(ctx, farm.SHA256); err != nil {
 			return err
 		}
-		backUp := s.backUpWorking
+		var added uint32
 		if h.Snapshot() {
-			backUp = s.backUpSnapshot
+			added, err = s.backUpSnapshot(ctx, archive, h)
+		} else {
+			h, added, err = s.backUpWorking(ctx, archive, h)
 		}
-		added, err := backUp(ctx, archive, h)
 		if err != nil {
 			return err
 		}
-		return s.expireBackups(ctx, archive, added)
+		return s.expireBackups(ctx, archive, h, added)
 	})
 }
 
-// backUpWorking takes a snapshot and backs it up. The snapshot stays as the base of the
-// next backup, and replaces the one that the previous backup has taken.
-func (s *session) backUpWorking(ctx context.Context, archive *farm.Archive, working *proto.InodeHeader) (index uint32, err error) {
-	earlier := archive.Backups(s.name())
+// backUpWorking takes a snapshot, backs it up, and returns it. The snapshot stays as the base
+// of the next backup, and replaces the one that the previous backup has taken.
+func (s *session) backUpWorking(ctx context.Context, archive *farm.Archive, working *proto.InodeHeader) (h *proto.InodeHeader, index uint32, err error) {
 	taken := remote.Version{Tag: s.app.env.Now().UTC().Format(backupTag)}
 	if _, err := s.takeSnapshot(ctx, working, taken.Tag); err != nil {
-		return 0, err
+		return nil, 0, err
 	}
-	h, err := s.open(ctx, s.name(), taken)
-	if err == nil {
+	if h, err = s.open(ctx, s.name(), taken); err == nil {
 		index, err = s.backUpSnapshot(ctx, archive, h)
 	}
 	if err != nil {
 		s.dropSnapshot(ctx, taken.Tag)
-		return 0, err
+		return nil, 0, err
 	}
-	for _, save := range slices.Backward(earlier) {
-		b, err := archive.OpenBackup(ctx, save)
-		if err != nil || !isBackupTag(b.Header().Tag) {
-			continue
-		}
-		if b.InCluster(ctx, s.Cluster) {
+	err = archive.History(ctx, s.Cluster, h, func(b farm.Backup, _ bool) bool {
+		previous := b.Index != index && isBackupTag(b.Header().Tag)
+		if previous && b.InCluster(ctx, s.Cluster) {
 			s.dropSnapshot(ctx, b.Header().Tag)
 		}
-		break
+		return !previous
+	})
+	if err != nil {
+		s.warn("The snapshot of the previous backup of %s may be left over: delete it (%v)", s.name(), err)
 	}
-	return index, nil
+	return h, index, nil
 }
 
 func isBackupTag(tag string) bool {
@@ -102,12 +100,12 @@ func (s *session) backUpSnapshot(ctx context.Context, archive *farm.Archive, h *
 	return r.Index, nil
 }
 
-// expireBackups carries out --keep after the backup with the index added.
-func (s *session) expireBackups(ctx context.Context, archive *farm.Archive, added uint32) error {
+// expireBackups carries out --keep after the backup of h, which has the index added.
+func (s *session) expireBackups(ctx context.Context, archive *farm.Archive, h *proto.InodeHeader, added uint32) error {
 	if s.opts.farm.keep == 0 {
 		return nil
 	}
-	expired, err := archive.Expire(ctx, s.name(), int(s.opts.farm.keep), added)
+	expired, err := archive.Expire(ctx, s.Cluster, h, int(s.opts.farm.keep), added)
 	if err != nil {
 		return fmt.Errorf("delete old backups: %w", err)
 	}

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -41,23 +42,36 @@ func restoreFromArchive(ctx context.Context, s *session) error {
 	})
 }
 
-// chooseBackup returns the newest backup that matches --backup and -s. A damaged
-// candidate is an error: the user must not get an older state unawares.
+// chooseBackup returns the newest backup that matches --backup and -s. The user must not get
+// an older state or another disk unawares. So a damaged candidate is an error, and so is one of
+// another cluster if this cluster has made a matching backup too.
 func (s *session) chooseBackup(ctx context.Context, archive *farm.Archive) (farm.Backup, error) {
 	number, v := s.opts.farm.backup, s.opts.snapshot
+	var newest farm.Backup
 	for _, save := range slices.Backward(archive.Backups(s.name())) {
 		if number != 0 && number != int64(save.Index) {
 			continue
 		}
 		b, err := archive.OpenBackup(ctx, save)
-		if err != nil {
+		if err != nil && newest.Selection == nil {
 			return b, fmt.Errorf("backup %d: %w", save.Index, err)
 		}
-		if h := b.Header(); v.Working() || v.ID == h.SnapID || v.Tag != "" && v.Tag == h.Tag {
-			return b, nil
+		if err != nil || !v.Working() && v.ID != b.Header().SnapID && (v.Tag == "" || v.Tag != b.Header().Tag) {
+			continue
+		}
+		newest = cmp.Or(newest, b)
+		switch ours, err := b.MadeBy(ctx, s.Cluster); {
+		case ours && b.Index != newest.Index:
+			return b, fail(ExitFailure, "Backup %d of %s comes from another cluster, and backup %d from this one: choose with --backup",
+				newest.Index, s.name(), b.Index)
+		case ours || err != nil:
+			return b, err
 		}
 	}
-	return farm.Backup{}, s.noBackup(s.opts.farm.archive)
+	if newest.Selection == nil {
+		return newest, s.noBackup(s.opts.farm.archive)
+	}
+	return newest, nil
 }
 
 // restoreBackup creates the VDI target, which appears only when all its data
