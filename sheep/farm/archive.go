@@ -36,7 +36,7 @@ type Archive struct {
 // The Archive owns files from now on: Close or a failed Open closes it.
 func Open(ctx context.Context, files storage.Storage) (*Archive, error) {
 	encoder, encErr := zstd.NewWriter(nil, zstd.WithEncoderCRC(false), zstd.WithWindowSize(int(SHA256.sliceSize())))
-	decoder, decErr := zstd.NewReader(nil, zstd.WithDecoderMaxMemory(storage.MaxFile))
+	decoder, decErr := zstd.NewReader(nil, zstd.WithDecoderMaxMemory(maxBlob))
 	a := &Archive{files: files, encoder: encoder, decoder: decoder}
 	if err := errors.Join(encErr, decErr, a.readLog(ctx)); err != nil {
 		return nil, errors.Join(err, files.Close())
@@ -45,7 +45,7 @@ func Open(ctx context.Context, files storage.Storage) (*Archive, error) {
 }
 
 func (a *Archive) readLog(ctx context.Context) error {
-	b, err := a.files.Get(ctx, storage.LogName)
+	b, err := storage.Get(ctx, a.files, storage.LogName, maxLog)
 	switch {
 	case errors.Is(err, fs.ErrNotExist), err == nil && len(b) == 0: // C's dog creates an empty log first
 		return a.checkUnused(ctx)

@@ -1,13 +1,18 @@
 package farm
 
 import (
+	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"slices"
 	"sync"
+
+	"github.com/klauspost/compress/zstd"
 
 	"sheepdog/sheep/farm/storage"
 	"sheepdog/sheep/remote"
@@ -18,23 +23,43 @@ const (
 	width     = 16      // objects in transfer at once
 )
 
+// An archive is untrusted, and a small compressed file may stand for gigabytes. These bounds
+// are in bytes. A trunk has none: its reader takes memory only for distinct entries.
+const (
+	maxBlob = 1<<20 + 64<<10 // a slice or a slice list, also if compression has enlarged it
+	maxLog  = 64 << 20       // 200 000 saves
+)
+
 func (g digest) path() string { return storage.BlobName(string(g)) }
 
-// get returns a blob. The error matches ErrDamaged if it is missing or has changed.
+// get returns a blob that is no trunk. The error matches ErrDamaged if it is missing or has changed.
 func (a *Archive) get(ctx context.Context, g digest) ([]byte, error) {
-	b, err := a.files.Get(ctx, g.path())
+	b, err := storage.Get(ctx, a.files, g.path(), maxBlob)
 	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		return nil, fmt.Errorf("%w: %s is missing", ErrDamaged, g.path())
 	case err != nil:
-		return nil, err
+		return nil, g.unreadable(err)
 	case a.log.format.compressed():
 		b, err = a.decoder.DecodeAll(b, nil)
 	}
 	if err != nil || a.log.format.sum(b) != g {
-		return nil, fmt.Errorf("%w: %s does not match its digest", ErrDamaged, g.path())
+		return nil, g.changed()
 	}
 	return b, nil
+}
+
+// unreadable wraps an error of the storage in ErrDamaged if the blob is to blame.
+func (g digest) unreadable(err error) error {
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return fmt.Errorf("%w: %s is missing", ErrDamaged, g.path())
+	case errors.Is(err, storage.ErrTooLarge):
+		return fmt.Errorf("%w: %w", ErrDamaged, err)
+	}
+	return err
+}
+
+func (g digest) changed() error {
+	return fmt.Errorf("%w: %s does not match its digest", ErrDamaged, g.path())
 }
 
 // put stores a blob, which is durable after commit, and returns how many bytes it wrote.
@@ -54,12 +79,51 @@ func (a *Archive) put(ctx context.Context, b []byte) (g digest, written int, err
 	return g, len(b), a.files.Put(ctx, g.path(), b)
 }
 
-func (a *Archive) trunkOf(ctx context.Context, s Save) (trunk, error) {
-	b, err := a.get(ctx, s.trunk)
+func (a *Archive) trunkOf(ctx context.Context, s Save) (t trunk, err error) {
+	err = a.files.Read(ctx, s.trunk.path(), func(r io.Reader, _ int64) (err error) {
+		file := &errorTap{Reader: r}
+		if t, err = a.readTrunk(file, s.trunk); err != nil {
+			return cmp.Or(file.err, s.trunk.changed())
+		}
+		return nil
+	})
 	if err != nil {
-		return nil, fmt.Errorf("save %q: %w", s.Tag, err)
+		return nil, fmt.Errorf("save %q: %w", s.Tag, s.trunk.unreadable(err))
 	}
-	return decodeTrunk(b, a.log.format)
+	return t, nil
+}
+
+// readTrunk decodes the file of the trunk with the digest g, without holding the whole blob.
+func (a *Archive) readTrunk(r io.Reader, g digest) (trunk, error) {
+	f := a.log.format
+	if f.compressed() {
+		blob, err := zstd.NewReader(r, zstd.WithDecoderMaxMemory(maxBlob), zstd.WithDecoderConcurrency(1))
+		if err != nil {
+			return nil, err
+		}
+		defer blob.Close()
+		r = blob
+	}
+	h := f.hash()
+	t, err := decodeTrunk(bufio.NewReader(io.TeeReader(r, h)), f)
+	if err == nil && digest(h.Sum(nil)) != g {
+		err = ErrDamaged
+	}
+	return t, err
+}
+
+// An errorTap remembers the error of a reader. That tells a failed transfer from bad content.
+type errorTap struct {
+	io.Reader
+	err error
+}
+
+func (t *errorTap) Read(p []byte) (int, error) {
+	n, err := t.Reader.Read(p)
+	if err != nil && err != io.EOF {
+		t.err = err
+	}
+	return n, err
 }
 
 // slicesOf returns the digests of an object's slices, in order.

@@ -5,6 +5,8 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
+	"hash"
+	"io"
 	"maps"
 	"slices"
 	"time"
@@ -38,13 +40,17 @@ func (f Format) sliceSize() uint32 {
 // A digest holds the raw bytes of a hash. It covers a blob before compression.
 type digest string
 
-func (f Format) sum(b []byte) digest {
+func (f Format) hash() hash.Hash {
 	if f == SHA1 {
-		sum := sha1.Sum(b)
-		return digest(sum[:])
+		return sha1.New()
 	}
-	sum := sha256.Sum256(b)
-	return digest(sum[:])
+	return sha256.New()
+}
+
+func (f Format) sum(b []byte) digest {
+	h := f.hash()
+	h.Write(b)
+	return digest(h.Sum(nil))
 }
 
 func (f Format) digestSize() int {
@@ -174,17 +180,24 @@ type entry struct {
 
 func (e entry) size() uint32 { return e.id.Size(e.BlockShift) }
 
-func decodeTrunk(b []byte, f Format) (trunk, error) {
-	size := entrySize + f.digestSize()
-	if len(b)%size != 0 {
-		return nil, fmt.Errorf("%w: trunk of %d bytes", ErrDamaged, len(b))
-	}
-	t := make(trunk, len(b)/size)
-	for r := range slices.Chunk(b, size) {
+// decodeTrunk refuses an object that is listed twice. So the size of a compressed file
+// bounds the time and the memory that it costs.
+func decodeTrunk(from io.Reader, f Format) (trunk, error) {
+	t, r := make(trunk), make([]byte, entrySize+f.digestSize())
+	for {
+		switch _, err := io.ReadFull(from, r); {
+		case err == io.EOF:
+			return t, nil
+		case err != nil:
+			return nil, err
+		}
 		id := sheep.ObjectID(binary.LittleEndian.Uint64(r))
-		t[id] = entry{Layout: decodeLayout(r[8:]), id: id, list: digest(r[entrySize:])}
+		e := entry{Layout: decodeLayout(r[8:]), id: id, list: digest(r[entrySize:])}
+		if _, twice := t[id]; twice {
+			return nil, fmt.Errorf("%w: the trunk lists object %v twice", ErrDamaged, id)
+		}
+		t[id] = e
 	}
-	return t, nil
 }
 
 func (t trunk) ids() []sheep.ObjectID { return slices.Sorted(maps.Keys(t)) }

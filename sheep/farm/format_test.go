@@ -1,6 +1,7 @@
 package farm
 
 import (
+	"bytes"
 	"encoding/hex"
 	"maps"
 	"reflect"
@@ -56,8 +57,8 @@ func FuzzDecode(f *testing.F) {
 				t.Errorf("log: got %v, %v, want %v", got, err, want)
 			}
 		}
-		if want, err := decodeTrunk(b, SHA1); err == nil {
-			if got, err := decodeTrunk(want.encode(), SHA1); err != nil || !maps.Equal(got, want) {
+		if want, err := decodeTrunk(bytes.NewReader(b), SHA1); err == nil {
+			if got, err := decodeTrunk(bytes.NewReader(want.encode()), SHA1); err != nil || !maps.Equal(got, want) {
 				t.Errorf("trunk: got %v, %v, want %v", got, err, want)
 			}
 		}

@@ -17,8 +17,8 @@ type image struct {
 	entries inode.Entries // the map
 }
 
-// readImage decodes a saved inode.
-func (a *Archive) readImage(ctx context.Context, t trunk, id sheep.ObjectID) (*image, error) {
+// readImage decodes a saved inode. A map of more than most objects counts as damage.
+func (a *Archive) readImage(ctx context.Context, t trunk, id sheep.ObjectID, most int) (*image, error) {
 	e := t[id]
 	b, err := a.read(ctx, e, 0, proto.InodeHeaderSize)
 	if err != nil {
@@ -35,29 +35,44 @@ func (a *Archive) readImage(ctx context.Context, t trunk, id sheep.ObjectID) (*i
 	if _, err := h.Policy(); err != nil || h.Deleted() || !h.Snapshot() || h.VMStateSize>>h.BlockShift > proto.MaxMapEntries {
 		return nil, fmt.Errorf("object %v is not the inode of a snapshot", e.id)
 	}
+	if h.VDI != id.VDI() { // or one blob could stand for any number of maps
+		return nil, fmt.Errorf("%w: object %v is the inode of VDI %v", ErrDamaged, id, h.VDI)
+	}
 	im := &image{InodeHeader: h}
 	if h.Hyper() {
-		return im, im.readTree(ctx, savedObjects{a, t})
+		return im, im.readTree(ctx, savedObjects{a, t}, most)
 	}
 	if b, err = a.read(ctx, e, 0, inode.SlotOffset(uint32(n))); err != nil {
 		return nil, err
 	}
 	for i := range n {
 		if owner := inode.OwnerAt(b[proto.MapOffset:], i); owner != 0 {
-			im.entries = append(im.entries, proto.BTreeEntry{Index: uint32(i), VDI: owner})
+			if err := im.add(proto.BTreeEntry{Index: uint32(i), VDI: owner}, most); err != nil {
+				return nil, err
+			}
 		}
 	}
 	return im, nil
 }
 
 // readTree reads the map of a hyper volume.
-func (im *image) readTree(ctx context.Context, from savedObjects) error {
+func (im *image) readTree(ctx context.Context, from savedObjects, most int) error {
 	for e, err := range inode.NewTree(from, sheep.VDI{ID: im.VDI, Hyper: true}).InUse(ctx) {
+		if err == nil {
+			err = im.add(e, most)
+		}
 		if err != nil {
 			return err
 		}
-		im.entries = append(im.entries, e)
 	}
+	return nil
+}
+
+func (im *image) add(e proto.BTreeEntry, most int) error {
+	if len(im.entries) == most {
+		return fmt.Errorf("%w: the save lacks objects of %q", ErrDamaged, im.Name)
+	}
+	im.entries = append(im.entries, e)
 	return nil
 }
 
@@ -129,7 +144,7 @@ func (a *Archive) selectFrom(ctx context.Context, save Save, names ...string) (s
 		if id.Kind() != sheep.KindInode {
 			continue
 		}
-		im, err := a.readImage(ctx, s.trunk, id)
+		im, err := a.readImage(ctx, s.trunk, id, len(s.trunk))
 		if err != nil {
 			return nil, err
 		}

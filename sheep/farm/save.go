@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -182,7 +183,7 @@ func (s *saver) storeImage(ctx context.Context, h *proto.InodeHeader) (*image, e
 		}
 		s.trunk[id] = e
 	}
-	return s.archive.readImage(ctx, s.trunk, sheep.InodeObject(h.VDI))
+	return s.archive.readImage(ctx, s.trunk, sheep.InodeObject(h.VDI), math.MaxInt)
 }
 
 // enter adds the objects of im to the trunk, and returns those that are new to it.

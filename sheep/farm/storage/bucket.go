@@ -40,17 +40,17 @@ func OpenBucket(client *minio.Client, name, prefix string) Storage {
 	return &bucket{client: client, name: name, prefix: prefix}
 }
 
-// Get repeats a broken download. The client retries only until the response begins.
-func (b *bucket) Get(ctx context.Context, name string) (data []byte, err error) {
+// Read repeats a broken download. The client retries only until the response begins.
+func (b *bucket) Read(ctx context.Context, name string, use func(io.Reader, int64) error) (err error) {
 	for range maxDownloads {
-		if data, err = b.download(ctx, name); !errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, syscall.ECONNRESET) {
+		if err = b.download(ctx, name, use); !errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, syscall.ECONNRESET) {
 			break
 		}
 	}
-	return data, err
+	return err
 }
 
-func (b *bucket) download(ctx context.Context, name string) ([]byte, error) {
+func (b *bucket) download(ctx context.Context, name string, use func(io.Reader, int64) error) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	body, info, _, err := minio.Core{Client: b.client}.GetObject(ctx, b.name, b.prefix+name, minio.GetObjectOptions{})
@@ -58,10 +58,10 @@ func (b *bucket) download(ctx context.Context, name string) ([]byte, error) {
 		err = fs.ErrNotExist
 	}
 	if err != nil {
-		return nil, b.wrap("get", name, err)
+		return b.wrap("get", name, err)
 	}
 	defer body.Close()
-	return readFile(name, body, info.Size)
+	return use(body, info.Size)
 }
 
 func (b *bucket) HasBlobs(ctx context.Context) (found bool, err error) {

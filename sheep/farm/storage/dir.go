@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path"
@@ -68,7 +69,18 @@ func flock(f *os.File, how int) error {
 	return nil
 }
 
-func (d *dir) Get(_ context.Context, name string) ([]byte, error) { return d.root.ReadFile(name) }
+func (d *dir) Read(_ context.Context, name string, use func(io.Reader, int64) error) error {
+	f, err := d.root.Open(name)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return err
+	}
+	return use(f, info.Size())
+}
 
 func (d *dir) HasBlobs(context.Context) (found bool, err error) {
 	err = fs.WalkDir(d.root.FS(), blobDir, func(name string, _ fs.DirEntry, err error) error {

@@ -28,14 +28,14 @@ const (
 	fileMode = 0o640
 )
 
-// MaxFile bounds the size of a file, in bytes. The largest file lists the objects of a
-// save, and this is enough for 24 million.
-const MaxFile = 1 << 30
+// ErrTooLarge says that a file is larger than its reader allows.
+var ErrTooLarge = errors.New("the file is too large")
 
-// A Storage holds the files of one archive. Get and Put are safe for concurrent use.
+// A Storage holds the files of one archive. Read and Put are safe for concurrent use.
 type Storage interface {
-	// Get returns a file. The error matches fs.ErrNotExist if there is none.
-	Get(ctx context.Context, name string) ([]byte, error)
+	// Read calls use with a file and its size, which is untrusted. If the transfer breaks off,
+	// it may call use again from the start. The error matches fs.ErrNotExist if there is no file.
+	Read(ctx context.Context, name string, use func(r io.Reader, size int64) error) error
 
 	// HasBlobs reports whether earlier writers have left any blob.
 	HasBlobs(ctx context.Context) (bool, error)
@@ -74,14 +74,20 @@ func isBlob(name string) bool { return garbage(name, func(string) bool { return 
 // minDigest is the size of the shortest digest, SHA-1, in bytes.
 const minDigest = 20
 
-// readFile reads a file whose size comes from an untrusted source.
-func readFile(name string, r io.Reader, size int64) ([]byte, error) {
-	if size < 0 || size > MaxFile {
-		return nil, fmt.Errorf("%s has the impossible size %d", name, size)
-	}
-	b := make([]byte, size)
-	if _, err := io.ReadFull(r, b); err != nil {
-		return nil, fmt.Errorf("read %s: %w", name, err)
+// Get returns a file of at most limit bytes. The error matches ErrTooLarge for a larger one.
+func Get(ctx context.Context, from Storage, name string, limit int64) (b []byte, err error) {
+	err = from.Read(ctx, name, func(r io.Reader, size int64) error {
+		if size < 0 || size > limit {
+			return fmt.Errorf("%s has %d bytes: %w", name, size, ErrTooLarge)
+		}
+		b = make([]byte, size)
+		if _, err := io.ReadFull(r, b); err != nil {
+			return fmt.Errorf("read %s: %w", name, err)
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
 	}
 	return b, nil
 }

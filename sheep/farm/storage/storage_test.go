@@ -30,7 +30,7 @@ func want(t *testing.T, got, want error) {
 
 func wantFile(t *testing.T, s storage.Storage, name, text string) {
 	t.Helper()
-	if b, err := s.Get(t.Context(), name); err != nil || string(b) != text {
+	if b, err := storage.Get(t.Context(), s, name, int64(len(text))); err != nil || string(b) != text {
 		t.Fatalf("%s: got %q, %v, want %q", name, b, err, text)
 	}
 }
@@ -49,7 +49,7 @@ func conform(t *testing.T, open func() (storage.Storage, error)) {
 	const foreign = "objects/00/notes.txt"
 	s, err := open()
 	want(t, err, nil)
-	_, err = s.Get(ctx, storage.LogName)
+	_, err = storage.Get(ctx, s, storage.LogName, 9)
 	want(t, err, fs.ErrNotExist)
 	wantBlobs(t, s, false)
 	want(t, s.Lock(ctx), nil)
@@ -79,7 +79,9 @@ func conform(t *testing.T, open func() (storage.Storage, error)) {
 	wantBlobs(t, s, true)
 	wantFile(t, s, kept, "new")
 	wantFile(t, s, foreign, "old")
-	_, err = s.Get(ctx, dropped)
+	_, err = storage.Get(ctx, s, kept, 2)
+	want(t, err, storage.ErrTooLarge)
+	_, err = storage.Get(ctx, s, dropped, 9)
 	want(t, err, fs.ErrNotExist)
 	want(t, s.Lock(ctx), nil)
 }

@@ -76,23 +76,23 @@ func (z *zipFile) load(f *os.File) error {
 	return nil
 }
 
-func (z *zipFile) Get(_ context.Context, name string) ([]byte, error) {
+func (z *zipFile) Read(_ context.Context, name string, use func(io.Reader, int64) error) error {
 	z.mu.Lock()
 	e, ok := z.spooled[name]
 	z.mu.Unlock()
 	if ok {
-		return readFile(name, io.NewSectionReader(z.spool, e.off, e.size), e.size)
+		return use(io.NewSectionReader(z.spool, e.off, e.size), e.size)
 	}
 	m, ok := z.members[name]
 	if !ok {
-		return nil, fmt.Errorf("%s: %w", name, fs.ErrNotExist)
+		return fmt.Errorf("%s: %w", name, fs.ErrNotExist)
 	}
 	r, err := m.Open()
 	if err != nil {
-		return nil, fmt.Errorf("read %s: %w", name, err)
+		return fmt.Errorf("read %s: %w", name, err)
 	}
 	defer r.Close()
-	return readFile(name, r, int64(m.UncompressedSize64))
+	return use(r, int64(m.UncompressedSize64))
 }
 
 func (z *zipFile) HasBlobs(context.Context) (bool, error) {
