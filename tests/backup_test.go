@@ -1,12 +1,15 @@
 package tests_test
 
 import (
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"sync"
 	"testing"
+
+	"sheepdog/tests/harness"
 )
 
 // TestBackupsOfADiskInUse saves snapshots of a disk that two NBD connections write to,
@@ -67,5 +70,24 @@ func TestBackupsOfADiskInUse(t *testing.T) {
 	}
 	if got := c.Dog("cluster", "check"); strings.Contains(got, "leaked") || strings.Contains(got, "fixed") {
 		t.Error(got)
+	}
+}
+
+func TestABackupIsDeletedOnAFullFileSystem(t *testing.T) {
+	t.Parallel()
+	disks, dirs := newDisks(t, 1)
+	c := harness.Start(t, harness.Config{Nodes: 1})
+	c.Format(1)
+	c.Dog("vdi", "create", "-z", "20", "vol", "1M")
+	rng := rand.New(rand.NewPCG(seed(t), 1))
+	for range 2 {
+		c.DogAt(c.Nodes[0], random(rng, 64<<10), "vdi", "write", "vol")
+		c.Dog("vdi", "backup", "--archive", dirs[0], "vol")
+	}
+	disks[0].SetCapacity(disks[0].Used())
+	dog := harness.Build(t).Dog
+	run(t, dog, "vdi", "archive", "delete", dirs[0], "1")
+	if got := run(t, dog, "vdi", "archive", "verify", dirs[0]); got != "Backup 2 of vol is intact\n" {
+		t.Errorf("verify says %q", got)
 	}
 }

@@ -9,7 +9,7 @@ import (
 
 // Prune removes saves, and all blobs that no other save needs. It changes nothing if it
 // cannot tell what the others need. The log changes first, so a crash leaves only blobs
-// for the next Prune.
+// for the next Prune. If there is no room for that, a crash may leave the saves damaged.
 func (a *Archive) Prune(ctx context.Context, saves ...Save) error {
 	if err := a.Lock(ctx, 0); err != nil {
 		return err

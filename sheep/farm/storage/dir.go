@@ -125,17 +125,34 @@ func (d *dir) Put(_ context.Context, name string, b []byte) error {
 
 // Commit syncs all subdirectories, because the log may name blobs that a failed writer
 // has left.
+//
+// On a full file system it removes the blobs first, to make room for the log. A crash
+// between the two damages only the saves that the new log does not have.
 func (d *dir) Commit(ctx context.Context, log []byte, keep func(string) bool) error {
 	sync := func(name string) error { return syncAndClose(d.root.Open(name)) }
 	if err := errors.Join(eachBlobDir(sync), sync(blobDir), d.self.Sync()); err != nil {
 		return err
 	}
-	if err := d.Put(ctx, LogName, log); err != nil {
+	err := d.Put(ctx, LogName, log)
+	if keep != nil && (errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)) {
+		// Some file systems give the space back only when the removals are durable.
+		if err = errors.Join(d.sweepAll(context.WithoutCancel(ctx), keep), eachBlobDir(sync)); err == nil {
+			err = d.Put(ctx, LogName, log)
+		}
+		if err != nil {
+			return fmt.Errorf("the data is removed, but still listed; make room and repeat the command: %w", err)
+		}
+	}
+	if err != nil {
 		return err
 	}
 	if err := d.self.Sync(); err != nil || keep == nil {
 		return err
 	}
+	return d.sweepAll(ctx, keep)
+}
+
+func (d *dir) sweepAll(ctx context.Context, keep func(string) bool) error {
 	return eachBlobDir(func(sub string) error { return errors.Join(d.sweep(sub, keep), context.Cause(ctx)) })
 }
 

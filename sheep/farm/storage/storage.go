@@ -48,7 +48,8 @@ type Storage interface {
 	Put(ctx context.Context, name string, b []byte) error
 
 	// Commit makes all blobs durable, and then replaces the log atomically. Last, unless
-	// keep is nil, it removes the blobs whose digests keep rejects.
+	// keep is nil, it removes the blobs whose digests keep rejects. If there is no room for
+	// the log, it may remove them first.
 	Commit(ctx context.Context, log []byte, keep func(digest string) bool) error
 
 	io.Closer
