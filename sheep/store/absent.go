@@ -59,8 +59,9 @@ func (d *Disks) stopAwaiting() error {
 	return cmp.Or(d.syncNames(), d.saveDiskList())
 }
 
-// A backlog has the objects of one disk that a replay has skipped, each with a lower bound
-// of its write epoch. Its file is in the store directory, in the format of the disk list.
+// A backlog has the objects of one disk that a replay has skipped, or whose checksums were not
+// durable when the disk failed. Each has a lower bound of its write epoch. Its file is
+// in the store directory, in the format of the disk list.
 type backlog map[sheep.ObjectID]sheep.Epoch
 
 const backlogPrefix = "backlog."
@@ -69,25 +70,36 @@ func backlogFile(disk uint32) string { return fmt.Sprint(backlogPrefix, disk) }
 
 // saveBacklogs durably adds the journal's objects to the backlogs of their failed disks.
 func (d *Disks) saveBacklogs(horizons map[sheep.ObjectID]horizon) error {
-	skipped := make(map[uint32][]sheep.ObjectID)
-	for id := range horizons {
+	skipped := make(map[uint32]backlog)
+	for id, h := range horizons {
 		if e, known := d.catalog.Lookup(id); known && !d.member(e.Disk).works() {
-			skipped[e.Disk] = append(skipped[e.Disk], id)
+			if skipped[e.Disk] == nil {
+				skipped[e.Disk] = make(backlog)
+			}
+			skipped[e.Disk][id] = h.touchedEpoch()
 		}
 	}
-	for number, ids := range skipped {
-		b := make(backlog)
-		if err := d.loadJSON(backlogFile(number), &b); err != nil {
-			return err
-		}
-		for _, id := range ids {
-			b[id] = max(b[id], horizons[id].touchedEpoch())
-		}
-		if err := d.saveJSON(backlogFile(number), b); err != nil {
+	for number, b := range skipped {
+		if err := d.addToBacklog(number, b); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// addToBacklog durably adds objects to the backlog of a failed disk.
+func (d *Disks) addToBacklog(disk uint32, more backlog) error {
+	if len(more) == 0 {
+		return nil
+	}
+	b := make(backlog)
+	if err := d.loadJSON(backlogFile(disk), &b); err != nil {
+		return err
+	}
+	for id, epoch := range more {
+		b[id] = max(b[id], epoch)
+	}
+	return d.saveJSON(backlogFile(disk), b)
 }
 
 // applyBacklog brings the files of k up to date, and removes its backlog. No file of k may

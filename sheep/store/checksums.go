@@ -53,7 +53,8 @@ func (d *Disks) syncChecksums(match func(sheep.ObjectID) bool) {
 			if o.bad.Load() {
 				return
 			}
-			if err := step(o, files[o]); err != nil && !errors.Is(err, os.ErrClosed) {
+			// recordFailures judges the objects of a failed disk.
+			if err := step(o, files[o]); err != nil && !errors.Is(err, os.ErrClosed) && files[o].disk.works() {
 				d.markBad(o, files[o], err)
 			}
 		})

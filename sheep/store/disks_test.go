@@ -1,6 +1,7 @@
 package store_test
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -227,6 +228,35 @@ func TestAReturningDiskBringsNothingStale(t *testing.T) {
 				s.want("/a active, /b active", unsynced)
 				wantBytes(t, s.Store, replaced, 16, []byte("new"))
 				wantError(t, errorOf(s.Stat(removed)), sheep.ErrNoObject)
+				s.restart()
+			}
+		})
+	}
+}
+
+// The files of these objects have all their writes. Only their checksums are not durable.
+func TestADiskThatDropsOffKeepsItsSyncedObjects(t *testing.T) {
+	for _, comeBack := range []func(*shelf){
+		func(s *shelf) { must(s.t, s.Plug([]string{"/a"})) },
+		(*shelf).restart,
+		func(s *shelf) { s.stop(false); must(s.t, s.open()) },
+	} {
+		withShelf(t, "plain", func(t *testing.T, s *shelf) {
+			id, data := sheep.ObjectID(0), bytes.Repeat([]byte("large"), 1<<15) // too large for the journal
+			for i := uint32(0); !s.has("/a", id.String()); i++ {
+				id = sheep.DataObject(3, i)
+				committed(t)(s.Write(id, 1<<20, 3, &sheep.Write{Create: true, Data: make([]byte, len(data))}))
+			}
+			s.restart()
+			committed(t)(s.Write(id, 1<<20, 3, &sheep.Write{Data: data, Durable: true}))
+			s.broken.Store(new("/a/"))
+			must(t, errorOf(s.NextUnreadable(t.Context())))
+			s.disks["/a"] = s.disks["/a"].Crash(nil)
+			s.broken.Store(nil)
+			comeBack(s)
+			for range 2 {
+				s.want("/a active, /b active")
+				wantBytes(t, s.Store, id, 0, data)
 				s.restart()
 			}
 		})

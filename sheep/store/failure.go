@@ -23,7 +23,8 @@ import (
 // them on another disk. So the node never reports a lost object as absent.
 //
 // The disk may return. Those of its files count again that the catalog still names, except
-// the files that have missed a change. These are on the list of bad objects.
+// the files that have missed a change. These are on the list of bad objects. A whole copy that
+// lacks only its checksums goes into the disk's backlog instead (absent.go).
 
 // A disk fails when Config.DiskErrors of its files have had I/O errors within errorWindow.
 const (
@@ -124,11 +125,17 @@ func (d *Disks) recordFailures() error {
 	}
 	for _, k := range failed {
 		d.logFailure(k)
+		b := make(backlog)
 		d.table.eachOpenOn(k, func(o *object) {
-			if o.unsynced() {
+			if o.lostWithDisk() {
 				d.table.condemnLocked(o.id)
+			} else if o.checksumsDirty() {
+				b[o.id] = 0
 			}
 		})
+		if err := d.addToBacklog(k.number, b); err != nil {
+			return err
+		}
 		k.retired.Store(true)
 	}
 	if err := d.saveCondemned(); err != nil {
@@ -138,6 +145,12 @@ func (d *Disks) recordFailures() error {
 		return nil
 	}
 	return d.saveDiskList()
+}
+
+// lostWithDisk reports whether the open file of o cannot count again when its failed disk
+// returns. The caller holds the table's mutex.
+func (o *object) lostWithDisk() bool {
+	return o.contentUnsynced() || o.file.strip != nil && o.checksumsDirty()
 }
 
 func (d *Disks) logFailure(k *disk) {
@@ -213,7 +226,7 @@ func (d *Disks) closeLost(id sheep.ObjectID, k *disk) {
 		return
 	}
 	t.mu.Lock()
-	if o.unsynced() {
+	if o.lostWithDisk() {
 		t.condemnLocked(id)
 	}
 	t.setFile(o, nil)

@@ -85,8 +85,11 @@ func (o *object) evictable(durable uint64) bool {
 }
 
 // unsynced reports whether the disk may lack a change of o. The caller holds the table's mutex.
-func (o *object) unsynced() bool {
-	return o.dirtySince != 0 || o.direct || o.attrDirty || o.nameDirty || o.checksumsDirty()
+func (o *object) unsynced() bool { return o.contentUnsynced() || o.checksumsDirty() }
+
+// contentUnsynced is unsynced without the checksums.
+func (o *object) contentUnsynced() bool {
+	return o.dirtySince != 0 || o.direct || o.attrDirty || o.nameDirty
 }
 
 // lockObject begins a call that needs the object for itself. unlockObject ends the call.
