@@ -9,6 +9,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/copies"
+	"sheepdog/sheep/replica"
 	"sheepdog/sheep/store"
 )
 
@@ -23,7 +24,8 @@ import (
 // A source supplies the bytes of an object that this node fetches.
 type source struct {
 	io.ReaderAt
-	name string // for logs and errors
+	name  string // for logs and errors
+	dense bool   // it has the space for all its bytes, and the new copy must too
 
 	// upToDate says that the source takes every write, so that dirty ranges can be read
 	// from it. stillUpToDate asks the source again.
@@ -32,12 +34,13 @@ type source struct {
 }
 
 // peerSource returns the copy of id on node n as a source. Its requests end with ctx.
-func (r *Recoverer) peerSource(ctx context.Context, n sheep.Node, view *cluster.View, id sheep.ObjectID, upToDate bool) source {
+func (r *Recoverer) peerSource(ctx context.Context, n sheep.Node, view *cluster.View, id sheep.ObjectID, state replica.State) source {
 	to, ref := peer(view, n), r.ref(id, view.Epoch)
 	return source{
 		ReaderAt: fullReader(func(p []byte, off uint32) error { return r.peers.ReadAny(ctx, to, ref, p, off) }),
 		name:     n.String(),
-		upToDate: upToDate,
+		dense:    state.Dense,
+		upToDate: state.UpToDate,
 		stillUpToDate: func() (bool, error) {
 			s, err := r.askState(ctx, n, view, id)
 			return s.UpToDate, err
@@ -71,7 +74,7 @@ func (r *Recoverer) fetch(ctx context.Context, from source, view *cluster.View, 
 	if r.wasDirty(id) {
 		written = view.Epoch // as at the other holders
 	}
-	c := store.Copy{ID: id, Size: f.ref.Size, Epoch: written, LowPriority: mode == fetchInBackground}
+	c := store.Copy{ID: id, Size: f.ref.Size, Epoch: written, Dense: from.dense, LowPriority: mode == fetchInBackground}
 	err := r.store.Install(ctx, c, f.fill)
 	if err == nil && written != view.Epoch && r.wasDirty(id) {
 		err = r.store.Stamp(ctx, id, view.Epoch)

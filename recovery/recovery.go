@@ -192,6 +192,7 @@ func (r *Recoverer) State(id sheep.ObjectID) replica.State {
 	s.Bad = s.Exists && (err != nil || short || r.Record(id).Bad || r.store.Bad(id))
 	s.UpToDate = s.UpToDate && !s.Bad
 	s.Flushed = s.Exists && !s.Bad && r.flushed(id, record, s.Written, healed)
+	s.Dense = s.Exists && !s.Bad && r.store.Dense(id)
 	s.UpToDateIn = max(s.UpToDateIn, s.Written)
 	return s
 }

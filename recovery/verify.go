@@ -235,7 +235,7 @@ func (r *Recoverer) reconcile(ctx context.Context, id sheep.ObjectID, view *clus
 		if r.startResync(id, view.Epoch) && mode == noFetch {
 			return 0, fmt.Errorf("object %v in epoch %d: %w", id, view.Epoch, errMissing)
 		}
-		err = r.fetch(ctx, r.peerSource(ctx, members[v.source], view, id, candidates[v.source].UpToDate), view, id, written, mode)
+		err = r.fetch(ctx, r.peerSource(ctx, members[v.source], view, id, candidates[v.source].State), view, id, written, mode)
 		fetched = uint64(r.ref(id, view.Epoch).Size)
 	} else {
 		err = r.keep(ctx, id, view, v, written)
@@ -316,6 +316,7 @@ func stateOf(s proto.CopyState) replica.State {
 		UpToDate:    s.Bits&proto.CopyUpToDate != 0,
 		InIntentLog: s.Bits&proto.CopyIntent != 0,
 		Flushed:     s.Bits&proto.CopyFlushed != 0,
+		Dense:       s.Bits&proto.CopyDense != 0,
 		Bad:         s.Bits&proto.CopyBad != 0,
 		Busy:        s.Bits&proto.CopyBusy != 0,
 	}

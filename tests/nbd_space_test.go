@@ -48,6 +48,22 @@ func TestNBDReservesAndFreesSpace(t *testing.T) {
 	}
 }
 
+func TestRecoveryKeepsReservedSpace(t *testing.T) {
+	t.Parallel()
+	c := harness.New(t, harness.Config{Nodes: 2})
+	c.Nodes[0].Start()
+	c.WaitJoined()
+	c.Format(1)
+	c.Dog("vdi", "create", "-P", "-c", "2", "thick", "8M")
+	c.Dog("vdi", "create", "-c", "2", "thin", "8M")
+	c.DogAt(c.Nodes[0], []byte("data"), "vdi", "write", "thin")
+	c.Nodes[1].Start()
+	c.WaitRecovered()
+	if files, got := dataFiles(c); files != 6 || got < 16<<20 || got > 17<<20 {
+		t.Errorf("%d files have %d bytes, want 6 with little more than 16 MiB", files, got)
+	}
+}
+
 // dataFiles counts the files of the data objects of all nodes, and their allocated bytes.
 func dataFiles(c *harness.Cluster) (files int, bytes int64) {
 	for _, n := range c.Nodes {

@@ -41,7 +41,7 @@ func TestASnapshotNeedsOnlyTheNodesOfItsDisk(t *testing.T) {
 				}
 				ctx := t.Context()
 				defer time.AfterFunc(time.Minute, c.Machines[0].Kill).Stop() // ends a plan that hangs
-				for i := range 4 { // the new inodes have different holders
+				for i := range 4 {                                           // the new inodes have different holders
 					h, err := admin.Header(ctx, id)
 					check(t, err)
 					id, err = admin.TakeSnapshot(ctx, h, fmt.Sprint("s", i))

@@ -148,8 +148,9 @@ const (
 
 	CopyBusy CopyBits = 16 // of the node: it serves clients at the moment
 
-	CopyRemoved CopyBits = 32 // the object was removed by the write epoch
-	CopyFlushed CopyBits = 64 // no write that the copy has taken waits for a client's flush
+	CopyRemoved CopyBits = 32  // the object was removed by the write epoch
+	CopyFlushed CopyBits = 64  // no write that the copy has taken waits for a client's flush
+	CopyDense   CopyBits = 128 // the copy has the space for all its bytes; older nodes ignore it
 )
 
 // A PeerReply is the body of the responses to peer requests.

@@ -59,6 +59,7 @@ type State struct {
 	InIntentLog bool        // the intent log names it: a write may have been in flight or unsynced
 	Flushed     bool        // no write that the copy has taken waits for a client's flush
 	Bad         bool        // it exists and cannot be read
+	Dense       bool        // it has the space for all its bytes
 	Busy        bool        // the node serves clients at the moment
 	Written     sheep.Epoch // epoch of the latest write, or of the removal
 	UpToDateIn  sheep.Epoch // the last epoch in which the copy was known to be up to date

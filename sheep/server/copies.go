@@ -63,6 +63,7 @@ func wireState(s replica.State) proto.CopyState {
 	set(proto.CopyBusy, s.Busy)
 	set(proto.CopyRemoved, s.Removed)
 	set(proto.CopyFlushed, s.Flushed)
+	set(proto.CopyDense, s.Dense)
 	return out
 }
 

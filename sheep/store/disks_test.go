@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -260,6 +261,32 @@ func TestADiskThatDropsOffKeepsItsSyncedObjects(t *testing.T) {
 				s.restart()
 			}
 		})
+	}
+}
+
+func TestAMoveKeepsReservedSpace(t *testing.T) {
+	a, b := t.TempDir(), t.TempDir()
+	cfg := small
+	cfg.Disks = []string{a}
+	s, err := store.Open(t.TempDir(), cfg)
+	must(t, err)
+	defer s.Close(true)
+	must(t, s.Format(proto.StoreConfig{Ctime: 1, Store: "plain"}))
+	const size = 4 << 20
+	reserved := []uint32{0, 1 << 20, size}
+	for i, n := range reserved {
+		id := sheep.DataObject(2, uint32(i))
+		committed(t)(s.Write(id, size, 1, &sheep.Write{Create: true}))
+		committed(t)(s.Write(id, size, 1, &sheep.Write{Off: size - n, Zero: n, Allocate: n > 0, Durable: true}))
+	}
+	must(t, errors.Join(s.Plug([]string{b}), s.Unplug([]string{a})))
+	awaitMoves(s)
+	for i, n := range reserved {
+		var stat syscall.Stat_t
+		must(t, syscall.Stat(filepath.Join(b, sheep.DataObject(2, uint32(i)).String()), &stat))
+		if got := uint32(stat.Blocks * 512); got < n || got > n+size/8 {
+			t.Errorf("an object with %d reserved bytes has %d after the move", n, got)
+		}
 	}
 }
 

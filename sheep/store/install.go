@@ -21,6 +21,8 @@ type Copy struct {
 	Epoch sheep.Epoch       // the write epoch
 	Strip *sheep.StripLabel // nil for a whole copy
 
+	Dense bool // zeroes take their space too
+
 	// LowPriority says that no client waits for the copy. A nearly full disk refuses it.
 	LowPriority bool
 }
@@ -76,8 +78,10 @@ func (d *Disks) prepare(c Copy, fill func(io.WriterAt) error) (*objectFile, stri
 	}
 	var foreign error
 	f, temp, err := d.makeSyncedFile(k, c, func(f vfs.File) error {
-		foreign = fill(&sparseWriter{f: f, size: int64(c.Size)})
-		return foreign
+		if foreign = fill(&sparseWriter{f: f, size: int64(c.Size)}); foreign != nil || !c.Dense {
+			return foreign
+		}
+		return f.Reserve(0, int64(c.Size))
 	})
 	if err != nil && foreign == nil {
 		err = failure("prepare", c.ID, err)

@@ -157,7 +157,10 @@ func (d *Disks) move(o *object, to *disk) error {
 	}
 	old := o.file
 	f, temp, err := d.makeSyncedFile(to, Copy{ID: o.id, Size: o.size, Epoch: o.epoch}, func(f vfs.File) error {
-		if err := copySparse(f, watchedReader{old, d, o.id}, int64(o.size)); err != nil || old.strip == nil {
+		if err := copySparse(f, watchedReader{old, d, o.id}, int64(o.size)); err != nil {
+			return err
+		}
+		if err := copyReserved(f, old, int64(o.size)); err != nil || old.strip == nil {
 			return err
 		}
 		return d.copyStripState(f, old.strip)
