@@ -73,23 +73,10 @@ func (t *guardedTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress
 	return t.NetworkTransport.AppendEntries(id, t.at(id, to), q, a)
 }
 
-// AppendEntriesPipeline implements raft.Transport.
-func (t *guardedTransport) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddress) (raft.AppendPipeline, error) {
-	p, err := t.NetworkTransport.AppendEntriesPipeline(id, t.at(id, to))
-	return guardedPipeline{p, t}, err
-}
-
-type guardedPipeline struct {
-	raft.AppendPipeline
-	t *guardedTransport
-}
-
-// AppendEntries implements raft.AppendPipeline.
-func (p guardedPipeline) AppendEntries(q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
-	if err := p.t.mayLead(); err != nil {
-		return nil, err
-	}
-	return p.AppendPipeline.AppendEntries(q, a)
+// AppendEntriesPipeline implements raft.Transport, and declines. Raft's pipeline can block its
+// sender for good. That follower then gets no more entries, and Raft's shutdown never ends.
+func (t *guardedTransport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
+	return nil, raft.ErrPipelineReplicationNotSupported
 }
 
 // Raft identifies a server by its address. A node at the former address of another one
