@@ -57,6 +57,10 @@ func (s *storm) killAll(t *testing.T, rng *rand.Rand, disks []*powerfs.FS, befor
 		s.Nodes[i].Start()
 	}
 	t.Logf("all killed and started in the order %v: whole again after %v", order, s.WaitRecovered().Round(time.Millisecond))
+	_, err := native.Ask(t.Context(), s.Nodes[order[0]].Sock(), func(ctx context.Context, c *native.Conn) (uint32, error) {
+		return native.Release(ctx, c, back.name) // its process lives on
+	})
+	noError(t, err)
 	dev, err := native.Open(t.Context(), native.Config{Servers: socks(s.Hosts, order[0])}, back.name)
 	if err != nil {
 		t.Fatal(err)

@@ -15,7 +15,7 @@ type Config struct {
 	Servers    []string // where to connect, in order of preference
 	WriteBack  bool     // say CACHE instead of DIRECT
 	AwaitSpace bool     // repeat what a full disk refuses, as a hypervisor does that pauses its guest
-	Lock       bool     // open the disk with LOCK_VDI, as QEMU does; nothing gives the lock back
+	Lock       bool     // open the disk with LOCK_VDI, as QEMU does; Release gives the lock back
 	Retries    func(server string, err error)
 }
 

@@ -87,6 +87,15 @@ func Attach(ctx context.Context, c *Conn, name string, token uint64) error {
 	return nil
 }
 
+// Release gives back the lock of a disk, as QEMU does. It ignores the sheep's result, which is
+// that of a flush.
+func Release(ctx context.Context, c *Conn, name string) (vid uint32, err error) {
+	if vid, err = LookUp(ctx, c, name); err == nil {
+		_, err = c.Do(ctx, &Request{Proto: 1, Op: OpReleaseVDI, Flags: FlagWrite, Data: Name(name), Body: VDIBody(0, vid, 0, 0, 0, 0, 0)})
+	}
+	return vid, err
+}
+
 // A Node is an entry of the node list.
 type Node struct {
 	Addr   netip.AddrPort
