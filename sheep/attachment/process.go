@@ -133,8 +133,18 @@ func readStat(pid uint32) stat {
 	}
 	parent, _ := strconv.ParseUint(string(fields[1]), 10, 32)
 	start, _ := strconv.ParseUint(string(fields[19]), 10, 64)
-	return stat{uint32(parent), start, string(fields[0]) == "Z" && string(fields[17]) == "1"} // with more threads, only the first has ended
+	return stat{uint32(parent), start - bootOffset(), string(fields[0]) == "Z" && string(fields[17]) == "1"} // with more threads, only the first has ended
 }
+
+// bootOffset returns the clock ticks that this daemon's time name space adds to each start time.
+var bootOffset = sync.OnceValue(func() uint64 {
+	const ticksPerSecond = 100 // USER_HZ
+	offsets, _ := os.ReadFile("/proc/self/timens_offsets")
+	_, boot, _ := strings.Cut(string(offsets), "boottime")
+	var seconds int64
+	_, _ = fmt.Sscan(boot, &seconds) // a kernel without such name spaces has no offset
+	return uint64(seconds * ticksPerSecond)
+})
 
 // peerID returns the process that has connected, or 0.
 func peerID(conn syscall.Conn) (pid uint32) {
