@@ -19,7 +19,7 @@ const domainXML = `<domain type='qemu'>
     <type arch='x86_64' machine='pc'>hvm</type>
     <kernel>%[1]s/vmlinuz</kernel>
     <initrd>%[1]s/initrd.gz</initrd>
-    <cmdline>console=ttyS0 panic=-1 quiet mitigations=off tsc=unstable g.mode=blk g.stage=extra</cmdline>
+    <cmdline>console=ttyS0 panic=-1 quiet mitigations=off tsc=unstable no_timer_check g.mode=blk g.stage=extra</cmdline>
   </os>
   <devices>
     <disk type='network' device='disk'>

@@ -66,7 +66,7 @@ if ((${#extra[@]})); then # a second archive after the first: the kernel unpacks
 fi
 [[ -z $export_to ]] || { install -m644 "$cache/vmlinuz" "$initrd" "$export_to"; exit 0; }
 args=(-accel "$accel" -M pc -cpu max -m "$mem" -smp "$smp" -nodefaults -no-user-config -display none -no-reboot
-	-kernel "$cache/vmlinuz" -initrd "$initrd" -append "console=ttyS0 panic=-1 quiet random.trust_cpu=on mitigations=off tsc=unstable$append"
+	-kernel "$cache/vmlinuz" -initrd "$initrd" -append "console=ttyS0 panic=-1 quiet random.trust_cpu=on mitigations=off tsc=unstable no_timer_check$append"
 	-serial "file:$log" -monitor none
 	-device virtio-rng-pci)
 # Only when needed: a QEMU built without slirp has no user network.
