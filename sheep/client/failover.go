@@ -89,7 +89,7 @@ type Failover struct {
 	replay    map[sheep.VDIID]*replayBuffer // guarded by mu
 	seq       uint64                        // guarded by mu; of the last buffered write
 	locks     map[*Lock]struct{}            // guarded by mu
-	inFlight  map[extent]int                // guarded by mu; writes without an answer
+	inFlight  map[*change]struct{}          // guarded by mu; writes without an answer
 	buffers   [bufferClasses + 1]sync.Pool  // of *[]byte
 }
 
@@ -103,7 +103,7 @@ func NewFailover(addr string, cfg FailoverConfig) *Failover {
 		arrived:   make(chan struct{}),
 		server:    addr,
 		replay:    make(map[sheep.VDIID]*replayBuffer),
-		inFlight:  make(map[extent]int),
+		inFlight:  make(map[*change]struct{}),
 		locks:     make(map[*Lock]struct{}),
 	}
 	f.ctx, f.stop = context.WithCancelCause(context.Background())
@@ -167,8 +167,7 @@ func (f *Failover) Do(ctx context.Context, h proto.Header, payload, into []byte)
 // do sends the request that prepare has described as c.
 func (f *Failover) do(ctx context.Context, c change, h proto.Header, payload, into []byte) (proto.Response, []byte, error) {
 	if c.op == proto.OpWriteObj {
-		f.countInFlight(&c, 1)
-		defer f.countInFlight(&c, -1)
+		defer f.noteInFlight(&c)()
 	}
 	for attempt := 1; ; attempt++ {
 		p, err := f.endpoint(ctx)

@@ -320,8 +320,8 @@ func TestWhatWasNotFlushedIsRepeatedBeforeAnythingElse(t *testing.T) {
 		if err := o.Read(t.Context(), data(2), got, 0); err != nil || string(got) != "otdurable" {
 			t.Errorf("read %q, %v", got, err)
 		}
-		want := `10.0.0.2 WRITE_OBJ 700000002+0 "one"
-10.0.0.2 WRITE_OBJ 700000002+1 "two"
+		want := `10.0.0.2 WRITE_OBJ 700000002+0 "o"
+10.0.0.2 WRITE_OBJ 700000002+1 "t"
 10.0.0.2 WRITE_OBJ 700000002+2 "dura"
 10.0.0.2 READ_OBJ 700000002+0 ""`
 		if got := f.asked(); !strings.HasSuffix(got, want) || strings.Count(got, "_OBJ") != 4 { // after the lock

@@ -36,13 +36,15 @@ type extent struct {
 	off, end uint32
 }
 
-// countInFlight adds n to the number of unanswered writes like c.
-func (f *Failover) countInFlight(c *change, n int) {
-	x := extent{c.id, c.off, c.off + uint32(len(c.payload))}
+// noteInFlight records that the write c has no answer, until done is called.
+func (f *Failover) noteInFlight(c *change) (done func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.inFlight[x] += n; f.inFlight[x] == 0 {
-		delete(f.inFlight, x)
+	f.inFlight[c] = struct{}{}
+	return func() {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		delete(f.inFlight, c)
 	}
 }
 

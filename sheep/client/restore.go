@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"sort"
 	"sync"
 
 	"sheepdog/sheep"
@@ -89,7 +91,7 @@ func (f *Failover) repeat(ctx context.Context, p *endpoint, writes []bufferedWri
 	if !exclusive {
 		return f.verify(ctx, p, writes)
 	}
-	for _, w := range writes {
+	for _, w := range f.latest(writes) {
 		h := proto.Header{
 			Version: proto.OpWriteObj.Version(), Op: proto.OpWriteObj, Flags: proto.FlagWrite | proto.FlagCache | proto.FlagNoObjectCache,
 			Body: proto.ObjectBody{ID: w.id, Off: w.off}.Body(),
@@ -116,6 +118,36 @@ func (f *Failover) repeat(ctx context.Context, p *endpoint, writes []bufferedWri
 		}
 	}
 	return nil
+}
+
+// latest returns the parts of writes to one object that no later one has replaced. A replay of
+// the other parts would show old data to readers and snapshots for a moment. A reader may have
+// seen an unanswered write too, so its bytes take the place of the buffered ones.
+func (f *Failover) latest(writes []bufferedWrite) (parts []bufferedWrite) { // by offset, without overlaps
+	endOf := func(w bufferedWrite) uint32 { return w.off + uint32(len(*w.data)) }
+	for _, w := range slices.Backward(writes) {
+		i := sort.Search(len(parts), func(i int) bool { return endOf(parts[i]) > w.off })
+		for from := w.off; from < endOf(w); from, i = endOf(parts[i]), i+1 {
+			to := endOf(w)
+			if i < len(parts) {
+				to = min(to, parts[i].off)
+			}
+			if from < to {
+				parts = slices.Insert(parts, i, bufferedWrite{id: w.id, off: from, data: new((*w.data)[from-w.off : to-w.off])})
+			}
+		}
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for c := range f.inFlight {
+		for _, w := range parts {
+			if from, to := max(c.off, w.off), min(c.off+uint32(len(c.payload)), endOf(w)); c.id == w.id && from < to {
+				*w.data = slices.Clone(*w.data) // the buffer keeps what was answered
+				copy((*w.data)[from-w.off:to-w.off], c.payload[from-c.off:])
+			}
+		}
+	}
+	return parts
 }
 
 var errChanged = errors.New("the cluster has lost it, or another client has overwritten it")
@@ -157,7 +189,7 @@ func (f *Failover) compare(ctx context.Context, p *endpoint, x extent, writes []
 	}
 	f.mu.Lock()
 	for w := range f.inFlight {
-		if from, to := max(w.off, x.off), min(w.end, x.end); w.id == x.id && from < to {
+		if from, to := max(w.off, x.off), min(w.off+uint32(len(w.payload)), x.end); w.id == x.id && from < to {
 			copy(want[from-x.off:to-x.off], got[from-x.off:])
 		}
 	}
