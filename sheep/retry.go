@@ -23,7 +23,7 @@ var retries = [...]struct {
 }{
 	{ErrStaleCopy, NextEpoch},
 	{ErrAgain, NextEpoch},
-	{ErrWaitForFormat, NextEpoch},
+	{ErrWaitForFormat, NextEpoch | OtherGateway}, // a node with an empty store says so until it has joined
 	{errStaleEpoch, NextEpoch | NextOwner},
 	{ErrNetwork, NextEpoch | NextOwner},
 	{ErrWaitForJoin, NextEpoch | NextOwner | OtherGateway},

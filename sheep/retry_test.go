@@ -21,6 +21,7 @@ func TestWhoMayRetry(t *testing.T) {
 		{"the fan-out never retries a refused generation", sheep.ErrStaleOwner, sheep.NextOwner},
 		{"a gateway follows the owner", &sheep.NotOwnerError{VDI: 1}, sheep.NextOwner},
 		{"an old epoch does not move a client", fmt.Errorf("write: %w", &sheep.StaleEpochError{Sent: 1, Current: 2}), sheep.NextEpoch | sheep.NextOwner},
+		{"a client avoids a node with an empty store", sheep.ErrWaitForFormat, sheep.NextEpoch | sheep.OtherGateway},
 		{"everybody avoids a killed node", sheep.ErrKilled, sheep.NextEpoch | sheep.NextOwner | sheep.OtherGateway},
 	} {
 		var got sheep.Retry
