@@ -78,9 +78,14 @@ func Dial(ctx context.Context, addr, export string) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
+	return Open(ctx, nc, export)
+}
+
+// Open asks for the export over nc. It closes nc if it fails.
+func Open(ctx context.Context, nc net.Conn, export string) (*Client, error) {
 	stop := context.AfterFunc(ctx, func() { nc.Close() })
 	c := &Client{nc: nc, calls: make(map[uint64]*call)}
-	err = c.handshake(export)
+	err := c.handshake(export)
 	if !stop() && err == nil {
 		err = context.Cause(ctx)
 	}
@@ -130,16 +135,26 @@ func (c *Client) ReadAt(ctx context.Context, p []byte, off int64) error {
 
 // WriteAt writes p at off.
 func (c *Client) WriteAt(ctx context.Context, p []byte, off int64) error {
-	return c.do(ctx, cmdWrite, c.durability(), off, len(p), p, nil)
+	return c.Write(ctx, p, off, c.Durable)
+}
+
+// Write is WriteAt with or without FUA.
+func (c *Client) Write(ctx context.Context, p []byte, off int64, durable bool) error {
+	return c.do(ctx, cmdWrite, durability(durable), off, len(p), p, nil)
 }
 
 // Zero writes n zeroes at off, without sending them.
 func (c *Client) Zero(ctx context.Context, off int64, n int) error {
-	return c.do(ctx, cmdZero, c.durability(), off, n, nil, nil)
+	return c.WriteZeroes(ctx, off, n, c.Durable)
 }
 
-func (c *Client) durability() uint16 {
-	if c.Durable {
+// WriteZeroes is Zero with or without FUA.
+func (c *Client) WriteZeroes(ctx context.Context, off int64, n int, durable bool) error {
+	return c.do(ctx, cmdZero, durability(durable), off, n, nil, nil)
+}
+
+func durability(durable bool) uint16 {
+	if durable {
 		return fua
 	}
 	return 0
