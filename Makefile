@@ -4,9 +4,12 @@ GO ?= go
 # TAGS=corosync adds that cluster driver, which needs cgo.
 TAGS ?=
 FUZZTIME ?= 10s
+# make sim runs SEEDS seeds from SEED on.
+SEED ?= 1
+SEEDS ?= 1000
 UNIT = $(shell $(GO) list ./... | grep -v '/tests$$')
 
-.PHONY: build deb rpm demo demo-stop deps test short day nightly race check fuzz e2e bench bench-growth clean
+.PHONY: build deb rpm demo demo-stop deps test short day nightly sim mutants race check fuzz e2e bench bench-growth clean
 
 build: ## bin/sheep, bin/dog, bin/sheepfs; bin/collie is dog by its old name, bin/mount.sheepfs what mount calls
 	$(GO) build -tags '$(TAGS)' -o bin/ ./cmd/...
@@ -47,6 +50,12 @@ nightly: deps day ## the long forms of the tests that break machines; with SHEEP
 	for driver in zookeeper corosync accord; do \
 		SHEEP_TEST_DRIVER=$$driver SHEEP_TEST_STORM=3m $(GO) test -count=1 -v -timeout 15m -run 'TestStorm$$' ./tests || exit; \
 	done
+
+sim: ## whole clusters in one process each, under faults; a seed repeats its run
+	$(GO) run ./tests/sim -seed $(SEED) -n $(SEEDS)
+
+mutants: ## break one rule at a time, and show that the simulation finds it within 200 seeds
+	$(GO) run ./tests/sim -mutants -n 200
 
 race: ## the unit tests with the race detector
 	$(GO) test -race -timeout 15m $(UNIT)

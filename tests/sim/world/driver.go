@@ -1,0 +1,99 @@
+package world
+
+import (
+	"context"
+	"net"
+	"net/netip"
+	"time"
+
+	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/cluster/gossip"
+	"sheepdog/sheep/cluster/gossip/gossiptest"
+	"sheepdog/sheep/sheeptest/memnet"
+	"sheepdog/sheep/store/vfs"
+)
+
+// driver returns the cluster driver of p. The first one of the first machine founds the cluster.
+func (m *machine) driver(p *process, disk vfs.FS) (cluster.Driver, error) {
+	if !m.w.plan.gossip {
+		return watched{m.w.log.driver(m), m, p}, nil
+	}
+	at := netip.AddrPortFrom(m.addr.Addr(), gossip.DefaultPort)
+	cfg := gossip.Config{
+		Bind: at, Advertise: at, NewCluster: m.number == 1 && !m.w.founded.Swap(true), Log: m.logger(),
+		SnapshotAfter: m.w.plan.logLength, Trailing: m.w.plan.logLength,
+		Network:     gossipNetwork{p.host},
+		OpenStorage: func() (gossip.Storage, error) { return gossiptest.OpenStorage(disk) },
+		Clock:       func() int64 { return time.Now().UnixNano() },
+	}
+	for _, o := range m.w.machines {
+		if o != m {
+			cfg.Seeds = append(cfg.Seeds, netip.AddrPortFrom(o.addr.Addr(), gossip.DefaultPort).String())
+		}
+	}
+	d := gossip.New(cfg)
+	return struct {
+		watched
+		cluster.QuorumRecoverer
+		cluster.Reporter
+	}{watched{d, m, p}, d, d}, nil
+}
+
+// A gossipNetwork implements gossip.Network, so that the driver shares all faults with its node.
+type gossipNetwork struct{ host *memnet.Host }
+
+func (n gossipNetwork) Listen(at netip.AddrPort) (net.Listener, net.PacketConn, error) {
+	return n.host.Listen(at.Port()), n.host.ListenPacket(at.Port()), nil
+}
+
+func (n gossipNetwork) Dial(ctx context.Context, addr string) (net.Conn, error) {
+	to, err := netip.ParseAddrPort(addr)
+	if err != nil {
+		return nil, err
+	}
+	return n.host.Dial(ctx, to)
+}
+
+// IsLocal is false, because no node has itself for a seed.
+func (gossipNetwork) IsLocal(context.Context, string, netip.Addr) bool { return false }
+
+// A watched driver ends with its process, and shows the world what it delivers.
+type watched struct {
+	cluster.Driver
+	m *machine
+	p *process
+}
+
+func (d watched) Run(ctx context.Context, self cluster.Self, m cluster.Machine) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer context.AfterFunc(d.p.alive, func() { cancel(errKilled) })()
+	err := d.Driver.Run(ctx, self, watchedMachine{m, d.m})
+	if d.p.alive.Err() != nil {
+		return errKilled
+	}
+	return err
+}
+
+type watchedMachine struct {
+	cluster.Machine
+	m *machine
+}
+
+func (l watchedMachine) Apply(e cluster.Entry) {
+	var lag time.Duration
+	l.m.change(func() { lag, l.m.lag = l.m.lag, 0 })
+	time.Sleep(lag)
+	if w := l.m.w; e.Kind == cluster.EntryLeave && e.Index > w.lastLeave.Load() {
+		w.lastLeave.Store(e.Index)
+		if !w.plan.harmless() {
+			w.crash()
+		}
+	}
+	l.Machine.Apply(e)
+	if p, ok := l.m.parts(); ok && e.Kind != cluster.EntryMessage {
+		if v := p.Cluster.View(); v.Status == cluster.OK {
+			l.m.w.fewestZones.Store(min(l.m.w.fewestZones.Load(), int64(v.Ring.Zones())))
+		}
+	}
+}
