@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"sync"
 
 	"github.com/hashicorp/raft"
 )
@@ -20,6 +21,10 @@ type guardedTransport struct {
 	mayLead   func() error           // why others should elect another leader, or nil
 	committed func() uint64          // an index up to which entries are committed for certain
 	checked   chan raft.RPC
+
+	mu         sync.Mutex
+	closed     bool           // guarded by mu
+	heartbeats sync.WaitGroup // that Raft is handling
 }
 
 var (
@@ -58,8 +63,32 @@ func (t *guardedTransport) SetHeartbeatHandler(f func(raft.RPC)) {
 			rpc.Respond(nil, err)
 			return
 		}
+		if !t.beginHeartbeat() {
+			rpc.Respond(nil, raft.ErrTransportShutdown)
+			return
+		}
+		defer t.heartbeats.Done()
 		f(rpc)
 	})
+}
+
+func (t *guardedTransport) beginHeartbeat() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !t.closed {
+		t.heartbeats.Add(1)
+	}
+	return !t.closed
+}
+
+// Close returns when no heartbeat is handled any more. Raft's shutdown does not wait for them.
+// One with a new term writes to the storage, and Raft panics if that is closed.
+func (t *guardedTransport) Close() error {
+	t.mu.Lock()
+	t.closed = true
+	t.mu.Unlock()
+	defer t.heartbeats.Wait()
+	return t.NetworkTransport.Close()
 }
 
 // A leader whose disk hangs stops its heartbeats here, so that the others elect a new one.
