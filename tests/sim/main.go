@@ -5,7 +5,7 @@
 // that repeats it. docs/simulation.md says what is simulated and what is judged.
 //
 //	go run ./tests/sim [-seed FIRST] [-n COUNT] [-j PROCESSES] [-k] [-v]
-//	go run ./tests/sim -mutants [-only TEXT] [-n COUNT]
+//	go run ./tests/sim -mutants [-only REGEXP] [-n COUNT]
 package main
 
 import (
@@ -40,7 +40,7 @@ func main() {
 	flag.BoolVar(&o.keepGoing, "k", false, "go on after a failure, and print only its reason")
 	flag.BoolVar(&o.verbose, "v", false, "print all events, and the logs of the nodes")
 	flag.BoolVar(&o.mutants, "mutants", false, "break each rule in turn, and look for a seed that fails")
-	flag.StringVar(&o.only, "only", "", "only the mutants whose description has this `text`")
+	flag.StringVar(&o.only, "only", "", "only the mutants whose description matches this `regexp`")
 	flag.StringVar(&o.dir, "dir", "", "keep the compiled simulation in this `directory`")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -69,7 +69,7 @@ func (o options) run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	return o.runSeeds(ctx, w)
+	return o.runSeeds(ctx, w, func(result) {})
 }
 
 func (o options) seeds() []uint64 {
@@ -80,7 +80,8 @@ func (o options) seeds() []uint64 {
 	return seeds
 }
 
-func (o options) runSeeds(ctx context.Context, w worker) error {
+// runSeeds prints failures and progress, and hands the other results to passed.
+func (o options) runSeeds(ctx context.Context, w worker, passed func(result)) error {
 	var done, failed int
 	var cpu time.Duration
 	progress := func() {
@@ -98,6 +99,9 @@ func (o options) runSeeds(ctx context.Context, w worker) error {
 			fmt.Printf("seed %d: %s\n", r.seed, r.reason())
 		case o.verbose || o.count == 1:
 			fmt.Print(r.output)
+		}
+		if !r.failed {
+			passed(r)
 		}
 		if time.Since(shown) > progressEvery {
 			progress()

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -56,13 +57,14 @@ func TestTheSimulation(t *testing.T) {
 		}
 	})
 	t.Run("a broken rule fails", func(t *testing.T) {
-		w.mutant = 1
+		const what = "a write leaves its last copy out"
+		w.mutant = 1 + slices.IndexFunc(mutants, func(m mutant) bool { return m.what == what })
 		for r := range w.runAll(t.Context(), first, runtime.NumCPU()) {
 			if r.failed && strings.HasPrefix(r.output, fmt.Sprintf("FAIL seed %d:", r.seed)) {
 				return
 			}
 		}
-		t.Errorf("no seed finds that %s", mutants[0].what)
+		t.Errorf("no seed finds that %s", what)
 	})
 }
 

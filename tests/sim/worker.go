@@ -77,10 +77,11 @@ func (w worker) compile(ctx context.Context, root string, o overlay, edits []edi
 
 // A result is the verdict on one seed.
 type result struct {
-	seed   uint64
-	failed bool
-	output string
-	cpu    time.Duration
+	seed    uint64
+	failed  bool
+	output  string
+	reached []int // the mutants whose switches the run has reached
+	cpu     time.Duration
 }
 
 // reason returns the line that says why the seed has failed.
@@ -102,7 +103,17 @@ func (w worker) run(ctx context.Context, seed uint64, args ...string) result {
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGQUIT) } // prints the stacks
 	cmd.WaitDelay = time.Second
 	out, err := cmd.CombinedOutput()
-	r := result{seed: seed, failed: err != nil, output: string(out)}
+	r := result{seed: seed, failed: err != nil}
+	var text strings.Builder
+	for line := range strings.Lines(string(out)) {
+		var n int
+		if _, err := fmt.Sscanf(line, reachMark+" %d", &n); err == nil {
+			r.reached = append(r.reached, n)
+		} else {
+			text.WriteString(line)
+		}
+	}
+	r.output = text.String()
 	if _, exited := errors.AsType[*exec.ExitError](err); err != nil && !exited {
 		r.output += err.Error()
 	} else {

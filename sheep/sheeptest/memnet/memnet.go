@@ -103,11 +103,32 @@ func (h *Host) Kill() {
 	h.reset()
 }
 
+// Discard drops the bytes that the process has sent and that have yet to arrive, as a power cut
+// does with those in the buffers of its machine. Kill must follow.
+func (h *Host) Discard() {
+	h.net.mu.Lock()
+	defer h.net.mu.Unlock()
+	for _, c := range h.conns {
+		if i := slices.IndexFunc(c.peer.inbox, func(s segment) bool { return s.arrives.After(time.Now()) }); i >= 0 {
+			c.peer.inbox = c.peer.inbox[:i]
+		}
+	}
+}
+
 // Reset breaks all connections of the process. The other ends get what was sent before.
 func (h *Host) Reset() {
 	h.net.mu.Lock()
 	defer h.net.mu.Unlock()
 	h.reset()
+}
+
+// Strand holds back for d what the process sends on its present connections, and on no later one.
+func (h *Host) Strand(d time.Duration) {
+	h.net.mu.Lock()
+	defer h.net.mu.Unlock()
+	for _, c := range h.conns {
+		c.heldUntil = time.Now().Add(d)
+	}
 }
 
 func (h *Host) reset() {

@@ -27,11 +27,12 @@ type socket struct {
 	host *Host
 	addr netip.AddrPort
 
-	inbox    []segment
-	deadline time.Time // of reads
-	err      error     // why the socket is closed
-	closed   chan struct{}
-	wake     *time.Timer // fires when a read may end; a socket has one reader at a time
+	heldUntil time.Time // nothing that it sends arrives earlier
+	inbox     []segment
+	deadline  time.Time // of reads
+	err       error     // why the socket is closed
+	closed    chan struct{}
+	wake      *time.Timer // fires when a read may end; a socket has one reader at a time
 }
 
 func newSocket(h *Host, addr netip.AddrPort) socket {
@@ -86,7 +87,11 @@ func (s *socket) send(to *socket, p []byte, end error) {
 		n.Tap(s.addr, to.addr, p)
 	}
 	if to.err == nil {
-		to.inbox = append(to.inbox, segment{n.arrival(route{s.host.name, to.host.name}), s.addr, keep(p), end})
+		at := n.arrival(route{s.host.name, to.host.name})
+		if at.Before(s.heldUntil) {
+			at = s.heldUntil
+		}
+		to.inbox = append(to.inbox, segment{at, s.addr, keep(p), end})
 		to.rearm()
 	}
 }

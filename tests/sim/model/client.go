@@ -7,10 +7,15 @@ import (
 
 // A Client is one writer of a disk, over all its connections.
 type Client struct {
+	// Replays says that the client sends its unflushed changes again after a failover. It is set before the first change.
+	Replays bool
+
 	disk      *Disk
+	open      []*Change // given up, and not yet known to have ended
 	unflushed []*Change // answered, and not covered by the answer to a flush
 	flushed   [2]moment // when its last two successful flushes began, the older one first
 	detached  moment
+	changed   bool // it has sent a change
 }
 
 // NewClient returns a client that has done nothing yet.
@@ -43,6 +48,7 @@ func (c *Client) Change(first int, values []Value, writeThrough bool) *Change {
 	c.disk.mu.Lock()
 	defer c.disk.mu.Unlock()
 	ch := &Change{client: c, first: first, writeThrough: writeThrough, begin: c.disk.tick(), end: never, durable: never}
+	c.changed = true
 	for i, value := range values {
 		v, cell := &version{ch, value}, &c.disk.cells[first+i]
 		ch.versions, cell.versions = append(ch.versions, v), append(cell.versions, v)
@@ -52,6 +58,11 @@ func (c *Client) Change(first int, values []Value, writeThrough bool) *Change {
 
 // over returns the moment from which ch does not happen.
 func (ch *Change) over() moment { return min(ch.end, ch.client.detached) }
+
+// mayRecur reports whether a replay of ch may follow the moment t.
+func (ch *Change) mayRecur(t moment) bool {
+	return ch.client.Replays && t < min(ch.durable, ch.client.detached)
+}
 
 // precedes reports whether ch, if it has happened, did so before later.
 func (ch *Change) precedes(later *Change) bool {
@@ -64,7 +75,7 @@ func (ch *Change) Done() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if c.detached < ch.begin {
-		return errors.New("a client that had been detached has changed the disk")
+		return errors.New("its client had lost the disk before")
 	}
 	ch.end = d.tick()
 	if ch.writeThrough {
@@ -76,8 +87,8 @@ func (ch *Change) Done() error {
 		cell := &d.cells[ch.first+i]
 		cell.sightings = append(cell.sightings, sighting{begin: ch.begin, end: ch.end, value: v.value, of: v})
 	}
-	d.open = slices.DeleteFunc(d.open, func(old *Change) bool {
-		if old.givenUp > ch.begin || d.shared && old.client != c {
+	c.open = slices.DeleteFunc(c.open, func(old *Change) bool {
+		if old.givenUp > ch.begin {
 			return false
 		}
 		old.end, old.fence = ch.end, ch
@@ -92,7 +103,7 @@ func (ch *Change) GiveUp() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	ch.givenUp = d.tick()
-	d.open = append(d.open, ch)
+	ch.client.open = append(ch.client.open, ch)
 }
 
 // A Flush covers the changes of its client that were answered before it began.
@@ -118,13 +129,16 @@ func (f Flush) Done() {
 }
 
 // Lost records an answer that reports lost writes. Later flushes do not cover the changes
-// that this one covers. Lost returns an error if no crash explains the answer. A client may
+// that this one covers. Lost returns an error if the client cannot have lost any. A client may
 // hear of one crash again after a flush that has succeeded.
 func (f Flush) Lost() error {
 	c := f.client
 	c.disk.mu.Lock()
 	defer c.disk.mu.Unlock()
 	f.settle(never)
+	if !c.changed {
+		return errors.New("a flush reports lost writes to a client that has sent none")
+	}
 	if !c.disk.crashedSince(c.flushed[0]) {
 		return errors.New("a flush reports lost writes, but nothing has crashed")
 	}

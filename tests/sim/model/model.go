@@ -6,10 +6,10 @@
 //
 //   - A change that was answered, or that a read has shown, hides all earlier ones.
 //   - A change that had ended and that a read did not show stays hidden.
-//   - A crash may undo either, but not once the change is durable: by its own flag, or by a
-//     later flush of its client that has succeeded.
+//   - A crash may undo either, but not once the change is durable: by a later flush of its client
+//     that has succeeded, or by its own flag and an answer or a read.
 //   - A change without an answer may happen at any time, until its client has the answer to
-//     a change on another connection.
+//     a change on another connection, or is detached.
 //
 // The model has no clock but the order of the calls. They may be concurrent.
 package model
@@ -31,13 +31,10 @@ const never moment = math.MaxUint64
 
 // A Disk is the history of one disk.
 type Disk struct {
-	shared bool
-
 	mu      sync.Mutex // guards the disk, its clients and their requests
 	now     moment
 	values  Value // how many there have been
 	cells   []cell
-	open    []*Change // given up, and not yet known to have ended
 	crashes []moment
 }
 
@@ -60,10 +57,9 @@ type sighting struct {
 	read       bool
 }
 
-// NewDisk returns a disk of so many cells that hold zeroes. A shared disk has several
-// writers at a time.
-func NewDisk(cells int, shared bool) *Disk {
-	d := &Disk{shared: shared, cells: make([]cell, cells)}
+// NewDisk returns a disk of so many cells that hold zeroes.
+func NewDisk(cells int) *Disk {
+	d := &Disk{cells: make([]cell, cells)}
 	d.NewClient().Change(0, make([]Value, cells), true).Done()
 	return d
 }
@@ -151,12 +147,12 @@ func (r *Read) contradiction(c *cell, v *version) error {
 		switch {
 		case replaced && s.of.durable < r.begin:
 			return fmt.Errorf("%d has replaced that durably", s.value)
-		case replaced && s.read && s.of.writeThrough && s.of.over() < s.begin:
+		case replaced && s.read && s.of.writeThrough:
 			return fmt.Errorf("a read has shown %d, which was written through and has replaced that", s.value)
 		case r.disk.crashedSince(s.begin):
 		case replaced:
 			return fmt.Errorf("%d has replaced that, and nothing has crashed since", s.value)
-		case s.read && v.over() < s.begin:
+		case s.read && v.over() < s.begin && !v.mayRecur(s.begin):
 			return fmt.Errorf("a read has shown %d after that change had ended, and nothing has crashed since", s.value)
 		}
 	}

@@ -10,8 +10,8 @@ import (
 
 // play runs a script on a disk of one cell, and returns the first step that the model refuses.
 // A step is a client, a verb and a value: "a write 1". The value 0 zeroes the cell.
-func play(shared bool, script string) (refused string) {
-	d := model.NewDisk(1, shared)
+func play(script string) (refused string) {
+	d := model.NewDisk(1)
 	clients := map[string]*model.Client{"a": d.NewClient(), "b": d.NewClient()}
 	for step := range strings.SplitSeq(script, ", ") {
 		words := append(strings.Fields(step), "", "")
@@ -49,15 +49,13 @@ func TestTheModelAcceptsWhatIsPromised(t *testing.T) {
 		"a flush covers no other client":               "a write 1, b flush, crash, a read 0",
 		"a flush does not cover what was reported":     "a write 1, crash, a loss, a flush, a read 0",
 		"an abandoned write happens late":              "a abandon 1, a read 0, a read 1",
+		"one client ends no write of another":          "a abandon 1, b fua 2, b read 1",
 		"an abandoned write never happens":             "a abandon 1, a flush, a read 0",
 		"a zeroing is not mistaken for the empty disk": "a fua 1, a fua 0, a read 0",
 	} {
-		if step := play(false, script); step != "" {
+		if step := play(script); step != "" {
 			t.Errorf("%s: the model refuses %q of %q", name, step, script)
 		}
-	}
-	if step := play(true, "a abandon 1, b fua 2, b read 1"); step != "" {
-		t.Errorf("on a shared disk one client ends no write of another, but the model refuses %q", step)
 	}
 }
 
@@ -68,16 +66,17 @@ func TestTheModelRefusesWhatIsNot(t *testing.T) {
 		"a loss after the crash":              "crash, a write 1, a read 0",
 		"the loss of a write with FUA":        "a fua 1, crash, a read 0",
 		"the loss of a flushed write":         "a write 1, a flush, crash, a read 0",
-		"a flush that succeeds over a loss":   "a write 1, crash, b loss, a flush, a read 0",
+		"a flush that succeeds over a loss":   "a write 1, b write 2, crash, b loss, a flush, a read 0",
 		"a late write":                        "a abandon 1, a write 2, a read 1",
-		"a late write of the former client":   "a abandon 1, b write 2, b read 1",
+		"a late write of the former client":   "a abandon 1, a detach, b write 2, b read 1",
 		"a write and then its absence":        "a abandon 1, b read 1, b read 0",
 		"a report of a loss without a crash":  "a write 1, a loss",
+		"a report of another client's loss":   "a write 1, crash, b loss",
 		"a write of a client that is fenced":  "a detach, a write 1",
 		"a late write of a fenced client":     "a abandon 1, a detach, b read 0, b read 1",
 		"the effect of a write after a fence": "a detach, a abandon 1, b read 1",
 	} {
-		if step := play(false, script); step == "" || !strings.HasSuffix(script, step) {
+		if step := play(script); step == "" || !strings.HasSuffix(script, step) {
 			t.Errorf("%s: the model refuses %q of %q, want the last step", name, step, script)
 		}
 	}

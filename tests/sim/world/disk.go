@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"sheepdog/sheep"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
 	"sheepdog/tests/sim/model"
@@ -21,7 +22,14 @@ type disk struct {
 	model *model.Disk
 
 	guests       atomic.Uint32 // how many there have been
+	steps        atomic.Uint32 // of all its clients
 	replacements atomic.Uint32 // rollbacks and deletions that have begun
+
+	mu      sync.Mutex
+	holder  *guest   // guarded by mu; the last that has changed the disk, unless it is shared
+	writers []*guest // guarded by mu; all that may still have an attachment
+
+	watchers []chan span // one for each node; set before the clients start
 
 	operator  chan struct{} // of capacity 1; held during an operation of dog
 	snapshots []*snapshot   // guarded by operator
@@ -36,15 +44,22 @@ type snapshot struct {
 }
 
 func newDisk(w *world, name string, p diskPlan) *disk {
-	return &disk{w: w, name: name, plan: p, model: model.NewDisk(cells, p.shared), operator: make(chan struct{}, 1)}
+	return &disk{w: w, name: name, plan: p, model: model.NewDisk(cells), operator: make(chan struct{}, 1)}
 }
 
 // start starts the clients of the disk. They end after the faults.
 func (d *disk) start(clients *sync.WaitGroup) {
-	clients.Go(d.runGuests)
+	if d.plan.watched {
+		d.startWatchers(clients)
+	}
+	if d.plan.shared {
+		clients.Go(d.runSharers)
+		clients.Go(d.runSharers)
+	} else {
+		clients.Go(d.runGuests)
+	}
 	for range d.plan.readers {
 		g := d.newGuest("reader", false)
-		g.native = true
 		clients.Go(func() {
 			for !d.w.calm.Load() {
 				g.step()
@@ -57,27 +72,17 @@ func (d *disk) start(clients *sync.WaitGroup) {
 	}
 }
 
-// runGuests runs one guest after the other.
-func (d *disk) runGuests() {
-	admin := d.w.newAdmin(d.name + ".admin")
-	for {
-		g := d.newGuest("guest", true)
-		for end := time.Now().Add(g.upTo(4 * outage)); time.Now().Before(end) && !d.w.calm.Load(); {
-			g.step()
-		}
-		last := d.w.calm.Load()
-		if g.finish(); last {
-			return
-		}
-		if d.plan.snapshots && g.oneIn(2) {
-			d.operate(func() { d.replace(admin) })
-		}
-	}
-}
-
 // mayHalt reports whether the cluster has had too few zones for the disk. It then fails
 // requests, as docs/erasure.md says.
 func (d *disk) mayHalt() bool { return d.w.fewestZones.Load() < int64(d.plan.policy.Needed()) }
+
+// noteFailedPushes tells the model that a cache may just have lost its dirty data. That happens
+// when it cannot push and has to give the disk up; see docs/cache.md.
+func (d *disk) noteFailedPushes() {
+	if d.w.plan.cache && (d.w.wasFull.Load() || d.mayHalt()) {
+		d.model.Crash()
+	}
+}
 
 func (d *disk) operate(fn func()) {
 	d.operator <- struct{}{}
@@ -92,6 +97,11 @@ func (d *disk) create(a *admin) {
 		_, err := c.NewVDI(ctx, d.name, body)
 		return unless(err, proto.ResultVDIExists)
 	})
+	if d.plan.shared {
+		a.insist(d, "shares the disk", func(ctx context.Context, c *remote.Cluster) error {
+			return c.SetAccess(ctx, d.name, sheep.OrderShare, "")
+		})
+	}
 }
 
 // runSnapshots takes, reads and deletes snapshots while the guests write.

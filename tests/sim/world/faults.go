@@ -1,10 +1,12 @@
 package world
 
 import (
-	"slices"
+	"cmp"
+	"fmt"
 	"sync"
 	"time"
 
+	"sheepdog/sheep"
 	"sheepdog/sheep/store/vfs/vfstest"
 )
 
@@ -15,8 +17,9 @@ const outage = 2 * expelAfter
 type fault struct {
 	name     string
 	strike   func(m *machine, d dice)
-	alone    bool // it begins when all other faults are over, and none begins meanwhile
-	harmless bool // by itself it may cost no write, flushed or not
+	alone    bool        // it begins when all other faults are over, and none begins meanwhile
+	suit     func(*plan) // gives a plan that has this fault first the shape in which it bites; may be nil
+	harmless bool        // by itself it may cost no write, flushed or not
 }
 
 var faults = []fault{
@@ -26,12 +29,14 @@ var faults = []fault{
 	{name: "power cuts of several", strike: powerCutOfSeveral, alone: true},
 	{name: "blackouts", strike: blackout, alone: true},
 	{name: "lost disks", strike: loseDisk, alone: true},
+	{name: "relays", strike: relay, alone: true, suit: suitRelay},
 	{name: "freezes", strike: freeze},
 	{name: "stutters", strike: stutter},
 	{name: "cuts", strike: cut},
 	{name: "stalls", strike: stall},
 	{name: "crashes behind a stall", strike: crashBehindStall},
 	{name: "resets", strike: reset},
+	{name: "strandings", strike: strand},
 	{name: "lags", strike: lag},
 	{name: "hanging drives", strike: hang},
 	{name: "full drives", strike: fill},
@@ -48,18 +53,42 @@ func (w *world) storm() {
 	}
 	time.Sleep(d.upTo(2 * time.Second))
 	for i := range w.plan.strikes {
-		f, at, own := pick(d, w.plan.faults...), d.IntN(len(w.machines)), w.plan.rand("fault "+string(rune('a'+i)))
+		f, own := pick(d, w.plan.faults...), w.plan.rand(fmt.Sprint("fault ", i))
 		time.Sleep(d.upTo(w.plan.gap))
 		if f.alone {
 			active.Wait()
-			f.strike(w.machines[at], own)
+			f.strike(w.aim(own), own)
 			continue
 		}
-		busy[at] <- struct{}{}
+		m := w.aim(own)
+		busy[m.number-1] <- struct{}{}
 		active.Go(func() {
-			f.strike(w.machines[at], own)
-			<-busy[at]
+			f.strike(m, own)
+			<-busy[m.number-1]
 		})
+	}
+}
+
+// aim returns the machine for a fault. It prefers a bad moment, and the sheep of a guest.
+func (w *world) aim(d dice) *machine {
+	m := pick(d, w.machines...)
+	if d.oneIn(4) {
+		return m
+	}
+	var gateway *machine
+	for range 1 + d.IntN(3) {
+		gateway = w.awaitChange()
+	}
+	return cmp.Or(pick(d, gateway, nil), m)
+}
+
+// awaitChange returns the sheep that has just answered a guest, or nil after a while.
+func (w *world) awaitChange() *machine {
+	select {
+	case m := <-w.changed:
+		return m
+	case <-time.After(lease):
+		return nil
 	}
 }
 
@@ -93,8 +122,8 @@ func powerCut(m *machine, d dice) {
 	m.restart(down)
 }
 
-// powerCutOfSeveral takes the power from some machines within a short time. Two remain for
-// the clients if they can, and at least one.
+// powerCutOfSeveral takes the power from some machines within a short time. At least one
+// remains.
 func powerCutOfSeveral(m *machine, d dice) {
 	var down sync.WaitGroup
 	defer down.Wait()
@@ -123,6 +152,57 @@ func (w *world) cutAllPower(d dice) {
 	}
 }
 
+// relay lets a node miss a change, and brings it back when the others go. Most of them stay
+// away for long, so the old copies are alone with nodes that know little.
+func relay(m *machine, d dice) {
+	w := m.w
+	w.note(m.name, "gets SIGTERM")
+	m.stop()
+	for range 1 + d.IntN(2) {
+		w.awaitChange()
+	}
+	survivor := m
+	if w.plan.slowRecovery && !d.oneIn(4) {
+		survivor = rejoin(m, d)
+	}
+	var down sync.WaitGroup
+	defer down.Wait()
+	for _, o := range w.machines {
+		if o != survivor {
+			w.note(o.name, "loses its power")
+			o.cutPower(d)
+			after := outage + d.upTo(lease)
+			if o == m || survivor == m && d.oneIn(2) {
+				after = d.upTo(time.Second)
+			}
+			down.Go(func() { o.restart(after) })
+		}
+	}
+	if survivor == m {
+		m.restart(0)
+	}
+}
+
+// rejoin starts m, and waits for a change that m takes before it has fetched the object. It
+// returns another machine, which may have stood in for m and still has the older copy.
+func rejoin(m *machine, d dice) *machine {
+	w := m.w
+	m.restart(d.upTo(lease))
+	w.await("a node to join again", w.joined)
+	w.awaitChange()
+	return w.machines[(m.number+d.IntN(len(w.machines)-1))%len(w.machines)]
+}
+
+// suitRelay makes a stand-in answer writes before it has a copy. The log must not need a majority.
+func suitRelay(p *plan) {
+	p.nodes, p.gateway, p.copies, p.gossip, p.cache, p.healDelay = 4, false, 3, false, false, 5*time.Minute
+	p.slowRecovery, p.slowSync, p.strikes = true, 20*time.Millisecond, 8
+	for i := range p.disks {
+		p.disks[i].policy, p.disks[i].watched = sheep.Replicated(3), true
+		p.disks[i].flushes, p.disks[i].trims, p.disks[i].writesThrough = 8, 100, true
+	}
+}
+
 // loseDisk replaces a disk by an empty one, while every object has another copy.
 func loseDisk(m *machine, d dice) {
 	w := m.w
@@ -135,101 +215,6 @@ func loseDisk(m *machine, d dice) {
 	m.change(func() { m.disk, m.cache = vfstest.NewMemory(driveSize), vfstest.NewMemory(driveSize) })
 	m.restart(d.upTo(outage))
 	w.await("recovery after the loss of a disk", w.healed)
-}
-
-// freeze stops the process, as SIGSTOP does. Its machine still takes connections and bytes.
-func freeze(m *machine, d dice) {
-	if !seeded {
-		cut(m, d)
-		return
-	}
-	span := pick(d, d.upTo(outage), expelAfter+d.upTo(expelAfter))
-	m.w.note(m.name, "freezes for %.1f s", span.Seconds())
-	holdProcess(m.number, 1)
-	time.Sleep(span)
-	holdProcess(m.number, 0)
-}
-
-// stutter delays single goroutines of the process, as an overloaded machine does.
-func stutter(m *machine, d dice) {
-	m.w.note(m.name, "stutters")
-	oneIn, longest := pick[uint64](d, 3, 10, 30), pick(d, 20*time.Millisecond, 300*time.Millisecond, 3*time.Second)
-	for end := time.Now().Add(d.upTo(outage)); time.Now().Before(end); time.Sleep(d.upTo(longest)) {
-		holdProcess(m.number, oneIn)
-	}
-	holdProcess(m.number, 0)
-	m.w.note(m.name, "runs smoothly")
-}
-
-// cut parts a machine from the cluster log, and from some or all other nodes. Clients still reach it.
-func cut(m *machine, d dice) {
-	span := pick(d, d.upTo(outage), expelAfter+d.upTo(expelAfter))
-	others := m.w.machines
-	if d.oneIn(2) {
-		others = slices.DeleteFunc(slices.Clone(others), func(*machine) bool { return d.oneIn(2) })
-	}
-	m.w.note(m.name, "is cut off from the log and from %v for %.1f s", others, span.Seconds())
-	m.change(func() { m.cutUntil = time.Now().Add(span) })
-	for _, o := range others {
-		m.w.net.Stall(m.addr, o.addr, span)
-		m.w.net.Stall(o.addr, m.addr, span)
-	}
-	time.Sleep(span)
-}
-
-// stall holds back what a machine sends to some others, and returns the longest delay.
-func (m *machine) stall(d dice) (longest time.Duration) {
-	for _, o := range m.w.machines {
-		if span := d.upTo(outage); o != m && d.oneIn(2) {
-			m.w.note(m.name, "does not reach %s for %.1f s", o.name, span.Seconds())
-			m.w.net.Stall(m.addr, o.addr, span)
-			longest = max(longest, span)
-		}
-	}
-	return longest
-}
-
-func stall(m *machine, d dice) { time.Sleep(m.stall(d)) }
-
-// crashBehindStall leaves writes that have reached only some copies.
-func crashBehindStall(m *machine, d dice) {
-	time.Sleep(d.upTo(m.stall(d)))
-	m.w.note(m.name, "loses its power")
-	m.cutPower(d)
-	m.restart(d.upTo(outage))
-}
-
-// reset breaks the connections of a sheep, whose last bytes may arrive much later.
-func reset(m *machine, d dice) {
-	time.Sleep(d.upTo(m.stall(d)))
-	if p := m.process(); p != nil {
-		m.w.note(m.name, "loses its connections")
-		p.host.Reset()
-	}
-}
-
-// lag makes a node learn of the next entry of the log late, and so of all later ones.
-func lag(m *machine, d dice) {
-	span := d.upTo(lease)
-	m.w.note(m.name, "will be %.1f s behind the log", span.Seconds())
-	m.change(func() { m.lag = span })
-}
-
-func hang(m *machine, d dice) {
-	span := pick(d, d.upTo(outage), 2*outage)
-	m.w.note(m.name, "finishes no sync for %.1f s", span.Seconds())
-	m.change(func() { m.hangsUntil = time.Now().Add(span) })
-	time.Sleep(span)
-}
-
-// fill lets other programs take all free space of the store's drives.
-func fill(m *machine, d dice) {
-	m.w.wasFull.Store(true)
-	m.w.note(m.name, "is full")
-	m.change(func() { m.disk.SetFree(0) })
-	time.Sleep(d.upTo(2 * outage))
-	m.w.note(m.name, "has room again")
-	m.change(func() { m.disk.SetFree(driveSize) })
 }
 
 func (m *machine) String() string { return m.name }

@@ -13,8 +13,6 @@ import (
 	"sheepdog/tests/sim/model"
 )
 
-var errTimeout = errors.New("no answer in time")
-
 // A guest is a client of one disk, on a machine of its own. Over NBD it gives a connection up
 // when an answer takes too long, and goes on at any sheep. It may leave the old one open.
 type guest struct {
@@ -29,6 +27,13 @@ type guest struct {
 
 	dev     device // nil while it has no connection
 	gateway *machine
+	stays   bool   // it uses one sheep only
+	named   bool   // it names itself in the export; otherwise its machine is its identity
+	refused bool   // it has been told that it may not write
+	audited uint32 // the world's crashes at its last audit
+	losses  int    // reports of lost writes in a row, on this connection
+
+	standing // guarded by the disk's mu
 }
 
 func (d *disk) newGuest(role string, writes bool) *guest {
@@ -36,7 +41,11 @@ func (d *disk) newGuest(role string, writes bool) *guest {
 	g.dice = d.w.plan.rand(g.name)
 	g.host, g.addr = d.w.newHost()
 	if writes {
-		g.client = d.model.NewClient()
+		g.client, g.named = d.model.NewClient(), g.oneIn(2)
+		g.client.Replays = g.native
+		d.enrol(g)
+	} else {
+		g.native = g.oneIn(3)
 	}
 	return g
 }
@@ -63,7 +72,9 @@ func (g *guest) connect() (err error) {
 		return nil
 	}
 	var dev device
-	g.gateway = pick(g.dice, g.w.machines...)
+	if !g.stays {
+		g.gateway = pick(g.dice, g.w.machines...)
+	}
 	if g.native {
 		sel := blockdev.Selection{Name: g.disk.name, Tag: g.tag}
 		dev, err = openVolume(g.host, g.gateway, sel, g.client != nil, g.plan.timeout)
@@ -74,17 +85,23 @@ func (g *guest) connect() (err error) {
 	}
 	if err != nil {
 		g.say(span{}, "cannot open the disk at %s: %v", g.gateway, err)
+		if isRefusal(err) {
+			g.expect(span{}, "the lock", err)
+		}
 		time.Sleep(g.upTo(time.Second))
 		return err
 	}
 	g.say(span{}, "has opened the disk at %s", g.gateway)
-	g.dev = dev
+	g.dev, g.losses = dev, 0
 	return nil
 }
 
 func (g *guest) export() string {
-	if g.tag != "" {
+	switch {
+	case g.tag != "":
 		return g.disk.name + "@" + g.tag
+	case g.named:
+		return g.disk.name + "/client=" + g.name
 	}
 	return g.disk.name
 }
@@ -103,174 +120,53 @@ func (g *guest) leave(why error) {
 func (g *guest) close() {
 	if g.dev != nil {
 		g.say(span{}, "closes the disk")
+		g.locked(func() { g.gone = true })
 		g.dev.close()
 		g.dev = nil
 	}
 }
 
-// A request is sent by do. The guest calls either answered with the result, or givenUp.
-type request struct {
-	do       func(device) error
-	answered func(error)
-	givenUp  func()
-}
-
-// send sends requests at once, and waits for their answers. After an error or a time-out it
-// leaves the connection, and returns that error.
-func (g *guest) send(requests ...request) (failed error) {
-	type answer struct {
-		i   int
-		err error
-	}
-	answers, dev := make(chan answer, len(requests)), g.dev
-	for i, r := range requests {
-		go func() { answers <- answer{i, r.do(dev)} }()
-	}
-	var timeout <-chan time.Time
-	if !g.native {
-		timeout = time.After(g.timeout())
-	}
-	done := make([]bool, len(requests))
-	for waiting := len(requests); waiting > 0; waiting-- {
-		select {
-		case a := <-answers:
-			requests[a.i].answered(a.err)
-			done[a.i], failed = a.err == nil, errors.Join(failed, a.err)
-		case <-timeout:
-			waiting, failed = 0, errors.Join(failed, errTimeout)
-		}
-	}
-	for i, r := range requests {
-		if !done[i] && r.givenUp != nil {
-			r.givenUp()
-		}
-	}
-	if failed != nil {
-		g.leave(failed)
-	}
-	return failed
-}
-
-// expect fails the run unless the cluster may answer with err.
-func (g *guest) expect(s span, what string, err error) {
-	g.say(s, "%s: %v", what, err)
-	switch {
-	case isDisconnect(err), isFull(err) && g.w.wasFull.Load():
-	case isIOError(err) && g.mayHalt():
-	case g.client == nil && g.replacements.Load() > 0: // a reader's disk may be gone
-	default:
-		g.fail(s, "%s ends with an error that waiting would have avoided: %v", what, err)
+// work does random work for a while, unless the guest is refused or the faults stop.
+func (g *guest) work(d time.Duration) {
+	for end := time.Now().Add(d); time.Now().Before(end) && !g.refused && !g.w.calm.Load(); {
+		g.step()
 	}
 }
 
-// read returns a read that passes the values to found.
-func (g *guest) read(s span, found func([]model.Value)) request {
-	p := make([]byte, s.length())
-	return request{
-		do: func(dev device) error { return dev.read(p, s.offset()) },
-		answered: func(err error) {
-			if err != nil {
-				g.expect(s, "the read of "+s.String(), err)
-				return
-			}
-			values, err := s.decode(p)
-			if err != nil {
-				g.fail(s, "%v", err)
-			}
-			found(values)
-		},
-	}
-}
-
-// judgedRead returns a read of the head.
-func (g *guest) judgedRead(s span) request {
-	r, began := g.model.Read(), time.Now()
-	return g.read(s, func(values []model.Value) {
-		r.Done()
-		g.say(s, "has read %v from %v at %s in %.4f s", values, s, g.gateway, time.Since(began).Seconds())
-		g.judge(r, s, values)
-	})
-}
-
-func (g *guest) judge(r *model.Read, s span, values []model.Value) {
-	for i, value := range values {
-		if err := r.Found(s.first+i, value); err != nil {
-			g.fail(span{s.first + i, 1}, "%v", err)
-		}
-	}
-}
-
-// change returns a write, or a zeroing if value is 0.
-func (g *guest) change(s span, value model.Value, writeThrough bool) request {
-	what := fmt.Sprintf("the write of %d to %v", value, s)
-	if writeThrough {
-		what += " (FUA)"
-	}
-	g.say(s, "sends %s to %s", what, g.gateway)
-	ch := g.client.Change(s.first, slices.Repeat([]model.Value{value}, s.n), writeThrough)
-	return request{
-		do: func(dev device) error {
-			switch {
-			case value != 0:
-				return dev.write(s.encode(value), s.offset(), writeThrough)
-			case s.n == perObject:
-				return dev.zero(s.offset(), 1<<objectShift, writeThrough)
-			}
-			return dev.zero(s.offset(), s.length(), writeThrough)
-		},
-		answered: func(err error) {
-			if err != nil {
-				g.expect(s, what, err)
-			} else if g.say(s, "%s is answered", what); ch.Done() != nil {
-				g.fail(s, "%s has succeeded, but its client had been detached", what)
-			}
-		},
-		givenUp: ch.GiveUp,
-	}
-}
-
-// flush returns an error unless a flush has been answered. That answer may be a loss.
-func (g *guest) flush() (lost bool, err error) {
-	f, began := g.client.Flush(), time.Now()
-	var result error
-	err = g.send(request{
-		do: func(dev device) error {
-			if result = dev.flush(); isIOError(result) {
-				return nil // the connection is sound
-			}
-			return result
-		},
-		answered: func(err error) {
-			switch lost = isIOError(result); {
-			case lost:
-				g.say(span{}, "the flush reports lost writes: %v", result)
-				if err := f.Lost(); err != nil && !g.mayHalt() {
-					g.fail(span{}, "%v", err)
-				}
-			case err != nil:
-				g.expect(span{}, "the flush", err)
-			default:
-				g.say(span{}, "has flushed at %s in %.4f s", g.gateway, time.Since(began).Seconds())
-				f.Done()
-			}
-		},
-	})
-	return lost, err
-}
+// briskSteps is the number of steps after which the clients of a disk begin to slow down. That
+// bounds the cost of a long run.
+const briskSteps = 150
 
 // step does a little random work.
 func (g *guest) step() {
 	if g.connect() != nil {
 		return
 	}
-	time.Sleep(g.upTo(g.plan.pace))
+	time.Sleep(g.upTo(g.plan.pace) * time.Duration(1+g.steps.Add(1)/briskSteps))
 	switch {
+	case g.client != nil && g.audited != g.w.crashes.Load() && g.oneIn(2):
+		g.audit()
 	case g.oneIn(25):
 		g.wander()
 	case g.client != nil && g.oneIn(g.plan.flushes):
 		_, _ = g.flush() // the model has the result
 	default:
 		_ = g.send(g.randomRequests()...)
+	}
+}
+
+// audit flushes and reads all cells, before new writes hide what a crash has done.
+func (g *guest) audit() {
+	crashes := g.w.crashes.Load()
+	if _, err := g.flush(); err != nil {
+		return
+	}
+	var reads []request
+	for i := range objects {
+		reads = append(reads, g.judgedRead(wholeObject(i)))
+	}
+	if g.send(reads...) == nil {
+		g.audited = crashes
 	}
 }
 
@@ -294,31 +190,38 @@ func (g *guest) wander() {
 func (g *guest) randomRequests() (requests []request) {
 	var taken []span
 	for range pick(g.dice, 1, 1, 2, 4) {
-		s := randomSpan(g.dice)
+		s, trim := randomSpan(g.dice), g.client != nil && g.oneIn(g.plan.trims)
+		if trim || g.plan.large && g.oneIn(2) {
+			s = wholeObject(s.first / perObject)
+		}
 		if slices.ContainsFunc(taken, s.overlaps) {
 			continue
 		}
 		taken = append(taken, s)
 		switch {
+		case trim:
+			requests = append(requests, g.change(s, 0, g.oneIn(3) || g.plan.writesThrough))
 		case g.client == nil || g.IntN(5) < 2:
 			requests = append(requests, g.judgedRead(s))
-		case g.oneIn(8) || s.n == perObject && g.oneIn(2):
-			requests = append(requests, g.change(s, 0, g.oneIn(3)))
+		case g.oneIn(10):
+			requests = append(requests, g.change(s, 0, g.oneIn(3) || g.plan.writesThrough))
 		default:
-			requests = append(requests, g.change(s, g.model.NewValue(), g.oneIn(3)))
+			requests = append(requests, g.change(s, g.model.NewValue(), g.oneIn(3) || g.plan.writesThrough))
 		}
 	}
 	return requests
 }
 
-// insist repeats fn on new connections until it succeeds.
+// insist repeats fn on new connections until it succeeds, or the guest is refused. NBD gives
+// no reason why it does not open a disk, so a guest that may be blocked ends its attempts too.
 func (g *guest) insist(fn func() error) {
-	for g.connect() != nil || fn() != nil {
+	for tries := 1; !g.refused && (g.connect() != nil || fn() != nil); tries++ {
+		g.refused = g.refused || g.dev == nil && tries > 2*len(g.w.machines) && g.mayBeRefused()
 		time.Sleep(g.upTo(time.Second))
 	}
 }
 
-// finish writes, flushes and closes, however long that takes.
+// finish writes, flushes and closes, however long that takes, unless the guest is refused.
 func (g *guest) finish() {
 	g.insist(func() error {
 		if err := g.send(g.change(randomSpan(g.dice), g.model.NewValue(), false)); err != nil {

@@ -9,15 +9,18 @@ import (
 	"os"
 	"runtime/pprof"
 	"slices"
+	"strings"
 	"sync"
 	"time"
+
+	"sheepdog/tests/sim/model"
 )
 
 // shownEvents bounds the requests that a failure prints. It prints all faults.
 const shownEvents = 40
 
 // tracedBytes bounds the bytes of one write to the network that enter the trace.
-const tracedBytes = 8 << 10
+const tracedBytes = 1 << 10
 
 // A history records the events of a run, and ends it.
 type history struct {
@@ -34,8 +37,9 @@ type history struct {
 // An about says what an event or a failure concerns. The zero value is the whole cluster.
 type about struct {
 	disk  string
-	cells span // none means all
-	stuck bool // of a failure: somebody waits for ever
+	cells span        // none means all
+	value model.Value // of a write, or that a read should not have found
+	stuck bool        // of a failure: somebody waits for ever
 }
 
 func (a about) touches(b about) bool {
@@ -58,7 +62,8 @@ func newHistory(out io.Writer, verbose bool, title string) *history {
 func (h *history) note(actor, format string, args ...any) { h.record(about{}, actor, format, args...) }
 
 func (h *history) record(a about, actor, format string, args ...any) {
-	line := fmt.Sprintf("%9.4f %-12s %s\n", time.Since(h.began).Seconds(), actor, fmt.Sprintf(format, args...))
+	line := fmt.Sprintf("%9.4f %-14s %s", time.Since(h.began).Seconds(), actor, fmt.Sprintf(format, args...))
+	line = strings.ReplaceAll(line, "\n", "; ") + "\n" // of joined errors
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.events = append(h.events, event{a, line})
@@ -85,14 +90,15 @@ func (h *history) pass() {
 	exit(0)
 }
 
-// fail ends the process with the reason, all faults, and the last requests that concern it.
+// fail ends the process with the reason, all faults, the last requests that concern it, and
+// the write of the value in question.
 func (h *history) fail(a about, format string, args ...any) {
 	reason := fmt.Sprintf(format, args...)
 	h.mu.Lock()
 	var shown []string
 	requests := 0
 	for _, e := range slices.Backward(h.events) {
-		if e.disk == "" {
+		if e.disk == "" || e.value != 0 && e.disk == a.disk && e.value == a.value {
 			shown = append(shown, e.line)
 		} else if (a.disk == "" || e.touches(a)) && requests < shownEvents {
 			shown, requests = append(shown, e.line), requests+1

@@ -26,7 +26,7 @@ import (
 const (
 	nativePort = 7000
 	nbdPort    = 10809
-	driveSize  = 1 << 40
+	driveSize  = 8 << 30
 )
 
 // errKilled is the cause with which the driver of a killed process ends.
@@ -124,7 +124,11 @@ func (m *machine) kill() {
 }
 
 // cutPower kills the sheep. The disks keep a random part of what was not synced, or nothing.
+// What it has sent may still be in a router, or may never have left.
 func (m *machine) cutPower(d dice) {
+	if p := m.process(); p != nil && !d.oneIn(3) {
+		p.host.Discard()
+	}
 	m.kill()
 	luck := pick(d, nil, d.Rand)
 	m.change(func() { m.disk, m.cache, m.boots = m.disk.Crash(luck), m.cache.Crash(luck), m.boots+1 })
@@ -170,7 +174,7 @@ func (m *machine) config(p *process) node.Config {
 		Store:  store.Config{FS: disk, OpenDisk: vfstest.Subdisks(disk), SegmentSize: 256 << 10, Segments: 3},
 		Attach: func(parts node.Parts) { m.change(func() { p.parts = &parts }) },
 		Driver: func(func() bool) (cluster.Driver, error) { return m.driver(p, disk) },
-		Dial: p.host.Dial,
+		Dial:   p.host.Dial,
 		Listen: func(_ context.Context, addr string) (net.Listener, error) { return p.host.ListenAt(addr) },
 		NBD: node.NBDConfig{
 			Addrs: make([]nbd.Address, 1), Insecure: true, MaxConns: 128,
@@ -183,6 +187,9 @@ func (m *machine) config(p *process) node.Config {
 		for i := range plan.drives {
 			cfg.Store.Disks = append(cfg.Store.Disks, fmt.Sprintf("/mnt/drive%d", i+1))
 		}
+	}
+	if plan.slowRecovery {
+		cfg.Recovery.Rate = 1 << objectShift
 	}
 	if plan.cache {
 		cfg.Cache = node.CacheConfig{Config: cache.Config{Size: 2 * cache.MinSize, Boot: strconv.Itoa(m.boots)}, FS: m.slow(m.cache)}

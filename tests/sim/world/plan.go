@@ -13,16 +13,17 @@ import (
 // A plan is what a seed decides before its run. Each run has only some kinds of faults, so
 // that no kind hides what another one would show.
 type plan struct {
-	seed      uint64
-	nodes     int
-	gateway   bool // the last node stores nothing
-	copies    uint8
-	drives    int
-	cache     bool
-	gossip    bool   // the real driver orders the log, not a memoryLog
-	logLength uint64 // entries between the snapshots of gossip; 0 is its default
-	healDelay time.Duration
-	slowSync  time.Duration // the most that a sync takes
+	seed         uint64
+	nodes        int
+	gateway      bool // the last node stores nothing
+	copies       uint8
+	drives       int
+	cache        bool
+	gossip       bool   // the real driver orders the log, not a memoryLog
+	logLength    uint64 // entries between the snapshots of gossip; 0 is its default
+	slowRecovery bool   // a node fetches 1 MiB a second unless a request needs it
+	healDelay    time.Duration
+	slowSync     time.Duration // the most that a sync takes
 
 	disks   []diskPlan
 	faults  []fault
@@ -33,14 +34,18 @@ type plan struct {
 
 // A diskPlan says how a disk is stored and used.
 type diskPlan struct {
-	policy    sheep.Policy
-	native    bool          // its guests use client.Failover, not NBD
-	shared    bool          // it has two guests at a time
-	pace      time.Duration // the most that a guest rests between requests
-	timeout   time.Duration // the most that a guest waits before it fails over
-	flushes   int           // one request in so many is a flush
-	readers   int
-	snapshots bool
+	policy        sheep.Policy
+	native        bool          // its guests use client.Failover, not NBD
+	shared        bool          // it has two guests at a time
+	pace          time.Duration // the most that a guest rests between requests
+	timeout       time.Duration // the most that a guest waits before it fails over
+	flushes       int           // one request in so many is a flush
+	trims         int           // one in so many gives a whole object up
+	large         bool          // half of its writes bypass the journal
+	writesThrough bool          // all its changes have FUA
+	watched       bool          // each node has a reader that follows the guests' changes
+	readers       int
+	snapshots     bool
 }
 
 func newPlan(seed uint64) plan {
@@ -48,16 +53,17 @@ func newPlan(seed uint64) plan {
 	d := p.rand("plan")
 	p.nodes, p.copies, p.drives = pick(d, 3, 3, 4, 4, 5), pick[uint8](d, 1, 2, 2, 2, 3, 3), pick(d, 1, 1, 1, 2)
 	p.gateway, p.cache, p.lastCut = p.nodes > 3 && d.oneIn(4), d.oneIn(4), d.oneIn(3)
-	p.gossip, p.logLength = d.oneIn(3), pick[uint64](d, 0, 8)
+	p.gossip, p.logLength = d.oneIn(4), pick[uint64](d, 0, 8)
 	p.healDelay = pick(d, 0, 0, 3*time.Second, 5*time.Minute)
 	p.slowSync = pick(d, 0, time.Millisecond, 20*time.Millisecond)
-	p.strikes, p.gap = 3+d.IntN(6), pick(d, 300*time.Millisecond, 2*time.Second, 6*time.Second)
-	for range pick(d, 1, 1, 2) {
+	p.strikes, p.gap = 3+d.IntN(6), pick(d, 300*time.Millisecond, 2*time.Second, 6*time.Second, 20*time.Second)
+	for range pick(d, 1, 1, 1, 2) {
 		disk := diskPlan{
 			policy: sheep.Replicated(p.copies), native: d.oneIn(3), pace: pick(d, 100*time.Millisecond, 400*time.Millisecond, 2*time.Second),
 			timeout: pick(d, 300*time.Millisecond, 2*time.Second, 20*time.Second), flushes: pick(d, 3, 8, 30),
-			readers: d.IntN(3), snapshots: d.oneIn(3),
+			trims: pick(d, 5, 30, 100), large: d.oneIn(4), watched: d.oneIn(2), readers: d.IntN(3), snapshots: d.oneIn(3),
 		}
+		disk.shared = !disk.native && d.oneIn(5)
 		if d.oneIn(5) {
 			disk.policy = sheep.Policy{Data: 2, Parity: 1}
 		}
@@ -65,6 +71,9 @@ func newPlan(seed uint64) plan {
 	}
 	for _, i := range d.Perm(len(faults))[:1+d.IntN(4)] {
 		p.faults = append(p.faults, faults[i])
+	}
+	if suit := p.faults[0].suit; suit != nil {
+		suit(&p)
 	}
 	return p
 }

@@ -37,12 +37,15 @@ type world struct {
 	disks    []*disk
 	nodeLog  io.Writer // nil discards
 
-	hosts     atomic.Uint32 // how many client machines there have been
-	lastLeave atomic.Uint64 // the index of the latest leave that a node has applied
-	founded   atomic.Bool   // gossip has begun a cluster
-	fewestZones atomic.Int64 // that have stored objects in any epoch
-	wasFull   atomic.Bool   // some drive has been full
-	calm      atomic.Bool   // the faults have stopped for good
+	changed chan *machine // whoever receives from it learns which sheep has just answered a change or a flush
+
+	hosts       atomic.Uint32 // how many client machines there have been
+	crashes     atomic.Uint32 // see crash
+	lastLeave   atomic.Uint64 // the index of the latest leave that a node has applied
+	founded     atomic.Bool   // gossip has begun a cluster
+	fewestZones atomic.Int64  // that have stored objects in any epoch
+	wasFull     atomic.Bool   // some drive has been full
+	calm        atomic.Bool   // the faults have stopped for good
 }
 
 // Run simulates the seed and ends the process: with status 0 and one line on out, or with
@@ -50,7 +53,7 @@ type world struct {
 // the nodes. The caller is the main goroutine of a synctest bubble.
 func Run(seed uint64, out io.Writer, verbose bool) {
 	seedRuntime(seed)
-	w := &world{plan: newPlan(seed)}
+	w := &world{plan: newPlan(seed), changed: make(chan *machine)}
 	w.history = newHistory(out, verbose, fmt.Sprintf("seed %d: %v", seed, w.plan))
 	w.net.Tap = w.tap
 	w.fewestZones.Store(int64(w.plan.nodes))
@@ -109,6 +112,7 @@ func (w *world) newHost() (*memnet.Host, netip.AddrPort) {
 
 // crash tells the model that changes which are not durable may be lost now.
 func (w *world) crash() {
+	w.crashes.Add(1)
 	for _, d := range w.disks {
 		d.model.Crash()
 	}
