@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -27,21 +28,40 @@ import (
 
 // A listing tells the store's own removals from files that somebody else has removed.
 type listing struct {
-	listed []sheep.ObjectID // the content of the list; only saveNames uses it
+	file sync.Mutex // held while the list is replaced or removed
 
 	mu      sync.Mutex
+	listed  []sheep.ObjectID        // guarded by mu; the content of the list
 	removed map[sheep.ObjectID]bool // guarded by mu; the store's removals since the last list
 	before  map[sheep.ObjectID]bool // guarded by mu; its removals between the last two lists
 }
 
-// note records a removal by the store.
-func (l *listing) note(id sheep.ObjectID) {
+// note records a removal by the store, and reports whether that takes the last listed object.
+func (l *listing) note(id sheep.ObjectID) (last bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.removed == nil {
 		l.removed = make(map[sheep.ObjectID]bool)
 	}
 	l.removed[id] = true
+	_, listed := slices.BinarySearch(l.listed, id)
+	return listed && len(l.removed)+len(l.before) >= len(l.listed) &&
+		!slices.ContainsFunc(l.listed, func(id sheep.ObjectID) bool { return !l.removed[id] && !l.before[id] })
+}
+
+// unlist precedes a removal, and done follows it. A file may be gone before the journal has its
+// removal. If that leaves no file, a start after a power cut would blame somebody else. So the
+// list goes before its last object does, until saveNewNames writes the next one.
+func (d *Disks) unlist(id sheep.ObjectID) (done func()) {
+	if !d.listing.note(id) {
+		return func() {}
+	}
+	d.listing.file.Lock()
+	if err := cmp.Or(ignoreMissing(d.fs.Remove(namesFile)), d.fs.SyncDir(".")); err != nil {
+		d.log.Warn("the list of the objects could not be removed", "err", err)
+	}
+	d.renamed.Store(true)
+	return d.listing.file.Unlock
 }
 
 // missing returns the listed objects that are not in there, which is sorted, and that the
@@ -78,6 +98,8 @@ func (d *Disks) saveNames() error {
 	if d.catalog.Complete() {
 		return nil
 	}
+	d.listing.file.Lock()
+	defer d.listing.file.Unlock()
 	ids, err := d.ids(0)
 	if err == nil {
 		err = d.syncNames()

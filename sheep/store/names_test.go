@@ -104,6 +104,39 @@ func TestAStoreThatLostFilesIsAnotherOne(t *testing.T) {
 	}
 }
 
+// TestTheRemovalOfTheLastObjectMayLackItsRecord cuts the power when the file is gone, and the
+// journal does not say so yet.
+func TestTheRemovalOfTheLastObjectMayLackItsRecord(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk, cfg := vfstest.NewMemory(1<<40), small
+		object, addr := sheep.DataObject(1, 0), netip.MustParseAddrPort("10.0.0.1:7000")
+		var after *vfstest.Memory
+		cfg.FS = vfstest.Hooked(disk, func(op vfstest.Op, name string) error {
+			if op == vfstest.OpRemove && name == "obj/"+object.String() {
+				after = disk.Crash(nil)
+				return after.Remove(name)
+			}
+			return nil
+		})
+		s := openStore(t, "", cfg)
+		before, err := s.Identify(addr)
+		if err != nil {
+			t.Fatal(err)
+		}
+		write(t, s, object, 3, sheep.Write{Create: true, Data: []byte("data"), Durable: true})
+		sleep(time.Minute)
+		if _, err := s.Remove(object, 3); err != nil || after == nil {
+			t.Fatalf("no file was removed: %v", err)
+		}
+		closeStore(t, s, false)
+		s = reopen(t, after)
+		defer closeStore(t, s, true)
+		if now, err := s.Identify(addr); err != nil || now != before {
+			t.Errorf("the store is %v, %v; want %v", now, err, before)
+		}
+	})
+}
+
 // rewrite replaces a file by a new one with the same content.
 func rewrite(t *testing.T, disk *vfstest.Memory, name string) {
 	t.Helper()

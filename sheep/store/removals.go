@@ -74,11 +74,11 @@ func (d *Disks) remove(id sheep.ObjectID, epoch sheep.Epoch, dispose func(*objec
 	if err := cmp.Or(d.journal.Err(), d.finishClones(o, true)); err != nil {
 		return Commit{}, fmt.Errorf("remove %v: %w", id, err)
 	}
+	defer d.unlist(id)()
 	missing := d.takeAway(o, dispose)
 	if missing != nil && !isMissing(missing) {
 		return Commit{}, failure("remove", id, missing)
 	}
-	d.listing.note(id)
 	if d.table.isBad(id) {
 		missing = nil // the removal ends the bad state even without a file
 	}
