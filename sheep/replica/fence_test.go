@@ -95,3 +95,12 @@ func TestAnUnownedReadIsRefusedWhileThereIsAnOwner(t *testing.T) {
 	r.Free(vdi, 20)
 	expect("that has left, too", nil)
 }
+
+// TestAnEpochThatIsKnownButNotServedIsRefused has a late request meet a node that has joined
+// a waiting cluster.
+func TestAnEpochThatIsKnownButNotServedIsRefused(t *testing.T) {
+	r := New(nil, 1, new(log))
+	if err := r.Admit(t.Context(), sheep.Ref{Epoch: 6}, nothing); !errors.Is(err, sheep.ErrWaitForJoin) {
+		t.Errorf("got %v, want %v", err, sheep.ErrWaitForJoin)
+	}
+}

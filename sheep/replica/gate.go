@@ -77,13 +77,20 @@ func (r *Replica) check(ctx context.Context, ref sheep.Ref) error {
 // awaitLog waits for the log entry that a request was ahead of: that of its epoch, or else
 // that of its generation.
 func (r *Replica) awaitLog(ctx context.Context, ref sheep.Ref) error {
-	r.gate.RLock()
-	behind := int32(ref.Epoch-r.epoch) > 0
-	r.gate.RUnlock()
-	if behind {
-		return r.epochs.WaitEpoch(ctx, ref.Epoch)
+	if !r.behind(ref.Epoch) {
+		return r.awaitGeneration(ctx, ref.ID.VDI(), ref.Generation)
 	}
-	return r.awaitGeneration(ctx, ref.ID.VDI(), ref.Generation)
+	if err := r.epochs.WaitEpoch(ctx, ref.Epoch); err != nil || !r.behind(ref.Epoch) {
+		return err
+	}
+	// A node that joins a waiting cluster knows the last epoch, but never serves in it.
+	return fmt.Errorf("request of epoch %d: %w", ref.Epoch, sheep.ErrWaitForJoin)
+}
+
+func (r *Replica) behind(e sheep.Epoch) bool {
+	r.gate.RLock()
+	defer r.gate.RUnlock()
+	return int32(e-r.epoch) > 0
 }
 
 // Classify turns an error of the store into the answer to a change of the object, and
