@@ -71,7 +71,7 @@ func (t *vdiTable) unname(v sheep.VDI) {
 }
 
 // isHead reports whether clients write to the VDI.
-func (st *vdiState) isHead() bool { return st.vdi.Name != "" && !st.vdi.Snapshot && !st.vdi.Deleted }
+func (v *vdiState) isHead() bool { return v.vdi.Name != "" && !v.vdi.Snapshot && !v.vdi.Deleted }
 
 // heads returns the VDIs of a name that clients write to. A sound disk has one.
 func (t *vdiTable) heads(name string) (heads []*vdiState) {
