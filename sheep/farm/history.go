@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"maps"
 	"slices"
 	"time"
 
@@ -35,9 +36,7 @@ func lineageOf(ctx context.Context, c *remote.Cluster, h *proto.InodeHeader) (*l
 	for _, s := range states {
 		l.parents[s.VDI] = s.Parent
 	}
-	for id, child := range l.upwards(h.VDI) {
-		l.next[id] = child
-	}
+	maps.Insert(l.next, l.upwards(h.VDI))
 	return l, nil
 }
 

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"strings"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/remote"
@@ -76,7 +77,7 @@ func (d *disk) compareObject(id sheep.ObjectID) error {
 	parts, _ := d.w.machines[0].parts()
 	view := parts.Cluster.View()
 	var first []byte
-	var report string
+	var report strings.Builder
 	differ := false
 	for _, i := range view.Ring.Place(id, d.plan.policy.Width()) {
 		m := d.w.machines[view.Nodes[i].Zone-1]
@@ -87,11 +88,11 @@ func (d *disk) compareObject(id sheep.ObjectID) error {
 			first = p
 		}
 		values, _ := all.decode(p)
-		report += fmt.Sprintf("; %s has %v (%v)", m, values, err)
+		report.WriteString(fmt.Sprintf("; %s has %v (%v)", m, values, err))
 		differ = differ || err != nil || !bytes.Equal(p, first)
 	}
 	if differ {
-		d.w.fail(about{disk: d.name, cells: wholeObject(int(id.Index()))}, "recovery has ended, but the copies of object %v differ%s", id, report)
+		d.w.fail(about{disk: d.name, cells: wholeObject(int(id.Index()))}, "recovery has ended, but the copies of object %v differ%s", id, report.String())
 	}
 	return nil
 }
