@@ -172,9 +172,9 @@ func (m lossMsg) apply(s *state, _ *member, _ *Entry, fx *effects) error {
 
 // confirmLoss hands the write loss of st on to the clients that have the disk. The disk keeps
 // its index for ever, and each client hears of it by itself. confirmLoss reports whether the
-// disk has ever had a client.
+// loss may concern a client. That of a snapshot has moved to the head, unless a cache had it.
 func (s *state) confirmLoss(st *vdiState) bool {
-	if s.attachments.disks[st.vdi.Name] == nil {
+	if s.attachments.disks[st.vdi.Name] == nil || st.vdi.Snapshot && st.ticket.id == 0 {
 		return false
 	}
 	d := s.attachments.edit(st.vdi.Name, s.index)

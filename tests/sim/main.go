@@ -61,6 +61,8 @@ func (o options) run(ctx context.Context) (err error) {
 			return err
 		}
 		defer os.RemoveAll(o.dir)
+	} else if err := os.MkdirAll(o.dir, 0o777); err != nil {
+		return err
 	}
 	if o.mutants {
 		return o.runMutants(ctx)
