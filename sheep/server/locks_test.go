@@ -170,7 +170,7 @@ func TestFormatMayLockDisks(t *testing.T) {
 	}
 }
 
-func TestALockOfASessionEndsWithItsConnection(t *testing.T) {
+func TestAMountIsAwayWhenItsConnectionHasEnded(t *testing.T) {
 	w := newWorld(t)
 	conn := dialClient(t, w.start(t))
 	lock := proto.Header{Op: proto.OpLockVDI, Body: proto.VDIBody{Type: proto.LockSession}.Body()}
@@ -181,5 +181,8 @@ func TestALockOfASessionEndsWithItsConnection(t *testing.T) {
 		t.Errorf("got lock %+v, want one of sheepfs", got)
 	}
 	conn.Close()
-	eventually(t, func() bool { return w.self.LockOf(5).State == sheep.Unlocked })
+	eventually(t, func() bool {
+		all := w.self.Attachments()["a"].Attachments
+		return len(all) == 1 && all[0].State == sheep.Away
+	})
 }
