@@ -20,6 +20,9 @@ func (s *Session) Flush(ctx context.Context, flush func() error) error {
 	for {
 		before := c.StandingOf(s.disk, &s.writer)
 		err := flush()
+		if head, _ := c.Head(s.disk); err == nil && c.PossibleLoss(head).Since != 0 {
+			err = s.host.requests.Flush(ctx, head) // a snapshot may have moved the loss away from the client's VDI
+		}
 		now := c.StandingOf(s.disk, &s.writer)
 		lost, isLoss := errors.AsType[*sheep.LostWritesError](err)
 		switch {

@@ -2,6 +2,7 @@ package attachment_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"sheepdog/sheep"
@@ -52,6 +53,18 @@ func TestALossOutlivesAllNodes(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestASnapshotHidesNoLoss(t *testing.T) {
+	run(t, func(t *testing.T, w world) {
+		w.check(w.open(0, alice).write('1'))
+		w.restart((*nodetest.Machine).Crash, w.Machines[0], w.Machines[storage])
+		back := w.open(1, alice)
+		w.snapshot()
+		synctest.Wait()
+		w.want(back.flush(), sheep.ErrLostWrites)
+		w.check(back.flush())
+	})
 }
 
 func TestAClientThatHangsUpOverALossKeepsItsAttachment(t *testing.T) {
