@@ -1,7 +1,6 @@
 package store
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -31,12 +30,13 @@ type listing struct {
 	file sync.Mutex // held while the list is replaced or removed
 
 	mu      sync.Mutex
+	unknown bool                    // guarded by mu; the list is that of an earlier run
 	listed  []sheep.ObjectID        // guarded by mu; the content of the list
 	removed map[sheep.ObjectID]bool // guarded by mu; the store's removals since the last list
 	before  map[sheep.ObjectID]bool // guarded by mu; its removals between the last two lists
 }
 
-// note records a removal by the store, and reports whether that takes the last listed object.
+// note records a removal by the store, and reports whether that may take the last listed object.
 func (l *listing) note(id sheep.ObjectID) (last bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -45,7 +45,7 @@ func (l *listing) note(id sheep.ObjectID) (last bool) {
 	}
 	l.removed[id] = true
 	_, listed := slices.BinarySearch(l.listed, id)
-	return listed && len(l.removed)+len(l.before) >= len(l.listed) &&
+	return l.unknown || listed && len(l.removed)+len(l.before) >= len(l.listed) &&
 		!slices.ContainsFunc(l.listed, func(id sheep.ObjectID) bool { return !l.removed[id] && !l.before[id] })
 }
 
@@ -57,7 +57,11 @@ func (d *Disks) unlist(id sheep.ObjectID) (done func()) {
 		return func() {}
 	}
 	d.listing.file.Lock()
-	if err := cmp.Or(ignoreMissing(d.fs.Remove(namesFile)), d.fs.SyncDir(".")); err != nil {
+	err := d.fs.Remove(namesFile)
+	if err == nil {
+		err = d.fs.SyncDir(".")
+	}
+	if ignoreMissing(err) != nil {
 		d.log.Warn("the list of the objects could not be removed", "err", err)
 	}
 	d.renamed.Store(true)
@@ -81,7 +85,7 @@ func (l *listing) missing(there []sheep.ObjectID) (ids []sheep.ObjectID) {
 func (l *listing) wrote(ids []sheep.ObjectID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.listed, l.before, l.removed = ids, l.removed, nil
+	l.listed, l.before, l.removed, l.unknown = ids, l.removed, nil, false
 }
 
 // forget empties the listing for Format.
@@ -148,6 +152,7 @@ func (d *Disks) checkNames(last lastUse) (another bool, err error) {
 	if err != nil {
 		return false, err
 	}
+	d.listing.unknown = true // nothing else runs yet
 	there, err := d.ids(0)
 	if err != nil || !closed && len(there) > 0 {
 		return false, err

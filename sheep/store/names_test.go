@@ -107,6 +107,11 @@ func TestAStoreThatLostFilesIsAnotherOne(t *testing.T) {
 // TestTheRemovalOfTheLastObjectMayLackItsRecord cuts the power when the file is gone, and the
 // journal does not say so yet.
 func TestTheRemovalOfTheLastObjectMayLackItsRecord(t *testing.T) {
+	t.Run("in the run that has listed it", func(t *testing.T) { removeLastObject(t, false) })
+	t.Run("right after a start", func(t *testing.T) { removeLastObject(t, true) })
+}
+
+func removeLastObject(t *testing.T, restart bool) {
 	synctest.Test(t, func(t *testing.T) {
 		disk, cfg := vfstest.NewMemory(1<<40), small
 		object, addr := sheep.DataObject(1, 0), netip.MustParseAddrPort("10.0.0.1:7000")
@@ -125,6 +130,10 @@ func TestTheRemovalOfTheLastObjectMayLackItsRecord(t *testing.T) {
 		}
 		write(t, s, object, 3, sheep.Write{Create: true, Data: []byte("data"), Durable: true})
 		sleep(time.Minute)
+		if restart {
+			closeStore(t, s, false)
+			s = openStore(t, "", cfg)
+		}
 		if _, err := s.Remove(object, 3); err != nil || after == nil {
 			t.Fatalf("no file was removed: %v", err)
 		}
