@@ -141,7 +141,7 @@ func Open(ctx context.Context, host Host, name, tag string, snapID uint32, cfg C
 	}
 	s := &state{
 		base: host, cfg: cfg, moving: make(chan struct{}, 1),
-		readOnly: tag != "" || snapID != 0 || v.Snapshot,
+		readOnly: tag != "" || snapID != 0, // a head may have become a snapshot during the lookup
 	}
 	d := s.view(cfg.Caller)
 	h, size, err := d.openHead(ctx, v)
