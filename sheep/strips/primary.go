@@ -67,7 +67,7 @@ func (p *peering) run(ctx context.Context, opener int) error {
 	if err := p.query(ctx); err != nil {
 		return err
 	}
-	exists, trash := p.census.exists()
+	exists, trash := p.census.exists(p.ref.Policy.Parity)
 	p.Exists, p.Version = exists, p.census.newest()
 	current := p.census.sound().current(p.Version, p.ref.Policy.Width())
 	p.Nodes = current.nodes(p.ref.Policy.Width())

@@ -48,15 +48,20 @@ func (c census) lastTerm() sheep.Term {
 //
 // A missing strip proves a removal only for an epoch after all that the other strips have
 // seen. So a file that somebody has deleted takes no other strips with it.
-func (c census) exists() (exists bool, trash sheep.FamilyID) {
+//
+// A removal in a healed cluster passes over a spare strip that awaits its purge. So a spare
+// counts for nothing if more holders of that epoch lack their strips than the parity allows.
+func (c census) exists(parity uint8) (exists bool, trash sheep.FamilyID) {
 	var seen, removed sheep.Epoch
 	newest := c.newest()
+	emptied := c.where(func(r *report) bool { return !r.Exists && r.Held >= r.Healed })
 	for _, r := range c {
 		switch {
 		case !r.Exists:
 			removed = max(removed, r.Written)
 		case r.Void.After(newest):
 			return false, r.Trash
+		case len(emptied) > int(parity) && r.Held < r.Healed && r.Written <= r.Healed:
 		default:
 			exists, seen = true, max(seen, r.Written, r.Held)
 		}

@@ -56,3 +56,21 @@ func TestSparse(t *testing.T) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }
+
+func TestASpareStripDoesNotOutliveARemoval(t *testing.T) {
+	gone := report{StripState: proto.StripState{Written: 6, Held: 6, Healed: 6}}
+	spare := report{StripState: proto.StripState{Exists: true, Written: 6, Healed: 6}}
+	later := report{StripState: proto.StripState{Exists: true, Written: 7, Healed: 6}}
+	for name, tt := range map[string]struct {
+		census census
+		want   bool
+	}{
+		"the holders have removed it":    {census{gone, gone, gone, spare}, false},
+		"one holder has lost its file":   {census{gone, spare}, true},
+		"it was made again in its place": {census{gone, gone, gone, later}, true},
+	} {
+		if got, _ := tt.census.exists(1); got != tt.want {
+			t.Errorf("%s: exists is %v", name, got)
+		}
+	}
+}
