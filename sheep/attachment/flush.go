@@ -37,7 +37,7 @@ func (s *Session) Flush(ctx context.Context, flush func() error) error {
 			if err := s.host.confirm(ctx, lost); err != nil {
 				return err
 			}
-		case !errors.Is(err, sheep.ErrIO) || now.Loss == before.Loss:
+		case !errors.Is(err, sheep.ErrIO) || now.LastLoss == before.LastLoss:
 			return err
 		}
 		// Otherwise another client has confirmed the loss that the owner has answered with.

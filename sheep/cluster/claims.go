@@ -46,6 +46,9 @@ type Standing struct {
 	State sheep.AttachmentState // empty if the client has no attachment
 	Loss  uint64                // the log index of a write loss that it has yet to hear of, or 0
 
+	// LastLoss is the log index of the disk's latest write loss, whoever it concerns.
+	LastLoss uint64
+
 	// Claimant says that the last claim is that of the connection's group. Otherwise the
 	// client may have written through another gateway.
 	Claimant bool
@@ -56,6 +59,7 @@ func (c *Cluster) StandingOf(disk string, w *Writer) (s Standing) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	d := c.state.attachments.of(disk)
+	s.LastLoss = d.lost
 	if r := d.find(w, c.state.gate(c.inc, c.self)); r != nil && r.state != ended {
 		s.State, s.Claimant = r.state, r.group == w.groupAt(c.inc)
 		if d.lost > r.told && !r.flushed {
