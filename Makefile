@@ -43,7 +43,7 @@ nightly: deps day ## the long forms of the tests that break machines; with SHEEP
 		$(GO) test -count=1 -v -timeout 60m -run 'Storm$$|TestAllKilledAtOnce|TestAnEmptyNodeIsFilled' ./tests
 	SHEEP_TEST_LONG=1 $(GO) test -tags corosync -count=1 -timeout 20m ./sheep/cluster/...
 	tests/deps.sh virsh:libvirt-clients libvirtd:libvirt-daemon libvirtd:libvirt-daemon-driver-qemu
-	SHEEP_TEST_LONG=1 $(GO) test -count=1 -v -timeout 20m -run 'UnderLibvirt|ReplacedVhostUser|FromThePreviousRelease' ./tests
+	SHEEP_TEST_LONG=1 $(GO) test -count=1 -v -timeout 20m -run 'LiveMigration|UnderLibvirt|ReplacedVhostUser|FromThePreviousRelease' ./tests
 	tests/deps.sh chromium:chromium spin:spin
 	tests/model/check.sh
 	SHEEP_TEST_LONG=1 $(GO) test -count=1 -timeout 15m -run TestTheStatusPageInABrowser ./tests

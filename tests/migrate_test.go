@@ -27,8 +27,11 @@ func vhostDoor(n *harness.Node) []string { return []string{"--vhost-user", vhost
 func TestLiveMigration(t *testing.T) {
 	newGuest(t)
 	sideBySide(t, map[string]func(*testing.T){
-		"NBD":        func(t *testing.T) { testMigration(t, nbdDoor) },
-		"vhost-user": func(t *testing.T) { testMigration(t, vhostDoor) },
+		"NBD": func(t *testing.T) { testMigration(t, nbdDoor) },
+		"vhost-user": func(t *testing.T) {
+			harness.FromEnv(t, "SHEEP_TEST_LONG") // TestVhostUserGuest migrates once
+			testMigration(t, vhostDoor)
+		},
 	})
 }
 
