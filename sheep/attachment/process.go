@@ -59,6 +59,19 @@ func ProcessOf(conn net.Conn) sheep.Process {
 	return sheep.Process{}
 }
 
+// BootOf returns Process.Boot of the other end of conn, or 0 if that runs on another machine.
+// Unlike ProcessOf, it does not search /proc.
+func BootOf(conn net.Conn) uint64 {
+	tcp, ok := conn.(*net.TCPConn)
+	if !ok {
+		return ProcessOf(conn).Boot
+	}
+	if inode, cgroup := findSocket(ends(tcp)); inode == 0 && cgroup == 0 {
+		return 0
+	}
+	return kernel().Boot
+}
+
 // ends returns the addresses of the client and of the server of an accepted connection.
 func ends(conn *net.TCPConn) (from, to netip.AddrPort) {
 	return conn.RemoteAddr().(*net.TCPAddr).AddrPort(), conn.LocalAddr().(*net.TCPAddr).AddrPort()

@@ -132,8 +132,10 @@ func (c *Cluster) Reclaiming() (ids []sheep.VDIID) {
 func (c *Cluster) Head(name string) (sheep.VDIID, bool) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	if heads := c.state.vdis.heads(name); len(heads) > 0 {
-		return heads[0].vdi.ID, true
+	for _, id := range c.state.vdis.named[name] { // each flush asks, so this does not allocate
+		if c.state.vdis.all[id].isHead() {
+			return id, true
+		}
 	}
 	return 0, false
 }

@@ -204,7 +204,7 @@ func (e *exports) open(ctx context.Context, sel selection, c connection) (_ *dev
 func (e *exports) identify(ctx context.Context, sel selection, c connection) sheep.Initiator {
 	who := sheep.Initiator{Kind: c.client.Kind, Machine: cluster.MachineOf(c.client, e.cluster.Node()), Name: sel.client}
 	if who.Name != "" {
-		who.Process.Boot = attachment.ProcessOf(c.socket).Boot // the name passes from process to process
+		who.Process.Boot = attachment.BootOf(c.socket) // the name passes from process to process
 	} else {
 		who.Process = e.host.attachments.ProcessOn(ctx, who.Machine, c.socket)
 	}
