@@ -1,8 +1,6 @@
 # The verbs of this project. `make demo` and `make test` are the two to know.
 
 GO ?= go
-# TAGS=corosync adds that cluster driver, which needs cgo.
-TAGS ?=
 FUZZTIME ?= 10s
 # make sim runs SEEDS seeds from SEED on.
 SEED ?= 1
@@ -12,12 +10,12 @@ UNIT = $(shell $(GO) list ./... | grep -v '/tests$$')
 .PHONY: build deb rpm demo demo-stop deps test short day nightly sim mutants race check fuzz e2e bench bench-growth clean
 
 build: ## bin/sheep, bin/dog, bin/sheepfs; bin/collie is dog by its old name, bin/mount.sheepfs what mount calls
-	$(GO) build -tags '$(TAGS)' -o bin/ ./cmd/...
+	$(GO) build -o bin/ ./cmd/...
 	ln -sf dog bin/collie
 	ln -sf sheepfs bin/mount.sheepfs
 
 deb rpm: ## a package in bin/; cmd/packaging/build.sh lists the variables, such as VERSION
-	GO='$(GO)' TAGS='$(TAGS)' cmd/packaging/build.sh bin $@
+	GO='$(GO)' cmd/packaging/build.sh bin $@
 
 demo: build ## three sheep on this machine, a disk on them, one sheep killed
 	tests/demo/demo.sh start
@@ -29,10 +27,10 @@ deps: ## the Debian packages that the tests use
 	tests/deps.sh
 
 test: deps ## everything: units, and real processes with real clients
-	$(GO) test -tags corosync -count=1 -timeout 41m ./...
+	$(GO) test -count=1 -timeout 41m ./...
 
 short: deps ## the same with shorter storms
-	$(GO) test -tags corosync -count=1 -short -timeout 15m ./...
+	$(GO) test -count=1 -short -timeout 15m ./...
 
 day: ## the packages under systemd: five machines through an administrator's day
 	tests/deps.sh systemd-nspawn:systemd-container pgrep:procps rpm:rpm man:man-db chromium:chromium
@@ -41,7 +39,7 @@ day: ## the packages under systemd: five machines through an administrator's day
 nightly: deps day ## the long forms of the tests that break machines; with SHEEP_TEST_PREVIOUS=DIR, an upgrade from the programs there
 	SHEEP_TEST_STORM=3m SHEEP_TEST_ROUNDS=20 SHEEP_TEST_OBJECTS=2000 \
 		$(GO) test -count=1 -v -timeout 60m -run 'Storm$$|TestAllKilledAtOnce|TestAnEmptyNodeIsFilled' ./tests
-	SHEEP_TEST_LONG=1 $(GO) test -tags corosync -count=1 -timeout 20m ./sheep/cluster/...
+	SHEEP_TEST_LONG=1 $(GO) test -count=1 -timeout 20m ./sheep/cluster/...
 	tests/deps.sh virsh:libvirt-clients libvirtd:libvirt-daemon libvirtd:libvirt-daemon-driver-qemu
 	SHEEP_TEST_LONG=1 $(GO) test -count=1 -v -timeout 20m -run 'LiveMigration|UnderLibvirt|ReplacedVhostUser|FromThePreviousRelease' ./tests
 	tests/deps.sh chromium:chromium spin:spin

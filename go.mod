@@ -16,6 +16,7 @@ require (
 )
 
 require (
+	github.com/ebitengine/purego v0.11.3 // loads the libraries of Corosync at run time, without cgo
 	github.com/go-zookeeper/zk v1.0.4 // the client of the cluster driver zookeeper
 	github.com/hashicorp/go-hclog v1.6.3 // raft's interface for logs, led into ours
 	github.com/hashicorp/memberlist v0.7.0 // nodes of a cluster find each other by gossip

@@ -29,8 +29,6 @@ done
 compgen -G '/usr/lib/*/qemu/block-iscsi.so' >/dev/null || packages+=(qemu-block-extra)
 [[ -e /usr/share/zookeeper/bin/zkServer.sh ]] || packages+=(zookeeper) # not zookeeperd, which is the service
 [[ -e /usr/include/stdlib.h ]] || packages+=(libc6-dev)
-[[ -e /usr/include/corosync/cpg.h ]] || packages+=(libcpg-dev)
-[[ -e /usr/include/corosync/cmap.h ]] || packages+=(libcmap-dev)
 ((${#packages[@]})) || exit 0
 
 run=()

@@ -4,7 +4,7 @@
 # VERSION      of the package and its programs (default: the release, with the time of the last commit)
 # MAINTAINER   of the package (default: the project)
 # GOARCH       of the machines that install it
-# CGO_ENABLED  0 by default, so that the programs run on every distribution
+# CGO_ENABLED  0 by default, so that the programs need no particular version of glibc
 set -euo pipefail
 umask 022
 mkdir -p "${1:?usage: build.sh DIRECTORY deb|rpm...}"
@@ -27,7 +27,7 @@ export SOURCE_DATE_EPOCH VERSION MAINTAINER GOARCH CGO_ENABLED
 	exit 1
 }
 
-build() { "$go" build -trimpath -tags "${TAGS:-}" -ldflags "-w -X sheepdog/sheep.packaged=$VERSION" -o "$1/" ./cmd/...; }
+build() { "$go" build -trimpath -ldflags "-w -X sheepdog/sheep.packaged=$VERSION" -o "$1/" ./cmd/...; }
 programs=$stage/usr/sbin
 build "$programs"
 if [[ $GOARCH != "$host" ]]; then # the programs generate their manuals, so they must run here

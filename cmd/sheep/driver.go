@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/cluster/corosync"
 	"sheepdog/sheep/cluster/gossip"
 	"sheepdog/sheep/cluster/local"
 )
@@ -26,11 +25,7 @@ const (
 
 // supportedDrivers returns the drivers that this program has.
 func supportedDrivers() []string {
-	drivers := []string{driverLocal, driverGossip, driverZooKeeper, driverAccord}
-	if corosync.Supported {
-		drivers = append(drivers, driverCorosync)
-	}
-	return drivers
+	return []string{driverLocal, driverGossip, driverZooKeeper, driverAccord, driverCorosync}
 }
 
 // gossipDir is where, in the store directory, the gossip driver keeps its log.

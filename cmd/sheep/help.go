@@ -86,8 +86,7 @@ says otherwise it is also the address that sheep advertises.
 	              a ZooKeeper ensemble keeps the cluster's log below PATH (/sheepdog);
 	              a sheep that is silent for MS milliseconds (6000) is expelled
 	corosync[:NAME]
-	              sheep run on more than half of the machines of a Corosync cluster;
-	              only in a sheep that was built with the tag corosync
+	              sheep run on more than half of the machines of a Corosync cluster
 	accord:HOST[:PORT]
 	              one server of Accord, which nobody maintains: do not choose it
 

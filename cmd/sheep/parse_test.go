@@ -16,7 +16,6 @@ import (
 	"sheepdog/nbd"
 	"sheepdog/recovery"
 	"sheepdog/sheep"
-	"sheepdog/sheep/cluster/corosync"
 	"sheepdog/sheep/node"
 	"sheepdog/sheep/scrub"
 )
@@ -275,9 +274,6 @@ func TestParseRefuses(t *testing.T) {
 	bad("-r", "--http: not supported yet", "", "swift", "host=h,port=8000,buffer=32M,swift")
 	bad("--journal-size", "Invalid size '%s'"+units, "", "x", "M", "1GB", "-1", "1e", "1.2.3M", "inf", "nan", "1_0")
 	bad("--journal-size", "Invalid journal size '%s': must be between 4M and 4G", "0", "1", "4194303", "1025G", "9999999P")
-	if !corosync.Supported {
-		bad("-c", "This sheep was built without the cluster driver corosync: 'make build TAGS=corosync' adds it", "corosync")
-	}
 	bad("-c", "Invalid parameter for timeout", "zookeeper:h,timeout=", "zookeeper:h,timeout=3s", "zookeeper:h/p,timeout=0")
 	bad("-c", "Invalid zookeeper server 'h:x': must be HOST or HOST:PORT", "zookeeper:g,h:x/p")
 	for _, path := range []string{"/a//b", "/a/..", "/a,h:1", "/a b"} {
@@ -302,7 +298,7 @@ func TestParseRefuses(t *testing.T) {
 		{strings.Fields("-c gossip -b 10.0.0.1 -p 65000"), "Choose the port of the cluster's traffic with --cluster-port: port 65000 leaves no room for it", ""},
 		{strings.Fields("-g -V 3"), "Options '-g' and '-V' can not be both specified", ""},
 		{strings.Fields("-V 3 --gateway"), "Options '-g' and '-V' can not be both specified", ""},
-		{strings.Fields("-c foo"), "Invalid cluster driver 'foo'", "\nSupported features:\n\tCluster drivers: " + wantDrivers() + "\n"},
+		{strings.Fields("-c foo"), "Invalid cluster driver 'foo'", "\nSupported features:\n\tCluster drivers: local gossip zookeeper accord corosync\n"},
 		{strings.Fields("-c localfoo"), "Invalid cluster driver 'localfoo'", "\nSupported features:\n"},
 		{[]string{"-c", ""}, "Invalid cluster driver ''", "\nSupported features:\n"},
 		{strings.Fields("-i host=foo"), "Bad addr: 'foo'", ""},
@@ -379,7 +375,7 @@ func TestHelpAndVersionEndAtOnce(t *testing.T) {
 		{"-h", "Sheepdog daemon (version " + sheep.Version() + ")\nUsage: sheep [OPTION]... [PATH] (default: /var/lib/sheepdog)\nOptions:\n"},
 		{"--help --foo", "Sheepdog daemon (version "},
 		{"-hQ", "Sheepdog daemon (version "},
-		{"-v", "Sheepdog daemon version " + sheep.Version() + "\n\nSupported features:\n\tCluster drivers: " + wantDrivers() + "\n\tMiscellaneous: none\n"},
+		{"-v", "Sheepdog daemon version " + sheep.Version() + "\n\nSupported features:\n\tCluster drivers: local gossip zookeeper accord corosync\n\tMiscellaneous: none\n"},
 		{"--vers", "Sheepdog daemon version "},
 		{"/srv/s1 -v -p bad", "Sheepdog daemon version "},
 	}

@@ -65,14 +65,6 @@ func (p *parser) setZooKeeper(arg string) error {
 	return nil
 }
 
-func (p *parser) setCorosync(name string) error {
-	if !corosync.Supported {
-		return refuse("This sheep was built without the cluster driver corosync: 'make build TAGS=corosync' adds it")
-	}
-	p.cfg.driver, p.cfg.service = driverCorosync, serviceConfig{name: name}
-	return nil
-}
-
 func (p *parser) setAccord(arg string) error {
 	server, ok := parseServer(arg, accord.DefaultPort)
 	if !ok || strings.Contains(arg, ",") {

@@ -4,8 +4,6 @@ import (
 	"reflect"
 	"testing"
 	"time"
-
-	"sheepdog/sheep/cluster/corosync"
 )
 
 func TestServiceOptions(t *testing.T) {
@@ -28,12 +26,4 @@ func TestOnlyARestartKeepsTheNodeName(t *testing.T) {
 	if first != again || first == other {
 		t.Errorf("got %q, after a restart %q, with another directory %q", first, again, other)
 	}
-}
-
-// wantDrivers returns the drivers that sheep -v lists in this build.
-func wantDrivers() string {
-	if corosync.Supported {
-		return "local gossip zookeeper accord corosync"
-	}
-	return "local gossip zookeeper accord"
 }

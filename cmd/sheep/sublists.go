@@ -60,7 +60,8 @@ func (p *parser) setCluster(arg string) error {
 	case driverZooKeeper:
 		return p.setZooKeeper(option)
 	case driverCorosync:
-		return p.setCorosync(option)
+		p.cfg.driver, p.cfg.service = driver, serviceConfig{name: option}
+		return nil
 	case driverAccord:
 		return p.setAccord(option)
 	}

@@ -70,13 +70,9 @@ func Build(t TB) Programs {
 	return p
 }
 
-var (
-	build         = sync.OnceValues(func() (Programs, error) { return buildWith("", "./cmd/...") })
-	buildCorosync = sync.OnceValues(func() (Programs, error) { return buildWith("corosync", "./cmd/sheep") })
-)
+var build = sync.OnceValues(buildPrograms)
 
-// buildWith builds packages with a tag, which may be empty.
-func buildWith(tag, packages string) (Programs, error) {
+func buildPrograms() (Programs, error) {
 	if sheep, dog := os.Getenv("SHEEP_PROGRAM"), os.Getenv("DOG_PROGRAM"); sheep != "" && dog != "" {
 		return Programs{sheep, dog, dog}, nil
 	}
@@ -84,16 +80,15 @@ func buildWith(tag, packages string) (Programs, error) {
 	if dir == "" {
 		return Programs{}, errors.New("harness.Main was not called")
 	}
-	dir = filepath.Join(dir, tag)
 	root, err := Root()
 	if err != nil {
 		return Programs{}, err
 	}
-	args := []string{"build", "-tags", tag, "-o", dir + "/"}
+	args := []string{"build", "-o", dir + "/"}
 	if Race() {
 		args = append(args, "-race")
 	}
-	cmd := exec.Command("go", append(args, packages)...)
+	cmd := exec.Command("go", append(args, "./cmd/...")...)
 	cmd.Dir = root
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return Programs{}, fmt.Errorf("build the programs: %w\n%s", err, out)

@@ -38,7 +38,6 @@ func (h *Hosts) StartService(driver string) string {
 		for _, s := range h.hosts {
 			startCorosync(h.t, s, addrs)
 		}
-		h.useCorosyncSheep()
 		return "corosync"
 	case "accord":
 		startAccord(h.t, h.hosts[0])
@@ -46,21 +45,6 @@ func (h *Hosts) StartService(driver string) string {
 	}
 	h.t.Fatalf("no service for the driver %q", driver)
 	return ""
-}
-
-// useCorosyncSheep gives the hosts a sheep that has the driver.
-func (h *Hosts) useCorosyncSheep() {
-	h.t.Helper()
-	needFile(h.t, "/usr/include/corosync/cpg.h")
-	needFile(h.t, "/usr/include/corosync/cmap.h")
-	p, err := buildCorosync()
-	if err != nil {
-		h.t.Fatal(err)
-	}
-	h.sheep = p.Sheep
-	for i, n := range h.Nodes {
-		n.sheep = h.wrap(h.hosts[i], h.sheep, filepath.Base(n.sheep))
-	}
 }
 
 func needFile(t TB, name string) {

@@ -6,7 +6,8 @@
 // after CPG has delivered messages that the other side never gets. Instead, sheep on more
 // than half of the hosts in Corosync's nodelist must acknowledge each record.
 //
-// The driver needs cgo, libcpg and libcmap, so it is built only with the tag "corosync".
+// The driver loads libcpg and libcmap at its first use. So the build needs neither cgo nor
+// their headers, and a machine without Corosync does not need the libraries.
 package corosync
 
 import (
@@ -20,8 +21,22 @@ import (
 const groupPrefix = "sheepdog/"
 
 // New returns a driver for the cluster with the name, which may be empty. Its Run fails
-// unless Supported is true.
+// if the libraries are not installed.
 func New(name string, cfg external.Config) *external.Driver {
 	dial := func(context.Context) (broadcast.Bus, error) { return join(groupPrefix + name) }
 	return external.New(broadcast.New(dial, cfg), cfg)
+}
+
+// Running reports whether Corosync runs on this machine, even if it refuses this user.
+func Running() bool {
+	lib, err := load()
+	if err != nil {
+		return false
+	}
+	var h handle
+	r := lib.cmapInitialize(&h)
+	if r == resultOK {
+		lib.cmapFinalize(h)
+	}
+	return r == resultOK || r == resultAccess || r == resultTryAgain
 }

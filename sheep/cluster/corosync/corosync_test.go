@@ -1,5 +1,3 @@
-//go:build corosync
-
 package corosync_test
 
 import (
