@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"fmt"
+	"io"
 	"log/slog"
 	"net/netip"
 	"time"
@@ -13,6 +14,9 @@ import (
 
 // DefaultPort is the port of the cluster's traffic: TCP and UDP.
 const DefaultPort = 7900
+
+// defaultFoundAfter covers several beacons, and two calls of a living cluster.
+const defaultFoundAfter = 2500 * time.Millisecond
 
 // maxVoters bounds the voters. Five survive two deaths at once; more would slow every
 // entry.
@@ -35,6 +39,15 @@ type Config struct {
 	// and calls from other clusters.
 	NewCluster bool
 
+	// InUse reports whether this node has anything to lose with its cluster. Until then the
+	// node may give the cluster up for another one. Once true, it stays true, also over a
+	// restart. Nil means true.
+	InUse func() bool
+
+	// Multicast joins the group in which nodes with the same key find each other; see
+	// JoinMulticast. One read or write is one datagram. Nil means that there is no group.
+	Multicast func(own netip.Addr) (io.ReadWriteCloser, error)
+
 	Heartbeat       time.Duration // between renewals of the lease; 500 ms if 0
 	Lease           time.Duration // how long a member may answer after it asked for a renewal; 4 s if 0
 	ExpelAfter      time.Duration // silence after which a member is expelled; 6 s if 0. More than Lease
@@ -42,7 +55,7 @@ type Config struct {
 	ElectionTimeout time.Duration // without a leader, after which Raft elects one; 1 s if 0. At least LeaderLease
 	VoterTimeout    time.Duration // after which an absent voter that nobody replaces counts no more; 1 min if 0
 
-	FoundAfter time.Duration // how long a node listens for calls before it founds a cluster; 2.5 s if 0
+	FoundAfter time.Duration // how long a node listens for others before it founds a cluster; 2.5 s if 0
 
 	SnapshotAfter uint64 // entries between two snapshots; 8192 if 0
 	Trailing      uint64 // entries that a snapshot leaves in the log; 10240 if 0
@@ -71,7 +84,7 @@ func (c Config) withDefaults() Config {
 	def(&c.LeaderLease, 500*time.Millisecond)
 	def(&c.ElectionTimeout, time.Second)
 	def(&c.VoterTimeout, time.Minute)
-	def(&c.FoundAfter, 2500*time.Millisecond)
+	def(&c.FoundAfter, defaultFoundAfter)
 	if c.SnapshotAfter == 0 {
 		c.SnapshotAfter = 8192
 	}
@@ -80,6 +93,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.MakeRoom == nil {
 		c.MakeRoom = func() bool { return false }
+	}
+	if c.InUse == nil {
+		c.InUse = func() bool { return true }
 	}
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)

@@ -45,7 +45,7 @@ func openDataDir(cfg Config) (*dataDir, error) {
 		return nil, fmt.Errorf("open the cluster's log: %w", err)
 	}
 	h := &dataDir{logStore: &logStore{db: s, clock: cfg.Clock}, storage: s}
-	if err := cmp.Or(h.identify(), h.resetIfAsked()); err != nil {
+	if err := cmp.Or(h.identify(), h.resetIfAsked(cfg.InUse), h.identify()); err != nil {
 		return nil, errors.Join(fmt.Errorf("open the cluster's log: %w", err), s.Close())
 	}
 	return h, nil
@@ -78,7 +78,10 @@ func (h *dataDir) identify() error {
 // resetIfAsked carries out a request of rejoin. It sets the old log aside, and continues
 // with the fetched snapshot or an empty log. It removes the request last, so the next
 // start finishes the work after a crash.
-func (h *dataDir) resetIfAsked() error {
+//
+// A node that moves to another cluster loses its ID, because it forgets its votes. It stays
+// if its cluster has come into use since the request.
+func (h *dataDir) resetIfAsked(inUse func() bool) error {
 	asked, err := h.get(selfBucket, rejoinKey)
 	if err != nil || asked == nil {
 		return err
@@ -91,6 +94,14 @@ func (h *dataDir) resetIfAsked() error {
 	if err != nil {
 		return err
 	}
+	if old.uuid != id.uuid {
+		if inUse() {
+			return h.remove(selfBucket, rejoinKey)
+		}
+		if err := h.remove(selfBucket, idKey); err != nil {
+			return err
+		}
+	}
 	if old != id { // else it crashed after that
 		if err := h.storage.SetAside(fmt.Sprintf("%v-%x", old, asked[clusterIDSize:])); err != nil {
 			return err
@@ -100,6 +111,9 @@ func (h *dataDir) resetIfAsked() error {
 		return err
 	}
 	if err := h.setClusterID(id); err != nil {
+		return err
+	}
+	if err := h.remove(selfBucket, foundedKey); err != nil { // or a return to that cluster would begin it again
 		return err
 	}
 	return h.remove(selfBucket, rejoinKey)

@@ -26,8 +26,10 @@
 // # Founding and forced recovery
 //
 // A node belongs to the cluster that its store directory names, or else to that of its
-// seeds. It never follows a cluster that merely calls it. It founds a cluster only if no
-// seed knows one, all seeds agree, and no living cluster calls it.
+// seeds. A node with a key and without seeds joins its neighbours: nodes with that key that
+// send beacons by multicast, or call it. A node without a key never follows a cluster that
+// merely calls it. A node founds a cluster only if none of these has one. The founding is
+// tentative until the cluster is in use: its nodes give it up when they meet a better one.
 //
 // If the majority of the voters is lost for ever, an operator may force a recovery. The
 // survivor with the newest log begins a new timeline, with itself as the only voter and no

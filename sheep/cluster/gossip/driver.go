@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/auth"
 	"sheepdog/sheep/cluster"
 )
 
@@ -58,18 +59,20 @@ type Driver struct {
 	wake       *signal       // something about the leader or the others has changed
 
 	commits         commitNotifier
-	leaseStart      atomic.Int64 // the lease counts from here; 0 before the first renewal, -1 after the membership
-	leaving         atomic.Bool  // this process wants to leave
-	recovering      atomic.Bool  // the next incarnation begins a timeline
-	timelineClaimed atomic.Bool  // a newer timeline has been claimed
-	began           time.Time    // set by Run
+	leaseStart      atomic.Int64    // the lease counts from here; 0 before the first renewal, -1 after the membership
+	leaving         atomic.Bool     // this process wants to leave
+	recovering      atomic.Bool     // the next incarnation begins a timeline
+	timelineClaimed atomic.Bool     // a newer timeline has been claimed
+	settled         atomic.Bool     // this node keeps its cluster
+	began           time.Time       // since when this node listens; set by run
+	strangers       auth.RefusalLog // of the nodes that this one does not join
 
 	mu         sync.Mutex
 	state      fsmState      // guarded by mu; written by Raft's goroutine alone
 	cluster    clusterID     // guarded by mu; what this node belongs to
 	founder    string        // guarded by mu; ID of the seed that is to begin the cluster; empty if unknown
 	callers    []caller      // guarded by mu; nodes of other clusters that gossip with this one
-	used       bool          // guarded by mu; members have logged messages
+	neighbours []string      // guarded by mu; addresses from beacons with this node's key, the newest last
 	latest     election      // guarded by mu; the latest leadership that began
 	leadership *leadership   // guarded by mu; nil while this node does not lead
 	applied    uint64        // guarded by mu; Raft's index of what the machine was given last
@@ -109,7 +112,7 @@ func (d *Driver) Run(ctx context.Context, self cluster.Self, m cluster.Machine) 
 	if len(self.Hello) > cluster.MaxJoin {
 		return fmt.Errorf("join the cluster: %w: %d bytes", sheep.ErrInvalid, len(self.Hello))
 	}
-	d.inc, d.health, d.began = self.Incarnation, self.Health, time.Now()
+	d.inc, d.health = self.Incarnation, self.Health
 	if d.locate = self.Locate; d.locate == nil { // all members are in one zone
 		d.locate = func(sheep.Incarnation) (sheep.Node, bool) { return sheep.Node{}, true }
 	}
@@ -132,6 +135,9 @@ func (d *Driver) run(ctx, work context.Context, wg *sync.WaitGroup, self cluster
 	if err := m.Restore(0, nil); err != nil {
 		return err
 	}
+	d.began = time.Now()
+	wg.Go(func() { d.exchangeBeacons(work) })
+	wg.Go(func() { d.guardFounding(work) })
 	wg.Go(func() { d.monitorLeadership(work) })
 	wg.Go(d.electSelf)
 	wg.Go(func() { d.discovery.run(work) })

@@ -1,6 +1,10 @@
 package gossip
 
-import "github.com/hashicorp/raft"
+import (
+	"slices"
+
+	"github.com/hashicorp/raft"
+)
 
 // Compact takes a snapshot now.
 func (d *Driver) Compact() error { return d.raft.Snapshot().Error() }
@@ -17,3 +21,10 @@ func (d *Driver) Leads() bool { return d.ended() == nil && d.raft.State() == raf
 
 // Pending returns how much the machine has yet to be given.
 func (d *Driver) Pending() int { return len(d.deliveries) }
+
+// Neighbours returns the addresses that this node has from beacons.
+func (d *Driver) Neighbours() []string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return slices.Clone(d.neighbours)
+}

@@ -1,9 +1,9 @@
 package gossip
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -24,7 +24,7 @@ type seed struct {
 }
 
 // search returns nil once this node has a cluster: from its store directory, from a seed,
-// or by founding one. A call from a cluster never makes the node part of it.
+// from a neighbour with its key, or by founding one.
 func (d *Driver) search(ctx context.Context) error {
 	if d.clusterID().known() {
 		return nil
@@ -35,7 +35,10 @@ func (d *Driver) search(ctx context.Context) error {
 		}
 		return d.found()
 	}
-	seeds := d.askSeeds(ctx)
+	if len(d.cfg.Seeds) == 0 && !d.cfg.Keys.Open() {
+		return d.discover(ctx)
+	}
+	seeds := d.askEach(ctx, d.cfg.Seeds)
 	member, err := clusterOf(seeds)
 	if err != nil {
 		return err
@@ -77,13 +80,13 @@ func clusterOf(seeds []seed) (found seed, err error) {
 	return found, nil
 }
 
-// askSeeds asks all seeds at once what they know.
-func (d *Driver) askSeeds(ctx context.Context) []seed {
+// askEach asks the nodes at addrs at once what they know.
+func (d *Driver) askEach(ctx context.Context, addrs []string) []seed {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	seeds := make([]seed, len(d.cfg.Seeds))
+	seeds := make([]seed, len(addrs))
 	var wg sync.WaitGroup
-	for i, addr := range d.cfg.Seeds {
+	for i, addr := range addrs {
 		wg.Go(func() {
 			s := seed{addr: addr}
 			if d.isSelf(ctx, addr) {
@@ -207,38 +210,11 @@ func (d *Driver) calledBy(ctx context.Context) (caller, error) {
 	return caller{}, nil
 }
 
-// guardFounder abandons a newly founded cluster if the call of another cluster arrives
-// late. It returns once there is something to lose: a second member, or a logged message.
-func (d *Driver) guardFounder(ctx context.Context) {
-	if d.cfg.NewCluster {
-		return
+// isFinal reports whether err ends the search for a cluster. A tentative cluster and that of
+// a seed with the same key become one; see moveUp.
+func (d *Driver) isFinal(err error) bool {
+	if errors.Is(err, errOtherCluster) {
+		return d.cfg.Keys.Open() || !d.isTentative()
 	}
-	for {
-		changed := d.wake.wait()
-		if !d.isBlank() {
-			return
-		}
-		c, err := d.calledBy(ctx)
-		if err != nil && d.isBlank() {
-			d.fail(cmp.Or(d.data.setCaller(c), d.data.rejoin(clusterID{}), rejoining(err.Error())))
-			return
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return
-		}
-	}
+	return sheep.IsAny(err, errCalled, errKey, errSeveral)
 }
-
-// isBlank reports whether this node is alone in a cluster that it has begun, and
-// in which nothing has happened.
-func (d *Driver) isBlank() bool {
-	founded, err := d.data.hasFounded(d.clusterID())
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return err == nil && founded && !d.used && len(d.state.Members) <= 1
-}
-
-// isFinal reports whether err ends the search for a cluster.
-func isFinal(err error) bool { return sheep.IsAny(err, errOtherCluster, errCalled, errKey) }

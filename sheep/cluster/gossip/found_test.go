@@ -90,6 +90,7 @@ func TestANodeThatLostItsDiskKeepsNobodyFromStarting(t *testing.T) {
 		wg.Wait()
 		first, others := nodes[0], nodes[1:]
 		first.empty()
+		first.cfg.InUse = unused
 		first.start()
 		awaitMembers(t, []*node{first}, 1)
 		others[0].start()
@@ -112,6 +113,7 @@ func TestFirstNodeThatLostItsDiskBeginsNoCluster(t *testing.T) {
 		first := nodes[0]
 		first.stop()
 		first.empty()
+		first.cfg.InUse = unused
 		heal := s.isolate(first, nodes[1:]) // it begins a cluster before it is called
 		awaitMembers(t, []*node{first.start()}, 1)
 		heal()

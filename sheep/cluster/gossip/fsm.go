@@ -58,7 +58,6 @@ func (f fsm) Apply(l *raft.Log) any {
 		d.latest = election{c.leadership, l.Term}
 	}
 	id := d.state.cluster
-	d.used = d.used || c.kind == commandMessage
 	d.mu.Unlock()
 	if c.kind == commandLeadership {
 		d.setClusterID(id)
@@ -112,7 +111,7 @@ func (f fsm) Restore(r io.ReadCloser) error {
 	}
 	d := f.d
 	d.mu.Lock()
-	d.state, d.used = s, true
+	d.state = s
 	d.mu.Unlock()
 	d.setClusterID(s.cluster)
 	d.push(delivery{raftIndex: s.raftIndex, restore: &machineState{s.Index, machine}})

@@ -27,7 +27,6 @@ func (d *Driver) join(ctx context.Context, hello []byte) {
 	}
 	if err == nil {
 		go d.stayServer(ctx)
-		go d.guardFounder(ctx)
 		err = d.logJoin(ctx, hello)
 	}
 	if errors.Is(err, cluster.ErrDeparted) { // it joined and was expelled before it got the answer
@@ -88,7 +87,7 @@ func (d *Driver) findCluster(ctx context.Context) error {
 		if err == nil {
 			err = d.addSelf(ctx)
 		}
-		if err == nil || isFinal(err) {
+		if err == nil || d.isFinal(err) {
 			return err
 		}
 		if now := time.Now(); now.Sub(began) > searchReport/2 && now.Sub(reported) > searchReport {

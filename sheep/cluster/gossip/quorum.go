@@ -30,6 +30,8 @@ type nodeStatus struct {
 	Life    string   `json:"life"`              // the member's incarnation: a node knows itself by it, wherever it is asked
 	Founder string   `json:"founder,omitempty"` // who is to begin the cluster, while there is none
 
+	Tentative bool `json:"tentative,omitempty"` // it would give its cluster up for a better one
+
 	addr    string    // where it was asked
 	cluster clusterID // decoded
 }
@@ -41,6 +43,7 @@ func (d *Driver) status() nodeStatus {
 	d.mu.Lock()
 	s.Founder = d.founder
 	d.mu.Unlock()
+	s.Tentative = d.isTentative()
 	s.Index = d.raft.LastIndex()
 	s.Term = d.lastTerm(s.Index)
 	for _, server := range d.servers() {

@@ -76,6 +76,9 @@ func (n *node) boot() {
 	n.process = n.site.Start(n.host())
 	cfg := n.process.Config(n.hangable())
 	n.cfg.Network, n.cfg.OpenStorage, n.cfg.Clock = countingNetwork{cfg.Network, &n.site.dials}, cfg.OpenStorage, cfg.Clock
+	if n.cfg.Multicast != nil {
+		n.cfg.Multicast = n.process.JoinMulticast
+	}
 }
 
 // hangable returns the node's disk as hangDisk affects it.
