@@ -1,13 +1,18 @@
-# The verbs of this project. `make demo` and `make test` are the two to know.
+# The verbs of this project. `make demo`, `make quick` and `make test` are the ones to know.
 
 GO ?= go
 FUZZTIME ?= 10s
 # make sim runs SEEDS seeds from SEED on.
 SEED ?= 1
 SEEDS ?= 1000
-UNIT = $(shell $(GO) list ./... | grep -v '/tests$$')
+UNIT = $(shell $(GO) list ./... | grep -Ev '/tests(/static)?$$')
 
-.PHONY: build deb rpm demo demo-stop deps test short day nightly sim mutants race check fuzz e2e bench bench-growth clean
+# SUMMARY runs GOTEST and sums it up. A skip is a failure unless a -skips names its
+# reason; tests/tier explains the reasons. tests/static runs vet.
+SUMMARY = $(GO) run ./tests/summary -skips helper,machine,root,other-build
+GOTEST = $(GO) test -json -vet=off -count=1
+
+.PHONY: build deb rpm demo demo-stop deps quick test compat day nightly sim mutants race check fuzz e2e bench bench-growth clean
 
 build: ## bin/sheep, bin/dog, bin/sheepfs; bin/collie is dog by its old name, bin/mount.sheepfs what mount calls
 	$(GO) build -o bin/ ./cmd/...
@@ -26,28 +31,35 @@ demo-stop: ## end what demo started and remove its data
 deps: ## the Debian packages that the tests use
 	tests/deps.sh
 
-test: deps ## everything: units, and real processes with real clients
-	$(GO) test -count=1 -timeout 41m ./...
+quick: ## units and clusters in one process; needs only Go
+	$(SUMMARY) -skips short,package,c-sheepdog,nightly $(GOTEST) -short $(UNIT)
 
-short: deps ## the same with shorter storms
-	$(GO) test -count=1 -short -timeout 15m ./...
+# ./tests takes longest and mostly waits, so it starts first, in a slot of its own.
+test: deps ## also static checks, real processes with real clients, and a short storm
+	$(SUMMARY) -skips c-sheepdog,nightly $(GOTEST) -p $$(($$(nproc) + 1)) -timeout 30m ./tests ./...
+
+compat: ## against C Sheepdog and QEMU 5.2, which variables name; required before a tag
+	@: $${C_SHEEP:?} $${C_DOG:?} $${QEMU_IMG_SHEEPDOG:?} $${QEMU_IO_SHEEPDOG:?} $${QEMU_SYSTEM_SHEEPDOG:?}
+	tests/deps.sh
+	$(SUMMARY) -skips nightly $(GOTEST) -timeout 30m ./tests ./cmd/dog
+
+DAY = systemd-nspawn:systemd-container pgrep:procps rpm:rpm man:man-db chromium:chromium
+LIBVIRT = virsh:libvirt-clients libvirtd:libvirt-daemon libvirtd:libvirt-daemon-driver-qemu
+
+day nightly: export SHEEP_TEST_LONG = 1
 
 day: ## the packages under systemd: five machines through an administrator's day
-	tests/deps.sh systemd-nspawn:systemd-container pgrep:procps rpm:rpm man:man-db chromium:chromium
-	SHEEP_TEST_LONG=1 $(GO) test -count=1 -v -timeout 30m -run 'TestTheLifeOfAPackage|TestAnAdministratorsDay' ./tests
+	tests/deps.sh $(DAY)
+	$(GO) test -count=1 -v -timeout 30m -run 'TestTheLifeOfAPackage|TestAnAdministratorsDay' ./tests
 
-nightly: deps day ## the long forms of the tests that break machines; with SHEEP_TEST_PREVIOUS=DIR, an upgrade from the programs there
+nightly: ## every test in its long form, with new seeds; with SHEEP_TEST_PREVIOUS=DIR, an upgrade from the programs there
+	tests/deps.sh $(DAY) $(LIBVIRT) spin:spin
 	SHEEP_TEST_STORM=3m SHEEP_TEST_ROUNDS=20 SHEEP_TEST_OBJECTS=2000 \
-		$(GO) test -count=1 -v -timeout 60m -run 'Storm$$|TestAllKilledAtOnce|TestAnEmptyNodeIsFilled' ./tests
-	SHEEP_TEST_LONG=1 $(GO) test -count=1 -timeout 20m ./sheep/cluster/...
-	tests/deps.sh virsh:libvirt-clients libvirtd:libvirt-daemon libvirtd:libvirt-daemon-driver-qemu
-	SHEEP_TEST_LONG=1 $(GO) test -count=1 -v -timeout 20m -run 'LiveMigration|UnderLibvirt|ReplacedVhostUser|FromThePreviousRelease' ./tests
-	tests/deps.sh chromium:chromium spin:spin
-	tests/model/check.sh
-	SHEEP_TEST_LONG=1 $(GO) test -count=1 -timeout 15m -run TestTheStatusPageInABrowser ./tests
+		$(SUMMARY) -skips c-sheepdog $(GOTEST) -timeout 3h ./...
 	for driver in zookeeper corosync accord; do \
-		SHEEP_TEST_DRIVER=$$driver SHEEP_TEST_STORM=3m $(GO) test -count=1 -v -timeout 15m -run 'TestStorm$$' ./tests || exit; \
+		SHEEP_TEST_DRIVER=$$driver SHEEP_TEST_STORM=3m $(SUMMARY) $(GOTEST) -timeout 15m -run '^TestStorm$$' ./tests || exit; \
 	done
+	tests/model/check.sh
 
 sim: ## whole clusters in one process each, under faults; a seed repeats its run
 	$(GO) run ./tests/sim -seed $(SEED) -n $(SEEDS)
@@ -61,13 +73,8 @@ race: ## the unit tests with the race detector
 e2e: deps ## only the tests with real processes, telling what they do
 	$(GO) test -count=1 -v -timeout 38m ./tests
 
-check: ## form, vet, staticcheck, rules of the tree, race detector
-	@test -z "$$(gofmt -l .)" || { gofmt -l .; echo 'run gofmt -w on these files'; exit 1; }
-	$(GO) vet ./...
-	$(GO) fix -diff ./...
-	$(GO) tool staticcheck -checks all ./...
-	$(GO) mod tidy -diff
-	$(GO) test -race -timeout 15m $(UNIT)
+check: ## only the static checks and the rules of the tree
+	$(GO) test -vet=off -count=1 -timeout 30m ./tests/static ./tests/rules
 
 fuzz: ## every fuzz target for FUZZTIME
 	tests/fuzz.sh $(FUZZTIME)

@@ -25,6 +25,7 @@ import (
 	"sheepdog/sheep/sheeptest"
 	"sheepdog/sheep/store/vfs"
 	"sheepdog/sheep/store/vfs/vfstest"
+	"sheepdog/tests/tier"
 )
 
 const (
@@ -217,7 +218,7 @@ func TestDirectIOOnARealDisk(t *testing.T) {
 	}
 	f, err := os.OpenFile(filepath.Join(dir, "foreign"), os.O_CREATE|os.O_RDWR|syscall.O_DIRECT, 0o600)
 	if err != nil {
-		t.Skipf("the temporary directory has no direct I/O: %v", err)
+		tier.Skip(t, tier.Machine, "the temporary directory has no direct I/O: %v", err)
 	}
 	f.Close()
 	r.cfg.DirectIO = true

@@ -15,12 +15,13 @@ import (
 	"time"
 
 	"sheepdog/nbd"
+	"sheepdog/sheep/sheeptest"
+	"sheepdog/tests/tier"
 )
 
 func TestRandomRequestsAgainstAModel(t *testing.T) {
 	const size = 4 << 20
-	seed := uint64(time.Now().UnixNano())
-	t.Log("seed", seed)
+	seed := sheeptest.Seed(t)
 	m := newMemory(size)
 	s := serve(t, exports{"a": m}, nbd.Config{MaxRequest: 512 << 10, MaxInFlight: 2 << 20})
 	var wg sync.WaitGroup
@@ -98,7 +99,7 @@ func (c *client) data(off uint64, n int) ([]byte, error) {
 
 func TestNoAllocationPerRequest(t *testing.T) {
 	if raceDetector {
-		t.Skip("under the race detector, pools lose memory on purpose")
+		tier.Skip(t, tier.Race, "under the race detector, pools lose memory on purpose")
 	}
 	for _, delay := range []time.Duration{0, 100 * time.Microsecond} { // by the reader, and by workers
 		for _, f := range forms {

@@ -21,6 +21,7 @@ import (
 	"sheepdog/tests/harness"
 	"sheepdog/tests/load"
 	"sheepdog/tests/nbdclient"
+	"sheepdog/tests/tier"
 )
 
 // withCache returns the options for an object cache that is smaller than the tests' disks.
@@ -117,9 +118,10 @@ func TestCacheLossOfPower(t *testing.T) {
 func TestCacheDiskFails(t *testing.T) {
 	for name, flags := range map[string]uintptr{"full": 0, "read-only at the start": syscall.MS_RDONLY} {
 		t.Run(name, func(t *testing.T) {
+			tier.NeedRoot(t, "mount a small disk")
 			dir := t.TempDir()
 			if err := syscall.Mount("tmpfs", dir, "tmpfs", flags, "size=2m"); err != nil {
-				t.Skipf("cannot mount a small disk: %v", err)
+				tier.Skip(t, tier.Machine, "cannot mount a small disk: %v", err)
 			}
 			t.Cleanup(func() { syscall.Unmount(dir, syscall.MNT_DETACH) })
 			if n := loadFailingCache(t, dir, func() {}).FailedFlushes(); n != 0 {

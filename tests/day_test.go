@@ -20,6 +20,7 @@ import (
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/proto"
 	"sheepdog/tests/harness"
+	"sheepdog/tests/tier"
 )
 
 // A day is five storage machines and one more on their network, which has no key.
@@ -36,7 +37,7 @@ type day struct {
 // TestAnAdministratorsDay uses only the package and the commands that the docs name. Guests
 // write from the morning on, and none of their requests may fail.
 func TestAnAdministratorsDay(t *testing.T) {
-	harness.FromEnv(t, "SHEEP_TEST_LONG")
+	tier.NightlyOnly(t)
 	harness.Need(t, "qemu-img", "prometheus", "promtool", "chromium")
 	d := &day{T: t, hosts: harness.NewHosts(t, 6, func(int) []string { return nil })}
 	d.current, d.next = buildPackage(t, "deb", "2.0"), buildPackage(t, "deb", "2.1", nextLevel(t))

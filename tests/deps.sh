@@ -1,5 +1,6 @@
 #!/bin/bash
 # Installs the Debian packages that the tests use and this machine lacks.
+# It names them first, and asks if it has a terminal.
 # Arguments name further ones, as program:package.
 set -euo pipefail
 
@@ -30,16 +31,27 @@ compgen -G '/usr/lib/*/qemu/block-iscsi.so' >/dev/null || packages+=(qemu-block-
 [[ -e /usr/share/zookeeper/bin/zkServer.sh ]] || packages+=(zookeeper) # not zookeeperd, which is the service
 [[ -e /usr/include/stdlib.h ]] || packages+=(libc6-dev)
 ((${#packages[@]})) || exit 0
+mapfile -t packages < <(printf '%s\n' "${packages[@]}" | sort -u)
 
+echo "The tests need these Debian packages: ${packages[*]}"
 run=()
 if ((EUID != 0)); then
 	command -v sudo >/dev/null || {
-		echo "the tests need these packages: ${packages[*]}; please install them" >&2
+		echo "Please install them as root. 'make quick' needs none of them." >&2
 		exit 1
 	}
 	run=(sudo)
 fi
-export DEBIAN_FRONTEND=noninteractive
+if [[ -t 0 && -t 1 && -z ${CI:-} ]]; then
+	read -rp "Install them with ${run[*]:+sudo }apt-get? [Y/n] " answer
+	[[ $answer == '' || $answer == [Yy]* ]] || {
+		echo "Nothing was installed. 'make quick' needs none of them." >&2
+		exit 1
+	}
+else
+	echo "Installing them with ${run[*]:+sudo }apt-get."
+fi
+run+=(env DEBIAN_FRONTEND=noninteractive) # sudo drops the environment
 "${run[@]}" apt-get update -qq
 "${run[@]}" apt-get install -qq -y --no-install-recommends "${packages[@]}" >/dev/null
 

@@ -4,29 +4,22 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
-	"os"
 	"strconv"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"sheepdog/sheep/sheeptest"
 	"sheepdog/tests/harness"
 	"sheepdog/tests/load"
 	"sheepdog/tests/native"
+	"sheepdog/tests/tier"
 )
 
-// seed returns the seed of a random test: from SHEEP_TEST_SEED, or the time.
+// seed returns the seed of a random test, and logs it.
 func seed(t *testing.T) uint64 {
 	t.Helper()
-	s := uint64(time.Now().UnixNano())
-	if v := os.Getenv("SHEEP_TEST_SEED"); v != "" {
-		var err error
-		if s, err = strconv.ParseUint(v, 10, 64); err != nil {
-			t.Fatal(err)
-		}
-	}
-	t.Logf("SHEEP_TEST_SEED=%d", s)
-	return s
+	return sheeptest.Seed(t)
 }
 
 // timeout bounds waits for things that take no time when all is well.
@@ -115,10 +108,7 @@ func (cl *client) verify(t *testing.T, c *harness.Cluster, lost bool) {
 // was killed before it coming back, while two clients write.
 func TestKilledSheepLoseNothing(t *testing.T) {
 	t.Parallel()
-	d := 60 * time.Second
-	if testing.Short() {
-		d = 10 * time.Second
-	}
+	d := tier.Size(10*time.Second, 60*time.Second)
 	seed := seed(t)
 	rng := rand.New(rand.NewPCG(seed, 1))
 	c := harness.Start(t, harness.Config{Nodes: 4})

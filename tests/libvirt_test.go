@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"sheepdog/tests/harness"
+	"sheepdog/tests/tier"
 )
 
 // domainXML describes a guest that runs migrate.sh. Its disk is at the sheep of whichever
@@ -36,7 +37,7 @@ const domainXML = `<domain type='qemu'>
 
 // TestMigrationUnderLibvirt has libvirt move a guest between two machines, there and back.
 func TestMigrationUnderLibvirt(t *testing.T) {
-	harness.FromEnv(t, "SHEEP_TEST_LONG")
+	tier.NightlyOnly(t)
 	harness.Need(t, "libvirtd", "virsh", "setpriv")
 	s, g := startGuestSite(t), guest{t}
 	dir, err := os.MkdirTemp("", "virt") // short, for the paths of sockets

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"sheepdog/tests/harness"
+	"sheepdog/tests/tier"
 )
 
 // A door returns the arguments of run-guest.sh that give a guest the disk vol at a sheep.
@@ -29,7 +30,7 @@ func TestLiveMigration(t *testing.T) {
 	sideBySide(t, map[string]func(*testing.T){
 		"NBD": func(t *testing.T) { testMigration(t, nbdDoor) },
 		"vhost-user": func(t *testing.T) {
-			harness.FromEnv(t, "SHEEP_TEST_LONG") // TestVhostUserGuest migrates once
+			tier.NightlyOnly(t) // TestVhostUserGuest migrates once
 			testMigration(t, vhostDoor)
 		},
 	})
@@ -58,7 +59,7 @@ func testMigration(t *testing.T, d door) {
 
 // TestAReplacedVhostUserGuestStaysOut restarts both sheep under a guest and its successor.
 func TestAReplacedVhostUserGuestStaysOut(t *testing.T) {
-	harness.FromEnv(t, "SHEEP_TEST_LONG")
+	tier.NightlyOnly(t)
 	s := startGuestSite(t)
 	old := s.boot(0, vhostDoor, false)
 	old.goesOn("the boot")

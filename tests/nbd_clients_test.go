@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"sheepdog/tests/harness"
+	"sheepdog/tests/tier"
 )
 
 // tool runs a program that must be installed and succeed, and returns its output.
@@ -171,10 +172,7 @@ func fioNBD(t *testing.T, uri string, d time.Duration) *exec.Cmd {
 func TestNBDFio(t *testing.T) {
 	t.Parallel()
 	harness.Need(t, "fio")
-	d := 60 * time.Second
-	if testing.Short() {
-		d = 10 * time.Second
-	}
+	d := tier.Size(10*time.Second, 60*time.Second)
 	c := nbdCluster(t, 3, 3)
 	c.Dog("vdi", "create", "vol", "256M")
 	cmd := fioNBD(t, nbdURI(c.Nodes[0], "vol"), d)

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"sheepdog/tests/harness"
+	"sheepdog/tests/tier"
 )
 
 // These tests boot a Linux kernel in an emulator and let it use disks: with its
@@ -29,7 +30,7 @@ type guest struct {
 func newGuest(t *testing.T) guest {
 	t.Helper()
 	if runtime.GOARCH != "amd64" {
-		t.Skip("the guest is made of packages for amd64")
+		tier.Skip(t, tier.Machine, "the guest is made of packages for amd64")
 	}
 	harness.Need(t, "qemu-system-x86_64", "apt-get", "dpkg-deb", "python3")
 	g := guest{t}

@@ -10,6 +10,7 @@ import (
 	"sheepdog/tests/harness"
 	"sheepdog/tests/load"
 	"sheepdog/tests/nbdclient"
+	"sheepdog/tests/tier"
 )
 
 // A pair is two connections to one export: one writes and reads, the other
@@ -26,10 +27,7 @@ func (p pair) Flush(ctx context.Context) error { return p.flusher.Flush(ctx) }
 func TestNBDLossOfPower(t *testing.T) {
 	t.Parallel()
 	const size = 32 << 20
-	rounds := 6
-	if testing.Short() {
-		rounds = 2
-	}
+	rounds := tier.Size(2, 6)
 	seed := seed(t)
 	rng := rand.New(rand.NewPCG(seed, 3))
 	disks, dirs := newDisks(t, 3)

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"sheepdog/tests/harness"
+	"sheepdog/tests/tier"
 )
 
 // buildPackage builds a package of the kind deb or rpm, and returns its path. env adds
@@ -27,7 +28,7 @@ func buildPackage(t *testing.T, kind, version string, env ...string) string {
 // TestTheLifeOfAPackage installs, runs, reinstalls and removes each package under a real
 // systemd.
 func TestTheLifeOfAPackage(t *testing.T) {
-	harness.FromEnv(t, "SHEEP_TEST_LONG")
+	tier.NightlyOnly(t)
 	harness.Need(t, "rpm", "man", "qemu-io")
 	for _, p := range []struct{ kind, install, again, remove string }{
 		{"deb", "dpkg --install", "dpkg --install", "dpkg --purge"},

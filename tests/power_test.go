@@ -12,13 +12,14 @@ import (
 
 	"sheepdog/tests/harness"
 	"sheepdog/tests/powerfs"
+	"sheepdog/tests/tier"
 )
 
 // newDisks mounts a disk for each node and returns store directories on them.
 func newDisks(t *testing.T, n int) (disks []*powerfs.FS, dirs []string) {
 	t.Helper()
 	if err := powerfs.Available(); err != nil {
-		t.Skipf("no FUSE here: %v", err)
+		tier.Skip(t, tier.Machine, "no FUSE here: %v", err)
 	}
 	base, err := os.MkdirTemp("", "power")
 	if err != nil {
@@ -68,10 +69,7 @@ func storeOn(t *testing.T, disk *powerfs.FS) string {
 // to keep.
 func TestLossOfPower(t *testing.T) {
 	t.Parallel()
-	rounds := 20
-	if testing.Short() {
-		rounds = 4
-	}
+	rounds := tier.Size(4, 20)
 	seed := seed(t)
 	rng := rand.New(rand.NewPCG(seed, 2))
 	disks, dirs := newDisks(t, 3)

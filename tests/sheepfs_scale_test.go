@@ -8,16 +8,14 @@ import (
 	"time"
 
 	"sheepdog/tests/harness"
+	"sheepdog/tests/tier"
 )
 
 // TestSheepfsWithAThousandDisks allows a second for listings that take milliseconds on
 // an idle machine. The fastest attempt counts. Reading each inode would take longer.
 func TestSheepfsWithAThousandDisks(t *testing.T) {
 	sheepfsProgram(t)
-	disks := 1000
-	if testing.Short() {
-		disks = 100
-	}
+	disks := tier.Size(100, 1000)
 	c := harness.Start(t, harness.Config{Nodes: 1})
 	c.Format(1)
 	m := mountSheepfs(t, c, c.Nodes[0])

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"sheepdog/tests/harness"
+	"sheepdog/tests/tier"
 )
 
 // A sheepfsMount is a tree that a process of its own serves. This process may
@@ -34,7 +35,7 @@ type sheepfsMount struct {
 func sheepfsProgram(t *testing.T) string {
 	t.Helper()
 	if err := syscall.Access("/dev/fuse", 6); err != nil {
-		t.Skipf("/dev/fuse: %v", err)
+		tier.Skip(t, tier.Machine, "/dev/fuse: %v", err)
 	}
 	if p := os.Getenv("SHEEPFS_PROGRAM"); p != "" {
 		return p

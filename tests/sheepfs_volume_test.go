@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"sheepdog/tests/harness"
+	"sheepdog/tests/tier"
 )
 
 // run runs a program for at most a minute and returns its output.
@@ -189,10 +190,7 @@ func TestSheepfsVolumeModel(t *testing.T) {
 				kind = []string{"-y"}
 			}
 			c.Dog(append(append([]string{"vdi", "create"}, kind...), name, fmt.Sprint(size))...)
-			steps := run.steps
-			if testing.Short() {
-				steps /= 10
-			}
+			steps := tier.Size(run.steps/10, run.steps)
 			f, err := os.OpenFile(m.path("volume/"+name), os.O_RDWR, 0)
 			if err != nil {
 				t.Fatal(err)

@@ -14,12 +14,13 @@ import (
 	"time"
 
 	"sheepdog/tests/harness"
+	"sheepdog/tests/tier"
 )
 
 // TestTheStatusPageInABrowser takes a cluster through its states. With go test -artifacts,
 // the screenshots stay.
 func TestTheStatusPageInABrowser(t *testing.T) {
-	harness.FromEnv(t, "SHEEP_TEST_LONG")
+	tier.NightlyOnly(t)
 	harness.Need(t, "chromium", "fio")
 	c, addrs := monitoredCluster(t, 5, "-R", "max=1,interval=2000")
 	for _, command := range []string{

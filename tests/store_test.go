@@ -12,6 +12,7 @@ import (
 	"sheepdog/tests/harness"
 	"sheepdog/tests/load"
 	"sheepdog/tests/native"
+	"sheepdog/tests/tier"
 )
 
 // writeBlocks makes deferred writes of 4 KiB, stride bytes apart, to the disk and to its
@@ -57,7 +58,7 @@ func TestAKillOfAllDaemonsKeepsUnflushedSmallWrites(t *testing.T) {
 func cloneOnXFS(t *testing.T) (c *harness.Cluster, image []byte, dir string) {
 	mkfs := harness.Need(t, "mkfs.xfs")[0]
 	if known, _ := os.ReadFile("/proc/filesystems"); !bytes.Contains(known, []byte("\txfs\n")) {
-		t.Skip("the kernel has no XFS: try modprobe xfs")
+		tier.Skip(t, tier.Machine, "the kernel has no XFS: try modprobe xfs")
 	}
 	file := filepath.Join(t.TempDir(), "xfs")
 	run(t, mkfs, "-q", "-d", "file,size=1g,name="+file)

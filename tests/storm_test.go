@@ -15,6 +15,7 @@ import (
 	"sheepdog/tests/harness"
 	"sheepdog/tests/load"
 	"sheepdog/tests/native"
+	"sheepdog/tests/tier"
 )
 
 // TestFiveHostsMakeACluster starts five machines of which four know the first,
@@ -203,15 +204,12 @@ func (s *storm) autopsy(t *testing.T) {
 	t.FailNow()
 }
 
-// stormLength returns how long to let it storm: SHEEP_TEST_STORM, or a minute.
+// stormLength returns how long to let it storm: SHEEP_TEST_STORM, or the time of the tier.
 func stormLength(t *testing.T) time.Duration {
 	t.Helper()
 	v := os.Getenv("SHEEP_TEST_STORM")
-	switch {
-	case v == "" && testing.Short():
-		return 15 * time.Second
-	case v == "":
-		return time.Minute
+	if v == "" {
+		return tier.Size(15*time.Second, time.Minute)
 	}
 	d, err := time.ParseDuration(v)
 	if err != nil {

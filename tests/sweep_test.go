@@ -10,6 +10,7 @@ import (
 
 	"sheepdog/tests/harness"
 	"sheepdog/tests/native"
+	"sheepdog/tests/tier"
 )
 
 const (
@@ -197,10 +198,7 @@ func vidOf(t *testing.T, c *harness.Cluster, name string) uint32 {
 // object of what was deleted, and nothing that lives has changed.
 func TestSweepAfterDeathInDeletion(t *testing.T) {
 	t.Parallel()
-	rounds, objects := 3, 120
-	if testing.Short() {
-		rounds, objects = 1, 60
-	}
+	rounds, objects := tier.Size(1, 3), tier.Size(60, 120)
 	rng := rand.New(rand.NewPCG(seed(t), 2))
 	c := harness.Start(t, harness.Config{})
 	c.Format(2)

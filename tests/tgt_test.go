@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"sheepdog/tests/harness"
+	"sheepdog/tests/tier"
 )
 
 // A target is an iSCSI target of tgt, a client of the native protocol that
@@ -100,7 +101,7 @@ func qemuImg(t *testing.T, program string, args ...string) string {
 	out, err := exec.Command(program, args...).CombinedOutput()
 	if err != nil {
 		if bytes.Contains(out, []byte("Unknown protocol 'iscsi'")) || bytes.Contains(out, []byte("Unknown driver 'iscsi'")) {
-			t.Skip("qemu-img has no iSCSI driver (qemu-block-extra)")
+			tier.Skip(t, tier.Package, "qemu-img has no iSCSI driver (qemu-block-extra)")
 		}
 		t.Fatalf("%s %s: %v\n%s", program, strings.Join(args, " "), err, out)
 	}

@@ -16,6 +16,7 @@ import (
 
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/proto"
+	"sheepdog/tests/tier"
 )
 
 // A step is one command line that both dogs run, each on a new cluster.
@@ -34,7 +35,7 @@ type suite struct{ sheep, dog string }
 func suites(t *testing.T) (theirs, ours suite) {
 	theirs = suite{os.Getenv("C_SHEEP"), os.Getenv("C_DOG")}
 	if theirs.sheep == "" || theirs.dog == "" {
-		t.Skip("C_SHEEP and C_DOG do not name the programs of C Sheepdog")
+		tier.Skip(t, tier.CSheepdog, "C_SHEEP and C_DOG do not name the programs of C Sheepdog")
 	}
 	return theirs, suite{build(t, "sheep"), build(t, "dog")}
 }

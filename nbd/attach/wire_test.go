@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"sheepdog/tests/tier"
 )
 
 // A script is a server that says what it has been told to and hears everything.
@@ -157,7 +159,7 @@ func FuzzHandshake(f *testing.F) {
 // which each attribute is a length, a type and a value, padded to four bytes.
 func TestAttributes(t *testing.T) {
 	if binary.NativeEndian.Uint16([]byte{1, 0}) != 1 {
-		t.Skip("the bytes below are those of little-endian machines")
+		tier.Skip(t, tier.Machine, "the bytes below are those of little-endian machines")
 	}
 	got, err := Connection{
 		Index: 3, HasIndex: true, Size: 1 << 20, BlockSize: 512, Timeout: 5 * time.Second, DeadTime: time.Minute,

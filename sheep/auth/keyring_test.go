@@ -13,6 +13,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/auth"
 	"sheepdog/sheep/auth/authtest"
+	"sheepdog/tests/tier"
 )
 
 const first, second = "the first key of a test", "the second key of a test"
@@ -69,7 +70,7 @@ func TestCreateKeepsAnExistingKey(t *testing.T) {
 func TestAChangeKeepsTheOwnerOfTheFile(t *testing.T) {
 	r := ring(t, first)
 	if err := os.Chown(r.File(), 1234, 1234); err != nil {
-		t.Skipf("only root gives files away: %v", err)
+		tier.Skip(t, tier.Root, "only root gives files away: %v", err)
 	}
 	authtest.Rotate(t, r)
 	info, err := os.Stat(r.File())

@@ -23,6 +23,7 @@ import (
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/report"
+	"sheepdog/sheep/sheeptest"
 )
 
 // A herd is a cluster of sheep that forget what was written through them and not
@@ -895,8 +896,7 @@ func TestAClusterWithoutLocks(t *testing.T) {
 // TestNothingFlushedIsLost has sheep die at random, with all that they have not
 // flushed, under writers each of whom has objects of its own.
 func TestNothingFlushedIsLost(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := sheeptest.Seed(t)
 	f := newHerd(t)
 	r := f.failover(client.FailoverConfig{})
 	o := f.writer(r)

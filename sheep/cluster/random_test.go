@@ -9,13 +9,13 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/sheeptest"
 )
 
 // TestRandomEntries applies random entries to two replicas, of which one is
 // restored from its snapshot now and then, and checks what must always hold.
 func TestRandomEntries(t *testing.T) {
-	seeds := []uint64{1, 2, 3, rand.Uint64()}
-	for _, seed := range seeds {
+	for _, seed := range sheeptest.Seeds(t, 4) {
 		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) {
 			g := &generator{rng: rand.New(rand.NewPCG(seed, 0)), seqs: map[sheep.Incarnation]uint64{}}
 			a, b := newState(), newState()

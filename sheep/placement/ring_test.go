@@ -12,6 +12,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/placement"
+	"sheepdog/sheep/sheeptest"
 )
 
 // nodes returns n nodes of one address from port 7700, each in its own zone.
@@ -76,8 +77,7 @@ func walk(list []sheep.Node, id sheep.ObjectID, n int) []int {
 }
 
 func TestPlaceFollowsTheRule(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := sheeptest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range 60 {
 		list := nodes(1 + rng.IntN(40))

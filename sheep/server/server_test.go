@@ -19,6 +19,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/server"
+	"sheepdog/tests/tier"
 )
 
 // A handler is a server.Handler for the tests of the machinery: reads return
@@ -574,8 +575,9 @@ func TestInlineAnswersAreGatheredButNotWithheld(t *testing.T) {
 }
 
 func TestServingALoopbackConnectionAllocatesNothing(t *testing.T) {
-	if testing.Short() || raceDetector {
-		t.Skip("measures; the race detector allocates")
+	tier.NotQuick(t)
+	if raceDetector {
+		tier.Skip(t, tier.Race, "the race detector allocates")
 	}
 	r := testing.Benchmark(func(b *testing.B) {
 		addr := startServer(b, &echo{}, server.Config{})

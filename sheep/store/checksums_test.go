@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/sheeptest"
 	"sheepdog/sheep/store"
 	"sheepdog/sheep/store/vfs/vfstest"
 )
@@ -81,8 +82,7 @@ func TestChecksumsOutsideTheIntentLogOutliveACrash(t *testing.T) {
 // sealed and enter it again all the time.
 func TestACrashNeverLooksLikeDamage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		seed := rand.Uint64()
-		t.Logf("seed %#x", seed)
+		seed := sheeptest.Seed(t)
 		disk, m, luck := vfstest.NewMemory(1<<40), newModel(), rand.New(rand.NewPCG(seed, 0))
 		var moments []moment
 		cfg := small

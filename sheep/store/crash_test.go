@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/sheeptest"
 	"sheepdog/sheep/store"
 	"sheepdog/sheep/store/vfs/vfstest"
 )
@@ -372,7 +373,7 @@ type moment struct {
 
 func TestWhatWasAnsweredLivesThroughACrash(t *testing.T) {
 	for round := range 2 {
-		seed := rand.Uint64()
+		seed := sheeptest.Seed(t)
 		t.Run(fmt.Sprintf("seed %#x", seed), func(t *testing.T) {
 			crashes(t, rand.New(rand.NewPCG(seed, uint64(round))), round == 1)
 		})

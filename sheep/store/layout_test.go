@@ -23,6 +23,7 @@ import (
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/store"
 	"sheepdog/sheep/store/vfs/vfstest"
+	"sheepdog/tests/tier"
 )
 
 // epochTime is that of the example of the format's description.
@@ -243,7 +244,7 @@ func TestWhatCannotBeHandledIsRefused(t *testing.T) {
 func TestLockHolder(t *testing.T) {
 	name := os.Getenv("SHEEP_TEST_LOCK")
 	if name == "" {
-		t.Skip("it serves another test")
+		tier.Skip(t, tier.Helper, "it serves another test")
 	}
 	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o640)
 	if err != nil {

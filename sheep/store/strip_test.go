@@ -17,6 +17,7 @@ import (
 	"testing"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/sheeptest"
 	"sheepdog/sheep/store"
 	"sheepdog/sheep/store/vfs/vfstest"
 )
@@ -328,8 +329,7 @@ func TestConcurrentAppliesKeepLabelAndContentTogether(t *testing.T) {
 
 // TestAStripSurvivesACrashAtEveryCall cuts the power before each call of the disk.
 func TestAStripSurvivesACrashAtEveryCall(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %#x", seed)
+	seed := sheeptest.Seed(t)
 	disk, m, luck := vfstest.NewMemory(1<<40), newModel(), rand.New(rand.NewPCG(seed, 0))
 	s, f := memoryStore(t, disk)
 	var moments []moment

@@ -6,9 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
-	"os"
 	"slices"
-	"strconv"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -16,6 +14,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/placement"
 	"sheepdog/sheep/proto"
+	"sheepdog/sheep/sheeptest"
 	"sheepdog/sheep/vdi"
 )
 
@@ -374,11 +373,7 @@ const maxIndex = 6
 // and requires that no disk ever loses a block and, without crashes of client
 // writes, that nothing leaks.
 func TestRandomHistories(t *testing.T) {
-	seed := rand.Uint64()
-	if s := os.Getenv("VDI_SEED"); s != "" {
-		seed, _ = strconv.ParseUint(s, 10, 64)
-	}
-	t.Logf("VDI_SEED=%d", seed)
+	seed := sheeptest.Seed(t)
 	for round := range uint64(12) {
 		for _, crashes := range []bool{false, true} {
 			if err := history(t, rand.New(rand.NewPCG(seed, round)), crashes); err != nil {

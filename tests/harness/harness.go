@@ -14,11 +14,13 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"strings"
 	"sync"
 	"syscall"
 	"testing"
 
 	"sheepdog/sheep/auth"
+	"sheepdog/tests/tier"
 )
 
 // A TB is the part of testing.TB that the harness uses. A benchmark program can
@@ -60,9 +62,10 @@ const programsVar = "SHEEP_TEST_PROGRAMS"
 
 // Build builds the programs of this module, once per test binary. With
 // SHEEP_RACE=1 in the environment they have the race detector; SHEEP_PROGRAM
-// and DOG_PROGRAM name others to test in their place.
+// and DOG_PROGRAM name others to test in their place. With -short, Build skips the test.
 func Build(t TB) Programs {
 	t.Helper()
+	tier.NotQuick(t)
 	p, err := build()
 	if err != nil {
 		t.Fatal(err)
@@ -124,19 +127,24 @@ func Need(t TB, programs ...string) []string {
 			path, err = exec.LookPath(filepath.Join("/usr/sbin", name))
 		}
 		if err != nil {
-			t.Skipf("%s is not installed", name)
+			tier.Skip(t, tier.Package, "%s is not installed", name)
 		}
 		paths[i] = path
 	}
 	return paths
 }
 
-// FromEnv skips the test if the variable is not set, and returns it otherwise.
+// FromEnv returns the program that a variable names, or skips the test. The variables
+// for C Sheepdog begin with C_, and those for a QEMU with its driver end in _SHEEPDOG.
 func FromEnv(t TB, name string) string {
 	t.Helper()
 	v := os.Getenv(name)
 	if v == "" {
-		t.Skipf("%s names no program", name)
+		why := tier.OtherBuild
+		if strings.HasPrefix(name, "C_") || strings.HasSuffix(name, "_SHEEPDOG") {
+			why = tier.CSheepdog
+		}
+		tier.Skip(t, why, "%s names no program", name)
 	}
 	return v
 }

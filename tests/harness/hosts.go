@@ -18,6 +18,7 @@ import (
 
 	"sheepdog/sheep/auth"
 	"sheepdog/tests/native"
+	"sheepdog/tests/tier"
 )
 
 // Hosts are simulated machines with one sheep each: network namespaces on a bridge.
@@ -113,10 +114,9 @@ func (h *Hosts) cleanup() {
 // newSpace makes a network namespace with a loopback device, or skips the test.
 func newSpace(t TB) space {
 	t.Helper()
+	tier.NotQuick(t)
+	tier.NeedRoot(t, "make network namespaces")
 	Need(t, "ip", "nsenter", "unshare")
-	if os.Geteuid() != 0 {
-		t.Skipf("only root makes network namespaces")
-	}
 	cmd := exec.Command("unshare", "--net", "cat")
 	in, err := cmd.StdinPipe()
 	if err != nil {
@@ -135,7 +135,7 @@ func newSpace(t TB) space {
 	})
 	fmt.Fprintln(in) // what comes back was said inside of the namespace
 	if _, err := io.ReadFull(out, make([]byte, 1)); err != nil {
-		t.Skipf("this machine lets the test make no network namespace")
+		tier.Skip(t, tier.Machine, "this machine lets the test make no network namespace")
 	}
 	s := space{cmd.Process.Pid}
 	s.run(t, "ip", "link", "set", "lo", "up")

@@ -12,6 +12,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"sheepdog/tests/tier"
 )
 
 //go:embed boot.sh
@@ -84,7 +86,7 @@ func (m *Machine) makeCgroups() {
 		}
 		dir := filepath.Join(hierarchy, "sheeptest-"+filepath.Base(m.dir))
 		if err := os.Mkdir(dir, 0o755); err != nil {
-			m.h.t.Skipf("this machine lets the test make no control group: %v", err)
+			tier.Skip(m.h.t, tier.Machine, "this machine lets the test make no control group: %v", err)
 		}
 		m.cgroups = append(m.cgroups, dir)
 	}

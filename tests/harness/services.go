@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"sheepdog/sheep/cluster/accord/accordtest"
+	"sheepdog/tests/tier"
 )
 
 // StartService starts the service of a cluster driver, and returns the argument of -c.
@@ -49,8 +50,9 @@ func (h *Hosts) StartService(driver string) string {
 
 func needFile(t TB, name string) {
 	t.Helper()
+	tier.NotQuick(t)
 	if _, err := os.Stat(name); err != nil {
-		t.Skipf("%s is not installed", name)
+		tier.Skip(t, tier.Package, "%s is not installed", name)
 	}
 }
 

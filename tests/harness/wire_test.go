@@ -6,6 +6,8 @@ import (
 	"os"
 	"testing"
 	"time"
+
+	"sheepdog/tests/tier"
 )
 
 func TestMain(m *testing.M) { Main(m) }
@@ -149,7 +151,7 @@ func TestWireCarriesStreams(t *testing.T) {
 func TestClocks(t *testing.T) {
 	h := NewHosts(t, 1, func(int) []string { return nil })
 	if !h.SetClocks(0, 1000*time.Hour) {
-		t.Skip("this kernel gives no process a clock of its own")
+		tier.Skip(t, tier.Machine, "this kernel gives no process a clock of its own")
 	}
 	h.Nodes[0].Start()
 	h.Until("sheep to answer", func(ctx context.Context) error {

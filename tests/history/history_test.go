@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"sheepdog/sheep/sheeptest"
 	"sheepdog/tests/history"
 )
 
@@ -129,8 +130,7 @@ func TestAViolationIsDrawn(t *testing.T) {
 // TestRandomHistories records what goroutines do to a register that is right,
 // and finds nothing; then one read is changed, and it is found.
 func TestRandomHistories(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := sheeptest.Seed(t)
 	r := history.NewRecorder()
 	var mu sync.Mutex
 	var state history.Value

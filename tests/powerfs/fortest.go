@@ -1,12 +1,16 @@
 package powerfs
 
-import "testing"
+import (
+	"testing"
+
+	"sheepdog/tests/tier"
+)
 
 // ForTest mounts a disk for the length of a test, which is skipped where there is no FUSE.
 func ForTest(t *testing.T) *FS {
 	t.Helper()
 	if err := Available(); err != nil {
-		t.Skipf("no FUSE here: %v", err)
+		tier.Skip(t, tier.Machine, "no FUSE here: %v", err)
 	}
 	disk, err := Mount(t.TempDir())
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"sheepdog/tests/harness"
+	"sheepdog/tests/tier"
 )
 
 // keptSeeds returns the seeds of testdata/seeds.txt.
@@ -33,12 +34,13 @@ func keptSeeds(t *testing.T) (seeds []uint64) {
 
 // TestTheSimulation compiles one worker for all its parts, with the mutants switched off.
 func TestTheSimulation(t *testing.T) {
+	tier.NotQuick(t)
 	w, err := build(t.Context(), t.TempDir(), t.Output(), mutantEdits()...)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if !w.seeded {
-		t.Skip("an unseeded run may fail by chance; make sim runs it")
+		tier.Skip(t, tier.Machine, "an unseeded run may fail by chance; make sim runs it")
 	}
 	first := options{first: 1, count: 8}.seeds()
 	verdicts := make(map[uint64]string)

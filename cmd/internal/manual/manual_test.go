@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"sheepdog/cmd/internal/manual"
+	"sheepdog/tests/tier"
 )
 
 func TestRealProgramsReadTheOutput(t *testing.T) {
@@ -24,7 +25,7 @@ func TestRealProgramsReadTheOutput(t *testing.T) {
 			args := strings.Fields(test.command)
 			cmd := exec.CommandContext(t.Context(), args[0], args[1:]...)
 			if cmd.Err != nil {
-				t.Skip(cmd.Err)
+				tier.Skip(t, tier.Package, "%v", cmd.Err)
 			}
 			text, err := p.Generate(test.kind)
 			if err != nil {

@@ -12,6 +12,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/sheeptest"
 )
 
 // A Suite is a driver to be tested.
@@ -283,8 +284,7 @@ func testWake(t *testing.T, g *group) {
 
 // testStorm starts, kills and stops members while others propose.
 func testStorm(t *testing.T, g *group) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := sheeptest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	witness := g.join()
 	for range g.suite.Steady - 1 {

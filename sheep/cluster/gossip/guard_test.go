@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"sheepdog/sheep/sheeptest"
 )
 
 // Addr, Accept and Close make a stranger a net.Listener, which nobody calls.
@@ -73,8 +75,7 @@ func TestForgedRequestsDoNotReachRaft(t *testing.T) {
 func TestGarbageOnThePort(t *testing.T) {
 	t.Parallel()
 	nodes := begin(t, 3)
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := sheeptest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	garbage := func() []byte {
 		b := make([]byte, rng.IntN(2000))

@@ -6,6 +6,8 @@ import (
 	"math/rand/v2"
 	"os"
 	"testing"
+
+	"sheepdog/sheep/sheeptest"
 )
 
 // readAll returns what a reader yields from a file that gets the pieces one
@@ -81,8 +83,7 @@ func TestReaderSkipsTornRecords(t *testing.T) {
 // TestReadersAgree has processes that die in the middle of writing, and readers
 // that see the file grow in different steps.
 func TestReadersAgree(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := sheeptest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range 100 {
 		salt := rng.Uint32()

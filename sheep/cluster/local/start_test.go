@@ -13,6 +13,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/cluster/internal/boottime"
+	"sheepdog/tests/tier"
 )
 
 // A spyMachine is a machine that passes its entries to the test.
@@ -90,9 +91,7 @@ func TestDirectoryThatCannotBeTrustedIsRefused(t *testing.T) {
 		}, "others may write"},
 		{"it is a link", func(_ *testing.T, p string) error { return os.Symlink(os.TempDir(), p) }, "not a directory"},
 		{"it belongs to somebody else", func(t *testing.T, p string) error {
-			if os.Geteuid() != 0 {
-				t.Skip("only root can give a directory away")
-			}
+			tier.NeedRoot(t, "give a directory away")
 			return errors.Join(os.Mkdir(p, 0o700), os.Chown(p, 12345, 12345))
 		}, "belongs to user 12345"},
 		{"there is no place for it", func(*testing.T, string) error { return nil }, "no such file"},

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"sheepdog/sheep/sheeptest"
 	"sheepdog/sheep/store/overlay"
 	"sheepdog/sheep/store/vfs"
 	"sheepdog/sheep/store/vfs/vfstest"
@@ -61,8 +62,7 @@ func wantBytes(t *testing.T, f io.ReaderAt, off int64, want []byte) {
 }
 
 func TestRandomCallsMatchAModel(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := sheeptest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	f, model := newRig(t, overlay.NewPool(size/2)), make([]byte, size)
 	for step := range 20_000 {

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"testing/cryptotest"
 	"testing/synctest"
+
+	"sheepdog/tests/tier"
 )
 
 var (
@@ -16,7 +18,7 @@ var (
 // TestSeed is the main function of a worker. It is a test because synctest needs one.
 func TestSeed(t *testing.T) {
 	if *seed == 0 {
-		t.Skip("the command in the parent directory runs this test, and so do its tests")
+		tier.Skip(t, tier.Helper, "the command in the parent directory runs this test, and so do its tests")
 	}
 	cryptotest.SetGlobalRandom(t, *seed)
 	synctest.Test(t, func(*testing.T) { Run(*seed, os.Stdout, *verbose) })

@@ -17,6 +17,7 @@ import (
 	"sheepdog/cmd/dog/internal/command"
 	"sheepdog/sheep"
 	"sheepdog/sheep/proto"
+	"sheepdog/sheep/sheeptest"
 )
 
 // listing returns the VDIs as dog vdi list has them, with their content.
@@ -68,8 +69,7 @@ func TestBackupsComeBack(t *testing.T) {
 	t.Parallel()
 	for _, shift := range []string{"20", "23"} {
 		simulateCase(t, "block size shift "+shift, func(t *testing.T) {
-			seed := rand.Uint64()
-			t.Logf("seed %d", seed)
+			seed := sheeptest.Seed(t)
 			random := rand.New(rand.NewPCG(seed, 0))
 			content := rand.NewChaCha8([32]byte{byte(seed)})
 			here, there := formatted(t, 1, 1, 0), formatted(t, 1, 1, 0)

@@ -14,6 +14,7 @@ import (
 
 	"sheepdog/cmd/dog/internal/command"
 	"sheepdog/sheep/proto"
+	"sheepdog/sheep/sheeptest"
 )
 
 // TestWriteThenRead writes parts of VDIs, with snapshots in between, and
@@ -26,7 +27,7 @@ func TestWriteThenRead(t *testing.T) {
 			c := formatted(t, 3, 2, 0)
 			mustRun(t, c, "", "vdi", "create", "-z", shift, "test", fmt.Sprint(vdiSize))
 			want := make([]byte, vdiSize)
-			seed := rand.Uint64()
+			seed := sheeptest.Seed(t)
 			random := rand.New(rand.NewPCG(seed, 0))
 			content := rand.NewChaCha8([32]byte{byte(seed)})
 			for i := range 6 {

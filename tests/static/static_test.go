@@ -1,0 +1,41 @@
+// Package static_test runs the static checks as tests. So they run while other tests
+// wait, and their findings appear in the same summary. make check runs them alone.
+package static_test
+
+import (
+	"os/exec"
+	"strings"
+	"testing"
+
+	"sheepdog/tests/harness"
+	"sheepdog/tests/tier"
+)
+
+func TestGofmt(t *testing.T) {
+	if files := check(t, "gofmt -l ."); files != "" {
+		t.Errorf("run gofmt -w on these files:\n%s", files)
+	}
+}
+
+func TestVet(t *testing.T)         { check(t, "go vet ./...") }
+func TestFix(t *testing.T)         { check(t, "go fix -diff ./...") }
+func TestStaticcheck(t *testing.T) { check(t, "go tool staticcheck -checks all ./...") }
+func TestModTidy(t *testing.T)     { check(t, "go mod tidy -diff") }
+
+// check runs a command in the root of the module, and returns its output. The low
+// priority leaves the processors to the daemons of other tests.
+func check(t *testing.T, command string) string {
+	t.Helper()
+	tier.NotQuick(t)
+	root, err := harness.Root()
+	if err != nil {
+		t.Fatal(err)
+	}
+	cmd := exec.CommandContext(t.Context(), "nice", append([]string{"-n", "19"}, strings.Fields(command)...)...)
+	cmd.Dir = root
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		t.Fatalf("%s: %v\n%s", command, err, out)
+	}
+	return string(out)
+}
