@@ -70,6 +70,7 @@ require (
 	golang.org/x/crypto v0.58.0 // indirect
 	golang.org/x/exp/typeparams v0.0.0-20260811152304-ee035b5b010f // indirect
 	golang.org/x/mod v0.42.0 // indirect
+	golang.org/x/net v0.61.0 // indirect
 	golang.org/x/telemetry v0.0.0-20261009151841-97e8ea77aa2a // indirect
 	golang.org/x/text v0.43.0 // indirect
 	golang.org/x/tools v0.52.0 // indirect
@@ -86,5 +87,4 @@ tool (
 require (
 	github.com/prometheus/client_golang v1.25.0 // the metrics of sheep --metrics
 	github.com/prometheus/common v0.72.0 // tests: the parser of these metrics
-	golang.org/x/net v0.61.0 // a bound for the connections of --metrics
 )

@@ -23,9 +23,8 @@ type Config struct {
 	DefaultExport string // what the empty name means; "" means nothing
 	ReadOnly      bool   // refuse all writes
 
-	// MaxConns bounds the connections (256). At the limit, a new connection evicts the
-	// oldest one that is still in its handshake. If there is none, the new one is
-	// closed.
+	// MaxConns bounds the connections of one source (256); see wire.Door. Only a
+	// connection that is still in its handshake is evicted for a new one.
 	MaxConns int
 
 	// MaxInFlight bounds the bytes of the in-flight requests of all connections (128

@@ -19,7 +19,8 @@ import (
 type conn struct {
 	srv      *Server
 	log      *slog.Logger
-	raw      net.Conn              // as accepted
+	raw      net.Conn // as accepted
+	origin   wire.Source
 	delivery *wire.DeliveryTracker // of replies that the device has to know of
 
 	// Owned by the goroutine that serves the connection.
@@ -73,7 +74,7 @@ type conn struct {
 
 func newConn(s *Server, nc net.Conn) *conn {
 	c := &conn{
-		srv: s, raw: nc, delivery: wire.NewDeliveryTracker(nc), nc: nc,
+		srv: s, raw: nc, origin: wire.SourceOf(nc), delivery: wire.NewDeliveryTracker(nc), nc: nc,
 		log: s.cfg.Log.With("client", clientName(nc)),
 	}
 	c.in, c.source.c = wire.NewReader(nc, &s.buffers), c

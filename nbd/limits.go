@@ -52,6 +52,9 @@ func (c *conn) closing() {
 // Completed implements wire.Holder.
 func (c *conn) Completed() int64 { return c.ended.Load() }
 
+// Source implements wire.Holder.
+func (c *conn) Source() string { return c.origin.Name }
+
 // Held implements wire.Holder.
 func (c *conn) Held() int64 { return c.held.Load() }
 
@@ -69,5 +72,5 @@ func (c *conn) reserve(n int64) {
 func (c *conn) unreserve(n int64) {
 	c.held.Add(-n)
 	c.ended.Add(n)
-	c.srv.budget.Put(n)
+	c.srv.budget.Put(n, c)
 }

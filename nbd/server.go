@@ -18,6 +18,7 @@ type Server struct {
 	cfg     Config
 	buffers wire.Buffers
 	budget  wire.Budget
+	door    wire.Door
 
 	requests sync.Pool // of *request
 
@@ -25,13 +26,14 @@ type Server struct {
 	conns      map[*conn]struct{} // guarded by mu
 	handshakes []*conn            // guarded by mu; oldest first
 	draining   bool               // guarded by mu; set once
-	serving    sync.WaitGroup     // connections; Add only under mu while not draining
+	serving    sync.WaitGroup     // connections; all are added before the drain
 }
 
 // NewServer returns a server of exports. It does nothing before Serve.
 func NewServer(exports Exports, cfg Config) *Server {
 	s := &Server{exports: exports, cfg: cfg.withDefaults(), conns: map[*conn]struct{}{}}
 	s.budget.Size, s.budget.PerHolder = s.cfg.MaxInFlight, s.cfg.MaxInFlightConn
+	s.door.PerSource, s.door.Log = s.cfg.MaxConns, s.cfg.Log.With("door", "nbd")
 	s.budget.Watchdog = new(wire.Watchdog)
 	s.requests.New = func() any { return newRequest() }
 	return s
@@ -52,6 +54,10 @@ func (s *Server) Stats() Stats {
 	st.InFlight = s.budget.Used()
 	return st
 }
+
+// Refusals returns the sources that have lately asked for more than their share of the
+// connections.
+func (s *Server) Refusals() []wire.Refusal { return s.door.Refusals() }
 
 // Serve accepts clients until ctx ends or a listener fails, and closes the listeners.
 // Then it drains: it answers the requests that it has read, flushes all devices and
@@ -122,19 +128,20 @@ func (s *Server) start(work context.Context, nc net.Conn) {
 		return
 	}
 	c := newConn(s, nc)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.draining || len(s.conns) >= s.cfg.MaxConns && !s.evict() {
-		s.cfg.Log.Warn("nbd client refused: too many connections", "client", nc.RemoteAddr())
+	seat := s.door.Enter(c.origin, func() bool { return s.evict(c) })
+	if seat == nil {
 		nc.Close()
 		leave()
 		return
 	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	s.conns[c] = struct{}{}
 	s.handshakes = append(s.handshakes, c)
 	s.serving.Go(func() {
 		defer leave()
 		c.serve(work)
+		seat.Leave()
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		delete(s.conns, c)
@@ -142,15 +149,16 @@ func (s *Server) start(work context.Context, nc net.Conn) {
 	})
 }
 
-// evict closes the oldest connection that is still in its handshake. The caller holds
-// mu. Half-open connections thus cannot keep real clients out.
-func (s *Server) evict() bool {
-	if len(s.handshakes) == 0 {
+// evict closes c if it is still in its handshake. Half-open connections thus cannot keep
+// real clients out. No other connection is expendable, because few NBD clients reconnect.
+func (s *Server) evict(c *conn) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !slices.Contains(s.handshakes, c) {
 		return false
 	}
-	c := s.handshakes[0]
-	s.handshakes = s.handshakes[1:]
-	delete(s.conns, c) // it takes no more room from now on
+	s.dropHandshake(c)
+	delete(s.conns, c)
 	c.raw.Close()
 	return true
 }

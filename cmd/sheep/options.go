@@ -55,7 +55,7 @@ func options() []option {
 		{name: "nbd-exports", about: "export only disks of these names: GLOB[,GLOB]...", set: setGlobs("NBD", func(c *config) *[]string { return &c.nbd.Globs })},
 		{name: "nbd-handshake-timeout", about: "seconds an NBD client has to choose a disk (default: 10)", set: (*parser).setNBDHandshake},
 		{name: "nbd-insecure", about: "allow NBD without TLS at addresses that others can reach", toggle: func(p *parser) error { p.cfg.nbd.Insecure = true; return nil }},
-		{name: "nbd-max-connections", about: "most NBD connections at once (default: 256)", set: (*parser).setNBDConns},
+		{name: "nbd-max-connections", about: "most NBD connections of one host or local user (default: 256)", set: (*parser).setNBDConns},
 		{name: "nbd-max-inflight", about: "most memory for NBD requests in flight (default: 256M)", set: (*parser).setNBDMemory},
 		{name: "nbd-read-only", about: "export all disks read-only", toggle: func(p *parser) error { p.cfg.nbd.ReadOnly = true; return nil }},
 		{name: "nbd-tls", about: "NBD clients may or must use TLS: allow or require (default: allow)", set: (*parser).setNBDTLS},

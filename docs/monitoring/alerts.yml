@@ -114,6 +114,14 @@ groups:
           summary: "Clients of {{ $labels.instance }} get I/O errors"
           description: See dog cluster health and the log of the node.
 
+      - alert: SheepdogClientsRefused
+        expr: sheepdog_refused_connections > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} refuses {{ $labels.door }} connections of {{ $labels.source }}"
+          description: That source has its share of the connections. Close some there, or see Shares in docs/security.md.
+
       - alert: SheepdogSlowDisk
         expr: rate(sheepdog_stage_duration_seconds_sum{stage="sync"}[5m])
           / rate(sheepdog_stage_duration_seconds_count{stage="sync"}[5m]) > 0.25

@@ -44,6 +44,7 @@ tests:
       - {series: 'sheepdog_cache_failed{job="sheepdog-bad"}', values: 0+0x90}
       - {series: 'sheepdog_cache_dirty_age_seconds{job="sheepdog-good"}', values: 5+0x90}
       - {series: 'sheepdog_cache_dirty_age_seconds{job="sheepdog-bad"}', values: 900+0x90}
+      - {series: 'sheepdog_refused_connections{door="nbd",source="10.0.0.9",job="sheepdog-bad"}', values: 1+1x90}
     promql_expr_test:
       - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
         eval_time: 90m
@@ -62,5 +63,6 @@ tests:
           - {labels: '{alertname="SheepdogStoreFull",job="sheepdog-bad"}', value: 1}
           - {labels: '{alertname="SheepdogRequestsStuck",job="sheepdog-bad"}', value: 1}
           - {labels: '{alertname="SheepdogClientErrors",job="sheepdog-bad"}', value: 1}
+          - {labels: '{alertname="SheepdogClientsRefused",job="sheepdog-bad"}', value: 1}
           - {labels: '{alertname="SheepdogSlowDisk",job="sheepdog-bad"}', value: 1}
           - {labels: '{alertname="SheepdogCacheStuck",job="sheepdog-bad"}', value: 1}

@@ -60,7 +60,7 @@ func (g *Gate) Enter(conn net.Conn) *Pass {
 			g.unlisted.Store(p, host)
 		}
 	case keyless == sheep.RoleStranger:
-		p.leaveLobby = g.lobby.Enter(conn)
+		p.Park()
 	default:
 		p.role.Store(uint32(keyless))
 	}
@@ -98,9 +98,18 @@ func (p *Pass) Role() sheep.Role { return sheep.Role(p.role.Load()) }
 // Encrypted reports whether the connection has proved an accepted key, and uses TLS.
 func (p *Pass) Encrypted() bool { return p.encrypted }
 
+// Keyed reports whether the connection has proved a secret key.
+func (p *Pass) Keyed() bool { return p.key != None() }
+
+// Park puts the connection into the lobby, until it proves a key or MarkNode is called.
+func (p *Pass) Park() { p.leaveLobby = p.gate.lobby.Enter(p.conn) }
+
 // MarkNode records that a node is at the other end. If that has proved no key, it will not
 // become a client when this node closes: it has to dial again.
-func (p *Pass) MarkNode() { p.grant(p.Role(), p.key, sheep.RoleStranger) }
+func (p *Pass) MarkNode() {
+	p.leaveLobby()
+	p.grant(p.Role(), p.key, sheep.RoleStranger)
+}
 
 // Leave releases the pass.
 func (p *Pass) Leave() {

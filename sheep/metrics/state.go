@@ -21,6 +21,7 @@ type State struct {
 	VDIs     []sheep.VDI
 	Slow     report.Slow
 	Damage   map[report.DamageClass]int // objects
+	Refusals []report.Refusal
 
 	Members *report.Members
 	Space   *report.Space
@@ -98,6 +99,9 @@ func (e emitter) node(s State) {
 	}
 	e.gauge("slow_requests", "Requests that have been in flight for a second or longer.", float64(s.Slow.Total))
 	e.gauge("slow_request_age_seconds", "Age of the oldest slow request, or 0.", oldest.Seconds())
+	for _, r := range s.Refusals {
+		e.gauge("refused_connections", "Connections beyond the share of a source; absent a minute after the last one.", float64(r.Count), "door", r.Door, "source", r.Source)
+	}
 }
 
 func (e emitter) cluster(s State) {

@@ -16,6 +16,7 @@ import (
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/report"
+	"sheepdog/sheep/wire"
 )
 
 // keyTimeout bounds the wait for the other members' verdict on this node's key.
@@ -43,7 +44,22 @@ func (n *node) announceAccess(listeners []net.Listener) {
 
 func (n *node) access(context.Context, sheep.VDIID) (report.Access, error) {
 	keys := n.cfg.Access.Keys
-	return report.Access{Open: keys.Open(), Public: n.public, KeyFile: keys.File(), Unlisted: n.gate.Unlisted()}, nil
+	return report.Access{Open: keys.Open(), Public: n.public, KeyFile: keys.File(), Unlisted: n.gate.Unlisted(), Refusals: n.refusals()}, nil
+}
+
+// refusals returns the sources that the doors have lately refused.
+func (n *node) refusals() (all []report.Refusal) {
+	add := func(door string, refusals []wire.Refusal) {
+		for _, r := range refusals {
+			all = append(all, report.Refusal{Door: door, Source: r.Source, Count: r.Count})
+		}
+	}
+	add(sheep.KindNative, n.server.Refusals())
+	if s := n.nbdServer.Load(); s != nil {
+		add(sheep.KindNBD, s.Refusals())
+	}
+	add(monitorDoor, n.monitorDoor.Refusals())
+	return all
 }
 
 // checkKey returns an error if older members refuse this node's key, and none accepts it.

@@ -110,7 +110,7 @@ type NBDConfig struct {
 	// Listen opens the sockets of one address. If it is nil, the node uses nbd.Listen.
 	Listen func(ctx context.Context, addr nbd.Address) ([]net.Listener, error)
 
-	MaxConns         int           // connections at once
+	MaxConns         int           // connections of one source
 	MaxMemory        int64         // bytes of requests in flight
 	HandshakeTimeout time.Duration // a client must choose its export within this time
 }

@@ -10,9 +10,8 @@ import (
 	"net/http/pprof"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 	"time"
-
-	"golang.org/x/net/netutil"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/auth"
@@ -21,11 +20,13 @@ import (
 	"sheepdog/sheep/remote"
 	"sheepdog/sheep/report"
 	"sheepdog/sheep/status"
+	"sheepdog/sheep/wire"
 )
 
 // The bounds of the monitor, the HTTP server of --metrics.
 const (
-	monitorConns        = 64
+	monitorDoor         = "metrics" // its name in logs and reports
+	monitorShare        = 32        // connections of one source; see wire.Door
 	monitorHeaderBytes  = 16 << 10
 	monitorReadTimeout  = 5 * time.Second // also of an idle connection
 	monitorWriteTimeout = 30 * time.Second
@@ -46,14 +47,16 @@ func (n *node) startMonitor() (stop func(), err error) {
 	}
 	n.log.Info("the status page and /metrics are served", "url", "http://"+l.Addr().String())
 	ctx, cancel := context.WithCancel(context.Background())
+	n.monitorDoor.PerSource, n.monitorDoor.Log = monitorShare, n.log.With("door", monitorDoor)
 	srv := &http.Server{
-		Handler: n.routes(ctx), ErrorLog: slog.NewLogLogger(n.log.Handler(), slog.LevelWarn),
+		ConnState: n.seatScrapers(),
+		Handler:   n.routes(ctx), ErrorLog: slog.NewLogLogger(n.log.Handler(), slog.LevelWarn),
 		ReadTimeout: monitorReadTimeout, WriteTimeout: monitorWriteTimeout, MaxHeaderBytes: monitorHeaderBytes,
 	}
 	var wg sync.WaitGroup
 	wg.Go(func() { n.metrics.Run(ctx) })
 	wg.Go(func() {
-		if err := srv.Serve(netutil.LimitListener(l, monitorConns)); !errors.Is(err, http.ErrServerClosed) {
+		if err := srv.Serve(l); !errors.Is(err, http.ErrServerClosed) {
 			n.log.Error("the node serves no metrics until it is restarted", "err", err)
 		}
 	})
@@ -62,6 +65,31 @@ func (n *node) startMonitor() (stop func(), err error) {
 		srv.Close()
 		wg.Wait()
 	}, nil
+}
+
+// seatScrapers returns the http.Server.ConnState that gives each connection a seat at the
+// monitor's door. A connection is expendable while it has no request.
+func (n *node) seatScrapers() func(net.Conn, http.ConnState) {
+	type scraper struct {
+		seat *wire.Seat
+		busy atomic.Bool
+	}
+	var scrapers sync.Map // net.Conn → *scraper
+	return func(conn net.Conn, state http.ConnState) {
+		known, _ := scrapers.LoadOrStore(conn, new(scraper))
+		s := known.(*scraper)
+		s.busy.Store(state == http.StateActive)
+		switch state {
+		case http.StateNew:
+			s.seat = n.monitorDoor.Enter(wire.SourceOf(conn), func() bool { return !s.busy.Load() && conn.Close() == nil })
+			if s.seat == nil {
+				conn.Close()
+			}
+		case http.StateClosed, http.StateHijacked:
+			s.seat.Leave()
+			scrapers.Delete(conn)
+		}
+	}
 }
 
 func (n *node) routes(ctx context.Context) http.Handler {
@@ -101,7 +129,7 @@ func (n *node) state(ctx context.Context) metrics.State {
 	s := metrics.State{
 		Self: n.self, View: n.cluster.View(), Leased: n.cluster.Lease() == nil, LogIndex: n.cluster.Index(),
 		VDIs: n.cluster.VDIs(), Slow: n.requestsOlderThan(report.SlowAge), Damage: make(map[report.DamageClass]int),
-		Cache: orNil(ctx, n.cacheReport),
+		Cache: orNil(ctx, n.cacheReport), Refusals: n.refusals(),
 	}
 	if s.View.Joined {
 		s.Members = orNil(ctx, n.members)

@@ -48,9 +48,10 @@ func (n *node) openNBD(ctx context.Context) (s nbdService, err error) {
 	}
 	s.server = nbd.NewServer(n.exports(cfg), nbd.Config{
 		TLS: crypt, TLSRequire: cfg.TLS.Require, DefaultExport: cfg.DefaultExport, ReadOnly: cfg.ReadOnly,
-		MaxConns: min(cfg.MaxConns, max(n.cfg.MaxFiles/8, 1)), MaxInFlight: cfg.MaxMemory, HandshakeTimeout: cfg.HandshakeTimeout,
+		MaxConns: min(cfg.MaxConns, max(n.cfg.MaxFiles/16, 1)), MaxInFlight: cfg.MaxMemory, HandshakeTimeout: cfg.HandshakeTimeout,
 		Admit: n.admitNBD(s.listeners), DrainTimeout: drainTimeout, Log: n.log,
 	})
+	n.nbdServer.Store(s.server)
 	for _, l := range s.listeners {
 		n.log.Info("disks are exported over NBD", "addr", l.Addr())
 	}

@@ -15,6 +15,7 @@ import (
 	"sheepdog/gateway"
 	"sheepdog/gateway/fanout"
 	"sheepdog/gateway/inflight"
+	"sheepdog/nbd"
 	"sheepdog/recovery"
 	"sheepdog/sheep"
 	"sheepdog/sheep/attachment"
@@ -32,6 +33,7 @@ import (
 	"sheepdog/sheep/store"
 	"sheepdog/sheep/strips"
 	"sheepdog/sheep/vdi"
+	"sheepdog/sheep/wire"
 )
 
 // ErrExpelled says that the cluster has gone on without this node. The caller may call Run
@@ -58,6 +60,9 @@ type node struct {
 
 	gate   *auth.Gate
 	public bool // a native socket listens beyond the loopback; set before the node serves
+
+	nbdServer   atomic.Pointer[nbd.Server] // nil until NBD is open; the monitor serves earlier
+	monitorDoor wire.Door
 
 	cluster  *cluster.Cluster
 	replica  *replica.Replica
@@ -262,7 +267,7 @@ func (n *node) build() error {
 		Keys: n.cfg.Access.Keys, Level: n.cfg.LogLevel, Log: n.log,
 	})
 	n.scrub = n.newScrub(d)
-	n.server = server.New(d, n.log, server.Config{WriteOut: n.replica.WriteOut, Gate: n.gate, Conns: max(n.cfg.MaxFiles/4, 1)})
+	n.server = server.New(d, n.log, server.Config{WriteOut: n.replica.WriteOut, Gate: n.gate, Conns: min(max(n.cfg.MaxFiles/8, 1), server.DefaultConns)})
 	return nil
 }
 

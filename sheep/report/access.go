@@ -13,6 +13,16 @@ type Access struct {
 
 	// Unlisted are the hosts of connected clients that the node serves only while it is open.
 	Unlisted []netip.Addr `json:"unlisted"`
+
+	Refusals []Refusal `json:"refusals,omitempty"`
+}
+
+// A Refusal names a source that had its share of a door's connections within the last
+// minute, and asked for more.
+type Refusal struct {
+	Door   string `json:"door"`   // native, nbd or metrics
+	Source string `json:"source"` // a host, or the user of a UNIX socket
+	Count  int    `json:"count"`  // connections since the refusals began
 }
 
 func (Access) name() string { return "access" }

@@ -26,11 +26,15 @@ func (c *conn) authenticate() error {
 	if errors.Is(err, sheep.ErrDenied) {
 		c.server.refusals.Log(c.server.log, "refused a connection with another cluster key", "client", c.caller.Client)
 	}
-	if err == nil && c.pass.Encrypted() {
+	if err != nil {
+		return err
+	}
+	if c.pass.Encrypted() {
 		c.r.SetSource(secured)
 		c.w.SetConn(secured)
 	}
-	return err
+	c.takeSeat()
+	return nil
 }
 
 // plan returns the handler's plan for a request that the connection's role permits, and a
@@ -74,12 +78,6 @@ func (c *conn) turnAway() error {
 // maxDenials bounds the answers to one connection of a stranger. More than one lets a
 // program with several requests in flight show the true cause.
 const maxDenials = 16
-
-// isClient reports whether the connection counts against Config.Conns. The gate bounds
-// strangers, so they never evict a client.
-func (c *conn) isClient() bool {
-	return c.session.peer.Load() == nil && c.pass.Role() != sheep.RoleStranger
-}
 
 // deny answers a request whose opcode the role permits, but not its content.
 func (d *Daemon) deny(r *Request) {

@@ -3,14 +3,12 @@ package server
 import (
 	"context"
 	"encoding/binary"
-	"net"
-
-	"golang.org/x/sys/unix"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/audit"
 	"sheepdog/sheep/inode"
 	"sheepdog/sheep/proto"
+	"sheepdog/sheep/wire"
 )
 
 // event describes what the client of r has done to a disk. The caller has not answered r yet.
@@ -29,16 +27,8 @@ func (c *conn) identity() (who []any) {
 		role = "anybody" // an open node gives this role without a proof
 	}
 	who = []any{"role", role}
-	local, ok := c.nc.(*net.UnixConn)
-	if !ok {
-		return who
-	}
-	if raw, err := local.SyscallConn(); err == nil {
-		_ = raw.Control(func(fd uintptr) { // fails only if the socket is closed
-			if cred, err := unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED); err == nil {
-				who = append(who, "uid", cred.Uid, "pid", cred.Pid)
-			}
-		})
+	if cred := wire.PeerCredentials(c.nc); cred != nil {
+		who = append(who, "uid", cred.Uid, "pid", cred.Pid)
 	}
 	return who
 }

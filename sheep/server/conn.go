@@ -39,6 +39,8 @@ type conn struct {
 	delivery *wire.DeliveryTracker // tracks answers that report a write loss
 	session  Session
 	pass     *auth.Pass
+	source   wire.Source
+	seat     *wire.Seat // the reading goroutine's; nil while the connection is parked
 
 	work  context.Context // of all requests, and of what is left to do after them
 	abort context.CancelCauseFunc
@@ -50,7 +52,6 @@ type conn struct {
 	caller    sheep.Caller    // the reading goroutine's
 	gone      context.CancelCauseFunc
 	stop      chan struct{} // closed when the server stops reading
-	active    atomic.Bool   // it has sent a request lately, or is new
 	halted    sync.Once
 	retaking  sync.Mutex  // held by the throttled request that waits for memory
 	deferred  atomic.Bool // an answer to a deferred write waits for Config.WriteOut
@@ -77,12 +78,12 @@ func newConn(s *Server, nc net.Conn) *conn {
 		server:   s,
 		nc:       nc,
 		pass:     s.cfg.Gate.Enter(nc),
+		source:   wire.SourceOf(nc),
 		stop:     make(chan struct{}),
 		done:     make(chan struct{}),
 		freed:    make(chan struct{}, 1),
 		delivery: wire.NewDeliveryTracker(nc),
 	}
-	c.active.Store(true)
 	c.inline.TakeOver = c.takeOver
 	c.session.began = time.Now()
 	c.w = wire.NewWriter(nc, wire.WriterConfig{BeforeBatch: c.beforeAnswers})
@@ -110,6 +111,7 @@ func clientAddr(nc net.Conn) string {
 func (c *conn) serve() {
 	defer close(c.done)
 	defer c.pass.Leave()
+	defer func() { c.seat.Leave() }()
 	defer c.abort(errGone)
 	defer c.server.watchdog.Watch(c, c.r, c.w, c.evictStalled)()
 	defer c.readers.Wait()
@@ -187,6 +189,9 @@ func (c *conn) readAll() error {
 			c.server.log.Debug("dropping connection", "node", c.nc.RemoteAddr(), "err", err)
 			return err
 		}
+		if !c.maySend(h.Op) {
+			return errNoSeat
+		}
 		c.r.Consume(proto.HeaderSize)
 		if c.delivery.Open() {
 			c.uncork()
@@ -212,9 +217,7 @@ func (c *conn) request(r *Request) error {
 		c.leaveUnanswered()
 		return errStopped
 	}
-	if !c.active.Load() {
-		c.active.Store(true)
-	}
+	c.seat.Use()
 	payload := int(r.Header.Payload())
 	r.conn, r.plan, r.Session, r.Ctx, r.Caller = c, plan, &c.session, c.reads, c.caller
 	if plan.Lasting {
@@ -266,10 +269,7 @@ func (c *conn) payload(r *Request, n int) error {
 // enter reserves n bytes for a request, and waits if the connection or the class is at its
 // limit. It returns false if the server stops first.
 func (c *conn) enter(class Class, n int64) bool {
-	b, client := c.server.budgets[class], wire.Holder(c)
-	if !class.open() {
-		client = nil
-	}
+	b, client := c.server.budgets[class], c.holder(class)
 	if !(c.fits(n) && b.TryTake(n, client)) && !c.await(b, n, client) {
 		return false
 	}

@@ -1,71 +1,56 @@
 package server
 
+import (
+	"errors"
+
+	"sheepdog/sheep/proto"
+	"sheepdog/sheep/wire"
+)
+
 // Each connection takes a file descriptor, and the store, the peers and the cluster log
-// need some too. Beyond Config.Conns, a new client connection evicts an idle one. The
-// evicted client reconnects for its next request. Connections of other nodes are never
-// evicted.
+// need some too. So each client needs a seat at a wire.Door. An idle connection is
+// expendable: its client reconnects for the next request.
+//
+// Other nodes need no seat, and holders of the key are privileged. Neither shows when the
+// server accepts them. So a connection without a seat waits in the gate's lobby, where it
+// may prove the key or say HELLO.
 
-// admit registers c. It returns false if there are twice Config.Conns clients and none is
-// idle.
-func (s *Server) admit(c *conn) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	clients := 0
-	if len(s.conns) >= s.cfg.Conns && c.isClient() {
-		clients = s.countClients()
+var errNoSeat = errors.New("the client's source has its share of the connections")
+
+// Refusals returns the sources that have lately asked for more than their share of the
+// connections.
+func (s *Server) Refusals() []wire.Refusal { return s.door.Refusals() }
+
+// takeSeat gives c the seat that its source and its key entitle it to, or parks it.
+func (c *conn) takeSeat() {
+	c.seat.Leave()
+	source := c.source
+	source.Privileged = source.Privileged || c.pass.Keyed()
+	if c.seat = c.server.door.Enter(source, c.evictIdle); c.seat == nil {
+		c.pass.Park()
 	}
-	if clients >= s.cfg.Conns {
-		if quiet := s.quietest(); quiet != nil {
-			s.log.Debug("an idle client is evicted for a new one", "client", quiet.nc.RemoteAddr())
-			quiet.evict()
-			delete(s.conns, quiet)
-		} else if clients >= 2*s.cfg.Conns {
-			return false
-		}
-		if !s.crowded {
-			s.crowded = true
-			s.log.Warn("too many clients are connected: quiet ones are cut off; raise the limit of open files (ulimit -n)", "clients", clients)
-		}
-	}
-	s.conns[c] = struct{}{}
-	return true
 }
 
-// countClients returns how many connections are of clients. The caller holds s.mu.
-func (s *Server) countClients() (n int) {
-	for c := range s.conns {
-		if c.isClient() {
-			n++
-		}
-	}
-	return n
+// maySend reports whether the connection has the seat that a request needs.
+func (c *conn) maySend(op proto.Opcode) bool {
+	return c.seat != nil || op == proto.OpHello || c.session.peer.Load() != nil
 }
 
-// quietest returns a client connection that only waits for its client, or nil.
-// It approximates the least recently used one with the second-chance algorithm. The
-// caller holds s.mu.
-func (s *Server) quietest() *conn {
-	var idle *conn
-	for c := range s.conns {
-		if !c.isClient() || !c.awaitsClient() {
-			continue
-		}
-		if !c.active.Load() {
-			return c
-		}
-		if idle == nil || c.empty() {
-			idle = c
-		}
-	}
-	for c := range s.conns {
-		c.active.Store(false)
+// markNode records that another node is at the other end.
+func (c *conn) markNode() {
+	c.pass.MarkNode()
+	c.seat.Leave()
+}
+
+// evictIdle evicts the connection if it is idle, or waits for the client within a payload or
+// an answer.
+func (c *conn) evictIdle() bool {
+	idle := c.empty() || c.r.Blocked() || c.w.Blocked()
+	if idle {
+		c.evict()
 	}
 	return idle
 }
-
-// awaitsClient reports whether the connection is idle, or waits for the client within a
-// payload or an answer.
-func (c *conn) awaitsClient() bool { return c.empty() || c.r.Blocked() || c.w.Blocked() }
 
 // evict closes the connection, and drops its requests that have not begun. It does not
 // wait.
@@ -81,3 +66,14 @@ func (c *conn) evictStalled() {
 	c.server.log.Warn("a stalled client is cut off, because others wait for its memory", "client", clientAddr(c.nc), "bytes", c.Held())
 	c.evict()
 }
+
+// holder returns who takes the memory of a request from the budget of its class.
+func (c *conn) holder(class Class) wire.Holder {
+	if !class.open() {
+		return nil
+	}
+	return c
+}
+
+// Source implements wire.Holder.
+func (c *conn) Source() string { return c.source.Name }

@@ -55,7 +55,7 @@ func (d *Daemon) hello(r *Request) {
 	p := &peer{hello: theirs, number: d.fence.greeted.Add(1)}
 	p.owner = d.Owner(theirs.Incarnation)
 	if before := r.Session.peer.Swap(p); before == nil {
-		r.conn.pass.MarkNode()
+		r.conn.markNode()
 		r.conn.identify(sheep.Client{Kind: "node", Addr: theirs.Node.String()}) // HELLO is served by the reading goroutine
 	}
 	r.Reply(proto.Response{Body: proto.PeerReply{Incarnation: mine.Incarnation}.Body()}, mine.Append(r.ReplyBuffer(proto.HelloSize)[:0]))

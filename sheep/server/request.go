@@ -49,7 +49,7 @@ func (r *Request) ReplyBuffer(n int) []byte {
 
 // reserve takes n more bytes from the budget of r's class, for ReplyBuffer. It may wait.
 func (r *Request) reserve(n int) {
-	r.conn.server.budgets[r.plan.Class].Take(int64(n), nil, nil)
+	r.conn.server.budgets[r.plan.Class].Take(int64(n), r.conn.holder(r.plan.Class), nil)
 	r.account(int64(n))
 }
 
@@ -125,5 +125,5 @@ func (r *Request) Sent(err error) {
 	*r = Request{scratch: scratch{done: r.scratch.done}}
 	s.requests.Put(r)
 	c.leave(cost)
-	s.budgets[class].Put(cost) // after leave, because a waiter may depend on its connection's share
+	s.budgets[class].Put(cost, c.holder(class)) // after leave, because a waiter may depend on its connection's share
 }

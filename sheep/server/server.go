@@ -68,6 +68,9 @@ type Handler interface {
 	Closed(ctx context.Context, s *Session)
 }
 
+// DefaultConns bounds the connections of one source, and so the memory of their buffers.
+const DefaultConns = 4096
+
 // Config holds the limits of a Server. The zero value works.
 type Config struct {
 	// WriteOut runs before answers to deferred peer writes leave: see replica.Replica.WriteOut.
@@ -76,7 +79,7 @@ type Config struct {
 
 	Gate *auth.Gate // gives connections their roles; nil means an open node
 
-	Conns        int           // of clients at the same time; 0 means 4096
+	Conns        int           // of the clients of one source, see wire.Door; 0 means DefaultConns
 	Bytes        int64         // that requests of one class may hold in all; 0 means 128 MiB
 	ConnBytes    int64         // that requests of one connection may hold; 0 means 32 MiB
 	ConnRequests int           // of a client in flight on one connection; 0 means 1024
@@ -89,7 +92,7 @@ func (cfg Config) withDefaults() Config {
 		cfg.Gate = auth.NewGate(auth.Policy{})
 	}
 	if cfg.Conns == 0 {
-		cfg.Conns = 4096
+		cfg.Conns = DefaultConns
 	}
 	if cfg.Bytes == 0 {
 		cfg.Bytes = 128 << 20
@@ -126,20 +129,21 @@ type Server struct {
 	refusals auth.RefusalLog
 	budgets  [classes]*wire.Budget
 	watchdog wire.Watchdog
+	door     wire.Door
 
 	work     context.Context // of requests; outlives Serve's until they are finished
 	stopWork context.CancelCauseFunc
 	retired  atomic.Bool // clients are served no more
 
-	mu      sync.Mutex
-	conns   map[*conn]struct{} // guarded by mu
-	crowded bool               // guarded by mu; there were too many
+	mu    sync.Mutex
+	conns map[*conn]struct{} // guarded by mu
 }
 
 // New returns a server of handler. It serves once.
 func New(handler Handler, log *slog.Logger, cfg Config) *Server {
 	s := &Server{handler: handler, log: log, cfg: cfg.withDefaults(), conns: make(map[*conn]struct{})}
 	s.workers.run = s.handle
+	s.door.PerSource, s.door.Log = s.cfg.Conns, log.With("door", sheep.KindNative)
 	s.work, s.stopWork = context.WithCancelCause(context.Background())
 	for i := range s.budgets {
 		s.budgets[i] = &wire.Budget{Size: s.cfg.Bytes, FIFO: !Class(i).open(), Watchdog: &s.watchdog}
@@ -202,11 +206,12 @@ func (s *Server) accept(ctx context.Context, l net.Listener, serving *sync.WaitG
 			return fmt.Errorf("accept on %v: %w", l.Addr(), err)
 		}
 		c := newConn(s, nc)
-		if !s.admit(c) {
-			c.pass.Leave()
-			nc.Close()
-			continue
+		if c.pass.Role() != sheep.RoleStranger { // the gate bounds strangers, so they never evict a client
+			c.takeSeat()
 		}
+		s.mu.Lock()
+		s.conns[c] = struct{}{}
+		s.mu.Unlock()
 		serving.Go(func() {
 			c.serve()
 			s.mu.Lock()

@@ -353,7 +353,7 @@ func TestAClientThatDoesNotReadIsNotReadFrom(t *testing.T) {
 func TestAllConnectionsShareABudgetInTurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHandler()
-		dial, stop := serve(t, h, server.Config{Bytes: 1 << 20})
+		dial, stop := serve(t, h, server.Config{Bytes: 1_400_000}) // the source gets three quarters
 		defer stop()
 		const answers = 2*(proto.HeaderSize+300_000) + proto.HeaderSize + 5<<20
 		var wg sync.WaitGroup

@@ -91,7 +91,7 @@ func (r *Request) releaseMemory() int64 {
 	c.server.buffers.Put(r.in)
 	r.in, r.Data, r.scratch.write.Data = nil, nil, nil
 	r.account(-n)
-	c.server.budgets[r.plan.Class].Put(n)
+	c.server.budgets[r.plan.Class].Put(n, c.holder(r.plan.Class))
 	c.wake()
 	return n
 }
@@ -101,7 +101,7 @@ func (r *Request) retakeMemory(n int64) bool {
 	c := r.conn
 	c.retaking.Lock() // the budget must see one request's bytes before it admits the next
 	defer c.retaking.Unlock()
-	if !c.server.budgets[r.plan.Class].Take(n, c, c.present.Done()) {
+	if !c.server.budgets[r.plan.Class].Take(n, c.holder(r.plan.Class), c.present.Done()) {
 		return false
 	}
 	r.account(n)

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"sheepdog/sheep/wire"
 )
 
 // A conn is one front end. Its control goroutine carries out the messages in order.
@@ -20,6 +22,7 @@ type conn struct {
 	log    *limitedLog
 	disk   *disk
 	mem    memory
+	source wire.Source
 	held   atomic.Int64 // bytes taken out of the server's budget
 
 	client Client
@@ -33,12 +36,15 @@ type conn struct {
 }
 
 func newConn(s *Server, socket *net.UnixConn, export Export, log *limitedLog) *conn {
-	c := &conn{srv: s, socket: socket, log: log, queues: make(map[uint32]*queue), backend: noFD}
+	c := &conn{srv: s, socket: socket, source: wire.SourceOf(socket), log: log, queues: make(map[uint32]*queue), backend: noFD}
 	c.client.Present, c.end = context.WithCancelCause(context.Background())
 	c.client.Conn = socket
 	c.disk = &disk{export: export, client: c.client, interval: s.cfg.PollInterval, log: log, sem: make(chan struct{}, 1)}
 	return c
 }
+
+// Source implements wire.Holder.
+func (c *conn) Source() string { return c.source.Name }
 
 // Held implements wire.Holder.
 func (c *conn) Held() int64 { return c.held.Load() }

@@ -194,7 +194,7 @@ func (r *runner) serve(ctx context.Context, req *request) {
 		r.latency[req.kind].Note(time.Since(start))
 	}
 	c.held.Add(-req.cost)
-	c.srv.budget.Put(req.cost)
+	c.srv.budget.Put(req.cost, c)
 	if errors.Is(err, syscall.ESHUTDOWN) {
 		c.end(err)
 	}

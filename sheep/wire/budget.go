@@ -6,18 +6,25 @@ import (
 	"time"
 )
 
-// The reserve of a Budget, and the credit of a connection.
+// The shares of a Budget.
 const (
-	reserveShare = 4        // the reserve is 1/4 of the budget
+	allowance = 2 * LargePayload // bytes that a connection may hold whatever the others do
+	leftShare = 4                // a source leaves 1/4 of what the other sources leave to it
+
+	reserveShare = 4        // the reserve is 1/4 of the share of a source
 	creditShare  = 16       // the credit grows by 1/16 of each completed request
 	firstCredit  = 16 << 10 // bytes
 )
 
 // A Budget bounds the memory of the requests of all connections of a server.
 //
-// A connection may hold at most as much as it leaves free. One stuck connection thus
-// gets half, and the next connection still finds room. A request that exceeds these
-// limits is admitted when it is alone.
+// A source may hold three quarters of what the other sources leave. A connection may hold
+// at most as much as it leaves free of that share. So the next source and the next
+// connection still find room. The only request of a source may take its whole share, and the
+// only request of all may have any size.
+//
+// Each connection also has an allowance of 128 KiB, even beyond Size. So a small request
+// waits at most for earlier requests of its own connection.
 //
 // Evicted clients may come back and stall again. So after an eviction the Budget keeps a
 // reserve, which a connection may use only up to the credit that it has earned.
@@ -34,9 +41,10 @@ type Budget struct {
 	Watchdog *Watchdog
 
 	mu      sync.Mutex
-	used    int64    // guarded by mu
-	alert   bool     // guarded by mu; the reserve is kept
-	waiters []waiter // guarded by mu; oldest first
+	used    int64            // guarded by mu
+	sources map[string]int64 // guarded by mu; the bytes of each source that holds any
+	alert   bool             // guarded by mu; the reserve is kept
+	waiters []waiter         // guarded by mu; oldest first
 }
 
 // A Holder is a connection that takes from a Budget. A nil Holder may take all free
@@ -48,6 +56,9 @@ type Holder interface {
 
 	// Completed returns the bytes of all requests of the connection that have ended.
 	Completed() int64
+
+	// Source returns the name of the connection's Source. It never changes.
+	Source() string
 }
 
 type waiter struct {
@@ -60,10 +71,10 @@ type waiter struct {
 func (b *Budget) TryTake(n int64, h Holder) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.FIFO && len(b.waiters) > 0 || !b.fits(n) || !b.fair(n, h) {
+	if b.FIFO && len(b.waiters) > 0 || !b.admits(n, h) {
 		return false
 	}
-	b.used += n
+	b.charge(n, h)
 	return true
 }
 
@@ -88,7 +99,7 @@ func (b *Budget) Take(n int64, h Holder, stop <-chan struct{}) bool {
 			b.evictStalled(h)
 			check.Reset(checkInterval)
 		case <-stop:
-			b.withdraw(n, ready)
+			b.withdraw(n, h, ready)
 			return false
 		}
 	}
@@ -112,22 +123,22 @@ func (b *Budget) evictStalled(waiter Holder) {
 }
 
 // withdraw ends the wait for n bytes.
-func (b *Budget) withdraw(n int64, ready chan struct{}) {
+func (b *Budget) withdraw(n int64, h Holder, ready chan struct{}) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if i := slices.IndexFunc(b.waiters, func(w waiter) bool { return w.ready == ready }); i >= 0 {
 		b.waiters = slices.Delete(b.waiters, i, i+1)
 	} else {
-		b.used -= n // granted meanwhile
+		b.charge(-n, h) // granted meanwhile
 	}
 	b.grant()
 }
 
-// Put gives n bytes back.
-func (b *Budget) Put(n int64) {
+// Put gives n bytes back that were taken for h.
+func (b *Budget) Put(n int64, h Holder) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.used -= n
+	b.charge(-n, h)
 	b.grant()
 }
 
@@ -141,19 +152,40 @@ func (b *Budget) Used() int64 {
 // fits reports whether n bytes are free. The caller holds mu.
 func (b *Budget) fits(n int64) bool { return b.used == 0 || b.used+n <= b.Size }
 
-// fair reports whether h stays within its share with n more bytes. The caller holds mu.
-func (b *Budget) fair(n int64, h Holder) bool {
+// admits reports whether h may take n bytes now. The caller holds mu.
+func (b *Budget) admits(n int64, h Holder) bool {
 	if h == nil || b.used == 0 {
+		return b.fits(n)
+	}
+	held := h.Held() + n
+	if held <= allowance {
 		return true
 	}
-	share := b.Size - b.used - n
-	if b.alert && h.Held()+n > firstCredit+h.Completed()/creditShare {
-		share -= b.Size / reserveShare
+	own := b.sources[h.Source()]
+	share := b.Size - (b.used - own)
+	share -= share / leftShare
+	if b.alert && held > firstCredit+h.Completed()/creditShare {
+		share -= share / reserveShare
 	}
-	if b.PerHolder > 0 {
-		share = min(share, b.PerHolder)
+	if own == 0 {
+		return n <= share
 	}
-	return b.used+n <= share || h.Held()+n <= share // the first test saves the call
+	return held <= share-own-n && (b.PerHolder == 0 || held <= b.PerHolder)
+}
+
+// charge adds n to the bytes that are taken for h. The caller holds mu.
+func (b *Budget) charge(n int64, h Holder) {
+	b.used += n
+	if h == nil {
+		return
+	}
+	if b.sources == nil {
+		b.sources = make(map[string]int64)
+	}
+	source := h.Source()
+	if b.sources[source] += n; b.sources[source] == 0 {
+		delete(b.sources, source)
+	}
 }
 
 // grant wakes the waiters that may go on. A waiter that only exceeds its share does not
@@ -161,12 +193,12 @@ func (b *Budget) fair(n int64, h Holder) bool {
 func (b *Budget) grant() {
 	rest, blocked := b.waiters[:0], false
 	for _, w := range b.waiters {
-		blocked = b.FIFO && blocked || !b.fits(w.n)
-		if blocked || !b.fair(w.n, w.holder) {
+		if blocked || !b.admits(w.n, w.holder) {
+			blocked = blocked || b.FIFO && !b.fits(w.n)
 			rest = append(rest, w)
 			continue
 		}
-		b.used += w.n
+		b.charge(w.n, w.holder)
 		close(w.ready)
 	}
 	clear(b.waiters[len(rest):])

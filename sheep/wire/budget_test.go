@@ -7,31 +7,47 @@ import (
 	"sheepdog/sheep/wire"
 )
 
-type holding int64
+const mib = 1 << 20
 
-func (h holding) Held() int64 { return int64(h) }
+// A holder is a connection of a source that holds so many bytes.
+type holder struct {
+	source string
+	held   int64
+}
 
-func (h holding) Completed() int64 { return 0 }
+func (h holder) Held() int64      { return h.held }
+func (h holder) Completed() int64 { return 0 }
+func (h holder) Source() string   { return h.source }
 
-func TestAHolderLeavesAsMuchFreeAsItHolds(t *testing.T) {
+func TestTheSharesOfMemory(t *testing.T) {
+	first := holder{"a", 40 * mib}
 	for _, test := range []struct {
-		name         string
-		holder       wire.Holder
-		perHolder, n int64
-		want         bool
+		name            string
+		holder          wire.Holder
+		perHolder, most int64
 	}{
-		{"up to half", holding(40), 0, 10, true},
-		{"beyond half", holding(40), 0, 11, false},
-		{"beyond its own limit", holding(40), 45, 6, false},
-		{"a newcomer gets half of the rest", holding(0), 0, 30, true},
-		{"a nil holder gets all the rest", nil, 0, 60, true},
-		{"but no more", nil, 0, 61, false},
+		{"a connection gets half of its source's three quarters", first, 0, 20 * mib},
+		{"within its own limit", first, 45 * mib, 5 * mib},
+		{"its sibling gets half of the rest", holder{"a", 0}, 0, 40 * mib},
+		{"another source gets three quarters of the rest", holder{"b", 0}, 0, 90 * mib},
+		{"a nil holder gets all the rest", nil, 0, 120 * mib},
 	} {
-		b := wire.Budget{Size: 100, PerHolder: test.perHolder}
-		b.TryTake(40, nil)
-		if got := b.TryTake(test.n, test.holder); got != test.want {
-			t.Errorf("%s: got %t, want %t", test.name, got, test.want)
+		b := wire.Budget{Size: 160 * mib, PerHolder: test.perHolder}
+		b.TryTake(first.held, holder{"a", 0})
+		if b.TryTake(test.most+1, test.holder) || !b.TryTake(test.most, test.holder) {
+			t.Errorf("%s: the limit is not %d MiB", test.name, test.most/mib)
 		}
+	}
+}
+
+func TestASmallRequestWaitsOnlyForItsOwnConnection(t *testing.T) {
+	b := wire.Budget{Size: mib}
+	b.TryTake(mib, holder{"a", 0})
+	if !b.TryTake(wire.LargePayload, holder{"a", 0}) {
+		t.Error("it waits for another connection")
+	}
+	if b.TryTake(wire.LargePayload, holder{"a", 2 * wire.LargePayload}) {
+		t.Error("the small requests of a connection have no bound")
 	}
 }
 

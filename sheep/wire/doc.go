@@ -10,4 +10,7 @@
 // so that a busy connection allocates nothing. A Writer does not bound its queue; a
 // server admits requests through a Budget. A Watchdog takes that memory back from
 // connections that stall.
+//
+// A Door bounds the connections of a server. Door and Budget give out their shares by
+// Source, so one host or local user cannot take what the others need.
 package wire
