@@ -164,7 +164,7 @@ func (r *Recoverer) Reset() {
 // would remove their copies.
 func (r *Recoverer) State(id sheep.ObjectID) replica.State {
 	s := replica.State{ID: id, InIntentLog: r.store.InIntentLog(id)}
-	var missing, healed sheep.Epoch
+	var missing, healed, forced sheep.Epoch
 	var record copies.Record
 	r.With(func(t *copies.Table) {
 		record = t.Record(id)
@@ -174,6 +174,9 @@ func (r *Recoverer) State(id sheep.ObjectID) replica.State {
 		}
 		if r.view != nil {
 			s.UpToDate, s.UpToDateIn, healed = t.State(id) == copies.UpToDate, t.AsOf(id), r.view.HealedEpoch
+			if r.first > r.view.ForcedEpoch {
+				forced = r.view.ForcedEpoch
+			}
 			if !record.Bad && !record.Stale {
 				missing = r.heldAllIn(t, id)
 			}
@@ -181,7 +184,9 @@ func (r *Recoverer) State(id sheep.ObjectID) replica.State {
 	})
 	info, err := r.store.Stat(id)
 	s.Exists, s.Written = !errors.Is(err, sheep.ErrNoObject), info.WriteEpoch
-	if !s.Exists {
+	if s.Exists {
+		s = distrust(s, r.store.Inherited(), forced)
+	} else {
 		s.Written = max(missing, r.store.Removed(id))
 		s.Removed = s.Written != 0
 		if !s.Removed && r.Record(id).Revoked {
@@ -194,6 +199,19 @@ func (r *Recoverer) State(id sheep.ObjectID) replica.State {
 	s.Flushed = s.Exists && !s.Bad && r.flushed(id, record, s.Written, healed)
 	s.Dense = s.Exists && !s.Bad && r.store.Dense(id)
 	s.UpToDateIn = max(s.UpToDateIn, s.Written)
+	return s
+}
+
+// distrust corrects the state of a copy whose write epoch may hide other content. Recovery then
+// compares the copy by content.
+//
+// A copy that was set back may lack writes of its own write epoch, which is at most inherited. It
+// yields to every other copy. A store that has missed the epoch forced may have gone on alone.
+func distrust(s replica.State, inherited, forced sheep.Epoch) replica.State {
+	if inherited > 0 && s.UpToDateIn == 0 && s.Written <= inherited {
+		s.Written, s.InIntentLog = 0, true
+	}
+	s.InIntentLog = s.InIntentLog || max(s.UpToDateIn, s.Written) < forced
 	return s
 }
 

@@ -101,7 +101,12 @@ func (m machine) Apply(e Entry) {
 	for _, r := range fx.refused {
 		if r.member == c.inc {
 			c.stop(fmt.Errorf("%w: %w", ErrRefused, r.reason))
+		} else if joined && r.member == e.Member {
+			c.witness.noteRefusal(e, r.reason)
 		}
+	}
+	if fx.firstMark {
+		c.witness.wake()
 	}
 	c.applied.fire()
 	c.answer(e, &fx)
@@ -211,8 +216,12 @@ func (c *Cluster) install(format bool) error {
 		a.epoch = v.Epoch
 		c.log.Info("new epoch", "epoch", v.Epoch, "nodes", len(v.Nodes))
 	}
+	newRun := c.witness.saveRun()
 	c.view.Store(v)
 	c.changed.fire()
+	if newRun {
+		c.witness.wake()
+	}
 	return nil
 }
 

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/netip"
@@ -27,6 +28,8 @@ type Cluster struct {
 	self sheep.Node        // set once
 	inc  sheep.Incarnation // set once
 	log  *slog.Logger      // set once
+
+	witness *Witness // set once
 
 	view atomic.Pointer[View]
 	seq  atomic.Uint64 // of the latest proposal
@@ -79,6 +82,7 @@ func New(cfg Config) *Cluster {
 		planned: map[uint64]chan<- outcome{},
 		failed:  map[uint64]error{},
 	}
+	c.witness = newWitness(c)
 	c.applying.epoch = cfg.History.Epoch
 	c.applying.ctime = cfg.History.Settings.Ctime
 	h := cfg.History
@@ -136,14 +140,19 @@ func (c *Cluster) Run(ctx context.Context) error {
 		settings: c.cfg.History.Settings,
 		nodes:    c.cfg.History.Nodes,
 		owed:     uint32(len(c.cfg.History.VDIs)),
+		lineage:  c.cfg.History.Lineage,
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	c.applying.ctx, c.applying.cancel = ctx, cancel
 	c.applying.wg.Go(func() { c.startInTime(ctx) })
-	err := c.cfg.Driver.Run(ctx, Self{Incarnation: c.inc, Hello: h.append(nil), Health: c.cfg.Health, Locate: c.locate}, machine{c})
+	c.applying.wg.Go(func() { c.witness.run(ctx) })
+	self := Self{Incarnation: c.inc, Hello: h.append(nil), Health: c.cfg.Health, Locate: c.locate, Witness: c.witness}
+	err := c.cfg.Driver.Run(ctx, self, machine{c})
 	c.lease.Store(false)
-	if c.applying.reason != nil {
+	if cause := context.Cause(ctx); errors.Is(cause, ErrSetBack) {
+		err = cause
+	} else if c.applying.reason != nil {
 		err = c.applying.reason
 	}
 	cancel(err)

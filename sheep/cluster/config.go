@@ -50,6 +50,7 @@ type History struct {
 	Healed   sheep.Epoch // the newest epoch known that all its members were complete for
 	VDIs     []KnownVDI  // of the inodes in the store, each VDI once
 	Limits   Limits
+	Lineage  Lineage
 
 	Attachments AttachmentTable
 }
@@ -57,7 +58,7 @@ type History struct {
 // A KnownVDI is a VDI as one store's copy of its inode describes it.
 type KnownVDI struct {
 	VDI   sheep.VDI
-	Epoch sheep.Epoch // the write epoch of that copy of the inode; 0 if the copy is unreadable
+	Epoch sheep.Epoch // the write epoch of that copy of the inode; 0 if the copy is unreadable or was set back
 }
 
 // Config is what a Cluster needs. Node, Driver, Hooks and Executor are required.
@@ -85,6 +86,7 @@ type Config struct {
 	ProposalTook func(time.Duration)
 
 	History  History
+	Witness  WitnessConfig
 	Driver   Driver
 	Hooks    Hooks
 	Executor Executor

@@ -83,6 +83,10 @@ type Self struct {
 	// Locate returns the node of a member whose join the machine has applied. The driver may
 	// call it from any goroutine. Locate may be nil.
 	Locate func(sheep.Incarnation) (sheep.Node, bool)
+
+	// Witness is for a driver that keeps its log in the store. If the cause of the context of Run
+	// is ErrSetBack, that driver must forget its log. Witness may be nil.
+	Witness *Witness
 }
 
 // A Machine is what the log drives. The driver makes all calls from one

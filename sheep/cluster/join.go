@@ -39,6 +39,7 @@ const protocolVersion = 3
 //	           8  id of the node's store
 //	              ids of the epoch's nodes, 8 bytes each
 //	           1  feature level of its build
+//	              lineage, if the store has one
 type hello struct {
 	version  uint8
 	fixed    bool
@@ -51,6 +52,7 @@ type hello struct {
 	nodes    []sheep.Node
 	owed     uint32
 	level    Level
+	lineage  Lineage
 }
 
 func (h hello) append(b []byte) []byte {
@@ -68,7 +70,10 @@ func (h hello) append(b []byte) []byte {
 	for _, n := range h.nodes {
 		b = le.AppendUint64(b, uint64(n.Store))
 	}
-	return append(b, byte(h.level))
+	if b = append(b, byte(h.level)); len(h.lineage.runs) == 0 {
+		return b
+	}
+	return h.lineage.append(b)
 }
 
 // decodeHello is the inverse of append. It stops after the version if that is not ours.
@@ -94,7 +99,10 @@ func decodeHello(b []byte) (hello, error) {
 	for i := range h.nodes {
 		h.nodes[i].Store = sheep.StoreID(d.u64())
 	}
-	h.level = Level(d.u8())
+	if h.level = Level(d.u8()); len(d.b) > 0 {
+		h.lineage = d.lineage()
+		d.bad = d.bad || len(h.lineage.runs) == 0 || h.level < LevelLineage
+	}
 	return h, d.end()
 }
 
@@ -123,11 +131,15 @@ func (s *state) join(e Entry, fx *effects) {
 		fx.refused = append(fx.refused, refusal{e.Member, err})
 		return
 	}
+	if s.accusesMember(h) {
+		s.dismissAll(e, fx)
+	}
 	if h.epoch == 0 {
 		h.node.Space = s.nearWeight(h.node.Space)
 	}
 	m := &member{inc: e.Member, node: h.node, fixed: h.fixed, joined: e.Index, level: h.level}
 	s.members = append(s.members, m)
+	s.learn(m, h)
 	s.healing.joined(m.node)
 	fx.view = true
 	if s.healed < s.epoch && (s.settings.Flags&FlagRecycle == 0 || s.unknownVDICopies() > 0) {
@@ -179,6 +191,9 @@ func (s *state) admissible(h hello) error {
 			"if nobody needs what it has, move it away and let the node begin with an empty directory",
 			sheep.ErrInvalid, h.node, h.settings.created(), s.settings.created())
 	}
+	if err := s.judge(h); err != nil {
+		return err
+	}
 	settings := s.settings
 	if h.epoch > s.epoch && s.status == Wait {
 		settings = h.settings
@@ -229,6 +244,7 @@ func (s *state) start(time int64, fx *effects) {
 	if same {
 		s.nodes = present
 		s.noteZones()
+		s.beginRun()
 	} else {
 		s.beginEpoch(time, fx)
 	}
@@ -281,7 +297,7 @@ func (s *state) leave(e Entry, fx *effects) {
 
 // restart resets the state after the last member has left; the stores will supply most of
 // it again. It keeps the open plan with its frozen VDIs, the newest epoch, the deadlines,
-// the level, the heal delay, the drained nodes, the attachments and the write losses of caches.
+// the lineage, the level, the heal delay, the drained nodes, the attachments and the write losses of caches.
 // Then it admits the queued joins.
 func (s *state) restart(last Entry, fx *effects) {
 	waiting := s.waiting
@@ -296,7 +312,10 @@ func (s *state) restart(last Entry, fx *effects) {
 	fresh.healing = s.healing.afterRestart()
 	fresh.deadlines, fresh.uncached, fresh.lostInCache = s.deadlines, s.uncached, s.lostInCache
 	if !last.Fork {
-		fresh.former = s.previousRun()
+		fresh.former, fresh.remembered = s.previousRun(), s.remembered
+		if s.started {
+			fresh.remembered = s.lineage
+		}
 	}
 	*s = *fresh
 	for _, e := range waiting {

@@ -27,6 +27,9 @@ const LevelHolderCopy Level = 2
 // LevelAttachments brings attachments, and version 8 of the state.
 const LevelAttachments Level = 3
 
+// LevelLineage brings the lineage, in the state and in the hellos of stores that have saved one.
+const LevelLineage Level = 3
+
 // A gatedMessage is a message of a level above 1.
 type gatedMessage interface{ level() Level }
 
@@ -67,5 +70,8 @@ func (s *state) setLevel(l Level) {
 	if s.level < LevelAttachments && l >= LevelAttachments {
 		s.adoptLocks()
 	}
-	s.level = l
+	begins := s.level < LevelLineage && s.started
+	if s.level = l; begins {
+		s.beginRun()
+	}
 }

@@ -41,6 +41,7 @@ func (m formatMsg) apply(s *state, _ *member, e *Entry, fx *effects) error {
 		s.attachments.touch(s.index)
 	}
 	s.settings, s.healing, s.deadlines = m.settings, newHealing(), deadlines{}
+	s.recall()
 	s.status, s.started = OK, true
 	s.epoch, s.forced, s.former = 0, 0, previousRun{}
 	fx.format = true
@@ -104,6 +105,9 @@ func (s *state) giveUp(time int64, fx *effects) {
 	s.healing.absences = nil
 	s.beginEpoch(time, fx)
 	s.forced = s.epoch
+	if runs := s.lineage.runs; len(runs) > 0 {
+		runs[len(runs)-1].forced = true
+	}
 }
 
 // setRecoveryMsg switches recovery on or off.

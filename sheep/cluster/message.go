@@ -65,6 +65,8 @@ const (
 	kindTold             messageKind = 92
 	kindAccess           messageKind = 93
 	kindOfferAttachments messageKind = 94
+
+	kindMark messageKind = 120
 )
 
 // decode reads the body of a message of kind k.
@@ -154,6 +156,8 @@ func (k messageKind) decode(d *decoder) message {
 		return setLocksMsg{d.bool()}
 	case kindDrain:
 		return drainMsg{addr: d.addr(), on: d.bool()}
+	case kindMark:
+		return markMsg{d.u64()}
 	case kindWeigh:
 		return decodeWeigh(d)
 	}

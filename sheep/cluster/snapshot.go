@@ -17,7 +17,7 @@ import (
 // Version 5 added the tickets and switches of object caches.
 // Version 6 added the limits of disks and state.lostInCache.
 // Version 7 added the feature levels and death.orderly.
-// Version 8 added the attachments. A cluster below LevelAttachments writes version 7.
+// Version 8 added the attachments and the lineage. A cluster below LevelAttachments writes version 7.
 const stateVersion = 8
 
 // marshal encodes the state for restoreState. Equal states give equal bytes.
@@ -60,6 +60,10 @@ func (s *state) marshal() []byte {
 	if b = appendBool(b, s.quieting); s.level < LevelAttachments {
 		b[0] = 7
 		return b
+	}
+	b = s.remembered.append(s.lineage.append(b))
+	for _, m := range s.members {
+		b = appendBool(le.AppendUint64(b, m.position), m.behind)
 	}
 	return s.attachments.append(b)
 }
@@ -118,6 +122,10 @@ func restoreState(b []byte) (*state, error) {
 		s.quieting = d.bool()
 	}
 	if d.version >= 8 {
+		s.lineage, s.remembered = d.lineage(), d.lineage()
+		for _, m := range s.members {
+			m.position, m.behind = d.u64(), d.bool()
+		}
 		s.attachments = d.attachments()
 	}
 	if err := d.end(); err != nil {

@@ -37,6 +37,7 @@ func (s *state) serve() {
 	if !s.started && (s.former.epoch != s.epoch || s.former.ctime != s.settings.Ctime) {
 		s.former = previousRun{ctime: s.settings.Ctime, epoch: s.epoch}
 	}
+	s.recall()
 	s.status, s.started = OK, true
 }
 
@@ -92,7 +93,7 @@ func (s *state) mayStartWithoutMissing() bool {
 	if s.status != Wait || s.started || s.epoch == 0 || !s.ready() {
 		return false
 	}
-	if s.former.epoch != s.epoch || s.former.ctime != s.settings.Ctime {
+	if s.former.epoch != s.epoch || s.former.ctime != s.settings.Ctime || s.behindLog() {
 		return false
 	}
 	missing := s.missing()

@@ -31,6 +31,9 @@ type state struct {
 	// inStep is set if the last entry had More. The end of the step begins an epoch.
 	inStep bool
 
+	lineage    Lineage // until the cluster has started, that of its stores
+	remembered Lineage // until then, that of the previous run as the log has it
+
 	former      previousRun
 	recoveryOff bool
 	healing     healing
@@ -58,6 +61,9 @@ type member struct {
 	proposed dedupWindow
 	quiet    bool // its gateway serves clients no more
 	durable  bool // it has no deferred writes and takes none
+
+	position uint64 // of its store's lineage when it joined
+	behind   bool   // see behindLog
 }
 
 // effects tell the runtime what an entry has changed.
@@ -72,6 +78,8 @@ type effects struct {
 	turn     *turn         // the open plan has an executor that is to start
 	done     []planDone
 	reply    *reply // to the proposer of a message
+
+	firstMark bool // a store has marked the current run for the first time
 }
 
 // A refusal rejects a join. Every member computes it, and only the refused node acts on
@@ -165,6 +173,7 @@ func (s *state) beginEpoch(time int64, fx *effects) {
 	for _, m := range s.members {
 		m.complete = 0
 	}
+	s.beginRun()
 	fx.epoch, fx.view = true, true
 }
 

@@ -66,7 +66,11 @@ func readVDIs(st *store.Store, log *slog.Logger) ([]cluster.KnownVDI, error) {
 			}
 			continue
 		}
-		vdis = append(vdis, cluster.KnownVDI{VDI: v, Epoch: max(info.WriteEpoch, 1)})
+		known := cluster.KnownVDI{VDI: v, Epoch: max(info.WriteEpoch, 1)}
+		if st.Complete() == 0 && known.Epoch <= st.Inherited() {
+			known.Epoch = 0
+		}
+		vdis = append(vdis, known)
 	}
 	return vdis, nil
 }

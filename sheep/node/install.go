@@ -1,9 +1,8 @@
 package node
 
 import (
-	"errors"
 	"fmt"
-	"os"
+	"slices"
 
 	"sheepdog/recovery"
 	"sheepdog/sheep"
@@ -60,11 +59,11 @@ func (in *Installer) Install(v *cluster.View, epochChanged bool) error {
 	return nil
 }
 
-// recordMissed writes the missed epochs that the store lacks.
+// recordMissed writes the missed epochs that the store lacks. A store that has gone on alone may
+// have other epochs under the same numbers.
 func (in *Installer) recordMissed(missed []cluster.PastEpoch) error {
 	for _, p := range missed {
-		_, _, err := in.Store.Epoch(p.Epoch)
-		if !errors.Is(err, os.ErrNotExist) {
+		if nodes, _, err := in.Store.Epoch(p.Epoch); err == nil && slices.EqualFunc(nodes, p.Nodes, sheep.Node.Is) {
 			continue
 		}
 		if err := in.Store.LogEpoch(p.Epoch, p.Nodes, p.Began); err != nil {

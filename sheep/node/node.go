@@ -173,13 +173,14 @@ func newNode(cfg Config, st *store.Store, recorder *metrics.Recorder) (*node, er
 		history.Limits, history.Attachments = n.readLimits(), n.readAttachments()
 		n.savedLimits = history.Limits
 	}
+	history.Lineage = n.readLineage()
 	driver, err := cfg.Driver(st.MakeRoom)
 	if err != nil {
 		return nil, err
 	}
 	n.cluster = cluster.New(cluster.Config{
 		Node: n.self, FixedVNodes: fixed, HealDelay: cfg.HealDelay, History: history, Driver: driver,
-		Hooks: n, Executor: n, ProposalTook: recorder.Timer(metrics.Log), Health: st.Health, Log: cfg.Log,
+		Witness: n.witnessConfig(), Hooks: n, Executor: n, ProposalTook: recorder.Timer(metrics.Log), Health: st.Health, Log: cfg.Log,
 	})
 	return n, n.build()
 }

@@ -128,6 +128,9 @@ func (n *node) healing(context.Context, sheep.VDIID) (report.Healing, error) {
 		h.Maintained = append(h.Maintained, shown)
 	}
 	h.Drained = view.Drained
+	if forked, ok := n.cluster.Witness().Fork(); ok {
+		h.Forked = forked.String()
+	}
 	return h, nil
 }
 

@@ -92,6 +92,7 @@ func (n *node) run(ctx context.Context, listeners []net.Listener, nbd nbdService
 		n.deferNothing()
 		n.saveVDIs()
 		n.saveAttachments()
+		n.saveLineage()
 	}
 	leave()
 	membership.Wait()
@@ -102,6 +103,7 @@ func (n *node) run(ctx context.Context, listeners []net.Listener, nbd nbdService
 	exports.Wait()
 	sockets.Wait()
 	back.Wait()
+	memberErr = n.renewIfSetBack(memberErr)
 	if errors.Is(memberErr, cluster.ErrRejoin) {
 		ready() // the next incarnation continues the start
 	}
@@ -174,6 +176,7 @@ func (n *node) awaitQuiet() {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), quietTimeout)
 	defer cancel()
+	n.markLast(ctx)
 	if err := n.cluster.Quiet(ctx); err != nil {
 		n.log.Warn("this node ends though others may still serve clients", "err", err)
 	}
@@ -192,6 +195,7 @@ func (n *node) deferNothing() {
 		logging, cancel := context.WithTimeout(context.Background(), logTimeout)
 		defer cancel()
 		err = n.cluster.Durable(logging)
+		n.markLast(logging)
 	}
 	if err != nil {
 		n.log.Warn("clients may be told that writes are lost with this node", "err", err)

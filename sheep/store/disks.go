@@ -49,6 +49,7 @@ type Disks struct {
 	checkpointing atomic.Uint64 // the last record that a checkpoint has begun to free
 	temps         atomic.Uint64 // numbers temporary files
 	copying       atomic.Int64  // bytes that running Installs will take
+	objectSyncs   atomic.Uint64 // so far
 	through       atomic.Bool   // WriteThrough has ended all deferring
 	writes        [251]vdiWrites
 

@@ -38,7 +38,8 @@ func (s *Store) format(cfg proto.StoreConfig) error {
 	if err := emptyDir(s.fs, epochDir); err != nil {
 		return err
 	}
-	if err := s.removeFiles(completeFile, scrubFile, limitsFile, attachmentsFile); err != nil {
+	s.inherited.Store(0)
+	if err := s.removeFiles(completeFile, scrubFile, limitsFile, attachmentsFile, inheritedFile); err != nil {
 		return err
 	}
 	s.latest, s.state = 0, copyState{}

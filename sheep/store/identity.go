@@ -58,9 +58,7 @@ func (r *Records) identify(addr netip.AddrPort) (sheep.StoreID, error) {
 		id = nodes[at].ID()
 	}
 	if id == 0 {
-		var b [8]byte
-		rand.Read(b[:])
-		id = sheep.NewStoreID(binary.LittleEndian.Uint64(b[:]))
+		id = randomStoreID()
 	}
 	if id != known { // first, because after a crash only the old record yields the id
 		err = r.saveIdentity(id)
@@ -72,6 +70,12 @@ func (r *Records) identify(addr netip.AddrPort) (sheep.StoreID, error) {
 		err = r.LogEpoch(latest, nodes, began)
 	}
 	return id, err
+}
+
+func randomStoreID() sheep.StoreID {
+	var b [8]byte
+	rand.Read(b[:])
+	return sheep.NewStoreID(binary.LittleEndian.Uint64(b[:]))
 }
 
 // readIdentity returns the id that the store has, 0 if it has none.

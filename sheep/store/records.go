@@ -9,6 +9,7 @@ import (
 	"path"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"sheepdog/sheep"
@@ -25,6 +26,8 @@ const openVersion = 0x0106
 type Records struct {
 	*volume
 	journal *journal.Journal // set once
+
+	inherited atomic.Uint32 // see Inherited
 
 	mu     sync.Mutex // serialises changes of the files, and guards the following
 	config proto.StoreConfig

@@ -189,7 +189,7 @@ func (s *Store) open() error {
 	if err != nil {
 		return err
 	}
-	if err := s.openEpochs(); err != nil {
+	if err := errors.Join(s.openEpochs(), s.openInherited()); err != nil {
 		return err
 	}
 	if err := s.assemble(last, s.latest); err != nil {

@@ -84,6 +84,7 @@ func (d *Disks) syncObject(o *object, mark bool) error {
 			return fmt.Errorf("sync %v: %w", o.id, err)
 		}
 		d.table.synced(o, f, snap, mark)
+		d.objectSyncs.Add(1)
 		return nil
 	}
 }

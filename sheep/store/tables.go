@@ -16,6 +16,8 @@ import (
 const (
 	limitsFile      = "limits"
 	attachmentsFile = "attachments"
+	lineageFile     = "lineage"
+	inheritedFile   = "inherited" // see Records.Inherited; four bytes, little-endian
 
 	tableVersion = 1
 	tableHeader  = 5
@@ -32,6 +34,12 @@ func (r *Records) Attachments() ([]byte, error) { return r.readTable(attachments
 
 // SetAttachments keeps table, durably.
 func (r *Records) SetAttachments(table []byte) error { return r.setTable(attachmentsFile, table) }
+
+// Lineage returns the bytes of the last SetLineage, or nil. Format keeps them.
+func (r *Records) Lineage() ([]byte, error) { return r.readTable(lineageFile) }
+
+// SetLineage keeps table, durably.
+func (r *Records) SetLineage(table []byte) error { return r.setTable(lineageFile, table) }
 
 func (r *Records) readTable(file string) ([]byte, error) {
 	b, err := readFile(r.fs, file, 64<<20)

@@ -80,6 +80,10 @@ var mutants = []mutant{
 		"s.fence(m.disk, nil, fx)", "if !BROKEN { s.fence(m.disk, nil, fx) }"}},
 	{23, "a detach blocks no machine", edit{"sheep/cluster/access.go",
 		"m.setRule(d, false, e)", "if !BROKEN { m.setRule(d, false, e) }"}},
+	{25, "a store that was set back passes for its latest state", edit{"sheep/cluster/lineage.go",
+		"return position < l.marked[store]", "return position < l.marked[store] && !BROKEN"}},
+	{25, "a renewed store keeps its write epochs", edit{"recovery/recovery.go",
+		"s.Written <= inherited {", "s.Written <= inherited && !BROKEN {"}},
 }
 
 // survives has the mutants that the seeds do not find, each with the likely reason. They do not

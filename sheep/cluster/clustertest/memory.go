@@ -34,6 +34,15 @@ type Log struct {
 // Driver returns a driver for one more member.
 func (l *Log) Driver() cluster.Driver { return &driver{log: l} }
 
+// Rewind drops all entries after the first n, as a log does whose machines are set back. The log
+// must have no members now, and must have had none then.
+func (l *Log) Rewind(n int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.entries = slices.Clone(l.entries[:n])
+	l.seq.Index = l.entries[n-1].Index
+}
+
 // Expel logs that a member has left, without asking it. Its lease is over when
 // Expel returns, and its driver's Run returns an error.
 func (l *Log) Expel(inc sheep.Incarnation, reason string) {

@@ -30,7 +30,7 @@ const (
 	pathTimeline  = "/1/timeline"   // of the leader: a snapshot of the log
 )
 
-// maxAnswer bounds an answer.
+// maxAnswer bounds a request or an answer in JSON.
 const maxAnswer = 1 << 20
 
 type (
@@ -102,7 +102,7 @@ func (d *Driver) newServer() *http.Server {
 	})
 	mux.HandleFunc(pathReadIndex, answer(func(ctx context.Context, _ struct{}) (indexAnswer, error) { return d.readIndex(ctx) }))
 	mux.HandleFunc(pathPeers, answer(func(ctx context.Context, _ struct{}) ([]cluster.Peer, error) { return d.peers(ctx) }))
-	mux.HandleFunc(pathStatus, answer(func(context.Context, struct{}) (nodeStatus, error) { return d.status(), nil }))
+	mux.HandleFunc(pathStatus, answer(d.serveStatus))
 	mux.HandleFunc(pathRecover, d.serveRecover)
 	mux.HandleFunc(pathTimeline, d.serveTimeline)
 	mux.HandleFunc(pathApply, func(w http.ResponseWriter, r *http.Request) {
@@ -128,7 +128,7 @@ func (d *Driver) newServer() *http.Server {
 func answer[Q, A any](f func(context.Context, Q) (A, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		var q Q
-		dec := json.NewDecoder(http.MaxBytesReader(w, r.Body, 64<<10))
+		dec := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxAnswer))
 		if err := dec.Decode(&q); err != nil && !errors.Is(err, io.EOF) {
 			http.Error(w, err.Error(), http.StatusBadRequest)
 			return

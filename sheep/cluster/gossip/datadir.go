@@ -25,6 +25,8 @@ var (
 	rejoinKey  = []byte("rejoin")  // a clusterID and the time of the request: the next start sets the log aside, to follow that timeline
 	recoverKey = []byte("recover") // a clusterID and the time of the request, since the machine started: the next start begins that timeline
 	foundedKey = []byte("founded") // a clusterID: this node has begun that cluster
+	renewKey   = []byte("renew")   // the time of the request: the next start sets the log aside, and draws another ID
+	partedKey  = []byte("parted")  // the store's last run when the log was set aside; one byte until that is known
 	callerKey  = []byte("caller")  // a clusterID and an address: that node made this one give up a cluster that it had begun
 )
 
@@ -45,7 +47,7 @@ func openDataDir(cfg Config) (*dataDir, error) {
 		return nil, fmt.Errorf("open the cluster's log: %w", err)
 	}
 	h := &dataDir{logStore: &logStore{db: s, clock: cfg.Clock}, storage: s}
-	if err := cmp.Or(h.identify(), h.resetIfAsked(cfg.InUse), h.identify()); err != nil {
+	if err := cmp.Or(h.renewIfAsked(), h.identify(), h.resetIfAsked(cfg.InUse), h.identify()); err != nil {
 		return nil, errors.Join(fmt.Errorf("open the cluster's log: %w", err), s.Close())
 	}
 	return h, nil
@@ -107,7 +109,7 @@ func (h *dataDir) resetIfAsked(inUse func() bool) error {
 			return err
 		}
 	}
-	if err := h.wipe(); err != nil {
+	if err := h.forgetLog(); err != nil {
 		return err
 	}
 	if err := h.setClusterID(id); err != nil {

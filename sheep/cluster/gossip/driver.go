@@ -51,6 +51,7 @@ type Driver struct {
 	client    *http.Client
 	inc       sheep.Incarnation
 	health    func() error
+	witness   *cluster.Witness // may be nil
 	locate    func(sheep.Incarnation) (sheep.Node, bool)
 
 	deliveries chan delivery // from Raft to the goroutine of Run
@@ -112,7 +113,7 @@ func (d *Driver) Run(ctx context.Context, self cluster.Self, m cluster.Machine) 
 	if len(self.Hello) > cluster.MaxJoin {
 		return fmt.Errorf("join the cluster: %w: %d bytes", sheep.ErrInvalid, len(self.Hello))
 	}
-	d.inc, d.health = self.Incarnation, self.Health
+	d.inc, d.health, d.witness = self.Incarnation, self.Health, self.Witness
 	if d.locate = self.Locate; d.locate == nil { // all members are in one zone
 		d.locate = func(sheep.Incarnation) (sheep.Node, bool) { return sheep.Node{}, true }
 	}
@@ -121,6 +122,9 @@ func (d *Driver) Run(ctx context.Context, self cluster.Self, m cluster.Machine) 
 	err := d.open(work, &wg, m)
 	if err == nil {
 		err = d.run(ctx, work, &wg, self, m)
+	}
+	if d.data != nil && errors.Is(context.Cause(ctx), cluster.ErrSetBack) {
+		err = errors.Join(context.Cause(ctx), d.data.askRenewal())
 	}
 	d.end(err)
 	d.handOff(err)

@@ -101,16 +101,6 @@ func (d *Driver) askEach(ctx context.Context, addrs []string) []seed {
 	return seeds
 }
 
-func (d *Driver) askStatus(ctx context.Context, addr string) (nodeStatus, error) {
-	var s nodeStatus
-	err := d.post(ctx, addr, pathStatus, struct{}{}, &s)
-	if err == nil {
-		s.cluster, err = decodeClusterID(s.Cluster)
-	}
-	s.addr = addr
-	return s, err
-}
-
 // mayFound returns nil if this node may found a cluster, given that no seed has one. A
 // node without seeds may. Otherwise only the seed with the lowest ID may, after all seeds
 // have agreed. So the order of the starts cannot produce two clusters.

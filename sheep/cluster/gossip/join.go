@@ -154,6 +154,11 @@ func (d *Driver) addSelfBy(ctx context.Context, addr string) error {
 
 // addSelfAt asks the leader l to add this node. It fails if l leads another timeline.
 func (d *Driver) addSelfAt(ctx context.Context, l leaderAnswer) error {
+	if l.ID != d.data.id {
+		if _, err := d.askStatus(ctx, l.Addr); err != nil {
+			return err
+		}
+	}
 	q := addServerRequest{ID: d.data.id, Addr: d.mux.advertise.String(), Cluster: d.clusterID().append(nil)}
 	var a addServerAnswer
 	err := d.askAt(ctx, l, pathAddServer, q, &a, func() (err error) {

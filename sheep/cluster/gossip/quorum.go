@@ -30,7 +30,8 @@ type nodeStatus struct {
 	Life    string   `json:"life"`              // the member's incarnation: a node knows itself by it, wherever it is asked
 	Founder string   `json:"founder,omitempty"` // who is to begin the cluster, while there is none
 
-	Tentative bool `json:"tentative,omitempty"` // it would give its cluster up for a better one
+	Tentative bool   `json:"tentative,omitempty"` // it would give its cluster up for a better one
+	Statement []byte `json:"statement,omitempty"` // the answer to statusRequest.Statement
 
 	addr    string    // where it was asked
 	cluster clusterID // decoded

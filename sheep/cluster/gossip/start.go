@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -24,7 +25,7 @@ func (d *Driver) open(ctx context.Context, wg *sync.WaitGroup, m cluster.Machine
 		return fmt.Errorf("open the cluster's log: %w", err)
 	}
 	callers, err := d.data.caller()
-	if err != nil {
+	if err = cmp.Or(err, d.noteParting()); err != nil {
 		return fmt.Errorf("open the cluster's log: %w", err)
 	}
 	d.mu.Lock()

@@ -2,6 +2,7 @@ package nodetest
 
 import (
 	"context"
+	"errors"
 	"math/rand/v2"
 	"net"
 	"net/netip"
@@ -73,8 +74,16 @@ func (m *Machine) Lag(d time.Duration) { m.run.lag.Store(int64(d)) }
 
 // Start starts a node on the machine and returns when it is ready.
 func (m *Machine) Start() {
+	m.cluster.t.Helper()
+	if err := m.TryStart(); err != nil {
+		m.cluster.t.Fatalf("start node %v: %v", m.Config.Addr, err)
+	}
+}
+
+// TryStart is Start for a node that may fail to start. A node that the cluster asks to join again
+// does so, as the daemon does.
+func (m *Machine) TryStart() error {
 	c := m.cluster
-	c.t.Helper()
 	ctx, stop := context.WithCancel(context.Background())
 	plugged, unplug := context.WithCancel(context.Background())
 	r := &run{Driver: c.log.Driver(), stop: stop, unplug: unplug, done: make(chan error, 1)}
@@ -92,13 +101,20 @@ func (m *Machine) Start() {
 	ready := make(chan struct{})
 	go func() {
 		defer unplug()
-		r.done <- node.Run(ctx, cfg, sync.OnceFunc(func() { close(ready) }))
+		isReady := sync.OnceFunc(func() { close(ready) })
+		err := node.Run(ctx, cfg, isReady)
+		for errors.Is(err, cluster.ErrRejoin) {
+			r.Driver = c.log.Driver()
+			err = node.Run(ctx, cfg, isReady)
+		}
+		r.done <- err
 	}()
 	select {
 	case <-ready:
 		m.run = r
+		return nil
 	case err := <-r.done:
-		c.t.Fatalf("start node %v: %v", cfg.Addr, err)
+		return err
 	}
 }
 

@@ -151,6 +151,13 @@ func (c *Cluster) Stall(from, to *Machine, d time.Duration) {
 	c.net.stalls.Store(route{from.Config.Addr, to.Config.Addr}, time.Now().Add(d))
 }
 
+// CopyLog returns a function that sets the cluster log back to its present state. All nodes must
+// be down at both times.
+func (c *Cluster) CopyLog() (putBack func()) {
+	n := len(c.log.Entries())
+	return func() { c.log.Rewind(n) }
+}
+
 // NoLatency ends the random delays of the network. Inside testing/synctest a request
 // then takes no time, so the times that the nodes record are the same in every run.
 func (c *Cluster) NoLatency() { c.net.instant.Store(true) }

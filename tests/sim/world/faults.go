@@ -40,6 +40,7 @@ var faults = []fault{
 	{name: "lags", strike: lag},
 	{name: "hanging drives", strike: hang},
 	{name: "full drives", strike: fill},
+	{name: "stores set back", strike: setBack, alone: true},
 }
 
 // storm strikes the faults of the plan. They overlap, but not on one machine.
