@@ -55,7 +55,7 @@ day: ## the packages under systemd: five machines through an administrator's day
 nightly: ## every test in its long form, with new seeds; with SHEEP_TEST_PREVIOUS=DIR, an upgrade from the programs there
 	tests/deps.sh $(DAY) $(LIBVIRT) spin:spin
 	SHEEP_TEST_STORM=3m SHEEP_TEST_ROUNDS=20 SHEEP_TEST_OBJECTS=2000 \
-		$(SUMMARY) -skips c-sheepdog $(GOTEST) -timeout 3h ./...
+		$(SUMMARY) -skips c-sheepdog $(GOTEST) -p 1 -timeout 3h ./...
 	for driver in zookeeper corosync accord; do \
 		SHEEP_TEST_DRIVER=$$driver SHEEP_TEST_STORM=3m $(SUMMARY) $(GOTEST) -timeout 15m -run '^TestStorm$$' ./tests || exit; \
 	done

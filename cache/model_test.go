@@ -19,6 +19,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/node/nodetest"
 	"sheepdog/sheep/sheeptest"
+	"sheepdog/tests/tier"
 )
 
 const (
@@ -201,7 +202,7 @@ func TestACrashAtAnyStep(t *testing.T) {
 // client's gateway, or another node, dies. The client goes on at a random node.
 func TestCrashesAndTakeovers(t *testing.T) {
 	for name, p := range map[string]struct{ width, policy uint8 }{"3 copies": {3, 0}, "4:2": {6, 0x22}} {
-		for _, seed := range sheeptest.Seeds(t, 3) {
+		for _, seed := range sheeptest.Seeds(t, tier.Size[uint64](1, 3)) {
 			t.Run(fmt.Sprintf("%s/SHEEP_TEST_SEED=%d", name, seed), func(t *testing.T) {
 				withPolicy(t, p.width, p.policy, func(t *testing.T, c *nodetest.Cluster) {
 					var m model

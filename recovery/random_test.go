@@ -13,6 +13,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/sheeptest"
+	"sheepdog/tests/tier"
 )
 
 const (
@@ -356,7 +357,7 @@ func (w *world) isDrained(m *machine) bool {
 // gateway lives through all of it: what it has answered is in every up-to-date
 // copy at the end, durable or not, unless a flush has said that it was lost.
 func TestNothingAcknowledgedIsLostWhileTheGatewayLives(t *testing.T) {
-	for _, seed := range sheeptest.Seeds(t, 200) {
+	for _, seed := range sheeptest.Seeds(t, tier.Size[uint64](30, 200)) {
 		t.Run(fmt.Sprintf("SHEEP_TEST_SEED=%d", seed), func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) { live(t, rand.New(rand.NewPCG(seed, 1))) })
@@ -418,8 +419,7 @@ func awaitHealed(w *world) {
 // its writes, and sometimes a storage node with it. What has reached some
 // copies only is at all or none afterwards.
 func TestCopiesAreEqualWhenTheirWriterHasDied(t *testing.T) {
-	seed := sheeptest.Seeds(t, 200)[0]
-	t.Logf("SHEEP_TEST_SEED=%d", seed)
+	seed := sheeptest.Seed(t)
 	synctest.Test(t, func(t *testing.T) {
 		rng := rand.New(rand.NewPCG(seed, 4))
 		w := newWorld(t, rand.New(rand.NewPCG(rng.Uint64(), 5)), 5)
@@ -465,8 +465,7 @@ func TestCopiesAreEqualWhenTheirWriterHasDied(t *testing.T) {
 // or has just come back, or when all are complete, and then one loses its disk. What was
 // answered outlasts that.
 func TestWhatWasRemovedStaysAwayWhenAllStop(t *testing.T) {
-	all := sheeptest.Seeds(t, 200)
-	for _, seed := range all[:(len(all)+3)/4] {
+	for _, seed := range sheeptest.Seeds(t, tier.Size[uint64](10, 50)) {
 		t.Run(fmt.Sprintf("SHEEP_TEST_SEED=%d", seed), func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) { stopAll(t, rand.New(rand.NewPCG(seed, 7))) })

@@ -27,6 +27,7 @@ func atOnce(t *testing.T, c *harness.Cluster, lines ...string) {
 // Every command that reports success has taken effect, even if other commands ran on
 // the same disk at the same time.
 func TestCommandsAboutOneDiskAtOnce(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Config{})
 	c.Format(2)
 	for round := range 4 {

@@ -15,6 +15,7 @@ import (
 // TestBackupsOfADiskInUse saves snapshots of a disk that two NBD connections write to,
 // deletes one, and restores it while they go on: they notice nothing, and lose nothing.
 func TestBackupsOfADiskInUse(t *testing.T) {
+	t.Parallel()
 	c := nbdCluster(t, 3, 2)
 	c.Dog("vdi", "create", "vol", strconv.Itoa(laneDisk))
 	var load laneLoad

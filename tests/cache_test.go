@@ -75,6 +75,7 @@ func TestCacheUnderKills(t *testing.T) {
 
 // TestCacheOutlivesSIGKILL kills a gateway while its cache holds a write of an NBD client.
 func TestCacheOutlivesSIGKILL(t *testing.T) {
+	t.Parallel()
 	c := nbdCluster(t, 3, 3, withCache()...)
 	c.Dog("vdi", "create", "-P", "vol", "4M")
 	gateway, want := c.Nodes[0], load.Noise(10000)
@@ -97,6 +98,7 @@ func TestCacheOutlivesSIGKILL(t *testing.T) {
 
 // TestCacheLossOfPower takes the power from all stores and caches under load.
 func TestCacheLossOfPower(t *testing.T) {
+	t.Parallel()
 	seed := seed(t)
 	rng := rand.New(rand.NewPCG(seed, 2))
 	disks, dirs := newDisks(t, 3)

@@ -172,6 +172,7 @@ func TestTheLifeOfACodedDisk(t *testing.T) {
 }
 
 func TestACodedHyperVolume(t *testing.T) {
+	t.Parallel()
 	c := codedCluster(t)
 	c.Dog("vdi", "create", "-y", "vol", "100T")
 	qio, url := harness.Need(t, "qemu-io")[0], nbdURI(c.Nodes[0], "vol")
@@ -183,6 +184,7 @@ func TestACodedHyperVolume(t *testing.T) {
 }
 
 func TestStripsTakeHalfTheSpaceOfThreeCopies(t *testing.T) {
+	t.Parallel()
 	const size = 16 << 20
 	c := codedCluster(t)
 	used := func() (sum int) {
@@ -206,6 +208,7 @@ func TestStripsTakeHalfTheSpaceOfThreeCopies(t *testing.T) {
 }
 
 func TestAFlippedByteInAnyStripIsRepairedAndNeverRead(t *testing.T) {
+	t.Parallel()
 	c, want := codedCluster(t), filler(1<<20, 1)
 	c.Dog("vdi", "create", "test", "1M")
 	c.DogAt(c.Nodes[0], want, "vdi", "write", "test")

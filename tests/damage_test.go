@@ -98,6 +98,7 @@ func openFiles(t *testing.T, pid int) (names []string) {
 // one. Reads still succeed. A check repairs the copy, and a second check finds
 // nothing.
 func TestDamagedCopiesAreRepaired(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Config{})
 	c.Format(3)
 	const name = "disk"
@@ -230,6 +231,7 @@ func TestDamagedCopiesAreRepaired(t *testing.T) {
 // TestTwoCopiesThatDiffer flips a bit in one of two copies. The checksums tell which copy
 // is right. Without them a check overwrites neither, until an operator allows it.
 func TestTwoCopiesThatDiffer(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Config{Nodes: 2})
 	c.Format(2)
 	c.Dog("vdi", "create", "disk", "4M")

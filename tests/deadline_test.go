@@ -70,9 +70,10 @@ func TestClientsGetAnErrorAtTheirDeadline(t *testing.T) {
 	c.Dog("vdi", "deadline", "patient", "forever")
 	errs := stopAndWrite(t, victim, writers)
 	for name, want := range map[string]error{"one": syscall.EIO, "two": native.IOError, "three": syscall.EIO} {
-		if got := errs[name]; got == nil || !errors.Is(got.err, want) || got.took < deadline || got.took > 3*deadline {
+		if got := errs[name]; !errors.Is(got.err, want) || got.took < deadline {
 			t.Errorf("the client of %s got %+v, want %v after %v", name, got, want, deadline)
 		}
+		harness.Promised(t, "the error of "+name, errs[name].took, 3*deadline)
 	}
 	if got := errs["patient"]; got.err != nil || got.took < 3*deadline {
 		t.Errorf("the client that waits for ever got %+v", got)
@@ -86,6 +87,7 @@ func TestClientsGetAnErrorAtTheirDeadline(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.WaitJoined()
+	c.Dog("cluster", "deadline", "forever") // the rest may be slow
 	c.WaitRecovered()
 	for name, write := range writers {
 		if err := write(); err != nil {
@@ -216,6 +218,7 @@ func TestWhatWasGivenUpHarmsNothing(t *testing.T) {
 	writes()
 	signal(syscall.SIGCONT)
 	c.WaitJoined()
+	c.Dog("cluster", "deadline", "forever") // the rest may be slow
 	c.WaitRecovered()
 	close(stop)
 	for i, cl := range clients {
@@ -236,6 +239,7 @@ func TestWhatWasGivenUpHarmsNothing(t *testing.T) {
 // TestAReadOfWhatIsAwayEndsAtItsDeadline takes away the nodes with the newest copies.
 // A read of their objects fails at its deadline.
 func TestAReadOfWhatIsAwayEndsAtItsDeadline(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Config{Nodes: 3})
 	c.Format(2)
 	c.Dog("vdi", "create", "-P", "disk", "64M")
@@ -267,9 +271,10 @@ func TestAReadOfWhatIsAwayEndsAtItsDeadline(t *testing.T) {
 	resp, err := conn.Do(t.Context(), &native.Request{
 		Op: native.OpRead, Body: native.ObjectBody(native.InodeID(vid), 0, 2, 0), Into: make([]byte, 4096),
 	})
-	if took := time.Since(begin); err != nil || resp.Result != native.IOError || took < 3*time.Second || took > 10*time.Second {
+	if took := time.Since(begin); err != nil || resp.Result != native.IOError || took < 3*time.Second {
 		t.Errorf("got %+v, %v after %v; want %v", resp, err, took, native.IOError)
 	}
+	harness.Promised(t, "the error", time.Since(begin), 10*time.Second)
 	c.Until("the log line of the request", func(context.Context) error { // it may follow the answer
 		if !strings.Contains(stale.Log(), "state=recovery") {
 			return errors.New("the log does not say what the request waited for")
@@ -280,6 +285,7 @@ func TestAReadOfWhatIsAwayEndsAtItsDeadline(t *testing.T) {
 		n.Start()
 	}
 	c.WaitJoined()
+	c.Dog("cluster", "deadline", "forever") // the rest may be slow
 	c.Dog("cluster", "recover", "enable")
 	c.WaitRecovered()
 	if got := c.DogAt(stale, nil, "vdi", "read", "disk"); got != string(newer) {
@@ -290,6 +296,7 @@ func TestAReadOfWhatIsAwayEndsAtItsDeadline(t *testing.T) {
 
 // TestWithoutAMajorityClientsFailInTime has two of three machines die.
 func TestWithoutAMajorityClientsFailInTime(t *testing.T) {
+	t.Parallel()
 	h := startHosts(t, 3, 3)
 	h.Dog(0, nil, "vdi", "create", "disk", "32M")
 	h.Dog(0, noise(4<<20), "vdi", "write", "disk", "0", "4M")
@@ -306,15 +313,17 @@ func TestWithoutAMajorityClientsFailInTime(t *testing.T) {
 	block := noise(4096)
 	begin := time.Now()
 	err = dev.WriteAt(t.Context(), block, 0)
-	if took := time.Since(begin); !errors.Is(err, native.IOError) || took < 2*time.Second || took > 8*time.Second {
+	if took := time.Since(begin); !errors.Is(err, native.IOError) || took < 2*time.Second {
 		t.Errorf("got %v after %v, want %v", err, took, native.IOError)
 	}
+	harness.Promised(t, "the error", time.Since(begin), 8*time.Second)
 	for _, i := range []int{1, 2} {
 		h.Nodes[i].Start()
 	}
 	all := hostsUpTo(3)
 	h.WaitMembers(all, all)
 	h.WaitRecovered()
+	h.Dog(0, nil, "cluster", "deadline", "forever") // the rest may be slow
 	h.Dog(1, block, "vdi", "write", "disk", "0", "4096")
 	if got := h.Dog(2, nil, "vdi", "read", "disk", "0", "4096"); got != string(block) {
 		t.Error("the disk has not what was written last")

@@ -12,7 +12,7 @@ import (
 )
 
 // TestTheDemonstration runs what make demo and make demo-stop run.
-func TestTheDemonstration(t *testing.T) {
+func TestTheDemonstration(t *testing.T) { // not in parallel: it looks for sheep among all processes
 	programs := harness.Build(t)
 	dir, err := os.MkdirTemp("", "demo")
 	if err != nil {

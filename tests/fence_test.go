@@ -74,6 +74,7 @@ func (q *qemu) write(t *testing.T, data string) native.Result {
 // A client that has lost the lock of a disk gets errors at every sheep, and none of
 // its writes reaches the disk.
 func TestAClientThatLosesItsLockIsFenced(t *testing.T) {
+	t.Parallel()
 	c := lockingCluster(t)
 	nbd := dialNBD(t, c.Nodes[0], "disk")
 	block := bytes.Repeat([]byte("nbd "), 1024)
@@ -123,6 +124,7 @@ func TestAClientThatLosesItsLockIsFenced(t *testing.T) {
 
 // Locks can be switched on while disks are open. Those who have a disk keep it, and nobody joins them.
 func TestLocksAreSwitchedOnAndOff(t *testing.T) {
+	t.Parallel()
 	c := harness.New(t, harness.Config{})
 	withNBD(c.Nodes)
 	for _, n := range c.Nodes {

@@ -20,6 +20,7 @@ func filled(disks []*powerfs.FS) {
 // on in the next epochs, serve reads and overwrite in place, and all start again on the
 // full disks.
 func TestDisksFilledByOthers(t *testing.T) {
+	t.Parallel()
 	const size = 16 << 20
 	disks, dirs := newDisks(t, 3)
 	c := harness.Start(t, harness.Config{Dirs: dirs, Args: []string{"--journal-size", "16M"}})
@@ -53,6 +54,7 @@ func TestDisksFilledByOthers(t *testing.T) {
 // TestMachinesFilledByOthers does so in a cluster of machines, which keeps its log on
 // the same disks.
 func TestMachinesFilledByOthers(t *testing.T) {
+	t.Parallel()
 	disks, dirs := newDisks(t, 3)
 	h := harness.NewHosts(t, 3, gossipArgs("--journal-size", "16M"))
 	for i, n := range h.Nodes {

@@ -199,6 +199,7 @@ func TestGossipNodesMove(t *testing.T) {
 // TestADeathAndARestartTogether kills a voter of four machines, and restarts another one
 // before anybody has taken note of the death.
 func TestADeathAndARestartTogether(t *testing.T) {
+	t.Parallel()
 	h := startHosts(t, 4, 3)
 	var voters []int // but the leader
 	h.Until("three voters", func(context.Context) error {

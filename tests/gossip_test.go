@@ -133,9 +133,7 @@ func without(n, gone int) []int {
 func TestGossipClusterSurvives(t *testing.T) {
 	t.Parallel()
 	h := harness.NewHosts(t, 5, gossipArgs())
-	if took := form(t, h, 3); took > joinBound && !harness.Race() {
-		t.Errorf("that took %v, more than %v", took, joinBound)
-	}
+	harness.Promised(t, "the start of the cluster", form(t, h, 3), joinBound)
 	all := hostsUpTo(5)
 	h.Until("five voters, one of whom leads", func(context.Context) error {
 		got := h.Dog(2, nil, "cluster", "members", "-r")
@@ -156,11 +154,7 @@ func TestGossipClusterSurvives(t *testing.T) {
 		h.Nodes[victim].Kill()
 		rest := without(5, victim)
 		h.WaitMembers(rest, rest)
-		took := time.Since(begin)
-		t.Logf("declared dead after %v", took.Round(time.Millisecond))
-		if took > deathBound {
-			t.Errorf("that took more than %v", deathBound)
-		}
+		harness.Promised(t, "the expulsion", time.Since(begin), deathBound)
 		copy(data, noise(5<<20))
 		h.Dog(2, data[:5<<20], "vdi", "write", "disk", "0", "5M")
 		if got := h.Dog(3, nil, "vdi", "read", "disk", "0", "9M"); got != string(data) {
@@ -263,10 +257,7 @@ func cut(t *testing.T, h *harness.Hosts, minority, majority []int) {
 	h.Part(minority...)
 	h.WaitMembers(majority, majority)
 	took := time.Since(begin)
-	t.Logf("the majority goes on after %v", took.Round(time.Millisecond))
-	if took > deathBound {
-		t.Errorf("that took more than %v", deathBound)
-	}
+	harness.Promised(t, "the expulsion of the minority", took, deathBound)
 	if took < lease {
 		t.Errorf("that is before the leases of the minority are over")
 	}
@@ -287,11 +278,7 @@ func heal(t *testing.T, h *harness.Hosts) {
 	t.Helper()
 	h.Heal()
 	all := hostsUpTo(len(h.Nodes))
-	took := h.WaitMembers(all, all)
-	t.Logf("whole again %v after the cut has healed", took.Round(time.Millisecond))
-	if took > deathBound {
-		t.Errorf("that took more than %v", deathBound)
-	}
+	harness.Promised(t, "the return of the minority", h.WaitMembers(all, all), deathBound)
 }
 
 // readFirst reads the begin of the disk through node i, over its UNIX socket.
@@ -312,6 +299,7 @@ func readFirst(t *testing.T, h *harness.Hosts, i int, timeout time.Duration) ([]
 // TestGossipGatewayMakesTheMajority has two storage nodes and a gateway: either
 // storage node may die.
 func TestGossipGatewayMakesTheMajority(t *testing.T) {
+	t.Parallel()
 	args := gossipArgs()
 	h := harness.NewHosts(t, 3, func(i int) []string {
 		if i == 2 {
@@ -343,6 +331,7 @@ func TestGossipGatewayMakesTheMajority(t *testing.T) {
 // TestGossipStartsAgain stops a cluster as a whole, cleanly and by a power cut,
 // and starts its machines in another order.
 func TestGossipStartsAgain(t *testing.T) {
+	t.Parallel()
 	h := startHosts(t, 3, 2)
 	data := noise(1 << 20)
 	h.Dog(0, nil, "vdi", "create", "disk", "8M")

@@ -31,11 +31,7 @@ func TestADiskThatHangsStopsNobodyElse(t *testing.T) {
 		answer := sync.OnceFunc(disks[victim].Hang())
 		defer answer()
 		rest := without(3, victim)
-		took := h.WaitMembers(rest, rest)
-		t.Logf("the others go on after %v", took.Round(time.Millisecond))
-		if took > hangBound && !harness.Race() {
-			t.Errorf("that took more than %v", hangBound)
-		}
+		harness.Promised(t, "the expulsion", h.WaitMembers(rest, rest), hangBound)
 		copy(content, "other bytes")
 		h.Dog(1, content, "vdi", "write", "disk")
 		answer()

@@ -59,6 +59,7 @@ func fetchedAtLast(t *testing.T, n *harness.Node) int {
 // TestAShortAbsenceMovesOnlyWhatWasWritten kills a node for a few seconds in a
 // cluster that waits for those who leave.
 func TestAShortAbsenceMovesOnlyWhatWasWritten(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Config{Nodes: 5})
 	c.Format(3)
 	if got := c.Dog("cluster", "recover", "delay"); got != "Cluster recovery delay: off\n" {
@@ -127,6 +128,7 @@ func TestAShortAbsenceMovesOnlyWhatWasWritten(t *testing.T) {
 
 // TestANodeIsMaintainedAndDrained takes nodes out of a cluster as an operator does.
 func TestANodeIsMaintainedAndDrained(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Config{Nodes: 4})
 	c.Format(2)
 	c.Dog("vdi", "create", "disk", "64M")
@@ -213,6 +215,7 @@ func TestANodeIsMaintainedAndDrained(t *testing.T) {
 // TestMachinesAreWaitedFor shows that a cluster of machines waits by default, and
 // that what is set is known to nodes that come later.
 func TestMachinesAreWaitedFor(t *testing.T) {
+	t.Parallel()
 	h := startHosts(t, 3, 2)
 	if got := h.Dog(1, nil, "cluster", "recover", "delay"); got != "Cluster recovery delay: 5m\n" {
 		t.Errorf("by default: %q", got)

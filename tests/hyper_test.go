@@ -94,6 +94,7 @@ func (s *scattered) objects() int {
 // TestHyperVolume uses a volume of 8 TiB through NBD, dog and sheepfs on different
 // sheep, kills one of them, and deletes the volume.
 func TestHyperVolume(t *testing.T) {
+	t.Parallel()
 	c := nbdCluster(t, 3, 2)
 	c.Dog("vdi", "create", "-y", "big", "8T")
 	if got := c.Dog("vdi", "list", "-r", "big"); !strings.HasPrefix(got, "= big 0 8796093022208 0 0 ") || !strings.HasSuffix(got, " 2  22\n") {

@@ -28,6 +28,7 @@ func empty(t *testing.T, n *harness.Node) {
 // restarts it at its old address. A node with an older copy waits for the lost store,
 // and names it, until an operator gives it up.
 func TestAnEmptiedNodeIsNotTheOneBefore(t *testing.T) {
+	t.Parallel()
 	c := harness.New(t, harness.Config{})
 	c.Nodes[2].Args = []string{"-g"}
 	for _, n := range c.Nodes {
@@ -73,6 +74,7 @@ func TestAnEmptiedNodeIsNotTheOneBefore(t *testing.T) {
 // keeps one copy of each object: the cluster says so until a person gives the disk up.
 // Then the check of the VDI and the scrub count what is lost.
 func TestWhatOnlyAnEmptiedNodeHadIsMissed(t *testing.T) {
+	t.Parallel()
 	t.Run("by the next scrub", func(t *testing.T) { testEmptiedOnlyCopies(t, "every=1s") })
 	t.Run("long before the next scrub", func(t *testing.T) { testEmptiedOnlyCopies(t, "every=7d") })
 }

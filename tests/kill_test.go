@@ -23,7 +23,7 @@ func seed(t *testing.T) uint64 {
 }
 
 // timeout bounds waits for things that take no time when all is well.
-const timeout = time.Minute
+const timeout = 2 * time.Minute
 
 // A client is a disk under load.
 type client struct {

@@ -59,6 +59,7 @@ const moving, staying = 1, 2
 // cannot reach it. The next owner executes that gateway's waiting write, unless its client has
 // gone on through another connection.
 func TestALateWriteOutlivesItsOwner(t *testing.T) {
+	t.Parallel()
 	h := startLate(t)
 	alone, first := shareBlock(t, h, "alone"), shareBlock(t, h, "moved")
 	h.SetLinkFaults(via, harness.LinkFaults{Strangers: []int{owner}})
@@ -89,6 +90,7 @@ func TestALateWriteOutlivesItsOwner(t *testing.T) {
 // forward at the moment, and write on through the gateway that owns the disk. What
 // the first gateway forwards later must not replace what was answered since.
 func TestALateWriteReplacesNothing(t *testing.T) {
+	t.Parallel()
 	h := startLate(t)
 	apart := func() { h.SetLinkFaults(via, harness.LinkFaults{Strangers: []int{owner}}) }
 	join := func() { h.SetLinkFaults(via, harness.LinkFaults{}) }

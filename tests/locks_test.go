@@ -79,6 +79,7 @@ func lockingCluster(t *testing.T) *harness.Cluster {
 }
 
 func TestTheLockOfAnNBDClientEndsWithIt(t *testing.T) {
+	t.Parallel()
 	c := lockingCluster(t)
 	front, other := c.Nodes[0], c.Nodes[1]
 	for what, end := range map[string]func(*nbdclient.Client) error{
@@ -139,6 +140,7 @@ func TestTheLockOfAMountEndsWithIt(t *testing.T) {
 // QEMU locks on a connection of its own, which it closes: its lock lasts until it is
 // given back, or taken away.
 func TestTheLockOfANativeClientOutlivesItsConnection(t *testing.T) {
+	t.Parallel()
 	c := lockingCluster(t)
 	lock(t, c.Nodes[0], "disk")
 	wantHolder(t, c, c.Nodes[1], c.Nodes[0], "disk", "native 127.0.0.1:", false)

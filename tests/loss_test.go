@@ -18,6 +18,7 @@ import (
 // shares with the snapshot. The cluster says which they are, goes on with the rest,
 // and a person gives them up one by one.
 func TestTheLossOfAnObjectIsAccepted(t *testing.T) {
+	t.Parallel()
 
 	const size = 4 << 20
 	c := harness.Start(t, harness.Config{})

@@ -28,6 +28,7 @@ func tool(t *testing.T, name string, args ...string) string {
 
 // TestNBDInfo looks at the exports as nbdinfo and qemu-img show them.
 func TestNBDInfo(t *testing.T) {
+	t.Parallel()
 	harness.Need(t, "nbdinfo", "qemu-img", "qemu-io")
 	c := nbdCluster(t, 3, 2)
 	n := c.Nodes[0]
@@ -93,6 +94,7 @@ func TestNBDInfo(t *testing.T) {
 
 // TestNBDImages moves real images in and out with qemu-img and nbdcopy.
 func TestNBDImages(t *testing.T) {
+	t.Parallel()
 	harness.Need(t, "qemu-img", "nbdcopy", "nbdinfo")
 	const size = 96 << 20
 	seed := seed(t)
@@ -128,6 +130,7 @@ func TestNBDImages(t *testing.T) {
 
 // TestNBDCacheModes writes, discards, zeroes and flushes in each cache mode of QEMU.
 func TestNBDCacheModes(t *testing.T) {
+	t.Parallel()
 	harness.Need(t, "qemu-io")
 	c := nbdCluster(t, 3, 2)
 	c.Dog("vdi", "create", "vol", "64M")
@@ -207,6 +210,7 @@ func TestNBDFio(t *testing.T) {
 
 // TestNBDKit puts nbdkit between the client and sheep.
 func TestNBDKit(t *testing.T) {
+	t.Parallel()
 	harness.Need(t, "nbdkit", "qemu-img", "nbdcopy")
 	const size = 32 << 20
 	image := fileSystem(t, seed(t), size)

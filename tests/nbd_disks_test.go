@@ -37,6 +37,7 @@ func expect(t *testing.T, dev *nbdclient.Client, off int64, want []byte) {
 // TestNBDLocks opens disks of a cluster that locks them: one sheep at a time,
 // any number of connections to it.
 func TestNBDLocks(t *testing.T) {
+	t.Parallel()
 	c := harness.New(t, harness.Config{Nodes: 3})
 	withNBD(c.Nodes)
 	for _, n := range c.Nodes {
@@ -78,6 +79,7 @@ func TestNBDLocks(t *testing.T) {
 
 // TestNBDDisksChange resizes, deletes and makes anew a disk that is open.
 func TestNBDDisksChange(t *testing.T) {
+	t.Parallel()
 	c := nbdCluster(t, 3, 3)
 	rng := rand.New(rand.NewPCG(seed(t), 1))
 	c.Dog("vdi", "create", "vol", "64M")
@@ -121,6 +123,7 @@ func TestNBDDisksChange(t *testing.T) {
 // does: the target connects and reads while the source still writes, and goes
 // on when that has flushed.
 func TestNBDMoves(t *testing.T) {
+	t.Parallel()
 	const size = 48 << 20
 	c := nbdCluster(t, 3, 2)
 	rng := rand.New(rand.NewPCG(seed(t), 1))
@@ -154,6 +157,7 @@ func TestNBDMoves(t *testing.T) {
 
 // TestNBDExports chooses what is exported, and how.
 func TestNBDExports(t *testing.T) {
+	t.Parallel()
 	harness.Need(t, "nbdinfo")
 	c := nbdCluster(t, 1, 1, "--nbd-exports", "vm-*,alice", "--nbd-read-only", "--nbd-default-export", "alice")
 	for _, name := range []string{"vm-1", "vm-2", "alice", "bob"} {

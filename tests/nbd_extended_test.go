@@ -40,9 +40,7 @@ func TestNBDExtendedHeaders(t *testing.T) {
 		}
 		start := time.Now()
 		qemuIO(node, "write -z -u -n 0 100T", "read -P 0 0 1M", "read -P 0 50T 1M")
-		if d := time.Since(start); d > 20*time.Second {
-			t.Errorf("node %d: to zero two objects of 100 TiB takes %v", node, d)
-		}
+		harness.Promised(t, "zeroing two objects of 100 TiB", time.Since(start), 20*time.Second)
 		if got, want := extents(node), fmt.Sprintf("0 %d 3 hole,zero", size); got != want {
 			t.Errorf("node %d: extents %s, want %s", node, got, want)
 		}

@@ -27,8 +27,10 @@ type guest struct {
 }
 
 // newGuest builds the image that guests boot from, unless that was done before.
+// An emulated guest occupies a processor for minutes, so guests run only in make nightly.
 func newGuest(t *testing.T) guest {
 	t.Helper()
+	tier.NightlyOnly(t)
 	if runtime.GOARCH != "amd64" {
 		tier.Skip(t, tier.Machine, "the guest is made of packages for amd64")
 	}

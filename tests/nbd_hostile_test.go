@@ -34,6 +34,7 @@ func nbdsh(t *testing.T, uri, script string) string {
 // TestNBDRefusals sends what libnbd would never send, and gets the error that
 // the protocol has for it over a connection that goes on.
 func TestNBDRefusals(t *testing.T) {
+	t.Parallel()
 	c := nbdCluster(t, 1, 1)
 	c.Dog("vdi", "create", "vol", "64M")
 	c.Dog("vdi", "snapshot", "-s", "one", "vol")
@@ -112,6 +113,7 @@ func nbdOption(option, length uint32, data string) []byte {
 // TestNBDAbuse has strangers do their worst while an honest client works. It
 // does not notice, and the daemon does not grow.
 func TestNBDAbuse(t *testing.T) {
+	t.Parallel()
 	c := nbdCluster(t, 1, 1, "--nbd-max-connections", "64", "--nbd-max-inflight", "128M")
 	n := c.Nodes[0]
 	c.Dog("vdi", "create", "vol", "64M")
@@ -198,6 +200,7 @@ func ended(t *testing.T, nc net.Conn, what string) {
 
 // TestNBDInfoThenGo asks about one export and opens another.
 func TestNBDInfoThenGo(t *testing.T) {
+	t.Parallel()
 	c := nbdCluster(t, 1, 1)
 	c.Dog("vdi", "create", "a", "16M")
 	c.Dog("vdi", "create", "b", "32M")
@@ -218,6 +221,7 @@ h.set_export_name("b"); h.opt_go(); print(h.get_size())
 // TestNBDStop stops the sheep in the midst of writes: what is in flight is
 // answered, and what was answered is there afterwards.
 func TestNBDStop(t *testing.T) {
+	t.Parallel()
 	c := nbdCluster(t, 3, 3)
 	c.Dog("vdi", "create", "vol", strconv.Itoa(64<<20))
 	var load laneLoad

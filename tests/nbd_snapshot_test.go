@@ -155,6 +155,7 @@ func waitWrites(t *testing.T, c *harness.Cluster, l *laneLoad, n uint64) {
 // TestSnapshotUnderLoadIsOnePointInTime takes snapshots while two NBD
 // connections write, and finds in each a prefix of what was written.
 func TestSnapshotUnderLoadIsOnePointInTime(t *testing.T) {
+	t.Parallel()
 	c := nbdCluster(t, 3, 3)
 	c.Dog("vdi", "create", "vol", strconv.Itoa(laneDisk))
 	var load laneLoad
@@ -191,10 +192,6 @@ func TestSnapshotUnderLoadIsOnePointInTime(t *testing.T) {
 			t.Errorf("snapshot %d: %v", i, err)
 		}
 	}
-	slowest := time.Duration(load.slowest.Load())
-	t.Logf("%d writes of lane 0, the slowest of all lanes took %v", load.acked[0].Load(), slowest)
-	if slowest > time.Second && !harness.Race() {
-		t.Errorf("a write took %v, want less than a second", slowest)
-	}
+	harness.Promised(t, "the slowest write", time.Duration(load.slowest.Load()), time.Second)
 	c.Check("vol")
 }

@@ -88,6 +88,7 @@ func (a *authority) issue(role string, use x509.ExtKeyUsage) (dir string) {
 // TestNBDOverTLS requires TLS and client certificates of the clients, and turns
 // away those that have none or others.
 func TestNBDOverTLS(t *testing.T) {
+	t.Parallel()
 	harness.Need(t, "nbdinfo", "qemu-img", "nbdcopy")
 	ca := newAuthority(t, "ours")
 	server, client := ca.issue("server", x509.ExtKeyUsageServerAuth), ca.issue("client", x509.ExtKeyUsageClientAuth)
@@ -138,6 +139,7 @@ func TestNBDOverTLS(t *testing.T) {
 
 // TestNBDOptionsThatMustNotStart starts sheep with NBD options that cannot work.
 func TestNBDOptionsThatMustNotStart(t *testing.T) {
+	t.Parallel()
 	c := harness.New(t, harness.Config{Nodes: 1})
 	busy, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -14,6 +14,7 @@ import (
 // that should move there. Recovery stops in time and says so, clients go on, and
 // with more room it ends.
 func TestRecoveryDoesNotFillADisk(t *testing.T) {
+	t.Parallel()
 	disks, dirs := newDisks(t, 4)
 	c := harness.New(t, harness.Config{Nodes: 4, Dirs: dirs, Args: []string{"-V", "64", "--journal-size", "16M"}})
 	for _, n := range c.Nodes[:3] {

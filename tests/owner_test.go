@@ -33,6 +33,7 @@ func ownerOf(t *testing.T, c *harness.Cluster, n *harness.Node, disk string) own
 }
 
 func TestWhoOwnsADiskIsReported(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Config{Nodes: 3})
 	c.Format(2)
 	first, second := c.Nodes[0], c.Nodes[1]

@@ -131,6 +131,7 @@ func runFor(t *testing.T, c *harness.Cluster, clients []*client, d time.Duration
 // TestOneDiskLosesItsPower cuts the power of one disk under its daemon: the
 // daemon must not go on as if nothing had happened, and the cluster must.
 func TestOneDiskLosesItsPower(t *testing.T) {
+	t.Parallel()
 	seed := seed(t)
 	disks, dirs := newDisks(t, 3)
 	c := harness.Start(t, harness.Config{Dirs: dirs})

@@ -33,6 +33,7 @@ func healthy(c *harness.Cluster, n *harness.Node) error {
 // TestAnEmptiedNodeIsFilled empties nodes while the cluster is down. The others
 // keep their objects and give the emptied ones theirs.
 func TestAnEmptiedNodeIsFilled(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct {
 		name    string
 		stop    func(*harness.Cluster)
@@ -86,6 +87,7 @@ func TestAnEmptiedNodeIsFilled(t *testing.T) {
 // TestAnEmptiedMachineIsFilled is the same with machines that form a cluster by
 // themselves. One of three has an empty disk after a power cut.
 func TestAnEmptiedMachineIsFilled(t *testing.T) {
+	t.Parallel()
 	h := startHosts(t, 3, 3)
 	h.Dog(0, nil, "vdi", "create", "-P", "fresh", "40M")
 	h.WaitRecovered()
@@ -110,6 +112,7 @@ func TestAnEmptiedMachineIsFilled(t *testing.T) {
 // TestWhatWasRemovedStaysAway deletes a disk while a holder of its objects is away,
 // and stops all nodes before recovery is complete.
 func TestWhatWasRemovedStaysAway(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct {
 		name string
 		stop func(*harness.Cluster)
@@ -170,6 +173,7 @@ func TestARemovedFolderStopsNobodyElse(t *testing.T) {
 // TestEmptiedObjectsEmptyNobodyElse has a node go on alone, and removes its object files
 // while it is down. The other node has a whole copy, which may be older.
 func TestEmptiedObjectsEmptyNobodyElse(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct {
 		name string
 		stop func(*harness.Node)

@@ -12,6 +12,7 @@ import (
 // TestRestartInAnyOrder stops a cluster in several ways and starts its nodes in
 // several orders.
 func TestRestartInAnyOrder(t *testing.T) {
+	t.Parallel()
 	seed := seed(t)
 	rng := rand.New(rand.NewPCG(seed, 3))
 	c := harness.Start(t, harness.Config{})
@@ -77,6 +78,7 @@ func loadAWhile(t *testing.T, c *harness.Cluster, clients []*client) {
 // TestAMissingNodeIsWaitedFor starts all nodes but one after a full stop: the
 // cluster must not serve, because the missing node may hold what is newest.
 func TestAMissingNodeIsWaitedFor(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Config{})
 	c.Format(3)
 	c.Dog("vdi", "create", "a", "16M")
@@ -100,6 +102,7 @@ func TestAMissingNodeIsWaitedFor(t *testing.T) {
 
 // TestForcedRecovery gives up on a missing node.
 func TestForcedRecovery(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Config{})
 	c.Format(3)
 	clients := newClients(t, c, seed(t), 16<<20)

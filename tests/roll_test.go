@@ -57,9 +57,7 @@ func TestNodesAreRestartedOneAfterTheOther(t *testing.T) {
 	awaitWrites(t, c, loads, 50)
 	for _, l := range loads {
 		l.finish(t)
-		if slowest := l.load.Slowest(); slowest > pause {
-			t.Errorf("%s waited for %v", l.name, slowest)
-		}
+		harness.Promised(t, "the slowest request of "+l.name, l.load.Slowest(), pause)
 	}
 	for _, l := range loads {
 		l.verify(t, c, false)
@@ -102,6 +100,7 @@ func (d fileDevice) Flush(context.Context) error { return d.f.Sync() }
 // TestNothingIsLostWithTheOnlyCopy restarts nodes that have the only copies of what
 // guests have not flushed. These wait, and are told of no losses.
 func TestNothingIsLostWithTheOnlyCopy(t *testing.T) {
+	t.Parallel()
 	c := nbdCluster(t, 3, 1)
 	loads := guestOnEach(t, c, 4)
 	for _, n := range c.Nodes {

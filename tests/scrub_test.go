@@ -49,6 +49,7 @@ func logged(log, what string, texts ...string) bool {
 // TestTheScrubRepairsWhatNobodyReads spoils copies that no client touches. The
 // nodes find and repair them by themselves, and say so.
 func TestTheScrubRepairsWhatNobodyReads(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Config{Nodes: 4, Args: []string{"--scrub", "every=1s,rate=0"}})
 	c.Format(3)
 	content := bytes.Repeat([]byte("something to be kept "), 1<<20)

@@ -31,6 +31,7 @@ func newDisk(t *testing.T, c *harness.Cluster, name string) {
 // of which have seen that there is nothing. What one writes the next reads, and what
 // the next zeroes, durably, is zero for all.
 func TestEveryGatewayKnowsWhatWasAnswered(t *testing.T) {
+	t.Parallel()
 	c := nbdCluster(t, 3, 3)
 	data, zeroes := noise(4096), make([]byte, 4096)
 	const off = 12288
@@ -123,6 +124,7 @@ func TestObjectsMadeByAllAtOnceHaveAll(t *testing.T) {
 // TestACutOffHostAnswersNothingOld has a host that nobody can reach zero a block, durably,
 // and read it, while others write it.
 func TestACutOffHostAnswersNothingOld(t *testing.T) {
+	t.Parallel()
 	h := startHosts(t, 3, 3)
 	h.Dog(0, nil, "vdi", "create", "disk", "8M")
 	data, zeroes := noise(4096), make([]byte, 4096)

@@ -1,19 +1,20 @@
 package tests_test
 
 import (
+	"encoding/json"
 	"fmt"
 	"os"
 	"strings"
 	"testing"
-	"time"
 
+	"sheepdog/sheep/listing"
 	"sheepdog/tests/harness"
 	"sheepdog/tests/tier"
 )
 
-// TestSheepfsWithAThousandDisks allows a second for listings that take milliseconds on
-// an idle machine. The fastest attempt counts. Reading each inode would take longer.
-func TestSheepfsWithAThousandDisks(t *testing.T) {
+// TestSheepfsWithManyDisks counts the objects that the sheep reads for each look. Once
+// sheepfs knows the names, only the table of all disks may read each inode.
+func TestSheepfsWithManyDisks(t *testing.T) {
 	sheepfsProgram(t)
 	disks := tier.Size(100, 1000)
 	c := harness.Start(t, harness.Config{Nodes: 1})
@@ -24,39 +25,48 @@ func TestSheepfsWithAThousandDisks(t *testing.T) {
 		fmt.Fprintf(&lines, "disk%d 4M\n", i)
 	}
 	m.must("vdi/create", lines.String())
+	if _, err := os.ReadDir(m.path("vdi")); err != nil {
+		t.Fatal(err)
+	}
+	const few = 10
 	for _, look := range []struct {
 		about string
-		limit time.Duration
+		reads int // at most
 		do    func() (int, error)
 		want  int // of names or lines; -1 if they may change
 	}{
-		{"ls vdi", 500 * time.Millisecond, m.listing("vdi"), disks + 4},
-		{"ls volume", 500 * time.Millisecond, m.listing("volume"), disks},
-		{"ls vdi/NAME/snapshots", 500 * time.Millisecond, m.listing("vdi/disk7/snapshots"), 0},
-		{"cat vdi/list", 2 * time.Second, m.lines("vdi/list"), disks + 1},
-		{"cat vdi/NAME/info.json", 200 * time.Millisecond, m.lines("vdi/disk7/info.json"), -1},
-		{"cat vdi/NAME/lock", 500 * time.Millisecond, m.lines("vdi/disk7/lock"), 1},
-		{"cat vdi/NAME/size", 200 * time.Millisecond, m.lines("vdi/disk7/size"), 1},
-		{"cat cluster/info", 200 * time.Millisecond, m.lines("cluster/info"), 6},
-		{"cat cluster/health", 500 * time.Millisecond, m.lines("cluster/health"), 1},
-		{"cat node/list", 200 * time.Millisecond, m.lines("node/list"), 2},
-		{"stat of 100 disks", time.Second, m.stats(100), 100},
+		{"ls vdi", few, m.listing("vdi"), disks + 4},
+		{"ls volume", few, m.listing("volume"), disks},
+		{"ls vdi/NAME/snapshots", few, m.listing("vdi/disk7/snapshots"), 0},
+		{"cat vdi/list", disks + few, m.lines("vdi/list"), disks + 1},
+		{"cat vdi/NAME/info.json", few, m.lines("vdi/disk7/info.json"), -1},
+		{"cat vdi/NAME/lock", few, m.lines("vdi/disk7/lock"), 1},
+		{"cat vdi/NAME/size", few, m.lines("vdi/disk7/size"), 1},
+		{"cat cluster/info", few, m.lines("cluster/info"), 6},
+		{"cat cluster/health", few, m.lines("cluster/health"), 1},
+		{"cat node/list", few, m.lines("node/list"), 2},
+		{"stat of 100 disks", 4 * 100, m.stats(100), 100},
 	} {
-		best := time.Hour
-		for range 5 {
-			began := time.Now()
-			n, err := look.do()
-			best = min(best, time.Since(began))
-			if err != nil || look.want >= 0 && n != look.want {
-				t.Errorf("%s: %d, want %d (%v)", look.about, n, look.want, err)
-				break
-			}
+		before := clientReads(t, c)
+		if n, err := look.do(); err != nil || look.want >= 0 && n != look.want {
+			t.Errorf("%s: %d, want %d (%v)", look.about, n, look.want, err)
 		}
-		t.Logf("%s takes %v", look.about, best.Round(100*time.Microsecond))
-		if best > look.limit {
-			t.Errorf("%s takes %v, want less than %v", look.about, best, look.limit)
+		if n := clientReads(t, c) - before; n > look.reads {
+			t.Errorf("%s reads %d objects, want at most %d", look.about, n, look.reads)
+		} else {
+			t.Logf("%s reads %d objects", look.about, n)
 		}
 	}
+}
+
+// clientReads returns how many reads of objects the first node has served to clients.
+func clientReads(t *testing.T, c *harness.Cluster) int {
+	t.Helper()
+	var stats listing.Stats
+	if err := json.Unmarshal([]byte(c.Dog("node", "stat", "--json")), &stats); err != nil {
+		t.Fatal(err)
+	}
+	return int(stats.Client.Reads)
 }
 
 func (m *sheepfsMount) listing(dir string) func() (int, error) {

@@ -81,7 +81,7 @@ func daemonsOn(t *testing.T, dir string) []string {
 // waitNoDaemon waits until no sheepfs serves the directory any more.
 func waitNoDaemon(t *testing.T, dir string) {
 	t.Helper()
-	for deadline := time.Now().Add(20 * time.Second); len(daemonsOn(t, dir)) > 0; time.Sleep(20 * time.Millisecond) {
+	for deadline := time.Now().Add(timeout); len(daemonsOn(t, dir)) > 0; time.Sleep(20 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatalf("sheepfs still runs: %v", daemonsOn(t, dir))
 		}
@@ -179,7 +179,7 @@ func TestSheepfsSIGTERMUnmounts(t *testing.T) {
 	if err := m.cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
-	if code := m.wait(20 * time.Second); code != 0 || isMounted(m.dir) {
+	if code := m.wait(timeout); code != 0 || isMounted(m.dir) {
 		t.Errorf("after SIGTERM the status is %d, and it is mounted: %t", code, isMounted(m.dir))
 	}
 
@@ -192,7 +192,7 @@ func TestSheepfsSIGTERMUnmounts(t *testing.T) {
 	if err := busy.cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
-	if code := busy.wait(30 * time.Second); code != 0 || isMounted(busy.dir) {
+	if code := busy.wait(timeout); code != 0 || isMounted(busy.dir) {
 		t.Errorf("in use, after SIGTERM the status is %d, and it is mounted: %t", code, isMounted(busy.dir))
 	}
 }
@@ -208,7 +208,7 @@ func TestSheepfsWaitsForASheepAtBoot(t *testing.T) {
 		n.Start()
 		c.WaitJoined()
 	}
-	for deadline := time.Now().Add(30 * time.Second); !isMounted(m.dir); time.Sleep(20 * time.Millisecond) {
+	for deadline := time.Now().Add(timeout); !isMounted(m.dir); time.Sleep(20 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatal("it is not mounted though the sheep is there")
 		}
@@ -232,7 +232,7 @@ func TestSheepfsWaitsForASheepAtBoot(t *testing.T) {
 
 	started := time.Now()
 	late := startSheepfs(t, c, "127.0.0.1:"+fmt.Sprint(harness.FreePort(t).Number), "-o", "wait=1")
-	if code := late.wait(20 * time.Second); code != 32 || time.Since(started) < time.Second {
+	if code := late.wait(timeout); code != 32 || time.Since(started) < time.Second {
 		t.Errorf("without a sheep for a second the status is %d after %v", code, time.Since(started))
 	}
 }
@@ -293,7 +293,7 @@ umount "$2"
 		t.Fatal(err)
 	}
 	defer harness.KillGroup(cmd)
-	for deadline := time.Now().Add(30 * time.Second); len(daemonsOn(t, dir)) == 0; time.Sleep(10 * time.Millisecond) {
+	for deadline := time.Now().Add(timeout); len(daemonsOn(t, dir)) == 0; time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatal("mount does not start its helper")
 		}

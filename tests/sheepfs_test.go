@@ -51,7 +51,7 @@ const sheepfsTime = 5 * time.Minute
 func mountSheepfs(t *testing.T, c *harness.Cluster, n *harness.Node, args ...string) *sheepfsMount {
 	t.Helper()
 	m := startSheepfs(t, c, append([]string{"-p", fmt.Sprint(n.Port.Number)}, args...)...)
-	deadline := time.Now().Add(30 * time.Second)
+	deadline := time.Now().Add(timeout)
 	for !isMounted(m.dir) {
 		select {
 		case <-m.exited:
@@ -94,7 +94,7 @@ func startSheepfs(t *testing.T, c *harness.Cluster, args ...string) *sheepfsMoun
 		os.Remove(dir)                           // detaches the copies of the mount in name spaces that others have made meanwhile
 		select {
 		case <-m.exited:
-		case <-time.After(20 * time.Second):
+		case <-time.After(timeout):
 			t.Errorf("sheepfs does not end when it is unmounted:\n%s", m.Log())
 		}
 		harness.KillGroup(m.cmd)
@@ -592,7 +592,7 @@ func TestSheepfsHealth(t *testing.T) {
 	if err := syscall.Unmount(m.dir, 0); err != nil {
 		t.Errorf("umount without a cluster: %v", err)
 	}
-	m.wait(20 * time.Second)
+	m.wait(timeout)
 }
 
 func TestSheepfsMovesToAnotherSheep(t *testing.T) {
@@ -656,7 +656,7 @@ func TestSheepfsTurnsAwayFromASheepThatHangs(t *testing.T) {
 		if got := m.read("node/list"); got != want {
 			t.Fatalf("the nodes are %q, want %q", got, want)
 		}
-		if took := time.Since(started); took > 20*time.Second {
+		if took := time.Since(started); took > timeout {
 			t.Fatalf("after %v it still asks the sheep that hangs", took)
 		}
 	}

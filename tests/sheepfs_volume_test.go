@@ -502,7 +502,7 @@ func TestSheepfsVolumeAtTheEnd(t *testing.T) {
 	if err := m.cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
-	if code := m.wait(30 * time.Second); code != 0 {
+	if code := m.wait(timeout); code != 0 {
 		t.Errorf("after SIGTERM the status is %d", code)
 	}
 	f.Close()
@@ -527,8 +527,6 @@ func TestSheepfsVolumeAtTheEnd(t *testing.T) {
 	if err := syscall.Unmount(gone.dir, 0); err != nil {
 		t.Errorf("umount without a cluster: %v", err)
 	}
-	gone.wait(40 * time.Second)
-	if took := time.Since(started); took > 40*time.Second {
-		t.Errorf("the end took %v without a cluster", took)
-	}
+	gone.wait(timeout)
+	harness.Promised(t, "the end without a cluster", time.Since(started), 40*time.Second)
 }

@@ -36,6 +36,7 @@ func slowAt(t *testing.T, c *harness.Cluster, n *harness.Node) []slow {
 // TestARequestThatHangsIsReported stops a node, and with it writes that have to reach it:
 // one of a client of the disk's owner, and one that another gateway forwards to that.
 func TestARequestThatHangsIsReported(t *testing.T) {
+	t.Parallel()
 	c := nbdCluster(t, 3, 3)
 	c.Dog("vdi", "create", "disk", "64M")
 	front, through, victim := c.Nodes[0], c.Nodes[1], c.Nodes[2]

@@ -13,6 +13,7 @@ import (
 // TestAFullDisk fills the disks of a cluster. The writer is told, nobody dies,
 // nothing that was acknowledged is lost, and deleting a disk makes room again.
 func TestAFullDisk(t *testing.T) {
+	t.Parallel()
 	const size = 512 << 20
 	disks, dirs := newDisks(t, 3)
 	c := harness.Start(t, harness.Config{Dirs: dirs})

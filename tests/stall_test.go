@@ -7,7 +7,6 @@ import (
 	"net"
 	"strings"
 	"testing"
-	"time"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/proto"
@@ -53,7 +52,7 @@ func TestHonestClientsWorkBesideStalledOnes(t *testing.T) {
 				defer nc.Close()
 				nc.Write(test.sends)
 			}
-			ctx, cancel := context.WithTimeout(t.Context(), 25*time.Second)
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
 			defer cancel()
 			disk, err := native.Open(ctx, native.Config{Servers: c.Addrs(0)}, "vol")
 			if err != nil {

@@ -7,7 +7,6 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"sheepdog/tests/harness"
 	"sheepdog/tests/powerfs"
@@ -16,6 +15,7 @@ import (
 // TestASheepThatCannotStart ends with status 1 and one clear line, and does not
 // disturb the cluster that it was about to join.
 func TestASheepThatCannotStart(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Config{})
 	c.Format(2)
 	var disk *powerfs.FS
@@ -71,7 +71,7 @@ func TestASheepThatCannotStart(t *testing.T) {
 			n := c.Extra(t, 7)
 			tt.prep(t, n)
 			n.Start()
-			code, err := n.Wait(20 * time.Second)
+			code, err := n.Wait(timeout)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -106,6 +106,7 @@ func writeStore(t *testing.T, dir string, config []byte) {
 
 // TestThePidFile is written and removed.
 func TestThePidFile(t *testing.T) {
+	t.Parallel()
 	c := harness.New(t, harness.Config{Nodes: 1})
 	n := c.Nodes[0]
 	pid := filepath.Join(c.Dir, "pid")
@@ -127,6 +128,7 @@ func TestThePidFile(t *testing.T) {
 
 // TestTheNamesInAStore shows that a store has the names that operators know.
 func TestTheNamesInAStore(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Config{Nodes: 1})
 	c.Format(1)
 	for _, name := range []string{"config", "epoch/00000001", "obj", "lock", "sock"} {

@@ -17,6 +17,7 @@ import (
 // TestShutdownUnderLoad stops the whole cluster by dog while each node has a guest
 // that writes all the time. They notice nothing but a pause, and all copies are equal.
 func TestShutdownUnderLoad(t *testing.T) {
+	t.Parallel()
 	c := nbdCluster(t, 3, 3)
 	guests := guestOnEach(t, c, 32)
 	for range 3 {
@@ -70,6 +71,7 @@ func awaitWrites(t *testing.T, c *harness.Cluster, guests []*steady, n int64) {
 // TestAStopGivesGuestsNoError stops a node with SIGTERM and starts it again, while
 // qemu-img writes to a disk through it.
 func TestAStopGivesGuestsNoError(t *testing.T) {
+	t.Parallel()
 	qemu := harness.Need(t, "qemu-img")[0]
 	c := nbdCluster(t, 3, 3)
 	c.Dog("vdi", "create", "vol", "64M")
@@ -101,6 +103,7 @@ func TestAStopGivesGuestsNoError(t *testing.T) {
 // TestAnIdleClientOfANodeThatStopsHoldsUpNobody stops a node whose only client has a
 // disk open that another node writes, as the target of a live migration does.
 func TestAnIdleClientOfANodeThatStopsHoldsUpNobody(t *testing.T) {
+	t.Parallel()
 	c := nbdCluster(t, 3, 3)
 	writer := startRedialer(t, c, c.Nodes[0], "vol", 1, 4)
 	awaitWrites(t, c, []*steady{writer}, 100)
@@ -110,14 +113,10 @@ func TestAnIdleClientOfANodeThatStopsHoldsUpNobody(t *testing.T) {
 	}
 	begin := time.Now()
 	c.Nodes[1].Stop()
-	if took := time.Since(begin); took > pause {
-		t.Errorf("the node takes %v to stop", took)
-	}
+	harness.Promised(t, "the stop", time.Since(begin), pause)
 	awaitWrites(t, c, []*steady{writer}, 100)
 	writer.finish(t)
-	if slowest := writer.load.Slowest(); slowest > pause {
-		t.Errorf("a write took %v", slowest)
-	}
+	harness.Promised(t, "the slowest request", writer.load.Slowest(), pause)
 }
 
 // pause is what a stop may cost a client, on a machine that does much else.
@@ -126,6 +125,7 @@ const pause = 10 * time.Second
 // TestANodeStopsRightAfterItsStart stops nodes at every moment of their start, while
 // others are used.
 func TestANodeStopsRightAfterItsStart(t *testing.T) {
+	t.Parallel()
 	c := nbdCluster(t, 3, 3)
 	writer := startRedialer(t, c, c.Nodes[0], "vol", 1, 4)
 	n := c.Nodes[1]
@@ -143,22 +143,19 @@ func TestANodeStopsRightAfterItsStart(t *testing.T) {
 		time.Sleep(time.Duration(round) * 300 * time.Millisecond) // the moment of the stop
 		begin := time.Now()
 		n.Stop()
-		if took := time.Since(begin); took > pause {
-			t.Errorf("%d ms after its start the node takes %v to stop", round*300, took)
-		}
+		harness.Promised(t, "the stop", time.Since(begin), pause)
 		n.Start()
 		c.WaitRecovered()
 	}
 	writer.finish(t)
-	if slowest := writer.load.Slowest(); slowest > pause {
-		t.Errorf("an operation took %v", slowest)
-	}
+	harness.Promised(t, "the slowest request", writer.load.Slowest(), pause)
 	writer.verify(t, c, false)
 }
 
 // TestAllNodesStopAtOnce stops each node by itself, all at the same time, as the end of
 // their machines does. Nothing is lost, so nobody is told of losses.
 func TestAllNodesStopAtOnce(t *testing.T) {
+	t.Parallel()
 	c := nbdCluster(t, 3, 2)
 	loads := guestOnEach(t, c, 8)
 	for range 2 {
@@ -169,7 +166,7 @@ func TestAllNodesStopAtOnce(t *testing.T) {
 			}
 		}
 		for _, n := range c.Nodes {
-			if code, err := n.Wait(pause); code != 0 || err != nil {
+			if code, err := n.Wait(timeout); code != 0 || err != nil {
 				t.Errorf("node %d ends with status %d (%v)", n.ID, code, err)
 			}
 		}

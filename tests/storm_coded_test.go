@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"sheepdog/tests/harness"
+	"sheepdog/tests/tier"
 )
 
 // TestCodedStorm runs the storm's clients on 4:2 disks, on six to eight machines. At most
@@ -14,6 +15,7 @@ import (
 // power. In the end dog checks the parity of every object.
 func TestCodedStorm(t *testing.T) {
 	t.Parallel()
+	tier.NightlyOnly(t)
 	const powerCuts, faultsPerCut = 2, 2
 	seed := seed(t)
 	rng := rand.New(rand.NewPCG(seed, 7))

@@ -10,6 +10,7 @@ import (
 
 	"sheepdog/tests/native"
 	"sheepdog/tests/powerfs"
+	"sheepdog/tests/tier"
 )
 
 // TestAllKilledAtOnce kills all sheep at one instant under load, and starts them
@@ -17,6 +18,7 @@ import (
 // the write-back client dies too, as nobody could tell it what it has lost.
 func TestAllKilledAtOnce(t *testing.T) {
 	t.Parallel()
+	tier.NightlyOnly(t)
 	const enough = 30 * time.Second
 	rounds := killRounds(t)
 	seed := seed(t)

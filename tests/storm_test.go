@@ -19,9 +19,10 @@ import (
 )
 
 // TestFiveHostsMakeACluster starts five machines of which four know the first,
-// and nothing else is configured; startHosts bounds how long it takes until
-// they are one cluster. Then it is formatted and its disks hold what is written.
+// and nothing else is configured; they
+// become one cluster. Then it is formatted and its disks hold what is written.
 func TestFiveHostsMakeACluster(t *testing.T) {
+	t.Parallel()
 	seed := seed(t)
 	h := startHosts(t, 5, 3)
 	clients := newHostClients(t, h, seed, 16<<20)

@@ -141,6 +141,7 @@ func gather(t *testing.T, c *harness.Cluster, name string, n int) string {
 // TestSweepRemovesOnlyLeaks makes objects that are in no map, as a client does
 // that dies before it has entered them.
 func TestSweepRemovesOnlyLeaks(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Config{})
 	c.Format(2)
 	c.Dog("vdi", "create", "disk", "64M")

@@ -134,6 +134,7 @@ func fileSystem(t *testing.T, seed uint64, size int64) string {
 // TestISCSI puts a file system on a disk through tgt, over both transports,
 // snapshots it, puts another one there, and finds both unharmed.
 func TestISCSI(t *testing.T) {
+	t.Parallel()
 	const size = 64 << 20
 	seed := seed(t)
 	first, second := fileSystem(t, seed, size), fileSystem(t, seed+1, size)
@@ -169,6 +170,7 @@ func TestISCSI(t *testing.T) {
 
 // TestISCSIWithLocks opens a disk in a cluster that keeps locks.
 func TestISCSIWithLocks(t *testing.T) {
+	t.Parallel()
 	tg := startTarget(t)
 	qemu := harness.Need(t, "qemu-img")[0]
 	c := harness.Start(t, harness.Config{ShortPorts: true})

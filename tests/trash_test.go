@@ -72,6 +72,7 @@ func filesOf(t *testing.T, n *harness.Node, vdi string) (live, trash []string) {
 // TestDeletedDisksCanBeRestored deletes a disk among its snapshots and clones, twice
 // under the same name, and restores everything, though the nodes die meanwhile.
 func TestDeletedDisksCanBeRestored(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Config{})
 	c.Format(2)
 	const size = 24 << 20
@@ -146,6 +147,7 @@ func TestDeletedDisksCanBeRestored(t *testing.T) {
 // TestThePurgedTrashGivesItsSpaceBack purges one of two deleted disks that share objects,
 // and then everything.
 func TestThePurgedTrashGivesItsSpaceBack(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Config{})
 	c.Format(3)
 	data := filler(16<<20, 1)
@@ -195,6 +197,7 @@ func trashSize(t *testing.T, c *harness.Cluster) (sum int64) {
 
 // TestAMissingPartIsNamed restores a disk of which an object is gone.
 func TestAMissingPartIsNamed(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Config{})
 	c.Format(2)
 	c.Dog("vdi", "create", "disk", "16M")
@@ -224,6 +227,7 @@ func TestAMissingPartIsNamed(t *testing.T) {
 // TestTheTrashYieldsToWriters writes more to a cluster than its disks have room for
 // beside the trash.
 func TestTheTrashYieldsToWriters(t *testing.T) {
+	t.Parallel()
 	const size, fit, disksMade = 32 << 20, 4, 6
 	disks, dirs := newDisks(t, 3)
 	c := harness.Start(t, harness.Config{Dirs: dirs})

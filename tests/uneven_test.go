@@ -26,6 +26,7 @@ func vnodes(t *testing.T, c *harness.Cluster) (counts []int) {
 // Clients do not notice: the others take objects from it. With room again it gets its
 // share back.
 func TestOneFullDisk(t *testing.T) {
+	t.Parallel()
 	disks, dirs := newDisks(t, 4)
 	c := harness.Start(t, harness.Config{Nodes: 4, Dirs: dirs, Args: []string{"--journal-size", "16M"}})
 	c.Format(2)

@@ -16,6 +16,7 @@ import (
 // with the inode of a clone is away. They do not know the clone then. What it shares with a
 // deleted disk is no leak, no new disk gets its number, and nobody takes it for removed.
 func TestADiskThatOnlyAnAbsentNodeKnowsIsKept(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Config{})
 	c.Format(2)
 	away := c.Nodes[2]
@@ -69,6 +70,7 @@ func inodeAt(t *testing.T, c *harness.Cluster, n *harness.Node, there bool, crea
 // TestNodesThatStopOneByOneSpareTheFirst has the machine that was stopped first be lost. No disk
 // can be known to it alone, as all have three copies.
 func TestNodesThatStopOneByOneSpareTheFirst(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Config{Nodes: 4})
 	c.Format(3)
 	c.Dog("vdi", "create", "-P", "disk", "40M")

@@ -13,6 +13,7 @@ import (
 // TestWhatWaitsForAbsentNodesIsReported takes away the only nodes with the last writes.
 // The other nodes wait for them and name them.
 func TestWhatWaitsForAbsentNodesIsReported(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Config{Nodes: 4})
 	c.Format(2)
 	c.Dog("vdi", "create", "-z", "20", "disk", "64M") // so many objects that some lie as they should

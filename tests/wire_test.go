@@ -19,6 +19,7 @@ import (
 // TestAbuseOfTheWire sends what no client sends. Each time the daemon has to
 // stay alive, keep its memory, and go on serving others.
 func TestAbuseOfTheWire(t *testing.T) {
+	t.Parallel()
 	rng := rand.New(rand.NewPCG(seed(t), 4))
 	c := harness.Start(t, harness.Config{})
 	c.Format(3)
@@ -143,6 +144,7 @@ func random(rng *rand.Rand, n int) []byte {
 
 // TestUnknownOpcodes are refused with the connection staying open.
 func TestUnknownOpcodes(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Config{Nodes: 1})
 	c.Format(1)
 	conn, err := native.Dial(t.Context(), c.Nodes[0].Addr())
@@ -170,6 +172,7 @@ func TestUnknownOpcodes(t *testing.T) {
 
 // TestManyIdleConnections opens connections that say nothing.
 func TestManyIdleConnections(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Config{Nodes: 1})
 	c.Format(1)
 	n := c.Nodes[0]
@@ -189,6 +192,7 @@ func TestManyIdleConnections(t *testing.T) {
 
 // TestTheUNIXSocketSpeaksTheSameProtocol asks the same over both.
 func TestTheUNIXSocketSpeaksTheSameProtocol(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Config{Nodes: 1})
 	c.Format(1)
 	n := c.Nodes[0]
@@ -204,6 +208,7 @@ func TestTheUNIXSocketSpeaksTheSameProtocol(t *testing.T) {
 
 // TestPipelinedAnswersCarryTheirIDs sends many requests at once.
 func TestPipelinedAnswersCarryTheirIDs(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Config{})
 	c.Format(3)
 	c.Dog("vdi", "create", "a", "64M")

@@ -14,6 +14,7 @@ import (
 // that has not flushed, and all nodes that have copies. The client lives on: the
 // first flush that it sends elsewhere fails, and it alone.
 func TestAFlushReportsWritesThatDiedWithTheirOwner(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Config{Nodes: 4, Args: []string{"-V", "128"}}) // a death moves no objects among the others
 	c.Format(3, "-V")
 	owner, alive := c.Nodes[0], c.Nodes[3]

@@ -46,9 +46,7 @@ func TestAnExpelledNodeWaitsForNoOwner(t *testing.T) {
 	check(t, conn.WriteAt(t.Context(), []byte("forwarded"), 0))
 	begin := time.Now()
 	c.Machines[1].Crash()
-	if took := time.Since(begin); took > 15*time.Second {
-		t.Errorf("the node ended after %v", took)
-	}
+	harness.Promised(t, "the end of the node", time.Since(begin), 15*time.Second)
 }
 
 func TestANodeThatWaitsForOthersDeniesNoExport(t *testing.T) {

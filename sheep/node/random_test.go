@@ -17,6 +17,7 @@ import (
 	"sheepdog/sheep/sheeptest"
 	"sheepdog/sheep/store/vfs/vfstest"
 	"sheepdog/tests/history"
+	"sheepdog/tests/tier"
 )
 
 const (
@@ -34,7 +35,7 @@ const (
 //
 // The seed decides the faults and the requests, not the order of goroutines.
 func TestForwardedWritesAreLinearizable(t *testing.T) {
-	for _, seed := range sheeptest.Seeds(t, 20) {
+	for _, seed := range sheeptest.Seeds(t, tier.Size[uint64](8, 20)) {
 		t.Run(fmt.Sprintf("SHEEP_TEST_SEED=%d", seed), func(t *testing.T) {
 			recorder := simulate(t, seed)
 			if n := recorder.Counts(); n.Writes == 0 || n.Reads == 0 {

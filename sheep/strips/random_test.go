@@ -17,6 +17,7 @@ import (
 	"sheepdog/sheep/node"
 	"sheepdog/sheep/sheeptest"
 	"sheepdog/sheep/store/vfs/vfstest"
+	"sheepdog/tests/tier"
 )
 
 const stripes = 12 // that a writer uses of its object
@@ -24,7 +25,7 @@ const stripes = 12 // that a writer uses of its object
 // TestNoStripeIsEverTorn has clients write, flush and read while connections stall, nodes
 // stop, crash and lose their disks, and the whole cluster loses its power.
 func TestNoStripeIsEverTorn(t *testing.T) {
-	for _, seed := range sheeptest.Seeds(t, 10) {
+	for _, seed := range sheeptest.Seeds(t, tier.Size[uint64](4, 10)) {
 		t.Run(fmt.Sprintf("SHEEP_TEST_SEED=%d", seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 0))
 			policy := []sheep.Policy{{Data: 2, Parity: 1}, {Data: 2, Parity: 2}, {Data: 4, Parity: 2}}[rng.IntN(3)]

@@ -37,7 +37,7 @@ type Cluster struct {
 
 // timeout bounds every wait. It is long because a test machine may be busy;
 // nothing waits that long when all is well.
-const timeout = 90 * time.Second
+const timeout = 3 * time.Minute
 
 // New makes a cluster without starting its nodes. The test's cleanup ends what
 // was started, shows the logs if the test failed, and removes the files.

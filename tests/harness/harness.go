@@ -9,15 +9,18 @@ package harness
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"strconv"
 	"strings"
 	"sync"
 	"syscall"
 	"testing"
+	"time"
 
 	"sheepdog/sheep/auth"
 	"sheepdog/tests/tier"
@@ -45,6 +48,9 @@ type Programs struct {
 
 // Main runs the tests of a package; its TestMain must call it. Main creates and
 // removes the directory of Build. It keeps all programs away from the machine's key file.
+//
+// The tests mostly wait for leases and timeouts, so Main runs more of them in parallel
+// than the machine has processors. In make nightly it runs two; see Promised.
 func Main(m *testing.M) {
 	dir, err := os.MkdirTemp("", "sheepbin")
 	if err != nil {
@@ -53,6 +59,7 @@ func Main(m *testing.M) {
 	}
 	os.Setenv(programsVar, dir)
 	os.Setenv(auth.FileVariable, auth.NoFile)
+	flag.Set("test.parallel", strconv.Itoa(tier.Size(runtime.GOMAXPROCS(0)+3, 2))) // -parallel overrides it
 	code := m.Run()
 	os.RemoveAll(dir)
 	os.Exit(code)
@@ -103,6 +110,16 @@ func buildPrograms() (Programs, error) {
 // Race reports whether Build builds with the race detector, which makes
 // everything slow.
 func Race() bool { return os.Getenv("SHEEP_RACE") == "1" }
+
+// Promised logs how long something took. Only make nightly, which needs a quiet machine,
+// fails if that is more than the docs promise. The other tiers judge no speed.
+func Promised(t TB, what string, took, limit time.Duration) {
+	t.Helper()
+	t.Logf("%s took %v", what, took.Round(time.Millisecond))
+	if took > limit && tier.Long() && !Race() {
+		t.Errorf("%s took more than %v", what, limit)
+	}
+}
 
 // Root returns the directory of this module's go.mod.
 func Root() (string, error) {

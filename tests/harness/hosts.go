@@ -45,6 +45,10 @@ type space struct{ pid int }
 // hostPort is where every sheep of Hosts listens: each has a machine of its own.
 const hostPort = 7000
 
+// hostNice lets the sheep of Hosts run before compilers and other tests. Their elections
+// time out within a second or two, and a starved cluster never finds a leader.
+const hostNice = -5
+
 // HostAddr returns the address of host i.
 func HostAddr(i int) string { return fmt.Sprintf("10.11.12.%d", i+1) }
 
@@ -72,6 +76,7 @@ func NewHosts(t TB, count int, args func(i int) []string) *Hosts {
 			t: t, sheep: h.wrap(s, p.Sheep, name+"-sheep"), host: HostAddr(i), log: filepath.Join(dir, name+".log"),
 		}
 		n.Args = append([]string{"-b", "0.0.0.0", "-y", HostAddr(i)}, args(i)...)
+		n.nice = hostNice
 		n.cluster = "local" // what args say comes later
 		h.Nodes = append(h.Nodes, n)
 		h.dogs = append(h.dogs, h.wrap(s, p.Dog, name+"-dog"))
@@ -253,7 +258,12 @@ func (h *Hosts) plug(i int, br string) {
 // Run runs dog on host i. A dog that waits for long is killed, with status -1.
 func (h *Hosts) Run(i int, stdin []byte, args ...string) Run {
 	h.t.Helper()
-	ctx, cancel := context.WithTimeout(h.t.Context(), dogTimeout)
+	return h.runWithin(dogTimeout, i, stdin, args)
+}
+
+func (h *Hosts) runWithin(limit time.Duration, i int, stdin []byte, args []string) Run {
+	h.t.Helper()
+	ctx, cancel := context.WithTimeout(h.t.Context(), limit)
 	defer cancel()
 	var stdout, stderr bytes.Buffer
 	cmd := exec.CommandContext(ctx, h.dogs[i], args...)
@@ -265,15 +275,15 @@ func (h *Hosts) Run(i int, stdin []byte, args ...string) Run {
 	return Run{stdout.String(), stderr.String(), cmd.ProcessState.ExitCode()}
 }
 
-// dogTimeout bounds one run of dog. It is longer than the expulsion of a dead node
-// takes.
+// dogTimeout bounds a run of dog that may fail. It is longer than the expulsion of a
+// dead node takes.
 const dogTimeout = 40 * time.Second
 
 // Dog runs dog on host i with some standard input and returns its output. The
 // test ends if dog fails.
 func (h *Hosts) Dog(i int, stdin []byte, args ...string) string {
 	h.t.Helper()
-	r := h.Run(i, stdin, args...)
+	r := h.runWithin(timeout, i, stdin, args)
 	if r.Code != 0 {
 		h.t.Fatalf("dog %s on host %d: status %d\n%s%s", strings.Join(args, " "), i, r.Code, r.Stdout, r.Stderr)
 	}
@@ -380,5 +390,5 @@ func (h *Hosts) WaitRecovered() time.Duration {
 // found anything to repair or to complain about.
 func (h *Hosts) Check(i int, name string) {
 	h.t.Helper()
-	checked(h.t, name, h.Run(i, nil, "vdi", "check", name))
+	checked(h.t, name, h.runWithin(timeout, i, nil, []string{"vdi", "check", name}))
 }

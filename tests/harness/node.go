@@ -31,6 +31,7 @@ type Node struct {
 	cluster string // argument of -c
 	host    string // where the other nodes find it
 	log     string
+	nice    int // of the process; 0 leaves it as it is
 	cmd     *exec.Cmd
 	exited  chan struct{} // closed when the process has ended
 }
@@ -64,6 +65,9 @@ func (n *Node) Start() {
 	fmt.Fprintf(log, "--- %s starting %q\n", time.Now().Format("15:04:05.000"), cmd.Args)
 	if err := Spawn(cmd); err != nil {
 		n.t.Fatal(err)
+	}
+	if n.nice != 0 {
+		unix.Setpriority(unix.PRIO_PGRP, cmd.Process.Pid, n.nice) // a container may forbid it
 	}
 	n.cmd, n.exited = cmd, make(chan struct{})
 	go func(exited chan struct{}) {
@@ -124,7 +128,7 @@ func (n *Node) Stop() {
 	if err := n.Signal(syscall.SIGTERM); err != nil {
 		n.t.Fatalf("stop node %d: %v", n.ID, err)
 	}
-	if code, err := n.Wait(30 * time.Second); err != nil || code != 0 {
+	if code, err := n.Wait(timeout); err != nil || code != 0 {
 		n.t.Fatalf("node %d ended with status %d after SIGTERM, want 0 (%v)", n.ID, code, err)
 	}
 }

@@ -33,16 +33,16 @@ func newEndpoint(t *testing.T, h *Hosts, i int) endpoint {
 	return p
 }
 
-// reaches sends datagrams until one arrives, and returns its latency. It gives up
-// after a while.
-func (p endpoint) reaches(q endpoint) (time.Duration, bool) {
+// reaches sends datagrams until one arrives, and returns the time since the first.
+// It sends 20 in a second, and at most the given number.
+func (p endpoint) reaches(q endpoint, datagrams int) (time.Duration, bool) {
 	p.t.Helper()
-	for range 8 {
-		sent := time.Now()
+	sent := time.Now()
+	for range datagrams {
 		if _, err := p.WriteTo([]byte(sent.Format(time.RFC3339Nano)), q.LocalAddr()); err != nil {
 			p.t.Fatal(err)
 		}
-		q.SetReadDeadline(sent.Add(50 * time.Millisecond))
+		q.SetReadDeadline(time.Now().Add(50 * time.Millisecond))
 		b := make([]byte, 100)
 		for {
 			n, err := q.Read(b)
@@ -65,7 +65,11 @@ func TestLinkFaults(t *testing.T) {
 	endpoints := []endpoint{newEndpoint(t, h, 0), newEndpoint(t, h, 1), newEndpoint(t, h, 2)}
 	reach := func(from, to int, want bool) time.Duration {
 		t.Helper()
-		took, got := endpoints[from].reaches(endpoints[to])
+		datagrams := 8
+		if want {
+			datagrams = 1000
+		}
+		took, got := endpoints[from].reaches(endpoints[to], datagrams)
 		if got != want {
 			t.Errorf("host %d reaches host %d: %v, want %v", from, to, got, want)
 		}

@@ -15,6 +15,7 @@ import (
 	"sheepdog/sheep/cluster/clustertest"
 	"sheepdog/sheep/cluster/external"
 	"sheepdog/tests/harness"
+	"sheepdog/tests/tier"
 )
 
 func TestMain(m *testing.M) {
@@ -32,6 +33,7 @@ func startServer(t *testing.T) string {
 
 func TestDriver(t *testing.T) {
 	cfg := external.Config{}.WithDefaults()
+	tier.NotQuick(t)
 	clustertest.Drivers(t, clustertest.Suite{Place: startServer, Lease: cfg.Lease(), Expel: cfg.Timeout, Slow: true})
 }
 

@@ -5,11 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"testing"
 	"time"
 
 	"sheepdog/sheep/cluster/external"
+	"sheepdog/tests/tier"
 )
 
 // A world is a group of replicas on a simulated Bus, with a simulated clock.
@@ -161,11 +161,7 @@ func (w *world) calm() {
 }
 
 func TestProcessesAgreeWhateverFails(t *testing.T) {
-	seeds := uint64(45)
-	if os.Getenv("SHEEP_TEST_LONG") != "" {
-		seeds = 3000
-	}
-	for seed := range seeds {
+	for seed := range tier.Size[uint64](45, 3000) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			hosts := 1 + int(seed%5)
 			w := newWorld(t, seed, hosts, hosts+int(seed%3))

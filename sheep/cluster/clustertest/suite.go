@@ -37,9 +37,12 @@ type Suite struct {
 	Wrapper []string
 }
 
+// long reports whether make nightly runs the suite. Only then does it judge speed.
+func long() bool { return os.Getenv("SHEEP_TEST_LONG") != "" }
+
 // rounds returns how many of its n rounds a test runs.
 func (s Suite) rounds(n int) int {
-	if s.Slow && os.Getenv("SHEEP_TEST_LONG") == "" {
+	if s.Slow && !long() {
 		return n / 4
 	}
 	return n
@@ -212,7 +215,7 @@ func testKill(t *testing.T, g *group) {
 	if x != y {
 		t.Errorf("the members were told %+v and %+v", x, y)
 	}
-	if took := time.Since(begin); took > 3*g.suite.Expel { // on a busy machine, perhaps after an election
+	if took := time.Since(begin); took > 3*g.suite.Expel && long() { // perhaps after an election
 		t.Errorf("the death was told after %v", took)
 	}
 	a.must("propose on")

@@ -12,6 +12,7 @@ import (
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/cluster/clustertest"
 	"sheepdog/sheep/cluster/gossip"
+	"sheepdog/tests/tier"
 )
 
 // hasty returns times that let a test wait for an expulsion, and a log that is
@@ -74,6 +75,7 @@ func TestMain(m *testing.M) {
 }
 
 func TestDriver(t *testing.T) {
+	tier.NotQuick(t)
 	clustertest.Drivers(t, clustertest.Suite{
 		Place:  quickDir,
 		Lease:  hasty().Lease,

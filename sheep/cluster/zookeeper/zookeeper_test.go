@@ -50,7 +50,7 @@ func startFollower(t *testing.T, checkpoint []byte, servers ...string) *follower
 	f := &follower{t: t, checkpoint: checkpoint, outbox: make(chan []byte, 1), events: make(chan []byte)}
 	go func() {
 		defer close(f.events)
-		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute) // longer than the test, with two starts of Java
 		defer cancel()
 		f.err = newLog(servers, DefaultPath, external.Config{Timeout: 3 * time.Second}).Run(ctx, f.outbox, f)
 	}()
