@@ -101,7 +101,7 @@ func (d *day) newNode(host int) *harness.Machine {
 		m.Copy(d.nodes[0].Path(key), key)
 		driver += ":" + harness.HostAddr(0)
 	}
-	m.Run(`sed -i 's/^SHEEP_CLUSTER=/&%s/; s/^SHEEP_OPTIONS="/&--metrics %s:9700 /' /etc/default/sheepdog
+	m.Run(`sed -i 's/^SHEEP_CLUSTER=.*/SHEEP_CLUSTER=%s/; s/^SHEEP_OPTIONS="/&--metrics %s:9700 /' /etc/default/sheepdog
 		systemctl enable --now sheepdog`, driver, harness.HostAddr(host))
 	return m
 }

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"sheepdog/tests/harness"
 )
@@ -42,18 +41,6 @@ func TestGossipFirstMachineLosesItsDisk(t *testing.T) {
 	h.Dog(1, data, "vdi", "write", "disk", "0", "4M")
 	emptyHost(t, h, 0)
 	h.Nodes[0].Start()
-	code, err := h.Nodes[0].Wait(time.Minute)
-	if err != nil || code == 0 {
-		t.Fatalf("the first machine ended with status %d (%v)", code, err)
-	}
-	if log := h.Nodes[0].Log(); !strings.Contains(log, "start with -c gossip:"+harness.HostAddr(1)) && !strings.Contains(log, "start with -c gossip:"+harness.HostAddr(2)) {
-		t.Error("the log does not tell how to join the cluster again")
-	}
-	if n := strings.Count(h.Nodes[0].Log(), "this node begins a new cluster"); n != 1 {
-		t.Errorf("the first machine has begun %d clusters", n)
-	}
-	setCluster(h, 0, "gossip:"+harness.HostAddr(2))
-	h.Nodes[0].Start()
 	all := hostsUpTo(3)
 	h.WaitMembers(all, all)
 	if got := h.Dog(0, nil, "vdi", "read", "disk", "0", "4M"); got != string(data) {
@@ -86,13 +73,7 @@ func TestGossipFounderMeetsItsOldCluster(t *testing.T) {
 	h.WaitMembers([]int{0}, []int{0})
 	h.WaitMembers([]int{1, 2}, []int{1, 2})
 	h.Heal()
-	if code, err := h.Nodes[0].Wait(time.Minute); err != nil || code == 0 {
-		t.Errorf("the founder ended with status %d (%v)", code, err)
-	}
-	if !strings.Contains(h.Nodes[0].Log(), "this machine belongs to another cluster, which lives") {
-		t.Error("the log does not say why")
-	}
-	h.WaitMembers([]int{1, 2}, []int{1, 2})
+	h.WaitMembers(hostsUpTo(3), hostsUpTo(3))
 }
 
 // TestGossipSameCommandLineEverywhere starts machines as tools do that write one

@@ -42,11 +42,9 @@ func TestTheLifeOfAPackage(t *testing.T) {
 				systemd-analyze security --threshold=20 sheepdog.service | tail -1; test $PIPESTATUS = 0
 				test -z "$(MANWIDTH=120 man --warnings sheep dog collie sheepfs mount.sheepfs 2>&1 >pages)"
 				grep -e --nbd-tls-ca pages; grep -e --keep pages; grep allow_other pages
-				sheep --version | grep -F 2.0.1
-				systemctl start sheepdog && exit 1; true`, p.install)
-			m.Await(`journalctl -u sheepdog | grep 'SHEEP_CLUSTER: set it'`)
-			m.Run(`sed -i 's/^SHEEP_CLUSTER=/&gossip/' /etc/default/sheepdog
-				systemctl enable sheepdog; systemctl restart sheepdog
+				sheep --version | grep -F 2.0.1`, p.install)
+			m.Run(`if test -e /etc/init.d/sheepdog; then /etc/init.d/sheepdog start; fi
+				systemctl enable --now sheepdog
 				test "$(ps -o user= -C sheep)" = sheepdog
 				dog cluster format -c 1; collie vdi create disk 1G
 				qemu-io -f raw -c 'write -P 7 0 1M' nbd://127.0.0.1/disk

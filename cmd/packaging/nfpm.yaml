@@ -20,6 +20,7 @@ contents:
   - {src: sheepfs, dst: /usr/sbin/mount.sheepfs, type: symlink}
   - {src: "*.service", dst: /usr/lib/systemd/system/}
   - {src: sheepdog.default, dst: /etc/default/sheepdog, type: config|noreplace}
+  - {src: sheepdog.init, dst: /etc/init.d/sheepdog, type: config|noreplace, file_info: {mode: 0o755}, packager: deb}
   - {dst: /etc/sheepdog, type: dir, file_info: {owner: sheepdog, group: sheepdog, mode: 0o755}}
   - {src: usr/man/*, dst: /usr/share/man/man8/}
   - {src: dog.8.gz, dst: /usr/share/man/man8/collie.8.gz, type: symlink}

@@ -13,8 +13,10 @@ import (
 	"os"
 	"os/user"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
+	"unicode"
 
 	"sheepdog/sheep/auth"
 	"sheepdog/sheep/server"
@@ -84,7 +86,7 @@ func listenFor(gid *int) func(context.Context, string) (net.Listener, error) {
 // loadKeys sets cfg.access.Keys. It creates the key of a new cluster, and refuses a start
 // that would be open against the operator's intent.
 func (p *program) loadKeys(cfg *config, st reexecState) (err error) {
-	file := cmp.Or(cfg.keyFile, os.Getenv(auth.FileVariable), auth.DefaultFile)
+	file := keyFileOf(*cfg)
 	if file != auth.NoFile && !filepath.IsAbs(file) {
 		file = filepath.Join(st.Dir, file)
 	}
@@ -103,11 +105,15 @@ func (p *program) loadKeys(cfg *config, st reexecState) (err error) {
 	case wasClosed:
 		return fmt.Errorf("%s belongs to a closed cluster: copy the key file of another node to %s, or say --insecure", cfg.dir, cmp.Or(keys.File(), auth.DefaultFile))
 	case wantsKey(*cfg) && len(cfg.gossip.seeds) == 0 && !exists(filepath.Join(cfg.dir, gossipDir)):
-		return p.createKey(keys)
+		return p.createKey(*cfg)
 	case keys != nil && cfg.keyFile != "" || cfg.access.Encrypt:
 		return fmt.Errorf("there is no cluster key in %s: copy the key file of another node there, or say --insecure", file)
 	}
 	return nil
+}
+
+func keyFileOf(cfg config) string {
+	return cmp.Or(cfg.keyFile, os.Getenv(auth.FileVariable), auth.DefaultFile)
 }
 
 // wantsKey reports whether a cluster that this node founds has to be closed. A store that
@@ -116,10 +122,14 @@ func wantsKey(cfg config) bool {
 	return cfg.driver == driverGossip && !cfg.insecure && cfg.access.Keys != nil && !isFormatted(cfg.dir)
 }
 
-// isFormatted reports whether the store in dir has the record of an epoch.
+// isFormatted reports whether the store in dir may have the record of an epoch. A store that
+// cannot be read may.
 func isFormatted(dir string) bool {
-	epochs, _ := fs.Glob(os.DirFS(dir), "epoch/[0-9]*") // the pattern is valid
-	return len(epochs) > 0
+	epochs, err := os.ReadDir(filepath.Join(dir, "epoch"))
+	if err != nil {
+		return !errors.Is(err, fs.ErrNotExist)
+	}
+	return slices.ContainsFunc(epochs, func(e fs.DirEntry) bool { return unicode.IsDigit(rune(e.Name()[0])) })
 }
 
 func exists(path string) bool {
@@ -128,9 +138,17 @@ func exists(path string) bool {
 }
 
 // createKey creates the key of a new cluster, and tells the operator what to do with it.
-func (p *program) createKey(keys *auth.Keyring) error {
+func (p *program) createKey(cfg config) error {
+	if err := refuseSecondKey(cfg); err != nil {
+		return err
+	}
+	keys := cfg.access.Keys
 	file := keys.File()
-	if err := auth.Create(file); err != nil {
+	err := auth.Create(file)
+	if errors.Is(err, fs.ErrExist) { // another sheep of this machine was faster
+		return keys.Reload()
+	}
+	if err != nil {
 		return fmt.Errorf("%w; choose another file with --cluster-key, or say --insecure", err)
 	}
 	fmt.Fprintf(p.stderr, "Created the key of the new cluster. %s\n", auth.CopyAdvice(file))

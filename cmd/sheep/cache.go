@@ -9,7 +9,7 @@ import (
 )
 
 const cacheHelp = `The write-back object cache, with the syntax of C Sheepdog 0.9:
-	size=: disk space of the cache, at least 1M (required)
+	size=: disk space of the cache, at least 1M (required); a plain 200 is 200M
 	dir=: a directory for this cache alone (default: cache in the store directory)
 	directio: bypass the kernel's page cache
 
@@ -26,7 +26,7 @@ func (p *parser) setCache(arg string) error {
 	err := items(arg, []string{"size=", "dir=", "directio"}, func(name, value string) (err error) {
 		switch name {
 		case "size":
-			n, err := size.Parse(value)
+			n, err := size.Parse(withUnit(value))
 			if err != nil || n < cache.MinSize || n > math.MaxInt64 {
 				return refuse("Invalid cache size '%s': must be a size of at least 1M", value)
 			}

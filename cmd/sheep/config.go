@@ -31,6 +31,7 @@ type config struct {
 	gateway      bool   // store nothing: no vnodes, no space
 	driver       string // one of supportedDrivers
 	driverOption string // of the local driver: what followed its name, as an absolute path, or empty
+	advice       string // for the operator, if sheep has chosen the driver of a new store
 	gossip       gossipConfig
 	service      serviceConfig
 

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"sheepdog/sheep/cluster"
@@ -16,6 +17,7 @@ import (
 
 // The cluster drivers.
 const (
+	driverAuto      = "auto" // stands for the choice of machine.choose
 	driverLocal     = "local"
 	driverGossip    = "gossip"
 	driverZooKeeper = "zookeeper"
@@ -63,9 +65,21 @@ func newDriver(cfg config, makeRoom func() bool) (cluster.Driver, error) {
 			Dir: filepath.Join(cfg.dir, gossipDir), Bind: cfg.gossip.bind, Advertise: cfg.gossip.advertise,
 			Seeds: cfg.gossip.seeds, NewCluster: cfg.gossip.begin, MakeRoom: makeRoom, Log: cfg.log,
 			Keys: cfg.access.Keys, NoOpenFounding: wantsKey(cfg),
+			InUse: inUse(cfg.dir), Multicast: multicastOf(cfg),
 		}), nil
 	}
 	return newExternalDriver(cfg), nil
+}
+
+// inUse returns gossip.Config.InUse: the store in dir is or was formatted.
+func inUse(dir string) func() bool {
+	var used atomic.Bool
+	return func() bool {
+		if !used.Load() && isFormatted(dir) {
+			used.Store(true)
+		}
+		return used.Load()
+	}
 }
 
 // rebootHealDelay is the default time that a cluster of several machines waits for an

@@ -77,11 +77,13 @@ Clients and other nodes reach this sheep at 192.168.1.1 only. Unless --myaddr
 says otherwise it is also the address that sheep advertises.
 `
 	clusterHelp = `Drivers:
+	auto          the default: the driver that the store had; for a new store Corosync if
+	              it runs, else gossip, or local if there is no key or no network
 	local[:PATH]  all sheep of the cluster run on this machine, as one user, and share PATH
 	gossip[:SEED[:PORT],...]
 	              the sheep of the cluster run on many machines; without a seed this one
-	              begins a new cluster, unless its store directory knows of one or one
-	              calls this machine. Seeds may be the same on all machines
+	              joins those on its network that have the same key, or begins a new
+	              cluster. Seeds may be the same on all machines
 	zookeeper:HOST[:PORT][,HOST[:PORT]...][/PATH][,timeout=MS]
 	              a ZooKeeper ensemble keeps the cluster's log below PATH (/sheepdog);
 	              a sheep that is silent for MS milliseconds (6000) is expelled
@@ -96,14 +98,15 @@ Sheep that name different paths belong to different clusters.
 
 	first$ sheep -c gossip ...
 	other$ sheep -c gossip:192.168.1.1 ...
-The others name one or more running sheep, and remember the cluster afterwards. Seeds may
-also be the same on all machines, the own one among them: -c gossip:192.168.1.1,192.168.1.2
+Where multicast (UDP port 7899) does not pass, the others name one or more running sheep.
+They remember the cluster afterwards. Seeds may also be the same on all machines, the own
+one among them: -c gossip:192.168.1.1,192.168.1.2
 The sheep talk on TCP and UDP port 7900, or 900 above the port of -p. One machine is no majority of
 two: three make a cluster that survives the death of any, and one may be a gateway (-g).
 `
 	clusterKeyHelp = `A file that only its owner may read, the same on all nodes, or "none". Each line is a key:
 sheep uses the first and accepts all. SIGHUP makes it read the file again.
-The first sheep of a new cluster with -c gossip creates the file. So does "dog key new".
+The first sheep of a new gossip cluster creates the file. So does "dog key new".
 
 Example:
 	$ sheep -c gossip:192.168.1.1 --cluster-key /srv/cluster.key ...
@@ -119,7 +122,7 @@ If 10.0.0.1 is silent for 10 s, the other nodes log a fallback and use the first
 They try 10.0.0.1 again when they next connect, as after a restart of this node.
 `
 	journalHelp = `Items, separated by commas:
-	size=  size of the journal, at least 64M, as --journal-size
+	size=  size of the journal, at least 64M, as --journal-size; a plain 256 is 256M
 	dir=   accepted, without effect: the journal is in the store directory
 	skip   accepted, without effect: the journal is always replayed
 `

@@ -24,7 +24,7 @@ import (
 const progName = "sheep"
 
 func main() {
-	p := program{args: os.Args, stdout: os.Stdout, stderr: os.Stderr, node: runNode}
+	p := program{args: os.Args, stdout: os.Stdout, stderr: os.Stderr, node: runNode, choose: thisMachine().choose}
 	os.Exit(p.main())
 }
 
@@ -33,6 +33,7 @@ type program struct {
 	args           []string // with the program's name
 	stdout, stderr io.Writer
 	node           func(ctx context.Context, cfg config, ready func()) error // runNode, except in tests
+	choose         func(config) choice
 }
 
 // main returns the exit status. It runs again after each re-exec and parses the same
@@ -43,7 +44,7 @@ func (p *program) main() int {
 		fmt.Fprintln(p.stderr, err)
 		return 1
 	}
-	cfg, err := parse(p.args[1:], st.directory)
+	cfg, err := parseCommandLine(p.args[1:], st.directory, p.choose)
 	if e, ok := errors.AsType[*exit](err); ok {
 		return p.exit(e)
 	}
@@ -59,6 +60,9 @@ func (p *program) main() int {
 		return p.fail(cfg, newReporter(st), err)
 	}
 	if !st.Reexecuted {
+		if cfg.advice != "" {
+			fmt.Fprintln(p.stderr, cfg.advice)
+		}
 		if !cfg.foreground {
 			return p.daemonise(cfg, st)
 		}

@@ -34,7 +34,7 @@ func TestMain(m *testing.M) {
 		os.Setenv(auth.FileVariable, auth.NoFile)
 		os.Exit(m.Run())
 	}
-	p := program{args: os.Args, stdout: os.Stdout, stderr: os.Stderr, node: fakeNode(behaviour)}
+	p := program{args: os.Args, stdout: os.Stdout, stderr: os.Stderr, node: fakeNode(behaviour), choose: chooseLocal}
 	os.Exit(p.main())
 }
 

@@ -38,8 +38,9 @@ func notYet(what string) *exit { return refuse("%s: not supported yet", what) }
 
 // A parser collects a config from the command line.
 type parser struct {
-	cfg config
-	cwd func() (string, error) // where relative paths start
+	cfg    config
+	cwd    func() (string, error) // where relative paths start
+	choose func(config) choice
 
 	zone *uint32 // nil: from the address
 }
@@ -49,12 +50,12 @@ const (
 	defaultPort = 7000
 )
 
-// parse turns the command line into a config. It resolves relative paths against cwd.
-// An error is an *exit.
-func parse(args []string, cwd func() (string, error)) (config, error) {
-	p := &parser{cwd: cwd, cfg: config{
+// parseCommandLine turns the command line into a config. It resolves relative paths against
+// cwd, and calls choose if no driver is named. An error is an *exit.
+func parseCommandLine(args []string, cwd func() (string, error), choose func(config) choice) (config, error) {
+	p := &parser{cwd: cwd, choose: choose, cfg: config{
 		port:   defaultPort,
-		driver: driverLocal,
+		driver: driverAuto,
 		nbd:    defaultNBD(),
 		scrub:  scrub.DefaultConfig(),
 		logs:   logConfig{severity: logging.Info, format: logging.Server, destination: toFile},
@@ -77,7 +78,8 @@ func parse(args []string, cwd func() (string, error)) (config, error) {
 	if err != nil {
 		return config{}, err
 	}
-	return p.cfg, p.finish(rest)
+	err = p.finish(rest)
+	return p.cfg, err
 }
 
 // misuse turns a syntax error into an exit. If an option lacks its argument, the exit
@@ -126,6 +128,9 @@ func (p *parser) finish(rest []string) error {
 	}
 	if cfg.logs.dir == "" {
 		cfg.logs.dir = cfg.dir
+	}
+	if err := p.chooseDriver(); err != nil {
+		return err
 	}
 	p.setAddress()
 	return p.finishCluster()

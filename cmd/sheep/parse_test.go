@@ -323,7 +323,7 @@ func TestParseRefuses(t *testing.T) {
 		{strings.Fields("-l dst=stdout,dir=/"), "logdir (/) is specified but logging destination is stdout", ""},
 		{strings.Fields("-l level=info,foo"), "invalid option foo", ""},
 		{strings.Fields("-w dir=/cache,directio"), "The object cache needs a size: -w size=SIZE", ""},
-		{strings.Fields("--cache size=200"), "Invalid cache size '200': must be a size of at least 1M", ""},
+		{strings.Fields("--cache size=200K"), "Invalid cache size '200K': must be a size of at least 1M", ""},
 		{strings.Fields("-w net=1,io=x"), "Invalid number of threads 'io=x': must be an integer between 0 and 4294967295", ""},
 		{strings.Fields("-j size=10M"), "invalid size 10M, must be bigger than 64(M)", ""},
 		{strings.Fields("-j size=x"), "Invalid size 'x'" + units, ""},

@@ -82,7 +82,7 @@ func (p *program) supervise(ctx context.Context, cfg config, st reexecState, r r
 	var joined atomic.Bool
 	err := p.node(ctx, cfg, func() {
 		once.Do(func() {
-			recordAccess(cfg)
+			recordStart(cfg)
 			r.log.Info(fmt.Sprintf("sheepdog daemon (version %s) started", sheep.Version()))
 			r.report.ready()
 			if err := notifyReady(); err != nil {
@@ -115,6 +115,14 @@ func (p *program) supervise(ctx context.Context, cfg config, st reexecState, r r
 		return 1 // the user has seen the log
 	}
 	return p.fail(cfg, r.report, errors.New(text))
+}
+
+// recordStart notes in the store directory what the next start must know.
+func recordStart(cfg config) {
+	recordAccess(cfg)
+	if err := recordDriver(cfg); err != nil {
+		cfg.log.Warn("a start without -c might choose another driver", "err", err)
+	}
 }
 
 // fail reports err to the waiting parent, or on standard error, and returns the exit

@@ -39,6 +39,11 @@ func items(arg string, names []string, set func(name, value string) error) error
 func (p *parser) setCluster(arg string) error {
 	driver, option, joins := strings.Cut(arg, ":")
 	switch driver {
+	case driverAuto:
+		if !joins {
+			p.cfg.driver = driver
+			return nil
+		}
 	case driverGossip:
 		p.cfg.driver, p.cfg.driverOption = driver, ""
 		err := p.setSeeds(option)
@@ -109,7 +114,7 @@ func (p *parser) setJournal(arg string) error {
 	err := items(arg, []string{"size=", "dir=", "skip"}, func(name, value string) (err error) {
 		switch name {
 		case "size":
-			if size, err = parseSize(value); err == nil && size < minJournal {
+			if size, err = parseSize(withUnit(value)); err == nil && size < minJournal {
 				err = refuse("invalid size %s, must be bigger than 64(M)", value)
 			}
 		case "dir":
@@ -273,6 +278,15 @@ const blanks = " \t\n\v\f\r"
 func parseNumber(s string, low, high uint64) (uint64, bool) {
 	n, err := strconv.ParseUint(strings.TrimPrefix(strings.TrimLeft(s, blanks), "+"), 10, 64)
 	return n, err == nil && n >= low && n <= high
+}
+
+// withUnit reads a size of -w or -j as older releases of C Sheepdog do, for which a plain
+// number is megabytes. From 1M on it is bytes, as in C 1.0.
+func withUnit(size string) string {
+	if _, plain := parseNumber(size, 1, 1<<20-1); plain {
+		return size + "M"
+	}
+	return size
 }
 
 // parseSize returns the number of bytes that s stands for.

@@ -46,3 +46,14 @@ func openDir(path string) (*os.Root, string, error) {
 	}
 	return root, path, nil
 }
+
+// Running reports whether this user runs a cluster at the default path.
+func Running() bool {
+	dir, err := os.OpenRoot(directoryOf(defaultPath))
+	if err != nil {
+		return false
+	}
+	defer dir.Close()
+	alive, err := othersAlive(dir, 0)
+	return alive && err == nil
+}

@@ -157,7 +157,9 @@ func clusterOptions() []option {
 			if len(s) > 15 || s == "" {
 				return fail(ExitFailure, "Invalid store name '%s'", s)
 			}
-			o.store = s
+			if o.store = s; s == "farm" { // the default of C Sheepdog 0.4 and 0.5, which plain has replaced
+				o.store = "plain"
+			}
 			return nil
 		}),
 		valued("c", "copies", "specify the default data redundancy (number of copies)", parsePolicy),
