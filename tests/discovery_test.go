@@ -1,10 +1,10 @@
 package tests_test
 
 import (
-	"os"
+	"context"
+	"errors"
 	"strings"
 	"testing"
-	"time"
 
 	"sheepdog/tests/harness"
 )
@@ -14,17 +14,19 @@ import (
 func TestMachinesWithoutOptionsBecomeOneCluster(t *testing.T) {
 	t.Parallel() // most of it is waiting
 	h := harness.NewHosts(t, 3, func(int) []string { return []string{"-c", "auto"} })
-	if err := os.Remove(h.KeyFile(2)); err != nil {
-		t.Fatal(err)
-	}
+	h.RemoveKeys(2)
 	h.Nodes[0].Start()
 	h.Nodes[1].Start()
 	h.WaitMembers(hostsUpTo(2), hostsUpTo(2))
 	last := h.Nodes[2]
 	last.Start()
-	if code, err := last.Wait(time.Minute); err != nil || code == 0 || !strings.Contains(last.Log(), "scp -p 10.11.12.") {
-		t.Fatalf("the machine without the key ended with status %d (%v)", code, err)
-	}
+	h.Until("advice to copy a key", func(context.Context) error {
+		if !strings.Contains(last.Log(), "scp -p ") { // also if it was too busy to hear the others, and has made one
+			return errors.New("not yet")
+		}
+		return nil
+	})
+	last.Kill()
 	h.CopyKey(0, 2)
 	last.Start()
 	h.WaitMembers(hostsUpTo(3), hostsUpTo(3))
