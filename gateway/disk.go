@@ -64,7 +64,8 @@ func (g *Gateway) disk(vdi sheep.VDIID) *disk {
 // Ownership applies a change of a VDI's owner. The calls must come in the order of the
 // cluster log. It does not wait.
 func (g *Gateway) Ownership(vdi sheep.VDIID, old, now cluster.Ownership) {
-	if !now.Draining {
+	undrained := now.Owner != 0 && now.Generation < old.Generation // the cache may have writes of that generation
+	if !now.Draining && !undrained {
 		g.releaseCache(vdi) // before the new ownership admits a request
 	}
 	d := g.disk(vdi)
@@ -218,22 +219,27 @@ func (d *disk) release(a admission) {
 
 // waitQuiet returns when no request is in flight.
 func (d *disk) waitQuiet(ctx context.Context) error {
-	d.mu.Lock()
-	if d.inflight == 0 {
-		d.mu.Unlock()
-		return nil
-	}
-	if d.quiet == nil {
-		d.quiet = make(chan struct{})
-	}
-	quiet := d.quiet
-	d.mu.Unlock()
 	select {
-	case <-quiet:
+	case <-d.whenQuiet():
 		return nil
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
+}
+
+// whenQuiet returns a channel that is closed when no request is in flight.
+func (d *disk) whenQuiet() <-chan struct{} {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.quiet == nil {
+		d.quiet = make(chan struct{})
+	}
+	quiet := d.quiet
+	if d.inflight == 0 {
+		close(quiet)
+		d.quiet = nil
+	}
+	return quiet
 }
 
 // now returns the ownership, and a channel that is closed when it changes.

@@ -216,7 +216,7 @@ func (g *Gateway) disown(ctx context.Context, d *disk, own cluster.Ownership) er
 // next owner in. It goes on after a failed flush: the next owner may be the plan that
 // frees space. The cluster log then reports the writes that are lost.
 func (g *Gateway) drain(ctx context.Context, d *disk, mine sheep.Generation) {
-	if err := d.waitQuiet(ctx); err != nil {
+	if !g.awaitDrain(ctx, d, mine) {
 		return
 	}
 	if err := g.lastFlush(ctx, d.id); err != nil {
@@ -225,5 +225,26 @@ func (g *Gateway) drain(ctx context.Context, d *disk, mine sheep.Generation) {
 	}
 	if err := g.ownerships.Drained(ctx, d.id, mine); err != nil && ctx.Err() == nil {
 		g.log.Error("cannot tell the cluster that a VDI is drained", "vdi", d.id, "err", err)
+	}
+}
+
+// awaitDrain waits for the requests in flight, and reports whether the drain goes on. One of
+// them may wait for an absent node. So it calls the drain off once the plan that asked for it
+// has given up, and the disk serves its other requests again.
+func (g *Gateway) awaitDrain(ctx context.Context, d *disk, mine sheep.Generation) bool {
+	for {
+		own, changed := d.now()
+		if own.Optional {
+			if err := g.ownerships.Undrain(ctx, d.id, mine); !errors.Is(err, sheep.ErrStaleOwner) {
+				return false // it is called off, or this node has left the cluster
+			}
+		}
+		select {
+		case <-d.whenQuiet():
+			return true
+		case <-changed:
+		case <-ctx.Done():
+			return false
+		}
 	}
 }

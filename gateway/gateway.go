@@ -33,6 +33,7 @@ type Ownerships interface {
 	Own(ctx context.Context, vdi sheep.VDIID) (cluster.Ownership, error)
 	HandOver(ctx context.Context, vdi sheep.VDIID, g sheep.Generation, to sheep.Incarnation) error
 	Drained(ctx context.Context, vdi sheep.VDIID, g sheep.Generation) error
+	Undrain(ctx context.Context, vdi sheep.VDIID, g sheep.Generation) error
 	Disown(ctx context.Context, vdi sheep.VDIID, g sheep.Generation) error
 }
 

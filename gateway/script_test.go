@@ -102,6 +102,10 @@ func (s *script) Drained(context.Context, sheep.VDIID, sheep.Generation) error {
 	return nil
 }
 
+func (s *script) Undrain(context.Context, sheep.VDIID, sheep.Generation) error {
+	return sheep.ErrStaleOwner
+}
+
 func (s *script) Disown(context.Context, sheep.VDIID, sheep.Generation) error {
 	s.set(cluster.Ownership{})
 	return nil

@@ -106,3 +106,13 @@ func (e *NotOwnerError) Is(target error) bool { return target == ErrNotOwner }
 
 // ErrUnchanged means that a disk is plugged or unplugged already.
 var ErrUnchanged = errors.New("nothing has changed")
+
+// A StallError says that an operation on a disk could not go on. It matches ErrHalt.
+type StallError struct {
+	Reason string
+}
+
+func (e *StallError) Error() string { return e.Reason }
+
+// Is reports whether target is ErrHalt.
+func (e *StallError) Is(target error) bool { return target == ErrHalt }

@@ -98,3 +98,18 @@ type Ticket uint64
 
 // ErrNoTicket says that the cluster log knows no ticket of a VDI. It never crosses the wire.
 var ErrNoTicket = errors.New("the cluster log knows of no cached writes")
+
+// A Scope names the disks of a cluster operation: those with the name, and the VDI. Each
+// stands for its whole family. The zero Scope is the whole cluster.
+type Scope struct {
+	Name string
+	VDI  VDIID
+}
+
+// String returns the name, or else the number of the VDI.
+func (s Scope) String() string {
+	if s.Name == "" && s.VDI != 0 {
+		return s.VDI.String()
+	}
+	return s.Name
+}

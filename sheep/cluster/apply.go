@@ -32,7 +32,7 @@ type applier struct {
 	member  bool        // this node's join was accepted
 	epoch   sheep.Epoch // the newest in the node's store
 	ctime   uint64      // of the cluster that the node's store is formatted for
-	turn    *running    // the plan that this node runs
+	turns   []running   // the plans that this node runs
 	stopped bool        // Stop was called
 	reason  error       // why Run ends, unless its context has ended
 
@@ -40,7 +40,7 @@ type applier struct {
 
 	inStep bool          // the last entry had More
 	owners []ownerChange // pending until the step ends
-	next   *turn         // pending until the step ends
+	next   []turn        // pending until the step ends
 
 	wg sync.WaitGroup // everything that Run has started
 }
@@ -135,11 +135,12 @@ func (c *Cluster) follow(fx *effects) {
 	}
 	if first {
 		c.announceOwners()
-		if fx.turn == nil { // an earlier entry of the same step may have given this node the turn
-			c.mu.RLock()
-			c.state.open(fx)
-			c.mu.RUnlock()
+		c.mu.RLock()
+		fx.turns = nil // an earlier entry of the same step may have given this node a turn
+		for _, p := range c.state.openPlans() {
+			fx.turns = append(fx.turns, p.turn())
 		}
+		c.mu.RUnlock()
 		c.lease.Store(true)
 		c.contribute()
 	}
@@ -147,8 +148,8 @@ func (c *Cluster) follow(fx *effects) {
 		c.endTurn(d.index)
 	}
 	a.owners = append(a.owners, fx.owners...)
-	if fx.turn != nil {
-		a.next = fx.turn
+	for _, t := range fx.turns {
+		a.next = append(slices.DeleteFunc(a.next, func(earlier turn) bool { return earlier.index == t.index }), t)
 	}
 	if !a.inStep {
 		c.announce()
@@ -158,7 +159,7 @@ func (c *Cluster) follow(fx *effects) {
 	}
 }
 
-// announce passes the pending ownership changes to the node and starts its pending turn.
+// announce passes the pending ownership changes to the node and starts its pending turns.
 // After a member's death it must wait for the epoch without that member. In the old epoch,
 // the dead member's last writes may have reached only some copies.
 func (c *Cluster) announce() {
@@ -169,8 +170,8 @@ func (c *Cluster) announce() {
 	if len(a.owners) > 0 {
 		c.advanced.fire()
 	}
-	if a.next != nil {
-		c.startTurn(a.next)
+	for _, t := range a.next {
+		c.startTurn(t)
 	}
 	a.owners, a.next = nil, nil
 }

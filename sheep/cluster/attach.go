@@ -217,6 +217,10 @@ func (s *state) fence(disk string, next *member, fx *effects) {
 func (s *state) fenceVDI(vid sheep.VDIID, next *member, fx *effects) {
 	fx.fenced = append(fx.fenced, vid)
 	o := s.owners[vid]
+	if o.onlyPlans {
+		o.onlyPlans = false // the drain must not be called off any more
+		s.setOwner(vid, o, fx)
+	}
 	if o.Owner == 0 || o.prev != 0 || o.Plan {
 		return // nothing is admitted now
 	}

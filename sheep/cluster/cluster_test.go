@@ -323,7 +323,7 @@ func TestShutdownStopsEveryNode(t *testing.T) {
 	}
 	must(t, nodes[1].Quiet(t.Context()))
 	must(t, <-first)
-	if _, err := nodes[1].Plan(t.Context(), 1, nil); !errors.Is(err, sheep.ErrShutdown) {
+	if _, err := nodes[1].Plan(t.Context(), sheep.Scope{}, 1, nil); !errors.Is(err, sheep.ErrShutdown) {
 		t.Errorf("a plan was answered %v", err)
 	}
 	n := run(t, config(&l, 3)) // joins when the others have gone

@@ -296,14 +296,14 @@ func (s *state) leave(e Entry, fx *effects) {
 }
 
 // restart resets the state after the last member has left; the stores will supply most of
-// it again. It keeps the open plan with its frozen VDIs, the newest epoch, the deadlines,
+// it again. It keeps the open plans with their frozen VDIs, the newest epoch, the deadlines,
 // the lineage, the level, the heal delay, the drained nodes, the attachments and the write losses of caches.
 // Then it admits the queued joins.
 func (s *state) restart(last Entry, fx *effects) {
 	waiting := s.waiting
 	fresh := newState()
 	fresh.index, fresh.level = s.index, s.level
-	fresh.plans = s.plans[:min(len(s.plans), 1)]
+	fresh.plans = s.openPlans()
 	for _, vid := range s.frozen() {
 		fresh.owners[vid] = owner{Ownership: s.owners[vid].Ownership}
 	}

@@ -30,6 +30,9 @@ const LevelAttachments Level = 3
 // LevelLineage brings the lineage, in the state and in the hellos of stores that have saved one.
 const LevelLineage Level = 3
 
+// LevelScopes brings plans that run side by side, and their commits.
+const LevelScopes Level = 3
+
 // A gatedMessage is a message of a level above 1.
 type gatedMessage interface{ level() Level }
 

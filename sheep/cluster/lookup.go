@@ -66,13 +66,6 @@ func (c *Cluster) VDIs() []sheep.VDI {
 	return vdis
 }
 
-// Frozen returns the VDIs that the open plan has frozen, ascending.
-func (c *Cluster) Frozen() []sheep.VDIID {
-	c.mu.RLock()
-	defer c.mu.RUnlock()
-	return c.state.frozen()
-}
-
 // UnknownVDICopies returns 0 if the table has all VDIs. After a restart of the whole
 // cluster, some VDIs may be known only to absent nodes. It then returns the fewest copies
 // that such a VDI can have.

@@ -34,7 +34,7 @@ func (m formatMsg) apply(s *state, _ *member, e *Entry, fx *effects) error {
 		other.owed = 0
 	}
 	s.dropOwners(fx)
-	s.dropPlans(fmt.Errorf("%w: the cluster was formatted", sheep.ErrAgain), fx)
+	s.dropPlans(func(*plan) error { return fmt.Errorf("%w: the cluster was formatted", sheep.ErrAgain) }, fx)
 	s.vdis, s.uncached, s.lostInCache = newVDITable(), nil, nil
 	s.limits, s.attachments = Limits{}, AttachmentTable{revision: s.attachments.revision}
 	if s.level >= LevelAttachments {

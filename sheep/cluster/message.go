@@ -57,6 +57,9 @@ const (
 	kindCloseTicket  messageKind = 61
 	kindResumeTicket messageKind = 62
 	kindSetCaching   messageKind = 63
+	kindScopedPlan   messageKind = 70
+	kindCommit       messageKind = 71
+	kindUndrain      messageKind = 72
 	kindSetLimit     messageKind = 80
 	kindOfferLimits  messageKind = 81
 
@@ -110,6 +113,12 @@ func (k messageKind) decode(d *decoder) message {
 		return disownMsg{vid: d.vid(), gen: d.gen()}
 	case kindPlan:
 		return planMsg{planKind: d.u8(), payload: d.bytes()}
+	case kindScopedPlan:
+		return decodeScopedPlan(d)
+	case kindCommit:
+		return commitMsg{d.u64(), d.string()}
+	case kindUndrain:
+		return undrainMsg{d.vid(), d.gen()}
 	case kindFreeze:
 		return decodeFreeze(d)
 	case kindDone:

@@ -11,7 +11,7 @@ import (
 //
 //   - ownMsg gives a free VDI to the proposer, which may write at once.
 //   - handOverMsg and freezeMsg name the next owner. If the VDI had an owner, it drains.
-//   - drainedMsg, or the leave of the previous owner, ends the drain.
+//   - drainedMsg, or the leave of the previous owner, ends the drain. undrainMsg calls it off.
 //   - disownMsg, the owner's leave and the end of a plan free the VDI.
 //
 // A VDI may get several new owners during one drain. None of them could write, so only the
@@ -24,7 +24,8 @@ type Ownership struct {
 	Node       sheep.Node
 	Generation sheep.Generation // the index of the entry that granted it
 	Draining   bool             // the previous owner has not drained yet: nobody may write
-	Plan       bool             // frozen for the open plan, whose executor is Owner
+	Optional   bool             // the plan that asked for the drain has ended; see Undrain
+	Plan       bool             // frozen for an open plan, whose executor is Owner
 }
 
 func (o Ownership) String() string {
@@ -46,6 +47,8 @@ type owner struct {
 	Ownership
 	prev    sheep.Incarnation // 0 if nobody has to drain
 	prevGen sheep.Generation
+
+	onlyPlans bool // nothing but plans has asked for the drain
 }
 
 type ownerChange struct {
@@ -68,6 +71,8 @@ func (s *state) setOwner(vid sheep.VDIID, o owner, fx *effects) {
 		o.Ownership = Ownership{Owner: o.prev, Node: s.member(o.prev).node, Generation: sheep.Generation(s.index)}
 	}
 	o.Draining = o.prev != 0
+	o.onlyPlans = o.onlyPlans && o.Draining
+	o.Optional = o.onlyPlans && !o.Plan
 	s.followOwner(vid, o)
 	if o.Owner == 0 {
 		delete(s.owners, vid)
@@ -86,6 +91,7 @@ func (s *state) grant(vid sheep.VDIID, m *member, plan bool, fx *effects) {
 	if o.prev == 0 && o.Owner != 0 {
 		o.prev, o.prevGen = o.Owner, o.Generation
 	}
+	o.onlyPlans = o.onlyPlans && plan
 	o.Ownership = Ownership{Owner: m.inc, Node: m.node, Generation: sheep.Generation(s.index), Plan: plan}
 	s.setOwner(vid, o, fx)
 }

@@ -32,7 +32,7 @@ func TestPlanIsExecutedByItsProposer(t *testing.T) {
 		}
 		return []byte("result"), []cluster.VDIChange{{VDI: vdi}}, nil
 	}
-	got, err := nodes[0].Plan(t.Context(), 3, []byte("payload"))
+	got, err := nodes[0].Plan(t.Context(), sheep.Scope{}, 3, []byte("payload"))
 	if string(got) != "result" || err != nil {
 		t.Fatalf("Plan returned %q, %v", got, err)
 	}
@@ -51,7 +51,7 @@ func TestPlanReturnsTheErrorOfItsExecutor(t *testing.T) {
 	n.execute = func(context.Context, *cluster.Turn) ([]byte, []cluster.VDIChange, error) {
 		return []byte("anyway"), nil, fmt.Errorf("create: %w", sheep.ErrFullVDI)
 	}
-	if got, err := n.Plan(t.Context(), 1, nil); !errors.Is(err, sheep.ErrFullVDI) || string(got) != "anyway" {
+	if got, err := n.Plan(t.Context(), sheep.Scope{}, 1, nil); !errors.Is(err, sheep.ErrFullVDI) || string(got) != "anyway" {
 		t.Errorf("Plan returned %q, %v", got, err)
 	}
 }
@@ -69,7 +69,7 @@ func TestPlanGoesOnWhenTheLeaseIsBack(t *testing.T) {
 			}
 			return []byte("result"), nil, nil
 		}
-		got, err := n.Plan(t.Context(), 1, nil)
+		got, err := n.Plan(t.Context(), sheep.Scope{}, 1, nil)
 		if string(got) != "result" || err != nil || !slices.Equal(turns, []bool{false, true, true}) {
 			t.Errorf("Plan returned %q, %v after the turns %v", got, err, turns)
 		}
@@ -83,14 +83,14 @@ func TestPlanWhoseEndIsRefusedEndsAllTheSame(t *testing.T) {
 		return nil, []cluster.VDIChange{{VDI: sheep.VDI{ID: 1 << 25}}}, nil
 	}
 	for range 2 {
-		if _, err := n.Plan(t.Context(), 1, nil); !errors.Is(err, sheep.ErrInvalid) {
+		if _, err := n.Plan(t.Context(), sheep.Scope{}, 1, nil); !errors.Is(err, sheep.ErrInvalid) {
 			t.Errorf("Plan returned %v", err)
 		}
 	}
 	n.execute = func(context.Context, *cluster.Turn) ([]byte, []cluster.VDIChange, error) {
 		return make([]byte, cluster.MaxMessage), nil, nil
 	}
-	if _, err := n.Plan(t.Context(), 1, nil); !errors.Is(err, sheep.ErrInvalid) {
+	if _, err := n.Plan(t.Context(), sheep.Scope{}, 1, nil); !errors.Is(err, sheep.ErrInvalid) {
 		t.Errorf("Plan with a result that is too long returned %v", err)
 	}
 }
@@ -119,7 +119,7 @@ func TestPlansRunOneAtATime(t *testing.T) {
 	for _, n := range nodes {
 		for range 20 {
 			wg.Go(func() {
-				if _, err := n.Plan(t.Context(), 1, nil); err != nil {
+				if _, err := n.Plan(t.Context(), sheep.Scope{}, 1, nil); err != nil {
 					t.Error(err)
 				}
 			})
@@ -152,7 +152,7 @@ func TestPlanOfADeadNodeIsFinishedByAnother(t *testing.T) {
 		finished <- turn
 		return nil, nil, nil
 	}
-	go nodes[1].Plan(t.Context(), 8, nil)
+	go nodes[1].Plan(t.Context(), sheep.Scope{}, 8, nil)
 	<-begun
 	l.Expel(2, "dead")
 	if got := <-finished; got.Kind != 8 || !got.Retry {
@@ -177,7 +177,7 @@ func TestPlanIsFinishedByNodesThatReturnInOneStep(t *testing.T) {
 		<-ctx.Done()
 		return nil, nil, ctx.Err()
 	}
-	go nodes[0].Plan(t.Context(), 8, nil)
+	go nodes[0].Plan(t.Context(), sheep.Scope{}, 8, nil)
 	<-begun
 	finished := make(chan *cluster.Turn, 1)
 	again := func(i int) {
@@ -214,7 +214,7 @@ func TestFreezeWaitsForTheDrain(t *testing.T) {
 	}
 	done := make(chan error, 1)
 	go func() {
-		_, err := nodes[0].Plan(t.Context(), 1, nil)
+		_, err := nodes[0].Plan(t.Context(), sheep.Scope{}, 1, nil)
 		done <- err
 	}()
 	_, err = nodes[1].WaitOwner(t.Context(), 5, func(o cluster.Ownership) bool { return o.Plan && o.Draining })
@@ -226,4 +226,76 @@ func TestFreezeWaitsForTheDrain(t *testing.T) {
 	}
 	must(t, nodes[1].Drained(t.Context(), 5, own.Generation))
 	must(t, <-done)
+}
+
+func TestOnlyRelatedPlansWaitForEachOther(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var l clustertest.Log
+		n := form(t, &l, 1)[0]
+		for _, v := range []sheep.VDI{{ID: 1, Name: "base"}, {ID: 2, Name: "clone", Parent: 1}, {ID: 3, Name: "other"}} {
+			v.Policy, v.BlockShift = sheep.Replicated(1), 22
+			must(t, n.AddVDI(t.Context(), 0, v, true))
+		}
+		begun, release := make(chan sheep.Scope, 8), make(chan struct{})
+		n.execute = func(_ context.Context, turn *cluster.Turn) ([]byte, []cluster.VDIChange, error) {
+			begun <- turn.Scope
+			<-release
+			return nil, nil, nil
+		}
+		var plans sync.WaitGroup
+		defer plans.Wait()
+		defer close(release)
+		for _, test := range []struct {
+			scope  sheep.Scope
+			begins bool
+		}{
+			{sheep.Scope{Name: "base"}, true},
+			{sheep.Scope{Name: "clone"}, false},
+			{sheep.Scope{Name: "other"}, true},
+			{sheep.Scope{Name: "new", VDI: 2}, false},
+			{sheep.Scope{Name: "new"}, false},
+			{sheep.Scope{VDI: 9}, true},
+			{sheep.Scope{}, false},
+			{sheep.Scope{Name: "last"}, false},
+		} {
+			plans.Go(func() { n.Plan(t.Context(), test.scope, 1, nil) })
+			time.Sleep(time.Second)
+			if len(begun) > 0 != test.begins {
+				t.Fatalf("%d plans began with that on %#v", len(begun), test.scope)
+			}
+			if test.begins {
+				<-begun
+			}
+		}
+	})
+}
+
+func TestOnlyOnePlanGetsANumber(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var l clustertest.Log
+		n := form(t, &l, 1)[0]
+		n.execute = func(ctx context.Context, turn *cluster.Turn) ([]byte, []cluster.VDIChange, error) {
+			v := sheep.VDI{ID: 1, Name: turn.Scope.Name, Policy: sheep.Replicated(1), BlockShift: 22}
+			for used := n.UsedBitmap(); used[0]&(1<<v.ID) != 0 || slices.Contains(turn.Reserved, v.ID); {
+				v.ID++
+			}
+			time.Sleep(time.Duration(turn.Kind) * time.Second) // b freezes while a is open, c after its end
+			if err := turn.Freeze(ctx, v.ID); err != nil {
+				return nil, nil, err
+			}
+			time.Sleep(2 * time.Second)
+			return nil, []cluster.VDIChange{{VDI: v}}, nil
+		}
+		var plans sync.WaitGroup
+		for name, delay := range map[string]uint8{"a": 1, "b": 2, "c": 5} {
+			plans.Go(func() {
+				if _, err := n.Plan(t.Context(), sheep.Scope{Name: name}, delay, nil); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		if plans.Wait(); len(n.VDIs()) != 3 {
+			t.Errorf("three plans have made %+v", n.VDIs())
+		}
+	})
 }

@@ -8,17 +8,18 @@ import (
 	"sheepdog/sheep"
 )
 
-// A plan takes three kinds of entries. planMsg queues it. When it is first in the queue,
-// its executor takes the VDIs that it will change with freezeMsg, and writes their
-// objects. doneMsg then changes the VDI table and frees these VDIs, in one entry. So no
-// client can write between the end of the freeze and the change of the table.
+// planMsg queues a plan. When the plan is open (queue.go), its executor takes the VDIs that
+// it will change with freezeMsg, and writes their objects. doneMsg then changes the VDI table
+// and frees these VDIs, in one entry. So no client can write between the end of the freeze
+// and the change of the table.
 //
-// The log does not interpret a plan's payload, and does not record its progress. The next
-// executor starts from the beginning, under new generations. These fence the writes that
-// the former executor still has on their way.
+// The log does not interpret a plan's payload. Of its progress it records only the commit
+// (commit.go). The next executor starts from the beginning, under new generations. These
+// fence the writes that the former executor still has on their way.
+//
+// tests/model/plans.pml is a model of this protocol.
 
-// A plan is a logged cluster operation. Plans form a queue. Only the first is open, and
-// only its executor may act.
+// A plan is a logged cluster operation. Only the executor of an open plan may act.
 type plan struct {
 	index    uint64
 	proposer sheep.Incarnation
@@ -27,9 +28,19 @@ type plan struct {
 	payload  []byte
 	retry    bool   // an executor that left has run a part of it
 	ctime    uint64 // of the cluster
+	open     bool
+	frozen   []sheep.VDIID // ascending
+
+	// These are zero for a plan without a scope.
+	scope     sheep.Scope
+	since     int64 // the time of its entry
+	committed bool
+	stuck     string // what the committed plan has long been waiting for
 }
 
-// A turn tells an executor to run the open plan.
+func (p *plan) scoped() bool { return p.scope != sheep.Scope{} }
+
+// A turn tells an executor to run an open plan.
 type turn struct {
 	index    uint64
 	executor sheep.Incarnation
@@ -53,10 +64,28 @@ const maxPlans = 4096
 type planMsg struct {
 	planKind uint8
 	payload  []byte
+	scope    sheep.Scope
 }
 
-func (planMsg) kind() messageKind        { return kindPlan }
-func (m planMsg) append(b []byte) []byte { return appendBytes(append(b, m.planKind), m.payload) }
+func (m planMsg) kind() messageKind {
+	if m.scope == (sheep.Scope{}) {
+		return kindPlan
+	}
+	return kindScopedPlan
+}
+
+func (m planMsg) append(b []byte) []byte {
+	if b = appendBytes(append(b, m.planKind), m.payload); m.kind() == kindPlan {
+		return b
+	}
+	return appendScope(b, m.scope)
+}
+
+func decodeScopedPlan(d *decoder) message {
+	m := planMsg{d.u8(), d.bytes(), d.scope()}
+	d.bad = d.bad || m.kind() != kindScopedPlan
+	return m
+}
 
 func (m planMsg) apply(s *state, from *member, e *Entry, fx *effects) error {
 	if s.stopping {
@@ -68,81 +97,76 @@ func (m planMsg) apply(s *state, from *member, e *Entry, fx *effects) error {
 	if len(s.plans) >= maxPlans {
 		return fmt.Errorf("%w: %d plans wait", sheep.ErrAgain, len(s.plans))
 	}
-	s.plans = append(s.plans, &plan{
+	p := &plan{
 		index: e.Index, proposer: from.inc, executor: from.inc, kind: m.planKind, payload: m.payload,
-		ctime: s.settings.Ctime,
-	})
-	if len(s.plans) == 1 {
-		s.open(fx)
+		ctime: s.settings.Ctime, scope: m.scope,
 	}
+	if p.scoped() {
+		p.since = e.Time
+	}
+	s.plans = append(s.plans, p)
+	s.schedule(fx)
 	fx.reply.plan = true
 	return nil
 }
 
-// open gives the turn to the executor of the first plan.
-func (s *state) open(fx *effects) {
-	if len(s.plans) == 0 {
-		return
-	}
-	p := s.plans[0]
-	fx.turn = &turn{index: p.index, executor: p.executor, kind: p.kind, payload: p.payload, retry: p.retry}
+func (p *plan) turn() turn {
+	return turn{index: p.index, executor: p.executor, kind: p.kind, payload: p.payload, retry: p.retry}
 }
 
-// passTurn drops the queued plans of a departed member, which have not begun. If it was
-// executing the open plan, the oldest member takes over.
+// passTurn drops the queued plans of a departed member, which have not begun. The oldest
+// member takes over its open plans.
 func (s *state) passTurn(gone sheep.Incarnation, fx *effects) {
-	if len(s.plans) == 0 {
-		return
+	s.plans = slices.DeleteFunc(s.plans, func(p *plan) bool { return !p.open && p.proposer == gone })
+	if len(s.members) > 0 {
+		s.retry(func(executor sheep.Incarnation) bool { return executor == gone }, fx)
+		s.schedule(fx)
 	}
-	open := s.plans[0]
-	s.plans = slices.DeleteFunc(s.plans, func(p *plan) bool { return p != open && p.proposer == gone })
-	if open.executor != gone || len(s.members) == 0 {
-		return
-	}
-	s.retry(fx)
 }
 
-// resume restarts the plan that was open when the last member left. It drops the plan if
+// resume restarts the plans that were open when the last member left. It drops them if
 // the stores belong to another cluster.
 func (s *state) resume(fx *effects) {
-	if len(s.plans) == 0 || s.member(s.plans[0].executor) != nil {
-		return
-	}
-	if s.plans[0].ctime != s.settings.Ctime {
+	if len(s.plans) > 0 && s.member(s.plans[0].executor) == nil && s.plans[0].ctime != s.settings.Ctime {
 		s.plans = nil
 		s.dropOwners(fx)
-		return
 	}
-	s.retry(fx)
+	s.retry(func(executor sheep.Incarnation) bool { return s.member(executor) == nil }, fx)
 }
 
-// retry gives the open plan to the oldest member. The frozen VDIs pass directly to that
-// member, so no client writes to a half-changed VDI.
-func (s *state) retry(fx *effects) {
-	open, next := s.plans[0], s.members[0]
-	open.executor, open.retry = next.inc, true
-	for _, vid := range s.frozen() {
-		o := s.owners[vid]
-		o.Ownership = Ownership{Owner: next.inc, Node: next.node, Generation: sheep.Generation(s.index), Plan: true}
-		s.setOwner(vid, o, fx)
+// retry gives the open plans of the executors that are gone to the oldest member. The
+// frozen VDIs pass directly to that member, so no client writes to a half-changed VDI.
+func (s *state) retry(gone func(sheep.Incarnation) bool, fx *effects) {
+	for _, p := range s.plans {
+		if !p.open || !gone(p.executor) {
+			continue
+		}
+		next := s.members[0]
+		p.executor, p.retry, p.stuck = next.inc, true, ""
+		for _, vid := range p.frozen {
+			o := s.owners[vid]
+			o.Ownership = Ownership{Owner: next.inc, Node: next.node, Generation: sheep.Generation(s.index), Plan: true}
+			s.setOwner(vid, o, fx)
+		}
+		fx.turns = append(fx.turns, p.turn())
 	}
-	s.open(fx)
 }
 
-// frozen returns the VDIs that the open plan has frozen, ascending.
+// frozen returns the VDIs that the open plans have frozen, ascending.
 func (s *state) frozen() []sheep.VDIID {
 	return s.ownedBy(func(o owner) bool { return o.Plan })
 }
 
-// hasTurn returns nil if the plan with the index is open and m is its executor.
-func (s *state) hasTurn(m *member, index uint64) error {
-	if len(s.plans) == 0 || s.plans[0].index != index || s.plans[0].executor != m.inc {
-		return fmt.Errorf("%w: the turn of plan %d is over", sheep.ErrStaleOwner, index)
+// turnOf returns the plan with the index, if that is open and inc is its executor.
+func (s *state) turnOf(inc sheep.Incarnation, index uint64) (*plan, error) {
+	i := slices.IndexFunc(s.plans, func(p *plan) bool { return p.index == index && p.open && p.executor == inc })
+	if i < 0 {
+		return nil, fmt.Errorf("%w: the turn of plan %d is over", sheep.ErrStaleOwner, index)
 	}
-	return nil
+	return s.plans[i], nil
 }
 
-// freezeMsg takes VDIs for the open plan.
+// freezeMsg takes VDIs for an open plan. It also reserves the number of a new VDI.
 type freezeMsg struct {
 	plan uint64
 	vids []sheep.VDIID
@@ -169,13 +193,12 @@ func decodeFreeze(d *decoder) message {
 }
 
 func (m freezeMsg) apply(s *state, from *member, _ *Entry, fx *effects) error {
-	if err := s.hasTurn(from, m.plan); err != nil {
-		return err
+	p, err := s.turnOf(from.inc, m.plan)
+	if err == nil {
+		err = s.mayFreeze(p, m.vids)
 	}
-	for _, vid := range m.vids {
-		if err := validVID(vid); err != nil {
-			return err
-		}
+	if err != nil {
+		return err
 	}
 	for _, vid := range m.vids {
 		if o := s.owners[vid]; o.Plan {
@@ -184,12 +207,19 @@ func (m freezeMsg) apply(s *state, from *member, _ *Entry, fx *effects) error {
 			s.setOwner(vid, o, fx)
 			continue
 		}
+		drains := s.owners[vid].prev != 0
 		s.grant(vid, from, true, fx)
+		if o := s.owners[vid]; p.scoped() && !drains && o.prev != 0 {
+			o.onlyPlans = true
+			s.owners[vid] = o
+		}
+		i, _ := slices.BinarySearch(p.frozen, vid)
+		p.frozen = slices.Insert(p.frozen, i, vid)
 	}
 	return nil
 }
 
-// doneMsg ends the open plan. Its changes apply even if the plan has failed: a deletion
+// doneMsg ends an open plan. Its changes apply even if the plan has failed: a deletion
 // that stops half-way has still taken the disk's name.
 type doneMsg struct {
 	plan    uint64
@@ -221,7 +251,8 @@ func decodeDone(d *decoder) message {
 }
 
 func (m doneMsg) apply(s *state, from *member, _ *Entry, fx *effects) error {
-	if err := s.hasTurn(from, m.plan); err != nil {
+	p, err := s.turnOf(from.inc, m.plan)
+	if err != nil {
 		return err
 	}
 	for _, c := range m.changes {
@@ -249,46 +280,24 @@ func (m doneMsg) apply(s *state, from *member, _ *Entry, fx *effects) error {
 	if s.deadlines.follow(&s.vdis, m.changes) {
 		fx.view = true
 	}
-	var err error
 	if m.fail != "" {
 		err = errors.New(m.fail)
 	}
-	s.closePlan(m.result, err, fx)
+	s.closePlan(p, m.result, err, fx)
 	return nil
 }
 
-// closePlan ends the open plan, frees what it froze, and opens the next.
-func (s *state) closePlan(result []byte, err error, fx *effects) {
-	p := s.plans[0]
+// closePlan ends an open plan, frees what it froze, and opens the plans that waited for it.
+func (s *state) closePlan(p *plan, result []byte, err error, fx *effects) {
 	fx.done = append(fx.done, planDone{p.index, p.proposer, result, err})
-	for _, vid := range s.frozen() {
+	for _, vid := range p.frozen {
 		o := s.owners[vid]
 		o.Ownership = Ownership{}
 		s.setOwner(vid, o, fx)
 	}
-	s.plans = s.plans[1:]
-	s.open(fx)
+	s.plans = slices.DeleteFunc(s.plans, func(other *plan) bool { return other == p })
+	s.schedule(fx)
 	if s.stopping && !s.quieting && len(s.plans) == 0 {
 		s.beginStop(fx)
 	}
-}
-
-// dropPlans ends all plans with err. The executor of the open one loses its turn.
-func (s *state) dropPlans(err error, fx *effects) {
-	s.dropQueue(err, fx)
-	for _, p := range s.plans {
-		fx.done = append(fx.done, planDone{p.index, p.proposer, nil, err})
-	}
-	s.plans = nil
-}
-
-// dropQueue ends the plans that are not open with err.
-func (s *state) dropQueue(err error, fx *effects) {
-	if len(s.plans) < 2 {
-		return
-	}
-	for _, p := range s.plans[1:] {
-		fx.done = append(fx.done, planDone{p.index, p.proposer, nil, err})
-	}
-	s.plans = s.plans[:1]
 }

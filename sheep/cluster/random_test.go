@@ -75,7 +75,7 @@ func (v *invariants) test(t *testing.T, s *state, fx effects) {
 		if o.new.Owner == 0 {
 			continue
 		}
-		if o.new.Generation < v.gens[o.vid] {
+		if o.new.Generation < v.gens[o.vid] && !o.old.Optional {
 			t.Fatalf("[%d] generation of %v went from %d to %d", s.index, o.vid, v.gens[o.vid], o.new.Generation)
 		}
 		if o.new.Owner != o.old.Owner && o.new.Generation == v.gens[o.vid] {
@@ -90,8 +90,9 @@ func (v *invariants) test(t *testing.T, s *state, fx effects) {
 		if o.prev != 0 && s.member(o.prev) == nil {
 			t.Fatalf("[%d] %v waits for one who left", s.index, vid)
 		}
-		if o.Plan && (len(s.plans) == 0 || s.plans[0].executor != o.Owner) {
-			t.Fatalf("[%d] %v is frozen for a plan that is not open: %v", s.index, vid, o.Ownership)
+		freezers := slices.DeleteFunc(s.openPlans(), func(p *plan) bool { return !slices.Contains(p.frozen, vid) })
+		if o.Plan != (len(freezers) == 1) || o.Plan && freezers[0].executor != o.Owner {
+			t.Fatalf("[%d] %d open plans have frozen %v: %v", s.index, len(freezers), vid, o.Ownership)
 		}
 	}
 	for name, d := range s.attachments.disks {
@@ -178,10 +179,13 @@ func (g *generator) message(s *state, m *member) message {
 	o := s.owners[vid]
 	var plan uint64
 	if len(s.plans) > 0 {
-		plan = s.plans[0].index
+		plan = s.plans[g.rng.IntN(min(len(s.plans), 3))].index
 	}
 	if s.quieting && g.rng.IntN(3) == 0 {
 		return quietMsg{}
+	}
+	if s.level >= LevelScopes && g.rng.IntN(20) == 0 {
+		return []message{commitMsg{plan, ""}, commitMsg{plan, "a node"}, undrainMsg{vid, o.prevGen}}[g.rng.IntN(3)]
 	}
 	if s.level >= LevelAttachments && g.rng.IntN(3) == 0 {
 		return g.aboutClient(s, v.Name)
@@ -218,7 +222,10 @@ func (g *generator) message(s *state, m *member) message {
 	case 14:
 		return disownMsg{vid, o.Generation}
 	case 15:
-		return planMsg{1, g.garbage()}
+		if s.level >= LevelScopes && g.rng.IntN(8) > 0 {
+			return planMsg{1, g.garbage(), sheep.Scope{Name: v.Name, VDI: sheep.VDIID(g.rng.IntN(3))}}
+		}
+		return planMsg{planKind: 1, payload: g.garbage()}
 	case 16, 17:
 		return freezeMsg{plan, []sheep.VDIID{vid, 1 + vid%6}}
 	case 18:

@@ -425,7 +425,7 @@ func (p *player) message(verb string, rest []string) message {
 	case "drain":
 		return drainMsg{addr: testNode(rest[0]).Addr, on: !slices.Contains(rest, "undo")}
 	case "plan":
-		return planMsg{1, []byte("payload")}
+		return planMsg{planKind: 1, payload: []byte("payload")}
 	case "freeze":
 		m := freezeMsg{plan: number(a, "plan", 0)}
 		for _, v := range rest[1:] {

@@ -13,8 +13,8 @@ import (
 // members are quiet or gone, the status becomes Shutdown and the stores may close. A store
 // that closed earlier would miss writes.
 
-// shutdownMsg stops all daemons, after the open plan. A second one does not
-// wait for the plan.
+// shutdownMsg stops all daemons, after the open plans. A second one does not
+// wait for them.
 type shutdownMsg struct{}
 
 func (shutdownMsg) kind() messageKind      { return kindShutdown }
@@ -27,7 +27,12 @@ func (shutdownMsg) apply(s *state, _ *member, _ *Entry, fx *effects) error {
 	wait := !s.stopping && s.status == OK && len(s.plans) > 0 // else nobody can run it
 	s.stopping = true
 	if wait {
-		s.dropQueue(sheep.ErrShutdown, fx)
+		s.dropPlans(func(p *plan) error {
+			if p.open {
+				return nil
+			}
+			return sheep.ErrShutdown
+		}, fx)
 		return nil
 	}
 	s.beginStop(fx)
@@ -77,8 +82,8 @@ func (durableMsg) apply(_ *state, from *member, _ *Entry, fx *effects) error {
 	return nil
 }
 
-// Shutdown tells all daemons to stop after the open plan. It does not wait for them. After
-// a second call they stop without finishing the plan.
+// Shutdown tells all daemons to stop after the open plans. It does not wait for them. After
+// a second call they stop without finishing the plans.
 func (c *Cluster) Shutdown(ctx context.Context) error {
 	return c.command(ctx, "shut the cluster down", shutdownMsg{})
 }

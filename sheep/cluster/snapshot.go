@@ -17,7 +17,8 @@ import (
 // Version 5 added the tickets and switches of object caches.
 // Version 6 added the limits of disks and state.lostInCache.
 // Version 7 added the feature levels and death.orderly.
-// Version 8 added the attachments and the lineage. A cluster below LevelAttachments writes version 7.
+// Version 8 added the attachments, the lineage and the scopes of plans. A
+// cluster below LevelAttachments writes version 7.
 const stateVersion = 8
 
 // marshal encodes the state for restoreState. Equal states give equal bytes.
@@ -61,7 +62,7 @@ func (s *state) marshal() []byte {
 		b[0] = 7
 		return b
 	}
-	b = s.remembered.append(s.lineage.append(b))
+	b = s.remembered.append(s.lineage.append(s.appendProgress(b)))
 	for _, m := range s.members {
 		b = appendBool(le.AppendUint64(b, m.position), m.behind)
 	}
@@ -121,6 +122,7 @@ func restoreState(b []byte) (*state, error) {
 	if d.version >= 4 {
 		s.quieting = d.bool()
 	}
+	s.restoreProgress(d)
 	if d.version >= 8 {
 		s.lineage, s.remembered = d.lineage(), d.lineage()
 		for _, m := range s.members {

@@ -16,7 +16,7 @@ type state struct {
 	status    Status
 	level     Level
 	started   bool // the status has been OK since the last restart
-	stopping  bool // shuts down when the open plan is done
+	stopping  bool // shuts down when the open plans are done
 	quieting  bool // shuts down when all gateways are quiet
 	settings  Settings
 	epoch     sheep.Epoch
@@ -46,7 +46,7 @@ type state struct {
 	waiting     []Entry   // joins that wait for the end of a cluster that shuts down
 	vdis        vdiTable
 	owners      map[sheep.VDIID]owner
-	plans       []*plan // the first one is open
+	plans       []*plan // in the order of the log
 }
 
 // A member is a daemon that has joined and not left.
@@ -75,7 +75,7 @@ type effects struct {
 	refused  []refusal
 	owners   []ownerChange
 	fenced   []sheep.VDIID // see fences
-	turn     *turn         // the open plan has an executor that is to start
+	turns    []turn        // open plans whose executors are to start
 	done     []planDone
 	reply    *reply // to the proposer of a message
 
@@ -214,7 +214,7 @@ func (fx effects) String() string {
 	for _, d := range fx.done {
 		add("done %d %q %v", d.index, d.result, d.err)
 	}
-	if t := fx.turn; t != nil {
+	for _, t := range fx.turns {
 		add("turn %d for %x retry=%t", t.index, uint64(t.executor), t.retry)
 	}
 	if fx.reply != nil && fx.reply.err != nil {

@@ -161,6 +161,7 @@ type answer struct {
 	full     string // near full, or full
 	nearFull uint64 // see report.Space
 	damage   report.Damage
+	plans    report.Plans
 	scrub    report.Scrub
 	healing  report.Healing
 	cache    report.Cache
@@ -193,6 +194,7 @@ func (r *Report) nodes(ctx context.Context, c *remote.Cluster, nodes []sheep.Nod
 		a.disks, _ = remote.Report[report.DiskSpaces](ctx, c, remote.Address(n))
 		a.scrub, _ = remote.Report[report.Scrub](ctx, c, remote.Address(n))
 		a.damage, _ = remote.Report[report.Damage](ctx, c, remote.Address(n))
+		a.plans, _ = remote.Report[report.Plans](ctx, c, remote.Address(n))
 		a.cache, _ = remote.Report[report.Cache](ctx, c, remote.Address(n))
 		return a
 	}
@@ -201,6 +203,7 @@ func (r *Report) nodes(ctx context.Context, c *remote.Cluster, nodes []sheep.Nod
 	for a := range remote.Ordered(slices.Values(nodes), askWidth, ask) {
 		all = append(all, a)
 		r.node(a)
+		r.plans(a)
 		r.disks(a.node, a.disks)
 		r.cache(a.node, a.cache)
 		d.add(a.damage)

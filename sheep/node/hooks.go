@@ -73,7 +73,8 @@ func (n *node) Stop(reason error) { n.stop(reason) }
 // Execute implements cluster.Executor.
 func (n *node) Execute(ctx context.Context, t *cluster.Turn) ([]byte, []cluster.VDIChange, error) {
 	result, changes, err := n.ops.Execute(ctx, vdi.Task{
-		Index: t.Index, Kind: t.Kind, Payload: t.Payload, Retry: t.Retry, Frozen: n.cluster.Frozen(), Freeze: t.Freeze, Grant: t,
+		Index: t.Index, Kind: t.Kind, Payload: t.Payload, Scope: t.Scope, Retry: t.Retry, Committed: t.Committed,
+		Frozen: t.Frozen, Reserved: t.Reserved, Freeze: t.Freeze, Commit: t.Commit, Grant: t,
 	})
 	effects := make([]cluster.VDIChange, len(changes))
 	for i, c := range changes {

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"net/netip"
 	"slices"
@@ -21,6 +22,7 @@ func (n *node) reports() report.Table {
 	report.Add(t, n.service)
 	report.Add(t, n.version)
 	report.Add(t, n.slow)
+	report.Add(t, func(context.Context, sheep.VDIID) (report.Plans, error) { return n.plans(), nil })
 	report.Add(t, n.inFlight)
 	report.Add(t, n.load)
 	report.Add(t, n.cacheReport)
@@ -91,7 +93,8 @@ func (n *node) inFlight(context.Context, sheep.VDIID) (report.InFlight, error) {
 
 func (n *node) requestsOlderThan(age time.Duration) report.Slow {
 	all := n.requests.Slow(age)
-	list := report.Slow{Total: uint32(len(all))}
+	list := report.Slow{Requests: n.plansOlderThan(age)}
+	list.Total = uint32(len(all) + len(list.Requests))
 	for _, r := range all[:min(len(all), report.MaxSlow)] {
 		shown := report.SlowRequest{
 			ID: r.ID, Age: r.Age, Epoch: r.Epoch, GivenUp: r.GivenUp, Op: r.Op.String(), State: r.State.String(), Client: r.Client.String(),
@@ -107,6 +110,8 @@ func (n *node) requestsOlderThan(age time.Duration) report.Slow {
 		}
 		list.Requests = append(list.Requests, shown)
 	}
+	slices.SortStableFunc(list.Requests, func(a, b report.SlowRequest) int { return cmp.Compare(b.Age, a.Age) })
+	list.Requests = list.Requests[:min(len(list.Requests), report.MaxSlow)]
 	return list
 }
 

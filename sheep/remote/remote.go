@@ -42,10 +42,16 @@ const attempts = 2
 type ResultError struct {
 	Op     proto.Opcode
 	Result proto.Result
+	Reason string // why an operation on a disk has failed; may be empty
 }
 
-// Error returns the fixed text of the result.
-func (e *ResultError) Error() string { return e.Result.String() }
+// Error returns the fixed text of the result, followed by the reason.
+func (e *ResultError) Error() string {
+	if e.Reason != "" {
+		return e.Result.String() + ": " + e.Reason
+	}
+	return e.Result.String()
+}
 
 // Unwrap returns the condition that the result stands for.
 func (e *ResultError) Unwrap() error { return e.Result.Err() }
@@ -230,7 +236,7 @@ func (c *Cluster) Do(ctx context.Context, r Request) (proto.Response, []byte, er
 		return resp, nil, fmt.Errorf("%v at %s: %w", r.Op, plainAddr(to), err)
 	}
 	if resp.Result != proto.ResultSuccess {
-		return resp, data, &ResultError{Op: r.Op, Result: resp.Result}
+		return resp, data, &ResultError{Op: r.Op, Result: resp.Result, Reason: c.reason(ctx, r, resp.Result)}
 	}
 	return resp, data, nil
 }

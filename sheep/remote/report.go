@@ -2,7 +2,9 @@ package remote
 
 import (
 	"context"
+	"slices"
 
+	"sheepdog/sheep"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/report"
 )
@@ -18,4 +20,21 @@ func (c *Cluster) reportSender(ctx context.Context, addr string) func([32]byte, 
 		_, data, err := c.Do(ctx, Request{Op: proto.OpGetReport, To: addr, Body: body, Into: into})
 		return data, err
 	}
+}
+
+// reason asks the daemon why an operation on a disk has lacked nodes. The answer to r has no
+// room for that. reason returns an empty string for all other requests and results.
+func (c *Cluster) reason(ctx context.Context, r Request, result proto.Result) string {
+	plans := []proto.Opcode{proto.OpNewVDI, proto.OpDelVDI, proto.OpSnapshotVDI, proto.OpRenumberVDI, proto.OpGetVDIAttr}
+	if result != proto.ResultHalt || !slices.Contains(plans, r.Op) {
+		return ""
+	}
+	name := proto.Text(r.Data[:min(len(r.Data), proto.LabelSize)])
+	list, _ := Report[report.Plans](ctx, c, r.To) // older daemons do not tell
+	for _, failed := range slices.Backward(list.Failed) {
+		if failed.Name == name {
+			return sheep.Printable(failed.Reason)
+		}
+	}
+	return ""
 }

@@ -13,7 +13,8 @@ const SlowAge = time.Second
 // MaxSlow bounds the requests that a Slow report lists.
 const MaxSlow = 512
 
-// Slow reports the requests of clients that have been in flight for SlowAge or longer.
+// Slow reports the requests of clients, and the operations on whole disks, that have been in
+// flight for SlowAge or longer.
 type Slow struct {
 	Total    uint32        `json:"total"`
 	Requests []SlowRequest `json:"requests"` // the oldest first

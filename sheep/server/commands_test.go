@@ -75,7 +75,7 @@ func TestCommandsChangeTheCluster(t *testing.T) {
 		}
 	}
 	ask(t, conn, proto.Header{Op: proto.OpShutdown}, nil, 0)
-	if _, err := w.self.Plan(t.Context(), 0, nil); !errors.Is(err, sheep.ErrShutdown) {
+	if _, err := w.self.Plan(t.Context(), sheep.Scope{}, 0, nil); !errors.Is(err, sheep.ErrShutdown) {
 		t.Errorf("a plan after SHUTDOWN: got %v, want %v", err, sheep.ErrShutdown)
 	}
 }

@@ -112,7 +112,7 @@ func TestALockMovesWithASnapshot(t *testing.T) {
 			if w.self.LockOf(5).State != sheep.Exclusive {
 				return
 			}
-			if _, err := w.self.Plan(t.Context(), 0, nil); err != nil {
+			if _, err := w.self.Plan(t.Context(), sheep.Scope{}, 0, nil); err != nil {
 				t.Error(err)
 			}
 		}

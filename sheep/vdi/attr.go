@@ -55,7 +55,7 @@ func (o *Operations) Attr(ctx context.Context, data []byte, flags proto.Flags) (
 	}
 	plan := attrPlan{action: actionOf(flags), attr: a}
 	if plan.action != attrGet {
-		result, err := o.planner.Plan(ctx, planAttr, plan.encode())
+		result, err := o.plan(ctx, sheep.Scope{Name: plan.query().Name}, planAttr, plan.encode())
 		if err != nil {
 			return proto.VDIReply{}, err
 		}
@@ -109,7 +109,7 @@ func (o *Operations) executeAttr(ctx context.Context, p attrPlan) (planResult, e
 		}
 		if found { // the object stays, so that the search goes on behind it
 			w := sheep.Write{Data: []byte{0}, Durable: true}
-			err = o.guard.Write(ctx, sheep.Ref{ID: id}, &w)
+			err = o.changeAttr(ctx, id, &w)
 		}
 	case attrCreate:
 		mine := false
@@ -135,7 +135,15 @@ func (o *Operations) writeAttr(ctx context.Context, v sheep.VDI, id sheep.Object
 	}
 	a.Ctime = h.CreateTime
 	w := sheep.Write{Data: a.Append(nil), Create: true, Durable: true}
-	return o.guard.Write(ctx, sheep.Ref{ID: id}, &w)
+	return o.changeAttr(ctx, id, &w)
+}
+
+// changeAttr commits the plan, because a write that is given up may leave copies that differ.
+func (o *Operations) changeAttr(ctx context.Context, id sheep.ObjectID, w *sheep.Write) error {
+	if err := o.progress.commit(ctx); err != nil {
+		return err
+	}
+	return o.guard.Write(ctx, sheep.Ref{ID: id}, w)
 }
 
 // probe searches by linear probing. It returns the object of the attribute or, if there

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"time"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/inode"
@@ -73,9 +72,9 @@ func (b *builder) involved() []sheep.VDIID {
 // first one succeeds.
 //
 // No inode gets its name before all have their references. A failure up to that point is
-// undone. Later steps wait while the cluster is halted: an inode with a name that the
+// undone. Then the plan commits, and later steps wait for nodes: an inode with a name that the
 // log does not know would be a second head after a restart.
-func run(ctx context.Context, builders ...*builder) error {
+func run(ctx context.Context, p *progress, builders ...*builder) error {
 	for i, b := range builders {
 		if err := b.begin(ctx); err != nil {
 			for _, begun := range builders[:i] {
@@ -84,32 +83,17 @@ func run(ctx context.Context, builders ...*builder) error {
 			return err
 		}
 	}
+	if err := p.commit(ctx); err != nil {
+		return err
+	}
 	for _, b := range builders {
 		if b.at < named {
-			if err := retryWhileHalted(ctx, b.finish); err != nil {
+			if err := p.retryWhileHalted(ctx, b.finish); err != nil {
 				return withResult(proto.ErrVDIWrite, err)
 			}
 		}
 	}
-	return retryWhileHalted(ctx, builders[0].freeze)
-}
-
-// haltPause lies between two attempts while the cluster has too few nodes for writes.
-const haltPause = time.Second
-
-// retryWhileHalted repeats an idempotent step while it fails with sheep.ErrHalt.
-func retryWhileHalted(ctx context.Context, step func(context.Context) error) error {
-	for {
-		err := step(ctx)
-		if !errors.Is(err, sheep.ErrHalt) {
-			return err
-		}
-		select {
-		case <-time.After(haltPause):
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
-	}
+	return p.retryWhileHalted(ctx, builders[0].freeze)
 }
 
 // begin creates the inode without its name. It undoes its work if it fails.
@@ -339,7 +323,7 @@ func (b *builder) header() proto.InodeHeader {
 // never a loss.
 func (b *builder) undo(ctx context.Context) {
 	if ctx.Err() != nil {
-		return // the next executor goes on
+		return // the next executor goes on, or the plan was given up
 	}
 	at, err := b.stage(ctx)
 	if err == nil && at == zero && b.base != nil {

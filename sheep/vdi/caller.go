@@ -13,7 +13,12 @@ func (g *Guard) onBehalf(by *sheep.Caller) *Guard {
 	if by == nil || by == g.caller {
 		return g
 	}
-	return &Guard{guardState: g.guardState, caller: by, next: proxy{g.gateway, by}}
+	return &Guard{guardState: g.guardState, caller: by, gateway: g.gateway, next: proxy{g.gateway, by}}
+}
+
+// forPlan is onBehalf for the executor of a plan, whose requests p watches.
+func (g *Guard) forPlan(by *sheep.Caller, p *progress) *Guard {
+	return (&Guard{guardState: g.guardState, gateway: watched{g.gateway, p}}).onBehalf(by)
 }
 
 // exclusive is Next.Exclusive. fn must make its requests through the Guard that it gets.

@@ -177,8 +177,12 @@ func TestAHaltLeavesNoSecondHead(t *testing.T) {
 		"roll back":         snapshot(proto.VDIBody{Size: 64 << 20, Base: one.ID}),
 		"insert a snapshot": snapshot(proto.VDIBody{Size: 64 << 20, Base: one.ID, SnapID: 1}),
 		"delete": func(w *world) error {
-			_, err := w.gateways[0].ops.Delete(context.Background(), "test", "", 0)
-			return err
+			v, err := w.gateways[0].ops.Delete(context.Background(), "test", "", 0)
+			if err != nil || !v.Reclaiming {
+				return err
+			}
+			time.Sleep(time.Minute) // the deletion has not waited for the end of the halt
+			return w.gateways[0].ops.Reclaim(context.Background(), v.ID)
 		},
 	} {
 		want := base.clone(t)
@@ -237,7 +241,7 @@ func (w *world) wantNames(when string) {
 	}
 }
 
-// TestOperationsDoNotWaitForAbsentNodesForEver: all other operations of the cluster would
+// TestOperationsDoNotWaitForAbsentNodesForEver: all other operations on the disk would
 // wait with them.
 func TestOperationsDoNotWaitForAbsentNodesForEver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -245,17 +249,18 @@ func TestOperationsDoNotWaitForAbsentNodesForEver(t *testing.T) {
 		g := w.gateways[0]
 		v := g.create("test", 64<<20)
 		w.absent = sheep.InodeObject(v.ID)
-		if _, err := g.ops.Snapshot(t.Context(), "test", "tag", proto.VDIBody{}); !errors.Is(err, sheep.ErrAgain) {
-			t.Errorf("a snapshot: got %v, want %v", err, sheep.ErrAgain)
+		if _, err := g.ops.Snapshot(t.Context(), "test", "tag", proto.VDIBody{}); !errors.Is(err, sheep.ErrHalt) {
+			t.Errorf("a snapshot: got %v, want %v", err, sheep.ErrHalt)
 		}
-		if _, err := g.ops.Delete(t.Context(), "test", "", 0); !errors.Is(err, sheep.ErrAgain) {
-			t.Errorf("a deletion: got %v, want %v", err, sheep.ErrAgain)
+		if _, err := g.ops.Delete(t.Context(), "test", "", 0); !errors.Is(err, sheep.ErrHalt) {
+			t.Errorf("a deletion: got %v, want %v", err, sheep.ErrHalt)
 		}
 		later, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
-		begun := vdi.Task{Kind: vdi.PlanLookup, Payload: []byte("\x01\x04\x00test\x00\x00\x00\x00\x00\x00\x00\x00"), Retry: true}
+		begun := vdi.Task{Kind: vdi.PlanLookup, Payload: []byte("\x01\x04\x00test\x00\x00\x00\x00\x00\x00\x00\x00"), Retry: true, Committed: true}
+		begun.Commit = func(context.Context, string) error { return nil }
 		if _, _, err := g.ops.Execute(later, begun); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("a plan that was run in part: %v, want %v", err, context.DeadlineExceeded)
+			t.Errorf("a committed plan: %v, want %v", err, context.DeadlineExceeded)
 		}
 		w.absent = sheep.InodeObject(placement.HashName("new"))
 		if _, err := g.ops.Create(t.Context(), sheep.Client{}, "new", proto.VDIBody{Size: 64 << 20}); err != nil {
@@ -319,7 +324,7 @@ func TestAPlanThatIsRunAgainKnowsAllDisks(t *testing.T) {
 			w.mu.Lock()
 			defer w.mu.Unlock()
 			w.hook, w.unknownVDIs = nil, sheep.ErrAgain
-			time.AfterFunc(time.Minute, func() {
+			time.AfterFunc(20*time.Second, func() { // before the plan gives up
 				w.mu.Lock()
 				defer w.mu.Unlock()
 				w.unknownVDIs = nil

@@ -40,8 +40,8 @@ func (o *Operations) build(ctx context.Context, t Task, builders ...*builder) (p
 		}
 	}
 	first := builders[0]
-	if err := run(ctx, builders...); err != nil {
-		return planResult{}, nil, fmt.Errorf("make VDI %v of %q: %w", first.child.ID, first.child.Name, err)
+	if err := run(ctx, o.progress, builders...); err != nil {
+		return planResult{}, o.abandoned(builders), fmt.Errorf("make VDI %v of %q: %w", first.child.ID, first.child.Name, err)
 	}
 	var changes []Change
 	stale := first.stale
@@ -61,11 +61,29 @@ func (o *Operations) build(ctx context.Context, t Task, builders ...*builder) (p
 	return planResult{VDI: first.child.ID, Copies: copies, BlockShift: first.child.BlockShift}, changes, nil
 }
 
+// abandoned returns the changes after the plan has failed. A plan that was given up leaves its
+// nameless inodes behind. They count as deleted VDIs, so that no other VDI gets their numbers.
+func (o *Operations) abandoned(builders []*builder) (changes []Change) {
+	if o.progress.givenUp() == nil {
+		return nil
+	}
+	for _, b := range builders {
+		v := b.child
+		v.Name, v.Deleted = "", true
+		changes = append(changes, Change{VDI: v})
+	}
+	return changes
+}
+
+// allKnown is GuardConfig.AllKnown within a plan.
+func (o *Operations) allKnown(ctx context.Context) error {
+	defer o.progress.await(0, "the nodes to list their disks (dog node recovery waiting)")()
+	return o.guard.cfg.AllKnown(ctx)
+}
+
 // prepare checks p and chooses the base, the head to freeze and the new number. It
 // changes nothing.
 func (o *Operations) prepare(ctx context.Context, t Task, p newPlan) (builder, error) {
-	ctx, cancel := o.withReadTimeout(ctx)
-	defer cancel()
 	b := builder{next: o.next, shape: o.guard.shape, retry: t.Retry, index: t.Index, time: p.Time, log: o.cfg.Log}
 	s := search{o: o, query: query{Name: p.Name}, time: p.Time}
 	head, err := s.run(ctx)
@@ -98,8 +116,8 @@ func (o *Operations) prepare(ctx context.Context, t Task, p newPlan) (builder, e
 		}
 		b.base = &base
 	}
-	if !o.resumed { // else rewind has waited for that
-		if err := o.guard.cfg.AllKnown(ctx); err != nil {
+	if !t.Retry { // else rewind has waited for that
+		if err := o.allKnown(ctx); err != nil {
 			return b, fmt.Errorf("a number for VDI %q: %w", p.Name, err)
 		}
 	}
@@ -149,8 +167,6 @@ func (o *Operations) readParents(ctx context.Context, b *builder) error {
 	if b.base == nil {
 		return nil
 	}
-	ctx, cancel := o.withReadTimeout(ctx)
-	defer cancel()
 	h, err := inode.ReadHeader(ctx, o.next, *b.base)
 	switch {
 	case err != nil:

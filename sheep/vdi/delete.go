@@ -13,7 +13,8 @@ import (
 )
 
 // executeDelete runs planDelete. Once the name is gone the deletion cannot be undone.
-// The table then records it even if a later step fails.
+// The table then records it even if a later step fails. Reclaim releases the objects that
+// the plan cannot wait for.
 func (o *Operations) executeDelete(ctx context.Context, t Task, p deletePlan) (planResult, []Change, error) {
 	v, err := o.toDelete(ctx, t, p)
 	if err != nil {
@@ -22,12 +23,12 @@ func (o *Operations) executeDelete(ctx context.Context, t Task, p deletePlan) (p
 	if err := t.Freeze(ctx, v.ID); err != nil {
 		return planResult{}, nil, err
 	}
-	d := deletion{guard: o.guard, next: o.next, vdi: v}
+	d := deletion{guard: o.guard, next: o.next, progress: o.progress, vdi: v}
 	err = d.run(ctx)
 	if d.nameless && errors.Is(err, sheep.ErrHalt) {
-		err = retryWhileHalted(ctx, d.run)
+		err = o.progress.retryWhileHalted(ctx, d.run)
 	}
-	if v.Reclaiming = errors.Is(err, errUnfinished); v.Reclaiming {
+	if v.Reclaiming = errors.Is(err, errUnfinished) || err != nil && d.nameless && o.progress.givenUp() != nil; v.Reclaiming {
 		err = nil
 	}
 	if err != nil {
@@ -46,7 +47,7 @@ func (o *Operations) executeDelete(ctx context.Context, t Task, p deletePlan) (p
 // endDeletion returns the outcome of a plan that has deleted or emptied v.
 func (o *Operations) endDeletion(ctx context.Context, v sheep.VDI) (planResult, []Change, error) {
 	changes := []Change{{VDI: v}}
-	if !v.Reclaiming && o.dir.Defaults().Recycle && o.guard.cfg.AllKnown(ctx) == nil {
+	if !v.Reclaiming && o.dir.Defaults().Recycle && o.allKnown(ctx) == nil {
 		recycled, err := o.recycle(ctx, v)
 		if err != nil {
 			return planResult{}, changes, err
@@ -67,8 +68,6 @@ func (o *Operations) toDelete(ctx context.Context, t Task, p deletePlan) (sheep.
 		return v, nil
 	}
 	s := search{o: o, query: p.query, missing: true}
-	ctx, cancel := o.withReadTimeout(ctx)
-	defer cancel()
 	v, err := s.run(ctx)
 	if err != nil {
 		return v, err
@@ -116,10 +115,11 @@ func (o *Operations) recycle(ctx context.Context, v sheep.VDI) ([]Change, error)
 
 // A deletion empties a VDI that its plan has frozen.
 type deletion struct {
-	guard  *Guard
-	next   Next
-	vdi    sheep.VDI
-	family sheep.FamilyID // whose trash the objects go to, or 0
+	guard    *Guard
+	next     Next
+	progress *progress
+	vdi      sheep.VDI
+	family   sheep.FamilyID // whose trash the objects go to, or 0
 
 	background bool   // the plan releases one batch of a large VDI
 	from       uint32 // index of the data object at which the batch begins
@@ -134,7 +134,7 @@ type deletion struct {
 func (d *deletion) run(ctx context.Context) error {
 	header, err := inode.ReadHeader(ctx, d.next, d.vdi)
 	if errors.Is(err, sheep.ErrNoObject) {
-		d.nameless = true
+		d.unnamed()
 		return nil // nothing is left but the entry of the table
 	}
 	if err != nil {
@@ -146,15 +146,12 @@ func (d *deletion) run(ctx context.Context) error {
 		if d.background {
 			return fmt.Errorf("%w: its inode has a name", sheep.ErrInvalid)
 		}
-		if marked, err = d.markIfLarge(ctx, header.Size); err != nil {
-			return err
-		}
-		d.keep(ctx, header)
-		if err := d.clear(ctx, inode.NameField, proto.LabelSize); err != nil {
+		marked = d.countObjects(ctx, header.Size) > maxAtOnce
+		if err := d.unname(ctx, header, marked); err != nil {
 			return err
 		}
 	}
-	d.nameless = true
+	d.unnamed()
 	if marked && !d.background {
 		return errUnfinished
 	}
@@ -162,6 +159,26 @@ func (d *deletion) run(ctx context.Context) error {
 		return err
 	}
 	return d.clear(ctx, inode.UnusedField, uint32(len(proto.ReclaimMark)))
+}
+
+// unname commits the plan and clears the name. It marks the inode of a large VDI first.
+func (d *deletion) unname(ctx context.Context, header proto.InodeHeader, large bool) error {
+	err := d.progress.commit(ctx)
+	if err == nil && large {
+		err = write(ctx, d.next, d.vdi, inode.UnusedField, []byte(proto.ReclaimMark))
+	}
+	if err != nil {
+		return err
+	}
+	d.keep(ctx, header)
+	return d.clear(ctx, inode.NameField, proto.LabelSize)
+}
+
+// unnamed records that the name is gone. The plan may give up again, because it can leave the
+// objects to Reclaim.
+func (d *deletion) unnamed() {
+	d.nameless = true
+	d.progress.setCommitted(false)
 }
 
 // empty releases the objects of a nameless VDI, and clears its map and its size.

@@ -12,8 +12,8 @@ import (
 	"sheepdog/sheep/proto"
 )
 
-// Plans run one at a time, so one that released all objects of a large VDI would hold up
-// every snapshot in the cluster. The deletion therefore only marks the inode, and then
+// Related plans run one at a time, so one that released all objects of a large VDI would hold up
+// every snapshot in its family. The deletion therefore only marks the inode, and then
 // takes its name. The table has such a VDI as Reclaiming, and learns that from the mark
 // after a restart. Each further plan releases one batch. The last one clears the mark.
 
@@ -35,7 +35,7 @@ var errUnfinished = errors.New("objects are left to release")
 func (o *Operations) Reclaim(ctx context.Context, id sheep.VDIID) error {
 	for plan := (reclaimPlan{VDI: id}); ; {
 		began := time.Now()
-		result, err := o.planner.Plan(ctx, planReclaim, plan.encode())
+		result, err := o.plan(ctx, sheep.Scope{VDI: id}, planReclaim, plan.encode())
 		if err != nil {
 			return err
 		}
@@ -61,7 +61,7 @@ func (o *Operations) executeReclaim(ctx context.Context, t Task, p reclaimPlan) 
 	if err := t.Freeze(ctx, v.ID); err != nil {
 		return planResult{}, nil, err
 	}
-	d := deletion{guard: o.guard, next: o.next, vdi: v, background: true, from: p.From, quota: reclaimBatch}
+	d := deletion{guard: o.guard, next: o.next, progress: o.progress, vdi: v, background: true, from: p.From, quota: reclaimBatch}
 	switch err := d.run(ctx); {
 	case errors.Is(err, errUnfinished):
 		return planResult{VDI: v.ID, Attr: d.from}, nil, nil
@@ -70,14 +70,6 @@ func (o *Operations) executeReclaim(ctx context.Context, t Task, p reclaimPlan) 
 	}
 	v.Reclaiming = false
 	return o.endDeletion(ctx, v)
-}
-
-// markIfLarge marks the inode if the VDI has more than maxAtOnce objects, and reports that.
-func (d *deletion) markIfLarge(ctx context.Context, size uint64) (bool, error) {
-	if d.countObjects(ctx, size) <= maxAtOnce {
-		return false, nil
-	}
-	return true, write(ctx, d.next, d.vdi, inode.UnusedField, []byte(proto.ReclaimMark))
 }
 
 // countObjects counts the objects within size bytes, but not far beyond maxAtOnce. It stops

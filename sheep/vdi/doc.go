@@ -7,8 +7,9 @@
 // one, so that a stale copy undoes nothing. It also releases the objects that a write
 // drops from the map.
 //
-// Operations run as plans of the cluster log, one at a time. Each step may be repeated,
-// so that another node can finish the plan of a dead one.
+// Operations run as plans of the cluster log, those on related disks one at a time. Each step
+// may be repeated, so that another node can finish the plan of a dead one. A plan that waits
+// for an absent node gives up, unless it has committed (progress.go).
 //
 // # References
 //

@@ -24,15 +24,15 @@ var (
 // a client's Ref, and takes them from the table of VDIs. It is safe for concurrent use.
 type Guard struct {
 	*guardState
-	caller *sheep.Caller // nil unless onBehalf has made this Guard
-	next   Next          // the gateway, on behalf of caller
+	caller  *sheep.Caller // nil unless onBehalf has made this Guard
+	gateway Next
+	next    Next // the gateway, on behalf of caller
 }
 
 // guardState is what the Guards of all callers share.
 type guardState struct {
-	gateway Next
-	table   Table
-	cfg     GuardConfig
+	table Table
+	cfg   GuardConfig
 
 	shape       inode.Shape // of hyper volumes; set once
 	watchers    watchers
@@ -84,8 +84,8 @@ func NewGuard(next Next, table Table, cfg GuardConfig) *Guard {
 	if cfg.AllKnown == nil {
 		cfg.AllKnown = func(context.Context) error { return nil }
 	}
-	state := &guardState{gateway: next, table: table, cfg: cfg, shape: inode.DefaultShape(), releasing: semaphore.NewWeighted(maxReleasing)}
-	return &Guard{next: next, guardState: state}
+	state := &guardState{table: table, cfg: cfg, shape: inode.DefaultShape(), releasing: semaphore.NewWeighted(maxReleasing)}
+	return &Guard{gateway: next, next: next, guardState: state}
 }
 
 // Read fills p from offset off of the object. What lies past its end reads as zero. The

@@ -1,12 +1,12 @@
 package vdi
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/inode"
@@ -38,42 +38,22 @@ func (o *Operations) Lookup(ctx context.Context, name, tag string, snapID uint32
 	}
 	// An inode contradicts the table, perhaps because a plan is about to end. A lookup
 	// that is itself a plan runs after that one.
-	result, err := o.planner.Plan(ctx, planLookup, deletePlan{query: s.query}.encode())
-	for errors.Is(err, errUnreadable) && ctx.Err() == nil { // a guest waits; other plans have had their turn
-		result, err = o.planner.Plan(ctx, planLookup, deletePlan{query: s.query}.encode())
-	}
+	var result []byte
+	err = o.progress.retryWhileHalted(ctx, func(ctx context.Context) (err error) { // a guest waits
+		result, err = o.planner.Plan(ctx, sheep.Scope{Name: name}, planLookup, deletePlan{query: s.query}.encode())
+		return err
+	})
 	if err != nil {
 		return sheep.VDI{}, err
 	}
 	return o.resultVDI(result)
 }
 
-// readTimeout bounds how long a plan waits for an inode before its first change. The
-// inode may be on an absent node, and all other plans wait meanwhile.
-const readTimeout = 30 * time.Second
-
-var errUnreadable = fmt.Errorf("%w: an inode waits for an absent node (see dog node recovery waiting)", sheep.ErrAgain)
-
-// withReadTimeout returns the context for the reads before a plan's first change. A resumed plan
-// has no timeout, because it must be finished.
-func (o *Operations) withReadTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
-	if o.resumed {
-		return context.WithCancel(ctx)
-	}
-	return context.WithTimeoutCause(ctx, readTimeout, errUnreadable)
-}
-
 // find is Lookup within a plan. A VDI that the plan with this time has frozen still
 // counts as the head.
 func (o *Operations) find(ctx context.Context, q query, time uint64) (sheep.VDI, error) {
-	ctx, cancel := o.withReadTimeout(ctx)
-	defer cancel()
 	s := search{o: o, query: q, time: time}
-	v, err := s.run(ctx)
-	if err != nil && context.Cause(ctx) == errUnreadable && !errors.Is(err, errUnreadable) {
-		err = fmt.Errorf("%w: %w", errUnreadable, err)
-	}
-	return v, err
+	return s.run(ctx)
 }
 
 // A search is the state of one lookup.
@@ -183,15 +163,20 @@ func lastSnapID(list []sheep.VDI) uint32 {
 func firstNumber(name string) sheep.VDIID { return max(placement.HashName(name), 1) }
 
 // freeNumber returns an unused number for a new VDI of the name. It skips those in taken.
-// It reserves nothing. That is safe within a plan, because plans run one at a time.
+// The plan's freeze reserves the number. A resumed plan keeps the numbers that it has frozen,
+// although other plans may have freed lower ones.
 func (o *Operations) freeNumber(name string, taken ...sheep.VDIID) (sheep.VDIID, error) {
 	used := o.dir.UsedBitmap()
-	for _, v := range taken {
+	for _, v := range slices.Concat(taken, o.progress.task.Reserved) {
 		used[v/8] |= 1 << (v % 8)
 	}
 	start := firstNumber(name)
 	if o.dir.Defaults().Recycle {
 		start = 1
+	}
+	own := slices.DeleteFunc(slices.Clone(o.progress.task.Frozen), func(v sheep.VDIID) bool { return used[v/8]&(1<<(v%8)) != 0 })
+	if len(own) > 0 {
+		return slices.MinFunc(own, func(a, b sheep.VDIID) int { return cmp.Compare(a-start, b-start) }), nil // unsigned, so it wraps
 	}
 	v := firstClear(used, start, sheep.MaxVDIs)
 	if v == 0 {

@@ -16,13 +16,14 @@ import (
 // Create, Delete and Attr may be called on any node. They log a plan, and Execute
 // of some node, usually the same, does the work.
 type Operations struct {
-	guard   *Guard
-	next    Next
-	dir     Directory
-	planner Planner
-	cfg     OperationsConfig
+	guard    *Guard
+	next     Next
+	dir      Directory
+	planner  Planner
+	cfg      OperationsConfig
+	activity *activity
 
-	resumed bool // a plan that has been run in part
+	progress *progress // nil outside the execution of a plan
 }
 
 // OperationsConfig holds the options of Operations.
@@ -50,7 +51,7 @@ func NewOperations(guard *Guard, next Next, dir Directory, planner Planner, cfg 
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	return &Operations{guard: guard, next: next, dir: dir, planner: planner, cfg: cfg}
+	return &Operations{guard: guard, next: next, dir: dir, planner: planner, cfg: cfg, activity: new(activity)}
 }
 
 // Create makes a VDI and returns it.
@@ -93,7 +94,7 @@ func (o *Operations) Create(ctx context.Context, by sheep.Client, name string, b
 			return sheep.VDI{}, err
 		}
 	}
-	result, err := o.planner.Plan(ctx, planNew, plan.encode())
+	result, err := o.plan(ctx, sheep.Scope{Name: name, VDI: b.Base}, planNew, plan.encode())
 	if err != nil {
 		return sheep.VDI{}, err
 	}
@@ -138,7 +139,7 @@ func (o *Operations) Delete(ctx context.Context, name, tag string, snapID uint32
 		return sheep.VDI{}, fmt.Errorf("%w: name %q", sheep.ErrInvalid, name)
 	}
 	plan := deletePlan{query: query{name, tag, snapID}, Requester: o.cfg.Self.Addr.String()}
-	result, err := o.planner.Plan(ctx, planDelete, plan.encode())
+	result, err := o.plan(ctx, sheep.Scope{Name: name}, planDelete, plan.encode())
 	if err != nil {
 		return sheep.VDI{}, err
 	}
@@ -150,19 +151,32 @@ func (o *Operations) Delete(ctx context.Context, name, tag string, snapID uint32
 }
 
 // Execute runs a plan from its start. The caller applies changes even after an error.
-// The package comment explains how a plan is resumed.
-func (o *Operations) Execute(ctx context.Context, t Task) (result []byte, changes []Change, err error) {
-	m, changes, err := o.execute(ctx, t)
-	if err != nil {
-		return nil, changes, err
+// The package comment explains how a plan is resumed. The error is sheep.ErrHalt if the plan
+// was given up.
+func (o *Operations) Execute(turn context.Context, t Task) (result []byte, changes []Change, err error) {
+	ctx, giveUp := context.WithCancelCause(turn)
+	defer giveUp(nil)
+	log := o.cfg.Log.With("op", PlanName(t.Kind), "name", t.Scope)
+	p := &progress{task: t, began: time.Now(), committed: t.Committed, giveUp: giveUp, stuck: func(reason string) {
+		log.Warn("an operation can neither end nor be undone", "waits", reason)
+		_ = t.Commit(ctx, reason) // fails only if the turn is over
+	}}
+	defer o.activity.begin(p)()
+	executor, by := *o, &sheep.Caller{Grant: t.Grant}
+	executor.guard, executor.next, executor.progress = o.guard.forPlan(by, p), proxy{watched{o.next, p}, by}, p
+	t.Freeze = p.freeze
+	m, changes, err := executor.execute(ctx, t)
+	if err == nil {
+		return m.encode(), changes, nil
 	}
-	return m.encode(), changes, nil
+	if reason := p.givenUp(); reason != nil {
+		err = reason
+		log.Warn("an operation was given up", "err", err)
+	}
+	return nil, changes, err
 }
 
 func (o *Operations) execute(ctx context.Context, t Task) (planResult, []Change, error) {
-	executor, by := *o, &sheep.Caller{Grant: t.Grant}
-	executor.guard, executor.next, executor.resumed = o.guard.onBehalf(by), proxy{o.next, by}, t.Retry
-	o = &executor
 	switch t.Kind {
 	case planNew:
 		plan, err := decodeNewPlan(t.Payload)

@@ -55,7 +55,7 @@ func (g *Guard) releaseSoon(ctx context.Context, vdi sheep.VDIID, drops []drop) 
 		g.releaseAll(ctx, vdi, drops)
 		return
 	}
-	own := &Guard{guardState: g.guardState, next: g.gateway} // the caller ends with its request
+	own := &Guard{guardState: g.guardState, gateway: g.gateway, next: g.gateway} // the caller ends with its request
 	g.cfg.Go(func(ctx context.Context) {
 		defer g.releasing.Release(1)
 		own.releaseAll(ctx, vdi, drops)

@@ -22,7 +22,7 @@ func (o *Operations) Renumber(ctx context.Context, name string, first uint32, n 
 	if name == "" || len(name) > maxName || first == 0 || n == 0 {
 		return fmt.Errorf("%w: renumber %d VDIs of %q from %d", sheep.ErrInvalid, n, name, first)
 	}
-	_, err := o.planner.Plan(ctx, planRenumber, renumberPlan{Name: name, First: first, Count: n}.encode())
+	_, err := o.plan(ctx, sheep.Scope{Name: name}, planRenumber, renumberPlan{Name: name, First: first, Count: n}.encode())
 	return err
 }
 
@@ -39,6 +39,14 @@ func (o *Operations) executeRenumber(ctx context.Context, t Task, p renumberPlan
 		ids = append(ids, v.ID)
 	}
 	if err := t.Freeze(ctx, ids...); err != nil {
+		return nil, err
+	}
+	for _, v := range newest { // the plan gives up here if an inode is away
+		if _, err := o.readField(ctx, v, inode.SnapIDField, 4); err != nil {
+			return nil, err
+		}
+	}
+	if err := o.progress.commit(ctx); err != nil {
 		return nil, err
 	}
 	for i, v := range newest {

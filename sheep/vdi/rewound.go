@@ -28,7 +28,7 @@ type rewound struct {
 // rewind returns o with the Directory from before the plan of t. name and time identify
 // the VDIs that the plan creates. For a first execution it returns o itself.
 func (o *Operations) rewind(ctx context.Context, t Task, name string, time uint64) (*Operations, error) {
-	if !o.resumed {
+	if !t.Retry {
 		return o, nil
 	}
 	if err := o.awaitAll(ctx); err != nil {
@@ -62,8 +62,8 @@ func (o *Operations) rewind(ctx context.Context, t Task, name string, time uint6
 // awaitAll returns when the cluster knows all VDIs. Until then an unused number may be
 // taken.
 func (o *Operations) awaitAll(ctx context.Context) error {
-	return retryWhileHalted(ctx, func(ctx context.Context) error {
-		if err := o.guard.cfg.AllKnown(ctx); err != nil {
+	return o.progress.retryWhileHalted(ctx, func(ctx context.Context) error {
+		if err := o.allKnown(ctx); err != nil {
 			return fmt.Errorf("%w: %w", sheep.ErrHalt, err)
 		}
 		return nil

@@ -50,7 +50,7 @@ func (o *Operations) snapshot(ctx context.Context, kind uint8, p snapshotPlan) (
 	if err := o.pushCachedWrites(ctx, p.Name); err != nil {
 		return sheep.VDI{}, err
 	}
-	result, err := o.planner.Plan(ctx, kind, p.encode())
+	result, err := o.plan(ctx, sheep.Scope{Name: p.Name, VDI: p.Base}, kind, p.encode())
 	if err != nil {
 		return sheep.VDI{}, err
 	}

@@ -477,7 +477,7 @@ func (w *world) Sync(context.Context) error {
 // another node.
 type planner struct{ g *gateway }
 
-func (p planner) Plan(ctx context.Context, kind uint8, payload []byte) ([]byte, error) {
+func (p planner) Plan(ctx context.Context, _ sheep.Scope, kind uint8, payload []byte) ([]byte, error) {
 	w := p.g.w
 	w.planning.Lock()
 	defer w.planning.Unlock()
@@ -496,6 +496,7 @@ func (p planner) Plan(ctx context.Context, kind uint8, payload []byte) ([]byte, 
 		}
 		return nil
 	}
+	task.Commit = func(context.Context, string) error { task.Committed = true; return nil }
 	executor := p.g
 	for {
 		ctx, cancel := context.WithCancel(ctx)

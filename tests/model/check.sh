@@ -1,17 +1,19 @@
 #!/bin/bash
-# Checks the Spin model of attachments, and that each omitted step gives a counter-example.
-# Needs spin and gcc. Exits non-zero if a verdict is not the expected one.
+# Checks the Spin models of attachments and of plans, and that each omitted step gives a counter-example.
+# An argument selects one model. Needs spin and gcc. Exits non-zero if a verdict is not the expected one.
 set -u
-model=$(cd "$(dirname "$0")" && pwd)/attachments.pml
+models=$(cd "$(dirname "$0")" && pwd)
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
-cd "$dir" && cp "$model" . || exit 2
+cd "$dir" && cp "$models"/*.pml . || exit 2
 status=0
+only=${1-}
 
-check() { # VERDICT NAMED OMIT WHAT
-	spin -DC=3 -DNAMED="$2" -DOMIT="$3" -a attachments.pml >/dev/null || exit 2
-	gcc -w -O1 -DSAFETY -DNOFAIR -DMEMLIM=4000 -o pan pan.c || exit 2
-	./pan -n -m100000 -w24 >log
+check() { # VERDICT VALUE OMIT WHAT; VALUE is that of the model's parameter
+	[ "${only:-$model}" = $model ] || return 0
+	spin -DC=3 -D$parameter="$2" -DOMIT="$3" -a $model.pml >/dev/null || exit 2
+	gcc -w $options -DSAFETY -DNOFAIR -DMEMLIM=4000 -o pan pan.c || exit 2
+	./pan -n -m100000 $search >log
 	got=holds
 	grep -q 'errors: 0' log || got=fails
 	grep -q 'depth too small\|reached -DMEMLIM' log && got=unfinished
@@ -19,6 +21,7 @@ check() { # VERDICT NAMED OMIT WHAT
 	[ $got = "$1" ] || status=1
 }
 
+model=attachments parameter=NAMED options=-O1 search=-w24
 check holds 1 0 "a client with a token"
 check holds 0 0 "a client without one"
 check fails 0 1 "an old connection may claim"
@@ -29,4 +32,19 @@ check fails 1 5 "holders do not test the generation"
 check fails 0 6 "no wait for older siblings"
 check fails 0 7 "inherent: no token, the same gateway, and bytes still in the network"
 check fails 1 8 "sanity: all changes can succeed"
+
+model=plans parameter=RELATED options=-O0 search="-w16 -E" # the model judges its end states itself
+check holds 0 0 "plans on unrelated disks"
+check holds 1 0 "plans on one family"
+check fails 0 1 "one queue for all plans"
+check fails 0 2 "no plan gives up"
+check fails 0 3 "a committed plan gives up"
+check fails 1 4 "plans wait behind a stuck one"
+check fails 0 5 "a resumed plan chooses its number anew"
+check fails 0 6 "a freeze reserves no number"
+check fails 0 7 "no commit before the name is written"
+check fails 0 8 "a drain is called off during its plan"
+check fails 0 9 "a drain outlasts its plan"
+check fails 0 10 "the drain for a claim is called off"
+check fails 0 11 "sanity: all plans can succeed"
 exit $status

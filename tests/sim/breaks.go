@@ -5,7 +5,7 @@ var mutants = []mutant{
 	{1, "holders accept old generations", edit{"sheep/replica/fence.go",
 		"case g == seen:", "case g == seen, g < seen && BROKEN:"}},
 	{1, "an owner hands a disk over before its requests have ended", edit{"gateway/flush.go",
-		"if err := d.waitQuiet(ctx); err != nil {\n\t\treturn\n", "if !BROKEN && d.waitQuiet(ctx) != nil {\n\t\treturn\n"}},
+		"if !g.awaitDrain(ctx, d, mine) {", "if !BROKEN && !g.awaitDrain(ctx, d, mine) {"}},
 	{2, "a read does not wait for a write in flight", edit{"gateway/order.go",
 		"return (p.write || q.write) &&", "return (p.write && q.write || p.write != q.write && !(p.from < q.to && q.from < p.to && BROKEN)) &&"}},
 	{2, "a gateway reads past the owner", edit{"gateway/read.go",

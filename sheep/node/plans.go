@@ -1,0 +1,43 @@
+package node
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"sheepdog/sheep"
+	"sheepdog/sheep/report"
+	"sheepdog/sheep/vdi"
+)
+
+// plans reports the operations that this node executes, or will execute.
+func (n *node) plans() report.Plans {
+	plans, queued := n.ops.Plans(), n.cluster.QueuedPlans()
+	for _, q := range queued[:min(len(queued), report.MaxSlow)] {
+		age := max(0, time.Since(q.Since))
+		p := report.Plan{Op: vdi.PlanName(q.Kind), Name: q.Scope.String(), Age: age, Waited: age, WaitsFor: "other operations"}
+		if q.Behind != (sheep.Scope{}) {
+			p.WaitsFor = fmt.Sprintf("an earlier operation on %q", q.Behind)
+		}
+		plans.Queued = append(plans.Queued, p)
+	}
+	return plans
+}
+
+// plansOlderThan shows operations as the requests of clients.
+func (n *node) plansOlderThan(age time.Duration) (list []report.SlowRequest) {
+	plans := n.plans()
+	for i, p := range slices.Concat(plans.Open, plans.Queued) {
+		r := report.SlowRequest{ID: p.Object, Name: p.Name, Op: p.Op, Client: "-", Age: p.Age, State: "plan"}
+		if i >= len(plans.Open) {
+			r.State = "queue"
+		}
+		if p.WaitsFor != "" {
+			r.Reason = "waits for " + p.WaitsFor
+		}
+		if p.Age >= age {
+			list = append(list, r)
+		}
+	}
+	return list
+}

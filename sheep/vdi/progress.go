@@ -1,0 +1,164 @@
+package vdi
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"sheepdog/sheep"
+)
+
+// A plan holds its disk, so it must not wait for an absent node as a client's request does.
+// It gives up when one of its requests has had no answer for the patience. What it leaves
+// behind is at most a leak: an inode without a name, counts that are too high, objects to
+// release. Before a write that leaves more than that, the plan commits. From then on it can
+// only wait, and tells the cluster so.
+
+// patience is longer than the cluster needs to expel a node that hangs.
+const patience = 30 * time.Second
+
+// haltPause lies between two attempts while the cluster has too few nodes.
+const haltPause = time.Second
+
+// A progress watches the waits of one execution of a plan.
+type progress struct {
+	task   Task
+	began  time.Time
+	giveUp context.CancelCauseFunc // ends the context of the execution
+	stuck  func(reason string)
+
+	mu        sync.Mutex
+	committed bool    // guarded by mu
+	waits     []*wait // guarded by mu; oldest first
+	gaveUp    error   // guarded by mu
+}
+
+// A wait is a step that has not ended.
+type wait struct {
+	id     sheep.ObjectID // 0 if the step is no request to an object
+	reason string
+	since  time.Time
+}
+
+func (w *wait) String() string {
+	if w.reason != "" {
+		return w.reason
+	}
+	return fmt.Sprintf("object %v, which may be on an absent node (dog node recovery waiting)", w.id)
+}
+
+// await watches a step until the caller calls done. A nil progress watches nothing.
+func (p *progress) await(id sheep.ObjectID, reason string) (done func()) {
+	if p == nil {
+		return func() {}
+	}
+	w := &wait{id, reason, time.Now()}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.waits = append(p.waits, w)
+	timer := time.AfterFunc(patience, func() { p.expire(w) })
+	return func() {
+		timer.Stop()
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.waits = slices.DeleteFunc(p.waits, func(other *wait) bool { return other == w })
+	}
+}
+
+func (p *progress) expire(w *wait) {
+	p.mu.Lock()
+	committed := p.committed
+	if !committed && p.gaveUp == nil {
+		p.gaveUp = &sheep.StallError{Reason: fmt.Sprintf("the operation was given up after waiting %v for %v", patience, w)}
+		p.giveUp(p.gaveUp)
+	}
+	p.mu.Unlock()
+	if committed {
+		p.stuck(w.String())
+	}
+}
+
+// commit precedes the first write after which the plan must be finished.
+func (p *progress) commit(ctx context.Context) error {
+	p.setCommitted(true)
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	return p.task.Commit(ctx, "")
+}
+
+func (p *progress) setCommitted(on bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.committed = on
+}
+
+// givenUp returns why the plan was given up, or nil.
+func (p *progress) givenUp() error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.gaveUp
+}
+
+// freeze is Task.Freeze under watch.
+func (p *progress) freeze(ctx context.Context, vdis ...sheep.VDIID) error {
+	defer p.await(0, "the requests that clients have in flight (dog node slow)")()
+	return p.task.Freeze(ctx, vdis...)
+}
+
+// retryWhileHalted repeats an idempotent step while it fails with sheep.ErrHalt.
+func (p *progress) retryWhileHalted(ctx context.Context, step func(context.Context) error) error {
+	err := step(ctx)
+	if !errors.Is(err, sheep.ErrHalt) {
+		return err
+	}
+	defer p.await(0, "more nodes (dog cluster health)")()
+	for errors.Is(err, sheep.ErrHalt) {
+		select {
+		case <-time.After(haltPause):
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+		err = step(ctx)
+	}
+	return err
+}
+
+// watched passes the requests of a plan to the gateway, under watch.
+type watched struct {
+	Next
+	progress *progress
+}
+
+func (w watched) Read(ctx context.Context, ref sheep.Ref, buf []byte, off uint32) error {
+	defer w.progress.await(ref.ID, "")()
+	return w.Next.Read(ctx, ref, buf, off)
+}
+
+func (w watched) Write(ctx context.Context, ref sheep.Ref, data *sheep.Write) error {
+	defer w.progress.await(ref.ID, "")()
+	return w.Next.Write(ctx, ref, data)
+}
+
+func (w watched) Remove(ctx context.Context, ref sheep.Ref) error {
+	defer w.progress.await(ref.ID, "")()
+	return w.Next.Remove(ctx, ref)
+}
+
+func (w watched) Exclusive(ctx context.Context, ref sheep.Ref, fn func(*sheep.Caller, sheep.Objects) error) error {
+	defer w.progress.await(ref.ID, "")()
+	return w.Next.Exclusive(ctx, ref, fn)
+}
+
+func (w watched) ForwardWrite(ctx context.Context, ref sheep.Ref, data *sheep.Write) error {
+	defer w.progress.await(ref.ID, "")()
+	return w.Next.ForwardWrite(ctx, ref, data)
+}
+
+func (w watched) ForwardDecref(ctx context.Context, ref sheep.Ref, generation, count uint32) (bool, error) {
+	defer w.progress.await(ref.ID, "")()
+	return w.Next.ForwardDecref(ctx, ref, generation, count)
+}
