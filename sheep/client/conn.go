@@ -219,7 +219,7 @@ func (c *Conn) readAll(r *wire.Reader) error {
 			return fmt.Errorf("%w: %w", ErrProtocol, err)
 		}
 		r.Consume(proto.HeaderSize)
-		if err := c.receive(r, resp); err != nil {
+		if err := c.receive(r, resp.Exact()); err != nil {
 			return err
 		}
 	}

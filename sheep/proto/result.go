@@ -78,7 +78,7 @@ const (
 )
 
 // ResultDenied refuses a request that needs a higher sheep.Role: never renumber. C's clients
-// know no such result, and show it as an invalid error code.
+// know no such result; see Response.Printable.
 const ResultDenied Result = 0xD0
 
 // The errors of results that package sheep does not define. Mostly administration tools

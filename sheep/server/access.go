@@ -64,7 +64,7 @@ func (c *conn) turnAway() error {
 			return err
 		}
 		c.logDenial(h.Op)
-		_, err = c.nc.Write(proto.Response{Op: h.Op, Seq: h.Seq, Result: proto.ResultDenied}.Append(nil))
+		_, err = c.nc.Write(proto.Response{Op: h.Op, Seq: h.Seq, Result: proto.ResultDenied}.Printable(&h).Append(nil))
 		if err != nil || h.Payload() > maxOther {
 			break
 		}

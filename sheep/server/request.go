@@ -84,7 +84,7 @@ func (r *Request) Reply(resp proto.Response, data ...[]byte) {
 	}
 	resp.DataLen = uint32(n)
 	var head [proto.HeaderSize]byte
-	c.w.Append(resp.Append(head[:0]), r, data...)
+	c.w.Append(resp.Printable(&r.Header).Append(head[:0]), r, data...)
 }
 
 // AckOnDelivery calls sheep.Acked for err when the client has received the answer. The
