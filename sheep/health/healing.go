@@ -43,6 +43,10 @@ func (r *Report) healing(all []answer) {
 		r.find(OK, "node %v is being maintained", m.Node)
 	}
 	for _, n := range all[0].healing.Drained {
-		r.find(OK, "node %v is to hold nothing: dog node drain %v --undo", n, n)
+		if slices.ContainsFunc(all, func(a answer) bool { return a.node.Addr == n.Addr }) {
+			r.find(OK, "node %v is to hold nothing: dog node drain %v --undo", n, n)
+		} else {
+			r.find(OK, "node %v was drained and has stopped: dog node forget %v", n, n)
+		}
 	}
 }

@@ -53,6 +53,7 @@ type Report struct {
 	Unreadable []sheep.ObjectID // the objects that nobody can read at present, ascending
 	Plans      uint64           // cluster operations that are open
 	ZoneLoss   Forecast
+	Usable     Usable // empty unless the cluster runs
 }
 
 func (r *Report) find(l Level, format string, args ...any) {
@@ -98,21 +99,28 @@ func Diagnose(ctx context.Context, c *remote.Cluster) Report {
 		r.epochs(epochs)
 	}
 	if err == nil && state == nil {
-		r.running(ctx, c, members.Nodes)
+		r.running(ctx, c, members.Nodes, epochs)
 	}
 	return r
 }
 
 // running adds the findings of a cluster that has started.
-func (r *Report) running(ctx context.Context, c *remote.Cluster, nodes []sheep.Node) {
+func (r *Report) running(ctx context.Context, c *remote.Cluster, nodes []sheep.Node, epochs []proto.EpochRecord) {
 	if s, _ := remote.Report[report.Service](ctx, c, ""); s.Refusal != "" { // older daemons do not tell
 		r.find(Stopped, "this node serves no client: %s", s.Refusal)
 		return // the cluster may have changed without it
 	}
 	var l layout
 	l.peers, _ = remote.Report[report.Members](ctx, c, "") // most drivers have no voters
-	l.policies, l.flags = r.redundancy(ctx, c, zones(nodes))
+	most := zones(nodes)
+	for _, e := range epochs {
+		most = max(most, zones(e.Nodes))
+	}
+	var info proto.ClusterInfo
+	l.policies, info = r.redundancy(ctx, c, zones(nodes), most)
+	l.flags = info.Flags
 	l.nodes = r.nodes(ctx, c, nodes, l.peers)
+	r.Usable = l.usable(info)
 	if len(l.spaceRisks(l.stores())) > 0 {
 		l.countObjects(ctx, c)
 	}
@@ -120,15 +128,16 @@ func (r *Report) running(ctx context.Context, c *remote.Cluster, nodes []sheep.N
 }
 
 // epochs adds the findings from the epoch log, which is newest first and not empty. It
-// names the nodes that have left since the last join. They do not lower the level by themselves.
+// names the nodes that have left since the last join, unless they were drained. They do not
+// lower the level by themselves.
 func (r *Report) epochs(epochs []proto.EpochRecord) {
 	if epochs[0].RecoveryDisabled {
 		r.find(Degraded, "recovery is disabled: dog cluster recover enable")
 	}
-	for ; len(epochs) > 1; epochs = epochs[1:] {
+	for all := epochs; len(epochs) > 1; epochs = epochs[1:] {
 		e, before := epochs[0], epochs[1].Nodes
 		for _, n := range before {
-			if !n.In(e.Nodes) {
+			if !n.In(e.Nodes) && !remote.LeftDrained(all, n) {
 				r.find(OK, "node %v is gone since epoch %d, %s", n, e.Epoch, e.Time.Format(time.DateTime))
 			}
 		}
@@ -160,6 +169,7 @@ type answer struct {
 	space    listing.Space
 	full     string // near full, or full
 	nearFull uint64 // see report.Space
+	reserve  uint64
 	damage   report.Damage
 	plans    report.Plans
 	scrub    report.Scrub
@@ -185,7 +195,7 @@ func (r *Report) nodes(ctx context.Context, c *remote.Cluster, nodes []sheep.Nod
 			}
 		}
 		if room, err := remote.Report[report.Space](ctx, c, remote.Address(n)); err == nil {
-			a.full, a.nearFull, a.space = room.Full(), room.NearFull, listing.SpaceOf(room.Size, room.Free)
+			a.full, a.nearFull, a.reserve, a.space = room.Full(), room.NearFull, room.Reserve, listing.SpaceOf(room.Size, room.Free)
 		} else { // C's daemons have only this request, which looks at every file
 			size, free, err := c.Space(ctx, n)
 			a.space, a.err = listing.SpaceOf(size, free), err

@@ -19,6 +19,7 @@ import (
 // the reasons, at the level OK: an operator may have chosen few copies or few zones.
 type Forecast struct {
 	Survives bool // the cluster is healthy, and would serve and heal without any one zone
+	Stops    bool // without some zone the others have no majority of the votes
 	Votes    bool // the votes were counted; those of a service such as ZooKeeper are not known
 }
 
@@ -64,7 +65,7 @@ func (r *Report) forecast(l layout) {
 	}
 	stores := l.stores()
 	risks := slices.Concat(l.voteRisks(), l.copyRisks(len(stores)), l.spaceRisks(stores))
-	r.ZoneLoss = Forecast{Survives: r.Level == OK && len(risks) == 0, Votes: len(l.peers) > 0}
+	r.ZoneLoss = Forecast{Survives: r.Level == OK && len(risks) == 0, Stops: len(l.voteRisks()) > 0, Votes: len(l.peers) > 0}
 	for _, risk := range risks {
 		r.find(OK, "%s", risk)
 	}

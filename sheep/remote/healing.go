@@ -42,3 +42,18 @@ func (c *Cluster) SetHealRate(ctx context.Context, limit uint64) error {
 	_, _, err := c.Do(ctx, Request{Op: proto.OpSetHealRate, Data: binary.LittleEndian.AppendUint64(nil, limit)})
 	return err
 }
+
+// LeftDrained reports whether the node at the address of n stored nothing in its last epoch,
+// though it did before. epochs is the log, newest first.
+func LeftDrained(epochs []proto.EpochRecord, n sheep.Node) bool {
+	var seen bool
+	for _, e := range epochs {
+		for _, then := range e.Nodes {
+			if then.Addr == n.Addr && then.VNodes > 0 {
+				return seen
+			}
+			seen = seen || then.Addr == n.Addr
+		}
+	}
+	return false
+}

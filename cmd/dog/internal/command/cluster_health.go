@@ -20,7 +20,14 @@ type healthReport struct {
 	Unreadable []string       `json:"unreadable"` // objects
 	Plans      uint64         `json:"plans"`      // cluster operations that are open
 
-	SurvivesZoneLoss bool `json:"survives_zone_loss"`
+	SurvivesZoneLoss bool        `json:"survives_zone_loss"`
+	Usable           []usableRow `json:"usable"` // the default policy first
+}
+
+// A usableRow is the space for new data under one policy.
+type usableRow struct {
+	Policy string `json:"policy"`
+	Bytes  uint64 `json:"bytes"`
 }
 
 // A vdiHealthRow counts the damaged objects of a VDI.
@@ -36,7 +43,10 @@ type vdiHealthRow struct {
 func newHealthReport(r health.Report) healthReport {
 	report := healthReport{
 		Health: r.Level.String(), Reasons: append([]string{}, r.Reasons...),
-		VDIs: []vdiHealthRow{}, Unreadable: []string{}, Plans: r.Plans, SurvivesZoneLoss: r.ZoneLoss.Survives,
+		VDIs: []vdiHealthRow{}, Unreadable: []string{}, Plans: r.Plans, SurvivesZoneLoss: r.ZoneLoss.Survives, Usable: []usableRow{},
+	}
+	for _, room := range r.Usable {
+		report.Usable = append(report.Usable, usableRow{room.Policy.String(), room.Bytes})
 	}
 	for _, v := range r.VDIs {
 		report.VDIs = append(report.VDIs, vdiHealthRow{v.ID.String(), v.Name, v.Snapshot, v.Degraded, v.Unrepaired, v.Unreadable})
@@ -65,6 +75,9 @@ func clusterHealth(ctx context.Context, s *session) error {
 		}
 		if r.ZoneLoss.Survives {
 			s.print("%v\n", r.ZoneLoss)
+		}
+		if len(r.Usable) > 0 {
+			s.print("%v\n", r.Usable)
 		}
 	}
 	switch {

@@ -318,7 +318,7 @@ func TestANodeThatTheLogDoesNotReachIsStopped(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := formatted(t, 3, 2, 0)
 		want := "ok\ncopies and space suffice for the loss of any one zone\n"
-		if got := mustRun(t, c, "", "cluster", "health"); got != want {
+		if got := mustRun(t, c, "", "cluster", "health"); !strings.HasPrefix(got, want) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 		c.Machines[0].Lag(time.Minute)

@@ -95,6 +95,7 @@ const goneAfter = 7 * 24 * time.Hour
 
 // absentNodes returns the recent members whose addresses no present member has. It reads
 // the epoch log, because healing forgets a node as soon as it needs none of its copies.
+// A node that was drained has left for good.
 func absentNodes(ctx context.Context, c *remote.Cluster, now time.Time) ([]sheep.Node, error) {
 	m, err := c.Membership(ctx)
 	if err != nil {
@@ -112,7 +113,7 @@ func absentNodes(ctx context.Context, c *remote.Cluster, now time.Time) ([]sheep
 			break
 		}
 	}
-	return known[len(m.Nodes):], err
+	return slices.DeleteFunc(known[len(m.Nodes):], func(n sheep.Node) bool { return remote.LeftDrained(epochs, n) }), err
 }
 
 // apply makes one change on all nodes, and then in dog's own file.

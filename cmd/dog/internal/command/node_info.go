@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/health"
 	"sheepdog/sheep/listing"
 	"sheepdog/sheep/remote"
 	"sheepdog/sheep/report"
@@ -20,7 +21,8 @@ type spaceRow struct {
 	Free uint64 `json:"free"`
 	Full string `json:"full,omitempty"` // near full, or full
 
-	err error
+	writable uint64 // Free without the reserve
+	err      error
 }
 
 func (r spaceRow) space() listing.Space {
@@ -40,8 +42,9 @@ func nodeInfo(ctx context.Context, s *session) error {
 		var size uint64
 		size, row.Free, row.err = s.Space(ctx, s.nodes.Nodes[r.ID])
 		row.Size, row.Used = size, size-min(row.Free, size)
+		row.writable = row.Free
 		if room, err := remote.Report[report.Space](ctx, s.Cluster, remote.Address(s.nodes.Nodes[r.ID])); err == nil { // C's daemons do not tell
-			row.Full = room.Full()
+			row.Full, row.writable = room.Full(), row.Free-min(row.Free, room.Reserve)
 		}
 		return row
 	}) {
@@ -58,17 +61,41 @@ func nodeInfo(ctx context.Context, s *session) error {
 		return fail(ExitSystem, "Cannot get information from any nodes")
 	}
 	virtual, incomplete := s.virtualSize(ctx)
+	usable, known := s.usableSpace(ctx, rows)
 	if s.opts.json {
-		if err := s.writeJSON(spaceReport{Nodes: rows, Size: total.Size, Used: total.Used, Free: total.Free, Virtual: virtual}); err != nil {
+		if err := s.writeJSON(spaceReport{Nodes: rows, Size: total.Size, Used: total.Used, Free: total.Free, Usable: usable.Bytes, Virtual: virtual}); err != nil {
 			return err
 		}
 	} else {
 		s.printSpace(rows, total, virtual)
+		if known && !s.opts.raw { // C's table has no place for it
+			s.hint("%v", health.Usable{usable})
+		}
 	}
 	if incomplete != nil {
 		return incomplete
 	}
 	return nil
+}
+
+// usableSpace returns the room for new data with the default policy. It counts a node without a
+// row as full.
+func (s *session) usableSpace(ctx context.Context, rows []spaceRow) (_ health.Room, known bool) {
+	info, _ := s.Info(ctx, "") // without it there is no policy
+	policy, err := sheep.PolicyFromWire(info.Copies, info.CopyPolicy)
+	if err != nil {
+		return health.Room{}, false
+	}
+	writable, free := make(map[int]uint64), make(map[sheep.ZoneID]uint64)
+	for _, r := range rows {
+		writable[r.ID] = r.writable
+	}
+	for id, n := range s.nodes.Nodes {
+		if n.VNodes > 0 {
+			free[n.Zone] += writable[id]
+		}
+	}
+	return health.RoomFor(policy, info.Flags, free), true
 }
 
 // A spaceReport is the JSON form of node info.
@@ -77,6 +104,7 @@ type spaceReport struct {
 	Size    uint64     `json:"size"`
 	Used    uint64     `json:"used"`
 	Free    uint64     `json:"free"`
+	Usable  uint64     `json:"usable"` // for new data with the default policy
 	Virtual uint64     `json:"virtual_size"`
 }
 

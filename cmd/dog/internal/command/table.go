@@ -143,6 +143,7 @@ func nodeCommands() []command {
 		}},
 		{name: "maintenance", about: "announce the absence of a node, so that it starts no recovery", options: "aphT", args: "<node> on [duration] | <node> off", nodes: true, max: 3, run: nodeMaintenance},
 		{name: "drain", about: "move all data of a node to the other nodes", options: "aphfT", long: []option{undoOption()}, args: "<node>", nodes: true, needs: 1, max: 1, run: nodeDrain},
+		{name: "forget", about: "forget a drained node that has stopped", options: "aphT", args: "<address:port>", nodes: true, needs: 1, max: 1, run: nodeForget},
 		{name: "md", about: "show or change the disks of a node", options: "aprAfhT", json: true, args: "[disks]", words: []word{
 			{name: "info", about: "show the disks", nodes: true, run: nodeMDInfo},
 			{name: "plug", about: "add disks", needs: 1, max: 1, run: nodeMDPlug},

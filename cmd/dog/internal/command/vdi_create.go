@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/health"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
 	"sheepdog/sheep/size"
@@ -40,16 +41,13 @@ func vdiCreate(ctx context.Context, s *session) error {
 			" or use '-z' to create larger object size volume", s.size(limit), s.size(maxHyperSize))
 	}
 	copies, policy := s.opts.policy.Wire()
-	if s.opts.hasPolicy && s.opts.policy.Width() > zones(s.nodes.Nodes) {
-		s.hint("%s: the cluster has only %d zones: the VDI will have less redundancy than %v until there are more",
-			s.app.env.Program, zones(s.nodes.Nodes), s.opts.policy)
-	}
 	id, err := s.NewVDI(ctx, s.name(), proto.VDIBody{
 		Size: size.WholeSectors(n), Copies: copies, CopyPolicy: policy, StorePolicy: store, BlockShift: s.opts.shift,
 	})
 	if err != nil {
 		return failed(err, "Failed to create VDI %s: %s", s.name(), remote.Text(err))
 	}
+	s.warnOfFewZones(ctx)
 	if s.opts.prealloc {
 		if err := s.preallocate(ctx, id); err != nil {
 			return also(err, "The VDI %s exists, but not all of its objects do: delete it, or let clients make them", s.name())
@@ -57,6 +55,24 @@ func vdiCreate(ctx context.Context, s *session) error {
 	}
 	s.printID(id, "VDI ID of newly created VDI: %x\n")
 	return nil
+}
+
+// warnOfFewZones says if the zones cannot hold the policy of the new VDI. Scripts hear of it only
+// if the VDI takes no writes, because C's dog says nothing.
+func (s *session) warnOfFewZones(ctx context.Context) {
+	info, _ := s.Info(ctx, "") // without it only -c is judged
+	policy, _ := sheep.PolicyFromWire(info.Copies, info.CopyPolicy)
+	if s.opts.hasPolicy {
+		policy = s.opts.policy
+	}
+	switch program, have := s.app.env.Program, zones(s.nodes.Nodes); {
+	case policy.Width() <= have:
+	case !health.Writable(policy, info.Flags, have):
+		s.warn("%s: the cluster has only %d zones, and %v needs %d: the VDI takes no writes; add nodes, or create it anew with another -c",
+			program, have, policy, policy.Width())
+	default:
+		s.hint("%s: the cluster has only %d zones: the VDI will have less redundancy than %v until there are more", program, have, policy)
+	}
 }
 
 // blockShift returns the block size shift of the new VDI: that of -z, or the cluster's
