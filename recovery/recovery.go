@@ -92,6 +92,8 @@ type Recoverer struct {
 	past  sheep.Epoch // guarded by the Tracker's lock; the newest epoch of earlier incarnations
 	first sheep.Epoch // guarded by the Tracker's lock; this incarnation's first epoch as a member, or 0
 
+	intactIn sheep.Epoch // guarded by the Tracker's lock; see cluster.Member.IntactIn
+
 	// mu guards the fields below. The Tracker's lock comes before it.
 	mu      sync.Mutex
 	view    *cluster.View                   // nil before the first; changes under both locks
@@ -140,6 +142,8 @@ func (r *Recoverer) Install(v *cluster.View) {
 		r.timeAbsences(old, v)
 		if r.first == 0 && v.Self >= 0 && v.Joined && v.Status == cluster.OK {
 			r.first = max(v.Epoch, r.past+1)
+			self, _ := v.Member(r.replica.Incarnation())
+			r.intactIn = self.IntactIn
 		}
 		return old != nil && anyLeft(old, v)
 	})
@@ -149,7 +153,7 @@ func (r *Recoverer) Install(v *cluster.View) {
 // epoch, because other nodes may already have objects that it should hold.
 func (r *Recoverer) Reset() {
 	r.Clear()
-	r.With(func(*copies.Table) { r.past, r.first = 0, 0 })
+	r.With(func(*copies.Table) { r.past, r.first, r.intactIn = 0, 0, 0 })
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	clear(r.rings)

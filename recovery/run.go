@@ -94,7 +94,7 @@ func (r *Recoverer) pass(ctx context.Context, view *cluster.View) (recheck time.
 	unsettled := r.awaitPlans(ids) // first, so that wanted knows the policies of all others
 	ids = r.wanted(view, ids)
 	r.waiting.keep(ids)
-	unverified := r.unverified(view, ids)
+	unverified := r.verifyInBulk(ctx, view, r.unverified(view, ids))
 	s, err := r.plan(ctx, view, unverified)
 	if err != nil {
 		return 0, err
@@ -190,9 +190,9 @@ func (r *Recoverer) fewestCopies() int {
 // objects unverified. A write of the departed member may have reached only some copies of
 // these.
 func (r *Recoverer) gatherIntents(ctx context.Context, view *cluster.View) error {
-	var due bool
-	r.With(func(t *copies.Table) { due = t.AwaitsIntents() })
-	if !due {
+	var departed sheep.Epoch
+	r.With(func(t *copies.Table) { departed = t.Departed() })
+	if departed == 0 {
 		return nil
 	}
 	own, err := r.replica.Intents(ctx, view.Epoch) // waits for the writes of older epochs
@@ -210,6 +210,7 @@ func (r *Recoverer) gatherIntents(ctx context.Context, view *cluster.View) error
 		}
 		others = append(others, ids...)
 	}
+	own, others = r.mayDiffer(view, departed, own), r.mayDiffer(view, departed, others)
 	var marked bool
 	r.With(func(t *copies.Table) { marked = t.MarkIntents(view.Epoch, own, others) })
 	if marked {

@@ -209,6 +209,9 @@ func (r *Recoverer) readAgain(id sheep.ObjectID) bool {
 // writes could win a later comparison, once this node has restarted too.
 func (r *Recoverer) reconcile(ctx context.Context, id sheep.ObjectID, view *cluster.View, members []sheep.Node, candidates []candidate, mode fetchMode) (fetched uint64, err error) {
 	self := slices.IndexFunc(members, func(n sheep.Node) bool { return n.Addr == r.self })
+	if slices.ContainsFunc(candidates, func(c candidate) bool { return r.unchangedCopy(candidates[self].State, c.State) }) {
+		return 0, nil
+	}
 	if candidates[self].Exists {
 		r.discountRemovals(id, candidates)
 	}
@@ -222,7 +225,7 @@ func (r *Recoverer) reconcile(ctx context.Context, id sheep.ObjectID, view *clus
 	if err != nil {
 		return 0, err
 	}
-	if v.compare {
+	if v.compare && (!r.Intact(id) || candidates[self].Written == candidates[v.source].Written) { // else a write has changed the source
 		if v.same, err = r.equal(ctx, peer(view, members[v.source]), view.Epoch, id); err != nil {
 			return 0, err
 		}

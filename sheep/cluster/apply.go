@@ -247,10 +247,10 @@ func (c *Cluster) buildView() *View {
 	}
 	s.healing.show(v, c.cfg.HealDelay)
 	s.deadlines.show(v)
-	v.Uncached = s.uncached
+	v.Uncached, v.orderlySince = s.uncached, s.departures.since
 	v.Limits = s.limits
 	for i, m := range s.members {
-		v.Members[i] = Member{Node: m.node, Incarnation: m.inc, Joined: m.joined, Complete: m.complete, Durable: m.durable}
+		v.Members[i] = Member{Node: m.node, Incarnation: m.inc, Joined: m.joined, Complete: m.complete, Durable: m.durable, IntactIn: m.intactIn}
 	}
 	slices.SortFunc(v.Members, func(a, b Member) int { return sheep.CompareAddr(a.Node.Addr, b.Node.Addr) })
 	v.Self = slices.IndexFunc(v.Nodes, func(n sheep.Node) bool { return n.Addr == c.self.Addr })

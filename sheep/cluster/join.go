@@ -140,6 +140,7 @@ func (s *state) join(e Entry, fx *effects) {
 	m := &member{inc: e.Member, node: h.node, fixed: h.fixed, joined: e.Index, level: h.level}
 	s.members = append(s.members, m)
 	s.learn(m, h)
+	s.noteReturn(m)
 	s.healing.joined(m.node)
 	fx.view = true
 	if s.healed < s.epoch && (s.settings.Flags&FlagRecycle == 0 || s.unknownVDICopies() > 0) {
@@ -273,6 +274,7 @@ func (s *state) leave(e Entry, fx *effects) {
 	if s.status == OK && !s.stopping {
 		s.healing.left(gone, e.Time)
 	}
+	s.noteDeparture(gone)
 	s.recordDeath(gone)
 	s.disownGone(gone.inc, fx)
 	s.unlockGone(gone, fx)

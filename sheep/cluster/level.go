@@ -33,6 +33,9 @@ const LevelLineage Level = 3
 // LevelScopes brings plans that run side by side, and their commits.
 const LevelScopes Level = 3
 
+// LevelOrderly brings orderly departures.
+const LevelOrderly Level = 3
+
 // A gatedMessage is a message of a level above 1.
 type gatedMessage interface{ level() Level }
 

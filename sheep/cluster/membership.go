@@ -31,7 +31,7 @@ func (m formatMsg) apply(s *state, _ *member, e *Entry, fx *effects) error {
 		}
 	}
 	for _, other := range s.members {
-		other.owed = 0
+		other.owed, other.intactIn, other.closedIn = 0, 0, 0
 	}
 	s.dropOwners(fx)
 	s.dropPlans(func(*plan) error { return fmt.Errorf("%w: the cluster was formatted", sheep.ErrAgain) }, fx)
@@ -43,7 +43,7 @@ func (m formatMsg) apply(s *state, _ *member, e *Entry, fx *effects) error {
 	s.settings, s.healing, s.deadlines = m.settings, newHealing(), deadlines{}
 	s.recall()
 	s.status, s.started = OK, true
-	s.epoch, s.forced, s.former = 0, 0, previousRun{}
+	s.epoch, s.forced, s.former, s.departures = 0, 0, previousRun{}, departures{}
 	fx.format = true
 	s.beginEpoch(e.Time, fx)
 	s.markHealed() // all stores are empty alike
@@ -104,6 +104,7 @@ func (m forceRecoverMsg) apply(s *state, _ *member, e *Entry, fx *effects) error
 func (s *state) giveUp(time int64, fx *effects) {
 	s.healing.absences = nil
 	s.beginEpoch(time, fx)
+	s.departures = departures{}
 	s.forced = s.epoch
 	if runs := s.lineage.runs; len(runs) > 0 {
 		runs[len(runs)-1].forced = true

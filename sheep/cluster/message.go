@@ -69,7 +69,8 @@ const (
 	kindAccess           messageKind = 93
 	kindOfferAttachments messageKind = 94
 
-	kindMark messageKind = 120
+	kindMark   messageKind = 120
+	kindIntact messageKind = 121
 )
 
 // decode reads the body of a message of kind k.
@@ -165,6 +166,8 @@ func (k messageKind) decode(d *decoder) message {
 		return setLocksMsg{d.bool()}
 	case kindDrain:
 		return drainMsg{addr: d.addr(), on: d.bool()}
+	case kindIntact:
+		return intactMsg{sheep.Epoch(d.u32())}
 	case kindMark:
 		return markMsg{d.u64()}
 	case kindWeigh:

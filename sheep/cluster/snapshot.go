@@ -17,7 +17,7 @@ import (
 // Version 5 added the tickets and switches of object caches.
 // Version 6 added the limits of disks and state.lostInCache.
 // Version 7 added the feature levels and death.orderly.
-// Version 8 added the attachments, the lineage and the scopes of plans. A
+// Version 8 added the attachments, the lineage, the departures and the scopes of plans. A
 // cluster below LevelAttachments writes version 7.
 const stateVersion = 8
 
@@ -65,7 +65,9 @@ func (s *state) marshal() []byte {
 	b = s.remembered.append(s.lineage.append(s.appendProgress(b)))
 	for _, m := range s.members {
 		b = appendBool(le.AppendUint64(b, m.position), m.behind)
+		b = le.AppendUint32(le.AppendUint32(b, uint32(m.intactIn)), uint32(m.closedIn))
 	}
+	b = s.departures.append(b)
 	return s.attachments.append(b)
 }
 
@@ -127,7 +129,9 @@ func restoreState(b []byte) (*state, error) {
 		s.lineage, s.remembered = d.lineage(), d.lineage()
 		for _, m := range s.members {
 			m.position, m.behind = d.u64(), d.bool()
+			m.intactIn, m.closedIn = sheep.Epoch(d.u32()), sheep.Epoch(d.u32())
 		}
+		s.departures = d.departures()
 		s.attachments = d.attachments()
 	}
 	if err := d.end(); err != nil {

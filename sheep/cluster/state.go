@@ -34,6 +34,7 @@ type state struct {
 	lineage    Lineage // until the cluster has started, that of its stores
 	remembered Lineage // until then, that of the previous run as the log has it
 
+	departures  departures
 	former      previousRun
 	recoveryOff bool
 	healing     healing
@@ -64,6 +65,9 @@ type member struct {
 
 	position uint64 // of its store's lineage when it joined
 	behind   bool   // see behindLog
+
+	intactIn sheep.Epoch // its store had left in order, and was up to date in this epoch; or 0
+	closedIn sheep.Epoch // it is about to leave so; or 0
 }
 
 // effects tell the runtime what an entry has changed.

@@ -41,6 +41,7 @@ type Member struct {
 	Joined      uint64      // the index of its join
 	Complete    sheep.Epoch // the newest epoch that its recovery is complete for
 	Durable     bool        // it has no deferred writes and takes none
+	IntactIn    sheep.Epoch // its store had left in order, and was up to date in this epoch; or 0
 }
 
 // A PastEpoch is an epoch that is over.
@@ -67,6 +68,8 @@ type View struct {
 
 	Settings         Settings
 	RecoveryDisabled bool
+
+	orderlySince sheep.Epoch // see OrderlySince
 
 	HealDelay   time.Duration // how long recovery waits for an absent node
 	Absences    []Absence     // absent nodes whose copies are not yet replaced

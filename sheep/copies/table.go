@@ -128,8 +128,8 @@ func (t *Table) Record(id sheep.ObjectID) Record { return t.records[id] }
 // Recorded returns the last epoch for which the store was complete, or 0.
 func (t *Table) Recorded() sheep.Epoch { return t.recorded }
 
-// AwaitsIntents reports whether a member has left and MarkIntents has not been called since.
-func (t *Table) AwaitsIntents() bool { return t.departed != 0 }
+// Departed returns the epoch of the first departure since the last MarkIntents, or 0.
+func (t *Table) Departed() sheep.Epoch { return t.departed }
 
 // AllUpToDate reports whether every copy that the node should hold is up to date.
 func (t *Table) AllUpToDate() bool { return t.knows(t.complete) && t.revoked == 0 }

@@ -29,6 +29,9 @@ const (
 	// logTimeout bounds the wait for the cluster's log.
 	logTimeout = 5 * time.Second
 
+	// intactTimeout bounds the time in which the store is closed and the node has not left.
+	intactTimeout = time.Second
+
 	// quietTimeout bounds the wait for the other gateways during a shutdown. The cluster
 	// expels a hung gateway much sooner.
 	quietTimeout = time.Minute
@@ -41,7 +44,7 @@ const (
 //     It keeps serving other nodes, because their requests and its own depend on each other.
 //  2. The gateway flushes its VDIs and gives them up.
 //  3. In a cluster shutdown, the node waits until no gateway serves clients. Otherwise
-//     it switches its store to write-through.
+//     it switches its store to write-through, and closes it for requests.
 //  4. The node leaves the cluster.
 //  5. The node stops serving other nodes. The caller closes the store.
 //
@@ -93,6 +96,7 @@ func (n *node) run(ctx context.Context, listeners []net.Listener, nbd nbdService
 		n.saveVDIs()
 		n.saveAttachments()
 		n.saveLineage()
+		n.closeIntact()
 	}
 	leave()
 	membership.Wait()
@@ -199,6 +203,27 @@ func (n *node) deferNothing() {
 	}
 	if err != nil {
 		n.log.Warn("clients may be told that writes are lost with this node", "err", err)
+	}
+}
+
+// closeIntact closes the store for requests, and logs that it is intact. Recovery then compares no
+// contents. Writes of other gateways wait from here until the leave.
+func (n *node) closeIntact() {
+	if v := n.cluster.View(); !v.Joined || v.Status != cluster.OK || v.Level < cluster.LevelOrderly {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), intactTimeout)
+	defer cancel()
+	epoch := n.replica.Close()
+	err := n.store.FlushAll(ctx)
+	if err == nil && !n.recovery.AllUpToDate(epoch) {
+		err = errors.New("some of its copies are not up to date")
+	}
+	if err == nil {
+		err = n.cluster.CloseIntact(ctx, epoch)
+	}
+	if err != nil {
+		n.log.Info("the other nodes will compare the objects that were written lately", "err", err)
 	}
 }
 

@@ -60,7 +60,7 @@ func wantCopies(t *testing.T, c *nodetest.Cluster, id sheep.ObjectID, want strin
 	t.Helper()
 	c.AwaitRecovery()
 	for _, m := range c.Running() {
-		if got := m.ReadCopy(id); !strings.HasPrefix(string(got), want) {
+		if got := m.ReadCopy(id); !m.Config.Gateway && !strings.HasPrefix(string(got), want) {
 			t.Errorf("%v has %.8q, want %q", m.Config.Addr, got, want)
 		}
 	}

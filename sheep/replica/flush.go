@@ -74,7 +74,7 @@ func (r *Replica) verifyIntents(ctx context.Context, f sheep.Flush) error {
 	}
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(verifyWidth)
-	for _, id := range ids {
+	for _, id := range slices.DeleteFunc(ids, r.verifier.Intact) {
 		group.Go(func() error {
 			err := r.verifier.Verify(ctx, sheep.Ref{ID: id, Epoch: f.Epoch})
 			if errors.Is(err, ErrNotHolder) {

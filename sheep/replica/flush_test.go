@@ -29,6 +29,8 @@ func (n neighbour) Verify(ctx context.Context, ref sheep.Ref) error {
 	return n.store.Install(ctx, store.Copy{ID: ref.ID, Size: 1 << 20, Epoch: ref.Epoch}, func(io.WriterAt) error { return nil })
 }
 
+func (neighbour) Intact(sheep.ObjectID) bool { return false }
+
 func (neighbour) Unflushed(_ context.Context, _ sheep.Epoch, ids []sheep.ObjectID) []sheep.ObjectID {
 	return ids
 }

@@ -20,6 +20,17 @@ func (r *Replica) Install(e sheep.Epoch) {
 	r.epoch = e
 }
 
+// Close refuses all later requests, as a node does that has left. It returns the last epoch when
+// every write admitted before has been applied or refused.
+func (r *Replica) Close() sheep.Epoch {
+	r.gate.Lock()
+	defer r.gate.Unlock()
+	r.closed = true
+	return r.epoch
+}
+
+var errClosed = fmt.Errorf("%w: the node is leaving the cluster", sheep.ErrNetwork)
+
 // Admit runs fn under the gate, so no epoch is installed while fn runs. First it waits until
 // this node knows the epoch and the generation of ref. It refuses an older epoch with a
 // *sheep.StaleEpochError. It refuses an older generation, or an Unowned read of a VDI that
@@ -64,6 +75,8 @@ func (r *Replica) check(ctx context.Context, ref sheep.Ref) error {
 	case ctx.Err() != nil:
 		// The sender may have repeated the request, and changed the object since.
 		return context.Cause(ctx)
+	case r.closed:
+		return errClosed
 	case int32(ref.Epoch-r.epoch) > 0:
 		return errAhead
 	case ref.Epoch != r.epoch:

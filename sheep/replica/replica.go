@@ -37,6 +37,10 @@ type Verifier interface {
 	// Unflushed removes the objects from ids that a flush in epoch e need not verify.
 	Unflushed(ctx context.Context, e sheep.Epoch, ids []sheep.ObjectID) []sheep.ObjectID
 
+	// Intact reports whether the copy is as this node left it in order: it has every write that
+	// the node has answered, durably, and no other. The intent log then means nothing for it.
+	Intact(id sheep.ObjectID) bool
+
 	// State describes the copy, for a node that verifies its own.
 	State(id sheep.ObjectID) State
 }
@@ -77,8 +81,11 @@ type Replica struct {
 	overflow    func() bool     // set once, by Overflow; or nil
 	throttle    *throttle
 
-	gate  sync.RWMutex
-	epoch sheep.Epoch // guarded by gate; 0 while not serving
+	gate   sync.RWMutex
+	epoch  sheep.Epoch // guarded by gate; 0 while not serving
+	closed bool        // guarded by gate
+
+	listings listings
 
 	fences sync.Map // VDIID → *fence
 
@@ -192,18 +199,6 @@ func (r *Replica) Align(ctx context.Context, e sheep.Epoch, id sheep.ObjectID) e
 		return err
 	}
 	return r.verifier.Align(ctx, e, id)
-}
-
-// List returns the ids of at most limit objects that this node stores, in
-// order, from the id from on.
-func (r *Replica) List(ctx context.Context, e sheep.Epoch, from sheep.ObjectID, limit int) ([]sheep.ObjectID, error) {
-	var ids []sheep.ObjectID
-	err := r.inEpoch(ctx, e, func() (err error) {
-		ids, err = r.store.IDs(from)
-		ids = ids[:min(len(ids), limit)]
-		return err
-	})
-	return ids, err
 }
 
 // Intents returns the objects that the intent log names.

@@ -1,5 +1,5 @@
 #!/bin/bash
-# Checks the Spin models of attachments and of plans, and that each omitted step gives a counter-example.
+# Checks the Spin models in this folder, and that each omitted step gives a counter-example.
 # An argument selects one model. Needs spin and gcc. Exits non-zero if a verdict is not the expected one.
 set -u
 models=$(cd "$(dirname "$0")" && pwd)
@@ -47,4 +47,18 @@ check fails 0 8 "a drain is called off during its plan"
 check fails 0 9 "a drain outlasts its plan"
 check fails 0 10 "the drain for a claim is called off"
 check fails 0 11 "sanity: all plans can succeed"
+
+model=lineage parameter=UNUSED options=-O1 search=-w20
+check holds 0 0 "stores that are set back"
+check fails 0 1 "no marks"
+check fails 0 2 "no comparison of lineages"
+check fails 0 3 "a renewed store keeps its epochs"
+check fails 0 4 "sanity: a store can be renewed"
+
+model=orderly parameter=UNUSED options=-O0 search=-w20
+check holds 0 0 "orderly departures"
+check fails 0 1 "the death of a gateway counts as one"
+check fails 0 2 "the crash of a holder counts as one"
+check fails 0 3 "no write is repeated in the next epoch"
+check fails 0 4 "sanity: a copy can be verified by its write epoch"
 exit $status

@@ -80,6 +80,8 @@ var mutants = []mutant{
 		"s.fence(m.disk, nil, fx)", "if !BROKEN { s.fence(m.disk, nil, fx) }"}},
 	{23, "a detach blocks no machine", edit{"sheep/cluster/access.go",
 		"m.setRule(d, false, e)", "if !BROKEN { m.setRule(d, false, e) }"}},
+	{11, "a crash counts as an orderly departure", edit{"sheep/cluster/orderly.go",
+		"if gone.closedIn == 0 || len(owned) > 0 || s.settings.Flags&FlagStrict != 0 {", "if (gone.closedIn == 0 || len(owned) > 0) && !BROKEN {"}},
 	{25, "a store that was set back passes for its latest state", edit{"sheep/cluster/lineage.go",
 		"return position < l.marked[store]", "return position < l.marked[store] && !BROKEN"}},
 	{25, "a renewed store keeps its write epochs", edit{"recovery/recovery.go",
