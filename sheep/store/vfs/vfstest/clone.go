@@ -13,7 +13,7 @@ func (m *Memory) Clone() *Memory {
 	clones := map[*inode]*inode{nil: nil}
 	file := func(n *inode) *inode {
 		if _, ok := clones[n]; !ok {
-			clones[n] = &inode{n.now.clone(), n.durable.clone(), maps.Clone(n.unsynced)}
+			clones[n] = &inode{n.now.clone(), n.durable.clone(), maps.Clone(n.unsynced), n.truncated}
 		}
 		return clones[n]
 	}

@@ -55,6 +55,7 @@ type change struct {
 type inode struct {
 	now, durable content
 	unsynced     map[int64]bool // pages that differ
+	truncated    int64          // the size that the last Truncate has set
 }
 
 type content struct {
@@ -151,7 +152,9 @@ func (n *inode) crash(rng *rand.Rand) *inode {
 		case 0, 1:
 			c.size = n.now.size
 		case 2: // it has grown as far as its pages were written
-			c.size += rng.Int64N(max(0, grown)/pageSize+1) * pageSize
+			if c.size += rng.Int64N(max(0, grown)/pageSize+1) * pageSize; c.size > n.durable.size {
+				c.size = max(c.size, n.truncated) // a Truncate is atomic
+			}
 		}
 		if rng.IntN(2) == 0 {
 			c.attrs = maps.Clone(n.now.attrs)
@@ -534,7 +537,7 @@ func (n *inode) truncate(size int64) {
 	if n.now.pages[size/pageSize] != nil {
 		n.write(make([]byte, pageSize-size%pageSize), size)
 	}
-	n.now.size = size
+	n.now.size, n.truncated = size, size
 }
 
 func (f *memoryFile) Close() error {
