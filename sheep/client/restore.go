@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/inode"
 	"sheepdog/sheep/proto"
 )
 
@@ -113,8 +114,7 @@ func (f *Failover) repeat(ctx context.Context, p *endpoint, writes []bufferedWri
 			f.forgetObject(w.id) // the snapshot has made them durable
 			return nil
 		case resp.Result != proto.ResultSuccess:
-			f.refused(w, resp.Result.Err())
-			return nil
+			return f.refused(ctx, p, w, resp.Result.Err())
 		}
 	}
 	return nil
@@ -162,14 +162,18 @@ func (f *Failover) verify(ctx context.Context, p *endpoint, writes []bufferedWri
 	for ; from < to; from += maxTransfer {
 		switch err := f.compare(ctx, p, extent{writes[0].id, from, min(to, from+maxTransfer)}, writes); {
 		case err == nil:
-		case p.conn.Err() != nil, ctx.Err() != nil, errors.Is(err, context.DeadlineExceeded), sheep.OtherGateway.MayCure(err):
+		case unusable(ctx, p, err):
 			return err
 		default:
-			f.refused(writes[0], err)
-			return nil
+			return f.refused(ctx, p, writes[0], err)
 		}
 	}
 	return nil
+}
+
+// unusable reports whether err tells of p, and not of the object.
+func unusable(ctx context.Context, p *endpoint, err error) bool {
+	return p.conn.Err() != nil || ctx.Err() != nil || errors.Is(err, context.DeadlineExceeded) || sheep.OtherGateway.MayCure(err)
 }
 
 // compare returns errChanged unless x holds what writes have left there. It skips the bytes
@@ -200,15 +204,37 @@ func (f *Failover) compare(ctx context.Context, p *endpoint, x extent, writes []
 	return nil
 }
 
-// refused drops the buffered writes to the object of w, and makes the next flush fail.
-func (f *Failover) refused(w bufferedWrite, err error) {
-	f.cfg.Log.Warn("an unflushed write cannot be repeated", "oid", w.id, "err", err)
+// refused drops the buffered writes to the object of w, and makes the next flush fail. The
+// objects of a snapshot are an exception: the snapshot has flushed them, and its deletion
+// removes them. refused returns an error if p is unusable.
+func (f *Failover) refused(ctx context.Context, p *endpoint, w bufferedWrite, why error) error {
+	released := false
+	if sheep.IsAny(why, sheep.ErrNoObject, sheep.ErrNoVDI) {
+		var err error
+		if released, err = isFormerHead(ctx, p, w.id.VDI()); err != nil && unusable(ctx, p, err) {
+			return err
+		}
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if v := f.replay[w.id.VDI()]; v != nil {
-		v.lost = errors.Join(v.lost, fmt.Errorf("%w: repeat a write to object %v: %w", sheep.ErrIO, w.id, err))
-		f.forgetObject(w.id)
+	if v := f.replay[w.id.VDI()]; v != nil && !released {
+		f.cfg.Log.Warn("an unflushed write cannot be repeated", "oid", w.id, "err", why)
+		v.lost = errors.Join(v.lost, fmt.Errorf("%w: repeat a write to object %v: %w", sheep.ErrIO, w.id, why))
 	}
+	f.forgetObject(w.id)
+	return nil
+}
+
+// isFormerHead reports whether the VDI has become a snapshot, or is gone.
+func isFormerHead(ctx context.Context, p *endpoint, id sheep.VDIID) (bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, restoreTimeout)
+	defer cancel()
+	var snapTime [8]byte
+	err := NewObjects(p.conn).Read(ctx, sheep.Ref{ID: sheep.InodeObject(id)}, snapTime[:], inode.SnapTimeField)
+	if sheep.IsAny(err, sheep.ErrNoObject, sheep.ErrNoVDI) {
+		return true, nil
+	}
+	return err == nil && snapTime != [8]byte{}, err
 }
 
 // forgetObject forgets the writes to an object. The caller holds mu.

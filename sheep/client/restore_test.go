@@ -1,0 +1,51 @@
+package client_test
+
+import (
+	"testing"
+	"testing/synctest"
+
+	"sheepdog/sheep"
+	"sheepdog/sheep/client"
+	"sheepdog/sheep/inode"
+	"sheepdog/sheep/proto"
+)
+
+// A head that lacks an object has lost it. A deleted snapshot has released it.
+func TestAMissingObjectIsALossOnlyInAHead(t *testing.T) {
+	for name, c := range map[string]struct {
+		write, inode proto.Result
+		snapTime     byte
+		lost         bool
+	}{
+		"a head":                      {proto.ResultNoObject, proto.ResultSuccess, 0, true},
+		"a deleted snapshot":          {proto.ResultReadOnly, proto.ResultSuccess, 1, false},
+		"a snapshot without an inode": {proto.ResultNoObject, proto.ResultNoObject, 0, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := newHerd(t)
+				o := f.writer(f.failover(client.FailoverConfig{}))
+				put(t, o, 1, 0, "one")
+				f.mu.Lock()
+				f.apply(deferredWrite{sheep.InodeObject(herdVDI), inode.SnapTimeField, []byte{c.snapTime}})
+				f.mu.Unlock()
+				f.setGate(func(_ string, h proto.Header) (proto.Result, bool) {
+					switch {
+					case h.Op == proto.OpWriteObj:
+						return c.write, true
+					case h.Op != proto.OpReadObj:
+						return proto.ResultSuccess, true
+					case proto.DecodeObjectBody(h.Body).ID.Kind() == sheep.KindInode:
+						return c.inode, true
+					}
+					return proto.ResultNoObject, true
+				})
+				if f.kill(oneAddr); c.lost {
+					lostOnce(t, o)
+				} else if err := o.Flush(t.Context(), herdVDI); err != nil {
+					t.Errorf("a flush says that something is lost: %v", err)
+				}
+			})
+		})
+	}
+}
