@@ -34,7 +34,7 @@ type disk struct {
 	quiet     chan struct{}     // if not nil, closed when inflight drops to 0
 	locals    int               // requests in flight from this node's own clients
 	lastLocal time.Time         // when the latest local request ended
-	leaving   bool              // a hand-over of own.Generation has been proposed
+	leaving   bool              // the end of own.Generation is being proposed
 	flushing  bool              // FlushAfterDeparture flushes it
 	resuming  bool              // Resume holds all requests
 }
@@ -106,7 +106,7 @@ func (d *disk) admitWrite(ctx context.Context, g *Gateway, by *sheep.Caller, loc
 		d.mu.Lock()
 		own, changed := d.admitting(), d.changed
 		settled := !own.Draining && !own.Plan
-		if own.Owner == g.self && settled && !d.leaving {
+		if own.Owner == g.self && settled {
 			a := d.admitted(own.Generation, local)
 			d.mu.Unlock()
 			return a, nil
@@ -142,7 +142,8 @@ func (g *Gateway) own(ctx context.Context, vdi sheep.VDIID) error {
 
 // admitRead admits a read or a flush. It takes no ownership, so the target of a migration
 // may read while the source writes. During a plan it goes straight down: the former owner
-// has drained, and clients cannot write.
+// has drained, and clients cannot write. It names the plan's generation, so a holder that knows
+// of the next owner refuses it.
 func (d *disk) admitRead(ctx context.Context, g *Gateway, by *sheep.Caller, local bool) (admission, error) {
 	if a, ok := d.granted(by); ok {
 		return a, nil
@@ -165,7 +166,7 @@ func (d *disk) admitRead(ctx context.Context, g *Gateway, by *sheep.Caller, loca
 				return admission{}, err
 			}
 		case own.Plan:
-			return admission{}, nil
+			return admission{generation: own.Generation, changed: changed}, nil
 		default:
 			return admission{remote: own.Node, changed: changed}, nil
 		}
@@ -173,10 +174,11 @@ func (d *disk) admitRead(ctx context.Context, g *Gateway, by *sheep.Caller, loca
 }
 
 // admitting returns the ownership that decides on admissions. The replay of a cache counts as
-// the drain of this node's former life. The caller holds d.mu.
+// the drain of this node's former life. A drain begins with its proposal, because other nodes may
+// apply that first. The caller holds d.mu.
 func (d *disk) admitting() cluster.Ownership {
 	own := d.own
-	own.Draining = own.Draining || d.resuming
+	own.Draining = own.Draining || d.resuming || d.leaving
 	return own
 }
 

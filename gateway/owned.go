@@ -13,7 +13,7 @@ func (g *Gateway) Owns(vdi sheep.VDIID) sheep.Generation {
 	d := g.disk(vdi)
 	d.mu.Lock()
 	own := d.admitting()
-	mine := own.Owner == g.self && !own.Plan && !own.Draining && !d.leaving
+	mine := own.Owner == g.self && !own.Plan && !own.Draining
 	d.mu.Unlock()
 	if !mine || g.cluster.Lease() != nil { // the lease comes second, so it covers the ownership
 		return 0
@@ -99,7 +99,7 @@ func (o Owned) noteForwarded(vdi sheep.VDIID) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	own := d.admitting()
-	if own.Owner != g.self || own.Plan || own.Draining || d.leaving || d.locals > 0 || time.Since(d.lastLocal) < idleAfter {
+	if own.Owner != g.self || own.Plan || own.Draining || d.locals > 0 || time.Since(d.lastLocal) < idleAfter {
 		return
 	}
 	d.leaving = true

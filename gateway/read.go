@@ -58,8 +58,9 @@ func (g *Gateway) readAdmitted(ctx context.Context, d *disk, a admission, ref sh
 		err = g.own(ctx, d.id)
 		return err == nil, err
 	}
+	ref.Generation = a.generation
 	err = g.below.Read(ctx, ref, p, off)
-	return a.free && errors.Is(err, sheep.ErrStaleOwner), err // a holder knows of an owner
+	return errors.Is(err, sheep.ErrStaleOwner), err // a holder knows of an owner
 }
 
 // readInOrder is read at the owner.
