@@ -40,6 +40,9 @@ const (
 type Next interface {
 	sheep.Objects
 	sheep.Flusher
+
+	// Announce returns when no gateway can read the VDI past its owner of generation g.
+	Announce(ctx context.Context, vdi sheep.VDIID, g sheep.Generation) error
 }
 
 // Cluster is the part of the cluster log that knows of cached writes. The methods of
@@ -64,7 +67,10 @@ type Config struct {
 	Log *slog.Logger // nil discards
 }
 
-var _ Next = (*Cache)(nil)
+var (
+	_ sheep.Objects = (*Cache)(nil)
+	_ sheep.Flusher = (*Cache)(nil)
+)
 
 // A Cache answers from a local disk, and asks the next link for what it lacks.
 type Cache struct {
@@ -91,6 +97,7 @@ type Cache struct {
 	space        space
 	backlog      int64 // cost of all unpushed records
 	failure      error // why the cache is off; nil while it works
+	retired      bool  // it opens no more tickets
 	hits, misses uint64
 }
 

@@ -97,12 +97,14 @@ func (r *rig) start(fs vfs.FS) {
 
 // slowAnswers calls the hook also when the next link has read ("answer").
 type slowAnswers struct {
-	cache.Next
+	*sheeptest.Memory
 	rig *rig
 }
 
+func (slowAnswers) Announce(context.Context, sheep.VDIID, sheep.Generation) error { return nil }
+
 func (s slowAnswers) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) error {
-	return cmp.Or(s.Next.Read(ctx, ref, p, off), s.rig.call("answer"))
+	return cmp.Or(s.Memory.Read(ctx, ref, p, off), s.rig.call("answer"))
 }
 
 // kill ends the cache without another step.

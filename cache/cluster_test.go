@@ -355,3 +355,43 @@ func TestHealthShowsACacheThatIsOff(t *testing.T) {
 		}
 	})
 }
+
+// The reader's node holds a copy, and has not heard that the disk has got an owner.
+func TestANodeBehindTheLogReadsNothingPastACache(t *testing.T) {
+	for name, policy := range map[string]uint8{"copies": 0, "strips": 0x11} {
+		t.Run(name, func(t *testing.T) {
+			withPolicy(t, 3, policy, func(t *testing.T, c *nodetest.Cluster) {
+				c.Machines[0].Stop()
+				c.Machines[0].Start()
+				c.AwaitRecovery()
+				readers := []*blockdev.Disk{open(t, c.Machines[1], "disk"), open(t, c.Machines[2], "disk")}
+				writer := open(t, c.Machines[0], "disk")
+				c.Machines[1].LagAtOnce(time.Second)
+				c.Machines[2].LagAtOnce(time.Second)
+				put(t, writer, 1)
+				for _, reader := range readers {
+					wantLabel(t, reader, 1)
+				}
+				if got := cacheOf(t, c.Machines[0]); got.Dirty == 0 {
+					t.Errorf("the cache holds nothing back: %+v", got)
+				}
+			})
+		})
+	}
+}
+
+// A write that waits for a holder keeps the gateway from giving the disk up.
+func TestAStopWithACleanCacheIsNoLoss(t *testing.T) {
+	withNodes(t, func(t *testing.T, c *nodetest.Cluster) {
+		a, b := c.Machines[0], c.Machines[1]
+		d := dirty(t, a)
+		check(t, flush(t, d))
+		c.Stall(a, b, 20*time.Second)
+		go d.WriteAt(t.Context(), []byte{0}, objectSize-1, true)
+		synctest.Wait()
+		a.Stop()
+		d = open(t, b, "disk")
+		check(t, flush(t, d))
+		wantLabel(t, d, 2)
+	})
+}

@@ -16,7 +16,8 @@
 //     ownership ends with an open ticket, the log reports a write loss. A restarted cache
 //     may replay its records only if nobody has used the VDI since.
 //  2. A synced checkpoint names the last record of a push before the push begins. A replay
-//     that cannot reach this record does not happen, so it never undoes a pushed write.
+//     that cannot reach this record does not happen, so it never undoes a flushed write.
+//     If the checkpoint cannot be saved, the ticket closes before a flush succeeds.
 //  3. A change bypasses the cache only when no replay can overwrite its bytes: a synced
 //     checkpoint covers all records that it overlaps, or the ticket is closed.
 //

@@ -62,6 +62,21 @@ func (c *Cache) Drain(ctx context.Context, vdi sheep.VDIID) error {
 	})
 }
 
+// Retire pushes all VDIs and closes their tickets. Later writes pass through. So the end of the
+// node is no write loss, even if requests in flight keep it from giving its VDIs up.
+func (c *Cache) Retire(ctx context.Context) error {
+	var closing errgroup.Group
+	c.mu.Lock()
+	c.retired = true
+	for _, v := range c.volumes {
+		if v.accepting = false; v.ticket != 0 {
+			closing.Go(func() error { return c.serially(ctx, v, c.closeIfDue) })
+		}
+	}
+	c.mu.Unlock()
+	return closing.Wait()
+}
+
 // flushNext flushes the next link. That also covers the deferred writes that have passed
 // through.
 func (c *Cache) flushNext(ctx context.Context, vdi sheep.VDIID) error {
@@ -111,8 +126,17 @@ func (c *Cache) tend(ctx context.Context, v *volume) {
 	v.tending = false
 }
 
-// commit is the job that makes all writes of v durable.
+// commit is the job that makes all writes of v durable. A ticket without dirty data closes
+// first, because the flush may wait for absent nodes.
 func (c *Cache) commit(ctx context.Context, v *volume) error {
+	c.mu.Lock()
+	clean := len(v.pending) == 0
+	c.mu.Unlock()
+	if clean {
+		if err := c.closeIfDue(ctx, v); err != nil {
+			return err
+		}
+	}
 	if err := c.push(ctx, v); err != nil {
 		return err
 	}

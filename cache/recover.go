@@ -178,5 +178,9 @@ func (c *Cache) resume(ctx context.Context, v *volume, ref sheep.Ref) (err error
 		return err
 	}
 	v.ref = ref
-	return c.commit(ctx, v)
+	if err = c.commit(ctx, v); err != nil && ctx.Err() == nil {
+		// A power cut may bring the dropped files back, and an open ticket would let them replay.
+		err = errors.Join(err, c.cluster.CloseTicket(ctx, v.id, v.ticket, false))
+	}
+	return err
 }

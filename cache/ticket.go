@@ -16,11 +16,17 @@ import (
 // checkpointCost is the disk space of a checkpoint file.
 const checkpointCost = blockSize
 
-// ensureTicket reports whether v has a ticket for the ownership of ref, or has got one.
+// ensureTicket reports whether v has a ticket for the ownership of ref, or has got one. Before
+// the first ticket of an ownership, the holders must refuse reads that would miss the cache.
 func (c *Cache) ensureTicket(ctx context.Context, v *volume, ref sheep.Ref) bool {
 	return nil == c.serially(ctx, v, func(ctx context.Context, v *volume) error {
 		if err := c.closeIfDue(ctx, v); err != nil || v.ticket != 0 {
 			return err
+		}
+		if v.ref.Generation != ref.Generation {
+			if err := c.next.Announce(ctx, v.id, ref.Generation); err != nil {
+				return err
+			}
 		}
 		return c.openTicket(ctx, v, ref)
 	})
@@ -41,7 +47,7 @@ func (c *Cache) openTicket(ctx context.Context, v *volume, ref sheep.Ref) error 
 	err := c.cluster.OpenTicket(ctx, v.id, v.ticket, ref.Generation)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	v.accepting, v.written = err == nil && c.failure == nil && !v.released, time.Now()
+	v.accepting, v.written = err == nil && c.failure == nil && !c.retired && !v.released, time.Now()
 	return err
 }
 

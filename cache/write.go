@@ -49,7 +49,7 @@ func (c *Cache) writeBack(ctx context.Context, ref sheep.Ref, w *sheep.Write) (d
 	c.mu.Lock()
 	v := c.volume(ref.ID.VDI())
 	o := v.object(ref.ID)
-	room := c.failure == nil && c.backlog+int64(len(w.Data)) <= c.backlogLimit()
+	room := c.failure == nil && !c.retired && c.backlog+int64(len(w.Data)) <= c.backlogLimit()
 	exists, version, open := o.exists, o.version, v.accepting
 	c.mu.Unlock()
 	if !room {

@@ -131,8 +131,8 @@ type Flush struct {
 	// Scope is empty, or the gateway knows that no other object has unflushed writes.
 	Scope []ObjectID
 
-	// Generation is 0 unless the gateway owns the VDI. Round then grows by one whenever the
-	// writes from before the last round are flushed.
+	// Generation is 0 unless the gateway owns the VDI. The node answers only when it knows that
+	// generation. Round grows by one whenever the writes from before the last round are flushed.
 	Generation Generation
 	Round      uint32
 }

@@ -40,6 +40,16 @@ func (f *Fanout) Flush(ctx context.Context, vdi sheep.VDIID) error {
 	return err
 }
 
+// Announce returns when every storage node knows generation g of vdi. From then on they refuse
+// the reads of gateways that are behind the cluster log. A write tells its holders by itself,
+// so only an owner that holds writes back needs Announce. A node that joins later has the log.
+func (f *Fanout) Announce(ctx context.Context, vdi sheep.VDIID, g sheep.Generation) error {
+	inode := sheep.InodeObject(vdi)
+	return f.retry(ctx, "flush", sheep.Ref{ID: inode}, func(v *nodes) error {
+		return f.flushAll(ctx, v, sheep.Flush{VDI: vdi, Epoch: v.Epoch, Generation: g, Scope: []sheep.ObjectID{inode}})
+	})
+}
+
 // flushRequest returns the flush for the nodes of v. During recovery it names a scope if it
 // can: only an owner that has flushed under its present generation knows that no other object
 // has unflushed writes.

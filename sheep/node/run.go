@@ -167,7 +167,11 @@ func (n *node) flushOwned(ctx context.Context) {
 	if n.cluster.View().Status != cluster.OK {
 		return
 	}
-	if err := n.gateway.FlushOwned(ctx); err != nil {
+	var err error
+	if n.cache != nil {
+		err = n.cache.Retire(ctx)
+	}
+	if err := errors.Join(err, n.gateway.FlushOwned(ctx)); err != nil {
 		n.log.Warn("not everything is flushed on other nodes yet", "err", err)
 	}
 }

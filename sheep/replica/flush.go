@@ -29,6 +29,9 @@ func (r *Replica) flush(ctx context.Context, f sheep.Flush) error {
 	if err := r.inEpoch(ctx, e, func() error { r.noteRound(f); return nil }); err != nil {
 		return err
 	}
+	if err := r.awaitGeneration(ctx, vdi, f.Generation); err != nil {
+		return err
+	}
 	if !r.copies.AllUpToDate(e) {
 		if err := r.verifyIntents(ctx, f); err != nil {
 			return fmt.Errorf("flush VDI %v: %w", vdi, r.retryIfFull(err))

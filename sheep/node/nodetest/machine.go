@@ -43,7 +43,7 @@ type run struct {
 	incarnation sheep.Incarnation // set before the node is ready
 	parts       node.Parts        // set before the node is ready
 
-	lag atomic.Int64 // a time.Duration; see Lag
+	lag, lagAtOnce atomic.Int64 // each a time.Duration; see Lag
 
 	breakCache   context.CancelCauseFunc
 	stop, unplug context.CancelFunc
@@ -52,16 +52,17 @@ type run struct {
 
 func (r *run) Run(ctx context.Context, self cluster.Self, m cluster.Machine) error {
 	r.incarnation = self.Incarnation
-	return r.Driver.Run(ctx, self, lagging{m, &r.lag})
+	return r.Driver.Run(ctx, self, lagging{m, &r.lag, &r.lagAtOnce})
 }
 
-// A lagging state machine delays one change of the membership.
+// A lagging state machine delays one entry of the log.
 type lagging struct {
 	cluster.Machine
-	lag *atomic.Int64
+	lag, lagAtOnce *atomic.Int64
 }
 
 func (l lagging) Apply(e cluster.Entry) {
+	time.Sleep(time.Duration(l.lagAtOnce.Swap(0)))
 	if e.Kind != cluster.EntryMessage {
 		time.Sleep(time.Duration(l.lag.Swap(0)))
 	}
@@ -71,6 +72,9 @@ func (l lagging) Apply(e cluster.Entry) {
 // Lag makes the running node learn of the next join or leave d late, and so of all later
 // entries of the cluster log. The node serves on meanwhile.
 func (m *Machine) Lag(d time.Duration) { m.run.lag.Store(int64(d)) }
+
+// LagAtOnce is Lag from the next entry of any kind on.
+func (m *Machine) LagAtOnce(d time.Duration) { m.run.lagAtOnce.Store(int64(d)) }
 
 // Start starts a node on the machine and returns when it is ready.
 func (m *Machine) Start() {
