@@ -139,7 +139,7 @@ func (f Flush) Lost() error {
 	if !c.changed {
 		return errors.New("a flush reports lost writes to a client that has sent none")
 	}
-	if !c.disk.crashedSince(c.flushed[0]) {
+	if !c.disk.crashedSince(c.flushed[0]) && c.disk.doubted <= c.flushed[0] {
 		return errors.New("a flush reports lost writes, but nothing has crashed")
 	}
 	return nil

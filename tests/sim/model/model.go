@@ -36,6 +36,7 @@ type Disk struct {
 	values  Value // how many there have been
 	cells   []cell
 	crashes []moment
+	doubted moment // see Doubt
 }
 
 type cell struct {
@@ -82,6 +83,14 @@ func (d *Disk) Crash() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.crashes = append(d.crashes, d.tick())
+}
+
+// Doubt records an event that costs no change, but that the cluster cannot tell from a crash.
+// A flush may report a loss afterwards.
+func (d *Disk) Doubt() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.doubted = d.tick()
 }
 
 func (d *Disk) crashedSince(t moment) bool {

@@ -1,6 +1,7 @@
 package model_test
 
 import (
+	"errors"
 	"strconv"
 	"strings"
 	"testing"
@@ -21,6 +22,8 @@ func play(script string) (refused string) {
 		switch words[1] {
 		case "":
 			d.Crash()
+		case "doubt":
+			d.Doubt()
 		case "write", "fua":
 			err = c.Change(0, values, words[1] == "fua").Done()
 		case "abandon":
@@ -46,6 +49,7 @@ func play(script string) (refused string) {
 func TestTheModelAcceptsWhatIsPromised(t *testing.T) {
 	for name, script := range map[string]string{
 		"a crash undoes an unflushed write":            "a fua 1, a write 2, crash, a read 1",
+		"a doubt makes a flush report a loss":          "a write 1, a doubt, a loss",
 		"a flush covers no other client":               "a write 1, b flush, crash, a read 0",
 		"a flush does not cover what was reported":     "a write 1, crash, a loss, a flush, a read 0",
 		"an abandoned write happens late":              "a abandon 1, a read 0, a read 1",
@@ -63,6 +67,7 @@ func TestTheModelRefusesWhatIsNot(t *testing.T) {
 	for name, script := range map[string]string{
 		"a value that nobody wrote":           "a read 1",
 		"a loss without a crash":              "a write 1, a read 0",
+		"a loss after a doubt":                "a write 1, a doubt, a loss, a read 0",
 		"a loss after the crash":              "crash, a write 1, a read 0",
 		"the loss of a write with FUA":        "a fua 1, crash, a read 0",
 		"the loss of a flushed write":         "a write 1, a flush, crash, a read 0",
@@ -79,5 +84,24 @@ func TestTheModelRefusesWhatIsNot(t *testing.T) {
 		if step := play(script); step == "" || !strings.HasSuffix(script, step) {
 			t.Errorf("%s: the model refuses %q of %q, want the last step", name, step, script)
 		}
+	}
+}
+
+// A trim is not atomic for a read that overlaps it. Each cell changes once all the same.
+func TestAReadDuringATrimMaySeeSomeCellsZeroed(t *testing.T) {
+	d := model.NewDisk(2)
+	c := d.NewClient()
+	read := func(first, second model.Value) error {
+		r := d.Read()
+		r.Done()
+		return errors.Join(r.Found(0, first), r.Found(1, second))
+	}
+	written := c.Change(0, []model.Value{1, 1}, true).Done()
+	c.Change(0, []model.Value{0, 0}, true)
+	if err := errors.Join(written, read(0, 1), read(0, 1), read(0, 0)); err != nil {
+		t.Error(err)
+	}
+	if read(0, 1) == nil {
+		t.Error("the model accepts a cell that is zeroed and then old again")
 	}
 }

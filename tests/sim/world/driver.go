@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"time"
 
+	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/cluster/gossip"
 	"sheepdog/sheep/cluster/gossip/gossiptest"
@@ -68,11 +69,34 @@ func (d watched) Run(ctx context.Context, self cluster.Self, m cluster.Machine) 
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(d.p.alive, func() { cancel(errKilled) })()
+	d.m.w.processes.Store(self.Incarnation, d.p)
 	err := d.Driver.Run(ctx, self, watchedMachine{m, d.m})
 	if d.p.alive.Err() != nil {
 		return errKilled
 	}
 	return err
+}
+
+// Propose notes that a node which stops has waited for the log in vain.
+func (d watched) Propose(ctx context.Context, data []byte) error {
+	began := time.Now()
+	err := d.Driver.Propose(ctx, data)
+	if err != nil && d.p.stopping.Load() && time.Since(began) > lease/2 {
+		d.p.unrecorded.Store(true)
+	}
+	return err
+}
+
+// noteLeave tells the model what the leave of a member may cost. An orderly stop costs nothing.
+// But the cluster takes it for a crash if the log could not record it; see docs/guarantees.md.
+func (w *world) noteLeave(member sheep.Incarnation) {
+	if !w.plan.harmless() {
+		w.crash()
+	} else if p, ok := w.processes.Load(member); ok && p.(*process).unrecorded.Load() {
+		for _, d := range w.disks {
+			d.model.Doubt()
+		}
+	}
 }
 
 type watchedMachine struct {
@@ -86,9 +110,7 @@ func (l watchedMachine) Apply(e cluster.Entry) {
 	time.Sleep(lag)
 	if w := l.m.w; e.Kind == cluster.EntryLeave && e.Index > w.lastLeave.Load() {
 		w.lastLeave.Store(e.Index)
-		if !w.plan.harmless() {
-			w.crash()
-		}
+		w.noteLeave(e.Member)
 	}
 	l.Machine.Apply(e)
 	if p, ok := l.m.parts(); ok && e.Kind != cluster.EntryMessage {

@@ -10,6 +10,7 @@ import (
 	"net/netip"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"sheepdog/cache"
@@ -56,6 +57,9 @@ type process struct {
 	alive  context.Context
 	kill   context.CancelFunc
 	exited chan struct{}
+
+	stopping   atomic.Bool // it has got SIGTERM
+	unrecorded atomic.Bool // it could not tell the log of its stop: it had yet to join, or found no majority
 }
 
 func newMachine(w *world, i int) *machine {
@@ -137,6 +141,9 @@ func (m *machine) cutPower(d dice) {
 // stop ends the sheep as SIGTERM does, and waits for that.
 func (m *machine) stop() {
 	if p := m.process(); p != nil {
+		parts, ok := m.parts()
+		p.unrecorded.Store(!ok || !parts.Cluster.View().Joined)
+		p.stopping.Store(true)
 		p.stop()
 		m.w.within(m.name+" to stop", func() { <-p.exited })
 	}

@@ -3,7 +3,6 @@ package world
 import (
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"time"
 
@@ -92,31 +91,14 @@ func (g *guest) read(s span, found func([]model.Value)) request {
 
 // judgedRead returns a read of the head.
 func (g *guest) judgedRead(s span) request {
-	r, began, lags := g.model.Read(), time.Now(), g.w.plan.cache && g.gatewayLags()
+	r, began := g.model.Read(), time.Now()
 	return g.read(s, func(values []model.Value) {
 		r.Done()
 		g.say(s, "has read %v from %v at %s in %.4f s", values, s, g.gateway, time.Since(began).Seconds())
-		switch {
-		case g.native && g.mayBeRefused(): // a volume trusts its map until it hears that its lock is lost
-		case lags: // it may miss a new owner's cached writes; see the limits in docs/cache.md
-		default:
+		if !g.native || !g.mayBeRefused() { // a volume trusts its map until it hears that its lock is lost
 			g.judge(r, s, values)
 		}
 	})
-}
-
-// gatewayLags reports whether the guest's sheep has applied less of the log than another node.
-// A volume may be at any sheep.
-func (g *guest) gatewayLags() bool {
-	mine, newest := uint64(math.MaxUint64), uint64(0)
-	for _, m := range g.w.machines {
-		if p, ok := m.parts(); ok {
-			if newest = max(newest, p.Cluster.Index()); g.native || m == g.gateway {
-				mine = min(mine, p.Cluster.Index())
-			}
-		}
-	}
-	return mine < newest
 }
 
 func (g *guest) judge(r *model.Read, s span, values []model.Value) {

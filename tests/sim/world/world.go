@@ -39,6 +39,8 @@ type world struct {
 
 	changed chan *machine // whoever receives from it learns which sheep has just answered a change or a flush
 
+	processes sync.Map // the *process of each sheep.Incarnation
+
 	hosts       atomic.Uint32 // how many client machines there have been
 	crashes     atomic.Uint32 // see crash
 	lastLeave   atomic.Uint64 // the index of the latest leave that a node has applied
