@@ -10,6 +10,7 @@ require (
 	github.com/pojntfx/go-nbd v0.3.2 // constants of the NBD protocol; "latest" of this module is refused by the proxy, keep the version
 	github.com/spf13/cobra v1.10.2 // the command tree, help and completion of dog
 	github.com/spf13/pflag v1.0.10 // long options of sheep
+	golang.org/x/net v0.61.0 // the multicast sockets on which nodes with one key find each other
 	golang.org/x/sync v0.24.0 // bounded work in parallel that ends with its first error
 	golang.org/x/sys v0.49.0 // system calls that package syscall lacks: fallocate, xattrs, OFD locks, inotify
 	golang.org/x/term v0.47.0 // the width of a terminal, for progress bars
@@ -70,7 +71,6 @@ require (
 	golang.org/x/crypto v0.58.0 // indirect
 	golang.org/x/exp/typeparams v0.0.0-20260811152304-ee035b5b010f // indirect
 	golang.org/x/mod v0.42.0 // indirect
-	golang.org/x/net v0.61.0 // indirect
 	golang.org/x/telemetry v0.0.0-20261009151841-97e8ea77aa2a // indirect
 	golang.org/x/text v0.43.0 // indirect
 	golang.org/x/tools v0.52.0 // indirect

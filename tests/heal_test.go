@@ -148,18 +148,21 @@ func TestANodeIsMaintainedAndDrained(t *testing.T) {
 		return nil
 	})
 	time.Sleep(2 * time.Second) // in which nothing is to happen
-	var rows []struct {
-		Bytes uint64
-		Later uint64 `json:"waiting_objects"`
-	}
-	if err := json.Unmarshal([]byte(c.Dog("node", "recovery", "--json")), &rows); err != nil || len(rows) == 0 {
-		t.Fatalf("%d nodes wait (%v)", len(rows), err)
-	}
-	for i, r := range rows {
-		if r.Later == 0 || r.Bytes > 4<<20 {
-			t.Errorf("row %d: %+v", i, r)
+	c.Until("nodes that defer their copies", func(context.Context) error {
+		var rows []struct {
+			Bytes uint64
+			Later uint64 `json:"waiting_objects"`
 		}
-	}
+		if err := json.Unmarshal([]byte(c.Dog("node", "recovery", "--json")), &rows); err != nil || len(rows) == 0 {
+			return fmt.Errorf("%d nodes wait (%v)", len(rows), err)
+		}
+		for i, r := range rows {
+			if r.Later == 0 || r.Bytes > 4<<20 {
+				return fmt.Errorf("row %d: %+v", i, r)
+			}
+		}
+		return nil
+	})
 	kept.Start()
 	c.WaitJoined()
 	c.WaitRecovered()

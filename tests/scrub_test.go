@@ -54,7 +54,7 @@ func TestTheScrubRepairsWhatNobodyReads(t *testing.T) {
 	c.Format(3)
 	content := bytes.Repeat([]byte("something to be kept "), 1<<20)
 	content = content[:20<<20]
-	c.Dog("vdi", "create", "disk", "20M")
+	c.Dog("vdi", "create", "-z", "20", "disk", "20M") // enough objects that each node has three, whatever its port
 	c.DogAt(c.Nodes[0], content, "vdi", "write", "disk")
 	c.WaitRecovered()
 	files := func(n *harness.Node, pattern string) []string {

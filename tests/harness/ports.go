@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"syscall"
 )
 
 // Ports below the range from which the kernel takes the ports of outgoing
@@ -75,6 +76,8 @@ func claimRow(t TB, first, n int) bool {
 
 func claim(n int) (Port, error) {
 	addr := fmt.Sprintf("127.0.0.1:%d", n)
+	syscall.ForkLock.RLock() // a child that inherits the listener would keep the port busy
+	defer syscall.ForkLock.RUnlock()
 	udp, err := net.ListenPacket("udp", addr)
 	if err != nil {
 		return Port{}, err

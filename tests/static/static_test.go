@@ -11,20 +11,15 @@ import (
 	"sheepdog/tests/tier"
 )
 
-func TestGofmt(t *testing.T) {
-	if files := check(t, "gofmt -l ."); files != "" {
-		t.Errorf("run gofmt -w on these files:\n%s", files)
-	}
-}
-
+func TestGofmt(t *testing.T)       { check(t, "gofmt -d .") }
 func TestVet(t *testing.T)         { check(t, "go vet ./...") }
 func TestFix(t *testing.T)         { check(t, "go fix -diff ./...") }
 func TestStaticcheck(t *testing.T) { check(t, "go tool staticcheck -checks all ./...") }
 func TestModTidy(t *testing.T)     { check(t, "go mod tidy -diff") }
 
-// check runs a command in the root of the module, and returns its output. The low
-// priority leaves the processors to the daemons of other tests.
-func check(t *testing.T, command string) string {
+// check runs a command in the root of the module. It must succeed and print no finding.
+// The low priority leaves the processors to the daemons of other tests.
+func check(t *testing.T, command string) {
 	t.Helper()
 	tier.NotQuick(t)
 	root, err := harness.Root()
@@ -33,9 +28,9 @@ func check(t *testing.T, command string) string {
 	}
 	cmd := exec.CommandContext(t.Context(), "nice", append([]string{"-n", "19"}, strings.Fields(command)...)...)
 	cmd.Dir = root
-	out, err := cmd.CombinedOutput()
-	if err != nil {
-		t.Fatalf("%s: %v\n%s", command, err, out)
+	var messages strings.Builder // such as the modules that go downloads
+	cmd.Stderr = &messages
+	if out, err := cmd.Output(); err != nil || len(out) > 0 {
+		t.Errorf("%s finds fault (error: %v):\n%s%s", command, err, out, &messages)
 	}
-	return string(out)
 }
