@@ -2,7 +2,6 @@ package tests_test
 
 import (
 	"bytes"
-	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -14,9 +13,9 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"sheepdog/tests/harness"
+	"sheepdog/tests/tier"
 )
 
 // TestSheepfsCopySurvivesItsSheep lets cp write a disk and kills the sheep that the
@@ -36,16 +35,14 @@ func TestSheepfsCopySurvivesItsSheep(t *testing.T) {
 		t.Run(test.about, func(t *testing.T) {
 			c := sheepfsCluster(t)
 			m := mountSheepfs(t, c, c.Nodes[0], test.args...)
-			const size = 192 << 20
+			size := tier.Size(48<<20, 192<<20)
 			c.Dog("vdi", "create", "-z", test.shift, "disk", fmt.Sprint(size))
 			r, w, err := os.Pipe()
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer w.Close()
-			ctx, cancel := context.WithTimeout(t.Context(), 90*time.Second)
-			defer cancel()
-			cp := exec.CommandContext(ctx, "cp", "/dev/stdin", m.path("volume/disk"))
+			cp := exec.CommandContext(t.Context(), "cp", "/dev/stdin", m.path("volume/disk"))
 			var said bytes.Buffer
 			cp.Stdin, cp.Stderr = r, &said
 			if err := cp.Start(); err != nil {
@@ -56,7 +53,7 @@ func TestSheepfsCopySurvivesItsSheep(t *testing.T) {
 			want := sha256.New()
 			source, buf := rand.NewChaCha8([32]byte{3}), make([]byte, 1<<20)
 			for i := range size / len(buf) {
-				if i == 70 { // it dies while cp goes on
+				if i == size/len(buf)*3/8 { // it dies while cp goes on
 					c.Nodes[0].Doomed = true
 					go func() {
 						defer close(dead)
