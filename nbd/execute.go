@@ -32,6 +32,7 @@ func (r *request) run() {
 		err = dev.Zero(ctx, r.off, n, ZeroTrim|zeroMode(r.flags))
 	case cmdWriteZeroes:
 		err = dev.Zero(ctx, r.off, n, zeroMode(r.flags))
+		r.allocated = err == nil && r.flags&cmdNoHole != 0
 	case cmdCache:
 		if p, ok := dev.(Prefetcher); ok {
 			err = p.Prefetch(ctx, r.off, n)

@@ -93,6 +93,8 @@ type request struct {
 	buf    *wire.Buffer // data of reads and writes, or nil
 	onSent func(error)  // tells the DeliveryTracker that the reply has left; usually nil
 
+	allocated bool // it has written zeroes that take space
+
 	head    [extendedSize + 8]byte // the longest header of a reply, and an offset
 	scratch []byte                 // what else a reply consists of
 	pieces  [][]byte               // the reply
@@ -129,7 +131,7 @@ func (r *request) Sent(err error) {
 	}
 	c.srv.buffers.Put(r.buf)
 	cost := r.cost
-	r.c, r.buf, r.cost = nil, nil, 0
+	r.c, r.buf, r.cost, r.allocated = nil, nil, 0, false
 	clear(r.pieces)
 	r.pieces = r.pieces[:0]
 	if cap(r.scratch) > keepScratch || len(r.extents) > maxChunks {

@@ -57,7 +57,7 @@ func (r *request) awaitLimit() bool {
 	}
 	c.unreserve(r.cost)
 	r.cost = 0
-	if c.throttler.Throttle(present, r.dataBytes()) != nil {
+	if c.throttle(present, r.dataBytes()) != nil {
 		return false
 	}
 	c.retaking.Lock() // the budget must see one request's bytes before it admits the next
@@ -70,10 +70,22 @@ func (r *request) awaitLimit() bool {
 	return true
 }
 
-// dataBytes returns how many bytes a checked request reads or writes.
-func (h header) dataBytes() uint32 {
-	if h.cmd == cmdRead || h.cmd == cmdWrite {
-		return uint32(h.length)
+// throttle waits until the limit allows n bytes. Many zeroes count as several writes, so
+// that other requests get their turns in between.
+func (c *conn) throttle(ctx context.Context, n uint64) error {
+	for {
+		piece := min(n, uint64(c.srv.cfg.MaxRequest))
+		if err := c.throttler.Throttle(ctx, uint32(piece)); err != nil || piece == n {
+			return err
+		}
+		n -= piece
+	}
+}
+
+// dataBytes returns how many bytes a checked request reads, writes or has allocated.
+func (r *request) dataBytes() uint64 {
+	if r.cmd == cmdRead || r.cmd == cmdWrite || r.allocated {
+		return r.length
 	}
 	return 0
 }

@@ -43,6 +43,7 @@ type request struct {
 	chain
 	kind      uint32
 	sector    uint64
+	zeroes    zeroRange // of a discard or a write of zeroes
 	headerErr error
 
 	length  uint64 // bytes of data
@@ -58,6 +59,9 @@ func (req *request) begin(mem *memory) {
 	req.kind, req.sector = le.Uint32(header), le.Uint64(header[8:])
 	req.length, req.written = req.readable.len+req.writable.len, 0
 	req.cost = requestOverhead + wire.BufferSize(int(min(req.length, maxTransfer)))
+	if req.headerErr == nil && (req.kind == blkDiscard || req.kind == blkWriteZeroes) {
+		req.headerErr = req.readRange(mem)
+	}
 }
 
 // small reports whether req is a read or a write that may run inline.
@@ -154,25 +158,38 @@ func (r *runner) write(ctx context.Context, req *request, p []byte, off uint64) 
 	return r.dev.Write(ctx, p, off, r.writeThrough)
 }
 
-// zero carries out a discard or a write of zeroes. Its data is one range.
+// A zeroRange is the data of a discard or a write of zeroes.
 //
 //	offset  size  field
 //	     0     8  first sector
 //	     8     4  sectors
 //	    12     4  flags
-func (r *runner) zero(ctx context.Context, req *request) error {
+type zeroRange struct {
+	sector   uint64
+	bytes    uint64
+	allocate bool
+}
+
+// readRange reads req.zeroes. It runs once, so a guest cannot change what the limit has counted.
+func (req *request) readRange(mem *memory) error {
 	b := req.scratch[:]
-	if err := req.readable.read(&r.conn.mem, b); err != nil {
+	if err := req.readable.read(mem, b); err != nil {
 		return err
 	}
-	sector, n, flags := le.Uint64(b), uint64(le.Uint32(b[8:]))*sectorSize, le.Uint32(b[12:])
-	discard := req.kind == blkDiscard
+	n, flags, discard := uint64(le.Uint32(b[8:]))*sectorSize, le.Uint32(b[12:]), req.kind == blkDiscard
 	if req.readable.len > 0 || n > maxZeroSectors*sectorSize || flags&^zeroUnmap != 0 || discard && flags != 0 {
 		return errUnsupported
 	}
+	req.zeroes = zeroRange{sector: le.Uint64(b), bytes: n, allocate: !discard && flags == 0}
+	return nil
+}
+
+// zero carries out a discard or a write of zeroes.
+func (r *runner) zero(ctx context.Context, req *request) error {
+	sector, n := req.zeroes.sector, req.zeroes.bytes
 	if err := r.checkRange(sector, n); err != nil || n == 0 {
 		return err
 	}
-	mode := ZeroMode{Durable: r.writeThrough, Discard: discard, KeepAllocated: !discard && flags == 0}
+	mode := ZeroMode{Durable: r.writeThrough, Discard: req.kind == blkDiscard, KeepAllocated: req.zeroes.allocate}
 	return r.dev.Zero(ctx, sector*sectorSize, n, mode)
 }

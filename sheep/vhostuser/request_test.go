@@ -78,6 +78,17 @@ func TestZeroes(t *testing.T) {
 	w.want("Zero", 3)
 }
 
+func TestZeroesThatAllocateCountAsData(t *testing.T) {
+	w := started(t)
+	w.disk.limited.Store(true)
+	for _, test := range []struct{ kind, flags uint64 }{{vc.Discard, 0}, {vc.WriteZeroes, 1}, {vc.WriteZeroes, 0}} {
+		copy(w.data(16), vc.Words(1, test.flags<<32|8))
+		w.do(test.kind, 0, 16, ok)
+	}
+	w.want("Throttle 0", 2)
+	w.want("Throttle 4096", 1)
+}
+
 func TestADriverWithoutFlushWritesThrough(t *testing.T) {
 	w := connected(t)
 	w.Features = vc.BaseFeatures

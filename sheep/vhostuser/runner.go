@@ -159,7 +159,11 @@ func (r *runner) throttle(req *request) {
 	case blkRead, blkWrite:
 		_ = r.dev.Throttle(r.taking, uint32(req.length))
 	case blkDiscard, blkWriteZeroes:
-		_ = r.dev.Throttle(r.taking, 0)
+		var allocated uint64
+		if req.headerErr == nil && req.zeroes.allocate {
+			allocated = req.zeroes.bytes
+		}
+		_ = r.dev.Throttle(r.taking, uint32(allocated))
 	}
 }
 
