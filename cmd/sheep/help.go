@@ -104,7 +104,7 @@ one among them: -c gossip:192.168.1.1,192.168.1.2
 The sheep talk on TCP and UDP port 7900, or 900 above the port of -p. One machine is no majority of
 two: three make a cluster that survives the death of any, and one may be a gateway (-g).
 `
-	clusterKeyHelp = `A file that only its owner may read, the same on all nodes, or "none". Each line is a key:
+	clusterKeyHelp = `A file of mode 0600, 0640 or 0440, the same on all nodes, or "none". Each line is a key:
 sheep uses the first and accepts all. SIGHUP makes it read the file again.
 The first sheep of a new gossip cluster creates the file. So does "dog key new".
 

@@ -50,7 +50,8 @@ func fileError(verb, file string, err error) error {
 	return fmt.Errorf("%s the cluster key %s: %w", verb, file, err)
 }
 
-// readKeys returns at least one key. It refuses a file that other users can access.
+// readKeys returns at least one key. It refuses a file that all users can access, or that
+// a group can change.
 func readKeys(file string) ([]Key, error) {
 	f, err := os.OpenFile(file, os.O_RDONLY|syscall.O_NONBLOCK, 0) // a FIFO must not block
 	if err != nil {
@@ -62,8 +63,8 @@ func readKeys(file string) ([]Key, error) {
 		return nil, err
 	case !info.Mode().IsRegular() || info.Size() > maxFile:
 		return nil, fmt.Errorf("it is no regular file of at most %d bytes", maxFile)
-	case info.Mode().Perm()&0o077 != 0:
-		return nil, fmt.Errorf("other users have access to it (mode %04o); make it 0600", info.Mode().Perm())
+	case info.Mode().Perm()&0o037 != 0:
+		return nil, fmt.Errorf("other users have access to it (mode %04o); make it 0600, or 0640 for its group", info.Mode().Perm())
 	}
 	text, err := io.ReadAll(io.LimitReader(f, maxFile))
 	if err != nil {
@@ -121,7 +122,7 @@ func writeKeys(file string, keys []Key, publish func(temp, file string) error) e
 	}
 	defer os.Remove(f.Name())
 	_, err = f.Write(text)
-	if err := cmp.Or(err, inheritOwner(f, file), f.Sync(), f.Close()); err != nil {
+	if err := cmp.Or(err, inheritOwner(f, file), inheritReaders(f, file), f.Sync(), f.Close()); err != nil {
 		return err
 	}
 	return cmp.Or(publish(f.Name(), file), dir.Sync())
@@ -142,4 +143,14 @@ func inheritOwner(f *os.File, file string) error {
 	}
 	owner := info.Sys().(*syscall.Stat_t)
 	return f.Chown(int(owner.Uid), int(owner.Gid))
+}
+
+// inheritReaders gives f the group and the mode of file, if that lets its group read. If this
+// process may not use that group, f stays private.
+func inheritReaders(f *os.File, file string) error {
+	info, err := os.Stat(file)
+	if err != nil || info.Mode()&0o040 == 0 || f.Chown(-1, int(info.Sys().(*syscall.Stat_t).Gid)) != nil {
+		return nil
+	}
+	return f.Chmod(info.Mode() & 0o640)
 }

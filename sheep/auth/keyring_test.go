@@ -37,6 +37,18 @@ func rewrite(r *auth.Keyring, lines ...string) error {
 	return errors.Join(os.WriteFile(r.File(), []byte(strings.Join(lines, "\n")), 0o600), r.Reload())
 }
 
+func TestAGroupMayReadTheKeyFileAlsoAfterARotation(t *testing.T) {
+	for _, mode := range []fs.FileMode{0o600, 0o640, 0o440} {
+		r := ring(t, first)
+		check(t, os.Chmod(r.File(), mode))
+		check(t, r.Reload())
+		authtest.Rotate(t, r)
+		if info, err := os.Stat(r.File()); err != nil || info.Mode() != mode {
+			t.Errorf("a file of mode %v has become %v, %v", mode, info.Mode(), err)
+		}
+	}
+}
+
 func TestADamagedKeyFileChangesNothing(t *testing.T) {
 	write := func(text string) func(string) error {
 		return func(file string) error { return os.WriteFile(file, []byte(text), 0o600) }
@@ -46,7 +58,8 @@ func TestADamagedKeyFileChangesNothing(t *testing.T) {
 		"holds no key":    write("# a comment\n\n"),
 		"line 2":          write(second + "\nshort"),
 		"printable ASCII": write(second + "\x1b"),
-		"make it 0600":    func(file string) error { return os.Chmod(file, 0o640) },
+		"(mode 0644)":     func(file string) error { return os.Chmod(file, 0o644) },
+		"(mode 0660)":     func(file string) error { return os.Chmod(file, 0o660) },
 		"no regular file": func(file string) error { return errors.Join(os.Remove(file), syscall.Mkfifo(file, 0o600)) },
 	} {
 		r := ring(t, first)
