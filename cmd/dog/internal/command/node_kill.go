@@ -84,14 +84,15 @@ func (s *session) onHost(host netip.Addr) (int, error) {
 // running returns the index of the member that arg names by number or by address. An
 // address is safer: the numbers shift when a node leaves.
 func (s *session) running(arg string) (int, error) {
-	if addr, err := netip.ParseAddrPort(arg); err == nil {
-		if i := slices.IndexFunc(s.nodes.Nodes, func(n sheep.Node) bool { return n.Addr == addr }); i >= 0 {
-			return i, nil
-		}
-		return 0, fail(ExitFailure, "No node is at %v", addr)
+	addr, err := parseNodeAddr(arg)
+	if i := slices.IndexFunc(s.nodes.Nodes, func(n sheep.Node) bool { return n.Addr == addr }); err == nil && i >= 0 {
+		return i, nil
 	}
-	if host, err := netip.ParseAddr(arg); err == nil {
+	if host, err := netip.ParseAddr(arg); err == nil { // fd00::12:7000 may also be a host
 		return s.onHost(host)
+	}
+	if err == nil {
+		return 0, fail(ExitFailure, "No node is at %v", addr)
 	}
 	id, err := strconv.Atoi(arg)
 	if err != nil {

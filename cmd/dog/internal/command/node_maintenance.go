@@ -2,7 +2,6 @@ package command
 
 import (
 	"context"
-	"net/netip"
 	"slices"
 	"strconv"
 	"time"
@@ -23,7 +22,7 @@ func (s *session) findNode(arg string) (sheep.Node, error) {
 		}
 		return s.nodes.Nodes[id], nil
 	}
-	addr, err := netip.ParseAddrPort(arg)
+	addr, err := parseNodeAddr(arg)
 	if err != nil {
 		return sheep.Node{}, fail(ExitUsage, "Invalid node '%s', please specify its id or address:port", arg)
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"math"
 	"net"
+	"net/netip"
 	"strconv"
 	"strings"
 
@@ -20,6 +21,15 @@ func checkAddress(s string) error {
 		return fail(ExitFailure, "Invalid ip address %s", s)
 	}
 	return nil
+}
+
+// parseNodeAddr parses ADDRESS:PORT. An IPv6 address needs no brackets, because dog prints
+// none, like C's.
+func parseNodeAddr(s string) (netip.AddrPort, error) {
+	if i := strings.LastIndexByte(s, ':'); strings.Count(s, ":") > 1 && s[0] != '[' {
+		s = "[" + s[:i] + "]" + s[i:]
+	}
+	return netip.ParseAddrPort(s)
 }
 
 func checkPort(s string) error {
