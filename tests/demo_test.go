@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"sheepdog/sheep/auth"
 	"sheepdog/tests/harness"
 )
 
@@ -37,6 +38,23 @@ func TestTheDemonstration(t *testing.T) { // not in parallel: it looks for sheep
 	}
 	if !strings.Contains(out, "make demo-stop") {
 		t.Error("it does not say how to end it")
+	}
+	key := filepath.Join(dir, "cluster.key") // of another cluster on this machine
+	noError(t, auth.Create(key))
+	_, suggestions, _ := strings.Cut(out, "Try next:")
+	tried := 0
+	for line := range strings.Lines(suggestions) {
+		if args, ok := strings.CutPrefix(strings.TrimSpace(line), "bin/dog "); ok {
+			tried++
+			cmd := exec.Command(programs.Dog, strings.Fields(args)...)
+			cmd.Env = append(os.Environ(), auth.FileVariable+"="+key)
+			if out, err := cmd.CombinedOutput(); err != nil {
+				t.Errorf("dog %s: %v\n%s", args, err, out)
+			}
+		}
+	}
+	if tried == 0 {
+		t.Error("it suggests no command of dog")
 	}
 	demo("stop")
 	if _, err := os.Stat(filepath.Join(dir, "data")); !os.IsNotExist(err) {

@@ -98,13 +98,14 @@ start() {
 	await 3
 	show_dog 0 node list
 
+	# Without --cluster-key none, dog would want the key of this machine's own cluster proved.
 	say 'All three are running. Try next:'
 	cat <<-END
-		  bin/dog cluster info -p $port
-		  bin/dog vdi snapshot -s first demo -p $port
-		  bin/dog vdi tree -p $port
-		  bin/dog vdi check demo -p $port
-		  bin/dog node kill 2 -p $port
+		  bin/dog cluster info -p $port --cluster-key none
+		  bin/dog vdi snapshot -s first demo -p $port --cluster-key none
+		  bin/dog vdi tree -p $port --cluster-key none
+		  bin/dog vdi check demo -p $port --cluster-key none
+		  bin/dog node kill 2 -p $port --cluster-key none
 		  qemu-img info 'nbd+unix:///demo?socket=$demo/nbd0.sock'
 		  nbdinfo --list 'nbd+unix:///?socket=$demo/nbd1.sock'
 		  qemu-system-x86_64 -drive 'file=nbd+unix:///demo?socket=$demo/nbd0.sock,format=raw'
