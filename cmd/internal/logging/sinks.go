@@ -4,24 +4,47 @@ import (
 	"fmt"
 	"io"
 	"log/syslog"
+	"os"
 	"sync"
+	"syscall"
 	"time"
 )
 
 // A Stream writes the log to an open file, as it does for a daemon in the
 // foreground.
 type Stream struct {
+	journal bool // w leads to systemd's journal
+
 	mu sync.Mutex
 	w  io.Writer // guarded by mu
 }
 
 var _ Sink = (*Stream)(nil)
 
-// NewStream returns a sink that writes each line to w with one call.
-func NewStream(w io.Writer) *Stream { return &Stream{w: w} }
+// NewStream returns a sink that writes each line to w with one call. If w leads to
+// systemd's journal, each line begins with its priority, as sd-daemon(3) describes.
+func NewStream(w io.Writer) *Stream { return &Stream{w: w, journal: isJournal(w)} }
+
+// isJournal reports whether w is the file that systemd names in JOURNAL_STREAM. The variable
+// alone proves nothing, because a child inherits it with another standard error.
+func isJournal(w io.Writer) bool {
+	f, ok := w.(*os.File)
+	if !ok {
+		return false
+	}
+	info, err := f.Stat()
+	if err != nil {
+		return false
+	}
+	st := info.Sys().(*syscall.Stat_t)
+	return os.Getenv("JOURNAL_STREAM") == fmt.Sprintf("%d:%d", st.Dev, st.Ino)
+}
 
 // Emit writes a line.
-func (s *Stream) Emit(_ Severity, line []byte) error {
+func (s *Stream) Emit(sev Severity, line []byte) error {
+	if s.journal {
+		line = fmt.Appendf(nil, "<%d>%s", int(sev), line)
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	_, err := s.w.Write(line)

@@ -2,13 +2,16 @@ package logging
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
+	"log/slog"
 	"log/syslog"
 	"net"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -217,5 +220,27 @@ func TestSyslogIsLookedForAgain(t *testing.T) {
 	}
 	if err := s.Close(); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestOnlyTheJournalGetsPriorities(t *testing.T) {
+	dir := t.TempDir()
+	for _, name := range []string{"journal", "other"} {
+		f, err := os.Create(filepath.Join(dir, name))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer f.Close()
+		var st syscall.Stat_t
+		if err := syscall.Stat(filepath.Join(dir, "journal"), &st); err != nil {
+			t.Fatal(err)
+		}
+		t.Setenv("JOURNAL_STREAM", fmt.Sprintf("%d:%d", st.Dev, st.Ino))
+		log := slog.New(NewHandler(NewStream(f), Options{Format: Default}))
+		log.Warn("odd")
+		log.Info("usual")
+	}
+	if got := files(t, dir); got["journal"] != "<4>odd\n<6>usual\n" || got["other"] != "odd\nusual\n" {
+		t.Errorf("got %q", got)
 	}
 }
