@@ -218,12 +218,28 @@ func (c *Cluster) install(format bool) error {
 		c.log.Info("new epoch", "epoch", v.Epoch, "nodes", len(v.Nodes))
 	}
 	newRun := c.witness.saveRun()
-	c.view.Store(v)
+	c.logDepartures(c.view.Swap(v), v)
 	c.changed.fire()
 	if newRun {
 		c.witness.wake()
 	}
 	return nil
+}
+
+// logDepartures names the members that are in the old view and not in the new one.
+func (c *Cluster) logDepartures(old, v *View) {
+	if slices.EqualFunc(old.Members, v.Members, func(a, b Member) bool { return a.Incarnation == b.Incarnation }) {
+		return
+	}
+	present := make(map[sheep.Incarnation]bool)
+	for _, m := range v.Members {
+		present[m.Incarnation] = true
+	}
+	for _, m := range old.Members {
+		if !present[m.Incarnation] {
+			c.log.Info("a member is gone", "node", m.Node, "member", m.Incarnation)
+		}
+	}
 }
 
 // buildView returns the view of the current state. It reuses the last ring if the nodes

@@ -161,7 +161,7 @@ func (d *Driver) expelOverdue(l *leadership) {
 		return // Raft has another leader, or will elect this one anew
 	}
 	for inc, silent := range gone {
-		d.log.Warn("a member is gone", "node", addrs[inc], "incarnation", inc, "silent", silent.Round(time.Millisecond))
+		d.log.Warn("this node has expelled a member", "node", addrs[inc], "incarnation", inc, "silent", silent.Round(time.Millisecond))
 	}
 }
 

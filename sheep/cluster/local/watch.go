@@ -90,7 +90,7 @@ func (w *watcher) check() {
 				d.cfg.Log.Error("log the leave of a member", "incarnation", inc, "err", err)
 				continue
 			}
-			d.cfg.Log.Info("a member is gone", "incarnation", inc, "reason", l.reason)
+			d.cfg.Log.Info("this node has expelled a member", "incarnation", inc, "reason", l.reason)
 		}
 	}
 }
