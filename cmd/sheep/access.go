@@ -20,6 +20,7 @@ import (
 
 	"sheepdog/sheep/auth"
 	"sheepdog/sheep/server"
+	"sheepdog/sheep/wire"
 )
 
 // closedFile, in the store directory, records that the node has served with a key. Such a
@@ -34,34 +35,48 @@ func (p *parser) setKeyFile(arg string) error {
 	return setFile("cluster key", func(c *config) *string { return &c.keyFile })(p, arg)
 }
 
-func (p *parser) setClients(arg string) error {
-	for item := range strings.SplitSeq(arg, ",") {
-		network, err := netip.ParsePrefix(item)
-		if addr, addrErr := netip.ParseAddr(item); addrErr == nil {
-			network, err = addr.Prefix(addr.BitLen())
+// setHosts returns the setter of an option that lists the clients of a door. The word none
+// makes an empty list, which differs from no list.
+func setHosts(field func(*config) *auth.Hosts) func(*parser, string) error {
+	return func(p *parser, arg string) error {
+		list := field(&p.cfg)
+		if *list == nil {
+			*list = auth.Hosts{}
 		}
-		if err != nil || network.Addr().Is4In6() {
-			return refuse("Invalid network of clients '%s': must be ADDRESS or ADDRESS/BITS", item)
+		if arg == "none" {
+			return nil
 		}
-		if network != network.Masked() {
-			return refuse("Invalid network of clients '%s': say %v for the host, or %v for its network", item, network.Addr(), network.Masked())
+		for item := range strings.SplitSeq(arg, ",") {
+			network, err := netip.ParsePrefix(item)
+			if addr, addrErr := netip.ParseAddr(item); addrErr == nil {
+				network, err = addr.Prefix(addr.BitLen())
+			}
+			if err != nil || network.Addr().Is4In6() {
+				return refuse("Invalid network of clients '%s': must be ADDRESS or ADDRESS/BITS", item)
+			}
+			if network != network.Masked() {
+				return refuse("Invalid network of clients '%s': say %v for the host, or %v for its network", item, network.Addr(), network.Masked())
+			}
+			*list = append(*list, network)
 		}
-		p.cfg.access.Clients = append(p.cfg.access.Clients, network)
+		return nil
 	}
-	return nil
 }
 
-func (p *parser) setClientsGroup(arg string) error {
-	id := arg
-	if group, err := user.LookupGroup(arg); err == nil {
-		id = group.Gid
+// setGroup returns the setter of an option that opens UNIX sockets to a group.
+func setGroup(field func(*config) **int) func(*parser, string) error {
+	return func(p *parser, arg string) error {
+		id := arg
+		if group, err := user.LookupGroup(arg); err == nil {
+			id = group.Gid
+		}
+		gid, ok := parseNumber(id, 0, math.MaxInt32)
+		if !ok {
+			return refuse("Invalid group of clients '%s': this machine has no such group", arg)
+		}
+		*field(&p.cfg) = new(int(gid))
+		return nil
 	}
-	gid, ok := parseNumber(id, 0, math.MaxInt32)
-	if !ok {
-		return refuse("Invalid group of clients '%s': this machine has no such group", arg)
-	}
-	p.cfg.socketGroup = new(int(gid))
-	return nil
 }
 
 // listenFor returns a node.Config.Listen that opens UNIX sockets to a group, or nil for nil.
@@ -75,9 +90,9 @@ func listenFor(gid *int) func(context.Context, string) (net.Listener, error) {
 		if err != nil || !unix {
 			return l, err
 		}
-		if err := errors.Join(os.Lchown(path, -1, *gid), os.Chmod(path, 0o660)); err != nil {
+		if err := wire.OpenToGroup(path, *gid, 0o660); err != nil {
 			l.Close()
-			return nil, fmt.Errorf("--clients-group: %w; sheep's user must be a member of the group", err)
+			return nil, fmt.Errorf("--clients-group: %w", err)
 		}
 		return l, nil
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"io"
 	"path/filepath"
 	"strings"
@@ -46,5 +47,17 @@ func TestWhichStartsAreClosed(t *testing.T) {
 				t.Errorf("got %q, want %q", got, tt.want)
 			}
 		})
+	}
+}
+
+func TestEachDoorHasItsOwnClients(t *testing.T) {
+	args := "--clients 10.0.0.1 --nbd-clients 10.1.0.0/16 --nbd-clients ::1 --metrics-clients none --no-loopback-trust --nbd-group 7 --vhost-user-group 8 ./store"
+	cfg, err := parse(strings.Fields(args), func() (string, error) { return t.TempDir(), nil })
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := fmt.Sprint(cfg.access.Clients, cfg.nbd.Clients, cfg.metricsClients, cfg.metricsClients != nil, cfg.access.NoLoopback, *cfg.nbd.Group, *cfg.vhostUser.Group)
+	if want := "[10.0.0.1/32] [10.1.0.0/16 ::1/128] [] true true 7 8"; got != want {
+		t.Errorf("got %s, want %s", got, want)
 	}
 }

@@ -55,7 +55,8 @@ type config struct {
 	nbd       node.NBDConfig
 	vhostUser node.VhostUserConfig
 
-	metrics string // host:port of the HTTP server; empty means none
+	metrics        string // host:port of the HTTP server; empty means none
+	metricsClients auth.Hosts
 
 	// The process.
 	foreground bool

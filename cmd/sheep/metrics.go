@@ -10,6 +10,7 @@ const metricsHelp = `Where to serve HTTP: the status page at /, and Prometheus m
 	:PORT         all of them
 
 Whoever reaches the address sees the names of the disks, and can change nothing.
+--metrics-clients names the hosts that may.
 
 Example:
 	$ sheep --metrics 127.0.0.1:9700 ...

@@ -15,19 +15,28 @@ type Policy struct {
 	Keys    *Keyring
 	Encrypt bool // connections that prove a key use TLS
 
-	// Clients are the networks whose hosts need no key to use disks. UNIX sockets and the
-	// loopback need no entry.
-	Clients      []netip.Prefix
+	// Clients are the hosts that need no key to use disks over the native protocol.
+	Clients      Hosts
 	ClientsAdmin bool // all of these clients may administer, too
+
+	NoLoopback bool // the loopback needs an entry in each door's Hosts, like any other host
+}
+
+// Hosts are the networks that one door of a node admits.
+type Hosts []netip.Prefix
+
+// Admits reports whether a door with the given list admits conn without a key. A UNIX
+// socket needs no entry, because its file mode guards it.
+func (p Policy) Admits(list Hosts, conn net.Conn) bool {
+	host := tcpAddr(conn.RemoteAddr()).Addr()
+	_, unix := conn.LocalAddr().(*net.UnixAddr)
+	return unix || host.IsLoopback() && !p.NoLoopback || slices.ContainsFunc(list, func(n netip.Prefix) bool { return n.Contains(host) })
 }
 
 // keyless returns the role that a closed node gives to a connection without a key.
 func (p Policy) keyless(conn net.Conn) sheep.Role {
-	host := tcpAddr(conn.RemoteAddr()).Addr()
-	_, unix := conn.LocalAddr().(*net.UnixAddr)
-	listed := slices.ContainsFunc(p.Clients, func(n netip.Prefix) bool { return n.Contains(host) })
 	switch {
-	case !unix && !host.IsLoopback() && !listed:
+	case !p.Admits(p.Clients, conn):
 		return sheep.RoleStranger
 	case p.ClientsAdmin:
 		return sheep.RoleAdmin

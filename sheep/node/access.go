@@ -91,15 +91,23 @@ func (n *node) checkKey(ctx context.Context) error {
 }
 
 // admitNBD returns the nbd.Config.Admit of this node. NBD clients cannot prove the cluster
-// key. Unless all need a certificate, a closed node admits them as it does native clients
+// key. Without a list of their own or certificates, they are admitted like native clients
 // without a key.
 func (n *node) admitNBD(listeners []net.Listener) func(net.Conn) (func(), bool) {
-	if tls := n.cfg.NBD.TLS; tls.Require && tls.CA != "" {
+	cfg, policy := n.cfg.NBD, n.cfg.Access
+	if cfg.Clients != nil {
+		admits := n.admitListed(cfg.Clients, "--nbd-clients")
+		return func(conn net.Conn) (func(), bool) { return func() {}, admits(conn) }
+	}
+	if cfg.TLS.Require && cfg.TLS.CA != "" {
 		return nil
 	}
-	const remedy = "name the clients with --clients, or use --nbd-tls=require with --nbd-tls-ca"
-	if p := n.cfg.Access; !p.Keys.Open() && len(p.Clients) == 0 && slices.ContainsFunc(listeners, nbd.PublicListener) {
+	const remedy = "name the clients with --nbd-clients, or use --nbd-tls=require with --nbd-tls-ca"
+	if !policy.Keys.Open() && len(policy.Clients) == 0 && slices.ContainsFunc(listeners, nbd.PublicListener) {
 		n.log.Warn("the cluster is closed, so NBD serves no other machine: " + remedy)
+	}
+	if len(policy.Clients) > 0 && (cfg.ReadOnly || len(cfg.Globs) > 0) {
+		n.log.Warn("the hosts of --clients can write every disk over the native protocol, whatever NBD exports: " + remedy)
 	}
 	var refusals auth.RefusalLog
 	return func(conn net.Conn) (func(), bool) {
@@ -109,5 +117,18 @@ func (n *node) admitNBD(listeners []net.Listener) func(net.Conn) (func(), bool) 
 			return pass.Leave, false
 		}
 		return pass.Leave, true
+	}
+}
+
+// admitListed returns a function that reports whether the list of an option admits a
+// connection, and logs refusals. A nil list admits all.
+func (n *node) admitListed(list auth.Hosts, option string) func(net.Conn) bool {
+	var refusals auth.RefusalLog
+	return func(conn net.Conn) bool {
+		ok := list == nil || n.cfg.Access.Admits(list, conn)
+		if !ok {
+			refusals.Log(n.log, "refused a host that "+option+" does not name", "client", conn.RemoteAddr())
+		}
+		return ok
 	}
 }

@@ -51,7 +51,8 @@ type Config struct {
 	NBD      NBDConfig
 	Cache    CacheConfig
 
-	Metrics string // host:port of the metrics and the status page; empty switches all measuring off
+	Metrics        string     // host:port of the metrics and the status page; empty switches all measuring off
+	MetricsClients auth.Hosts // who may ask for them; nil means everybody
 
 	VhostUser VhostUserConfig
 
@@ -104,6 +105,9 @@ type NBDConfig struct {
 	DefaultExport string        // for a client that names no export; may be empty
 	ReadOnly      bool
 	Insecure      bool // allows public addresses without TLS
+
+	Clients auth.Hosts // who may connect; nil means the clients of the native protocol
+	Group   *int       // may use the UNIX sockets; nil means none
 
 	TLS TLSConfig
 

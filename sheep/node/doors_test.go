@@ -1,18 +1,27 @@
 package node_test
 
 import (
+	"context"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
+	"net/netip"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 
 	"sheepdog/nbd"
+	"sheepdog/sheep"
+	"sheepdog/sheep/auth"
+	"sheepdog/sheep/auth/authtest"
 	"sheepdog/sheep/health"
 	"sheepdog/sheep/node"
 	"sheepdog/sheep/node/nodetest"
+	"sheepdog/sheep/wire/wiretest"
 	"sheepdog/tests/harness"
 	"sheepdog/tests/nbdclient"
 )
@@ -83,5 +92,66 @@ func TestASourceWithItsShareShutsNobodyOutAndIsNamed(t *testing.T) {
 	const want = `sheepdog_refused_connections{door="nbd",source="localhost"} 1`
 	if text, err := d.scrape(); !strings.Contains(text, want) {
 		t.Errorf("the metrics lack %s: %v", want, err)
+	}
+}
+
+func TestTheListOfOneDoorOpensNoOther(t *testing.T) {
+	here, nobody := auth.Hosts{netip.MustParsePrefix("127.0.0.1/32")}, auth.Hosts{}
+	for _, test := range []struct {
+		name                 string
+		trust                bool
+		native, nbd, metrics auth.Hosts
+		want                 string
+	}{
+		{"the loopback needs no entry", true, nil, nobody, nobody, "native nbd metrics"},
+		{"unless its trust is ended", false, nil, nil, nobody, ""},
+		{"NBD without a list admits the native clients", false, here, nil, nobody, "native nbd"},
+		{"NBD with a list does not", false, here, nobody, nobody, "native"},
+		{"the list of NBD", false, nil, here, nobody, "nbd"},
+		{"the list of the metrics", false, nil, nil, here, "metrics"},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			policy := auth.Policy{Keys: authtest.NewKeyring(t), Clients: test.native, NoLoopback: !test.trust}
+			d := openDoors(t, func(cfg *node.Config) {
+				cfg.Access, cfg.NBD.Clients, cfg.MetricsClients = policy, test.nbd, test.metrics
+			})
+			var open []string
+			_, conn := wiretest.Pipe("127.0.0.1")
+			pass := auth.NewGate(policy).Enter(conn)
+			defer pass.Leave()
+			if pass.Role() >= sheep.RoleClient {
+				open = append(open, "native")
+			}
+			if d.open(t, d.nbd) == nil {
+				open = append(open, "nbd")
+			}
+			if _, err := d.scrape(); err == nil {
+				open = append(open, "metrics")
+			}
+			if got := strings.Join(open, " "); got != test.want {
+				t.Errorf("the loopback gets into %q, want %q", got, test.want)
+			}
+			check(t, d.open(t, socket(0)))
+		})
+	}
+}
+
+func TestAGroupMayUseTheSocketsOfQEMU(t *testing.T) {
+	group := os.Getegid()
+	if os.Geteuid() == 0 {
+		group++
+	}
+	d := openDoors(t, func(cfg *node.Config) {
+		withVhostUser(cfg)
+		cfg.NBD.Group, cfg.VhostUser.Group = &group, &group
+	})
+	for path, mode := range map[string]os.FileMode{"0.sock": 0o660, "vhost0": 0o750, "vhost0/disk.sock": 0o660} {
+		d.Until(path, func(context.Context) error {
+			var st syscall.Stat_t
+			if err := syscall.Stat(path, &st); err != nil || os.FileMode(st.Mode).Perm() != mode || int(st.Gid) != group {
+				return fmt.Errorf("got the mode %o and the group %d, %v; want %o and %d", st.Mode, st.Gid, err, mode, group)
+			}
+			return nil
+		})
 	}
 }

@@ -67,13 +67,14 @@ func (n *node) startMonitor() (stop func(), err error) {
 	}, nil
 }
 
-// seatScrapers returns the http.Server.ConnState that gives each connection a seat at the
-// monitor's door. A connection is expendable while it has no request.
+// seatScrapers returns the http.Server.ConnState that gives each admitted connection a seat at
+// the monitor's door. A connection is expendable while it has no request.
 func (n *node) seatScrapers() func(net.Conn, http.ConnState) {
 	type scraper struct {
 		seat *wire.Seat
 		busy atomic.Bool
 	}
+	admits := n.admitListed(n.cfg.MetricsClients, "--metrics-clients")
 	var scrapers sync.Map // net.Conn → *scraper
 	return func(conn net.Conn, state http.ConnState) {
 		known, _ := scrapers.LoadOrStore(conn, new(scraper))
@@ -81,7 +82,9 @@ func (n *node) seatScrapers() func(net.Conn, http.ConnState) {
 		s.busy.Store(state == http.StateActive)
 		switch state {
 		case http.StateNew:
-			s.seat = n.monitorDoor.Enter(wire.SourceOf(conn), func() bool { return !s.busy.Load() && conn.Close() == nil })
+			if admits(conn) {
+				s.seat = n.monitorDoor.Enter(wire.SourceOf(conn), func() bool { return !s.busy.Load() && conn.Close() == nil })
+			}
 			if s.seat == nil {
 				conn.Close()
 			}

@@ -5,8 +5,10 @@ import (
 	"crypto/tls"
 	"fmt"
 	"net"
+	"strings"
 
 	"sheepdog/nbd"
+	"sheepdog/sheep/wire"
 )
 
 // An nbdService is the NBD server with its sockets. It is zero if NBD is off.
@@ -28,17 +30,8 @@ func (n *node) openNBD(ctx context.Context) (s nbdService, err error) {
 			closeAll(s.listeners)
 		}
 	}()
-	for _, addr := range cfg.Addrs {
-		l, err := cfg.Listen(ctx, addr)
-		if err != nil {
-			return s, err
-		}
-		s.listeners = append(s.listeners, l...)
-	}
-	for _, l := range s.listeners {
-		if nbd.PublicListener(l) && !cfg.TLS.Require && !cfg.Insecure {
-			return s, fmt.Errorf("NBD socket %v can be reached from other machines: use --nbd-tls=require with a certificate, or say --nbd-insecure", l.Addr())
-		}
+	if s.listeners, err = cfg.listen(ctx); err != nil {
+		return s, err
 	}
 	var crypt *tls.Config
 	if cfg.TLS.Cert != "" {
@@ -56,6 +49,28 @@ func (n *node) openNBD(ctx context.Context) (s nbdService, err error) {
 		n.log.Info("disks are exported over NBD", "addr", l.Addr())
 	}
 	return s, nil
+}
+
+// listen opens the sockets. After an error the caller closes those that it returns.
+func (cfg NBDConfig) listen(ctx context.Context) (all []net.Listener, err error) {
+	for _, addr := range cfg.Addrs {
+		l, err := cfg.Listen(ctx, addr)
+		if err != nil {
+			return all, err
+		}
+		all = append(all, l...)
+		if path, ok := strings.CutPrefix(addr.String(), "unix:"); ok && cfg.Group != nil {
+			if err := wire.OpenToGroup(path, *cfg.Group, 0o660); err != nil {
+				return all, fmt.Errorf("--nbd-group: %w", err)
+			}
+		}
+	}
+	for _, l := range all {
+		if nbd.PublicListener(l) && !cfg.TLS.Require && !cfg.Insecure {
+			return all, fmt.Errorf("NBD socket %v can be reached from other machines: use --nbd-tls=require with a certificate, or say --nbd-insecure", l.Addr())
+		}
+	}
+	return all, nil
 }
 
 // serve serves until ctx ends.

@@ -23,6 +23,7 @@ import (
 type VhostUserConfig struct {
 	Dir   string   // of the sockets; empty switches vhost-user off
 	Globs []string // patterns of the names of offered disks; none means all
+	Group *int     // may use the sockets; nil leaves that to the directory
 }
 
 const (
@@ -42,14 +43,19 @@ func (c VhostUserConfig) socketPath(name string) (string, error) {
 	return path, nil
 }
 
-// makeDir makes the directory, and fails if no socket could be made in it.
+// makeDir makes the directory, and fails if no socket could be made in it. It leaves an
+// existing directory as it is.
 func (c VhostUserConfig) makeDir() error {
 	if c.Dir == "" {
 		return nil
 	}
 	_, err := c.socketPath("NAME")
-	if err == nil {
-		err = os.MkdirAll(c.Dir, 0o700)
+	if _, absent := os.Stat(c.Dir); err == nil && absent != nil {
+		if err = os.MkdirAll(c.Dir, 0o700); err == nil && c.Group != nil {
+			if err = wire.OpenToGroup(c.Dir, *c.Group, 0o750); err != nil {
+				os.Remove(c.Dir) // or the next start would leave it closed
+			}
+		}
 	}
 	if err == nil {
 		err = unix.Access(c.Dir, unix.W_OK|unix.X_OK)
@@ -143,7 +149,11 @@ func (s *vhostSockets) offer(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	if err := os.Chmod(path, 0o660); err != nil { // the directory decides whether a group gets in
+	group := -1 // as the directory gives it
+	if s.cfg.Group != nil {
+		group = *s.cfg.Group
+	}
+	if err := wire.OpenToGroup(path, group, 0o660); err != nil {
 		return errors.Join(err, l.Close())
 	}
 	listener := l.(*net.UnixListener)

@@ -22,6 +22,15 @@ func ListenUnix(ctx context.Context, path string) (net.Listener, error) {
 	return lc.Listen(ctx, "unix", path)
 }
 
+// OpenToGroup gives the file at path to a group, with the given mode. The gid -1 keeps
+// its group.
+func OpenToGroup(path string, gid int, mode os.FileMode) error {
+	if err := os.Lchown(path, -1, gid); err != nil {
+		return fmt.Errorf("%w; sheep's user must be a member of the group %d", err, gid)
+	}
+	return os.Chmod(path, mode)
+}
+
 // removeStale removes the socket at path if nobody listens there.
 func removeStale(ctx context.Context, path string) error {
 	info, err := os.Lstat(path)
