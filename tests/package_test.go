@@ -55,6 +55,7 @@ func TestTheLifeOfAPackage(t *testing.T) {
 				kill -KILL $pid`, p.again)
 			const read = `qemu-io -f raw -c 'read -P 7 0 1M' nbd://127.0.0.1/disk`
 			m.Await(read)
+			wantSocketsForQEMU(m)
 			m.PowerOff()
 			m.PowerOn()
 			m.Await(read)
@@ -71,4 +72,23 @@ func TestTheLifeOfAPackage(t *testing.T) {
 			}
 		})
 	}
+}
+
+// wantSocketsForQEMU checks that the group kvm, and no other user, reaches the sockets of
+// "disk" after a restart. It also checks the priorities in the journal.
+func wantSocketsForQEMU(m *harness.Machine) {
+	const qemu, other = "setpriv --reuid nobody --regid kvm --clear-groups", "setpriv --reuid nobody --regid nogroup --clear-groups"
+	const read = `qemu-io -f raw -c 'read -P 7 0 1M' 'nbd+unix:///disk?socket=/run/sheepdog/nbd.sock'`
+	m.Run(`sed -i 's|^SHEEP_OPTIONS="|&--vhost-user-blk /run/sheepdog/vhost --vhost-user-group kvm |' /etc/default/sheepdog
+		systemctl restart sheepdog
+		systemctl stop sheepdog
+		test "$(stat -c %%G /run/sheepdog/vhost)" = kvm
+		systemctl start sheepdog`)
+	m.Await(`%[1]s %[2]s; %[1]s test -w /run/sheepdog/vhost/disk.sock`, qemu, read)
+	m.Run(`%[2]s %[3]s && exit 1
+		%[2]s test -w /run/sheepdog/vhost/disk.sock && exit 1
+		%[1]s test -r /etc/sheepdog/cluster.key -o -x /var/lib/sheepdog && exit 1
+		chmod 644 /etc/sheepdog/cluster.key; systemctl reload sheepdog`, qemu, other, read)
+	m.Await(`journalctl -u sheepdog -p err -o cat | grep '^the cluster keys stay'`)
+	m.Run(`chmod 640 /etc/sheepdog/cluster.key`)
 }
