@@ -162,7 +162,8 @@ func (r *Recoverer) absentHolder(ctx context.Context, id sheep.ObjectID, view *c
 // holder of a removed object, because it would have taken a new creation.
 //
 // But if copies may have differed, an absent holder, or former holder, may have served reads
-// and flushes from another one in e. Only a rival would have heard of that.
+// and flushes from another one in e. Only a rival would have heard of that. A holder whose copy
+// is bad counts as absent.
 func (r *Recoverer) unchanged(ctx context.Context, best candidate, view *cluster.View, e sheep.Epoch, members []sheep.Node, copies []candidate) bool {
 	if r.nodesOf(ctx, view, e) == nil { // nodesOf stores the record that ringLocked reads
 		return false
@@ -182,19 +183,20 @@ func (r *Recoverer) unchanged(ctx context.Context, best candidate, view *cluster
 	var present []candidate
 	var stores []sheep.StoreID // of present
 	for i, c := range copies {
-		if slices.ContainsFunc(holders, func(at int) bool { return nodes[at].Is(members[i]) }) {
+		if !c.Bad && slices.ContainsFunc(holders, func(at int) bool { return nodes[at].Is(members[i]) }) {
 			present, stores = append(present, c), append(stores, members[i].ID())
 		}
 	}
 	if len(present) >= len(holders)-1 && jointWitness(present, e) {
 		return true
 	}
-	disputed := differed && slices.ContainsFunc(sheep.Missing(nodes, view.Nodes), func(n sheep.Node) bool {
+	lost := slices.ContainsFunc(copies, func(c candidate) bool { return c.Bad && c.Written >= e })
+	disputed := differed && (lost || slices.ContainsFunc(sheep.Missing(nodes, view.Nodes), func(n sheep.Node) bool {
 		return r.placedLocked(id, e, n.ID()) || r.placedLocked(id, best.UpToDateIn, n.ID())
-	})
+	}))
 	exists := slices.ContainsFunc(copies, func(c candidate) bool { return c.Exists })
 	for i, c := range present {
-		lived := !c.Bad && c.Written < e && c.Member != 0 && c.Member <= e
+		lived := c.Written < e && c.Member != 0 && c.Member <= e
 		if !lived || disputed && !c.rival() {
 			continue
 		}
@@ -221,7 +223,7 @@ func (c candidate) lacksRightly(best candidate, exists bool, e sheep.Epoch) bool
 // without a break, so it has taken part in every flush and choice.
 func jointWitness(copies []candidate, e sheep.Epoch) bool {
 	return slices.ContainsFunc(copies, func(c candidate) bool { return c.left > e && c.Member != 0 }) &&
-		!slices.ContainsFunc(copies, func(c candidate) bool { return !c.Exists || c.Bad || c.Written >= e })
+		!slices.ContainsFunc(copies, func(c candidate) bool { return !c.Exists || c.Written >= e })
 }
 
 // mayHaveDiffered reports whether c may have differed from other copies in epoch e. That

@@ -80,12 +80,7 @@ func (c candidate) rival() bool {
 // member of a later epoch is absent, and with errNoCopy if a bad copy was written later.
 // An older copy must never replace a newer one.
 func newest(copies []candidate, now sheep.Epoch, absent func(sheep.Epoch, candidate) string) (int, error) {
-	best := -1
-	for i, c := range copies {
-		if !c.Bad && (best < 0 || better(c, copies[best])) {
-			best = i
-		}
-	}
+	best := bestReadable(copies)
 	for _, c := range copies {
 		if c.Bad && (best < 0 || !copies[best].outlasts(c)) {
 			return -1, fmt.Errorf("object %v: %w", copies[0].ID, errNoCopy)
@@ -98,6 +93,17 @@ func newest(copies []candidate, now sheep.Epoch, absent func(sheep.Epoch, candid
 		}
 	}
 	return best, nil
+}
+
+// bestReadable returns the index of the best entry that is not bad, or -1.
+func bestReadable(copies []candidate) int {
+	best := -1
+	for i, c := range copies {
+		if !c.Bad && (best < 0 || better(c, copies[best])) {
+			best = i
+		}
+	}
+	return best
 }
 
 // outlasts reports whether c makes the unreadable copy bad unnecessary: c has all its

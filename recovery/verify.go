@@ -188,22 +188,6 @@ func (r *Recoverer) recall(ctx context.Context, id sheep.ObjectID, view *cluster
 	return err
 }
 
-// readAgain reports whether a bad local copy can be read after all. It is the last resort
-// when no node has a better copy: the I/O error may have been transient.
-func (r *Recoverer) readAgain(id sheep.ObjectID) bool {
-	var due bool
-	r.With(func(t *copies.Table) { due = t.TryReread(id, time.Now()) })
-	if !due || r.store.Bad(id) {
-		return false
-	}
-	if _, err := r.store.Digest(id); err != nil {
-		return false
-	}
-	r.With(func(t *copies.Table) { t.MarkReadable(id) })
-	r.Wake()
-	return true
-}
-
 // reconcile makes the local copy equal to the authoritative one. If the copies may have
 // differed, the repair counts as a write of this epoch. Otherwise an absent node that lost
 // writes could win a later comparison, once this node has restarted too.
@@ -216,6 +200,7 @@ func (r *Recoverer) reconcile(ctx context.Context, id sheep.ObjectID, view *clus
 		r.discountRemovals(id, candidates)
 	}
 	r.noteDepartures(ctx, view, members, candidates)
+	r.discountStamps(ctx, view, members, candidates)
 	v, err := chooseSource(candidates, self, view.Epoch, func(e sheep.Epoch, best candidate) string {
 		if names := r.absent(ctx, view, e); names != "" && !r.unchanged(ctx, best, view, e, members, candidates) {
 			return names

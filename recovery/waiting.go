@@ -68,6 +68,13 @@ func (l *waitList) noteAttempt(ctx context.Context, id sheep.ObjectID, err error
 	}
 }
 
+func (l *waitList) get(id sheep.ObjectID) (Waiting, bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	w, ok := l.all[id]
+	return w, ok
+}
+
 // keep forgets all but ids, which are ascending.
 func (l *waitList) keep(ids []sheep.ObjectID) {
 	l.mu.Lock()

@@ -263,7 +263,7 @@ func (n *node) build() error {
 		Store: n.store, Replica: n.replica, Copies: n.replica, Changes: n.replica, Recovery: n.recovery, Strips: n.strips,
 		Owner:       func(from sheep.Incarnation) server.Owner { return owner{n.gateway.Owned(from), guard} },
 		Attachments: n.disks.attachments, ControlCache: n.controlCache, PeerEpoch: n.peerEpoch, Limiter: n.limiter, Metrics: n.metrics,
-		Reports: n.reports(), Recreate: n.recreate, Trash: trashView{n.store, n.strips}, Reweight: n.weights.measure,
+		Reports: n.reports(), Recreate: n.recreate, Salvage: n.recovery.Salvage, Trash: trashView{n.store, n.strips}, Reweight: n.weights.measure,
 		Hello: hello, Disks: n.store, Locks: n.cfg.Locks, FixedVNodes: n.cfg.VNodes != 0, Kill: func() { n.stop(sheep.ErrKilled) },
 		Keys: n.cfg.Access.Keys, Level: n.cfg.LogLevel, Log: n.log,
 	})

@@ -82,6 +82,7 @@ const (
 // 0xDC, 0xF0, 0xF5 and 0xF6 for single reports.
 const (
 	OpGetCopy    Opcode = 0xD9 // ObjectBody.ID; reply: CopyReport of the answering node's copy
+	OpSalvage    Opcode = 0xDC // the node takes its unreadable copy of ObjectBody.ID as it is
 	OpAcceptLoss Opcode = 0xDD // recreates ObjectBody.ID, as a copy of ObjectBody.COW if that is not 0
 	OpGetTrash   Opcode = 0xDE // TrashBody; reply: TrashEntry list, or bytes of an object in the trash
 	OpPurgeTrash Opcode = 0xDF // data: TrashKey list
@@ -248,6 +249,7 @@ var ops = [256]opInfo{
 	OpGetVNodes:          {"GET_VNODES", ClassInternal, ScopeLocal, false, false},
 
 	OpGetCopy:    {"GET_COPY", ClassInternal, ScopeLocal, false, false},
+	OpSalvage:    {"SALVAGE", ClassInternal, ScopeLocal, false, false},
 	OpAcceptLoss: {"ACCEPT_LOSS", ClassInternal, ScopeLocal, false, false},
 	OpGetTrash:   {"GET_TRASH", ClassInternal, ScopeLocal, false, false},
 	OpPurgeTrash: {"PURGE_TRASH", ClassInternal, ScopeLocal, false, true},

@@ -32,7 +32,7 @@ func (o Opcode) Role() (least sheep.Role, stated bool) {
 		OpMaintainNode, OpDrainNode, OpGetEpoch, OpGetStoreList, OpNFSCreate, OpNFSDelete,
 
 		// one node
-		OpKillNode, OpChangeKeys, OpMDPlug, OpMDUnplug, OpGetVNodes, OpSetVNodes,
+		OpKillNode, OpChangeKeys, OpMDPlug, OpMDUnplug, OpSalvage, OpGetVNodes, OpSetVNodes,
 		OpGetLogLevel, OpSetLogLevel, OpGetRecovery, OpSetRecovery, OpSetHealRate,
 		OpTraceStatus, OpTraceReadBuf, OpTraceEnable, OpTraceDisable,
 

@@ -164,6 +164,12 @@ func (c *Cluster) ChangeDisks(ctx context.Context, op proto.Opcode, paths string
 	return proto.Text(data), err
 }
 
+// Salvage makes the entry take its unreadable copy of an object as it is.
+func (c *Cluster) Salvage(ctx context.Context, id sheep.ObjectID) error {
+	_, _, err := c.Do(ctx, Request{Op: proto.OpSalvage, Body: proto.ObjectBody{ID: id}.Body()})
+	return err
+}
+
 // AcceptLoss makes the daemon at addr recreate an unreadable object as a copy of from,
 // or with zeroes if from is 0. The result is ResultNotOwner if another gateway owns
 // the VDI.

@@ -36,3 +36,7 @@ func (Waiting) role() sheep.Role     { return sheep.RoleClient }
 func (InFlight) role() sheep.Role { return sheep.RoleAdmin }
 func (Load) role() sheep.Role     { return sheep.RoleAdmin }
 func (Slow) role() sheep.Role     { return sheep.RoleAdmin }
+
+// This report makes the node read files.
+
+func (Salvageable) role() sheep.Role { return sheep.RoleAdmin }

@@ -52,6 +52,9 @@ type Parts struct {
 	// is 0.
 	Recreate func(ctx context.Context, id, from sheep.ObjectID) error
 
+	// Salvage is recovery.Recoverer.Salvage.
+	Salvage func(ctx context.Context, id sheep.ObjectID) error
+
 	// PeerEpoch fetches the record of an epoch from another member. It may be nil.
 	PeerEpoch func(context.Context, sheep.Epoch) ([]sheep.Node, time.Time, error)
 

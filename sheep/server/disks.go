@@ -51,3 +51,8 @@ func (d *Daemon) changeDisks(r *Request, change func(paths []string) error) {
 	}
 	r.Reply(proto.Response{Result: result}, reason[:min(len(reason), int(r.Header.Room()))])
 }
+
+// salvage serves SALVAGE.
+func (d *Daemon) salvage(r *Request) {
+	d.finish(r, d.Salvage(r.Ctx, proto.DecodeObjectBody(r.Header.Body).ID))
+}

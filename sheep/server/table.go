@@ -92,6 +92,7 @@ func operations() [256]operation {
 
 		proto.OpStat:         quick((*Daemon).stat, proto.StatSize),
 		proto.OpStatRecovery: quick((*Daemon).statRecovery, proto.RecoveryStateSize),
+		proto.OpSalvage:      change((*Daemon).salvage),
 		proto.OpAcceptLoss:   change((*Daemon).recreate),
 		proto.OpGetTrash:     {run: (*Daemon).getTrash, class: ClassAdmin, plan: planRead},
 		proto.OpPurgeTrash:   {run: (*Daemon).purgeTrash, min: proto.TrashKeySize, max: proto.TrashKeySize * proto.MaxTrashKeys, lasting: true},

@@ -38,7 +38,7 @@ func (d *Disks) missRecord(r *journal.Record) error {
 		return fmt.Errorf("the journal has writes for the absent disk %s (%s): mount it and start again, "+
 			"or give up this node's copies of the written objects with --start-without %[1]s", k.path, k.problem())
 	}
-	d.table.condemn(r.ID)
+	d.table.condemn(r.ID, 0)
 	return nil
 }
 
@@ -119,7 +119,7 @@ func (d *Disks) applyBacklog(k *disk) error {
 		case !k.works() || vfs.IsFull(err) || isShort(err):
 			return cmp.Or(err, k.Tripped())
 		case err != nil:
-			d.table.condemn(id)
+			d.table.condemn(id, allChunks)
 		case !d.started: // recovery compares the copies; while it runs, it has them as unreadable
 			d.table.addIntent(id)
 		}

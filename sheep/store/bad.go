@@ -13,7 +13,9 @@ import (
 )
 
 // An object is bad when a sync of its file, or an apply to it, has failed. Its content on
-// the disk is then unknown. It answers sheep.ErrIO until recovery or a client replaces it.
+// the disk is then unknown. It answers sheep.ErrIO until recovery or a client replaces it,
+// or until the store reinstates it (reinstate.go).
+//
 // The file "damaged.list" names the bad objects, one per line, so they stay bad after a
 // restart.
 //
@@ -68,7 +70,7 @@ func (d *Disks) listBad(o *object, f *objectFile, cause error) {
 	t.mu.Lock()
 	first := !o.bad.Load() && o.file == f
 	if first {
-		t.condemnLocked(o.id) // no checkpoint ends before the list is durable
+		t.condemnLocked(o.id, 0) // no checkpoint ends before the list is durable
 	}
 	t.mu.Unlock()
 	if first {
@@ -78,18 +80,20 @@ func (d *Disks) listBad(o *object, f *objectFile, cause error) {
 }
 
 // condemnLocked makes an object of a faulty disk bad. A disk takes many objects with it, so
-// the list becomes durable only with the next syncNames. The caller holds mu.
-func (t *table) condemnLocked(id sheep.ObjectID) {
+// the list becomes durable only with the next syncNames. The chunks in doubt are those that
+// direct writes have changed, and those of doubt. The caller holds mu.
+func (t *table) condemnLocked(id sheep.ObjectID, doubt uint64) {
 	if t.failures == nil {
 		t.failures = make(map[sheep.VDIID]uint64)
 	}
 	t.failures[id.VDI()]++
-	t.bad[id] = 0
 	if o := t.objects[id]; o != nil {
-		o.bad.Store(true)
+		o.bad.Store(true) // first: a change that has not seen this has its record by now
+		doubt |= o.unlogged.Load()
 		t.clean(o)
 	}
-	t.badUnsaved.Store(true)
+	t.noteMissed(id, doubt)
+	t.bad[id] = 0
 }
 
 // Failures counts the objects of a VDI that have become bad since the store was opened. Each may
@@ -101,10 +105,10 @@ func (d *Disks) Failures(vdi sheep.VDIID) uint64 {
 }
 
 // condemn is condemnLocked for a caller that does not hold mu.
-func (t *table) condemn(id sheep.ObjectID) {
+func (t *table) condemn(id sheep.ObjectID, doubt uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.condemnLocked(id)
+	t.condemnLocked(id, doubt)
 }
 
 // saveCondemned saves the list if condemnLocked has changed it.
@@ -123,7 +127,7 @@ func (d *Disks) unlistReplaced(upTo uint64) {
 	t.mu.Lock()
 	for id, replaced := range t.bad {
 		if replaced != 0 && replaced <= upTo {
-			delete(t.bad, id)
+			t.unlist(id)
 			changed = true
 		}
 	}
@@ -131,6 +135,12 @@ func (d *Disks) unlistReplaced(upTo uint64) {
 	if changed {
 		d.saveBadOrFail()
 	}
+}
+
+// unlist takes an object off the list in memory. The caller holds mu.
+func (t *table) unlist(id sheep.ObjectID) {
+	delete(t.bad, id)
+	delete(t.missed, id)
 }
 
 // saveBadOrFail saves the list, or fails the store. Otherwise a bad object would look good
@@ -148,19 +158,25 @@ func (d *Disks) saveBad() error {
 	for id := range d.table.bad {
 		ids = append(ids, id)
 	}
+	missed := d.table.changedMissed()
 	d.table.mu.Unlock()
+	if missed != nil {
+		if err := d.saveJSON(missedFile, missed); err != nil {
+			return err
+		}
+	}
 	slices.Sort(ids)
 	var list strings.Builder
 	for _, id := range ids {
 		fmt.Fprintln(&list, id)
 	}
-	return d.replaceFile(badFile, []byte(list.String()))
+	return d.replaceFile(badFile, []byte(list.String()), missedAttr)
 }
 
 // loadBad reads the list of bad objects. It moves quarantined files back, because a
 // missing file would look like a removal. If the object has a file again, C has recreated
 // it, and it is no longer bad.
-func (d *Disks) loadBad(clean bool) error {
+func (d *Disks) loadBad(last lastUse) error {
 	b, err := readFile(d.fs, badFile, 64<<20)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
@@ -183,7 +199,7 @@ func (d *Disks) loadBad(clean bool) error {
 			return err
 		}
 		e, aside := quarantined[id]
-		if clean && there && aside {
+		if last != crashed && there && aside {
 			recreated = true
 			continue
 		}
@@ -194,10 +210,10 @@ func (d *Disks) loadBad(clean bool) error {
 			}
 		}
 	}
-	if recreated {
-		return d.saveBad()
+	if err := d.loadMissed(last); err != nil || !recreated {
+		return err
 	}
-	return nil
+	return d.saveBad()
 }
 
 // damagedPath returns where a clean stop puts the file of a bad object.

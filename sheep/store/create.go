@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -68,7 +69,7 @@ func (d *Disks) createLogged(k *disk, o *object, c Copy, w *sheep.Write) (Commit
 		}
 		// The new name may reach the disk before the record does. An empty file must
 		// not replace the old object then.
-		return f.Sync()
+		return cmp.Or(f.Sync(), d.markReplacement(o.id, f))
 	})
 	if err != nil {
 		return Commit{}, diskError(err)

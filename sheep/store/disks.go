@@ -185,6 +185,7 @@ func (d *Disks) stopJobs() {
 // detach makes the objects and the intent log independent of the journal.
 func (d *Disks) detach(latest sheep.Epoch) error {
 	d.syncChecksums(anyObject)
+	d.commitIfStarted() // the checkpoint may read the records
 	if err := errors.Join(d.checkpoint(d.journal.Last()), d.journal.Err()); err != nil {
 		return err
 	}

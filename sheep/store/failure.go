@@ -23,8 +23,9 @@ import (
 // them on another disk. So the node never reports a lost object as absent.
 //
 // The disk may return. Those of its files count again that the catalog still names, except
-// the files that have missed a change. These are on the list of bad objects. A whole copy that
-// lacks only its checksums goes into the disk's backlog instead (absent.go).
+// the files that have missed a change. These are on the list of bad objects, and the store keeps
+// their records (missed.go). A whole copy that lacks only its checksums goes into the disk's
+// backlog instead (absent.go).
 
 // A disk fails when Config.DiskErrors of its files have had I/O errors within errorWindow.
 const (
@@ -128,7 +129,7 @@ func (d *Disks) recordFailures() error {
 		b := make(backlog)
 		d.table.eachOpenOn(k, func(o *object) {
 			if o.lostWithDisk() {
-				d.table.condemnLocked(o.id)
+				d.table.condemnLocked(o.id, 0)
 			} else if o.checksumsDirty() {
 				b[o.id] = 0
 			}
@@ -227,7 +228,7 @@ func (d *Disks) closeLost(id sheep.ObjectID, k *disk) {
 	}
 	t.mu.Lock()
 	if o.lostWithDisk() {
-		t.condemnLocked(id)
+		t.condemnLocked(id, 0)
 	}
 	t.setFile(o, nil)
 	t.mu.Unlock()

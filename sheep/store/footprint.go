@@ -17,8 +17,16 @@ type footprint struct {
 	creation uint64 // the record that makes the file anew, or 0
 }
 
-// chunkSize returns the bytes for which a bit of the footprint of o stands.
-func (o *object) chunkSize() uint32 { return (o.size-1)/64 + 1 }
+// chunkSize returns the bytes of a chunk of a file of size bytes.
+func chunkSize(size uint32) uint32 { return (size-1)/64 + 1 }
+
+func (o *object) chunkSize() uint32 { return chunkSize(o.size) }
+
+// chunksOf returns the chunks of o that w touches.
+func (o *object) chunksOf(w *sheep.Write) uint64 {
+	first, last := w.Off/o.chunkSize(), (w.Off+w.Len()-1)/o.chunkSize()
+	return 2<<last - 1<<first
+}
 
 // replays reports whether a replay would apply the record seq of o.
 func (d *Disks) replays(o *object, seq uint64) bool {
@@ -39,8 +47,7 @@ func (d *Disks) noteLogged(o *object, w *sheep.Write) {
 	if !d.replays(o, o.logged.Load()) {
 		o.footprint.chunks = 0
 	}
-	first, last := w.Off/o.chunkSize(), (w.Off+w.Len()-1)/o.chunkSize()
-	o.footprint.chunks |= 2<<last - 1<<first
+	o.footprint.chunks |= o.chunksOf(w)
 }
 
 // logOverlap logs the parts of a direct write that lie in the footprint. The caller holds o.mu,

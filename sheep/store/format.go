@@ -72,7 +72,7 @@ func (d *Disks) wipe(layout string) error {
 	d.spills.files = nil
 	d.trash.forget()
 	d.listing.forget()
-	if err := errors.Join(d.setLayout(layout), emptyDir(d.fs, spillDir)); err != nil {
+	if err := errors.Join(d.setLayout(layout), emptyDir(d.fs, spillDir), emptyDir(d.fs, missedDir)); err != nil {
 		return err
 	}
 	for _, k := range d.working() {
@@ -80,7 +80,7 @@ func (d *Disks) wipe(layout string) error {
 			return err
 		}
 	}
-	return d.removeFiles(badFile, intentsFile, removedFile, namesFile, vdisFile)
+	return d.removeFiles(badFile, missedFile, intentsFile, removedFile, namesFile, vdisFile)
 }
 
 // wipeDisk removes the objects of both layouts, and makes the directories of the present
@@ -105,6 +105,7 @@ func (t *table) forget() {
 	defer t.mu.Unlock()
 	clear(t.removed)
 	clear(t.bad)
+	clear(t.missed)
 	clear(t.tombstones)
 	t.healed = 0
 	clear(t.intents)

@@ -136,7 +136,11 @@ func (d *Disks) publishUnchanged(ctx context.Context, o *object, changes uint64,
 //
 // A replay must not apply the old file's records to the new one, so retireRecords comes first.
 func (d *Disks) publish(ctx context.Context, o *object, c Copy, f *objectFile, temp string) error {
-	if err := d.retireRecords(ctx, o); err != nil {
+	err := d.retireRecords(ctx, o)
+	if err == nil {
+		err = d.markReplacement(o.id, f)
+	}
+	if err != nil {
 		return d.abandon(f, temp, err)
 	}
 	if err := d.switchFile(o, f, temp, c.Epoch); err != nil {
@@ -229,7 +233,7 @@ func (t *table) installed(o *object) {
 func (d *Disks) unlistInstalled(id sheep.ObjectID) {
 	d.table.mu.Lock()
 	_, listed := d.table.bad[id]
-	delete(d.table.bad, id)
+	d.table.unlist(id)
 	d.table.mu.Unlock()
 	if listed {
 		d.saveBadOrFail()

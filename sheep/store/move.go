@@ -152,12 +152,17 @@ func (d *Disks) escape(o *object) bool {
 // move puts the open file of o on another disk. It verifies the checksums on the way. The
 // caller holds o.mu.
 func (d *Disks) move(o *object, to *disk) error {
+	return d.recopy(o, to, watchedReader{o.file, d, o.id}, o.size)
+}
+
+// recopy gives the open object o a new file on to, with size bytes of content. The caller holds o.mu.
+func (d *Disks) recopy(o *object, to *disk, content io.ReaderAt, size uint32) error {
 	if err := d.finishClones(o, true); err != nil {
 		return err
 	}
 	old := o.file
-	f, temp, err := d.makeSyncedFile(to, Copy{ID: o.id, Size: o.size, Epoch: o.epoch}, func(f vfs.File) error {
-		if err := copySparse(f, watchedReader{old, d, o.id}, int64(o.size)); err != nil {
+	f, temp, err := d.makeSyncedFile(to, Copy{ID: o.id, Size: size, Epoch: o.epoch}, func(f vfs.File) error {
+		if err := copySparse(f, content, int64(size)); err != nil {
 			return err
 		}
 		if err := copyReserved(f, old, int64(o.size)); err != nil || old.strip == nil {
@@ -174,6 +179,7 @@ func (d *Disks) move(o *object, to *disk) error {
 	}
 	d.table.mu.Lock()
 	d.table.setFile(o, f)
+	o.size = size
 	d.table.mu.Unlock()
 	_ = old.Close() // its content no longer matters
 	return nil

@@ -42,6 +42,7 @@ type object struct {
 	logged     atomic.Uint64 // upper bound of the last record with content
 	touched    atomic.Uint64 // upper bound of the last record that a caller may wait for
 	retired    atomic.Uint64 // a replay skips the records up to this one
+	unlogged   atomic.Uint64 // the chunks that direct writes have changed, while direct is set
 	direct     bool          // the file was written without a record
 	attrDirty  bool          // the attribute is not durable
 	nameDirty  bool          // the name is not durable
@@ -163,7 +164,9 @@ func (d *Disks) openObject(o *object) (*objectFile, error) {
 	}
 	if t.setFile(o, f); f != nil && t.outdated[o.id] {
 		delete(t.outdated, o.id)
-		t.mark(o, d.started) // the replay ends with a sync in any case
+		if t.mark(o, d.started); d.started { // the replay ends with a sync in any case
+			o.unlogged.Store(allChunks)
+		}
 	}
 	o.size, o.epoch = info.Size, info.WriteEpoch
 	return f, err

@@ -53,7 +53,7 @@ func (d *Disks) resetIfOutdated(id sheep.ObjectID) {
 	}
 	if err != nil && t.isOutdated(id) {
 		d.log.Error("a file cannot be synced: the object must be recovered from other copies", "oid", id, "err", err)
-		t.condemn(id)
+		t.condemn(id, allChunks)
 		_ = d.syncNames() // before a seal; a failure fails the journal
 	}
 	t.mu.Lock()

@@ -121,20 +121,28 @@ func (d *Disks) redo(r *journal.Record, h horizon, pieces assembly) error {
 		t.touch(r.ID)
 	}
 	_, bad := t.bad[r.ID]
+	if m := t.missed[r.ID]; m != nil && r.Kind == journal.Create && r.Seq > m.Last {
+		t.noteMissed(r.ID, allChunks) // a client has replaced the object, and the file may be the old one
+	}
 	t.mu.Unlock()
-	if r.Kind.OfStrip() {
-		return d.redoStrip(r, pieces, origin{})
-	}
-	if r.Kind == journal.Intents || r.Kind == journal.Synced || r.Seq <= h.synced || r.Seq < h.reset {
-		return nil
-	}
-	if bad && r.Kind != journal.Remove { // only a removal helps a bad object
+	if r.Kind == journal.Intents || bad && r.Kind != journal.Remove { // only a removal helps a bad object
 		return nil
 	}
 	o, _ := t.acquire(r.ID)
 	defer d.release(o)
+	return d.redoOn(o, r, h, pieces)
+}
+
+// redoOn applies a record to o, unless a later one makes it void.
+func (d *Disks) redoOn(o *object, r *journal.Record, h horizon, pieces assembly) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	if r.Kind.OfStrip() {
+		return d.redoStrip(o, r, pieces, origin{})
+	}
+	if r.Kind == journal.Synced || r.Seq <= h.synced || r.Seq < h.reset {
+		return nil
+	}
 	switch r.Kind {
 	case journal.Create:
 		return d.redoCreate(o, r)
@@ -225,14 +233,10 @@ func (d *Disks) redoWrite(o *object, r *journal.Record) error {
 }
 
 // redoStrip applies a record of a strip if the file that it names is still there.
-func (d *Disks) redoStrip(r *journal.Record, pieces assembly, from origin) error {
-	o, err := d.lockObject(r.ID)
-	if err != nil {
-		return err
-	}
-	defer d.unlockObject(o)
+// The caller holds o.mu.
+func (d *Disks) redoStrip(o *object, r *journal.Record, pieces assembly, from origin) error {
 	if _, err := d.openObject(o); errors.Is(err, errDisk) {
-		return d.missRecord(r)
+		return err
 	}
 	f, err := d.goodStrip(o)
 	if f == nil || f.strip.serial != r.Serial {

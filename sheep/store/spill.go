@@ -162,6 +162,22 @@ func (d *Disks) loadSpills() error {
 }
 
 func (d *Disks) loadSpill(file *spillFile) error {
+	pieces := make(assembly)
+	return d.readSpill(file, func(r *journal.Record) error {
+		o, err := d.lockObject(r.ID)
+		if err != nil {
+			return err
+		}
+		defer d.unlockObject(o)
+		if err := d.redoStrip(o, r, pieces, origin{spill: file}); !errors.Is(err, errDisk) {
+			return err
+		}
+		return d.missRecord(r)
+	})
+}
+
+// readSpill calls fn with the records of file, and notes its size.
+func (d *Disks) readSpill(file *spillFile, fn func(*journal.Record) error) error {
 	b, err := readFile(d.fs, file.name, 1<<32)
 	if err != nil {
 		return err
@@ -171,11 +187,10 @@ func (d *Disks) loadSpill(file *spillFile) error {
 		return errors.New("the file is damaged: " + startAfresh)
 	}
 	file.size = int64(len(b))
-	pieces := make(assembly)
 	for len(b) > 0 {
 		r, n, err := journal.DecodeRecord(b)
 		if err == nil {
-			err = d.redoStrip(&r, pieces, origin{spill: file})
+			err = fn(&r)
 		}
 		if err != nil {
 			return err

@@ -209,7 +209,7 @@ func (s *Store) open() error {
 		return err
 	}
 	s.table.expireTombstones(s.state.healed)
-	if err := errors.Join(s.loadBad(last != crashed), s.loadRemovals()); err != nil {
+	if err := errors.Join(s.loadBad(last), s.loadRemovals()); err != nil {
 		return err
 	}
 	return s.openJournal(last != crashed || another)

@@ -170,6 +170,7 @@ func (t *table) synced(o *object, f *objectFile, snap snapshot, mark bool) {
 	delete(t.dirty, o)
 	if mark {
 		o.direct = false
+		o.unlogged.Store(0)
 		delete(t.direct, o)
 	}
 }
@@ -207,7 +208,7 @@ func (d *Disks) checkpoint(upTo uint64) error {
 	if err := d.syncAllNames(); err != nil {
 		return err
 	}
-	if err := d.saveRemovals(tombstones); err != nil {
+	if err := cmp.Or(d.saveRemovals(tombstones), d.keepMissed(upTo)); err != nil {
 		return err // the journal fails
 	}
 	tail := d.journal.Tail()
@@ -219,6 +220,7 @@ func (d *Disks) checkpoint(upTo uint64) error {
 	}
 	t.mu.Unlock()
 	d.unlistReplaced(upTo)
+	d.removeUnusedMissed()
 	return d.removeObsoleteSpills()
 }
 

@@ -30,12 +30,15 @@ type table struct {
 
 	mu       countedMutex
 	objects  map[sheep.ObjectID]*object
-	used     list.List                 // of *object with an open file, the latest first
-	dirty    map[*object]struct{}      // those with dirtySince set
-	direct   map[*object]struct{}      // those with direct set
-	removed  map[sheep.ObjectID]uint64 // removed objects that the journal may name, with the record
-	bad      map[sheep.ObjectID]uint64 // see bad.go
-	failures map[sheep.VDIID]uint64    // see Disks.Failures
+	used     list.List                        // of *object with an open file, the latest first
+	dirty    map[*object]struct{}             // those with dirtySince set
+	direct   map[*object]struct{}             // those with direct set
+	removed  map[sheep.ObjectID]uint64        // removed objects that the journal may name, with the record
+	bad      map[sheep.ObjectID]uint64        // see bad.go
+	missed   map[sheep.ObjectID]*missedWrites // of objects in bad
+	failures map[sheep.VDIID]uint64           // see Disks.Failures
+
+	missedUnsaved bool // missedFile is outdated
 
 	tombstones        map[sheep.ObjectID]sheep.Epoch // see removals.go
 	tombstonesChanged bool                           // removedFile is outdated
@@ -69,6 +72,7 @@ func (t *table) init(cfg Config) {
 	t.direct = make(map[*object]struct{})
 	t.removed = make(map[sheep.ObjectID]uint64)
 	t.bad = make(map[sheep.ObjectID]uint64)
+	t.missed = make(map[sheep.ObjectID]*missedWrites)
 	t.tombstones = make(map[sheep.ObjectID]sheep.Epoch)
 	t.intents = make(map[sheep.ObjectID]*list.Element)
 	t.unsealed = make(map[sheep.ObjectID]bool)
@@ -220,6 +224,9 @@ func (t *table) replace(o *object, f *objectFile, size uint32, epoch sheep.Epoch
 		t.clearTombstone(o.id)
 		t.mark(o, direct)
 		o.attrDirty, o.nameDirty = true, true
+		if direct {
+			o.unlogged.Store(allChunks)
+		}
 	}
 	return old
 }
@@ -227,6 +234,7 @@ func (t *table) replace(o *object, f *objectFile, size uint32, epoch sheep.Epoch
 // clean notes that o needs no sync. The caller holds mu.
 func (t *table) clean(o *object) {
 	o.dirtySince, o.direct, o.attrDirty, o.nameDirty = 0, false, false, false
+	o.unlogged.Store(0)
 	delete(t.dirty, o)
 	delete(t.direct, o)
 }

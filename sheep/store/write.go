@@ -150,6 +150,9 @@ func (d *Disks) writeInPlace(o *object, epoch sheep.Epoch, w *sheep.Write) (Comm
 
 // applyInPlace changes the file of o. A direct write then outlives a kill of the process.
 func (d *Disks) applyInPlace(o *object, w *sheep.Write, direct bool) error {
+	if direct {
+		o.unlogged.Or(o.chunksOf(w))
+	}
 	if err := apply(o.file, w); err != nil {
 		return err
 	}
@@ -175,6 +178,9 @@ func (d *Disks) record(o *object, r *journal.Record, newIntent, direct, durable 
 		seq, err = d.journal.Append(r)
 	}
 	d.table.finish(o, seq, r.Kind != journal.Touched)
+	if err == nil && o.bad.Load() { // the record comes too late for missedWrites
+		err = errBad
+	}
 	if err != nil {
 		return Commit{}, err
 	}

@@ -49,6 +49,8 @@ func (c census) lastTerm() sheep.Term {
 // A missing strip proves a removal only for an epoch after all that the other strips have
 // seen. So a file that somebody has deleted takes no other strips with it.
 //
+// The file of a bad strip may have missed the confirmation of its creation, so that proves nothing.
+//
 // A removal in a healed cluster passes over a spare strip that awaits its purge. So a spare
 // counts for nothing if more holders of that epoch lack their strips than the parity allows.
 func (c census) exists(parity uint8) (exists bool, trash sheep.FamilyID) {
@@ -59,7 +61,7 @@ func (c census) exists(parity uint8) (exists bool, trash sheep.FamilyID) {
 		switch {
 		case !r.Exists:
 			removed = max(removed, r.Written)
-		case r.Void.After(newest):
+		case r.Void.After(newest) && !(r.Bad && r.Void.Seq == 0):
 			return false, r.Trash
 		case len(emptied) > int(parity) && r.Held < r.Healed && r.Written <= r.Healed:
 		default:

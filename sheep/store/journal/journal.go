@@ -121,6 +121,8 @@ type Journal struct {
 	waiters  []waiter
 	err      error
 
+	scanning sync.Mutex // keeps a checkpoint from freeing segments; taken before segs
+
 	segs      sync.Mutex
 	freed     sync.Cond  // signalled when a segment became free or the journal failed
 	free      []*segment // guarded by segs

@@ -194,6 +194,8 @@ func (j *Journal) checkpoint() error {
 			return fmt.Errorf("checkpoint: %w", err)
 		}
 	}
+	j.scanning.Lock()
+	defer j.scanning.Unlock()
 	for _, s := range batch {
 		if err := s.end(); err != nil {
 			return err

@@ -41,6 +41,7 @@ var faults = []fault{
 	{name: "hanging drives", strike: hang},
 	{name: "full drives", strike: fill},
 	{name: "stores set back", strike: setBack, alone: true},
+	{name: "drives that drop off", strike: dropDrives, alone: true, suit: suitDrops},
 }
 
 // storm strikes the faults of the plan. They overlap, but not on one machine.

@@ -39,6 +39,7 @@ type machine struct {
 	name   string
 	number int            // from 1 on; also that of its process, see enterProcess
 	addr   netip.AddrPort // also its name in the network
+	bay    vfstest.Bay
 
 	mu          sync.Mutex
 	proc        *process        // guarded by mu; nil while no sheep runs
@@ -178,7 +179,7 @@ func (m *machine) config(p *process) node.Config {
 	cfg := node.Config{
 		Dir: "/srv/sheep", Addr: m.addr, Zone: sheep.ZoneID(m.number), Gateway: plan.gateway && m.number == plan.nodes,
 		HealDelay: plan.healDelay, Locks: true, Log: m.logger(),
-		Store:  store.Config{FS: disk, OpenDisk: vfstest.Subdisks(disk), SegmentSize: 256 << 10, Segments: 3},
+		Store:  store.Config{FS: disk, OpenDisk: m.bay.Disks(disk), SegmentSize: 256 << 10, Segments: 3},
 		Attach: func(parts node.Parts) { m.change(func() { p.parts = &parts }) },
 		Driver: func(func() bool) (cluster.Driver, error) { return m.driver(p, disk) },
 		Dial:   p.host.Dial,
@@ -192,7 +193,7 @@ func (m *machine) config(p *process) node.Config {
 	}
 	if plan.drives > 1 && !cfg.Gateway {
 		for i := range plan.drives {
-			cfg.Store.Disks = append(cfg.Store.Disks, fmt.Sprintf("/mnt/drive%d", i+1))
+			cfg.Store.Disks = append(cfg.Store.Disks, drivePath(i))
 		}
 	}
 	if plan.slowRecovery {

@@ -47,6 +47,7 @@ type world struct {
 	founded     atomic.Bool   // gossip has begun a cluster
 	fewestZones atomic.Int64  // that have stored objects in any epoch
 	wasFull     atomic.Bool   // some drive has been full
+	dropped     atomic.Bool   // some drive has dropped off
 	calm        atomic.Bool   // the faults have stopped for good
 }
 

@@ -144,10 +144,11 @@ func nodeCommands() []command {
 		{name: "maintenance", about: "announce the absence of a node, so that it starts no recovery", options: "aphT", args: "<node> on [duration] | <node> off", nodes: true, max: 3, run: nodeMaintenance},
 		{name: "drain", about: "move all data of a node to the other nodes", options: "aphfT", long: []option{undoOption()}, args: "<node>", nodes: true, needs: 1, max: 1, run: nodeDrain},
 		{name: "forget", about: "forget a drained node that has stopped", options: "aphT", args: "<address:port>", nodes: true, needs: 1, max: 1, run: nodeForget},
-		{name: "md", about: "show or change the disks of a node", options: "aprAfhT", json: true, args: "[disks]", words: []word{
+		{name: "md", about: "show or change the disks of a node", options: "aprAfhT", json: true, args: "[disks | objects]", words: []word{
 			{name: "info", about: "show the disks", nodes: true, run: nodeMDInfo},
 			{name: "plug", about: "add disks", needs: 1, max: 1, run: nodeMDPlug},
 			{name: "unplug", about: "move the objects off disks, and remove the disks", needs: 1, max: 1, run: nodeMDUnplug},
+			{name: "salvage", about: "take last copies that cannot be read as they are: all, or the objects named", max: 1, run: nodeMDSalvage},
 		}},
 		{name: "slow", about: "show the requests that have been in flight for long, and what they wait for", options: "aprhT", json: true, args: "[node]", nodes: true, max: 1, run: nodeSlow},
 		{name: "stat", about: "show the request counters of the node", options: "aprwhT", json: true, run: nodeStat},

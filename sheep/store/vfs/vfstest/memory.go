@@ -89,6 +89,10 @@ func NewMemory(free uint64) *Memory {
 func (m *Memory) Crash(rng *rand.Rand) *Memory {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	return m.crash(rng)
+}
+
+func (m *Memory) crash(rng *rand.Rand) *Memory {
 	after := &Memory{dirs: map[string]*directory{}, total: m.total, free: m.free}
 	inodes := map[*inode]*inode{}
 	found := map[*directory]map[string]*inode{}
