@@ -14,14 +14,11 @@ import (
 
 // One disk may fill up while others are nearly empty: placement is random, and other
 // programs use the disks too. A node that has no space for a write lowers its weight. The
-// gateway repeats the write in the next epoch, with all its copies. The node never changes
+// gateway repeats the write in the next epoch, with all its copies. If the object is still this
+// node's, the weight falls again at once, because the client waits. The node never changes
 // a fixed weight (sheep -V), nor any weight while recovery is disabled.
 
 const (
-	// lightenEvery is the least time between two reductions. Objects free their space only
-	// after they have reached their new holders.
-	lightenEvery = 10 * time.Second
-
 	// refuseFor is how long writes fail for lack of space after a reduction has proved
 	// useless.
 	refuseFor = 10 * time.Second
@@ -40,8 +37,6 @@ type weights struct {
 	n     *node
 	peers *client.Peers
 	wake  chan struct{} // buffered; a write had no room
-
-	changed time.Time // run's own; when this node's weight was made smaller
 
 	mu          sync.Mutex
 	refuseUntil time.Time // guarded by mu; until then a smaller weight is of no use
@@ -99,8 +94,6 @@ func (w *weights) lighten(ctx context.Context, part uint64) error {
 	v := w.n.cluster.View()
 	self, ok := v.Member(w.n.cluster.Incarnation())
 	switch {
-	case time.Since(w.changed) < lightenEvery:
-		return nil
 	case !ok || v.Settings.Flags&cluster.FlagAutoVNode == 0:
 		return fmt.Errorf("%w: the cluster has fixed weights", sheep.ErrNoSpace)
 	case v.RecoveryDisabled:
@@ -121,7 +114,10 @@ func (w *weights) lighten(ctx context.Context, part uint64) error {
 	if err := w.n.cluster.Weigh(ctx, []cluster.Weight{{Addr: self.Node.Addr, Space: space}}); err != nil {
 		return err
 	}
-	w.changed = time.Now()
+	select {
+	case <-w.wake: // that write is repeated, and may go to another node now
+	default:
+	}
 	return nil
 }
 
