@@ -64,6 +64,23 @@ func TestRecoveryKeepsReservedSpace(t *testing.T) {
 	}
 }
 
+func TestRecoveryKeepsTheReservedSpaceOfStrips(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Config{})
+	c.Format(3)
+	c.Dog("vdi", "create", "-P", "-c", "2:1", "thick", "8M")
+	c.Dog("vdi", "create", "-c", "2:1", "thin", "8M")
+	c.DogAt(c.Nodes[0], []byte("data"), "vdi", "write", "thin")
+	c.Nodes[2].Stop()
+	c.WaitRunning()
+	noError(t, os.RemoveAll(c.Nodes[2].Dir))
+	c.Nodes[2].Start()
+	c.WaitRecovered()
+	if files, got := dataFiles(c); files != 9 || got < 12<<20 || got > 13<<20 {
+		t.Errorf("%d files have %d bytes, want 9 with little more than 12 MiB", files, got)
+	}
+}
+
 // dataFiles counts the files of the data objects of all nodes, and their allocated bytes.
 func dataFiles(c *harness.Cluster) (files int, bytes int64) {
 	for _, n := range c.Nodes {

@@ -20,7 +20,7 @@ const (
 	StripApply       StripVerb = 6  // data: stable versions; apply these writes
 	StripVoid        StripVerb = 7  // record that a removal has begun
 	StripQuery       StripVerb = 8  // promise Term; reply: StripState
-	StripRebuild     StripVerb = 9  // data: StripMap; compute strip Index from the others
+	StripRebuild     StripVerb = 9  // data: StripMap; compute strip Index from the others; Write.Allocate reserves its space
 	StripOutdate     StripVerb = 10 // queue the strip for recovery
 	StripDrop        StripVerb = 11 // remove the strip of an object that does not exist
 	StripDiscard     StripVerb = 12 // remove a strip that the object does not need
@@ -85,6 +85,9 @@ func (r *StripRequest) Header(room int) Header {
 	if r.Write.Durable {
 		b.Bits |= PeerDurable
 	}
+	if r.Write.Allocate {
+		b.Bits |= PeerAllocate
+	}
 	if r.Write.Zero != 0 {
 		b.Bits, b.Len = b.Bits|PeerZero, r.Write.Zero
 	}
@@ -114,7 +117,7 @@ func DecodeStripRequest(h *Header, payload []byte) (StripRequest, error) {
 	r := StripRequest{
 		Verb: StripVerb(b.Bits >> verbShift), Purpose: StripPurpose(payload[0]), Ref: ref, Index: payload[1],
 		Term: versionAt(payload[2:]).Term, Version: versionAt(payload[18:]),
-		Write: sheep.Write{Off: b.Off, Data: payload[StripPrefixSize:], Durable: b.Bits&PeerDurable != 0},
+		Write: sheep.Write{Off: b.Off, Data: payload[StripPrefixSize:], Durable: b.Bits&PeerDurable != 0, Allocate: b.Bits&PeerAllocate != 0},
 	}
 	if b.Bits&PeerZero != 0 {
 		r.Write.Zero = b.Len

@@ -22,7 +22,7 @@ const (
 // A StripState is what a node knows of its strip of an object.
 //
 //	offset  size  field
-//	     0     4  exists, bad, up to date, damaged: a byte each
+//	     0     4  exists, bad, up to date, damaged: a byte each; 2 in the first for dense
 //	     4     4  written
 //	     8     4  held
 //	    12     4  healed
@@ -31,6 +31,7 @@ const (
 //	    73        staged writes: version 16, offset 4, length 4
 type StripState struct {
 	Exists   bool
+	Dense    bool        // the strip has the space for all its bytes
 	Bad      bool        // the node cannot read the strip; the label may still be known
 	Damaged  bool        // some read of the strip has failed; its other blocks may be good
 	UpToDate bool        // the node's recovery sees no work in this object
@@ -45,7 +46,7 @@ type StripState struct {
 // Append appends s to b.
 func (s *StripState) Append(b []byte) []byte {
 	le := binary.LittleEndian
-	b = append(b, bit(s.Exists), bit(s.Bad), bit(s.UpToDate), bit(s.Damaged))
+	b = append(b, bit(s.Exists)|bit(s.Exists && s.Dense)<<1, bit(s.Bad), bit(s.UpToDate), bit(s.Damaged))
 	for _, e := range [...]sheep.Epoch{s.Written, s.Held, s.Healed} {
 		b = le.AppendUint32(b, uint32(e))
 	}
@@ -63,7 +64,7 @@ func DecodeStripState(b []byte) (StripState, error) {
 	}
 	le := binary.LittleEndian
 	s := StripState{
-		Exists: b[0] != 0, Bad: b[1] != 0, UpToDate: b[2] != 0, Damaged: b[3] != 0,
+		Exists: b[0] != 0, Dense: b[0]&2 != 0, Bad: b[1] != 0, UpToDate: b[2] != 0, Damaged: b[3] != 0,
 		Written: sheep.Epoch(le.Uint32(b[4:])), Held: sheep.Epoch(le.Uint32(b[8:])), Healed: sheep.Epoch(le.Uint32(b[12:])),
 		Promised: versionAt(b[16:]).Term, StripLabel: sheep.DecodeStripLabel([sheep.StripLabelSize]byte(b[32:])),
 	}

@@ -97,6 +97,7 @@ func (s *Service) state(id sheep.ObjectID) proto.StripState {
 		state.Exists, state.Written = exists, 0 // the epoch of a write must not pass for that of a removal
 	}
 	state.Bad = state.Exists && err != nil
+	state.Dense = err == nil && s.Store.Dense(id)
 	return state
 }
 

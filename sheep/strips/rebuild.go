@@ -28,6 +28,7 @@ func (s *Service) rebuild(ctx context.Context, req *proto.StripRequest) error {
 	strip := store.Copy{
 		ID: ref.ID, Size: ref.StoredSize(), Epoch: ref.Epoch,
 		Strip: &sheep.StripLabel{Index: req.Index, Applied: m.Version}, LowPriority: req.Purpose == proto.ForHeal,
+		Dense: req.Write.Allocate,
 	}
 	err = s.Recovery.Replace(ref, func() error {
 		return s.Store.Install(ctx, strip, func(w io.WriterAt) error {

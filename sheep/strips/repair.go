@@ -129,9 +129,8 @@ func (p *peering) rebuild(ctx context.Context, holders []int) error {
 		return context.Cause(ctx)
 	}
 	defer p.service.rebuilds.Release(1)
-	req, r := p.request(proto.StripRebuild), p.group.newRound()
+	req, r := p.rebuildRequest(), p.group.newRound()
 	defer r.release()
-	req.Write.Data = p.Append(nil)
 	assigned := assign(p.Nodes, p.holders)
 	for _, node := range missing {
 		req.Index = uint8(slices.Index(assigned, node))
@@ -147,6 +146,15 @@ func (p *peering) rebuild(ctx context.Context, holders []int) error {
 	return err
 }
 
+// rebuildRequest returns a StripRebuild without its index. The new strip of a preallocated object
+// gets its space too.
+func (p *peering) rebuildRequest() proto.StripRequest {
+	req := p.request(proto.StripRebuild)
+	req.Write.Data = p.Append(nil)
+	req.Write.Allocate = slices.ContainsFunc(p.census, func(r report) bool { return r.Dense && slices.Contains(p.Nodes, r.node) })
+	return req
+}
+
 // salvage repairs an object that has enough current strips only with the damaged ones. That
 // works if their bad blocks are in different stripes. It reports whether it has worked.
 func (p *peering) salvage(ctx context.Context) bool {
@@ -155,8 +163,7 @@ func (p *peering) salvage(ctx context.Context) bool {
 	if !p.Exists || p.readable(ctx, len(current)) != nil || p.settle(ctx, current) != nil {
 		return false
 	}
-	req := p.request(proto.StripRebuild)
-	req.Write.Data = p.Append(nil)
+	req := p.rebuildRequest()
 	for _, r := range current {
 		if req.Index = r.Index; !r.Damaged {
 			continue
