@@ -2,6 +2,8 @@ package tests_test
 
 import (
 	"bytes"
+	"context"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -49,6 +51,47 @@ func TestDisksFilledByOthers(t *testing.T) {
 	filled(disks)
 	c.StartAll()
 	c.Check("disk")
+}
+
+// A clone shares objects with its snapshot, so the deletions write ledgers.
+func TestADeletionFreesDisksFilledByOthers(t *testing.T) {
+	const size = 16 << 20
+	disks, dirs := newDisks(t, 1)
+	c := harness.Start(t, harness.Config{Nodes: 1, Dirs: dirs, Args: []string{"--journal-size", "16M"}})
+	c.Format(1)
+	c.Dog("vdi", "create", "disk", "16M")
+	c.DogAt(c.Nodes[0], bytes.Repeat([]byte{1}, size), "vdi", "write", "disk")
+	c.Dog("vdi", "snapshot", "-s", "tag", "disk")
+	c.Dog("vdi", "clone", "-s", "tag", "disk", "clone")
+	filled(disks)
+	full := disks[0].Used()
+	c.Dog("vdi", "delete", "clone")
+	c.Dog("vdi", "delete", "disk")
+	c.Dog("vdi", "delete", "-s", "tag", "disk")
+	c.Until("free space", func(context.Context) error {
+		if freed := full - disks[0].Used(); freed < size-2<<20 { // spare files and ledgers may take some
+			return fmt.Errorf("%d bytes are free", freed)
+		}
+		return nil
+	})
+}
+
+func TestCodedDataFillsSmallDisks(t *testing.T) {
+	const size = 256 << 20
+	disks, dirs := newDisks(t, 3)
+	for _, d := range disks {
+		d.SetSize(64 << 20)
+	}
+	c := harness.Start(t, harness.Config{Dirs: dirs})
+	c.Format(3)
+	c.Dog("vdi", "create", "-c", "2:1", "coded", "256M")
+	fillUp(t, c, "coded", size)
+	write(t, c, "coded", 32<<20) // these bytes have their space
+	for i, n := range c.Nodes {
+		if !n.Alive() {
+			t.Errorf("node %d died of its full disk", i)
+		}
+	}
 }
 
 // TestMachinesFilledByOthers does so in a cluster of machines, which keeps its log on

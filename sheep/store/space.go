@@ -15,14 +15,14 @@ import (
 //
 //	copies that nobody waits for    the near-full mark
 //	clients' data, new disks        the reserve
-//	metadata that exists            a quarter of the reserve
+//	metadata that exists            a quarter of the reserve; below that it spends spare files
 //	copies in the place of others   nothing; they give back what they take
 //	records of the store itself     nothing; the journal has its space from the start,
 //	                                and the rest uses spare files (spare.go)
 //
 // The store never refuses a write that needs no new space. Staged data counts as taken.
 // The trash counts as free: the store empties it, oldest first, before it refuses
-// anything.
+// anything. It takes nothing once other programs have taken the room of the metadata.
 
 // The default marks are fractions of the disk, within these bounds in bytes.
 const (
@@ -38,6 +38,9 @@ const (
 // roomStep bounds the bytes written between two checks of the free space. Other programs
 // may use the disk too.
 const roomStep = 32 << 20
+
+// metadataSlack is the room for the checksums and the name of a file, in bytes.
+const metadataSlack = 64 << 10
 
 // cowExtent is the unit in which XFS takes space for an overwrite of a shared extent, in bytes.
 const cowExtent = 128 << 10
@@ -207,6 +210,9 @@ func (r Capacity) markOf(id sheep.ObjectID, create bool) uint64 {
 // admitNew returns nil if there is room for the object id with n bytes of data.
 func (d *Disks) admitNew(k *disk, id sheep.ObjectID, n int) error {
 	_, err := d.ensureFree(k, func(r Capacity) uint64 { return r.markOf(id, true) }, uint64(d.staging.bytes.Load())+uint64(n))
+	if errors.Is(err, sheep.ErrNoSpace) && id.Kind() == sheep.KindLedger && d.admitMetadata(k, id, uint64(n)) {
+		return nil
+	}
 	return err
 }
 
@@ -238,10 +244,29 @@ func (d *Disks) admitWrite(o *object, w *sheep.Write, repair bool) error {
 		}
 		return nil
 	}
-	if dense, derr := f.Dense(int64(w.Off), n); derr == nil && dense || d.escape(o) {
+	if dense, derr := f.Dense(int64(w.Off), n); derr == nil && dense || d.escape(o) || d.admitMetadata(k, id, uint64(n)) {
 		return nil
 	}
 	return err
+}
+
+// admitStaged is admitWrite for a staged write. A checkpoint may have to spill all staged writes
+// into the store directory, and a repair may double them. The error is sheep.ErrAgain while that
+// would not fit.
+func (d *Disks) admitStaged(o *object, w *sheep.Write, repair bool) error {
+	staged := uint64(d.staging.bytes.Load())
+	if need := 2 * (staged + uint64(len(w.Data))); !repair && staged > 0 && need > uint64(d.spares.want)*spareSize {
+		if _, free, err := d.fs.Space(); err == nil && need > free+d.spares.bytes() {
+			return fmt.Errorf("%w: the store directory has no room for more staged writes", sheep.ErrAgain)
+		}
+	}
+	return d.admitWrite(o, w, repair)
+}
+
+// admitMetadata is the last resort for a change of n bytes that a deletion may need. Other programs
+// have taken the reserve, so it spends spare files.
+func (d *Disks) admitMetadata(k *disk, id sheep.ObjectID, n uint64) bool {
+	return id.Metadata() && d.borrowSpace(k, n+metadataSlack)
 }
 
 // admitCopy returns nil if the disk has space for c and all other running Installs. A

@@ -125,6 +125,13 @@ func (p *spares) make(name string) error {
 	return nil
 }
 
+// bytes returns the space that the spare files have now.
+func (p *spares) bytes() uint64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return uint64(len(p.names)) * spareSize
+}
+
 // take gives the name temp to a spare file. It reports whether there was one.
 func (p *spares) take(temp string) bool {
 	return p.use(0, func(name string) error { return p.fs.Rename(name, temp) })
@@ -167,8 +174,8 @@ func (p *spares) retryIfFull(fn func() error) error {
 	}
 }
 
-// borrowSpace frees space until the disk has n bytes, for a copy that replaces another. It
-// keeps extraSpares, and reports whether it succeeded.
+// borrowSpace frees space until the disk has n bytes, for a change that leads to more free
+// space. It keeps extraSpares, and reports whether it succeeded.
 func (d *Disks) borrowSpace(k *disk, n uint64) bool {
 	for {
 		_, free, err := k.fs.Space()

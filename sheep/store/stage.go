@@ -51,7 +51,7 @@ func (d *Disks) stage(o *object, epoch sheep.Epoch, v sheep.StripVersion, w *she
 	if err := d.staging.admit(f.strip, v, len(w.Data), repair); err != nil {
 		return Commit{}, err
 	}
-	if err := d.admitWrite(o, w, repair); err != nil {
+	if err := d.admitStaged(o, w, repair); err != nil {
 		return Commit{}, err
 	}
 	f = o.file

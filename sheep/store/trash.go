@@ -161,7 +161,7 @@ func (d *Disks) Trash(id sheep.ObjectID, epoch sheep.Epoch, family sheep.FamilyI
 }
 
 // errNotKept says that the trash does not take an object.
-var errNotKept = errors.New("the trash has the object, or keeps nothing")
+var errNotKept = errors.New("the trash has the object, keeps nothing, or has no room")
 
 // moveToTrash moves the file of o, whose mutex the caller holds, to the trash. After an
 // error it is where it was.
@@ -174,6 +174,11 @@ func (d *Disks) moveToTrash(o *object, family sheep.FamilyID, current sheep.Epoc
 	}
 	if d.table.isBad(o.id) {
 		return errBad
+	}
+	if k, _ := d.locate(o.id); k.works() {
+		if c, err := d.capacity(k.fs); err == nil && c.Free < c.Reserve/4 {
+			return errNotKept
+		}
 	}
 	if current == 0 || d.table.isOutdated(o.id) {
 		if _, err := d.openObject(o); err != nil {

@@ -1,6 +1,7 @@
 package powerfs
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"syscall"
@@ -290,7 +291,7 @@ func (b *bridge) StatFs(_ <-chan struct{}, _ *fuse.InHeader, out *fuse.StatfsOut
 	defer b.disk.mu.Unlock()
 	free := max(0, b.disk.capacity-b.disk.used)
 	out.Bsize, out.Frsize, out.NameLen = pageSize, pageSize, 255
-	out.Blocks, out.Bfree, out.Bavail = uint64(max(b.disk.capacity, minSize/pageSize)), uint64(free), uint64(free)
+	out.Blocks, out.Bfree, out.Bavail = uint64(cmp.Or(b.disk.size, max(b.disk.capacity, minSize/pageSize))), uint64(free), uint64(free)
 	out.Files, out.Ffree = 1<<20, 1<<20
 	return fuse.OK
 }

@@ -63,6 +63,7 @@ type disk struct {
 	pending  []change // not yet durable, in the order in which they were made
 	used     int64    // pages
 	capacity int64    // pages
+	size     int64    // pages; 0 unless SetSize has given it
 	readOnly bool
 }
 

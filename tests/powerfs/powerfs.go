@@ -117,6 +117,13 @@ func (f *FS) Hang() (answer func()) {
 // even if it is more; writes that need new pages then fail with ENOSPC.
 func (f *FS) SetCapacity(n int64) { f.disk.setCapacity(n) }
 
+// SetSize is SetCapacity for a disk that also reports n bytes as its size.
+func (f *FS) SetSize(n int64) {
+	f.disk.mu.Lock()
+	defer f.disk.mu.Unlock()
+	f.disk.capacity, f.disk.size = n/pageSize, n/pageSize
+}
+
 // SetReadOnly makes every change fail with EROFS, or allows changes again.
 func (f *FS) SetReadOnly(on bool) { f.disk.setReadOnly(on) }
 
