@@ -133,6 +133,7 @@ func TestCacheDiskFails(t *testing.T) {
 	}
 	t.Run("broken", func(t *testing.T) {
 		disks, dirs := newDisks(t, 1)
+		noError(t, os.MkdirAll(dirs[0], 0o750))
 		loadFailingCache(t, dirs[0], func() { disks[0].Cut(0) })
 	})
 }

@@ -20,7 +20,7 @@ import (
 func startWithDisks(t *testing.T, cfg harness.Config) *harness.Cluster {
 	c := harness.New(t, cfg)
 	for _, n := range c.Nodes {
-		n.Disks = []string{diskOf(n, 0), diskOf(n, 1), diskOf(n, 2)}
+		n.Disks = []string{emptyDisk(t, n, 0), emptyDisk(t, n, 1), emptyDisk(t, n, 2)}
 		n.Start()
 		c.WaitJoined()
 	}
@@ -28,6 +28,12 @@ func startWithDisks(t *testing.T, cfg harness.Config) *harness.Cluster {
 }
 
 func diskOf(n *harness.Node, i int) string { return fmt.Sprint(n.Dir, "-disk", i) }
+
+// emptyDisk is diskOf that makes the directory.
+func emptyDisk(t *testing.T, n *harness.Node, i int) string {
+	noError(t, os.MkdirAll(diskOf(n, i), 0o750))
+	return diskOf(n, i)
+}
 
 // filesOn returns the files of data objects on all disks of n, in the plain layout.
 func filesOn(n *harness.Node) []string {
@@ -92,7 +98,7 @@ func TestANodeOutlivesItsDisks(t *testing.T) {
 	n.Args = slices.Concat(n.Args, []string{"--start-without", diskOf(n, 1)})
 	c.StartAll()
 	refetched(diskOf(n, 1))
-	c.Dog("node", "md", "plug", "-f", diskOf(n, 0))
+	c.Dog("node", "md", "plug", "-f", emptyDisk(t, n, 0))
 	c.Dog("node", "md", "unplug", "-f", diskOf(n, 1))
 	awaitHealth(c, 0, "ok")
 }
@@ -103,7 +109,7 @@ func TestTheOnlyCopySurvivesChangesOfDisks(t *testing.T) {
 	c.Format(1, "-b", "tree")
 	n, content := c.Nodes[0], filler(24<<20, 2)
 	createFilled(c, content, "1")
-	c.Dog("node", "md", "plug", "-f", diskOf(n, 0)+","+diskOf(n, 1))
+	c.Dog("node", "md", "plug", "-f", emptyDisk(t, n, 0)+","+emptyDisk(t, n, 1))
 	c.Kill()
 	c.StartAll()
 	home := filepath.Join(n.Dir, "obj")
@@ -121,7 +127,7 @@ func TestTheOnlyCopySurvivesChangesOfDisks(t *testing.T) {
 				t.Errorf("dog %s succeeds without %s", args, disk)
 			}
 		}
-		noError(t, os.RemoveAll(disk), os.Rename(disk+".unmounted", disk))
+		noError(t, os.Rename(disk+".unmounted", disk))
 		if r := c.RunDog(n, nil, "node", "md", "plug", "-f", disk); r.Code != 0 || !strings.Contains(r.Stderr, "still unreadable") {
 			t.Fatalf("plug fails, or does not count the lost objects: %+v", r)
 		}
@@ -185,7 +191,7 @@ func TestSeveralDisksMoveBetweenImplementations(t *testing.T) {
 
 			ours := theirs.With(t, harness.Build(t))
 			n := ours.Nodes[0]
-			for _, path := range []string{n.Dir, n.Dir + "," + diskOf(n, 9)} {
+			for _, path := range []string{n.Dir, n.Dir + "," + emptyDisk(t, n, 9)} {
 				out, err := exec.CommandContext(t.Context(), harness.Build(t).Sheep, "-l", "dst=stdout", "-c", "local:"+t.TempDir(), "-b", "192.0.2.1", path).CombinedOutput()
 				if !bytes.Contains(out, []byte("comes from C Sheepdog")) {
 					t.Fatalf("a start with %s: %v, %s", path, err, out)
@@ -193,7 +199,7 @@ func TestSeveralDisksMoveBetweenImplementations(t *testing.T) {
 			}
 			ours.StartAll()
 			use(ours, 7<<20, 10<<20)
-			ours.Dog("node", "md", "plug", "-f", diskOf(n, 3))
+			ours.Dog("node", "md", "plug", "-f", emptyDisk(t, n, 3))
 			ours.Dog("node", "md", "unplug", "-f", diskOf(n, 0))
 			ours.Shutdown()
 			n.Disks[0], theirs.Nodes[0].Disks[0] = diskOf(n, 3), diskOf(n, 3)

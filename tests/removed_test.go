@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"sheepdog/sheep/store/catalog"
 	"sheepdog/tests/harness"
 )
 
@@ -160,9 +161,7 @@ func TestARemovedFolderStopsNobodyElse(t *testing.T) {
 	c.Format(2)
 	c.Dog("vdi", "create", "disk", "64M")
 	victim := c.Nodes[2]
-	if err := os.RemoveAll(victim.Dir); err != nil {
-		t.Fatal(err)
-	}
+	c.Until("the removal", func(context.Context) error { return os.RemoveAll(victim.Dir) }) // the sheep writes files meanwhile
 	content := bytes.Repeat([]byte("sixteen bytes..."), 4<<20)
 	c.DogAt(c.Nodes[0], content, "vdi", "write", "disk") // waits until the others do without it
 	if got := c.DogAt(c.Nodes[1], nil, "vdi", "read", "disk"); got != string(content) {
@@ -189,10 +188,11 @@ func TestEmptiedObjectsEmptyNobodyElse(t *testing.T) {
 			objects := objectFiles(t, whole)
 			tt.stop(whole)
 			c.WaitRecovered()
-			c.Until("the list of its objects", func(context.Context) error {
-				b, err := os.ReadFile(filepath.Join(emptied.Dir, "objects.list"))
-				if lines := bytes.Count(b, []byte("\n")); err == nil && lines < objects {
-					err = fmt.Errorf("it has %d objects of %d", lines, objects)
+			c.Until("the catalog of its objects", func(context.Context) error {
+				b, _ := os.ReadFile(filepath.Join(emptied.Dir, "catalog"))
+				entries, err := catalog.Decode(b)
+				if err == nil && len(entries) < objects {
+					err = fmt.Errorf("it has %d objects of %d", len(entries), objects)
 				}
 				return err
 			})
@@ -209,7 +209,10 @@ func TestEmptiedObjectsEmptyNobodyElse(t *testing.T) {
 			emptied.Start()
 			whole.Start()
 			c.WaitJoined()
-			c.Dog("cluster", "recover", "force", "-f") // the emptied one may have had something newer
+			c.Until("health", func(context.Context) error { // the lost copies may have been newer
+				c.RunDog(whole, nil, "node", "md", "salvage", "-f")
+				return healthy(c, whole)
+			})
 			c.WaitRecovered()
 			if got := objectFiles(t, whole); got != objects {
 				t.Errorf("the node that was whole has %d objects, it had %d", got, objects)

@@ -10,7 +10,7 @@ import (
 
 const cacheHelp = `The write-back object cache, with the syntax of C Sheepdog 0.9:
 	size=: disk space of the cache, at least 1M (required); a plain 200 is 200M
-	dir=: a directory for this cache alone (default: cache in the store directory)
+	dir=: an existing directory for this cache alone (default: cache in the store directory)
 	directio: bypass the kernel's page cache
 
 In C Sheepdog 1.0, -w set numbers of threads (net=, gway=, ...). These are accepted,

@@ -49,7 +49,7 @@ func (n *node) openCache() error {
 
 func (n *node) newCache(cfg CacheConfig) (c *cache.Cache, err error) {
 	if cfg.FS == nil {
-		if cfg.FS, err = vfs.OS(cfg.Dir); err != nil {
+		if cfg.FS, err = vfs.Drive(cfg.Dir, n.cfg.Dir); err != nil {
 			return nil, err
 		}
 	}

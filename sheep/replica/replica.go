@@ -215,9 +215,6 @@ func (r *Replica) Intents(ctx context.Context, e sheep.Epoch) ([]sheep.ObjectID,
 func (r *Replica) Digest(ctx context.Context, e sheep.Epoch, id sheep.ObjectID) (sum [20]byte, err error) {
 	err = r.inEpoch(ctx, e, func() error {
 		sum, err = r.store.Digest(id)
-		if errors.Is(err, sheep.ErrNoObject) && r.store.Vanished(id) {
-			r.copies.MarkBad(id)
-		}
 		return r.noteBad(id, err)
 	})
 	return sum, err

@@ -30,6 +30,7 @@ func (d *Disks) adoptDisks(latest sheep.Epoch) error {
 		return err
 	}
 	d.catalog.SetAll(entries)
+	d.several.Store(true)
 	if err := d.names.do(); err != nil {
 		return err
 	}
@@ -96,12 +97,11 @@ func (d *Disks) dropDiskList() error {
 // latest stands for their write epochs.
 func (d *Disks) survey(clean bool, latest sheep.Epoch) (map[sheep.ObjectID]catalog.Entry, error) {
 	entries := make(map[sheep.ObjectID]catalog.Entry)
-	attributes := 0
 	for _, k := range d.members() {
 		err := d.eachFile(k, func(id sheep.ObjectID, p part) error {
 			switch other, twice := entries[id]; {
-			case ignored(id, p):
-				attributes++
+			case isCodedAttr(id, p):
+				d.coded.add(id, codedFile{k, p})
 			case !twice:
 				entries[id] = k.entry(p, latest)
 			case other.Disk != k.number && d.preferred(id)[0] == k: // C uses this one
@@ -115,9 +115,6 @@ func (d *Disks) survey(clean bool, latest sheep.Epoch) (map[sheep.ObjectID]catal
 		if err := cmp.Or(err, d.sweepDisk(k), k.syncDirs(d.log)); err != nil {
 			return nil, err
 		}
-	}
-	if attributes > 0 {
-		d.log.Warn("erasure-coded VDI attributes of C Sheepdog are ignored: set them again", "files", attributes)
 	}
 	return entries, nil
 }

@@ -43,10 +43,12 @@ func (d *Disks) assemble(last lastUse, latest sheep.Epoch) error {
 	}
 	d.loadTrash(home)
 	entries, err := d.survey(last != crashed, latest)
-	for id, e := range entries {
-		d.catalog.Set(id, e)
+	if err != nil {
+		return err
 	}
-	return err
+	d.addLost(entries, last, latest)
+	d.catalog.SetAll(entries)
+	return nil
 }
 
 // setUp locks k and makes its missing directories.
@@ -77,6 +79,7 @@ func (d *Disks) assembleListed(latest sheep.Epoch) error {
 		return fmt.Errorf("%s: %w: %s", catalogFile, err, startAfresh)
 	}
 	d.catalog.SetAll(entries)
+	d.several.Store(true)
 	paths := d.configured()
 	for _, r := range d.list.Disks {
 		k := d.absentDisk(r)
@@ -181,7 +184,9 @@ func (d *Disks) recognise(k *disk) (*disk, error) {
 func (d *Disks) reconcile(k *disk, adopt bool, latest sheep.Epoch) error {
 	err := d.eachFile(k, func(id sheep.ObjectID, p part) error {
 		switch e, known := d.catalog.Lookup(id); {
-		case ignored(id, p), known && e.Disk == k.number && part(e.Part) == p:
+		case isCodedAttr(id, p):
+			d.coded.add(id, codedFile{k, p})
+		case known && e.Disk == k.number && part(e.Part) == p:
 		case !known && adopt:
 			d.catalog.Set(id, k.entry(p, latest))
 		default:

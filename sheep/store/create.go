@@ -105,7 +105,6 @@ func (d *Disks) publishUnsynced(o *object, c Copy, f *objectFile, temp string, r
 // final name already, or is nil after a removal. The caller holds o.mu and ends the
 // change, as after table.begin.
 func (d *Disks) swap(o *object, f *objectFile, size uint32, epoch sheep.Epoch, direct bool) {
-	d.renamed.Store(true)
 	if f != nil {
 		d.catalog.Set(o.id, f.disk.entry(f.part, epoch))
 	} else {

@@ -41,13 +41,9 @@ func parseName(name string) (id sheep.ObjectID, p part, ok bool) {
 	return id, p, err == nil && p.name(id) == name
 }
 
-// ignored reports whether the store leaves such a file alone. C Sheepdog erasure-codes
-// the attributes of a coded VDI, and this daemon replicates them.
-func ignored(id sheep.ObjectID, p part) bool { return p != wholeCopy && id.Kind() == sheep.KindAttr }
-
 func isObjectName(name string) bool {
 	id, p, ok := parseName(name)
-	return ok && !ignored(id, p)
+	return ok && !isCodedAttr(id, p)
 }
 
 // In the plain layout all files are in the object directory. The tree layout has metaDir
@@ -109,19 +105,19 @@ func (d *Disks) partOf(id sheep.ObjectID) part {
 // object's mutex.
 func (d *Disks) locate(id sheep.ObjectID) (*disk, string) {
 	e, known := d.catalog.Lookup(id)
-	if !known && d.catalog.Complete() {
+	if !known {
 		return d.nowhere, ""
 	}
 	k := d.member(e.Disk)
 	return k, d.pathOn(k, id, part(e.Part))
 }
 
-// openNamed opens the file that has the object's name. A file that a complete catalog names
+// openNamed opens the file that has the object's name. A file that the catalog names
 // is lost if it is missing.
 func (d *Disks) openNamed(id sheep.ObjectID) (vfs.File, *disk, error) {
 	k, name := d.locate(id)
 	f, err := k.fs.Open(name, 0)
-	if isMissing(err) && k != d.nowhere && d.catalog.Complete() {
+	if isMissing(err) && k != d.nowhere {
 		err = diskFault(err)
 	}
 	return f, k, err

@@ -12,16 +12,13 @@ func (d *Disks) syncNames() error { return d.orFail(d.names.do()) }
 // commitNames syncs the directories before the catalog. So the catalog names no file that
 // a crash can take away.
 func (d *Disks) commitNames() error {
-	if disks := d.members(); !d.catalog.Complete() {
-		return errors.Join(disks[0].syncDirs(d.log), d.saveCondemned())
+	var records []byte
+	var off int64
+	several := d.several.Load()
+	if due := d.catalogDue.Swap(false); due || several { // see names.go
+		records, off = d.catalog.TakeLog()
 	}
-	records, off := d.catalog.TakeLog()
-	inParallel(d.working(), func(k *disk) {
-		if err := k.syncDirs(d.log); err != nil {
-			k.trip(err)
-		}
-	})
-	if err := d.recordFailures(); err != nil || len(records) == 0 {
+	if err := d.syncDisks(several); err != nil || len(records) == 0 {
 		return err
 	}
 	if off == 0 {
@@ -30,7 +27,20 @@ func (d *Disks) commitNames() error {
 	return d.spares.retryIfFull(func() error { return writeSynced(d.fs, catalogFile, 0, records, off) })
 }
 
-// syncAllNames is syncNames that also clears nameDirty, so that the files may be closed.
+// syncDisks syncs the changed directories, and makes durable what has failed.
+func (d *Disks) syncDisks(several bool) error {
+	if !several {
+		return errors.Join(d.members()[0].syncDirs(d.log), d.saveCondemned())
+	}
+	inParallel(d.working(), func(k *disk) {
+		if err := k.syncDirs(d.log); err != nil {
+			k.trip(err)
+		}
+	})
+	return d.recordFailures()
+}
+
+// syncAllNames is syncCatalog that also clears nameDirty, so that the files may be closed.
 func (d *Disks) syncAllNames() error {
 	t := &d.table
 	files := make(map[*object]*objectFile)
@@ -41,7 +51,7 @@ func (d *Disks) syncAllNames() error {
 		}
 	}
 	t.mu.Unlock()
-	if err := d.syncNames(); err != nil {
+	if err := d.syncCatalog(); err != nil {
 		return err
 	}
 	t.mu.Lock()

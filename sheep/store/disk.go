@@ -53,10 +53,10 @@ func deadDisk(err error) *disk {
 	return k
 }
 
-// openDisk opens the directory at name. It makes a missing one, but not its parents.
+// openDisk opens the directory at name. See vfs.Drive for a missing one.
 func (d *Disks) openDisk(name string) (*disk, error) {
 	k := &disk{path: name, root: objectDir, spares: &d.spares}
-	k.limit, k.isolated, k.wake = d.cfg.DiskErrors, d.catalog.Complete, d.failures
+	k.limit, k.isolated, k.wake = d.cfg.DiskErrors, d.several.Load, d.failures
 	k.fs = d.descriptors.Wrap(vfs.WithBreaker(d.fs, k))
 	if name == d.homePath {
 		return k, nil

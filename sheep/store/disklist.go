@@ -8,8 +8,7 @@ import (
 )
 
 // A diskList is the content of the file "disks": JSON, followed by its CRC-32C in four
-// little-endian bytes. A store that has only ever used its home disk has no such file, and
-// no complete catalog.
+// little-endian bytes. A store that has only ever used its home disk has no such file.
 type diskList struct {
 	ID        uint64       `json:"id"`   // random, never 0
 	Last      uint32       `json:"last"` // the highest number of a disk so far

@@ -15,6 +15,7 @@ import (
 	"sheepdog/sheep/store/fdcache"
 	"sheepdog/sheep/store/journal"
 	"sheepdog/sheep/store/overlay"
+	"sheepdog/sheep/store/vfs"
 )
 
 // Disks hold objects: whole copies and strips. They log their changes in the journal of the
@@ -33,6 +34,7 @@ type Disks struct {
 	changing sync.Mutex  // serialises changes of the members; taken before the gate
 	listMu   sync.Mutex  // guards list, and changes of set and of vdisFile
 	list     diskList
+	several  atomic.Bool             // the store has a disk list, even if only one disk is left
 	set      atomic.Pointer[[]*disk] // the members
 
 	table       table
@@ -42,9 +44,10 @@ type Disks struct {
 	staging     staging
 	spills      spills
 	trash       trash
-	names       dirSync // of the object directories and the catalog
-	listing     listing
-	badFile     sync.Mutex // serialises changes of the list of bad objects
+	coded       codedAttrs
+	names       dirSync     // of the object directories and the catalog
+	catalogDue  atomic.Bool // the next syncNames writes the catalog of a store with one disk too
+	badFile     sync.Mutex  // serialises changes of the list of bad objects
 
 	checkpointing atomic.Uint64 // the last record that a checkpoint has begun to free
 	temps         atomic.Uint64 // numbers temporary files
@@ -60,8 +63,6 @@ type Disks struct {
 	failures   chan struct{}             // buffered; a disk has failed
 	removed    atomic.Bool               // the object directory is gone
 	lookup     atomic.Pointer[time.Time] // when the running probe began; nil between probes
-	renamed    atomic.Bool               // objects have come or gone since saveNewNames listed them
-	namesDue   time.Time                 // when saveNewNames may list them again
 	deferred   atomic.Bool               // flushLoop has deferred writes to flush
 	wake       chan struct{}             // buffered; wakes flushLoop
 	stop       chan struct{}             // closed by stopJobs
@@ -70,6 +71,9 @@ type Disks struct {
 
 func newDisks(v *volume, dir string, cfg Config) *Disks {
 	d := &Disks{volume: v, cfg: cfg, wake: make(chan struct{}, 1), stop: make(chan struct{})}
+	if cfg.OpenDisk == nil {
+		d.cfg.OpenDisk = func(name string) (vfs.FS, error) { return vfs.Drive(name, dir) }
+	}
 	d.table.init(cfg)
 	d.descriptors, d.overlays = fdcache.New(cfg.Handles), overlay.NewPool(overlaySize)
 	d.staging.strips = make(map[sheep.ObjectID]*strip)
@@ -104,6 +108,9 @@ func (d *Disks) restore(j *journal.Journal, afterCrash bool, latest sheep.Epoch)
 	if err == nil && afterCrash {
 		err = d.sweepEmpty()
 	}
+	if err == nil {
+		err = d.syncCatalog()
+	}
 	if err != nil {
 		return err
 	}
@@ -118,11 +125,11 @@ func (d *Disks) startJobs() {
 	d.jobs.Go(d.failureLoop)
 	d.jobs.Go(d.moveLoop)
 	d.jobs.Go(d.cloneLoop)
-	if d.catalog.Complete() {
+	if d.several.Load() {
 		d.moves.request()
 	}
 	d.repeat(probeEvery, d.probe)
-	d.repeat(probeEvery, d.saveNewNames)
+	d.repeat(probeEvery, d.saveNewEntries)
 	d.repeat(sealEvery, d.sealAll)
 }
 
@@ -189,7 +196,7 @@ func (d *Disks) detach(latest sheep.Epoch) error {
 	if err := errors.Join(d.checkpoint(d.journal.Last()), d.journal.Err()); err != nil {
 		return err
 	}
-	if err := errors.Join(d.quarantine(), d.advanceMarkers(), d.syncNames()); err != nil {
+	if err := errors.Join(d.quarantine(), d.advanceMarkers(), d.syncCatalog()); err != nil {
 		return err
 	}
 	return d.saveIntents(latest)

@@ -110,7 +110,7 @@ func (b *breaker) notMissing(err error) error {
 
 // giveUp fails k unless err is nil. It returns err only if the store cannot outlive k.
 func (d *Disks) giveUp(k *disk, err error) error {
-	if err == nil || !d.catalog.Complete() {
+	if err == nil || !d.several.Load() {
 		return err
 	}
 	k.trip(err)

@@ -61,7 +61,7 @@ func (d *Disks) wipe(layout string) error {
 	}
 	d.table.forget()
 	d.catalog.Clear()
-	if err := d.syncNames(); err != nil {
+	if err := d.syncCatalog(); err != nil {
 		return err
 	}
 	for _, st := range d.staging.all() {
@@ -71,7 +71,7 @@ func (d *Disks) wipe(layout string) error {
 	defer d.spills.mu.Unlock()
 	d.spills.files = nil
 	d.trash.forget()
-	d.listing.forget()
+	d.coded.forget()
 	if err := errors.Join(d.setLayout(layout), emptyDir(d.fs, spillDir), emptyDir(d.fs, missedDir)); err != nil {
 		return err
 	}
@@ -80,7 +80,7 @@ func (d *Disks) wipe(layout string) error {
 			return err
 		}
 	}
-	return d.removeFiles(badFile, missedFile, intentsFile, removedFile, namesFile, vdisFile)
+	return d.removeFiles(badFile, missedFile, intentsFile, removedFile, vdisFile)
 }
 
 // wipeDisk removes the objects of both layouts, and makes the directories of the present

@@ -58,7 +58,7 @@ func (d *Disks) probe() {
 
 // vitalName returns a name in the store directory without which the store cannot go on.
 func (d *Disks) vitalName() string {
-	if d.catalog.Complete() {
+	if d.several.Load() {
 		return catalogFile
 	}
 	return objectDir

@@ -100,13 +100,3 @@ func (r *Records) saveIdentity(id sheep.StoreID) error {
 	le.PutUint32(b[8:], sum(b[12:]))
 	return r.replaceFile(identityFile, b)
 }
-
-// resetIdentity turns the store into a new one without epochs. The list of objects goes
-// last, so the start after a crash repeats the reset.
-func (r *Records) resetIdentity() error {
-	r.latest = 0
-	if err := emptyDir(r.fs, epochDir); err != nil {
-		return err
-	}
-	return r.removeFiles(identityFile, completeFile, intentsFile, removedFile, namesFile)
-}

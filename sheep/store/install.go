@@ -164,7 +164,7 @@ func (d *Disks) switchFile(o *object, f *objectFile, temp string, epoch sheep.Ep
 	err := cmp.Or(d.syncNames(), k.Tripped())
 	if err == nil {
 		d.catalog.Set(o.id, k.entry(f.part, epoch))
-		if d.catalog.Complete() {
+		if d.several.Load() {
 			err = d.syncNames()
 		}
 	}

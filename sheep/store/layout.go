@@ -27,7 +27,7 @@ const (
 	identityFile = "identity"
 	completeFile = "complete"
 	badFile      = "damaged.list"
-	namesFile    = "objects.list" // see names.go
+	namesFile    = "objects.list" // only of the previous release; see names.go
 	intentsFile  = "intents.list" // only between a clean stop and the next start
 	disksFile    = "disks"        // see disklist.go
 	catalogFile  = "catalog"      // see package catalog

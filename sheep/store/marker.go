@@ -72,7 +72,7 @@ func (k *disk) advance(list uint64, flag int) error {
 
 // advanceMarkers begins the next generation, and fails the disks that cannot record it.
 func (d *Disks) advanceMarkers() error {
-	if !d.catalog.Complete() {
+	if !d.several.Load() {
 		return nil
 	}
 	inParallel(d.working(), func(k *disk) {

@@ -87,11 +87,10 @@ func (d *Disks) movePass(request uint64) {
 
 // misplaced returns the objects that are not on their preferred disk, except the lost ones.
 func (d *Disks) misplaced() []sheep.ObjectID {
-	if !d.catalog.Complete() {
+	if !d.several.Load() {
 		return nil
 	}
-	ids, _ := d.ids(0) // a complete catalog cannot fail
-	return slices.DeleteFunc(ids, func(id sheep.ObjectID) bool {
+	return slices.DeleteFunc(d.ids(0), func(id sheep.ObjectID) bool {
 		k, _ := d.locate(id)
 		return !k.works() || k.active() && slices.Index(d.preferred(id), k) == 0
 	})

@@ -11,7 +11,6 @@ import (
 	"strings"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/store/catalog"
 )
 
 // maxDisks is how many disks the answer to MD_INFO can describe.
@@ -30,7 +29,7 @@ func (s *Store) Plug(paths []string) error {
 	if err := s.releaseFailed(); err != nil {
 		return err
 	}
-	return s.plug(distinct(paths), s.LatestEpoch())
+	return s.plug(distinct(paths))
 }
 
 // plugConfigured adds the configured disks that are new to the store. The first ones take
@@ -44,8 +43,8 @@ func (s *Store) plugConfigured() error {
 	if len(fresh) == 0 {
 		return nil
 	}
-	replacesHome := !s.catalog.Complete() && !slices.Contains(named, s.homePath)
-	if err := s.plug(fresh, s.latest); err != nil {
+	replacesHome := !s.several.Load() && !slices.Contains(named, s.homePath)
+	if err := s.plug(fresh); err != nil {
 		return err
 	}
 	if replacesHome {
@@ -65,7 +64,7 @@ func (s *Store) plugConfigured() error {
 	return s.SetConfig(conf)
 }
 
-func (d *Disks) plug(paths []string, latest sheep.Epoch) error {
+func (d *Disks) plug(paths []string) error {
 	var disks []*disk
 	defer func() {
 		for _, k := range disks {
@@ -81,7 +80,7 @@ func (d *Disks) plug(paths []string, latest sheep.Epoch) error {
 		}
 		disks = append(disks, k)
 	}
-	if err := d.exclusively(func() error { return d.join(disks, latest) }); err != nil {
+	if err := d.exclusively(func() error { return d.join(disks) }); err != nil {
 		return err
 	}
 	for _, k := range disks {
@@ -181,15 +180,15 @@ func (d *Disks) enrol(k *disk) error {
 }
 
 // join makes vetted disks members. The caller holds the gate for writing.
-func (d *Disks) join(disks []*disk, latest sheep.Epoch) error {
+func (d *Disks) join(disks []*disk) error {
 	fresh := slices.DeleteFunc(slices.Clone(disks), func(k *disk) bool { return slices.Contains(d.members(), k) })
 	for _, k := range fresh {
 		if err := d.finishVetting(k); err != nil {
 			return fmt.Errorf("disk %s: %w", k.path, err)
 		}
 	}
-	if !d.catalog.Complete() {
-		if err := d.completeCatalog(latest); err != nil {
+	if !d.several.Load() {
+		if err := d.enrolHome(); err != nil {
 			return err
 		}
 	}
@@ -208,11 +207,7 @@ func (d *Disks) join(disks []*disk, latest sheep.Epoch) error {
 		k.draining.Store(false)
 		k.stuck.Store(nil)
 	}
-	if err := d.orFail(d.saveDiskList()); err != nil {
-		return err
-	}
-	_ = d.removeFiles(namesFile) // a start needs it until the disk list exists, and ignores it then
-	return nil
+	return d.orFail(d.saveDiskList())
 }
 
 // finishVetting marks a new disk, or brings one that returns up to date.
@@ -223,17 +218,12 @@ func (d *Disks) finishVetting(k *disk) error {
 	return cmp.Or(k.emptyTrash(), d.enrol(k))
 }
 
-// completeCatalog prepares a store with only its home disk for further ones.
-func (d *Disks) completeCatalog(latest sheep.Epoch) error {
+// enrolHome prepares a store with only its home disk for further ones.
+func (d *Disks) enrolHome() error {
 	home := d.members()[0]
-	ids, err := d.ids(0)
-	if err := cmp.Or(err, d.weigh(home), d.enrol(home)); err != nil {
+	if err := cmp.Or(d.weigh(home), d.enrol(home)); err != nil {
 		return fmt.Errorf("disk %s: %w", home.path, err)
 	}
-	entries := make(map[sheep.ObjectID]catalog.Entry, len(ids))
-	for _, id := range ids {
-		entries[id] = home.entry(d.partOf(id), latest)
-	}
-	d.catalog.SetAll(entries)
+	d.several.Store(true)
 	return nil
 }

@@ -141,7 +141,7 @@ func (d *Disks) checkPresent(id sheep.ObjectID) error {
 	switch ok, err := d.exists(id); {
 	case err != nil:
 		return failure("look for", id, err)
-	case !ok && d.catalog.Complete() && d.catalogued(id):
+	case !ok && d.catalogued(id):
 		return diskFault(fmt.Errorf("the file of %v is lost", id))
 	case !ok:
 		return fmt.Errorf("the file of %v is gone: %w", id, sheep.ErrNoObject)
@@ -185,43 +185,21 @@ func (d *Disks) checkSameFileLocked(o *object) error {
 	return nil
 }
 
-// Vanished reports whether somebody else has removed a file that the store has open.
-func (d *Disks) Vanished(id sheep.ObjectID) bool {
-	o, err := d.lockObject(id)
-	if err != nil {
-		return false
-	}
-	defer d.unlockObject(o)
-	return o.file != nil && errors.Is(d.checkPresent(id), sheep.ErrNoObject)
-}
-
 // IDs returns the ids of all copies and strips that are not below from, ascending, the
-// lost ones included. It may miss objects that come or go meanwhile. Each call lists and
-// sorts all objects, so it does not belong on the path of a client's request.
+// lost ones included. Each call sorts all objects, so
+// it does not belong on the path of a client's request.
 func (d *Disks) IDs(from sheep.ObjectID) ([]sheep.ObjectID, error) {
 	if err := d.enter(); err != nil {
 		return nil, err
 	}
 	defer d.leave()
-	return d.ids(from)
+	return d.ids(from), nil
 }
 
-func (d *Disks) ids(from sheep.ObjectID) (ids []sheep.ObjectID, err error) {
-	if d.catalog.Complete() {
-		ids = d.catalog.Select(func(id sheep.ObjectID, _ catalog.Entry) bool { return id >= from })
-	} else {
-		err = d.eachFile(d.members()[0], func(id sheep.ObjectID, p part) error {
-			if !ignored(id, p) && id >= from {
-				ids = append(ids, id)
-			}
-			return nil
-		})
-	}
-	if err != nil {
-		return nil, fmt.Errorf("list the objects: %w: %w", sheep.ErrIO, err)
-	}
+func (d *Disks) ids(from sheep.ObjectID) []sheep.ObjectID {
+	ids := d.catalog.Select(func(id sheep.ObjectID, _ catalog.Entry) bool { return id >= from })
 	slices.Sort(ids)
-	return slices.Compact(ids), nil // a replacement has two files for a moment
+	return ids
 }
 
 // Digest returns the SHA-1 of the object's file, without staged writes. It bypasses the

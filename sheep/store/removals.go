@@ -42,15 +42,15 @@ func (d *Disks) unlink(o *object) error {
 	return k.remove(name)
 }
 
-// takeAway calls dispose, which moves the file of o out of the object directory. A complete
+// takeAway calls dispose, which moves the file of o out of the object directory. The
 // catalog durably forgets the file first, or a crash would make it look lost.
 func (d *Disks) takeAway(o *object, dispose func(*object) error) error {
 	e, known := d.catalog.Lookup(o.id)
-	if !known || !d.catalog.Complete() {
+	if !known {
 		return dispose(o)
 	}
 	d.catalog.Withdraw(o.id)
-	if err := d.syncNames(); err != nil {
+	if err := d.syncCatalog(); err != nil {
 		return err
 	}
 	err := ignoreMissing(dispose(o))
@@ -74,7 +74,6 @@ func (d *Disks) remove(id sheep.ObjectID, epoch sheep.Epoch, dispose func(*objec
 	if err := cmp.Or(d.journal.Err(), d.finishClones(o, true)); err != nil {
 		return Commit{}, fmt.Errorf("remove %v: %w", id, err)
 	}
-	defer d.unlist(id)()
 	missing := d.takeAway(o, dispose)
 	if missing != nil && !isMissing(missing) {
 		return Commit{}, failure("remove", id, missing)
@@ -116,7 +115,7 @@ func (d *Disks) RemovedInodes() map[sheep.ObjectID]sheep.Epoch {
 		}
 	}
 	d.table.mu.Unlock()
-	maps.DeleteFunc(inodes, func(id sheep.ObjectID, _ sheep.Epoch) bool { return d.catalogued(id) || d.Has(id) })
+	maps.DeleteFunc(inodes, func(id sheep.ObjectID, _ sheep.Epoch) bool { return d.catalogued(id) })
 	return inodes
 }
 

@@ -71,7 +71,7 @@ type Config struct {
 	Gateway     bool          // the node stores no objects, so it misses no disk
 	Log         *slog.Logger
 	FS          vfs.FS                            // replaces the directory given to Open, for tests
-	OpenDisk    func(path string) (vfs.FS, error) // replaces vfs.OS for further disks, for tests
+	OpenDisk    func(path string) (vfs.FS, error) // replaces vfs.Drive for further disks, for tests
 
 	// StartWithout has the paths of disks that may be absent although the journal has writes
 	// for them. The written objects then turn bad.
@@ -142,9 +142,6 @@ func (c Config) withDefaults(total uint64) Config {
 	}
 	c.MaxOpen = cmp.Or(c.MaxOpen, defaultMaxOpen)
 	c.DiskErrors = cmp.Or(c.DiskErrors, defaultDiskErrors)
-	if c.OpenDisk == nil {
-		c.OpenDisk = vfs.OS
-	}
 	if c.Trash == 0 {
 		c.Trash = defaultTrash
 	}
@@ -198,11 +195,7 @@ func (s *Store) open() error {
 	if s.era, err = s.openEra(last); err != nil {
 		return err
 	}
-	another, err := s.checkNames(last)
-	if another {
-		err = s.resetIdentity()
-	}
-	if err := errors.Join(err, s.sweep()); err != nil {
+	if err := errors.Join(s.sweep(), s.settleCodedAttrs(last)); err != nil {
 		return err
 	}
 	if err := s.openComplete(last); err != nil {
@@ -212,7 +205,7 @@ func (s *Store) open() error {
 	if err := errors.Join(s.loadBad(last), s.loadRemovals()); err != nil {
 		return err
 	}
-	return s.openJournal(last != crashed || another)
+	return s.openJournal(last != crashed)
 }
 
 // openJournal replays and starts the journal. With discard it drops the records, because C
@@ -240,7 +233,7 @@ func (s *Store) openJournal(discard bool) error {
 		err = s.saveConfig(s.config, openVersion)
 	}
 	if err == nil {
-		err = s.removeFiles(intentsFile)
+		err = s.removeFiles(intentsFile, namesFile)
 	}
 	if err != nil {
 		return errors.Join(err, j.Close(false))
@@ -288,7 +281,7 @@ func (s *Store) closeClean() error {
 	if err := errors.Join(err, s.Records.journal.Close(err == nil)); err != nil {
 		return err
 	}
-	if err := errors.Join(s.saveState(s.state), s.saveNames()); err != nil {
+	if err := s.saveState(s.state); err != nil {
 		return err
 	}
 	if reason := s.unfitForC(); reason != "" {

@@ -128,7 +128,7 @@ func TestAFileThatWasTakenAwayIsMissed(t *testing.T) {
 		t.Error("an object without a file is said to exist")
 	}
 	_, err := s.Digest(id)
-	wantError(t, err, sheep.ErrNoObject)
+	wantError(t, err, sheep.ErrIO)
 	if err := s.Install(t.Context(), store.Copy{ID: id, Size: objectSize, Epoch: 1}, func(w io.WriterAt) error {
 		_, err := w.WriteAt([]byte("y"), 0)
 		return err
@@ -479,44 +479,4 @@ func TestAfterWriteThroughNothingIsDeferred(t *testing.T) {
 	}
 	closeStore(t, after, true)
 	closeStore(t, s, true)
-}
-
-// TestOnlyAFileThatOthersTookAwayHasVanished, not one that the store removes or makes at that
-// moment.
-func TestOnlyAFileThatOthersTookAwayHasVanished(t *testing.T) {
-	disk := vfstest.NewMemory(1 << 40)
-	s, _ := memoryStore(t, disk)
-	id := sheep.DataObject(1, 0)
-	stop := make(chan struct{})
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		for {
-			select {
-			case <-stop:
-				return
-			default:
-			}
-			if s.Vanished(id) {
-				t.Error("the file has vanished")
-				return
-			}
-		}
-	}()
-	for range 2000 {
-		write(t, s, id, 1, sheep.Write{Create: true})
-		if _, err := s.Remove(id, 1); err != nil {
-			t.Fatal(err)
-		}
-	}
-	close(stop)
-	<-done
-	write(t, s, id, 1, sheep.Write{Create: true})
-	if err := disk.Remove("obj/" + id.String()); err != nil {
-		t.Fatal(err)
-	}
-	if !s.Vanished(id) {
-		t.Error("the file has not vanished")
-	}
-	closeStore(t, s, false)
 }

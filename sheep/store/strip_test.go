@@ -260,8 +260,8 @@ func TestStagedWritesGoWithTheirStrip(t *testing.T) {
 		"discard of a vanished file": func() {
 			must(t, disk.Remove(stripFile))
 			_, _, err := s.Strip(stripID)
-			wantError(t, err, sheep.ErrNoObject)
-			wantError(t, errorOf(s.Discard(stripID)), sheep.ErrNoObject)
+			wantError(t, err, sheep.ErrIO)
+			committed(t)(s.Discard(stripID))
 		},
 	} {
 		createStrip(t, s, stripID)

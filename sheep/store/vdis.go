@@ -18,7 +18,7 @@ const vdisFile = "vdis"
 // SaveVDIs durably records the VDIs of table whose inodes the store has, if they have
 // changed. A store that has only its home disk does nothing.
 func (d *Disks) SaveVDIs(table func() []sheep.VDI) error {
-	if !d.catalog.Complete() {
+	if !d.several.Load() {
 		return nil
 	}
 	vdis := slices.DeleteFunc(table(), func(v sheep.VDI) bool { return !d.catalogued(sheep.InodeObject(v.ID)) })

@@ -1,19 +1,15 @@
 // Package catalog says which disk of a node has the file of each object.
 //
-// A failed disk cannot tell what it held. A node that forgot these objects would report them
-// as removed. So a store with several disks keeps a complete catalog beside its journal, as
+// A failed or emptied disk cannot tell what it held. A node that forgot these objects would report
+// them as removed. So a store keeps a catalog beside its journal, as
 // a log of changes. The catalog also decides which of two files counts after a crash
 // has interrupted a move.
-//
-// A store with one disk needs no log. Its catalog has only the strips, because the name of
-// their files does not follow from the id.
 //
 // The package does no I/O. The store writes the bytes that TakeLog returns.
 package catalog
 
 import (
 	"sync"
-	"sync/atomic"
 
 	"sheepdog/sheep"
 )
@@ -29,8 +25,6 @@ type Entry struct {
 
 // A Catalog maps objects to entries. All methods may be called concurrently.
 type Catalog struct {
-	complete atomic.Bool
-
 	mu      sync.Mutex // guards the following
 	entries map[sheep.ObjectID]Entry
 	pending []byte // records that TakeLog has not returned yet
@@ -38,26 +32,29 @@ type Catalog struct {
 	rewrite bool   // the next TakeLog replaces the log
 }
 
-// New returns an empty catalog that keeps only strips, and no log.
-func New() *Catalog { return &Catalog{entries: make(map[sheep.ObjectID]Entry)} }
+// New returns an empty catalog.
+func New() *Catalog { return &Catalog{entries: make(map[sheep.ObjectID]Entry), rewrite: true} }
 
-// SetAll makes the catalog complete, with entries as its content. It takes over the map.
+// SetAll makes entries the content of the catalog. It takes over the map.
 func (c *Catalog) SetAll(entries map[sheep.ObjectID]Entry) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.entries, c.rewrite = entries, true
-	c.complete.Store(true)
 }
 
-// Complete reports whether the catalog has all objects and keeps a log.
-func (c *Catalog) Complete() bool { return c.complete.Load() }
+// Changed reports whether the log lacks a change.
+func (c *Catalog) Changed() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.rewrite || len(c.pending) > 0
+}
 
 // Clear removes all entries.
 func (c *Catalog) Clear() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	clear(c.entries)
-	c.rewrite = c.Complete()
+	c.rewrite = true
 }
 
 // Lookup returns the entry of an object, or the zero Entry and false.
@@ -88,15 +85,9 @@ func (c *Catalog) Set(id sheep.ObjectID, e Entry) {
 }
 
 func (c *Catalog) set(id sheep.ObjectID, e Entry) {
-	switch old, ok := c.entries[id]; {
-	case ok && old == e:
-	case c.Complete():
+	if old, ok := c.entries[id]; !ok || old != e {
 		c.entries[id] = e
 		c.pending = appendRecord(c.pending, id, e, len(c.pending) == 0)
-	case e.Part != 0:
-		c.entries[id] = e
-	default:
-		delete(c.entries, id)
 	}
 }
 

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 
 	"golang.org/x/sys/unix"
 )
@@ -18,37 +17,6 @@ const (
 	fileMode = 0o640
 	dirMode  = 0o750
 )
-
-// OS returns the directory dir of the operating system. It makes it, but not
-// its parents, if it is missing.
-func OS(dir string) (FS, error) {
-	if err := os.Mkdir(dir, dirMode); err != nil && !errors.Is(err, os.ErrExist) {
-		return nil, err
-	}
-	if err := syncDir(filepath.Dir(dir)); err != nil {
-		return nil, err
-	}
-	root, err := os.OpenRoot(dir)
-	if err != nil {
-		return nil, err
-	}
-	top, err := root.Open(".")
-	if err != nil {
-		return nil, errors.Join(err, root.Close())
-	}
-	return osFS{root, newFileSystem(osFile{top})}, nil
-}
-
-// syncDir makes the names in a directory durable. The creator of the store's directory may
-// not have synced its parent.
-func syncDir(name string) error {
-	d, err := os.Open(name)
-	if err != nil {
-		return err
-	}
-	defer d.Close()
-	return d.Sync()
-}
 
 type osFS struct {
 	root *os.Root
