@@ -79,6 +79,11 @@ func (p *Peers) Damage(ctx context.Context, to Peer, vdi sheep.VDIID) (report.Da
 	return report.Get[report.Damage](vdi, p.reportSender(ctx, to))
 }
 
+// CodedAttrs returns the strips of attributes that C Sheepdog has left on the peer under one number.
+func (p *Peers) CodedAttrs(ctx context.Context, to Peer, vdi sheep.VDIID) (report.CodedAttrs, error) {
+	return report.Get[report.CodedAttrs](vdi, p.reportSender(ctx, to))
+}
+
 // reportSender returns the function by which report.Get asks the peer.
 func (p *Peers) reportSender(ctx context.Context, to Peer) func(body [32]byte, into []byte) ([]byte, error) {
 	return func(body [32]byte, into []byte) ([]byte, error) {

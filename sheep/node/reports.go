@@ -33,6 +33,7 @@ func (n *node) reports() report.Table {
 	report.Add(t, whileServing(n, n.waiting))
 	report.Add(t, whileServing(n, n.damage))
 	report.Add(t, whileServing(n, n.recovery.Salvageable))
+	report.Add(t, whileServing(n, n.codedAttrs))
 	report.Add(t, whileServing(n, n.space))
 	report.Add(t, whileServing(n, n.scrubState))
 	report.Add(t, whileServing(n, n.vdis))

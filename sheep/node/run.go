@@ -78,6 +78,7 @@ func (n *node) run(ctx context.Context, listeners []net.Listener, nbd nbdService
 	back.Go(func() { _ = n.scrub.Run(inner) })
 	back.Go(func() { n.reclaim(inner) })
 	back.Go(func() { n.weights.run(inner) })
+	back.Go(func() { n.adoptAttrs(inner) })
 	back.Go(func() { every(inner, saveVDIsEvery, n.saveVDIs) })
 	back.Go(func() { every(inner, saveAttachmentsEvery, n.saveAttachments) })
 	back.Go(func() { every(inner, ageIntentsEvery, n.ageIntents) })
@@ -97,6 +98,7 @@ func (n *node) run(ctx context.Context, listeners []net.Listener, nbd nbdService
 		n.saveAttachments()
 		n.saveLineage()
 		n.closeIntact()
+		n.leaveCodedAttrs()
 	}
 	leave()
 	membership.Wait()

@@ -37,6 +37,7 @@ func (InFlight) role() sheep.Role { return sheep.RoleAdmin }
 func (Load) role() sheep.Role     { return sheep.RoleAdmin }
 func (Slow) role() sheep.Role     { return sheep.RoleAdmin }
 
-// This report makes the node read files.
+// These reports make the node read files.
 
+func (CodedAttrs) role() sheep.Role  { return sheep.RoleAdmin }
 func (Salvageable) role() sheep.Role { return sheep.RoleAdmin }
