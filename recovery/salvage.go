@@ -36,6 +36,9 @@ func (r *Recoverer) discountStamps(ctx context.Context, view *cluster.View, memb
 // readAgain reports whether a bad local copy can be read after all. It is the last resort
 // when no node has a better copy: the I/O error may have been transient, or the disk may be back.
 func (r *Recoverer) readAgain(id sheep.ObjectID) bool {
+	if r.store.Bad(id) && !r.Record(id).Bad { // it has been bad since before the start
+		r.MarkBad(id)
+	}
 	var due bool
 	r.With(func(t *copies.Table) { due = t.TryReread(id, time.Now()) })
 	if !due || r.store.Reinstate(id) != nil {

@@ -48,8 +48,8 @@ func inRack(t *testing.T, policy sheep.Policy, fn func(*testing.T, *rack)) {
 	})
 }
 
-// dropAndReturn takes the drive /a from all nodes, and plugs it again.
-func (r *rack) dropAndReturn() {
+// drop takes the drive /a from all nodes for a minute.
+func (r *rack) drop() {
 	var disks []*vfstest.Memory
 	for _, m := range r.nodes {
 		disks = append(disks, m.Disk)
@@ -57,6 +57,11 @@ func (r *rack) dropAndReturn() {
 	r.bay.Drop("/a", nil, disks...)
 	time.Sleep(time.Minute)
 	r.bay.Mount("/a")
+}
+
+// dropAndReturn is drop that plugs the drives again.
+func (r *rack) dropAndReturn() {
+	r.drop()
 	for _, m := range r.nodes {
 		r.must(m.Store().Plug([]string{"/a"}))
 	}
@@ -93,6 +98,20 @@ func TestADriveThatDropsOffInEveryNodeCostsNoSmallWrite(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestADriveThatReturnsWithARestartIsCaughtUp(t *testing.T) {
+	inRack(t, sheep.Replicated(1), func(t *testing.T, r *rack) {
+		r.drop()
+		for _, m := range r.nodes {
+			m.Stop()
+			m.Start()
+		}
+		time.Sleep(time.Minute)
+		if lost := r.unreadable("created"); len(lost) > 0 {
+			t.Errorf("unreadable: %v", lost)
+		}
+	})
 }
 
 func TestAnOperatorSalvagesWhatTheJournalLacks(t *testing.T) {
