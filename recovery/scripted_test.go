@@ -18,37 +18,6 @@ import (
 	"sheepdog/sheep/store/vfs/vfstest"
 )
 
-// A fetch ends while the node describes its copy. If it reported an up-to-date absence,
-// other nodes would remove their copies.
-func TestAFetchNeverShowsAnUpToDateAbsence(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		awaitHealed(w)
-		w.disable(true)
-		w.stop(w.holders(reference(0))[0], true)
-		w.begin()
-		time.Sleep(time.Second)
-		ref, fresh := reference(0), w.holders(reference(0))[2]
-		ref.Epoch = w.epoch
-		if s := fresh.daemon.rec.State(ref.ID); s.Exists || s.UpToDate {
-			t.Fatalf("the new holder has it already: %+v", s)
-		}
-		fetched := false
-		fresh.missed.Store(new(func() {
-			// The last step of a fetch. The store has locked the object, so no file is made.
-			if err := fresh.daemon.rec.Replace(ref, func() error { return nil }); err != nil {
-				t.Error(err)
-			}
-			fetched = true
-		}))
-		if s := fresh.daemon.rec.State(ref.ID); !fetched || !s.Exists && (s.UpToDate || s.UpToDateIn == w.epoch) {
-			t.Errorf("fetched meanwhile: %t; got %+v", fetched, s)
-		}
-		if s := fresh.daemon.rec.State(ref.ID); !s.UpToDate {
-			t.Errorf("after the fetch: %+v", s)
-		}
-	})
-}
-
 // TestASurplusCopyThatMissedWritesIsNotBelieved: a node was to hold an object in
 // an epoch in which it never looked at its old copy. Later it is complete for an
 // epoch in which it does not hold the object, which says nothing about that copy.

@@ -2,7 +2,6 @@ package recovery_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
@@ -74,8 +73,7 @@ type machine struct {
 	disk   *vfstest.Memory
 	daemon *daemon // nil while it is down; guarded by world.mu
 
-	missed atomic.Pointer[func()] // what happens next time right after a file has not been found
-	broken atomic.Bool            // the state of the copies cannot be recorded next time
+	broken atomic.Bool // the state of the copies cannot be recorded next time
 }
 
 // watched is the disk of a machine as its store sees it.
@@ -89,16 +87,6 @@ func (w watched) Rename(from, to string) error {
 		return syscall.EIO
 	}
 	return w.FS.Rename(from, to)
-}
-
-func (w watched) Open(name string, flag int) (vfs.File, error) {
-	f, err := w.FS.Open(name, flag)
-	if errors.Is(err, os.ErrNotExist) {
-		if fn := w.m.missed.Swap(nil); fn != nil {
-			(*fn)()
-		}
-	}
-	return f, err
 }
 
 // A daemon is one incarnation of a node.

@@ -3,6 +3,7 @@ package tests_test
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -194,7 +195,8 @@ func TestEmptiedObjectsEmptyNobodyElse(t *testing.T) {
 				if err == nil && len(entries) < objects {
 					err = fmt.Errorf("it has %d objects of %d", len(entries), objects)
 				}
-				return err
+				_, undescribed := os.Stat(filepath.Join(emptied.Dir, "vdis"))
+				return errors.Join(err, undescribed)
 			})
 			tt.stop(emptied)
 			files, err := filepath.Glob(filepath.Join(emptied.Dir, "obj", "[0-9a-f]*"))

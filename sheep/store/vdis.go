@@ -9,18 +9,15 @@ import (
 	"sheepdog/sheep"
 )
 
-// A starting cluster learns its VDIs from their inodes. If all copies of an inode are on
-// absent disks, it would give the VDI's name and number to a new VDI. So a store with several
-// disks describes its inodes in the store directory too. The file "vdis" holds a gob of
+// A starting cluster learns its VDIs from their inodes. If all copies of an inode are lost, or
+// on absent disks, it would give the VDI's name and number to a new VDI. So a store
+// describes its inodes in the store directory too. The file "vdis" holds a gob of
 // []sheep.VDI, followed by its CRC-32C in four little-endian bytes.
 const vdisFile = "vdis"
 
 // SaveVDIs durably records the VDIs of table whose inodes the store has, if they have
-// changed. A store that has only its home disk does nothing.
+// changed.
 func (d *Disks) SaveVDIs(table func() []sheep.VDI) error {
-	if !d.several.Load() {
-		return nil
-	}
 	vdis := slices.DeleteFunc(table(), func(v sheep.VDI) bool { return !d.catalogued(sheep.InodeObject(v.ID)) })
 	d.listMu.Lock()
 	defer d.listMu.Unlock()
