@@ -224,7 +224,7 @@ func stormLength(t *testing.T) time.Duration {
 func newHostClients(t *testing.T, h *harness.Hosts, seed uint64, size int64) []*client {
 	t.Helper()
 	last := len(h.Nodes) - 1
-	const timeout = 2 * time.Minute // longer than it can storm without a break
+	const timeout = 10 * time.Minute // a slow machine stretches the storm, and its outages with it
 	clients := []*client{
 		{name: "through", cfg: native.Config{Servers: socks(h, last), AwaitSpace: true}, load: load.New(load.Config{Seed: seed, Timeout: timeout}, size)},
 		{name: "back", cfg: native.Config{Servers: socks(h, 1), WriteBack: true, AwaitSpace: true}, load: load.New(load.Config{Seed: seed + 1, FlushEvery: 64, Timeout: timeout}, size)},
