@@ -153,8 +153,9 @@ func (s *storm) check(t *testing.T) {
 // TestStorm lets everything go wrong that can go wrong with machines and the
 // network between them, at random, while clients write and read. SHEEP_TEST_DRIVER
 // names another cluster driver than gossip.
+//
+// It does not run in parallel: its six daemons need the processors to keep their leases.
 func TestStorm(t *testing.T) {
-	t.Parallel()
 	d := stormLength(t)
 	seed := seed(t)
 	s := newStorm(t, seed)

@@ -32,9 +32,10 @@ type handle uint64
 
 // A model is a cpg_model_v1_data_t. The driver wants no callback but that for messages.
 type model struct {
-	version                int32
-	deliver, members, ring uintptr
-	flags                  uint32
+	version int32
+	deliver uintptr
+	_, _    uintptr // the callbacks for changes of the members and of the ring
+	_       uint32  // flags
 }
 
 // A groupName is a struct cpg_name.
