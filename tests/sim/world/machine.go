@@ -15,7 +15,6 @@ import (
 
 	"sheepdog/cache"
 	"sheepdog/nbd"
-	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/node"
 	"sheepdog/sheep/sheeptest/memnet"
@@ -177,7 +176,7 @@ func (m *machine) parts() (node.Parts, bool) {
 func (m *machine) config(p *process) node.Config {
 	plan, disk := m.w.plan, m.slow(m.disk)
 	cfg := node.Config{
-		Dir: "/srv/sheep", Addr: m.addr, Zone: sheep.ZoneID(m.number), Gateway: plan.gateway && m.number == plan.nodes,
+		Dir: "/srv/sheep", Addr: m.addr, Zone: plan.zone(m.number), Gateway: plan.gateway && m.number == plan.nodes,
 		HealDelay: plan.healDelay, Locks: true, Log: m.logger(),
 		Store:  store.Config{FS: disk, OpenDisk: m.bay.Disks(disk), SegmentSize: 256 << 10, Segments: 3},
 		Attach: func(parts node.Parts) { m.change(func() { p.parts = &parts }) },

@@ -15,7 +15,8 @@ import (
 type plan struct {
 	seed         uint64
 	nodes        int
-	gateway      bool // the last node stores nothing
+	racks        []sheep.ZoneID // of the nodes; nil gives each its own zone
+	gateway      bool           // the last node stores nothing
 	copies       uint8
 	drives       int
 	cache        bool
@@ -72,6 +73,9 @@ func newPlan(seed uint64) plan {
 	for _, i := range d.Perm(len(faults))[:1+d.IntN(4)] {
 		p.faults = append(p.faults, faults[i])
 	}
+	if own := p.rand("outages"); own.oneIn(5) {
+		p.faults = append([]fault{pick(own, outages...)}, p.faults...)
+	}
 	if suit := p.faults[0].suit; suit != nil {
 		suit(&p)
 	}
@@ -98,6 +102,7 @@ func (p plan) String() string {
 		}
 	}
 	add(p.gateway, "the last a gateway")
+	add(p.racks != nil, "in the zones %v", p.racks)
 	add(p.gossip, "gossip")
 	add(p.drives > 1, "%d drives each", p.drives)
 	add(p.cache, "caches")

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"sheepdog/sheep"
@@ -80,7 +81,7 @@ func (d *disk) compareObject(id sheep.ObjectID) error {
 	var report strings.Builder
 	differ := false
 	for _, i := range view.Ring.Place(id, d.plan.policy.Width()) {
-		m := d.w.machines[view.Nodes[i].Zone-1]
+		m := d.w.machines[slices.IndexFunc(d.w.machines, func(m *machine) bool { return m.addr == view.Nodes[i].Addr })]
 		holder, _ := m.parts()
 		p := make([]byte, all.length())
 		err := holder.Store.Read(id, 1<<objectShift, p, 0)
