@@ -133,7 +133,7 @@ func beginsWithID(name string) bool {
 }
 
 // sweepEmpty removes object files of size 0. A crash leaves them during a creation, before
-// the answer.
+// the answer. A bad object may have missed an answered creation, and stays.
 func (d *Disks) sweepEmpty() error {
 	for _, k := range d.working() {
 		for _, dir := range k.objectDirs(d.tree.Load()) {
@@ -152,7 +152,7 @@ func (d *Disks) sweepEmpty() error {
 // removeEmpty removes the object whose file on k has that name, if there is one.
 func (d *Disks) removeEmpty(k *disk, name string) error {
 	id, p, ok := parseName(name)
-	if holder, _ := d.locate(id); !ok || holder != k || p != d.partOf(id) {
+	if holder, _ := d.locate(id); !ok || holder != k || p != d.partOf(id) || d.Bad(id) {
 		return nil
 	}
 	defer d.catalog.Delete(id)

@@ -84,6 +84,19 @@ func TestAReturnedDiskIsCaughtUpFromTheJournal(t *testing.T) {
 	})
 }
 
+// The name of the new file is durable, and its size is not.
+func TestAnEmptyFileOfAReturnedDiskIsNoRemoval(t *testing.T) {
+	withEachReturn(t, func(t *testing.T, s *shelf, dropAndReturn func(string)) {
+		id := sheep.DataObject(3, 0)
+		committed(t)(s.Write(id, 4096, 5, &sheep.Write{Create: true, Data: []byte("created")}))
+		disk := s.diskOf(id.String())
+		must(t, s.disks[disk].SyncDir("."))
+		dropAndReturn(disk)
+		must(t, s.Reinstate(id))
+		wantBytes(t, s.Store, id, 0, []byte("created"))
+	})
+}
+
 func TestAStripOfAReturnedDiskIsCaughtUp(t *testing.T) {
 	withEachReturn(t, func(t *testing.T, s *shelf, dropAndReturn func(string)) {
 		createStrip(t, s.Store, stripID)
