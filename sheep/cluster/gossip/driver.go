@@ -61,6 +61,7 @@ type Driver struct {
 
 	commits         commitNotifier
 	leaseStart      atomic.Int64    // the lease counts from here; 0 before the first renewal, -1 after the membership
+	joinAsked       atomic.Bool     // its join may be on the way to the log
 	leaving         atomic.Bool     // this process wants to leave
 	recovering      atomic.Bool     // the next incarnation begins a timeline
 	timelineClaimed atomic.Bool     // a newer timeline has been claimed
@@ -156,23 +157,21 @@ func (d *Driver) run(ctx, work context.Context, wg *sync.WaitGroup, self cluster
 func (d *Driver) serve(ctx, work context.Context, wg *sync.WaitGroup, m cluster.Machine) error {
 	done := ctx.Done()
 	logged := make(chan error, 1) // what became of the leave
-	var undelivered <-chan time.Time
-	for {
+	var undelivered, unjoined <-chan time.Time
+	for joinLogged := d.joinLogged; ; {
 		select {
 		case v := <-d.deliveries:
-			joining := v.has(d.inc, cluster.EntryJoin) && !d.joined
-			if joining {
-				d.awaitLease()
-			}
-			if err := d.deliver(v, m); err != nil {
+			if err := d.receive(work, wg, v, m); err != nil {
 				return err
-			}
-			if joining {
-				d.joined = true
-				wg.Go(func() { d.keepLease(work) })
 			}
 			if d.departed {
 				return d.leaveErr
+			}
+		case <-joinLogged:
+			joinLogged, unjoined = nil, time.After(d.cfg.ExpelAfter)
+		case <-unjoined: // a snapshot may have covered the join, and no lease was renewed
+			if !d.joined && done != nil {
+				return expelled("the log has not brought its join in time")
 			}
 		case err := <-d.failed:
 			return err
@@ -191,19 +190,17 @@ func (d *Driver) serve(ctx, work context.Context, wg *sync.WaitGroup, m cluster.
 	}
 }
 
-// awaitLease delays the delivery of this member's join until it has its first lease. The
-// join is committed, so the leader's answer is on its way.
-func (d *Driver) awaitLease() {
-	select {
-	case <-d.joinLogged:
-	case <-time.After(d.cfg.Lease):
-	}
-}
-
-// leave logs that this process leaves.
+// leave logs that this process leaves. It never overtakes the join, which would leave a member
+// behind that nobody runs.
 func (d *Driver) leave(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
 	defer cancel()
+	if d.joinAsked.Load() {
+		select {
+		case <-d.joinLogged:
+		case <-ctx.Done():
+		}
+	}
 	return d.submit(ctx, command{kind: commandLeave, inc: d.inc, time: time.Now().UnixNano(), data: []byte("left")})
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -27,6 +28,9 @@ func (d *Driver) join(ctx context.Context, hello []byte) {
 	}
 	if err == nil {
 		go d.stayServer(ctx)
+		err = d.Sync(ctx) // writes wait for every member, so a node joins only when it has the log
+	}
+	if err == nil {
 		err = d.logJoin(ctx, hello)
 	}
 	if errors.Is(err, cluster.ErrDeparted) { // it joined and was expelled before it got the answer
@@ -61,6 +65,9 @@ func (d *Driver) stayServer(ctx context.Context) {
 // logJoin logs this member's join, which also grants the first lease. That is safe: a
 // majority has accepted the entry from the leader after the lease began.
 func (d *Driver) logJoin(ctx context.Context, hello []byte) error {
+	if d.joinAsked.Store(true); d.leaving.Load() {
+		return nil
+	}
 	c := command{kind: commandJoin, inc: d.inc, time: time.Now().UnixNano(), id: d.data.id, data: hello}
 	body := c.append(nil)
 	return d.retry(ctx, func(ctx context.Context) error {
@@ -71,6 +78,29 @@ func (d *Driver) logJoin(ctx context.Context, hello []byte) error {
 		}
 		return err
 	})
+}
+
+// receive delivers v. If v has this member's join, the renewals of its lease begin.
+func (d *Driver) receive(ctx context.Context, wg *sync.WaitGroup, v delivery, m cluster.Machine) error {
+	joining := v.has(d.inc, cluster.EntryJoin) && !d.joined
+	if joining {
+		d.awaitLease()
+	}
+	err := d.deliver(v, m)
+	if joining && err == nil {
+		d.joined = true
+		wg.Go(func() { d.keepLease(ctx) })
+	}
+	return err
+}
+
+// awaitLease delays the delivery of this member's join until it has its first lease. The
+// join is committed, so the leader's answer is on its way.
+func (d *Driver) awaitLease() {
+	select {
+	case <-d.joinLogged:
+	case <-time.After(d.cfg.Lease):
+	}
 }
 
 // findCluster returns when a leader replicates its log to this node.
