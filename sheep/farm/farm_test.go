@@ -359,6 +359,40 @@ func TestPruneKeepsWhatOtherSavesNeed(t *testing.T) {
 	})
 }
 
+// A fullStorage has no room for its lock until it is asked to make some.
+type fullStorage struct {
+	storage.Storage
+	keep func(string) bool
+}
+
+func (s *fullStorage) Lock(ctx context.Context) error {
+	if s.keep == nil {
+		return storage.ErrFull
+	}
+	return s.Storage.Lock(ctx)
+}
+
+func (s *fullStorage) LockByFreeing(_ context.Context, keep func(string) bool) error {
+	s.keep = keep
+	return nil
+}
+
+func TestPruneMakesRoomForItsLock(t *testing.T) {
+	simulate(t, 1, func(t *testing.T, w *world) {
+		w.create("a", proto.VDIBody{})
+		w.snapshot("a", "old", 0)
+		w.want(errors.Join(w.save(farm.SaveOptions{Tag: "first"}), w.archive.Close()), nil)
+		files, err := storage.OpenDir(w.path, false)
+		w.want(err, nil)
+		full, err := farm.Open(t.Context(), &fullStorage{Storage: files})
+		w.want(err, nil)
+		defer full.Close()
+		w.want(full.Prune(t.Context(), full.Saves()...), nil)
+		_, err = os.Stat(w.slicePath("old"))
+		w.want(err, os.ErrNotExist)
+	})
+}
+
 func TestAWriterNeedsTheDirectoryAlone(t *testing.T) {
 	simulate(t, 1, func(t *testing.T, w *world) {
 		reader, err := storage.OpenDir(w.path, false)

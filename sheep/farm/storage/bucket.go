@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"net/http"
 	"path"
 	"strings"
 	"syscall"
@@ -84,14 +85,30 @@ func (b *bucket) Put(ctx context.Context, name string, data []byte) error {
 	// chunked encoding that a signed payload needs.
 	opts := minio.PutObjectOptions{SendContentMd5: true, DisableContentSha256: true, DisableMultipart: true}
 	_, err := b.client.PutObject(ctx, b.name, b.prefix+name, bytes.NewReader(data), int64(len(data)), opts)
+	e := minio.ToErrorResponse(err) // S3 has no quotas, so each server has its own code
+	if e.StatusCode == http.StatusInsufficientStorage || strings.Contains(e.Code, "Quota") {
+		err = fmt.Errorf("%w: %w", ErrFull, err)
+	}
 	return b.wrap("put", name, err)
 }
 
 func (b *bucket) Commit(ctx context.Context, log []byte, keep func(string) bool) error {
-	err := b.lease.guard(ctx, func(ctx context.Context) error { return b.Put(ctx, LogName, log) })
-	if err != nil || keep == nil {
+	put := func(ctx context.Context) error { return b.Put(ctx, LogName, log) }
+	err := b.lease.guard(ctx, put)
+	if keep == nil || err != nil && !errors.Is(err, ErrFull) {
 		return err
 	}
+	if failure := b.sweep(ctx, keep); failure != nil || err == nil {
+		return failure
+	}
+	if err := b.lease.guard(ctx, put); err != nil {
+		return stillListed(err)
+	}
+	return nil
+}
+
+// sweep removes the garbage.
+func (b *bucket) sweep(ctx context.Context, keep func(string) bool) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(removeWidth)
 	listErr := b.list(ctx, blobDir, func(name string, _ time.Time) {

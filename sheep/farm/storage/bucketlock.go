@@ -64,6 +64,38 @@ func (b *bucket) Lock(ctx context.Context) error {
 	return nil
 }
 
+// LockByFreeing relies on the quota to keep other writers out: a server that has just refused
+// this writer's lock refuses theirs too. So it asks again before each removal.
+func (b *bucket) LockByFreeing(ctx context.Context, keep func(string) bool) error {
+	var names []string
+	if err := b.list(ctx, blobDir, func(name string, _ time.Time) {
+		if garbage(name, keep) {
+			names = append(names, name)
+		}
+	}); err != nil {
+		return err
+	}
+	for i := 0; ; i++ {
+		err := b.Lock(ctx)
+		if !errors.Is(err, ErrFull) {
+			return err
+		}
+		if i == len(names) {
+			return stillListed(err)
+		}
+		rival := ""
+		if err := b.list(ctx, lockDir, func(name string, _ time.Time) { rival = name }); err != nil {
+			return err
+		}
+		if rival != "" { // only a file of its own would tell this writer the server's time
+			return fmt.Errorf("%w; if it was killed, remove %s from the bucket", ErrBusy, b.prefix+rival)
+		}
+		if err := b.remove(ctx, names[i]); err != nil {
+			return err
+		}
+	}
+}
+
 // renew writes the lock file. It never revives an expired lease, because another writer
 // may have come and gone.
 func (b *bucket) renew(ctx context.Context, l *lease) error {

@@ -140,7 +140,7 @@ func (d *dir) Commit(ctx context.Context, log []byte, keep func(string) bool) er
 			err = d.Put(ctx, LogName, log)
 		}
 		if err != nil {
-			return fmt.Errorf("the data is removed, but still listed; make room and repeat the command: %w", err)
+			return stillListed(err)
 		}
 	}
 	if err != nil {

@@ -18,6 +18,21 @@ import (
 // ErrBusy says that another process has locked the archive.
 var ErrBusy = errors.New("another command uses the archive")
 
+// ErrFull says that a server refuses a file for lack of space or quota.
+var ErrFull = errors.New("no room")
+
+// A Freer is a Storage whose Lock needs room, and fails with ErrFull without it.
+type Freer interface {
+	// LockByFreeing removes blobs whose digests keep rejects until Lock succeeds. It removes
+	// nothing while another writer may have the lock.
+	LockByFreeing(ctx context.Context, keep func(digest string) bool) error
+}
+
+// stillListed returns the error of a Commit that has removed blobs, but cannot write the log.
+func stillListed(err error) error {
+	return fmt.Errorf("the data is removed, but still listed; make room and repeat the command: %w", err)
+}
+
 // LogName is the name of the log.
 const LogName = "user_snap"
 

@@ -176,3 +176,38 @@ func TestAWriterThatWasCutOffCommitsNothing(t *testing.T) {
 		wantFile(t, first, storage.LogName, "second")
 	})
 }
+
+func TestABucketBehindItsQuotaIsPruned(t *testing.T) {
+	ctx, server := t.Context(), newServer(t)
+	var over atomic.Int32 // files that must go before the server takes another
+	l := &link{server: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case r.Method == http.MethodPut && over.Load() > 0:
+			http.Error(w, "<Error><Code>QuotaExceeded</Code></Error>", http.StatusForbidden)
+			return
+		case r.Method == http.MethodDelete && strings.Contains(r.URL.Path, "objects/"):
+			over.Add(-1)
+		}
+		server.ServeHTTP(w, r)
+	})}
+	blob := func(c string) string { return storage.BlobName(strings.Repeat(c, 32)) }
+	keep := func(digest string) bool { return digest[0] == 'a' }
+	rival, s := l.open(t), l.open(t)
+	defer s.Close()
+	want(t, rival.Lock(ctx), nil)
+	for _, c := range []string{"a", "b", "c", "d"} {
+		want(t, rival.Put(ctx, blob(c), []byte(c)), nil)
+	}
+	over.Store(2)
+	want(t, s.(storage.Freer).LockByFreeing(ctx, keep), storage.ErrBusy)
+	wantFile(t, s, blob("b"), "b")
+
+	want(t, rival.Close(), nil)
+	want(t, s.Lock(ctx), storage.ErrFull)
+	want(t, s.(storage.Freer).LockByFreeing(ctx, keep), nil)
+	wantFile(t, s, blob("d"), "d")
+	over.Store(1) // the lock has taken the room
+	want(t, s.Commit(ctx, []byte("log"), keep), nil)
+	wantFile(t, s, storage.LogName, "log")
+	wantFile(t, s, blob("a"), "a")
+}
