@@ -47,7 +47,7 @@ func (w *world) daemon() *server.Daemon {
 	return server.NewDaemon(server.Parts{
 		Guard: w, OwnerGuard: w, Operations: w, Attributes: w,
 		Cluster: w.self.Cluster, Store: emptyStore{}, Replica: peerReplica{w}, Changes: peerReplica{w}, Copies: w, Recovery: fakeRecovery{w},
-		Reports: reports, Recreate: w.recreate,
+		Reports: reports, Recreate: w.recreate, Salvage: func(context.Context, sheep.ObjectID) error { return nil },
 		Owner:       func(from sheep.Incarnation) server.Owner { return fakeOwner{w, from} },
 		Attachments: attachment.NewHost(w.self.Cluster, nil, inflight.NewTable(inflight.Config{}).Track(w), func(task func(context.Context)) { task(context.Background()) }, slog.New(slog.DiscardHandler)),
 		Hello:       proto.Hello{Version: proto.PeerVersion, Incarnation: 9, Node: self},
