@@ -75,6 +75,18 @@ func (t *table) noteMissed(id sheep.ObjectID, doubt uint64) {
 	t.badUnsaved.Store(true)
 }
 
+// supersedesMissed reports whether r has removed or remade a bad object after it became bad. What the
+// old file has missed is void then. The caller holds mu.
+func (t *table) supersedesMissed(r *journal.Record) bool {
+	m := t.missed[r.ID]
+	if m == nil || r.Seq <= m.Last || r.Kind != journal.Create && r.Kind != journal.Remove {
+		return false
+	}
+	m.Extents, m.Kept, m.Begun = nil, m.Last, true
+	t.noteMissed(r.ID, allChunks)
+	return true
+}
+
 // missedBy returns a copy of what the object has missed. Without a record of that, all of the
 // object is in doubt.
 func (t *table) missedBy(id sheep.ObjectID) missedWrites {

@@ -97,6 +97,19 @@ func TestAnEmptyFileOfAReturnedDiskIsNoRemoval(t *testing.T) {
 	})
 }
 
+func TestABadObjectThatWasMadeAgainOutlivesAPowerCut(t *testing.T) {
+	withShelf(t, "plain", func(t *testing.T, s *shelf) {
+		id := s.onA[0]
+		committed(t)(s.Write(id, 4096, 5, &sheep.Write{Data: []byte("old"), Durable: true}))
+		s.drop("/a")
+		committed(t)(s.Remove(id, 5))
+		committed(t)(s.Write(id, 4096, 5, &sheep.Write{Create: true, Data: []byte("new")}))
+		s.stop(false)
+		must(t, s.open())
+		wantBytes(t, s.Store, id, 0, []byte("new"))
+	})
+}
+
 func TestAStripOfAReturnedDiskIsCaughtUp(t *testing.T) {
 	withEachReturn(t, func(t *testing.T, s *shelf, dropAndReturn func(string)) {
 		createStrip(t, s.Store, stripID)

@@ -120,10 +120,8 @@ func (d *Disks) redo(r *journal.Record, h horizon, pieces assembly) error {
 	} else if r.Kind != journal.Synced && r.Kind != journal.Apply {
 		t.touch(r.ID)
 	}
-	_, bad := t.bad[r.ID]
-	if m := t.missed[r.ID]; m != nil && r.Kind == journal.Create && r.Seq > m.Last {
-		t.noteMissed(r.ID, allChunks) // a client has replaced the object, and the file may be the old one
-	}
+	replaced, listed := t.bad[r.ID]
+	bad := listed && replaced == 0 && !t.supersedesMissed(r)
 	t.mu.Unlock()
 	if r.Kind == journal.Intents || bad && r.Kind != journal.Remove { // only a removal helps a bad object
 		return nil
