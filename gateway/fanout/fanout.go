@@ -57,11 +57,12 @@ type Fanout struct {
 	coded   *coded
 	log     *slog.Logger
 
-	deferred  deferred
-	prechecks prechecks
-	groups    sync.Pool             // of *group
-	rotation  atomic.Uint32         // which remote copy a read asks first
-	current   atomic.Pointer[nodes] // of the newest view that a request has met
+	deferred      deferred
+	prechecks     prechecks
+	groups        sync.Pool             // of *group
+	rotation      atomic.Uint32         // which remote copy a read asks first
+	noVerifyUntil atomic.Int64          // nanoseconds since 1970; see verifyForTrash
+	current       atomic.Pointer[nodes] // of the newest view that a request has met
 }
 
 // New returns a fan-out that reaches this node's copies through local, other copies
@@ -80,6 +81,7 @@ type layout interface {
 	read(ctx context.Context, v *nodes, ref sheep.Ref, p []byte, off uint32) error
 	write(ctx context.Context, v *nodes, ref sheep.Ref, w *sheep.Write) error
 	remove(ctx context.Context, v *nodes, ref sheep.Ref) error
+	verifyForTrash(ctx context.Context, v *nodes, ref sheep.Ref) sheep.Ref
 }
 
 // layout returns the layout of objects with the given policy.
@@ -134,7 +136,11 @@ func colocated(v *nodes, ref, source sheep.Ref) bool {
 func (f *Fanout) Remove(ctx context.Context, ref sheep.Ref) error {
 	return f.retry(ctx, "remove", ref, func(v *nodes) error {
 		ref.Epoch = v.Epoch
-		return f.layout(ref.Policy).remove(ctx, v, ref)
+		layout := f.layout(ref.Policy)
+		if ref.Trash != 0 && v.HealedEpoch != v.Epoch {
+			return layout.remove(ctx, v, layout.verifyForTrash(ctx, v, ref))
+		}
+		return layout.remove(ctx, v, ref)
 	})
 }
 

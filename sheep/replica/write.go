@@ -86,13 +86,15 @@ func (r *Replica) answer(id sheep.ObjectID, commit store.Commit, err error, done
 
 // Remove durably removes this node's copy, and leaves a tombstone for absent nodes.
 // Without a copy it still leaves the tombstone, and returns sheep.ErrNoObject.
+//
+// A copy that is not up to date never enters the trash. Of strips the primary has discarded such.
 func (r *Replica) Remove(ctx context.Context, ref sheep.Ref) error {
 	var commit store.Commit
 	missing := false
 	err := r.copies.Replace(ref, func() error {
 		return r.Admit(ctx, ref, func() (err error) {
-			if ref.Trash != 0 {
-				commit, err = r.store.Trash(ref.ID, ref.Epoch, ref.Trash, r.upToDateEpoch(ref))
+			if ref.Trash != 0 && (ref.Policy.Erasure() || r.copies.UpToDate(ref)) {
+				commit, err = r.store.Trash(ref.ID, ref.Epoch, ref.Trash, ref.Epoch)
 			} else {
 				commit, err = r.store.Remove(ref.ID, ref.Epoch)
 			}
@@ -109,14 +111,6 @@ func (r *Replica) Remove(ctx context.Context, ref sheep.Ref) error {
 		return fmt.Errorf("remove object %v: %w", ref.ID, sheep.ErrNoObject)
 	}
 	return r.classifyError(ref.ID, err)
-}
-
-// upToDateEpoch returns ref.Epoch if this node's copy is up to date, else 0.
-func (r *Replica) upToDateEpoch(ref sheep.Ref) sheep.Epoch {
-	if r.copies.UpToDate(ref) {
-		return ref.Epoch
-	}
-	return 0
 }
 
 // Keep copies the first ref.Size bytes of this node's copy of an inode into the trash.

@@ -84,14 +84,24 @@ func (p *peering) run(ctx context.Context, opener int) error {
 		return err
 	case !exists:
 		p.placeAnew()
-		drop := p.request(proto.StripDrop)
-		drop.Ref.Trash = trash
-		return p.group.tell(ctx, p.census.where(func(r *report) bool { return r.Exists }), drop)
+		return p.drop(ctx, trash)
 	}
 	if err := p.settle(ctx, current); err != nil {
 		return err
 	}
 	return p.prepare(ctx, opener)
+}
+
+// drop finishes a removal. Only the strips that took part in it go to the trash, because the
+// others may have missed writes. They go last: they are the proof of the removal.
+func (p *peering) drop(ctx context.Context, trash sheep.FamilyID) error {
+	req := p.request(proto.StripDrop)
+	req.Ref.Trash = 0
+	if err := p.group.tell(ctx, p.census.where(func(r *report) bool { return r.Exists && r.Trash != trash }), req); err != nil {
+		return err
+	}
+	req.Ref.Trash = trash
+	return p.group.tell(ctx, p.census.where(func(r *report) bool { return r.Exists && r.Trash == trash }), req)
 }
 
 func (p *peering) request(verb proto.StripVerb) proto.StripRequest {
