@@ -7,6 +7,7 @@
 //
 //	object       up to 4 MiB (by default) of a disk, or its metadata; the unit of placement
 //	VDI          a virtual disk or a snapshot of one; has a 24-bit number and a name
+//	disk id      the random number that all VDIs of one disk share; a name may be given again, an id is not
 //	inode        the metadata object of a VDI: header, map of data objects, references
 //	copy         one whole stored instance of a replicated object
 //	stripe,strip erasure coding: a stripe is a row of data and parity strips

@@ -2,6 +2,7 @@ package sheep
 
 import (
 	"errors"
+	"math/rand/v2"
 	"time"
 )
 
@@ -29,6 +30,17 @@ func (v VDI) Ref(id ObjectID) Ref {
 	}
 	return ref
 }
+
+// A DiskID identifies a disk for life. Its snapshots have the same id, and so has the disk
+// after a rollback or a change of its policy. A clone or a new disk of the same name has
+// another. Disks that C Sheepdog or an earlier release has created have none, which is 0.
+type DiskID uint64
+
+// NewDiskID returns a random id.
+func NewDiskID() DiskID { return DiskID(rand.Uint64() | 1<<63) }
+
+// Valid reports whether id may have come from NewDiskID.
+func (id DiskID) Valid() bool { return id>>63 != 0 }
 
 // Defaults apply to a new VDI unless the client says otherwise.
 type Defaults struct {

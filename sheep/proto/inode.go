@@ -36,7 +36,7 @@ const (
 //	   560     4  VDI
 //	   564     4  parent VDI, or 0
 //	   568     4  number of the next B-tree node
-//	   572  4092  unused; clients' bytes are kept
+//	   572  4092  unused by C Sheepdog; see DiskOffset
 //
 // Append gives back every byte that was decoded: what a name or a tag has
 // after its NUL is kept as long as the new one leaves it room.

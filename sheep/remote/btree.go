@@ -2,6 +2,7 @@ package remote
 
 import (
 	"context"
+	"encoding/binary"
 	"iter"
 	"slices"
 
@@ -73,12 +74,13 @@ func (c *Cluster) UpdateMap(ctx context.Context, h *proto.InodeHeader, updates [
 		}
 		return nil
 	}
-	var run []sheep.VDIID // adjacent slots share a request
+	var run []byte // adjacent slots share a request
 	for i, e := range updates {
-		if run = append(run, e.VDI); i+1 < len(updates) && updates[i+1].Index == e.Index+1 {
+		if run = binary.LittleEndian.AppendUint32(run, uint32(e.VDI)); i+1 < len(updates) && updates[i+1].Index == e.Index+1 {
 			continue
 		}
-		if err := c.WriteMap(ctx, h.VDI, e.Index+1-uint32(len(run)), run, 0); err != nil {
+		body := proto.ObjectBody{ID: sheep.InodeObject(h.VDI), Off: inode.SlotOffset(e.Index+1) - uint32(len(run))}
+		if _, _, err := c.Do(ctx, Request{Op: proto.OpWriteObj, Body: body.Body(), Data: run, discards: true}); err != nil {
 			return err
 		}
 		run = nil

@@ -199,6 +199,8 @@ type Request struct {
 	Data  []byte
 	Into  []byte // buffer for the data of the answer
 	To    string // address of the daemon; empty for the entry
+
+	discards bool // states no version, so that zeroes in a map do not pass for a deletion
 }
 
 // Do sends r and returns the answer, whose data is a prefix of r.Into. For a result
@@ -226,6 +228,9 @@ func (c *Cluster) Do(ctx context.Context, r Request) (proto.Response, []byte, er
 	h := proto.Header{
 		Version: r.Op.Version(), Op: r.Op, Flags: r.Flags, Epoch: r.Epoch,
 		DataLen: uint32(len(r.Into)), Body: r.Body,
+	}
+	if r.discards {
+		h.Version = 0
 	}
 	if len(r.Data) > 0 {
 		h.Flags |= proto.FlagWrite

@@ -85,14 +85,10 @@ func (d *Daemon) deny(r *Request) {
 	d.fail(r, sheep.ErrDenied)
 }
 
-// beginsDeletion reports whether a client that may not delete disks begins to do so. C's dog
-// empties the map before it sends DEL_VDI, so the denial of that would come too late. The
-// discards of other clients look different: QEMU states no version, tgt has its flag, and
-// ours ask for a session lock.
-func beginsDeletion(r *Request, id sheep.ObjectID, w *sheep.Write) bool {
-	h := &r.Header
-	return r.conn.pass.Role() < sheep.RoleAdmin && h.Version != 0 && h.Flags&proto.FlagTGT == 0 &&
-		clearsSlots(id, w) && r.Session.locking() == 0
+// beginsDeletion reports whether a client begins to delete a VDI. C's dog empties the map before
+// it sends DEL_VDI, so the denial of that would come too late.
+func beginsDeletion(h *proto.Header, id sheep.ObjectID, w *sheep.Write) bool {
+	return clearsSlots(id, w) && !discards(h, id, w)
 }
 
 // changeKeys serves CHANGE_KEYS. It needs TLS, and so the proof of a key. An administrator

@@ -58,11 +58,17 @@ func (d *Daemon) auditDeletion(r *Request, id sheep.VDIID, err error) {
 	e.Log(d.Log)
 }
 
-// auditedWrite writes an object. The protocol has no request for a resize or a restore:
-// the client writes the inode. QEMU also rewrites headers whose size stays, so auditedWrite
-// compares the sizes.
+// auditedWrite writes an object. The protocol has no request for a resize, a restore or the
+// first steps of a deletion: the client writes the inode. QEMU also rewrites headers whose size
+// stays, so auditedWrite compares the sizes.
 func (d *Daemon) auditedWrite(r *Request, id sheep.ObjectID, w *sheep.Write) error {
 	const sizeLen = 8
+	if w.Zero == 0 && beginsDeletion(&r.Header, id, w) {
+		err := d.clients().Write(r.Ctx, r.ref(id), w)
+		v, _ := d.Cluster.VDI(id.VDI())
+		r.event(audit.Delete, v.Name, v.ID, err, "objects", len(w.Data)/proto.MapEntrySize).Log(d.Log)
+		return err
+	}
 	if id.Kind() != sheep.KindInode || w.Off > inode.SizeField || int(w.Off)+len(w.Data) < inode.SizeField+sizeLen {
 		return d.clients().Write(r.Ctx, r.ref(id), w)
 	}

@@ -68,9 +68,10 @@ func (d *Daemon) emptiesDisk(r *Request, id sheep.ObjectID, w *sheep.Write) bool
 	return true
 }
 
-// discards reports whether a write is a discard of QEMU's.
+// discards reports whether a write is a discard. QEMU and our clients state no version for it,
+// and tgt has its flag.
 func discards(h *proto.Header, id sheep.ObjectID, w *sheep.Write) bool {
-	return h.Version == 0 && clearsSlots(id, w)
+	return (h.Version == 0 || h.Flags&proto.FlagTGT != 0) && clearsSlots(id, w)
 }
 
 // clearsSlots reports whether w writes zeroes into the map of an inode.

@@ -249,8 +249,11 @@ func (d *Daemon) notifyVDIAdd(r *Request) {
 	if err == nil && (b.New == 0 || b.New >= sheep.MaxVDIs || b.Old >= sheep.MaxVDIs) {
 		err = fmt.Errorf("%w: VDI number %x", sheep.ErrInvalid, uint32(b.New))
 	}
+	v, _ := d.Cluster.VDI(b.New)
+	if err == nil && v.Snapshot && v.Name != "" && (v.Policy != policy || v.BlockShift != b.BlockShift || v.Parent != b.Old) {
+		err = fmt.Errorf("add VDI %v, which is a snapshot of %q: %w", v.ID, v.Name, sheep.ErrReadOnly)
+	}
 	if err == nil {
-		v, _ := d.Cluster.VDI(b.New)
 		v.ID, v.Parent, v.Policy, v.BlockShift = b.New, b.Old, policy, b.BlockShift
 		err = d.Cluster.AddVDI(r.Ctx, b.Old, v, b.SetBitmap)
 	}

@@ -2,6 +2,7 @@ package vdi
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,9 @@ import (
 // The attributes of a name form a hash table with open addressing, one object for each
 // entry. A search ends at the first missing object. A deletion therefore only clears the
 // name in its entry. Changes run as plans, so two nodes cannot take the same free entry.
+
+// An attribute belongs to a disk, not to its name. Its Ctime holds the id of the disk. To a later
+// disk of the name, the entry is a free one.
 
 // maxProbes bounds the search for an attribute.
 const maxProbes = 1 << 16
@@ -44,7 +48,7 @@ func actionOf(flags proto.Flags) attrAction {
 
 // Attr finds, creates, replaces or deletes an attribute, as flags say. data is a whole
 // attribute object. The reply names the object that holds the attribute. Its VDI is the
-// hash of the name, because attributes belong to names and outlive snapshots.
+// hash of the name, because attributes outlive snapshots.
 //
 // Attr fails as Lookup does. It returns sheep.ErrNoObject for a missing attribute, and
 // sheep.ErrVDIExists if an exclusive creation finds one.
@@ -67,7 +71,7 @@ func (o *Operations) Attr(ctx context.Context, data []byte, flags proto.Flags) (
 	if err != nil {
 		return proto.VDIReply{}, err
 	}
-	id, found, err := o.probe(ctx, &a.AttrHeader)
+	id, found, err := o.probe(ctx, v, &a.AttrHeader)
 	if err != nil {
 		return proto.VDIReply{}, err
 	}
@@ -98,7 +102,7 @@ func (o *Operations) executeAttr(ctx context.Context, p attrPlan) (planResult, e
 	if err != nil {
 		return planResult{}, err
 	}
-	id, found, err := o.probe(ctx, &p.attr.AttrHeader)
+	id, found, err := o.probe(ctx, v, &p.attr.AttrHeader)
 	if err != nil {
 		return planResult{}, err
 	}
@@ -133,7 +137,7 @@ func (o *Operations) writeAttr(ctx context.Context, v sheep.VDI, id sheep.Object
 	if err != nil {
 		return err
 	}
-	a.Ctime = h.CreateTime
+	a.Ctime = cmp.Or(uint64(h.Disk()), h.CreateTime)
 	w := sheep.Write{Data: a.Append(nil), Create: true, Durable: true}
 	return o.changeAttr(ctx, id, &w)
 }
@@ -148,7 +152,7 @@ func (o *Operations) changeAttr(ctx context.Context, id sheep.ObjectID, w *sheep
 
 // probe searches by linear probing. It returns the object of the attribute or, if there
 // is none, the first free id.
-func (o *Operations) probe(ctx context.Context, want *proto.AttrHeader) (id sheep.ObjectID, found bool, err error) {
+func (o *Operations) probe(ctx context.Context, v sheep.VDI, want *proto.AttrHeader) (id sheep.ObjectID, found bool, err error) {
 	hash := placement.HashName(proto.Text(want.Name[:]))
 	first := placement.AttrID(want.Name, want.Tag, want.SnapID, want.Key)
 	buf := make([]byte, proto.AttrHeaderSize)
@@ -162,10 +166,35 @@ func (o *Operations) probe(ctx context.Context, want *proto.AttrHeader) (id shee
 			return 0, false, fmt.Errorf("read attribute %v: %w", id, err)
 		}
 		if h, err := proto.DecodeAttrHeader(buf); err == nil && h.Same(want) {
-			return id, true, nil
+			found, err = o.belongsTo(ctx, v, h.Ctime)
+			return id, found, err
 		}
 	}
 	return 0, false, fmt.Errorf("attributes of VDI %q: %w", proto.Text(want.Name[:]), sheep.ErrFullVDI)
+}
+
+// belongsTo reports whether an attribute with this Ctime is one of the disk of v. C Sheepdog and
+// earlier releases write the creation time of the head instead of the id. A disk without an id
+// has all attributes of its name.
+func (o *Operations) belongsTo(ctx context.Context, v sheep.VDI, ctime uint64) (bool, error) {
+	h, err := inode.ReadHeader(ctx, o.next, v)
+	disk := h.Disk()
+	if err != nil || disk == 0 || ctime == uint64(disk) {
+		return err == nil, err
+	}
+	for range len(o.dir.VDIs()) { // clients can write a cycle of parents
+		if err != nil || h.Disk() != disk {
+			break
+		}
+		if h.CreateTime == ctime {
+			return true, nil
+		}
+		if v, _ = o.dir.VDI(v.Parent); v.ID == 0 {
+			break
+		}
+		h, err = inode.ReadHeader(ctx, o.next, v)
+	}
+	return false, ignoreMissing(err)
 }
 
 // holds reports whether the attribute in object id has the value.

@@ -22,6 +22,7 @@ type builder struct {
 	index    uint64      // of the plan
 	time     uint64      // of the plan, as inodes have it
 	child    sheep.VDI
+	disk     sheep.DiskID // of child
 	size     uint64
 	base     *sheep.VDI  // shares its objects with child, or nil
 	frozen   *sheep.VDI  // becomes a snapshot, or nil
@@ -312,6 +313,7 @@ func (b *builder) header() proto.InodeHeader {
 		VDI:         b.child.ID,
 		Parent:      b.child.Parent,
 	}
+	h.SetDisk(b.disk)
 	if b.childTag != nil {
 		h.Tag, h.SnapTime = *b.childTag, b.time
 	}

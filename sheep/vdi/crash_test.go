@@ -442,7 +442,12 @@ func history(t *testing.T, r *rand.Rand, crashes bool) error {
 			}
 		case op == 6:
 			i := uint32(r.IntN(maxIndex))
-			err = again(w, func() error { return g.guard.Discard(ctx, sheep.Ref{ID: sheep.DataObject(v.ID, i)}) })
+			err = again(w, func() error {
+				if v.Snapshot { // a step of a deletion by C's dog
+					return g.writeInode(v.ID, proto.MapOffset+i*proto.MapEntrySize, make([]byte, proto.MapEntrySize))
+				}
+				return g.guard.Discard(ctx, sheep.Ref{ID: sheep.DataObject(v.ID, i)})
+			})
 			delete(m[v.ID], i)
 		case op == 7 && v.Snapshot:
 			var c sheep.VDI

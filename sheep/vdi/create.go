@@ -38,6 +38,7 @@ func (o *Operations) build(ctx context.Context, t Task, builders ...*builder) (p
 		if err := o.readParents(ctx, b); err != nil {
 			return planResult{}, nil, err
 		}
+		b.disk = builders[0].disk
 	}
 	first := builders[0]
 	if err := run(ctx, o.progress, builders...); err != nil {
@@ -163,10 +164,25 @@ func (o *Operations) child(p newPlan, base *sheep.VDI) (sheep.VDI, error) {
 // readParents reads the header of base again, because clients could change it until the
 // freeze. The new head is never smaller than the old one: the requester may have missed
 // a resize.
+//
+// It also chooses the id of the disk. A VDI keeps that of the head that it succeeds, or else of
+// a base with its name. A clone of a draft gets the id that the draft names.
 func (o *Operations) readParents(ctx context.Context, b *builder) error {
-	if b.base == nil {
+	b.disk = sheep.NewDiskID()
+	if b.base != nil {
+		if err := o.readBase(ctx, b); err != nil {
+			return err
+		}
+	}
+	if b.frozen == nil || b.base != nil && b.base.ID == b.frozen.ID {
 		return nil
 	}
+	h, err := inode.ReadHeader(ctx, o.next, *b.frozen)
+	b.disk = h.Disk()
+	return withResult(proto.ErrBaseVDIRead, err)
+}
+
+func (o *Operations) readBase(ctx context.Context, b *builder) error {
 	h, err := inode.ReadHeader(ctx, o.next, *b.base)
 	switch {
 	case err != nil:
@@ -175,6 +191,11 @@ func (o *Operations) readParents(ctx context.Context, b *builder) error {
 		return fmt.Errorf("base VDI %v is being deleted: %w", b.base.ID, proto.ErrBaseVDIRead)
 	case b.frozen != nil && b.frozen.ID == b.base.ID:
 		b.size = max(b.size, h.Size)
+	}
+	if h.Name == b.child.Name {
+		b.disk = h.Disk()
+	} else if draft, ok := h.Draft(); ok {
+		b.disk = draft.Disk
 	}
 	return nil
 }

@@ -23,7 +23,7 @@ func (o *Operations) executeDelete(ctx context.Context, t Task, p deletePlan) (p
 	if err := t.Freeze(ctx, v.ID); err != nil {
 		return planResult{}, nil, err
 	}
-	d := deletion{guard: o.guard, next: o.next, progress: o.progress, vdi: v}
+	d := deletion{guard: o.guard, next: o.next, progress: o.progress, vdi: v, plan: t.Index}
 	err = d.run(ctx)
 	if d.nameless && errors.Is(err, sheep.ErrHalt) {
 		err = o.progress.retryWhileHalted(ctx, d.run)
@@ -119,6 +119,7 @@ type deletion struct {
 	next     Next
 	progress *progress
 	vdi      sheep.VDI
+	plan     uint64         // its index in the log
 	family   sheep.FamilyID // whose trash the objects go to, or 0
 
 	background bool   // the plan releases one batch of a large VDI
@@ -167,10 +168,12 @@ func (d *deletion) unname(ctx context.Context, header proto.InodeHeader, large b
 	if err == nil && large {
 		err = write(ctx, d.next, d.vdi, inode.UnusedField, []byte(proto.ReclaimMark))
 	}
+	if err == nil {
+		err = d.keep(ctx, header)
+	}
 	if err != nil {
 		return err
 	}
-	d.keep(ctx, header)
 	return d.clear(ctx, inode.NameField, proto.LabelSize)
 }
 

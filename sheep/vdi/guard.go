@@ -1,11 +1,11 @@
 package vdi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
-	"math"
 	"sync/atomic"
 
 	"golang.org/x/sync/semaphore"
@@ -104,7 +104,7 @@ func (g *Guard) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) e
 	return g.next.Read(ctx, ref, p, off)
 }
 
-// Write changes or creates the object. It refuses changes to the data of a snapshot with
+// Write changes or creates the object. It refuses changes to a snapshot with
 // sheep.ErrReadOnly. WriteOwned describes writes to inodes.
 //
 // A leaf written to proto.BTreeInbox updates the tree of a hyper volume. An entry with
@@ -124,6 +124,9 @@ func (g *Guard) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) error 
 	if uint64(w.Off)+uint64(w.Len()) > uint64(ref.Size) {
 		return fmt.Errorf("%w: %d bytes at %d of object %v", sheep.ErrInvalid, w.Len(), w.Off, id)
 	}
+	if k := id.Kind(); v.Snapshot && k != sheep.KindAttr && (k != sheep.KindInode || w.Create) {
+		return sheep.ErrReadOnly
+	}
 	switch id.Kind() {
 	case sheep.KindInode:
 		if w.Create {
@@ -131,9 +134,6 @@ func (g *Guard) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) error 
 		}
 		return g.writeInode(ctx, v, ref, w)
 	case sheep.KindData:
-		if v.Snapshot {
-			return sheep.ErrReadOnly
-		}
 		if !v.Hyper && id.Index() >= proto.MaxMapEntries {
 			return fmt.Errorf("%w: object %v is beyond the map", sheep.ErrInvalid, id)
 		}
@@ -144,8 +144,6 @@ func (g *Guard) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) error 
 		switch {
 		case isInbox(v, id):
 			return g.writeInbox(ctx, v, w)
-		case v.Snapshot:
-			return sheep.ErrReadOnly
 		case v.Hyper && w.Create && w.From == nil:
 			return g.createNode(ctx, v, ref, w)
 		case v.Hyper && w.From == nil:
@@ -173,7 +171,7 @@ func (g *Guard) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) error 
 }
 
 // Remove removes the object without counting references. It refuses the inode of an
-// existing VDI with sheep.ErrInvalid.
+// existing VDI with sheep.ErrInvalid, and a part of a snapshot with sheep.ErrReadOnly.
 func (g *Guard) Remove(ctx context.Context, ref sheep.Ref) error {
 	g, id := g.onBehalf(ref.Caller), ref.ID
 	ref, v, err := g.resolve(ctx, id)
@@ -188,6 +186,9 @@ func (g *Guard) Remove(ctx context.Context, ref sheep.Ref) error {
 			return fmt.Errorf("remove object %v: %w", id, err)
 		}
 	}
+	if used, err := g.inSnapshot(ctx, v, id); used || err != nil {
+		return fmt.Errorf("remove object %v: %w", id, cmp.Or(err, sheep.ErrReadOnly))
+	}
 	if id.Kind() == sheep.KindData && !live(v) { // a head may reuse the id, so its objects skip the trash
 		ref.Trash = g.familyOf(ctx, g.next, v)
 	}
@@ -196,7 +197,7 @@ func (g *Guard) Remove(ctx context.Context, ref sheep.Ref) error {
 
 // Discard clears the slot of a data object, and so releases the object that the slot
 // names. The range then reads as zeroes, even if a parent has data there. The change is
-// durable on return.
+// durable on return. A snapshot refuses it with sheep.ErrReadOnly.
 func (g *Guard) Discard(ctx context.Context, ref sheep.Ref) error {
 	g, id := g.onBehalf(ref.Caller), ref.ID
 	_, v, err := g.resolve(ctx, id)
@@ -210,7 +211,7 @@ func (g *Guard) Discard(ctx context.Context, ref sheep.Ref) error {
 		return fmt.Errorf("%w: discard object %v", sheep.ErrInvalid, id)
 	}
 	return g.writeInode(ctx, v, v.Ref(sheep.InodeObject(v.ID)), &sheep.Write{
-		Off: inode.SlotOffset(id.Index()), Data: make([]byte, proto.MapEntrySize), Durable: true,
+		Off: inode.SlotOffset(id.Index()), Zero: proto.MapEntrySize, Durable: true,
 	})
 }
 
@@ -296,27 +297,4 @@ func noObject(err error) error {
 		return sheep.ErrNoObject
 	}
 	return err
-}
-
-// createInode stores an inode that the client has built, as in the restore of a cluster.
-// The VDI keeps the policy that it was added with, and gets its name from the header.
-func (g *Guard) createInode(ctx context.Context, v sheep.VDI, ref sheep.Ref, w *sheep.Write) error {
-	var header proto.InodeHeader
-	if w.Off == 0 && len(w.Data) >= proto.InodeHeaderSize {
-		var err error
-		if header, err = proto.DecodeInodeHeader(w.Data); err != nil {
-			return err
-		}
-	}
-	if v.Name != "" && header.Name != v.Name || w.From != nil {
-		return fmt.Errorf("%w: VDI %v exists, its inode cannot be replaced", sheep.ErrInvalid, v.ID)
-	}
-	if err := g.next.Write(ctx, ref, w); err != nil {
-		return err
-	}
-	if header.Name == "" || len(header.Name) > maxName || v.Name == header.Name || g.cfg.Announce == nil {
-		return nil
-	}
-	v.Name, v.SnapID, v.Parent, v.Hyper = header.Name, header.SnapID, header.Parent&(math.MaxUint32>>8), header.Hyper()
-	return g.cfg.Announce(ctx, v)
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/inode"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/vdi"
 )
@@ -43,7 +44,7 @@ func TestGuardRefuses(t *testing.T) {
 		{"a create of an unknown VDI's data", sheep.DataObject(99, 0), sheep.Write{Data: one, Create: true}, sheep.ErrNoVDI},
 		{"a create of a deleted VDI's data", sheep.DataObject(gone.ID, 0), sheep.Write{Data: one, Create: true}, sheep.ErrNoVDI},
 		{"a create from a missing object", sheep.DataObject(head.ID, 8), sheep.Write{Data: one, Create: true, From: &sheep.Ref{ID: sheep.DataObject(snap.ID, 8)}}, sheep.ErrNoObject},
-		{"a snapshot's saved state", sheep.VMStateObject(snap.ID, 0), sheep.Write{Data: one, Create: true}, nil},
+		{"a snapshot's saved state", sheep.VMStateObject(snap.ID, 0), sheep.Write{Data: one, Create: true}, sheep.ErrReadOnly},
 		{"a create with an empty range", sheep.DataObject(head.ID, 3), sheep.Write{Create: true}, nil},
 		{"a create of an existing inode of another name", sheep.InodeObject(head.ID), sheep.Write{Data: make([]byte, 4664), Create: true}, sheep.ErrInvalid},
 		{"a map write that is not aligned", sheep.InodeObject(head.ID), sheep.Write{Off: 4665, Data: slot}, sheep.ErrInvalid},
@@ -98,16 +99,18 @@ func TestHeaderWritesAreMerged(t *testing.T) {
 	h := before
 	h.Name, h.Tag, h.CreateTime, h.SnapTime, h.VMClock, h.Size, h.VMStateSize = "evil", "tag", 1, 2, 3, 32<<20, 5
 	h.CopyPolicy, h.StorePolicy, h.Copies, h.BlockShift, h.SnapID, h.VDI, h.Parent, h.BTreeCounter = 0x11, 1, 5, 20, 9, 10, 11, 12
-	h.Unused[7] = 42
+	h.Unused[proto.DraftOffset-inode.UnusedField] = 42
+	unused := h.Unused
+	h.SetDisk(sheep.NewDiskID())
 	w.written = 0
 	g.try(g.writeInode(v.ID, 0, h.Append(nil)))
 	want := before
-	want.Tag, want.VMClock, want.Size, want.VMStateSize, want.BTreeCounter, want.Unused = h.Tag, h.VMClock, h.Size, h.VMStateSize, h.BTreeCounter, h.Unused
+	want.Tag, want.VMClock, want.Size, want.VMStateSize, want.BTreeCounter, want.Unused = h.Tag, h.VMClock, h.Size, h.VMStateSize, h.BTreeCounter, unused
 	if got := g.header(v.ID); got != want {
 		t.Errorf("header is %+v, want %+v", got, want)
 	}
 	if w.written > 600 {
-		t.Errorf("%d bytes were written for fields in the first 580", w.written)
+		t.Errorf("%d bytes were written for fields in the first 610", w.written)
 	}
 	if g.slot(v.ID, 0) != v.ID {
 		t.Error("the map was disturbed")

@@ -44,8 +44,7 @@ func (g *Guard) writeInode(ctx context.Context, v sheep.VDI, ref sheep.Ref, w *s
 // Of the header it takes only the fields that clients own. In the map it releases the
 // former object of each changed slot. It ignores the references behind the map.
 //
-// Clients delete a snapshot by writing zeroes as Data into its slots, so that is legal.
-// A write with Zero is a discard, which a snapshot refuses.
+// A snapshot refuses every change of its map but one that empties it.
 func (g *Guard) WriteOwned(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
 	g = g.onBehalf(ref.Caller)
 	ref, v, err := g.resolve(ctx, ref.ID)
@@ -87,7 +86,7 @@ func (g *Guard) WriteOwned(ctx context.Context, ref sheep.Ref, w *sheep.Write) e
 	}
 	for at := max(w.Off, proto.MapOffset); at < min(end, proto.MapEnd); {
 		to := min(at+chunkSlots*proto.MapEntrySize, end, proto.MapEnd)
-		if err := g.writeSlots(ctx, v, ref, (at-proto.MapOffset)/proto.MapEntrySize, content(w, at, to), w.Zero != 0); err != nil {
+		if err := g.writeSlots(ctx, v, ref, (at-proto.MapOffset)/proto.MapEntrySize, content(w, at, to), empties(w)); err != nil {
 			return err
 		}
 		at = to
@@ -112,12 +111,18 @@ func checkInodeWrite(v sheep.VDI, w *sheep.Write) error {
 		return fmt.Errorf("%w: the map of hyper volume %v is a tree", sheep.ErrInvalid, v.ID)
 	case max(w.Off, proto.MapOffset)%proto.MapEntrySize != proto.MapOffset%proto.MapEntrySize,
 		min(end, proto.MapEnd)%proto.MapEntrySize != proto.MapEnd%proto.MapEntrySize:
-	case v.Snapshot && !v.Hyper && (w.Zero != 0 || !inode.IsZero(content(w, max(w.Off, proto.MapOffset), uint32(min(end, proto.MapEnd))))):
+	case v.Snapshot && !v.Hyper && !empties(w):
 		return sheep.ErrReadOnly
 	default:
 		return nil
 	}
 	return fmt.Errorf("%w: write of %d bytes at %d of the inode of VDI %v", sheep.ErrInvalid, w.Len(), w.Off, v.ID)
+}
+
+// empties reports whether w is a step of a deletion by a client of C Sheepdog: zeroes as Data,
+// within the map. A write with Zero is a discard.
+func empties(w *sheep.Write) bool {
+	return w.Zero == 0 && w.Off >= proto.MapOffset && w.Off+w.Len() <= proto.MapEnd && inode.IsZero(w.Data)
 }
 
 // touchesMap reports whether w writes slots.
@@ -134,14 +139,14 @@ func content(w *sheep.Write, from, to uint32) []byte {
 }
 
 // writeSlots writes slots into the map from slot first on, and releases their former
-// objects. A snapshot accepts only zeroes, and only if discard is false.
-func (g *Guard) writeSlots(ctx context.Context, v sheep.VDI, ref sheep.Ref, first uint32, slots []byte, discard bool) error {
+// objects. emptying says that the write is a step of a deletion.
+func (g *Guard) writeSlots(ctx context.Context, v sheep.VDI, ref sheep.Ref, first uint32, slots []byte, emptying bool) error {
 	if inode.IsZero(slots) {
 		if err := g.AwaitCreations(ctx, g.next, v.ID, first, len(slots)/proto.MapEntrySize); err != nil {
 			return err
 		}
 	}
-	drops, err := g.changeMap(ctx, v, ref, first, slots, discard)
+	drops, err := g.changeMap(ctx, v, ref, first, slots, emptying)
 	g.releaseAll(ctx, v.ID, drops)
 	return err
 }
@@ -149,19 +154,21 @@ func (g *Guard) writeSlots(ctx context.Context, v sheep.VDI, ref sheep.Ref, firs
 // changeMap writes slots and removes the unshared objects that they named. It returns
 // the shared ones. The caller releases these outside Exclusive, because a release may
 // wait for this VDI.
-func (g *Guard) changeMap(ctx context.Context, v sheep.VDI, ref sheep.Ref, first uint32, slots []byte, discard bool) (drops []drop, err error) {
+func (g *Guard) changeMap(ctx context.Context, v sheep.VDI, ref sheep.Ref, first uint32, slots []byte, emptying bool) (drops []drop, err error) {
 	err = g.exclusive(ctx, ref.ID, func(g *Guard, below sheep.Objects) error {
 		v, ok := g.table.VDI(v.ID) // a snapshot may have been taken since
 		if !ok {
 			return sheep.ErrNoObject
 		}
-		if discard || !inode.IsZero(slots) {
-			if v.Snapshot { // also a deleted one: the client goes on with the new head
-				return sheep.ErrReadOnly
+		switch {
+		case emptying:
+			if err := markEmptied(ctx, below, v); err != nil {
+				return err
 			}
-			if v.Deleted {
-				return sheep.ErrNoVDI
-			}
+		case v.Snapshot: // also a deleted one: the client goes on with the new head
+			return sheep.ErrReadOnly
+		case v.Deleted:
+			return sheep.ErrNoVDI
 		}
 		drops, err = changeSlots(ctx, below, ref, first, slots)
 		g.watchers.notify(v.ID, first, slots, err)

@@ -66,7 +66,7 @@ func (g *Guard) clearTree(ctx context.Context, v sheep.VDI, ref sheep.Ref) error
 			}
 			updates = append(updates, proto.BTreeEntry{Index: e.Index})
 		}
-		return updates, nil
+		return updates, markEmptied(ctx, links, v)
 	})
 	g.releaseAll(ctx, v.ID, drops)
 	return err

@@ -44,8 +44,8 @@ func TestNumbersAndReferencesAreThoseOfC(t *testing.T) {
 	if h.Tag != "" || h.SnapTime != 0 || h.Size != 16<<20 || h.CreateTime != g.header(base.ID).SnapTime || h.Parent != base.ID {
 		t.Errorf("head's header: tag %q time %d size %d parent %v", h.Tag, h.SnapTime, h.Size, h.Parent)
 	}
-	if h.Unused != [4092]byte{} {
-		t.Error("the head's unused bytes are used")
+	if h.Disk() == 0 || h.Unused != g.header(base.ID).Unused {
+		t.Error("the head has no id, or other unused bytes than its snapshot")
 	}
 	g.try(g.store(head.ID, 0, 2))
 	if got := g.gref(head.ID, 0); got != [2]int32{} {
@@ -416,7 +416,7 @@ func TestAttributes(t *testing.T) {
 	buf := make([]byte, sheep.AttrSize)
 	g.try(g.guard.Read(t.Context(), sheep.Ref{ID: sheep.AttrObject(r.VDI, r.Attr)}, buf, 0))
 	a, err := proto.DecodeAttr(buf)
-	if err != nil || string(a.Value) != "three" || a.Ctime != g.header(v.ID).CreateTime {
+	if err != nil || string(a.Value) != "three" || a.Ctime != uint64(new(g.header(v.ID)).Disk()) {
 		t.Errorf("stored: %q ctime %d, %v", a.Value, a.Ctime, err)
 	}
 	do(del, "k1", "", nil)

@@ -66,9 +66,13 @@ func trashed(v sheep.VDI, id sheep.ObjectID, family sheep.FamilyID) sheep.Ref {
 
 // keep copies the intact inode into the trash. If that fails, the objects skip the
 // trash: no one could restore them.
-func (d *deletion) keep(ctx context.Context, header proto.InodeHeader) {
-	if d.family == 0 {
-		return
+//
+// It stamps the inode first, and fails only if it cannot. The trash may have copies from an
+// earlier attempt, and the stamp tells them apart.
+func (d *deletion) keep(ctx context.Context, header proto.InodeHeader) error {
+	stamp := binary.LittleEndian.AppendUint64(nil, d.plan)
+	if err := write(ctx, d.next, d.vdi, proto.DeletionOffset, stamp); err != nil || d.family == 0 {
+		return err
 	}
 	ref := trashed(d.vdi, sheep.InodeObject(d.vdi.ID), d.family)
 	ref.Size = proto.MapEnd
@@ -80,10 +84,17 @@ func (d *deletion) keep(ctx context.Context, header proto.InodeHeader) {
 	defer cancel()
 	err := d.guard.cfg.Keep(ctx, ref)
 	if err == nil {
-		return
+		return nil
 	}
 	d.family = 0
 	if !errors.Is(err, sheep.ErrNotSupported) { // by nodes that run without a trash
 		d.guard.cfg.Log.Warn("a deleted VDI is not kept in the trash", "vdi", d.vdi.ID, "name", header.Name, "err", err)
 	}
+	return nil
+}
+
+// markEmptied records that a client has begun to delete v by emptying its map, so that nobody
+// restores what is left. The caller has exclusive access to the inode.
+func markEmptied(ctx context.Context, below sheep.Objects, v sheep.VDI) error {
+	return write(ctx, below, v, proto.EmptiedOffset, []byte(proto.EmptiedMark))
 }
