@@ -220,7 +220,8 @@ func (t *FS) snapshot(ctx context.Context, name, tag string) error {
 	return err
 }
 
-// deleteSnapshot deletes a snapshot.
+// deleteSnapshot deletes a snapshot that nobody has locked. The daemon would overlook the locks of
+// its own clients.
 func (t *FS) deleteSnapshot(ctx context.Context, name, label string) error {
 	v, err := version(label)
 	if err != nil {
@@ -228,6 +229,19 @@ func (t *FS) deleteSnapshot(ctx context.Context, name, label string) error {
 	}
 	c := t.remote()
 	defer c.Close()
+	id, err := c.Lookup(ctx, name, v)
+	if err != nil {
+		return err
+	}
+	states, err := c.States(ctx)
+	if err != nil {
+		return err
+	}
+	for _, s := range states {
+		if s.VDI == id && (s.Lock.State == sheep.Exclusive || s.Lock.State == sheep.Shared) {
+			return refuse(syscall.EBUSY, "a client has locked the snapshot: see dog vdi lock list")
+		}
+	}
 	defer t.catalog.changed()
 	return c.DeleteVDI(ctx, name, v)
 }
