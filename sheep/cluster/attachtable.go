@@ -51,13 +51,20 @@ func (s *state) dropUnusedAttachments(names []string) {
 	}
 }
 
-// resetAccess drops the rules and the blocklist that a new disk would inherit through the
+// resetAccess drops the rules, the blocklist and the limit that a new disk would inherit through the
 // snapshots of a deleted namesake. The caller has yet to apply the changes.
-func (s *state) resetAccess(changes []VDIChange) {
+func (s *state) resetAccess(changes []VDIChange, fx *effects) {
 	for _, c := range changes {
 		v := c.VDI
 		isNamesake := func(id sheep.VDIID) bool { return slices.Contains(s.vdis.named[v.Name], id) }
-		if c.Drop || v.Snapshot || v.Deleted || s.attachments.disks[v.Name] == nil || isNamesake(v.ID) || isNamesake(v.Parent) || len(s.vdis.heads(v.Name)) > 0 {
+		if c.Drop || v.Snapshot || v.Deleted || isNamesake(v.ID) || isNamesake(v.Parent) || len(s.vdis.heads(v.Name)) > 0 {
+			continue
+		}
+		if s.level >= LevelAttachments && s.limits.ByName[v.Name] != (sheep.Limit{}) {
+			s.limits.set(v.Name, sheep.Limit{}, s.epoch)
+			fx.view = true
+		}
+		if s.attachments.disks[v.Name] == nil {
 			continue
 		}
 		d := s.attachments.edit(v.Name, s.index)

@@ -12,7 +12,8 @@ import (
 )
 
 // Limits is the table of the I/O limits. A limit belongs to a name, so it covers the disk
-// with its snapshots, and outlasts a rollback. It ends with the last VDI of that name.
+// with its snapshots, and outlasts a rollback. It ends with the last VDI of that name, or when
+// a new disk takes the name.
 //
 // Some drivers lose their log when all nodes stop. So each store keeps the table too, and
 // its node offers it to the starting cluster. The highest revision wins.

@@ -261,7 +261,7 @@ func (m doneMsg) apply(s *state, from *member, _ *Entry, fx *effects) error {
 		}
 	}
 	names := s.vdis.namesOf(m.changes)
-	s.resetAccess(m.changes)
+	s.resetAccess(m.changes, fx)
 	for _, c := range m.changes {
 		if c.Drop {
 			s.vdis.drop(c.VDI.ID)
