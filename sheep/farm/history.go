@@ -16,8 +16,12 @@ import (
 )
 
 // A name identifies no disk: two clusters may use it, and so may two disks one after the
-// other. A clock orders no snapshots, because it may be wrong. So this file asks the cluster's
-// tree of VDIs. That tree keeps the inode of a deleted snapshot as long as a relative lives.
+// other. A clock orders no snapshots, because it may be wrong. So this file goes by the ids of
+// disks, and asks the cluster's tree of VDIs. That tree keeps the inode of a deleted snapshot as
+// long as a relative lives. It decides alone for disks without an id.
+//
+// A disk that was loaded or restored into a second cluster has its id in both. So a backup counts
+// only in the cluster that knows its snapshot.
 
 // A lineage is the line of ancestors of one snapshot.
 type lineage struct {
@@ -62,10 +66,23 @@ const (
 
 // relate compares a saved snapshot of the same name with that of l.
 func (l *lineage) relate(ctx context.Context, b Backup) (kinship, error) {
+	ours, theirs := l.of.Disk(), b.Header().Disk()
+	if ours != 0 && ours != theirs { // a disk may lose its id to C Sheepdog, but never gains one
+		return stranger, nil
+	}
 	now, err := b.inode(ctx, l.cluster)
 	if now == nil {
 		return stranger, err
 	}
+	kin, err := l.relateInTree(ctx, now)
+	if kin == stranger && ours != 0 { // a restore has begun a new tree
+		kin = earlier
+	}
+	return kin, err
+}
+
+// relateInTree is relate by the tree alone. now is the cluster's inode of the saved snapshot.
+func (l *lineage) relateInTree(ctx context.Context, now *proto.InodeHeader) (kinship, error) {
 	for fork, theirs := range l.upwards(now.VDI) {
 		switch ours, ok := l.next[fork]; {
 		case !ok:
@@ -104,7 +121,7 @@ func (b Backup) inode(ctx context.Context, c *remote.Cluster) (*proto.InodeHeade
 		return nil, nil
 	case err != nil:
 		return nil, fmt.Errorf("read the inode of VDI %v: %w", b.Header().VDI, err)
-	case h.CreateTime != b.Header().CreateTime:
+	case h.CreateTime != b.Header().CreateTime || h.Disk() != b.Header().Disk():
 		return nil, nil
 	default:
 		return h, nil
