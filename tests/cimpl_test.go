@@ -102,7 +102,7 @@ func TestBackupsAreExchangedWithC(t *testing.T) {
 	c.Dog("vdi", "snapshot", "-s", "two", "disk")
 	args := []string{"vdi", "backup", "-F", "one", "-s", "two", "disk"}
 	ours, of := c.Dog(args...), c.RunProgram(theirs, c.Nodes[0], nil, args...)
-	if of.Code != 0 || of.Stdout != ours {
+	if of.Code != 0 || of.Stdout == "" || !strings.HasPrefix(ours, of.Stdout+"ShgT") { // ours has a trailer
 		t.Errorf("theirs ends with status %d after %d bytes, ours has %d: %s", of.Code, len(of.Stdout), len(ours), of.Stderr)
 	}
 	if r := c.RunProgram(theirs, c.Nodes[1], []byte(ours), "vdi", "restore", "-s", "one", "disk"); r.Code != 0 {

@@ -89,8 +89,9 @@ type VDI struct {
 	Size       uint64 `json:"size"`
 	Used       uint64 `json:"used"`
 	Shared     uint64 `json:"shared"`
-	Created    int64  `json:"created"` // seconds since 1970
-	ID         string `json:"vdi_id"`  // hexadecimal
+	Created    int64  `json:"created"`                 // seconds since 1970
+	Taken      int64  `json:"snapshot_time,omitempty"` // seconds since 1970; only of a snapshot
+	ID         string `json:"vdi_id"`                  // hexadecimal
 	Parent     string `json:"parent_vdi_id"`
 	Redundancy string `json:"redundancy"`
 	Shift      uint8  `json:"block_size_shift"`
@@ -122,7 +123,7 @@ func NewVDI(l remote.Listed) VDI {
 	}
 	switch {
 	case h.Snapshot():
-		v.Kind, v.SnapshotID = "snapshot", h.SnapID
+		v.Kind, v.SnapshotID, v.Taken = "snapshot", h.SnapID, proto.TimeFromWire(h.SnapTime).Unix()
 	case h.SnapID == 1 && h.Parent != 0:
 		v.Kind = "clone"
 	}

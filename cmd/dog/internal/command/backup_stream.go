@@ -66,7 +66,7 @@ func (r backupRecord) append(b []byte) []byte {
 // decodeBackupRecord decodes the record or end marker in b. The target VDI has the
 // given number of objects, each of 2^shift bytes.
 //
-// A backup has no checksum, so the decoder checks all that it can: a record must be
+// A backup of C's has no checksum, so the decoder checks all that it can: a record must be
 // aligned, lie within its object, and have an index of at least next. An index beyond
 // the VDI is errBackupLarger.
 func decodeBackupRecord(b []byte, next uint64, objects int, shift uint8) (backupRecord, error) {

@@ -35,6 +35,9 @@ func listing(t *testing.T, c *cluster) string {
 	return all
 }
 
+// trailerSize is how many bytes a backup has more than one of C's dog.
+const trailerSize = 176
+
 // TestBackupsAreThoseOfC compares a backup with the bytes that C's dog writes.
 func TestBackupsAreThoseOfC(t *testing.T) {
 	simulate(t, func(t *testing.T) {
@@ -50,15 +53,15 @@ func TestBackupsAreThoseOfC(t *testing.T) {
 			"\x01\x00\x00\x00\x00\x00\x10\x00\x00\x02\x00\x00\x00\x00\x00\x00" + changed +
 			"\xff\xff\xff\xff\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00"
 		c.takeRequests()
-		if got := mustRun(t, c, "", "vdi", "backup", "-F", "one", "-s", "two", "test"); got != want || len(got) != 552 {
+		if got := mustRun(t, c, "", "vdi", "backup", "-F", "one", "-s", "two", "test"); !strings.HasPrefix(got, want) || len(got) != 552+trailerSize {
 			t.Errorf("%d bytes: %x", len(got), got)
 		}
 		reads := len(slices.DeleteFunc(c.takeRequests(), func(op string) bool { return op != proto.OpReadObj.String() }))
-		if reads != 2+2+4 { // headers, maps, and both versions of two objects
-			t.Errorf("%d objects were read, want 8", reads)
+		if reads != 3+2+4+3 { // headers, maps, both versions of two objects, and samples
+			t.Errorf("%d objects were read, want 12", reads)
 		}
-		if got := mustRun(t, c, "", "vdi", "backup", "-F", "two", "-s", "2", "test"); len(got) != 24 {
-			t.Errorf("a backup without a change has %d bytes, want 24", len(got))
+		if got := mustRun(t, c, "", "vdi", "backup", "-F", "two", "-s", "2", "test"); len(got) != 24+trailerSize {
+			t.Errorf("a backup without a change has %d bytes", len(got))
 		}
 	})
 }
@@ -163,9 +166,9 @@ func TestDamagedBackupsChangeNothing(t *testing.T) {
 		c, backup := backupOf(t, 0)
 		before := listing(t, c)
 		broken := map[string]string{"nothing": "", "garbage": strings.Repeat("garbage", 1000)}
-		first, second := 8, 8+16+1024
-		cuts := []int{first + 16 + 1, first + 16 + 511, first + 16 + 1023, len(backup) - 17}
-		for _, edge := range []int{0, first, second, len(backup) - 16} {
+		first, second, end := 8, 8+16+1024, len(backup)-trailerSize-16
+		cuts := []int{first + 16 + 1, first + 16 + 511, first + 16 + 1023, end - 1, end + 17, end + 30, len(backup) - 1}
+		for _, edge := range []int{0, first, second, end} {
 			for _, i := range []int{0, 1, 4, 8, 12, 15} {
 				cuts = append(cuts, edge+i)
 			}
@@ -192,7 +195,8 @@ func TestDamagedBackupsChangeNothing(t *testing.T) {
 		set("the greatest length", first+8, 0xfffffe00)
 		set("no length", first+8, 0)
 		set("a reserved field", first+12, 1)
-		set("an end with a length", len(backup)-8, 512)
+		set("an end with a length", end+8, 512)
+		set("other data", first+16, 1)
 		for what, input := range broken {
 			r := run(t, c, input, "vdi", "restore", "-s", "one", "test")
 			if r.status != command.ExitFailure || r.stdout != "" || strings.Count(r.stderr, "\n") != 1 ||
@@ -206,7 +210,7 @@ func TestDamagedBackupsChangeNothing(t *testing.T) {
 		if after := listing(t, c); after != before {
 			t.Errorf("before:\n%safter:\n%s", before, after)
 		}
-		mustRun(t, c, backup, "vdi", "restore", "-s", "one", "test")
+		mustRun(t, c, backup[:end+16], "vdi", "restore", "-s", "one", "test") // as C's dog writes it
 	})
 }
 
@@ -290,6 +294,9 @@ func TestAFailedBackupHasNoEnd(t *testing.T) {
 		dir := t.TempDir()
 		file := filepath.Join(dir, "backup")
 		args := []string{"vdi", "backup", "-F", "one", "-s", "two", "test"}
+		if err := os.WriteFile(file+".partial", []byte("of a dog that was killed"), 0o600); err != nil {
+			t.Fatal(err)
+		}
 		mustRun(t, c, "", append(args, file)...)
 		if got, err := os.ReadFile(file); err != nil || string(got) != backup {
 			t.Errorf("the file has %d bytes (%v), want the %d of standard output", len(got), err, len(backup))

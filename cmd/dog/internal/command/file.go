@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"syscall"
 )
 
 // writeFile is replaceFile for content in memory.
@@ -27,22 +28,42 @@ func replaceFile(path string, write func(*bufio.Writer) error) error {
 		return fail(ExitSystem, "%s is no regular file: redirect standard output to it", path)
 	}
 	dir := filepath.Dir(path)
-	f, err := os.CreateTemp(dir, filepath.Base(path)+".*")
+	f, err := createPartial(path)
 	if err != nil {
-		return outputFailed(fmt.Errorf("%s: %w", dir, errors.Unwrap(err))) // hides the temporary name
+		return outputFailed(err)
 	}
-	defer os.Remove(f.Name()) // fails harmlessly after the rename
-	if err := write(bufio.NewWriterSize(f, outputBuffer)); err != nil {
-		f.Close() // the error of the write matters more
+	defer f.Close() // last, because it holds the lock; Sync has reported the errors of writes
+	if err = write(bufio.NewWriterSize(f, outputBuffer)); err == nil {
+		err = outputFailed(f.Sync())
+	}
+	if err == nil {
+		err = outputFailed(os.Rename(f.Name(), path))
+	}
+	if err != nil {
+		os.Remove(f.Name()) // or the next run does
 		return err
 	}
-	if err := errors.Join(f.Sync(), f.Close()); err != nil {
-		return outputFailed(err)
-	}
-	if err := os.Rename(f.Name(), path); err != nil {
-		return outputFailed(err)
-	}
 	return outputFailed(syncFolder(dir))
+}
+
+// createPartial creates and locks the file that will replace path. Its name is fixed, so it
+// takes the place of one that a killed dog has left.
+func createPartial(path string) (*os.File, error) {
+	name := path + ".partial"
+	lock := func(f *os.File) error { return syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB) }
+	if old, err := os.OpenFile(name, os.O_WRONLY|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0); err == nil {
+		defer old.Close()
+		if errors.Is(lock(old), syscall.EWOULDBLOCK) {
+			return nil, fmt.Errorf("%s: another command is writing it", path)
+		}
+		os.Remove(name) // if the file stays, the next line reports it
+	}
+	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", filepath.Dir(path), errors.Unwrap(err)) // hides the temporary name
+	}
+	_ = lock(f) // not every file system has locks
+	return f, nil
 }
 
 func syncFolder(path string) error {

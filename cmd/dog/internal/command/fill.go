@@ -3,6 +3,7 @@ package command
 import (
 	"context"
 	"iter"
+	"slices"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/proto"
@@ -16,6 +17,77 @@ const (
 	fillWidth = 8
 	fillBatch = 128
 )
+
+// A filling is the work that a new VDI needs after its creation.
+type filling struct {
+	from    sheep.VDIID // the snapshot whose objects are copied, or 0
+	indexes iter.Seq[uint32]
+	n       uint64 // of the indexes
+	source  func(uint32) sheep.ObjectID
+}
+
+// createFilled creates a VDI and fills it. The VDI has a mark until it is complete. So if the
+// command is broken off, the same command goes on with it, and keeps what is there.
+func (s *session) createFilled(ctx context.Context, name string, body proto.VDIBody, f filling) (sheep.VDIID, error) {
+	id, err := s.NewVDI(ctx, name, body)
+	switch {
+	case f.n == 0:
+	case err == nil:
+		if err := s.writeHeader(ctx, id, proto.FillOffset, proto.FillMark(f.from)); err != nil {
+			return 0, also(err, "The VDI %s exists, but its objects do not: delete it", name)
+		}
+	case remote.Result(err) == proto.ResultVDIExists:
+		if h, e := s.open(ctx, name, remote.Version{}); e == nil && h.Filling(f.from) && h.Size == body.Size && h.Parent == body.Base {
+			id, err = h.VDI, nil
+		}
+	}
+	if err != nil {
+		return 0, failed(err, "Failed to create VDI %s: %s", name, remote.Text(err))
+	}
+	if f.n == 0 {
+		return id, nil
+	}
+	if err := s.fillRest(ctx, name, id, f); err != nil {
+		return 0, also(err, "The VDI %s exists, but not all of its objects do: repeat the command, or delete it", name)
+	}
+	return id, nil
+}
+
+// fillRest creates the objects that a VDI with the mark of f lacks, and clears the mark.
+func (s *session) fillRest(ctx context.Context, name string, id sheep.VDIID, f filling) error {
+	release, err := s.lock(ctx, name, remote.Version{}, false) // fill would overwrite a client's data
+	if err != nil {
+		return err
+	}
+	defer release()
+	h, err := s.header(ctx, id)
+	if err != nil {
+		return err
+	}
+	if !h.Filling(f.from) {
+		return fail(ExitFailure, "Another command has created %s meanwhile", name)
+	}
+	present, err := s.allocated(ctx, h)
+	if err != nil {
+		return err
+	}
+	present = slices.DeleteFunc(present, func(e proto.BTreeEntry) bool { return e.VDI != id })
+	lacking := func(yield func(uint32) bool) {
+		f.indexes(func(i uint32) bool { return present.Owner(i) == id || yield(i) })
+	}
+	if err := s.fill(ctx, h, lacking, f.n-min(f.n, uint64(len(present))), f.source); err != nil {
+		return err
+	}
+	return s.writeHeader(ctx, id, proto.FillOffset, make([]byte, len(proto.FillMark(0))))
+}
+
+// writeHeader writes p at offset off of the inode of a VDI.
+func (s *session) writeHeader(ctx context.Context, id sheep.VDIID, off uint32, p []byte) error {
+	if err := s.Write(ctx, sheep.InodeObject(id), p, off, 0); err != nil {
+		return failed(err, "Failed to write object %v: %s", sheep.InodeObject(id), remote.Text(err))
+	}
+	return nil
+}
 
 // fill creates the n data objects with the given indexes and enters them into the map
 // of the VDI. Each is a copy of the object that source returns, or empty if that is 0.

@@ -3,6 +3,7 @@ package command
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/pflag"
@@ -18,7 +19,28 @@ func (v flagValue) String() string { return "" }
 
 func (v flagValue) Type() string { return "string" }
 
-func (v flagValue) Set(s string) error { return v.opt.value(v.opts, s) }
+func (v flagValue) Set(s string) error {
+	if s == "" {
+		v.opts.empty = append(v.opts.empty, v.opt.name)
+	}
+	return v.opt.value(v.opts, s)
+}
+
+// refuseEmpty refuses an empty argument. That is usually a variable which a script has not set,
+// and most commands would take it for "none" or "all". The exceptions are a prefix, the tag of a
+// new snapshot, and the value of an attribute.
+func (s *session) refuseEmpty() error {
+	command := join(s.group.name, s.cmd.name)
+	for _, name := range s.opts.empty {
+		if name != "prefix" && (name != "snapshot" || command != "vdi snapshot") {
+			return badUsage("The argument of --%s must not be empty", name)
+		}
+	}
+	if i := slices.Index(s.args, ""); i >= 0 && (i != 2 || command != "vdi setattr") {
+		return badUsage("Argument %d must not be empty", i+1)
+	}
+	return nil
+}
 
 // addFlags declares the options of s.
 func (s *session) addFlags(flags *pflag.FlagSet) {
@@ -34,7 +56,8 @@ func (s *session) addFlags(flags *pflag.FlagSet) {
 			flags.BoolVarP(o.set(&s.opts), o.name, o.letter, false, strings.Join(o.text, " "))
 		}
 	}
-	flags.StringVar(&s.opts.keyFile, "cluster-key", "", "file with the cluster's key") // not in the usage, which is C's
+	key := valued("", "cluster-key", "", func(o *options, path string) error { o.keyFile = path; return nil })
+	flags.Var(flagValue{opts: &s.opts, opt: key}, key.name, "file with the cluster's key") // not in the usage, which is C's
 	flags.SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
 		return pflag.NormalizedName(completeName(names, name))
 	})

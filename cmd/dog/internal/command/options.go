@@ -14,6 +14,7 @@ type options struct {
 	address string
 	port    string
 	keyFile string
+	empty   []string // the options that were given an empty argument
 
 	raw, verbose, json, elapsed bool
 
@@ -126,7 +127,7 @@ func vdiOptions() []option {
 			o.batch, err = parsePositive(s, "The number of batched reclamation must be positive integer")
 			return err
 		}),
-		valued("I", "reclamation-interval", "pause for this many seconds between batches", func(o *options, s string) (err error) {
+		valued("I", "reclamation-interval", "pause for this many seconds between batches\n(with -m, or with C Sheepdog)", func(o *options, s string) (err error) {
 			o.interval, err = parsePositive(s, "The interval of batched reclamation must be positive integer")
 			return err
 		}),

@@ -104,9 +104,11 @@ func (s *session) prepare(args []string) (word, error) {
 		return word{}, badUsage("Unexpected argument '%s'", args[run.max])
 	}
 	if s.group.names && len(args) > 0 && !run.file {
-		return run, checkName(args[0])
+		if err := checkName(args[0]); err != nil {
+			return word{}, err
+		}
 	}
-	return run, nil
+	return run, s.refuseEmpty()
 }
 
 // pick returns the third word of the command and the arguments after it.
@@ -297,6 +299,11 @@ func (s *session) open(ctx context.Context, name string, v remote.Version) (*pro
 	if err != nil {
 		return nil, openFailed(name, v, err)
 	}
+	return s.header(ctx, id)
+}
+
+// header is Header with a *failure as its error.
+func (s *session) header(ctx context.Context, id sheep.VDIID) (*proto.InodeHeader, error) {
 	h, err := s.Header(ctx, id)
 	if err != nil {
 		return nil, failed(err, "Failed to read object %v %s", sheep.InodeObject(id), remote.Text(err))

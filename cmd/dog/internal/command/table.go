@@ -68,7 +68,7 @@ func vdiCommands() []command {
 		{name: "create", about: "create an image", options: "PycaphrvzT", args: "<vdiname> <size>", nodes: true, needs: 1, max: 2, run: vdiCreate},
 		{name: "snapshot", about: "take a snapshot of an image", options: "saphrvTR", args: "<vdiname>", needs: 1, max: 1, run: vdiSnapshot},
 		{name: "clone", about: "create an image from a snapshot", options: "sPnaphrvT", args: "<src vdi> <dst vdi>", needs: 1, max: 2, run: vdiClone},
-		{name: "delete", about: "delete an image or a snapshot", options: "saphTBImf", args: "<vdiname>", needs: 1, max: 1, run: vdiDelete},
+		{name: "delete", about: "delete an image or a snapshot", options: "saphTBImfv", args: "<vdiname>", needs: 1, max: 1, run: vdiDelete},
 		{name: "rollback", about: "roll an image back to a snapshot", options: "saphfrvTBI", args: "<vdiname>", needs: 1, max: 1, run: vdiRollback},
 		{name: "list", about: "list images and snapshots", options: "aprhoT", json: true, args: "[vdiname]", max: 1, run: vdiList},
 		{name: "tree", about: "show the ancestry of images as a tree", options: "aphT", run: vdiTree},
@@ -88,7 +88,7 @@ func vdiCommands() []command {
 		{name: "read", about: "copy an image to standard output", options: "saphT", args: "<vdiname> [<offset> [<len>]]", needs: 1, max: 3, run: vdiRead},
 		{name: "write", about: "write standard input to an image", options: "apwhTf", args: "<vdiname> [<offset> [<len>]]", needs: 1, max: 3, run: vdiWrite},
 		{name: "backup", about: "copy an image to an archive, or write what changed between two snapshots", options: "sFaphT", long: backupOptions(), args: "<vdiname> [file]", nodes: true, needs: 1, max: 2, run: vdiBackup},
-		{name: "restore", about: "create an image from an archive, or a snapshot from standard input", options: "saphTBIvc", long: restoreOptions(), args: "<vdiname> [new name]", nodes: true, needs: 1, max: 2, run: vdiRestore},
+		{name: "restore", about: "create an image from an archive, or a snapshot from standard input", options: "saphTBIvcf", long: restoreOptions(), args: "<vdiname> [new name]", nodes: true, needs: 1, max: 2, run: vdiRestore},
 		{name: "archive", about: "manage the backups in an archive", options: "hT", json: true, args: "<archive> [vdiname|number...]", words: []word{
 			{name: "list", about: "list the backups, or those of one image", file: true, needs: 1, max: 2, run: withBackups(vdiArchiveList)},
 			{name: "verify", about: "check all data of the backups, or of those of one image", file: true, needs: 1, max: 2, run: withBackups(vdiArchiveVerify)},

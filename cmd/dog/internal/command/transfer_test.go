@@ -228,7 +228,7 @@ func TestASnapshotIsNotEmptiedByADeletion(t *testing.T) {
 		mustRun(t, c, "", "vdi", "create", "-P", "test", "12M")
 		pauses := 0
 		r := runEnv(t, c, command.Env{
-			Args: []string{"vdi", "delete", "-B", "1", "-I", "1", "test"},
+			Args: []string{"vdi", "delete", "-B", "1", "-I", "1", "-m", "3", "test"},
 			Pause: func(context.Context, time.Duration) error {
 				if pauses++; pauses == 1 {
 					mustRun(t, c, "", "vdi", "snapshot", "-s", "one", "test")

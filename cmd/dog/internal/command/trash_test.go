@@ -57,22 +57,16 @@ func TestARestoredDiskIsWholeOrAbsent(t *testing.T) {
 			mustRun(t, c, "", "vdi", "delete", "disk")
 			done = killedAfter(t, c, n, "vdi", "trash", "restore", "disk")
 			r := run(t, c, "", "vdi", "read", "disk")
-			if r.status == command.ExitSuccess {
-				if r.stdout != want {
-					t.Errorf("dog was killed after %d requests: the disk is there, but not whole", n)
-				}
-				continue
-			}
-			if done {
-				t.Fatalf("after the restore: %s", r.stderr)
+			there := r.status == command.ExitSuccess
+			if there && r.stdout != want || done && !there {
+				t.Fatalf("dog was killed after %d requests: the disk is not whole: %s", n, r.stderr)
 			}
 			r = run(t, c, "", "vdi", "trash", "restore", "disk")
-			if strings.Contains(r.stderr, "then delete disk.restore\n") {
-				mustRun(t, c, "", "vdi", "delete", "disk.restore")
-				r = run(t, c, "", "vdi", "trash", "restore", "disk")
-			}
-			if got := run(t, c, "", "vdi", "read", "disk"); r.status != command.ExitSuccess || got.stdout != want {
+			if got := run(t, c, "", "vdi", "read", "disk"); (r.status == command.ExitSuccess) == there || got.stdout != want {
 				t.Errorf("dog was killed after %d requests, and restores no more: %+v", n, r)
+			}
+			if left := mustRun(t, c, "", "vdi", "list", "-r", "disk.restore"); left != "" {
+				t.Errorf("dog was killed after %d requests, and its next run leaves\n%s", n, left)
 			}
 		}
 	})

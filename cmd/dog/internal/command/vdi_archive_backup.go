@@ -3,14 +3,21 @@ package command
 import (
 	"context"
 	"fmt"
+	"hash/crc32"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
 	"time"
 
+	"sheepdog/sheep"
 	"sheepdog/sheep/farm"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
 )
 
-// backupTag is the time layout of the tags of the snapshots that vdi backup takes itself.
+// backupTag is the time layout of the tags of the snapshots that vdi backup takes itself. The
+// result of tagSuffix follows it.
 const backupTag = "backup-20060102T150405.000Z"
 
 func backupOptions() []option {
@@ -53,7 +60,8 @@ func backUpToArchive(ctx context.Context, s *session) error {
 // backUpWorking takes a snapshot, backs it up, and returns it. The snapshot stays as the base
 // of the next backup, and replaces the one that the previous backup has taken.
 func (s *session) backUpWorking(ctx context.Context, archive *farm.Archive, working *proto.InodeHeader) (h *proto.InodeHeader, index uint32, err error) {
-	taken := remote.Version{Tag: s.app.env.Now().UTC().Format(backupTag)}
+	suffix := s.tagSuffix()
+	taken := remote.Version{Tag: s.app.env.Now().UTC().Format(backupTag) + suffix}
 	if _, err := s.takeSnapshot(ctx, working, taken.Tag); err != nil {
 		return nil, 0, err
 	}
@@ -64,6 +72,7 @@ func (s *session) backUpWorking(ctx context.Context, archive *farm.Archive, work
 		s.dropSnapshot(ctx, taken.Tag)
 		return nil, 0, err
 	}
+	s.dropEarlier(ctx, h, suffix)
 	err = archive.History(ctx, s.Cluster, h, func(b farm.Backup, _ bool) bool {
 		previous := b.Index != index && isBackupTag(b.Header().Tag)
 		if previous && b.InCluster(ctx, s.Cluster) {
@@ -77,8 +86,43 @@ func (s *session) backUpWorking(ctx context.Context, archive *farm.Archive, work
 	return h, index, nil
 }
 
+// tagSuffix returns a short code for the archive. A disk may be backed up to several, and each
+// keeps a snapshot.
+func (s *session) tagSuffix() string {
+	location, getenv := s.opts.farm.archive, s.app.env.Getenv
+	place := getenv("AWS_ENDPOINT_URL_S3") + getenv("AWS_ENDPOINT_URL")
+	if !strings.Contains(location, "://") { // without these two the code is merely less unique
+		place, _ = os.Hostname()
+		location, _ = filepath.Abs(location)
+	}
+	return fmt.Sprintf("-%08x", crc32.ChecksumIEEE([]byte(place+" "+location)))
+}
+
+// dropEarlier deletes the ancestors of h that earlier backups to this archive have taken, killed
+// ones included. It deletes the oldest first, so the next search can stop at a deleted one.
+func (s *session) dropEarlier(ctx context.Context, h *proto.InodeHeader, suffix string) {
+	var tags []string
+	for seen := map[sheep.VDIID]bool{0: true}; !seen[h.Parent]; {
+		seen[h.Parent] = true
+		parent, err := s.Header(ctx, h.Parent)
+		if err != nil || parent.Disk() != h.Disk() {
+			break
+		}
+		if h = parent; !isBackupTag(h.Tag) || !strings.HasSuffix(h.Tag, suffix) {
+			continue
+		}
+		if h.Name != s.name() {
+			break
+		}
+		tags = append(tags, h.Tag)
+	}
+	for _, tag := range slices.Backward(tags) {
+		s.dropSnapshot(ctx, tag)
+	}
+}
+
 func isBackupTag(tag string) bool {
-	_, err := time.Parse(backupTag, tag)
+	_, err := time.Parse(backupTag, tag[:min(len(tag), len(backupTag))])
 	return err == nil
 }
 

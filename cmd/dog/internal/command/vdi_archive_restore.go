@@ -27,11 +27,11 @@ func restoreFromArchive(ctx context.Context, s *session) error {
 	if err := checkName(target); err != nil {
 		return err
 	}
-	switch _, err := s.Lookup(ctx, target, remote.Version{}); {
-	case err == nil:
+	switch taken, err := s.isTaken(ctx, target); {
+	case err != nil:
+		return err
+	case taken:
 		return fail(ExitFailure, "VDI %s exists: give a new name as the second argument", target)
-	case !missing(err):
-		return openFailed(target, remote.Version{}, err)
 	}
 	return s.useArchive(ctx, s.opts.farm.archive, false, func(archive *farm.Archive) error {
 		b, err := s.chooseBackup(ctx, archive)
@@ -82,7 +82,7 @@ func (s *session) restoreBackup(ctx context.Context, b farm.Backup, target strin
 	if s.opts.hasPolicy {
 		body.Copies, body.CopyPolicy = s.opts.policy.Wire()
 	}
-	_, err := s.createByDraft(ctx, target, body, func(draft *proto.InodeHeader) error {
+	_, err := s.createByDraft(ctx, target, h, body, func(draft *proto.InodeHeader) error {
 		bar := &archiveBar{s: s}
 		defer bar.finish()
 		return archiveFailed(ctx, s.opts.farm.archive, b.Fill(ctx, s.Cluster, draft, bar.report))

@@ -4,6 +4,9 @@ import (
 	"bufio"
 	"cmp"
 	"context"
+	"encoding/binary"
+	"hash/crc32"
+	"io"
 	"slices"
 	"sync"
 
@@ -40,11 +43,14 @@ func vdiBackup(ctx context.Context, s *session) error {
 	if from.BlockShift != to.BlockShift {
 		return fail(ExitFailure, "The data objects of the two snapshots have different sizes: %s was made anew between them", s.name())
 	}
-	changes, err := s.changesBetween(ctx, from, to)
+	changes, base, err := s.changesBetween(ctx, from, to)
 	if err != nil {
 		return err
 	}
 	b := &backup{s: s, shift: to.BlockShift, changes: changes}
+	if b.trailer, err = b.newTrailer(ctx, from, to, base); err != nil {
+		return err
+	}
 	if path := s.arg(1); path != "" {
 		return replaceFile(path, func(out *bufio.Writer) error { return b.write(ctx, out) })
 	}
@@ -59,15 +65,13 @@ type change struct {
 
 // changesBetween returns the slots in which the maps of two snapshots differ. A shared
 // object is equal by definition and is never read. Like C's dog, it ignores slots
-// beyond the end of to.
-func (s *session) changesBetween(ctx context.Context, from, to *proto.InodeHeader) ([]change, error) {
+// beyond the end of to. It also returns the map of from.
+func (s *session) changesBetween(ctx context.Context, from, to *proto.InodeHeader) (_ []change, _ inode.Entries, err error) {
 	var maps [2]inode.Entries
 	for i, h := range []*proto.InodeHeader{from, to} {
-		m, err := s.Allocated(ctx, h)
-		if err != nil {
-			return nil, failed(err, "Failed to read object %v %s", sheep.InodeObject(h.VDI), remote.Text(err))
+		if maps[i], err = s.allocated(ctx, h); err != nil {
+			return nil, nil, err
 		}
-		maps[i] = m
 	}
 	var changes []change
 	for _, e := range maps[0].Diff(maps[1]) {
@@ -75,11 +79,20 @@ func (s *session) changesBetween(ctx context.Context, from, to *proto.InodeHeade
 			break
 		}
 		if e.Index == backupEnd {
-			return nil, fail(ExitFailure, "The last object of %s has changed, and a backup ends one object before 16 PB: use '%s vdi read'", s.name(), s.app.env.Program)
+			return nil, nil, fail(ExitFailure, "The last object of %s has changed, and a backup ends one object before 16 PB: use '%s vdi read'", s.name(), s.app.env.Program)
 		}
 		changes = append(changes, change{index: e.Index, from: maps[0].Owner(e.Index), to: e.VDI})
 	}
-	return changes, nil
+	return changes, maps[0], nil
+}
+
+// allocated is Allocated with a *failure as its error.
+func (s *session) allocated(ctx context.Context, h *proto.InodeHeader) (inode.Entries, error) {
+	m, err := s.Allocated(ctx, h)
+	if err != nil {
+		return nil, failed(err, "Failed to read object %v %s", sheep.InodeObject(h.VDI), remote.Text(err))
+	}
+	return m, nil
 }
 
 // A backup holds the state of one run of vdi backup.
@@ -87,6 +100,7 @@ type backup struct {
 	s       *session
 	shift   uint8 // of the size of data objects
 	changes []change
+	trailer trailer
 	buffers sync.Pool // of *comparison
 }
 
@@ -103,7 +117,9 @@ type difference struct {
 }
 
 // write writes the backup. The objects are compared in parallel and written in order.
-func (b *backup) write(ctx context.Context, out *bufio.Writer) error {
+func (b *backup) write(ctx context.Context, to *bufio.Writer) error {
+	sum := crc32.NewIEEE()
+	out := io.MultiWriter(sum, to)
 	bar := b.s.newProgress(b.s.app.env.Stderr, b.s.transferBar(b.s.arg(1) == ""), uint64(len(b.changes))<<b.shift, size.Human)
 	defer bar.finish()
 	out.Write(appendBackupHeader(nil)) // an error stays with the writer until it is flushed
@@ -116,8 +132,11 @@ func (b *backup) write(ctx context.Context, out *bufio.Writer) error {
 		}
 		bar.add(1 << b.shift)
 	}
+	to.Flush() // the rest is one write, because C's dog closes its pipe after the end marker
 	out.Write(backupRecord{index: backupEnd}.append(nil))
-	return outputFailed(out.Flush())
+	binary.Write(out, binary.LittleEndian, b.trailer)
+	binary.Write(out, binary.LittleEndian, sum.Sum32())
+	return outputFailed(to.Flush())
 }
 
 // compare compares both versions of an object, piece by piece. The format allows one
@@ -173,7 +192,7 @@ func (b *backup) read(ctx context.Context, owner sheep.VDIID, index uint32, p []
 
 // writeRecord writes the record of a difference and its data. It reads an object
 // larger than writePiece a second time, which is safe because snapshots do not change.
-func (b *backup) writeRecord(ctx context.Context, out *bufio.Writer, d difference) error {
+func (b *backup) writeRecord(ctx context.Context, out io.Writer, d difference) error {
 	if d.record.len == 0 {
 		return nil
 	}

@@ -41,18 +41,17 @@ func vdiCreate(ctx context.Context, s *session) error {
 			" or use '-z' to create larger object size volume", s.size(limit), s.size(maxHyperSize))
 	}
 	copies, policy := s.opts.policy.Wire()
-	id, err := s.NewVDI(ctx, s.name(), proto.VDIBody{
-		Size: size.WholeSectors(n), Copies: copies, CopyPolicy: policy, StorePolicy: store, BlockShift: s.opts.shift,
-	})
+	body := proto.VDIBody{Size: size.WholeSectors(n), Copies: copies, CopyPolicy: policy, StorePolicy: store, BlockShift: s.opts.shift}
+	var f filling
+	if s.opts.prealloc {
+		slots := (body.Size + 1<<shift - 1) >> shift
+		f = filling{indexes: countUp(slots), n: slots, source: func(uint32) sheep.ObjectID { return 0 }}
+	}
+	id, err := s.createFilled(ctx, s.name(), body, f)
 	if err != nil {
-		return failed(err, "Failed to create VDI %s: %s", s.name(), remote.Text(err))
+		return err
 	}
 	s.warnOfFewZones(ctx)
-	if s.opts.prealloc {
-		if err := s.preallocate(ctx, id); err != nil {
-			return also(err, "The VDI %s exists, but not all of its objects do: delete it, or let clients make them", s.name())
-		}
-	}
 	s.printID(id, "VDI ID of newly created VDI: %x\n")
 	return nil
 }
@@ -110,19 +109,4 @@ func zones(nodes []sheep.Node) int {
 		}
 	}
 	return len(seen)
-}
-
-// preallocate makes all data objects of a new VDI.
-func (s *session) preallocate(ctx context.Context, id sheep.VDIID) error {
-	release, err := s.lock(ctx, s.name(), remote.Version{}, false) // fill would overwrite a client's data
-	if err != nil {
-		return also(err, "The VDI was created, but not all of its objects")
-	}
-	defer release()
-	h, err := s.Header(ctx, id)
-	if err != nil {
-		return failed(err, "Failed to read object %v %s", sheep.InodeObject(id), remote.Text(err))
-	}
-	slots := (h.Size + 1<<h.BlockShift - 1) >> h.BlockShift
-	return s.fill(ctx, h, countUp(slots), slots, func(uint32) sheep.ObjectID { return 0 })
 }

@@ -25,7 +25,7 @@ func vdiDelete(ctx context.Context, s *session) error {
 		s.warn("%s", openFailed(s.name(), s.opts.snapshot, err).Error())
 		return nil
 	}
-	if err == nil && s.interactive() && s.opts.snapshot.Working() && s.opts.maxReclaim < 0 {
+	if err == nil && (s.interactive() || s.opts.verbose) && s.opts.snapshot.Working() && s.opts.maxReclaim < 0 {
 		s.hintSnapshots(ctx)
 	}
 	return err
@@ -48,8 +48,8 @@ func (s *session) hintSnapshots(ctx context.Context) {
 		}
 	}
 	if len(labels) > 0 {
-		s.hint("These snapshots of %s stay, and keep their space: %s", s.name(), strings.Join(labels, ", "))
-		s.hint("Delete each with '%s vdi delete -s SNAPSHOT %s'", s.app.env.Program, s.name())
+		s.warn("These snapshots of %s stay, and keep their space: %s", s.name(), strings.Join(labels, ", "))
+		s.warn("Delete each with '%s vdi delete -s SNAPSHOT %s'", s.app.env.Program, s.name())
 	}
 }
 
@@ -61,8 +61,8 @@ func missing(err error) bool {
 // deleteVDI locks and deletes a VDI. With take it first breaks a client's lock. If the
 // VDI does not exist, the error satisfies missing.
 //
-// Our daemons delete the objects with the VDI. C's daemons expect the client to empty
-// the map first. Otherwise they report success but only hide the VDI.
+// Our daemons delete the objects with the VDI, at their own pace, into the trash. C's daemons
+// expect the client to empty the map first. Otherwise they report success but only hide the VDI.
 func (s *session) deleteVDI(ctx context.Context, name string, v remote.Version, take bool) error {
 	release, err := s.lock(ctx, name, v, take)
 	if err != nil {
@@ -84,7 +84,7 @@ func (s *session) deleteVDI(ctx context.Context, name string, v remote.Version, 
 	if err != nil {
 		return failed(err, "Failed to delete %s: %s", name, remote.Text(err))
 	}
-	if s.opts.maxReclaim >= 0 || s.opts.interval > 0 || !ours {
+	if s.opts.maxReclaim >= 0 || !ours {
 		if err := s.reclaim(ctx, h); err != nil || s.opts.maxReclaim >= 0 {
 			return err
 		}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"hash/crc32"
 	"io"
 	"iter"
 	"os"
@@ -46,13 +47,13 @@ func vdiRestore(ctx context.Context, s *session) error {
 	if err != nil {
 		return err
 	}
-	r := &restorer{vdiWriter: vdiWriter{s: s, input: newInput(s.app.env.Stdin)}}
+	r := &restorer{base: base, vdiWriter: vdiWriter{s: s, input: newInput(s.app.env.Stdin)}}
 	if err := r.readHeader(ctx); err != nil {
 		return unchanged(err)
 	}
 	body := remote.BodyLike(base, base.VDI)
 	body.Size = max(base.Size, working.Size)
-	r.h, err = s.createDraft(ctx, s.name(), body)
+	r.h, err = s.createDraft(ctx, s.name(), body, proto.Draft{Disk: working.Disk()})
 	if err != nil {
 		return err
 	}
@@ -70,6 +71,9 @@ func unchanged(err error) error {
 // A restorer holds the state of one run of vdi restore.
 type restorer struct {
 	vdiWriter // to the draft
+
+	base *proto.InodeHeader
+	sum  uint32 // CRC-32 of the input so far
 
 	snapshot uint32 // id of the new snapshot, when it is there
 	before   uint32 // snapshot id of the former working VDI
@@ -98,10 +102,15 @@ func (r *restorer) failed(reason error) error {
 
 // read fills p from the input.
 func (r *restorer) read(ctx context.Context, p []byte) error {
-	_, err := r.input.fill(ctx, p)
+	if _, err := r.input.fill(ctx, p); err != nil {
+		return r.inputFailed(ctx, err)
+	}
+	r.sum = crc32.Update(r.sum, crc32.IEEETable, p)
+	return nil
+}
+
+func (r *restorer) inputFailed(ctx context.Context, err error) error {
 	switch {
-	case err == nil:
-		return nil
 	case ctx.Err() != nil:
 		return interrupted()
 	case errors.Is(err, io.EOF):
@@ -121,37 +130,6 @@ func (r *restorer) readHeader(ctx context.Context) error {
 	return nil
 }
 
-// draftSuffix turns the name of a VDI into the name of its draft. The name is fixed,
-// so two restores of one VDI exclude each other.
-const draftSuffix = ".restore"
-
-// createDraft creates the draft for the VDI target and returns its header.
-func (s *session) createDraft(ctx context.Context, target string, body proto.VDIBody) (*proto.InodeHeader, error) {
-	name := target[:min(len(target), maxName-len(draftSuffix))] + draftSuffix
-	if _, err := s.NewVDI(ctx, name, body); err != nil {
-		f := failed(err, "Failed to create VDI %s: %s", name, remote.Text(err))
-		if remote.Result(err) == proto.ResultVDIExists {
-			f.and("Another restore of %s is under way, or was broken off: then delete %s", target, name)
-		}
-		return nil, f
-	}
-	h, err := s.open(ctx, name, remote.Version{})
-	if err != nil {
-		return nil, also(err, "%s is left over: delete it", name)
-	}
-	return h, nil
-}
-
-// deleteDraft deletes a draft, and its snapshot if there is one.
-func (s *session) deleteDraft(ctx context.Context, h *proto.InodeHeader) error {
-	for _, v := range []remote.Version{{}, {ID: h.SnapID}} {
-		if err := s.deleteVDI(ctx, h.Name, v, false); err != nil && !missing(err) {
-			return err
-		}
-	}
-	return nil
-}
-
 // build writes the records of the input to the draft, and flushes. It zeroes a piece
 // that has only zeroes instead of writing it, so the result stays sparse.
 func (r *restorer) build(ctx context.Context) error {
@@ -160,7 +138,7 @@ func (r *restorer) build(ctx context.Context) error {
 		return err
 	}
 	var err error
-	if r.disk, err = s.disk(ctx, r.h.Name, remote.Version{}); err != nil {
+	if r.disk, err = s.openDraft(ctx, r.h); err != nil {
 		return err
 	}
 	total := r.input.size()
@@ -178,11 +156,9 @@ func (r *restorer) build(ctx context.Context) error {
 		return r.failure
 	case err != nil:
 		return diskFailed(err, r.h, "Failed to write object %v: %s")
-	case r.input.more():
-		s.warn("The input goes on beyond the end of the backup: the rest was ignored")
 	}
 	bar.set(total)
-	return nil
+	return r.checkBase(ctx)
 }
 
 // parts reads the records up to the end marker and yields their data in pieces.

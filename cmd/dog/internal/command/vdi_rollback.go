@@ -3,6 +3,7 @@ package command
 import (
 	"context"
 
+	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
 )
 
@@ -27,6 +28,9 @@ func vdiRollback(ctx context.Context, s *session) error {
 	switch {
 	case err == nil:
 		defer release()
+		if err := s.checkSameDisk(ctx, h); err != nil {
+			return err
+		}
 	case !missing(err):
 		return err
 	}
@@ -45,4 +49,21 @@ func vdiRollback(ctx context.Context, s *session) error {
 	}
 	s.printID(id, "New VDI ID of rollbacked VDI: %x\n")
 	return nil
+}
+
+// checkSameDisk refuses the snapshot h if it belongs to a deleted disk that had the name of the
+// working VDI. A disk never gains an id, so a snapshot without one is not of a disk with one.
+func (s *session) checkSameDisk(ctx context.Context, h *proto.InodeHeader) error {
+	id, err := s.Lookup(ctx, h.Name, remote.Version{})
+	if missing(err) {
+		return nil
+	}
+	if err != nil {
+		return openFailed(h.Name, remote.Version{}, err)
+	}
+	if working, err := s.header(ctx, id); err != nil || working.Disk() == 0 || working.Disk() == h.Disk() {
+		return err
+	}
+	return fail(ExitFailure, "Snapshot %d is of an earlier disk with the name %s: to get its content, use '%s vdi clone'",
+		h.SnapID, h.Name, s.app.env.Program)
 }
