@@ -163,14 +163,14 @@ func (d *disk) deleteSnapshot(a *admin, s *snapshot) {
 }
 
 // replace rolls the disk back to a snapshot. If it has none, it deletes the disk and creates
-// it again. No guest has the disk meanwhile.
+// it again. It may also delete the disk before a rollback. No guest has the disk meanwhile.
 func (d *disk) replace(a *admin) {
 	d.replacements.Add(1)
+	if len(d.snapshots) == 0 || a.oneIn(2) {
+		defer d.delete(a).restore(a)
+	}
 	if len(d.snapshots) == 0 {
 		ch := d.model.NewClient().Change(0, make([]model.Value, cells), true)
-		a.insist(d, "deletes the disk", func(ctx context.Context, c *remote.Cluster) error {
-			return unless(c.DeleteVDI(ctx, d.name, remote.Version{}), proto.ResultNoVDI)
-		})
 		d.create(a)
 		_ = ch.Done() // this client is never detached
 		return
