@@ -15,11 +15,19 @@ type Client struct {
 	unflushed []*Change // answered, and not covered by the answer to a flush
 	flushed   [2]moment // when its last two successful flushes began, the older one first
 	detached  moment
-	changed   bool // it has sent a change
+	changed   bool // it has sent a change, or locked the disk
 }
 
 // NewClient returns a client that has done nothing yet.
 func (d *Disk) NewClient() *Client { return &Client{disk: d, detached: never} }
+
+// Lock records that the client has locked the disk. The cluster takes it for a writer from then
+// on, so it may hear of a loss without a write of its own.
+func (c *Client) Lock() {
+	c.disk.mu.Lock()
+	defer c.disk.mu.Unlock()
+	c.changed = true
+}
 
 // Detach records that nothing of the client may change the disk from now on.
 func (c *Client) Detach() {

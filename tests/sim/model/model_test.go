@@ -22,6 +22,8 @@ func play(script string) (refused string) {
 		switch words[1] {
 		case "":
 			d.Crash()
+		case "lock":
+			c.Lock()
 		case "doubt":
 			d.Doubt()
 		case "write", "fua":
@@ -50,6 +52,7 @@ func TestTheModelAcceptsWhatIsPromised(t *testing.T) {
 	for name, script := range map[string]string{
 		"a crash undoes an unflushed write":            "a fua 1, a write 2, crash, a read 1",
 		"a doubt makes a flush report a loss":          "a write 1, a doubt, a loss",
+		"a lock makes a client a writer":               "a lock, crash, a loss",
 		"a flush covers no other client":               "a write 1, b flush, crash, a read 0",
 		"a flush does not cover what was reported":     "a write 1, crash, a loss, a flush, a read 0",
 		"an abandoned write happens late":              "a abandon 1, a read 0, a read 1",

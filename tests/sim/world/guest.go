@@ -92,7 +92,9 @@ func (g *guest) connect() (err error) {
 		return err
 	}
 	g.say(span{}, "has opened the disk at %s", g.gateway)
-	g.dev, g.losses = dev, 0
+	if g.dev, g.losses = dev, 0; g.native && g.client != nil {
+		g.client.Lock()
+	}
 	return nil
 }
 
