@@ -76,7 +76,7 @@ e2e: deps ## only the tests with real processes, telling what they do
 	$(GO) test -count=1 -v -timeout 38m ./tests
 
 check: ## only the static checks and the rules of the tree
-	$(GO) test -vet=off -count=1 -timeout 30m ./tests/static ./tests/rules
+	SHEEP_TEST_LONG=1 $(GO) test -vet=off -count=1 -timeout 30m ./tests/static ./tests/rules
 
 fuzz: ## every fuzz target for FUZZTIME
 	tests/fuzz.sh $(FUZZTIME)

@@ -2,7 +2,6 @@ package sheep
 
 import (
 	"errors"
-	"math/rand/v2"
 	"time"
 )
 
@@ -36,8 +35,8 @@ func (v VDI) Ref(id ObjectID) Ref {
 // another. Disks that C Sheepdog or an earlier release has created have none, which is 0.
 type DiskID uint64
 
-// NewDiskID returns a random id.
-func NewDiskID() DiskID { return DiskID(rand.Uint64() | 1<<63) }
+// NewDiskID makes an id of random bits.
+func NewDiskID(random uint64) DiskID { return DiskID(random | 1<<63) }
 
 // Valid reports whether id may have come from NewDiskID.
 func (id DiskID) Valid() bool { return id>>63 != 0 }

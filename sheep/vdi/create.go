@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/inode"
@@ -168,7 +169,7 @@ func (o *Operations) child(p newPlan, base *sheep.VDI) (sheep.VDI, error) {
 // It also chooses the id of the disk. A VDI keeps that of the head that it succeeds, or else of
 // a base with its name. A clone of a draft gets the id that the draft names.
 func (o *Operations) readParents(ctx context.Context, b *builder) error {
-	b.disk = sheep.NewDiskID()
+	b.disk = sheep.NewDiskID(rand.Uint64())
 	if b.base != nil {
 		if err := o.readBase(ctx, b); err != nil {
 			return err

@@ -101,7 +101,7 @@ func TestHeaderWritesAreMerged(t *testing.T) {
 	h.CopyPolicy, h.StorePolicy, h.Copies, h.BlockShift, h.SnapID, h.VDI, h.Parent, h.BTreeCounter = 0x11, 1, 5, 20, 9, 10, 11, 12
 	h.Unused[proto.DraftOffset-inode.UnusedField] = 42
 	unused := h.Unused
-	h.SetDisk(sheep.NewDiskID())
+	h.SetDisk(sheep.NewDiskID(1))
 	w.written = 0
 	g.try(g.writeInode(v.ID, 0, h.Append(nil)))
 	want := before

@@ -15,7 +15,12 @@ func TestGofmt(t *testing.T)       { check(t, "gofmt -d .") }
 func TestVet(t *testing.T)         { check(t, "go vet ./...") }
 func TestFix(t *testing.T)         { check(t, "go fix -diff ./...") }
 func TestStaticcheck(t *testing.T) { check(t, "go tool staticcheck -checks all ./...") }
-func TestModTidy(t *testing.T)     { check(t, "go mod tidy -diff") }
+
+// TestModTidy downloads modules that no build needs, so a proxy's answer could fail it.
+func TestModTidy(t *testing.T) {
+	tier.NightlyOnly(t)
+	check(t, "go mod tidy -diff")
+}
 
 // check runs a command in the root of the module. It must succeed and print no finding.
 // The low priority leaves the processors to the daemons of other tests.

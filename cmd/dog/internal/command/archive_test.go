@@ -259,6 +259,11 @@ func TestAnArchiveOutlivesACutConnection(t *testing.T) {
 			done = killedAfter(t, a.c, n, "vdi", "backup", "--archive", a.path, "--keep", "1", "web")
 			a.vdi("restore --archive @ web "+name, 0, "")
 			wantDisk(name, "^(one|two)$")
+			time.Sleep(time.Millisecond)
+			a.vdi("backup --archive @ web", 0, "")
+			if list := mustRun(t, a.c, "", "vdi", "list", "-r", "web"); strings.Count(list, "backup-") != 1 {
+				t.Fatalf("after a backup that was killed at request %d, the next one leaves\n%s", n, list)
+			}
 		}
 		for n, done := 0, false; !done; n++ {
 			name := fmt.Sprint("cut", n)

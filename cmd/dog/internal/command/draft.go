@@ -2,6 +2,7 @@ package command
 
 import (
 	"context"
+	"math/rand/v2"
 	"slices"
 
 	"sheepdog/sheep"
@@ -118,7 +119,7 @@ func (s *session) deleteDraft(ctx context.Context, h *proto.InodeHeader) error {
 func (s *session) createByDraft(ctx context.Context, target string, from *proto.InodeHeader, body proto.VDIBody, fill func(draft *proto.InodeHeader) error) (sheep.VDIID, error) {
 	mark := proto.Draft{Disk: from.Disk()}
 	if target != from.Name {
-		mark.Disk = sheep.NewDiskID()
+		mark.Disk = sheep.NewDiskID(rand.Uint64())
 	}
 	draft, err := s.createDraft(ctx, target, body, mark)
 	if err != nil {

@@ -385,7 +385,7 @@ func TestAPreallocationThatFailsTellsWhatIsLeft(t *testing.T) {
 		c := formatted(t, 3, 2, 0)
 		c.fail(proto.OpCreateAndWriteObj, proto.ResultNoSpace)
 		r := run(t, c, "", "vdi", "create", "-P", "disk", "8M")
-		if r.status != command.ExitFailure || !strings.Contains(r.stderr, "The VDI disk exists, but not all of its objects do: delete it") {
+		if r.status != command.ExitFailure || !strings.Contains(r.stderr, "The VDI disk exists, but not all of its objects do: repeat the command, or delete it") {
 			t.Errorf("got %+v", r)
 		}
 	})
