@@ -252,7 +252,9 @@ func TestABadCopyIsNoErrorWhileAnotherMayComeBack(t *testing.T) {
 		for _, m := range holders {
 			w.stop(m, true)
 		}
-		failSync(t, holders[0], ref.ID, w.epoch)
+		if err := holders[0].disk.Remove(path.Join("obj", ref.ID.String())); err != nil {
+			t.Fatal(err)
+		}
 		w.start(holders[0], false)
 		w.begin()
 		p, read, gateway := make([]byte, slotSize), make(chan error, 1), w.machines[5].daemon

@@ -16,7 +16,7 @@ needed=(
 	nbdkit:nbdkit qemu-nbd:qemu-utils
 	qemu-system-x86_64:qemu-system-x86 python3:python3
 	gcc:gcc
-	groff:groff-base
+	groff:groff-base fish:fish
 	corosync:corosync
 	prometheus:prometheus promtool:prometheus
 	ip:iproute2 nsenter:util-linux unshare:util-linux
