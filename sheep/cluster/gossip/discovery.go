@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"slices"
 	"strconv"
@@ -19,6 +20,9 @@ const (
 	broadcastTimeout = 500 * time.Millisecond
 	gossipStream     = 3 * time.Second // for one exchange over a stream
 )
+
+// seedWatchers is about how many nodes of a large cluster ask a living seed in each round.
+const seedWatchers = 4
 
 // A discovery uses gossip to find the addresses of nodes and to suspect dead ones. Its
 // results are hints: safety never depends on them.
@@ -107,8 +111,10 @@ func (g *discovery) rejoin(ctx context.Context) {
 			missing[addr] = ""
 		}
 	}
-	for _, addr := range g.d.seeds(ctx) {
-		missing[addr] = "" // perhaps, see isEmptied
+	if rand.N(len(present)+1) <= seedWatchers {
+		for _, addr := range g.d.seeds(ctx) {
+			missing[addr] = "" // perhaps, see isEmptied
+		}
 	}
 	inParallel(missing, func(addr, _ string) {
 		if ctx.Err() != nil || slices.Contains(present, addr) && !g.isEmptied(ctx, addr) {

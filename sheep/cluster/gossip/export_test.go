@@ -28,3 +28,6 @@ func (d *Driver) Neighbours() []string {
 	defer d.mu.Unlock()
 	return slices.Clone(d.neighbours)
 }
+
+// Applied returns Raft's index of the last command that this node has applied.
+func (d *Driver) Applied() uint64 { return d.lastCommand() }

@@ -1,14 +1,9 @@
 package gossip_test
 
 import (
-	"context"
-	"net"
 	"slices"
-	"sync/atomic"
 	"testing"
 	"time"
-
-	"sheepdog/sheep/cluster/gossip"
 )
 
 // leaderFirst waits until all nodes vote, and moves the leader to the front.
@@ -97,28 +92,5 @@ func TestTheLogSurvivesAPowerCutOfAllNodes(t *testing.T) {
 		}
 		awaitMembers(t, nodes, 5)
 		keeps(t, nodes, want)
-	})
-}
-
-// A countingNetwork counts the streams that a driver opens.
-type countingNetwork struct {
-	gossip.Network
-	dials *atomic.Int64
-}
-
-func (c countingNetwork) Dial(ctx context.Context, addr string) (net.Conn, error) {
-	c.dials.Add(1)
-	return c.Network.Dial(ctx, addr)
-}
-
-func TestRenewalsOfLeasesKeepTheirStreams(t *testing.T) {
-	simulate(t, func(t *testing.T, s *site) {
-		nodes := s.begin(3)
-		leaderFirst(t, nodes)
-		before := s.dials.Load()
-		time.Sleep(time.Minute)
-		if dials := s.dials.Load() - before; dials > 20 { // gossip exchanges its state twice a minute
-			t.Errorf("three idle nodes have opened %d streams in a minute", dials)
-		}
 	})
 }

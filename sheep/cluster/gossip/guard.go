@@ -7,6 +7,7 @@ import (
 	"io"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -17,9 +18,12 @@ import (
 type guardedTransport struct {
 	*raft.NetworkTransport
 	data      *dataDir
-	addressOf func(id string) string // where a node is now, or an empty string
-	mayLead   func() error           // why others should elect another leader, or nil
-	committed func() uint64          // an index up to which entries are committed for certain
+	addressOf func(id string) string                                  // where a node is now, or an empty string
+	mayLead   func() error                                            // why others should elect another leader, or nil
+	committed func() uint64                                           // an index up to which entries are committed for certain
+	follower  func(id raft.ServerID, term uint64) (raft.Server, bool) // false unless this node leads it in the term
+	election  time.Duration                                           // Config.ElectionTimeout
+	stopped   <-chan struct{}                                         // closed when the driver ends
 	checked   chan raft.RPC
 
 	mu         sync.Mutex
@@ -89,17 +93,6 @@ func (t *guardedTransport) Close() error {
 	t.mu.Unlock()
 	defer t.heartbeats.Wait()
 	return t.NetworkTransport.Close()
-}
-
-// A leader whose disk hangs stops its heartbeats here, so that the others elect a new one.
-// Raft alone would keep sending them while nothing can be logged.
-
-// AppendEntries implements raft.Transport.
-func (t *guardedTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) error {
-	if err := t.mayLead(); err != nil {
-		return err
-	}
-	return t.NetworkTransport.AppendEntries(id, t.at(id, to), q, a)
 }
 
 // AppendEntriesPipeline implements raft.Transport, and declines. Raft's pipeline can block its

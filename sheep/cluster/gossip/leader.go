@@ -61,6 +61,7 @@ func (d *Driver) leaderLoop(ctx context.Context) {
 	d.mu.Lock()
 	d.leadership = l
 	d.mu.Unlock()
+	d.commits.notify(d.raft)
 	d.log.Info("this node leads the cluster", "term", l.term)
 	d.wake.fire()
 	go l.watchSleep(ctx, d.cfg)
@@ -160,6 +161,7 @@ func (d *Driver) expelOverdue(l *leadership) {
 		d.log.Debug("expel members", "err", err)
 		return // Raft has another leader, or will elect this one anew
 	}
+	d.commits.notify(d.raft)
 	for inc, silent := range gone {
 		d.log.Warn("this node has expelled a member", "node", addrs[inc], "incarnation", inc, "silent", silent.Round(time.Millisecond))
 	}

@@ -154,7 +154,7 @@ func (d *Driver) renew(ctx context.Context, q renewRequest, from string) (indexA
 	if !l.contact(q.Member, m.NodeID, from, d.cfg.Clock()) {
 		return indexAnswer{}, errors.New("the member is being expelled")
 	}
-	return indexAnswer{last}, d.verifyLeader(ctx, l)
+	return indexAnswer{last}, d.verifyForLease(ctx, l)
 }
 
 // Lease implements cluster.Driver.

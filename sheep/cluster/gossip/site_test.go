@@ -16,9 +16,10 @@ import (
 // A site has simulated machines. Their drivers have the default times.
 type site struct {
 	*gossiptest.Network
-	t     *testing.T
-	last  netip.Addr // of the newest host
-	dials atomic.Int64
+	t    *testing.T
+	last netip.Addr // of the newest host
+
+	dials, requests atomic.Int64 // of all nodes; see countingNetwork
 }
 
 // simulate runs a test under synctest.
@@ -75,7 +76,7 @@ func (n *node) empty() { n.disk = vfstest.NewMemory(1 << 30) }
 func (n *node) boot() {
 	n.process = n.site.Start(n.host())
 	cfg := n.process.Config(n.hangable())
-	n.cfg.Network, n.cfg.OpenStorage, n.cfg.Clock = countingNetwork{cfg.Network, &n.site.dials}, cfg.OpenStorage, cfg.Clock
+	n.cfg.Network, n.cfg.OpenStorage, n.cfg.Clock = countingNetwork{cfg.Network, n.site}, cfg.OpenStorage, cfg.Clock
 	if n.cfg.Multicast != nil {
 		n.cfg.Multicast = n.process.JoinMulticast
 	}

@@ -79,6 +79,9 @@ func (d *Driver) startRaft(ctx context.Context, libLog *libraryLog, m cluster.Ma
 		addressOf: d.addressOf,
 		mayLead:   d.mayLead,
 		committed: d.lastCommand,
+		follower:  d.follower,
+		election:  d.cfg.ElectionTimeout,
+		stopped:   d.stopped,
 		checked:   make(chan raft.RPC),
 	}
 	if err := d.prepareLog(ctx, conf, m); err != nil {
@@ -99,6 +102,7 @@ func (d *Driver) raftConfig(libLog *libraryLog) *raft.Config {
 	conf.LocalID = raft.ServerID(d.data.id)
 	conf.HeartbeatTimeout, conf.ElectionTimeout = d.cfg.ElectionTimeout, d.cfg.ElectionTimeout
 	conf.LeaderLeaseTimeout = d.cfg.LeaderLease
+	conf.CommitTimeout = d.cfg.Heartbeat // between empty requests to each follower; see commitNotifier
 	conf.SnapshotThreshold, conf.TrailingLogs = d.cfg.SnapshotAfter, d.cfg.Trailing
 	conf.SnapshotInterval = 30 * time.Second
 	conf.ShutdownOnRemove = false // it would keep this node from coming back
@@ -146,7 +150,7 @@ func (d *Driver) newClient() *http.Client {
 		DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
 			return d.mux.dial(ctx, streamControl, addr)
 		},
-		MaxIdleConnsPerHost: 2,
+		MaxIdleConnsPerHost: 2 + maxQuestions,
 		IdleConnTimeout:     30 * time.Second,
 		DisableCompression:  true,
 	}}

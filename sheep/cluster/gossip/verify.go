@@ -14,6 +14,11 @@ type verifier struct {
 	mu      sync.Mutex
 	current *round // guarded by mu; is being asked
 	next    *round // guarded by mu; collects those who came after the current one began
+
+	renewals *round    // guarded by mu; collects the callers of verifyForLease
+	renewed  time.Time // guarded by mu; when the last of these stopped collecting
+
+	questions map[raft.ServerID]chan struct{} // guarded by mu; has an element for each open question to a voter
 }
 
 // A round is one question to the voters.
@@ -42,17 +47,42 @@ func (d *Driver) verifyLeader(ctx context.Context, l *leadership) error {
 		mine = v.current // it has just begun, after the call
 	}
 	v.mu.Unlock()
+	return mine.wait(ctx)
+}
+
+func (r *round) wait(ctx context.Context) error {
 	select {
-	case <-mine.done:
-		return mine.err
+	case <-r.done:
+		return r.err
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
 }
 
-// stragglerTimeout is how long the other voters may answer after a round is decided. A
-// cancelled request closes its stream, and the next one would need a handshake of TLS.
-const stragglerTimeout = 10 * time.Millisecond
+// leaseRounds is how often in a Heartbeat the leader asks the voters for renewals, however
+// many members there are.
+const leaseRounds = 4
+
+// verifyForLease is verifyLeader for callers that can wait. They share one call of
+// verifyLeader, which begins after the last of them has come. So its guarantee holds for each.
+func (d *Driver) verifyForLease(ctx context.Context, l *leadership) error {
+	v := &l.verifier
+	v.mu.Lock()
+	if v.renewals == nil {
+		batch := &round{done: make(chan struct{})}
+		v.renewals = batch
+		time.AfterFunc(d.cfg.Heartbeat/leaseRounds-time.Since(v.renewed), func() {
+			v.mu.Lock()
+			v.renewals, v.renewed = nil, time.Now()
+			v.mu.Unlock()
+			batch.err = d.verifyLeader(context.Background(), l) // each round has a timeout
+			close(batch.done)
+		})
+	}
+	mine := v.renewals
+	v.mu.Unlock()
+	return mine.wait(ctx)
+}
 
 // startRound makes the next round the current one; the caller holds the
 // verifier's lock.
@@ -61,9 +91,7 @@ func (d *Driver) startRound(l *leadership) {
 	batch := v.next
 	v.current, v.next = batch, nil
 	go func() {
-		ctx, cancel := context.WithTimeout(context.Background(), d.cfg.Lease/2)
-		batch.err = d.askVoters(ctx, l.term)
-		time.AfterFunc(stragglerTimeout, cancel)
+		batch.err = d.askVoters(l)
 		close(batch.done)
 		v.mu.Lock()
 		defer v.mu.Unlock()
@@ -75,7 +103,9 @@ func (d *Driver) startRound(l *leadership) {
 }
 
 // askVoters asks the voters once. It does not wait for more answers than it needs.
-func (d *Driver) askVoters(ctx context.Context, term uint64) error {
+func (d *Driver) askVoters(l *leadership) error {
+	undecided, cancel := context.WithTimeout(context.Background(), d.cfg.Lease/2)
+	defer cancel()
 	var voters []raft.Server
 	for _, s := range d.servers() {
 		if s.Suffrage == raft.Voter {
@@ -84,7 +114,7 @@ func (d *Driver) askVoters(ctx context.Context, term uint64) error {
 	}
 	answers := make(chan bool, len(voters))
 	for _, s := range voters {
-		go func() { answers <- d.askVoter(ctx, s, term) == nil }()
+		go func() { answers <- d.askVoter(undecided, l, s) == nil }()
 	}
 	yes := 0
 	for i := range voters {
@@ -101,15 +131,43 @@ func (d *Driver) askVoters(ctx context.Context, term uint64) error {
 	return errNotLeader
 }
 
-func (d *Driver) askVoter(ctx context.Context, s raft.Server, term uint64) error {
+// maxQuestions bounds the open questions to one voter, which may be dead.
+const maxQuestions = 2
+
+// askVoter asks one voter, unless the round ends before it may. A question that was sent
+// outlives its round: a cancelled request closes its stream, and the next one would need a
+// handshake of TLS.
+func (d *Driver) askVoter(undecided context.Context, l *leadership, s raft.Server) error {
 	if string(s.ID) == d.data.id {
-		return d.checkTerm(term)
+		return d.checkTerm(l.term)
 	}
+	open := l.verifier.questionsTo(s.ID)
+	select {
+	case open <- struct{}{}:
+		defer func() { <-open }()
+	case <-undecided.Done():
+		return context.Cause(undecided)
+	}
+	deadline, _ := undecided.Deadline()
+	ctx, cancel := context.WithDeadline(context.Background(), deadline)
+	defer cancel()
 	addr := d.addressOf(string(s.ID))
 	if addr == "" {
 		addr = string(s.Address)
 	}
-	return d.post(ctx, addr, pathTerm, termRequest{ID: string(s.ID), Term: term}, nil)
+	return d.post(ctx, addr, pathTerm, termRequest{ID: string(s.ID), Term: l.term}, nil)
+}
+
+func (v *verifier) questionsTo(id raft.ServerID) chan struct{} {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if v.questions == nil {
+		v.questions = map[raft.ServerID]chan struct{}{}
+	}
+	if v.questions[id] == nil {
+		v.questions[id] = make(chan struct{}, maxQuestions)
+	}
+	return v.questions[id]
 }
 
 // checkTerm returns nil if this node has seen no later term.
