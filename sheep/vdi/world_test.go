@@ -605,7 +605,8 @@ func (w *world) same(o *world) string {
 				other = &[pageSize]byte{}
 			}
 			for i := range page {
-				if page[i] != other[i] {
+				random := id.Kind() == sheep.KindInode && n == 0 && i >= proto.DiskOffset && i < proto.EmptiedOffset // of a new disk's id
+				if page[i] != other[i] && !random {
 					return fmt.Sprintf("byte %d of object %v: %d and %d", int(n)*pageSize+i, id, page[i], other[i])
 				}
 			}

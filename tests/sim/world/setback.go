@@ -1,6 +1,7 @@
 package world
 
 import (
+	"context"
 	"time"
 
 	"sheepdog/sheep/store/vfs/vfstest"
@@ -37,8 +38,20 @@ func setBack(m *machine, d dice) {
 		m.restart(d.upTo(outage))
 	} else {
 		w.cutAllPower(d)
+		w.giveUpFormerStore(m)
 	}
 	w.await("recovery after a store was set back", w.healed)
+}
+
+// giveUpFormerStore forces the recovery, as an operator has to if the nodes cannot prove that the
+// former store of m did not go on alone.
+func (w *world) giveUpFormerStore(m *machine) {
+	time.Sleep(2 * outage)
+	if parts, ok := m.parts(); ok && !parts.Cluster.View().Complete() {
+		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+		defer cancel()
+		w.note(m.name, "forces the recovery: %v", parts.Cluster.ForceRecover(ctx))
+	}
 }
 
 // markGap is the time in which all nodes save that a store has changed. The cluster does not
