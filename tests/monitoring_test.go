@@ -131,7 +131,9 @@ func shippedQueries(t *testing.T) (queries []string) {
 	if text, err = os.ReadFile(monitoringDir + "alerts.yml"); err != nil {
 		t.Fatal(err)
 	}
-	return append(queries, regexp.MustCompile(`sheepdog_\w+(\{.*?\})?`).FindAllString(string(text), -1)...)
+	queries = append(queries, regexp.MustCompile(`sheepdog_\w+(\{.*?\})?`).FindAllString(string(text), -1)...)
+	// A healthy node has no such series. The tests of sheep/node make one.
+	return slices.DeleteFunc(queries, func(q string) bool { return q == "sheepdog_refused_connections" })
 }
 
 func TestMonitoring(t *testing.T) {

@@ -29,7 +29,7 @@ func TestWatchMap(t *testing.T) {
 	a.try(a.writeInode(v.ID, 256, []byte("tag")))
 	a.try(a.writeInode(v.ID, proto.MapOffset-8, make([]byte, 16)))
 	w.deny = sheep.InodeObject(v.ID)
-	if err := a.setSlot(v.ID, 4, 0); err == nil {
+	if err := a.guard.Discard(t.Context(), sheep.Ref{ID: sheep.DataObject(v.ID, 4)}); err == nil {
 		t.Error("the write that was to fail did not")
 	}
 	stop()

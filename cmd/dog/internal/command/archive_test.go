@@ -274,3 +274,17 @@ func TestAnArchiveOutlivesACutConnection(t *testing.T) {
 		}
 	})
 }
+
+func TestARestoreSparesADiskThatHasTheNameOfItsDraft(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a := newArchivist(t, "file.zip")
+		a.vdi("backup --archive @ web", 0, "")
+		a.vdi("create db.restore 8M", 0, "")
+		mustRun(t, a.c, "mine", "vdi", "write", "db.restore")
+		a.vdi("snapshot db.restore", 0, "")
+		if r := run(t, a.c, "", "vdi", "restore", "--archive", a.path, "web", "db"); !strings.Contains(r.stderr, "needs that name for its draft") {
+			t.Errorf("got %+v", r)
+		}
+		a.vdi("read db.restore 0 4", 0, "^mine$")
+	})
+}

@@ -70,9 +70,6 @@ func (s *session) openDraft(ctx context.Context, h *proto.InodeHeader) (*blockde
 
 // deleteLeftDraft deletes what an earlier restore has left under the name. In a cluster that
 // locks it waits for a restore that is still writing.
-//
-// The draft has no mark right after its creation, and neither has its successor after the
-// snapshot. Both have no object of their own, which tells them from a user's disk.
 func (s *session) deleteLeftDraft(ctx context.Context, name string) error {
 	for _, v := range []remote.Version{{}, {ID: 1}} {
 		id, err := s.Lookup(ctx, name, v)
@@ -86,17 +83,33 @@ func (s *session) deleteLeftDraft(ctx context.Context, name string) error {
 		if err != nil {
 			return err
 		}
-		if _, marked := h.Draft(); !marked {
-			entries, err := s.Allocated(ctx, h)
-			if err != nil || h.Snapshot() || slices.ContainsFunc(entries, func(e proto.BTreeEntry) bool { return e.VDI == id }) {
-				return nil
-			}
+		if !s.isDraft(ctx, h) {
+			return nil
 		}
 		if err := s.deleteVDI(ctx, name, v, false); err != nil && !missing(err) {
 			return err
 		}
 	}
 	return nil
+}
+
+// isDraft tells a draft from a user's disk. The draft has no mark right after its creation, and
+// neither has its successor after the snapshot. Both have no object of their own.
+func (s *session) isDraft(ctx context.Context, h *proto.InodeHeader) bool {
+	if _, marked := h.Draft(); marked {
+		return true
+	}
+	if h.SnapID > 1 {
+		parent, err := s.Header(ctx, h.Parent)
+		if err != nil {
+			return false
+		}
+		if _, marked := parent.Draft(); !marked {
+			return false
+		}
+	}
+	entries, err := s.Allocated(ctx, h)
+	return err == nil && !h.Snapshot() && !slices.ContainsFunc(entries, func(e proto.BTreeEntry) bool { return e.VDI == h.VDI })
 }
 
 // deleteDraft deletes a draft, and its snapshot if there is one. It spares the draft of another
