@@ -132,6 +132,15 @@ func TestTwoRevertedMachinesThatHaveServedOverwriteNothing(t *testing.T) {
 		}
 		return nil
 	})
+	s.Until("the third node to know of the fork", func(context.Context) error {
+		if r := s.Run(2, nil, "cluster", "health"); !strings.Contains(r.Stdout, "set back") {
+			return errors.New(r.Stdout)
+		}
+		return nil
+	})
+	if r := s.Run(2, nil, "cluster", "recover", "force", "-f"); r.Code == 0 || !strings.Contains(r.Stderr, "The other side still runs") {
+		t.Fatalf("a recovery was forced beside the running side, with status %d: %s", r.Code, r.Stderr)
+	}
 
 	s.shutDown(0, 1)
 	s.Dog(2, nil, "cluster", "recover", "force", "-f")

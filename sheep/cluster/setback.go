@@ -17,8 +17,8 @@ import (
 // a new store before it joins again.
 var ErrSetBack = errors.New("the store was set back to an older state")
 
-// errForked says that two stores have gone on without each other.
-var errForked = errors.New("a store was set back to an older state, and has served clients since")
+// ErrForked says that two stores have gone on without each other.
+var ErrForked = errors.New("a store was set back to an older state, and has served clients since")
 
 func setBackError(store sheep.Node) error {
 	return fmt.Errorf("%w: other nodes have seen later writes in the store of %v", ErrSetBack, store)
@@ -26,7 +26,7 @@ func setBackError(store sheep.Node) error {
 
 func forkError(a sheep.Node, b string) error {
 	return fmt.Errorf("%w: so %v and %s may each have writes that the other lacks; nothing is overwritten; "+
-		"choose the side to keep as \"Stores that were set back\" in docs/membership.md describes", errForked, a, b)
+		"choose the side to keep as \"Stores that were set back\" in docs/membership.md describes", ErrForked, a, b)
 }
 
 // judge returns an error if the joiner was set back, or has forked from the members.

@@ -227,7 +227,7 @@ func (w *Witness) hear(statement []byte) (sheep.Node, Lineage, error) {
 
 // noteRefusal lets the members know a node that was refused for a fork.
 func (w *Witness) noteRefusal(e Entry, reason error) {
-	if h, err := decodeHello(e.Data); err == nil && errors.Is(reason, errForked) {
+	if h, err := decodeHello(e.Data); err == nil && errors.Is(reason, ErrForked) {
 		w.noteFork(h.node, reason)
 	}
 }

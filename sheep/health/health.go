@@ -76,6 +76,10 @@ func Diagnose(ctx context.Context, c *remote.Cluster) Report {
 		return r
 	}
 	if err := c.Majority(ctx); err != nil {
+		if s, _ := remote.Report[report.Service](ctx, c, ""); s.Forked != "" {
+			r.find(Stopped, "%s", report.ForkWarning(s.Forked))
+			return r
+		}
 		r.find(Stopped, "%v", err)
 		if lost, ok := errors.AsType[*remote.LostMajority](err); ok {
 			for _, n := range lost.Gone {

@@ -44,6 +44,14 @@ func (n *node) saveLineage() {
 	}
 }
 
+// forked returns the address of a node on the other side of a fork, or "".
+func (n *node) forked() string {
+	if other, ok := n.cluster.Witness().Fork(); ok {
+		return other.String()
+	}
+	return ""
+}
+
 // renewIfSetBack makes the store a new one if the membership has ended for that reason. It
 // returns the error that Run goes on with.
 func (n *node) renewIfSetBack(reason error) error {

@@ -134,10 +134,7 @@ func (n *node) healing(context.Context, sheep.VDIID) (report.Healing, error) {
 		}
 		h.Maintained = append(h.Maintained, shown)
 	}
-	h.Drained = view.Drained
-	if forked, ok := n.cluster.Witness().Fork(); ok {
-		h.Forked = forked.String()
-	}
+	h.Drained, h.Forked = view.Drained, n.forked()
 	return h, nil
 }
 

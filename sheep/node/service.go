@@ -18,11 +18,13 @@ func (n *node) service(ctx context.Context, _ sheep.VDIID) (report.Service, erro
 	if err == nil {
 		err = n.cluster.Sync(ctx)
 	}
+	s := report.Service{Forked: n.forked()}
 	switch {
 	case err == nil:
-		return report.Service{}, nil
 	case ctx.Err() != nil:
-		return report.Service{Refusal: fmt.Sprintf("the cluster's log has not answered for %v", logTimeout)}, nil
+		s.Refusal = fmt.Sprintf("the cluster's log has not answered for %v", logTimeout)
+	default:
+		s.Refusal = strings.TrimPrefix(err.Error(), sheep.ErrCluster.Error()+": ")
 	}
-	return report.Service{Refusal: strings.TrimPrefix(err.Error(), sheep.ErrCluster.Error()+": ")}, nil
+	return s, nil
 }

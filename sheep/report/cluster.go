@@ -26,9 +26,16 @@ type Peer struct {
 // lease, and an answer from the cluster's log.
 type Service struct {
 	Refusal string `json:"refusal,omitempty"` // why it would not
+	Forked  string `json:"forked,omitempty"`  // see Healing.Forked
 }
 
 func (Service) name() string { return "service" }
+
+// ForkWarning returns the sentence for a node that stays out because of Service.Forked.
+func ForkWarning(other string) string {
+	return "this node and " + other + " may each have writes that the other lacks, because a store was set back: " +
+		"see docs/membership.md before you force a recovery"
+}
 
 // VDIs reports what the cluster log says of one VDI, or of all VDIs that have an owner, a
 // lock or their own deadline.

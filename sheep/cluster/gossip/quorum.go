@@ -141,6 +141,9 @@ func (d *Driver) RecoverQuorum(ctx context.Context) (restart func(), err error) 
 		return nil, fmt.Errorf("%w: this node has never been in a cluster", errNotMember)
 	}
 	q, err := d.awaitLeases(ctx)
+	if err == nil {
+		err = d.refuseFork(ctx)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("recover without a majority: %w", err)
 	}

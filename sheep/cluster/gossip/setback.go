@@ -3,8 +3,12 @@ package gossip
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"time"
+
+	"sheepdog/sheep"
+	"sheepdog/sheep/cluster"
 )
 
 // Raft trusts each server to remember its log and its vote. A store that was set back breaks
@@ -70,6 +74,17 @@ func (h *dataDir) forgetLog() error {
 		return err
 	}
 	return h.wipe()
+}
+
+// refuseFork returns an error while a node on the other side of a fork answers. That node would
+// follow a new timeline, and give up its writes.
+func (d *Driver) refuseFork(ctx context.Context) error {
+	for _, s := range d.askEach(ctx, d.knownAddresses(ctx)) {
+		if errors.Is(s.err, cluster.ErrForked) {
+			return fmt.Errorf("%w: the node at %s runs: %w", sheep.ErrInvalid, s.addr, s.err)
+		}
+	}
+	return nil
 }
 
 // askRenewal asks the next start to make this node a new one of the same cluster.

@@ -4,14 +4,23 @@ import (
 	"context"
 	"errors"
 
+	"sheepdog/sheep"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/report"
 )
 
 // clusterRecoverForce makes the cluster run without the members that are
 // missing.
 func clusterRecoverForce(ctx context.Context, s *session) error {
 	lost, stopped := errors.AsType[*remote.LostMajority](s.Majority(ctx))
+	var fork string
+	if stopped {
+		if service, _ := remote.Report[report.Service](ctx, s.Cluster, ""); service.Forked != "" {
+			fork = service.Forked
+			s.warn("Caution: %s", report.ForkWarning(fork))
+		}
+	}
 	if !s.opts.force {
 		question := forceQuestion
 		if stopped {
@@ -21,7 +30,11 @@ func clusterRecoverForce(ctx context.Context, s *session) error {
 			return err
 		}
 	}
-	if err := s.forceResult(s.ForceRecover(ctx)); err != nil || !stopped {
+	err := s.ForceRecover(ctx)
+	if fork != "" && errors.Is(err, sheep.ErrInvalid) {
+		return fail(ExitFailure, "The other side still runs: stop %s and the nodes of its cluster first", fork)
+	}
+	if err := s.forceResult(err); err != nil || !stopped {
 		return err
 	}
 	return s.awaitSurvivors(ctx, lost)
