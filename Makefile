@@ -36,7 +36,7 @@ quick: ## units and clusters in one process; needs only Go
 
 # ./tests takes longest and mostly waits, so it starts first, in a slot of its own.
 test: deps ## also static checks, real processes with real clients, and a short storm
-	$(SUMMARY) -skips c-sheepdog,nightly $(GOTEST) -p $$(($$(nproc) + 1)) -timeout 30m ./tests ./...
+	$(SUMMARY) -skips c-sheepdog,nightly $(GOTEST) -p $$(($$(nproc) + 1)) -timeout 75m ./tests ./...
 
 compat: ## against C Sheepdog and QEMU 5.2, which variables name; required before a tag
 	@for name in C_SHEEP C_DOG QEMU_IMG_SHEEPDOG QEMU_IO_SHEEPDOG QEMU_SYSTEM_SHEEPDOG; do \

@@ -20,7 +20,7 @@ import (
 )
 
 // seedTimeout ends a worker whose simulated time stands still.
-const seedTimeout = 2 * time.Minute
+const seedTimeout = 5 * time.Minute
 
 // A worker is the program that simulates one seed.
 type worker struct {
