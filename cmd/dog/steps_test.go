@@ -67,8 +67,8 @@ func steps() []step {
 		{line: "dog vdi object location test -i 4"},
 		{line: "dog vdi object location nosuch"},
 		{line: "dog vdi object location test -i foo"},
-		{line: "dog vdi backup -F snap1 -s 2 test | sha1sum"},
-		{line: "dog vdi backup -F 2 -s snap1 test | sha1sum"},
+		{line: "dog vdi backup -F snap1 -s 2 test >backup; " + withoutTrailer + " | sha1sum"},
+		{line: "dog vdi backup -F 2 -s snap1 test >backup; " + withoutTrailer + " | sha1sum"},
 		{line: "dog vdi backup -F nope -s snap1 test"},
 		{line: "dog vdi restore -s nope test </dev/null"},
 		{line: "dog vdi track test"},
@@ -296,3 +296,6 @@ func upgradeSteps() []step {
 		{line: "dog upgrade inode-convert old new"},
 	}
 }
+
+// withoutTrailer prints the file "backup" without the trailer that only our dog writes.
+const withoutTrailer = `if [ "$(tail -c 176 backup | head -c 4 | tr -d '\0')" = ShgT ]; then head -c -176 backup; else cat backup; fi`

@@ -215,7 +215,10 @@ func (r *Replica) Intents(ctx context.Context, e sheep.Epoch) ([]sheep.ObjectID,
 func (r *Replica) Digest(ctx context.Context, e sheep.Epoch, id sheep.ObjectID) (sum [20]byte, err error) {
 	err = r.inEpoch(ctx, e, func() error {
 		sum, err = r.store.Digest(id)
-		return r.noteBad(id, err)
+		if err = r.noteBad(id, err); errors.Is(err, sheep.ErrIO) && r.store.Vanished(id) {
+			return fmt.Errorf("the file of object %v is gone: %w", id, sheep.ErrNoObject) // dog vdi check tells the two apart
+		}
+		return err
 	})
 	return sum, err
 }

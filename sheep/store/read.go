@@ -185,6 +185,17 @@ func (d *Disks) checkSameFileLocked(o *object) error {
 	return nil
 }
 
+// Vanished reports whether the disk of an object works, and its file is gone.
+func (d *Disks) Vanished(id sheep.ObjectID) bool {
+	if d.enter() != nil {
+		return false
+	}
+	defer d.leave()
+	k, _ := d.locate(id)
+	ok, err := d.exists(id)
+	return err == nil && !ok && k.works()
+}
+
 // IDs returns the ids of all copies and strips that are not below from, ascending, the
 // lost ones included. Each call sorts all objects, so
 // it does not belong on the path of a client's request.

@@ -197,6 +197,9 @@ func (s *session) room(ctx context.Context, flags proto.ClusterFlags) (room farm
 			continue
 		}
 		size, _, err := s.Space(ctx, n)
+		if errors.Is(err, sheep.ErrWaitForFormat) {
+			size, err = n.Space, nil // as the node has measured it at its start
+		}
 		if err != nil {
 			return room, fmt.Errorf("the space of node %v: %w", n, err)
 		}

@@ -86,3 +86,19 @@ func TestALoadThatCannotFitFormatsNothing(t *testing.T) {
 		})
 	}
 }
+
+func TestASaveIsLoadedIntoAClusterThatWasNeverFormatted(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		from, dir := formatted(t, 3, 2, 0), t.TempDir()
+		mustRun(t, from, "", "vdi", "create", "saved", "8M")
+		mustRun(t, from, "data", "vdi", "write", "saved")
+		mustRun(t, from, "", "vdi", "snapshot", "saved")
+		mustRun(t, from, "", "cluster", "snapshot", "save", "s", dir)
+		to := unformatted(t, 3)
+		time.Sleep(time.Second) // the cluster tells operations apart by their simulated times
+		mustRun(t, to, "", "cluster", "snapshot", "load", "s", dir)
+		if got := mustRun(t, to, "", "vdi", "read", "saved", "0", "4"); got != "data" {
+			t.Errorf("read %q", got)
+		}
+	})
+}
