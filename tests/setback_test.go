@@ -122,7 +122,8 @@ func TestTwoRevertedMachinesThatHaveServedOverwriteNothing(t *testing.T) {
 		s.Nodes[i].Start()
 	}
 	s.WaitMembers([]int{0, 1}, []int{0, 1})
-	s.Dog(0, nil, "cluster", "recover", "force", "-f") // it would start by itself after 20 s
+	s.Run(0, nil, "cluster", "recover", "force", "-f") // it fails if the two have started by themselves
+	awaitService(s.Hosts, []int{0, 1})
 	s.Dog(0, noise(1<<20), "vdi", "write", "disk", "0", "1M")
 	s.Nodes[2].Start()
 	s.awaitLog(2, "nothing is overwritten")
