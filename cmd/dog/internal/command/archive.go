@@ -74,10 +74,10 @@ func s3Client(getenv func(string) string) (*minio.Client, error) {
 
 // useArchive calls use with an open archive. Its failures name the archive.
 func (s *session) useArchive(ctx context.Context, location string, create bool, use func(*farm.Archive) error) error {
-	archive, err := s.openArchive(ctx, location, create)
+	repo, err := s.openArchive(ctx, location, create)
 	if err == nil {
-		defer archive.Close()
-		err = use(archive)
+		defer repo.Close()
+		err = use(repo)
 	}
 	return archiveFailed(ctx, location, err)
 }

@@ -48,10 +48,10 @@ func clusterSnapshotSave(ctx context.Context, s *session) error {
 	if s.opts.farm.sha256 {
 		o.Format = farm.SHA256
 	}
-	archive, err := s.openArchive(ctx, s.args[1], true)
+	repo, err := s.openArchive(ctx, s.args[1], true)
 	if err == nil {
-		defer archive.Close()
-		err = archive.Save(ctx, s.Cluster, o)
+		defer repo.Close()
+		err = repo.Save(ctx, s.Cluster, o)
 	}
 	if err != nil {
 		return saveFailed(err, len(o.Names) > 0).and("Fail to save snapshot to path: %s.", s.args[1])
@@ -77,15 +77,15 @@ func saveFailed(err error, named bool) *failure {
 // clusterSnapshotList lists the saves of an archive. A missing directory has none.
 func clusterSnapshotList(ctx context.Context, s *session) error {
 	s.print("Index\t\tTag\t\tSnapshot Time\n")
-	archive, err := s.openArchive(ctx, s.args[0], false)
+	repo, err := s.openArchive(ctx, s.args[0], false)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if err != nil {
 		return fail(ExitSystem, "%v", err).and("Fail to list snapshot")
 	}
-	defer archive.Close()
-	for _, save := range archive.Saves() {
+	defer repo.Close()
+	for _, save := range repo.Saves() {
 		s.print("%d\t\t%s\t\t%s\n", save.Index, save.Tag, save.Time.In(s.app.env.Location).Format(time.ANSIC))
 	}
 	return nil
@@ -97,10 +97,10 @@ func withFarm(run func(context.Context, *session, *farm.Archive) error) func(con
 		if len(s.args) < 2 {
 			return badUsage("Please specify the path to %s snapshot.", s.word)
 		}
-		archive, err := s.openArchive(ctx, s.args[1], false)
+		repo, err := s.openArchive(ctx, s.args[1], false)
 		if err == nil {
-			defer archive.Close()
-			err = run(ctx, s, archive)
+			defer repo.Close()
+			err = run(ctx, s, repo)
 		}
 		if _, ok := errors.AsType[*failure](err); ok || err == nil {
 			return err
@@ -114,8 +114,8 @@ func withFarm(run func(context.Context, *session, *farm.Archive) error) func(con
 }
 
 // clusterSnapshotShow lists the snapshots in a save.
-func clusterSnapshotShow(ctx context.Context, s *session, archive *farm.Archive) error {
-	saved, err := archive.Select(ctx, s.args[0], s.args[2:]...)
+func clusterSnapshotShow(ctx context.Context, s *session, repo *farm.Archive) error {
+	saved, err := repo.Select(ctx, s.args[0], s.args[2:]...)
 	if err != nil {
 		return err
 	}
@@ -126,8 +126,8 @@ func clusterSnapshotShow(ctx context.Context, s *session, archive *farm.Archive)
 }
 
 // clusterSnapshotVerify checks all data of a save against its digests.
-func clusterSnapshotVerify(ctx context.Context, s *session, archive *farm.Archive) error {
-	saved, err := archive.Select(ctx, s.args[0], s.args[2:]...)
+func clusterSnapshotVerify(ctx context.Context, s *session, repo *farm.Archive) error {
+	saved, err := repo.Select(ctx, s.args[0], s.args[2:]...)
 	if err != nil {
 		return err
 	}
@@ -135,18 +135,18 @@ func clusterSnapshotVerify(ctx context.Context, s *session, archive *farm.Archiv
 }
 
 // clusterSnapshotPrune removes a save.
-func clusterSnapshotPrune(ctx context.Context, s *session, archive *farm.Archive) error {
-	save, err := archive.Find(s.args[0])
+func clusterSnapshotPrune(ctx context.Context, s *session, repo *farm.Archive) error {
+	save, err := repo.Find(s.args[0])
 	if err != nil {
 		return err
 	}
-	return archive.Prune(ctx, save)
+	return repo.Prune(ctx, save)
 }
 
 // clusterSnapshotLoad loads a save. It verifies the save first, and checks that it fits.
 // So a load that cannot succeed does not cost the content of the cluster.
-func clusterSnapshotLoad(ctx context.Context, s *session, archive *farm.Archive) error {
-	saved, err := archive.Select(ctx, s.args[0], s.args[2:]...)
+func clusterSnapshotLoad(ctx context.Context, s *session, repo *farm.Archive) error {
+	saved, err := repo.Select(ctx, s.args[0], s.args[2:]...)
 	if err != nil {
 		return err
 	}
@@ -156,7 +156,7 @@ func clusterSnapshotLoad(ctx context.Context, s *session, archive *farm.Archive)
 	if prefix := s.opts.farm.prefix; prefix != nil {
 		return saved.Import(ctx, s.Cluster, *prefix)
 	}
-	if err := s.reformat(ctx, saved, archive.Defaults()); err != nil {
+	if err := s.reformat(ctx, saved, repo.Defaults()); err != nil {
 		return err
 	}
 	return saved.Restore(ctx, s.Cluster)

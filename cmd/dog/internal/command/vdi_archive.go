@@ -14,7 +14,7 @@ import (
 // withBackups returns a command that calls run with the archive of its first argument.
 func withBackups(run func(context.Context, *session, *farm.Archive) error) func(context.Context, *session) error {
 	return func(ctx context.Context, s *session) error {
-		return s.useArchive(ctx, s.args[0], false, func(archive *farm.Archive) error { return run(ctx, s, archive) })
+		return s.useArchive(ctx, s.args[0], false, func(repo *farm.Archive) error { return run(ctx, s, repo) })
 	}
 }
 
@@ -30,9 +30,9 @@ type backupRow struct {
 }
 
 // vdiArchiveList lists backups. A damaged one does not hide the others.
-func vdiArchiveList(ctx context.Context, s *session, archive *farm.Archive) error {
+func vdiArchiveList(ctx context.Context, s *session, repo *farm.Archive) error {
 	rows := []backupRow{}
-	damage := s.eachBackup(ctx, archive, func(b farm.Backup) error {
+	damage := s.eachBackup(ctx, repo, func(b farm.Backup) error {
 		h := b.Header()
 		rows = append(rows, backupRow{b.Index, h.Name, h.SnapID, h.Tag, h.Size, b.Allocated(), s.time(h.SnapTime)})
 		return nil
@@ -50,9 +50,9 @@ func vdiArchiveList(ctx context.Context, s *session, archive *farm.Archive) erro
 
 // eachBackup calls f for the backups of the VDI in the second argument, or for all. It
 // reports a damaged backup, goes on, and fails in the end.
-func (s *session) eachBackup(ctx context.Context, archive *farm.Archive, f func(farm.Backup) error) (damage error) {
-	for _, save := range archive.Backups(s.arg(1)) {
-		b, err := archive.OpenBackup(ctx, save)
+func (s *session) eachBackup(ctx context.Context, repo *farm.Archive, f func(farm.Backup) error) (damage error) {
+	for _, save := range repo.Backups(s.arg(1)) {
+		b, err := repo.OpenBackup(ctx, save)
 		if err == nil {
 			err = f(b)
 		}
@@ -69,11 +69,11 @@ func (s *session) eachBackup(ctx context.Context, archive *farm.Archive, f func(
 
 // vdiArchiveVerify checks backups against their digests. Finding none is a failure, so
 // that a misspelt name does not read as good news.
-func vdiArchiveVerify(ctx context.Context, s *session, archive *farm.Archive) error {
-	if len(archive.Backups(s.arg(1))) == 0 {
+func vdiArchiveVerify(ctx context.Context, s *session, repo *farm.Archive) error {
+	if len(repo.Backups(s.arg(1))) == 0 {
 		return s.noBackup(s.args[0])
 	}
-	return s.eachBackup(ctx, archive, func(b farm.Backup) error {
+	return s.eachBackup(ctx, repo, func(b farm.Backup) error {
 		if err := s.verifySaved(ctx, b.Selection); err != nil {
 			return err
 		}
@@ -83,9 +83,9 @@ func vdiArchiveVerify(ctx context.Context, s *session, archive *farm.Archive) er
 }
 
 // vdiArchiveDelete deletes backups by their numbers.
-func vdiArchiveDelete(ctx context.Context, s *session, archive *farm.Archive) error {
+func vdiArchiveDelete(ctx context.Context, s *session, repo *farm.Archive) error {
 	byNumber := make(map[string]farm.Save)
-	for _, save := range archive.Backups("") {
+	for _, save := range repo.Backups("") {
 		byNumber[strconv.Itoa(int(save.Index))] = save
 	}
 	var chosen []farm.Save
@@ -96,7 +96,7 @@ func vdiArchiveDelete(ctx context.Context, s *session, archive *farm.Archive) er
 		}
 		chosen = append(chosen, save)
 	}
-	return archive.Prune(ctx, chosen...)
+	return repo.Prune(ctx, chosen...)
 }
 
 func (s *session) noBackup(location string) error {

@@ -40,40 +40,40 @@ func backUpToArchive(ctx context.Context, s *session) error {
 	if err != nil {
 		return err
 	}
-	return s.useArchive(ctx, s.opts.farm.archive, true, func(archive *farm.Archive) error {
-		if err := archive.Lock(ctx, farm.SHA256); err != nil {
+	return s.useArchive(ctx, s.opts.farm.archive, true, func(repo *farm.Archive) error {
+		if err := repo.Lock(ctx, farm.SHA256); err != nil {
 			return err
 		}
 		var added uint32
 		if h.Snapshot() {
-			added, err = s.backUpSnapshot(ctx, archive, h)
+			added, err = s.backUpSnapshot(ctx, repo, h)
 		} else {
-			h, added, err = s.backUpWorking(ctx, archive, h)
+			h, added, err = s.backUpWorking(ctx, repo, h)
 		}
 		if err != nil {
 			return err
 		}
-		return s.expireBackups(ctx, archive, h, added)
+		return s.expireBackups(ctx, repo, h, added)
 	})
 }
 
 // backUpWorking takes a snapshot, backs it up, and returns it. The snapshot stays as the base
 // of the next backup, and replaces the one that the previous backup has taken.
-func (s *session) backUpWorking(ctx context.Context, archive *farm.Archive, working *proto.InodeHeader) (h *proto.InodeHeader, index uint32, err error) {
+func (s *session) backUpWorking(ctx context.Context, repo *farm.Archive, working *proto.InodeHeader) (h *proto.InodeHeader, index uint32, err error) {
 	suffix := s.tagSuffix()
 	taken := remote.Version{Tag: s.app.env.Now().UTC().Format(backupTag) + suffix}
 	if _, err := s.takeSnapshot(ctx, working, taken.Tag); err != nil {
 		return nil, 0, err
 	}
 	if h, err = s.open(ctx, s.name(), taken); err == nil {
-		index, err = s.backUpSnapshot(ctx, archive, h)
+		index, err = s.backUpSnapshot(ctx, repo, h)
 	}
 	if err != nil {
 		s.dropSnapshot(ctx, taken.Tag)
 		return nil, 0, err
 	}
 	s.dropEarlier(ctx, h, suffix)
-	err = archive.History(ctx, s.Cluster, h, func(b farm.Backup, _ bool) bool {
+	err = repo.History(ctx, s.Cluster, h, func(b farm.Backup, _ bool) bool {
 		previous := b.Index != index && isBackupTag(b.Header().Tag)
 		if previous && b.InCluster(ctx, s.Cluster) {
 			s.dropSnapshot(ctx, b.Header().Tag)
@@ -133,10 +133,10 @@ func (s *session) dropSnapshot(ctx context.Context, tag string) {
 	}
 }
 
-func (s *session) backUpSnapshot(ctx context.Context, archive *farm.Archive, h *proto.InodeHeader) (index uint32, err error) {
+func (s *session) backUpSnapshot(ctx context.Context, repo *farm.Archive, h *proto.InodeHeader) (index uint32, err error) {
 	bar := &archiveBar{s: s}
 	defer bar.finish()
-	r, err := archive.BackUp(ctx, s.Cluster, h, s.saveOptions(bar))
+	r, err := repo.BackUp(ctx, s.Cluster, h, s.saveOptions(bar))
 	if err != nil {
 		return 0, err
 	}
@@ -145,11 +145,11 @@ func (s *session) backUpSnapshot(ctx context.Context, archive *farm.Archive, h *
 }
 
 // expireBackups carries out --keep after the backup of h, which has the index added.
-func (s *session) expireBackups(ctx context.Context, archive *farm.Archive, h *proto.InodeHeader, added uint32) error {
+func (s *session) expireBackups(ctx context.Context, repo *farm.Archive, h *proto.InodeHeader, added uint32) error {
 	if s.opts.farm.keep == 0 {
 		return nil
 	}
-	expired, err := archive.Expire(ctx, s.Cluster, h, int(s.opts.farm.keep), added)
+	expired, err := repo.Expire(ctx, s.Cluster, h, int(s.opts.farm.keep), added)
 	if err != nil {
 		return fmt.Errorf("delete old backups: %w", err)
 	}

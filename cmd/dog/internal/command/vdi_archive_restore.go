@@ -33,8 +33,8 @@ func restoreFromArchive(ctx context.Context, s *session) error {
 	case taken:
 		return fail(ExitFailure, "VDI %s exists: give a new name as the second argument", target)
 	}
-	return s.useArchive(ctx, s.opts.farm.archive, false, func(archive *farm.Archive) error {
-		b, err := s.chooseBackup(ctx, archive)
+	return s.useArchive(ctx, s.opts.farm.archive, false, func(repo *farm.Archive) error {
+		b, err := s.chooseBackup(ctx, repo)
 		if err != nil {
 			return err
 		}
@@ -45,14 +45,14 @@ func restoreFromArchive(ctx context.Context, s *session) error {
 // chooseBackup returns the newest backup that matches --backup and -s. The user must not get
 // an older state or another disk unawares. So a damaged candidate is an error, and so is one of
 // another cluster if this cluster has made a matching backup too.
-func (s *session) chooseBackup(ctx context.Context, archive *farm.Archive) (farm.Backup, error) {
+func (s *session) chooseBackup(ctx context.Context, repo *farm.Archive) (farm.Backup, error) {
 	number, v := s.opts.farm.backup, s.opts.snapshot
 	var newest farm.Backup
-	for _, save := range slices.Backward(archive.Backups(s.name())) {
+	for _, save := range slices.Backward(repo.Backups(s.name())) {
 		if number != 0 && number != int64(save.Index) {
 			continue
 		}
-		b, err := archive.OpenBackup(ctx, save)
+		b, err := repo.OpenBackup(ctx, save)
 		if err != nil && newest.Selection == nil {
 			return b, fmt.Errorf("backup %d: %w", save.Index, err)
 		}
