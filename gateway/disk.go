@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"sheepdog/gateway/inflight"
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/inflight"
 	"sheepdog/sheep/cluster"
 )
 

@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 
-	"sheepdog/gateway/inflight"
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/inflight"
 )
 
 // Exclusive runs fn as the owner while no other request to the object is in flight. below

@@ -7,8 +7,8 @@ import (
 	"maps"
 	"slices"
 
-	"sheepdog/gateway/inflight"
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/inflight"
 	"sheepdog/sheep/cluster"
 )
 

@@ -22,8 +22,8 @@ import (
 	"sync"
 	"time"
 
-	"sheepdog/gateway/inflight"
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/inflight"
 	"sheepdog/sheep/cluster"
 )
 

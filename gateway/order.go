@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"sync"
 
-	"sheepdog/gateway/inflight"
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/inflight"
 )
 
 // The holders of an object apply writes as they arrive. Two overlapping writes in flight

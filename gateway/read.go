@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 
-	"sheepdog/gateway/inflight"
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/inflight"
 )
 
 // Read fills p from offset off of the object, after the earlier writes to the same range.

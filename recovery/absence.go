@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/placement"
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/placement"
 	"sheepdog/sheep/proto"
 )
 

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/placement"
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/placement"
 )
 
 // The members of an epoch determine its placement, and stores keep the member lists of

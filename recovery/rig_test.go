@@ -11,10 +11,10 @@ import (
 
 	"sheepdog/recovery"
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/placement"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/node"
 	"sheepdog/sheep/node/nodetest"
-	"sheepdog/sheep/placement"
 	"sheepdog/sheep/proto"
 )
 

@@ -8,12 +8,12 @@ import (
 	"syscall"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/units"
 	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/listing"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
-	"sheepdog/sheep/size"
 )
 
 // diskDir is the directory of a disk.
@@ -58,7 +58,7 @@ func (t *FS) aboutVDI(name string, v remote.Version, show func(context.Context, 
 
 // resize makes a disk larger.
 func (t *FS) resize(ctx context.Context, name, line string) error {
-	bytes, err := size.Parse(strings.Trim(line, " \t"))
+	bytes, err := units.Parse(strings.Trim(line, " \t"))
 	if err != nil {
 		return err
 	}
@@ -67,7 +67,7 @@ func (t *FS) resize(ctx context.Context, name, line string) error {
 		return err
 	}
 	defer d.Close(ctx)
-	return d.Resize(ctx, size.WholeSectors(bytes))
+	return d.Resize(ctx, units.WholeSectors(bytes))
 }
 
 // vdiRow returns the line of a VDI, with what it uses.
@@ -88,9 +88,9 @@ func (t *FS) vdiInfo(ctx context.Context, c *remote.Cluster, h *proto.InodeHeade
 	if h.Snapshot() {
 		fmt.Fprintf(&b, "Tag: %s\nSnapshot id: %d\nTaken: %s\n", sheep.Printable(v.Tag), v.SnapshotID, proto.TimeFromWire(h.SnapTime).In(t.cfg.Zone).Format(layout))
 	}
-	fmt.Fprintf(&b, "Kind: %s\nSize: %s (%d bytes)\nUsed: %s\nShared: %s\n", v.Kind, size.Human(v.Size), v.Size, size.Human(v.Used), size.Human(v.Shared))
+	fmt.Fprintf(&b, "Kind: %s\nSize: %s (%d bytes)\nUsed: %s\nShared: %s\n", v.Kind, units.Human(v.Size), v.Size, units.Human(v.Used), units.Human(v.Shared))
 	fmt.Fprintf(&b, "Created: %s\nVDI id: %s\nParent VDI id: %s\n", proto.TimeFromWire(h.CreateTime).In(t.cfg.Zone).Format(layout), v.ID, v.Parent)
-	fmt.Fprintf(&b, "Copies: %s\nObject size: %s\nHyper volume: %t\n", v.Redundancy, size.Human(1<<v.Shift), v.Hyper)
+	fmt.Fprintf(&b, "Copies: %s\nObject size: %s\nHyper volume: %t\n", v.Redundancy, units.Human(1<<v.Shift), v.Hyper)
 	return text(b.String()), nil
 }
 

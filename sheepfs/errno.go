@@ -8,7 +8,7 @@ import (
 	"syscall"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/size"
+	"sheepdog/sheep/base/units"
 )
 
 // A refusal is an error with the number that a process is to get for it.
@@ -46,7 +46,7 @@ func errnoOf(err error) syscall.Errno {
 		{sheep.ErrDenied, syscall.EACCES},
 		{sheep.ErrReadOnly, syscall.EROFS},
 		{sheep.ErrInvalid, syscall.EINVAL},
-		{size.ErrInvalid, syscall.EINVAL},
+		{units.ErrInvalid, syscall.EINVAL},
 		{sheep.ErrNotSupported, syscall.EOPNOTSUPP},
 		{sheep.ErrNoMemory, syscall.ENOMEM},
 		{context.Canceled, syscall.EINTR},

@@ -8,10 +8,10 @@ import (
 	"syscall"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/units"
 	"sheepdog/sheep/listing"
 	"sheepdog/sheep/remote"
 	"sheepdog/sheep/report"
-	"sheepdog/sheep/size"
 )
 
 // askWidth is how many nodes are asked at once.
@@ -160,7 +160,7 @@ func oneNodeInfo(ctx context.Context, c *remote.Cluster, i int, n sheep.Node) (s
 		second = sheep.FormatAddr(n.IOAddr)
 	}
 	return fmt.Sprintf("Id: %d\nAddress: %v\nI/O address: %s\nV-Nodes: %d\nZone: %d\nSize: %s\nUsed: %s\nAvail: %s\nUse%%: %d%%\n",
-		i, n, second, n.VNodes, uint32(n.Zone), size.Human(s.Size), size.Human(s.Used), size.Human(s.Free), listing.Percent(s.Used, s.Size)), nil
+		i, n, second, n.VNodes, uint32(n.Zone), units.Human(s.Size), units.Human(s.Used), units.Human(s.Free), listing.Percent(s.Used, s.Size)), nil
 }
 
 func oneNodeStat(ctx context.Context, c *remote.Cluster, _ int, _ sheep.Node) (string, error) {

@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/placement"
+	"sheepdog/sheep/base/placement"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
 )

@@ -7,10 +7,10 @@ import (
 	"syscall"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/units"
 	"sheepdog/sheep/listing"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
-	"sheepdog/sheep/size"
 )
 
 // vdisDir is the disks: all in a table, and each in a directory.
@@ -59,11 +59,11 @@ func (t *FS) createVDI(ctx context.Context, line string) error {
 	if err := checkName(args[0]); err != nil {
 		return err
 	}
-	bytes, err := size.Parse(args[1])
+	bytes, err := units.Parse(args[1])
 	if err != nil {
 		return err
 	}
-	body := proto.VDIBody{Size: size.WholeSectors(bytes)}
+	body := proto.VDIBody{Size: units.WholeSectors(bytes)}
 	if len(args) == 3 {
 		p, err := sheep.ParsePolicy(args[2])
 		if err != nil {
@@ -82,7 +82,7 @@ func (t *FS) createVDI(ctx context.Context, line string) error {
 		shift = sheep.DefaultBlockShift // not formatted: the cluster will say so
 	}
 	if limit := uint64(proto.MaxMapEntries) << shift; bytes > limit {
-		return refuse(syscall.EINVAL, "the size is more than %s, the most with objects of %s", size.Human(limit), size.Human(1<<shift))
+		return refuse(syscall.EINVAL, "the size is more than %s, the most with objects of %s", units.Human(limit), units.Human(1<<shift))
 	}
 	defer t.catalog.changed()
 	_, err = c.NewVDI(ctx, args[0], body)

@@ -5,7 +5,7 @@ import (
 	"os"
 
 	"sheepdog/cache"
-	"sheepdog/sheep/size"
+	"sheepdog/sheep/base/units"
 )
 
 const cacheHelp = `The write-back object cache, with the syntax of C Sheepdog 0.9:
@@ -26,7 +26,7 @@ func (p *parser) setCache(arg string) error {
 	err := items(arg, []string{"size=", "dir=", "directio"}, func(name, value string) (err error) {
 		switch name {
 		case "size":
-			n, err := size.Parse(withUnit(value))
+			n, err := units.Parse(withUnit(value))
 			if err != nil || n < cache.MinSize || n > math.MaxInt64 {
 				return refuse("Invalid cache size '%s': must be a size of at least 1M", value)
 			}

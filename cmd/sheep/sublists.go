@@ -11,7 +11,7 @@ import (
 
 	"sheepdog/cmd/internal/logging"
 	"sheepdog/recovery"
-	"sheepdog/sheep/size"
+	"sheepdog/sheep/base/units"
 )
 
 // items parses a comma-separated list and calls set for each item that is not empty.
@@ -291,7 +291,7 @@ func withUnit(size string) string {
 
 // parseSize returns the number of bytes that s stands for.
 func parseSize(s string) (uint64, error) {
-	n, err := size.Parse(s)
+	n, err := units.Parse(s)
 	if err != nil {
 		return 0, refuse("Invalid size '%s'\nYou may use B, K, M, G, T or P suffixes for bytes, kilobytes, megabytes, gigabytes, terabytes and petabytes.", s)
 	}

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"sync"
 
-	"sheepdog/gateway/inflight"
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/inflight"
 )
 
 // Flush makes the deferred writes to vdi durable on every node of the current epoch. It

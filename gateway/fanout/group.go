@@ -5,8 +5,8 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"sheepdog/gateway/inflight"
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/inflight"
 )
 
 // A group collects the holders' answers to one write. Groups are pooled with their

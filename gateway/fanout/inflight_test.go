@@ -6,8 +6,8 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"sheepdog/gateway/inflight"
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/inflight"
 )
 
 func TestTheInFlightTableNamesTheSlowHolder(t *testing.T) {

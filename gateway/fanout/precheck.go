@@ -5,8 +5,8 @@ import (
 	"slices"
 	"sync"
 
-	"sheepdog/gateway/inflight"
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/inflight"
 )
 
 // maxPrechecks bounds the objects whose pre-write check is remembered.

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/placement"
+	"sheepdog/sheep/base/placement"
 )
 
 // A usualRing is the placement with all absent nodes back.

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"sheepdog/gateway/inflight"
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/inflight"
 )
 
 // replicas is the layout in which every holder has a whole copy of the object. A write

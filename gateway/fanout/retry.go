@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"sheepdog/gateway/inflight"
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/inflight"
 )
 
 // The wait between two tries doubles from firstWait to lastWait. A new view ends it early.

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"sheepdog/gateway/inflight"
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/inflight"
 )
 
 // asked returns what the write was to do at the node each time that it came there.

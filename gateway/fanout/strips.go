@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/erasure"
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/erasure"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/strips"
 )

@@ -8,9 +8,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"sheepdog/gateway/inflight"
 	"sheepdog/sheep"
 	"sheepdog/sheep/audit"
+	"sheepdog/sheep/base/inflight"
 	"sheepdog/sheep/cluster"
 )
 

@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/placement"
+	"sheepdog/sheep/base/placement"
 )
 
 // This file connects the pure state to the node. For each entry, state.apply returns the

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/placement"
+	"sheepdog/sheep/base/placement"
 )
 
 // errStopped is the error of all calls after a clean end of Run.

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/placement"
+	"sheepdog/sheep/base/placement"
 )
 
 // A Weight is a node's capacity for objects. Under automatic weights, the node's vnodes

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/size"
+	"sheepdog/sheep/base/units"
 )
 
 // A Room describes an empty cluster.
@@ -43,7 +43,7 @@ func (s *Selection) Fits(ctx context.Context, room Room) error {
 	}
 	if usable < total {
 		return fmt.Errorf("%w: the data needs at least %s with its redundancy, and the zones can take %s of it",
-			sheep.ErrNoSpace, size.Human(total), size.Human(usable))
+			sheep.ErrNoSpace, units.Human(total), units.Human(usable))
 	}
 	return nil
 }

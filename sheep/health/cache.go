@@ -2,8 +2,8 @@ package health
 
 import (
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/units"
 	"sheepdog/sheep/report"
-	"sheepdog/sheep/size"
 )
 
 // cache adds the findings about the object cache of a node.
@@ -13,7 +13,7 @@ func (r *Report) cache(n sheep.Node, c report.Cache) {
 	}
 	for _, v := range c.VDIs {
 		if v.PushError != "" {
-			r.find(Degraded, "the object cache of node %v cannot push %s of %s: %s", n, size.Human(v.Dirty), v.Name, v.PushError)
+			r.find(Degraded, "the object cache of node %v cannot push %s of %s: %s", n, units.Human(v.Dirty), v.Name, v.PushError)
 		}
 	}
 }

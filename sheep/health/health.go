@@ -16,11 +16,11 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/units"
 	"sheepdog/sheep/listing"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
 	"sheepdog/sheep/report"
-	"sheepdog/sheep/size"
 )
 
 // A Level grades the health of a cluster. A greater level is worse.
@@ -262,7 +262,7 @@ func (r *Report) node(a answer) {
 	}
 	switch used := listing.Percent(a.space.Used, a.space.Size); {
 	case a.full != "":
-		r.find(Degraded, "the disk of node %v is %s, %s are free", a.node, a.full, size.Human(a.space.Free))
+		r.find(Degraded, "the disk of node %v is %s, %s are free", a.node, a.full, units.Human(a.space.Free))
 	case used >= nearlyFull:
 		r.find(Degraded, "node %v is full to %d %%", a.node, used)
 	}

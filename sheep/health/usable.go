@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/units"
 	"sheepdog/sheep/proto"
-	"sheepdog/sheep/size"
 )
 
 // Usable is the space for new data under each policy in use. The cluster's default comes first.
@@ -27,7 +27,7 @@ func (u Usable) String() string {
 	}
 	var parts []string
 	for _, r := range u {
-		parts = append(parts, size.Human(r.Bytes)+" "+r.With())
+		parts = append(parts, units.Human(r.Bytes)+" "+r.With())
 	}
 	return "usable space: " + strings.Join(parts, ", ")
 }

@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/units"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
-	"sheepdog/sheep/size"
 )
 
 // The headers of the tables.
@@ -48,7 +48,7 @@ func SpaceOf(size, free uint64) Space {
 }
 
 func (s Space) columns() string {
-	return fmt.Sprintf("%s\t%s\t%s\t%3d%%", size.Human(s.Size), size.Human(s.Used), size.Human(s.Free), Percent(s.Used, s.Size))
+	return fmt.Sprintf("%s\t%s\t%s\t%3d%%", units.Human(s.Size), units.Human(s.Used), units.Human(s.Free), Percent(s.Used, s.Size))
 }
 
 // NodeSpace returns a line of the table Spaces.
@@ -63,7 +63,7 @@ func NodeSpace(number int, s Space) string {
 // TotalSpace returns the last lines of the table Spaces. virtual is the total size of
 // the working VDIs in bytes.
 func TotalSpace(s Space, virtual uint64) string {
-	return fmt.Sprintf("Total\t%s\n\nTotal virtual image size\t%s\n", s.columns(), size.Human(virtual))
+	return fmt.Sprintf("Total\t%s\n\nTotal virtual image size\t%s\n", s.columns(), units.Human(virtual))
 }
 
 // Disk returns a line of the table Disks.
@@ -145,7 +145,7 @@ func (v VDI) Flag() string {
 // Line returns a line of the table VDIs.
 func (v VDI) Line(zone *time.Location) string {
 	return fmt.Sprintf("%s %-8s %5d %7s %7s %7s %s  %7s %6s %13s %3d\n", v.Flag(), sheep.Printable(v.Name), v.SnapshotID,
-		size.Human(v.Size), size.Human(v.Used), size.Human(v.Shared),
+		units.Human(v.Size), units.Human(v.Used), units.Human(v.Shared),
 		v.created.In(zone).Format("2006-01-02 15:04"), v.ID, v.Redundancy, sheep.Printable(v.Tag), v.Shift)
 }
 
@@ -215,7 +215,7 @@ func NewStats(st proto.Stat) Stats {
 // Line returns a line of the table StatHead. name is "Client" or "Peer".
 func (s Stat) Line(name string) string {
 	return fmt.Sprintf("%s\t%d\t%d\t%d\t%d\t%d\t%d\t%s\t%s\n", name, s.Active, s.Total, s.Writes, s.Reads, s.Removes, s.Flushes,
-		size.Human(s.BytesWritten), size.Human(s.BytesRead))
+		units.Human(s.BytesWritten), units.Human(s.BytesRead))
 }
 
 // Recovery returns a line of the table Recoveries.

@@ -16,8 +16,8 @@ import (
 	"github.com/prometheus/common/model"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/placement"
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/placement"
 	"sheepdog/sheep/report"
 )
 

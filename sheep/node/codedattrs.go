@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/erasure"
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/erasure"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/report"
 )

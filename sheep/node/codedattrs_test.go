@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/erasure"
+	"sheepdog/sheep/base/erasure"
 	"sheepdog/sheep/node/nodetest"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/store/vfs/vfstest"

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"sheepdog/gateway"
-	"sheepdog/gateway/inflight"
 	"sheepdog/sheep"
 	"sheepdog/sheep/attachment"
+	"sheepdog/sheep/base/inflight"
 	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/metrics"

@@ -15,11 +15,11 @@ import (
 	"sheepdog/nbd"
 	"sheepdog/sheep"
 	"sheepdog/sheep/attachment"
+	"sheepdog/sheep/base/units"
 	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/inode"
 	"sheepdog/sheep/proto"
-	"sheepdog/sheep/size"
 )
 
 // exports offers the disks of the cluster to NBD clients: each by its name, its
@@ -121,7 +121,7 @@ func describe(v sheep.VDI, h proto.InodeHeader) string {
 	if v.Snapshot {
 		what = fmt.Sprintf("snapshot %d of %s", v.SnapID, proto.TimeFromWire(h.SnapTime).UTC().Format(time.DateTime))
 	}
-	return fmt.Sprintf("%s, %s, redundancy %v", what, size.Human(h.Size), v.Policy)
+	return fmt.Sprintf("%s, %s, redundancy %v", what, units.Human(h.Size), v.Policy)
 }
 
 // Stat says what a client would get, without opening anything.

@@ -13,10 +13,10 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/placement"
 	"sheepdog/sheep/health"
 	"sheepdog/sheep/inode"
 	"sheepdog/sheep/node/nodetest"
-	"sheepdog/sheep/placement"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
 	"sheepdog/sheep/report"

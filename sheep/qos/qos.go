@@ -18,8 +18,8 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/placement"
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/placement"
 )
 
 const (

@@ -7,10 +7,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"sheepdog/gateway/inflight"
 	"sheepdog/sheep"
 	"sheepdog/sheep/attachment"
 	"sheepdog/sheep/auth"
+	"sheepdog/sheep/base/inflight"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/metrics"
 	"sheepdog/sheep/proto"

@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
-	"sheepdog/gateway/inflight"
 	"sheepdog/recovery"
 	"sheepdog/sheep"
 	"sheepdog/sheep/attachment"
+	"sheepdog/sheep/base/inflight"
 	"sheepdog/sheep/cluster/clustertest"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/replica"

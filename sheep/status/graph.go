@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"sheepdog/sheep/base/units"
 	"sheepdog/sheep/report"
-	"sheepdog/sheep/size"
 )
 
 // A load is a series of samples that ends at the present.
@@ -45,7 +45,7 @@ func (l load) Requests() graph {
 func (l load) Throughput() graph {
 	return l.graph("Throughput",
 		func(t report.Traffic) float64 { return float64(t.Bytes) / report.LoadInterval.Seconds() },
-		func(v float64) string { return size.Rate(uint64(v)) })
+		func(v float64) string { return units.Rate(uint64(v)) })
 }
 
 func (l load) Latency() graph {

@@ -18,10 +18,10 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/units"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/listing"
 	"sheepdog/sheep/remote"
-	"sheepdog/sheep/size"
 )
 
 const (
@@ -56,7 +56,7 @@ type Source interface {
 // gateway would draw the ownership of idle disks to this node.
 func NewHandler(source Source, inodes sheep.Objects, connect func() *remote.Cluster) *Handler {
 	funcs := template.FuncMap{
-		"bytes": size.Human, "rate": size.Rate, "percent": listing.Percent,
+		"bytes": units.Human, "rate": units.Rate, "percent": listing.Percent,
 		"round": func(d time.Duration) time.Duration { return d.Round(time.Second) },
 	}
 	return &Handler{source: source, inodes: inodes, connect: connect, template: template.Must(template.New("page.html").Funcs(funcs).ParseFS(files, "*"))}

@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/placement"
+	"sheepdog/sheep/base/placement"
 	"sheepdog/sheep/store/vfs"
 )
 

@@ -7,7 +7,7 @@ import (
 	"os"
 	"path"
 
-	"sheepdog/sheep/placement"
+	"sheepdog/sheep/base/placement"
 	"sheepdog/sheep/store/vfs"
 )
 

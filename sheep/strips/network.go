@@ -7,11 +7,11 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"sheepdog/gateway/inflight"
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/erasure"
+	"sheepdog/sheep/base/inflight"
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/erasure"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/wire"
 )

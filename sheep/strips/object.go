@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/erasure"
+	"sheepdog/sheep/base/erasure"
 	"sheepdog/sheep/proto"
 )
 

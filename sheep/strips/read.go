@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"sheepdog/gateway/inflight"
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/inflight"
 	"sheepdog/sheep/proto"
 )
 

@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/erasure"
+	"sheepdog/sheep/base/erasure"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/store"
 )

@@ -8,8 +8,8 @@ import (
 	"fmt"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/placement"
 	"sheepdog/sheep/inode"
-	"sheepdog/sheep/placement"
 	"sheepdog/sheep/proto"
 )
 

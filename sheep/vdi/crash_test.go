@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/placement"
+	"sheepdog/sheep/base/placement"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/sheeptest"
 	"sheepdog/sheep/vdi"

@@ -9,8 +9,8 @@ import (
 	"slices"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/placement"
 	"sheepdog/sheep/inode"
-	"sheepdog/sheep/placement"
 	"sheepdog/sheep/proto"
 )
 

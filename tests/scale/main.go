@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/placement"
+	"sheepdog/sheep/base/placement"
 )
 
 func main() {

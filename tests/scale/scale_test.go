@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/placement"
+	"sheepdog/sheep/base/placement"
 )
 
 // TestLoadIsBalancedAndLittleMoves is what the figures of docs/scale.md say, on a

@@ -11,9 +11,9 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
+	"sheepdog/sheep/base/units"
 	"sheepdog/sheep/farm"
 	"sheepdog/sheep/farm/storage"
-	"sheepdog/sheep/size"
 )
 
 // archiveOption returns --archive.
@@ -101,7 +101,7 @@ type archiveBar struct {
 
 func (b *archiveBar) report(done, total uint64) {
 	if b.bar == nil {
-		b.bar = b.s.newProgress(b.s.app.env.Stderr, b.s.transferBar(false), total, size.Human)
+		b.bar = b.s.newProgress(b.s.app.env.Stderr, b.s.transferBar(false), total, units.Human)
 	}
 	b.bar.set(done)
 }

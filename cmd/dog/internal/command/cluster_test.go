@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/placement"
 	"sheepdog/sheep/node"
 	"sheepdog/sheep/node/nodetest"
-	"sheepdog/sheep/placement"
 	"sheepdog/sheep/proto"
 )
 

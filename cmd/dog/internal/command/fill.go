@@ -6,9 +6,9 @@ import (
 	"slices"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/units"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
-	"sheepdog/sheep/size"
 )
 
 // fill creates fillWidth objects at once, in batches of fillBatch. It completes the
@@ -95,7 +95,7 @@ func (s *session) writeHeader(ctx context.Context, id sheep.VDIID, off uint32, p
 // An object exists before the map names it. After an interrupt fill starts no more
 // objects, but still enters the finished ones, so that none leaks.
 func (s *session) fill(ctx context.Context, h *proto.InodeHeader, indexes iter.Seq[uint32], n uint64, source func(uint32) sheep.ObjectID) error {
-	bar := s.newProgress(s.out, s.app.env.StdoutWidth, n<<h.BlockShift, size.Human)
+	bar := s.newProgress(s.out, s.app.env.StdoutWidth, n<<h.BlockShift, units.Human)
 	defer bar.finish()
 	batch := make([]uint32, 0, fillBatch)
 	for i := range indexes {

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/units"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
 	"sheepdog/sheep/report"
-	"sheepdog/sheep/size"
 )
 
 // nodeDrain moves all copies off a node and shows the progress. The drain is state of
@@ -101,7 +101,7 @@ func (s *session) checkSpace(ctx context.Context, n sheep.Node, others []sheep.N
 		room += f
 	}
 	if used := total - min(free, total); used > room && !s.opts.force {
-		return fail(ExitFailure, "Node %v has %s of data and the others have room for %s (-f drains it all the same)", n, size.Human(used), size.Human(room))
+		return fail(ExitFailure, "Node %v has %s of data and the others have room for %s (-f drains it all the same)", n, units.Human(used), units.Human(room))
 	}
 	return nil
 }

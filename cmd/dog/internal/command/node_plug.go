@@ -7,10 +7,10 @@ import (
 	"strings"
 	"time"
 
+	"sheepdog/sheep/base/units"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
 	"sheepdog/sheep/report"
-	"sheepdog/sheep/size"
 )
 
 // nodeMDPlug adds disks to the entry node. The node moves objects to them in the background.
@@ -97,7 +97,7 @@ func (s *session) followUnplug(ctx context.Context, name string) error {
 		case d.Problem != "":
 			return fail(ExitFailure, "Disk %s of node %s still holds objects (%s). The node keeps trying: see dog node md info", name, s.entryName(), d.Problem)
 		case bar == nil:
-			bar = s.newProgress(s.out, s.app.env.StdoutWidth, d.Used, size.Human)
+			bar = s.newProgress(s.out, s.app.env.StdoutWidth, d.Used, units.Human)
 		default:
 			bar.set(bar.total - min(bar.total, d.Used))
 		}

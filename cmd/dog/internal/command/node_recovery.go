@@ -9,11 +9,11 @@ import (
 	"strings"
 	"time"
 
+	"sheepdog/sheep/base/units"
 	"sheepdog/sheep/listing"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
 	"sheepdog/sheep/report"
-	"sheepdog/sheep/size"
 )
 
 // A recoveryRow is a node in recovery; its JSON form is fixed.
@@ -165,10 +165,10 @@ func (r *recoveryRow) details() string {
 		fmt.Fprintf(&b, "  %d/%d objects", r.Finished, r.Total)
 	}
 	if r.Bytes > 0 {
-		fmt.Fprintf(&b, ", %s fetched", size.Human(r.Bytes))
+		fmt.Fprintf(&b, ", %s fetched", units.Human(r.Bytes))
 	}
 	if r.Left > 0 && r.Rate > 0 {
-		fmt.Fprintf(&b, ", %s/s", size.Human(r.Rate))
+		fmt.Fprintf(&b, ", %s/s", units.Human(r.Rate))
 	}
 	if r.ETA >= 1 {
 		fmt.Fprintf(&b, ", %s left", shortDuration(r.healing.ETA))

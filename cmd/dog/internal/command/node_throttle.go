@@ -4,10 +4,10 @@ import (
 	"context"
 	"strconv"
 
+	"sheepdog/sheep/base/units"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
 	"sheepdog/sheep/report"
-	"sheepdog/sheep/size"
 )
 
 // nodeGetThrottle shows the recovery throttle of the entry node.
@@ -44,7 +44,7 @@ func nodeSetThrottle(ctx context.Context, s *session) error {
 	}
 	var rate uint64
 	if len(s.args) > 2 {
-		if rate, err = size.Parse(s.args[2]); err != nil {
+		if rate, err = units.Parse(s.args[2]); err != nil {
 			return fail(ExitUsage, "Invalid rate (%s)", s.args[2])
 		}
 	}

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/units"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
-	"sheepdog/sheep/size"
 )
 
 // The default address of the entry node.
@@ -235,14 +235,14 @@ func (s *session) print(format string, args ...any) {
 // size formats n bytes: as a plain number with -r, otherwise with a unit.
 func (s *session) size(n uint64) string {
 	if s.opts.raw {
-		return size.Raw(n)
+		return units.Raw(n)
 	}
-	return size.Human(n)
+	return units.Human(n)
 }
 
 // parseSize parses a size argument.
 func parseSize(arg string) (uint64, error) {
-	n, err := size.Parse(arg)
+	n, err := units.Parse(arg)
 	if err != nil {
 		return 0, badUsage("Invalid size '%s'", arg).
 			and("You may use B, K, M, G, T or P suffixes for bytes, kilobytes, megabytes, gigabytes, terabytes and petabytes.")

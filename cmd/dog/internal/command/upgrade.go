@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/placement"
+	"sheepdog/sheep/base/placement"
 	"sheepdog/sheep/proto"
 )
 

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/units"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
 	"sheepdog/sheep/report"
-	"sheepdog/sheep/size"
 )
 
 // An object has the policy of the VDI that wrote it. So alter-copy takes a snapshot whose
@@ -168,7 +168,7 @@ func (c *conversion) run(ctx context.Context) error {
 // copyPending has head copy one object at a time.
 func (c *conversion) copyPending(ctx context.Context, head sheep.VDIID) error {
 	s, objectSize := c.s, uint64(1)<<c.head.BlockShift
-	bar := s.newProgress(s.out, s.app.env.StdoutWidth, uint64(len(c.pending))*objectSize, size.Human)
+	bar := s.newProgress(s.out, s.app.env.StdoutWidth, uint64(len(c.pending))*objectSize, units.Human)
 	defer bar.finish()
 	for _, index := range c.pending {
 		began := time.Now()

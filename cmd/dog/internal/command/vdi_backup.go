@@ -11,10 +11,10 @@ import (
 	"sync"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/units"
 	"sheepdog/sheep/inode"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
-	"sheepdog/sheep/size"
 )
 
 // compareWidth is how many objects a backup compares at once. Each takes 2*writePiece
@@ -120,7 +120,7 @@ type difference struct {
 func (b *backup) write(ctx context.Context, to *bufio.Writer) error {
 	sum := crc32.NewIEEE()
 	out := io.MultiWriter(sum, to)
-	bar := b.s.newProgress(b.s.app.env.Stderr, b.s.transferBar(b.s.arg(1) == ""), uint64(len(b.changes))<<b.shift, size.Human)
+	bar := b.s.newProgress(b.s.app.env.Stderr, b.s.transferBar(b.s.arg(1) == ""), uint64(len(b.changes))<<b.shift, units.Human)
 	defer bar.finish()
 	out.Write(appendBackupHeader(nil)) // an error stays with the writer until it is flushed
 	for d := range remote.Ordered(slices.Values(b.changes), compareWidth, func(c change) difference { return b.compare(ctx, c) }) {

@@ -5,10 +5,10 @@ import (
 	"iter"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/placement"
+	"sheepdog/sheep/base/placement"
+	"sheepdog/sheep/base/units"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
-	"sheepdog/sheep/size"
 )
 
 // vdiCheck compares the copies of a VDI's objects and repairs them.
@@ -54,7 +54,7 @@ func (s *session) checkVDI(ctx context.Context, h *proto.InodeHeader, checked *i
 	}
 	var bar *progress
 	if !s.opts.json {
-		bar = s.newProgress(s.out, s.app.env.StdoutWidth, total<<h.BlockShift, size.Human)
+		bar = s.newProgress(s.out, s.app.env.StdoutWidth, total<<h.BlockShift, units.Human)
 	}
 	defer bar.finish()
 	c := checker{s: s, ring: placement.NewRing(s.nodes.Nodes), force: force}

@@ -4,10 +4,10 @@ import (
 	"context"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/units"
 	"sheepdog/sheep/health"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
-	"sheepdog/sheep/size"
 )
 
 // maxHyperSize is the size of the largest hyper volume.
@@ -41,7 +41,7 @@ func vdiCreate(ctx context.Context, s *session) error {
 			" or use '-z' to create larger object size volume", s.size(limit), s.size(maxHyperSize))
 	}
 	copies, policy := s.opts.policy.Wire()
-	body := proto.VDIBody{Size: size.WholeSectors(n), Copies: copies, CopyPolicy: policy, StorePolicy: store, BlockShift: s.opts.shift}
+	body := proto.VDIBody{Size: units.WholeSectors(n), Copies: copies, CopyPolicy: policy, StorePolicy: store, BlockShift: s.opts.shift}
 	var f filling
 	if s.opts.prealloc {
 		slots := (body.Size + 1<<shift - 1) >> shift

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/units"
 	"sheepdog/sheep/remote"
 	"sheepdog/sheep/report"
-	"sheepdog/sheep/size"
 )
 
 const defaultBurst = time.Second
@@ -34,7 +34,7 @@ func limitOptions() []option {
 			return nil
 		}),
 		valued("", "bandwidth", "most bytes a second, e.g. 50M; 0 does not limit", func(o *options, s string) error {
-			n, err := size.Parse(s)
+			n, err := units.Parse(s)
 			if err != nil || n == 0 && s != "0" {
 				return fail(ExitUsage, "Invalid bandwidth '%s': say bytes a second, such as 512K or 50M", s)
 			}
@@ -121,7 +121,7 @@ func (s *session) printLimits(limits report.Limits) error {
 		const layout = "%-20s %8s %11s %7s\n"
 		s.print(layout, "Name", "IOPS", "Bandwidth", "Burst")
 		for _, r := range rows {
-			s.print(layout, r.Name, orDash(r.IOPS, size.Raw), orDash(r.Bandwidth, size.Rate), orDash(limits[r.Name].Burst, time.Duration.String))
+			s.print(layout, r.Name, orDash(r.IOPS, units.Raw), orDash(r.Bandwidth, units.Rate), orDash(limits[r.Name].Burst, time.Duration.String))
 		}
 	}
 	return nil

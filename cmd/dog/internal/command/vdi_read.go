@@ -4,9 +4,9 @@ import (
 	"context"
 	"sync"
 
+	"sheepdog/sheep/base/units"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
-	"sheepdog/sheep/size"
 )
 
 // A transfer keeps transferWidth requests in flight, each of at most readPiece or
@@ -28,13 +28,13 @@ type span struct {
 func (s *session) span(h *proto.InodeHeader, beyond string) (span, error) {
 	sp := span{end: h.Size}
 	if len(s.args) > 1 {
-		sp.start, _ = size.Parse(s.args[1]) // was checked before
+		sp.start, _ = units.Parse(s.args[1]) // was checked before
 	}
 	if sp.start > h.Size {
 		return span{}, fail(ExitFailure, "%s", beyond)
 	}
 	if len(s.args) > 2 {
-		n, _ := size.Parse(s.args[2])
+		n, _ := units.Parse(s.args[2])
 		sp.bounded = true
 		if n > h.Size-sp.start {
 			s.hint("The length goes beyond the end of the VDI: %d bytes are left out", n-(h.Size-sp.start))
@@ -104,7 +104,7 @@ func vdiRead(ctx context.Context, s *session) error {
 		return err
 	}
 	defer done()
-	bar := s.newProgress(s.app.env.Stderr, s.transferBar(true), sp.end-sp.start, size.Human)
+	bar := s.newProgress(s.app.env.Stderr, s.transferBar(true), sp.end-sp.start, units.Human)
 	defer bar.finish()
 	buffers := sync.Pool{New: func() any { return new([readPiece]byte) }}
 	type result struct {

@@ -4,9 +4,9 @@ import (
 	"context"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/units"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
-	"sheepdog/sheep/size"
 )
 
 // vdiResize makes a VDI larger.
@@ -18,7 +18,7 @@ func vdiResize(ctx context.Context, s *session) error {
 	if err != nil {
 		return err
 	}
-	n = size.WholeSectors(n)
+	n = units.WholeSectors(n)
 	h, err := s.open(ctx, s.name(), remote.Version{})
 	if err != nil {
 		return err

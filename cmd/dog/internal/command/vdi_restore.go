@@ -9,10 +9,10 @@ import (
 	"iter"
 	"os"
 
+	"sheepdog/sheep/base/units"
 	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
-	"sheepdog/sheep/size"
 )
 
 // vdiRestore applies a backup to its base snapshot, which gives a new snapshot.
@@ -142,7 +142,7 @@ func (r *restorer) build(ctx context.Context) error {
 		return err
 	}
 	total := r.input.size()
-	bar := s.newProgress(s.app.env.Stderr, s.transferBar(false), total, size.Human)
+	bar := s.newProgress(s.app.env.Stderr, s.transferBar(false), total, units.Human)
 	defer bar.finish()
 	r.write(r.parts(ctx), func(p part) error {
 		if len(bytes.TrimLeft(p.data, "\x00")) == 0 {

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
+	"sheepdog/sheep/base/units"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
-	"sheepdog/sheep/size"
 	"sheepdog/sheep/trash"
 )
 
@@ -80,7 +80,7 @@ func vdiTrashList(ctx context.Context, s *session) error {
 				row.Deleted, row.Until, row.Deletion, row.Tag)
 		default:
 			s.print("%s %-8s %5d %7s %7s %7s  %s  %s  %s  %s\n", flag, row.Name, row.SnapshotID,
-				size.Human(row.Size), size.Human(row.Used), size.Human(row.Shared),
+				units.Human(row.Size), units.Human(row.Used), units.Human(row.Shared),
 				d.Removed.In(zone).Format(minute), d.Until.In(zone).Format(minute), row.Deletion, row.Tag)
 		}
 	}
@@ -227,7 +227,7 @@ func (s *session) refill(ctx context.Context, r *trash.Restore, draft *proto.Ino
 		}
 		return nil
 	}
-	bar := s.newProgress(s.app.env.Stderr, s.app.env.StderrWidth, r.Size(), size.Human)
+	bar := s.newProgress(s.app.env.Stderr, s.app.env.StderrWidth, r.Size(), units.Human)
 	defer bar.finish()
 	if err := r.Run(ctx, func(p []byte, at uint64) error { return written(disk.WriteAt(ctx, p, at, false)) }, bar.add); err != nil {
 		return err

@@ -9,11 +9,11 @@ import (
 	"sync"
 	"time"
 
+	"sheepdog/sheep/base/units"
 	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/inode"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
-	"sheepdog/sheep/size"
 )
 
 // vdiWrite writes standard input to a VDI.
@@ -77,7 +77,7 @@ type part struct {
 // run transfers the input. An interrupt stops only the reading. The writes in flight
 // finish and reach the map, so that no object leaks.
 func (w *vdiWriter) run(ctx context.Context) error {
-	bar := w.s.newProgress(w.s.app.env.Stderr, w.s.transferBar(false), w.sp.end-w.sp.start, size.Human)
+	bar := w.s.newProgress(w.s.app.env.Stderr, w.s.transferBar(false), w.sp.end-w.sp.start, units.Human)
 	defer bar.finish()
 	requests := context.WithoutCancel(ctx)
 	w.write(w.parts(ctx, bar), func(p part) error {

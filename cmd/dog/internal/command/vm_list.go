@@ -6,10 +6,10 @@ import (
 	"slices"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/units"
 	"sheepdog/sheep/listing"
 	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
-	"sheepdog/sheep/size"
 )
 
 // A vmRow is one virtual machine's disk; its JSON form is fixed.
@@ -114,5 +114,5 @@ func (s *session) printVM(vm vmRow) {
 	if vm.Running && s.app.env.StdoutWidth > 0 {
 		shown = bold(status)
 	}
-	s.print("%-16s|%9s|%9s|%9s| %s\n", vm.Name, size.Human(vm.Size), size.Human(vm.Allocated), size.Human(vm.Shared), shown)
+	s.print("%-16s|%9s|%9s|%9s| %s\n", vm.Name, units.Human(vm.Size), units.Human(vm.Allocated), units.Human(vm.Shared), shown)
 }

@@ -1,4 +1,4 @@
-// Package size parses and formats amounts of bytes.
+// Package units parses and formats amounts of bytes.
 //
 // A size is a number and at most one letter: 256G, 1.5M, 0x100000, 1e6. The letters
 // are powers of 1024. The grammar is that of C Sheepdog, but the arithmetic is exact.
@@ -7,7 +7,7 @@
 //
 // There are two output forms, and scripts read both, so they never change. Raw gives
 // plain bytes. Human gives megabytes or a larger unit.
-package size
+package units
 
 import (
 	"errors"

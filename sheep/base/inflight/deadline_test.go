@@ -11,8 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"sheepdog/gateway/inflight"
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/inflight"
 )
 
 const deadline = 5 * time.Second

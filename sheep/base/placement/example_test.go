@@ -5,7 +5,7 @@ import (
 	"net/netip"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/placement"
+	"sheepdog/sheep/base/placement"
 )
 
 // Each copy of an object lies in another zone. When a node leaves, only its own copies move.

@@ -1,4 +1,4 @@
-package size_test
+package units_test
 
 import (
 	"errors"
@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"sheepdog/sheep/size"
+	"sheepdog/sheep/base/units"
 )
 
 func TestParse(t *testing.T) {
@@ -42,7 +42,7 @@ func TestParse(t *testing.T) {
 		{"leading zeros are not octal", "010", 10},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			got, err := size.Parse(test.in)
+			got, err := units.Parse(test.in)
 			if err != nil || got != test.want {
 				t.Errorf("Parse(%q) = %d, %v, want %d", test.in, got, err, test.want)
 			}
@@ -74,7 +74,7 @@ func TestParseRefuses(t *testing.T) {
 		{"endless digits", strings.Repeat("9", 100000)},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			if got, err := size.Parse(test.in); !errors.Is(err, size.ErrInvalid) {
+			if got, err := units.Parse(test.in); !errors.Is(err, units.ErrInvalid) {
 				t.Errorf("Parse = %d, %v, want ErrInvalid", got, err)
 			}
 		})
@@ -97,7 +97,7 @@ func TestHuman(t *testing.T) {
 		{16 << 50, "16 PB"},
 		{math.MaxUint64, "16 EB"},
 	} {
-		if got := size.Human(test.in); got != test.want {
+		if got := units.Human(test.in); got != test.want {
 			t.Errorf("Human(%d) = %q, want %q", test.in, got, test.want)
 		}
 	}
@@ -108,14 +108,14 @@ func FuzzParse(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, s string) {
-		n, err := size.Parse(s)
+		n, err := units.Parse(s)
 		if err != nil {
-			if !errors.Is(err, size.ErrInvalid) {
+			if !errors.Is(err, units.ErrInvalid) {
 				t.Errorf("Parse(%q): %v does not match ErrInvalid", s, err)
 			}
 			return
 		}
-		again, err := size.Parse(size.Raw(n))
+		again, err := units.Parse(units.Raw(n))
 		if err != nil || again != n {
 			t.Errorf("Parse(%q) = %d, but Parse of that = %d, %v", s, n, again, err)
 		}

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/placement"
+	"sheepdog/sheep/base/placement"
 )
 
 // label returns s padded to the 256 bytes that attributes hash.

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/placement"
+	"sheepdog/sheep/base/placement"
 	"sheepdog/sheep/sheeptest"
 )
 

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/erasure"
+	"sheepdog/sheep/base/erasure"
 )
 
 // each calls fn for all policies that C Sheepdog has.

@@ -9,8 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"sheepdog/gateway/inflight"
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/inflight"
 )
 
 // A link answers requests as fn says.
