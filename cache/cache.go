@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/rpc/wire"
 	"sheepdog/sheep/store/vfs"
-	"sheepdog/sheep/wire"
 )
 
 // MinSize is the size of the smallest cache, in bytes.

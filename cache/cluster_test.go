@@ -15,9 +15,9 @@ import (
 	"sheepdog/sheep/health"
 	"sheepdog/sheep/node"
 	"sheepdog/sheep/node/nodetest"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/report"
 )
 
 // withNodes runs test in simulated time on three whole nodes with caches. The first object of

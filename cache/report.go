@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/report"
 )
 
 // Report returns what the cache holds.

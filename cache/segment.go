@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/rpc/wire"
 	"sheepdog/sheep/store/vfs"
-	"sheepdog/sheep/wire"
 )
 
 // blockSize is the unit of checksums, of direct I/O and of disk space.

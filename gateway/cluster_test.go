@@ -12,7 +12,7 @@ import (
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/node"
 	"sheepdog/sheep/node/nodetest"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // idle is longer than an owner's clients must rest before a hand-over.

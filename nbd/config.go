@@ -6,7 +6,7 @@ import (
 	"net"
 	"time"
 
-	"sheepdog/sheep/wire"
+	"sheepdog/sheep/rpc/wire"
 )
 
 // Config holds the choices of a Server. Zero fields mean their defaults.

@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"sheepdog/sheep/wire"
+	"sheepdog/sheep/rpc/wire"
 )
 
 // A conn is one client.

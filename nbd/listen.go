@@ -11,7 +11,7 @@ import (
 	"strings"
 	"syscall"
 
-	"sheepdog/sheep/wire"
+	"sheepdog/sheep/rpc/wire"
 )
 
 // defaultPort is the port of the protocol.

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"sheepdog/sheep/wire"
+	"sheepdog/sheep/rpc/wire"
 )
 
 // errGone is the cause with which Client.Present ends after a disconnection.

@@ -3,7 +3,7 @@ package nbd
 import (
 	"encoding/binary"
 
-	"sheepdog/sheep/wire"
+	"sheepdog/sheep/rpc/wire"
 )
 
 // A header precedes every request. Integers are big-endian.

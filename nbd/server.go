@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"sheepdog/sheep/wire"
+	"sheepdog/sheep/rpc/wire"
 )
 
 // A Server offers exports to the clients of any number of listeners.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"sheepdog/nbd"
-	"sheepdog/sheep/wire/wiretest"
+	"sheepdog/sheep/rpc/wire/wiretest"
 )
 
 func (p *pipes) dialFrom(t testing.TB, host string) *client {

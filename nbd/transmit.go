@@ -6,7 +6,7 @@ import (
 	"net"
 	"time"
 
-	"sheepdog/sheep/wire"
+	"sheepdog/sheep/rpc/wire"
 )
 
 // The reader takes a request's memory from the budget before it reads the payload. So a

@@ -9,7 +9,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/base/placement"
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // A node that leaves often returns within minutes. Placement gives its objects to other

@@ -10,7 +10,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/node/nodetest"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // waits is what rig.read returns if the object waits for absent nodes.

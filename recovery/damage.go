@@ -8,7 +8,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/copies"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/report"
 )
 
 // A todo holds the schedule of the latest pass, for reports.

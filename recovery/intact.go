@@ -7,8 +7,8 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/copies"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/replica"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // A node that returns finds most of its copies unchanged. This file verifies them without their

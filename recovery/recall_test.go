@@ -11,7 +11,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/node"
 	"sheepdog/sheep/node/nodetest"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // TestAWriteOutlastsTheRepairOfACopyThatHadIt: a write is still on its way to two holders

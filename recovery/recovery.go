@@ -27,8 +27,8 @@ import (
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/copies"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/replica"
+	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/store"
 )
 

@@ -10,7 +10,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/copies"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // Recovery deletes a copy for two reasons. purge deletes a surplus copy: the object lives

@@ -15,7 +15,7 @@ import (
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/node"
 	"sheepdog/sheep/node/nodetest"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // A rig is five real storage nodes and a gateway. The nodes hold the objects of disk.

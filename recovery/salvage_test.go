@@ -11,9 +11,9 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/node/nodetest"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/report"
 	"sheepdog/sheep/store/vfs/vfstest"
 )
 

@@ -9,7 +9,7 @@ import (
 	"sheepdog/sheep/base/placement"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/copies"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // Strips repairs erasure-coded objects. Recovery decides when an object needs work, and the

@@ -12,8 +12,8 @@ import (
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/copies"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/replica"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // The verification of a copy has five steps. The first four run under the object's lock.

@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// Conditions that more than one part knows. sheep/proto has the table that
+// Conditions that more than one part knows. sheep/rpc/proto has the table that
 // carries them over the wire.
 var (
 	ErrNoObject      = errors.New("no object found")

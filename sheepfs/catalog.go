@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // A catalog lists the disks and snapshots. It asks for the state of all VDIs, and reads

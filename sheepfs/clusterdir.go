@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"sheepdog/sheep/listing"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // clusterDir returns the directory "cluster".

@@ -7,8 +7,8 @@ import (
 
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/node/nodetest"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/proto"
 )
 
 func TestALockedSnapshotIsNotDeleted(t *testing.T) {

@@ -12,8 +12,8 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/auth"
 	"sheepdog/sheep/client"
+	"sheepdog/sheep/rpc/auth"
 )
 
 // A Config holds the options of a mount. Only Server is required.

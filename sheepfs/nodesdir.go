@@ -11,7 +11,7 @@ import (
 	"sheepdog/sheep/base/units"
 	"sheepdog/sheep/listing"
 	"sheepdog/sheep/remote"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/report"
 )
 
 // askWidth is how many nodes are asked at once.

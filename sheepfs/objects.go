@@ -8,8 +8,8 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/base/placement"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // objectsHeader precedes the lines of an object table.

@@ -11,7 +11,7 @@ import (
 	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/inode"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // disks are the volumes that processes have open.

@@ -17,8 +17,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/report"
 )
 
 // A stubSheep is a sheep with one disk of five objects of 1 MiB, and its snapshot "old".

@@ -14,7 +14,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/client"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // A volumesDir is the directory "volume". It lists the disks and the names from

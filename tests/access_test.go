@@ -14,9 +14,9 @@ import (
 	"testing"
 	"time"
 
-	"sheepdog/sheep/auth/authtest"
 	sheepclient "sheepdog/sheep/client"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/auth/authtest"
+	"sheepdog/sheep/rpc/proto"
 	"sheepdog/tests/harness"
 )
 

@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/report"
 	"sheepdog/tests/harness"
 	"sheepdog/tests/load"
 	"sheepdog/tests/nbdclient"

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"sheepdog/sheep/auth"
+	"sheepdog/sheep/rpc/auth"
 	"sheepdog/tests/harness"
 )
 

@@ -18,7 +18,7 @@ import (
 	"testing"
 	"time"
 
-	"sheepdog/sheep/auth"
+	"sheepdog/sheep/rpc/auth"
 	"sheepdog/tests/harness"
 	"sheepdog/tests/native"
 	"sheepdog/tests/vhostclient"

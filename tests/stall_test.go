@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 	"sheepdog/tests/harness"
 	"sheepdog/tests/load"
 	"sheepdog/tests/native"

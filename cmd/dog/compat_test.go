@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"sheepdog/sheep/client"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 	"sheepdog/tests/tier"
 )
 

@@ -22,9 +22,9 @@ import (
 	"sheepdog/cmd/dog/internal/command"
 	"sheepdog/nbd/attach"
 	"sheepdog/sheep"
-	"sheepdog/sheep/auth"
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/auth"
 )
 
 func main() {

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // steps takes some VDIs from creation to deletion. Their names do not collide in the

@@ -18,9 +18,9 @@ import (
 	"syscall"
 	"unicode"
 
-	"sheepdog/sheep/auth"
+	"sheepdog/sheep/rpc/auth"
+	"sheepdog/sheep/rpc/wire"
 	"sheepdog/sheep/server"
-	"sheepdog/sheep/wire"
 )
 
 // closedFile, in the store directory, records that the node has served with a key. Such a

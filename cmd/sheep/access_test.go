@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"sheepdog/sheep/auth"
+	"sheepdog/sheep/rpc/auth"
 )
 
 func TestWhichStartsAreClosed(t *testing.T) {

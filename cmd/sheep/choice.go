@@ -13,10 +13,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"sheepdog/sheep/auth"
 	"sheepdog/sheep/cluster/corosync"
 	"sheepdog/sheep/cluster/gossip"
 	"sheepdog/sheep/cluster/local"
+	"sheepdog/sheep/rpc/auth"
 )
 
 // driverFile, in the store directory, has the argument of -c with which the node ran last.

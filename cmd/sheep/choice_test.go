@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"sheepdog/sheep/auth"
+	"sheepdog/sheep/rpc/auth"
 )
 
 // chooseLocal keeps a test independent of its machine.

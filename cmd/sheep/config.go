@@ -8,8 +8,8 @@ import (
 	"sheepdog/cmd/internal/logging"
 	"sheepdog/recovery"
 	"sheepdog/sheep"
-	"sheepdog/sheep/auth"
 	"sheepdog/sheep/node"
+	"sheepdog/sheep/rpc/auth"
 	"sheepdog/sheep/scrub"
 )
 

@@ -18,9 +18,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"sheepdog/sheep/auth"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/node"
+	"sheepdog/sheep/rpc/auth"
 	"sheepdog/sheep/store/vfs"
 )
 

@@ -3,7 +3,7 @@ package main
 import (
 	"sheepdog/cmd/internal/manual"
 	"sheepdog/sheep"
-	"sheepdog/sheep/auth"
+	"sheepdog/sheep/rpc/auth"
 )
 
 const description = `sheep is one node of a Sheepdog cluster. It stores copies of virtual disks in the directory

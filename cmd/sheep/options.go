@@ -8,7 +8,7 @@ import (
 
 	"sheepdog/cmd/internal/manual"
 	"sheepdog/cmd/sheep/internal/getopt"
-	"sheepdog/sheep/auth"
+	"sheepdog/sheep/rpc/auth"
 )
 
 // An option is one option of the daemon.

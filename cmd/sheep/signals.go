@@ -7,7 +7,7 @@ import (
 	"sync"
 	"syscall"
 
-	"sheepdog/sheep/auth"
+	"sheepdog/sheep/rpc/auth"
 )
 
 // signals handles the signals of a running sheep. The first SIGTERM or SIGINT stops

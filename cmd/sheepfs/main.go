@@ -19,7 +19,7 @@ import (
 	"syscall"
 
 	"sheepdog/cmd/internal/logging"
-	"sheepdog/sheep/auth"
+	"sheepdog/sheep/rpc/auth"
 	"sheepdog/sheepfs"
 )
 

@@ -15,7 +15,7 @@ import (
 
 	"sheepdog/cmd/internal/logging"
 	"sheepdog/cmd/internal/manual"
-	"sheepdog/sheep/auth"
+	"sheepdog/sheep/rpc/auth"
 	"sheepdog/sheepfs"
 )
 

@@ -8,7 +8,7 @@ import (
 	"sync"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // deferred records, for each VDI, which incarnations have answered deferred writes since

@@ -14,7 +14,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/node"
 	"sheepdog/sheep/node/nodetest"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 const vid = sheep.VDIID(7)

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/strips"
 )
 

@@ -11,7 +11,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/base/erasure"
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/strips"
 )
 

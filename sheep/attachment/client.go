@@ -8,7 +8,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/wire"
+	"sheepdog/sheep/rpc/wire"
 )
 
 // flushed is the value of client.unflushed while all writes are flushed.

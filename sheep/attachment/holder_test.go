@@ -8,8 +8,8 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/attachment"
 	"sheepdog/sheep/node/nodetest"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/proto"
 )
 
 func TestALookTakesNothing(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/blockdev"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/sheeptest"
 )
 

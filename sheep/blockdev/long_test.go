@@ -9,7 +9,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/blockdev"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // largest is the size of the largest disk that is no hyper volume: 4 TiB.

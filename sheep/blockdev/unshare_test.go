@@ -11,7 +11,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/node/nodetest"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // The client's request arrives while the copy is on its way to the holders.

@@ -9,7 +9,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/inode"
 	"sheepdog/sheep/internal/parallel"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // ZeroOptions say how a Disk makes zeroes.

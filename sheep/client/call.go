@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"sync/atomic"
 
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // A sequence number holds the index of a slot and a count of its uses. The count exposes

@@ -14,7 +14,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/client"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // connect returns a Conn and the other end of it.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // FailoverConfig holds the options of a Failover. The zero value works.

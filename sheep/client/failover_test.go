@@ -21,8 +21,8 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/client"
-	"sheepdog/sheep/proto"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/report"
 	"sheepdog/sheep/sheeptest"
 )
 

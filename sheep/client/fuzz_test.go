@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"sheepdog/sheep/client"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // FuzzAnswerStream answers three requests with arbitrary bytes, and hangs up. Each request

@@ -10,8 +10,8 @@ import (
 	"sync/atomic"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/report"
 )
 
 // A Lock is the VDI lock of a disk. It moves with its Failover from sheep to sheep. In a

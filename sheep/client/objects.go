@@ -8,7 +8,7 @@ import (
 	"sync"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // A Doer sends a request and waits for its answer, as Conn.Do does. It may be

@@ -10,7 +10,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/client"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // A recorder answers requests, and keeps them.

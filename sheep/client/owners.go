@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // Owners forwards requests to the gateways that own VDIs. A gateway that is not the

@@ -6,8 +6,8 @@ import (
 	"net/netip"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/report"
 )
 
 // Copy returns the state and the digest of the peer's copy. The peer reads the whole

@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/auth"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/auth"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // PoolConfig holds the choices of a Pool. The zero value works.

@@ -12,7 +12,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/client"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 var peerAddr = netip.MustParseAddrPort("10.0.0.1:7000")

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // One goroutine owns the connections of a Failover. Requests never dial: they use the

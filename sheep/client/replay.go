@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // A replayBuffer holds the unflushed writes to one VDI. The Failover's mu guards its

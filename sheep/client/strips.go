@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // StartStrip sends a PEER_STRIP request. It calls done once with the reply, which is a

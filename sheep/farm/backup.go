@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // A Backup is a save of exactly one snapshot. Its tag is the name of the VDI, so the

@@ -18,8 +18,8 @@ import (
 	"sheepdog/sheep/farm"
 	"sheepdog/sheep/farm/storage"
 	"sheepdog/sheep/node/nodetest"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // A world is a cluster and a directory. Its data objects hold short texts.

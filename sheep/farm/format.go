@@ -13,7 +13,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/farm/storage"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // A Format says how an archive names and encodes its blobs.

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // A name identifies no disk: two clusters may use it, and so may two disks one after the

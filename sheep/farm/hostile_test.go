@@ -15,7 +15,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/farm/storage"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 func must(t *testing.T, err error) {

@@ -6,8 +6,8 @@ import (
 	"fmt"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // Import loads the snapshots into a cluster that is in use, with prefix before each name.

@@ -8,8 +8,8 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/inode"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // A step loads one snapshot. The snapshot shares the objects that it has in common with

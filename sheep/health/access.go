@@ -3,7 +3,7 @@ package health
 import (
 	"slices"
 
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/report"
 )
 
 // access names the first open node that other machines can reach. That does not lower the

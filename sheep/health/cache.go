@@ -3,7 +3,7 @@ package health
 import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/base/units"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/report"
 )
 
 // cache adds the findings about the object cache of a node.

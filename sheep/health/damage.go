@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/report"
 )
 
 // maxListed bounds the objects and the VDIs that a report lists.

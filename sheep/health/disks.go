@@ -2,7 +2,7 @@ package health
 
 import (
 	"sheepdog/sheep"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/report"
 )
 
 // disks adds a finding for each disk of n that needs an operator.

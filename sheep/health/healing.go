@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // healing adds the copies that wait for absent nodes, and the nodes in maintenance or

@@ -18,9 +18,9 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/base/units"
 	"sheepdog/sheep/listing"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/report"
 )
 
 // A Level grades the health of a cluster. A greater level is worse.

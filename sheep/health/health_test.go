@@ -8,8 +8,8 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/listing"
-	"sheepdog/sheep/proto"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/report"
 )
 
 func TestWhatANodeTellsOfTheHealth(t *testing.T) {

@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // redundancy adds findings if VDIs need more zones than the cluster has. most is the most zones

@@ -6,8 +6,8 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/listing"
-	"sheepdog/sheep/proto"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/report"
 )
 
 // A host is a node for a forecast. Without a size it is a gateway.

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // Entries are the used slots of a map, plain or tree, by ascending index.

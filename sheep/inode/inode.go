@@ -16,7 +16,7 @@ import (
 	"fmt"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // PageSlots is how many slots of a map are read at once, so that no map is ever

@@ -10,7 +10,7 @@ import (
 	"slices"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // A Tree reads the map of a hyper volume: a B-tree whose root is in the inode. It needs

@@ -5,7 +5,7 @@ import (
 	"encoding/binary"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // CopyTree durably gives the inode of to a tree with the entries of from. Nobody else may

@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // deepen splits a root that is a leaf into two leaves.

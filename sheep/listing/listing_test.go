@@ -6,7 +6,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/listing"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/report"
 )
 
 func TestTheLineOfANodeSaysHowFullItsDiskIs(t *testing.T) {

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/report"
 )
 
 // A Scrub is the state of a node's background scrub. Its JSON form is fixed.

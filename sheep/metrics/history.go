@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/report"
 )
 
 // How far the graphs of the status page reach back.

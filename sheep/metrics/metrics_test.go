@@ -18,7 +18,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/base/placement"
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/report"
 )
 
 var update = flag.Bool("update", false, "rewrite testdata")

@@ -8,7 +8,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/report"
 )
 
 // A State is what a node knows at the time of a scrape. A report is nil if the node could

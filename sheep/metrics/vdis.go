@@ -10,7 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/report"
 )
 
 const (

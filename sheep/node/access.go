@@ -11,12 +11,12 @@ import (
 
 	"sheepdog/nbd"
 	"sheepdog/sheep"
-	"sheepdog/sheep/auth"
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/proto"
-	"sheepdog/sheep/report"
-	"sheepdog/sheep/wire"
+	"sheepdog/sheep/rpc/auth"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/report"
+	"sheepdog/sheep/rpc/wire"
 )
 
 // keyTimeout bounds the wait for the other members' verdict on this node's key.

@@ -7,12 +7,12 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/auth"
-	"sheepdog/sheep/auth/authtest"
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/node"
 	"sheepdog/sheep/node/nodetest"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/auth"
+	"sheepdog/sheep/rpc/auth/authtest"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // closedCluster returns two formatted nodes with one key.

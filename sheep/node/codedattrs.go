@@ -12,8 +12,8 @@ import (
 	"sheepdog/sheep/base/erasure"
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/proto"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/report"
 )
 
 // C Sheepdog erasure-codes the attributes of a coded VDI. This daemon replicates them, because the

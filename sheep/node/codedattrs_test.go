@@ -14,7 +14,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/base/erasure"
 	"sheepdog/sheep/node/nodetest"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/store/vfs/vfstest"
 )
 

@@ -10,7 +10,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/node/nodetest"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // TestAnObjectThatIsBeingCreatedIsNoHole holds a creation up at its holders for longer than a

@@ -16,12 +16,12 @@ import (
 
 	"sheepdog/nbd"
 	"sheepdog/sheep"
-	"sheepdog/sheep/auth"
-	"sheepdog/sheep/auth/authtest"
 	"sheepdog/sheep/health"
 	"sheepdog/sheep/node"
 	"sheepdog/sheep/node/nodetest"
-	"sheepdog/sheep/wire/wiretest"
+	"sheepdog/sheep/rpc/auth"
+	"sheepdog/sheep/rpc/auth/authtest"
+	"sheepdog/sheep/rpc/wire/wiretest"
 	"sheepdog/tests/harness"
 	"sheepdog/tests/nbdclient"
 )

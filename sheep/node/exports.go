@@ -19,7 +19,7 @@ import (
 	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/inode"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // exports offers the disks of the cluster to NBD clients: each by its name, its

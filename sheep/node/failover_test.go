@@ -10,7 +10,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/node/nodetest"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // openWriter opens "disk" through m as sheepfs does, and leaves an unflushed write in it.

@@ -10,7 +10,7 @@ import (
 
 	"sheepdog/sheep/node"
 	"sheepdog/sheep/node/nodetest"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 func TestObjectsUseTheMainAddressIfTheSecondIsDead(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"sheepdog/recovery"
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/store"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/node/nodetest"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // The object is larger than any message, and its successor lies on the other node.

@@ -5,7 +5,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/report"
 )
 
 // readLimits returns the store's table of limits. A damaged table counts as none, because

@@ -14,13 +14,13 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/auth"
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/metrics"
 	"sheepdog/sheep/remote"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/auth"
+	"sheepdog/sheep/rpc/report"
+	"sheepdog/sheep/rpc/wire"
 	"sheepdog/sheep/status"
-	"sheepdog/sheep/wire"
 )
 
 // The bounds of the monitor, the HTTP server of --metrics.

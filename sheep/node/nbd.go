@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"sheepdog/nbd"
-	"sheepdog/sheep/wire"
+	"sheepdog/sheep/rpc/wire"
 )
 
 // An nbdService is the NBD server with its sockets. It is zero if NBD is off.

@@ -9,8 +9,8 @@ import (
 	"sheepdog/sheep/base/placement"
 	"sheepdog/sheep/node"
 	"sheepdog/sheep/node/nodetest"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/store/vfs/vfstest"
 )
 

@@ -5,7 +5,7 @@ import (
 
 	"sheepdog/gateway"
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/vdi"
 )
 

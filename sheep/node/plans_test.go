@@ -17,9 +17,9 @@ import (
 	"sheepdog/sheep/health"
 	"sheepdog/sheep/inode"
 	"sheepdog/sheep/node/nodetest"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/report"
 )
 
 // A lonely cluster has three nodes and keeps one copy. Node 0 stores nothing, and executes the plans.

@@ -13,7 +13,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/node/nodetest"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/sheeptest"
 	"sheepdog/sheep/store/vfs/vfstest"
 	"sheepdog/tests/history"

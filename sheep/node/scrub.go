@@ -6,7 +6,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/inode"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/scrub"
 	"sheepdog/sheep/server"
 )

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/report"
 )
 
 // service does what the opening of a disk does first: it checks the lease, and catches up

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/report"
 )
 
 // countShare keeps the counts of a store below 1/countShare of the time.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/store"
 	"sheepdog/sheep/strips"
 )

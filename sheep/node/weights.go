@@ -9,7 +9,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/report"
 )
 
 // One disk may fill up while others are nearly empty: placement is random, and other

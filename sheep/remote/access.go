@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // SetAccess carries out an order on the disk with the name. It may be repeated. When a

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // Simple sends an operation without parameters to the daemon at addr. An empty addr

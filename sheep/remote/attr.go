@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // Attr finds, creates or deletes the attribute a, as flags say, and returns the id of

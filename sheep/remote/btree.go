@@ -8,7 +8,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/inode"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // Objects yields the allocated data objects of a VDI by ascending index. An error ends

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // ControlCache sends an order about the object cache to the daemon at addr, or to the entry

@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/proto"
 )
 
 func TestOnlyANodeThatGaveItsDataAwayHasLeftDrained(t *testing.T) {

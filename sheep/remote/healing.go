@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // SetHealDelay sets how long the cluster waits for an absent node before it rebuilds

@@ -9,7 +9,7 @@ import (
 	"math/bits"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // A Listed is one VDI of a listing. Err says why its inode, or its map, could

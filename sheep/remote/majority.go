@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/report"
 )
 
 // A LostMajority is the error for a cluster without a quorum. No node has a lease

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/report"
 )
 
 func TestMajority(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"strconv"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // A Membership is the nodes of an epoch, ordered by address and port.

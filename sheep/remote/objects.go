@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // Read fills p from offset off of object id. The error matches sheep.ErrNoObject for a

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // Policies holds the policy of each VDI, deleted ones included. An object has the policy

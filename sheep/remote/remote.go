@@ -20,7 +20,7 @@ import (
 	"syscall"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // A Conn is a connection to one daemon. It may be used concurrently.

@@ -13,8 +13,8 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/base/placement"
 	"sheepdog/sheep/node/nodetest"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // connect starts and formats a cluster of n nodes.

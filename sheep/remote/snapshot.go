@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // tagOffset is where the tag lies in an inode.

@@ -5,7 +5,7 @@ import (
 	"encoding/binary"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // CheckStrips has the cluster verify the parity of an erasure-coded object, and rebuild

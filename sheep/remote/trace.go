@@ -3,7 +3,7 @@ package remote
 import (
 	"context"
 
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // SetTracer enables or disables a tracer of the entry. The result is ResultNotSupported

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // trashPage is the size of one page of a trash list, in bytes.

@@ -9,7 +9,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/inode"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // A Version selects one VDI of a name: the snapshot with the id or the tag. The zero

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/report"
 )
 
 // Status returns the owner, the lock and the deadline of one VDI, or sheep.ErrNoVDI.

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // A Copy is a holder's report on its copy of an object. Err is set if the holder did not

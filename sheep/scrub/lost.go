@@ -8,7 +8,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // checkForced lists the objects that a forced recovery has given up. Health would otherwise

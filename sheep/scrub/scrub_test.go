@@ -12,9 +12,9 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/node"
 	"sheepdog/sheep/node/nodetest"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/report"
 	"sheepdog/sheep/scrub"
 )
 

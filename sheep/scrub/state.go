@@ -6,8 +6,8 @@ import (
 	"hash/crc32"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/report"
 )
 
 // The state of a Scrubber outlives restarts. Integers are little-endian.

@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/auth"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/auth"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // authenticate serves the proof of a key, if the connection begins with one.

@@ -10,12 +10,12 @@ import (
 	"testing"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/auth"
-	"sheepdog/sheep/auth/authtest"
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/inode"
-	"sheepdog/sheep/proto"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/auth"
+	"sheepdog/sheep/rpc/auth/authtest"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/report"
 	"sheepdog/sheep/server"
 )
 

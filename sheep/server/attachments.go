@@ -14,7 +14,7 @@ import (
 	"sheepdog/sheep/attachment"
 	"sheepdog/sheep/audit"
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // sheepfs and dog name themselves in LOCK_VDI, and write on the same connection. QEMU locks on

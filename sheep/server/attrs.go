@@ -1,6 +1,6 @@
 package server
 
-import "sheepdog/sheep/proto"
+import "sheepdog/sheep/rpc/proto"
 
 // getVDIAttr serves GET_VDI_ATTR: finds, sets or deletes an attribute. The
 // client reads the value as an object.

@@ -7,8 +7,8 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/audit"
 	"sheepdog/sheep/inode"
-	"sheepdog/sheep/proto"
-	"sheepdog/sheep/wire"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/wire"
 )
 
 // event describes what the client of r has done to a disk. The caller has not answered r yet.

@@ -1,6 +1,6 @@
 package server
 
-import "sheepdog/sheep/proto"
+import "sheepdog/sheep/rpc/proto"
 
 // cacheable reports whether a request with the flags accepts the object cache.
 func cacheable(f proto.Flags) bool { return deferrable(f) && !f.Has(proto.FlagNoObjectCache) }

@@ -6,7 +6,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // refreshSize is the length of the read with which a participant of a shared VDI reloads

@@ -5,8 +5,8 @@ import (
 	"errors"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/replica"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // getCopy serves GET_COPY, with which dog and the scrubber compare copies. It ignores the

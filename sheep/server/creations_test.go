@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/server"
 )
 

@@ -9,12 +9,12 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/attachment"
-	"sheepdog/sheep/auth"
 	"sheepdog/sheep/base/inflight"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/metrics"
-	"sheepdog/sheep/proto"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/auth"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/report"
 )
 
 // maxIO bounds the data of one object request, in bytes. A larger request gets

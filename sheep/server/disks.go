@@ -5,8 +5,8 @@ import (
 	"strings"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/report"
 )
 
 // maxDiskPaths bounds the bytes of a list of disks.

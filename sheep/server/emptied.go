@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // QEMU 5.2 deletes a snapshot in three steps. The first should empty the snapshot's map,

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // qemu sends requests as QEMU numbers them, from 0 on.

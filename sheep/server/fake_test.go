@@ -15,9 +15,9 @@ import (
 	"sheepdog/sheep/attachment"
 	"sheepdog/sheep/base/inflight"
 	"sheepdog/sheep/cluster/clustertest"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/replica"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/report"
 	"sheepdog/sheep/server"
 	"sheepdog/sheep/sheeptest"
 )

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/server"
 )
 

@@ -8,7 +8,7 @@ import (
 	"net"
 	"testing"
 
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/server"
 )
 

@@ -3,7 +3,7 @@ package server
 import (
 	"time"
 
-	"sheepdog/sheep/wire"
+	"sheepdog/sheep/rpc/wire"
 )
 
 // hangupPoll is how often a connection that is not being read is polled for a hang-up.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // setHealDelay serves SET_HEAL_DELAY. The payload is the delay in nanoseconds.

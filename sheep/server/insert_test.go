@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // TestASnapshotIsPutBeneathTheHead has a client make a snapshot of a disk from another one.

@@ -3,8 +3,8 @@ package server
 import (
 	"errors"
 
-	"sheepdog/sheep/proto"
-	"sheepdog/sheep/wire"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/wire"
 )
 
 // Each connection takes a file descriptor, and the store, the peers and the cluster log

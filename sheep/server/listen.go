@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"sheepdog/sheep/wire"
+	"sheepdog/sheep/rpc/wire"
 )
 
 // Listen opens a listener at addr: host:port, or unix:path as wire.ListenUnix does.

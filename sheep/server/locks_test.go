@@ -6,7 +6,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/server"
 )
 

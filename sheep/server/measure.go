@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"sheepdog/sheep/metrics"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // A measurement times one request for the metrics. The zero value times nothing.

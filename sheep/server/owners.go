@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // This file serves forwarded requests. The node answers them or refuses them as "not

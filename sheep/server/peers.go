@@ -5,9 +5,9 @@ import (
 	"fmt"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/replica"
-	"sheepdog/sheep/wire"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/wire"
 )
 
 // planOwnerRead reserves what a read by a gateway returns.

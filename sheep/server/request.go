@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
-	"sheepdog/sheep/wire"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/wire"
 )
 
 // A Request is a request with its complete payload. The handler calls Reply or Drop

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/auth"
-	"sheepdog/sheep/proto"
-	"sheepdog/sheep/wire"
+	"sheepdog/sheep/rpc/auth"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/wire"
 )
 
 // A Class groups requests by what they may wait for. Client requests wait for owners and

@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/server"
 	"sheepdog/tests/tier"
 )

@@ -11,11 +11,11 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/auth"
-	"sheepdog/sheep/auth/authtest"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/auth"
+	"sheepdog/sheep/rpc/auth/authtest"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/wire/wiretest"
 	"sheepdog/sheep/server"
-	"sheepdog/sheep/wire/wiretest"
 )
 
 const greedyHost, otherHost = "192.0.2.1", "192.0.2.2"

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/server"
 )
 

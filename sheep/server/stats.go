@@ -3,7 +3,7 @@ package server
 import (
 	"sync/atomic"
 
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // stats counts what this node did since it started.

@@ -5,8 +5,8 @@ import (
 	"encoding/binary"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
-	"sheepdog/sheep/wire"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/wire"
 )
 
 // Strips is this node's part in erasure coding. strips.Service has the contract.

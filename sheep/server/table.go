@@ -2,8 +2,8 @@ package server
 
 import (
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
-	"sheepdog/sheep/wire"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/wire"
 )
 
 // operations returns the opcode table. Package proto has each opcode's name and version,

@@ -6,7 +6,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/audit"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // A read of a limited disk waits before it runs. A change runs at once, and its answer

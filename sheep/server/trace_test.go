@@ -15,7 +15,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/client"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // A traceLine is a message that was recorded between QEMU 5.2 and C's server.

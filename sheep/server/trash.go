@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // A Trash holds this node's copies of the objects of deleted VDIs.

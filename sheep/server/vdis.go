@@ -9,7 +9,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/audit"
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // vdiReply answers a lookup or creation.

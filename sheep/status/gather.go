@@ -14,7 +14,7 @@ import (
 	"sheepdog/sheep/health"
 	"sheepdog/sheep/listing"
 	"sheepdog/sheep/remote"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/report"
 )
 
 const (

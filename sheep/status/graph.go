@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"sheepdog/sheep/base/units"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/report"
 )
 
 // A load is a series of samples that ends at the present.

@@ -10,8 +10,8 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/inode"
 	"sheepdog/sheep/listing"
-	"sheepdog/sheep/proto"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/report"
 )
 
 const (

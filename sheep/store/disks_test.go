@@ -17,8 +17,8 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/report"
 	"sheepdog/sheep/store"
 	"sheepdog/sheep/store/vfs"
 	"sheepdog/sheep/store/vfs/vfstest"

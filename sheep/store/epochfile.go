@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // An epoch file has the layout of C Sheepdog, which has no checksum. A starting cluster

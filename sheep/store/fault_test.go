@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/store"
 	"sheepdog/sheep/store/vfs"
 	"sheepdog/sheep/store/vfs/vfstest"

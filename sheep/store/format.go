@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"path"
 
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/store/journal"
 )
 

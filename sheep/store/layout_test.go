@@ -20,7 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/store"
 	"sheepdog/sheep/store/vfs/vfstest"
 	"sheepdog/tests/tier"

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/report"
 	"sheepdog/sheep/store"
 	"sheepdog/sheep/store/vfs/vfstest"
 )

@@ -7,7 +7,7 @@ import (
 	"os"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/report"
 )
 
 // Doubts returns the ranges in which the object's file, of size bytes, may be wrong. These are the

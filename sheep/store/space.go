@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/report"
 	"sheepdog/sheep/store/vfs"
 )
 

@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/rpc/wire"
 	"sheepdog/sheep/store/journal"
-	"sheepdog/sheep/wire"
 )
 
 // Limits of staged writes, which live in memory.

@@ -14,7 +14,7 @@ import (
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/node"
 	"sheepdog/sheep/node/nodetest"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 const objectSize = 1 << 20 // as nodetest formats clusters

@@ -12,8 +12,8 @@ import (
 	"sheepdog/sheep/base/inflight"
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/proto"
-	"sheepdog/sheep/wire"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/wire"
 )
 
 // Peers sends requests to other nodes. client.Peers has the contract.

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // usualState is room for a StripState with some dozen staged writes, in bytes.

@@ -12,8 +12,8 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/replica"
+	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/store"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/base/erasure"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/store"
 )
 

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // A restore has up to copyWidth pieces of up to pieceSize bytes in memory.

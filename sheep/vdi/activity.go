@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/report"
 )
 
 // maxFailures is how many of the plans that were given up a node remembers.

@@ -14,8 +14,8 @@ import (
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/inode"
 	"sheepdog/sheep/node/nodetest"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/vdi"
 )
 

@@ -13,7 +13,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/base/placement"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/sheeptest"
 	"sheepdog/sheep/vdi"
 )

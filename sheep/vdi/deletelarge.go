@@ -9,7 +9,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/inode"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // Related plans run one at a time, so one that released all objects of a large VDI would hold up

@@ -3,7 +3,7 @@ package vdi
 import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/inode"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // The decoders of plans for the fuzz target.

@@ -7,7 +7,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/inode"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // The map of a hyper volume is a B-tree with its root in the inode. Clients change it in

@@ -9,7 +9,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/inode"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // The package comment explains the counters of a ledger. A snapshot or clone changes only

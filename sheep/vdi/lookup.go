@@ -11,7 +11,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/base/placement"
 	"sheepdog/sheep/inode"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // A query names a VDI: the head of Name, or the snapshot of it that has Tag or

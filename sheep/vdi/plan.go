@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // Another node may have to finish a plan, and has only the log and the objects for that.

@@ -5,7 +5,7 @@ import (
 
 	"sheepdog/sheep/inode"
 	"sheepdog/sheep/internal/parallel"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // grefOffset returns the offset in an inode of the reference of slot i.

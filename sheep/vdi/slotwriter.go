@@ -8,7 +8,7 @@ import (
 	"sync"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // A slotWriter enters new objects into maps by group commit. While one write to an inode

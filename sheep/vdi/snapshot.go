@@ -7,7 +7,7 @@ import (
 	"fmt"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // Snapshot atomically makes the head of the name a snapshot, and returns the new head.

@@ -8,7 +8,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/inode"
 	"sheepdog/sheep/internal/parallel"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // An entry of a tree has no room for a reference, so hyper volumes have no ledgers. A

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // TestWatchMap checks that the owner's Guard tells of each map write, in order,

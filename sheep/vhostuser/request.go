@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"sheepdog/sheep/wire"
+	"sheepdog/sheep/rpc/wire"
 )
 
 // The kinds of virtio-blk requests, and their results: never renumber.

@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"sheepdog/sheep/wire"
+	"sheepdog/sheep/rpc/wire"
 )
 
 // One goroutine at a time, the poller, takes requests from a ring. It gives them to

@@ -18,7 +18,7 @@ import (
 	"strings"
 	"time"
 
-	"sheepdog/sheep/auth"
+	"sheepdog/sheep/rpc/auth"
 	"sheepdog/tests/harness"
 )
 

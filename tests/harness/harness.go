@@ -22,7 +22,7 @@ import (
 	"testing"
 	"time"
 
-	"sheepdog/sheep/auth"
+	"sheepdog/sheep/rpc/auth"
 	"sheepdog/tests/tier"
 )
 

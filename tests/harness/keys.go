@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"sheepdog/sheep/auth"
+	"sheepdog/sheep/rpc/auth"
 )
 
 // KeyFile returns where the programs of host i look for the cluster key.

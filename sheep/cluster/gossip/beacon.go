@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"sheepdog/sheep/auth"
+	"sheepdog/sheep/rpc/auth"
 )
 
 // A beacon is a multicast datagram by which a node tells its network where it is:

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/auth"
 	"sheepdog/sheep/cluster/internal/boottime"
+	"sheepdog/sheep/rpc/auth"
 )
 
 // DefaultPort is the port of the cluster's traffic: TCP and UDP.

@@ -15,8 +15,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/auth"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/rpc/auth"
 )
 
 var _ cluster.Driver = (*Driver)(nil)

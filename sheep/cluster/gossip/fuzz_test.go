@@ -13,10 +13,10 @@ import (
 	"testing"
 	"time"
 
-	"sheepdog/sheep/auth"
-	"sheepdog/sheep/auth/authtest"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/cluster/gossip"
+	"sheepdog/sheep/rpc/auth"
+	"sheepdog/sheep/rpc/auth/authtest"
 )
 
 // fuzzedNode starts a cluster of one node for all inputs of a fuzz target.

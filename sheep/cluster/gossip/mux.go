@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/auth"
+	"sheepdog/sheep/rpc/auth"
 
 	"github.com/hashicorp/memberlist"
 )

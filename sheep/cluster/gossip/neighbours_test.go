@@ -9,10 +9,10 @@ import (
 	"testing"
 	"time"
 
-	"sheepdog/sheep/auth"
-	"sheepdog/sheep/auth/authtest"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/cluster/gossip"
+	"sheepdog/sheep/rpc/auth"
+	"sheepdog/sheep/rpc/auth/authtest"
 )
 
 func unused() bool { return false }

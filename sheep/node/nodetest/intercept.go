@@ -5,7 +5,7 @@ import (
 	"net"
 	"net/netip"
 
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // An Interceptor sees a request on its way from one node to another. The request waits

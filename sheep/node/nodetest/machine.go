@@ -12,11 +12,11 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/auth"
 	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/node"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/auth"
 	"sheepdog/sheep/store"
 	"sheepdog/sheep/store/vfs/vfstest"
 )

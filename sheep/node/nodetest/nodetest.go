@@ -20,14 +20,14 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/auth"
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/cluster/clustertest"
 	"sheepdog/sheep/node"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/auth"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/report"
 	"sheepdog/sheep/store"
 	"sheepdog/sheep/store/vfs/vfstest"
 )

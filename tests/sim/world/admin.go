@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/sheeptest/memnet"
 )
 

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/trash"
 	"sheepdog/tests/sim/model"
 )

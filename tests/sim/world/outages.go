@@ -9,8 +9,8 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/health"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // outages are the faults that keep their machines down until an operator's commands have ended.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"sheepdog/cmd/dog/internal/command"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // sharing returns a cluster with the shared disk bar, which clients of two nodes have.

@@ -14,11 +14,11 @@ import (
 
 	"sheepdog/cmd/dog/internal/command"
 	"sheepdog/sheep"
-	"sheepdog/sheep/auth"
 	"sheepdog/sheep/farm/storage"
 	"sheepdog/sheep/inode"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/auth"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // An archivist runs dog against a cluster with the disk web, which has two objects.

@@ -16,7 +16,7 @@ import (
 
 	"sheepdog/cmd/dog/internal/command"
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/sheeptest"
 )
 

@@ -12,8 +12,8 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/inode"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // A trailer follows the end marker of our backups, where C's dog stops reading. It tells the

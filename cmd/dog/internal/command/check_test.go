@@ -8,7 +8,7 @@ import (
 
 	"sheepdog/cmd/dog/internal/command"
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // damaged returns a cluster of four nodes with a VDI of three copies, and its

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/report"
 )
 
 // defaultCopies is the redundancy of a cluster that is formatted without -c.

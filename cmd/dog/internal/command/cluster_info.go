@@ -8,9 +8,9 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/listing"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/report"
 )
 
 // A clusterReport is the JSON form of cluster info.

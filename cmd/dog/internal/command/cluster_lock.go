@@ -3,7 +3,7 @@ package command
 import (
 	"context"
 
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // clusterLock shows or sets whether the cluster locks disks.

@@ -7,7 +7,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/remote"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/report"
 )
 
 // A memberRow is the JSON form of a member.

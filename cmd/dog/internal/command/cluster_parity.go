@@ -4,7 +4,7 @@ import (
 	"context"
 	"strconv"
 
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // clusterMinParity shows or sets how many parity strips a write must reach.

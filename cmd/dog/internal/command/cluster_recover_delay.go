@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/report"
 )
 
 // maxDuration bounds durations on the command line.

@@ -3,7 +3,7 @@ package command
 import (
 	"context"
 
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // clusterReweight makes the nodes derive their vnodes from the present sizes of their

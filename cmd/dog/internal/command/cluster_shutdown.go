@@ -3,8 +3,8 @@ package command
 import (
 	"context"
 
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // clusterShutdown stops all daemons.

@@ -10,7 +10,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/farm"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // farmSettings holds the long options of the commands that use archives.

@@ -11,7 +11,7 @@ import (
 	"sheepdog/sheep/base/placement"
 	"sheepdog/sheep/node"
 	"sheepdog/sheep/node/nodetest"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // firstPort is the port of node 0.

@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // codedText is what a coded disk begins with. It fills no whole number of stripes.

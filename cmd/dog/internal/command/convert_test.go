@@ -10,8 +10,8 @@ import (
 
 	"sheepdog/cmd/dog/internal/command"
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // convertible returns a cluster that locks, and the content of its disk "test". The disk

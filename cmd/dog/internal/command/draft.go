@@ -7,8 +7,8 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/blockdev"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/trash"
 )
 

@@ -14,8 +14,8 @@ import (
 
 	"sheepdog/cmd/dog/internal/command"
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/report"
 )
 
 // sortedLines returns the lines of s in order.

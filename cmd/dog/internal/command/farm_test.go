@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 func TestALoadAsksAndVerifiesBeforeItFormats(t *testing.T) {

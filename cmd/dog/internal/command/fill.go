@@ -7,8 +7,8 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/base/units"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // fill creates fillWidth objects at once, in batches of fillBatch. It completes the

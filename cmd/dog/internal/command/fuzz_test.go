@@ -8,9 +8,9 @@ import (
 	"testing/synctest"
 
 	"sheepdog/cmd/dog/internal/command"
-	"sheepdog/sheep/auth"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/auth"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // A lyingConn overwrites a part of each answer to one opcode. off counts from the start of

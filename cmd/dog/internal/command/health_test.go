@@ -5,7 +5,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 func wantHealth(t *testing.T, c *cluster, status int, text string) {

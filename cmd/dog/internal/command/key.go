@@ -5,7 +5,7 @@ import (
 	"errors"
 	"io/fs"
 
-	"sheepdog/sheep/auth"
+	"sheepdog/sheep/rpc/auth"
 )
 
 func keyOptions() []option {

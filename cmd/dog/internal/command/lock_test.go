@@ -6,9 +6,9 @@ import (
 	"strings"
 	"testing"
 
-	"sheepdog/sheep/auth"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/auth"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // lock locks a VDI through the node on the given port.

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"sheepdog/cmd/internal/manual"
-	"sheepdog/sheep/auth"
+	"sheepdog/sheep/rpc/auth"
 )
 
 const description = `dog creates, copies, backs up and deletes virtual disks (VDIs), shows the nodes, and formats

@@ -9,9 +9,9 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/base/units"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/report"
 )
 
 // nodeDrain moves all copies off a node and shows the progress. The drain is state of

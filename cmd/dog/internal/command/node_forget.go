@@ -6,7 +6,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/remote"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/report"
 )
 
 // nodeForget drops the record of a drained node that has stopped. It refuses while the node may

@@ -7,7 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // nodeFormat writes the file node_config, which chooses the store driver of a stopped

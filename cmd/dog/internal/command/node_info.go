@@ -8,7 +8,7 @@ import (
 	"sheepdog/sheep/health"
 	"sheepdog/sheep/listing"
 	"sheepdog/sheep/remote"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/report"
 )
 
 // A spaceRow is how full a node is; its JSON form is fixed.

@@ -8,9 +8,9 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/health"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/report"
 )
 
 // findNode returns the node that arg names by number or by address. An address may be

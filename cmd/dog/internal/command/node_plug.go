@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"sheepdog/sheep/base/units"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/report"
 )
 
 // nodeMDPlug adds disks to the entry node. The node moves objects to them in the background.

@@ -11,9 +11,9 @@ import (
 
 	"sheepdog/sheep/base/units"
 	"sheepdog/sheep/listing"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/report"
 )
 
 // A recoveryRow is a node in recovery; its JSON form is fixed.

@@ -6,7 +6,7 @@ import (
 
 	"sheepdog/sheep/listing"
 	"sheepdog/sheep/remote"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/report"
 )
 
 // A statReport is the JSON form of node stat.

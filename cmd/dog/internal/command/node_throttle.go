@@ -5,9 +5,9 @@ import (
 	"strconv"
 
 	"sheepdog/sheep/base/units"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/report"
 )
 
 // nodeGetThrottle shows the recovery throttle of the entry node.

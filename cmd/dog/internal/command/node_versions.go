@@ -10,7 +10,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/listing"
 	"sheepdog/sheep/remote"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/report"
 )
 
 const (

@@ -4,8 +4,8 @@ import (
 	"context"
 	"strconv"
 
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // nodeVNodesSet sets the number of vnodes of the node.

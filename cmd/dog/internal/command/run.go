@@ -30,8 +30,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"sheepdog/nbd/attach"
-	"sheepdog/sheep/auth"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/auth"
 )
 
 // The exit statuses of dog.

@@ -13,8 +13,8 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/base/units"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // The default address of the entry node.

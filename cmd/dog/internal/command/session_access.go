@@ -12,7 +12,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/listing"
 	"sheepdog/sheep/remote"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/report"
 )
 
 // attachments returns who has the disks. It is for commands that C's dog has, too. A daemon

@@ -6,9 +6,9 @@ import (
 	"fmt"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/auth"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/auth"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // keyFile returns the name of the file with the cluster key.

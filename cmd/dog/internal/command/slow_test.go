@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/report"
 )
 
 // hanging returns a cluster whose nodes 0 and 2 report a slow request of every form.

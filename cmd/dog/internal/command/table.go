@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"sheepdog/sheep/listing"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // A group is the first word of a command line.

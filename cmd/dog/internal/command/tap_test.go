@@ -8,12 +8,12 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/auth"
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/node/nodetest"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/auth"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/report"
 )
 
 // A tap sits between dog and the nodes. It records dog's requests and passes them on,

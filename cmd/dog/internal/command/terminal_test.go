@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"sheepdog/cmd/dog/internal/command"
-	"sheepdog/sheep/proto"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/report"
 )
 
 // atTerminal runs a command line for a person who types answer.

@@ -16,8 +16,8 @@ import (
 
 	"sheepdog/cmd/dog/internal/command"
 	"sheepdog/sheep/node"
-	"sheepdog/sheep/proto"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/report"
 )
 
 var update = flag.Bool("update", false, "rewrite the transcripts in testdata")

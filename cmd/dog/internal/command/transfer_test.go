@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"sheepdog/cmd/dog/internal/command"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/sheeptest"
 )
 

@@ -9,9 +9,9 @@ import (
 
 	"sheepdog/cmd/dog/internal/command"
 	"sheepdog/sheep"
-	"sheepdog/sheep/auth"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/auth"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // A mortalConn is a connection of a dog that is killed after so many requests.

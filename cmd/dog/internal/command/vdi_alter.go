@@ -9,9 +9,9 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/base/units"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/report"
 )
 
 // An object has the policy of the VDI that wrote it. So alter-copy takes a snapshot whose

@@ -12,8 +12,8 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/farm"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // backupTag is the time layout of the tags of the snapshots that vdi backup takes itself. The

@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"sheepdog/sheep/farm"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/proto"
 )
 
 func restoreOptions() []option {

@@ -4,8 +4,8 @@ import (
 	"context"
 	"io"
 
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // vdiSetattr sets or deletes an attribute.

@@ -13,8 +13,8 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/base/units"
 	"sheepdog/sheep/inode"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // compareWidth is how many objects a backup compares at once. Each takes 2*writePiece

@@ -9,9 +9,9 @@ import (
 	"sync/atomic"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/report"
 )
 
 // A cacheRow is the object cache of one node; its JSON form is fixed.

@@ -7,8 +7,8 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/base/placement"
 	"sheepdog/sheep/base/units"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // vdiCheck compares the copies of a VDI's objects and repairs them.

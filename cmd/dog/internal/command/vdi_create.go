@@ -6,8 +6,8 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/base/units"
 	"sheepdog/sheep/health"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // maxHyperSize is the size of the largest hyper volume.

@@ -9,8 +9,8 @@ import (
 	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/inode"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // disk opens a VDI as a block device.

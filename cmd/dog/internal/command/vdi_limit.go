@@ -11,7 +11,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/base/units"
 	"sheepdog/sheep/remote"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/report"
 )
 
 const defaultBurst = time.Second

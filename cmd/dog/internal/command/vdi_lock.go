@@ -9,9 +9,9 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/listing"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/report"
 )
 
 // A lockRow is one lock of a listing; its JSON form is fixed.

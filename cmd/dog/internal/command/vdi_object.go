@@ -9,9 +9,9 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/base/placement"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/report"
 )
 
 // objectIndexes is how many data objects a VDI may have, plain or hyper.

@@ -5,8 +5,8 @@ import (
 	"sync"
 
 	"sheepdog/sheep/base/units"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // A transfer keeps transferWidth requests in flight, each of at most readPiece or

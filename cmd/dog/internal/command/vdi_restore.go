@@ -11,8 +11,8 @@ import (
 
 	"sheepdog/sheep/base/units"
 	"sheepdog/sheep/blockdev"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // vdiRestore applies a backup to its base snapshot, which gives a new snapshot.

@@ -3,8 +3,8 @@ package command
 import (
 	"context"
 
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // vdiRollback replaces the working VDI by a clone of a snapshot. The cluster first

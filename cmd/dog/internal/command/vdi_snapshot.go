@@ -5,8 +5,8 @@ import (
 	"errors"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // vdiSnapshot freezes the working VDI as a snapshot. It takes no lock: a snapshot of a

@@ -5,8 +5,8 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/base/placement"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // A trackReport is the JSON form of vdi track.

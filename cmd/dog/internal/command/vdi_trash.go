@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"sheepdog/sheep/base/units"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/trash"
 )
 

@@ -5,8 +5,8 @@ import (
 	"strings"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // A family is the forest that vdi tree draws. A clone is a root, because its name

@@ -12,8 +12,8 @@ import (
 	"sheepdog/sheep/base/units"
 	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/inode"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // vdiWrite writes standard input to a VDI.

@@ -8,8 +8,8 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/base/units"
 	"sheepdog/sheep/listing"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // A vmRow is one virtual machine's disk; its JSON form is fixed.

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // noticeDelay is how long a request may take before dog prints a notice.

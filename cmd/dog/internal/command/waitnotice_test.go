@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"sheepdog/cmd/dog/internal/command"
-	"sheepdog/sheep/auth"
-	"sheepdog/sheep/proto"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/rpc/auth"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // A silent daemon takes requests and answers none, as without a majority.

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // fuzzStable checks that a value which decodes comes back equal from its own bytes.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // A rule turns input into what Append makes of it: it blanks what a layout

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // fromHex decodes hexadecimal digits, spaces between them ignored.

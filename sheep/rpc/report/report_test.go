@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
-	"sheepdog/sheep/report"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/report"
 )
 
 func TestGetAsksAgainUntilALongReportFits(t *testing.T) {

@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/auth"
-	"sheepdog/sheep/auth/authtest"
+	"sheepdog/sheep/rpc/auth"
+	"sheepdog/sheep/rpc/auth/authtest"
 	"sheepdog/tests/tier"
 )
 

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"sheepdog/sheep/wire"
+	"sheepdog/sheep/rpc/wire"
 )
 
 const (

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // The operations by scope, and those that are served while a cluster waits, as

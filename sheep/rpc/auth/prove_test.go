@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/auth"
-	"sheepdog/sheep/auth/authtest"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/auth"
+	"sheepdog/sheep/rpc/auth/authtest"
+	"sheepdog/sheep/rpc/proto"
 )
 
 const (

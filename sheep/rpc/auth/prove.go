@@ -13,7 +13,7 @@ import (
 	"slices"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // ErrOpen says that a node has no key to check a proof with. It comes with sheep.ErrDenied.

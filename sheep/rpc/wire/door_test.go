@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"sheepdog/sheep/wire"
+	"sheepdog/sheep/rpc/wire"
 )
 
 // occupy seats connections that are not expendable until the door refuses one.

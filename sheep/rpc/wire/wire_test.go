@@ -18,7 +18,7 @@ import (
 	"time"
 	"weak"
 
-	"sheepdog/sheep/wire"
+	"sheepdog/sheep/rpc/wire"
 )
 
 // counter counts how often it was told.

@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"sheepdog/sheep/wire"
+	"sheepdog/sheep/rpc/wire"
 )
 
 // pair returns both ends of a connection.

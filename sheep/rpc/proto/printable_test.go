@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 func TestEachClientGetsAResultThatItCanPrint(t *testing.T) {

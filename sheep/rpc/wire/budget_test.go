@@ -4,7 +4,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"sheepdog/sheep/wire"
+	"sheepdog/sheep/rpc/wire"
 )
 
 const mib = 1 << 20

@@ -12,7 +12,7 @@ import (
 	"slices"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // A connection that proves a key begins with four messages:

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"sheepdog/sheep/auth"
+	"sheepdog/sheep/rpc/auth"
 )
 
 // NewKeyring returns a ring with a new key.

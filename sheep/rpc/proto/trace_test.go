@@ -15,7 +15,7 @@ import (
 	"testing"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // A line of a trace; testdata/traces/README.md describes them.

@@ -2,7 +2,7 @@ package report
 
 import (
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // Permits reports whether a connection of the given role may send the GET_REPORT request h.

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 func TestEveryOpcodeStatesItsRole(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/proto"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // A span is what a layout has at an offset, in hexadecimal. All bytes that no
