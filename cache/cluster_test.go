@@ -11,13 +11,13 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/health"
 	"sheepdog/sheep/node"
 	"sheepdog/sheep/node/nodetest"
 	"sheepdog/sheep/remote"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/rpc/report"
+	"sheepdog/sheep/volume/blockdev"
 )
 
 // withNodes runs test in simulated time on three whole nodes with caches. The first object of

@@ -11,8 +11,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/sheeptest"
+	"sheepdog/sheep/volume/blockdev"
 	"sheepdog/tests/history"
 )
 

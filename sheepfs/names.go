@@ -5,8 +5,8 @@ import (
 	"strings"
 	"syscall"
 
-	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/remote"
+	"sheepdog/sheep/volume/blockdev"
 )
 
 // maxName is the most bytes of names and tags.

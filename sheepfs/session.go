@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/client"
-	"sheepdog/sheep/inode"
 	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/volume/blockdev"
+	"sheepdog/sheep/volume/inode"
 )
 
 // disks are the volumes that processes have open.

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/blockdev"
+	"sheepdog/sheep/volume/blockdev"
 )
 
 // ioErrno returns the error number for I/O on an open volume. A deleted disk or a lost

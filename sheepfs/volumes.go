@@ -12,9 +12,9 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/volume/blockdev"
 )
 
 // A volumesDir is the directory "volume". It lists the disks and the names from

@@ -11,10 +11,10 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/attachment"
-	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/node"
 	"sheepdog/sheep/node/nodetest"
 	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/volume/blockdev"
 )
 
 const objectSize = 1 << 20

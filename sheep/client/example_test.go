@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"log"
 
-	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/client"
+	"sheepdog/sheep/volume/blockdev"
 )
 
 // A program looks a disk up over one connection.

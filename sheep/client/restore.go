@@ -10,8 +10,8 @@ import (
 	"sync"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/inode"
 	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/volume/inode"
 )
 
 // A sheep that dies may take deferred writes with it. The client still has them in its

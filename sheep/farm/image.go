@@ -6,9 +6,9 @@ import (
 	"slices"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/inode"
 	"sheepdog/sheep/remote"
 	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/volume/inode"
 )
 
 // An image is one saved snapshot of a VDI.

@@ -7,9 +7,9 @@ import (
 	"slices"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/inode"
 	"sheepdog/sheep/remote"
 	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/volume/inode"
 )
 
 // A step loads one snapshot. The snapshot shares the objects that it has in common with

@@ -7,9 +7,9 @@ import (
 	"testing"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/inode"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/rpc/report"
+	"sheepdog/sheep/volume/inode"
 )
 
 func TestObjectsAreCountedOnceWithTheWorst(t *testing.T) {

@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/inode"
 	"sheepdog/sheep/remote"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/rpc/report"
+	"sheepdog/sheep/volume/inode"
 )
 
 // heirsTimeout bounds the search for heirs, because a read may hang in a damaged cluster.

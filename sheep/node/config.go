@@ -13,14 +13,14 @@ import (
 	"sheepdog/recovery"
 	"sheepdog/sheep"
 	"sheepdog/sheep/attachment"
-	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/replica"
 	"sheepdog/sheep/rpc/auth"
 	"sheepdog/sheep/scrub"
 	"sheepdog/sheep/server"
 	"sheepdog/sheep/store"
-	"sheepdog/sheep/vdi"
+	"sheepdog/sheep/volume/blockdev"
+	"sheepdog/sheep/volume/vdi"
 )
 
 // A Config describes a node. Dir, Addr, Driver and Log are required.

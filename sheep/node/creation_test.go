@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/node/nodetest"
 	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/volume/blockdev"
 )
 
 // TestAnObjectThatIsBeingCreatedIsNoHole holds a creation up at its holders for longer than a

@@ -10,8 +10,8 @@ import (
 	"sheepdog/nbd"
 	"sheepdog/sheep"
 	"sheepdog/sheep/attachment"
-	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/metrics"
+	"sheepdog/sheep/volume/blockdev"
 )
 
 // A device is a disk as one NBD client or guest sees it.

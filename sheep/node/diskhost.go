@@ -10,11 +10,11 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/attachment"
 	"sheepdog/sheep/base/inflight"
-	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/metrics"
 	"sheepdog/sheep/qos"
-	"sheepdog/sheep/vdi"
+	"sheepdog/sheep/volume/blockdev"
+	"sheepdog/sheep/volume/vdi"
 )
 
 // A diskHost is the blockdev.LocalHost of this node. Its requests take the same path as

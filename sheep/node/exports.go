@@ -16,10 +16,10 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/attachment"
 	"sheepdog/sheep/base/units"
-	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/inode"
 	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/volume/blockdev"
+	"sheepdog/sheep/volume/inode"
 )
 
 // exports offers the disks of the cluster to NBD clients: each by its name, its

@@ -5,7 +5,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/vdi"
+	"sheepdog/sheep/volume/vdi"
 )
 
 // The cluster calls its hooks in the order of the log, and applies no further entry

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/inode"
 	"sheepdog/sheep/node/nodetest"
 	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/volume/inode"
 )
 
 // These tests create VDIs whose policy is wider than the cluster's default. The table of

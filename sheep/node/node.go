@@ -20,7 +20,6 @@ import (
 	"sheepdog/sheep/attachment"
 	"sheepdog/sheep/base/inflight"
 	"sheepdog/sheep/base/placement"
-	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/metrics"
@@ -33,7 +32,8 @@ import (
 	"sheepdog/sheep/server"
 	"sheepdog/sheep/store"
 	"sheepdog/sheep/strips"
-	"sheepdog/sheep/vdi"
+	"sheepdog/sheep/volume/blockdev"
+	"sheepdog/sheep/volume/vdi"
 )
 
 // ErrExpelled says that the cluster has gone on without this node. The caller may call Run

@@ -6,7 +6,7 @@ import (
 	"sheepdog/gateway"
 	"sheepdog/sheep"
 	"sheepdog/sheep/rpc/proto"
-	"sheepdog/sheep/vdi"
+	"sheepdog/sheep/volume/vdi"
 )
 
 // An owner serves the requests that another gateway forwards.

@@ -7,7 +7,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/rpc/report"
-	"sheepdog/sheep/vdi"
+	"sheepdog/sheep/volume/vdi"
 )
 
 // plans reports the operations that this node executes, or will execute.

@@ -15,11 +15,11 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/base/placement"
 	"sheepdog/sheep/health"
-	"sheepdog/sheep/inode"
 	"sheepdog/sheep/node/nodetest"
 	"sheepdog/sheep/remote"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/rpc/report"
+	"sheepdog/sheep/volume/inode"
 )
 
 // A lonely cluster has three nodes and keeps one copy. Node 0 stores nothing, and executes the plans.

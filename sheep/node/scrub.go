@@ -5,10 +5,10 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/client"
-	"sheepdog/sheep/inode"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/scrub"
 	"sheepdog/sheep/server"
+	"sheepdog/sheep/volume/inode"
 )
 
 // newScrub makes the scrubber of this node, whose requests d serves.

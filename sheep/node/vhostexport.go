@@ -6,9 +6,9 @@ import (
 
 	"sheepdog/nbd"
 	"sheepdog/sheep"
-	"sheepdog/sheep/blockdev"
-	"sheepdog/sheep/inode"
 	"sheepdog/sheep/vhostuser"
+	"sheepdog/sheep/volume/blockdev"
+	"sheepdog/sheep/volume/inode"
 )
 
 // A vhostExport is the head of a name as a vhostuser.Export.

@@ -11,12 +11,12 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/client"
-	"sheepdog/sheep/inode"
 	"sheepdog/sheep/rpc/auth"
 	"sheepdog/sheep/rpc/auth/authtest"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/rpc/report"
 	"sheepdog/sheep/server"
+	"sheepdog/sheep/volume/inode"
 )
 
 // serveClosed serves a closed node at a UNIX socket, and returns its address.

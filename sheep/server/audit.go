@@ -6,9 +6,9 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/audit"
-	"sheepdog/sheep/inode"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/rpc/wire"
+	"sheepdog/sheep/volume/inode"
 )
 
 // event describes what the client of r has done to a disk. The caller has not answered r yet.

@@ -10,7 +10,7 @@ import (
 	"sheepdog/sheep/replica"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/rpc/report"
-	"sheepdog/sheep/vdi"
+	"sheepdog/sheep/volume/vdi"
 )
 
 // A Guard is the first link for the object requests of clients. It interprets inodes and

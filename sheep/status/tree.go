@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/inode"
 	"sheepdog/sheep/listing"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/rpc/report"
+	"sheepdog/sheep/volume/inode"
 )
 
 const (

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/inode"
 	"sheepdog/sheep/remote"
 	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/volume/inode"
 )
 
 // A Deletion is a deleted VDI.

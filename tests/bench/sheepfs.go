@@ -12,8 +12,8 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fs"
 
-	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/client"
+	"sheepdog/sheep/volume/blockdev"
 	"sheepdog/tests/harness"
 	"sheepdog/tests/load"
 )

@@ -12,13 +12,13 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/node"
 	"sheepdog/sheep/remote"
 	"sheepdog/sheep/rpc/auth"
 	"sheepdog/sheep/store"
 	"sheepdog/sheep/store/vfs/vfstest"
+	"sheepdog/sheep/volume/blockdev"
 )
 
 // A Machine outlives the nodes that run on it. A test may change its fields while

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/sheeptest/memnet"
+	"sheepdog/sheep/volume/blockdev"
 	"sheepdog/tests/nbdclient"
 )
 

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/sheeptest/memnet"
+	"sheepdog/sheep/volume/blockdev"
 	"sheepdog/tests/sim/model"
 )
 

@@ -15,10 +15,10 @@ import (
 	"sheepdog/cmd/dog/internal/command"
 	"sheepdog/sheep"
 	"sheepdog/sheep/farm/storage"
-	"sheepdog/sheep/inode"
 	"sheepdog/sheep/remote"
 	"sheepdog/sheep/rpc/auth"
 	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/volume/inode"
 )
 
 // An archivist runs dog against a cluster with the disk web, which has two objects.

@@ -11,9 +11,9 @@ import (
 	"slices"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/inode"
 	"sheepdog/sheep/remote"
 	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/volume/inode"
 )
 
 // A trailer follows the end marker of our backups, where C's dog stops reading. It tells the

@@ -12,7 +12,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/remote"
 	"sheepdog/sheep/rpc/proto"
-	"sheepdog/sheep/vdi"
+	"sheepdog/sheep/volume/vdi"
 )
 
 // A client creates an object before it enters the object into the map. So an object

@@ -6,10 +6,10 @@ import (
 	"slices"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/remote"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/trash"
+	"sheepdog/sheep/volume/blockdev"
 )
 
 // A restore builds its content in a VDI of its own, the draft, and publishes it in one step. A

@@ -12,9 +12,9 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/base/units"
-	"sheepdog/sheep/inode"
 	"sheepdog/sheep/remote"
 	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/volume/inode"
 )
 
 // compareWidth is how many objects a backup compares at once. Each takes 2*writePiece

@@ -6,11 +6,11 @@ import (
 	"sync"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/client"
-	"sheepdog/sheep/inode"
 	"sheepdog/sheep/remote"
 	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/volume/blockdev"
+	"sheepdog/sheep/volume/inode"
 )
 
 // disk opens a VDI as a block device.

@@ -10,9 +10,9 @@ import (
 	"os"
 
 	"sheepdog/sheep/base/units"
-	"sheepdog/sheep/blockdev"
 	"sheepdog/sheep/remote"
 	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/volume/blockdev"
 )
 
 // vdiRestore applies a backup to its base snapshot, which gives a new snapshot.

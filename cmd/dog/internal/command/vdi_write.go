@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"sheepdog/sheep/base/units"
-	"sheepdog/sheep/blockdev"
-	"sheepdog/sheep/inode"
 	"sheepdog/sheep/remote"
 	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/volume/blockdev"
+	"sheepdog/sheep/volume/inode"
 )
 
 // vdiWrite writes standard input to a VDI.

@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"sheepdog/sheep/blockdev"
+	"sheepdog/sheep/volume/blockdev"
 )
 
 // An image is a regular file as the input of vdi write. Its zeroes are not written where
