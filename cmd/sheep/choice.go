@@ -13,9 +13,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"sheepdog/sheep/cluster/corosync"
-	"sheepdog/sheep/cluster/gossip"
-	"sheepdog/sheep/cluster/local"
+	"sheepdog/sheep/cluster/driver/corosync"
+	"sheepdog/sheep/cluster/driver/gossip"
+	"sheepdog/sheep/cluster/driver/local"
 	"sheepdog/sheep/rpc/auth"
 )
 

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/cluster/gossip"
-	"sheepdog/sheep/cluster/local"
+	"sheepdog/sheep/cluster/driver/gossip"
+	"sheepdog/sheep/cluster/driver/local"
 )
 
 // The cluster drivers.

@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/cluster/accord"
-	"sheepdog/sheep/cluster/corosync"
-	"sheepdog/sheep/cluster/external"
-	"sheepdog/sheep/cluster/zookeeper"
+	"sheepdog/sheep/cluster/driver/accord"
+	"sheepdog/sheep/cluster/driver/corosync"
+	"sheepdog/sheep/cluster/driver/external"
+	"sheepdog/sheep/cluster/driver/zookeeper"
 )
 
 // A serviceConfig holds the options of the drivers that use an external service.

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"sheepdog/sheep/cluster/accord/accordtest"
+	"sheepdog/sheep/cluster/driver/accord/accordtest"
 	"sheepdog/tests/tier"
 )
 

@@ -8,8 +8,8 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/cluster/gossip"
-	"sheepdog/sheep/cluster/gossip/gossiptest"
+	"sheepdog/sheep/cluster/driver/gossip"
+	"sheepdog/sheep/cluster/driver/gossip/gossiptest"
 	"sheepdog/sheep/sheeptest/memnet"
 	"sheepdog/sheep/store/vfs"
 )
