@@ -8,7 +8,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/copies"
+	"sheepdog/sheep/replica/copies"
 )
 
 // A write that had no answer may be in some copies only. Either version may win. But once

@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/copies"
+	"sheepdog/sheep/replica/copies"
 	"sheepdog/sheep/rpc/report"
 )
 

@@ -8,8 +8,8 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/copies"
 	"sheepdog/sheep/replica"
+	"sheepdog/sheep/replica/copies"
 	"sheepdog/sheep/store"
 )
 

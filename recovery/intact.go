@@ -6,8 +6,8 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/copies"
 	"sheepdog/sheep/replica"
+	"sheepdog/sheep/replica/copies"
 	"sheepdog/sheep/rpc/proto"
 )
 

@@ -26,8 +26,8 @@ import (
 	"sheepdog/sheep/base/placement"
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/copies"
 	"sheepdog/sheep/replica"
+	"sheepdog/sheep/replica/copies"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/store"
 )

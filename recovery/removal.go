@@ -9,7 +9,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/copies"
+	"sheepdog/sheep/replica/copies"
 	"sheepdog/sheep/rpc/proto"
 )
 

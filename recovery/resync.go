@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/copies"
+	"sheepdog/sheep/replica/copies"
 )
 
 // startResync reports whether writes may go on while this node fetches the object in epoch

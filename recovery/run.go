@@ -11,7 +11,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/copies"
+	"sheepdog/sheep/replica/copies"
 )
 
 // Recovery pulls: each node fetches what it should hold, and no node coordinates the

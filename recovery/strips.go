@@ -8,7 +8,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/base/placement"
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/copies"
+	"sheepdog/sheep/replica/copies"
 	"sheepdog/sheep/rpc/proto"
 )
 

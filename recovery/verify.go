@@ -11,8 +11,8 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/copies"
 	"sheepdog/sheep/replica"
+	"sheepdog/sheep/replica/copies"
 	"sheepdog/sheep/rpc/proto"
 )
 

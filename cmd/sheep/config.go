@@ -7,10 +7,10 @@ import (
 
 	"sheepdog/cmd/internal/logging"
 	"sheepdog/recovery"
+	"sheepdog/recovery/scrub"
 	"sheepdog/sheep"
 	"sheepdog/sheep/node"
 	"sheepdog/sheep/rpc/auth"
-	"sheepdog/sheep/scrub"
 )
 
 // A config is the checked command line with its defaults. Sheep starts nothing before

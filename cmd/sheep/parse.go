@@ -14,8 +14,8 @@ import (
 
 	"sheepdog/cmd/internal/logging"
 	"sheepdog/cmd/sheep/internal/getopt"
+	"sheepdog/recovery/scrub"
 	"sheepdog/sheep"
-	"sheepdog/sheep/scrub"
 )
 
 // An exit is an error of the parser that ends the program. It carries a usage error,

@@ -15,9 +15,9 @@ import (
 	"sheepdog/cmd/internal/logging"
 	"sheepdog/nbd"
 	"sheepdog/recovery"
+	"sheepdog/recovery/scrub"
 	"sheepdog/sheep"
 	"sheepdog/sheep/node"
-	"sheepdog/sheep/scrub"
 )
 
 var update = flag.Bool("update", false, "rewrite the files in testdata")

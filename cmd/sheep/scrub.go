@@ -4,7 +4,7 @@ import (
 	"strings"
 	"time"
 
-	"sheepdog/sheep/scrub"
+	"sheepdog/recovery/scrub"
 )
 
 // setScrub takes the schedule of the background scrub.

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/strips"
+	"sheepdog/sheep/replica/strips"
 )
 
 // A holder may apply a staged write only when all holders have it durably. Otherwise a

@@ -26,7 +26,7 @@ import (
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/replica"
-	"sheepdog/sheep/strips"
+	"sheepdog/sheep/replica/strips"
 )
 
 // Cluster is what the fan-out needs of the membership.

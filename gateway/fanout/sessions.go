@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/replica/strips"
 	"sheepdog/sheep/rpc/proto"
-	"sheepdog/sheep/strips"
 )
 
 const (

@@ -11,8 +11,8 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/base/erasure"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/replica/strips"
 	"sheepdog/sheep/rpc/proto"
-	"sheepdog/sheep/strips"
 )
 
 // coded is the layout of erasure-coded objects. It cuts requests into whole stripes, and

@@ -11,13 +11,13 @@ import (
 	"testing"
 	"time"
 
+	"sheepdog/recovery/scrub"
 	"sheepdog/sheep"
 	"sheepdog/sheep/node"
 	"sheepdog/sheep/node/nodetest"
 	"sheepdog/sheep/remote"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/rpc/report"
-	"sheepdog/sheep/scrub"
 )
 
 // awaitReport returns the first report of m that satisfies ok.

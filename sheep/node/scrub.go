@@ -3,10 +3,10 @@ package node
 import (
 	"context"
 
+	"sheepdog/recovery/scrub"
 	"sheepdog/sheep"
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/rpc/proto"
-	"sheepdog/sheep/scrub"
 	"sheepdog/sheep/server"
 	"sheepdog/sheep/volume/inode"
 )

@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
+	"sheepdog/sheep/replica/strips"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/store"
-	"sheepdog/sheep/strips"
 )
 
 // trashView shows the trash of the store to the server.

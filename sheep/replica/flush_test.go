@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/copies"
+	"sheepdog/sheep/replica/copies"
 	"sheepdog/sheep/store"
 	"sheepdog/sheep/store/vfs/vfstest"
 )

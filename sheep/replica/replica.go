@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/copies"
+	"sheepdog/sheep/replica/copies"
 	"sheepdog/sheep/store"
 )
 

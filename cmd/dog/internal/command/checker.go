@@ -6,10 +6,10 @@ import (
 	"slices"
 	"sync"
 
+	"sheepdog/recovery/scrub"
 	"sheepdog/sheep"
 	"sheepdog/sheep/base/placement"
 	"sheepdog/sheep/remote"
-	"sheepdog/sheep/scrub"
 )
 
 // A checker compares and repairs the copies of objects. It takes no lock, so clients

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"testing"
 
+	"sheepdog/recovery/scrub"
 	"sheepdog/sheep"
 	"sheepdog/sheep/rpc/proto"
-	"sheepdog/sheep/scrub"
 )
 
 // holder is the node with the number.

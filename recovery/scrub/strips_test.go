@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
+	"sheepdog/recovery/scrub"
 	"sheepdog/sheep"
 	"sheepdog/sheep/rpc/report"
-	"sheepdog/sheep/scrub"
 )
 
 func TestScrubRebuildsStripsAndListsWhatIsBeyondRepair(t *testing.T) {

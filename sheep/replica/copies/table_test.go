@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/copies"
+	"sheepdog/sheep/replica/copies"
 )
 
 const id = sheep.ObjectID(7 << 32)

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/copies"
+	"sheepdog/sheep/replica/copies"
 )
 
 func TestNoFastPathOutlastsARevocation(t *testing.T) {

@@ -9,13 +9,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	"sheepdog/recovery/scrub"
 	"sheepdog/sheep"
 	"sheepdog/sheep/node"
 	"sheepdog/sheep/node/nodetest"
 	"sheepdog/sheep/remote"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/rpc/report"
-	"sheepdog/sheep/scrub"
 )
 
 const (
