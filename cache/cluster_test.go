@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/health"
+	"sheepdog/sheep/admin/health"
+	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/node"
 	"sheepdog/sheep/node/nodetest"
-	"sheepdog/sheep/remote"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/rpc/report"
 	"sheepdog/sheep/volume/blockdev"

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"sheepdog/sheep/listing"
+	"sheepdog/sheep/admin/listing"
 	"sheepdog/sheep/rpc/proto"
 )
 

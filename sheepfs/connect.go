@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/client"
-	"sheepdog/sheep/remote"
 	"sheepdog/sheep/rpc/auth"
 	"sheepdog/sheep/rpc/proto"
 )

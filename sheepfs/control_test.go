@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/remote"
+	"sheepdog/sheep/admin/remote"
 )
 
 func testTree(t *testing.T) *FS {

@@ -8,10 +8,10 @@ import (
 	"syscall"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/admin/listing"
+	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/base/units"
 	"sheepdog/sheep/client"
-	"sheepdog/sheep/listing"
-	"sheepdog/sheep/remote"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/volume/blockdev"
 )

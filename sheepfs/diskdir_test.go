@@ -5,9 +5,9 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/node/nodetest"
-	"sheepdog/sheep/remote"
 	"sheepdog/sheep/rpc/proto"
 )
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/health"
+	"sheepdog/sheep/admin/health"
 )
 
 // healthTimeout bounds how long the answer takes.

@@ -17,8 +17,8 @@ import (
 	"github.com/hanwen/go-fuse/v2/fs"
 	"github.com/hanwen/go-fuse/v2/fuse"
 
-	"sheepdog/sheep/listing"
-	"sheepdog/sheep/remote"
+	"sheepdog/sheep/admin/listing"
+	"sheepdog/sheep/admin/remote"
 )
 
 // maxTransfer is how much one request of the kernel reads or writes.

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"syscall"
 
-	"sheepdog/sheep/remote"
+	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/volume/blockdev"
 )
 

@@ -7,8 +7,8 @@ import (
 	"sync"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/base/placement"
-	"sheepdog/sheep/remote"
 	"sheepdog/sheep/rpc/proto"
 )
 

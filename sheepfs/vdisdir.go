@@ -7,9 +7,9 @@ import (
 	"syscall"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/admin/listing"
+	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/base/units"
-	"sheepdog/sheep/listing"
-	"sheepdog/sheep/remote"
 	"sheepdog/sheep/rpc/proto"
 )
 

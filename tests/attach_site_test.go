@@ -14,7 +14,7 @@ import (
 	"sync"
 	"testing"
 
-	"sheepdog/sheep/listing"
+	"sheepdog/sheep/admin/listing"
 	"sheepdog/tests/harness"
 )
 

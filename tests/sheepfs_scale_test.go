@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"sheepdog/sheep/listing"
+	"sheepdog/sheep/admin/listing"
 	"sheepdog/tests/harness"
 	"sheepdog/tests/tier"
 )

@@ -22,8 +22,8 @@ import (
 	"sheepdog/cmd/dog/internal/command"
 	"sheepdog/nbd/attach"
 	"sheepdog/sheep"
+	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/client"
-	"sheepdog/sheep/remote"
 	"sheepdog/sheep/rpc/auth"
 )
 

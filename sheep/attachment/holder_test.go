@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/attachment"
 	"sheepdog/sheep/node/nodetest"
-	"sheepdog/sheep/remote"
 	"sheepdog/sheep/rpc/proto"
 )
 

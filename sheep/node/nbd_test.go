@@ -9,9 +9,9 @@ import (
 
 	"sheepdog/nbd"
 	"sheepdog/sheep"
+	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/node"
 	"sheepdog/sheep/node/nodetest"
-	"sheepdog/sheep/remote"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/store/vfs/vfstest"
 	"sheepdog/tests/harness"

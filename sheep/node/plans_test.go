@@ -13,10 +13,10 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/admin/health"
+	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/base/placement"
-	"sheepdog/sheep/health"
 	"sheepdog/sheep/node/nodetest"
-	"sheepdog/sheep/remote"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/rpc/report"
 	"sheepdog/sheep/volume/inode"

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/node"
-	"sheepdog/sheep/remote"
 	"sheepdog/tests/nbdclient"
 	"sheepdog/tests/vhostclient"
 )

@@ -10,10 +10,10 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/admin/health"
+	"sheepdog/sheep/admin/listing"
+	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/health"
-	"sheepdog/sheep/listing"
-	"sheepdog/sheep/remote"
 	"sheepdog/sheep/rpc/report"
 )
 

@@ -18,10 +18,10 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/admin/listing"
+	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/base/units"
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/listing"
-	"sheepdog/sheep/remote"
 )
 
 const (

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/node"
-	"sheepdog/sheep/remote"
 	"sheepdog/sheep/rpc/auth"
 	"sheepdog/sheep/store"
 	"sheepdog/sheep/store/vfs/vfstest"

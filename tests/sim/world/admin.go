@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"sheepdog/sheep/remote"
+	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/sheeptest/memnet"
 )

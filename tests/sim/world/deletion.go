@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/remote"
+	"sheepdog/sheep/admin/remote"
+	"sheepdog/sheep/admin/trash"
 	"sheepdog/sheep/rpc/proto"
-	"sheepdog/sheep/trash"
 	"sheepdog/tests/sim/model"
 )
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/remote"
+	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/tests/sim/model"
 )

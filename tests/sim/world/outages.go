@@ -8,8 +8,8 @@ import (
 	"sync"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/health"
-	"sheepdog/sheep/remote"
+	"sheepdog/sheep/admin/health"
+	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/rpc/proto"
 )
 

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/attachment"
-	"sheepdog/sheep/remote"
 )
 
 // A disk that is not shared has one writer at a time. This file has the ways in which one guest

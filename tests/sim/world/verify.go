@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/remote"
+	"sheepdog/sheep/admin/remote"
 )
 
 // verify checks a cluster without faults and writers: recovery ends, all copies are equal,

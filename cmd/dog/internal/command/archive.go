@@ -11,9 +11,9 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
+	"sheepdog/sheep/admin/archive"
+	"sheepdog/sheep/admin/archive/storage"
 	"sheepdog/sheep/base/units"
-	"sheepdog/sheep/farm"
-	"sheepdog/sheep/farm/storage"
 )
 
 // archiveOption returns --archive.
@@ -28,12 +28,12 @@ func archiveOption() option {
 
 // openArchive opens the archive that the user has named. With create it makes a missing
 // directory or file, but never a bucket. The caller closes the archive.
-func (s *session) openArchive(ctx context.Context, location string, create bool) (*farm.Archive, error) {
+func (s *session) openArchive(ctx context.Context, location string, create bool) (*archive.Archive, error) {
 	files, err := s.openStorage(location, create)
 	if err != nil {
 		return nil, err
 	}
-	return farm.Open(ctx, files)
+	return archive.Open(ctx, files)
 }
 
 func (s *session) openStorage(location string, create bool) (storage.Storage, error) {
@@ -73,7 +73,7 @@ func s3Client(getenv func(string) string) (*minio.Client, error) {
 }
 
 // useArchive calls use with an open archive. Its failures name the archive.
-func (s *session) useArchive(ctx context.Context, location string, create bool, use func(*farm.Archive) error) error {
+func (s *session) useArchive(ctx context.Context, location string, create bool, use func(*archive.Archive) error) error {
 	repo, err := s.openArchive(ctx, location, create)
 	if err == nil {
 		defer repo.Close()
@@ -108,12 +108,12 @@ func (b *archiveBar) report(done, total uint64) {
 
 func (b *archiveBar) finish() { b.bar.finish() }
 
-func (s *session) saveOptions(bar *archiveBar) farm.Options {
-	return farm.Options{Full: s.opts.farm.full, Progress: bar.report}
+func (s *session) saveOptions(bar *archiveBar) archive.Options {
+	return archive.Options{Full: s.opts.farm.full, Progress: bar.report}
 }
 
 // verifySaved checks all data of saved snapshots, with a progress bar.
-func (s *session) verifySaved(ctx context.Context, saved *farm.Selection) error {
+func (s *session) verifySaved(ctx context.Context, saved *archive.Selection) error {
 	bar := &archiveBar{s: s}
 	defer bar.finish()
 	return saved.Verify(ctx, bar.report)

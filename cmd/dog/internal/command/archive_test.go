@@ -14,8 +14,8 @@ import (
 
 	"sheepdog/cmd/dog/internal/command"
 	"sheepdog/sheep"
-	"sheepdog/sheep/farm/storage"
-	"sheepdog/sheep/remote"
+	"sheepdog/sheep/admin/archive/storage"
+	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/rpc/auth"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/volume/inode"

@@ -8,8 +8,8 @@ import (
 
 	"sheepdog/recovery/scrub"
 	"sheepdog/sheep"
+	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/base/placement"
-	"sheepdog/sheep/remote"
 )
 
 // A checker compares and repairs the copies of objects. It takes no lock, so clients

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"sheepdog/sheep/health"
+	"sheepdog/sheep/admin/health"
 )
 
 // healthTimeout bounds the whole diagnosis, so that a hung node cannot hang a monitor.

@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/remote"
+	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/rpc/report"
 )

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/farm"
+	"sheepdog/sheep/admin/archive"
 	"sheepdog/sheep/rpc/proto"
 )
 
@@ -44,9 +44,9 @@ func clusterSnapshotSave(ctx context.Context, s *session) error {
 	}
 	bar := &archiveBar{s: s}
 	defer bar.finish()
-	o := farm.SaveOptions{Options: s.saveOptions(bar), Time: s.app.env.Now(), Tag: s.args[0], Names: s.args[2:]}
+	o := archive.SaveOptions{Options: s.saveOptions(bar), Time: s.app.env.Now(), Tag: s.args[0], Names: s.args[2:]}
 	if s.opts.farm.sha256 {
-		o.Format = farm.SHA256
+		o.Format = archive.SHA256
 	}
 	repo, err := s.openArchive(ctx, s.args[1], true)
 	if err == nil {
@@ -62,9 +62,9 @@ func clusterSnapshotSave(ctx context.Context, s *session) error {
 // saveFailed gives an error of a save the wording that scripts know.
 func saveFailed(err error, named bool) *failure {
 	switch {
-	case errors.Is(err, farm.ErrTagUsed):
+	case errors.Is(err, archive.ErrTagUsed):
 		return fail(ExitSystem, "Snapshot tag has already been used for another snapshot, please, use another one.")
-	case !errors.Is(err, farm.ErrNoSnapshots):
+	case !errors.Is(err, archive.ErrNoSnapshots):
 		return fail(ExitSystem, "%v", err)
 	}
 	f := fail(ExitSystem, "Cannot execute. It may be caused by:")
@@ -92,7 +92,7 @@ func clusterSnapshotList(ctx context.Context, s *session) error {
 }
 
 // withFarm returns a command that calls run with the archive of its second argument.
-func withFarm(run func(context.Context, *session, *farm.Archive) error) func(context.Context, *session) error {
+func withFarm(run func(context.Context, *session, *archive.Archive) error) func(context.Context, *session) error {
 	return func(ctx context.Context, s *session) error {
 		if len(s.args) < 2 {
 			return badUsage("Please specify the path to %s snapshot.", s.word)
@@ -106,7 +106,7 @@ func withFarm(run func(context.Context, *session, *farm.Archive) error) func(con
 			return err
 		}
 		f := fail(ExitSystem, "%v", err)
-		if errors.Is(err, farm.ErrNoSave) {
+		if errors.Is(err, archive.ErrNoSave) {
 			f = fail(ExitSystem, "Snapshot index or tag does not exist.")
 		}
 		return f.and("Fail to %s snapshot", s.word)
@@ -114,7 +114,7 @@ func withFarm(run func(context.Context, *session, *farm.Archive) error) func(con
 }
 
 // clusterSnapshotShow lists the snapshots in a save.
-func clusterSnapshotShow(ctx context.Context, s *session, repo *farm.Archive) error {
+func clusterSnapshotShow(ctx context.Context, s *session, repo *archive.Archive) error {
 	saved, err := repo.Select(ctx, s.args[0], s.args[2:]...)
 	if err != nil {
 		return err
@@ -126,7 +126,7 @@ func clusterSnapshotShow(ctx context.Context, s *session, repo *farm.Archive) er
 }
 
 // clusterSnapshotVerify checks all data of a save against its digests.
-func clusterSnapshotVerify(ctx context.Context, s *session, repo *farm.Archive) error {
+func clusterSnapshotVerify(ctx context.Context, s *session, repo *archive.Archive) error {
 	saved, err := repo.Select(ctx, s.args[0], s.args[2:]...)
 	if err != nil {
 		return err
@@ -135,7 +135,7 @@ func clusterSnapshotVerify(ctx context.Context, s *session, repo *farm.Archive) 
 }
 
 // clusterSnapshotPrune removes a save.
-func clusterSnapshotPrune(ctx context.Context, s *session, repo *farm.Archive) error {
+func clusterSnapshotPrune(ctx context.Context, s *session, repo *archive.Archive) error {
 	save, err := repo.Find(s.args[0])
 	if err != nil {
 		return err
@@ -145,7 +145,7 @@ func clusterSnapshotPrune(ctx context.Context, s *session, repo *farm.Archive) e
 
 // clusterSnapshotLoad loads a save. It verifies the save first, and checks that it fits.
 // So a load that cannot succeed does not cost the content of the cluster.
-func clusterSnapshotLoad(ctx context.Context, s *session, repo *farm.Archive) error {
+func clusterSnapshotLoad(ctx context.Context, s *session, repo *archive.Archive) error {
 	saved, err := repo.Select(ctx, s.args[0], s.args[2:]...)
 	if err != nil {
 		return err
@@ -164,7 +164,7 @@ func clusterSnapshotLoad(ctx context.Context, s *session, repo *farm.Archive) er
 
 // reformat formats the cluster for a load. The cluster keeps its store and its flags,
 // which an archive does not record.
-func (s *session) reformat(ctx context.Context, saved *farm.Selection, l farm.Layout) error {
+func (s *session) reformat(ctx context.Context, saved *archive.Selection, l archive.Layout) error {
 	info, err := s.Info(ctx, "")
 	if err != nil {
 		return err
@@ -187,8 +187,8 @@ func (s *session) reformat(ctx context.Context, saved *farm.Selection, l farm.La
 }
 
 // room describes the cluster as it is after a format with these flags.
-func (s *session) room(ctx context.Context, flags proto.ClusterFlags) (room farm.Room, err error) {
-	room = farm.Room{Zones: make(map[sheep.ZoneID]uint64), Strict: flags&proto.ClusterStrict != 0, Parity: 1}
+func (s *session) room(ctx context.Context, flags proto.ClusterFlags) (room archive.Room, err error) {
+	room = archive.Room{Zones: make(map[sheep.ZoneID]uint64), Strict: flags&proto.ClusterStrict != 0, Parity: 1}
 	if flags&proto.ClusterNoParity != 0 {
 		room.Parity = 0
 	}

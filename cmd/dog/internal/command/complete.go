@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/remote"
+	"sheepdog/sheep/admin/remote"
 )
 
 // completeTime bounds how long a user waits for names after pressing a key.

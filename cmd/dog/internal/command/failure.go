@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/remote"
+	"sheepdog/sheep/admin/remote"
 )
 
 // A failure is the error that ends a run. It carries the exit status and the lines for

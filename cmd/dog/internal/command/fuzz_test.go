@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 
 	"sheepdog/cmd/dog/internal/command"
-	"sheepdog/sheep/remote"
+	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/rpc/auth"
 	"sheepdog/sheep/rpc/proto"
 )

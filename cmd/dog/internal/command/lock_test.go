@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"sheepdog/sheep/remote"
+	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/rpc/auth"
 	"sheepdog/sheep/rpc/proto"
 )

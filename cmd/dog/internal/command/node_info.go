@@ -5,9 +5,9 @@ import (
 	"slices"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/health"
-	"sheepdog/sheep/listing"
-	"sheepdog/sheep/remote"
+	"sheepdog/sheep/admin/health"
+	"sheepdog/sheep/admin/listing"
+	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/rpc/report"
 )
 

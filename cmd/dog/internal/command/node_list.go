@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/listing"
+	"sheepdog/sheep/admin/listing"
 )
 
 // A nodeRow is one node of a listing; its JSON form is fixed.

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/health"
-	"sheepdog/sheep/remote"
+	"sheepdog/sheep/admin/health"
+	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/rpc/report"
 )

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/base/units"
-	"sheepdog/sheep/remote"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/rpc/report"
 )

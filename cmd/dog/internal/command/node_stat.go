@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"sheepdog/sheep/listing"
-	"sheepdog/sheep/remote"
+	"sheepdog/sheep/admin/listing"
+	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/rpc/report"
 )
 

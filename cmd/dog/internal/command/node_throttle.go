@@ -4,8 +4,8 @@ import (
 	"context"
 	"strconv"
 
+	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/base/units"
-	"sheepdog/sheep/remote"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/rpc/report"
 )

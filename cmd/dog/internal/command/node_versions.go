@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/listing"
-	"sheepdog/sheep/remote"
+	"sheepdog/sheep/admin/listing"
+	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/rpc/report"
 )
 

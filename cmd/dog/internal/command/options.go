@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/remote"
+	"sheepdog/sheep/admin/remote"
 )
 
 // options holds the parsed options of a run. A field hasX tells a given zero from an

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/remote"
+	"sheepdog/sheep/admin/remote"
 )
 
 // checkAddress accepts an IP address, unix:PATH, or a host name that resolves.

@@ -30,7 +30,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"sheepdog/nbd/attach"
-	"sheepdog/sheep/remote"
+	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/rpc/auth"
 )
 

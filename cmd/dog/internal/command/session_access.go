@@ -10,8 +10,8 @@ import (
 	"strings"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/listing"
-	"sheepdog/sheep/remote"
+	"sheepdog/sheep/admin/listing"
+	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/rpc/report"
 )
 

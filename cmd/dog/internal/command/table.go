@@ -3,7 +3,7 @@ package command
 import (
 	"context"
 
-	"sheepdog/sheep/listing"
+	"sheepdog/sheep/admin/listing"
 	"sheepdog/sheep/rpc/proto"
 )
 

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/remote"
-	"sheepdog/sheep/trash"
+	"sheepdog/sheep/admin/remote"
+	"sheepdog/sheep/admin/trash"
 )
 
 // openTrash lists the deleted VDIs of all nodes. It warns of what it cannot read.

@@ -8,13 +8,13 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"sheepdog/sheep/farm"
+	"sheepdog/sheep/admin/archive"
 )
 
 // withBackups returns a command that calls run with the archive of its first argument.
-func withBackups(run func(context.Context, *session, *farm.Archive) error) func(context.Context, *session) error {
+func withBackups(run func(context.Context, *session, *archive.Archive) error) func(context.Context, *session) error {
 	return func(ctx context.Context, s *session) error {
-		return s.useArchive(ctx, s.args[0], false, func(repo *farm.Archive) error { return run(ctx, s, repo) })
+		return s.useArchive(ctx, s.args[0], false, func(repo *archive.Archive) error { return run(ctx, s, repo) })
 	}
 }
 
@@ -30,9 +30,9 @@ type backupRow struct {
 }
 
 // vdiArchiveList lists backups. A damaged one does not hide the others.
-func vdiArchiveList(ctx context.Context, s *session, repo *farm.Archive) error {
+func vdiArchiveList(ctx context.Context, s *session, repo *archive.Archive) error {
 	rows := []backupRow{}
-	damage := s.eachBackup(ctx, repo, func(b farm.Backup) error {
+	damage := s.eachBackup(ctx, repo, func(b archive.Backup) error {
 		h := b.Header()
 		rows = append(rows, backupRow{b.Index, h.Name, h.SnapID, h.Tag, h.Size, b.Allocated(), s.time(h.SnapTime)})
 		return nil
@@ -50,14 +50,14 @@ func vdiArchiveList(ctx context.Context, s *session, repo *farm.Archive) error {
 
 // eachBackup calls f for the backups of the VDI in the second argument, or for all. It
 // reports a damaged backup, goes on, and fails in the end.
-func (s *session) eachBackup(ctx context.Context, repo *farm.Archive, f func(farm.Backup) error) (damage error) {
+func (s *session) eachBackup(ctx context.Context, repo *archive.Archive, f func(archive.Backup) error) (damage error) {
 	for _, save := range repo.Backups(s.arg(1)) {
 		b, err := repo.OpenBackup(ctx, save)
 		if err == nil {
 			err = f(b)
 		}
 		switch {
-		case errors.Is(err, farm.ErrDamaged):
+		case errors.Is(err, archive.ErrDamaged):
 			s.warn("Backup %d of %s: %v", save.Index, save.Tag, err)
 			damage = fail(ExitSystem, "'%s vdi backup' replaces the damaged data that its snapshot has", s.app.env.Program)
 		case err != nil:
@@ -69,11 +69,11 @@ func (s *session) eachBackup(ctx context.Context, repo *farm.Archive, f func(far
 
 // vdiArchiveVerify checks backups against their digests. Finding none is a failure, so
 // that a misspelt name does not read as good news.
-func vdiArchiveVerify(ctx context.Context, s *session, repo *farm.Archive) error {
+func vdiArchiveVerify(ctx context.Context, s *session, repo *archive.Archive) error {
 	if len(repo.Backups(s.arg(1))) == 0 {
 		return s.noBackup(s.args[0])
 	}
-	return s.eachBackup(ctx, repo, func(b farm.Backup) error {
+	return s.eachBackup(ctx, repo, func(b archive.Backup) error {
 		if err := s.verifySaved(ctx, b.Selection); err != nil {
 			return err
 		}
@@ -83,12 +83,12 @@ func vdiArchiveVerify(ctx context.Context, s *session, repo *farm.Archive) error
 }
 
 // vdiArchiveDelete deletes backups by their numbers.
-func vdiArchiveDelete(ctx context.Context, s *session, repo *farm.Archive) error {
-	byNumber := make(map[string]farm.Save)
+func vdiArchiveDelete(ctx context.Context, s *session, repo *archive.Archive) error {
+	byNumber := make(map[string]archive.Save)
 	for _, save := range repo.Backups("") {
 		byNumber[strconv.Itoa(int(save.Index))] = save
 	}
-	var chosen []farm.Save
+	var chosen []archive.Save
 	for _, number := range s.args[1:] {
 		save, ok := byNumber[number]
 		if !ok {

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/farm"
-	"sheepdog/sheep/remote"
+	"sheepdog/sheep/admin/archive"
+	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/rpc/proto"
 )
 
@@ -40,8 +40,8 @@ func backUpToArchive(ctx context.Context, s *session) error {
 	if err != nil {
 		return err
 	}
-	return s.useArchive(ctx, s.opts.farm.archive, true, func(repo *farm.Archive) error {
-		if err := repo.Lock(ctx, farm.SHA256); err != nil {
+	return s.useArchive(ctx, s.opts.farm.archive, true, func(repo *archive.Archive) error {
+		if err := repo.Lock(ctx, archive.SHA256); err != nil {
 			return err
 		}
 		var added uint32
@@ -59,7 +59,7 @@ func backUpToArchive(ctx context.Context, s *session) error {
 
 // backUpWorking takes a snapshot, backs it up, and returns it. The snapshot stays as the base
 // of the next backup, and replaces the one that the previous backup has taken.
-func (s *session) backUpWorking(ctx context.Context, repo *farm.Archive, working *proto.InodeHeader) (h *proto.InodeHeader, index uint32, err error) {
+func (s *session) backUpWorking(ctx context.Context, repo *archive.Archive, working *proto.InodeHeader) (h *proto.InodeHeader, index uint32, err error) {
 	suffix := s.tagSuffix()
 	taken := remote.Version{Tag: s.app.env.Now().UTC().Format(backupTag) + suffix}
 	if _, err := s.takeSnapshot(ctx, working, taken.Tag); err != nil {
@@ -73,7 +73,7 @@ func (s *session) backUpWorking(ctx context.Context, repo *farm.Archive, working
 		return nil, 0, err
 	}
 	s.dropEarlier(ctx, h, suffix)
-	err = repo.History(ctx, s.Cluster, h, func(b farm.Backup, _ bool) bool {
+	err = repo.History(ctx, s.Cluster, h, func(b archive.Backup, _ bool) bool {
 		previous := b.Index != index && isBackupTag(b.Header().Tag)
 		if previous && b.InCluster(ctx, s.Cluster) {
 			s.dropSnapshot(ctx, b.Header().Tag)
@@ -133,7 +133,7 @@ func (s *session) dropSnapshot(ctx context.Context, tag string) {
 	}
 }
 
-func (s *session) backUpSnapshot(ctx context.Context, repo *farm.Archive, h *proto.InodeHeader) (index uint32, err error) {
+func (s *session) backUpSnapshot(ctx context.Context, repo *archive.Archive, h *proto.InodeHeader) (index uint32, err error) {
 	bar := &archiveBar{s: s}
 	defer bar.finish()
 	r, err := repo.BackUp(ctx, s.Cluster, h, s.saveOptions(bar))
@@ -145,7 +145,7 @@ func (s *session) backUpSnapshot(ctx context.Context, repo *farm.Archive, h *pro
 }
 
 // expireBackups carries out --keep after the backup of h, which has the index added.
-func (s *session) expireBackups(ctx context.Context, repo *farm.Archive, h *proto.InodeHeader, added uint32) error {
+func (s *session) expireBackups(ctx context.Context, repo *archive.Archive, h *proto.InodeHeader, added uint32) error {
 	if s.opts.farm.keep == 0 {
 		return nil
 	}

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"slices"
 
-	"sheepdog/sheep/farm"
-	"sheepdog/sheep/remote"
+	"sheepdog/sheep/admin/archive"
+	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/rpc/proto"
 )
 
@@ -33,7 +33,7 @@ func restoreFromArchive(ctx context.Context, s *session) error {
 	case taken:
 		return fail(ExitFailure, "VDI %s exists: give a new name as the second argument", target)
 	}
-	return s.useArchive(ctx, s.opts.farm.archive, false, func(repo *farm.Archive) error {
+	return s.useArchive(ctx, s.opts.farm.archive, false, func(repo *archive.Archive) error {
 		b, err := s.chooseBackup(ctx, repo)
 		if err != nil {
 			return err
@@ -45,9 +45,9 @@ func restoreFromArchive(ctx context.Context, s *session) error {
 // chooseBackup returns the newest backup that matches --backup and -s. The user must not get
 // an older state or another disk unawares. So a damaged candidate is an error, and so is one of
 // another cluster if this cluster has made a matching backup too.
-func (s *session) chooseBackup(ctx context.Context, repo *farm.Archive) (farm.Backup, error) {
+func (s *session) chooseBackup(ctx context.Context, repo *archive.Archive) (archive.Backup, error) {
 	number, v := s.opts.farm.backup, s.opts.snapshot
-	var newest farm.Backup
+	var newest archive.Backup
 	for _, save := range slices.Backward(repo.Backups(s.name())) {
 		if number != 0 && number != int64(save.Index) {
 			continue
@@ -76,7 +76,7 @@ func (s *session) chooseBackup(ctx context.Context, repo *farm.Archive) (farm.Ba
 
 // restoreBackup creates the VDI target, which appears only when all its data
 // has been verified and is durable.
-func (s *session) restoreBackup(ctx context.Context, b farm.Backup, target string) error {
+func (s *session) restoreBackup(ctx context.Context, b archive.Backup, target string) error {
 	h := b.Header()
 	body := remote.BodyLike(h, 0)
 	if s.opts.hasPolicy {

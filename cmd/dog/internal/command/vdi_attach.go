@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/listing"
+	"sheepdog/sheep/admin/listing"
 	"sheepdog/sheep/rpc/proto"
 )
 

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/listing"
+	"sheepdog/sheep/admin/listing"
 )
 
 // An accessView is listing.Attachments or listing.Blocklist.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"io"
 
-	"sheepdog/sheep/remote"
+	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/rpc/proto"
 )
 

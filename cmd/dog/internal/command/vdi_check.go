@@ -5,9 +5,9 @@ import (
 	"iter"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/base/placement"
 	"sheepdog/sheep/base/units"
-	"sheepdog/sheep/remote"
 	"sheepdog/sheep/rpc/proto"
 )
 

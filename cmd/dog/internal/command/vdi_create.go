@@ -4,9 +4,9 @@ import (
 	"context"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/admin/health"
+	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/base/units"
-	"sheepdog/sheep/health"
-	"sheepdog/sheep/remote"
 	"sheepdog/sheep/rpc/proto"
 )
 

@@ -9,8 +9,8 @@ import (
 	"iter"
 	"os"
 
+	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/base/units"
-	"sheepdog/sheep/remote"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/volume/blockdev"
 )

@@ -3,7 +3,7 @@ package command
 import (
 	"context"
 
-	"sheepdog/sheep/remote"
+	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/rpc/proto"
 )
 

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
+	"sheepdog/sheep/admin/remote"
+	"sheepdog/sheep/admin/trash"
 	"sheepdog/sheep/base/units"
-	"sheepdog/sheep/remote"
 	"sheepdog/sheep/rpc/proto"
-	"sheepdog/sheep/trash"
 )
 
 // A trashRow is a deleted VDI of the listing; its JSON form is fixed.

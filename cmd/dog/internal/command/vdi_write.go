@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/base/units"
-	"sheepdog/sheep/remote"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/volume/blockdev"
 	"sheepdog/sheep/volume/inode"

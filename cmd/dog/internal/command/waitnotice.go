@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"sheepdog/sheep/remote"
+	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/rpc/proto"
 )
 
