@@ -18,9 +18,9 @@ import (
 	"syscall"
 	"unicode"
 
+	"sheepdog/sheep/front/native"
 	"sheepdog/sheep/rpc/auth"
 	"sheepdog/sheep/rpc/wire"
-	"sheepdog/sheep/server"
 )
 
 // closedFile, in the store directory, records that the node has served with a key. Such a
@@ -85,7 +85,7 @@ func listenFor(gid *int) func(context.Context, string) (net.Listener, error) {
 		return nil
 	}
 	return func(ctx context.Context, addr string) (net.Listener, error) {
-		l, err := server.Listen(ctx, addr)
+		l, err := native.Listen(ctx, addr)
 		path, unix := strings.CutPrefix(addr, "unix:")
 		if err != nil || !unix {
 			return l, err

@@ -13,11 +13,11 @@ import (
 	"sheepdog/recovery"
 	"sheepdog/recovery/scrub"
 	"sheepdog/sheep"
-	"sheepdog/sheep/attachment"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/front/attachment"
+	"sheepdog/sheep/front/native"
 	"sheepdog/sheep/replica"
 	"sheepdog/sheep/rpc/auth"
-	"sheepdog/sheep/server"
 	"sheepdog/sheep/store"
 	"sheepdog/sheep/volume/blockdev"
 	"sheepdog/sheep/volume/vdi"
@@ -71,7 +71,7 @@ type Config struct {
 	Attach func(Parts)
 
 	Log      *slog.Logger
-	LogLevel server.LogLevel // lets dog read and set the level of Log; may be nil
+	LogLevel native.LogLevel // lets dog read and set the level of Log; may be nil
 }
 
 // Parts are the links of a node's chain, for a program or a test that embeds the node.
@@ -90,7 +90,7 @@ func (c Config) withDefaults() Config {
 	c.Store.Log, c.Store.Gateway = c.Log, c.Gateway
 	c.MaxFiles = cmp.Or(c.MaxFiles, 1024)
 	if c.Listen == nil {
-		c.Listen = server.Listen
+		c.Listen = native.Listen
 	}
 	if c.NBD.Listen == nil {
 		c.NBD.Listen = nbd.Listen

@@ -9,8 +9,8 @@ import (
 
 	"sheepdog/nbd"
 	"sheepdog/sheep"
-	"sheepdog/sheep/attachment"
-	"sheepdog/sheep/metrics"
+	"sheepdog/sheep/front/attachment"
+	"sheepdog/sheep/front/metrics"
 	"sheepdog/sheep/volume/blockdev"
 )
 

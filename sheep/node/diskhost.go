@@ -8,11 +8,11 @@ import (
 
 	"sheepdog/gateway"
 	"sheepdog/sheep"
-	"sheepdog/sheep/attachment"
 	"sheepdog/sheep/base/inflight"
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/metrics"
-	"sheepdog/sheep/qos"
+	"sheepdog/sheep/front/attachment"
+	"sheepdog/sheep/front/metrics"
+	"sheepdog/sheep/front/qos"
 	"sheepdog/sheep/volume/blockdev"
 	"sheepdog/sheep/volume/vdi"
 )

@@ -14,9 +14,9 @@ import (
 
 	"sheepdog/nbd"
 	"sheepdog/sheep"
-	"sheepdog/sheep/attachment"
 	"sheepdog/sheep/base/units"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/front/attachment"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/volume/blockdev"
 	"sheepdog/sheep/volume/inode"

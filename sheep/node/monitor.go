@@ -16,11 +16,11 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/client"
-	"sheepdog/sheep/metrics"
+	"sheepdog/sheep/front/metrics"
+	"sheepdog/sheep/front/web"
 	"sheepdog/sheep/rpc/auth"
 	"sheepdog/sheep/rpc/report"
 	"sheepdog/sheep/rpc/wire"
-	"sheepdog/sheep/status"
 )
 
 // The bounds of the monitor, the HTTP server of --metrics.
@@ -97,7 +97,7 @@ func (n *node) seatScrapers() func(net.Conn, http.ConnState) {
 
 func (n *node) routes(ctx context.Context) http.Handler {
 	mux := http.NewServeMux()
-	mux.Handle("GET /{$}", status.NewHandler(n.cluster, n.fanout, n.remote))
+	mux.Handle("GET /{$}", web.NewHandler(n.cluster, n.fanout, n.remote))
 	mux.Handle("GET /metrics", n.metrics.Handler(func() metrics.State { return n.state(ctx) }))
 	mux.Handle("GET /debug/pprof/", localOnly(pprof.Index))
 	mux.Handle("GET /debug/pprof/profile", localOnly(pprof.Profile))

@@ -18,19 +18,19 @@ import (
 	"sheepdog/recovery"
 	"sheepdog/recovery/scrub"
 	"sheepdog/sheep"
-	"sheepdog/sheep/attachment"
 	"sheepdog/sheep/base/inflight"
 	"sheepdog/sheep/base/placement"
 	"sheepdog/sheep/client"
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/metrics"
-	"sheepdog/sheep/qos"
+	"sheepdog/sheep/front/attachment"
+	"sheepdog/sheep/front/metrics"
+	"sheepdog/sheep/front/native"
+	"sheepdog/sheep/front/qos"
 	"sheepdog/sheep/replica"
 	"sheepdog/sheep/replica/strips"
 	"sheepdog/sheep/rpc/auth"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/rpc/wire"
-	"sheepdog/sheep/server"
 	"sheepdog/sheep/store"
 	"sheepdog/sheep/volume/blockdev"
 	"sheepdog/sheep/volume/vdi"
@@ -78,7 +78,7 @@ type node struct {
 	ops      *vdi.Operations
 	disks    *diskHost
 	open     blockdev.Shared[diskKey, opener]
-	server   *server.Server
+	server   *native.Server
 	pools    pools
 	weights  *weights
 
@@ -258,17 +258,17 @@ func (n *node) build() error {
 			Host: n.disks, Attachments: n.disks.attachments, Guard: guard, Fanout: n.fanout, Replica: n.replica, Store: n.store, Recovery: n.recovery, Cluster: n.cluster,
 		})
 	}
-	d := server.NewDaemon(server.Parts{
+	d := native.NewDaemon(native.Parts{
 		Guard: guard, OwnerGuard: guard, Requests: n.requests, Operations: n.ops, Attributes: n.ops, Cluster: n.cluster,
 		Store: n.store, Replica: n.replica, Copies: n.replica, Changes: n.replica, Recovery: n.recovery, Strips: n.strips,
-		Owner:       func(from sheep.Incarnation) server.Owner { return owner{n.gateway.Owned(from), guard} },
+		Owner:       func(from sheep.Incarnation) native.Owner { return owner{n.gateway.Owned(from), guard} },
 		Attachments: n.disks.attachments, ControlCache: n.controlCache, PeerEpoch: n.peerEpoch, Limiter: n.limiter, Metrics: n.metrics,
 		Reports: n.reports(), Recreate: n.recreate, Salvage: n.recovery.Salvage, Trash: trashView{n.store, n.strips}, Reweight: n.weights.measure,
 		Hello: hello, Disks: n.store, Locks: n.cfg.Locks, FixedVNodes: n.cfg.VNodes != 0, Kill: func() { n.stop(sheep.ErrKilled) },
 		Keys: n.cfg.Access.Keys, Level: n.cfg.LogLevel, Log: n.log,
 	})
 	n.scrub = n.newScrub(d)
-	n.server = server.New(d, n.log, server.Config{WriteOut: n.replica.WriteOut, Gate: n.gate, Conns: min(max(n.cfg.MaxFiles/8, 1), server.DefaultConns)})
+	n.server = native.New(d, n.log, native.Config{WriteOut: n.replica.WriteOut, Gate: n.gate, Conns: min(max(n.cfg.MaxFiles/8, 1), native.DefaultConns)})
 	return nil
 }
 
@@ -348,7 +348,7 @@ func (n *node) stop(reason error) {
 	})
 }
 
-// pools has one pool of connections per server.Class. On a shared connection, a request
+// pools has one pool of connections per native.Class. On a shared connection, a request
 // could block the one that it waits for.
 type pools struct{ owners, peers, urgent *client.Pool }
 

@@ -6,13 +6,13 @@ import (
 	"sheepdog/recovery/scrub"
 	"sheepdog/sheep"
 	"sheepdog/sheep/client"
+	"sheepdog/sheep/front/native"
 	"sheepdog/sheep/rpc/proto"
-	"sheepdog/sheep/server"
 	"sheepdog/sheep/volume/inode"
 )
 
 // newScrub makes the scrubber of this node, whose requests d serves.
-func (n *node) newScrub(d *server.Daemon) *scrub.Scrubber {
+func (n *node) newScrub(d *native.Daemon) *scrub.Scrubber {
 	cfg := n.cfg.Scrub
 	if n.self.VNodes == 0 {
 		cfg.Every = 0 // it has no copies

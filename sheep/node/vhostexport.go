@@ -6,7 +6,7 @@ import (
 
 	"sheepdog/nbd"
 	"sheepdog/sheep"
-	"sheepdog/sheep/vhostuser"
+	"sheepdog/sheep/front/vhostuser"
 	"sheepdog/sheep/volume/blockdev"
 	"sheepdog/sheep/volume/inode"
 )

@@ -14,8 +14,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"sheepdog/sheep/front/vhostuser"
 	"sheepdog/sheep/rpc/wire"
-	"sheepdog/sheep/vhostuser"
 )
 
 // A VhostUserConfig says which disks a node offers as vhost-user-blk devices. The protocol

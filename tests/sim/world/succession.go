@@ -10,7 +10,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/admin/remote"
-	"sheepdog/sheep/attachment"
+	"sheepdog/sheep/front/attachment"
 )
 
 // A disk that is not shared has one writer at a time. This file has the ways in which one guest

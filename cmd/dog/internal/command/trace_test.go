@@ -34,7 +34,7 @@ func TestAnExecutionTraceIsSaved(t *testing.T) {
 			t.Errorf("%s: got %q, want %q", step.line, &got, step.want)
 		}
 	}
-	if b, err := os.ReadFile(path); !bytes.HasPrefix(b, []byte("go 1.")) || !bytes.Contains(b, []byte("sheep/server")) {
+	if b, err := os.ReadFile(path); !bytes.HasPrefix(b, []byte("go 1.")) || !bytes.Contains(b, []byte("sheep/front/native")) {
 		t.Errorf("got %.32q, %v, want a trace with the server's functions", b, err)
 	}
 }

@@ -1,0 +1,50 @@
+package native
+
+import (
+	"context"
+	"time"
+)
+
+// leavingPause delays the closing of a connection whose request is dropped. Without it the
+// client would reconnect in a tight loop.
+const leavingPause = time.Second
+
+// Retire stops serving clients, and keeps serving other nodes. It answers the requests
+// that it has read. Clients repeat the unread ones elsewhere or later. New clients learn
+// that the server ends.
+//
+// Retire returns when all clients have gone. If ctx ends first, it cancels the requests in
+// flight without an answer and returns the cause.
+func (s *Server) Retire(ctx context.Context) error {
+	s.retired.Store(true)
+	var clients []*conn
+	s.eachConn(func(c *conn) {
+		if c.session.peer.Load() == nil {
+			c.halt()
+			clients = append(clients, c)
+		}
+	})
+	for _, c := range clients {
+		select {
+		case <-c.done:
+		case <-ctx.Done():
+			for _, c := range clients {
+				c.cut()
+				c.abort(errStopped)
+			}
+			return context.Cause(ctx)
+		}
+	}
+	return nil
+}
+
+// leaveUnanswered sends the pending answers and waits for leavingPause.
+func (c *conn) leaveUnanswered() {
+	c.uncork()
+	timer := time.NewTimer(leavingPause)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+	case <-c.stop:
+	}
+}
