@@ -18,7 +18,7 @@ import (
 // removed while this node was away, and leaves a tombstone.
 //
 // Both need a proof. That other nodes have no copy is none, because their disks may be
-// new. docs/guarantees.md lists the proofs under "Removals".
+// new. docs/internals/guarantees.md lists the proofs under "Removals".
 
 // purge removes this node's surplus copies. It waits until the cluster is healed, and asks
 // the holders of each object before it removes the copy.

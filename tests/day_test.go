@@ -92,7 +92,7 @@ func (d *day) install(m *harness.Machine, deb string) {
 	m.Run("dpkg --install sheepdog.deb")
 }
 
-// newNode follows docs/install.md on a fresh machine.
+// newNode follows docs/guides/install.md on a fresh machine.
 func (d *day) newNode(host int) *harness.Machine {
 	const key = "/etc/sheepdog/cluster.key"
 	m, driver := d.hosts.NewMachine(host), "gossip"
@@ -182,7 +182,7 @@ func (d *day) replaceMachine() {
 	d.nodes[3] = d.newNode(3)
 }
 
-// upgrade follows docs/upgrade.md. The first node also goes back once.
+// upgrade follows docs/guides/upgrade.md. The first node also goes back once.
 func (d *day) upgrade() {
 	const levelIs = "dog node list -v | grep 'uses feature level %d'"
 	d.restartWith(d.nodes[0], d.next)

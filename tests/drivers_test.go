@@ -15,7 +15,7 @@ import (
 )
 
 // TestExternalDrivers moves a cluster of three machines from gossip to each other driver
-// and back, as docs/drivers.md describes it. In between it cuts one machine off, and then
+// and back, as docs/guides/drivers.md describes it. In between it cuts one machine off, and then
 // all from each other.
 func TestExternalDrivers(t *testing.T) {
 	t.Parallel()

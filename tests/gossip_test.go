@@ -15,7 +15,7 @@ import (
 	"sheepdog/tests/native"
 )
 
-// Times that docs/membership.md promises, with room for a busy machine.
+// Times that docs/concepts/membership.md promises, with room for a busy machine.
 const (
 	joinBound  = 5 * time.Second  // a cluster of five, from the first start
 	deathBound = 15 * time.Second // from a death to the epoch without the dead one

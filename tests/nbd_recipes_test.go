@@ -16,7 +16,7 @@ import (
 	"sheepdog/tests/harness"
 )
 
-// These tests follow the recipes of docs/nbd.md and docs/encryption.md.
+// These tests follow the recipes of docs/guides/nbd.md and docs/guides/encryption.md.
 
 // A qmpMachine is a running QEMU, driven through its monitor.
 type qmpMachine struct {
@@ -101,7 +101,7 @@ func TestTheDiskOfARunningMachineGrows(t *testing.T) {
 	c.Dog("vdi", "resize", "vol", "32M")
 	const resize = `{"node-name":"disk","size":33554432}`
 	if _, failure := m.try("block_resize", resize); failure == nil {
-		t.Error("block_resize alone works now: simplify docs/nbd.md")
+		t.Error("block_resize alone works now: simplify docs/guides/nbd.md")
 	}
 	m.must("blockdev-add", nbdNode(c.Nodes[0], "nbd1", "vol"))
 	m.must("blockdev-reopen", `{"options":[{"driver":"raw","node-name":"disk","file":"nbd1","discard":"unmap"}]}`)

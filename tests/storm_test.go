@@ -81,7 +81,7 @@ func newStorm(t *testing.T, seed uint64) *storm {
 	s.addClients(t, seed)
 	if driver != "gossip" {
 		// The storm may end all members at once. Nobody then tells the write-back client what
-		// it has lost; see docs/drivers.md.
+		// it has lost; see docs/guides/drivers.md.
 		s.clients[1].assumeLossAtDisconnects()
 	}
 	return s

@@ -120,7 +120,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} refuses {{ $labels.door }} connections of {{ $labels.source }}"
-          description: That source has its share of the connections. Close some there, or see Shares in docs/security.md.
+          description: That source has its share of the connections. Close some there, or see Shares in docs/guides/security.md.
 
       - alert: SheepdogSlowDisk
         expr: rate(sheepdog_stage_duration_seconds_sum{stage="sync"}[5m])

@@ -8,7 +8,7 @@ import (
 	"sheepdog/sheep"
 )
 
-// This file has the one rule that says who may change a disk. docs/attachments.md explains it.
+// This file has the one rule that says who may change a disk. docs/concepts/attachments.md explains it.
 //
 // A client's record moves between these states:
 //

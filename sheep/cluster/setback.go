@@ -26,7 +26,7 @@ func setBackError(store sheep.Node) error {
 
 func forkError(a sheep.Node, b string) error {
 	return fmt.Errorf("%w: so %v and %s may each have writes that the other lacks; nothing is overwritten; "+
-		"choose the side to keep as \"Stores that were set back\" in docs/membership.md describes", ErrForked, a, b)
+		"choose the side to keep as \"Stores that were set back\" in docs/concepts/membership.md describes", ErrForked, a, b)
 }
 
 // judge returns an error if the joiner was set back, or has forked from the members.

@@ -1,5 +1,5 @@
 // Package rules_test checks the form of the tree. It reads the allowed imports from
-// docs/architecture.md, so that the page stays true. It also requires a comment for
+// docs/internals/architecture.md, so that the page stays true. It also requires a comment for
 // each package and each exported name.
 package rules_test
 
@@ -55,7 +55,7 @@ func packages(t *testing.T) []listed {
 	}
 }
 
-// short returns the name that docs/architecture.md uses for a package of this
+// short returns the name that docs/internals/architecture.md uses for a package of this
 // module, and "" for others. What lies below sheep/ goes without that prefix,
 // and an internal package is part of the one that it is internal to.
 func short(path string) string {
@@ -80,7 +80,7 @@ func readArrows(t *testing.T) (allowed arrows, pure []string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b, err := os.ReadFile(filepath.Join(root, "docs/architecture.md"))
+	b, err := os.ReadFile(filepath.Join(root, "docs/internals/architecture.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -88,7 +88,7 @@ func readArrows(t *testing.T) (allowed arrows, pure []string) {
 	_, block, _ = strings.Cut(block, "```\n")
 	block, _, found := strings.Cut(block, "```")
 	if !found {
-		t.Fatal("docs/architecture.md has no block under Import arrows")
+		t.Fatal("docs/internals/architecture.md has no block under Import arrows")
 	}
 	block = regexp.MustCompile(`\([^)]*\)`).ReplaceAllString(block, "")
 	allowed = make(arrows)
@@ -114,7 +114,7 @@ func readArrows(t *testing.T) (allowed arrows, pure []string) {
 		}
 	}
 	if len(allowed) < 5 || len(pure) == 0 {
-		t.Fatalf("found hardly any arrow in docs/architecture.md: %v, pure %v", allowed, pure)
+		t.Fatalf("found hardly any arrow in docs/internals/architecture.md: %v, pure %v", allowed, pure)
 	}
 	return allowed, pure
 }
@@ -156,7 +156,7 @@ func TestImportsFollowTheArrows(t *testing.T) {
 				to = "sheep"
 			}
 			if to != "" && !allowed.allow(from, to) {
-				t.Errorf("%s imports %s: docs/architecture.md has no such arrow", from, to)
+				t.Errorf("%s imports %s: docs/internals/architecture.md has no such arrow", from, to)
 			}
 		}
 	}

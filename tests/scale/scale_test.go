@@ -8,7 +8,7 @@ import (
 	"sheepdog/sheep/base/placement"
 )
 
-// TestLoadIsBalancedAndLittleMoves is what the figures of docs/scale.md say, on a
+// TestLoadIsBalancedAndLittleMoves is what the figures of docs/internals/scale.md say, on a
 // small scale.
 func TestLoadIsBalancedAndLittleMoves(t *testing.T) {
 	const nodes, copies = 100, 3

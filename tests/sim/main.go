@@ -2,7 +2,7 @@
 //
 // It compiles package world with a runtime in which a seed decides the order of goroutines,
 // and starts one process for each seed. A seed that fails prints its history, and the command
-// that repeats it. docs/simulation.md says what is simulated and what is judged.
+// that repeats it. docs/internals/simulation.md says what is simulated and what is judged.
 //
 //	go run ./tests/sim [-seed FIRST] [-n COUNT] [-j PROCESSES] [-k] [-v]
 //	go run ./tests/sim -mutants [-only REGEXP] [-n COUNT]

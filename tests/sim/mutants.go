@@ -18,7 +18,7 @@ const mutantVariable = "SHEEP_SIM_MUTANT"
 // condition BROKEN holds. So one compilation serves all mutants. BROKEN comes last in its
 // expression, so that a run reaches it only where it makes a difference.
 type mutant struct {
-	rule int // of consistency; docs/guarantees.md lists most of them
+	rule int // of consistency; docs/internals/guarantees.md lists most of them
 	what string
 	edit
 }

@@ -15,7 +15,7 @@ func (r *Report) access(all []answer) {
 	}
 	for _, a := range all {
 		for _, f := range a.access.Refusals {
-			r.find(Degraded, "node %v has refused %d %s connections of %s, which has its share of them: close some there, or see Shares in docs/security.md",
+			r.find(Degraded, "node %v has refused %d %s connections of %s, which has its share of them: close some there, or see Shares in docs/guides/security.md",
 				a.node, f.Count, f.Door, f.Source)
 		}
 	}

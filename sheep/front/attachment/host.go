@@ -7,7 +7,7 @@
 // and gives the disk back. The Host reports clients that vanish or return without a word.
 //
 // Two times decide how long a second client waits. Neither is needed for safety: whoever loses
-// a disk is fenced through the log. docs/attachments.md has the whole design.
+// a disk is fenced through the log. docs/concepts/attachments.md has the whole design.
 package attachment
 
 import (

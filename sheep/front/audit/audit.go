@@ -2,7 +2,7 @@
 //
 // The node that the client talks to writes the line, once the operation has ended. All
 // lines have the message "audit" and the same first keys, so one search finds them. The
-// keys and the actions are an interface for operators: docs/monitoring.md lists them.
+// keys and the actions are an interface for operators: docs/guides/monitoring.md lists them.
 package audit
 
 import (

@@ -48,7 +48,7 @@ func (c *conn) plan(h *proto.Header) Plan {
 }
 
 func (c *conn) logDenial(op proto.Opcode) {
-	c.server.refusals.Log(c.server.log, "denied a request: see --clients in docs/security.md", "op", op, "client", clientAddr(c.nc))
+	c.server.refusals.Log(c.server.log, "denied a request: see --clients in docs/guides/security.md", "op", op, "client", clientAddr(c.nc))
 }
 
 // turnAway denies the requests of a stranger until it goes, or the gate closes its

@@ -13,5 +13,5 @@
 // side raises its role with Credentials.Prove. A side that uses a key never falls back to
 // None, whatever the other side answers.
 //
-// docs/security.md states the model and its limits.
+// docs/guides/security.md states the model and its limits.
 package auth

@@ -34,7 +34,7 @@ func (Service) name() string { return "service" }
 // ForkWarning returns the sentence for a node that stays out because of Service.Forked.
 func ForkWarning(other string) string {
 	return "this node and " + other + " may each have writes that the other lacks, because a store was set back: " +
-		"see docs/membership.md before you force a recovery"
+		"see docs/concepts/membership.md before you force a recovery"
 }
 
 // VDIs reports what the cluster log says of one VDI, or of all VDIs that have an owner, a

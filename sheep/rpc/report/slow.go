@@ -38,7 +38,7 @@ type SlowRequest struct {
 	Client  string           `json:"client"`
 	Age     time.Duration    `json:"age"`
 	GivenUp bool             `json:"given_up"` // the client no longer waits
-	State   string           `json:"state"`    // what the request waits for, see docs/waiting.md
+	State   string           `json:"state"`    // what the request waits for, see docs/guides/waiting.md
 	Epoch   sheep.Epoch      `json:"epoch"`    // in which it waits, or 0
 	Nodes   []netip.AddrPort `json:"nodes"`    // whose answers it waits for
 	Reason  string           `json:"reason"`   // may be empty

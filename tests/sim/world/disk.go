@@ -73,13 +73,13 @@ func (d *disk) start(clients *sync.WaitGroup) {
 }
 
 // mayHalt reports whether the cluster has had too few zones for the disk, or has been without a
-// drive. It then fails requests, as docs/erasure.md and docs/disks.md say.
+// drive. It then fails requests, as docs/concepts/erasure.md and docs/guides/drives.md say.
 func (d *disk) mayHalt() bool {
 	return d.w.fewestZones.Load() < int64(d.plan.policy.Needed()) || d.w.dropped.Load()
 }
 
 // noteFailedPushes tells the model that a cache may just have lost its dirty data. That happens
-// when it cannot push and has to give the disk up; see docs/cache.md.
+// when it cannot push and has to give the disk up; see docs/guides/cache.md.
 func (d *disk) noteFailedPushes() {
 	if d.w.plan.cache && (d.w.wasFull.Load() || d.mayHalt()) {
 		d.model.Crash()

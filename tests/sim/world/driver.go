@@ -88,7 +88,7 @@ func (d watched) Propose(ctx context.Context, data []byte) error {
 }
 
 // noteLeave tells the model what the leave of a member may cost. An orderly stop costs nothing.
-// But the cluster takes it for a crash if the log could not record it; see docs/guarantees.md.
+// But the cluster takes it for a crash if the log could not record it; see docs/internals/guarantees.md.
 func (w *world) noteLeave(member sheep.Incarnation) {
 	if !w.plan.harmless() {
 		w.crash()

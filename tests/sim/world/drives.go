@@ -13,7 +13,7 @@ func drivePath(i int) string { return fmt.Sprintf("/mnt/drive%d", i+1) }
 func suitDrops(p *plan) { p.drives = 2 }
 
 // dropDrives lets a drive drop off in one machine or in all, with the loss of what was not synced.
-// Last copies answer errors until it returns. The operator then does what docs/disks.md says.
+// Last copies answer errors until it returns. The operator then does what docs/guides/drives.md says.
 func dropDrives(m *machine, d dice) {
 	w := m.w
 	if w.plan.drives == 1 {

@@ -6,7 +6,7 @@
 // make progress, recovery must end, and all copies must be equal.
 //
 // A world takes a process for itself: it ends that process with its verdict. The command
-// in the parent directory starts these processes. See docs/simulation.md.
+// in the parent directory starts these processes. See docs/internals/simulation.md.
 package world
 
 import (
