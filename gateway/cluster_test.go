@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/client"
 	"sheepdog/sheep/node"
 	"sheepdog/sheep/node/nodetest"
+	"sheepdog/sheep/rpc"
 	"sheepdog/sheep/rpc/proto"
 )
 
@@ -69,13 +69,13 @@ func (f farm) wantOwner(want int) {
 // A guest is a write-back client on one connection.
 type guest struct {
 	farm
-	objects *client.Objects
+	objects *rpc.Objects
 }
 
 func (f farm) guest(gateway int) guest {
 	conn, err := f.Dial(f.t.Context(), f.Machines[gateway].Config.Addr.String())
 	f.check(err)
-	return guest{f, client.NewObjects(conn)}
+	return guest{f, rpc.NewObjects(conn)}
 }
 
 func (g guest) writeAt(object, off uint32, b byte) error {

@@ -88,7 +88,7 @@ func (r *Recoverer) awaitRivals(ctx context.Context, id sheep.ObjectID, view *cl
 	var group errgroup.Group
 	for _, n := range rivals {
 		group.Go(func() error {
-			err := r.peers.Align(ctx, peer(view, n), view.Epoch, id)
+			err := r.peers.Align(ctx, peerOf(view, n), view.Epoch, id)
 			if sheep.IsAny(err, sheep.ErrNoSpace, sheep.ErrInvalid) {
 				r.log.Warn("a copy may differ until its node has verified it", "oid", id, "err", err)
 				return nil

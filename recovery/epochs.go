@@ -82,7 +82,7 @@ func (r *Recoverer) nodesOf(ctx context.Context, view *cluster.View, e sheep.Epo
 		if n.Addr == r.self {
 			continue
 		}
-		nodes, when, err := r.peers.EpochNodes(ctx, peer(view, n), e)
+		nodes, when, err := r.peers.EpochNodes(ctx, peerOf(view, n), e)
 		if err != nil {
 			continue
 		}

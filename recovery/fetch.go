@@ -35,7 +35,7 @@ type source struct {
 
 // peerSource returns the copy of id on node n as a source. Its requests end with ctx.
 func (r *Recoverer) peerSource(ctx context.Context, n sheep.Node, view *cluster.View, id sheep.ObjectID, state replica.State) source {
-	to, ref := peer(view, n), r.ref(id, view.Epoch)
+	to, ref := peerOf(view, n), r.ref(id, view.Epoch)
 	return source{
 		ReaderAt: fullReader(func(p []byte, off uint32) error { return r.peers.ReadAny(ctx, to, ref, p, off) }),
 		name:     n.String(),

@@ -56,7 +56,7 @@ func (r *Recoverer) flushedElsewhere(ctx context.Context, view *cluster.View, as
 	for i, ids := range held {
 		ids = slices.DeleteFunc(ids, func(id sheep.ObjectID) bool { return flushed[id] })
 		for some := range slices.Chunk(ids, proto.MaxPeerStat) {
-			states, err := r.peers.Stat(ctx, peer(view, view.Nodes[i]), view.Epoch, some)
+			states, err := r.peers.Stat(ctx, peerOf(view, view.Nodes[i]), view.Epoch, some)
 			if err != nil {
 				break
 			}

@@ -24,28 +24,28 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/base/placement"
-	"sheepdog/sheep/client"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/replica"
 	"sheepdog/sheep/replica/copies"
+	"sheepdog/sheep/rpc/peer"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/store"
 )
 
 // Peers asks other members, in the peer role.
 type Peers interface {
-	Stat(ctx context.Context, to client.Peer, e sheep.Epoch, ids []sheep.ObjectID) ([]proto.CopyState, error)
-	List(ctx context.Context, to client.Peer, e sheep.Epoch, from sheep.ObjectID, limit int) ([]sheep.ObjectID, error)
-	Intents(ctx context.Context, to client.Peer, e sheep.Epoch) ([]sheep.ObjectID, error)
-	ReadAny(ctx context.Context, to client.Peer, ref sheep.Ref, p []byte, off uint32) error
-	Digest(ctx context.Context, to client.Peer, e sheep.Epoch, id sheep.ObjectID) ([20]byte, error)
-	EpochNodes(ctx context.Context, to client.Peer, e sheep.Epoch) ([]sheep.Node, time.Time, error)
+	Stat(ctx context.Context, to peer.Peer, e sheep.Epoch, ids []sheep.ObjectID) ([]proto.CopyState, error)
+	List(ctx context.Context, to peer.Peer, e sheep.Epoch, from sheep.ObjectID, limit int) ([]sheep.ObjectID, error)
+	Intents(ctx context.Context, to peer.Peer, e sheep.Epoch) ([]sheep.ObjectID, error)
+	ReadAny(ctx context.Context, to peer.Peer, ref sheep.Ref, p []byte, off uint32) error
+	Digest(ctx context.Context, to peer.Peer, e sheep.Epoch, id sheep.ObjectID) ([20]byte, error)
+	EpochNodes(ctx context.Context, to peer.Peer, e sheep.Epoch) ([]sheep.Node, time.Time, error)
 
 	// Align calls Recoverer.Align on another node.
-	Align(ctx context.Context, to client.Peer, e sheep.Epoch, id sheep.ObjectID) error
+	Align(ctx context.Context, to peer.Peer, e sheep.Epoch, id sheep.ObjectID) error
 
 	// Recall calls replica.Replica.Recall on another node.
-	Recall(ctx context.Context, to client.Peer, e sheep.Epoch, id sheep.ObjectID) error
+	Recall(ctx context.Context, to peer.Peer, e sheep.Epoch, id sheep.ObjectID) error
 }
 
 // Cluster is what recovery needs of the membership.
@@ -243,8 +243,8 @@ func anyLeft(old, v *cluster.View) bool {
 	return false
 }
 
-// peer returns how to reach the member of view that is node n.
-func peer(view *cluster.View, n sheep.Node) client.Peer {
+// peerOf returns how to reach the member of view that is node n.
+func peerOf(view *cluster.View, n sheep.Node) peer.Peer {
 	m, _ := view.MemberAt(n)
-	return client.Peer{Node: n, Incarnation: m.Incarnation}
+	return peer.Peer{Node: n, Incarnation: m.Incarnation}
 }

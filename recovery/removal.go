@@ -120,7 +120,7 @@ func (r *Recoverer) equalsHolders(ctx context.Context, view *cluster.View, mine 
 		return true, nil
 	}
 	first := view.Nodes[view.Ring.Place(mine.ID, 1)[0]]
-	return r.equal(ctx, peer(view, first), view.Epoch, mine.ID)
+	return r.equal(ctx, peerOf(view, first), view.Epoch, mine.ID)
 }
 
 // purgeOne removes the copy of id if it is still surplus. A later epoch may give the
@@ -143,7 +143,7 @@ func (r *Recoverer) purgeOne(view *cluster.View, id sheep.ObjectID) error {
 func (r *Recoverer) statMany(ctx context.Context, view *cluster.View, asked map[sheep.Node][]sheep.ObjectID, tell func(sheep.Node, proto.CopyState)) error {
 	for n, ids := range asked {
 		for part := range slices.Chunk(ids, proto.MaxPeerStat) {
-			states, err := r.peers.Stat(ctx, peer(view, n), view.Epoch, part)
+			states, err := r.peers.Stat(ctx, peerOf(view, n), view.Epoch, part)
 			if err != nil {
 				return fmt.Errorf("copies of %d objects on %v: %w", len(part), n, err)
 			}

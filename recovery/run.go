@@ -204,7 +204,7 @@ func (r *Recoverer) gatherIntents(ctx context.Context, view *cluster.View) error
 		if n.Addr == r.self || !view.Stores(n) {
 			continue
 		}
-		ids, err := r.peers.Intents(ctx, peer(view, n), view.Epoch)
+		ids, err := r.peers.Intents(ctx, peerOf(view, n), view.Epoch)
 		if err != nil {
 			return fmt.Errorf("intents of %v: %w", n, err)
 		}
@@ -231,7 +231,7 @@ func (r *Recoverer) stored(ctx context.Context, view *cluster.View) ([]sheep.Obj
 			continue
 		}
 		for from := sheep.ObjectID(0); ; {
-			got, err := r.peers.List(ctx, peer(view, n), view.Epoch, from, page)
+			got, err := r.peers.List(ctx, peerOf(view, n), view.Epoch, from, page)
 			if err != nil {
 				return nil, fmt.Errorf("objects of %v: %w", n, err)
 			}

@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/client"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/replica"
 	"sheepdog/sheep/replica/copies"
+	"sheepdog/sheep/rpc/peer"
 	"sheepdog/sheep/rpc/proto"
 )
 
@@ -177,7 +177,7 @@ func (r *Recoverer) recall(ctx context.Context, id sheep.ObjectID, view *cluster
 	var wg sync.WaitGroup
 	for i, n := range view.Nodes {
 		if n.Addr != r.self {
-			wg.Go(func() { errs[i] = r.peers.Recall(ctx, peer(view, n), view.Epoch, id) })
+			wg.Go(func() { errs[i] = r.peers.Recall(ctx, peerOf(view, n), view.Epoch, id) })
 		}
 	}
 	wg.Wait()
@@ -211,7 +211,7 @@ func (r *Recoverer) reconcile(ctx context.Context, id sheep.ObjectID, view *clus
 		return 0, err
 	}
 	if v.compare && (!r.Intact(id) || candidates[self].Written == candidates[v.source].Written) { // else a write has changed the source
-		if v.same, err = r.equal(ctx, peer(view, members[v.source]), view.Epoch, id); err != nil {
+		if v.same, err = r.equal(ctx, peerOf(view, members[v.source]), view.Epoch, id); err != nil {
 			return 0, err
 		}
 	}
@@ -284,7 +284,7 @@ func (r *Recoverer) askState(ctx context.Context, n sheep.Node, view *cluster.Vi
 	if n.Addr == r.self {
 		return r.State(id), nil
 	}
-	states, err := r.peers.Stat(ctx, peer(view, n), view.Epoch, []sheep.ObjectID{id})
+	states, err := r.peers.Stat(ctx, peerOf(view, n), view.Epoch, []sheep.ObjectID{id})
 	if err != nil {
 		return replica.State{}, fmt.Errorf("state of object %v on %v: %w", id, n, err)
 	}
@@ -311,7 +311,7 @@ func stateOf(s proto.CopyState) replica.State {
 }
 
 // equal compares this node's copy of id with that of another, by content.
-func (r *Recoverer) equal(ctx context.Context, from client.Peer, e sheep.Epoch, id sheep.ObjectID) (bool, error) {
+func (r *Recoverer) equal(ctx context.Context, from peer.Peer, e sheep.Epoch, id sheep.ObjectID) (bool, error) {
 	var mine, its [20]byte
 	var err, peerErr error
 	var wg sync.WaitGroup

@@ -19,10 +19,10 @@ import (
 	"sheepdog/recovery"
 	"sheepdog/sheep"
 	"sheepdog/sheep/base/placement"
-	"sheepdog/sheep/client"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/node"
 	"sheepdog/sheep/replica"
+	"sheepdog/sheep/rpc/peer"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/store"
 	"sheepdog/sheep/store/vfs"
@@ -371,7 +371,7 @@ type wires struct{ from *daemon }
 
 // to returns the incarnation that is meant, if it lives and is reached. Of what a node
 // has sent before it died some arrives and some does not.
-func (n wires) to(p client.Peer) (*daemon, error) {
+func (n wires) to(p peer.Peer) (*daemon, error) {
 	n.from.w.pause(3)
 	w := n.from.w
 	w.mu.Lock()
@@ -389,7 +389,7 @@ func (n wires) to(p client.Peer) (*daemon, error) {
 
 // ask runs fn at the node that is meant. What a node answers that dies
 // meanwhile does not arrive.
-func ask[T any](n wires, p client.Peer, fn func(l *daemon) (T, error)) (T, error) {
+func ask[T any](n wires, p peer.Peer, fn func(l *daemon) (T, error)) (T, error) {
 	var none T
 	l, err := n.to(p)
 	if err != nil {
@@ -405,12 +405,12 @@ func ask[T any](n wires, p client.Peer, fn func(l *daemon) (T, error)) (T, error
 	return got, err
 }
 
-func (n wires) Read(ctx context.Context, p client.Peer, ref sheep.Ref, b []byte, off uint32) error {
+func (n wires) Read(ctx context.Context, p peer.Peer, ref sheep.Ref, b []byte, off uint32) error {
 	_, err := ask(n, p, func(l *daemon) (int, error) { return 0, l.replica.Read(l.ctx, ref, b, off) })
 	return err
 }
 
-func (n wires) ReadAny(ctx context.Context, p client.Peer, ref sheep.Ref, b []byte, off uint32) error {
+func (n wires) ReadAny(ctx context.Context, p peer.Peer, ref sheep.Ref, b []byte, off uint32) error {
 	n.from.w.mu.Lock()
 	hold := n.from.w.hold
 	n.from.w.mu.Unlock()
@@ -427,7 +427,7 @@ func (n wires) ReadAny(ctx context.Context, p client.Peer, ref sheep.Ref, b []by
 	return err
 }
 
-func (n wires) StartWrite(ctx context.Context, p client.Peer, ref sheep.Ref, w *sheep.Write, done func(error)) {
+func (n wires) StartWrite(ctx context.Context, p peer.Peer, ref sheep.Ref, w *sheep.Write, done func(error)) {
 	mine := *w // it may arrive when the sender has given up
 	mine.Data = slices.Clone(w.Data)
 	go func() {
@@ -452,22 +452,22 @@ func (n wires) travel() {
 	}
 }
 
-func (n wires) Remove(ctx context.Context, p client.Peer, ref sheep.Ref) error {
+func (n wires) Remove(ctx context.Context, p peer.Peer, ref sheep.Ref) error {
 	n.travel()
 	_, err := ask(n, p, func(l *daemon) (int, error) { return 0, l.replica.Remove(l.ctx, ref) })
 	return err
 }
 
-func (n wires) Keep(ctx context.Context, p client.Peer, ref sheep.Ref) error {
+func (n wires) Keep(ctx context.Context, p peer.Peer, ref sheep.Ref) error {
 	_, err := ask(n, p, func(l *daemon) (int, error) { return 0, l.replica.Keep(l.ctx, ref) })
 	return err
 }
 
-func (n wires) Flush(ctx context.Context, p client.Peer, f sheep.Flush) (uint64, error) {
+func (n wires) Flush(ctx context.Context, p peer.Peer, f sheep.Flush) (uint64, error) {
 	return ask(n, p, func(l *daemon) (uint64, error) { return l.replica.Flush(l.ctx, f) })
 }
 
-func (n wires) Stat(ctx context.Context, p client.Peer, e sheep.Epoch, ids []sheep.ObjectID) ([]proto.CopyState, error) {
+func (n wires) Stat(ctx context.Context, p peer.Peer, e sheep.Epoch, ids []sheep.ObjectID) ([]proto.CopyState, error) {
 	return ask(n, p, func(l *daemon) ([]proto.CopyState, error) {
 		states, err := l.replica.States(l.ctx, e, ids)
 		var all []proto.CopyState
@@ -487,29 +487,29 @@ func (n wires) Stat(ctx context.Context, p client.Peer, e sheep.Epoch, ids []she
 	})
 }
 
-func (n wires) List(ctx context.Context, p client.Peer, e sheep.Epoch, from sheep.ObjectID, limit int) ([]sheep.ObjectID, error) {
+func (n wires) List(ctx context.Context, p peer.Peer, e sheep.Epoch, from sheep.ObjectID, limit int) ([]sheep.ObjectID, error) {
 	return ask(n, p, func(l *daemon) ([]sheep.ObjectID, error) { return l.replica.List(l.ctx, e, from, limit) })
 }
 
-func (n wires) Intents(ctx context.Context, p client.Peer, e sheep.Epoch) ([]sheep.ObjectID, error) {
+func (n wires) Intents(ctx context.Context, p peer.Peer, e sheep.Epoch) ([]sheep.ObjectID, error) {
 	return ask(n, p, func(l *daemon) ([]sheep.ObjectID, error) { return l.replica.Intents(l.ctx, e) })
 }
 
-func (n wires) Digest(ctx context.Context, p client.Peer, e sheep.Epoch, id sheep.ObjectID) ([20]byte, error) {
+func (n wires) Digest(ctx context.Context, p peer.Peer, e sheep.Epoch, id sheep.ObjectID) ([20]byte, error) {
 	return ask(n, p, func(l *daemon) ([20]byte, error) { return l.replica.Digest(l.ctx, e, id) })
 }
 
-func (n wires) Align(ctx context.Context, p client.Peer, e sheep.Epoch, id sheep.ObjectID) error {
+func (n wires) Align(ctx context.Context, p peer.Peer, e sheep.Epoch, id sheep.ObjectID) error {
 	_, err := ask(n, p, func(l *daemon) (int, error) { return 0, l.replica.Align(l.ctx, e, id) })
 	return err
 }
 
-func (n wires) Recall(ctx context.Context, p client.Peer, _ sheep.Epoch, id sheep.ObjectID) error {
+func (n wires) Recall(ctx context.Context, p peer.Peer, _ sheep.Epoch, id sheep.ObjectID) error {
 	_, err := ask(n, p, func(l *daemon) (int, error) { l.replica.Recall(id); return 0, nil })
 	return err
 }
 
-func (n wires) EpochNodes(ctx context.Context, p client.Peer, e sheep.Epoch) ([]sheep.Node, time.Time, error) {
+func (n wires) EpochNodes(ctx context.Context, p peer.Peer, e sheep.Epoch) ([]sheep.Node, time.Time, error) {
 	w := n.from.w
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -11,7 +11,8 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/admin/remote"
-	"sheepdog/sheep/client"
+	"sheepdog/sheep/client/failover"
+	"sheepdog/sheep/rpc"
 	"sheepdog/sheep/rpc/auth"
 	"sheepdog/sheep/rpc/proto"
 )
@@ -24,12 +25,12 @@ const retryPause = 100 * time.Millisecond
 
 // connect returns the client for everything but the contents of volumes. Volumes have a
 // client of their own: their requests wait for a sheep, and must not delay a listing.
-func connect(ctx context.Context, cfg Config) (*client.Failover, error) {
+func connect(ctx context.Context, cfg Config) (*failover.Client, error) {
 	addr, err := hostPort(cfg.Server)
 	if err != nil {
 		return nil, err
 	}
-	admin := client.NewFailover(addr, client.FailoverConfig{Dial: cfg.dial, Timeout: cfg.Timeout, ProbeTimeout: probeTimeout, FailFast: true})
+	admin := failover.New(addr, failover.Config{Dial: cfg.dial, Timeout: cfg.Timeout, ProbeTimeout: probeTimeout, FailFast: true})
 	if err := awaitSheep(ctx, admin, cfg.Wait); err != nil {
 		admin.Close()
 		if errors.Is(err, sheep.ErrDenied) && cfg.Keys.Open() {
@@ -41,15 +42,15 @@ func connect(ctx context.Context, cfg Config) (*client.Failover, error) {
 }
 
 // dial connects to a sheep, as an administrator if there is a key.
-func (c Config) dial(ctx context.Context, addr string) (*client.Conn, error) {
+func (c Config) dial(ctx context.Context, addr string) (*rpc.Conn, error) {
 	if err := c.Keys.Reload(); err != nil {
 		c.Log.Debug("the cluster keys stay as they are", "err", err)
 	}
-	return client.DialAs(ctx, addr, auth.Credentials{Keys: c.Keys, Role: sheep.RoleAdmin})
+	return rpc.DialAs(ctx, addr, auth.Credentials{Keys: c.Keys, Role: sheep.RoleAdmin})
 }
 
 // awaitSheep tries to reach a sheep for the time wait, or once if that is not positive.
-func awaitSheep(ctx context.Context, admin *client.Failover, wait time.Duration) error {
+func awaitSheep(ctx context.Context, admin *failover.Client, wait time.Duration) error {
 	if wait <= 0 {
 		return admin.Ready(ctx)
 	}
@@ -89,7 +90,7 @@ func (t *FS) dial(ctx context.Context, addr string) (remote.Conn, error) {
 }
 
 // A borrowedConn is a shared connection that ignores Close.
-type borrowedConn struct{ client.Doer }
+type borrowedConn struct{ rpc.Doer }
 
 func (borrowedConn) Close() error { return nil }
 

@@ -11,7 +11,7 @@ import (
 	"sheepdog/sheep/admin/listing"
 	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/base/units"
-	"sheepdog/sheep/client"
+	"sheepdog/sheep/rpc"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/volume/blockdev"
 )
@@ -62,7 +62,7 @@ func (t *FS) resize(ctx context.Context, name, line string) error {
 	if err != nil {
 		return err
 	}
-	d, err := blockdev.Open(ctx, client.NewObjects(t.admin), name, "", 0, blockdev.Config{})
+	d, err := blockdev.Open(ctx, rpc.NewObjects(t.admin), name, "", 0, blockdev.Config{})
 	if err != nil {
 		return err
 	}

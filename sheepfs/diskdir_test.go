@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 
 	"sheepdog/sheep/admin/remote"
-	"sheepdog/sheep/client"
+	"sheepdog/sheep/client/failover"
 	"sheepdog/sheep/node/nodetest"
 	"sheepdog/sheep/rpc/proto"
 )
@@ -31,7 +31,7 @@ func TestALockedSnapshotIsNotDeleted(t *testing.T) {
 
 		tree := testTree(t)
 		tree.catalog = new(catalog)
-		tree.admin = client.NewFailover(c.Machines[0].Config.Addr.String(), client.FailoverConfig{Dial: c.Dial})
+		tree.admin = failover.New(c.Machines[0].Config.Addr.String(), failover.Config{Dial: c.Dial})
 		defer tree.admin.Close()
 		if err := tree.deleteSnapshot(ctx, "disk", "one"); errnoOf(err) != syscall.EBUSY {
 			t.Fatalf("got error %v, want EBUSY", err)

@@ -12,7 +12,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/client"
+	"sheepdog/sheep/client/failover"
 	"sheepdog/sheep/rpc/auth"
 )
 
@@ -70,7 +70,7 @@ func (c Config) withDefaults() Config {
 type FS struct {
 	cfg     Config
 	log     *slog.Logger
-	admin   *client.Failover // for everything but the contents of volumes
+	admin   *failover.Client // for everything but the contents of volumes
 	catalog *catalog
 	reasons reasons
 	started time.Time

@@ -8,7 +8,8 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/client"
+	"sheepdog/sheep/client/failover"
+	"sheepdog/sheep/rpc"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/volume/blockdev"
 	"sheepdog/sheep/volume/inode"
@@ -17,7 +18,7 @@ import (
 // disks are the volumes that processes have open.
 type disks struct {
 	opened   blockdev.Shared[blockdev.Selection, *session]
-	failover *client.Failover
+	failover *failover.Client
 	timeout  time.Duration // of a flush or a close
 
 	objectCache *atomic.Bool // the sheep may use its object cache
@@ -26,7 +27,7 @@ type disks struct {
 // open returns a handle of the disk of sel, which the caller releases.
 func (s *disks) open(ctx context.Context, sel blockdev.Selection, write bool) (openDisk, error) {
 	unused := &session{disks: s, sel: sel}
-	unused.Objects = client.NewObjects(unused)
+	unused.Objects = rpc.NewObjects(unused)
 	h, err := s.opened.Open(ctx, sel, unused, blockdev.User{Writes: write})
 	if err != nil {
 		return openDisk{}, err
@@ -53,12 +54,12 @@ func (s *disks) bounded(fn func(context.Context)) {
 
 // A session is the blockdev.Session of an open volume, and the host of its Disk.
 type session struct {
-	*client.Objects // sends through Do
-	disks           *disks
-	sel             blockdev.Selection
+	*rpc.Objects // sends through Do
+	disks        *disks
+	sel          blockdev.Selection
 
 	// lock is the latest lock, or nil. It stays after its release, and then refuses writes.
-	lock  atomic.Pointer[client.Lock]
+	lock  atomic.Pointer[failover.Lock]
 	locks atomic.Uint64 // how many there have been
 
 	flushes coalescer
@@ -97,7 +98,7 @@ func (s *session) MapVersion(sheep.VDIID) (version uint64, ok bool) {
 	return version, l != nil && l.Held()
 }
 
-// Do implements client.Doer.
+// Do implements rpc.Doer.
 func (s *session) Do(ctx context.Context, h proto.Header, payload, into []byte) (proto.Response, []byte, error) {
 	h.Flags |= proto.FlagSheepfs
 	switch cached := s.disks.objectCache.Load(); {

@@ -12,7 +12,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/client"
+	"sheepdog/sheep/client/failover"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/volume/blockdev"
 )
@@ -34,7 +34,7 @@ var (
 // newVolumes returns the directory of volumes. At the end of the FS it makes
 // durable what was written.
 func (t *FS) newVolumes() *volumesDir {
-	r := client.NewFailover(t.admin.Server(), client.FailoverConfig{Dial: t.cfg.dial, Timeout: t.cfg.Timeout, Log: t.log})
+	r := failover.New(t.admin.Server(), failover.Config{Dial: t.cfg.dial, Timeout: t.cfg.Timeout, Log: t.log})
 	v := &volumesDir{dir: *t.dir("volume", nil, dirOps{}), disks: &disks{failover: r, timeout: t.cfg.Timeout, objectCache: &t.settings.objectCache}}
 	t.wg.Go(func() {
 		<-t.ctx.Done()

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	sheepclient "sheepdog/sheep/client"
+	"sheepdog/sheep/rpc"
 	"sheepdog/sheep/rpc/auth/authtest"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/tests/harness"
@@ -86,7 +86,7 @@ func TestAStrangerGetsNowhere(t *testing.T) {
 		dogRefuses(t, h, stranger, line+at, h.KeyFile(stranger))
 	}
 	for i := range 256 {
-		op, conn := proto.Opcode(i), sheepclient.NewConn(h.DialFrom(stranger, 1, 7000))
+		op, conn := proto.Opcode(i), rpc.NewConn(h.DialFrom(stranger, 1, 7000))
 		resp, got, err := conn.Do(t.Context(), proto.Header{Version: op.Version(), Op: op}, nil, make([]byte, 4096))
 		if conn.Close(); err != nil || resp.Result != proto.ResultDenied || resp.Epoch != 0 || len(got) > 0 {
 			t.Errorf("%v of a stranger: %+v, %v", op, resp, err)

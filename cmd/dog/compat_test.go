@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"sheepdog/sheep/client"
+	"sheepdog/sheep/rpc"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/tests/tier"
 )
@@ -166,7 +166,7 @@ type cluster struct {
 // lock locks a VDI through node i.
 func (c *cluster) lock(t *testing.T, name, tag string, i int, kind proto.LockType) {
 	t.Helper()
-	conn, err := client.Dial(t.Context(), fmt.Sprintf("127.0.0.1:%d", c.port+i))
+	conn, err := rpc.Dial(t.Context(), fmt.Sprintf("127.0.0.1:%d", c.port+i))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -23,7 +23,7 @@ import (
 	"sheepdog/nbd/attach"
 	"sheepdog/sheep"
 	"sheepdog/sheep/admin/remote"
-	"sheepdog/sheep/client"
+	"sheepdog/sheep/rpc"
 	"sheepdog/sheep/rpc/auth"
 )
 
@@ -75,7 +75,7 @@ func width(f *os.File) int {
 // dial connects to a daemon. After an error it returns a nil interface, not one that
 // holds a nil pointer.
 func dial(ctx context.Context, addr string, as auth.Credentials) (remote.Conn, error) {
-	conn, err := client.DialAs(ctx, addr, as)
+	conn, err := rpc.DialAs(ctx, addr, as)
 	if err != nil {
 		return nil, err
 	}

@@ -23,10 +23,10 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/base/inflight"
-	"sheepdog/sheep/client"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/replica"
 	"sheepdog/sheep/replica/strips"
+	"sheepdog/sheep/rpc/peer"
 )
 
 // Cluster is what the fan-out needs of the membership.
@@ -37,11 +37,11 @@ type Cluster interface {
 
 // Peers sends requests to other nodes in the peer role.
 type Peers interface {
-	Read(ctx context.Context, to client.Peer, ref sheep.Ref, p []byte, off uint32) error
-	StartWrite(ctx context.Context, to client.Peer, ref sheep.Ref, w *sheep.Write, done func(error))
-	Remove(ctx context.Context, to client.Peer, ref sheep.Ref) error
-	Keep(ctx context.Context, to client.Peer, ref sheep.Ref) error
-	Flush(ctx context.Context, to client.Peer, f sheep.Flush) (failures uint64, err error)
+	Read(ctx context.Context, to peer.Peer, ref sheep.Ref, p []byte, off uint32) error
+	StartWrite(ctx context.Context, to peer.Peer, ref sheep.Ref, w *sheep.Write, done func(error))
+	Remove(ctx context.Context, to peer.Peer, ref sheep.Ref) error
+	Keep(ctx context.Context, to peer.Peer, ref sheep.Ref) error
+	Flush(ctx context.Context, to peer.Peer, f sheep.Flush) (failures uint64, err error)
 }
 
 var (
@@ -158,7 +158,7 @@ func (f *Fanout) Keep(ctx context.Context, ref sheep.Ref) error {
 
 // askAll sends a request without data to all holders at once, and returns their answers.
 func (f *Fanout) askAll(ctx context.Context, v *nodes, ref sheep.Ref,
-	local func(context.Context, sheep.Ref) error, remote func(context.Context, client.Peer, sheep.Ref) error) ([]error, error) {
+	local func(context.Context, sheep.Ref) error, remote func(context.Context, peer.Peer, sheep.Ref) error) ([]error, error) {
 	ref.Epoch = v.Epoch
 	holders, err := place(v, ref)
 	if err != nil {
@@ -169,7 +169,7 @@ func (f *Fanout) askAll(ctx context.Context, v *nodes, ref sheep.Ref,
 
 // ask is askAll for the given nodes.
 func (f *Fanout) ask(ctx context.Context, v *nodes, ref sheep.Ref, nodes []int,
-	local func(context.Context, sheep.Ref) error, remote func(context.Context, client.Peer, sheep.Ref) error) []error {
+	local func(context.Context, sheep.Ref) error, remote func(context.Context, peer.Peer, sheep.Ref) error) []error {
 	var wg sync.WaitGroup
 	errs := make([]error, len(nodes))
 	req := inflight.Of(ctx)
@@ -207,8 +207,8 @@ func removed(errs []error) error {
 // nodes is a view, with what the fan-out derives from it once for all requests.
 type nodes struct {
 	*cluster.View
-	peers    []client.Peer // of View.Nodes, index by index
-	complete bool          // the cluster is healed
+	peers    []peer.Peer // of View.Nodes, index by index
+	complete bool        // the cluster is healed
 
 	usual *usualRing
 }
@@ -219,7 +219,7 @@ func (f *Fanout) nodes() *nodes {
 	if n := f.current.Load(); n != nil && n.View == v {
 		return n
 	}
-	n := &nodes{View: v, peers: make([]client.Peer, len(v.Nodes)), complete: v.Complete()}
+	n := &nodes{View: v, peers: make([]peer.Peer, len(v.Nodes)), complete: v.Complete()}
 	for i, node := range v.Nodes {
 		n.peers[i].Node = node
 		if m, ok := v.MemberAt(node); ok {

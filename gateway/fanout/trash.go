@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/client"
+	"sheepdog/sheep/rpc/peer"
 	"sheepdog/sheep/rpc/proto"
 )
 
@@ -28,7 +28,7 @@ func (f replicas) verifyForTrash(ctx context.Context, v *nodes, ref sheep.Ref) s
 	read := sheep.Ref{ID: ref.ID, Policy: ref.Policy, Size: ref.Size, OnStale: sheep.StaleReject}
 	_, _ = f.askAll(ctx, v, read, // each holder knows the outcome for its own copy
 		func(ctx context.Context, ref sheep.Ref) error { return f.local.Read(ctx, ref, make([]byte, 1), 0) },
-		func(ctx context.Context, to client.Peer, ref sheep.Ref) error {
+		func(ctx context.Context, to peer.Peer, ref sheep.Ref) error {
 			return f.peers.Read(ctx, to, ref, make([]byte, 1), 0)
 		})
 	if ctx.Err() != nil {

@@ -116,7 +116,7 @@ func (s *Scrubber) nowhere(ctx context.Context, view *cluster.View, ids []sheep.
 // missing returns which of ids the node does not store.
 func (s *Scrubber) missing(ctx context.Context, view *cluster.View, at int, ids []sheep.ObjectID) ([]sheep.ObjectID, error) {
 	if at != view.Self {
-		missing, err := s.peers.Missing(ctx, peer(view, at), ids)
+		missing, err := s.peers.Missing(ctx, peerOf(view, at), ids)
 		if err != nil {
 			err = fmt.Errorf("ask %v for its missing copies: %w", view.Nodes[at], err)
 		}

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/client"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/rpc/peer"
 )
 
 // assigned returns the ids that this node must compare: it is their first holder, or their
@@ -29,7 +29,7 @@ func (s *Scrubber) assigned(ctx context.Context, view *cluster.View, ids []sheep
 		}
 	}
 	for at, theirs := range others {
-		missing, err := s.peers.Missing(ctx, peer(view, at), theirs)
+		missing, err := s.peers.Missing(ctx, peerOf(view, at), theirs)
 		if err != nil {
 			return nil, fmt.Errorf("ask %v for its missing copies: %w", view.Nodes[at], err)
 		}
@@ -49,9 +49,9 @@ func (s *Scrubber) holders(view *cluster.View, id sheep.ObjectID) []int {
 	return view.Ring.Place(id, ref.Policy.Width())
 }
 
-func peer(view *cluster.View, at int) client.Peer {
+func peerOf(view *cluster.View, at int) peer.Peer {
 	m, _ := view.MemberAt(view.Nodes[at])
-	return client.Peer{Node: view.Nodes[at], Incarnation: m.Incarnation}
+	return peer.Peer{Node: view.Nodes[at], Incarnation: m.Incarnation}
 }
 
 // Copies differ for a moment while a write or a removal is in flight. So the scrub reads
@@ -98,7 +98,7 @@ func (s *Scrubber) readCopies(ctx context.Context, view *cluster.View, id sheep.
 			if at == view.Self {
 				copies[i].CopyReport, copies[i].Err = s.node.CopyOf(ctx, id)
 			} else {
-				copies[i].CopyReport, copies[i].Err = s.peers.Copy(ctx, peer(view, at), id)
+				copies[i].CopyReport, copies[i].Err = s.peers.Copy(ctx, peerOf(view, at), id)
 			}
 		})
 	}
@@ -143,7 +143,7 @@ func (s *Scrubber) repair(ctx context.Context, view *cluster.View, id sheep.Obje
 	if at == view.Self {
 		return s.node.Recovery.Repair(ctx, id, right.Addr)
 	}
-	return s.peers.Repair(ctx, peer(view, at), id, right.Addr)
+	return s.peers.Repair(ctx, peerOf(view, at), id, right.Addr)
 }
 
 // maxLeft bounds the list of objects that need an operator.

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/client"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/rpc/peer"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/rpc/report"
 )
@@ -51,9 +51,9 @@ type Recovery interface {
 
 // Peers asks other members.
 type Peers interface {
-	Copy(ctx context.Context, to client.Peer, id sheep.ObjectID) (proto.CopyReport, error)
-	Missing(ctx context.Context, to client.Peer, ids []sheep.ObjectID) ([]sheep.ObjectID, error)
-	Repair(ctx context.Context, to client.Peer, id sheep.ObjectID, from netip.AddrPort) error
+	Copy(ctx context.Context, to peer.Peer, id sheep.ObjectID) (proto.CopyReport, error)
+	Missing(ctx context.Context, to peer.Peer, ids []sheep.ObjectID) ([]sheep.ObjectID, error)
+	Repair(ctx context.Context, to peer.Peer, id sheep.ObjectID, from netip.AddrPort) error
 }
 
 // Cluster is what a Scrubber needs of the membership.

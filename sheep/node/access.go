@@ -11,9 +11,9 @@ import (
 
 	"sheepdog/nbd"
 	"sheepdog/sheep"
-	"sheepdog/sheep/client"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/rpc/auth"
+	"sheepdog/sheep/rpc/peer"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/rpc/report"
 	"sheepdog/sheep/rpc/wire"
@@ -25,8 +25,8 @@ const keyTimeout = time.Second
 // keyWitnesses bounds how many members are asked for that verdict.
 const keyWitnesses = 3
 
-func (n *node) poolConfig() client.PoolConfig {
-	return client.PoolConfig{Dial: n.cfg.Dial, Keys: n.cfg.Access.Keys, Encrypt: n.cfg.Access.Encrypt, Log: n.log}
+func (n *node) poolConfig() peer.PoolConfig {
+	return peer.PoolConfig{Dial: n.cfg.Dial, Keys: n.cfg.Access.Keys, Encrypt: n.cfg.Access.Encrypt, Log: n.log}
 }
 
 // announceAccess logs whom the node serves at its native sockets.
@@ -72,7 +72,7 @@ func (n *node) checkKey(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, keyTimeout)
 	defer cancel()
 	inc := n.cluster.Incarnation()
-	pool := client.NewPool(proto.Hello{Version: proto.PeerVersion, Incarnation: inc, Node: n.self}, n.poolConfig())
+	pool := peer.NewPool(proto.Hello{Version: proto.PeerVersion, Incarnation: inc, Node: n.self}, n.poolConfig())
 	defer pool.Close()
 	byAge := slices.SortedFunc(slices.Values(n.cluster.View().Members), func(a, b cluster.Member) int { return cmp.Compare(a.Joined, b.Joined) })
 	var refusal error

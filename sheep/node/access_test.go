@@ -7,11 +7,11 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/client"
 	"sheepdog/sheep/node"
 	"sheepdog/sheep/node/nodetest"
 	"sheepdog/sheep/rpc/auth"
 	"sheepdog/sheep/rpc/auth/authtest"
+	"sheepdog/sheep/rpc/peer"
 	"sheepdog/sheep/rpc/proto"
 )
 
@@ -43,7 +43,7 @@ func FuzzHelloThenRequests(f *testing.F) {
 			c, keys := closedCluster(t)
 			other := c.View().Members[1]
 			hello := proto.Hello{Version: proto.PeerVersion, Incarnation: other.Incarnation, Node: other.Node}
-			pool := client.NewPool(hello, client.PoolConfig{Keys: keys, Dial: c.DialRaw})
+			pool := peer.NewPool(hello, peer.PoolConfig{Keys: keys, Dial: c.DialRaw})
 			defer pool.Close()
 			conn, err := pool.Conn(t.Context(), c.Machines[0].Config.Addr)
 			if err != nil {

@@ -12,8 +12,8 @@ import (
 	"sheepdog/cache"
 	"sheepdog/gateway"
 	"sheepdog/sheep"
-	"sheepdog/sheep/client"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/rpc/peer"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/rpc/report"
 	"sheepdog/sheep/store/vfs"
@@ -72,7 +72,7 @@ func (n *node) closeCache() {
 // The gateway holds all requests for a VDI while the cache has writes of the last run to
 // replay for it.
 func (n *node) newGateway() *gateway.Gateway {
-	owners := client.NewOwners(n.pools.owners, func() uint32 { return cluster.AsOf(n.cluster.Index()) })
+	owners := peer.NewOwners(n.pools.owners, func() uint32 { return cluster.AsOf(n.cluster.Index()) })
 	parts := gateway.Parts{
 		Below: n.fanout, Cluster: n.cluster, Ownerships: n.cluster, Losses: n.cluster,
 		Owners: owners, Self: n.cluster.Incarnation(), Log: n.log,

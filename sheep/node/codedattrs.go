@@ -10,8 +10,8 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/base/erasure"
-	"sheepdog/sheep/client"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/rpc/peer"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/rpc/report"
 )
@@ -103,7 +103,7 @@ func (n *node) gatherCodedAttrs(ctx context.Context, v *cluster.View, vdi sheep.
 		if m.Incarnation == n.cluster.Incarnation() {
 			continue
 		}
-		some, err := client.NewPeers(n.pools.peers).CodedAttrs(ctx, client.Peer{Node: m.Node, Incarnation: m.Incarnation}, vdi)
+		some, err := peer.NewPeers(n.pools.peers).CodedAttrs(ctx, peer.Peer{Node: m.Node, Incarnation: m.Incarnation}, vdi)
 		if err != nil {
 			return nil, fmt.Errorf("ask %v for its strips: %w", m.Node, err)
 		}

@@ -8,19 +8,20 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/client"
+	"sheepdog/sheep/client/failover"
 	"sheepdog/sheep/node/nodetest"
+	"sheepdog/sheep/rpc"
 	"sheepdog/sheep/rpc/proto"
 )
 
 // openWriter opens "disk" through m as sheepfs does, and leaves an unflushed write in it.
-func openWriter(t *testing.T, c *nodetest.Cluster, m *nodetest.Machine, id sheep.ObjectID, text string) (*client.Lock, *client.Objects) {
+func openWriter(t *testing.T, c *nodetest.Cluster, m *nodetest.Machine, id sheep.ObjectID, text string) (*failover.Lock, *rpc.Objects) {
 	t.Helper()
-	failover := client.NewFailover(m.Config.Addr.String(), client.FailoverConfig{Dial: c.Dial})
+	failover := failover.New(m.Config.Addr.String(), failover.Config{Dial: c.Dial})
 	t.Cleanup(func() { failover.Close() })
 	lock, err := failover.Lock(t.Context(), "disk")
 	check(t, err)
-	writer := client.NewObjects(lock)
+	writer := rpc.NewObjects(lock)
 	check(t, writer.Write(t.Context(), sheep.Ref{ID: id}, &sheep.Write{Data: []byte(text)}))
 	return lock, writer
 }

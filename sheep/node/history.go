@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/client"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/rpc/peer"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/store"
 )
@@ -99,12 +99,12 @@ func vdiOf(id sheep.ObjectID, header []byte) (sheep.VDI, error) {
 
 // peerEpoch asks the other members for the record of an epoch that this node has missed.
 func (n *node) peerEpoch(ctx context.Context, e sheep.Epoch) ([]sheep.Node, time.Time, error) {
-	peers := client.NewPeers(n.pools.urgent)
+	peers := peer.NewPeers(n.pools.urgent)
 	for _, m := range n.cluster.View().Members {
 		if m.Incarnation == n.cluster.Incarnation() {
 			continue
 		}
-		nodes, began, err := peers.EpochNodes(ctx, client.Peer{Node: m.Node, Incarnation: m.Incarnation}, e)
+		nodes, began, err := peers.EpochNodes(ctx, peer.Peer{Node: m.Node, Incarnation: m.Incarnation}, e)
 		if err == nil || ctx.Err() != nil {
 			return nodes, began, err
 		}

@@ -15,9 +15,9 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/admin/remote"
-	"sheepdog/sheep/client"
 	"sheepdog/sheep/front/metrics"
 	"sheepdog/sheep/front/web"
+	"sheepdog/sheep/rpc"
 	"sheepdog/sheep/rpc/auth"
 	"sheepdog/sheep/rpc/report"
 	"sheepdog/sheep/rpc/wire"
@@ -121,7 +121,7 @@ func localOnly(next http.HandlerFunc) http.HandlerFunc {
 // remote returns the cluster as dog sees it through this node.
 func (n *node) remote() *remote.Cluster {
 	as := auth.Credentials{Keys: n.cfg.Access.Keys, Role: sheep.RoleAdmin}
-	dial := func(ctx context.Context, addr string) (remote.Conn, error) { return client.DialAs(ctx, addr, as) }
+	dial := func(ctx context.Context, addr string) (remote.Conn, error) { return rpc.DialAs(ctx, addr, as) }
 	return remote.New(dial, remote.Address(n.self), func(*remote.ConnectError) {})
 }
 

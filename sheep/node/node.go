@@ -20,7 +20,6 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/base/inflight"
 	"sheepdog/sheep/base/placement"
-	"sheepdog/sheep/client"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/front/attachment"
 	"sheepdog/sheep/front/metrics"
@@ -29,6 +28,7 @@ import (
 	"sheepdog/sheep/replica"
 	"sheepdog/sheep/replica/strips"
 	"sheepdog/sheep/rpc/auth"
+	"sheepdog/sheep/rpc/peer"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/rpc/wire"
 	"sheepdog/sheep/store"
@@ -219,7 +219,7 @@ func (n *node) build() error {
 	n.pools = newPools(hello, n.poolConfig())
 	n.gate = auth.NewGate(n.cfg.Access, n.cfg.Addr, n.cfg.IOAddr)
 	n.replica = replica.New(n.store, inc, n.cluster)
-	n.recovery = recovery.New(n.self, n.store, n.replica, client.NewPeers(n.pools.urgent), n.cluster,
+	n.recovery = recovery.New(n.self, n.store, n.replica, peer.NewPeers(n.pools.urgent), n.cluster,
 		recovery.Config{Failed: n.stop, Log: n.log})
 	n.recovery.SetThrottle(n.cfg.Recovery)
 	n.replica.Serve(n.recovery.Tracker, n.recovery, n.stop)
@@ -228,10 +228,10 @@ func (n *node) build() error {
 	n.replica.Overflow(n.weights.overflow)
 	n.strips = strips.New(strips.Parts{
 		Store: n.store, Replica: n.replica, Cluster: n.cluster, Recovery: n.recovery, History: n.recovery,
-		Peers: client.NewPeers(n.pools.peers), Urgent: client.NewPeers(n.pools.urgent), Log: n.log,
+		Peers: peer.NewPeers(n.pools.peers), Urgent: peer.NewPeers(n.pools.urgent), Log: n.log,
 	})
 	n.recovery.Serve(n.strips)
-	n.fanout = fanout.New(n.cluster, n.replica, client.NewPeers(n.pools.peers), n.strips, n.log)
+	n.fanout = fanout.New(n.cluster, n.replica, peer.NewPeers(n.pools.peers), n.strips, n.log)
 	if err := n.openCache(); err != nil {
 		return err
 	}
@@ -247,12 +247,12 @@ func (n *node) build() error {
 		Deadline: func(id sheep.VDIID) time.Duration { return n.cluster.View().DeadlineOf(id) }, Log: n.log,
 		Took: n.metrics.Timer(metrics.Gateway),
 	})
-	n.limiter = qos.New(n.cluster, client.NewPeers(n.pools.urgent), n.metrics.Throttled)
+	n.limiter = qos.New(n.cluster, peer.NewPeers(n.pools.urgent), n.metrics.Throttled)
 	n.disks = &diskHost{
 		Guard: guard, front: n.requests.Track(guard), ops: n.ops, gateway: n.gateway, cluster: n.cluster,
 		limiter: n.limiter, metrics: n.metrics,
 	}
-	n.disks.attachments = attachment.NewHost(n.cluster, client.NewPeers(n.pools.urgent), n.disks.front, n.gateway.Go, n.log)
+	n.disks.attachments = attachment.NewHost(n.cluster, peer.NewPeers(n.pools.urgent), n.disks.front, n.gateway.Go, n.log)
 	if n.cfg.Attach != nil {
 		n.cfg.Attach(Parts{
 			Host: n.disks, Attachments: n.disks.attachments, Guard: guard, Fanout: n.fanout, Replica: n.replica, Store: n.store, Recovery: n.recovery, Cluster: n.cluster,
@@ -350,17 +350,17 @@ func (n *node) stop(reason error) {
 
 // pools has one pool of connections per native.Class. On a shared connection, a request
 // could block the one that it waits for.
-type pools struct{ owners, peers, urgent *client.Pool }
+type pools struct{ owners, peers, urgent *peer.Pool }
 
-func newPools(hello proto.Hello, cfg client.PoolConfig) pools {
+func newPools(hello proto.Hello, cfg peer.PoolConfig) pools {
 	return pools{
-		owners: client.NewPool(hello, cfg),
-		peers:  client.NewPool(hello, cfg),
-		urgent: client.NewPool(hello, cfg),
+		owners: peer.NewPool(hello, cfg),
+		peers:  peer.NewPool(hello, cfg),
+		urgent: peer.NewPool(hello, cfg),
 	}
 }
 
-func (p pools) all() []*client.Pool { return []*client.Pool{p.owners, p.peers, p.urgent} }
+func (p pools) all() []*peer.Pool { return []*peer.Pool{p.owners, p.peers, p.urgent} }
 
 func (p pools) forget(n sheep.Node) {
 	for _, pool := range p.all() {

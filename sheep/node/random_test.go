@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/client"
 	"sheepdog/sheep/node/nodetest"
+	"sheepdog/sheep/rpc"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/sheeptest"
 	"sheepdog/sheep/store/vfs/vfstest"
@@ -126,7 +126,7 @@ func (g *guest) run(ctx context.Context, t *testing.T, c *nodetest.Cluster) {
 		}
 		for err = g.lock(ctx, conn); err == nil; {
 			time.Sleep(time.Duration(1+g.rng.IntN(100)) * time.Millisecond)
-			err = g.request(ctx, client.NewObjects(conn))
+			err = g.request(ctx, rpc.NewObjects(conn))
 		}
 		context.AfterFunc(ctx, func() { conn.Close() }) // the gateway sees no hang-up
 		if !sheep.IsAny(err, sheep.ErrNetwork, sheep.ErrWaitForJoin, sheep.ErrWaitForFormat, context.DeadlineExceeded, context.Canceled) {
@@ -136,7 +136,7 @@ func (g *guest) run(ctx context.Context, t *testing.T, c *nodetest.Cluster) {
 }
 
 // lock names the guest on a new connection, as sheepfs does.
-func (g *guest) lock(ctx context.Context, conn *client.Conn) error {
+func (g *guest) lock(ctx context.Context, conn *rpc.Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	body := proto.VDIBody{Type: proto.LockSession, Size: uint64(g.id + 1)}

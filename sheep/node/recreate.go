@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/client"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/rpc/peer"
 	"sheepdog/sheep/rpc/report"
 )
 
@@ -92,5 +92,5 @@ func (n *node) damageAt(ctx context.Context, view *cluster.View, i int, vdi shee
 		return n.damage(ctx, vdi)
 	}
 	m, _ := view.MemberAt(view.Nodes[i])
-	return client.NewPeers(n.pools.peers).Damage(ctx, client.Peer{Node: view.Nodes[i], Incarnation: m.Incarnation}, vdi)
+	return peer.NewPeers(n.pools.peers).Damage(ctx, peer.Peer{Node: view.Nodes[i], Incarnation: m.Incarnation}, vdi)
 }

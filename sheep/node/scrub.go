@@ -5,8 +5,8 @@ import (
 
 	"sheepdog/recovery/scrub"
 	"sheepdog/sheep"
-	"sheepdog/sheep/client"
 	"sheepdog/sheep/front/native"
+	"sheepdog/sheep/rpc/peer"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/volume/inode"
 )
@@ -21,7 +21,7 @@ func (n *node) newScrub(d *native.Daemon) *scrub.Scrubber {
 		Store: n.store, Recovery: n.recovery, Background: n.replica.Background,
 		CopyOf: d.CopyOf, CheckStrips: n.strips.Check, Mapped: n.mapped,
 	}
-	return scrub.New(parts, client.NewPeers(n.pools.peers), n.cluster, cfg, n.log)
+	return scrub.New(parts, peer.NewPeers(n.pools.peers), n.cluster, cfg, n.log)
 }
 
 // mapped returns the data objects in the map of an inode. It reads through the gateway, as clients do.

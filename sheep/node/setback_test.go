@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/client"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/node/nodetest"
+	"sheepdog/sheep/rpc"
 	"sheepdog/sheep/store/vfs/vfstest"
 )
 
@@ -22,7 +22,7 @@ func put(t *testing.T, c *nodetest.Cluster, id sheep.ObjectID, text string) {
 	conn, err := c.Dial(t.Context(), c.Running()[0].Config.Addr.String())
 	check(t, err)
 	defer conn.Close()
-	objects := client.NewObjects(conn)
+	objects := rpc.NewObjects(conn)
 	check(t, objects.Write(t.Context(), sheep.Ref{ID: id}, &sheep.Write{Data: []byte(text)}))
 	check(t, objects.Flush(t.Context(), id.VDI()))
 }

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/client"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/rpc/peer"
 	"sheepdog/sheep/rpc/report"
 )
 
@@ -35,7 +35,7 @@ const (
 // weights adapts the nodes' weights to the space on their disks.
 type weights struct {
 	n     *node
-	peers *client.Peers
+	peers *peer.Peers
 	wake  chan struct{} // buffered; a write had no room
 
 	mu          sync.Mutex
@@ -43,7 +43,7 @@ type weights struct {
 }
 
 func newWeights(n *node) *weights {
-	return &weights{n: n, peers: client.NewPeers(n.pools.urgent), wake: make(chan struct{}, 1)}
+	return &weights{n: n, peers: peer.NewPeers(n.pools.urgent), wake: make(chan struct{}, 1)}
 }
 
 // overflow handles a write that found the disk full. It reports whether a reduction may
@@ -138,7 +138,7 @@ func (w *weights) spaceElsewhere(ctx context.Context, v *cluster.View) (largest 
 			continue
 		}
 		m, _ := v.MemberAt(n)
-		r, err := w.peers.Room(ctx, client.Peer{Node: n, Incarnation: m.Incarnation})
+		r, err := w.peers.Room(ctx, peer.Peer{Node: n, Incarnation: m.Incarnation})
 		if err == nil && r.Full() == "" {
 			zones[n.Zone] = true
 			largest = max(largest, m.Node.Space)
@@ -183,7 +183,7 @@ func (w *weights) capacity(ctx context.Context, m cluster.Member) (sum uint64, e
 	if m.Incarnation == w.n.cluster.Incarnation() {
 		disks = w.n.store.Usage()
 	} else {
-		disks, err = w.peers.Disks(ctx, client.Peer{Node: m.Node, Incarnation: m.Incarnation})
+		disks, err = w.peers.Disks(ctx, peer.Peer{Node: m.Node, Incarnation: m.Incarnation})
 	}
 	for _, d := range disks {
 		if d.State == report.DiskActive {

@@ -12,7 +12,8 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fs"
 
-	"sheepdog/sheep/client"
+	"sheepdog/sheep/client/failover"
+	"sheepdog/sheep/rpc"
 	"sheepdog/sheep/volume/blockdev"
 	"sheepdog/tests/harness"
 	"sheepdog/tests/load"
@@ -89,9 +90,9 @@ func runSheepfs(t *bench, cfg config) string {
 type library struct{ *blockdev.Disk }
 
 func libraryDisk(t *bench, c *harness.Cluster) load.Device {
-	r := client.NewFailover(c.Nodes[0].Addr(), client.FailoverConfig{})
+	r := failover.New(c.Nodes[0].Addr(), failover.Config{})
 	t.Cleanup(func() { r.Close() })
-	d, err := blockdev.Open(t.ctx, client.NewObjects(r), "bench", "", 0, blockdev.Config{})
+	d, err := blockdev.Open(t.ctx, rpc.NewObjects(r), "bench", "", 0, blockdev.Config{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/client"
 	"sheepdog/sheep/front/native"
+	"sheepdog/sheep/rpc"
 	"sheepdog/sheep/rpc/auth"
 	"sheepdog/sheep/rpc/auth/authtest"
 	"sheepdog/sheep/rpc/proto"
@@ -66,7 +66,7 @@ func TestRolesAreEnforced(t *testing.T) {
 		{"an administrator", strict, auth.Credentials{Keys: keys, Role: sheep.RoleAdmin, Encrypt: true}, sheep.RoleAdmin},
 		{"a node", strict, auth.Credentials{Keys: keys, Role: sheep.RoleNode}, sheep.RoleNode},
 	} {
-		conn, err := client.DialAs(t.Context(), tt.addr, tt.as)
+		conn, err := rpc.DialAs(t.Context(), tt.addr, tt.as)
 		must(t, err)
 		for least, requests := range needs {
 			for _, h := range requests {

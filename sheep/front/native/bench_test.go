@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/client"
 	"sheepdog/sheep/front/native"
+	"sheepdog/sheep/rpc"
 	"sheepdog/sheep/rpc/proto"
 )
 
@@ -63,9 +63,9 @@ func serveOn(t testing.TB, s *native.Server) string {
 	return l.Addr().String()
 }
 
-func dialClient(t testing.TB, addr string) *client.Conn {
+func dialClient(t testing.TB, addr string) *rpc.Conn {
 	t.Helper()
-	conn, err := client.Dial(t.Context(), addr)
+	conn, err := rpc.Dial(t.Context(), addr)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -100,7 +100,7 @@ func BenchmarkRoundTrip(b *testing.B) {
 }
 
 // pump keeps depth requests in flight without a goroutine for each.
-func pump(b *testing.B, conn *client.Conn, op proto.Opcode, size, depth int) {
+func pump(b *testing.B, conn *rpc.Conn, op proto.Opcode, size, depth int) {
 	var wg sync.WaitGroup
 	wg.Add(b.N)
 	var left atomic.Int64

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/client"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/front/native"
+	"sheepdog/sheep/rpc"
 	"sheepdog/sheep/rpc/proto"
 )
 
@@ -179,7 +179,7 @@ func TestNothingReservesMoreThanItMayUse(t *testing.T) {
 
 // ask sends one request and returns the answer. It sends h.DataLen as it is if
 // there is neither payload nor room.
-func ask(t *testing.T, conn *client.Conn, h proto.Header, payload []byte, room int) (proto.Response, []byte) {
+func ask(t *testing.T, conn *rpc.Conn, h proto.Header, payload []byte, room int) (proto.Response, []byte) {
 	t.Helper()
 	h.Version = version(uint8(h.Op))
 	resp, data, err := conn.Do(t.Context(), h, payload, make([]byte, room))
@@ -298,7 +298,7 @@ type outcome struct {
 	err  error
 }
 
-func start(conn *client.Conn, h proto.Header, room int) <-chan outcome {
+func start(conn *rpc.Conn, h proto.Header, room int) <-chan outcome {
 	ch := make(chan outcome, 1)
 	conn.Start(h, nil, make([]byte, room), func(_ proto.Response, data []byte, err error) {
 		ch <- outcome{data, err}

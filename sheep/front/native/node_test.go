@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/client"
 	"sheepdog/sheep/node/nodetest"
+	"sheepdog/sheep/rpc"
 	"sheepdog/sheep/rpc/proto"
 )
 
@@ -24,7 +24,7 @@ func oneNode(t *testing.T) *nodetest.Cluster {
 }
 
 // dialNode connects to the first node of c.
-func dialNode(t *testing.T, c *nodetest.Cluster) *client.Conn {
+func dialNode(t *testing.T, c *nodetest.Cluster) *rpc.Conn {
 	t.Helper()
 	conn, err := c.Dial(t.Context(), c.Machines[0].Config.Addr.String())
 	must(t, err)

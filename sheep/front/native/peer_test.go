@@ -8,16 +8,16 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/client"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/front/native"
+	"sheepdog/sheep/rpc"
 	"sheepdog/sheep/rpc/proto"
 )
 
 var serverConfig = native.Config{}
 
 // greet says hello as the sheep with incarnation 42.
-func greet(t *testing.T, conn *client.Conn) {
+func greet(t *testing.T, conn *rpc.Conn) {
 	t.Helper()
 	hello := proto.Hello{Version: proto.PeerVersion, Incarnation: 42, Node: other}
 	resp, data := ask(t, conn, proto.Header{Op: proto.OpHello, Flags: proto.FlagPiggyback}, hello.Append(nil), proto.HelloSize)
@@ -161,13 +161,13 @@ func TestAWriteThatWaitsEndsWhenItsGatewayHasBegunAnotherConnection(t *testing.T
 	w := newWorld(t)
 	w.writes = make(chan context.Context, 1)
 	addr := w.start(t)
-	start := func(conn *client.Conn) context.Context {
+	start := func(conn *rpc.Conn) context.Context {
 		body := proto.PeerBody{ID: 5 << 32, Generation: 8, Size: 4 << 20, Copies: 2}.Body()
 		h := proto.Header{Version: proto.PeerVersion, Op: proto.OpPeerWrite, Epoch: 3, Body: body}
 		conn.Start(h, [][]byte{[]byte("abc")}, nil, func(proto.Response, []byte, error) {})
 		return <-w.writes
 	}
-	var conns [3]*client.Conn
+	var conns [3]*rpc.Conn
 	for i := range conns {
 		conns[i] = dialClient(t, addr)
 		greet(t, conns[i])

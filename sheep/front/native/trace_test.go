@@ -14,7 +14,7 @@ import (
 	"testing"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/client"
+	"sheepdog/sheep/rpc"
 	"sheepdog/sheep/rpc/proto"
 )
 
@@ -112,7 +112,7 @@ func answerTo(t *testing.T, lines []traceLine, l traceLine) traceLine {
 	return traceLine{}
 }
 
-func replay(t *testing.T, conn *client.Conn, l, recorded traceLine) {
+func replay(t *testing.T, conn *rpc.Conn, l, recorded traceLine) {
 	t.Helper()
 	h, err := proto.DecodeHeader(fromHex(t, l.HdrHex))
 	if err != nil {
@@ -141,7 +141,7 @@ func replay(t *testing.T, conn *client.Conn, l, recorded traceLine) {
 }
 
 // payloadOf returns what follows h. Large payloads are not in the trace.
-func payloadOf(t *testing.T, conn *client.Conn, h proto.Header, l traceLine) []byte {
+func payloadOf(t *testing.T, conn *rpc.Conn, h proto.Header, l traceLine) []byte {
 	t.Helper()
 	switch {
 	case l.PayloadHex != "":
@@ -153,7 +153,7 @@ func payloadOf(t *testing.T, conn *client.Conn, h proto.Header, l traceLine) []b
 		return name[:]
 	case l.PayloadLen == proto.InodeHeaderSize: // what QEMU has cached, changed
 		b := make([]byte, proto.InodeHeaderSize)
-		if err := client.NewObjects(conn).Read(t.Context(), sheep.Ref{ID: proto.DecodeObjectBody(h.Body).ID}, b, 0); err != nil {
+		if err := rpc.NewObjects(conn).Read(t.Context(), sheep.Ref{ID: proto.DecodeObjectBody(h.Body).ID}, b, 0); err != nil {
 			t.Fatal(err)
 		}
 		copy(b[256:512], make([]byte, 256))

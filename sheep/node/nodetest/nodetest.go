@@ -21,10 +21,10 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/admin/remote"
-	"sheepdog/sheep/client"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/cluster/clustertest"
 	"sheepdog/sheep/node"
+	"sheepdog/sheep/rpc"
 	"sheepdog/sheep/rpc/auth"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/rpc/report"
@@ -121,11 +121,11 @@ func (c *Cluster) Until(what string, check func(context.Context) error) {
 
 // Dial connects a client to the node at addr, which is "host:port". The error is
 // syscall.ECONNREFUSED if that node is down.
-func (c *Cluster) Dial(ctx context.Context, addr string) (*client.Conn, error) {
+func (c *Cluster) Dial(ctx context.Context, addr string) (*rpc.Conn, error) {
 	return c.dialAs(ctx, addr, auth.Credentials{})
 }
 
-func (c *Cluster) dialAs(ctx context.Context, addr string, as auth.Credentials) (*client.Conn, error) {
+func (c *Cluster) dialAs(ctx context.Context, addr string, as auth.Credentials) (*rpc.Conn, error) {
 	to, err := netip.ParseAddrPort(addr)
 	if err != nil {
 		return nil, err
@@ -137,7 +137,7 @@ func (c *Cluster) dialAs(ctx context.Context, addr string, as auth.Credentials) 
 	if err != nil {
 		return nil, err
 	}
-	return client.NewConn(conn), nil
+	return rpc.NewConn(conn), nil
 }
 
 // DialRaw is Dial without a client.

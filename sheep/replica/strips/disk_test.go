@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/client"
 	"sheepdog/sheep/node"
 	"sheepdog/sheep/node/nodetest"
+	"sheepdog/sheep/rpc"
 	"sheepdog/sheep/rpc/proto"
 )
 
@@ -26,7 +26,7 @@ type disk struct {
 	policy  sheep.Policy
 	ref     sheep.Ref // of the first object
 	gateway *nodetest.Machine
-	conn    *client.Conn // to the gateway; nil after an error
+	conn    *rpc.Conn // to the gateway; nil after an error
 }
 
 // withDisk runs test in simulated time, on a cluster with so many storage nodes.
@@ -62,7 +62,7 @@ func noise(seed byte, n int) []byte {
 }
 
 // do runs fn as a client of the gateway, for a simulated minute at most.
-func (d *disk) do(fn func(context.Context, *client.Objects) error) error {
+func (d *disk) do(fn func(context.Context, *rpc.Objects) error) error {
 	ctx, cancel := context.WithTimeout(d.t.Context(), time.Minute)
 	defer cancel()
 	var err error
@@ -71,7 +71,7 @@ func (d *disk) do(fn func(context.Context, *client.Objects) error) error {
 			return err
 		}
 	}
-	if err = fn(ctx, client.NewObjects(d.conn)); err != nil {
+	if err = fn(ctx, rpc.NewObjects(d.conn)); err != nil {
 		d.hangUp()
 	}
 	return err
@@ -85,16 +85,16 @@ func (d *disk) hangUp() {
 }
 
 func (d *disk) write(w sheep.Write) error {
-	return d.do(func(ctx context.Context, o *client.Objects) error { return o.Write(ctx, d.ref, &w) })
+	return d.do(func(ctx context.Context, o *rpc.Objects) error { return o.Write(ctx, d.ref, &w) })
 }
 
 func (d *disk) read() ([]byte, error) {
 	p := make([]byte, objectSize)
-	return p, d.do(func(ctx context.Context, o *client.Objects) error { return o.Read(ctx, d.ref, p, 0) })
+	return p, d.do(func(ctx context.Context, o *rpc.Objects) error { return o.Read(ctx, d.ref, p, 0) })
 }
 
 func (d *disk) remove() error {
-	return d.do(func(ctx context.Context, o *client.Objects) error { return o.Remove(ctx, d.ref) })
+	return d.do(func(ctx context.Context, o *rpc.Objects) error { return o.Remove(ctx, d.ref) })
 }
 
 // fill creates the object, or replaces it, and returns its content.

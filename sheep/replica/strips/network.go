@@ -10,15 +10,15 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/base/erasure"
 	"sheepdog/sheep/base/inflight"
-	"sheepdog/sheep/client"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/rpc/peer"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/rpc/wire"
 )
 
-// Peers sends requests to other nodes. client.Peers has the contract.
+// Peers sends requests to other nodes. peer.Peers has the contract.
 type Peers interface {
-	StartStrip(ctx context.Context, to client.Peer, req *proto.StripRequest, into []byte, done func([]byte, error))
+	StartStrip(ctx context.Context, to peer.Peer, req *proto.StripRequest, into []byte, done func([]byte, error))
 }
 
 // A network reaches the Service of every node, this one included.
@@ -35,10 +35,10 @@ func (n *network) group(view *cluster.View) *Group {
 	if g := n.current.Load(); g != nil && g.view == view {
 		return g
 	}
-	g := &Group{network: n, view: view, members: make([]client.Peer, len(view.Nodes))}
+	g := &Group{network: n, view: view, members: make([]peer.Peer, len(view.Nodes))}
 	for i, node := range view.Nodes {
 		m, _ := view.MemberAt(node)
-		g.members[i] = client.Peer{Node: node, Incarnation: m.Incarnation}
+		g.members[i] = peer.Peer{Node: node, Incarnation: m.Incarnation}
 	}
 	n.current.Store(g)
 	return g
@@ -59,7 +59,7 @@ func (n *network) codec(p sheep.Policy) (*erasure.Codec, error) {
 type Group struct {
 	*network
 	view    *cluster.View
-	members []client.Peer
+	members []peer.Peer
 }
 
 // holders returns the nodes that placement gives the object. The first is the primary.

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/client"
 	"sheepdog/sheep/node"
+	"sheepdog/sheep/rpc"
 	"sheepdog/sheep/sheeptest"
 	"sheepdog/sheep/store/vfs/vfstest"
 	"sheepdog/tests/tier"
@@ -121,7 +121,7 @@ type writer struct {
 
 func (w *writer) run(stop *atomic.Bool) {
 	for !stop.Load() {
-		err := w.do(func(ctx context.Context, o *client.Objects) (err error) {
+		err := w.do(func(ctx context.Context, o *rpc.Objects) (err error) {
 			for i := 0; i < 20 && err == nil && !stop.Load(); i++ {
 				if err = w.burst(ctx, o); err == nil {
 					err = w.verify(ctx, o)
@@ -138,7 +138,7 @@ func (w *writer) run(stop *atomic.Bool) {
 }
 
 // burst makes a few overlapping writes durable.
-func (w *writer) burst(ctx context.Context, o *client.Objects) error {
+func (w *writer) burst(ctx context.Context, o *rpc.Objects) error {
 	latest := make(map[uint32][]byte)
 	for range 1 + w.rng.IntN(3) {
 		time.Sleep(time.Duration(w.rng.IntN(80)) * time.Millisecond)
@@ -165,7 +165,7 @@ func (w *writer) burst(ctx context.Context, o *client.Objects) error {
 
 var errTorn = errors.New("a stripe is torn or has lost a durable write")
 
-func (w *writer) verify(ctx context.Context, o *client.Objects) error {
+func (w *writer) verify(ctx context.Context, o *rpc.Objects) error {
 	p := make([]byte, stripes*sheep.StripeSize)
 	if err := o.Read(ctx, w.ref, p, w.first*sheep.StripeSize); err != nil {
 		return err

@@ -14,8 +14,8 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/admin/remote"
-	"sheepdog/sheep/client"
 	"sheepdog/sheep/node"
+	"sheepdog/sheep/rpc"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/store"
 )
@@ -315,7 +315,7 @@ func TestOneParityStripOverwritesNothingByGuess(t *testing.T) {
 func TestAFlushReportsWritesThatTooFewStripsHave(t *testing.T) {
 	withDisk(t, 3, "2:1", func(t *testing.T, d *disk) {
 		want := d.fill(1)
-		wantError(t, d.do(func(ctx context.Context, o *client.Objects) error {
+		wantError(t, d.do(func(ctx context.Context, o *rpc.Objects) error {
 			check(t, o.Write(ctx, d.ref, &sheep.Write{Data: noise(2, 512)}))
 			holders := d.holders()
 			d.Stall(d.gateway, holders[1], time.Second) // no flush slips in between the crashes

@@ -14,7 +14,7 @@ import (
 )
 
 // A Host receives the requests of a Disk. It is the request path of this node, or a
-// client.Objects.
+// rpc.Objects.
 type Host interface {
 	sheep.Objects
 	sheep.Flusher

@@ -12,8 +12,8 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/admin/remote"
-	"sheepdog/sheep/client"
 	"sheepdog/sheep/node/nodetest"
+	"sheepdog/sheep/rpc"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/volume/inode"
 	"sheepdog/sheep/volume/vdi"
@@ -24,7 +24,7 @@ const nativeClients = 4
 // A native is a client of a real node that writes the map itself, as QEMU does.
 type native struct {
 	*remote.Cluster
-	objects *client.Objects
+	objects *rpc.Objects
 	t       *testing.T
 }
 
@@ -33,7 +33,7 @@ func dialNative(t *testing.T, nodes *nodetest.Cluster, i int) native {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return native{nodes.Machines[i].Admin(), client.NewObjects(conn), t}
+	return native{nodes.Machines[i].Admin(), rpc.NewObjects(conn), t}
 }
 
 func (c native) check(err error) {

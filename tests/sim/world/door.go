@@ -8,7 +8,8 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/client"
+	"sheepdog/sheep/client/failover"
+	"sheepdog/sheep/rpc"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/sheeptest/memnet"
 	"sheepdog/sheep/volume/blockdev"
@@ -70,28 +71,28 @@ func (d nbdDevice) abort()       { d.conn.Abort() }
 
 // A volume is a disk over the native protocol, as sheepfs opens it. It fails over by itself.
 type volume struct {
-	*client.Objects
-	failover *client.Failover
-	lock     *client.Lock // nil for a reader
+	*rpc.Objects
+	failover *failover.Client
+	lock     *failover.Lock // nil for a reader
 	disk     *blockdev.Disk
 }
 
-func dialNative(from *memnet.Host) func(context.Context, string) (*client.Conn, error) {
-	return func(ctx context.Context, addr string) (*client.Conn, error) {
+func dialNative(from *memnet.Host) func(context.Context, string) (*rpc.Conn, error) {
+	return func(ctx context.Context, addr string) (*rpc.Conn, error) {
 		conn, err := from.Dial(ctx, netip.MustParseAddrPort(addr))
 		if err != nil {
 			return nil, err
 		}
-		return client.NewConn(conn), nil
+		return rpc.NewConn(conn), nil
 	}
 }
 
 func openVolume(from *memnet.Host, to *machine, sel blockdev.Selection, writes bool, timeout time.Duration) (_ *volume, err error) {
 	ctx := context.Background()
-	v := &volume{failover: client.NewFailover(to.addr.String(), client.FailoverConfig{
+	v := &volume{failover: failover.New(to.addr.String(), failover.Config{
 		Dial: dialNative(from), Timeout: 2 * patience, ProbeTimeout: timeout,
 	})}
-	v.Objects = client.NewObjects(v)
+	v.Objects = rpc.NewObjects(v)
 	if writes {
 		v.lock, err = v.failover.Lock(ctx, sel.Name)
 	}
@@ -104,7 +105,7 @@ func openVolume(from *memnet.Host, to *machine, sel blockdev.Selection, writes b
 	return v, err
 }
 
-// Do implements client.Doer.
+// Do implements rpc.Doer.
 func (v *volume) Do(ctx context.Context, h proto.Header, payload, into []byte) (proto.Response, []byte, error) {
 	h.Flags |= proto.FlagSheepfs
 	if v.lock != nil {

@@ -36,7 +36,7 @@ type plan struct {
 // A diskPlan says how a disk is stored and used.
 type diskPlan struct {
 	policy        sheep.Policy
-	native        bool          // its guests use client.Failover, not NBD
+	native        bool          // its guests use failover.Client, not NBD
 	shared        bool          // it has two guests at a time
 	pace          time.Duration // the most that a guest rests between requests
 	timeout       time.Duration // the most that a guest waits before it fails over

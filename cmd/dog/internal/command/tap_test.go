@@ -9,8 +9,8 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/admin/remote"
-	"sheepdog/sheep/client"
 	"sheepdog/sheep/node/nodetest"
+	"sheepdog/sheep/rpc"
 	"sheepdog/sheep/rpc/auth"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/rpc/report"
@@ -105,7 +105,7 @@ func (p *tap) dial(ctx context.Context, addr string, _ auth.Credentials) (remote
 }
 
 type tappedConn struct {
-	*client.Conn
+	*rpc.Conn
 	tap  *tap
 	node *tappedNode
 }

@@ -7,7 +7,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/admin/remote"
-	"sheepdog/sheep/client"
+	"sheepdog/sheep/rpc"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/volume/blockdev"
 	"sheepdog/sheep/volume/inode"
@@ -23,11 +23,11 @@ func (s *session) disk(ctx context.Context, name string, v remote.Version) (*blo
 }
 
 // host returns the daemon as the host of a Disk.
-func (s *session) host() *diskHost { return &diskHost{Objects: client.NewObjects(doer{s.Cluster})} }
+func (s *session) host() *diskHost { return &diskHost{Objects: rpc.NewObjects(doer{s.Cluster})} }
 
 // A diskHost sends the requests of a Disk to the entry node.
 type diskHost struct {
-	*client.Objects
+	*rpc.Objects
 
 	mu sync.Mutex // held while a tree is being written
 }

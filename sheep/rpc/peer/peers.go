@@ -1,4 +1,4 @@
-package client
+package peer
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/rpc"
 	"sheepdog/sheep/rpc/proto"
 )
 
@@ -50,7 +51,7 @@ func (p *Peers) read(ctx context.Context, to Peer, ref sheep.Ref, buf []byte, of
 	body.Bits |= bits
 	data, err := p.do(ctx, to, proto.OpPeerRead, ref.Epoch, body, nil, buf)
 	if err == nil && len(data) != len(buf) {
-		err = fmt.Errorf("%w: %d of %d bytes read", ErrProtocol, len(data), len(buf))
+		err = fmt.Errorf("%w: %d of %d bytes read", rpc.ErrProtocol, len(data), len(buf))
 	}
 	if err != nil {
 		return fmt.Errorf("read object %v from %v: %w", ref.ID, to.Node, err)
@@ -181,7 +182,7 @@ func (p *Peers) Stat(ctx context.Context, to Peer, e sheep.Epoch, ids []sheep.Ob
 	}
 	states, err := proto.DecodeCopyStates(data)
 	if err == nil && len(states) != len(ids) {
-		err = fmt.Errorf("%w: states of %d of %d objects", ErrProtocol, len(states), len(ids))
+		err = fmt.Errorf("%w: states of %d of %d objects", rpc.ErrProtocol, len(states), len(ids))
 	}
 	return states, err
 }
@@ -240,7 +241,7 @@ func (p *Peers) Digest(ctx context.Context, to Peer, e sheep.Epoch, id sheep.Obj
 		return sum, err
 	}
 	if copy(sum[:], data) != len(sum) {
-		return sum, fmt.Errorf("%w: digest of %d bytes", ErrProtocol, len(data))
+		return sum, fmt.Errorf("%w: digest of %d bytes", rpc.ErrProtocol, len(data))
 	}
 	return sum, nil
 }
@@ -259,7 +260,7 @@ func (p *Peers) EpochNodes(ctx context.Context, to Peer, e sheep.Epoch) ([]sheep
 		return nil, time.Time{}, err
 	}
 	if len(data) < 8 {
-		return nil, time.Time{}, fmt.Errorf("%w: epoch record of %d bytes", ErrProtocol, len(data))
+		return nil, time.Time{}, fmt.Errorf("%w: epoch record of %d bytes", rpc.ErrProtocol, len(data))
 	}
 	nodes, err := proto.DecodeNodes(data[:len(data)-8])
 	return nodes, time.Unix(int64(binary.LittleEndian.Uint64(data[len(data)-8:])), 0), err
@@ -297,13 +298,10 @@ func (p *Peers) conn(ctx context.Context, to Peer) (*Conn, error) {
 
 // outcome turns an answer into an error.
 func outcome(resp proto.Response, err error, sent sheep.Epoch) error {
-	switch {
-	case err != nil:
-		return err
-	case resp.Result == proto.ResultOldEpoch:
+	if err == nil && resp.Result == proto.ResultOldEpoch {
 		return &sheep.StaleEpochError{Sent: sent, Current: resp.Epoch}
 	}
-	return resp.Result.Err()
+	return rpc.Outcome(resp, err)
 }
 
 // TakeTokens takes tokens from the arbiter's bucket of a disk. It returns the delay after

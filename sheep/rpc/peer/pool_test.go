@@ -1,8 +1,9 @@
-package client_test
+package peer_test
 
 import (
 	"context"
 	"errors"
+	"io"
 	"net"
 	"net/netip"
 	"sync"
@@ -11,7 +12,8 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/client"
+	"sheepdog/sheep/rpc"
+	"sheepdog/sheep/rpc/peer"
 	"sheepdog/sheep/rpc/proto"
 )
 
@@ -40,30 +42,19 @@ func (n *network) dial(context.Context, netip.AddrPort) (net.Conn, error) {
 }
 
 // greet answers the hello of a new connection.
-func (n *network) greet(peer net.Conn) {
+func (n *network) greet(conn net.Conn) {
 	b := make([]byte, proto.HeaderSize+proto.HelloSize)
-	if _, err := readFull(peer, b); err != nil {
+	if _, err := io.ReadFull(conn, b); err != nil {
 		return
 	}
 	h, _ := proto.DecodeHeader(b)
 	resp := h.Response(1, proto.ResultSuccess)
 	resp.DataLen = proto.HelloSize
-	peer.Write(n.hello.Append(resp.Append(nil)))
+	conn.Write(n.hello.Append(resp.Append(nil)))
 }
 
-func readFull(c net.Conn, b []byte) (int, error) {
-	for n := 0; n < len(b); {
-		k, err := c.Read(b[n:])
-		n += k
-		if err != nil {
-			return n, err
-		}
-	}
-	return len(b), nil
-}
-
-func newPool(n *network) *client.Pool {
-	return client.NewPool(proto.Hello{Version: proto.PeerVersion, Incarnation: 1}, client.PoolConfig{
+func newPool(n *network) *peer.Pool {
+	return peer.NewPool(proto.Hello{Version: proto.PeerVersion, Incarnation: 1}, peer.PoolConfig{
 		Dial: n.dial, MinPause: time.Second, MaxPause: 8 * time.Second,
 	})
 }
@@ -74,7 +65,7 @@ func TestAPoolDialsOnceAndSaysHello(t *testing.T) {
 		p := newPool(n)
 		defer p.Close()
 		var wg sync.WaitGroup
-		var conns [10]*client.Conn
+		var conns [10]*peer.Conn
 		for i := range conns {
 			wg.Go(func() {
 				var err error
@@ -149,11 +140,14 @@ func TestForgetEndsRequestsUnderWayAndCloseEndsAll(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		done := start(c, proto.Header{}, "", 0)
-		next(t, n.peers[0])
+		done := make(chan error, 1)
+		c.Start(proto.Header{}, nil, nil, func(_ proto.Response, _ []byte, err error) { done <- err })
+		if _, err := io.ReadFull(n.peers[0], make([]byte, proto.HeaderSize)); err != nil {
+			t.Fatal(err)
+		}
 		p.Forget(peerAddr)
-		if got := <-done; !errors.Is(got.err, sheep.ErrNetwork) {
-			t.Errorf("request under way: %+v", got)
+		if err := <-done; !errors.Is(err, sheep.ErrNetwork) {
+			t.Errorf("request under way: %v", err)
 		}
 		if c, err = p.Conn(t.Context(), peerAddr); err != nil {
 			t.Fatal(err)
@@ -162,7 +156,7 @@ func TestForgetEndsRequestsUnderWayAndCloseEndsAll(t *testing.T) {
 		if c.Err() == nil {
 			t.Error("a connection outlived its pool")
 		}
-		if _, err := p.Conn(t.Context(), peerAddr); !errors.Is(err, client.ErrClosed) {
+		if _, err := p.Conn(t.Context(), peerAddr); !errors.Is(err, rpc.ErrClosed) {
 			t.Errorf("Conn of a closed pool: %v", err)
 		}
 	})
@@ -170,7 +164,7 @@ func TestForgetEndsRequestsUnderWayAndCloseEndsAll(t *testing.T) {
 
 func TestCloseDoesNotWaitForADialThatHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := client.NewPool(proto.Hello{}, client.PoolConfig{
+		p := peer.NewPool(proto.Hello{}, peer.PoolConfig{
 			Dial: func(ctx context.Context, _ netip.AddrPort) (net.Conn, error) {
 				<-ctx.Done()
 				return nil, ctx.Err()

@@ -1,4 +1,4 @@
-package client_test
+package rpc_test
 
 import (
 	"bytes"
@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/client"
+	"sheepdog/sheep/rpc"
 	"sheepdog/sheep/rpc/proto"
 )
 
@@ -45,53 +45,53 @@ func TestObjectsRequests(t *testing.T) {
 	const piece = 4 << 20
 	for _, test := range []struct {
 		name string
-		do   func(ctx context.Context, o *client.Objects) error
+		do   func(ctx context.Context, o *rpc.Objects) error
 		want []recorded
 	}{
-		{"a durable write has no flag", func(ctx context.Context, o *client.Objects) error {
+		{"a durable write has no flag", func(ctx context.Context, o *rpc.Objects) error {
 			return o.Write(ctx, sheep.Ref{ID: id}, &sheep.Write{Off: 5, Data: []byte("x"), Durable: true})
 		}, []recorded{{op: proto.OpWriteObj, flags: proto.FlagWrite, body: proto.ObjectBody{ID: id, Off: 5}, data: []byte("x")}}},
-		{"a deferred write says CACHE", func(ctx context.Context, o *client.Objects) error {
+		{"a deferred write says CACHE", func(ctx context.Context, o *rpc.Objects) error {
 			return o.Write(ctx, sheep.Ref{ID: id}, &sheep.Write{Data: []byte("x")})
 		}, []recorded{{op: proto.OpWriteObj, flags: proto.FlagWrite | proto.FlagCache, body: proto.ObjectBody{ID: id}, data: []byte("x")}}},
-		{"a copy on write names the parent's object", func(ctx context.Context, o *client.Objects) error {
+		{"a copy on write names the parent's object", func(ctx context.Context, o *rpc.Objects) error {
 			return o.Write(ctx, sheep.Ref{ID: id}, &sheep.Write{Data: []byte("x"), Durable: true, Create: true, From: &sheep.Ref{ID: parent}})
 		}, []recorded{{op: proto.OpCreateAndWriteObj, flags: proto.FlagWrite | proto.FlagCOW, body: proto.ObjectBody{ID: id, COW: parent}, data: []byte("x")}}},
-		{"an object is made without data", func(ctx context.Context, o *client.Objects) error {
+		{"an object is made without data", func(ctx context.Context, o *rpc.Objects) error {
 			return o.Write(ctx, sheep.Ref{ID: id}, &sheep.Write{Durable: true, Create: true})
 		}, []recorded{{op: proto.OpCreateAndWriteObj, flags: proto.FlagWrite, body: proto.ObjectBody{ID: id}}}},
-		{"only the first part of a long write makes the object", func(ctx context.Context, o *client.Objects) error {
+		{"only the first part of a long write makes the object", func(ctx context.Context, o *rpc.Objects) error {
 			return o.Write(ctx, sheep.Ref{ID: id}, &sheep.Write{Off: 9, Data: long, Durable: true, Create: true, From: &sheep.Ref{ID: parent}})
 		}, []recorded{
 			{op: proto.OpCreateAndWriteObj, flags: proto.FlagWrite | proto.FlagCOW, body: proto.ObjectBody{ID: id, COW: parent, Off: 9}, data: long[:piece]},
 			{op: proto.OpWriteObj, flags: proto.FlagWrite, body: proto.ObjectBody{ID: id, Off: 9 + piece}, data: long[piece:]},
 		}},
-		{"zeroes are data", func(ctx context.Context, o *client.Objects) error {
+		{"zeroes are data", func(ctx context.Context, o *rpc.Objects) error {
 			return o.Write(ctx, sheep.Ref{ID: id}, &sheep.Write{Off: 1, Zero: piece + 3})
 		}, []recorded{
 			{op: proto.OpWriteObj, flags: proto.FlagWrite | proto.FlagCache, body: proto.ObjectBody{ID: id, Off: 1}, data: make([]byte, piece)},
 			{op: proto.OpWriteObj, flags: proto.FlagWrite | proto.FlagCache, body: proto.ObjectBody{ID: id, Off: 1 + piece}, data: make([]byte, 3)},
 		}},
-		{"a discard states no version", func(ctx context.Context, o *client.Objects) error {
+		{"a discard states no version", func(ctx context.Context, o *rpc.Objects) error {
 			return o.Write(ctx, sheep.Ref{ID: sheep.InodeObject(7)}, &sheep.Write{Off: proto.MapOffset, Zero: 8, Durable: true})
 		}, []recorded{{
 			op: proto.OpWriteObj, flags: proto.FlagWrite, plain: true,
 			body: proto.ObjectBody{ID: sheep.InodeObject(7), Off: proto.MapOffset}, data: make([]byte, 8),
 		}}},
-		{"a long read", func(ctx context.Context, o *client.Objects) error {
+		{"a long read", func(ctx context.Context, o *rpc.Objects) error {
 			return o.Read(ctx, sheep.Ref{ID: id}, make([]byte, piece+1), 2)
 		}, []recorded{
 			{op: proto.OpReadObj, body: proto.ObjectBody{ID: id, Off: 2}, room: piece},
 			{op: proto.OpReadObj, body: proto.ObjectBody{ID: id, Off: 2 + piece}, room: 1},
 		}},
-		{"a flush", func(ctx context.Context, o *client.Objects) error { return o.Flush(ctx, 7) },
+		{"a flush", func(ctx context.Context, o *rpc.Objects) error { return o.Flush(ctx, 7) },
 			[]recorded{{op: proto.OpFlushVDI, flags: proto.FlagCache, body: proto.ObjectBody{ID: sheep.InodeObject(7)}}}},
-		{"a removal", func(ctx context.Context, o *client.Objects) error { return o.Remove(ctx, sheep.Ref{ID: id}) },
+		{"a removal", func(ctx context.Context, o *rpc.Objects) error { return o.Remove(ctx, sheep.Ref{ID: id}) },
 			[]recorded{{op: proto.OpRemoveObj, body: proto.ObjectBody{ID: id}}}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			c := &recorder{}
-			if err := test.do(t.Context(), client.NewObjects(c)); err != nil {
+			if err := test.do(t.Context(), rpc.NewObjects(c)); err != nil {
 				t.Fatal(err)
 			}
 			if len(c.requests) != len(test.want) {
@@ -114,30 +114,30 @@ func TestObjectsErrors(t *testing.T) {
 		name   string
 		result proto.Result
 		short  bool
-		do     func(ctx context.Context, o *client.Objects) error
+		do     func(ctx context.Context, o *rpc.Objects) error
 		want   error
 	}{
-		{"a refusal", proto.ResultReadOnly, false, func(ctx context.Context, o *client.Objects) error {
+		{"a refusal", proto.ResultReadOnly, false, func(ctx context.Context, o *rpc.Objects) error {
 			return o.Write(ctx, sheep.Ref{ID: id}, &sheep.Write{Data: []byte("x")})
 		}, sheep.ErrReadOnly},
-		{"a missing object", proto.ResultNoObject, false, func(ctx context.Context, o *client.Objects) error {
+		{"a missing object", proto.ResultNoObject, false, func(ctx context.Context, o *rpc.Objects) error {
 			return o.Read(ctx, sheep.Ref{ID: id}, make([]byte, 1), 0)
 		}, sheep.ErrNoObject},
-		{"a short answer", proto.ResultSuccess, true, func(ctx context.Context, o *client.Objects) error {
+		{"a short answer", proto.ResultSuccess, true, func(ctx context.Context, o *rpc.Objects) error {
 			return o.Read(ctx, sheep.Ref{ID: id}, make([]byte, 2), 0)
 		}, sheep.ErrIO},
-		{"no VDI", proto.ResultNoVDI, false, func(ctx context.Context, o *client.Objects) error {
+		{"no VDI", proto.ResultNoVDI, false, func(ctx context.Context, o *rpc.Objects) error {
 			_, err := o.Lookup(ctx, "test", "", 0)
 			return err
 		}, sheep.ErrNoVDI},
-		{"an inode that is no inode", proto.ResultSuccess, false, func(ctx context.Context, o *client.Objects) error {
+		{"an inode that is no inode", proto.ResultSuccess, false, func(ctx context.Context, o *rpc.Objects) error {
 			_, err := o.Lookup(ctx, "test", "", 0)
 			return err
 		}, sheep.ErrInvalid},
-		{"a cluster that has nothing to flush", proto.ResultInvalid, false, func(ctx context.Context, o *client.Objects) error {
+		{"a cluster that has nothing to flush", proto.ResultInvalid, false, func(ctx context.Context, o *rpc.Objects) error {
 			return o.Flush(ctx, 7)
 		}, nil},
-		{"a flush that fails", proto.ResultIO, false, func(ctx context.Context, o *client.Objects) error {
+		{"a flush that fails", proto.ResultIO, false, func(ctx context.Context, o *rpc.Objects) error {
 			return o.Flush(ctx, 7)
 		}, sheep.ErrIO},
 	} {
@@ -148,7 +148,7 @@ func TestObjectsErrors(t *testing.T) {
 				}
 				return test.result, len(into)
 			}}
-			err := test.do(t.Context(), client.NewObjects(c))
+			err := test.do(t.Context(), rpc.NewObjects(c))
 			if !errors.Is(err, test.want) || test.want == nil && err != nil {
 				t.Errorf("%v, want %v", err, test.want)
 			}
@@ -163,7 +163,7 @@ func TestObjectsLookup(t *testing.T) {
 	c := &recorder{answer: func(_ recorded, into []byte) (proto.Result, int) {
 		return proto.ResultSuccess, copy(into, h.Append(nil))
 	}}
-	v, err := client.NewObjects(c).Lookup(t.Context(), "test", "tag", 0)
+	v, err := rpc.NewObjects(c).Lookup(t.Context(), "test", "tag", 0)
 	want := sheep.VDI{ID: 7, Name: "test", SnapID: 4, Parent: 5, Policy: sheep.Policy{Data: 4, Parity: 2}, BlockShift: 23, Snapshot: true}
 	if err != nil || v != want {
 		t.Errorf("%+v, %v, want %+v", v, err, want)
@@ -198,7 +198,7 @@ func TestObjectsWatchers(t *testing.T) {
 		{"a write of data", sheep.Ref{ID: sheep.DataObject(7, 0)}, sheep.Write{Off: proto.MapOffset, Data: slots(7)}, 0, false, 0, nil},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			o := client.NewObjects(&recorder{answer: func(recorded, []byte) (proto.Result, int) { return test.result, 0 }})
+			o := rpc.NewObjects(&recorder{answer: func(recorded, []byte) (proto.Result, int) { return test.result, 0 }})
 			told := 0
 			stop := o.WatchMap(7, func(first uint32, owners []sheep.VDIID) {
 				told++

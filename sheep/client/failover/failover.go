@@ -1,4 +1,4 @@
-package client
+package failover
 
 import (
 	"context"
@@ -8,17 +8,18 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/rpc"
 	"sheepdog/sheep/rpc/proto"
 )
 
-// FailoverConfig holds the options of a Failover. The zero value works.
-type FailoverConfig struct {
+// Config holds the options of a Client. The zero value works.
+type Config struct {
 	// Timeout is how long a request waits for a sheep when there is none. 0
 	// means a minute. The context of a request may end it before.
 	Timeout time.Duration
 
 	// ProbeTimeout is how long a sheep may take to send its node list. After that the
-	// Failover leaves it. 0 means ten seconds.
+	// Client leaves it. 0 means ten seconds.
 	ProbeTimeout time.Duration
 
 	// Unflushed is the size in bytes of each VDI's replay buffer. 0 means 64 MiB.
@@ -27,13 +28,13 @@ type FailoverConfig struct {
 	// FailFast suits requests of administration. A request fails after one round of
 	// attempts to connect, and a sheep that waits for its cluster may answer so.
 	FailFast bool
-	// Dial connects to a sheep; the package's Dial if nil.
-	Dial func(ctx context.Context, addr string) (*Conn, error)
+	// Dial connects to a sheep; rpc.Dial if nil.
+	Dial func(ctx context.Context, addr string) (*rpc.Conn, error)
 
 	Log *slog.Logger // nowhere if nil
 }
 
-func (c FailoverConfig) withDefaults() FailoverConfig {
+func (c Config) withDefaults() Config {
 	if c.Timeout <= 0 {
 		c.Timeout = time.Minute
 	}
@@ -44,7 +45,7 @@ func (c FailoverConfig) withDefaults() FailoverConfig {
 		c.Unflushed = 64 << 20
 	}
 	if c.Dial == nil {
-		c.Dial = Dial
+		c.Dial = rpc.Dial
 	}
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)
@@ -52,7 +53,7 @@ func (c FailoverConfig) withDefaults() FailoverConfig {
 	return c
 }
 
-// A Failover is a Doer that uses one sheep of a cluster at a time. When that sheep dies,
+// A Client is an rpc.Doer that uses one sheep of a cluster at a time. When that sheep dies,
 // hangs or stops serving, it moves to another one from the node list. It is safe for
 // concurrent use.
 //
@@ -62,16 +63,16 @@ func (c FailoverConfig) withDefaults() FailoverConfig {
 //
 // It keeps deferred writes in a replay buffer until a flush. If their writer has had the
 // lock ever since, a new sheep gets them before any other request. Otherwise a replay
-// could undo another client's write, so the Failover only checks that the cluster still
+// could undo another client's write, so the Client only checks that the cluster still
 // has the data. Writers therefore send their requests through a Lock.
 //
 // The next flush of the VDI fails, once, if the data is gone, the lock is lost, or the
 // buffer has overflowed. A half-full buffer starts a flush in the background, and a full
 // one makes writers wait. So a buffer overflows only if that flush fails.
-type Failover struct {
-	cfg FailoverConfig
+type Client struct {
+	cfg Config
 
-	ctx  context.Context // ends with the Failover
+	ctx  context.Context // ends with the Client
 	stop context.CancelCauseFunc
 	wg   sync.WaitGroup
 
@@ -93,10 +94,10 @@ type Failover struct {
 	buffers   [bufferClasses + 1]sync.Pool  // of *[]byte
 }
 
-// NewFailover returns a Failover that starts at addr, host:port. It connects in the
+// New returns a Client that starts at addr, host:port. It connects in the
 // background; see Ready. The caller closes it.
-func NewFailover(addr string, cfg FailoverConfig) *Failover {
-	f := &Failover{
+func New(addr string, cfg Config) *Client {
+	f := &Client{
 		wake:      make(chan struct{}, 1),
 		nextRound: newRound(),
 		cfg:       cfg.withDefaults(),
@@ -111,16 +112,16 @@ func NewFailover(addr string, cfg FailoverConfig) *Failover {
 	return f
 }
 
-// Close ends all requests with ErrClosed, and returns when everything has
+// Close ends all requests with rpc.ErrClosed, and returns when everything has
 // stopped. What was written and not flushed may be lost.
-func (f *Failover) Close() error {
-	f.stop(ErrClosed)
+func (f *Client) Close() error {
+	f.stop(rpc.ErrClosed)
 	f.wg.Wait()
 	return nil
 }
 
 // Ready waits for a sheep as a request does.
-func (f *Failover) Ready(ctx context.Context) error {
+func (f *Client) Ready(ctx context.Context) error {
 	p, err := f.endpoint(ctx)
 	if err == nil {
 		p.done()
@@ -129,14 +130,14 @@ func (f *Failover) Ready(ctx context.Context) error {
 }
 
 // Server returns the address of the sheep that is asked, or was asked last.
-func (f *Failover) Server() string {
+func (f *Client) Server() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.server
 }
 
 // Nodes returns the nodes of the cluster as they were some seconds ago.
-func (f *Failover) Nodes() []sheep.Node {
+func (f *Client) Nodes() []sheep.Node {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.nodes
@@ -144,7 +145,7 @@ func (f *Failover) Nodes() []sheep.Node {
 
 // Move switches to the sheep at addr, or to another one if that does not answer. It
 // returns at once. Requests in flight get their answers before the switch.
-func (f *Failover) Move(addr string) {
+func (f *Client) Move(addr string) {
 	f.mu.Lock()
 	same := f.server == addr
 	f.server = addr
@@ -158,14 +159,14 @@ func (f *Failover) Move(addr string) {
 	}
 }
 
-// Do sends a request and waits for its answer. It fails over as the comment of Failover
+// Do sends a request and waits for its answer. It fails over as the comment of Client
 // describes.
-func (f *Failover) Do(ctx context.Context, h proto.Header, payload, into []byte) (proto.Response, []byte, error) {
+func (f *Client) Do(ctx context.Context, h proto.Header, payload, into []byte) (proto.Response, []byte, error) {
 	return f.do(ctx, f.prepare(nil, h, payload), h, payload, into)
 }
 
 // do sends the request that prepare has described as c.
-func (f *Failover) do(ctx context.Context, c change, h proto.Header, payload, into []byte) (proto.Response, []byte, error) {
+func (f *Client) do(ctx context.Context, c change, h proto.Header, payload, into []byte) (proto.Response, []byte, error) {
 	if c.op == proto.OpWriteObj {
 		defer f.noteInFlight(&c)()
 	}
@@ -207,7 +208,7 @@ func (f *Failover) do(ctx context.Context, c change, h proto.Header, payload, in
 }
 
 // asksAnother reports whether c goes to another sheep after this result.
-func (f *Failover) asksAnother(c change, result proto.Result, attempt int) bool {
+func (f *Client) asksAnother(c change, result proto.Result, attempt int) bool {
 	if !f.cfg.FailFast {
 		return sheep.OtherGateway.MayCure(result.Err())
 	}

@@ -1,4 +1,4 @@
-package client_test
+package failover_test
 
 import (
 	"context"
@@ -9,8 +9,9 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/client"
+	"sheepdog/sheep/client/failover"
 	"sheepdog/sheep/node/nodetest"
+	"sheepdog/sheep/rpc"
 )
 
 func TestFailFastWaitsForNoSheep(t *testing.T) {
@@ -18,12 +19,12 @@ func TestFailFastWaitsForNoSheep(t *testing.T) {
 		c := nodetest.New(t, 2)
 		c.NoLatency()
 		c.Format(2)
-		f := client.NewFailover(c.Machines[0].Config.Addr.String(), client.FailoverConfig{Dial: c.Dial, FailFast: true})
+		f := failover.New(c.Machines[0].Config.Addr.String(), failover.Config{Dial: c.Dial, FailFast: true})
 		defer f.Close()
 		want := func(when string, want error) {
 			t.Helper()
 			begin := time.Now()
-			_, err := client.NewObjects(f).Lookup(t.Context(), "none", "", 0)
+			_, err := rpc.NewObjects(f).Lookup(t.Context(), "none", "", 0)
 			if took := time.Since(begin); !errors.Is(err, want) || took > 0 {
 				t.Errorf("%s: got %v after %v, want %v at once", when, err, took, want)
 			}
@@ -42,8 +43,8 @@ func TestFailFastWaitsForNoSheep(t *testing.T) {
 func TestAMoveDuringAReconnectHolds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, resume := nodetest.New(t, 2), make(chan struct{})
-		f := client.NewFailover(c.Machines[0].Config.Addr.String(), client.FailoverConfig{
-			Dial: func(ctx context.Context, addr string) (*client.Conn, error) {
+		f := failover.New(c.Machines[0].Config.Addr.String(), failover.Config{
+			Dial: func(ctx context.Context, addr string) (*rpc.Conn, error) {
 				<-resume
 				return c.Dial(ctx, addr)
 			},

@@ -1,11 +1,11 @@
-package client_test
+package rpc_test
 
 import (
 	"io"
 	"net"
 	"testing"
 
-	"sheepdog/sheep/client"
+	"sheepdog/sheep/rpc"
 	"sheepdog/sheep/rpc/proto"
 )
 
@@ -24,7 +24,7 @@ func FuzzAnswerStream(f *testing.F) {
 			io.CopyN(io.Discard, far, requests*proto.HeaderSize)
 			far.Write(stream)
 		}()
-		conn, ended := client.NewConn(near), make(chan int, 2*requests)
+		conn, ended := rpc.NewConn(near), make(chan int, 2*requests)
 		for range requests {
 			conn.Start(proto.Header{Op: proto.OpReadObj, DataLen: room}, nil, make([]byte, room, 2*room),
 				func(_ proto.Response, data []byte, _ error) { ended <- len(data) })

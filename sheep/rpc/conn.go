@@ -1,4 +1,4 @@
-package client
+package rpc
 
 import (
 	"context"
@@ -27,12 +27,10 @@ var (
 // A Conn is one connection to a sheep. It may be used by any number of
 // goroutines.
 type Conn struct {
-	nc      net.Conn
-	name    string // for errors
-	w       *wire.Writer
-	done    chan struct{} // closed when the reader has stopped
-	peer    proto.Hello   // set before the Conn is shared; zero without hello
-	started time.Time     // when the clock of the other side showed 0; set by hello
+	nc   net.Conn
+	name string // for errors
+	w    *wire.Writer
+	done chan struct{} // closed when the reader has stopped
 
 	corked bool // the reading goroutine's
 
@@ -59,8 +57,7 @@ func DialAs(ctx context.Context, addr string, as auth.Credentials) (*Conn, error
 	if path, ok := strings.CutPrefix(addr, "unix:"); ok {
 		network, address = "unix", path
 	}
-	d := net.Dialer{KeepAliveConfig: keepAlive()}
-	nc, err := d.DialContext(ctx, network, address)
+	nc, err := Dialer().DialContext(ctx, network, address)
 	if err != nil {
 		return nil, fmt.Errorf("%w: connect to %s: %w", sheep.ErrNetwork, addr, err)
 	}
@@ -89,14 +86,10 @@ func NewConn(nc net.Conn) *Conn {
 	return c
 }
 
-// keepAlive finds a dead machine within about half a minute.
-func keepAlive() net.KeepAliveConfig {
-	return net.KeepAliveConfig{Enable: true, Idle: 10 * time.Second, Interval: 5 * time.Second, Count: 4}
+// Dialer returns a dialer whose connections find a dead machine within about half a minute.
+func Dialer() *net.Dialer {
+	return &net.Dialer{KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: 10 * time.Second, Interval: 5 * time.Second, Count: 4}}
 }
-
-// Peer returns what the sheep at the other end said of itself. It is zero
-// unless the Conn comes from a Pool.
-func (c *Conn) Peer() proto.Hello { return c.peer }
 
 // Done is closed when the connection is down.
 func (c *Conn) Done() <-chan struct{} { return c.done }
@@ -111,7 +104,7 @@ func (c *Conn) Err() error {
 // Close ends the connection and every request on it, and returns when its
 // goroutines have stopped. It must not be called by a completion.
 func (c *Conn) Close() error {
-	c.fail(ErrClosed)
+	c.Abort(ErrClosed)
 	<-c.done
 	return nil
 }
@@ -174,8 +167,18 @@ func (c *Conn) Do(ctx context.Context, h proto.Header, payload, into []byte) (pr
 	return resp, data, err
 }
 
-// fail ends the connection with err. Only the first error counts.
-func (c *Conn) fail(err error) {
+// Outcome returns the error of a request that Do or Start has ended, be it that of the
+// connection or the result in the answer.
+func Outcome(resp proto.Response, err error) error {
+	if err != nil {
+		return err
+	}
+	return resp.Result.Err()
+}
+
+// Abort ends the connection with err. Unlike Close it does not wait, so a completion may
+// call it. Only the first error counts.
+func (c *Conn) Abort(err error) {
 	c.mu.Lock()
 	if c.err == nil {
 		c.err = err
@@ -195,7 +198,7 @@ func (c *Conn) read() {
 	if !errors.Is(err, sheep.ErrNetwork) {
 		err = fmt.Errorf("%w: connection to %s: %w", sheep.ErrNetwork, c.name, err)
 	}
-	c.fail(err)
+	c.Abort(err)
 	c.w.Close(err) // no payload is in use any more when this returns
 	for _, cl := range c.takeAll() {
 		cl.finish(proto.Response{}, nil, c.Err())

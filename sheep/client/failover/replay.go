@@ -1,4 +1,4 @@
-package client
+package failover
 
 import (
 	"context"
@@ -9,10 +9,11 @@ import (
 	"slices"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/rpc"
 	"sheepdog/sheep/rpc/proto"
 )
 
-// A replayBuffer holds the unflushed writes to one VDI. The Failover's mu guards its
+// A replayBuffer holds the unflushed writes to one VDI. The Client's mu guards its
 // fields.
 type replayBuffer struct {
 	writes   []bufferedWrite
@@ -37,7 +38,7 @@ type extent struct {
 }
 
 // noteInFlight records that the write c has no answer, until done is called.
-func (f *Failover) noteInFlight(c *change) (done func()) {
+func (f *Client) noteInFlight(c *change) (done func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.inFlight[c] = struct{}{}
@@ -89,7 +90,7 @@ func (c *change) refused() error {
 
 // prepare describes a request before it is sent. It drops the buffered writes to objects
 // that the request replaces or releases.
-func (f *Failover) prepare(l *Lock, h proto.Header, payload []byte) change {
+func (f *Client) prepare(l *Lock, h proto.Header, payload []byte) change {
 	c := change{op: h.Op, repeat: h.Op.Repeatable(), lock: l}
 	switch h.Op {
 	case proto.OpWriteObj, proto.OpCreateAndWriteObj, proto.OpRemoveObj, proto.OpFlushVDI:
@@ -115,7 +116,7 @@ func (f *Failover) prepare(l *Lock, h proto.Header, payload []byte) change {
 // answered updates the replay buffer after an answer from p. again is true if p was
 // withdrawn meanwhile, so that the replay has missed c. err, if set, replaces the
 // answer.
-func (f *Failover) answered(ctx context.Context, p *endpoint, c change, result proto.Result) (err error, again bool) {
+func (f *Client) answered(ctx context.Context, p *endpoint, c change, result proto.Result) (err error, again bool) {
 	if result != proto.ResultSuccess || c.vdi == 0 {
 		return nil, false
 	}
@@ -145,7 +146,7 @@ func await(ctx context.Context, done <-chan struct{}) {
 // buffer buffers an answered write, unless p was withdrawn. It also buffers a durable
 // write behind deferred ones, whose replay would otherwise overwrite it. If the buffer
 // is full, the writer waits for full.
-func (f *Failover) buffer(p *endpoint, c change) (buffered bool, full <-chan struct{}) {
+func (f *Client) buffer(p *endpoint, c change) (buffered bool, full <-chan struct{}) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.now.Load() != p {
@@ -178,7 +179,7 @@ func (f *Failover) buffer(p *endpoint, c change) (buffered bool, full <-chan str
 
 // flushInBackground flushes a VDI whose buffer is half full. It saves an error for the client's
 // next flush.
-func (f *Failover) flushInBackground(id sheep.VDIID, v *replayBuffer) {
+func (f *Client) flushInBackground(id sheep.VDIID, v *replayBuffer) {
 	h := proto.Header{
 		Version: proto.OpFlushVDI.Version(), Op: proto.OpFlushVDI, Flags: proto.FlagCache,
 		Body: proto.ObjectBody{ID: sheep.InodeObject(id)}.Body(),
@@ -186,7 +187,7 @@ func (f *Failover) flushInBackground(id sheep.VDIID, v *replayBuffer) {
 	c := f.prepare(nil, h, nil)
 	c.background = true
 	resp, _, err := f.do(f.ctx, c, h, nil, nil)
-	err = outcome(resp, err, 0)
+	err = rpc.Outcome(resp, err)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if err != nil && !errors.Is(err, sheep.ErrInvalid) { // the client's next flush reports it
@@ -198,7 +199,7 @@ func (f *Failover) flushInBackground(id sheep.VDIID, v *replayBuffer) {
 }
 
 // overflow drops the oldest writes until the rest fits. The caller holds mu.
-func (f *Failover) overflow(v *replayBuffer) {
+func (f *Client) overflow(v *replayBuffer) {
 	drop := 0
 	for ; v.bytes > f.cfg.Unflushed; drop++ {
 		v.excess = v.writes[drop].seq
@@ -209,7 +210,7 @@ func (f *Failover) overflow(v *replayBuffer) {
 
 // flushed drops the writes that a flush has made durable, and returns a saved write-loss
 // error. It waits for a background flush, which may just have received such an error.
-func (f *Failover) flushed(ctx context.Context, c change) error {
+func (f *Client) flushed(ctx context.Context, c change) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	v := f.replay[c.vdi]
@@ -247,7 +248,7 @@ func (f *Failover) flushed(ctx context.Context, c change) error {
 // forgetReleased forgets the writes to objects that c, a write to the map, gives up. The
 // caller holds mu. A replay of such a write would fail, or would bring discarded data
 // back.
-func (f *Failover) forgetReleased(v *replayBuffer, c change) {
+func (f *Client) forgetReleased(v *replayBuffer, c change) {
 	switch {
 	case c.id.Kind() == sheep.KindInode:
 		end := uint64(c.off) + uint64(len(c.payload))
@@ -270,7 +271,7 @@ func (f *Failover) forgetReleased(v *replayBuffer, c change) {
 }
 
 // forget forgets the writes to some objects. The caller holds mu.
-func (f *Failover) forget(v *replayBuffer, which func(sheep.ObjectID) bool) {
+func (f *Client) forget(v *replayBuffer, which func(sheep.ObjectID) bool) {
 	v.writes = slices.DeleteFunc(v.writes, func(w bufferedWrite) bool {
 		gone := which(w.id)
 		if gone {
@@ -281,7 +282,7 @@ func (f *Failover) forget(v *replayBuffer, which func(sheep.ObjectID) bool) {
 }
 
 // recycle gives the memory of w back. The caller holds mu.
-func (f *Failover) recycle(v *replayBuffer, w bufferedWrite) {
+func (f *Client) recycle(v *replayBuffer, w bufferedWrite) {
 	v.bytes -= int64(len(*w.data)) + writeCost
 	f.buffers[bufferClass(cap(*w.data))].Put(w.data)
 }
@@ -294,7 +295,7 @@ func bufferClass(n int) int { return min(bits.Len(uint(max(n, 1)-1)), bufferClas
 
 // copyOf copies a payload into pooled memory, because the caller reuses p after the
 // answer.
-func (f *Failover) copyOf(p []byte) *[]byte {
+func (f *Client) copyOf(p []byte) *[]byte {
 	class := bufferClass(len(p))
 	if b, ok := f.buffers[class].Get().(*[]byte); ok && cap(*b) >= len(p) {
 		*b = append((*b)[:0], p...)

@@ -1,4 +1,4 @@
-package client
+package rpc
 
 import (
 	"context"
@@ -17,8 +17,8 @@ type Doer interface {
 	Do(ctx context.Context, h proto.Header, payload, into []byte) (proto.Response, []byte, error)
 }
 
-// maxTransfer is how much data one request of Objects carries.
-const maxTransfer = 4 << 20
+// MaxTransfer is how much data one request of Objects carries.
+const MaxTransfer = 4 << 20
 
 // Objects gives access to the objects of a cluster through the client protocol. It is a
 // blockdev.Host. Of a Ref it sends only the ID.
@@ -52,7 +52,7 @@ func NewObjects(do Doer) *Objects {
 // Read fills p from offset off of the object.
 func (o *Objects) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) error {
 	for len(p) > 0 {
-		part := p[:min(len(p), maxTransfer)]
+		part := p[:min(len(p), MaxTransfer)]
 		n, err := o.request(ctx, proto.OpReadObj, 0, proto.ObjectBody{ID: ref.ID, Off: off}, nil, part)
 		if err == nil && n != len(part) {
 			err = fmt.Errorf("%w: %d of %d bytes", sheep.ErrIO, n, len(part))
@@ -70,7 +70,7 @@ func (o *Objects) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32)
 func (o *Objects) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
 	data := w.Data
 	if w.Zero != 0 {
-		data = make([]byte, min(w.Zero, maxTransfer))
+		data = make([]byte, min(w.Zero, MaxTransfer))
 	}
 	body := proto.ObjectBody{ID: ref.ID}
 	flags := proto.FlagWrite
@@ -78,7 +78,7 @@ func (o *Objects) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) erro
 		flags |= proto.FlagCache
 	}
 	for at := uint32(0); at == 0 || at < w.Len(); {
-		n := min(w.Len()-at, maxTransfer)
+		n := min(w.Len()-at, MaxTransfer)
 		part := data
 		if w.Zero == 0 {
 			part = data[at:]
@@ -131,7 +131,7 @@ func (o *Objects) Lookup(ctx context.Context, name, tag string, snapID uint32) (
 		Body: proto.VDIBody{SnapID: snapID}.Body(),
 	}
 	resp, _, err := o.do.Do(ctx, h, proto.AppendLookup(nil, name, tag), nil)
-	if err = outcome(resp, err, 0); err != nil {
+	if err = Outcome(resp, err); err != nil {
 		return sheep.VDI{}, fmt.Errorf("look up VDI %q: %w", name, err)
 	}
 	id := proto.DecodeVDIReply(resp.Body).VDI
@@ -206,5 +206,5 @@ func (o *Objects) request(ctx context.Context, op proto.Opcode, flags proto.Flag
 
 func (o *Objects) send(ctx context.Context, h proto.Header, payload, into []byte) (int, error) {
 	resp, data, err := o.do.Do(ctx, h, payload, into)
-	return len(data), outcome(resp, err, 0)
+	return len(data), Outcome(resp, err)
 }

@@ -1,4 +1,4 @@
-package client
+package peer
 
 import (
 	"context"
@@ -9,9 +9,8 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"sheepdog/sheep"
+	"sheepdog/sheep/rpc"
 	"sheepdog/sheep/rpc/auth"
 	"sheepdog/sheep/rpc/proto"
 )
@@ -35,8 +34,7 @@ type PoolConfig struct {
 func (cfg PoolConfig) withDefaults() PoolConfig {
 	if cfg.Dial == nil {
 		cfg.Dial = func(ctx context.Context, addr netip.AddrPort) (net.Conn, error) {
-			d := net.Dialer{KeepAliveConfig: keepAlive()}
-			return d.DialTCP(ctx, "tcp", netip.AddrPort{}, addr)
+			return rpc.Dialer().DialTCP(ctx, "tcp", netip.AddrPort{}, addr)
 		}
 	}
 	if cfg.Log == nil {
@@ -67,12 +65,12 @@ type Pool struct {
 	wg    sync.WaitGroup
 
 	mu    sync.Mutex
-	peers map[netip.AddrPort]*peer // guarded by mu
+	peers map[netip.AddrPort]*entry // guarded by mu
 }
 
-// A peer is what the Pool knows of one address. Its fields are guarded by the
+// An entry is what the Pool knows of one address. Its fields are guarded by the
 // Pool's mu.
-type peer struct {
+type entry struct {
 	conn    *Conn    // nil until dialled
 	attempt *attempt // under way, or nil
 	pause   time.Duration
@@ -95,7 +93,7 @@ func NewPool(hello proto.Hello, cfg PoolConfig) *Pool {
 		cfg:   cfg.withDefaults(),
 		ctx:   ctx,
 		stop:  stop,
-		peers: make(map[netip.AddrPort]*peer),
+		peers: make(map[netip.AddrPort]*entry),
 	}
 }
 
@@ -123,10 +121,10 @@ func (p *Pool) connVia(ctx context.Context, addr, second netip.AddrPort) (*Conn,
 	}
 	if err := p.ctx.Err(); err != nil {
 		p.mu.Unlock()
-		return nil, ErrClosed
+		return nil, rpc.ErrClosed
 	}
 	if pr == nil {
-		pr = new(peer)
+		pr = new(entry)
 		p.peers[addr] = pr
 	}
 	if pr.attempt == nil {
@@ -157,9 +155,9 @@ func (p *Pool) Forget(addr netip.AddrPort) {
 // has stopped. It must not be called by a completion.
 func (p *Pool) Close() {
 	p.mu.Lock()
-	p.stop(ErrClosed)
+	p.stop(rpc.ErrClosed)
 	peers := p.peers
-	p.peers = make(map[netip.AddrPort]*peer)
+	p.peers = make(map[netip.AddrPort]*entry)
 	p.mu.Unlock()
 	for _, pr := range peers {
 		pr.close()
@@ -174,7 +172,7 @@ func (p *Pool) Close() {
 
 // close cancels the attempt and the connection of a peer that has left the Pool. It does
 // not wait, so a completion may call it.
-func (pr *peer) close() {
+func (pr *entry) close() {
 	if pr == nil {
 		return
 	}
@@ -182,12 +180,12 @@ func (pr *peer) close() {
 		pr.cancel()
 	}
 	if pr.conn != nil {
-		pr.conn.fail(ErrClosed)
+		pr.conn.Abort(rpc.ErrClosed)
 	}
 }
 
 // begin starts an attempt. The caller holds mu.
-func (p *Pool) begin(addr, second netip.AddrPort, pr *peer) {
+func (p *Pool) begin(addr, second netip.AddrPort, pr *entry) {
 	a := &attempt{done: make(chan struct{})}
 	ctx, cancel := context.WithCancel(p.ctx)
 	pr.attempt, pr.cancel = a, cancel
@@ -200,7 +198,7 @@ func (p *Pool) begin(addr, second netip.AddrPort, pr *peer) {
 }
 
 // end publishes the outcome of an attempt.
-func (p *Pool) end(addr netip.AddrPort, pr *peer, a *attempt, conn *Conn, err error) {
+func (p *Pool) end(addr netip.AddrPort, pr *entry, a *attempt, conn *Conn, err error) {
 	p.mu.Lock()
 	pr.attempt = nil
 	switch {
@@ -209,7 +207,7 @@ func (p *Pool) end(addr netip.AddrPort, pr *peer, a *attempt, conn *Conn, err er
 		pr.next = time.Now().Add(pr.pause)
 	case p.peers[addr] != pr: // forgotten meanwhile
 		defer conn.Close()
-		conn, err = nil, ErrClosed
+		conn, err = nil, rpc.ErrClosed
 	default:
 		pr.conn, pr.pause = conn, 0
 	}
@@ -226,7 +224,7 @@ func (p *Pool) dial(ctx context.Context, addr, second netip.AddrPort, wait time.
 		select {
 		case <-timer.C:
 		case <-ctx.Done():
-			return nil, ErrClosed
+			return nil, rpc.ErrClosed
 		}
 	}
 	if !second.IsValid() {
@@ -242,79 +240,4 @@ func (p *Pool) dial(ctx context.Context, addr, second netip.AddrPort, wait time.
 		p.cfg.Log.Warn("fallback to the main address: the second one does not answer", "node", addr, "err", secondErr)
 	}
 	return conn, err
-}
-
-// maxSilence is how long data may stay unacknowledged on the second network.
-const maxSilence = 10 * time.Second
-
-// limitSilence makes the kernel break a TCP connection after maxSilence. The cluster does
-// not watch the second network, so no new epoch would end the wait.
-func limitSilence(nc net.Conn) {
-	if secured, ok := nc.(interface{ NetConn() net.Conn }); ok {
-		nc = secured.NetConn()
-	}
-	tcp, ok := nc.(*net.TCPConn)
-	if !ok {
-		return
-	}
-	if raw, err := tcp.SyscallConn(); err == nil {
-		_ = raw.Control(func(fd uintptr) { // fails only on a closed connection
-			_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(maxSilence.Milliseconds()))
-		})
-	}
-}
-
-// connect dials addr and says hello.
-func (p *Pool) connect(ctx context.Context, addr netip.AddrPort) (*Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, p.cfg.DialTimeout)
-	defer cancel()
-	nc, err := p.cfg.Dial(ctx, addr)
-	if err != nil {
-		return nil, fmt.Errorf("%w: connect to %s: %w", sheep.ErrNetwork, sheep.FormatAddr(addr), err)
-	}
-	conn, err := p.open(ctx, nc)
-	if err != nil {
-		return nil, fmt.Errorf("%w: hello to %s: %w", sheep.ErrNetwork, sheep.FormatAddr(addr), err)
-	}
-	return conn, nil
-}
-
-// open proves the cluster key over nc and greets the peer. It closes nc after an error.
-func (p *Pool) open(ctx context.Context, nc net.Conn) (*Conn, error) {
-	keys := p.cfg.Keys
-	as := auth.Credentials{Keys: keys, Role: sheep.RoleNode, Encrypt: p.cfg.Encrypt && keys.Secret() != auth.None()}
-	secured, key, err := as.Prove(ctx, nc)
-	if err != nil {
-		nc.Close()
-		return nil, err
-	}
-	conn := NewConn(secured)
-	if err := p.greet(ctx, conn); err != nil {
-		conn.Close()
-		return nil, err
-	}
-	stop := keys.OnRetire(key, func() { conn.fail(ErrClosed) })
-	p.wg.Go(func() {
-		<-conn.Done()
-		stop()
-	})
-	return conn, nil
-}
-
-// greet exchanges hellos over a new connection.
-func (p *Pool) greet(ctx context.Context, conn *Conn) error {
-	h := proto.Header{Version: proto.PeerVersion, Op: proto.OpHello}
-	resp, data, err := conn.Do(ctx, h, p.hello.Append(nil), make([]byte, proto.HelloSize))
-	if err != nil {
-		return err
-	}
-	if err := resp.Result.Err(); err != nil {
-		return err
-	}
-	conn.started = time.Now().Add(-proto.DecodePeerReply(resp.Body).Clock)
-	conn.peer, err = proto.DecodeHello(data)
-	if err == nil && conn.peer.Version != proto.PeerVersion {
-		err = fmt.Errorf("%w: it speaks version %d", sheep.ErrVersion, conn.peer.Version)
-	}
-	return err
 }

@@ -1,4 +1,4 @@
-package client
+package failover
 
 import (
 	"context"
@@ -8,13 +8,14 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/rpc"
 )
 
 // An endpoint is one sheep in use. Probes have their own connection, so that they never
 // queue behind disk I/O.
 type endpoint struct {
-	conn    *Conn
-	probe   *Conn
+	conn    *rpc.Conn
+	probe   *rpc.Conn
 	addr    string
 	left    chan struct{} // closed when it has been given up
 	gone    chan struct{} // closed when requests no longer go there
@@ -25,7 +26,7 @@ type endpoint struct {
 	idle     chan struct{} // signalled when requests drops to 0
 }
 
-func newEndpoint(addr string, conn, probe *Conn) *endpoint {
+func newEndpoint(addr string, conn, probe *rpc.Conn) *endpoint {
 	return &endpoint{
 		conn: conn, probe: probe, addr: addr,
 		left: make(chan struct{}), gone: make(chan struct{}), idle: make(chan struct{}, 1),
@@ -57,7 +58,7 @@ func (p *endpoint) leave() { p.once.Do(func() { close(p.left) }) }
 
 // endpoint returns the current endpoint, and waits if there is none. The caller calls
 // done when its request has ended.
-func (f *Failover) endpoint(ctx context.Context) (*endpoint, error) {
+func (f *Client) endpoint(ctx context.Context) (*endpoint, error) {
 	if p := f.current(); p != nil {
 		return p, nil
 	}
@@ -91,7 +92,7 @@ func (f *Failover) endpoint(ctx context.Context) (*endpoint, error) {
 
 // current counts a request at the current endpoint and returns that, or nil. The second
 // load ensures that drain misses no request.
-func (f *Failover) current() *endpoint {
+func (f *Client) current() *endpoint {
 	p := f.now.Load()
 	if p == nil {
 		return nil
@@ -105,7 +106,7 @@ func (f *Failover) current() *endpoint {
 }
 
 // await returns when requests no longer go to p, which has been left.
-func (f *Failover) await(ctx context.Context, p *endpoint) {
+func (f *Client) await(ctx context.Context, p *endpoint) {
 	select {
 	case <-p.gone:
 	case <-ctx.Done():

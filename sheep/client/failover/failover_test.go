@@ -1,4 +1,4 @@
-package client_test
+package failover_test
 
 import (
 	"bytes"
@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"math/rand/v2"
 	"net"
@@ -20,7 +21,8 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/client"
+	"sheepdog/sheep/client/failover"
+	"sheepdog/sheep/rpc"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/rpc/report"
 	"sheepdog/sheep/sheeptest"
@@ -68,15 +70,15 @@ func newHerd(t *testing.T) *herd {
 }
 
 // failover returns a Failover over the herd that ends with the test.
-func (f *herd) failover(cfg client.FailoverConfig) *client.Failover {
+func (f *herd) failover(cfg failover.Config) *failover.Client {
 	cfg.Dial = f.dial
-	r := client.NewFailover(oneAddr, cfg)
+	r := failover.New(oneAddr, cfg)
 	f.t.Cleanup(func() { r.Close() })
 	return r
 }
 
 // writer switches locks on, and returns the objects as the holder of the lock writes them.
-func (f *herd) writer(r *client.Failover) *client.Objects {
+func (f *herd) writer(r *failover.Client) *rpc.Objects {
 	f.t.Helper()
 	f.mu.Lock()
 	f.locking = true
@@ -85,10 +87,10 @@ func (f *herd) writer(r *client.Failover) *client.Objects {
 	if err != nil {
 		f.t.Fatal(err)
 	}
-	return client.NewObjects(l)
+	return rpc.NewObjects(l)
 }
 
-func (f *herd) dial(_ context.Context, addr string) (*client.Conn, error) {
+func (f *herd) dial(_ context.Context, addr string) (*rpc.Conn, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if !f.alive[addr] {
@@ -97,7 +99,7 @@ func (f *herd) dial(_ context.Context, addr string) (*client.Conn, error) {
 	a, b := net.Pipe()
 	f.conns[addr] = append(f.conns[addr], b)
 	go f.serve(addr, f.lives[addr], b)
-	return client.NewConn(a), nil
+	return rpc.NewConn(a), nil
 }
 
 func (f *herd) serve(addr string, life int, conn net.Conn) {
@@ -106,12 +108,12 @@ func (f *herd) serve(addr string, life int, conn net.Conn) {
 	defer close(gone)
 	for {
 		head := make([]byte, proto.HeaderSize)
-		if _, err := readFull(conn, head); err != nil {
+		if _, err := io.ReadFull(conn, head); err != nil {
 			return
 		}
 		h, _ := proto.DecodeHeader(head)
 		data := make([]byte, h.Payload())
-		if _, err := readFull(conn, data); err != nil {
+		if _, err := io.ReadFull(conn, data); err != nil {
 			return
 		}
 		go func() {
@@ -279,7 +281,7 @@ func (f *herd) asked() string {
 
 func data(i uint32) sheep.Ref { return sheep.Ref{ID: sheep.DataObject(herdVDI, i)} }
 
-func put(t *testing.T, o *client.Objects, i, off uint32, text string) {
+func put(t *testing.T, o *rpc.Objects, i, off uint32, text string) {
 	t.Helper()
 	if err := o.Write(t.Context(), data(i), &sheep.Write{Off: off, Data: []byte(text)}); err != nil {
 		t.Fatal(err)
@@ -289,7 +291,7 @@ func put(t *testing.T, o *client.Objects, i, off uint32, text string) {
 func TestWhatWasNotFlushedIsRepeatedBeforeAnythingElse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHerd(t)
-		r := f.failover(client.FailoverConfig{})
+		r := f.failover(failover.Config{})
 		o := f.writer(r)
 		put(t, o, 1, 0, "old")
 		if err := o.Flush(t.Context(), herdVDI); err != nil {
@@ -349,7 +351,7 @@ func TestRequestsUnderWayAreRepeatedIfTheyMayBe(t *testing.T) {
 		t.Run(test.op.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := newHerd(t)
-				r := f.failover(client.FailoverConfig{})
+				r := f.failover(failover.Config{})
 				f.setGate(func(addr string, h proto.Header) (proto.Result, bool) {
 					return 0, addr != oneAddr || h.Op != test.op
 				})
@@ -370,7 +372,7 @@ func TestRequestsUnderWayAreRepeatedIfTheyMayBe(t *testing.T) {
 }
 
 // lostOnce checks that one flush fails, and the next does not.
-func lostOnce(t *testing.T, o *client.Objects) {
+func lostOnce(t *testing.T, o *rpc.Objects) {
 	t.Helper()
 	if err := o.Flush(t.Context(), herdVDI); !errors.Is(err, sheep.ErrIO) {
 		t.Errorf("the flush after the loss: %v, want %v", err, sheep.ErrIO)
@@ -383,7 +385,7 @@ func lostOnce(t *testing.T, o *client.Objects) {
 func TestWithoutALockALostWriteIsReportedAndNotReplayed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHerd(t)
-		o := client.NewObjects(f.failover(client.FailoverConfig{}))
+		o := rpc.NewObjects(f.failover(failover.Config{}))
 		put(t, o, 1, 0, "one")
 		f.asked()
 		f.kill(oneAddr)
@@ -397,7 +399,7 @@ func TestWithoutALockALostWriteIsReportedAndNotReplayed(t *testing.T) {
 func TestAWriteThatIsRefusedWhenRepeatedIsToldByOneFlush(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHerd(t)
-		o := f.writer(f.failover(client.FailoverConfig{}))
+		o := f.writer(f.failover(failover.Config{}))
 		put(t, o, 1, 0, "one")
 		put(t, o, 2, 0, "two")
 		f.setGate(func(_ string, h proto.Header) (proto.Result, bool) {
@@ -420,7 +422,7 @@ func TestAWriteThatIsRefusedWhenRepeatedIsToldByOneFlush(t *testing.T) {
 func TestWhatASnapshotHasIsNotLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHerd(t)
-		o := f.writer(f.failover(client.FailoverConfig{}))
+		o := f.writer(f.failover(failover.Config{}))
 		put(t, o, 1, 7, "one")
 		put(t, o, 1, 8, "two")
 		f.mu.Lock()
@@ -442,7 +444,7 @@ func TestWhatASnapshotHasIsNotLost(t *testing.T) {
 func TestMoreThanIsKeptIsToldByOneFlush(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHerd(t)
-		o := f.writer(f.failover(client.FailoverConfig{Unflushed: 10_000}))
+		o := f.writer(f.failover(failover.Config{Unflushed: 10_000}))
 		f.setGate(func(addr string, h proto.Header) (proto.Result, bool) {
 			if h.Op == proto.OpFlushVDI && addr == oneAddr {
 				return proto.ResultIO, true
@@ -460,7 +462,7 @@ func TestMoreThanIsKeptIsToldByOneFlush(t *testing.T) {
 func TestMuchThatIsKeptIsFlushedInTheBackground(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHerd(t)
-		o := f.writer(f.failover(client.FailoverConfig{Unflushed: 10_000}))
+		o := f.writer(f.failover(failover.Config{Unflushed: 10_000}))
 		for i := range uint32(100) {
 			put(t, o, i, 0, strings.Repeat("x", 1000))
 			synctest.Wait()
@@ -483,7 +485,7 @@ func TestMuchThatIsKeptIsFlushedInTheBackground(t *testing.T) {
 func TestAWriterWaitsForRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHerd(t)
-		o := f.writer(f.failover(client.FailoverConfig{Unflushed: 10_000}))
+		o := f.writer(f.failover(failover.Config{Unflushed: 10_000}))
 		f.setGate(func(addr string, h proto.Header) (proto.Result, bool) {
 			return 0, h.Op != proto.OpFlushVDI || addr == anotherAddr // a flush takes for ever
 		})
@@ -516,7 +518,7 @@ func TestAWriterWaitsForRoom(t *testing.T) {
 func TestAFailureOfABackgroundFlushIsNotLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHerd(t)
-		o := f.writer(f.failover(client.FailoverConfig{Unflushed: 1000}))
+		o := f.writer(f.failover(failover.Config{Unflushed: 1000}))
 		first := true
 		f.setGate(func(_ string, h proto.Header) (proto.Result, bool) {
 			if h.Op == proto.OpFlushVDI && first {
@@ -544,8 +546,8 @@ func TestASheepThatDoesNotServeOrDoesNotAnswerIsLeft(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := newHerd(t)
-				r := f.failover(client.FailoverConfig{})
-				o := client.NewObjects(r)
+				r := f.failover(failover.Config{})
+				o := rpc.NewObjects(r)
 				if err := r.Ready(t.Context()); err != nil {
 					t.Fatal(err)
 				}
@@ -563,7 +565,7 @@ func TestASheepThatDoesNotServeOrDoesNotAnswerIsLeft(t *testing.T) {
 func TestASheepIsNotAskedAllTheTimeWhetherItServes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHerd(t)
-		r := f.failover(client.FailoverConfig{Timeout: time.Hour})
+		r := f.failover(failover.Config{Timeout: time.Hour})
 		asked, serves := 0, time.Now().Add(20*time.Second)
 		f.setGate(func(_ string, h proto.Header) (proto.Result, bool) {
 			if h.Op == proto.OpGetNodeList || time.Now().After(serves) {
@@ -574,7 +576,7 @@ func TestASheepIsNotAskedAllTheTimeWhetherItServes(t *testing.T) {
 			asked++
 			return proto.ResultWaitForJoin, true
 		})
-		put(t, client.NewObjects(r), 1, 0, "one")
+		put(t, rpc.NewObjects(r), 1, 0, "one")
 		if asked > 40 {
 			t.Errorf("asked %d times within 20 s", asked)
 		}
@@ -585,7 +587,7 @@ func TestARequestTimesOutWithoutASheep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHerd(t)
 		f.alive[oneAddr] = false // it is not known yet that there is another
-		r := f.failover(client.FailoverConfig{Timeout: 30 * time.Second})
+		r := f.failover(failover.Config{Timeout: 30 * time.Second})
 		begin := time.Now()
 		if err := r.Ready(t.Context()); !errors.Is(err, sheep.ErrNetwork) || time.Since(begin) != 30*time.Second {
 			t.Errorf("without sheep: %v after %v", err, time.Since(begin))
@@ -601,7 +603,7 @@ func TestARequestTimesOutWithoutASheep(t *testing.T) {
 			t.Errorf("with a sheep after 10 s: %v after %v", err, time.Since(begin))
 		}
 		r.Close()
-		if _, _, err := r.Do(t.Context(), proto.Header{Op: proto.OpReadObj}, nil, nil); !errors.Is(err, client.ErrClosed) {
+		if _, _, err := r.Do(t.Context(), proto.Header{Op: proto.OpReadObj}, nil, nil); !errors.Is(err, rpc.ErrClosed) {
 			t.Errorf("closed: %v", err)
 		}
 	})
@@ -610,8 +612,8 @@ func TestARequestTimesOutWithoutASheep(t *testing.T) {
 func TestMove(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHerd(t)
-		r := f.failover(client.FailoverConfig{})
-		o := client.NewObjects(r)
+		r := f.failover(failover.Config{})
+		o := rpc.NewObjects(r)
 		put(t, o, 1, 0, "one")
 		r.Move(anotherAddr)
 		synctest.Wait()
@@ -629,7 +631,7 @@ func TestMove(t *testing.T) {
 func TestAWriteThatWasGivenUpReplacesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHerd(t)
-		o := f.writer(f.failover(client.FailoverConfig{}))
+		o := f.writer(f.failover(failover.Config{}))
 		put(t, o, 1, 0, "one")
 		waits := make(chan struct{})
 		var first atomic.Bool
@@ -658,8 +660,8 @@ func TestAWriteThatWasGivenUpReplacesNothing(t *testing.T) {
 func TestMoveLetsRequestsEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHerd(t)
-		r := f.failover(client.FailoverConfig{})
-		o := client.NewObjects(r)
+		r := f.failover(failover.Config{})
+		o := rpc.NewObjects(r)
 		put(t, o, 1, 0, "one")
 		slow := make(chan struct{})
 		f.setGate(func(addr string, h proto.Header) (proto.Result, bool) {
@@ -696,7 +698,7 @@ func TestALockIsAskedForAtAnotherSheep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHerd(t)
 		f.locking = true
-		r := f.failover(client.FailoverConfig{})
+		r := f.failover(failover.Config{})
 		f.setGate(func(addr string, h proto.Header) (proto.Result, bool) {
 			return 0, addr != oneAddr || h.Op != proto.OpLockVDI
 		})
@@ -712,7 +714,7 @@ func TestALockThatComesTooLateIsGivenBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHerd(t)
 		f.locking = true
-		r := f.failover(client.FailoverConfig{})
+		r := f.failover(failover.Config{})
 		f.setGate(func(_ string, h proto.Header) (proto.Result, bool) {
 			if h.Op == proto.OpLockVDI {
 				time.Sleep(2 * time.Second)
@@ -737,7 +739,7 @@ func TestALockMovesAlong(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHerd(t)
 		f.locking = true
-		r := f.failover(client.FailoverConfig{})
+		r := f.failover(failover.Config{})
 		l, err := r.Lock(t.Context(), "disk")
 		if err != nil || !l.Held() || l.Err() != nil {
 			t.Fatalf("Lock: %v", err)
@@ -746,7 +748,7 @@ func TestALockMovesAlong(t *testing.T) {
 			t.Errorf("a second Lock: %v", err)
 		}
 		f.kill(oneAddr)
-		put(t, client.NewObjects(r), 1, 0, "one")
+		put(t, rpc.NewObjects(r), 1, 0, "one")
 		if f.lock != anotherAddr || !l.Held() {
 			t.Errorf("the lock is at %q", f.lock)
 		}
@@ -760,12 +762,12 @@ func TestALockThatWasTakenMeanwhileEndsTheWriting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHerd(t)
 		f.locking = true
-		r := f.failover(client.FailoverConfig{})
+		r := f.failover(failover.Config{})
 		l, err := r.Lock(t.Context(), "disk")
 		if err != nil {
 			t.Fatal(err)
 		}
-		o := client.NewObjects(l)
+		o := rpc.NewObjects(l)
 		put(t, o, 1, 0, "one")
 		later := sheep.Ref{ID: sheep.DataObject(herdVDI+1, 1)} // of the head after a snapshot
 		if err := o.Write(t.Context(), later, &sheep.Write{Data: []byte("later")}); err != nil {
@@ -805,7 +807,7 @@ func TestALockThatWasTakenMeanwhileEndsTheWriting(t *testing.T) {
 		if l, err = r.Lock(t.Context(), "disk"); err != nil {
 			t.Fatal(err)
 		}
-		put(t, client.NewObjects(l), 1, 0, "four")
+		put(t, rpc.NewObjects(l), 1, 0, "four")
 	})
 }
 
@@ -815,12 +817,12 @@ func TestTheLockOfAnotherClientOfTheSameSheepIsLeftAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHerd(t)
 		f.locking = true
-		r := f.failover(client.FailoverConfig{})
+		r := f.failover(failover.Config{})
 		l, err := r.Lock(t.Context(), "disk")
 		if err != nil {
 			t.Fatal(err)
 		}
-		o := client.NewObjects(l)
+		o := rpc.NewObjects(l)
 		put(t, o, 1, 0, "one")
 		f.asked()
 		f.mu.Lock()
@@ -848,12 +850,12 @@ func TestNothingIsRepeatedWhenTheLockHasBeenGivenBack(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			f := newHerd(t)
 			f.locking = locking
-			r := f.failover(client.FailoverConfig{Timeout: 10 * time.Second})
+			r := f.failover(failover.Config{Timeout: 10 * time.Second})
 			l, err := r.Lock(t.Context(), "disk")
 			if err != nil {
 				t.Fatal(err)
 			}
-			o := client.NewObjects(l)
+			o := rpc.NewObjects(l)
 			put(t, o, 1, 0, "one")
 			f.kill(oneAddr)
 			f.kill(anotherAddr)
@@ -881,7 +883,7 @@ func TestNothingIsRepeatedWhenTheLockHasBeenGivenBack(t *testing.T) {
 func TestAClusterWithoutLocks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHerd(t)
-		r := f.failover(client.FailoverConfig{})
+		r := f.failover(failover.Config{})
 		l, err := r.Lock(t.Context(), "disk")
 		if err != nil || l.Held() {
 			t.Fatalf("Lock: %v, held %v", err, l.Held())
@@ -898,7 +900,7 @@ func TestAClusterWithoutLocks(t *testing.T) {
 func TestNothingFlushedIsLost(t *testing.T) {
 	seed := sheeptest.Seed(t)
 	f := newHerd(t)
-	r := f.failover(client.FailoverConfig{})
+	r := f.failover(failover.Config{})
 	o := f.writer(r)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()

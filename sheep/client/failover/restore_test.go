@@ -1,11 +1,11 @@
-package client_test
+package failover_test
 
 import (
 	"testing"
 	"testing/synctest"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/client"
+	"sheepdog/sheep/client/failover"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/volume/inode"
 )
@@ -24,7 +24,7 @@ func TestAMissingObjectIsALossOnlyInAHead(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := newHerd(t)
-				o := f.writer(f.failover(client.FailoverConfig{}))
+				o := f.writer(f.failover(failover.Config{}))
 				put(t, o, 1, 0, "one")
 				f.mu.Lock()
 				f.apply(deferredWrite{sheep.InodeObject(herdVDI), inode.SnapTimeField, []byte{c.snapTime}})

@@ -1,4 +1,4 @@
-package client
+package peer
 
 import (
 	"context"
@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/rpc"
 	"sheepdog/sheep/rpc/proto"
 )
 
@@ -29,7 +30,7 @@ func (o *Owners) Read(ctx context.Context, owner sheep.Node, ref sheep.Ref, buf 
 	body.Off, body.Len = off, uint32(len(buf))
 	n, err := o.do(ctx, ref.Caller, owner, proto.OpOwnerRead, body, nil, buf)
 	if err == nil && n != len(buf) {
-		err = fmt.Errorf("%w: %d of %d bytes read", ErrProtocol, n, len(buf))
+		err = fmt.Errorf("%w: %d of %d bytes read", rpc.ErrProtocol, n, len(buf))
 	}
 	if err != nil {
 		return fmt.Errorf("read object %v through %v: %w", ref.ID, owner, err)

@@ -1,4 +1,4 @@
-package client
+package failover
 
 import (
 	"context"
@@ -12,7 +12,7 @@ import (
 	"sheepdog/sheep/rpc/proto"
 )
 
-// One goroutine owns the connections of a Failover. Requests never dial: they use the
+// One goroutine owns the connections of a Client. Requests never dial: they use the
 // current endpoint, or wait for the next one. An endpoint becomes current only after the
 // locks and the unflushed writes are restored there. So no new request can overtake a
 // replayed write.
@@ -36,9 +36,9 @@ const (
 	probeInterval = 5 * time.Second
 )
 
-// failover connects, serves and reconnects until the Failover is closed. A short-lived
+// failover connects, serves and reconnects until the Client is closed. A short-lived
 // connection does not reset the backoff.
-func (f *Failover) failover() {
+func (f *Client) failover() {
 	pause := minReconnectPause
 	for f.ctx.Err() == nil {
 		round, preferred := f.beginRound()
@@ -76,14 +76,14 @@ func newRound() *round { return &round{failed: make(chan struct{})} }
 
 // beginRound also returns the sheep that the client prefers at this moment. A request
 // that comes later waits for the next round, and so never fails on old news.
-func (f *Failover) beginRound() (begun *round, preferred string) {
+func (f *Client) beginRound() (begun *round, preferred string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	begun, f.nextRound = f.nextRound, newRound()
 	return begun, f.server
 }
 
-func (f *Failover) backOff(pause time.Duration) {
+func (f *Client) backOff(pause time.Duration) {
 	t := time.NewTimer(pause)
 	defer t.Stop()
 	select {
@@ -95,7 +95,7 @@ func (f *Failover) backOff(pause time.Duration) {
 
 // find tries each known sheep once. It returns the first usable one, or the errors of
 // all.
-func (f *Failover) find() (*endpoint, []error) {
+func (f *Client) find() (*endpoint, []error) {
 	var errs []error
 	for _, addr := range f.candidates() {
 		p, err := f.try(addr)
@@ -112,7 +112,7 @@ func (f *Failover) find() (*endpoint, []error) {
 
 // candidates returns the addresses to try. The current sheep comes first, or last if it
 // is avoided.
-func (f *Failover) candidates() []string {
+func (f *Client) candidates() []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	all := []string{f.server}
@@ -128,7 +128,7 @@ func (f *Failover) candidates() []string {
 }
 
 // try connects to the sheep at addr, and restores locks and buffered writes there.
-func (f *Failover) try(addr string) (*endpoint, error) {
+func (f *Client) try(addr string) (*endpoint, error) {
 	ctx, cancel := context.WithTimeout(f.ctx, dialTimeout)
 	defer cancel()
 	conn, err := f.cfg.Dial(ctx, addr)
@@ -152,7 +152,7 @@ func (f *Failover) try(addr string) (*endpoint, error) {
 }
 
 // list probes p by asking for the node list. It fails if p is unusable.
-func (f *Failover) list(p *endpoint) error {
+func (f *Client) list(p *endpoint) error {
 	ctx, cancel := context.WithTimeout(f.ctx, f.cfg.ProbeTimeout)
 	defer cancel()
 	h := proto.Header{Version: proto.OpGetNodeList.Version(), Op: proto.OpGetNodeList}
@@ -186,7 +186,7 @@ func (f *Failover) list(p *endpoint) error {
 }
 
 // avoid moves p to the end of the candidates: it accepts connections but does not serve.
-func (f *Failover) avoid(p *endpoint, err error) {
+func (f *Client) avoid(p *endpoint, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.avoided != p.addr {
@@ -196,7 +196,7 @@ func (f *Failover) avoid(p *endpoint, err error) {
 }
 
 // recordFailure notes why there is no sheep.
-func (f *Failover) recordFailure(err error) {
+func (f *Client) recordFailure(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.lastErr == nil {
@@ -206,7 +206,7 @@ func (f *Failover) recordFailure(err error) {
 }
 
 // enter makes p the current endpoint and wakes the waiting requests.
-func (f *Failover) enter(p *endpoint, preferred string) {
+func (f *Client) enter(p *endpoint, preferred string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.server != p.addr || f.lastErr != nil {
@@ -225,7 +225,7 @@ func (f *Failover) enter(p *endpoint, preferred string) {
 
 // withdraw makes requests wait for the next sheep. A write that p has answered, but that
 // is not buffered yet, will be sent again.
-func (f *Failover) withdraw(p *endpoint) {
+func (f *Client) withdraw(p *endpoint) {
 	p.leave()
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -239,7 +239,7 @@ func (f *Failover) withdraw(p *endpoint) {
 
 // drain waits for the requests in flight to a healthy sheep after Move. They could
 // otherwise overtake requests to the next sheep.
-func (f *Failover) drain(p *endpoint) {
+func (f *Client) drain(p *endpoint) {
 	if !p.healthy.Load() {
 		return
 	}
@@ -259,7 +259,7 @@ func (f *Failover) drain(p *endpoint) {
 }
 
 // monitor probes p until it fails or is left.
-func (f *Failover) monitor(p *endpoint) {
+func (f *Client) monitor(p *endpoint) {
 	t := time.NewTicker(probeInterval)
 	defer t.Stop()
 	for {

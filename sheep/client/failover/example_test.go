@@ -1,42 +1,26 @@
-package client_test
+package failover_test
 
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log"
 
-	"sheepdog/sheep/client"
+	"sheepdog/sheep/client/failover"
+	"sheepdog/sheep/rpc"
 	"sheepdog/sheep/volume/blockdev"
 )
 
-// A program looks a disk up over one connection.
-func Example() {
-	ctx := context.Background()
-	conn, err := client.Dial(ctx, "127.0.0.1:7000")
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer conn.Close()
-
-	v, err := client.NewObjects(conn).Lookup(ctx, "Alice", "", 0)
-	if err != nil {
-		log.Fatal(err)
-	}
-	fmt.Println(v.ID, v.Policy)
-}
-
 // A writer that sends its requests through a Lock survives the death of its sheep.
-func ExampleFailover() {
+func ExampleLock() {
 	ctx := context.Background()
-	cluster := client.NewFailover("127.0.0.1:7000", client.FailoverConfig{})
+	cluster := failover.New("127.0.0.1:7000", failover.Config{})
 	defer cluster.Close()
 
 	lock, err := cluster.Lock(ctx, "Alice")
 	if err != nil {
 		log.Fatal(err)
 	}
-	disk, err := blockdev.Open(ctx, client.NewObjects(lock), "Alice", "", 0, blockdev.Config{})
+	disk, err := blockdev.Open(ctx, rpc.NewObjects(lock), "Alice", "", 0, blockdev.Config{})
 	if err != nil {
 		log.Fatal(err)
 	}

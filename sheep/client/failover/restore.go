@@ -1,4 +1,4 @@
-package client
+package failover
 
 import (
 	"bytes"
@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/rpc"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/volume/inode"
 )
@@ -24,7 +25,7 @@ const restoreWidth = 16
 
 // restore takes the locks and replays the buffered writes through p. It fails if p is
 // unusable. No endpoint is current meanwhile, so no write is added.
-func (f *Failover) restore(p *endpoint) error {
+func (f *Client) restore(p *endpoint) error {
 	if err := f.relock(p); err != nil {
 		return err
 	}
@@ -59,7 +60,7 @@ func byObject(writes []bufferedWrite) [][]bufferedWrite {
 }
 
 // repeatAll sends writes, those to one object in their order.
-func (f *Failover) repeatAll(p *endpoint, all [][]bufferedWrite) error {
+func (f *Client) repeatAll(p *endpoint, all [][]bufferedWrite) error {
 	ctx, cancel := context.WithCancelCause(f.ctx)
 	defer cancel(nil)
 	work := make(chan []bufferedWrite)
@@ -84,7 +85,7 @@ func (f *Failover) repeatAll(p *endpoint, all [][]bufferedWrite) error {
 // repeat replays the writes to one object, or verifies them if another client may have
 // written since. A refused write is lost, unless the VDI has become a snapshot that has
 // it.
-func (f *Failover) repeat(ctx context.Context, p *endpoint, writes []bufferedWrite) error {
+func (f *Client) repeat(ctx context.Context, p *endpoint, writes []bufferedWrite) error {
 	f.mu.Lock()
 	v := f.replay[writes[0].id.VDI()]
 	exclusive := v != nil && v.exclusive()
@@ -123,7 +124,7 @@ func (f *Failover) repeat(ctx context.Context, p *endpoint, writes []bufferedWri
 // latest returns the parts of writes to one object that no later one has replaced. A replay of
 // the other parts would show old data to readers and snapshots for a moment. A reader may have
 // seen an unanswered write too, so its bytes take the place of the buffered ones.
-func (f *Failover) latest(writes []bufferedWrite) (parts []bufferedWrite) { // by offset, without overlaps
+func (f *Client) latest(writes []bufferedWrite) (parts []bufferedWrite) { // by offset, without overlaps
 	endOf := func(w bufferedWrite) uint32 { return w.off + uint32(len(*w.data)) }
 	for _, w := range slices.Backward(writes) {
 		i := sort.Search(len(parts), func(i int) bool { return endOf(parts[i]) > w.off })
@@ -154,13 +155,13 @@ var errChanged = errors.New("the cluster has lost it, or another client has over
 
 // verify makes the next flush fail unless the object still has its buffered writes. It
 // returns an error if p is unusable.
-func (f *Failover) verify(ctx context.Context, p *endpoint, writes []bufferedWrite) error {
+func (f *Client) verify(ctx context.Context, p *endpoint, writes []bufferedWrite) error {
 	from, to := writes[0].off, writes[0].off
 	for _, w := range writes {
 		from, to = min(from, w.off), max(to, w.off+uint32(len(*w.data)))
 	}
-	for ; from < to; from += maxTransfer {
-		switch err := f.compare(ctx, p, extent{writes[0].id, from, min(to, from+maxTransfer)}, writes); {
+	for ; from < to; from += rpc.MaxTransfer {
+		switch err := f.compare(ctx, p, extent{writes[0].id, from, min(to, from+rpc.MaxTransfer)}, writes); {
 		case err == nil:
 		case unusable(ctx, p, err):
 			return err
@@ -178,11 +179,11 @@ func unusable(ctx context.Context, p *endpoint, err error) bool {
 
 // compare returns errChanged unless x holds what writes have left there. It skips the bytes
 // of unanswered writes: these may have arrived, and are sent again anyway.
-func (f *Failover) compare(ctx context.Context, p *endpoint, x extent, writes []bufferedWrite) error {
+func (f *Client) compare(ctx context.Context, p *endpoint, x extent, writes []bufferedWrite) error {
 	ctx, cancel := context.WithTimeout(ctx, restoreTimeout)
 	defer cancel()
 	got := make([]byte, x.end-x.off)
-	if err := NewObjects(p.conn).Read(ctx, sheep.Ref{ID: x.id}, got, x.off); err != nil {
+	if err := rpc.NewObjects(p.conn).Read(ctx, sheep.Ref{ID: x.id}, got, x.off); err != nil {
 		return err
 	}
 	want := bytes.Clone(got)
@@ -207,7 +208,7 @@ func (f *Failover) compare(ctx context.Context, p *endpoint, x extent, writes []
 // refused drops the buffered writes to the object of w, and makes the next flush fail. The
 // objects of a snapshot are an exception: the snapshot has flushed them, and its deletion
 // removes them. refused returns an error if p is unusable.
-func (f *Failover) refused(ctx context.Context, p *endpoint, w bufferedWrite, why error) error {
+func (f *Client) refused(ctx context.Context, p *endpoint, w bufferedWrite, why error) error {
 	released := false
 	if sheep.IsAny(why, sheep.ErrNoObject, sheep.ErrNoVDI) {
 		var err error
@@ -230,7 +231,7 @@ func isFormerHead(ctx context.Context, p *endpoint, id sheep.VDIID) (bool, error
 	ctx, cancel := context.WithTimeout(ctx, restoreTimeout)
 	defer cancel()
 	var snapTime [8]byte
-	err := NewObjects(p.conn).Read(ctx, sheep.Ref{ID: sheep.InodeObject(id)}, snapTime[:], inode.SnapTimeField)
+	err := rpc.NewObjects(p.conn).Read(ctx, sheep.Ref{ID: sheep.InodeObject(id)}, snapTime[:], inode.SnapTimeField)
 	if sheep.IsAny(err, sheep.ErrNoObject, sheep.ErrNoVDI) {
 		return true, nil
 	}
@@ -238,7 +239,7 @@ func isFormerHead(ctx context.Context, p *endpoint, id sheep.VDIID) (bool, error
 }
 
 // forgetObject forgets the writes to an object. The caller holds mu.
-func (f *Failover) forgetObject(id sheep.ObjectID) {
+func (f *Client) forgetObject(id sheep.ObjectID) {
 	if v := f.replay[id.VDI()]; v != nil {
 		f.forget(v, func(other sheep.ObjectID) bool { return other == id })
 	}

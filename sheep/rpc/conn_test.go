@@ -1,4 +1,4 @@
-package client_test
+package rpc_test
 
 import (
 	"bytes"
@@ -13,14 +13,14 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/client"
+	"sheepdog/sheep/rpc"
 	"sheepdog/sheep/rpc/proto"
 )
 
 // connect returns a Conn and the other end of it.
-func connect() (*client.Conn, net.Conn) {
+func connect() (*rpc.Conn, net.Conn) {
 	a, b := net.Pipe()
-	return client.NewConn(a), b
+	return rpc.NewConn(a), b
 }
 
 // next reads one request.
@@ -58,7 +58,7 @@ type result struct {
 	err  error
 }
 
-func start(c *client.Conn, h proto.Header, payload string, room int) <-chan result {
+func start(c *rpc.Conn, h proto.Header, payload string, room int) <-chan result {
 	ch := make(chan result, 2)
 	var pieces [][]byte
 	if payload != "" {
@@ -120,7 +120,7 @@ func TestAnAnswerThatIsTooLongIsAnErrorOfItsRequestOnly(t *testing.T) {
 		hb, _ := next(t, peer)
 		answer(t, peer, ha, "too long")
 		answer(t, peer, hb, "abc")
-		if got := <-a; !errors.Is(got.err, client.ErrProtocol) {
+		if got := <-a; !errors.Is(got.err, rpc.ErrProtocol) {
 			t.Errorf("long answer: %+v", got)
 		}
 		if got := <-b; got.data != "abc" || got.err != nil {
@@ -132,25 +132,25 @@ func TestAnAnswerThatIsTooLongIsAnErrorOfItsRequestOnly(t *testing.T) {
 func TestWhateverBreaksTheConnectionEndsEveryRequestOnce(t *testing.T) {
 	tests := []struct {
 		name string
-		do   func(c *client.Conn, peer net.Conn, h proto.Header)
+		do   func(c *rpc.Conn, peer net.Conn, h proto.Header)
 	}{
-		{"the other side closes", func(_ *client.Conn, peer net.Conn, _ proto.Header) { peer.Close() }},
-		{"this side closes", func(c *client.Conn, _ net.Conn, _ proto.Header) { c.Close() }},
-		{"an answer to nothing", func(_ *client.Conn, peer net.Conn, h proto.Header) {
+		{"the other side closes", func(_ *rpc.Conn, peer net.Conn, _ proto.Header) { peer.Close() }},
+		{"this side closes", func(c *rpc.Conn, _ net.Conn, _ proto.Header) { c.Close() }},
+		{"an answer to nothing", func(_ *rpc.Conn, peer net.Conn, h proto.Header) {
 			h.Seq += 5
 			peer.Write(h.Response(1, 0).Append(nil))
 		}},
-		{"a second answer", func(_ *client.Conn, peer net.Conn, h proto.Header) {
+		{"a second answer", func(_ *rpc.Conn, peer net.Conn, h proto.Header) {
 			peer.Write(h.Response(1, 0).Append(nil))
 			peer.Write(h.Response(1, 0).Append(nil))
 		}},
-		{"an answer cut short", func(_ *client.Conn, peer net.Conn, h proto.Header) {
+		{"an answer cut short", func(_ *rpc.Conn, peer net.Conn, h proto.Header) {
 			resp := h.Response(1, 0)
 			resp.DataLen = 10
 			peer.Write(append(resp.Append(nil), "abc"...))
 			peer.Close()
 		}},
-		{"an impossible length", func(_ *client.Conn, peer net.Conn, h proto.Header) {
+		{"an impossible length", func(_ *rpc.Conn, peer net.Conn, h proto.Header) {
 			resp := h.Response(1, 0)
 			resp.DataLen = 1<<32 - 1
 			peer.Write(resp.Append(nil))
@@ -260,7 +260,7 @@ func TestManyCallersShareAConnection(t *testing.T) {
 			peer.Write(append(resp.Append(nil), data...))
 		}
 	}()
-	c, err := client.Dial(t.Context(), l.Addr().String())
+	c, err := rpc.Dial(t.Context(), l.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-package client
+package failover
 
 import (
 	"cmp"
@@ -10,29 +10,30 @@ import (
 	"sync/atomic"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/rpc"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/rpc/report"
 )
 
-// A Lock is the VDI lock of a disk. It moves with its Failover from sheep to sheep. In a
+// A Lock is the VDI lock of a disk. It moves with its Client from sheep to sheep. In a
 // cluster without locks it excludes no one. It still names the client, so that a request on a
-// connection that the Failover has given up cannot undo a later one.
+// connection that the Client has given up cannot undo a later one.
 //
 // The disk's writer uses the Lock as its Doer. Its writes are replayed only if no other
 // client has had the lock since. A lost or released Lock refuses changes, and still
 // passes reads and flushes.
 type Lock struct {
-	failover *Failover
+	failover *Client
 	name     string
 	vdi      sheep.VDIID           // the head when the lock was taken
 	writer   uint64                // tells this client from all others, see sheep.Tenure
 	lost     atomic.Pointer[error] // why it is not ours any more
 
-	// guarded by the Failover's mu
+	// guarded by the Client's mu
 	tenure sheep.Tenure // as of the last lock; zero if the cluster has no locks
 }
 
-var _ Doer = (*Lock)(nil)
+var _ rpc.Doer = (*Lock)(nil)
 
 // errReleased says why nothing is written through a Lock any more.
 var errReleased = fmt.Errorf("%w: the lock has been given back", sheep.ErrIO)
@@ -40,7 +41,7 @@ var errReleased = fmt.Errorf("%w: the lock has been given back", sheep.ErrIO)
 // Lock takes the VDI lock of the disk with the name. It fails with sheep.ErrVDILocked if
 // another client has it. The lock ends with its connection, so the request is safe to
 // repeat at another sheep. A lock that arrives after ctx has ended is released.
-func (f *Failover) Lock(ctx context.Context, name string) (*Lock, error) {
+func (f *Client) Lock(ctx context.Context, name string) (*Lock, error) {
 	type result struct {
 		lock *Lock
 		err  error
@@ -74,13 +75,13 @@ func (f *Failover) Lock(ctx context.Context, name string) (*Lock, error) {
 }
 
 // takeLock takes the lock and registers it for renewal after a failover.
-func (f *Failover) takeLock(ctx context.Context, name string) (*Lock, error) {
+func (f *Client) takeLock(ctx context.Context, name string) (*Lock, error) {
 	writer := rand.Uint64() | 1
 	h, data := lockRequest(writer), proto.AppendLookup(nil, name, "")
 	c := f.prepare(nil, h, data)
 	c.repeat = true
 	resp, _, err := f.do(ctx, c, h, data, nil)
-	if err = outcome(resp, err, 0); err != nil {
+	if err = rpc.Outcome(resp, err); err != nil {
 		return nil, fmt.Errorf("lock VDI %q: %w", name, err)
 	}
 	vdi := proto.DecodeVDIReply(resp.Body).VDI
@@ -96,7 +97,7 @@ func (f *Failover) takeLock(ctx context.Context, name string) (*Lock, error) {
 	return l, nil
 }
 
-// Do sends a request of the disk's writer, as Failover.Do does.
+// Do sends a request of the disk's writer, as Client.Do does.
 func (l *Lock) Do(ctx context.Context, h proto.Header, payload, into []byte) (proto.Response, []byte, error) {
 	f := l.failover
 	return f.do(ctx, f.prepare(l, h, payload), h, payload, into)
@@ -154,9 +155,9 @@ func (l *Lock) Release(ctx context.Context, vdi sheep.VDIID) error {
 
 func all(sheep.ObjectID) bool { return true }
 
-func (f *Failover) release(ctx context.Context, vdi sheep.VDIID, writer uint64) error {
+func (f *Client) release(ctx context.Context, vdi sheep.VDIID, writer uint64) error {
 	resp, _, err := f.Do(ctx, releaseRequest(vdi, writer), nil, nil)
-	if err = outcome(resp, err, 0); err != nil {
+	if err = rpc.Outcome(resp, err); err != nil {
 		return fmt.Errorf("unlock VDI %v: %w", vdi, err)
 	}
 	return nil
@@ -171,7 +172,7 @@ func releaseRequest(vdi sheep.VDIID, writer uint64) proto.Header {
 
 // grantedTenure returns the tenure of a writer that has just asked for the lock of vdi. It
 // is zero if the writer has no lock, as in a cluster that does not lock.
-func grantedTenure(ctx context.Context, do Doer, vdi sheep.VDIID, writer uint64) (sheep.Tenure, error) {
+func grantedTenure(ctx context.Context, do rpc.Doer, vdi sheep.VDIID, writer uint64) (sheep.Tenure, error) {
 	owner, err := lockOwner(ctx, do, vdi)
 	if err != nil || !owner.IsValid() {
 		return sheep.Tenure{}, err // a sheep that does not lock may be C's, which has no reports
@@ -183,10 +184,10 @@ func grantedTenure(ctx context.Context, do Doer, vdi sheep.VDIID, writer uint64)
 	return status.Tenure, nil
 }
 
-func vdiStatus(ctx context.Context, do Doer, vdi sheep.VDIID) (report.VDIStatus, error) {
+func vdiStatus(ctx context.Context, do rpc.Doer, vdi sheep.VDIID) (report.VDIStatus, error) {
 	list, err := report.Get[report.VDIs](vdi, func(body [32]byte, into []byte) ([]byte, error) {
 		resp, data, err := do.Do(ctx, proto.Header{Version: proto.InternalVersion, Op: proto.OpGetReport, Body: body}, nil, into)
-		return data, outcome(resp, err, 0)
+		return data, rpc.Outcome(resp, err)
 	})
 	if err == nil && len(list.VDIs) != 1 {
 		err = proto.ErrMalformed
@@ -199,14 +200,14 @@ func vdiStatus(ctx context.Context, do Doer, vdi sheep.VDIID) (report.VDIStatus,
 
 // lockOwner returns the sheep that has the lock of vdi, zero if it is not locked. It
 // uses a request that C's sheep knows too.
-func lockOwner(ctx context.Context, do Doer, vdi sheep.VDIID) (netip.AddrPort, error) {
+func lockOwner(ctx context.Context, do rpc.Doer, vdi sheep.VDIID) (netip.AddrPort, error) {
 	h := proto.Header{Version: proto.OpGetVDICopies.Version(), Op: proto.OpGetVDICopies}
 	for room := 1 << 20; ; room *= 4 {
 		resp, data, err := do.Do(ctx, h, nil, make([]byte, room))
 		if err == nil && resp.Result == proto.ResultBufferSmall && room < 1<<30 {
 			continue
 		}
-		if err = outcome(resp, err, 0); err != nil {
+		if err = rpc.Outcome(resp, err); err != nil {
 			return netip.AddrPort{}, fmt.Errorf("ask for locks: %w", err)
 		}
 		for ; len(data) >= proto.VDIStateSize; data = data[proto.VDIStateSize:] {
@@ -224,7 +225,7 @@ func lockOwner(ctx context.Context, do Doer, vdi sheep.VDIID) (netip.AddrPort, e
 
 // relock takes all locks again through p. A lock that another client has had meanwhile
 // is lost, together with its unflushed writes.
-func (f *Failover) relock(p *endpoint) error {
+func (f *Client) relock(p *endpoint) error {
 	f.mu.Lock()
 	var locks []*Lock
 	for l := range f.locks {
@@ -274,7 +275,7 @@ func (l *Lock) take(ctx context.Context, p *endpoint) error {
 	data := proto.AppendLookup(nil, l.name, "")
 	ask := func(h proto.Header, data []byte) (sheep.VDIID, error) {
 		resp, _, err := p.conn.Do(ctx, h, data, nil)
-		if err = outcome(resp, err, 0); err != nil {
+		if err = rpc.Outcome(resp, err); err != nil {
 			return 0, err
 		}
 		return proto.DecodeVDIReply(resp.Body).VDI, nil
