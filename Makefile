@@ -5,11 +5,13 @@ FUZZTIME ?= 10s
 # make sim runs SEEDS seeds from SEED on.
 SEED ?= 1
 SEEDS ?= 1000
-UNIT = $(shell $(GO) list ./... | grep -Ev '/tests(/static)?$$')
+# E2E are the tests with real processes, and UNIT is the rest, without the static checks.
+E2E = $(addprefix sheepdog/tests/,storm membership durability attachments volumes clients nbd drives packaging compat sheepfs)
+UNIT = $(filter-out $(E2E) sheepdog/tests/static,$(shell $(GO) list ./...))
 
 # SUMMARY runs GOTEST and sums it up. A skip is a failure unless a -skips names its
-# reason; tests/tier explains the reasons. tests/static runs vet.
-SUMMARY = $(GO) run ./tests/summary -skips helper,machine,root,other-build
+# reason; tests/lib/tier explains the reasons. tests/static runs vet.
+SUMMARY = $(GO) run ./tests/lib/summary -skips helper,machine,root,other-build
 GOTEST = $(GO) test -json -vet=off -count=1
 
 .PHONY: build deb rpm demo demo-stop deps quick test compat day nightly sim mutants race check fuzz e2e bench bench-growth clean
@@ -34,16 +36,18 @@ deps: ## the Debian packages that the tests use
 quick: ## units and clusters in one process; needs only Go
 	$(SUMMARY) -skips short,package,c-sheepdog,nightly $(GOTEST) -short $(UNIT)
 
-# ./tests takes longest and mostly waits, so it starts first, in a slot of its own.
+# The tests with real processes mostly wait, so the others run beside them. The tests of sheepfs
+# run one after the other, and count among the others.
 test: deps ## also static checks, real processes with real clients, and a short storm
-	$(SUMMARY) -skips c-sheepdog,nightly $(GOTEST) -p $$(($$(nproc) + 1)) -timeout 75m ./tests ./...
+	$(SUMMARY) -skips c-sheepdog,nightly $(GOTEST) -p 1 -timeout 30m $(filter-out %/sheepfs,$(E2E)) \
+		+ $(GOTEST) -timeout 60m ./tests/sheepfs $(UNIT) ./tests/static
 
 compat: ## against C Sheepdog and QEMU 5.2, which variables name; required before a tag
 	@for name in C_SHEEP C_DOG QEMU_IMG_SHEEPDOG QEMU_IO_SHEEPDOG QEMU_SYSTEM_SHEEPDOG; do \
 		test -n "$$(printenv $$name)" || { echo "$$name names no program; see 'What works with what' in README.md" >&2; exit 1; }; \
 	done
 	tests/deps.sh
-	$(SUMMARY) -skips nightly $(GOTEST) -timeout 30m ./tests ./cmd/dog
+	$(SUMMARY) -skips nightly $(GOTEST) -p 1 -timeout 30m $(E2E) ./cmd/dog
 
 DAY = systemd-nspawn:systemd-container pgrep:procps rpm:rpm man:man-db chromium:chromium
 LIBVIRT = virsh:libvirt-clients libvirtd:libvirt-daemon libvirtd:libvirt-daemon-driver-qemu
@@ -52,14 +56,14 @@ day nightly: export SHEEP_TEST_LONG = 1
 
 day: ## the packages under systemd: five machines through an administrator's day
 	tests/deps.sh $(DAY)
-	$(GO) test -count=1 -v -timeout 30m -run 'TestTheLifeOfAPackage|TestAnAdministratorsDay' ./tests
+	$(GO) test -count=1 -v -timeout 30m -run 'TestTheLifeOfAPackage|TestAnAdministratorsDay' ./tests/packaging
 
 nightly: ## every test in its long form, with new seeds; with SHEEP_TEST_PREVIOUS=DIR, an upgrade from the programs there
 	tests/deps.sh $(DAY) $(LIBVIRT) spin:spin
 	SHEEP_TEST_STORM=3m SHEEP_TEST_ROUNDS=20 SHEEP_TEST_OBJECTS=2000 \
 		$(SUMMARY) -skips c-sheepdog $(GOTEST) -p 1 -timeout 3h ./...
 	for driver in zookeeper corosync accord; do \
-		SHEEP_TEST_DRIVER=$$driver SHEEP_TEST_STORM=3m $(SUMMARY) $(GOTEST) -timeout 15m -run '^TestStorm$$' ./tests || exit; \
+		SHEEP_TEST_DRIVER=$$driver SHEEP_TEST_STORM=3m $(SUMMARY) $(GOTEST) -timeout 15m -run '^TestStorm$$' ./tests/storm || exit; \
 	done
 	tests/model/check.sh
 
@@ -73,7 +77,7 @@ race: ## the unit tests with the race detector
 	$(GO) test -race -timeout 15m $(UNIT)
 
 e2e: deps ## only the tests with real processes, telling what they do
-	$(GO) test -count=1 -v -timeout 38m ./tests
+	$(GO) test -count=1 -p 1 -v -timeout 30m $(E2E)
 
 check: ## only the static checks and the rules of the tree
 	SHEEP_TEST_LONG=1 $(GO) test -vet=off -count=1 -timeout 30m ./tests/static ./tests/rules

@@ -25,7 +25,7 @@ import (
 	"sheepdog/sheep/sheeptest"
 	"sheepdog/sheep/store/vfs"
 	"sheepdog/sheep/store/vfs/vfstest"
-	"sheepdog/tests/tier"
+	"sheepdog/tests/lib/tier"
 )
 
 const (

@@ -19,7 +19,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/node/nodetest"
 	"sheepdog/sheep/sheeptest"
-	"sheepdog/tests/tier"
+	"sheepdog/tests/lib/tier"
 )
 
 const (

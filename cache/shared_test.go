@@ -13,7 +13,7 @@ import (
 
 	"sheepdog/sheep/sheeptest"
 	"sheepdog/sheep/volume/blockdev"
-	"sheepdog/tests/history"
+	"sheepdog/tests/lib/history"
 )
 
 // TestASharedDiskIsLinearizable has clients at two gateways create, zero, discard and read the

@@ -7,7 +7,7 @@ import (
 	"net"
 
 	"sheepdog/nbd"
-	"sheepdog/tests/nbdclient"
+	"sheepdog/tests/lib/nbdclient"
 )
 
 // A server offers any implementation of Exports, here one disk in memory.

@@ -16,7 +16,7 @@ import (
 
 	"sheepdog/nbd"
 	"sheepdog/sheep/sheeptest"
-	"sheepdog/tests/tier"
+	"sheepdog/tests/lib/tier"
 )
 
 func TestRandomRequestsAgainstAModel(t *testing.T) {

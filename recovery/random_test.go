@@ -13,7 +13,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/sheeptest"
-	"sheepdog/tests/tier"
+	"sheepdog/tests/lib/tier"
 )
 
 const (

@@ -16,7 +16,7 @@ import (
 
 	"sheepdog/sheep/rpc"
 	"sheepdog/sheep/rpc/proto"
-	"sheepdog/tests/tier"
+	"sheepdog/tests/lib/tier"
 )
 
 // A step is one command line that both dogs run, each on a new cluster.

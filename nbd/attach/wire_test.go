@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"sheepdog/tests/tier"
+	"sheepdog/tests/lib/tier"
 )
 
 // A script is a server that says what it has been told to and hears everything.

@@ -22,8 +22,8 @@ import (
 	"sheepdog/sheep/rpc/auth"
 	"sheepdog/sheep/rpc/auth/authtest"
 	"sheepdog/sheep/rpc/wire/wiretest"
-	"sheepdog/tests/harness"
-	"sheepdog/tests/nbdclient"
+	"sheepdog/tests/lib/harness"
+	"sheepdog/tests/lib/nbdclient"
 )
 
 // doors are the addresses of a node that serves "disk" over NBD, and its metrics.

@@ -16,7 +16,7 @@ import (
 	"sheepdog/sheep/node/nodetest"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/rpc/report"
-	"sheepdog/tests/nbdclient"
+	"sheepdog/tests/lib/nbdclient"
 )
 
 var (

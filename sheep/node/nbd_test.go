@@ -14,8 +14,8 @@ import (
 	"sheepdog/sheep/node/nodetest"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/store/vfs/vfstest"
-	"sheepdog/tests/harness"
-	"sheepdog/tests/nbdclient"
+	"sheepdog/tests/lib/harness"
+	"sheepdog/tests/lib/nbdclient"
 )
 
 func socket(zone sheep.ZoneID) string { return fmt.Sprintf("unix:%d.sock", zone) }

@@ -16,8 +16,8 @@ import (
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/sheeptest"
 	"sheepdog/sheep/store/vfs/vfstest"
-	"sheepdog/tests/history"
-	"sheepdog/tests/tier"
+	"sheepdog/tests/lib/history"
+	"sheepdog/tests/lib/tier"
 )
 
 const (

@@ -9,8 +9,8 @@ import (
 
 	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/node"
-	"sheepdog/tests/nbdclient"
-	"sheepdog/tests/vhostclient"
+	"sheepdog/tests/lib/nbdclient"
+	"sheepdog/tests/lib/vhostclient"
 )
 
 func withVhostUser(cfg *node.Config) {

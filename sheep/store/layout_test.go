@@ -23,7 +23,7 @@ import (
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/store"
 	"sheepdog/sheep/store/vfs/vfstest"
-	"sheepdog/tests/tier"
+	"sheepdog/tests/lib/tier"
 )
 
 // epochTime is that of the example of the format's description.

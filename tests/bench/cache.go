@@ -9,8 +9,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"sheepdog/tests/load"
-	"sheepdog/tests/nbdclient"
+	"sheepdog/tests/lib/load"
+	"sheepdog/tests/lib/nbdclient"
 )
 
 // A cacheSubject is a column of the table of the object cache.

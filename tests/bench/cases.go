@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"sheepdog/tests/harness"
-	"sheepdog/tests/load"
-	"sheepdog/tests/native"
+	"sheepdog/tests/lib/harness"
+	"sheepdog/tests/lib/load"
+	"sheepdog/tests/lib/native"
 )
 
 // A job is one way to use a disk.

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"strings"
 
-	"sheepdog/tests/harness"
-	"sheepdog/tests/load"
-	"sheepdog/tests/native"
-	"sheepdog/tests/nbdclient"
+	"sheepdog/tests/lib/harness"
+	"sheepdog/tests/lib/load"
+	"sheepdog/tests/lib/native"
+	"sheepdog/tests/lib/nbdclient"
 )
 
 // runErasure compares a 4:2 disk with three copies on six nodes, and returns a table.

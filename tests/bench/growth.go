@@ -9,9 +9,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"sheepdog/tests/harness"
-	"sheepdog/tests/load"
-	"sheepdog/tests/native"
+	"sheepdog/tests/lib/harness"
+	"sheepdog/tests/lib/load"
+	"sheepdog/tests/lib/native"
 )
 
 const (

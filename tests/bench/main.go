@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"sheepdog/sheep/rpc/auth"
-	"sheepdog/tests/harness"
+	"sheepdog/tests/lib/harness"
 )
 
 // A config is what the flags say.

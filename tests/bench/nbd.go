@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"sheepdog/tests/harness"
+	"sheepdog/tests/lib/harness"
 )
 
 // An nbdJob is one way in which fio's NBD engine uses an export over one

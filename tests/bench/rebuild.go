@@ -11,9 +11,9 @@ import (
 	"strings"
 	"time"
 
-	"sheepdog/tests/harness"
-	"sheepdog/tests/load"
-	"sheepdog/tests/native"
+	"sheepdog/tests/lib/harness"
+	"sheepdog/tests/lib/load"
+	"sheepdog/tests/lib/native"
 )
 
 // rebuildShare is the data that an empty node must fetch, relative to the disk under

@@ -15,8 +15,8 @@ import (
 	"sheepdog/sheep/client/failover"
 	"sheepdog/sheep/rpc"
 	"sheepdog/sheep/volume/blockdev"
-	"sheepdog/tests/harness"
-	"sheepdog/tests/load"
+	"sheepdog/tests/lib/harness"
+	"sheepdog/tests/lib/load"
 )
 
 // A fuseCase is a job through a mount of sheepfs, and what it is compared with.

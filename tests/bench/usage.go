@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"sheepdog/tests/harness"
+	"sheepdog/tests/lib/harness"
 )
 
 // cpu returns the processor time that the daemons have used.

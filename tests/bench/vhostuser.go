@@ -8,9 +8,9 @@ import (
 	"slices"
 	"strings"
 
-	"sheepdog/tests/load"
-	"sheepdog/tests/nbdclient"
-	"sheepdog/tests/vhostclient"
+	"sheepdog/tests/lib/load"
+	"sheepdog/tests/lib/nbdclient"
+	"sheepdog/tests/lib/vhostclient"
 )
 
 // runVhostUser uses one disk through both front doors of one sheep in turns, and returns a

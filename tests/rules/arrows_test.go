@@ -15,7 +15,7 @@ import (
 	"strings"
 	"testing"
 
-	"sheepdog/tests/harness"
+	"sheepdog/tests/lib/harness"
 )
 
 const module = "sheepdog"

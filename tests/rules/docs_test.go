@@ -13,7 +13,7 @@ import (
 	"strings"
 	"testing"
 
-	"sheepdog/tests/harness"
+	"sheepdog/tests/lib/harness"
 )
 
 // sentences counts the ends of sentences in a text.

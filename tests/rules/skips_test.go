@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"sheepdog/tests/harness"
+	"sheepdog/tests/lib/harness"
 )
 
 // TestEverySkipHasAReason also finds the skips that only another machine would take.
@@ -21,14 +21,14 @@ func TestEverySkipHasAReason(t *testing.T) {
 		switch {
 		case err != nil:
 			return err
-		case d.IsDir() && (path == "tests/tier" || d.Name() == "testdata"):
+		case d.IsDir() && (path == "tests/lib/tier" || d.Name() == "testdata"):
 			return fs.SkipDir
 		case !strings.HasSuffix(path, ".go"):
 			return nil
 		}
 		text, err := fs.ReadFile(tree, path)
 		for _, call := range skip.FindAll(text, -1) {
-			t.Errorf("%s: %s gives no reason; call Skip of tests/tier", path, call)
+			t.Errorf("%s: %s gives no reason; call Skip of tests/lib/tier", path, call)
 		}
 		return err
 	})

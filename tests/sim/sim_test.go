@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"sheepdog/tests/harness"
-	"sheepdog/tests/tier"
+	"sheepdog/tests/lib/harness"
+	"sheepdog/tests/lib/tier"
 )
 
 // keptSeeds returns the seeds of testdata/seeds.txt.

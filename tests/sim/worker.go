@@ -16,7 +16,7 @@ import (
 	"syscall"
 	"time"
 
-	"sheepdog/tests/harness"
+	"sheepdog/tests/lib/harness"
 )
 
 // seedTimeout ends a worker whose simulated time stands still.

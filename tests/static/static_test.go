@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"sheepdog/tests/harness"
-	"sheepdog/tests/tier"
+	"sheepdog/tests/lib/harness"
+	"sheepdog/tests/lib/tier"
 )
 
 func TestGofmt(t *testing.T)       { check(t, "gofmt -d .") }

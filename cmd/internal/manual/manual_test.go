@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"sheepdog/cmd/internal/manual"
-	"sheepdog/tests/tier"
+	"sheepdog/tests/lib/tier"
 )
 
 func TestRealProgramsReadTheOutput(t *testing.T) {

@@ -19,7 +19,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/front/native"
 	"sheepdog/sheep/rpc/proto"
-	"sheepdog/tests/tier"
+	"sheepdog/tests/lib/tier"
 )
 
 // A handler is a native.Handler for the tests of the machinery: reads return

@@ -6,7 +6,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	vc "sheepdog/tests/vhostclient"
+	vc "sheepdog/tests/lib/vhostclient"
 )
 
 func TestABadChainStopsItsQueueUntilAReset(t *testing.T) {

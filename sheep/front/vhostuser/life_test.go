@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	vc "sheepdog/tests/vhostclient"
+	vc "sheepdog/tests/lib/vhostclient"
 )
 
 func TestTheNextServerRepeatsOnlyWhatWasInFlight(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"testing"
 
-	vc "sheepdog/tests/vhostclient"
+	vc "sheepdog/tests/lib/vhostclient"
 )
 
 func TestALongRequestIsCarriedOutInSteps(t *testing.T) {

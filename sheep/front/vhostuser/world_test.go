@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"sheepdog/sheep/front/vhostuser"
-	vc "sheepdog/tests/vhostclient"
+	vc "sheepdog/tests/lib/vhostclient"
 )
 
 const diskSize = 8 << 20

@@ -17,7 +17,7 @@ import (
 	"sheepdog/sheep/rpc"
 	"sheepdog/sheep/sheeptest"
 	"sheepdog/sheep/store/vfs/vfstest"
-	"sheepdog/tests/tier"
+	"sheepdog/tests/lib/tier"
 )
 
 const stripes = 12 // that a writer uses of its object

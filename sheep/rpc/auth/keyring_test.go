@@ -13,7 +13,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/rpc/auth"
 	"sheepdog/sheep/rpc/auth/authtest"
-	"sheepdog/tests/tier"
+	"sheepdog/tests/lib/tier"
 )
 
 const first, second = "the first key of a test", "the second key of a test"

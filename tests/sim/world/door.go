@@ -13,7 +13,7 @@ import (
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/sheeptest/memnet"
 	"sheepdog/sheep/volume/blockdev"
-	"sheepdog/tests/nbdclient"
+	"sheepdog/tests/lib/nbdclient"
 )
 
 // A device is a disk that a client has opened. Its requests may be concurrent.

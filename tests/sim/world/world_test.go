@@ -7,7 +7,7 @@ import (
 	"testing/cryptotest"
 	"testing/synctest"
 
-	"sheepdog/tests/tier"
+	"sheepdog/tests/lib/tier"
 )
 
 var (

@@ -14,8 +14,8 @@ import (
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/cluster/clustertest"
 	"sheepdog/sheep/cluster/driver/external"
-	"sheepdog/tests/harness"
-	"sheepdog/tests/tier"
+	"sheepdog/tests/lib/harness"
+	"sheepdog/tests/lib/tier"
 )
 
 func TestMain(m *testing.M) {

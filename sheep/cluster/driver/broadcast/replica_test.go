@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"sheepdog/sheep/cluster/driver/external"
-	"sheepdog/tests/tier"
+	"sheepdog/tests/lib/tier"
 )
 
 // A world is a group of replicas on a simulated Bus, with a simulated clock.

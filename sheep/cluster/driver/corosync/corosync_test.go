@@ -9,7 +9,7 @@ import (
 	"sheepdog/sheep/cluster/clustertest"
 	"sheepdog/sheep/cluster/driver/corosync"
 	"sheepdog/sheep/cluster/driver/external"
-	"sheepdog/tests/harness"
+	"sheepdog/tests/lib/harness"
 )
 
 func TestMain(m *testing.M) {

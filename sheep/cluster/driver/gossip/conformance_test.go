@@ -12,7 +12,7 @@ import (
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/cluster/clustertest"
 	"sheepdog/sheep/cluster/driver/gossip"
-	"sheepdog/tests/tier"
+	"sheepdog/tests/lib/tier"
 )
 
 // hasty returns times that let a test wait for an expulsion, and a log that is

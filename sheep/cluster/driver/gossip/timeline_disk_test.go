@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"sheepdog/tests/powerfs"
+	"sheepdog/tests/lib/powerfs"
 )
 
 // TestFetchedStateIsThatOfTheTimelineToFollow fetches the states of two timelines. The

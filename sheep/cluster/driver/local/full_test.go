@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"sheepdog/sheep/cluster"
-	"sheepdog/tests/powerfs"
+	"sheepdog/tests/lib/powerfs"
 )
 
 // A bulky machine has a state that needs much room.

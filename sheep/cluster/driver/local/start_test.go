@@ -13,7 +13,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/cluster/internal/boottime"
-	"sheepdog/tests/tier"
+	"sheepdog/tests/lib/tier"
 )
 
 // A spyMachine is a machine that passes its entries to the test.

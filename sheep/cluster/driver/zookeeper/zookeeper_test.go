@@ -16,7 +16,7 @@ import (
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/cluster/clustertest"
 	"sheepdog/sheep/cluster/driver/external"
-	"sheepdog/tests/harness"
+	"sheepdog/tests/lib/harness"
 )
 
 func TestMain(m *testing.M) {
