@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/codec"
 )
 
 // orderEvict is what a RELEASE_VDI of an operator asks for: all attachments end. It spares a
@@ -26,7 +27,7 @@ func (accessMsg) kind() messageKind { return kindAccess }
 func (accessMsg) level() Level      { return LevelAttachments }
 
 func (m accessMsg) append(b []byte) []byte {
-	return appendString(append(appendString(b, m.disk), byte(m.order)), m.holder)
+	return codec.AppendString(append(codec.AppendString(b, m.disk), byte(m.order)), m.holder)
 }
 
 func (m accessMsg) apply(s *state, _ *member, e *Entry, fx *effects) error {
@@ -127,7 +128,7 @@ func (m accessMsg) unblock(d *diskRecords) {
 
 // setRule allows or blocks the holder, if that is a machine.
 func (m accessMsg) setRule(d *diskRecords, allowed bool, e *Entry) {
-	rule := sheep.MachineRule{Machine: m.machine(), Allowed: allowed, Since: unixTime(e.Time)}
+	rule := sheep.MachineRule{Machine: m.machine(), Allowed: allowed, Since: codec.UnixTime(e.Time)}
 	switch i := slices.IndexFunc(d.machines, func(o sheep.MachineRule) bool { return o.Machine == rule.Machine }); {
 	case !rule.Machine.IsValid():
 	case i < 0:

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/codec"
 	"sheepdog/sheep/base/placement"
 )
 
@@ -117,7 +118,7 @@ func (m machine) Apply(e Entry) {
 func (a *applier) miss(s *state) {
 	a.missed = slices.DeleteFunc(a.missed, func(p PastEpoch) bool { return p.Epoch < s.healed || p.Epoch >= s.epoch })
 	if s.epoch != 0 {
-		a.missed = append(a.missed, PastEpoch{s.epoch, unixTime(s.epochTime), slices.Clone(s.nodes)})
+		a.missed = append(a.missed, PastEpoch{s.epoch, codec.UnixTime(s.epochTime), slices.Clone(s.nodes)})
 	}
 }
 
@@ -252,7 +253,7 @@ func (c *Cluster) buildView() *View {
 		Status:           s.status,
 		Level:            s.level,
 		Epoch:            s.epoch,
-		EpochTime:        unixTime(s.epochTime),
+		EpochTime:        codec.UnixTime(s.epochTime),
 		Nodes:            slices.Clone(s.nodes),
 		Members:          make([]Member, len(s.members)),
 		Settings:         s.settings,

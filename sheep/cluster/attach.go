@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/codec"
 )
 
 // The messages by which gateways tell the log about their clients.
@@ -34,12 +35,12 @@ func (claimMsg) kind() messageKind { return kindClaim }
 func (claimMsg) level() Level      { return LevelAttachments }
 
 func (m claimMsg) append(b []byte) []byte {
-	b = appendWriter(appendString(b, m.Disk), m.Writer)
-	return appendBool(le.AppendUint64(appendBool(b, m.Lock), m.Overdue), m.Final)
+	b = appendWriter(codec.AppendString(b, m.Disk), m.Writer)
+	return codec.AppendBool(le.AppendUint64(codec.AppendBool(b, m.Lock), m.Overdue), m.Final)
 }
 
 func decodeClaim(d *decoder) message {
-	return claimMsg{Claim{Disk: d.string(), Writer: d.writer(), Lock: d.bool(), Overdue: d.u64(), Final: d.bool()}}
+	return claimMsg{Claim{Disk: d.Text(), Writer: d.writer(), Lock: d.Bool(), Overdue: d.U64(), Final: d.Bool()}}
 }
 
 // apply is an exception among the messages: a final claim that fails records the refusal.
@@ -256,7 +257,7 @@ func (sightingMsg) kind() messageKind { return kindSighting }
 func (sightingMsg) level() Level      { return LevelAttachments }
 
 func (m sightingMsg) append(b []byte) []byte {
-	return append(appendWriter(appendString(b, m.disk), m.writer), byte(m.seen))
+	return append(appendWriter(codec.AppendString(b, m.disk), m.writer), byte(m.seen))
 }
 
 func (m sightingMsg) apply(s *state, from *member, _ *Entry, fx *effects) error {
@@ -301,7 +302,7 @@ func (toldMsg) kind() messageKind { return kindTold }
 func (toldMsg) level() Level      { return LevelAttachments }
 
 func (m toldMsg) append(b []byte) []byte {
-	return le.AppendUint64(appendWriter(appendString(b, m.disk), m.writer), m.loss)
+	return le.AppendUint64(appendWriter(codec.AppendString(b, m.disk), m.writer), m.loss)
 }
 
 func (m toldMsg) apply(s *state, from *member, _ *Entry, _ *effects) error {

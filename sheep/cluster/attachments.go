@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/codec"
 )
 
 // This file has the one rule that says who may change a disk. docs/concepts/attachments.md explains it.
@@ -86,13 +87,13 @@ func (r *record) overtaken(g group, birth uint64) bool {
 }
 
 func (r *record) attachment() sheep.Attachment {
-	return sheep.Attachment{Client: r.client, State: r.state, Gateway: r.gateway.Addr, Since: unixTime(r.since)}
+	return sheep.Attachment{Client: r.client, State: r.state, Gateway: r.gateway.Addr, Since: codec.UnixTime(r.since)}
 }
 
 // lock returns the attachment as the wire protocol shows it.
 func (r *record) lock() sheep.Lock {
 	l := sheep.Lock{State: sheep.Exclusive, Owner: r.gateway}
-	l.Holder = sheep.Holder{Client: sheep.Client{Kind: r.client.Kind, Addr: r.addr}, Since: unixTime(r.since)}
+	l.Holder = sheep.Holder{Client: sheep.Client{Kind: r.client.Kind, Addr: r.addr}, Since: codec.UnixTime(r.since)}
 	if r.client.Kind != sheep.KindNative {
 		l.Life = r.group.gateway
 	}

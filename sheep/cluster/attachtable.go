@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/codec"
 )
 
 // An AttachmentTable holds the clients of all disks.
@@ -87,9 +88,9 @@ func (c *Cluster) SavedAttachments(saved uint64) (table []byte, revision uint64)
 
 // DecodeAttachments decodes the table of SavedAttachments.
 func DecodeAttachments(b []byte) (AttachmentTable, error) {
-	d := &decoder{b: b, version: stateVersion}
+	d := newDecoder(b)
 	t := d.attachments()
-	return t, d.end()
+	return t, d.End()
 }
 
 // offerAttachmentsMsg carries a part of the table that a store has kept.
@@ -164,42 +165,42 @@ func (c *Cluster) offerAttachments(ctx context.Context) error {
 
 func (t *AttachmentTable) append(b []byte) []byte {
 	b = le.AppendUint64(le.AppendUint64(b, t.revision), t.offered)
-	return appendList(b, slices.Sorted(maps.Keys(t.disks)), func(b []byte, name string) []byte {
-		return appendDiskRecords(appendString(b, name), t.disks[name])
+	return codec.AppendList(b, slices.Sorted(maps.Keys(t.disks)), func(b []byte, name string) []byte {
+		return appendDiskRecords(codec.AppendString(b, name), t.disks[name])
 	})
 }
 
 func (d *decoder) attachments() AttachmentTable {
-	t, last := AttachmentTable{revision: d.u64(), offered: d.u64(), disks: make(map[string]*diskRecords)}, ""
-	for range d.count(27) {
-		name := d.string()
-		d.bad = d.bad || name <= last
+	t, last := AttachmentTable{revision: d.U64(), offered: d.U64(), disks: make(map[string]*diskRecords)}, ""
+	for range d.Count(27) {
+		name := d.Text()
+		d.FailIf(name <= last)
 		t.disks[name], last = d.diskRecords(), name
 	}
 	return t
 }
 
 func appendDiskRecords(b []byte, d *diskRecords) []byte {
-	b = le.AppendUint64(le.AppendUint64(appendBool(b, d.shared), d.floor), d.lost)
-	b = appendList(b, d.machines, func(b []byte, m sheep.MachineRule) []byte {
-		return le.AppendUint64(appendBool(appendMachine(b, m.Machine), m.Allowed), uint64(unixNano(m.Since)))
+	b = le.AppendUint64(le.AppendUint64(codec.AppendBool(b, d.shared), d.floor), d.lost)
+	b = codec.AppendList(b, d.machines, func(b []byte, m sheep.MachineRule) []byte {
+		return codec.AppendTime(codec.AppendBool(appendMachine(b, m.Machine), m.Allowed), m.Since)
 	})
-	return appendList(b, d.records, appendRecord)
+	return codec.AppendList(b, d.records, appendRecord)
 }
 
 func (d *decoder) diskRecords() *diskRecords {
 	return &diskRecords{
-		shared: d.bool(), floor: d.u64(), lost: d.u64(),
-		machines: list(d, 10, func(d *decoder) sheep.MachineRule {
-			return sheep.MachineRule{Machine: d.machine(), Allowed: d.bool(), Since: unixTime(int64(d.u64()))}
+		shared: d.Bool(), floor: d.U64(), lost: d.U64(),
+		machines: codec.List(d, 10, func(d *decoder) sheep.MachineRule {
+			return sheep.MachineRule{Machine: d.machine(), Allowed: d.Bool(), Since: d.Time()}
 		}),
-		records: list(d, 100, (*decoder).record),
+		records: codec.List(d, 100, (*decoder).record),
 	}
 }
 
 func appendRecord(b []byte, r *record) []byte {
-	b = appendString(appendString(appendInitiator(b, r.client), r.addr), string(r.state))
-	b = appendBool(le.AppendUint32(appendNode(b, r.gateway), r.opens), r.flushed)
+	b = codec.AppendString(codec.AppendString(appendInitiator(b, r.client), r.addr), string(r.state))
+	b = codec.AppendBool(le.AppendUint32(codec.AppendNode(b, r.gateway), r.opens), r.flushed)
 	for _, n := range [...]uint64{
 		uint64(r.since), uint64(r.life), uint64(r.group.gateway), r.group.session, r.claimed, r.foreign, r.evicted, r.left, r.told,
 	} {
@@ -210,38 +211,40 @@ func appendRecord(b []byte, r *record) []byte {
 
 func (d *decoder) record() *record {
 	return &record{
-		client: d.initiator(), addr: d.string(), state: sheep.AttachmentState(d.string()),
-		gateway: d.node(), opens: d.u32(), flushed: d.bool(),
-		since: int64(d.u64()), life: d.inc(), group: group{d.inc(), d.u64()},
-		claimed: d.u64(), foreign: d.u64(), evicted: d.u64(), left: d.u64(), told: d.u64(),
+		client: d.initiator(), addr: d.Text(), state: sheep.AttachmentState(d.Text()),
+		gateway: d.Node(), opens: d.U32(), flushed: d.Bool(),
+		since: int64(d.U64()), life: d.inc(), group: group{d.inc(), d.U64()},
+		claimed: d.U64(), foreign: d.U64(), evicted: d.U64(), left: d.U64(), told: d.U64(),
 	}
 }
 
 func appendWriter(b []byte, w Writer) []byte {
-	return le.AppendUint64(le.AppendUint64(appendString(appendInitiator(b, w.Client), w.Addr), w.Session), w.Birth)
+	return le.AppendUint64(le.AppendUint64(codec.AppendString(appendInitiator(b, w.Client), w.Addr), w.Session), w.Birth)
 }
 
 func (d *decoder) writer() Writer {
-	return Writer{Client: d.initiator(), Addr: d.string(), Session: d.u64(), Birth: d.u64()}
+	return Writer{Client: d.initiator(), Addr: d.Text(), Session: d.U64(), Birth: d.U64()}
 }
 
 func appendInitiator(b []byte, i sheep.Initiator) []byte {
-	b = le.AppendUint64(appendString(appendMachine(appendString(b, i.Kind), i.Machine), i.Name), i.Token)
+	b = le.AppendUint64(codec.AppendString(appendMachine(codec.AppendString(b, i.Kind), i.Machine), i.Name), i.Token)
 	p := i.Process
 	return le.AppendUint64(le.AppendUint32(le.AppendUint64(le.AppendUint64(b, p.Boot), p.Namespace), p.PID), p.Start)
 }
 
 func (d *decoder) initiator() sheep.Initiator {
 	return sheep.Initiator{
-		Kind: d.string(), Machine: d.machine(), Name: d.string(), Token: d.u64(),
-		Process: sheep.Process{Boot: d.u64(), Namespace: d.u64(), PID: d.u32(), Start: d.u64()},
+		Kind: d.Text(), Machine: d.machine(), Name: d.Text(), Token: d.U64(),
+		Process: sheep.Process{Boot: d.U64(), Namespace: d.U64(), PID: d.U32(), Start: d.U64()},
 	}
 }
 
-func appendMachine(b []byte, a netip.Addr) []byte { return appendAddr(b, netip.AddrPortFrom(a, 0)) }
+func appendMachine(b []byte, a netip.Addr) []byte {
+	return codec.AppendAddr(b, netip.AddrPortFrom(a, 0))
+}
 
 func (d *decoder) machine() netip.Addr {
-	a := d.addr()
-	d.bad = d.bad || a.Port() != 0
+	a := d.Addr()
+	d.FailIf(a.Port() != 0)
 	return a.Addr()
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/codec"
 	"sheepdog/sheep/base/placement"
 )
 
@@ -136,7 +137,7 @@ func (c *Cluster) Run(ctx context.Context) error {
 		epoch:    c.cfg.History.Epoch,
 		forced:   c.cfg.History.Forced,
 		healed:   c.cfg.History.Healed,
-		time:     unixNano(c.cfg.History.Time),
+		time:     codec.UnixNano(c.cfg.History.Time),
 		settings: c.cfg.History.Settings,
 		nodes:    c.cfg.History.Nodes,
 		owed:     uint32(len(c.cfg.History.VDIs)),
@@ -332,20 +333,4 @@ func (e *event) fire() {
 		close(e.ch)
 		e.ch = nil
 	}
-}
-
-// unixNano encodes a time for the log: nanoseconds since 1970, or 0 for the zero time.
-func unixNano(t time.Time) int64 {
-	if t.IsZero() {
-		return 0
-	}
-	return t.UnixNano()
-}
-
-// unixTime is the inverse of unixNano.
-func unixTime(ns int64) time.Time {
-	if ns == 0 {
-		return time.Time{}
-	}
-	return time.Unix(0, ns)
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/codec"
 )
 
 // An executor may give a plan up until it logs the commit. It does that before its first write
@@ -23,7 +24,9 @@ type commitMsg struct {
 func (commitMsg) kind() messageKind { return kindCommit }
 func (commitMsg) level() Level      { return LevelScopes }
 
-func (m commitMsg) append(b []byte) []byte { return appendString(le.AppendUint64(b, m.plan), m.stuck) }
+func (m commitMsg) append(b []byte) []byte {
+	return codec.AppendString(le.AppendUint64(b, m.plan), m.stuck)
+}
 
 func (m commitMsg) apply(s *state, from *member, _ *Entry, fx *effects) error {
 	p, err := s.turnOf(from.inc, m.plan)
@@ -63,18 +66,20 @@ func (c *Cluster) Undrain(ctx context.Context, vid sheep.VDIID, gen sheep.Genera
 	return c.command(ctx, fmt.Sprintf("call off the drain of VDI %v", vid), undrainMsg{vid, gen})
 }
 
-func appendScope(b []byte, s sheep.Scope) []byte { return appendVID(appendString(b, s.Name), s.VDI) }
+func appendScope(b []byte, s sheep.Scope) []byte {
+	return appendVID(codec.AppendString(b, s.Name), s.VDI)
+}
 
-func (d *decoder) scope() sheep.Scope { return sheep.Scope{Name: d.string(), VDI: d.vid()} }
+func (d *decoder) scope() sheep.Scope { return sheep.Scope{Name: d.Text(), VDI: d.vid()} }
 
 // appendProgress appends what LevelScopes has added to the state.
 func (s *state) appendProgress(b []byte) []byte {
 	for _, p := range s.plans {
-		b = appendList(appendBool(b, p.open), p.frozen, appendVID)
+		b = codec.AppendList(codec.AppendBool(b, p.open), p.frozen, appendVID)
 		b = le.AppendUint64(appendScope(b, p.scope), uint64(p.since))
-		b = appendString(appendBool(b, p.committed), p.stuck)
+		b = codec.AppendString(codec.AppendBool(b, p.committed), p.stuck)
 	}
-	return appendList(b, s.ownedBy(func(o owner) bool { return o.onlyPlans }), appendVID)
+	return codec.AppendList(b, s.ownedBy(func(o owner) bool { return o.onlyPlans }), appendVID)
 }
 
 // restoreProgress is the inverse of appendProgress. In an older state only the first plan is open.
@@ -86,13 +91,14 @@ func (s *state) restoreProgress(d *decoder) {
 		return
 	}
 	for _, p := range s.plans {
-		p.open, p.frozen = d.bool(), list(d, 4, (*decoder).vid)
-		p.scope, p.since = d.scope(), int64(d.u64())
-		p.committed, p.stuck = d.bool(), d.string()
+		p.open, p.frozen = d.Bool(), codec.List(d, 4, (*decoder).vid)
+		p.scope, p.since = d.scope(), int64(d.U64())
+		p.committed, p.stuck = d.Bool(), d.Text()
 	}
-	for _, vid := range list(d, 4, (*decoder).vid) {
+	for _, vid := range codec.List(d, 4, (*decoder).vid) {
 		o, ok := s.owners[vid]
 		o.onlyPlans, o.Optional = true, !o.Plan
-		s.owners[vid], d.bad = o, d.bad || !ok
+		s.owners[vid] = o
+		d.FailIf(!ok)
 	}
 }

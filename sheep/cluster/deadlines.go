@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/codec"
 )
 
 // A deadline bounds how long a client's request waits before it fails. By default there is
@@ -25,16 +26,16 @@ type deadlines struct {
 // appendDeadlines appends what d.deadlines reads.
 func appendDeadlines(b []byte, dl deadlines) []byte {
 	b = le.AppendUint64(b, uint64(dl.cluster))
-	return appendList(b, slices.Sorted(maps.Keys(dl.vdis)), func(b []byte, vid sheep.VDIID) []byte {
+	return codec.AppendList(b, slices.Sorted(maps.Keys(dl.vdis)), func(b []byte, vid sheep.VDIID) []byte {
 		return le.AppendUint64(appendVID(b, vid), uint64(dl.vdis[vid]))
 	})
 }
 
 func (d *decoder) deadlines() deadlines {
-	dl := deadlines{cluster: int64(d.u64())}
-	for range d.count(12) {
-		vid, value := d.vid(), time.Duration(d.u64())
-		d.bad = d.bad || value < 0
+	dl := deadlines{cluster: int64(d.U64())}
+	for range d.Count(12) {
+		vid, value := d.vid(), time.Duration(d.U64())
+		d.FailIf(value < 0)
 		dl.set(vid, value)
 	}
 	return dl

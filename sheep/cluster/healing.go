@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/codec"
 	"sheepdog/sheep/base/placement"
 )
 
@@ -99,34 +100,34 @@ func (h *healing) afterRestart() healing {
 // appendHealing appends what d.healing reads.
 func appendHealing(b []byte, h healing) []byte {
 	b = le.AppendUint64(b, uint64(h.delay))
-	b = appendList(b, h.absences, func(b []byte, a absence) []byte {
-		return le.AppendUint64(appendNodeAndStore(b, a.node), uint64(a.since))
+	b = codec.AppendList(b, h.absences, func(b []byte, a absence) []byte {
+		return le.AppendUint64(codec.AppendNodeAndStore(b, a.node), uint64(a.since))
 	})
-	b = appendList(b, h.maintenance, func(b []byte, m maintenance) []byte {
+	b = codec.AppendList(b, h.maintenance, func(b []byte, m maintenance) []byte {
 		return le.AppendUint64(appendIdentity(b, m.node), uint64(m.until))
 	})
-	return appendList(b, h.drained, appendIdentity)
+	return codec.AppendList(b, h.drained, appendIdentity)
 }
 
 // appendIdentity appends the address and store id of n.
 func appendIdentity(b []byte, n sheep.Node) []byte {
-	return le.AppendUint64(appendAddr(b, n.Addr), uint64(n.Store))
+	return le.AppendUint64(codec.AppendAddr(b, n.Addr), uint64(n.Store))
 }
 
 func (d *decoder) identity() sheep.Node {
-	n := sheep.Node{Addr: d.addr()}
+	n := sheep.Node{Addr: d.Addr()}
 	if d.version >= 4 {
-		n.Store = sheep.StoreID(d.u64())
+		n.Store = sheep.StoreID(d.U64())
 	}
 	return n
 }
 
 func (d *decoder) healing() healing {
 	return healing{
-		delay:       int64(d.u64()),
-		absences:    list(d, nodeSize+8, func(d *decoder) absence { return absence{d.nodeAndStore(), int64(d.u64())} }),
-		maintenance: list(d, 9, func(d *decoder) maintenance { return maintenance{d.identity(), int64(d.u64())} }),
-		drained:     list(d, 1, (*decoder).identity),
+		delay:       int64(d.U64()),
+		absences:    codec.List(d, codec.NodeSize+8, func(d *decoder) absence { return absence{d.nodeAndStore(), int64(d.U64())} }),
+		maintenance: codec.List(d, 9, func(d *decoder) maintenance { return maintenance{d.identity(), int64(d.U64())} }),
+		drained:     codec.List(d, 1, (*decoder).identity),
 	}
 }
 
@@ -138,10 +139,10 @@ func (h *healing) show(v *View, otherwise time.Duration) {
 	}
 	v.Drained = slices.Clone(h.drained)
 	for _, m := range h.maintenance {
-		v.Maintenance = append(v.Maintenance, Maintenance{m.node, unixTime(m.until)})
+		v.Maintenance = append(v.Maintenance, Maintenance{m.node, codec.UnixTime(m.until)})
 	}
 	for _, a := range h.absences {
-		shown := Absence{Node: a.node, Since: unixTime(a.since), HealDelay: v.HealDelay}
+		shown := Absence{Node: a.node, Since: codec.UnixTime(a.since), HealDelay: v.HealDelay}
 		if i := slices.IndexFunc(h.maintenance, func(m maintenance) bool { return m.node.Is(a.node) }); i >= 0 {
 			left := NoEnd
 			if until := h.maintenance[i].until; until != 0 {
@@ -217,7 +218,7 @@ type maintainMsg struct {
 func (maintainMsg) kind() messageKind { return kindMaintain }
 
 func (m maintainMsg) append(b []byte) []byte {
-	return le.AppendUint64(appendBool(appendAddr(b, m.addr), m.on), uint64(m.duration))
+	return le.AppendUint64(codec.AppendBool(codec.AppendAddr(b, m.addr), m.on), uint64(m.duration))
 }
 
 func (m maintainMsg) apply(s *state, _ *member, e *Entry, fx *effects) error {
@@ -264,7 +265,7 @@ type drainMsg struct {
 }
 
 func (drainMsg) kind() messageKind        { return kindDrain }
-func (m drainMsg) append(b []byte) []byte { return appendBool(appendAddr(b, m.addr), m.on) }
+func (m drainMsg) append(b []byte) []byte { return codec.AppendBool(codec.AppendAddr(b, m.addr), m.on) }
 
 func (m drainMsg) apply(s *state, _ *member, e *Entry, fx *effects) error {
 	if err := s.serving(); err != nil {

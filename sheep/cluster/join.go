@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/codec"
 )
 
 // A driver delivers every join, and the state decides whether it counts. In a running
@@ -57,14 +58,14 @@ type hello struct {
 
 func (h hello) append(b []byte) []byte {
 	b = append(b, h.version)
-	b = appendBool(b, h.fixed)
-	b = appendNode(b, h.node)
+	b = codec.AppendBool(b, h.fixed)
+	b = codec.AppendNode(b, h.node)
 	b = le.AppendUint32(b, uint32(h.epoch))
 	b = le.AppendUint32(b, uint32(h.forced))
 	b = le.AppendUint32(b, uint32(h.healed))
 	b = le.AppendUint64(b, uint64(h.time))
 	b = appendSettings(b, h.settings)
-	b = appendNodes(b, h.nodes)
+	b = codec.AppendList(b, h.nodes, codec.AppendNode)
 	b = le.AppendUint32(b, h.owed)
 	b = le.AppendUint64(b, uint64(h.node.Store))
 	for _, n := range h.nodes {
@@ -79,31 +80,31 @@ func (h hello) append(b []byte) []byte {
 // decodeHello is the inverse of append. It stops after the version if that is not ours.
 func decodeHello(b []byte) (hello, error) {
 	if len(b) > MaxJoin {
-		return hello{}, errMalformed
+		return hello{}, codec.ErrMalformed
 	}
-	d := &decoder{b: b}
-	h := hello{version: d.u8()}
-	if h.version != protocolVersion && !d.bad {
+	d := newDecoder(b)
+	h := hello{version: d.U8()}
+	if h.version != protocolVersion && len(b) > 0 {
 		return h, nil
 	}
-	h.fixed = d.bool()
-	h.node = d.node()
-	h.epoch = sheep.Epoch(d.u32())
-	h.forced = sheep.Epoch(d.u32())
-	h.healed = sheep.Epoch(d.u32())
-	h.time = int64(d.u64())
+	h.fixed = d.Bool()
+	h.node = d.Node()
+	h.epoch = sheep.Epoch(d.U32())
+	h.forced = sheep.Epoch(d.U32())
+	h.healed = sheep.Epoch(d.U32())
+	h.time = int64(d.U64())
 	h.settings = d.settings()
-	h.nodes = d.nodes()
-	h.owed = d.u32()
-	h.node.Store = sheep.StoreID(d.u64())
+	h.nodes = codec.List(d, codec.NodeSize, (*decoder).Node)
+	h.owed = d.U32()
+	h.node.Store = sheep.StoreID(d.U64())
 	for i := range h.nodes {
-		h.nodes[i].Store = sheep.StoreID(d.u64())
+		h.nodes[i].Store = sheep.StoreID(d.U64())
 	}
-	if h.level = Level(d.u8()); len(d.b) > 0 {
+	if h.level = Level(d.U8()); d.Len() > 0 {
 		h.lineage = d.lineage()
-		d.bad = d.bad || len(h.lineage.runs) == 0 || h.level < LevelLineage
+		d.FailIf(len(h.lineage.runs) == 0 || h.level < LevelLineage)
 	}
-	return h, d.end()
+	return h, d.End()
 }
 
 // ErrRefused says that the cluster does not admit this node. Scripts know its text.

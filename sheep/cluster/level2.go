@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/codec"
 )
 
 // A cluster of feature level 2 has no attachments. Its exclusive locks stand in for them until
@@ -83,7 +84,7 @@ func (s *state) adoptLocks() {
 			w.Client.Token = st.tenure.Writer
 		}
 		r := s.attachments.edit(st.vdi.Name, s.index).raise(nil, &w, l.Owner)
-		r.since, r.opens = unixNano(l.Holder.Since), 1
+		r.since, r.opens = codec.UnixNano(l.Holder.Since), 1
 		r.wentAway(s.index)
 		if m := s.member(l.Life); m != nil {
 			r.group = w.groupAt(m.inc)

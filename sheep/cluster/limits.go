@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/codec"
 )
 
 // Limits is the table of the I/O limits. A limit belongs to a name, so it covers the disk
@@ -41,23 +42,23 @@ func (l *Limits) merge(more map[string]sheep.Limit) {
 // Append appends the encoded table to b.
 func (l Limits) Append(b []byte) []byte {
 	b = le.AppendUint64(b, l.Revision)
-	return appendList(b, slices.Sorted(maps.Keys(l.ByName)), func(b []byte, name string) []byte {
-		return appendLimit(appendString(b, name), l.ByName[name])
+	return codec.AppendList(b, slices.Sorted(maps.Keys(l.ByName)), func(b []byte, name string) []byte {
+		return appendLimit(codec.AppendString(b, name), l.ByName[name])
 	})
 }
 
 // DecodeLimits is the inverse of Limits.Append.
 func DecodeLimits(b []byte) (Limits, error) {
-	d := &decoder{b: b}
+	d := newDecoder(b)
 	l := d.limits()
-	return l, d.end()
+	return l, d.End()
 }
 
 func (d *decoder) limits() Limits {
-	l, last := Limits{Revision: d.u64()}, ""
-	for range d.count(26) {
-		name, limit := d.string(), d.limit()
-		d.bad = d.bad || name <= last || limit.Check() != nil
+	l, last := Limits{Revision: d.U64()}, ""
+	for range d.Count(26) {
+		name, limit := d.Text(), d.limit()
+		d.FailIf(name <= last || limit.Check() != nil)
 		if l.ByName == nil {
 			l.ByName = make(map[string]sheep.Limit)
 		}
@@ -71,7 +72,7 @@ func appendLimit(b []byte, l sheep.Limit) []byte {
 }
 
 func (d *decoder) limit() sheep.Limit {
-	return sheep.Limit{IOPS: d.u64(), Bandwidth: d.u64(), Burst: time.Duration(d.u64())}
+	return sheep.Limit{IOPS: d.U64(), Bandwidth: d.U64(), Burst: time.Duration(d.U64())}
 }
 
 // dropUnusedLimits ends the limits of those names that no VDI has any more.
@@ -90,8 +91,10 @@ type setLimitMsg struct {
 	limit sheep.Limit
 }
 
-func (setLimitMsg) kind() messageKind        { return kindSetLimit }
-func (m setLimitMsg) append(b []byte) []byte { return appendLimit(appendString(b, m.name), m.limit) }
+func (setLimitMsg) kind() messageKind { return kindSetLimit }
+func (m setLimitMsg) append(b []byte) []byte {
+	return appendLimit(codec.AppendString(b, m.name), m.limit)
+}
 
 func (m setLimitMsg) apply(s *state, _ *member, _ *Entry, fx *effects) error {
 	if err := cmp.Or(s.serving(), m.limit.Check()); err != nil {

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/codec"
 )
 
 // A store that is put back to an older state, from a backup or a snapshot of its machine, looks
@@ -124,24 +125,24 @@ func (l Lineage) clone() Lineage { return Lineage{slices.Clone(l.runs), maps.Clo
 //	  17  for each run: id, last position, 1 if it was forced
 //	  16  for each store, ascending: id, marked position
 func (l Lineage) append(b []byte) []byte {
-	b = appendList(b, l.runs, func(b []byte, r run) []byte {
-		return appendBool(le.AppendUint64(le.AppendUint64(b, r.id), r.end), r.forced)
+	b = codec.AppendList(b, l.runs, func(b []byte, r run) []byte {
+		return codec.AppendBool(le.AppendUint64(le.AppendUint64(b, r.id), r.end), r.forced)
 	})
-	return appendList(b, slices.Sorted(maps.Keys(l.marked)), func(b []byte, store sheep.StoreID) []byte {
+	return codec.AppendList(b, slices.Sorted(maps.Keys(l.marked)), func(b []byte, store sheep.StoreID) []byte {
 		return le.AppendUint64(le.AppendUint64(b, uint64(store)), l.marked[store])
 	})
 }
 
 func (d *decoder) lineage() (l Lineage) {
-	for range d.count(17) {
-		r := run{d.u64(), d.u64(), d.bool()}
-		d.bad = d.bad || r.end <= l.position() || len(l.runs) == maxRuns
+	for range d.Count(17) {
+		r := run{d.U64(), d.U64(), d.Bool()}
+		d.FailIf(r.end <= l.position() || len(l.runs) == maxRuns)
 		l.runs = append(l.runs, r)
 	}
 	var last sheep.StoreID
-	for range d.count(16) {
-		store, position := sheep.StoreID(d.u64()), d.u64()
-		d.bad = d.bad || store <= last || position > l.position()
+	for range d.Count(16) {
+		store, position := sheep.StoreID(d.U64()), d.U64()
+		d.FailIf(store <= last || position > l.position())
 		l.mark(store, position)
 		last = store
 	}
@@ -150,9 +151,9 @@ func (d *decoder) lineage() (l Lineage) {
 
 // DecodeLineage decodes what a Witness has passed to WitnessConfig.Save.
 func DecodeLineage(b []byte) (Lineage, error) {
-	d := &decoder{b: b}
+	d := newDecoder(b)
 	l := d.lineage()
-	if err := d.end(); err != nil {
+	if err := d.End(); err != nil {
 		return Lineage{}, fmt.Errorf("lineage of the cluster: %w", err)
 	}
 	return l, nil

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/codec"
 )
 
 // Messages about the VDI locks of the wire protocol. A lock belongs to the gateway that asked.
@@ -29,7 +30,7 @@ type lockMsg struct {
 func (lockMsg) kind() messageKind { return kindLock }
 
 func (m lockMsg) append(b []byte) []byte {
-	b = appendBool(appendBool(appendVID(b, m.vid), m.shared), m.bound)
+	b = codec.AppendBool(codec.AppendBool(appendVID(b, m.vid), m.shared), m.bound)
 	if !m.named() {
 		return b
 	}
@@ -44,23 +45,23 @@ func (m lockMsg) append(b []byte) []byte {
 func (m lockMsg) named() bool { return m.session != 0 || m.client != (sheep.Client{}) }
 
 func decodeLock(d *decoder) message {
-	m := lockMsg{vid: d.vid(), shared: d.bool(), bound: d.bool()}
-	if len(d.b) > 0 {
-		m.session, m.client = d.u64(), d.client()
-		d.bad = d.bad || !m.named()
+	m := lockMsg{vid: d.vid(), shared: d.Bool(), bound: d.Bool()}
+	if d.Len() > 0 {
+		m.session, m.client = d.U64(), d.client()
+		d.FailIf(!m.named())
 	}
-	if len(d.b) > 0 {
-		m.writer = d.u64()
-		d.bad = d.bad || m.writer == 0
+	if d.Len() > 0 {
+		m.writer = d.U64()
+		d.FailIf(m.writer == 0)
 	}
 	return m
 }
 
 func appendClient(b []byte, c sheep.Client) []byte {
-	return appendString(appendString(b, c.Kind), c.Addr)
+	return codec.AppendString(codec.AppendString(b, c.Kind), c.Addr)
 }
 
-func (d *decoder) client() sheep.Client { return sheep.Client{Kind: d.string(), Addr: d.string()} }
+func (d *decoder) client() sheep.Client { return sheep.Client{Kind: d.Text(), Addr: d.Text()} }
 
 func (m lockMsg) apply(s *state, from *member, e *Entry, fx *effects) error {
 	if err := s.serving(); err != nil {
@@ -87,7 +88,7 @@ func (m lockMsg) apply(s *state, from *member, e *Entry, fx *effects) error {
 	if st.lock.State == sheep.Unlocked && (m.writer == 0 || m.writer != st.tenure.Writer || st.tenure.Since == 0) {
 		st.tenure = sheep.Tenure{Writer: m.writer, Since: e.Time}
 	}
-	holder := sheep.Holder{Client: m.client, Since: unixTime(e.Time)}
+	holder := sheep.Holder{Client: m.client, Since: codec.UnixTime(e.Time)}
 	switch {
 	case m.shared:
 		return st.share(from.node, holder)
@@ -235,8 +236,8 @@ type unlockMsg struct {
 func (unlockMsg) kind() messageKind { return kindUnlock }
 
 func (m unlockMsg) append(b []byte) []byte {
-	b = appendBool(appendVID(b, m.vid), m.shared)
-	return appendNode(b, m.node)
+	b = codec.AppendBool(appendVID(b, m.vid), m.shared)
+	return codec.AppendNode(b, m.node)
 }
 
 func (m unlockMsg) apply(s *state, _ *member, _ *Entry, fx *effects) error {
@@ -270,7 +271,7 @@ func (m endSessionMsg) apply(s *state, from *member, _ *Entry, fx *effects) erro
 type setLocksMsg struct{ on bool }
 
 func (setLocksMsg) kind() messageKind        { return kindSetLocks }
-func (m setLocksMsg) append(b []byte) []byte { return appendBool(b, m.on) }
+func (m setLocksMsg) append(b []byte) []byte { return codec.AppendBool(b, m.on) }
 
 func (m setLocksMsg) apply(s *state, _ *member, _ *Entry, fx *effects) error {
 	if err := s.serving(); err != nil {
@@ -298,8 +299,10 @@ type coherenceMsg struct {
 	validate bool
 }
 
-func (coherenceMsg) kind() messageKind        { return kindCoherence }
-func (m coherenceMsg) append(b []byte) []byte { return appendBool(appendVID(b, m.vid), m.validate) }
+func (coherenceMsg) kind() messageKind { return kindCoherence }
+func (m coherenceMsg) append(b []byte) []byte {
+	return codec.AppendBool(appendVID(b, m.vid), m.validate)
+}
 
 func (m coherenceMsg) apply(s *state, from *member, _ *Entry, _ *effects) error {
 	st := s.vdis.all[m.vid]

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/codec"
 )
 
 // Messages about the cluster as a whole and its members.
@@ -115,7 +116,7 @@ func (s *state) giveUp(time int64, fx *effects) {
 type setRecoveryMsg struct{ on bool }
 
 func (setRecoveryMsg) kind() messageKind        { return kindSetRecovery }
-func (m setRecoveryMsg) append(b []byte) []byte { return appendBool(b, m.on) }
+func (m setRecoveryMsg) append(b []byte) []byte { return codec.AppendBool(b, m.on) }
 
 func (m setRecoveryMsg) apply(s *state, _ *member, _ *Entry, fx *effects) error {
 	fx.view = fx.view || s.recoveryOff == m.on
@@ -219,9 +220,9 @@ func (m contributeMsg) append(b []byte) []byte {
 }
 
 func decodeContribute(d *decoder) message {
-	vdis := make([]KnownVDI, d.count(vdiSize+4))
+	vdis := make([]KnownVDI, d.Count(vdiSize+4))
 	for i := range vdis {
-		vdis[i] = KnownVDI{VDI: d.vdi(), Epoch: sheep.Epoch(d.u32())}
+		vdis[i] = KnownVDI{VDI: d.vdi(), Epoch: sheep.Epoch(d.U32())}
 	}
 	return contributeMsg{vdis}
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/codec"
 )
 
 // A message is a member's proposal. Each message applies itself to the state. Its append
@@ -87,23 +88,23 @@ func (k messageKind) decode(d *decoder) message {
 	case kindDurable:
 		return durableMsg{}
 	case kindForceRecover:
-		return forceRecoverMsg{d.u32()}
+		return forceRecoverMsg{d.U32()}
 	case kindSetRecovery:
-		return setRecoveryMsg{d.bool()}
+		return setRecoveryMsg{d.Bool()}
 	case kindUpdateNode:
-		return updateNodeMsg{vnodes: d.u16(), space: d.u64()}
+		return updateNodeMsg{vnodes: d.U16(), space: d.U64()}
 	case kindAlterCluster:
-		return alterClusterMsg{d.u8()}
+		return alterClusterMsg{d.U8()}
 	case kindComplete:
-		return completeMsg{sheep.Epoch(d.u32())}
+		return completeMsg{sheep.Epoch(d.U32())}
 	case kindAddVDI:
-		return addVDIMsg{old: d.vid(), vdi: d.vdi(), used: d.bool()}
+		return addVDIMsg{old: d.vid(), vdi: d.vdi(), used: d.Bool()}
 	case kindLock:
 		return decodeLock(d)
 	case kindUnlock:
-		return unlockMsg{vid: d.vid(), shared: d.bool(), node: d.node()}
+		return unlockMsg{vid: d.vid(), shared: d.Bool(), node: d.Node()}
 	case kindCoherence:
-		return coherenceMsg{vid: d.vid(), validate: d.bool()}
+		return coherenceMsg{vid: d.vid(), validate: d.Bool()}
 	case kindOwn:
 		return ownMsg{d.vid()}
 	case kindHandOver:
@@ -113,11 +114,11 @@ func (k messageKind) decode(d *decoder) message {
 	case kindDisown:
 		return disownMsg{vid: d.vid(), gen: d.gen()}
 	case kindPlan:
-		return planMsg{planKind: d.u8(), payload: d.bytes()}
+		return planMsg{planKind: d.U8(), payload: d.Bytes()}
 	case kindScopedPlan:
 		return decodeScopedPlan(d)
 	case kindCommit:
-		return commitMsg{d.u64(), d.string()}
+		return commitMsg{d.U64(), d.Text()}
 	case kindUndrain:
 		return undrainMsg{d.vid(), d.gen()}
 	case kindFreeze:
@@ -125,61 +126,61 @@ func (k messageKind) decode(d *decoder) message {
 	case kindDone:
 		return decodeDone(d)
 	case kindOpenTicket:
-		return openTicketMsg{d.vid(), sheep.Ticket(d.u64()), sheep.Generation(d.u64())}
+		return openTicketMsg{d.vid(), sheep.Ticket(d.U64()), sheep.Generation(d.U64())}
 	case kindCloseTicket:
-		return closeTicketMsg{d.vid(), sheep.Ticket(d.u64()), d.bool()}
+		return closeTicketMsg{d.vid(), sheep.Ticket(d.U64()), d.Bool()}
 	case kindResumeTicket:
-		return resumeTicketMsg{d.vid(), sheep.Ticket(d.u64())}
+		return resumeTicketMsg{d.vid(), sheep.Ticket(d.U64())}
 	case kindSetCaching:
-		return setCachingMsg{d.vid(), d.bool()}
+		return setCachingMsg{d.vid(), d.Bool()}
 	case kindSetLimit:
-		return setLimitMsg{d.string(), d.limit()}
+		return setLimitMsg{d.Text(), d.limit()}
 	case kindOfferLimits:
 		return offerLimitsMsg{d.limits()}
 	case kindClaim:
 		return decodeClaim(d)
 	case kindSighting:
-		return sightingMsg{d.string(), d.writer(), Sighting(d.u8())}
+		return sightingMsg{d.Text(), d.writer(), Sighting(d.U8())}
 	case kindTold:
-		return toldMsg{d.string(), d.writer(), d.u64()}
+		return toldMsg{d.Text(), d.writer(), d.U64()}
 	case kindAccess:
-		return accessMsg{d.string(), sheep.AccessOrder(d.u8()), d.string()}
+		return accessMsg{d.Text(), sheep.AccessOrder(d.U8()), d.Text()}
 	case kindOfferAttachments:
 		return offerAttachmentsMsg{d.attachments()}
 	case kindLoss:
-		return lossMsg{vid: d.vid(), since: d.u64()}
+		return lossMsg{vid: d.vid(), since: d.U64()}
 	case kindSetDelay:
-		return setDelayMsg{int64(d.u64())}
+		return setDelayMsg{int64(d.U64())}
 	case kindMaintain:
-		return maintainMsg{addr: d.addr(), on: d.bool(), duration: int64(d.u64())}
+		return maintainMsg{addr: d.Addr(), on: d.Bool(), duration: int64(d.U64())}
 	case kindStart:
 		return startMsg{}
 	case kindEndSession:
-		return endSessionMsg{d.u64()}
+		return endSessionMsg{d.U64()}
 	case kindSetDeadline:
-		return setDeadlineMsg{vid: d.vid(), value: int64(d.u64())}
+		return setDeadlineMsg{vid: d.vid(), value: int64(d.U64())}
 	case kindForgetVDI:
-		return forgetVDIMsg{vid: d.vid(), epoch: sheep.Epoch(d.u32())}
+		return forgetVDIMsg{vid: d.vid(), epoch: sheep.Epoch(d.U32())}
 	case kindMinParity:
-		return minParityMsg{d.bool()}
+		return minParityMsg{d.Bool()}
 	case kindSetLocks:
-		return setLocksMsg{d.bool()}
+		return setLocksMsg{d.Bool()}
 	case kindDrain:
-		return drainMsg{addr: d.addr(), on: d.bool()}
+		return drainMsg{addr: d.Addr(), on: d.Bool()}
 	case kindIntact:
-		return intactMsg{sheep.Epoch(d.u32())}
+		return intactMsg{sheep.Epoch(d.U32())}
 	case kindMark:
-		return markMsg{d.u64()}
+		return markMsg{d.U64()}
 	case kindWeigh:
 		return decodeWeigh(d)
 	}
-	d.bad = true
+	d.FailIf(true)
 	return nil
 }
 
-func (d *decoder) vid() sheep.VDIID            { return sheep.VDIID(d.u32()) }
-func (d *decoder) gen() sheep.Generation       { return sheep.Generation(d.u64()) }
-func (d *decoder) inc() sheep.Incarnation      { return sheep.Incarnation(d.u64()) }
+func (d *decoder) vid() sheep.VDIID            { return sheep.VDIID(d.U32()) }
+func (d *decoder) gen() sheep.Generation       { return sheep.Generation(d.U64()) }
+func (d *decoder) inc() sheep.Incarnation      { return sheep.Incarnation(d.U64()) }
 func appendVID(b []byte, v sheep.VDIID) []byte { return le.AppendUint32(b, uint32(v)) }
 
 // appendMessage appends a message as it is proposed:
@@ -198,13 +199,13 @@ func appendMessage(b []byte, seq uint64, m message) []byte {
 // appendMessage does not write.
 func decodeMessage(b []byte) (seq uint64, m message, err error) {
 	if len(b) > MaxMessage {
-		return 0, nil, fmt.Errorf("%w: %d bytes", errMalformed, len(b))
+		return 0, nil, fmt.Errorf("%w: %d bytes", codec.ErrMalformed, len(b))
 	}
-	d := &decoder{b: b}
-	kind := messageKind(d.u8())
-	seq = d.u64()
+	d := newDecoder(b)
+	kind := messageKind(d.U8())
+	seq = d.U64()
 	m = kind.decode(d)
-	if err := d.end(); err != nil {
+	if err := d.End(); err != nil {
 		return 0, nil, fmt.Errorf("%w: kind %d", err, kind)
 	}
 	return seq, m, nil

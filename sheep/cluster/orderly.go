@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/codec"
 )
 
 // Copies differ after a departure for two reasons. A gateway has died during a write, or a holder
@@ -82,18 +83,18 @@ func (s *state) noteReturn(m *member) {
 func (v *View) OrderlySince(e sheep.Epoch) bool { return v.orderlySince != 0 && v.orderlySince <= e }
 
 func (d departures) append(b []byte) []byte {
-	return appendList(le.AppendUint32(b, uint32(d.since)), slices.Sorted(maps.Keys(d.intact)), func(b []byte, store sheep.StoreID) []byte {
+	return codec.AppendList(le.AppendUint32(b, uint32(d.since)), slices.Sorted(maps.Keys(d.intact)), func(b []byte, store sheep.StoreID) []byte {
 		return le.AppendUint32(le.AppendUint64(b, uint64(store)), uint32(d.intact[store]))
 	})
 }
 
 func (d *decoder) departures() departures {
-	all := departures{since: sheep.Epoch(d.u32())}
+	all := departures{since: sheep.Epoch(d.U32())}
 	var last sheep.StoreID
-	for range d.count(12) {
-		store := sheep.StoreID(d.u64())
-		d.bad = d.bad || store <= last
-		all.add(store, sheep.Epoch(d.u32()))
+	for range d.Count(12) {
+		store := sheep.StoreID(d.U64())
+		d.FailIf(store <= last)
+		all.add(store, sheep.Epoch(d.U32()))
 		last = store
 	}
 	return all

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/codec"
 )
 
 // MinParity returns how many parity strips a write to an erasure-coded object must reach.
@@ -29,7 +30,7 @@ func (c *Cluster) SetMinParity(ctx context.Context, strips uint32) error {
 type minParityMsg struct{ none bool }
 
 func (minParityMsg) kind() messageKind        { return kindMinParity }
-func (m minParityMsg) append(b []byte) []byte { return appendBool(b, m.none) }
+func (m minParityMsg) append(b []byte) []byte { return codec.AppendBool(b, m.none) }
 
 func (m minParityMsg) apply(s *state, _ *member, _ *Entry, fx *effects) error {
 	if err := s.serving(); err != nil {

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/codec"
 )
 
 // planMsg queues a plan. When the plan is open (queue.go), its executor takes the VDIs that
@@ -75,15 +76,15 @@ func (m planMsg) kind() messageKind {
 }
 
 func (m planMsg) append(b []byte) []byte {
-	if b = appendBytes(append(b, m.planKind), m.payload); m.kind() == kindPlan {
+	if b = codec.AppendBytes(append(b, m.planKind), m.payload); m.kind() == kindPlan {
 		return b
 	}
 	return appendScope(b, m.scope)
 }
 
 func decodeScopedPlan(d *decoder) message {
-	m := planMsg{d.u8(), d.bytes(), d.scope()}
-	d.bad = d.bad || m.kind() != kindScopedPlan
+	m := planMsg{d.U8(), d.Bytes(), d.scope()}
+	d.FailIf(m.kind() != kindScopedPlan)
 	return m
 }
 
@@ -184,8 +185,8 @@ func (m freezeMsg) append(b []byte) []byte {
 }
 
 func decodeFreeze(d *decoder) message {
-	m := freezeMsg{plan: d.u64()}
-	m.vids = make([]sheep.VDIID, d.count(4))
+	m := freezeMsg{plan: d.U64()}
+	m.vids = make([]sheep.VDIID, d.Count(4))
 	for i := range m.vids {
 		m.vids[i] = d.vid()
 	}
@@ -232,20 +233,20 @@ func (doneMsg) kind() messageKind { return kindDone }
 
 func (m doneMsg) append(b []byte) []byte {
 	b = le.AppendUint64(b, m.plan)
-	b = appendString(b, m.fail)
-	b = appendBytes(b, m.result)
+	b = codec.AppendString(b, m.fail)
+	b = codec.AppendBytes(b, m.result)
 	b = le.AppendUint32(b, uint32(len(m.changes)))
 	for _, c := range m.changes {
-		b = appendBool(appendVDI(b, c.VDI), c.Drop)
+		b = codec.AppendBool(appendVDI(b, c.VDI), c.Drop)
 	}
 	return b
 }
 
 func decodeDone(d *decoder) message {
-	m := doneMsg{plan: d.u64(), fail: d.string(), result: d.bytes()}
-	m.changes = make([]VDIChange, d.count(vdiSize+1))
+	m := doneMsg{plan: d.U64(), fail: d.Text(), result: d.Bytes()}
+	m.changes = make([]VDIChange, d.Count(vdiSize+1))
 	for i := range m.changes {
-		m.changes[i] = VDIChange{VDI: d.vdi(), Drop: d.bool()}
+		m.changes[i] = VDIChange{VDI: d.vdi(), Drop: d.Bool()}
 	}
 	return m
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/codec"
 	"sheepdog/sheep/base/placement"
 )
 
@@ -188,7 +189,7 @@ func (c *Cluster) QueuedPlans() (queued []QueuedPlan) {
 		if p.proposer != c.inc || !p.scoped() {
 			return
 		}
-		q := QueuedPlan{Kind: p.kind, Scope: p.scope, Since: unixTime(p.since)}
+		q := QueuedPlan{Kind: p.kind, Scope: p.scope, Since: codec.UnixTime(p.since)}
 		if blocker != nil {
 			q.Behind = blocker.scope
 		}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/codec"
 )
 
 // A snapshot stands for all entries up to its index. A member that restores one must apply
@@ -25,14 +26,14 @@ const stateVersion = 8
 func (s *state) marshal() []byte {
 	b := []byte{stateVersion, byte(s.status), byte(s.level)}
 	b = le.AppendUint64(b, s.index)
-	b = appendBool(b, s.started)
-	b = appendBool(b, s.stopping)
-	b = appendBool(b, s.inStep)
-	b = appendBool(b, s.recoveryOff)
+	b = codec.AppendBool(b, s.started)
+	b = codec.AppendBool(b, s.stopping)
+	b = codec.AppendBool(b, s.inStep)
+	b = codec.AppendBool(b, s.recoveryOff)
 	b = appendHealing(b, s.healing)
 	b = appendDeadlines(b, s.deadlines)
-	b = appendList(b, s.uncached, appendVID)
-	b = appendList(b, s.lostInCache, appendVID)
+	b = codec.AppendList(b, s.uncached, appendVID)
+	b = codec.AppendList(b, s.lostInCache, appendVID)
 	b = s.limits.Append(b)
 	b = appendSettings(b, s.settings)
 	b = le.AppendUint32(b, uint32(s.epoch))
@@ -41,30 +42,30 @@ func (s *state) marshal() []byte {
 	b = le.AppendUint32(b, uint32(s.healed))
 	b = le.AppendUint64(b, s.former.ctime)
 	b = append(le.AppendUint32(b, uint32(s.former.epoch)), s.former.spare)
-	b = appendList(b, s.nodes, appendNodeAndStore)
-	b = appendList(b, s.deaths, func(b []byte, d death) []byte {
-		return appendBool(le.AppendUint64(le.AppendUint32(b, uint32(d.zone)), d.index), d.orderly)
+	b = codec.AppendList(b, s.nodes, codec.AppendNodeAndStore)
+	b = codec.AppendList(b, s.deaths, func(b []byte, d death) []byte {
+		return codec.AppendBool(le.AppendUint64(le.AppendUint32(b, uint32(d.zone)), d.index), d.orderly)
 	})
-	b = appendList(b, s.spans, func(b []byte, e span) []byte {
+	b = codec.AppendList(b, s.spans, func(b []byte, e span) []byte {
 		return le.AppendUint64(le.AppendUint32(b, uint32(e.zones)), e.since)
 	})
-	b = appendBool(b, s.moved)
-	b = appendList(b, s.members, appendMember)
-	b = appendList(b, s.waiting, appendEntry)
-	b = appendList(b, s.vdis.sorted(), func(b []byte, id sheep.VDIID) []byte {
+	b = codec.AppendBool(b, s.moved)
+	b = codec.AppendList(b, s.members, appendMember)
+	b = codec.AppendList(b, s.waiting, appendEntry)
+	b = codec.AppendList(b, s.vdis.sorted(), func(b []byte, id sheep.VDIID) []byte {
 		return appendVDIState(b, s.vdis.all[id])
 	})
-	b = appendList(b, s.ownedBy(func(owner) bool { return true }), func(b []byte, id sheep.VDIID) []byte {
+	b = codec.AppendList(b, s.ownedBy(func(owner) bool { return true }), func(b []byte, id sheep.VDIID) []byte {
 		return appendOwner(b, id, s.owners[id])
 	})
-	b = appendList(b, s.plans, appendPlan)
-	if b = appendBool(b, s.quieting); s.level < LevelAttachments {
+	b = codec.AppendList(b, s.plans, appendPlan)
+	if b = codec.AppendBool(b, s.quieting); s.level < LevelAttachments {
 		b[0] = 7
 		return b
 	}
 	b = s.remembered.append(s.lineage.append(s.appendProgress(b)))
 	for _, m := range s.members {
-		b = appendBool(le.AppendUint64(b, m.position), m.behind)
+		b = codec.AppendBool(le.AppendUint64(b, m.position), m.behind)
 		b = le.AppendUint32(le.AppendUint32(b, uint32(m.intactIn)), uint32(m.closedIn))
 	}
 	b = s.departures.append(b)
@@ -74,20 +75,20 @@ func (s *state) marshal() []byte {
 // restoreState is the inverse of marshal. The error is sheep.ErrVersion for a snapshot of
 // a newer build.
 func restoreState(b []byte) (*state, error) {
-	d := &decoder{b: b}
-	if d.version = d.u8(); d.version == 0 || d.version > stateVersion {
+	d := newDecoder(b)
+	if d.version = d.U8(); d.version == 0 || d.version > stateVersion {
 		return nil, fmt.Errorf("%w: state of the cluster has version %d, not %d", sheep.ErrVersion, d.version, stateVersion)
 	}
 	s := newState()
-	s.status = Status(d.u8())
+	s.status = Status(d.U8())
 	if d.version >= 7 {
-		s.level = Level(d.u8())
+		s.level = Level(d.U8())
 	}
-	s.index = d.u64()
-	s.started = d.bool()
-	s.stopping = d.bool()
-	s.inStep = d.bool()
-	s.recoveryOff = d.bool()
+	s.index = d.U64()
+	s.started = d.Bool()
+	s.stopping = d.Bool()
+	s.inStep = d.Bool()
+	s.recoveryOff = d.Bool()
 	s.healing = d.healing()
 	if d.version >= 2 {
 		s.deadlines = d.deadlines()
@@ -100,94 +101,73 @@ func restoreState(b []byte) (*state, error) {
 		s.limits = d.limits()
 	}
 	s.settings = d.settings()
-	s.epoch = sheep.Epoch(d.u32())
-	s.epochTime = int64(d.u64())
-	s.forced = sheep.Epoch(d.u32())
-	s.healed = sheep.Epoch(d.u32())
-	s.former = previousRun{ctime: d.u64(), epoch: sheep.Epoch(d.u32()), spare: d.u8()}
-	s.nodes = list(d, nodeSize, (*decoder).nodeAndStore)
-	s.deaths = list(d, 12, func(d *decoder) death { return death{sheep.ZoneID(d.u32()), d.u64(), d.version >= 7 && d.bool()} })
-	s.spans = list(d, 12, func(d *decoder) span { return span{int(d.u32()), d.u64()} })
+	s.epoch = sheep.Epoch(d.U32())
+	s.epochTime = int64(d.U64())
+	s.forced = sheep.Epoch(d.U32())
+	s.healed = sheep.Epoch(d.U32())
+	s.former = previousRun{ctime: d.U64(), epoch: sheep.Epoch(d.U32()), spare: d.U8()}
+	s.nodes = codec.List(d, codec.NodeSize, (*decoder).nodeAndStore)
+	s.deaths = codec.List(d, 12, func(d *decoder) death { return death{sheep.ZoneID(d.U32()), d.U64(), d.version >= 7 && d.Bool()} })
+	s.spans = codec.List(d, 12, func(d *decoder) span { return span{int(d.U32()), d.U64()} })
 	if d.version >= 3 {
-		s.moved = d.bool()
+		s.moved = d.Bool()
 	}
-	s.members = list(d, 37+nodeSize, (*decoder).member)
-	s.waiting = list(d, 29, (*decoder).entry)
-	for _, st := range list(d, vdiSize+16, (*decoder).vdiState) {
+	s.members = codec.List(d, 37+codec.NodeSize, (*decoder).member)
+	s.waiting = codec.List(d, 29, (*decoder).entry)
+	for _, st := range codec.List(d, vdiSize+16, (*decoder).vdiState) {
 		*s.vdis.put(st.vdi, st.used) = *st
 	}
-	for range d.count(37 + nodeSize) {
+	for range d.Count(37 + codec.NodeSize) {
 		vid, o := d.owner()
 		s.owners[vid] = o
 	}
-	s.plans = list(d, 30, (*decoder).plan)
+	s.plans = codec.List(d, 30, (*decoder).plan)
 	if d.version >= 4 {
-		s.quieting = d.bool()
+		s.quieting = d.Bool()
 	}
 	s.restoreProgress(d)
 	if d.version >= 8 {
 		s.lineage, s.remembered = d.lineage(), d.lineage()
 		for _, m := range s.members {
-			m.position, m.behind = d.u64(), d.bool()
-			m.intactIn, m.closedIn = sheep.Epoch(d.u32()), sheep.Epoch(d.u32())
+			m.position, m.behind = d.U64(), d.Bool()
+			m.intactIn, m.closedIn = sheep.Epoch(d.U32()), sheep.Epoch(d.U32())
 		}
 		s.departures = d.departures()
 		s.attachments = d.attachments()
 	}
-	if err := d.end(); err != nil {
+	if err := d.End(); err != nil {
 		return nil, fmt.Errorf("state of the cluster: %w", err)
 	}
 	return s, nil
 }
 
-func appendList[T any](b []byte, list []T, appendOne func([]byte, T) []byte) []byte {
-	b = le.AppendUint32(b, uint32(len(list)))
-	for _, v := range list {
-		b = appendOne(b, v)
-	}
-	return b
-}
-
-// list reads a list whose elements take at least size bytes each.
-func list[T any](d *decoder, size int, one func(*decoder) T) []T {
-	n := d.count(size)
-	if n == 0 {
-		return nil
-	}
-	out := make([]T, n)
-	for i := range out {
-		out[i] = one(d)
-	}
-	return out
-}
-
 func appendMember(b []byte, m *member) []byte {
 	b = le.AppendUint64(b, uint64(m.inc))
-	b = appendNodeAndStore(b, m.node)
-	b = appendBool(b, m.fixed)
+	b = codec.AppendNodeAndStore(b, m.node)
+	b = codec.AppendBool(b, m.fixed)
 	b = le.AppendUint64(b, m.joined)
 	b = le.AppendUint32(b, m.owed)
 	b = le.AppendUint32(b, uint32(m.complete))
 	b = le.AppendUint64(b, m.proposed.low)
-	b = appendList(b, m.proposed.ahead, le.AppendUint64)
-	return append(appendBool(appendBool(b, m.quiet), m.durable), byte(m.level))
+	b = codec.AppendList(b, m.proposed.ahead, le.AppendUint64)
+	return append(codec.AppendBool(codec.AppendBool(b, m.quiet), m.durable), byte(m.level))
 }
 
 func (d *decoder) member() *member {
 	m := &member{
 		inc:      d.inc(),
 		node:     d.nodeAndStore(),
-		fixed:    d.bool(),
-		joined:   d.u64(),
-		owed:     d.u32(),
-		complete: sheep.Epoch(d.u32()),
-		proposed: dedupWindow{low: d.u64(), ahead: list(d, 8, (*decoder).u64)},
+		fixed:    d.Bool(),
+		joined:   d.U64(),
+		owed:     d.U32(),
+		complete: sheep.Epoch(d.U32()),
+		proposed: dedupWindow{low: d.U64(), ahead: codec.List(d, 8, (*decoder).U64)},
 	}
 	if d.version >= 4 {
-		m.quiet, m.durable = d.bool(), d.bool()
+		m.quiet, m.durable = d.Bool(), d.Bool()
 	}
 	if d.version >= 7 {
-		m.level = Level(d.u8())
+		m.level = Level(d.U8())
 	}
 	return m
 }
@@ -197,74 +177,74 @@ func appendEntry(b []byte, e Entry) []byte {
 	b = append(b, byte(e.Kind))
 	b = le.AppendUint64(b, uint64(e.Member))
 	b = le.AppendUint64(b, uint64(e.Time))
-	return appendBytes(b, e.Data)
+	return codec.AppendBytes(b, e.Data)
 }
 
 func (d *decoder) entry() Entry {
 	return Entry{
-		Index:  d.u64(),
-		Kind:   EntryKind(d.u8()),
+		Index:  d.U64(),
+		Kind:   EntryKind(d.U8()),
 		Member: d.inc(),
-		Time:   int64(d.u64()),
+		Time:   int64(d.U64()),
 		Data:   d.copied(),
 	}
 }
 
 // copied reads bytes that outlive the decoder's buffer.
-func (d *decoder) copied() []byte { return append([]byte(nil), d.bytes()...) }
+func (d *decoder) copied() []byte { return append([]byte(nil), d.Bytes()...) }
 
 func appendVDIState(b []byte, st *vdiState) []byte {
 	b = appendVDI(b, st.vdi)
-	b = appendBool(b, st.used)
+	b = codec.AppendBool(b, st.used)
 	b = le.AppendUint32(b, uint32(st.epoch))
-	b = appendBool(b, st.orphaned)
+	b = codec.AppendBool(b, st.orphaned)
 	b = le.AppendUint64(b, st.loss.Since)
-	b = appendBool(b, st.loss.Unverifiable)
-	b = appendTicket(appendBool(b, st.loss.Resumable), st.ticket)
+	b = codec.AppendBool(b, st.loss.Unverifiable)
+	b = appendTicket(codec.AppendBool(b, st.loss.Resumable), st.ticket)
 	b = le.AppendUint64(le.AppendUint64(b, st.tenure.Writer), uint64(st.tenure.Since))
 	b = append(b, byte(st.lock.State))
 	switch st.lock.State {
 	case sheep.Exclusive:
-		b = le.AppendUint64(appendNodeAndStore(b, st.lock.Owner), uint64(st.lock.Life))
+		b = le.AppendUint64(codec.AppendNodeAndStore(b, st.lock.Owner), uint64(st.lock.Life))
 		b = appendHolder(le.AppendUint64(b, st.lock.Session), st.lock.Holder)
 	case sheep.Shared:
-		b = appendList(b, st.lock.Participants, appendParticipant)
+		b = codec.AppendList(b, st.lock.Participants, appendParticipant)
 	}
 	return b
 }
 
 func (d *decoder) vdiState() *vdiState {
-	st := &vdiState{vdi: d.vdi(), used: d.bool(), epoch: sheep.Epoch(d.u32())}
-	st.orphaned = d.bool()
-	st.loss = WriteLoss{Since: d.u64(), Unverifiable: d.bool()}
+	st := &vdiState{vdi: d.vdi(), used: d.Bool(), epoch: sheep.Epoch(d.U32())}
+	st.orphaned = d.Bool()
+	st.loss = WriteLoss{Since: d.U64(), Unverifiable: d.Bool()}
 	if d.version >= 5 {
-		st.loss.Resumable, st.ticket = d.bool(), d.ticket()
+		st.loss.Resumable, st.ticket = d.Bool(), d.ticket()
 	}
 	if d.version >= 4 {
-		st.tenure = sheep.Tenure{Writer: d.u64(), Since: int64(d.u64())}
+		st.tenure = sheep.Tenure{Writer: d.U64(), Since: int64(d.U64())}
 	}
-	st.lock.State = sheep.LockState(d.u8())
+	st.lock.State = sheep.LockState(d.U8())
 	switch st.lock.State {
 	case sheep.Unlocked:
 	case sheep.Exclusive:
 		st.lock.Owner, st.lock.Life = d.nodeAndStore(), d.inc()
 		if d.version >= 2 {
-			st.lock.Session, st.lock.Holder = d.u64(), d.holder()
+			st.lock.Session, st.lock.Holder = d.U64(), d.holder()
 		}
 	case sheep.Shared:
-		st.lock.Participants = list(d, nodeSize+1, (*decoder).participant)
+		st.lock.Participants = codec.List(d, codec.NodeSize+1, (*decoder).participant)
 	default:
-		d.bad = true
+		d.FailIf(true)
 	}
 	return st
 }
 
 func appendParticipant(b []byte, p sheep.Participant) []byte {
-	return appendHolder(append(appendNodeAndStore(b, p.Node), byte(p.State)), p.Holder)
+	return appendHolder(append(codec.AppendNodeAndStore(b, p.Node), byte(p.State)), p.Holder)
 }
 
 func (d *decoder) participant() sheep.Participant {
-	p := sheep.Participant{Node: d.nodeAndStore(), State: sheep.ShareState(d.u8())}
+	p := sheep.Participant{Node: d.nodeAndStore(), State: sheep.ShareState(d.U8())}
 	if d.version >= 2 {
 		p.Holder = d.holder()
 	}
@@ -272,19 +252,19 @@ func (d *decoder) participant() sheep.Participant {
 }
 
 func appendHolder(b []byte, h sheep.Holder) []byte {
-	return appendClient(le.AppendUint64(b, uint64(unixNano(h.Since))), h.Client)
+	return appendClient(codec.AppendTime(b, h.Since), h.Client)
 }
 
 func (d *decoder) holder() sheep.Holder {
-	return sheep.Holder{Since: unixTime(int64(d.u64())), Client: d.client()}
+	return sheep.Holder{Since: d.Time(), Client: d.client()}
 }
 
 func appendOwner(b []byte, vid sheep.VDIID, o owner) []byte {
 	b = appendVID(b, vid)
 	b = le.AppendUint64(b, uint64(o.Owner))
-	b = appendNodeAndStore(b, o.Node)
+	b = codec.AppendNodeAndStore(b, o.Node)
 	b = le.AppendUint64(b, uint64(o.Generation))
-	b = appendBool(b, o.Plan)
+	b = codec.AppendBool(b, o.Plan)
 	b = le.AppendUint64(b, uint64(o.prev))
 	return le.AppendUint64(b, uint64(o.prevGen))
 }
@@ -295,7 +275,7 @@ func (d *decoder) owner() (sheep.VDIID, owner) {
 	o.Owner = d.inc()
 	o.Node = d.nodeAndStore()
 	o.Generation = d.gen()
-	o.Plan = d.bool()
+	o.Plan = d.Bool()
 	o.prev = d.inc()
 	o.prevGen = d.gen()
 	o.Draining = o.prev != 0
@@ -307,19 +287,19 @@ func appendPlan(b []byte, p *plan) []byte {
 	b = le.AppendUint64(b, uint64(p.proposer))
 	b = le.AppendUint64(b, uint64(p.executor))
 	b = append(b, p.kind)
-	b = appendBool(b, p.retry)
+	b = codec.AppendBool(b, p.retry)
 	b = le.AppendUint64(b, p.ctime)
-	return appendBytes(b, p.payload)
+	return codec.AppendBytes(b, p.payload)
 }
 
 func (d *decoder) plan() *plan {
 	return &plan{
-		index:    d.u64(),
+		index:    d.U64(),
 		proposer: d.inc(),
 		executor: d.inc(),
-		kind:     d.u8(),
-		retry:    d.bool(),
-		ctime:    d.u64(),
+		kind:     d.U8(),
+		retry:    d.Bool(),
+		ctime:    d.U64(),
 		payload:  d.copied(),
 	}
 }

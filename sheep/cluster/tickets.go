@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/codec"
 )
 
 // A ticket says that the owner of a VDI may have writes that only its object cache holds.
@@ -20,13 +21,13 @@ type ticket struct {
 func appendTicket(b []byte, t ticket) []byte {
 	b = le.AppendUint64(le.AppendUint64(b, uint64(t.id)), uint64(t.generation))
 	b = le.AppendUint64(le.AppendUint64(b, t.lostAt), t.earlier.Since)
-	return appendBool(b, t.earlier.Unverifiable)
+	return codec.AppendBool(b, t.earlier.Unverifiable)
 }
 
 func (d *decoder) ticket() ticket {
 	return ticket{
-		id: sheep.Ticket(d.u64()), generation: sheep.Generation(d.u64()), lostAt: d.u64(),
-		earlier: WriteLoss{Since: d.u64(), Unverifiable: d.bool()},
+		id: sheep.Ticket(d.U64()), generation: sheep.Generation(d.U64()), lostAt: d.U64(),
+		earlier: WriteLoss{Since: d.U64(), Unverifiable: d.Bool()},
 	}
 }
 
@@ -89,7 +90,7 @@ type closeTicketMsg struct {
 func (closeTicketMsg) kind() messageKind { return kindCloseTicket }
 
 func (m closeTicketMsg) append(b []byte) []byte {
-	return appendBool(le.AppendUint64(appendVID(b, m.vid), uint64(m.id)), m.recovered)
+	return codec.AppendBool(le.AppendUint64(appendVID(b, m.vid), uint64(m.id)), m.recovered)
 }
 
 func (m closeTicketMsg) apply(s *state, _ *member, _ *Entry, _ *effects) error {

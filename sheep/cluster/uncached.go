@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/codec"
 )
 
 // Cacheable reports whether object caches may serve a VDI.
@@ -17,7 +18,7 @@ type setCachingMsg struct {
 }
 
 func (setCachingMsg) kind() messageKind        { return kindSetCaching }
-func (m setCachingMsg) append(b []byte) []byte { return appendBool(appendVID(b, m.vid), m.on) }
+func (m setCachingMsg) append(b []byte) []byte { return codec.AppendBool(appendVID(b, m.vid), m.on) }
 
 func (m setCachingMsg) apply(s *state, _ *member, _ *Entry, fx *effects) error {
 	if err := s.serving(); err != nil {

@@ -42,13 +42,13 @@ func TestMessagesOfOlderDaemonsAreRead(t *testing.T) {
 	want := []message{
 		lockMsg{vid: 5}, lockMsg{vid: 6, bound: true}, lockMsg{vid: 7, shared: true}, lockMsg{vid: 7, shared: true}, ownMsg{5},
 	}
-	d := &decoder{b: b}
+	d := newDecoder(b)
 	for _, m := range want {
-		if _, got, err := decodeMessage(d.bytes()); err != nil || got != m {
+		if _, got, err := decodeMessage(d.Bytes()); err != nil || got != m {
 			t.Errorf("got %#v, %v; want %#v", got, err, m)
 		}
 	}
-	if err := d.end(); err != nil {
+	if err := d.End(); err != nil {
 		t.Error(err)
 	}
 }

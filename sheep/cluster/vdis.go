@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/codec"
 )
 
 // A vdiState is one entry of the VDI table.
@@ -135,7 +136,7 @@ func (addVDIMsg) kind() messageKind { return kindAddVDI }
 func (m addVDIMsg) append(b []byte) []byte {
 	b = appendVID(b, m.old)
 	b = appendVDI(b, m.vdi)
-	return appendBool(b, m.used)
+	return codec.AppendBool(b, m.used)
 }
 
 func (m addVDIMsg) apply(s *state, _ *member, _ *Entry, _ *effects) error {

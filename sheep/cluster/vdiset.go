@@ -42,7 +42,7 @@ func (u *vdiSet) follow(t *vdiTable, changes []VDIChange) (changed bool) {
 }
 
 func (d *decoder) vdiSet() (u vdiSet) {
-	for range d.count(4) {
+	for range d.Count(4) {
 		u.set(d.vid(), true)
 	}
 	return u

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/codec"
 	"sheepdog/sheep/base/placement"
 )
 
@@ -34,11 +35,11 @@ type weighMsg struct{ weights []Weight }
 func (weighMsg) kind() messageKind { return kindWeigh }
 
 func (m weighMsg) append(b []byte) []byte {
-	return appendList(b, m.weights, func(b []byte, w Weight) []byte { return le.AppendUint64(appendAddr(b, w.Addr), w.Space) })
+	return codec.AppendList(b, m.weights, func(b []byte, w Weight) []byte { return le.AppendUint64(codec.AppendAddr(b, w.Addr), w.Space) })
 }
 
 func decodeWeigh(d *decoder) message {
-	return weighMsg{list(d, 9, func(d *decoder) Weight { return Weight{d.addr(), d.u64()} })}
+	return weighMsg{codec.List(d, 9, func(d *decoder) Weight { return Weight{d.Addr(), d.U64()} })}
 }
 
 func (m weighMsg) apply(s *state, _ *member, e *Entry, fx *effects) error {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/codec"
 )
 
 // markEvery is how often a store that changes marks its position, and how often each store saves
@@ -205,14 +206,14 @@ func (w *Witness) Answer(statement []byte) []byte {
 
 // statement returns this node, with the id of its store, and its lineage.
 func (w *Witness) statement() []byte {
-	return w.saved.Load().append(appendNodeAndStore(nil, w.c.self))
+	return w.saved.Load().append(codec.AppendNodeAndStore(nil, w.c.self))
 }
 
 // hear judges this node's store by the statement of another node.
 func (w *Witness) hear(statement []byte) (sheep.Node, Lineage, error) {
-	d := &decoder{b: statement, version: stateVersion}
-	node, theirs := d.nodeAndStore(), d.lineage()
-	err := d.end()
+	d := newDecoder(statement)
+	node, theirs := d.NodeAndStore(), d.lineage()
+	err := d.End()
 	switch own := w.saved.Load(); {
 	case err != nil:
 	case own.forkedFrom(theirs):
