@@ -65,7 +65,8 @@ func (m machine) choose(cfg config) choice {
 	case formatted && exists(filepath.Join(cfg.dir, "identity")): // the previous release's default
 		return choice{arg: driverLocal}
 	case m.runsCorosync():
-		return choice{driverCorosync, "Corosync runs here, so this sheep uses it (-c corosync). Start sheep on more than half of its nodes."}
+		return choice{driverCorosync, "Corosync runs here, so this sheep uses it (-c corosync). Start sheep on more than half of its nodes. " +
+			"Such a cluster accepts every machine until you run 'dog cluster secure'."}
 	case cfg.bind.IsLoopback() || cfg.myAddr.IsLoopback():
 		return choice{arg: driverLocal}
 	}

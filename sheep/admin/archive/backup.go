@@ -44,9 +44,15 @@ func (a *Archive) Backups(name string) []Save {
 // Expire removes all but the keep newest backups of the disk that h belongs to, and returns
 // the removed ones. keep is at least 1. added is the index that BackUp has just returned: that
 // backup stays in any case. Expire removes nothing unless the newest backup is intact.
+//
+// A copy of the cluster shares the backups from before the copy. They stay as long as the
+// archive has the first backup of the other side.
 func (a *Archive) Expire(ctx context.Context, c *remote.Cluster, h *proto.InodeHeader, keep int, added uint32) (expired []Save, err error) {
 	var newest Backup
-	err = a.History(ctx, c, h, func(b Backup, _ bool) bool {
+	err = a.relatives(ctx, c, h, func(b Backup, kin kinship) bool {
+		if kin == twin {
+			return false
+		}
 		newest = cmp.Or(newest, b)
 		if keep--; keep < 0 && b.Index != added {
 			expired = append(expired, b.Save)

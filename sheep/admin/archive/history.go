@@ -21,7 +21,8 @@ import (
 // long as a relative lives. It decides alone for disks without an id.
 //
 // A disk that was loaded or restored into a second cluster has its id in both. So a backup counts
-// only in the cluster that knows its snapshot.
+// only in the cluster that knows its snapshot. A cluster that runs on copies of another one's
+// stores even has the same VDI numbers, but each of the two takes its own snapshots.
 
 // A lineage is the line of ancestors of one snapshot.
 type lineage struct {
@@ -62,6 +63,7 @@ const (
 	stranger kinship = iota // of another disk
 	earlier                 // of the same disk, and not known to be later
 	later                   // of the same disk
+	twin                    // of a VDI that this cluster has too, but frozen by a copy of the cluster
 )
 
 // relate compares a saved snapshot of the same name with that of l.
@@ -73,6 +75,9 @@ func (l *lineage) relate(ctx context.Context, b Backup) (kinship, error) {
 	now, err := b.inode(ctx, l.cluster)
 	if now == nil {
 		return stranger, err
+	}
+	if now.SnapTime != b.Header().SnapTime {
+		return twin, nil
 	}
 	kin, err := l.relateInTree(ctx, now)
 	if kin == stranger && ours != 0 { // a restore has begun a new tree
@@ -113,8 +118,8 @@ func (l *lineage) relateBranches(ctx context.Context, other *proto.InodeHeader, 
 	return earlier, nil
 }
 
-// inode returns the header that the cluster has of the saved snapshot, which may be deleted.
-// It returns nil for the snapshot of another cluster.
+// inode returns the header that the cluster has of the saved VDI, which may be deleted.
+// It returns nil for the VDI of another cluster.
 func (b Backup) inode(ctx context.Context, c *remote.Cluster) (*proto.InodeHeader, error) {
 	switch h, err := c.Header(ctx, b.Header().VDI); {
 	case sheep.IsAny(err, sheep.ErrNoObject, sheep.ErrNoVDI):
@@ -131,13 +136,18 @@ func (b Backup) inode(ctx context.Context, c *remote.Cluster) (*proto.InodeHeade
 // MadeBy reports whether the backup is known to come from this cluster.
 func (b Backup) MadeBy(ctx context.Context, c *remote.Cluster) (bool, error) {
 	h, err := b.inode(ctx, c)
-	return h != nil, err
+	return h != nil && h.SnapTime == b.Header().SnapTime, err
 }
 
 // History calls f for the backups of the disk that h belongs to, the newest first, until f
 // returns false. isLater says that the backup's snapshot came after h. History omits the backups
 // of other disks with that name, and those whose metadata is damaged.
 func (a *Archive) History(ctx context.Context, c *remote.Cluster, h *proto.InodeHeader, f func(b Backup, isLater bool) bool) error {
+	return a.relatives(ctx, c, h, func(b Backup, kin kinship) bool { return kin == twin || f(b, kin == later) })
+}
+
+// relatives is History with the twins.
+func (a *Archive) relatives(ctx context.Context, c *remote.Cluster, h *proto.InodeHeader, f func(Backup, kinship) bool) error {
 	l, err := lineageOf(ctx, c, h)
 	if err != nil {
 		return err
@@ -154,7 +164,7 @@ func (a *Archive) History(ctx context.Context, c *remote.Cluster, h *proto.Inode
 		if err != nil {
 			return fmt.Errorf("backup %d: %w", save.Index, err)
 		}
-		if kin != stranger && !f(b, kin == later) {
+		if kin != stranger && !f(b, kin) {
 			break
 		}
 	}

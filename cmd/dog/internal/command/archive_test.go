@@ -180,6 +180,31 @@ func TestRetentionLeavesOtherDisksOfTheNameAlone(t *testing.T) {
 	})
 }
 
+func TestACopyOfTheClusterLeavesTheBackupsOfTheOriginalAlone(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a := newArchivist(t, "directory")
+		m := a.c.Machines[0]
+		a.vdi("backup --archive @ web", 0, "")
+		m.Stop()
+		copied, putLogBack := m.Disk.Clone(), a.c.CopyLog()
+		m.Start()
+		a.c.AwaitRecovery()
+		mustRun(t, a.c, "two", "vdi", "write", "web")
+		a.vdi("backup --archive @ web", 0, "^Backup 2 ")
+
+		m.Stop()
+		m.Disk = copied
+		putLogBack()
+		m.Start()
+		a.c.AwaitRecovery()
+		mustRun(t, a.c, "lab", "vdi", "write", "web")
+		a.vdi("restore --archive @ web copy", 1, "Backup 2 of web comes from another cluster")
+		a.vdi("backup --archive @ --keep 1 web", 0, `^Backup 3 .*\n$`)
+		a.vdi("backup --archive @ --keep 1 web", 0, `^Backup 4 .*\nDeleted backup 3 of web\n$`)
+		a.vdi("archive list @", 0, `Tag\n1 .*\n2 .*\n4 .*\n$`)
+	})
+}
+
 func TestRetentionFollowsADiskThroughARollback(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		a := newArchivist(t, "directory")
