@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"sheepdog/sheep/base/block"
 	"sheepdog/sheep/rpc/wire"
 )
 
@@ -36,7 +37,7 @@ type conn struct {
 
 	// Set when the handshake is over.
 	ctx    context.Context // of device calls
-	dev    Device
+	dev    block.Device
 	info   Info
 	flags  uint16
 	out    *wire.Writer
@@ -44,16 +45,19 @@ type conn struct {
 	ended  atomic.Int64 // bytes given back to it
 	closed atomic.Bool  // the server has closed the socket
 
-	grown atomic.Uint64 // the size that a Grower has last told
+	grown atomic.Uint64 // the size that the device has last told
 
 	tasks   chan *request
 	workers sync.WaitGroup
 	started atomic.Int32 // workers
 	ready   atomic.Int32 // workers that have no task, less tasks that have no worker
 
-	client     Client
-	gone       context.CancelCauseFunc // ends both contexts of client
-	cancelLong context.CancelCauseFunc // ends the one for long requests
+	client      block.Client
+	left        atomic.Bool             // the client has sent DISC or closed its socket
+	present     context.Context         // ends when the client has gone
+	presentLong context.Context         // also ends when the server drains
+	gone        context.CancelCauseFunc // ends both contexts
+	cancelLong  context.CancelCauseFunc // ends presentLong
 
 	ending atomic.Bool // no request is read any more
 
@@ -67,8 +71,7 @@ type conn struct {
 	limits sync.Mutex
 	until  time.Time // guarded by limits; when all reading ends, once the server drains
 
-	throttler Throttler     // the device, if it is one
-	throttled chan struct{} // a semaphore of the requests under its limit
+	throttled chan struct{} // a semaphore of the requests under the device's limit
 	retaking  sync.Mutex    // held by the throttled request that waits for memory
 }
 
@@ -92,9 +95,9 @@ func clientName(nc net.Conn) string {
 func (c *conn) serve(ctx context.Context) {
 	defer c.raw.Close()
 	defer c.in.Close()
-	c.ctx, c.client = ctx, Client{Addr: clientName(c.raw), Conn: c.raw, left: new(atomic.Bool)}
-	c.client.short, c.gone = context.WithCancelCause(ctx)
-	c.client.long, c.cancelLong = context.WithCancelCause(c.client.short)
+	c.ctx, c.client = ctx, block.Client{Addr: clientName(c.raw), Conn: c.raw, Present: c.presentFor, Left: c.left.Load}
+	c.present, c.gone = context.WithCancelCause(ctx)
+	c.presentLong, c.cancelLong = context.WithCancelCause(c.present)
 	defer c.gone(nil)
 	c.due = time.Now().Add(c.srv.cfg.HandshakeTimeout)
 	c.raw.SetDeadline(c.due)
@@ -148,7 +151,7 @@ func (c *conn) mayLog() bool {
 // close ends the transmission: what is in flight runs to its end, then the
 // device is flushed and closed.
 func (c *conn) close(err error) error {
-	c.client.left.Store(c.end || err == io.EOF && !c.ending.Load())
+	c.left.Store(c.end || err == io.EOF && !c.ending.Load())
 	orderly := c.end || err == io.EOF || errors.Is(err, os.ErrDeadlineExceeded) && c.srv.ending()
 	if orderly {
 		err = nil

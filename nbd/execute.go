@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"io"
 	"time"
+
+	"sheepdog/sheep/base/block"
 )
 
 // run carries out a request that has been checked, and makes its reply.
@@ -12,7 +14,6 @@ func (r *request) run() {
 		return
 	}
 	dev, ctx := r.c.dev, r.c.ctx
-	n := r.length
 	var err error
 	switch r.cmd {
 	case cmdRead:
@@ -28,15 +29,13 @@ func (r *request) run() {
 		if err = dev.Flush(ctx); err != nil {
 			r.ackOnDelivery(err)
 		}
-	case cmdTrim:
-		err = dev.Zero(ctx, r.off, n, ZeroTrim|zeroMode(r.flags))
-	case cmdWriteZeroes:
-		err = dev.Zero(ctx, r.off, n, zeroMode(r.flags))
-		r.allocated = err == nil && r.flags&cmdNoHole != 0
-	case cmdCache:
-		if p, ok := dev.(Prefetcher); ok {
-			err = p.Prefetch(ctx, r.off, n)
+	case cmdTrim, cmdWriteZeroes:
+		opt := block.ZeroOptions{
+			Durable: r.flags&cmdFUA != 0, KeepAllocated: r.flags&cmdNoHole != 0, Reclaim: r.cmd == cmdTrim, Fast: r.flags&cmdFastZero != 0,
 		}
+		err = dev.Zero(ctx, r.off, r.length, opt)
+		r.allocated = err == nil && opt.KeepAllocated
+	case cmdCache: // a hint, which no Device needs
 	case cmdBlockStatus:
 		r.blockStatus()
 		return
@@ -50,22 +49,8 @@ func (r *request) run() {
 
 // ackOnDelivery arranges for Acked(err) when the client has received the reply.
 func (r *request) ackOnDelivery(err error) {
-	if t, ok := r.c.dev.(Acker); ok {
-		r.onSent = r.c.delivery.Expect(func() { t.Acked(err) })
-	}
-}
-
-func zeroMode(flags uint16) (m ZeroMode) {
-	if flags&cmdFUA != 0 {
-		m |= ZeroFUA
-	}
-	if flags&cmdNoHole != 0 {
-		m |= ZeroNoHole
-	}
-	if flags&cmdFastZero != 0 {
-		m |= ZeroFast
-	}
-	return m
+	dev := r.c.dev
+	r.onSent = r.c.delivery.Expect(func() { dev.Acked(err) })
 }
 
 // sparseRead is the length from which reads look for holes first.
@@ -105,7 +90,7 @@ func (r *request) sparse() bool {
 	chunks := r.extents[:0] // merges what is the same for a reader, in place
 	holes := false
 	for _, e := range r.extents {
-		e.state &= ExtentZero
+		e.state &= stateZero
 		holes = holes || e.state != 0
 		if k := len(chunks); k > 0 && chunks[k-1].state == e.state {
 			chunks[k-1].length += e.length
@@ -150,7 +135,8 @@ func (r *request) collectExtents(off, n uint64, most int) error {
 }
 
 // addExtent is the callback for Device.Extents. It merges neighbours of equal state.
-func (r *request) addExtent(length uint64, state ExtentState) bool {
+func (r *request) addExtent(length uint64, e block.Extent) bool {
+	state := stateOf(e)
 	length = min(length, r.limit-r.covered)
 	switch k := len(r.extents); {
 	case length == 0:
@@ -168,7 +154,7 @@ func (r *request) addExtent(length uint64, state ExtentState) bool {
 
 // endsAll reports whether an extent with state ends the first range in every requested
 // context.
-func (r *request) endsAll(state ExtentState) bool {
+func (r *request) endsAll(state extentState) bool {
 	for i, m := range allContexts {
 		if m.status(state) != m.status(r.extents[0].state) {
 			r.ended |= 1 << i

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"sheepdog/nbd"
+	"sheepdog/sheep/base/block"
 )
 
 const tib = 1 << 40
@@ -19,9 +20,9 @@ const tib = 1 << 40
 // A vast device has 100 TiB, with data in the first GiB and in the last MiB.
 type vast struct {
 	*memory
-	client    atomic.Pointer[nbd.Client] // the latest
-	lasting   bool                       // Zero and Extents take until nobody waits for them
-	abandoned atomic.Int64               // those that have ended so
+	client    atomic.Pointer[block.Client] // the latest
+	lasting   bool                         // Zero and Extents take until nobody waits for them
+	abandoned atomic.Int64                 // those that have ended so
 	zeroed    atomic.Uint64
 }
 
@@ -42,19 +43,19 @@ func (v *vast) last(ctx context.Context, n uint64) error {
 	return context.Cause(client)
 }
 
-func (v *vast) Zero(ctx context.Context, off, n uint64, mode nbd.ZeroMode) error {
+func (v *vast) Zero(ctx context.Context, off, n uint64, opt block.ZeroOptions) error {
 	v.zeroed.Add(n)
 	return v.last(ctx, n)
 }
 
-func (v *vast) Extents(ctx context.Context, off, n uint64, yield func(uint64, nbd.ExtentState) bool) error {
+func (v *vast) Extents(ctx context.Context, off, n uint64, yield func(uint64, block.Extent) bool) error {
 	if err := v.last(ctx, n); err != nil {
 		return err
 	}
 	for _, x := range []struct {
 		end   uint64
-		state nbd.ExtentState
-	}{{1 << 30, 0}, {vastSize - 1<<20, nbd.ExtentHole | nbd.ExtentZero}, {vastSize, nbd.ExtentShared}} {
+		state block.Extent
+	}{{1 << 30, block.Data}, {vastSize - 1<<20, block.Hole}, {vastSize, block.Shared}} {
 		if off < x.end && n > 0 {
 			length := min(x.end-off, n)
 			if !yield(length, x.state) {
@@ -66,15 +67,15 @@ func (v *vast) Extents(ctx context.Context, off, n uint64, yield func(uint64, nb
 	return nil
 }
 
+func (v *vast) Size(context.Context) (uint64, error)           { return vastSize, nil }
 func (v *vast) List(context.Context) ([]nbd.Export, error)     { return nil, nil }
 func (v *vast) Stat(context.Context, string) (nbd.Info, error) { return v.Info(), nil }
 
-func (v *vast) Open(_ context.Context, _ string, c nbd.Client) (nbd.Device, error) {
+func (v *vast) Open(_ context.Context, _ string, c block.Client) (block.Device, nbd.Info, error) {
 	v.client.Store(&c)
-	return v, nil
+	return v, v.Info(), nil
 }
 
-func (v *vast) Prefetch(ctx context.Context, off, n uint64) error { return v.last(ctx, n) }
 func (v *vast) Read(_ context.Context, p []byte, _ uint64) error  { clear(p); return nil }
 func (v *vast) Write(context.Context, []byte, uint64, bool) error { return nil }
 
@@ -306,7 +307,7 @@ func TestLongRequestsEndWithTheirClient(t *testing.T) {
 			s := serve(t, v, nbd.Config{})
 			c := s.open(t, "a", extended, "base:allocation")
 			for i := range n {
-				c.request([]uint16{cmdTrim, cmdZeroes, cmdStatus, cmdCache}[i%4], 0, 0, vastSize)
+				c.request([]uint16{cmdTrim, cmdZeroes, cmdStatus}[i%3], 0, 0, vastSize)
 			}
 			await(t, "they are under way", func() bool { return v.entered.Load() >= min(n, 256) })
 			if n == 1 {

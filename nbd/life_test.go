@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"sheepdog/nbd"
+	"sheepdog/sheep/base/block"
 )
 
 // choose gets a client of a pipe as far as the requests.
@@ -177,15 +178,15 @@ func TestVanishedClientLosesNothing(t *testing.T) {
 type queue struct {
 	*memory
 	turn   chan struct{}
-	client nbd.Client
+	client block.Client
 }
 
 func (q queue) List(context.Context) ([]nbd.Export, error)     { return nil, nil }
 func (q queue) Stat(context.Context, string) (nbd.Info, error) { return q.info, nil }
 
-func (q queue) Open(_ context.Context, _ string, c nbd.Client) (nbd.Device, error) {
+func (q queue) Open(_ context.Context, _ string, c block.Client) (block.Device, nbd.Info, error) {
 	q.client = c
-	return q, nil
+	return q, q.info, nil
 }
 
 func (q queue) Write(ctx context.Context, p []byte, off uint64, fua bool) error {

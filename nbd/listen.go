@@ -69,23 +69,13 @@ func (a Address) String() string {
 
 // Public reports whether other machines can reach the address, as far as its
 // text tells: unix sockets and loopback addresses are not public, host names
-// other than localhost are. Ask PublicListener about systemd's sockets.
+// other than localhost are. Ask wire.Public about systemd's sockets.
 func (a Address) Public() bool {
 	if a.network != "tcp" {
 		return false
 	}
 	host, _, err := net.SplitHostPort(a.where)
 	return err != nil || host != "localhost" && !loopback(host)
-}
-
-// PublicListener reports whether other machines can reach l.
-func PublicListener(l net.Listener) bool {
-	addr := l.Addr()
-	if addr.Network() == "unix" {
-		return false
-	}
-	host, _, err := net.SplitHostPort(addr.String())
-	return err != nil || !loopback(host)
 }
 
 func loopback(host string) bool {

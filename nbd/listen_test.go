@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"sheepdog/nbd"
+	"sheepdog/sheep/rpc/wire"
 )
 
 func TestParseAddress(t *testing.T) {
@@ -72,7 +73,7 @@ func TestUnixSocketsArePrivateAndReplaceOnlyTheDead(t *testing.T) {
 	if err != nil || info.Mode() != os.ModeSocket|0o600 {
 		t.Errorf("the socket is %v, %v", info.Mode(), err)
 	}
-	if nbd.PublicListener(l) {
+	if wire.Public(l) {
 		t.Error("the socket counts as public")
 	}
 	if _, err := listen(t, "unix:"+path); !errors.Is(err, syscall.EADDRINUSE) {
@@ -101,7 +102,7 @@ func TestPublicListener(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := nbd.PublicListener(l); got != want {
+		if got := wire.Public(l); got != want {
 			t.Errorf("%s is public: %v", at, got)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"sheepdog/nbd"
+	"sheepdog/sheep/base/block"
 )
 
 // blockSize is what a memory allocates.
@@ -34,7 +35,7 @@ type memory struct {
 	yields        atomic.Int64 // of extents
 	acked         atomic.Int64 // failed flushes of which the client has got the reply
 	dirtyAtClose  atomic.Bool
-	lastMode      atomic.Int64
+	lastZero      atomic.Pointer[block.ZeroOptions]
 }
 
 const (
@@ -50,10 +51,7 @@ func newMemory(size int) *memory {
 	}
 }
 
-var (
-	_ nbd.Device     = (*memory)(nil)
-	_ nbd.Prefetcher = (*memory)(nil)
-)
+var _ block.Device = (*memory)(nil)
 
 func (m *memory) enter(ctx context.Context, op string) error {
 	m.entered.Add(1)
@@ -94,7 +92,9 @@ func (m *memory) block() (release func()) {
 	}
 }
 
-func (m *memory) Info() nbd.Info { return m.info }
+func (m *memory) Size(context.Context) (uint64, error)   { return m.info.Size, nil }
+func (m *memory) Limited() bool                          { return false }
+func (m *memory) Throttle(context.Context, uint32) error { return nil }
 
 func (m *memory) Read(ctx context.Context, p []byte, off uint64) error {
 	if err := m.enter(ctx, "read"); err != nil {
@@ -120,8 +120,8 @@ func (m *memory) Write(ctx context.Context, p []byte, off uint64, fua bool) erro
 	return nil
 }
 
-func (m *memory) Zero(ctx context.Context, off, n uint64, mode nbd.ZeroMode) error {
-	m.lastMode.Store(int64(mode))
+func (m *memory) Zero(ctx context.Context, off, n uint64, opt block.ZeroOptions) error {
+	m.lastZero.Store(new(opt))
 	if err := m.enter(ctx, "zero"); err != nil {
 		return err
 	}
@@ -131,16 +131,16 @@ func (m *memory) Zero(ctx context.Context, off, n uint64, mode nbd.ZeroMode) err
 	for b := (off + blockSize - 1) / blockSize; b < (off+n)/blockSize; b++ {
 		m.states[b] = 0
 	}
-	if mode&nbd.ZeroNoHole != 0 {
+	if opt.KeepAllocated {
 		for b := off / blockSize; b <= (off+n-1)/blockSize; b++ {
 			m.states[b] = allocated
 		}
 	}
-	m.dirty = m.dirty || mode&nbd.ZeroFUA == 0
+	m.dirty = m.dirty || !opt.Durable
 	return nil
 }
 
-func (m *memory) Extents(ctx context.Context, off, n uint64, yield func(uint64, nbd.ExtentState) bool) error {
+func (m *memory) Extents(ctx context.Context, off, n uint64, yield func(uint64, block.Extent) bool) error {
 	if err := m.enter(ctx, "extents"); err != nil {
 		return err
 	}
@@ -148,12 +148,12 @@ func (m *memory) Extents(ctx context.Context, off, n uint64, yield func(uint64, 
 	defer m.mu.RUnlock()
 	for end := off + n; off < end; {
 		length := blockSize - off%blockSize
-		var state nbd.ExtentState
+		state := block.Data
 		switch s := m.states[off/blockSize]; {
 		case s&allocated == 0:
-			state = nbd.ExtentHole | nbd.ExtentZero
+			state = block.Hole
 		case s&shared != 0:
-			state = nbd.ExtentShared
+			state = block.Shared
 		}
 		if m.yields.Add(1); !yield(length, state) {
 			return nil
@@ -162,8 +162,6 @@ func (m *memory) Extents(ctx context.Context, off, n uint64, yield func(uint64, 
 	}
 	return nil
 }
-
-func (m *memory) Prefetch(ctx context.Context, _, _ uint64) error { return m.enter(ctx, "prefetch") }
 
 func (m *memory) Flush(ctx context.Context) error {
 	if err := m.enter(ctx, "flush"); err != nil {
@@ -216,16 +214,16 @@ func (e exports) Stat(_ context.Context, name string) (nbd.Info, error) {
 	return m.info, nil
 }
 
-func (e exports) Open(ctx context.Context, name string, _ nbd.Client) (nbd.Device, error) {
+func (e exports) Open(ctx context.Context, name string, _ block.Client) (block.Device, nbd.Info, error) {
 	if name == "unreadable" {
-		return nil, syscall.EIO
+		return nil, nbd.Info{}, syscall.EIO
 	}
 	if name == "locked" {
-		return nil, fmt.Errorf("disk %q is locked by 10.0.0.7: %w", name, syscall.EBUSY)
+		return nil, nbd.Info{}, fmt.Errorf("disk %q is locked by 10.0.0.7: %w", name, syscall.EBUSY)
 	}
 	if _, err := e.Stat(ctx, name); err != nil {
-		return nil, err
+		return nil, nbd.Info{}, err
 	}
 	e[name].opens.Add(1)
-	return e[name], nil
+	return e[name], e[name].info, nil
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"encoding/binary"
 	"strings"
+
+	"sheepdog/sheep/base/block"
 )
 
 // contexts is a set of metadata contexts: bit i is allContexts[i], whose number
@@ -13,10 +15,10 @@ type contexts uint8
 // allContexts are what clients can ask block status about.
 var allContexts = [...]struct {
 	name   string
-	status func(ExtentState) uint32
+	status func(extentState) uint32
 }{
-	{contextBaseAlloc, func(s ExtentState) uint32 { return uint32(s & (ExtentHole | ExtentZero)) }},
-	{contextSheepdog, func(s ExtentState) uint32 { return uint32(s&ExtentShared) >> 8 }},
+	{contextBaseAlloc, func(s extentState) uint32 { return uint32(s & (stateHole | stateZero)) }},
+	{contextSheepdog, func(s extentState) uint32 { return uint32(s&stateShared) >> 8 }},
 }
 
 // match returns the contexts that query selects. When they are only listed, a
@@ -101,4 +103,18 @@ func (c *conn) metaOption(ctx context.Context, opt uint32, data []byte) {
 		c.opts.contextsOf, _ = c.resolve(a.name)
 	}
 	c.respond(opt, repACK, nil)
+}
+
+// An extentState is a set of bits that describes a range. The low ones are those of
+// base:allocation.
+type extentState uint32
+
+const (
+	stateHole   extentState = 1 << 0 // takes no space
+	stateZero   extentState = 1 << 1 // reads as zeroes
+	stateShared extentState = 1 << 8 // sheepdog:shared
+)
+
+func stateOf(e block.Extent) extentState {
+	return [...]extentState{block.Hole: stateHole | stateZero, block.Shared: stateShared}[e]
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"sheepdog/nbd"
+	"sheepdog/sheep/base/block"
 )
 
 func twoDisks() exports {
@@ -307,12 +308,12 @@ func TestHandshakeTimesOut(t *testing.T) {
 // slowExports takes longer for an export than a client may take for its handshake.
 type slowExports struct{ exports }
 
-func (e slowExports) Open(ctx context.Context, name string, client nbd.Client) (nbd.Device, error) {
+func (e slowExports) Open(ctx context.Context, name string, client block.Client) (block.Device, nbd.Info, error) {
 	select {
 	case <-time.After(20 * time.Second):
 		return e.exports.Open(ctx, name, client)
 	case <-ctx.Done():
-		return nil, ctx.Err()
+		return nil, nbd.Info{}, ctx.Err()
 	}
 }
 

@@ -87,11 +87,11 @@ func (c *conn) open(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	dev, err := c.srv.exports.Open(ctx, name, c.client)
+	dev, info, err := c.srv.exports.Open(ctx, name, c.client)
 	if err != nil {
 		return err
 	}
-	c.dev, c.info = dev, c.restrict(dev.Info())
+	c.dev, c.info = dev, c.restrict(info)
 	if c.opts.contextsOf != name {
 		c.opts.contexts = 0
 	}

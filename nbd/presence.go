@@ -3,8 +3,6 @@ package nbd
 import (
 	"context"
 	"errors"
-	"net"
-	"sync/atomic"
 	"time"
 
 	"sheepdog/sheep/rpc/wire"
@@ -13,34 +11,14 @@ import (
 // errGone is the cause with which Client.Present ends after a disconnection.
 var errGone = errors.New("the client has gone")
 
-// A Client is the other end of one connection. Only a Server makes valid Clients.
-type Client struct {
-	Addr string   // host:port, or "unix"
-	Conn net.Conn // as accepted; only to find out who is at the other end
-	Name string   // the common name of its certificate, or empty
-
-	left *atomic.Bool
-
-	short, long context.Context
-}
-
-// Present returns a context that ends when the client no longer waits for a request of
-// n bytes. The client may then repeat the request elsewhere and write newer data. So a
-// Device must not begin a change after that; it returns the cause instead.
-//
-// A Device finishes a change that it has begun, but a request of 4 GiB or more should
-// stop between two steps. Its context also ends when the server begins to drain.
-func (c Client) Present(n uint64) context.Context {
+// presentFor is block.Client.Present. A request of 4 GiB or more also stops when the server
+// begins to drain.
+func (c *conn) presentFor(n uint64) context.Context {
 	if n > maxCompact {
-		return c.long
+		return c.presentLong
 	}
-	return c.short
+	return c.present
 }
-
-// Left reports whether the client itself has ended the connection, by DISC or by closing its
-// socket. It is false if the connection has broken, or the server has ended it. A Device may
-// call it from Close.
-func (c Client) Left() bool { return c.left.Load() }
 
 // isLong reports whether a request has a range that only extended headers can name.
 func (h header) isLong() bool { return h.length > maxCompact }

@@ -127,7 +127,7 @@ func (r *request) status() {
 
 // appendExtents appends length and status of consecutive ranges, only the first
 // if the client wants one.
-func (r *request) appendExtents(b []byte, status func(ExtentState) uint32) []byte {
+func (r *request) appendExtents(b []byte, status func(extentState) uint32) []byte {
 	for i := 0; i < len(r.extents); {
 		length, s := uint64(0), status(r.extents[i].state)
 		for ; i < len(r.extents) && status(r.extents[i].state) == s; i++ {
@@ -152,7 +152,7 @@ func (r *request) appendExtents(b []byte, status func(ExtentState) uint32) []byt
 // gets no reply, and the connection stays for the others.
 func (r *request) failed(err error) {
 	c := r.c
-	if errors.Is(err, errGone) || r.isLong() && c.client.long.Err() != nil {
+	if errors.Is(err, errGone) || r.isLong() && c.presentLong.Err() != nil {
 		r.pieces = r.pieces[:0]
 		return
 	}

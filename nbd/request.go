@@ -3,6 +3,7 @@ package nbd
 import (
 	"encoding/binary"
 
+	"sheepdog/sheep/base/block"
 	"sheepdog/sheep/rpc/wire"
 )
 
@@ -104,13 +105,13 @@ type request struct {
 	limit   uint64   // bytes that they have to describe
 	most    int      // number of extents to collect
 	ended   contexts // whose first range is known, if the client wants no other
-	collect func(length uint64, state ExtentState) bool
+	collect func(length uint64, e block.Extent) bool
 }
 
 // An extent is a range with a state.
 type extent struct {
 	length uint64
-	state  ExtentState
+	state  extentState
 }
 
 func newRequest() *request {

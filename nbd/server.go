@@ -67,53 +67,10 @@ func (s *Server) Serve(ctx context.Context, listeners ...net.Listener) error {
 	if len(listeners) == 0 {
 		return errors.New("serve nbd: no listener")
 	}
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
 	work, abort := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer abort(nil)
-
-	var accepting sync.WaitGroup
-	errs := make([]error, len(listeners))
-	for i, l := range listeners {
-		accepting.Go(func() {
-			stop := context.AfterFunc(ctx, func() { l.Close() })
-			defer stop()
-			if err := s.accept(ctx, work, l); err != nil {
-				errs[i] = fmt.Errorf("accept nbd clients at %v: %w", l.Addr(), err)
-				cancel(errs[i])
-			}
-		})
-	}
-	accepting.Wait()
-	return errors.Join(append(errs, s.drain(abort))...)
-}
-
-// accept serves the clients of one listener until ctx ends.
-func (s *Server) accept(ctx, work context.Context, l net.Listener) error {
-	defer l.Close()
-	for pause := time.Duration(0); ; {
-		nc, err := l.Accept()
-		switch {
-		case ctx.Err() != nil:
-			if err == nil {
-				nc.Close()
-			}
-			return nil
-		case err == nil:
-			pause = 0
-			s.start(work, nc)
-			continue
-		case errors.Is(err, net.ErrClosed):
-			return err
-		}
-		// Out of descriptors, most likely. Nothing tells when there are some again.
-		pause = min(max(2*pause, 5*time.Millisecond), time.Second)
-		s.cfg.Log.Warn("nbd client not accepted", "err", err)
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-		}
-	}
+	err := wire.Accept(ctx, s.door.Log, func(nc net.Conn) { s.start(work, nc) }, listeners...)
+	return errors.Join(err, s.drain(abort))
 }
 
 // start serves one client on a goroutine of its own, if there is room.

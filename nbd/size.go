@@ -1,27 +1,18 @@
 package nbd
 
-import "context"
-
 // infoGrows is a private type of information about an export, without data. It says that
 // open connections accept requests up to the size that INFO tells later. A server sends
 // it only to a client that asks for it. Never renumber.
 const infoGrows = 0x5344
-
-// A Grower is a Device that may become larger while it is open.
-type Grower interface {
-	// Size returns the present size, and makes the Device accept requests up to it. The
-	// server asks only for a request that reaches beyond the last size that it knows.
-	Size(ctx context.Context) (uint64, error)
-}
 
 // checkRange reports whether the request lies within the present size of the device. If
 // it does not, checkRange has made the reply.
 func (r *request) checkRange() bool {
 	c := r.c
 	size := max(c.info.Size, c.grown.Load())
-	if g, ok := c.dev.(Grower); ok && !r.within(size) {
+	if !r.within(size) {
 		var err error
-		if size, err = g.Size(c.ctx); err != nil {
+		if size, err = c.dev.Size(c.ctx); err != nil {
 			r.failed(err)
 			return false
 		}

@@ -2,19 +2,10 @@ package nbd
 
 import "context"
 
-// A Throttler is a Device that may limit the rate of reads, writes, trims and zeroings.
-//
-// The server delays a read before it runs. It runs a change at once and delays the reply,
-// because a change that waited could be overtaken by its own repetition elsewhere. A
-// delayed request holds no memory of the budget, so it takes nothing from other clients.
-type Throttler interface {
-	// Limited reports whether the device has a limit now. It must not wait.
-	Limited() bool
-
-	// Throttle returns when the limit allows a request with n bytes of data. It fails only
-	// with the cause of ctx. The owner of the server ends these waits before a drain.
-	Throttle(ctx context.Context, n uint32) error
-}
+// Under an I/O limit the server delays a read before it runs. It runs a change at once and
+// delays the reply, because a change that waited could be overtaken by its own repetition
+// elsewhere. A delayed request holds no memory of the budget, so it takes nothing from other
+// clients.
 
 // maxThrottled bounds the delayed requests of a connection.
 const maxThrottled = 1024
@@ -23,7 +14,7 @@ const maxThrottled = 1024
 // slot of c.throttled, and the caller frees that.
 func (c *conn) enterThrottled(h header) bool {
 	counts := h.cmd == cmdRead || h.cmd == cmdWrite || h.cmd == cmdTrim || h.cmd == cmdWriteZeroes
-	if c.throttler == nil || !counts || !c.throttler.Limited() {
+	if !counts || !c.dev.Limited() {
 		return false
 	}
 	c.flush()
@@ -51,7 +42,7 @@ func (r *request) runThrottled() {
 // awaitLimit waits without memory, and then takes what the reply needs. It returns false
 // if the client has gone.
 func (r *request) awaitLimit() bool {
-	c, present, need := r.c, r.c.client.short, int64(minCost)
+	c, present, need := r.c, r.c.present, int64(minCost)
 	if r.cmd == cmdRead {
 		need = r.cost
 	}
@@ -75,7 +66,7 @@ func (r *request) awaitLimit() bool {
 func (c *conn) throttle(ctx context.Context, n uint64) error {
 	for {
 		piece := min(n, uint64(c.srv.cfg.MaxRequest))
-		if err := c.throttler.Throttle(ctx, uint32(piece)); err != nil || piece == n {
+		if err := c.dev.Throttle(ctx, uint32(piece)); err != nil || piece == n {
 			return err
 		}
 		n -= piece

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"sheepdog/nbd"
+	"sheepdog/sheep/base/block"
 )
 
 // A limited export reports the bytes that its requests count for.
@@ -15,13 +16,13 @@ type limited struct {
 }
 
 type limitedDevice struct {
-	nbd.Device
+	block.Device
 	counted *atomic.Uint32
 }
 
-func (l limited) Open(ctx context.Context, name string, c nbd.Client) (nbd.Device, error) {
-	dev, err := l.exports.Open(ctx, name, c)
-	return limitedDevice{dev, l.counted}, err
+func (l limited) Open(ctx context.Context, name string, c block.Client) (block.Device, nbd.Info, error) {
+	dev, info, err := l.exports.Open(ctx, name, c)
+	return limitedDevice{dev, l.counted}, info, err
 }
 
 func (limitedDevice) Limited() bool { return true }

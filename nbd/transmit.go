@@ -18,7 +18,6 @@ func (c *conn) transmit() error {
 	c.out = wire.NewWriter(c.nc, wire.WriterConfig{StallTimeout: c.srv.cfg.StallTimeout, LendFrom: lendFrom, Closing: c.closing})
 	defer c.srv.budget.Watchdog.Watch(c, c.in, c.out, c.evictStalled)()
 	c.tasks = make(chan *request, maxWorkers)
-	c.throttler, _ = c.dev.(Throttler)
 	c.throttled = make(chan struct{}, maxThrottled)
 	c.last = make(chan error, 1)
 	c.inline.TakeOver = c.takeOver

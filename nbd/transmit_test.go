@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"sheepdog/nbd"
+	"sheepdog/sheep/base/block"
 )
 
 // ramp returns n bytes that differ from their neighbours.
@@ -226,14 +227,14 @@ func TestDeviceErrors(t *testing.T) {
 		for _, f := range forms[1:] {
 			t.Run(fmt.Sprintf("%v, %v", tc.err, f), func(t *testing.T) {
 				m := newMemory(1 << 20)
-				for _, op := range []string{"read", "write", "zero", "flush", "prefetch", "extents"} {
+				for _, op := range []string{"read", "write", "zero", "flush", "extents"} {
 					m.set(op, tc.err)
 				}
 				c := serve(t, exports{"a": m}, nbd.Config{}).open(t, "a", f, "base:allocation")
 				for cmd := range uint16(8) {
 					length, payload := uint64(512), []byte(nil)
 					switch cmd {
-					case cmdDisc:
+					case cmdDisc, cmdCache:
 						continue
 					case cmdFlush:
 						length = 0
@@ -254,13 +255,13 @@ func TestDeviceErrors(t *testing.T) {
 func TestZeroModes(t *testing.T) {
 	for _, tc := range []struct {
 		cmd, flags uint16
-		want       nbd.ZeroMode
+		want       block.ZeroOptions
 	}{
-		{cmdTrim, 0, nbd.ZeroTrim},
-		{cmdTrim, fua, nbd.ZeroTrim | nbd.ZeroFUA},
-		{cmdZeroes, 0, 0},
-		{cmdZeroes, fua | noHole, nbd.ZeroFUA | nbd.ZeroNoHole},
-		{cmdZeroes, fastZero, nbd.ZeroFast},
+		{cmdTrim, 0, block.ZeroOptions{Reclaim: true}},
+		{cmdTrim, fua, block.ZeroOptions{Reclaim: true, Durable: true}},
+		{cmdZeroes, 0, block.ZeroOptions{}},
+		{cmdZeroes, fua | noHole, block.ZeroOptions{Durable: true, KeepAllocated: true}},
+		{cmdZeroes, fastZero, block.ZeroOptions{Fast: true}},
 	} {
 		m := newMemory(1 << 20)
 		c := serve(t, exports{"a": m}, nbd.Config{}).open(t, "a", simple)
@@ -268,8 +269,8 @@ func TestZeroModes(t *testing.T) {
 		if no := c.simple(0); no != 0 {
 			t.Errorf("command %d answers %d", tc.cmd, no)
 		}
-		if got := nbd.ZeroMode(m.lastMode.Load()); got != tc.want {
-			t.Errorf("command %d with flags %#x: mode %#x, want %#x", tc.cmd, tc.flags, got, tc.want)
+		if got := *m.lastZero.Load(); got != tc.want {
+			t.Errorf("command %d with flags %#x: got %+v, want %+v", tc.cmd, tc.flags, got, tc.want)
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"sheepdog/recovery"
 	"sheepdog/recovery/scrub"
 	"sheepdog/sheep"
+	"sheepdog/sheep/front/export"
 	"sheepdog/sheep/node"
 	"sheepdog/sheep/rpc/auth"
 )
@@ -53,7 +54,7 @@ type config struct {
 	scrub        scrub.Config
 
 	nbd       node.NBDConfig
-	vhostUser node.VhostUserConfig
+	vhostUser export.VhostUserConfig
 
 	metrics        string // host:port of the HTTP server; empty means none
 	metricsClients auth.Hosts

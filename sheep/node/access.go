@@ -9,7 +9,6 @@ import (
 	"slices"
 	"time"
 
-	"sheepdog/nbd"
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/rpc/auth"
@@ -31,7 +30,7 @@ func (n *node) poolConfig() peer.PoolConfig {
 
 // announceAccess logs whom the node serves at its native sockets.
 func (n *node) announceAccess(listeners []net.Listener) {
-	n.public = slices.ContainsFunc(listeners, nbd.PublicListener)
+	n.public = slices.ContainsFunc(listeners, wire.Public)
 	switch keys := n.cfg.Access.Keys; {
 	case !keys.Open():
 		n.log.Info("this node asks for the cluster key", "file", keys.File(), "keys", keys.String())
@@ -103,7 +102,7 @@ func (n *node) admitNBD(listeners []net.Listener) func(net.Conn) (func(), bool) 
 		return nil
 	}
 	const remedy = "name the clients with --nbd-clients, or use --nbd-tls=require with --nbd-tls-ca"
-	if !policy.Keys.Open() && len(policy.Clients) == 0 && slices.ContainsFunc(listeners, nbd.PublicListener) {
+	if !policy.Keys.Open() && len(policy.Clients) == 0 && slices.ContainsFunc(listeners, wire.Public) {
 		n.log.Warn("the cluster is closed, so NBD serves no other machine: " + remedy)
 	}
 	if len(policy.Clients) > 0 && (cfg.ReadOnly || len(cfg.Globs) > 0) {

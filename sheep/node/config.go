@@ -15,6 +15,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/front/attachment"
+	"sheepdog/sheep/front/export"
 	"sheepdog/sheep/front/native"
 	"sheepdog/sheep/replica"
 	"sheepdog/sheep/rpc/auth"
@@ -54,7 +55,7 @@ type Config struct {
 	Metrics        string     // host:port of the metrics and the status page; empty switches all measuring off
 	MetricsClients auth.Hosts // who may ask for them; nil means everybody
 
-	VhostUser VhostUserConfig
+	VhostUser export.VhostUserConfig
 
 	// MaxFiles is how many files the process may have open; 0 means 1024. Native clients
 	// get a quarter of them, NBD clients an eighth, vhost-user a sixteenth. The store

@@ -39,7 +39,7 @@ func (n *node) openNBD(ctx context.Context) (s nbdService, err error) {
 			return s, err
 		}
 	}
-	s.server = nbd.NewServer(n.exports(cfg), nbd.Config{
+	s.server = nbd.NewServer(n.volumes.NBD(cfg.Globs), nbd.Config{
 		TLS: crypt, TLSRequire: cfg.TLS.Require, DefaultExport: cfg.DefaultExport, ReadOnly: cfg.ReadOnly,
 		MaxConns: min(cfg.MaxConns, max(n.cfg.MaxFiles/16, 1)), MaxInFlight: cfg.MaxMemory, HandshakeTimeout: cfg.HandshakeTimeout,
 		Admit: n.admitNBD(s.listeners), DrainTimeout: drainTimeout, Log: n.log,
@@ -66,7 +66,7 @@ func (cfg NBDConfig) listen(ctx context.Context) (all []net.Listener, err error)
 		}
 	}
 	for _, l := range all {
-		if nbd.PublicListener(l) && !cfg.TLS.Require && !cfg.Insecure {
+		if wire.Public(l) && !cfg.TLS.Require && !cfg.Insecure {
 			return all, fmt.Errorf("NBD socket %v can be reached from other machines: use --nbd-tls=require with a certificate, or say --nbd-insecure", l.Addr())
 		}
 	}

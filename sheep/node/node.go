@@ -22,6 +22,7 @@ import (
 	"sheepdog/sheep/base/placement"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/front/attachment"
+	"sheepdog/sheep/front/export"
 	"sheepdog/sheep/front/metrics"
 	"sheepdog/sheep/front/native"
 	"sheepdog/sheep/front/qos"
@@ -32,7 +33,6 @@ import (
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/rpc/wire"
 	"sheepdog/sheep/store"
-	"sheepdog/sheep/volume/blockdev"
 	"sheepdog/sheep/volume/vdi"
 )
 
@@ -76,8 +76,9 @@ type node struct {
 	limiter  *qos.Limiter
 	metrics  *metrics.Recorder // nil without Config.Metrics
 	ops      *vdi.Operations
-	disks    *diskHost
-	open     blockdev.Shared[diskKey, opener]
+	guard    *vdi.Guard
+	attached *attachment.Host
+	volumes  *export.Volumes
 	server   *native.Server
 	pools    pools
 	weights  *weights
@@ -130,7 +131,7 @@ func Run(ctx context.Context, cfg Config, ready func()) (err error) {
 		return err
 	}
 	defer stopMonitor()
-	if err := cfg.VhostUser.makeDir(); err != nil {
+	if err := cfg.VhostUser.MakeDir(); err != nil {
 		return err
 	}
 	listeners, err := n.listen(ctx)
@@ -248,21 +249,22 @@ func (n *node) build() error {
 		Took: n.metrics.Timer(metrics.Gateway),
 	})
 	n.limiter = qos.New(n.cluster, peer.NewPeers(n.pools.urgent), n.metrics.Throttled)
-	n.disks = &diskHost{
-		Guard: guard, front: n.requests.Track(guard), ops: n.ops, gateway: n.gateway, cluster: n.cluster,
-		limiter: n.limiter, metrics: n.metrics,
-	}
-	n.disks.attachments = attachment.NewHost(n.cluster, peer.NewPeers(n.pools.urgent), n.disks.front, n.gateway.Go, n.log)
+	front := n.requests.Track(guard)
+	n.guard, n.attached = guard, attachment.NewHost(n.cluster, peer.NewPeers(n.pools.urgent), front, n.gateway.Go, n.log)
+	n.volumes = export.New(export.Parts{
+		Guard: guard, Requests: front, Operations: n.ops, Gateway: n.gateway, Cluster: n.cluster, Attachments: n.attached,
+		Limiter: n.limiter, Metrics: n.metrics,
+	})
 	if n.cfg.Attach != nil {
 		n.cfg.Attach(Parts{
-			Host: n.disks, Attachments: n.disks.attachments, Guard: guard, Fanout: n.fanout, Replica: n.replica, Store: n.store, Recovery: n.recovery, Cluster: n.cluster,
+			Host: n.volumes.Host(), Attachments: n.attached, Guard: guard, Fanout: n.fanout, Replica: n.replica, Store: n.store, Recovery: n.recovery, Cluster: n.cluster,
 		})
 	}
 	d := native.NewDaemon(native.Parts{
 		Guard: guard, OwnerGuard: guard, Requests: n.requests, Operations: n.ops, Attributes: n.ops, Cluster: n.cluster,
 		Store: n.store, Replica: n.replica, Copies: n.replica, Changes: n.replica, Recovery: n.recovery, Strips: n.strips,
 		Owner:       func(from sheep.Incarnation) native.Owner { return owner{n.gateway.Owned(from), guard} },
-		Attachments: n.disks.attachments, ControlCache: n.controlCache, PeerEpoch: n.peerEpoch, Limiter: n.limiter, Metrics: n.metrics,
+		Attachments: n.attached, ControlCache: n.controlCache, PeerEpoch: n.peerEpoch, Limiter: n.limiter, Metrics: n.metrics,
 		Reports: n.reports(), Recreate: n.recreate, Salvage: n.recovery.Salvage, Trash: trashView{n.store, n.strips}, Reweight: n.weights.measure,
 		Hello: hello, Disks: n.store, Locks: n.cfg.Locks, FixedVNodes: n.cfg.VNodes != 0, Kill: func() { n.stop(sheep.ErrKilled) },
 		Keys: n.cfg.Access.Keys, Level: n.cfg.LogLevel, Log: n.log,

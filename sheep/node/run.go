@@ -10,6 +10,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/front/vhostuser"
 )
 
 const (
@@ -61,8 +62,11 @@ func (n *node) run(ctx context.Context, listeners []net.Listener, nbd nbdService
 		n.stop(socketErr)
 	})
 	exports.Go(func() { nbdErr = n.export(exporting, nbd) })
-	exports.Go(func() { n.serveVhostUser(exporting) })
-	exports.Go(func() { n.disks.attachments.Run(exporting) })
+	exports.Go(func() {
+		files := max(n.cfg.MaxFiles/32, 1) // for the sockets, and again for their connections
+		n.volumes.ServeVhostUser(exporting, n.cfg.VhostUser, vhostuser.Config{MaxFiles: files, DrainTimeout: drainTimeout, Log: n.log})
+	})
+	exports.Go(func() { n.attached.Run(exporting) })
 	membership.Go(func() {
 		memberErr = n.cluster.Run(member)
 		n.stop(memberErr)
@@ -158,7 +162,7 @@ func (n *node) retire(exports *sync.WaitGroup) {
 func (n *node) finishReleases() {
 	ctx, cancel := context.WithTimeout(context.Background(), releaseTimeout)
 	defer cancel()
-	if err := n.disks.FinishReleases(ctx); err != nil {
+	if err := n.guard.FinishReleases(ctx); err != nil {
 		n.log.Warn("some released objects are not counted, they may leak", "err", err)
 	}
 }

@@ -8,13 +8,14 @@ import (
 	"time"
 
 	"sheepdog/sheep/admin/remote"
+	"sheepdog/sheep/front/export"
 	"sheepdog/sheep/node"
 	"sheepdog/tests/lib/nbdclient"
 	"sheepdog/tests/lib/vhostclient"
 )
 
 func withVhostUser(cfg *node.Config) {
-	cfg.VhostUser = node.VhostUserConfig{Dir: fmt.Sprint("vhost", cfg.Zone), Globs: []string{"disk*", "*/*"}}
+	cfg.VhostUser = export.VhostUserConfig{Dir: fmt.Sprint("vhost", cfg.Zone), Globs: []string{"disk*", "*/*"}}
 }
 
 // awaitSockets waits until the first node has exactly the sockets want.

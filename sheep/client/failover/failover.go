@@ -10,6 +10,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/rpc"
 	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/wire"
 )
 
 // Config holds the options of a Client. The zero value works.
@@ -91,7 +92,7 @@ type Client struct {
 	seq       uint64                        // guarded by mu; of the last buffered write
 	locks     map[*Lock]struct{}            // guarded by mu
 	inFlight  map[*change]struct{}          // guarded by mu; writes without an answer
-	buffers   [bufferClasses + 1]sync.Pool  // of *[]byte
+	buffers   wire.Buffers
 }
 
 // New returns a Client that starts at addr, host:port. It connects in the

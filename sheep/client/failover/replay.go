@@ -5,12 +5,12 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"math/bits"
 	"slices"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/rpc"
 	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/wire"
 )
 
 // A replayBuffer holds the unflushed writes to one VDI. The Client's mu guards its
@@ -54,7 +54,7 @@ type bufferedWrite struct {
 	seq  uint64
 	id   sheep.ObjectID
 	off  uint32
-	data *[]byte
+	data *wire.Buffer
 }
 
 // writeCost is the overhead of a buffered write in bytes.
@@ -165,7 +165,9 @@ func (f *Client) buffer(p *endpoint, c change) (buffered bool, full <-chan struc
 	if len(v.writes) == 0 && c.lock != nil {
 		v.tenure = c.lock.tenure
 	}
-	v.writes = append(v.writes, bufferedWrite{seq: f.seq, id: c.id, off: c.off, data: f.copyOf(c.payload)})
+	data := f.buffers.Get(len(c.payload)) // the caller reuses the payload after the answer
+	copy(data.B, c.payload)
+	v.writes = append(v.writes, bufferedWrite{seq: f.seq, id: c.id, off: c.off, data: data})
 	v.bytes += int64(len(c.payload)) + writeCost
 	if v.bytes > f.cfg.Unflushed/2 && v.flushing == nil && f.ctx.Err() == nil {
 		v.flushing = make(chan struct{})
@@ -283,24 +285,6 @@ func (f *Client) forget(v *replayBuffer, which func(sheep.ObjectID) bool) {
 
 // recycle gives the memory of w back. The caller holds mu.
 func (f *Client) recycle(v *replayBuffer, w bufferedWrite) {
-	v.bytes -= int64(len(*w.data)) + writeCost
-	f.buffers[bufferClass(cap(*w.data))].Put(w.data)
-}
-
-// Buffers are pooled by size: powers of two up to the largest request.
-const bufferClasses = 23
-
-// bufferClass returns the class of buffers of at least n bytes.
-func bufferClass(n int) int { return min(bits.Len(uint(max(n, 1)-1)), bufferClasses) }
-
-// copyOf copies a payload into pooled memory, because the caller reuses p after the
-// answer.
-func (f *Client) copyOf(p []byte) *[]byte {
-	class := bufferClass(len(p))
-	if b, ok := f.buffers[class].Get().(*[]byte); ok && cap(*b) >= len(p) {
-		*b = append((*b)[:0], p...)
-		return b
-	}
-	b := append(make([]byte, 0, max(len(p), 1<<class)), p...)
-	return &b
+	v.bytes -= int64(len(w.data.B)) + writeCost
+	f.buffers.Put(w.data)
 }

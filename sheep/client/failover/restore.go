@@ -12,6 +12,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/rpc"
 	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/wire"
 	"sheepdog/sheep/volume/inode"
 )
 
@@ -99,7 +100,7 @@ func (f *Client) repeat(ctx context.Context, p *endpoint, writes []bufferedWrite
 			Body: proto.ObjectBody{ID: w.id, Off: w.off}.Body(),
 		}
 		bounded, cancel := context.WithTimeout(ctx, restoreTimeout)
-		resp, _, err := p.conn.Do(bounded, h, *w.data, nil)
+		resp, _, err := p.conn.Do(bounded, h, w.data.B, nil)
 		cancel()
 		switch {
 		case err != nil:
@@ -125,7 +126,7 @@ func (f *Client) repeat(ctx context.Context, p *endpoint, writes []bufferedWrite
 // the other parts would show old data to readers and snapshots for a moment. A reader may have
 // seen an unanswered write too, so its bytes take the place of the buffered ones.
 func (f *Client) latest(writes []bufferedWrite) (parts []bufferedWrite) { // by offset, without overlaps
-	endOf := func(w bufferedWrite) uint32 { return w.off + uint32(len(*w.data)) }
+	endOf := func(w bufferedWrite) uint32 { return w.off + uint32(len(w.data.B)) }
 	for _, w := range slices.Backward(writes) {
 		i := sort.Search(len(parts), func(i int) bool { return endOf(parts[i]) > w.off })
 		for from := w.off; from < endOf(w); from, i = endOf(parts[i]), i+1 {
@@ -134,7 +135,7 @@ func (f *Client) latest(writes []bufferedWrite) (parts []bufferedWrite) { // by 
 				to = min(to, parts[i].off)
 			}
 			if from < to {
-				parts = slices.Insert(parts, i, bufferedWrite{id: w.id, off: from, data: new((*w.data)[from-w.off : to-w.off])})
+				parts = slices.Insert(parts, i, bufferedWrite{id: w.id, off: from, data: &wire.Buffer{B: w.data.B[from-w.off : to-w.off]}})
 			}
 		}
 	}
@@ -143,8 +144,8 @@ func (f *Client) latest(writes []bufferedWrite) (parts []bufferedWrite) { // by 
 	for c := range f.inFlight {
 		for _, w := range parts {
 			if from, to := max(c.off, w.off), min(c.off+uint32(len(c.payload)), endOf(w)); c.id == w.id && from < to {
-				*w.data = slices.Clone(*w.data) // the buffer keeps what was answered
-				copy((*w.data)[from-w.off:to-w.off], c.payload[from-c.off:])
+				w.data.B = slices.Clone(w.data.B) // the buffer keeps what was answered
+				copy(w.data.B[from-w.off:to-w.off], c.payload[from-c.off:])
 			}
 		}
 	}
@@ -158,7 +159,7 @@ var errChanged = errors.New("the cluster has lost it, or another client has over
 func (f *Client) verify(ctx context.Context, p *endpoint, writes []bufferedWrite) error {
 	from, to := writes[0].off, writes[0].off
 	for _, w := range writes {
-		from, to = min(from, w.off), max(to, w.off+uint32(len(*w.data)))
+		from, to = min(from, w.off), max(to, w.off+uint32(len(w.data.B)))
 	}
 	for ; from < to; from += rpc.MaxTransfer {
 		switch err := f.compare(ctx, p, extent{writes[0].id, from, min(to, from+rpc.MaxTransfer)}, writes); {
@@ -188,8 +189,8 @@ func (f *Client) compare(ctx context.Context, p *endpoint, x extent, writes []bu
 	}
 	want := bytes.Clone(got)
 	for _, w := range writes {
-		if from, to := max(w.off, x.off), min(w.off+uint32(len(*w.data)), x.end); from < to {
-			copy(want[from-x.off:], (*w.data)[from-w.off:])
+		if from, to := max(w.off, x.off), min(w.off+uint32(len(w.data.B)), x.end); from < to {
+			copy(want[from-x.off:], w.data.B[from-w.off:])
 		}
 	}
 	f.mu.Lock()

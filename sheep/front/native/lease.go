@@ -48,8 +48,9 @@ func (d *Daemon) readLeased(ctx context.Context, vdi sheep.VDIID, read func() er
 			if d.Cluster.View().Status == cluster.Killed || time.Since(begin) > leaseTimeout {
 				return errNoLease
 			}
-			wait(ctx, leaseRetry)
-			if ctx.Err() != nil {
+			select {
+			case <-time.After(leaseRetry):
+			case <-ctx.Done():
 				return errNoLease
 			}
 		}

@@ -2,7 +2,6 @@ package native
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -158,21 +157,8 @@ func New(handler Handler, log *slog.Logger, cfg Config) *Server {
 // Serve returns when all its goroutines have ended. The error is that of the failed
 // listener, or nil.
 func (s *Server) Serve(ctx context.Context, listeners ...net.Listener) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	errs := make([]error, len(listeners))
-	var accepting, serving sync.WaitGroup
-	for i, l := range listeners {
-		accepting.Go(func() {
-			defer cancel()
-			errs[i] = s.accept(ctx, l, &serving)
-		})
-	}
-	<-ctx.Done()
-	for _, l := range listeners {
-		l.Close()
-	}
-	accepting.Wait()
+	var serving sync.WaitGroup
+	err := wire.Accept(ctx, s.door.Log, func(nc net.Conn) { s.start(nc, &serving) }, listeners...)
 	s.eachConn((*conn).halt)
 	expel := time.AfterFunc(s.cfg.Grace+cutOff, func() { s.eachConn((*conn).cut) })
 	grace := time.AfterFunc(s.cfg.Grace, func() { s.stopWork(errStopped) })
@@ -181,44 +167,28 @@ func (s *Server) Serve(ctx context.Context, listeners ...net.Listener) error {
 	expel.Stop()
 	s.stopWork(errStopped)
 	s.workers.close()
-	return errors.Join(errs...)
+	return err
 }
 
 // CancelInFlight cancels all current and future requests. A node calls it after it has
 // left the cluster, when they could only wait in vain.
 func (s *Server) CancelInFlight() { s.stopWork(errStopped) }
 
-// accept accepts connections until ctx ends.
-func (s *Server) accept(ctx context.Context, l net.Listener, serving *sync.WaitGroup) error {
-	for {
-		nc, err := l.Accept()
-		switch {
-		case ctx.Err() != nil:
-			if err == nil {
-				nc.Close()
-			}
-			return nil
-		case outOfFiles(err):
-			s.log.Error("cannot accept connections: raise the limit of open files", "err", err)
-			wait(ctx, 100*time.Millisecond)
-			continue
-		case err != nil:
-			return fmt.Errorf("accept on %v: %w", l.Addr(), err)
-		}
-		c := newConn(s, nc)
-		if c.pass.Role() != sheep.RoleStranger { // the gate bounds strangers, so they never evict a client
-			c.takeSeat()
-		}
-		s.mu.Lock()
-		s.conns[c] = struct{}{}
-		s.mu.Unlock()
-		serving.Go(func() {
-			c.serve()
-			s.mu.Lock()
-			defer s.mu.Unlock()
-			delete(s.conns, c)
-		})
+// start serves a new connection on a goroutine of serving.
+func (s *Server) start(nc net.Conn, serving *sync.WaitGroup) {
+	c := newConn(s, nc)
+	if c.pass.Role() != sheep.RoleStranger { // the gate bounds strangers, so they never evict a client
+		c.takeSeat()
 	}
+	s.mu.Lock()
+	s.conns[c] = struct{}{}
+	s.mu.Unlock()
+	serving.Go(func() {
+		c.serve()
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		delete(s.conns, c)
+	})
 }
 
 // eachConn calls fn for each connection while it holds s.mu. fn must not block.

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"sheepdog/sheep/base/block"
 	"sheepdog/sheep/rpc/wire"
 )
 
@@ -25,8 +26,8 @@ type conn struct {
 	source wire.Source
 	held   atomic.Int64 // bytes taken out of the server's budget
 
-	client Client
-	end    context.CancelCauseFunc // ends client.Present, and with it the connection
+	present context.Context         // ends when the front end has gone
+	end     context.CancelCauseFunc // ends present, and with it the connection
 
 	// Owned by the control goroutine.
 	queues    map[uint32]*queue
@@ -37,9 +38,9 @@ type conn struct {
 
 func newConn(s *Server, socket *net.UnixConn, export Export, log *limitedLog) *conn {
 	c := &conn{srv: s, socket: socket, source: wire.SourceOf(socket), log: log, queues: make(map[uint32]*queue), backend: noFD}
-	c.client.Present, c.end = context.WithCancelCause(context.Background())
-	c.client.Conn = socket
-	c.disk = &disk{export: export, client: c.client, interval: s.cfg.PollInterval, log: log, sem: make(chan struct{}, 1)}
+	c.present, c.end = context.WithCancelCause(context.Background())
+	client := block.Client{Addr: "unix", Conn: socket, Present: func(uint64) context.Context { return c.present }, Left: c.left}
+	c.disk = &disk{export: export, client: client, interval: s.cfg.PollInterval, log: log, sem: make(chan struct{}, 1)}
 	return c
 }
 
@@ -61,7 +62,7 @@ func (c *conn) serve(serving context.Context) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(serving))
 	defer cancel()
 	defer c.end(nil)
-	context.AfterFunc(c.client.Present, func() { c.socket.SetDeadline(past) })
+	context.AfterFunc(c.present, func() { c.socket.SetDeadline(past) })
 	helpers.Go(func() {
 		awaitDrainTimeout(ctx, serving, c.srv.cfg.DrainTimeout)
 		c.end(nil)
@@ -70,14 +71,14 @@ func (c *conn) serve(serving context.Context) {
 
 	messages, polled := make(chan *message), make(chan struct{}, 1)
 	helpers.Go(func() { c.end(c.receive(messages)) })
-	err := c.disk.readSize(c.client.Present)
+	err := c.disk.readSize(c.present)
 	if err == nil {
-		helpers.Go(func() { c.disk.watchSize(c.client.Present, polled) })
+		helpers.Go(func() { c.disk.watchSize(c.present, polled) })
 		err = c.control(ctx, serving.Done(), messages, polled)
 	}
 	if err != nil {
 		c.end(err)
-		if err := context.Cause(c.client.Present); !errors.Is(err, io.EOF) && serving.Err() == nil {
+		if err := context.Cause(c.present); !errors.Is(err, io.EOF) && serving.Err() == nil {
 			c.log.warn("vhost-user connection ended", err)
 		}
 	}
@@ -106,7 +107,7 @@ func (c *conn) receive(messages chan<- *message) error {
 		}
 		select {
 		case messages <- m:
-		case <-c.client.Present.Done():
+		case <-c.present.Done():
 			m.close()
 			return nil
 		}
@@ -125,8 +126,8 @@ func (c *conn) control(ctx context.Context, drain <-chan struct{}, messages <-ch
 			c.announceSize()
 		case <-c.purge:
 			c.mem.purge()
-		case <-c.client.Present.Done():
-			return context.Cause(c.client.Present)
+		case <-c.present.Done():
+			return context.Cause(c.present)
 		case <-drain:
 			return nil
 		}
@@ -152,7 +153,7 @@ func (c *conn) handle(ctx context.Context, m *message) error {
 	if wasRunning && !c.running() {
 		c.stopped(ctx)
 	}
-	if err := context.Cause(c.client.Present); err != nil {
+	if err := context.Cause(c.present); err != nil {
 		return err // a reply would tell the front end that abandoned requests are complete
 	}
 	if reply.payload == nil && m.flags&flagNeedReply != 0 {
@@ -205,7 +206,13 @@ func (c *conn) close(ctx context.Context) {
 	}
 	c.srv.files.Release(queueFiles * int64(len(c.queues)))
 	c.mem.close()
-	c.end(nil) // see Client.Left
+	c.end(nil) // see left
 	c.disk.close(ctx)
 	closeFD(c.backend)
+}
+
+// left reports whether the front end has hung up, or has handed its guest to the target of a
+// migration. It is false if the server has ended the connection.
+func (c *conn) left() bool {
+	return c.present.Err() == nil || errors.Is(context.Cause(c.present), io.EOF)
 }

@@ -4,24 +4,26 @@ import (
 	"context"
 	"sync/atomic"
 	"time"
+
+	"sheepdog/sheep/base/block"
 )
 
 // A disk is the Export as one connection uses it. The first queue that starts opens the
 // Device. So the target of a live migration can connect while the source has the disk.
 type disk struct {
 	export   Export
-	client   Client
+	client   block.Client
 	interval time.Duration
 	log      *limitedLog
 	size     atomic.Uint64 // bytes; only grows
 
 	sem chan struct{} // of capacity 1; guards dev
-	dev Device        // nil while closed
+	dev block.Device  // nil while closed
 }
 
 // open returns the open Device. It tries until it succeeds, and returns nil if giveUp is
 // closed first.
-func (d *disk) open(ctx context.Context, giveUp <-chan struct{}) Device {
+func (d *disk) open(ctx context.Context, giveUp <-chan struct{}) block.Device {
 	if !d.acquire(giveUp) {
 		return nil
 	}
@@ -96,7 +98,7 @@ func (d *disk) readSize(ctx context.Context) error {
 	}
 	defer d.release()
 	if d.dev != nil {
-		if err := d.dev.Refresh(ctx); err != nil {
+		if _, err := d.dev.Size(ctx); err != nil {
 			return err
 		}
 	}

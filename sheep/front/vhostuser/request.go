@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"sheepdog/sheep/base/block"
 	"sheepdog/sheep/rpc/wire"
 )
 
@@ -138,7 +139,7 @@ func (r *runner) read(ctx context.Context, req *request, p []byte, off uint64) e
 // deliver copies p to the guest. It does not after a hang-up: the next connection may have
 // completed the request, and the guest may have reused the buffer.
 func (r *runner) deliver(req *request, p []byte) error {
-	if err := r.conn.client.Present.Err(); err != nil {
+	if err := r.conn.present.Err(); err != nil {
 		return err
 	}
 	if err := req.writable.write(&r.conn.mem, p); err != nil {
@@ -152,7 +153,7 @@ func (r *runner) write(ctx context.Context, req *request, p []byte, off uint64) 
 	if err := req.readable.read(&r.conn.mem, p); err != nil {
 		return err
 	}
-	if err := r.conn.client.Present.Err(); err != nil {
+	if err := r.conn.present.Err(); err != nil {
 		return err // as in deliver, p may hold other data by now
 	}
 	return r.dev.Write(ctx, p, off, r.writeThrough)
@@ -190,6 +191,6 @@ func (r *runner) zero(ctx context.Context, req *request) error {
 	if err := r.checkRange(sector, n); err != nil || n == 0 {
 		return err
 	}
-	mode := ZeroMode{Durable: r.writeThrough, Discard: req.kind == blkDiscard, KeepAllocated: req.zeroes.allocate}
-	return r.dev.Zero(ctx, sector*sectorSize, n, mode)
+	opt := block.ZeroOptions{Durable: r.writeThrough, Reclaim: req.kind == blkDiscard, KeepAllocated: req.zeroes.allocate}
+	return r.dev.Zero(ctx, sector*sectorSize, n, opt)
 }

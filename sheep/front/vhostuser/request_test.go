@@ -64,9 +64,9 @@ func TestZeroes(t *testing.T) {
 		status              byte
 		event               string
 	}{
-		{vc.Discard, 1, 0, ok, "Zero 512 4096 {Durable:false KeepAllocated:false Discard:true}"},
-		{vc.WriteZeroes, 1, 0, ok, "Zero 512 4096 {Durable:false KeepAllocated:true Discard:false}"},
-		{vc.WriteZeroes, 1, 1, ok, "Zero 512 4096 {Durable:false KeepAllocated:false Discard:false}"},
+		{vc.Discard, 1, 0, ok, "Zero 512 4096 {Durable:false KeepAllocated:false Reclaim:true Fast:false}"},
+		{vc.WriteZeroes, 1, 0, ok, "Zero 512 4096 {Durable:false KeepAllocated:true Reclaim:false Fast:false}"},
+		{vc.WriteZeroes, 1, 1, ok, "Zero 512 4096 {Durable:false KeepAllocated:false Reclaim:false Fast:false}"},
 		{vc.Discard, 1, 1, unsupported, ""},
 		{vc.WriteZeroes, 1, 2, unsupported, ""},
 		{vc.Discard, diskSize/512 - 7, 0, ioError, ""},

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"sheepdog/sheep/base/block"
 	"sheepdog/sheep/rpc/wire"
 )
 
@@ -33,7 +34,7 @@ const (
 type runner struct {
 	conn         *conn
 	queue        *queue
-	dev          Device
+	dev          block.Device
 	writeThrough bool // the driver knows no flush
 
 	taking context.Context // ends when the runner is to take no more requests
@@ -50,7 +51,7 @@ type runner struct {
 // startRunner serves q until drain is called. ctx is for the calls of the Device.
 func startRunner(ctx context.Context, q *queue) *runner {
 	r := &runner{conn: q.conn, queue: q, writeThrough: !q.conn.mem.has(featureFlush), tasks: make(chan *request)}
-	r.taking, r.drain = context.WithCancel(q.conn.client.Present)
+	r.taking, r.drain = context.WithCancel(q.conn.present)
 	r.inline.TakeOver = func() {
 		r.latency[blkRead].Reset()
 		r.latency[blkWrite].Reset()
@@ -65,7 +66,7 @@ func startRunner(ctx context.Context, q *queue) *runner {
 		q.call.signal() // an earlier server may have died between a completion and its interrupt
 		giveUp := r.taking.Done()
 		if left > 0 { // a stopped queue must have no request in flight
-			giveUp = q.conn.client.Present.Done()
+			giveUp = q.conn.present.Done()
 		}
 		if r.dev = q.conn.disk.open(ctx, giveUp); r.dev != nil {
 			r.poll(ctx)
@@ -144,7 +145,7 @@ func (r *runner) admit(req *request) bool {
 	}
 	if !c.srv.budget.TryTake(req.cost, c) {
 		r.interrupt()
-		if !c.srv.budget.Take(req.cost, c, c.client.Present.Done()) {
+		if !c.srv.budget.Take(req.cost, c, c.present.Done()) {
 			return false
 		}
 	}
@@ -202,7 +203,7 @@ func (r *runner) serve(ctx context.Context, req *request) {
 	if errors.Is(err, syscall.ESHUTDOWN) {
 		c.end(err)
 	}
-	if c.client.Present.Err() == nil { // otherwise the request stays in flight for the next connection
+	if c.present.Err() == nil { // otherwise the request stays in flight for the next connection
 		r.complete(req, err)
 	}
 	c.srv.requests.Put(req)

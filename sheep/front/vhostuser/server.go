@@ -18,9 +18,6 @@ const (
 	// requestMemory bounds the bytes of the requests in flight of all guests.
 	requestMemory = 256 << 20
 
-	// acceptRetry is the pause after a failed accept.
-	acceptRetry = 100 * time.Millisecond
-
 	// connFiles counts the socket of a connection and its back-end channel.
 	connFiles = 2
 
@@ -78,29 +75,21 @@ func NewServer(cfg Config) *Server {
 // Closing l leaves the connections alone. When ctx ends, Serve closes l, completes the
 // requests that it has begun, flushes, and disconnects the front ends.
 func (s *Server) Serve(ctx context.Context, l *net.UnixListener, export Export) {
-	defer context.AfterFunc(ctx, func() { l.Close() })()
 	var conns sync.WaitGroup
 	defer conns.Wait()
 	log := &limitedLog{log: s.cfg.Log.With("vdi", export.Name())}
-	for {
-		socket, err := l.AcceptUnix()
-		switch {
-		case errors.Is(err, net.ErrClosed):
-			return
-		case err != nil:
-			log.warn("vhost-user connection not accepted", err)
-			time.Sleep(acceptRetry)
-		case !s.files.TryAcquire(connFiles):
+	_ = wire.Accept(ctx, log.log, func(socket net.Conn) { // fails only when the caller closes l
+		if !s.files.TryAcquire(connFiles) {
 			log.warn("vhost-user connection not accepted", errNoFiles)
 			socket.Close()
-		default:
-			conns.Go(func() {
-				defer socket.Close()
-				defer s.files.Release(connFiles)
-				newConn(s, socket, export, log).serve(ctx)
-			})
+			return
 		}
-	}
+		conns.Go(func() {
+			defer socket.Close()
+			defer s.files.Release(connFiles)
+			newConn(s, socket.(*net.UnixConn), export, log).serve(ctx)
+		})
+	}, l)
 }
 
 // logInterval is the least time between two equal messages about one export.

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"sheepdog/sheep/base/block"
 	"sheepdog/sheep/front/vhostuser"
 	vc "sheepdog/tests/lib/vhostclient"
 )
@@ -67,15 +68,25 @@ func (d *memoryDisk) count(text string) int {
 func (d *memoryDisk) Name() string                         { return "a name of more than twenty bytes" }
 func (d *memoryDisk) Size(context.Context) (uint64, error) { return d.size.Load(), nil }
 func (d *memoryDisk) Flush(ctx context.Context) error      { return d.call(ctx, "Flush") }
-func (d *memoryDisk) Refresh(ctx context.Context) error    { return d.call(ctx, "Refresh") }
 func (d *memoryDisk) Acked(err error)                      { d.call(context.Background(), "Acked %v", err) }
 func (d *memoryDisk) Close() error                         { return d.call(context.Background(), "Close") }
 
-func (d *memoryDisk) Open(ctx context.Context, _ vhostuser.Client) (vhostuser.Device, error) {
+func (d *memoryDisk) Open(ctx context.Context, _ block.Client) (block.Device, error) {
 	if d.locked.Load() {
 		return nil, errors.New("in use")
 	}
-	return d, d.call(ctx, "Open")
+	return openDisk{d}, d.call(ctx, "Open")
+}
+
+// An openDisk is a memoryDisk as a Device.
+type openDisk struct{ *memoryDisk }
+
+func (d openDisk) Size(ctx context.Context) (uint64, error) {
+	return d.size.Load(), d.call(ctx, "Refresh")
+}
+
+func (d openDisk) Extents(context.Context, uint64, uint64, func(uint64, block.Extent) bool) error {
+	return errors.ErrUnsupported
 }
 
 func (d *memoryDisk) Limited() bool { return d.limited.Load() }
@@ -94,8 +105,8 @@ func (d *memoryDisk) Write(ctx context.Context, p []byte, off uint64, durable bo
 	return d.call(ctx, "Write %d %v", off, durable)
 }
 
-func (d *memoryDisk) Zero(ctx context.Context, off, n uint64, mode vhostuser.ZeroMode) error {
-	return d.call(ctx, "Zero %d %d %+v", off, n, mode)
+func (d *memoryDisk) Zero(ctx context.Context, off, n uint64, opt block.ZeroOptions) error {
+	return d.call(ctx, "Zero %d %d %+v", off, n, opt)
 }
 
 func (d *memoryDisk) copy(to, from []byte) {

@@ -5,31 +5,18 @@ import (
 	"context"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/block"
 )
 
 // An Extent is the allocation state of a range of a Disk.
-type Extent uint8
+type Extent = block.Extent
 
+// The states of a range.
 const (
-	// ExtentHole has no objects; it reads as zeroes.
-	ExtentHole Extent = iota
-
-	// ExtentData has objects of the disk's own. Parts of them may be zeroes.
-	ExtentData
-
-	// ExtentShared has objects that belong to a parent: the first write copies.
-	ExtentShared
+	ExtentHole   = block.Hole
+	ExtentData   = block.Data
+	ExtentShared = block.Shared
 )
-
-func (e Extent) String() string {
-	switch e {
-	case ExtentHole:
-		return "hole"
-	case ExtentData:
-		return "data"
-	}
-	return "shared"
-}
 
 // Extents yields the states of the n bytes from off, in order and without gaps. Adjacent
 // extents differ. It ends early if yield returns false or the caller (see For) has gone.

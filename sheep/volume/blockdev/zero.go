@@ -7,28 +7,15 @@ import (
 	"fmt"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/block"
 	"sheepdog/sheep/internal/parallel"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/volume/inode"
 )
 
-// ZeroOptions say how a Disk makes zeroes.
-type ZeroOptions struct {
-	// Durable puts the zeroes on stable storage before Zero returns. The release of
-	// whole objects is always durable.
-	Durable bool
-
-	// KeepAllocated reserves the space of the zeroes, so that later writes need no more.
-	KeepAllocated bool
-
-	// Reclaim also releases an object that the range covers in part, if only zeroes are
-	// left in it. That costs reads, and needs a LocalHost.
-	Reclaim bool
-
-	// Fast makes Zero fail with sheep.ErrNotSupported, before any change, if it would be
-	// as slow as writing data.
-	Fast bool
-}
+// ZeroOptions say how a Disk makes zeroes. The release of whole objects is always durable.
+// Reclaim needs a LocalHost. Fast fails with sheep.ErrNotSupported.
+type ZeroOptions = block.ZeroOptions
 
 // The steps of Zero. A batch of discards is small, because other writes to the map wait
 // while its objects are removed.

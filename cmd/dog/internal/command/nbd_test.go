@@ -13,6 +13,7 @@ import (
 	"sheepdog/cmd/dog/internal/command"
 	"sheepdog/nbd"
 	"sheepdog/nbd/attach"
+	"sheepdog/sheep/base/block"
 )
 
 // Two disks that can be opened and then do nothing.
@@ -32,17 +33,13 @@ func (exports) Stat(_ context.Context, name string) (nbd.Info, error) {
 	return nbd.Info{}, syscall.ENOENT
 }
 
-func (e exports) Open(ctx context.Context, name string, _ nbd.Client) (nbd.Device, error) {
+func (e exports) Open(ctx context.Context, name string, _ block.Client) (block.Device, nbd.Info, error) {
 	info, err := e.Stat(ctx, name)
-	return idle{info: info}, err
+	return idle{}, info, err
 }
 
-type idle struct {
-	nbd.Device
-	info nbd.Info
-}
+type idle struct{ block.Device }
 
-func (d idle) Info() nbd.Info              { return d.info }
 func (d idle) Flush(context.Context) error { return nil }
 func (d idle) Close() error                { return nil }
 

@@ -1,4 +1,4 @@
-package node
+package export
 
 import (
 	"context"
@@ -43,9 +43,9 @@ func (c VhostUserConfig) socketPath(name string) (string, error) {
 	return path, nil
 }
 
-// makeDir makes the directory, and fails if no socket could be made in it. It leaves an
+// MakeDir makes the directory, and fails if no socket could be made in it. It leaves an
 // existing directory as it is.
-func (c VhostUserConfig) makeDir() error {
+func (c VhostUserConfig) MakeDir() error {
 	if c.Dir == "" {
 		return nil
 	}
@@ -69,7 +69,7 @@ func (c VhostUserConfig) makeDir() error {
 // vhostSockets keeps a socket for each offered disk. One goroutine owns it.
 type vhostSockets struct {
 	cfg     VhostUserConfig
-	exports *exports
+	volumes *Volumes
 	server  *vhostuser.Server
 	limit   int // of listeners
 	log     *slog.Logger
@@ -79,23 +79,23 @@ type vhostSockets struct {
 	serving   sync.WaitGroup
 }
 
-// serveVhostUser serves guests until ctx ends. It makes no socket before the cluster serves,
-// because a front end copes better with a missing socket than with a failed handshake.
-func (n *node) serveVhostUser(ctx context.Context) {
-	cfg, files := n.cfg.VhostUser, max(n.cfg.MaxFiles/32, 1) // for the sockets, and again for their connections
+// ServeVhostUser serves guests until ctx ends. It keeps at most server.MaxFiles sockets. It makes
+// none before the cluster serves, because a front end copes better with a missing socket than
+// with a failed handshake.
+func (v *Volumes) ServeVhostUser(ctx context.Context, cfg VhostUserConfig, server vhostuser.Config) {
 	if cfg.Dir == "" {
 		return
 	}
 	s := &vhostSockets{
-		cfg: cfg, limit: files, log: n.log, listeners: make(map[string]*net.UnixListener),
-		exports: n.exports(NBDConfig{Globs: cfg.Globs}),
-		server:  vhostuser.NewServer(vhostuser.Config{MaxFiles: files, DrainTimeout: drainTimeout, Log: n.log}),
+		cfg: cfg, limit: server.MaxFiles, log: server.Log, listeners: make(map[string]*net.UnixListener),
+		volumes: v,
+		server:  vhostuser.NewServer(server),
 	}
 	defer s.serving.Wait()
-	n.log.Info("disks are exported over vhost-user", "dir", cfg.Dir)
+	s.log.Info("disks are exported over vhost-user", "dir", cfg.Dir)
 	for ctx.Err() == nil {
-		changed, begin := n.cluster.Applied(), time.Now()
-		if n.cluster.View().Serving() == nil {
+		changed, begin := v.parts.Cluster.Applied(), time.Now()
+		if v.parts.Cluster.View().Serving() == nil {
 			s.update(ctx)
 		}
 		select {
@@ -113,7 +113,7 @@ func (n *node) serveVhostUser(ctx context.Context) {
 // update makes the sockets of new disks, and removes those of deleted ones.
 func (s *vhostSockets) update(ctx context.Context) {
 	disks, failed := make(map[string]bool), make(map[string]bool)
-	for _, v := range s.exports.visible() {
+	for _, v := range s.volumes.list(s.cfg.Globs) {
 		if v.Snapshot {
 			continue
 		}
@@ -158,6 +158,6 @@ func (s *vhostSockets) offer(ctx context.Context, name string) error {
 	}
 	listener := l.(*net.UnixListener)
 	s.listeners[name] = listener
-	s.serving.Go(func() { s.server.Serve(ctx, listener, vhostExport{s.exports, name}) })
+	s.serving.Go(func() { s.server.Serve(ctx, listener, vhostExport{s.volumes, name}) })
 	return nil
 }

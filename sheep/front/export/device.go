@@ -1,4 +1,4 @@
-package node
+package export
 
 import (
 	"context"
@@ -7,33 +7,32 @@ import (
 	"syscall"
 	"time"
 
-	"sheepdog/nbd"
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/block"
 	"sheepdog/sheep/front/attachment"
 	"sheepdog/sheep/front/metrics"
 	"sheepdog/sheep/volume/blockdev"
 )
 
-// A device is a disk as one NBD client or guest sees it.
+// A device is a volume as one connection has it open.
 type device struct {
-	connection
-	session *attachment.Session // nil for a snapshot
-	disk    *blockdev.Handle[opener]
-	info    nbd.Info // as the client was told
+	parts    *Parts
+	name     string
+	frontend metrics.Frontend
+	client   block.Client
+	session  *attachment.Session // nil for a snapshot
+	disk     *blockdev.Handle[opener]
 
 	caller sheep.Caller
 	writer *blockdev.Disk // the view for writes, made once to keep them free of allocations
 }
 
-var (
-	_ nbd.Acker     = (*device)(nil)
-	_ nbd.Throttler = (*device)(nil)
-)
+var _ block.Device = (*device)(nil)
 
 // view returns the disk for a request of n bytes that is dropped if the client goes first.
 func (d *device) view(n uint64, claim sheep.Claim) *blockdev.Disk {
 	by := d.caller
-	by.Present, by.Claim = d.present(n), claim
+	by.Present, by.Claim = d.client.Present(n), claim
 	return d.disk.For(&by)
 }
 
@@ -45,9 +44,6 @@ func (d *device) writerFor(n uint64) *blockdev.Disk {
 	return d.view(n, d.session)
 }
 
-func (d *device) Info() nbd.Info { return d.info }
-
-// Size implements nbd.Grower.
 func (d *device) Size(ctx context.Context) (uint64, error) {
 	err := d.view(0, nil).Refresh(ctx)
 	return d.disk.Size(), withErrno(err)
@@ -58,19 +54,13 @@ func (d *device) Read(ctx context.Context, p []byte, off uint64) (err error) {
 	return withErrno(d.disk.ReadAt(ctx, p, off))
 }
 
-func (d *device) Write(ctx context.Context, p []byte, off uint64, fua bool) (err error) {
+func (d *device) Write(ctx context.Context, p []byte, off uint64, durable bool) (err error) {
 	defer d.record(metrics.Write, len(p), d.now(), &err)
-	return d.change(ctx, !fua, func() error { return d.writer.WriteAt(ctx, p, off, fua) })
+	return d.change(ctx, !durable, func() error { return d.writer.WriteAt(ctx, p, off, durable) })
 }
 
-func (d *device) Zero(ctx context.Context, off, n uint64, mode nbd.ZeroMode) (err error) {
+func (d *device) Zero(ctx context.Context, off, n uint64, opt block.ZeroOptions) (err error) {
 	defer d.record(metrics.Discard, 0, d.now(), &err)
-	opt := blockdev.ZeroOptions{
-		Durable:       mode&nbd.ZeroFUA != 0,
-		KeepAllocated: mode&nbd.ZeroNoHole != 0,
-		Reclaim:       mode&nbd.ZeroTrim != 0,
-		Fast:          mode&nbd.ZeroFast != 0,
-	}
 	return d.change(ctx, !opt.Durable, func() error { return d.writerFor(n).Zero(ctx, off, n, opt) })
 }
 
@@ -87,19 +77,8 @@ func (d *device) change(ctx context.Context, deferred bool, fn func() error) err
 	return withErrno(d.session.Change(ctx, d.writer.Caller(), d.writer.VDI().ID, deferred, fn))
 }
 
-func (d *device) Extents(ctx context.Context, off, n uint64, yield func(length uint64, state nbd.ExtentState) bool) error {
-	return withErrno(d.view(n, nil).Extents(ctx, off, n, func(length uint64, x blockdev.Extent) bool { return yield(length, extentState(x)) }))
-}
-
-// extentState returns what a client is told of an extent.
-func extentState(x blockdev.Extent) nbd.ExtentState {
-	switch x {
-	case blockdev.ExtentHole:
-		return nbd.ExtentHole | nbd.ExtentZero
-	case blockdev.ExtentShared:
-		return nbd.ExtentShared
-	}
-	return 0
+func (d *device) Extents(ctx context.Context, off, n uint64, yield func(length uint64, e block.Extent) bool) error {
+	return withErrno(d.view(n, nil).Extents(ctx, off, n, yield))
 }
 
 func (d *device) Flush(ctx context.Context) (err error) {
@@ -112,7 +91,7 @@ func (d *device) Flush(ctx context.Context) (err error) {
 
 // now reads the clock only if the node has metrics.
 func (d *device) now() (t time.Time) {
-	if d.disk.Session.host.metrics != nil {
+	if d.parts.Metrics != nil {
 		t = time.Now()
 	}
 	return t
@@ -120,32 +99,22 @@ func (d *device) now() (t time.Time) {
 
 // record adds a request of n bytes to the metrics. A request whose client has gone is no failure.
 func (d *device) record(op metrics.Op, n int, began time.Time, err *error) {
-	s := d.disk.Session
-	if s.host.metrics == nil {
+	if d.parts.Metrics == nil {
 		return
 	}
-	q := metrics.Request{Frontend: metrics.Vhost, Op: op, VDI: s.sel.Name, Bytes: uint32(n), Took: time.Since(began)}
-	if d.caller.Client.Kind == sheep.KindNBD {
-		q.Frontend = metrics.NBD
-	}
-	q.Failed = *err != nil && sheep.IsAny(*err, syscall.EIO, syscall.ENOSPC) && d.present(0).Err() == nil
-	s.host.metrics.Client(q)
+	q := metrics.Request{Frontend: d.frontend, Op: op, VDI: d.name, Bytes: uint32(n), Took: time.Since(began)}
+	q.Failed = *err != nil && sheep.IsAny(*err, syscall.EIO, syscall.ENOSPC) && d.client.Present(0).Err() == nil
+	d.parts.Metrics.Client(q)
 }
 
-// Limited implements nbd.Throttler.
 func (d *device) Limited() bool {
-	s := d.disk.Session
-	return s.host.limiter.Limited(s.sel.Name)
+	return d.parts.Limiter.Limited(d.name)
 }
 
-// Throttle implements nbd.Throttler.
 func (d *device) Throttle(ctx context.Context, n uint32) error {
-	s := d.disk.Session
-	return s.host.limiter.Wait(ctx, s.sel.Name, n)
+	return d.parts.Limiter.Wait(ctx, d.name, n)
 }
 
-// Acked implements nbd.Acker. The client has received the write loss err, so later flushes
-// need not report it.
 func (d *device) Acked(err error) { sheep.Acked(err) }
 
 // closeTimeout bounds the flush and the end of the attachment at the end of a connection.
@@ -156,12 +125,12 @@ func (d *device) Close() error {
 	defer cancel()
 	err := d.disk.Close(ctx)
 	if d.session != nil {
-		err = errors.Join(err, d.session.Close(ctx, d.left()))
+		err = errors.Join(err, d.session.Close(ctx, d.client.Left()))
 	}
 	return err
 }
 
-// withErrno returns err with the error number that an NBD client is to get. Unlisted
+// withErrno returns err with the error number that a client is to get. Unlisted
 // errors become EIO.
 func withErrno(err error) error {
 	if err == nil {

@@ -1,0 +1,127 @@
+package export
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"syscall"
+	"time"
+
+	"sheepdog/nbd"
+	"sheepdog/sheep"
+	"sheepdog/sheep/base/block"
+	"sheepdog/sheep/base/units"
+	"sheepdog/sheep/front/metrics"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/volume/blockdev"
+	"sheepdog/sheep/volume/inode"
+)
+
+// NBD returns the volumes as an NBD server offers them: each by its name, and its snapshots as
+// NAME@TAG and NAME:ID, read-only. A client names itself by NAME/client=ID.
+func (v *Volumes) NBD(only Globs) nbd.Exports { return nbdExports{v, only} }
+
+type nbdExports struct {
+	*Volumes
+	only Globs
+}
+
+// List returns the volumes, each followed by its snapshots.
+func (e nbdExports) List(ctx context.Context) ([]nbd.Export, error) {
+	if err := e.parts.Cluster.View().Serving(); err != nil {
+		return nil, withErrno(fmt.Errorf("list the volumes: %w", err))
+	}
+	var list []nbd.Export
+	for _, v := range e.list(e.only) {
+		h, err := inode.ReadHeader(ctx, e.host, v)
+		if errors.Is(err, sheep.ErrNoObject) || err == nil && h.Name == "" {
+			continue // deleted meanwhile
+		}
+		if err != nil {
+			return nil, fmt.Errorf("list volume %s: %w", v.Name, err)
+		}
+		list = append(list, nbd.Export{Name: exportName(v, h.Tag), Description: describe(v, h)})
+	}
+	return list, nil
+}
+
+// Stat says what a client would get, without opening anything.
+func (e nbdExports) Stat(ctx context.Context, name string) (nbd.Info, error) {
+	sel, err := e.resolve(ctx, name)
+	if err != nil {
+		return nbd.Info{}, err
+	}
+	h, err := inode.ReadHeader(ctx, e.host, sel.vdi)
+	return nbdInfo(sel.vdi, h.Size), withErrno(err)
+}
+
+// Open opens the volume that name stands for.
+func (e nbdExports) Open(ctx context.Context, name string, client block.Client) (block.Device, nbd.Info, error) {
+	sel, err := e.resolve(ctx, name)
+	if err != nil {
+		return nil, nbd.Info{}, err
+	}
+	if sel.client == "" && sheep.ValidClientName(client.Name) {
+		sel.client = client.Name
+	}
+	dev, err := e.open(ctx, sel, door{sheep.KindNBD, metrics.NBD}, client)
+	if err != nil {
+		return nil, nbd.Info{}, err
+	}
+	return dev, nbdInfo(sel.vdi, dev.disk.Size()), nil
+}
+
+// resolve returns what name stands for. A name with "@" or ":" has several readings.
+func (e nbdExports) resolve(ctx context.Context, name string) (selection, error) {
+	sel, err := e.find(ctx, e.only, name, readings(name)...)
+	if errors.Is(err, sheep.ErrNoVDI) {
+		err = fmt.Errorf("%w: no disk %q; nbdinfo --list shows all", syscall.ENOENT, name)
+	}
+	return sel, err
+}
+
+// preferredBlock is the size from which on a write does not cost a read.
+const preferredBlock = 4096
+
+// nbdInfo describes a volume of that size to clients.
+func nbdInfo(v sheep.VDI, bytes uint64) nbd.Info {
+	return nbd.Info{
+		Size: bytes, ReadOnly: v.Snapshot, MultiConn: true, Preferred: preferredBlock, CheapExtents: true, Grows: true,
+		Description: fmt.Sprintf("redundancy %v, objects of %d MiB", v.Policy, 1<<v.BlockShift>>20),
+	}
+}
+
+func exportName(v sheep.VDI, tag string) string {
+	switch {
+	case !v.Snapshot:
+		return v.Name
+	case tag != "":
+		return v.Name + "@" + tag
+	}
+	return fmt.Sprintf("%s:%d", v.Name, v.SnapID)
+}
+
+func describe(v sheep.VDI, h proto.InodeHeader) string {
+	what := "disk"
+	if v.Snapshot {
+		what = fmt.Sprintf("snapshot %d of %s", v.SnapID, proto.TimeFromWire(h.SnapTime).UTC().Format(time.DateTime))
+	}
+	return fmt.Sprintf("%s, %s, redundancy %v", what, units.Human(h.Size), v.Policy)
+}
+
+// clientMark stands between the name of a disk and that of its client.
+const clientMark = "/client="
+
+// readings returns the possible meanings of the name of an export.
+func readings(name string) (all []selection) {
+	for _, sel := range blockdev.Selections(name) {
+		all = append(all, selection{Selection: sel})
+	}
+	if i := strings.LastIndex(name, clientMark); i > 0 && sheep.ValidClientName(name[i+len(clientMark):]) {
+		for _, sel := range blockdev.Selections(name[:i]) {
+			all = append(all, selection{Selection: sel, client: name[i+len(clientMark):]})
+		}
+	}
+	return all
+}
