@@ -18,6 +18,8 @@ import (
 	"io/fs"
 	"os"
 	"strings"
+
+	"sheepdog/cmd/internal/daemon"
 )
 
 // progName is the name of this program in logs.
@@ -39,6 +41,7 @@ type program struct {
 // main returns the exit status. It runs again after each re-exec and parses the same
 // command line. The first process checks it, so mistakes reach the user's terminal.
 func (p *program) main() int {
+	parent := daemon.FindParent()
 	st, err := takeReexecState()
 	if err != nil {
 		fmt.Fprintln(p.stderr, err)
@@ -57,7 +60,7 @@ func (p *program) main() int {
 		return 1
 	}
 	if err := p.loadKeys(&cfg, st); err != nil {
-		return p.fail(cfg, newReporter(st), err)
+		return p.fail(cfg, parent, err)
 	}
 	if !st.Reexecuted {
 		if cfg.advice != "" {
@@ -68,7 +71,7 @@ func (p *program) main() int {
 		}
 		p.reexecWithSlack(st)
 	}
-	return p.serve(cfg, st)
+	return p.serve(cfg, st, parent)
 }
 
 // exit prints e and returns its status. Standard error comes first, as in the merged

@@ -19,7 +19,6 @@ type reexecState struct {
 	Reexecuted bool   `json:"Settled"` // this is not the first process
 	Daemon     bool   // the process is a daemon
 	Dir        string // where relative paths start, if not in the working directory
-	ReadyFD    int    // pipe to the waiting parent, or 0
 	PidFD      int    // the pid file, open and locked, or 0
 
 	// The back-off of rejoins.
@@ -28,7 +27,7 @@ type reexecState struct {
 }
 
 // takeReexecState returns the state that this process has inherited. It removes the
-// variable and marks the descriptors close-on-exec, so that no child inherits them.
+// variable and marks the descriptor close-on-exec, so that no child inherits it.
 func takeReexecState() (reexecState, error) {
 	text, ok := os.LookupEnv(reexecVar)
 	if !ok {
@@ -41,10 +40,8 @@ func takeReexecState() (reexecState, error) {
 	if err := json.Unmarshal([]byte(text), &st); err != nil {
 		return reexecState{}, fmt.Errorf("sheep: %s in the environment is not of this program: %w", reexecVar, err)
 	}
-	for _, fd := range []int{st.ReadyFD, st.PidFD} {
-		if fd > 2 {
-			syscall.CloseOnExec(fd)
-		}
+	if st.PidFD > 2 {
+		syscall.CloseOnExec(st.PidFD)
 	}
 	return st, nil
 }

@@ -24,7 +24,7 @@ func TestPauseBeforeANodeRejoins(t *testing.T) {
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			test.st.Daemon, test.st.Dir, test.st.ReadyFD = true, "/here", 3
+			test.st.Daemon, test.st.Dir = true, "/here"
 			next, pause := test.st.rejoin(start)
 			if pause != test.pause || next.Rejoins != test.inARow {
 				t.Errorf("pause %v, %d in a row, want %v, %d", pause, next.Rejoins, test.pause, test.inARow)

@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"sheepdog/cmd/internal/daemon"
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/node"
@@ -23,21 +24,20 @@ var errStopped = errors.New("stopped by a signal")
 
 // serve runs the node in this process until it is stopped, and returns the exit
 // status.
-func (p *program) serve(cfg config, st reexecState) int {
-	report := newReporter(st)
+func (p *program) serve(cfg config, st reexecState, parent *daemon.Parent) int {
 	log, err := openLogs(cfg)
 	if err != nil {
-		return p.fail(cfg, report, err)
+		return p.fail(cfg, parent, err)
 	}
 	slog.SetDefault(log.Logger) // for libraries
 	cfg.log, cfg.threshold = log.Logger, log.threshold
-	status := p.serveLogged(cfg, st, log, report)
+	status := p.serveLogged(cfg, st, log, parent)
 	log.close() // not deferred: the runtime writes a panic to the log
 	return status
 }
 
 // serveLogged does the work of serve once the log is open.
-func (p *program) serveLogged(cfg config, st reexecState, log *openLog, report *reporter) int {
+func (p *program) serveLogged(cfg config, st reexecState, log *openLog, parent *daemon.Parent) int {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	defer cancel(nil)
 	signals := handleSignals(log, cfg.access.Keys, cancel)
@@ -46,7 +46,7 @@ func (p *program) serveLogged(cfg config, st reexecState, log *openLog, report *
 	pid, err := p.preparePid(cfg, st)
 	if err != nil {
 		log.Error(err.Error())
-		return p.fail(cfg, report, err)
+		return p.fail(cfg, parent, err)
 	}
 	if st.Daemon {
 		os.Chdir("/") // keeps no file system busy; a failure is harmless
@@ -56,7 +56,7 @@ func (p *program) serveLogged(cfg config, st reexecState, log *openLog, report *
 	}
 	checkFiles(log.Logger)
 	limitGarbage()
-	return p.supervise(ctx, cfg, st, run{log: log, report: report, pid: pid, signals: signals})
+	return p.supervise(ctx, cfg, st, run{log: log, parent: parent, pid: pid, signals: signals})
 }
 
 // preparePid opens the pid file. It returns nil without -P.
@@ -70,7 +70,7 @@ func (p *program) preparePid(cfg config, st reexecState) (*pidFile, error) {
 // A run holds the resources of the process while its node runs.
 type run struct {
 	log     *openLog
-	report  *reporter
+	parent  *daemon.Parent
 	pid     *pidFile // nil if there is none
 	signals *signals
 }
@@ -84,7 +84,7 @@ func (p *program) supervise(ctx context.Context, cfg config, st reexecState, r r
 		once.Do(func() {
 			recordStart(cfg)
 			r.log.Info(fmt.Sprintf("sheepdog daemon (version %s) started", sheep.Version()))
-			r.report.ready()
+			r.parent.Ready()
 			if err := notifyReady(); err != nil {
 				r.log.Warn("the service manager was not told of the start", "err", err)
 			}
@@ -109,12 +109,12 @@ func (p *program) supervise(ctx context.Context, cfg config, st reexecState, r r
 		r.log.Error(line)
 	}
 	if errors.Is(err, cluster.ErrRefused) {
-		r.report.say(refusedPrefix + text)
+		r.parent.Fail(refusedPrefix + text)
 	}
 	if r.log.terminal {
 		return 1 // the user has seen the log
 	}
-	return p.fail(cfg, r.report, errors.New(text))
+	return p.fail(cfg, r.parent, errors.New(text))
 }
 
 // recordStart notes in the store directory what the next start must know.
@@ -127,9 +127,9 @@ func recordStart(cfg config) {
 
 // fail reports err to the waiting parent, or on standard error, and returns the exit
 // status.
-func (p *program) fail(cfg config, report *reporter, err error) int {
-	if report.waiting() {
-		report.failed(err.Error())
+func (p *program) fail(cfg config, parent *daemon.Parent, err error) int {
+	if parent.Waiting() {
+		parent.Fail(err.Error())
 		return 1
 	}
 	p.complain(cfg, err.Error())
@@ -162,7 +162,7 @@ func (p *program) rejoin(ctx context.Context, st reexecState, r run, expelled er
 	case <-ctx.Done():
 		return nil
 	}
-	exe, err := executable()
+	exe, err := daemon.Executable()
 	if err != nil {
 		return fmt.Errorf("rejoin: %w", err)
 	}

@@ -5,6 +5,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"sheepdog/cmd/internal/daemon"
 )
 
 // sysmonSlack is the timer slack of all threads of sheep, in nanoseconds.
@@ -32,7 +34,7 @@ func withSlack(start func() error) error {
 // reexecWithSlack replaces this process by a sheep that has sysmonSlack. It returns
 // only if that fails; sheep then runs without the slack.
 func (p *program) reexecWithSlack(st reexecState) {
-	exe, err := executable()
+	exe, err := daemon.Executable()
 	if err != nil {
 		return
 	}

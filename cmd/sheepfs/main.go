@@ -16,8 +16,10 @@ import (
 	"log/slog"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 
+	"sheepdog/cmd/internal/daemon"
 	"sheepdog/cmd/internal/logging"
 	"sheepdog/sheep/rpc/auth"
 	"sheepdog/sheepfs"
@@ -39,11 +41,7 @@ type program struct {
 
 // main does everything and returns the exit status.
 func (p *program) main() int {
-	report, daemon, err := takeReadyFD()
-	if err != nil {
-		fmt.Fprintf(p.stderr, "%s: %v\n", progName, err)
-		return 1
-	}
+	parent := daemon.FindParent()
 	cfg, err := parse(p.args)
 	switch e, ok := errors.AsType[*usageError](err); {
 	case ok && e.help:
@@ -58,12 +56,13 @@ func (p *program) main() int {
 	switch {
 	case cfg.remount:
 		err = sheepfs.Remount(cfg.point, cfg.fs)
-	case !cfg.foreground && !daemon:
-		err = daemonise(p.args)
+	case !cfg.foreground && !parent.Waiting():
+		err = daemon.Start(p.args, os.Environ())
 	default:
-		err = serve(cfg, report)
+		err = serve(cfg, parent)
 	}
 	if err != nil {
+		parent.Fail(oneLine(err))
 		fmt.Fprintf(p.stderr, "%s: %s\n", progName, oneLine(err))
 		return cfg.failure
 	}
@@ -74,10 +73,9 @@ func (p *program) main() int {
 var errStopped = errors.New("stopped by a signal")
 
 // serve mounts the tree and serves it until it is unmounted or a signal comes.
-func serve(cfg config, report *reporter) error {
+func serve(cfg config, parent *daemon.Parent) error {
 	log, err := openLog(cfg)
 	if err != nil {
-		report.failed(err)
 		return err
 	}
 	defer log.sink.Close()
@@ -86,11 +84,9 @@ func serve(cfg config, report *reporter) error {
 	defer cancel(nil)
 	defer handleSignals(log, cancel)()
 	if cfg.fs.Keys, err = auth.LoadForClient(cfg.keyFile, cmp.Or(os.Getenv(auth.FileVariable), auth.DefaultFile)); err != nil {
-		report.failed(err)
 		return err
 	}
 	if err := os.Chdir("/"); err != nil { // a process in its own mount deadlocks
-		report.failed(err)
 		return err
 	}
 	cfg.fs.Log = log.Logger
@@ -102,11 +98,10 @@ func serve(cfg config, report *reporter) error {
 	}
 	if err != nil {
 		log.Error("cannot mount", "dir", cfg.point, "err", err)
-		report.failed(err)
 		return err
 	}
 	log.Info("mounted", "dir", cfg.point, "node", cfg.fs.Server)
-	report.ready()
+	parent.Ready()
 	return leave(ctx, cfg, tree, log.Logger)
 }
 
@@ -198,4 +193,9 @@ func openLog(cfg config) (*openedLog, error) {
 	}
 	l.Logger = slog.New(logging.NewHandler(l.sink, opts))
 	return l, nil
+}
+
+// oneLine returns what err says in one line.
+func oneLine(err error) string {
+	return strings.ReplaceAll(strings.Trim(err.Error(), "\n"), "\n", "; ")
 }
