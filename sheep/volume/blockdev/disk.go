@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/internal/parallel"
+	"sheepdog/sheep/base/wait"
 	"sheepdog/sheep/volume/inode"
 )
 
@@ -196,7 +196,7 @@ func (d *Disk) ReadAt(ctx context.Context, p []byte, off uint64) error {
 	if one, ok := h.single(off, uint64(len(p))); ok {
 		return d.readPiece(ctx, one, p)
 	}
-	return parallel.Each(h.pieces(off, uint64(len(p))), d.cfg.Parallel, func(s piece) error {
+	return wait.Each(h.pieces(off, uint64(len(p))), d.cfg.Parallel, func(s piece) error {
 		return d.readPiece(ctx, s, p[s.at:][:s.len])
 	})
 }
@@ -212,7 +212,7 @@ func (d *Disk) WriteAt(ctx context.Context, p []byte, off uint64, durable bool) 
 	if one, ok := h.single(off, uint64(len(p))); ok {
 		return d.writePiece(ctx, one, sheep.Write{Data: p, Durable: durable})
 	}
-	return parallel.Each(h.pieces(off, uint64(len(p))), d.cfg.Parallel, func(s piece) error {
+	return wait.Each(h.pieces(off, uint64(len(p))), d.cfg.Parallel, func(s piece) error {
 		return d.writePiece(ctx, s, sheep.Write{Data: p[s.at:][:s.len], Durable: durable})
 	})
 }

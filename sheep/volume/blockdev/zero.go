@@ -8,7 +8,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/base/block"
-	"sheepdog/sheep/internal/parallel"
+	"sheepdog/sheep/base/wait"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/volume/inode"
 )
@@ -140,7 +140,7 @@ func (d *Disk) allocate(ctx context.Context, h *head, off, n uint64, opt ZeroOpt
 			list = append(list, s)
 			off += s.len
 		}
-		err := parallel.Each(list, d.cfg.Parallel, func(s piece) error {
+		err := wait.Each(list, d.cfg.Parallel, func(s piece) error {
 			if err := d.abandoned(ctx, h, "zero"); err != nil {
 				return err
 			}

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/internal/parallel"
+	"sheepdog/sheep/base/wait"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/volume/inode"
 )
@@ -243,7 +243,7 @@ func (d *deletion) releaseSlots(ctx context.Context, page inode.MapPage, from, t
 	if err := writeRuns(ctx, d.next, d.vdi, grefOffset(first), grefs); err != nil {
 		return err
 	}
-	if err := parallel.Each(drops, d.width(), func(s drop) error { return d.release(ctx, s) }); err != nil {
+	if err := wait.Each(drops, d.width(), func(s drop) error { return d.release(ctx, s) }); err != nil {
 		return err
 	}
 	clear(grefs)
@@ -357,7 +357,7 @@ func (d *deletion) releaseEntries(ctx context.Context, entries []proto.BTreeEntr
 			shared = append(shared, e)
 		}
 	}
-	err := parallel.Each(own, d.width(), func(e proto.BTreeEntry) error {
+	err := wait.Each(own, d.width(), func(e proto.BTreeEntry) error {
 		return ignoreMissing(d.next.Remove(ctx, trashed(d.vdi, sheep.DataObject(e.VDI, e.Index), d.family)))
 	})
 	if err != nil {

@@ -31,19 +31,19 @@ type progress struct {
 	stuck  func(reason string)
 
 	mu        sync.Mutex
-	committed bool    // guarded by mu
-	waits     []*wait // guarded by mu; oldest first
-	gaveUp    error   // guarded by mu
+	committed bool     // guarded by mu
+	waits     []*stall // guarded by mu; oldest first
+	gaveUp    error    // guarded by mu
 }
 
-// A wait is a step that has not ended.
-type wait struct {
+// A stall is a step that has not ended.
+type stall struct {
 	id     sheep.ObjectID // 0 if the step is no request to an object
 	reason string
 	since  time.Time
 }
 
-func (w *wait) String() string {
+func (w *stall) String() string {
 	if w.reason != "" {
 		return w.reason
 	}
@@ -55,7 +55,7 @@ func (p *progress) await(id sheep.ObjectID, reason string) (done func()) {
 	if p == nil {
 		return func() {}
 	}
-	w := &wait{id, reason, time.Now()}
+	w := &stall{id, reason, time.Now()}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.waits = append(p.waits, w)
@@ -64,11 +64,11 @@ func (p *progress) await(id sheep.ObjectID, reason string) (done func()) {
 		timer.Stop()
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.waits = slices.DeleteFunc(p.waits, func(other *wait) bool { return other == w })
+		p.waits = slices.DeleteFunc(p.waits, func(other *stall) bool { return other == w })
 	}
 }
 
-func (p *progress) expire(w *wait) {
+func (p *progress) expire(w *stall) {
 	p.mu.Lock()
 	committed := p.committed
 	if !committed && p.gaveUp == nil {

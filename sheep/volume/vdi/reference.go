@@ -3,7 +3,7 @@ package vdi
 import (
 	"encoding/binary"
 
-	"sheepdog/sheep/internal/parallel"
+	"sheepdog/sheep/base/wait"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/volume/inode"
 )
@@ -56,5 +56,5 @@ func runs(b []byte, fn func(from, to int) error) error {
 			all = append(all, span{from, to})
 		}
 	}
-	return parallel.Each(all, runWidth, func(s span) error { return fn(s.from, s.to) })
+	return wait.Each(all, runWidth, func(s span) error { return fn(s.from, s.to) })
 }

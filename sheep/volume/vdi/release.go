@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/internal/parallel"
+	"sheepdog/sheep/base/wait"
 )
 
 // removals is how many objects are removed at a time.
@@ -38,7 +38,7 @@ func (g *Guard) removeUnshared(ctx context.Context, below sheep.Objects, v sheep
 			rest = append(rest, d)
 		}
 	}
-	err := parallel.Each(mine, removals, func(d drop) error { return ignoreMissing(below.Remove(ctx, v.Ref(d.id()))) })
+	err := wait.Each(mine, removals, func(d drop) error { return ignoreMissing(below.Remove(ctx, v.Ref(d.id()))) })
 	if err != nil {
 		g.cfg.Log.Warn("released objects were not removed, they leak", "vdi", v.ID, "err", err)
 	}

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/internal/parallel"
+	"sheepdog/sheep/base/wait"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/volume/inode"
 )
@@ -42,7 +42,7 @@ func (g *Guard) releaseEntries(ctx context.Context, v sheep.VDI, dropped inode.E
 		return err
 	}
 	family := g.familyOf(ctx, g.next, v)
-	return parallel.Each(unused, width, func(e proto.BTreeEntry) error {
+	return wait.Each(unused, width, func(e proto.BTreeEntry) error {
 		owner, ok := g.table.VDI(e.VDI)
 		if !ok || rootOf(g.table, owner).ID != rootOf(g.table, v).ID {
 			return nil // a client has written the entry, and there is no telling what it means

@@ -1,8 +1,4 @@
-// Package parallel runs one function for many items, a bounded number at a time.
-//
-// The first error keeps further calls from starting. Calls that have started run to
-// their end, so no request is left half done.
-package parallel
+package wait
 
 import (
 	"errors"
@@ -12,6 +8,9 @@ import (
 
 // Each calls fn for the items of list, at most width at a time. It returns the joined
 // errors when the last call has ended. A single item costs no goroutine.
+//
+// The first error keeps further calls from starting. Calls that have started run to
+// their end, so no request is left half done.
 func Each[T any](list []T, width int, fn func(T) error) error {
 	if len(list) == 1 {
 		return fn(list[0])
