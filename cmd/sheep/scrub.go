@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"sheepdog/recovery/scrub"
+	"sheepdog/sheep/base/units"
 )
 
 // setScrub takes the schedule of the background scrub.
@@ -28,15 +29,9 @@ func (p *parser) setScrub(arg string) error {
 	})
 }
 
-// parseLong parses a duration of at least a second. It also accepts whole days, such
-// as 7d.
+// parseLong parses a duration of at least a second.
 func parseLong(s string) (time.Duration, error) {
-	if days, ok := strings.CutSuffix(s, "d"); ok {
-		if n, ok := parseNumber(days, 1, 3650); ok {
-			return time.Duration(n) * 24 * time.Hour, nil
-		}
-	}
-	d, err := time.ParseDuration(s)
+	d, err := units.ParseDuration(s)
 	if err != nil || d < time.Second {
 		return 0, refuse("Invalid time '%s': must be like 7d, 12h or 30m, and at least a second", s)
 	}

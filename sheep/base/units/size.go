@@ -1,4 +1,4 @@
-// Package units parses and formats amounts of bytes.
+// Package units parses and formats amounts of bytes, and parses durations.
 //
 // A size is a number and at most one letter: 256G, 1.5M, 0x100000, 1e6. The letters
 // are powers of 1024. The grammar is that of C Sheepdog, but the arithmetic is exact.
