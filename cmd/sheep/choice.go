@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"sheepdog/sheep/base/atomicfile"
 	"sheepdog/sheep/cluster/driver/corosync"
 	"sheepdog/sheep/cluster/driver/gossip"
 	"sheepdog/sheep/cluster/driver/local"
@@ -130,20 +131,15 @@ func recordDriver(cfg config) error {
 	if old, _ := os.ReadFile(path); string(old) == line {
 		return nil
 	}
-	dir, err := os.Open(cfg.dir)
-	if err != nil {
-		return err
-	}
-	defer dir.Close()
 	f, err := os.OpenFile(path+".tmp", os.O_CREATE|os.O_WRONLY|os.O_TRUNC|syscall.O_NOFOLLOW, 0o640)
 	if err != nil {
 		return err
 	}
-	_, err = f.WriteString(line)
-	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
+	defer f.Close()
+	if _, err := f.WriteString(line); err != nil {
 		return err
 	}
-	return errors.Join(os.Rename(f.Name(), path), dir.Sync())
+	return atomicfile.Replace(f, path)
 }
 
 // multicastOf returns gossip.Config.Multicast. A node that only its own machine can reach

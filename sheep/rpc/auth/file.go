@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
+
+	"sheepdog/sheep/base/atomicfile"
 )
 
 // DefaultFile is where all programs look for the cluster key.
@@ -29,7 +31,7 @@ const maxFile = 64 << 10
 func Create(file string) error {
 	err := os.MkdirAll(filepath.Dir(file), 0o755)
 	if err == nil {
-		err = writeKeys(file, []Key{NewKey()}, os.Link)
+		err = writeKeys(file, []Key{NewKey()}, atomicfile.Create)
 	}
 	return fileError("create", file, err)
 }
@@ -98,12 +100,12 @@ func replaceKeys(file string, keys []Key) error {
 	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
 		return err
 	}
-	return writeKeys(file, keys, os.Rename)
+	return writeKeys(file, keys, atomicfile.Replace)
 }
 
 // writeKeys writes keys to a temporary file, and lets publish give it its name. A crash
 // leaves either the old keys or the new ones.
-func writeKeys(file string, keys []Key, publish func(temp, file string) error) error {
+func writeKeys(file string, keys []Key, publish func(*os.File, string) error) error {
 	var text []byte
 	for _, k := range keys {
 		text = fmt.Appendln(text, k.text())
@@ -111,21 +113,16 @@ func writeKeys(file string, keys []Key, publish func(temp, file string) error) e
 	if len(text) > maxFile {
 		return errors.New("it would hold too many keys")
 	}
-	dir, err := os.Open(filepath.Dir(file))
+	f, err := os.CreateTemp(filepath.Dir(file), ".cluster.key.*")
 	if err != nil {
 		return err
 	}
-	defer dir.Close()
-	f, err := os.CreateTemp(dir.Name(), ".cluster.key.*")
-	if err != nil {
-		return err
-	}
-	defer os.Remove(f.Name())
+	defer f.Close()
 	_, err = f.Write(text)
-	if err := cmp.Or(err, inheritOwner(f, file), inheritReaders(f, file), f.Sync(), f.Close()); err != nil {
-		return err
+	if err := cmp.Or(err, inheritOwner(f, file), inheritReaders(f, file)); err != nil {
+		return errors.Join(err, os.Remove(f.Name()))
 	}
-	return cmp.Or(publish(f.Name(), file), dir.Sync())
+	return publish(f, file)
 }
 
 // inheritOwner gives f to the owner of file, or of its directory. So the daemon's user can

@@ -14,6 +14,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"sheepdog/sheep/base/atomicfile"
 )
 
 // A zipFile keeps an archive in one file. Put collects new blobs in a spool file. Commit
@@ -149,13 +151,13 @@ func (z *zipFile) Commit(ctx context.Context, log []byte, keep func(string) bool
 	if err != nil {
 		return err
 	}
-	if err = errors.Join(flock(f, syscall.LOCK_EX), z.write(ctx, f, keep), f.Sync()); err == nil {
-		err = os.Rename(f.Name(), z.path)
-	}
-	if err != nil {
+	if err := errors.Join(flock(f, syscall.LOCK_EX), z.write(ctx, f, keep)); err != nil {
 		return errors.Join(err, f.Close(), os.Remove(f.Name()))
 	}
-	return errors.Join(z.file.Close(), z.load(f), syncAndClose(os.Open(filepath.Dir(z.path))))
+	if err := atomicfile.Replace(f, z.path); err != nil {
+		return errors.Join(err, f.Close())
+	}
+	return errors.Join(z.file.Close(), z.load(f))
 }
 
 // write writes a ZIP file with the old and the new files, without the garbage.
