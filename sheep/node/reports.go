@@ -37,6 +37,7 @@ func (n *node) reports() report.Table {
 	report.Add(t, whileServing(n, n.space))
 	report.Add(t, whileServing(n, n.scrubState))
 	report.Add(t, whileServing(n, n.vdis))
+	report.Add(t, whileServing(n, n.namesakes))
 	report.Add(t, whileServing(n, n.limits))
 	report.Add(t, whileServing(n, n.attachments))
 	return t
@@ -192,6 +193,21 @@ func (n *node) vdis(_ context.Context, only sheep.VDIID) (report.VDIs, error) {
 		}
 	}
 	return list, nil
+}
+
+// namesakes reports the VDIs whose names have the key, and those whose names the log lacks. It
+// sees all operations that had ended before the request.
+func (n *node) namesakes(ctx context.Context, key sheep.VDIID) (ids report.Namesakes, _ error) {
+	if err := n.cluster.Sync(ctx); err != nil {
+		return nil, err
+	}
+	for _, v := range n.cluster.VDIs() {
+		if !v.Deleted && (v.Name == "" || report.NameKey(v.Name) == key) {
+			ids = append(ids, v.ID)
+		}
+	}
+	slices.Sort(ids)
+	return ids, nil
 }
 
 // vdiStatus returns what the log says of a VDI.

@@ -7,9 +7,11 @@ import (
 	"fmt"
 	"iter"
 	"math/bits"
+	"slices"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/report"
 )
 
 // A Listed is one VDI of a listing. Err says why its inode, or its map, could
@@ -27,10 +29,13 @@ type Listed struct {
 // A Query selects the content of a listing. The zero value reads the headers of
 // existing VDIs.
 type Query struct {
+	Name string                        // list only the VDIs of this name, and unreadable ones that may have it
 	All  bool                          // list deleted ones and those without a name, too
 	Map  bool                          // read the maps, too
 	Want func(*proto.InodeHeader) bool // selects the VDIs whose maps are read; nil selects all
 }
+
+func (q Query) named(h *proto.InodeHeader) bool { return q.Name == "" || h.Name == q.Name }
 
 // pipeline is how many requests are in flight at once.
 const pipeline = 32
@@ -41,6 +46,14 @@ const pipeline = 32
 // A daemon that waits for other nodes may know no VDIs yet. VDIs then fails, so that
 // no caller takes the cluster for empty.
 func (c *Cluster) VDIs(ctx context.Context, q Query) (iter.Seq[Listed], error) {
+	if q.Name != "" && !q.All {
+		// C's daemons and the previous release lack this report.
+		if ids, err := ReportOn[report.Namesakes](ctx, c, report.NameKey(q.Name)); err == nil {
+			return c.listed(ctx, slices.Values(ids), nil, q), nil
+		} else if Result(err) == proto.ResultSuccess {
+			return nil, err
+		}
+	}
 	used, err := c.bitmap(ctx, proto.OpReadVDIs)
 	if err != nil {
 		return nil, err
@@ -62,13 +75,13 @@ func (c *Cluster) VDIs(ctx context.Context, q Query) (iter.Seq[Listed], error) {
 			return nil, errors.Join(state, err)
 		}
 	}
-	return c.listed(ctx, used, deleted, q), nil
+	return c.listed(ctx, numbers(used), deleted, q), nil
 }
 
-// listed lists the VDIs with the numbers in the bitmap.
-func (c *Cluster) listed(ctx context.Context, numbers, deleted []byte, q Query) iter.Seq[Listed] {
-	ids := func(yield func(sheep.VDIID) bool) {
-		for i, b := range numbers {
+// numbers yields the numbers in a bitmap.
+func numbers(bitmap []byte) iter.Seq[sheep.VDIID] {
+	return func(yield func(sheep.VDIID) bool) {
+		for i, b := range bitmap {
 			for ; b != 0; b &= b - 1 {
 				if !yield(sheep.VDIID(i*8 + bits.TrailingZeros8(b))) {
 					return
@@ -76,10 +89,17 @@ func (c *Cluster) listed(ctx context.Context, numbers, deleted []byte, q Query) 
 			}
 		}
 	}
+}
+
+// listed lists the VDIs with these numbers. deleted is a bitmap, or nil.
+func (c *Cluster) listed(ctx context.Context, ids iter.Seq[sheep.VDIID], deleted []byte, q Query) iter.Seq[Listed] {
 	read := func(id sheep.VDIID) Listed { return c.list(ctx, id, q) }
 	return func(yield func(Listed) bool) {
 		for l := range Ordered(ids, pipeline, read) {
-			l.Deleted = deleted[l.VDI/8]>>(l.VDI%8)&1 != 0
+			if l.Header != nil && !q.named(l.Header) {
+				continue
+			}
+			l.Deleted = deleted != nil && deleted[l.VDI/8]>>(l.VDI%8)&1 != 0
 			if (q.All || l.Err != nil || l.Header.Name != "") && !yield(l) {
 				return
 			}
@@ -113,7 +133,7 @@ func (c *Cluster) listMap(ctx context.Context, id sheep.VDIID, q Query) Listed {
 		return l
 	}
 	l.Header = &h
-	if h.Name == "" || q.Want != nil && !q.Want(&h) {
+	if h.Name == "" || !q.named(&h) || q.Want != nil && !q.Want(&h) {
 		return l
 	}
 	if h.Hyper() {

@@ -111,11 +111,12 @@ func Result(err error) proto.Result {
 }
 
 // A Cluster is a client of all daemons of one cluster. It is safe for concurrent use.
-// It neither reconnects nor fails over; a Conn may do so.
+// It reconnects only after Redial.
 type Cluster struct {
 	dial   Dialer
 	entry  string              // where requests go that any daemon can answer
 	report func(*ConnectError) // called after each failed dial
+	redial bool
 
 	mu    sync.Mutex
 	conns map[string]*link // guarded by mu
@@ -134,9 +135,28 @@ const (
 // A link is the connection to one daemon. The first request dials, and the others wait
 // for it.
 type link struct {
-	once sync.Once
-	conn Conn
-	err  error
+	once   sync.Once
+	dialed chan struct{} // closed when conn and err are set
+	conn   Conn
+	err    error
+}
+
+// broken reports whether the dial has failed, or the connection has ended.
+func (l *link) broken() bool {
+	if !ended(l.dialed) {
+		return false
+	}
+	conn, ok := l.conn.(interface{ Done() <-chan struct{} })
+	return l.err != nil || ok && ended(conn.Done())
+}
+
+func ended(done <-chan struct{}) bool {
+	select {
+	case <-done:
+		return true
+	default:
+		return false
+	}
 }
 
 // New returns a client of the daemon at entry and its cluster. It dials nothing yet.
@@ -145,13 +165,17 @@ func New(dial Dialer, entry string, report func(*ConnectError)) *Cluster {
 	return &Cluster{dial: dial, entry: entry, report: report, conns: make(map[string]*link)}
 }
 
-// Close closes all connections.
+// Redial makes c dial again after a failed dial or a broken connection. The caller has sent
+// no request yet.
+func (c *Cluster) Redial() { c.redial = true }
+
+// Close closes all connections, and those that are being dialled.
 func (c *Cluster) Close() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var errs []error
 	for _, l := range c.conns {
-		if l.conn != nil {
+		if ended(l.dialed) && l.conn != nil {
 			errs = append(errs, l.conn.Close())
 		}
 	}
@@ -159,17 +183,18 @@ func (c *Cluster) Close() error {
 	return errors.Join(errs...)
 }
 
-// conn returns the connection to addr. It remembers a failure, so that a dead node
-// costs a command only one wait.
+// conn returns the connection to addr. Without Redial it remembers a failure, so that a
+// dead node costs a command only one wait.
 func (c *Cluster) conn(ctx context.Context, addr string) (Conn, error) {
 	c.mu.Lock()
 	l := c.conns[addr]
-	if l == nil {
-		l = new(link)
+	if l == nil || c.redial && l.broken() {
+		l = &link{dialed: make(chan struct{})}
 		c.conns[addr] = l
 	}
 	c.mu.Unlock()
 	l.once.Do(func() {
+		defer c.settle(addr, l)
 		for range attempts {
 			if l.conn, l.err = c.dial(ctx, addr); l.err == nil {
 				return
@@ -183,6 +208,15 @@ func (c *Cluster) conn(ctx context.Context, addr string) (Conn, error) {
 		}
 	})
 	return l.conn, l.err
+}
+
+// settle ends the dial of l. It closes the connection if Close has come in between.
+func (c *Cluster) settle(addr string, l *link) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if close(l.dialed); c.conns[addr] != l && l.conn != nil {
+		l.conn.Close()
+	}
 }
 
 // plainAddr returns addr as messages show it, without the brackets of IPv6.

@@ -15,6 +15,11 @@ func Report[R report.Report](ctx context.Context, c *Cluster, addr string) (R, e
 	return report.Get[R](0, c.reportSender(ctx, addr))
 }
 
+// ReportOn fetches a report on one VDI from the entry.
+func ReportOn[R report.Report](ctx context.Context, c *Cluster, only sheep.VDIID) (R, error) {
+	return report.Get[R](only, c.reportSender(ctx, ""))
+}
+
 func (c *Cluster) reportSender(ctx context.Context, addr string) func([32]byte, []byte) ([]byte, error) {
 	return func(body [32]byte, into []byte) ([]byte, error) {
 		_, data, err := c.Do(ctx, Request{Op: proto.OpGetReport, To: addr, Body: body, Into: into})

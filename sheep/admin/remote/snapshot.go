@@ -58,12 +58,12 @@ func (c *Cluster) snapshot(ctx context.Context, name, tag string, b proto.VDIBod
 
 // Rollback replaces the working VDI by a clone of the snapshot h, and returns the
 // number of the clone. The former working VDI becomes the snapshot with the id before,
-// which the caller may delete. before is 0 if the name had no working VDI. The name
-// never loses its working VDI in between.
-func (c *Cluster) Rollback(ctx context.Context, h *proto.InodeHeader) (id sheep.VDIID, before uint32, err error) {
+// which the caller may delete. Our daemons give it the tag. before is 0 if the name had
+// no working VDI. The name never loses its working VDI in between.
+func (c *Cluster) Rollback(ctx context.Context, h *proto.InodeHeader, tag string) (id sheep.VDIID, before uint32, err error) {
 	body := BodyLike(h, h.VDI)
 	for {
-		id, err = c.snapshot(ctx, h.Name, "", body)
+		id, err = c.snapshot(ctx, h.Name, tag, body)
 		if Result(err) == proto.ResultInvalid {
 			body.SnapID = 1
 			id, err = c.NewVDI(ctx, h.Name, body)

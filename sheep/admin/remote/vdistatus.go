@@ -12,7 +12,7 @@ import (
 
 // Status returns the owner, the lock and the deadline of one VDI, or sheep.ErrNoVDI.
 func (c *Cluster) Status(ctx context.Context, vdi sheep.VDIID) (report.VDIStatus, error) {
-	list, err := report.Get[report.VDIs](vdi, c.reportSender(ctx, ""))
+	list, err := ReportOn[report.VDIs](ctx, c, vdi)
 	if err != nil {
 		return report.VDIStatus{}, err
 	}

@@ -30,7 +30,7 @@ const (
 // EmptiedMark says that a client has begun to delete the VDI by emptying its map.
 const EmptiedMark = "ShgE"
 
-const draftMark = "ShgR"
+const draftMark, fillMark = "ShgR", "ShgF"
 
 func (h *InodeHeader) at(offset int) []byte { return h.Unused[offset-unusedOffset:] }
 
@@ -84,10 +84,13 @@ func (h *InodeHeader) Draft() (d Draft, ok bool) {
 // FillMark returns the mark of a new VDI that a client has yet to fill with copies of the
 // objects of source, or with empty objects if that is 0.
 func FillMark(source sheep.VDIID) []byte {
-	return binary.LittleEndian.AppendUint32([]byte("ShgF"), uint32(source))
+	return binary.LittleEndian.AppendUint32([]byte(fillMark), uint32(source))
 }
 
 // Filling reports whether the VDI has the FillMark of source.
 func (h *InodeHeader) Filling(source sheep.VDIID) bool {
 	return bytes.HasPrefix(h.at(FillOffset), FillMark(source))
 }
+
+// Incomplete reports whether the VDI has a FillMark of any source.
+func (h *InodeHeader) Incomplete() bool { return bytes.HasPrefix(h.at(FillOffset), []byte(fillMark)) }

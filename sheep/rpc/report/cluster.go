@@ -1,6 +1,7 @@
 package report
 
 import (
+	"hash/crc32"
 	"net/netip"
 	"time"
 
@@ -45,6 +46,17 @@ type VDIs struct {
 }
 
 func (VDIs) name() string { return "vdis" }
+
+// Namesakes reports the numbers of a volume and its snapshots, in ascending order. The request
+// has the NameKey of the name in place of a VDI. So the report may include other names.
+type Namesakes []sheep.VDIID
+
+func (Namesakes) name() string { return "namesakes" }
+
+// NameKey returns the number that stands for a name in a request for Namesakes.
+func NameKey(name string) sheep.VDIID {
+	return sheep.VDIID(crc32.ChecksumIEEE([]byte(name)) % sheep.MaxVDIs)
+}
 
 // Limits reports the I/O limits by the names of their disks.
 type Limits map[string]sheep.Limit

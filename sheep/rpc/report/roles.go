@@ -22,6 +22,7 @@ func (DiskSpaces) role() sheep.Role  { return sheep.RoleClient }
 func (Healing) role() sheep.Role     { return sheep.RoleClient }
 func (Limits) role() sheep.Role      { return sheep.RoleClient }
 func (Members) role() sheep.Role     { return sheep.RoleClient }
+func (Namesakes) role() sheep.Role   { return sheep.RoleClient }
 func (Plans) role() sheep.Role       { return sheep.RoleClient }
 func (Scrub) role() sheep.Role       { return sheep.RoleClient }
 func (Service) role() sheep.Role     { return sheep.RoleClient }

@@ -185,7 +185,7 @@ func (d *disk) replace(a *admin) {
 		}
 		h, err := c.Header(ctx, id)
 		if err == nil {
-			_, _, err = c.Rollback(ctx, h)
+			_, _, err = c.Rollback(ctx, h, "")
 		}
 		return err
 	})

@@ -201,7 +201,7 @@ func (m *mapWriter) write(ctx context.Context) error {
 			leaf.Entries = append(leaf.Entries, proto.BTreeEntry{Index: m.first + i, VDI: m.vdi})
 		}
 		inbox := sheep.Ref{ID: sheep.BTreeObject(m.vdi, proto.BTreeInbox)}
-		return m.s.host().Write(ctx, inbox, &sheep.Write{Data: leaf.Append(nil), Durable: true})
+		return m.s.Host().Write(ctx, inbox, &sheep.Write{Data: leaf.Append(nil), Durable: true})
 	}
 	entries := make([]sheep.VDIID, m.count)
 	for i := range entries {

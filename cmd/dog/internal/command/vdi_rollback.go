@@ -35,7 +35,7 @@ func vdiRollback(ctx context.Context, s *session) error {
 		return err
 	}
 	ctx = context.WithoutCancel(ctx) // an interrupt must not leave the extra snapshot behind
-	id, before, err := s.Rollback(ctx, h)
+	id, before, err := s.Rollback(ctx, h, "")
 	if err != nil {
 		return failed(err, "Failed to create VDI %s: %s", s.name(), remote.Text(err))
 	}

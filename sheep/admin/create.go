@@ -1,0 +1,197 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"sheepdog/sheep"
+	"sheepdog/sheep/admin/health"
+	"sheepdog/sheep/admin/remote"
+	"sheepdog/sheep/base/units"
+	"sheepdog/sheep/rpc/proto"
+)
+
+// MaxHyperSize is the size of the largest hyper volume.
+const MaxHyperSize = 1 << 54
+
+// A CreateRequest describes a new, empty volume.
+type CreateRequest struct {
+	Name        string
+	Size        uint64       // is rounded up to whole sectors
+	Redundancy  sheep.Policy // zero means the cluster's default
+	BlockShift  uint8        // objects have 2^BlockShift bytes; 0 means the cluster's default
+	Hyper       bool         // allows up to MaxHyperSize; excludes BlockShift
+	Preallocate bool         // create all objects now
+	Exclusive   bool         // fail even if the existing volume matches the request
+	Progress    Progress     // of Preallocate
+}
+
+// A SizeError is the cause of an Error for a volume that is too large for its object size.
+type SizeError struct{ Limit uint64 }
+
+func (e *SizeError) Error() string { return "the size exceeds " + units.Human(e.Limit) }
+
+// Create creates a volume. If one with this name, size and layout exists, Create returns it, and
+// finishes an interrupted preallocation. Any other volume of the name gives the code Exists.
+//
+// Too few zones cause only a notice, because nodes may join later.
+func (s Volumes) Create(ctx context.Context, r CreateRequest) (Volume, error) {
+	shift, err := s.checkCreate(ctx, r)
+	if err != nil {
+		return Volume{}, err
+	}
+	body := proto.VDIBody{Size: units.WholeSectors(r.Size), StorePolicy: proto.StorePlain, BlockShift: r.BlockShift}
+	body.Copies, body.CopyPolicy = r.Redundancy.Wire()
+	if r.Hyper {
+		body.StorePolicy = proto.StoreHyper
+	}
+	f := filling{exclusive: r.Exclusive, progress: r.Progress}
+	if r.Preallocate {
+		f.n = (body.Size + 1<<shift - 1) >> shift
+		f.indexes, f.source = countUp(f.n), func(uint32) sheep.ObjectID { return 0 }
+	}
+	id, err := s.createFilled(ctx, r.Name, body, f)
+	if err != nil {
+		return Volume{}, err
+	}
+	s.warnOfFewZones(ctx, r.Redundancy)
+	return s.describe(ctx, id)
+}
+
+// checkCreate validates r, and returns the block size shift that the volume will have.
+func (s Volumes) checkCreate(ctx context.Context, r CreateRequest) (shift uint8, err error) {
+	switch err := cmp.Or(CheckName(r.Name), checkLayout(r.Redundancy, r.BlockShift)); {
+	case err != nil:
+		return 0, err
+	case r.Hyper && r.BlockShift != 0:
+		return 0, refuse(Invalid, "A hyper volume has objects of the default size")
+	case r.Hyper && r.Size > MaxHyperSize:
+		return 0, refuse(Invalid, "VDI size is too large")
+	case r.Hyper:
+		return sheep.DefaultBlockShift, nil
+	}
+	if shift = r.BlockShift; shift == 0 {
+		info, err := s.rc.Info(ctx, "")
+		if err != nil {
+			return 0, failed(err, "Failed to create VDI %s", r.Name)
+		}
+		if shift = info.BlockShift; !validShift(shift) {
+			shift = sheep.DefaultBlockShift // not formatted: the cluster will say so
+		}
+	}
+	if limit := uint64(proto.MaxMapEntries) << shift; r.Size > limit {
+		return 0, refuse(Invalid, "The size is more than %s, the most with objects of %s", units.Human(limit), units.Human(1<<shift)).because(&SizeError{limit})
+	}
+	return shift, nil
+}
+
+func validShift(shift uint8) bool {
+	return sheep.MinBlockShift <= shift && shift <= sheep.MaxBlockShift
+}
+
+// checkLayout validates a policy and a block size shift. Each may be zero.
+func checkLayout(p sheep.Policy, shift uint8) error {
+	if decoded, _ := sheep.PolicyFromWire(p.Wire()); decoded != p {
+		return refuse(Invalid, "Invalid redundancy %v", p)
+	}
+	if shift != 0 && !validShift(shift) {
+		return refuse(Invalid, "The block size shift must be between %d and %d", sheep.MinBlockShift, sheep.MaxBlockShift)
+	}
+	return nil
+}
+
+// warnOfFewZones says if the zones cannot hold the policy of a new volume. That is only a hint
+// while the volume takes writes, because C's dog says nothing.
+func (s Volumes) warnOfFewZones(ctx context.Context, policy sheep.Policy) {
+	m, err := s.rc.Membership(ctx)
+	if err != nil {
+		return
+	}
+	info, _ := s.rc.Info(ctx, "") // without it only an explicit policy is judged
+	standard, _ := sheep.PolicyFromWire(info.Copies, info.CopyPolicy)
+	switch policy, have := cmp.Or(policy, standard), zones(m.Nodes); {
+	case policy.Width() <= have:
+	case !health.Writable(policy, info.Flags, have):
+		s.warn("dog: the cluster has only %d zones, and %v needs %d: the VDI takes no writes; add nodes, or create it anew with another -c", have, policy, policy.Width())
+	default:
+		s.hint("dog: the cluster has only %d zones: the VDI will have less redundancy than %v until there are more", have, policy)
+	}
+}
+
+// zones returns how many zones have nodes that store data.
+func zones(nodes []sheep.Node) int {
+	seen := make(map[sheep.ZoneID]bool)
+	for _, n := range nodes {
+		if n.VNodes > 0 {
+			seen[n.Zone] = true
+		}
+	}
+	return len(seen)
+}
+
+// A CloneRequest describes a new volume with the content of a snapshot.
+type CloneRequest struct {
+	Source      Ref // a snapshot
+	Name        string
+	Independent bool     // copy the data, and share nothing with the source
+	Preallocate bool     // create all objects now
+	Exclusive   bool     // fail even if the existing volume matches the request
+	Progress    Progress // of Independent and Preallocate
+}
+
+// Clone creates a volume from a snapshot. It may be repeated like Create: if the copying fails,
+// the incomplete clone stays, and the same request continues with it. A complete independent
+// clone does not record its source, so there a match in size and layout is enough.
+func (s Volumes) Clone(ctx context.Context, r CloneRequest) (Volume, error) {
+	if !r.Source.IsSnapshot() {
+		return Volume{}, refuse(Invalid, "Only snapshot VDIs can be cloned")
+	}
+	if err := CheckName(r.Name); err != nil {
+		return Volume{}, err
+	}
+	h, err := s.find(ctx, r.Source)
+	if err != nil {
+		return Volume{}, err
+	}
+	f := filling{exclusive: r.Exclusive, progress: r.Progress}
+	if r.Independent || r.Preallocate {
+		if err := s.planCopies(ctx, &f, h, r.Preallocate); err != nil {
+			return Volume{}, err
+		}
+	}
+	body := remote.BodyLike(h, h.VDI)
+	if r.Independent {
+		body.Base = 0
+	}
+	id, err := s.createFilled(ctx, r.Name, body, f)
+	if err != nil {
+		return Volume{}, err
+	}
+	return s.describe(ctx, id)
+}
+
+// planCopies makes f copy the objects of h. With holes it also creates those that h lacks.
+func (s Volumes) planCopies(ctx context.Context, f *filling, h *proto.InodeHeader, holes bool) error {
+	entries, err := s.allocated(ctx, h)
+	if err != nil {
+		return err
+	}
+	f.from, f.source = h.VDI, func(i uint32) sheep.ObjectID {
+		if owner := entries.Owner(i); owner != 0 {
+			return sheep.DataObject(owner, i)
+		}
+		return 0
+	}
+	if holes {
+		slots, err := remote.Slots(h)
+		f.indexes, f.n = countUp(uint64(slots)), uint64(slots)
+		return err
+	}
+	used := make([]uint32, len(entries))
+	for i, e := range entries {
+		used[i] = e.Index
+	}
+	f.indexes, f.n = slices.Values(used), uint64(len(used))
+	return nil
+}
