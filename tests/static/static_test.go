@@ -3,6 +3,7 @@
 package static_test
 
 import (
+	"os"
 	"os/exec"
 	"strings"
 	"testing"
@@ -32,8 +33,8 @@ func check(t *testing.T, command string) {
 		t.Fatal(err)
 	}
 	cmd := exec.CommandContext(t.Context(), "nice", append([]string{"-n", "19"}, strings.Fields(command)...)...)
-	cmd.Dir = root
-	var messages strings.Builder // such as the modules that go downloads
+	cmd.Dir, cmd.Env = root, append(os.Environ(), "GOGC=400", "GOMEMLIMIT=3GiB") // the checks allocate much
+	var messages strings.Builder                                                 // such as the modules that go downloads
 	cmd.Stderr = &messages
 	if out, err := cmd.Output(); err != nil || len(out) > 0 {
 		t.Errorf("%s finds fault (error: %v):\n%s%s", command, err, out, &messages)

@@ -16,6 +16,7 @@ import (
 
 	"sheepdog/tests/lib/harness"
 	"sheepdog/tests/lib/rig"
+	"sheepdog/tests/lib/tier"
 )
 
 // codedCluster starts six nodes with NBD sockets, and formats them for 4:2, objects of
@@ -120,6 +121,10 @@ func TestTheLifeOfACodedDisk(t *testing.T) {
 		native bool // the client keeps its map
 	}{{"NBD", overNBD, false}, {"sheepfs", overSheepfs, false}, {"tgt", overISCSI, true}, {"QEMU", overQEMU, true}} {
 		t.Run(test.name, func(t *testing.T) {
+			if test.name == "sheepfs" {
+				tier.NightlyOnly(t) // behind its door it has the path of NBD
+			}
+			t.Parallel()
 			c, model := codedCluster(t), bytes.Repeat([]byte{7}, 8<<20)
 			c.Dog("vdi", "create", "vol", "8M")
 			c.DogAt(c.Nodes[0], model, "vdi", "write", "vol")

@@ -17,6 +17,7 @@ import (
 	"sheepdog/tests/lib/harness"
 	"sheepdog/tests/lib/nbdclient"
 	"sheepdog/tests/lib/rig"
+	"sheepdog/tests/lib/tier"
 )
 
 // A scattered volume is one too large to compare as a whole: what was written is
@@ -191,6 +192,7 @@ func nothingStored(t *testing.T, c *harness.Cluster) {
 // TestHyperVolumeGrows makes more objects than a leaf of the tree has room for,
 // and has leaves split by clients of two sheep that make objects at the same time.
 func TestHyperVolumeGrows(t *testing.T) {
+	tier.NightlyOnly(t) // the tests of package vdi split small leaves
 	t.Parallel()
 	c := rig.NBDCluster(t, 2, 1)
 	const objects = 8600 // more than 8191

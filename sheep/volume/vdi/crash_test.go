@@ -16,6 +16,7 @@ import (
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/sheeptest"
 	"sheepdog/sheep/volume/vdi"
+	"sheepdog/tests/lib/tier"
 )
 
 // family is a world with a snapshotted, cloned and rolled back disk.
@@ -44,8 +45,8 @@ func family(t testing.TB) *world {
 	return w
 }
 
-// TestPlansSurviveCrashes crashes the executor of each operation at every one of
-// its requests, before and after the request is applied. Another node must end
+// TestPlansSurviveCrashes crashes the executor of each operation at every third of
+// its requests, and in make nightly at each, before and after the request is applied. Another node must end
 // up exactly where the first would have.
 func TestPlansSurviveCrashes(t *testing.T) {
 	attr := func(value string) []byte {
@@ -113,7 +114,7 @@ func TestPlansSurviveCrashes(t *testing.T) {
 			if leaks := want.leaks(); len(leaks) != 0 {
 				t.Errorf("undisturbed leaks: %v", leaks)
 			}
-			for n := 1; n <= total+1; n++ {
+			for n := total + 1; n > 0; n -= tier.Size(3, 1) {
 				restart := n%2 == 0
 				for _, applied := range []bool{false, true} {
 					w := base.clone(t)

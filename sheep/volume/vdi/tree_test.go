@@ -17,6 +17,7 @@ import (
 	"sheepdog/sheep/sheeptest"
 	"sheepdog/sheep/volume/inode"
 	"sheepdog/sheep/volume/vdi"
+	"sheepdog/tests/lib/tier"
 )
 
 // createHyper creates a hyper volume.
@@ -259,7 +260,7 @@ func TestTreeWhenTheNthRequestFails(t *testing.T) {
 	for _, s := range shapes {
 		for _, done := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s, done %v", s.name, done), func(t *testing.T) {
-				step := 3
+				step := tier.Size(7, 3)
 				if raceEnabled {
 					step = 11
 				}
