@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -14,6 +15,8 @@ import (
 	"sheepdog/sheep/rpc/peer"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/rpc/report"
+	"sheepdog/sheep/store"
+	"sheepdog/sheep/volume/vdi"
 )
 
 // C Sheepdog erasure-codes the attributes of a coded VDI. This daemon replicates them, because the
@@ -27,24 +30,37 @@ const (
 	adoptAttrsEvery = 5 * time.Second // after a failure
 )
 
+// An attrConverter converts the attributes of one store in both directions.
+type attrConverter struct {
+	store   *store.Store
+	cluster *cluster.Cluster
+	ops     *vdi.Operations
+	peers   *peer.Peers
+	log     *slog.Logger
+}
+
+func (n *node) attrs() attrConverter {
+	return attrConverter{n.store, n.cluster, n.ops, peer.NewPeers(n.pools.peers), n.log}
+}
+
 // codedRef returns an attribute as C stores it.
-func (n *node) codedRef(id sheep.ObjectID) sheep.Ref {
-	v, ok := n.cluster.VDI(id.VDI())
+func (a attrConverter) codedRef(id sheep.ObjectID) sheep.Ref {
+	v, ok := a.cluster.VDI(id.VDI())
 	if !ok {
-		s := n.cluster.View().Settings
+		s := a.cluster.View().Settings
 		v = sheep.VDI{Policy: s.Policy(), BlockShift: s.BlockShift}
 	}
 	return sheep.Ref{ID: id, Policy: v.Policy, Size: 1 << v.BlockShift}
 }
 
 // codedAttrs reports the strips of the attributes under one number.
-func (n *node) codedAttrs(_ context.Context, vdi sheep.VDIID) (all report.CodedAttrs, err error) {
-	for _, id := range n.store.CodedAttrs() {
+func (a attrConverter) codedAttrs(_ context.Context, vdi sheep.VDIID) (all report.CodedAttrs, err error) {
+	for _, id := range a.store.CodedAttrs() {
 		if id.VDI() != vdi {
 			continue
 		}
-		data := make([]byte, codedAttrSize/n.codedRef(id).Policy.Needed())
-		if index, err := n.store.ReadCodedAttr(id, data); err == nil { // else the parity stands in
+		data := make([]byte, codedAttrSize/a.codedRef(id).Policy.Needed())
+		if index, err := a.store.ReadCodedAttr(id, data); err == nil { // else the parity stands in
 			all = append(all, report.CodedAttr{ID: id, Index: index, Data: bytes.TrimRight(data, "\x00")})
 		}
 	}
@@ -52,12 +68,12 @@ func (n *node) codedAttrs(_ context.Context, vdi sheep.VDIID) (all report.CodedA
 }
 
 // adoptAttrs converts the attributes of which this node has a strip, until none is left or ctx ends.
-func (n *node) adoptAttrs(ctx context.Context) {
-	for len(n.store.CodedAttrs()) > 0 {
-		changed := n.cluster.Changed()
-		if v := n.cluster.View(); v.Serving() == nil && v.Level >= cluster.LevelAttachments {
-			if err := n.adoptAttrsIn(ctx, v); err != nil && ctx.Err() == nil {
-				n.log.Warn("attributes of C Sheepdog are not converted yet", "err", err)
+func (a attrConverter) adoptAttrs(ctx context.Context) {
+	for len(a.store.CodedAttrs()) > 0 {
+		changed := a.cluster.Changed()
+		if v := a.cluster.View(); v.Serving() == nil && v.Level >= cluster.LevelAttachments {
+			if err := a.adoptAttrsIn(ctx, v); err != nil && ctx.Err() == nil {
+				a.log.Warn("attributes of C Sheepdog are not converted yet", "err", err)
 			}
 		}
 		select {
@@ -69,27 +85,27 @@ func (n *node) adoptAttrs(ctx context.Context) {
 	}
 }
 
-func (n *node) adoptAttrsIn(ctx context.Context, v *cluster.View) (err error) {
+func (a attrConverter) adoptAttrsIn(ctx context.Context, v *cluster.View) (err error) {
 	strips := make(map[sheep.VDIID]report.CodedAttrs)
-	for _, id := range n.store.CodedAttrs() {
+	for _, id := range a.store.CodedAttrs() {
 		all, asked := strips[id.VDI()]
 		if !asked {
-			if all, err = n.gatherCodedAttrs(ctx, v, id.VDI()); err != nil {
+			if all, err = a.gatherCodedAttrs(ctx, v, id.VDI()); err != nil {
 				return err
 			}
 			strips[id.VDI()] = all
 		}
-		switch data, err := decodeAttr(n.codedRef(id), all); {
+		switch data, err := decodeAttr(a.codedRef(id), all); {
 		case err != nil && !v.Complete():
 			continue // an absent node may have a strip
 		case err != nil: // other nodes have converted it, and have dropped their strips
-			n.log.Debug("a strip of an attribute is of no use", "oid", id, "err", err)
+			a.log.Debug("a strip of an attribute is of no use", "oid", id, "err", err)
 		default:
-			if err := n.adoptAttr(ctx, data); err != nil {
+			if err := a.adoptAttr(ctx, data); err != nil {
 				return fmt.Errorf("attribute %v: %w", id, err)
 			}
 		}
-		if err := n.store.DropCodedAttr(id); err != nil {
+		if err := a.store.DropCodedAttr(id); err != nil {
 			return err
 		}
 	}
@@ -97,13 +113,13 @@ func (n *node) adoptAttrsIn(ctx context.Context, v *cluster.View) (err error) {
 }
 
 // gatherCodedAttrs returns the strips that all members have under one number.
-func (n *node) gatherCodedAttrs(ctx context.Context, v *cluster.View, vdi sheep.VDIID) (report.CodedAttrs, error) {
-	all, _ := n.codedAttrs(ctx, vdi)
+func (a attrConverter) gatherCodedAttrs(ctx context.Context, v *cluster.View, vdi sheep.VDIID) (report.CodedAttrs, error) {
+	all, _ := a.codedAttrs(ctx, vdi)
 	for _, m := range v.Members {
-		if m.Incarnation == n.cluster.Incarnation() {
+		if m.Incarnation == a.cluster.Incarnation() {
 			continue
 		}
-		some, err := peer.NewPeers(n.pools.peers).CodedAttrs(ctx, peer.Peer{Node: m.Node, Incarnation: m.Incarnation}, vdi)
+		some, err := a.peers.CodedAttrs(ctx, peer.Peer{Node: m.Node, Incarnation: m.Incarnation}, vdi)
 		if err != nil {
 			return nil, fmt.Errorf("ask %v for its strips: %w", m.Node, err)
 		}
@@ -130,11 +146,11 @@ func decodeAttr(ref sheep.Ref, all report.CodedAttrs) ([]byte, error) {
 }
 
 // adoptAttr sets an attribute, unless it is deleted, has lost its VDI, or is set already.
-func (n *node) adoptAttr(ctx context.Context, data []byte) error {
+func (a attrConverter) adoptAttr(ctx context.Context, data []byte) error {
 	if data[0] == 0 {
 		return nil
 	}
-	_, err := n.ops.Attr(ctx, data, proto.FlagAttrCreate|proto.FlagAttrExcl)
+	_, err := a.ops.Attr(ctx, data, proto.FlagAttrCreate|proto.FlagAttrExcl)
 	if sheep.IsAny(err, sheep.ErrVDIExists, sheep.ErrNoVDI, sheep.ErrNoTag, sheep.ErrInvalid) {
 		return nil
 	}
@@ -143,27 +159,27 @@ func (n *node) adoptAttr(ctx context.Context, data []byte) error {
 
 // leaveCodedAttrs writes the strips that C Sheepdog expects of this node after a shutdown of the
 // cluster. No gateway serves clients by then.
-func (n *node) leaveCodedAttrs() {
-	v := n.cluster.View()
-	if !errors.Is(n.stopReason(), sheep.ErrShutdown) || v.Self < 0 || v.Ring == nil {
+func (a attrConverter) leaveCodedAttrs() {
+	v := a.cluster.View()
+	if v.Self < 0 || v.Ring == nil {
 		return
 	}
-	ids, err := n.store.IDs(sheep.AttrObject(0, 0))
+	ids, err := a.store.IDs(sheep.AttrObject(0, 0))
 	for _, id := range ids {
 		if id.Kind() != sheep.KindAttr {
 			continue
 		}
-		ref := n.codedRef(id)
+		ref := a.codedRef(id)
 		if index := slices.Index(v.Ring.Place(id, ref.Policy.Width()), v.Self); ref.Policy.Erasure() && index >= 0 {
-			err = errors.Join(err, n.leaveCodedAttr(ref, index))
+			err = errors.Join(err, a.leaveCodedAttr(ref, index))
 		}
 	}
 	if err != nil {
-		n.log.Warn("C Sheepdog would miss attributes of erasure-coded VDIs", "err", err)
+		a.log.Warn("C Sheepdog would miss attributes of erasure-coded VDIs", "err", err)
 	}
 }
 
-func (n *node) leaveCodedAttr(ref sheep.Ref, index int) error {
+func (a attrConverter) leaveCodedAttr(ref sheep.Ref, index int) error {
 	codec, err := erasure.New(ref.Policy)
 	if err != nil {
 		return err
@@ -172,8 +188,8 @@ func (n *node) leaveCodedAttr(ref sheep.Ref, index int) error {
 	for i := range strips {
 		strips[i] = make([]byte, codec.StripSize(len(data)))
 	}
-	if err := errors.Join(n.store.Read(ref.ID, sheep.AttrSize, data, 0), codec.Encode(strips, data)); err != nil {
+	if err := errors.Join(a.store.Read(ref.ID, sheep.AttrSize, data, 0), codec.Encode(strips, data)); err != nil {
 		return err
 	}
-	return n.store.LeaveCodedAttr(ref.ID, uint8(index), strips[index], ref.StoredSize())
+	return a.store.LeaveCodedAttr(ref.ID, uint8(index), strips[index], ref.StoredSize())
 }

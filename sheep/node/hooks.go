@@ -15,12 +15,12 @@ import (
 // Install implements cluster.Hooks. The cluster publishes v only afterwards. An error
 // stops the node, which must not serve in an epoch that it could not record.
 func (n *node) Install(v *cluster.View, epochChanged bool) error {
-	if err := n.installer.Install(v, epochChanged); err != nil {
+	if err := n.applied.installer.Install(v, epochChanged); err != nil {
 		return err
 	}
 	n.saveLimits(v)
 	n.forgetDeparted(v)
-	n.view = v
+	n.applied.view = v
 	if epochChanged {
 		n.log.Info("epoch", "epoch", v.Epoch, "status", v.Status, "nodes", len(v.Nodes))
 	}
@@ -30,11 +30,11 @@ func (n *node) Install(v *cluster.View, epochChanged bool) error {
 // forgetDeparted closes the connections to members that have left. It also starts a flush,
 // because deferred writes may now have one copy fewer.
 func (n *node) forgetDeparted(v *cluster.View) {
-	if n.view == nil {
+	if n.applied.view == nil {
 		return
 	}
 	var departed bool
-	for _, m := range n.view.Members {
+	for _, m := range n.applied.view.Members {
 		if _, ok := v.Member(m.Incarnation); !ok {
 			n.pools.forget(m.Node)
 			departed = true
@@ -51,8 +51,8 @@ func (n *node) forgetDeparted(v *cluster.View) {
 // Format implements cluster.Hooks: it wipes the store.
 func (n *node) Format(s cluster.Settings) error {
 	n.log.Warn("formatting the store", "copies", s.Copies, "store", s.Store)
-	n.savedLimits = cluster.Limits{}
-	return n.installer.Format(s, n.self.Space)
+	n.applied.limits = cluster.Limits{}
+	return n.applied.installer.Format(s, n.self.Space)
 }
 
 // Ownership implements cluster.Hooks. The replica fences older generations only after the

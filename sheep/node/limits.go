@@ -24,14 +24,14 @@ func (n *node) readLimits() (limits cluster.Limits) {
 
 // saveLimits keeps the table of v in the store. After a failure the next view tries again.
 func (n *node) saveLimits(v *cluster.View) {
-	if v.Status != cluster.OK || !v.Limits.Newer(n.savedLimits) {
+	if v.Status != cluster.OK || !v.Limits.Newer(n.applied.limits) {
 		return
 	}
 	if err := n.store.SetLimits(v.Limits.Append(nil)); err != nil {
 		n.log.Warn("only the other nodes keep the disks' limits across a restart of the cluster", "err", err)
 		return
 	}
-	n.savedLimits = v.Limits
+	n.applied.limits = v.Limits
 }
 
 func (n *node) limits(ctx context.Context, _ sheep.VDIID) (report.Limits, error) {

@@ -47,9 +47,9 @@ func (n *node) startMonitor() (stop func(), err error) {
 	}
 	n.log.Info("the status page and /metrics are served", "url", "http://"+l.Addr().String())
 	ctx, cancel := context.WithCancel(context.Background())
-	n.monitorDoor.PerSource, n.monitorDoor.Log = monitorShare, n.log.With("door", monitorDoor)
+	n.doors.monitor.PerSource, n.doors.monitor.Log = monitorShare, n.log.With("door", monitorDoor)
 	srv := &http.Server{
-		ConnState: n.seatScrapers(),
+		ConnState: n.doors.seatScrapers(),
 		Handler:   n.routes(ctx), ErrorLog: slog.NewLogLogger(n.log.Handler(), slog.LevelWarn),
 		ReadTimeout: monitorReadTimeout, WriteTimeout: monitorWriteTimeout, MaxHeaderBytes: monitorHeaderBytes,
 	}
@@ -65,34 +65,6 @@ func (n *node) startMonitor() (stop func(), err error) {
 		srv.Close()
 		wg.Wait()
 	}, nil
-}
-
-// seatScrapers returns the http.Server.ConnState that gives each admitted connection a seat at
-// the monitor's door. A connection is expendable while it has no request.
-func (n *node) seatScrapers() func(net.Conn, http.ConnState) {
-	type scraper struct {
-		seat *wire.Seat
-		busy atomic.Bool
-	}
-	admits := n.admitListed(n.cfg.MetricsClients, "--metrics-clients")
-	var scrapers sync.Map // net.Conn → *scraper
-	return func(conn net.Conn, state http.ConnState) {
-		known, _ := scrapers.LoadOrStore(conn, new(scraper))
-		s := known.(*scraper)
-		s.busy.Store(state == http.StateActive)
-		switch state {
-		case http.StateNew:
-			if admits(conn) {
-				s.seat = n.monitorDoor.Enter(wire.SourceOf(conn), func() bool { return !s.busy.Load() && conn.Close() == nil })
-			}
-			if s.seat == nil {
-				conn.Close()
-			}
-		case http.StateClosed, http.StateHijacked:
-			s.seat.Leave()
-			scrapers.Delete(conn)
-		}
-	}
 }
 
 func (n *node) routes(ctx context.Context) http.Handler {
@@ -132,7 +104,7 @@ func (n *node) state(ctx context.Context) metrics.State {
 	s := metrics.State{
 		Self: n.self, View: n.cluster.View(), Leased: n.cluster.Lease() == nil, LogIndex: n.cluster.Index(),
 		VDIs: n.cluster.VDIs(), Slow: n.requestsOlderThan(report.SlowAge), Damage: make(map[report.DamageClass]int),
-		Cache: orNil(ctx, n.cacheReport), Refusals: n.refusals(),
+		Cache: orNil(ctx, n.cacheReport), Refusals: n.doors.refusals(),
 	}
 	if s.View.Joined {
 		s.Members = orNil(ctx, n.members)
@@ -162,4 +134,32 @@ func (n *node) load(context.Context, sheep.VDIID) (report.Load, error) {
 		return report.Load{}, fmt.Errorf("%w: node %v runs without --metrics", sheep.ErrNotSupported, n.self)
 	}
 	return n.metrics.Load(), nil
+}
+
+// seatScrapers returns the http.Server.ConnState that gives each admitted connection a seat at
+// the monitor's door. A connection is expendable while it has no request.
+func (d *doors) seatScrapers() func(net.Conn, http.ConnState) {
+	type scraper struct {
+		seat *wire.Seat
+		busy atomic.Bool
+	}
+	admits := d.admitListed(d.cfg.MetricsClients, "--metrics-clients")
+	var scrapers sync.Map // net.Conn → *scraper
+	return func(conn net.Conn, state http.ConnState) {
+		known, _ := scrapers.LoadOrStore(conn, new(scraper))
+		s := known.(*scraper)
+		s.busy.Store(state == http.StateActive)
+		switch state {
+		case http.StateNew:
+			if admits(conn) {
+				s.seat = d.monitor.Enter(wire.SourceOf(conn), func() bool { return !s.busy.Load() && conn.Close() == nil })
+			}
+			if s.seat == nil {
+				conn.Close()
+			}
+		case http.StateClosed, http.StateHijacked:
+			s.seat.Leave()
+			scrapers.Delete(conn)
+		}
+	}
 }

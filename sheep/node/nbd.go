@@ -5,50 +5,45 @@ import (
 	"crypto/tls"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 
 	"sheepdog/nbd"
+	"sheepdog/sheep"
+	"sheepdog/sheep/rpc/auth"
 	"sheepdog/sheep/rpc/wire"
 )
-
-// An nbdService is the NBD server with its sockets. It is zero if NBD is off.
-type nbdService struct {
-	server    *nbd.Server
-	listeners []net.Listener
-}
 
 // openNBD opens the sockets of the NBD server. NBD without TLS has no authentication. So
 // openNBD refuses a socket that other machines can reach, unless TLS is required or the
 // operator has accepted the risk.
-func (n *node) openNBD(ctx context.Context) (s nbdService, err error) {
-	cfg := n.cfg.NBD
+func (d *doors) openNBD(ctx context.Context) error {
+	cfg := d.cfg.NBD
 	if len(cfg.Addrs) == 0 {
-		return s, nil
+		return nil
 	}
-	defer func() {
-		if err != nil {
-			closeAll(s.listeners)
-		}
-	}()
-	if s.listeners, err = cfg.listen(ctx); err != nil {
-		return s, err
+	listeners, err := cfg.listen(ctx)
+	d.opened = append(d.opened, listeners...)
+	if err != nil {
+		return err
 	}
 	var crypt *tls.Config
 	if cfg.TLS.Cert != "" {
 		if crypt, err = nbd.ServerTLS(cfg.TLS.Cert, cfg.TLS.Key, cfg.TLS.CA); err != nil {
-			return s, err
+			return err
 		}
 	}
-	s.server = nbd.NewServer(n.volumes.NBD(cfg.Globs), nbd.Config{
+	server := nbd.NewServer(d.volumes.NBD(cfg.Globs), nbd.Config{
 		TLS: crypt, TLSRequire: cfg.TLS.Require, DefaultExport: cfg.DefaultExport, ReadOnly: cfg.ReadOnly,
-		MaxConns: min(cfg.MaxConns, max(n.cfg.MaxFiles/16, 1)), MaxInFlight: cfg.MaxMemory, HandshakeTimeout: cfg.HandshakeTimeout,
-		Admit: n.admitNBD(s.listeners), DrainTimeout: drainTimeout, Log: n.log,
+		MaxConns: min(cfg.MaxConns, max(d.cfg.MaxFiles/16, 1)), MaxInFlight: cfg.MaxMemory, HandshakeTimeout: cfg.HandshakeTimeout,
+		Admit: d.admitNBD(listeners), DrainTimeout: drainTimeout, Log: d.log,
 	})
-	n.nbdServer.Store(s.server)
-	for _, l := range s.listeners {
-		n.log.Info("disks are exported over NBD", "addr", l.Addr())
+	d.nbd.Store(server)
+	d.services = append(d.services, func(ctx context.Context) error { return server.Serve(ctx, listeners...) })
+	for _, l := range listeners {
+		d.log.Info("disks are exported over NBD", "addr", l.Addr())
 	}
-	return s, nil
+	return nil
 }
 
 // listen opens the sockets. After an error the caller closes those that it returns.
@@ -73,10 +68,32 @@ func (cfg NBDConfig) listen(ctx context.Context) (all []net.Listener, err error)
 	return all, nil
 }
 
-// serve serves until ctx ends.
-func (s nbdService) serve(ctx context.Context) error {
-	if s.server == nil {
+// admitNBD returns the nbd.Config.Admit of this node. NBD clients cannot prove the cluster
+// key. Without a list of their own or certificates, they are admitted like native clients
+// without a key.
+func (d *doors) admitNBD(listeners []net.Listener) func(net.Conn) (func(), bool) {
+	cfg, policy := d.cfg.NBD, d.cfg.Access
+	if cfg.Clients != nil {
+		admits := d.admitListed(cfg.Clients, "--nbd-clients")
+		return func(conn net.Conn) (func(), bool) { return func() {}, admits(conn) }
+	}
+	if cfg.TLS.Require && cfg.TLS.CA != "" {
 		return nil
 	}
-	return s.server.Serve(ctx, s.listeners...)
+	const remedy = "name the clients with --nbd-clients, or use --nbd-tls=require with --nbd-tls-ca"
+	if !policy.Keys.Open() && len(policy.Clients) == 0 && slices.ContainsFunc(listeners, wire.Public) {
+		d.log.Warn("the cluster is closed, so NBD serves no other machine: " + remedy)
+	}
+	if len(policy.Clients) > 0 && (cfg.ReadOnly || len(cfg.Globs) > 0) {
+		d.log.Warn("the hosts of --clients can write every disk over the native protocol, whatever NBD exports: " + remedy)
+	}
+	var refusals auth.RefusalLog
+	return func(conn net.Conn) (func(), bool) {
+		pass := d.gate.Enter(conn)
+		if pass.Role() < sheep.RoleClient {
+			refusals.Log(d.log, "refused an NBD client: "+remedy, "client", conn.RemoteAddr())
+			return pass.Leave, false
+		}
+		return pass.Leave, true
+	}
 }

@@ -5,16 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
-	"path/filepath"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"sheepdog/cache"
 	"sheepdog/gateway"
 	"sheepdog/gateway/fanout"
-	"sheepdog/nbd"
 	"sheepdog/recovery"
 	"sheepdog/recovery/scrub"
 	"sheepdog/sheep"
@@ -31,7 +27,6 @@ import (
 	"sheepdog/sheep/rpc/auth"
 	"sheepdog/sheep/rpc/peer"
 	"sheepdog/sheep/rpc/proto"
-	"sheepdog/sheep/rpc/wire"
 	"sheepdog/sheep/store"
 	"sheepdog/sheep/volume/vdi"
 )
@@ -46,10 +41,6 @@ var ErrExpelled = errors.New("expelled from the cluster")
 //lint:ignore ST1005 people and scripts know the text
 var errVNodesChanged = errors.New("Designation of before a restart and a vnodes option is different.")
 
-// joinTimeout is how long Run waits for the join before it reports the node as ready
-// anyway.
-const joinTimeout = 3 * time.Second
-
 // A node holds the request chain from the sockets to the disk, and the background
 // services.
 type node struct {
@@ -58,11 +49,8 @@ type node struct {
 	self  sheep.Node
 	store *store.Store
 
-	gate   *auth.Gate
-	public bool // a native socket listens beyond the loopback; set before the node serves
-
-	nbdServer   atomic.Pointer[nbd.Server] // nil until NBD is open; the monitor serves earlier
-	monitorDoor wire.Door
+	life
+	doors doors
 
 	cluster  *cluster.Cluster
 	replica  *replica.Replica
@@ -78,26 +66,21 @@ type node struct {
 	ops      *vdi.Operations
 	guard    *vdi.Guard
 	attached *attachment.Host
-	volumes  *export.Volumes
-	server   *native.Server
 	pools    pools
 	weights  *weights
 
 	cacheFailure string // why the node has started without its cache; set before it serves
 
-	view        *cluster.View  // the last installed; of the apply goroutine
-	installer   Installer      // of the apply goroutine
-	savedLimits cluster.Limits // as the store has them; of the apply goroutine
+	applied struct { // of the apply goroutine
+		view      *cluster.View // the last installed
+		installer Installer
+		limits    cluster.Limits // as the store has them
+	}
 
 	savedAttachments struct {
 		sync.Mutex
 		revision uint64 // of the store's table
 	}
-
-	stopped   chan struct{} // closed when the cluster wants this node to stop
-	once      sync.Once
-	reason    error       // why; set before stopped is closed
-	wasMember atomic.Bool // this node has joined
 }
 
 // Run joins the cluster and serves until ctx ends or the cluster shuts down. It calls
@@ -131,27 +114,17 @@ func Run(ctx context.Context, cfg Config, ready func()) (err error) {
 		return err
 	}
 	defer stopMonitor()
-	if err := cfg.VhostUser.MakeDir(); err != nil {
+	if err := n.doors.open(ctx); err != nil {
 		return err
 	}
-	listeners, err := n.listen(ctx)
-	if err != nil {
-		return err
-	}
-	nbd, err := n.openNBD(ctx)
-	if err != nil {
-		closeAll(listeners)
-		return err
-	}
-	n.announceAccess(listeners)
-	err = n.run(ctx, listeners, nbd, ready)
+	err = n.run(ctx, ready)
 	clean = err == nil
 	return err
 }
 
 // newNode builds the chain over st.
 func newNode(cfg Config, st *store.Store, recorder *metrics.Recorder) (*node, error) {
-	n := &node{cfg: cfg, log: cfg.Log, store: st, metrics: recorder, stopped: make(chan struct{})}
+	n := &node{cfg: cfg, log: cfg.Log, store: st, metrics: recorder, life: life{stopped: make(chan struct{})}}
 	conf := st.Config()
 	fixed := cfg.VNodes != 0
 	if conf.Ctime != 0 && !cfg.Gateway && fixed == (conf.Flags&proto.ClusterAutoVNodes != 0) {
@@ -172,7 +145,7 @@ func newNode(cfg Config, st *store.Store, recorder *metrics.Recorder) (*node, er
 	}
 	if history.Epoch != 0 {
 		history.Limits, history.Attachments = n.readLimits(), n.readAttachments()
-		n.savedLimits = history.Limits
+		n.applied.limits = history.Limits
 	}
 	history.Lineage = n.readLineage()
 	driver, err := cfg.Driver(st.MakeRoom)
@@ -218,13 +191,14 @@ func (n *node) build() error {
 	inc := n.cluster.Incarnation()
 	hello := proto.Hello{Version: proto.PeerVersion, Incarnation: inc, Node: n.self}
 	n.pools = newPools(hello, n.poolConfig())
-	n.gate = auth.NewGate(n.cfg.Access, n.cfg.Addr, n.cfg.IOAddr)
+	n.doors.cfg, n.doors.log = &n.cfg, n.log
+	n.doors.gate = auth.NewGate(n.cfg.Access, n.cfg.Addr, n.cfg.IOAddr)
 	n.replica = replica.New(n.store, inc, n.cluster)
 	n.recovery = recovery.New(n.self, n.store, n.replica, peer.NewPeers(n.pools.urgent), n.cluster,
 		recovery.Config{Failed: n.stop, Log: n.log})
 	n.recovery.SetThrottle(n.cfg.Recovery)
 	n.replica.Serve(n.recovery.Tracker, n.recovery, n.stop)
-	n.installer = Installer{Self: inc, Store: n.store, Recovery: n.recovery, Replica: n.replica}
+	n.applied.installer = Installer{Self: inc, Store: n.store, Recovery: n.recovery, Replica: n.replica}
 	n.weights = newWeights(n)
 	n.replica.Overflow(n.weights.overflow)
 	n.strips = strips.New(strips.Parts{
@@ -251,103 +225,19 @@ func (n *node) build() error {
 	n.limiter = qos.New(n.cluster, peer.NewPeers(n.pools.urgent), n.metrics.Throttled)
 	front := n.requests.Track(guard)
 	n.guard, n.attached = guard, attachment.NewHost(n.cluster, peer.NewPeers(n.pools.urgent), front, n.gateway.Go, n.log)
-	n.volumes = export.New(export.Parts{
+	n.doors.volumes = export.New(export.Parts{
 		Guard: guard, Requests: front, Operations: n.ops, Gateway: n.gateway, Cluster: n.cluster, Attachments: n.attached,
 		Limiter: n.limiter, Metrics: n.metrics,
 	})
 	if n.cfg.Attach != nil {
 		n.cfg.Attach(Parts{
-			Host: n.volumes.Host(), Attachments: n.attached, Guard: guard, Fanout: n.fanout, Replica: n.replica, Store: n.store, Recovery: n.recovery, Cluster: n.cluster,
+			Host: n.doors.volumes.Host(), Attachments: n.attached, Guard: guard, Fanout: n.fanout, Replica: n.replica, Store: n.store, Recovery: n.recovery, Cluster: n.cluster,
 		})
 	}
-	d := native.NewDaemon(native.Parts{
-		Guard: guard, OwnerGuard: guard, Requests: n.requests, Operations: n.ops, Attributes: n.ops, Cluster: n.cluster,
-		Store: n.store, Replica: n.replica, Copies: n.replica, Changes: n.replica, Recovery: n.recovery, Strips: n.strips,
-		Owner:       func(from sheep.Incarnation) native.Owner { return owner{n.gateway.Owned(from), guard} },
-		Attachments: n.attached, ControlCache: n.controlCache, PeerEpoch: n.peerEpoch, Limiter: n.limiter, Metrics: n.metrics,
-		Reports: n.reports(), Recreate: n.recreate, Salvage: n.recovery.Salvage, Trash: trashView{n.store, n.strips}, Reweight: n.weights.measure,
-		Hello: hello, Disks: n.store, Locks: n.cfg.Locks, FixedVNodes: n.cfg.VNodes != 0, Kill: func() { n.stop(sheep.ErrKilled) },
-		Keys: n.cfg.Access.Keys, Level: n.cfg.LogLevel, Log: n.log,
-	})
+	d := n.newDaemon(hello)
 	n.scrub = n.newScrub(d)
-	n.server = native.New(d, n.log, native.Config{WriteOut: n.replica.WriteOut, Gate: n.gate, Conns: min(max(n.cfg.MaxFiles/8, 1), native.DefaultConns)})
+	n.doors.native = native.New(d, n.log, native.Config{WriteOut: n.replica.WriteOut, Gate: n.doors.gate, Conns: min(max(n.cfg.MaxFiles/8, 1), native.DefaultConns)})
 	return nil
-}
-
-// listen opens the sockets. It runs before the join, so a busy port costs no epoch.
-func (n *node) listen(ctx context.Context) (listeners []net.Listener, err error) {
-	host := ""
-	if n.cfg.Bind.IsValid() {
-		host = n.cfg.Bind.String()
-	}
-	addrs := []string{
-		net.JoinHostPort(host, fmt.Sprint(n.cfg.Addr.Port())),
-		"unix:" + filepath.Join(n.cfg.Dir, "sock"),
-	}
-	if io := n.cfg.IOAddr; io.IsValid() && (io.Port() != n.cfg.Addr.Port() || host != "" && io.Addr() != n.cfg.Bind) {
-		addrs = append(addrs, io.String())
-	}
-	for _, addr := range addrs {
-		l, err := n.cfg.Listen(ctx, addr)
-		if err != nil {
-			closeAll(listeners)
-			return nil, err
-		}
-		listeners = append(listeners, l)
-	}
-	return listeners, nil
-}
-
-func closeAll(listeners []net.Listener) {
-	for _, l := range listeners {
-		l.Close()
-	}
-}
-
-// awaitMembership calls ready when this node has joined, or after joinTimeout. A script
-// may start nodes one by one, and this node may need the next one for a majority.
-func (n *node) awaitMembership(ctx context.Context, ready func()) {
-	joined := func(v *cluster.View) bool { return v.Joined }
-	soon, cancel := context.WithTimeout(ctx, joinTimeout)
-	defer cancel()
-	err := n.cluster.Wait(soon, joined)
-	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
-		n.log.Warn("this node waits for others to let it in")
-		ready()
-		err = n.cluster.Wait(ctx, joined)
-	}
-	if err != nil {
-		return
-	}
-	n.wasMember.Store(true)
-	if err := n.checkKey(ctx); err != nil {
-		n.stop(err)
-		return
-	}
-	ready()
-}
-
-// epilogue turns the reason of the stop into what Run returns.
-func (n *node) epilogue(err error) error {
-	switch {
-	case errors.Is(n.reason, sheep.ErrShutdown):
-		conf := n.store.Config()
-		conf.Clean = true
-		return errors.Join(err, n.store.SetConfig(conf))
-	case errors.Is(n.reason, sheep.ErrKilled):
-		return nil
-	case err == nil && n.hasFailed():
-		return n.reason
-	}
-	return err
-}
-
-// stop asks run to stop the node. It does not wait. Only the first reason counts.
-func (n *node) stop(reason error) {
-	n.once.Do(func() {
-		n.reason = reason
-		close(n.stopped)
-	})
 }
 
 // pools has one pool of connections per native.Class. On a shared connection, a request

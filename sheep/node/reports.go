@@ -17,7 +17,7 @@ import (
 // reports returns what this node tells its operators.
 func (n *node) reports() report.Table {
 	t := make(report.Table)
-	report.Add(t, n.access)
+	report.Add(t, n.doors.access)
 	report.Add(t, n.members)
 	report.Add(t, n.service)
 	report.Add(t, n.version)
@@ -33,7 +33,7 @@ func (n *node) reports() report.Table {
 	report.Add(t, whileServing(n, n.waiting))
 	report.Add(t, whileServing(n, n.damage))
 	report.Add(t, whileServing(n, n.recovery.Salvageable))
-	report.Add(t, whileServing(n, n.codedAttrs))
+	report.Add(t, whileServing(n, n.attrs().codedAttrs))
 	report.Add(t, whileServing(n, n.space))
 	report.Add(t, whileServing(n, n.scrubState))
 	report.Add(t, whileServing(n, n.vdis))

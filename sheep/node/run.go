@@ -4,13 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"sync"
 	"time"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/front/vhostuser"
 )
 
 const (
@@ -50,22 +48,18 @@ const (
 //  5. The node stops serving other nodes. The caller closes the store.
 //
 // A node that has failed skips the first three steps.
-func (n *node) run(ctx context.Context, listeners []net.Listener, nbd nbdService, ready func()) error {
+func (n *node) run(ctx context.Context, ready func()) error {
 	exporting, stopExporting := context.WithCancel(context.Background())
 	serving, stopServing := context.WithCancel(context.Background())
 	member, leave := context.WithCancel(context.Background())
 	inner, stopInner := context.WithCancelCause(context.Background())
 	var exports, sockets, membership, back sync.WaitGroup
-	var socketErr, nbdErr, memberErr error
+	var socketErr, exportErr, memberErr error
 	sockets.Go(func() {
-		socketErr = n.server.Serve(serving, listeners...)
+		socketErr = n.doors.native.Serve(serving, n.doors.listeners...)
 		n.stop(socketErr)
 	})
-	exports.Go(func() { nbdErr = n.export(exporting, nbd) })
-	exports.Go(func() {
-		files := max(n.cfg.MaxFiles/32, 1) // for the sockets, and again for their connections
-		n.volumes.ServeVhostUser(exporting, n.cfg.VhostUser, vhostuser.Config{MaxFiles: files, DrainTimeout: drainTimeout, Log: n.log})
-	})
+	exports.Go(func() { exportErr = n.doors.export(exporting, n.stop) })
 	exports.Go(func() { n.attached.Run(exporting) })
 	membership.Go(func() {
 		memberErr = n.cluster.Run(member)
@@ -82,7 +76,7 @@ func (n *node) run(ctx context.Context, listeners []net.Listener, nbd nbdService
 	back.Go(func() { _ = n.scrub.Run(inner) })
 	back.Go(func() { n.reclaim(inner) })
 	back.Go(func() { n.weights.run(inner) })
-	back.Go(func() { n.adoptAttrs(inner) })
+	back.Go(func() { n.attrs().adoptAttrs(inner) })
 	back.Go(func() { every(inner, saveVDIsEvery, n.saveVDIs) })
 	back.Go(func() { every(inner, saveAttachmentsEvery, n.saveAttachments) })
 	back.Go(func() { every(inner, ageIntentsEvery, n.ageIntents) })
@@ -102,13 +96,15 @@ func (n *node) run(ctx context.Context, listeners []net.Listener, nbd nbdService
 		n.saveAttachments()
 		n.saveLineage()
 		n.closeIntact()
-		n.leaveCodedAttrs()
+		if errors.Is(n.stopReason(), sheep.ErrShutdown) {
+			n.attrs().leaveCodedAttrs()
+		}
 	}
 	leave()
 	membership.Wait()
 	stopInner(sheep.ErrShutdown)
 	n.pools.close()
-	n.server.CancelInFlight()
+	n.doors.native.CancelInFlight()
 	stopServing()
 	exports.Wait()
 	sockets.Wait()
@@ -120,21 +116,7 @@ func (n *node) run(ctx context.Context, listeners []net.Listener, nbd nbdService
 	if memberErr != nil && (n.wasMember.Load() || errors.Is(memberErr, cluster.ErrRejoin)) {
 		memberErr = fmt.Errorf("%w: %w", ErrExpelled, memberErr)
 	}
-	return n.epilogue(errors.Join(socketErr, nbdErr, memberErr))
-}
-
-// export serves NBD until ctx ends. If the service fails earlier, export stops the node
-// and returns the error.
-func (n *node) export(ctx context.Context, nbd nbdService) error {
-	err := nbd.serve(ctx)
-	if err != nil && ctx.Err() != nil {
-		n.log.Warn("some NBD clients have to repeat requests that this node could not finish", "err", err)
-		return nil
-	}
-	if err != nil {
-		n.stop(err)
-	}
-	return err
+	return n.epilogue(errors.Join(socketErr, exportErr, memberErr))
 }
 
 // endService disconnects the clients, then flushes and gives up this gateway's VDIs.
@@ -152,7 +134,7 @@ func (n *node) endService(exports *sync.WaitGroup) {
 func (n *node) retire(exports *sync.WaitGroup) {
 	ctx, cancel := context.WithTimeout(context.Background(), drainTimeout)
 	defer cancel()
-	if err := n.server.Retire(ctx); err != nil {
+	if err := n.doors.native.Retire(ctx); err != nil {
 		n.log.Warn("some clients have to repeat requests that this node could not finish", "err", err)
 	}
 	exports.Wait() // its timeout is its own
@@ -235,23 +217,6 @@ func (n *node) closeIntact() {
 	if err != nil {
 		n.log.Info("the other nodes will compare the objects that were written lately", "err", err)
 	}
-}
-
-// stopReason returns the reason given to stop, or nil.
-func (n *node) stopReason() error {
-	select {
-	case <-n.stopped:
-		return n.reason
-	default:
-		return nil
-	}
-}
-
-// hasFailed reports whether the node stops because of a failure, not on an operator's
-// command.
-func (n *node) hasFailed() bool {
-	reason := n.stopReason()
-	return reason != nil && !sheep.IsAny(reason, sheep.ErrShutdown, sheep.ErrKilled)
 }
 
 // every runs job after each pause, until ctx ends.

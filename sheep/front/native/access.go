@@ -79,34 +79,8 @@ func (c *conn) turnAway() error {
 // program with several requests in flight show the true cause.
 const maxDenials = 16
 
-// deny answers a request whose opcode the role permits, but not its content.
-func (d *Daemon) deny(r *Request) {
-	r.conn.logDenial(r.Header.Op)
-	d.fail(r, sheep.ErrDenied)
-}
-
 // beginsDeletion reports whether a client begins to delete a VDI. C's dog empties the map before
 // it sends DEL_VDI, so the denial of that would come too late.
 func beginsDeletion(h *proto.Header, id sheep.ObjectID, w *sheep.Write) bool {
 	return clearsSlots(id, w) && !discards(h, id, w)
-}
-
-// changeKeys serves CHANGE_KEYS. It needs TLS, and so the proof of a key. An administrator
-// without one must not become a node by adding its own.
-func (d *Daemon) changeKeys(r *Request) {
-	if !r.conn.pass.Encrypted() {
-		d.deny(r)
-		return
-	}
-	change, err := auth.DecodeChange(r.Data)
-	clear(r.Data) // the buffer serves other connections next
-	if err == nil {
-		err = d.Keys.Apply(change)
-	}
-	if err != nil {
-		d.Log.Error("the cluster keys stay as they are", "client", r.Caller.Client, "err", err)
-	} else {
-		d.Log.Info("the cluster keys have changed", "client", r.Caller.Client, "keys", d.Keys.String())
-	}
-	d.finish(r, err)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"io"
+	"log/slog"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -24,11 +25,14 @@ func serveClosed(t *testing.T, policy auth.Policy) string {
 	addr := "unix:" + filepath.Join(t.TempDir(), "s")
 	l, err := native.Listen(t.Context(), addr)
 	must(t, err)
-	d := newWorld(t).daemon()
-	d.Keys = policy.Keys
-	report.Add(d.Reports, func(context.Context, sheep.VDIID) (report.Slow, error) { return report.Slow{}, nil })
+	d := newWorld(t).daemon(func(p *native.Parts) {
+		p.Admin.Keys = policy.Keys
+		report.Add(p.Admin.Reports, func(context.Context, sheep.VDIID) (report.Slow, error) { return report.Slow{}, nil })
+	})
 	var wg sync.WaitGroup
-	wg.Go(func() { native.New(d, d.Log, native.Config{Gate: auth.NewGate(policy)}).Serve(t.Context(), l) })
+	wg.Go(func() {
+		native.New(d, slog.New(slog.DiscardHandler), native.Config{Gate: auth.NewGate(policy)}).Serve(t.Context(), l)
+	})
 	t.Cleanup(wg.Wait)
 	return addr
 }

@@ -3,18 +3,13 @@ package native
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"sync/atomic"
-	"time"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/base/inflight"
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/front/attachment"
 	"sheepdog/sheep/front/metrics"
-	"sheepdog/sheep/rpc/auth"
 	"sheepdog/sheep/rpc/proto"
-	"sheepdog/sheep/rpc/report"
 )
 
 // maxIO bounds the data of one object request, in bytes. A larger request gets
@@ -24,82 +19,73 @@ const maxIO = 64 << 20
 // maxOther bounds the payload of operations without a limit of their own, in bytes.
 const maxOther = 64 << 10
 
-// Parts are the parts of a node that a Daemon calls. Each is required unless its comment
-// allows nil. A gateway has them all, over an empty store.
-type Parts struct {
-	Guard       Guard
-	OwnerGuard  OwnerGuard
-	Operations  Operations
-	Attributes  Attributes
-	Cluster     *cluster.Cluster
-	Attachments *attachment.Host
-	Store       Store
-	Disks       Disks
-	Replica     Replica
-	Copies      Copies
-	Changes     Changes
-	Recovery    Recovery
-	Strips      Strips
-	Reweight    func(context.Context) error // sets the weights of all nodes from their disks; may be nil
-	Reports     report.Table
-	Requests    *inflight.Table   // tracks the requests for objects; nil makes a table without deadlines
-	Trash       Trash             // nil if there is none
-	Limiter     Limiter           // nil if no limit applies
-	Metrics     *metrics.Recorder // nil if the node measures nothing
-	Keys        *auth.Keyring     // nil if the node has no key file
-
-	// Recreate recreates an unreadable object as a copy of from, or with zeroes if from
-	// is 0.
-	Recreate func(ctx context.Context, id, from sheep.ObjectID) error
-
-	// Salvage is recovery.Recoverer.Salvage.
-	Salvage func(ctx context.Context, id sheep.ObjectID) error
-
-	// PeerEpoch fetches the record of an epoch from another member. It may be nil.
-	PeerEpoch func(context.Context, sheep.Epoch) ([]sheep.Node, time.Time, error)
-
-	// ControlCache carries out an order about the object cache. It may be nil.
-	ControlCache func(context.Context, proto.CacheBody) error
-
-	// Owner returns the Owner that serves the requests forwarded by one gateway.
-	Owner func(from sheep.Incarnation) Owner
-
-	Hello       proto.Hello // identifies this node to peers; the Daemon fills in Ctime
-	Locks       bool        // new clusters lock disks, even if the format does not ask for it
-	FixedVNodes bool        // the operator gave this node's number of vnodes
-	Kill        func()      // begins the end of this daemon
-	Level       LogLevel    // nil if it cannot be changed
-	Log         *slog.Logger
-}
-
-// A Daemon is the Handler that implements the operations of the native protocol.
+// A Daemon is the Handler that implements the operations of the native protocol. It admits a
+// request, and passes it to the operations for clients, for peers or for administration.
 type Daemon struct {
-	Parts
-	table  [256]operation // by opcode; set once
-	stats  stats
-	opened opened
-	fence  connFence
-	tracer tracer
-
-	throttle atomic.Pointer[proto.Throttle] // as SET_RECOVERY last gave it, or nil
+	cluster *cluster.Cluster
+	metrics *metrics.Recorder // may be nil
+	clients *clientOps
+	peers   *peerOps
+	table   [256]operation // by opcode
 }
 
 var _ Handler = (*Daemon)(nil)
+
+// shared is what all operations have.
+type shared struct {
+	Node
+	stats *stats
+}
+
+// Epoch returns the current epoch of the cluster.
+func (s *shared) Epoch() sheep.Epoch { return s.Cluster.View().Epoch }
+
+// clientOps serve the requests for objects and VDIs. The files client_*.go have them.
+type clientOps struct {
+	shared
+	ClientParts
+	opened opened
+}
+
+// peerOps serve other nodes, and the inspection of copies. The files peer_*.go have them.
+type peerOps struct {
+	shared
+	PeerParts
+	fence connFence
+}
+
+// adminOps serve the commands for the cluster and this node. The files admin_*.go have them.
+type adminOps struct {
+	shared
+	AdminParts
+	tracer   tracer
+	throttle atomic.Pointer[proto.Throttle] // as SET_RECOVERY last gave it, or nil
+}
 
 // NewDaemon returns the operations over the parts.
 func NewDaemon(p Parts) *Daemon {
 	if p.Requests == nil {
 		p.Requests = inflight.NewTable(inflight.Config{})
 	}
-	return &Daemon{Parts: p, table: operations(), fence: connFence{latest: make(map[stream]*conn)}}
+	all := shared{p.Node, new(stats)}
+	d := &Daemon{
+		cluster: p.Cluster, metrics: p.Metrics,
+		clients: &clientOps{shared: all, ClientParts: p.Clients},
+		peers:   &peerOps{shared: all, PeerParts: p.Peers, fence: connFence{latest: make(map[stream]*conn)}},
+	}
+	d.table = operations(d.clients, d.peers, &adminOps{shared: all, AdminParts: p.Admin})
+	return d
 }
 
-// clients returns the Guard as the requests of clients reach it.
-func (d *Daemon) clients() inflight.Tracker { return d.Requests.Track(d.Guard) }
+// CopyOf returns the state of this node's copy and a digest of its current content. An absent
+// or unreadable copy is not an error; the report's Read field has that result.
+func (d *Daemon) CopyOf(ctx context.Context, id sheep.ObjectID) (proto.CopyReport, error) {
+	return d.peers.copyOf(ctx, id)
+}
 
 // An operation is an entry of the opcode table.
 type operation struct {
-	run func(*Daemon, *Request)
+	run func(*Request)
 
 	min, max int  // bytes of payload; max 0 means maxOther
 	room     int  // bytes of answer at most; 0 means none
@@ -158,7 +144,7 @@ const firstOwn = 0xCE
 // wait for their epoch further down, so only a killed node refuses them. During a
 // shutdown, other gateways need them to finish their clients' requests.
 func (d *Daemon) serving(op proto.Opcode) proto.Result {
-	err := d.Cluster.View().Serving()
+	err := d.cluster.View().Serving()
 	if err == nil {
 		return proto.ResultSuccess
 	}
@@ -175,7 +161,7 @@ func (d *Daemon) serving(op proto.Opcode) proto.Result {
 // Serve implements Handler.
 func (d *Daemon) Serve(r *Request) {
 	if !r.plan.Class.open() && r.Header.Op != proto.OpHello && r.Session.peer.Load() == nil {
-		invalid(d, r) // HELLO must come first
+		invalid(r) // HELLO must come first
 		return
 	}
 	r.first = !r.Session.used.Load() && !r.Session.used.Swap(true)
@@ -183,83 +169,23 @@ func (d *Daemon) Serve(r *Request) {
 	if op.order {
 		r.Ctx = r.Caller.Waiting(r.Ctx)
 	}
-	if d.Metrics != nil {
+	if d.metrics != nil {
 		d.measure(r)
 	}
-	op.run(d, r)
+	op.run(r)
 }
 
 // Epoch implements Handler.
-func (d *Daemon) Epoch() sheep.Epoch { return d.Cluster.View().Epoch }
+func (d *Daemon) Epoch() sheep.Epoch { return d.cluster.View().Epoch }
 
-// Closed implements Handler. It flushes the client's deferred writes, and then gives its
-// disks back. In that order, the next client finds these writes durable.
+func invalid(r *Request)     { r.fail(sheep.ErrInvalid) }
+func unsupported(r *Request) { r.fail(sheep.ErrNotSupported) }
+func succeed(r *Request)     { r.Reply(proto.Response{}) }
+
+// Closed implements Handler.
 func (d *Daemon) Closed(ctx context.Context, s *Session) {
 	if s.peer.Load() != nil {
-		d.fence.forget(s)
+		d.peers.fence.forget(s)
 	}
-	for _, vdi := range s.Unflushed() {
-		if err := d.clients().Flush(ctx, vdi); err != nil { // the log keeps a write loss
-			d.Log.Warn("flush after the client has gone", "vdi", vdi, "err", err)
-		}
-	}
-	if err := s.disks.close(ctx, s.left, func(sheep.Initiator) bool { return true }); err != nil {
-		d.Log.Warn("a client that has gone may still be attached", "err", err)
-	}
-	if s.locking() != 0 {
-		if err := d.endSession(ctx, s); err != nil {
-			d.Log.Warn("the locks of a client that has gone are not released: use dog vdi lock unlock", "err", err)
-		}
-	}
+	d.clients.closed(ctx, s)
 }
-
-// dropsInstead reports whether the server closes the connection instead of sending a
-// refusal. A guest would take the refusal for a disk error, but repeats its request after
-// a reconnect.
-//
-// That applies to all clients when this node ends. While the node waits to join, it
-// applies only to the I/O of QEMU and tgt. Other clients state a version and fail over by
-// themselves.
-func dropsInstead(h *proto.Header, refusal proto.Result) bool {
-	switch refusal {
-	case proto.ResultShutdown, proto.ResultKilled, proto.ResultCluster:
-		return true
-	case proto.ResultWaitForJoin, proto.ResultWaitForFormat:
-		return h.Version == 0 || h.Flags&proto.FlagTGT != 0
-	}
-	return false
-}
-
-// fail answers with the result for err, or drops the connection if the client should
-// repeat the request.
-func (d *Daemon) fail(r *Request, err error) {
-	resp := proto.Response{Result: proto.ResultOf(err)}
-	if d.table[r.Header.Op].io && dropsInstead(&r.Header, resp.Result) || r.plan.Class.open() && resp.Result == proto.ResultOvertaken {
-		d.Log.Debug("request given up", "op", r.Header.Op, "err", err)
-		r.Drop()
-		return
-	}
-	if e, ok := errors.AsType[*sheep.NotOwnerError](err); ok {
-		resp.Body = proto.NotOwnerReply{VDI: e.VDI, Owner: e.Owner.Addr}.Body()
-	}
-	if r.plan.Class.open() {
-		resp.Result = resp.Result.ForClient()
-	}
-	if resp.Result == proto.ResultSystemError || resp.Result == proto.ResultIO {
-		d.Log.Debug("request failed", "op", r.Header.Op, "err", err)
-	}
-	r.Reply(resp)
-}
-
-// finish answers with nothing but the result that stands for err.
-func (d *Daemon) finish(r *Request, err error) {
-	if err != nil {
-		d.fail(r, err)
-		return
-	}
-	r.Reply(proto.Response{})
-}
-
-func invalid(d *Daemon, r *Request)     { d.fail(r, sheep.ErrInvalid) }
-func unsupported(d *Daemon, r *Request) { d.fail(r, sheep.ErrNotSupported) }
-func succeed(d *Daemon, r *Request)     { r.Reply(proto.Response{}) }

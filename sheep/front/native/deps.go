@@ -2,16 +2,92 @@ package native
 
 import (
 	"context"
+	"log/slog"
 	"net/netip"
 	"time"
 
 	"sheepdog/recovery"
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/inflight"
+	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/front/attachment"
+	"sheepdog/sheep/front/metrics"
 	"sheepdog/sheep/replica"
+	"sheepdog/sheep/rpc/auth"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/rpc/report"
 	"sheepdog/sheep/volume/vdi"
 )
+
+// Parts are the parts of a node that a Daemon calls. Each is required unless its comment allows
+// nil. A gateway has them all, over an empty store.
+type Parts struct {
+	Node
+	Clients ClientParts
+	Peers   PeerParts
+	Admin   AdminParts
+	Metrics *metrics.Recorder // nil if the node measures nothing
+}
+
+// Node holds the parts that more than one kind of operation needs.
+type Node struct {
+	Cluster     *cluster.Cluster
+	Hello       proto.Hello // identifies this node to peers; the Daemon fills in Ctime
+	Guard       Guard
+	Requests    *inflight.Table // tracks the requests for objects; nil makes a table without deadlines
+	Attachments *attachment.Host
+	Strips      Strips
+	Limiter     Limiter // nil if no limit applies
+	Log         *slog.Logger
+}
+
+// ClientParts serve only the requests of clients.
+type ClientParts struct {
+	Operations Operations
+	Attributes Attributes
+}
+
+// PeerParts serve only the requests of other nodes.
+type PeerParts struct {
+	OwnerGuard OwnerGuard
+	Replica    Replica
+	Copies     Copies
+	Changes    Changes
+
+	// Owner returns the Owner that serves the requests forwarded by one gateway.
+	Owner func(from sheep.Incarnation) Owner
+}
+
+// AdminParts serve only administration.
+type AdminParts struct {
+	Store    Store
+	Disks    Disks
+	Recovery Recovery
+	Reports  report.Table
+	Trash    Trash         // nil if there is none
+	Keys     *auth.Keyring // nil if the node has no key file
+	Level    LogLevel      // nil if it cannot be changed
+
+	// Reweight sets the weights of all nodes from their disks. It may be nil.
+	Reweight func(context.Context) error
+
+	// Recreate recreates an unreadable object as a copy of from, or with zeroes if from
+	// is 0.
+	Recreate func(ctx context.Context, id, from sheep.ObjectID) error
+
+	// Salvage is recovery.Recoverer.Salvage.
+	Salvage func(ctx context.Context, id sheep.ObjectID) error
+
+	// PeerEpoch fetches the record of an epoch from another member. It may be nil.
+	PeerEpoch func(context.Context, sheep.Epoch) ([]sheep.Node, time.Time, error)
+
+	// ControlCache carries out an order about the object cache. It may be nil.
+	ControlCache func(context.Context, proto.CacheBody) error
+
+	Locks       bool   // new clusters lock disks, even if the format does not ask for it
+	FixedVNodes bool   // the operator gave this node's number of vnodes
+	Kill        func() // begins the end of this daemon
+}
 
 // A Guard is the first link for the object requests of clients. It interprets inodes and
 // completes each Ref, so the server supplies no policy or size. *vdi.Guard implements it.

@@ -7,8 +7,8 @@
 // answers.
 //
 // Daemon gives requests their meaning. It has a table with one entry per opcode. It checks
-// whether the cluster's status admits a request, decodes it, and calls the part of the
-// node that serves it.
+// whether the cluster's status admits a request, and passes it to the operations for
+// clients, for peers or for administration. Each of the three has its own parts and state.
 //
 // Requests of clients enter at the Guard, those of other gateways at the Owner, and those
 // of peers at the Replica. No request moves up the chain, so none can run in a circle.

@@ -41,21 +41,30 @@ type world struct {
 	absent chan struct{}        // if not nil, the reads of peers wait for it
 }
 
-func (w *world) daemon() *native.Daemon {
+// daemon returns a Daemon in w. Each edit may change its parts first.
+func (w *world) daemon(edits ...func(*native.Parts)) *native.Daemon {
 	reports := make(report.Table)
 	report.Add(reports, w.spaceReport)
-	return native.NewDaemon(native.Parts{
-		Guard: w, OwnerGuard: w, Operations: w, Attributes: w,
-		Cluster: w.self.Cluster, Store: emptyStore{}, Replica: peerReplica{w}, Changes: peerReplica{w}, Copies: w, Recovery: fakeRecovery{w},
-		Reports: reports, Recreate: w.recreate, Salvage: func(context.Context, sheep.ObjectID) error { return nil },
-		Owner:       func(from sheep.Incarnation) native.Owner { return fakeOwner{w, from} },
-		Attachments: attachment.NewHost(w.self.Cluster, nil, inflight.NewTable(inflight.Config{}).Track(w), func(task func(context.Context)) { task(context.Background()) }, slog.New(slog.DiscardHandler)),
-		Hello:       proto.Hello{Version: proto.PeerVersion, Incarnation: 9, Node: self},
-		Disks:       oneDisk{},
-		Kill:        func() {},
-		Level:       &level{n: 6},
-		Log:         slog.New(slog.DiscardHandler),
-	})
+	log := slog.New(slog.DiscardHandler)
+	parts := native.Parts{
+		Node: native.Node{
+			Cluster: w.self.Cluster, Hello: proto.Hello{Version: proto.PeerVersion, Incarnation: 9, Node: self}, Guard: w, Log: log,
+			Attachments: attachment.NewHost(w.self.Cluster, nil, inflight.NewTable(inflight.Config{}).Track(w), func(task func(context.Context)) { task(context.Background()) }, log),
+		},
+		Clients: native.ClientParts{Operations: w, Attributes: w},
+		Peers: native.PeerParts{
+			OwnerGuard: w, Replica: peerReplica{w}, Changes: peerReplica{w}, Copies: w,
+			Owner: func(from sheep.Incarnation) native.Owner { return fakeOwner{w, from} },
+		},
+		Admin: native.AdminParts{
+			Store: emptyStore{}, Disks: oneDisk{}, Recovery: fakeRecovery{w}, Reports: reports, Recreate: w.recreate, Level: &level{n: 6},
+			Salvage: func(context.Context, sheep.ObjectID) error { return nil }, Kill: func() {},
+		},
+	}
+	for _, edit := range edits {
+		edit(&parts)
+	}
+	return native.NewDaemon(parts)
 }
 
 // note records a call and returns the error that it shall end in.

@@ -152,8 +152,7 @@ func TestAWriteLossIsAcknowledgedOnDelivery(t *testing.T) {
 	} {
 		t.Run(about, func(t *testing.T) {
 			w := &losing{world: newWorld(t)}
-			d := w.daemon()
-			d.Guard = w
+			d := w.daemon(func(p *native.Parts) { p.Guard = w })
 			test.client(t, startServer(t, d, native.Config{}))
 			var took []string
 			eventually(t, func() bool { took = append(took, w.took()...); return len(took) >= 2 })

@@ -161,8 +161,7 @@ func TestAQEMUThatClosesADiskLeavesTheLocksOfOthers(t *testing.T) {
 // Clusters of our own driver lock disks from the start.
 func TestFormatMayLockDisks(t *testing.T) {
 	w := newWorld(t)
-	d := w.daemon()
-	d.Locks = true
+	d := w.daemon(func(p *native.Parts) { p.Admin.Locks = true })
 	conn := dialClient(t, startServer(t, d, native.Config{}))
 	ask(t, conn, proto.Header{Op: proto.OpMakeFS, Flags: proto.FlagWrite}, []byte("plain"), 0)
 	if got := w.self.View(); got.Epoch != 1 || got.Settings.Flags != cluster.FlagLocks {

@@ -2,6 +2,8 @@ package native
 
 import (
 	"context"
+	"encoding/binary"
+	"errors"
 	"net"
 	"time"
 
@@ -126,4 +128,78 @@ func (r *Request) Sent(err error) {
 	s.requests.Put(r)
 	c.leave(cost)
 	s.budgets[class].Put(cost, c.holder(class)) // after leave, because a waiter may depend on its connection's share
+}
+
+// dropsInstead reports whether the server closes the connection instead of sending a
+// refusal. A guest would take the refusal for a disk error, but repeats its request after
+// a reconnect.
+//
+// That applies to all clients when this node ends. While the node waits to join, it
+// applies only to the I/O of QEMU and tgt. Other clients state a version and fail over by
+// themselves.
+func dropsInstead(h *proto.Header, refusal proto.Result) bool {
+	switch refusal {
+	case proto.ResultShutdown, proto.ResultKilled, proto.ResultCluster:
+		return true
+	case proto.ResultWaitForJoin, proto.ResultWaitForFormat:
+		return h.Version == 0 || h.Flags&proto.FlagTGT != 0
+	}
+	return false
+}
+
+// fail answers with the result for err, or drops the connection if the client should
+// repeat the request.
+func (r *Request) fail(err error) {
+	resp := proto.Response{Result: proto.ResultOf(err)}
+	if r.plan.Again && dropsInstead(&r.Header, resp.Result) || r.plan.Class.open() && resp.Result == proto.ResultOvertaken {
+		r.conn.server.log.Debug("request given up", "op", r.Header.Op, "err", err)
+		r.Drop()
+		return
+	}
+	if e, ok := errors.AsType[*sheep.NotOwnerError](err); ok {
+		resp.Body = proto.NotOwnerReply{VDI: e.VDI, Owner: e.Owner.Addr}.Body()
+	}
+	if r.plan.Class.open() {
+		resp.Result = resp.Result.ForClient()
+	}
+	if resp.Result == proto.ResultSystemError || resp.Result == proto.ResultIO {
+		r.conn.server.log.Debug("request failed", "op", r.Header.Op, "err", err)
+	}
+	r.Reply(resp)
+}
+
+// finish answers with nothing but the result that stands for err.
+func (r *Request) finish(err error) {
+	if err != nil {
+		r.fail(err)
+		return
+	}
+	r.Reply(proto.Response{})
+}
+
+// deny answers a request whose opcode the role permits, but not its content.
+func (r *Request) deny() {
+	r.conn.logDenial(r.Header.Op)
+	r.fail(sheep.ErrDenied)
+}
+
+// replyRecord answers with the size bytes that appendTo encodes. It refuses a client that asked
+// for fewer.
+func (r *Request) replyRecord(size int, appendTo func([]byte) []byte) {
+	if int(r.Header.Room()) < size {
+		invalid(r)
+		return
+	}
+	r.Reply(proto.Response{}, appendTo(r.ReplyBuffer(size)[:0]))
+}
+
+// replyNumber answers with four bytes.
+func (r *Request) replyNumber(n uint32) {
+	if r.Header.Room() < 4 {
+		invalid(r)
+		return
+	}
+	b := r.ReplyBuffer(4)
+	binary.LittleEndian.PutUint32(b, n)
+	r.Reply(proto.Response{}, b)
 }

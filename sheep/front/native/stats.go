@@ -2,7 +2,9 @@ package native
 
 import (
 	"sync/atomic"
+	"time"
 
+	"sheepdog/sheep/front/metrics"
 	"sheepdog/sheep/rpc/proto"
 )
 
@@ -63,10 +65,10 @@ func (s *stats) peerRemove() {
 
 func (s *stats) peerDone() { s.peer.active.Add(-1) }
 
-// Stat returns the counters. It reads them one by one, so under load they need not add up
+// snapshot returns the counters. It reads them one by one, so under load they need not add up
 // exactly.
-func (d *Daemon) Stat() proto.Stat {
-	g, p := &d.stats.gateway, &d.stats.peer
+func (s *stats) snapshot() proto.Stat {
+	g, p := &s.gateway, &s.peer
 	n := func(c *atomic.Int64) uint64 { return uint64(max(c.Load(), 0)) }
 	return proto.Stat{
 		GatewayActive:  n(&g.active),
@@ -87,31 +89,52 @@ func (d *Daemon) Stat() proto.Stat {
 	}
 }
 
-// stat serves STAT.
-func (d *Daemon) stat(r *Request) {
-	d.record(r, proto.StatSize, d.Stat().Append)
+// A measurement times one request for the metrics. The zero value times nothing.
+type measurement struct {
+	recorder *metrics.Recorder
+	began    time.Time // moved on by the wait for a limit
+	request  metrics.Request
 }
 
-// record answers with the size bytes that appendTo encodes. It refuses a client that asked
-// for fewer.
-func (d *Daemon) record(r *Request, size int, appendTo func([]byte) []byte) {
-	if int(r.Header.Room()) < size {
-		invalid(d, r)
+// measure starts the measurement of r, if r is I/O of a client or a peer.
+func (d *Daemon) measure(r *Request) {
+	q := metrics.Request{Bytes: uint32(len(r.Data))}
+	switch r.Header.Op {
+	case proto.OpReadObj:
+		q.Op = metrics.Read
+	case proto.OpWriteObj, proto.OpCreateAndWriteObj:
+		q.Op = metrics.Write
+	case proto.OpDiscardObj, proto.OpRemoveObj:
+		q.Op = metrics.Discard
+	case proto.OpFlushVDI:
+		q.Op = metrics.Flush
+	case proto.OpPeerRead, proto.OpPeerWrite, proto.OpPeerRemove, proto.OpPeerFlush, proto.OpPeerStrip:
+	default:
 		return
 	}
-	r.Reply(proto.Response{}, appendTo(r.ReplyBuffer(size)[:0]))
+	if r.plan.Class.open() {
+		id := proto.DecodeObjectBody(r.Header.Body).ID
+		if name := d.clients.diskOf(r.Session, id); !id.Metadata() || q.Op == metrics.Flush {
+			q.VDI = name
+		}
+		if r.Header.Flags.Has(proto.FlagSheepfs) {
+			q.Frontend = metrics.Sheepfs
+		}
+	}
+	r.measurement = measurement{d.metrics, time.Now(), q}
 }
 
-// getReport serves GET_REPORT.
-func (d *Daemon) getReport(r *Request) {
-	if !d.Reports.Permits(r.conn.pass.Role(), r.Header) {
-		d.deny(r)
-		return
+// record ends the measurement of r, whose answer has n bytes of data. Most refusals are no
+// failures: a client learns of a snapshot or a hole by them.
+func (r *Request) record(result proto.Result, n int) {
+	m := &r.measurement
+	q := m.request
+	q.Bytes += uint32(n)
+	q.Took = time.Since(m.began)
+	q.Failed = result == proto.ResultIO || result == proto.ResultSystemError || result == proto.ResultNoSpace
+	if r.plan.Class.open() {
+		m.recorder.Client(q)
+	} else {
+		m.recorder.Peer(q.Bytes, q.Took)
 	}
-	data, err := d.Reports.Answer(r.Ctx, r.Header)
-	if err != nil {
-		d.fail(r, err)
-		return
-	}
-	r.Reply(proto.Response{}, data)
 }

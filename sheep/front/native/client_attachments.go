@@ -5,7 +5,6 @@ import (
 	"errors"
 	"maps"
 	"math/rand/v2"
-	"net/netip"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -76,20 +75,20 @@ func (disk openDisk) close(ctx context.Context, left bool) error {
 
 // born returns the birth of r's connection. The protocol has no handshake, so that is its first
 // request for an object.
-func (d *Daemon) born(r *Request) uint64 {
+func (o *clientOps) born(r *Request) uint64 {
 	birth := &r.Session.disks.birth
 	if birth.Load() == 0 {
-		birth.CompareAndSwap(0, d.Cluster.Index())
+		birth.CompareAndSwap(0, o.Cluster.Index())
 	}
 	return birth.Load()
 }
 
 // nativeClient returns the identity of the client of a disk that has stated no name. Its process
 // counts only if that has locked the disk. So C's dog may work beside a QEMU of its machine.
-func (d *Daemon) nativeClient(r *Request, name string) sheep.Initiator {
-	who := sheep.Initiator{Kind: sheep.KindNative, Machine: cluster.MachineOf(r.Caller.Client, d.Hello.Node)}
-	if lockers := d.Cluster.NativeProcesses(name); len(lockers) > 0 {
-		if p := d.Attachments.ProcessOn(r.Ctx, who.Machine, r.conn.nc); slices.Contains(lockers, p) {
+func (o *clientOps) nativeClient(r *Request, name string) sheep.Initiator {
+	who := sheep.Initiator{Kind: sheep.KindNative, Machine: cluster.MachineOf(r.Caller.Client, o.Hello.Node)}
+	if lockers := o.Cluster.NativeProcesses(name); len(lockers) > 0 {
+		if p := o.Attachments.ProcessOn(r.Ctx, who.Machine, r.conn.nc); slices.Contains(lockers, p) {
 			who.Process = p
 		}
 	}
@@ -97,15 +96,15 @@ func (d *Daemon) nativeClient(r *Request, name string) sheep.Initiator {
 }
 
 // lockingClient returns the identity of a client that sends LOCK_VDI or RELEASE_VDI.
-func (d *Daemon) lockingClient(r *Request, b proto.VDIBody) sheep.Initiator {
-	who := sheep.Initiator{Machine: cluster.MachineOf(r.Caller.Client, d.Hello.Node)}
+func (o *clientOps) lockingClient(r *Request, b proto.VDIBody) sheep.Initiator {
+	who := sheep.Initiator{Machine: cluster.MachineOf(r.Caller.Client, o.Hello.Node)}
 	switch b.Type {
 	case proto.LockSession:
 		who.Kind, who.Token, who.Process = sheep.KindSheepfs, b.Size, attachment.ProcessOf(r.conn.nc)
 	case proto.LockCommand:
 		who.Kind = sheep.KindCommand
 	default:
-		who.Kind, who.Process = sheep.KindNative, d.Attachments.ProcessOn(r.Ctx, who.Machine, r.conn.nc)
+		who.Kind, who.Process = sheep.KindNative, o.Attachments.ProcessOn(r.Ctx, who.Machine, r.conn.nc)
 		return who
 	}
 	if who.Token == 0 {
@@ -114,45 +113,45 @@ func (d *Daemon) lockingClient(r *Request, b proto.VDIBody) sheep.Initiator {
 	return who
 }
 
-func (d *Daemon) open(r *Request, name string, who sheep.Initiator, birth uint64) *attachment.Session {
-	return d.Attachments.Open(name, attachment.Connection{Client: who, Addr: r.Caller.Client.Addr, Socket: r.conn.nc, Birth: birth})
+func (o *clientOps) open(r *Request, name string, who sheep.Initiator, birth uint64) *attachment.Session {
+	return o.Attachments.Open(name, attachment.Connection{Client: who, Addr: r.Caller.Client.Addr, Socket: r.conn.nc, Birth: birth})
 }
 
 // sessionFor returns the session of r's connection with the disk of a VDI. It returns nil for
 // another node, which has checked its own clients, and for a VDI that belongs to no disk.
-func (d *Daemon) sessionFor(r *Request, id sheep.ObjectID) (*attachment.Session, error) {
+func (o *clientOps) sessionFor(r *Request, id sheep.ObjectID) (*attachment.Session, error) {
 	if r.Session.peer.Load() != nil || id.Kind() == sheep.KindAttr {
 		return nil, nil
 	}
-	birth := d.born(r)
-	v, ok := d.Cluster.VDI(id.VDI())
+	birth := o.born(r)
+	v, ok := o.Cluster.VDI(id.VDI())
 	if !ok { // the client may know of the VDI before this node does
-		if err := d.Cluster.Sync(r.Caller.Waiting(r.Ctx)); err != nil {
+		if err := o.Cluster.Sync(r.Caller.Waiting(r.Ctx)); err != nil {
 			return nil, err
 		}
-		v, _ = d.Cluster.VDI(id.VDI())
+		v, _ = o.Cluster.VDI(id.VDI())
 	}
 	if v.Name == "" {
 		return nil, nil
 	}
-	o := &r.Session.disks
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	disk, ok := o.byName[v.Name]
+	disks := &r.Session.disks
+	disks.mu.Lock()
+	defer disks.mu.Unlock()
+	disk, ok := disks.byName[v.Name]
 	if !ok {
-		if o.byName == nil {
-			o.byName = make(map[string]openDisk)
+		if disks.byName == nil {
+			disks.byName = make(map[string]openDisk)
 		}
-		disk.Session = d.open(r, v.Name, d.nativeClient(r, v.Name), birth)
-		o.byName[v.Name] = disk
+		disk.Session = o.open(r, v.Name, o.nativeClient(r, v.Name), birth)
+		disks.byName[v.Name] = disk
 	}
 	return disk.Session, nil
 }
 
 // change runs fn, which changes an object on behalf of r's client, under that client's
 // attachment.
-func (d *Daemon) change(r *Request, id sheep.ObjectID, deferred bool, fn func() error) error {
-	s, err := d.sessionFor(r, id)
+func (o *clientOps) change(r *Request, id sheep.ObjectID, deferred bool, fn func() error) error {
+	s, err := o.sessionFor(r, id)
 	switch {
 	case err != nil:
 		return err
@@ -164,12 +163,12 @@ func (d *Daemon) change(r *Request, id sheep.ObjectID, deferred bool, fn func() 
 }
 
 // attach attaches the client of a LOCK_VDI to the head of a name.
-func (d *Daemon) attach(r *Request, name string, b proto.VDIBody) error {
-	who, disks := d.lockingClient(r, b), &r.Session.disks
+func (o *clientOps) attach(r *Request, name string, b proto.VDIBody) error {
+	who, disks := o.lockingClient(r, b), &r.Session.disks
 	if held, ok := disks.get(name); ok && who.Kind == sheep.KindCommand && held.Client().Kind == who.Kind {
 		return nil
 	}
-	s := d.open(r, name, who, d.Cluster.Index())
+	s := o.open(r, name, who, o.Cluster.Index())
 	if err := s.Lock(r.Caller.Waiting(r.Ctx)); err != nil {
 		return errors.Join(err, s.Close(r.Ctx, true))
 	}
@@ -179,49 +178,41 @@ func (d *Daemon) attach(r *Request, name string, b proto.VDIBody) error {
 // detach serves a RELEASE_VDI for the head of a name. A client gives back only what is its own.
 // QEMU does so on a new connection, and sends the disk's name. dog sends none, and may take
 // the disk from anybody.
-func (d *Daemon) detach(r *Request, v sheep.VDI, b proto.VDIBody) error {
-	who, disks := d.lockingClient(r, b), &r.Session.disks
+func (o *clientOps) detach(r *Request, v sheep.VDI, b proto.VDIBody) error {
+	who, disks := o.lockingClient(r, b), &r.Session.disks
 	if held, _ := disks.get(v.Name); held.locked && (b.Type != proto.LockSession || held.Client().Is(who)) {
 		defer disks.swap(v.Name, openDisk{}).close(r.Ctx, true)
 		return held.Release(r.Ctx)
 	}
 	if b.Type == proto.LockSession || len(r.Data) > 0 {
-		return d.Attachments.Release(r.Ctx, v.Name, who)
+		return o.Attachments.Release(r.Ctx, v.Name, who)
 	}
-	was := d.Cluster.LockOf(v.ID)
+	was := o.Cluster.LockOf(v.ID)
 	if was.State != sheep.Exclusive {
 		return nil
 	}
-	err := d.Cluster.Evict(r.Ctx, v.Name)
+	err := o.Cluster.Evict(r.Ctx, v.Name)
 	if err == nil {
-		err = d.Attachments.Fence(r.Ctx, v.Name)
+		err = o.Attachments.Fence(r.Ctx, v.Name)
 	}
-	r.event(audit.Unlock, v.Name, v.ID, err, "holder", was.Holder.Client.String()).Log(d.Log)
+	r.event(audit.Unlock, v.Name, v.ID, err, "holder", was.Holder.Client.String()).Log(o.Log)
 	return err
 }
 
-// setAccess serves SET_ACCESS.
-func (d *Daemon) setAccess(r *Request) {
-	order := sheep.AccessOrder(r.Header.Body[0])
-	name, holder, err := proto.DecodeLookup(r.Data)
-	if err == nil {
-		err = d.Cluster.SetAccess(r.Ctx, name, order, holder)
+// closed flushes the client's deferred writes, and then gives its
+// disks back. In that order, the next client finds these writes durable.
+func (o *clientOps) closed(ctx context.Context, s *Session) {
+	for _, vdi := range s.Unflushed() {
+		if err := o.front().Flush(ctx, vdi); err != nil { // the log keeps a write loss
+			o.Log.Warn("flush after the client has gone", "vdi", vdi, "err", err)
+		}
 	}
-	if err == nil && order == sheep.OrderDetach {
-		err = d.Attachments.Fence(r.Ctx, name)
+	if err := s.disks.close(ctx, s.left, func(sheep.Initiator) bool { return true }); err != nil {
+		o.Log.Warn("a client that has gone may still be attached", "err", err)
 	}
-	r.event(audit.Access, name, 0, err, "order", order.String(), "holder", holder).Log(d.Log)
-	d.finish(r, err)
-}
-
-// peerProcess serves PEER_PROCESS.
-func (d *Daemon) peerProcess(r *Request) {
-	local, remote, _ := proto.DecodeLookup(r.Data)
-	from, _ := netip.ParseAddrPort(local)
-	to, _ := netip.ParseAddrPort(remote)
-	if !from.IsValid() || !to.IsValid() {
-		d.finish(r, sheep.ErrInvalid)
-		return
+	if s.locking() != 0 {
+		if err := o.endSession(ctx, s); err != nil {
+			o.Log.Warn("the locks of a client that has gone are not released: use dog vdi lock unlock", "err", err)
+		}
 	}
-	r.Reply(proto.Response{Body: proto.ProcessReply(attachment.ProcessAt(from, to)).Body()})
 }

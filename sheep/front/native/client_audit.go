@@ -34,7 +34,7 @@ func (c *conn) identity() (who []any) {
 }
 
 // auditCreation logs a NEW_VDI, which may be a snapshot or a clone.
-func (d *Daemon) auditCreation(r *Request, b proto.VDIBody, made sheep.VDI, err error) {
+func (o *clientOps) auditCreation(r *Request, b proto.VDIBody, made sheep.VDI, err error) {
 	action, details := audit.Create, []any{"size", b.Size}
 	switch {
 	case b.SnapID != 0:
@@ -42,11 +42,11 @@ func (d *Daemon) auditCreation(r *Request, b proto.VDIBody, made sheep.VDI, err 
 	case b.Base != 0:
 		action, details = audit.Clone, []any{"base", b.Base}
 	}
-	r.event(action, proto.Text(r.Data), made.ID, err, details...).Log(d.Log)
+	r.event(action, proto.Text(r.Data), made.ID, err, details...).Log(o.Log)
 }
 
 // auditDeletion logs a DEL_VDI.
-func (d *Daemon) auditDeletion(r *Request, id sheep.VDIID, err error) {
+func (o *clientOps) auditDeletion(r *Request, id sheep.VDIID, err error) {
 	name, tag, _ := proto.DecodeLookup(r.Data) // err has a failure
 	e := r.event(audit.Delete, name, id, err)
 	if tag != "" {
@@ -55,42 +55,42 @@ func (d *Daemon) auditDeletion(r *Request, id sheep.VDIID, err error) {
 	if snapID := proto.DecodeVDIBody(r.Header.Body).SnapID; snapID != 0 {
 		e.Details = append(e.Details, "snapshot", snapID)
 	}
-	e.Log(d.Log)
+	e.Log(o.Log)
 }
 
 // auditedWrite writes an object. The protocol has no request for a resize, a restore or the
 // first steps of a deletion: the client writes the inode. QEMU also rewrites headers whose size
 // stays, so auditedWrite compares the sizes.
-func (d *Daemon) auditedWrite(r *Request, id sheep.ObjectID, w *sheep.Write) error {
+func (o *clientOps) auditedWrite(r *Request, id sheep.ObjectID, w *sheep.Write) error {
 	const sizeLen = 8
 	if w.Zero == 0 && beginsDeletion(&r.Header, id, w) {
-		err := d.clients().Write(r.Ctx, r.ref(id), w)
-		v, _ := d.Cluster.VDI(id.VDI())
-		r.event(audit.Delete, v.Name, v.ID, err, "objects", len(w.Data)/proto.MapEntrySize).Log(d.Log)
+		err := o.front().Write(r.Ctx, r.ref(id), w)
+		v, _ := o.Cluster.VDI(id.VDI())
+		r.event(audit.Delete, v.Name, v.ID, err, "objects", len(w.Data)/proto.MapEntrySize).Log(o.Log)
 		return err
 	}
 	if id.Kind() != sheep.KindInode || w.Off > inode.SizeField || int(w.Off)+len(w.Data) < inode.SizeField+sizeLen {
-		return d.clients().Write(r.Ctx, r.ref(id), w)
+		return o.front().Write(r.Ctx, r.ref(id), w)
 	}
 	action, before := audit.Create, make([]byte, sizeLen)
 	if !w.Create {
 		action = audit.Resize
-		if d.clients().Read(r.Ctx, r.ref(id), before, inode.SizeField) != nil {
+		if o.front().Read(r.Ctx, r.ref(id), before, inode.SizeField) != nil {
 			clear(before) // a needless line is better than a missing one
 		}
 	}
-	err := d.clients().Write(r.Ctx, r.ref(id), w)
+	err := o.front().Write(r.Ctx, r.ref(id), w)
 	if size := binary.LittleEndian.Uint64(w.Data[inode.SizeField-w.Off:]); size > binary.LittleEndian.Uint64(before) {
-		v, _ := d.Cluster.VDI(id.VDI())
-		r.event(action, v.Name, id.VDI(), err, "size", size).Log(d.Log)
+		v, _ := o.Cluster.VDI(id.VDI())
+		r.event(action, v.Name, id.VDI(), err, "size", size).Log(o.Log)
 	}
 	return err
 }
 
 // auditLock logs a lock that the client has got. If the lock ends with the session, the
 // session keeps the line for that moment.
-func (d *Daemon) auditLock(r *Request, v sheep.VDI) {
-	r.event(audit.Lock, v.Name, v.ID, nil).Log(d.Log)
+func (o *clientOps) auditLock(r *Request, v sheep.VDI) {
+	r.event(audit.Lock, v.Name, v.ID, nil).Log(o.Log)
 	if kind := proto.DecodeVDIBody(r.Header.Body).Type; kind != proto.LockSession && kind != proto.LockCommand {
 		return
 	}
@@ -104,10 +104,10 @@ func (d *Daemon) auditLock(r *Request, v sheep.VDI) {
 }
 
 // auditUnlock logs the release of a lock, which may have been another client's.
-func (d *Daemon) auditUnlock(r *Request, id sheep.VDIID, was sheep.Lock) {
-	v, _ := d.Cluster.VDI(id)
+func (o *clientOps) auditUnlock(r *Request, id sheep.VDIID, was sheep.Lock) {
+	v, _ := o.Cluster.VDI(id)
 	if was.State == sheep.Exclusive || was.State == sheep.Shared {
-		r.event(audit.Unlock, v.Name, id, nil, "holder", was.Holder.Client.String()).Log(d.Log)
+		r.event(audit.Unlock, v.Name, id, nil, "holder", was.Holder.Client.String()).Log(o.Log)
 	}
 	r.Session.mu.Lock()
 	defer r.Session.mu.Unlock()
@@ -115,8 +115,8 @@ func (d *Daemon) auditUnlock(r *Request, id sheep.VDIID, was sheep.Lock) {
 }
 
 // endSession releases the locks of a session, and logs each.
-func (d *Daemon) endSession(ctx context.Context, s *Session) error {
-	if err := d.Cluster.EndSession(ctx, s.locking()); err != nil {
+func (o *clientOps) endSession(ctx context.Context, s *Session) error {
+	if err := o.Cluster.EndSession(ctx, s.locking()); err != nil {
 		return err
 	}
 	s.mu.Lock()
@@ -124,7 +124,7 @@ func (d *Daemon) endSession(ctx context.Context, s *Session) error {
 	s.unlocks = nil
 	s.mu.Unlock()
 	for _, e := range unlocks {
-		e.Log(d.Log)
+		e.Log(o.Log)
 	}
 	return nil
 }

@@ -48,21 +48,21 @@ func (o *opened) since(v sheep.VDIID, t time.Time) bool {
 
 // emptiesDisk reports whether a write is the first step of QEMU 5.2 when it deletes a
 // snapshot.
-func (d *Daemon) emptiesDisk(r *Request, id sheep.ObjectID, w *sheep.Write) bool {
+func (o *clientOps) emptiesDisk(r *Request, id sheep.ObjectID, w *sheep.Write) bool {
 	const byQEMU = proto.FlagCache | proto.FlagDirect
 	s, f := r.Session, r.Header.Flags
 	if !r.first && !s.emptying.Load() || f&byQEMU == 0 || f&proto.FlagTGT != 0 || r.Header.Seq != 0 || !clearsSlots(id, w) {
 		return false
 	}
-	if len(w.Data) == proto.MapEntrySize && d.opened.since(id.VDI(), s.began) {
+	if len(w.Data) == proto.MapEntrySize && o.opened.since(id.VDI(), s.began) {
 		return false
 	}
-	if v, ok := d.Cluster.VDI(id.VDI()); !ok || v.Snapshot && r.Header.Version != 0 {
+	if v, ok := o.Cluster.VDI(id.VDI()); !ok || v.Snapshot && r.Header.Version != 0 {
 		return false
 	}
 	if !s.emptying.Swap(true) {
 		client := r.Caller.Client
-		d.Log.Warn("a client empties a disk where it means to delete a snapshot, as qemu-img snapshot -d of QEMU 5.2 does: the disk is left as it is",
+		o.Log.Warn("a client empties a disk where it means to delete a snapshot, as qemu-img snapshot -d of QEMU 5.2 does: the disk is left as it is",
 			"vdi", id.VDI(), "client", client)
 	}
 	return true

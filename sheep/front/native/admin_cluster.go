@@ -2,12 +2,13 @@ package native
 
 import (
 	"context"
-	"errors"
+	"encoding/binary"
 	"fmt"
 	"time"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/front/audit"
 	"sheepdog/sheep/rpc/proto"
 )
 
@@ -18,15 +19,15 @@ const storeNames = "tree plain \x00"
 const defaultCopies = 3
 
 // makeFS serves MAKE_FS.
-func (d *Daemon) makeFS(r *Request) {
+func (o *adminOps) makeFS(r *Request) {
 	s, err := settings(proto.DecodeClusterBody(r.Header.Body), proto.Text(r.Data))
-	if d.Locks {
+	if o.Locks {
 		s.Flags |= cluster.FlagLocks
 	}
 	if err == nil {
-		err = d.Cluster.Format(r.Ctx, s)
+		err = o.Cluster.Format(r.Ctx, s)
 	}
-	d.finish(r, err)
+	r.finish(err)
 }
 
 // settings validates the parameters of a format and fills in defaults.
@@ -59,74 +60,35 @@ func settings(b proto.ClusterBody, store string) (cluster.Settings, error) {
 }
 
 // alterCluster serves ALTER_CLUSTER_COPY.
-func (d *Daemon) alterCluster(r *Request) {
+func (o *adminOps) alterCluster(r *Request) {
 	b := proto.DecodeClusterBody(r.Header.Body)
 	if b.CopyPolicy != 0 {
-		invalid(d, r)
+		invalid(r)
 		return
 	}
-	d.finish(r, d.Cluster.AlterClusterCopies(r.Ctx, b.Copies))
+	r.finish(o.Cluster.AlterClusterCopies(r.Ctx, b.Copies))
 }
 
 // shutdown serves SHUTDOWN.
-func (d *Daemon) shutdown(r *Request) { d.finish(r, d.Cluster.Shutdown(r.Ctx)) }
-
-// enableRecover serves ENABLE_RECOVER.
-func (d *Daemon) enableRecover(r *Request) { d.finish(r, d.Cluster.SetRecovery(r.Ctx, true)) }
-
-// disableRecover serves DISABLE_RECOVER.
-func (d *Daemon) disableRecover(r *Request) { d.finish(r, d.Cluster.SetRecovery(r.Ctx, false)) }
-
-// forceRecover serves FORCE_RECOVER: the cluster goes on with the members that are
-// present. The answer lists the nodes of the previous epoch.
-//
-// A lost majority takes two requests. The first restarts all nodes with a new log. The
-// second, after they have joined, starts the service.
-func (d *Daemon) forceRecover(r *Request) {
-	v := d.Cluster.View()
-	restart, err := d.Cluster.RecoverQuorum(r.Ctx)
-	switch {
-	case err == nil:
-		r.Reply(proto.Response{})
-		restart()
-		return
-	case !errors.Is(err, sheep.ErrNotSupported) && !errors.Is(err, cluster.ErrQuorum):
-		d.fail(r, err)
-		return
-	case !errors.Is(v.Serving(), sheep.ErrWaitForJoin) && !v.MayWait():
-		d.fail(r, proto.ErrForceRecover)
-		return
-	case int(r.Header.Room()) < len(v.Nodes)*proto.NodeSize:
-		invalid(d, r)
-		return
-	}
-	if err := d.Cluster.ForceRecover(r.Caller.Waiting(r.Ctx)); err != nil {
-		if errors.Is(err, sheep.ErrInvalid) {
-			err = proto.ErrForceRecover
-		}
-		d.fail(r, err)
-		return
-	}
-	r.Reply(proto.Response{}, proto.AppendNodes(nil, v.Nodes))
-}
+func (o *adminOps) shutdown(r *Request) { r.finish(o.Cluster.Shutdown(r.Ctx)) }
 
 // getClusterDefault serves GET_CLUSTER_DEFAULT, all zero before the format.
-func (d *Daemon) getClusterDefault(r *Request) {
-	s := d.Cluster.View().Settings
+func (o *adminOps) getClusterDefault(r *Request) {
+	s := o.Cluster.View().Settings
 	body := proto.ClusterDefaultReply{Copies: s.Copies, CopyPolicy: s.CopyPolicy, BlockShift: s.BlockShift}
 	r.Reply(proto.Response{Body: body.Body()})
 }
 
 // clusterInfo serves CLUSTER_INFO. Unlike C, it returns no more bytes than the client
 // asked for.
-func (d *Daemon) clusterInfo(r *Request) {
-	v := d.Cluster.View()
+func (o *adminOps) clusterInfo(r *Request) {
+	v := o.Cluster.View()
 	info := proto.ClusterInfo{
 		Version:          proto.InternalVersion,
 		RecoveryDisabled: v.RecoveryDisabled,
 		Epoch:            v.Epoch,
 		Ctime:            v.Settings.Ctime,
-		Flags:            d.clusterFlags(v),
+		Flags:            o.clusterFlags(v),
 		Copies:           v.Settings.Copies,
 		CopyPolicy:       v.Settings.CopyPolicy,
 		Status:           proto.Status(v.Status),
@@ -141,8 +103,8 @@ func (d *Daemon) clusterInfo(r *Request) {
 
 // clusterFlags returns the flags of the cluster. Before the format it returns this node's
 // kind of weights, which dog compares with its own options.
-func (d *Daemon) clusterFlags(v *cluster.View) proto.ClusterFlags {
-	if v.Settings.Ctime == 0 && !d.FixedVNodes {
+func (o *adminOps) clusterFlags(v *cluster.View) proto.ClusterFlags {
+	if v.Settings.Ctime == 0 && !o.FixedVNodes {
 		return proto.ClusterAutoVNodes
 	}
 	return proto.ClusterFlags(v.Settings.Flags)
@@ -154,8 +116,8 @@ const peerEpochTimeout = time.Second
 
 // statCluster serves STAT_CLUSTER with as many epochs as fit, newest first. The result is
 // the cluster's status, so records may come with an error.
-func (d *Daemon) statCluster(r *Request) {
-	v := d.Cluster.View()
+func (o *adminOps) statCluster(r *Request) {
+	v := o.Cluster.View()
 	slots := int(min(proto.DecodeClusterBody(r.Header.Body).Nodes, proto.MaxNodes))
 	size := proto.EpochRecordSize(slots)
 	fit := min(int(r.Header.Room()), 16<<20) / size
@@ -163,17 +125,17 @@ func (d *Daemon) statCluster(r *Request) {
 	ctx, cancel := context.WithTimeout(r.Ctx, peerEpochTimeout)
 	defer cancel()
 	for e := v.Epoch; e > 0 && fit > 0; e-- {
-		rec, ok := d.epochRecord(v, e)
-		if !ok && d.PeerEpoch != nil && ctx.Err() == nil {
+		rec, ok := o.epochRecord(v, e)
+		if !ok && o.PeerEpoch != nil && ctx.Err() == nil {
 			var err error
-			rec.Nodes, rec.Time, err = d.PeerEpoch(ctx, e)
+			rec.Nodes, rec.Time, err = o.PeerEpoch(ctx, e)
 			ok = err == nil
 		}
 		if !ok {
 			continue
 		}
 		if slots > 0 && len(rec.Nodes) > slots {
-			d.fail(r, sheep.ErrBufferSmall)
+			r.fail(sheep.ErrBufferSmall)
 			return
 		}
 		if slots == 0 {
@@ -187,7 +149,7 @@ func (d *Daemon) statCluster(r *Request) {
 
 // epochRecord returns the record of epoch e; only the newest has the cluster's
 // parameters.
-func (d *Daemon) epochRecord(v *cluster.View, e sheep.Epoch) (proto.EpochRecord, bool) {
+func (o *adminOps) epochRecord(v *cluster.View, e sheep.Epoch) (proto.EpochRecord, bool) {
 	rec := proto.EpochRecord{Epoch: e}
 	if e == v.Epoch {
 		rec.Ctime = v.Settings.Ctime
@@ -198,20 +160,52 @@ func (d *Daemon) epochRecord(v *cluster.View, e sheep.Epoch) (proto.EpochRecord,
 		rec.Nodes, rec.Time = v.Nodes, v.EpochTime
 		return rec, true
 	}
-	nodes, t, err := d.Store.Epoch(e)
+	nodes, t, err := o.Store.Epoch(e)
 	rec.Nodes, rec.Time = nodes, t
 	return rec, err == nil
 }
 
 // setDeadline serves SET_DEADLINE.
-func (d *Daemon) setDeadline(r *Request) {
-	o, err := proto.DecodeDeadlineOrder(r.Data)
+func (o *adminOps) setDeadline(r *Request) {
+	order, err := proto.DecodeDeadlineOrder(r.Data)
 	switch {
 	case err != nil:
-	case o.VDI == 0:
-		err = d.Cluster.SetDeadline(r.Ctx, o.Deadline)
+	case order.VDI == 0:
+		err = o.Cluster.SetDeadline(r.Ctx, order.Deadline)
 	default:
-		err = d.Cluster.SetVDIDeadline(r.Ctx, o.VDI, o.Deadline)
+		err = o.Cluster.SetVDIDeadline(r.Ctx, order.VDI, order.Deadline)
 	}
-	d.finish(r, err)
+	r.finish(err)
+}
+
+// setAccess serves SET_ACCESS.
+func (o *adminOps) setAccess(r *Request) {
+	order := sheep.AccessOrder(r.Header.Body[0])
+	name, holder, err := proto.DecodeLookup(r.Data)
+	if err == nil {
+		err = o.Cluster.SetAccess(r.Ctx, name, order, holder)
+	}
+	if err == nil && order == sheep.OrderDetach {
+		err = o.Attachments.Fence(r.Ctx, name)
+	}
+	r.event(audit.Access, name, 0, err, "order", order.String(), "holder", holder).Log(o.Log)
+	r.finish(err)
+}
+
+// setLimit serves SET_LIMIT.
+func (o *adminOps) setLimit(r *Request) {
+	name, limit := proto.Text(r.Data[:proto.LabelSize]), sheep.Limit(proto.DecodeLimitBody(r.Header.Body))
+	err := o.Cluster.SetLimit(r.Ctx, name, limit)
+	r.event(audit.Limit, name, 0, err, "iops", limit.IOPS, "bandwidth", limit.Bandwidth, "burst", limit.Burst).Log(o.Log)
+	r.finish(err)
+}
+
+// setLocks serves SET_LOCKS.
+func (o *adminOps) setLocks(r *Request) {
+	on := binary.LittleEndian.Uint32(r.Data)
+	if on > 1 {
+		invalid(r)
+		return
+	}
+	r.finish(o.Cluster.SetLocks(r.Ctx, on == 1))
 }

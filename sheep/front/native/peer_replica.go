@@ -39,21 +39,21 @@ func planPeerWrite(h *proto.Header, p *Plan) {
 
 // hello serves HELLO, in which two nodes identify themselves. It refuses another version.
 // The answer has the cluster's creation time.
-func (d *Daemon) hello(r *Request) {
+func (o *peerOps) hello(r *Request) {
 	theirs, err := proto.DecodeHello(r.Data)
-	mine := d.Hello
-	mine.Ctime = d.Cluster.View().Settings.Ctime
+	mine := o.Hello
+	mine.Ctime = o.Cluster.View().Settings.Ctime
 	switch {
 	case err != nil:
 	case theirs.Version != proto.PeerVersion:
 		err = fmt.Errorf("%w: peer speaks version %d", sheep.ErrVersion, theirs.Version)
 	}
 	if err != nil {
-		d.fail(r, err)
+		r.fail(err)
 		return
 	}
-	p := &peer{hello: theirs, number: d.fence.greeted.Add(1)}
-	p.owner = d.Owner(theirs.Incarnation)
+	p := &peer{hello: theirs, number: o.fence.greeted.Add(1)}
+	p.owner = o.Owner(theirs.Incarnation)
 	if before := r.Session.peer.Swap(p); before == nil {
 		r.conn.markNode()
 		r.conn.identify(sheep.Client{Kind: "node", Addr: theirs.Node.String()}) // HELLO is served by the reading goroutine
@@ -63,7 +63,7 @@ func (d *Daemon) hello(r *Request) {
 
 // peerRef decodes the object of a peer or owner request. A peer that only inspects a copy
 // may omit the policy.
-func (d *Daemon) peerRef(r *Request) (proto.PeerBody, sheep.Ref, error) {
+func (o *peerOps) peerRef(r *Request) (proto.PeerBody, sheep.Ref, error) {
 	b := proto.DecodePeerBody(r.Header.Body)
 	if r.Header.Epoch == 0 && r.Header.Op < proto.OpOwnerRead {
 		return b, sheep.Ref{}, fmt.Errorf("%w: %v outside of any epoch", sheep.ErrInvalid, r.Header.Op)
@@ -76,26 +76,26 @@ func (d *Daemon) peerRef(r *Request) (proto.PeerBody, sheep.Ref, error) {
 }
 
 // peerReply answers a peer with data, or with the result that stands for err.
-func (d *Daemon) peerReply(r *Request, err error, data ...[]byte) {
+func (o *peerOps) peerReply(r *Request, err error, data ...[]byte) {
 	if err != nil {
-		d.fail(r, err)
+		r.fail(err)
 		return
 	}
-	r.Reply(proto.Response{Body: proto.PeerReply{Incarnation: d.Hello.Incarnation}.Body()}, data...)
+	r.Reply(proto.Response{Body: proto.PeerReply{Incarnation: o.Hello.Incarnation}.Body()}, data...)
 }
 
 // peerRead serves PEER_READ. It checks the lease after the read: an expelled node may have
 // missed writes.
-func (d *Daemon) peerRead(r *Request) {
-	b, ref, err := d.peerRef(r)
-	d.stats.peerRead(int(b.Len))
-	defer d.stats.peerDone()
+func (o *peerOps) peerRead(r *Request) {
+	b, ref, err := o.peerRef(r)
+	o.stats.peerRead(int(b.Len))
+	defer o.stats.peerDone()
 	recovery := b.Bits&proto.PeerRecovery != 0
 	if err == nil && !recovery {
-		err = d.Replica.Ready(r.Ctx, ref)
+		err = o.Replica.Ready(r.Ctx, ref)
 	}
 	if err != nil {
-		d.fail(r, err)
+		r.fail(err)
 		return
 	}
 	if !recovery {
@@ -103,27 +103,27 @@ func (d *Daemon) peerRead(r *Request) {
 	}
 	p := r.ReplyBuffer(int(b.Len))
 	if recovery {
-		err = d.Replica.ReadAny(r.Ctx, ref, p, b.Off)
+		err = o.Replica.ReadAny(r.Ctx, ref, p, b.Off)
 	} else {
-		err = d.Replica.Read(r.Ctx, ref, p, b.Off)
+		err = o.Replica.Read(r.Ctx, ref, p, b.Off)
 	}
 	if err == nil {
-		err = d.leased()
+		err = o.leased()
 	}
-	d.peerReply(r, err, p)
+	o.peerReply(r, err, p)
 }
 
 // peerWrite serves PEER_WRITE. A waiting write ends with its connection. The gateway
 // repeats it on another connection in the same epoch, and the old write must not land
 // after later ones.
-func (d *Daemon) peerWrite(r *Request) {
-	d.fence.supersede(r)
-	b, ref, err := d.peerRef(r)
-	d.stats.peerWrite(len(r.Data))
+func (o *peerOps) peerWrite(r *Request) {
+	o.fence.supersede(r)
+	b, ref, err := o.peerRef(r)
+	o.stats.peerWrite(len(r.Data))
 	if r.scratch.done == nil {
 		r.scratch.done = r.peerWritten
 	}
-	r.scratch.daemon = d
+	r.scratch.peers = o
 	if err == nil {
 		err = r.decodeWrite(b)
 	}
@@ -131,17 +131,17 @@ func (d *Daemon) peerWrite(r *Request) {
 		r.peerWritten(err)
 		return
 	}
-	d.Replica.StartWrite(r.Caller.Waiting(r.Ctx), ref, &r.scratch.write, r.scratch.done)
+	o.Replica.StartWrite(r.Caller.Waiting(r.Ctx), ref, &r.scratch.write, r.scratch.done)
 }
 
 // peerWritten answers a PEER_WRITE.
 func (r *Request) peerWritten(err error) {
-	d := r.scratch.daemon
-	d.stats.peerDone()
+	o := r.scratch.peers
+	o.stats.peerDone()
 	if !r.scratch.write.Durable {
 		r.conn.deferred.Store(true)
 	}
-	d.peerReply(r, err)
+	o.peerReply(r, err)
 }
 
 // decodeWrite turns the body and data of a write into r.scratch.write. A write that would not
@@ -179,105 +179,105 @@ func (r *Request) decodeWrite(b proto.PeerBody) error {
 }
 
 // peerRemove serves PEER_REMOVE, which ends with its connection as a write does.
-func (d *Daemon) peerRemove(r *Request) {
-	d.fence.supersede(r)
-	b, ref, err := d.peerRef(r)
-	d.stats.peerRemove()
-	defer d.stats.peerDone()
+func (o *peerOps) peerRemove(r *Request) {
+	o.fence.supersede(r)
+	b, ref, err := o.peerRef(r)
+	o.stats.peerRemove()
+	defer o.stats.peerDone()
 	if err == nil {
 		ref.Trash = b.Trash()
-		err = d.Replica.Remove(r.Caller.Waiting(r.Ctx), ref)
+		err = o.Replica.Remove(r.Caller.Waiting(r.Ctx), ref)
 	}
-	d.peerReply(r, err)
+	o.peerReply(r, err)
 }
 
 // peerFlush serves PEER_FLUSH.
-func (d *Daemon) peerFlush(r *Request) {
-	reply := proto.PeerReply{Incarnation: d.Hello.Incarnation}
+func (o *peerOps) peerFlush(r *Request) {
+	reply := proto.PeerReply{Incarnation: o.Hello.Incarnation}
 	scope, err := proto.DecodeObjectIDs(r.Data)
 	if err == nil {
 		b := proto.DecodePeerBody(r.Header.Body)
-		reply.Failures, err = d.Replica.Flush(r.Ctx, sheep.Flush{VDI: b.ID.VDI(), Epoch: r.Header.Epoch, Scope: scope, Generation: b.Generation, Round: b.Off})
+		reply.Failures, err = o.Replica.Flush(r.Ctx, sheep.Flush{VDI: b.ID.VDI(), Epoch: r.Header.Epoch, Scope: scope, Generation: b.Generation, Round: b.Off})
 	}
 	if err != nil {
-		d.fail(r, err)
+		r.fail(err)
 		return
 	}
 	r.Reply(proto.Response{Body: reply.Body()})
 }
 
 // peerStat serves PEER_STAT.
-func (d *Daemon) peerStat(r *Request) {
+func (o *peerOps) peerStat(r *Request) {
 	ids, err := proto.DecodeObjectIDs(r.Data)
 	var states []replica.State
 	if err == nil {
-		states, err = d.Copies.States(r.Ctx, r.Header.Epoch, ids)
+		states, err = o.Copies.States(r.Ctx, r.Header.Epoch, ids)
 	}
 	if err != nil {
-		d.fail(r, err)
+		r.fail(err)
 		return
 	}
 	b := r.ReplyBuffer(len(states) * proto.CopyStateSize)[:0]
 	for _, s := range states {
 		b = wireState(s).Append(b)
 	}
-	d.peerReply(r, nil, b)
+	o.peerReply(r, nil, b)
 }
 
 // peerList serves PEER_LIST.
-func (d *Daemon) peerList(r *Request) {
+func (o *peerOps) peerList(r *Request) {
 	b := proto.DecodePeerBody(r.Header.Body)
 	limit := int(min(b.Len, r.Header.DataLen/8, maxIDs))
-	ids, err := d.Copies.List(r.Ctx, r.Header.Epoch, b.ID, limit)
-	d.peerReply(r, err, proto.AppendObjectIDs(nil, ids))
+	ids, err := o.Copies.List(r.Ctx, r.Header.Epoch, b.ID, limit)
+	o.peerReply(r, err, proto.AppendObjectIDs(nil, ids))
 }
 
 // peerIntents serves PEER_INTENTS. It fails if the list does not fit, because a short list
 // would hide copies that differ.
-func (d *Daemon) peerIntents(r *Request) {
-	ids, err := d.Copies.Intents(r.Ctx, r.Header.Epoch)
+func (o *peerOps) peerIntents(r *Request) {
+	ids, err := o.Copies.Intents(r.Ctx, r.Header.Epoch)
 	if len(ids) > int(r.Header.DataLen/8) {
 		err = sheep.ErrBufferSmall
 	}
-	d.peerReply(r, err, proto.AppendObjectIDs(nil, ids))
+	o.peerReply(r, err, proto.AppendObjectIDs(nil, ids))
 }
 
 // peerRecall serves PEER_RECALL.
-func (d *Daemon) peerRecall(r *Request) {
-	d.Changes.Recall(proto.DecodePeerBody(r.Header.Body).ID)
-	d.peerReply(r, nil)
+func (o *peerOps) peerRecall(r *Request) {
+	o.Changes.Recall(proto.DecodePeerBody(r.Header.Body).ID)
+	o.peerReply(r, nil)
 }
 
 // peerAlign serves PEER_ALIGN.
-func (d *Daemon) peerAlign(r *Request) {
-	d.peerReply(r, d.Changes.Align(r.Ctx, r.Header.Epoch, proto.DecodePeerBody(r.Header.Body).ID))
+func (o *peerOps) peerAlign(r *Request) {
+	o.peerReply(r, o.Changes.Align(r.Ctx, r.Header.Epoch, proto.DecodePeerBody(r.Header.Body).ID))
 }
 
 // peerDigest serves PEER_DIGEST.
-func (d *Daemon) peerDigest(r *Request) {
-	sum, err := d.Copies.Digest(r.Ctx, r.Header.Epoch, proto.DecodePeerBody(r.Header.Body).ID)
+func (o *peerOps) peerDigest(r *Request) {
+	sum, err := o.Copies.Digest(r.Ctx, r.Header.Epoch, proto.DecodePeerBody(r.Header.Body).ID)
 	p := r.ReplyBuffer(len(sum))
 	copy(p, sum[:])
-	d.peerReply(r, err, p)
+	o.peerReply(r, err, p)
 }
 
 // readPeer serves C's READ_PEER, by which dog compares copies. C's other peer
 // operations would change one copy behind the owner's back and are not served.
-func (d *Daemon) readPeer(r *Request) {
+func (o *peerOps) readPeer(r *Request) {
 	b := proto.DecodeObjectBody(r.Header.Body)
-	ref, _ := d.Cluster.Ref(b.ID)
-	ref.Epoch = cmp.Or(r.Header.Epoch, d.Epoch())
+	ref, _ := o.Cluster.Ref(b.ID)
+	ref.Epoch = cmp.Or(r.Header.Epoch, o.Epoch())
 	p := r.ReplyBuffer(int(r.Header.Room()))
-	d.stats.peerRead(len(p))
-	defer d.stats.peerDone()
+	o.stats.peerRead(len(p))
+	defer o.stats.peerDone()
 	var err error
 	if ref.Policy.Erasure() {
-		err = d.Strips.ReadStrip(r.Ctx, ref, b.ECIndex, p, b.Off)
+		err = o.Strips.ReadStrip(r.Ctx, ref, b.ECIndex, p, b.Off)
 	} else {
-		err = d.Replica.Read(r.Ctx, ref, p, b.Off)
+		err = o.Replica.Read(r.Ctx, ref, p, b.Off)
 	}
 	if err != nil {
-		d.fail(r, err)
+		r.fail(err)
 		return
 	}
 	r.Reply(proto.Response{}, p)

@@ -16,11 +16,11 @@ const refreshSize = proto.MapEnd
 // coherentRead refuses the read of an iSCSI target whose cached inode is invalid. It
 // admits the read that reloads the inode; refresh then tells the caller to validate the
 // share.
-func (d *Daemon) coherentRead(f proto.Flags, b proto.ObjectBody, n int) (refresh bool, err error) {
+func (o *clientOps) coherentRead(f proto.Flags, b proto.ObjectBody, n int) (refresh bool, err error) {
 	if f&proto.FlagTGT == 0 {
 		return false, nil
 	}
-	state, shares := d.share(b.ID.VDI())
+	state, shares := o.share(b.ID.VDI())
 	if !shares {
 		return false, nil
 	}
@@ -33,25 +33,25 @@ func (d *Daemon) coherentRead(f proto.Flags, b proto.ObjectBody, n int) (refresh
 
 // coherentWrite refuses the write of an iSCSI target whose cached inode is invalid. Before
 // any client changes the map, it invalidates the inodes of the other participants.
-func (d *Daemon) coherentWrite(ctx context.Context, f proto.Flags, id sheep.ObjectID, w *sheep.Write) error {
+func (o *clientOps) coherentWrite(ctx context.Context, f proto.Flags, id sheep.ObjectID, w *sheep.Write) error {
 	if f&proto.FlagTGT != 0 {
-		if state, _ := d.share(id.VDI()); state == sheep.ShareInvalidated {
+		if state, _ := o.share(id.VDI()); state == sheep.ShareInvalidated {
 			return sheep.ErrInvalidated
 		}
 	}
 	if isMapWrite(id, w) {
-		return d.announceMapWrite(ctx, id.VDI())
+		return o.announceMapWrite(ctx, id.VDI())
 	}
 	return nil
 }
 
 // announceMapWrite makes the other participants' inodes of a shared VDI stale.
-func (d *Daemon) announceMapWrite(ctx context.Context, vdi sheep.VDIID) error {
-	state, shares := d.share(vdi)
+func (o *clientOps) announceMapWrite(ctx context.Context, vdi sheep.VDIID) error {
+	state, shares := o.share(vdi)
 	if !shares || state == sheep.ShareModified {
 		return nil
 	}
-	return d.Cluster.Coherence(ctx, vdi, false)
+	return o.Cluster.Coherence(ctx, vdi, false)
 }
 
 // confirmsMap reports whether an iSCSI target writes slots that the map has already.
@@ -59,12 +59,12 @@ func (d *Daemon) announceMapWrite(ctx context.Context, vdi sheep.VDIID) error {
 // tgt writes the slot of each object that it has created. If a snapshot comes between the
 // two, it would repeat the refused write at the snapshot for ever. The creation has entered
 // the object before the snapshot, so the write has nothing left to do.
-func (d *Daemon) confirmsMap(r *Request, id sheep.ObjectID, w *sheep.Write) bool {
+func (o *clientOps) confirmsMap(r *Request, id sheep.ObjectID, w *sheep.Write) bool {
 	if r.Header.Flags&proto.FlagTGT == 0 || !isMapWrite(id, w) || w.Zero != 0 {
 		return false
 	}
 	stored := make([]byte, len(w.Data))
-	return d.clients().Read(r.Ctx, r.ref(id), stored, w.Off) == nil && bytes.Equal(stored, w.Data)
+	return o.front().Read(r.Ctx, r.ref(id), stored, w.Off) == nil && bytes.Equal(stored, w.Data)
 }
 
 // isMapWrite reports whether w changes slots of an inode's map and nothing else.
@@ -74,12 +74,12 @@ func isMapWrite(id sheep.ObjectID, w *sheep.Write) bool {
 }
 
 // share returns the state of this node's share of the lock of vdi.
-func (d *Daemon) share(vdi sheep.VDIID) (sheep.ShareState, bool) {
-	if d.Cluster.View().Settings.Flags&cluster.FlagLocks == 0 {
+func (o *clientOps) share(vdi sheep.VDIID) (sheep.ShareState, bool) {
+	if o.Cluster.View().Settings.Flags&cluster.FlagLocks == 0 {
 		return 0, false
 	}
-	for _, p := range d.Cluster.LockOf(vdi).Participants {
-		if p.Node.Addr == d.Hello.Node.Addr {
+	for _, p := range o.Cluster.LockOf(vdi).Participants {
+		if p.Node.Addr == o.Hello.Node.Addr {
 			return p.State, true
 		}
 	}

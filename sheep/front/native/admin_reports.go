@@ -68,28 +68,47 @@ func (t *tracer) snapshot() ([]byte, error) {
 
 // traceSwitch serves TRACE_ENABLE and TRACE_DISABLE. The trace covers the whole process,
 // and ends with it at the latest.
-func (d *Daemon) traceSwitch(r *Request) {
+func (o *adminOps) traceSwitch(r *Request) {
 	if proto.Text(r.Data) != tracerName {
-		unsupported(d, r)
+		unsupported(r)
 		return
 	}
-	d.finish(r, d.tracer.set(r.Header.Op == proto.OpTraceEnable))
+	r.finish(o.tracer.set(r.Header.Op == proto.OpTraceEnable))
 }
 
 // traceStatus serves TRACE_STATUS with one line for each tracer.
-func (d *Daemon) traceStatus(r *Request) {
-	r.Reply(proto.Response{}, fmt.Appendf(nil, "%s\t%s\n\x00", tracerName, d.tracer.status()))
+func (o *adminOps) traceStatus(r *Request) {
+	r.Reply(proto.Response{}, fmt.Appendf(nil, "%s\t%s\n\x00", tracerName, o.tracer.status()))
 }
 
 // traceRead serves TRACE_READ_BUF.
-func (d *Daemon) traceRead(r *Request) {
-	b, err := d.tracer.snapshot()
+func (o *adminOps) traceRead(r *Request) {
+	b, err := o.tracer.snapshot()
 	if err == nil && len(b) > int(min(r.Header.Room(), proto.MaxTrace)) {
 		err = sheep.ErrBufferSmall
 	}
 	if err != nil {
-		d.fail(r, err)
+		r.fail(err)
 		return
 	}
 	r.Reply(proto.Response{}, b)
+}
+
+// stat serves STAT.
+func (o *adminOps) stat(r *Request) {
+	r.replyRecord(proto.StatSize, o.stats.snapshot().Append)
+}
+
+// getReport serves GET_REPORT.
+func (o *adminOps) getReport(r *Request) {
+	if !o.Reports.Permits(r.conn.pass.Role(), r.Header) {
+		r.deny()
+		return
+	}
+	data, err := o.Reports.Answer(r.Ctx, r.Header)
+	if err != nil {
+		r.fail(err)
+		return
+	}
+	r.Reply(proto.Response{}, data)
 }

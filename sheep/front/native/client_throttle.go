@@ -5,8 +5,6 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/front/audit"
-	"sheepdog/sheep/rpc/proto"
 )
 
 // A read of a limited disk waits before it runs. A change runs at once, and its answer
@@ -22,24 +20,24 @@ type Limiter interface {
 
 // limitedDisk returns the name of the disk whose limit applies to a request for id.
 // Metadata is free.
-func (d *Daemon) limitedDisk(r *Request, id sheep.ObjectID) (name string, ok bool) {
-	if d.Limiter == nil || len(d.Cluster.View().Limits.ByName) == 0 {
+func (o *clientOps) limitedDisk(r *Request, id sheep.ObjectID) (name string, ok bool) {
+	if o.Limiter == nil || len(o.Cluster.View().Limits.ByName) == 0 {
 		return "", false
 	}
-	name = d.diskOf(r.Session, id)
-	return name, !id.Metadata() && d.Limiter.Limited(name)
+	name = o.diskOf(r.Session, id)
+	return name, !id.Metadata() && o.Limiter.Limited(name)
 }
 
 // diskOf returns the name of the disk for which a client uses an object, or "". A clone
 // reads the objects of its base, and the request does not name the clone. diskOf takes the
 // head that the connection has addressed last, if that descends from the object's VDI.
-func (d *Daemon) diskOf(s *Session, id sheep.ObjectID) string {
-	v, ok := d.Cluster.VDI(id.VDI())
+func (o *clientOps) diskOf(s *Session, id sheep.ObjectID) string {
+	v, ok := o.Cluster.VDI(id.VDI())
 	if ok && !v.Snapshot && !v.Deleted {
 		s.head.Store(uint32(v.ID))
 		return v.Name
 	}
-	if head, ok := d.Cluster.VDI(sheep.VDIID(s.head.Load())); ok && head.Name != v.Name && d.descends(head, v.ID) {
+	if head, ok := o.Cluster.VDI(sheep.VDIID(s.head.Load())); ok && head.Name != v.Name && o.descends(head, v.ID) {
 		return head.Name
 	}
 	return v.Name
@@ -48,39 +46,39 @@ func (d *Daemon) diskOf(s *Session, id sheep.ObjectID) string {
 // maxAncestors ends the walk through parents, which a client can make circular.
 const maxAncestors = 4096
 
-func (d *Daemon) descends(v sheep.VDI, from sheep.VDIID) bool {
+func (o *clientOps) descends(v sheep.VDI, from sheep.VDIID) bool {
 	for i := 0; i < maxAncestors && v.Parent != 0; i++ {
 		if v.Parent == from {
 			return true
 		}
-		v, _ = d.Cluster.VDI(v.Parent)
+		v, _ = o.Cluster.VDI(v.Parent)
 	}
 	return false
 }
 
 // throttleRead waits until the limit allows a read of n bytes. It returns false if the
 // client has gone.
-func (d *Daemon) throttleRead(r *Request, id sheep.ObjectID, n int) bool {
-	name, ok := d.limitedDisk(r, id)
+func (o *clientOps) throttleRead(r *Request, id sheep.ObjectID, n int) bool {
+	name, ok := o.limitedDisk(r, id)
 	if !ok {
 		return true
 	}
 	released := r.releaseMemory()
-	return d.awaitLimit(r, name, n) == nil && r.retakeMemory(released)
+	return o.awaitLimit(r, name, n) == nil && r.retakeMemory(released)
 }
 
 // throttleAnswer waits until the limit covers a change that has run. It ends r.Data.
-func (d *Daemon) throttleAnswer(r *Request, id sheep.ObjectID) {
-	if name, ok := d.limitedDisk(r, id); ok {
+func (o *clientOps) throttleAnswer(r *Request, id sheep.ObjectID) {
+	if name, ok := o.limitedDisk(r, id); ok {
 		n := len(r.Data)
 		r.releaseMemory()
-		_ = d.awaitLimit(r, name, n) // the change is made, whether or not its client waits
+		_ = o.awaitLimit(r, name, n) // the change is made, whether or not its client waits
 	}
 }
 
-func (d *Daemon) awaitLimit(r *Request, name string, n int) error {
+func (o *clientOps) awaitLimit(r *Request, name string, n int) error {
 	began := time.Now()
-	err := d.Limiter.Wait(r.conn.present, name, uint32(n))
+	err := o.Limiter.Wait(r.conn.present, name, uint32(n))
 	r.measurement.began = r.measurement.began.Add(time.Since(began))
 	return err
 }
@@ -106,22 +104,4 @@ func (r *Request) retakeMemory(n int64) bool {
 	}
 	r.account(n)
 	return true
-}
-
-// setLimit serves SET_LIMIT.
-func (d *Daemon) setLimit(r *Request) {
-	name, limit := proto.Text(r.Data[:proto.LabelSize]), sheep.Limit(proto.DecodeLimitBody(r.Header.Body))
-	err := d.Cluster.SetLimit(r.Ctx, name, limit)
-	r.event(audit.Limit, name, 0, err, "iops", limit.IOPS, "bandwidth", limit.Bandwidth, "burst", limit.Burst).Log(d.Log)
-	d.finish(r, err)
-}
-
-// takeTokens serves TAKE_TOKENS.
-func (d *Daemon) takeTokens(r *Request) {
-	if d.Limiter == nil {
-		unsupported(d, r)
-		return
-	}
-	delay := d.Limiter.Take(string(r.Data), sheep.Tokens(proto.DecodeTokensBody(r.Header.Body)))
-	r.Reply(proto.Response{Body: proto.PeerReply{Incarnation: d.Hello.Incarnation, Clock: delay}.Body()})
 }
