@@ -46,7 +46,7 @@ type Next interface {
 }
 
 // Cluster is the part of the cluster log that knows of cached writes. The methods of
-// *cluster.Cluster describe the contract.
+// *cluster.Losses describe the contract.
 type Cluster interface {
 	OpenTicket(ctx context.Context, vdi sheep.VDIID, t sheep.Ticket, g sheep.Generation) error
 	CloseTicket(ctx context.Context, vdi sheep.VDIID, t sheep.Ticket, recovered bool) error

@@ -88,7 +88,7 @@ func (g *Gateway) forwardFlush(ctx context.Context, d *disk, owner sheep.Node) e
 		_ = g.losses.AckLoss(ctx, d.id, loss) // after a failure the owner reports the loss again
 	}
 	err := g.owners.Flush(ctx, owner, d.id)
-	if !errors.Is(err, sheep.ErrIO) || g.losses.Sync(ctx) != nil {
+	if !errors.Is(err, sheep.ErrIO) || g.cluster.Sync(ctx) != nil {
 		return err
 	}
 	if loss := g.unreportedLoss(d); loss.Unverifiable {

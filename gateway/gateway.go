@@ -27,8 +27,7 @@ import (
 	"sheepdog/sheep/cluster"
 )
 
-// Ownerships changes the owners of VDIs in the cluster log. *cluster.Cluster implements
-// it, and Losses and Membership too.
+// Ownerships changes the owners of VDIs in the cluster log. *cluster.Owners implements it.
 type Ownerships interface {
 	Own(ctx context.Context, vdi sheep.VDIID) (cluster.Ownership, error)
 	HandOver(ctx context.Context, vdi sheep.VDIID, g sheep.Generation, to sheep.Incarnation) error
@@ -42,12 +41,12 @@ type Losses interface {
 	PossibleLoss(vdi sheep.VDIID) cluster.WriteLoss
 	ReportLoss(ctx context.Context, vdi sheep.VDIID) error
 	AckLoss(ctx context.Context, vdi sheep.VDIID, d cluster.WriteLoss) error
-	Sync(ctx context.Context) error
 }
 
 // Membership is what this node knows of the cluster.
 type Membership interface {
 	Lease() error
+	Sync(ctx context.Context) error
 	VDI(id sheep.VDIID) (sheep.VDI, bool)
 	View() *cluster.View
 	Wait(ctx context.Context, ok func(*cluster.View) bool) error

@@ -76,7 +76,7 @@ func (o Owned) Flush(ctx context.Context, vdi sheep.VDIID) error {
 	}
 	defer d.release(a)
 	if o.g.unreportedLoss(d).Unverifiable {
-		_ = o.g.losses.Sync(ctx) // without the latest acknowledgement the client hears of the loss again
+		_ = o.g.cluster.Sync(ctx) // without the latest acknowledgement the client hears of the loss again
 	}
 	return o.g.flush(ctx, d)
 }

@@ -64,7 +64,7 @@ func (r *rig) restartAll() {
 		m.Start()
 	}
 	r.View()
-	r.must(r.Machines[5].Parts().Cluster.AddVDI(r.t.Context(), 0, disk, true))
+	r.must(r.Machines[5].Parts().Cluster.VDITable().AddVDI(r.t.Context(), 0, disk, true))
 }
 
 // withEachHolderFirst runs fn three times without background recovery.

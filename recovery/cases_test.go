@@ -231,7 +231,7 @@ func TestZonesThatAreAMistakeCostNoCopies(t *testing.T) {
 			r.start(m)
 		}
 		r.gateway = r.Machines[5].Parts()
-		r.must(r.gateway.Cluster.AddVDI(t.Context(), 0, disk, true)) // it has no inode to be found by
+		r.must(r.gateway.Cluster.VDITable().AddVDI(t.Context(), 0, disk, true)) // it has no inode to be found by
 		r.heal()
 		time.Sleep(time.Minute)
 		stored := func(i int) (copies int) {

@@ -12,7 +12,7 @@ import (
 )
 
 // A node that returns finds most of its copies unchanged. This file verifies them without their
-// contents, thousands with one request. sheep/cluster/orderly.go says when the intent log may be
+// contents, thousands with one request. sheep/cluster/internal/state/orderly.go says when the intent log may be
 // ignored for that.
 
 // Intact implements replica.Verifier.

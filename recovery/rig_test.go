@@ -46,7 +46,7 @@ func inRigWithDelay(t *testing.T, delay time.Duration, fn func(*testing.T, *rig)
 		r.Intercept(r.intercept)
 		r.Format(3)
 		r.setDelay(delay)
-		r.must(r.gateway.Cluster.AddVDI(t.Context(), 0, disk, true))
+		r.must(r.gateway.Cluster.VDITable().AddVDI(t.Context(), 0, disk, true))
 		for _, m := range r.nodes {
 			m.Parts().Replica.Fence(disk.ID, reference(0).Generation)
 		}
@@ -114,7 +114,7 @@ func (r *rig) rezone(m *nodetest.Machine, zone sheep.ZoneID) {
 
 // weigh starts an epoch in which m weighs so many percent of a usual node.
 func (r *rig) weigh(m *nodetest.Machine, percent uint64) {
-	r.must(r.gateway.Cluster.Weigh(r.t.Context(), []cluster.Weight{{Addr: m.Config.Addr, Space: percent << 40 / 100}}))
+	r.must(r.gateway.Cluster.Recovery().Weigh(r.t.Context(), []cluster.Weight{{Addr: m.Config.Addr, Space: percent << 40 / 100}}))
 }
 
 // nextEpoch starts an epoch with the same members and the same placement.
@@ -124,27 +124,31 @@ func (r *rig) nextEpoch() {
 	r.gateway = r.Machines[5].Parts()
 }
 
-func (r *rig) setDelay(d time.Duration) { r.must(r.gateway.Cluster.SetHealDelay(r.t.Context(), d)) }
+func (r *rig) setDelay(d time.Duration) {
+	r.must(r.gateway.Cluster.Recovery().SetHealDelay(r.t.Context(), d))
+}
 
 // disable switches recovery in the background off or on.
-func (r *rig) disable(yes bool) { r.must(r.gateway.Cluster.SetRecovery(r.t.Context(), !yes)) }
+func (r *rig) disable(yes bool) {
+	r.must(r.gateway.Cluster.Recovery().SetRecovery(r.t.Context(), !yes))
+}
 
 func (r *rig) maintain(d time.Duration, machines ...*nodetest.Machine) {
 	for _, m := range machines {
-		r.must(r.gateway.Cluster.Maintain(r.t.Context(), m.Config.Addr, d))
+		r.must(r.gateway.Cluster.Recovery().Maintain(r.t.Context(), m.Config.Addr, d))
 	}
 }
 
 func (r *rig) drain(machines ...*nodetest.Machine) {
 	for _, m := range machines {
-		r.must(r.gateway.Cluster.Drain(r.t.Context(), m.Config.Addr, false))
+		r.must(r.gateway.Cluster.Recovery().Drain(r.t.Context(), m.Config.Addr, false))
 	}
 }
 
 // undrain ends every drain.
 func (r *rig) undrain() {
 	for _, n := range r.View().Drained {
-		r.must(r.gateway.Cluster.Drain(r.t.Context(), n.Addr, true))
+		r.must(r.gateway.Cluster.Recovery().Drain(r.t.Context(), n.Addr, true))
 	}
 }
 

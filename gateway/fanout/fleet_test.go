@@ -68,7 +68,7 @@ func newFleet(t *testing.T, n int, options ...func(*node.Config)) *fleet {
 }
 
 func (f *fleet) addVDI() {
-	f.must(f.gateway.Parts().Cluster.AddVDI(f.t.Context(), 0, sheep.VDI{ID: vid, Name: "disk", Policy: ref.Policy, BlockShift: 12}, true))
+	f.must(f.gateway.Parts().Cluster.VDITable().AddVDI(f.t.Context(), 0, sheep.VDI{ID: vid, Name: "disk", Policy: ref.Policy, BlockShift: 12}, true))
 }
 
 func (f *fleet) must(err error) {

@@ -55,7 +55,7 @@ func TestAFlushTellsOfLostWritesOnce(t *testing.T) {
 		{"one of them lives, though it holds the object no more", func(t *testing.T, f *fleet) {
 			holders := f.holders()
 			f.restart(holders[0], holders[2])
-			f.must(f.gateway.Parts().Cluster.Drain(t.Context(), holders[1].node.Addr, false))
+			f.must(f.gateway.Parts().Cluster.Recovery().Drain(t.Context(), holders[1].node.Addr, false))
 		}, nil},
 		{"all have started again", func(t *testing.T, f *fleet) { f.restart(f.holders()...) }, sheep.ErrLostWrites},
 		{"all have started again, one after the other", func(t *testing.T, f *fleet) {
@@ -167,7 +167,7 @@ func TestOnlyAnOwnerThatHasFlushedLimitsTheScope(t *testing.T) {
 		f := newFleet(t, 4)
 		local := f.gateway.Parts().Replica
 		local.Fence(vid, ref.Generation)
-		f.must(f.gateway.Parts().Cluster.SetRecovery(t.Context(), false))
+		f.must(f.gateway.Parts().Cluster.Recovery().SetRecovery(t.Context(), false))
 		f.nodes[3].Crash()
 		deliver()
 		wantScope := func(when string, want int) {

@@ -13,7 +13,7 @@ import (
 func TestAReadAsksThoseLastThatStandInForAbsentNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 5)
-		f.must(f.gateway.Parts().Cluster.SetHealDelay(t.Context(), time.Hour))
+		f.must(f.gateway.Parts().Cluster.Recovery().SetHealDelay(t.Context(), time.Hour))
 		before := f.holders()
 		if err := f.Fanout.Write(t.Context(), ref, &sheep.Write{Data: []byte("data"), Create: true}); err != nil {
 			t.Fatal(err)

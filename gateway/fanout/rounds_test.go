@@ -14,7 +14,7 @@ const roundFlushes = 4
 func ownedFleet(t *testing.T) *fleet {
 	f := newFleet(t, 3)
 	f.gateway.Parts().Replica.Fence(vid, ref.Generation)
-	f.must(f.gateway.Parts().Cluster.SetRecovery(t.Context(), false))
+	f.must(f.gateway.Parts().Cluster.Recovery().SetRecovery(t.Context(), false))
 	return f
 }
 

@@ -77,7 +77,7 @@ func TestAWaitingHolderIsSentNoData(t *testing.T) {
 			f := newFleet(t, int(copies)).withObject()
 			ref := ref
 			ref.Policy = sheep.Replicated(copies)
-			f.must(f.gateway.Parts().Cluster.SetRecovery(t.Context(), false))
+			f.must(f.gateway.Parts().Cluster.Recovery().SetRecovery(t.Context(), false))
 			f.restart(f.nodes[0]) // its copies stay unverified
 			back := make(chan struct{})
 			f.set(f.nodes[0], func(s *storage) { s.holdReads = back })

@@ -52,7 +52,7 @@ func withNodes(t *testing.T, cfg scrub.Config, fn func(*testing.T, *fixture)) {
 		})
 		f.Format(3)
 		parts := f.Machines[0].Parts()
-		f.must(parts.Cluster.AddVDI(t.Context(), 0, disk, true))
+		f.must(parts.Cluster.VDITable().AddVDI(t.Context(), 0, disk, true))
 		for i := range objects {
 			f.must(parts.Fanout.Write(t.Context(), disk.Ref(object(i)), &sheep.Write{Data: []byte(object(i).String()), Create: true}))
 		}

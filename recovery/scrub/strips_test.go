@@ -14,7 +14,7 @@ func TestScrubRebuildsStripsAndListsWhatIsBeyondRepair(t *testing.T) {
 	withNodes(t, scrub.Config{Every: every}, func(t *testing.T, f *fixture) {
 		coded := sheep.VDI{ID: 8, Name: "coded", Policy: sheep.Policy{Data: 2, Parity: 1}, BlockShift: disk.BlockShift}
 		parts := f.Machines[0].Parts()
-		f.must(parts.Cluster.AddVDI(t.Context(), 0, coded, true))
+		f.must(parts.Cluster.VDITable().AddVDI(t.Context(), 0, coded, true))
 		create := func(ref sheep.Ref) {
 			f.must(parts.Fanout.Write(t.Context(), ref, &sheep.Write{Data: []byte("data"), Create: true}))
 		}

@@ -4,9 +4,12 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"net/netip"
 	"testing"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/cluster/internal/lineage"
+	"sheepdog/sheep/cluster/internal/state"
 )
 
 // failing are the hooks of a node whose store fails.
@@ -18,23 +21,30 @@ func (failing) Stop(error)                {}
 // TestTheSnapshotOfANodeThatIsToStopIsNotOld: until it has left, its driver may store one,
 // from which it or others go on.
 func TestTheSnapshotOfANodeThatIsToStopIsNotOld(t *testing.T) {
-	machineOf := func(inc sheep.Incarnation) machine {
-		c := New(Config{Node: testNode("a"), Incarnation: inc, Hooks: failing{}})
-		c.applying.ctx, c.applying.cancel = context.WithCancelCause(t.Context())
-		t.Cleanup(func() { c.applying.cancel(nil) })
-		return machine{c}
+	machineOf := func(inc sheep.Incarnation) *applier {
+		c := New(Config{Incarnation: inc, Hooks: failing{}})
+		c.ctx, c.cancel = context.WithCancelCause(t.Context())
+		t.Cleanup(func() { c.cancel(nil) })
+		return &c.applier
 	}
 	stopping, other := machineOf(1), machineOf(9)
-	for i, name := range []string{"a", "b", "c"} {
-		hello := hello{version: protocolVersion, node: testNode(name)}
-		e := Entry{Index: uint64(i + 1), Kind: EntryJoin, Member: sheep.Incarnation(i + 1), Data: hello.append(nil)}
+	for i := range 3 {
+		node := sheep.Node{Addr: netip.AddrPortFrom(netip.IPv6Loopback(), uint16(7000+i)), VNodes: 1}
+		e := Entry{Index: uint64(i + 1), Kind: EntryJoin, Member: sheep.Incarnation(i + 1), Data: state.Hello(node, false, new(History), lineage.Lineage{})}
 		stopping.Apply(e)
 		other.Apply(e)
 	}
-	if stopping.c.applying.reason == nil {
+	if stopping.reason == nil {
 		t.Fatal("the node goes on")
 	}
 	if !bytes.Equal(stopping.Snapshot(), other.Snapshot()) {
-		t.Errorf("it has %d members, and another node %d", len(stopping.c.state.members), len(other.c.state.members))
+		t.Error("its snapshot differs from that of another node")
+	}
+}
+
+func TestANewMessageIsNotProposedBeforeItsLevel(t *testing.T) {
+	c := New(Config{}) // without a driver: no proposal may reach it
+	if err := c.Recovery().CloseIntact(t.Context(), 1); !errors.Is(err, sheep.ErrVersion) {
+		t.Errorf("got %v, want %v", err, sheep.ErrVersion)
 	}
 }

@@ -1,282 +1,113 @@
 package cluster
 
 import (
+	"context"
 	"errors"
-	"net/netip"
-	"slices"
+	"fmt"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/base/codec"
+	"sheepdog/sheep/cluster/access"
+	"sheepdog/sheep/cluster/internal/state"
 )
 
-// This file has the one rule that says who may change a disk. docs/concepts/attachments.md explains it.
-//
-// A client's record moves between these states:
-//
-//	           claim               its connections break
-//	(ended) ─────────► attached ◄─────────────────────────► away
-//	   ▲ ▲                │ │         it is back              │
-//	   │ └────────────────┘ │ detach                          │ detach, or another client's
-//	   │  it closes,        ▼                                 │ claim after the grace time
-//	   │  or is gone     blocked ◄────────────────────────────┘
-//	   └────────────────────┘ an operator admits it, or it is gone
-//
-// A client gives up connections, and the log orders them. A connection claims the disk before
-// its first change. It may change the disk only while no other group of its client's
-// connections has made a claim after the connection's birth.
-
-// ErrUnclaimed says that a connection has to claim the disk before it may change it.
-var ErrUnclaimed = errors.New("the connection has not claimed the disk")
-
-// A Writer is a connection of a client, as the log judges it.
-type Writer struct {
-	Client  sheep.Initiator
-	Addr    string // of the connection, for people
-	Session uint64 // from NewSession; the same for the connections that are siblings
-
-	// Birth is a log index that the gateway had applied before the client could send a change.
-	Birth uint64
+// Attachments is the part of a Cluster that knows which clients have the disks. Package access
+// has the rule.
+type Attachments struct {
+	*core
+	locks  *Locks    // set once; they stand in for attachments at feature level 2
+	vdis   *VDITable // set once
+	fences fences    // guarded by mu
 }
 
-// Anonymous reports whether w writes without an attachment unless its client has sent LOCK_VDI.
-func (w *Writer) Anonymous() bool { return w.Client.Kind == sheep.KindNative }
-
-// A group is a set of connections that may change a disk side by side.
-type group struct {
-	gateway sheep.Incarnation
-	session uint64 // 0 for all connections of the client at that gateway
+// gate returns this node's terms. The caller holds mu.
+func (a *Attachments) gate() access.Gate {
+	return access.Gate{Life: a.inc, Node: a.self, Locks: a.state.Locking()}
 }
 
-// groupAt returns the group of w. A client with a token uses one connection at a time.
-func (w *Writer) groupAt(gateway sheep.Incarnation) group {
-	if w.Client.Token != 0 {
-		return group{gateway, w.Session}
-	}
-	return group{gateway: gateway}
+// Admits is access.Table.Admits for a client of this gateway.
+func (a *Attachments) Admits(disk string, w *access.Writer) error {
+	a.mu.RLock()
+	defer a.mu.RUnlock()
+	return a.state.Attachments().Admits(disk, w, a.gate())
 }
 
-// ended is the state of a record that only orders its client's connections.
-const ended sheep.AttachmentState = ""
-
-// A record is what the log knows of one client of a disk. Its numbers are log indexes.
-type record struct {
-	client  sheep.Initiator
-	addr    string // Writer.Addr of the last claim
-	state   sheep.AttachmentState
-	since   int64             // nanoseconds since 1970; see sheep.Attachment
-	gateway sheep.Node        // the last one that has seen the client
-	life    sheep.Incarnation // of gateway; 0 unless the state is attached
-	opens   uint32            // LOCK_VDI requests of a native client that it has not released
-
-	group   group  // of the last claim
-	claimed uint64 // the last claim
-	foreign uint64 // the last claim of another group than that
-	evicted uint64 // the client last came on the blocklist
-	left    uint64 // the client last went away
-
-	told    uint64 // write losses up to here are not the client's, or it has heard of them
-	flushed bool   // the client is away, and has left no unflushed write
+// Judge returns nil if w may change the VDI now, and asOf as sheep.Claim.Check does. Otherwise
+// the error is access.ErrUnclaimed, sheep.ErrOvertaken, or matches sheep.ErrVDILocked. Judge admits
+// what is no head, because the Guard protects that. claimed says that the log has granted a
+// claim of w itself. Judge does not allocate unless it fails.
+func (a *Attachments) Judge(id sheep.VDIID, w *access.Writer, claimed bool) (asOf uint32, err error) {
+	a.mu.RLock()
+	defer a.mu.RUnlock()
+	return AsOf(a.state.Index()), a.state.Judge(id, w, a.gate(), claimed)
 }
 
-// overtaken reports whether a connection of group g may be one that its client has given up.
-func (r *record) overtaken(g group, birth uint64) bool {
-	if g == r.group {
-		return birth < r.foreign
-	}
-	return birth < r.claimed
+// StandingOf returns the standing of w's client. It does not allocate.
+func (a *Attachments) StandingOf(disk string, w *access.Writer) access.Standing {
+	a.mu.RLock()
+	defer a.mu.RUnlock()
+	return a.state.Attachments().StandingOf(disk, w, a.gate())
 }
 
-func (r *record) attachment() sheep.Attachment {
-	return sheep.Attachment{Client: r.client, State: r.state, Gateway: r.gateway.Addr, Since: codec.UnixTime(r.since)}
+// NativeProcesses is access.Table.NativeProcesses.
+func (a *Attachments) NativeProcesses(disk string) []sheep.Process {
+	a.mu.RLock()
+	defer a.mu.RUnlock()
+	return a.state.Attachments().NativeProcesses(disk)
 }
 
-// lock returns the attachment as the wire protocol shows it.
-func (r *record) lock() sheep.Lock {
-	l := sheep.Lock{State: sheep.Exclusive, Owner: r.gateway}
-	l.Holder = sheep.Holder{Client: sheep.Client{Kind: r.client.Kind, Addr: r.addr}, Since: codec.UnixTime(r.since)}
-	if r.client.Kind != sheep.KindNative {
-		l.Life = r.group.gateway
-	}
-	return l
+// Concerning is access.Table.Concerning for this gateway.
+func (a *Attachments) Concerning(open []string) []access.Concern {
+	a.mu.RLock()
+	defer a.mu.RUnlock()
+	return a.state.Attachments().Concerning(a.self.Addr, open)
 }
 
-// A diskRecords holds the clients of one disk. It belongs to the disk's name, so snapshots and
-// rollbacks do not move it.
-type diskRecords struct {
-	shared   bool
-	machines []sheep.MachineRule
-	records  []*record // the one with the latest claim first
-	floor    uint64    // the latest claim among the records that were dropped
-	lost     uint64    // the latest write loss
+// All is access.Table.All. The caller owns the result.
+func (a *Attachments) All() map[string]sheep.DiskAccess {
+	a.mu.RLock()
+	defer a.mu.RUnlock()
+	return a.state.Attachments().All()
 }
 
-// Bounds of the records of one disk.
-const (
-	maxHolders  = 256
-	maxBlocked  = 128
-	maxEnded    = 16
-	maxMachines = 256
-)
-
-// A gate is a gateway that asks for a verdict, and the terms of the cluster.
-type gate struct {
-	life  sheep.Incarnation
-	addr  netip.AddrPort
-	locks bool // the cluster lets one client at a time have a disk
-}
-
-// find returns the record of w's client, or nil. An identity without a process may match
-// several records. The blocklist then counts before a mere likeness to a holder.
-func (d *diskRecords) find(w *Writer, at gate) (best *record) {
-	most := -1
-	for _, r := range d.records {
-		if !r.client.Is(w.Client) {
-			continue
-		}
-		rank := 0
-		switch {
-		case r.state == sheep.Attached && r.group == w.groupAt(at.life):
-			return r
-		case r.state == ended:
-		case r.client == w.Client && r.gateway.Addr == at.addr:
-			rank = 4
-		case r.client == w.Client:
-			rank = 3
-		case r.state.Blocked():
-			rank = 2
-		default:
-			rank = 1
-		}
-		if rank > most {
-			best, most = r, rank
+// Claim attaches the client of a connection, or moves its attachment to that connection. It
+// does not wait for another client. The errors are those of Judge but for access.ErrUnclaimed, and
+// sheep.ErrNoVDI. logged is false at feature level 2, where a lock takes the place of the claim.
+func (a *Attachments) Claim(ctx context.Context, claim access.Claim) (logged bool, err error) {
+	if a.view.Load().Level < LevelAttachments {
+		if err := a.lockFor(ctx, claim); !errors.Is(err, sheep.ErrAgain) {
+			return false, err
 		}
 	}
-	return best
+	_, err = a.propose(ctx, state.ClaimMsg{Claim: claim})
+	return err == nil, err
 }
 
-// judge returns nil if w may change the disk now. claimed says that the log has granted a claim
-// of w itself. The error is ErrUnclaimed, sheep.ErrOvertaken or a *Refusal. The record is that
-// of w's client, or nil.
-func (d *diskRecords) judge(w *Writer, at gate, claimed bool) (*record, error) {
-	r, g := d.find(w, at), w.groupAt(at.life)
-	if err := d.admits(w, r); err != nil {
-		return r, err
+// Report tells the log what this gateway has seen of a client.
+func (a *Attachments) Report(ctx context.Context, disk string, w access.Writer, seen access.Sighting) error {
+	if a.view.Load().Level < LevelAttachments {
+		return a.unlockFor(ctx, disk, &w, seen)
 	}
-	holds := r != nil && r.state.Holds()
-	switch {
-	case r != nil && w.Birth < r.evicted:
-		return r, &Refusal{Client: w.Client, Reason: Evicted}
-	case !holds && w.Anonymous():
-		return r, d.conflict(w, r, at)
-	case r != nil && r.overtaken(g, w.Birth):
-		return r, sheep.ErrOvertaken
-	case r == nil && w.Birth < d.floor && w.Client.Process.PID == 0:
-		return r, sheep.ErrOvertaken // its record may have been dropped
-	case holds && r.group == g && r.life == at.life && claimed:
-		return r, nil
-	case holds:
-		return r, ErrUnclaimed
-	}
-	if err := d.conflict(w, r, at); err != nil {
-		return r, err
-	}
-	return r, ErrUnclaimed
+	return a.command(ctx, fmt.Sprintf("report on client %v of VDI %q", w.Client, disk), state.SightingMsg{Disk: disk, Writer: w, Seen: seen})
 }
 
-// admits returns a *Refusal if the blocklist or the allowed machines keep w out. r is the
-// record of its client, or nil. A command of dog is an operator's, and runs on any machine.
-func (d *diskRecords) admits(w *Writer, r *record) error {
-	switch {
-	case r != nil && r.state.Blocked():
-		return &Refusal{Client: w.Client, Reason: Blocked, Other: r.attachment()}
-	case r != nil && r.state.Holds(), w.Client.Kind == sheep.KindCommand, len(d.machines) == 0:
-		return nil
-	}
-	var allowed []netip.Addr
-	for _, m := range d.machines {
-		switch {
-		case m.Machine == w.Client.Machine && m.Allowed:
-			return nil
-		case m.Machine == w.Client.Machine:
-			return &Refusal{Client: w.Client, Reason: MachineBlocked, Other: sheep.Attachment{Since: m.Since}}
-		case m.Allowed:
-			allowed = append(allowed, m.Machine)
-		}
-	}
-	if len(allowed) == 0 {
-		return nil
-	}
-	return &Refusal{Client: w.Client, Reason: Reserved, Allowed: allowed}
+// Told records that access.Standing.Loss need not be reported to the client any more.
+func (a *Attachments) Told(ctx context.Context, disk string, w access.Writer, loss uint64) error {
+	return a.command(ctx, fmt.Sprintf("record that client %v of VDI %q knows of lost writes", w.Client, disk), state.ToldMsg{Disk: disk, Writer: w, Loss: loss})
 }
 
-// rivals returns the holders that keep w from attaching. own is not among them. A command
-// replaces or deletes the disk, so it shares the disk with nobody.
-func (d *diskRecords) rivals(w *Writer, own *record, at gate) (rivals []*record) {
-	if !at.locks {
-		return nil
+// SetAccess logs an order; remote.Cluster.SetAccess lists its errors. After sheep.OrderDetach
+// the holder's admitted changes go on until the disk's owner has drained.
+func (a *Attachments) SetAccess(ctx context.Context, disk string, order sheep.AccessOrder, holder string) error {
+	if order == access.Evict {
+		return fmt.Errorf("%w: order %d", sheep.ErrInvalid, order)
 	}
-	for _, r := range d.records {
-		if r != own && r.state.Holds() && (!d.shared || w.Client.Kind == sheep.KindCommand || r.client.Kind == sheep.KindCommand) {
-			rivals = append(rivals, r)
-		}
-	}
-	return rivals
+	return a.command(ctx, fmt.Sprintf("set the access to VDI %q", disk), state.AccessMsg{Disk: disk, Order: order, Holder: holder})
 }
 
-// conflict returns a *Refusal if w has rivals.
-func (d *diskRecords) conflict(w *Writer, own *record, at gate) error {
-	return busy(w, d.rivals(w, own, at))
-}
-
-// busy returns the *Refusal for the rival that stands longest in the way, or nil.
-func busy(w *Writer, rivals []*record) error {
-	if len(rivals) == 0 {
-		return nil
+// Evict ends all attachments of a disk, or its exclusive lock at feature level 2.
+func (a *Attachments) Evict(ctx context.Context, disk string) error {
+	if head, ok := a.vdis.Head(disk); ok && a.view.Load().Level < LevelAttachments {
+		return a.locks.Unlock(ctx, head, false, a.self)
 	}
-	last := rivals[0]
-	for _, r := range rivals {
-		if r.state == sheep.Attached || last.state == sheep.Away && r.left > last.left {
-			last = r
-		}
-	}
-	return &Refusal{Client: w.Client, Reason: InUse, Other: last.attachment(), Left: last.left}
-}
-
-// holders returns the records of the clients that have the disk.
-func (d *diskRecords) holders() []*record {
-	return slices.DeleteFunc(slices.Clone(d.records), func(r *record) bool { return !r.state.Holds() })
-}
-
-// trim drops the oldest records beyond the bounds. A client with a token gets an answer to its
-// claim before it sends a change, so its ended record orders nothing.
-func (d *diskRecords) trim() {
-	blocked, over := 0, 0
-	d.records = slices.DeleteFunc(d.records, func(r *record) (drop bool) {
-		switch {
-		case r.state.Holds():
-		case r.state.Blocked():
-			blocked++
-			drop = blocked > maxBlocked
-		case r.client.Token != 0:
-			return true
-		default:
-			over++
-			drop = over > maxEnded
-		}
-		if drop {
-			d.floor = max(d.floor, r.claimed, r.evicted)
-		}
-		return drop
-	})
-}
-
-// access returns what operators see of the disk, and false if there is nothing to see.
-func (d *diskRecords) access() (sheep.DiskAccess, bool) {
-	a := sheep.DiskAccess{Shared: d.shared, Machines: slices.Clone(d.machines)}
-	for _, r := range d.records {
-		if r.state != ended {
-			a.Attachments = append(a.Attachments, r.attachment())
-		}
-	}
-	return a, a.Shared || len(a.Machines) > 0 || len(a.Attachments) > 0
+	return a.command(ctx, fmt.Sprintf("unlock VDI %q", disk), state.AccessMsg{Disk: disk, Order: access.Evict})
 }

@@ -14,6 +14,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/cluster/access"
 	"sheepdog/sheep/cluster/clustertest"
 )
 
@@ -72,7 +73,7 @@ func (n hooks) Ownership(vid sheep.VDIID, old, now cluster.Ownership) {
 	}
 	me := n.Incarnation()
 	if old.Owner == me && !old.Draining && n.drains && now.Generation != old.Generation && now.Owner != 0 {
-		go n.Drained(n.t.Context(), vid, old.Generation)
+		go n.Owners().Drained(n.t.Context(), vid, old.Generation)
 	}
 }
 
@@ -218,13 +219,13 @@ func TestRestartWithTheSameNodesKeepsTheEpoch(t *testing.T) {
 		if got := n.noted(); len(got) != 0 {
 			t.Errorf("hooks were told %q, want nothing", got)
 		}
-		if got := len(n.VDIs()); got != 2000 {
+		if got := len(n.VDITable().VDIs()); got != 2000 {
 			t.Errorf("%d VDIs are known, want 2000", got)
 		}
-		if got := n.VDIsNamed(fmt.Sprintf("%0200d", 7)); len(got) != 2 || got[0].ID != 15 || got[1].ID != 16 {
+		if got := n.VDITable().VDIsNamed(fmt.Sprintf("%0200d", 7)); len(got) != 2 || got[0].ID != 15 || got[1].ID != 16 {
 			t.Errorf("the VDIs of a name are %v", got)
 		}
-		if b := n.UsedBitmap(); len(b) != 2<<20 || b[0] != 0xfe {
+		if b := n.VDITable().UsedBitmap(); len(b) != 2<<20 || b[0] != 0xfe {
 			t.Errorf("the bitmap has %d bytes and begins with %#x", len(b), b[0])
 		}
 	}
@@ -253,7 +254,7 @@ func TestWaitingNodeTakesANewerEpochOver(t *testing.T) {
 	if v := a.View(); v.Status != cluster.Wait || !errors.Is(v.Serving(), sheep.ErrWaitForJoin) {
 		t.Errorf("status is %v, %v", v.Status, v.Serving())
 	}
-	must(t, a.ForceRecover(t.Context()))
+	must(t, a.Recovery().ForceRecover(t.Context()))
 	if v := a.View(); v.Status != cluster.OK || v.Epoch != 6 || v.ForcedEpoch != 6 {
 		t.Errorf("after force recovery the view is %+v", v)
 	}
@@ -323,7 +324,7 @@ func TestShutdownStopsEveryNode(t *testing.T) {
 	}
 	must(t, nodes[1].Quiet(t.Context()))
 	must(t, <-first)
-	if _, err := nodes[1].Plan(t.Context(), sheep.Scope{}, 1, nil); !errors.Is(err, sheep.ErrShutdown) {
+	if _, err := nodes[1].Plans().Plan(t.Context(), sheep.Scope{}, 1, nil); !errors.Is(err, sheep.ErrShutdown) {
 		t.Errorf("a plan was answered %v", err)
 	}
 	n := run(t, config(&l, 3)) // joins when the others have gone
@@ -342,30 +343,30 @@ func TestOwnershipMovesThroughADrain(t *testing.T) {
 	nodes := form(t, &l, 3)
 	a, b, c := nodes[0], nodes[1], nodes[2]
 	a.drains = false
-	first, err := a.Own(t.Context(), 7)
+	first, err := a.Owners().Own(t.Context(), 7)
 	must(t, err)
 	if first.Owner != 1 || first.Draining || first.Node.Addr != a.Node().Addr {
 		t.Fatalf("the log granted %v", first)
 	}
-	if got, err := b.Own(t.Context(), 7); err != nil || got != first {
+	if got, err := b.Owners().Own(t.Context(), 7); err != nil || got != first {
 		t.Errorf("b was told %v, %v, not %v", got, err, first)
 	}
-	must(t, a.HandOver(t.Context(), 7, first.Generation, 2))
+	must(t, a.Owners().HandOver(t.Context(), 7, first.Generation, 2))
 	must(t, b.Sync(t.Context()))
-	second, ok := b.Owner(7)
+	second, ok := b.Owners().Owner(7)
 	if !ok || second.Owner != 2 || !second.Draining || second.Generation <= first.Generation {
 		t.Errorf("after the hand-over b sees %v", second)
 	}
-	if err := b.Drained(t.Context(), 7, first.Generation); !errors.Is(err, sheep.ErrStaleOwner) {
+	if err := b.Owners().Drained(t.Context(), 7, first.Generation); !errors.Is(err, sheep.ErrStaleOwner) {
 		t.Errorf("b drained for a: %v", err)
 	}
-	must(t, a.Drained(t.Context(), 7, first.Generation))
-	got, err := c.WaitOwner(t.Context(), 7, func(o cluster.Ownership) bool { return o.Owner == 2 && !o.Draining })
+	must(t, a.Owners().Drained(t.Context(), 7, first.Generation))
+	got, err := c.Owners().WaitOwner(t.Context(), 7, func(o cluster.Ownership) bool { return o.Owner == 2 && !o.Draining })
 	if err != nil || got.Generation != second.Generation {
 		t.Errorf("c sees %v, %v", got, err)
 	}
-	must(t, b.Disown(t.Context(), 7, second.Generation))
-	if o, ok := b.Owner(7); ok {
+	must(t, b.Owners().Disown(t.Context(), 7, second.Generation))
+	if o, ok := b.Owners().Owner(7); ok {
 		t.Errorf("after Disown the owner is %v", o)
 	}
 }
@@ -375,7 +376,7 @@ func TestWhatADeadMemberOwnedIsFreeInTheEpochWithoutIt(t *testing.T) {
 	var l clustertest.Log
 	nodes := form(t, &l, 3)
 	a, b := nodes[0], nodes[1]
-	_, err := a.Own(t.Context(), 7)
+	_, err := a.Owners().Own(t.Context(), 7)
 	must(t, err)
 	must(t, b.Sync(t.Context()))
 	b.owners = true
@@ -399,7 +400,7 @@ func TestWhatADeadMemberOwnedIsFreeInTheEpochWithoutIt(t *testing.T) {
 func TestCompletionIsSeenByAll(t *testing.T) {
 	var l clustertest.Log
 	nodes := form(t, &l, 2)
-	if err := nodes[0].MarkComplete(t.Context(), 9); err == nil {
+	if err := nodes[0].Recovery().MarkComplete(t.Context(), 9); err == nil {
 		t.Error("an epoch that is not there was completed")
 	}
 	for _, n := range nodes {
@@ -408,7 +409,7 @@ func TestCompletionIsSeenByAll(t *testing.T) {
 		}
 	}
 	for _, n := range nodes {
-		must(t, n.MarkComplete(t.Context(), 1))
+		must(t, n.Recovery().MarkComplete(t.Context(), 1))
 	}
 	must(t, nodes[0].Wait(t.Context(), (*cluster.View).Complete))
 }
@@ -416,14 +417,14 @@ func TestCompletionIsSeenByAll(t *testing.T) {
 func TestAJoinerDuringAHandOverLearnsThePreviousOwner(t *testing.T) {
 	var l clustertest.Log
 	nodes := form(t, &l, 2)
-	first, err := nodes[0].Own(t.Context(), 7)
+	first, err := nodes[0].Owners().Own(t.Context(), 7)
 	must(t, err)
 	nodes[0].drains = false // it has requests in flight
-	must(t, nodes[0].HandOver(t.Context(), 7, first.Generation, 2))
+	must(t, nodes[0].Owners().HandOver(t.Context(), 7, first.Generation, 2))
 	n := runAs(t, config(&l, 3), &node{owners: true})
 	must(t, n.Wait(t.Context(), func(v *cluster.View) bool { return v.Joined }))
-	must(t, nodes[0].Drained(t.Context(), 7, first.Generation))
-	_, err = n.WaitOwner(t.Context(), 7, func(o cluster.Ownership) bool { return !o.Draining })
+	must(t, nodes[0].Owners().Drained(t.Context(), 7, first.Generation))
+	_, err = n.Owners().WaitOwner(t.Context(), 7, func(o cluster.Ownership) bool { return !o.Draining })
 	must(t, err)
 	want := []string{"VDI 7 was owned by 0 and is by 1", "VDI 7 was owned by 1 and is by 2"}
 	got := slices.DeleteFunc(n.noted(), func(call string) bool { return !strings.HasPrefix(call, "VDI 7 ") })
@@ -441,7 +442,7 @@ func TestCallsEndWithTheirContext(t *testing.T) {
 	if err := n.Wait(ctx, func(*cluster.View) bool { return false }); !errors.Is(err, why) {
 		t.Errorf("Wait returned %v", err)
 	}
-	if _, err := n.WaitOwner(ctx, 1, func(o cluster.Ownership) bool { return o.Owner != 0 }); !errors.Is(err, why) {
+	if _, err := n.Owners().WaitOwner(ctx, 1, func(o cluster.Ownership) bool { return o.Owner != 0 }); !errors.Is(err, why) {
 		t.Errorf("WaitOwner returned %v", err)
 	}
 	if err := n.WaitEpoch(ctx, 99); !errors.Is(err, why) {
@@ -453,13 +454,13 @@ func TestDeadlinesAreSeenByAll(t *testing.T) {
 	var l clustertest.Log
 	nodes := form(t, &l, 2)
 	for id := sheep.VDIID(5); id < 8; id++ {
-		must(t, nodes[0].AddVDI(t.Context(), 0, sheep.VDI{ID: id, Name: "disk", Policy: sheep.Replicated(2), BlockShift: 22}, true))
+		must(t, nodes[0].VDITable().AddVDI(t.Context(), 0, sheep.VDI{ID: id, Name: "disk", Policy: sheep.Replicated(2), BlockShift: 22}, true))
 	}
 	must(t, nodes[0].SetDeadline(t.Context(), time.Minute))
-	must(t, nodes[1].SetVDIDeadline(t.Context(), 5, time.Second))
-	must(t, nodes[1].SetVDIDeadline(t.Context(), 6, 0))
-	must(t, nodes[1].SetVDIDeadline(t.Context(), 7, time.Second))
-	must(t, nodes[1].SetVDIDeadline(t.Context(), 7, cluster.AsCluster))
+	must(t, nodes[1].VDITable().SetVDIDeadline(t.Context(), 5, time.Second))
+	must(t, nodes[1].VDITable().SetVDIDeadline(t.Context(), 6, 0))
+	must(t, nodes[1].VDITable().SetVDIDeadline(t.Context(), 7, time.Second))
+	must(t, nodes[1].VDITable().SetVDIDeadline(t.Context(), 7, cluster.AsCluster))
 	for id, want := range map[sheep.VDIID]time.Duration{5: time.Second, 6: 0, 7: time.Minute, 9: time.Minute} {
 		if got := nodes[1].View().DeadlineOf(id); got != want {
 			t.Errorf("the deadline of VDI %v is %v, want %v", id, got, want)
@@ -467,13 +468,13 @@ func TestDeadlinesAreSeenByAll(t *testing.T) {
 	}
 	for _, err := range []error{
 		nodes[0].SetDeadline(t.Context(), -time.Second), nodes[0].SetDeadline(t.Context(), cluster.AsCluster),
-		nodes[0].SetVDIDeadline(t.Context(), 5, -2), nodes[0].SetVDIDeadline(t.Context(), 0, time.Second),
+		nodes[0].VDITable().SetVDIDeadline(t.Context(), 5, -2), nodes[0].VDITable().SetVDIDeadline(t.Context(), 0, time.Second),
 	} {
 		if !errors.Is(err, sheep.ErrInvalid) {
 			t.Errorf("got %v, want %v", err, sheep.ErrInvalid)
 		}
 	}
-	if err := nodes[0].SetVDIDeadline(t.Context(), 9, time.Second); !errors.Is(err, sheep.ErrNoVDI) {
+	if err := nodes[0].VDITable().SetVDIDeadline(t.Context(), 9, time.Second); !errors.Is(err, sheep.ErrNoVDI) {
 		t.Errorf("of no VDI: %v", err)
 	}
 }
@@ -481,17 +482,17 @@ func TestDeadlinesAreSeenByAll(t *testing.T) {
 func TestSessionsEndTheirLocks(t *testing.T) {
 	var l clustertest.Log
 	nodes := form(t, &l, 2)
-	must(t, nodes[0].AddVDI(t.Context(), 0, sheep.VDI{ID: 5, Name: "disk", Policy: sheep.Replicated(2), BlockShift: 22, Snapshot: true}, true))
+	must(t, nodes[0].VDITable().AddVDI(t.Context(), 0, sheep.VDI{ID: 5, Name: "disk", Policy: sheep.Replicated(2), BlockShift: 22, Snapshot: true}, true))
 	client := sheep.Client{Kind: "nbd", Addr: "10.0.0.9:1234"}
-	session, other := nodes[0].NewSession(), nodes[0].NewSession()
-	must(t, nodes[0].Lock(t.Context(), 5, cluster.LockRequest{Client: client, Session: session}))
-	must(t, nodes[0].EndSession(t.Context(), other))
-	must(t, nodes[1].EndSession(t.Context(), session)) // of another daemon
-	if got := nodes[0].LockOf(5); got.State != sheep.Exclusive || got.Holder.Client != client || got.Holder.Since.IsZero() || got.Session != session {
+	session, other := nodes[0].Locks().NewSession(), nodes[0].Locks().NewSession()
+	must(t, nodes[0].Locks().Lock(t.Context(), 5, cluster.LockRequest{Client: client, Session: session}))
+	must(t, nodes[0].Locks().EndSession(t.Context(), other))
+	must(t, nodes[1].Locks().EndSession(t.Context(), session)) // of another daemon
+	if got := nodes[0].Locks().LockOf(5); got.State != sheep.Exclusive || got.Holder.Client != client || got.Holder.Since.IsZero() || got.Session != session {
 		t.Errorf("the lock is %+v", got)
 	}
-	must(t, nodes[0].EndSession(t.Context(), session))
-	if got := nodes[0].LockOf(5); got.State != sheep.Unlocked {
+	must(t, nodes[0].Locks().EndSession(t.Context(), session))
+	if got := nodes[0].Locks().LockOf(5); got.State != sheep.Unlocked {
 		t.Errorf("after the end of the session the lock is %+v", got)
 	}
 }
@@ -514,14 +515,14 @@ func TestASessionEndsThoughNobodyWaitsForIt(t *testing.T) {
 		n := run(t, cfg)
 		must(t, n.Wait(t.Context(), func(v *cluster.View) bool { return v.Joined }))
 		must(t, n.Format(t.Context(), settings()))
-		must(t, n.AddVDI(t.Context(), 0, sheep.VDI{ID: 5, Name: "disk", Policy: sheep.Replicated(2), BlockShift: 22, Snapshot: true}, true))
-		session := n.NewSession()
-		must(t, n.Lock(t.Context(), 5, cluster.LockRequest{Session: session}))
+		must(t, n.VDITable().AddVDI(t.Context(), 0, sheep.VDI{ID: 5, Name: "disk", Policy: sheep.Replicated(2), BlockShift: 22, Snapshot: true}, true))
+		session := n.Locks().NewSession()
+		must(t, n.Locks().Lock(t.Context(), 5, cluster.LockRequest{Session: session}))
 		late, cancel := context.WithCancel(t.Context())
 		cancel()
-		_ = n.EndSession(late, session) // it may say that nobody waits
+		_ = n.Locks().EndSession(late, session) // it may say that nobody waits
 		synctest.Wait()
-		if got := n.LockOf(5); got.State != sheep.Unlocked {
+		if got := n.Locks().LockOf(5); got.State != sheep.Unlocked {
 			t.Errorf("the lock is %+v", got)
 		}
 	})
@@ -531,22 +532,22 @@ func TestLocksAreSeenByAll(t *testing.T) {
 	var l clustertest.Log
 	nodes := form(t, &l, 2)
 	vdi := sheep.VDI{ID: 5, Name: "disk", Policy: sheep.Replicated(2), BlockShift: 22}
-	must(t, nodes[0].AddVDI(t.Context(), 0, vdi, true))
-	must(t, nodes[0].Lock(t.Context(), 5, cluster.LockRequest{Shared: true}))
-	must(t, nodes[1].Lock(t.Context(), 5, cluster.LockRequest{Shared: true}))
-	must(t, nodes[1].Coherence(t.Context(), 5, true))
-	must(t, nodes[0].Coherence(t.Context(), 5, false))
-	got := nodes[0].LockOf(5)
+	must(t, nodes[0].VDITable().AddVDI(t.Context(), 0, vdi, true))
+	must(t, nodes[0].Locks().Lock(t.Context(), 5, cluster.LockRequest{Shared: true}))
+	must(t, nodes[1].Locks().Lock(t.Context(), 5, cluster.LockRequest{Shared: true}))
+	must(t, nodes[1].Locks().Coherence(t.Context(), 5, true))
+	must(t, nodes[0].Locks().Coherence(t.Context(), 5, false))
+	got := nodes[0].Locks().LockOf(5)
 	want := []sheep.ShareState{sheep.ShareModified, sheep.ShareInvalidated}
 	if got.State != sheep.Shared || len(got.Participants) != 2 ||
 		got.Participants[0].State != want[0] || got.Participants[1].State != want[1] {
 		t.Errorf("the lock is %+v", got)
 	}
-	must(t, nodes[0].Unlock(t.Context(), 5, true, nodes[1].Node()))
-	if got := nodes[0].LockOf(5).Participants; len(got) != 1 {
+	must(t, nodes[0].Locks().Unlock(t.Context(), 5, true, nodes[1].Node()))
+	if got := nodes[0].Locks().LockOf(5).Participants; len(got) != 1 {
 		t.Errorf("after unlocking the participants are %v", got)
 	}
-	if _, err := nodes[0].Claim(t.Context(), cluster.Claim{Disk: "disk", Lock: true}); !errors.Is(err, sheep.ErrVDILocked) {
+	if _, err := nodes[0].Attachments().Claim(t.Context(), access.Claim{Disk: "disk", Lock: true}); !errors.Is(err, sheep.ErrVDILocked) {
 		t.Errorf("an exclusive lock was answered %v", err)
 	}
 }
@@ -563,7 +564,7 @@ func BenchmarkOwner(b *testing.B) {
 	var l clustertest.Log
 	c := cluster.New(config(&l, 1))
 	for b.Loop() {
-		c.Owner(7)
+		c.Owners().Owner(7)
 	}
 }
 
@@ -574,7 +575,7 @@ func TestWeighingNodesBeginsOneEpoch(t *testing.T) {
 	v := nodes[0].View()
 	weights := []cluster.Weight{{Addr: v.Members[0].Node.Addr, Space: 1 << 39}, {Addr: v.Members[1].Node.Addr, Space: 1 << 40}}
 	for range 2 {
-		must(t, nodes[0].Weigh(t.Context(), weights))
+		must(t, nodes[0].Recovery().Weigh(t.Context(), weights))
 	}
 	v = nodes[0].View()
 	if v.Epoch != 2 || v.Nodes[0].VNodes != 77 || v.Nodes[1].VNodes != 154 || v.Nodes[2].VNodes != 154 {
@@ -592,8 +593,8 @@ func TestRefGivesPolicyAndSize(t *testing.T) {
 	var l clustertest.Log
 	n := form(t, &l, 1)[0]
 	code := sheep.Policy{Data: 4, Parity: 2}
-	must(t, n.AddVDI(t.Context(), 0, sheep.VDI{ID: 5, Name: "coded", Policy: code, BlockShift: 20}, true))
-	must(t, n.AddVDI(t.Context(), 0, sheep.VDI{ID: 6, Name: "wide", Policy: sheep.Replicated(4), BlockShift: 20}, true))
+	must(t, n.VDITable().AddVDI(t.Context(), 0, sheep.VDI{ID: 5, Name: "coded", Policy: code, BlockShift: 20}, true))
+	must(t, n.VDITable().AddVDI(t.Context(), 0, sheep.VDI{ID: 6, Name: "wide", Policy: sheep.Replicated(4), BlockShift: 20}, true))
 	for _, tt := range []struct {
 		name   string
 		id     sheep.ObjectID

@@ -8,59 +8,6 @@ import (
 	"sheepdog/sheep"
 )
 
-// The cluster flags, as the wire and stores have them: never renumber.
-const (
-	FlagStrict    uint16 = 0x01 // refuse writes with fewer zones than copies
-	FlagDiskMode  uint16 = 0x02 // vnodes per disk; not supported
-	FlagAutoVNode uint16 = 0x04 // weights follow the nodes' space
-	FlagLocks     uint16 = 0x08 // LOCK_VDI locks
-	FlagRecycle   uint16 = 0x10 // numbers of deleted VDIs are used again
-	FlagAvoidFull uint16 = 0x20 // no recovery that would fill disks
-
-	flagNoParity uint16 = 0x100 // ours: see View.MinParity
-)
-
-// Settings are the parameters that a cluster gets at its format.
-type Settings struct {
-	Ctime      uint64 // creation stamp: seconds<<32 | nanoseconds; 0 if never formatted
-	Copies     uint8
-	CopyPolicy uint8
-	BlockShift uint8
-	Flags      uint16
-	Store      string // name of the store's layout, at most 15 bytes
-}
-
-// Policy returns the cluster's default redundancy: one copy before the format.
-func (s Settings) Policy() sheep.Policy {
-	p, err := sheep.PolicyFromWire(s.Copies, s.CopyPolicy)
-	if err != nil {
-		return sheep.Replicated(1)
-	}
-	return p
-}
-
-// A History is what this node's store remembers of the cluster. The zero value
-// is that of a store that was never formatted.
-type History struct {
-	Epoch    sheep.Epoch // the newest epoch in the store
-	Nodes    []sheep.Node
-	Time     time.Time // of that epoch
-	Settings Settings
-	Forced   sheep.Epoch // the newest forced epoch known, 0 if none or not recorded
-	Healed   sheep.Epoch // the newest epoch known that all its members were complete for
-	VDIs     []KnownVDI  // of the inodes in the store, each VDI once
-	Limits   Limits
-	Lineage  Lineage
-
-	Attachments AttachmentTable
-}
-
-// A KnownVDI is a VDI as one store's copy of its inode describes it.
-type KnownVDI struct {
-	VDI   sheep.VDI
-	Epoch sheep.Epoch // the write epoch of that copy of the inode; 0 if the copy is unreadable or was set back
-}
-
 // Config is what a Cluster needs. Node, Driver, Hooks and Executor are required.
 type Config struct {
 	// Node is this node with its configured vnodes. 0 vnodes make it a gateway. Under
@@ -85,8 +32,12 @@ type Config struct {
 	// ProposalTook gets the time until this node has applied each of its proposals. It may be nil.
 	ProposalTook func(time.Duration)
 
+	// Changes returns another number after each durable change of Store. If it is nil, the store
+	// keeps no lineage.
+	Changes func() uint64
+
 	History  History
-	Witness  WitnessConfig
+	Store    Store // nil keeps no tables
 	Driver   Driver
 	Hooks    Hooks
 	Executor Executor
@@ -134,10 +85,4 @@ type Executor interface {
 	// notice that late. Its writes carry the generation of t.Freeze, so the holders refuse
 	// them.
 	Execute(ctx context.Context, t *Turn) (result []byte, changes []VDIChange, err error)
-}
-
-// A VDIChange is an effect of a plan on the VDI table.
-type VDIChange struct {
-	VDI  sheep.VDI
-	Drop bool // forget the VDI, so that its number is free again
 }

@@ -2,43 +2,11 @@ package cluster
 
 import (
 	"context"
+	"fmt"
+	"time"
 
 	"sheepdog/sheep"
 )
-
-// MaxMessage bounds the data of one message, in bytes.
-const MaxMessage = 128 << 10
-
-// MaxJoin bounds the data of a join entry, in bytes.
-const MaxJoin = 1 << 20
-
-// An EntryKind is the type of a log entry.
-type EntryKind uint8
-
-// The kinds of entries, as logs have them: never renumber.
-const (
-	EntryJoin    EntryKind = 1 // Member asks to be a member; Data is its hello
-	EntryLeave   EntryKind = 2 // Member is gone; Data is the reason, for people
-	EntryMessage EntryKind = 3 // Member proposed Data
-)
-
-// An Entry is one step of the cluster's log.
-type Entry struct {
-	Index  uint64 // larger than that of any entry before it, in the life of the cluster
-	Kind   EntryKind
-	Member sheep.Incarnation
-	Time   int64 // when it was proposed, by the proposer's clock: nanoseconds since 1970
-	Data   []byte
-
-	// More makes a join or leave one step with the next entry. A step costs one epoch,
-	// however many nodes restart or are expelled in it. If no member is alive, the next
-	// entry may come much later.
-	More bool
-
-	// Fork marks a leave after which the log continues without its lost end. Other nodes
-	// may then know newer epochs than the log.
-	Fork bool
-}
 
 // A Driver orders the entries of a cluster's log and delivers them to every member.
 //
@@ -103,4 +71,45 @@ type Machine interface {
 	// Snapshot returns the current state. Machines that have applied the same
 	// entries return the same bytes.
 	Snapshot() []byte
+}
+
+// ErrQuorum refuses a recovery without a majority, because a majority is reachable or soon
+// will be.
+var ErrQuorum = fmt.Errorf("%w: a majority of the cluster's voters can be reached", sheep.ErrInvalid)
+
+// A QuorumRecoverer is a driver that stands still when a majority of its voters
+// is lost.
+type QuorumRecoverer interface {
+	// RecoverQuorum gives up all nodes that this one cannot reach. The reachable node with
+	// the newest log begins a new log without members. All nodes join it with new
+	// incarnations. The others restart by themselves. This node restarts when the caller
+	// calls restart, so the caller can answer its client first. If a majority is
+	// reachable, RecoverQuorum does nothing and returns ErrQuorum.
+	RecoverQuorum(ctx context.Context) (restart func(), err error)
+}
+
+// A Peer is a node of the cluster, as its leader sees it.
+type Peer struct {
+	ID      string            `json:"id"`      // the same for all incarnations of the node
+	Addr    string            `json:"addr"`    // of the cluster's traffic
+	Member  sheep.Incarnation `json:"member"`  // 0 if it is not a member now
+	Voter   bool              `json:"voter"`   // it counts for the majority
+	Leader  bool              `json:"leader"`  // it has made this list
+	Suspect bool              `json:"suspect"` // its heartbeat is late
+	Silent  time.Duration     `json:"silent"`  // since its last heartbeat
+}
+
+// A Reporter is a driver whose leader monitors the nodes.
+type Reporter interface {
+	Peers(ctx context.Context) ([]Peer, error)
+}
+
+// Peers returns the nodes as the leader of the cluster sees them, or
+// sheep.ErrNotSupported if the driver knows of no leader.
+func (c *Cluster) Peers(ctx context.Context) ([]Peer, error) {
+	r, ok := c.driver.(Reporter)
+	if !ok {
+		return nil, fmt.Errorf("members of the cluster: %w: the driver has no leader", sheep.ErrNotSupported)
+	}
+	return r.Peers(ctx)
 }

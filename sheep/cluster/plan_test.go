@@ -18,7 +18,7 @@ import (
 func TestPlanIsExecutedByItsProposer(t *testing.T) {
 	var l clustertest.Log
 	nodes := form(t, &l, 2)
-	own, err := nodes[1].Own(t.Context(), 5)
+	own, err := nodes[1].Owners().Own(t.Context(), 5)
 	must(t, err)
 	vdi := sheep.VDI{ID: 5, Name: "disk", Policy: sheep.Replicated(2), BlockShift: 22}
 	nodes[0].execute = func(ctx context.Context, turn *cluster.Turn) ([]byte, []cluster.VDIChange, error) {
@@ -26,13 +26,13 @@ func TestPlanIsExecutedByItsProposer(t *testing.T) {
 			t.Errorf("the turn is %+v", turn)
 		}
 		must(t, turn.Freeze(ctx, 5, 6))
-		o, _ := nodes[0].Owner(5)
+		o, _ := nodes[0].Owners().Owner(5)
 		if o.Owner != 1 || o.Draining || !o.Plan || o.Generation != turn.Generation(5) || o.Generation <= own.Generation {
 			t.Errorf("frozen VDI is owned as %v", o)
 		}
 		return []byte("result"), []cluster.VDIChange{{VDI: vdi}}, nil
 	}
-	got, err := nodes[0].Plan(t.Context(), sheep.Scope{}, 3, []byte("payload"))
+	got, err := nodes[0].Plans().Plan(t.Context(), sheep.Scope{}, 3, []byte("payload"))
 	if string(got) != "result" || err != nil {
 		t.Fatalf("Plan returned %q, %v", got, err)
 	}
@@ -40,7 +40,7 @@ func TestPlanIsExecutedByItsProposer(t *testing.T) {
 	if v, ok := nodes[1].VDI(5); !ok || v != vdi {
 		t.Errorf("the other node knows %+v", v)
 	}
-	if o, ok := nodes[1].Owner(5); ok {
+	if o, ok := nodes[1].Owners().Owner(5); ok {
 		t.Errorf("after the plan the owner is %v", o)
 	}
 }
@@ -51,7 +51,7 @@ func TestPlanReturnsTheErrorOfItsExecutor(t *testing.T) {
 	n.execute = func(context.Context, *cluster.Turn) ([]byte, []cluster.VDIChange, error) {
 		return []byte("anyway"), nil, fmt.Errorf("create: %w", sheep.ErrFullVDI)
 	}
-	if got, err := n.Plan(t.Context(), sheep.Scope{}, 1, nil); !errors.Is(err, sheep.ErrFullVDI) || string(got) != "anyway" {
+	if got, err := n.Plans().Plan(t.Context(), sheep.Scope{}, 1, nil); !errors.Is(err, sheep.ErrFullVDI) || string(got) != "anyway" {
 		t.Errorf("Plan returned %q, %v", got, err)
 	}
 }
@@ -69,7 +69,7 @@ func TestPlanGoesOnWhenTheLeaseIsBack(t *testing.T) {
 			}
 			return []byte("result"), nil, nil
 		}
-		got, err := n.Plan(t.Context(), sheep.Scope{}, 1, nil)
+		got, err := n.Plans().Plan(t.Context(), sheep.Scope{}, 1, nil)
 		if string(got) != "result" || err != nil || !slices.Equal(turns, []bool{false, true, true}) {
 			t.Errorf("Plan returned %q, %v after the turns %v", got, err, turns)
 		}
@@ -83,14 +83,14 @@ func TestPlanWhoseEndIsRefusedEndsAllTheSame(t *testing.T) {
 		return nil, []cluster.VDIChange{{VDI: sheep.VDI{ID: 1 << 25}}}, nil
 	}
 	for range 2 {
-		if _, err := n.Plan(t.Context(), sheep.Scope{}, 1, nil); !errors.Is(err, sheep.ErrInvalid) {
+		if _, err := n.Plans().Plan(t.Context(), sheep.Scope{}, 1, nil); !errors.Is(err, sheep.ErrInvalid) {
 			t.Errorf("Plan returned %v", err)
 		}
 	}
 	n.execute = func(context.Context, *cluster.Turn) ([]byte, []cluster.VDIChange, error) {
 		return make([]byte, cluster.MaxMessage), nil, nil
 	}
-	if _, err := n.Plan(t.Context(), sheep.Scope{}, 1, nil); !errors.Is(err, sheep.ErrInvalid) {
+	if _, err := n.Plans().Plan(t.Context(), sheep.Scope{}, 1, nil); !errors.Is(err, sheep.ErrInvalid) {
 		t.Errorf("Plan with a result that is too long returned %v", err)
 	}
 }
@@ -119,7 +119,7 @@ func TestPlansRunOneAtATime(t *testing.T) {
 	for _, n := range nodes {
 		for range 20 {
 			wg.Go(func() {
-				if _, err := n.Plan(t.Context(), sheep.Scope{}, 1, nil); err != nil {
+				if _, err := n.Plans().Plan(t.Context(), sheep.Scope{}, 1, nil); err != nil {
 					t.Error(err)
 				}
 			})
@@ -145,14 +145,14 @@ func TestPlanOfADeadNodeIsFinishedByAnother(t *testing.T) {
 	}
 	finished := make(chan *cluster.Turn, 1)
 	nodes[0].execute = func(ctx context.Context, turn *cluster.Turn) ([]byte, []cluster.VDIChange, error) {
-		o, _ := nodes[0].Owner(9)
+		o, _ := nodes[0].Owners().Owner(9)
 		if o.Owner != 1 || !o.Plan {
 			t.Errorf("what the dead node froze is owned as %v", o)
 		}
 		finished <- turn
 		return nil, nil, nil
 	}
-	go nodes[1].Plan(t.Context(), sheep.Scope{}, 8, nil)
+	go nodes[1].Plans().Plan(t.Context(), sheep.Scope{}, 8, nil)
 	<-begun
 	l.Expel(2, "dead")
 	if got := <-finished; got.Kind != 8 || !got.Retry {
@@ -161,7 +161,7 @@ func TestPlanOfADeadNodeIsFinishedByAnother(t *testing.T) {
 	if err := <-ended; err == nil {
 		t.Error("the node that lost its turn could freeze a VDI")
 	}
-	if _, err := nodes[0].WaitOwner(t.Context(), 9, func(o cluster.Ownership) bool { return o.Owner == 0 }); err != nil {
+	if _, err := nodes[0].Owners().WaitOwner(t.Context(), 9, func(o cluster.Ownership) bool { return o.Owner == 0 }); err != nil {
 		t.Error(err)
 	}
 }
@@ -177,7 +177,7 @@ func TestPlanIsFinishedByNodesThatReturnInOneStep(t *testing.T) {
 		<-ctx.Done()
 		return nil, nil, ctx.Err()
 	}
-	go nodes[0].Plan(t.Context(), sheep.Scope{}, 8, nil)
+	go nodes[0].Plans().Plan(t.Context(), sheep.Scope{}, 8, nil)
 	<-begun
 	finished := make(chan *cluster.Turn, 1)
 	again := func(i int) {
@@ -207,24 +207,24 @@ func TestFreezeWaitsForTheDrain(t *testing.T) {
 	var l clustertest.Log
 	nodes := form(t, &l, 2)
 	nodes[1].drains = false
-	own, err := nodes[1].Own(t.Context(), 5)
+	own, err := nodes[1].Owners().Own(t.Context(), 5)
 	must(t, err)
 	nodes[0].execute = func(ctx context.Context, turn *cluster.Turn) ([]byte, []cluster.VDIChange, error) {
 		return nil, nil, turn.Freeze(ctx, 5)
 	}
 	done := make(chan error, 1)
 	go func() {
-		_, err := nodes[0].Plan(t.Context(), sheep.Scope{}, 1, nil)
+		_, err := nodes[0].Plans().Plan(t.Context(), sheep.Scope{}, 1, nil)
 		done <- err
 	}()
-	_, err = nodes[1].WaitOwner(t.Context(), 5, func(o cluster.Ownership) bool { return o.Plan && o.Draining })
+	_, err = nodes[1].Owners().WaitOwner(t.Context(), 5, func(o cluster.Ownership) bool { return o.Plan && o.Draining })
 	must(t, err)
 	select {
 	case err := <-done:
 		t.Fatalf("the plan ended before the drain: %v", err)
 	default:
 	}
-	must(t, nodes[1].Drained(t.Context(), 5, own.Generation))
+	must(t, nodes[1].Owners().Drained(t.Context(), 5, own.Generation))
 	must(t, <-done)
 }
 
@@ -234,7 +234,7 @@ func TestOnlyRelatedPlansWaitForEachOther(t *testing.T) {
 		n := form(t, &l, 1)[0]
 		for _, v := range []sheep.VDI{{ID: 1, Name: "base"}, {ID: 2, Name: "clone", Parent: 1}, {ID: 3, Name: "other"}} {
 			v.Policy, v.BlockShift = sheep.Replicated(1), 22
-			must(t, n.AddVDI(t.Context(), 0, v, true))
+			must(t, n.VDITable().AddVDI(t.Context(), 0, v, true))
 		}
 		begun, release := make(chan sheep.Scope, 8), make(chan struct{})
 		n.execute = func(_ context.Context, turn *cluster.Turn) ([]byte, []cluster.VDIChange, error) {
@@ -258,7 +258,7 @@ func TestOnlyRelatedPlansWaitForEachOther(t *testing.T) {
 			{sheep.Scope{}, false},
 			{sheep.Scope{Name: "last"}, false},
 		} {
-			plans.Go(func() { n.Plan(t.Context(), test.scope, 1, nil) })
+			plans.Go(func() { n.Plans().Plan(t.Context(), test.scope, 1, nil) })
 			time.Sleep(time.Second)
 			if len(begun) > 0 != test.begins {
 				t.Fatalf("%d plans began with that on %#v", len(begun), test.scope)
@@ -276,7 +276,7 @@ func TestOnlyOnePlanGetsANumber(t *testing.T) {
 		n := form(t, &l, 1)[0]
 		n.execute = func(ctx context.Context, turn *cluster.Turn) ([]byte, []cluster.VDIChange, error) {
 			v := sheep.VDI{ID: 1, Name: turn.Scope.Name, Policy: sheep.Replicated(1), BlockShift: 22}
-			for used := n.UsedBitmap(); used[0]&(1<<v.ID) != 0 || slices.Contains(turn.Reserved, v.ID); {
+			for used := n.VDITable().UsedBitmap(); used[0]&(1<<v.ID) != 0 || slices.Contains(turn.Reserved, v.ID); {
 				v.ID++
 			}
 			time.Sleep(time.Duration(turn.Kind) * time.Second) // b freezes while a is open, c after its end
@@ -289,13 +289,13 @@ func TestOnlyOnePlanGetsANumber(t *testing.T) {
 		var plans sync.WaitGroup
 		for name, delay := range map[string]uint8{"a": 1, "b": 2, "c": 5} {
 			plans.Go(func() {
-				if _, err := n.Plan(t.Context(), sheep.Scope{Name: name}, delay, nil); err != nil {
+				if _, err := n.Plans().Plan(t.Context(), sheep.Scope{Name: name}, delay, nil); err != nil {
 					t.Error(err)
 				}
 			})
 		}
-		if plans.Wait(); len(n.VDIs()) != 3 {
-			t.Errorf("three plans have made %+v", n.VDIs())
+		if plans.Wait(); len(n.VDITable().VDIs()) != 3 {
+			t.Errorf("three plans have made %+v", n.VDITable().VDIs())
 		}
 	})
 }

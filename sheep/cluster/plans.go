@@ -1,304 +1,159 @@
 package cluster
 
 import (
+	"context"
 	"errors"
-	"fmt"
-	"slices"
+	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/base/codec"
+	"sheepdog/sheep/base/wait"
+	"sheepdog/sheep/cluster/internal/state"
 )
 
-// planMsg queues a plan. When the plan is open (queue.go), its executor takes the VDIs that
-// it will change with freezeMsg, and writes their objects. doneMsg then changes the VDI table
-// and frees these VDIs, in one entry. So no client can write between the end of the freeze
-// and the change of the table.
+// Plans is the part of a Cluster that logs cluster operations, and runs those whose turn this node has.
+type Plans struct {
+	*core
+	executor Executor // set once
+	owners   *Owners  // set once
+
+	running map[uint64]context.CancelCauseFunc // by the index of the plan; of the apply goroutine
+}
+
+// Plan logs a plan, waits for its execution, and returns the executor's result. This node
+// is the executor unless it loses its turn. If ctx ends first, the plan may still run. The error
+// is sheep.ErrHalt if the plan would have to wait for a stuck one.
 //
-// The log does not interpret a plan's payload. Of its progress it records only the commit
-// (commit.go). The next executor starts from the beginning, under new generations. These
-// fence the writes that the former executor still has on their way.
-//
-// tests/model/plans.pml is a model of this protocol.
-
-// A plan is a logged cluster operation. Only the executor of an open plan may act.
-type plan struct {
-	index    uint64
-	proposer sheep.Incarnation
-	executor sheep.Incarnation
-	kind     uint8
-	payload  []byte
-	retry    bool   // an executor that left has run a part of it
-	ctime    uint64 // of the cluster
-	open     bool
-	frozen   []sheep.VDIID // ascending
-
-	// These are zero for a plan without a scope.
-	scope     sheep.Scope
-	since     int64 // the time of its entry
-	committed bool
-	stuck     string // what the committed plan has long been waiting for
-}
-
-func (p *plan) scoped() bool { return p.scope != sheep.Scope{} }
-
-// A turn tells an executor to run an open plan.
-type turn struct {
-	index    uint64
-	executor sheep.Incarnation
-	kind     uint8
-	payload  []byte
-	retry    bool
-}
-
-// A planDone is the end of a plan.
-type planDone struct {
-	index    uint64
-	proposer sheep.Incarnation
-	result   []byte
-	err      error
-}
-
-// maxPlans bounds the plans that wait.
-const maxPlans = 4096
-
-// planMsg logs a plan.
-type planMsg struct {
-	planKind uint8
-	payload  []byte
-	scope    sheep.Scope
-}
-
-func (m planMsg) kind() messageKind {
-	if m.scope == (sheep.Scope{}) {
-		return kindPlan
+// If all members die while a plan is open, the restarted cluster finishes it, provided
+// that the driver's log has survived.
+func (p *Plans) Plan(ctx context.Context, scope sheep.Scope, kind uint8, payload []byte) ([]byte, error) {
+	if p.view.Load().Level < state.LevelScopes {
+		scope = sheep.Scope{}
 	}
-	return kindScopedPlan
+	out, err := p.propose(ctx, state.PlanMsg{Kind: kind, Payload: payload, Scope: scope})
+	return out.result, err
 }
 
-func (m planMsg) append(b []byte) []byte {
-	if b = codec.AppendBytes(append(b, m.planKind), m.payload); m.kind() == kindPlan {
-		return b
-	}
-	return appendScope(b, m.scope)
+// Len returns how many plans are being executed or wait for their turn.
+func (p *Plans) Len() int {
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	return p.state.PlanCount()
 }
 
-func decodeScopedPlan(d *decoder) message {
-	m := planMsg{d.U8(), d.Bytes(), d.scope()}
-	d.FailIf(m.kind() != kindScopedPlan)
-	return m
+// Queued returns the plans of this node that have a scope and have not begun, oldest first.
+func (p *Plans) Queued() []QueuedPlan {
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	return p.state.QueuedPlans(p.inc)
 }
 
-func (m planMsg) apply(s *state, from *member, e *Entry, fx *effects) error {
-	if s.stopping {
-		return sheep.ErrShutdown
+// start runs an open plan if this node is its executor.
+func (p *Plans) start(t state.Assignment) {
+	p.end(t.Index)
+	if t.Executor != p.inc {
+		return
 	}
-	if err := s.serving(); err != nil {
-		return err
-	}
-	if len(s.plans) >= maxPlans {
-		return fmt.Errorf("%w: %d plans wait", sheep.ErrAgain, len(s.plans))
-	}
-	p := &plan{
-		index: e.Index, proposer: from.inc, executor: from.inc, kind: m.planKind, payload: m.payload,
-		ctime: s.settings.Ctime, scope: m.scope,
-	}
-	if p.scoped() {
-		p.since = e.Time
-	}
-	s.plans = append(s.plans, p)
-	s.schedule(fx)
-	fx.reply.plan = true
-	return nil
+	ctx, cancel := context.WithCancelCause(p.ctx)
+	p.running[t.Index] = cancel
+	p.wg.Go(func() {
+		defer cancel(nil)
+		p.execute(ctx, t)
+	})
 }
 
-func (p *plan) turn() turn {
-	return turn{index: p.index, executor: p.executor, kind: p.kind, payload: p.payload, retry: p.retry}
-}
-
-// passTurn drops the queued plans of a departed member, which have not begun. The oldest
-// member takes over its open plans.
-func (s *state) passTurn(gone sheep.Incarnation, fx *effects) {
-	s.plans = slices.DeleteFunc(s.plans, func(p *plan) bool { return !p.open && p.proposer == gone })
-	if len(s.members) > 0 {
-		s.retry(func(executor sheep.Incarnation) bool { return executor == gone }, fx)
-		s.schedule(fx)
+// end cancels this node's execution of a plan, if there is one.
+func (p *Plans) end(index uint64) {
+	if cancel := p.running[index]; cancel != nil {
+		cancel(errTurnOver)
+		delete(p.running, index)
 	}
 }
 
-// resume restarts the plans that were open when the last member left. It drops them if
-// the stores belong to another cluster.
-func (s *state) resume(fx *effects) {
-	if len(s.plans) > 0 && s.member(s.plans[0].executor) == nil && s.plans[0].ctime != s.settings.Ctime {
-		s.plans = nil
-		s.dropOwners(fx)
-	}
-	s.retry(func(executor sheep.Incarnation) bool { return s.member(executor) == nil }, fx)
-}
+// planPause lies between two executions of a plan on one node.
+const planPause = 100 * time.Millisecond
 
-// retry gives the open plans of the executors that are gone to the oldest member. The
-// frozen VDIs pass directly to that member, so no client writes to a half-changed VDI.
-func (s *state) retry(gone func(sheep.Incarnation) bool, fx *effects) {
-	for _, p := range s.plans {
-		if !p.open || !gone(p.executor) {
-			continue
+// execute runs a plan and logs its end. A lapsed lease does not fail the plan, which may
+// be half done. This node or the next executor runs it again.
+func (p *Plans) execute(ctx context.Context, next state.Assignment) {
+	for {
+		t, err := p.newTurn(next)
+		if err != nil {
+			return
 		}
-		next := s.members[0]
-		p.executor, p.retry, p.stuck = next.inc, true, ""
-		for _, vid := range p.frozen {
-			o := s.owners[vid]
-			o.Ownership = Ownership{Owner: next.inc, Node: next.node, Generation: sheep.Generation(s.index), Plan: true}
-			s.setOwner(vid, o, fx)
+		result, changes, err := p.executor.Execute(ctx, t)
+		if ctx.Err() == nil && !sheep.IsAny(err, sheep.ErrCluster, state.ErrTaken) {
+			p.finish(ctx, t, result, changes, err)
+			return
 		}
-		fx.turns = append(fx.turns, p.turn())
+		next.Retry = next.Retry || !errors.Is(err, state.ErrTaken)
+		if wait.Sleep(ctx, planPause) != nil {
+			return
+		}
 	}
 }
 
-// frozen returns the VDIs that the open plans have frozen, ascending.
-func (s *state) frozen() []sheep.VDIID {
-	return s.ownedBy(func(o owner) bool { return o.Plan })
-}
-
-// turnOf returns the plan with the index, if that is open and inc is its executor.
-func (s *state) turnOf(inc sheep.Incarnation, index uint64) (*plan, error) {
-	i := slices.IndexFunc(s.plans, func(p *plan) bool { return p.index == index && p.open && p.executor == inc })
-	if i < 0 {
-		return nil, fmt.Errorf("%w: the turn of plan %d is over", sheep.ErrStaleOwner, index)
-	}
-	return s.plans[i], nil
-}
-
-// freezeMsg takes VDIs for an open plan. It also reserves the number of a new VDI.
-type freezeMsg struct {
-	plan uint64
-	vids []sheep.VDIID
-}
-
-func (freezeMsg) kind() messageKind { return kindFreeze }
-
-func (m freezeMsg) append(b []byte) []byte {
-	b = le.AppendUint64(b, m.plan)
-	b = le.AppendUint32(b, uint32(len(m.vids)))
-	for _, vid := range m.vids {
-		b = appendVID(b, vid)
-	}
-	return b
-}
-
-func decodeFreeze(d *decoder) message {
-	m := freezeMsg{plan: d.U64()}
-	m.vids = make([]sheep.VDIID, d.Count(4))
-	for i := range m.vids {
-		m.vids[i] = d.vid()
-	}
-	return m
-}
-
-func (m freezeMsg) apply(s *state, from *member, _ *Entry, fx *effects) error {
-	p, err := s.turnOf(from.inc, m.plan)
-	if err == nil {
-		err = s.mayFreeze(p, m.vids)
-	}
+// newTurn returns the Turn for one execution of t.
+func (p *Plans) newTurn(t state.Assignment) (*Turn, error) {
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	progress, err := p.state.Progress(p.inc, t.Index)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	for _, vid := range m.vids {
-		if o := s.owners[vid]; o.Plan {
-			// The plan does not drain its own earlier writes.
-			o.Generation = sheep.Generation(s.index)
-			s.setOwner(vid, o, fx)
-			continue
-		}
-		drains := s.owners[vid].prev != 0
-		s.grant(vid, from, true, fx)
-		if o := s.owners[vid]; p.scoped() && !drains && o.prev != 0 {
-			o.onlyPlans = true
-			s.owners[vid] = o
-		}
-		i, _ := slices.BinarySearch(p.frozen, vid)
-		p.frozen = slices.Insert(p.frozen, i, vid)
-	}
-	return nil
+	return &Turn{
+		Index: t.Index, Kind: t.Kind, Payload: t.Payload, Scope: progress.Scope, Retry: t.Retry,
+		Committed: progress.Committed || t.Retry && progress.Scope == sheep.Scope{}, // the log lacks the commit of a plan without a scope
+		Frozen:    progress.Frozen, Reserved: progress.Reserved,
+		plans: p, generations: map[sheep.VDIID]sheep.Generation{},
+	}, nil
 }
 
-// doneMsg ends an open plan. Its changes apply even if the plan has failed: a deletion
-// that stops half-way has still taken the disk's name.
-type doneMsg struct {
-	plan    uint64
-	fail    string // why it failed; empty if it did not
-	result  []byte
-	changes []VDIChange
-}
-
-func (doneMsg) kind() messageKind { return kindDone }
-
-func (m doneMsg) append(b []byte) []byte {
-	b = le.AppendUint64(b, m.plan)
-	b = codec.AppendString(b, m.fail)
-	b = codec.AppendBytes(b, m.result)
-	b = le.AppendUint32(b, uint32(len(m.changes)))
-	for _, c := range m.changes {
-		b = codec.AppendBool(appendVDI(b, c.VDI), c.Drop)
-	}
-	return b
-}
-
-func decodeDone(d *decoder) message {
-	m := doneMsg{plan: d.U64(), fail: d.Text(), result: d.Bytes()}
-	m.changes = make([]VDIChange, d.Count(vdiSize+1))
-	for i := range m.changes {
-		m.changes[i] = VDIChange{VDI: d.vdi(), Drop: d.Bool()}
-	}
-	return m
-}
-
-func (m doneMsg) apply(s *state, from *member, _ *Entry, fx *effects) error {
-	p, err := s.turnOf(from.inc, m.plan)
+// finish logs the end of a plan.
+func (p *Plans) finish(ctx context.Context, t *Turn, result []byte, changes []VDIChange, err error) {
+	p.proposals.keepError(t.Index, err)
+	msg := state.DoneMsg{Plan: t.Index, Result: result, Changes: changes}
 	if err != nil {
-		return err
+		msg.Fail = failText(err)
 	}
-	for _, c := range m.changes {
-		if err := validVDI(c.VDI); err != nil && !c.Drop {
-			return err
-		}
+	_, perr := p.propose(ctx, msg)
+	if perr == nil || ctx.Err() != nil {
+		return
 	}
-	names := s.vdis.namesOf(m.changes)
-	s.resetAccess(m.changes, fx)
-	for _, c := range m.changes {
-		if c.Drop {
-			s.vdis.drop(c.VDI.ID)
-		} else {
-			s.vdis.put(c.VDI, true).epoch = 0
-		}
+	// The log has refused the result. The plan must end anyway, or it would block the
+	// queue.
+	p.proposals.keepError(t.Index, perr)
+	if _, perr := p.propose(ctx, state.DoneMsg{Plan: t.Index, Fail: failText(perr)}); perr != nil && ctx.Err() == nil {
+		p.log.Error("log the end of a plan", "plan", t.Index, "err", perr)
 	}
-	s.vdis.moveLocks(m.changes)
-	s.vdis.moveLosses(m.changes)
-	s.dropUnusedLimits(names, fx)
-	s.dropUnusedAttachments(names)
-	s.lostInCache.follow(&s.vdis, m.changes)
-	if s.uncached.follow(&s.vdis, m.changes) {
-		fx.view = true
-	}
-	if s.deadlines.follow(&s.vdis, m.changes) {
-		fx.view = true
-	}
-	if m.fail != "" {
-		err = errors.New(m.fail)
-	}
-	s.closePlan(p, m.result, err, fx)
-	return nil
 }
 
-// closePlan ends an open plan, frees what it froze, and opens the plans that waited for it.
-func (s *state) closePlan(p *plan, result []byte, err error, fx *effects) {
-	fx.done = append(fx.done, planDone{p.index, p.proposer, result, err})
-	for _, vid := range p.frozen {
-		o := s.owners[vid]
-		o.Ownership = Ownership{}
-		s.setOwner(vid, o, fx)
+// maxReason bounds the texts that the log keeps of a plan, in bytes.
+const maxReason = 1000
+
+// failText returns what the log keeps of an error.
+func failText(err error) string {
+	s := err.Error()
+	if s == "" {
+		s = "unknown error"
 	}
-	s.plans = slices.DeleteFunc(s.plans, func(other *plan) bool { return other == p })
-	s.schedule(fx)
-	if s.stopping && !s.quieting && len(s.plans) == 0 {
-		s.beginStop(fx)
+	return s[:min(len(s), maxReason)]
+}
+
+// freeze takes VDIs for the plan and waits until their previous owners have drained.
+func (p *Plans) freeze(ctx context.Context, plan uint64, vids []sheep.VDIID) (sheep.Generation, error) {
+	out, err := p.propose(ctx, state.FreezeMsg{Plan: plan, VDIs: vids})
+	if err != nil {
+		return 0, err
 	}
+	gen := sheep.Generation(out.index)
+	for _, vid := range vids {
+		o, err := p.owners.WaitOwner(ctx, vid, func(o Ownership) bool { return !o.Draining || o.Generation != gen })
+		if err != nil {
+			return 0, err
+		}
+		if o.Generation != gen {
+			return 0, errTurnOver
+		}
+	}
+	return gen, nil
 }

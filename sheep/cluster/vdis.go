@@ -1,171 +1,127 @@
 package cluster
 
 import (
-	"maps"
-	"slices"
+	"context"
+	"fmt"
+	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/base/codec"
+	"sheepdog/sheep/cluster/internal/state"
 )
 
-// A vdiState is one entry of the VDI table.
-type vdiState struct {
-	vdi    sheep.VDI
-	used   bool        // its number is taken
-	epoch  sheep.Epoch // write epoch of the contributed inode; 0 if the log made the entry
-	lock   sheep.Lock
-	tenure sheep.Tenure // of the last lock, which may have ended
+// A VDITable is the part of a Cluster that lists the VDIs, and keeps their settings. Cluster.VDI
+// and Cluster.Ref look up a single one.
+type VDITable struct{ *core }
 
-	orphaned bool // an owner has died since the last healed epoch
-	loss     WriteLoss
-	ticket   ticket
+// VDIs returns all VDIs, ascending by number. Deleted ones are included. The caller owns
+// the slice.
+func (t *VDITable) VDIs() []sheep.VDI {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.state.VDIs()
 }
 
-// A vdiTable holds the VDIs by number and by name.
-//
-// The inodes in the stores are the durable record of the VDIs. When a cluster starts, its
-// members fill the table from their copies of the inodes. From then on the log's decisions
-// change it, and no contributed copy overrides these.
-type vdiTable struct {
-	all   map[sheep.VDIID]*vdiState
-	named map[string][]sheep.VDIID // each ascending
+// VDIsNamed returns the VDIs of a name, ascending by number: snapshots,
+// the working VDI, and deleted ones if they have kept their name.
+func (t *VDITable) VDIsNamed(name string) []sheep.VDI {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.state.VDIsNamed(name)
 }
 
-func newVDITable() vdiTable {
-	return vdiTable{all: map[sheep.VDIID]*vdiState{}, named: map[string][]sheep.VDIID{}}
+// Head returns the VDI that the clients of a name write to.
+func (t *VDITable) Head(name string) (sheep.VDIID, bool) {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.state.Head(name)
 }
 
-// put adds or replaces a VDI. The entry keeps its lock, and a taken number stays taken.
-func (t *vdiTable) put(v sheep.VDI, used bool) *vdiState {
-	st := t.all[v.ID]
-	if st == nil {
-		st = &vdiState{lock: sheep.Lock{State: sheep.Unlocked}}
-		t.all[v.ID] = st
-	} else {
-		t.unname(st.vdi)
-	}
-	st.vdi = v
-	st.used = st.used || used
-	ids := t.named[v.Name]
-	i, _ := slices.BinarySearch(ids, v.ID)
-	t.named[v.Name] = slices.Insert(ids, i, v.ID)
-	return st
+// UsedBitmap returns 2 MiB with a bit for each VDI number, little-endian, set
+// if the number is taken. The caller owns it.
+func (t *VDITable) UsedBitmap() []byte {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.state.UsedBitmap()
 }
 
-func (t *vdiTable) drop(id sheep.VDIID) {
-	if st := t.all[id]; st != nil {
-		t.unname(st.vdi)
-		delete(t.all, id)
-	}
+// DeletedBitmap returns 2 MiB with a bit for each VDI number, little-endian,
+// set if the VDI was deleted. The caller owns it.
+func (t *VDITable) DeletedBitmap() []byte {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.state.DeletedBitmap()
 }
 
-func (t *vdiTable) unname(v sheep.VDI) {
-	ids := t.named[v.Name]
-	if i, found := slices.BinarySearch(ids, v.ID); found {
-		ids = slices.Delete(ids, i, i+1)
-	}
-	if len(ids) == 0 {
-		delete(t.named, v.Name)
-		return
-	}
-	t.named[v.Name] = ids
+// Reclaiming returns the deleted VDIs that still have objects to release, ascending.
+func (t *VDITable) Reclaiming() (ids []sheep.VDIID) {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.state.Reclaiming()
 }
 
-// isHead reports whether clients write to the VDI.
-func (v *vdiState) isHead() bool { return v.vdi.Name != "" && !v.vdi.Snapshot && !v.vdi.Deleted }
+// UnknownVDICopies returns 0 if the table has all VDIs. After a restart of the whole
+// cluster, some VDIs may be known only to absent nodes. It then returns the fewest copies
+// that such a VDI can have.
+func (t *VDITable) UnknownVDICopies() (copies int) {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.state.UnknownVDICopies()
+}
 
-// heads returns the VDIs of a name that clients write to. A sound disk has one.
-func (t *vdiTable) heads(name string) (heads []*vdiState) {
-	for _, id := range t.named[name] {
-		if st := t.all[id]; st.isHead() {
-			heads = append(heads, st)
+// AwaitVDIs returns when all members have contributed the VDIs of their stores.
+func (t *VDITable) AwaitVDIs(ctx context.Context) error {
+	for {
+		changed := t.changed.channel()
+		t.mu.RLock()
+		ready := t.state.Ready()
+		t.mu.RUnlock()
+		if ready {
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return context.Cause(ctx)
 		}
 	}
-	return heads
 }
 
-// exists reports whether a disk or a snapshot has the name.
-func (t *vdiTable) exists(name string) bool {
-	return name != "" && slices.ContainsFunc(t.named[name], func(id sheep.VDIID) bool { return !t.all[id].vdi.Deleted })
+// Defaults returns the settings that apply to new VDIs.
+func (t *VDITable) Defaults() sheep.Defaults {
+	s := t.view.Load().Settings
+	return sheep.Defaults{Copies: s.Copies, CopyPolicy: s.CopyPolicy, BlockShift: s.BlockShift, Recycle: s.Flags&state.FlagRecycle != 0}
 }
 
-// namesOf returns the names that the changes concern. The caller has yet to apply the changes,
-// because a deletion erases the name.
-func (t *vdiTable) namesOf(changes []VDIChange) (names []string) {
-	for _, c := range changes {
-		if st := t.all[c.VDI.ID]; st != nil {
-			names = append(names, st.vdi.Name)
-		}
-	}
-	return names
+// AddVDI adds v to the table, or replaces its entry. Unless old is 0, that VDI becomes a
+// snapshot. With setBit the number of v is taken; AddVDI never frees a number.
+func (t *VDITable) AddVDI(ctx context.Context, old sheep.VDIID, v sheep.VDI, setBit bool) error {
+	return t.command(ctx, fmt.Sprintf("add VDI %v", v.ID), state.AddVDIMsg{Old: old, VDI: v, Used: setBit})
 }
 
-// contribute merges one store's copy of an inode. The newest write epoch wins.
-func (t *vdiTable) contribute(k KnownVDI) {
-	if st := t.all[k.VDI.ID]; st != nil && st.epoch >= k.Epoch {
-		return
-	}
-	t.put(k.VDI, true).epoch = k.Epoch
+// ForgetVDI drops a VDI whose inode was removed by epoch e. It does nothing if the VDI has
+// been created again since.
+func (t *VDITable) ForgetVDI(ctx context.Context, id sheep.VDIID, e sheep.Epoch) error {
+	return t.command(ctx, fmt.Sprintf("forget VDI %v", id), state.ForgetVDIMsg{VDI: id, Epoch: e})
 }
 
-// sorted returns the numbers of all VDIs, ascending.
-func (t *vdiTable) sorted() []sheep.VDIID {
-	return slices.Sorted(maps.Keys(t.all))
-}
-
-// bitmap returns a bit for each number, set where want says so.
-func (t *vdiTable) bitmap(want func(*vdiState) bool) []byte {
-	b := make([]byte, sheep.MaxVDIs/8)
-	for id, st := range t.all {
-		if want(st) {
-			b[id/8] |= 1 << (id % 8)
-		}
-	}
-	return b
-}
-
-// addVDIMsg registers a VDI, and makes old, if there is one, its snapshot.
-type addVDIMsg struct {
-	old  sheep.VDIID
-	vdi  sheep.VDI
-	used bool
-}
-
-func (addVDIMsg) kind() messageKind { return kindAddVDI }
-
-func (m addVDIMsg) append(b []byte) []byte {
-	b = appendVID(b, m.old)
-	b = appendVDI(b, m.vdi)
-	return codec.AppendBool(b, m.used)
-}
-
-func (m addVDIMsg) apply(s *state, _ *member, _ *Entry, _ *effects) error {
-	if err := validVDI(m.vdi); err != nil {
+// SetVDIDeadline sets the deadline of a VDI and of its later heads. With 0, its clients
+// wait for ever. AsCluster restores the cluster's deadline. The error is sheep.ErrNoVDI
+// for an unknown or deleted VDI.
+func (t *VDITable) SetVDIDeadline(ctx context.Context, vid sheep.VDIID, d time.Duration) error {
+	if err := state.ValidVID(vid); err != nil {
 		return err
 	}
-	if old := s.vdis.all[m.old]; old != nil {
-		old.vdi.Snapshot = true
-	}
-	s.vdis.put(m.vdi, m.used).epoch = 0
-	return nil
+	return t.command(ctx, fmt.Sprintf("set the deadline of VDI %v", vid), state.SetDeadlineMsg{VDI: vid, Value: int64(d)})
 }
 
-// forgetVDIMsg says that the inode of a VDI was removed by an epoch. A store that missed
-// the removal may have contributed the VDI at the cluster's start.
-type forgetVDIMsg struct {
-	vid   sheep.VDIID
-	epoch sheep.Epoch
+// SetCaching lets the object caches of all nodes serve a VDI, or forbids it. The setting
+// covers the VDI's snapshots and the heads that follow it.
+func (t *VDITable) SetCaching(ctx context.Context, vid sheep.VDIID, on bool) error {
+	return t.command(ctx, fmt.Sprintf("switch the caching of VDI %v", vid), state.SetCachingMsg{VDI: vid, On: on})
 }
 
-func (forgetVDIMsg) kind() messageKind { return kindForgetVDI }
-
-func (m forgetVDIMsg) append(b []byte) []byte {
-	return le.AppendUint32(appendVID(b, m.vid), uint32(m.epoch))
-}
-
-func (m forgetVDIMsg) apply(s *state, _ *member, _ *Entry, _ *effects) error {
-	if st := s.vdis.all[m.vid]; st != nil && st.epoch != 0 && st.epoch < m.epoch {
-		s.vdis.drop(m.vid)
-	}
-	return nil
+// SetLimit sets the limit of a disk, or removes it if limit is zero. The error is
+// sheep.ErrNoVDI for an unknown name, and sheep.ErrInvalid for a limit out of bounds.
+func (t *VDITable) SetLimit(ctx context.Context, name string, limit sheep.Limit) error {
+	return t.command(ctx, fmt.Sprintf("set the limit of VDI %q", name), state.SetLimitMsg{Name: name, Limit: limit})
 }

@@ -2,26 +2,20 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"maps"
 	"sync/atomic"
 	"time"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/base/codec"
+	"sheepdog/sheep/base/wait"
+	"sheepdog/sheep/cluster/internal/lineage"
+	"sheepdog/sheep/cluster/internal/state"
 )
 
 // markEvery is how often a store that changes marks its position, and how often each store saves
 // the marks of the others.
 const markEvery = 5 * time.Second
-
-// WitnessConfig connects a Witness to the node's store. With the zero value the store keeps no
-// lineage.
-type WitnessConfig struct {
-	Save    func(lineage []byte) error // keeps the bytes durably, for DecodeLineage
-	Changes func() uint64              // returns another number after each durable change of the store
-}
 
 // A Witness keeps the lineage in this node's store, and compares it with those of other nodes.
 //
@@ -29,11 +23,13 @@ type WitnessConfig struct {
 // then a log may have been set back, too. Such a driver lets two nodes exchange their logs only
 // after Confront.
 type Witness struct {
-	c *Cluster // set once
+	*core
+	store Store         // set once
+	count func() uint64 // set once; see Config.Changes
 
-	saved  atomic.Pointer[Lineage] // as the store has it
-	saving chan struct{}           // has an element while the store saves
-	news   chan struct{}           // has an element if a run has begun, or a store has marked it for the first time
+	saved  atomic.Pointer[lineage.Lineage] // as the store has it
+	saving chan struct{}                   // has an element while the store saves
+	news   chan struct{}                   // has an element if a run has begun, or a store has marked it for the first time
 
 	marking chan struct{} // has an element during Mark
 	changes uint64        // guarded by marking; the store's count before its last mark
@@ -41,14 +37,14 @@ type Witness struct {
 	fork atomic.Pointer[sheep.Node] // the last node that was found on another branch
 }
 
-func newWitness(c *Cluster) *Witness {
-	w := &Witness{c: c, saving: make(chan struct{}, 1), marking: make(chan struct{}, 1), news: make(chan struct{}, 1)}
-	w.saved.Store(&c.cfg.History.Lineage)
+// lineageTable names the lineage in the store. A format keeps it.
+const lineageTable = "lineage"
+
+func newWitness(c *core, store Store, count func() uint64) *Witness {
+	w := &Witness{core: c, store: store, count: count, saving: make(chan struct{}, 1), marking: make(chan struct{}, 1), news: make(chan struct{}, 1)}
+	w.saved.Store(new(load(c, store, lineageTable, lineage.Decode)))
 	return w
 }
-
-// Witness returns the keeper of this node's lineage.
-func (c *Cluster) Witness() *Witness { return c.witness }
 
 // run marks and saves until ctx ends.
 func (w *Witness) run(ctx context.Context) {
@@ -65,39 +61,36 @@ func (w *Witness) run(ctx context.Context) {
 			return
 		}
 		if err != nil && ctx.Err() == nil {
-			w.c.log.Debug("the other nodes do not learn how far this store is", "err", err)
+			w.log.Debug("the other nodes do not learn how far this store is", "err", err)
 		}
 	}
 }
 
 // wake makes run mark and save now.
 func (w *Witness) wake() {
-	select {
-	case w.news <- struct{}{}:
-	default:
-	}
+	wait.Signal(w.news)
 }
 
 // current returns the lineage of the log, if this node has to keep it.
-func (w *Witness) current() (l Lineage, ok bool) {
-	c := w.c
-	c.mu.RLock()
-	defer c.mu.RUnlock()
-	if c.cfg.Witness.Save == nil || !c.state.started || c.state.member(c.inc) == nil {
-		return Lineage{}, false
+func (w *Witness) current() (l lineage.Lineage, ok bool) {
+	if w.count == nil {
+		return lineage.Lineage{}, false
 	}
-	return c.state.lineage.clone(), len(c.state.lineage.runs) > 0
+	w.mu.RLock()
+	defer w.mu.RUnlock()
+	l = w.state.Lineage(w.inc)
+	return l, l.Position() > 0
 }
 
-// Save keeps the lineage of the log in the store, if the store lacks a part of it.
-func (w *Witness) Save() error {
+// save keeps the lineage of the log in the store, if the store lacks a part of it.
+func (w *Witness) save() error {
 	w.saving <- struct{}{}
 	defer func() { <-w.saving }()
 	l, ok := w.current()
-	if saved := w.saved.Load(); !ok || saved.continues(l) && maps.Equal(saved.marked, l.marked) {
+	if saved := w.saved.Load(); !ok || saved.Covers(l) {
 		return nil
 	}
-	if err := w.c.cfg.Witness.Save(l.append(nil)); err != nil {
+	if err := w.store.SetTable(lineageTable, l.Append(nil)); err != nil {
 		return fmt.Errorf("save the lineage: %w", err)
 	}
 	w.saved.Store(&l)
@@ -107,31 +100,31 @@ func (w *Witness) Save() error {
 // saveRun saves a new run before this node serves in it. It reports whether there is one.
 func (w *Witness) saveRun() bool {
 	l, ok := w.current()
-	if !ok || w.saved.Load().find(l.runs[len(l.runs)-1].id) >= 0 {
+	if !ok || w.saved.Load().HasRun(l.LastRun()) {
 		return false
 	}
-	if err := w.Save(); err != nil {
-		w.c.log.Warn("if this store is set back, the other nodes may not notice", "err", err)
+	if err := w.save(); err != nil {
+		w.log.Warn("if this store is set back, the other nodes may not notice", "err", err)
 	}
 	return true
 }
 
 // markRun marks the current run once, and saves the marks of the others.
 func (w *Witness) markRun(ctx context.Context) error {
-	if err := w.Save(); err != nil {
+	if err := w.save(); err != nil {
 		return err
 	}
-	if l := w.saved.Load(); l.marked[w.c.self.ID()] < l.began() {
-		return w.propose(ctx)
+	if l := w.saved.Load(); !l.RunMarked(w.self.ID()) {
+		return w.markSaved(ctx)
 	}
 	return nil
 }
 
-// propose marks the saved position.
-func (w *Witness) propose(ctx context.Context) error {
+// markSaved marks the saved position.
+func (w *Witness) markSaved(ctx context.Context) error {
 	l, ok := w.current()
-	if saved := w.saved.Load(); ok && l.continues(*saved) {
-		return w.c.command(ctx, "mark the position of the store", markMsg{saved.position()})
+	if saved := w.saved.Load(); ok && l.Continues(*saved) {
+		return w.command(ctx, "mark the position of the store", state.MarkMsg{Position: saved.Position()})
 	}
 	return nil
 }
@@ -149,19 +142,19 @@ func (w *Witness) Mark(ctx context.Context) error {
 	if !ok {
 		return nil
 	}
-	changes := w.c.cfg.Witness.Changes()
+	changes := w.count()
 	if changes == w.changes {
 		return w.markRun(ctx)
 	}
-	if w.saved.Load().continues(l) { // the log has no new position yet
-		if err := w.propose(ctx); err != nil {
+	if w.saved.Load().Continues(l) { // the log has no new position yet
+		if err := w.markSaved(ctx); err != nil {
 			return err
 		}
 	}
-	if err := w.Save(); err != nil {
+	if err := w.save(); err != nil {
 		return err
 	}
-	if err := w.propose(ctx); err != nil {
+	if err := w.markSaved(ctx); err != nil {
 		return err
 	}
 	w.changes = changes
@@ -170,10 +163,7 @@ func (w *Witness) Mark(ctx context.Context) error {
 
 // LastRun returns the id of the last run that the store has saved, or 0.
 func (w *Witness) LastRun() uint64 {
-	if runs := w.saved.Load().runs; len(runs) > 0 {
-		return runs[len(runs)-1].id
-	}
-	return 0
+	return w.saved.Load().LastRun()
 }
 
 // Confront compares this node's lineage with that of another node of the same log. The function
@@ -189,7 +179,7 @@ func (w *Witness) Confront(ask func(statement []byte) ([]byte, error)) error {
 		return err
 	}
 	node, theirs, err := w.hear(answer)
-	if err == nil && before.setBack(node.ID(), theirs.position()) {
+	if err == nil && before.SetBack(node.ID(), theirs.Position()) {
 		return fmt.Errorf("the store of %v was set back to an older state, and has yet to become a new one", node)
 	}
 	return err
@@ -206,36 +196,29 @@ func (w *Witness) Answer(statement []byte) []byte {
 
 // statement returns this node, with the id of its store, and its lineage.
 func (w *Witness) statement() []byte {
-	return w.saved.Load().append(codec.AppendNodeAndStore(nil, w.c.self))
+	return w.saved.Load().Append(codec.AppendNodeAndStore(nil, w.self))
 }
 
 // hear judges this node's store by the statement of another node.
-func (w *Witness) hear(statement []byte) (sheep.Node, Lineage, error) {
-	d := newDecoder(statement)
-	node, theirs := d.NodeAndStore(), d.lineage()
+func (w *Witness) hear(statement []byte) (sheep.Node, lineage.Lineage, error) {
+	d := codec.NewDecoder(statement)
+	node, theirs := d.NodeAndStore(), lineage.Read(d)
 	err := d.End()
 	switch own := w.saved.Load(); {
 	case err != nil:
-	case own.forkedFrom(theirs):
-		err = forkError(w.c.self, node.String())
+	case own.ForkedFrom(theirs):
+		err = state.ForkError(w.self, node.String())
 		w.noteFork(node, err)
-	case theirs.setBack(w.c.self.ID(), own.position()):
-		err = setBackError(w.c.self)
-		w.c.applying.cancel(err)
+	case theirs.SetBack(w.self.ID(), own.Position()):
+		err = state.SetBackError(w.self)
+		w.cancel(err)
 	}
 	return node, theirs, err
 }
 
-// noteRefusal lets the members know a node that was refused for a fork.
-func (w *Witness) noteRefusal(e Entry, reason error) {
-	if h, err := decodeHello(e.Data); err == nil && errors.Is(reason, ErrForked) {
-		w.noteFork(h.node, reason)
-	}
-}
-
 func (w *Witness) noteFork(node sheep.Node, reason error) {
 	if last := w.fork.Swap(&node); last == nil || !last.Is(node) {
-		w.c.log.Error("a node stays out of the cluster", "node", node, "err", reason)
+		w.log.Error("a node stays out of the cluster", "node", node, "err", reason)
 	}
 }
 
@@ -246,7 +229,7 @@ func (w *Witness) Fork() (sheep.Node, bool) {
 	if node == nil {
 		return sheep.Node{}, false
 	}
-	for _, m := range w.c.View().Members {
+	for _, m := range w.view.Load().Members {
 		if m.Node.Addr == node.Addr {
 			w.fork.CompareAndSwap(node, nil)
 			return sheep.Node{}, false

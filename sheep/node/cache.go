@@ -53,7 +53,7 @@ func (n *node) newCache(cfg CacheConfig) (c *cache.Cache, err error) {
 			return nil, err
 		}
 	}
-	if c, err = cache.Open(n.fanout, n.cluster, cfg.FS, cfg.Config); err != nil {
+	if c, err = cache.Open(n.fanout, n.cluster.Losses(), cfg.FS, cfg.Config); err != nil {
 		cfg.FS.Close()
 	}
 	return c, err
@@ -74,7 +74,7 @@ func (n *node) closeCache() {
 func (n *node) newGateway() *gateway.Gateway {
 	owners := peer.NewOwners(n.pools.owners, func() uint32 { return cluster.AsOf(n.cluster.Index()) })
 	parts := gateway.Parts{
-		Below: n.fanout, Cluster: n.cluster, Ownerships: n.cluster, Losses: n.cluster,
+		Below: n.fanout, Cluster: n.cluster, Ownerships: n.cluster.Owners(), Losses: n.cluster.Losses(),
 		Owners: owners, Self: n.cluster.Incarnation(), Log: n.log,
 	}
 	if n.cache == nil {
@@ -105,7 +105,7 @@ func (n *node) pushTimeout() time.Duration {
 func (n *node) controlCache(ctx context.Context, b proto.CacheBody) error {
 	switch {
 	case b.Action == proto.CacheOn || b.Action == proto.CacheOff:
-		return n.cluster.SetCaching(ctx, b.VDI, b.Action == proto.CacheOn)
+		return n.cluster.VDITable().SetCaching(ctx, b.VDI, b.Action == proto.CacheOn)
 	case b.Action == proto.CacheFlush:
 		return n.drainCache(ctx, b.VDI)
 	case n.cache == nil:
@@ -124,12 +124,12 @@ func (n *node) drainCache(ctx context.Context, vdi sheep.VDIID) error {
 	if err := n.cluster.Sync(ctx); err != nil { // caching may just have been switched off
 		return err
 	}
-	if own, _ := n.cluster.Owner(vdi); n.cache != nil && (own.Owner == n.cluster.Incarnation() || own.Draining) {
+	if own, _ := n.cluster.Owners().Owner(vdi); n.cache != nil && (own.Owner == n.cluster.Incarnation() || own.Draining) {
 		if err := n.cache.Drain(ctx, vdi); err != nil {
 			return err
 		}
 	}
-	if n.cluster.PossibleLoss(vdi).Unverifiable {
+	if n.cluster.Losses().PossibleLoss(vdi).Unverifiable {
 		return fmt.Errorf("flush VDI %v: %w", vdi, sheep.ErrLostWrites)
 	}
 	return nil

@@ -83,7 +83,7 @@ func (n *node) saveVDIs() {
 	if v := n.cluster.View(); !v.Joined || v.Status == cluster.Wait {
 		return
 	}
-	if err := n.store.SaveVDIs(n.cluster.VDIs); err != nil {
+	if err := n.store.SaveVDIs(n.cluster.VDITable().VDIs); err != nil {
 		n.log.Warn("a start without one of the disks may not know the latest VDIs", "err", err)
 	}
 }

@@ -18,7 +18,6 @@ func (n *node) Install(v *cluster.View, epochChanged bool) error {
 	if err := n.applied.installer.Install(v, epochChanged); err != nil {
 		return err
 	}
-	n.saveLimits(v)
 	n.forgetDeparted(v)
 	n.applied.view = v
 	if epochChanged {
@@ -51,7 +50,6 @@ func (n *node) forgetDeparted(v *cluster.View) {
 // Format implements cluster.Hooks: it wipes the store.
 func (n *node) Format(s cluster.Settings) error {
 	n.log.Warn("formatting the store", "copies", s.Copies, "store", s.Store)
-	n.applied.limits = cluster.Limits{}
 	return n.applied.installer.Format(s, n.self.Space)
 }
 
@@ -87,16 +85,30 @@ func (n *node) defaultPolicy() sheep.Policy { return n.cluster.View().Settings.P
 
 // announce adds a VDI to the table after a client has written the inode directly.
 func (n *node) announce(ctx context.Context, v sheep.VDI) error {
-	return n.cluster.AddVDI(ctx, 0, v, true)
+	return n.cluster.VDITable().AddVDI(ctx, 0, v, true)
 }
 
 // allVDIsKnown returns nil if no VDI can be known only to absent nodes.
 func (n *node) allVDIsKnown(ctx context.Context) error {
-	if n.cluster.UnknownVDICopies() == 0 {
+	if n.cluster.VDITable().UnknownVDICopies() == 0 {
 		return nil
 	}
 	if err := n.recovery.AllKnown(ctx); err != nil {
 		return err
 	}
-	return n.cluster.AwaitVDIs(ctx) // of members that have just come back
+	return n.cluster.VDITable().AwaitVDIs(ctx) // of members that have just come back
+}
+
+// clusterParts satisfies the interfaces by which the links of the chain name methods of several
+// parts of the cluster.
+type clusterParts struct {
+	*cluster.Cluster
+	*cluster.VDITable
+	*cluster.Owners
+	*cluster.Locks
+	*cluster.Recovery
+}
+
+func partsOf(c *cluster.Cluster) clusterParts {
+	return clusterParts{c, c.VDITable(), c.Owners(), c.Locks(), c.Recovery()}
 }

@@ -69,7 +69,7 @@ func (n *node) startMonitor() (stop func(), err error) {
 
 func (n *node) routes(ctx context.Context) http.Handler {
 	mux := http.NewServeMux()
-	mux.Handle("GET /{$}", web.NewHandler(n.cluster, n.fanout, n.remote))
+	mux.Handle("GET /{$}", web.NewHandler(partsOf(n.cluster), n.fanout, n.remote))
 	mux.Handle("GET /metrics", n.metrics.Handler(func() metrics.State { return n.state(ctx) }))
 	mux.Handle("GET /debug/pprof/", localOnly(pprof.Index))
 	mux.Handle("GET /debug/pprof/profile", localOnly(pprof.Profile))
@@ -103,7 +103,7 @@ func (n *node) state(ctx context.Context) metrics.State {
 	defer cancel()
 	s := metrics.State{
 		Self: n.self, View: n.cluster.View(), Leased: n.cluster.Lease() == nil, LogIndex: n.cluster.Index(),
-		VDIs: n.cluster.VDIs(), Slow: n.requestsOlderThan(report.SlowAge), Damage: make(map[report.DamageClass]int),
+		VDIs: n.cluster.VDITable().VDIs(), Slow: n.requestsOlderThan(report.SlowAge), Damage: make(map[report.DamageClass]int),
 		Cache: orNil(ctx, n.cacheReport), Refusals: n.doors.refusals(),
 	}
 	if s.View.Joined {

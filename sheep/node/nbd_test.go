@@ -104,7 +104,7 @@ func TestAClientOfADeletedDiskClaimsNoNamesake(t *testing.T) {
 	if err := conn.WriteAt(t.Context(), []byte("data"), 0); err == nil {
 		t.Error("the client writes to another disk")
 	}
-	if got := c.Machines[0].Parts().Cluster.Attachments(); len(got) > 0 {
+	if got := c.Machines[0].Parts().Cluster.Attachments().All(); len(got) > 0 {
 		t.Errorf("got %+v, want no attachment", got)
 	}
 }

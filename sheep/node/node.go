@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"sync"
 	"time"
 
 	"sheepdog/cache"
@@ -74,12 +73,6 @@ type node struct {
 	applied struct { // of the apply goroutine
 		view      *cluster.View // the last installed
 		installer Installer
-		limits    cluster.Limits // as the store has them
-	}
-
-	savedAttachments struct {
-		sync.Mutex
-		revision uint64 // of the store's table
 	}
 }
 
@@ -143,18 +136,14 @@ func newNode(cfg Config, st *store.Store, recorder *metrics.Recorder) (*node, er
 	if err != nil {
 		return nil, err
 	}
-	if history.Epoch != 0 {
-		history.Limits, history.Attachments = n.readLimits(), n.readAttachments()
-		n.applied.limits = history.Limits
-	}
-	history.Lineage = n.readLineage()
 	driver, err := cfg.Driver(st.MakeRoom)
 	if err != nil {
 		return nil, err
 	}
 	n.cluster = cluster.New(cluster.Config{
 		Node: n.self, FixedVNodes: fixed, HealDelay: cfg.HealDelay, History: history, Driver: driver,
-		Witness: n.witnessConfig(), Hooks: n, Executor: n, ProposalTook: recorder.Timer(metrics.Log), Health: st.Health, Log: cfg.Log,
+		Store: st, Changes: n.changes(), Hooks: n, Executor: n,
+		ProposalTook: recorder.Timer(metrics.Log), Health: st.Health, Log: cfg.Log,
 	})
 	return n, n.build()
 }
@@ -194,7 +183,7 @@ func (n *node) build() error {
 	n.doors.cfg, n.doors.log = &n.cfg, n.log
 	n.doors.gate = auth.NewGate(n.cfg.Access, n.cfg.Addr, n.cfg.IOAddr)
 	n.replica = replica.New(n.store, inc, n.cluster)
-	n.recovery = recovery.New(n.self, n.store, n.replica, peer.NewPeers(n.pools.urgent), n.cluster,
+	n.recovery = recovery.New(n.self, n.store, n.replica, peer.NewPeers(n.pools.urgent), partsOf(n.cluster),
 		recovery.Config{Failed: n.stop, Log: n.log})
 	n.recovery.SetThrottle(n.cfg.Recovery)
 	n.replica.Serve(n.recovery.Tracker, n.recovery, n.stop)
@@ -211,12 +200,12 @@ func (n *node) build() error {
 		return err
 	}
 	n.gateway = n.newGateway()
-	guard := vdi.NewGuard(n.gateway, n.cluster, vdi.GuardConfig{
+	guard := vdi.NewGuard(n.gateway, partsOf(n.cluster), vdi.GuardConfig{
 		Attributes: n.defaultPolicy, Sync: n.cluster.Sync, Announce: n.announce, AllKnown: n.allVDIsKnown, Keep: n.fanout.Keep,
 		Go: n.gateway.Go, Log: n.log,
 	})
-	n.ops = vdi.NewOperations(guard, n.gateway, n.cluster, n.cluster, vdi.OperationsConfig{
-		Self: n.self, Cached: n.cluster.HasOpenTicket, Log: n.log,
+	n.ops = vdi.NewOperations(guard, n.gateway, partsOf(n.cluster), n.cluster.Plans(), vdi.OperationsConfig{
+		Self: n.self, Cached: n.cluster.Losses().HasOpenTicket, Log: n.log,
 	})
 	n.requests = inflight.NewTable(inflight.Config{
 		Deadline: func(id sheep.VDIID) time.Duration { return n.cluster.View().DeadlineOf(id) }, Log: n.log,

@@ -12,7 +12,7 @@ import (
 
 // plans reports the operations that this node executes, or will execute.
 func (n *node) plans() report.Plans {
-	plans, queued := n.ops.Plans(), n.cluster.QueuedPlans()
+	plans, queued := n.ops.Plans(), n.cluster.Plans().Queued()
 	for _, q := range queued[:min(len(queued), report.MaxSlow)] {
 		age := max(0, time.Since(q.Since))
 		p := report.Plan{Op: vdi.PlanName(q.Kind), Name: q.Scope.String(), Age: age, Waited: age, WaitsFor: "other operations"}

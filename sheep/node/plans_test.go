@@ -192,7 +192,7 @@ func TestAResumedPlanGivesUpUnlessItIsCommitted(t *testing.T) {
 			<-done
 			c.refuse.Store(nil)
 			time.Sleep(time.Minute)
-			if open := c.Running()[0].Parts().Cluster.OpenPlans() > 0; open != committed {
+			if open := c.Running()[0].Parts().Cluster.Plans().Len() > 0; open != committed {
 				t.Errorf("the plan is open: %t; it was committed: %t", open, committed)
 			}
 			away.Start()

@@ -23,7 +23,7 @@ func (n *node) reclaim(ctx context.Context) {
 		if !n.reclaims() {
 			continue
 		}
-		for _, id := range n.cluster.Reclaiming() {
+		for _, id := range n.cluster.VDITable().Reclaiming() {
 			if err := n.ops.Reclaim(ctx, id); err == nil {
 				n.log.Info("the objects of a deleted VDI are released", "vdi", id)
 			} else if ctx.Err() == nil && n.reclaims() {

@@ -154,7 +154,7 @@ func (n *node) waiting(context.Context, sheep.VDIID) (report.Waiting, error) {
 func (n *node) damage(_ context.Context, vdi sheep.VDIID) (report.Damage, error) {
 	all := slices.DeleteFunc(n.recovery.Damage(), func(d report.Damaged) bool { return vdi != 0 && d.ID.VDI() != vdi })
 	return report.Damage{
-		Total: uint64(len(all)), Plans: uint64(n.cluster.OpenPlans()), Objects: all[:min(len(all), report.MaxDamaged)],
+		Total: uint64(len(all)), Plans: uint64(n.cluster.Plans().Len()), Objects: all[:min(len(all), report.MaxDamaged)],
 	}, nil
 }
 
@@ -187,7 +187,7 @@ func (n *node) vdis(_ context.Context, only sheep.VDIID) (report.VDIs, error) {
 		list.VDIs = []report.VDIStatus{n.vdiStatus(view, only)}
 		return list, nil
 	}
-	for _, v := range n.cluster.VDIs() {
+	for _, v := range n.cluster.VDITable().VDIs() {
 		if s := n.vdiStatus(view, v.ID); s.Generation != 0 || len(s.Holders) > 0 || s.Deadline != proto.AsCluster {
 			list.VDIs = append(list.VDIs, s)
 		}
@@ -201,7 +201,7 @@ func (n *node) namesakes(ctx context.Context, key sheep.VDIID) (ids report.Names
 	if err := n.cluster.Sync(ctx); err != nil {
 		return nil, err
 	}
-	for _, v := range n.cluster.VDIs() {
+	for _, v := range n.cluster.VDITable().VDIs() {
 		if !v.Deleted && (v.Name == "" || report.NameKey(v.Name) == key) {
 			ids = append(ids, v.ID)
 		}
@@ -212,8 +212,8 @@ func (n *node) namesakes(ctx context.Context, key sheep.VDIID) (ids report.Names
 
 // vdiStatus returns what the log says of a VDI.
 func (n *node) vdiStatus(view *cluster.View, id sheep.VDIID) report.VDIStatus {
-	s := report.VDIStatus{VDI: id, Deadline: proto.AsCluster, Tenure: n.cluster.TenureOf(id)}
-	if own, ok := n.cluster.Owner(id); ok {
+	s := report.VDIStatus{VDI: id, Deadline: proto.AsCluster, Tenure: n.cluster.Locks().TenureOf(id)}
+	if own, ok := n.cluster.Owners().Owner(id); ok {
 		s.Owner, s.Generation = own.Node.Addr, own.Generation
 		s.Draining = own.Draining
 		s.Frozen = own.Plan
@@ -221,7 +221,7 @@ func (n *node) vdiStatus(view *cluster.View, id sheep.VDIID) report.VDIStatus {
 	if limit, ok := view.VDIDeadlines[id]; ok {
 		s.Deadline = limit
 	}
-	lock := n.cluster.LockOf(id)
+	lock := n.cluster.Locks().LockOf(id)
 	s.Bound = lock.Life != 0
 	if lock.State == sheep.Exclusive {
 		s.Holders = append(s.Holders, lockHolder(lock.Owner, lock.Holder))
@@ -238,4 +238,14 @@ func lockHolder(n sheep.Node, h sheep.Holder) report.LockHolder {
 		shown.Since = h.Since.UnixNano()
 	}
 	return shown
+}
+
+func (n *node) limits(ctx context.Context, _ sheep.VDIID) (report.Limits, error) {
+	err := n.cluster.Sync(ctx) // dog changes one field, and writes the others back
+	return n.cluster.View().Limits.ByName, err
+}
+
+func (n *node) attachments(ctx context.Context, _ sheep.VDIID) (report.Attachments, error) {
+	err := n.cluster.Sync(ctx)
+	return n.cluster.Attachments().All(), err
 }

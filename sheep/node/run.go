@@ -78,7 +78,6 @@ func (n *node) run(ctx context.Context, ready func()) error {
 	back.Go(func() { n.weights.run(inner) })
 	back.Go(func() { n.attrs().adoptAttrs(inner) })
 	back.Go(func() { every(inner, saveVDIsEvery, n.saveVDIs) })
-	back.Go(func() { every(inner, saveAttachmentsEvery, n.saveAttachments) })
 	back.Go(func() { every(inner, ageIntentsEvery, n.ageIntents) })
 	back.Go(func() { n.awaitMembership(inner, ready) })
 
@@ -93,8 +92,7 @@ func (n *node) run(ctx context.Context, ready func()) error {
 		n.awaitQuiet()
 		n.deferNothing()
 		n.saveVDIs()
-		n.saveAttachments()
-		n.saveLineage()
+		n.cluster.Save()
 		n.closeIntact()
 		if errors.Is(n.stopReason(), sheep.ErrShutdown) {
 			n.attrs().leaveCodedAttrs()
@@ -212,7 +210,7 @@ func (n *node) closeIntact() {
 		err = errors.New("some of its copies are not up to date")
 	}
 	if err == nil {
-		err = n.cluster.CloseIntact(ctx, epoch)
+		err = n.cluster.Recovery().CloseIntact(ctx, epoch)
 	}
 	if err != nil {
 		n.log.Info("the other nodes will compare the objects that were written lately", "err", err)

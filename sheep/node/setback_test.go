@@ -167,7 +167,7 @@ func TestNeitherSideOfAForkOverwritesTheOther(t *testing.T) {
 		if err := c.Machines[0].TryStart(); !errors.Is(err, cluster.ErrRefused) {
 			t.Fatalf("the start of the other side: %v", err)
 		}
-		check(t, third.Parts().Cluster.ForceRecover(t.Context()))
+		check(t, third.Parts().Cluster.Recovery().ForceRecover(t.Context()))
 		wantCopies(t, c, id, "new")
 		startInOrder(c, 0, 1)
 		wantCopies(t, c, id, "new")
@@ -183,7 +183,7 @@ func TestAStoreThatWasGivenUpIsComparedByContent(t *testing.T) {
 		shutDown(t, c)
 		c.Machines[0].Disk, c.Machines[1].Disk = copies[0], copies[1]
 		startInOrder(c, 0, 1)
-		check(t, c.Machines[0].Parts().Cluster.ForceRecover(t.Context()))
+		check(t, c.Machines[0].Parts().Cluster.Recovery().ForceRecover(t.Context()))
 		c.AwaitRecovery()
 		startInOrder(c, 2)
 		wantCopies(t, c, id, "old")
@@ -202,7 +202,7 @@ func TestTheLastCopyOfAStoreThatWasSetBackWaitsForTheOperator(t *testing.T) {
 		if v := c.View(); v.Status != cluster.Wait {
 			t.Fatal("the cluster serves the old data by itself")
 		}
-		check(t, holder.Parts().Cluster.ForceRecover(t.Context()))
+		check(t, holder.Parts().Cluster.Recovery().ForceRecover(t.Context()))
 		wantData(t, c, id, "old")
 	})
 }

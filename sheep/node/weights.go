@@ -111,7 +111,7 @@ func (w *weights) lighten(ctx context.Context, part uint64) error {
 		space = 1 // rounds to no vnode, so the node gives all objects away
 	}
 	w.n.log.Warn("the disk of this node is full: other nodes take objects from it", "weight", fmt.Sprintf("-%d %%", 100/part))
-	if err := w.n.cluster.Weigh(ctx, []cluster.Weight{{Addr: self.Node.Addr, Space: space}}); err != nil {
+	if err := w.n.cluster.Recovery().Weigh(ctx, []cluster.Weight{{Addr: self.Node.Addr, Space: space}}); err != nil {
 		return err
 	}
 	select {
@@ -127,7 +127,7 @@ func (w *weights) spaceElsewhere(ctx context.Context, v *cluster.View) (largest 
 	ctx, cancel := context.WithTimeout(ctx, weighTimeout)
 	defer cancel()
 	copies := w.n.defaultPolicy().Width()
-	for _, d := range w.n.cluster.VDIs() {
+	for _, d := range w.n.cluster.VDITable().VDIs() {
 		if !d.Deleted {
 			copies = max(copies, d.Policy.Width())
 		}
@@ -173,7 +173,7 @@ func (w *weights) measure(ctx context.Context) error {
 	for i := range all {
 		all[i].Space = max(all[i].Space, largest/leastShare, 1)
 	}
-	return w.n.cluster.Weigh(ctx, all)
+	return w.n.cluster.Recovery().Weigh(ctx, all)
 }
 
 // capacity returns the bytes that a member's active disks would have free without its store.

@@ -15,7 +15,7 @@ import (
 // The id changes last. After a crash the cluster finds the old store set back once more.
 func (r *Records) Renew() error {
 	latest := r.LatestEpoch()
-	err := r.setTable(inheritedFile, binary.LittleEndian.AppendUint32(nil, uint32(latest)))
+	err := r.SetTable(inheritedFile, binary.LittleEndian.AppendUint32(nil, uint32(latest)))
 	if err == nil {
 		err = r.SetComplete(0)
 	}
@@ -33,7 +33,7 @@ func (r *Records) Renew() error {
 func (r *Records) Inherited() sheep.Epoch { return sheep.Epoch(r.inherited.Load()) }
 
 func (r *Records) openInherited() error {
-	b, err := r.readTable(inheritedFile)
+	b, err := r.Table(inheritedFile)
 	if err == nil && b != nil && len(b) != 4 {
 		err = errors.New("it has a wrong size")
 	}

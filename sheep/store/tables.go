@@ -7,7 +7,8 @@ import (
 	"os"
 )
 
-// Each of these files holds a table of the cluster. The store does not interpret it.
+// Each table of the cluster has a file of its name. The store does not interpret it. A format
+// removes the tables that are named here, and keeps the others.
 //
 //	offset  size  field
 //	     0     1  version
@@ -16,32 +17,14 @@ import (
 const (
 	limitsFile      = "limits"
 	attachmentsFile = "attachments"
-	lineageFile     = "lineage"
 	inheritedFile   = "inherited" // see Records.Inherited; four bytes, little-endian
 
 	tableVersion = 1
 	tableHeader  = 5
 )
 
-// Limits returns the bytes of the last SetLimits, or nil.
-func (r *Records) Limits() ([]byte, error) { return r.readTable(limitsFile) }
-
-// SetLimits keeps table, durably.
-func (r *Records) SetLimits(table []byte) error { return r.setTable(limitsFile, table) }
-
-// Attachments returns the bytes of the last SetAttachments, or nil.
-func (r *Records) Attachments() ([]byte, error) { return r.readTable(attachmentsFile) }
-
-// SetAttachments keeps table, durably.
-func (r *Records) SetAttachments(table []byte) error { return r.setTable(attachmentsFile, table) }
-
-// Lineage returns the bytes of the last SetLineage, or nil. Format keeps them.
-func (r *Records) Lineage() ([]byte, error) { return r.readTable(lineageFile) }
-
-// SetLineage keeps table, durably.
-func (r *Records) SetLineage(table []byte) error { return r.setTable(lineageFile, table) }
-
-func (r *Records) readTable(file string) ([]byte, error) {
+// Table returns the bytes of the last SetTable, or nil.
+func (r *Records) Table(file string) ([]byte, error) {
 	b, err := readFile(r.fs, file, 64<<20)
 	switch {
 	case errors.Is(err, os.ErrNotExist):
@@ -54,7 +37,8 @@ func (r *Records) readTable(file string) ([]byte, error) {
 	return b[tableHeader:], nil
 }
 
-func (r *Records) setTable(file string, table []byte) error {
+// SetTable keeps a table durably.
+func (r *Records) SetTable(file string, table []byte) error {
 	b := binary.LittleEndian.AppendUint32([]byte{tableVersion}, sum(table))
 	return r.keep(file, append(b, table...))
 }

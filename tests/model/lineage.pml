@@ -1,5 +1,5 @@
 /*
- * Stores that are set back (sheep/cluster/lineage.go, docs/concepts/membership.md).
+ * Stores that are set back (sheep/cluster/internal/lineage/lineage.go, docs/concepts/membership.md).
  *
  * Three stores take part in runs of a cluster. Any two of them may serve without the third. An
  * operator copies stores between the runs, and puts the copies back. Each run makes one write,

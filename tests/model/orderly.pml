@@ -1,5 +1,5 @@
 /*
- * Orderly departures (sheep/cluster/orderly.go, docs/concepts/recovery.md).
+ * Orderly departures (sheep/cluster/internal/state/orderly.go, docs/concepts/recovery.md).
  *
  * One object has the holders X and S. A gateway writes it. X leaves and returns, in order or by a
  * crash, and the gateway may die. Both holders have the object in their intent logs from their

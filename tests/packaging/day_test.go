@@ -59,7 +59,7 @@ func TestAnAdministratorsDay(t *testing.T) {
 // nextLevel returns the variable that gives a build the feature level of the next release.
 func nextLevel(t *testing.T) string {
 	dir := t.TempDir()
-	const file = "sheep/cluster/level.go"
+	const file = "sheep/cluster/internal/state/level.go"
 	source, err := os.ReadFile("../../" + file)
 	source = regexp.MustCompile(`BuildLevel Level = \d+`).ReplaceAll(source, []byte("$0 + 1"))
 	changed, overlay := filepath.Join(dir, "level.go"), filepath.Join(dir, "overlay.json")

@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/cluster/access"
 	"sheepdog/sheep/rpc/wire"
 )
 
@@ -17,7 +17,7 @@ const flushed = math.MaxUint64
 // A client is what the sessions of one identity with one disk share.
 type client struct {
 	who    sheep.Initiator
-	number uint64        // cluster.Writer.Session
+	number uint64        // access.Writer.Session
 	turn   chan struct{} // semaphore of one; held while a session claims the disk or gives it back
 
 	mu        sync.Mutex
@@ -138,7 +138,7 @@ func (c *client) beginFlush() (mark uint64) {
 // endFlush records a flush that has reached the stores. hit says that the loss of the standing
 // may have taken writes of the client. spared says that it cannot have, and that the log should
 // know.
-func (c *client) endFlush(mark uint64, s cluster.Standing) (hit, spared bool) {
+func (c *client) endFlush(mark uint64, s access.Standing) (hit, spared bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !s.Claimant {

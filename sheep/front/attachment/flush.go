@@ -6,6 +6,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/cluster/access"
 )
 
 // The gateway reports a write loss to whoever flushes, until somebody acknowledges it. That
@@ -18,12 +19,12 @@ import (
 func (s *Session) Flush(ctx context.Context, flush func() error) error {
 	c, mark := s.host.cluster, s.client.beginFlush()
 	for {
-		before := c.StandingOf(s.disk, &s.writer)
+		before := c.Attachments().StandingOf(s.disk, &s.writer)
 		err := flush()
-		if head, _ := c.Head(s.disk); err == nil && c.PossibleLoss(head).Since != 0 {
+		if head, _ := c.VDITable().Head(s.disk); err == nil && c.Losses().PossibleLoss(head).Since != 0 {
 			err = s.host.requests.Flush(ctx, head) // a snapshot may have moved the loss away from the client's VDI
 		}
-		now := c.StandingOf(s.disk, &s.writer)
+		now := c.Attachments().StandingOf(s.disk, &s.writer)
 		lost, isLoss := errors.AsType[*sheep.LostWritesError](err)
 		switch {
 		case err == nil:
@@ -47,14 +48,14 @@ func (s *Session) Flush(ctx context.Context, flush func() error) error {
 // confirm hands the loss that a flush has met on to the attachments.
 func (h *Host) confirm(ctx context.Context, lost *sheep.LostWritesError) error {
 	c := h.cluster
-	if loss := c.PossibleLoss(lost.VDI); loss.Unverifiable {
-		return c.AckLoss(ctx, lost.VDI, loss)
+	if loss := c.Losses().PossibleLoss(lost.VDI); loss.Unverifiable {
+		return c.Losses().AckLoss(ctx, lost.VDI, loss)
 	}
 	return nil
 }
 
 // settle ends a flush that has reached the stores.
-func (s *Session) settle(mark uint64, standing cluster.Standing) error {
+func (s *Session) settle(mark uint64, standing access.Standing) error {
 	loss := standing.Loss
 	hit, spared := s.client.endFlush(mark, standing)
 	if spared {
@@ -63,7 +64,7 @@ func (s *Session) settle(mark uint64, standing cluster.Standing) error {
 	if !hit {
 		return nil
 	}
-	head, _ := s.host.cluster.Head(s.disk)
+	head, _ := s.host.cluster.VDITable().Head(s.disk)
 	return &sheep.LostWritesError{VDI: head, Why: "the nodes that held some deferred writes are gone", Forget: func() {
 		s.client.tell(loss)
 		s.logTold(loss)
@@ -74,7 +75,7 @@ func (s *Session) settle(mark uint64, standing cluster.Standing) error {
 // the client may hear of the loss again at another gateway.
 func (s *Session) logTold(loss uint64) {
 	s.host.spawn(func(ctx context.Context) {
-		if err := s.host.cluster.Told(ctx, s.disk, s.writer, loss); err != nil && ctx.Err() == nil {
+		if err := s.host.cluster.Attachments().Told(ctx, s.disk, s.writer, loss); err != nil && ctx.Err() == nil {
 			s.host.log.Warn("a client may hear of a write loss twice", "name", s.disk, "err", err)
 		}
 	})

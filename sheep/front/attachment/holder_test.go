@@ -164,7 +164,7 @@ func TestANewDiskInheritsNothingThroughTheSnapshotsOfItsName(t *testing.T) {
 		w.check(admin.DeleteVDI(t.Context(), "disk", remote.Version{}))
 		_, err := admin.NewVDI(t.Context(), "disk", proto.VDIBody{Size: objectSize})
 		w.check(err)
-		if all := w.Machines[storage].Parts().Cluster.Attachments(); len(all) > 0 {
+		if all := w.Machines[storage].Parts().Cluster.Attachments().All(); len(all) > 0 {
 			t.Errorf("the new disk has %+v", all)
 		}
 	})

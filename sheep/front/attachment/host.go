@@ -23,6 +23,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/base/inflight"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/cluster/access"
 	"sheepdog/sheep/front/audit"
 )
 
@@ -78,11 +79,11 @@ func (h *Host) Open(disk string, conn Connection) *Session {
 	i := slices.IndexFunc(h.clients[disk], func(c *client) bool { return c.who == who && who.Token == 0 })
 	if i < 0 {
 		i = len(h.clients[disk])
-		h.clients[disk] = append(h.clients[disk], newClient(who, h.cluster.NewSession()))
+		h.clients[disk] = append(h.clients[disk], newClient(who, h.cluster.Locks().NewSession()))
 	}
 	c := h.clients[disk][i]
 	s := &Session{host: h, client: c, disk: disk, socket: conn.Socket, batches: []*batch{{}}}
-	s.writer = cluster.Writer{Client: who, Addr: conn.Addr, Session: c.number, Birth: conn.Birth}
+	s.writer = access.Writer{Client: who, Addr: conn.Addr, Session: c.number, Birth: conn.Birth}
 	c.add(s)
 	return s
 }
@@ -110,21 +111,21 @@ func (h *Host) connected(disk string, who sheep.Initiator) bool {
 // Release ends the attachment of a client that gives the disk back on any connection. It does
 // nothing if the client has none.
 func (h *Host) Release(ctx context.Context, disk string, who sheep.Initiator) error {
-	return h.report(ctx, disk, cluster.Writer{Client: who}, cluster.Released)
+	return h.report(ctx, disk, access.Writer{Client: who}, access.Released)
 }
 
 // report tells the log of a sighting, and writes the audit line if that ends an attachment.
-func (h *Host) report(ctx context.Context, disk string, w cluster.Writer, seen cluster.Sighting) error {
-	before := h.cluster.StandingOf(disk, &w).State
-	err := h.cluster.Report(ctx, disk, w, seen)
-	if before.Holds() && h.cluster.StandingOf(disk, &w).State == "" {
+func (h *Host) report(ctx context.Context, disk string, w access.Writer, seen access.Sighting) error {
+	before := h.cluster.Attachments().StandingOf(disk, &w).State
+	err := h.cluster.Attachments().Report(ctx, disk, w, seen)
+	if before.Holds() && h.cluster.Attachments().StandingOf(disk, &w).State == "" {
 		h.audit(audit.Detach, disk, &w, nil)
 	}
 	return err
 }
 
-func (h *Host) audit(action audit.Action, disk string, w *cluster.Writer, err error) {
-	head, _ := h.cluster.Head(disk)
+func (h *Host) audit(action audit.Action, disk string, w *access.Writer, err error) {
+	head, _ := h.cluster.VDITable().Head(disk)
 	audit.Event{
 		Action: action, Name: disk, VDI: head, Client: sheep.Client{Kind: w.Client.Kind, Addr: w.Addr},
 		Details: []any{"holder", w.Client.String()}, Err: err,
@@ -135,7 +136,7 @@ func (h *Host) audit(action audit.Action, disk string, w *cluster.Writer, err er
 // longer reach a copy. The flush waits for the owner's drain, or for its expulsion. It then
 // reaches every store in the new epoch.
 func (h *Host) Fence(ctx context.Context, disk string) error {
-	head, ok := h.cluster.Head(disk)
+	head, ok := h.cluster.VDITable().Head(disk)
 	if !ok {
 		return nil
 	}

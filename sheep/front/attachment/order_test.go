@@ -47,7 +47,7 @@ func TestAChangeOnAnOlderConnectionUndoesNothing(t *testing.T) {
 }
 
 func (w world) ref() sheep.Ref {
-	head, _ := w.Machines[storage].Parts().Cluster.Head("disk")
+	head, _ := w.Machines[storage].Parts().Cluster.VDITable().Head("disk")
 	return sheep.Ref{ID: sheep.DataObject(head, 0)}
 }
 

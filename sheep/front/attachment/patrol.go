@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/cluster/access"
 )
 
 // Run looks after the attachments of this gateway until ctx ends. It also counts the grace
@@ -41,9 +41,9 @@ func (h *Host) patrol(ctx context.Context) error {
 	h.mu.Lock()
 	open := slices.Sorted(maps.Keys(h.clients))
 	h.mu.Unlock()
-	for _, c := range h.cluster.Concerning(open) {
+	for _, c := range h.cluster.Attachments().Concerning(open) {
 		if seen := h.look(c.Disk, c.Attachment); seen != 0 {
-			if err := h.report(ctx, c.Disk, cluster.Writer{Client: c.Client}, seen); err != nil {
+			if err := h.report(ctx, c.Disk, access.Writer{Client: c.Client}, seen); err != nil {
 				return err
 			}
 		}
@@ -56,21 +56,21 @@ func (h *Host) patrol(ctx context.Context) error {
 // A client that reconnects only when it has a request still counts as present while its
 // process lives. So does a native client while its gateway lives, because its lock outlasts
 // its connections.
-func (h *Host) look(disk string, a sheep.Attachment) cluster.Sighting {
+func (h *Host) look(disk string, a sheep.Attachment) access.Sighting {
 	native, mine := a.Client.Kind == sheep.KindNative, a.Gateway == h.cluster.Node().Addr
 	present := !native && h.connected(disk, a.Client)
 	if local := a.Client.Machine == h.cluster.Node().Addr.Addr(); !present && (mine || local) {
 		alive, known := isAlive(a.Client.Process, local)
 		if known && !alive {
-			return cluster.Exited
+			return access.Exited
 		}
 		present = mine && (native || alive && a.Client.Token == 0)
 	}
 	switch {
 	case present && a.State == sheep.Away:
-		return cluster.Reappeared
+		return access.Reappeared
 	case mine && !present && a.State == sheep.Attached:
-		return cluster.Broken
+		return access.Broken
 	}
 	return 0
 }

@@ -11,6 +11,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/base/inflight"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/cluster/access"
 	"sheepdog/sheep/front/audit"
 )
 
@@ -20,7 +21,7 @@ type Session struct {
 	host   *Host
 	client *client
 	disk   string
-	writer cluster.Writer
+	writer access.Writer
 	socket net.Conn
 
 	batches []*batch // guarded by client.mu; new changes go into the last one
@@ -37,15 +38,15 @@ var _ sheep.Claim = (*Session)(nil)
 // Client returns the identity of the session's client.
 func (s *Session) Client() sheep.Initiator { return s.writer.Client }
 
-// Admitted returns a *cluster.Refusal if the client may not even open the disk.
-func (s *Session) Admitted() error { return s.host.cluster.Admits(s.disk, &s.writer) }
+// Admitted returns a *access.Refusal if the client may not even open the disk.
+func (s *Session) Admitted() error { return s.host.cluster.Attachments().Admits(s.disk, &s.writer) }
 
 // HasWritten reports whether the session has had the right to change the disk.
 func (s *Session) HasWritten() bool { return s.wrote.Load() }
 
 // Check implements sheep.Claim.
 func (s *Session) Check(v sheep.VDIID) (asOf uint32, err error) {
-	return s.host.cluster.Judge(v, &s.writer, s.logged.Load())
+	return s.host.cluster.Attachments().Judge(v, &s.writer, s.logged.Load())
 }
 
 // Change runs fn, which is all the work for one change that by asks of the VDI, and returns its
@@ -68,10 +69,10 @@ func (s *Session) Change(ctx context.Context, by *sheep.Caller, v sheep.VDIID, d
 	}()
 	// The first change claims the disk even if it finds nothing to do, as the trim of a hole
 	// does. A native client has claimed it by its lock, or needs no claim.
-	if err = cluster.ErrUnclaimed; s.HasWritten() || s.writer.Anonymous() {
+	if err = access.ErrUnclaimed; s.HasWritten() || s.writer.Anonymous() {
 		err = fn()
 	}
-	for errors.Is(err, cluster.ErrUnclaimed) || !s.writer.Anonymous() && s.overlooks(err) {
+	for errors.Is(err, access.ErrUnclaimed) || !s.writer.Anonymous() && s.overlooks(err) {
 		if err = s.claimFor(ctx, by, v); err == nil {
 			err = fn()
 		}
@@ -85,7 +86,7 @@ func (s *Session) overlooks(err error) bool {
 }
 
 func isRefusal(err error) bool {
-	_, ok := errors.AsType[*cluster.Refusal](err)
+	_, ok := errors.AsType[*access.Refusal](err)
 	return ok
 }
 
@@ -116,14 +117,14 @@ func (s *Session) claim(ctx context.Context, progress *inflight.Request, v sheep
 		return *err
 	}
 	c := s.host.cluster
-	if head, ok := c.Head(s.disk); ok {
+	if head, ok := c.VDITable().Head(s.disk); ok {
 		v = head // the client may not know of a snapshot yet
 	}
 	_, err := s.Check(v)
 	switch {
-	case s.writer.Client.Token != 0 && s.logged.Load() && c.StandingOf(s.disk, &s.writer).State == "":
-		err = &cluster.Refusal{Disk: s.disk, Client: s.writer.Client, Reason: cluster.Evicted} // only a new lock gets it back
-	case errors.Is(err, cluster.ErrUnclaimed), holderOf(err) != nil:
+	case s.writer.Client.Token != 0 && s.logged.Load() && c.Attachments().StandingOf(s.disk, &s.writer).State == "":
+		err = &access.Refusal{Disk: s.disk, Client: s.writer.Client, Reason: access.Evicted} // only a new lock gets it back
+	case errors.Is(err, access.ErrUnclaimed), holderOf(err) != nil:
 		err = s.contend(ctx, progress, false)
 	}
 	switch {
@@ -138,8 +139,8 @@ func (s *Session) claim(ctx context.Context, progress *inflight.Request, v sheep
 }
 
 // holderOf returns the refusal in err if another client has the disk, and otherwise nil.
-func holderOf(err error) *cluster.Refusal {
-	if r, ok := errors.AsType[*cluster.Refusal](err); ok && r.Reason == cluster.InUse {
+func holderOf(err error) *access.Refusal {
+	if r, ok := errors.AsType[*access.Refusal](err); ok && r.Reason == access.InUse {
 		return r
 	}
 	return nil
@@ -164,15 +165,15 @@ func (s *Session) Lock(ctx context.Context) error {
 // contend proposes claims until the log grants one, or further waiting is in vain.
 func (s *Session) contend(ctx context.Context, progress *inflight.Request, lock bool) error {
 	c, began := s.host.cluster, time.Now()
-	claim := cluster.Claim{Disk: s.disk, Writer: s.writer, Lock: lock}
+	claim := access.Claim{Disk: s.disk, Writer: s.writer, Lock: lock}
 	for {
 		progress.Waits(inflight.Log, 0, nil)
-		before := c.StandingOf(s.disk, &s.writer).State
+		before := c.Attachments().StandingOf(s.disk, &s.writer).State
 		claim.Overdue = s.overdue()
-		logged, err := c.Claim(ctx, claim)
+		logged, err := c.Attachments().Claim(ctx, claim)
 		holder := holderOf(err)
 		switch {
-		case logged && !before.Holds() && c.StandingOf(s.disk, &s.writer).State.Holds():
+		case logged && !before.Holds() && c.Attachments().StandingOf(s.disk, &s.writer).State.Holds():
 			s.host.audit(audit.Attach, s.disk, &s.writer, nil)
 		case errors.Is(err, sheep.ErrWaitForJoin): // all storage nodes are away
 			if err := c.Wait(ctx, func(v *cluster.View) bool { return !errors.Is(v.Serving(), sheep.ErrWaitForJoin) }); err != nil {
@@ -191,7 +192,7 @@ func (s *Session) contend(ctx context.Context, progress *inflight.Request, lock 
 	}
 }
 
-// overdue returns cluster.Claim.Overdue.
+// overdue returns access.Claim.Overdue.
 func (s *Session) overdue() uint64 {
 	if s.isCommand() {
 		return 0
@@ -203,13 +204,13 @@ func (s *Session) isCommand() bool { return s.writer.Client.Kind == sheep.KindCo
 
 // awaitHolder returns when the standing of the holder has changed, or its time is over. With
 // final, the client has waited long enough since began.
-func (s *Session) awaitHolder(ctx context.Context, holder *cluster.Refusal, began time.Time) (final bool, err error) {
-	c, other := s.host.cluster, cluster.Writer{Client: holder.Other.Client}
+func (s *Session) awaitHolder(ctx context.Context, holder *access.Refusal, began time.Time) (final bool, err error) {
+	c, other := s.host.cluster, access.Writer{Client: holder.Other.Client}
 	tick := time.NewTicker(patrolEvery)
 	defer tick.Stop()
 	for {
 		applied := c.Applied()
-		switch state := c.StandingOf(s.disk, &other).State; {
+		switch state := c.Attachments().StandingOf(s.disk, &other).State; {
 		case state != holder.Other.State, state == sheep.Away && holder.Left <= s.overdue():
 			return false, nil
 		case state == sheep.Attached && time.Since(began) >= HandOverTime, s.isCommand() && time.Since(began) >= 2*patrolEvery:
@@ -228,9 +229,9 @@ func (s *Session) awaitHolder(ctx context.Context, holder *cluster.Refusal, bega
 
 // Release gives back what Lock has taken, flushed or not. The caller still calls Close.
 func (s *Session) Release(ctx context.Context) error {
-	seen := cluster.Closed
+	seen := access.Closed
 	if s.writer.Anonymous() || s.client.farewell(s).failed {
-		seen = cluster.Released
+		seen = access.Released
 	}
 	s.wrote.Store(false)
 	return s.host.report(ctx, s.disk, s.writer, seen)
@@ -241,7 +242,7 @@ func (s *Session) Release(ctx context.Context) error {
 // flushed gives the disk back. Any other keeps it, and is away if it has no other connection.
 func (s *Session) Close(ctx context.Context, left bool) error {
 	defer s.host.forget(s)
-	if s.writer.Anonymous() || !s.wrote.Load() && !s.host.cluster.StandingOf(s.disk, &s.writer).State.Holds() {
+	if s.writer.Anonymous() || !s.wrote.Load() && !s.host.cluster.Attachments().StandingOf(s.disk, &s.writer).State.Holds() {
 		return nil
 	}
 	if err := s.client.takeTurn(ctx); err != nil {
@@ -250,7 +251,7 @@ func (s *Session) Close(ctx context.Context, left bool) error {
 	}
 	defer s.client.endTurn()
 	var err error
-	if head, ok := s.host.cluster.Head(s.disk); ok && !s.client.farewell(s).flushed {
+	if head, ok := s.host.cluster.VDITable().Head(s.disk); ok && !s.client.farewell(s).flushed {
 		err = s.Flush(ctx, func() error { return s.host.requests.Flush(ctx, head) })
 	}
 	seen := s.sighting(left && !s.abandoned.Load())
@@ -262,19 +263,19 @@ func (s *Session) Close(ctx context.Context, left bool) error {
 
 // sighting returns what the log is to learn at the end of the session, or 0. A session that
 // has only read speaks for its client only if no other program can have the same identity.
-func (s *Session) sighting(left bool) cluster.Sighting {
+func (s *Session) sighting(left bool) access.Sighting {
 	f := s.client.farewell(s)
 	left = left && s.writer.Client.Kind != sheep.KindSheepfs // it closes a connection at each failover
 	ends := left && f.flushed && (s.wrote.Load() && f.lastWriter || f.last && s.writer.Client.Exact())
 	switch {
 	case ends && !f.failed:
-		return cluster.Closed
+		return access.Closed
 	case ends, s.isCommand():
-		return cluster.Released
+		return access.Released
 	case !f.last:
 		return 0
 	case f.flushed:
-		return cluster.Suspended
+		return access.Suspended
 	}
-	return cluster.Broken
+	return access.Broken
 }

@@ -58,7 +58,7 @@ func (w world) order(order sheep.AccessOrder, holder string) error {
 
 func (w world) snapshot() {
 	w.t.Helper()
-	head, _ := w.Machines[storage].Parts().Cluster.Head("disk")
+	head, _ := w.Machines[storage].Parts().Cluster.VDITable().Head("disk")
 	_, err := w.Machines[storage].Admin().NewVDI(w.t.Context(), "disk", proto.VDIBody{Size: 2 * objectSize, Base: head, SnapID: 1})
 	w.check(err)
 }
@@ -85,7 +85,7 @@ func (w world) wantState(who sheep.Initiator, want sheep.AttachmentState) {
 	w.t.Helper()
 	w.View()
 	var got sheep.AttachmentState
-	for _, a := range w.Machines[storage].Parts().Cluster.Attachments()["disk"].Attachments {
+	for _, a := range w.Machines[storage].Parts().Cluster.Attachments().All()["disk"].Attachments {
 		if a.Client == who {
 			got = a.State
 		}

@@ -22,6 +22,7 @@ import (
 	"sheepdog/sheep/base/block"
 	"sheepdog/sheep/base/inflight"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/cluster/access"
 	"sheepdog/sheep/front/attachment"
 	"sheepdog/sheep/front/metrics"
 	"sheepdog/sheep/front/qos"
@@ -71,7 +72,7 @@ func (g Globs) match(name string) bool {
 
 // list returns the exported heads by name, each followed by its snapshots.
 func (v *Volumes) list(only Globs) []sheep.VDI {
-	vdis := slices.DeleteFunc(v.parts.Cluster.VDIs(), func(v sheep.VDI) bool { return v.Deleted || !only.match(v.Name) })
+	vdis := slices.DeleteFunc(v.parts.Cluster.VDITable().VDIs(), func(v sheep.VDI) bool { return v.Deleted || !only.match(v.Name) })
 	rank := func(v sheep.VDI) uint32 {
 		if !v.Snapshot {
 			return 0
@@ -166,7 +167,7 @@ func (v *Volumes) open(ctx context.Context, sel selection, at door, c block.Clie
 // identify returns the best identity that the connection of d offers. name may be empty.
 func (v *Volumes) identify(ctx context.Context, d *device, name string) sheep.Initiator {
 	from := d.caller.Client
-	who := sheep.Initiator{Kind: from.Kind, Machine: cluster.MachineOf(from, v.parts.Cluster.Node()), Name: name}
+	who := sheep.Initiator{Kind: from.Kind, Machine: access.MachineOf(from, v.parts.Cluster.Node()), Name: name}
 	if name != "" {
 		who.Process.Boot = attachment.BootOf(d.client.Conn) // the name passes from process to process
 	} else {

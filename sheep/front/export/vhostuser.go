@@ -21,7 +21,7 @@ func (e vhostExport) Name() string { return e.name }
 // Size takes the head from this node's table, because a lookup would cost each idle guest a
 // round through the cluster log every second.
 func (e vhostExport) Size(ctx context.Context) (uint64, error) {
-	for _, v := range e.volumes.parts.Cluster.VDIsNamed(e.name) {
+	for _, v := range e.volumes.parts.Cluster.VDITable().VDIsNamed(e.name) {
 		if !v.Snapshot && !v.Deleted {
 			h, err := inode.ReadHeader(ctx, e.volumes.host, v)
 			return h.Size, err

@@ -173,7 +173,7 @@ func (o *adminOps) setDeadline(r *Request) {
 	case order.VDI == 0:
 		err = o.Cluster.SetDeadline(r.Ctx, order.Deadline)
 	default:
-		err = o.Cluster.SetVDIDeadline(r.Ctx, order.VDI, order.Deadline)
+		err = o.Cluster.VDITable().SetVDIDeadline(r.Ctx, order.VDI, order.Deadline)
 	}
 	r.finish(err)
 }
@@ -183,7 +183,7 @@ func (o *adminOps) setAccess(r *Request) {
 	order := sheep.AccessOrder(r.Header.Body[0])
 	name, holder, err := proto.DecodeLookup(r.Data)
 	if err == nil {
-		err = o.Cluster.SetAccess(r.Ctx, name, order, holder)
+		err = o.Cluster.Attachments().SetAccess(r.Ctx, name, order, holder)
 	}
 	if err == nil && order == sheep.OrderDetach {
 		err = o.Attachments.Fence(r.Ctx, name)
@@ -195,7 +195,7 @@ func (o *adminOps) setAccess(r *Request) {
 // setLimit serves SET_LIMIT.
 func (o *adminOps) setLimit(r *Request) {
 	name, limit := proto.Text(r.Data[:proto.LabelSize]), sheep.Limit(proto.DecodeLimitBody(r.Header.Body))
-	err := o.Cluster.SetLimit(r.Ctx, name, limit)
+	err := o.Cluster.VDITable().SetLimit(r.Ctx, name, limit)
 	r.event(audit.Limit, name, 0, err, "iops", limit.IOPS, "bandwidth", limit.Bandwidth, "burst", limit.Burst).Log(o.Log)
 	r.finish(err)
 }
@@ -207,5 +207,5 @@ func (o *adminOps) setLocks(r *Request) {
 		invalid(r)
 		return
 	}
-	r.finish(o.Cluster.SetLocks(r.Ctx, on == 1))
+	r.finish(o.Cluster.Locks().SetLocks(r.Ctx, on == 1))
 }

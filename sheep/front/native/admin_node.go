@@ -116,7 +116,7 @@ func (o *adminOps) setVNodes(r *Request) {
 	case o.Cluster.View().Settings.Flags&cluster.FlagAutoVNode != 0:
 		r.fail(proto.ErrVNodesStrategy)
 	default:
-		r.finish(o.Cluster.SetVNodes(r.Ctx, uint16(n)))
+		r.finish(o.Cluster.Recovery().SetVNodes(r.Ctx, uint16(n)))
 	}
 }
 

@@ -19,7 +19,7 @@ func (o *adminOps) setHealDelay(r *Request) {
 		invalid(r)
 		return
 	}
-	r.finish(o.Cluster.SetHealDelay(r.Ctx, time.Duration(n)))
+	r.finish(o.Cluster.Recovery().SetHealDelay(r.Ctx, time.Duration(n)))
 }
 
 // maintainNode serves MAINTAIN_NODE.
@@ -29,7 +29,7 @@ func (o *adminOps) maintainNode(r *Request) {
 		err = sheep.ErrInvalid
 	}
 	if err == nil {
-		err = o.Cluster.Maintain(r.Ctx, order.Node.Addr, time.Duration(order.Value))
+		err = o.Cluster.Recovery().Maintain(r.Ctx, order.Node.Addr, time.Duration(order.Value))
 	}
 	r.finish(err)
 }
@@ -41,7 +41,7 @@ func (o *adminOps) drainNode(r *Request) {
 		err = sheep.ErrInvalid
 	}
 	if err == nil {
-		err = o.Cluster.Drain(r.Ctx, order.Node.Addr, order.Value == 0)
+		err = o.Cluster.Recovery().Drain(r.Ctx, order.Node.Addr, order.Value == 0)
 	}
 	r.finish(err)
 }
@@ -117,10 +117,12 @@ func (o *adminOps) setMinParity(r *Request) {
 }
 
 // enableRecover serves ENABLE_RECOVER.
-func (o *adminOps) enableRecover(r *Request) { r.finish(o.Cluster.SetRecovery(r.Ctx, true)) }
+func (o *adminOps) enableRecover(r *Request) { r.finish(o.Cluster.Recovery().SetRecovery(r.Ctx, true)) }
 
 // disableRecover serves DISABLE_RECOVER.
-func (o *adminOps) disableRecover(r *Request) { r.finish(o.Cluster.SetRecovery(r.Ctx, false)) }
+func (o *adminOps) disableRecover(r *Request) {
+	r.finish(o.Cluster.Recovery().SetRecovery(r.Ctx, false))
+}
 
 // forceRecover serves FORCE_RECOVER: the cluster goes on with the members that are
 // present. The answer lists the nodes of the previous epoch.
@@ -129,7 +131,7 @@ func (o *adminOps) disableRecover(r *Request) { r.finish(o.Cluster.SetRecovery(r
 // second, after they have joined, starts the service.
 func (o *adminOps) forceRecover(r *Request) {
 	v := o.Cluster.View()
-	restart, err := o.Cluster.RecoverQuorum(r.Ctx)
+	restart, err := o.Cluster.Recovery().RecoverQuorum(r.Ctx)
 	switch {
 	case err == nil:
 		r.Reply(proto.Response{})
@@ -145,7 +147,7 @@ func (o *adminOps) forceRecover(r *Request) {
 		invalid(r)
 		return
 	}
-	if err := o.Cluster.ForceRecover(r.Caller.Waiting(r.Ctx)); err != nil {
+	if err := o.Cluster.Recovery().ForceRecover(r.Caller.Waiting(r.Ctx)); err != nil {
 		if errors.Is(err, sheep.ErrInvalid) {
 			err = proto.ErrForceRecover
 		}

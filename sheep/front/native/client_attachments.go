@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/cluster/access"
 	"sheepdog/sheep/front/attachment"
 	"sheepdog/sheep/front/audit"
 	"sheepdog/sheep/rpc/proto"
@@ -86,8 +86,8 @@ func (o *clientOps) born(r *Request) uint64 {
 // nativeClient returns the identity of the client of a disk that has stated no name. Its process
 // counts only if that has locked the disk. So C's dog may work beside a QEMU of its machine.
 func (o *clientOps) nativeClient(r *Request, name string) sheep.Initiator {
-	who := sheep.Initiator{Kind: sheep.KindNative, Machine: cluster.MachineOf(r.Caller.Client, o.Hello.Node)}
-	if lockers := o.Cluster.NativeProcesses(name); len(lockers) > 0 {
+	who := sheep.Initiator{Kind: sheep.KindNative, Machine: access.MachineOf(r.Caller.Client, o.Hello.Node)}
+	if lockers := o.Cluster.Attachments().NativeProcesses(name); len(lockers) > 0 {
 		if p := o.Attachments.ProcessOn(r.Ctx, who.Machine, r.conn.nc); slices.Contains(lockers, p) {
 			who.Process = p
 		}
@@ -97,7 +97,7 @@ func (o *clientOps) nativeClient(r *Request, name string) sheep.Initiator {
 
 // lockingClient returns the identity of a client that sends LOCK_VDI or RELEASE_VDI.
 func (o *clientOps) lockingClient(r *Request, b proto.VDIBody) sheep.Initiator {
-	who := sheep.Initiator{Machine: cluster.MachineOf(r.Caller.Client, o.Hello.Node)}
+	who := sheep.Initiator{Machine: access.MachineOf(r.Caller.Client, o.Hello.Node)}
 	switch b.Type {
 	case proto.LockSession:
 		who.Kind, who.Token, who.Process = sheep.KindSheepfs, b.Size, attachment.ProcessOf(r.conn.nc)
@@ -187,11 +187,11 @@ func (o *clientOps) detach(r *Request, v sheep.VDI, b proto.VDIBody) error {
 	if b.Type == proto.LockSession || len(r.Data) > 0 {
 		return o.Attachments.Release(r.Ctx, v.Name, who)
 	}
-	was := o.Cluster.LockOf(v.ID)
+	was := o.Cluster.Locks().LockOf(v.ID)
 	if was.State != sheep.Exclusive {
 		return nil
 	}
-	err := o.Cluster.Evict(r.Ctx, v.Name)
+	err := o.Cluster.Attachments().Evict(r.Ctx, v.Name)
 	if err == nil {
 		err = o.Attachments.Fence(r.Ctx, v.Name)
 	}

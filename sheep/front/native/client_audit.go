@@ -116,7 +116,7 @@ func (o *clientOps) auditUnlock(r *Request, id sheep.VDIID, was sheep.Lock) {
 
 // endSession releases the locks of a session, and logs each.
 func (o *clientOps) endSession(ctx context.Context, s *Session) error {
-	if err := o.Cluster.EndSession(ctx, s.locking()); err != nil {
+	if err := o.Cluster.Locks().EndSession(ctx, s.locking()); err != nil {
 		return err
 	}
 	s.mu.Lock()

@@ -51,7 +51,7 @@ func (o *clientOps) announceMapWrite(ctx context.Context, vdi sheep.VDIID) error
 	if !shares || state == sheep.ShareModified {
 		return nil
 	}
-	return o.Cluster.Coherence(ctx, vdi, false)
+	return o.Cluster.Locks().Coherence(ctx, vdi, false)
 }
 
 // confirmsMap reports whether an iSCSI target writes slots that the map has already.
@@ -78,7 +78,7 @@ func (o *clientOps) share(vdi sheep.VDIID) (sheep.ShareState, bool) {
 	if o.Cluster.View().Settings.Flags&cluster.FlagLocks == 0 {
 		return 0, false
 	}
-	for _, p := range o.Cluster.LockOf(vdi).Participants {
+	for _, p := range o.Cluster.Locks().LockOf(vdi).Participants {
 		if p.Node.Addr == o.Hello.Node.Addr {
 			return p.State, true
 		}

@@ -51,7 +51,7 @@ func (o *clientOps) readObj(r *Request) {
 	p := r.ReplyBuffer(n)
 	err = o.readLeased(r.Ctx, b.ID.VDI(), func() error { return o.front().Read(r.Ctx, r.ref(b.ID), p, b.Off) })
 	if err == nil && refresh {
-		err = o.Cluster.Coherence(r.Ctx, b.ID.VDI(), true)
+		err = o.Cluster.Locks().Coherence(r.Ctx, b.ID.VDI(), true)
 	}
 	switch {
 	case errors.Is(err, errNoLease):

@@ -7,6 +7,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/cluster/access"
 	"sheepdog/sheep/front/audit"
 	"sheepdog/sheep/rpc/proto"
 )
@@ -94,8 +95,8 @@ func (o *clientOps) lockVDI(r *Request) {
 	if err == nil {
 		o.opened.note(v.ID)
 	}
-	if loss := o.Cluster.PossibleLoss(v.ID); err == nil && loss.Since != 0 && b.Type != proto.LockShared && b.Type != proto.LockCommand {
-		err = o.Cluster.AckLoss(r.Ctx, v.ID, loss)
+	if loss := o.Cluster.Losses().PossibleLoss(v.ID); err == nil && loss.Since != 0 && b.Type != proto.LockShared && b.Type != proto.LockCommand {
+		err = o.Cluster.Losses().AckLoss(r.Ctx, v.ID, loss)
 	}
 	o.vdiReply(r, v, err)
 }
@@ -108,14 +109,14 @@ func (o *clientOps) lock(r *Request, v sheep.VDI) (sheep.VDI, error) {
 		return v, err
 	}
 	for {
-		if err := o.Cluster.Lock(r.Ctx, v.ID, want); err != nil {
+		if err := o.Cluster.Locks().Lock(r.Ctx, v.ID, want); err != nil {
 			return v, err
 		}
 		now, err := o.lookup(r)
 		if err == nil && now.ID == v.ID {
 			return now, nil
 		}
-		if e := o.Cluster.Unlock(r.Ctx, v.ID, want.Shared, o.Hello.Node); e != nil {
+		if e := o.Cluster.Locks().Unlock(r.Ctx, v.ID, want.Shared, o.Hello.Node); e != nil {
 			return v, e
 		}
 		if err != nil {
@@ -136,10 +137,10 @@ func (o *clientOps) lockRequest(r *Request) (want cluster.LockRequest, err error
 	case proto.LockSession:
 		want.Client.Kind = sheep.KindSheepfs // the only user of this type
 		want.Writer = b.Size
-		want.Session = r.Session.number(o.Cluster.NewSession)
+		want.Session = r.Session.number(o.Cluster.Locks().NewSession)
 	case proto.LockCommand:
 		want.Client.Kind = sheep.KindCommand
-		want.Session = r.Session.number(o.Cluster.NewSession)
+		want.Session = r.Session.number(o.Cluster.Locks().NewSession)
 	default:
 		err = fmt.Errorf("%w: lock type %d", sheep.ErrVDILocked, b.Type)
 	}
@@ -182,8 +183,8 @@ func (o *clientOps) release(r *Request, v sheep.VDI, b proto.VDIBody) error {
 	if o.closesOnly(r, b.Base) {
 		return nil
 	}
-	was := o.Cluster.LockOf(b.Base)
-	if err := o.Cluster.Unlock(r.Ctx, b.Base, b.Type == proto.LockShared, o.Hello.Node); err != nil {
+	was := o.Cluster.Locks().LockOf(b.Base)
+	if err := o.Cluster.Locks().Unlock(r.Ctx, b.Base, b.Type == proto.LockShared, o.Hello.Node); err != nil {
 		return err
 	}
 	o.auditUnlock(r, b.Base, was)
@@ -194,19 +195,19 @@ func (o *clientOps) release(r *Request, v sheep.VDI, b proto.VDIBody) error {
 // client. That lock must stay. QEMU sends the disk's name; dog, which may break any lock,
 // sends none.
 func (o *clientOps) closesOnly(r *Request, id sheep.VDIID) bool {
-	l := o.Cluster.LockOf(id)
+	l := o.Cluster.Locks().LockOf(id)
 	if len(r.Data) == 0 || l.State != sheep.Exclusive || l.Holder.Client == (sheep.Client{}) {
 		return false
 	}
 	client := r.Caller.Client
-	return l.Life != 0 || cluster.MachineOf(l.Holder.Client, l.Owner) != cluster.MachineOf(client, o.Hello.Node)
+	return l.Life != 0 || access.MachineOf(l.Holder.Client, l.Owner) != access.MachineOf(client, o.Hello.Node)
 }
 
 // readVDIs serves READ_VDIS.
-func (o *clientOps) readVDIs(r *Request) { o.bitmap(r, o.Cluster.UsedBitmap) }
+func (o *clientOps) readVDIs(r *Request) { o.bitmap(r, o.Cluster.VDITable().UsedBitmap) }
 
 // readDelVDIs serves READ_DEL_VDIS.
-func (o *clientOps) readDelVDIs(r *Request) { o.bitmap(r, o.Cluster.DeletedBitmap) }
+func (o *clientOps) readDelVDIs(r *Request) { o.bitmap(r, o.Cluster.VDITable().DeletedBitmap) }
 
 // bitmap answers with a bitmap of VDI numbers. The client must ask for exactly its size.
 func (o *clientOps) bitmap(r *Request, bitmap func() []byte) {
@@ -219,14 +220,14 @@ func (o *clientOps) bitmap(r *Request, bitmap func() []byte) {
 
 // getVDICopies serves GET_VDI_COPIES.
 func (o *clientOps) getVDICopies(r *Request) {
-	vdis := o.Cluster.VDIs()
+	vdis := o.Cluster.VDITable().VDIs()
 	if len(vdis)*proto.VDIStateSize > int(r.Header.Room()) {
 		r.fail(sheep.ErrBufferSmall)
 		return
 	}
 	b := r.ReplyBuffer(len(vdis) * proto.VDIStateSize)[:0]
 	for _, v := range vdis {
-		b = proto.VDIStateOf(v, o.Cluster.LockOf(v.ID)).Append(b)
+		b = proto.VDIStateOf(v, o.Cluster.Locks().LockOf(v.ID)).Append(b)
 	}
 	r.Reply(proto.Response{}, b)
 }
@@ -244,7 +245,7 @@ func (o *clientOps) notifyVDIAdd(r *Request) {
 	}
 	if err == nil {
 		v.ID, v.Parent, v.Policy, v.BlockShift = b.New, b.Old, policy, b.BlockShift
-		err = o.Cluster.AddVDI(r.Ctx, b.Old, v, b.SetBitmap)
+		err = o.Cluster.VDITable().AddVDI(r.Ctx, b.Old, v, b.SetBitmap)
 	}
 	r.finish(err)
 }
@@ -252,7 +253,7 @@ func (o *clientOps) notifyVDIAdd(r *Request) {
 // inodeCoherence serves INODE_COHERENCE.
 func (o *clientOps) inodeCoherence(r *Request) {
 	b := proto.DecodeCoherenceBody(r.Header.Body)
-	r.finish(o.Cluster.Coherence(r.Ctx, b.VDI, b.Validate))
+	r.finish(o.Cluster.Locks().Coherence(r.Ctx, b.VDI, b.Validate))
 }
 
 // checkpointCtl serves VDI_STATE_CHECKPOINT_CTL. There are no checkpoints: a joining node

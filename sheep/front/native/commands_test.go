@@ -18,7 +18,7 @@ func TestCommandsChangeTheCluster(t *testing.T) {
 	w.join(t, third, 43, cluster.History{})
 	w.join(t, sheep.Node{Addr: netip.MustParseAddrPort("10.0.0.8:7000"), VNodes: 1, Zone: 4}, 44, cluster.History{})
 	w.share(t, sheep.ShareInvalidated)
-	must(t, w.self.SetVDIDeadline(t.Context(), 5, time.Second))
+	must(t, w.self.VDITable().SetVDIDeadline(t.Context(), 5, time.Second))
 	conn := dialClient(t, w.start(t))
 
 	state := proto.VDIStateBody{Old: 4, New: 6, Copies: 1, SetBitmap: true, BlockShift: 23}
@@ -36,7 +36,9 @@ func TestCommandsChangeTheCluster(t *testing.T) {
 		{"locks on", proto.OpSetLocks, none, []byte{1, 0, 0, 0},
 			func() bool { return v.Settings.Flags == cluster.FlagLocks }},
 		{"add", proto.OpNotifyVDIAdd, state.Body(), nil,
-			func() bool { return slices.Contains(w.self.VDIs(), added) && w.self.UsedBitmap()[0]&(1<<6) != 0 }},
+			func() bool {
+				return slices.Contains(w.self.VDITable().VDIs(), added) && w.self.VDITable().UsedBitmap()[0]&(1<<6) != 0
+			}},
 		{"alter the cluster", proto.OpAlterClusterCopy, proto.ClusterBody{Copies: 1}.Body(), nil,
 			func() bool { return v.Settings.Copies == 1 }},
 		{"recovery off", proto.OpDisableRecover, none, nil,
@@ -44,7 +46,7 @@ func TestCommandsChangeTheCluster(t *testing.T) {
 		{"recovery on", proto.OpEnableRecover, none, nil,
 			func() bool { return !v.RecoveryDisabled }},
 		{"coherence", proto.OpInodeCoherence, proto.CoherenceBody{VDI: 5, Validate: true}.Body(), nil,
-			func() bool { return w.self.LockOf(5).Participants[1].State == sheep.ShareShared }},
+			func() bool { return w.self.Locks().LockOf(5).Participants[1].State == sheep.ShareShared }},
 		{"vnodes", proto.OpSetVNodes, none, []byte{200, 0, 0, 0, 1, 2, 3, 4},
 			func() bool { return v.Nodes[v.Self].VNodes == 200 }},
 		{"delay of healing", proto.OpSetHealDelay, none, binary.LittleEndian.AppendUint64(nil, 6e10),
@@ -75,7 +77,7 @@ func TestCommandsChangeTheCluster(t *testing.T) {
 		}
 	}
 	ask(t, conn, proto.Header{Op: proto.OpShutdown}, nil, 0)
-	if _, err := w.self.Plan(t.Context(), sheep.Scope{}, 0, nil); !errors.Is(err, sheep.ErrShutdown) {
+	if _, err := w.self.Plans().Plan(t.Context(), sheep.Scope{}, 0, nil); !errors.Is(err, sheep.ErrShutdown) {
 		t.Errorf("a plan after SHUTDOWN: got %v, want %v", err, sheep.ErrShutdown)
 	}
 }

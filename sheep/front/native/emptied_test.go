@@ -95,7 +95,7 @@ func TestOnlyDogEmptiesSnapshots(t *testing.T) {
 	} {
 		t.Run(c.who, func(t *testing.T) {
 			w := newWorld(t)
-			_, err := w.self.Plan(t.Context(), sheep.Scope{}, 0, nil)
+			_, err := w.self.Plans().Plan(t.Context(), sheep.Scope{}, 0, nil)
 			must(t, err)
 			inode := sheep.InodeObject(5)
 			if err := w.Memory.Write(t.Context(), sheep.Ref{ID: inode, Size: sheep.InodeSize}, &sheep.Write{Create: true}); err != nil {

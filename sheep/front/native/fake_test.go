@@ -171,7 +171,7 @@ func (w *world) Lookup(_ context.Context, name, tag string, id uint32) (sheep.VD
 	if w.beforeLookup != nil {
 		w.beforeLookup()
 	}
-	vdis := w.self.VDIsNamed(diskA.Name)
+	vdis := w.self.VDITable().VDIsNamed(diskA.Name)
 	if len(vdis) == 0 {
 		return sheep.VDI{}, sheep.ErrNoVDI
 	}

@@ -165,8 +165,8 @@ func TestAWriteLossIsAcknowledgedOnDelivery(t *testing.T) {
 
 func TestAnExclusiveOpenClearsAWriteLoss(t *testing.T) {
 	w := newWorld(t)
-	must(t, w.self.SetLocks(t.Context(), false))
-	must(t, w.self.ReportLoss(t.Context(), 5))
+	must(t, w.self.Locks().SetLocks(t.Context(), false))
+	must(t, w.self.Losses().ReportLoss(t.Context(), 5))
 	conn := dialClient(t, w.start(t))
 	name := make([]byte, 512)
 	copy(name, "disk")
@@ -183,7 +183,7 @@ func TestAnExclusiveOpenClearsAWriteLoss(t *testing.T) {
 		if resp, _ := ask(t, conn, h, name, 0); resp.Result != proto.ResultSuccess {
 			t.Fatalf("%v: %v", tt.op, resp.Result)
 		}
-		if acked := w.self.PossibleLoss(5).Since == 0; acked != tt.want {
+		if acked := w.self.Losses().PossibleLoss(5).Since == 0; acked != tt.want {
 			t.Errorf("%v of type %v: loss acknowledged: %t, want %t", tt.op, tt.kind, acked, tt.want)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/cluster/access"
 	"sheepdog/sheep/front/native"
 	"sheepdog/sheep/rpc/proto"
 )
@@ -50,7 +51,7 @@ func TestSharedLocksKeepInodesCoherent(t *testing.T) {
 			}
 			var got sheep.ShareState
 			if len(w.log.Entries()) > before {
-				got = w.self.LockOf(5).Participants[1].State
+				got = w.self.Locks().LockOf(5).Participants[1].State
 			}
 			if got != tt.becomes {
 				t.Errorf("logged state %d, want %d", got, tt.becomes)
@@ -63,12 +64,12 @@ func TestSharedLocksKeepInodesCoherent(t *testing.T) {
 // becomes the second participant, in that state.
 func (w *world) share(t *testing.T, state sheep.ShareState) {
 	t.Helper()
-	must(t, w.other.Lock(t.Context(), 5, cluster.LockRequest{Shared: true}))
+	must(t, w.other.Locks().Lock(t.Context(), 5, cluster.LockRequest{Shared: true}))
 	if state != 0 {
-		must(t, w.self.Lock(t.Context(), 5, cluster.LockRequest{Shared: true}))
+		must(t, w.self.Locks().Lock(t.Context(), 5, cluster.LockRequest{Shared: true}))
 	}
 	if state == sheep.ShareShared || state == sheep.ShareModified {
-		must(t, w.self.Coherence(t.Context(), 5, state == sheep.ShareShared))
+		must(t, w.self.Locks().Coherence(t.Context(), 5, state == sheep.ShareShared))
 	}
 	must(t, w.self.Sync(t.Context()))
 }
@@ -83,7 +84,7 @@ func TestLocksFollowTheHeadOfAName(t *testing.T) {
 		t.Errorf("answer %+v", got)
 	}
 	want(t, w, `lookup "a" "" 0`, `lookup "a" "" 0`)
-	if got := w.self.LockOf(5); got.State != sheep.Shared {
+	if got := w.self.Locks().LockOf(5); got.State != sheep.Shared {
 		t.Errorf("got lock %+v, want a shared one", got)
 	}
 
@@ -97,7 +98,7 @@ func TestLocksFollowTheHeadOfAName(t *testing.T) {
 		t.Errorf("lock of an unknown type: %v", resp.Result)
 	}
 	w.took()
-	must(t, w.self.SetLocks(t.Context(), false))
+	must(t, w.self.Locks().SetLocks(t.Context(), false))
 	if resp, _ = ask(t, conn, lock, name[:256], 0); resp.Result != proto.ResultSuccess {
 		t.Errorf("lock without locking: %v", resp.Result)
 	}
@@ -109,10 +110,10 @@ func TestALockMovesWithASnapshot(t *testing.T) {
 	for _, kind := range []proto.LockType{proto.LockNormal, proto.LockSession} {
 		w := newWorld(t)
 		w.beforeLookup = func() {
-			if w.self.LockOf(5).State != sheep.Exclusive {
+			if w.self.Locks().LockOf(5).State != sheep.Exclusive {
 				return
 			}
-			if _, err := w.self.Plan(t.Context(), sheep.Scope{}, 0, nil); err != nil {
+			if _, err := w.self.Plans().Plan(t.Context(), sheep.Scope{}, 0, nil); err != nil {
 				t.Error(err)
 			}
 		}
@@ -121,8 +122,8 @@ func TestALockMovesWithASnapshot(t *testing.T) {
 		if got := proto.DecodeVDIReply(resp.Body).VDI; resp.Result != proto.ResultSuccess || got != 6 {
 			t.Errorf("kind %v: %v, VDI %v", kind, resp.Result, got)
 		}
-		if got := w.took(); len(got) != 2 || w.self.LockOf(6).State != sheep.Exclusive {
-			t.Errorf("kind %v: got %q and lock %+v, want two lookups and a locked head", kind, got, w.self.LockOf(6))
+		if got := w.took(); len(got) != 2 || w.self.Locks().LockOf(6).State != sheep.Exclusive {
+			t.Errorf("kind %v: got %q and lock %+v, want two lookups and a locked head", kind, got, w.self.Locks().LockOf(6))
 		}
 	}
 }
@@ -145,13 +146,13 @@ func TestAQEMUThatClosesADiskLeavesTheLocksOfOthers(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			w := newWorld(t)
 			v, _ := w.self.VDI(5)
-			_, err := w.self.Claim(t.Context(), cluster.Claim{Disk: v.Name, Writer: cluster.Writer{Client: tt.holder}, Lock: true})
+			_, err := w.self.Attachments().Claim(t.Context(), access.Claim{Disk: v.Name, Writer: access.Writer{Client: tt.holder}, Lock: true})
 			must(t, err)
 			release := proto.Header{Op: proto.OpReleaseVDI, Body: proto.VDIBody{Base: 5}.Body()}
 			if resp, _ := ask(t, dialClient(t, w.start(t)), release, []byte(tt.payload), 0); resp.Result != proto.ResultSuccess {
 				t.Errorf("RELEASE_VDI: %v", resp.Result)
 			}
-			if got := w.self.LockOf(5).State == sheep.Unlocked; got != tt.unlocks {
+			if got := w.self.Locks().LockOf(5).State == sheep.Unlocked; got != tt.unlocks {
 				t.Errorf("the lock is released: %v, want %v", got, tt.unlocks)
 			}
 		})
@@ -176,12 +177,12 @@ func TestAMountIsAwayWhenItsConnectionHasEnded(t *testing.T) {
 	if resp, _ := ask(t, conn, lock, proto.AppendLookup(nil, "a", ""), 0); resp.Result != proto.ResultSuccess {
 		t.Fatal(resp.Result)
 	}
-	if got := w.self.LockOf(5); got.Holder.Client.Kind != sheep.KindSheepfs {
+	if got := w.self.Locks().LockOf(5); got.Holder.Client.Kind != sheep.KindSheepfs {
 		t.Errorf("got lock %+v, want one of sheepfs", got)
 	}
 	conn.Close()
 	eventually(t, func() bool {
-		all := w.self.Attachments()["a"].Attachments
+		all := w.self.Attachments().All()["a"].Attachments
 		return len(all) == 1 && all[0].State == sheep.Away
 	})
 }

@@ -28,8 +28,8 @@ func newWorld(t *testing.T) *world {
 	w := &world{Memory: sheeptest.NewMemory()}
 	w.self = w.join(t, self, 9, cluster.History{Epoch: 2, Nodes: []sheep.Node{self}, Settings: settings})
 	w.other = w.join(t, other, 42, cluster.History{})
-	must(t, w.self.MarkComplete(t.Context(), 3))
-	must(t, w.self.AddVDI(t.Context(), 0, diskA, true))
+	must(t, w.self.Recovery().MarkComplete(t.Context(), 3))
+	must(t, w.self.VDITable().AddVDI(t.Context(), 0, diskA, true))
 	return w
 }
 

@@ -45,7 +45,7 @@ func (o *peerOps) forwarded(r *Request) (Owner, proto.PeerBody, sheep.Ref, error
 		err = sheep.ErrNotOwner
 	}
 	if asOf := uint32(r.Header.Epoch); asOf != 0 { // requests to owners have no epoch
-		r.Caller.Claim = o.Cluster.Forwarded(asOf)
+		r.Caller.Claim = o.Cluster.Attachments().Forwarded(asOf)
 	}
 	r.Caller.From = p.hello.Incarnation
 	ref.Caller = &r.Caller

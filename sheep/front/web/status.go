@@ -43,7 +43,7 @@ type Handler struct {
 	last page       // guarded by mu
 }
 
-// Source is what the serving node knows without asking. *cluster.Cluster implements it.
+// Source is what the serving node knows without asking. The parts of cluster.Cluster implement it.
 type Source interface {
 	Node() sheep.Node
 	View() *cluster.View

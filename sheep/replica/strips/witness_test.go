@@ -12,7 +12,7 @@ import (
 func TestStandInsDoNotVouchForStripsThatLostWrites(t *testing.T) {
 	withDisk(t, 6, "2:2", func(t *testing.T, d *disk) {
 		d.fill(1)
-		check(t, d.gateway.Parts().Cluster.SetRecovery(t.Context(), false))
+		check(t, d.gateway.Parts().Cluster.Recovery().SetRecovery(t.Context(), false))
 		holders, w := d.holders(), sheep.Write{Data: noise(2, 4096)}
 		check(t, d.write(sheep.Write{Data: noise(3, 4096), Durable: true}))
 		check(t, d.write(w))

@@ -183,7 +183,7 @@ func TestAFirstWriteDoesNotWaitForTheLedgerButAStopDoes(t *testing.T) {
 		_, err = first.NewVDI(t.Context(), "test", proto.VDIBody{Size: 64 * mib, Base: base, SnapID: 1})
 		first.check(err)
 		head := first.head()
-		_, err = nodes.Machines[0].Parts().Cluster.Own(t.Context(), base)
+		_, err = nodes.Machines[0].Parts().Cluster.Owners().Own(t.Context(), base)
 		first.check(err)
 
 		began := time.Now()

@@ -50,7 +50,7 @@ func (w *world) giveUpFormerStore(m *machine) {
 	if parts, ok := m.parts(); ok && !parts.Cluster.View().Complete() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
-		w.note(m.name, "forces the recovery: %v", parts.Cluster.ForceRecover(ctx))
+		w.note(m.name, "forces the recovery: %v", parts.Cluster.Recovery().ForceRecover(ctx))
 	}
 }
 

@@ -163,7 +163,7 @@ func BenchmarkOwn(b *testing.B) {
 		<-d.Changed()
 	}
 	for b.Loop() {
-		if _, err := d.Own(b.Context(), 7); err != nil {
+		if _, err := d.Owners().Own(b.Context(), 7); err != nil {
 			b.Fatal(err)
 		}
 	}

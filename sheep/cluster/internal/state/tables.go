@@ -1,0 +1,132 @@
+package state
+
+import (
+	"slices"
+
+	"sheepdog/sheep"
+	"sheepdog/sheep/cluster/access"
+)
+
+// Some tables of the state belong to the names of disks. The inodes do not have them, and some
+// drivers lose their log when all nodes stop. So each store keeps these tables too, and its node
+// offers them to the cluster that it joins. The highest revision wins.
+//
+// A new table needs an entry in Tables, a message that offers it, and a place in resetNames and
+// dropUnusedNames. A format empties it, in the state and in the store.
+
+// A Table is a part of the state that the stores keep.
+type Table struct {
+	Name string // of its file
+
+	// Prompt makes each node save a change before it answers the proposer. The other tables are
+	// saved in the background.
+	Prompt bool
+
+	stamp  func(*state) Stamp
+	append func(s *state, b []byte) []byte
+	decode func(*decoder) Saved
+}
+
+// A Stamp orders the states of a table.
+type Stamp struct {
+	revision uint64
+	rows     int // an offer comes in parts, which have the same revision
+}
+
+// After reports whether s is of a later table than other, or of the whole of which other is a part.
+func (s Stamp) After(other Stamp) bool {
+	return s.revision > other.revision || s.revision == other.revision && s.rows > other.rows
+}
+
+// Saved is a table as a store has kept it. The zero value is that of a store without the table.
+type Saved struct {
+	Stamp  Stamp
+	offers func(*state) []Message
+}
+
+// Tables returns the tables that the stores keep.
+func Tables() []Table {
+	return []Table{{
+		Name: "limits", Prompt: true,
+		stamp:  func(s *state) Stamp { return s.limits.stamp() },
+		append: func(s *state, b []byte) []byte { return s.limits.append(b) },
+		decode: func(d *decoder) Saved { l := d.limits(); return Saved{l.stamp(), l.offers} },
+	}, {
+		Name:   "attachments",
+		stamp:  func(s *state) Stamp { return Stamp{s.attachments.Revision(), s.attachments.Len()} },
+		append: func(s *state, b []byte) []byte { return s.attachments.Append(b) },
+		decode: decodeSavedAttachments,
+	}}
+}
+
+// Decode is the inverse of Machine.Encode.
+func (t *Table) Decode(b []byte) (Saved, error) {
+	d := newDecoder(b)
+	saved := t.decode(d)
+	if err := d.End(); err != nil {
+		return Saved{}, err
+	}
+	return saved, nil
+}
+
+// Stamp returns the stamp of a table. It is zero until the cluster has started, because a store
+// may still offer a newer table.
+func (mc *Machine) Stamp(t *Table) Stamp {
+	if !mc.s.started {
+		return Stamp{}
+	}
+	return t.stamp(mc.s)
+}
+
+// Encode returns a table as a store keeps it.
+func (mc *Machine) Encode(t *Table) []byte { return t.append(mc.s, nil) }
+
+// Offers returns the messages that bring a store's table into the state, or none if the state
+// has a newer one. An empty table counts too: it overrules a store that has missed a removal.
+func (mc *Machine) Offers(saved Saved) []Message {
+	if saved.offers == nil {
+		return nil
+	}
+	return saved.offers(mc.s)
+}
+
+// offerSize bounds the encoded rows of one message.
+const offerSize = MaxMessage / 2
+
+func decodeSavedAttachments(d *decoder) Saved {
+	t := access.DecodeTable(d.Decoder)
+	return Saved{Stamp{t.Revision(), t.Len()}, func(s *state) (offers []Message) {
+		if s.attachments.Wants(&t, !s.started) {
+			for _, part := range t.Parts(offerSize) {
+				offers = append(offers, offerAttachmentsMsg{part})
+			}
+		}
+		return offers
+	}}
+}
+
+// resetNames drops what a new disk would inherit through the snapshots of a deleted namesake. The
+// caller has yet to apply the changes.
+func (s *state) resetNames(changes []VDIChange, fx *Effects) {
+	for _, c := range changes {
+		v := c.VDI
+		isNamesake := func(id sheep.VDIID) bool { return slices.Contains(s.vdis.named[v.Name], id) }
+		if c.Drop || v.Snapshot || v.Deleted || isNamesake(v.ID) || isNamesake(v.Parent) || len(s.vdis.heads(v.Name)) > 0 {
+			continue
+		}
+		if s.level >= LevelAttachments {
+			s.limits.drop(v.Name, s.epoch, fx)
+		}
+		s.attachments.Reset(v.Name, s.index)
+	}
+}
+
+// dropUnusedNames drops the rows of those names that no VDI has any more.
+func (s *state) dropUnusedNames(names []string, fx *Effects) {
+	for _, name := range names {
+		if !s.vdis.exists(name) {
+			s.limits.drop(name, s.epoch, fx)
+			s.attachments.Drop(name, s.index)
+		}
+	}
+}
