@@ -20,7 +20,7 @@ func (t trashView) List(from proto.TrashKey, inodes bool, limit int) []proto.Tra
 	for _, e := range t.store.Trashed(store.TrashKey(from), inodes, limit) {
 		removed := time.Unix(0, e.Removed)
 		entries = append(entries, proto.TrashEntry{
-			TrashKey: proto.TrashKey(e.TrashKey), Removed: removed, Until: removed.Add(t.store.KeptFor()), Epoch: e.Epoch,
+			TrashKey: proto.TrashKey(e.Key), Removed: removed, Until: removed.Add(t.store.KeptFor()), Epoch: e.Epoch,
 		})
 	}
 	return entries

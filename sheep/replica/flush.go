@@ -17,7 +17,7 @@ import (
 // copies first. Otherwise a stale copy could pass for the flushed one after the next
 // failure.
 //
-// failures is store.Disks.Failures. If it has grown, this node may have replaced deferred writes
+// failures is store.Store.Failures. If it has grown, this node may have replaced deferred writes
 // by the copy of another node, and that node may have lost them.
 func (r *Replica) Flush(ctx context.Context, f sheep.Flush) (failures uint64, err error) {
 	err = r.flush(ctx, f)

@@ -3,17 +3,25 @@ package store
 import (
 	"errors"
 	"fmt"
+	"io"
+	"log/slog"
 	"os"
 	"slices"
 	"strings"
+	"sync"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/store/catalog"
+	"sheepdog/sheep/base/wait"
+	"sheepdog/sheep/store/checksum"
+	"sheepdog/sheep/store/drives"
+	"sheepdog/sheep/store/objfile"
+	"sheepdog/sheep/store/staging"
+	"sheepdog/sheep/store/storedir"
 	"sheepdog/sheep/store/vfs"
 )
 
 // An object is bad when a sync of its file, or an apply to it, has failed. Its content on
-// the disk is then unknown. It answers sheep.ErrIO until recovery or a client replaces it,
+// the drive is then unknown. It answers sheep.ErrIO until recovery or a client replaces it,
 // or until the store reinstates it (reinstate.go).
 //
 // The file "damaged.list" names the bad objects, one per line, so they stay bad after a
@@ -35,38 +43,35 @@ func (t *table) isBad(id sheep.ObjectID) bool {
 	return listed && replaced == 0
 }
 
-// Bad reports whether the object answers sheep.ErrIO until it is replaced.
-func (d *Disks) Bad(id sheep.ObjectID) bool { return d.table.isBad(id) }
+// A badList keeps the files about bad objects in step with the table. It implements
+// drives.Objects.
+type badList struct {
+	log     *slog.Logger
+	dir     *storedir.Dir
+	drives  *drives.Set
+	staging *staging.Area
+	spills  *staging.Spills
+	table   *table
 
-// BadObjects returns all bad objects, in no order.
-func (d *Disks) BadObjects() []sheep.ObjectID {
-	t := &d.table
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	var ids []sheep.ObjectID
-	for id, replaced := range t.bad {
-		if replaced == 0 {
-			ids = append(ids, id)
-		}
-	}
-	return ids
+	saving     sync.Mutex // serialises changes of the files
+	unreadable idQueue    // for recovery
 }
 
-// markBad makes o bad because its file f has failed. The staged writes go only after the
+// mark makes o bad because its file f has failed. The staged writes go only after the
 // list is durable. A lasting lack of space, descriptors or memory fails the store instead.
 // The journal then keeps the writes for the next start.
-func (d *Disks) markBad(o *object, f *objectFile, cause error) {
-	if errors.Is(cause, vfs.ErrOvercommitted) || isShort(cause) {
-		_ = d.orFail(cause) // every later change returns the error
+func (bl *badList) mark(o *object, f *objfile.File, cause error) {
+	if errors.Is(cause, vfs.ErrOvercommitted) || vfs.IsShort(cause) {
+		_ = bl.OrFail(cause) // every later change returns the error
 		return
 	}
-	d.listBad(o, f, cause)
-	d.staging.drop(f.strip)
+	bl.list(o, f, cause)
+	bl.staging.Drop(f.Strip)
 }
 
-// listBad durably puts o on the list of bad objects, if f is still its file.
-func (d *Disks) listBad(o *object, f *objectFile, cause error) {
-	t := &d.table
+// list durably puts o on the list of bad objects, if f is still its file.
+func (bl *badList) list(o *object, f *objfile.File, cause error) {
+	t := bl.table
 	t.mu.Lock()
 	first := !o.bad.Load() && o.file == f
 	if first {
@@ -74,13 +79,13 @@ func (d *Disks) listBad(o *object, f *objectFile, cause error) {
 	}
 	t.mu.Unlock()
 	if first {
-		d.log.Error("a write or sync failed: the object must be recovered from other copies", "oid", o.id, "err", cause)
-		d.saveBadOrFail()
+		bl.log.Error("a write or sync failed: the object must be recovered from other copies", "oid", o.id, "err", cause)
+		bl.saveOrFail()
 	}
 }
 
-// condemnLocked makes an object of a faulty disk bad. A disk takes many objects with it, so
-// the list becomes durable only with the next syncNames. The chunks in doubt are those that
+// condemnLocked makes an object of a faulty drive bad. A drive takes many objects with it, so
+// the list becomes durable only with the next SyncNames. The chunks in doubt are those that
 // direct writes have changed, and those of doubt. The caller holds mu.
 func (t *table) condemnLocked(id sheep.ObjectID, doubt uint64) {
 	if t.failures == nil {
@@ -96,14 +101,6 @@ func (t *table) condemnLocked(id sheep.ObjectID, doubt uint64) {
 	t.bad[id] = 0
 }
 
-// Failures counts the objects of a VDI that have become bad since the store was opened. Each may
-// have taken deferred writes with it.
-func (d *Disks) Failures(vdi sheep.VDIID) uint64 {
-	d.table.mu.Lock()
-	defer d.table.mu.Unlock()
-	return d.table.failures[vdi]
-}
-
 // condemn is condemnLocked for a caller that does not hold mu.
 func (t *table) condemn(id sheep.ObjectID, doubt uint64) {
 	t.mu.Lock()
@@ -111,18 +108,34 @@ func (t *table) condemn(id sheep.ObjectID, doubt uint64) {
 	t.condemnLocked(id, doubt)
 }
 
-// saveCondemned saves the list if condemnLocked has changed it.
-func (d *Disks) saveCondemned() error {
-	if !d.table.badUnsaved.Swap(false) {
-		return nil
-	}
-	return d.saveBad()
+// Condemn implements drives.Objects.
+func (bl *badList) Condemn(d *drives.Drive) drives.Backlog {
+	b := make(drives.Backlog)
+	bl.table.eachOpenOn(d, func(o *object) {
+		if o.lostWithDrive() {
+			bl.table.condemnLocked(o.id, 0)
+		} else if o.checksumsDirty() {
+			b[o.id] = 0
+		}
+	})
+	return b
 }
 
-// unlistReplaced unlists the bad objects whose replacement the checkpoint of upTo has made
+// OrFail implements drives.Objects.
+func (bl *badList) OrFail(err error) error { return bl.table.journal.OrFail(err) }
+
+// SaveCondemned saves the list if condemnLocked has changed it.
+func (bl *badList) SaveCondemned() error {
+	if !bl.table.badUnsaved.Swap(false) {
+		return nil
+	}
+	return bl.save()
+}
+
+// unlistReplaced unlists the bad objects whose replacement the checkpoint of UpTo has made
 // durable.
-func (d *Disks) unlistReplaced(upTo uint64) {
-	t := &d.table
+func (bl *badList) unlistReplaced(upTo uint64) {
+	t := bl.table
 	changed := false
 	t.mu.Lock()
 	for id, replaced := range t.bad {
@@ -133,7 +146,7 @@ func (d *Disks) unlistReplaced(upTo uint64) {
 	}
 	t.mu.Unlock()
 	if changed {
-		d.saveBadOrFail()
+		bl.saveOrFail()
 	}
 }
 
@@ -143,25 +156,25 @@ func (t *table) unlist(id sheep.ObjectID) {
 	delete(t.missed, id)
 }
 
-// saveBadOrFail saves the list, or fails the store. Otherwise a bad object would look good
+// saveOrFail saves the list, or fails the store. Otherwise a bad object would look good
 // after a restart.
-func (d *Disks) saveBadOrFail() {
-	_ = d.orFail(d.saveBad()) // every later change returns the error
+func (bl *badList) saveOrFail() {
+	_ = bl.OrFail(bl.save()) // every later change returns the error
 }
 
-// saveBad replaces the list of bad objects.
-func (d *Disks) saveBad() error {
-	d.badFile.Lock()
-	defer d.badFile.Unlock()
-	d.table.mu.Lock()
-	ids := make([]sheep.ObjectID, 0, len(d.table.bad))
-	for id := range d.table.bad {
+// save replaces the list of bad objects.
+func (bl *badList) save() error {
+	bl.saving.Lock()
+	defer bl.saving.Unlock()
+	bl.table.mu.Lock()
+	ids := make([]sheep.ObjectID, 0, len(bl.table.bad))
+	for id := range bl.table.bad {
 		ids = append(ids, id)
 	}
-	missed := d.table.changedMissed()
-	d.table.mu.Unlock()
+	missed := bl.table.changedMissed()
+	bl.table.mu.Unlock()
 	if missed != nil {
-		if err := d.saveJSON(missedFile, missed); err != nil {
+		if err := bl.dir.SaveJSON(missedFile, missed); err != nil {
 			return err
 		}
 	}
@@ -170,21 +183,21 @@ func (d *Disks) saveBad() error {
 	for _, id := range ids {
 		fmt.Fprintln(&list, id)
 	}
-	return d.replaceFile(badFile, []byte(list.String()), missedAttr)
+	return bl.dir.ReplaceFile(storedir.BadFile, []byte(list.String()), missedAttr)
 }
 
-// loadBad reads the list of bad objects. It moves quarantined files back, because a
+// load reads the list of bad objects. It moves quarantined files back, because a
 // missing file would look like a removal. If the object has a file again, C has recreated
 // it, and it is no longer bad.
-func (d *Disks) loadBad(last lastUse) error {
-	b, err := readFile(d.fs, badFile, 64<<20)
+func (bl *badList) load(last storedir.LastUse) error {
+	b, err := vfs.ReadFile(bl.dir.FS, storedir.BadFile, 64<<20)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	quarantined, err := d.quarantined()
+	quarantined, err := bl.drives.Quarantined()
 	if err != nil {
 		return err
 	}
@@ -192,73 +205,61 @@ func (d *Disks) loadBad(last lastUse) error {
 	for line := range strings.Lines(string(b)) {
 		id, err := sheep.ParseObjectID(strings.TrimSuffix(line, "\n"))
 		if err != nil {
-			return fmt.Errorf("%s: %w", badFile, err)
+			return fmt.Errorf("%s: %w", storedir.BadFile, err)
 		}
-		there, err := d.exists(id)
-		if err != nil && !errors.Is(err, errDisk) {
+		there, err := bl.drives.Exists(id)
+		if err != nil && !errors.Is(err, drives.ErrFault) {
 			return err
 		}
 		e, aside := quarantined[id]
-		if last != crashed && there && aside {
+		if last != storedir.Crashed && there && aside {
 			recreated = true
 			continue
 		}
-		d.table.bad[id] = 0
+		bl.table.bad[id] = 0
 		if aside && !there {
-			if err := d.unquarantine(id, e); err != nil {
+			if err := bl.drives.Unquarantine(id, e); err != nil {
 				return err
 			}
 		}
 	}
-	if err := d.loadMissed(last); err != nil || !recreated {
+	if err := bl.loadMissed(last); err != nil || !recreated {
 		return err
 	}
-	return d.saveBad()
+	return bl.save()
 }
 
-// damagedPath returns where a clean stop puts the file of a bad object.
-func (k *disk) damagedPath(id sheep.ObjectID, p part) string {
-	return k.private(damagedDir) + "/" + p.name(id)
-}
-
-// quarantined returns the files that quarantine has moved.
-func (d *Disks) quarantined() (map[sheep.ObjectID]catalog.Entry, error) {
-	entries := make(map[sheep.ObjectID]catalog.Entry)
-	for _, k := range d.working() {
-		names, err := k.fs.List(k.private(damagedDir))
-		if err := d.giveUp(k, ignoreMissing(err)); err != nil {
-			return nil, err
-		}
-		for _, name := range names {
-			if id, p, ok := parseName(name); ok {
-				entries[id] = k.entry(p, 0)
-			}
-		}
+// unlistInstalled takes an installed object off the list of bad ones.
+func (bl *badList) unlistInstalled(id sheep.ObjectID) {
+	bl.table.mu.Lock()
+	_, listed := bl.table.bad[id]
+	bl.table.unlist(id)
+	bl.table.mu.Unlock()
+	if listed {
+		bl.saveOrFail()
 	}
-	return entries, nil
 }
 
-// unquarantine moves the quarantined file e back into the object directory.
-func (d *Disks) unquarantine(id sheep.ObjectID, e catalog.Entry) error {
-	was, _ := d.catalog.Lookup(id)
-	k, p := d.member(e.Disk), part(e.Part)
-	d.catalog.Set(id, k.entry(p, was.Epoch))
-	return d.giveUp(k, k.rename(k.damagedPath(id, p), d.pathOn(k, id, p)))
+// An idQueue passes objects to one consumer.
+type idQueue struct {
+	ready chan struct{} // buffered
+
+	mu  sync.Mutex
+	ids []sheep.ObjectID // guarded by mu
 }
 
-// quarantine moves the files of bad objects out of the object directory. C cannot read our
-// list, but it recovers missing copies. The list stays. The caller syncs the names.
-func (d *Disks) quarantine() error {
-	for id := range d.table.bad {
-		k, name := d.locate(id)
-		err := k.fs.Mkdir(k.private(damagedDir))
-		if err == nil {
-			k.changed(".")
-			err = k.rename(name, k.damagedPath(id, d.partOf(id)))
-		}
-		if err := d.giveUp(k, ignoreMissing(err)); err != nil {
-			return err
-		}
+func (q *idQueue) add(ids ...sheep.ObjectID) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.ids = append(q.ids, ids...); len(q.ids) > 0 {
+		wait.Signal(q.ready)
 	}
-	return nil
+}
+
+// noteUnreadable asks recovery for a new copy if err is an I/O error. It returns err.
+func (bl *badList) noteUnreadable(id sheep.ObjectID, err error) error {
+	if sheep.IsAny(err, sheep.ErrIO, checksum.ErrMismatch, io.ErrUnexpectedEOF) {
+		bl.unreadable.add(id)
+	}
+	return err
 }

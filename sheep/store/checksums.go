@@ -8,13 +8,17 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/store/drives"
 	"sheepdog/sheep/store/journal"
+	"sheepdog/sheep/store/objfile"
+	"sheepdog/sheep/store/vfs"
+	"sheepdog/sheep/store/work"
 )
 
 // Writes update checksums in memory only (package checksum). One invariant keeps a crash from
-// looking like damage: while the checksums on the disk may disagree with the file, a durable
+// looking like damage: while the checksums on the drive may disagree with the file, a durable
 // record of the journal names the object. The next run resets the checksums of these objects
-// (outdated.go).
+// (see below).
 //
 // For a strip that record is its Apply, and every sync saves the checksums. For a whole copy
 // it is the entry in the intent log. So a write waits for that entry before it changes the
@@ -25,19 +29,19 @@ const sealEvery = time.Minute
 
 // saveChecksums writes the checksums of f to its attribute, for the next Sync. It skips a
 // new file that no durable record names yet.
-func (d *Disks) saveChecksums(f *objectFile) error {
-	if !f.Dirty() || f.createdBy.Load() > d.journal.Durable() {
+func (sy *syncer) saveChecksums(f *objfile.File) error {
+	if !f.Dirty() || f.CreatedBy.Load() > sy.journal.Durable() {
 		return nil
 	}
-	return f.disk.spares.retryIfFull(f.Save)
+	return f.Drive.Spares.RetryIfFull(f.Save)
 }
 
 // syncChecksums makes the checksums of the matching objects durable, and their content
 // with them. An object for which that fails turns bad. match runs under the table's mutex.
-func (d *Disks) syncChecksums(match func(sheep.ObjectID) bool) {
-	t := &d.table
-	d.resetOutdated(match)
-	files := make(map[*object]*objectFile)
+func (sy *syncer) syncChecksums(match func(sheep.ObjectID) bool) {
+	t := sy.table
+	sy.resetOutdated(match)
+	files := make(map[*object]*objfile.File)
 	t.mu.Lock()
 	for id, o := range t.objects {
 		if o.checksumsDirty() && match(id) {
@@ -48,21 +52,21 @@ func (d *Disks) syncChecksums(match func(sheep.ObjectID) bool) {
 	t.mu.Unlock()
 	// All attributes come before the first sync, so one commit of the file system takes them.
 	objects := slices.Collect(maps.Keys(files))
-	forAll := func(step func(*object, *objectFile) error) {
-		inParallel(objects, func(o *object) {
+	forAll := func(step func(*object, *objfile.File) error) {
+		work.Each(objects, func(o *object) {
 			if o.bad.Load() {
 				return
 			}
-			// recordFailures judges the objects of a failed disk.
-			if err := step(o, files[o]); err != nil && !errors.Is(err, os.ErrClosed) && files[o].disk.works() {
-				d.markBad(o, files[o], err)
+			// recordFailures judges the objects of a failed drive.
+			if err := step(o, files[o]); err != nil && !errors.Is(err, os.ErrClosed) && files[o].Drive.Works() {
+				sy.bad.mark(o, files[o], err)
 			}
 		})
 	}
-	forAll(func(_ *object, f *objectFile) error { return d.saveChecksums(f) })
-	d.syncInBulk(objects)
-	forAll(func(o *object, f *objectFile) error {
-		if d.syncObject(o, false) != nil || !f.Dirty() { // syncObject deals with its failure
+	forAll(func(_ *object, f *objfile.File) error { return sy.saveChecksums(f) })
+	sy.syncInBulk(objects)
+	forAll(func(o *object, f *objfile.File) error {
+		if sy.syncObject(o, false) != nil || !f.Dirty() { // syncObject deals with its failure
 			return nil
 		}
 		return f.Sync()
@@ -80,42 +84,70 @@ func (t *table) isUnsealed(id sheep.ObjectID) bool { return t.unsealed[id] }
 // sealAll saves the checksums of the objects that have left the intent log, and tells the
 // replay to keep them. Large writes hardly fill the journal. Without seals their old
 // entries would stay there for months, and a crash would reset all these checksums.
-func (d *Disks) sealAll() {
-	d.syncChecksums(d.table.isUnsealed)
-	d.table.mu.Lock()
-	ids := slices.Collect(maps.Keys(d.table.unsealed))
-	d.table.mu.Unlock()
+func (sy *syncer) sealAll() {
+	sy.syncChecksums(sy.table.isUnsealed)
+	sy.table.mu.Lock()
+	ids := slices.Collect(maps.Keys(sy.table.unsealed))
+	sy.table.mu.Unlock()
 	for _, id := range ids {
-		d.seal(id)
+		sy.seal(id)
 	}
 }
 
 // seal logs that the checksums of an object are durable, unless it has been written again.
 // It does not wait for the record: a lost seal only makes the replay reset good checksums.
-func (d *Disks) seal(id sheep.ObjectID) {
-	t := &d.table
+func (sy *syncer) seal(id sheep.ObjectID) {
+	t := sy.table
 	o, _ := t.acquire(id)
 	defer t.release(o)
 	o.mu.Lock() // the record must precede the object's next intent
 	defer o.mu.Unlock()
 	t.mu.Lock()
-	logged := t.intents[id] != nil
+	logged := t.intents.Has(id)
 	sealed := !logged && !o.checksumsDirty() && !t.outdated[id]
-	if sealed || logged && o.intent <= d.journal.Durable() {
+	if sealed || logged && o.intent <= sy.journal.Durable() {
 		delete(t.unsealed, id)
 	}
 	t.mu.Unlock()
 	if sealed {
-		_, _ = d.journal.Append(&journal.Record{Kind: journal.Sealed, ID: id}) // Health reports a failed journal
+		_, _ = sy.journal.Append(&journal.Record{Kind: journal.Sealed, ID: id}) // Health reports a failed journal
 	}
 }
 
-// resetStaged forgets the checksums of the blocks that a strip's writes up to v touch. No
-// other block can have changed since the label was saved.
-func (f *objectFile) resetStaged(v sheep.StripVersion) {
-	f.strip.mu.RLock()
-	defer f.strip.mu.RUnlock()
-	for _, w := range f.strip.upTo(v) {
-		f.ResetRange(int64(w.Off), int64(w.Len))
+func (t *table) isOutdated(id sheep.ObjectID) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.outdated[id]
+}
+
+// resetOutdated calls resetIfOutdated for the matching objects. match runs under the table's mutex.
+func (sy *syncer) resetOutdated(match func(sheep.ObjectID) bool) {
+	t := sy.table
+	t.mu.Lock()
+	ids := slices.DeleteFunc(slices.Collect(maps.Keys(t.outdated)), func(id sheep.ObjectID) bool { return !match(id) })
+	t.mu.Unlock()
+	work.Each(ids, sy.resetIfOutdated)
+}
+
+// resetIfOutdated resets the checksums of an outdated object and syncs it, or makes it bad. It
+// does not take the object's mutex: at worst it resets checksums that have just been saved.
+func (sy *syncer) resetIfOutdated(id sheep.ObjectID) {
+	t := sy.table
+	if !t.isOutdated(id) {
+		return
 	}
+	d, _ := sy.drives.Locate(id)
+	err := vfs.IgnoreMissing(d.Spares.RetryIfFull(func() error { return sy.files.CatchUp(d, id, drives.WholeCopy, 0) }))
+	if vfs.IsFull(err) || vfs.IsShort(err) {
+		_ = sy.journal.OrFail(err) // the journal keeps naming the object
+		return
+	}
+	if err != nil && t.isOutdated(id) {
+		sy.log.Error("a file cannot be synced: the object must be recovered from other copies", "oid", id, "err", err)
+		t.condemn(id, allChunks)
+		_ = sy.drives.SyncNames() // before a seal; a failure fails the journal
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	delete(t.outdated, id)
 }

@@ -164,8 +164,8 @@ func checkTrash(t *testing.T, s *store.Store, removed map[store.TrashKey]version
 	t.Helper()
 	all := s.Trashed(store.TrashKey{}, false, 1<<30)
 	for _, e := range all {
-		got, want := make([]byte, modelSize), removed[e.TrashKey]
-		if err := s.ReadTrash(e.TrashKey, got, 0); err != nil {
+		got, want := make([]byte, modelSize), removed[e.Key]
+		if err := s.ReadTrash(e.Key, got, 0); err != nil {
 			t.Error(err)
 		}
 		if !bytes.Equal(got, want.data) || e.Epoch != want.epoch {

@@ -1,18 +1,16 @@
 package store
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math"
-	"math/rand/v2"
-	"os"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/store/checksum"
+	"sheepdog/sheep/store/drives"
 	"sheepdog/sheep/store/journal"
+	"sheepdog/sheep/store/objfile"
 	"sheepdog/sheep/store/vfs"
 )
 
@@ -21,16 +19,16 @@ import (
 // that a crash has left.
 
 // create makes the file c with the content w, in place of any other. The caller holds o.mu.
-func (d *Disks) create(o *object, c Copy, w *sheep.Write) (commit Commit, err error) {
+func (ob *objects) create(o *object, c Copy, w *sheep.Write) (commit Commit, err error) {
 	if err = checkRange(w, c.Size); err == nil {
-		err = d.onAnyDisk(o.id, func(k *disk) error {
-			if err := d.admitNew(k, o.id, len(w.Data)); err != nil {
+		err = ob.drives.OnAny(o.id, func(d *drives.Drive) error {
+			if err := ob.space.AdmitNew(d, o.id, len(w.Data)); err != nil {
 				return err
 			}
-			if was, _ := d.locate(o.id); c.Strip != nil || d.partOf(o.id) != wholeCopy || was != k && was != d.nowhere {
-				commit, err = d.createSynced(k, o, c, w)
+			if was, _ := ob.drives.Locate(o.id); c.Strip != nil || ob.drives.PartOf(o.id) != drives.WholeCopy || was != d && ob.drives.Has(o.id) {
+				commit, err = ob.createSynced(d, o, c, w)
 			} else {
-				commit, err = d.createLogged(k, o, c, w)
+				commit, err = ob.createLogged(d, o, c, w)
 			}
 			return err
 		})
@@ -43,57 +41,57 @@ func (d *Disks) create(o *object, c Copy, w *sheep.Write) (commit Commit, err er
 
 // createSynced makes the file as Install does: it is durable before it gets its name.
 // Only the entry in the intent log is left to the Commit.
-func (d *Disks) createSynced(k *disk, o *object, c Copy, w *sheep.Write) (Commit, error) {
-	f, temp, err := d.makeSyncedFile(k, c, func(f vfs.File) error {
-		return writeSparse(f, w.Data, int64(w.Off))
+func (ob *objects) createSynced(d *drives.Drive, o *object, c Copy, w *sheep.Write) (Commit, error) {
+	f, temp, err := ob.files.MakeSynced(d, c, func(f vfs.File) error {
+		return vfs.WriteSparse(f, w.Data, int64(w.Off))
 	})
 	if err != nil {
-		return Commit{}, diskError(err)
+		return Commit{}, drives.Classify(err)
 	}
-	if err := d.publish(context.Background(), o, c, f, temp); err != nil {
+	if err := ob.publish(context.Background(), o, c, f, temp); err != nil {
 		return Commit{}, err
 	}
-	d.table.begin(o, false)
-	return d.record(o, &journal.Record{Kind: journal.Touched, ID: o.id, Epoch: c.Epoch}, true, false, true)
+	ob.table.begin(o, false)
+	return ob.record(o, &journal.Record{Kind: journal.Touched, ID: o.id, Epoch: c.Epoch}, true, false, true)
 }
 
 // createLogged makes a whole copy. Little data goes into a record, from which a replay
 // makes the file again. With more data the Commit syncs the file and its name.
-func (d *Disks) createLogged(k *disk, o *object, c Copy, w *sheep.Write) (Commit, error) {
-	data, off := trimZeroes(w.Data, w.Off)
-	_, err := d.openObject(o)
-	fresh := isMissing(err)
-	f, temp, err := d.makeFile(k, c, func(f vfs.File) error {
-		if err := writeSparse(f, data, int64(off)); err != nil || fresh {
+func (ob *objects) createLogged(d *drives.Drive, o *object, c Copy, w *sheep.Write) (Commit, error) {
+	data, off := vfs.TrimZeroes(w.Data, w.Off)
+	_, err := ob.open(o)
+	fresh := vfs.IsMissing(err)
+	f, temp, err := ob.files.Make(d, c, func(f vfs.File) error {
+		if err := vfs.WriteSparse(f, data, int64(off)); err != nil || fresh {
 			return err
 		}
-		// The new name may reach the disk before the record does. An empty file must
+		// The new name may reach the drive before the record does. An empty file must
 		// not replace the old object then.
-		return cmp.Or(f.Sync(), d.markReplacement(o.id, f))
+		return cmp.Or(f.Sync(), ob.bad.markReplacement(o.id, f))
 	})
 	if err != nil {
-		return Commit{}, diskError(err)
+		return Commit{}, drives.Classify(err)
 	}
 	r := journal.Record{Kind: journal.Create, ID: o.id, Epoch: c.Epoch, Off: off, Arg: uint64(c.Size), Data: data}
 	if len(data) > journal.MaxData {
 		r = journal.Record{Kind: journal.Touched, ID: o.id, Epoch: c.Epoch}
 	}
-	return d.publishUnsynced(o, c, f, temp, &r)
+	return ob.publishUnsynced(o, c, f, temp, &r)
 }
 
 // publishUnsynced makes f, a file of makeFile, the whole copy of o, and logs r. If r is a
 // Touched record, the Commit syncs the file and its name.
-func (d *Disks) publishUnsynced(o *object, c Copy, f *objectFile, temp string, r *journal.Record) (Commit, error) {
-	k, direct := f.disk, r.Kind == journal.Touched
-	if err := k.rename(temp, d.pathOn(k, o.id, wholeCopy)); err != nil {
-		return Commit{}, d.abandon(f, temp, diskError(k.notMissing(err)))
+func (ob *objects) publishUnsynced(o *object, c Copy, f *objfile.File, temp string, r *journal.Record) (Commit, error) {
+	d, direct := f.Drive, r.Kind == journal.Touched
+	if err := d.Rename(temp, ob.drives.PathOn(d, o.id, drives.WholeCopy)); err != nil {
+		return Commit{}, f.Abandon(temp, drives.Classify(d.NotMissing(err)))
 	}
-	f.createdBy.Store(math.MaxUint64) // until the record exists
-	d.swap(o, f, c.Size, c.Epoch, direct)
-	d.table.addIntent(o.id)
-	commit, err := d.record(o, r, true, direct, true)
+	f.CreatedBy.Store(math.MaxUint64) // until the record exists
+	ob.swap(o, f, c.Size, c.Epoch, direct)
+	ob.table.addIntent(o.id)
+	commit, err := ob.record(o, r, true, direct, true)
 	if err == nil {
-		f.createdBy.Store(commit.seq)
+		f.CreatedBy.Store(commit.seq)
 	}
 	if !direct {
 		o.footprint = footprint{creation: commit.seq}
@@ -104,114 +102,93 @@ func (d *Disks) publishUnsynced(o *object, c Copy, f *objectFile, temp string, r
 // swap makes f the file of o, and drops the old file with its staged writes. f has its
 // final name already, or is nil after a removal. The caller holds o.mu and ends the
 // change, as after table.begin.
-func (d *Disks) swap(o *object, f *objectFile, size uint32, epoch sheep.Epoch, direct bool) {
+func (ob *objects) swap(o *object, f *objfile.File, size uint32, epoch sheep.Epoch, direct bool) {
 	if f != nil {
-		d.catalog.Set(o.id, f.disk.entry(f.part, epoch))
+		ob.drives.Catalog.Set(o.id, f.Drive.Entry(f.Part, epoch))
 	} else {
-		d.catalog.Delete(o.id)
+		ob.drives.Catalog.Delete(o.id)
 	}
-	d.staging.drop(d.staging.of(o.id))
-	if old := d.table.replace(o, f, size, epoch, direct); old != nil {
+	ob.staging.DropObject(o.id)
+	if old := ob.table.replace(o, f, size, epoch, direct); old != nil {
 		_ = old.Close() // its content no longer matters
 	}
 }
 
-// makeFile makes the file c under a temporary name, which it returns.
-func (d *Disks) makeFile(k *disk, c Copy, fill func(vfs.File) error) (*objectFile, string, error) {
-	temp := d.tempPath(k, c.ID)
-	file, err := k.fs.Open(temp, os.O_CREATE|os.O_EXCL)
-	if err != nil {
-		return nil, "", k.notMissing(err)
-	}
-	f := d.newObjectFile(file, k)
-	f.File = checksum.New(f.overlay, c.Size, d.era)
-	err = f.Truncate(int64(c.Size))
+// publish durably makes f, a synced file of makeFile, the file of o. The caller holds o.mu.
+//
+// A replay must not apply the old file's records to the new one, so retireRecords comes first.
+func (ob *objects) publish(ctx context.Context, o *object, c Copy, f *objfile.File, temp string) error {
+	err := ob.retireRecords(ctx, o)
 	if err == nil {
-		err = f.SetAttr(epochAttr, encodeEpoch(c.Epoch))
+		err = ob.bad.markReplacement(o.id, f)
 	}
-	if err == nil && c.Strip != nil {
-		f.part = stripPart(c.Strip.Index)
-		f.strip = &strip{id: c.ID, serial: rand.Uint64(), label: *c.Strip, saved: *c.Strip}
-		err = d.writeLabel(f, *c.Strip, f.strip.serial)
+	if err != nil {
+		return f.Abandon(temp, err)
 	}
+	if err := ob.switchFile(o, f, temp, c.Epoch); err != nil {
+		return err
+	}
+	ob.swap(o, f, c.Size, c.Epoch, false)
+	ob.table.installed(o)
+	ob.bad.unlistInstalled(o.id)
+	return nil
+}
+
+// switchFile durably gives the synced file f its name, then enters it into the catalog, and
+// then removes an old file of o under another name. A crash may leave both files: see
+// reconcile and dropDuplicate. After an error f is closed.
+func (ob *objects) switchFile(o *object, f *objfile.File, temp string, epoch sheep.Epoch) error {
+	d, name := f.Drive, ob.drives.PathOn(f.Drive, o.id, f.Part)
+	was, oldName := ob.drives.Locate(o.id)
+	if err := d.Rename(temp, name); err != nil {
+		return f.Abandon(temp, drives.Classify(d.NotMissing(err)))
+	}
+	err := cmp.Or(ob.drives.SyncNames(), d.Tripped())
 	if err == nil {
-		err = fill(f)
+		ob.drives.Catalog.Set(o.id, d.Entry(f.Part, epoch))
+		if ob.drives.Several() {
+			err = ob.drives.SyncNames()
+		}
+	}
+	if err == nil && (was != d || oldName != name) {
+		err = ob.drives.RemoveReplaced(was, oldName)
 	}
 	if err != nil {
-		return nil, "", d.abandon(f, temp, err)
-	}
-	return f, temp, nil
-}
-
-// makeSyncedFile is makeFile for a file that is durable, with its checksums, on return.
-func (d *Disks) makeSyncedFile(k *disk, c Copy, fill func(vfs.File) error) (*objectFile, string, error) {
-	f, temp, err := d.makeFile(k, c, fill)
-	if err != nil {
-		return nil, "", err
-	}
-	if err := errors.Join(f.Save(), f.Sync()); err != nil {
-		return nil, "", d.abandon(f, temp, err)
-	}
-	return f, temp, nil
-}
-
-// abandon closes and removes a file of makeFile, and returns cause.
-func (d *Disks) abandon(f *objectFile, temp string, cause error) error {
-	return errors.Join(cause, f.Close(), ignoreMissing(f.disk.fs.Remove(temp)))
-}
-
-// trimZeroes cuts blocks of zeroes off both ends of p, which goes into an empty file at
-// off.
-func trimZeroes(p []byte, off uint32) ([]byte, uint32) {
-	for len(p) > 0 {
-		n := min(blockSize-int(off%blockSize), len(p))
-		if !isZero(p[:n]) {
-			break
-		}
-		p, off = p[n:], off+uint32(n)
-	}
-	for len(p) > 0 {
-		n := (int(off%blockSize)+len(p)-1)%blockSize + 1
-		n = min(n, len(p))
-		if !isZero(p[len(p)-n:]) {
-			break
-		}
-		p = p[:len(p)-n]
-	}
-	return p, off
-}
-
-// zeroes is what blocks of zeroes are compared with; never written.
-var zeroes [blockSize]byte
-
-func isZero(p []byte) bool { return bytes.Equal(p, zeroes[:len(p)]) }
-
-// writeSparse writes p into a file that is empty there, leaving holes for
-// whole blocks of zeroes.
-func writeSparse(f vfs.File, p []byte, off int64) error {
-	for len(p) > 0 {
-		n, zero := run(p, off)
-		if !zero {
-			if err := vfs.WritePieces(f, p[:n], off); err != nil {
-				return err
-			}
-		}
-		p, off = p[n:], off+int64(n)
+		return errors.Join(err, f.Close())
 	}
 	return nil
 }
 
-// run returns the length of the longest prefix of p whose blocks are all zero or all
-// non-zero.
-func run(p []byte, off int64) (n int, zero bool) {
-	for n < len(p) {
-		m := min(blockSize-int((off+int64(n))%blockSize), len(p)-n)
-		z := isZero(p[n : n+m])
-		if n > 0 && z != zero {
-			break
-		}
-		zero = z
-		n += m
+// retireRecords keeps a replay from applying the present records of o. It makes the file,
+// or its absence, durable and then commits a Synced record. The caller holds o.mu.
+func (ob *objects) retireRecords(ctx context.Context, o *object) error {
+	if err := ob.lazy.finish(o, true); err != nil {
+		return err
 	}
-	return n, zero
+	f, err := ob.open(o)
+	missing := vfs.IsMissing(err)
+	ob.table.mu.Lock()
+	if err != nil && !missing && !o.bad.Load() && !sheep.IsAny(err, objfile.ErrLabel, drives.ErrFault) {
+		ob.table.mu.Unlock()
+		return failure("open", o.id, err)
+	}
+	live := o.touched.Load() >= ob.journal.Tail() && o.touched.Load() > 0
+	upTo := ob.journal.Last()
+	ob.table.mu.Unlock()
+	if !live {
+		return nil
+	}
+	if f != nil {
+		if err := f.Sync(); err != nil {
+			ob.bad.mark(o, f, err) // it is about to be replaced
+		}
+	}
+	if err := ob.drives.SyncNames(); err != nil {
+		return err
+	}
+	seq, err := ob.syncer.logSynced(o, upTo)
+	if err != nil {
+		return err
+	}
+	return ob.journal.Wait(ctx, seq)
 }

@@ -5,7 +5,7 @@ const (
 	DefaultTrash    = defaultTrash
 )
 
-func (s *Store) JournalRecords() uint64 { return s.Disks.journal.Last() }
+func (s *Store) JournalRecords() uint64 { return s.journal.Last() }
 
 // Fail fails the journal.
-func (s *Store) Fail(err error) { _ = s.orFail(err) }
+func (s *Store) Fail(err error) { _ = s.journal.OrFail(err) }

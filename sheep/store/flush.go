@@ -8,55 +8,80 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/wait"
+	"sheepdog/sheep/store/work"
 )
 
-// Flush makes durable every write to vdi that has returned, staged ones included. It fails
-// with sheep.ErrIO while an object of the VDI is bad, because that object may have lost
-// deferred writes.
-func (d *Disks) Flush(ctx context.Context, vdi sheep.VDIID) error {
-	if err := d.enter(); err != nil {
-		return err
+// A Commit lets the caller wait until one change is durable. The caller calls Wait or
+// Notify once. The zero Commit needs no wait: the change is durable or deferred.
+type Commit struct {
+	syncer *syncer
+	id     sheep.ObjectID
+	seq    uint64 // the record that must be durable
+	direct bool   // the object's file needs a sync too
+}
+
+// Pending reports whether there is anything to wait for.
+func (c Commit) Pending() bool { return c.syncer != nil }
+
+// Wait returns nil when the change may be answered. If ctx ends before, the
+// change may still become durable.
+func (c Commit) Wait(ctx context.Context) error {
+	if c.syncer == nil {
+		return nil
 	}
-	defer d.leave()
-	d.writesOf(vdi).flushes.Add(1)
-	return d.flush(ctx, func(id sheep.ObjectID) bool { return id.VDI() == vdi })
-}
-
-// FlushAll makes durable every write that has returned. It fails with
-// sheep.ErrIO while any object is bad.
-func (d *Disks) FlushAll(ctx context.Context) error {
-	if err := d.enter(); err != nil {
-		return err
+	if c.direct {
+		seq, err := c.syncer.syncID(c.id)
+		if err != nil {
+			return err
+		}
+		c.seq = max(c.seq, seq)
 	}
-	defer d.leave()
-	return d.flush(ctx, anyObject)
+	return c.syncer.journal.Wait(ctx, c.seq)
 }
 
-// WriteThrough flushes all writes, and makes every later write a durable one. It cannot be
-// undone. A node calls it when it stops, so that no answered write depends on its memory.
-func (d *Disks) WriteThrough(ctx context.Context) error {
-	d.through.Store(true)
-	d.gate.Lock() // waits for the writes that have missed the flag
-	//lint:ignore SA2001 the lock is a barrier
-	d.gate.Unlock()
-	return d.FlushAll(ctx)
+// Notify is Wait with a callback. done runs before Notify returns or on another goroutine,
+// and must not block.
+func (c Commit) Notify(done func(error)) {
+	switch {
+	case c.syncer == nil:
+		done(nil)
+	case !c.direct:
+		c.syncer.journal.Notify(c.seq, done)
+	default:
+		// A sync of a file takes milliseconds; a goroutine costs nothing
+		// beside it.
+		c.syncer.jobs.Go(func() {
+			seq, err := c.syncer.syncID(c.id)
+			if err != nil {
+				done(err)
+				return
+			}
+			c.syncer.journal.Notify(max(c.seq, seq), done)
+		})
+	}
 }
-
-// WriteOut makes the logged writes that have returned outlive the process, though not the
-// machine. A node calls it before their answers leave, so many of them share one system call.
-func (d *Disks) WriteOut() { d.journal.WriteOut() }
 
 // anyObject matches all objects.
 func anyObject(sheep.ObjectID) bool { return true }
 
+// flushAll implements FlushAll.
+func (sy *syncer) flushAll(ctx context.Context) error {
+	if err := sy.dir.Enter(); err != nil {
+		return err
+	}
+	defer sy.dir.Leave()
+	return sy.flush(ctx, anyObject)
+}
+
 // flush syncs the directly written objects that match, then commits the journal. Logged
 // writes need no sync of their files, because a replay restores them. A bad object does
 // not keep the others from becoming durable.
-func (d *Disks) flush(ctx context.Context, match func(sheep.ObjectID) bool) error {
-	t := &d.table
+func (sy *syncer) flush(ctx context.Context, match func(sheep.ObjectID) bool) error {
+	t := sy.table
 	var objects []*object
 	var bad error
-	d.resetOutdated(match)
+	sy.resetOutdated(match)
 	t.mu.Lock()
 	for o := range t.direct {
 		if match(o.id) {
@@ -71,58 +96,53 @@ func (d *Disks) flush(ctx context.Context, match func(sheep.ObjectID) bool) erro
 		}
 	}
 	t.mu.Unlock()
-	err := d.syncAll(objects, true, syncWorkers)
-	return errors.Join(bad, err, cmp.Or(d.journal.Err(), d.journal.Wait(ctx, d.journal.Last())))
+	err := sy.syncAll(objects, true, work.Workers)
+	return errors.Join(bad, err, cmp.Or(sy.journal.Err(), sy.journal.Wait(ctx, sy.journal.Last())))
 }
 
 // noteDeferred makes flushLoop flush within Config.FlushAge.
-func (d *Disks) noteDeferred() {
-	if !d.deferred.Load() && d.deferred.CompareAndSwap(false, true) {
-		d.wakeFlusher()
+func (sy *syncer) noteDeferred() {
+	if !sy.deferred.Load() && sy.deferred.CompareAndSwap(false, true) {
+		sy.wakeFlusher()
 	}
 }
 
-func (d *Disks) wakeFlusher() { signal(d.wake) }
+func (sy *syncer) wakeFlusher() { wait.Signal(sy.wake) }
 
-// flushLoop flushes deferred writes that no client flushes. It also refills the spare
-// files, and syncs objects when too many files are open.
-func (d *Disks) flushLoop() {
+// flushLoop flushes deferred writes that no client flushes. It also syncs objects
+// when too many files are open.
+func (sy *syncer) flushLoop() {
 	timer := time.NewTimer(0)
 	<-timer.C
 	defer timer.Stop()
-	refill := time.NewTicker(refillAfter)
-	defer refill.Stop()
 	for armed := false; ; {
 		select {
-		case <-d.stop:
+		case <-sy.jobs.Stopping():
 			return
-		case <-d.wake:
-			if d.deferred.Load() && !armed {
-				timer.Reset(d.cfg.FlushAge)
+		case <-sy.wake:
+			if sy.deferred.Load() && !armed {
+				timer.Reset(sy.flushAge)
 				armed = true
 			}
 		case <-timer.C:
 			armed = false
-			d.deferred.Store(false)
-			if err := d.FlushAll(context.Background()); err != nil {
-				d.log.Error("deferred writes could not be made durable", "err", err)
+			sy.deferred.Store(false)
+			if err := sy.flushAll(context.Background()); err != nil {
+				sy.log.Error("deferred writes could not be made durable", "err", err)
 			}
-		case <-refill.C:
-			d.fillSpares()
-			d.allowMoreFiles()
 		}
-		if excess, _ := d.table.excess(); excess && !d.table.evict() && d.enter() == nil {
-			d.syncOld()
-			d.leave()
+		if excess, _ := sy.table.excess(); excess && !sy.table.evict() && sy.dir.Enter() == nil {
+			sy.syncOld()
+			sy.dir.Leave()
 		}
 	}
 }
 
 // syncOld syncs all dirty objects, so that their files can be closed.
-func (d *Disks) syncOld() {
-	d.commitIfStarted() // new files get their checksums only after their records
-	d.syncChecksums(anyObject)
-	t := &d.table
+func (sy *syncer) syncOld() {
+	sy.commitIfStarted() // new files get their checksums only after their records
+	sy.syncChecksums(anyObject)
+	t := sy.table
 	t.mu.Lock()
 	var objects []*object
 	for o := range t.dirty {
@@ -136,16 +156,82 @@ func (d *Disks) syncOld() {
 		}
 	}
 	t.mu.Unlock()
-	err := errors.Join(d.syncAll(objects, d.started, syncWorkers), d.syncAllNames())
-	d.commitIfStarted()
+	err := errors.Join(sy.syncAll(objects, sy.table.started, work.Workers), sy.syncAllNames())
+	sy.commitIfStarted()
 	if err != nil {
-		d.log.Error("objects could not be synced", "err", err)
+		sy.log.Error("objects could not be synced", "err", err)
 	}
 	t.evict()
 }
 
-func (d *Disks) commitIfStarted() {
-	if d.started {
-		_ = d.journal.Wait(context.Background(), d.journal.Last()) // the journal logs its failure
+func (sy *syncer) commitIfStarted() {
+	if sy.table.started {
+		_ = sy.journal.Wait(context.Background(), sy.journal.Last()) // the journal logs its failure
 	}
+}
+
+// release unpins an object, and closes files if too many are open.
+func (sy *syncer) release(o *object) {
+	sy.table.release(o)
+	sy.closeExcess()
+}
+
+// closeExcess closes files if too many are open.
+func (sy *syncer) closeExcess() {
+	excess, far := sy.table.excess()
+	if !excess || sy.table.evict() {
+		return
+	}
+	// Dirty files need a sync first.
+	if far {
+		sy.syncOld()
+	} else {
+		sy.wakeFlusher()
+	}
+}
+
+// checkpoint makes the records up to UpTo unnecessary. Appenders may wait for it with an
+// object's mutex held. So it must neither append nor take such a mutex.
+func (sy *syncer) checkpoint(upTo uint64) error {
+	sy.checkpoints.Lock()
+	defer sy.checkpoints.Unlock()
+	sy.checkpointing.Store(min(upTo, sy.journal.Last())) // Last is 0 during the replay
+	// A write that is applied too early for the spill file makes its strip dirty in time
+	// for the syncs below.
+	if err := sy.spills.Spill(upTo); err != nil {
+		return err
+	}
+	t := sy.table
+	t.mu.Lock()
+	var objects []*object
+	for o := range t.dirty {
+		if o.dirtySince <= upTo || o.file.Strip != nil { // a strip changes after its records
+			o.pins.Add(1)
+			objects = append(objects, o)
+		}
+	}
+	t.mu.Unlock()
+	// A failed sync has marked its object bad, or has failed the journal.
+	_ = sy.syncAll(objects, false, min(work.Workers, len(sy.drives.Working())*max(1, len(objects)/checkpointRounds)))
+	sy.syncChecksums(t.isUnsealed)
+	if err := sy.journal.Err(); err != nil {
+		return err // an overlay may still need the records
+	}
+	if err := t.tombstones.Save(sy.syncAllNames); err != nil {
+		return err // the journal fails
+	}
+	if err := sy.bad.keepMissed(upTo); err != nil {
+		return err
+	}
+	tail := sy.journal.Tail()
+	t.mu.Lock()
+	for id, seq := range t.removed {
+		if seq < tail {
+			delete(t.removed, id)
+		}
+	}
+	t.mu.Unlock()
+	sy.bad.unlistReplaced(upTo)
+	sy.bad.removeUnusedMissed()
+	return sy.spills.RemoveObsolete()
 }

@@ -14,7 +14,9 @@ import (
 	"strconv"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/store/drives"
 	"sheepdog/sheep/store/journal"
+	"sheepdog/sheep/store/storedir"
 	"sheepdog/sheep/store/vfs"
 )
 
@@ -27,7 +29,7 @@ import (
 
 const (
 	missedDir  = "missed"
-	missedFile = "missed.index" // the missedWrites of all bad objects, in the format of the disk list
+	missedFile = "missed.index" // the missedWrites of all bad objects, in the format of the drive list
 
 	// missedAttr marks a list of bad objects that missedFile describes. Earlier versions write
 	// the list alone.
@@ -113,27 +115,27 @@ func (t *table) changedMissed() map[sheep.ObjectID]missedWrites {
 }
 
 // loadMissed reads missedFile, after the list of bad objects.
-func (d *Disks) loadMissed(last lastUse) error {
-	t := &d.table
-	described, err := d.hasMark(badFile, missedAttr)
-	if !described || last == usedByC {
+func (bl *badList) loadMissed(last storedir.LastUse) error {
+	t := bl.table
+	described, err := bl.dir.HasMark(storedir.BadFile, missedAttr)
+	if !described || last == storedir.UsedByC {
 		t.missedUnsaved = true
-		return errors.Join(err, d.saveBad())
+		return errors.Join(err, bl.save())
 	}
-	if err := d.loadJSON(missedFile, &t.missed); err != nil {
-		d.log.Warn("bad objects cannot be caught up from the journal", "err", err)
+	if err := bl.dir.LoadJSON(missedFile, &t.missed); err != nil {
+		bl.log.Warn("bad objects cannot be caught up from the journal", "err", err)
 	}
 	maps.DeleteFunc(t.missed, func(id sheep.ObjectID, _ *missedWrites) bool { return !t.isBad(id) })
 	return nil
 }
 
 // markReplacement durably gives replacementAttr to the new file f, if the object is bad.
-func (d *Disks) markReplacement(id sheep.ObjectID, f vfs.File) error {
-	if !d.table.isBad(id) {
+func (bl *badList) markReplacement(id sheep.ObjectID, f vfs.File) error {
+	if !bl.table.isBad(id) {
 		return nil
 	}
-	if err := cmp.Or(f.SetAttr(replacementAttr, d.table.missedBy(id).mark()), f.Sync()); err != nil {
-		return diskError(err)
+	if err := cmp.Or(f.SetAttr(replacementAttr, bl.table.missedBy(id).mark()), f.Sync()); err != nil {
+		return drives.Classify(err)
 	}
 	return nil
 }
@@ -141,9 +143,9 @@ func (d *Disks) markReplacement(id sheep.ObjectID, f vfs.File) error {
 func (m missedWrites) mark() []byte { return binary.LittleEndian.AppendUint64(nil, m.Serial) }
 
 // keepMissed makes the bad objects independent of the spill files, and of the journal's records
-// up to upTo. The caller holds spills.mu. After an error the journal must fail.
-func (d *Disks) keepMissed(upTo uint64) error {
-	t := &d.table
+// up to UpTo. The caller holds syncer.checkpoints. After an error the journal must fail.
+func (bl *badList) keepMissed(upTo uint64) error {
+	t := bl.table
 	due := make(map[sheep.ObjectID]missedWrites)
 	t.mu.Lock()
 	for id, m := range t.missed {
@@ -155,9 +157,9 @@ func (d *Disks) keepMissed(upTo uint64) error {
 	if len(due) == 0 {
 		return nil
 	}
-	extents, err := d.writeMissed(due, upTo)
+	extents, err := bl.writeMissed(due, upTo)
 	if err != nil {
-		d.log.Error("the journal's writes to bad objects cannot be kept", "objects", len(due), "err", err)
+		bl.log.Error("the journal's writes to bad objects cannot be kept", "objects", len(due), "err", err)
 	}
 	t.mu.Lock()
 	for id, was := range due {
@@ -171,29 +173,29 @@ func (d *Disks) keepMissed(upTo uint64) error {
 	}
 	t.missedUnsaved = true
 	t.mu.Unlock()
-	return d.saveBad()
+	return bl.save()
 }
 
 // writeMissed durably writes the records that due lacks into a new file.
-func (d *Disks) writeMissed(due map[sheep.ObjectID]missedWrites, upTo uint64) (map[sheep.ObjectID]extent, error) {
-	records, err := d.gatherMissed(due, upTo)
+func (bl *badList) writeMissed(due map[sheep.ObjectID]missedWrites, upTo uint64) (map[sheep.ObjectID]extent, error) {
+	records, err := bl.gatherMissed(due, upTo)
 	if err != nil || len(records) == 0 {
 		return nil, err
 	}
 	name, size := path.Join(missedDir, strconv.FormatUint(rand.Uint64(), 16)), int64(0)
 	extents := make(map[sheep.ObjectID]extent, len(records))
 	for _, id := range slices.Sorted(maps.Keys(records)) {
-		records[id] = appendSum(records[id])
+		records[id] = storedir.AppendSum(records[id])
 		extents[id] = extent{name, size, len(records[id])}
 		size += int64(len(records[id]))
 	}
-	return extents, d.spares.retryIfFull(func() error {
-		if err := errors.Join(d.fs.Mkdir(missedDir), d.fs.SyncDir(".")); err != nil {
+	return extents, bl.dir.Spares.RetryIfFull(func() error {
+		if err := errors.Join(bl.dir.FS.Mkdir(missedDir), bl.dir.FS.SyncDir(".")); err != nil {
 			return err
 		}
-		return replaceFile(d.fs, name, os.O_CREATE|os.O_TRUNC, func(f vfs.File) (err error) {
+		return vfs.ReplaceFile(bl.dir.FS, name, os.O_CREATE|os.O_TRUNC, func(f vfs.File) (err error) {
 			for _, id := range slices.Sorted(maps.Keys(records)) {
-				if _, err = (retryingWriter{f, &d.spares}).WriteAt(records[id], extents[id].Off); err != nil {
+				if _, err = bl.dir.Spares.Writer(f).WriteAt(records[id], extents[id].Off); err != nil {
 					break
 				}
 			}
@@ -203,23 +205,20 @@ func (d *Disks) writeMissed(due map[sheep.ObjectID]missedWrites, upTo uint64) (m
 }
 
 // gatherMissed returns the content of the next extent of each object, without the checksum.
-func (d *Disks) gatherMissed(due map[sheep.ObjectID]missedWrites, upTo uint64) (map[sheep.ObjectID][]byte, error) {
+func (bl *badList) gatherMissed(due map[sheep.ObjectID]missedWrites, upTo uint64) (map[sheep.ObjectID][]byte, error) {
 	records := make(map[sheep.ObjectID][]byte)
 	add := func(r *journal.Record) {
 		records[r.ID] = r.Append(binary.LittleEndian.AppendUint64(records[r.ID], r.Seq))
 	}
-	for _, file := range d.spills.files {
-		err := d.readSpill(file, func(r *journal.Record) error {
-			if m, ok := due[r.ID]; ok && !m.Begun {
-				add(r)
-			}
-			return nil
-		})
-		if err != nil {
-			return nil, err
+	err := bl.spills.Scan(func(r *journal.Record) {
+		if m, ok := due[r.ID]; ok && !m.Begun {
+			add(r)
 		}
+	})
+	if err != nil {
+		return nil, err
 	}
-	err := d.journal.Scan(upTo, func(r journal.Record) {
+	err = bl.table.journal.Scan(upTo, func(r journal.Record) {
 		if m, ok := due[r.ID]; r.Kind == journal.Void {
 			clear(records)
 		} else if ok && m.Kept < r.Seq && r.Seq <= m.Last {
@@ -230,15 +229,15 @@ func (d *Disks) gatherMissed(due map[sheep.ObjectID]missedWrites, upTo uint64) (
 }
 
 // readMissed returns the records of extents.
-func (d *Disks) readMissed(extents []extent) (records []journal.Record, err error) {
+func (bl *badList) readMissed(extents []extent) (records []journal.Record, err error) {
 	for _, e := range extents {
-		f, err := d.fs.Open(e.File, 0)
+		f, err := bl.dir.FS.Open(e.File, 0)
 		if err != nil {
 			return nil, err
 		}
 		b := make([]byte, e.Len)
 		_, err = f.ReadAt(b, e.Off)
-		b, ok := cutSum(b)
+		b, ok := storedir.CutSum(b)
 		if err = errors.Join(err, f.Close()); err != nil || !ok {
 			return nil, errors.Join(fmt.Errorf("%s is damaged at offset %d", e.File, e.Off), err)
 		}
@@ -255,17 +254,17 @@ func (d *Disks) readMissed(extents []extent) (records []journal.Record, err erro
 }
 
 // removeUnusedMissed removes the files whose objects are no longer listed. The caller holds
-// spills.mu. A file that stays does no harm.
-func (d *Disks) removeUnusedMissed() {
+// syncer.checkpoints. A file that stays does no harm.
+func (bl *badList) removeUnusedMissed() {
 	used := make(map[string]bool)
-	d.table.mu.Lock()
-	for _, m := range d.table.missed {
+	bl.table.mu.Lock()
+	for _, m := range bl.table.missed {
 		for _, e := range m.Extents {
 			used[path.Base(e.File)] = true
 		}
 	}
-	d.table.mu.Unlock()
-	if names, _ := d.fs.List(missedDir); len(names) > len(used) {
-		_ = removeMatching(d.fs, missedDir, func(name string) bool { return !used[name] })
+	bl.table.mu.Unlock()
+	if names, _ := bl.dir.FS.List(missedDir); len(names) > len(used) {
+		_ = vfs.RemoveMatching(bl.dir.FS, missedDir, func(name string) bool { return !used[name] })
 	}
 }

@@ -1,17 +1,22 @@
 package store
 
 import (
+	"cmp"
 	"container/list"
-	"encoding/binary"
+	"context"
 	"errors"
 	"fmt"
-	"math"
+	"os"
 	"sync"
 	"sync/atomic"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/store/checksum"
-	"sheepdog/sheep/store/overlay"
+	"sheepdog/sheep/store/drives"
+	"sheepdog/sheep/store/journal"
+	"sheepdog/sheep/store/objfile"
+	"sheepdog/sheep/store/space"
+	"sheepdog/sheep/store/staging"
+	"sheepdog/sheep/store/storedir"
 	"sheepdog/sheep/store/vfs"
 )
 
@@ -29,7 +34,7 @@ type object struct {
 	stream    stream    // guarded by mu
 	footprint footprint // guarded by mu
 
-	file  *objectFile // nil if the object is not open, or does not exist
+	file  *objfile.File // nil if the object is not open, or does not exist
 	size  uint32
 	epoch sheep.Epoch
 	bad   atomic.Bool // a sync failed: the content is unknown
@@ -50,42 +55,13 @@ type object struct {
 	used *list.Element // in table.used if file is not nil
 }
 
-// Locks are taken in this order: changing, the gate, an object's mutex, spills.mu, a strip's
-// mutexes, the table's mutex. No holder of the table's mutex waits for the disk.
-
-// An objectFile is the open file of a whole copy or of a strip.
-type objectFile struct {
-	*checksum.File
-	overlay *overlay.File // below the checksums
-	disk    *disk
-	part    part
-	strip   *strip // nil for a whole copy
-	shared  bool   // it shared extents with another file when it was opened or made
-
-	createdBy atomic.Uint64 // the record of the creation, if the file got its name unsynced
-}
-
-// newObjectFile puts an overlay on file. The caller adds the checksums.
-func (d *Disks) newObjectFile(file vfs.File, k *disk) *objectFile {
-	f := &objectFile{disk: k}
-	f.overlay = d.overlays.Wrap(file, f.mayHold)
-	return f
-}
-
-// mayHold admits overwrites of the file's own data to the overlay, because these need no
-// space. A file system that always copies on write takes it from the reserve, which must
-// be untouched. The writes of a strip have been in memory already.
-func (f *objectFile) mayHold(off, n int64) bool {
-	return f.strip == nil && !f.shared && f.disk.room.Load() > 0 && f.disk.works() && f.HasData(off, n)
-}
-
 // evictable reports whether the object is unused and wholly durable, so that the table may
 // forget it.
 func (o *object) evictable(durable uint64) bool {
 	return o.pins.Load() == 0 && !o.unsynced() && o.touched.Load() <= durable
 }
 
-// unsynced reports whether the disk may lack a change of o. The caller holds the table's mutex.
+// unsynced reports whether the drive may lack a change of o. The caller holds the table's mutex.
 func (o *object) unsynced() bool { return o.contentUnsynced() || o.checksumsDirty() }
 
 // contentUnsynced is unsynced without the checksums.
@@ -93,83 +69,84 @@ func (o *object) contentUnsynced() bool {
 	return o.dirtySince != 0 || o.direct || o.attrDirty || o.nameDirty
 }
 
-// lockObject begins a call that needs the object for itself. unlockObject ends the call.
-func (d *Disks) lockObject(id sheep.ObjectID) (*object, error) {
-	if err := d.enter(); err != nil {
+// objects gives a caller one object for itself, and has the steps of which all changes consist.
+type objects struct {
+	dir     *storedir.Dir
+	journal *journal.Journal
+	drives  *drives.Set
+	files   *objfile.Factory
+	staging *staging.Area
+	space   *space.Budget
+	table   *table
+	bad     *badList
+	syncer  *syncer
+	lazy    *lazyClones
+
+	through atomic.Bool // WriteThrough has ended all deferring
+}
+
+// lock begins a call that needs the object for itself. unlockObject ends the call.
+func (ob *objects) lock(id sheep.ObjectID) (*object, error) {
+	if err := ob.dir.Enter(); err != nil {
 		return nil, err
 	}
-	o, _ := d.table.acquire(id)
+	o, _ := ob.table.acquire(id)
 	o.mu.Lock()
 	return o, nil
 }
 
-func (d *Disks) unlockObject(o *object) {
+func (ob *objects) unlock(o *object) {
 	if o.file != nil {
 		o.pins.Add(-1) // an open object stays in the table, so this needs no lock
 	} else {
-		d.table.release(o)
+		ob.table.release(o)
 	}
 	o.mu.Unlock()
-	d.closeExcess()
-	d.leave()
+	ob.syncer.closeExcess()
+	ob.dir.Leave()
 }
 
-// release unpins an object, and closes files if too many are open.
-func (d *Disks) release(o *object) {
-	d.table.release(o)
-	d.closeExcess()
-}
-
-// closeExcess closes files if too many are open.
-func (d *Disks) closeExcess() {
-	excess, far := d.table.excess()
-	if !excess || d.table.evict() {
-		return
-	}
-	// Dirty files need a sync first.
-	if far {
-		d.syncOld()
-	} else {
-		d.wakeFlusher()
-	}
-}
-
-// openObject returns the file of o, and opens it if necessary. The caller holds o.mu.
-func (d *Disks) openObject(o *object) (*objectFile, error) {
+// open returns the file of o, and opens it if necessary. The caller holds o.mu.
+func (ob *objects) open(o *object) (*objfile.File, error) {
 	if o.file != nil {
 		if o.bad.Load() {
 			return nil, errBad
 		}
-		if err := o.file.disk.Tripped(); err != nil {
+		if err := o.file.Drive.Tripped(); err != nil {
 			return nil, err
 		}
 		return o.file, nil
 	}
-	t := &d.table
-	o.assumeRecordsUpTo(d.journal.Last())
+	t := ob.table
+	o.assumeRecordsUpTo(ob.journal.Last())
 	if t.isBad(o.id) {
 		o.bad.Store(true)
 		return nil, errBad
 	}
-	info, f, err := d.openFile(o.id)
+	info, f, err := ob.openFile(o.id)
 	if err == nil {
-		d.staging.attach(o.id, f)
-	} else if isMissing(err) {
-		d.staging.drop(d.staging.of(o.id))
+		f.Strip = ob.staging.Attach(o.id, f.Strip)
+	} else if vfs.IsMissing(err) {
+		ob.staging.DropObject(o.id)
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if isMissing(err) {
+	if vfs.IsMissing(err) {
 		o.assumeRecordsUpTo(t.removed[o.id])
 	}
 	if t.setFile(o, f); f != nil && t.outdated[o.id] {
 		delete(t.outdated, o.id)
-		if t.mark(o, d.started); d.started { // the replay ends with a sync in any case
+		if t.mark(o, ob.table.started); ob.table.started { // the replay ends with a sync in any case
 			o.unlogged.Store(allChunks)
 		}
 	}
 	o.size, o.epoch = info.Size, info.WriteEpoch
 	return f, err
+}
+
+// openFile opens the file of an object outside the table.
+func (ob *objects) openFile(id sheep.ObjectID) (Info, *objfile.File, error) {
+	return ob.files.Open(id, ob.table.isOutdated(id)) // asked first, because resetIfOutdated may run meanwhile
 }
 
 // assumeRecordsUpTo sets the upper bound of all records of o.
@@ -178,57 +155,116 @@ func (o *object) assumeRecordsUpTo(seq uint64) {
 	o.touched.Store(seq)
 }
 
-// openFile opens the file of an object with its checksums and its label.
-func (d *Disks) openFile(id sheep.ObjectID) (Info, *objectFile, error) {
-	outdated := d.table.isOutdated(id) // first, because resetIfOutdated may run meanwhile
-	file, k, err := d.openNamed(id)
-	if err != nil {
-		return Info{}, nil, err
-	}
-	f := d.newObjectFile(file, k)
-	f.part = d.partOf(id)
-	info, err := readInfo(file)
-	if err == nil {
-		f.File, err = checksum.Open(f.overlay, info.Size, d.era)
-	}
-	if err == nil {
-		f.shared, err = file.Shared()
-	}
-	if err == nil && outdated {
-		f.Reset()
-	}
-	if err == nil && f.part != wholeCopy {
-		st := &strip{id: id}
-		st.label, st.serial, err = d.readLabel(f, f.part)
-		f.strip, st.saved = st, st.label
-	}
-	if err != nil {
-		return Info{}, nil, errors.Join(err, file.Close())
-	}
-	return info, f, nil
-}
-
-func readInfo(f vfs.File) (Info, error) {
-	size, err := f.Size()
-	if err != nil {
-		return Info{}, err
-	}
-	if size > math.MaxUint32 {
-		return Info{}, fmt.Errorf("object of %d bytes", size)
-	}
-	info := Info{Size: uint32(size)}
-	attr, err := f.Attr(epochAttr)
-	if len(attr) == 4 {
-		info.WriteEpoch = sheep.Epoch(binary.LittleEndian.Uint32(attr))
-	}
-	return info, err
-}
-
 // openWhole is openObject for callers that need a whole copy.
-func (d *Disks) openWhole(o *object) (*objectFile, error) {
-	f, err := d.openObject(o)
-	if err == nil && f.strip != nil {
+func (ob *objects) openWhole(o *object) (*objfile.File, error) {
+	f, err := ob.open(o)
+	if err == nil && f.Strip != nil {
 		return nil, errIsStrip
 	}
 	return f, err
+}
+
+// lostWithDrive reports whether the open file of o cannot count again when its failed drive
+// returns. The caller holds the table's mutex.
+func (o *object) lostWithDrive() bool {
+	return o.contentUnsynced() || o.file.Strip != nil && o.checksumsDirty()
+}
+
+// openStrip is openObject for callers that need a strip.
+func (ob *objects) openStrip(o *object) (*objfile.File, error) {
+	f, err := ob.open(o)
+	if err == nil && f.Strip == nil {
+		return nil, errIsWhole
+	}
+	return f, err
+}
+
+// goodStrip is openStrip, but returns nil and no error if the object is missing, damaged
+// or a whole copy.
+func (ob *objects) goodStrip(o *object) (*objfile.File, error) {
+	f, err := ob.openStrip(o)
+	if err == nil || vfs.IsMissing(err) || errors.Is(err, sheep.ErrIO) {
+		return f, nil
+	}
+	return nil, drives.Classify(err)
+}
+
+// withFile calls read with the object's file, without the object's mutex. If read returns
+// os.ErrClosed, the file was replaced or removed meanwhile, and withFile starts over.
+func (ob *objects) withFile(id sheep.ObjectID, read func(*objfile.File) error) error {
+	if err := ob.dir.Enter(); err != nil {
+		return err
+	}
+	defer ob.dir.Leave()
+	o, f := ob.table.acquire(id)
+	defer ob.syncer.release(o)
+	for ; ; f = nil {
+		var err error
+		if f == nil {
+			o.mu.Lock()
+			f, err = ob.open(o)
+			o.mu.Unlock()
+		}
+		if err == nil {
+			err = read(f)
+		}
+		if err == nil {
+			return nil
+		}
+		if f == nil || !errors.Is(err, os.ErrClosed) {
+			return failure("read", id, err)
+		}
+	}
+}
+
+// lockForWrite is lockObject that also checks w and makes room in the intent log.
+func (ob *objects) lockForWrite(id sheep.ObjectID, w *sheep.Write) (*object, error) {
+	if w.From != nil || w.Zero != 0 && len(w.Data) != 0 {
+		return nil, sheep.ErrInvalid
+	}
+	o, err := ob.lock(id)
+	if err != nil {
+		return nil, err
+	}
+	if err := cmp.Or(ob.makeRoomForIntent(), ob.lazy.finish(o, w.Create)); err != nil {
+		ob.unlock(o)
+		return nil, err
+	}
+	return o, nil
+}
+
+// makeRoomForIntent flushes if deferred writes fill the intent log, so that it can evict them.
+// Only a failed journal is an error: a bad object must not stop writes to others.
+func (ob *objects) makeRoomForIntent() error {
+	if ob.table.intents.Full() {
+		_ = ob.syncer.flush(context.Background(), anyObject)
+	}
+	return ob.journal.Err()
+}
+
+// failure wraps a drive error in the matching error of package sheep.
+func failure(op string, id sheep.ObjectID, err error) error {
+	return fmt.Errorf("%s %v: %w", op, id, drives.Classify(err))
+}
+
+// checkSameFile returns sheep.ErrIO if the name of o belongs to another file than the open one.
+// The next start would use that other file. The caller holds o.mu.
+func (ob *objects) checkSameFile(o *object) error {
+	if o.file == nil {
+		return nil
+	}
+	named, _, err := ob.drives.OpenNamed(o.id)
+	if err != nil {
+		return failure("open", o.id, err)
+	}
+	defer named.Close()
+	want, err1 := o.file.Inode()
+	got, err2 := named.Inode()
+	if err = errors.Join(err1, err2); err == nil && got != want {
+		err = errors.New("somebody has replaced its file")
+	}
+	if err != nil {
+		return failure("look at", o.id, err)
+	}
+	return nil
 }

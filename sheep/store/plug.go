@@ -1,229 +1,252 @@
 package store
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
-	"os"
-	"path"
-	"path/filepath"
+	"log/slog"
 	"slices"
-	"strings"
+	"sync"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/store/drives"
+	"sheepdog/sheep/store/records"
+	"sheepdog/sheep/store/space"
+	"sheepdog/sheep/store/staging"
+	"sheepdog/sheep/store/storedir"
+	"sheepdog/sheep/store/trash"
+	"sheepdog/sheep/store/work"
 )
 
-// maxDisks is how many disks the answer to MD_INFO can describe.
-const maxDisks = 64
+// A driveManager adds and removes drives, moves their objects, and closes the drives that fail.
+type driveManager struct {
+	log      *slog.Logger
+	dir      *storedir.Dir
+	jobs     *work.Group
+	records  *records.Records
+	drives   *drives.Set
+	staging  *staging.Area
+	trash    *trash.Bin
+	space    *space.Budget
+	table    *table
+	bad      *badList
+	objects  *objects
+	trasher  *trasher
+	replayer *replayer
+	gateway  bool // the node stores no objects
 
-// Plug durably adds the directories at the absolute paths as disks. Objects then move to
-// them in the background. A directory must hold no objects, unless it is a failed disk of
-// this store, even an unplugged one. A draining disk becomes active again.
-// If Plug refuses one path, it adds none.
-func (s *Store) Plug(paths []string) error {
-	if s.cfg.Gateway {
-		return errors.New("this node is a gateway (-g), and stores nothing")
-	}
-	s.changing.Lock()
-	defer s.changing.Unlock()
-	if err := s.releaseFailed(); err != nil {
-		return err
-	}
-	return s.plug(distinct(paths))
+	changing sync.Mutex // serialises changes of the members; taken before the gate
+	moves    moves
 }
 
-// plugConfigured adds the configured disks that are new to the store. The first ones take
-// the place of the home disk, as in C Sheepdog.
-func (s *Store) plugConfigured() error {
-	named := s.configured()
-	if len(named) < len(distinct(s.cfg.Disks)) {
-		s.log.Warn("unplugged disks on the command line are ignored: dog node md plug adds them again", "unplugged", s.list.Unplugged)
+// Plug durably adds the directories at the absolute paths as drives. Objects then move to
+// them in the background. A directory must hold no objects, unless it is a failed drive of
+// this store, even an unplugged one. A draining drive becomes active again.
+// If Plug refuses one path, it adds none.
+func (dm *driveManager) Plug(paths []string) error {
+	if dm.gateway {
+		return errors.New("this node is a gateway (-g), and stores nothing")
 	}
-	fresh := slices.DeleteFunc(slices.Clone(named), func(name string) bool { return s.memberAt(name) != nil })
+	dm.changing.Lock()
+	defer dm.changing.Unlock()
+	if err := dm.releaseFailed(); err != nil {
+		return err
+	}
+	return dm.plug(drives.Distinct(paths))
+}
+
+// plugConfigured adds the configured drives that are new to the store. The first ones take
+// the place of the home drive, as in C Sheepdog.
+func (dm *driveManager) plugConfigured() error {
+	fresh := dm.drives.Fresh()
 	if len(fresh) == 0 {
 		return nil
 	}
-	replacesHome := !s.several.Load() && !slices.Contains(named, s.homePath)
-	if err := s.plug(fresh); err != nil {
+	home := dm.drives.Home()
+	replacesHome := !dm.drives.Several() && !slices.Contains(dm.drives.Configured(), home.Path)
+	if err := dm.plug(fresh); err != nil {
 		return err
 	}
 	if replacesHome {
-		if err := s.Unplug([]string{s.homePath}); err != nil {
-			s.log.Warn("the store directory keeps its objects", "disk", s.homePath, "err", err)
+		if err := dm.Unplug([]string{home.Path}); err != nil {
+			dm.log.Warn("the store directory keeps its objects", "disk", home.Path, "err", err)
 		}
 	}
-	s.finishDrains()
-	conf := s.Config()
+	dm.finishDrains()
+	conf := dm.records.Config()
 	if conf.Ctime != 0 { // a member keeps its weight until dog cluster reweight
 		return nil
 	}
 	conf.Space = 0
-	for _, k := range s.membersWhere((*disk).active) {
-		conf.Space += k.weight
+	for _, d := range dm.drives.MembersWhere((*drives.Drive).Active) {
+		conf.Space += d.Weight
 	}
-	return s.SetConfig(conf)
+	return dm.records.SetConfig(conf)
 }
 
-func (d *Disks) plug(paths []string) error {
-	var disks []*disk
+func (dm *driveManager) plug(paths []string) error {
+	var all []*drives.Drive
 	defer func() {
-		for _, k := range disks {
-			if !slices.Contains(d.members(), k) {
-				k.close()
+		for _, d := range all {
+			if !slices.Contains(dm.drives.Members(), d) {
+				d.Close()
 			}
 		}
 	}()
 	for _, name := range paths {
-		k, err := d.candidate(name, disks)
+		d, err := dm.drives.Candidate(name, all)
 		if err != nil {
 			return fmt.Errorf("disk %s: %w", name, err)
 		}
-		disks = append(disks, k)
+		all = append(all, d)
 	}
-	if err := d.exclusively(func() error { return d.join(disks) }); err != nil {
+	if err := dm.dir.Exclusively(func() error { return dm.join(all) }); err != nil {
 		return err
 	}
-	for _, k := range disks {
-		d.log.Info("a disk is plugged", "disk", k.path, "bytes", k.weight)
+	for _, d := range all {
+		dm.log.Info("a disk is plugged", "disk", d.Path, "bytes", d.Weight)
 	}
-	d.fillSpares()
-	d.moves.request()
+	dm.space.FillSpares()
+	dm.moves.request()
 	return nil
 }
 
-// candidate returns the disk at name, ready to join together with others.
-func (d *Disks) candidate(name string, others []*disk) (*disk, error) {
-	switch k := d.memberAt(name); {
-	case !filepath.IsAbs(name):
-		return nil, errors.New("the path is not absolute")
-	case k != nil && k.active():
-		return nil, fmt.Errorf("it is plugged already: %w", sheep.ErrUnchanged)
-	case k != nil && k.works():
-		return k, nil
-	case k == nil && len(d.members())+len(others) >= maxDisks:
-		return nil, fmt.Errorf("a node has at most %d disks", maxDisks)
-	}
-	for _, k := range append(d.working(), others...) {
-		if strings.HasPrefix(name, k.path+"/") || strings.HasPrefix(k.path, strings.TrimSuffix(name, "/")+"/") {
-			return nil, fmt.Errorf("it overlaps the disk %s", k.path)
+// join makes vetted drives members. The caller holds the gate for writing.
+func (dm *driveManager) join(all []*drives.Drive) error {
+	before := dm.drives.Members()
+	err := dm.drives.Join(all, dm.replayer.applyBacklog)
+	for _, d := range dm.drives.Members() {
+		if !slices.Contains(before, d) {
+			dm.bad.unreadable.add(dm.drives.ObjectsOn(d)...) // recovery looks at the returned copies again
 		}
 	}
-	k, err := d.openDisk(name)
-	if err != nil {
-		return nil, err
-	}
-	k.number = d.list.Last + 1 + uint32(len(others))
-	if err := d.vet(k); err != nil {
-		k.close()
-		return nil, err
-	}
-	return k, nil
+	return err
 }
 
-// vet prepares k if it is empty, or a failed member that returns.
-func (d *Disks) vet(k *disk) error {
-	if isStore, _ := k.fs.Exists(path.Join(k.root, epochDir)); isStore {
-		return errors.New("it is meta-store, the store directory of a node")
+// Unplug durably begins to remove the drives at paths. A failed drive leaves at once. Any other
+// is drained in the background, also after a restart, and leaves Usage when it is empty. If
+// Unplug refuses one path, it removes none.
+func (dm *driveManager) Unplug(paths []string) error {
+	dm.changing.Lock()
+	defer dm.changing.Unlock()
+	var leaving []*drives.Drive
+	for _, name := range drives.Distinct(paths) {
+		d := dm.drives.MemberAt(name)
+		if d == nil {
+			return fmt.Errorf("%s is no disk of this node (see dog node md info): %w", name, sheep.ErrUnchanged)
+		}
+		leaving = append(leaving, d)
 	}
-	_, err := d.recognise(k)
-	returns := err == nil
-	if sheep.IsAny(err, errNoMarker, errDiskIsOlder) {
-		err = cmp.Or(k.checkEmpty(), k.checkNotPrivate())
+	if err := dm.checkRemaining(leaving); err != nil {
+		return err
 	}
-	if err == nil {
-		err = d.setUp(k)
+	failed := dm.drives.MembersWhere(func(d *drives.Drive) bool { return !d.Works() })
+	if err := dm.releaseFailed(); err != nil {
+		return err
+	}
+	defer dm.moves.request()
+	return dm.dir.Exclusively(func() error { return dm.drives.Drain(leaving, failed) }) // every later creation avoids the drives
+}
+
+// checkRemaining returns an error unless the other drives can take the objects of leaving.
+func (dm *driveManager) checkRemaining(leaving []*drives.Drive) error {
+	var need, room uint64
+	remaining := 0
+	for _, d := range dm.drives.Working() {
+		if !d.Active() || slices.Contains(leaving, d) {
+			need += dm.drives.Usage(d).Used
+		} else if c, err := dm.space.Of(d.FS); err == nil {
+			remaining++
+			room += max(c.Free+dm.trash.Bytes(d), c.Reserve) - c.Reserve
+		}
 	}
 	switch {
-	case err != nil:
-		return err
-	case returns: // most stale files go here, while requests go on
-		err = d.reconcile(k, false, 0)
-	}
-	return cmp.Or(err, d.weigh(k))
-}
-
-// checkEmpty returns an error if k has objects, in either layout.
-func (k *disk) checkEmpty() error {
-	for _, dir := range append(k.objectDirs(true), k.root) {
-		names, err := k.fs.List(dir)
-		if err != nil && !isMissing(err) {
-			return err
-		}
-		if slices.ContainsFunc(names, isObjectName) {
-			return errors.New("it holds objects that may be outdated or belong to another store: plug another directory, and " + keepFiles)
-		}
+	case remaining == 0:
+		return errors.New("no disk would remain: plug another one first, or empty the node with dog node drain")
+	case need > room:
+		return fmt.Errorf("%d MiB would have to move, and the other disks have room for %d MiB: plug another one first", need>>20, room>>20)
 	}
 	return nil
 }
 
-// checkNotPrivate returns an error if k is a directory that some store uses for itself.
-func (k *disk) checkNotPrivate() error {
-	parent, base := filepath.Split(k.path)
-	if k.isHome() || !slices.Contains([]string{objectDir, epochDir, journalDir, spareDir, spillDir, trashDir, damagedDir}, base) {
+// finishDrains removes the draining drives that have no objects left.
+func (dm *driveManager) finishDrains() {
+	dm.changing.Lock()
+	defer dm.changing.Unlock()
+	for _, d := range dm.drives.Working() {
+		if d.Active() || len(dm.drives.ObjectsOn(d)) > 0 || dm.trash.Has(d) {
+			continue
+		}
+		if err := dm.dir.Exclusively(func() error { return dm.removeDrained(d) }); err != nil {
+			d.SetStuck(err)
+		}
+	}
+}
+
+// removeDrained removes d if it is still empty. The caller holds the gate for writing.
+func (dm *driveManager) removeDrained(d *drives.Drive) error {
+	if len(dm.drives.ObjectsOn(d)) > 0 { // an Install had chosen the drive before
+		dm.moves.request()
 		return nil
 	}
-	if _, err := os.Stat(filepath.Join(parent, configFile)); err == nil {
-		return fmt.Errorf("it belongs to the store in %s", filepath.Clean(parent))
-	}
-	return nil
+	return dm.drives.RemoveDrained(d)
 }
 
-// enrol durably gives a new disk its marker.
-func (d *Disks) enrol(k *disk) error {
-	if d.list.ID == 0 {
-		d.list.ID = newListID()
+// failureLoop calls releaseFailed after each failure of a drive.
+func (dm *driveManager) failureLoop() {
+	for {
+		select {
+		case <-dm.jobs.Stopping():
+			return
+		case <-dm.drives.Failures():
+		}
+		dm.changing.Lock()
+		_ = dm.releaseFailed() // Health reports a failed store
+		dm.changing.Unlock()
 	}
-	if err := k.spares.retryIfFull(func() error { return k.advance(d.list.ID, os.O_CREATE|os.O_TRUNC) }); err != nil {
+}
+
+// releaseFailed closes the failed drives, and hands their objects to recovery. The caller
+// holds d.changing.
+func (dm *driveManager) releaseFailed() error {
+	if err := dm.dir.Enter(); err != nil {
 		return err
 	}
-	return k.fs.SyncDir(k.root)
-}
-
-// join makes vetted disks members. The caller holds the gate for writing.
-func (d *Disks) join(disks []*disk) error {
-	fresh := slices.DeleteFunc(slices.Clone(disks), func(k *disk) bool { return slices.Contains(d.members(), k) })
-	for _, k := range fresh {
-		if err := d.finishVetting(k); err != nil {
-			return fmt.Errorf("disk %s: %w", k.path, err)
-		}
-	}
-	if !d.several.Load() {
-		if err := d.enrolHome(); err != nil {
+	defer dm.dir.Leave()
+	for _, d := range dm.drives.MembersWhere(func(d *drives.Drive) bool { return !d.Works() }) {
+		if err := dm.drives.SyncNames(); err != nil {
 			return err
 		}
-	}
-	if err := d.syncNames(); err != nil { // the catalog must be durable before the list
-		return err
-	}
-	for _, k := range fresh {
-		if replaced := d.memberAt(k.path); replaced != nil && replaced.number != k.number {
-			d.dropMember(replaced)
+		var open []sheep.ObjectID
+		dm.table.eachOpenOn(d, func(o *object) { open = append(open, o.id) })
+		for _, id := range open {
+			dm.closeLost(id, d)
 		}
-		d.addMember(k)
-		d.loadTrash(k)
-		d.unreadable.add(d.objectsOn(k)...) // recovery looks at the returned copies again
+		dm.trash.ForgetDrive(d)
+		d.Close()
+		dm.bad.unreadable.add(dm.drives.ObjectsOn(d)...)
 	}
-	for _, k := range disks {
-		k.draining.Store(false)
-		k.stuck.Store(nil)
-	}
-	return d.orFail(d.saveDiskList())
-}
-
-// finishVetting marks a new disk, or brings one that returns up to date.
-func (d *Disks) finishVetting(k *disk) error {
-	if d.memberOrFormer(k.number) != d.gone {
-		return cmp.Or(d.reconcile(k, false, 0), d.applyBacklog(k))
-	}
-	return cmp.Or(k.emptyTrash(), d.enrol(k))
-}
-
-// enrolHome prepares a store with only its home disk for further ones.
-func (d *Disks) enrolHome() error {
-	home := d.members()[0]
-	if err := cmp.Or(d.weigh(home), d.enrol(home)); err != nil {
-		return fmt.Errorf("disk %s: %w", home.path, err)
-	}
-	d.several.Store(true)
 	return nil
+}
+
+// closeLost closes the file of an object if it is on the failed drive k.
+func (dm *driveManager) closeLost(id sheep.ObjectID, d *drives.Drive) {
+	t := dm.table
+	o, _ := t.acquire(id)
+	defer t.release(o)
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	f := o.file
+	if f == nil || f.Drive != d {
+		return
+	}
+	t.mu.Lock()
+	if o.lostWithDrive() {
+		t.condemnLocked(id, 0)
+	}
+	t.setFile(o, nil)
+	t.mu.Unlock()
+	if o.bad.Load() {
+		dm.staging.Drop(f.Strip)
+	}
+	_ = f.Close() // the drive has failed already
 }

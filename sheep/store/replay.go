@@ -5,7 +5,10 @@ import (
 	"fmt"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/store/drives"
 	"sheepdog/sheep/store/journal"
+	"sheepdog/sheep/store/objfile"
+	"sheepdog/sheep/store/staging"
 	"sheepdog/sheep/store/vfs"
 )
 
@@ -56,9 +59,9 @@ func (h horizon) touchedEpoch() sheep.Epoch {
 }
 
 // scanJournal returns the horizons, the last Void record, and the number of records.
-func (d *Disks) scanJournal() (horizons map[sheep.ObjectID]horizon, void uint64, records int, err error) {
+func (rp *replayer) scanJournal() (horizons map[sheep.ObjectID]horizon, void uint64, records int, err error) {
 	horizons = make(map[sheep.ObjectID]horizon)
-	err = d.journal.Replay(func(r journal.Record) error {
+	err = rp.journal.Replay(func(r journal.Record) error {
 		records++
 		switch r.Kind {
 		case journal.Void:
@@ -78,47 +81,58 @@ func (d *Disks) scanJournal() (horizons map[sheep.ObjectID]horizon, void uint64,
 
 // replay applies the journal to the objects and makes them durable. It reads the journal
 // twice, because later records decide whether an earlier one still counts.
-func (d *Disks) replay() error {
-	horizons, void, records, err := d.scanJournal()
+func (rp *replayer) replay() error {
+	horizons, void, records, err := rp.scanJournal()
 	if err != nil || records == 0 {
 		return err
 	}
-	d.noteOutdated(horizons)
-	pieces := make(assembly)
-	err = d.journal.Replay(func(r journal.Record) error {
+	rp.noteOutdated(horizons)
+	pieces := make(staging.Assembly)
+	err = rp.journal.Replay(func(r journal.Record) error {
 		if r.Seq < void || r.Kind == journal.Void || r.Kind == journal.Sealed {
 			return nil
 		}
-		d.table.redoRemoval(&r)
-		d.catalog.Raise(r.ID, r.Epoch)
-		k, _ := d.locate(r.ID)
-		if err := k.spares.retryIfFull(func() error { return d.redo(&r, horizons[r.ID], pieces) }); errors.Is(err, errDisk) {
-			return d.missRecord(&r)
+		rp.redoRemoval(&r)
+		rp.drives.Catalog.Raise(r.ID, r.Epoch)
+		d, _ := rp.drives.Locate(r.ID)
+		if err := d.Spares.RetryIfFull(func() error { return rp.redo(&r, horizons[r.ID], pieces) }); errors.Is(err, drives.ErrFault) {
+			return rp.missRecord(&r)
 		} else if err != nil {
 			return fmt.Errorf("replay record %d, %v of %v: %w", r.Seq, r.Kind, r.ID, err)
 		}
 		return nil
 	})
 	if err == nil {
-		err = d.saveBacklogs(horizons)
+		err = rp.saveBacklogs(horizons)
 	}
 	if err != nil {
 		return err
 	}
-	d.log.Info("the journal was replayed", "records", records)
-	return d.checkpoint(^uint64(0))
+	rp.log.Info("the journal was replayed", "records", records)
+	return rp.syncer.checkpoint(^uint64(0))
+}
+
+// redoRemoval replays a record's effect on the tombstones. It also gets the records that
+// the files no longer need.
+func (rp *replayer) redoRemoval(r *journal.Record) {
+	switch r.Kind {
+	case journal.Remove:
+		rp.table.tombstones.Add(r.ID, r.Epoch)
+	case journal.Create, journal.Clone:
+		rp.table.tombstones.Delete(r.ID)
+	}
 }
 
 // redo applies one record, unless it must be skipped.
-func (d *Disks) redo(r *journal.Record, h horizon, pieces assembly) error {
-	t := &d.table
+func (rp *replayer) redo(r *journal.Record, h horizon, pieces staging.Assembly) error {
+	t := rp.table
 	t.mu.Lock()
 	if r.Kind == journal.Intents {
 		for id := range r.IntentIDs {
-			t.touch(id)
+			t.intents.Touch(id)
 		}
 	} else if r.Kind != journal.Synced && r.Kind != journal.Apply {
-		t.touch(r.ID)
+		t.intents.Touch(r.ID)
 	}
 	replaced, listed := t.bad[r.ID]
 	bad := listed && replaced == 0 && !t.supersedesMissed(r)
@@ -127,86 +141,86 @@ func (d *Disks) redo(r *journal.Record, h horizon, pieces assembly) error {
 		return nil
 	}
 	o, _ := t.acquire(r.ID)
-	defer d.release(o)
-	return d.redoOn(o, r, h, pieces)
+	defer rp.syncer.release(o)
+	return rp.redoOn(o, r, h, pieces)
 }
 
 // redoOn applies a record to o, unless a later one makes it void.
-func (d *Disks) redoOn(o *object, r *journal.Record, h horizon, pieces assembly) error {
+func (rp *replayer) redoOn(o *object, r *journal.Record, h horizon, pieces staging.Assembly) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if r.Kind.OfStrip() {
-		return d.redoStrip(o, r, pieces, origin{})
+		return rp.redoStrip(o, r, pieces, staging.Origin{})
 	}
 	if r.Kind == journal.Synced || r.Seq <= h.synced || r.Seq < h.reset {
 		return nil
 	}
 	switch r.Kind {
 	case journal.Create:
-		return d.redoCreate(o, r)
+		return rp.redoCreate(o, r)
 	case journal.Clone:
-		return d.redoClone(o, r)
+		return rp.redoClone(o, r)
 	case journal.Remove:
-		return d.redoRemove(o)
+		return rp.redoRemove(o)
 	}
-	return d.redoWrite(o, r)
+	return rp.redoWrite(o, r)
 }
 
-func (d *Disks) redoCreate(o *object, r *journal.Record) error {
+func (rp *replayer) redoCreate(o *object, r *journal.Record) error {
 	if r.Arg == 0 || r.Arg > 1<<32-1 || uint64(r.Off)+uint64(len(r.Data)) > r.Arg {
 		return fmt.Errorf("%w: %d bytes at %d of %d", journal.ErrMalformed, len(r.Data), r.Off, r.Arg)
 	}
-	if d.partOf(o.id) != wholeCopy { // the replay has skipped the strip's removal
-		if err := d.redoRemove(o); err != nil {
+	if rp.drives.PartOf(o.id) != drives.WholeCopy { // the replay has skipped the strip's removal
+		if err := rp.redoRemove(o); err != nil {
 			return err
 		}
 	}
-	if k, _ := d.locate(o.id); k.works() {
-		return d.redoCreateOn(k, o, r)
+	if d, _ := rp.drives.Locate(o.id); d.Works() {
+		return rp.redoCreateOn(d, o, r)
 	}
-	return d.onAnyDisk(o.id, func(k *disk) error {
-		if err := k.spares.retryIfFull(func() error { return d.redoCreateOn(k, o, r) }); err != nil {
-			return diskError(err)
+	return rp.drives.OnAny(o.id, func(d *drives.Drive) error {
+		if err := d.Spares.RetryIfFull(func() error { return rp.redoCreateOn(d, o, r) }); err != nil {
+			return drives.Classify(err)
 		}
 		return nil
 	})
 }
 
-func (d *Disks) redoCreateOn(k *disk, o *object, r *journal.Record) error {
+func (rp *replayer) redoCreateOn(d *drives.Drive, o *object, r *journal.Record) error {
 	c := Copy{ID: o.id, Size: uint32(r.Arg), Epoch: r.Epoch}
-	f, temp, err := d.makeFile(k, c, func(f vfs.File) error {
-		return writeSparse(f, r.Data, int64(r.Off))
+	f, temp, err := rp.files.Make(d, c, func(f vfs.File) error {
+		return vfs.WriteSparse(f, r.Data, int64(r.Off))
 	})
 	if err != nil {
 		return err
 	}
-	return d.republish(o, c, f, temp)
+	return rp.republish(o, c, f, temp)
 }
 
 // republish makes f, a file of makeFile, the whole copy of o. Its record exists already.
-func (d *Disks) republish(o *object, c Copy, f *objectFile, temp string) error {
-	if err := f.disk.rename(temp, d.pathOn(f.disk, o.id, wholeCopy)); err != nil {
-		return d.abandon(f, temp, err)
+func (rp *replayer) republish(o *object, c Copy, f *objfile.File, temp string) error {
+	if err := f.Drive.Rename(temp, rp.drives.PathOn(f.Drive, o.id, drives.WholeCopy)); err != nil {
+		return f.Abandon(temp, err)
 	}
-	d.swap(o, f, c.Size, c.Epoch, false)
-	d.table.finish(o, 0, false)
+	rp.objects.swap(o, f, c.Size, c.Epoch, false)
+	rp.table.finish(o, 0, false)
 	return nil
 }
 
-func (d *Disks) redoRemove(o *object) error {
-	if err := d.takeAway(o, d.unlink); err != nil && !isMissing(err) {
+func (rp *replayer) redoRemove(o *object) error {
+	if err := rp.objects.takeAway(o, rp.objects.unlink); err != nil && !vfs.IsMissing(err) {
 		return err
 	}
-	d.swap(o, nil, 0, 0, false)
-	d.table.finish(o, 0, false)
+	rp.objects.swap(o, nil, 0, 0, false)
+	rp.table.finish(o, 0, false)
 	return nil
 }
 
 // redoWrite replays a write. It skips a missing object: somebody else has removed its
 // file.
-func (d *Disks) redoWrite(o *object, r *journal.Record) error {
-	f, err := d.openObject(o)
-	if isMissing(err) || errors.Is(err, errLabel) {
+func (rp *replayer) redoWrite(o *object, r *journal.Record) error {
+	f, err := rp.objects.open(o)
+	if vfs.IsMissing(err) || errors.Is(err, objfile.ErrLabel) {
 		return nil
 	}
 	if err != nil {
@@ -219,67 +233,44 @@ func (d *Disks) redoWrite(o *object, r *journal.Record) error {
 	if uint64(w.Off)+uint64(w.Len()) > uint64(o.size) {
 		return nil // a creation that was never answered has replaced the object
 	}
-	d.table.begin(o, false)
-	defer d.table.finish(o, 0, false)
+	rp.table.begin(o, false)
+	defer rp.table.finish(o, 0, false)
 	if err := apply(f, &w); err != nil {
 		return err
 	}
 	if r.Epoch == o.epoch {
 		return nil
 	}
-	return d.setEpoch(o, f, r.Epoch)
+	return rp.objects.setEpoch(o, f, r.Epoch)
 }
 
 // redoStrip applies a record of a strip if the file that it names is still there.
 // The caller holds o.mu.
-func (d *Disks) redoStrip(o *object, r *journal.Record, pieces assembly, from origin) error {
-	if _, err := d.openObject(o); errors.Is(err, errDisk) {
+func (rp *replayer) redoStrip(o *object, r *journal.Record, pieces staging.Assembly, from staging.Origin) error {
+	if _, err := rp.objects.open(o); errors.Is(err, drives.ErrFault) {
 		return err
 	}
-	f, err := d.goodStrip(o)
-	if f == nil || f.strip.serial != r.Serial {
+	f, err := rp.objects.goodStrip(o)
+	if f == nil || f.Strip.Serial() != r.Serial {
 		return err
 	}
-	d.table.beginLogged(o)
-	defer d.table.finish(o, 0, false)
+	rp.table.beginLogged(o)
+	defer rp.table.finish(o, 0, false)
 	if r.Epoch > o.epoch {
-		if err := d.setEpoch(o, f, r.Epoch); err != nil {
+		if err := rp.objects.setEpoch(o, f, r.Epoch); err != nil {
 			return err
 		}
 	}
 	switch r.Kind {
 	case journal.Stage:
-		if w := pieces.add(r); w != nil {
-			d.staging.add(f.strip, r.Version, w, from)
+		if w := pieces.Add(r); w != nil {
+			rp.staging.Add(f.Strip, r.Version, w, from)
 		}
 	case journal.Apply:
-		f.resetStaged(r.Version)
-		_ = d.applyStaged(o, f, r) // the strip turns bad or keeps its writes staged; the store opens
+		f.ResetStaged(r.Version)
+		_ = rp.strips.applyStaged(o, f, r) // the strip turns bad or keeps its writes staged; the store opens
 	case journal.VoidStrip:
-		f.strip.setVoid(r.Version, sheep.FamilyID(r.Arg))
+		f.Strip.SetVoid(r.Version, sheep.FamilyID(r.Arg))
 	}
 	return nil
-}
-
-// An assembly joins the pieces of staged writes. The pieces of one object are in order,
-// with records of other objects between them.
-type assembly map[sheep.ObjectID][]byte
-
-// add returns the write that the Stage record r completes, or nil. A write without its last
-// piece was never durable. One without its first piece has been through a checkpoint.
-func (a assembly) add(r *journal.Record) *sheep.Write {
-	pos, length := int(r.Arg>>32), uint32(r.Arg)
-	if len(r.Data) == 0 {
-		return &sheep.Write{Off: r.Off, Zero: length}
-	}
-	if pos > len(a[r.ID]) {
-		return nil
-	}
-	data := append(a[r.ID][:pos], r.Data...)
-	if len(data) < int(length) {
-		a[r.ID] = data
-		return nil
-	}
-	delete(a, r.ID)
-	return &sheep.Write{Off: r.Off, Data: data}
 }

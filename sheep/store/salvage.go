@@ -8,23 +8,25 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/rpc/report"
+	"sheepdog/sheep/store/objfile"
+	"sheepdog/sheep/store/vfs"
 )
 
 // Doubts returns the ranges in which the object's file, of size bytes, may be wrong. These are the
 // ranges that may lack a write if the object is bad, and else those that cannot be read. The error
 // says why Salvage cannot take the file.
-func (d *Disks) Doubts(id sheep.ObjectID, size uint32) (doubts report.Ranges, err error) {
-	if k, _ := d.locate(id); k != d.nowhere && !k.works() {
-		return nil, fmt.Errorf("%w: its disk %s has failed (%s): run dog node md plug when it works again", sheep.ErrIO, k.path, k.problem())
+func (re *repairer) Doubts(id sheep.ObjectID, size uint32) (doubts report.Ranges, err error) {
+	if d, _ := re.drives.Locate(id); re.drives.Has(id) && !d.Works() {
+		return nil, fmt.Errorf("%w: its disk %s has failed (%s): run dog node md plug when it works again", sheep.ErrIO, d.Path, d.Problem())
 	}
-	if _, err := d.Stat(id); err != nil {
+	if _, err := re.reader.Stat(id); err != nil {
 		return nil, err
 	}
-	if !d.Bad(id) {
-		return d.unreadableRanges(id, size)
+	if !re.table.isBad(id) {
+		return re.unreadableRanges(id, size)
 	}
-	m, err := d.missedByFile(id)
-	if _, rerr := d.readMissed(m.Extents); rerr != nil {
+	m, err := re.missedByFile(id)
+	if _, rerr := re.bad.readMissed(m.Extents); rerr != nil {
 		m.Doubt = allChunks
 	}
 	for i, chunk := uint64(0), uint64(chunkSize(size)); i*chunk < uint64(size); i++ {
@@ -36,15 +38,15 @@ func (d *Disks) Doubts(id sheep.ObjectID, size uint32) (doubts report.Ranges, er
 }
 
 // unreadableRanges reads each block of a good object.
-func (d *Disks) unreadableRanges(id sheep.ObjectID, size uint32) (ranges report.Ranges, err error) {
-	err = d.withFile(id, func(f *objectFile) error {
+func (re *repairer) unreadableRanges(id sheep.ObjectID, size uint32) (ranges report.Ranges, err error) {
+	err = re.objects.withFile(id, func(f *objfile.File) error {
 		ranges = nil
-		var block [blockSize]byte
-		for off := uint32(0); off < size; off += blockSize {
-			n := min(blockSize, size-off)
-			switch err := f.read(size, block[:n], off); {
+		var block [vfs.BlockSize]byte
+		for off := uint32(0); off < size; off += vfs.BlockSize {
+			n := min(vfs.BlockSize, size-off)
+			switch err := f.ReadFull(size, block[:n], off); {
 			case err == nil:
-			case errors.Is(err, os.ErrClosed) || isShort(err) || !f.disk.works():
+			case errors.Is(err, os.ErrClosed) || vfs.IsShort(err) || !f.Drive.Works():
 				return err
 			default:
 				ranges = ranges.Add(uint64(off), uint64(off+n))
@@ -57,15 +59,15 @@ func (d *Disks) unreadableRanges(id sheep.ObjectID, size uint32) (ranges report.
 
 // Salvage durably makes the object's file, of size bytes, good as it is. A bad object first gets
 // the writes that the journal had for it. Blocks with a wrong checksum keep their bytes, and
-// blocks that the disk cannot read become zeroes.
-func (d *Disks) Salvage(id sheep.ObjectID, size uint32) error {
-	err := d.reinstate(id, true)
+// blocks that the drive cannot read become zeroes.
+func (re *repairer) Salvage(id sheep.ObjectID, size uint32) error {
+	err := re.reinstate(id, true)
 	var damaged report.Ranges
 	if err == nil {
-		damaged, err = d.unreadableRanges(id, size)
+		damaged, err = re.unreadableRanges(id, size)
 	}
 	if err == nil && len(damaged) > 0 {
-		err = d.rewrite(id, size)
+		err = re.rewrite(id, size)
 	}
 	if err != nil {
 		return fmt.Errorf("salvage %v: %w", id, err)
@@ -74,27 +76,27 @@ func (d *Disks) Salvage(id sheep.ObjectID, size uint32) error {
 }
 
 // rewrite copies the file of an object into a new one of size bytes, without verifying it.
-func (d *Disks) rewrite(id sheep.ObjectID, size uint32) error {
-	o, err := d.lockObject(id)
+func (re *repairer) rewrite(id sheep.ObjectID, size uint32) error {
+	o, err := re.objects.lock(id)
 	if err != nil {
 		return err
 	}
-	defer d.unlockObject(o)
-	f, err := d.openObject(o)
+	defer re.objects.unlock(o)
+	f, err := re.objects.open(o)
 	if err != nil {
 		return err
 	}
-	return d.recopy(o, f.disk, lenientReader{f}, max(size, o.size))
+	return re.objects.recopy(o, f.Drive, lenientReader{f}, max(size, o.size))
 }
 
 // A lenientReader reads a file below its checksums, and gives zeroes for unreadable blocks.
-type lenientReader struct{ file *objectFile }
+type lenientReader struct{ file *objfile.File }
 
 func (r lenientReader) ReadAt(p []byte, off int64) (int, error) {
-	for pos := 0; pos < len(p); pos += blockSize {
-		block := p[pos:min(pos+blockSize, len(p))]
-		n, err := r.file.overlay.ReadAt(block, off+int64(pos))
-		if err != nil && !errors.Is(err, io.EOF) && (isShort(err) || !r.file.disk.works()) {
+	for pos := 0; pos < len(p); pos += vfs.BlockSize {
+		block := p[pos:min(pos+vfs.BlockSize, len(p))]
+		n, err := r.file.Overlay.ReadAt(block, off+int64(pos))
+		if err != nil && !errors.Is(err, io.EOF) && (vfs.IsShort(err) || !r.file.Drive.Works()) {
 			return pos, err
 		}
 		clear(block[n:])

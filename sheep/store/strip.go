@@ -1,192 +1,218 @@
 package store
 
 import (
+	"context"
 	"errors"
 	"fmt"
-	"os"
-	"slices"
-	"sync"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/store/drives"
 	"sheepdog/sheep/store/journal"
+	"sheepdog/sheep/store/objfile"
+	"sheepdog/sheep/store/space"
+	"sheepdog/sheep/store/staging"
+	"sheepdog/sheep/store/vfs"
 )
-
-// A strip changes in two steps, so that a write which reached too few nodes can be
-// undone. Stage logs the write and keeps it in memory (stage.go). Apply puts it into the
-// file once all nodes have logged it (apply.go). A checkpoint moves the writes that are
-// still staged from the journal to a spill file (spill.go).
 
 var (
 	errIsStrip = fmt.Errorf("%w: this node has a strip, not a whole copy", sheep.ErrIO)
 	errIsWhole = fmt.Errorf("%w: this node has a whole copy, not a strip", sheep.ErrIO)
 )
 
-// A strip is the state in memory of one strip's file. It lives while the file is open or
-// has staged writes.
-type strip struct {
-	id sheep.ObjectID
-
-	// serial is a random number that tells this file from the object's earlier and later
-	// ones. Records carry it, so a replay never applies them to another file.
-	serial uint64
-
-	stable sheep.StripVersion // the newest version that Apply has logged; guarded by the object's mutex
-
-	// mu also covers the content of the file. Checkpoints take it, so its holder must
-	// not wait for the journal.
-	mu      sync.RWMutex
-	label   sheep.StripLabel
-	staged  []stagedWrite // ascending by version, all after label.Applied
-	dropped bool          // the file was replaced, removed or marked bad, and its staged writes are gone
-
-	saving sync.Mutex       // taken before mu
-	saved  sheep.StripLabel // what the file's attribute says
-}
-
-func (st *strip) currentLabel() sheep.StripLabel {
-	st.mu.RLock()
-	defer st.mu.RUnlock()
-	return st.label
-}
-
-// find returns where the write v is or belongs in st.staged. The caller holds mu.
-func (st *strip) find(v sheep.StripVersion) (i int, found bool) {
-	return slices.BinarySearchFunc(st.staged, v, func(w stagedWrite, v sheep.StripVersion) int {
-		return w.Version.Compare(v)
-	})
-}
-
-// upTo returns the staged writes that are not after v. The caller holds mu.
-func (st *strip) upTo(v sheep.StripVersion) []stagedWrite {
-	i, found := st.find(v)
-	if found {
-		i++
-	}
-	return st.staged[:i]
-}
-
-func (st *strip) record(kind journal.Kind, v sheep.StripVersion) journal.Record {
-	return journal.Record{Kind: kind, ID: st.id, Serial: st.serial, Version: v}
-}
-
-// openStrip is openObject for callers that need a strip.
-func (d *Disks) openStrip(o *object) (*objectFile, error) {
-	f, err := d.openObject(o)
-	if err == nil && f.strip == nil {
-		return nil, errIsWhole
-	}
-	return f, err
+// strips has the calls for the strips of erasure-coded objects. See package staging.
+type strips struct {
+	journal *journal.Journal
+	drives  *drives.Set
+	staging *staging.Area
+	space   *space.Budget
+	table   *table
+	bad     *badList
+	syncer  *syncer
+	objects *objects
 }
 
 // CreateStrip makes a strip of size bytes that is zero except for w. It replaces any file
-// of the object. The call waits for the disk, because a crash must leave the strip complete
+// of the object. The call waits for the drive, because a crash must leave the strip complete
 // and labelled, or absent.
-func (d *Disks) CreateStrip(id sheep.ObjectID, size uint32, epoch sheep.Epoch, label sheep.StripLabel, w *sheep.Write) (Commit, error) {
-	o, err := d.lockForWrite(id, w)
+func (ss *strips) CreateStrip(id sheep.ObjectID, size uint32, epoch sheep.Epoch, label sheep.StripLabel, w *sheep.Write) (Commit, error) {
+	o, err := ss.objects.lockForWrite(id, w)
 	if err != nil {
 		return Commit{}, fmt.Errorf("create %v: %w", id, err)
 	}
-	defer d.unlockObject(o)
-	return d.create(o, Copy{ID: id, Size: size, Epoch: epoch, Strip: &label}, w)
+	defer ss.objects.unlock(o)
+	return ss.objects.create(o, Copy{ID: id, Size: size, Epoch: epoch, Strip: &label}, w)
 }
 
 // Strip returns the label and the staged writes of a strip, ascending by version, as they
 // were at one moment. The error is sheep.ErrNoObject if the object has no file. It is
 // sheep.ErrIO for a whole copy and for a bad strip, whose last known label comes with it.
-func (d *Disks) Strip(id sheep.ObjectID) (sheep.StripLabel, []sheep.StagedWrite, error) {
-	o, err := d.lockObject(id)
+func (ss *strips) Strip(id sheep.ObjectID) (sheep.StripLabel, []sheep.StagedWrite, error) {
+	o, err := ss.objects.lock(id)
 	if err != nil {
 		return sheep.StripLabel{}, nil, err
 	}
-	defer d.unlockObject(o)
-	f, err := d.openStrip(o)
+	defer ss.objects.unlock(o)
+	f, err := ss.objects.openStrip(o)
 	if err != nil {
-		return d.lastLabel(o), nil, failure("look at", id, err)
+		return ss.lastLabel(o), nil, failure("look at", id, err)
 	}
-	if err := d.checkSameFileLocked(o); errors.Is(err, sheep.ErrIO) {
-		return d.lastLabel(o), nil, err
+	if err := ss.objects.checkSameFile(o); errors.Is(err, sheep.ErrIO) {
+		return ss.lastLabel(o), nil, err
 	} else if err != nil {
 		return sheep.StripLabel{}, nil, err
 	}
-	st := f.strip
-	st.mu.RLock()
-	defer st.mu.RUnlock()
-	if d.table.isBad(id) { // a failed sync may just have dropped the staged writes
-		return st.label, nil, failure("look at", id, errBad)
+	label, staged := f.Strip.State()
+	if ss.table.isBad(id) { // a failed sync may just have dropped the staged writes
+		return label, nil, failure("look at", id, errBad)
 	}
-	var staged []sheep.StagedWrite
-	for _, w := range st.staged {
-		staged = append(staged, w.StagedWrite)
-	}
-	return st.label, staged, nil
+	return label, staged, nil
 }
 
 // lastLabel returns the label of a bad strip, or the zero label. The caller holds o.mu.
-func (d *Disks) lastLabel(o *object) sheep.StripLabel {
-	if d.partOf(o.id) == wholeCopy {
+func (ss *strips) lastLabel(o *object) sheep.StripLabel {
+	if ss.drives.PartOf(o.id) == drives.WholeCopy {
 		return sheep.StripLabel{}
 	}
 	if o.file != nil {
-		return o.file.strip.currentLabel()
+		return o.file.Strip.Label()
 	}
-	_, f, err := d.openFile(o.id)
+	_, f, err := ss.objects.openFile(o.id)
 	if err != nil {
 		return sheep.StripLabel{}
 	}
 	defer f.Close()
-	return f.strip.label
+	return f.Strip.Label()
 }
 
 // ReadStrip is Read for a strip of size bytes. It lays the staged writes up to the version
-// upTo over the file, and returns the label that the file had during the read.
-func (d *Disks) ReadStrip(id sheep.ObjectID, size uint32, upTo sheep.StripVersion, p []byte, off uint32) (label sheep.StripLabel, err error) {
-	err = d.withFile(id, func(f *objectFile) error {
-		st := f.strip
-		if st == nil {
+// UpTo over the file, and returns the label that the file had during the read.
+func (ss *strips) ReadStrip(id sheep.ObjectID, size uint32, upTo sheep.StripVersion, p []byte, off uint32) (label sheep.StripLabel, err error) {
+	err = ss.objects.withFile(id, func(f *objfile.File) (err error) {
+		if f.Strip == nil {
 			return errIsWhole
 		}
-		st.mu.RLock()
-		defer st.mu.RUnlock()
-		if st.dropped {
-			return os.ErrClosed
-		}
-		label = st.label
-		if err := f.read(size, p, off); err != nil {
-			return err
-		}
-		for _, w := range st.upTo(upTo) {
-			w.overlay(p, off)
-		}
-		return nil
+		label, err = f.Strip.Read(p, off, upTo, func() error { return f.ReadFull(size, p, off) })
+		return err
 	})
 	return label, err
 }
 
 // Void sets the fields Void and Trash of a strip's label. They are durable when the Commit
-// is. Void works on a full disk.
-func (d *Disks) Void(id sheep.ObjectID, v sheep.StripVersion, trash sheep.FamilyID) (Commit, error) {
-	o, err := d.lockObject(id)
+// is. Void works on a full drive.
+func (ss *strips) Void(id sheep.ObjectID, v sheep.StripVersion, trash sheep.FamilyID) (Commit, error) {
+	o, err := ss.objects.lock(id)
 	if err != nil {
 		return Commit{}, err
 	}
-	defer d.unlockObject(o)
-	f, err := d.openStrip(o)
-	if err := errors.Join(err, d.journal.Err()); err != nil {
+	defer ss.objects.unlock(o)
+	f, err := ss.objects.openStrip(o)
+	if err := errors.Join(err, ss.journal.Err()); err != nil {
 		return Commit{}, failure("void", id, err)
 	}
-	newIntent := d.table.begin(o, false)
-	f.strip.setVoid(v, trash)
-	r := f.strip.record(journal.VoidStrip, v)
+	newIntent := ss.table.begin(o, false)
+	f.Strip.SetVoid(v, trash)
+	r := f.Strip.Record(journal.VoidStrip, v)
 	r.Arg = uint64(trash)
-	c, err := d.record(o, &r, newIntent, false, true)
+	c, err := ss.objects.record(o, &r, newIntent, false, true)
 	if err != nil {
 		return Commit{}, fmt.Errorf("void %v: %w", id, err)
 	}
 	return c, nil
 }
 
-func (st *strip) setVoid(v sheep.StripVersion, trash sheep.FamilyID) {
-	st.mu.Lock()
-	defer st.mu.Unlock()
-	st.label.Void, st.label.Trash = v, trash
+// errCheckpointed means that a checkpoint is freeing a record whose effect is not in place.
+var errCheckpointed = errors.New("a checkpoint has overtaken the record")
+
+// Apply advances strips to stable versions. It first makes the new versions durable, with
+// one commit for all. Then it puts the staged writes up to each version into the file.
+//
+// Apply skips an entry if the object is no good strip, has reached the version, or knows
+// nothing of the version's term. A strip that cannot be written turns bad. The error is
+// then sheep.ErrIO, and the other entries still take effect. A full drive only delays an
+// entry, with sheep.ErrNoSpace.
+func (ss *strips) Apply(ctx context.Context, stable []sheep.StableVersion) error {
+	var failed error
+	for len(stable) > 0 {
+		records := make([]journal.Record, 0, len(stable))
+		for _, v := range stable {
+			r, err := ss.logApply(v)
+			if err != nil {
+				failed = fmt.Errorf("apply %v to %v: %w", v.Version, v.ID, err)
+			} else if r.Seq != 0 {
+				records = append(records, r)
+			}
+		}
+		if len(records) == 0 {
+			break
+		}
+		if err := ss.journal.Wait(ctx, records[len(records)-1].Seq); err != nil {
+			return fmt.Errorf("apply staged writes: %w", err)
+		}
+		stable = nil
+		for _, r := range records {
+			if err := ss.finishApply(&r); errors.Is(err, errCheckpointed) {
+				stable = append(stable, sheep.StableVersion{ID: r.ID, Version: r.Version})
+			} else if err != nil {
+				failed = fmt.Errorf("apply %v to %v: %w", r.Version, r.ID, err)
+			}
+		}
+	}
+	return failed
+}
+
+// logApply appends the record for v and returns it. Its Seq is 0 if Apply skips v.
+func (ss *strips) logApply(v sheep.StableVersion) (r journal.Record, err error) {
+	o, err := ss.objects.lock(v.ID)
+	if err != nil {
+		return r, err
+	}
+	defer ss.objects.unlock(o)
+	f, err := ss.objects.goodStrip(o)
+	if f == nil || !f.Strip.Stabilize(v.Version) {
+		return r, err
+	}
+	r = f.Strip.Record(journal.Apply, v.Version)
+	r.Seq, err = ss.journal.Append(&r)
+	return r, err
+}
+
+// finishApply carries out a durable record, unless its strip was replaced meanwhile.
+func (ss *strips) finishApply(r *journal.Record) error {
+	o, err := ss.objects.lock(r.ID)
+	if err != nil {
+		return err
+	}
+	defer ss.objects.unlock(o)
+	f, err := ss.objects.goodStrip(o)
+	if f == nil || f.Strip.Serial() != r.Serial {
+		return err
+	}
+	ss.table.beginLogged(o)
+	defer ss.table.finish(o, 0, false)
+	return ss.applyStaged(o, f, r)
+}
+
+// applyStaged does what the Apply record r says. The caller holds o.mu and has marked o
+// dirty. So a checkpoint that begins after the test of r.Seq syncs the result.
+func (ss *strips) applyStaged(o *object, f *objfile.File, r *journal.Record) error {
+	check := func() error {
+		if r.Seq <= ss.syncer.checkpointing.Load() {
+			return errCheckpointed
+		}
+		return nil
+	}
+	return ss.staging.Apply(f.Strip, r.Version, check, func(w *sheep.Write) error {
+		err := checkRange(w, o.size)
+		if err == nil {
+			err = f.Drive.Spares.RetryIfFull(func() error { return apply(f, w) })
+		}
+		switch {
+		case err == nil:
+			return nil
+		case vfs.IsFull(err) || vfs.IsShort(err):
+			return drives.Classify(err)
+		}
+		ss.bad.list(o, f, err)
+		return fmt.Errorf("%w: %v", errBad, err)
+	})
 }

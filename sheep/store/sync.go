@@ -4,47 +4,71 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math"
 	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/store/drives"
 	"sheepdog/sheep/store/fdcache"
+	"sheepdog/sheep/store/journal"
+	"sheepdog/sheep/store/objfile"
+	"sheepdog/sheep/store/staging"
+	"sheepdog/sheep/store/storedir"
+	"sheepdog/sheep/store/work"
 )
 
 // A sync runs without the object's mutex, so writes go on meanwhile. It takes a snapshot
 // of the object's counters first. If they are unchanged afterwards, the object is clean.
 // Otherwise the sync counts only for the records up to the snapshot.
 
-// syncWorkers is how many files the store syncs at once. The file system commits them
-// together.
-const syncWorkers = 8
-
 // checkpointRounds is the least number of steps in which a checkpoint syncs its files. Commits of
-// the journal wait behind each step in the disk's queue. With few files, eight syncs at once made
+// the journal wait behind each step in the drive's queue. With few files, eight syncs at once made
 // the slowest writes five times slower at the same rate.
 const checkpointRounds = 32
 
-// maxBulk is how many files share one sync of their disk. A file that is written during that
+// maxBulk is how many files share one sync of their drive. A file that is written during that
 // sync needs its own after all, and commits of the journal queue behind it.
 const maxBulk = 1024
 
+// A syncer makes the files of objects durable.
+type syncer struct {
+	log      *slog.Logger
+	dir      *storedir.Dir
+	jobs     *work.Group
+	journal  *journal.Journal
+	drives   *drives.Set
+	files    *objfile.Factory
+	spills   *staging.Spills
+	table    *table
+	bad      *badList
+	flushAge time.Duration
+
+	checkpoints   sync.Mutex    // held for a whole checkpoint; also guards spills and the files in missedDir
+	checkpointing atomic.Uint64 // the last record that a checkpoint has begun to free
+	objectSyncs   atomic.Uint64 // so far
+	deferred      atomic.Bool   // flushLoop has deferred writes to flush
+	wake          chan struct{} // buffered; wakes flushLoop
+}
+
 // syncID makes the file of id durable. It returns a record that the caller must wait for,
 // or a replay may overwrite the file.
-func (d *Disks) syncID(id sheep.ObjectID) (uint64, error) {
-	if err := d.enter(); err != nil {
+func (sy *syncer) syncID(id sheep.ObjectID) (uint64, error) {
+	if err := sy.dir.Enter(); err != nil {
 		return 0, err
 	}
-	defer d.leave()
-	d.resetIfOutdated(id)
-	o, _ := d.table.acquire(id)
-	defer d.release(o)
-	if err := d.syncObject(o, true); err != nil {
+	defer sy.dir.Leave()
+	sy.resetIfOutdated(id)
+	o, _ := sy.table.acquire(id)
+	defer sy.release(o)
+	if err := sy.syncObject(o, true); err != nil {
 		return 0, err
 	}
-	return d.journal.Last(), nil // not before the Synced record
+	return sy.journal.Last(), nil // not before the Synced record
 }
 
 // A snapshot is the state of an object just before a sync.
@@ -63,37 +87,37 @@ type snapshot struct {
 // A replay of older records must not overwrite a direct write. So with mark, syncObject
 // appends a Synced record after the sync. The direct write is durable only when that
 // record is.
-func (d *Disks) syncObject(o *object, mark bool) error {
+func (sy *syncer) syncObject(o *object, mark bool) error {
 	for {
-		f, snap, err := d.snapshot(o)
+		f, snap, err := sy.snapshot(o)
 		if err != nil {
 			return fmt.Errorf("sync %v: %w", o.id, err)
 		}
 		if f == nil {
 			return nil
 		}
-		err = d.syncFile(f, snap.attr)
+		err = sy.syncFile(f, snap.attr)
 		if errors.Is(err, os.ErrClosed) {
 			continue // the file was replaced or removed meanwhile
 		}
 		if err != nil {
-			d.markBad(o, f, err)
+			sy.bad.mark(o, f, err)
 			return failure("sync", o.id, err)
 		}
-		if err := d.finishDirect(o, f, snap, mark); err != nil {
+		if err := sy.finishDirect(o, f, snap, mark); err != nil {
 			return fmt.Errorf("sync %v: %w", o.id, err)
 		}
-		d.table.synced(o, f, snap, mark)
-		d.objectSyncs.Add(1)
+		sy.table.synced(o, f, snap, mark)
+		sy.objectSyncs.Add(1)
 		return nil
 	}
 }
 
 // syncFile makes the content of f durable, with attr also the write epoch, and a strip's
 // label in any case. Checksums that wait in the attribute share the sync.
-func (d *Disks) syncFile(f *objectFile, attr bool) error {
-	if f.strip != nil {
-		if err := d.saveAttrs(f); err != nil {
+func (sy *syncer) syncFile(f *objfile.File, attr bool) error {
+	if f.Strip != nil {
+		if err := sy.saveAttrs(f); err != nil {
 			return err
 		}
 	} else if !attr && !f.Saved() {
@@ -103,20 +127,20 @@ func (d *Disks) syncFile(f *objectFile, attr bool) error {
 }
 
 // saveAttrs writes the checksums of f, and the label of a strip, for the next Sync.
-func (d *Disks) saveAttrs(f *objectFile) error {
-	if f.strip != nil {
-		if err := d.saveLabel(f); err != nil {
+func (sy *syncer) saveAttrs(f *objfile.File) error {
+	if f.Strip != nil {
+		if err := sy.saveLabel(f); err != nil {
 			return err
 		}
 	}
-	return d.saveChecksums(f)
+	return sy.saveChecksums(f)
 }
 
 // snapshot returns the file of o, nil if it needs no sync, and what the sync
 // will make durable. A change is applied before its record is appended.
-func (d *Disks) snapshot(o *object) (*objectFile, snapshot, error) {
-	d.table.mu.Lock()
-	defer d.table.mu.Unlock()
+func (sy *syncer) snapshot(o *object) (*objfile.File, snapshot, error) {
+	sy.table.mu.Lock()
+	defer sy.table.mu.Unlock()
 	switch {
 	case o.bad.Load():
 		return nil, snapshot{}, errBad
@@ -124,10 +148,10 @@ func (d *Disks) snapshot(o *object) (*objectFile, snapshot, error) {
 		return nil, snapshot{}, nil
 	}
 	return o.file, snapshot{
-		upTo:    d.journal.Last(),
+		upTo:    sy.journal.Last(),
 		changes: o.changes,
 		quiet:   o.writers.Load() == 0,
-		live:    o.logged.Load() >= d.journal.Tail(),
+		live:    o.logged.Load() >= sy.journal.Tail(),
 		attr:    o.attrDirty,
 		name:    o.nameDirty && o.direct,
 		direct:  o.direct,
@@ -136,22 +160,22 @@ func (d *Disks) snapshot(o *object) (*objectFile, snapshot, error) {
 
 // finishDirect follows the sync of a direct write: it syncs a new name and appends the
 // Synced record.
-func (d *Disks) finishDirect(o *object, f *objectFile, snap snapshot, mark bool) error {
+func (sy *syncer) finishDirect(o *object, f *objfile.File, snap snapshot, mark bool) error {
 	if snap.name {
-		if err := cmp.Or(d.syncNames(), f.disk.Tripped()); err != nil {
+		if err := cmp.Or(sy.drives.SyncNames(), f.Drive.Tripped()); err != nil {
 			return err
 		}
 	}
 	if !mark || !snap.direct || !snap.live {
 		return nil
 	}
-	_, err := d.logSynced(o, snap.upTo)
+	_, err := sy.logSynced(o, snap.upTo)
 	return err
 }
 
 // synced records a successful sync of f. The object stays dirty if it has changed since
 // snap.
-func (t *table) synced(o *object, f *objectFile, snap snapshot, mark bool) {
+func (t *table) synced(o *object, f *objfile.File, snap snapshot, mark bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if o.file != f {
@@ -175,65 +199,16 @@ func (t *table) synced(o *object, f *objectFile, snap snapshot, mark bool) {
 	}
 }
 
-// checkpoint makes the records up to upTo unnecessary. Appenders may wait for it with an
-// object's mutex held. So it must neither append nor take such a mutex.
-func (d *Disks) checkpoint(upTo uint64) error {
-	d.spills.mu.Lock()
-	defer d.spills.mu.Unlock()
-	d.checkpointing.Store(min(upTo, d.journal.Last())) // Last is 0 during the replay
-	// A write that is applied too early for the spill file makes its strip dirty in time
-	// for the syncs below.
-	if err := d.spill(upTo); err != nil {
-		return err
-	}
-	t := &d.table
-	t.mu.Lock()
-	var objects []*object
-	for o := range t.dirty {
-		if o.dirtySince <= upTo || o.file.strip != nil { // a strip changes after its records
-			o.pins.Add(1)
-			objects = append(objects, o)
-		}
-	}
-	t.mu.Unlock()
-	// A failed sync has marked its object bad, or has failed the journal.
-	_ = d.syncAll(objects, false, min(syncWorkers, len(d.working())*max(1, len(objects)/checkpointRounds)))
-	d.syncChecksums(t.isUnsealed)
-	if err := d.journal.Err(); err != nil {
-		return err // an overlay may still need the records
-	}
-	// The tombstones are copied first. So the sync of the names covers every creation that
-	// has cleared one.
-	tombstones := d.table.changedRemovals()
-	if err := d.syncAllNames(); err != nil {
-		return err
-	}
-	if err := cmp.Or(d.saveRemovals(tombstones), d.keepMissed(upTo)); err != nil {
-		return err // the journal fails
-	}
-	tail := d.journal.Tail()
-	t.mu.Lock()
-	for id, seq := range t.removed {
-		if seq < tail {
-			delete(t.removed, id)
-		}
-	}
-	t.mu.Unlock()
-	d.unlistReplaced(upTo)
-	d.removeUnusedMissed()
-	return d.removeObsoleteSpills()
-}
-
 // syncAll calls syncObject for pinned objects, and releases them.
-func (d *Disks) syncAll(objects []*object, mark bool, workers int) error {
+func (sy *syncer) syncAll(objects []*object, mark bool, workers int) error {
 	var mu sync.Mutex
 	var errs []error
-	slices.SortFunc(objects, func(a, b *object) int { return cmp.Compare(a.id, b.id) }) // neighbours are often close on the disk
+	slices.SortFunc(objects, func(a, b *object) int { return cmp.Compare(a.id, b.id) }) // neighbours are often close on the drive
 	for some := range slices.Chunk(objects, maxBulk) {
-		d.syncInBulk(some)
-		withWorkers(workers, some, func(o *object) {
-			defer d.table.release(o)
-			if err := d.syncObject(o, mark); err != nil {
+		sy.syncInBulk(some)
+		work.EachWith(workers, some, func(o *object) {
+			defer sy.table.release(o)
+			if err := sy.syncObject(o, mark); err != nil {
 				mu.Lock()
 				defer mu.Unlock()
 				errs = append(errs, err)
@@ -243,35 +218,52 @@ func (d *Disks) syncAll(objects []*object, mark bool, workers int) error {
 	return errors.Join(errs...)
 }
 
-// syncInBulk spares many pinned objects the cost of their own syncs, if their disks can do
+// syncInBulk spares many pinned objects the cost of their own syncs, if their drives can do
 // that. These syncs must still follow, and they report the failures.
-func (d *Disks) syncInBulk(objects []*object) {
+func (sy *syncer) syncInBulk(objects []*object) {
 	if len(objects) < fdcache.MinSyncAll {
 		return
 	}
 	for _, o := range objects {
-		if f, _, _ := d.snapshot(o); f != nil {
-			_ = f.overlay.WriteOut()
+		if f, _, _ := sy.snapshot(o); f != nil {
+			_ = f.Overlay.WriteOut()
 		}
 	}
-	inParallel(d.working(), func(k *disk) { _ = k.fs.SyncAll(math.MaxInt64) })
+	work.Each(sy.drives.Working(), func(d *drives.Drive) { _ = d.FS.SyncAll(math.MaxInt64) })
 }
 
-// inParallel is withWorkers for syncWorkers.
-func inParallel[T any](items []T, fn func(T)) { withWorkers(syncWorkers, items, fn) }
+// saveLabel brings the attribute of a strip up to date. The next Sync makes it durable.
+func (sy *syncer) saveLabel(f *objfile.File) error {
+	return f.Strip.SaveLabel(func(label sheep.StripLabel, applied bool) error {
+		if applied { // a replay repairs neither data nor checksums of these writes
+			if err := errors.Join(sy.saveChecksums(f), f.Sync()); err != nil {
+				return err
+			}
+		}
+		return f.Drive.Spares.RetryIfFull(func() error { return sy.files.WriteLabel(f, label, f.Strip.Serial()) })
+	})
+}
 
-// withWorkers calls fn for all items on up to so many goroutines, the caller's included.
-func withWorkers[T any](workers int, items []T, fn func(T)) {
-	var taken atomic.Int64
-	work := func() {
-		for i := taken.Add(1); i <= int64(len(items)); i = taken.Add(1) {
-			fn(items[i-1])
+// syncAllNames is SyncCatalog that also clears nameDirty, so that the files may be closed.
+func (sy *syncer) syncAllNames() error {
+	t := sy.table
+	files := make(map[*object]*objfile.File)
+	t.mu.Lock()
+	for _, o := range t.objects {
+		if o.nameDirty {
+			files[o] = o.file
 		}
 	}
-	var wg sync.WaitGroup
-	for range min(len(items), workers) - 1 {
-		wg.Go(work)
+	t.mu.Unlock()
+	if err := sy.drives.SyncCatalog(); err != nil {
+		return err
 	}
-	work()
-	wg.Wait()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for o, f := range files {
+		if o.file == f {
+			o.nameDirty = false
+		}
+	}
+	return nil
 }

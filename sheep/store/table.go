@@ -3,12 +3,15 @@ package store
 import (
 	"container/list"
 	"errors"
-	"os"
 	"sync"
 	"sync/atomic"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/store/drives"
+	"sheepdog/sheep/store/intent"
 	"sheepdog/sheep/store/journal"
+	"sheepdog/sheep/store/objfile"
+	"sheepdog/sheep/store/tombstone"
 )
 
 // A table holds the objects in use, with their open files.
@@ -19,14 +22,12 @@ import (
 // have a descriptor: see package fdcache.
 type table struct {
 	journal    *journal.Journal // set once, before the first use
-	maxIntents int
+	tombstones *tombstone.Set   // set once, like the next two
 	maxOpen    int64
+	started    bool // the replay is over
 
-	// These change under mu. Every write reads them without it.
-	open        atomic.Int64 // used.Len()
-	intentsFull atomic.Bool  // the intent log has twice its size, because it could evict nothing
-
-	badUnsaved atomic.Bool // the next syncNames saves the list of bad objects
+	open       atomic.Int64 // used.Len(); changes under mu
+	badUnsaved atomic.Bool  // the next SyncNames saves the list of bad objects
 
 	mu       countedMutex
 	objects  map[sheep.ObjectID]*object
@@ -36,20 +37,13 @@ type table struct {
 	removed  map[sheep.ObjectID]uint64        // removed objects that the journal may name, with the record
 	bad      map[sheep.ObjectID]uint64        // see bad.go
 	missed   map[sheep.ObjectID]*missedWrites // of objects in bad
-	failures map[sheep.VDIID]uint64           // see Disks.Failures
+	failures map[sheep.VDIID]uint64           // see Store.Failures
 
 	missedUnsaved bool // missedFile is outdated
 
-	tombstones        map[sheep.ObjectID]sheep.Epoch // see removals.go
-	tombstonesChanged bool                           // removedFile is outdated
-	healed            sheep.Epoch                    // only removals after this epoch leave tombstones
-
-	intents     map[sheep.ObjectID]*list.Element
-	unsealed    map[sheep.ObjectID]bool // objects that have left the intent log since sealAll
-	outdated    map[sheep.ObjectID]bool // see outdated.go; none of them is open
-	intentOrder list.List               // of *intent, the latest first
-	now         Tick
-	aged, idle  Tick // the last call of AgeIntents, and the one before
+	intents  *intent.Log
+	unsealed map[sheep.ObjectID]bool // objects that have left the intent log since sealAll
+	outdated map[sheep.ObjectID]bool // see checksums.go; none of them is open
 }
 
 // A countedMutex counts its acquisitions. All requests share the table's mutex, so a test
@@ -64,26 +58,26 @@ func (m *countedMutex) Lock() {
 	m.locks++
 }
 
-func (t *table) init(cfg Config) {
-	t.maxIntents = cfg.MaxIntents
-	t.maxOpen = int64(cfg.MaxOpen)
-	t.objects = make(map[sheep.ObjectID]*object)
-	t.dirty = make(map[*object]struct{})
-	t.direct = make(map[*object]struct{})
-	t.removed = make(map[sheep.ObjectID]uint64)
-	t.bad = make(map[sheep.ObjectID]uint64)
-	t.missed = make(map[sheep.ObjectID]*missedWrites)
-	t.tombstones = make(map[sheep.ObjectID]sheep.Epoch)
-	t.intents = make(map[sheep.ObjectID]*list.Element)
-	t.unsealed = make(map[sheep.ObjectID]bool)
-	t.outdated = make(map[sheep.ObjectID]bool)
-	t.used.Init()
-	t.intentOrder.Init()
+func newTable(cfg Config, tombstones *tombstone.Set) *table {
+	t := &table{
+		tombstones: tombstones,
+		maxOpen:    int64(cfg.MaxOpen),
+		objects:    make(map[sheep.ObjectID]*object),
+		dirty:      make(map[*object]struct{}),
+		direct:     make(map[*object]struct{}),
+		removed:    make(map[sheep.ObjectID]uint64),
+		bad:        make(map[sheep.ObjectID]uint64),
+		missed:     make(map[sheep.ObjectID]*missedWrites),
+		unsealed:   make(map[sheep.ObjectID]bool),
+		outdated:   make(map[sheep.ObjectID]bool),
+	}
+	t.intents = intent.New(cfg.MaxIntents, t.releaseIntent)
+	return t
 }
 
 // acquire returns the object id, pinned, and its file if it is open and good. It opens
 // nothing. The caller releases the object.
-func (t *table) acquire(id sheep.ObjectID) (*object, *objectFile) {
+func (t *table) acquire(id sheep.ObjectID) (*object, *objfile.File) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	o := t.objects[id]
@@ -121,7 +115,7 @@ func (t *table) excess() (some, far bool) {
 // open files are within the limit now. It looks at a bounded number of files and closes
 // them outside mu, because every request needs that mutex.
 func (t *table) evict() bool {
-	var files []*objectFile
+	var files []*objfile.File
 	t.mu.Lock()
 	durable := t.journal.Durable()
 	for e, tries := t.used.Back(), 64; e != nil && t.open.Load() > t.maxOpen && tries > 0; tries-- {
@@ -142,7 +136,7 @@ func (t *table) evict() bool {
 }
 
 // setFile changes the open file of o. The caller holds mu.
-func (t *table) setFile(o *object, f *objectFile) {
+func (t *table) setFile(o *object, f *objfile.File) {
 	o.file = f
 	switch {
 	case f != nil && o.used == nil:
@@ -162,7 +156,7 @@ func (t *table) begin(o *object, direct bool) (newIntent bool) {
 	o.writers.Add(1)
 	o.changes++
 	t.mark(o, direct)
-	return t.touch(o.id)
+	return t.intents.Touch(o.id)
 }
 
 // beginLogged is begin for a change whose record exists. It leaves the intent log alone.
@@ -206,7 +200,7 @@ func (t *table) finish(o *object, seq uint64, content bool) {
 
 // replace is beginLogged for a change that gives o the file f, or none if f is nil. It
 // returns the old file and forgets its state.
-func (t *table) replace(o *object, f *objectFile, size uint32, epoch sheep.Epoch, direct bool) (old *objectFile) {
+func (t *table) replace(o *object, f *objfile.File, size uint32, epoch sheep.Epoch, direct bool) (old *objfile.File) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	old = o.file
@@ -221,7 +215,7 @@ func (t *table) replace(o *object, f *objectFile, size uint32, epoch sheep.Epoch
 	o.writers.Add(1)
 	o.changes++
 	if f != nil {
-		t.clearTombstone(o.id)
+		t.tombstones.Delete(o.id)
 		t.mark(o, direct)
 		o.attrDirty, o.nameDirty = true, true
 		if direct {
@@ -256,12 +250,34 @@ func (t *table) closeAll() error {
 	return err
 }
 
-// isMissing tells a missing file from a failure of the disk.
-func isMissing(err error) bool { return errors.Is(err, os.ErrNotExist) }
+// forget clears the bad objects, the tombstones and the intent log.
+func (t *table) forget() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	clear(t.removed)
+	clear(t.bad)
+	clear(t.missed)
+	clear(t.unsealed)
+	clear(t.outdated)
+	t.tombstones.Clear()
+	t.intents.Clear()
+}
 
-func ignoreMissing(err error) error {
-	if isMissing(err) {
-		return nil
+// eachOpenOn calls fn, under mu, with the objects that have an open file on k.
+func (t *table) eachOpenOn(d *drives.Drive, fn func(*object)) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, o := range t.objects {
+		if o.file != nil && o.file.Drive == d {
+			fn(o)
+		}
 	}
-	return err
+}
+
+// installed ends the change of an Install: file and name are durable.
+func (t *table) installed(o *object) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	o.writers.Add(-1)
+	t.clean(o)
 }

@@ -269,3 +269,11 @@ func (j *Journal) Fail(err error) error {
 	}
 	return err
 }
+
+// OrFail is Fail unless err is nil.
+func (j *Journal) OrFail(err error) error {
+	if err == nil {
+		return nil
+	}
+	return j.Fail(err)
+}
