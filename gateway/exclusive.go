@@ -13,13 +13,18 @@ import (
 // the gateway must name part as their caller: a drain waits for fn, so they must not wait
 // for the drain. If another gateway owns the VDI, the error is a *sheep.NotOwnerError.
 func (g *Gateway) Exclusive(ctx context.Context, ref sheep.Ref, fn func(part *sheep.Caller, below sheep.Objects) error) error {
+	return g.ExclusiveRange(ctx, ref, 0, whole, fn)
+}
+
+// ExclusiveRange is Exclusive for the bytes [from, to) of the object.
+func (g *Gateway) ExclusiveRange(ctx context.Context, ref sheep.Ref, from, to uint64, fn func(part *sheep.Caller, below sheep.Objects) error) error {
 	d := g.disk(ref.ID.VDI())
 	a, err := g.route(ctx, ref.Caller, d, nil)
 	if err != nil {
 		return err
 	}
 	defer d.release(a)
-	t, err := d.order.enter(ctx, ref, 0, whole, true)
+	t, err := d.order.enter(ctx, ref, from, to, true)
 	if err != nil {
 		return err
 	}
@@ -76,6 +81,11 @@ func (g granted) Remove(ctx context.Context, ref sheep.Ref) error {
 // the owner by then.
 func (g *Gateway) ForwardWrite(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
 	return g.forwardOnce(ctx, ref, func(owner sheep.Node) error { return g.owners.Write(ctx, owner, ref, w) })
+}
+
+// ForwardUpkeep is ForwardWrite for an upkeep.
+func (g *Gateway) ForwardUpkeep(ctx context.Context, ref sheep.Ref, u sheep.Upkeep) error {
+	return g.forwardOnce(ctx, ref, func(owner sheep.Node) error { return g.owners.Upkeep(ctx, owner, ref, u) })
 }
 
 // ForwardDecref is ForwardWrite for a release. With uncertain, the owner has failed and may

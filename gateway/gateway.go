@@ -58,6 +58,7 @@ type Owners interface {
 	Write(ctx context.Context, owner sheep.Node, ref sheep.Ref, w *sheep.Write) error
 	Remove(ctx context.Context, owner sheep.Node, ref sheep.Ref) error
 	Flush(ctx context.Context, owner sheep.Node, vdi sheep.VDIID) error
+	Upkeep(ctx context.Context, owner sheep.Node, ref sheep.Ref, u sheep.Upkeep) error
 	Decref(ctx context.Context, owner sheep.Node, ref sheep.Ref, generation, count uint32) error
 }
 

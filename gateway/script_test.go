@@ -160,6 +160,8 @@ func (s *script) Remove(ctx context.Context, _ sheep.Node, ref sheep.Ref) error 
 	return s.store.Remove(ctx, ref)
 }
 
+func (s *script) Upkeep(context.Context, sheep.Node, sheep.Ref, sheep.Upkeep) error { return nil }
+
 func (s *script) Decref(context.Context, sheep.Node, sheep.Ref, uint32, uint32) error {
 	return s.released
 }

@@ -73,15 +73,6 @@ type Write struct {
 	// resolves Enter; no link below sees it.
 	Enter bool
 
-	// Unshare, with Create and without data, gives a head its own copy of the object that it
-	// shares at this index. It never changes what the disk reads. No link below the Guard sees it.
-	Unshare bool
-
-	// Reclaim, with Create and without data, releases a head's own object if it holds only
-	// zeroes. The search for data begins at Off. Reclaim never changes what the disk reads.
-	// No link below the Guard sees it.
-	Reclaim bool
-
 	// Durable asks for the write to be on stable storage at every copy before
 	// it is answered. Creation is always durable, and so is any write to
 	// metadata (ObjectID.Metadata).
@@ -94,6 +85,16 @@ func (w *Write) Len() uint32 {
 		return w.Zero
 	}
 	return uint32(len(w.Data))
+}
+
+// An Upkeep changes where a volume keeps the bytes of one data object, and never what the
+// volume reads. The Guard of the VDI's owner carries it out.
+type Upkeep struct {
+	// Reclaim releases a head's own object if it holds only zeroes. Otherwise the upkeep
+	// gives a head its own copy of the object that it shares at this index.
+	Reclaim bool
+
+	Off uint32 // where Reclaim begins its search for data
 }
 
 // Objects stores objects. Every link of the request path implements it.

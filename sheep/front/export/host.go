@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/inflight"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/volume/blockdev"
 	"sheepdog/sheep/volume/vdi"
@@ -81,6 +82,13 @@ func (h *host) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
 func (h *host) Remove(ctx context.Context, ref sheep.Ref) error {
 	ref.Caller = h.caller
 	return h.parts.Requests.Remove(ctx, ref)
+}
+
+// Reclaim implements blockdev.LocalHost.
+func (h *host) Reclaim(ctx context.Context, ref sheep.Ref, off uint32) error {
+	return h.parts.Requests.Change(ctx, inflight.Write, ref, func(ctx context.Context, ref sheep.Ref) error {
+		return h.Guard.Reclaim(ctx, ref, off)
+	})
 }
 
 func (h *host) Flush(ctx context.Context, id sheep.VDIID) error {

@@ -162,7 +162,7 @@ func (o *clientOps) unshareObj(r *Request) {
 		invalid(r)
 		return
 	}
-	r.finish(o.front().Write(r.Ctx, r.ref(id), &sheep.Write{Create: true, Unshare: true, Durable: true}))
+	r.finish(o.front().Change(r.Ctx, inflight.Write, r.ref(id), o.Guard.Unshare))
 }
 
 // decrefObj serves DECREF_OBJ, which only C's sheep send to each other.

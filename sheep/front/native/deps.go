@@ -95,6 +95,7 @@ type Guard interface {
 	sheep.Objects
 	sheep.Flusher
 	Discard(ctx context.Context, ref sheep.Ref) error
+	Unshare(ctx context.Context, ref sheep.Ref) error
 	Decref(ctx context.Context, ref sheep.Ref, generation, count uint32) error
 }
 
@@ -102,6 +103,7 @@ type Guard interface {
 // forwards them again: it returns sheep.ErrNotOwner unless this node owns the VDI.
 type OwnerGuard interface {
 	WriteOwned(ctx context.Context, ref sheep.Ref, w *sheep.Write) error
+	UpkeepOwned(ctx context.Context, ref sheep.Ref, u sheep.Upkeep) error
 	DecrefOwned(ctx context.Context, ref sheep.Ref, generation, count uint32) error
 }
 

@@ -139,6 +139,12 @@ func (w *world) Remove(ctx context.Context, ref sheep.Ref) error {
 
 func (w *world) Discard(_ context.Context, ref sheep.Ref) error { return w.note("discard %v", ref.ID) }
 
+func (w *world) Unshare(_ context.Context, ref sheep.Ref) error { return w.note("unshare %v", ref.ID) }
+
+func (w *world) UpkeepOwned(_ context.Context, ref sheep.Ref, u sheep.Upkeep) error {
+	return w.note("owned upkeep %v %+v", ref.ID, u)
+}
+
 func (w *world) Decref(_ context.Context, ref sheep.Ref, g, n uint32) error {
 	return w.note("decref %v %d %d", ref.ID, g, n)
 }

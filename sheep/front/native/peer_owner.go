@@ -6,6 +6,7 @@ import (
 	"net/netip"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/inflight"
 	"sheepdog/sheep/front/attachment"
 	"sheepdog/sheep/rpc/proto"
 )
@@ -72,28 +73,25 @@ func (o *peerOps) ownerRead(r *Request) {
 func (o *peerOps) ownerWrite(r *Request) {
 	owner, b, ref, err := o.forwarded(r)
 	if err == nil {
-		err = decodeForwardedWrite(r, b)
+		err = r.decodeWrite(b)
 	}
 	if err != nil {
 		r.fail(err)
 		return
 	}
 	next, w := o.Requests.Track(owner), &r.scratch.write
+	if b.Bits&(proto.PeerUnshare|proto.PeerReclaim) != 0 {
+		u := sheep.Upkeep{Reclaim: b.Bits&proto.PeerReclaim != 0, Off: b.Off}
+		o.ownerReply(r, next.Change(r.Ctx, inflight.Write, ref, func(ctx context.Context, ref sheep.Ref) error {
+			return o.OwnerGuard.UpkeepOwned(ctx, ref, u)
+		}))
+		return
+	}
+	w.Enter = b.Bits&proto.PeerEnter != 0
 	if kind := ref.ID.Kind(); kind == sheep.KindInode && !w.Create && w.Len() > 0 || kind == sheep.KindData && w.Create {
 		next = o.Requests.Track(ownedGuard{o.Guard, o.OwnerGuard})
 	}
 	o.ownerReply(r, next.Write(r.Ctx, ref, w))
-}
-
-// decodeForwardedWrite fills r.scratch.write.
-func decodeForwardedWrite(r *Request, b proto.PeerBody) error {
-	if err := r.decodeWrite(b); err != nil {
-		return err
-	}
-	w := &r.scratch.write
-	w.Enter, w.Unshare = b.Bits&proto.PeerEnter != 0, b.Bits&proto.PeerUnshare != 0
-	w.Reclaim = b.Bits&proto.PeerReclaim != 0
-	return nil
 }
 
 // An ownedGuard is a Guard that never forwards a write.

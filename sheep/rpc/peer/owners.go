@@ -45,14 +45,22 @@ func (o *Owners) Write(ctx context.Context, owner sheep.Node, ref sheep.Ref, w *
 	if w.Enter {
 		body.Bits |= proto.PeerEnter
 	}
-	if w.Unshare {
-		body.Bits |= proto.PeerUnshare
-	}
-	if w.Reclaim {
-		body.Bits |= proto.PeerReclaim
-	}
 	if _, err := o.do(ctx, ref.Caller, owner, proto.OpOwnerWrite, body, data, nil); err != nil {
 		return fmt.Errorf("write object %v through %v: %w", ref.ID, owner, err)
+	}
+	return nil
+}
+
+// Upkeep has the owner carry out u. On the wire it is a creation without data.
+func (o *Owners) Upkeep(ctx context.Context, owner sheep.Node, ref sheep.Ref, u sheep.Upkeep) error {
+	body := writeBody(ref, &sheep.Write{Off: u.Off, Create: true, Durable: true})
+	if u.Reclaim {
+		body.Bits |= proto.PeerReclaim
+	} else {
+		body.Bits |= proto.PeerUnshare
+	}
+	if _, err := o.do(ctx, ref.Caller, owner, proto.OpOwnerWrite, body, nil, nil); err != nil {
+		return fmt.Errorf("unshare or reclaim object %v through %v: %w", ref.ID, owner, err)
 	}
 	return nil
 }

@@ -90,7 +90,7 @@ const (
 	OpCheckStrips  Opcode = 0xF9 // ObjectBody.ID; verifies and rebuilds its strips; reply: StripMap
 	OpSetMinParity Opcode = 0xFA // data: 0 or 1, 4 bytes
 	OpLocateStrips Opcode = 0xFE // ObjectBody.ID; reply: StripMap
-	OpUnshareObj   Opcode = 0xFF // ObjectBody.ID; see sheep.Write.Unshare
+	OpUnshareObj   Opcode = 0xFF // ObjectBody.ID; see vdi.Guard.Unshare
 
 	OpChangeKeys Opcode = 0xED // data: a Change of package auth; only over TLS
 

@@ -25,9 +25,9 @@ const (
 	PeerElsewhere PeerBits = 128  // sheep.Ref.PeersHaveIt
 	PeerEnter     PeerBits = 256  // owner write: sheep.Write.Enter
 	PeerUnowned   PeerBits = 512  // sheep.Ref.Unowned
-	PeerUnshare   PeerBits = 1024 // owner write: sheep.Write.Unshare
+	PeerUnshare   PeerBits = 1024 // owner write: a sheep.Upkeep that unshares
 	PeerAllocate  PeerBits = 2048 // sheep.Write.Allocate
-	PeerReclaim   PeerBits = 4096 // owner write: sheep.Write.Reclaim
+	PeerReclaim   PeerBits = 4096 // owner write: a sheep.Upkeep that reclaims
 )
 
 // MaxFlushScope bounds the object ids in the payload of PEER_FLUSH. Nodes of feature level 1

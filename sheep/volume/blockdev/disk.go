@@ -43,6 +43,8 @@ type LocalHost interface {
 	MapWatcher
 	// For returns the host whose requests are made on behalf of by.
 	For(by *sheep.Caller) Host
+	// Reclaim is that of vdi.Guard.
+	Reclaim(ctx context.Context, ref sheep.Ref, off uint32) error
 	// AwaitCreations is that of vdi.Guard.
 	AwaitCreations(ctx context.Context, via inode.Reader, v sheep.VDIID, first uint32, n int) error
 }

@@ -59,11 +59,12 @@ func (d *Disk) Zero(ctx context.Context, off, n uint64, opt ZeroOptions) error {
 func (d *Disk) zeroPart(ctx context.Context, s piece, opt ZeroOptions) error {
 	err := d.writePiece(ctx, s, sheep.Write{Zero: uint32(s.len), Durable: opt.Durable})
 	h := d.head.Load()
-	if err != nil || !opt.Reclaim || h == nil || !h.local {
+	local, ok := d.base.(LocalHost)
+	if err != nil || !opt.Reclaim || h == nil || !ok {
 		return err
 	}
 	id := h.object(s.index)
-	err = d.host.Write(ctx, h.vdi.Ref(id), &sheep.Write{Off: s.in + uint32(s.len), Create: true, Enter: true, Reclaim: true})
+	err = local.Reclaim(ctx, sheep.Ref{ID: id, Caller: d.caller}, s.in+uint32(s.len))
 	if err != nil && !errors.Is(err, sheep.ErrReadOnly) { // a new snapshot keeps the object
 		return h.fail("reclaim", id, err)
 	}

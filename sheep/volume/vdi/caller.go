@@ -55,6 +55,10 @@ func (p proxy) ForwardWrite(ctx context.Context, ref sheep.Ref, w *sheep.Write) 
 	return p.Next.ForwardWrite(ctx, p.sign(ref), w)
 }
 
+func (p proxy) ForwardUpkeep(ctx context.Context, ref sheep.Ref, u sheep.Upkeep) error {
+	return p.Next.ForwardUpkeep(ctx, p.sign(ref), u)
+}
+
 func (p proxy) ForwardDecref(ctx context.Context, ref sheep.Ref, generation, count uint32) (bool, error) {
 	return p.Next.ForwardDecref(ctx, p.sign(ref), generation, count)
 }

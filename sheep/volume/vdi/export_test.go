@@ -1,7 +1,6 @@
 package vdi
 
 import (
-	"sheepdog/sheep"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/volume/inode"
 )
@@ -30,13 +29,6 @@ func ReencodePlan(kind uint8, b []byte) ([]byte, error) {
 	}
 	p, err := decodeResult(b)
 	return p.encode(), err
-}
-
-// SlotWaiters returns how many objects of v wait to be entered in its map.
-func SlotWaiters(g *Guard, v sheep.VDIID) int {
-	g.entries.mu.Lock()
-	defer g.entries.mu.Unlock()
-	return len(g.entries.waiting[v])
 }
 
 // ShapeTrees makes g split the nodes of trees as it would much larger ones: see

@@ -37,7 +37,7 @@ type guardState struct {
 	shape       inode.Shape // of hyper volumes; set once
 	watchers    watchers
 	pendingTags pendingTags
-	entries     slotWriter
+	entries     treeWriter
 	creations   creations
 	releasing   *semaphore.Weighted // what is left of maxReleasing
 

@@ -27,18 +27,8 @@ func (g *Guard) createData(ctx context.Context, ref sheep.Ref, w *sheep.Write) e
 func (g *Guard) createOwned(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
 	var dropped []drop
 	err := g.exclusive(ctx, ref.ID, func(g *Guard, below sheep.Objects) error {
-		ref, v, err := g.resolve(ctx, ref.ID) // a snapshot may have been taken since
-		switch {
-		case err != nil:
-			return err
-		case v.Snapshot: // also a deleted one: the client goes on with the new head
-			return sheep.ErrReadOnly
-		case v.Deleted:
-			return sheep.ErrNoVDI
-		case w.Reclaim:
-			return g.reclaim(ctx, below, v, ref, w.Off)
-		case w.Unshare:
-			dropped, err = g.unshare(ctx, below, v, ref)
+		ref, v, err := g.resolveHead(ctx, ref.ID)
+		if err != nil {
 			return err
 		}
 		defer g.creations.begin(ref.ID)()
@@ -68,7 +58,7 @@ func (g *Guard) createOwned(ctx context.Context, ref sheep.Ref, w *sheep.Write) 
 		enters := owner != v.ID && (w.Enter || !v.Hyper) // clients of C Sheepdog write the trees of hyper volumes themselves
 		switch {
 		case err == nil && enters:
-			dropped, err = g.entries.enter(ctx, g, v, ref.ID.Index())
+			dropped, err = g.enter(ctx, v, ref, owner)
 		case errors.Is(err, sheep.ErrNoSpace) && enters: // nodes that had room have made copies, which no map names
 			if err := ignoreMissing(below.Remove(ctx, ref)); err != nil {
 				g.cfg.Log.Warn("what was made of an object is not removed, it leaks", "oid", ref.ID, "err", err)
@@ -76,12 +66,22 @@ func (g *Guard) createOwned(ctx context.Context, ref sheep.Ref, w *sheep.Write) 
 		}
 		return err
 	})
-	if w.Unshare { // its caller reports that nothing is shared any more
-		g.releaseAll(ctx, ref.ID.VDI(), dropped)
-	} else {
-		g.releaseSoon(ctx, ref.ID.VDI(), dropped)
-	}
+	g.releaseSoon(ctx, ref.ID.VDI(), dropped)
 	return err
+}
+
+// resolveHead is resolve for a change of a data object that has been admitted. A snapshot
+// may have been taken since the request came in.
+func (g *Guard) resolveHead(ctx context.Context, id sheep.ObjectID) (sheep.Ref, sheep.VDI, error) {
+	ref, v, err := g.resolve(ctx, id)
+	switch {
+	case err != nil:
+	case v.Snapshot: // also a deleted one: the client goes on with the new head
+		err = sheep.ErrReadOnly
+	case v.Deleted:
+		err = sheep.ErrNoVDI
+	}
+	return ref, v, err
 }
 
 // preallocates reports whether the creation w asks for nothing but space, as that of

@@ -3,9 +3,7 @@ package vdi_test
 import (
 	"bytes"
 	"context"
-	"runtime"
 	"sync"
-	"sync/atomic"
 	"testing"
 
 	"sheepdog/sheep"
@@ -25,6 +23,10 @@ type host struct {
 
 func (h host) For(*sheep.Caller) blockdev.Host     { return h }
 func (host) MapVersion(sheep.VDIID) (uint64, bool) { return 0, true }
+
+func (h host) Reclaim(ctx context.Context, ref sheep.Ref, off uint32) error {
+	return h.Guard.Reclaim(ctx, ref, off)
+}
 
 func (g *gateway) open(name string) *blockdev.Disk {
 	d, err := blockdev.Open(g.w.t.Context(), host{g.guard, g.ops}, name, "", 0, blockdev.Config{})
@@ -74,48 +76,6 @@ func TestAnInterruptedCreationShowsNothing(t *testing.T) {
 	}
 	if got := g.readInode(v.ID, proto.MapOffset, 4); !bytes.Equal(got, make([]byte, 4)) {
 		t.Error("the map has an object that nobody has made")
-	}
-}
-
-// TestNeighboursShareMapWrites has objects be made, by several disks, while the map is
-// written.
-func TestNeighboursShareMapWrites(t *testing.T) {
-	w := newWorld(t, 1)
-	g := w.gateways[0]
-	v := g.create("test", 64*mib)
-	var disks [2]*blockdev.Disk
-	for i := range disks {
-		disks[i] = g.open("test")
-	}
-	var maps atomic.Int32
-	stopped, resume := make(chan struct{}), make(chan struct{})
-	w.hook = func(id sheep.ObjectID, _ *sheep.Write) {
-		if id == sheep.InodeObject(v.ID) && maps.Add(1) == 1 {
-			close(stopped)
-			<-resume
-		}
-	}
-	writes := make(chan error, 6)
-	for i, block := range []uint64{0, 5, 3, 4, 7, 9} {
-		go func() { writes <- disks[i%2].WriteAt(context.Background(), []byte("x"), block*4*mib, false) }()
-		if i == 0 {
-			<-stopped
-		}
-		for vdi.SlotWaiters(g.guard, v.ID) != i {
-			runtime.Gosched()
-		}
-	}
-	close(resume)
-	for range cap(writes) {
-		g.try(<-writes)
-	}
-	if n := maps.Load(); n != 4 {
-		t.Errorf("the map was written %d times, want 0, 3-5, 7, 9", n)
-	}
-	for i := range uint32(10) {
-		if made := g.slot(v.ID, i) != 0; made != (i == 0 || i >= 3 && i <= 5 || i == 7 || i == 9) {
-			t.Errorf("slot %d in use: %v", i, made)
-		}
 	}
 }
 

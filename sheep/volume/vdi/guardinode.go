@@ -215,6 +215,11 @@ func changeSlots(ctx context.Context, below sheep.Objects, ref sheep.Ref, first 
 	if err := below.Read(ctx, ref, old, inode.SlotOffset(first)); err != nil {
 		return nil, err
 	}
+	return replaceSlots(ctx, below, ref, first, old, slots)
+}
+
+// replaceSlots is changeSlots for a caller that has read the stored slots into old.
+func replaceSlots(ctx context.Context, below sheep.Objects, ref sheep.Ref, first uint32, old, slots []byte) ([]drop, error) {
 	lo, hi := changed(old, slots)
 	if lo == hi {
 		return nil, nil

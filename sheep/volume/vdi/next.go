@@ -17,9 +17,15 @@ type Next interface {
 	// Exclusive fails with sheep.ErrNotOwner.
 	Exclusive(ctx context.Context, ref sheep.Ref, fn func(part *sheep.Caller, below sheep.Objects) error) error
 
+	// ExclusiveRange is Exclusive for the bytes [from, to) of the object.
+	ExclusiveRange(ctx context.Context, ref sheep.Ref, from, to uint64, fn func(part *sheep.Caller, below sheep.Objects) error) error
+
 	// ForwardWrite sends a write that Exclusive refused to WriteOwned of the
 	// owner's Guard.
 	ForwardWrite(ctx context.Context, ref sheep.Ref, w *sheep.Write) error
+
+	// ForwardUpkeep is ForwardWrite for UpkeepOwned.
+	ForwardUpkeep(ctx context.Context, ref sheep.Ref, u sheep.Upkeep) error
 
 	// ForwardDecref sends a release that Exclusive refused to DecrefOwned of
 	// the owner's Guard. With uncertain, the owner may have counted it despite the error.

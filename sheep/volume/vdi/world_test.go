@@ -385,7 +385,12 @@ func (w *world) check(ref sheep.Ref) {
 
 func (g *gateway) Flush(context.Context, sheep.VDIID) error { return nil }
 
-func (g *gateway) Exclusive(_ context.Context, ref sheep.Ref, fn func(*sheep.Caller, sheep.Objects) error) error {
+func (g *gateway) Exclusive(ctx context.Context, ref sheep.Ref, fn func(*sheep.Caller, sheep.Objects) error) error {
+	return g.ExclusiveRange(ctx, ref, 0, 0, fn)
+}
+
+// ExclusiveRange locks the whole object, whatever the range.
+func (g *gateway) ExclusiveRange(_ context.Context, ref sheep.Ref, _, _ uint64, fn func(*sheep.Caller, sheep.Objects) error) error {
 	w, id := g.w, ref.ID
 	if id.VDI() == w.unattached && ref.Caller.Copy().Present != nil {
 		return sheep.ErrOvertaken
@@ -411,6 +416,10 @@ func (g *gateway) Exclusive(_ context.Context, ref sheep.Ref, fn func(*sheep.Cal
 
 func (g *gateway) ForwardWrite(ctx context.Context, ref sheep.Ref, wr *sheep.Write) error {
 	return g.ownerOf(ref.ID).guard.WriteOwned(ctx, ref, wr)
+}
+
+func (g *gateway) ForwardUpkeep(ctx context.Context, ref sheep.Ref, u sheep.Upkeep) error {
+	return g.ownerOf(ref.ID).guard.UpkeepOwned(ctx, ref, u)
 }
 
 func (g *gateway) ForwardDecref(ctx context.Context, ref sheep.Ref, generation, count uint32) (bool, error) {
