@@ -127,8 +127,14 @@ func (t *FS) Close() error {
 // quick one.
 func (t *FS) reading(ctx context.Context) (context.Context, context.CancelFunc) {
 	detached, cancel := context.WithTimeoutCause(context.WithoutCancel(ctx), t.cfg.Timeout, errTimeout)
-	stop := context.AfterFunc(ctx, func() { time.AfterFunc(interruptGrace, cancel) })
-	return detached, func() { stop(); cancel() }
+	watch := time.AfterFunc(interruptCheck, func() { // watching a context of go-fuse costs a goroutine
+		select {
+		case <-ctx.Done():
+			time.AfterFunc(interruptGrace, cancel)
+		case <-detached.Done():
+		}
+	})
+	return detached, func() { watch.Stop(); cancel() }
 }
 
 // changing returns the context for a change by a process. An interrupt does not end it,
@@ -139,6 +145,9 @@ func (t *FS) changing(ctx context.Context) (context.Context, context.CancelFunc)
 
 // interruptGrace is how long an operation goes on after an interrupt.
 const interruptGrace = 2 * time.Second
+
+// interruptCheck is how long a read runs before it looks for an interrupt.
+const interruptCheck = 100 * time.Millisecond
 
 var errTimeout = fmt.Errorf("%w: the cluster did not answer in time", sheep.ErrNetwork)
 

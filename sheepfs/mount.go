@@ -53,7 +53,7 @@ func (t *FS) Mount(dir string) error {
 			DisableReadDirPlus: true, // to list names should not cost a request for each
 			Debug:              t.cfg.Debug,
 			Logger:             t.stdLog(slog.LevelDebug),
-			ExtraCapabilities:  fuse.CAP_DIRECT_IO_ALLOW_MMAP | fuse.CAP_ASYNC_DIO,
+			ExtraCapabilities:  t.capabilities(),
 		},
 		EntryTimeout:    &none, // fixed children set their own
 		AttrTimeout:     &none,
@@ -68,6 +68,15 @@ func (t *FS) Mount(dir string) error {
 	}
 	t.server, t.point = server, dir
 	return nil
+}
+
+// capabilities returns what the tree asks of the kernel beyond go-fuse's defaults.
+func (t *FS) capabilities() uint64 {
+	const always = fuse.CAP_DIRECT_IO_ALLOW_MMAP | fuse.CAP_ASYNC_DIO
+	if t.cfg.PageCache {
+		return always | fuse.CAP_WRITEBACK_CACHE
+	}
+	return always
 }
 
 // mount is serve with a better error. Without root, fusermount3 mounts, and prints
@@ -92,16 +101,6 @@ func mount(dir string, root fs.InodeEmbedder, o *fs.Options) (*fuse.Server, erro
 		}
 	}
 	return server, err
-}
-
-// serve mounts root, and answers the kernel's requests until the unmount.
-func serve(dir string, root fs.InodeEmbedder, o *fs.Options) (*fuse.Server, error) {
-	server, err := fuse.NewServer(syncWrites{fs.NewNodeFS(root, o)}, dir, &o.MountOptions)
-	if err != nil {
-		return nil, err
-	}
-	go server.Serve()
-	return server, server.WaitMount()
 }
 
 // Remount changes the flags of a mount as cfg says. Everything else stays as it is.
@@ -178,6 +177,7 @@ func (t *FS) Unmount() error {
 	select {
 	case <-gone:
 	case <-time.After(unmountTimeout):
+		t.volumes.writeBack()
 	}
 	return nil
 }

@@ -21,6 +21,8 @@ type volumeFile struct {
 	tree  *FS
 	disks *disks
 	name  string
+
+	kernel *kernelInode // nil unless the mount has the write-back cache
 }
 
 var (
@@ -35,22 +37,13 @@ const (
 	snapshotMode = syscall.S_IFREG | 0o444
 )
 
-// attributes reads the size and mode of the volume from its inode.
-func (f *volumeFile) attributes(ctx context.Context, out *fuse.Attr) error {
-	_, h, err := f.tree.resolve(ctx, f.name)
-	if err != nil {
-		return err
-	}
-	f.fill(out, h.Size, h.Snapshot())
-	return nil
-}
-
 func (f *volumeFile) fill(out *fuse.Attr, size uint64, snapshot bool) {
 	mode := uint32(headMode)
 	if snapshot {
 		mode = snapshotMode
 	}
 	f.tree.fill(out, mode)
+	f.kernel.told(size)
 	out.Size = size
 	out.Blksize = maxTransfer
 	// With fewer blocks cp would skip holes, and a volume as its target would keep old data there.
@@ -66,8 +59,17 @@ func (f *volumeFile) attrTimeout() time.Duration {
 	return 0
 }
 
-// Getattr tells the size that the disk has now.
+// Getattr tells the size that the disk has now. The kernel also asks before it caches a write.
+// That is the only way to stop a program that writes on beyond the end.
 func (f *volumeFile) Getattr(ctx context.Context, fh fs.FileHandle, out *fuse.AttrOut) syscall.Errno {
+	if h, ok := fh.(*volumeHandle); ok && h.write && f.kernel.takeOverrun() {
+		return syscall.ENOSPC
+	}
+	return f.attributes(ctx, fh, out)
+}
+
+// attributes reads the size and mode of the volume from its inode.
+func (f *volumeFile) attributes(ctx context.Context, fh fs.FileHandle, out *fuse.AttrOut) syscall.Errno {
 	ctx, cancel := f.tree.reading(ctx)
 	defer cancel()
 	out.SetTimeout(f.attrTimeout())
@@ -79,7 +81,11 @@ func (f *volumeFile) Getattr(ctx context.Context, fh fs.FileHandle, out *fuse.At
 		f.fill(&out.Attr, size, h.disk.ReadOnly())
 		return 0
 	}
-	return errnoOf(f.attributes(ctx, &out.Attr))
+	_, header, err := f.tree.resolve(ctx, f.name)
+	if err == nil {
+		f.fill(&out.Attr, header.Size, header.Snapshot())
+	}
+	return errnoOf(err)
 }
 
 // Setattr grows the disk, and ignores times. It also ignores the size 0 without a file
@@ -95,7 +101,7 @@ func (f *volumeFile) Setattr(ctx context.Context, fh fs.FileHandle, in *fuse.Set
 			return errno
 		}
 	}
-	return f.Getattr(ctx, fh, out)
+	return f.attributes(ctx, fh, out)
 }
 
 // resize grows the disk as a writer. truncate(2) brings no handle, so it opens one for
@@ -129,6 +135,7 @@ func (f *volumeFile) Open(ctx context.Context, flags uint32) (fs.FileHandle, uin
 	case errno != 0:
 		return nil, 0, errno
 	case f.tree.settings.pageCache.Load():
+		h.writesBack = f.kernel != nil
 		return h, 0, 0
 	}
 	return h, fuse.FOPEN_DIRECT_IO | fuse.FOPEN_PARALLEL_DIRECT_WRITES, 0
@@ -144,6 +151,10 @@ func (f *volumeFile) open(ctx context.Context, write bool) (*volumeHandle, sysca
 	if err != nil {
 		f.tree.log.Info("refused", "op", "open", "file", sheep.Printable("volume/"+f.name), "write", write, "err", sheep.Printable(err.Error()))
 		return nil, errnoOf(err)
+	}
+	if errno := f.kernel.open(d, write); errno != 0 {
+		_ = d.release() // it has written nothing
+		return nil, errno
 	}
 	h := &volumeHandle{file: f, disk: d, write: write}
 	h.seen.Store(d.Session.faults.Load())

@@ -29,6 +29,8 @@ type volumeHandle struct {
 	disk  openDisk
 	write bool // it is one of the disk's writers
 
+	writesBack bool // the kernel caches its writes, and may send them through another handle
+
 	dirty atomic.Bool   // it has written since its last flush
 	seen  atomic.Uint64 // faults of the disk that it has heard of
 }
@@ -62,15 +64,18 @@ func (h *volumeHandle) Write(ctx context.Context, p []byte, off int64) (uint32, 
 	ctx, cancel := h.file.tree.changing(ctx)
 	defer cancel()
 	n, err := h.within(ctx, off, len(p), true)
+	if err == nil && n > 0 {
+		defer h.wrote()
+		err = h.disk.WriteAt(ctx, p[:n], uint64(off), false)
+	}
 	switch {
 	case err != nil:
 		return 0, h.failed("write", err)
+	case n < len(p) && h.writesBack: // the kernel takes a short write-back for a success
+		h.file.kernel.overran(uint64(off) + uint64(len(p)))
+		return 0, syscall.ENOSPC
 	case n == 0 && len(p) > 0:
 		return 0, syscall.ENOSPC
-	}
-	defer h.wrote()
-	if err := h.disk.WriteAt(ctx, p[:n], uint64(off), false); err != nil {
-		return 0, h.failed("write", err)
 	}
 	return uint32(n), 0
 }
@@ -122,7 +127,7 @@ func (h *volumeHandle) Fsync(ctx context.Context, _ uint32) syscall.Errno {
 // Flush runs at each close. It syncs the handle's writes, because close is the last call
 // that can report their loss.
 func (h *volumeHandle) Flush(ctx context.Context) syscall.Errno {
-	if !h.dirty.Load() {
+	if !h.dirty.Load() && !(h.write && h.writesBack) {
 		return 0
 	}
 	return h.Fsync(ctx, 0)
@@ -130,6 +135,7 @@ func (h *volumeHandle) Flush(ctx context.Context) syscall.Errno {
 
 // Release gives the disk back.
 func (h *volumeHandle) Release(context.Context) syscall.Errno {
+	h.file.kernel.close(h.write)
 	return h.failed("close", h.disk.release())
 }
 
@@ -176,9 +182,9 @@ func (h *volumeHandle) Lseek(ctx context.Context, off uint64, whence uint32) (ui
 	if off >= size {
 		return 0, syscall.ENXIO
 	}
-	at := off
+	at, dirty := off, h.file.kernel.mayBeDirty()
 	err = h.disk.Extents(ctx, off, size-off, func(n uint64, e blockdev.Extent) bool {
-		if (e == blockdev.ExtentHole) == (whence == unix.SEEK_HOLE) {
+		if (e == blockdev.ExtentHole && !dirty) == (whence == unix.SEEK_HOLE) {
 			return false
 		}
 		at += n

@@ -53,10 +53,12 @@ const lookupTimeout = 20 * time.Millisecond
 func (v *volumesDir) Lookup(ctx context.Context, name string, out *fuse.EntryOut) (*fs.Inode, syscall.Errno) {
 	ctx, cancel := v.tree.reading(ctx)
 	defer cancel()
-	f, known := v.child(name)
-	if err := f.attributes(ctx, &out.Attr); err != nil {
+	_, header, err := v.tree.resolve(ctx, name)
+	if err != nil {
 		return nil, errnoOf(err)
 	}
+	f, known := v.child(name, header.Size)
+	f.fill(&out.Attr, header.Size, header.Snapshot())
 	out.SetEntryTimeout(entryTimeout)
 	out.SetAttrTimeout(max(f.attrTimeout(), lookupTimeout))
 	if known {
@@ -66,13 +68,17 @@ func (v *volumesDir) Lookup(ctx context.Context, name string, out *fuse.EntryOut
 }
 
 // child returns the file with the name: the one that the kernel knows, or a new one.
-func (v *volumesDir) child(name string) (f *volumeFile, known bool) {
+func (v *volumesDir) child(name string, size uint64) (f *volumeFile, known bool) {
 	if child := v.GetChild(name); child != nil {
-		if f, ok := child.Operations().(*volumeFile); ok {
+		if f, ok := child.Operations().(*volumeFile); ok && f.kernel.fits(size) {
 			return f, true
 		}
 	}
-	return &volumeFile{tree: v.tree, disks: v.disks, name: name}, false
+	f = &volumeFile{tree: v.tree, disks: v.disks, name: name}
+	if v.tree.cfg.PageCache {
+		f.kernel = new(kernelInode)
+	}
+	return f, false
 }
 
 // Readdir lists the disks and the names from vdi/mount.

@@ -320,7 +320,7 @@ func TestSheepfsVolumeSurvivesItsSheep(t *testing.T) {
 
 func TestSheepfsVolumeAtTheEnd(t *testing.T) {
 	c := sheepfsCluster(t)
-	m := rig.MountSheepfs(t, c, c.Nodes[0], "-o", "patience=5")
+	m := rig.MountSheepfs(t, c, c.Nodes[0], "-o", "patience=5,page_cache")
 	m.Must("vdi/create", "disk 8M\n")
 	f, err := os.OpenFile(m.Path("volume/disk"), os.O_RDWR, 0)
 	if err != nil {
