@@ -44,7 +44,7 @@ test: deps ## also static checks, real processes with real clients, and a short 
 
 compat: ## against C Sheepdog and QEMU 5.2, which variables name; required before a tag
 	@for name in C_SHEEP C_DOG QEMU_IMG_SHEEPDOG QEMU_IO_SHEEPDOG QEMU_SYSTEM_SHEEPDOG; do \
-		test -n "$$(printenv $$name)" || { echo "$$name names no program; see 'What works with what' in README.md" >&2; exit 1; }; \
+		test -n "$$(printenv $$name)" || { echo "$$name names no program; see docs/CONTRIBUTING.md" >&2; exit 1; }; \
 	done
 	tests/deps.sh
 	$(SUMMARY) -skips nightly $(GOTEST) -p 1 -timeout 30m $(E2E) ./cmd/dog

@@ -9,6 +9,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not answer"
           description: Start its sheep. dog cluster health shows what its absence costs.
+          runbook_url: file:///usr/share/doc/sheepdog/runbooks/SheepdogNodeDown.md
 
       - alert: SheepdogNodeNotServing
         expr: sheepdog_node_serving == 0
@@ -17,6 +18,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} serves no clients"
           description: It waits for a format, for members or for a majority. Ask it with dog cluster health.
+          runbook_url: file:///usr/share/doc/sheepdog/runbooks/SheepdogNodeNotServing.md
 
       - alert: SheepdogQuorumAtRisk
         expr: min by (job) (sheepdog_raft_healthy_voters < sheepdog_raft_voters
@@ -26,6 +28,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }} stops if one more voter fails"
           description: Start the absent nodes; dog cluster members lists them.
+          runbook_url: file:///usr/share/doc/sheepdog/runbooks/SheepdogQuorumAtRisk.md
 
       - alert: SheepdogMembershipFlaps
         expr: max by (job) (changes(sheepdog_cluster_epoch[30m])) > 10
@@ -33,7 +36,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Nodes keep leaving and joining {{ $labels.job }}"
-          description: dog cluster info names them. Check their network and their disks.
+          description: dog cluster info names them. Check their network and their drives.
+          runbook_url: file:///usr/share/doc/sheepdog/runbooks/SheepdogMembershipFlaps.md
 
       - alert: SheepdogObjectsUnreadable
         expr: sheepdog_damaged_objects{class="unreadable"} > 0
@@ -41,7 +45,8 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} finds no readable copy of some objects"
-          description: dog cluster health names the disks. Start the absent nodes.
+          description: dog cluster health names the volumes. Start the absent nodes.
+          runbook_url: file:///usr/share/doc/sheepdog/runbooks/SheepdogObjectsUnreadable.md
 
       - alert: SheepdogCopiesMissing
         expr: sum by (job) (sheepdog_damaged_objects{class!="unreadable"}) > 0
@@ -50,14 +55,16 @@ groups:
         annotations:
           summary: "{{ $labels.job }} has lacked copies for an hour"
           description: See dog node recovery and dog node recovery waiting.
+          runbook_url: file:///usr/share/doc/sheepdog/runbooks/SheepdogCopiesMissing.md
 
       - alert: SheepdogTooFewZones
         expr: max by (job) (sheepdog_cluster_undersized_vdis) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }} has fewer zones than its disks want copies"
+          summary: "{{ $labels.job }} has fewer zones than its volumes want copies"
           description: Start the absent nodes, or add nodes in new zones.
+          runbook_url: file:///usr/share/doc/sheepdog/runbooks/SheepdogTooFewZones.md
 
       - alert: SheepdogRecoveryOff
         expr: min by (job) (sheepdog_recovery_enabled) == 0
@@ -66,6 +73,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }} replaces no lost copies"
           description: Run dog cluster recover enable.
+          runbook_url: file:///usr/share/doc/sheepdog/runbooks/SheepdogRecoveryOff.md
 
       - alert: SheepdogCopiesDiffer
         expr: sheepdog_scrub_unrepaired_objects > 0
@@ -74,14 +82,16 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has found differing copies that it cannot repair"
           description: dog cluster health names an object. Run dog vdi check.
+          runbook_url: file:///usr/share/doc/sheepdog/runbooks/SheepdogCopiesDiffer.md
 
       - alert: SheepdogDiskFailed
         expr: sheepdog_store_disk_failed == 1
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has given up its disk {{ $labels.path }}"
-          description: dog node md info gives the reason. Replace the disk.
+          summary: "{{ $labels.instance }} has stopped using its drive {{ $labels.path }}"
+          description: dog node md info gives the reason. Replace the drive.
+          runbook_url: file:///usr/share/doc/sheepdog/runbooks/SheepdogDiskFailed.md
 
       - alert: SheepdogStoreFillsUp
         expr: sheepdog_store_free_bytes / sheepdog_store_size_bytes < 0.15
@@ -89,7 +99,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has less than 15 % of its space left"
-          description: Add nodes or disks, or delete snapshots.
+          description: Add nodes or drives, or delete snapshots.
+          runbook_url: file:///usr/share/doc/sheepdog/runbooks/SheepdogStoreFillsUp.md
 
       - alert: SheepdogStoreFull
         expr: sheepdog_store_free_bytes < sheepdog_store_near_full_bytes
@@ -97,7 +108,8 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has no room for recovery, and soon none for clients"
-          description: Add nodes or disks, or delete snapshots.
+          description: Add nodes or drives, or delete snapshots.
+          runbook_url: file:///usr/share/doc/sheepdog/runbooks/SheepdogStoreFull.md
 
       - alert: SheepdogRequestsStuck
         expr: sheepdog_slow_request_age_seconds > 20
@@ -106,6 +118,7 @@ groups:
         annotations:
           summary: "Clients of {{ $labels.instance }} stand still"
           description: dog node slow shows what they wait for.
+          runbook_url: file:///usr/share/doc/sheepdog/runbooks/SheepdogRequestsStuck.md
 
       - alert: SheepdogClientErrors
         expr: sum without (frontend, op) (increase(sheepdog_client_errors_total[5m])) > 0
@@ -113,6 +126,7 @@ groups:
         annotations:
           summary: "Clients of {{ $labels.instance }} get I/O errors"
           description: See dog cluster health and the log of the node.
+          runbook_url: file:///usr/share/doc/sheepdog/runbooks/SheepdogClientErrors.md
 
       - alert: SheepdogClientsRefused
         expr: sheepdog_refused_connections > 0
@@ -121,6 +135,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refuses {{ $labels.door }} connections of {{ $labels.source }}"
           description: That source has its share of the connections. Close some there, or see Shares in docs/guides/security.md.
+          runbook_url: file:///usr/share/doc/sheepdog/runbooks/SheepdogClientsRefused.md
 
       - alert: SheepdogSlowDisk
         expr: rate(sheepdog_stage_duration_seconds_sum{stage="sync"}[5m])
@@ -129,7 +144,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} needs over 250 ms for a sync"
-          description: Every durable write waits for its slowest copy. Check the disk, or run dog node drain.
+          description: Every durable write waits for its slowest copy. Check the drive, or run dog node drain.
+          runbook_url: file:///usr/share/doc/sheepdog/runbooks/SheepdogSlowDisk.md
 
       - alert: SheepdogCacheStuck
         expr: sheepdog_cache_failed == 1 or sheepdog_cache_dirty_age_seconds > 600
@@ -138,3 +154,4 @@ groups:
         annotations:
           summary: "The object cache of {{ $labels.instance }} has failed or cannot push"
           description: dog vdi cache info gives the reason.
+          runbook_url: file:///usr/share/doc/sheepdog/runbooks/SheepdogCacheStuck.md

@@ -33,7 +33,7 @@ const domainXML = `<domain type='qemu' xmlns:qemu='http://libvirt.org/schemas/do
 </domain>
 `
 
-// The disks of docs/guides/nbd.md and docs/guides/vhost-user.md. DIR stands for the directory of the sockets.
+// The disks of docs/guides/libvirt.md and docs/guides/vhost-user.md. DIR stands for the directory of the sockets.
 const (
 	nbdDiskXML = `<disk type='network' device='disk'>
       <driver name='qemu' type='raw' cache='none' discard='unmap'/>

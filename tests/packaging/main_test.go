@@ -1,4 +1,4 @@
-// Package packaging_test tries what is shipped: the packages, the demo, the alerts and the status page.
+// Package packaging_test tries what is shipped: the packages, the tutorial, the demo, the alerts and the status page.
 package packaging_test
 
 import (

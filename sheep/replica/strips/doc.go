@@ -18,5 +18,5 @@
 // the ring changes, so the loss of a node costs one strip of each object.
 //
 // The package never decodes strips of different versions together. After any crash,
-// each stripe is wholly old or wholly new. docs/concepts/erasure.md gives the reasons.
+// each stripe is wholly old or wholly new. docs/internals/strips.md gives the reasons.
 package strips
