@@ -23,56 +23,47 @@ type conn struct {
 	raw      net.Conn // as accepted
 	origin   wire.Source
 	delivery *wire.DeliveryTracker // of replies that the device has to know of
+	client   block.Client
+	presence presence
+	closed   atomic.Bool // the server has closed the socket
 
 	// Owned by the goroutine that serves the connection.
 	nc     net.Conn // raw, or TLS over it
 	in     *wire.Reader
 	source source
 	opts   options
-	reply  []byte // option replies not yet written
-	queued bool   // replies were appended to out and not flushed
-	end    bool   // DISC was read
-
-	due time.Time // the client must have chosen its export by then
+	reply  []byte    // option replies not yet written
+	due    time.Time // the client must have chosen its export by then
 
 	// Set when the handshake is over.
-	ctx    context.Context // of device calls
-	dev    block.Device
-	info   Info
-	flags  uint16
-	out    *wire.Writer
-	held   atomic.Int64 // bytes taken out of the budget
-	ended  atomic.Int64 // bytes given back to it
-	closed atomic.Bool  // the server has closed the socket
-
+	ctx   context.Context // of device calls
+	dev   block.Device
+	info  Info
+	flags uint16
 	grown atomic.Uint64 // the size that the device has last told
+	out   *wire.Writer
 
-	tasks   chan *request
-	workers sync.WaitGroup
-	started atomic.Int32 // workers
-	ready   atomic.Int32 // workers that have no task, less tasks that have no worker
-
-	client      block.Client
-	left        atomic.Bool             // the client has sent DISC or closed its socket
-	present     context.Context         // ends when the client has gone
-	presentLong context.Context         // also ends when the server drains
-	gone        context.CancelCauseFunc // ends both contexts
-	cancelLong  context.CancelCauseFunc // ends presentLong
-
-	ending atomic.Bool // no request is read any more
-
-	latency [2]wire.Latency // of small reads and of small writes
-	inline  wire.Inline
-	readers sync.WaitGroup // the goroutines that read after the first
-	last    chan error     // what the last of them ended with
+	reader  reader
+	workers workers
+	memory  memory
 
 	lastLogged atomic.Int64 // when a failed request was logged, in nanoseconds
+}
+
+// A reader is the state of reading requests. When a request that runs inline takes long,
+// another goroutine takes this state over.
+type reader struct {
+	queued bool // replies were appended to out and not flushed
+	end    bool // DISC was read
+
+	latency    [2]wire.Latency // of small reads and of small writes
+	inline     wire.Inline
+	successors sync.WaitGroup // the goroutines that read after the first
+	last       chan error     // what the last of them ended with
 
 	limits sync.Mutex
-	until  time.Time // guarded by limits; when all reading ends, once the server drains
-
-	throttled chan struct{} // a semaphore of the requests under the device's limit
-	retaking  sync.Mutex    // held by the throttled request that waits for memory
+	until  time.Time   // guarded by limits; when all reading ends, once the server drains
+	ending atomic.Bool // no request is read any more
 }
 
 func newConn(s *Server, nc net.Conn) *conn {
@@ -95,10 +86,9 @@ func clientName(nc net.Conn) string {
 func (c *conn) serve(ctx context.Context) {
 	defer c.raw.Close()
 	defer c.in.Close()
-	c.ctx, c.client = ctx, block.Client{Addr: clientName(c.raw), Conn: c.raw, Present: c.presentFor, Left: c.left.Load}
-	c.present, c.gone = context.WithCancelCause(ctx)
-	c.presentLong, c.cancelLong = context.WithCancelCause(c.present)
-	defer c.gone(nil)
+	c.ctx, c.client = ctx, block.Client{Addr: clientName(c.raw), Conn: c.raw, Present: c.presence.of, Left: c.presence.left.Load}
+	c.presence.begin(ctx)
+	defer c.presence.end(nil)
 	c.due = time.Now().Add(c.srv.cfg.HandshakeTimeout)
 	c.raw.SetDeadline(c.due)
 	err := c.handshake(ctx)
@@ -117,10 +107,10 @@ func (c *conn) serve(ctx context.Context) {
 // limitRead sets the limit of the next reads, or clears it if t is zero. It cannot lift
 // the deadline that drain has set.
 func (c *conn) limitRead(t time.Time) {
-	c.limits.Lock()
-	defer c.limits.Unlock()
-	if !c.until.IsZero() && (t.IsZero() || t.After(c.until)) {
-		t = c.until
+	c.reader.limits.Lock()
+	defer c.reader.limits.Unlock()
+	if !c.reader.until.IsZero() && (t.IsZero() || t.After(c.reader.until)) {
+		t = c.reader.until
 	}
 	c.nc.SetReadDeadline(t)
 }
@@ -134,11 +124,11 @@ func (c *conn) idleOut() { c.raw.SetReadDeadline(past) }
 // drain stops reading, and returns at once. Requests that were read get their answers.
 // The others get none, so the client repeats them; an error would reach the guest.
 func (c *conn) drain() {
-	c.limits.Lock()
-	defer c.limits.Unlock()
-	c.ending.Store(true)
-	c.cancelLong(errShutdown)
-	c.until = past
+	c.reader.limits.Lock()
+	defer c.reader.limits.Unlock()
+	c.reader.ending.Store(true)
+	c.presence.endForLong(errShutdown)
+	c.reader.until = past
 	c.raw.SetReadDeadline(past)
 }
 
@@ -151,8 +141,8 @@ func (c *conn) mayLog() bool {
 // close ends the transmission: what is in flight runs to its end, then the
 // device is flushed and closed.
 func (c *conn) close(err error) error {
-	c.left.Store(c.end || err == io.EOF && !c.ending.Load())
-	orderly := c.end || err == io.EOF || errors.Is(err, os.ErrDeadlineExceeded) && c.srv.ending()
+	c.presence.left.Store(c.reader.end || err == io.EOF && !c.reader.ending.Load())
+	orderly := c.reader.end || err == io.EOF || errors.Is(err, os.ErrDeadlineExceeded) && c.srv.ending()
 	if orderly {
 		err = nil
 	} else {
@@ -179,19 +169,18 @@ func (c *conn) close(err error) error {
 // finishRequests waits for the requests in flight. A client that ends in order may still read
 // their answers, and so may the client of a draining server until it hangs up.
 func (c *conn) finishRequests() {
-	c.limits.Lock() // waits until drain has set its deadline
-	draining := c.ending.Load()
-	c.limits.Unlock()
+	c.reader.limits.Lock() // waits until drain has set its deadline
+	draining := c.reader.ending.Load()
+	c.reader.limits.Unlock()
 	switch {
-	case c.end:
+	case c.reader.end:
 	case draining:
-		defer wire.WatchHangUp(c.raw, func() { c.gone(errGone) })()
+		defer wire.WatchHangUp(c.raw, c.presence.gone)()
 	default:
-		c.gone(errGone)
+		c.presence.gone()
 	}
-	close(c.tasks)
-	c.readers.Wait()
-	c.workers.Wait()
+	c.reader.successors.Wait()
+	c.workers.finish()
 }
 
 // startTLS puts TLS over the connection. c.raw stays the plain socket, so other goroutines

@@ -1,6 +1,8 @@
 package nbd
 
 import (
+	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -46,17 +48,26 @@ func (c *conn) evictStalled() {
 // closing gives the client up, before it can notice and go on elsewhere.
 func (c *conn) closing() {
 	c.closed.Store(true)
-	c.gone(errGone)
+	c.presence.gone()
+}
+
+// A memory is what the requests of a connection have taken out of the server's budget.
+type memory struct {
+	held  atomic.Int64 // bytes
+	ended atomic.Int64 // bytes given back
+
+	throttled chan struct{} // a semaphore of the requests under the device's limit
+	retaking  sync.Mutex    // held by the throttled request that waits for memory
 }
 
 // Completed implements wire.Holder.
-func (c *conn) Completed() int64 { return c.ended.Load() }
+func (c *conn) Completed() int64 { return c.memory.ended.Load() }
 
 // Source implements wire.Holder.
 func (c *conn) Source() string { return c.origin.Name }
 
 // Held implements wire.Holder.
-func (c *conn) Held() int64 { return c.held.Load() }
+func (c *conn) Held() int64 { return c.memory.held.Load() }
 
 // reserve takes n bytes out of the server's budget. The wait ends, because the server
 // cuts off clients that stall.
@@ -66,11 +77,11 @@ func (c *conn) reserve(n int64) {
 		defer c.watchClient()()
 		c.srv.budget.Take(n, c, nil)
 	}
-	c.held.Add(n)
+	c.memory.held.Add(n)
 }
 
 func (c *conn) unreserve(n int64) {
-	c.held.Add(-n)
-	c.ended.Add(n)
+	c.memory.held.Add(-n)
+	c.memory.ended.Add(n)
 	c.srv.budget.Put(n, c)
 }

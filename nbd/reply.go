@@ -152,7 +152,7 @@ func (r *request) appendExtents(b []byte, status func(extentState) uint32) []byt
 // gets no reply, and the connection stays for the others.
 func (r *request) failed(err error) {
 	c := r.c
-	if errors.Is(err, errGone) || r.isLong() && c.presentLong.Err() != nil {
+	if errors.Is(err, errGone) || r.isLong() && c.presence.long.Err() != nil {
 		r.pieces = r.pieces[:0]
 		return
 	}

@@ -11,17 +11,17 @@ import "context"
 const maxThrottled = 1024
 
 // enterThrottled reports whether the request is subject to a limit. If so, it has taken a
-// slot of c.throttled, and the caller frees that.
+// slot of c.memory.throttled, and the caller frees that.
 func (c *conn) enterThrottled(h header) bool {
 	counts := h.cmd == cmdRead || h.cmd == cmdWrite || h.cmd == cmdTrim || h.cmd == cmdWriteZeroes
 	if !counts || !c.dev.Limited() {
 		return false
 	}
 	c.flush()
-	if len(c.throttled) == maxThrottled {
+	if len(c.memory.throttled) == maxThrottled {
 		defer c.watchClient()()
 	}
-	c.throttled <- struct{}{}
+	c.memory.throttled <- struct{}{}
 	return true
 }
 
@@ -29,7 +29,7 @@ func (c *conn) enterThrottled(h header) bool {
 // its own: requests that queued for a worker would hold the memory that it waits for.
 func (r *request) runThrottled() {
 	c := r.c
-	defer func() { <-c.throttled }()
+	defer func() { <-c.memory.throttled }()
 	if r.cmd != cmdRead {
 		r.run()
 	}
@@ -42,7 +42,7 @@ func (r *request) runThrottled() {
 // awaitLimit waits without memory, and then takes what the reply needs. It returns false
 // if the client has gone.
 func (r *request) awaitLimit() bool {
-	c, present, need := r.c, r.c.present, int64(minCost)
+	c, present, need := r.c, r.c.presence.short, int64(minCost)
 	if r.cmd == cmdRead {
 		need = r.cost
 	}
@@ -51,12 +51,12 @@ func (r *request) awaitLimit() bool {
 	if c.throttle(present, r.dataBytes()) != nil {
 		return false
 	}
-	c.retaking.Lock() // the budget must see one request's bytes before it admits the next
-	defer c.retaking.Unlock()
+	c.memory.retaking.Lock() // the budget must see one request's bytes before it admits the next
+	defer c.memory.retaking.Unlock()
 	if !c.srv.budget.Take(need, c, present.Done()) {
 		return false
 	}
-	c.held.Add(need)
+	c.memory.held.Add(need)
 	r.cost = need
 	return true
 }

@@ -17,17 +17,17 @@ import (
 func (c *conn) transmit() error {
 	c.out = wire.NewWriter(c.nc, wire.WriterConfig{StallTimeout: c.srv.cfg.StallTimeout, LendFrom: lendFrom, Closing: c.closing})
 	defer c.srv.budget.Watchdog.Watch(c, c.in, c.out, c.evictStalled)()
-	c.tasks = make(chan *request, maxWorkers)
-	c.throttled = make(chan struct{}, maxThrottled)
-	c.last = make(chan error, 1)
-	c.inline.TakeOver = c.takeOver
+	c.workers.tasks = make(chan *request, maxWorkers)
+	c.memory.throttled = make(chan struct{}, maxThrottled)
+	c.reader.last = make(chan error, 1)
+	c.reader.inline.TakeOver = c.takeOver
 	c.in.SetSource(&c.source)
 	c.nc.SetWriteDeadline(time.Time{})
 	c.limitRead(time.Time{})
 	c.log.Debug("nbd export opened", "size", c.info.Size, "readonly", c.info.ReadOnly)
 	err := c.read()
 	if err == wire.ErrTakenOver {
-		err = <-c.last
+		err = <-c.reader.last
 	}
 	return c.close(err)
 }
@@ -35,7 +35,7 @@ func (c *conn) transmit() error {
 // read reads requests until the client leaves, the server ends, or another
 // goroutine reads in its place.
 func (c *conn) read() error {
-	for !c.end {
+	for !c.reader.end {
 		if c.closed.Load() {
 			return net.ErrClosed // what is still in the buffer is of no use to anybody
 		}
@@ -48,27 +48,27 @@ func (c *conn) read() error {
 
 // takeOver starts a new reader, which gives the next requests to workers.
 func (c *conn) takeOver() {
-	c.latency[cmdRead].Reset()
-	c.latency[cmdWrite].Reset()
-	c.readers.Go(func() {
+	c.reader.latency[cmdRead].Reset()
+	c.reader.latency[cmdWrite].Reset()
+	c.reader.successors.Go(func() {
 		c.flush()
 		if err := c.read(); err != wire.ErrTakenOver {
-			c.last <- err
+			c.reader.last <- err
 		}
 	})
 }
 
 // flush sends the replies that the reader has queued.
 func (c *conn) flush() {
-	if c.queued {
-		c.queued = false
+	if c.reader.queued {
+		c.reader.queued = false
 		c.out.Uncork()
 	}
 }
 
 // next reads one request and dispatches it.
 func (c *conn) next() error {
-	if c.ending.Load() {
+	if c.reader.ending.Load() {
 		return io.EOF
 	}
 	p, err := c.in.Next(c.opts.headerSize())
@@ -84,7 +84,7 @@ func (c *conn) next() error {
 	case !ok:
 		return fmt.Errorf("%w: request magic %#x", errProtocol, p[:4])
 	case h.cmd == cmdDisc:
-		c.end = true
+		c.reader.end = true
 		return nil
 	case h.cmd == cmdBlockStatus && h.payload != 0:
 		if err := c.statusOf(&h); err != nil {
@@ -105,7 +105,7 @@ func (c *conn) next() error {
 		return err
 	}
 	if throttled {
-		c.workers.Go(r.runThrottled)
+		c.workers.running.Go(r.runThrottled)
 		return nil
 	}
 	return c.dispatch(r, no)
@@ -152,18 +152,13 @@ func (c *conn) dispatch(r *request, no errno) error {
 	case no != 0:
 		r.fail(no, "")
 	case c.quick(r.header):
-		if err := c.inline.Run(r.run); err != nil {
+		if err := c.reader.inline.Run(r.run); err != nil {
 			r.send()
 			return err
 		}
 	default:
 		c.flush()
-		if c.ready.Add(-1) < 0 && c.started.Load() < maxWorkers {
-			c.ready.Add(1)
-			c.started.Add(1)
-			c.workers.Go(c.work)
-		}
-		c.queue(r)
+		c.workers.give(r, c.watchClient)
 		return nil
 	}
 	if c.opts.tls {
@@ -171,51 +166,26 @@ func (c *conn) dispatch(r *request, no errno) error {
 		return nil
 	}
 	c.out.Queue(nil, r, r.pieces...)
-	if c.queued = true; c.in.Buffered() < c.opts.headerSize() {
+	if c.reader.queued = true; c.in.Buffered() < c.opts.headerSize() {
 		c.flush()
 	}
 	return nil
 }
 
-// queue gives a request to the next worker that is ready.
-func (c *conn) queue(r *request) {
-	select {
-	case c.tasks <- r:
-	default:
-		stop := c.watchClient()
-		c.tasks <- r
-		stop()
-	}
-}
-
 // quick reports whether a request is expected to take less time than handing it
 // to a worker is worth.
 func (c *conn) quick(h header) bool {
-	return h.small() && c.latency[h.cmd].Quick(c.in.Buffered() < c.opts.headerSize())
+	return h.small() && c.reader.latency[h.cmd].Quick(c.in.Buffered() < c.opts.headerSize())
 }
 
 // took notes how long the device took for a read or a write.
 func (c *conn) took(h header, d time.Duration) {
 	if h.small() {
-		c.latency[h.cmd].Note(d)
+		c.reader.latency[h.cmd].Note(d)
 	}
 }
 
 // small reports whether h is a read or a write that may run inline.
 func (h header) small() bool {
 	return h.cmd <= cmdWrite && h.length <= wire.LargePayload && h.flags&cmdFUA == 0
-}
-
-// work carries out requests until there are no more, or enough workers are
-// ready. It is counted as ready when it starts.
-func (c *conn) work() {
-	defer c.started.Add(-1)
-	for r := range c.tasks {
-		r.run()
-		r.send()
-		if c.ready.Load() >= keepWorkers {
-			return
-		}
-		c.ready.Add(1)
-	}
 }
