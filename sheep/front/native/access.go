@@ -24,7 +24,7 @@ func (c *conn) authenticate() error {
 	}
 	secured, err := c.pass.Verify(opening)
 	if errors.Is(err, sheep.ErrDenied) {
-		c.server.refusals.Log(c.server.log, "refused a connection with another cluster key", "client", c.caller.Client)
+		c.server.refusals.Log(c.server.log, "refused a connection with another cluster key", "client", c.reader.caller.Client)
 	}
 	if err != nil {
 		return err

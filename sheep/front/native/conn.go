@@ -40,7 +40,6 @@ type conn struct {
 	session  Session
 	pass     *auth.Pass
 	source   wire.Source
-	seat     *wire.Seat // the reading goroutine's; nil while the connection is parked
 
 	work  context.Context // of all requests, and of what is left to do after them
 	abort context.CancelCauseFunc
@@ -49,7 +48,6 @@ type conn struct {
 	reads     context.Context // of requests that only read; ends when no answer can be sent
 	stopReads context.CancelCauseFunc
 	present   context.Context // ends when the client has gone
-	caller    sheep.Caller    // the reading goroutine's
 	gone      context.CancelCauseFunc
 	stop      chan struct{} // closed when the server stops reading
 	halted    sync.Once
@@ -57,20 +55,23 @@ type conn struct {
 	deferred  atomic.Bool // an answer to a deferred write waits for Config.WriteOut
 	evicted   atomic.Bool // its buffered requests are dropped
 
-	latency wire.Latency // of small reads
-	inline  wire.Inline
-	readers sync.WaitGroup // the reading goroutines after the first
+	reader reader
+	holding
+}
 
-	corked bool        // the reading goroutine's
-	batch  int         // the reading goroutine's; requests since the last Uncork
-	waits  atomic.Bool // the reading goroutine waits for requests in flight
-	watch  *time.Timer // runs pollHangup meanwhile; made by the reading goroutine
+// A reader is the state of the reading goroutine. When a request that runs inline takes
+// long, another goroutine takes this state over.
+type reader struct {
+	caller     sheep.Caller
+	seat       *wire.Seat   // nil while the connection is parked
+	latency    wire.Latency // of small reads
+	inline     wire.Inline
+	successors sync.WaitGroup // the reading goroutines after the first
 
-	mu    sync.Mutex
-	bytes int64         // guarded by mu; held by requests not yet answered
-	ended int64         // guarded by mu; bytes of all requests that have ended
-	count int           // guarded by mu; of those requests
-	freed chan struct{} // signalled when a request has ended
+	corked bool
+	batch  int         // requests since the last Uncork
+	waits  atomic.Bool // the goroutine waits for requests in flight
+	watch  *time.Timer // runs pollHangup meanwhile
 }
 
 func newConn(s *Server, nc net.Conn) *conn {
@@ -81,10 +82,10 @@ func newConn(s *Server, nc net.Conn) *conn {
 		source:   wire.SourceOf(nc),
 		stop:     make(chan struct{}),
 		done:     make(chan struct{}),
-		freed:    make(chan struct{}, 1),
+		holding:  holding{freed: make(chan struct{}, 1)},
 		delivery: wire.NewDeliveryTracker(nc),
 	}
-	c.inline.TakeOver = c.takeOver
+	c.reader.inline.TakeOver = c.takeOver
 	c.session.began = time.Now()
 	c.w = wire.NewWriter(nc, wire.WriterConfig{BeforeBatch: c.beforeAnswers})
 	c.r = wire.NewReader(nc, &s.buffers)
@@ -96,7 +97,7 @@ func newConn(s *Server, nc net.Conn) *conn {
 }
 
 // identify sets the client of all later requests. Only the reading goroutine may call it.
-func (c *conn) identify(client sheep.Client) { c.caller = sheep.NewCaller(client) }
+func (c *conn) identify(client sheep.Client) { c.reader.caller = sheep.NewCaller(client) }
 
 // clientAddr returns the client's TCP address, or "unix".
 func clientAddr(nc net.Conn) string {
@@ -111,10 +112,10 @@ func clientAddr(nc net.Conn) string {
 func (c *conn) serve() {
 	defer close(c.done)
 	defer c.pass.Leave()
-	defer func() { c.seat.Leave() }()
+	defer func() { c.reader.seat.Leave() }()
 	defer c.abort(errGone)
 	defer c.server.watchdog.Watch(c, c.r, c.w, c.evictStalled)()
-	defer c.readers.Wait()
+	defer c.reader.successors.Wait()
 	switch err := c.authenticate(); {
 	case err != nil:
 		c.close(err)
@@ -134,8 +135,8 @@ func (c *conn) read() {
 
 // takeOver starts a new reading goroutine, which gives the next reads to workers.
 func (c *conn) takeOver() {
-	c.latency.Reset()
-	c.readers.Go(c.read)
+	c.reader.latency.Reset()
+	c.reader.successors.Go(c.read)
 }
 
 // close waits for the requests in flight and closes the connection. err has ended the reading.
@@ -177,7 +178,7 @@ func (c *conn) readAll() error {
 		if c.evicted.Load() {
 			return errGone
 		}
-		if c.r.Buffered() < proto.HeaderSize || c.batch >= batchLimit {
+		if c.r.Buffered() < proto.HeaderSize || c.reader.batch >= batchLimit {
 			c.uncork()
 		}
 		b, err := c.r.Peek(proto.HeaderSize)
@@ -217,9 +218,9 @@ func (c *conn) request(r *Request) error {
 		c.leaveUnanswered()
 		return errStopped
 	}
-	c.seat.Use()
+	c.reader.seat.Use()
 	payload := int(r.Header.Payload())
-	r.conn, r.plan, r.Session, r.Ctx, r.Caller = c, plan, &c.session, c.reads, c.caller
+	r.conn, r.plan, r.Session, r.Ctx, r.Caller = c, plan, &c.session, c.reads, c.reader.caller
 	if plan.Lasting {
 		r.Ctx, r.Caller.Present = c.work, c.present
 	}
@@ -242,8 +243,8 @@ func (c *conn) request(r *Request) error {
 		r.Reply(proto.Response{Result: plan.Result})
 	case plan.Inline:
 		c.server.handler.Serve(r)
-	case plan.SmallRead && c.latency.Quick(!c.corked):
-		return c.inline.Run(func() { c.server.handle(r) })
+	case plan.SmallRead && c.reader.latency.Quick(!c.reader.corked):
+		return c.reader.inline.Run(func() { c.server.handle(r) })
 	default:
 		c.server.workers.do(r)
 	}
@@ -273,10 +274,7 @@ func (c *conn) enter(class Class, n int64) bool {
 	if !(c.fits(n) && b.TryTake(n, client)) && !c.await(b, n, client) {
 		return false
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.bytes += n
-	c.count++
+	c.add(n)
 	return true
 }
 
@@ -295,53 +293,14 @@ func (c *conn) await(b *wire.Budget, n int64, client wire.Holder) bool {
 	return b.Take(n, client, c.stop)
 }
 
-// Held returns the bytes that requests in flight hold.
-func (c *conn) Held() int64 {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.bytes
-}
-
-// Completed implements wire.Holder.
-func (c *conn) Completed() int64 {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.ended
-}
-
 // fits reports whether the connection may hold n more bytes. An idle connection admits a
 // request of any size. A true result stays valid, because only the reading goroutine
 // admits requests. ConnRequests does not apply to other nodes, whose requests may wait for
 // each other.
 func (c *conn) fits(n int64) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.count == 0 || c.bytes+n <= c.server.cfg.ConnBytes &&
-		(c.count < c.server.cfg.ConnRequests || c.session.peer.Load() != nil)
-}
-
-// leave ends a request that entered with n bytes.
-func (c *conn) leave(n int64) {
-	c.mu.Lock()
-	c.bytes -= n
-	c.ended += n
-	c.count--
-	c.mu.Unlock()
-	c.wake()
-}
-
-// wake tells the reading goroutine that the connection holds less.
-func (c *conn) wake() {
-	select {
-	case c.freed <- struct{}{}:
-	default:
-	}
-}
-
-func (c *conn) empty() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.count == 0
+	count, bytes := c.now()
+	return count == 0 || bytes+n <= c.server.cfg.ConnBytes &&
+		(count < c.server.cfg.ConnRequests || c.session.peer.Load() != nil)
 }
 
 // halt makes the reading goroutine stop reading.
@@ -374,9 +333,9 @@ func (c *conn) beforeAnswers() {
 // cork holds answers back while more requests are buffered, so that they share one write.
 // The corked flag saves the Writer's lock on repeated calls.
 func (c *conn) cork() {
-	c.batch++
-	if !c.corked {
-		c.corked = true
+	c.reader.batch++
+	if !c.reader.corked {
+		c.reader.corked = true
 		c.w.Cork()
 	}
 }
@@ -384,9 +343,9 @@ func (c *conn) cork() {
 // uncork sends the gathered answers. The reading goroutine must call it before it waits:
 // the client may send nothing more until it has them.
 func (c *conn) uncork() {
-	c.batch = 0
-	if c.corked {
-		c.corked = false
+	c.reader.batch = 0
+	if c.reader.corked {
+		c.reader.corked = false
 		c.w.Uncork()
 	}
 }

@@ -23,23 +23,23 @@ func (s *Server) Refusals() []wire.Refusal { return s.door.Refusals() }
 
 // takeSeat gives c the seat that its source and its key entitle it to, or parks it.
 func (c *conn) takeSeat() {
-	c.seat.Leave()
+	c.reader.seat.Leave()
 	source := c.source
 	source.Privileged = source.Privileged || c.pass.Keyed()
-	if c.seat = c.server.door.Enter(source, c.evictIdle); c.seat == nil {
+	if c.reader.seat = c.server.door.Enter(source, c.evictIdle); c.reader.seat == nil {
 		c.pass.Park()
 	}
 }
 
 // maySend reports whether the connection has the seat that a request needs.
 func (c *conn) maySend(op proto.Opcode) bool {
-	return c.seat != nil || op == proto.OpHello || c.session.peer.Load() != nil
+	return c.reader.seat != nil || op == proto.OpHello || c.session.peer.Load() != nil
 }
 
 // markNode records that another node is at the other end.
 func (c *conn) markNode() {
 	c.pass.MarkNode()
-	c.seat.Leave()
+	c.reader.seat.Leave()
 }
 
 // evictIdle evicts the connection if it is idle, or waits for the client within a payload or

@@ -69,7 +69,7 @@ func (r *Request) account(n int64) {
 func (r *Request) Reply(resp proto.Response, data ...[]byte) {
 	c := r.conn
 	if r.plan.SmallRead {
-		c.latency.Note(time.Since(r.began))
+		c.reader.latency.Note(time.Since(r.began))
 	}
 	resp.Op = r.Header.Op
 	resp.Seq = r.Header.Seq

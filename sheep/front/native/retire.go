@@ -58,14 +58,14 @@ const hangupPoll = 100 * time.Millisecond
 // while it waits for memory and cannot see the end of the stream. A client that has hung
 // up repeats its changes elsewhere, so those that wait here must be cancelled.
 func (c *conn) watchClient() (stop func()) {
-	if c.watch == nil {
-		c.watch = time.AfterFunc(time.Hour, c.pollHangup)
+	if c.reader.watch == nil {
+		c.reader.watch = time.AfterFunc(time.Hour, c.pollHangup)
 	}
-	c.waits.Store(true)
-	c.watch.Reset(hangupPoll)
+	c.reader.waits.Store(true)
+	c.reader.watch.Reset(hangupPoll)
 	return func() {
-		c.waits.Store(false)
-		c.watch.Stop()
+		c.reader.waits.Store(false)
+		c.reader.watch.Stop()
 		c.pollHangup() // buffered requests may precede a hang-up
 	}
 }
@@ -75,7 +75,7 @@ func (c *conn) pollHangup() {
 	switch {
 	case wire.HungUp(c.nc):
 		c.gone(errGone)
-	case c.waits.Load():
-		c.watch.Reset(hangupPoll)
+	case c.reader.waits.Load():
+		c.reader.watch.Reset(hangupPoll)
 	}
 }
