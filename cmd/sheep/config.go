@@ -27,14 +27,10 @@ type config struct {
 	ioAddr netip.AddrPort // second address for object traffic, or zero
 
 	// The role of this node in the cluster.
-	zone         sheep.ZoneID
-	vnodes       uint16 // given by the operator; 0 means automatic
-	gateway      bool   // store nothing: no vnodes, no space
-	driver       string // one of supportedDrivers
-	driverOption string // of the local driver: what followed its name, as an absolute path, or empty
-	advice       string // for the operator, if sheep has chosen the driver of a new store
-	gossip       gossipConfig
-	service      serviceConfig
+	zone    sheep.ZoneID
+	vnodes  uint16 // given by the operator; 0 means automatic
+	gateway bool   // store nothing: no vnodes, no space
+	driverConfig
 
 	// Who may do what.
 	keyFile     string // of --cluster-key, or empty
@@ -43,15 +39,10 @@ type config struct {
 	access      auth.Policy // loadKeys sets its Keys
 
 	// The store and recovery.
-	disks        []string // directories for objects; none means that dir has them
-	startWithout []string // disks that may be absent although the journal has writes for them
-	diskErrors   int      // files with I/O errors that fail a disk; 0 means the default
-	noSync       bool
-	trash        time.Duration // how long deleted VDIs can be restored; negative means not at all
-	cache        node.CacheConfig
-	journalSize  int64 // bytes of the write journal; 0 means the store's default
-	recovery     recovery.Throttle
-	scrub        scrub.Config
+	storeOptions
+	cache    node.CacheConfig
+	recovery recovery.Throttle
+	scrub    scrub.Config
 
 	nbd       node.NBDConfig
 	vhostUser export.VhostUserConfig
@@ -59,15 +50,38 @@ type config struct {
 	metrics        string // host:port of the HTTP server; empty means none
 	metricsClients auth.Hosts
 
-	// The process.
-	foreground bool
-	pidFile    string // empty means none
-	logs       logConfig
-	notices    []notice // about the command line
+	processConfig
 
 	// The open log. serve sets these fields before it runs the node.
 	log       *slog.Logger
 	threshold *logging.Threshold // of log; for GET_LOGLEVEL and SET_LOGLEVEL
+}
+
+// A driverConfig says how the node finds its cluster.
+type driverConfig struct {
+	driver       string // one of supportedDrivers
+	driverOption string // of the local driver: what followed its name, as an absolute path, or empty
+	advice       string // for the operator, if sheep has chosen the driver of a new store
+	gossip       gossipConfig
+	service      serviceConfig
+}
+
+// A storeOptions has the options of the drives and the journal.
+type storeOptions struct {
+	disks        []string // directories for objects; none means that dir has them
+	startWithout []string // disks that may be absent although the journal has writes for them
+	diskErrors   int      // files with I/O errors that fail a disk; 0 means the default
+	noSync       bool
+	trash        time.Duration // how long deleted VDIs can be restored; negative means not at all
+	journalSize  int64         // bytes of the write journal; 0 means the store's default
+}
+
+// A processConfig says how the process runs.
+type processConfig struct {
+	foreground bool
+	pidFile    string // empty means none
+	logs       logConfig
+	notices    []notice // about the command line
 }
 
 // A logConfig says where the log goes.

@@ -20,7 +20,7 @@ func TestALocalSheepThatOtherMachinesReachSaysHowToJoinThem(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			var log bytes.Buffer
-			cfg := config{driver: driverLocal, driverOption: t.TempDir(), bind: tt.bind, log: slog.New(slog.NewTextHandler(&log, nil))}
+			cfg := config{driverConfig: driverConfig{driver: driverLocal, driverOption: t.TempDir()}, bind: tt.bind, log: slog.New(slog.NewTextHandler(&log, nil))}
 			if _, err := newDriver(cfg, nil); err != nil {
 				t.Fatal(err)
 			}

@@ -54,11 +54,11 @@ const (
 // cwd, and calls choose if no driver is named. An error is an *exit.
 func parseCommandLine(args []string, cwd func() (string, error), choose func(config) choice) (config, error) {
 	p := &parser{cwd: cwd, choose: choose, cfg: config{
-		port:   defaultPort,
-		driver: driverAuto,
-		nbd:    defaultNBD(),
-		scrub:  scrub.DefaultConfig(),
-		logs:   logConfig{severity: logging.Info, format: logging.Server, destination: toFile},
+		port:          defaultPort,
+		driverConfig:  driverConfig{driver: driverAuto},
+		nbd:           defaultNBD(),
+		scrub:         scrub.DefaultConfig(),
+		processConfig: processConfig{logs: logConfig{severity: logging.Info, format: logging.Server, destination: toFile}},
 	}}
 	opts := options()
 	rest, err := getopt.Parse(args, syntax(opts), func(name, value string) error {

@@ -28,14 +28,14 @@ func here() (string, error) { return "/here", nil }
 // plain returns the config of an empty command line.
 func plain() config {
 	return config{
-		dir:    "/var/lib/sheepdog",
-		port:   7000,
-		myAddr: netip.MustParseAddr("127.0.0.1"),
-		zone:   16777343,
-		driver: "local",
-		nbd:    node.NBDConfig{MaxConns: 256, MaxMemory: 256 << 20, HandshakeTimeout: 10 * time.Second},
-		scrub:  scrub.Config{Every: 7 * 24 * time.Hour, Rate: 32 << 20},
-		logs:   logConfig{severity: logging.Info, format: logging.Server, destination: toFile, dir: "/var/lib/sheepdog"},
+		dir:           "/var/lib/sheepdog",
+		port:          7000,
+		myAddr:        netip.MustParseAddr("127.0.0.1"),
+		zone:          16777343,
+		driverConfig:  driverConfig{driver: "local"},
+		nbd:           node.NBDConfig{MaxConns: 256, MaxMemory: 256 << 20, HandshakeTimeout: 10 * time.Second},
+		scrub:         scrub.Config{Every: 7 * 24 * time.Hour, Rate: 32 << 20},
+		processConfig: processConfig{logs: logConfig{severity: logging.Info, format: logging.Server, destination: toFile, dir: "/var/lib/sheepdog"}},
 	}
 }
 

@@ -33,7 +33,7 @@ func TestLogAndPidFileFollowNoLinks(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, pidErr := openPidFile(path, 0)
-		_, logErr := openLogs(config{logs: logConfig{dir: dir}})
+		_, logErr := openLogs(config{processConfig: processConfig{logs: logConfig{dir: dir}}})
 		for _, err := range []error{pidErr, logErr} {
 			if err == nil || !strings.Contains(err.Error(), path) || !strings.Contains(err.Error(), "remove it") {
 				t.Errorf("%s: %v", name, err)

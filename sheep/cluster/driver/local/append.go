@@ -115,11 +115,11 @@ func (d *Driver) syncGeneration(ctx context.Context) (again bool, err error) {
 	signal(d.kick)
 	for {
 		d.mu.Lock()
-		scanned, turned, failed := d.scanned, d.turned, d.err
-		if d.moved == nil {
-			d.moved = make(chan struct{})
+		scanned, turned, failed := d.progress.scanned, d.progress.turned, d.err
+		if d.progress.moved == nil {
+			d.progress.moved = make(chan struct{})
 		}
-		moved := d.moved
+		moved := d.progress.moved
 		d.mu.Unlock()
 		switch {
 		case failed != nil:
@@ -141,14 +141,14 @@ func (d *Driver) syncGeneration(ctx context.Context) (again bool, err error) {
 func (d *Driver) applied(end int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.scanned = end
+	d.progress.scanned = end
 	d.wakeLocked()
 }
 
 func (d *Driver) wakeLocked() {
-	if d.moved != nil {
-		close(d.moved)
-		d.moved = nil
+	if d.progress.moved != nil {
+		close(d.progress.moved)
+		d.progress.moved = nil
 	}
 }
 

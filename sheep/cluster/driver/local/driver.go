@@ -80,22 +80,36 @@ type Driver struct {
 	died chan struct{} // has one element when a process may have died
 	lost chan error    // has one element when this process cannot go on
 
+	lease lease
+	done  atomic.Int64 // how far the current generation is applied, to the record
+
+	mu       sync.Mutex
+	cur      *logFile          // guarded by mu; the generation that is appended to; nil when not running
+	number   uint64            // guarded by mu; of the latest record of this process
+	pending  map[uint64]*write // guarded by mu; appended and not read back yet
+	roster   roster            // guarded by mu; changed by the reading goroutine
+	encoded  []byte            // guarded by mu; scratch
+	progress progress          // guarded by mu
+	err      error             // guarded by mu; why Run has returned
+
+	pumped pumped
+}
+
+// A progress says how far the log is applied, to those who wait for that.
+type progress struct {
+	turned  uint64        // the current generation
+	scanned int64         // how far it is applied
+	moved   chan struct{} // closed at the next change of scanned; nil if nobody waits
+}
+
+// A lease is the right of this process to serve.
+type lease struct {
 	beat    atomic.Int64 // the lease counts from here; 0 while this process is no member
 	checked atomic.Int64 // when, since created, the lease was found to run
-	done    atomic.Int64 // how far the current generation is applied, to the record
+}
 
-	mu      sync.Mutex
-	cur     *logFile          // guarded by mu; the generation that is appended to; nil when not running
-	number  uint64            // guarded by mu; of the latest record of this process
-	pending map[uint64]*write // guarded by mu; appended and not read back yet
-	roster  roster            // guarded by mu; changed by the reading goroutine
-	encoded []byte            // guarded by mu; scratch
-	scanned int64             // guarded by mu; how far the current generation is applied
-	turned  uint64            // guarded by mu; that generation
-	moved   chan struct{}     // guarded by mu; closed at the next change of scanned; nil if nobody waits
-	err     error             // guarded by mu; why Run has returned
-
-	// Of the reading goroutine.
+// A pumped says how far the reading goroutine has come. Only that goroutine uses it.
+type pumped struct {
 	reader   reader
 	index    uint64
 	rotating bool // the end of this generation was logged by this process
@@ -179,7 +193,7 @@ func (d *Driver) close(reason error) {
 	if reason == nil {
 		reason = errNotMember
 	}
-	d.beat.Store(0)
+	d.lease.beat.Store(0)
 	d.mu.Lock()
 	d.err = reason
 	if d.cur != nil {
@@ -239,8 +253,8 @@ func (d *Driver) serve(ctx context.Context, m cluster.Machine) error {
 		if err := d.pump(m); err != nil {
 			return err
 		}
-		if d.gone {
-			return d.left
+		if d.pumped.gone {
+			return d.pumped.left
 		}
 		select {
 		case <-d.kick:
@@ -283,7 +297,7 @@ func (d *Driver) join(hello []byte) error {
 	if err := d.append(recordJoin, hello, nil); err != nil {
 		return fmt.Errorf("join the cluster: %w", err)
 	}
-	d.beat.Store(now)
+	d.lease.beat.Store(now)
 	return nil
 }
 

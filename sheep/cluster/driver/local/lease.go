@@ -31,7 +31,7 @@ func (d *Driver) keepBeating(ctx context.Context) {
 // renew writes a heartbeat. If the lease has run out, another process may be about to
 // expel this one. So renew first logs a recordWake, and the order of the log decides.
 func (d *Driver) renew(ctx context.Context, ahead *goal) error {
-	last := d.beat.Load()
+	last := d.lease.beat.Load()
 	if last == 0 {
 		return nil // expelled
 	}
@@ -54,7 +54,7 @@ func (d *Driver) renew(ctx context.Context, ahead *goal) error {
 	if err := d.member.beat(now); err != nil {
 		return err
 	}
-	d.beat.CompareAndSwap(last, now) // unless this process was expelled
+	d.lease.beat.CompareAndSwap(last, now) // unless this process was expelled
 	return nil
 }
 
@@ -62,7 +62,7 @@ func (d *Driver) renew(ctx context.Context, ahead *goal) error {
 // Without the member file, the others take the process for dead.
 func (d *Driver) present() error {
 	d.mu.Lock()
-	generation := d.turned
+	generation := d.progress.turned
 	d.mu.Unlock()
 	if _, err := d.dir.Stat(memberName(d.self)); errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("local cluster: %w: somebody removed %s from %s", sheep.ErrCluster, memberName(d.self), d.path)
@@ -99,14 +99,14 @@ func (d *Driver) healthy(g *goal) error {
 		d.mu.Unlock()
 		return errNotMember
 	}
-	reached := d.turned != g.generation || max(d.scanned, d.done.Load()) >= g.size
+	reached := d.progress.turned != g.generation || max(d.progress.scanned, d.done.Load()) >= g.size
 	if reached {
 		fi, err := d.cur.file.Stat()
 		if err != nil {
 			d.mu.Unlock()
 			return err
 		}
-		*g = goal{d.turned, fi.Size(), now}
+		*g = goal{d.progress.turned, fi.Size(), now}
 	}
 	d.mu.Unlock()
 	if late := time.Duration(now - g.since); late > d.cfg.Lease/2 {
@@ -132,17 +132,17 @@ const leaseCheck = time.Millisecond
 
 // Lease implements cluster.Driver.
 func (d *Driver) Lease() error {
-	last := d.beat.Load()
+	last := d.lease.beat.Load()
 	if last == 0 {
 		return errNotMember
 	}
 	now := time.Since(d.created)
-	if at := d.checked.Load(); at != 0 && now-time.Duration(at) < leaseCheck {
+	if at := d.lease.checked.Load(); at != 0 && now-time.Duration(at) < leaseCheck {
 		return nil
 	}
 	if boottime.Now()-last >= int64(d.cfg.Lease) {
 		return errLapsed
 	}
-	d.checked.Store(int64(now))
+	d.lease.checked.Store(int64(now))
 	return nil
 }

@@ -76,9 +76,9 @@ func (d *Driver) use(l *logFile, r roster) error {
 	if err := d.member.use(); err != nil {
 		return err
 	}
-	d.reader = reader{log: l, off: l.start}
-	d.index = l.index
-	d.rotating = false
+	d.pumped.reader = reader{log: l, off: l.start}
+	d.pumped.index = l.index
+	d.pumped.rotating = false
 	l.snapshot, l.roster = nil, nil
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -86,7 +86,7 @@ func (d *Driver) use(l *logFile, r roster) error {
 		d.cur.file.Close()
 	}
 	d.cur, d.roster = l, r
-	d.scanned, d.turned = l.start, l.generation
+	d.progress.scanned, d.progress.turned = l.start, l.generation
 	d.done.Store(l.start)
 	// Nobody reads the records after a rotate record. Log them again in the new
 	// generation.

@@ -13,19 +13,19 @@ import (
 
 // pump applies all records that the log has now.
 func (d *Driver) pump(m cluster.Machine) error {
-	for !d.gone {
-		r, ok, err := d.reader.next()
+	for !d.pumped.gone {
+		r, ok, err := d.pumped.reader.next()
 		if err != nil {
 			return fmt.Errorf("local cluster: %w", err)
 		}
 		if !ok {
-			d.applied(d.reader.end())
+			d.applied(d.pumped.reader.end())
 			return d.limit()
 		}
-		d.index++
+		d.pumped.index++
 		if r.kind == recordRotate {
 			if err := d.rotate(m); err != nil {
-				return fmt.Errorf("local cluster: end of %s: %w", logName(d.reader.log.generation), err)
+				return fmt.Errorf("local cluster: end of %s: %w", logName(d.pumped.reader.log.generation), err)
 			}
 			continue
 		}
@@ -33,7 +33,7 @@ func (d *Driver) pump(m cluster.Machine) error {
 		if r.author == d.self {
 			d.readBack(r.number)
 		}
-		d.done.Store(d.reader.off)
+		d.done.Store(d.pumped.reader.off)
 	}
 	return nil
 }
@@ -41,7 +41,7 @@ func (d *Driver) pump(m cluster.Machine) error {
 // apply gives the machine the entry that a record stands for, if any.
 func (d *Driver) apply(r record, m cluster.Machine) {
 	d.mu.Lock()
-	entries := d.roster.apply(d.index, r)
+	entries := d.roster.apply(d.pumped.index, r)
 	d.mu.Unlock()
 	for _, e := range entries {
 		if e.Kind == cluster.EntryLeave && e.Member == d.self {
@@ -53,28 +53,28 @@ func (d *Driver) apply(r record, m cluster.Machine) {
 
 // depart ends this process's membership.
 func (d *Driver) depart(author sheep.Incarnation, reason string) {
-	d.beat.Store(0)
-	d.gone = true
+	d.lease.beat.Store(0)
+	d.pumped.gone = true
 	if author != d.self {
-		d.left = fmt.Errorf("%w: this process was expelled: %s", sheep.ErrCluster, reason)
+		d.pumped.left = fmt.Errorf("%w: this process was expelled: %s", sheep.ErrCluster, reason)
 	}
 }
 
 // limit ends a generation that exceeds MaxLog. It waits until the disk has space for the
 // next one, because a failed rotation would end all processes.
 func (d *Driver) limit() error {
-	l := d.reader.log
-	if d.rotating || d.reader.end()-l.start < d.cfg.MaxLog || !l.hasSpace(l.start+d.cfg.MaxLog) {
+	l := d.pumped.reader.log
+	if d.pumped.rotating || d.pumped.reader.end()-l.start < d.cfg.MaxLog || !l.hasSpace(l.start+d.cfg.MaxLog) {
 		return nil
 	}
-	d.rotating = true
+	d.pumped.rotating = true
 	return d.append(recordRotate, nil, nil)
 }
 
 // rotate switches to the next generation, which starts with a snapshot. The first process
 // to get here writes it. Every process checks that the snapshot equals its own state.
 func (d *Driver) rotate(m cluster.Machine) error {
-	old := d.reader.log.generation
+	old := d.pumped.reader.log.generation
 	snapshot := m.Snapshot()
 	d.mu.Lock()
 	r := d.roster
@@ -92,7 +92,7 @@ func (d *Driver) rotate(m cluster.Machine) error {
 	if err != nil {
 		return err
 	}
-	if l.index != d.index || !bytes.Equal(l.roster, r.marshal()) || !bytes.Equal(l.snapshot, snapshot) {
+	if l.index != d.pumped.index || !bytes.Equal(l.roster, r.marshal()) || !bytes.Equal(l.snapshot, snapshot) {
 		return errors.Join(fmt.Errorf("%w: this process has come to another state than the one that wrote %s",
 			sheep.ErrCluster, logName(old+1)), l.file.Close())
 	}
@@ -108,7 +108,7 @@ func (d *Driver) createNext(old uint64, r roster, snapshot []byte) error {
 	if d.outrun(old + 1) {
 		return nil
 	}
-	made, err := createLog(d.dir, old+1, d.self, d.boot, d.index, r.marshal(), snapshot)
+	made, err := createLog(d.dir, old+1, d.self, d.boot, d.pumped.index, r.marshal(), snapshot)
 	if err != nil {
 		return err
 	}
