@@ -14,7 +14,7 @@ UNIT = $(filter-out $(E2E) sheepdog/tests/static,$(shell $(GO) list ./...))
 SUMMARY = $(GO) run ./tests/lib/summary -skips helper,machine,root,other-build
 GOTEST = $(GO) test -json -vet=off -count=1
 
-.PHONY: build deb rpm demo demo-stop deps quick test compat day nightly sim mutants race check fuzz e2e bench bench-growth clean
+.PHONY: build deb rpm module demo demo-stop deps quick test compat day nightly sim mutants race check fuzz e2e bench bench-growth clean
 
 build: ## bin/sheep, bin/dog, bin/sheepfs; bin/collie is dog by its old name, bin/mount.sheepfs what mount calls
 	$(GO) build -o bin/ ./cmd/...
@@ -23,6 +23,9 @@ build: ## bin/sheep, bin/dog, bin/sheepfs; bin/collie is dog by its old name, bi
 
 deb rpm: ## a package in bin/; cmd/packaging/build.sh lists the variables, such as VERSION
 	GO='$(GO)' cmd/packaging/build.sh bin $@
+
+module: ## give the Go module the path MODULE, so that go get can fetch it
+	cmd/packaging/set-module.sh '$(MODULE)'
 
 demo: build ## three sheep on this machine, a disk on them, one sheep killed
 	tests/demo/demo.sh start

@@ -4,7 +4,7 @@
 // else comes from the node's reports at the time of a scrape. A node without --metrics has
 // no Recorder, and its request path reads no clock for one.
 //
-// The number of series is bounded, whatever the number of disks. testdata/metrics.txt lists
+// The number of series is bounded, whatever the number of disks. docs/reference/metrics.md lists
 // all metrics; their names and labels are an interface for operators.
 package metrics
 
