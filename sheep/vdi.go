@@ -2,6 +2,8 @@ package sheep
 
 import (
 	"errors"
+	"iter"
+	"strings"
 	"time"
 )
 
@@ -17,6 +19,19 @@ type VDI struct {
 	Snapshot   bool // frozen: its data objects are read-only
 	Deleted    bool // its number stays taken; its inode has no name
 	Reclaiming bool // deleted, but its map still has objects to release
+	Labels     Labels
+}
+
+// A VDIChange is an effect of a plan on the table of VDIs.
+type VDIChange struct {
+	VDI  VDI
+	Drop bool // forget the VDI, so that its number is free again
+
+	// Disk is the id of the volume if the plan has created or deleted the VDI. It may be 0.
+	Disk DiskID
+
+	// RenamedFrom is the former name if the VDI has taken the place of its parent.
+	RenamedFrom string
 }
 
 // Ref returns the policy and size of object id of v. Data and saved VM state have the
@@ -113,14 +128,20 @@ var ErrNoTicket = errors.New("the cluster log knows of no cached writes")
 // A Scope names the disks of a cluster operation: those with the name, and the VDI. Each
 // stands for its whole family. The zero Scope is the whole cluster.
 type Scope struct {
-	Name string
+	Name string // ScopeOf joins several by NUL, which no name has
 	VDI  VDIID
 }
 
-// String returns the name, or else the number of the VDI.
+// ScopeOf returns the scope of the disks with the names.
+func ScopeOf(names ...string) Scope { return Scope{Name: strings.Join(names, "\x00")} }
+
+// Names yields the names of the scope.
+func (s Scope) Names() iter.Seq[string] { return strings.SplitSeq(s.Name, "\x00") }
+
+// String returns the names, or else the number of the VDI.
 func (s Scope) String() string {
 	if s.Name == "" && s.VDI != 0 {
 		return s.VDI.String()
 	}
-	return s.Name
+	return strings.ReplaceAll(s.Name, "\x00", ", ")
 }

@@ -15,14 +15,6 @@ Under systemd it reports its start to $NOTIFY_SOCKET.`
 
 // generate carries out --generate.
 func generate(_ *parser, kind string) error {
-	text, err := describe().Generate(kind)
-	if err != nil {
-		return refuse("sheep: %v", err)
-	}
-	return &exit{stdout: text}
-}
-
-func describe() manual.Program {
 	p := manual.Program{
 		Name: progName, Version: sheep.Version(), Summary: "the daemon of Sheepdog, a distributed block store",
 		Synopsis: []string{"sheep [OPTION]... [PATH]"}, Description: description,
@@ -41,5 +33,9 @@ func describe() manual.Program {
 	for _, o := range options() {
 		p.Options = append(p.Options, manual.Option{Letter: o.letter, Name: o.name, Argument: o.set != nil, About: o.about, Detail: o.detail})
 	}
-	return p
+	text, err := p.Generate(kind)
+	if err != nil {
+		return refuse("sheep: %v", err)
+	}
+	return &exit{stdout: text}
 }

@@ -62,6 +62,13 @@ func (a *Attachments) Concerning(open []string) []access.Concern {
 	return a.state.Attachments().Concerning(a.self.Addr, open)
 }
 
+// Holders is access.Table.Holders.
+func (a *Attachments) Holders(disk string) []sheep.Initiator {
+	a.mu.RLock()
+	defer a.mu.RUnlock()
+	return a.state.Attachments().Holders(disk)
+}
+
 // All is access.Table.All. The caller owns the result.
 func (a *Attachments) All() map[string]sheep.DiskAccess {
 	a.mu.RLock()

@@ -30,7 +30,7 @@ type node struct {
 	drains bool // Ownership answers with Drained
 	owners bool // Ownership is written down
 
-	execute func(context.Context, *cluster.Turn) ([]byte, []cluster.VDIChange, error)
+	execute func(context.Context, *cluster.Turn) ([]byte, []sheep.VDIChange, error)
 
 	mu     sync.Mutex
 	calls  []string            // guarded by mu
@@ -79,7 +79,7 @@ func (n hooks) Ownership(vid sheep.VDIID, old, now cluster.Ownership) {
 
 func (n hooks) Stop(reason error) { n.note("stop: %v", reason) }
 
-func (n hooks) Execute(ctx context.Context, t *cluster.Turn) ([]byte, []cluster.VDIChange, error) {
+func (n hooks) Execute(ctx context.Context, t *cluster.Turn) ([]byte, []sheep.VDIChange, error) {
 	return n.execute(ctx, t)
 }
 

@@ -84,5 +84,5 @@ type Executor interface {
 	// One plan runs at a time in the whole cluster. An executor that has lost its turn may
 	// notice that late. Its writes carry the generation of t.Freeze, so the holders refuse
 	// them.
-	Execute(ctx context.Context, t *Turn) (result []byte, changes []VDIChange, err error)
+	Execute(ctx context.Context, t *Turn) (result []byte, changes []sheep.VDIChange, err error)
 }

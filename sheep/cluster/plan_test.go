@@ -21,7 +21,7 @@ func TestPlanIsExecutedByItsProposer(t *testing.T) {
 	own, err := nodes[1].Owners().Own(t.Context(), 5)
 	must(t, err)
 	vdi := sheep.VDI{ID: 5, Name: "disk", Policy: sheep.Replicated(2), BlockShift: 22}
-	nodes[0].execute = func(ctx context.Context, turn *cluster.Turn) ([]byte, []cluster.VDIChange, error) {
+	nodes[0].execute = func(ctx context.Context, turn *cluster.Turn) ([]byte, []sheep.VDIChange, error) {
 		if turn.Kind != 3 || string(turn.Payload) != "payload" || turn.Retry {
 			t.Errorf("the turn is %+v", turn)
 		}
@@ -30,7 +30,7 @@ func TestPlanIsExecutedByItsProposer(t *testing.T) {
 		if o.Owner != 1 || o.Draining || !o.Plan || o.Generation != turn.Generation(5) || o.Generation <= own.Generation {
 			t.Errorf("frozen VDI is owned as %v", o)
 		}
-		return []byte("result"), []cluster.VDIChange{{VDI: vdi}}, nil
+		return []byte("result"), []sheep.VDIChange{{VDI: vdi}}, nil
 	}
 	got, err := nodes[0].Plans().Plan(t.Context(), sheep.Scope{}, 3, []byte("payload"))
 	if string(got) != "result" || err != nil {
@@ -48,7 +48,7 @@ func TestPlanIsExecutedByItsProposer(t *testing.T) {
 func TestPlanReturnsTheErrorOfItsExecutor(t *testing.T) {
 	var l clustertest.Log
 	n := form(t, &l, 1)[0]
-	n.execute = func(context.Context, *cluster.Turn) ([]byte, []cluster.VDIChange, error) {
+	n.execute = func(context.Context, *cluster.Turn) ([]byte, []sheep.VDIChange, error) {
 		return []byte("anyway"), nil, fmt.Errorf("create: %w", sheep.ErrFullVDI)
 	}
 	if got, err := n.Plans().Plan(t.Context(), sheep.Scope{}, 1, nil); !errors.Is(err, sheep.ErrFullVDI) || string(got) != "anyway" {
@@ -63,7 +63,7 @@ func TestPlanGoesOnWhenTheLeaseIsBack(t *testing.T) {
 		var l clustertest.Log
 		n := form(t, &l, 1)[0]
 		var turns []bool
-		n.execute = func(_ context.Context, turn *cluster.Turn) ([]byte, []cluster.VDIChange, error) {
+		n.execute = func(_ context.Context, turn *cluster.Turn) ([]byte, []sheep.VDIChange, error) {
 			if turns = append(turns, turn.Retry); len(turns) < 3 {
 				return nil, nil, fmt.Errorf("write: %w: the lease has run out", sheep.ErrCluster)
 			}
@@ -79,15 +79,15 @@ func TestPlanGoesOnWhenTheLeaseIsBack(t *testing.T) {
 func TestPlanWhoseEndIsRefusedEndsAllTheSame(t *testing.T) {
 	var l clustertest.Log
 	n := form(t, &l, 1)[0]
-	n.execute = func(context.Context, *cluster.Turn) ([]byte, []cluster.VDIChange, error) {
-		return nil, []cluster.VDIChange{{VDI: sheep.VDI{ID: 1 << 25}}}, nil
+	n.execute = func(context.Context, *cluster.Turn) ([]byte, []sheep.VDIChange, error) {
+		return nil, []sheep.VDIChange{{VDI: sheep.VDI{ID: 1 << 25}}}, nil
 	}
 	for range 2 {
 		if _, err := n.Plans().Plan(t.Context(), sheep.Scope{}, 1, nil); !errors.Is(err, sheep.ErrInvalid) {
 			t.Errorf("Plan returned %v", err)
 		}
 	}
-	n.execute = func(context.Context, *cluster.Turn) ([]byte, []cluster.VDIChange, error) {
+	n.execute = func(context.Context, *cluster.Turn) ([]byte, []sheep.VDIChange, error) {
 		return make([]byte, cluster.MaxMessage), nil, nil
 	}
 	if _, err := n.Plans().Plan(t.Context(), sheep.Scope{}, 1, nil); !errors.Is(err, sheep.ErrInvalid) {
@@ -100,7 +100,7 @@ func TestPlansRunOneAtATime(t *testing.T) {
 	nodes := form(t, &l, 3)
 	var running, most, count int
 	var mu sync.Mutex
-	execute := func(context.Context, *cluster.Turn) ([]byte, []cluster.VDIChange, error) {
+	execute := func(context.Context, *cluster.Turn) ([]byte, []sheep.VDIChange, error) {
 		mu.Lock()
 		running++
 		count++
@@ -136,7 +136,7 @@ func TestPlanOfADeadNodeIsFinishedByAnother(t *testing.T) {
 	nodes := form(t, &l, 2)
 	begun := make(chan struct{})
 	ended := make(chan error, 1)
-	nodes[1].execute = func(ctx context.Context, turn *cluster.Turn) ([]byte, []cluster.VDIChange, error) {
+	nodes[1].execute = func(ctx context.Context, turn *cluster.Turn) ([]byte, []sheep.VDIChange, error) {
 		must(t, turn.Freeze(ctx, 9))
 		close(begun)
 		<-ctx.Done()
@@ -144,7 +144,7 @@ func TestPlanOfADeadNodeIsFinishedByAnother(t *testing.T) {
 		return nil, nil, ctx.Err()
 	}
 	finished := make(chan *cluster.Turn, 1)
-	nodes[0].execute = func(ctx context.Context, turn *cluster.Turn) ([]byte, []cluster.VDIChange, error) {
+	nodes[0].execute = func(ctx context.Context, turn *cluster.Turn) ([]byte, []sheep.VDIChange, error) {
 		o, _ := nodes[0].Owners().Owner(9)
 		if o.Owner != 1 || !o.Plan {
 			t.Errorf("what the dead node froze is owned as %v", o)
@@ -172,7 +172,7 @@ func TestPlanIsFinishedByNodesThatReturnInOneStep(t *testing.T) {
 	var l clustertest.Log
 	nodes := form(t, &l, 2)
 	begun := make(chan struct{})
-	nodes[0].execute = func(ctx context.Context, _ *cluster.Turn) ([]byte, []cluster.VDIChange, error) {
+	nodes[0].execute = func(ctx context.Context, _ *cluster.Turn) ([]byte, []sheep.VDIChange, error) {
 		close(begun)
 		<-ctx.Done()
 		return nil, nil, ctx.Err()
@@ -185,7 +185,7 @@ func TestPlanIsFinishedByNodesThatReturnInOneStep(t *testing.T) {
 		cfg.Incarnation += 10
 		v := nodes[0].View()
 		cfg.History = cluster.History{Epoch: v.Epoch, Nodes: v.Nodes, Time: v.EpochTime, Settings: v.Settings}
-		runAs(t, cfg, &node{execute: func(_ context.Context, turn *cluster.Turn) ([]byte, []cluster.VDIChange, error) {
+		runAs(t, cfg, &node{execute: func(_ context.Context, turn *cluster.Turn) ([]byte, []sheep.VDIChange, error) {
 			finished <- turn
 			return nil, nil, nil
 		}})
@@ -209,7 +209,7 @@ func TestFreezeWaitsForTheDrain(t *testing.T) {
 	nodes[1].drains = false
 	own, err := nodes[1].Owners().Own(t.Context(), 5)
 	must(t, err)
-	nodes[0].execute = func(ctx context.Context, turn *cluster.Turn) ([]byte, []cluster.VDIChange, error) {
+	nodes[0].execute = func(ctx context.Context, turn *cluster.Turn) ([]byte, []sheep.VDIChange, error) {
 		return nil, nil, turn.Freeze(ctx, 5)
 	}
 	done := make(chan error, 1)
@@ -237,7 +237,7 @@ func TestOnlyRelatedPlansWaitForEachOther(t *testing.T) {
 			must(t, n.VDITable().AddVDI(t.Context(), 0, v, true))
 		}
 		begun, release := make(chan sheep.Scope, 8), make(chan struct{})
-		n.execute = func(_ context.Context, turn *cluster.Turn) ([]byte, []cluster.VDIChange, error) {
+		n.execute = func(_ context.Context, turn *cluster.Turn) ([]byte, []sheep.VDIChange, error) {
 			begun <- turn.Scope
 			<-release
 			return nil, nil, nil
@@ -274,7 +274,7 @@ func TestOnlyOnePlanGetsANumber(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var l clustertest.Log
 		n := form(t, &l, 1)[0]
-		n.execute = func(ctx context.Context, turn *cluster.Turn) ([]byte, []cluster.VDIChange, error) {
+		n.execute = func(ctx context.Context, turn *cluster.Turn) ([]byte, []sheep.VDIChange, error) {
 			v := sheep.VDI{ID: 1, Name: turn.Scope.Name, Policy: sheep.Replicated(1), BlockShift: 22}
 			for used := n.VDITable().UsedBitmap(); used[0]&(1<<v.ID) != 0 || slices.Contains(turn.Reserved, v.ID); {
 				v.ID++
@@ -284,7 +284,7 @@ func TestOnlyOnePlanGetsANumber(t *testing.T) {
 				return nil, nil, err
 			}
 			time.Sleep(2 * time.Second)
-			return nil, []cluster.VDIChange{{VDI: v}}, nil
+			return nil, []sheep.VDIChange{{VDI: v}}, nil
 		}
 		var plans sync.WaitGroup
 		for name, delay := range map[string]uint8{"a": 1, "b": 2, "c": 5} {

@@ -109,8 +109,13 @@ func (p *Plans) newTurn(t state.Assignment) (*Turn, error) {
 }
 
 // finish logs the end of a plan.
-func (p *Plans) finish(ctx context.Context, t *Turn, result []byte, changes []VDIChange, err error) {
+func (p *Plans) finish(ctx context.Context, t *Turn, result []byte, changes []sheep.VDIChange, err error) {
 	p.proposals.keepError(t.Index, err)
+	for i := range changes {
+		if p.view.Load().Level < LevelOrders {
+			changes[i].Disk = 0 // the previous release cannot read it
+		}
+	}
 	msg := state.DoneMsg{Plan: t.Index, Result: result, Changes: changes}
 	if err != nil {
 		msg.Fail = failText(err)

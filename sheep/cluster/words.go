@@ -16,7 +16,6 @@ type (
 	Limits      = state.Limits      // the table of I/O limits
 	History     = state.History     // what a store remembers of the cluster
 	KnownVDI    = state.KnownVDI    // a VDI as one store's copy of its inode describes it
-	VDIChange   = state.VDIChange   // an effect of a plan on the VDI table
 	QueuedPlan  = state.QueuedPlan  // a plan that has not begun
 	Ownership   = state.Ownership   // which gateway may write a VDI
 	WriteLoss   = state.WriteLoss   // deferred writes that may have died with their holders
@@ -44,6 +43,7 @@ const (
 	BuildLevel       = state.BuildLevel
 	LevelHolderCopy  = state.LevelHolderCopy
 	LevelAttachments = state.LevelAttachments
+	LevelOrders      = state.LevelOrders
 	LevelOrderly     = state.LevelOrderly
 )
 

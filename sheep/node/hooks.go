@@ -69,16 +69,11 @@ func (n *node) Ownership(vid sheep.VDIID, old, now cluster.Ownership) {
 func (n *node) Stop(reason error) { n.stop(reason) }
 
 // Execute implements cluster.Executor.
-func (n *node) Execute(ctx context.Context, t *cluster.Turn) ([]byte, []cluster.VDIChange, error) {
-	result, changes, err := n.ops.Execute(ctx, vdi.Task{
+func (n *node) Execute(ctx context.Context, t *cluster.Turn) ([]byte, []sheep.VDIChange, error) {
+	return n.ops.Execute(ctx, vdi.Task{
 		Index: t.Index, Kind: t.Kind, Payload: t.Payload, Scope: t.Scope, Retry: t.Retry, Committed: t.Committed,
 		Frozen: t.Frozen, Reserved: t.Reserved, Freeze: t.Freeze, Commit: t.Commit, Grant: t,
 	})
-	effects := make([]cluster.VDIChange, len(changes))
-	for i, c := range changes {
-		effects[i] = cluster.VDIChange{VDI: c.VDI, Drop: c.Drop}
-	}
-	return result, effects, err
 }
 
 func (n *node) defaultPolicy() sheep.Policy { return n.cluster.View().Settings.Policy() }

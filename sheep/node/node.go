@@ -205,7 +205,7 @@ func (n *node) build() error {
 		Go: n.gateway.Go, Log: n.log,
 	})
 	n.ops = vdi.NewOperations(guard, n.gateway, partsOf(n.cluster), n.cluster.Plans(), vdi.OperationsConfig{
-		Self: n.self, Cached: n.cluster.Losses().HasOpenTicket, Log: n.log,
+		Self: n.self, Cached: n.cluster.Losses().HasOpenTicket, Holders: n.cluster.Attachments().Holders, AttrObjects: n.attrObjects, Log: n.log,
 	})
 	n.requests = inflight.NewTable(inflight.Config{
 		Deadline: func(id sheep.VDIID) time.Duration { return n.cluster.View().DeadlineOf(id) }, Log: n.log,

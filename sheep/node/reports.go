@@ -38,6 +38,8 @@ func (n *node) reports() report.Table {
 	report.Add(t, whileServing(n, n.scrubState))
 	report.Add(t, whileServing(n, n.vdis))
 	report.Add(t, whileServing(n, n.namesakes))
+	report.Add(t, whileServing(n, n.catalog))
+	report.Add(t, whileServing(n, n.files))
 	report.Add(t, whileServing(n, n.limits))
 	report.Add(t, whileServing(n, n.attachments))
 	return t

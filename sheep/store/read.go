@@ -5,8 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/rpc/report"
+	"sheepdog/sheep/store/catalog"
 	"sheepdog/sheep/store/drives"
 	"sheepdog/sheep/store/objfile"
 	"sheepdog/sheep/store/storedir"
@@ -141,6 +144,22 @@ func (rd *reader) IDs(from sheep.ObjectID) ([]sheep.ObjectID, error) {
 	}
 	defer rd.dir.Leave()
 	return rd.drives.IDs(from), nil
+}
+
+// Files returns the objects under one VDI number, with the space that their files take.
+func (rd *reader) Files(vdi sheep.VDIID) (files report.Files, err error) {
+	if err := rd.dir.Enter(); err != nil {
+		return nil, err
+	}
+	defer rd.dir.Leave()
+	ids := rd.drives.Catalog.Select(func(id sheep.ObjectID, _ catalog.Entry) bool { return id.VDI() == vdi })
+	slices.Sort(ids)
+	for _, id := range ids {
+		drive, name := rd.drives.Locate(id)
+		used, _ := drive.FS.Used(name) // a file that is gone or out of reach takes no space
+		files = append(files, report.File{ID: id, Bytes: used})
+	}
+	return files, nil
 }
 
 // Digest returns the SHA-1 of the object's file, without staged writes. It bypasses the

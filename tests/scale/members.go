@@ -38,7 +38,7 @@ func (idle) Install(*cluster.View, bool) error                           { retur
 func (idle) Format(cluster.Settings) error                               { return nil }
 func (idle) Ownership(sheep.VDIID, cluster.Ownership, cluster.Ownership) {}
 func (idle) Stop(error)                                                  {}
-func (idle) Execute(context.Context, *cluster.Turn) ([]byte, []cluster.VDIChange, error) {
+func (idle) Execute(context.Context, *cluster.Turn) ([]byte, []sheep.VDIChange, error) {
 	return nil, nil, nil
 }
 

@@ -30,6 +30,7 @@ type Listed struct {
 // existing VDIs.
 type Query struct {
 	Name string                        // list only the VDIs of this name, and unreadable ones that may have it
+	Only []sheep.VDIID                 // unless it is nil, list only these, in this order
 	All  bool                          // list deleted ones and those without a name, too
 	Map  bool                          // read the maps, too
 	Want func(*proto.InodeHeader) bool // selects the VDIs whose maps are read; nil selects all
@@ -46,6 +47,9 @@ const pipeline = 32
 // A daemon that waits for other nodes may know no VDIs yet. VDIs then fails, so that
 // no caller takes the cluster for empty.
 func (c *Cluster) VDIs(ctx context.Context, q Query) (iter.Seq[Listed], error) {
+	if q.Only != nil {
+		return c.listed(ctx, slices.Values(q.Only), nil, q), nil
+	}
 	if q.Name != "" && !q.All {
 		// C's daemons and the previous release lack this report.
 		if ids, err := ReportOn[report.Namesakes](ctx, c, report.NameKey(q.Name)); err == nil {

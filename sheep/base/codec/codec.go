@@ -96,3 +96,13 @@ func UnixTime(ns int64) time.Time {
 	}
 	return time.Unix(0, ns)
 }
+
+// AppendLimit appends an I/O limit.
+func AppendLimit(b []byte, l sheep.Limit) []byte {
+	return le.AppendUint64(le.AppendUint64(le.AppendUint64(b, l.IOPS), l.Bandwidth), uint64(l.Burst))
+}
+
+// Limit reads what AppendLimit wrote. The caller checks the bounds.
+func (d *Decoder) Limit() sheep.Limit {
+	return sheep.Limit{IOPS: d.U64(), Bandwidth: d.U64(), Burst: time.Duration(d.U64())}
+}

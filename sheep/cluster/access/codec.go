@@ -33,6 +33,7 @@ func DecodeTable(d *codec.Decoder) Table {
 
 func appendDiskRecords(b []byte, d *diskRecords) []byte {
 	b = le.AppendUint64(le.AppendUint64(codec.AppendBool(b, d.shared), d.floor), d.lost)
+	b = le.AppendUint64(codec.AppendLimit(le.AppendUint64(b, uint64(d.former)), d.limit), d.retired)
 	b = codec.AppendList(b, d.machines, func(b []byte, m sheep.MachineRule) []byte {
 		return codec.AppendTime(codec.AppendBool(appendMachine(b, m.Machine), m.Allowed), m.Since)
 	})
@@ -42,6 +43,7 @@ func appendDiskRecords(b []byte, d *diskRecords) []byte {
 func decodeDiskRecords(d *codec.Decoder) *diskRecords {
 	return &diskRecords{
 		shared: d.Bool(), floor: d.U64(), lost: d.U64(),
+		former: sheep.DiskID(d.U64()), limit: d.Limit(), retired: d.U64(),
 		machines: codec.List(d, 10, func(d *codec.Decoder) sheep.MachineRule {
 			return sheep.MachineRule{Machine: decodeMachine(d), Allowed: d.Bool(), Since: d.Time()}
 		}),

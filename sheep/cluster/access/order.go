@@ -43,17 +43,6 @@ func (t *Table) Obey(o Order, now Step) (fence Fence, err error) {
 	return fence, nil
 }
 
-// Reset drops the rules and the blocklist of a disk.
-func (t *Table) Reset(disk string, index uint64) {
-	if t.disks[disk] == nil {
-		return
-	}
-	d := t.edit(disk, index)
-	d.shared, d.machines = false, nil
-	Order{}.unblock(d)
-	d.trim()
-}
-
 // machine returns the holder as the address of a machine, or the zero address.
 func (o Order) machine() netip.Addr {
 	addr, _ := netip.ParseAddr(o.Holder)

@@ -84,14 +84,18 @@ func (r *record) lock() sheep.Lock {
 	return l
 }
 
-// A diskRecords holds the clients of one disk. It belongs to the disk's name, so snapshots and
-// rollbacks do not move it.
+// A diskRecords holds the clients of one disk. Snapshots and rollbacks do not move it, and
+// identity.go has what a deletion and a rename do.
 type diskRecords struct {
 	shared   bool
 	machines []sheep.MachineRule
 	records  []*record // the one with the latest claim first
 	floor    uint64    // the latest claim among the records that were dropped
 	lost     uint64    // the latest write loss
+
+	former  sheep.DiskID // of the volume that has lost its head last, or 0
+	limit   sheep.Limit  // only in the row of a deleted volume
+	retired uint64       // the same; orders these rows
 }
 
 // Bounds of the records of one disk.

@@ -133,7 +133,7 @@ func (t *Table) NativeProcesses(disk string) (all []sheep.Process) {
 func (t *Table) All() map[string]sheep.DiskAccess {
 	all := make(map[string]sheep.DiskAccess)
 	for name, d := range t.disks {
-		if a, ok := d.access(); ok {
+		if a, ok := d.access(); ok && !isRetired(name) {
 			all[name] = a
 		}
 	}
@@ -157,7 +157,7 @@ func (t *Table) Concerning(gateway netip.AddrPort, open []string) (all []Concern
 			if !mine && r.state == sheep.Away {
 				_, mine = slices.BinarySearch(open, name)
 			}
-			if mine {
+			if mine && !isRetired(name) {
 				all = append(all, Concern{name, r.attachment()})
 			}
 		}

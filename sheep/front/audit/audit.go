@@ -21,6 +21,8 @@ const (
 	Snapshot Action = "snapshot"
 	Delete   Action = "delete"
 	Resize   Action = "resize"
+	Rename   Action = "rename"
+	Label    Action = "label"
 	Limit    Action = "limit"
 	Lock     Action = "lock"
 	Unlock   Action = "unlock"

@@ -14,6 +14,7 @@ import (
 	"sheepdog/sheep/front/metrics"
 	"sheepdog/sheep/replica"
 	"sheepdog/sheep/rpc/auth"
+	"sheepdog/sheep/rpc/order"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/rpc/report"
 	"sheepdog/sheep/volume/vdi"
@@ -116,6 +117,9 @@ type Operations interface {
 
 	// Snapshot serves SNAPSHOT_VDI.
 	Snapshot(ctx context.Context, name, tag string, b proto.VDIBody) (sheep.VDI, error)
+
+	// Do serves ORDER.
+	Do(ctx context.Context, o order.Order) (sheep.VDI, error)
 
 	// Renumber serves RENUMBER_VDI.
 	Renumber(ctx context.Context, name string, first uint32, n uint8) error

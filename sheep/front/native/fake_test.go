@@ -17,6 +17,7 @@ import (
 	"sheepdog/sheep/front/attachment"
 	"sheepdog/sheep/front/native"
 	"sheepdog/sheep/replica"
+	orders "sheepdog/sheep/rpc/order"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/rpc/report"
 	"sheepdog/sheep/sheeptest"
@@ -164,6 +165,10 @@ func (w *world) DecrefOwned(_ context.Context, ref sheep.Ref, g, n uint32) error
 
 func (w *world) Create(_ context.Context, _ sheep.Client, name string, b proto.VDIBody) (sheep.VDI, error) {
 	return diskA, w.note("new %q %d", name, b.Size)
+}
+
+func (w *world) Do(context.Context, orders.Order) (sheep.VDI, error) {
+	return sheep.VDI{}, sheep.ErrNotSupported
 }
 
 func (w *world) Renumber(context.Context, string, uint32, uint8) error { return nil }

@@ -114,10 +114,10 @@ func (noHooks) Stop(error)                                      {}
 // snapshotOfA executes every plan as a snapshot of diskA. The new head is VDI 6.
 type snapshotOfA struct{}
 
-func (snapshotOfA) Execute(context.Context, *cluster.Turn) ([]byte, []cluster.VDIChange, error) {
+func (snapshotOfA) Execute(context.Context, *cluster.Turn) ([]byte, []sheep.VDIChange, error) {
 	snapshot, head := diskA, diskA
 	snapshot.Snapshot, head.ID, head.Parent = true, 6, diskA.ID
-	return nil, []cluster.VDIChange{{VDI: snapshot}, {VDI: head}}, nil
+	return nil, []sheep.VDIChange{{VDI: snapshot}, {VDI: head}}, nil
 }
 
 func must(t *testing.T, err error) {

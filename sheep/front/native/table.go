@@ -106,6 +106,7 @@ func operations(clients *clientOps, peers *peerOps, admin *adminOps) [256]operat
 		proto.OpSetAccess:    order(admin.setAccess, 2*proto.LabelSize),
 		proto.OpControlCache: order(admin.controlCache, 0),
 		proto.OpSnapshotVDI:  {run: clients.snapshotVDI, min: 2 * proto.LabelSize, max: 2 * proto.LabelSize, lasting: true},
+		proto.OpOrder:        {run: clients.order, max: maxOther, room: maxOther, lasting: true},
 		proto.OpRenumberVDI:  {run: clients.renumberVDI, min: 2 * proto.LabelSize, max: 2 * proto.LabelSize, lasting: true},
 		proto.OpGetRecovery:  quick(admin.getRecovery, proto.ThrottleSize),
 		proto.OpSetRecovery:  {run: admin.setRecovery, min: proto.ThrottleSize, inline: true},

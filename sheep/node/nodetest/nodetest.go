@@ -158,6 +158,9 @@ func (c *Cluster) CopyLog() (putBack func()) {
 	return func() { c.log.Rewind(n) }
 }
 
+// LoseLog empties the cluster log, as a full stop does with some drivers. All nodes must be down.
+func (c *Cluster) LoseLog() { c.log = clustertest.Log{} }
+
 // NoLatency ends the random delays of the network. Inside testing/synctest a request
 // then takes no time, so the times that the nodes record are the same in every run.
 func (c *Cluster) NoLatency() { c.net.instant.Store(true) }

@@ -84,6 +84,11 @@ func (p *Peers) CodedAttrs(ctx context.Context, to Peer, vdi sheep.VDIID) (repor
 	return report.Get[report.CodedAttrs](vdi, p.reportSender(ctx, to))
 }
 
+// Files returns the copies and strips that the peer has of the objects under one number.
+func (p *Peers) Files(ctx context.Context, to Peer, vdi sheep.VDIID) (report.Files, error) {
+	return report.Get[report.Files](vdi, p.reportSender(ctx, to))
+}
+
 // reportSender returns the function by which report.Get asks the peer.
 func (p *Peers) reportSender(ctx context.Context, to Peer) func(body [32]byte, into []byte) ([]byte, error) {
 	return func(body [32]byte, into []byte) ([]byte, error) {

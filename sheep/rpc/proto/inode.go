@@ -166,5 +166,6 @@ func (h *InodeHeader) Summary() (sheep.VDI, error) {
 		Snapshot:   h.Snapshot(),
 		Deleted:    h.Deleted(),
 		Reclaiming: h.Reclaiming(),
+		Labels:     h.Labels(),
 	}, nil
 }

@@ -17,6 +17,7 @@ import (
 //	   600     8  index of the last plan that has begun to delete the VDI
 //	   608    20  a Draft; clients may write from here on
 //	   628     8  FillMark
+//	  1024  3154  a Profile; clients may write up to here
 const (
 	unusedOffset = 572
 

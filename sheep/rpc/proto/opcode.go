@@ -78,8 +78,8 @@ const (
 	OpGetVNodes          Opcode = 0xCD
 )
 
-// Our own opcodes of administration: never renumber. Earlier builds used 0xDA to
-// 0xDC, 0xF0, 0xF5 and 0xF6 for single reports.
+// Our own opcodes of administration: never renumber. Earlier builds used 0xDA,
+// 0xF0, 0xF5 and 0xF6 for single reports.
 const (
 	OpGetCopy    Opcode = 0xD9 // ObjectBody.ID; reply: CopyReport of the answering node's copy
 	OpSalvage    Opcode = 0xDC // the node takes its unreadable copy of ObjectBody.ID as it is
@@ -105,6 +105,8 @@ const (
 	OpSnapshotVDI Opcode = 0xFB // VDIBody.Base and Size of a new head that is not as the one before or, with SnapID, of a second snapshot beneath it; data: name and tag; reply: VDIReply of the new head
 	OpRenumberVDI Opcode = 0xEC // the newest VDIBody.Copies VDIs get the snapshot ids from VDIBody.SnapID on; data: name, empty tag
 	OpSetLocks    Opcode = 0xFC // data: 1 if disks are to be locked, 0 if not, 4 bytes
+
+	OpOrder Opcode = 0xDB // data, both ways: JSON, see package order
 
 	OpControlCache Opcode = 0xFD // CacheBody
 	OpSetLimit     Opcode = 0xEE // LimitBody; data: name
@@ -272,6 +274,8 @@ var ops = [256]opInfo{
 	OpSnapshotVDI: {"SNAPSHOT_VDI", ClassInternal, ScopeCluster, false, true},
 	OpRenumberVDI: {"RENUMBER_VDI", ClassInternal, ScopeCluster, false, true},
 	OpSetLocks:    {"SET_LOCKS", ClassInternal, ScopeCluster, false, true},
+
+	OpOrder: {"ORDER", ClassInternal, ScopeCluster, false, true},
 
 	OpControlCache: {"CONTROL_CACHE", ClassInternal, ScopeLocal, false, false},
 	OpSetLimit:     {"SET_LIMIT", ClassInternal, ScopeCluster, false, true},

@@ -3,7 +3,7 @@ package proto
 import "sheepdog/sheep"
 
 // Role returns the least role that may send o. An operation that states none is for nodes
-// alone, and fails a test. GET_REPORT also needs the role of its report.
+// alone, and fails a test. GET_REPORT and ORDER also need the role of their content.
 func (o Opcode) Role() (least sheep.Role, stated bool) {
 	switch o.Class() {
 	case ClassPeer, ClassOwner:
@@ -14,7 +14,7 @@ func (o Opcode) Role() (least sheep.Role, stated bool) {
 	switch o {
 	case // the use of disks
 		OpCreateAndWriteObj, OpReadObj, OpWriteObj, OpDiscardObj, OpFlushVDI,
-		OpNewVDI, OpSnapshotVDI, OpLockVDI, OpReleaseVDI, OpGetVDIInfo, OpGetVDIAttr,
+		OpNewVDI, OpSnapshotVDI, OpOrder, OpLockVDI, OpReleaseVDI, OpGetVDIInfo, OpGetVDIAttr,
 		OpDeleteCache, OpFlushDelCache,
 
 		// the state of the cluster

@@ -16,6 +16,7 @@ func (t Table) Permits(role sheep.Role, h proto.Header) bool {
 func (Access) role() sheep.Role      { return sheep.RoleClient }
 func (Attachments) role() sheep.Role { return sheep.RoleClient }
 func (Cache) role() sheep.Role       { return sheep.RoleClient }
+func (Catalog) role() sheep.Role     { return sheep.RoleClient }
 func (Damage) role() sheep.Role      { return sheep.RoleClient }
 func (Disks) role() sheep.Role       { return sheep.RoleClient }
 func (DiskSpaces) role() sheep.Role  { return sheep.RoleClient }
@@ -41,4 +42,5 @@ func (Slow) role() sheep.Role     { return sheep.RoleAdmin }
 // These reports make the node read files.
 
 func (CodedAttrs) role() sheep.Role  { return sheep.RoleAdmin }
+func (Files) role() sheep.Role       { return sheep.RoleAdmin }
 func (Salvageable) role() sheep.Role { return sheep.RoleAdmin }

@@ -14,7 +14,7 @@ import (
 	"sheepdog/sheep/node/nodetest"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/volume/blockdev"
-	"sheepdog/sheep/volume/vdi"
+	"sheepdog/sheep/volume/sharing"
 )
 
 var errCrash = errors.New("injected fault")
@@ -65,7 +65,7 @@ func (c *cluster) dataObjectsOf(v sheep.VDIID) int {
 
 // leaks returns the objects that no map names.
 func (c *cluster) leaks() []sheep.ObjectID {
-	g, sweep := c.gateways[0], vdi.NewSweep()
+	g, sweep := c.gateways[0], sharing.NewSweep()
 	for _, id := range c.stored(func(id sheep.ObjectID) bool { return id.Kind() == sheep.KindInode }) {
 		h := g.header(id.VDI())
 		g.try(sweep.Add(c.t.Context(), g.local, sheep.VDI{ID: h.VDI, Hyper: h.Hyper(), Deleted: h.Deleted()}))

@@ -77,7 +77,7 @@ func (p *progress) report() report.Plan {
 // PlanName returns a word for a kind of plan.
 func PlanName(kind uint8) string {
 	switch kind {
-	case planNew:
+	case planNew, planCreate:
 		return "create"
 	case planDelete:
 		return "delete"
@@ -87,6 +87,10 @@ func PlanName(kind uint8) string {
 		return "lookup"
 	case planReclaim:
 		return "reclaim"
+	case planLabel:
+		return "label"
+	case planRename:
+		return "rename"
 	case planRenumber:
 		return "renumber"
 	}

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/base/placement"
@@ -205,4 +206,65 @@ func (o *Operations) holds(ctx context.Context, id sheep.ObjectID, value []byte)
 	}
 	a, err := proto.DecodeAttr(buf)
 	return err == nil && bytes.Equal(a.Value, value), err
+}
+
+// copyAttrs gives the new name the attributes of the volume. It first deletes those that the volume
+// has left there under an earlier rename.
+func (o *Operations) copyAttrs(ctx context.Context, moves []move) error {
+	head := moves[len(moves)-1]
+	home := func(id sheep.ObjectID) (sheep.Ref, error) { // the table lacks the new VDI that may decide the policy
+		if i := slices.IndexFunc(moves, func(m move) bool { return m.to.ID == id.VDI() }); i >= 0 {
+			return moves[i].to.Ref(id), nil
+		}
+		ref, _, err := o.guard.resolve(ctx, id)
+		return ref, err
+	}
+	put := func(id sheep.ObjectID, w *sheep.Write) error {
+		ref, err := home(id)
+		if err != nil {
+			return err
+		}
+		return o.next.Write(ctx, ref, w)
+	}
+	h, err := inode.ReadHeader(ctx, o.next, head.from)
+	if err != nil {
+		return err
+	}
+	err = o.eachAttr(ctx, head.to.Name, head.from, func(id sheep.ObjectID, _ proto.Attr) error {
+		return put(id, &sheep.Write{Data: []byte{0}, Durable: true})
+	})
+	if err != nil {
+		return err
+	}
+	return o.eachAttr(ctx, head.from.Name, head.from, func(_ sheep.ObjectID, a proto.Attr) error {
+		a.Name, a.Ctime = proto.Label(head.to.Name), cmp.Or(uint64(h.Disk()), a.Ctime)
+		id, _, err := o.probe(ctx, head.from, &a.AttrHeader)
+		if err != nil {
+			return err
+		}
+		return put(id, &sheep.Write{Data: a.Append(nil), Create: true, Durable: true})
+	})
+}
+
+// eachAttr calls fn for the attributes that the volume of v has under a name.
+func (o *Operations) eachAttr(ctx context.Context, name string, v sheep.VDI, fn func(sheep.ObjectID, proto.Attr) error) error {
+	done := o.progress.await(0, "the nodes to list the attributes")
+	ids, err := o.cfg.AttrObjects(ctx, placement.HashName(name))
+	done()
+	buf := make([]byte, sheep.AttrSize)
+	for i := 0; i < len(ids) && err == nil; i++ {
+		if err = o.guard.Read(ctx, sheep.Ref{ID: ids[i]}, buf, 0); err != nil {
+			err = ignoreMissing(err)
+			continue
+		}
+		a, malformed := proto.DecodeAttr(buf)
+		own := malformed == nil && proto.Text(a.Name[:]) == name
+		if own {
+			own, err = o.belongsTo(ctx, v, a.Ctime)
+		}
+		if own {
+			err = fn(ids[i], a)
+		}
+	}
+	return err
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/rpc/proto"
@@ -22,7 +23,8 @@ type builder struct {
 	index    uint64      // of the plan
 	time     uint64      // of the plan, as inodes have it
 	child    sheep.VDI
-	disk     sheep.DiskID // of child
+	disk     sheep.DiskID  // of child
+	profile  proto.Profile // of child
 	size     uint64
 	base     *sheep.VDI  // shares its objects with child, or nil
 	frozen   *sheep.VDI  // becomes a snapshot, or nil
@@ -32,6 +34,13 @@ type builder struct {
 	stale    []sheep.VDI // snapshots that the table has as heads
 	used     []uint32    // first slots of the pages that copyMap found in use, if it ran
 	counted  bool        // copyMap has copied a count other than 0
+
+	frozenProfile proto.Profile
+
+	// An order sets these.
+	order        uint64       // the digest of one that creates a volume
+	labels       sheep.Labels // child gets these too
+	frozenLabels sheep.Labels // frozen gets these too
 }
 
 // A stage says how far the inode of a child has come.
@@ -69,8 +78,8 @@ func (b *builder) involved() []sheep.VDIID {
 	return ids
 }
 
-// run takes builders through their remaining stages, then freezes the head that the
-// first one succeeds.
+// run takes builders through their remaining stages, then freezes the heads that they
+// succeed.
 //
 // No inode gets its name before all have their references. A failure up to that point is
 // undone. Then the plan commits, and later steps wait for nodes: an inode with a name that the
@@ -78,7 +87,7 @@ func (b *builder) involved() []sheep.VDIID {
 func run(ctx context.Context, p *progress, builders ...*builder) error {
 	for i, b := range builders {
 		if err := b.begin(ctx); err != nil {
-			for _, begun := range builders[:i] {
+			for _, begun := range slices.Backward(builders[:i]) { // two may count in one base
 				begun.undo(ctx)
 			}
 			return err
@@ -94,7 +103,12 @@ func run(ctx context.Context, p *progress, builders ...*builder) error {
 			}
 		}
 	}
-	return p.retryWhileHalted(ctx, builders[0].freeze)
+	for _, b := range builders {
+		if err := p.retryWhileHalted(ctx, b.freeze); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // begin creates the inode without its name. It undoes its work if it fails.
@@ -119,6 +133,11 @@ func (b *builder) freeze(ctx context.Context) error {
 	if b.frozen == nil {
 		return nil
 	}
+	if b.frozenLabels != "" {
+		if err := write(ctx, b.next, *b.frozen, proto.ProfileOffset, b.frozenProfile.Append(nil)); err != nil {
+			return withResult(proto.ErrVDIWrite, err)
+		}
+	}
 	if b.tag != nil {
 		label := proto.Label(*b.tag)
 		if err := write(ctx, b.next, *b.frozen, inode.TagField, label[:]); err != nil {
@@ -138,6 +157,7 @@ func (b *builder) stage(ctx context.Context) (stage, error) {
 	case err != nil:
 		return nothing, err
 	case h.Name == b.child.Name && h.CreateTime == b.time && h.VDI == b.child.ID && h.Parent == b.child.Parent:
+		b.disk, b.profile = h.Disk(), h.Profile() // that execution drew the id, and may have labelled frozen since
 		return named, nil
 	}
 	at, ok := stageOf(h.Unused[:], b.index)
@@ -167,11 +187,7 @@ func (b *builder) share(ctx context.Context, at stage) error {
 		nameless := b.header()
 		nameless.Name, nameless.CreateTime = "", 0
 		copy(nameless.Unused[:], b.record(images))
-		w := sheep.Write{Data: nameless.Append(nil), Create: true, Durable: true}
-		if b.child.Hyper {
-			w.Data = proto.BTreeNode{Depth: proto.BTreeLeafDepth}.Append(w.Data)
-		}
-		if err := b.next.Write(ctx, b.child.Ref(sheep.InodeObject(b.child.ID)), &w); err != nil {
+		if err := createInode(ctx, b.next, b.child, nameless); err != nil {
 			return withResult(proto.ErrVDIWrite, err)
 		}
 		if b.base == nil {
@@ -314,6 +330,7 @@ func (b *builder) header() proto.InodeHeader {
 		Parent:      b.child.Parent,
 	}
 	h.SetDisk(b.disk)
+	h.SetProfile(b.profile)
 	if b.childTag != nil {
 		h.Tag, h.SnapTime = *b.childTag, b.time
 	}
@@ -353,6 +370,15 @@ func (b *builder) removeLeaves(ctx context.Context) error {
 		err = b.next.Remove(ctx, b.child.Ref(sheep.BTreeObject(b.child.ID, i)))
 	}
 	return ignoreMissing(err)
+}
+
+// createInode creates the inode of v with an empty map.
+func createInode(ctx context.Context, to sheep.Objects, v sheep.VDI, h proto.InodeHeader) error {
+	w := sheep.Write{Data: h.Append(nil), Create: true, Durable: true}
+	if v.Hyper {
+		w.Data = proto.BTreeNode{Depth: proto.BTreeLeafDepth}.Append(w.Data)
+	}
+	return to.Write(ctx, v.Ref(sheep.InodeObject(v.ID)), &w)
 }
 
 // write writes p into the inode of v, durably.

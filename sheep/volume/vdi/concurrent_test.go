@@ -16,7 +16,7 @@ import (
 	"sheepdog/sheep/rpc"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/volume/inode"
-	"sheepdog/sheep/volume/vdi"
+	"sheepdog/sheep/volume/sharing"
 )
 
 const nativeClients = 4
@@ -147,7 +147,7 @@ func TestSnapshotsWhileClientsWrite(t *testing.T) {
 		admin.check(m.Parts().Guard.FinishReleases(t.Context()))
 	}
 	shown[admin.head()] = last
-	sweep := vdi.NewSweep()
+	sweep := sharing.NewSweep()
 	for v, want := range shown {
 		if got := admin.loadAll(v); got != want {
 			t.Errorf("VDI %v: got %v, want %v", v, got, want)

@@ -105,32 +105,35 @@ func TestPlansSurviveCrashes(t *testing.T) {
 			return err
 		}},
 	} {
-		t.Run(c.name, func(t *testing.T) {
-			want := base.clone(t)
-			if err := c.op(want); err != nil {
-				t.Fatal(err)
+		t.Run(c.name, func(t *testing.T) { crashAtEachRequest(t, base, c.op) })
+	}
+}
+
+// crashAtEachRequest compares the outcome of op with and without a crash.
+func crashAtEachRequest(t *testing.T, base *world, op func(*world) error) {
+	want := base.clone(t)
+	if err := op(want); err != nil {
+		t.Fatal(err)
+	}
+	total := want.calls
+	if leaks := want.leaks(); len(leaks) != 0 {
+		t.Errorf("undisturbed leaks: %v", leaks)
+	}
+	for n := total + 1; n > 0; n -= tier.Size(3, 1) {
+		restart := n%2 == 0
+		for _, applied := range []bool{false, true} {
+			w := base.clone(t)
+			w.failAt, w.applied, w.repeat, w.restart, w.later = n, applied, n > total, restart, n/2%4
+			if err := op(w); err != nil {
+				t.Fatalf("crash at request %d, applied %t: %v", n, applied, err)
 			}
-			total := want.calls
-			if leaks := want.leaks(); len(leaks) != 0 {
-				t.Errorf("undisturbed leaks: %v", leaks)
+			if diff := w.same(want); diff != "" {
+				t.Errorf("crash at request %d, applied %t: after the second execution and undisturbed: %s", n, applied, diff)
 			}
-			for n := total + 1; n > 0; n -= tier.Size(3, 1) {
-				restart := n%2 == 0
-				for _, applied := range []bool{false, true} {
-					w := base.clone(t)
-					w.failAt, w.applied, w.repeat, w.restart, w.later = n, applied, n > total, restart, n/2%4
-					if err := c.op(w); err != nil {
-						t.Fatalf("crash at request %d, applied %t: %v", n, applied, err)
-					}
-					if diff := w.same(want); diff != "" {
-						t.Errorf("crash at request %d, applied %t: after the second execution and undisturbed: %s", n, applied, diff)
-					}
-					if diff := tornRun(t, base, c.op, n, applied).same(want); diff != "" {
-						t.Errorf("request %d reached some copies, applied %t: %s", n, applied, diff)
-					}
-				}
+			if diff := tornRun(t, base, op, n, applied).same(want); diff != "" {
+				t.Errorf("request %d reached some copies, applied %t: %s", n, applied, diff)
 			}
-		})
+		}
 	}
 }
 

@@ -13,7 +13,7 @@ import (
 )
 
 // executeNew runs planNew.
-func (o *Operations) executeNew(ctx context.Context, t Task, p newPlan) (planResult, []Change, error) {
+func (o *Operations) executeNew(ctx context.Context, t Task, p newPlan) (planResult, []sheep.VDIChange, error) {
 	if err := p.check(); err != nil {
 		return planResult{}, nil, err
 	}
@@ -27,7 +27,7 @@ func (o *Operations) executeNew(ctx context.Context, t Task, p newPlan) (planRes
 // build freezes the VDIs involved, runs the builders, and returns the first new VDI. It
 // freezes all of them before it reads any parent, so a snapshot has every write that was
 // answered before it.
-func (o *Operations) build(ctx context.Context, t Task, builders ...*builder) (planResult, []Change, error) {
+func (o *Operations) build(ctx context.Context, t Task, builders ...*builder) (planResult, []sheep.VDIChange, error) {
 	var involved []sheep.VDIID
 	for _, b := range builders {
 		involved = append(involved, b.involved()...)
@@ -35,44 +35,59 @@ func (o *Operations) build(ctx context.Context, t Task, builders ...*builder) (p
 	if err := t.Freeze(ctx, involved...); err != nil {
 		return planResult{}, nil, err
 	}
+	size := 0
 	for _, b := range builders {
-		if err := o.readParents(ctx, b); err != nil {
+		if err := o.readParents(ctx, b, builders[0]); err != nil {
 			return planResult{}, nil, err
 		}
-		b.disk = builders[0].disk
+		size += 2*(changeSize+len(b.child.Name)) + len(b.profile.Labels) + len(b.frozenProfile.Labels)
+	}
+	if size > maxChanges {
+		return planResult{}, nil, fmt.Errorf("%w: the volumes have too many labels for one operation", sheep.ErrInvalid)
 	}
 	first := builders[0]
 	if err := run(ctx, o.progress, builders...); err != nil {
 		return planResult{}, o.abandoned(builders), fmt.Errorf("make VDI %v of %q: %w", first.child.ID, first.child.Name, err)
 	}
-	var changes []Change
-	stale := first.stale
-	if first.frozen != nil {
-		stale = append(stale, *first.frozen)
-	}
+	var changes []sheep.VDIChange
 	for _, b := range builders {
-		v := b.child
-		v.Snapshot = b.childTag != nil
-		changes = append(changes, Change{VDI: v})
-	}
-	for _, v := range stale {
-		v.Snapshot = true
-		changes = append(changes, Change{VDI: v})
+		changes = append(changes, b.changes()...)
 	}
 	copies, _ := first.child.Policy.Wire()
 	return planResult{VDI: first.child.ID, Copies: copies, BlockShift: first.child.BlockShift}, changes, nil
 }
 
+// One entry of the log has all changes of a plan. These are bounds in bytes.
+const (
+	changeSize = 40 // of a change, without names and labels
+	maxChanges = 120 << 10
+)
+
+// changes returns the effects of a builder that has run.
+func (b *builder) changes() []sheep.VDIChange {
+	child := b.child
+	child.Snapshot, child.Labels = b.childTag != nil, b.profile.Labels
+	changes := []sheep.VDIChange{{VDI: child, Disk: b.disk}}
+	frozen := b.stale
+	if b.frozen != nil {
+		b.frozen.Labels = b.frozenProfile.Labels
+		frozen = append(frozen, *b.frozen)
+	}
+	for _, v := range frozen {
+		v.Snapshot = true
+		changes = append(changes, sheep.VDIChange{VDI: v})
+	}
+	return changes
+}
+
 // abandoned returns the changes after the plan has failed. A plan that was given up leaves its
 // nameless inodes behind. They count as deleted VDIs, so that no other VDI gets their numbers.
-func (o *Operations) abandoned(builders []*builder) (changes []Change) {
+func (o *Operations) abandoned(builders []*builder) (changes []sheep.VDIChange) {
 	if o.progress.givenUp() == nil {
 		return nil
 	}
 	for _, b := range builders {
-		v := b.child
-		v.Name, v.Deleted = "", true
-		changes = append(changes, Change{VDI: v})
+		changes = append(changes, sheep.VDIChange{VDI: deleted(b.child)})
 	}
 	return changes
 }
@@ -83,9 +98,9 @@ func (o *Operations) allKnown(ctx context.Context) error {
 	return o.guard.cfg.AllKnown(ctx)
 }
 
-// prepare checks p and chooses the base, the head to freeze and the new number. It
-// changes nothing.
-func (o *Operations) prepare(ctx context.Context, t Task, p newPlan) (builder, error) {
+// prepare checks p and chooses the base, the head to freeze and the new number, which is none
+// of taken. It changes nothing.
+func (o *Operations) prepare(ctx context.Context, t Task, p newPlan, taken ...sheep.VDIID) (builder, error) {
 	b := builder{next: o.next, shape: o.guard.shape, retry: t.Retry, index: t.Index, time: p.Time, log: o.cfg.Log}
 	s := search{o: o, query: query{Name: p.Name}, time: p.Time}
 	head, err := s.run(ctx)
@@ -109,7 +124,7 @@ func (o *Operations) prepare(ctx context.Context, t Task, p newPlan) (builder, e
 		if !ok || base.Deleted {
 			return b, fmt.Errorf("base VDI %v: %w", p.Base, proto.ErrBaseVDIRead)
 		}
-		if b.frozen == nil || base.ID != b.frozen.ID {
+		if !p.freezesBase && (b.frozen == nil || base.ID != b.frozen.ID) {
 			if snapshot, err := s.isSnapshot(ctx, base); err != nil {
 				return b, withResult(proto.ErrBaseVDIRead, err)
 			} else if !snapshot {
@@ -123,7 +138,7 @@ func (o *Operations) prepare(ctx context.Context, t Task, p newPlan) (builder, e
 			return b, fmt.Errorf("a number for VDI %q: %w", p.Name, err)
 		}
 	}
-	if b.child, err = o.child(p, b.base); err != nil {
+	if b.child, err = o.child(p, b.base, taken); err != nil {
 		return b, err
 	}
 	b.size, b.stale = p.Size, s.stale
@@ -136,7 +151,7 @@ func (o *Operations) prepare(ctx context.Context, t Task, p newPlan) (builder, e
 // child returns the VDI that p creates. A VDI that shares objects with base gets the
 // policy and object size of base, whatever NEW_VDI asks for: the client may have missed
 // an alter-copy.
-func (o *Operations) child(p newPlan, base *sheep.VDI) (sheep.VDI, error) {
+func (o *Operations) child(p newPlan, base *sheep.VDI, taken []sheep.VDIID) (sheep.VDI, error) {
 	v := sheep.VDI{Name: p.Name, SnapID: o.nextSnapID(p.Name), Parent: p.Base, Hyper: p.StorePolicy == proto.StoreHyper}
 	if base != nil {
 		v.Policy, v.BlockShift, v.Hyper = cmp.Or(p.policy, base.Policy), base.BlockShift, base.Hyper
@@ -158,31 +173,45 @@ func (o *Operations) child(p newPlan, base *sheep.VDI) (sheep.VDI, error) {
 		v.BlockShift = p.BlockShift
 	}
 	var err error
-	v.ID, err = o.freeNumber(p.Name)
+	v.ID, err = o.freeNumber(p.Name, taken...)
 	return v, err
 }
 
-// readParents reads the header of base again, because clients could change it until the
-// freeze. The new head is never smaller than the old one: the requester may have missed
-// a resize.
+// readParents reads the headers of base and of the head again, because clients could change
+// them until the freeze.
 //
-// It also chooses the id of the disk. A VDI keeps that of the head that it succeeds, or else of
-// a base with its name. A clone of a draft gets the id that the draft names.
-func (o *Operations) readParents(ctx context.Context, b *builder) error {
+// It also chooses the id and the profile of the volume. A VDI keeps those of the head that it
+// succeeds, or else of a base with its name. An inserted snapshot has those of first, the new head.
+func (o *Operations) readParents(ctx context.Context, b, first *builder) (err error) {
 	b.disk = sheep.NewDiskID(rand.Uint64())
 	if b.base != nil {
 		if err := o.readBase(ctx, b); err != nil {
 			return err
 		}
 	}
-	if b.frozen == nil || b.base != nil && b.base.ID == b.frozen.ID {
-		return nil
+	switch {
+	case b.childTag != nil:
+		b.disk, b.profile = first.disk, first.profile
+	case b.order != 0:
+		b.profile.Order = b.order
+		b.profile.Labels, err = b.profile.Labels.With(b.labels)
+	case b.frozen != nil:
+		if b.base == nil || b.base.ID != b.frozen.ID {
+			h, err := inode.ReadHeader(ctx, o.next, *b.frozen)
+			if err != nil {
+				return withResult(proto.ErrBaseVDIRead, err)
+			}
+			b.disk, b.profile = h.Disk(), h.Profile()
+		}
+		b.frozenProfile = b.profile
+		b.frozenProfile.Labels, err = b.profile.Labels.With(b.frozenLabels)
 	}
-	h, err := inode.ReadHeader(ctx, o.next, *b.frozen)
-	b.disk = h.Disk()
-	return withResult(proto.ErrBaseVDIRead, err)
+	return err
 }
 
+// readBase takes from base what b needs. The new head is never smaller than the old one: the
+// requester may have missed a resize. A clone of a draft gets the id that the draft names, and
+// the draft's labels.
 func (o *Operations) readBase(ctx context.Context, b *builder) error {
 	h, err := inode.ReadHeader(ctx, o.next, *b.base)
 	switch {
@@ -190,13 +219,15 @@ func (o *Operations) readBase(ctx context.Context, b *builder) error {
 		return withResult(proto.ErrBaseVDIRead, err)
 	case h.Deleted():
 		return fmt.Errorf("base VDI %v is being deleted: %w", b.base.ID, proto.ErrBaseVDIRead)
-	case b.frozen != nil && b.frozen.ID == b.base.ID:
+	case b.frozen != nil && b.frozen.ID == b.base.ID, b.order != 0 && b.size == 0:
 		b.size = max(b.size, h.Size)
+	case b.order != 0 && b.size < h.Size:
+		return fmt.Errorf("%w: %q has %d bytes, and its clone cannot have fewer", sheep.ErrInvalid, h.Name, h.Size)
 	}
 	if h.Name == b.child.Name {
-		b.disk = h.Disk()
+		b.disk, b.profile = h.Disk(), h.Profile()
 	} else if draft, ok := h.Draft(); ok {
-		b.disk = draft.Disk
+		b.disk, b.profile.Labels = draft.Disk, h.Labels()
 	}
 	return nil
 }

@@ -15,7 +15,7 @@ import (
 // executeDelete runs planDelete. Once the name is gone the deletion cannot be undone.
 // The table then records it even if a later step fails. Reclaim releases the objects that
 // the plan cannot wait for.
-func (o *Operations) executeDelete(ctx context.Context, t Task, p deletePlan) (planResult, []Change, error) {
+func (o *Operations) executeDelete(ctx context.Context, t Task, p deletePlan) (planResult, []sheep.VDIChange, error) {
 	v, err := o.toDelete(ctx, t, p)
 	if err != nil {
 		return planResult{}, nil, err
@@ -37,22 +37,28 @@ func (o *Operations) executeDelete(ctx context.Context, t Task, p deletePlan) (p
 	if !d.nameless {
 		return planResult{}, nil, err
 	}
-	v.Name, v.Deleted = "", true
+	change := sheep.VDIChange{VDI: deleted(v), Disk: d.disk}
 	if err != nil {
-		return planResult{}, []Change{{VDI: v}}, err // its remaining objects leak
+		return planResult{}, []sheep.VDIChange{change}, err // its remaining objects leak
 	}
-	return o.endDeletion(ctx, v)
+	return o.endDeletion(ctx, change)
 }
 
-// endDeletion returns the outcome of a plan that has deleted or emptied v.
-func (o *Operations) endDeletion(ctx context.Context, v sheep.VDI) (planResult, []Change, error) {
-	changes := []Change{{VDI: v}}
+// deleted returns the entry that the table keeps of v after its deletion.
+func deleted(v sheep.VDI) sheep.VDI {
+	v.Name, v.Labels, v.Deleted = "", "", true
+	return v
+}
+
+// endDeletion returns the outcome of a plan that has deleted or emptied a VDI.
+func (o *Operations) endDeletion(ctx context.Context, change sheep.VDIChange) (planResult, []sheep.VDIChange, error) {
+	v, changes := change.VDI, []sheep.VDIChange{change}
 	if !v.Reclaiming && o.dir.Defaults().Recycle && o.allKnown(ctx) == nil {
 		recycled, err := o.recycle(ctx, v)
 		if err != nil {
 			return planResult{}, changes, err
 		}
-		changes = recycled
+		changes = append(changes, recycled...)
 	}
 	return planResult{VDI: v.ID}, changes, nil
 }
@@ -95,20 +101,19 @@ func (o *Operations) checkLock(v sheep.VDI, requester string) error {
 	return fmt.Errorf("VDI %v of %q: %w", v.ID, v.Name, sheep.ErrVDILocked)
 }
 
-// recycle returns the changes after the deletion of v in a cluster that reuses numbers.
+// recycle returns the further changes after the deletion of v in a cluster that reuses numbers.
 // If v was the last of its family, it removes all inodes of the family.
-func (o *Operations) recycle(ctx context.Context, v sheep.VDI) ([]Change, error) {
+func (o *Operations) recycle(ctx context.Context, v sheep.VDI) ([]sheep.VDIChange, error) {
 	family := descendants(o.dir, rootOf(o.dir, v).ID)
 	if slices.ContainsFunc(family, func(m sheep.VDI) bool { return (!m.Deleted || m.Reclaiming) && m.ID != v.ID }) {
-		return []Change{{VDI: v}}, nil
+		return nil, nil
 	}
-	var changes []Change
+	var changes []sheep.VDIChange
 	for _, m := range family {
 		if err := ignoreMissing(o.next.Remove(ctx, m.Ref(sheep.InodeObject(m.ID)))); err != nil {
 			return nil, err
 		}
-		m.Name, m.Deleted = "", true
-		changes = append(changes, Change{VDI: m, Drop: true})
+		changes = append(changes, sheep.VDIChange{VDI: deleted(m), Drop: true})
 	}
 	return changes, nil
 }
@@ -119,7 +124,8 @@ type deletion struct {
 	next     Next
 	progress *progress
 	vdi      sheep.VDI
-	plan     uint64         // its index in the log
+	plan     uint64 // its index in the log
+	disk     sheep.DiskID
 	family   sheep.FamilyID // whose trash the objects go to, or 0
 
 	background bool   // the plan releases one batch of a large VDI
@@ -141,7 +147,7 @@ func (d *deletion) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	d.family = d.guard.familyOf(ctx, d.next, d.vdi)
+	d.disk, d.family = header.Disk(), d.guard.familyOf(ctx, d.next, d.vdi)
 	marked := header.Reclaiming()
 	if !header.Deleted() {
 		if d.background {

@@ -53,7 +53,7 @@ func (o *Operations) Reclaim(ctx context.Context, id sheep.VDIID) error {
 }
 
 // executeReclaim runs planReclaim.
-func (o *Operations) executeReclaim(ctx context.Context, t Task, p reclaimPlan) (planResult, []Change, error) {
+func (o *Operations) executeReclaim(ctx context.Context, t Task, p reclaimPlan) (planResult, []sheep.VDIChange, error) {
 	v, _ := o.dir.VDI(p.VDI)
 	if !v.Deleted || !v.Reclaiming && !t.Retry { // a resumed plan may have cleared the mark
 		return planResult{}, nil, nil
@@ -69,7 +69,7 @@ func (o *Operations) executeReclaim(ctx context.Context, t Task, p reclaimPlan) 
 		return planResult{}, nil, fmt.Errorf("release the objects of VDI %v: %w", v.ID, err)
 	}
 	v.Reclaiming = false
-	return o.endDeletion(ctx, v)
+	return o.endDeletion(ctx, sheep.VDIChange{VDI: v})
 }
 
 // countObjects counts the objects within size bytes, but not far beyond maxAtOnce. It stops

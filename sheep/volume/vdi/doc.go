@@ -24,7 +24,7 @@
 // A release is counted after the map write that it follows from is durable, and
 // at most once: when a gateway dies in between, the object leaks. Before an
 // object is removed the maps that could name it are read. So a miscount can keep
-// an object for nothing but cannot take one away; Sweep finds the leaks.
+// an object for nothing but cannot take one away; sharing.Sweep finds the leaks.
 //
 // Hyper volumes share objects without counts: see treerelease.go.
 //

@@ -54,5 +54,6 @@ func (g *Guard) createInode(ctx context.Context, v sheep.VDI, ref sheep.Ref, w *
 		return nil
 	}
 	v.Name, v.SnapID, v.Parent, v.Hyper = header.Name, header.SnapID, header.Parent&(math.MaxUint32>>8), header.Hyper()
+	v.Labels = header.Labels()
 	return g.cfg.Announce(ctx, v)
 }

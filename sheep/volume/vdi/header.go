@@ -42,7 +42,7 @@ func mergeHeader(ctx context.Context, below sheep.Objects, v sheep.VDI, ref shee
 
 // merge copies the fields that clients own from data into stored; both lie at off. These
 // are the tag, the saved VM's clock and size, the size, the B-tree counter and the
-// unused bytes from the draft on. The size and the counter of a hyper volume only grow. A snapshot takes
+// unused bytes from the draft up to the profile. The size and the counter of a hyper volume only grow. A snapshot takes
 // nothing. shrinks reports a smaller size, as from a client that has missed a resize.
 //
 // The number of copies stays. C's dog writes a new one before it asks the cluster to
@@ -81,7 +81,7 @@ func merge(stored, data []byte, off uint32, v sheep.VDI) (shrinks bool, err erro
 	if was, now := field(inode.BTreeField, inode.UnusedField); !v.Hyper || len(now) == 4 && binary.LittleEndian.Uint32(now) > binary.LittleEndian.Uint32(was) {
 		copy(was, now)
 	}
-	take(proto.DraftOffset, proto.MapOffset)
+	take(proto.DraftOffset, proto.ProfileOffset)
 	return shrinks, nil
 }
 

@@ -170,10 +170,7 @@ func (o *Operations) freeNumber(name string, taken ...sheep.VDIID) (sheep.VDIID,
 	for _, v := range slices.Concat(taken, o.progress.task.Reserved) {
 		used[v/8] |= 1 << (v % 8)
 	}
-	start := firstNumber(name)
-	if o.dir.Defaults().Recycle {
-		start = 1
-	}
+	start := o.searchStart(name)
 	own := slices.DeleteFunc(slices.Clone(o.progress.task.Frozen), func(v sheep.VDIID) bool { return used[v/8]&(1<<(v%8)) != 0 })
 	if len(own) > 0 {
 		return slices.MinFunc(own, func(a, b sheep.VDIID) int { return cmp.Compare(a-start, b-start) }), nil // unsigned, so it wraps
@@ -186,6 +183,14 @@ func (o *Operations) freeNumber(name string, taken ...sheep.VDIID) (sheep.VDIID,
 		return 0, sheep.ErrFullVDI
 	}
 	return v, nil
+}
+
+// searchStart returns the number at which the search for a free one begins.
+func (o *Operations) searchStart(name string) sheep.VDIID {
+	if o.dir.Defaults().Recycle {
+		return 1
+	}
+	return firstNumber(name)
 }
 
 // firstClear returns the first number in [from, to) whose bit is clear, or 0.

@@ -82,9 +82,3 @@ type Task struct {
 	// long been waiting for.
 	Commit func(ctx context.Context, stuck string) error
 }
-
-// A Change is an effect of a plan on the table of VDIs.
-type Change struct {
-	VDI  sheep.VDI
-	Drop bool // forget the VDI, so that its number is free again
-}

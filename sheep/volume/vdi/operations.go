@@ -13,7 +13,7 @@ import (
 
 // Operations make and delete VDIs and attributes, and look them up.
 //
-// Create, Delete and Attr may be called on any node. They log a plan, and Execute
+// Create, Delete, Do and Attr may be called on any node. They log a plan, and Execute
 // of some node, usually the same, does the work.
 type Operations struct {
 	guard    *Guard
@@ -35,6 +35,12 @@ type OperationsConfig struct {
 	// that none does.
 	Cached func(sheep.VDIID) bool
 
+	// Holders returns the clients that have a volume attached. nil means that none has.
+	Holders func(name string) []sheep.Initiator
+
+	// AttrObjects returns the attribute objects under the hash of a name. A rename needs it.
+	AttrObjects func(ctx context.Context, hash sheep.VDIID) ([]sheep.ObjectID, error)
+
 	Now func() time.Time // nil: the clock
 	Log *slog.Logger     // nil discards
 }
@@ -44,6 +50,9 @@ type OperationsConfig struct {
 func NewOperations(guard *Guard, next Next, dir Directory, planner Planner, cfg OperationsConfig) *Operations {
 	if cfg.Cached == nil {
 		cfg.Cached = func(sheep.VDIID) bool { return false }
+	}
+	if cfg.Holders == nil {
+		cfg.Holders = func(string) []sheep.Initiator { return nil }
 	}
 	if cfg.Now == nil {
 		cfg.Now = time.Now
@@ -153,7 +162,7 @@ func (o *Operations) Delete(ctx context.Context, name, tag string, snapID uint32
 // Execute runs a plan from its start. The caller applies changes even after an error.
 // The package comment explains how a plan is resumed. The error is sheep.ErrHalt if the plan
 // was given up.
-func (o *Operations) Execute(turn context.Context, t Task) (result []byte, changes []Change, err error) {
+func (o *Operations) Execute(turn context.Context, t Task) (result []byte, changes []sheep.VDIChange, err error) {
 	ctx, giveUp := context.WithCancelCause(turn)
 	defer giveUp(nil)
 	log := o.cfg.Log.With("op", PlanName(t.Kind), "name", t.Scope)
@@ -176,14 +185,14 @@ func (o *Operations) Execute(turn context.Context, t Task) (result []byte, chang
 	return nil, changes, err
 }
 
-func (o *Operations) execute(ctx context.Context, t Task) (planResult, []Change, error) {
+func (o *Operations) execute(ctx context.Context, t Task) (planResult, []sheep.VDIChange, error) {
 	switch t.Kind {
 	case planNew:
 		plan, err := decodeNewPlan(t.Payload)
 		if err != nil {
 			return planResult{}, nil, err
 		}
-		if o, err = o.rewind(ctx, t, plan.Name, plan.Time); err != nil {
+		if o, err = o.rewind(ctx, t, plan.Time, plan.Name); err != nil {
 			return planResult{}, nil, err
 		}
 		return o.executeNew(ctx, t, plan)
@@ -192,10 +201,12 @@ func (o *Operations) execute(ctx context.Context, t Task) (planResult, []Change,
 		if err != nil {
 			return planResult{}, nil, err
 		}
-		if o, err = o.rewind(ctx, t, plan.Name, plan.Time); err != nil {
+		if o, err = o.rewind(ctx, t, plan.Time, plan.Name); err != nil {
 			return planResult{}, nil, err
 		}
 		return o.executeSnapshot(ctx, t, plan)
+	case planCreate, planGroup, planLabel, planRename:
+		return o.executeOrder(ctx, t)
 	case planDelete:
 		plan, err := decodeDeletePlan(t.Payload)
 		if err != nil {

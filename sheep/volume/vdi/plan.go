@@ -23,6 +23,11 @@ const (
 	planSnapshot uint8 = 40
 	planInsert   uint8 = 41 // with the payload of planSnapshot
 	planRenumber uint8 = 42
+
+	planCreate uint8 = 50 // these four have the payload orderPlan
+	planGroup  uint8 = 51
+	planLabel  uint8 = 52
+	planRename uint8 = 53
 )
 
 // planVersion is the first byte of every payload and result.
@@ -43,10 +48,11 @@ type newPlan struct {
 	Snapshot    bool
 	Time        uint64 // as inodes have it; also tells this plan from others
 
-	// planSnapshot sets these; they are not encoded.
-	ofHead bool         // Base is the head
-	tag    *string      // of the snapshot; nil leaves that of the inode
-	policy sheep.Policy // if not zero, replaces that of Base
+	// planSnapshot and planCreate set these; they are not encoded.
+	freezesBase bool         // Base is a head that another builder makes a snapshot
+	ofHead      bool         // Base is the head
+	tag         *string      // of the snapshot; nil leaves that of the inode
+	policy      sheep.Policy // if not zero, replaces that of Base
 }
 
 func (p newPlan) encode() []byte {

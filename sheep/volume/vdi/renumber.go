@@ -28,7 +28,7 @@ func (o *Operations) Renumber(ctx context.Context, name string, first uint32, n 
 
 // executeRenumber runs planRenumber. It lowers the oldest id first, so the order of the
 // VDIs holds after every write.
-func (o *Operations) executeRenumber(ctx context.Context, t Task, p renumberPlan) (changes []Change, err error) {
+func (o *Operations) executeRenumber(ctx context.Context, t Task, p renumberPlan) (changes []sheep.VDIChange, err error) {
 	newest := slices.DeleteFunc(o.named(p.Name), func(v sheep.VDI) bool { return v.SnapID < p.First })
 	if len(newest) != int(p.Count) {
 		return nil, fmt.Errorf("%w: %q has %d VDIs from snapshot id %d on", sheep.ErrAgain, p.Name, len(newest), p.First)
@@ -54,7 +54,7 @@ func (o *Operations) executeRenumber(ctx context.Context, t Task, p renumberPlan
 		if err := write(ctx, o.next, v, inode.SnapIDField, binary.LittleEndian.AppendUint32(nil, v.SnapID)); err != nil {
 			return changes, err
 		}
-		changes = append(changes, Change{VDI: v})
+		changes = append(changes, sheep.VDIChange{VDI: v})
 	}
 	return changes, nil
 }

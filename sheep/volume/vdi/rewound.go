@@ -25,9 +25,9 @@ type rewound struct {
 	used []byte // as UsedBitmap has it
 }
 
-// rewind returns o with the Directory from before the plan of t. name and time identify
+// rewind returns o with the Directory from before the plan of t. time and names identify
 // the VDIs that the plan creates. For a first execution it returns o itself.
-func (o *Operations) rewind(ctx context.Context, t Task, name string, time uint64) (*Operations, error) {
+func (o *Operations) rewind(ctx context.Context, t Task, time uint64, names ...string) (*Operations, error) {
 	if !t.Retry {
 		return o, nil
 	}
@@ -37,7 +37,11 @@ func (o *Operations) rewind(ctx context.Context, t Task, name string, time uint6
 	before := *o
 	r := rewoundNow(o.dir)
 	before.dir = r
-	for _, v := range before.named(name) {
+	var named []sheep.VDI
+	for _, name := range slices.Compact(slices.Clone(names)) {
+		named = append(named, before.named(name)...)
+	}
+	for _, v := range named {
 		b, err := o.readField(ctx, v, inode.CreateField, 16)
 		if errors.Is(err, sheep.ErrNoObject) {
 			continue
@@ -53,7 +57,7 @@ func (o *Operations) rewind(ctx context.Context, t Task, name string, time uint6
 			r.vdis[v.ID] = v
 		}
 	}
-	if err := before.forgetBegun(ctx, r, t, name, time); err != nil {
+	if err := before.forgetBegun(ctx, r, t, names, time); err != nil {
 		return nil, err
 	}
 	return &before, nil
@@ -88,7 +92,7 @@ func rewoundNow(dir Directory) rewound {
 
 // forgetBegun takes the VDIs out of r that the plan has begun to make. The plan has frozen
 // their numbers before it wrote their inodes.
-func (o *Operations) forgetBegun(ctx context.Context, r rewound, t Task, name string, time uint64) error {
+func (o *Operations) forgetBegun(ctx context.Context, r rewound, t Task, names []string, time uint64) error {
 	for _, id := range t.Frozen {
 		v, ok := r.vdis[id]
 		if !ok {
@@ -99,7 +103,7 @@ func (o *Operations) forgetBegun(ctx context.Context, r rewound, t Task, name st
 		if err != nil && !missing {
 			return err
 		}
-		if _, staged := stageOf(h.Unused[:], t.Index); staged || missing && v.Deleted || h.Name == name && h.CreateTime == time {
+		if _, staged := stageOf(h.Unused[:], t.Index); staged || missing && v.Deleted || slices.Contains(names, h.Name) && h.CreateTime == time {
 			r.forget(id)
 		}
 	}

@@ -120,7 +120,7 @@ func (p snapshotPlan) successor() newPlan {
 }
 
 // executeSnapshot runs planSnapshot and planInsert.
-func (o *Operations) executeSnapshot(ctx context.Context, t Task, p snapshotPlan) (planResult, []Change, error) {
+func (o *Operations) executeSnapshot(ctx context.Context, t Task, p snapshotPlan) (planResult, []sheep.VDIChange, error) {
 	if p.Unique {
 		switch v, err := o.find(ctx, query{Name: p.Name, Tag: p.Tag}, p.Time); {
 		case err == nil:
@@ -145,7 +145,7 @@ func (o *Operations) executeSnapshot(ctx context.Context, t Task, p snapshotPlan
 
 // insert creates a snapshot with the content of p.Base, and a new head. The head gets
 // the higher snapshot id and number, because clients recognize a head by them.
-func (o *Operations) insert(ctx context.Context, t Task, p snapshotPlan) (planResult, []Change, error) {
+func (o *Operations) insert(ctx context.Context, t Task, p snapshotPlan) (planResult, []sheep.VDIChange, error) {
 	inserted, err := o.prepare(ctx, t, p.successor())
 	if err != nil {
 		return planResult{}, nil, err
@@ -154,13 +154,10 @@ func (o *Operations) insert(ctx context.Context, t Task, p snapshotPlan) (planRe
 		return planResult{}, nil, fmt.Errorf("%w: what is inserted into %q has to be another snapshot", sheep.ErrInvalid, p.Name)
 	}
 	inserted.frozen, inserted.childTag = nil, &p.Tag
-	head, err := o.prepare(ctx, t, newPlan{Name: p.Name, Time: p.Time, Snapshot: true, ofHead: true})
+	head, err := o.prepare(ctx, t, newPlan{Name: p.Name, Time: p.Time, Snapshot: true, ofHead: true}, inserted.child.ID)
 	if err != nil {
 		return planResult{}, nil, err
 	}
 	head.child.SnapID++
-	if head.child.ID, err = o.freeNumber(p.Name, inserted.child.ID); err != nil {
-		return planResult{}, nil, err
-	}
 	return o.build(ctx, t, &head, &inserted)
 }

@@ -13,6 +13,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/volume/sharing"
 	"sheepdog/sheep/volume/vdi"
 )
 
@@ -159,6 +160,9 @@ func newWorld(t testing.TB, gateways int) *world {
 		})
 		g.ops = vdi.NewOperations(g.guard, g, w, planner{g}, vdi.OperationsConfig{
 			Self: g.node,
+			AttrObjects: func(_ context.Context, hash sheep.VDIID) ([]sheep.ObjectID, error) {
+				return slices.DeleteFunc(w.objectsOf(sheep.KindAttr), func(id sheep.ObjectID) bool { return id.VDI() != hash }), nil
+			},
 			Now: func() time.Time {
 				w.mu.Lock()
 				defer w.mu.Unlock()
@@ -574,7 +578,7 @@ func (w *world) announce() {
 		}
 		w.table[id.VDI()] = sheep.VDI{
 			ID: id.VDI(), Name: h.Name, SnapID: h.SnapID, Parent: h.Parent, Policy: policy, BlockShift: h.BlockShift,
-			Hyper: h.StorePolicy != 0, Snapshot: h.SnapTime != 0, Deleted: h.Name == "", Reclaiming: h.Reclaiming(),
+			Hyper: h.StorePolicy != 0, Snapshot: h.SnapTime != 0, Deleted: h.Name == "", Reclaiming: h.Reclaiming(), Labels: h.Labels(),
 		}
 	}
 }
@@ -759,7 +763,7 @@ func (w *world) objectsOf(k sheep.Kind) []sheep.ObjectID {
 // leaks returns what a sweep finds.
 func (w *world) leaks() []sheep.ObjectID {
 	w.t.Helper()
-	s := vdi.NewSweep()
+	s := sharing.NewSweep()
 	for _, v := range w.VDIs() {
 		if err := s.Add(context.Background(), w.gateways[0], v); err != nil {
 			w.t.Fatal(err)

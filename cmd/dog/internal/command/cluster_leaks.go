@@ -12,7 +12,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/rpc/proto"
-	"sheepdog/sheep/volume/vdi"
+	"sheepdog/sheep/volume/sharing"
 )
 
 // A client creates an object before it enters the object into the map. So an object
@@ -151,12 +151,12 @@ const mapWidth = 4
 
 // readMaps reads the maps of all VDIs. One unreadable map fails the call, because that
 // map might refer to any object.
-func (s *session) readMaps(ctx context.Context) (*vdi.Sweep, error) {
+func (s *session) readMaps(ctx context.Context) (*sharing.Sweep, error) {
 	vdis, err := s.everyVDI(ctx)
 	if err != nil {
 		return nil, err
 	}
-	sweep := vdi.NewSweep()
+	sweep := sharing.NewSweep()
 	for m := range remote.Ordered(slices.Values(vdis), mapWidth, func(v sheep.VDI) cachedMap {
 		return s.cacheMap(ctx, v)
 	}) {
@@ -174,7 +174,7 @@ func unreadable(id sheep.VDIID, err error) error {
 	return fmt.Errorf("object %v cannot be read: %s", sheep.InodeObject(id), remote.Text(err))
 }
 
-// everyVDI returns all VDIs for a vdi.Sweep. A VDI counts as deleted only if its inode
+// everyVDI returns all VDIs for a sharing.Sweep. A VDI counts as deleted only if its inode
 // has no name: C's daemons also set the deleted bit of VDIs whose maps they keep.
 func (s *session) everyVDI(ctx context.Context) ([]sheep.VDI, error) {
 	listed, err := s.VDIs(ctx, remote.Query{All: true})

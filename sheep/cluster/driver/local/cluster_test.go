@@ -50,7 +50,7 @@ func (d hooks) Stop(reason error) {
 	}
 }
 
-func (d hooks) Execute(context.Context, *cluster.Turn) ([]byte, []cluster.VDIChange, error) {
+func (d hooks) Execute(context.Context, *cluster.Turn) ([]byte, []sheep.VDIChange, error) {
 	return nil, nil, nil
 }
 

@@ -31,6 +31,7 @@ const (
 	vdiSnapshot   = 2
 	vdiDeleted    = 4
 	vdiReclaiming = 8
+	vdiLabelled   = 16 // labels follow; only a cluster that has had LevelOrders has any
 )
 
 func appendVDI(b []byte, v sheep.VDI) []byte {
@@ -47,11 +48,43 @@ func appendVDI(b []byte, v sheep.VDI) []byte {
 	if v.Reclaiming {
 		flags |= vdiReclaiming
 	}
+	if v.Labels != "" {
+		flags |= vdiLabelled
+	}
 	b = le.AppendUint32(b, uint32(v.ID))
 	b = codec.AppendString(b, v.Name)
 	b = le.AppendUint32(b, v.SnapID)
 	b = le.AppendUint32(b, uint32(v.Parent))
-	return append(b, v.Policy.Copies, v.Policy.Data, v.Policy.Parity, v.BlockShift, flags)
+	if b = append(b, v.Policy.Copies, v.Policy.Data, v.Policy.Parity, v.BlockShift, flags); v.Labels == "" {
+		return b
+	}
+	return codec.AppendString(b, string(v.Labels))
+}
+
+// What follows the VDI of a change.
+const (
+	changeKeeps     = 0
+	changeDrops     = 1
+	changeHasVolume = 2 // from LevelOrders on; then the id and the former name
+)
+
+func appendChange(b []byte, c sheep.VDIChange) []byte {
+	switch b = appendVDI(b, c.VDI); {
+	case c.Drop:
+		return append(b, changeDrops)
+	case c.Disk == 0 && c.RenamedFrom == "":
+		return append(b, changeKeeps)
+	}
+	return codec.AppendString(le.AppendUint64(append(b, changeHasVolume), uint64(c.Disk)), c.RenamedFrom)
+}
+
+func (d *decoder) change() sheep.VDIChange {
+	c, form := sheep.VDIChange{VDI: d.vdi()}, d.U8()
+	if c.Drop = form == changeDrops; form >= changeHasVolume {
+		c.Disk, c.RenamedFrom = sheep.DiskID(d.U64()), d.Text()
+		d.FailIf(form > changeHasVolume || c.Disk == 0 && c.RenamedFrom == "")
+	}
+	return c
 }
 
 // nodeAndStore reads a node of a snapshot. Versions before 4 have no store ids.
@@ -90,7 +123,11 @@ func (d *decoder) vdi() sheep.VDI {
 	v.Snapshot = flags&vdiSnapshot != 0
 	v.Deleted = flags&vdiDeleted != 0
 	v.Reclaiming = flags&vdiReclaiming != 0
-	d.FailIf(flags > vdiHyper|vdiSnapshot|vdiDeleted|vdiReclaiming)
+	if flags&vdiLabelled != 0 {
+		v.Labels = sheep.Labels(d.Text())
+		d.FailIf(v.Labels == "")
+	}
+	d.FailIf(flags > vdiHyper|vdiSnapshot|vdiDeleted|vdiReclaiming|vdiLabelled)
 	return v
 }
 

@@ -54,7 +54,7 @@ func (dl *deadlines) set(vid sheep.VDIID, value time.Duration) {
 
 // follow copies the deadline of a new snapshot to the new head, and drops the deadlines of
 // deleted VDIs. It reports whether anything has changed.
-func (dl *deadlines) follow(t *vdiTable, changes []VDIChange) (changed bool) {
+func (dl *deadlines) follow(t *vdiTable, changes []sheep.VDIChange) (changed bool) {
 	for _, c := range changes {
 		value, ok := dl.vdis[c.VDI.ID]
 		if !ok {

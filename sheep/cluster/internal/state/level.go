@@ -33,6 +33,9 @@ const LevelLineage Level = 3
 // LevelScopes brings plans that run side by side, and their commits.
 const LevelScopes Level = 3
 
+// LevelOrders brings the plans of package order, labels, and the ids of volumes in their changes.
+const LevelOrders Level = 3
+
 // LevelOrderly brings orderly departures.
 const LevelOrderly Level = 3
 

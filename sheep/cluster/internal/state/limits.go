@@ -4,15 +4,13 @@ import (
 	"cmp"
 	"maps"
 	"slices"
-	"time"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/base/codec"
 )
 
-// Limits is the table of the I/O limits. A limit belongs to a name, so it covers the disk
-// with its snapshots, and outlasts a rollback. It ends with the last VDI of that name, or when
-// a new disk takes the name.
+// Limits is the table of the I/O limits. A limit covers a volume with its snapshots, and stands
+// under the volume's present name. state.followVolumes keeps it with the volume.
 type Limits struct {
 	Revision uint64                 // the epoch of the last change in the high half, then a counter
 	ByName   map[string]sheep.Limit // views share it, so a change makes a new map
@@ -27,10 +25,10 @@ func (l *Limits) set(name string, limit sheep.Limit, epoch sheep.Epoch) {
 	}
 }
 
-// drop removes the limit of a name, if it has one.
-func (l *Limits) drop(name string, epoch sheep.Epoch, fx *Effects) {
-	if l.ByName[name] != (sheep.Limit{}) {
-		l.set(name, sheep.Limit{}, epoch)
+// setLimit gives a name a limit, unless it has that already.
+func (s *state) setLimit(name string, limit sheep.Limit, fx *Effects) {
+	if s.limits.ByName[name] != limit {
+		s.limits.set(name, limit, s.epoch)
 		fx.View = true
 	}
 }
@@ -45,14 +43,14 @@ func (l *Limits) merge(more map[string]sheep.Limit) {
 func (l Limits) append(b []byte) []byte {
 	b = le.AppendUint64(b, l.Revision)
 	return codec.AppendList(b, slices.Sorted(maps.Keys(l.ByName)), func(b []byte, name string) []byte {
-		return appendLimit(codec.AppendString(b, name), l.ByName[name])
+		return codec.AppendLimit(codec.AppendString(b, name), l.ByName[name])
 	})
 }
 
 func (d *decoder) limits() Limits {
 	l, last := Limits{Revision: d.U64()}, ""
 	for range d.Count(26) {
-		name, limit := d.Text(), d.limit()
+		name, limit := d.Text(), d.Limit()
 		d.FailIf(name <= last || limit.Check() != nil)
 		if l.ByName == nil {
 			l.ByName = make(map[string]sheep.Limit)
@@ -60,14 +58,6 @@ func (d *decoder) limits() Limits {
 		l.ByName[name], last = limit, name
 	}
 	return l
-}
-
-func appendLimit(b []byte, l sheep.Limit) []byte {
-	return le.AppendUint64(le.AppendUint64(le.AppendUint64(b, l.IOPS), l.Bandwidth), uint64(l.Burst))
-}
-
-func (d *decoder) limit() sheep.Limit {
-	return sheep.Limit{IOPS: d.U64(), Bandwidth: d.U64(), Burst: time.Duration(d.U64())}
 }
 
 // SetLimitMsg sets or removes the limit of a disk.
@@ -78,7 +68,7 @@ type SetLimitMsg struct {
 
 func (SetLimitMsg) kind() messageKind { return kindSetLimit }
 func (m SetLimitMsg) append(b []byte) []byte {
-	return appendLimit(codec.AppendString(b, m.Name), m.Limit)
+	return codec.AppendLimit(codec.AppendString(b, m.Name), m.Limit)
 }
 
 func (m SetLimitMsg) apply(s *state, _ *member, _ *Entry, fx *Effects) error {

@@ -163,7 +163,7 @@ func (v *vdiState) leaveShare(n sheep.Node) {
 // moveLocks unlocks deleted VDIs, and moves the exclusive lock of a new snapshot to the
 // new head. The holder continues on the head and will release the lock there. Shared locks
 // do not move: their participants look the head up and lock it again.
-func (t *vdiTable) moveLocks(changes []VDIChange) {
+func (t *vdiTable) moveLocks(changes []sheep.VDIChange) {
 	for _, c := range changes {
 		st := t.all[c.VDI.ID]
 		switch {
@@ -183,10 +183,10 @@ func (t *vdiTable) moveLocks(changes []VDIChange) {
 	}
 }
 
-// successor returns the head with the name among changes, or nil.
-func (t *vdiTable) successor(name string, changes []VDIChange) *vdiState {
-	i := slices.IndexFunc(changes, func(h VDIChange) bool {
-		return h.VDI.Name == name && !h.VDI.Snapshot && !h.VDI.Deleted && !h.Drop
+// successor returns the head with the name among changes, or nil. A rename makes none.
+func (t *vdiTable) successor(name string, changes []sheep.VDIChange) *vdiState {
+	i := slices.IndexFunc(changes, func(h sheep.VDIChange) bool {
+		return h.VDI.Name == name && !h.VDI.Snapshot && !h.VDI.Deleted && !h.Drop && h.RenamedFrom == ""
 	})
 	if i < 0 {
 		return nil

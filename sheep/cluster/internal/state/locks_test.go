@@ -17,18 +17,18 @@ func TestLocksFollowTheHead(t *testing.T) {
 	tests := []struct {
 		name    string
 		lock    sheep.Lock
-		changes []VDIChange
+		changes []sheep.VDIChange
 		want    map[sheep.VDIID]sheep.LockState
 	}{
-		{"a snapshot leaves the exclusive lock to the new head", exclusive, []VDIChange{{VDI: frozen}, {VDI: next}},
+		{"a snapshot leaves the exclusive lock to the new head", exclusive, []sheep.VDIChange{{VDI: frozen}, {VDI: next}},
 			map[sheep.VDIID]sheep.LockState{5: sheep.Unlocked, 6: sheep.Exclusive}},
-		{"in whatever order the changes come", exclusive, []VDIChange{{VDI: next}, {VDI: frozen}},
+		{"in whatever order the changes come", exclusive, []sheep.VDIChange{{VDI: next}, {VDI: frozen}},
 			map[sheep.VDIID]sheep.LockState{5: sheep.Unlocked, 6: sheep.Exclusive}},
-		{"those who share a lock keep it and share the new head anew", shared, []VDIChange{{VDI: frozen}, {VDI: next}},
+		{"those who share a lock keep it and share the new head anew", shared, []sheep.VDIChange{{VDI: frozen}, {VDI: next}},
 			map[sheep.VDIID]sheep.LockState{5: sheep.Shared, 6: sheep.Unlocked}},
-		{"nothing that is deleted is locked", exclusive, []VDIChange{{VDI: gone}},
+		{"nothing that is deleted is locked", exclusive, []sheep.VDIChange{{VDI: gone}},
 			map[sheep.VDIID]sheep.LockState{5: sheep.Unlocked}},
-		{"a clone does not take the lock of its base", exclusive, []VDIChange{{VDI: frozen}, {VDI: sheep.VDI{ID: 7, Name: "clone", Parent: 5, Policy: head.Policy, BlockShift: 22}}},
+		{"a clone does not take the lock of its base", exclusive, []sheep.VDIChange{{VDI: frozen}, {VDI: sheep.VDI{ID: 7, Name: "clone", Parent: 5, Policy: head.Policy, BlockShift: 22}}},
 			map[sheep.VDIID]sheep.LockState{5: sheep.Exclusive, 7: sheep.Unlocked}},
 	}
 	for _, tt := range tests {

@@ -254,7 +254,7 @@ func (mc *Machine) Contributions(inc sheep.Incarnation, vdis []KnownVDI) (all []
 func fitting(vdis []KnownVDI) int {
 	size := 0
 	for i, v := range vdis {
-		size += vdiSize + 4 + len(v.VDI.Name)
+		size += vdiSize + 6 + len(v.VDI.Name) + len(v.VDI.Labels)
 		if size > offerSize && i > 0 {
 			return i
 		}

@@ -135,7 +135,7 @@ func (k messageKind) decode(d *decoder) Message {
 	case kindSetCaching:
 		return SetCachingMsg{d.vid(), d.Bool()}
 	case kindSetLimit:
-		return SetLimitMsg{d.Text(), d.limit()}
+		return SetLimitMsg{d.Text(), d.Limit()}
 	case kindOfferLimits:
 		return offerLimitsMsg{d.limits()}
 	case kindClaim:

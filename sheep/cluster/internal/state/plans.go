@@ -212,7 +212,7 @@ type DoneMsg struct {
 	Plan    uint64
 	Fail    string // why it failed; empty if it did not
 	Result  []byte
-	Changes []VDIChange
+	Changes []sheep.VDIChange
 }
 
 func (DoneMsg) kind() messageKind { return kindDone }
@@ -223,16 +223,16 @@ func (m DoneMsg) append(b []byte) []byte {
 	b = codec.AppendBytes(b, m.Result)
 	b = le.AppendUint32(b, uint32(len(m.Changes)))
 	for _, c := range m.Changes {
-		b = codec.AppendBool(appendVDI(b, c.VDI), c.Drop)
+		b = appendChange(b, c)
 	}
 	return b
 }
 
 func decodeDone(d *decoder) Message {
 	m := DoneMsg{Plan: d.U64(), Fail: d.Text(), Result: d.Bytes()}
-	m.Changes = make([]VDIChange, d.Count(vdiSize+1))
+	m.Changes = make([]sheep.VDIChange, d.Count(vdiSize+1))
 	for i := range m.Changes {
-		m.Changes[i] = VDIChange{VDI: d.vdi(), Drop: d.Bool()}
+		m.Changes[i] = d.change()
 	}
 	return m
 }
@@ -248,7 +248,7 @@ func (m DoneMsg) apply(s *state, from *member, _ *Entry, fx *Effects) error {
 		}
 	}
 	names := s.vdis.namesOf(m.Changes)
-	s.resetNames(m.Changes, fx)
+	s.followVolumes(m.Changes, fx)
 	for _, c := range m.Changes {
 		if c.Drop {
 			s.vdis.drop(c.VDI.ID)
@@ -271,10 +271,4 @@ func (m DoneMsg) apply(s *state, from *member, _ *Entry, fx *Effects) error {
 	}
 	s.closePlan(p, m.Result, err, fx)
 	return nil
-}
-
-// A VDIChange is an effect of a plan on the VDI table.
-type VDIChange struct {
-	VDI  sheep.VDI
-	Drop bool // forget the VDI, so that its number is free again
 }

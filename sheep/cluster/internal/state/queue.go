@@ -42,7 +42,10 @@ func (f subjects) of(p *plan) []subject {
 	if !p.scoped() {
 		return []subject{{}}
 	}
-	all := slices.Clone(f.named(p.scope.Name))
+	var all []subject
+	for name := range p.scope.Names() {
+		all = append(all, f.named(name)...)
+	}
 	if p.scope.VDI != 0 {
 		all = append(all, f.family(p.scope.VDI))
 	}

@@ -230,7 +230,7 @@ func (g *generator) message(s *state, m *member) Message {
 	case 16, 17:
 		return FreezeMsg{plan, []sheep.VDIID{vid, 1 + vid%6}}
 	case 18:
-		return DoneMsg{Plan: plan, Changes: []VDIChange{{VDI: v, Drop: g.rng.IntN(3) == 0}}}
+		return DoneMsg{Plan: plan, Changes: []sheep.VDIChange{{VDI: v, Drop: g.rng.IntN(3) == 0}}}
 	case 19:
 		return SetDelayMsg{int64(g.rng.IntN(1000)) - 1}
 	case 20:

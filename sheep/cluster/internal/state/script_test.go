@@ -431,10 +431,10 @@ func (p *player) message(verb string, rest []string) Message {
 	case "done":
 		m := DoneMsg{Plan: number(a, "plan", 0), Result: []byte("result"), Fail: a["fail"]}
 		if v, ok := a["vdi"]; ok {
-			m.Changes = append(m.Changes, VDIChange{VDI: testVDI(v, "made")})
+			m.Changes = append(m.Changes, sheep.VDIChange{VDI: testVDI(v, "made")})
 		}
 		if v, ok := a["drop"]; ok {
-			m.Changes = append(m.Changes, VDIChange{VDI: sheep.VDI{ID: testVDI(v, "").ID}, Drop: true})
+			m.Changes = append(m.Changes, sheep.VDIChange{VDI: sheep.VDI{ID: testVDI(v, "").ID}, Drop: true})
 		}
 		return m
 	}

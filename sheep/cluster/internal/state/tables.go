@@ -2,6 +2,7 @@ package state
 
 import (
 	"slices"
+	"time"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster/access"
@@ -105,27 +106,61 @@ func decodeSavedAttachments(d *decoder) Saved {
 	}}
 }
 
-// resetNames drops what a new disk would inherit through the snapshots of a deleted namesake. The
+// followVolumes keeps limits, rules and blocklists with their volumes when names change hands. The
 // caller has yet to apply the changes.
-func (s *state) resetNames(changes []VDIChange, fx *Effects) {
+func (s *state) followVolumes(changes []sheep.VDIChange, fx *Effects) {
 	for _, c := range changes {
-		v := c.VDI
-		isNamesake := func(id sheep.VDIID) bool { return slices.Contains(s.vdis.named[v.Name], id) }
-		if c.Drop || v.Snapshot || v.Deleted || isNamesake(v.ID) || isNamesake(v.Parent) || len(s.vdis.heads(v.Name)) > 0 {
-			continue
+		switch v, was := c.VDI, s.vdis.all[c.VDI.ID]; {
+		case c.Drop:
+		case c.RenamedFrom != "":
+			s.followRename(c, fx)
+		case v.Deleted && was != nil && was.isHead() && s.level >= LevelAttachments:
+			s.attachments.Vacate(was.vdi.Name, c.Disk, s.index)
+		case !v.Deleted && !v.Snapshot && !s.keepsName(c):
+			s.retire(v.Name, fx)
+			s.setLimit(v.Name, s.attachments.Reinstate(v.Name, c.Disk, s.index), fx)
 		}
-		if s.level >= LevelAttachments {
-			s.limits.drop(v.Name, s.epoch, fx)
-		}
-		s.attachments.Reset(v.Name, s.index)
 	}
+}
+
+// keepsName reports whether a head belongs to the volume that has had its name last. Without
+// ids, it does if it stems from a VDI of that name.
+func (s *state) keepsName(c sheep.VDIChange) bool {
+	name := c.VDI.Name
+	if len(s.vdis.heads(name)) > 0 || s.level < LevelAttachments {
+		return true
+	}
+	if former := s.attachments.Former(name); former != 0 && c.Disk != 0 {
+		return former == c.Disk
+	}
+	return slices.Contains(s.vdis.named[name], c.VDI.ID) || slices.Contains(s.vdis.named[name], c.VDI.Parent)
+}
+
+// followRename gives a VDI the settings of its parent, whose place it takes.
+func (s *state) followRename(c sheep.VDIChange, fx *Effects) {
+	v := c.VDI
+	if value, ok := s.deadlines.vdis[v.Parent]; ok {
+		s.deadlines.set(v.ID, time.Duration(value))
+	}
+	s.uncached.set(v.ID, s.uncached.has(v.Parent))
+	if fx.View = true; !v.Snapshot {
+		s.setLimit(v.Name, s.limits.ByName[c.RenamedFrom], fx)
+		s.setLimit(c.RenamedFrom, sheep.Limit{}, fx)
+		s.attachments.Rename(c.RenamedFrom, v.Name, s.index)
+	}
+}
+
+// retire takes the limit, the rules and the blocklist from a name.
+func (s *state) retire(name string, fx *Effects) {
+	s.attachments.Retire(name, s.limits.ByName[name], s.index)
+	s.setLimit(name, sheep.Limit{}, fx)
 }
 
 // dropUnusedNames drops the rows of those names that no VDI has any more.
 func (s *state) dropUnusedNames(names []string, fx *Effects) {
 	for _, name := range names {
 		if !s.vdis.exists(name) {
-			s.limits.drop(name, s.epoch, fx)
+			s.retire(name, fx)
 			s.attachments.Drop(name, s.index)
 		}
 	}

@@ -91,7 +91,7 @@ func (t *vdiTable) exists(name string) bool {
 
 // namesOf returns the names that the changes concern. The caller has yet to apply the changes,
 // because a deletion erases the name.
-func (t *vdiTable) namesOf(changes []VDIChange) (names []string) {
+func (t *vdiTable) namesOf(changes []sheep.VDIChange) (names []string) {
 	for _, c := range changes {
 		if st := t.all[c.VDI.ID]; st != nil {
 			names = append(names, st.vdi.Name)
@@ -132,6 +132,13 @@ type AddVDIMsg struct {
 }
 
 func (AddVDIMsg) kind() messageKind { return kindAddVDI }
+
+func (m AddVDIMsg) level() Level {
+	if m.VDI.Labels != "" {
+		return LevelOrders
+	}
+	return 0
+}
 
 func (m AddVDIMsg) append(b []byte) []byte {
 	b = appendVID(b, m.Old)
@@ -189,7 +196,7 @@ func (u *vdiSet) set(vid sheep.VDIID, in bool) {
 
 // follow adds the head of a listed VDI that has become a snapshot, and forgets deleted
 // VDIs. It reports whether a listed VDI has changed.
-func (u *vdiSet) follow(t *vdiTable, changes []VDIChange) (changed bool) {
+func (u *vdiSet) follow(t *vdiTable, changes []sheep.VDIChange) (changed bool) {
 	for _, c := range changes {
 		if !u.has(c.VDI.ID) {
 			continue

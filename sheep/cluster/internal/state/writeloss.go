@@ -133,7 +133,7 @@ func (x *exposure) noteZones(nodes []sheep.Node, index uint64) {
 
 // moveLosses moves the possible loss of a new snapshot to the new head, because the
 // clients will flush there.
-func (t *vdiTable) moveLosses(changes []VDIChange) {
+func (t *vdiTable) moveLosses(changes []sheep.VDIChange) {
 	for _, c := range changes {
 		st := t.all[c.VDI.ID]
 		if st == nil || !st.vdi.Snapshot || !st.orphaned && st.loss.Since == 0 {

@@ -1,0 +1,97 @@
+package access
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"sheepdog/sheep"
+)
+
+// The rules and the blocklist belong to a volume. Clients ask by name, so the table has them under
+// the volume's present name. When a deleted volume gives up its name, they retire with its I/O
+// limit to a row for its id. They come back with the volume, from the trash or from a backup.
+
+// maxRetired bounds the rows of deleted volumes. The oldest one goes first.
+const maxRetired = 1024
+
+// retiredKey returns the key of a deleted volume's row. No name has a NUL.
+func retiredKey(id sheep.DiskID) string { return "\x00" + strconv.FormatUint(uint64(id), 16) }
+
+func isRetired(key string) bool { return strings.HasPrefix(key, "\x00") }
+
+// Vacate records that the volume with the id has lost its head. Its snapshots keep the name.
+func (t *Table) Vacate(disk string, id sheep.DiskID, index uint64) {
+	if t.of(disk).former != id {
+		t.edit(disk, index).former = id
+	}
+}
+
+// Former returns the id that Vacate has recorded for a name, or 0.
+func (t *Table) Former(disk string) sheep.DiskID { return t.of(disk).former }
+
+// Retire takes the rules and the blocklist from a name. It keeps them and limit for the volume
+// that has vacated the name, if that has an id.
+func (t *Table) Retire(disk string, limit sheep.Limit, index uint64) {
+	if t.disks[disk] == nil {
+		return
+	}
+	d := t.edit(disk, index)
+	kept := &diskRecords{shared: d.shared, machines: d.machines, limit: limit, retired: t.revision}
+	for _, r := range d.records {
+		if r.state.Blocked() {
+			kept.records = append(kept.records, new(*r))
+		}
+	}
+	if _, has := kept.access(); d.former != 0 && (has || limit != sheep.Limit{}) {
+		t.disks[retiredKey(d.former)] = kept
+		t.trimRetired()
+	}
+	d.shared, d.machines, d.former = false, nil, 0
+	Order{}.unblock(d)
+	d.trim()
+}
+
+func (t *Table) trimRetired() {
+	keys := slices.DeleteFunc(slices.Sorted(maps.Keys(t.disks)), func(key string) bool { return !isRetired(key) })
+	if len(keys) > maxRetired {
+		delete(t.disks, slices.MinFunc(keys, func(a, b string) int { return cmp.Compare(t.disks[a].retired, t.disks[b].retired) }))
+	}
+}
+
+// Reinstate gives a name what Retire has kept for the volume with the id, and returns its limit.
+func (t *Table) Reinstate(disk string, id sheep.DiskID, index uint64) sheep.Limit {
+	kept := t.disks[retiredKey(id)]
+	if kept == nil {
+		return sheep.Limit{}
+	}
+	delete(t.disks, retiredKey(id))
+	d := t.edit(disk, index)
+	d.shared, d.machines, d.records = kept.shared, kept.machines, append(d.records, kept.records...)
+	d.trim()
+	return kept.limit
+}
+
+// Rename moves the row of a volume to its new name. A client that has attached during the rename
+// knows only the old name, and loses its attachment.
+func (t *Table) Rename(from, to string, index uint64) {
+	d := t.disks[from]
+	if d == nil {
+		return
+	}
+	for _, r := range d.holders() {
+		r.end()
+	}
+	t.Drop(from, index)
+	t.disks[to] = d
+}
+
+// Holders returns the clients that have a disk.
+func (t *Table) Holders(disk string) (clients []sheep.Initiator) {
+	for _, r := range t.of(disk).holders() {
+		clients = append(clients, r.client)
+	}
+	return clients
+}
