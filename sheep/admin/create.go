@@ -9,6 +9,7 @@ import (
 	"sheepdog/sheep/admin/health"
 	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/base/units"
+	"sheepdog/sheep/rpc/order"
 	"sheepdog/sheep/rpc/proto"
 )
 
@@ -22,6 +23,7 @@ type CreateRequest struct {
 	Redundancy  sheep.Policy // zero means the cluster's default
 	BlockShift  uint8        // objects have 2^BlockShift bytes; 0 means the cluster's default
 	Hyper       bool         // allows up to MaxHyperSize; excludes BlockShift
+	Labels      sheep.Labels // the volume has them from its first moment
 	Preallocate bool         // create all objects now
 	Exclusive   bool         // fail even if the existing volume matches the request
 	Progress    Progress     // of Preallocate
@@ -32,7 +34,7 @@ type SizeError struct{ Limit uint64 }
 
 func (e *SizeError) Error() string { return "the size exceeds " + units.Human(e.Limit) }
 
-// Create creates a volume. If one with this name, size and layout exists, Create returns it, and
+// Create creates a volume. If one with this name, size, layout and labels exists, Create returns it, and
 // finishes an interrupted preallocation. Any other volume of the name gives the code Exists.
 //
 // Too few zones cause only a notice, because nodes may join later.
@@ -47,6 +49,9 @@ func (s Volumes) Create(ctx context.Context, r CreateRequest) (Volume, error) {
 		body.StorePolicy = proto.StoreHyper
 	}
 	f := filling{exclusive: r.Exclusive, progress: r.Progress}
+	if r.Labels != "" {
+		f.order = &order.Create{Name: r.Name, Size: body.Size, Policy: r.Redundancy, Labels: r.Labels, BlockShift: r.BlockShift, Hyper: r.Hyper}
+	}
 	if r.Preallocate {
 		f.n = (body.Size + 1<<shift - 1) >> shift
 		f.indexes, f.source = countUp(f.n), func(uint32) sheep.ObjectID { return 0 }
@@ -61,7 +66,7 @@ func (s Volumes) Create(ctx context.Context, r CreateRequest) (Volume, error) {
 
 // checkCreate validates r, and returns the block size shift that the volume will have.
 func (s Volumes) checkCreate(ctx context.Context, r CreateRequest) (shift uint8, err error) {
-	switch err := cmp.Or(CheckName(r.Name), checkLayout(r.Redundancy, r.BlockShift)); {
+	switch err := cmp.Or(CheckName(r.Name), checkLabels(r.Labels), checkLayout(r.Redundancy, r.BlockShift)); {
 	case err != nil:
 		return 0, err
 	case r.Hyper && r.BlockShift != 0:
@@ -130,10 +135,16 @@ func zones(nodes []sheep.Node) int {
 	return len(seen)
 }
 
-// A CloneRequest describes a new volume with the content of a snapshot.
+// A CloneRequest describes a new volume with the content of a snapshot, or of a volume.
 type CloneRequest struct {
-	Source      Ref // a snapshot
-	Name        string
+	Source Ref
+	Name   string
+
+	// These, and a Source that is a volume, exclude Independent and Preallocate.
+	Size       uint64       // at least that of the source, which 0 stands for
+	Redundancy sheep.Policy // of what the clone writes; zero means that of the source
+	Labels     sheep.Labels // those of the source are not copied
+
 	Independent bool     // copy the data, and share nothing with the source
 	Preallocate bool     // create all objects now
 	Exclusive   bool     // fail even if the existing volume matches the request
@@ -143,12 +154,15 @@ type CloneRequest struct {
 // Clone creates a volume from a snapshot. It may be repeated like Create: if the copying fails,
 // the incomplete clone stays, and the same request continues with it. A complete independent
 // clone does not record its source, so there a match in size and layout is enough.
+//
+// A source that is a volume may be in use. The cluster takes a snapshot of it in the step that
+// creates the clone, and then deletes that snapshot.
 func (s Volumes) Clone(ctx context.Context, r CloneRequest) (Volume, error) {
-	if !r.Source.IsSnapshot() {
-		return Volume{}, refuse(Invalid, "Only snapshot VDIs can be cloned")
-	}
 	if err := CheckName(r.Name); err != nil {
 		return Volume{}, err
+	}
+	if !r.Source.IsSnapshot() || r.Size != 0 || r.Redundancy != (sheep.Policy{}) || r.Labels != "" {
+		return s.cloneByOrder(ctx, r)
 	}
 	h, err := s.find(ctx, r.Source)
 	if err != nil {
@@ -167,6 +181,25 @@ func (s Volumes) Clone(ctx context.Context, r CloneRequest) (Volume, error) {
 	id, err := s.createFilled(ctx, r.Name, body, f)
 	if err != nil {
 		return Volume{}, err
+	}
+	return s.describe(ctx, id)
+}
+
+// cloneByOrder makes a clone that C's requests cannot make in one step.
+func (s Volumes) cloneByOrder(ctx context.Context, r CloneRequest) (Volume, error) {
+	if err := cmp.Or(r.Source.check(), checkLabels(r.Labels), checkLayout(r.Redundancy, 0)); err != nil {
+		return Volume{}, err
+	}
+	if r.Independent || r.Preallocate {
+		return Volume{}, refuse(Invalid, "Only a plain clone of a snapshot can copy its objects at once: flatten this one afterwards")
+	}
+	create := &order.Create{Name: r.Name, From: r.Source.order(), Size: units.WholeSectors(r.Size), Policy: r.Redundancy, Labels: r.Labels}
+	id, err := s.newVDI(ctx, r.Name, proto.VDIBody{}, filling{order: create, exclusive: r.Exclusive})
+	if err != nil {
+		return Volume{}, orderFailed(err, "Failed to create VDI %s", r.Name)
+	}
+	if r.Redundancy != (sheep.Policy{}) {
+		s.warnOfFewZones(ctx, r.Redundancy)
 	}
 	return s.describe(ctx, id)
 }

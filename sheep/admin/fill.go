@@ -7,6 +7,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/admin/remote"
+	"sheepdog/sheep/rpc/order"
 	"sheepdog/sheep/rpc/proto"
 )
 
@@ -24,14 +25,15 @@ type filling struct {
 	n       uint64 // of the indexes
 	source  func(uint32) sheep.ObjectID
 
-	exclusive bool // only an incomplete VDI may exist already
+	order     *order.Create // if not nil, creates the VDI instead of NEW_VDI
+	exclusive bool          // only an incomplete VDI may exist already
 	progress  Progress
 }
 
 // createFilled creates a VDI and fills it. The VDI has a mark until it is complete, so a second
 // call continues an interrupted one.
 func (s Volumes) createFilled(ctx context.Context, name string, body proto.VDIBody, f filling) (sheep.VDIID, error) {
-	id, err := s.rc.NewVDI(ctx, name, body)
+	id, err := s.newVDI(ctx, name, body, f)
 	incomplete := f.n > 0
 	switch {
 	case err == nil && incomplete:
@@ -39,7 +41,7 @@ func (s Volumes) createFilled(ctx context.Context, name string, body proto.VDIBo
 			return 0, also(err, "The VDI %s exists, but its objects do not: delete it", name)
 		}
 	case CodeOf(err) == Exists:
-		if h, e := s.open(ctx, name, remote.Version{}); e == nil && fits(h, body) {
+		if h, e := s.open(ctx, name, remote.Version{}); e == nil && fits(h, body) && (f.order == nil || f.order.Labels == h.Labels()) {
 			if incomplete = f.n > 0 && h.Filling(f.from); incomplete || !f.exclusive && s.isFilled(ctx, h, f) {
 				id, err = h.VDI, nil
 			}
@@ -57,6 +59,19 @@ func (s Volumes) createFilled(ctx context.Context, name string, body proto.VDIBo
 		return 0, also(err, "The VDI %s exists, but not all of its objects do: repeat the command, or delete it", name)
 	}
 	return id, nil
+}
+
+// newVDI creates a VDI. A repeated order succeeds, so newVDI looks first if the caller has to know.
+func (s Volumes) newVDI(ctx context.Context, name string, body proto.VDIBody, f filling) (sheep.VDIID, error) {
+	if f.order == nil {
+		return s.rc.NewVDI(ctx, name, body)
+	}
+	if f.exclusive || f.n > 0 {
+		if _, err := s.rc.Lookup(ctx, name, remote.Version{}); err == nil {
+			return 0, sheep.ErrVDIExists
+		}
+	}
+	return s.rc.Order(ctx, order.Order{Create: f.order})
 }
 
 // fits reports whether NEW_VDI with b may have created h.

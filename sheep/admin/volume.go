@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"iter"
 	"time"
 
 	"sheepdog/sheep"
@@ -38,6 +39,8 @@ type Volume struct {
 	BlockShift uint8     `json:"block_size_shift"` // an object has 2^BlockShift bytes
 	Hyper      bool      `json:"hyper"`
 
+	Labels sheep.Labels `json:"labels,omitempty"`
+
 	// These are nil unless the caller has asked for the status, and the nodes tell it.
 	*Ownership
 	Deadline *Duration `json:"deadline_seconds,omitempty"` // 0 is for ever
@@ -70,7 +73,7 @@ func newOwnership(v report.VDIStatus) *Ownership {
 func newVolume(h *proto.InodeHeader) Volume {
 	v := Volume{
 		Ref: Ref{Name: h.Name, Tag: h.Tag}, Kind: KindWorking, Size: h.Size, Created: wireStamp(h.CreateTime),
-		ID: ID(h.VDI), Parent: ID(h.Parent), Redundancy: "?", BlockShift: h.BlockShift, Hyper: h.Hyper(),
+		ID: ID(h.VDI), Parent: ID(h.Parent), Redundancy: "?", BlockShift: h.BlockShift, Hyper: h.Hyper(), Labels: h.Labels(),
 	}
 	if p, err := h.Policy(); err == nil {
 		v.Redundancy = p.String()
@@ -119,7 +122,8 @@ func (s Volumes) GetWithSpace(ctx context.Context, ref Ref) (Volume, error) {
 
 // A ListRequest selects volumes and snapshots. Its zero value selects all.
 type ListRequest struct {
-	Name        string // only this volume and its snapshots; the cost then depends on them alone
+	Name        string         // only this volume and its snapshots; the cost then depends on them alone
+	Selector    sheep.Selector // only those with such labels; the cost then depends on them alone
 	NoSnapshots bool
 	Object      *ObjectID // only those that refer to this data object
 	Space       bool      // read the maps, for Used and Shared
@@ -137,7 +141,11 @@ type VolumeList struct {
 func (s Volumes) List(ctx context.Context, r ListRequest) (VolumeList, error) {
 	list := VolumeList{Volumes: []Volume{}}
 	wanted := func(h *proto.InodeHeader) bool { return !r.NoSnapshots || !h.Snapshot() }
-	vdis, err := s.rc.VDIs(ctx, remote.Query{Name: r.Name, Map: r.Space, Want: wanted})
+	var vdis iter.Seq[remote.Listed]
+	q, err := s.selected(ctx, r)
+	if q.Want = wanted; err == nil {
+		vdis, err = s.rc.VDIs(ctx, q)
+	}
 	if CodeOf(err) == Unformatted {
 		return list, nil
 	}

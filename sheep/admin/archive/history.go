@@ -12,6 +12,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/admin/remote"
+	"sheepdog/sheep/base/placement"
 	"sheepdog/sheep/rpc/proto"
 )
 
@@ -66,7 +67,7 @@ const (
 	twin                    // of a VDI that this cluster has too, but frozen by a copy of the cluster
 )
 
-// relate compares a saved snapshot of the same name with that of l.
+// relate compares a saved snapshot with that of l.
 func (l *lineage) relate(ctx context.Context, b Backup) (kinship, error) {
 	ours, theirs := l.of.Disk(), b.Header().Disk()
 	if ours != 0 && ours != theirs { // a disk may lose its id to C Sheepdog, but never gains one
@@ -152,7 +153,7 @@ func (a *Archive) relatives(ctx context.Context, c *remote.Cluster, h *proto.Ino
 	if err != nil {
 		return err
 	}
-	for _, save := range slices.Backward(a.Backups(h.Name)) {
+	for _, save := range slices.Backward(a.candidates(h)) {
 		b, err := a.OpenBackup(ctx, save)
 		if errors.Is(err, ErrDamaged) {
 			continue // it must not prevent the next backup
@@ -171,9 +172,17 @@ func (a *Archive) relatives(ctx context.Context, c *remote.Cluster, h *proto.Ino
 	return nil
 }
 
+// candidates returns the backups under the present and the former names of the disk of h.
+func (a *Archive) candidates(h *proto.InodeHeader) []Save {
+	profile := h.Profile()
+	return slices.DeleteFunc(a.Backups(""), func(s Save) bool {
+		return s.Tag != h.Name && !slices.Contains(profile.FormerNames[:], max(placement.HashName(s.Tag), 1))
+	})
+}
+
 // place returns the Save.Time for a backup of h, and the newest backup of the same disk, if
 // there is one. The time is that of the snapshot, moved as far as the true order demands: behind
-// all backups of the name, or between those of its own disk if that has later ones.
+// all candidates, or between those of its own disk if that has later ones.
 func (a *Archive) place(ctx context.Context, c *remote.Cluster, h *proto.InodeHeader) (at time.Time, newest *Selection, err error) {
 	var before, after *Save
 	err = a.History(ctx, c, h, func(b Backup, isLater bool) bool {
@@ -185,7 +194,7 @@ func (a *Archive) place(ctx context.Context, c *remote.Cluster, h *proto.InodeHe
 		}
 		return isLater
 	})
-	if all := a.Backups(h.Name); after == nil && len(all) > 0 {
+	if all := a.candidates(h); after == nil && len(all) > 0 {
 		before = &all[len(all)-1]
 	}
 	at = proto.TimeFromWire(h.SnapTime)
