@@ -64,7 +64,8 @@ func TestAWingImportsOnlyLowerRows(t *testing.T) {
 }
 
 func TestPurePackagesTouchNothing(t *testing.T) {
-	pure := []string{"sheep", "sheep/base/erasure", "sheep/base/placement", "sheep/replica/copies", "sheep/rpc/proto", "sheep/rpc/report"}
+	pure := []string{"sheep", "sheep/base/erasure", "sheep/base/placement", "sheep/cluster/access", "sheep/cluster/internal/lineage",
+		"sheep/cluster/internal/state", "sheep/replica/copies", "sheep/rpc/proto", "sheep/rpc/report"}
 	all := packages(t)
 	for _, name := range pure {
 		i := slices.IndexFunc(all, func(p listed) bool { return p.ImportPath == module+"/"+name })
