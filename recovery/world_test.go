@@ -304,6 +304,8 @@ func (l *daemon) View() *cluster.View {
 	return l.view
 }
 
+func (l *daemon) Lease() error { return nil }
+
 func (l *daemon) Changed() <-chan struct{} {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -3,9 +3,11 @@ package fanout
 import (
 	"encoding/binary"
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/rpc/proto"
@@ -34,12 +36,10 @@ func (f *Fanout) Safe(inc sheep.Incarnation) {
 
 // A backlog has the deferred writes to one VDI. Its maps give the mark of the latest write.
 type backlog struct {
-	// A set is one byte for the number of holders that a write needs, then eight bytes for
-	// the incarnation of each holder that has answered.
-	sets       map[string]*uint64
-	objects    map[sheep.ObjectID]uint64
+	sets       map[holderSet]*uint64
+	objects    map[object]uint64
 	overflow   uint64           // objects may lack writes up to this mark
-	generation sheep.Generation // of the latest write
+	generation sheep.Generation // of the latest write that this gateway has sent, durable or not
 
 	// flushedUnder is the generation of the last complete flush. While that generation lasts,
 	// objects names every object with unflushed writes.
@@ -48,6 +48,29 @@ type backlog struct {
 	rounds rounds
 
 	failed map[sheep.Incarnation]failures // holders that have reported failed copies of the VDI
+}
+
+// A holderSet is one byte for the number of holders that a write needs, then eight bytes for the
+// incarnation of each holder that has answered.
+type holderSet string
+
+func (s holderSet) needed() int { return int(s[0]) }
+func (s holderSet) len() int    { return len(s) / 8 }
+
+func (s holderSet) holders() iter.Seq[sheep.Incarnation] {
+	return func(yield func(sheep.Incarnation) bool) {
+		for s := s[1:]; len(s) > 0; s = s[8:] {
+			if !yield(sheep.Incarnation(binary.LittleEndian.Uint64([]byte(s[:8])))) {
+				return
+			}
+		}
+	}
+}
+
+// An object is what placement needs of a written object.
+type object struct {
+	id    sheep.ObjectID
+	width uint8
 }
 
 // failures is what a holder has last reported.
@@ -77,7 +100,7 @@ func (d *deferred) noteFailures(vdi sheep.VDIID, holder sheep.Incarnation, count
 func (d *deferred) backlog(vdi sheep.VDIID) *backlog {
 	b := d.vdis[vdi]
 	if b == nil {
-		b = &backlog{sets: make(map[string]*uint64)}
+		b = &backlog{sets: make(map[holderSet]*uint64)}
 		if d.vdis == nil {
 			d.vdis = make(map[sheep.VDIID]*backlog)
 		}
@@ -89,10 +112,22 @@ func (d *deferred) backlog(vdi sheep.VDIID) *backlog {
 // unflushed is a backlog at the beginning of a flush.
 type unflushed struct {
 	mark                     uint64 // earlier writes have lower marks, and later writes do not
-	sets                     []string
-	objects                  []sheep.ObjectID
+	sets                     []holderSet
+	objects                  []object
 	generation, flushedUnder sheep.Generation
-	drained                  uint32 // see rounds.drained
+	ended                    uint64 // see rounds.ended
+}
+
+// startWrite records that this gateway sends a write. It returns the counter of rounds.startWrite for
+// a deferred one, and nil otherwise.
+func (d *deferred) startWrite(ref sheep.Ref, durable bool) *atomic.Int32 {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	b := d.backlog(ref.ID.VDI())
+	if b.generation = ref.Generation; durable {
+		return nil
+	}
+	return b.rounds.startWrite()
 }
 
 // note records that the holders have answered a deferred write. It must be
@@ -107,10 +142,10 @@ func (d *deferred) note(v *nodes, ref sheep.Ref, holders []int) {
 	defer d.mu.Unlock()
 	b := d.backlog(vdi)
 	b.noteObject(ref, d.now)
-	if latest, ok := b.sets[string(set)]; ok {
+	if latest, ok := b.sets[holderSet(set)]; ok {
 		*latest = d.now
 	} else {
-		b.sets[string(set)] = new(d.now)
+		b.sets[holderSet(set)] = new(d.now)
 	}
 }
 
@@ -119,9 +154,9 @@ func (b *backlog) noteObject(ref sheep.Ref, mark uint64) {
 		b.objects, b.overflow, b.flushedUnder = nil, mark, 0
 	}
 	if b.objects == nil {
-		b.objects = make(map[sheep.ObjectID]uint64)
+		b.objects = make(map[object]uint64)
 	}
-	b.objects[ref.ID], b.generation = mark, ref.Generation
+	b.objects[object{ref.ID, uint8(ref.Policy.Width())}] = mark
 }
 
 // begin returns the deferred writes to vdi so far.
@@ -132,12 +167,12 @@ func (d *deferred) begin(vdi sheep.VDIID) unflushed {
 	due := unflushed{mark: d.now}
 	if b := d.vdis[vdi]; b != nil {
 		due.sets, due.objects = slices.Collect(maps.Keys(b.sets)), slices.Collect(maps.Keys(b.objects))
-		due.generation, due.flushedUnder, due.drained = b.generation, b.flushedUnder, b.rounds.drained()
+		due.generation, due.flushedUnder, due.ended = b.generation, b.flushedUnder, b.rounds.ended()
 	}
 	return due
 }
 
-// forget drops the writes that all nodes have flushed.
+// forget drops the writes that a flush has covered.
 func (d *deferred) forget(vdi sheep.VDIID, flushed unflushed) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -145,8 +180,8 @@ func (d *deferred) forget(vdi sheep.VDIID, flushed unflushed) {
 	if b == nil {
 		return
 	}
-	maps.DeleteFunc(b.sets, func(_ string, latest *uint64) bool { return *latest < flushed.mark })
-	maps.DeleteFunc(b.objects, func(_ sheep.ObjectID, latest uint64) bool { return latest < flushed.mark })
+	maps.DeleteFunc(b.sets, func(_ holderSet, latest *uint64) bool { return *latest < flushed.mark })
+	maps.DeleteFunc(b.objects, func(_ object, latest uint64) bool { return latest < flushed.mark })
 	for holder, f := range b.failed {
 		if f.mark < flushed.mark {
 			b.failed[holder] = failures{count: f.count}
@@ -169,9 +204,8 @@ func (d *deferred) check(due unflushed, v *nodes, vdi sheep.VDIID) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, set := range due.sets {
-		needed, alive, crashed := int(set[0]), 0, 0
-		for b := range slices.Chunk([]byte(set[1:]), 8) {
-			inc := sheep.Incarnation(binary.LittleEndian.Uint64(b))
+		needed, alive, crashed := set.needed(), 0, 0
+		for inc := range set.holders() {
 			switch _, member := v.Member(inc); {
 			case member && !d.vdis[vdi].failed[inc].pending:
 				alive++
@@ -179,7 +213,7 @@ func (d *deferred) check(due unflushed, v *nodes, vdi sheep.VDIID) error {
 				crashed++
 			}
 		}
-		if holders := len(set) / 8; alive < needed && crashed > 0 {
+		if holders := set.len(); alive < needed && crashed > 0 {
 			why := fmt.Sprintf("%d of the %d nodes that held some deferred writes are gone in epoch %d", holders-alive, holders, v.Epoch)
 			return &sheep.LostWritesError{VDI: vdi, Why: why}
 		}

@@ -8,7 +8,7 @@
 // could have avoided.
 //
 // The fan-out remembers which incarnations have answered deferred writes. A flush uses
-// that to detect write loss.
+// that to choose the nodes that it asks, and to detect write loss.
 package fanout
 
 import (
@@ -33,6 +33,7 @@ import (
 type Cluster interface {
 	View() *cluster.View
 	Changed() <-chan struct{}
+	Lease() error
 }
 
 // Peers sends requests to other nodes in the peer role.
@@ -109,8 +110,8 @@ func (f *Fanout) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32) 
 // sheep.ErrHalt if the epoch has too few zones. With w.From it is sheep.ErrNotSupported
 // unless every holder has a good copy of that object.
 func (f *Fanout) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) error {
-	if !w.Durable {
-		defer f.deferred.startWrite(ref.ID.VDI()).Add(-1)
+	if writes := f.deferred.startWrite(ref, w.Durable); writes != nil {
+		defer writes.Add(-1)
 		defer f.local.WriteOut()
 	}
 	return f.retry(ctx, "write", ref, func(v *nodes) error {

@@ -38,11 +38,12 @@ type storage struct {
 	*nodetest.Machine
 	node sheep.Node
 
-	fail       error         // answers every request
-	failWrites error         // answers every write
-	stale      bool          // requests with sheep.StaleReject are rejected
-	hold       chan struct{} // if not nil, writes and flushes wait for it
-	holdReads  chan struct{} // if not nil, reads wait for it
+	fail       error          // answers every request
+	failWrites error          // answers every write
+	failing    sheep.ObjectID // if not 0, failWrites concerns only this object
+	stale      bool           // requests with sheep.StaleReject are rejected
+	hold       chan struct{}  // if not nil, writes and flushes wait for it
+	holdReads  chan struct{}  // if not nil, reads wait for it
 
 	writes                []sheep.Ref
 	reads, keeps, flushes int
@@ -111,7 +112,7 @@ func (f *fleet) record(s *storage, h proto.Header) (hold chan struct{}, err erro
 		s.reads, hold = s.reads+1, s.holdReads
 	case proto.OpPeerWrite:
 		s.writes, hold = append(s.writes, ref), s.hold
-		if s.failWrites != nil {
+		if s.failWrites != nil && (s.failing == 0 || s.failing == ref.ID) {
 			return hold, s.failWrites
 		}
 	case proto.OpPeerFlush:

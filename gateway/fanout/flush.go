@@ -3,14 +3,15 @@ package fanout
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/base/inflight"
 )
 
-// Flush makes the deferred writes to vdi durable on every node of the current epoch. It
-// covers all writes that were answered before the call, also if other flushes run.
+// Flush makes the deferred writes to vdi durable. It covers all writes that were answered
+// before the call, also if other flushes run.
 //
 // A node that has crashed may have lost the deferred writes that it answered. A write
 // survives if enough of its holders are still the same incarnation, and no copy of the VDI has
@@ -19,25 +20,51 @@ import (
 // sheep.Acked.
 func (f *Fanout) Flush(ctx context.Context, vdi sheep.VDIID) error {
 	due := f.deferred.begin(vdi)
-	var req sheep.Flush
 	err := f.retry(ctx, "flush", sheep.Ref{ID: sheep.InodeObject(vdi)}, func(v *nodes) error {
-		req = f.flushRequest(v, vdi, due)
-		if err := f.flushAll(ctx, v, req); err != nil {
-			return err
-		}
-		return f.deferred.check(due, v, vdi)
+		return f.flushOnce(ctx, v, vdi, due)
 	})
 	forget := func() { f.deferred.forget(vdi, due) }
 	if err == nil {
 		forget()
 	}
-	if err == nil && req.Generation != 0 {
-		f.deferred.advance(vdi, req.Round, due.drained)
-	}
 	if lost, ok := errors.AsType[*sheep.LostWritesError](err); ok {
 		lost.Forget = forget
 	}
 	return err
+}
+
+// flushOnce makes one try in the view v.
+//
+// An owner knows all unflushed writes once it has flushed under its present generation, and for as
+// long as its lease says that no other gateway can write. It then asks only the nodes that these
+// writes concern, and during recovery it names their objects. Any other flush asks all stores,
+// because only they know the writes of a former owner. tests/model/flush.pml checks that.
+func (f *Fanout) flushOnce(ctx context.Context, v *nodes, vdi sheep.VDIID, due unflushed) error {
+	req, owner := sheep.Flush{VDI: vdi, Epoch: v.Epoch}, f.local.Generation(vdi)
+	knowsAll := owner != 0 && due.flushedUnder == owner
+	var targets []target
+	if knowsAll && f.cluster.Lease() == nil {
+		targets = due.concerned(v)
+	} else {
+		targets = v.stores()
+	}
+	if knowsAll && !v.complete {
+		req.Scope = due.scope(vdi)
+	}
+	if owner != 0 && due.generation == owner {
+		req.Generation = owner
+		f.deferred.nameRounds(&req, v, targets)
+	}
+	if err := f.sendFlush(ctx, v, req, targets); err != nil {
+		return err
+	}
+	if err := f.deferred.check(due, v, vdi); err != nil {
+		return err
+	}
+	if req.Generation != 0 {
+		f.deferred.advance(vdi, v, targets, due.ended)
+	}
+	return nil
 }
 
 // Announce returns when every storage node knows generation g of vdi. From then on they refuse
@@ -46,59 +73,86 @@ func (f *Fanout) Flush(ctx context.Context, vdi sheep.VDIID) error {
 func (f *Fanout) Announce(ctx context.Context, vdi sheep.VDIID, g sheep.Generation) error {
 	inode := sheep.InodeObject(vdi)
 	return f.retry(ctx, "flush", sheep.Ref{ID: inode}, func(v *nodes) error {
-		return f.flushAll(ctx, v, sheep.Flush{VDI: vdi, Epoch: v.Epoch, Generation: g, Scope: []sheep.ObjectID{inode}})
+		return f.sendFlush(ctx, v, sheep.Flush{VDI: vdi, Epoch: v.Epoch, Generation: g, Scope: []sheep.ObjectID{inode}}, v.stores())
 	})
 }
 
-// flushRequest returns the flush for the nodes of v. During recovery it names a scope if it
-// can: only an owner that has flushed under its present generation knows that no other object
-// has unflushed writes.
-func (f *Fanout) flushRequest(v *nodes, vdi sheep.VDIID, due unflushed) sheep.Flush {
-	req, owner := sheep.Flush{VDI: vdi, Epoch: v.Epoch}, f.local.Generation(vdi)
-	if owner == 0 {
-		return req
-	}
-	if due.generation == owner {
-		req.Generation, req.Round = owner, f.deferred.round(vdi, owner, v.Epoch)
-	}
-	if !v.complete && due.flushedUnder == owner {
-		req.Scope = append(due.objects, sheep.InodeObject(vdi)) // never empty
-	}
-	return req
+// A target is a node that a flush asks.
+type target struct {
+	node  int // in the view
+	round uint32
 }
 
-// flushAll asks every storage node, not only those that have answered this gateway. Only
-// the stores know what is unsynced, including the writes of a former owner.
-func (f *Fanout) flushAll(ctx context.Context, v *nodes, flush sheep.Flush) error {
-	var holders []int
-	for i, n := range v.Nodes {
-		if v.Stores(n) || i == v.Self {
-			holders = append(holders, i)
+// stores returns every storage node, and this one.
+func (v *nodes) stores() []target {
+	return v.targets(func(i int) bool { return v.Stores(v.Nodes[i]) || i == v.Self })
+}
+
+func (v *nodes) targets(want func(node int) bool) (targets []target) {
+	for i := range v.Nodes {
+		if want(i) {
+			targets = append(targets, target{node: i})
 		}
 	}
-	errs := make([]error, len(holders))
-	var wg sync.WaitGroup
+	return targets
+}
+
+// concerned returns the nodes that have answered one of the writes, and the holders of their
+// objects. The former sync. The latter may have restarted or missed a write, and verify their copies.
+func (u *unflushed) concerned(v *nodes) []target {
+	holds := make([]bool, len(v.Nodes))
+	var placed holders
+	for _, o := range u.objects {
+		for _, i := range v.Ring.AppendPlace(placed.index[:0], o.id, int(o.width)) {
+			holds[i] = true
+		}
+	}
+	answered := make(map[sheep.Incarnation]bool)
+	for _, set := range u.sets {
+		for inc := range set.holders() {
+			answered[inc] = true
+		}
+	}
+	return v.targets(func(i int) bool { return holds[i] || answered[v.peers[i].Incarnation] })
+}
+
+// scope returns the objects of the writes. It adds the inode, so that the scope is never empty.
+func (u *unflushed) scope(vdi sheep.VDIID) []sheep.ObjectID {
+	ids := make([]sheep.ObjectID, 0, len(u.objects)+1)
+	for _, o := range u.objects {
+		ids = append(ids, o.id)
+	}
+	return append(ids, sheep.InodeObject(vdi))
+}
+
+// sendFlush asks the targets at once, and waits for their answers.
+func (f *Fanout) sendFlush(ctx context.Context, v *nodes, flush sheep.Flush, targets []target) error {
+	asked, errs := make([]int, len(targets)), make([]error, len(targets))
+	for k, t := range targets {
+		asked[k] = t.node
+	}
 	req := inflight.Of(ctx)
-	round := req.Asks(v.Epoch, v.Nodes, holders, v.Self)
-	answered := func(k int, failures uint64, err error) {
-		errs[k] = err
-		f.deferred.noteFailures(flush.VDI, v.peers[holders[k]].Incarnation, failures)
+	round := req.Asks(v.Epoch, v.Nodes, asked, v.Self)
+	ask := func(k int) {
+		flush, to := flush, v.peers[asked[k]]
+		flush.Round = targets[k].round
+		var failures uint64
+		if asked[k] == v.Self {
+			failures, errs[k] = f.local.Flush(ctx, flush)
+		} else {
+			failures, errs[k] = f.peers.Flush(ctx, to, flush)
+		}
+		f.deferred.noteFailures(flush.VDI, to.Incarnation, failures)
 		req.Answered(round, k)
 	}
-	own := -1
-	for k, i := range holders {
-		if i == v.Self {
-			own = k
-			continue
+	var wg sync.WaitGroup
+	for k, i := range asked {
+		if i != v.Self {
+			wg.Go(func() { ask(k) })
 		}
-		wg.Go(func() {
-			failures, err := f.peers.Flush(ctx, v.peers[i], flush)
-			answered(k, failures, err)
-		})
 	}
-	if own >= 0 {
-		failures, err := f.local.Flush(ctx, flush)
-		answered(own, failures, err)
+	if own := slices.Index(asked, v.Self); own >= 0 {
+		ask(own)
 	}
 	wg.Wait()
 	return worst(errs)

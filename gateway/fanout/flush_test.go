@@ -31,7 +31,7 @@ func wantFlushes(t *testing.T, f *fleet, want ...error) {
 	}
 }
 
-func TestAFlushAsksEveryNodeThatStores(t *testing.T) {
+func TestAFlushWithoutAnOwnerAsksEveryNodeThatStores(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 5, nodetest.GatewayAt(3))
 		deferredWrite(t, f)
@@ -183,7 +183,6 @@ func TestOnlyAnOwnerThatHasFlushedLimitsTheScope(t *testing.T) {
 		wantScope("at first", 0)
 		deferredWrite(t, f)
 		wantScope("after a write", 2)
-		wantScope("without a write", 1)
 		local.Free(vid, ref.Generation)
 		wantScope("without an owner", 0)
 		local.Fence(vid, ref.Generation+1)

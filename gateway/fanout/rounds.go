@@ -11,70 +11,101 @@ import (
 // and the first flush of its successor verifies only the other objects.
 //
 // Every flush names a round. A holder notes when it first hears of a round. The owner begins
-// the next round after three steps:
+// that holder's next round after three steps:
 //
-//  1. A flush of the round has succeeded. So every holder has heard of the round.
+//  1. A flush has succeeded that has named the round to the holder.
 //  2. The deferred writes that were in flight then have ended.
-//  3. A flush that began afterwards has succeeded.
+//  3. A flush that began afterwards has succeeded, whichever nodes it has asked.
 //
-// The next number thus tells a holder that all is flushed that it took before the round.
+// The next number thus tells a holder that all is flushed that it took before the round. Each
+// holder has rounds of its own, because a flush asks only some of them. tests/model/flush.pml
+// checks that.
 
 // rounds is the owner's state of one VDI. deferred.mu guards it.
 type rounds struct {
 	generation sheep.Generation
-	epoch      sheep.Epoch // a later epoch may have holders that have not heard of the round
-	number     uint32
-	heard      bool // step 1 is done
+	epoch      sheep.Epoch
+	holders    map[sheep.Incarnation]round // those that were asked in this generation and epoch
+	first      uint32                      // the number of the others
+	highest    uint32
 
-	open   *atomic.Int32   // counts writes in flight; nil before the first
-	closed []*atomic.Int32 // such counters that step 1 has closed
+	// Each successful flush closes a batch of writes.
+	open    batch   // its counter is nil before the first write
+	closed  []batch // oldest first; they may have writes in flight
+	flushed uint64  // the writes of all lower batches have ended, and are flushed
 }
 
-// startWrite counts a deferred write as in flight. The caller subtracts 1 after note.
-func (d *deferred) startWrite(vdi sheep.VDIID) *atomic.Int32 {
+// A round is the current one of a holder.
+type round struct {
+	number uint32
+	after  uint64 // 0 before step 1; then the holder had taken only writes of lower batches
+}
+
+// A batch is the deferred writes that began between two flushes.
+type batch struct {
+	number uint64
+	writes *atomic.Int32 // in flight
+}
+
+// startWrite counts a deferred write as in flight. The caller holds deferred.mu. It subtracts 1
+// after the write is noted.
+func (r *rounds) startWrite() *atomic.Int32 {
+	if r.open.writes == nil {
+		r.open.writes = new(atomic.Int32)
+	}
+	r.open.writes.Add(1)
+	return r.open.writes
+}
+
+// ended returns the lowest batch that may have writes in flight.
+func (r *rounds) ended() uint64 {
+	r.closed = slices.DeleteFunc(r.closed, func(b batch) bool { return b.writes.Load() == 0 })
+	if len(r.closed) > 0 {
+		return r.closed[0].number
+	}
+	return r.open.number
+}
+
+// nameRounds enters the rounds of the targets of the owner's flush f.
+func (d *deferred) nameRounds(f *sheep.Flush, v *nodes, targets []target) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	r := &d.backlog(f.VDI).rounds
+	if r.generation != f.Generation || r.epoch != f.Epoch {
+		r.generation, r.epoch, r.holders = f.Generation, f.Epoch, make(map[sheep.Incarnation]round)
+		r.first = r.highest + 2 // the gap says that the last round has not ended
+		r.highest = r.first
+	}
+	for k, t := range targets {
+		holder := v.peers[t.node].Incarnation
+		current, ok := r.holders[holder]
+		switch {
+		case !ok:
+			current.number = r.first
+		case current.after != 0 && current.after <= r.flushed:
+			current = round{number: current.number + 1}
+			if current.number == r.highest+1 {
+				r.highest++
+			}
+		}
+		r.holders[holder], targets[k].round = current, current.number
+	}
+}
+
+// advance records that a flush of the targets has succeeded. ended is what the method of that
+// name said before the flush.
+func (d *deferred) advance(vdi sheep.VDIID, v *nodes, targets []target, ended uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	r := &d.backlog(vdi).rounds
-	if r.open == nil {
-		r.open = new(atomic.Int32)
+	if r.open.writes != nil {
+		r.closed = append(r.closed, r.open)
 	}
-	r.open.Add(1)
-	return r.open
-}
-
-// drained returns the number of the round if step 2 is done, else 0.
-func (r *rounds) drained() uint32 {
-	r.closed = slices.DeleteFunc(r.closed, func(writes *atomic.Int32) bool { return writes.Load() == 0 })
-	if !r.heard || len(r.closed) > 0 {
-		return 0
-	}
-	return r.number
-}
-
-// round returns the round for a flush of the owner with generation g in epoch e.
-func (d *deferred) round(vdi sheep.VDIID, g sheep.Generation, e sheep.Epoch) uint32 {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	r := &d.backlog(vdi).rounds
-	if r.generation != g || r.epoch != e {
-		r.generation, r.epoch, r.heard = g, e, false
-		r.number += 2 // the gap says that the last round has not ended
-	}
-	return r.number
-}
-
-// advance records that a flush of the given round has succeeded. drained is what the method
-// of that name said before the flush.
-func (d *deferred) advance(vdi sheep.VDIID, round, drained uint32) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	switch r := &d.backlog(vdi).rounds; {
-	case r.number != round:
-	case drained == round:
-		r.number, r.heard = round+1, false
-	case !r.heard:
-		if r.heard = true; r.open != nil {
-			r.closed, r.open = append(r.closed, r.open), nil
+	r.open, r.flushed = batch{number: r.open.number + 1}, max(r.flushed, ended)
+	for _, t := range targets {
+		holder := v.peers[t.node].Incarnation
+		if r.holders[holder] == (round{number: t.round}) {
+			r.holders[holder] = round{t.round, r.open.number}
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package fanout_test
 
 import (
+	"slices"
 	"testing"
 	"testing/synctest"
 
@@ -24,7 +25,13 @@ func object(index uint32) sheep.Ref {
 	return r
 }
 
-func (f *fleet) flush(times int) { wantFlushes(f.t, f, make([]error, times)...) }
+// flush writes to all holders and flushes, as often as times says.
+func (f *fleet) flush(times int) {
+	for range times {
+		f.must(f.Fanout.Write(f.t.Context(), object(9), create("beside")))
+		wantFlushes(f.t, f, nil)
+	}
+}
 
 func (f *fleet) wantUnflushed(when string, s *storage, r sheep.Ref, want bool) {
 	f.t.Helper()
@@ -50,7 +57,7 @@ func TestNoRoundEndsBesideAnOlderWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := ownedFleet(t)
 		deferredWrite(t, f)
-		f.set(f.nodes[2], func(s *storage) { s.failWrites = sheep.ErrAgain })
+		f.set(f.nodes[2], func(s *storage) { s.failWrites, s.failing = sheep.ErrAgain, object(2).ID })
 		slow := begin(func() error { return f.Fanout.Write(t.Context(), object(2), create("slow")) })
 		f.flush(2 * roundFlushes)
 		slow.wantWaiting(t, "a holder refuses it")
@@ -87,13 +94,40 @@ func TestTheFirstFlushOfAnOwnerVerifiesOnlyUnflushedObjects(t *testing.T) {
 		f.must(f.Fanout.Write(t.Context(), unflushed, &sheep.Write{Data: []byte("deferred")}))
 		f.gateway.Parts().Replica.Fence(vid, ref.Generation+1)
 		f.restart(f.nodes[0])
-		f.flush(1)
+		wantFlushes(t, f, nil)
 		for i, s := range f.nodes {
 			got, err := s.Parts().Replica.States(t.Context(), f.View().Epoch, []sheep.ObjectID{flushed.ID, unflushed.ID})
 			f.must(err)
 			if got[0].UpToDate || !got[1].UpToDate {
 				t.Errorf("node %d has verified the flushed object: %v, the unflushed one: %v", i, got[0].UpToDate, got[1].UpToDate)
 			}
+		}
+	})
+}
+
+// A flush may first name a round to a holder long after another holder has heard of it.
+func TestEachHolderHasItsOwnRounds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := flushedFleet(t, 6)
+		slow, late := object(2), f.storage(f.Holders(object(2))[0])
+		near, far := f.objectWhere(func(h []*storage) bool { return slices.Contains(h, late) }), f.objectWithout(late)
+		writeAndFlush := func(r sheep.Ref) {
+			f.must(f.Fanout.Write(t.Context(), r, create("beside")))
+			wantFlushes(t, f, nil)
+		}
+		for elsewhere := range roundFlushes { // the slow write begins at each step of a round
+			for range elsewhere {
+				writeAndFlush(far)
+			}
+			refuser := f.storage(f.Holders(slow)[1])
+			f.set(refuser, func(s *storage) { s.failWrites, s.failing = sheep.ErrAgain, slow.ID })
+			write := begin(func() error { return f.Fanout.Write(t.Context(), slow, create("slow")) })
+			for range roundFlushes {
+				writeAndFlush(near)
+			}
+			f.wantUnflushed("while the write is in flight", late, slow, true)
+			f.set(refuser, func(s *storage) { s.failWrites = nil })
+			write.wantEnd(t, nil)
 		}
 	})
 }

@@ -48,6 +48,16 @@ check fails 0 9 "a drain outlasts its plan"
 check fails 0 10 "the drain for a claim is called off"
 check fails 0 11 "sanity: all plans can succeed"
 
+model=flush parameter=UNUSED options=-O0 search=-w20
+check holds 0 0 "flushes that ask only some nodes"
+check fails 0 1 "an owner's first flush asks only the holders of its own writes"
+check fails 0 2 "the owner does not look at its lease"
+check fails 0 3 "a former holder is left out"
+check fails 0 4 "a restarted holder is left out"
+check fails 0 5 "all holders share one round"
+check fails 0 6 "sanity: a flush can leave a node out"
+check fails 0 7 "sanity: a holder can learn that a write is flushed"
+
 model=lineage parameter=UNUSED options=-O1 search=-w20
 check holds 0 0 "stores that are set back"
 check fails 0 1 "no marks"
