@@ -56,6 +56,7 @@ type Cluster interface {
 	UnknownVDICopies() (copies int) // fewest copies of a VDI that VDIs omits; 0 if it omits none
 	MarkComplete(ctx context.Context, e sheep.Epoch) error
 	ForgetVDI(ctx context.Context, id sheep.VDIID, e sheep.Epoch) error
+	ReportLoss(ctx context.Context, id sheep.VDIID) error
 }
 
 // A Config tunes a Recoverer. Its zero value works.

@@ -110,6 +110,11 @@ func (r *Recoverer) Salvage(ctx context.Context, id sheep.ObjectID) error {
 		return fmt.Errorf("%w: object %v does not depend on this node's copy", sheep.ErrInvalid, id)
 	}
 	d := r.doubtful(id)
+	if len(d.Doubts) > 0 && !id.Metadata() { // first, so that no flush succeeds over deferred writes that the copy lacks
+		if err := r.cluster.ReportLoss(ctx, id.VDI()); err != nil && !errors.Is(err, sheep.ErrNoVDI) {
+			return err
+		}
+	}
 	var err error
 	if r.State(id).Bad {
 		err = r.store.Salvage(id, r.ref(id, 0).StoredSize())

@@ -141,6 +141,9 @@ func TestAnOperatorSalvagesWhatTheJournalLacks(t *testing.T) {
 		if lost := r.unreadable("created"); len(lost) > 0 {
 			t.Errorf("still unreadable: %v", lost)
 		}
+		if loss := r.nodes[0].Parts().Cluster.Losses().PossibleLoss(lost[0].VDI()); !loss.Unverifiable {
+			t.Error("the next flush would succeed over the writes that the copies lack")
+		}
 	})
 }
 

@@ -336,6 +336,7 @@ func (l *daemon) UnknownVDICopies() int                   { return 0 }
 
 func (l *daemon) Owner(sheep.VDIID) (o cluster.Ownership, owned bool) { return o, false }
 
+func (l *daemon) ReportLoss(context.Context, sheep.VDIID) error             { return nil }
 func (l *daemon) ForgetVDI(context.Context, sheep.VDIID, sheep.Epoch) error { return nil }
 
 func (l *daemon) MarkComplete(_ context.Context, e sheep.Epoch) error {

@@ -102,8 +102,9 @@ type clusterParts struct {
 	*cluster.Owners
 	*cluster.Locks
 	*cluster.Recovery
+	*cluster.Losses
 }
 
 func partsOf(c *cluster.Cluster) clusterParts {
-	return clusterParts{c, c.VDITable(), c.Owners(), c.Locks(), c.Recovery()}
+	return clusterParts{c, c.VDITable(), c.Owners(), c.Locks(), c.Recovery(), c.Losses()}
 }
