@@ -110,6 +110,7 @@ func (sy *syncer) seal(id sheep.ObjectID) {
 	}
 	t.mu.Unlock()
 	if sealed {
+		sy.drives.Catalog.Unmeasure(id)
 		_, _ = sy.journal.Append(&journal.Record{Kind: journal.Sealed, ID: id}) // Health reports a failed journal
 	}
 }
@@ -150,4 +151,66 @@ func (sy *syncer) resetIfOutdated(id sheep.ObjectID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	delete(t.outdated, id)
+}
+
+// The catalog has the space of each file that is sealed. So the start and Usage look only at the
+// files that have been written lately.
+
+// used returns the bytes that objects take on each drive, by its number.
+func (sy *syncer) used() map[uint32]uint64 {
+	sy.measureAll()
+	t := sy.table
+	changing := make(map[sheep.ObjectID]struct{})
+	t.mu.Lock()
+	for _, id := range slices.AppendSeq(t.intents.IDs(), maps.Keys(t.unsealed)) {
+		changing[id] = struct{}{}
+	}
+	t.mu.Unlock()
+	return sy.drives.Used(changing)
+}
+
+// measureLoop calls measureAll after each period of sealAll.
+func (sy *syncer) measureLoop() {
+	for sy.jobs.Pause(sealEvery) {
+		sy.measureAll()
+	}
+}
+
+// measureAll measures the sealed files that the catalog has not measured. It leaves the gate after
+// each one, because a store of C Sheepdog or of the previous release begins with none measured.
+func (sy *syncer) measureAll() {
+	t := sy.table
+	for _, id := range sy.drives.Catalog.Unmeasured() {
+		if !t.isSealed(id) {
+			continue
+		}
+		if sy.jobs.Stopped() || sy.dir.Enter() != nil {
+			return
+		}
+		o, _ := t.acquire(id)
+		o.mu.Lock()
+		if t.isSealed(id) {
+			sy.drives.Measure(id)
+		}
+		o.mu.Unlock()
+		t.release(o)
+		sy.dir.Leave()
+	}
+}
+
+func (t *table) isSealed(id sheep.ObjectID) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return !t.intents.Has(id) && !t.unsealed[id]
+}
+
+// unmeasureUnsealed precedes the end of a checkpoint. After it the journal no longer tells a start
+// that these files have changed.
+func (sy *syncer) unmeasureUnsealed() {
+	sy.table.mu.Lock()
+	ids := slices.Collect(maps.Keys(sy.table.unsealed))
+	sy.table.mu.Unlock()
+	for _, id := range ids {
+		sy.drives.Catalog.Unmeasure(id)
+	}
 }

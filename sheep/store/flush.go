@@ -217,6 +217,7 @@ func (sy *syncer) checkpoint(upTo uint64) error {
 	if err := sy.journal.Err(); err != nil {
 		return err // an overlay may still need the records
 	}
+	sy.unmeasureUnsealed()
 	if err := t.tombstones.Save(sy.syncAllNames); err != nil {
 		return err // the journal fails
 	}

@@ -131,6 +131,7 @@ func (s *Store) openJournal(files *objfile.Factory, discard bool) (err error) {
 func (s *Store) startJobs() {
 	s.space.FillSpares()
 	s.jobs.Go(s.syncer.flushLoop)
+	s.jobs.Go(s.syncer.measureLoop)
 	s.jobs.Go(func() { s.overlays.Run(s.jobs.Stopping()) })
 	s.jobs.Go(func() { s.trash.Run(s.jobs.Stopping()) })
 	s.jobs.Go(s.failureLoop)

@@ -150,10 +150,10 @@ func (dm *driveManager) Unplug(paths []string) error {
 // checkRemaining returns an error unless the other drives can take the objects of leaving.
 func (dm *driveManager) checkRemaining(leaving []*drives.Drive) error {
 	var need, room uint64
-	remaining := 0
+	remaining, used := 0, dm.objects.syncer.used()
 	for _, d := range dm.drives.Working() {
 		if !d.Active() || slices.Contains(leaving, d) {
-			need += dm.drives.Usage(d).Used
+			need += used[d.Number]
 		} else if c, err := dm.space.Of(d.FS); err == nil {
 			remaining++
 			room += max(c.Free+dm.trash.Bytes(d), c.Reserve) - c.Reserve

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/store/drives"
@@ -184,11 +185,12 @@ func (rp *replayer) applyBacklog(d *drives.Drive) error {
 // sweepEmpty removes object files of size 0. A crash leaves them during a creation, before
 // the answer. A bad object may have missed an answered creation, and stays.
 func (rp *replayer) sweepEmpty() error {
-	return rp.drives.EachEmpty(func(id sheep.ObjectID) error {
-		if rp.table.isBad(id) {
-			return nil
+	empty, err := rp.drives.Empty()
+	for _, id := range slices.DeleteFunc(empty, rp.table.isBad) {
+		if failure := rp.objects.takeAway(&object{id: id}, rp.objects.unlink); !errors.Is(failure, drives.ErrFault) {
+			err = errors.Join(err, failure)
 		}
-		defer rp.drives.Catalog.Delete(id)
-		return rp.objects.takeAway(&object{id: id}, rp.objects.unlink)
-	})
+		rp.drives.Catalog.Delete(id)
+	}
+	return err
 }

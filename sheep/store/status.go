@@ -124,7 +124,7 @@ func (s *Store) Capacity() (Capacity, error) {
 }
 
 // Space returns the bytes that objects may take in total, and the free part of them. The
-// trash counts as free. Space looks at every file, so it is slow.
+// trash counts as free.
 func (s *Store) Space() (total, free uint64) {
 	for _, u := range s.Usage() {
 		total, free = total+u.Used+u.Free, free+u.Free
@@ -132,10 +132,12 @@ func (s *Store) Space() (total, free uint64) {
 	return total, free
 }
 
-// Usage describes each drive, in the order of their arrival. It is as slow as Space.
+// Usage describes each drive, in the order of their arrival. It looks at the files that
+// have been written lately.
 func (s *Store) Usage() (all report.Disks) {
+	used := s.syncer.used()
 	for _, d := range s.settledMembers() {
-		all = append(all, s.drives.Usage(d))
+		all = append(all, s.drives.Usage(d, used[d.Number]))
 	}
 	return all
 }

@@ -229,7 +229,7 @@ func (tr *trasher) PurgeTrash(keys []TrashKey) error {
 // because the trash always yields to a lack of space.
 func (tr *trasher) drainTrash(d *drives.Drive) {
 	for _, e := range tr.trash.On(d) {
-		if !d.Draining() || !tr.jobs.Pause(0) || tr.dir.Enter() != nil {
+		if !d.Draining() || tr.jobs.Stopped() || tr.dir.Enter() != nil {
 			return
 		}
 		if err := errors.Join(tr.copyTrashed(e), tr.trash.Drop(e)); err != nil {

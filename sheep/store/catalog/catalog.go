@@ -3,7 +3,8 @@
 // A failed or emptied disk cannot tell what it held. A node that forgot these objects would report
 // them as removed. So a store keeps a catalog beside its journal, as
 // a log of changes. The catalog also decides which of two files counts after a crash
-// has interrupted a move.
+// has interrupted a move. And it remembers the space of each file, so that nobody has to look
+// at all of them (space.go).
 //
 // The package does no I/O. The store writes the bytes that TakeLog returns.
 package catalog
@@ -20,26 +21,38 @@ type Entry struct {
 	Epoch sheep.Epoch // an upper bound of its write epoch
 	Part  uint16      // 0 for a whole copy, else the index of the strip plus one
 
+	// space is 0 until Measure, and else the encoded space of the file: see space.go.
+	space     uint16
 	withdrawn bool // the log says that the object has no file
 }
 
 // A Catalog maps objects to entries. All methods may be called concurrently.
 type Catalog struct {
-	mu      sync.Mutex // guards the following
-	entries map[sheep.ObjectID]Entry
-	pending []byte // records that TakeLog has not returned yet
-	logged  int    // bytes of the log
-	rewrite bool   // the next TakeLog replaces the log
+	mu         sync.Mutex // guards the following
+	entries    map[sheep.ObjectID]Entry
+	used       map[uint32]uint64           // bytes of the measured files on each disk
+	unmeasured map[sheep.ObjectID]struct{} // the other objects
+	pending    []byte                      // records that TakeLog has not returned yet
+	logged     int                         // bytes of the log
+	rewrite    bool                        // the next TakeLog replaces the log
 }
 
 // New returns an empty catalog.
-func New() *Catalog { return &Catalog{entries: make(map[sheep.ObjectID]Entry), rewrite: true} }
+func New() *Catalog {
+	c := new(Catalog)
+	c.Clear()
+	return c
+}
 
 // SetAll makes entries the content of the catalog. It takes over the map.
 func (c *Catalog) SetAll(entries map[sheep.ObjectID]Entry) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.entries, c.rewrite = entries, true
+	c.used, c.unmeasured = make(map[uint32]uint64), make(map[sheep.ObjectID]struct{})
+	for id, e := range entries {
+		c.count(id, e)
+	}
 }
 
 // Changed reports whether the log lacks a change.
@@ -50,12 +63,7 @@ func (c *Catalog) Changed() bool {
 }
 
 // Clear removes all entries.
-func (c *Catalog) Clear() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	clear(c.entries)
-	c.rewrite = true
-}
+func (c *Catalog) Clear() { c.SetAll(make(map[sheep.ObjectID]Entry)) }
 
 // Lookup returns the entry of an object, or the zero Entry and false.
 func (c *Catalog) Lookup(id sheep.ObjectID) (Entry, bool) {
@@ -86,6 +94,8 @@ func (c *Catalog) Set(id sheep.ObjectID, e Entry) {
 
 func (c *Catalog) set(id sheep.ObjectID, e Entry) {
 	if old, ok := c.entries[id]; !ok || old != e {
+		c.uncount(id, old)
+		c.count(id, e)
 		c.entries[id] = e
 		c.pending = appendRecord(c.pending, id, e, len(c.pending) == 0)
 	}
@@ -120,5 +130,6 @@ func (c *Catalog) Delete(id sheep.ObjectID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.withdraw(id)
+	c.uncount(id, c.entries[id])
 	delete(c.entries, id)
 }

@@ -20,13 +20,14 @@ import (
 //	    12     4  disk
 //	    16     4  epoch
 //	    20     2  part
-//	    22     2  flags
+//	    22     2  flags in the lowest two bits; above them the space, which the previous release ignores
 const (
 	magic      = "SHEEPCT1"
 	recordSize = 24
 
 	flagWithdrawn = 1 // the object has no file
 	flagBarrier   = 2 // no crash can have torn an earlier record
+	flagBits      = 2
 )
 
 // slack is how many bytes the log may have beyond twice its least size.
@@ -54,7 +55,7 @@ func (c *Catalog) TakeLog() (b []byte, off int64) {
 }
 
 func appendRecord(b []byte, id sheep.ObjectID, e Entry, barrier bool) []byte {
-	var flags uint16
+	flags := e.space << flagBits
 	if e.withdrawn {
 		flags |= flagWithdrawn
 	}
@@ -91,7 +92,7 @@ func Decode(log []byte) (map[sheep.ObjectID]Entry, error) {
 		case flags&flagWithdrawn != 0:
 			delete(entries, id)
 		default:
-			entries[id] = Entry{Disk: le.Uint32(b[12:]), Epoch: sheep.Epoch(le.Uint32(b[16:])), Part: le.Uint16(b[20:])}
+			entries[id] = Entry{Disk: le.Uint32(b[12:]), Epoch: sheep.Epoch(le.Uint32(b[16:])), Part: le.Uint16(b[20:]), space: flags >> flagBits}
 		}
 	}
 	return entries, nil

@@ -227,6 +227,9 @@ func (a *assembler) addLost(found map[sheep.ObjectID]catalog.Entry, last storedi
 	lost := 0
 	for id, e := range known {
 		if file, there := found[id]; there {
+			if file.Part == e.Part {
+				file = e // has the space
+			}
 			file.Epoch = e.Epoch // closer than latest; the replay raises it
 			found[id] = file
 			continue

@@ -10,7 +10,6 @@ import (
 	"syscall"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/rpc/report"
 	"sheepdog/sheep/store/catalog"
 	"sheepdog/sheep/store/storedir"
 	"sheepdog/sheep/store/vfs"
@@ -58,25 +57,6 @@ func (s *Set) sweepDrive(d *Drive) (err error) {
 	return err
 }
 
-// EachEmpty calls fn for the objects whose files have the size 0.
-func (s *Set) EachEmpty(fn func(sheep.ObjectID) error) error {
-	for _, d := range s.Working() {
-		for _, dir := range d.objectDirs(s.tree.Load()) {
-			names, err := d.FS.Empty(dir)
-			for _, name := range names {
-				id, p, ok := ParseName(name)
-				if holder, _ := s.Locate(id); ok && holder == d && p == s.PartOf(id) {
-					err = errors.Join(err, fn(id))
-				}
-			}
-			if err != nil && !errors.Is(err, ErrFault) {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
 // beginsWithID reports whether name is that of an object's file, with or without a suffix.
 func beginsWithID(name string) bool {
 	name, _, _ = strings.Cut(name, ".")
@@ -112,33 +92,6 @@ func (s *Set) wipeDrive(d *Drive) error {
 		err = errors.Join(err, vfs.EmptyDir(d.FS, dir))
 	}
 	return errors.Join(err, s.cfg.Trash.Empty(d), s.makeDirs(d))
-}
-
-// Usage describes d. It looks at every file.
-func (s *Set) Usage(d *Drive) report.Disk {
-	u := report.Disk{Path: d.Path, State: d.ReportedState(), Problem: d.Problem()}
-	if u.State == report.DiskFailed {
-		u.Lost = len(s.ObjectsOn(d))
-		return u
-	}
-	_, free, err := d.FS.Space()
-	for _, dir := range d.objectDirs(s.tree.Load()) {
-		used, usedErr := d.FS.Used(dir)
-		u.Used, err = u.Used+used, cmp.Or(err, usedErr)
-	}
-	if err != nil {
-		s.log.Error("the space that is used and free is not known", "disk", d.Path, "err", err)
-	}
-	for _, dir := range []string{storedir.SpareDir, storedir.JournalDir} {
-		used, _ := d.FS.Used(d.Private(dir)) // either may be missing
-		u.Overhead += used
-	}
-	marker, _ := d.FS.Used(d.markerPath())
-	if !s.tree.Load() {
-		u.Used -= min(u.Used, marker)
-	}
-	u.Free = free + s.cfg.Trash.Bytes(d)
-	return u
 }
 
 // VitalName returns a name in the store directory without which the store cannot go on.

@@ -90,7 +90,7 @@ func (s *Set) weigh(d *Drive) error {
 	le := binary.LittleEndian
 	b, err := d.FS.DirAttr(d.root, weightAttr)
 	if err == nil && len(b) != 8 {
-		b = le.AppendUint64(nil, s.Usage(d).Weight())
+		b = le.AppendUint64(nil, s.firstWeight(d))
 		err = d.Spares.RetryIfFull(func() error { return d.FS.SetDirAttr(d.root, weightAttr, b) })
 	}
 	if err != nil {

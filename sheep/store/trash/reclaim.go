@@ -1,7 +1,6 @@
 package trash
 
 import (
-	"errors"
 	"maps"
 	"slices"
 	"strings"
@@ -33,6 +32,7 @@ func (t *Bin) Drop(e Entry) error {
 	if t.held[e.Key] == e {
 		delete(t.held, e.Key)
 	}
+	delete(t.bytes, e)
 	if t.fresh[e.Key] == e {
 		delete(t.fresh, e.Key)
 	}
@@ -48,6 +48,7 @@ func (t *Bin) Forget() {
 	defer t.mu.Unlock()
 	clear(t.held)
 	clear(t.fresh)
+	clear(t.bytes)
 	t.oldest = nil
 }
 
@@ -65,6 +66,7 @@ func (t *Bin) ForgetDrive(d *drives.Drive) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	maps.DeleteFunc(t.held, func(_ Key, e Entry) bool { return e.Drive == d })
+	maps.DeleteFunc(t.bytes, func(e Entry, _ uint64) bool { return e.Drive == d })
 }
 
 // On returns the entries whose files are on k.
@@ -138,16 +140,35 @@ func (t *Bin) expire(stop <-chan struct{}) {
 	}
 }
 
-// Bytes returns how many bytes of k the trash has.
-func (t *Bin) Bytes(d *drives.Drive) uint64 {
-	if !t.Has(d) {
-		return 0
+// Bytes returns how many bytes of d the trash has. It looks at each durable file only once.
+func (t *Bin) Bytes(d *drives.Drive) (sum uint64) {
+	var unknown []Entry
+	t.mu.Lock()
+	for _, e := range t.held {
+		if n, known := t.bytes[e]; known && e.Drive == d {
+			sum += n
+		} else if e.Drive == d {
+			unknown = append(unknown, e)
+		}
 	}
-	used, err := d.FS.Used(d.Private(storedir.TrashDir))
-	if err != nil {
-		t.log.Error("the space of the trash is not known", "err", err)
+	t.mu.Unlock()
+	for _, e := range unknown {
+		sum += t.measure(e)
 	}
-	return used
+	return sum
+}
+
+// measure returns the space of e's file, or 0 if that is gone.
+func (t *Bin) measure(e Entry) uint64 {
+	t.naming.Lock()
+	defer t.naming.Unlock()
+	n, err := e.Drive.FS.Used(t.pathOf(e))
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if err == nil && t.held[e.Key] == e && t.fresh[e.Key] != e {
+		t.bytes[e] = n
+	}
+	return n
 }
 
 // Reclaim removes the oldest files of k until it has freed n bytes or none is left. It
@@ -159,11 +180,8 @@ func (t *Bin) Reclaim(d *drives.Drive, n uint64) bool {
 		if !ok {
 			break
 		}
-		used, err := d.FS.Used(t.pathOf(e))
-		if vfs.IsMissing(err) {
-			used, err = 0, nil
-		}
-		if err = errors.Join(err, t.Drop(e)); err != nil {
+		used := t.measure(e)
+		if err := t.Drop(e); err != nil {
 			t.log.Error("an object in the trash cannot be removed", "oid", e.ID, "err", err)
 			continue
 		}

@@ -89,9 +89,10 @@ type Bin struct {
 	naming sync.Mutex    // held while a file is looked up, gets its final name or is removed
 
 	mu     sync.Mutex
-	held   map[Key]Entry // guarded by mu
-	oldest []Entry       // held by age, with some outdated entries; guarded by mu
-	fresh  map[Key]Entry // those whose files may not be synced; guarded by mu
+	held   map[Key]Entry    // guarded by mu
+	oldest []Entry          // held by age, with some outdated entries; guarded by mu
+	fresh  map[Key]Entry    // those whose files may not be synced; guarded by mu
+	bytes  map[Entry]uint64 // the space of those that Bytes has looked at; guarded by mu
 
 	asked map[sheep.FamilyID]time.Time // the last request for each family's objects; guarded by mu
 }
@@ -101,6 +102,7 @@ func New(dir *storedir.Dir, keep time.Duration, log *slog.Logger) *Bin {
 	return &Bin{
 		dir: dir, log: log, keep: max(keep, 0), wake: make(chan struct{}, 1),
 		held: make(map[Key]Entry), fresh: make(map[Key]Entry), asked: make(map[sheep.FamilyID]time.Time),
+		bytes: make(map[Entry]uint64),
 	}
 }
 

@@ -71,11 +71,6 @@ func (s breakerFS) List(name string) (names []string, err error) {
 	return names, err
 }
 
-func (s breakerFS) Empty(name string) (names []string, err error) {
-	err = guard(s.b, name, func() error { names, err = s.fs.Empty(name); return err })
-	return names, err
-}
-
 func (s breakerFS) SyncDir(name string) error {
 	return guard(s.b, name, func() error { return s.fs.SyncDir(name) })
 }

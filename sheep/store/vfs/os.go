@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"syscall"
 
 	"golang.org/x/sys/unix"
 )
@@ -115,49 +116,29 @@ func (s osFS) Space() (total, free uint64, err error) {
 }
 
 func (s osFS) Used(name string) (used uint64, err error) {
+	info, err := s.root.Lstat(name)
+	if err != nil {
+		return 0, err
+	}
+	if !info.IsDir() {
+		return uint64(info.Sys().(*syscall.Stat_t).Blocks) * 512, nil
+	}
 	d, err := s.dir(name)
 	if err != nil {
 		return 0, err
 	}
 	defer d.Close()
-	var own unix.Stat_t
-	if err := unix.Fstat(int(d.Fd()), &own); err != nil {
-		return 0, os.NewSyscallError("fstat", err)
-	}
-	if own.Mode&unix.S_IFMT == unix.S_IFREG {
-		return uint64(own.Blocks) * 512, nil
-	}
-	err = statFiles(d, func(_ string, st *unix.Stat_t) { used += uint64(st.Blocks) * 512 })
-	return used, err
-}
-
-func (s osFS) Empty(name string) (empty []string, err error) {
-	d, err := s.dir(name)
-	if err != nil {
-		return nil, err
-	}
-	defer d.Close()
-	err = statFiles(d, func(file string, st *unix.Stat_t) {
-		if st.Size == 0 {
-			empty = append(empty, file)
-		}
-	})
-	return empty, err
-}
-
-// statFiles calls fn with each regular file of the directory d. It goes on after an error.
-func statFiles(d *os.File, fn func(name string, st *unix.Stat_t)) error {
 	names, failure := d.Readdirnames(-1)
-	var st unix.Stat_t
 	for _, name := range names {
+		var st unix.Stat_t
 		switch err := unix.Fstatat(int(d.Fd()), name, &st, unix.AT_SYMLINK_NOFOLLOW); {
 		case err == nil && st.Mode&unix.S_IFMT == unix.S_IFREG:
-			fn(name, &st)
+			used += uint64(st.Blocks) * 512
 		case err != nil && err != unix.ENOENT: // gone since it was listed
 			failure = os.NewSyscallError("fstatat", err)
 		}
 	}
-	return failure
+	return used, failure
 }
 
 // Lock takes an open file description lock. It conflicts with the record lock of C

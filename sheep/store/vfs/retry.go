@@ -59,11 +59,6 @@ func (f retryingFS) List(name string) (names []string, err error) {
 	return names, err
 }
 
-func (f retryingFS) Empty(name string) (names []string, err error) {
-	err = f.retry(func() error { names, err = f.FS.Empty(name); return err })
-	return names, err
-}
-
 func (f retryingFS) SyncDir(name string) error {
 	return f.retry(func() error { return f.FS.SyncDir(name) })
 }

@@ -30,8 +30,6 @@ type FS interface {
 	Exists(name string) (bool, error)
 	// List returns the names in a directory, in no order.
 	List(name string) ([]string, error)
-	// Empty is List for the files of size 0.
-	Empty(name string) ([]string, error)
 	// SyncDir makes the names in a directory durable.
 	SyncDir(name string) error
 	// SyncAll is Sync for all files of the disk, those of other programs included. It fails with

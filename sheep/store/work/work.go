@@ -29,6 +29,16 @@ func (g *Group) Go(job func()) { g.jobs.Go(job) }
 // Stopping returns a channel that Stop closes.
 func (g *Group) Stopping() <-chan struct{} { return g.stop }
 
+// Stopped reports whether Stop has been called.
+func (g *Group) Stopped() bool {
+	select {
+	case <-g.stop:
+		return true
+	default:
+		return false
+	}
+}
+
 // Stop returns when all jobs have returned. It may be called once.
 func (g *Group) Stop() {
 	close(g.stop)

@@ -1,8 +1,6 @@
 package vfstest
 
-import (
-	"sheepdog/sheep/store/vfs"
-)
+import "sheepdog/sheep/store/vfs"
 
 // An Op names a call that changes the disk or makes something durable.
 type Op string
@@ -22,6 +20,7 @@ const (
 	OpSync     Op = "sync"
 	OpDataSync Op = "datasync"
 	OpSetAttr  Op = "setattr"
+	OpUsed     Op = "used"
 	OpRead     Op = "read"
 )
 
@@ -53,6 +52,13 @@ func (h hookedFS) List(name string) ([]string, error) {
 		return nil, err
 	}
 	return h.FS.List(name)
+}
+
+func (h hookedFS) Used(name string) (uint64, error) {
+	if err := h.hook(OpUsed, name); err != nil {
+		return 0, err
+	}
+	return h.FS.Used(name)
 }
 
 func (h hookedFS) Mkdir(name string) error {

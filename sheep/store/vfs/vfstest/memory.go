@@ -340,17 +340,6 @@ func (m *Memory) List(name string) ([]string, error) {
 	return names, nil
 }
 
-// Empty implements vfs.FS.
-func (m *Memory) Empty(dir string) ([]string, error) {
-	names, err := m.List(dir)
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return slices.DeleteFunc(names, func(name string) bool {
-		n, err := m.find(path.Join(dir, name))
-		return err != nil || n.now.size > 0
-	}), err
-}
-
 // SyncDir implements vfs.FS.
 func (m *Memory) SyncDir(name string) error {
 	m.mu.Lock()

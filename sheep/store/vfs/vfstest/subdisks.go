@@ -31,7 +31,6 @@ func (s subFS) Remove(name string) error                     { return s.FS.Remov
 func (s subFS) SyncDir(name string) error                    { return s.FS.SyncDir(s.in(name)) }
 func (s subFS) Exists(name string) (bool, error)             { return s.FS.Exists(s.in(name)) }
 func (s subFS) List(name string) ([]string, error)           { return s.FS.List(s.in(name)) }
-func (s subFS) Empty(name string) ([]string, error)          { return s.FS.Empty(s.in(name)) }
 func (s subFS) Used(name string) (uint64, error)             { return s.FS.Used(s.in(name)) }
 func (s subFS) Lock(string) (io.Closer, error)               { return io.NopCloser(nil), nil }
 func (s subFS) DirAttr(dir, name string) ([]byte, error)     { return s.FS.DirAttr(s.in(dir), name) }
