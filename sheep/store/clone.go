@@ -30,7 +30,6 @@ type cloner struct {
 	table   *table
 	lazy    *lazyClones
 	objects *objects
-	maxLazy int64 // bytes of all lazy clones
 }
 
 // clone makes the whole copy c from w.From, with w laid over it.
@@ -119,17 +118,17 @@ func (cl *cloner) reflink(f *objfile.File, name string, from *object) error {
 }
 
 // admitLazy reports whether a clone of from may be lazy; the caller must then call cloneLazily.
-// A replay must find the source's content, and space for all lazy clones. Together they are no
-// larger than the journal, for which the drive has spare files.
+// A replay must find the source's content, and space for all lazy clones. The spare files
+// cover them.
 func (cl *cloner) admitLazy(from *object, w *sheep.Write) bool {
 	cl.table.mu.Lock()
 	_, wasBad := cl.table.bad[from.id] // and is so again after a crash
 	replayable := !wasBad && !from.direct && w.Zero == 0 && len(w.Data) <= journal.MaxData
 	cl.table.mu.Unlock()
-	if !replayable || !cl.space.Plenty(from.file.Drive, uint64(cl.maxLazy)) {
+	if !replayable {
 		return false
 	}
-	if cl.lazy.bytes.Add(int64(from.size)) > cl.maxLazy {
+	if !cl.space.AdmitLazy(from.file.Drive, cl.lazy.bytes.Add(int64(from.size))) {
 		cl.lazy.bytes.Add(-int64(from.size))
 		return false
 	}

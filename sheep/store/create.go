@@ -130,6 +130,7 @@ func (ob *objects) publish(ctx context.Context, o *object, c Copy, f *objfile.Fi
 	}
 	ob.swap(o, f, c.Size, c.Epoch, false)
 	ob.table.installed(o)
+	ob.drives.Catalog.MarkDurable(o.id)
 	ob.bad.unlistInstalled(o.id)
 	return nil
 }

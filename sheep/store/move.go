@@ -154,6 +154,7 @@ func (ob *objects) recopy(o *object, to *drives.Drive, content io.ReaderAt, size
 	if err := ob.switchFile(o, f, temp, o.epoch); err != nil {
 		return err
 	}
+	ob.drives.Catalog.MarkDurable(o.id)
 	ob.table.mu.Lock()
 	ob.table.setFile(o, f)
 	o.size = size

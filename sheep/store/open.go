@@ -47,7 +47,7 @@ func Open(dir string, cfg Config) (_ *Store, err error) {
 
 // open does the work of Open once the lock is held.
 func (s *Store) open() (err error) {
-	if err := s.dir.Spares.Open(s.cfg.journalSize()); err != nil {
+	if err := s.dir.Spares.Open(); err != nil {
 		return err
 	}
 	var last storedir.LastUse
@@ -103,6 +103,8 @@ func (s *Store) openJournal(files *objfile.Factory, discard bool) (err error) {
 		CommitTook:  s.cfg.CommitTook,
 		SegmentSize: s.cfg.SegmentSize,
 		Segments:    s.cfg.Segments,
+		FirstSize:   s.cfg.firstSegment,
+		MayGrow:     s.space.AdmitJournal,
 		Head:        s.table.intentRecords,
 		Checkpoint:  func(upTo uint64) error { return s.syncer.checkpoint(upTo) },
 		Log:         s.log,
@@ -129,7 +131,7 @@ func (s *Store) openJournal(files *objfile.Factory, discard bool) (err error) {
 }
 
 func (s *Store) startJobs() {
-	s.space.FillSpares()
+	s.space.SetAside(s.journal.Size())
 	s.jobs.Go(s.syncer.flushLoop)
 	s.jobs.Go(s.syncer.measureLoop)
 	s.jobs.Go(func() { s.overlays.Run(s.jobs.Stopping()) })

@@ -67,6 +67,9 @@ const (
 	defaultFlushAge   = 5 * time.Second
 )
 
+// firstSegmentSize is the least that has room for an intent log of the default size.
+const firstSegmentSize = 2 << 20
+
 // overlaySize is the memory for small overwrites, in bytes. Twice as much saves less than a
 // microsecond more for each write.
 const overlaySize = 32 << 20
@@ -79,7 +82,7 @@ const (
 
 // A Config tunes a store. The zero value means the defaults.
 type Config struct {
-	SegmentSize int64         // bytes of a journal segment; a small drive gets smaller ones
+	SegmentSize int64         // bytes of a journal segment; by default they begin small and grow under load
 	Segments    int           // number of journal segments
 	MaxIntents  int           // objects that the intent log names
 	Handles     int           // descriptors of objects; by default, and at most, a quarter of the limit of the process
@@ -102,6 +105,8 @@ type Config struct {
 
 	// SyncTook and CommitTook get the durations of syncs and of group commits. They may be nil.
 	SyncTook, CommitTook func(time.Duration)
+
+	firstSegment int64 // bytes with which segments begin
 }
 
 // A Store is an open store directory. All methods except Close may be called concurrently.
@@ -166,10 +171,14 @@ func (c Config) withDefaults(total uint64) Config {
 	if c.Segments == 0 {
 		c.Segments = journal.DefaultSegments
 	}
+	fixed := c.SegmentSize != 0
 	c.SegmentSize = journal.FitSegment(c.SegmentSize, c.Segments, total)
+	if c.firstSegment = c.SegmentSize; !fixed {
+		c.firstSegment = min(c.SegmentSize, firstSegmentSize)
+	}
 	// The intent log may grow to twice its size, takes eight bytes for each
 	// object, and must fit into a quarter of a segment.
-	c.MaxIntents = max(1, min(c.MaxIntents, int(c.SegmentSize/4/8/2)-1024))
+	c.MaxIntents = max(1, min(c.MaxIntents, int(c.firstSegment/4/8/2)-1024))
 	limit := unix.Rlimit{Cur: 4096}                // if the kernel does not tell
 	_ = unix.Getrlimit(unix.RLIMIT_NOFILE, &limit) // the runtime has raised the soft limit to the hard one
 	c.Handles = handles(c.Handles, limit.Cur)
@@ -188,5 +197,5 @@ func handles(want int, limit uint64) int {
 	return max(minHandles, int(min(uint64(want), limit/4)))
 }
 
-// journalSize returns the bytes of all segments.
+// journalSize returns the bytes of all segments when they have grown.
 func (c Config) journalSize() int64 { return int64(c.Segments) * c.SegmentSize }

@@ -107,7 +107,7 @@ func (sy *syncer) syncObject(o *object, mark bool) error {
 		if err := sy.finishDirect(o, f, snap, mark); err != nil {
 			return fmt.Errorf("sync %v: %w", o.id, err)
 		}
-		sy.table.synced(o, f, snap, mark)
+		sy.synced(o, f, snap, mark)
 		sy.objectSyncs.Add(1)
 		return nil
 	}
@@ -175,11 +175,15 @@ func (sy *syncer) finishDirect(o *object, f *objfile.File, snap snapshot, mark b
 
 // synced records a successful sync of f. The object stays dirty if it has changed since
 // snap.
-func (t *table) synced(o *object, f *objfile.File, snap snapshot, mark bool) {
+func (sy *syncer) synced(o *object, f *objfile.File, snap snapshot, mark bool) {
+	t := sy.table
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if o.file != f {
 		return
+	}
+	if snap.attr { // as with every new file
+		sy.drives.Catalog.MarkDurable(o.id)
 	}
 	if snap.name {
 		o.nameDirty = false

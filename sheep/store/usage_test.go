@@ -2,6 +2,7 @@ package store_test
 
 import (
 	"bytes"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -83,5 +84,33 @@ func TestUsageFollowsObjectsThatLeaveTheIntentLog(t *testing.T) {
 			wantUsed(t, s, disk)
 		}
 		closeStore(t, s, true)
+	})
+}
+
+func TestAnEmptyStoreIsSmallAndGrowsUnderLoad(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := vfstest.NewMemory(1 << 40)
+		s := openStore(t, "", store.Config{FS: disk})
+		id := sheep.DataObject(1, 0)
+		write(t, s, id, 1, sheep.Write{Create: true})
+		log := func(bytes int, pause time.Duration) (journal, spare uint64) {
+			for i := range bytes >> 16 {
+				write(t, s, id, 1, sheep.Write{Data: []byte(strings.Repeat("x", 1<<16-1) + strconv.Itoa(i%10)), Durable: true})
+				time.Sleep(pause)
+			}
+			synctest.Wait()
+			journal, _ = disk.Used("journal")
+			return journal, s.SpareBytes()
+		}
+		if journal, spare := log(5<<20, 3*time.Second); journal+spare > 24<<20 || spare < journal {
+			t.Errorf("after slow writes the journal has %d bytes and the spare files %d", journal, spare)
+		}
+		if journal, spare := log(8<<20, 0); journal < 16<<20 || journal > 48<<20 || spare < journal {
+			t.Errorf("after a burst of 8 MiB the journal has %d bytes and the spare files %d", journal, spare)
+		}
+		closeStore(t, s, false)
+		s = openStore(t, "", store.Config{FS: disk})
+		defer closeStore(t, s, true)
+		wantBytes(t, s, id, 1<<16-2, []byte("x7"))
 	})
 }

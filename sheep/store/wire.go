@@ -27,13 +27,13 @@ func newStore(path string, fs vfs.FS, cfg Config) *Store {
 	s.bad.unreadable.ready = make(chan struct{}, 1)
 	s.drives = drives.NewSet(s.dir, drives.Config{
 		Home: filepath.Join(path, storedir.ObjectDir), Paths: cfg.Disks, StartWithout: cfg.StartWithout,
-		Gateway: cfg.Gateway, MaxErrors: cfg.DiskErrors, ReplaySpace: cfg.journalSize(),
+		Gateway: cfg.Gateway, MaxErrors: cfg.DiskErrors,
 		Open:        func(name string) (vfs.FS, error) { return s.openDrive(name, path) },
 		Descriptors: s.descriptors, Objects: s.bad, Trash: s.trash, Log: s.log,
 	})
 	s.bad.drives, s.Coded = s.drives, s.drives.Coded()
 	s.space = space.NewBudget(s.dir, s.drives, s.trash, space.Config{
-		Reserve: cfg.Reserve, NearFull: cfg.NearFull, Staged: area.Bytes, Held: s.overlays.Held,
+		Reserve: cfg.Reserve, NearFull: cfg.NearFull, MaxAside: cfg.journalSize(), Staged: area.Bytes, Held: s.overlays.Held,
 	})
 	return s
 }
@@ -74,7 +74,6 @@ func (s *Store) wire(files *objfile.Factory) *replayer {
 	lazy := s.objects.lazy
 	cloner := &cloner{
 		drives: s.drives, files: files, space: s.space, table: s.table, lazy: lazy, objects: s.objects,
-		maxLazy: s.cfg.journalSize(),
 	}
 	s.reader = &reader{
 		log: s.log, dir: s.dir, drives: s.drives, table: s.table, syncer: s.syncer, objects: s.objects,

@@ -21,7 +21,7 @@ type Entry struct {
 	Epoch sheep.Epoch // an upper bound of its write epoch
 	Part  uint16      // 0 for a whole copy, else the index of the strip plus one
 
-	// space is 0 until Measure, and else the encoded space of the file: see space.go.
+	// space says whether the file is durable, and how much it takes: see space.go.
 	space     uint16
 	withdrawn bool // the log says that the object has no file
 }

@@ -63,12 +63,12 @@ func FuzzDecode(f *testing.F) {
 
 func TestTheLogKeepsTheSpaceOfFiles(t *testing.T) {
 	for bytes, want := range map[uint64]uint64{0: 0, 512: 4096, 4<<20 + 4096: 4<<20 + 4096, 16<<20 + 1: 16<<20 + 64<<10, 4 << 30: 4 << 30} {
-		c := catalog.New()
-		c.Set(1, catalog.Entry{Disk: 3})
-		c.Set(2, catalog.Entry{Disk: 3})
+		c := New()
+		c.Set(1, Entry{Disk: 3})
+		c.Set(2, Entry{Disk: 3})
 		c.Measure(1, bytes)
 		log, _ := c.TakeLog()
-		entries, err := catalog.Decode(log)
+		entries, err := Decode(log)
 		c.SetAll(entries)
 		others := make(map[sheep.ObjectID]struct{})
 		if got := c.Used(others)[3]; err != nil || got != want || len(others) != 1 {

@@ -7,21 +7,32 @@ import (
 	"sheepdog/sheep"
 )
 
-// An entry is measured when it has the space of its file. The store measures only a file that is
-// durable and no longer being written. So the entries that are not measured also include every
-// file that a crash may have left empty.
+// The entry of a new file says nothing of its space, and a crash may leave that file empty. After
+// its first sync the entry is durable. It is measured while the file is not being written.
 
 // Measure records that the object's file takes so many bytes.
-func (c *Catalog) Measure(id sheep.ObjectID, bytes uint64) { c.setSpace(id, encodeSpace(bytes)) }
+func (c *Catalog) Measure(id sheep.ObjectID, bytes uint64) {
+	c.changeSpace(id, func(uint16) uint16 { return encodeSpace(bytes) })
+}
+
+// MarkDurable records that no crash can leave the object's file empty.
+func (c *Catalog) MarkDurable(id sheep.ObjectID) {
+	c.changeSpace(id, func(space uint16) uint16 { return max(space, durable) })
+}
 
 // Unmeasure forgets the space of the object's file.
-func (c *Catalog) Unmeasure(id sheep.ObjectID) { c.setSpace(id, 0) }
+func (c *Catalog) Unmeasure(id sheep.ObjectID) {
+	c.changeSpace(id, func(space uint16) uint16 { return min(space, durable) })
+}
 
-func (c *Catalog) setSpace(id sheep.ObjectID, space uint16) {
+// Durable reports whether MarkDurable or Measure has been called for the file.
+func (e Entry) Durable() bool { return e.space >= durable }
+
+func (c *Catalog) changeSpace(id sheep.ObjectID, change func(uint16) uint16) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if e, ok := c.entries[id]; ok {
-		e.space = space
+		e.space = change(e.space)
 		c.set(id, e)
 	}
 }
@@ -57,7 +68,7 @@ func (c *Catalog) Len() int {
 }
 
 func (c *Catalog) count(id sheep.ObjectID, e Entry) {
-	if e.space == 0 {
+	if e.space <= durable {
 		c.unmeasured[id] = struct{}{}
 	}
 	c.used[e.Disk] += decodeSpace(e.space)
@@ -68,9 +79,10 @@ func (c *Catalog) uncount(id sheep.ObjectID, e Entry) {
 	c.used[e.Disk] -= decodeSpace(e.space)
 }
 
-// The space has 14 bits. It is 0 if it is unknown. Otherwise the highest two bits choose the unit,
-// and the others count these units.
+// The space has 14 bits. The highest two choose the unit, and the others count these units. Without
+// a unit the space is not known.
 const (
+	durable   = 1
 	countBits = 12
 	maxCount  = 1<<countBits - 1
 )

@@ -71,7 +71,7 @@ func (s *Set) setUp(d *Drive) (err error) {
 		if d.lock, err = d.FS.Lock(markerFile); err != nil {
 			return fmt.Errorf("lock the marker: %v", err) // vfs.ErrLocked is for the store directory
 		}
-		if err := d.Spares.Open(s.cfg.ReplaySpace); err != nil {
+		if err := d.Spares.Open(); err != nil {
 			return err
 		}
 	}

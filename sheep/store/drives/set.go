@@ -33,7 +33,6 @@ type Config struct {
 	StartWithout []string // may be absent although the journal has writes for them
 	Gateway      bool     // the node stores no objects
 	MaxErrors    int      // files with I/O errors that fail one of several drives; 0 for the default
-	ReplaySpace  int64    // bytes that a replay of the journal may need on each drive
 
 	Open        func(path string) (vfs.FS, error) // opens any drive but the home drive
 	Descriptors *fdcache.Cache

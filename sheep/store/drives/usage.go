@@ -8,6 +8,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/base/wait"
 	"sheepdog/sheep/rpc/report"
+	"sheepdog/sheep/store/catalog"
 	"sheepdog/sheep/store/storedir"
 	"sheepdog/sheep/store/vfs"
 	"sheepdog/sheep/store/work"
@@ -36,10 +37,11 @@ func (s *Set) Measure(id sheep.ObjectID) {
 	}
 }
 
-// Empty returns the objects whose files a crash has left with the size 0. A measured file was durable.
+// Empty returns the objects whose files a crash has left with the size 0.
 func (s *Set) Empty() (empty []sheep.ObjectID, err error) {
+	unsynced := s.Catalog.Select(func(_ sheep.ObjectID, e catalog.Entry) bool { return !e.Durable() })
 	var mu sync.Mutex
-	err = wait.Each(s.Catalog.Unmeasured(), work.Workers, func(id sheep.ObjectID) error {
+	err = wait.Each(unsynced, work.Workers, func(id sheep.ObjectID) error {
 		f, _, err := s.OpenNamed(id)
 		size := int64(-1)
 		if err == nil {

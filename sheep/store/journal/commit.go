@@ -174,6 +174,7 @@ func (j *Journal) rotate() error {
 	j.segs.Lock()
 	defer j.segs.Unlock()
 	j.closed = append(j.closed, old)
+	j.ring.busy.Store(time.Since(old.began) < busyWithin)
 	select {
 	case j.full <- struct{}{}:
 	default:
@@ -196,6 +197,7 @@ func (j *Journal) begin(s *segment, gen uint64) error {
 	if err := s.sync(); err != nil {
 		return err
 	}
+	s.began = time.Now()
 	j.cur, j.off = s, blocksOffset // all records are durable, so no sync uses cur
 	if j.cfg.Head == nil {
 		return nil

@@ -7,11 +7,11 @@
 // of objects beyond its records: it keeps them in order, and gives them back
 // after a crash.
 //
-// The journal is a ring of segment files of fixed size. It fills them with zeroes once and
+// The journal is a ring of segment files. It fills them with zeroes once and
 // then only overwrites them, because extending a file costs three times as much. When
 // segments are full, the store syncs the affected objects in the background
-// (Config.Checkpoint), and the segments are free again. If none is free, appenders wait:
-// the journal never grows.
+// (Config.Checkpoint), and the segments are free again. If none is free, appenders wait.
+// The ring may begin with small segments, which larger ones replace under load (grow.go).
 //
 // What it promises:
 //
@@ -72,10 +72,17 @@ func FitSegment(want int64, segments int, total uint64) int64 {
 }
 
 // A Config says how large a journal is and what it asks of its owner. The
-// zero sizes mean the defaults; both functions may be nil.
+// zero sizes mean the defaults; the functions may be nil.
 type Config struct {
 	SegmentSize int64
 	Segments    int
+
+	// FirstSize is the size with which segments begin. 0 means SegmentSize, their largest size.
+	FirstSize int64
+
+	// MayGrow is asked before the segments grow to so many bytes in all. It runs on a goroutine
+	// of the journal and must not append.
+	MayGrow func(total int64) bool
 
 	// Head yields the records that every segment begins with. They are not
 	// sequenced, and may take a quarter of a segment.
@@ -109,6 +116,7 @@ type Journal struct {
 	tail    atomic.Uint64 // records before this one will never be replayed
 
 	creations atomic.Int32 // Create records since the current segment began
+	ring      ring
 
 	mu       sync.Mutex
 	room     sync.Cond // signalled when the buffer was taken or the journal failed

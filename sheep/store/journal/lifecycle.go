@@ -1,10 +1,10 @@
 package journal
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
-	"path"
 	"slices"
 	"strconv"
 	"syscall"
@@ -22,12 +22,13 @@ func newJournal(fs vfs.FS, dir string, cfg Config) (*Journal, error) {
 	if cfg.Segments == 0 {
 		cfg.Segments = DefaultSegments
 	}
+	cfg.FirstSize = cmp.Or(cfg.FirstSize, cfg.SegmentSize)
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	if cfg.SegmentSize < minSegmentSize || cfg.SegmentSize > maxSegmentSize || cfg.SegmentSize%pageSize != 0 {
-		return nil, fmt.Errorf("journal: segment of %d bytes: not a multiple of %d from %d to %d",
-			cfg.SegmentSize, pageSize, minSegmentSize, maxSegmentSize)
+	if cfg.FirstSize < minSegmentSize || cfg.FirstSize > cfg.SegmentSize || cfg.SegmentSize > maxSegmentSize || (cfg.FirstSize|cfg.SegmentSize)%pageSize != 0 {
+		return nil, fmt.Errorf("journal: segments of %d to %d bytes: not multiples of %d from %d to %d",
+			cfg.FirstSize, cfg.SegmentSize, pageSize, minSegmentSize, maxSegmentSize)
 	}
 	if cfg.Segments < minSegments {
 		return nil, fmt.Errorf("journal: %d segments: at least %d are needed", cfg.Segments, minSegments)
@@ -36,7 +37,7 @@ func newJournal(fs vfs.FS, dir string, cfg Config) (*Journal, error) {
 		fs:        fs,
 		dir:       dir,
 		cfg:       cfg,
-		maxBuffer: int(min(bufferSize, cfg.SegmentSize/2-blocksOffset)),
+		maxBuffer: int(min(bufferSize, cfg.FirstSize/2-blocksOffset)),
 		wake:      make(chan struct{}, 1),
 		full:      make(chan struct{}, 1),
 		stop:      make(chan struct{}),
@@ -59,6 +60,7 @@ func (j *Journal) Start() error {
 	j.tail.Store(j.first)
 	j.buf = make([]byte, blockHeaderSize, j.maxBuffer+pageSize)
 	j.spare = make([]byte, blockHeaderSize, j.maxBuffer+pageSize)
+	j.ring.init(append(slices.Clone(j.free), j.cur))
 	j.done.Go(j.commitLoop)
 	j.done.Go(j.checkpointLoop)
 	return nil
@@ -93,11 +95,16 @@ func (j *Journal) start() error {
 	return j.resize()
 }
 
+// fits reports whether the configuration allows the size of s.
+func (j *Journal) fits(s *segment) bool {
+	return j.cfg.FirstSize <= s.size && s.size <= j.cfg.SegmentSize
+}
+
 // firstSegment takes a free segment or makes one. On a full disk it reuses the oldest
 // replayed segment.
 func (j *Journal) firstSegment() (*segment, error) {
 	for i, s := range j.free {
-		if s.size == j.cfg.SegmentSize {
+		if j.fits(s) {
 			j.free = slices.Delete(j.free, i, i+1)
 			return s, nil
 		}
@@ -106,7 +113,7 @@ func (j *Journal) firstSegment() (*segment, error) {
 	if err == nil {
 		return s, j.fs.SyncDir(j.dir)
 	}
-	if old := j.replaying[0]; old.size == j.cfg.SegmentSize && errors.Is(err, syscall.ENOSPC) {
+	if old := j.replaying[0]; j.fits(old) && errors.Is(err, syscall.ENOSPC) {
 		// A crash right now loses this segment. Its changes are durable in the objects,
 		// and the other heads have most of its intents.
 		j.replaying = j.replaying[1:]
@@ -126,12 +133,12 @@ func (j *Journal) resize() error {
 	var keep []*segment
 	changed := len(j.free) != want
 	for _, s := range j.free {
-		if s.size == j.cfg.SegmentSize && len(keep) < want {
+		if j.fits(s) && len(keep) < want {
 			keep = append(keep, s)
 			continue
 		}
 		changed = true
-		if err := errors.Join(s.file.Close(), j.fs.Remove(path.Join(j.dir, s.name))); err != nil {
+		if err := j.remove(s); err != nil {
 			return err
 		}
 	}
@@ -161,7 +168,7 @@ func (j *Journal) create() (*segment, error) {
 		if j.cur != nil && used(j.cur) || slices.ContainsFunc(j.free, used) || slices.ContainsFunc(j.replaying, used) {
 			continue
 		}
-		return createSegment(j.fs, j.dir, name, j.cfg.SegmentSize)
+		return createSegment(j.fs, j.dir, name, j.cfg.FirstSize)
 	}
 }
 
@@ -173,6 +180,7 @@ func (j *Journal) checkpointLoop() {
 		case <-j.stop:
 			return
 		}
+		j.grow()
 		if err := j.checkpoint(); err != nil {
 			_ = j.Fail(err) // the appenders and waiters are told
 			return
@@ -207,6 +215,7 @@ func (j *Journal) checkpoint() error {
 		j.freed.Broadcast()
 		j.segs.Unlock()
 	}
+	j.dropSurplus()
 	return nil
 }
 

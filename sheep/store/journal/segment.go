@@ -8,6 +8,7 @@ import (
 	"os"
 	"path"
 	"strconv"
+	"time"
 
 	"sheepdog/sheep/store/vfs"
 )
@@ -86,8 +87,9 @@ type segment struct {
 	size  int64
 	gen   uint64 // the present or last generation
 	salt  uint64
-	first uint64 // sequence number of the first record
-	last  uint64 // of the last record, once the segment is full
+	first uint64    // sequence number of the first record
+	last  uint64    // of the last record, once the segment is full
+	began time.Time // when the present generation did
 }
 
 // writeHeader writes one of the headers, padded to the page.

@@ -3,11 +3,9 @@ package space
 import (
 	"errors"
 	"fmt"
-	"slices"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/store/drives"
-	"sheepdog/sheep/store/spare"
 )
 
 // AdmitNew returns nil if there is room for the object id with n bytes of data.
@@ -47,7 +45,7 @@ func (b *Budget) AdmitOverwrite(d *drives.Drive, id sheep.ObjectID, n int64, sha
 // to spill all staged writes into the store directory, and a repair may double them.
 func (b *Budget) AdmitStaged(n int) error {
 	staged := b.cfg.Staged()
-	if need := 2 * (staged + uint64(n)); staged > 0 && need > b.dir.Spares.Wanted() {
+	if need := 2 * (staged + uint64(n)); staged > 0 && !b.cover(int64(need)) {
 		if _, free, err := b.dir.FS.Space(); err == nil && need > free+b.dir.Spares.Bytes() {
 			return fmt.Errorf("%w: the store directory has no room for more staged writes", sheep.ErrAgain)
 		}
@@ -64,12 +62,6 @@ func (b *Budget) AdmitMove(d *drives.Drive, n uint64, drained bool) error {
 	}
 	_, err := b.ensureFree(d, mark, n)
 	return err
-}
-
-// Plenty reports whether d can take n bytes without the trash's help and without being nearly full.
-func (b *Budget) Plenty(d *drives.Drive, n uint64) bool {
-	c, err := b.Of(d.FS)
-	return err == nil && c.leaves(c.NearFull, n) == nil
 }
 
 // Exhausted reports whether other programs have taken even the room of the metadata on d.
@@ -120,19 +112,5 @@ func (b *Budget) borrowSpace(d *drives.Drive, n uint64) bool {
 		if !b.trash.Reclaim(d, n-free) && !d.Spares.Lend() {
 			return false
 		}
-	}
-}
-
-// FillSpares sets room aside again wherever more than the reserve is free.
-func (b *Budget) FillSpares() {
-	all := b.drives.Working()
-	if !slices.ContainsFunc(all, (*drives.Drive).IsHome) {
-		all = append(all, &drives.Drive{FS: b.dir.FS, Spares: b.dir.Spares}) // the records need room too
-	}
-	for _, d := range all {
-		d.Spares.Fill(func() error {
-			_, err := b.ensureFree(d, reserve, spare.Size)
-			return err
-		})
 	}
 }

@@ -59,6 +59,7 @@ type Capacity struct {
 // A Config has the marks that the operator has chosen, and tells of space that is promised.
 type Config struct {
 	Reserve, NearFull uint64        // see Capacity; 0 means a share of the drive
+	MaxAside          int64         // bytes that spare files cover at most on each drive
 	Staged            func() uint64 // bytes of staged writes
 	Held              func() uint64 // bytes that overlays hold back
 }
@@ -71,6 +72,8 @@ type Budget struct {
 	cfg    Config
 
 	copying atomic.Int64 // bytes that running copies will take
+	wanted  atomic.Int64 // bytes that the spare files are to cover; only grows
+	covered atomic.Int64 // what they covered after the last attempt that succeeded
 	making  sync.Mutex   // held while the trash makes room, so that it gives no more than is needed
 }
 

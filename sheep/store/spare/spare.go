@@ -32,10 +32,9 @@ const (
 // A Pool has the spare files of the store directory, or of one drive. All methods may be called
 // concurrently.
 type Pool struct {
-	fs      vfs.FS // set once, like the next four
+	fs      vfs.FS // set once, like the next three
 	dir     string
 	log     *slog.Logger
-	want    int // how many files there should be
 	reclaim func(n uint64) bool
 
 	mu    sync.Mutex
@@ -50,18 +49,8 @@ func New(fs vfs.FS, dir string, log *slog.Logger, reclaim func(n uint64) bool) *
 	return &Pool{fs: fs, dir: dir, log: log, reclaim: reclaim}
 }
 
-// Open finds the existing spare files. A replay of the journal needs up to need bytes.
-func (p *Pool) Open(need int64) error {
-	total, _, err := p.fs.Space()
-	if err != nil {
-		return err
-	}
-	p.want = min(int(need/Size)+extra, int(total/drivePart/Size))
-	return p.load()
-}
-
-// load finds the spare files of the last run.
-func (p *Pool) load() error {
+// Open finds the spare files of the last run.
+func (p *Pool) Open() error {
 	names, err := p.fs.List(p.dir)
 	if vfs.IsMissing(err) {
 		return nil
@@ -91,17 +80,23 @@ func (p *Pool) load() error {
 	return nil
 }
 
-// Fill makes the spare files that are missing while room returns nil. The
-// store works without them, so errors are only logged.
-func (p *Pool) Fill(room func() error) {
+// Fill makes spare files while room returns nil, until they cover need bytes and the small files.
+// It reports whether they do, or have their share of the drive. The store works without them, so
+// errors are only logged.
+func (p *Pool) Fill(need int64, room func() error) bool {
+	total, _, err := p.fs.Space()
+	if err != nil {
+		return false
+	}
+	want := min(int((need+Size-1)/Size)+extra, int(total/drivePart/Size))
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if len(p.names) >= p.want {
+	if len(p.names) >= want {
 		p.spent = false
-		return
+		return true
 	}
-	err := p.fs.Mkdir(p.dir)
-	for err == nil && len(p.names) < p.want && room() == nil {
+	err = p.fs.Mkdir(p.dir)
+	for err == nil && len(p.names) < want && room() == nil {
 		name := p.dir + "/" + strconv.Itoa(p.next)
 		if err = p.make(name); err == nil {
 			p.names = append(p.names, name)
@@ -111,6 +106,7 @@ func (p *Pool) Fill(room func() error) {
 	if err != nil && !vfs.IsFull(err) {
 		p.log.Warn("room for a full disk cannot be set aside", "err", err)
 	}
+	return len(p.names) >= want
 }
 
 func (p *Pool) make(name string) error {
@@ -130,9 +126,6 @@ func (p *Pool) Bytes() uint64 {
 	defer p.mu.Unlock()
 	return uint64(len(p.names)) * Size
 }
-
-// Wanted returns the space that the spare files have after Fill on a drive with room.
-func (p *Pool) Wanted() uint64 { return uint64(p.want) * Size }
 
 // Lend frees one spare file, unless only those for small files are left. It reports whether it has.
 func (p *Pool) Lend() bool { return p.use(extra, p.fs.Remove) }
