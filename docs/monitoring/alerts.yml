@@ -138,13 +138,11 @@ groups:
           runbook_url: file:///usr/share/doc/sheepdog/runbooks/SheepdogClientsRefused.md
 
       - alert: SheepdogSlowDisk
-        expr: rate(sheepdog_stage_duration_seconds_sum{stage="sync"}[5m])
-          / rate(sheepdog_stage_duration_seconds_count{stage="sync"}[5m]) > 0.25
-        for: 15m
+        expr: sheepdog_store_disk_slow == 1 # the node has waited for 15 s already
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} needs over 250 ms for a sync"
-          description: Every durable write waits for its slowest copy. Check the drive, or run dog node drain.
+          summary: "The drive {{ $labels.path }} of {{ $labels.instance }} is slow"
+          description: Every durable write waits for its slowest copy. The node takes the drive out of use if the copies allow.
           runbook_url: file:///usr/share/doc/sheepdog/runbooks/SheepdogSlowDisk.md
 
       - alert: SheepdogCacheStuck

@@ -36,10 +36,8 @@ tests:
       - {series: 'sheepdog_slow_request_age_seconds{job="sheepdog-bad"}', values: 60+0x90}
       - {series: 'sheepdog_client_errors_total{op="write",job="sheepdog-good"}', values: 7+0x90}
       - {series: 'sheepdog_client_errors_total{op="write",job="sheepdog-bad"}', values: 7+1x90}
-      - {series: 'sheepdog_stage_duration_seconds_sum{stage="sync",job="sheepdog-good"}', values: 0+1x90}
-      - {series: 'sheepdog_stage_duration_seconds_sum{stage="sync",job="sheepdog-bad"}', values: 0+30x90}
-      - {series: 'sheepdog_stage_duration_seconds_count{stage="sync",job="sheepdog-good"}', values: 0+100x90}
-      - {series: 'sheepdog_stage_duration_seconds_count{stage="sync",job="sheepdog-bad"}', values: 0+100x90}
+      - {series: 'sheepdog_store_disk_slow{job="sheepdog-good"}', values: 0+0x90}
+      - {series: 'sheepdog_store_disk_slow{job="sheepdog-bad"}', values: 1+0x90}
       - {series: 'sheepdog_cache_failed{job="sheepdog-good"}', values: 0+0x90}
       - {series: 'sheepdog_cache_failed{job="sheepdog-bad"}', values: 0+0x90}
       - {series: 'sheepdog_cache_dirty_age_seconds{job="sheepdog-good"}', values: 5+0x90}

@@ -106,6 +106,7 @@ func (n *node) state(ctx context.Context) metrics.State {
 		VDIs: n.cluster.VDITable().VDIs(), Slow: n.requestsOlderThan(report.SlowAge), Damage: make(map[report.DamageClass]int),
 		Cache: orNil(ctx, n.cacheReport), Refusals: n.doors.refusals(),
 	}
+	s.Latencies = n.store.Latencies()
 	if s.View.Joined {
 		s.Members = orNil(ctx, n.members)
 	}

@@ -28,6 +28,7 @@ func (n *node) reports() report.Table {
 	report.Add(t, n.cacheReport)
 	report.Add(t, n.diskUsage)
 	report.Add(t, n.diskSpaces)
+	report.Add(t, n.latencies)
 	report.Add(t, storedCounter(n.store.Usage))
 	report.Add(t, whileServing(n, n.healing))
 	report.Add(t, whileServing(n, n.waiting))

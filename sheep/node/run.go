@@ -76,6 +76,7 @@ func (n *node) run(ctx context.Context, ready func()) error {
 	back.Go(func() { _ = n.scrub.Run(inner) })
 	back.Go(func() { n.reclaim(inner) })
 	back.Go(func() { n.weights.run(inner) })
+	back.Go(func() { newSlowDrives(n).run(inner) })
 	back.Go(func() { n.attrs().adoptAttrs(inner) })
 	back.Go(func() { every(inner, saveVDIsEvery, n.saveVDIs) })
 	back.Go(func() { every(inner, ageIntentsEvery, n.ageIntents) })

@@ -100,7 +100,7 @@ func (s *Store) checkLayout(layout string) error {
 // may have changed the objects since.
 func (s *Store) openJournal(files *objfile.Factory, discard bool) (err error) {
 	s.journal, err = journal.Open(s.dir.FS, storedir.JournalDir, journal.Config{
-		CommitTook:  s.cfg.CommitTook,
+		CommitTook:  s.commitTook,
 		SegmentSize: s.cfg.SegmentSize,
 		Segments:    s.cfg.Segments,
 		FirstSize:   s.cfg.firstSegment,
@@ -213,6 +213,9 @@ func (s *Store) closeClean() error {
 
 // detach makes the objects and the intent log independent of the journal.
 func (s *Store) detach() error {
+	if err := s.journal.Err(); err != nil {
+		return err // a sync that failed now would make an object bad that the replay restores
+	}
 	s.syncer.syncChecksums(anyObject)
 	s.syncer.commitIfStarted() // the checkpoint may read the records
 	if err := errors.Join(s.syncer.checkpoint(s.journal.Last()), s.journal.Err()); err != nil {

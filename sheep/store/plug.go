@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"time"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/store/drives"
@@ -147,6 +148,25 @@ func (dm *driveManager) Unplug(paths []string) error {
 	return dm.dir.Exclusively(func() error { return dm.drives.Drain(leaving, failed) }) // every later creation avoids the drives
 }
 
+// FailSlowDrive makes the drive at path fail, if it is slow and the others have room for its objects.
+// The caller must know that other nodes have them all. The files stay, and Plug takes them back.
+func (dm *driveManager) FailSlowDrive(path string) error {
+	dm.changing.Lock()
+	defer dm.changing.Unlock()
+	d := dm.drives.MemberAt(path)
+	if d == nil || !d.Works() {
+		return fmt.Errorf("%s is no working drive of this node: %w", path, sheep.ErrUnchanged)
+	}
+	if err := dm.checkRemaining([]*drives.Drive{d}); err != nil {
+		return err
+	}
+	l := d.Latency()
+	if !l.Slow {
+		return fmt.Errorf("%s is not slow: %w", path, sheep.ErrUnchanged)
+	}
+	return dm.drives.GiveUp(d, fmt.Errorf("it was too slow: a sync took %v", l.Sync.Round(time.Millisecond)))
+}
+
 // checkRemaining returns an error unless the other drives can take the objects of leaving.
 func (dm *driveManager) checkRemaining(leaving []*drives.Drive) error {
 	var need, room uint64
@@ -214,6 +234,7 @@ func (dm *driveManager) releaseFailed() error {
 	defer dm.dir.Leave()
 	for _, d := range dm.drives.MembersWhere(func(d *drives.Drive) bool { return !d.Works() }) {
 		if err := dm.drives.SyncNames(); err != nil {
+			dm.closeFailed()
 			return err
 		}
 		var open []sheep.ObjectID
@@ -226,6 +247,14 @@ func (dm *driveManager) releaseFailed() error {
 		dm.bad.unreadable.add(dm.drives.ObjectsOn(d)...)
 	}
 	return nil
+}
+
+// closeFailed lets the operator unmount the failed drives of a store that has failed with them. No
+// object turns bad: the journal keeps its records for the next start.
+func (dm *driveManager) closeFailed() {
+	for _, d := range dm.drives.MembersWhere(func(d *drives.Drive) bool { return !d.Works() }) {
+		d.Close()
+	}
 }
 
 // closeLost closes the file of an object if it is on the failed drive k.

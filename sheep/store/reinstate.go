@@ -56,7 +56,7 @@ func (re *repairer) reinstate(id sheep.ObjectID, salvage bool) error {
 	switch d, _ := re.drives.Locate(id); {
 	case !re.table.isBad(id):
 		return nil
-	case !d.Works():
+	case !d.Works() && re.drives.Has(id): // else a record may make the file
 		return drives.Fault(d.Tripped())
 	case !salvage && re.table.missedBy(id).Doubt != 0:
 		return errInDoubt

@@ -36,6 +36,20 @@ func (s *Store) Health() error {
 	return nil
 }
 
+// Latencies says how quickly the store directory and the other drives make a small write durable.
+func (s *Store) Latencies() report.Latencies {
+	l := report.Latency{Path: s.path, Journal: true}
+	l.Sync, l.Slow = s.commits.Read()
+	return append(report.Latencies{l}, s.drives.Latencies()...)
+}
+
+func (s *Store) commitTook(took time.Duration) {
+	s.commits.Add(took)
+	if s.cfg.CommitTook != nil {
+		s.cfg.CommitTook(took)
+	}
+}
+
 // stalled returns how long the journal or the probe has been waiting for the drive.
 func (s *Store) stalled() time.Duration {
 	stalled := s.journal.Stalled()

@@ -49,6 +49,7 @@ import (
 	"sheepdog/sheep/store/fdcache"
 	"sheepdog/sheep/store/intent"
 	"sheepdog/sheep/store/journal"
+	"sheepdog/sheep/store/latency"
 	"sheepdog/sheep/store/objfile"
 	"sheepdog/sheep/store/overlay"
 	"sheepdog/sheep/store/records"
@@ -136,6 +137,8 @@ type Store struct {
 	descriptors *fdcache.Cache
 	overlays    *overlay.Pool
 
+	path    string                    // of the store directory
+	commits latency.Gauge             // of the journal
 	removed atomic.Bool               // the object directory is gone
 	lookup  atomic.Pointer[time.Time] // when the running probe began; nil between probes
 }

@@ -18,7 +18,8 @@ import (
 
 // newStore makes the parts that need neither the journal nor the files of objects. It does no I/O.
 func newStore(path string, fs vfs.FS, cfg Config) *Store {
-	s := &Store{cfg: cfg, log: cfg.Log, jobs: work.NewGroup(), descriptors: fdcache.New(cfg.Handles), overlays: overlay.NewPool(overlaySize)}
+	s := &Store{path: path, cfg: cfg, log: cfg.Log, jobs: work.NewGroup()}
+	s.descriptors, s.overlays = fdcache.New(cfg.Handles), overlay.NewPool(overlaySize)
 	s.dir = storedir.New(s.wrapFS(fs), s.log, func(n uint64) bool { return s.trash.Reclaim(s.drives.Home(), n) })
 	s.trash = trash.New(s.dir, cfg.Trash, s.log)
 	s.table = newTable(cfg, tombstone.NewSet(s.dir))

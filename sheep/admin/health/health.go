@@ -81,6 +81,7 @@ func Diagnose(ctx context.Context, c *remote.Cluster) Report {
 			return r
 		}
 		r.find(Stopped, "%v", err)
+		r.ownDrives(ctx, c)
 		if lost, ok := errors.AsType[*remote.LostMajority](err); ok {
 			for _, n := range lost.Gone {
 				r.find(Stopped, "node %v does not answer", n)
@@ -112,6 +113,7 @@ func Diagnose(ctx context.Context, c *remote.Cluster) Report {
 func (r *Report) running(ctx context.Context, c *remote.Cluster, nodes []sheep.Node, epochs []proto.EpochRecord) {
 	if s, _ := remote.Report[report.Service](ctx, c, ""); s.Refusal != "" { // older daemons do not tell
 		r.find(Stopped, "this node serves no client: %s", s.Refusal)
+		r.ownDrives(ctx, c)
 		return // the cluster may have changed without it
 	}
 	var l layout
@@ -181,6 +183,7 @@ type answer struct {
 	cache    report.Cache
 	access   report.Access
 	disks    report.DiskSpaces
+	syncs    report.Latencies
 	err      error
 }
 
@@ -206,6 +209,7 @@ func (r *Report) nodes(ctx context.Context, c *remote.Cluster, nodes []sheep.Nod
 		}
 		a.access, _ = remote.Report[report.Access](ctx, c, remote.Address(n))
 		a.disks, _ = remote.Report[report.DiskSpaces](ctx, c, remote.Address(n))
+		a.syncs, _ = remote.Report[report.Latencies](ctx, c, remote.Address(n))
 		a.scrub, _ = remote.Report[report.Scrub](ctx, c, remote.Address(n))
 		a.damage, _ = remote.Report[report.Damage](ctx, c, remote.Address(n))
 		a.plans, _ = remote.Report[report.Plans](ctx, c, remote.Address(n))
@@ -230,6 +234,8 @@ func (r *Report) nodes(ctx context.Context, c *remote.Cluster, nodes []sheep.Nod
 		}
 		return h
 	})
+	r.salvage(all)
+	r.slowDrives(all)
 	r.suspects(peers)
 	r.healing(all)
 	r.access(all)

@@ -30,7 +30,8 @@ func scrape(r *Recorder) string {
 		View:    &cluster.View{Status: cluster.OK, Ring: placement.NewRing(nil), Limits: limits},
 		Members: &report.Members{}, Space: &report.Space{Size: 1}, Healing: &report.Healing{}, Waiting: &report.Waiting{},
 		Scrub: &report.Scrub{On: true}, Cache: &report.Cache{Size: 1}, Disks: &report.DiskSpaces{{Path: "/disk"}},
-		Refusals: []report.Refusal{{Door: "nbd", Source: "localhost"}},
+		Latencies: report.Latencies{{Path: "/disk"}},
+		Refusals:  []report.Refusal{{Door: "nbd", Source: "localhost"}},
 	}
 	w := httptest.NewRecorder()
 	r.Handler(func() State { return state }).ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))

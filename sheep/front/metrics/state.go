@@ -23,6 +23,8 @@ type State struct {
 	Damage   map[report.DamageClass]int // objects
 	Refusals []report.Refusal
 
+	Latencies report.Latencies
+
 	Members *report.Members
 	Space   *report.Space
 	Disks   *report.DiskSpaces
@@ -50,6 +52,7 @@ func (c stateCollector) Collect(ch chan<- prometheus.Metric) {
 	ifKnown(s.Members, func(m report.Members) { e.raft(m, s.Self) })
 	ifKnown(s.Space, e.space)
 	ifKnown(s.Disks, e.disks)
+	e.latencies(s.Latencies)
 	ifKnown(s.Healing, e.healing)
 	ifKnown(s.Waiting, e.waiting)
 	ifKnown(s.Scrub, e.scrub)
@@ -143,6 +146,13 @@ func (e emitter) space(s report.Space) {
 	e.gauge("store_free_bytes", "Free space of the store.", float64(s.Free))
 	e.gauge("store_near_full_bytes", "With less free space, recovery brings no more copies.", float64(s.NearFull))
 	e.gauge("store_reserve_bytes", "With less free space, the store refuses writes that need space.", float64(s.Reserve))
+}
+
+func (e emitter) latencies(all report.Latencies) {
+	for _, l := range all {
+		e.gauge("store_disk_sync_seconds", "Recent duration of a small synced write to the store directory or to one drive.", l.Sync.Seconds(), "path", l.Path)
+		e.gauge("store_disk_slow", "1 if most of these writes have taken 150 ms, for 15 s.", bit(l.Slow), "path", l.Path)
+	}
 }
 
 func (e emitter) disks(disks report.DiskSpaces) {

@@ -29,13 +29,22 @@ func (p *Peers) Room(ctx context.Context, to Peer) (report.Space, error) {
 	return space, nil
 }
 
-// Disks returns the disks of the peer. The peer looks at every file, so the call is slow.
+// Disks returns the disks of the peer. The peer looks at the files that were written lately.
 func (p *Peers) Disks(ctx context.Context, to Peer) (report.Disks, error) {
 	disks, err := report.Get[report.Disks](0, p.reportSender(ctx, to))
 	if err != nil {
 		return nil, fmt.Errorf("disks of %v: %w", to.Node, err)
 	}
 	return disks, nil
+}
+
+// Report returns a report of the peer about all its volumes.
+func Report[R report.Report](ctx context.Context, p *Peers, to Peer) (R, error) {
+	r, err := report.Get[R](0, p.reportSender(ctx, to))
+	if err != nil {
+		err = fmt.Errorf("report of %v: %w", to.Node, err)
+	}
+	return r, err
 }
 
 // Missing returns the ids for which the peer has no file. It says nothing about the state

@@ -21,6 +21,7 @@ func (Damage) role() sheep.Role      { return sheep.RoleClient }
 func (Disks) role() sheep.Role       { return sheep.RoleClient }
 func (DiskSpaces) role() sheep.Role  { return sheep.RoleClient }
 func (Healing) role() sheep.Role     { return sheep.RoleClient }
+func (Latencies) role() sheep.Role   { return sheep.RoleClient }
 func (Limits) role() sheep.Role      { return sheep.RoleClient }
 func (Members) role() sheep.Role     { return sheep.RoleClient }
 func (Namesakes) role() sheep.Role   { return sheep.RoleClient }

@@ -14,6 +14,7 @@ import (
 
 	"sheepdog/sheep/base/placement"
 	"sheepdog/sheep/rpc/report"
+	"sheepdog/sheep/store/latency"
 	"sheepdog/sheep/store/spare"
 	"sheepdog/sheep/store/storedir"
 	"sheepdog/sheep/store/vfs"
@@ -40,6 +41,8 @@ type Drive struct {
 	retired    atomic.Bool           // the failure is durable
 	awaited    bool                  // the drive is absent since this start, and the replay has not ended
 	closing    sync.Once
+
+	latency latency.Gauge // of the writes of its marker
 
 	Room atomic.Int64 // bytes that writes may take before the next look at the free space
 

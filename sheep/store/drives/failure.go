@@ -35,7 +35,7 @@ const (
 var (
 	// ErrFault marks the faults of one drive that the store outlives.
 	ErrFault     = fmt.Errorf("%w: fault of a disk", sheep.ErrIO)
-	errNoDrive   = fmt.Errorf("%w: no disk of this node works", sheep.ErrIO)
+	errNoDrive   = fmt.Errorf("%w: no disk of this node works: mount them again, and restart the node", sheep.ErrIO)
 	errUnplugged = errors.New("the disk was unplugged")
 )
 
@@ -138,7 +138,7 @@ func (s *Set) GiveUp(d *Drive, err error) error {
 func (s *Set) recordFailures() error {
 	failed := s.MembersWhere(func(d *Drive) bool { return !d.Works() && !d.retired.Load() })
 	if len(s.Working()) == 0 { // the journal keeps its records for the drive that returns
-		return errors.Join(errNoDrive, s.Members()[0].Tripped())
+		return fmt.Errorf("%w (%s: %s)", errNoDrive, s.Members()[0].Path, s.Members()[0].Problem())
 	}
 	for _, d := range failed {
 		s.logFailure(d)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path"
+	"time"
 
 	"sheepdog/sheep/base/placement"
 	"sheepdog/sheep/store/storedir"
@@ -78,7 +79,10 @@ func (s *Set) AdvanceMarkers() error {
 		return nil
 	}
 	work.Each(s.Working(), func(d *Drive) {
-		if err := d.advance(s.list.ID, 0); err != nil && !vfs.IsFull(err) && !vfs.IsShort(err) {
+		began := time.Now()
+		if err := d.advance(s.list.ID, 0); err == nil {
+			d.latency.Add(time.Since(began))
+		} else if !vfs.IsFull(err) && !vfs.IsShort(err) {
 			d.trip(err)
 		}
 	})

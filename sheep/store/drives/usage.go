@@ -90,3 +90,19 @@ func (s *Set) firstWeight(d *Drive) uint64 {
 	}
 	return s.Usage(d, used).Weight()
 }
+
+// Latencies describes the working drives outside the store directory.
+func (s *Set) Latencies() (all report.Latencies) {
+	for _, d := range s.Working() {
+		if !d.IsHome() {
+			all = append(all, d.Latency())
+		}
+	}
+	return all
+}
+
+// Latency says how quickly d writes its marker.
+func (d *Drive) Latency() report.Latency {
+	mean, slow := d.latency.Read()
+	return report.Latency{Path: d.Path, Sync: mean, Slow: slow}
+}

@@ -3,6 +3,7 @@ package fdcache
 import (
 	"cmp"
 	"errors"
+	"maps"
 	"os"
 	"slices"
 	"sync"
@@ -39,6 +40,24 @@ func (s *cachedFS) Open(name string, flag int) (vfs.File, error) {
 	s.cache.add(f)
 	s.cache.trim()
 	return f, nil
+}
+
+// Close also takes the descriptors of the open files, without a sync. Each later call on such a
+// file has the error of FS.Open.
+func (s *cachedFS) Close() error {
+	s.mu.Lock()
+	files := slices.Concat(slices.Collect(maps.Values(s.named))...)
+	s.mu.Unlock()
+	for _, f := range files {
+		f.mu.Lock()
+		if f.fd != nil && !f.closed {
+			s.cache.remove(f)
+			_ = f.fd.Close() // calls that use it end with an error
+			f.fd = nil
+		}
+		f.mu.Unlock()
+	}
+	return s.FS.Close()
 }
 
 func (s *cachedFS) Remove(name string) error {

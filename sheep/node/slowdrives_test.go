@@ -1,0 +1,94 @@
+package node_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"path"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"sheepdog/sheep"
+	"sheepdog/sheep/admin/health"
+	"sheepdog/sheep/node/nodetest"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/report"
+	"sheepdog/sheep/store/vfs"
+	"sheepdog/sheep/store/vfs/vfstest"
+)
+
+// withSlowDrive restarts m with the drives /a and /b. While slow is set, a sync of data in the
+// directory dir of m's disk takes 200 ms.
+func withSlowDrive(m *nodetest.Machine, dir string, slow *atomic.Bool) {
+	m.Stop()
+	m.DiskHook = func(op vfstest.Op, name string) error {
+		if slow.Load() && op == vfstest.OpDataSync && (name == path.Join(dir, ".disk") || dir == "journal" && path.Dir(name) == dir) {
+			time.Sleep(200 * time.Millisecond)
+		}
+		return nil
+	}
+	m.Config.Store.Disks = []string{"/a", "/b"}
+	m.Config.Store.OpenDisk = func(name string) (vfs.FS, error) { return vfstest.Subdisks(vfstest.Hooked(m.Disk, m.DiskHook))(name) }
+	m.Start()
+}
+
+func TestASlowDriveIsNamedAndTakenOutWhileTheCopiesAllow(t *testing.T) {
+	for name, test := range map[string]struct {
+		dir       string
+		copies    uint8
+		slowNodes int
+		named     string // by health, within 30 s
+		out       bool
+	}{
+		"a data drive":                {"a", 2, 1, "/a of node 127.0.0.1:7000", true},
+		"the journal":                 {"journal", 2, 1, "drive /srv/sheep of node 127.0.0.1:7000 is slow", true},
+		"not the last copies":         {"a", 1, 1, "drive /a of node 127.0.0.1:7000 is slow", false},
+		"not the last of three zones": {"journal", 3, 1, "drive /srv/sheep of node 127.0.0.1:7000 is slow", false},
+		"not two at a time":           {"a", 2, 2, "drive /a of node 127.0.0.1:7001 is slow", false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c, ctx := nodetest.New(t, 3), t.Context()
+				var slow atomic.Bool
+				defer slow.Store(false)
+				for _, m := range c.Machines[:test.slowNodes] {
+					withSlowDrive(m, test.dir, &slow)
+				}
+				c.Format(test.copies)
+				admin := c.Machines[2].Admin()
+				vdi, err := admin.NewVDI(ctx, "disk", proto.VDIBody{Size: 16 << 20})
+				for i := range uint32(16) {
+					err = errors.Join(err, admin.Create(ctx, sheep.DataObject(vdi, i), 0, []byte("data"), 0, 0))
+				}
+				if err != nil {
+					t.Fatal(err)
+				}
+				slow.Store(true)
+				time.Sleep(29 * time.Second)
+				if r := health.Diagnose(ctx, admin); r.Level != health.Degraded || !strings.Contains(strings.Join(r.Worst, "\n"), test.named) {
+					t.Errorf("health is %v: %q", r.Level, r.Reasons)
+				}
+				time.Sleep(30 * time.Second)
+				failed := slices.ContainsFunc(c.Machines[0].Store().DiskSpaces(), func(d report.DiskSpace) bool { return d.State == report.DiskFailed })
+				if drained := len(c.View().Drained) > 0; (failed || drained) != test.out || failed && drained {
+					t.Errorf("the drive has failed: %t; the node is drained: %t", failed, drained)
+				}
+				slow.Store(false)
+				c.AwaitRecovery()
+				for i := range uint32(16) {
+					ref := sheep.Ref{ID: sheep.DataObject(vdi, i), Policy: sheep.Replicated(test.copies)}
+					for _, m := range c.Holders(ref) {
+						c.Until("a good copy", func(context.Context) error { return m.Store().Read(ref.ID, 0, make([]byte, 1), 0) })
+						if !bytes.HasPrefix(m.ReadCopy(ref.ID), []byte("data")) {
+							t.Errorf("the copy of %v on %v is wrong", ref.ID, m.Config.Addr)
+						}
+					}
+				}
+			})
+		})
+	}
+}
