@@ -37,7 +37,8 @@ type Config struct {
 	MaxRequest uint32
 
 	// HandshakeTimeout is how long a client may take from connecting to the
-	// first request (30 s). The server's own time does not count.
+	// first request (30 s). The server's own time does not count, and each successful
+	// INFO starts the time anew.
 	HandshakeTimeout time.Duration
 
 	// StallTimeout is how long a client may make no progress within a reply or a payload
@@ -56,7 +57,7 @@ type Config struct {
 const (
 	maxOption  = 64 << 10 // of option data that is looked at
 	skipOption = 1 << 20  // of option data that is read and thrown away
-	maxOptions = 1 << 15  // options in one handshake: a client may ask about each of many exports
+	maxOptions = 1 << 15  // options without a successful INFO between them
 
 	minRequest = 64 << 10 // of MaxRequest
 	minCost    = 1 << 10  // what the smallest request takes out of the budget

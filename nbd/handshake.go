@@ -23,6 +23,7 @@ type options struct {
 	extended   bool // headers have lengths of 64 bits; structured is set, too
 	contexts   contexts
 	contextsOf string // the export they were chosen for
+	count      int    // of the options since the client has last got more time
 }
 
 // handshake negotiates until the client has chosen an export: then c.dev is
@@ -44,7 +45,7 @@ func (c *conn) handshake(ctx context.Context) error {
 	}
 	c.opts.fixed = flags&uint32(flagFixedNewstyle) != 0
 	c.opts.noZeroes = flags&uint32(flagNoZeroes) != 0
-	for range maxOptions {
+	for c.opts.count = 0; c.opts.count < maxOptions; c.opts.count++ {
 		done, err := c.option(ctx)
 		if err == nil && done && !c.srv.chosen(c) { // before the client can know
 			err = errShutdown
@@ -131,6 +132,12 @@ func (c *conn) option(ctx context.Context) (done bool, err error) {
 // lookupTimeout bounds the server's own work on one option. A lookup may have to outlast the
 // expulsion of a node and an election.
 const lookupTimeout = time.Minute
+
+// renew gives the client its whole time and number of options again. A client that lists the
+// exports asks about each one, and the bounds of a handshake must not limit their number.
+func (c *conn) renew() {
+	c.opts.count, c.due = 0, time.Now().Add(c.srv.cfg.HandshakeTimeout)
+}
 
 // excuse extends the client's time for the handshake by the time that the server has taken.
 func (c *conn) excuse(since time.Time) {

@@ -325,6 +325,25 @@ func TestTheServersOwnDelayEndsNoHandshake(t *testing.T) {
 	})
 }
 
+// TestAClientMayAskAboutAnyNumberOfExports does what nbdinfo --list does.
+func TestAClientMayAskAboutAnyNumberOfExports(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newPipes()
+		serveAt(t, twoDisks(), nbd.Config{HandshakeTimeout: 7 * time.Second}, l)
+		c := l.dial(t)
+		c.SetDeadline(time.Time{})
+		c.read(18)
+		c.send(u32(3))
+		for range 100 {
+			time.Sleep(time.Second)
+			c.option(optInfo, ask("a"))
+			c.reply(optInfo, repInfo)
+			c.reply(optInfo, repACK)
+		}
+		c.closed() // a silent client is still cut off
+	})
+}
+
 func TestHalfOpenHandshakesDoNotKeepClientsOut(t *testing.T) {
 	s := serve(t, twoDisks(), nbd.Config{MaxConns: 8})
 	old := s.open(t, "a", simple)

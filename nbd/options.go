@@ -226,6 +226,7 @@ func (c *conn) infoOption(ctx context.Context, data []byte) {
 		return
 	}
 	c.describe(optInfo, a, info)
+	c.renew()
 }
 
 func (c *conn) stat(ctx context.Context, name string) (Info, error) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/base/block"
 	"sheepdog/sheep/base/units"
+	"sheepdog/sheep/base/wait"
 	"sheepdog/sheep/front/metrics"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/volume/blockdev"
@@ -32,19 +34,25 @@ func (e nbdExports) List(ctx context.Context) ([]nbd.Export, error) {
 	if err := e.parts.Cluster.View().Serving(); err != nil {
 		return nil, withErrno(fmt.Errorf("list the volumes: %w", err))
 	}
-	var list []nbd.Export
-	for _, v := range e.list(e.only) {
-		h, err := inode.ReadHeader(ctx, e.host, v)
-		if errors.Is(err, sheep.ErrNoObject) || err == nil && h.Name == "" {
-			continue // deleted meanwhile
-		}
-		if err != nil {
-			return nil, fmt.Errorf("list volume %s: %w", v.Name, err)
-		}
-		list = append(list, nbd.Export{Name: exportName(v, h.Tag), Description: describe(v, h)})
+	vdis := e.list(e.only)
+	list, indexes := make([]nbd.Export, len(vdis)), make([]int, len(vdis))
+	for i := range indexes {
+		indexes[i] = i
 	}
-	return list, nil
+	err := wait.Each(indexes, listWidth, func(i int) error {
+		switch h, err := inode.ReadHeader(ctx, e.host, vdis[i]); {
+		case err == nil && h.Name != "":
+			list[i] = nbd.Export{Name: exportName(vdis[i], h.Tag), Description: describe(vdis[i], h)}
+		case err != nil && !errors.Is(err, sheep.ErrNoObject):
+			return fmt.Errorf("list volume %s: %w", vdis[i].Name, err)
+		}
+		return nil
+	})
+	return slices.DeleteFunc(list, func(e nbd.Export) bool { return e.Name == "" }), err // deleted meanwhile
 }
+
+// listWidth is how many inodes List reads at a time.
+const listWidth = 16
 
 // Stat says what a client would get, without opening anything.
 func (e nbdExports) Stat(ctx context.Context, name string) (nbd.Info, error) {
