@@ -13,6 +13,7 @@ const (
 	KindNBD       = "nbd"
 	KindVhostUser = "vhost-user"
 	KindSheepfs   = "sheepfs"
+	KindLibrary   = "library"
 	KindCommand   = "dog"
 )
 
@@ -48,6 +49,10 @@ func (i Initiator) Is(other Initiator) bool {
 	}
 	return i.Machine == other.Machine
 }
+
+// FailsOver reports whether the client uses package failover. It keeps its map in memory, and
+// closes a connection whenever it changes its sheep.
+func (i Initiator) FailsOver() bool { return i.Kind == KindSheepfs || i.Kind == KindLibrary }
 
 // Exact reports whether no other client of the machine can have this identity.
 func (i Initiator) Exact() bool { return i.Token != 0 || i.Name != "" || i.Process.PID != 0 }

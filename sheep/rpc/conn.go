@@ -61,6 +61,11 @@ func DialAs(ctx context.Context, addr string, as auth.Credentials) (*Conn, error
 	if err != nil {
 		return nil, fmt.Errorf("%w: connect to %s: %w", sheep.ErrNetwork, addr, err)
 	}
+	return Open(ctx, nc, addr, as)
+}
+
+// Open is DialAs for a connection that the caller has made to addr. It closes nc after an error.
+func Open(ctx context.Context, nc net.Conn, addr string, as auth.Credentials) (*Conn, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, proofTimeout, syscall.ETIMEDOUT)
 	defer cancel()
 	secured, _, err := as.Prove(ctx, nc)

@@ -58,7 +58,7 @@ func (p *endpoint) leave() { p.once.Do(func() { close(p.left) }) }
 
 // endpoint returns the current endpoint, and waits if there is none. The caller calls
 // done when its request has ended.
-func (f *Client) endpoint(ctx context.Context) (*endpoint, error) {
+func (f *Client) endpoint(ctx context.Context, failFast bool) (*endpoint, error) {
 	if p := f.current(); p != nil {
 		return p, nil
 	}
@@ -72,7 +72,7 @@ func (f *Client) endpoint(ctx context.Context) (*endpoint, error) {
 			return p, nil
 		}
 		var failed <-chan struct{}
-		if f.cfg.FailFast {
+		if failFast {
 			failed = next.failed
 			signal(f.wake)
 		}

@@ -29,6 +29,10 @@ type Config struct {
 	// FailFast suits requests of administration. A request fails after one round of
 	// attempts to connect, and a sheep that waits for its cluster may answer so.
 	FailFast bool
+
+	// Library makes the cluster show the holder of the locks as a library, and not as sheepfs.
+	Library bool
+
 	// Dial connects to a sheep; rpc.Dial if nil.
 	Dial func(ctx context.Context, addr string) (*rpc.Conn, error)
 
@@ -122,8 +126,13 @@ func (f *Client) Close() error {
 }
 
 // Ready waits for a sheep as a request does.
-func (f *Client) Ready(ctx context.Context) error {
-	p, err := f.endpoint(ctx)
+func (f *Client) Ready(ctx context.Context) error { return f.ready(ctx, f.cfg.FailFast) }
+
+// Reach is Ready, but fails after one round of attempts to connect.
+func (f *Client) Reach(ctx context.Context) error { return f.ready(ctx, true) }
+
+func (f *Client) ready(ctx context.Context, failFast bool) error {
+	p, err := f.endpoint(ctx, failFast)
 	if err == nil {
 		p.done()
 	}
@@ -172,7 +181,7 @@ func (f *Client) do(ctx context.Context, c change, h proto.Header, payload, into
 		defer f.noteInFlight(&c)()
 	}
 	for attempt := 1; ; attempt++ {
-		p, err := f.endpoint(ctx)
+		p, err := f.endpoint(ctx, f.cfg.FailFast)
 		if err != nil {
 			return proto.Response{}, nil, err
 		}

@@ -77,7 +77,7 @@ func (f *Client) Lock(ctx context.Context, name string) (*Lock, error) {
 // takeLock takes the lock and registers it for renewal after a failover.
 func (f *Client) takeLock(ctx context.Context, name string) (*Lock, error) {
 	writer := rand.Uint64() | 1
-	h, data := lockRequest(writer), proto.AppendLookup(nil, name, "")
+	h, data := f.lockRequest(writer), proto.AppendLookup(nil, name, "")
 	c := f.prepare(nil, h, data)
 	c.repeat = true
 	resp, _, err := f.do(ctx, c, h, data, nil)
@@ -110,9 +110,9 @@ func named(op proto.Opcode) proto.Header {
 
 // lockRequest returns the header of the request for a lock that ends with the
 // connection.
-func lockRequest(writer uint64) proto.Header {
+func (f *Client) lockRequest(writer uint64) proto.Header {
 	h := named(proto.OpLockVDI)
-	h.Body = proto.VDIBody{Type: proto.LockSession, Size: writer}.Body()
+	h.Body = proto.VDIBody{Type: proto.LockSession, Size: writer, Library: f.cfg.Library}.Body()
 	return h
 }
 
@@ -293,10 +293,10 @@ func (l *Lock) take(ctx context.Context, p *endpoint) error {
 	if status.Tenure.Writer != l.writer && status.Tenure.Since != 0 {
 		return sheep.ErrVDILocked // even if the other client has closed the disk again
 	}
-	head, err := ask(lockRequest(l.writer), data)
+	head, err := ask(l.failover.lockRequest(l.writer), data)
 	if errors.Is(err, sheep.ErrVDILocked) && status.Tenure.Writer == l.writer && len(status.Holders) > 0 {
 		if _, err = ask(releaseRequest(vdi, l.writer), nil); err == nil {
-			head, err = ask(lockRequest(l.writer), data)
+			head, err = ask(l.failover.lockRequest(l.writer), data)
 		}
 	}
 	if err != nil {

@@ -57,7 +57,7 @@ func (o Order) names(r *record) bool {
 // check returns why the order cannot be carried out on d, or nil.
 func (o Order) check(d *diskRecords) error {
 	known := func(rule sheep.MachineRule) bool { return rule.Machine == o.machine() }
-	cachesMap := func(r *record) bool { return r.client.Kind == sheep.KindNative || r.client.Kind == sheep.KindSheepfs }
+	cachesMap := func(r *record) bool { return r.client.Kind == sheep.KindNative || r.client.FailsOver() }
 	switch o.Order {
 	case sheep.OrderAllow, sheep.OrderDetach:
 		if o.machine().IsValid() && (len(d.machines) < maxMachines || slices.ContainsFunc(d.machines, known)) {

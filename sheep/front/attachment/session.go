@@ -265,7 +265,7 @@ func (s *Session) Close(ctx context.Context, left bool) error {
 // has only read speaks for its client only if no other program can have the same identity.
 func (s *Session) sighting(left bool) access.Sighting {
 	f := s.client.farewell(s)
-	left = left && s.writer.Client.Kind != sheep.KindSheepfs // it closes a connection at each failover
+	left = left && !s.writer.Client.FailsOver()
 	ends := left && f.flushed && (s.wrote.Load() && f.lastWriter || f.last && s.writer.Client.Exact())
 	switch {
 	case ends && !f.failed:

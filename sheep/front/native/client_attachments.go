@@ -100,7 +100,7 @@ func (o *clientOps) lockingClient(r *Request, b proto.VDIBody) sheep.Initiator {
 	who := sheep.Initiator{Machine: access.MachineOf(r.Caller.Client, o.Hello.Node)}
 	switch b.Type {
 	case proto.LockSession:
-		who.Kind, who.Token, who.Process = sheep.KindSheepfs, b.Size, attachment.ProcessOf(r.conn.nc)
+		who.Kind, who.Token, who.Process = b.SessionKind(), b.Size, attachment.ProcessOf(r.conn.nc)
 	case proto.LockCommand:
 		who.Kind = sheep.KindCommand
 	default:

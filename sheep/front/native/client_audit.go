@@ -14,8 +14,11 @@ import (
 // event describes what the client of r has done to a disk. The caller has not answered r yet.
 func (r *Request) event(action audit.Action, name string, id sheep.VDIID, err error, details ...any) audit.Event {
 	client := r.Caller.Client
-	if r.Header.Flags.Has(proto.FlagSheepfs) || r.Header.Op == proto.OpLockVDI && proto.DecodeVDIBody(r.Header.Body).Type == proto.LockSession {
+	switch b := proto.DecodeVDIBody(r.Header.Body); {
+	case r.Header.Flags.Has(proto.FlagSheepfs):
 		client.Kind = sheep.KindSheepfs
+	case r.Header.Op == proto.OpLockVDI && b.Type == proto.LockSession:
+		client.Kind = b.SessionKind()
 	}
 	return audit.Event{Action: action, Name: name, VDI: id, Client: client, Details: append(r.conn.identity(), details...), Err: err}
 }

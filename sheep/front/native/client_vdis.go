@@ -135,7 +135,7 @@ func (o *clientOps) lockRequest(r *Request) (want cluster.LockRequest, err error
 	case proto.LockShared:
 		want.Shared = true
 	case proto.LockSession:
-		want.Client.Kind = sheep.KindSheepfs // the only user of this type
+		want.Client.Kind = b.SessionKind()
 		want.Writer = b.Size
 		want.Session = r.Session.number(o.Cluster.Locks().NewSession)
 	case proto.LockCommand:

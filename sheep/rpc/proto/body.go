@@ -91,7 +91,8 @@ const (
 //	    15     1  block size shift
 //	    16     4  snapshot id; of NEW_VDI non-zero to take a snapshot
 //	    20     4  lock type
-//	    24     8  padding
+//	    24     1  with LockSession: 1 if the client is package client, and not sheepfs
+//	    25     7  padding
 type VDIBody struct {
 	Size        uint64
 	Base        sheep.VDIID
@@ -101,6 +102,15 @@ type VDIBody struct {
 	BlockShift  uint8
 	SnapID      uint32
 	Type        LockType
+	Library     bool
+}
+
+// SessionKind returns the kind of the client that asks for a LockSession.
+func (v VDIBody) SessionKind() string {
+	if v.Library {
+		return sheep.KindLibrary
+	}
+	return sheep.KindSheepfs
 }
 
 // DecodeVDIBody decodes b.
@@ -115,6 +125,7 @@ func DecodeVDIBody(b [32]byte) VDIBody {
 		BlockShift:  b[15],
 		SnapID:      le.Uint32(b[16:]),
 		Type:        LockType(le.Uint32(b[20:])),
+		Library:     LockType(le.Uint32(b[20:])) == LockSession && b[24] == 1,
 	}
 }
 
@@ -126,6 +137,9 @@ func (v VDIBody) Body() (b [32]byte) {
 	b[12], b[13], b[14], b[15] = v.Copies, v.CopyPolicy, v.StorePolicy, v.BlockShift
 	le.PutUint32(b[16:], v.SnapID)
 	le.PutUint32(b[20:], uint32(v.Type))
+	if v.Library {
+		b[24] = 1
+	}
 	return b
 }
 
