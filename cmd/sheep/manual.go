@@ -15,6 +15,14 @@ Under systemd it reports its start to $NOTIFY_SOCKET.`
 
 // generate carries out --generate.
 func generate(_ *parser, kind string) error {
+	text, err := describe().Generate(kind)
+	if err != nil {
+		return refuse("sheep: %v", err)
+	}
+	return &exit{stdout: text}
+}
+
+func describe() manual.Program {
 	p := manual.Program{
 		Name: progName, Version: sheep.Version(), Summary: "the daemon of Sheepdog, a distributed block store",
 		Synopsis: []string{"sheep [OPTION]... [PATH]"}, Description: description,
@@ -33,9 +41,5 @@ func generate(_ *parser, kind string) error {
 	for _, o := range options() {
 		p.Options = append(p.Options, manual.Option{Letter: o.letter, Name: o.name, Argument: o.set != nil, About: o.about, Detail: o.detail})
 	}
-	text, err := p.Generate(kind)
-	if err != nil {
-		return refuse("sheep: %v", err)
-	}
-	return &exit{stdout: text}
+	return p
 }

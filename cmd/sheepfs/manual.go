@@ -15,6 +15,14 @@ sheepfs connects to one sheep, and changes to another one if that sheep fails.`
 
 // generate carries out --generate. The result is a *usageError.
 func generate(flags *pflag.FlagSet, kind string) error {
+	text, err := describe(flags).Generate(kind)
+	if err != nil {
+		return wrong("%v", err)
+	}
+	return &usageError{text: text, help: true}
+}
+
+func describe(flags *pflag.FlagSet) manual.Program {
 	p := manual.Program{
 		Name: progName, Version: sheep.Version(), Summary: "mount a Sheepdog cluster", Description: description,
 		Synopsis: []string{"sheepfs [OPTION]... [HOST:PORT] MOUNTPOINT", "mount -t sheepfs HOST:PORT MOUNTPOINT [-o OPTIONS]"},
@@ -26,9 +34,5 @@ func generate(flags *pflag.FlagSet, kind string) error {
 		}
 		p.Options = append(p.Options, o)
 	})
-	text, err := p.Generate(kind)
-	if err != nil {
-		return wrong("%v", err)
-	}
-	return &usageError{text: text, help: true}
+	return p
 }

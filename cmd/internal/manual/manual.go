@@ -112,16 +112,21 @@ func (w *page) items(items ...Item) {
 
 func (w *page) options(options []Option) {
 	for _, o := range options {
-		term := strings.Join(o.spellings(), ", ")
-		if o.Argument {
-			term += " VALUE"
-		}
-		w.items(Item{term, o.About})
+		w.items(Item{o.Term(), o.About})
 		if o.Detail != "" {
 			w.WriteString(".IP\n")
 			w.verbatim(o.Detail)
 		}
 	}
+}
+
+// Term returns how a manual names the option, such as "-p, --port VALUE".
+func (o Option) Term() string {
+	term := strings.Join(o.spellings(), ", ")
+	if o.Argument {
+		term += " VALUE"
+	}
+	return term
 }
 
 func (o Option) spellings() []string {

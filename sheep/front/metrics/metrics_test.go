@@ -21,7 +21,7 @@ import (
 	"sheepdog/sheep/rpc/report"
 )
 
-var update = flag.Bool("update", false, "rewrite testdata")
+var update = flag.Bool("update", false, "rewrite the reference page")
 
 // scrape returns the metrics of a node that has every feature.
 func scrape(r *Recorder) string {
@@ -38,6 +38,16 @@ func scrape(r *Recorder) string {
 	return w.Body.String()
 }
 
+const referenceHead = `<!-- TestTheListOfMetrics writes this page when it runs with -update. Do not edit it. -->
+# Metrics
+
+Each node serves these metrics, and those of Go's runtime and of its process. A metric that the node does not know at
+present is absent. [Monitoring](../guides/monitoring.md) says how to collect them.
+
+| metric | labels | type | meaning |
+|---|---|---|---|
+`
+
 func TestTheListOfMetrics(t *testing.T) {
 	r := NewRecorder()
 	r.Client(Request{VDI: "disk"})
@@ -47,24 +57,24 @@ func TestTheListOfMetrics(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var got []byte
+	got := []byte(referenceHead)
 	for _, name := range slices.Sorted(maps.Keys(families)) {
 		if f := families[name]; strings.HasPrefix(name, prefix) {
 			var labels []string
 			for _, l := range f.Metric[0].Label {
 				labels = append(labels, l.GetName())
 			}
-			got = fmt.Appendf(got, "%s{%s} %s\n\t%s\n", name, strings.Join(labels, ","), strings.ToLower(f.GetType().String()), f.GetHelp())
+			got = fmt.Appendf(got, "| `%s` | %s | %s | %s |\n", name, strings.Join(labels, ", "), strings.ToLower(f.GetType().String()), f.GetHelp())
 		}
 	}
-	const golden = "testdata/metrics.txt"
+	const golden = "../../../docs/reference/metrics.md"
 	if *update {
 		if err := os.WriteFile(golden, got, 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if want, err := os.ReadFile(golden); err != nil || string(got) != string(want) {
-		t.Errorf("the metrics differ from %s (%v); got:\n%s", golden, err, got)
+		t.Errorf("%s is out of date: run the tests of this package with -update", golden)
 	}
 }
 
