@@ -5,6 +5,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/store/journal"
+	"sheepdog/sheep/store/objfile"
 )
 
 // The journal turns scattered writes into sequential ones, at the price of writing them
@@ -134,4 +135,42 @@ func (wr *writer) logOverlap(o *object, w *sheep.Write) error {
 		o.assumeRecordsUpTo(seq)
 	}
 	return nil
+}
+
+// Left to the kernel, a stream waits in the page cache until its flush. The drive then idles while
+// the client writes, and the client while the drive does. Every creation of an object also waits
+// behind that backlog. So the store starts the write-back of a large write at once. The pages stay
+// cached, which O_DIRECT would not do.
+
+const (
+	minWriteback  = 256 << 10 // bytes; smaller writes would cost the drive more requests than they save time
+	maxWritebacks = 64        // that wait for their start
+)
+
+// A writeback is a range that the drive should begin to write.
+type writeback struct {
+	file   *objfile.File
+	off, n int64
+}
+
+// startWriteback never waits, because the kernel blocks the call while the drive's queue is full.
+func (wr *writer) startWriteback(f *objfile.File, w *sheep.Write) {
+	if len(w.Data) < minWriteback {
+		return
+	}
+	select {
+	case wr.writebacks <- writeback{f, int64(w.Off), int64(len(w.Data))}:
+	default: // the drive is busy already
+	}
+}
+
+func (wr *writer) writebackLoop(stop <-chan struct{}) {
+	for {
+		select {
+		case <-stop:
+			return
+		case w := <-wr.writebacks:
+			_ = w.file.StartWriteback(w.off, w.n) // the file may be closed, and its sync reports a failure
+		}
+	}
 }

@@ -136,6 +136,7 @@ func (s *Store) startJobs() {
 	s.jobs.Go(s.syncer.measureLoop)
 	s.jobs.Go(func() { s.overlays.Run(s.jobs.Stopping()) })
 	s.jobs.Go(func() { s.trash.Run(s.jobs.Stopping()) })
+	s.jobs.Go(func() { s.writebackLoop(s.jobs.Stopping()) })
 	s.jobs.Go(s.failureLoop)
 	s.jobs.Go(s.moveLoop)
 	s.jobs.Go(s.objects.lazy.run)

@@ -82,6 +82,7 @@ func (s *Store) wire(files *objfile.Factory) *replayer {
 	s.writer = &writer{
 		dir: s.dir, journal: s.journal, drives: s.drives, files: files, space: s.space, table: s.table,
 		syncer: s.syncer, objects: s.objects, cloner: cloner,
+		writebacks: make(chan writeback, maxWritebacks),
 	}
 	s.strips = &strips{
 		journal: s.journal, drives: s.drives, staging: s.bad.staging, space: s.space, table: s.table, bad: s.bad,

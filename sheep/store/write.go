@@ -35,7 +35,8 @@ type writer struct {
 	objects *objects
 	cloner  *cloner
 
-	writes [251]vdiWrites
+	writes     [251]vdiWrites
+	writebacks chan writeback // see direct.go; never closed
 }
 
 // Write changes the whole copy of id in epoch. With w.Create it makes the copy, size bytes
@@ -153,6 +154,7 @@ func (wr *writer) applyInPlace(o *object, w *sheep.Write, direct bool) error {
 	if err := o.file.Overlay.WriteOut(); err != nil || w.Durable {
 		return err
 	}
+	wr.startWriteback(o.file, w)
 	return wr.logOverlap(o, w)
 }
 

@@ -263,3 +263,31 @@ func TestAPowerCutAfterABulkSync(t *testing.T) {
 		})
 	}
 }
+
+func TestOnlyLargeDeferredWritesStartTheirWriteback(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var started atomic.Int32
+		stuck, cfg, id := make(chan struct{}), small, sheep.DataObject(1, 0)
+		cfg.FS = vfstest.Hooked(vfstest.NewMemory(1<<40), func(op vfstest.Op, _ string) error {
+			if op == vfstest.OpWriteback {
+				started.Add(1)
+				<-stuck
+			}
+			return nil
+		})
+		s := openStore(t, "", cfg)
+		defer closeStore(t, s, true)
+		defer close(stuck)
+		write(t, s, id, 1, sheep.Write{Create: true})
+		write(t, s, id, 1, sheep.Write{Data: filled(1, 128<<10)})
+		write(t, s, id, 1, sheep.Write{Data: filled(2, 1<<20), Durable: true})
+		synctest.Wait()
+		before := started.Load()
+		for range 100 { // none of them waits for the full queue of the drive
+			write(t, s, id, 1, sheep.Write{Data: filled(3, 256<<10)})
+		}
+		if synctest.Wait(); before != 0 || started.Load() != 1 {
+			t.Errorf("%d write-backs began before the large deferred writes and %d after them, want 0 and 1", before, started.Load())
+		}
+	})
+}

@@ -142,6 +142,10 @@ func (f *file) Sync() error     { return f.sync(vfs.File.Sync) }
 func (f *file) DataSync() error { return f.sync(vfs.File.DataSync) }
 func (f *file) Forget() error   { return f.use(look, vfs.File.Forget) }
 
+func (f *file) StartWriteback(off, n int64) error {
+	return f.use(look, func(fd vfs.File) error { return fd.StartWriteback(off, n) })
+}
+
 func (f *file) ReadAt(p []byte, off int64) (n int, err error) {
 	err = f.use(look, func(fd vfs.File) error { n, err = fd.ReadAt(p, off); return err })
 	return n, err

@@ -234,6 +234,11 @@ func (f osFile) Forget() error {
 	return f.control("fadvise64", func(fd int) error { return unix.Fadvise(fd, 0, 0, unix.FADV_DONTNEED) })
 }
 
+func (f osFile) StartWriteback(off, n int64) error {
+	// With a flag that waits, the call would take the error of a write-back from the next sync.
+	return f.control("sync_file_range", func(fd int) error { return unix.SyncFileRange(fd, off, n, unix.SYNC_FILE_RANGE_WRITE) })
+}
+
 // writeZeroes stands in for punching a hole where the disk cannot do it.
 func writeZeroes(f File, off, n int64) error {
 	size, err := f.Size()

@@ -98,6 +98,9 @@ type File interface {
 	// Forget advises the kernel to drop the file's clean pages, so the next read reaches
 	// the disk.
 	Forget() error
+	// StartWriteback advises the kernel to begin writing n bytes at off to the drive. That makes
+	// nothing durable, and the next sync still reports a failure.
+	StartWriteback(off, n int64) error
 	// Sync makes content, size and attributes durable.
 	Sync() error
 	// DataSync makes content and size durable.

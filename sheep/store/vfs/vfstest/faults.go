@@ -7,21 +7,22 @@ type Op string
 
 // The calls that pass a hook.
 const (
-	OpOpen     Op = "open"
-	OpList     Op = "list"
-	OpMkdir    Op = "mkdir"
-	OpRemove   Op = "remove"
-	OpRename   Op = "rename"
-	OpSyncDir  Op = "syncdir"
-	OpSyncAll  Op = "syncall"
-	OpWrite    Op = "write"
-	OpTruncate Op = "truncate"
-	OpPunch    Op = "punch"
-	OpSync     Op = "sync"
-	OpDataSync Op = "datasync"
-	OpSetAttr  Op = "setattr"
-	OpUsed     Op = "used"
-	OpRead     Op = "read"
+	OpOpen      Op = "open"
+	OpList      Op = "list"
+	OpMkdir     Op = "mkdir"
+	OpRemove    Op = "remove"
+	OpRename    Op = "rename"
+	OpSyncDir   Op = "syncdir"
+	OpSyncAll   Op = "syncall"
+	OpWrite     Op = "write"
+	OpTruncate  Op = "truncate"
+	OpPunch     Op = "punch"
+	OpSync      Op = "sync"
+	OpDataSync  Op = "datasync"
+	OpSetAttr   Op = "setattr"
+	OpUsed      Op = "used"
+	OpWriteback Op = "writeback"
+	OpRead      Op = "read"
 )
 
 // Hooked returns fs with hook called before each of the calls above, with the
@@ -128,6 +129,13 @@ func (h *hookedFile) Punch(off, n int64) error {
 		return err
 	}
 	return h.File.Punch(off, n)
+}
+
+func (h *hookedFile) StartWriteback(off, n int64) error {
+	if err := h.hook(OpWriteback, h.name); err != nil {
+		return err
+	}
+	return h.File.StartWriteback(off, n)
 }
 
 func (h *hookedFile) Sync() error {

@@ -599,6 +599,9 @@ func (f *memoryFile) Shared() (bool, error) { return false, nil }
 
 func (f *memoryFile) Forget() error { return nil }
 
+// StartWriteback does nothing: a crash keeps any part of the unsynced writes in any case.
+func (f *memoryFile) StartWriteback(_, _ int64) error { return nil }
+
 func (f *memoryFile) Sync() error { return f.sync(true) }
 
 func (f *memoryFile) DataSync() error { return f.sync(false) }
