@@ -257,7 +257,7 @@ func (dm *driveManager) closeFailed() {
 	}
 }
 
-// closeLost closes the file of an object if it is on the failed drive k.
+// closeLost closes the file of an object if it is on the failed drive d.
 func (dm *driveManager) closeLost(id sheep.ObjectID, d *drives.Drive) {
 	t := dm.table
 	o, _ := t.acquire(id)

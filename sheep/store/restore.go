@@ -166,7 +166,7 @@ func (rp *replayer) saveBacklogs(horizons map[sheep.ObjectID]horizon) error {
 	return nil
 }
 
-// applyBacklog brings the files of k up to date, and removes its backlog. No file of k may
+// applyBacklog brings the files of d up to date, and removes its backlog. No file of d may
 // be open. An object turns bad if its file has an I/O error.
 func (rp *replayer) applyBacklog(d *drives.Drive) error {
 	return rp.drives.ApplyBacklog(d, func(id sheep.ObjectID, p drives.Part, epoch sheep.Epoch) error {

@@ -263,7 +263,7 @@ func (t *table) forget() {
 	t.intents.Clear()
 }
 
-// eachOpenOn calls fn, under mu, with the objects that have an open file on k.
+// eachOpenOn calls fn, under mu, with the objects that have an open file on d.
 func (t *table) eachOpenOn(d *drives.Drive, fn func(*object)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -225,7 +225,7 @@ func (tr *trasher) PurgeTrash(keys []TrashKey) error {
 	return nil
 }
 
-// drainTrash moves the trash off k while k is draining. It drops what it cannot move,
+// drainTrash moves the trash off d while d is draining. It drops what it cannot move,
 // because the trash always yields to a lack of space.
 func (tr *trasher) drainTrash(d *drives.Drive) {
 	for _, e := range tr.trash.On(d) {

@@ -59,7 +59,7 @@ func (a *assembler) adoptDrive(name string) error {
 	return cmp.Or(a.drives.weigh(d), a.drives.enrol(d))
 }
 
-// usedBefore reports whether either implementation has prepared k for objects.
+// usedBefore reports whether either implementation has prepared d for objects.
 func (d *Drive) usedBefore() (bool, error) { return d.FS.Exists(path.Join(d.root, storedir.StaleDir)) }
 
 // checkHomeOfC returns an error if C Sheepdog has kept the objects on other drives.

@@ -65,7 +65,7 @@ func (a *assembler) assemble(last storedir.LastUse, latest sheep.Epoch) error {
 	return nil
 }
 
-// setUp locks k and makes its missing directories.
+// setUp locks d and makes its missing directories.
 func (s *Set) setUp(d *Drive) (err error) {
 	if !d.IsHome() {
 		if d.lock, err = d.FS.Lock(markerFile); err != nil {
@@ -116,7 +116,7 @@ func (a *assembler) assembleListed(latest sheep.Epoch) error {
 	return a.drives.AdvanceMarkers()
 }
 
-// Configured returns the paths of Config.Disks that the operator has not unplugged.
+// Configured returns the paths of Config.Paths that the operator has not unplugged.
 func (s *Set) Configured() []string {
 	return slices.DeleteFunc(Distinct(s.cfg.Paths), func(name string) bool { return slices.Contains(s.list.Unplugged, name) })
 }
@@ -163,7 +163,7 @@ func (a *assembler) assembleOne(name string, latest sheep.Epoch) error {
 	return nil
 }
 
-// recognise returns the failed or former member that the marker of k names, and gives k its identity.
+// recognise returns the failed or former member that the marker of d names, and gives d its identity.
 func (s *Set) recognise(d *Drive) (*Drive, error) {
 	m, backup, err := d.readMarker()
 	was := s.memberOrFormer(m.number)
@@ -192,7 +192,7 @@ func (s *Set) recognise(d *Drive) (*Drive, error) {
 	return was, nil
 }
 
-// reconcile durably removes the files of k that the catalog does not name. A crash leaves
+// reconcile durably removes the files of d that the catalog does not name. A crash leaves
 // them behind, and so does the absence of the drive. With adopt it keeps those of unknown
 // objects: a crash has interrupted their creation or their removal.
 func (s *Set) reconcile(d *Drive, adopt bool, latest sheep.Epoch) error {

@@ -62,7 +62,7 @@ func deadDrive(err error) *Drive {
 // IsHome reports whether d lies in the store directory.
 func (d *Drive) IsHome() bool { return d.root == storedir.ObjectDir }
 
-// Private returns the name that one of our own directories has on k.
+// Private returns the name that one of our own directories has on d.
 func (d *Drive) Private(dir string) string {
 	if d.IsHome() {
 		return dir
@@ -70,7 +70,7 @@ func (d *Drive) Private(dir string) string {
 	return "." + dir
 }
 
-// Active reports whether k takes new files.
+// Active reports whether d takes new files.
 func (d *Drive) Active() bool { return d.Works() && !d.draining.Load() }
 
 // Draining reports whether the operator has unplugged d, and its objects move to other drives.
@@ -97,7 +97,7 @@ func (d *Drive) ReportedState() report.DiskState {
 	return report.DiskActive
 }
 
-// Problem tells the operator why k has failed, or cannot be drained. It is empty otherwise.
+// Problem tells the operator why d has failed, or cannot be drained. It is empty otherwise.
 func (d *Drive) Problem() string {
 	if err := cmp.Or(d.failure.Load(), d.stuck.Load()); err != nil {
 		return strings.Replace((*err).Error(), ErrFault.Error()+": ", "", 1)

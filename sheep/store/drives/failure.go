@@ -47,7 +47,8 @@ func Fault(cause error) error {
 	return fmt.Errorf("%w: %v", ErrFault, cause)
 }
 
-// Classify classifies an error of the file system. Callers take sheep.ErrIO for a damaged
+// Classify gives an error of the file system its error of package sheep.
+// Callers take sheep.ErrIO for a damaged
 // copy, so a lack of space, descriptors or memory must map to another error.
 func Classify(err error) error {
 	switch {
@@ -124,7 +125,7 @@ func (b *breaker) NotMissing(err error) error {
 	return fmt.Errorf("%w: %v", sheep.ErrIO, err)
 }
 
-// GiveUp fails k unless err is nil. It returns err only if the store cannot outlive k.
+// GiveUp fails d unless err is nil. It returns err only if the store cannot outlive d.
 func (s *Set) GiveUp(d *Drive, err error) error {
 	if err == nil || !s.Several() {
 		return err

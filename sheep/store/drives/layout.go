@@ -24,7 +24,7 @@ func (s *Set) SetLayout(layout string) error {
 	return nil
 }
 
-// makeDirs durably makes the directories of the layout on k.
+// makeDirs durably makes the directories of the layout on d.
 func (s *Set) makeDirs(d *Drive) error {
 	for _, dir := range append([]string{d.root, path.Join(d.root, storedir.StaleDir)}, d.objectDirs(s.tree.Load())...) {
 		if err := d.FS.Mkdir(dir); err != nil {
@@ -48,7 +48,7 @@ func (d *Drive) probeAttr() error {
 	return errors.Join(err, f.Close(), d.FS.Remove(name))
 }
 
-// sweepDrive is sweep for the object directories of k. It also makes the names durable that
+// sweepDrive is sweep for the object directories of d. It also makes the names durable that
 // a killed process has left unsynced.
 func (s *Set) sweepDrive(d *Drive) (err error) {
 	for _, dir := range append(d.objectDirs(s.tree.Load()), path.Join(d.root, storedir.StaleDir)) {

@@ -50,7 +50,7 @@ func (s *Set) saveList() error {
 	return s.dir.SaveJSON(storedir.ListFile, s.list)
 }
 
-// addMember makes k a member, in place of the failed drive that has its number.
+// addMember makes d a member, in place of the failed drive that has its number.
 func (s *Set) addMember(d *Drive) {
 	s.listMu.Lock()
 	defer s.listMu.Unlock()
@@ -62,7 +62,7 @@ func (s *Set) addMember(d *Drive) {
 	s.list.Unplugged = slices.DeleteFunc(s.list.Unplugged, func(name string) bool { return name == d.Path })
 }
 
-// dropMember ends the membership of k. The list remembers a failed drive, which still has files.
+// dropMember ends the membership of d. The list remembers a failed drive, which still has files.
 func (s *Set) dropMember(d *Drive) {
 	s.listMu.Lock()
 	defer s.listMu.Unlock()

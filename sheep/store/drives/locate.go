@@ -68,7 +68,7 @@ func (d *Drive) objectDirs(tree bool) []string {
 
 func hexByte(b byte) string { return hex.EncodeToString([]byte{b}) }
 
-// PathOn returns the name of a part of an object on k.
+// PathOn returns the name of a part of an object on d.
 func (s *Set) PathOn(d *Drive, id sheep.ObjectID, p Part) string {
 	switch kind := id.Kind(); {
 	case !s.tree.Load():
@@ -79,7 +79,7 @@ func (s *Set) PathOn(d *Drive, id sheep.ObjectID, p Part) string {
 	return path.Join(d.root, hexByte(byte(id.VDI())), p.Name(id))
 }
 
-// eachFile calls fn for the object files on k, until it returns an error.
+// eachFile calls fn for the object files on d, until it returns an error.
 func (s *Set) eachFile(d *Drive, fn func(sheep.ObjectID, Part) error) error {
 	for _, dir := range d.objectDirs(s.tree.Load()) {
 		names, err := d.FS.List(dir)

@@ -89,7 +89,7 @@ func (s *Set) AdvanceMarkers() error {
 	return s.saveList()
 }
 
-// weigh gives k its place on the ring. It records the weight of a drive that has none yet.
+// weigh gives d its place on the ring. It records the weight of a drive that has none yet.
 func (s *Set) weigh(d *Drive) error {
 	le := binary.LittleEndian
 	b, err := d.FS.DirAttr(d.root, weightAttr)

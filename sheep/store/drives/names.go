@@ -14,7 +14,7 @@ import (
 // their copies. So every store keeps a catalog, and an object whose file is missing is a lost copy.
 //
 // With only the home drive, a start trusts the files that it finds. The catalog then need not have
-// a creation before its answer, which would cost a sync. It gets it within probeEvery.
+// a creation before its answer, which would cost a sync. It gets it within seconds.
 
 // SyncCatalog is SyncNames that makes the catalog durable in any store.
 func (s *Set) SyncCatalog() error {

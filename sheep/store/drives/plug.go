@@ -56,7 +56,7 @@ func (s *Set) Candidate(name string, others []*Drive) (*Drive, error) {
 	return d, nil
 }
 
-// vet prepares k if it is empty, or a failed member that returns.
+// vet prepares d if it is empty, or a failed member that returns.
 func (s *Set) vet(d *Drive) error {
 	if isStore, _ := d.FS.Exists(path.Join(d.root, storedir.EpochDir)); isStore {
 		return errors.New("it is meta-store, the store directory of a node")
@@ -78,7 +78,7 @@ func (s *Set) vet(d *Drive) error {
 	return cmp.Or(err, s.weigh(d))
 }
 
-// checkEmpty returns an error if k has objects, in either layout.
+// checkEmpty returns an error if d has objects, in either layout.
 func (d *Drive) checkEmpty() error {
 	for _, dir := range append(d.objectDirs(true), d.root) {
 		names, err := d.FS.List(dir)
@@ -92,7 +92,7 @@ func (d *Drive) checkEmpty() error {
 	return nil
 }
 
-// checkNotPrivate returns an error if k is a directory that some store uses for itself.
+// checkNotPrivate returns an error if d is a directory that some store uses for itself.
 func (d *Drive) checkNotPrivate() error {
 	parent, base := filepath.Split(d.Path)
 	if d.IsHome() || !slices.Contains([]string{storedir.ObjectDir, storedir.EpochDir, storedir.JournalDir, storedir.SpareDir, storedir.SpillDir, storedir.TrashDir, storedir.DamagedDir}, base) {
@@ -177,7 +177,7 @@ func (s *Set) Drain(leaving, released []*Drive) error {
 	return s.cfg.Objects.OrFail(s.saveList())
 }
 
-// RemoveDrained removes k, which has no objects left. The caller holds the gate for writing.
+// RemoveDrained removes d, which has no objects left. The caller holds the gate for writing.
 func (s *Set) RemoveDrained(d *Drive) error {
 	if len(s.MembersWhere((*Drive).Active)) == 0 {
 		return ErrOthersFailed

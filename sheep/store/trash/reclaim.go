@@ -52,7 +52,7 @@ func (t *Bin) Forget() {
 	t.oldest = nil
 }
 
-// Empty removes the objects in the trash of k. Other programs may use a directory of
+// Empty removes the objects in the trash of d. Other programs may use a directory of
 // that name too, and their files stay.
 func (*Bin) Empty(d *drives.Drive) error {
 	return vfs.RemoveMatching(d.FS, d.Private(storedir.TrashDir), func(name string) bool {
@@ -69,7 +69,7 @@ func (t *Bin) ForgetDrive(d *drives.Drive) {
 	maps.DeleteFunc(t.bytes, func(e Entry, _ uint64) bool { return e.Drive == d })
 }
 
-// On returns the entries whose files are on k.
+// On returns the entries whose files are on d.
 func (t *Bin) On(d *drives.Drive) []Entry {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -171,7 +171,7 @@ func (t *Bin) measure(e Entry) uint64 {
 	return n
 }
 
-// Reclaim removes the oldest files of k until it has freed n bytes or none is left. It
+// Reclaim removes the oldest files of d until it has freed n bytes or none is left. It
 // reports whether it removed any.
 func (t *Bin) Reclaim(d *drives.Drive, n uint64) bool {
 	given, objects := uint64(0), 0

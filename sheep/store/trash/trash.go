@@ -106,7 +106,7 @@ func New(dir *storedir.Dir, keep time.Duration, log *slog.Logger) *Bin {
 	}
 }
 
-// Load adds the trash directory of k to the index. A failure does not stop the store.
+// Load adds the trash directory of d to the index. A failure does not stop the store.
 func (t *Bin) Load(d *drives.Drive) {
 	if err := t.load(d); err != nil {
 		t.log.Warn("the trash cannot be read", "disk", d.Path, "err", err)
