@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/admin"
 	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/rpc/proto"
 )
@@ -44,7 +45,7 @@ type listed struct {
 // label returns the name of a snapshot's directory: the tag, or the id if the tag
 // cannot be a name, would be taken for an id or belongs to two snapshots.
 func (l listed) label(family []listed) string {
-	if !fileName(l.tag) || numeric(l.tag) {
+	if !fileName(l.tag) || admin.IsSnapshotID(l.tag) {
 		return decimal(l.snapID)
 	}
 	for _, o := range family {

@@ -2,72 +2,58 @@ package sheepfs
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 
+	"sheepdog/sheep"
+	"sheepdog/sheep/admin"
 	"sheepdog/sheep/admin/listing"
-	"sheepdog/sheep/rpc/proto"
 )
 
 // clusterDir returns the directory "cluster".
 func (t *FS) clusterDir() *dir {
 	return t.dir("cluster", []fixed{
-		t.reader("cluster", "info", t.clusterInfo),
-		t.reader("cluster", "epochs", t.clusterEpochs),
-		t.reader("cluster", "health", t.health),
+		t.reader("cluster", "info", t.asking(t.clusterInfo)),
+		t.reader("cluster", "epochs", t.asking(t.clusterEpochs)),
+		t.reader("cluster", "health", t.asking(clusterHealth)),
 	}, dirOps{})
 }
 
-// epochs returns the epochs, the newest first, and why the cluster does not run.
-func (t *FS) epochs(ctx context.Context) ([]proto.EpochRecord, error, error) {
-	c := t.remote()
-	defer c.Close()
-	m, err := c.Membership(ctx)
-	if err != nil {
-		return nil, nil, fmt.Errorf("node list: %w", err)
-	}
-	epochs, state, err := c.Epochs(ctx, m.Epoch, len(m.Nodes))
-	if err == nil && state == nil {
-		state = c.Majority(ctx)
-	}
-	return epochs, state, err
-}
-
 // clusterInfo is what dog cluster info prints.
-func (t *FS) clusterInfo(ctx context.Context) (content, error) {
-	epochs, state, err := t.epochs(ctx)
-	if err != nil {
-		return nil, err
+func (t *FS) clusterInfo(ctx context.Context, c *admin.Client) (string, error) {
+	info, err := c.Cluster().Info(ctx)
+	s := "Cluster status: " + listing.Status(info) + "\n\n"
+	if info.Formatted {
+		s += listing.Created(info, t.cfg.Zone) + "\n" + listing.Epochs + t.epochLines(info)
 	}
-	var newest proto.EpochRecord
-	if len(epochs) > 0 {
-		newest = epochs[0]
-	}
-	var b strings.Builder
-	fmt.Fprintf(&b, "Cluster status: %s\n\n", listing.Status(newest, state))
-	if newest.Ctime != 0 {
-		fmt.Fprintf(&b, "%s\n%s", listing.Created(newest, t.cfg.Zone), listing.Epochs)
-		t.writeEpochs(&b, epochs)
-	}
-	return text(b.String()), nil
-}
-
-func (t *FS) writeEpochs(b *strings.Builder, epochs []proto.EpochRecord) {
-	for _, e := range epochs {
-		b.WriteString(listing.Epoch(e, listing.EpochNodes(e), t.cfg.Zone))
-	}
+	return s, err
 }
 
 // clusterEpochs has a line for each epoch, the newest first.
-func (t *FS) clusterEpochs(ctx context.Context) (content, error) {
-	epochs, state, err := t.epochs(ctx)
-	if err == nil && len(epochs) == 0 {
-		err = state
+func (t *FS) clusterEpochs(ctx context.Context, c *admin.Client) (string, error) {
+	info, err := c.Cluster().Info(ctx)
+	if err == nil && len(info.Epochs) == 0 && !info.Running {
+		err = errors.New(info.Status)
 	}
-	if err != nil {
-		return nil, err
-	}
+	return t.epochLines(info), err
+}
+
+func (t *FS) epochLines(info admin.Info) string {
 	var b strings.Builder
-	t.writeEpochs(&b, epochs)
-	return text(b.String()), nil
+	for _, e := range info.Epochs {
+		b.WriteString(listing.Epoch(e, listing.EpochNodes(e), t.cfg.Zone))
+	}
+	return b.String()
+}
+
+// clusterHealth shows one word, then the reasons. It never fails: operators read it when all else does.
+func clusterHealth(ctx context.Context, c *admin.Client) (string, error) {
+	h := c.Cluster().Health(ctx)
+	var b strings.Builder
+	fmt.Fprintln(&b, h.Level)
+	for _, r := range h.Reasons {
+		fmt.Fprintln(&b, sheep.Printable(r))
+	}
+	return b.String(), nil
 }

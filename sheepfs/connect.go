@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/admin"
 	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/client/failover"
 	"sheepdog/sheep/rpc"
@@ -30,15 +31,15 @@ func connect(ctx context.Context, cfg Config) (*failover.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	admin := failover.New(addr, failover.Config{Dial: cfg.dial, Timeout: cfg.Timeout, ProbeTimeout: probeTimeout, FailFast: true})
-	if err := awaitSheep(ctx, admin, cfg.Wait); err != nil {
-		admin.Close()
+	c := failover.New(addr, failover.Config{Dial: cfg.dial, Timeout: cfg.Timeout, ProbeTimeout: probeTimeout, FailFast: true})
+	if err := awaitSheep(ctx, c, cfg.Wait); err != nil {
+		c.Close()
 		if errors.Is(err, sheep.ErrDenied) && cfg.Keys.Open() {
 			err = fmt.Errorf("sheep at %s: %w", addr, cfg.Keys.Refused())
 		}
 		return nil, err
 	}
-	return admin, nil
+	return c, nil
 }
 
 // dial connects to a sheep, as an administrator if there is a key.
@@ -50,13 +51,13 @@ func (c Config) dial(ctx context.Context, addr string) (*rpc.Conn, error) {
 }
 
 // awaitSheep tries to reach a sheep for the time wait, or once if that is not positive.
-func awaitSheep(ctx context.Context, admin *failover.Client, wait time.Duration) error {
+func awaitSheep(ctx context.Context, c *failover.Client, wait time.Duration) error {
 	if wait <= 0 {
-		return admin.Ready(ctx)
+		return c.Ready(ctx)
 	}
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
-	for err := admin.Ready(ctx); err != nil; err = admin.Ready(ctx) {
+	for err := c.Ready(ctx); err != nil; err = c.Ready(ctx) {
 		select {
 		case <-time.After(retryPause):
 		case <-ctx.Done():
@@ -72,6 +73,30 @@ const anySheep = "any"
 // peerTimeout bounds connecting to one particular sheep.
 const peerTimeout = 3 * time.Second
 
+// cluster returns a client for a few calls. The caller closes it.
+func (t *FS) cluster() *admin.Client { return t.clusterAt(anySheep) }
+
+// clusterAt returns a client that enters the cluster through the sheep at addr.
+func (t *FS) clusterAt(addr string) *admin.Client {
+	return admin.New(addr, admin.Config{
+		NoRedial: true, NoWait: true, Location: t.cfg.Zone,
+		Notify: func(n admin.Notice) { t.log.Debug("notice", "text", n.Text) },
+		Connect: func(ctx context.Context, addr string, _ auth.Credentials) (remote.Conn, error) {
+			return t.dial(ctx, addr)
+		},
+	})
+}
+
+// asking returns a show function that gives show a client.
+func (t *FS) asking(show func(context.Context, *admin.Client) (string, error)) func(context.Context) (content, error) {
+	return func(ctx context.Context) (content, error) {
+		c := t.cluster()
+		defer c.Close()
+		s, err := show(ctx, c)
+		return text(s), err
+	}
+}
+
 // remote returns the cluster for a few requests. The caller closes it.
 func (t *FS) remote() *remote.Cluster { return t.remoteAt(anySheep) }
 
@@ -82,19 +107,26 @@ func (t *FS) remoteAt(addr string) *remote.Cluster {
 
 func (t *FS) dial(ctx context.Context, addr string) (remote.Conn, error) {
 	if addr == anySheep {
-		return borrowedConn{t.admin}, nil
+		return markedConn{t.admin, func() error { return nil }}, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
-	return t.cfg.dial(ctx, addr)
+	conn, err := t.cfg.dial(ctx, addr)
+	if err != nil {
+		return nil, err
+	}
+	return markedConn{conn, conn.Close}, nil
 }
 
-// A borrowedConn is a shared connection that ignores Close.
-type borrowedConn struct{ rpc.Doer }
+// A markedConn names sheepfs as the sender of its requests.
+type markedConn struct {
+	rpc.Doer
+	close func() error // does nothing for the shared connection
+}
 
-func (borrowedConn) Close() error { return nil }
+func (c markedConn) Close() error { return c.close() }
 
-func (c borrowedConn) Do(ctx context.Context, h proto.Header, payload, into []byte) (proto.Response, []byte, error) {
+func (c markedConn) Do(ctx context.Context, h proto.Header, payload, into []byte) (proto.Response, []byte, error) {
 	h.Flags |= proto.FlagSheepfs
 	return c.Doer.Do(ctx, h, payload, into)
 }

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/admin"
 	"sheepdog/sheep/admin/remote"
 )
 
@@ -169,13 +170,13 @@ func TestWhoAsksGetsWhatWasMadeAfterwards(t *testing.T) {
 func TestNames(t *testing.T) {
 	for _, test := range []struct {
 		label string
-		want  remote.Version
+		want  admin.Ref
 		errno syscall.Errno
 	}{
-		{label: "tag", want: remote.Version{Tag: "tag"}},
-		{label: "5a", want: remote.Version{Tag: "5a"}},
-		{label: "5", want: remote.Version{ID: 5}},
-		{label: "4294967295", want: remote.Version{ID: 1<<32 - 1}},
+		{label: "tag", want: admin.Ref{Tag: "tag"}},
+		{label: "5a", want: admin.Ref{Tag: "5a"}},
+		{label: "5", want: admin.Ref{SnapshotID: 5}},
+		{label: "4294967295", want: admin.Ref{SnapshotID: 1<<32 - 1}},
 		{label: "0", errno: syscall.ENOENT},
 		{label: "05", errno: syscall.ENOENT},
 		{label: " 5", errno: syscall.ENOENT},
@@ -184,7 +185,7 @@ func TestNames(t *testing.T) {
 		{label: "99999999999999999999999", errno: syscall.ENOENT},
 		{label: strings.Repeat("t", 256), errno: syscall.ENAMETOOLONG},
 	} {
-		got, err := version(test.label)
+		got, err := snapshotRef("", test.label)
 		if got != test.want || errnoOf(err) != test.errno {
 			t.Errorf("version(%q) = %v, %v; want %v, %v", test.label, got, err, test.want, test.errno)
 		}

@@ -8,6 +8,7 @@ import (
 	"syscall"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/admin"
 	"sheepdog/sheep/base/units"
 )
 
@@ -33,21 +34,23 @@ func errnoOf(err error) syscall.Errno {
 	if err == nil {
 		return 0
 	}
+	if errno, ok := map[admin.Code]syscall.Errno{
+		admin.Invalid: syscall.EINVAL, admin.Exists: syscall.EEXIST, admin.InUse: syscall.EBUSY, admin.Unsupported: syscall.EOPNOTSUPP, admin.Unreachable: syscall.EIO,
+	}[admin.CodeOf(err)]; ok {
+		return errno
+	}
 	for _, e := range []struct {
 		err   error
 		errno syscall.Errno
 	}{
 		{sheep.ErrNoVDI, syscall.ENOENT},
 		{sheep.ErrNoTag, syscall.ENOENT},
-		{sheep.ErrVDIExists, syscall.EEXIST},
-		{sheep.ErrVDILocked, syscall.EBUSY},
 		{sheep.ErrNoSpace, syscall.ENOSPC},
 		{sheep.ErrFullVDI, syscall.ENOSPC},
 		{sheep.ErrDenied, syscall.EACCES},
 		{sheep.ErrReadOnly, syscall.EROFS},
 		{sheep.ErrInvalid, syscall.EINVAL},
 		{units.ErrInvalid, syscall.EINVAL},
-		{sheep.ErrNotSupported, syscall.EOPNOTSUPP},
 		{sheep.ErrNoMemory, syscall.ENOMEM},
 		{context.Canceled, syscall.EINTR},
 		{os.ErrClosed, syscall.EIO},

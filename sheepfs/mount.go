@@ -17,8 +17,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fs"
 	"github.com/hanwen/go-fuse/v2/fuse"
 
-	"sheepdog/sheep/admin/listing"
-	"sheepdog/sheep/admin/remote"
+	"sheepdog/sheep/admin"
 )
 
 // maxTransfer is how much one request of the kernel reads or writes.
@@ -185,8 +184,8 @@ func (t *FS) Unmount() error {
 // space caches the figures that df shows.
 type space struct {
 	mu    sync.Mutex
-	all   listing.Space // guarded by mu
-	asked time.Time     // guarded by mu
+	all   admin.Space // guarded by mu
+	asked time.Time   // guarded by mu
 }
 
 // spaceAge is how long that cache is valid.
@@ -203,7 +202,7 @@ func (d *dir) Statfs(ctx context.Context, out *fuse.StatfsOut) syscall.Errno {
 
 // of returns the cached space, or asks the nodes. It never fails and has a short
 // timeout, because df visits every mount of the machine.
-func (s *space) of(ctx context.Context, t *FS) listing.Space {
+func (s *space) of(ctx context.Context, t *FS) admin.Space {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if time.Since(s.asked) < spaceAge {
@@ -212,36 +211,13 @@ func (s *space) of(ctx context.Context, t *FS) listing.Space {
 	s.asked = time.Now()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), spaceTimeout)
 	defer cancel()
-	c := t.remote()
+	c := t.cluster()
 	defer c.Close()
-	m, err := c.Membership(ctx)
-	if err != nil {
-		return s.all
+	if all, err := c.Nodes().Space(ctx); err == nil {
+		s.all = all.Space
 	}
-	var all listing.Space
-	ask := func(i int) listing.Space {
-		n, err := spaceOf(ctx, c, m.Nodes[i])
-		if err != nil {
-			return listing.Space{}
-		}
-		return n
-	}
-	for n := range remote.Ordered(countTo(len(m.Nodes)), askWidth, ask) {
-		all = listing.Space{Size: all.Size + n.Size, Used: all.Used + n.Used, Free: all.Free + n.Free}
-	}
-	s.all = all
-	return all
+	return s.all
 }
 
 // spaceTimeout bounds what df waits for.
 const spaceTimeout = 2 * time.Second
-
-func countTo(n int) func(yield func(int) bool) {
-	return func(yield func(int) bool) {
-		for i := range n {
-			if !yield(i) {
-				return
-			}
-		}
-	}
-}

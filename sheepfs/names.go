@@ -2,51 +2,32 @@ package sheepfs
 
 import (
 	"strconv"
-	"strings"
 	"syscall"
 
+	"sheepdog/sheep/admin"
 	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/volume/blockdev"
 )
 
 // maxName is the most bytes of names and tags.
-const maxName = 255
-
-// checkName refuses names that disks cannot have.
-func checkName(name string) error {
-	switch {
-	case name == "":
-		return refuse(syscall.EINVAL, "the name is empty")
-	case len(name) > maxName:
-		return refuse(syscall.EINVAL, "the name is longer than %d bytes", maxName)
-	case strings.IndexByte(name, 0) >= 0:
-		return refuse(syscall.EINVAL, "the name has a byte 0")
-	}
-	return nil
-}
-
-// numeric reports whether dog would take s for a snapshot id.
-func numeric(s string) bool {
-	_, err := strconv.ParseInt(strings.TrimLeft(s, " \t\n\v\f\r"), 10, 64)
-	return s != "" && (err == nil || strings.Contains(err.Error(), strconv.ErrRange.Error()))
-}
+const maxName = admin.MaxName
 
 func decimal(n uint32) string { return strconv.FormatUint(uint64(n), 10) }
 
-// version returns what the name of a snapshot's directory stands for: a tag, or
+// snapshotRef returns what the name of a snapshot's directory stands for: a tag, or
 // an id if it is a number.
-func version(label string) (remote.Version, error) {
-	if !numeric(label) {
+func snapshotRef(name, label string) (admin.Ref, error) {
+	if !admin.IsSnapshotID(label) {
 		if len(label) > maxName {
-			return remote.Version{}, refuse(syscall.ENAMETOOLONG, "the tag is longer than %d bytes", maxName)
+			return admin.Ref{}, refuse(syscall.ENAMETOOLONG, "the tag is longer than %d bytes", maxName)
 		}
-		return remote.Version{Tag: label}, nil
+		return admin.Ref{Name: name, Tag: label}, nil
 	}
 	n, err := strconv.ParseUint(label, 10, 32)
 	if err != nil || n == 0 || decimal(uint32(n)) != label {
-		return remote.Version{}, refuse(syscall.ENOENT, "no snapshot has the id %s", label)
+		return admin.Ref{}, refuse(syscall.ENOENT, "no snapshot has the id %s", label)
 	}
-	return remote.Version{ID: uint32(n)}, nil
+	return admin.Ref{Name: name, SnapshotID: uint32(n)}, nil
 }
 
 // words splits a line at its blanks. A backslash makes the next byte a part of

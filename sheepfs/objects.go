@@ -6,10 +6,7 @@ import (
 	"strings"
 	"sync"
 
-	"sheepdog/sheep"
-	"sheepdog/sheep/admin/remote"
-	"sheepdog/sheep/base/placement"
-	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/admin"
 )
 
 // objectsHeader precedes the lines of an object table.
@@ -18,33 +15,19 @@ const objectsHeader = "Index    Object           Owner  Nodes\n"
 // vdiObjects says where each object of a VDI should be: the inode, then the data
 // objects in order. Nodes are in the order of the ring, which is not always that of
 // the strips.
-func (t *FS) vdiObjects(ctx context.Context, c *remote.Cluster, h *proto.InodeHeader) (content, error) {
-	objects, err := c.Allocated(ctx, h)
-	if err != nil {
-		return nil, err
+func (t *FS) vdiObjects(ref admin.Ref) func(context.Context) (content, error) {
+	return func(ctx context.Context) (content, error) {
+		c := t.cluster()
+		defer c.Close()
+		p, err := c.Checks().Placement(ctx, ref)
+		return &objectTable{objects: p}, err
 	}
-	members, err := c.Membership(ctx)
-	if err != nil {
-		return nil, err
-	}
-	policies, err := c.Policies(ctx)
-	if err != nil {
-		return nil, err
-	}
-	o := &objectTable{objects: objects, nodes: members.Nodes, ring: placement.NewRing(members.Nodes), header: h, policies: policies}
-	o.first = objectsHeader + o.line("inode", sheep.InodeObject(h.VDI), h.VDI)
-	return o, nil
 }
 
 // An objectTable is made line by line as it is read, since that of a large disk
 // has some hundred megabytes.
 type objectTable struct {
-	first    string // the header and the line of the inode
-	objects  []proto.BTreeEntry
-	nodes    []sheep.Node
-	ring     *placement.Ring
-	header   *proto.InodeHeader
-	policies remote.Policies
+	objects *admin.Placement
 
 	mu   sync.Mutex
 	at   int64  // guarded by mu; where buf begins
@@ -52,12 +35,16 @@ type objectTable struct {
 	next int    // guarded by mu; the first object that is not in buf
 }
 
-func (o *objectTable) line(index string, id sheep.ObjectID, owner sheep.VDIID) string {
+func (o *objectTable) line(i int) string {
+	id, policy, nodes := o.objects.At(i)
+	index := "inode"
+	if i > 0 {
+		index = fmt.Sprintf("%08d", id.Index())
+	}
 	var b strings.Builder
-	fmt.Fprintf(&b, "%-8s %v %6v ", index, id, owner)
-	policy := o.policies.Of(id, o.header)
-	for _, i := range o.ring.Place(id, policy.Width()) {
-		b.WriteString(" " + o.nodes[i].String())
+	fmt.Fprintf(&b, "%-8s %v %6v ", index, id, id.VDI())
+	for _, n := range nodes {
+		b.WriteString(" " + n)
 	}
 	if policy.Erasure() {
 		fmt.Fprintf(&b, " (strips of %v)", policy)
@@ -71,18 +58,17 @@ func (o *objectTable) readAt(ctx context.Context, p []byte, off int64) (int, err
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if off < o.at || o.at == 0 && o.next == 0 {
-		o.at, o.next, o.buf = 0, 0, []byte(o.first)
+		o.at, o.next, o.buf = 0, 0, []byte(objectsHeader)
 	}
-	for o.at+int64(len(o.buf)) < off+int64(len(p)) && o.next < len(o.objects) {
+	for o.at+int64(len(o.buf)) < off+int64(len(p)) && o.next < o.objects.Len() {
 		if err := ctx.Err(); err != nil {
 			return 0, err
 		}
 		if skip := min(off-o.at, int64(len(o.buf))); skip > 0 {
 			o.at, o.buf = o.at+skip, o.buf[skip:]
 		}
-		e := o.objects[o.next]
+		o.buf = append(o.buf, o.line(o.next)...)
 		o.next++
-		o.buf = append(o.buf, o.line(fmt.Sprintf("%08d", e.Index), sheep.DataObject(e.VDI, e.Index), e.VDI)...)
 	}
 	if skip := off - o.at; skip >= int64(len(o.buf)) {
 		return 0, nil

@@ -7,16 +7,15 @@ import (
 	"syscall"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/admin"
 	"sheepdog/sheep/admin/listing"
-	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/base/units"
-	"sheepdog/sheep/rpc/proto"
 )
 
 // vdisDir is the disks: all in a table, and each in a directory.
 func (t *FS) vdisDir() *dir {
 	return t.dir("vdi", []fixed{
-		t.reader("vdi", "list", t.vdiList),
+		t.reader("vdi", "list", t.asking(t.vdiList)),
 		t.file("vdi", "create", control{execute: t.createVDI}),
 		t.file("vdi", "mount", control{execute: t.mountVolume}),
 		t.file("vdi", "unmount", control{execute: t.unmountVolume}),
@@ -25,26 +24,14 @@ func (t *FS) vdisDir() *dir {
 
 // vdiList is what dog vdi list prints. VDIs whose inodes cannot be read are left
 // out.
-func (t *FS) vdiList(ctx context.Context) (content, error) {
-	c := t.remote()
-	defer c.Close()
+func (t *FS) vdiList(ctx context.Context, c *admin.Client) (string, error) {
+	list, err := c.Volumes().List(ctx, admin.ListRequest{Space: true})
 	var b strings.Builder
-	b.WriteString(listing.VDIs)
-	vdis, err := c.VDIs(ctx, remote.Query{Map: true})
-	if errors.Is(err, sheep.ErrWaitForFormat) {
-		return text(b.String()), nil
+	b.WriteString(listing.Volumes)
+	for _, v := range list.Volumes {
+		b.WriteString(listing.Volume(v, t.cfg.Zone))
 	}
-	if err != nil {
-		return nil, err
-	}
-	for v := range vdis {
-		if v.Err == nil {
-			b.WriteString(listing.NewVDI(v).Line(t.cfg.Zone))
-		} else if ctx.Err() != nil {
-			return nil, context.Cause(ctx)
-		}
-	}
-	return text(b.String()), nil
+	return b.String(), err
 }
 
 // createVDI makes a disk: NAME SIZE [copies].
@@ -56,36 +43,19 @@ func (t *FS) createVDI(ctx context.Context, line string) error {
 	if len(args) < 2 || len(args) > 3 {
 		return refuse(syscall.EINVAL, `a line is NAME SIZE [copies], with a backslash before each blank of a name`)
 	}
-	if err := checkName(args[0]); err != nil {
+	r := admin.CreateRequest{Name: args[0], Exclusive: true}
+	if r.Size, err = units.Parse(args[1]); err != nil {
 		return err
 	}
-	bytes, err := units.Parse(args[1])
-	if err != nil {
-		return err
-	}
-	body := proto.VDIBody{Size: units.WholeSectors(bytes)}
 	if len(args) == 3 {
-		p, err := sheep.ParsePolicy(args[2])
-		if err != nil {
+		if r.Redundancy, err = sheep.ParsePolicy(args[2]); err != nil {
 			return err
 		}
-		body.Copies, body.CopyPolicy = p.Wire()
 	}
-	c := t.remote()
+	c := t.cluster()
 	defer c.Close()
-	info, err := c.Info(ctx, "")
-	if err != nil {
-		return err
-	}
-	shift := info.BlockShift
-	if shift < sheep.MinBlockShift || shift > sheep.MaxBlockShift {
-		shift = sheep.DefaultBlockShift // not formatted: the cluster will say so
-	}
-	if limit := uint64(proto.MaxMapEntries) << shift; bytes > limit {
-		return refuse(syscall.EINVAL, "the size is more than %s, the most with objects of %s", units.Human(limit), units.Human(1<<shift))
-	}
 	defer t.catalog.changed()
-	_, err = c.NewVDI(ctx, args[0], body)
+	_, err = c.Volumes().Create(ctx, r)
 	return err
 }
 
@@ -110,9 +80,9 @@ func (t *FS) findDisk(ctx context.Context, name string) (*dir, error) {
 	if t.catalog.seen(name) {
 		return t.diskDir(name), nil
 	}
-	c := t.remote()
+	c := t.cluster()
 	defer c.Close()
-	_, err := c.Lookup(ctx, name, remote.Version{})
+	_, err := c.Volumes().Lookup(ctx, admin.Ref{Name: name})
 	if errors.Is(err, sheep.ErrNoVDI) { // perhaps there are snapshots
 		ok, e := t.catalog.exists(ctx, name)
 		if ok || e != nil {

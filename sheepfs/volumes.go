@@ -12,6 +12,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/admin"
 	"sheepdog/sheep/client/failover"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/volume/blockdev"
@@ -126,7 +127,7 @@ func (t *FS) resolve(ctx context.Context, volume string) (blockdev.Selection, *p
 	c := t.remote()
 	defer c.Close()
 	for _, sel := range blockdev.Selections(volume) {
-		if checkName(sel.Name) != nil || len(sel.Tag) > maxName {
+		if admin.CheckName(sel.Name) != nil || len(sel.Tag) > maxName {
 			continue
 		}
 		id, err := c.Lookup(ctx, sel.Name, versionOf(sel))

@@ -22,8 +22,6 @@ import (
 	"sheepdog/cmd/dog/internal/command"
 	"sheepdog/nbd/attach"
 	"sheepdog/sheep"
-	"sheepdog/sheep/admin/remote"
-	"sheepdog/sheep/rpc"
 	"sheepdog/sheep/rpc/auth"
 )
 
@@ -46,7 +44,6 @@ func main() {
 		Getenv:      os.Getenv,
 		Location:    time.Local,
 		KeyFile:     cmp.Or(os.Getenv(auth.FileVariable), auth.DefaultFile),
-		Dial:        dial,
 		Host:        attach.Host{Load: loadNBD},
 		Background:  background,
 	}))
@@ -70,14 +67,4 @@ func width(f *os.File) int {
 		return 80 // a terminal that does not know
 	}
 	return w
-}
-
-// dial connects to a daemon. After an error it returns a nil interface, not one that
-// holds a nil pointer.
-func dial(ctx context.Context, addr string, as auth.Credentials) (remote.Conn, error) {
-	conn, err := rpc.DialAs(ctx, addr, as)
-	if err != nil {
-		return nil, err
-	}
-	return conn, nil
 }

@@ -28,6 +28,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/admin/remote"
+	"sheepdog/sheep/base/wait"
 	"sheepdog/sheep/rpc"
 	"sheepdog/sheep/rpc/auth"
 )
@@ -45,6 +46,9 @@ type Config struct {
 	// NoRedial makes the Client give up a node after its first failure. A short command then
 	// waits only once for a dead node.
 	NoRedial bool
+
+	// NoWait makes a call fail with InUse while another command has the lock that it needs.
+	NoWait bool
 
 	// Notify receives the warnings of all calls, perhaps concurrently. It may be nil.
 	Notify func(Notice)
@@ -65,7 +69,7 @@ func (c Config) withDefaults() Config {
 		c.Notify = func(Notice) {}
 	}
 	if c.Connect == nil {
-		c.Connect = connect
+		c.Connect = Connect
 	}
 	if c.Getenv == nil {
 		c.Getenv = os.Getenv
@@ -74,29 +78,18 @@ func (c Config) withDefaults() Config {
 		c.Now = time.Now
 	}
 	if c.Pause == nil {
-		c.Pause = pause
+		c.Pause = wait.Sleep
 	}
 	return c
 }
 
-func connect(ctx context.Context, addr string, as auth.Credentials) (remote.Conn, error) {
+// Connect is the default of Config.Connect.
+func Connect(ctx context.Context, addr string, as auth.Credentials) (remote.Conn, error) {
 	conn, err := rpc.DialAs(ctx, addr, as)
 	if err != nil {
 		return nil, err
 	}
 	return conn, nil
-}
-
-// pause waits for d, or until ctx ends.
-func pause(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return fmt.Errorf("interrupted: %w", context.Cause(ctx))
-	case <-t.C:
-		return nil
-	}
 }
 
 // A Notice is a warning that does not fail its call.

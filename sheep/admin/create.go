@@ -56,12 +56,11 @@ func (s Volumes) Create(ctx context.Context, r CreateRequest) (Volume, error) {
 		f.n = (body.Size + 1<<shift - 1) >> shift
 		f.indexes, f.source = countUp(f.n), func(uint32) sheep.ObjectID { return 0 }
 	}
-	id, err := s.createFilled(ctx, r.Name, body, f)
-	if err != nil {
-		return Volume{}, err
+	v, err := s.createFilled(ctx, r.Name, body, f)
+	if err == nil {
+		s.warnOfFewZones(ctx, r.Redundancy)
 	}
-	s.warnOfFewZones(ctx, r.Redundancy)
-	return s.describe(ctx, id)
+	return v, err
 }
 
 // checkCreate validates r, and returns the block size shift that the volume will have.
@@ -178,11 +177,7 @@ func (s Volumes) Clone(ctx context.Context, r CloneRequest) (Volume, error) {
 	if r.Independent {
 		body.Base = 0
 	}
-	id, err := s.createFilled(ctx, r.Name, body, f)
-	if err != nil {
-		return Volume{}, err
-	}
-	return s.describe(ctx, id)
+	return s.createFilled(ctx, r.Name, body, f)
 }
 
 // cloneByOrder makes a clone that C's requests cannot make in one step.

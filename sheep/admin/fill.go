@@ -32,13 +32,13 @@ type filling struct {
 
 // createFilled creates a VDI and fills it. The VDI has a mark until it is complete, so a second
 // call continues an interrupted one.
-func (s Volumes) createFilled(ctx context.Context, name string, body proto.VDIBody, f filling) (sheep.VDIID, error) {
+func (s Volumes) createFilled(ctx context.Context, name string, body proto.VDIBody, f filling) (Volume, error) {
 	id, err := s.newVDI(ctx, name, body, f)
 	incomplete := f.n > 0
 	switch {
 	case err == nil && incomplete:
 		if err := s.writeHeader(ctx, id, proto.FillOffset, proto.FillMark(f.from)); err != nil {
-			return 0, also(err, "The VDI %s exists, but its objects do not: delete it", name)
+			return Volume{}, also(err, "The VDI %s exists, but its objects do not: delete it", name)
 		}
 	case CodeOf(err) == Exists:
 		if h, e := s.open(ctx, name, remote.Version{}); e == nil && fits(h, body) && (f.order == nil || f.order.Labels == h.Labels()) {
@@ -48,17 +48,18 @@ func (s Volumes) createFilled(ctx context.Context, name string, body proto.VDIBo
 		}
 	}
 	if err != nil {
-		return 0, failed(err, "Failed to create VDI %s", name)
+		return Volume{}, failed(err, "Failed to create VDI %s", name)
 	}
-	if !incomplete {
-		return id, nil
+	v, err := s.describe(ctx, id) // now, so that no request can fail after the last change
+	if err != nil || !incomplete {
+		return v, err
 	}
 	own := Volumes{s.private()}
 	defer own.end()
 	if err := own.fillRest(ctx, name, id, f); err != nil {
-		return 0, also(err, "The VDI %s exists, but not all of its objects do: repeat the command, or delete it", name)
+		return Volume{}, also(err, "The VDI %s exists, but not all of its objects do: repeat the command, or delete it", name)
 	}
-	return id, nil
+	return v, nil
 }
 
 // newVDI creates a VDI. A repeated order succeeds, so newVDI looks first if the caller has to know.

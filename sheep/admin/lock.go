@@ -44,7 +44,7 @@ func (s *session) lock(ctx context.Context, name string, v remote.Version, take 
 				return nil, err
 			}
 			continue
-		case locked(state) && (len(status.Holders) == 0 || status.Holders[0].Client.Kind != sheep.KindCommand):
+		case locked(state) && (s.cfg.NoWait || len(status.Holders) == 0 || status.Holders[0].Client.Kind != sheep.KindCommand):
 			return nil, s.inUse(ctx, name, v, state, status)
 		}
 		if err := s.cfg.Pause(ctx, lockPoll); err != nil {

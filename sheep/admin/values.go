@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"math"
 	"strconv"
 	"strings"
@@ -91,6 +92,14 @@ func (id *ObjectID) UnmarshalText(text []byte) error {
 	return err
 }
 
+func objectIDs(ids []sheep.ObjectID) []ObjectID {
+	list := make([]ObjectID, len(ids))
+	for i, id := range ids {
+		list[i] = ObjectID(id)
+	}
+	return list
+}
+
 // A Duration is a time.Duration that is seconds in JSON.
 type Duration time.Duration
 
@@ -98,6 +107,33 @@ type Duration time.Duration
 const Forever = Duration(proto.Forever)
 
 func (d Duration) String() string { return time.Duration(d).String() }
+
+// Short rounds d to seconds and formats it like 1d12h or 10m.
+func (d Duration) Short() string {
+	if d == Forever {
+		return "ever"
+	}
+	rest := time.Duration(d).Round(time.Second)
+	var b strings.Builder
+	if days := rest / (24 * time.Hour); days > 0 {
+		fmt.Fprintf(&b, "%dd", days)
+		rest %= 24 * time.Hour
+	}
+	if rest == 0 {
+		if b.Len() == 0 {
+			return "0s"
+		}
+		return b.String()
+	}
+	text := rest.String()
+	if strings.HasSuffix(text, "m0s") {
+		text = strings.TrimSuffix(text, "0s")
+	}
+	if strings.HasSuffix(text, "h0m") {
+		text = strings.TrimSuffix(text, "0m")
+	}
+	return b.String() + text
+}
 
 // MarshalJSON implements json.Marshaler.
 func (d Duration) MarshalJSON() ([]byte, error) {

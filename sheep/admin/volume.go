@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/admin/internal/stream"
 	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/base/units"
 	"sheepdog/sheep/rpc/proto"
@@ -289,7 +290,7 @@ func (s *session) writeHeader(ctx context.Context, id sheep.VDIID, off uint32, p
 
 // disk opens a VDI as a block device.
 func (s *session) disk(ctx context.Context, name string, v remote.Version) (*blockdev.Disk, error) {
-	d, err := blockdev.Open(ctx, s.rc.Host(), name, v.Tag, v.ID, blockdev.Config{Parallel: transferWidth})
+	d, err := blockdev.Open(ctx, s.rc.Host(), name, v.Tag, v.ID, blockdev.Config{Parallel: stream.Width})
 	if err != nil {
 		return nil, openFailed(name, v, err)
 	}
@@ -304,6 +305,3 @@ func (s *session) describe(ctx context.Context, id sheep.VDIID) (Volume, error) 
 	}
 	return newVolume(h), nil
 }
-
-// transferWidth is how many requests a transfer keeps in flight.
-const transferWidth = 16

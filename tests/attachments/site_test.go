@@ -14,7 +14,7 @@ import (
 	"sync"
 	"testing"
 
-	"sheepdog/sheep/admin/listing"
+	"sheepdog/sheep/admin"
 	"sheepdog/tests/lib/harness"
 	"sheepdog/tests/lib/rig"
 )
@@ -115,9 +115,9 @@ func (s site) wantFirstByte(disk string, want byte) {
 }
 
 // holders returns what a listing of dog has for one disk.
-func (s site) holders(line string) []listing.Holder {
+func (s site) holders(line string) []admin.Holder {
 	s.t.Helper()
-	var disks []listing.Access
+	var disks []admin.Access
 	if err := json.Unmarshal([]byte(s.dog(line+" --json")), &disks); err != nil || len(disks) != 1 {
 		s.t.Fatalf("dog %s: %+v, %v", line, disks, err)
 	}

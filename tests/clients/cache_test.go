@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"sheepdog/sheep/rpc/report"
+	"sheepdog/sheep/admin"
 	"sheepdog/tests/lib/harness"
 	"sheepdog/tests/lib/load"
 	"sheepdog/tests/lib/nbdclient"
@@ -25,9 +25,9 @@ import (
 	"sheepdog/tests/lib/tier"
 )
 
-func cacheOf(t *testing.T, c *harness.Cluster, n *harness.Node) report.Cache {
+func cacheOf(t *testing.T, c *harness.Cluster, n *harness.Node) admin.Cache {
 	t.Helper()
-	var stat struct{ Cache report.Cache }
+	var stat struct{ Cache admin.Cache }
 	if err := json.Unmarshal([]byte(c.DogAt(n, nil, "node", "stat", "--json")), &stat); err != nil {
 		t.Fatal(err)
 	}
@@ -197,7 +197,7 @@ func TestCacheModesOfQEMU(t *testing.T) {
 
 // crashedGuest kills a guest and all sheep while the guest syncs one file after the other.
 // boot has the guest check every acknowledged file, and returns the state of the cache.
-func crashedGuest(t *testing.T, nodes int, redundancy string) (boot func() report.Cache) {
+func crashedGuest(t *testing.T, nodes int, redundancy string) (boot func() admin.Cache) {
 	g := rig.NewGuest(t)
 	c, ports := rig.GuestClusterWith(t, harness.Config{Nodes: nodes, Args: []string{"-w", "size=256M"}}, redundancy)
 	args := []string{"--nbd", ports[0], "--export", "vol", "--fs", "ext4", "--kb", "64"}
@@ -216,7 +216,7 @@ func crashedGuest(t *testing.T, nodes int, redundancy string) (boot func() repor
 		defer dev.Close()
 		return errors.Join(dev.Flush(ctx), dev.Flush(ctx))
 	})
-	return func() report.Cache {
+	return func() admin.Cache {
 		g.Run(append(args, "--stage", "acked", "--acked", n[1])...)
 		return cacheOf(t, c, c.Nodes[0])
 	}

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"sheepdog/tests/lib/harness"
 	"sheepdog/tests/lib/rig"
@@ -18,7 +19,10 @@ import (
 // A scrubReport is what dog node stat --json says of the background scrub.
 type scrubReport struct {
 	Scrub struct {
-		Last *struct{ Began, Compared, Differing, Repaired uint64 }
+		Last *struct {
+			Began                         time.Time
+			Compared, Differing, Repaired uint64
+		}
 		Left []string
 	}
 }

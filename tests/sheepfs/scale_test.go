@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"sheepdog/sheep/admin/listing"
+	"sheepdog/sheep/admin"
 	"sheepdog/tests/lib/harness"
 	"sheepdog/tests/lib/rig"
 	"sheepdog/tests/lib/tier"
@@ -63,7 +63,7 @@ func TestSheepfsWithManyDisks(t *testing.T) {
 // clientReads returns how many reads of objects the first node has served to clients.
 func clientReads(t *testing.T, c *harness.Cluster) int {
 	t.Helper()
-	var stats listing.Stats
+	var stats admin.NodeStat
 	if err := json.Unmarshal([]byte(c.Dog("node", "stat", "--json")), &stats); err != nil {
 		t.Fatal(err)
 	}

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"sheepdog/tests/lib/harness"
 	"sheepdog/tests/lib/rig"
@@ -16,16 +17,16 @@ import (
 
 // A deleted is a line of dog vdi trash list.
 type deleted struct {
-	Name       string `json:"name"`
-	SnapshotID int    `json:"snapshot_id"`
-	Tag        string `json:"tag"`
-	Size       uint64 `json:"size"`
-	Used       uint64 `json:"used"`
-	Shared     uint64 `json:"shared"`
-	Deleted    int64  `json:"deleted"`
-	Until      int64  `json:"until"`
-	Deletion   string `json:"deletion"`
-	VDI        string `json:"vdi_id"`
+	Name       string    `json:"name"`
+	SnapshotID int       `json:"snapshot_id"`
+	Tag        string    `json:"tag"`
+	Size       uint64    `json:"size"`
+	Used       uint64    `json:"used"`
+	Shared     uint64    `json:"shared"`
+	Deleted    time.Time `json:"deleted"`
+	Until      time.Time `json:"until"`
+	Deletion   string    `json:"deletion"`
+	VDI        string    `json:"vdi_id"`
 }
 
 // inTrash returns what is in the trash, the latest first.
@@ -79,7 +80,7 @@ func TestDeletedDisksCanBeRestored(t *testing.T) {
 		t.Fatalf("got %+v, want the two deletions of disk, the latest first", all)
 	}
 	const day = 24 * 60 * 60
-	if kept := all[0].Until - all[0].Deleted; kept < day || kept > day+60 { // the nodes have deleted it one after the other
+	if kept := all[0].Until.Unix() - all[0].Deleted.Unix(); kept < day || kept > day+60 { // the nodes have deleted it one after the other
 		t.Errorf("a disk is kept for %d s, want a day", kept)
 	}
 	for _, n := range c.Nodes {

@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/admin/listing"
 	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/base/units"
 	"sheepdog/sheep/rpc/proto"
@@ -172,7 +171,7 @@ type answer struct {
 	node     sheep.Node
 	recovery proto.RecoveryState
 	waiting  report.Waiting
-	space    listing.Space
+	space    Space
 	full     string // near full, or full
 	nearFull uint64 // see report.Space
 	reserve  uint64
@@ -202,10 +201,10 @@ func (r *Report) nodes(ctx context.Context, c *remote.Cluster, nodes []sheep.Nod
 			}
 		}
 		if room, err := remote.Report[report.Space](ctx, c, remote.Address(n)); err == nil {
-			a.full, a.nearFull, a.reserve, a.space = room.Full(), room.NearFull, room.Reserve, listing.SpaceOf(room.Size, room.Free)
+			a.full, a.nearFull, a.reserve, a.space = room.Full(), room.NearFull, room.Reserve, SpaceOf(room.Size, room.Free)
 		} else { // C's daemons have only this request, which looks at every file
 			size, free, err := c.Space(ctx, n)
-			a.space, a.err = listing.SpaceOf(size, free), err
+			a.space, a.err = SpaceOf(size, free), err
 		}
 		a.access, _ = remote.Report[report.Access](ctx, c, remote.Address(n))
 		a.disks, _ = remote.Report[report.DiskSpaces](ctx, c, remote.Address(n))
@@ -266,7 +265,7 @@ func (r *Report) node(a answer) {
 	case a.recovery.Active && a.recovery.Total > 0:
 		r.find(Recovering, "node %v is in recovery: %d of %d objects", a.node, a.recovery.Finished, a.recovery.Total)
 	}
-	switch used := listing.Percent(a.space.Used, a.space.Size); {
+	switch used := Percent(a.space.Used, a.space.Size); {
 	case a.full != "":
 		r.find(Degraded, "the disk of node %v is %s, %s are free", a.node, a.full, units.Human(a.space.Free))
 	case used >= nearlyFull:

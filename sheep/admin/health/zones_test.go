@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/admin/listing"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/rpc/report"
 )
@@ -24,7 +23,7 @@ func layoutOf(hosts []host, flags proto.ClusterFlags, policy sheep.Policy) layou
 		if h.size > 0 {
 			n.VNodes = 1
 		}
-		l.nodes = append(l.nodes, answer{node: n, space: listing.Space{Size: h.size, Used: h.used, Free: h.size - h.used}, nearFull: h.size / 20})
+		l.nodes = append(l.nodes, answer{node: n, space: Space{Size: h.size, Used: h.used, Free: h.size - h.used}, nearFull: h.size / 20})
 		l.peers = append(l.peers, report.Peer{Node: n, Member: true, Voter: h.voter})
 	}
 	return l

@@ -85,9 +85,9 @@ func (c *Cluster) Stores(ctx context.Context) (string, error) {
 	return proto.Text(data), err
 }
 
-// Stat returns the counters of the entry.
-func (c *Cluster) Stat(ctx context.Context) (proto.Stat, error) {
-	_, data, err := c.Do(ctx, Request{Op: proto.OpStat, Into: make([]byte, proto.StatSize)})
+// Stat returns the counters of the daemon at addr, or of the entry.
+func (c *Cluster) Stat(ctx context.Context, addr string) (proto.Stat, error) {
+	_, data, err := c.Do(ctx, Request{Op: proto.OpStat, To: addr, Into: make([]byte, proto.StatSize)})
 	if err != nil {
 		return proto.Stat{}, err
 	}

@@ -3,6 +3,7 @@ package remote
 import (
 	"context"
 	"encoding/binary"
+	"slices"
 	"time"
 
 	"sheepdog/sheep"
@@ -56,4 +57,27 @@ func LeftDrained(epochs []proto.EpochRecord, n sheep.Node) bool {
 		}
 	}
 	return false
+}
+
+// LeftSince returns the nodes that were members at the given time or later, and whose addresses no
+// present member has. It reads the epoch log, because recovery forgets a node as soon as it needs
+// none of its copies. It omits drained nodes, which have left for good.
+func (c *Cluster) LeftSince(ctx context.Context, since time.Time) ([]sheep.Node, error) {
+	m, err := c.Membership(ctx)
+	if err != nil {
+		return nil, err
+	}
+	epochs, _, err := c.Epochs(ctx, m.Epoch, len(m.Nodes))
+	known := m.Nodes
+	for _, e := range epochs { // newest first
+		for _, n := range e.Nodes {
+			if !slices.ContainsFunc(known, func(k sheep.Node) bool { return k.Addr == n.Addr }) {
+				known = append(known, n)
+			}
+		}
+		if e.Time.Before(since.Truncate(time.Second)) {
+			break
+		}
+	}
+	return slices.DeleteFunc(known[len(m.Nodes):], func(n sheep.Node) bool { return LeftDrained(epochs, n) }), err
 }

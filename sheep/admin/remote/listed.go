@@ -53,7 +53,10 @@ func (c *Cluster) VDIs(ctx context.Context, q Query) (iter.Seq[Listed], error) {
 	if q.Name != "" && !q.All {
 		// C's daemons and the previous release lack this report.
 		if ids, err := ReportOn[report.Namesakes](ctx, c, report.NameKey(q.Name)); err == nil {
-			return c.listed(ctx, slices.Values(ids), nil, q), nil
+			if len(ids) == 0 {
+				err = c.knowsVDIs(ctx)
+			}
+			return c.listed(ctx, slices.Values(ids), nil, q), err
 		} else if Result(err) == proto.ResultSuccess {
 			return nil, err
 		}
@@ -74,12 +77,20 @@ func (c *Cluster) VDIs(ctx context.Context, q Query) (iter.Seq[Listed], error) {
 		}
 	}
 	if none {
-		_, state, err := c.Epochs(ctx, 0, 1)
-		if err != nil || state != nil && Result(state) != proto.ResultWaitForFormat {
-			return nil, errors.Join(state, err)
+		if err := c.knowsVDIs(ctx); err != nil {
+			return nil, err
 		}
 	}
 	return c.listed(ctx, numbers(used), deleted, q), nil
+}
+
+// knowsVDIs fails if the daemon waits for other nodes.
+func (c *Cluster) knowsVDIs(ctx context.Context) error {
+	_, state, err := c.Epochs(ctx, 0, 1)
+	if err == nil && Result(state) == proto.ResultWaitForFormat {
+		return nil
+	}
+	return errors.Join(state, err)
 }
 
 // numbers yields the numbers in a bitmap.

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/rpc/order"
@@ -48,4 +49,29 @@ func (c *Cluster) Order(ctx context.Context, o order.Order) (sheep.VDIID, error)
 // Files returns the copies and strips that the daemon at addr has of the objects of vdi.
 func (c *Cluster) Files(ctx context.Context, addr string, vdi sheep.VDIID) (report.Files, error) {
 	return report.Get[report.Files](vdi, c.reportSender(ctx, addr))
+}
+
+// NewMarkedVDI creates a VDI whose inode has the marks from proto.DraftOffset on. base is the snapshot
+// that b.Base names, or nil.
+//
+// C's daemons and the previous release need a second request for the marks, and keep no labels. If the
+// caller dies in between, the VDI stays without its marks.
+func (c *Cluster) NewMarkedVDI(ctx context.Context, name string, b proto.VDIBody, base *proto.InodeHeader, labels sheep.Labels, marks []byte) (sheep.VDIID, error) {
+	o := &order.Create{Name: name, Size: b.Size, Labels: labels, Marks: marks, Token: rand.Uint64()}
+	if base != nil {
+		o.From = order.Ref{Name: base.Name, SnapID: base.SnapID}
+	} else {
+		o.Policy, _ = sheep.PolicyFromWire(b.Copies, b.CopyPolicy) // zero is the default
+		if o.Hyper = b.StorePolicy == proto.StoreHyper; !o.Hyper {
+			o.BlockShift = b.BlockShift
+		}
+	}
+	id, err := c.Order(ctx, order.Order{Create: o})
+	if !sheep.IsAny(err, sheep.ErrNotSupported, sheep.ErrVersion) {
+		return id, err
+	}
+	if id, err = c.NewVDI(ctx, name, b); err != nil {
+		return 0, err
+	}
+	return id, c.Write(context.WithoutCancel(ctx), sheep.InodeObject(id), marks, proto.DraftOffset, 0)
 }

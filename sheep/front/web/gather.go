@@ -11,7 +11,6 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/admin/health"
-	"sheepdog/sheep/admin/listing"
 	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/rpc/report"
@@ -32,7 +31,7 @@ type page struct {
 	Paused  bool
 
 	Health  health.Report
-	Space   listing.Space
+	Space   health.Space
 	Clients load
 
 	Nodes      []node
@@ -50,7 +49,7 @@ type node struct {
 	State    string // one word or two
 	Level    health.Level
 	Answered bool
-	Space    listing.Space
+	Space    health.Space
 	Disks    []disk
 	Healing  report.Healing
 	Load     load // of clients and peers
@@ -65,7 +64,7 @@ type node struct {
 type disk struct {
 	Path  string
 	State report.DiskState
-	listing.Space
+	health.Space
 }
 
 // gather asks all its questions side by side, so a hung node delays only its own answers.
@@ -146,11 +145,11 @@ func (n *node) ask(ctx context.Context, c *remote.Cluster) {
 	}
 	n.waiting, _ = remote.Report[report.Waiting](ctx, c, addr)
 	space, _ := remote.Report[report.Space](ctx, c, addr)
-	n.Space = listing.SpaceOf(space.Size, space.Free)
+	n.Space = health.SpaceOf(space.Size, space.Free)
 	n.Space.Full = space.Full()
 	disks, _ := remote.Report[report.DiskSpaces](ctx, c, addr)
 	for _, d := range disks {
-		n.Disks = append(n.Disks, disk{d.Path, d.State, listing.SpaceOf(d.Size, d.Free)})
+		n.Disks = append(n.Disks, disk{d.Path, d.State, health.SpaceOf(d.Size, d.Free)})
 	}
 	n.State, n.Level = n.grade()
 }
@@ -183,7 +182,7 @@ func (p *page) add(n node) {
 	if n.recovers() {
 		p.Recovering = append(p.Recovering, n)
 	}
-	p.Space = listing.SpaceOf(p.Space.Size+n.Space.Size, p.Space.Free+n.Space.Free)
+	p.Space = health.SpaceOf(p.Space.Size+n.Space.Size, p.Space.Free+n.Space.Free)
 	p.Clients = p.Clients.plus(n.load.Clients)
 	for i, v := range p.Tree.Rows {
 		if !v.Snapshot {

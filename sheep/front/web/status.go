@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/admin/listing"
+	"sheepdog/sheep/admin/health"
 	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/base/units"
 	"sheepdog/sheep/cluster"
@@ -56,7 +56,7 @@ type Source interface {
 // gateway would draw the ownership of idle disks to this node.
 func NewHandler(source Source, inodes sheep.Objects, connect func() *remote.Cluster) *Handler {
 	funcs := template.FuncMap{
-		"bytes": units.Human, "rate": units.Rate, "percent": listing.Percent,
+		"bytes": units.Human, "rate": units.Rate, "percent": health.Percent,
 		"round": func(d time.Duration) time.Duration { return d.Round(time.Second) },
 	}
 	return &Handler{source: source, inodes: inodes, connect: connect, template: template.Must(template.New("page.html").Funcs(funcs).ParseFS(files, "*"))}

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
-	"sheepdog/sheep/admin/listing"
+	"sheepdog/sheep/admin"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/rpc/report"
 	"sheepdog/sheep/volume/inode"
@@ -34,7 +34,7 @@ type vdi struct {
 	Lock  sheep.Lock
 	Load  load
 
-	Access, Blocklist listing.Access
+	Access, Blocklist admin.Access
 
 	// From the inode; zero if it was not readable.
 	Tag   string
@@ -59,7 +59,7 @@ func newTree(source Source) (t tree) {
 // addAccess tells each disk who has it.
 func (t tree) addAccess(all report.Attachments) {
 	for i, v := range t.Rows {
-		t.Rows[i].Access, t.Rows[i].Blocklist = listing.Attachments(v.Name, all[v.Name]), listing.Blocklist(v.Name, all[v.Name])
+		t.Rows[i].Access, t.Rows[i].Blocklist = admin.NewAccess(v.Name, all[v.Name], false), admin.NewAccess(v.Name, all[v.Name], true)
 	}
 }
 

@@ -52,6 +52,11 @@ type Create struct {
 	Policy sheep.Policy `json:"policy,omitzero"`  // zero is that of From, or else the cluster's default
 	Labels sheep.Labels `json:"labels,omitempty"` // those of From are not copied
 
+	// Marks are the first bytes of the inode from proto.DraftOffset on, which a client could otherwise
+	// write only in a second step. Token tells the order from an equal one of another client.
+	Marks []byte `json:"marks,omitempty"`
+	Token uint64 `json:"token,omitempty"`
+
 	// From decides these, if it is set.
 	BlockShift uint8 `json:"block_shift,omitempty"` // 0 is the cluster's default
 	Hyper      bool  `json:"hyper,omitempty"`

@@ -95,3 +95,6 @@ func (h *InodeHeader) Filling(source sheep.VDIID) bool {
 
 // Incomplete reports whether the VDI has a FillMark of any source.
 func (h *InodeHeader) Incomplete() bool { return bytes.HasPrefix(h.at(FillOffset), []byte(fillMark)) }
+
+// SetMarks sets the first bytes of the part that clients may write. It ignores what does not fit.
+func (h *InodeHeader) SetMarks(b []byte) { copy(h.at(DraftOffset)[:ProfileOffset-DraftOffset], b) }

@@ -25,6 +25,7 @@ type builder struct {
 	child    sheep.VDI
 	disk     sheep.DiskID  // of child
 	profile  proto.Profile // of child
+	marks    []byte        // of child, see order.Create
 	size     uint64
 	base     *sheep.VDI  // shares its objects with child, or nil
 	frozen   *sheep.VDI  // becomes a snapshot, or nil
@@ -330,6 +331,7 @@ func (b *builder) header() proto.InodeHeader {
 		Parent:      b.child.Parent,
 	}
 	h.SetDisk(b.disk)
+	h.SetMarks(b.marks)
 	h.SetProfile(b.profile)
 	if b.childTag != nil {
 		h.Tag, h.SnapTime = *b.childTag, b.time

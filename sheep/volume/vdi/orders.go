@@ -121,7 +121,7 @@ func (o *Operations) executeCreate(ctx context.Context, t Task, c *order.Create,
 	if err != nil {
 		return planResult{}, nil, err
 	}
-	b.order, b.labels = digest.Sum64(), c.Labels
+	b.order, b.labels, b.marks = digest.Sum64(), c.Labels, c.Marks
 	if !p.freezesBase {
 		return o.build(ctx, t, &b)
 	}

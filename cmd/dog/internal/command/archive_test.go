@@ -304,12 +304,17 @@ func TestARestoreSparesADiskThatHasTheNameOfItsDraft(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		a := newArchivist(t, "file.zip")
 		a.vdi("backup --archive @ web", 0, "")
+		a.vdi("snapshot -s one web", 0, "")
 		a.vdi("create db.restore 8M", 0, "")
-		mustRun(t, a.c, "mine", "vdi", "write", "db.restore")
-		a.vdi("snapshot db.restore", 0, "")
-		if r := run(t, a.c, "", "vdi", "restore", "--archive", a.path, "web", "db"); !strings.Contains(r.stderr, "needs that name for its draft") {
-			t.Errorf("got %+v", r)
+		a.vdi("clone -s one web db.restore2", 0, "")
+		a.vdi("clone -s one web web.restore", 0, "")
+		a.vdi("restore --archive @ web db", 0, "")
+		a.vdi("restore --archive @ web db", 1, "exists")
+		mustRun(t, a.c, mustRun(t, a.c, "", "vdi", "backup", "-F", "1", "-s", "one", "web"), "vdi", "restore", "-s", "1", "web")
+		a.vdi("delete db", 0, "")
+		a.vdi("trash restore db", 0, "")
+		if list := mustRun(t, a.c, "", "vdi", "list", "-r"); strings.Count(list, ".restore") != 3 {
+			t.Errorf("want the three volumes of the user, and no draft:\n%s", list)
 		}
-		a.vdi("read db.restore 0 4", 0, "^mine$")
 	})
 }

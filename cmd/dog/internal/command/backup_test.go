@@ -217,7 +217,7 @@ func TestDamagedBackupsChangeNothing(t *testing.T) {
 // TestRestoreThatTheClusterRefuses has each of the requests that a restore needs fail.
 func TestRestoreThatTheClusterRefuses(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		for _, op := range []proto.Opcode{proto.OpNewVDI, proto.OpCreateAndWriteObj, proto.OpSnapshotVDI} {
+		for _, op := range []proto.Opcode{proto.OpOrder, proto.OpCreateAndWriteObj, proto.OpSnapshotVDI} {
 			c, backup := backupOf(t, 0)
 			before := listing(t, c)
 			c.fail(op, proto.ResultNoSpace)

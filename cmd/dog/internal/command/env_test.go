@@ -277,7 +277,7 @@ func TestWhatWaitsForItsCopiesIsShown(t *testing.T) {
 			t.Errorf("raw: got %q, want %q", r.stdout, want)
 		}
 		r = run(t, c, "", "node", "recovery", "waiting", "--json")
-		if !strings.Contains(r.stdout, `"object": "007c2b2500000003"`) || !strings.Contains(r.stdout, `"since": 1700000000`) {
+		if !strings.Contains(r.stdout, `"object": "007c2b2500000003"`) || !strings.Contains(r.stdout, `"since": "2023-11-14T22:13:20Z"`) {
 			t.Errorf("JSON: got %q", r.stdout)
 		}
 		r = run(t, c, "", "cluster", "health")

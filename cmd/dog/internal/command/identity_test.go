@@ -121,7 +121,7 @@ func TestAScriptLearnsAboutSnapshots(t *testing.T) {
 		a := newArchivist(t, "unused")
 		time.Sleep(time.Hour)
 		a.vdi("snapshot -s monday web", 0, "")
-		a.vdi("list --json", 0, fmt.Sprintf(`"snapshot_time": %d,`, time.Now().Unix()))
+		a.vdi("list --json", 0, fmt.Sprintf(`"snapshot_time": %q,`, time.Now().UTC().Format(time.RFC3339)))
 		a.vdi("delete -v web", 0, "stay, and keep their space: monday\n")
 	})
 }

@@ -269,7 +269,7 @@ func TestNothingIsSweptWithoutProof(t *testing.T) {
 		{"a node does not say what it has", func(c *cluster) { c.fail(proto.OpOIDsExist, proto.ResultIO) },
 			unproven + "node 127.0.0.1:7000 does not say which objects it has: I/O error\n"},
 		{"the policies are unknown", func(c *cluster) { c.fail(proto.OpGetVDICopies, proto.ResultIO) },
-			"Failed to get the states of the VDIs: I/O error\nNothing is removed while images are damaged\n"},
+			"Failed to get the states of the VDIs: I/O error\n"},
 		{"an image is damaged", func(c *cluster) {
 			at := c.holders(sheep.DataObject(testVDI, 0), 3)
 			c.diverge(at[0], sheep.DataObject(testVDI, 0), 1)

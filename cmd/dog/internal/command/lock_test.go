@@ -71,7 +71,7 @@ func TestWhoHoldsALockIsListed(t *testing.T) {
 		if got := mustRun(t, c, "", "vdi", "lock", "list", "--json"); !strings.Contains(got, `"node": "127.0.0.1:7001"`) || strings.Contains(got, "since") {
 			t.Errorf("of C: %s", got)
 		}
-		if r := run(t, c, "", "vdi", "lock", "list", "-v"); r.status != 1 || !strings.Contains(r.stderr, "Failed to execute request") {
+		if r := run(t, c, "", "vdi", "lock", "list", "-v"); r.status != 0 || !strings.Contains(r.stdout, "127.0.0.1:7001        -  ") {
 			t.Errorf("of C: %+v", r)
 		}
 	})

@@ -1,0 +1,59 @@
+package vdi
+
+import (
+	"context"
+
+	"sheepdog/cmd/dog/internal/cli"
+	"sheepdog/sheep"
+	"sheepdog/sheep/admin"
+)
+
+func alterCopy() cli.Command {
+	var policy sheep.Policy
+	var force bool
+	return cli.Command{
+		Name: "alter-copy", About: "change the redundancy of an image", Letters: "caphTf", Args: "<vdiname>", Nodes: true, Needs: 1, Max: 1, Privileged: true,
+		Options: []cli.Option{copiesOption(&policy), forceOption(&force)},
+		Run: func(ctx context.Context, s *cli.Session) error {
+			if policy.Width() == 0 {
+				s.Print("The vdi's redundancy level is not specified, use %d as default.\n", admin.DefaultCopies)
+				policy = sheep.Replicated(admin.DefaultCopies)
+			}
+			c, err := s.Volumes().PrepareConversion(ctx, s.Name(), policy)
+			if err != nil {
+				return err
+			}
+			quiet := force || !c.Needed()
+			if err := s.ConfirmCopies(quiet, policy.Width()); err != nil {
+				return err
+			}
+			if err := s.Ask(quiet, cli.Caution("Caution! Changing VDI's redundancy level will affect", "the VDI itself only and trigger recovery.", cli.Sure)); err != nil {
+				return err
+			}
+			return convert(ctx, s, c)
+		},
+	}
+}
+
+func convert(ctx context.Context, s *cli.Session, c *admin.Conversion) error {
+	bar := s.Bar()
+	r, err := c.Run(ctx, bar.Set)
+	if bar.Finish(); r.From != r.To {
+		s.Warn("%s's redundancy level is set to %s, the old one was %s.", s.Name(), r.To, r.From)
+	}
+	if err != nil {
+		return err
+	}
+	if len(r.Kept) > 0 && (r.Locks || s.Interactive()) { // without locks this follows every conversion, so scripts do not get it
+		s.Warn("A native client (QEMU, tgt) may have %s open, and would still read the old objects.", s.Name())
+		s.Warn("If none has, or when it has closed the disk once, free their space:")
+		for _, tag := range r.Kept {
+			s.Warn("  %s vdi delete -f -s %s %s", s.Env.Program, tag, s.Name())
+		}
+	}
+	if r.From == r.To && !r.Freed {
+		return cli.Fail(cli.ExitFailure, "%s's redundancy level is already set to %s, nothing changed.", s.Name(), r.To)
+	}
+	s.Result(r)
+	return nil
+}

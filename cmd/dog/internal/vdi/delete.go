@@ -1,0 +1,65 @@
+package vdi
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"sheepdog/cmd/dog/internal/cli"
+	"sheepdog/sheep/admin"
+)
+
+// remove is vdi delete. For a VDI that does not exist it warns and succeeds: programs that call dog rely
+// on that.
+func remove() cli.Command {
+	r := admin.DeleteRequest{MustExist: true}
+	return cli.Command{
+		Name: "delete", About: "delete an image or a snapshot", Letters: "saphTBImfv", Args: "<vdiname>", Needs: 1, Max: 1, Privileged: true,
+		Options: withPace(&r.Pace, snapshotOption(&r.Ref), forceOption(&r.Force),
+			cli.Parsed("m", "max-reclaim", "release at most this many objects, and keep the VDI", &r.ReclaimOnly, parseReclaim)),
+		Run: func(ctx context.Context, s *cli.Session) error {
+			r.Name = s.Name()
+			existed, err := s.Volumes().Delete(ctx, r)
+			if admin.CodeOf(err) == admin.NotFound {
+				s.Warn("%v", err)
+			} else if err != nil {
+				return err
+			}
+			s.Result(map[string]bool{"existed": existed})
+			if existed && (s.Interactive() || s.Verbose) && !r.IsSnapshot() && r.ReclaimOnly == nil {
+				hintSnapshots(ctx, s)
+			}
+			return nil
+		},
+	}
+}
+
+func parseReclaim(s string) (*int64, error) {
+	n, err := strconv.ParseInt(s, 10, 64)
+	if err != nil || n < 0 {
+		return nil, cli.Fail(cli.ExitFailure, "The maximum number of reclamation is invalid: %s", s)
+	}
+	return &n, nil
+}
+
+// hintSnapshots names the snapshots that a deleted disk leaves behind. It is silent after
+// an error, because the deletion has succeeded.
+func hintSnapshots(ctx context.Context, s *cli.Session) {
+	const timeout = 2 * time.Second // an inode may hang
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	list, _ := s.Volumes().List(ctx, admin.ListRequest{Name: s.Name()})
+	var labels []string
+	for _, v := range list.Volumes {
+		if v.Kind == admin.KindSnapshot {
+			labels = append(labels, cmp.Or(v.Tag, fmt.Sprint(v.SnapshotID)))
+		}
+	}
+	if len(labels) > 0 {
+		s.Warn("These snapshots of %s stay, and keep their space: %s", s.Name(), strings.Join(labels, ", "))
+		s.Warn("Delete each with '%s vdi delete -s SNAPSHOT %s'", s.Env.Program, s.Name())
+	}
+}

@@ -1,0 +1,364 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"time"
+
+	"sheepdog/sheep"
+	"sheepdog/sheep/admin/health"
+	"sheepdog/sheep/admin/remote"
+	"sheepdog/sheep/base/units"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/report"
+)
+
+// member returns the node at an address, and the other members. For an absent node the result has
+// only the address.
+func (s Nodes) member(ctx context.Context, addr netip.AddrPort) (n sheep.Node, others []sheep.Node, present bool, _ error) {
+	m, err := s.members(ctx)
+	i := slices.IndexFunc(m.Nodes, func(n sheep.Node) bool { return n.Addr == addr })
+	if i < 0 {
+		return sheep.Node{Addr: addr}, m.Nodes, false, err
+	}
+	n = m.Nodes[i]
+	return n, slices.Delete(m.Nodes, i, i+1), true, nil
+}
+
+// Maintain announces that a node will be absent, so that its departure starts no recovery. d may be
+// Forever, and 0 ends the maintenance. It warns of volumes that will lack redundancy.
+func (s Nodes) Maintain(ctx context.Context, addr netip.AddrPort, d Duration) error {
+	n, others, _, err := s.member(ctx, addr)
+	if err != nil {
+		return err
+	}
+	err = s.rc.Maintain(ctx, n, time.Duration(d))
+	if remote.Result(err) == proto.ResultInvalid {
+		return refuse(NotFound, "No node that stores data is or was at %v", n)
+	}
+	if err != nil || d == 0 {
+		return requestFailed(err)
+	}
+	states, _ := s.rc.States(ctx) // the warnings only inform
+	s.warnOfFewCopies(states)
+	if info, err := s.rc.Info(ctx, ""); err == nil {
+		for _, short := range health.Shortages(states, info.Flags, zones(others)) {
+			s.warn("Take care: while the node is away, %s.", short.Effect)
+		}
+	}
+	return nil
+}
+
+// warnOfFewCopies warns of VDIs that have at most one copy left while a node is
+// absent.
+func (s Nodes) warnOfFewCopies(states []proto.VDIState) {
+	var single, double int
+	for _, v := range states {
+		p, err := sheep.PolicyFromWire(v.Copies, v.CopyPolicy)
+		switch {
+		case err != nil || v.Deleted || p.Erasure():
+		case p.Copies == 1:
+			single++
+		case p.Copies == 2:
+			double++
+		}
+	}
+	if single > 0 {
+		s.warn("Take care: %d disks and snapshots have one copy, parts of them cannot be used while the node is away.", single)
+	}
+	if double > 0 {
+		s.warn("Take care: %d disks and snapshots have two copies, one of which is away with the node.", double)
+	}
+}
+
+// A DrainRequest names a node whose copies move to the others.
+type DrainRequest struct {
+	Node     netip.AddrPort
+	Force    bool     // even if the others seem to lack the space
+	Progress Progress // in objects; the total may grow
+}
+
+// A Drained is the result of Drain.
+type Drained struct {
+	Node   string `json:"node"`                // host:port
+	Others bool   `json:"other_drained_nodes"` // still run and vote, so they must stop one at a time
+}
+
+// Drain moves all copies off a node, and returns when nothing depends on it. The drain is state of
+// the cluster: it continues after an interrupt, and a second call only follows it.
+func (s Nodes) Drain(ctx context.Context, r DrainRequest) (Drained, error) {
+	n, others, _, err := s.member(ctx, r.Node)
+	if err != nil {
+		return Drained{}, err
+	}
+	h, err := remote.Report[report.Healing](ctx, s.rc, "")
+	switch {
+	case err != nil:
+		return Drained{}, requestFailed(err)
+	case h.Disabled:
+		return Drained{}, refuse(Failed, "Recovery is disabled, no data would move: dog cluster recover enable")
+	case !h.IsDrained(n):
+		if err := s.startDrain(ctx, n, others, r.Force); err != nil {
+			return Drained{}, err
+		}
+	}
+	h, err = s.followDrain(ctx, n, r.Progress.meter(0))
+	if CodeOf(err) == Interrupted || err != nil && ctx.Err() != nil {
+		return Drained{}, refuse(Interrupted, "Interrupted. The drain goes on: 'dog node drain %v' shows it, --undo ends it", n)
+	}
+	return Drained{n.String(), slices.ContainsFunc(others, h.IsDrained)}, err
+}
+
+func (s Nodes) startDrain(ctx context.Context, n sheep.Node, others []sheep.Node, force bool) error {
+	if n.VNodes == 0 {
+		return refuse(NotFound, "No node that stores data is at %v", n)
+	}
+	others = slices.DeleteFunc(slices.Clone(others), func(o sheep.Node) bool { return o.VNodes == 0 })
+	if err := s.checkZones(ctx, zones(others)); err != nil {
+		return err
+	}
+	if !force {
+		if err := s.checkSpace(ctx, n, others); err != nil {
+			return err
+		}
+	}
+	err := s.rc.Drain(ctx, n, false)
+	switch remote.Result(err) {
+	case proto.ResultHalt:
+		return refuse(Failed, "The other nodes have too few zones for all copies")
+	case proto.ResultInvalid:
+		return refuse(NotFound, "No node that stores data is at %v", n)
+	}
+	return requestFailed(err)
+}
+
+// checkZones returns an error if a volume needs more zones than there will be.
+func (s Nodes) checkZones(ctx context.Context, zones int) error {
+	states, err := s.rc.States(ctx)
+	if err != nil {
+		return failed(err, "Failed to get the states of the VDIs")
+	}
+	short, widest := 0, sheep.Policy{}
+	for _, v := range states {
+		if p, err := sheep.PolicyFromWire(v.Copies, v.CopyPolicy); err == nil && !v.Deleted && p.Width() > zones {
+			short++
+			if p.Width() > widest.Width() {
+				widest = p
+			}
+		}
+	}
+	if widest.Erasure() {
+		return refuse(Failed, "The code %v needs %d zones, and the other nodes are in %d: add a node first", widest, widest.Width(), zones)
+	}
+	if short > 0 {
+		return refuse(Failed, "%d disks and snapshots want up to %d copies, and the other nodes are in %d zones", short, widest.Width(), zones)
+	}
+	return nil
+}
+
+// checkSpace returns an error if the data of n exceeds the free space of the others.
+// That is an estimate, so Force overrides it.
+func (s Nodes) checkSpace(ctx context.Context, n sheep.Node, others []sheep.Node) error {
+	total, free, err := s.rc.Space(ctx, n)
+	if err != nil {
+		return failed(err, "Failed to get the space of node %v", n)
+	}
+	var room uint64
+	for _, o := range others {
+		_, f, err := s.rc.Space(ctx, o)
+		if err != nil {
+			return failed(err, "Failed to get the space of node %v", o)
+		}
+		room += f
+	}
+	if used := total - min(free, total); used > room {
+		return refuse(NoSpace, "Node %v has %s of data and the others have room for %s (-f drains it all the same)", n, units.Human(used), units.Human(room))
+	}
+	return nil
+}
+
+// moved sums the finished and the total objects of all nodes. It skips a node that
+// does not answer.
+func (s Nodes) moved(ctx context.Context) (done, total uint64) {
+	members, err := s.rc.Membership(ctx)
+	if err != nil {
+		return 0, 0
+	}
+	for h := range remote.Ordered(slices.Values(members.Nodes), askWidth, func(n sheep.Node) report.Healing {
+		h, _ := remote.Report[report.Healing](ctx, s.rc, remote.Address(n)) // zero after an error
+		return h
+	}) {
+		done += h.Finished
+		total += h.Total
+	}
+	return done, total
+}
+
+// followDrain returns the first report in which nothing depends on n.
+func (s Nodes) followDrain(ctx context.Context, n sheep.Node, m *meter) (report.Healing, error) {
+	for warned := false; ; {
+		h, err := remote.Report[report.Healing](ctx, s.rc, "")
+		switch {
+		case err != nil:
+			return h, requestFailed(err)
+		case !h.IsDrained(n):
+			return h, refuse(Failed, "The drain of node %v was undone", n)
+		case h.Disabled:
+			return h, refuse(Failed, "Recovery was disabled, no data moves any more: dog cluster recover enable")
+		case h.Complete:
+			return h, nil
+		}
+		if done, total := s.moved(ctx); done < total { // only h.Complete ends the drain
+			m.total = max(m.total, total)
+			m.set(max(m.done, done))
+		}
+		if !warned && h.Later > 0 {
+			for _, a := range newDelay(h).Absent {
+				s.warn("%v", a)
+				warned = true
+			}
+		}
+		if err := s.cfg.Pause(ctx, time.Second); err != nil {
+			return h, err
+		}
+	}
+}
+
+// Undrain gives a drained node its weight back.
+func (s Nodes) Undrain(ctx context.Context, addr netip.AddrPort) error {
+	n, _, _, err := s.member(ctx, addr)
+	if err != nil {
+		return err
+	}
+	return requestFailed(s.rc.Drain(ctx, n, true))
+}
+
+// Forget drops the record of a drained node that has stopped. It refuses while the node may have a
+// copy that the others lack.
+func (s Nodes) Forget(ctx context.Context, addr netip.AddrPort) error {
+	n, _, present, err := s.member(ctx, addr)
+	if err != nil {
+		return err
+	}
+	switch h, err := remote.Report[report.Healing](ctx, s.rc, ""); {
+	case err != nil:
+		return requestFailed(err)
+	case !h.IsDrained(n):
+		return refuse(NotFound, "No drained node is at %v: 'dog cluster health' lists them", n)
+	case present:
+		return refuse(Failed, "Node %v still runs: stop it first", n)
+	case !h.Complete:
+		return refuse(Failed, "Node %v may have copies that the others lack: wait for the end of recovery", n)
+	}
+	return requestFailed(s.rc.Drain(ctx, n, true))
+}
+
+// A ForcedRecovery describes what Recovery.Force would give up.
+type ForcedRecovery struct {
+	// Without a majority, the cluster continues with the members in Kept, and gives up those in Gone.
+	NoMajority bool             `json:"no_majority"`
+	Kept       []netip.AddrPort `json:"kept"`
+	Gone       []netip.AddrPort `json:"gone"`
+
+	Forked string `json:"forked,omitempty"` // a node that may have writes which this side lacks
+}
+
+// PrepareForce describes a forced recovery, and warns of a fork. It changes nothing.
+func (s Recovery) PrepareForce(ctx context.Context) (f ForcedRecovery) {
+	lost, ok := errors.AsType[*remote.LostMajority](s.rc.Majority(ctx))
+	if !ok {
+		return f
+	}
+	for _, n := range lost.Kept {
+		f.Kept = append(f.Kept, n.Addr)
+	}
+	for _, n := range lost.Gone {
+		f.Gone = append(f.Gone, n.Addr)
+	}
+	service, _ := remote.Report[report.Service](ctx, s.rc, "")
+	if f.NoMajority, f.Forked = true, service.Forked; f.Forked != "" {
+		s.warn("Caution: %s", report.ForkWarning(f.Forked))
+	}
+	return f
+}
+
+// Force makes the cluster run without the members that are missing. What only they have is lost.
+// Without a majority the nodes that are left restart, and Force waits for them.
+func (s Recovery) Force(ctx context.Context, f ForcedRecovery) error {
+	err := s.rc.ForceRecover(ctx)
+	if f.Forked != "" && errors.Is(err, sheep.ErrInvalid) {
+		return refuse(Failed, "The other side still runs: stop %s and the nodes of its cluster first", f.Forked)
+	}
+	if err != nil || !f.NoMajority {
+		return forceFailed(err)
+	}
+	return s.awaitSurvivors(ctx, len(f.Kept))
+}
+
+func forceFailed(err error) error {
+	if remote.Result(err) == proto.ResultForceRecover {
+		return refuse(Failed, "failed to execute request, %s", Reason(err)).because(err)
+	}
+	return responseFailed(err)
+}
+
+// How long Force waits for the surviving nodes to restart, and how often it polls.
+const (
+	survivorsTimeout = time.Minute
+	survivorsPause   = 250 * time.Millisecond
+)
+
+// awaitSurvivors finishes a forced recovery after a lost majority. The first request
+// has made the survivors restart. When all are back, a second request gives up the
+// data of the other nodes.
+func (s Recovery) awaitSurvivors(ctx context.Context, survivors int) error {
+	over := time.After(survivorsTimeout)
+	for {
+		done, err := s.reviveOnce(ctx, survivors)
+		if done {
+			return err
+		}
+		select {
+		case <-time.After(survivorsPause):
+		case <-over:
+			return refuse(Failed, "not all of the %d nodes have come back: %v", survivors, err).
+				and("Start them, or give them up, too, and then force recovery again.")
+		case <-ctx.Done():
+			return interrupted()
+		}
+	}
+}
+
+// reviveOnce forces the recovery if the cluster has a leader and want members.
+// Otherwise done is false and err gives the reason. Each call dials again, because the
+// nodes restart.
+func (s Recovery) reviveOnce(ctx context.Context, want int) (done bool, err error) {
+	c := remote.New(s.dial, s.entry, func(*remote.ConnectError) {})
+	defer c.Close()
+	peers, err := remote.Report[report.Members](ctx, c, "")
+	if err != nil {
+		return false, err
+	}
+	leads, members := false, 0
+	for _, p := range peers {
+		leads = leads || p.Leader
+		if p.Member {
+			members++
+		}
+	}
+	if !leads || members < want {
+		return false, fmt.Errorf("%d have", members)
+	}
+	err = c.ForceRecover(ctx)
+	switch remote.Result(err) {
+	case proto.ResultForceRecover, proto.ResultWaitForFormat:
+		return true, nil // there is nothing to wait for
+	}
+	if unreachable(err) {
+		return false, err
+	}
+	return true, forceFailed(err)
+}
