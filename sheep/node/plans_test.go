@@ -180,6 +180,27 @@ func TestACommittedPlanHoldsOnlyItsOwnDisk(t *testing.T) {
 	})
 }
 
+func TestHealthNamesTheNodeThatACommittedPlanWaitsFor(t *testing.T) {
+	withLonely(t, func(t *testing.T, c *lonely) {
+		c.holdWrites(inode.SnapTimeField, func(v sheep.VDIID) bool { return v == c.disk })
+		done := c.snapshot("s")
+		time.Sleep(time.Second)
+		away := c.holder(sheep.InodeObject(c.disk))
+		away.Kill()
+		c.refuse.Store(nil)
+		time.Sleep(time.Minute)
+		c.wantShown(health.Stopped, "plan")
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		reasons := fmt.Sprint(health.Diagnose(ctx, c.admin).Reasons)
+		if !strings.Contains(reasons, "holds the disk until then: start what is absent ("+away.Config.Addr.String()) {
+			t.Errorf("health says %s", reasons)
+		}
+		away.Start()
+		check(t, <-done)
+	})
+}
+
 func TestAResumedPlanGivesUpUnlessItIsCommitted(t *testing.T) {
 	for off, committed := range map[uint32]bool{inode.UnusedField: false, inode.SnapTimeField: true} {
 		withLonely(t, func(t *testing.T, c *lonely) {

@@ -124,7 +124,7 @@ func (r *Report) running(ctx context.Context, c *remote.Cluster, nodes []sheep.N
 	var info proto.ClusterInfo
 	l.policies, info = r.redundancy(ctx, c, zones(nodes), most)
 	l.flags = info.Flags
-	l.nodes = r.nodes(ctx, c, nodes, l.peers)
+	l.nodes = r.nodes(ctx, c, nodes, l.peers, absentNodes(epochs))
 	r.Usable = l.usable(info)
 	if len(l.spaceRisks(l.stores())) > 0 {
 		l.countObjects(ctx, c)
@@ -187,7 +187,7 @@ type answer struct {
 }
 
 // nodes fetches the reports of all nodes, adds their findings, and returns them.
-func (r *Report) nodes(ctx context.Context, c *remote.Cluster, nodes []sheep.Node, peers report.Members) []answer {
+func (r *Report) nodes(ctx context.Context, c *remote.Cluster, nodes []sheep.Node, peers report.Members, absent []string) []answer {
 	ask := func(n sheep.Node) answer {
 		a := answer{node: n}
 		if a.recovery, a.err = c.Recovery(ctx, remote.Address(n)); a.err != nil {
@@ -220,7 +220,7 @@ func (r *Report) nodes(ctx context.Context, c *remote.Cluster, nodes []sheep.Nod
 	for a := range remote.Ordered(slices.Values(nodes), askWidth, ask) {
 		all = append(all, a)
 		r.node(a)
-		r.plans(a)
+		r.plans(a, absent)
 		r.disks(a.node, a.disks)
 		r.cache(a.node, a.cache)
 		d.add(a.damage)
