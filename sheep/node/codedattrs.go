@@ -16,7 +16,7 @@ import (
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/rpc/report"
 	"sheepdog/sheep/store"
-	"sheepdog/sheep/volume/vdi"
+	"sheepdog/sheep/volume/plans"
 )
 
 // C Sheepdog erasure-codes the attributes of a coded VDI. This daemon replicates them, because the
@@ -34,7 +34,7 @@ const (
 type attrConverter struct {
 	store   *store.Store
 	cluster *cluster.Cluster
-	ops     *vdi.Operations
+	ops     *plans.Operations
 	peers   *peer.Peers
 	log     *slog.Logger
 }

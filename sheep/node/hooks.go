@@ -5,7 +5,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/volume/vdi"
+	"sheepdog/sheep/volume/plans"
 )
 
 // The cluster calls its hooks in the order of the log, and applies no further entry
@@ -70,7 +70,7 @@ func (n *node) Stop(reason error) { n.stop(reason) }
 
 // Execute implements cluster.Executor.
 func (n *node) Execute(ctx context.Context, t *cluster.Turn) ([]byte, []sheep.VDIChange, error) {
-	return n.ops.Execute(ctx, vdi.Task{
+	return n.ops.Execute(ctx, plans.Task{
 		Index: t.Index, Kind: t.Kind, Payload: t.Payload, Scope: t.Scope, Retry: t.Retry, Committed: t.Committed,
 		Frozen: t.Frozen, Reserved: t.Reserved, Freeze: t.Freeze, Commit: t.Commit, Grant: t,
 	})

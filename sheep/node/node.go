@@ -27,6 +27,7 @@ import (
 	"sheepdog/sheep/rpc/peer"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/store"
+	"sheepdog/sheep/volume/plans"
 	"sheepdog/sheep/volume/vdi"
 )
 
@@ -62,7 +63,7 @@ type node struct {
 	requests *inflight.Table
 	limiter  *qos.Limiter
 	metrics  *metrics.Recorder // nil without Config.Metrics
-	ops      *vdi.Operations
+	ops      *plans.Operations
 	guard    *vdi.Guard
 	attached *attachment.Host
 	pools    pools
@@ -204,7 +205,7 @@ func (n *node) build() error {
 		Attributes: n.defaultPolicy, Sync: n.cluster.Sync, Announce: n.announce, AllKnown: n.allVDIsKnown, Keep: n.fanout.Keep,
 		Go: n.gateway.Go, Log: n.log,
 	})
-	n.ops = vdi.NewOperations(guard, n.gateway, partsOf(n.cluster), n.cluster.Plans(), vdi.OperationsConfig{
+	n.ops = plans.NewOperations(guard, n.gateway, partsOf(n.cluster), n.cluster.Plans(), plans.OperationsConfig{
 		Self: n.self, Cached: n.cluster.Losses().HasOpenTicket, Holders: n.cluster.Attachments().Holders, AttrObjects: n.attrObjects, Log: n.log,
 	})
 	n.requests = inflight.NewTable(inflight.Config{

@@ -30,7 +30,7 @@ func (n *node) files(_ context.Context, vdi sheep.VDIID) (report.Files, error) {
 	return n.store.Files(vdi)
 }
 
-// attrObjects implements vdi.OperationsConfig.AttrObjects. No index has the attributes of a name,
+// attrObjects implements plans.OperationsConfig.AttrObjects. No index has the attributes of a name,
 // so it asks all members. Their lists are complete only after recovery.
 func (n *node) attrObjects(ctx context.Context, hash sheep.VDIID) (ids []sheep.ObjectID, err error) {
 	v := n.cluster.View()

@@ -27,6 +27,7 @@ import (
 	"sheepdog/sheep/front/metrics"
 	"sheepdog/sheep/front/qos"
 	"sheepdog/sheep/volume/blockdev"
+	"sheepdog/sheep/volume/plans"
 	"sheepdog/sheep/volume/vdi"
 )
 
@@ -34,7 +35,7 @@ import (
 type Parts struct {
 	Guard       *vdi.Guard
 	Requests    inflight.Tracker // stands before Guard
-	Operations  *vdi.Operations
+	Operations  *plans.Operations
 	Gateway     *gateway.Gateway
 	Cluster     *cluster.Cluster
 	Attachments *attachment.Host

@@ -17,6 +17,7 @@ import (
 	"sheepdog/sheep/rpc/order"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/rpc/report"
+	"sheepdog/sheep/volume/plans"
 	"sheepdog/sheep/volume/vdi"
 )
 
@@ -110,7 +111,7 @@ type OwnerGuard interface {
 
 var _ Guard = (*vdi.Guard)(nil)
 
-// Operations act on whole VDIs. *vdi.Operations implements them.
+// Operations act on whole VDIs. *plans.Operations implements them.
 type Operations interface {
 	// Create serves NEW_VDI.
 	Create(ctx context.Context, by sheep.Client, name string, b proto.VDIBody) (sheep.VDI, error)
@@ -132,13 +133,13 @@ type Operations interface {
 	Delete(ctx context.Context, name, tag string, snapID uint32) (sheep.VDI, error)
 }
 
-// Attributes are the keys and values of a disk. *vdi.Operations implements them.
+// Attributes are the keys and values of a disk. *plans.Operations implements them.
 type Attributes interface {
 	// Attr serves GET_VDI_ATTR: data is a whole attribute object.
 	Attr(ctx context.Context, data []byte, flags proto.Flags) (proto.VDIReply, error)
 }
 
-var _ Operations = (*vdi.Operations)(nil)
+var _ Operations = (*plans.Operations)(nil)
 
 // An Owner serves the requests that one other gateway forwards. If this node does not own
 // the VDI, it refuses them and never forwards again. Changes of a map go to the Guard

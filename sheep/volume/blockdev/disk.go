@@ -19,7 +19,7 @@ type Host interface {
 	sheep.Objects
 	sheep.Flusher
 
-	// Lookup finds a VDI as vdi.Operations.Lookup does.
+	// Lookup finds a VDI as plans.Operations.Lookup does.
 	Lookup(ctx context.Context, name, tag string, snapID uint32) (sheep.VDI, error)
 }
 

@@ -110,3 +110,12 @@ func SlotOffset(i uint32) uint32 { return proto.MapOffset + i*proto.MapEntrySize
 func IsZero(b []byte) bool {
 	return len(b) == 0 || b[0] == 0 && bytes.Equal(b[1:], b[:len(b)-1])
 }
+
+// Write writes p into the inode of v, durably.
+func Write(ctx context.Context, to sheep.Objects, v sheep.VDI, off uint32, p []byte) error {
+	err := to.Write(ctx, v.Ref(sheep.InodeObject(v.ID)), &sheep.Write{Off: off, Data: p, Durable: true})
+	if err != nil {
+		return fmt.Errorf("write inode of VDI %v: %w", v.ID, err)
+	}
+	return nil
+}

@@ -16,11 +16,6 @@ func (g *Guard) onBehalf(by *sheep.Caller) *Guard {
 	return &Guard{guardState: g.guardState, caller: by, gateway: g.gateway, next: proxy{g.gateway, by}}
 }
 
-// forPlan is onBehalf for the executor of a plan, whose requests p watches.
-func (g *Guard) forPlan(by *sheep.Caller, p *progress) *Guard {
-	return (&Guard{guardState: g.guardState, gateway: watched{g.gateway, p}}).onBehalf(by)
-}
-
 // exclusive is Next.Exclusive. fn must make its requests through the Guard that it gets.
 func (g *Guard) exclusive(ctx context.Context, id sheep.ObjectID, fn func(g *Guard, below sheep.Objects) error) error {
 	return g.gateway.Exclusive(ctx, sheep.Ref{ID: id, Caller: g.caller}, func(part *sheep.Caller, below sheep.Objects) error {

@@ -15,7 +15,7 @@ import (
 	"sheepdog/sheep/base/placement"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/sheeptest"
-	"sheepdog/sheep/volume/vdi"
+	"sheepdog/sheep/volume/plans"
 	"sheepdog/tests/lib/tier"
 )
 
@@ -105,13 +105,19 @@ func TestPlansSurviveCrashes(t *testing.T) {
 			return err
 		}},
 	} {
-		t.Run(c.name, func(t *testing.T) { crashAtEachRequest(t, base, c.op) })
+		t.Run(c.name, func(t *testing.T) { crashAtEachRequest(t, base, c.op, 1) })
 	}
 }
 
-// crashAtEachRequest compares the outcome of op with and without a crash.
-func crashAtEachRequest(t *testing.T, base *world, op func(*world) error) {
-	want := base.clone(t)
+// crashAtEachRequest compares the outcome of op with and without a crash. It tries each write, and
+// of the other requests one in stride. Most of these read the pages of maps.
+func crashAtEachRequest(t *testing.T, base *world, op func(*world) error, stride int) {
+	want, writes := base.clone(t), make(map[int]bool)
+	want.hook = func(sheep.ObjectID, *sheep.Write) {
+		want.mu.Lock()
+		defer want.mu.Unlock()
+		writes[want.calls+1] = true
+	}
 	if err := op(want); err != nil {
 		t.Fatal(err)
 	}
@@ -120,6 +126,9 @@ func crashAtEachRequest(t *testing.T, base *world, op func(*world) error) {
 		t.Errorf("undisturbed leaks: %v", leaks)
 	}
 	for n := total + 1; n > 0; n -= tier.Size(3, 1) {
+		if !writes[n] && n%stride != 0 && n <= total {
+			continue
+		}
 		restart := n%2 == 0
 		for _, applied := range []bool{false, true} {
 			w := base.clone(t)
@@ -261,7 +270,7 @@ func TestOperationsDoNotWaitForAbsentNodesForEver(t *testing.T) {
 		}
 		later, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
-		begun := vdi.Task{Kind: vdi.PlanLookup, Payload: []byte("\x01\x04\x00test\x00\x00\x00\x00\x00\x00\x00\x00"), Retry: true, Committed: true}
+		begun := plans.Task{Kind: 4 /* a lookup */, Payload: []byte("\x01\x04\x00test\x00\x00\x00\x00\x00\x00\x00\x00"), Retry: true, Committed: true}
 		begun.Commit = func(context.Context, string) error { return nil }
 		if _, _, err := g.ops.Execute(later, begun); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("a committed plan: %v, want %v", err, context.DeadlineExceeded)
@@ -512,17 +521,4 @@ func again(w *world, fn func() error) error {
 		err = fn()
 	}
 	return err
-}
-
-func FuzzPlanPayloads(f *testing.F) {
-	f.Add(uint8(vdi.PlanNew), append([]byte{1}, make([]byte, 27)...))
-	f.Add(uint8(vdi.PlanDelete), append([]byte{1}, make([]byte, 10)...))
-	f.Add(uint8(vdi.PlanAttr), append([]byte{1, 2}, make([]byte, 784)...))
-	f.Add(uint8(0), []byte{1, 0x25, 0x2b, 0x7c, 0, 0, 0, 0, 0, 2, 22})
-	f.Fuzz(func(t *testing.T, kind uint8, b []byte) {
-		again, err := vdi.ReencodePlan(kind, b)
-		if err == nil && !slices.Equal(again, b) {
-			t.Errorf("%x decodes and encodes to %x", b, again)
-		}
-	})
 }

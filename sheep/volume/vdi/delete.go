@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/base/wait"
@@ -12,117 +11,20 @@ import (
 	"sheepdog/sheep/volume/inode"
 )
 
-// executeDelete runs planDelete. Once the name is gone the deletion cannot be undone.
-// The table then records it even if a later step fails. Reclaim releases the objects that
-// the plan cannot wait for.
-func (o *Operations) executeDelete(ctx context.Context, t Task, p deletePlan) (planResult, []sheep.VDIChange, error) {
-	v, err := o.toDelete(ctx, t, p)
-	if err != nil {
-		return planResult{}, nil, err
-	}
-	if err := t.Freeze(ctx, v.ID); err != nil {
-		return planResult{}, nil, err
-	}
-	d := deletion{guard: o.guard, next: o.next, progress: o.progress, vdi: v, plan: t.Index}
-	err = d.run(ctx)
-	if d.nameless && errors.Is(err, sheep.ErrHalt) {
-		err = o.progress.retryWhileHalted(ctx, d.run)
-	}
-	if v.Reclaiming = errors.Is(err, errUnfinished) || err != nil && d.nameless && o.progress.givenUp() != nil; v.Reclaiming {
-		err = nil
-	}
-	if err != nil {
-		err = fmt.Errorf("delete VDI %v of %q: %w", v.ID, p.Name, err)
-	}
-	if !d.nameless {
-		return planResult{}, nil, err
-	}
-	change := sheep.VDIChange{VDI: deleted(v), Disk: d.disk}
-	if err != nil {
-		return planResult{}, []sheep.VDIChange{change}, err // its remaining objects leak
-	}
-	return o.endDeletion(ctx, change)
+// A Plan is the cluster operation that a Deletion is a part of.
+type Plan interface {
+	// Commit precedes the first write after which the plan must be finished.
+	Commit(ctx context.Context) error
+
+	// Uncommit says that the plan may be given up again.
+	Uncommit()
 }
 
-// deleted returns the entry that the table keeps of v after its deletion.
-func deleted(v sheep.VDI) sheep.VDI {
-	v.Name, v.Labels, v.Deleted = "", "", true
-	return v
-}
-
-// endDeletion returns the outcome of a plan that has deleted or emptied a VDI.
-func (o *Operations) endDeletion(ctx context.Context, change sheep.VDIChange) (planResult, []sheep.VDIChange, error) {
-	v, changes := change.VDI, []sheep.VDIChange{change}
-	if !v.Reclaiming && o.dir.Defaults().Recycle && o.allKnown(ctx) == nil {
-		recycled, err := o.recycle(ctx, v)
-		if err != nil {
-			return planResult{}, changes, err
-		}
-		changes = append(changes, recycled...)
-	}
-	return planResult{VDI: v.ID}, changes, nil
-}
-
-// toDelete returns the VDI that p names. A resumed plan takes the VDI that it has
-// frozen: that one may have lost its name, and the query would find another.
-func (o *Operations) toDelete(ctx context.Context, t Task, p deletePlan) (sheep.VDI, error) {
-	if len(t.Frozen) > 0 {
-		v, ok := o.dir.VDI(t.Frozen[0])
-		if !ok {
-			return v, fmt.Errorf("VDI %v of %q: %w", t.Frozen[0], p.Name, sheep.ErrNoVDI)
-		}
-		return v, nil
-	}
-	s := search{o: o, query: p.query, missing: true}
-	v, err := s.run(ctx)
-	if err != nil {
-		return v, err
-	}
-	return v, o.checkLock(v, p.Requester)
-}
-
-// checkLock refuses to delete a VDI that another gateway has locked. The requester's own
-// lock is no obstacle, because QEMU locks a snapshot before it deletes it.
-func (o *Operations) checkLock(v sheep.VDI, requester string) error {
-	foreign := func(n sheep.Node) bool { return n.Addr.String() != requester }
-	lock := o.dir.LockOf(v.ID)
-	switch lock.State {
-	case sheep.Exclusive:
-		if !foreign(lock.Owner) {
-			return nil
-		}
-	case sheep.Shared:
-		if !slices.ContainsFunc(lock.Participants, func(p sheep.Participant) bool { return foreign(p.Node) }) {
-			return nil
-		}
-	default:
-		return nil
-	}
-	return fmt.Errorf("VDI %v of %q: %w", v.ID, v.Name, sheep.ErrVDILocked)
-}
-
-// recycle returns the further changes after the deletion of v in a cluster that reuses numbers.
-// If v was the last of its family, it removes all inodes of the family.
-func (o *Operations) recycle(ctx context.Context, v sheep.VDI) ([]sheep.VDIChange, error) {
-	family := descendants(o.dir, rootOf(o.dir, v).ID)
-	if slices.ContainsFunc(family, func(m sheep.VDI) bool { return (!m.Deleted || m.Reclaiming) && m.ID != v.ID }) {
-		return nil, nil
-	}
-	var changes []sheep.VDIChange
-	for _, m := range family {
-		if err := ignoreMissing(o.next.Remove(ctx, m.Ref(sheep.InodeObject(m.ID)))); err != nil {
-			return nil, err
-		}
-		changes = append(changes, sheep.VDIChange{VDI: deleted(m), Drop: true})
-	}
-	return changes, nil
-}
-
-// A deletion empties a VDI that its plan has frozen.
-type deletion struct {
+// A Deletion empties a VDI that its plan has frozen.
+type Deletion struct {
 	guard    *Guard
 	next     Next
-	progress *progress
+	progress Plan
 	vdi      sheep.VDI
 	plan     uint64 // its index in the log
 	disk     sheep.DiskID
@@ -135,10 +37,21 @@ type deletion struct {
 	nameless bool // nobody can find the VDI any more
 }
 
-// run clears the name first, so that no client can open a half-deleted VDI. Then it
+// Deletion returns the deletion of v by the plan with the index.
+func (g *Guard) Deletion(v sheep.VDI, index uint64, p Plan) *Deletion {
+	return &Deletion{guard: g, next: g.next, progress: p, vdi: v, plan: index}
+}
+
+// Nameless reports whether the VDI has lost its name. That holds even if Run has failed later.
+func (d *Deletion) Nameless() bool { return d.nameless }
+
+// Disk returns the id of the volume, once Run has read it.
+func (d *Deletion) Disk() sheep.DiskID { return d.disk }
+
+// Run clears the name first, so that no client can open a half-deleted VDI. Then it
 // releases the objects and clears map and size. It may be repeated. It returns
-// errUnfinished if it leaves objects for another plan.
-func (d *deletion) run(ctx context.Context) error {
+// ErrUnfinished if it leaves objects for another plan.
+func (d *Deletion) Run(ctx context.Context) error {
 	header, err := inode.ReadHeader(ctx, d.next, d.vdi)
 	if errors.Is(err, sheep.ErrNoObject) {
 		d.unnamed()
@@ -160,7 +73,7 @@ func (d *deletion) run(ctx context.Context) error {
 	}
 	d.unnamed()
 	if marked && !d.background {
-		return errUnfinished
+		return ErrUnfinished
 	}
 	if err := d.empty(ctx, header); err != nil || !marked {
 		return err
@@ -169,10 +82,10 @@ func (d *deletion) run(ctx context.Context) error {
 }
 
 // unname commits the plan and clears the name. It marks the inode of a large VDI first.
-func (d *deletion) unname(ctx context.Context, header proto.InodeHeader, large bool) error {
-	err := d.progress.commit(ctx)
+func (d *Deletion) unname(ctx context.Context, header proto.InodeHeader, large bool) error {
+	err := d.progress.Commit(ctx)
 	if err == nil && large {
-		err = write(ctx, d.next, d.vdi, inode.UnusedField, []byte(proto.ReclaimMark))
+		err = inode.Write(ctx, d.next, d.vdi, inode.UnusedField, []byte(proto.ReclaimMark))
 	}
 	if err == nil {
 		err = d.keep(ctx, header)
@@ -185,13 +98,13 @@ func (d *deletion) unname(ctx context.Context, header proto.InodeHeader, large b
 
 // unnamed records that the name is gone. The plan may give up again, because it can leave the
 // objects to Reclaim.
-func (d *deletion) unnamed() {
+func (d *Deletion) unnamed() {
 	d.nameless = true
-	d.progress.setCommitted(false)
+	d.progress.Uncommit()
 }
 
 // empty releases the objects of a nameless VDI, and clears its map and its size.
-func (d *deletion) empty(ctx context.Context, header proto.InodeHeader) (err error) {
+func (d *Deletion) empty(ctx context.Context, header proto.InodeHeader) (err error) {
 	if d.vdi.Hyper {
 		if err = d.removeTree(ctx); errors.Is(err, inode.ErrDamaged) {
 			d.guard.cfg.Log.Warn("the map of a hyper volume cannot be read, its objects leak", "vdi", d.vdi.ID, "err", err)
@@ -209,11 +122,11 @@ func (d *deletion) empty(ctx context.Context, header proto.InodeHeader) (err err
 	if err := d.clear(ctx, proto.MapOffset, sheep.InodeSize-proto.MapOffset); err != nil {
 		return err
 	}
-	return write(ctx, d.next, d.vdi, inode.SizeField, make([]byte, 8))
+	return inode.Write(ctx, d.next, d.vdi, inode.SizeField, make([]byte, 8))
 }
 
 // clear zeroes n bytes of the inode.
-func (d *deletion) clear(ctx context.Context, off, n uint32) error {
+func (d *Deletion) clear(ctx context.Context, off, n uint32) error {
 	err := d.next.Write(ctx, d.inode(), &sheep.Write{Off: off, Zero: n, Durable: true})
 	if err != nil {
 		return fmt.Errorf("clear inode of VDI %v: %w", d.vdi.ID, err)
@@ -221,12 +134,12 @@ func (d *deletion) clear(ctx context.Context, off, n uint32) error {
 	return nil
 }
 
-func (d *deletion) inode() sheep.Ref { return d.vdi.Ref(sheep.InodeObject(d.vdi.ID)) }
+func (d *Deletion) inode() sheep.Ref { return d.vdi.Ref(sheep.InodeObject(d.vdi.ID)) }
 
 // releaseSlots releases the objects of the slots [from, to) of page. It marks their
 // references, releases the objects, and clears the slots. Each step is durable before
 // the next begins.
-func (d *deletion) releaseSlots(ctx context.Context, page inode.MapPage, from, to int) error {
+func (d *Deletion) releaseSlots(ctx context.Context, page inode.MapPage, from, to int) error {
 	slots := page.Slots[from*proto.MapEntrySize : to*proto.MapEntrySize]
 	if inode.IsZero(slots) {
 		return nil
@@ -261,7 +174,7 @@ func (d *deletion) releaseSlots(ctx context.Context, page inode.MapPage, from, t
 
 // release drops one reference. An object that was never shared has no ledger, and goes
 // straight to the trash.
-func (d *deletion) release(ctx context.Context, s drop) error {
+func (d *Deletion) release(ctx context.Context, s drop) error {
 	if _, ok := d.guard.table.VDI(s.owner); !ok {
 		return nil // there is no telling what the slot means
 	}
@@ -273,7 +186,7 @@ func (d *deletion) release(ctx context.Context, s drop) error {
 
 // removeVMState removes the objects of a saved VM state. size is only a hint: an
 // unfinished savevm leaves more objects, and a client may write a size without any.
-func (d *deletion) removeVMState(ctx context.Context, size uint64) error {
+func (d *Deletion) removeVMState(ctx context.Context, size uint64) error {
 	const maxGap = 16 << 10
 	known := min(size>>d.vdi.BlockShift+1, maxVMStatePart)
 	missing := uint64(0)
@@ -291,83 +204,4 @@ func (d *deletion) removeVMState(ctx context.Context, size uint64) error {
 		}
 	}
 	return nil
-}
-
-// removeTree releases the objects of a hyper volume. It removes a
-// leaf after the leaf's objects, so a resumed plan finds the rest. A damaged leaf stays,
-// and its objects leak.
-func (d *deletion) removeTree(ctx context.Context) error {
-	tree := inode.NewTree(d.next, d.vdi)
-	root, err := tree.Root(ctx)
-	if err != nil {
-		return err
-	}
-	if err := d.releaseLeaf(ctx, root.Entries); err != nil {
-		return err
-	}
-	end := root.Counter // of the numbers of nodes
-	known := make(map[uint32]bool)
-	for _, child := range root.Children {
-		end = max(end, child.ID.Index()+1)
-		known[child.ID.Index()] = true
-		entries, err := tree.Leaf(ctx, child.ID)
-		if errors.Is(err, inode.ErrDamaged) {
-			d.guard.cfg.Log.Warn("a part of the map of a hyper volume cannot be read, its objects leak", "vdi", d.vdi.ID, "err", err)
-			continue
-		}
-		if err == nil {
-			err = d.releaseLeaf(ctx, entries)
-		}
-		if err == nil {
-			err = d.next.Remove(ctx, trashed(d.vdi, child.ID, d.family))
-		}
-		if ignoreMissing(err) != nil {
-			return err
-		}
-	}
-	return d.removeStray(ctx, end, known)
-}
-
-// removeStray removes the tree nodes below end that a crash left outside the root. It
-// stops at a long gap, because clients can write any counter.
-func (d *deletion) removeStray(ctx context.Context, end uint32, known map[uint32]bool) error {
-	const maxGap = 16
-	for i, missing := uint32(0), 0; i < end && missing < maxGap; i++ {
-		if known[i] {
-			continue
-		}
-		err := d.next.Remove(ctx, d.vdi.Ref(sheep.BTreeObject(d.vdi.ID, i)))
-		switch {
-		case errors.Is(err, sheep.ErrNoObject):
-			missing++
-		case err != nil:
-			return err
-		default:
-			missing = 0
-		}
-	}
-	return nil
-}
-
-// releaseEntries releases objects of one leaf. Those that a head owns go straight to the
-// trash. After a crash the table may have a snapshot as a head, but that has a successor.
-func (d *deletion) releaseEntries(ctx context.Context, entries []proto.BTreeEntry) error {
-	head := !d.vdi.Snapshot && len(descendants(d.guard.table, d.vdi.ID)) == 1
-	var own, shared inode.Entries
-	for i, e := range entries {
-		switch {
-		case e.VDI == 0, i > 0 && e.Index == entries[i-1].Index:
-		case e.VDI == d.vdi.ID && head:
-			own = append(own, e)
-		default:
-			shared = append(shared, e)
-		}
-	}
-	err := wait.Each(own, d.width(), func(e proto.BTreeEntry) error {
-		return ignoreMissing(d.next.Remove(ctx, trashed(d.vdi, sheep.DataObject(e.VDI, e.Index), d.family)))
-	})
-	if err != nil {
-		return err
-	}
-	return d.guard.releaseEntries(ctx, d.vdi, shared, d.width())
 }

@@ -2,10 +2,7 @@ package vdi
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
-	"fmt"
-	"time"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/rpc/proto"
@@ -26,55 +23,20 @@ const (
 	reclaimWidth = 4   // of them at a time, so that clients do not queue behind removals
 )
 
-// errUnfinished says that a deletion has left objects for another plan.
-var errUnfinished = errors.New("objects are left to release")
+// ErrUnfinished says that a deletion has left objects for another plan.
+var ErrUnfinished = errors.New("objects are left to release")
 
-// Reclaim releases the objects of a VDI that is Reclaiming, and returns when all are gone.
-// After each batch it pauses for as long as the batch took. Any node may call it, also
-// after an error or beside another call.
-func (o *Operations) Reclaim(ctx context.Context, id sheep.VDIID) error {
-	for plan := (reclaimPlan{VDI: id}); ; {
-		began := time.Now()
-		result, err := o.plan(ctx, sheep.Scope{VDI: id}, planReclaim, plan.encode())
-		if err != nil {
-			return err
-		}
-		m, err := decodeResult(result)
-		if err != nil || m.Attr == 0 {
-			return err
-		}
-		plan.From = m.Attr
-		select {
-		case <-time.After(min(time.Since(began), time.Second)):
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
-	}
+// DeletionBatch returns the part of the deletion of v that begins at the data object from.
+func (g *Guard) DeletionBatch(v sheep.VDI, from uint32, p Plan) *Deletion {
+	return &Deletion{guard: g, next: g.next, progress: p, vdi: v, background: true, from: from, quota: reclaimBatch}
 }
 
-// executeReclaim runs planReclaim.
-func (o *Operations) executeReclaim(ctx context.Context, t Task, p reclaimPlan) (planResult, []sheep.VDIChange, error) {
-	v, _ := o.dir.VDI(p.VDI)
-	if !v.Deleted || !v.Reclaiming && !t.Retry { // a resumed plan may have cleared the mark
-		return planResult{}, nil, nil
-	}
-	if err := t.Freeze(ctx, v.ID); err != nil {
-		return planResult{}, nil, err
-	}
-	d := deletion{guard: o.guard, next: o.next, progress: o.progress, vdi: v, background: true, from: p.From, quota: reclaimBatch}
-	switch err := d.run(ctx); {
-	case errors.Is(err, errUnfinished):
-		return planResult{VDI: v.ID, Attr: d.from}, nil, nil
-	case err != nil:
-		return planResult{}, nil, fmt.Errorf("release the objects of VDI %v: %w", v.ID, err)
-	}
-	v.Reclaiming = false
-	return o.endDeletion(ctx, sheep.VDIChange{VDI: v})
-}
+// Next returns the data object at which the next batch begins, after ErrUnfinished.
+func (d *Deletion) Next() uint32 { return d.from }
 
 // countObjects counts the objects within size bytes, but not far beyond maxAtOnce. It stops
 // at an error, because a VDI with a damaged map must still lose its name.
-func (d *deletion) countObjects(ctx context.Context, size uint64) (n int) {
+func (d *Deletion) countObjects(ctx context.Context, size uint64) (n int) {
 	if d.vdi.Hyper {
 		for _, err := range inode.NewTree(d.next, d.vdi).InUse(ctx) {
 			if n++; err != nil || n > maxAtOnce {
@@ -91,7 +53,7 @@ func (d *deletion) countObjects(ctx context.Context, size uint64) (n int) {
 			}
 		}
 		if n > maxAtOnce {
-			return errUnfinished
+			return ErrUnfinished
 		}
 		return nil
 	})
@@ -100,7 +62,7 @@ func (d *deletion) countObjects(ctx context.Context, size uint64) (n int) {
 
 // admit takes the data object at index into this plan's batch. If the batch is full, it
 // returns false, and the next batch begins there.
-func (d *deletion) admit(index uint32) bool {
+func (d *Deletion) admit(index uint32) bool {
 	if d.background && d.quota == 0 {
 		d.from = index
 		return false
@@ -110,7 +72,7 @@ func (d *deletion) admit(index uint32) bool {
 }
 
 // width returns how many objects are released at a time.
-func (d *deletion) width() int {
+func (d *Deletion) width() int {
 	if d.background {
 		return reclaimWidth
 	}
@@ -118,7 +80,7 @@ func (d *deletion) width() int {
 }
 
 // releasePage releases the objects of a page of the map, as far as the batch goes.
-func (d *deletion) releasePage(ctx context.Context, page inode.MapPage) error {
+func (d *Deletion) releasePage(ctx context.Context, page inode.MapPage) error {
 	end := 0
 	for end < page.Len() && (page.Owner(end) == 0 || d.admit(page.First+uint32(end))) {
 		end++
@@ -129,14 +91,14 @@ func (d *deletion) releasePage(ctx context.Context, page inode.MapPage) error {
 		}
 	}
 	if end < page.Len() {
-		return errUnfinished
+		return ErrUnfinished
 	}
 	return nil
 }
 
 // releaseLeaf is releasePage for a leaf of a hyper volume. A leaf keeps its released
 // entries, so a new call of Reclaim releases them again, to no effect.
-func (d *deletion) releaseLeaf(ctx context.Context, entries []proto.BTreeEntry) error {
+func (d *Deletion) releaseLeaf(ctx context.Context, entries []proto.BTreeEntry) error {
 	for len(entries) > 0 && entries[0].Index < d.from {
 		entries = entries[1:]
 	}
@@ -146,27 +108,7 @@ func (d *deletion) releaseLeaf(ctx context.Context, entries []proto.BTreeEntry) 
 	}
 	err := d.releaseEntries(ctx, entries[:end])
 	if err == nil && end < len(entries) {
-		return errUnfinished
+		return ErrUnfinished
 	}
 	return err
-}
-
-// reclaimPlan is the payload of planReclaim.
-//
-//	u8 version · u32 VDI, index of the first data object of the batch
-type reclaimPlan struct {
-	VDI  sheep.VDIID
-	From uint32
-}
-
-func (p reclaimPlan) encode() []byte {
-	le := binary.LittleEndian
-	return le.AppendUint32(le.AppendUint32([]byte{planVersion}, uint32(p.VDI)), p.From)
-}
-
-func decodeReclaimPlan(b []byte) (reclaimPlan, error) {
-	d := decoder{b: b}
-	d.version()
-	p := reclaimPlan{VDI: sheep.VDIID(d.uint32()), From: d.uint32()}
-	return p, d.end("reclaim VDI")
 }

@@ -1,5 +1,5 @@
-// Package vdi enforces the rules of VDIs on a node: for object I/O, for names, and for
-// the operations that create, snapshot, clone and delete disks.
+// Package vdi enforces the rules of VDIs on a node: for object I/O, for maps, and for the
+// references to shared objects.
 //
 // Client requests enter the chain at the Guard. It takes an object's policy, size and
 // write protection from the table of VDIs, never from the client. Most requests pass
@@ -7,9 +7,8 @@
 // one, so that a stale copy undoes nothing. It also releases the objects that a write
 // drops from the map.
 //
-// Operations run as plans of the cluster log, those on related disks one at a time. Each step
-// may be repeated, so that another node can finish the plan of a dead one. A plan that waits
-// for an absent node gives up, unless it has committed (progress.go).
+// The package also has the arithmetic of references for package plans: MapCopy and Deletion. The
+// tests here cover both packages, because the Guard is the client that shows what a plan has done.
 //
 // # References
 //
@@ -28,25 +27,7 @@
 //
 // Hyper volumes share objects without counts: see treerelease.go.
 //
-// # Crashes
-//
-// A plan that was begun is run again by another node, from its start. Nodes that have started
-// since may have told the cluster of its new inodes: these do not count (rewound.go).
-//
-// A new inode N over a base B goes through these stages; the stage is recorded
-// in N while N has no name:
-//
-//	1 images  N is created with B's map; its references carry B's counts.
-//	          Run again: from the start, B is as it was.
-//	2 counts  B's counts become the images plus one. Run again: the same values.
-//	3 zero    N's counts become 0. Run again: the same.
-//	4 named   N has its name. Run again: recognised by the creation time, which
-//	          is part of the plan.
-//	5 frozen  the head that became a snapshot has its time. Then the log shows
-//	          both at once to everybody.
-//
-// A plan that fails before stage 3 is undone. Should it fail later, references
-// remain counted that nobody has, which is a leak.
+// # Deletions
 //
 // A deletion first takes away the name; from then on it can only go forward. It
 // then goes through the map in batches: mark the references of the batch, release

@@ -10,6 +10,7 @@ import (
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/sheeptest"
 	"sheepdog/sheep/volume/blockdev"
+	"sheepdog/sheep/volume/plans"
 	"sheepdog/sheep/volume/vdi"
 )
 
@@ -18,7 +19,7 @@ const mib = 1 << 20
 // A host lets a Disk drive a Guard.
 type host struct {
 	*vdi.Guard
-	*vdi.Operations
+	*plans.Operations
 }
 
 func (h host) For(*sheep.Caller) blockdev.Host     { return h }

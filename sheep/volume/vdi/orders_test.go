@@ -73,7 +73,7 @@ func TestOrdersSurviveCrashes(t *testing.T) {
 			crashAtEachRequest(t, base, func(w *world) error {
 				_, err := w.gateways[0].do(o)
 				return err
-			})
+			}, 19)
 		})
 	}
 }
@@ -241,7 +241,7 @@ func TestARenamedHyperVolumeKeepsItsTree(t *testing.T) {
 		vdi.ShapeTrees(w.gateways[0].guard, 64<<10, 2, 2, 4, 64)
 		_, err := w.gateways[0].do(rename("test", "new"))
 		return err
-	})
+	}, 1)
 	g.must(g.do(rename("test", "new")))
 	if leaks, leaves := w.leaks(), w.objectsOf(sheep.KindBTree); len(leaks) > 0 || len(leaves) == 0 {
 		t.Errorf("leaks %v, leaves %v", leaks, leaves)

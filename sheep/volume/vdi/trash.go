@@ -69,9 +69,9 @@ func trashed(v sheep.VDI, id sheep.ObjectID, family sheep.FamilyID) sheep.Ref {
 //
 // It stamps the inode first, and fails only if it cannot. The trash may have copies from an
 // earlier attempt, and the stamp tells them apart.
-func (d *deletion) keep(ctx context.Context, header proto.InodeHeader) error {
+func (d *Deletion) keep(ctx context.Context, header proto.InodeHeader) error {
 	stamp := binary.LittleEndian.AppendUint64(nil, d.plan)
-	if err := write(ctx, d.next, d.vdi, proto.DeletionOffset, stamp); err != nil || d.family == 0 {
+	if err := inode.Write(ctx, d.next, d.vdi, proto.DeletionOffset, stamp); err != nil || d.family == 0 {
 		return err
 	}
 	ref := trashed(d.vdi, sheep.InodeObject(d.vdi.ID), d.family)
@@ -96,5 +96,5 @@ func (d *deletion) keep(ctx context.Context, header proto.InodeHeader) error {
 // markEmptied records that a client has begun to delete v by emptying its map, so that nobody
 // restores what is left. The caller has exclusive access to the inode.
 func markEmptied(ctx context.Context, below sheep.Objects, v sheep.VDI) error {
-	return write(ctx, below, v, proto.EmptiedOffset, []byte(proto.EmptiedMark))
+	return inode.Write(ctx, below, v, proto.EmptiedOffset, []byte(proto.EmptiedMark))
 }

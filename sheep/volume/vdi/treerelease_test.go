@@ -11,6 +11,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/sheeptest"
+	"sheepdog/sheep/volume/plans"
 	"sheepdog/sheep/volume/vdi"
 )
 
@@ -79,12 +80,12 @@ func TestPlansOfHyperVolumesSurviveCrashes(t *testing.T) {
 	one := g.createHyper("test", 1<<54)
 	g.enter(one, 0, 1, 2, 3, 4, 1<<32-1)
 	g.enter(g.snapshot(one, "one"), 1, 7)
-	for name, op := range map[string]func(*vdi.Operations) (sheep.VDI, error){
-		"snapshot": func(o *vdi.Operations) (sheep.VDI, error) {
+	for name, op := range map[string]func(*plans.Operations) (sheep.VDI, error){
+		"snapshot": func(o *plans.Operations) (sheep.VDI, error) {
 			return o.Snapshot(t.Context(), "test", "two", proto.VDIBody{})
 		},
-		"delete head":     func(o *vdi.Operations) (sheep.VDI, error) { return o.Delete(t.Context(), "test", "", 0) },
-		"delete snapshot": func(o *vdi.Operations) (sheep.VDI, error) { return o.Delete(t.Context(), "test", "one", 0) },
+		"delete head":     func(o *plans.Operations) (sheep.VDI, error) { return o.Delete(t.Context(), "test", "", 0) },
+		"delete snapshot": func(o *plans.Operations) (sheep.VDI, error) { return o.Delete(t.Context(), "test", "one", 0) },
 	} {
 		want := base.clone(t).smallLeaves()
 		g.must(op(want.gateways[0].ops))

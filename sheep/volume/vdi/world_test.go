@@ -13,6 +13,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/volume/plans"
 	"sheepdog/sheep/volume/sharing"
 	"sheepdog/sheep/volume/vdi"
 )
@@ -124,7 +125,7 @@ type world struct {
 type gateway struct {
 	w     *world
 	guard *vdi.Guard
-	ops   *vdi.Operations
+	ops   *plans.Operations
 	node  sheep.Node
 }
 
@@ -158,7 +159,7 @@ func newWorld(t testing.TB, gateways int) *world {
 			},
 			Keep: w.keepInode,
 		})
-		g.ops = vdi.NewOperations(g.guard, g, w, planner{g}, vdi.OperationsConfig{
+		g.ops = plans.NewOperations(g.guard, g, w, planner{g}, plans.OperationsConfig{
 			Self: g.node,
 			AttrObjects: func(_ context.Context, hash sheep.VDIID) ([]sheep.ObjectID, error) {
 				return slices.DeleteFunc(w.objectsOf(sheep.KindAttr), func(id sheep.ObjectID) bool { return id.VDI() != hash }), nil
@@ -499,7 +500,7 @@ func (p planner) Plan(ctx context.Context, _ sheep.Scope, kind uint8, payload []
 		w.ending()
 		w.ending = nil
 	}
-	task := vdi.Task{Index: w.plans, Kind: kind, Payload: payload}
+	task := plans.Task{Index: w.plans, Kind: kind, Payload: payload}
 	task.Grant = grant(func(id sheep.VDIID) bool { return w.frozen[id] })
 	task.Freeze = func(_ context.Context, ids ...sheep.VDIID) error {
 		w.mu.Lock()

@@ -1,4 +1,4 @@
-package vdi
+package plans
 
 import (
 	"context"

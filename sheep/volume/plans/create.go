@@ -1,4 +1,4 @@
-package vdi
+package plans
 
 import (
 	"cmp"
@@ -10,6 +10,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/volume/inode"
+	"sheepdog/sheep/volume/vdi"
 )
 
 // executeNew runs planNew.
@@ -92,16 +93,16 @@ func (o *Operations) abandoned(builders []*builder) (changes []sheep.VDIChange) 
 	return changes
 }
 
-// allKnown is GuardConfig.AllKnown within a plan.
+// allKnown is vdi.GuardConfig.AllKnown within a plan.
 func (o *Operations) allKnown(ctx context.Context) error {
 	defer o.progress.await(0, "the nodes to list their disks (dog node recovery waiting)")()
-	return o.guard.cfg.AllKnown(ctx)
+	return o.guard.AllKnown(ctx)
 }
 
 // prepare checks p and chooses the base, the head to freeze and the new number, which is none
 // of taken. It changes nothing.
 func (o *Operations) prepare(ctx context.Context, t Task, p newPlan, taken ...sheep.VDIID) (builder, error) {
-	b := builder{next: o.next, shape: o.guard.shape, retry: t.Retry, index: t.Index, time: p.Time, log: o.cfg.Log}
+	b := builder{next: o.next, retry: t.Retry, index: t.Index, time: p.Time, log: o.cfg.Log}
 	s := search{o: o, query: query{Name: p.Name}, time: p.Time}
 	head, err := s.run(ctx)
 	switch {
@@ -126,7 +127,7 @@ func (o *Operations) prepare(ctx context.Context, t Task, p newPlan, taken ...sh
 		}
 		if !p.freezesBase && (b.frozen == nil || base.ID != b.frozen.ID) {
 			if snapshot, err := s.isSnapshot(ctx, base); err != nil {
-				return b, withResult(proto.ErrBaseVDIRead, err)
+				return b, vdi.WithResult(proto.ErrBaseVDIRead, err)
 			} else if !snapshot {
 				return b, fmt.Errorf("%w: base VDI %v is not a snapshot", sheep.ErrInvalid, p.Base)
 			}
@@ -141,7 +142,9 @@ func (o *Operations) prepare(ctx context.Context, t Task, p newPlan, taken ...sh
 	if b.child, err = o.child(p, b.base, taken); err != nil {
 		return b, err
 	}
-	b.size, b.stale = p.Size, s.stale
+	if b.size, b.stale = p.Size, s.stale; b.base != nil {
+		b.mapCopy = o.guard.MapCopy(*b.base, b.child, t.Retry)
+	}
 	if p.Size > inode.MaxSize(b.child.BlockShift, b.child.Hyper) {
 		return b, fmt.Errorf("%w: %d bytes are too many", sheep.ErrInvalid, p.Size)
 	}
@@ -199,7 +202,7 @@ func (o *Operations) readParents(ctx context.Context, b, first *builder) (err er
 		if b.base == nil || b.base.ID != b.frozen.ID {
 			h, err := inode.ReadHeader(ctx, o.next, *b.frozen)
 			if err != nil {
-				return withResult(proto.ErrBaseVDIRead, err)
+				return vdi.WithResult(proto.ErrBaseVDIRead, err)
 			}
 			b.disk, b.profile = h.Disk(), h.Profile()
 		}
@@ -216,7 +219,7 @@ func (o *Operations) readBase(ctx context.Context, b *builder) error {
 	h, err := inode.ReadHeader(ctx, o.next, *b.base)
 	switch {
 	case err != nil:
-		return withResult(proto.ErrBaseVDIRead, err)
+		return vdi.WithResult(proto.ErrBaseVDIRead, err)
 	case h.Deleted():
 		return fmt.Errorf("base VDI %v is being deleted: %w", b.base.ID, proto.ErrBaseVDIRead)
 	case b.frozen != nil && b.frozen.ID == b.base.ID, b.order != 0 && b.size == 0:

@@ -1,4 +1,4 @@
-package vdi
+package plans
 
 import (
 	"cmp"
@@ -205,4 +205,11 @@ func firstClear(used []byte, from, to sheep.VDIID) sheep.VDIID {
 		}
 	}
 	return 0
+}
+
+func ignoreMissing(err error) error {
+	if errors.Is(err, sheep.ErrNoObject) {
+		return nil
+	}
+	return err
 }

@@ -1,4 +1,4 @@
-package vdi
+package plans
 
 import (
 	"cmp"
@@ -208,7 +208,7 @@ func (o *Operations) executeLabel(ctx context.Context, t Task, l *order.Label) (
 	if err := t.Freeze(ctx, v.ID); err != nil {
 		return planResult{}, nil, err
 	}
-	if err := o.progress.commit(ctx); err != nil {
+	if err := o.progress.Commit(ctx); err != nil {
 		return planResult{}, nil, err
 	}
 	if err := o.writeCommitted(ctx, v, proto.ProfileOffset, profile.Append(nil)); err != nil {
@@ -220,5 +220,5 @@ func (o *Operations) executeLabel(ctx context.Context, t Task, l *order.Label) (
 
 // writeCommitted is write for a plan that has committed, and so waits for nodes.
 func (o *Operations) writeCommitted(ctx context.Context, v sheep.VDI, off uint32, p []byte) error {
-	return o.progress.retryWhileHalted(ctx, func(ctx context.Context) error { return write(ctx, o.next, v, off, p) })
+	return o.progress.retryWhileHalted(ctx, func(ctx context.Context) error { return inode.Write(ctx, o.next, v, off, p) })
 }

@@ -1,4 +1,4 @@
-package vdi
+package plans
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/volume/vdi"
 )
 
 // A plan holds its disk, so it must not wait for an absent node as a client's request does.
@@ -81,14 +82,17 @@ func (p *progress) expire(w *stall) {
 	}
 }
 
-// commit precedes the first write after which the plan must be finished.
-func (p *progress) commit(ctx context.Context) error {
+// Commit implements vdi.Plan.
+func (p *progress) Commit(ctx context.Context) error {
 	p.setCommitted(true)
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
 	return p.task.Commit(ctx, "")
 }
+
+// Uncommit implements vdi.Plan.
+func (p *progress) Uncommit() { p.setCommitted(false) }
 
 func (p *progress) setCommitted(on bool) {
 	p.mu.Lock()
@@ -129,7 +133,7 @@ func (p *progress) retryWhileHalted(ctx context.Context, step func(context.Conte
 
 // watched passes the requests of a plan to the gateway, under watch.
 type watched struct {
-	Next
+	vdi.Next
 	progress *progress
 }
 

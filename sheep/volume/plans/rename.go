@@ -1,4 +1,4 @@
-package vdi
+package plans
 
 import (
 	"cmp"
@@ -63,9 +63,9 @@ func (o *Operations) executeRename(ctx context.Context, t Task, r *order.Rename,
 	if err != nil {
 		return planResult{}, changesOf(moves), fmt.Errorf("rename %q: %w", r.From, err)
 	}
-	o.progress.setCommitted(false) // the rest may leak
+	o.progress.Uncommit() // the rest may leak
 	for _, m := range moves {
-		if err := o.removeMoved(ctx, m.from); err != nil {
+		if err := o.guard.RemoveMoved(ctx, m.from); err != nil {
 			o.cfg.Log.Warn("a renamed volume has left objects behind, they leak", "vdi", m.from.ID, "err", err)
 			break
 		}
@@ -184,7 +184,7 @@ func (o *Operations) stageRename(ctx context.Context, moves []move) error {
 	if err := o.copyAttrs(ctx, moves); err != nil {
 		return err
 	}
-	return o.progress.commit(ctx)
+	return o.progress.Commit(ctx)
 }
 
 // copyInode writes the new inode without its name, and the saved VM state.
@@ -205,26 +205,7 @@ func (o *Operations) copyInode(ctx context.Context, m move) error {
 	if err := createInode(ctx, o.next, m.to, h); err != nil {
 		return err
 	}
-	for i := uint64(0); i < maxVMStatePart && i<<m.from.BlockShift < h.VMStateSize; i++ {
-		from := m.from.Ref(sheep.VMStateObject(m.from.ID, uint32(i)))
-		err := o.next.Write(ctx, m.to.Ref(sheep.VMStateObject(m.to.ID, uint32(i))), &sheep.Write{Create: true, From: &from, Durable: true})
-		if ignoreMissing(err) != nil {
-			return err
-		}
-	}
-	if m.from.Hyper {
-		return inode.CopyTree(ctx, o.next, m.from, m.to, o.guard.shape)
-	}
-	return inode.ReadMap(ctx, o.next, m.from, 0, proto.MaxMapEntries, func(page inode.MapPage) error {
-		grefs, err := o.readField(ctx, m.from, grefOffset(page.First), page.Len()*proto.GRefSize)
-		if err == nil {
-			err = writeRuns(ctx, o.next, m.to, grefOffset(page.First), grefs)
-		}
-		if err != nil {
-			return err
-		}
-		return writeRuns(ctx, o.next, m.to, inode.SlotOffset(page.First), page.Slots)
-	})
+	return o.guard.MoveContent(ctx, m.from, m.to, h.VMStateSize)
 }
 
 // switchNames makes the writes after the commit. It records in moves how far it has come.
@@ -251,23 +232,6 @@ func (o *Operations) switchNames(ctx context.Context, moves []move, time uint64)
 		moves[i].unnamed = true
 	}
 	return nil
-}
-
-// removeMoved removes the objects of v of which its successor has copies.
-func (o *Operations) removeMoved(ctx context.Context, v sheep.VDI) error {
-	h, err := inode.ReadHeader(ctx, o.next, v)
-	if err != nil {
-		return err
-	}
-	d := deletion{next: o.next, vdi: v}
-	if err := d.removeVMState(ctx, h.VMStateSize); err != nil || !v.Hyper {
-		return err
-	}
-	leaves, err := inode.NewTree(o.next, v).Nodes(ctx)
-	for _, id := range leaves {
-		err = errors.Join(err, ignoreMissing(o.next.Remove(ctx, v.Ref(id))))
-	}
-	return err
 }
 
 // changesOf returns what the inodes say. A new inode without its name counts as a deleted VDI.

@@ -1,4 +1,4 @@
-package vdi
+package plans
 
 import (
 	"context"
@@ -46,7 +46,7 @@ func (o *Operations) plan(ctx context.Context, scope sheep.Scope, kind uint8, pa
 		a.mu.Lock()
 		defer a.mu.Unlock()
 		a.failures = append(a.failures[max(0, len(a.failures)+1-maxFailures):],
-			report.FailedPlan{Op: PlanName(kind), Name: scope.String(), Reason: reason})
+			report.FailedPlan{Op: Name(kind), Name: scope.String(), Reason: reason})
 	}
 	return result, err
 }
@@ -66,7 +66,7 @@ func (o *Operations) Plans() report.Plans {
 func (p *progress) report() report.Plan {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	r := report.Plan{Op: PlanName(p.task.Kind), Name: p.task.Scope.String(), Age: time.Since(p.began), Committed: p.committed}
+	r := report.Plan{Op: Name(p.task.Kind), Name: p.task.Scope.String(), Age: time.Since(p.began), Committed: p.committed}
 	if len(p.waits) > 0 {
 		w := p.waits[0]
 		r.Object, r.WaitsFor, r.Waited = w.id, w.String(), time.Since(w.since)
@@ -74,8 +74,8 @@ func (p *progress) report() report.Plan {
 	return r
 }
 
-// PlanName returns a word for a kind of plan.
-func PlanName(kind uint8) string {
+// Name returns a word for a kind of plan.
+func Name(kind uint8) string {
 	switch kind {
 	case planNew, planCreate:
 		return "create"

@@ -1,4 +1,4 @@
-package vdi
+package plans
 
 import (
 	"encoding/binary"
@@ -29,6 +29,9 @@ const (
 	planLabel  uint8 = 52
 	planRename uint8 = 53
 )
+
+// maxName bounds a name or a tag, in bytes.
+const maxName = proto.LabelSize - 1
 
 // planVersion is the first byte of every payload and result.
 const planVersion = 1

@@ -1,4 +1,4 @@
-package vdi
+package plans
 
 import (
 	"cmp"
@@ -46,12 +46,12 @@ func (o *Operations) executeRenumber(ctx context.Context, t Task, p renumberPlan
 			return nil, err
 		}
 	}
-	if err := o.progress.commit(ctx); err != nil {
+	if err := o.progress.Commit(ctx); err != nil {
 		return nil, err
 	}
 	for i, v := range newest {
 		v.SnapID = p.First + uint32(i)
-		if err := write(ctx, o.next, v, inode.SnapIDField, binary.LittleEndian.AppendUint32(nil, v.SnapID)); err != nil {
+		if err := inode.Write(ctx, o.next, v, inode.SnapIDField, binary.LittleEndian.AppendUint32(nil, v.SnapID)); err != nil {
 			return changes, err
 		}
 		changes = append(changes, sheep.VDIChange{VDI: v})

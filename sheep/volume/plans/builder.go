@@ -1,40 +1,38 @@
-package vdi
+package plans
 
 import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"log/slog"
 	"slices"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/volume/inode"
+	"sheepdog/sheep/volume/vdi"
 )
 
 // A builder creates the inode of a new VDI, with a copy of the map of base if there is
 // one. The package comment lists its stages.
 type builder struct {
-	next     Next
+	next     vdi.Next
 	log      *slog.Logger
-	shape    inode.Shape // of a hyper volume
-	retry    bool        // the plan may have been run in part
-	index    uint64      // of the plan
-	time     uint64      // of the plan, as inodes have it
+	retry    bool   // the plan may have been run in part
+	index    uint64 // of the plan
+	time     uint64 // of the plan, as inodes have it
 	child    sheep.VDI
 	disk     sheep.DiskID  // of child
 	profile  proto.Profile // of child
 	marks    []byte        // of child, see order.Create
 	size     uint64
-	base     *sheep.VDI  // shares its objects with child, or nil
-	frozen   *sheep.VDI  // becomes a snapshot, or nil
-	tag      *string     // for frozen; nil keeps its tag
-	childTag *string     // the tag of child if it is a snapshot from the start, else nil
-	at       stage       // how far child has come
-	stale    []sheep.VDI // snapshots that the table has as heads
-	used     []uint32    // first slots of the pages that copyMap found in use, if it ran
-	counted  bool        // copyMap has copied a count other than 0
+	base     *sheep.VDI   // shares its objects with child, or nil
+	frozen   *sheep.VDI   // becomes a snapshot, or nil
+	tag      *string      // for frozen; nil keeps its tag
+	childTag *string      // the tag of child if it is a snapshot from the start, else nil
+	at       stage        // how far child has come
+	stale    []sheep.VDI  // snapshots that the table has as heads
+	mapCopy  *vdi.MapCopy // from base to child, if there is a base
 
 	frozenProfile proto.Profile
 
@@ -94,13 +92,13 @@ func run(ctx context.Context, p *progress, builders ...*builder) error {
 			return err
 		}
 	}
-	if err := p.commit(ctx); err != nil {
+	if err := p.Commit(ctx); err != nil {
 		return err
 	}
 	for _, b := range builders {
 		if b.at < named {
 			if err := p.retryWhileHalted(ctx, b.finish); err != nil {
-				return withResult(proto.ErrVDIWrite, err)
+				return vdi.WithResult(proto.ErrVDIWrite, err)
 			}
 		}
 	}
@@ -116,7 +114,7 @@ func run(ctx context.Context, p *progress, builders ...*builder) error {
 func (b *builder) begin(ctx context.Context) (err error) {
 	if b.retry { // a first execution skips the read, which could wait for an absent node
 		if b.at, err = b.stage(ctx); err != nil {
-			return withResult(proto.ErrVDIWrite, err)
+			return vdi.WithResult(proto.ErrVDIWrite, err)
 		}
 	}
 	if b.at < zero {
@@ -135,18 +133,18 @@ func (b *builder) freeze(ctx context.Context) error {
 		return nil
 	}
 	if b.frozenLabels != "" {
-		if err := write(ctx, b.next, *b.frozen, proto.ProfileOffset, b.frozenProfile.Append(nil)); err != nil {
-			return withResult(proto.ErrVDIWrite, err)
+		if err := inode.Write(ctx, b.next, *b.frozen, proto.ProfileOffset, b.frozenProfile.Append(nil)); err != nil {
+			return vdi.WithResult(proto.ErrVDIWrite, err)
 		}
 	}
 	if b.tag != nil {
 		label := proto.Label(*b.tag)
-		if err := write(ctx, b.next, *b.frozen, inode.TagField, label[:]); err != nil {
-			return withResult(proto.ErrVDIWrite, err)
+		if err := inode.Write(ctx, b.next, *b.frozen, inode.TagField, label[:]); err != nil {
+			return vdi.WithResult(proto.ErrVDIWrite, err)
 		}
 	}
-	err := write(ctx, b.next, *b.frozen, inode.SnapTimeField, binary.LittleEndian.AppendUint64(nil, b.time))
-	return withResult(proto.ErrVDIWrite, err)
+	err := inode.Write(ctx, b.next, *b.frozen, inode.SnapTimeField, binary.LittleEndian.AppendUint64(nil, b.time))
+	return vdi.WithResult(proto.ErrVDIWrite, err)
 }
 
 // stage returns how far an earlier execution of this plan has come.
@@ -189,114 +187,29 @@ func (b *builder) share(ctx context.Context, at stage) error {
 		nameless.Name, nameless.CreateTime = "", 0
 		copy(nameless.Unused[:], b.record(images))
 		if err := createInode(ctx, b.next, b.child, nameless); err != nil {
-			return withResult(proto.ErrVDIWrite, err)
+			return vdi.WithResult(proto.ErrVDIWrite, err)
 		}
 		if b.base == nil {
 			return nil
 		}
-		if err := b.copyMap(ctx); err != nil {
+		if err := b.mapCopy.Copy(ctx); err != nil {
 			return err
 		}
-		if err := write(ctx, b.next, b.child, inode.UnusedField, b.record(counts)); err != nil {
-			return withResult(proto.ErrVDIWrite, err)
+		if err := inode.Write(ctx, b.next, b.child, inode.UnusedField, b.record(counts)); err != nil {
+			return vdi.WithResult(proto.ErrVDIWrite, err)
 		}
 	}
-	if err := b.countInBase(ctx, 1); err != nil {
+	if err := b.mapCopy.CountInBase(ctx, 1); err != nil {
 		return err
 	}
-	return withResult(proto.ErrVDIWrite, write(ctx, b.next, b.child, inode.UnusedField, b.record(zero)))
-}
-
-// copyMap copies the slots of base that are in use. A reference of the copy has
-// the next generation and, for now, the count of the original.
-func (b *builder) copyMap(ctx context.Context) error {
-	if b.child.Hyper {
-		return withResult(proto.ErrVDIWrite, inode.CopyTree(ctx, b.next, *b.base, b.child, b.shape))
-	}
-	buf := make([]byte, inode.PageSlots*proto.GRefSize)
-	base := (*b.base).Ref(sheep.InodeObject(b.base.ID))
-	err := inode.ReadMap(ctx, b.next, *b.base, 0, proto.MaxMapEntries, func(page inode.MapPage) error {
-		grefs := buf[:page.Len()*proto.GRefSize]
-		if err := b.next.Read(ctx, base, grefs, grefOffset(page.First)); err != nil {
-			return withResult(proto.ErrBaseVDIRead, err)
-		}
-		b.used = append(b.used, page.First)
-		for i := range page.Len() {
-			r := gref{}
-			if page.Owner(i) != 0 {
-				r = grefAt(grefs, i)
-				r.generation++
-				b.counted = b.counted || r.count != 0
-			}
-			putGref(grefs, i, r)
-		}
-		if err := writeRuns(ctx, b.next, b.child, inode.SlotOffset(page.First), page.Slots); err != nil {
-			return withResult(proto.ErrVDIWrite, err)
-		}
-		return withResult(proto.ErrVDIWrite, writeRuns(ctx, b.next, b.child, grefOffset(page.First), grefs))
-	})
-	return withResult(proto.ErrBaseVDIRead, err)
-}
-
-// countInBase sets each count of base to its saved value in child, plus n. The values
-// are absolute, so the step may be repeated.
-func (b *builder) countInBase(ctx context.Context, n uint32) error {
-	return b.eachReference(ctx, func(first uint32, grefs []byte) error {
-		return runs(grefs, func(from, to int) error {
-			part := grefs[from:to]
-			for i := range len(part) / proto.GRefSize {
-				if r := grefAt(part, i); r != (gref{}) {
-					putGref(part, i, gref{generation: r.generation - 1, count: r.count + n})
-				}
-			}
-			err := write(ctx, b.next, *b.base, grefOffset(first)+uint32(from), part)
-			return withResult(proto.ErrBaseVDIWrite, err)
-		})
-	})
-}
-
-// eachReference calls fn with the references of child, page by page. The reference of a
-// used slot is never zero, because its generation is at least 1. A hyper volume has none.
-func (b *builder) eachReference(ctx context.Context, fn func(first uint32, grefs []byte) error) error {
-	if b.child.Hyper {
-		return nil
-	}
-	buf := make([]byte, inode.PageSlots*proto.GRefSize)
-	child := b.child.Ref(sheep.InodeObject(b.child.ID))
-	page := func(first uint32) error {
-		if err := b.next.Read(ctx, child, buf, grefOffset(first)); err != nil {
-			return withResult(proto.ErrVDIWrite, err)
-		}
-		return fn(first, buf)
-	}
-	if b.used != nil {
-		for _, first := range b.used {
-			if err := page(first); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
-	return inode.ReadMap(ctx, b.next, b.child, 0, proto.MaxMapEntries, func(p inode.MapPage) error { return page(p.First) })
+	return vdi.WithResult(proto.ErrVDIWrite, inode.Write(ctx, b.next, b.child, inode.UnusedField, b.record(zero)))
 }
 
 // finish clears the counts of child, because no VDI has copied its map yet. Then it
 // writes the header, which makes the name visible.
 func (b *builder) finish(ctx context.Context) error {
-	if b.base != nil && (b.counted || b.retry) {
-		err := b.eachReference(ctx, func(first uint32, grefs []byte) error {
-			counted := false
-			for i := range len(grefs) / proto.GRefSize {
-				r := grefAt(grefs, i)
-				counted = counted || r.count != 0
-				putGref(grefs, i, gref{generation: r.generation})
-			}
-			if !counted {
-				return nil
-			}
-			return writeRuns(ctx, b.next, b.child, grefOffset(first), grefs)
-		})
-		if err != nil {
+	if b.base != nil {
+		if err := b.mapCopy.ClearCounts(ctx); err != nil {
 			return err
 		}
 	}
@@ -308,7 +221,7 @@ func (b *builder) finish(ctx context.Context) error {
 		}
 		header.BTreeCounter = stored.BTreeCounter
 	}
-	return write(ctx, b.next, b.child, inode.NameField, header.Append(nil))
+	return inode.Write(ctx, b.next, b.child, inode.NameField, header.Append(nil))
 }
 
 // header returns the header of the child.
@@ -348,10 +261,10 @@ func (b *builder) undo(ctx context.Context) {
 	}
 	at, err := b.stage(ctx)
 	if err == nil && at == zero && b.base != nil {
-		err, at = write(ctx, b.next, b.child, inode.UnusedField, b.record(counts)), counts
+		err, at = inode.Write(ctx, b.next, b.child, inode.UnusedField, b.record(counts)), counts
 	}
 	if err == nil && at == counts {
-		err = b.countInBase(ctx, 0)
+		err = b.mapCopy.CountInBase(ctx, 0)
 	}
 	if err == nil && b.child.Hyper && b.base != nil {
 		err = b.removeLeaves(ctx)
@@ -367,7 +280,7 @@ func (b *builder) undo(ctx context.Context) {
 // removeLeaves removes the copy of the tree of base. It sets the stage back first, so that
 // a resumed plan copies the tree again.
 func (b *builder) removeLeaves(ctx context.Context) error {
-	err := write(ctx, b.next, b.child, inode.UnusedField, b.record(images))
+	err := inode.Write(ctx, b.next, b.child, inode.UnusedField, b.record(images))
 	for i := uint32(0); err == nil; i++ {
 		err = b.next.Remove(ctx, b.child.Ref(sheep.BTreeObject(b.child.ID, i)))
 	}
@@ -381,18 +294,4 @@ func createInode(ctx context.Context, to sheep.Objects, v sheep.VDI, h proto.Ino
 		w.Data = proto.BTreeNode{Depth: proto.BTreeLeafDepth}.Append(w.Data)
 	}
 	return to.Write(ctx, v.Ref(sheep.InodeObject(v.ID)), &w)
-}
-
-// write writes p into the inode of v, durably.
-func write(ctx context.Context, to sheep.Objects, v sheep.VDI, off uint32, p []byte) error {
-	err := to.Write(ctx, v.Ref(sheep.InodeObject(v.ID)), &sheep.Write{Off: off, Data: p, Durable: true})
-	if err != nil {
-		return fmt.Errorf("write inode of VDI %v: %w", v.ID, err)
-	}
-	return nil
-}
-
-// writeRuns writes the parts of p that are not zero, so that the inode stays sparse.
-func writeRuns(ctx context.Context, to sheep.Objects, v sheep.VDI, off uint32, p []byte) error {
-	return runs(p, func(from, end int) error { return write(ctx, to, v, off+uint32(from), p[from:end]) })
 }

@@ -1,4 +1,4 @@
-package vdi
+package plans
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/volume/vdi"
 )
 
 // Operations make and delete VDIs and attributes, and look them up.
@@ -16,8 +17,8 @@ import (
 // Create, Delete, Do and Attr may be called on any node. They log a plan, and Execute
 // of some node, usually the same, does the work.
 type Operations struct {
-	guard    *Guard
-	next     Next
+	guard    *vdi.Guard
+	next     vdi.Next
 	dir      Directory
 	planner  Planner
 	cfg      OperationsConfig
@@ -47,7 +48,7 @@ type OperationsConfig struct {
 
 // NewOperations returns the operations of a node. guard and next must be the links that
 // serve its clients.
-func NewOperations(guard *Guard, next Next, dir Directory, planner Planner, cfg OperationsConfig) *Operations {
+func NewOperations(guard *vdi.Guard, next vdi.Next, dir Directory, planner Planner, cfg OperationsConfig) *Operations {
 	if cfg.Cached == nil {
 		cfg.Cached = func(sheep.VDIID) bool { return false }
 	}
@@ -82,9 +83,9 @@ func NewOperations(guard *Guard, next Next, dir Directory, planner Planner, cfg 
 // sheep.ErrFullVDI if no number is free. If ctx ends first, the plan may still run.
 func (o *Operations) Create(ctx context.Context, by sheep.Client, name string, b proto.VDIBody) (sheep.VDI, error) {
 	if b.SnapID != 0 && b.Base != 0 {
-		if n, ok := o.guard.pendingTags.take(by.Addr, b.Base); ok {
-			p := snapshotPlan{Name: name, Tag: n.tag, Size: b.Size}
-			if n.saved {
+		if tag, saved, ok := o.guard.TakeTag(by.Addr, b.Base); ok {
+			p := snapshotPlan{Name: name, Tag: tag, Size: b.Size}
+			if saved {
 				p.Only = b.Base
 			}
 			return o.snapshot(ctx, planSnapshot, p)
@@ -165,14 +166,15 @@ func (o *Operations) Delete(ctx context.Context, name, tag string, snapID uint32
 func (o *Operations) Execute(turn context.Context, t Task) (result []byte, changes []sheep.VDIChange, err error) {
 	ctx, giveUp := context.WithCancelCause(turn)
 	defer giveUp(nil)
-	log := o.cfg.Log.With("op", PlanName(t.Kind), "name", t.Scope)
+	log := o.cfg.Log.With("op", Name(t.Kind), "name", t.Scope)
 	p := &progress{task: t, began: time.Now(), committed: t.Committed, giveUp: giveUp, stuck: func(reason string) {
 		log.Warn("an operation can neither end nor be undone", "waits", reason)
 		_ = t.Commit(ctx, reason) // fails only if the turn is over
 	}}
 	defer o.activity.begin(p)()
 	executor, by := *o, &sheep.Caller{Grant: t.Grant}
-	executor.guard, executor.next, executor.progress = o.guard.forPlan(by, p), proxy{watched{o.next, p}, by}, p
+	executor.progress = p
+	executor.guard, executor.next = o.guard.ForPlan(by, func(next vdi.Next) vdi.Next { return watched{next, p} })
 	t.Freeze = p.freeze
 	m, changes, err := executor.execute(ctx, t)
 	if err == nil {
@@ -243,14 +245,4 @@ func (o *Operations) execute(ctx context.Context, t Task) (planResult, []sheep.V
 		return planResult{VDI: v.ID}, nil, err
 	}
 	return planResult{}, nil, fmt.Errorf("%w: plan of kind %d", sheep.ErrNotSupported, t.Kind)
-}
-
-// withResult wraps the error of a step in meaning, the result that C's clients expect.
-// Cancellation, lost ownership and lack of space pass unchanged.
-func withResult(meaning, err error) error {
-	if err == nil || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) ||
-		errors.Is(err, sheep.ErrStaleOwner) || errors.Is(err, sheep.ErrNotOwner) || errors.Is(err, sheep.ErrNoSpace) {
-		return err
-	}
-	return fmt.Errorf("%w: %w", meaning, err)
 }

@@ -1,4 +1,4 @@
-package vdi
+package plans
 
 import (
 	"bytes"
@@ -145,7 +145,7 @@ func (o *Operations) writeAttr(ctx context.Context, v sheep.VDI, id sheep.Object
 
 // changeAttr commits the plan, because a write that is given up may leave copies that differ.
 func (o *Operations) changeAttr(ctx context.Context, id sheep.ObjectID, w *sheep.Write) error {
-	if err := o.progress.commit(ctx); err != nil {
+	if err := o.progress.Commit(ctx); err != nil {
 		return err
 	}
 	return o.guard.Write(ctx, sheep.Ref{ID: id}, w)
@@ -216,8 +216,7 @@ func (o *Operations) copyAttrs(ctx context.Context, moves []move) error {
 		if i := slices.IndexFunc(moves, func(m move) bool { return m.to.ID == id.VDI() }); i >= 0 {
 			return moves[i].to.Ref(id), nil
 		}
-		ref, _, err := o.guard.resolve(ctx, id)
-		return ref, err
+		return o.guard.Ref(ctx, id)
 	}
 	put := func(id sheep.ObjectID, w *sheep.Write) error {
 		ref, err := home(id)
