@@ -11,6 +11,7 @@ import (
 const (
 	KindNative    = "native"
 	KindNBD       = "nbd"
+	KindNVMe      = "nvme"
 	KindVhostUser = "vhost-user"
 	KindSheepfs   = "sheepfs"
 	KindLibrary   = "library"
@@ -22,7 +23,7 @@ const (
 type Initiator struct {
 	Kind    string     `json:"kind"`
 	Machine netip.Addr `json:"machine"`
-	Name    string     `json:"name,omitzero"`    // stated by the client, or by its certificate
+	Name    string     `json:"name,omitzero"`    // stated by the client, or by its certificate; of NVMe, the NQN
 	Token   uint64     `json:"token,omitzero"`   // random number of a mount or a command
 	Process Process    `json:"process,omitzero"` // known only if a sheep runs on the machine; with a Name, only Boot
 }
@@ -37,13 +38,16 @@ type Process struct {
 
 // Is reports whether i and other may be the same client. A token decides alone. Otherwise the
 // kinds and the names must be equal, and so must the processes. Only a sheep on the client's
-// machine sees a process, so an unknown one matches every process of its machine.
+// machine sees a process, so an unknown one matches every process of its machine. The paths of an
+// NVMe host may come from several addresses, so its NQN is all that counts.
 func (i Initiator) Is(other Initiator) bool {
 	switch {
 	case i.Token != 0 || other.Token != 0:
 		return i.Token == other.Token
 	case i.Kind != other.Kind || i.Name != other.Name:
 		return false
+	case i.Kind == KindNVMe:
+		return true
 	case i.Process.Boot != 0 && other.Process.Boot != 0:
 		return i.Process == other.Process
 	}
@@ -74,7 +78,7 @@ func (i Initiator) String() string {
 	return fmt.Sprintf("%s%s@%v", i.Kind, detail, i.Machine)
 }
 
-// MaxClientName bounds Initiator.Name, in bytes.
+// MaxClientName bounds the name of an NBD client, in bytes.
 const MaxClientName = 64
 
 // ValidClientName reports whether name has 1 to MaxClientName letters, digits, dots, dashes

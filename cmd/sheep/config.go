@@ -46,6 +46,7 @@ type config struct {
 
 	nbd       node.NBDConfig
 	vhostUser export.VhostUserConfig
+	nvme      node.NVMeConfig
 
 	metrics        string // host:port of the HTTP server; empty means none
 	metricsClients auth.Hosts

@@ -147,6 +147,15 @@ Example:
 	$ sheep --nbd 127.0.0.1:10809 --nbd unix:/run/sheepdog/nbd.sock ...
 	$ qemu-img info nbd://127.0.0.1/Alice
 `
+	nvmeHelp = `ADDRESS, ADDRESS:PORT or :PORT; the default port is 4420. An address that other machines
+can reach needs --nvme-clients. Each volume is a subsystem with the NQN PREFIX:NAME. A host
+may connect to several sheep, and changes to another one when a path fails.
+
+Example:
+	$ sheep --nvme 10.0.0.1 --nvme-clients 10.0.0.0/24 ...
+	$ nvme discover -t tcp -a 10.0.0.1 -s 4420
+	$ nvme connect -t tcp -a 10.0.0.1 -n nqn.2015-01.io.github.sheepdog:Alice
+`
 	vhostUserHelp = `A directory in which sheep keeps the socket NAME.sock for each disk. A guest on this
 machine then sends its requests through shared memory.
 

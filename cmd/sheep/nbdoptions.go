@@ -37,13 +37,13 @@ func (p *parser) setNBD(arg string) error {
 	return nil
 }
 
-// setGlobs returns the setter of an option that chooses the exports of a protocol.
-func setGlobs(protocol string, field func(*config) *[]string) func(*parser, string) error {
+// setGlobs returns the setter of an option that lists patterns of what.
+func setGlobs(what string, field func(*config) *[]string) func(*parser, string) error {
 	return func(p *parser, arg string) error {
 		globs := field(&p.cfg)
 		for glob := range strings.SplitSeq(arg, ",") {
 			if _, err := path.Match(glob, ""); err != nil || glob == "" {
-				return refuse("Invalid pattern of %s exports '%s'", protocol, arg)
+				return refuse("Invalid pattern of %s '%s'", what, arg)
 			}
 			*globs = append(*globs, glob)
 		}

@@ -36,6 +36,7 @@ func runNode(ctx context.Context, cfg config, ready func()) error {
 		Recovery:       cfg.recovery,
 		Scrub:          cfg.scrub,
 		NBD:            cfg.nbd,
+		NVMe:           cfg.nvme,
 		VhostUser:      cfg.vhostUser,
 		Cache:          cfg.cache,
 		Metrics:        cfg.metrics,

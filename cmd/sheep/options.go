@@ -8,6 +8,7 @@ import (
 
 	"sheepdog/cmd/internal/manual"
 	"sheepdog/cmd/sheep/internal/getopt"
+	"sheepdog/sheep/front/nvmet"
 	"sheepdog/sheep/rpc/auth"
 )
 
@@ -54,7 +55,7 @@ func options() []option {
 		{name: "nbd", about: "export the disks over NBD at this address (repeatable)", detail: nbdHelp, set: (*parser).setNBD},
 		{name: "nbd-clients", about: "hosts that may use NBD: CIDR[,CIDR]... or none (default: those of --clients)", set: setHosts(func(c *config) *auth.Hosts { return &c.nbd.Clients })},
 		{name: "nbd-default-export", about: "the disk of NBD clients that name none (default: none)", set: func(p *parser, arg string) error { p.cfg.nbd.DefaultExport = arg; return nil }},
-		{name: "nbd-exports", about: "export only disks of these names: GLOB[,GLOB]...", set: setGlobs("NBD", func(c *config) *[]string { return &c.nbd.Globs })},
+		{name: "nbd-exports", about: "export only disks of these names: GLOB[,GLOB]...", set: setGlobs("NBD exports", func(c *config) *[]string { return &c.nbd.Globs })},
 		{name: "nbd-group", about: "the group that may use the UNIX sockets of NBD (default: none)", set: setGroup(func(c *config) **int { return &c.nbd.Group })},
 		{name: "nbd-handshake-timeout", about: "seconds an NBD client has to choose a disk (default: 10)", set: (*parser).setNBDHandshake},
 		{name: "nbd-insecure", about: "allow NBD without TLS at addresses that others can reach", toggle: func(p *parser) error { p.cfg.nbd.Insecure = true; return nil }},
@@ -68,6 +69,11 @@ func options() []option {
 		{name: "new-cluster", about: "with -c gossip: begin a cluster, though another one has the same key", toggle: func(p *parser) error { p.cfg.gossip.begin = true; return nil }},
 		{name: "no-loopback-trust", about: "the loopback needs an entry in the lists of clients, like any other host", toggle: func(p *parser) error { p.cfg.access.NoLoopback = true; return nil }},
 		{letter: "n", name: "nosync", about: "do not sync what is written to disk", toggle: func(p *parser) error { p.cfg.noSync = true; return nil }},
+		{name: "nvme", about: "export volumes over NVMe/TCP at this address; may be repeated", detail: nvmeHelp, set: (*parser).setNVMe},
+		{name: "nvme-clients", about: "machines that may use NVMe: CIDR[,CIDR]... (default: only this one)", set: setHosts(func(c *config) *auth.Hosts { return &c.nvme.Clients })},
+		{name: "nvme-exports", about: "export only volumes of these names over NVMe: GLOB[,GLOB]...", set: setGlobs("NVMe exports", func(c *config) *[]string { return &c.nvme.Globs })},
+		{name: "nvme-hosts", about: "admit only NVMe hosts with these NQNs: GLOB[,GLOB]...", set: setGlobs("NVMe hosts", func(c *config) *[]string { return &c.nvme.Hosts })},
+		{name: "nvme-prefix", about: "of the NQNs of volumes (default: " + nvmet.DefaultPrefix + ")", set: (*parser).setNVMePrefix},
 		{letter: "p", name: "port", about: "listen on this TCP port (default: 7000)", set: (*parser).setPort},
 		{letter: "P", name: "pidfile", about: "keep the process id in this file", set: (*parser).setPidFile},
 		{letter: "r", name: "http", about: "HTTP object service: host=,port=,buffer=,swift", detail: httpHelp, set: (*parser).setHTTP},
@@ -79,7 +85,7 @@ func options() []option {
 		}},
 		{letter: "v", name: "version", about: "show the version and exit", toggle: func(*parser) error { return &exit{stdout: versionText()} }},
 		{name: "vhost-user-blk", about: "offer each disk to QEMU at a socket in this directory", detail: vhostUserHelp, set: setFile("vhost-user directory", func(c *config) *string { return &c.vhostUser.Dir })},
-		{name: "vhost-user-exports", about: "offer only disks of these names: GLOB[,GLOB]...", set: setGlobs("vhost-user", func(c *config) *[]string { return &c.vhostUser.Globs })},
+		{name: "vhost-user-exports", about: "offer only disks of these names: GLOB[,GLOB]...", set: setGlobs("vhost-user exports", func(c *config) *[]string { return &c.vhostUser.Globs })},
 		{name: "vhost-user-group", about: "the group that may use the sockets of vhost-user (default: none)", set: setGroup(func(c *config) **int { return &c.vhostUser.Group })},
 		{letter: "V", name: "vnodes", about: "fixed number of vnodes (default: by the size of the disk)", detail: vnodesHelp, set: (*parser).setVNodes},
 		{letter: "w", name: "wq-threads", alias: "cache", about: "or --cache: object cache, size=S[,dir=D][,directio] (C 1.0: threads)", detail: cacheHelp, set: (*parser).setThreads},

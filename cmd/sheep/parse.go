@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -107,7 +108,7 @@ func (p *parser) finish(rest []string) error {
 	if cfg.vhostUser.Dir == "" && len(cfg.vhostUser.Globs) > 0 {
 		return refuse("Option '--vhost-user-exports' needs '--vhost-user-blk'")
 	}
-	if err := checkNBD(cfg.nbd); err != nil {
+	if err := cmp.Or(checkNBD(cfg.nbd), checkNVMe(cfg.nvme)); err != nil {
 		return err
 	}
 	if cfg.logs.destination == toStdout {

@@ -77,6 +77,11 @@ func TestParse(t *testing.T) {
 			c.nbd.Addrs = addresses(":10809")
 			c.nbd.TLS = node.TLSConfig{Cert: "/here/c.pem", Key: "/k.pem", CA: "/here/ca.pem", Require: true}
 		}},
+		{"NVMe", strings.Fields("--nvme 10.0.0.1 --nvme [::1] --nvme :4421 --nvme-exports vm-* --nvme-hosts nqn.a*,nqn.b --nvme-prefix nqn.2026-01.example"), func(c *config) {
+			c.nvme = node.NVMeConfig{
+				Addrs: []string{"10.0.0.1:4420", "[::1]:4420", ":4421"}, Globs: []string{"vm-*"}, Hosts: []string{"nqn.a*", "nqn.b"}, Prefix: "nqn.2026-01.example",
+			}
+		}},
 		{"toggles", []string{"-fgn"}, func(c *config) { c.foreground, c.gateway, c.noSync = true, true, true }},
 		{"long names", strings.Fields("--foreground --gateway --nosync"), func(c *config) {
 			c.foreground, c.gateway, c.noSync = true, true, true
@@ -259,6 +264,9 @@ func TestParseRefuses(t *testing.T) {
 	bad("--nbd-tls", "NBD over TLS needs --nbd-tls-cert and --nbd-tls-key", "require")
 	bad("--nbd-tls-ca", "NBD over TLS needs --nbd-tls-cert and --nbd-tls-key", "/ca.pem")
 	bad("--nbd-tls-key", "NBD over TLS needs both --nbd-tls-cert and --nbd-tls-key", "/key.pem")
+	bad("--nvme", "Invalid NVMe address '%s': must be ADDRESS, ADDRESS:PORT or :PORT", "", "name", "10.0.0.1:0", "10.0.0.1:65536", "unix:/x")
+	bad("--nvme-prefix", "Invalid prefix of NQNs '%s': must be like nqn.2026-01.com.example", "", "iqn.2026-01.example", "nqn.a,b")
+	bad("--nvme-clients", "The options '--nvme-...' need '--nvme'", "10.0.0.0/8")
 	bad("--nbd-tls-cert", "Invalid NBD certificate '%s': no path", "")
 	bad("--nbd-max-connections", "Invalid number of NBD connections '%s': must be an integer between 1 and 100000", append(numbers, "0")...)
 	bad("--nbd-max-inflight", "Invalid size of NBD requests in flight '%s': must be at least 128M", "0", "127M")

@@ -39,7 +39,9 @@ func (d *doors) announceAccess() {
 
 func (d *doors) access(context.Context, sheep.VDIID) (report.Access, error) {
 	keys := d.cfg.Access.Keys
-	return report.Access{Open: keys.Open(), Public: d.public, KeyFile: keys.File(), Unlisted: d.gate.Unlisted(), Refusals: d.refusals()}, nil
+	return report.Access{
+		Open: keys.Open(), Public: d.public, KeyFile: keys.File(), Unlisted: d.gate.Unlisted(), Refusals: d.refusals(), NVMe: d.ports.own,
+	}, nil
 }
 
 // refusals returns the sources that the doors have lately refused.
@@ -52,6 +54,9 @@ func (d *doors) refusals() (all []report.Refusal) {
 	add(sheep.KindNative, d.native.Refusals())
 	if s := d.nbd.Load(); s != nil {
 		add(sheep.KindNBD, s.Refusals())
+	}
+	if s := d.nvme.Load(); s != nil {
+		add(sheep.KindNVMe, s.Refusals())
 	}
 	add(monitorDoor, d.monitor.Refusals())
 	return all

@@ -56,9 +56,10 @@ type Config struct {
 	MetricsClients auth.Hosts // who may ask for them; nil means everybody
 
 	VhostUser export.VhostUserConfig
+	NVMe      NVMeConfig
 
 	// MaxFiles is how many files the process may have open; 0 means 1024. Native clients
-	// get a quarter of them, NBD clients an eighth, vhost-user a sixteenth. The store
+	// get a quarter of them, NBD clients an eighth, vhost-user and NVMe a sixteenth each. The store
 	// takes up to a half. Peers and the driver use the rest.
 	MaxFiles int
 
@@ -92,6 +93,9 @@ func (c Config) withDefaults() Config {
 	c.MaxFiles = cmp.Or(c.MaxFiles, 1024)
 	if c.Listen == nil {
 		c.Listen = native.Listen
+	}
+	if c.NVMe.Listen == nil {
+		c.NVMe.Listen = native.Listen
 	}
 	if c.NBD.Listen == nil {
 		c.NBD.Listen = nbd.Listen

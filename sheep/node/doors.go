@@ -13,6 +13,7 @@ import (
 	"sheepdog/nbd"
 	"sheepdog/sheep/front/export"
 	"sheepdog/sheep/front/native"
+	"sheepdog/sheep/front/nvmet"
 	"sheepdog/sheep/front/vhostuser"
 	"sheepdog/sheep/rpc/auth"
 	"sheepdog/sheep/rpc/wire"
@@ -27,7 +28,9 @@ type doors struct {
 	native  *native.Server
 	monitor wire.Door
 
-	nbd atomic.Pointer[nbd.Server] // nil until NBD is open; the monitor serves earlier
+	nbd   atomic.Pointer[nbd.Server]   // nil until NBD is open; the monitor serves earlier
+	nvme  atomic.Pointer[nvmet.Server] // likewise
+	ports nvmePorts
 
 	// Set by open.
 	listeners []net.Listener                // of the native protocol
@@ -50,6 +53,9 @@ func (d *doors) open(ctx context.Context) (err error) {
 		return err
 	}
 	if err := d.openNBD(ctx); err != nil {
+		return err
+	}
+	if err := d.openNVMe(ctx); err != nil {
 		return err
 	}
 	d.announceAccess()

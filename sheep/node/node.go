@@ -182,6 +182,7 @@ func (n *node) build() error {
 	hello := proto.Hello{Version: proto.PeerVersion, Incarnation: inc, Node: n.self}
 	n.pools = newPools(hello, n.poolConfig())
 	n.doors.cfg, n.doors.log = &n.cfg, n.log
+	n.doors.ports.cluster, n.doors.ports.peers = n.cluster, peer.NewPeers(n.pools.peers)
 	n.doors.gate = auth.NewGate(n.cfg.Access, n.cfg.Addr, n.cfg.IOAddr)
 	n.replica = replica.New(n.store, inc, n.cluster)
 	n.recovery = recovery.New(n.self, n.store, n.replica, peer.NewPeers(n.pools.urgent), partsOf(n.cluster),

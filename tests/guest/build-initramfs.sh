@@ -31,7 +31,8 @@ fi
 list="busybox-static nbd-client e2fsprogs xfsprogs cpio
 	libc6 libblkid1 libuuid1 libcom-err2 libext2fs2 libss2
 	libgnutls30 libp11-kit0 libidn2-0 libunistring2 libtasn1-6 libnettle8 libhogweed6 libgmp10 libffi8
-	libnl-3-200 libnl-genl-3-200 libinih1 liburcu8 libedit2 libbsd0 libtinfo6 libmd0"
+	libnl-3-200 libnl-genl-3-200 libinih1 liburcu8 libedit2 libbsd0 libtinfo6 libmd0
+	nvme-cli libnvme1 libjson-c5 zlib1g libssl3 libdbus-1-3 libsystemd0 libcap2 libgcrypt20 libgpg-error0 liblzma5 libzstd1 liblz4-1"
 cd "$out/debs"
 for p in $kpkg $list; do
 	ls "${p}"_*.deb >/dev/null 2>&1 || echo "$p"
@@ -55,7 +56,7 @@ cp "$tree/bin/busybox" "$root/bin/busybox"
 lib=$tree/lib/x86_64-linux-gnu:$tree/usr/lib/x86_64-linux-gnu
 ld=$(readlink -f "$tree/lib/x86_64-linux-gnu/ld-linux-x86-64.so.2")
 install -m755 "$ld" "$root/lib64/ld-linux-x86-64.so.2"
-for b in sbin/nbd-client sbin/mke2fs sbin/e2fsck sbin/resize2fs sbin/mkfs.xfs sbin/xfs_repair usr/sbin/xfs_io; do
+for b in sbin/nbd-client sbin/mke2fs sbin/e2fsck sbin/resize2fs sbin/mkfs.xfs sbin/xfs_repair usr/sbin/xfs_io usr/sbin/nvme; do
 	[[ -x $tree/$b ]] || continue
 	cp "$tree/$b" "$root/sbin/"
 	"$ld" --library-path "$lib" --list "$tree/$b" >"$out/ldd"
@@ -67,7 +68,7 @@ for f in ext2 ext3 ext4; do ln -s mke2fs "$root/sbin/mkfs.$f"; done
 cp "$tree/etc/mke2fs.conf" "$root/etc/"
 
 # Modules, each with the ones it needs, in load order (insmod is enough, no depmod in the guest).
-want="virtio_pci virtio_blk virtio_scsi sd_mod virtio_net virtio_rng nbd xfs"
+want="virtio_pci virtio_blk virtio_scsi sd_mod virtio_net virtio_rng nbd nvme_tcp xfs"
 python3 - "$kern/lib/modules/$ver" $want >"$out/order" <<'PY' || { echo "guest: cannot order modules" >&2; exit 1; }
 import os, subprocess, sys
 base, want = sys.argv[1], sys.argv[2:]

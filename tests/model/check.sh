@@ -71,4 +71,11 @@ check fails 0 1 "the death of a gateway counts as one"
 check fails 0 2 "the crash of a holder counts as one"
 check fails 0 3 "no write is repeated in the next epoch"
 check fails 0 4 "sanity: a copy can be verified by its write epoch"
+
+model=paths parameter=UNUSED options=-O0 search="-w20 -E" # a path that is given up waits for ever
+check holds 0 0 "the paths of an NVMe host"
+check fails 0 1 "no round trip after the claim"
+check fails 0 2 "the round trip comes before the claim"
+check fails 0 3 "a claim fences nothing"
+check fails 0 4 "sanity: a host can change its path"
 exit $status

@@ -86,12 +86,13 @@ func (c *client) end(s *Session, b *batch, ok bool) {
 
 // awaitOlder returns when the changes have ended that the sessions before s have begun so far.
 // s may be the successor of one of them, whose client has given those changes up. One that has
-// hung up begins no further change, though its socket may still have some.
+// hung up begins no further change, though its socket may still have some. Nor does any, if s
+// seizes the disk.
 func (c *client) awaitOlder(ctx context.Context, s *Session) error {
 	var ends []chan struct{}
 	c.mu.Lock()
 	for _, older := range c.sessions[:max(slices.Index(c.sessions, s), 0)] {
-		if wire.HungUp(older.socket) {
+		if s.seizes || wire.HungUp(older.socket) {
 			older.refused.CompareAndSwap(nil, new(sheep.ErrOvertaken))
 		}
 		if last := older.batches[len(older.batches)-1]; last.count > 0 {

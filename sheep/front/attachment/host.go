@@ -76,7 +76,9 @@ func (h *Host) Open(disk string, conn Connection) *Session {
 	who := conn.Client
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	i := slices.IndexFunc(h.clients[disk], func(c *client) bool { return c.who == who && who.Token == 0 })
+	i := slices.IndexFunc(h.clients[disk], func(c *client) bool {
+		return c.who == who && who.Token == 0 || who.Kind == sheep.KindNVMe && c.who.Is(who)
+	})
 	if i < 0 {
 		i = len(h.clients[disk])
 		h.clients[disk] = append(h.clients[disk], newClient(who, h.cluster.Locks().NewSession()))

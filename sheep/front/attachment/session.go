@@ -23,6 +23,7 @@ type Session struct {
 	disk   string
 	writer access.Writer
 	socket net.Conn
+	seizes bool // set before its first change; see Seize
 
 	batches []*batch // guarded by client.mu; new changes go into the last one
 

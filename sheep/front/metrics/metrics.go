@@ -29,10 +29,13 @@ const (
 	NBD
 	Sheepfs
 	Vhost
+	NVMe
 	frontends
 )
 
-func (f Frontend) String() string { return [frontends]string{"native", "nbd", "sheepfs", "vhost"}[f] }
+func (f Frontend) String() string {
+	return [frontends]string{"native", "nbd", "sheepfs", "vhost", "nvme"}[f]
+}
 
 // An Op is a kind of request.
 type Op uint8

@@ -83,6 +83,11 @@ func (p *Peers) admin(ctx context.Context, to Peer, op proto.Opcode, body [32]by
 	return data, outcome(resp, err, 0)
 }
 
+// Access returns whom the peer serves, and where.
+func (p *Peers) Access(ctx context.Context, to Peer) (report.Access, error) {
+	return report.Get[report.Access](0, p.reportSender(ctx, to))
+}
+
 // Damage returns the objects of a VDI that the peer knows to be damaged.
 func (p *Peers) Damage(ctx context.Context, to Peer, vdi sheep.VDIID) (report.Damage, error) {
 	return report.Get[report.Damage](vdi, p.reportSender(ctx, to))

@@ -15,12 +15,14 @@ type Access struct {
 	Unlisted []netip.Addr `json:"unlisted"`
 
 	Refusals []Refusal `json:"refusals,omitempty"`
+
+	NVMe []netip.AddrPort `json:"nvme,omitempty"` // where NVMe hosts reach the node
 }
 
 // A Refusal names a source that had its share of a door's connections within the last
 // minute, and asked for more.
 type Refusal struct {
-	Door   string `json:"door"`   // native, nbd or metrics
+	Door   string `json:"door"`   // native, nbd, nvme or metrics
 	Source string `json:"source"` // a host, or the user of a UNIX socket
 	Count  int    `json:"count"`  // connections since the refusals began
 }

@@ -1,4 +1,5 @@
-// Program creates, writes, snapshots, clones and deletes a volume at the node in its argument.
+// Program creates, writes, snapshots, clones and deletes a volume. Its argument is the address
+// of a node. It imports only the public packages, and a test builds it in another module.
 package main
 
 import (

@@ -1,0 +1,140 @@
+package export
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"net/netip"
+	"syscall"
+
+	"sheepdog/sheep"
+	"sheepdog/sheep/base/block"
+	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/front/metrics"
+	"sheepdog/sheep/front/nvmet"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/volume/blockdev"
+	"sheepdog/sheep/volume/inode"
+)
+
+// NVMe returns the volumes as an NVMe target offers them: a subsystem for each, and read-only ones
+// for the snapshots NAME@TAG and NAME:ID. ports returns where the nodes of the cluster listen.
+func (v *Volumes) NVMe(only Globs, ports func(context.Context) []netip.AddrPort) nvmet.Subsystems {
+	return subsystems{v, only, ports}
+}
+
+var nvmeDoor = door{sheep.KindNVMe, metrics.NVMe}
+
+type subsystems struct {
+	*Volumes
+	only  Globs
+	ports func(context.Context) []netip.AddrPort
+}
+
+// Directory lists no snapshots, because a host may connect to all that it finds.
+func (s subsystems) Directory(ctx context.Context) (d nvmet.Directory, err error) {
+	if err := s.parts.Cluster.View().Serving(); err != nil {
+		return d, err
+	}
+	for _, v := range s.list(s.only) {
+		if !v.Snapshot {
+			d.Names = append(d.Names, v.Name)
+		}
+	}
+	d.Ports = s.ports(ctx)
+	return d, nil
+}
+
+func (s subsystems) Open(ctx context.Context, name string, host block.Client) (nvmet.Namespace, error) {
+	var readings []selection
+	for _, sel := range blockdev.Selections(name) {
+		readings = append(readings, selection{Selection: sel, client: host.Name})
+	}
+	sel, err := s.find(ctx, s.only, name, readings...)
+	if err != nil {
+		return nil, err
+	}
+	view := s.parts.Cluster.View()
+	if view.Level < cluster.LevelAttachments { // the log could not fence a path
+		return nil, errors.New("NVMe works once all nodes run this release: see dog cluster info")
+	}
+	d, err := s.open(ctx, sel, nvmeDoor, host)
+	if err != nil {
+		return nil, err
+	}
+	h, err := inode.ReadHeader(ctx, s.host, d.disk.VDI())
+	if err != nil {
+		return nil, errors.Join(withErrno(err), d.Close())
+	}
+	info := nvmet.Info{UUID: uuidOf(view.Settings.Ctime, &h, sel.vdi.Snapshot), Size: d.disk.Size(), ReadOnly: sel.vdi.Snapshot}
+	return &namespace{d, s.Volumes, sel, info}, nil
+}
+
+// uuidOf derives the UUID of a volume or a snapshot in the cluster that was created at ctime. A
+// volume keeps it for life. One of an earlier release has no id, and its name has to do.
+func uuidOf(ctime uint64, h *proto.InodeHeader, snapshot bool) (uuid [16]byte) {
+	what := fmt.Appendf(nil, "%d %d", ctime, h.Disk())
+	if h.Disk() == 0 {
+		what = fmt.Appendf(what, " %q", h.Name)
+	}
+	if snapshot {
+		what = fmt.Appendf(what, " %d", h.SnapTime)
+	}
+	sum := sha256.Sum256(what)
+	copy(uuid[:], sum[:])
+	uuid[6], uuid[8] = uuid[6]&0x0f|0x80, uuid[8]&0x3f|0x80 // version 8 of RFC 9562
+	return uuid
+}
+
+// A namespace is a volume that one controller has open. Its own device never claims the volume.
+type namespace struct {
+	*device
+	volumes *Volumes
+	sel     selection
+	info    nvmet.Info
+}
+
+func (n *namespace) Info() nvmet.Info { return n.info }
+
+// Size refreshes the volume only if its header has changed, because that drops the cached map.
+func (n *namespace) Size(ctx context.Context) (uint64, error) {
+	h, err := inode.ReadHeader(ctx, n.volumes.host, n.disk.VDI())
+	if err == nil && h.Name == n.name && h.Snapshot() == n.info.ReadOnly && h.Size == n.disk.Size() {
+		return h.Size, nil
+	}
+	return n.device.Size(ctx)
+}
+
+// Claim opens the volume once more, so that the log takes the path for a connection that is newer
+// than all claims so far. It starts over if another path claims in between.
+func (n *namespace) Claim(ctx context.Context) (nvmet.Writer, error) {
+	for {
+		w, err := n.claim(ctx)
+		if !errors.Is(err, sheep.ErrOvertaken) || ctx.Err() != nil {
+			return w, err
+		}
+	}
+}
+
+func (n *namespace) claim(ctx context.Context) (nvmet.Writer, error) {
+	if err := n.parts.Cluster.Sync(ctx); err != nil {
+		return nil, fmt.Errorf("%w: %w", syscall.ESHUTDOWN, err) // another path may serve
+	}
+	d, err := n.volumes.open(ctx, n.sel, nvmeDoor, n.client)
+	if err != nil {
+		return nil, err
+	}
+	if _, err = n.device.Size(ctx); err == nil { // fails if the name stands for another volume by now
+		err = withErrno(d.session.Seize(ctx, d.writer.Caller(), d.writer.VDI().ID))
+	}
+	if err != nil {
+		return nil, errors.Join(err, d.Close())
+	}
+	return pathWriter{d}, nil
+}
+
+// A pathWriter is a device that has seized its volume.
+type pathWriter struct{ *device }
+
+func (w pathWriter) Fenced() bool { return w.session.Overtaken() }

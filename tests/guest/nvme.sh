@@ -1,0 +1,97 @@
+# The guest of TestNVMeGuest. It connects to two sheep, tries the commands of nvme-cli, and then
+# rewrites and checks files until its volume grows. The host meanwhile kills, freezes and restarts
+# the sheep.
+nqn=nqn.2015-01.io.github.sheepdog
+mkdir -p /etc/nvme
+echo 11111111-2222-4333-8444-555555555555 >/etc/nvme/hostid
+echo "nqn.2014-08.org.nvmexpress:uuid:$(cat /etc/nvme/hostid)" >/etc/nvme/hostnqn
+
+connect() { # PORT NAME [OPTION...]
+	at=$1 subsystem=$nqn:$2
+	shift 2
+	/sbin/nvme connect -t tcp -a "$host" -s "$at" -n "$subsystem" --reconnect-delay 1 "$@"
+}
+await() { # WHAT COMMAND...
+	what=$1
+	shift
+	for _ in $(seq 300); do "$@" && return; usleep 100000; done
+	die "waited in vain for $what"
+}
+says() { # PATTERN ARGUMENT...: the output of nvme has the pattern
+	pattern=$1
+	shift
+	/sbin/nvme "$@" >/tmp/out 2>&1
+	grep -q -- "$pattern" /tmp/out || { cat /tmp/out; die "nvme $* does not say '$pattern'"; }
+}
+states() { cat /sys/block/nvme0c*n1/ana_state | sort | xargs; }
+one_optimized() { [ "$(states)" = "non-optimized optimized" ]; }
+both_live() { [ "$(cat /sys/class/nvme/nvme[01]/state | xargs)" = "live live" ]; }
+zeroes() { [ "$(dd if=$dev bs=4k skip=$1 count=$2 iflag=direct 2>/dev/null | tr -d '\0' | wc -c)" = 0 ]; }
+
+says "Number of Records 3" discover -t tcp -a "$host" -s "$(arg first)"
+grep -q "subnqn: *$nqn:vol\$" /tmp/out && grep -q "trsvcid: *$(arg second)\$" /tmp/out || die "discovery: $(cat /tmp/out)"
+connect "$(arg first)" missing && die "a missing volume has a subsystem"
+run connect "$(arg first)" vol --hdr-digest --data-digest
+run connect "$(arg second)" vol
+dev=/dev/nvme0n1
+await "two paths" test -e /sys/block/nvme0c1n1/ana_state -a -b $dev
+size=$(blockdev --getsize64 $dev)
+say "$dev: $size bytes, cache '$(cat /sys/block/nvme0c0n1/queue/write_cache)', paths $(states), $(cat /sys/block/nvme0n1/wwid)"
+
+says "mn *: Sheepdog" id-ctrl /dev/nvme0
+says "lbads:9 " id-ns $dev
+says "uuid" ns-descs $dev
+says "0x1" list-ns /dev/nvme0
+says "available_spare.*100%" smart-log /dev/nvme0
+says "error_count" error-log /dev/nvme0
+says "frs1" fw-log /dev/nvme0
+says "non-optimized" ana-log /dev/nvme0
+says "value:0x00000001" get-feature /dev/nvme0 -f 6
+says "LBA Out of Range" read $dev -s $((size / 512)) -c 0 -z 512
+says "Invalid Command Opcode" resv-report $dev
+says "Success" write $dev -s 8 -c 7 -z 4096 -d /bin/busybox --force-unit-access
+zeroes 1 1 && die "a write reads as zeroes"
+says "Success" write-zeroes $dev -s 8 -c 7
+zeroes 1 1 || die "zeroes read as data"
+await "one optimized path" one_optimized
+say "the paths are $(states)"
+
+head -c 3145728 /dev/urandom >/tmp/pattern
+run dd if=/tmp/pattern of=$dev bs=1M seek=3 oflag=direct conv=fsync
+dd if=$dev bs=1M skip=3 count=3 iflag=direct 2>/dev/null | cmp - /tmp/pattern || die "large transfers differ"
+run blkdiscard $dev
+zeroes 768 768 || die "a discarded range reads as data"
+
+run /sbin/nvme reset /dev/nvme0
+await "both paths after a reset" both_live
+echo round-robin >/sys/class/nvme-subsystem/nvme-subsys0/iopolicy
+
+makefs
+mountit
+round=0
+while [ "$(blockdev --getsize64 $dev)" = "$size" ]; do
+	round=$((round + 1))
+	dd if=/tmp/pattern of=/tmp/want bs=4k skip=$((round % 700)) count=48 2>/dev/null
+	dd if=/tmp/want of=$mnt/f$((round % 4)) bs=$((round % 2 ? 16 : 64))k oflag=direct conv=fsync 2>/tmp/dd || die "write: $(cat /tmp/dd)"
+	dd if=$mnt/f$((round % 4)) bs=64k iflag=direct 2>/dev/null | cmp - /tmp/want || die "other data in round $round"
+	both_live && echo "GUEST-ROUND with two paths" || echo "GUEST-ROUND with one path"
+done
+say "grown to $(blockdev --getsize64 $dev) bytes"
+run /sbin/resize2fs $dev
+fill
+run umount $mnt
+check
+mountit ro
+verify
+run umount $mnt
+fs=xfs
+all
+
+run connect "$(arg first)" vol@before
+await "the snapshot" sh -c 'ls /dev/nvme[1-9]n1 >/dev/null 2>&1'
+[ "$(cat /sys/block/nvme[1-9]n1/ro)" = 1 ] || die "the snapshot can be written"
+
+printf 'written over NVMe' | dd of=$dev bs=512 conv=sync oflag=direct 2>/dev/null || die "the last write"
+run /sbin/nvme disconnect -n "$nqn:vol"
+run /sbin/nvme disconnect -n "$nqn:vol@before"
+dmesg | grep -i nvme | cut -c1-150
