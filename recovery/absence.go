@@ -160,7 +160,7 @@ func (r *Recoverer) endangered(ctx context.Context, view *cluster.View, all []de
 			asked[n] = append(asked[n], d.id)
 		}
 	}
-	err := r.statMany(ctx, view, asked, func(n sheep.Node, s proto.CopyState) { copies[s.ID][n.Addr] = s })
+	err := r.statMany(ctx, view, r.peers.Summaries, asked, func(n sheep.Node, s proto.CopyState) { copies[s.ID][n.Addr] = s })
 	if err != nil {
 		return nil, err
 	}

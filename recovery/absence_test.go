@@ -80,7 +80,7 @@ func TestAShortAbsenceTransfersOnlyWhatHasChanged(t *testing.T) {
 		}
 		r.start(gone)
 		r.heal()
-		if got := gone.Parts().Recovery.Fetched(); got.Objects != 2 || got.Bytes != 2*objectSize {
+		if got := gone.Parts().Recovery.Fetched(); got.Objects != 2 || got.Bytes != 2*block {
 			t.Errorf("two objects were written meanwhile; fetched when the node came back: %+v", got)
 		}
 		if got := r.fetched().Objects; got != 4 {

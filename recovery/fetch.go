@@ -5,8 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/delta"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/replica"
 	"sheepdog/sheep/replica/copies"
@@ -67,59 +71,72 @@ const (
 	fetchInBackground           // a nearly full disk refuses the copy
 )
 
-// fetch replaces this node's copy of id with the source's content, dirty ranges included.
-// The new copy gets the write epoch written, or the current epoch if it had dirty ranges.
-func (r *Recoverer) fetch(ctx context.Context, from source, view *cluster.View, id sheep.ObjectID, written sheep.Epoch, mode fetchMode) error {
-	f := transfer{Recoverer: r, from: from, ref: r.ref(id, view.Epoch)}
-	if r.wasDirty(id) {
-		written = view.Epoch // as at the other holders
-	}
-	c := store.Copy{ID: id, Size: f.ref.Size, Epoch: written, Dense: from.dense, LowPriority: mode == fetchInBackground}
-	err := r.store.Install(ctx, c, f.fill)
-	if err == nil && written != view.Epoch && r.wasDirty(id) {
-		err = r.store.Stamp(ctx, id, view.Epoch)
-	}
-	if f.remote == nil && errors.Is(err, sheep.ErrIO) {
-		r.failed(err) // the local disk cannot create files
-	}
-	if err != nil {
-		return fmt.Errorf("fetch object %v from %v: %w", id, from.name, err)
-	}
-	r.progress.fetched(f.ref.Size)
-	r.log.Debug("fetched object", "oid", id, "node", from.name, "epoch", view.Epoch)
-	return nil
-}
-
-// A transfer is one running fetch.
+// A transfer is one running fetch or patch.
 type transfer struct {
 	*Recoverer
 	from   source
 	ref    sheep.Ref
 	buf    []byte
-	remote error // set if the source has failed, not the local disk
+	bytes  uint64 // read from the source so far
+	remote error  // set if the source has failed, not the local disk
+}
+
+func (r *Recoverer) newTransfer(from source, view *cluster.View, id sheep.ObjectID) *transfer {
+	return &transfer{Recoverer: r, from: from, ref: r.ref(id, view.Epoch)}
+}
+
+// begin precedes the first look at the source's content.
+func (f *transfer) begin() {
+	if f.from.upToDate {
+		f.With(func(t *copies.Table) { t.ClearDirty(f.ref.ID) }) // the source has these writes
+	}
+}
+
+// fetch replaces this node's copy with the source's content, dirty ranges included. The new copy
+// gets the write epoch written, or the current epoch if it had dirty ranges.
+func (f *transfer) fetch(ctx context.Context, written sheep.Epoch, mode fetchMode) error {
+	id, now := f.ref.ID, f.ref.Epoch
+	if f.wasDirty(id) {
+		written = now // as at the other holders
+	}
+	c := store.Copy{ID: id, Size: f.ref.Size, Epoch: written, Dense: f.from.dense, LowPriority: mode == fetchInBackground}
+	err := f.store.Install(ctx, c, func(w io.WriterAt) error { return f.fill(w, []delta.Range{{End: f.ref.Size}}) })
+	if err == nil && written != now && f.wasDirty(id) {
+		err = f.store.Stamp(ctx, id, now)
+	}
+	if f.remote == nil && errors.Is(err, sheep.ErrIO) {
+		f.failed(err) // the local disk cannot create files
+	}
+	return f.end(err)
+}
+
+// end counts a transfer, or adds its names to the error.
+func (f *transfer) end(err error) error {
+	if err != nil {
+		return fmt.Errorf("fetch object %v from %v: %w", f.ref.ID, f.from.name, err)
+	}
+	if f.bytes > 0 {
+		f.progress.fetched(f.bytes)
+		f.log.Debug("fetched object", "oid", f.ref.ID, "node", f.from.name, "epoch", f.ref.Epoch, "bytes", f.bytes)
+	}
+	return nil
 }
 
 // resyncRounds bounds how often a fetch reads new dirty ranges. Writes wait during the
 // last round, so that the fetch ends.
 const resyncRounds = 4
 
-// fill writes the object into w, and then its dirty ranges.
-func (f *transfer) fill(w io.WriterAt) error {
-	f.buf = make([]byte, min(chunk, f.ref.Size))
-	if f.from.upToDate {
-		f.With(func(t *copies.Table) { t.ClearDirty(f.ref.ID) }) // the source has these writes
-	}
-	err := f.copy(w, copies.Range{End: f.ref.Size})
+// fill writes the ranges of the object into w, and then its dirty ranges.
+func (f *transfer) fill(w io.WriterAt, ranges []delta.Range) error {
+	err := f.copy(w, ranges)
 	for round := 1; err == nil && round <= resyncRounds; round++ {
-		var changes []copies.Range
+		var changes []delta.Range
 		changes, err = f.takeDirty(f.ref.ID, f.ref.Epoch, round == resyncRounds)
 		if len(changes) == 0 {
 			return err
 		}
-		for _, x := range changes {
-			if err == nil && f.from.upToDate {
-				err = f.copy(w, x)
-			}
+		if err == nil && f.from.upToDate {
+			err = f.copy(w, changes)
 		}
 		if err == nil {
 			err = f.checkSource()
@@ -128,17 +145,49 @@ func (f *transfer) fill(w io.WriterAt) error {
 	return err
 }
 
-// copy writes an extent of the object into w.
-func (f *transfer) copy(w io.WriterAt, x copies.Range) error {
-	for x.Off < x.End {
-		p := f.buf[:min(uint32(len(f.buf)), x.End-x.Off)]
-		if _, f.remote = f.from.ReadAt(p, int64(x.Off)); f.remote != nil {
-			return f.remote
+// maxReads bounds the reads that one transfer has in flight.
+const maxReads = 64
+
+// copy writes ranges of the object into w, in order. It reads many small ranges at the same time.
+func (f *transfer) copy(w io.WriterAt, ranges []delta.Range) error {
+	for ranges = slices.Clone(ranges); len(ranges) > 0; {
+		var batch []delta.Range
+		size := uint32(0)
+		for len(ranges) > 0 && size < chunk && len(batch) < maxReads {
+			x := &ranges[0]
+			n := min(chunk-size, x.End-x.Off)
+			batch, size = append(batch, delta.Range{Off: x.Off, End: x.Off + n}), size+n
+			if x.Off += n; x.Off == x.End {
+				ranges = ranges[1:]
+			}
 		}
-		if _, err := w.WriteAt(p, int64(x.Off)); err != nil {
+		f.buf = slices.Grow(f.buf[:0], int(size))[:size]
+		if err := f.copyBatch(w, batch); err != nil {
 			return err
 		}
-		x.Off += uint32(len(p))
+		f.bytes += uint64(size)
+	}
+	return nil
+}
+
+// copyBatch is copy for ranges that fill f.buf together.
+func (f *transfer) copyBatch(w io.WriterAt, batch []delta.Range) error {
+	var reads errgroup.Group
+	pieces, rest := make([][]byte, len(batch)), f.buf
+	for i, x := range batch {
+		pieces[i], rest = rest[:x.End-x.Off:x.End-x.Off], rest[x.End-x.Off:]
+		reads.Go(func() error {
+			_, err := f.from.ReadAt(pieces[i], int64(x.Off))
+			return err
+		})
+	}
+	if f.remote = reads.Wait(); f.remote != nil {
+		return f.remote
+	}
+	for i, x := range batch {
+		if _, err := w.WriteAt(pieces[i], int64(x.Off)); err != nil {
+			return err
+		}
 	}
 	return nil
 }

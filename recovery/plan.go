@@ -16,7 +16,6 @@ var errNoCopy = fmt.Errorf("%w: no copy can be read", sheep.ErrIO)
 type verdict struct {
 	source  int         // index of the authoritative copy; -1 if the object does not exist
 	removed sheep.Epoch // if source is -1: the epoch of the removal, or 0 if none is known
-	compare bool        // this node's copy may be equal to the source's: compare before fetching
 	same    bool        // this node's copy is as good as the source's
 	stamp   bool        // the copy gets the current epoch as its write epoch
 }
@@ -55,8 +54,7 @@ func chooseSource(copies []candidate, self int, now sheep.Epoch, absent func(she
 	case best == self:
 		v.same = true
 	case mine.Exists && !mine.Bad:
-		v.compare = v.stamp
-		v.same = !v.compare && mine.Written == its.Written
+		v.same = !v.stamp && mine.Written == its.Written
 	}
 	return v, nil
 }

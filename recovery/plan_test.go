@@ -57,12 +57,12 @@ func TestChooseSource(t *testing.T) {
 		{
 			name:   "an equal copy that the truth's intent log names is compared",
 			copies: []candidate{withIntent(upToDate(exists(3, 5))), exists(3, 4)},
-			self:   1, now: 5, want: verdict{source: 0, compare: true, stamp: true},
+			self:   1, now: 5, want: verdict{source: 0, stamp: true},
 		},
 		{
 			name:   "an equal copy that its own intent log names is compared",
 			copies: []candidate{upToDate(exists(3, 5)), withIntent(exists(3, 4))},
-			self:   1, now: 5, want: verdict{source: 0, compare: true, stamp: true},
+			self:   1, now: 5, want: verdict{source: 0, stamp: true},
 		},
 		{
 			name:   "that a holder has no copy proves nothing, however sure it is of that",
@@ -102,7 +102,7 @@ func TestChooseSource(t *testing.T) {
 		{
 			name:   "without an up-to-date copy the one that was up to date last decides",
 			copies: []candidate{exists(3, 4), exists(2, 5), exists(2, 3)},
-			self:   2, now: 6, want: verdict{source: 1, compare: false, same: true},
+			self:   2, now: 6, want: verdict{source: 1, same: true},
 		},
 		{
 			name:   "among copies current in the same epoch an existing one is preferred",
@@ -117,7 +117,7 @@ func TestChooseSource(t *testing.T) {
 		{
 			name:   "ties go to the first in placement order, on every node alike",
 			copies: []candidate{withIntent(exists(5, 5)), withIntent(exists(5, 5))},
-			self:   1, now: 5, want: verdict{source: 0, compare: true, stamp: true},
+			self:   1, now: 5, want: verdict{source: 0, stamp: true},
 		},
 		{
 			name:   "a removal and a copy of the same epoch leave the copy",
@@ -162,12 +162,12 @@ func TestChooseSource(t *testing.T) {
 		{
 			name:   "a node that has lived on has what one that has started again may have lost",
 			copies: []candidate{joined(7, withIntent(exists(5, 5))), joined(3, withIntent(exists(5, 5)))},
-			self:   0, now: 7, want: verdict{source: 1, compare: true, stamp: true},
+			self:   0, now: 7, want: verdict{source: 1, stamp: true},
 		},
 		{
 			name:   "even if a write that was not answered has reached that one only",
 			copies: []candidate{joined(7, withIntent(exists(5, 5))), joined(3, withIntent(exists(4, 5)))},
-			self:   0, now: 7, want: verdict{source: 1, compare: true, stamp: true},
+			self:   0, now: 7, want: verdict{source: 1, stamp: true},
 		},
 		{
 			name:   "a copy that was current later wins, however late its node has joined",

@@ -86,12 +86,12 @@ func (p *progress) step(done bool, size uint32) {
 	p.sampleLocked(time.Now())
 }
 
-// fetched counts a fetched object of size bytes.
-func (p *progress) fetched(size uint32) {
+// fetched counts an object of which size bytes were fetched.
+func (p *progress) fetched(size uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.totals.Objects++
-	p.totals.Bytes += uint64(size)
+	p.totals.Bytes += size
 }
 
 func (p *progress) sampleLocked(now time.Time) {

@@ -35,10 +35,12 @@ import (
 // Peers asks other members, in the peer role.
 type Peers interface {
 	Stat(ctx context.Context, to peer.Peer, e sheep.Epoch, ids []sheep.ObjectID) ([]proto.CopyState, error)
+	Summaries(ctx context.Context, to peer.Peer, e sheep.Epoch, ids []sheep.ObjectID) ([]proto.CopyState, error)
 	List(ctx context.Context, to peer.Peer, e sheep.Epoch, from sheep.ObjectID, limit int) ([]sheep.ObjectID, error)
 	Intents(ctx context.Context, to peer.Peer, e sheep.Epoch) ([]sheep.ObjectID, error)
 	ReadAny(ctx context.Context, to peer.Peer, ref sheep.Ref, p []byte, off uint32) error
 	Digest(ctx context.Context, to peer.Peer, e sheep.Epoch, id sheep.ObjectID) ([20]byte, error)
+	Blocks(ctx context.Context, to peer.Peer, ref sheep.Ref, q proto.BlockQuery) (proto.BlockDigests, error)
 	EpochNodes(ctx context.Context, to peer.Peer, e sheep.Epoch) ([]sheep.Node, time.Time, error)
 
 	// Align calls Recoverer.Align on another node.
@@ -172,13 +174,8 @@ func (r *Recoverer) State(id sheep.ObjectID) replica.State {
 	var missing, healed, forced sheep.Epoch
 	var record copies.Record
 	r.With(func(t *copies.Table) {
-		record = t.Record(id)
-		s.InIntentLog = s.InIntentLog || record.MayDiffer
-		if !record.Stale {
-			s.Member = r.first
-		}
-		if r.view != nil {
-			s.UpToDate, s.UpToDateIn, healed = t.State(id) == copies.UpToDate, t.AsOf(id), r.view.HealedEpoch
+		if record = r.describe(t, &s); r.view != nil {
+			healed = r.view.HealedEpoch
 			if r.first > r.view.ForcedEpoch {
 				forced = r.view.ForcedEpoch
 			}
@@ -205,6 +202,19 @@ func (r *Recoverer) State(id sheep.ObjectID) replica.State {
 	s.Dense = s.Exists && !s.Bad && r.store.Dense(id)
 	s.UpToDateIn = max(s.UpToDateIn, s.Written)
 	return s
+}
+
+// describe adds what the table knows of a copy to s. The caller holds the Tracker's lock.
+func (r *Recoverer) describe(t *copies.Table, s *replica.State) copies.Record {
+	record := t.Record(s.ID)
+	s.InIntentLog = s.InIntentLog || record.MayDiffer
+	if !record.Stale {
+		s.Member = r.first
+	}
+	if r.view != nil {
+		s.UpToDate, s.UpToDateIn = t.State(s.ID) == copies.UpToDate, t.AsOf(s.ID)
+	}
+	return record
 }
 
 // distrust corrects the state of a copy whose write epoch may hide other content. Recovery then

@@ -10,6 +10,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/replica/copies"
+	"sheepdog/sheep/rpc/peer"
 	"sheepdog/sheep/rpc/proto"
 )
 
@@ -68,7 +69,7 @@ func (r *Recoverer) purgeSome(ctx context.Context, view *cluster.View, ids []she
 		}
 	}
 	candidates := make(map[sheep.ObjectID][]candidate)
-	err := r.statMany(ctx, view, asked, func(_ sheep.Node, s proto.CopyState) {
+	err := r.statMany(ctx, view, r.peers.Stat, asked, func(_ sheep.Node, s proto.CopyState) {
 		candidates[s.ID] = append(candidates[s.ID], candidate{State: stateOf(s)})
 	})
 	if err != nil {
@@ -120,7 +121,11 @@ func (r *Recoverer) equalsHolders(ctx context.Context, view *cluster.View, mine 
 		return true, nil
 	}
 	first := view.Nodes[view.Ring.Place(mine.ID, 1)[0]]
-	return r.equal(ctx, peerOf(view, first), view.Epoch, mine.ID)
+	differences, err := r.compareWhole(ctx, peerOf(view, first), r.ref(mine.ID, view.Epoch))
+	if errors.Is(err, errUnreadable) {
+		return false, nil
+	}
+	return err == nil && len(differences) == 0, err
 }
 
 // purgeOne removes the copy of id if it is still surplus. A later epoch may give the
@@ -139,11 +144,14 @@ func (r *Recoverer) purgeOne(view *cluster.View, id sheep.ObjectID) error {
 	return nil
 }
 
+// A statFunc is Peers.Stat or Peers.Summaries.
+type statFunc func(context.Context, peer.Peer, sheep.Epoch, []sheep.ObjectID) ([]proto.CopyState, error)
+
 // statMany asks each node for the state of some objects and calls tell with the answers.
-func (r *Recoverer) statMany(ctx context.Context, view *cluster.View, asked map[sheep.Node][]sheep.ObjectID, tell func(sheep.Node, proto.CopyState)) error {
+func (r *Recoverer) statMany(ctx context.Context, view *cluster.View, stat statFunc, asked map[sheep.Node][]sheep.ObjectID, tell func(sheep.Node, proto.CopyState)) error {
 	for n, ids := range asked {
 		for part := range slices.Chunk(ids, proto.MaxPeerStat) {
-			states, err := r.peers.Stat(ctx, peerOf(view, n), view.Epoch, part)
+			states, err := stat(ctx, peerOf(view, n), view.Epoch, part)
 			if err != nil {
 				return fmt.Errorf("copies of %d objects on %v: %w", len(part), n, err)
 			}

@@ -52,7 +52,7 @@ func (r *Recoverer) Repair(ctx context.Context, id sheep.ObjectID, from netip.Ad
 	case !state.UpToDate:
 		err = fmt.Errorf("repair object %v from %v, whose copy is no longer up to date: %w", id, view.Nodes[i], sheep.ErrAgain)
 	default:
-		err = r.fetch(ctx, r.peerSource(ctx, view.Nodes[i], view, id, state), view, id, state.Written, fetchNow)
+		err = r.newTransfer(r.peerSource(ctx, view.Nodes[i], view, id, state), view, id).fetch(ctx, state.Written, fetchNow)
 	}
 	if err != nil {
 		r.Wake() // the background pass takes over

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/delta"
 	"sheepdog/sheep/replica/copies"
 )
 
@@ -28,7 +29,7 @@ func (r *Recoverer) wasDirty(id sheep.ObjectID) (dirty bool) {
 	return dirty
 }
 
-func (r *Recoverer) takeDirty(id sheep.ObjectID, e sheep.Epoch, last bool) (dirty []copies.Range, err error) {
+func (r *Recoverer) takeDirty(id sheep.ObjectID, e sheep.Epoch, last bool) (dirty []delta.Range, err error) {
 	r.With(func(t *copies.Table) { dirty, err = t.TakeDirty(id, e, last) })
 	return dirty, err
 }
@@ -45,7 +46,7 @@ func (r *Recoverer) resync(ctx context.Context) {
 		if r.holds(sheep.Ref{ID: id, Policy: r.policy(id)}, view) != nil {
 			continue // a new epoch has moved the object away
 		}
-		if err := r.replica.Background(ctx, func() error {
+		if err := r.throttled(ctx, view, id, func() error {
 			_, err := r.verify(ctx, id, view, fetchInBackground)
 			return err
 		}); err == nil {

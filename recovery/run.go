@@ -269,7 +269,7 @@ func (r *Recoverer) verifyAll(ctx context.Context, view *cluster.View, ids []she
 		wg.Go(func() {
 			for id := range work {
 				size := uint64(r.ref(id, 0).StoredSize())
-				err := r.replica.Background(ctx, func() error {
+				err := r.throttled(ctx, view, id, func() error {
 					n, err := r.verify(ctx, id, view, fetchInBackground)
 					r.budget.refund(size - min(n, size))
 					return err

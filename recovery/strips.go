@@ -65,7 +65,7 @@ func (r *Recoverer) StripState(id sheep.ObjectID) proto.StripState {
 }
 
 // NoteRebuilt counts a rebuilt strip in the progress of recovery.
-func (r *Recoverer) NoteRebuilt(ref sheep.Ref) { r.progress.fetched(ref.StoredSize()) }
+func (r *Recoverer) NoteRebuilt(bytes uint64) { r.progress.fetched(bytes) }
 
 // Holders returns the holders of an object in epoch e. It asks the members of view if this
 // node has no record of e. If nobody has one, the error is sheep.ErrAgain.

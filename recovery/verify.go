@@ -12,7 +12,6 @@ import (
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/replica"
 	"sheepdog/sheep/replica/copies"
-	"sheepdog/sheep/rpc/peer"
 	"sheepdog/sheep/rpc/proto"
 )
 
@@ -22,7 +21,7 @@ import (
 //  2. Ask every storing member for the state of its copy. A former holder may have the
 //     only one.
 //  3. Let chooseSource pick the authoritative copy, or say which absent node to wait for.
-//  4. Keep, stamp, replace or remove the local copy.
+//  4. Keep, stamp, patch, replace or remove the local copy.
 //  5. If no copy was up to date, wait until the rival holders have done the same (align.go).
 //
 // A node changes only its own copy. So several holders may verify one object at the same
@@ -47,13 +46,17 @@ func (r *Recoverer) Verify(ctx context.Context, ref sheep.Ref) error {
 	case ref.OnStale != sheep.StaleReject:
 		return r.verifyUntilDone(ctx, ref, fetchNow)
 	case r.Missing(ref):
-		return fmt.Errorf("object %v in epoch %d: %w", ref.ID, ref.Epoch, errMissing)
+		return missingError(ref)
 	}
 	return r.verifyUntilDone(ctx, ref, noFetch)
 }
 
 // errMissing says that this node has yet to fetch the object.
 var errMissing = fmt.Errorf("%w: it is to be fetched", sheep.ErrStaleCopy)
+
+func missingError(ref sheep.Ref) error {
+	return fmt.Errorf("object %v in epoch %d: %w", ref.ID, ref.Epoch, errMissing)
+}
 
 func (r *Recoverer) verifyUntilDone(ctx context.Context, ref sheep.Ref, mode fetchMode) error {
 	var logged bool
@@ -210,25 +213,16 @@ func (r *Recoverer) reconcile(ctx context.Context, id sheep.ObjectID, view *clus
 	if err != nil {
 		return 0, err
 	}
-	if v.compare && (!r.Intact(id) || candidates[self].Written == candidates[v.source].Written) { // else a write has changed the source
-		if v.same, err = r.equal(ctx, peerOf(view, members[v.source]), view.Epoch, id); err != nil {
-			return 0, err
-		}
-	}
 	written := view.Epoch
 	if v.source >= 0 && !v.stamp {
 		written = candidates[v.source].Written
 	}
 	if !v.same && v.source >= 0 {
-		if r.startResync(id, view.Epoch) && mode == noFetch {
-			return 0, fmt.Errorf("object %v in epoch %d: %w", id, view.Epoch, errMissing)
-		}
-		err = r.fetch(ctx, r.peerSource(ctx, members[v.source], view, id, candidates[v.source].State), view, id, written, mode)
-		fetched = uint64(r.ref(id, view.Epoch).Size)
+		fetched, err = r.catchUp(ctx, view, members[v.source], candidates[self], candidates[v.source], written, mode)
 	} else {
 		err = r.keep(ctx, id, view, v, written)
 	}
-	if err != nil {
+	if err != nil && !errors.Is(err, errMissing) {
 		r.With(func(t *copies.Table) { t.AbortResync(id) })
 	}
 	return fetched, err
@@ -308,18 +302,4 @@ func stateOf(s proto.CopyState) replica.State {
 		Bad:         s.Bits&proto.CopyBad != 0,
 		Busy:        s.Bits&proto.CopyBusy != 0,
 	}
-}
-
-// equal compares this node's copy of id with that of another, by content.
-func (r *Recoverer) equal(ctx context.Context, from peer.Peer, e sheep.Epoch, id sheep.ObjectID) (bool, error) {
-	var mine, its [20]byte
-	var err, peerErr error
-	var wg sync.WaitGroup
-	wg.Go(func() { its, peerErr = r.peers.Digest(ctx, from, e, id) })
-	mine, err = r.store.Digest(id)
-	wg.Wait()
-	if peerErr != nil {
-		return false, fmt.Errorf("digest of object %v on %v: %w", id, from.Node, peerErr)
-	}
-	return err == nil && mine == its, nil // an unreadable copy of ours is fetched again
 }

@@ -235,7 +235,7 @@ func (w *world) change(fn func()) {
 // publish sends the view to all. The caller holds w.mu.
 func (w *world) publish() {
 	v := cluster.View{Status: cluster.OK, Epoch: w.epoch, EpochTime: time.Unix(int64(w.epoch), 0),
-		HealedEpoch: w.healed, ForcedEpoch: w.forced, RecoveryDisabled: w.disabled, Joined: true, Settings: settings}
+		HealedEpoch: w.healed, ForcedEpoch: w.forced, RecoveryDisabled: w.disabled, Joined: true, Settings: settings, Level: cluster.BuildLevel}
 	v.HealDelay, v.Drained = w.delay, slices.Clone(w.drained)
 	for _, a := range w.absences {
 		a.HealDelay = w.delay
@@ -471,8 +471,16 @@ func (n wires) Flush(ctx context.Context, p peer.Peer, f sheep.Flush) (uint64, e
 }
 
 func (n wires) Stat(ctx context.Context, p peer.Peer, e sheep.Epoch, ids []sheep.ObjectID) ([]proto.CopyState, error) {
+	return n.stat(p, func(l *daemon) ([]replica.State, error) { return l.replica.States(l.ctx, e, ids) })
+}
+
+func (n wires) Summaries(ctx context.Context, p peer.Peer, e sheep.Epoch, ids []sheep.ObjectID) ([]proto.CopyState, error) {
+	return n.stat(p, func(l *daemon) ([]replica.State, error) { return l.replica.Summaries(l.ctx, e, ids) })
+}
+
+func (n wires) stat(p peer.Peer, describe func(*daemon) ([]replica.State, error)) ([]proto.CopyState, error) {
 	return ask(n, p, func(l *daemon) ([]proto.CopyState, error) {
-		states, err := l.replica.States(l.ctx, e, ids)
+		states, err := describe(l)
 		var all []proto.CopyState
 		for _, s := range states {
 			c := proto.CopyState{ID: s.ID, WriteEpoch: s.Written, UpToDateEpoch: s.UpToDateIn, MemberEpoch: s.Member}
@@ -500,6 +508,10 @@ func (n wires) Intents(ctx context.Context, p peer.Peer, e sheep.Epoch) ([]sheep
 
 func (n wires) Digest(ctx context.Context, p peer.Peer, e sheep.Epoch, id sheep.ObjectID) ([20]byte, error) {
 	return ask(n, p, func(l *daemon) ([20]byte, error) { return l.replica.Digest(l.ctx, e, id) })
+}
+
+func (n wires) Blocks(ctx context.Context, p peer.Peer, ref sheep.Ref, q proto.BlockQuery) (proto.BlockDigests, error) {
+	return ask(n, p, func(l *daemon) (proto.BlockDigests, error) { return l.replica.Blocks(l.ctx, ref, q) })
 }
 
 func (n wires) Align(ctx context.Context, p peer.Peer, e sheep.Epoch, id sheep.ObjectID) error {

@@ -44,6 +44,7 @@ const (
 	LevelHolderCopy  = state.LevelHolderCopy
 	LevelAttachments = state.LevelAttachments
 	LevelOrders      = state.LevelOrders
+	LevelBlocks      = state.LevelBlocks
 	LevelOrderly     = state.LevelOrderly
 )
 

@@ -57,8 +57,8 @@ func (r *Replica) flush(ctx context.Context, f sheep.Flush) error {
 }
 
 // verifyWidth is how many objects a flush verifies at a time. A verification mostly waits
-// for other nodes.
-const verifyWidth = 8
+// for other nodes, and for a commit that many can share.
+const verifyWidth = 32
 
 // verifyIntents verifies the objects that this node has written lately, and that f must cover.
 func (r *Replica) verifyIntents(ctx context.Context, f sheep.Flush) error {
@@ -77,7 +77,11 @@ func (r *Replica) verifyIntents(ctx context.Context, f sheep.Flush) error {
 	}
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(verifyWidth)
-	for _, id := range slices.DeleteFunc(ids, r.verifier.Intact) {
+	for _, id := range ids {
+		// Neither an intact copy nor a lagging one can pass for one that has later writes.
+		if r.verifier.Intact(id) || r.copies.Lagging(id) {
+			continue
+		}
 		group.Go(func() error {
 			err := r.verifier.Verify(ctx, sheep.Ref{ID: id, Epoch: f.Epoch})
 			if errors.Is(err, ErrNotHolder) {

@@ -19,7 +19,9 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/delta"
 	"sheepdog/sheep/replica/copies"
+	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/store"
 )
 
@@ -41,8 +43,16 @@ type Verifier interface {
 	// the node has answered, durably, and no other. The intent log then means nothing for it.
 	Intact(id sheep.ObjectID) bool
 
+	// Suspects returns the chunks in which the copy may differ from the one that q describes, as
+	// far as this node can tell.
+	Suspects(id sheep.ObjectID, q proto.BlockQuery) delta.Chunks
+
 	// State describes the copy, for a node that verifies its own.
 	State(id sheep.ObjectID) State
+
+	// Summary is State from memory. Written is only an upper bound. Exists is false for a bad copy
+	// too, and then proves nothing.
+	Summary(id sheep.ObjectID) State
 }
 
 // Epochs lets the replica wait for the cluster log.
@@ -181,11 +191,20 @@ func (r *Replica) noteBad(id sheep.ObjectID, err error) error {
 
 // States returns the states of the objects ids, in their order.
 func (r *Replica) States(ctx context.Context, e sheep.Epoch, ids []sheep.ObjectID) ([]State, error) {
+	return r.states(ctx, e, ids, r.verifier.State)
+}
+
+// Summaries is States with Verifier.Summary.
+func (r *Replica) Summaries(ctx context.Context, e sheep.Epoch, ids []sheep.ObjectID) ([]State, error) {
+	return r.states(ctx, e, ids, r.verifier.Summary)
+}
+
+func (r *Replica) states(ctx context.Context, e sheep.Epoch, ids []sheep.ObjectID, describe func(sheep.ObjectID) State) ([]State, error) {
 	states := make([]State, len(ids))
 	busy := r.throttle.serves(time.Now())
 	err := r.inEpoch(ctx, e, func() error {
 		for i, id := range ids {
-			states[i] = r.verifier.State(id)
+			states[i] = describe(id)
 			states[i].Busy = busy
 		}
 		return nil
@@ -221,4 +240,21 @@ func (r *Replica) Digest(ctx context.Context, e sheep.Epoch, id sheep.ObjectID) 
 		return err
 	})
 	return sum, err
+}
+
+// Blocks returns the digests of the blocks in which this node's copy may differ from the asker's.
+func (r *Replica) Blocks(ctx context.Context, ref sheep.Ref, q proto.BlockQuery) (d proto.BlockDigests, err error) {
+	err = r.inEpoch(ctx, ref.Epoch, func() error {
+		info, err := r.store.Check(ref.ID)
+		if err == nil && ref.Size > info.Size { // so a request costs no more than its file
+			return fmt.Errorf("%w: object %v has %d bytes, not %d", sheep.ErrInvalid, ref.ID, info.Size, ref.Size)
+		}
+		if d.Suspects = q.Suspects | r.verifier.Suspects(ref.ID, q); err == nil {
+			d.Digests, err = delta.Digests(q.Key, ref.Size, d.Suspects, func(p []byte, off uint32) error {
+				return r.store.Read(ref.ID, ref.Size, p, off)
+			})
+		}
+		return r.noteBad(ref.ID, err)
+	})
+	return d, err
 }

@@ -5,6 +5,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"sheepdog/sheep/base/wait"
 )
 
 // How background work gives way.
@@ -79,13 +81,21 @@ func (r *Replica) Background(ctx context.Context, fn func() error) error {
 		return context.Cause(ctx)
 	}
 	defer func() { <-c.slot }()
+	return runAndPause(ctx, fn)
+}
+
+// Paced is Background for a step that mostly waits for other nodes and for commits. Such steps
+// pause too, but run side by side.
+func (r *Replica) Paced(ctx context.Context, fn func() error) error {
+	if !r.throttle.isBusy(time.Now()) {
+		return fn()
+	}
+	return runAndPause(ctx, fn)
+}
+
+func runAndPause(ctx context.Context, fn func() error) error {
 	began := time.Now()
 	err := fn()
-	pause := time.NewTimer(min(2*time.Since(began), maxPause))
-	defer pause.Stop()
-	select {
-	case <-pause.C:
-	case <-ctx.Done():
-	}
+	_ = wait.Sleep(ctx, min(2*time.Since(began), maxPause)) // the caller meets the end of ctx itself
 	return err
 }

@@ -8,6 +8,7 @@ import (
 	"math"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/delta"
 	"sheepdog/sheep/store/drives"
 	"sheepdog/sheep/store/journal"
 	"sheepdog/sheep/store/objfile"
@@ -76,7 +77,11 @@ func (ob *objects) createLogged(d *drives.Drive, o *object, c Copy, w *sheep.Wri
 	if len(data) > journal.MaxData {
 		r = journal.Record{Kind: journal.Touched, ID: o.id, Epoch: c.Epoch}
 	}
-	return ob.publishUnsynced(o, c, f, temp, &r)
+	commit, err := ob.publishUnsynced(o, c, f, temp, &r)
+	if err == nil && fresh { // every copy begins with zeroes
+		ob.table.noteNewFile(o, delta.ChunksOf(c.Size, w.Off, w.Len()))
+	}
+	return commit, err
 }
 
 // publishUnsynced makes f, a file of makeFile, the whole copy of o, and logs r. If r is a

@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/delta"
 	"sheepdog/sheep/store/journal"
 	"sheepdog/sheep/store/objfile"
 )
@@ -86,8 +87,7 @@ func (o *object) chunkSize() uint32 { return chunkSize(o.size) }
 
 // chunksOf returns the chunks of o that w touches.
 func (o *object) chunksOf(w *sheep.Write) uint64 {
-	first, last := w.Off/o.chunkSize(), (w.Off+w.Len()-1)/o.chunkSize()
-	return 2<<last - 1<<first
+	return uint64(delta.ChunksOf(o.size, w.Off, w.Len()))
 }
 
 // replays reports whether a replay would apply the record seq of o.

@@ -68,6 +68,7 @@ func (s *Store) AgeIntents() {
 	s.table.mu.Lock()
 	defer s.table.mu.Unlock()
 	s.table.intents.Age()
+	s.table.period.Add(1)
 }
 
 // Intents returns the objects in the intent log, the latest first. They include every

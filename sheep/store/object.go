@@ -33,6 +33,7 @@ type object struct {
 	intent    uint64    // guarded by mu; the record that put the object into the intent log or raised its epoch
 	stream    stream    // guarded by mu
 	footprint footprint // guarded by mu
+	written   written   // guarded by mu
 
 	file  *objfile.File // nil if the object is not open, or does not exist
 	size  uint32

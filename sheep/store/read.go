@@ -162,14 +162,20 @@ func (rd *reader) Files(vdi sheep.VDIID) (files report.Files, err error) {
 	return files, nil
 }
 
-// Digest returns the SHA-1 of the object's file, without staged writes. It bypasses the
-// page cache unless the object is in the intent log. The error is sheep.ErrIO if a
-// checksum does not match, or if somebody has replaced the file while it is open.
-func (rd *reader) Digest(id sheep.ObjectID) ([sha1.Size]byte, error) {
+// Check is Stat that also returns an error if somebody has removed or replaced the open file.
+func (rd *reader) Check(id sheep.ObjectID) (Info, error) {
 	info, err := rd.present(id)
 	if err == nil {
 		err = rd.checkSameFile(id)
 	}
+	return info, err
+}
+
+// Digest returns the SHA-1 of the object's file, without staged writes. It bypasses the
+// page cache unless the object is in the intent log. The error is sheep.ErrIO if a
+// checksum does not match, or if somebody has replaced the file while it is open.
+func (rd *reader) Digest(id sheep.ObjectID) ([sha1.Size]byte, error) {
+	info, err := rd.Check(id)
 	if err != nil {
 		return [sha1.Size]byte{}, err
 	}

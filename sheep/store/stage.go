@@ -56,6 +56,7 @@ func (ss *strips) stage(o *object, epoch sheep.Epoch, v sheep.StripVersion, w *s
 	if epoch > o.epoch {
 		newIntent, err = true, ss.objects.setEpoch(o, f, epoch)
 	}
+	o.noteStaged(v, w)
 	// The write is in memory before its first record exists. So the checkpoint that
 	// frees this record finds the write.
 	if err == nil && !ss.staging.Add(f.Strip, v, w, staging.Origin{Seq: ss.journal.Last() + 1}) {

@@ -2,6 +2,7 @@ package store
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -69,6 +70,21 @@ func (sy *syncer) syncID(id sheep.ObjectID) (uint64, error) {
 		return 0, err
 	}
 	return sy.journal.Last(), nil // not before the Synced record
+}
+
+// flushID makes the content of id durable. As in a flush, only direct writes need a sync of the file.
+func (sy *syncer) flushID(ctx context.Context, id sheep.ObjectID) (err error) {
+	o, _ := sy.table.acquire(id)
+	sy.table.mu.Lock()
+	needsSync, seq := o.direct || sy.table.outdated[id], o.touched.Load()
+	sy.table.mu.Unlock()
+	sy.table.release(o)
+	if needsSync {
+		if seq, err = sy.syncID(id); err != nil {
+			return err
+		}
+	}
+	return sy.journal.Wait(ctx, seq)
 }
 
 // A snapshot is the state of an object just before a sync.

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/delta"
 	"sheepdog/sheep/store/drives"
 	"sheepdog/sheep/store/intent"
 	"sheepdog/sheep/store/journal"
@@ -26,8 +27,9 @@ type table struct {
 	maxOpen    int64
 	started    bool // the replay is over
 
-	open       atomic.Int64 // used.Len(); changes under mu
-	badUnsaved atomic.Bool  // the next SyncNames saves the list of bad objects
+	open       atomic.Int64  // used.Len(); changes under mu
+	period     atomic.Uint32 // counts the calls of AgeIntents
+	badUnsaved atomic.Bool   // the next SyncNames saves the list of bad objects
 
 	mu       countedMutex
 	objects  map[sheep.ObjectID]*object
@@ -210,6 +212,7 @@ func (t *table) replace(o *object, f *objfile.File, size uint32, epoch sheep.Epo
 		t.bad[o.id] = t.journal.Last() + 1
 	}
 	o.size, o.epoch = size, epoch
+	t.noteNewFile(o, delta.All)
 	o.bad.Store(false)
 	t.setFile(o, f)
 	o.writers.Add(1)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/delta"
 	"sheepdog/sheep/store/drives"
 	"sheepdog/sheep/store/journal"
 	"sheepdog/sheep/store/objfile"
@@ -113,6 +114,7 @@ func (wr *writer) overwrite(o *object, size uint32, epoch sheep.Epoch, w *sheep.
 func (wr *writer) writeInPlace(o *object, epoch sheep.Epoch, w *sheep.Write) (Commit, error) {
 	direct := wr.isDirect(o, w)
 	newIntent := wr.table.begin(o, direct)
+	wr.table.note(o, epoch, w, newIntent)
 	remade := direct && !w.Durable && wr.syncer.replays(o, o.footprint.creation) // see direct.go
 	early := remade || newIntent || o.intent > wr.journal.Durable()              // see checksums.go
 	var err error
@@ -213,10 +215,10 @@ func apply(f vfs.File, w *sheep.Write) error {
 	return vfs.WritePieces(f, w.Data, int64(w.Off))
 }
 
-// Stamp durably raises the object's write epoch to epoch. It syncs the content first: a
+// Stamp durably raises the object's write epoch to epoch. It makes the content durable first: a
 // copy must not claim the epoch while a crash can still change it.
 func (wr *writer) Stamp(ctx context.Context, id sheep.ObjectID, epoch sheep.Epoch) error {
-	if _, err := wr.syncer.syncID(id); err != nil {
+	if err := wr.syncer.flushID(ctx, id); err != nil {
 		return fmt.Errorf("stamp %v: %w", id, err)
 	}
 	c, err := wr.stamp(id, epoch)
@@ -240,6 +242,7 @@ func (wr *writer) stamp(id sheep.ObjectID, epoch sheep.Epoch) (Commit, error) {
 		return Commit{}, drives.Classify(err)
 	}
 	wr.table.beginStamp(o)
+	o.written.history = delta.History{} // it cannot tell what the new epoch stands for
 	if epoch > o.epoch {
 		err = wr.objects.setEpoch(o, f, epoch)
 	}

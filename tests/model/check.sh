@@ -78,4 +78,12 @@ check fails 0 1 "no round trip after the claim"
 check fails 0 2 "the round trip comes before the claim"
 check fails 0 3 "a claim fences nothing"
 check fails 0 4 "sanity: a host can change its path"
+
+model=patch parameter=UNUSED options=-O0 search=-w20
+check holds 0 0 "a patch in place"
+check fails 0 1 "the write epoch is raised before the blocks are durable"
+check fails 0 2 "a history that has begun too late is believed"
+check fails 0 3 "the history is used after a crash"
+check fails 0 4 "no dirty ranges"
+check fails 0 5 "sanity: a patch can skip a block"
 exit $status

@@ -183,9 +183,11 @@ type Changes interface {
 // Copies reports the state and content of this node's copies.
 type Copies interface {
 	States(ctx context.Context, e sheep.Epoch, ids []sheep.ObjectID) ([]replica.State, error)
+	Summaries(ctx context.Context, e sheep.Epoch, ids []sheep.ObjectID) ([]replica.State, error)
 	List(ctx context.Context, e sheep.Epoch, from sheep.ObjectID, limit int) ([]sheep.ObjectID, error)
 	Intents(ctx context.Context, e sheep.Epoch) ([]sheep.ObjectID, error)
 	Digest(ctx context.Context, e sheep.Epoch, id sheep.ObjectID) ([20]byte, error)
+	Blocks(ctx context.Context, ref sheep.Ref, q proto.BlockQuery) (proto.BlockDigests, error)
 }
 
 // A Store is this node's disk.

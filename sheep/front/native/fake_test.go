@@ -240,6 +240,14 @@ func (w *world) Digest(_ context.Context, e sheep.Epoch, id sheep.ObjectID) ([20
 	return [20]byte{1, 2, 3}, w.note("digest %v epoch %d", id, e)
 }
 
+func (w *world) Summaries(ctx context.Context, e sheep.Epoch, ids []sheep.ObjectID) ([]replica.State, error) {
+	return w.States(ctx, e, ids)
+}
+
+func (w *world) Blocks(_ context.Context, ref sheep.Ref, q proto.BlockQuery) (proto.BlockDigests, error) {
+	return proto.BlockDigests{Suspects: q.Suspects}, w.note("blocks of %v", ref.ID)
+}
+
 // fakeOwner is the gateway of the world as the owner of VDIs.
 type fakeOwner struct {
 	*world

@@ -1,6 +1,7 @@
 package native
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -100,6 +101,17 @@ func (o *peerOps) getHash(r *Request) {
 	}
 }
 
+// peerBlocks serves PEER_BLOCKS.
+func (o *peerOps) peerBlocks(r *Request) {
+	_, ref, refErr := o.peerRef(r)
+	q, err := proto.DecodeBlockQuery(r.Data)
+	var digests proto.BlockDigests
+	if err = cmp.Or(refErr, err); err == nil {
+		digests, err = o.Copies.Blocks(r.Ctx, ref, q)
+	}
+	o.peerReply(r, err, digests.Append(r.ReplyBuffer(proto.BlockDigestsPrefix + len(digests.Digests))[:0]))
+}
+
 // Strips is this node's part in erasure coding. strips.Service has the contract.
 type Strips interface {
 	Serve(ctx context.Context, req *proto.StripRequest, into []byte, done func([]byte, error))
@@ -142,6 +154,9 @@ func (o *peerOps) peerStrip(r *Request) {
 	o.Strips.Serve(r.Caller.Waiting(r.Ctx), req, into, func(reply []byte, err error) {
 		if err == nil && len(reply) > 0 {
 			err = o.leased()
+		}
+		if err == nil && req.Sparse {
+			reply = proto.PackSparse(reply)
 		}
 		if req.Verb == proto.StripStage && !req.Write.Durable {
 			r.conn.deferred.Store(true)

@@ -110,6 +110,9 @@ func (o *peerOps) peerRead(r *Request) {
 	if err == nil {
 		err = o.leased()
 	}
+	if err == nil && b.Bits&proto.PeerSparse != 0 {
+		p = proto.PackSparse(p)
+	}
 	o.peerReply(r, err, p)
 }
 
@@ -210,8 +213,12 @@ func (o *peerOps) peerFlush(r *Request) {
 func (o *peerOps) peerStat(r *Request) {
 	ids, err := proto.DecodeObjectIDs(r.Data)
 	var states []replica.State
+	stat := o.Copies.States
+	if proto.DecodePeerBody(r.Header.Body).Bits&proto.PeerSummary != 0 {
+		stat = o.Copies.Summaries
+	}
 	if err == nil {
-		states, err = o.Copies.States(r.Ctx, r.Header.Epoch, ids)
+		states, err = stat(r.Ctx, r.Header.Epoch, ids)
 	}
 	if err != nil {
 		r.fail(err)

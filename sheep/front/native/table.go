@@ -2,6 +2,7 @@ package native
 
 import (
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/delta"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/rpc/wire"
 )
@@ -163,6 +164,7 @@ func ownOperations(t *[256]operation, peers *peerOps) {
 	t[proto.OpPeerRecall] = urgent(operation{run: peers.peerRecall})
 	t[proto.OpPeerAlign] = urgent(operation{run: peers.peerAlign})
 	t[proto.OpPeerDigest] = urgent(operation{run: peers.peerDigest, room: 20})
+	t[proto.OpPeerBlocks] = urgent(operation{run: peers.peerBlocks, max: proto.BlockQuerySize, room: proto.BlockDigestsPrefix + delta.MaxDigests})
 	t[proto.OpPeerStrip] = urgent(operation{run: peers.peerStrip, max: maxIO, lasting: true, plan: planPeerStrip})
 	t[proto.OpPeerProcess] = urgent(operation{run: peers.peerProcess, max: 2 * proto.LabelSize})
 	t[proto.OpTakeTokens] = urgent(operation{run: peers.takeTokens, max: proto.LabelSize, inline: true})

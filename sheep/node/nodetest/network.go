@@ -20,6 +20,7 @@ type network struct {
 	down      chan struct{} // closed after the last node has stopped
 	listeners sync.Map      // netip.AddrPort → *listener
 	stalls    sync.Map      // route → time.Time, until which nothing arrives
+	carried   sync.Map      // netip.AddrPort → *atomic.Int64, the bytes that nodes have sent to it
 	instant   atomic.Bool   // there is no latency
 
 	interceptor atomic.Pointer[Interceptor]
@@ -78,6 +79,9 @@ func (n *network) relay(from host, to netip.AddrPort, src, dst net.Conn) {
 		if err != nil || from.ctx.Err() != nil {
 			return
 		}
+		if from.addr.IsValid() {
+			n.received(to).Add(int64(size))
+		}
 		var delay time.Duration
 		if !n.instant.Load() {
 			delay = rand.N(maxLatency)
@@ -93,6 +97,17 @@ func (n *network) relay(from host, to netip.AddrPort, src, dst net.Conn) {
 		}
 	}
 }
+
+func (n *network) received(addr netip.AddrPort) *atomic.Int64 {
+	count, ok := n.carried.Load(addr)
+	if !ok {
+		count, _ = n.carried.LoadOrStore(addr, new(atomic.Int64))
+	}
+	return count.(*atomic.Int64)
+}
+
+// Received returns the bytes that other nodes have sent to m, in all its lives.
+func (c *Cluster) Received(m *Machine) int64 { return c.net.received(m.Config.Addr).Load() }
 
 type listener struct {
 	host     host

@@ -5,19 +5,17 @@ import (
 	"slices"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/delta"
 )
-
-// A Range is the bytes of an object from Off up to End.
-type Range struct{ Off, End uint32 }
 
 // maxDirty bounds the dirty ranges of one object.
 const maxDirty = 64
 
 // A resync is the fetch of an object that the other holders go on writing.
 type resync struct {
-	dirty   []Range // written by the others, and not yet read from them
-	written bool    // there have been dirty ranges
-	closed  bool    // the copy is about to be up to date, and writes wait for that
+	dirty   []delta.Range // written by the others, and not yet read from them
+	written bool          // there have been dirty ranges
+	closed  bool          // the copy is about to be up to date, and writes wait for that
 }
 
 func (s *resync) open() bool { return s != nil && !s.closed }
@@ -35,7 +33,7 @@ func (t *Table) StartResync(id sheep.ObjectID, e sheep.Epoch, exists bool) bool 
 
 // MarkDirty records a write that the other holders have taken in epoch e. It returns false
 // unless the copy is Missing in that epoch. The write must then wait for the copy.
-func (t *Table) MarkDirty(id sheep.ObjectID, e sheep.Epoch, written Range) bool {
+func (t *Table) MarkDirty(id sheep.ObjectID, e sheep.Epoch, written delta.Range) bool {
 	s := t.records[id].resync
 	if e != t.epoch || !s.open() {
 		return false
@@ -54,8 +52,8 @@ func (t *Table) WasDirty(id sheep.ObjectID) bool {
 	return s != nil && s.written
 }
 
-// ClearDirty forgets the dirty ranges of id. The caller is about to read the whole object
-// from an up-to-date copy.
+// ClearDirty forgets the dirty ranges of id. The caller is about to read the object from
+// an up-to-date copy, or to compare it with one.
 func (t *Table) ClearDirty(id sheep.ObjectID) {
 	if s := t.records[id].resync; s != nil {
 		s.dirty = nil
@@ -65,7 +63,7 @@ func (t *Table) ClearDirty(id sheep.ObjectID) {
 // TakeDirty returns the dirty ranges of id in order, and forgets them. If there are none, or
 // if last is set, MarkDirty takes no more. If epoch e is over, the ranges are lost and the
 // error is a *sheep.StaleEpochError.
-func (t *Table) TakeDirty(id sheep.ObjectID, e sheep.Epoch, last bool) ([]Range, error) {
+func (t *Table) TakeDirty(id sheep.ObjectID, e sheep.Epoch, last bool) ([]delta.Range, error) {
 	if e != t.epoch {
 		return nil, &sheep.StaleEpochError{Sent: e, Current: t.epoch}
 	}
@@ -78,18 +76,18 @@ func (t *Table) TakeDirty(id sheep.ObjectID, e sheep.Epoch, last bool) ([]Range,
 	return merged(dirty), nil
 }
 
-// AbortResync ends a resync that has failed. The next one fetches the whole object.
+// AbortResync ends a resync that has failed. The next one starts from the beginning.
 func (t *Table) AbortResync(id sheep.ObjectID) {
 	t.update(id, func(r *Record) { r.resync = nil })
 }
 
 // merged returns the same bytes in fewer ranges, in order; in one if they would
 // still be too many.
-func merged(all []Range) []Range {
+func merged(all []delta.Range) []delta.Range {
 	if len(all) == 0 {
 		return nil
 	}
-	slices.SortFunc(all, func(a, b Range) int { return cmp.Compare(a.Off, b.Off) })
+	slices.SortFunc(all, func(a, b delta.Range) int { return cmp.Compare(a.Off, b.Off) })
 	kept := all[:1]
 	for _, x := range all[1:] {
 		if last := &kept[len(kept)-1]; x.Off <= last.End {
@@ -99,7 +97,7 @@ func merged(all []Range) []Range {
 		}
 	}
 	if len(kept) > maxDirty/2 {
-		return []Range{{kept[0].Off, kept[len(kept)-1].End}}
+		return []delta.Range{{Off: kept[0].Off, End: kept[len(kept)-1].End}}
 	}
 	return kept
 }

@@ -44,6 +44,7 @@ type Record struct {
 	MayDiffer bool // a write may have reached some copies only
 	OwnIntent bool // MayDiffer because of a write that this node has seen
 	Answered  bool // the copy may have answered a write of this epoch that others lack yet
+	Patched   bool // the copy may have a part of a patch
 	Aligned   bool // the copy is equal to the authoritative one of this epoch, and others may not be
 
 	asOf   sheep.Epoch // if Revoked, the last epoch in which it was; 0 if unknown

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/delta"
 	"sheepdog/sheep/replica/copies"
 )
 
@@ -81,10 +82,10 @@ func TestEveryDirtyByteIsTakenOrItsWriteIsRefused(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 1))
 	for _, writes := range []int{0, 1, 20, 1000} {
 		table := play(t, "resync")
-		var written []copies.Range
+		var written []delta.Range
 		for range writes {
 			off := rng.Uint32N(1 << 16)
-			w := copies.Range{Off: off, End: off + 1 + rng.Uint32N(2000)}
+			w := delta.Range{Off: off, End: off + 1 + rng.Uint32N(2000)}
 			if written = append(written, w); !table.MarkDirty(id, 2, w) {
 				t.Fatalf("%v was refused during the resync", w)
 			}
@@ -94,11 +95,11 @@ func TestEveryDirtyByteIsTakenOrItsWriteIsRefused(t *testing.T) {
 			t.Fatalf("got %d ranges, %v", len(dirty), err)
 		}
 		for _, w := range written {
-			if !slices.ContainsFunc(dirty, func(d copies.Range) bool { return d.Off <= w.Off && w.End <= d.End }) {
+			if !slices.ContainsFunc(dirty, func(d delta.Range) bool { return d.Off <= w.Off && w.End <= d.End }) {
 				t.Errorf("%v is not in %v", w, dirty)
 			}
 		}
-		if table.MarkDirty(id, 2, copies.Range{End: 1}) {
+		if table.MarkDirty(id, 2, delta.Range{End: 1}) {
 			t.Error("a write was taken after the last ranges")
 		}
 	}

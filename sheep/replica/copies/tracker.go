@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/delta"
 )
 
 // Hooks connect a Tracker to recovery. The Tracker calls them under its lock, so they
@@ -63,6 +64,13 @@ func (t *Tracker) Missing(ref sheep.Ref) bool {
 	return t.table.epoch == ref.Epoch && t.table.State(ref.ID) == Missing
 }
 
+// Lagging reports whether the other holders have taken a write of this epoch in place of the copy.
+func (t *Tracker) Lagging(id sheep.ObjectID) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.table.WasDirty(id)
+}
+
 // Record is Table.Record.
 func (t *Tracker) Record(id sheep.ObjectID) Record {
 	t.mu.Lock()
@@ -82,7 +90,7 @@ func (t *Tracker) OwnIntents(vdi sheep.VDIID) []sheep.ObjectID {
 func (t *Tracker) MarkDirty(ref sheep.Ref, off, n uint32) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if !t.table.MarkDirty(ref.ID, ref.Epoch, Range{off, off + n}) {
+	if !t.table.MarkDirty(ref.ID, ref.Epoch, delta.Range{Off: off, End: off + n}) {
 		return false
 	}
 	t.hooks.Dirty(ref.ID)

@@ -108,6 +108,11 @@ func (t *Table) SetAnswered(id sheep.ObjectID, answered bool) {
 	t.update(id, func(r *Record) { r.Answered = answered })
 }
 
+// MarkPatched records that recovery is about to change a part of the unverified copy of id.
+func (t *Table) MarkPatched(id sheep.ObjectID) {
+	t.update(id, func(r *Record) { r.Patched, r.MayDiffer = true, true })
+}
+
 // MarkAligned sets Record.Aligned, unless epoch e is over. The copy stays unverified.
 func (t *Table) MarkAligned(id sheep.ObjectID, e sheep.Epoch) {
 	if t.knows(e) {
@@ -147,5 +152,5 @@ func (t *Table) MarkComplete(e sheep.Epoch) error {
 
 // MarkPurged records that the node has removed its surplus copy of id.
 func (t *Table) MarkPurged(id sheep.ObjectID) {
-	t.update(id, func(r *Record) { r.Stale, r.MayDiffer, r.OwnIntent = false, false, false })
+	t.update(id, func(r *Record) { r.Stale, r.MayDiffer, r.OwnIntent, r.Patched = false, false, false, false })
 }

@@ -2,6 +2,7 @@ package strips
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 
@@ -49,6 +50,8 @@ func (s *Service) serve(ctx context.Context, req *proto.StripRequest, into []byt
 		return nil, s.checkpoint(ctx, req)
 	case proto.StripRebuild:
 		return nil, s.rebuild(ctx, req)
+	case proto.StripChanges:
+		return binary.LittleEndian.AppendUint64(into[:0], uint64(s.Store.StripChanges(req.Ref.ID, req.Version))), nil
 	case proto.StripQueryTrash:
 		return s.queryTrash(req, into)
 	case proto.StripReadTrashed:

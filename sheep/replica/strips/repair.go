@@ -1,7 +1,6 @@
 package strips
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +8,7 @@ import (
 	"slices"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/delta"
 	"sheepdog/sheep/rpc/proto"
 )
 
@@ -56,7 +56,7 @@ func (p *peering) settle(ctx context.Context, current census) error {
 			if err := p.decode(ctx, read, sources.nodes(len(p.Nodes)), data, at); err != nil {
 				return err
 			}
-			for _, w := range sparse(data, at, blockSize*uint32(d)) {
+			for _, w := range delta.Sparse(data, at, blockSize*uint32(d)) {
 				if err := p.stagePatch(ctx, next, &w); err != nil {
 					return err
 				}
@@ -65,25 +65,6 @@ func (p *peering) settle(ctx context.Context, current census) error {
 		}
 	}
 	return p.advance(ctx, next)
-}
-
-// sparse cuts data, which lies at off, into writes of data and writes of zeroes, at
-// multiples of block. A roll-back to a hole then works on a full disk.
-func sparse(data []byte, off, block uint32) (writes []sheep.Write) {
-	for len(data) > 0 {
-		n := min(uint32(len(data)), block-off%block)
-		zero := len(bytes.TrimLeft(data[:n], "\x00")) == 0
-		if len(writes) == 0 || zero != (writes[len(writes)-1].Zero != 0) {
-			writes = append(writes, sheep.Write{Off: off, Data: data[:0]})
-		}
-		if w := &writes[len(writes)-1]; zero {
-			w.Zero += n
-		} else {
-			w.Data = w.Data[:len(w.Data)+int(n)]
-		}
-		data, off = data[n:], off+n
-	}
-	return writes
 }
 
 // stagePatch stages w at the current strips. A strip on a full disk falls behind, so that

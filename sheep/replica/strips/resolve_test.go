@@ -1,7 +1,6 @@
 package strips
 
 import (
-	"fmt"
 	"slices"
 	"testing"
 
@@ -44,16 +43,6 @@ func TestAssign(t *testing.T) {
 		if got := assign(tt.nodes, tt.holders); !slices.Equal(got, tt.want) {
 			t.Errorf("%s: got %v, want %v", tt.name, got, tt.want)
 		}
-	}
-}
-
-func TestSparse(t *testing.T) {
-	var got []string
-	for _, w := range sparse([]byte("a\x00b\x00\x00\x00\x00c"), 1, 2) {
-		got = append(got, fmt.Sprintf("%d %q %d", w.Off, w.Data, w.Zero))
-	}
-	if want := []string{`1 "a\x00b" 0`, `4 "" 4`, `8 "c" 0`}; !slices.Equal(got, want) {
-		t.Errorf("got %v, want %v", got, want)
 	}
 }
 

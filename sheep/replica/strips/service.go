@@ -39,7 +39,7 @@ type Recovery interface {
 	StripState(id sheep.ObjectID) proto.StripState
 	Replace(ref sheep.Ref, fn func() error) error
 	MarkUnverified(id sheep.ObjectID)
-	NoteRebuilt(ref sheep.Ref)
+	NoteRebuilt(bytes uint64)
 }
 
 // History knows the holders of an object in past epochs.

@@ -40,9 +40,9 @@ func (p *Peers) Read(ctx context.Context, to Peer, ref sheep.Ref, buf []byte, of
 	return p.read(ctx, to, ref, buf, off, 0)
 }
 
-// ReadAny is Read of a copy that may be unverified.
+// ReadAny is Read of a copy that may be unverified. Its holes do not travel.
 func (p *Peers) ReadAny(ctx context.Context, to Peer, ref sheep.Ref, buf []byte, off uint32) error {
-	return p.read(ctx, to, ref, buf, off, proto.PeerRecovery)
+	return p.read(ctx, to, ref, buf, off, proto.PeerRecovery|proto.PeerSparse)
 }
 
 func (p *Peers) read(ctx context.Context, to Peer, ref sheep.Ref, buf []byte, off uint32, bits proto.PeerBits) error {
@@ -50,7 +50,7 @@ func (p *Peers) read(ctx context.Context, to Peer, ref sheep.Ref, buf []byte, of
 	body.Off, body.Len = off, uint32(len(buf))
 	body.Bits |= bits
 	data, err := p.do(ctx, to, proto.OpPeerRead, ref.Epoch, body, nil, buf)
-	if err == nil && len(data) != len(buf) {
+	if err == nil && len(data) != len(buf) && (bits&proto.PeerSparse == 0 || proto.UnpackSparse(buf, len(data)) != nil) {
 		err = fmt.Errorf("%w: %d of %d bytes read", rpc.ErrProtocol, len(data), len(buf))
 	}
 	if err != nil {
@@ -175,8 +175,17 @@ func (p *Peers) Flush(ctx context.Context, to Peer, f sheep.Flush) (failures uin
 // Stat returns what to says of its copies of ids, in their order. The caller passes at
 // most proto.MaxPeerStat ids.
 func (p *Peers) Stat(ctx context.Context, to Peer, e sheep.Epoch, ids []sheep.ObjectID) ([]proto.CopyState, error) {
+	return p.stat(ctx, to, e, ids, 0)
+}
+
+// Summaries is Stat with proto.PeerSummary. The peer opens no file.
+func (p *Peers) Summaries(ctx context.Context, to Peer, e sheep.Epoch, ids []sheep.ObjectID) ([]proto.CopyState, error) {
+	return p.stat(ctx, to, e, ids, proto.PeerSummary)
+}
+
+func (p *Peers) stat(ctx context.Context, to Peer, e sheep.Epoch, ids []sheep.ObjectID, bits proto.PeerBits) ([]proto.CopyState, error) {
 	into := make([]byte, len(ids)*proto.CopyStateSize)
-	data, err := p.do(ctx, to, proto.OpPeerStat, e, proto.PeerBody{}, proto.AppendObjectIDs(nil, ids), into)
+	data, err := p.do(ctx, to, proto.OpPeerStat, e, proto.PeerBody{Bits: bits}, proto.AppendObjectIDs(nil, ids), into)
 	if err != nil {
 		return nil, err
 	}

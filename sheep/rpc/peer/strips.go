@@ -22,8 +22,21 @@ func (p *Peers) StartStrip(ctx context.Context, to Peer, req *proto.StripRequest
 		c.answer = c.end
 	}
 	c.epoch, c.done = req.Ref.Epoch, done
+	if req.Sparse {
+		c.done = unpacking(into, done)
+	}
 	c.payload = [2][]byte{req.AppendPrefix(c.prefix[:0]), req.Write.Data}
 	conn.Start(req.Header(len(into)), c.payload[:], into, c.answer)
+}
+
+// unpacking returns a function that fills the holes of a reply in, and then calls done.
+func unpacking(into []byte, done func([]byte, error)) func([]byte, error) {
+	return func(reply []byte, err error) {
+		if err == nil && proto.UnpackSparse(into, len(reply)) == nil {
+			reply = into
+		}
+		done(reply, err)
+	}
 }
 
 // A stripCall is the reusable memory of one request.

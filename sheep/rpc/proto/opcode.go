@@ -78,8 +78,8 @@ const (
 	OpGetVNodes          Opcode = 0xCD
 )
 
-// Our own opcodes of administration: never renumber. Earlier builds used 0xDA,
-// 0xF0, 0xF5 and 0xF6 for single reports.
+// Our own opcodes of administration: never renumber. Earlier builds used 0xF0,
+// 0xF5 and 0xF6 for single reports.
 const (
 	OpGetCopy    Opcode = 0xD9 // ObjectBody.ID; reply: CopyReport of the answering node's copy
 	OpSalvage    Opcode = 0xDC // the node takes its unreadable copy of ObjectBody.ID as it is
@@ -124,6 +124,7 @@ const (
 	OpPeerList    Opcode = 0xD6 // reply: object ids ascending from PeerBody.ID, at most PeerBody.Len
 	OpPeerIntents Opcode = 0xD7 // reply: object ids
 	OpPeerDigest  Opcode = 0xD8 // reply: SHA-1 of the whole stored object, 20 bytes
+	OpPeerBlocks  Opcode = 0xDA // PeerBody: ID and Size; data: BlockQuery; reply: BlockDigests
 	OpPeerKeep    Opcode = 0xE0 // PeerBody: ID; the first Size bytes of the copy are put into the trash, too
 	OpPeerStrip   Opcode = 0xEA // StripRequest
 	OpTakeTokens  Opcode = 0xEF // TokensBody; data: name; reply: PeerReply.Clock is the delay until the tokens are valid
@@ -290,6 +291,7 @@ var ops = [256]opInfo{
 	OpPeerList:    {"PEER_LIST", ClassPeer, ScopePeer, false, false},
 	OpPeerIntents: {"PEER_INTENTS", ClassPeer, ScopePeer, false, false},
 	OpPeerDigest:  {"PEER_DIGEST", ClassPeer, ScopePeer, false, false},
+	OpPeerBlocks:  {"PEER_BLOCKS", ClassPeer, ScopePeer, false, true},
 	OpPeerAlign:   {"PEER_ALIGN", ClassPeer, ScopePeer, false, false},
 	OpPeerRecall:  {"PEER_RECALL", ClassPeer, ScopePeer, false, false},
 	OpPeerKeep:    {"PEER_KEEP", ClassPeer, ScopePeer, false, false},

@@ -30,6 +30,14 @@ const (
 	PeerReclaim   PeerBits = 4096 // owner write: a sheep.Upkeep that reclaims
 )
 
+// PeerSparse lets the reply to a read leave out its holes: see PackSparse. Only writes use the same
+// bit in another sense. Earlier releases ignore it.
+const PeerSparse PeerBits = 1024
+
+// PeerSummary lets the reply to PEER_STAT have upper bounds for write epochs, and deny a bad copy.
+// Earlier releases ignore it.
+const PeerSummary PeerBits = 8192
+
 // MaxFlushScope bounds the object ids in the payload of PEER_FLUSH. Nodes of feature level 1
 // ignore that payload, and refuse a larger one.
 const MaxFlushScope = 8192

@@ -27,6 +27,7 @@ const (
 	StripOpen        StripVerb = 13 // to the primary; reply: StripMap
 	StripQueryTrash  StripVerb = 14 // reply: StripState of the strip in the trash Ref.Trash
 	StripReadTrashed StripVerb = 15 // read that strip
+	StripChanges     StripVerb = 16 // reply: the delta.Chunks that were written after Version, 8 bytes; feature level 3
 )
 
 // A StripPurpose says why a node opens an erasure-coded object.
@@ -45,9 +46,15 @@ const (
 // StripPrefixSize is the number of bytes before the data of a PEER_STRIP request.
 const StripPrefixSize = 42
 
-// verbShift is the place of the verb in PeerBody.Bits. The server needs the verb before
-// it reads the payload.
-const verbShift = 12
+// The verb is in PeerBody.Bits, because the server needs it before it reads the payload.
+const (
+	verbShift          = 12  // the place of its low four bits
+	verbHigh  PeerBits = 256 // its fifth bit
+)
+
+func (v StripVerb) bits() PeerBits { return PeerBits(v)<<verbShift | PeerBits(v>>4&1)*verbHigh }
+
+func verbOf(b PeerBits) StripVerb { return StripVerb(b>>verbShift | b&verbHigh/verbHigh<<4) }
 
 // A StripRequest is a PEER_STRIP request. Its header has a PeerBody, and its payload
 // begins with this prefix:
@@ -66,6 +73,7 @@ type StripRequest struct {
 	Term    sheep.Term   // that the receiver must have promised; of a read, the strip's own
 	Version sheep.StripVersion
 	Write   sheep.Write // offsets are those of the strip; a read uses Off alone
+	Sparse  bool        // see PeerSparse
 }
 
 // StripVerbOf returns the verb of a PEER_STRIP request, and the most bytes of its reply.
@@ -74,14 +82,17 @@ func StripVerbOf(h *Header) (verb StripVerb, room int) {
 	if b.Bits&PeerZero == 0 {
 		room = int(b.Len)
 	}
-	return StripVerb(b.Bits >> verbShift), room
+	return verbOf(b.Bits), room
 }
 
 // Header returns the header of r. The sender accepts a reply of room bytes.
 func (r *StripRequest) Header(room int) Header {
 	b := PeerBodyOf(r.Ref)
 	b.Off, b.Len = r.Write.Off, uint32(room)
-	b.Bits |= PeerBits(r.Verb) << verbShift
+	b.Bits |= r.Verb.bits()
+	if r.Sparse {
+		b.Bits |= PeerSparse
+	}
 	if r.Write.Durable {
 		b.Bits |= PeerDurable
 	}
@@ -115,8 +126,8 @@ func DecodeStripRequest(h *Header, payload []byte) (StripRequest, error) {
 	}
 	ref.Trash = sheep.FamilyID(binary.LittleEndian.Uint64(payload[34:]))
 	r := StripRequest{
-		Verb: StripVerb(b.Bits >> verbShift), Purpose: StripPurpose(payload[0]), Ref: ref, Index: payload[1],
-		Term: versionAt(payload[2:]).Term, Version: versionAt(payload[18:]),
+		Verb: verbOf(b.Bits), Purpose: StripPurpose(payload[0]), Ref: ref, Index: payload[1],
+		Term: versionAt(payload[2:]).Term, Version: versionAt(payload[18:]), Sparse: b.Bits&PeerSparse != 0,
 		Write: sheep.Write{Off: b.Off, Data: payload[StripPrefixSize:], Durable: b.Bits&PeerDurable != 0, Allocate: b.Bits&PeerAllocate != 0},
 	}
 	if b.Bits&PeerZero != 0 {

@@ -39,6 +39,9 @@ const LevelOrders Level = 3
 // LevelOrderly brings orderly departures.
 const LevelOrderly Level = 3
 
+// LevelBlocks brings the comparison of copies and strips block by block.
+const LevelBlocks Level = 3
+
 // A gatedMessage is a message of a level above 1.
 type gatedMessage interface{ level() Level }
 

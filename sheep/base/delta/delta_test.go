@@ -1,0 +1,122 @@
+package delta_test
+
+import (
+	"encoding/binary"
+	"fmt"
+	"hash/crc32"
+	"slices"
+	"testing"
+
+	"sheepdog/sheep"
+	"sheepdog/sheep/base/delta"
+)
+
+// differences compares the chunks c of two files, and returns how many bytes it has read of each.
+func differences(t *testing.T, a, b []byte, c delta.Chunks) (ranges []delta.Range, read int) {
+	t.Helper()
+	key, size := delta.NewKey(), uint32(len(a))
+	digests := func(file []byte) []byte {
+		d, err := delta.Digests(key, size, c, func(p []byte, off uint32) error { read += copy(p, file[off:]); return nil })
+		if err != nil || len(d) > delta.MaxDigests {
+			t.Fatalf("%d bytes of digests, %v", len(d), err)
+		}
+		return d
+	}
+	ranges, err := delta.Differences(size, c, digests(a), digests(b))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return ranges, read / 2
+}
+
+func TestOnlySuspectChunksAreReadAndOnlyChangedBlocksDiffer(t *testing.T) {
+	for _, c := range []struct {
+		name         string
+		size, off, n uint32
+		want         delta.Range
+		read         int
+	}{
+		{"a block", 4 << 20, 70 << 10, 1, delta.Range{Off: 68 << 10, End: 72 << 10}, 64 << 10},
+		{"across two chunks", 4 << 20, 64<<10 - 1, 2, delta.Range{Off: 60 << 10, End: 68 << 10}, 128 << 10},
+		{"the short last block", 10_000, 9999, 1, delta.Range{Off: 8192, End: 10_000}, 1808},
+		{"a large file has large blocks", 32 << 20, 0, 1, delta.Range{End: 8 << 10}, 512 << 10},
+		{"everything", 3 << 20, 0, 3 << 20, delta.Range{End: 3 << 20}, 3 << 20},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			a, b := make([]byte, c.size), make([]byte, c.size)
+			for i := range c.n {
+				b[c.off+i] = 1
+			}
+			got, read := differences(t, a, b, delta.ChunksOf(c.size, c.off, c.n))
+			if !slices.Equal(got, []delta.Range{c.want}) || read != c.read {
+				t.Errorf("got %v from %d bytes, want %v from %d", got, read, c.want, c.read)
+			}
+		})
+	}
+}
+
+// File systems write such blocks.
+func TestBlocksWithOneChecksumDiffer(t *testing.T) {
+	table := crc32.MakeTable(crc32.Castagnoli)
+	sealed := func(first byte) []byte {
+		b := make([]byte, 4092)
+		b[0] = first
+		return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, table))
+	}
+	a, b := sealed(1), sealed(2)
+	if crc32.Checksum(a, table) != crc32.Checksum(b, table) {
+		t.Fatal("the checksums differ")
+	}
+	if got, _ := differences(t, a, b, delta.All); len(got) != 1 {
+		t.Errorf("got %v, want one block", got)
+	}
+}
+
+func TestDigestsOfOtherBlocksAreRefused(t *testing.T) {
+	if _, err := delta.Differences(4<<20, delta.All, make([]byte, 16), make([]byte, 16)); err == nil {
+		t.Error("one digest has passed for 1024")
+	}
+}
+
+func TestAHistoryNamesAllLaterWrites(t *testing.T) {
+	at := func(e sheep.Epoch, seq uint32) sheep.StripVersion { return sheep.Term{Epoch: e}.At(seq) }
+	var h delta.History
+	if got := h.After(at(9, 0)); got != delta.All {
+		t.Errorf("an empty history knows %b", got)
+	}
+	h.Note(at(1, 5), at(2, 2), 1)
+	h.Note(at(1, 5), at(2, 1), 2)
+	h.Note(at(2, 2), at(4, 1), 4)
+	for _, c := range []struct {
+		v            sheep.StripVersion
+		after, since delta.Chunks
+	}{
+		{at(1, 4), delta.All, delta.All},
+		{at(1, 5), 7, 7},
+		{at(2, 1), 7, 7},
+		{at(2, 2), 4, 4},
+		{at(2, 3), 4, delta.All},
+		{at(3, 0), 4, delta.All},
+		{at(4, 1), 0, 0},
+	} {
+		if after, since := h.After(c.v), h.Since(c.v); after != c.after || since != c.since {
+			t.Errorf("%v: got %b and %b, want %b and %b", c.v, after, since, c.after, c.since)
+		}
+	}
+	for e := range sheep.Epoch(3) {
+		h.Note(at(4, 1), at(5+e, 1), 8)
+	}
+	if dropped, kept := h.After(at(2, 1)), h.After(at(2, 2)); dropped != delta.All || kept != 12 {
+		t.Errorf("after five epochs: got %b and %b", dropped, kept)
+	}
+}
+
+func TestSparse(t *testing.T) {
+	var got []string
+	for _, w := range delta.Sparse([]byte("a\x00b\x00\x00\x00\x00c"), 1, 2) {
+		got = append(got, fmt.Sprintf("%d %q %d", w.Off, w.Data, w.Zero))
+	}
+	if want := []string{`1 "a\x00b" 0`, `4 "" 4`, `8 "c" 0`}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}

@@ -1,0 +1,26 @@
+package delta
+
+import (
+	"bytes"
+
+	"sheepdog/sheep"
+)
+
+// Sparse cuts data, which lies at off, into writes of data and writes of zeroes, at
+// multiples of block. A return to a hole then frees its space, and works on a full disk.
+func Sparse(data []byte, off, block uint32) (writes []sheep.Write) {
+	for len(data) > 0 {
+		n := min(uint32(len(data)), block-off%block)
+		zero := len(bytes.TrimLeft(data[:n], "\x00")) == 0
+		if len(writes) == 0 || zero != (writes[len(writes)-1].Zero != 0) {
+			writes = append(writes, sheep.Write{Off: off, Data: data[:0]})
+		}
+		if w := &writes[len(writes)-1]; zero {
+			w.Zero += n
+		} else {
+			w.Data = w.Data[:len(w.Data)+int(n)]
+		}
+		data, off = data[n:], off+n
+	}
+	return writes
+}
