@@ -14,7 +14,7 @@ UNIT = $(filter-out $(E2E) sheepdog/tests/static,$(shell $(GO) list ./...))
 SUMMARY = $(GO) run ./tests/lib/summary -skips helper,machine,root,other-build
 GOTEST = $(GO) test -json -vet=off -count=1
 
-.PHONY: build deb rpm module demo demo-stop deps quick test compat day nightly sim mutants race check fuzz e2e bench bench-growth clean
+.PHONY: build deb rpm module demo demo-stop deps quick test compat day nightly sim mutants race check fuzz e2e bench bench-growth bench-scale clean
 
 build: ## bin/sheep, bin/dog, bin/sheepfs; bin/collie is dog by its old name, bin/mount.sheepfs what mount calls
 	$(GO) build -o bin/ ./cmd/...
@@ -93,6 +93,9 @@ bench: build ## figures beside those of the raw disk, and of C_SHEEP if it is se
 
 bench-growth: build ## how costs grow with size, objects, disks and snapshots
 	$(GO) run ./tests/bench -growth
+
+bench-scale: build ## restarts, failures and the data path at real sizes; as root. BASE=DIR ROWS=1,3-5 SHRINK=10
+	$(GO) run ./tests/bench -scale -base "$(BASE)" -rows "$(ROWS)" -shrink $(or $(SHRINK),1) $(if $(MILLION),-million)
 
 clean: ## remove what make build made
 	rm -rf bin

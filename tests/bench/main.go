@@ -37,6 +37,10 @@ type config struct {
 	growth  bool
 	objects int64
 	sheepfs bool
+	scale   bool
+	rows    []int
+	shrink  int64
+	million bool
 	report  string
 	machine string
 	date    string
@@ -64,6 +68,8 @@ func main() {
 	t := &bench{ctx: ctx}
 	var table string
 	switch {
+	case cfg.scale:
+		table = runScale(t, cfg)
 	case cfg.nbd:
 		table = runNBD(t, cfg)
 	case cfg.vhost:
@@ -95,8 +101,7 @@ func main() {
 	}
 }
 
-func parse() (config, error) {
-	var cfg config
+func parse() (cfg config, err error) {
 	mib := flag.Int64("size", 128, "size of the disk in MiB")
 	flag.DurationVar(&cfg.time, "time", 2*time.Second, "how long each case runs")
 	flag.IntVar(&cfg.rounds, "rounds", 3, "how often each case runs; the figure in the middle counts")
@@ -110,6 +115,10 @@ func parse() (config, error) {
 	flag.Int64Var(&cfg.objects, "objects", 20_000, "objects of the large disk of -growth")
 	flag.BoolVar(&cfg.rebuild, "rebuild", false, "measure what clients feel while a node that lost its disk recovers")
 	flag.BoolVar(&cfg.sheepfs, "sheepfs", false, "measure a mount of sheepfs beside the client library instead")
+	flag.BoolVar(&cfg.scale, "scale", false, "measure restarts, failures and the data path at real sizes instead; needs root")
+	rows := flag.String("rows", "", "the rows of -scale to measure, such as 1,3-5 (default all)")
+	flag.Int64Var(&cfg.shrink, "shrink", 1, "divide the sizes and counts of -scale by this")
+	flag.BoolVar(&cfg.million, "million", false, "row 5 of -scale goes on to a million objects, which take 12 GiB")
 	flag.StringVar(&cfg.report, "report", "", "file to write the table into, between its markers")
 	flag.StringVar(&cfg.machine, "machine", "", "what the report says about the machine")
 	flag.StringVar(&cfg.date, "date", time.Now().Format(time.DateOnly), "what the report says about the date")
@@ -118,8 +127,11 @@ func parse() (config, error) {
 	base := flag.String("base", "", "directory with the sheep and dog of an earlier build, to measure beside this one")
 	flag.Parse()
 	cfg.size = *mib << 20
-	if cfg.rounds < 1 || cfg.size < 1<<20 {
-		return cfg, errors.New("-rounds and -size must be at least 1")
+	if cfg.rounds < 1 || cfg.size < 1<<20 || cfg.shrink < 1 {
+		return cfg, errors.New("-rounds, -size and -shrink must be at least 1")
+	}
+	if cfg.rows, err = parseRows(*rows); err != nil {
+		return cfg, err
 	}
 	if cfg.objects < 200 {
 		return cfg, errors.New("-objects must be at least 200")
@@ -131,27 +143,33 @@ func parse() (config, error) {
 		}
 		cfg.copies = append(cfg.copies, n)
 	}
-	cfg.subject = append(cfg.subject, subject{"Go", *sheep, *dog})
-	if *base != "" {
-		cfg.subject = append(cfg.subject, subject{"base", filepath.Join(*base, "sheep"), filepath.Join(*base, "dog")})
+	cfg.subject, err = subjects(*sheep, *dog, *base)
+	return cfg, err
+}
+
+// subjects returns this build, the one in the directory base if there is one, and C Sheepdog if the
+// environment names it.
+func subjects(sheep, dog, base string) ([]subject, error) {
+	all := []subject{{"Go", sheep, dog}}
+	if base != "" {
+		all = append(all, subject{"base", filepath.Join(base, "sheep"), filepath.Join(base, "dog")})
 	}
 	if c, d := os.Getenv("C_SHEEP"), os.Getenv("C_DOG"); c != "" && d != "" {
-		cfg.subject = append(cfg.subject, subject{"C", c, d})
+		all = append(all, subject{"C", c, d})
 	}
-	for i, s := range cfg.subject {
-		for _, p := range []*string{&s.sheep, &s.dog} {
+	for i := range all {
+		for _, p := range []*string{&all[i].sheep, &all[i].dog} {
 			abs, err := filepath.Abs(*p)
 			if err == nil {
 				_, err = os.Stat(abs)
 			}
 			if err != nil {
-				return cfg, err
+				return nil, err
 			}
 			*p = abs
 		}
-		cfg.subject[i] = s
 	}
-	return cfg, nil
+	return all, nil
 }
 
 // A bench implements harness.TB outside of a test.
@@ -159,6 +177,7 @@ type bench struct {
 	ctx     context.Context
 	cleanup []func()
 	failed  bool
+	exit    func() // ends the work after Fatal, and leaves finish to the caller; nil ends the program
 }
 
 var _ harness.TB = (*bench)(nil)
@@ -179,6 +198,9 @@ func (b *bench) Errorf(format string, args ...any) { b.Error(fmt.Sprintf(format,
 
 func (b *bench) Fatal(args ...any) {
 	b.Error(args...)
+	if b.exit != nil {
+		b.exit()
+	}
 	b.finish()
 	os.Exit(1)
 }
@@ -210,5 +232,8 @@ func write(cfg config, table string) error {
 		return fmt.Errorf("%s has no place for the table", cfg.report)
 	}
 	head := fmt.Sprintf("Measured on %s, %s; a disk of %d MiB; each case ran %d times for %v, and the figure in the middle counts.\n\n", cfg.date, cfg.machine, cfg.size>>20, cfg.rounds, cfg.time)
+	if cfg.scale {
+		head = fmt.Sprintf("Measured on %s, %s.\n\n", cfg.date, cfg.machine)
+	}
 	return os.WriteFile(cfg.report, []byte(before+begin+head+table+end+after), 0o644)
 }

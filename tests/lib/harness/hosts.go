@@ -57,8 +57,13 @@ func HostAddr(i int) string { return fmt.Sprintf("10.11.12.%d", i+1) }
 // namespaces.
 func NewHosts(t TB, count int, args func(i int) []string) *Hosts {
 	t.Helper()
+	return NewHostsOf(t, Build(t), count, args)
+}
+
+// NewHostsOf is NewHosts for the given programs.
+func NewHostsOf(t TB, p Programs, count int, args func(i int) []string) *Hosts {
+	t.Helper()
 	hub := newSpace(t)
-	p := Build(t)
 	dir, err := os.MkdirTemp("", "hosts")
 	if err != nil {
 		t.Fatal(err)
