@@ -3,6 +3,7 @@ package sheep
 import (
 	"fmt"
 	"strconv"
+	"strings"
 )
 
 // A VDIID is the 24-bit number of a VDI. Zero is never used.
@@ -147,7 +148,7 @@ func (id ObjectID) String() string { return fmt.Sprintf("%016x", uint64(id)) }
 // ParseObjectID parses the sixteen lower-case hexadecimal digits that String prints.
 func ParseObjectID(s string) (ObjectID, error) {
 	n, err := strconv.ParseUint(s, 16, 64)
-	if err != nil || ObjectID(n).String() != s {
+	if err != nil || len(s) != 16 || s != strings.ToLower(s) {
 		return 0, fmt.Errorf("object id %q: not 16 lower-case hexadecimal digits", s)
 	}
 	return ObjectID(n), nil

@@ -25,6 +25,9 @@ func (c *Catalog) Unmeasure(id sheep.ObjectID) {
 	c.changeSpace(id, func(space uint16) uint16 { return min(space, durable) })
 }
 
+// Measured reports whether the entry has the space of its file.
+func (e Entry) Measured() bool { return e.space > durable }
+
 // Durable reports whether MarkDurable or Measure has been called for the file.
 func (e Entry) Durable() bool { return e.space >= durable }
 
@@ -68,7 +71,7 @@ func (c *Catalog) Len() int {
 }
 
 func (c *Catalog) count(id sheep.ObjectID, e Entry) {
-	if e.space <= durable {
+	if !e.Measured() {
 		c.unmeasured[id] = struct{}{}
 	}
 	c.used[e.Disk] += decodeSpace(e.space)

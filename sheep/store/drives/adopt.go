@@ -100,7 +100,7 @@ func (a *assembler) dropList() error {
 func (a *assembler) survey(clean bool, latest sheep.Epoch) (map[sheep.ObjectID]catalog.Entry, error) {
 	entries := make(map[sheep.ObjectID]catalog.Entry)
 	for _, d := range a.drives.Members() {
-		err := a.drives.eachFile(d, func(id sheep.ObjectID, p Part) error {
+		err := a.drives.scan(d, func(id sheep.ObjectID, p Part) error {
 			switch other, twice := entries[id]; {
 			case isCodedAttr(id, p):
 				a.drives.coded.add(id, codedFile{d, p})
@@ -114,7 +114,7 @@ func (a *assembler) survey(clean bool, latest sheep.Epoch) (map[sheep.ObjectID]c
 			}
 			return nil
 		})
-		if err := cmp.Or(err, a.drives.sweepDrive(d), d.syncDirs(a.drives.log)); err != nil {
+		if err != nil {
 			return nil, err
 		}
 	}

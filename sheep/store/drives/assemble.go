@@ -196,7 +196,7 @@ func (s *Set) recognise(d *Drive) (*Drive, error) {
 // them behind, and so does the absence of the drive. With adopt it keeps those of unknown
 // objects: a crash has interrupted their creation or their removal.
 func (s *Set) reconcile(d *Drive, adopt bool, latest sheep.Epoch) error {
-	err := s.eachFile(d, func(id sheep.ObjectID, p Part) error {
+	return s.scan(d, func(id sheep.ObjectID, p Part) error {
 		switch e, known := s.Catalog.Lookup(id); {
 		case isCodedAttr(id, p):
 			s.coded.add(id, codedFile{d, p})
@@ -208,10 +208,6 @@ func (s *Set) reconcile(d *Drive, adopt bool, latest sheep.Epoch) error {
 		}
 		return nil
 	})
-	if err != nil {
-		return err
-	}
-	return cmp.Or(s.sweepDrive(d), d.syncDirs(s.log))
 }
 
 // addLost completes the entries of the files on the home drive by those of the last run.

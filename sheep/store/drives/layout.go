@@ -1,7 +1,6 @@
 package drives
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -46,15 +45,6 @@ func (d *Drive) probeAttr() error {
 		err = fmt.Errorf("the file system does not keep user extended attributes: mount it with user_xattr or use another one: %w", err)
 	}
 	return errors.Join(err, f.Close(), d.FS.Remove(name))
-}
-
-// sweepDrive is sweep for the object directories of d. It also makes the names durable that
-// a killed process has left unsynced.
-func (s *Set) sweepDrive(d *Drive) (err error) {
-	for _, dir := range append(d.objectDirs(s.tree.Load()), path.Join(d.root, storedir.StaleDir)) {
-		err = cmp.Or(err, vfs.RemoveMatching(d.FS, dir, func(name string) bool { return vfs.IsTemp(name) && beginsWithID(name) }))
-	}
-	return err
 }
 
 // beginsWithID reports whether name is that of an object's file, with or without a suffix.

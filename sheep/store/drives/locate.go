@@ -1,6 +1,7 @@
 package drives
 
 import (
+	"cmp"
 	"encoding/hex"
 	"path"
 	"slices"
@@ -9,6 +10,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/store/catalog"
+	"sheepdog/sheep/store/storedir"
 	"sheepdog/sheep/store/vfs"
 )
 
@@ -79,20 +81,25 @@ func (s *Set) PathOn(d *Drive, id sheep.ObjectID, p Part) string {
 	return path.Join(d.root, hexByte(byte(id.VDI())), p.Name(id))
 }
 
-// eachFile calls fn for the object files on d, until it returns an error.
-func (s *Set) eachFile(d *Drive, fn func(sheep.ObjectID, Part) error) error {
+// scan calls fn for the object files on d, until it returns an error. It removes the temporary files
+// of the last run. It also makes the names durable, which a killed process may have left unsynced.
+func (s *Set) scan(d *Drive, fn func(sheep.ObjectID, Part) error) error {
+	isLeftover := func(name string) bool { return vfs.IsTemp(name) && beginsWithID(name) }
 	for _, dir := range d.objectDirs(s.tree.Load()) {
 		names, err := d.FS.List(dir)
-		for _, name := range names {
-			if id, p, ok := ParseName(name); ok && err == nil {
+		for i := 0; i < len(names) && err == nil; i++ {
+			if id, p, ok := ParseName(names[i]); ok {
 				err = fn(id, p)
+			} else if isLeftover(names[i]) {
+				err = d.FS.Remove(path.Join(dir, names[i]))
 			}
 		}
 		if err != nil {
 			return err
 		}
+		d.changed(dir)
 	}
-	return nil
+	return cmp.Or(vfs.RemoveMatching(d.FS, path.Join(d.root, storedir.StaleDir), isLeftover), d.syncDirs(s.log))
 }
 
 // Entry returns the catalog's entry for a file on d.

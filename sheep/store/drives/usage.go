@@ -27,9 +27,12 @@ func (s *Set) Used(changing map[sheep.ObjectID]struct{}) map[uint32]uint64 {
 	return used
 }
 
-// Measure records the space of the object's file in the catalog. The file must be durable, and the
-// caller holds the object's mutex.
+// Measure records the space of the object's file in the catalog, if that lacks it. The file must be
+// durable, and the caller holds the object's mutex.
 func (s *Set) Measure(id sheep.ObjectID) {
+	if e, _ := s.Catalog.Lookup(id); e.Measured() {
+		return
+	}
 	if d, name := s.Locate(id); d.Works() {
 		if n, err := d.FS.Used(name); err == nil {
 			s.Catalog.Measure(id, n)
