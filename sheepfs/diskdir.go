@@ -21,6 +21,7 @@ func (t *FS) diskDir(name string) *dir {
 		t.reader(path, "blocklist", t.vdiAccess(name, admin.Attachments.Blocklist)),
 		t.reader(path, "info", t.aboutVDI(ref, t.vdiInfo)),
 		t.reader(path, "info.json", t.aboutVDI(ref, vdiJSON)),
+		t.labelsFile(path, ref),
 		t.reader(path, "lock", t.vdiLock(ref)),
 		t.reader(path, "objects", t.vdiObjects(ref)),
 		t.file(path, "size", control{
@@ -31,6 +32,10 @@ func (t *FS) diskDir(name string) *dir {
 			execute: func(ctx context.Context, line string) error { return t.resize(ctx, name, line) },
 		}),
 		{"snapshots", func() node { return t.snapshotsDir(name) }},
+		t.reader(path, "usage", t.asking(func(ctx context.Context, c *admin.Client) (string, error) {
+			u, err := c.Volumes().Usage(ctx, name)
+			return listing.Usage(u), err
+		})),
 	}, dirOps{})
 }
 
@@ -42,6 +47,30 @@ func (t *FS) aboutVDI(ref admin.Ref, show func(admin.Volume) (string, error)) fu
 			return "", err
 		}
 		return show(v)
+	})
+}
+
+// labelsFile has a line for each label. It takes a line KEY=VALUE or KEY-.
+func (t *FS) labelsFile(path string, ref admin.Ref) fixed {
+	return t.file(path, "labels", control{
+		show: t.asking(func(ctx context.Context, c *admin.Client) (string, error) {
+			v, err := c.Volumes().Get(ctx, ref)
+			var b strings.Builder
+			for key, value := range v.Labels.All() {
+				fmt.Fprintf(&b, "%s=%s\n", key, value)
+			}
+			return b.String(), err
+		}),
+		execute: func(ctx context.Context, line string) error {
+			r := admin.LabelRequest{Ref: ref}
+			if err := r.Parse(strings.Trim(line, " \t")); err != nil {
+				return err
+			}
+			c := t.cluster()
+			defer c.Close()
+			_, err := c.Volumes().Label(ctx, r)
+			return err
+		},
 	})
 }
 
@@ -142,6 +171,7 @@ func (t *FS) snapshotDir(ref admin.Ref, label string) *dir {
 	return t.dir(path, []fixed{
 		t.reader(path, "info", t.aboutVDI(ref, t.vdiInfo)),
 		t.reader(path, "info.json", t.aboutVDI(ref, vdiJSON)),
+		t.labelsFile(path, ref),
 		t.reader(path, "objects", t.vdiObjects(ref)),
 	}, dirOps{})
 }

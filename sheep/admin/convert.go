@@ -26,6 +26,7 @@ const conversionTag = "alter-copy."
 type Conversion struct {
 	s       *session
 	name    string
+	tag     string // begins the tags of its snapshots
 	target  sheep.Policy
 	inPlace bool // the daemons are C's
 
@@ -44,7 +45,7 @@ func (s Volumes) PrepareConversion(ctx context.Context, name string, to sheep.Po
 	if to.Width() == 0 {
 		return nil, refuse(Invalid, "Please specify the redundancy")
 	}
-	c := &Conversion{s: s.session, name: name, target: to}
+	c := &Conversion{s: s.session, name: name, tag: conversionTag, target: to}
 	if err := c.inspect(ctx); err != nil {
 		return nil, also(err, "Reading %s's vdi object failure.", name)
 	}
@@ -148,7 +149,7 @@ func (c *Conversion) convert(ctx context.Context, progress Progress) error {
 		return nil
 	}
 	for s := c.s; c.old != c.target; {
-		head, err := s.rc.SetPolicy(ctx, c.name, fmt.Sprint(conversionTag, c.head.SnapID), c.target)
+		head, err := s.rc.SetPolicy(ctx, c.name, fmt.Sprint(c.tag, c.head.SnapID), c.target)
 		if err != nil {
 			return failed(err, "Failed to change the redundancy level of %s", c.name)
 		}
@@ -209,7 +210,7 @@ func (c *Conversion) snapshots(ctx context.Context) (tags []string, ids []sheep.
 			continue
 		}
 		ids = append(ids, h.VDI)
-		if strings.HasPrefix(h.Tag, conversionTag) {
+		if strings.HasPrefix(h.Tag, c.tag) {
 			tags = append(tags, h.Tag)
 		}
 	}

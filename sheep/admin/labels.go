@@ -21,6 +21,26 @@ type LabelRequest struct {
 	Clear  bool         // first remove all
 }
 
+// Parse adds the changes in words to r: KEY=VALUE sets a label, and KEY- removes one.
+func (r *LabelRequest) Parse(words ...string) error {
+	for _, word := range words {
+		key, removes := strings.CutSuffix(word, "-")
+		if removes = removes && !strings.Contains(word, "="); removes {
+			word = key + "="
+		}
+		l, err := sheep.ParseLabels(word)
+		if removes {
+			r.Remove = append(r.Remove, key)
+		} else if err == nil {
+			r.Set, err = r.Set.With(l)
+		}
+		if err != nil {
+			return orderFailed(err, "Invalid labels")
+		}
+	}
+	return nil
+}
+
 // Label changes labels in one step. A volume keeps its labels for life. A snapshot starts with
 // those of its volume, and later changes of either leave the other alone.
 func (s Volumes) Label(ctx context.Context, r LabelRequest) (Volume, error) {
@@ -102,4 +122,21 @@ func (s Volumes) selected(ctx context.Context, r ListRequest) (remote.Query, err
 	}
 	slices.Sort(q.Only)
 	return q, err
+}
+
+// Rename gives a volume and its snapshots another name, in one step. The volume keeps its id, its
+// labels, attributes, limits and blocklist, and the history of its backups. It may be repeated.
+//
+// The code is InUse if a client has the volume or has locked a snapshot. A client that has only
+// read loses the volume. The VDIs get new numbers, and the volume then shares its objects with
+// the old ones, as it does after a snapshot.
+func (s Volumes) Rename(ctx context.Context, from, to string) (Volume, error) {
+	if err := cmp.Or(CheckName(from), CheckName(to)); err != nil {
+		return Volume{}, err
+	}
+	id, err := s.rc.Order(ctx, order.Order{Rename: &order.Rename{From: from, To: to}})
+	if err != nil {
+		return Volume{}, orderFailed(err, "Failed to rename %s", from)
+	}
+	return s.describe(ctx, id)
 }

@@ -290,3 +290,32 @@ func TestUsageIsWhatADeletionFrees(t *testing.T) {
 		}
 	})
 }
+
+func TestFlattenLetsGoOfTheImageWhileAClientWrites(t *testing.T) {
+	simulate(t, 2, func(t *testing.T, cluster *nodetest.Cluster, c *admin.Client) {
+		ctx, volumes, m := t.Context(), c.Volumes(), cluster.Machines[1]
+		must(volumes.Create(ctx, admin.CreateRequest{Name: "image", Size: 5 * mib}))
+		scribble(t, m, "image", 1, 128<<10, 0, 1, 2, 3)
+		base := must(volumes.Snapshot(ctx, admin.SnapshotRequest{Name: "image", Tag: "s"})).Snapshot.Ref
+		web := must(volumes.Clone(ctx, admin.CloneRequest{Source: base, Name: "web"})).Ref
+		scribble(t, m, "web", 2, 1, 0, 4)
+		guest, calls := openAt(t, m, "web"), 0
+		r := must(volumes.Flatten(ctx, "web", func(uint64, uint64) {
+			if calls++; calls == 1 {
+				ok(t, guest.WriteAt(ctx, []byte{3}, 3*mib, true))
+			}
+		}))
+		for i, want := range []uint64{0x0101010101010102, 0x0101010101010101, 0x0101010101010101, 0x0101010101010103, 2} {
+			if got := firstWord(t, m, web, uint64(i)*mib); got != want {
+				t.Errorf("object %d begins with %x, want %x", i, got, want)
+			}
+		}
+		u := must(volumes.Usage(ctx, "web"))
+		if r.Copied < 3*mib || r.Copied > 4*mib || len(u.Versions) != 1 || u.Total.Exclusive != u.Total.Referenced {
+			t.Errorf("%+v has left %+v", r, u)
+		}
+		if again := must(volumes.Flatten(ctx, "web", nil)); again.Copied != 0 {
+			t.Errorf("a repetition: %+v", again)
+		}
+	})
+}

@@ -98,8 +98,8 @@ func TestSheepfsTree(t *testing.T) {
 		".", "cluster", "cluster/epochs", "cluster/health", "cluster/info",
 		"config", "config/object_cache", "config/page_cache", "config/sheep_info", "node", "node/info", "node/list",
 		"vdi", "vdi/create", "vdi/list", "vdi/mount", "vdi/unmount",
-		"vdi/disk", "vdi/disk/attachments", "vdi/disk/blocklist", "vdi/disk/info", "vdi/disk/info.json", "vdi/disk/lock", "vdi/disk/objects", "vdi/disk/size", "vdi/disk/snapshots",
-		"vdi/disk/snapshots/one", "vdi/disk/snapshots/one/info", "vdi/disk/snapshots/one/info.json", "vdi/disk/snapshots/one/objects",
+		"vdi/disk", "vdi/disk/attachments", "vdi/disk/blocklist", "vdi/disk/info", "vdi/disk/info.json", "vdi/disk/labels", "vdi/disk/lock", "vdi/disk/objects", "vdi/disk/size", "vdi/disk/snapshots", "vdi/disk/usage",
+		"vdi/disk/snapshots/one", "vdi/disk/snapshots/one/info", "vdi/disk/snapshots/one/info.json", "vdi/disk/snapshots/one/labels", "vdi/disk/snapshots/one/objects",
 		"volume", "volume/disk",
 	}
 	for _, n := range c.Nodes {

@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -110,11 +111,41 @@ func (im *image) objects() []sheep.ObjectID {
 // Its object ids then still name the saved contents.
 func (im *image) inCluster(ctx context.Context, c *remote.Cluster) bool {
 	h, err := c.Header(ctx, im.VDI)
-	if err != nil || !sameSnapshot(h, &im.InodeHeader) {
+	if err == nil && h.Deleted() && h.CreateTime == im.CreateTime && h.SnapTime == im.SnapTime {
+		h, err = renamed(ctx, c, h)
+	} else if err == nil && !sameSnapshot(h, &im.InodeHeader) {
+		return false
+	}
+	if err != nil {
 		return false
 	}
 	entries, err := c.Allocated(ctx, h)
 	return err == nil && slices.Equal(entries, im.entries)
+}
+
+// renamed returns the snapshot that has taken the place of the nameless h in one or more renames.
+// The error is sheep.ErrNoVDI if h was deleted, which clears its size.
+func renamed(ctx context.Context, c *remote.Cluster, h *proto.InodeHeader) (*proto.InodeHeader, error) {
+	if h.Size == 0 {
+		return nil, sheep.ErrNoVDI
+	}
+	states, err := c.States(ctx)
+	for next := []sheep.VDIID{h.VDI}; len(next) > 0 && err == nil; next = next[1:] {
+		for i, s := range states {
+			if s.Parent != next[0] {
+				continue
+			}
+			states[i].Parent = 0 // clients can write a cycle
+			switch child, err := c.Header(ctx, s.VDI); {
+			case err != nil || child.CreateTime != h.CreateTime || child.SnapTime != h.SnapTime:
+			case child.Deleted():
+				next = append(next, s.VDI)
+			default:
+				return child, nil
+			}
+		}
+	}
+	return nil, cmp.Or(err, sheep.ErrNoVDI)
 }
 
 // A Selection is a set of snapshots from one save. It is valid while its Archive is open.

@@ -187,3 +187,21 @@ func HitRate(hits, misses uint64) string {
 	}
 	return fmt.Sprintf("%d%%", 100*hits/(hits+misses))
 }
+
+// Usage returns the table of dog vdi usage.
+func Usage(u admin.Usage) string {
+	const format = "%-8v  %8s  %10s  %9s  %s"
+	lines := []string{fmt.Sprintf(format, "Snapshot", "Size", "Referenced", "Exclusive", "Tag")}
+	add := func(id any, size string, f admin.Footprint, tag string) {
+		lines = append(lines, strings.TrimRight(fmt.Sprintf(format, id, size, units.Human(f.Referenced), units.Human(f.Exclusive), sheep.Printable(tag)), " "))
+	}
+	for _, v := range u.Versions {
+		if v.SnapshotID == 0 {
+			add("current", units.Human(v.Size), v.Footprint, "")
+		} else {
+			add(v.SnapshotID, units.Human(v.Size), v.Footprint, v.Tag)
+		}
+	}
+	add("total", "", u.Total, "")
+	return strings.Join(lines, "\n") + "\n"
+}

@@ -125,3 +125,22 @@ func TestAScriptLearnsAboutSnapshots(t *testing.T) {
 		a.vdi("delete -v web", 0, "stay, and keep their space: monday\n")
 	})
 }
+
+func TestBackupsAndLabelsFollowARename(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a := newArchivist(t, "archive")
+		a.vdi("label web app=shop", 0, "")
+		a.vdi("backup --archive @ web", 0, "")
+		a.vdi("rename web between", 0, "")
+		a.vdi("rename between shop", 0, "")
+		a.vdi("backup --archive @ --keep 1 shop", 0, "")
+		a.vdi("label -r", 0, `^shop 0 app=shop\nshop 2 app=shop\n$`) // the first backup's snapshot is gone
+		a.vdi("restore --archive @ web", 5, "")                      // and so is that backup
+		a.vdi("restore --archive @ shop copy", 0, "")
+		a.vdi("delete shop", 0, "")
+		a.vdi("trash restore shop", 0, "")
+		for _, name := range []string{"shop", "copy"} {
+			a.vdi("label "+name, 0, `^app=shop\n$`)
+		}
+	})
+}

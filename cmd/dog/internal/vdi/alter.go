@@ -44,16 +44,23 @@ func convert(ctx context.Context, s *cli.Session, c *admin.Conversion) error {
 	if err != nil {
 		return err
 	}
-	if len(r.Kept) > 0 && (r.Locks || s.Interactive()) { // without locks this follows every conversion, so scripts do not get it
-		s.Warn("A native client (QEMU, tgt) may have %s open, and would still read the old objects.", s.Name())
-		s.Warn("If none has, or when it has closed the disk once, free their space:")
-		for _, tag := range r.Kept {
-			s.Warn("  %s vdi delete -f -s %s %s", s.Env.Program, tag, s.Name())
-		}
+	if r.Locks || s.Interactive() { // without locks this follows every conversion, so scripts do not get it
+		adviseOnKept(s, r.Kept)
 	}
 	if r.From == r.To && !r.Freed {
 		return cli.Fail(cli.ExitFailure, "%s's redundancy level is already set to %s, nothing changed.", s.Name(), r.To)
 	}
 	s.Result(r)
 	return nil
+}
+
+// adviseOnKept says why the snapshots with these tags stay, and how to delete them.
+func adviseOnKept(s *cli.Session, tags []string) {
+	if len(tags) > 0 {
+		s.Warn("A native client (QEMU, tgt) may have %s open, and would still read the old objects.", s.Name())
+		s.Warn("If none has, or when it has closed the disk once, free their space:")
+		for _, tag := range tags {
+			s.Warn("  %s vdi delete -f -s %s %s", s.Env.Program, tag, s.Name())
+		}
+	}
 }

@@ -3,21 +3,31 @@ package vdi
 import (
 	"context"
 	"errors"
+	"strings"
 
 	"sheepdog/cmd/dog/internal/cli"
 	"sheepdog/sheep/admin"
 )
 
 func create() cli.Command {
-	r := admin.CreateRequest{Exclusive: true}
+	var r admin.CreateRequest
+	var from admin.Ref
 	return cli.Command{
 		Name: "create", About: "create an image", Letters: "PycaphrvzT", Args: "<vdiname> <size>", Nodes: true, Needs: 1, Max: 2,
 		Options: []cli.Option{
 			preallocOption(&r.Preallocate), copiesOption(&r.Redundancy),
 			cli.Toggle("y", "hyper", "make a hyper volume, of up to 16 PB", &r.Hyper),
 			cli.Parsed("z", "block_size_shift", "make data objects of 2^this bytes, 20 to 31", &r.BlockShift, cli.ParseShift),
+			labelOption(&r.Labels),
+			cli.Valued("", "from", "start with the content of this image, or of\nNAME@SNAPSHOT; the size may then be left out", func(text string) (err error) {
+				from, err = parseSource(text)
+				return err
+			}),
 		},
 		Run: func(ctx context.Context, s *cli.Session) (err error) {
+			if r.Exclusive = r.Labels == ""; from.Name != "" { // C's dog refuses a repetition
+				return createFrom(ctx, s, r, from)
+			}
 			if len(s.Args) < 2 {
 				return cli.BadUsage("Please specify the VDI size")
 			}
@@ -38,6 +48,35 @@ func create() cli.Command {
 			return showVolume(s, v, err, "VDI ID of newly created VDI")
 		},
 	}
+}
+
+// parseSource parses NAME or NAME@SNAPSHOT.
+func parseSource(text string) (admin.Ref, error) {
+	at := strings.LastIndexByte(text, '@')
+	switch at {
+	case -1:
+		return admin.Ref{Name: text}, nil
+	case 0:
+		return admin.Ref{}, cli.Fail(cli.ExitUsage, "The argument of --from must begin with a VDI name")
+	case len(text) - 1:
+		return admin.Ref{}, cli.Fail(cli.ExitUsage, "The snapshot in the argument of --from must not be empty")
+	}
+	ref, err := parseSnapshot(text[at+1:])
+	ref.Name = text[:at]
+	return ref, err
+}
+
+func createFrom(ctx context.Context, s *cli.Session, r admin.CreateRequest, from admin.Ref) (err error) {
+	if r.Preallocate || r.Hyper || r.BlockShift != 0 {
+		return cli.BadUsage("Don't specify -P, -y or -z with --from, please")
+	}
+	if len(s.Args) > 1 {
+		if r.Size, err = cli.ParseSize(s.Args[1]); err != nil {
+			return err
+		}
+	}
+	v, err := s.Volumes().Clone(ctx, admin.CloneRequest{Source: from, Name: s.Name(), Size: r.Size, Redundancy: r.Redundancy, Labels: r.Labels})
+	return showVolume(s, v, err, "VDI ID of newly created clone")
 }
 
 func clone() cli.Command {

@@ -14,7 +14,7 @@ import (
 func list() cli.Command {
 	r := admin.ListRequest{Space: true}
 	return cli.Command{
-		Name: "list", About: "list images and snapshots", Letters: "aprhoT", Args: "[vdiname]", Max: 1, Options: []cli.Option{oidOption(&r.Object)},
+		Name: "list", About: "list images and snapshots", Letters: "aprhoT", Args: "[vdiname]", Max: 1, Options: []cli.Option{oidOption(&r.Object), selectorOption(&r.Selector)},
 		Run: func(ctx context.Context, s *cli.Session) error {
 			s.Header(listing.Volumes)
 			if r.Object != nil && sheep.ObjectID(*r.Object).Kind() != sheep.KindData {

@@ -4,23 +4,28 @@ import (
 	"context"
 
 	"sheepdog/cmd/dog/internal/cli"
+	"sheepdog/sheep"
 	"sheepdog/sheep/admin"
 )
 
 func snapshot() cli.Command {
 	var tag admin.Ref
+	var labels sheep.Labels
 	r := admin.SnapshotRequest{Exclusive: true}
 	return cli.Command{
-		Name: "snapshot", About: "take a snapshot of an image", Letters: "saphrvTR", Args: "<vdiname>", Needs: 1, Max: 1,
+		Name: "snapshot", About: "take a snapshot of an image, or of several at once", Letters: "saphrvTR", Args: "<vdiname>...", Needs: 1, Max: -1,
 		Options: []cli.Option{
 			snapshotOption(&tag).OrEmpty(),
 			cli.Toggle("R", "reduce-identical-snapshots", "take no snapshot of a VDI that has not changed", &r.IfChanged),
+			labelOption(&labels),
 		},
 		Run: func(ctx context.Context, s *cli.Session) error {
 			if tag.SnapshotID != 0 {
 				return cli.BadUsage("Please specify a non-integer value for a snapshot tag name")
 			}
-			r.Name, r.Tag = s.Name(), tag.Tag
+			if r.Name, r.Tag = s.Name(), tag.Tag; len(s.Args) > 1 || labels != "" {
+				return snapshotGroup(ctx, s, r, labels)
+			}
 			taken, err := s.Volumes().Snapshot(ctx, r)
 			if err != nil {
 				return err
@@ -37,6 +42,23 @@ func snapshot() cli.Command {
 			return nil
 		},
 	}
+}
+
+func snapshotGroup(ctx context.Context, s *cli.Session, r admin.SnapshotRequest, labels sheep.Labels) error {
+	if r.IfChanged || r.Tag == "" {
+		return cli.BadUsage("Snapshots with labels or of several VDIs need a tag (-s), and exclude -R")
+	}
+	taken, err := s.Volumes().SnapshotGroup(ctx, admin.GroupRequest{Names: s.Args, Tag: r.Tag, Labels: labels})
+	if err != nil {
+		return err
+	}
+	s.Result(taken)
+	for _, v := range taken {
+		if s.Verbose {
+			s.Print("%s %d %v\n", cli.Escape(v.Name), v.SnapshotID, v.ID)
+		}
+	}
+	return nil
 }
 
 func rollback() cli.Command {
