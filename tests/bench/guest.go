@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -31,6 +30,14 @@ type timeline []int64
 // rate returns the requests a second over all of l.
 func (l timeline) rate() float64 {
 	return float64(l[len(l)-1]-l[0]) / (float64(len(l)-1) * sampleEvery.Seconds())
+}
+
+// steps returns the requests between each two samples.
+func (l timeline) steps() (steps []int64) {
+	for ; len(l) > 1; l = l[1:] {
+		steps = append(steps, l[1]-l[0])
+	}
+	return steps
 }
 
 // worst returns the lowest rate of any window of that length.
@@ -70,7 +77,8 @@ func (s *site) beside(devices []load.Device, event func()) (alone, during timeli
 	time.Sleep(3 * time.Second)
 	stop()
 	s.check(guests.Wait())
-	return all[first:middle], slices.Clone(all[middle-1:])
+	s.t.Logf("requests in each %v from the event on: %v", sampleEvery, all[middle-1:].steps())
+	return all[first:middle], all[middle-1:]
 }
 
 // guestLane sends one request at a time until ctx ends. No other lane uses its blocks.
