@@ -44,6 +44,8 @@ type gossipConfig struct {
 	advertise netip.AddrPort // zero parts follow from other options
 	port      uint16         // 0 means by the port of the sheep
 	begin     bool           // start a new cluster if the store directory knows none
+
+	sentinel func(gossip.Will) // no option; see gossip.Config
 }
 
 // joinMachines is a hint for an operator who may have forgotten -c gossip. Sheep logs
@@ -65,7 +67,7 @@ func newDriver(cfg config, makeRoom func() bool) (cluster.Driver, error) {
 			Dir: filepath.Join(cfg.dir, gossipDir), Bind: cfg.gossip.bind, Advertise: cfg.gossip.advertise,
 			Seeds: cfg.gossip.seeds, NewCluster: cfg.gossip.begin, MakeRoom: makeRoom, Log: cfg.log,
 			Keys: cfg.access.Keys, NoOpenFounding: wantsKey(cfg),
-			InUse: inUse(cfg.dir), Multicast: multicastOf(cfg),
+			InUse: inUse(cfg.dir), Multicast: multicastOf(cfg), Sentinel: cfg.gossip.sentinel,
 		}), nil
 	}
 	return newExternalDriver(cfg), nil

@@ -20,13 +20,15 @@ import (
 	"strings"
 
 	"sheepdog/cmd/internal/daemon"
+	"sheepdog/cmd/sheep/internal/sentinel"
 )
 
 // progName is the name of this program in logs.
 const progName = "sheep"
 
 func main() {
-	p := program{args: os.Args, stdout: os.Stdout, stderr: os.Stderr, node: runNode, choose: thisMachine().choose}
+	sentinel.Main()
+	p := program{args: os.Args, stdout: os.Stdout, stderr: os.Stderr, node: runWatched, choose: thisMachine().choose}
 	os.Exit(p.main())
 }
 
@@ -34,7 +36,7 @@ func main() {
 type program struct {
 	args           []string // with the program's name
 	stdout, stderr io.Writer
-	node           func(ctx context.Context, cfg config, ready func()) error // runNode, except in tests
+	node           func(ctx context.Context, cfg config, ready func()) error // runWatched, except in tests
 	choose         func(config) choice
 }
 

@@ -6,11 +6,33 @@ import (
 	"os"
 	"strconv"
 
+	"sheepdog/cmd/sheep/internal/sentinel"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/cluster/driver/gossip"
 	"sheepdog/sheep/node"
 	"sheepdog/sheep/store"
 	"sheepdog/sheep/store/journal"
 )
+
+// runWatched is runNode under the eyes of a sentinel, if the driver can use one.
+func runWatched(ctx context.Context, cfg config, ready func()) error {
+	if cfg.driver != driverGossip {
+		return runNode(ctx, cfg, ready)
+	}
+	const unwatched = "if this sheep is killed, the cluster waits for its lease"
+	s, err := sentinel.Start()
+	if err != nil {
+		cfg.log.Info(unwatched, "err", err)
+		return runNode(ctx, cfg, ready)
+	}
+	defer s.Dismiss()
+	cfg.gossip.sentinel = func(w gossip.Will) {
+		if err := s.Bequeath(w); err != nil {
+			cfg.log.Warn(unwatched, "err", err)
+		}
+	}
+	return runNode(ctx, cfg, ready)
+}
 
 // runNode runs the node that the command line describes, as node.Run does.
 func runNode(ctx context.Context, cfg config, ready func()) error {

@@ -25,6 +25,7 @@ func (m *machine) driver(p *process, disk vfs.FS) (cluster.Driver, error) {
 		SnapshotAfter: m.w.plan.logLength, Trailing: m.w.plan.logLength,
 		Network:     gossipNetwork{p.host},
 		OpenStorage: func() (gossip.Storage, error) { return gossiptest.OpenStorage(disk) },
+		Sentinel:    func(w gossip.Will) { p.will.Store(&w) },
 		Clock:       func() int64 { return time.Now().UnixNano() },
 	}
 	for _, o := range m.w.machines {

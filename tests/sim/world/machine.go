@@ -14,8 +14,10 @@ import (
 	"time"
 
 	"sheepdog/cache"
+	"sheepdog/cmd/sheep/internal/sentinel"
 	"sheepdog/nbd"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/cluster/driver/gossip"
 	"sheepdog/sheep/node"
 	"sheepdog/sheep/sheeptest/memnet"
 	"sheepdog/sheep/store"
@@ -57,6 +59,8 @@ type process struct {
 	alive  context.Context
 	kill   context.CancelFunc
 	exited chan struct{}
+
+	will atomic.Pointer[gossip.Will] // as its sentinel has it
 
 	stopping   atomic.Bool // it has got SIGTERM
 	unrecorded atomic.Bool // it could not tell the log of its stop: it had yet to join, or found no majority
@@ -121,8 +125,22 @@ func (m *machine) process() *process {
 	return m.proc
 }
 
-// kill ends the sheep as SIGKILL does.
+// kill ends the sheep as SIGKILL does. Its sentinel then tells the voters.
 func (m *machine) kill() {
+	p := m.process()
+	m.halt()
+	if p == nil || p.will.Load() == nil {
+		return
+	}
+	sentinel := m.w.net.Host(m.addr)
+	go func() {
+		defer sentinel.Kill()
+		p.will.Load().Execute(sentinel.ListenPacket(0))
+	}()
+}
+
+// halt ends all processes of the machine.
+func (m *machine) halt() {
 	m.bury(m.process())
 	m.w.crash()
 }
@@ -133,7 +151,7 @@ func (m *machine) cutPower(d dice) {
 	if p := m.process(); p != nil && !d.oneIn(3) {
 		p.host.Discard()
 	}
-	m.kill()
+	m.halt()
 	luck := pick(d, nil, d.Rand)
 	m.change(func() { m.disk, m.cache, m.boots = m.disk.Crash(luck), m.cache.Crash(luck), m.boots+1 })
 }

@@ -64,3 +64,8 @@ func (d *Driver) servers() []raft.Server {
 	}
 	return f.Configuration().Servers
 }
+
+// voters returns the servers that vote.
+func (d *Driver) voters() []raft.Server {
+	return slices.DeleteFunc(slices.Clone(d.servers()), func(s raft.Server) bool { return s.Suffrage != raft.Voter })
+}

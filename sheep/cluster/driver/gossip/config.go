@@ -48,6 +48,10 @@ type Config struct {
 	// JoinMulticast. One read or write is one datagram. Nil means that there is no group.
 	Multicast func(own netip.Addr) (io.ReadWriteCloser, error)
 
+	// Sentinel gets this process's Will, and each later one. It must execute the last one when the
+	// process has exited, and not before. Without it the others wait for the lease.
+	Sentinel func(Will)
+
 	Heartbeat       time.Duration // between renewals of the lease; 500 ms if 0
 	Lease           time.Duration // how long a member may answer after it asked for a renewal; 4 s if 0
 	ExpelAfter      time.Duration // silence after which a member is expelled; 6 s if 0. More than Lease

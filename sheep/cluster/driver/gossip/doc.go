@@ -23,6 +23,9 @@
 // adds LeaderLease. A partitioned member has therefore stopped serving before the others
 // act on its death. When the partition heals, it joins as a new member.
 //
+// The leader does not wait for the lease of a process that has exited, if a sentinel on its
+// machine says so; see Will. If that process was the leader, the voters elect another one at once.
+//
 // # Founding and forced recovery
 //
 // A node belongs to the cluster that its store directory names, or else to that of its

@@ -48,6 +48,7 @@ type Driver struct {
 	trans     *guardedTransport
 	discovery *discovery
 	book      *addressBook
+	deaths    *deaths
 	client    *http.Client
 	inc       sheep.Incarnation
 	health    func() error
@@ -147,6 +148,8 @@ func (d *Driver) run(ctx, work context.Context, wg *sync.WaitGroup, self cluster
 	wg.Go(d.electSelf)
 	wg.Go(func() { d.discovery.run(work) })
 	wg.Go(func() { d.book.run(work) })
+	wg.Go(func() { d.deaths.bequeath(work) })
+	wg.Go(func() { d.deaths.listen(work) })
 	wg.Go(func() { d.watchTimelines(work) })
 	wg.Go(func() { d.join(work, self.Hello) })
 	return d.serve(ctx, work, wg, m)
@@ -255,9 +258,7 @@ func (d *Driver) isNeeded() bool {
 	d.mu.Lock()
 	others := len(d.state.Members)
 	d.mu.Unlock()
-	return others > 0 && slices.ContainsFunc(d.servers(), func(s raft.Server) bool {
-		return string(s.ID) == d.data.id && s.Suffrage == raft.Voter
-	})
+	return others > 0 && slices.ContainsFunc(d.voters(), func(s raft.Server) bool { return string(s.ID) == d.data.id })
 }
 
 // close releases whatever open has created, even if open failed halfway.

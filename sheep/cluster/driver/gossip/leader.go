@@ -65,14 +65,17 @@ func (d *Driver) leaderLoop(ctx context.Context) {
 	d.log.Info("this node leads the cluster", "term", l.term)
 	d.wake.fire()
 	go l.watchSleep(ctx, d.cfg)
-	tick := time.NewTicker(d.cfg.Heartbeat)
-	defer tick.Stop()
 	for {
-		changed := d.wake.wait()
-		d.expelOverdue(l)
+		changed, members, pause := d.wake.wait(), d.members(), d.cfg.Heartbeat
+		if dead := d.deaths.among(members); len(dead) > 0 {
+			d.expel(l, members, l.exited(members, dead, d.cfg, d.cfg.Clock()), "its process has exited")
+			pause /= 10
+		}
+		members = d.members()
+		d.expel(l, members, l.overdue(members, d.cfg, d.cfg.Clock()), fmt.Sprintf("not heard of for %v", d.cfg.ExpelAfter))
 		d.adjustVoters(l)
 		select {
-		case <-tick.C:
+		case <-time.After(pause):
 		case <-changed:
 		case <-ctx.Done():
 			return
@@ -136,20 +139,18 @@ func (d *Driver) members() []cluster.Process {
 	return d.state.Members // never changed in place, but appended to
 }
 
-// expelOverdue logs the leaves of members whose leases have certainly expired. They leave
+// expel logs the leaves of members that certainly serve no more. They leave
 // in one step. If no other member is alive, the step includes the next join. An epoch in
 // between would have only dead members, and the cluster would wait for writes that they
 // never made.
-func (d *Driver) expelOverdue(l *leadership) {
-	members := d.members()
-	gone := l.overdue(members, d.cfg, d.cfg.Clock())
+func (d *Driver) expel(l *leadership, members []cluster.Process, gone map[sheep.Incarnation]time.Duration, reason string) {
 	if len(gone) == 0 {
 		return
 	}
 	x := expulsion{
 		alone:   l.hasNone(members, gone),
 		members: slices.Sorted(maps.Keys(gone)),
-		reason:  fmt.Sprintf("not heard of for %v", d.cfg.ExpelAfter),
+		reason:  reason,
 	}
 	addrs := map[sheep.Incarnation]netip.AddrPort{}
 	for inc := range gone {
@@ -163,7 +164,7 @@ func (d *Driver) expelOverdue(l *leadership) {
 	}
 	d.commits.notify(d.raft)
 	for inc, silent := range gone {
-		d.log.Warn("this node has expelled a member", "node", addrs[inc], "incarnation", inc, "silent", silent.Round(time.Millisecond))
+		d.log.Warn("this node has expelled a member", "node", addrs[inc], "incarnation", inc, "reason", reason, "silent", silent.Round(time.Millisecond))
 	}
 }
 

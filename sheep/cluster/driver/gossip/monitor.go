@@ -55,15 +55,13 @@ func (d *Driver) startLead(ctx context.Context) (stop func()) {
 
 // electSelf starts an election at once if this node is the only voter.
 func (d *Driver) electSelf() {
-	votes := map[raft.ServerID]bool{}
-	for _, s := range d.servers() {
-		if s.Suffrage == raft.Voter {
-			votes[s.ID] = true
-		}
+	if voters := d.voters(); len(voters) == 1 && string(voters[0].ID) == d.data.id {
+		d.startElection()
 	}
-	if len(votes) != 1 || !votes[raft.ServerID(d.data.id)] {
-		return
-	}
+}
+
+// startElection makes this node a candidate, without the wait for Raft's timeouts.
+func (d *Driver) startElection() {
 	self := raft.ServerAddress(d.mux.advertise.String())
 	q := raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
 	if err := d.trans.TimeoutNow(raft.ServerID(d.data.id), self, &q, new(raft.TimeoutNowResponse)); err != nil {

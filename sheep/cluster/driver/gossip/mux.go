@@ -12,10 +12,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hashicorp/memberlist"
+
 	"sheepdog/sheep"
 	"sheepdog/sheep/rpc/auth"
-
-	"github.com/hashicorp/memberlist"
 )
 
 // What a stream is for, as its preamble says.
@@ -52,6 +52,7 @@ type mux struct {
 	raft, control *listener
 	gossip        chan net.Conn
 	packets       chan *memberlist.Packet
+	notices       chan sheep.Incarnation // of processes that have exited
 	closed        chan struct{}
 	lobby         auth.Lobby // of the streams without their preambles
 	refusals      auth.RefusalLog
@@ -68,6 +69,7 @@ func listen(cfg Config, clusterID func() clusterID) (*mux, error) {
 		network: cfg.Network, keys: cfg.Keys, clusterID: clusterID, log: cfg.Log,
 		gossip:  make(chan net.Conn),
 		packets: make(chan *memberlist.Packet, 64),
+		notices: make(chan sheep.Incarnation, 64),
 		closed:  make(chan struct{}),
 		streams: map[string]int{},
 	}
@@ -243,6 +245,13 @@ func (m *mux) receive() {
 		}
 		packet, ok := m.keys.Unseal(buf[:n])
 		if !ok || len(packet) == 0 {
+			continue
+		}
+		if inc, ok := decodeNotice(packet); ok {
+			select {
+			case m.notices <- inc:
+			default: // its sender repeats it
+			}
 			continue
 		}
 		select {

@@ -47,10 +47,8 @@ func (d *Driver) status() nodeStatus {
 	s.Tentative = d.isTentative()
 	s.Index = d.raft.LastIndex()
 	s.Term = d.lastTerm(s.Index)
-	for _, server := range d.servers() {
-		if server.Suffrage == raft.Voter {
-			s.Voters = append(s.Voters, string(server.ID))
-		}
+	for _, voter := range d.voters() {
+		s.Voters = append(s.Voters, string(voter.ID))
 	}
 	return s
 }

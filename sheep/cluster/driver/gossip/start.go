@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
 )
 
@@ -34,7 +35,7 @@ func (d *Driver) open(ctx context.Context, wg *sync.WaitGroup, m cluster.Machine
 	if d.book, err = newAddressBook(d); err != nil {
 		return err
 	}
-	d.discovery = newDiscovery(d)
+	d.discovery, d.deaths = newDiscovery(d), &deaths{d: d, heard: map[sheep.Incarnation]int64{}}
 	if d.mux, err = listen(d.cfg, d.clusterID); err != nil {
 		return err
 	}

@@ -106,12 +106,7 @@ func (d *Driver) startRound(l *leadership) {
 func (d *Driver) askVoters(l *leadership) error {
 	undecided, cancel := context.WithTimeout(context.Background(), d.cfg.Lease/2)
 	defer cancel()
-	var voters []raft.Server
-	for _, s := range d.servers() {
-		if s.Suffrage == raft.Voter {
-			voters = append(voters, s)
-		}
-	}
+	voters := d.voters()
 	answers := make(chan bool, len(voters))
 	for _, s := range voters {
 		go func() { answers <- d.askVoter(undecided, l, s) == nil }()
