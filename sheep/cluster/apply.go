@@ -87,7 +87,7 @@ func (a *applier) Apply(e Entry) {
 	if fx.FirstMark {
 		a.witness.wake()
 	}
-	a.applied.fire()
+	a.applied.Fire()
 	a.proposals.answer(a.inc, e.Index, &fx)
 }
 
@@ -144,7 +144,7 @@ func (a *applier) announce() {
 		a.cfg.Hooks.Ownership(o.VDI, o.Old, o.New)
 	}
 	if len(a.changes) > 0 {
-		a.owners.advanced.fire()
+		a.owners.advanced.Fire()
 	}
 	for _, t := range a.next {
 		a.plans.start(t)
@@ -176,7 +176,7 @@ func (a *applier) install(format bool) error {
 	}
 	newRun := a.witness.saveRun()
 	a.logDepartures(a.view.Swap(v), v)
-	a.changed.fire()
+	a.changed.Fire()
 	if newRun {
 		a.witness.wake()
 	}

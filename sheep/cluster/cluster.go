@@ -12,6 +12,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/base/placement"
+	"sheepdog/sheep/base/wait"
 	"sheepdog/sheep/cluster/internal/state"
 )
 
@@ -41,7 +42,7 @@ type Cluster struct {
 	tables      tables
 
 	lease   atomic.Bool // this node is a member and was not stopped
-	applied event       // an entry has been applied
+	applied wait.Event  // an entry has been applied
 	applier applier
 }
 
@@ -140,8 +141,8 @@ func (c *Cluster) end(reason error) {
 	}
 	c.proposals.stop(reason)
 	c.view.Store(&v)
-	c.changed.fire()
-	c.owners.advanced.fire()
+	c.changed.Fire()
+	c.owners.advanced.Fire()
 }
 
 // Owners returns the part that says which gateway may write a VDI.
@@ -179,10 +180,10 @@ func (c *Cluster) View() *View { return c.view.Load() }
 
 // Changed returns a channel that is closed at the next change of the view. A caller that
 // calls Changed before View misses no change.
-func (c *Cluster) Changed() <-chan struct{} { return c.changed.channel() }
+func (c *Cluster) Changed() <-chan struct{} { return c.changed.Next() }
 
 // Applied is Changed for any entry of the log, such as one that makes or deletes a VDI.
-func (c *Cluster) Applied() <-chan struct{} { return c.applied.channel() }
+func (c *Cluster) Applied() <-chan struct{} { return c.applied.Next() }
 
 // Wait calls ok with the current view and with later ones, until ok returns true. It may
 // skip views. It returns an error if ctx or the membership ends first.

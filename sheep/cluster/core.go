@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/wait"
 	"sheepdog/sheep/cluster/internal/state"
 )
 
@@ -27,7 +28,7 @@ type core struct {
 	wg     sync.WaitGroup // everything that Run has started
 
 	view    atomic.Pointer[View]
-	changed event // a new view was published
+	changed wait.Event // a new view was published
 
 	mu    sync.RWMutex   // taken for reading by look-ups, for writing by the apply goroutine alone
 	state *state.Machine // guarded by mu
@@ -69,30 +70,5 @@ func (c *core) propose(ctx context.Context, m state.Message) (outcome, error) {
 		return out, out.err
 	case <-ctx.Done():
 		return outcome{}, context.Cause(ctx)
-	}
-}
-
-// An event wakes all goroutines that wait for its next occurrence. The zero value is
-// ready.
-type event struct {
-	mu sync.Mutex
-	ch chan struct{} // guarded by mu; nil if nobody waits
-}
-
-func (e *event) channel() <-chan struct{} {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if e.ch == nil {
-		e.ch = make(chan struct{})
-	}
-	return e.ch
-}
-
-func (e *event) fire() {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if e.ch != nil {
-		close(e.ch)
-		e.ch = nil
 	}
 }

@@ -5,13 +5,14 @@ import (
 	"fmt"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/wait"
 	"sheepdog/sheep/cluster/internal/state"
 )
 
 // Owners is the part of a Cluster that says which gateway may write a VDI.
 type Owners struct {
 	*core
-	advanced event // an owner has changed
+	advanced wait.Event // an owner has changed
 }
 
 // Owner returns the ownership of a VDI, or false if it has no owner. It does not allocate.
@@ -28,7 +29,7 @@ func (p *Owners) Owner(id sheep.VDIID) (Ownership, bool) {
 // and fails if ctx or the membership ends first.
 func (p *Owners) WaitOwner(ctx context.Context, id sheep.VDIID, ok func(Ownership) bool) (Ownership, error) {
 	for {
-		advanced := p.advanced.channel()
+		advanced := p.advanced.Next()
 		o, _ := p.Owner(id)
 		if ok(o) {
 			return o, nil

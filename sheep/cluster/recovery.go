@@ -78,7 +78,7 @@ func (r *Recovery) Weigh(ctx context.Context, weights []Weight) error {
 // sheep.ErrInvalid if the cluster waits for no store.
 func (r *Recovery) ForceRecover(ctx context.Context) error {
 	for {
-		changed := r.changed.channel()
+		changed := r.changed.Next()
 		err := r.command(ctx, "force recovery", state.ForceRecoverMsg{Skip: r.skippedEpochs()})
 		if !errors.Is(err, sheep.ErrAgain) {
 			return err

@@ -71,7 +71,7 @@ func (t *VDITable) UnknownVDICopies() (copies int) {
 // AwaitVDIs returns when all members have contributed the VDIs of their stores.
 func (t *VDITable) AwaitVDIs(ctx context.Context) error {
 	for {
-		changed := t.changed.channel()
+		changed := t.changed.Next()
 		t.mu.RLock()
 		ready := t.state.Ready()
 		t.mu.RUnlock()

@@ -65,7 +65,8 @@ func TestAWingImportsOnlyLowerRows(t *testing.T) {
 
 func TestPurePackagesTouchNothing(t *testing.T) {
 	pure := []string{"sheep", "sheep/base/erasure", "sheep/base/placement", "sheep/cluster/access", "sheep/cluster/internal/lineage",
-		"sheep/cluster/internal/state", "sheep/replica/copies", "sheep/rpc/proto", "sheep/rpc/report"}
+		"sheep/cluster/internal/state", "sheep/cluster/driver/gossip/internal/autopilot", "sheep/cluster/driver/gossip/internal/fsm",
+		"sheep/replica/copies", "sheep/rpc/proto", "sheep/rpc/report"}
 	all := packages(t)
 	for _, name := range pure {
 		i := slices.IndexFunc(all, func(p listed) bool { return p.ImportPath == module+"/"+name })

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"sheepdog/cache"
-	"sheepdog/cmd/sheep/internal/sentinel"
 	"sheepdog/nbd"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/cluster/driver/gossip"

@@ -15,7 +15,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"sheepdog/sheep"
 	"sheepdog/sheep/cluster/driver/gossip"
 )
 

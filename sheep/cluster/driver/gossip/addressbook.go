@@ -25,7 +25,7 @@ type addressBook struct {
 
 // newAddressBook returns what this node remembers of its peers.
 func newAddressBook(d *Driver) (*addressBook, error) {
-	known, err := d.data.peers()
+	known, err := d.data.Peers()
 	if err != nil {
 		return nil, fmt.Errorf("read the addresses of the other nodes: %w", err)
 	}
@@ -50,7 +50,7 @@ func (b *addressBook) has(addr string) bool {
 func (b *addressBook) hear(id, addr string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if id == b.d.data.id || b.known[id] == addr || len(b.claims) >= maxAddresses {
+	if id == b.d.data.ID || b.known[id] == addr || len(b.claims) >= maxAddresses {
 		return
 	}
 	b.claims[id] = addr
@@ -85,7 +85,7 @@ func (b *addressBook) run(ctx context.Context) {
 // verify records that a node is at addr, or returns why that claim is false.
 func (b *addressBook) verify(ctx context.Context, id, addr string) error {
 	old := b.addressOf(id)
-	if id == b.d.data.id || old == addr {
+	if id == b.d.data.ID || old == addr {
 		return nil
 	}
 	still := make(chan bool, 1)
@@ -122,10 +122,10 @@ func (b *addressBook) note(id, addr string) {
 	b.known[id] = addr
 	all := maps.Clone(b.known)
 	b.mu.Unlock()
-	if err := b.d.data.setPeers(all); err != nil {
+	if err := b.d.data.SetPeers(all); err != nil {
 		b.d.log.Error("note the addresses of the other nodes", "err", err)
 	}
-	b.d.wake.fire()
+	b.d.wake.Fire()
 }
 
 // parallel bounds what inParallel does at a time.

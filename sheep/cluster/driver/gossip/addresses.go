@@ -25,7 +25,7 @@ func (d *Driver) seeds(ctx context.Context) []string {
 // rememberedAddresses returns the seeds, then the saved addresses of other nodes. It works
 // before Raft has started.
 func (d *Driver) rememberedAddresses(ctx context.Context) []string {
-	peers, _ := d.data.peers() // the seeds are enough
+	peers, _ := d.data.Peers() // the seeds are enough
 	return slices.AppendSeq(d.seeds(ctx), maps.Values(peers))
 }
 
@@ -35,7 +35,7 @@ const resolveTimeout = 5 * time.Second
 // isSelf reports whether a seed resolves to this machine and this port. A name that does
 // not resolve counts as another node.
 func (d *Driver) isSelf(ctx context.Context, seed string) bool {
-	own := d.mux.advertise
+	own := d.mux.Advertise
 	if seed == own.String() {
 		return true
 	}
@@ -50,8 +50,8 @@ func (d *Driver) isSelf(ctx context.Context, seed string) bool {
 
 // addressOf returns where a node is, or an empty string.
 func (d *Driver) addressOf(id string) string {
-	if id == d.data.id {
-		return d.mux.advertise.String()
+	if id == d.data.ID {
+		return d.mux.Advertise.String()
 	}
 	return d.book.addressOf(id)
 }
@@ -68,4 +68,32 @@ func (d *Driver) servers() []raft.Server {
 // voters returns the servers that vote.
 func (d *Driver) voters() []raft.Server {
 	return slices.DeleteFunc(slices.Clone(d.servers()), func(s raft.Server) bool { return s.Suffrage != raft.Voter })
+}
+
+// knownAddresses returns the addresses of nodes that this one has ever heard of,
+// its seeds first.
+func (d *Driver) knownAddresses(ctx context.Context) []string {
+	addrs := append(d.seeds(ctx), d.discovery.addresses()...)
+	for _, s := range d.servers() {
+		if string(s.ID) != d.data.ID && d.addressOf(string(s.ID)) == "" {
+			addrs = append(addrs, string(s.Address))
+		}
+	}
+	if peers, err := d.data.Peers(); err == nil {
+		for _, addr := range peers {
+			addrs = append(addrs, addr)
+		}
+	}
+	var known []string
+	for _, addr := range addrs {
+		if addr != d.mux.Advertise.String() && !slices.Contains(known, addr) {
+			known = append(known, addr)
+		}
+	}
+	return known
+}
+
+// configuredAddress returns the address of a node in Raft's configuration.
+func (d *Driver) configuredAddress(id string) string {
+	return string(configuredAddress(d.servers(), raft.ServerID(id)))
 }

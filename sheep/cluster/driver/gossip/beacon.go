@@ -3,6 +3,7 @@ package gossip
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
 	"errors"
 	"io"
 	"math/rand/v2"
@@ -48,7 +49,7 @@ func newBeacon(addr netip.AddrPort, keys *auth.Keyring) beacon {
 func (b beacon) append(p []byte) []byte {
 	ip := b.addr.Addr().As16()
 	p = append(append(p, beaconMagic...), ip[:]...)
-	return append(le.AppendUint16(p, b.addr.Port()), b.seal...)
+	return append(binary.LittleEndian.AppendUint16(p, b.addr.Port()), b.seal...)
 }
 
 // decodeBeacon returns false if p is no beacon. The result refers to p.
@@ -57,7 +58,7 @@ func decodeBeacon(p []byte) (beacon, bool) {
 		return beacon{}, false
 	}
 	ip := netip.AddrFrom16([16]byte(p[len(beaconMagic):])).Unmap()
-	return beacon{netip.AddrPortFrom(ip, le.Uint16(p[beaconSize-2:])), p[beaconSize:]}, true
+	return beacon{netip.AddrPortFrom(ip, binary.LittleEndian.Uint16(p[beaconSize-2:])), p[beaconSize:]}, true
 }
 
 // isSealedBy reports whether the sender has a key of a closed ring.
@@ -82,26 +83,26 @@ func receiveBeacons(group io.Reader, f func(beacon)) {
 
 // exchangeBeacons announces this node and notes its neighbours until ctx ends. A node
 // without a key announces nothing.
-func (d *Driver) exchangeBeacons(ctx context.Context) {
-	if d.cfg.Multicast == nil {
+func (f *founding) exchangeBeacons(ctx context.Context) {
+	if f.d.cfg.Multicast == nil {
 		return
 	}
-	group, err := d.cfg.Multicast(d.mux.advertise.Addr())
+	group, err := f.d.cfg.Multicast(f.d.mux.Advertise.Addr())
 	if err != nil {
-		d.log.Warn("this node cannot use multicast; new machines find it only with -c gossip:ADDRESS", "err", err)
+		f.d.log.Warn("this node cannot use multicast; new machines find it only with -c gossip:ADDRESS", "err", err)
 		return
 	}
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer group.Close()
-	wg.Go(func() { receiveBeacons(group, d.hear) })
+	wg.Go(func() { receiveBeacons(group, f.hear) })
 	for {
-		if !d.cfg.Keys.Open() {
-			if _, err := group.Write(newBeacon(d.mux.advertise, d.cfg.Keys).append(nil)); err != nil {
-				d.log.Debug("send a beacon", "err", err)
+		if !f.d.cfg.Keys.Open() {
+			if _, err := group.Write(newBeacon(f.d.mux.Advertise, f.d.cfg.Keys).append(nil)); err != nil {
+				f.d.log.Debug("send a beacon", "err", err)
 			}
 		}
-		every := beaconEvery * time.Duration(max(1, len(d.members())/beaconShare))
+		every := beaconEvery * time.Duration(max(1, len(f.d.applier.members())/beaconShare))
 		select {
 		case <-time.After(every/2 + rand.N(every)):
 		case <-ctx.Done():
@@ -111,19 +112,19 @@ func (d *Driver) exchangeBeacons(ctx context.Context) {
 }
 
 // hear notes the sender of a beacon as a neighbour. The newest neighbour displaces the oldest.
-func (d *Driver) hear(b beacon) {
-	if b.addr == d.mux.advertise || d.settled.Load() {
+func (f *founding) hear(b beacon) {
+	if b.addr == f.d.mux.Advertise || f.settled.Load() {
 		return
 	}
-	if !b.isSealedBy(d.cfg.Keys) {
-		d.strangers.Log(d.log, "a sheep on this network has not this node's key; if both are to be one cluster, "+
-			"copy the key file from one to the other, and restart sheep there", "node", b.addr, "file", d.cfg.Keys.File())
+	if !b.isSealedBy(f.d.cfg.Keys) {
+		f.strangers.Log(f.d.log, "a sheep on this network has not this node's key; if both are to be one cluster, "+
+			"copy the key file from one to the other, and restart sheep there", "node", b.addr, "file", f.d.cfg.Keys.File())
 		return
 	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if addr := b.addr.String(); !slices.Contains(d.neighbours, addr) {
-		d.neighbours = append(d.neighbours[max(0, len(d.neighbours)-maxNeighbours+1):], addr)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if addr := b.addr.String(); !slices.Contains(f.neighbours, addr) {
+		f.neighbours = append(f.neighbours[max(0, len(f.neighbours)-maxNeighbours+1):], addr)
 	}
 }
 

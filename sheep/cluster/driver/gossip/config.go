@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/cluster/driver/gossip/internal/disk"
+	"sheepdog/sheep/cluster/driver/gossip/internal/port"
 	"sheepdog/sheep/cluster/internal/boottime"
 	"sheepdog/sheep/rpc/auth"
 )
@@ -18,9 +20,13 @@ const DefaultPort = 7900
 // defaultFoundAfter covers several beacons, and two calls of a living cluster.
 const defaultFoundAfter = 2500 * time.Millisecond
 
-// maxVoters bounds the voters. Five survive two deaths at once; more would slow every
-// entry.
-const maxVoters = 5
+// The surroundings of a Driver, which a simulation replaces.
+type (
+	Network  = port.Network  // gives a driver its sockets
+	Storage  = disk.Storage  // holds all that a node remembers across restarts
+	Database = disk.Database // the keys and values of a Storage
+	Pair     = disk.Pair     // a key and its value
+)
 
 // Config says where a Driver lives and tunes it. Advertise is required, and Dir or
 // OpenStorage. All members of a cluster must have the same times and key.
@@ -110,10 +116,10 @@ func (c Config) withDefaults() Config {
 // withSurroundings fills in those of the operating system.
 func (c Config) withSurroundings() Config {
 	if c.Network == nil {
-		c.Network = systemNetwork{}
+		c.Network = port.System{}
 	}
 	if c.OpenStorage == nil {
-		c.OpenStorage = func() (Storage, error) { return openDirectory(c.Dir, c.MakeRoom, newLibraryLog(c.Log).hclog()) }
+		c.OpenStorage = func() (Storage, error) { return disk.OpenDirectory(c.Dir, c.MakeRoom, newLibraryLog(c.Log).hclog()) }
 	}
 	if c.Clock == nil {
 		c.Clock = boottime.Now

@@ -14,6 +14,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/cluster/driver/gossip/internal/fsm"
 )
 
 // The control requests between nodes. They use HTTP over streams of the mux.
@@ -73,7 +74,7 @@ var statuses = []struct {
 }{
 	{http.StatusMisdirectedRequest, errNotLeader},
 	{http.StatusGone, cluster.ErrDeparted},
-	{http.StatusBadRequest, errBadCommand},
+	{http.StatusBadRequest, fsm.ErrBadCommand},
 	{http.StatusConflict, errOtherCluster},
 }
 
@@ -91,24 +92,26 @@ func (d *Driver) newServer() *http.Server {
 	mux := http.NewServeMux()
 	mux.HandleFunc(pathLeader, answer(func(context.Context, struct{}) (leaderAnswer, error) { return d.leader() }))
 	mux.HandleFunc(pathTerm, answer(func(_ context.Context, q termRequest) (struct{}, error) {
-		if q.ID != d.data.id {
-			return struct{}{}, fmt.Errorf("%w: this is %s", errBadCommand, d.data.id)
+		if q.ID != d.data.ID {
+			return struct{}{}, fmt.Errorf("%w: this is %s", fsm.ErrBadCommand, d.data.ID)
 		}
 		return struct{}{}, d.checkTerm(q.Term)
 	}))
-	mux.HandleFunc(pathAddServer, answer(d.addServer))
+	mux.HandleFunc(pathAddServer, answer(d.leads.addServer))
 	mux.HandleFunc(pathRenew, func(w http.ResponseWriter, r *http.Request) {
-		answer(func(ctx context.Context, q renewRequest) (indexAnswer, error) { return d.renew(ctx, q, r.RemoteAddr) })(w, r)
+		answer(func(ctx context.Context, q renewRequest) (indexAnswer, error) {
+			return d.leads.renew(ctx, q, r.RemoteAddr)
+		})(w, r)
 	})
-	mux.HandleFunc(pathReadIndex, answer(func(ctx context.Context, _ struct{}) (indexAnswer, error) { return d.readIndex(ctx) }))
-	mux.HandleFunc(pathPeers, answer(func(ctx context.Context, _ struct{}) ([]cluster.Peer, error) { return d.peers(ctx) }))
+	mux.HandleFunc(pathReadIndex, answer(func(ctx context.Context, _ struct{}) (indexAnswer, error) { return d.leads.readIndex(ctx) }))
+	mux.HandleFunc(pathPeers, answer(func(ctx context.Context, _ struct{}) ([]cluster.Peer, error) { return d.leads.peers(ctx) }))
 	mux.HandleFunc(pathStatus, answer(d.serveStatus))
-	mux.HandleFunc(pathRecover, d.serveRecover)
-	mux.HandleFunc(pathTimeline, d.serveTimeline)
+	mux.HandleFunc(pathRecover, d.timelines.serveRecover)
+	mux.HandleFunc(pathTimeline, d.timelines.serveTimeline)
 	mux.HandleFunc(pathApply, func(w http.ResponseWriter, r *http.Request) {
-		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxCommand))
+		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, fsm.MaxCommand))
 		if err == nil {
-			err = d.apply(r.Context(), body, r.RemoteAddr)
+			err = d.leads.apply(r.Context(), body, r.RemoteAddr)
 		}
 		if err != nil {
 			http.Error(w, err.Error(), statusOf(err))
@@ -141,36 +144,6 @@ func answer[Q, A any](f func(context.Context, Q) (A, error)) http.HandlerFunc {
 		w.Header().Set("Content-Type", "application/json")
 		_ = json.NewEncoder(w).Encode(a) // fails only if the client has gone
 	}
-}
-
-// serveRecover makes this node begin a timeline. It sends the answer before it restarts.
-func (d *Driver) serveRecover(w http.ResponseWriter, r *http.Request) {
-	var restart func()
-	answer(func(ctx context.Context, q recoverRequest) (struct{}, error) {
-		id, err := decodeClusterID(q.Cluster)
-		switch {
-		case err != nil:
-			return struct{}{}, err
-		case q.ID != d.data.id:
-			return struct{}{}, fmt.Errorf("%w: this is %s", errBadCommand, d.data.id)
-		}
-		newest, err := d.awaitLeases(ctx) // the sender may have missed a majority
-		switch {
-		case err != nil:
-			return struct{}{}, err
-		case newest.newest.ID != d.data.id:
-			return struct{}{}, fmt.Errorf("%w: node %s knows more", sheep.ErrAgain, newest.newest.ID)
-		}
-		restart, err = d.beginTimeline(id)
-		return struct{}{}, err
-	})(w, r)
-	if restart == nil {
-		return
-	}
-	if err := http.NewResponseController(w).Flush(); err != nil {
-		d.log.Debug("answer a request to recover", "err", err)
-	}
-	restart()
 }
 
 // post sends a control request to the node at addr. A body of bytes goes unchanged, any
@@ -261,7 +234,7 @@ func (d *Driver) askAt(ctx context.Context, l leaderAnswer, path string, body, o
 	switch l.ID {
 	case "":
 		return errNotLeader
-	case d.data.id:
+	case d.data.ID:
 		return local()
 	}
 	return d.post(ctx, l.Addr, path, body, out)

@@ -16,6 +16,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/base/wait"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/cluster/driver/gossip/internal/port"
 )
 
 // The leader waits for the lease of a silent member, because that member may still serve. A process
@@ -24,26 +25,6 @@ import (
 //
 // A refused connection proves nothing: a firewall refuses too. A notice does. It is sealed with the
 // cluster key, and names one incarnation. So it stays true for ever, and a replay does no harm.
-
-// A notice is a datagram that says that a process has exited. Earlier releases drop it.
-//
-//	offset  size  field
-//	     0     7  "SHEEP", the version 1, and "d"
-//	     7     8  incarnation
-const noticeMagic = "SHEEP\x01d"
-
-func appendNotice(b []byte, inc sheep.Incarnation) []byte {
-	return le.AppendUint64(append(b, noticeMagic...), uint64(inc))
-}
-
-// decodeNotice returns false if p is no notice.
-func decodeNotice(p []byte) (sheep.Incarnation, bool) {
-	inc, ok := bytes.CutPrefix(p, []byte(noticeMagic))
-	if !ok || len(inc) != 8 {
-		return 0, false
-	}
-	return sheep.Incarnation(le.Uint64(inc)), true
-}
 
 // A Will is what the sentinel of a process has to send when that process has exited. Nobody may
 // send it earlier: the cluster would go on while the process still answers reads.
@@ -74,10 +55,10 @@ type deaths struct {
 // bequeath passes a will to Config.Sentinel, and another one whenever the voters or the keys have
 // changed. It returns when ctx ends.
 func (x *deaths) bequeath(ctx context.Context) {
-	cfg, notice := &x.d.cfg, appendNotice(nil, x.d.inc)
+	cfg, notice := &x.d.cfg, port.AppendNotice(nil, x.d.inc)
 	var last Will
 	for cfg.Sentinel != nil && ctx.Err() == nil {
-		changed, to := x.d.wake.wait(), x.voterAddresses()
+		changed, to := x.d.wake.Next(), x.voterAddresses()
 		if opened, ok := cfg.Keys.Unseal(last.Notice); !ok || !bytes.Equal(opened, notice) || !slices.Equal(to, last.To) {
 			last = Will{Notice: cfg.Keys.Seal(notice), To: to}
 			cfg.Sentinel(last)
@@ -94,7 +75,7 @@ func (x *deaths) bequeath(ctx context.Context) {
 func (x *deaths) voterAddresses() (all []netip.AddrPort) {
 	for _, s := range x.d.voters() {
 		addr, err := netip.ParseAddrPort(cmp.Or(x.d.addressOf(string(s.ID)), string(s.Address)))
-		if err == nil && string(s.ID) != x.d.data.id {
+		if err == nil && string(s.ID) != x.d.data.ID {
 			all = append(all, addr)
 		}
 	}
@@ -107,9 +88,9 @@ func (x *deaths) listen(ctx context.Context) {
 	defer wg.Wait()
 	for {
 		select {
-		case inc := <-x.d.mux.notices:
+		case inc := <-x.d.mux.Notices:
 			if m, fresh := x.note(inc); fresh {
-				x.d.wake.fire()
+				x.d.wake.Fire()
 				wg.Go(func() { x.succeed(ctx, raft.ServerID(m.NodeID)) })
 			}
 		case <-ctx.Done():
@@ -120,15 +101,14 @@ func (x *deaths) listen(ctx context.Context) {
 
 // note records the death of another member, and reports whether that is news.
 func (x *deaths) note(inc sheep.Incarnation) (cluster.Process, bool) {
-	members := x.d.members()
-	i := slices.IndexFunc(members, func(m cluster.Process) bool { return m.Incarnation == inc })
+	m, isMember := x.d.applier.member(inc)
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if _, known := x.heard[inc]; known || i < 0 || inc == x.d.inc {
+	if _, known := x.heard[inc]; known || !isMember || inc == x.d.inc {
 		return cluster.Process{}, false
 	}
 	x.heard[inc] = x.d.cfg.Clock()
-	return members[i], true
+	return m, true
 }
 
 // among returns the members that are known to be dead, with the times of their notices. It
@@ -147,7 +127,7 @@ func (x *deaths) among(members []cluster.Process) map[sheep.Incarnation]int64 {
 func (x *deaths) succeed(ctx context.Context, dead raft.ServerID) {
 	d := x.d
 	voters := slices.DeleteFunc(d.voters(), func(s raft.Server) bool { return s.ID == dead })
-	turn := slices.IndexFunc(voters, func(s raft.Server) bool { return string(s.ID) == d.data.id })
+	turn := slices.IndexFunc(voters, func(s raft.Server) bool { return string(s.ID) == d.data.ID })
 	if _, leader := d.raft.LeaderWithID(); leader != dead && leader != "" || turn < 0 {
 		return
 	}
@@ -157,29 +137,4 @@ func (x *deaths) succeed(ctx context.Context, dead raft.ServerID) {
 	if _, leader := d.raft.LeaderWithID(); leader == dead || leader == "" {
 		d.startElection()
 	}
-}
-
-// exited returns the dead members that are to be expelled now, with the times since their notices.
-//
-// Processes are often killed together. So exited waits for a Heartbeat after the last notice, and
-// they leave in one step. It also waits until a living member has contacted this leader. It skips a
-// member whose node is restarting, because the new join removes it.
-func (l *leadership) exited(members []cluster.Process, dead map[sheep.Incarnation]int64, cfg Config, now int64) map[sheep.Incarnation]time.Duration {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	gone, living := map[sheep.Incarnation]time.Duration{}, false
-	for _, m := range members {
-		switch at, isDead := dead[m.Incarnation]; {
-		case !isDead:
-			living = living || l.heard[m.Incarnation]
-		case time.Duration(now-at) < cfg.Heartbeat:
-			return nil
-		case !l.restartsLocked(m.NodeID, now):
-			gone[m.Incarnation] = time.Duration(now - at)
-		}
-	}
-	if !living {
-		return nil
-	}
-	return gone
 }

@@ -12,6 +12,9 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"sheepdog/sheep/cluster/driver/gossip/internal/disk"
+	"sheepdog/sheep/cluster/driver/gossip/internal/fsm"
 )
 
 // The times of gossip.
@@ -42,7 +45,7 @@ type aliveNode struct{ id, addr string }
 // A nodeMeta is what a node tells of itself by gossip.
 type nodeMeta struct {
 	ID      string `json:"i"`
-	Cluster []byte `json:"c"` // see clusterID
+	Cluster []byte `json:"c"` // see ClusterID
 }
 
 func newDiscovery(d *Driver) *discovery {
@@ -53,10 +56,10 @@ func newDiscovery(d *Driver) *discovery {
 func (g *discovery) start(log *libraryLog) error {
 	d := g.d
 	conf := memberlist.DefaultLANConfig()
-	conf.Name = d.data.id + "." + d.inc.String() // each incarnation is new to memberlist
-	conf.Transport = gossipTransport{d.mux}
-	conf.BindPort, conf.AdvertisePort = int(d.mux.advertise.Port()), int(d.mux.advertise.Port())
-	conf.AdvertiseAddr = d.mux.advertise.Addr().String()
+	conf.Name = d.data.ID + "." + d.inc.String() // each incarnation is new to memberlist
+	conf.Transport = d.mux.GossipTransport()
+	conf.BindPort, conf.AdvertisePort = int(d.mux.Advertise.Port()), int(d.mux.Advertise.Port())
+	conf.AdvertiseAddr = d.mux.Advertise.Addr().String()
 	conf.TCPTimeout = gossipStream
 	conf.Delegate, conf.Events, conf.Alive, conf.Merge = g, g, g, g
 	conf.Logger = log.standard()
@@ -97,7 +100,7 @@ func (g *discovery) run(ctx context.Context) {
 // rejoin contacts each known address that gossip lacks, and each seed that has lost its
 // store.
 func (g *discovery) rejoin(ctx context.Context) {
-	if !g.d.clusterID().known() {
+	if !g.d.clusterID().Known() {
 		return // nobody would listen
 	}
 	g.mu.Lock()
@@ -133,7 +136,7 @@ func (g *discovery) isEmptied(ctx context.Context, addr string) bool {
 	ctx, cancel := context.WithTimeout(ctx, rejoinEvery)
 	defer cancel()
 	s, err := g.d.askStatus(ctx, addr)
-	return err == nil && !s.cluster.known()
+	return err == nil && !s.cluster.Known()
 }
 
 func (g *discovery) close() {
@@ -202,8 +205,8 @@ func (g *discovery) observe(n *memberlist.Node) {
 	g.alive[n.Name] = aliveNode{m.ID, addressOf(n)}
 	g.mu.Unlock()
 	g.d.book.hear(m.ID, addressOf(n))
-	if id, err := decodeClusterID(m.Cluster); err == nil {
-		g.d.heardOf(id)
+	if id, err := fsm.DecodeClusterID(m.Cluster); err == nil {
+		g.d.timelines.heardOf(id)
 	}
 }
 
@@ -215,7 +218,7 @@ func decodeNodeMeta(meta []byte) (nodeMeta, error) {
 
 // NodeMeta implements memberlist.Delegate.
 func (g *discovery) NodeMeta(int) []byte {
-	b, err := json.Marshal(nodeMeta{ID: g.d.data.id, Cluster: g.d.clusterID().append(nil)})
+	b, err := json.Marshal(nodeMeta{ID: g.d.data.ID, Cluster: g.d.clusterID().Append(nil)})
 	if err != nil {
 		return nil // cannot happen: strings and numbers
 	}
@@ -245,7 +248,7 @@ func (g *discovery) NotifyLeave(n *memberlist.Node) {
 	g.mu.Lock()
 	delete(g.alive, n.Name)
 	g.mu.Unlock()
-	g.d.wake.fire()
+	g.d.wake.Fire()
 }
 
 // NotifyAlive implements memberlist.AliveDelegate. It admits only nodes of this cluster.
@@ -267,16 +270,16 @@ func (g *discovery) checkCluster(n *memberlist.Node) error {
 	if err != nil {
 		return fmt.Errorf("what %s tells of itself: %w", n.Name, err)
 	}
-	id, err := decodeClusterID(m.Cluster)
+	id, err := fsm.DecodeClusterID(m.Cluster)
 	if err != nil {
 		return fmt.Errorf("what %s tells of itself: %w", n.Name, err)
 	}
 	own := g.d.clusterID()
-	if m.ID == g.d.data.id || own.known() && own.uuid == id.uuid {
+	if m.ID == g.d.data.ID || own.Known() && own.UUID == id.UUID {
 		return g.checkLimit(n)
 	}
-	if id.known() {
-		g.d.called(caller{addressOf(n), id})
+	if id.Known() {
+		g.d.founding.called(disk.Caller{Addr: addressOf(n), Cluster: id})
 	}
 	return fmt.Errorf("%s %w: %v", addressOf(n), errOtherCluster, id)
 }

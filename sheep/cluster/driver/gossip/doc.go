@@ -45,6 +45,12 @@
 // with a certificate derived from the key. A second derived key seals the gossip packets.
 // Package auth does both, and closes a stream when its key retires.
 //
+// # Parts
+//
+// A Driver has parts for the founding, the join, the log, the lease, the leader, the deaths and the
+// timelines. Four internal packages need no Driver: fsm has the commands and their state, autopilot
+// chooses the voters, disk keeps the log, and port carries the traffic.
+//
 // # Simulation
 //
 // The driver reaches sockets, files and the clock of leases only through its Config.

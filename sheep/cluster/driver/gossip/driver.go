@@ -3,6 +3,7 @@ package gossip
 import (
 	"context"
 	"crypto/rand"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -15,8 +16,11 @@ import (
 	"github.com/hashicorp/raft"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/wait"
 	"sheepdog/sheep/cluster"
-	"sheepdog/sheep/rpc/auth"
+	"sheepdog/sheep/cluster/driver/gossip/internal/disk"
+	"sheepdog/sheep/cluster/driver/gossip/internal/fsm"
+	"sheepdog/sheep/cluster/driver/gossip/internal/port"
 )
 
 var _ cluster.Driver = (*Driver)(nil)
@@ -41,69 +45,52 @@ type Driver struct {
 	log *slog.Logger // set once
 
 	// Set by Run before anything else may use them.
-	data      *dataDir
-	mux       *mux
+	inc       sheep.Incarnation
+	self      cluster.Self
+	data      *disk.Dir
+	mux       *port.Port
 	raft      *raft.Raft
 	snapshots raft.SnapshotStore
 	trans     *guardedTransport
-	discovery *discovery
-	book      *addressBook
-	deaths    *deaths
 	client    *http.Client
-	inc       sheep.Incarnation
-	health    func() error
-	witness   *cluster.Witness // may be nil
-	locate    func(sheep.Incarnation) (sheep.Node, bool)
+	book      *addressBook
+	discovery *discovery
 
-	deliveries chan delivery // from Raft to the goroutine of Run
-	failed     chan error    // has one element when this process cannot go on
-	leaderCh   chan bool     // Raft says whether this node leads
-	wake       *signal       // something about the leader or the others has changed
+	// The parts, each with a state of its own.
+	founding  founding
+	joiner    joiner
+	applier   applier
+	lease     lease
+	leads     leader
+	deaths    deaths
+	timelines timelines
 
-	commits         commitNotifier
-	leaseStart      atomic.Int64    // the lease counts from here; 0 before the first renewal, -1 after the membership
-	joinAsked       atomic.Bool     // its join may be on the way to the log
-	leaving         atomic.Bool     // this process wants to leave
-	recovering      atomic.Bool     // the next incarnation begins a timeline
-	timelineClaimed atomic.Bool     // a newer timeline has been claimed
-	settled         atomic.Bool     // this node keeps its cluster
-	began           time.Time       // since when this node listens; set by run
-	strangers       auth.RefusalLog // of the nodes that this one does not join
+	wake wait.Event // something about the leader or the others has changed
+	life
+}
 
-	mu         sync.Mutex
-	state      fsmState      // guarded by mu; written by Raft's goroutine alone
-	cluster    clusterID     // guarded by mu; what this node belongs to
-	founder    string        // guarded by mu; ID of the seed that is to begin the cluster; empty if unknown
-	callers    []caller      // guarded by mu; nodes of other clusters that gossip with this one
-	neighbours []string      // guarded by mu; addresses from beacons with this node's key, the newest last
-	latest     election      // guarded by mu; the latest leadership that began
-	leadership *leadership   // guarded by mu; nil while this node does not lead
-	applied    uint64        // guarded by mu; Raft's index of what the machine was given last
-	moved      chan struct{} // guarded by mu; closed at the next change of applied; nil if nobody waits
-	running    bool          // guarded by mu
-	err        error         // guarded by mu; why Run has returned
+// A life is how far a Driver's process has come.
+type life struct {
+	failed  chan error    // has one element when this process cannot go on
+	leaving atomic.Bool   // this process wants to leave
+	stopped chan struct{} // closed when the machine is given no more
 
-	joinLogged chan struct{} // closed when this member's join is logged, or never will be
-	stopped    chan struct{} // closed when the machine is given no more
-
-	// Of the goroutine of Run.
-	joined, departed bool
-	leaveErr         error // nil if this process wanted to leave
+	mu      sync.Mutex
+	cluster fsm.ClusterID // guarded by mu; what this node belongs to
+	running bool          // guarded by mu
+	err     error         // guarded by mu; why Run has returned
 }
 
 // New returns a driver. It opens no file and no socket before Run.
 func New(cfg Config) *Driver {
 	cfg = cfg.withDefaults()
-	return &Driver{
-		cfg:        cfg,
-		log:        cfg.Log,
-		deliveries: make(chan delivery, maxDeliveries),
-		failed:     make(chan error, 1),
-		leaderCh:   make(chan bool, 16),
-		wake:       newSignal(),
-		joinLogged: make(chan struct{}),
-		stopped:    make(chan struct{}),
-	}
+	d := &Driver{cfg: cfg, log: cfg.Log, life: life{failed: make(chan error, 1), stopped: make(chan struct{})}}
+	d.founding.d, d.lease.d, d.timelines.d = d, d, d
+	d.joiner = joiner{d: d, logged: make(chan struct{})}
+	d.applier = applier{d: d, deliveries: make(chan delivery, maxDeliveries)}
+	d.leads = leader{d: d, elected: make(chan bool, 16)}
+	d.deaths = deaths{d: d, heard: map[sheep.Incarnation]int64{}}
+	return d
 }
 
 // Run implements cluster.Driver. Before self has joined, m may be restored
@@ -115,9 +102,8 @@ func (d *Driver) Run(ctx context.Context, self cluster.Self, m cluster.Machine) 
 	if len(self.Hello) > cluster.MaxJoin {
 		return fmt.Errorf("join the cluster: %w: %d bytes", sheep.ErrInvalid, len(self.Hello))
 	}
-	d.inc, d.health, d.witness = self.Incarnation, self.Health, self.Witness
-	if d.locate = self.Locate; d.locate == nil { // all members are in one zone
-		d.locate = func(sheep.Incarnation) (sheep.Node, bool) { return sheep.Node{}, true }
+	if d.inc, d.self = self.Incarnation, self; self.Locate == nil { // all members are in one zone
+		d.self.Locate = func(sheep.Incarnation) (sheep.Node, bool) { return sheep.Node{}, true }
 	}
 	work, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	var wg sync.WaitGroup
@@ -126,7 +112,7 @@ func (d *Driver) Run(ctx context.Context, self cluster.Self, m cluster.Machine) 
 		err = d.run(ctx, work, &wg, self, m)
 	}
 	if d.data != nil && errors.Is(context.Cause(ctx), cluster.ErrSetBack) {
-		err = errors.Join(context.Cause(ctx), d.data.askRenewal())
+		err = errors.Join(context.Cause(ctx), d.data.AskRenewal())
 	}
 	d.end(err)
 	d.handOff(err)
@@ -141,17 +127,17 @@ func (d *Driver) run(ctx, work context.Context, wg *sync.WaitGroup, self cluster
 	if err := m.Restore(0, nil); err != nil {
 		return err
 	}
-	d.began = time.Now()
-	wg.Go(func() { d.exchangeBeacons(work) })
-	wg.Go(func() { d.guardFounding(work) })
-	wg.Go(func() { d.monitorLeadership(work) })
+	d.founding.began = time.Now()
+	wg.Go(func() { d.founding.exchangeBeacons(work) })
+	wg.Go(func() { d.founding.guard(work) })
+	wg.Go(func() { d.leads.monitor(work) })
 	wg.Go(d.electSelf)
 	wg.Go(func() { d.discovery.run(work) })
 	wg.Go(func() { d.book.run(work) })
 	wg.Go(func() { d.deaths.bequeath(work) })
 	wg.Go(func() { d.deaths.listen(work) })
-	wg.Go(func() { d.watchTimelines(work) })
-	wg.Go(func() { d.join(work, self.Hello) })
+	wg.Go(func() { d.timelines.watch(work) })
+	wg.Go(func() { d.joiner.join(work, self.Hello) })
 	return d.serve(ctx, work, wg, m)
 }
 
@@ -161,19 +147,19 @@ func (d *Driver) serve(ctx, work context.Context, wg *sync.WaitGroup, m cluster.
 	done := ctx.Done()
 	logged := make(chan error, 1) // what became of the leave
 	var undelivered, unjoined <-chan time.Time
-	for joinLogged := d.joinLogged; ; {
+	for joinLogged := d.joiner.logged; ; {
 		select {
-		case v := <-d.deliveries:
-			if err := d.receive(work, wg, v, m); err != nil {
+		case v := <-d.applier.deliveries:
+			if err := d.applier.receive(work, wg, v, m); err != nil {
 				return err
 			}
-			if d.departed {
-				return d.leaveErr
+			if d.applier.departed {
+				return d.applier.leaveErr
 			}
 		case <-joinLogged:
 			joinLogged, unjoined = nil, time.After(d.cfg.ExpelAfter)
 		case <-unjoined: // a snapshot may have covered the join, and no lease was renewed
-			if !d.joined && done != nil {
+			if !d.applier.joined && done != nil {
 				return expelled("the log has not brought its join in time")
 			}
 		case err := <-d.failed:
@@ -183,7 +169,7 @@ func (d *Driver) serve(ctx, work context.Context, wg *sync.WaitGroup, m cluster.
 			d.leaving.Store(true)
 			wg.Go(func() { logged <- d.leave(work) })
 		case err := <-logged:
-			if err != nil || !d.joined {
+			if err != nil || !d.applier.joined {
 				return nil // the others will expel what they think is a member
 			}
 			undelivered = time.After(linger)
@@ -198,18 +184,18 @@ func (d *Driver) serve(ctx, work context.Context, wg *sync.WaitGroup, m cluster.
 func (d *Driver) leave(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
 	defer cancel()
-	if d.joinAsked.Load() {
+	if d.joiner.asked.Load() {
 		select {
-		case <-d.joinLogged:
+		case <-d.joiner.logged:
 		case <-ctx.Done():
 		}
 	}
-	return d.submit(ctx, command{kind: commandLeave, inc: d.inc, time: time.Now().UnixNano(), data: []byte("left")})
+	return d.submit(ctx, fsm.Command{Kind: fsm.KindLeave, Member: d.inc, Time: time.Now().UnixNano(), Data: []byte("left")})
 }
 
 // fail ends Run with the error. Only the first call counts.
 func (d *Driver) fail(err error) {
-	d.leaseStart.Store(-1)
+	d.lease.start.Store(-1)
 	select {
 	case d.failed <- err:
 	default:
@@ -221,13 +207,12 @@ func (d *Driver) end(reason error) {
 	if reason == nil {
 		reason = errNotMember
 	}
-	d.leaseStart.Store(-1)
+	d.lease.start.Store(-1)
 	d.mu.Lock()
 	d.err, d.running = reason, false
-	d.wakeLocked()
 	d.mu.Unlock()
 	close(d.stopped)
-	d.wake.fire()
+	d.wake.Fire()
 }
 
 // handOff keeps a departing voter running for a moment, so that members which leave at the
@@ -239,7 +224,7 @@ func (d *Driver) handOff(reason error) {
 	}
 	over := time.After(linger)
 	for d.isNeeded() {
-		changed := d.wake.wait()
+		changed := d.wake.Next()
 		select {
 		case <-changed:
 		case <-over:
@@ -255,36 +240,7 @@ func (d *Driver) handOff(reason error) {
 
 // isNeeded reports whether the vote of this node may matter to members.
 func (d *Driver) isNeeded() bool {
-	d.mu.Lock()
-	others := len(d.state.Members)
-	d.mu.Unlock()
-	return others > 0 && slices.ContainsFunc(d.voters(), func(s raft.Server) bool { return string(s.ID) == d.data.id })
-}
-
-// close releases whatever open has created, even if open failed halfway.
-func (d *Driver) close() {
-	if d.discovery != nil {
-		d.discovery.close()
-	}
-	if d.raft != nil {
-		if err := d.raft.Shutdown().Error(); err != nil {
-			d.log.Warn("stop raft", "err", err)
-		}
-	}
-	if d.trans != nil {
-		d.trans.Close()
-	}
-	if d.client != nil {
-		d.client.CloseIdleConnections()
-	}
-	if d.mux != nil {
-		d.mux.close()
-	}
-	if d.data != nil {
-		if err := d.data.close(); err != nil {
-			d.log.Warn("close the cluster's log", "err", err)
-		}
-	}
+	return len(d.applier.members()) > 0 && slices.ContainsFunc(d.voters(), func(s raft.Server) bool { return string(s.ID) == d.data.ID })
 }
 
 // randomNumber returns a number that is not zero.
@@ -292,7 +248,7 @@ func randomNumber() uint64 {
 	var b [8]byte
 	for {
 		rand.Read(b[:])
-		if n := le.Uint64(b[:]); n != 0 {
+		if n := binary.LittleEndian.Uint64(b[:]); n != 0 {
 			return n
 		}
 	}
@@ -300,5 +256,5 @@ func randomNumber() uint64 {
 
 // isPermanent reports whether err ends a call, and not just one attempt.
 func isPermanent(err error) bool {
-	return errors.Is(err, cluster.ErrDeparted) || errors.Is(err, errBadCommand)
+	return errors.Is(err, cluster.ErrDeparted) || errors.Is(err, fsm.ErrBadCommand)
 }

@@ -10,6 +10,9 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"sheepdog/sheep/cluster/driver/gossip/internal/disk"
+	"sheepdog/sheep/cluster/driver/gossip/internal/fsm"
 )
 
 // A guardedTransport drops requests that no honest leader or candidate sends. Raft trusts
@@ -17,7 +20,7 @@ import (
 // Raft panic.
 type guardedTransport struct {
 	*raft.NetworkTransport
-	data      *dataDir
+	data      *disk.Dir
 	addressOf func(id string) string                                  // where a node is now, or an empty string
 	mayLead   func() error                                            // why others should elect another leader, or nil
 	committed func() uint64                                           // an index up to which entries are committed for certain
@@ -156,8 +159,8 @@ func (t *guardedTransport) check(request any) error {
 	case *raft.InstallSnapshotRequest:
 		term = q.Term
 		q.Addr = named(q.RPCHeader)
-		if q.SnapshotVersion != raft.SnapshotVersionMax || q.Size < 0 || q.Size > maxSnapshot {
-			err = fmt.Errorf("%w: snapshot of version %d with %d bytes", errBadCommand, q.SnapshotVersion, q.Size)
+		if q.SnapshotVersion != raft.SnapshotVersionMax || q.Size < 0 || q.Size > fsm.MaxSnapshot {
+			err = fmt.Errorf("%w: snapshot of version %d with %d bytes", fsm.ErrBadCommand, q.SnapshotVersion, q.Size)
 		} else {
 			err = checkConfiguration(q.Configuration)
 		}
@@ -166,11 +169,11 @@ func (t *guardedTransport) check(request any) error {
 		return err
 	}
 	own, err := t.data.GetUint64(currentTermKey)
-	if err != nil && !errors.Is(err, errNoKeyFound) {
+	if err != nil && !errors.Is(err, disk.ErrNoKeyFound) {
 		return err
 	}
 	if term > own && term-own > maxTermJump {
-		return fmt.Errorf("%w: term %d after %d", errBadCommand, term, own)
+		return fmt.Errorf("%w: term %d after %d", fsm.ErrBadCommand, term, own)
 	}
 	return nil
 }
@@ -187,7 +190,7 @@ func (t *guardedTransport) checkEntries(q *raft.AppendEntriesRequest) error {
 	committed := t.committed()
 	for i, e := range q.Entries {
 		if e == nil || e.Index != q.PrevLogEntry+uint64(i)+1 || e.Term > q.Term {
-			return fmt.Errorf("%w: entry %d after %d", errBadCommand, i, q.PrevLogEntry)
+			return fmt.Errorf("%w: entry %d after %d", fsm.ErrBadCommand, i, q.PrevLogEntry)
 		}
 		switch e.Type {
 		case raft.LogCommand, raft.LogNoop, raft.LogBarrier:
@@ -196,11 +199,11 @@ func (t *guardedTransport) checkEntries(q *raft.AppendEntriesRequest) error {
 				return err
 			}
 		default:
-			return fmt.Errorf("%w: entry of type %v", errBadCommand, e.Type)
+			return fmt.Errorf("%w: entry of type %v", fsm.ErrBadCommand, e.Type)
 		}
 		var own raft.Log
 		if e.Index <= committed && t.data.GetLog(e.Index, &own) == nil && own.Term != e.Term {
-			return fmt.Errorf("%w: entry %d is committed with term %d, not %d", errBadCommand, e.Index, own.Term, e.Term)
+			return fmt.Errorf("%w: entry %d is committed with term %d, not %d", fsm.ErrBadCommand, e.Index, own.Term, e.Term)
 		}
 	}
 	return nil
@@ -211,11 +214,11 @@ func (t *guardedTransport) checkEntries(q *raft.AppendEntriesRequest) error {
 func checkConfiguration(b []byte) (err error) {
 	defer func() {
 		if r := recover(); r != nil {
-			err = fmt.Errorf("%w: configuration: %v", errBadCommand, r)
+			err = fmt.Errorf("%w: configuration: %v", fsm.ErrBadCommand, r)
 		}
 	}()
 	if len(raft.DecodeConfiguration(b).Servers) == 0 {
-		return fmt.Errorf("%w: configuration without servers", errBadCommand)
+		return fmt.Errorf("%w: configuration without servers", fsm.ErrBadCommand)
 	}
 	return nil
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net"
 	"net/netip"
 	"slices"
 	"sync"
@@ -15,6 +14,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/cluster/driver/gossip/internal/fsm"
 )
 
 // errNotLeader refuses a request that only the leader serves. The caller retries.
@@ -23,57 +23,45 @@ var errNotLeader = errors.New("this node does not lead the cluster")
 // applyTimeout bounds the wait for room in Raft's queue.
 const applyTimeout = 5 * time.Second
 
-// A leadership is this node's time as the leader.
-type leadership struct {
-	id   uint64 // as the log has it
-	term uint64 // of Raft
+// A leader is the part of a Driver that acts while Raft has elected this node.
+type leader struct {
+	d       *Driver
+	elected chan bool // Raft says whether this node leads
+	commits commitNotifier
 
-	mu          sync.Mutex
-	lastContact map[sheep.Incarnation]int64 // guarded by mu; each member's last heartbeat
-	hosts       map[string]string           // guarded by mu; by ID: the host of the last heartbeat
-	heard       map[sheep.Incarnation]bool  // guarded by mu; in this leadership
-	expelling   map[sheep.Incarnation]bool  // guarded by mu; their leaves are being logged
-	restarting  map[string]restart          // guarded by mu; by ID: nodes that want to join
-	joining     map[string]int64            // guarded by mu; when nodes became servers that are no members yet
-	absent      map[string]int64            // guarded by mu; since when voters have not been members
-	awake       int64                       // guarded by mu; when this process was last known to run
-	slept       bool                        // guarded by mu; it has paused since the last call of overdue
-
-	verifier verifier
+	mu      sync.Mutex
+	current *leadership // guarded by mu; nil while this node does not lead
 }
 
-// joinTimeout is how long a server may take to become a member.
-const joinTimeout = time.Minute
-
-// leaderLoop leads until ctx is done. It is called when Raft has elected this
+// lead leads until ctx is done. It is called when Raft has elected this
 // node.
-func (d *Driver) leaderLoop(ctx context.Context) {
-	l, err := d.establishLeadership()
+func (ld *leader) lead(ctx context.Context) {
+	l, err := ld.establish()
 	if err != nil {
-		d.log.Debug("begin to lead the cluster", "err", err)
+		ld.d.log.Debug("begin to lead the cluster", "err", err)
 		return
 	}
 	defer func() {
-		d.mu.Lock()
-		d.leadership = nil
-		d.mu.Unlock()
+		ld.mu.Lock()
+		ld.current = nil
+		ld.mu.Unlock()
 	}()
-	d.mu.Lock()
-	d.leadership = l
-	d.mu.Unlock()
-	d.commits.notify(d.raft)
-	d.log.Info("this node leads the cluster", "term", l.term)
-	d.wake.fire()
-	go l.watchSleep(ctx, d.cfg)
+	ld.mu.Lock()
+	ld.current = l
+	ld.mu.Unlock()
+	ld.commits.notify(ld.d.raft)
+	ld.d.log.Info("this node leads the cluster", "term", l.term)
+	ld.d.wake.Fire()
+	go l.watchSleep(ctx, ld.d.cfg)
 	for {
-		changed, members, pause := d.wake.wait(), d.members(), d.cfg.Heartbeat
-		if dead := d.deaths.among(members); len(dead) > 0 {
-			d.expel(l, members, l.exited(members, dead, d.cfg, d.cfg.Clock()), "its process has exited")
+		changed, members, pause := ld.d.wake.Next(), ld.d.applier.members(), ld.d.cfg.Heartbeat
+		if dead := ld.d.deaths.among(members); len(dead) > 0 {
+			ld.expel(l, members, l.exited(members, dead, ld.d.cfg, ld.d.cfg.Clock()), "its process has exited")
 			pause /= 10
 		}
-		members = d.members()
-		d.expel(l, members, l.overdue(members, d.cfg, d.cfg.Clock()), fmt.Sprintf("not heard of for %v", d.cfg.ExpelAfter))
-		d.adjustVoters(l)
+		members = ld.d.applier.members()
+		ld.expel(l, members, l.overdue(members, ld.d.cfg, ld.d.cfg.Clock()), fmt.Sprintf("not heard of for %v", ld.d.cfg.ExpelAfter))
+		ld.adjustVoters(l)
 		select {
 		case <-time.After(pause):
 		case <-changed:
@@ -83,213 +71,174 @@ func (d *Driver) leaderLoop(ctx context.Context) {
 	}
 }
 
-// establishLeadership logs the start of a leadership. When it returns, this node's FSM has
+// establish logs the start of a leadership. When it returns, this node's FSM has
 // applied all commands of earlier leaders.
-func (d *Driver) establishLeadership() (*leadership, error) {
+func (ld *leader) establish() (*leadership, error) {
 	l := &leadership{
 		id:          randomNumber(),
 		lastContact: map[sheep.Incarnation]int64{}, hosts: map[string]string{}, heard: map[sheep.Incarnation]bool{},
 		expelling: map[sheep.Incarnation]bool{}, restarting: map[string]restart{},
 		joining: map[string]int64{}, absent: map[string]int64{},
 	}
-	c := command{
-		kind: commandLeadership, inc: d.inc, time: time.Now().UnixNano(), leadership: l.id, id: d.data.id,
-		data: d.clusterID().append(nil),
+	c := fsm.Command{
+		Kind: fsm.KindLeadership, Member: ld.d.inc, Time: time.Now().UnixNano(), Leadership: l.id, ID: ld.d.data.ID,
+		Data: ld.d.clusterID().Append(nil),
 	}
-	if err := d.raft.Apply(c.append(nil), applyTimeout).Error(); err != nil {
+	if err := ld.d.raft.Apply(c.Append(nil), applyTimeout).Error(); err != nil {
 		return nil, err
 	}
-	d.mu.Lock()
-	latest := d.latest
-	d.mu.Unlock()
+	latest := ld.d.applier.lastElection()
 	if latest.leadership != l.id {
 		return nil, errNotLeader // another leader has taken over
 	}
 	l.term = latest.term
-	l.awake = d.cfg.Clock()
+	l.awake = ld.d.cfg.Clock()
 	return l, nil
 }
 
 // leading returns this node's leadership, or an error.
-func (d *Driver) leading() (*leadership, error) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.leadership == nil || d.raft.State() != raft.Leader {
+func (ld *leader) leading() (*leadership, error) {
+	ld.mu.Lock()
+	defer ld.mu.Unlock()
+	if ld.current == nil || ld.d.raft.State() != raft.Leader {
 		return nil, errNotLeader
 	}
-	return d.leadership, nil
+	return ld.current, nil
 }
 
 // mayLead returns an error if this node must give up leading, because its log hangs or its
 // store is unhealthy. A node that is leaving may still lead with a bad store, so that it
 // can log its leave.
 func (d *Driver) mayLead() error {
-	err := d.data.hangs(d.cfg.ExpelAfter)
-	if err == nil && d.health != nil && !d.leaving.Load() {
-		err = d.health()
+	err := d.data.Hangs(d.cfg.ExpelAfter)
+	if err == nil && d.self.Health != nil && !d.leaving.Load() {
+		err = d.self.Health()
 	}
 	return err
-}
-
-// members returns the current members. The caller may read the slice without mu, and must
-// not change it.
-func (d *Driver) members() []cluster.Process {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.state.Members // never changed in place, but appended to
 }
 
 // expel logs the leaves of members that certainly serve no more. They leave
 // in one step. If no other member is alive, the step includes the next join. An epoch in
 // between would have only dead members, and the cluster would wait for writes that they
 // never made.
-func (d *Driver) expel(l *leadership, members []cluster.Process, gone map[sheep.Incarnation]time.Duration, reason string) {
+func (ld *leader) expel(l *leadership, members []cluster.Process, gone map[sheep.Incarnation]time.Duration, reason string) {
 	if len(gone) == 0 {
 		return
 	}
-	x := expulsion{
-		alone:   l.hasNone(members, gone),
-		members: slices.Sorted(maps.Keys(gone)),
-		reason:  reason,
+	x := fsm.Expulsion{
+		Alone:   l.hasNone(members, gone),
+		Members: slices.Sorted(maps.Keys(gone)),
+		Reason:  reason,
 	}
 	addrs := map[sheep.Incarnation]netip.AddrPort{}
 	for inc := range gone {
-		n, _ := d.locate(inc) // the machine forgets it with the leave
+		n, _ := ld.d.self.Locate(inc) // the machine forgets it with the leave
 		addrs[inc] = n.Addr
 	}
-	c := command{kind: commandExpel, time: time.Now().UnixNano(), leadership: l.id, data: x.append(nil)}
-	if err := d.raft.Apply(c.append(nil), applyTimeout).Error(); err != nil {
-		d.log.Debug("expel members", "err", err)
+	c := fsm.Command{Kind: fsm.KindExpel, Time: time.Now().UnixNano(), Leadership: l.id, Data: x.Append(nil)}
+	if err := ld.d.raft.Apply(c.Append(nil), applyTimeout).Error(); err != nil {
+		ld.d.log.Debug("expel members", "err", err)
 		return // Raft has another leader, or will elect this one anew
 	}
-	d.commits.notify(d.raft)
+	ld.commits.notify(ld.d.raft)
 	for inc, silent := range gone {
-		d.log.Warn("this node has expelled a member", "node", addrs[inc], "incarnation", inc, "reason", reason, "silent", silent.Round(time.Millisecond))
+		ld.d.log.Warn("this node has expelled a member", "node", addrs[inc], "incarnation", inc, "reason", reason, "silent", silent.Round(time.Millisecond))
 	}
 }
 
-// watchSleep detects pauses of this process until ctx ends. leaderLoop cannot do that,
-// because it also waits for Raft. It would take a slow disk for a pause, and never expel a
-// member.
-func (l *leadership) watchSleep(ctx context.Context, cfg Config) {
-	tick := time.NewTicker(cfg.Heartbeat)
-	defer tick.Stop()
+// monitor runs lead while this node is Raft's leader. It fires d.wake at
+// every change of leader.
+func (ld *leader) monitor(ctx context.Context) {
+	news := make(chan raft.Observation, 16)
+	o := raft.NewObserver(news, false, func(o *raft.Observation) bool {
+		_, ok := o.Data.(raft.LeaderObservation)
+		return ok
+	})
+	ld.d.raft.RegisterObserver(o)
+	defer ld.d.raft.DeregisterObserver(o)
+	stop := func() {}
 	for {
 		select {
-		case <-tick.C:
+		case leads := <-ld.elected:
+			stop()
+			stop = func() {}
+			if leads {
+				stop = ld.startLead(ctx)
+			}
+			ld.d.wake.Fire()
+		case <-news:
+			ld.d.wake.Fire()
 		case <-ctx.Done():
+			stop()
+			for { // Raft waits for this to be read
+				select {
+				case <-ld.elected:
+				default:
+					return
+				}
+			}
+		}
+	}
+}
+
+// startLead runs lead in a goroutine. stop ends it and waits for it.
+func (ld *leader) startLead(ctx context.Context) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	wg.Go(func() { ld.lead(ctx) })
+	return func() {
+		cancel()
+		wg.Wait()
+	}
+}
+
+// electSelf starts an election at once if this node is the only voter.
+func (d *Driver) electSelf() {
+	if voters := d.voters(); len(voters) == 1 && string(voters[0].ID) == d.data.ID {
+		d.startElection()
+	}
+}
+
+// startElection makes this node a candidate, without the wait for Raft's timeouts.
+func (d *Driver) startElection() {
+	self := raft.ServerAddress(d.mux.Advertise.String())
+	q := raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
+	if err := d.trans.TimeoutNow(raft.ServerID(d.data.ID), self, &q, new(raft.TimeoutNowResponse)); err != nil {
+		d.log.Debug("elect this node", "err", err)
+	}
+}
+
+// A commitNotifier speeds up delivery at the followers. Raft sends them the commit index
+// only with the next entry, or after CommitTimeout. So the notifier logs a barrier. All
+// commits during one barrier share the next one.
+type commitNotifier struct {
+	mu      sync.Mutex
+	running bool // guarded by mu
+	again   bool // guarded by mu
+}
+
+// notify sends the current commit index to the followers. It does not wait.
+func (n *commitNotifier) notify(r *raft.Raft) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.running {
+		n.again = true
+		return
+	}
+	n.running = true
+	go n.run(r) // ends when Raft has answered, which it does when it stops, too
+}
+
+func (n *commitNotifier) run(r *raft.Raft) {
+	for {
+		err := r.Barrier(applyTimeout).Error()
+		n.mu.Lock()
+		if !n.again || err != nil {
+			n.running, n.again = false, false
+			n.mu.Unlock()
 			return
 		}
-		l.mu.Lock()
-		l.noteSleepLocked(cfg, cfg.Clock())
-		l.mu.Unlock()
+		n.again = false
+		n.mu.Unlock()
 	}
-}
-
-// noteSleepLocked sets slept if this process has paused for so long that it may have
-// missed heartbeats.
-func (l *leadership) noteSleepLocked(cfg Config, now int64) {
-	l.slept = l.slept || now-l.awake > int64(cfg.ExpelAfter-cfg.Lease)/2+int64(cfg.Heartbeat)
-	l.awake = now
-}
-
-// hasNone reports whether no remaining member has contacted this leader.
-func (l *leadership) hasNone(members []cluster.Process, gone map[sheep.Incarnation]time.Duration) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return !slices.ContainsFunc(members, func(m cluster.Process) bool {
-		_, left := gone[m.Incarnation]
-		return !left && l.heard[m.Incarnation]
-	})
-}
-
-// overdue returns the members that have been silent for ExpelAfter, with their times of
-// silence. They get no lease from then on. It skips a member whose node is restarting,
-// because the new join removes it.
-func (l *leadership) overdue(members []cluster.Process, cfg Config, now int64) map[sheep.Incarnation]time.Duration {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.noteSleepLocked(cfg, now)
-	slept := l.slept // then it could not hear anybody
-	l.slept = false
-	gone := map[sheep.Incarnation]time.Duration{}
-	for _, m := range members {
-		if slept {
-			l.lastContact[m.Incarnation] = now
-		}
-		last, heard := l.lastContact[m.Incarnation]
-		if !heard { // the previous leader may have renewed its lease just before the election
-			last = now + int64(cfg.LeaderLease)
-			l.lastContact[m.Incarnation] = last
-		}
-		if silent := time.Duration(now - last); silent >= cfg.ExpelAfter && !l.restartsLocked(m.NodeID, now) {
-			gone[m.Incarnation] = silent
-			l.expelling[m.Incarnation] = true
-		}
-	}
-	maps.DeleteFunc(l.lastContact, func(inc sheep.Incarnation, _ int64) bool {
-		return !slices.ContainsFunc(members, func(m cluster.Process) bool { return m.Incarnation == inc })
-	})
-	return gone
-}
-
-// contact records a heartbeat of a member. It returns false if the member is being
-// expelled.
-func (l *leadership) contact(inc sheep.Incarnation, id, from string, now int64) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.expelling[inc] {
-		return false
-	}
-	l.lastContact[inc], l.heard[inc] = now, true
-	l.hosts[id] = hostOf(from)
-	delete(l.restarting, id)
-	delete(l.joining, id)
-	return true
-}
-
-// A restart is a node's pending request to join.
-type restart struct {
-	at   int64 // when it asked last
-	join command
-}
-
-// restartTimeout is how long a request to join stays pending.
-const restartTimeout = 2 * time.Second
-
-// mayJoin records a request to join and returns the command to log. It returns false until
-// every member has sent a heartbeat, is restarting too, or has been expelled. The node
-// then asks again.
-//
-// So after a power cut all returning nodes join in one step. An epoch that mixed dead and
-// living members would make the living wait for the dead.
-func (l *leadership) mayJoin(c command, members []cluster.Process, now int64) (command, bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.restarting[c.id] = restart{now, c}
-	joins := []command{c}
-	for _, m := range members {
-		switch {
-		case l.heard[m.Incarnation] || m.NodeID == c.id:
-		case l.restartsLocked(m.NodeID, now):
-			joins = append(joins, l.restarting[m.NodeID].join)
-		default:
-			return command{}, false
-		}
-	}
-	if len(joins) == 1 {
-		return c, true
-	}
-	return joinAll(joins), true
-}
-
-func (l *leadership) restartsLocked(id string, now int64) bool {
-	r, ok := l.restarting[id]
-	return ok && now-r.at <= int64(restartTimeout)
-}
-
-// hostOf returns the host of an address, or an empty string for this process.
-func hostOf(addr string) string {
-	host, _, _ := net.SplitHostPort(addr)
-	return host
 }

@@ -7,11 +7,13 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/cluster/driver/gossip/internal/fsm"
 )
 
 func TestQuorum(t *testing.T) {
-	first, second := clusterID{uuid: [16]byte{1}}, clusterID{uuid: [16]byte{1}, forced: 1}
-	node := func(id string, cluster clusterID, term, index uint64, voters string) nodeStatus {
+	first, second := fsm.ClusterID{UUID: [16]byte{1}}, fsm.ClusterID{UUID: [16]byte{1}, Forced: 1}
+	node := func(id string, cluster fsm.ClusterID, term, index uint64, voters string) nodeStatus {
 		return nodeStatus{ID: id, cluster: cluster, Term: term, Index: index, Voters: strings.Fields(voters)}
 	}
 	tests := []struct {
@@ -53,8 +55,10 @@ func TestNodesJoinTogetherAfterAllHaveDied(t *testing.T) {
 		lastContact: map[sheep.Incarnation]int64{}, heard: map[sheep.Incarnation]bool{}, hosts: map[string]string{},
 		expelling: map[sheep.Incarnation]bool{}, restarting: map[string]restart{},
 	}
-	members := membersOf("a b c")
-	join := func(id string, inc sheep.Incarnation) command { return command{kind: commandJoin, id: id, inc: inc} }
+	members := processes("a b c")
+	join := func(id string, inc sheep.Incarnation) fsm.Command {
+		return fsm.Command{Kind: fsm.KindJoin, ID: id, Member: inc}
+	}
 	now := int64(time.Hour)
 	if _, ok := l.mayJoin(join("a", 11), members, now); ok {
 		t.Error("a node joins before the others have been heard of")
@@ -62,36 +66,36 @@ func TestNodesJoinTogetherAfterAllHaveDied(t *testing.T) {
 	if _, ok := l.mayJoin(join("b", 12), members, now+1); ok {
 		t.Error("two nodes join before the third one has been heard of")
 	}
-	c, ok := l.mayJoin(join("b", 12), membersOf("a b"), now+2) // the third one was expelled
-	if !ok || c.kind != commandJoinAll {
+	c, ok := l.mayJoin(join("b", 12), processes("a b"), now+2) // the third one was expelled
+	if !ok || c.Kind != fsm.KindJoinAll {
 		t.Fatalf("after the expulsion: %+v, %t", c, ok)
 	}
-	joins, err := decodeJoinAll(c.data)
-	if err != nil || len(joins) != 2 || joins[0].inc != 12 || joins[1].inc != 11 {
+	joins, err := fsm.DecodeJoinAll(c.Data)
+	if err != nil || len(joins) != 2 || joins[0].Member != 12 || joins[1].Member != 11 {
 		t.Errorf("%+v join (%v)", joins, err)
 	}
 	if _, ok := l.mayJoin(join("b", 12), members[:2], now+int64(time.Minute)); ok {
 		t.Error("a node that has not asked for long is taken along")
 	}
 	l.contact(1, "a", "10.0.0.1:1", now)
-	if c, ok := l.mayJoin(join("b", 12), members[:2], now+int64(time.Minute)); !ok || c.kind != commandJoin {
+	if c, ok := l.mayJoin(join("b", 12), members[:2], now+int64(time.Minute)); !ok || c.Kind != fsm.KindJoin {
 		t.Errorf("with all heard of: %+v, %t", c, ok)
 	}
 }
 
 func TestSeedsOfDifferentClustersAreNoAnswer(t *testing.T) {
-	first, second := clusterID{uuid: [16]byte{1}}, clusterID{uuid: [16]byte{2}}
+	first, second := fsm.ClusterID{UUID: [16]byte{1}}, fsm.ClusterID{UUID: [16]byte{2}}
 	tests := []struct {
 		name   string
-		seeds  []clusterID // zero if the seed knows of none
-		want   clusterID
+		seeds  []fsm.ClusterID // zero if the seed knows of none
+		want   fsm.ClusterID
 		refuse bool
 	}{
-		{"nobody knows", []clusterID{{}, {}}, clusterID{}, false},
-		{"one knows", []clusterID{{}, first}, first, false},
-		{"all agree", []clusterID{first, first}, first, false},
-		{"one was forced to recover", []clusterID{first, {uuid: first.uuid, forced: 1}}, first, false},
-		{"they differ", []clusterID{first, {}, second}, clusterID{}, true},
+		{"nobody knows", []fsm.ClusterID{{}, {}}, fsm.ClusterID{}, false},
+		{"one knows", []fsm.ClusterID{{}, first}, first, false},
+		{"all agree", []fsm.ClusterID{first, first}, first, false},
+		{"one was forced to recover", []fsm.ClusterID{first, {UUID: first.UUID, Forced: 1}}, first, false},
+		{"they differ", []fsm.ClusterID{first, {}, second}, fsm.ClusterID{}, true},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -105,4 +109,47 @@ func TestSeedsOfDifferentClustersAreNoAnswer(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestLeaderCountsFromWhatItHeard(t *testing.T) {
+	const second = int64(time.Second)
+	cfg := Config{Heartbeat: time.Second / 2, Lease: 4 * time.Second, ExpelAfter: 6 * time.Second, LeaderLease: time.Second / 2}
+	l := &leadership{lastContact: map[sheep.Incarnation]int64{}, expelling: map[sheep.Incarnation]bool{}}
+	members := processes("a b")
+	gone := func(now int64) []sheep.Incarnation {
+		var all []sheep.Incarnation
+		for inc := range l.overdue(members, cfg, now) {
+			all = append(all, inc)
+		}
+		return all
+	}
+	l.awake = 100 * second
+	for now := 100 * second; now < 100*second+6*second+second/2; now += second / 2 {
+		if g := gone(now); len(g) != 0 {
+			t.Fatalf("%v are gone %v after the election", g, time.Duration(now-100*second))
+		}
+		l.lastContact[1] = now
+	}
+	now := 106*second + second/2
+	if g := gone(now); len(g) != 1 || g[0] != 2 {
+		t.Errorf("%v are gone, want the one that was never heard of", g)
+	}
+	l.hosts, l.heard = map[string]string{}, map[sheep.Incarnation]bool{}
+	if l.contact(2, "b", "10.0.0.2:1", now) {
+		t.Error("a expelling member is heard")
+	}
+	if !l.contact(1, "a", "10.0.0.1:1", now) || l.hosts["a"] != "10.0.0.1" {
+		t.Error("a living member is not heard")
+	}
+	l.expelling, l.lastContact = map[sheep.Incarnation]bool{}, map[sheep.Incarnation]int64{1: now, 2: now}
+	if g := gone(now + 3600*second); len(g) != 0 {
+		t.Errorf("%v are gone because the leader slept", g)
+	}
+}
+
+func processes(nodes string) (all []cluster.Process) {
+	for i, id := range strings.Fields(nodes) {
+		all = append(all, cluster.Process{Incarnation: sheep.Incarnation(i + 1), NodeID: id})
+	}
+	return all
 }

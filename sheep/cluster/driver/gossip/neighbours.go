@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"sheepdog/sheep/cluster/driver/gossip/internal/fsm"
 )
 
 // No time of listening proves that there is no cluster. So a founding is tentative until
@@ -19,51 +21,51 @@ import (
 var errSeveral = errors.New("several clusters with this key are in use")
 
 // isTentative reports whether this node would give its cluster up.
-func (d *Driver) isTentative() bool { return !d.cfg.NewCluster && !d.cfg.InUse() }
+func (f *founding) isTentative() bool { return !f.d.cfg.NewCluster && !f.d.cfg.InUse() }
 
 // discover is the search of a node that has a key and no seeds. The node joins the best
 // cluster of its neighbours. If they have none, the one with the lowest ID founds it.
-func (d *Driver) discover(ctx context.Context) error {
-	d.setFounder(d.data.id)
-	listened := time.Since(d.began)
-	neighbours := d.askNeighbours(ctx)
+func (f *founding) discover(ctx context.Context) error {
+	f.setFounder(f.d.data.ID)
+	listened := time.Since(f.began)
+	neighbours := f.askNeighbours(ctx)
 	best, err := bestCluster(neighbours)
 	switch {
 	case err != nil:
 		return err
-	case best.cluster.known() && listened >= d.cfg.FoundAfter/2: // a second cluster has been heard by then
-		d.log.Info("this node joins the cluster of a neighbour with the same key", "node", best.addr, "cluster", best.cluster)
-		d.book.note(best.ID, best.addr)
-		d.setClusterID(best.cluster)
+	case best.cluster.Known() && listened >= f.d.cfg.FoundAfter/2: // a second cluster has been heard by then
+		f.d.log.Info("this node joins the cluster of a neighbour with the same key", "node", best.addr, "cluster", best.cluster)
+		f.d.book.note(best.ID, best.addr)
+		f.d.setClusterID(best.cluster)
 		return nil
-	case listened < d.cfg.FoundAfter:
+	case listened < f.d.cfg.FoundAfter:
 		return fmt.Errorf("%w: it listens for neighbours", errNotLeader)
 	}
 	for _, s := range neighbours {
-		if s.Founder == s.ID && s.ID < d.data.id {
+		if s.Founder == s.ID && s.ID < f.d.data.ID {
 			return fmt.Errorf("%w: the neighbour %s is to begin the cluster", errNotLeader, s.addr)
 		}
 	}
-	d.log.Info("no cluster with this key answers on this network; if there is one elsewhere, restart with -c gossip:ADDRESS of one of its machines")
-	return d.found()
+	f.d.log.Info("no cluster with this key answers on this network; if there is one elsewhere, restart with -c gossip:ADDRESS of one of its machines")
+	return f.found()
 }
 
 // askNeighbours returns the status of the nodes whose cluster this one may choose, as far
 // as they answer. These are its callers, and its seeds or else the senders of beacons.
-func (d *Driver) askNeighbours(ctx context.Context) []nodeStatus {
-	d.mu.Lock()
-	addrs := slices.Clone(d.cfg.Seeds)
+func (f *founding) askNeighbours(ctx context.Context) []nodeStatus {
+	f.mu.Lock()
+	addrs := slices.Clone(f.d.cfg.Seeds)
 	if len(addrs) == 0 {
-		addrs = slices.Clone(d.neighbours)
+		addrs = slices.Clone(f.neighbours)
 	}
-	for _, c := range d.callers {
-		addrs = append(addrs, c.addr)
+	for _, c := range f.callers {
+		addrs = append(addrs, c.Addr)
 	}
-	d.mu.Unlock()
+	f.mu.Unlock()
 	slices.Sort(addrs)
 	var answers []nodeStatus
-	for _, s := range d.askEach(ctx, slices.Compact(addrs)) {
-		if s.err == nil && s.status.ID != d.data.id {
+	for _, s := range f.d.askEach(ctx, slices.Compact(addrs)) {
+		if s.err == nil && s.status.ID != f.d.data.ID {
 			answers = append(answers, s.status)
 		}
 	}
@@ -74,10 +76,10 @@ func (d *Driver) askNeighbours(ctx context.Context) []nodeStatus {
 func bestCluster(nodes []nodeStatus) (best nodeStatus, err error) {
 	for _, s := range nodes {
 		switch {
-		case !s.cluster.known():
-		case !best.cluster.known() || best.Tentative && s.outranks(best.cluster):
+		case !s.cluster.Known():
+		case !best.cluster.Known() || best.Tentative && s.outranks(best.cluster):
 			best = s
-		case !s.Tentative && s.cluster.uuid != best.cluster.uuid:
+		case !s.Tentative && s.cluster.UUID != best.cluster.UUID:
 			return nodeStatus{}, fmt.Errorf("%w, at %s and at %s: choose one with -c gossip:ADDRESS", errSeveral, best.addr, s.addr)
 		}
 	}
@@ -85,22 +87,22 @@ func bestCluster(nodes []nodeStatus) (best nodeStatus, err error) {
 }
 
 // outranks reports whether the node's cluster ranks above a tentative one.
-func (s nodeStatus) outranks(tentative clusterID) bool {
-	return s.cluster.known() && (!s.Tentative || bytes.Compare(s.cluster.uuid[:], tentative.uuid[:]) < 0)
+func (s nodeStatus) outranks(tentative fsm.ClusterID) bool {
+	return s.cluster.Known() && (!s.Tentative || bytes.Compare(s.cluster.UUID[:], tentative.UUID[:]) < 0)
 }
 
-// guardFounding gives up this node's cluster if its founding turns out to be a mistake. It
+// guard gives up this node's cluster if its founding turns out to be a mistake. It
 // returns once the cluster is no longer tentative.
-func (d *Driver) guardFounding(ctx context.Context) {
+func (f *founding) guard(ctx context.Context) {
 	tick := time.NewTicker(rejoinEvery)
 	defer tick.Stop()
-	for !d.clusterID().known() || d.isTentative() {
-		giveWay := d.moveUp
-		if d.cfg.Keys.Open() {
-			giveWay = d.yieldToCaller
+	for !f.d.clusterID().Known() || f.isTentative() {
+		giveWay := f.moveUp
+		if f.d.cfg.Keys.Open() {
+			giveWay = f.yieldToCaller
 		}
 		if err := giveWay(ctx); err != nil {
-			d.fail(err)
+			f.d.fail(err)
 			return
 		}
 		select {
@@ -109,42 +111,42 @@ func (d *Driver) guardFounding(ctx context.Context) {
 			return
 		}
 	}
-	d.settled.Store(true)
+	f.settled.Store(true)
 }
 
 // moveUp has the next start join a cluster that outranks this node's, and returns the reason
 // to restart. It returns nil if there is none, or if a node of this cluster is not tentative.
-func (d *Driver) moveUp(ctx context.Context) error {
-	own := d.clusterID()
-	if !own.known() {
+func (f *founding) moveUp(ctx context.Context) error {
+	own := f.d.clusterID()
+	if !own.Known() {
 		return nil
 	}
-	best, err := bestCluster(d.askNeighbours(ctx))
+	best, err := bestCluster(f.askNeighbours(ctx))
 	if err != nil {
-		d.strangers.Log(d.log, "this node stays in its empty cluster", "err", err)
+		f.strangers.Log(f.d.log, "this node stays in its empty cluster", "err", err)
 		return nil
 	}
-	if best.cluster.uuid == own.uuid || !best.outranks(own) ||
-		slices.ContainsFunc(d.probeAll(ctx), func(s nodeStatus) bool { return !s.Tentative }) {
+	if best.cluster.UUID == own.UUID || !best.outranks(own) ||
+		slices.ContainsFunc(f.d.probeAll(ctx), func(s nodeStatus) bool { return !s.Tentative }) {
 		return nil
 	}
-	if !slices.Contains(d.cfg.Seeds, best.addr) {
-		d.book.note(best.ID, best.addr)
+	if !slices.Contains(f.d.cfg.Seeds, best.addr) {
+		f.d.book.note(best.ID, best.addr)
 	}
 	reason := fmt.Sprintf("its cluster %v is empty, and cluster %v at %s has the same key", own, best.cluster, best.addr)
-	return cmp.Or(d.data.rejoin(best.cluster), rejoining(reason))
+	return cmp.Or(f.d.data.Rejoin(best.cluster), rejoining(reason))
 }
 
 // yieldToCaller is moveUp for an open cluster, where a call proves nothing. A founder that
 // is alone gives its cluster up, but does not follow the caller.
-func (d *Driver) yieldToCaller(ctx context.Context) error {
-	founded, err := d.data.hasFounded(d.clusterID())
-	if err != nil || !founded || len(d.members()) != 1 || !d.isTentative() {
+func (f *founding) yieldToCaller(ctx context.Context) error {
+	founded, err := f.d.data.HasFounded(f.d.clusterID())
+	if err != nil || !founded || len(f.d.applier.members()) != 1 || !f.isTentative() {
 		return nil
 	}
-	c, err := d.calledBy(ctx)
+	c, err := f.calledBy(ctx)
 	if err == nil {
 		return nil
 	}
-	return cmp.Or(d.data.setCaller(c), d.data.rejoin(clusterID{}), rejoining(err.Error()))
+	return cmp.Or(f.d.data.SetCaller(c), f.d.data.Rejoin(fsm.ClusterID{}), rejoining(err.Error()))
 }

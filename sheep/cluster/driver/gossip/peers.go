@@ -16,27 +16,27 @@ import (
 var _ cluster.Reporter = (*Driver)(nil)
 
 // peers returns the state of all nodes. Only the leader serves it.
-func (d *Driver) peers(ctx context.Context) ([]cluster.Peer, error) {
-	l, err := d.leading()
+func (ld *leader) peers(ctx context.Context) ([]cluster.Peer, error) {
+	l, err := ld.leading()
 	if err != nil {
 		return nil, err
 	}
-	if err := d.verifyLeader(ctx, l); err != nil {
+	if err := ld.verify(ctx, l); err != nil {
 		return nil, err
 	}
-	servers, members, now := d.servers(), d.members(), d.cfg.Clock()
+	servers, members, now := ld.d.servers(), ld.d.applier.members(), ld.d.cfg.Clock()
 	var ids []string
 	for _, s := range servers {
 		ids = append(ids, string(s.ID))
 	}
-	missing := d.discovery.missing(ids)
+	missing := ld.d.discovery.missing(ids)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var peers []cluster.Peer
 	for _, s := range servers {
 		p := cluster.Peer{
-			ID: string(s.ID), Addr: cmp.Or(d.addressOf(string(s.ID)), string(s.Address)),
-			Voter: s.Suffrage == raft.Voter, Leader: string(s.ID) == d.data.id,
+			ID: string(s.ID), Addr: cmp.Or(ld.d.addressOf(string(s.ID)), string(s.Address)),
+			Voter: s.Suffrage == raft.Voter, Leader: string(s.ID) == ld.d.data.ID,
 			Suspect: missing[string(s.ID)],
 		}
 		for _, m := range members {
@@ -47,7 +47,7 @@ func (d *Driver) peers(ctx context.Context) ([]cluster.Peer, error) {
 			if last, ok := l.lastContact[m.Incarnation]; ok {
 				p.Silent = max(0, time.Duration(now-last))
 			}
-			p.Suspect = p.Suspect || p.Silent > 3*d.cfg.Heartbeat
+			p.Suspect = p.Suspect || p.Silent > 3*ld.d.cfg.Heartbeat
 		}
 		peers = append(peers, p)
 	}
@@ -64,7 +64,7 @@ func (d *Driver) Peers(ctx context.Context) ([]cluster.Peer, error) {
 	once, cancel := context.WithTimeout(ctx, d.attempt()/2)
 	defer cancel()
 	err := d.askLeader(once, pathPeers, struct{}{}, &peers, func() (err error) {
-		peers, err = d.peers(once)
+		peers, err = d.leads.peers(once)
 		return err
 	})
 	if err != nil {
@@ -80,10 +80,10 @@ func (d *Driver) peersWithoutLeader(ctx context.Context) []cluster.Peer {
 	all := d.probeAll(ctx)
 	answered := map[string]string{}
 	for _, s := range all {
-		answered[s.ID] = cmp.Or(s.addr, d.mux.advertise.String())
+		answered[s.ID] = cmp.Or(s.addr, d.mux.Advertise.String())
 	}
 	voters := quorumOf(all).newest.Voters
-	members := d.members()
+	members := d.applier.members()
 	var peers []cluster.Peer
 	add := func(id, addr string) {
 		_, there := answered[id]

@@ -1,7 +1,6 @@
 package gossip
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -11,32 +10,39 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/cluster/driver/gossip/internal/disk"
+	"sheepdog/sheep/cluster/driver/gossip/internal/port"
 )
 
 // open opens the directory and the port, and starts Raft and gossip.
 func (d *Driver) open(ctx context.Context, wg *sync.WaitGroup, m cluster.Machine) error {
 	var err error
-	if d.data, err = openDataDir(d.cfg); err != nil {
+	if d.data, err = disk.Open(d.cfg.OpenStorage, d.cfg.Clock, d.cfg.InUse); err != nil {
 		return err
 	}
-	id, err := d.data.clusterID()
+	id, err := d.data.ClusterID()
 	if err != nil {
 		return fmt.Errorf("open the cluster's log: %w", err)
 	}
-	callers, err := d.data.caller()
-	if err = cmp.Or(err, d.noteParting()); err != nil {
+	callers, err := d.data.Caller()
+	if err == nil && d.self.Witness != nil {
+		err = d.data.NoteParting(d.self.Witness.LastRun())
+	}
+	if err != nil {
 		return fmt.Errorf("open the cluster's log: %w", err)
 	}
 	d.mu.Lock()
-	d.cluster, d.callers = id, callers
+	d.cluster = id
 	d.mu.Unlock()
+	for _, c := range callers {
+		d.founding.called(c)
+	}
 	if d.book, err = newAddressBook(d); err != nil {
 		return err
 	}
-	d.discovery, d.deaths = newDiscovery(d), &deaths{d: d, heard: map[sheep.Incarnation]int64{}}
-	if d.mux, err = listen(d.cfg, d.clusterID); err != nil {
+	d.discovery = newDiscovery(d)
+	if d.mux, err = port.Listen(port.Config{Network: d.cfg.Network, Bind: d.cfg.Bind, Advertise: d.cfg.Advertise, Keys: d.cfg.Keys, Log: d.log}, d.clusterID); err != nil {
 		return err
 	}
 	d.client = d.newClient()
@@ -55,7 +61,7 @@ func (d *Driver) open(ctx context.Context, wg *sync.WaitGroup, m cluster.Machine
 	d.running = true
 	d.mu.Unlock()
 	server := d.newServer()
-	wg.Go(func() { _ = server.Serve(d.mux.control) }) // until the port is closed
+	wg.Go(func() { _ = server.Serve(d.mux.ControlStreams()) }) // until the port is closed
 	context.AfterFunc(ctx, func() { server.Close() })
 	return nil
 }
@@ -64,14 +70,14 @@ func (d *Driver) open(ctx context.Context, wg *sync.WaitGroup, m cluster.Machine
 // the cluster or timeline that this node has to begin.
 func (d *Driver) startRaft(ctx context.Context, libLog *libraryLog, m cluster.Machine) error {
 	conf := d.raftConfig(libLog)
-	files, err := d.data.storage.Snapshots()
+	files, err := d.data.Storage.Snapshots()
 	if err != nil {
 		return fmt.Errorf("open the cluster's snapshots: %w", err)
 	}
-	d.snapshots = snapshotStore{files, d.cfg.MakeRoom}
+	d.snapshots = disk.WithRoom(files, d.cfg.MakeRoom)
 	d.trans = &guardedTransport{
 		NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-			Stream:  raftStreams{d.mux.raft, d.book.isAt},
+			Stream:  d.mux.RaftStreams(d.book.isAt),
 			MaxPool: 3,
 			Timeout: max(2*d.cfg.ElectionTimeout, 2*time.Second),
 			Logger:  conf.Logger,
@@ -79,7 +85,7 @@ func (d *Driver) startRaft(ctx context.Context, libLog *libraryLog, m cluster.Ma
 		data:      d.data,
 		addressOf: d.addressOf,
 		mayLead:   d.mayLead,
-		committed: d.lastCommand,
+		committed: d.applier.lastCommand,
 		follower:  d.follower,
 		election:  d.cfg.ElectionTimeout,
 		stopped:   d.stopped,
@@ -92,7 +98,7 @@ func (d *Driver) startRaft(ctx context.Context, libLog *libraryLog, m cluster.Ma
 	if err != nil {
 		return err
 	}
-	if d.raft, err = raft.NewRaft(conf, fsm{d}, cache, d.data, d.snapshots, d.trans); err != nil {
+	if d.raft, err = raft.NewRaft(conf, &d.applier, cache, d.data, d.snapshots, d.trans); err != nil {
 		return fmt.Errorf("start raft: %w", err)
 	}
 	return nil
@@ -100,7 +106,7 @@ func (d *Driver) startRaft(ctx context.Context, libLog *libraryLog, m cluster.Ma
 
 func (d *Driver) raftConfig(libLog *libraryLog) *raft.Config {
 	conf := raft.DefaultConfig()
-	conf.LocalID = raft.ServerID(d.data.id)
+	conf.LocalID = raft.ServerID(d.data.ID)
 	conf.HeartbeatTimeout, conf.ElectionTimeout = d.cfg.ElectionTimeout, d.cfg.ElectionTimeout
 	conf.LeaderLeaseTimeout = d.cfg.LeaderLease
 	conf.CommitTimeout = d.cfg.Heartbeat // between empty requests to each follower; see commitNotifier
@@ -108,21 +114,21 @@ func (d *Driver) raftConfig(libLog *libraryLog) *raft.Config {
 	conf.SnapshotInterval = 30 * time.Second
 	conf.ShutdownOnRemove = false // it would keep this node from coming back
 	conf.NoLegacyTelemetry = true
-	conf.NotifyCh = d.leaderCh
+	conf.NotifyCh = d.leads.elected
 	conf.Logger = libLog.hclog()
 	return conf
 }
 
 // prepareLog begins a requested timeline, or finishes an interrupted founding.
 func (d *Driver) prepareLog(ctx context.Context, conf *raft.Config, m cluster.Machine) error {
-	next, recent, err := d.data.recovery()
+	next, recent, err := d.data.Recovery()
 	switch {
-	case err != nil || !next.known():
-	case next != d.clusterID() && (!recent || d.isOvertaken(ctx)):
+	case err != nil || !next.Known():
+	case next != d.clusterID() && (!recent || d.timelines.isOvertaken(ctx)):
 		d.log.Warn("this node ended before it began to recover without a majority, and does not do so now: force that again if it is still needed", "cluster", next)
-		err = d.data.endRecovery()
+		err = d.data.EndRecovery()
 	default:
-		err = d.recover(next, conf, m)
+		err = d.timelines.recover(next, conf, m)
 	}
 	if err != nil {
 		return fmt.Errorf("recover without a majority: %w", err)
@@ -131,7 +137,7 @@ func (d *Driver) prepareLog(ctx context.Context, conf *raft.Config, m cluster.Ma
 	if err != nil {
 		return fmt.Errorf("open the cluster's log: %w", err)
 	}
-	founded, err := d.data.hasFounded(d.clusterID())
+	founded, err := d.data.HasFounded(d.clusterID())
 	if err == nil && founded && !old { // it crashed while it began the cluster
 		err = raft.BootstrapCluster(conf, d.data, d.data, d.snapshots, d.trans, d.alone())
 	}
@@ -143,16 +149,42 @@ func (d *Driver) prepareLog(ctx context.Context, conf *raft.Config, m cluster.Ma
 
 // alone is the configuration of a cluster in which only this node votes.
 func (d *Driver) alone() raft.Configuration {
-	return raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(d.data.id), Address: raft.ServerAddress(d.mux.advertise.String())}}}
+	return raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(d.data.ID), Address: raft.ServerAddress(d.mux.Advertise.String())}}}
 }
 
 func (d *Driver) newClient() *http.Client {
 	return &http.Client{Transport: &http.Transport{
 		DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
-			return d.mux.dial(ctx, streamControl, addr)
+			return d.mux.DialControl(ctx, addr)
 		},
 		MaxIdleConnsPerHost: 2 + maxQuestions,
 		IdleConnTimeout:     30 * time.Second,
 		DisableCompression:  true,
 	}}
+}
+
+// close releases whatever open has created, even if open failed halfway.
+func (d *Driver) close() {
+	if d.discovery != nil {
+		d.discovery.close()
+	}
+	if d.raft != nil {
+		if err := d.raft.Shutdown().Error(); err != nil {
+			d.log.Warn("stop raft", "err", err)
+		}
+	}
+	if d.trans != nil {
+		d.trans.Close()
+	}
+	if d.client != nil {
+		d.client.CloseIdleConnections()
+	}
+	if d.mux != nil {
+		d.mux.Close()
+	}
+	if d.data != nil {
+		if err := d.data.Close(); err != nil {
+			d.log.Warn("close the cluster's log", "err", err)
+		}
+	}
 }

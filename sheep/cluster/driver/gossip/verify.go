@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A verifier batches concurrent calls of verifyLeader. A call never joins a round that
+// A verifier batches concurrent calls of verify. A call never joins a round that
 // began before it, because those answers could be too old.
 type verifier struct {
 	mu      sync.Mutex
@@ -27,19 +27,19 @@ type round struct {
 	err  error
 }
 
-// verifyLeader returns nil if a majority of the voters confirms, after the call, that it
+// verify returns nil if a majority of the voters confirms, after the call, that it
 // knows no newer term. Then no newer leader was elected before the call.
 //
 // The majority that elects a newer leader shares a voter with the majority asked here, and
 // that voter keeps the newer term. This holds across configurations, because the two
 // differ by at most one server: a further change needs the newer leader first.
-func (d *Driver) verifyLeader(ctx context.Context, l *leadership) error {
+func (ld *leader) verify(ctx context.Context, l *leadership) error {
 	v := &l.verifier
 	v.mu.Lock()
 	if v.next == nil {
 		v.next = &round{done: make(chan struct{})}
 		if v.current == nil {
-			d.startRound(l)
+			ld.startRound(l)
 		}
 	}
 	mine := v.next
@@ -63,19 +63,19 @@ func (r *round) wait(ctx context.Context) error {
 // many members there are.
 const leaseRounds = 4
 
-// verifyForLease is verifyLeader for callers that can wait. They share one call of
-// verifyLeader, which begins after the last of them has come. So its guarantee holds for each.
-func (d *Driver) verifyForLease(ctx context.Context, l *leadership) error {
+// verifyForLease is verify for callers that can wait. They share one call of
+// verify, which begins after the last of them has come. So its guarantee holds for each.
+func (ld *leader) verifyForLease(ctx context.Context, l *leadership) error {
 	v := &l.verifier
 	v.mu.Lock()
 	if v.renewals == nil {
 		batch := &round{done: make(chan struct{})}
 		v.renewals = batch
-		time.AfterFunc(d.cfg.Heartbeat/leaseRounds-time.Since(v.renewed), func() {
+		time.AfterFunc(ld.d.cfg.Heartbeat/leaseRounds-time.Since(v.renewed), func() {
 			v.mu.Lock()
 			v.renewals, v.renewed = nil, time.Now()
 			v.mu.Unlock()
-			batch.err = d.verifyLeader(context.Background(), l) // each round has a timeout
+			batch.err = ld.verify(context.Background(), l) // each round has a timeout
 			close(batch.done)
 		})
 	}
@@ -86,30 +86,30 @@ func (d *Driver) verifyForLease(ctx context.Context, l *leadership) error {
 
 // startRound makes the next round the current one; the caller holds the
 // verifier's lock.
-func (d *Driver) startRound(l *leadership) {
+func (ld *leader) startRound(l *leadership) {
 	v := &l.verifier
 	batch := v.next
 	v.current, v.next = batch, nil
 	go func() {
-		batch.err = d.askVoters(l)
+		batch.err = ld.askVoters(l)
 		close(batch.done)
 		v.mu.Lock()
 		defer v.mu.Unlock()
 		v.current = nil
 		if v.next != nil {
-			d.startRound(l)
+			ld.startRound(l)
 		}
 	}()
 }
 
 // askVoters asks the voters once. It does not wait for more answers than it needs.
-func (d *Driver) askVoters(l *leadership) error {
-	undecided, cancel := context.WithTimeout(context.Background(), d.cfg.Lease/2)
+func (ld *leader) askVoters(l *leadership) error {
+	undecided, cancel := context.WithTimeout(context.Background(), ld.d.cfg.Lease/2)
 	defer cancel()
-	voters := d.voters()
+	voters := ld.d.voters()
 	answers := make(chan bool, len(voters))
 	for _, s := range voters {
-		go func() { answers <- d.askVoter(undecided, l, s) == nil }()
+		go func() { answers <- ld.askVoter(undecided, l, s) == nil }()
 	}
 	yes := 0
 	for i := range voters {
@@ -132,9 +132,9 @@ const maxQuestions = 2
 // askVoter asks one voter, unless the round ends before it may. A question that was sent
 // outlives its round: a cancelled request closes its stream, and the next one would need a
 // handshake of TLS.
-func (d *Driver) askVoter(undecided context.Context, l *leadership, s raft.Server) error {
-	if string(s.ID) == d.data.id {
-		return d.checkTerm(l.term)
+func (ld *leader) askVoter(undecided context.Context, l *leadership, s raft.Server) error {
+	if string(s.ID) == ld.d.data.ID {
+		return ld.d.checkTerm(l.term)
 	}
 	open := l.verifier.questionsTo(s.ID)
 	select {
@@ -146,11 +146,11 @@ func (d *Driver) askVoter(undecided context.Context, l *leadership, s raft.Serve
 	deadline, _ := undecided.Deadline()
 	ctx, cancel := context.WithDeadline(context.Background(), deadline)
 	defer cancel()
-	addr := d.addressOf(string(s.ID))
+	addr := ld.d.addressOf(string(s.ID))
 	if addr == "" {
 		addr = string(s.Address)
 	}
-	return d.post(ctx, addr, pathTerm, termRequest{ID: string(s.ID), Term: l.term}, nil)
+	return ld.d.post(ctx, addr, pathTerm, termRequest{ID: string(s.ID), Term: l.term}, nil)
 }
 
 func (v *verifier) questionsTo(id raft.ServerID) chan struct{} {

@@ -1,4 +1,4 @@
-package gossip
+package disk
 
 import (
 	"cmp"
@@ -29,8 +29,8 @@ type directory struct {
 	log hclog.Logger
 }
 
-// openDirectory opens dir, and makes it first if it does not exist.
-func openDirectory(dir string, room func() bool, log hclog.Logger) (Storage, error) {
+// OpenDirectory opens dir, and makes it first if it does not exist.
+func OpenDirectory(dir string, room func() bool, log hclog.Logger) (Storage, error) {
 	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, os.ErrExist) {
 		return nil, err
 	}

@@ -1,18 +1,24 @@
-package gossip
+package disk
 
 import (
 	"bytes"
 	"errors"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"sheepdog/sheep/cluster/driver/gossip/internal/fsm"
+	"sheepdog/tests/lib/powerfs"
 )
 
 func TestLogStore(t *testing.T) {
-	cfg := Config{Dir: t.TempDir()}.withDefaults()
-	s, err := openDataDir(cfg)
+	dir := t.TempDir()
+	s, err := openAt(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -38,13 +44,13 @@ func TestLogStore(t *testing.T) {
 	if err := s.SetUint64([]byte("term"), 1<<40); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.close(); err != nil {
+	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if s, err = openDataDir(cfg); err != nil {
+	if s, err = openAt(dir); err != nil {
 		t.Fatal(err)
 	}
-	defer s.close()
+	defer s.Close()
 	first, _ := s.FirstIndex()
 	last, _ := s.LastIndex()
 	if first != 701 || last != 950 {
@@ -66,7 +72,7 @@ func TestLogStore(t *testing.T) {
 	if n, err := s.GetUint64([]byte("term")); n != 1<<40 || err != nil {
 		t.Errorf("term %d (%v)", n, err)
 	}
-	if _, err := openDataDir(cfg); err == nil || !strings.Contains(err.Error(), "another process") {
+	if _, err := openAt(dir); err == nil || !strings.Contains(err.Error(), "another process") {
 		t.Errorf("a second one opens: %v", err)
 	}
 	if err := errors.Join(s.SetUint64([]byte("a"), 1), s.SetUint64([]byte("z"), 1), s.wipe()); err != nil {
@@ -97,43 +103,81 @@ func TestRottenLogEntryIsRefused(t *testing.T) {
 // TestAClusterThatWasBeingBegunIsNotForgotten ends a node when it has noted that it begins a
 // cluster, and not yet that it belongs to it. Another one may have heard of that cluster.
 func TestAClusterThatWasBeingBegunIsNotForgotten(t *testing.T) {
-	cfg, want := Config{Dir: t.TempDir()}.withDefaults(), clusterID{uuid: [16]byte{1}}
-	h, err := openDataDir(cfg)
+	dir, want := t.TempDir(), fsm.ClusterID{UUID: [16]byte{1}}
+	h, err := openAt(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(h.put(selfBucket, foundedKey, want.append(nil)), h.close()); err != nil {
+	if err := errors.Join(h.put(selfBucket, foundedKey, want.Append(nil)), h.Close()); err != nil {
 		t.Fatal(err)
 	}
-	if h, err = openDataDir(cfg); err != nil {
+	if h, err = openAt(dir); err != nil {
 		t.Fatal(err)
 	}
-	defer h.close()
-	if got, err := h.clusterID(); got != want || err != nil {
+	defer h.Close()
+	if got, err := h.ClusterID(); got != want || err != nil {
 		t.Errorf("the node belongs to %v (%v), want %v", got, err, want)
 	}
 }
 
 func TestARecoveryIsBegunSoonOrNotAtAll(t *testing.T) {
-	h, err := openDataDir(Config{Dir: t.TempDir()}.withDefaults())
+	h, err := openAt(t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer h.close()
-	want := clusterID{uuid: [16]byte{1}, forced: 1}
-	if err := h.askRecovery(want); err != nil {
+	defer h.Close()
+	want := fsm.ClusterID{UUID: [16]byte{1}, Forced: 1}
+	if err := h.AskRecovery(want); err != nil {
 		t.Fatal(err)
 	}
-	if id, recent, err := h.recovery(); id != want || !recent || err != nil {
+	if id, recent, err := h.Recovery(); id != want || !recent || err != nil {
 		t.Errorf("after the request: %v, recent %t (%v)", id, recent, err)
 	}
 	for name, ago := range map[string]time.Duration{"an hour later": time.Hour, "after a start of the machine": -time.Hour} {
-		at := be.AppendUint64(want.append(nil), uint64(h.clock()-int64(ago)))
+		at := be.AppendUint64(want.Append(nil), uint64(h.clock()-int64(ago)))
 		if err := h.put(selfBucket, recoverKey, at); err != nil {
 			t.Fatal(err)
 		}
-		if id, recent, err := h.recovery(); id != want || recent || err != nil {
+		if id, recent, err := h.Recovery(); id != want || recent || err != nil {
 			t.Errorf("%s: %v, recent %t (%v)", name, id, recent, err)
+		}
+	}
+}
+
+func openAt(dir string) (*Dir, error) {
+	open := func() (Storage, error) {
+		return OpenDirectory(dir, func() bool { return false }, hclog.NewNullLogger())
+	}
+	return Open(open, func() int64 { return time.Now().UnixNano() }, func() bool { return true })
+}
+
+// TestSnapshotsThatWereGivenUpStayAside takes the power right after a node has put those
+// of another timeline in their place.
+func TestSnapshotsThatWereGivenUpStayAside(t *testing.T) {
+	disk := powerfs.ForTest(t)
+	h := &directory{dir: filepath.Join(disk.Dir(), "gossip")}
+	old := filepath.Join(h.dir, asidePrefix+"1")
+	mkdir := func(path string) {
+		t.Helper()
+		if err := os.MkdirAll(path, 0o700); err != nil {
+			t.Fatal(err)
+		}
+		for ; path != disk.Dir(); path = filepath.Dir(path) {
+			if err := syncDir(filepath.Dir(path)); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	mkdir(filepath.Join(h.dir, snapshotsDir, "given-up"))
+	mkdir(filepath.Join(h.dir, fetchedDir, snapshotsDir, "fetched"))
+	mkdir(filepath.Join(old, "raft.db")) // the database was copied before
+	if err := h.SetAside("1"); err != nil {
+		t.Fatal(err)
+	}
+	disk.Cut(0)
+	for _, path := range []string{filepath.Join(h.dir, snapshotsDir, "fetched"), filepath.Join(old, snapshotsDir, "given-up")} {
+		if _, err := os.Stat(path); err != nil {
+			t.Error(err)
 		}
 	}
 }

@@ -1,4 +1,4 @@
-package gossip
+package port
 
 import (
 	"context"
@@ -19,12 +19,12 @@ type Network interface {
 	IsLocal(ctx context.Context, host string, own netip.Addr) bool
 }
 
-// systemNetwork is TCP and UDP of the operating system.
-type systemNetwork struct{}
+// System is TCP and UDP of the operating system.
+type System struct{}
 
 // Listen implements Network. It retries if the system has chosen a TCP port whose UDP port
 // is in use.
-func (systemNetwork) Listen(at netip.AddrPort) (net.Listener, net.PacketConn, error) {
+func (System) Listen(at netip.AddrPort) (net.Listener, net.PacketConn, error) {
 	host := ""
 	if at.Addr().IsValid() {
 		host = at.Addr().String()
@@ -48,13 +48,13 @@ func (systemNetwork) Listen(at netip.AddrPort) (net.Listener, net.PacketConn, er
 }
 
 // Dial implements Network.
-func (systemNetwork) Dial(ctx context.Context, addr string) (net.Conn, error) {
+func (System) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	var d net.Dialer
 	return d.DialContext(ctx, "tcp", addr)
 }
 
 // IsLocal implements Network.
-func (systemNetwork) IsLocal(ctx context.Context, host string, own netip.Addr) bool {
+func (System) IsLocal(ctx context.Context, host string, own netip.Addr) bool {
 	addrs, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 	if err != nil {
 		return false

@@ -1,4 +1,4 @@
-package gossip
+package port
 
 import (
 	"context"
@@ -11,7 +11,23 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// raftStreams is the port as Raft sees it.
+// ControlStreams returns the streams of control requests.
+func (m *Port) ControlStreams() net.Listener { return m.control }
+
+// DialControl opens a stream for control requests.
+func (m *Port) DialControl(ctx context.Context, addr string) (net.Conn, error) {
+	return m.dial(ctx, streamControl, addr)
+}
+
+// RaftStreams returns the port for Raft. isAt returns nil if a node answers at an address.
+func (m *Port) RaftStreams(isAt func(ctx context.Context, id, addr string) error) raft.StreamLayer {
+	return raftStreams{m.raft, isAt}
+}
+
+// GossipTransport returns the port for memberlist.
+func (m *Port) GossipTransport() memberlist.Transport { return gossipTransport{m} }
+
+// RaftStreams is the port as Raft sees it.
 type raftStreams struct {
 	*listener
 	isAt func(ctx context.Context, id, addr string) error // returns nil if the node answers there
@@ -31,14 +47,14 @@ func (s raftStreams) Dial(to raft.ServerAddress, timeout time.Duration) (net.Con
 	return s.mux.dial(ctx, streamRaft, addr)
 }
 
-// gossipTransport is the port as memberlist sees it.
-type gossipTransport struct{ *mux }
+// GossipTransport is the port as memberlist sees it.
+type gossipTransport struct{ *Port }
 
 var _ memberlist.Transport = gossipTransport{}
 
 // FinalAdvertiseAddr implements memberlist.Transport.
 func (t gossipTransport) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
-	return t.advertise.Addr().AsSlice(), int(t.advertise.Port()), nil
+	return t.Advertise.Addr().AsSlice(), int(t.Advertise.Port()), nil
 }
 
 // WriteTo implements memberlist.Transport.

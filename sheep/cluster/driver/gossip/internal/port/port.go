@@ -1,6 +1,13 @@
-package gossip
+// Package port is the one TCP and UDP port of the gossip driver.
+//
+// A preamble says whether a stream is for Raft, for control requests or for gossip. With a cluster
+// key, every stream is TLS and every datagram is sealed.
+//
+// The port bounds the streams of each host, and passes a stream to Raft only within its timeline.
+package port
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"errors"
@@ -8,6 +15,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"net/http"
 	"net/netip"
 	"sync"
 	"time"
@@ -15,6 +23,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/cluster/driver/gossip/internal/fsm"
 	"sheepdog/sheep/rpc/auth"
 )
 
@@ -31,19 +40,19 @@ const (
 //	     0     6  "SHEEP" and the version of the streams, 1
 //	     6     1  what the stream is for
 //	     7    24  cluster ID of the node that opens it; Raft's streams stay within a timeline
-const preambleSize = 7 + clusterIDSize
+const preambleSize = 7 + fsm.ClusterIDSize
 
 var preambleMagic = []byte("SHEEP\x01")
 
 // preambleTimeout bounds the TLS handshake and the preamble of a stream.
 const preambleTimeout = 5 * time.Second
 
-// A mux is the one TCP and UDP port of the cluster's traffic.
-type mux struct {
+// A Port is the one TCP and UDP port of the cluster's traffic.
+type Port struct {
 	network   Network
 	keys      *auth.Keyring
-	advertise netip.AddrPort   // with the port that is listened on
-	clusterID func() clusterID // this node's
+	Advertise netip.AddrPort       // with the port that is listened on
+	clusterID func() fsm.ClusterID // this node's
 	log       *slog.Logger
 
 	tcp net.Listener
@@ -52,7 +61,7 @@ type mux struct {
 	raft, control *listener
 	gossip        chan net.Conn
 	packets       chan *memberlist.Packet
-	notices       chan sheep.Incarnation // of processes that have exited
+	Notices       chan sheep.Incarnation // of processes that have exited
 	closed        chan struct{}
 	lobby         auth.Lobby // of the streams without their preambles
 	refusals      auth.RefusalLog
@@ -63,13 +72,21 @@ type mux struct {
 	streams map[string]int // guarded by mu; open ones by host
 }
 
-// listen opens the port.
-func listen(cfg Config, clusterID func() clusterID) (*mux, error) {
-	m := &mux{
+// Config has the fields of gossip.Config that concern the port.
+type Config struct {
+	Network         Network
+	Bind, Advertise netip.AddrPort
+	Keys            *auth.Keyring
+	Log             *slog.Logger
+}
+
+// Listen opens the port. ClusterID returns this node's.
+func Listen(cfg Config, clusterID func() fsm.ClusterID) (*Port, error) {
+	m := &Port{
 		network: cfg.Network, keys: cfg.Keys, clusterID: clusterID, log: cfg.Log,
 		gossip:  make(chan net.Conn),
 		packets: make(chan *memberlist.Packet, 64),
-		notices: make(chan sheep.Incarnation, 64),
+		Notices: make(chan sheep.Incarnation, 64),
 		closed:  make(chan struct{}),
 		streams: map[string]int{},
 	}
@@ -77,10 +94,10 @@ func listen(cfg Config, clusterID func() clusterID) (*mux, error) {
 	if m.tcp, m.udp, err = cfg.Network.Listen(cfg.Bind); err != nil {
 		return nil, fmt.Errorf("listen for the cluster's traffic: %w", err)
 	}
-	m.advertise = cfg.Advertise
+	m.Advertise = cfg.Advertise
 	number := uint16(m.tcp.Addr().(*net.TCPAddr).Port)
-	if m.advertise.Port() == 0 {
-		m.advertise = netip.AddrPortFrom(m.advertise.Addr(), number)
+	if m.Advertise.Port() == 0 {
+		m.Advertise = netip.AddrPortFrom(m.Advertise.Addr(), number)
 	}
 	m.raft, m.control = newListener(m), newListener(m)
 	m.wg.Go(m.accept)
@@ -88,9 +105,9 @@ func listen(cfg Config, clusterID func() clusterID) (*mux, error) {
 	return m, nil
 }
 
-// close closes the port and waits for its goroutines. Accepted streams stay open; their
+// Close closes the port and waits for its goroutines. Accepted streams stay open; their
 // users close them.
-func (m *mux) close() {
+func (m *Port) Close() {
 	m.once.Do(func() {
 		close(m.closed)
 		m.tcp.Close()
@@ -100,7 +117,7 @@ func (m *mux) close() {
 }
 
 // accept takes streams until the port is closed.
-func (m *mux) accept() {
+func (m *Port) accept() {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	for {
@@ -122,7 +139,7 @@ func (m *mux) accept() {
 	}
 }
 
-func (m *mux) pause(d time.Duration) bool {
+func (m *Port) pause(d time.Duration) bool {
 	select {
 	case <-time.After(d):
 		return true
@@ -132,7 +149,7 @@ func (m *mux) pause(d time.Duration) bool {
 }
 
 // serveConn passes a stream to Raft, the control server or gossip, as its preamble says.
-func (m *mux) serveConn(ctx context.Context, raw net.Conn) {
+func (m *Port) serveConn(ctx context.Context, raw net.Conn) {
 	ctx, cancel := context.WithTimeout(ctx, preambleTimeout)
 	defer cancel()
 	stop := context.AfterFunc(ctx, func() { raw.Close() })
@@ -161,7 +178,7 @@ func (m *mux) serveConn(ctx context.Context, raw net.Conn) {
 }
 
 // admit secures a stream and reads its preamble. It closes the stream after an error.
-func (m *mux) admit(raw net.Conn) (net.Conn, byte, error) {
+func (m *Port) admit(raw net.Conn) (net.Conn, byte, error) {
 	defer m.lobby.Enter(raw)()
 	conn, err := m.keys.AcceptStream(raw)
 	if errors.Is(err, auth.ErrPlain) {
@@ -180,7 +197,7 @@ func (m *mux) admit(raw net.Conn) (net.Conn, byte, error) {
 }
 
 // readPreamble returns what a stream is for.
-func (m *mux) readPreamble(conn net.Conn) (byte, error) {
+func (m *Port) readPreamble(conn net.Conn) (byte, error) {
 	var b [preambleSize]byte
 	if _, err := io.ReadFull(conn, b[:]); err != nil {
 		return 0, fmt.Errorf("read the preamble of a stream: %w", err)
@@ -188,7 +205,7 @@ func (m *mux) readPreamble(conn net.Conn) (byte, error) {
 	if !bytes.HasPrefix(b[:], preambleMagic) {
 		return 0, errors.New("a stream of another program or version")
 	}
-	theirs, err := decodeClusterID(b[7:])
+	theirs, err := fsm.DecodeClusterID(b[7:])
 	if err != nil {
 		return 0, err
 	}
@@ -197,7 +214,7 @@ func (m *mux) readPreamble(conn net.Conn) (byte, error) {
 		return kind, nil
 	case streamRaft:
 		// A node without a cluster accepts no Raft stream, so a caller cannot adopt it.
-		if own := m.clusterID(); !own.known() || theirs != own {
+		if own := m.clusterID(); !own.Known() || theirs != own {
 			return 0, fmt.Errorf("a stream of cluster %v, this node belongs to %v", theirs, own)
 		}
 		return kind, nil
@@ -207,7 +224,7 @@ func (m *mux) readPreamble(conn net.Conn) (byte, error) {
 }
 
 // dial opens a stream.
-func (m *mux) dial(ctx context.Context, kind byte, addr string) (net.Conn, error) {
+func (m *Port) dial(ctx context.Context, kind byte, addr string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, preambleTimeout)
 	defer cancel()
 	raw, err := m.network.Dial(ctx, addr)
@@ -220,7 +237,7 @@ func (m *mux) dial(ctx context.Context, kind byte, addr string) (net.Conn, error
 		conn = raw
 	} else {
 		b := append(append([]byte{}, preambleMagic...), kind)
-		_, err = conn.Write(m.clusterID().append(b))
+		_, err = conn.Write(m.clusterID().Append(b))
 	}
 	if !stop() && err == nil {
 		err = context.Cause(ctx)
@@ -233,7 +250,7 @@ func (m *mux) dial(ctx context.Context, kind byte, addr string) (net.Conn, error
 }
 
 // receive takes packets until the port is closed.
-func (m *mux) receive() {
+func (m *Port) receive() {
 	buf := make([]byte, 64<<10)
 	for {
 		n, from, err := m.udp.ReadFrom(buf)
@@ -249,7 +266,7 @@ func (m *mux) receive() {
 		}
 		if inc, ok := decodeNotice(packet); ok {
 			select {
-			case m.notices <- inc:
+			case m.Notices <- inc:
 			default: // its sender repeats it
 			}
 			continue
@@ -259,5 +276,23 @@ func (m *mux) receive() {
 		case <-m.closed:
 			return
 		}
+	}
+}
+
+// maxKeylessRequest bounds what a closed node reads of a plain stream, in bytes.
+const maxKeylessRequest = 4 << 10
+
+// askForKey answers a control request without TLS, so that its sender can tell its operator
+// what is missing. The first byte of the preamble has been read.
+func askForKey(conn net.Conn) {
+	in := bufio.NewReader(io.LimitReader(conn, maxKeylessRequest))
+	rest := make([]byte, preambleSize-1)
+	if _, err := io.ReadFull(in, rest); err != nil || rest[len(preambleMagic)-1] != streamControl {
+		return
+	}
+	if req, err := http.ReadRequest(in); err == nil {
+		req.Body.Close() // reads the rest: a close with unread bytes would reset the stream
+		refusal := http.Response{StatusCode: http.StatusUnauthorized, ProtoMajor: 1, ProtoMinor: 1, Close: true}
+		_ = refusal.Write(conn) // fails only if the sender has gone
 	}
 }

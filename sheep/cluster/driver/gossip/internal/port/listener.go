@@ -1,4 +1,4 @@
-package gossip
+package port
 
 import (
 	"net"
@@ -7,13 +7,13 @@ import (
 
 // A listener is a net.Listener for the streams of one kind.
 type listener struct {
-	mux   *mux
+	mux   *Port
 	conns chan net.Conn
 	done  chan struct{}
 	once  sync.Once
 }
 
-func newListener(m *mux) *listener {
+func newListener(m *Port) *listener {
 	return &listener{mux: m, conns: make(chan net.Conn), done: make(chan struct{})}
 }
 
@@ -45,4 +45,4 @@ func (l *listener) Close() error {
 }
 
 // Addr implements net.Listener.
-func (l *listener) Addr() net.Addr { return net.TCPAddrFromAddrPort(l.mux.advertise) }
+func (l *listener) Addr() net.Addr { return net.TCPAddrFromAddrPort(l.mux.Advertise) }

@@ -1,4 +1,4 @@
-package gossip
+package disk
 
 import "github.com/hashicorp/raft"
 
@@ -7,6 +7,11 @@ import "github.com/hashicorp/raft"
 type snapshotStore struct {
 	raft.SnapshotStore
 	room func() bool // see Config.MakeRoom
+}
+
+// WithRoom returns s, which calls room whenever a snapshot fails on a full disk.
+func WithRoom(s raft.SnapshotStore, room func() bool) raft.SnapshotStore {
+	return snapshotStore{s, room}
 }
 
 // Create implements raft.SnapshotStore.

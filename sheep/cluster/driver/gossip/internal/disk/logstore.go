@@ -1,4 +1,4 @@
-package gossip
+package disk
 
 import (
 	"encoding/binary"
@@ -92,8 +92,8 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 	return s.db.Put(logBucket, pairs...)
 }
 
-// hangs returns an error if StoreLogs has been running for longer than timeout.
-func (s *logStore) hangs(timeout time.Duration) error {
+// Hangs returns an error if StoreLogs has been running for longer than timeout.
+func (s *logStore) Hangs(timeout time.Duration) error {
 	since := s.storing.Load()
 	if waited := time.Duration(s.clock() - since); since != 0 && waited > timeout {
 		return fmt.Errorf("%w: the log has not been written for %v", sheep.ErrIO, waited.Round(time.Millisecond))
@@ -153,8 +153,8 @@ func decodeLog(v []byte, l *raft.Log) error {
 	return nil
 }
 
-// errNoKeyFound has the text that Raft looks for when nothing was kept yet.
-var errNoKeyFound = errors.New("not found")
+// ErrNoKeyFound has the text that Raft looks for when nothing was kept yet.
+var ErrNoKeyFound = errors.New("not found")
 
 // Set implements raft.StableStore.
 func (s *logStore) Set(key, value []byte) error {
@@ -165,7 +165,7 @@ func (s *logStore) Set(key, value []byte) error {
 func (s *logStore) Get(key []byte) ([]byte, error) {
 	v, err := s.get(stableBucket, key)
 	if err == nil && v == nil {
-		err = errNoKeyFound
+		err = ErrNoKeyFound
 	}
 	return v, err
 }

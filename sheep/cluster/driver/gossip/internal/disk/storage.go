@@ -1,4 +1,11 @@
-package gossip
+// Package disk is what the gossip driver remembers across restarts.
+//
+// A Storage is a database with Raft's snapshots: files in the store directory, or a simulation. A
+// Dir on top of it has Raft's log and vote, the identity of the node, and the addresses of its peers.
+//
+// A running process cannot replace its log. So it records a request, and the next Open carries
+// that out. Each such step can be repeated after a crash.
+package disk
 
 import "github.com/hashicorp/raft"
 

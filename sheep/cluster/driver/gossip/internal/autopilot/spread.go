@@ -1,4 +1,4 @@
-package gossip
+package autopilot
 
 import (
 	"slices"
@@ -13,12 +13,12 @@ const minSpread = 3
 
 // wanted returns the number of voters to aim at. That is the largest odd number with which
 // no zone needs to hold a majority. If there is none, the zones do not matter.
-func (a autopilot) wanted() int {
+func (a Pilot) wanted() int {
 	sizes := map[sheep.ZoneID]int{}
-	for _, m := range a.members {
-		sizes[a.zones[m.NodeID]]++
+	for _, m := range a.Members {
+		sizes[a.Zones[m.NodeID]]++
 	}
-	most := odd(min(len(a.members), maxVoters))
+	most := odd(min(len(a.Members), maxVoters))
 	for n := most; n >= minSpread; n -= 2 {
 		seats := 0
 		for _, size := range sizes {
@@ -35,9 +35,9 @@ func (a autopilot) wanted() int {
 func odd(n int) int { return max(1, n-(n+1)%2) }
 
 // crowd returns how many of the voters are in the zone of s.
-func (a autopilot) crowd(s raft.Server, voters []raft.Server) (n int) {
+func (a Pilot) crowd(s raft.Server, voters []raft.Server) (n int) {
 	for _, v := range voters {
-		if a.zones[string(v.ID)] == a.zones[string(s.ID)] {
+		if a.Zones[string(v.ID)] == a.Zones[string(s.ID)] {
 			n++
 		}
 	}
@@ -46,7 +46,7 @@ func (a autopilot) crowd(s raft.Server, voters []raft.Server) (n int) {
 
 // byClaim returns the servers with the best claim to a vote first: those whose zone has
 // the fewest of the voters, and among them the oldest members.
-func (a autopilot) byClaim(servers, voters []raft.Server) []raft.Server {
+func (a Pilot) byClaim(servers, voters []raft.Server) []raft.Server {
 	return slices.SortedFunc(slices.Values(servers), func(x, y raft.Server) int {
 		if d := a.crowd(x, voters) - a.crowd(y, voters); d != 0 {
 			return d
@@ -57,6 +57,10 @@ func (a autopilot) byClaim(servers, voters []raft.Server) []raft.Server {
 
 // spreads reports whether the voters are spread better if s gets a vote of the most
 // crowded zone.
-func (a autopilot) spreads(s raft.Server, voters []raft.Server) bool {
+func (a Pilot) spreads(s raft.Server, voters []raft.Server) bool {
 	return slices.ContainsFunc(voters, func(v raft.Server) bool { return a.crowd(v, voters) > a.crowd(s, voters)+1 })
 }
+
+// maxVoters bounds the voters. Five survive two deaths at once; more would slow every
+// entry.
+const maxVoters = 5

@@ -1,4 +1,4 @@
-package gossip
+package port
 
 import (
 	"net"
@@ -23,8 +23,8 @@ func (c countedConn) Close() error {
 
 // count adds a stream to the count of its host. Beyond maxStreams it closes the stream and
 // returns nil.
-func (m *mux) count(conn net.Conn) net.Conn {
-	host := hostOf(conn.RemoteAddr().String())
+func (m *Port) count(conn net.Conn) net.Conn {
+	host := HostOf(conn.RemoteAddr().String())
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.streams[host] >= maxStreams {
@@ -39,4 +39,10 @@ func (m *mux) count(conn net.Conn) net.Conn {
 			delete(m.streams, host)
 		}
 	})}
+}
+
+// HostOf returns the host of an address, or an empty string for this process.
+func HostOf(addr string) string {
+	host, _, _ := net.SplitHostPort(addr)
+	return host
 }
