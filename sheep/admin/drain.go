@@ -278,9 +278,9 @@ func (s Recovery) PrepareForce(ctx context.Context) (f ForcedRecovery) {
 	for _, n := range lost.Gone {
 		f.Gone = append(f.Gone, n.Addr)
 	}
-	service, _ := remote.Report[report.Service](ctx, s.rc, "")
-	if f.NoMajority, f.Forked = true, service.Forked; f.Forked != "" {
-		s.warn("Caution: %s", report.ForkWarning(f.Forked))
+	fork, _ := remote.Report[report.Fork](ctx, s.rc, "")
+	if f.NoMajority, f.Forked = true, fork.Node; f.Forked != "" {
+		s.warn("Caution: %s", fork.Warning())
 	}
 	return f
 }

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 
+	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/rpc/report"
 )
 
 // changes implements cluster.Config.Changes. A store without syncs keeps no lineage, because every
@@ -24,12 +26,11 @@ func (n *node) markLast(ctx context.Context) {
 	}
 }
 
-// forked returns the address of a node on the other side of a fork, or "".
-func (n *node) forked() string {
+func (n *node) fork(context.Context, sheep.VDIID) (f report.Fork, _ error) {
 	if other, ok := n.cluster.Witness().Fork(); ok {
-		return other.String()
+		f.Node = other.String()
 	}
-	return ""
+	return f, nil
 }
 
 // renewIfSetBack makes the store a new one if the membership has ended for that reason. It

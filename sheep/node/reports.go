@@ -20,6 +20,7 @@ func (n *node) reports() report.Table {
 	report.Add(t, n.doors.access)
 	report.Add(t, n.members)
 	report.Add(t, n.service)
+	report.Add(t, n.fork)
 	report.Add(t, n.version)
 	report.Add(t, n.slow)
 	report.Add(t, func(context.Context, sheep.VDIID) (report.Plans, error) { return n.plans(), nil })
@@ -138,7 +139,7 @@ func (n *node) healing(context.Context, sheep.VDIID) (report.Healing, error) {
 		}
 		h.Maintained = append(h.Maintained, shown)
 	}
-	h.Drained, h.Forked = view.Drained, n.forked()
+	h.Drained = view.Drained
 	return h, nil
 }
 

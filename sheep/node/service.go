@@ -18,7 +18,7 @@ func (n *node) service(ctx context.Context, _ sheep.VDIID) (report.Service, erro
 	if err == nil {
 		err = n.cluster.Sync(ctx)
 	}
-	s := report.Service{Forked: n.forked()}
+	var s report.Service
 	switch {
 	case err == nil:
 	case ctx.Err() != nil:

@@ -33,8 +33,8 @@ func (r *Report) healing(all []answer) {
 		}
 		r.find(Degraded, "healing waits for %s %s: %d copies are missing meanwhile", strings.Join(names, " and "), until, objects)
 	}
-	if i := slices.IndexFunc(all, func(a answer) bool { return a.healing.Forked != "" }); i >= 0 {
-		r.find(Degraded, "node %s stays out, and may have writes that the cluster lacks: a store was set back, see docs/concepts/membership.md", all[i].healing.Forked)
+	if i := slices.IndexFunc(all, func(a answer) bool { return a.fork.Node != "" }); i >= 0 {
+		r.find(Degraded, "node %s stays out, and may have writes that the cluster lacks: a store was set back, see docs/concepts/membership.md", all[i].fork.Node)
 	}
 	if len(all) == 0 {
 		return

@@ -75,8 +75,8 @@ func Diagnose(ctx context.Context, c *remote.Cluster) Report {
 		return r
 	}
 	if err := c.Majority(ctx); err != nil {
-		if s, _ := remote.Report[report.Service](ctx, c, ""); s.Forked != "" {
-			r.find(Stopped, "%s", report.ForkWarning(s.Forked))
+		if fork, _ := remote.Report[report.Fork](ctx, c, ""); fork.Node != "" {
+			r.find(Stopped, "%s", fork.Warning())
 			return r
 		}
 		r.find(Stopped, "%v", err)
@@ -179,6 +179,7 @@ type answer struct {
 	plans    report.Plans
 	scrub    report.Scrub
 	healing  report.Healing
+	fork     report.Fork
 	cache    report.Cache
 	access   report.Access
 	disks    report.DiskSpaces
@@ -193,6 +194,7 @@ func (r *Report) nodes(ctx context.Context, c *remote.Cluster, nodes []sheep.Nod
 		if a.recovery, a.err = c.Recovery(ctx, remote.Address(n)); a.err != nil {
 			return a
 		}
+		a.fork, _ = remote.Report[report.Fork](ctx, c, remote.Address(n))       // earlier releases have none
 		a.healing, _ = remote.Report[report.Healing](ctx, c, remote.Address(n)) // C's daemons have none
 		a.recovery.Active = a.recovery.Active || a.healing.Active               // includes a blocked recovery
 		if a.recovery.Active {

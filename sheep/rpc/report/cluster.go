@@ -27,14 +27,21 @@ type Peer struct {
 // lease, and an answer from the cluster's log.
 type Service struct {
 	Refusal string `json:"refusal,omitempty"` // why it would not
-	Forked  string `json:"forked,omitempty"`  // see Healing.Forked
 }
 
 func (Service) name() string { return "service" }
 
-// ForkWarning returns the sentence for a node that stays out because of Service.Forked.
-func ForkWarning(other string) string {
-	return "this node and " + other + " may each have writes that the other lacks, because a store was set back: " +
+// Fork names a node with which this one does not share a cluster. One of the two sides was set
+// back to an older state, and has served clients since. A node answers without the cluster's log.
+type Fork struct {
+	Node string `json:"node,omitempty"` // its address; empty if there is no such node
+}
+
+func (Fork) name() string { return "fork" }
+
+// Warning returns the sentence for a node that has no majority because of the fork.
+func (f Fork) Warning() string {
+	return "this node and " + f.Node + " may each have writes that the other lacks, because a store was set back: " +
 		"see docs/concepts/membership.md before you force a recovery"
 }
 

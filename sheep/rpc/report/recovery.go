@@ -29,10 +29,6 @@ type Healing struct {
 	Absent     []AbsentNode     `json:"absent"`
 	Maintained []MaintainedNode `json:"maintained"`
 	Drained    []sheep.Node     `json:"drained"`
-
-	// Forked is the address of a node that stays out of the cluster. Its side or the cluster's was set back to an
-	// older state, and has served clients since.
-	Forked string `json:"forked,omitempty"`
 }
 
 func (Healing) name() string { return "healing" }

@@ -28,6 +28,7 @@ func (Namesakes) role() sheep.Role   { return sheep.RoleClient }
 func (Plans) role() sheep.Role       { return sheep.RoleClient }
 func (Scrub) role() sheep.Role       { return sheep.RoleClient }
 func (Service) role() sheep.Role     { return sheep.RoleClient }
+func (Fork) role() sheep.Role        { return sheep.RoleClient }
 func (Space) role() sheep.Role       { return sheep.RoleClient }
 func (Stored) role() sheep.Role      { return sheep.RoleClient }
 func (VDIs) role() sheep.Role        { return sheep.RoleClient }
