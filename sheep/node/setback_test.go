@@ -10,9 +10,11 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/node/nodetest"
 	"sheepdog/sheep/rpc"
+	"sheepdog/sheep/rpc/report"
 	"sheepdog/sheep/store/vfs/vfstest"
 )
 
@@ -157,8 +159,8 @@ func TestNeitherSideOfAForkOverwritesTheOther(t *testing.T) {
 			t.Fatalf("the start of the third node: %v", err)
 		}
 		c.View()
-		if node, ok := c.Machines[0].Parts().Cluster.Witness().Fork(); !ok || node.Addr != third.Config.Addr {
-			t.Errorf("the members name %v as forked", node)
+		if fork, err := remote.Report[report.Fork](t.Context(), c.Machines[0].Admin(), ""); fork.Node != third.Config.Addr.String() {
+			t.Errorf("the members name %q as forked: %v", fork.Node, err)
 		}
 		wantCopies(t, c, id, "own")
 

@@ -68,8 +68,8 @@ func TestAnIdleLeaderHasLittleToDo(t *testing.T) {
 		before := s.requests.Load()
 		time.Sleep(seconds * time.Second)
 		rate := (s.requests.Load() - before) / seconds
-		if t.Logf("%d requests a second", rate); rate > 8*count {
-			t.Errorf("that is more than %d", 8*count)
+		if t.Logf("%d requests a second", rate); rate > 6*count {
+			t.Errorf("that is more than %d", 6*count)
 		}
 	})
 }

@@ -65,7 +65,7 @@ func (x *deaths) bequeath(ctx context.Context) {
 		}
 		select {
 		case <-changed:
-		case <-time.After(cfg.Heartbeat):
+		case <-time.After(cfg.Lease / 2): // nothing announces a change of keys
 		case <-ctx.Done():
 		}
 	}

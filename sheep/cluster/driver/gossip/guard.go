@@ -27,6 +27,7 @@ type guardedTransport struct {
 	follower  func(id raft.ServerID, term uint64) (raft.Server, bool) // false unless this node leads it in the term
 	election  time.Duration                                           // Config.ElectionTimeout
 	stopped   <-chan struct{}                                         // closed when the driver ends
+	began     time.Time
 	checked   chan raft.RPC
 
 	mu         sync.Mutex

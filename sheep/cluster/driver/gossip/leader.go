@@ -27,7 +27,7 @@ const applyTimeout = 5 * time.Second
 type leader struct {
 	d       *Driver
 	elected chan bool // Raft says whether this node leads
-	commits commitNotifier
+	entries appender
 
 	mu      sync.Mutex
 	current *leadership // guarded by mu; nil while this node does not lead
@@ -49,7 +49,6 @@ func (ld *leader) lead(ctx context.Context) {
 	ld.mu.Lock()
 	ld.current = l
 	ld.mu.Unlock()
-	ld.commits.notify(ld.d.raft)
 	ld.d.log.Info("this node leads the cluster", "term", l.term)
 	ld.d.wake.Fire()
 	go l.watchSleep(ctx, ld.d.cfg)
@@ -84,7 +83,7 @@ func (ld *leader) establish() (*leadership, error) {
 		Kind: fsm.KindLeadership, Member: ld.d.inc, Time: time.Now().UnixNano(), Leadership: l.id, ID: ld.d.data.ID,
 		Data: ld.d.clusterID().Append(nil),
 	}
-	if err := ld.d.raft.Apply(c.Append(nil), applyTimeout).Error(); err != nil {
+	if _, err := ld.entries.command(ld.d.raft, c.Append(nil)); err != nil {
 		return nil, err
 	}
 	latest := ld.d.applier.lastElection()
@@ -136,11 +135,10 @@ func (ld *leader) expel(l *leadership, members []cluster.Process, gone map[sheep
 		addrs[inc] = n.Addr
 	}
 	c := fsm.Command{Kind: fsm.KindExpel, Time: time.Now().UnixNano(), Leadership: l.id, Data: x.Append(nil)}
-	if err := ld.d.raft.Apply(c.Append(nil), applyTimeout).Error(); err != nil {
+	if _, err := ld.entries.command(ld.d.raft, c.Append(nil)); err != nil {
 		ld.d.log.Debug("expel members", "err", err)
 		return // Raft has another leader, or will elect this one anew
 	}
-	ld.commits.notify(ld.d.raft)
 	for inc, silent := range gone {
 		ld.d.log.Warn("this node has expelled a member", "node", addrs[inc], "incarnation", inc, "reason", reason, "silent", silent.Round(time.Millisecond))
 	}
@@ -205,40 +203,5 @@ func (d *Driver) startElection() {
 	q := raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
 	if err := d.trans.TimeoutNow(raft.ServerID(d.data.ID), self, &q, new(raft.TimeoutNowResponse)); err != nil {
 		d.log.Debug("elect this node", "err", err)
-	}
-}
-
-// A commitNotifier speeds up delivery at the followers. Raft sends them the commit index
-// only with the next entry, or after CommitTimeout. So the notifier logs a barrier. All
-// commits during one barrier share the next one.
-type commitNotifier struct {
-	mu      sync.Mutex
-	running bool // guarded by mu
-	again   bool // guarded by mu
-}
-
-// notify sends the current commit index to the followers. It does not wait.
-func (n *commitNotifier) notify(r *raft.Raft) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.running {
-		n.again = true
-		return
-	}
-	n.running = true
-	go n.run(r) // ends when Raft has answered, which it does when it stops, too
-}
-
-func (n *commitNotifier) run(r *raft.Raft) {
-	for {
-		err := r.Barrier(applyTimeout).Error()
-		n.mu.Lock()
-		if !n.again || err != nil {
-			n.running, n.again = false, false
-			n.mu.Unlock()
-			return
-		}
-		n.again = false
-		n.mu.Unlock()
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/wait"
 	"sheepdog/sheep/cluster"
 )
 
@@ -18,9 +19,14 @@ type lease struct {
 	start atomic.Int64 // the lease counts from here; 0 before the first renewal, -1 after the membership
 }
 
-// keep renews the lease until ctx is done.
+// keep renews the lease until ctx is done. Members whose clocks agree ask at the same moments, so
+// that the leader wakes up once for all of them.
 func (ls *lease) keep(ctx context.Context) {
-	tick := time.NewTicker(ls.d.cfg.Heartbeat)
+	every := ls.d.cfg.Heartbeat
+	if wait.Sleep(ctx, time.Until(time.Now().Truncate(every).Add(every))) != nil {
+		return
+	}
+	tick := time.NewTicker(every)
 	defer tick.Stop()
 	var ahead target
 	complained := false

@@ -4,7 +4,10 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"sync"
 	"time"
+
+	"github.com/hashicorp/raft"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
@@ -97,4 +100,71 @@ func (d *Driver) Sync(ctx context.Context) error {
 		return fmt.Errorf("sync: %w", err)
 	}
 	return nil
+}
+
+// An appender adds the leader's entries to Raft's log.
+//
+// When Raft shuts down, it never answers for an entry that is committed and not yet applied. So
+// the driver closes the appender first.
+type appender struct {
+	mu        sync.Mutex
+	closed    bool // guarded by mu
+	notifying bool // guarded by mu
+	again     bool // guarded by mu; an entry was committed during the notification
+
+	pending sync.WaitGroup
+}
+
+// do calls add, which adds an entry, and waits for its future.
+func (a *appender) do(add func() raft.Future) error {
+	a.mu.Lock()
+	if a.closed {
+		a.mu.Unlock()
+		return raft.ErrRaftShutdown
+	}
+	a.pending.Add(1)
+	a.mu.Unlock()
+	defer a.pending.Done()
+	return add().Error()
+}
+
+// command logs a command. answer is what the state has said to its author.
+func (a *appender) command(r *raft.Raft, body []byte) (answer, err error) {
+	var f raft.ApplyFuture
+	if err := a.do(func() raft.Future { f = r.Apply(body, applyTimeout); return f }); err != nil {
+		return nil, err
+	}
+	a.notify(r)
+	answer, _ = f.Response().(error)
+	return answer, nil
+}
+
+// notify sends the commit index to the followers, and does not wait. Raft would send it only with
+// the next entry, or after CommitTimeout. So notify logs a barrier. All commits during one barrier
+// share the next one.
+func (a *appender) notify(r *raft.Raft) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.again = a.notifying; a.notifying {
+		return
+	}
+	a.notifying = true
+	go func() { // ends with close at the latest
+		for more := true; more; {
+			err := a.do(func() raft.Future { return r.Barrier(applyTimeout) })
+			a.mu.Lock()
+			more = a.again && err == nil
+			a.notifying, a.again = more, false
+			a.mu.Unlock()
+		}
+	}()
+}
+
+// close refuses further entries, and waits for the others. A leader without a majority steps down,
+// and Raft then answers for them.
+func (a *appender) close() {
+	a.mu.Lock()
+	a.closed = true
+	a.mu.Unlock()
+	a.pending.Wait()
 }

@@ -26,9 +26,10 @@ func (t *guardedTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress
 
 // heartbeat sends a heartbeat of Raft. The leader needs those of the voters for its own
 // lease. Another follower needs only one in each election timeout, and Raft sends it seven.
+// So it gets two, at the same moments as the other followers: the leader then wakes up once for all.
 func (t *guardedTransport) heartbeat(id raft.ServerID, to raft.ServerAddress, q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) error {
 	if s, leads := t.follower(id, q.Term); leads && s.Suffrage != raft.Voter {
-		t.pause(t.election / 4)
+		t.pause(t.election/2 - time.Since(t.began)%(t.election/2))
 	}
 	return t.send(id, to, q, a)
 }

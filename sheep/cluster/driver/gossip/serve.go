@@ -58,19 +58,15 @@ func (ld *leader) apply(ctx context.Context, body []byte, from string) error {
 		}
 		body = log.Append(nil)
 	}
-	f := ld.d.raft.Apply(body, applyTimeout)
-	if err := f.Error(); err != nil {
+	answer, err := ld.entries.command(ld.d.raft, body)
+	if err != nil {
 		return fmt.Errorf("%w: %w", errNotLeader, err)
 	}
-	ld.commits.notify(ld.d.raft)
 	if c.Kind == fsm.KindJoin {
 		l.contact(c.Member, c.ID, from, ld.d.cfg.Clock())
 		ld.d.wake.Fire() // the new member may get the vote now, not only at the next tick
 	}
-	if err, ok := f.Response().(error); ok {
-		return err
-	}
-	return nil
+	return answer
 }
 
 // awaitPredecessor returns nil if the previous process of a joining node is certainly

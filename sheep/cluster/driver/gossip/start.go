@@ -89,6 +89,7 @@ func (d *Driver) startRaft(ctx context.Context, libLog *libraryLog, m cluster.Ma
 		follower:  d.follower,
 		election:  d.cfg.ElectionTimeout,
 		stopped:   d.stopped,
+		began:     time.Now(),
 		checked:   make(chan raft.RPC),
 	}
 	if err := d.prepareLog(ctx, conf, m); err != nil {
@@ -109,7 +110,7 @@ func (d *Driver) raftConfig(libLog *libraryLog) *raft.Config {
 	conf.LocalID = raft.ServerID(d.data.ID)
 	conf.HeartbeatTimeout, conf.ElectionTimeout = d.cfg.ElectionTimeout, d.cfg.ElectionTimeout
 	conf.LeaderLeaseTimeout = d.cfg.LeaderLease
-	conf.CommitTimeout = d.cfg.Heartbeat // between empty requests to each follower; see commitNotifier
+	conf.CommitTimeout = 4 * d.cfg.Heartbeat // between empty requests to each follower; see appender.notify
 	conf.SnapshotThreshold, conf.TrailingLogs = d.cfg.SnapshotAfter, d.cfg.Trailing
 	conf.SnapshotInterval = 30 * time.Second
 	conf.ShutdownOnRemove = false // it would keep this node from coming back
@@ -169,6 +170,7 @@ func (d *Driver) close() {
 		d.discovery.close()
 	}
 	if d.raft != nil {
+		d.leads.entries.close()
 		if err := d.raft.Shutdown().Error(); err != nil {
 			d.log.Warn("stop raft", "err", err)
 		}

@@ -61,7 +61,7 @@ func (r *round) wait(ctx context.Context) error {
 
 // leaseRounds is how often in a Heartbeat the leader asks the voters for renewals, however
 // many members there are.
-const leaseRounds = 4
+const leaseRounds = 2
 
 // verifyForLease is verify for callers that can wait. They share one call of
 // verify, which begins after the last of them has come. So its guarantee holds for each.

@@ -32,16 +32,16 @@ func (ld *leader) adjustVoters(l *leadership) {
 	if !ok {
 		return
 	}
-	var done raft.IndexFuture
-	switch step.Op {
-	case "promote":
-		done = ld.d.raft.AddVoter(step.ID, configuredAddress(servers, step.ID), f.Index(), applyTimeout)
-	case "demote":
-		done = ld.d.raft.DemoteVoter(step.ID, f.Index(), applyTimeout)
-	default:
-		done = ld.d.raft.RemoveServer(step.ID, f.Index(), applyTimeout)
-	}
-	if err := done.Error(); err != nil {
+	err := ld.entries.do(func() raft.Future {
+		switch step.Op {
+		case "promote":
+			return ld.d.raft.AddVoter(step.ID, configuredAddress(servers, step.ID), f.Index(), applyTimeout)
+		case "demote":
+			return ld.d.raft.DemoteVoter(step.ID, f.Index(), applyTimeout)
+		}
+		return ld.d.raft.RemoveServer(step.ID, f.Index(), applyTimeout)
+	})
+	if err != nil {
 		ld.d.log.Debug("change the voters", "change", step.Op, "node", configuredAddress(servers, step.ID), "id", step.ID, "err", err)
 		return
 	}
@@ -127,15 +127,19 @@ func (ld *leader) addServer(ctx context.Context, q addServerRequest) (addServerA
 	l.joining[q.ID] = ld.d.cfg.Clock()
 	l.mu.Unlock()
 	if ld.d.configuredAddress(q.ID) == q.Addr {
+		ld.entries.notify(ld.d.raft) // a node that has restarted does not know what is committed
 		return a, nil
 	}
 	if err := ld.vacate(q.Addr, q.ID); err != nil {
 		return a, fmt.Errorf("%w: %w", errNotLeader, err)
 	}
-	done := ld.d.raft.AddNonvoter(raft.ServerID(q.ID), raft.ServerAddress(q.Addr), 0, applyTimeout)
-	if err := done.Error(); err != nil {
+	add := func() raft.Future {
+		return ld.d.raft.AddNonvoter(raft.ServerID(q.ID), raft.ServerAddress(q.Addr), 0, applyTimeout)
+	}
+	if err := ld.entries.do(add); err != nil {
 		return a, fmt.Errorf("%w: %w", errNotLeader, err)
 	}
+	ld.entries.notify(ld.d.raft)
 	ld.d.log.Info("a node follows the log", "node", q.Addr, "id", q.ID)
 	ld.d.wake.Fire()
 	return a, nil
@@ -151,7 +155,7 @@ func (ld *leader) vacate(addr, id string) error {
 		if string(s.ID) == ld.d.data.ID || slices.ContainsFunc(ld.d.applier.members(), func(m cluster.Process) bool { return m.NodeID == string(s.ID) }) {
 			return fmt.Errorf("node %s has the address %s and has not left yet", s.ID, addr)
 		}
-		if err := ld.d.raft.RemoveServer(s.ID, 0, applyTimeout).Error(); err != nil {
+		if err := ld.entries.do(func() raft.Future { return ld.d.raft.RemoveServer(s.ID, 0, applyTimeout) }); err != nil {
 			return fmt.Errorf("remove node %s, whose address %s node %s has now: %w", s.ID, addr, id, err)
 		}
 		ld.d.log.Info("a node has left for good, another one has its address", "node", addr, "id", s.ID)
