@@ -212,7 +212,7 @@ func (c *Cache) fail(err error) {
 	}
 	c.mu.Unlock()
 	if first {
-		c.cfg.Log.Error("the object cache is off; repair its disk, then run dog vdi cache purge", "err", err)
+		c.cfg.Log.Error("the object cache is off; repair its drive, then run dog vdi cache purge", "err", err)
 	}
 	c.wake()
 }

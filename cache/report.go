@@ -14,7 +14,7 @@ func (c *Cache) Report() report.Cache {
 	defer c.mu.Unlock()
 	all := report.Cache{Size: uint64(c.cfg.Size), Used: uint64(c.space.used), Hits: c.hits, Misses: c.misses}
 	if c.failure != nil {
-		all.Failure = c.failure.Error() + "; repair its disk, then run dog vdi cache purge"
+		all.Failure = c.failure.Error() + "; repair its drive, then run dog vdi cache purge"
 	}
 	for _, id := range slices.Sorted(maps.Keys(c.volumes)) {
 		if r := c.volumes[id].report(); r.Clean+r.Dirty > 0 {

@@ -19,7 +19,7 @@ import (
 const blockSize = 4096
 
 // errUnreadable says that the cache's disk does not return what it was given.
-var errUnreadable = fmt.Errorf("%w: the cache's disk has failed", sheep.ErrIO)
+var errUnreadable = fmt.Errorf("%w: the cache's drive has failed", sheep.ErrIO)
 
 // A record is the bytes [from, to) of an object in a segment. It never changes once it is
 // in the index.

@@ -201,7 +201,7 @@ func (g *Gateway) disown(ctx context.Context, d *disk, own cluster.Ownership) er
 		d.leaving = true
 		d.mu.Unlock()
 		if err := d.waitQuiet(ctx); err != nil {
-			return fmt.Errorf("give VDI %v up: %w", d.id, err)
+			return fmt.Errorf("release VDI %v: %w", d.id, err)
 		}
 	}
 	err := g.lastFlush(ctx, d.id)

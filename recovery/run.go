@@ -119,7 +119,7 @@ func (r *Recoverer) pass(ctx context.Context, view *cluster.View) (recheck time.
 		}
 		if logged := (deferredNote{view.Epoch, len(s.later)}); logged != r.logged {
 			r.logged = logged
-			r.log.Info("healing waits for absent nodes", "epoch", view.Epoch, "objects", len(s.later), "left", s.recheck.Round(time.Second))
+			r.log.Info("recovery waits for absent nodes", "epoch", view.Epoch, "objects", len(s.later), "left", s.recheck.Round(time.Second))
 		}
 		return s.recheck, nil
 	}

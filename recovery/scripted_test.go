@@ -464,7 +464,7 @@ func TestAnEmptyDiskIsNotTheOneBefore(t *testing.T) {
 		for _, m := range w.holders(ref) {
 			waiting := m.daemon.rec.Waiting()
 			if !slices.ContainsFunc(waiting, func(o recovery.Waiting) bool {
-				return o.ID == ref.ID && strings.Contains(o.Err.Error(), "the former disk of "+last.node.String())
+				return o.ID == ref.ID && strings.Contains(o.Err.Error(), "the former drive of "+last.node.String())
 			}) {
 				t.Errorf("on %v wait %+v", m.node, waiting)
 			}

@@ -79,7 +79,7 @@ func Missing(epoch, present []Node) []Node {
 // disk was replaced or emptied, and the name says so.
 func (n Node) AbsentFrom(present []Node) string {
 	if slices.ContainsFunc(present, func(o Node) bool { return o.Addr == n.Addr }) {
-		return "the former disk of " + n.String()
+		return "the former drive of " + n.String()
 	}
 	return n.String()
 }

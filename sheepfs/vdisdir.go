@@ -61,14 +61,14 @@ func (t *FS) createVDI(ctx context.Context, line string) error {
 
 // mkdirDisk refuses: a disk needs a size.
 func (t *FS) mkdirDisk(_ context.Context, name string) error {
-	err := refuse(syscall.EPERM, "mkdir makes no disks: echo NAME SIZE > vdi/create does")
+	err := refuse(syscall.EPERM, "mkdir makes no volumes: echo NAME SIZE > vdi/create does")
 	t.reasons.set("vdi/create", err)
 	return err
 }
 
 // rmdirDisk refuses: a slip of the hand should not cost a disk.
 func (t *FS) rmdirDisk(context.Context, string) error {
-	return refuse(syscall.EPERM, "rmdir deletes snapshots only: dog vdi delete NAME deletes a disk")
+	return refuse(syscall.EPERM, "rmdir deletes snapshots only: dog vdi delete NAME deletes a volume")
 }
 
 // findDisk returns the directory of a disk. That costs at most one request, if

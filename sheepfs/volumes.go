@@ -117,7 +117,7 @@ func (c *catalog) heads(ctx context.Context) ([]string, error) {
 
 // Create refuses: a disk needs a size.
 func (v *volumesDir) Create(_ context.Context, name string, _, _ uint32, _ *fuse.EntryOut) (*fs.Inode, fs.FileHandle, uint32, syscall.Errno) {
-	err := refuse(syscall.EPERM, "there is no disk %q: echo NAME SIZE > vdi/create makes one", name)
+	err := refuse(syscall.EPERM, "there is no volume %q: echo NAME SIZE > vdi/create makes one", name)
 	v.tree.reasons.set("vdi/create", err)
 	return nil, nil, 0, syscall.EPERM
 }
@@ -142,5 +142,5 @@ func (t *FS) resolve(ctx context.Context, volume string) (blockdev.Selection, *p
 			return blockdev.Selection{}, nil, err
 		}
 	}
-	return blockdev.Selection{}, nil, refuse(syscall.ENOENT, "there is no disk and no snapshot %q", volume)
+	return blockdev.Selection{}, nil, refuse(syscall.ENOENT, "there is no volume and no snapshot %q", volume)
 }

@@ -55,7 +55,7 @@ func setHosts(field func(*config) *auth.Hosts) func(*parser, string) error {
 				return refuse("Invalid network of clients '%s': must be ADDRESS or ADDRESS/BITS", item)
 			}
 			if network != network.Masked() {
-				return refuse("Invalid network of clients '%s': say %v for the host, or %v for its network", item, network.Addr(), network.Masked())
+				return refuse("Invalid network of clients '%s': use %v for the host, or %v for its network", item, network.Addr(), network.Masked())
 			}
 			*list = append(*list, network)
 		}
@@ -118,11 +118,11 @@ func (p *program) loadKeys(cfg *config, st reexecState) (err error) {
 		cfg.notices = append(cfg.notices, notice{slog.LevelWarn, "--insecure has no effect while there is a key in " + file})
 	case cfg.insecure || keys.Secret() != auth.None():
 	case wasClosed:
-		return fmt.Errorf("%s belongs to a closed cluster: copy the key file of another node to %s, or say --insecure", cfg.dir, cmp.Or(keys.File(), auth.DefaultFile))
+		return fmt.Errorf("%s belongs to a closed cluster: copy the key file of another node to %s, or use --insecure", cfg.dir, cmp.Or(keys.File(), auth.DefaultFile))
 	case wantsKey(*cfg) && len(cfg.gossip.seeds) == 0 && !exists(filepath.Join(cfg.dir, gossipDir)):
 		return p.createKey(*cfg)
 	case keys != nil && cfg.keyFile != "" || cfg.access.Encrypt:
-		return fmt.Errorf("there is no cluster key in %s: copy the key file of another node there, or say --insecure", file)
+		return fmt.Errorf("there is no cluster key in %s: copy the key file of another node there, or use --insecure", file)
 	}
 	return nil
 }
@@ -164,7 +164,7 @@ func (p *program) createKey(cfg config) error {
 		return keys.Reload()
 	}
 	if err != nil {
-		return fmt.Errorf("%w; choose another file with --cluster-key, or say --insecure", err)
+		return fmt.Errorf("%w; choose another file with --cluster-key, or use --insecure", err)
 	}
 	fmt.Fprintf(p.stderr, "Created the key of the new cluster. %s\n", auth.CopyAdvice(file))
 	return keys.Reload()

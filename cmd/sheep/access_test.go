@@ -24,7 +24,7 @@ func TestWhichStartsAreClosed(t *testing.T) {
 		{"a contradiction", "--insecure", "key", "contradicts"},
 		{"a misspelt file", "--cluster-key typo", "", "there is no cluster key"},
 		{"TLS without a key", "--cluster-encrypt", "", "there is no cluster key"},
-		{"a host with the mask of its network", "--clients 10.0.0.5/8", "", "say 10.0.0.5 for the host"},
+		{"a host with the mask of its network", "--clients 10.0.0.5/8", "", "use 10.0.0.5 for the host"},
 		{"no network", "--clients 10.0.0.5,", "", "must be ADDRESS"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

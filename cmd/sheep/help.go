@@ -24,7 +24,7 @@ func help() string {
 		}
 		fmt.Fprintf(&b, "%s\n", o.about)
 	}
-	b.WriteString("\nPATH is DIR[,DISK...]. With disks, DIR keeps the journal and the records, and the disks keep the objects.\n")
+	b.WriteString("\nPATH is DIR[,DRIVE...]. With drives, DIR keeps the journal and the records, and the drives keep the objects.\n")
 	b.WriteString("Most options explain themselves when they come last and without their argument, e.g. 'sheep -c'.\n")
 	return b.String()
 }
@@ -140,7 +140,7 @@ The HTTP service is not supported yet.
 	unix:PATH     a UNIX socket
 	systemd       the sockets that the service manager passes on
 
-Each disk is exported by its name; NAME@TAG and NAME:ID are its snapshots, read-only. At
+Each volume is exported by its name; NAME@TAG and NAME:ID are its snapshots, read-only. At
 addresses that other machines can reach, sheep wants TLS or --nbd-insecure.
 
 Example:
@@ -156,7 +156,7 @@ Example:
 	$ nvme discover -t tcp -a 10.0.0.1 -s 4420
 	$ nvme connect -t tcp -a 10.0.0.1 -n nqn.2015-01.io.github.sheepdog:Alice
 `
-	vhostUserHelp = `A directory in which sheep keeps the socket NAME.sock for each disk. A guest on this
+	vhostUserHelp = `A directory in which sheep keeps the socket NAME.sock for each volume. A guest on this
 machine then sends its requests through shared memory.
 
 Example:
@@ -190,7 +190,7 @@ clients and to recovery. 'dog node stat' tells what was found.
 Example:
 	$ sheep --scrub every=14d,rate=64M,hours=22-6 ...
 `
-	trashHelp = `A time like 7d, 12h or 30m, or 0. Deleted disks and snapshots stay in the trash of the
+	trashHelp = `A time like 7d, 12h or 30m, or 0. Deleted volumes and snapshots stay in the trash of the
 nodes for this time, unless the space is needed. 'dog vdi trash' lists and restores them.
 
 Example:
@@ -198,7 +198,7 @@ Example:
 `
 	vnodesHelp = `The number of this node's points on the placement ring, 1 to 65535. A node with twice
 the points stores twice the objects. All nodes of a cluster must have this option, or
-none of them; without it the numbers follow from the sizes of the disks.
+none of them; without it the numbers follow from the sizes of the drives.
 
 Example:
 	$ sheep -V 128 ...

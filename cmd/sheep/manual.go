@@ -6,8 +6,8 @@ import (
 	"sheepdog/sheep/rpc/auth"
 )
 
-const description = `sheep is one node of a Sheepdog cluster. It stores copies of virtual disks in the directory
-PATH, and serves all disks of the cluster over the native protocol and NBD. Every machine
+const description = `sheep is one node of a Sheepdog cluster. It stores copies of volumes in the directory
+PATH, and serves all volumes of the cluster over the native protocol and NBD. Every machine
 runs the same daemon. Use dog(8) to format and administer the cluster.
 
 sheep exits with status 0 when the daemon has started, and with 1 and a reason otherwise.
@@ -28,7 +28,7 @@ func describe() manual.Program {
 		Synopsis: []string{"sheep [OPTION]... [PATH]"}, Description: description,
 		Sections: []manual.Section{
 			{Title: "SIGNALS", Items: []manual.Item{
-				{Term: "SIGTERM, SIGINT", Text: "Flush, leave the cluster and end. A second signal ends sheep at once."},
+				{Term: "SIGTERM, SIGINT", Text: "Flush, leave the cluster and exit. A second signal stops sheep immediately."},
 				{Term: "SIGHUP", Text: "Start a new log file, and read the cluster key again."},
 			}},
 			{Title: "FILES", Items: []manual.Item{

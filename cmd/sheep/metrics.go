@@ -9,7 +9,7 @@ const metricsHelp = `Where to serve HTTP: the status page at /, and Prometheus m
 	ADDRESS:PORT  an IP address of this machine, e.g. 127.0.0.1:9700
 	:PORT         all of them
 
-Whoever reaches the address sees the names of the disks, and can change nothing.
+Whoever reaches the address sees the names of the volumes, and can change nothing.
 --metrics-clients names the hosts that may.
 
 Example:

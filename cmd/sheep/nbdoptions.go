@@ -124,8 +124,8 @@ func checkNBD(c node.NBDConfig) error {
 	}
 	for _, addr := range c.Addrs {
 		if addr.Public() {
-			return refuse("NBD address %v can be reached from other machines, and without TLS everybody could read and write every disk: "+
-				"use --nbd-tls=require with a certificate, or say --nbd-insecure", addr)
+			return refuse("NBD address %v can be reached from other machines, and without TLS everybody could read and write every volume: "+
+				"use --nbd-tls=require with a certificate, or use --nbd-insecure", addr)
 		}
 	}
 	return nil

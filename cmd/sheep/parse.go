@@ -164,7 +164,7 @@ func (p *parser) setPath(arg string) error {
 func (p *parser) setStartWithout(arg string) error {
 	for disk := range strings.SplitSeq(arg, ",") {
 		if !strings.HasPrefix(disk, "/") {
-			return refuse("Invalid disk '%s': must be an absolute path", disk)
+			return refuse("Invalid drive '%s': must be an absolute path", disk)
 		}
 		p.cfg.startWithout = append(p.cfg.startWithout, disk)
 	}
@@ -174,7 +174,7 @@ func (p *parser) setStartWithout(arg string) error {
 func (p *parser) setDiskErrors(arg string) error {
 	n, ok := parseNumber(arg, 1, 10000)
 	if !ok {
-		return refuse("Invalid number of disk errors '%s': must be an integer between 1 and 10000", arg)
+		return refuse("Invalid number of drive errors '%s': must be an integer between 1 and 10000", arg)
 	}
 	p.cfg.diskErrors = int(n)
 	return nil

@@ -255,8 +255,8 @@ func TestParseRefuses(t *testing.T) {
 	bad("-y", "Invalid address: '%s'", "", "bad..name", "0.0.0.0", "::", "224.0.0.1", "fe80::1%eth0", "1.2.3.4:7000")
 	bad("-P", "Invalid pid file '%s'", "")
 	bad("--nbd", "Invalid NBD address '%s': must be ADDRESS:PORT, :PORT, unix:PATH or systemd", "", "1:2:3", ":", ":x", ":65536", "unix:")
-	bad("--nbd", "NBD address %s can be reached from other machines, and without TLS everybody could read and write every disk: "+
-		"use --nbd-tls=require with a certificate, or say --nbd-insecure", ":10809", "0.0.0.0:10809", "[::]:10809", "192.168.1.5:1", "a.b:10809")
+	bad("--nbd", "NBD address %s can be reached from other machines, and without TLS everybody could read and write every volume: "+
+		"use --nbd-tls=require with a certificate, or use --nbd-insecure", ":10809", "0.0.0.0:10809", "[::]:10809", "192.168.1.5:1", "a.b:10809")
 	bad("--vhost-user-blk", "Invalid vhost-user directory '%s': no path", "")
 	bad("--vhost-user-exports", "Invalid pattern of vhost-user exports '%s'", "", "[")
 	bad("--nbd-exports", "Invalid pattern of NBD exports '%s'", "", "[", "a,,b")
@@ -290,8 +290,8 @@ func TestParseRefuses(t *testing.T) {
 	bad("-c", "Name exactly one Accord server, as accord:HOST or accord:HOST:PORT", "accord", "accord:", "accord:a,b", "accord:a:0")
 	bad("-c", "You must specify zookeeper servers.", "zookeeper", "zookeeper:", "zookeeper:/p", "zookeeper:,timeout=5000")
 	bad("", "/srv/s1 is meta-store, abort", "/srv/s1,/srv/s1", "/srv/s1,/srv/d1,/srv/s1/")
-	bad("--start-without", "Invalid disk '%s': must be an absolute path", "d1")
-	bad("--disk-errors", "Invalid number of disk errors '%s': must be an integer between 1 and 10000", "0", "x", "10001")
+	bad("--start-without", "Invalid drive '%s': must be an absolute path", "d1")
+	bad("--disk-errors", "Invalid number of drive errors '%s': must be an integer between 1 and 10000", "0", "x", "10001")
 	for _, seed := range []string{"h:0", "h:x", "a b", "0.0.0.0", "/tmp/x", ":7900"} {
 		bad("-c", "Invalid seed '"+seed+"': must be ADDRESS or ADDRESS:PORT", "gossip:"+seed)
 	}

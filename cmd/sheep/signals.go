@@ -62,7 +62,7 @@ func (s *signals) act(sig os.Signal) {
 		}
 		reloadKeys(s.keys, s.log.Logger)
 	case s.stopping:
-		s.log.Error("stopped at once by a second signal", "signal", sig.String())
+		s.log.Error("stopped immediately by a second signal", "signal", sig.String())
 		os.Exit(1)
 	default:
 		s.stopping = true

@@ -148,7 +148,7 @@ func handleSignals(log *openedLog, cancel context.CancelCauseFunc) (stop func())
 					log.Error("the log could not be rotated", "err", err)
 				}
 			case stopping:
-				log.Error("stopped at once by a second signal", "signal", sig.String())
+				log.Error("stopped immediately by a second signal", "signal", sig.String())
 				os.Exit(1)
 			default:
 				stopping = true

@@ -8,7 +8,7 @@ import (
 )
 
 const description = `sheepfs mounts a Sheepdog cluster as a tree of files. The directory volume has a file for
-each disk. The other directories show the cluster, its nodes and its disks, and have
+each volume. The other directories show the cluster, its nodes and its volumes, and have
 control files that change them.
 
 sheepfs connects to one sheep, and changes to another one if that sheep fails.`

@@ -275,7 +275,7 @@ func (s Attachments) holder(ctx context.Context, arg string) (string, error) {
 func (s Attachments) machine(ctx context.Context, arg string) (string, error) {
 	addrs, err := net.DefaultResolver.LookupNetIP(ctx, "ip", arg) // an address stands for itself
 	if err != nil {
-		return "", refuse(Failed, "Unknown machine '%s': say a host name or an address", arg)
+		return "", refuse(Failed, "Unknown machine '%s': use a host name or an address", arg)
 	}
 	m, err := s.members(ctx)
 	if err != nil {
@@ -291,7 +291,7 @@ func (s Attachments) machine(ctx context.Context, arg string) (string, error) {
 	}
 	// A node knows the clients on its loopback by its own address.
 	if addr := addrs[0].Unmap(); len(addrs) > 1 || !addr.IsGlobalUnicast() && !addr.IsLinkLocalUnicast() {
-		return "", refuse(Failed, "%s is no address of one machine: say the one by which the nodes know it", strings.Join(words, ", "))
+		return "", refuse(Failed, "%s is no address of one machine: use the one by which the nodes know it", strings.Join(words, ", "))
 	}
 	return words[0], nil
 }

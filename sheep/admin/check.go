@@ -263,7 +263,7 @@ func (c ClusterCheck) Sweepable() error {
 	case len(c.sweepable) < len(c.Leaked):
 		return refuse(Invalid, "The check was not made for a sweep")
 	case c.Damaged:
-		return refuse(Failed, "Nothing is removed while images are damaged")
+		return refuse(Failed, "Nothing is removed while VDIs are damaged")
 	}
 	return nil
 }

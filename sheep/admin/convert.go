@@ -159,7 +159,7 @@ func (c *Conversion) convert(ctx context.Context, progress Progress) error {
 			if ctx.Err() != nil {
 				f = interrupted()
 			}
-			return f.and("%s is intact and partly converted: the same command goes on from here.", c.name)
+			return f.and("%s is intact and partly converted: the same command continues from here.", c.name)
 		}
 		if err := c.inspect(ctx); err != nil {
 			return err

@@ -186,7 +186,7 @@ func (s Volumes) cloneByOrder(ctx context.Context, r CloneRequest) (Volume, erro
 		return Volume{}, err
 	}
 	if r.Independent || r.Preallocate {
-		return Volume{}, refuse(Invalid, "Only a plain clone of a snapshot can copy its objects at once: flatten this one afterwards")
+		return Volume{}, refuse(Invalid, "Only a plain clone of a snapshot can copy its objects immediately: flatten this one afterwards")
 	}
 	create := &order.Create{Name: r.Name, From: r.Source.order(), Size: units.WholeSectors(r.Size), Policy: r.Redundancy, Labels: r.Labels}
 	id, err := s.newVDI(ctx, r.Name, proto.VDIBody{}, filling{order: create, exclusive: r.Exclusive})

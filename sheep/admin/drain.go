@@ -67,10 +67,10 @@ func (s Nodes) warnOfFewCopies(states []proto.VDIState) {
 		}
 	}
 	if single > 0 {
-		s.warn("Take care: %d disks and snapshots have one copy, parts of them cannot be used while the node is away.", single)
+		s.warn("Take care: %d volumes and snapshots have one copy, parts of them cannot be used while the node is away.", single)
 	}
 	if double > 0 {
-		s.warn("Take care: %d disks and snapshots have two copies, one of which is away with the node.", double)
+		s.warn("Take care: %d volumes and snapshots have two copies, one of which is away with the node.", double)
 	}
 }
 
@@ -107,7 +107,7 @@ func (s Nodes) Drain(ctx context.Context, r DrainRequest) (Drained, error) {
 	}
 	h, err = s.followDrain(ctx, n, r.Progress.meter(0))
 	if CodeOf(err) == Interrupted || err != nil && ctx.Err() != nil {
-		return Drained{}, refuse(Interrupted, "Interrupted. The drain goes on: 'dog node drain %v' shows it, --undo ends it", n)
+		return Drained{}, refuse(Interrupted, "Interrupted. The drain continues: 'dog node drain %v' shows it, --undo ends it", n)
 	}
 	return Drained{n.String(), slices.ContainsFunc(others, h.IsDrained)}, err
 }
@@ -154,7 +154,7 @@ func (s Nodes) checkZones(ctx context.Context, zones int) error {
 		return refuse(Failed, "The code %v needs %d zones, and the other nodes are in %d: add a node first", widest, widest.Width(), zones)
 	}
 	if short > 0 {
-		return refuse(Failed, "%d disks and snapshots want up to %d copies, and the other nodes are in %d zones", short, widest.Width(), zones)
+		return refuse(Failed, "%d volumes and snapshots want up to %d copies, and the other nodes are in %d zones", short, widest.Width(), zones)
 	}
 	return nil
 }
@@ -175,7 +175,7 @@ func (s Nodes) checkSpace(ctx context.Context, n sheep.Node, others []sheep.Node
 		room += f
 	}
 	if used := total - min(free, total); used > room {
-		return refuse(NoSpace, "Node %v has %s of data and the others have room for %s (-f drains it all the same)", n, units.Human(used), units.Human(room))
+		return refuse(NoSpace, "Node %v has %s of data and the others have room for %s (-f drains it anyway)", n, units.Human(used), units.Human(room))
 	}
 	return nil
 }
@@ -325,7 +325,7 @@ func (s Recovery) awaitSurvivors(ctx context.Context, survivors int) error {
 		case <-time.After(survivorsPause):
 		case <-over:
 			return refuse(Failed, "not all of the %d nodes have come back: %v", survivors, err).
-				and("Start them, or give them up, too, and then force recovery again.")
+				and("Start them, or abandon them too, and then force recovery again.")
 		case <-ctx.Done():
 			return interrupted()
 		}

@@ -46,7 +46,7 @@ func (s Drives) List(ctx context.Context, addr netip.AddrPort) ([]Drive, error) 
 	states, _ := remote.Report[report.Disks](ctx, s.rc, dialAddr(addr)) // C's daemons have none
 	for _, d := range states {
 		if d.State != report.DiskActive {
-			s.warn("Disk %s of node %s: %s", d.Path, node, strings.TrimSuffix(string(d.State)+": "+d.Problem, ": "))
+			s.warn("Drive %s of node %s: %s", d.Path, node, strings.TrimSuffix(string(d.State)+": "+d.Problem, ": "))
 		}
 	}
 	return list, nil
@@ -88,7 +88,7 @@ func (s Drives) Unplug(ctx context.Context, progress Progress, paths ...string) 
 	}
 	for _, name := range paths {
 		if err := s.followUnplug(ctx, path.Clean(name), progress); ctx.Err() != nil {
-			return refuse(Interrupted, "Interrupted. The node goes on: a disk may be removed when 'dog node md info' no longer lists it")
+			return refuse(Interrupted, "Interrupted. The node continues: a drive may be removed when 'dog node md info' no longer lists it")
 		} else if err != nil {
 			return err
 		}
@@ -119,7 +119,7 @@ func (s Drives) followUnplug(ctx context.Context, name string, progress Progress
 	for pause := 50 * time.Millisecond; ; pause = min(2*pause, 2*time.Second) {
 		disks, err := remote.Report[report.Disks](ctx, s.rc, "")
 		if err != nil {
-			return failed(err, "Disk %s of node %s may still hold objects: %s", name, s.entryName(), Reason(err))
+			return failed(err, "Drive %s of node %s may still hold objects: %s", name, s.entryName(), Reason(err))
 		}
 		i := slices.IndexFunc(disks, func(d report.Disk) bool { return d.Path == name })
 		if i < 0 {
@@ -127,11 +127,11 @@ func (s Drives) followUnplug(ctx context.Context, name string, progress Progress
 		}
 		switch d := disks[i]; {
 		case d.State == report.DiskActive:
-			return refuse(Failed, "Disk %s of node %s was plugged again", name, s.entryName())
+			return refuse(Failed, "Drive %s of node %s was plugged again", name, s.entryName())
 		case d.State == report.DiskFailed:
-			return refuse(Failed, "Disk %s of node %s has failed (%s): unplug it again to give it up", name, s.entryName(), d.Problem)
+			return refuse(Failed, "Drive %s of node %s has failed (%s): unplug it again to abandon it", name, s.entryName(), d.Problem)
 		case d.Problem != "":
-			return refuse(Failed, "Disk %s of node %s still holds objects (%s). The node keeps trying: see dog node md info", name, s.entryName(), d.Problem)
+			return refuse(Failed, "Drive %s of node %s still holds objects (%s). The node keeps trying: see dog node md info", name, s.entryName(), d.Problem)
 		case bar == nil:
 			bar = progress.meter(d.Used)
 		default:
@@ -265,7 +265,7 @@ func (s Caches) control(ctx context.Context, ref Ref, action proto.CacheAction) 
 
 func (s Caches) scope(ctx context.Context, ref Ref) (id sheep.VDIID, _ []Node, err error) {
 	if ref.Name == "" && ref.IsSnapshot() {
-		return 0, nil, refuse(Invalid, "Please name the image that the snapshot belongs to")
+		return 0, nil, refuse(Invalid, "Please name the volume that the snapshot belongs to")
 	}
 	if ref.Name != "" {
 		if id, err = s.lookup(ctx, ref); err != nil {

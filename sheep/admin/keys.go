@@ -129,7 +129,7 @@ func (r *rotation) run(ctx context.Context, key auth.Key) (Key, error) {
 		r.s.warn("%s", loss)
 	}
 	if len(losses) > 0 && !r.force {
-		return Key{}, refuse(Failed, "Nothing was changed: -f goes on all the same")
+		return Key{}, refuse(Failed, "Nothing was changed: -f continues anyway")
 	}
 	if err := r.keys.Apply(auth.Change{Step: auth.Accept, Key: key}); err != nil { // no node gets a key that the caller could lose
 		return Key{}, refuse(External, "Nothing was changed: %v", err)

@@ -234,7 +234,7 @@ func (s Nodes) virtualSize(ctx context.Context) (sum uint64, _ error) {
 		}
 	}
 	if unread > 0 {
-		return sum, refuse(Failed, "The total virtual image size lacks %d images that cannot be read", unread)
+		return sum, refuse(Failed, "The total size lacks %d VDIs that cannot be read", unread)
 	}
 	return sum, nil
 }

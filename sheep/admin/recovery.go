@@ -205,9 +205,9 @@ func (a Absence) String() string {
 		why = "is being maintained"
 	}
 	if a.Left == Forever {
-		return fmt.Sprintf("Node %s %s: healing waits until it is back", a.Node, why)
+		return fmt.Sprintf("Node %s %s: recovery waits until it is back", a.Node, why)
 	}
-	return fmt.Sprintf("Node %s %s: healing waits another %s for it", a.Node, why, a.Left.Short())
+	return fmt.Sprintf("Node %s %s: recovery waits another %s for it", a.Node, why, a.Left.Short())
 }
 
 // A Maintenance is a node whose departure starts no recovery.

@@ -218,7 +218,7 @@ func (s Volumes) Flatten(ctx context.Context, name string, progress Progress) (r
 		case err == nil:
 			result.Copied += uint64(len(c.pending)) << c.head.BlockShift
 		case !errors.Is(err, sheep.ErrReadOnly): // which follows somebody's snapshot
-			return result, failed(err, "Failed to copy an object of %s", name).and("%s is intact: the same command goes on from here.", name)
+			return result, failed(err, "Failed to copy an object of %s", name).and("%s is intact: the same command continues from here.", name)
 		}
 	}
 	var freed Converted

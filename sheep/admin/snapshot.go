@@ -172,7 +172,7 @@ func (s Volumes) prepareRollback(ctx context.Context, h *proto.InodeHeader) (mar
 		return "", err
 	}
 	if working.Disk() != 0 && working.Disk() != h.Disk() {
-		return "", refuse(Failed, "Snapshot %d is of an earlier disk with the name %s: to get its content, use 'dog vdi clone'", h.SnapID, h.Name)
+		return "", refuse(Failed, "Snapshot %d is of an earlier volume with the name %s: to get its content, use 'dog vdi clone'", h.SnapID, h.Name)
 	}
 	return discardMark(working), nil
 }

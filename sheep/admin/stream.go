@@ -144,7 +144,7 @@ func (r *receiver) build(ctx context.Context) error {
 	mark, _ := r.draft.Draft()
 	mark.Origin, err = r.stream.CheckBase(ctx, s.rc, r.base, r.Force)
 	if r.stream.Surplus {
-		s.warn("The input goes on beyond the end of the backup: the rest was ignored")
+		s.warn("The input continues beyond the end of the backup: the rest was ignored")
 	}
 	if err != nil {
 		return r.failed(err)
@@ -165,7 +165,7 @@ func (r *receiver) publish(ctx context.Context) error {
 	}
 	f := failed(err, "Failed to create snapshot for %s", r.base.Name)
 	if r.touched = unreachable(err); r.touched {
-		f.and("It may be there all the same: see 'dog vdi list %s'", r.base.Name)
+		f.and("It may be there anyway: see 'dog vdi list %s'", r.base.Name)
 	}
 	if r.before != 0 {
 		r.touched = true

@@ -102,7 +102,7 @@ func (s Volumes) Write(ctx context.Context, r WriteRequest, in io.Reader) (Trans
 		}
 	}
 	if r.Length == nil && stream.More(in) {
-		s.hint("The input goes on beyond the end of the VDI: the rest was not written")
+		s.hint("The input continues beyond the end of the VDI: the rest was not written")
 	}
 	return Transfer{r.Offset, m.done}, nil
 }

@@ -236,7 +236,7 @@ func (s Trash) choose(ctx context.Context, t *trash.Trash, ref Ref) (*trash.Dele
 		case d.Header.Snapshot() && !ref.IsSnapshot():
 			snapshots = true
 		case len(t.Unreadable) > 0:
-			return nil, refuse(Failed, "That may be a later deletion of %s: to restore the one of %s, say %s@%s",
+			return nil, refuse(Failed, "That may be a later deletion of %s: to restore the one of %s, use %s@%s",
 				ref.Name, d.Removed.In(s.cfg.Location).Format(time.DateTime), ref.Name, d.ID())
 		default:
 			return d, nil

@@ -36,7 +36,7 @@ func (r *Recovery) SetRecovery(ctx context.Context, on bool) error {
 // node's copies. The delay also applies to nodes that are absent already. A negative one
 // is sheep.ErrInvalid.
 func (r *Recovery) SetHealDelay(ctx context.Context, d time.Duration) error {
-	return r.command(ctx, "set the delay of healing", state.SetDelayMsg{Delay: int64(d)})
+	return r.command(ctx, "set the recovery delay", state.SetDelayMsg{Delay: int64(d)})
 }
 
 // Maintain postpones the healing for the node at addr, which may already be absent. The

@@ -39,8 +39,8 @@ func (n *node) openCache() error {
 	switch n.cache, err = n.newCache(cfg); {
 	case err == nil:
 	case vfs.IsFull(err), sheep.IsAny(err, syscall.EIO, syscall.EROFS, syscall.EUCLEAN):
-		n.log.Error("the object cache is off; repair its disk, then restart sheep", "dir", cfg.Dir, "err", err)
-		n.cacheFailure = err.Error() + "; repair its disk, then restart sheep"
+		n.log.Error("the object cache is off; repair its drive, then restart sheep", "dir", cfg.Dir, "err", err)
+		n.cacheFailure = err.Error() + "; repair its drive, then restart sheep"
 	default:
 		return fmt.Errorf("open the object cache in %s: %v", cfg.Dir, err) // vfs.ErrLocked would blame the store
 	}

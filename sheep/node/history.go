@@ -84,7 +84,7 @@ func (n *node) saveVDIs() {
 		return
 	}
 	if err := n.store.SaveVDIs(n.cluster.VDITable().VDIs); err != nil {
-		n.log.Warn("a start without one of the disks may not know the latest VDIs", "err", err)
+		n.log.Warn("a start without one of the drives may not know the latest VDIs", "err", err)
 	}
 }
 

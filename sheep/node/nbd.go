@@ -41,7 +41,7 @@ func (d *doors) openNBD(ctx context.Context) error {
 	d.nbd.Store(server)
 	d.services = append(d.services, func(ctx context.Context) error { return server.Serve(ctx, listeners...) })
 	for _, l := range listeners {
-		d.log.Info("disks are exported over NBD", "addr", l.Addr())
+		d.log.Info("volumes are exported over NBD", "addr", l.Addr())
 	}
 	return nil
 }
@@ -62,7 +62,7 @@ func (cfg NBDConfig) listen(ctx context.Context) (all []net.Listener, err error)
 	}
 	for _, l := range all {
 		if wire.Public(l) && !cfg.TLS.Require && !cfg.Insecure {
-			return all, fmt.Errorf("NBD socket %v can be reached from other machines: use --nbd-tls=require with a certificate, or say --nbd-insecure", l.Addr())
+			return all, fmt.Errorf("NBD socket %v can be reached from other machines: use --nbd-tls=require with a certificate, or use --nbd-insecure", l.Addr())
 		}
 	}
 	return all, nil
@@ -85,7 +85,7 @@ func (d *doors) admitNBD(listeners []net.Listener) func(net.Conn) (func(), bool)
 		d.log.Warn("the cluster is closed, so NBD serves no other machine: " + remedy)
 	}
 	if len(policy.Clients) > 0 && (cfg.ReadOnly || len(cfg.Globs) > 0) {
-		d.log.Warn("the hosts of --clients can write every disk over the native protocol, whatever NBD exports: " + remedy)
+		d.log.Warn("the hosts of --clients can write every volume over the native protocol, whatever NBD exports: " + remedy)
 	}
 	var refusals auth.RefusalLog
 	return func(conn net.Conn) (func(), bool) {

@@ -94,7 +94,7 @@ func (c *lonely) wantShown(level health.Level, states ...string) {
 	}
 	ctx, cancel := context.WithTimeout(c.t.Context(), 5*time.Second)
 	defer cancel()
-	if r := health.Diagnose(ctx, c.admin); r.Level != level || !strings.Contains(fmt.Sprint(r.Reasons), `'snapshot' on disk "disk"`) {
+	if r := health.Diagnose(ctx, c.admin); r.Level != level || !strings.Contains(fmt.Sprint(r.Reasons), `'snapshot' on volume "disk"`) {
 		c.t.Errorf("health is %v: %q", r.Level, r.Reasons)
 	}
 }
@@ -129,7 +129,7 @@ func TestAPlanThatCannotGoOnGivesItsDiskBack(t *testing.T) {
 		time.Sleep(time.Second)
 		c.wantOthersServed(done)
 		check(t, disk.WriteAt(t.Context(), []byte{2}, 0, true))
-		wantHalt(t, <-done, "given up")
+		wantHalt(t, <-done, "abandoned")
 		check(t, <-c.snapshot("s")) // under another number
 		for _, m := range c.Machines {
 			m.Stop()
@@ -193,7 +193,7 @@ func TestHealthNamesTheNodeThatACommittedPlanWaitsFor(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
 		reasons := fmt.Sprint(health.Diagnose(ctx, c.admin).Reasons)
-		if !strings.Contains(reasons, "holds the disk until then: start what is absent ("+away.Config.Addr.String()) {
+		if !strings.Contains(reasons, "holds the volume until then: start what is absent ("+away.Config.Addr.String()) {
 			t.Errorf("health says %s", reasons)
 		}
 		away.Start()

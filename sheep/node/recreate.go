@@ -33,18 +33,18 @@ type recreator struct {
 // with sheep.ErrAgain.
 func (r recreator) recreate(ctx context.Context, id, from sheep.ObjectID) error {
 	if k := id.Kind(); k != sheep.KindData && k != sheep.KindVMState {
-		return fmt.Errorf("give up object %v: %w: it is metadata", id, sheep.ErrInvalid)
+		return fmt.Errorf("accept the loss of object %v: %w: it is metadata", id, sheep.ErrInvalid)
 	}
 	ref, ok := r.cluster.Ref(id)
 	if !ok {
-		return fmt.Errorf("give up object %v: %w", id, sheep.ErrNoVDI)
+		return fmt.Errorf("accept the loss of object %v: %w", id, sheep.ErrNoVDI)
 	}
 	why := r.tryRead(ctx, ref)
 	switch {
 	case why == nil:
-		return fmt.Errorf("give up object %v: %w: it can be read", id, sheep.ErrInvalid)
+		return fmt.Errorf("accept the loss of object %v: %w: it can be read", id, sheep.ErrInvalid)
 	case !r.lost(ctx, ref, why):
-		return fmt.Errorf("give up object %v: %w: no holder reports it as lost: %v", id, sheep.ErrAgain, why)
+		return fmt.Errorf("accept the loss of object %v: %w: no holder reports it as lost: %v", id, sheep.ErrAgain, why)
 	}
 	w := sheep.Write{Create: true, Durable: true}
 	if from != 0 {

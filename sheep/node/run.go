@@ -173,7 +173,7 @@ func (n *node) awaitQuiet() {
 	defer cancel()
 	n.markLast(ctx)
 	if err := n.cluster.Quiet(ctx); err != nil {
-		n.log.Warn("this node ends though others may still serve clients", "err", err)
+		n.log.Warn("this node exits though others may still serve clients", "err", err)
 	}
 }
 

@@ -81,7 +81,7 @@ func (w *weights) run(ctx context.Context) {
 			return
 		}
 		if err != nil {
-			w.n.log.Warn("this node keeps its weight though its disk is full", "err", err)
+			w.n.log.Warn("this node keeps its weight though its drive is full", "err", err)
 			w.mu.Lock()
 			w.refuseUntil = time.Now().Add(refuseFor)
 			w.mu.Unlock()
@@ -110,7 +110,7 @@ func (w *weights) lighten(ctx context.Context, part uint64) error {
 	case space < largest/leastShare:
 		space = 1 // rounds to no vnode, so the node gives all objects away
 	}
-	w.n.log.Warn("the disk of this node is full: other nodes take objects from it", "weight", fmt.Sprintf("-%d %%", 100/part))
+	w.n.log.Warn("the drive of this node is full: other nodes take objects from it", "weight", fmt.Sprintf("-%d %%", 100/part))
 	if err := w.n.cluster.Recovery().Weigh(ctx, []cluster.Weight{{Addr: self.Node.Addr, Space: space}}); err != nil {
 		return err
 	}
@@ -162,7 +162,7 @@ func (w *weights) measure(ctx context.Context) error {
 		}
 		space, err := w.capacity(ctx, m)
 		if err != nil {
-			return fmt.Errorf("measure the disk of %v: %w", m.Node, err)
+			return fmt.Errorf("measure the drive of %v: %w", m.Node, err)
 		}
 		if old := m.Node.Space; max(space, old)-min(space, old) < old/100 {
 			space = old

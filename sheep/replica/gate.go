@@ -142,7 +142,7 @@ func (r *Replica) classifyError(id sheep.ObjectID, err error) error {
 // fewer objects.
 func (r *Replica) retryIfFull(err error) error {
 	if errors.Is(err, sheep.ErrNoSpace) && r.overflow != nil && r.overflow() {
-		return fmt.Errorf("%w: the disk is full, and other nodes take objects from it: %v", sheep.ErrAgain, err)
+		return fmt.Errorf("%w: the drive is full, and other nodes take objects from it: %v", sheep.ErrAgain, err)
 	}
 	return err
 }

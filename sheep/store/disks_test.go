@@ -379,8 +379,8 @@ func TestARefusedChangeOfDisksChangesNothing(t *testing.T) {
 			"an image of it":       s.Plug([]string{"/image"}),
 			"meta-store":           s.Plug([]string{"/meta"}),
 			"keep the old files":   s.Plug([]string{"/foreign"}),
-			"is no disk":           s.Unplug([]string{"/b", "/c"}),
-			"no disk would remain": s.Unplug([]string{"/a", "/b"}),
+			"is no drive":           s.Unplug([]string{"/b", "/c"}),
+			"no drive would remain": s.Unplug([]string{"/a", "/b"}),
 			"have room for":        s.Unplug([]string{"/a"}),
 		} {
 			if err == nil || !strings.Contains(err.Error(), want) {

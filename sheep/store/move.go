@@ -79,7 +79,7 @@ func (dm *driveManager) movePass(request uint64) {
 	}
 	for _, d := range dm.drives.Working() {
 		if d.SetStuck(stuck[d]) {
-			dm.log.Error("a disk cannot be drained yet, and this node keeps trying", "disk", d.Path, "err", stuck[d])
+			dm.log.Error("a drive cannot be drained yet, and this node keeps trying", "disk", d.Path, "err", stuck[d])
 		}
 		dm.trasher.drainTrash(d)
 	}

@@ -96,7 +96,7 @@ func (dm *driveManager) plug(paths []string) error {
 	for _, name := range paths {
 		d, err := dm.drives.Candidate(name, all)
 		if err != nil {
-			return fmt.Errorf("disk %s: %w", name, err)
+			return fmt.Errorf("drive %s: %w", name, err)
 		}
 		all = append(all, d)
 	}
@@ -104,7 +104,7 @@ func (dm *driveManager) plug(paths []string) error {
 		return err
 	}
 	for _, d := range all {
-		dm.log.Info("a disk is plugged", "disk", d.Path, "bytes", d.Weight)
+		dm.log.Info("a drive is plugged", "disk", d.Path, "bytes", d.Weight)
 	}
 	dm.space.FillSpares()
 	dm.moves.request()
@@ -133,7 +133,7 @@ func (dm *driveManager) Unplug(paths []string) error {
 	for _, name := range drives.Distinct(paths) {
 		d := dm.drives.MemberAt(name)
 		if d == nil {
-			return fmt.Errorf("%s is no disk of this node (see dog node md info): %w", name, sheep.ErrUnchanged)
+			return fmt.Errorf("%s is no drive of this node (see dog node md info): %w", name, sheep.ErrUnchanged)
 		}
 		leaving = append(leaving, d)
 	}
@@ -181,9 +181,9 @@ func (dm *driveManager) checkRemaining(leaving []*drives.Drive) error {
 	}
 	switch {
 	case remaining == 0:
-		return errors.New("no disk would remain: plug another one first, or empty the node with dog node drain")
+		return errors.New("no drive would remain: plug another one first, or empty the node with dog node drain")
 	case need > room:
-		return fmt.Errorf("%d MiB would have to move, and the other disks have room for %d MiB: plug another one first", need>>20, room>>20)
+		return fmt.Errorf("%d MiB would have to move, and the other drives have room for %d MiB: plug another one first", need>>20, room>>20)
 	}
 	return nil
 }

@@ -39,7 +39,7 @@ type replayer struct {
 func (rp *replayer) restore(afterCrash bool, latest sheep.Epoch) error {
 	for _, d := range rp.drives.Working() {
 		if err := rp.applyBacklog(d); err != nil && d.Works() {
-			return fmt.Errorf("disk %s: %w", d.Path, err)
+			return fmt.Errorf("drive %s: %w", d.Path, err)
 		}
 	}
 	err := rp.spills.Load(rp.redoSpilled)
@@ -140,8 +140,8 @@ func (rp *replayer) missRecord(r *journal.Record) error {
 	case r.Kind == journal.Touched && !d.Works():
 		return nil // see saveBacklogs
 	case rp.drives.MustAwait(d):
-		return fmt.Errorf("the journal has writes for the absent disk %s (%s): mount it and start again, "+
-			"or give up this node's copies of the written objects with --start-without %[1]s", d.Path, d.Problem())
+		return fmt.Errorf("the journal has writes for the absent drive %s (%s): mount it and start again, "+
+			"or abandon this node's copies of the written objects with --start-without %[1]s", d.Path, d.Problem())
 	}
 	rp.table.condemn(r.ID, 0)
 	return nil

@@ -17,7 +17,7 @@ import (
 // says why Salvage cannot take the file.
 func (re *repairer) Doubts(id sheep.ObjectID, size uint32) (doubts report.Ranges, err error) {
 	if d, _ := re.drives.Locate(id); re.drives.Has(id) && !d.Works() {
-		return nil, fmt.Errorf("%w: its disk %s has failed (%s): run dog node md plug when it works again", sheep.ErrIO, d.Path, d.Problem())
+		return nil, fmt.Errorf("%w: its drive %s has failed (%s): run dog node md plug when it works again", sheep.ErrIO, d.Path, d.Problem())
 	}
 	if _, err := re.reader.Stat(id); err != nil {
 		return nil, err

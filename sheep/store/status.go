@@ -28,7 +28,7 @@ func (s *Store) Health() error {
 		return err
 	}
 	if stalled := s.stalled(); stalled >= driveTimeout {
-		return fmt.Errorf("%w: the disk has not answered for %v", sheep.ErrIO, stalled.Round(time.Second))
+		return fmt.Errorf("%w: the drive has not answered for %v", sheep.ErrIO, stalled.Round(time.Second))
 	}
 	if s.removed.Load() {
 		return fmt.Errorf("%w: the directory of the store was removed", sheep.ErrIO)

@@ -233,7 +233,7 @@ func (tr *trasher) drainTrash(d *drives.Drive) {
 			return
 		}
 		if err := errors.Join(tr.copyTrashed(e), tr.trash.Drop(e)); err != nil {
-			tr.log.Warn("an object in the trash is lost with its disk", "oid", e.ID, "disk", d.Path, "err", err)
+			tr.log.Warn("an object in the trash is lost with its drive", "oid", e.ID, "disk", d.Path, "err", err)
 		}
 		tr.dir.Leave()
 	}

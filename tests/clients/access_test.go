@@ -112,7 +112,7 @@ func TestAStrangerGetsNowhere(t *testing.T) {
 // one is served by the other's gateway.
 func TestAClusterClosesAndRotatesInUse(t *testing.T) {
 	t.Parallel()
-	const absent, stranger, warning = 2, 3, "can read, change and delete every disk: see docs/guides/security.md"
+	const absent, stranger, warning = 2, 3, "can read, change and delete every volume: see docs/guides/security.md"
 	nodes, at := []int{0, 1, 2}, " -a "+harness.HostAddr(0)
 	h := harness.NewHosts(t, 4, rig.GossipArgs("--insecure", "--cluster-encrypt", "--nbd", ":10809", "--nbd-insecure"))
 	h.RemoveKeys(0, 1, 2, stranger)

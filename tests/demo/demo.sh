@@ -75,7 +75,7 @@ start() {
 	done
 	show_dog 0 node list
 
-	say 'A cluster that keeps three copies of everything, and a disk on it'
+	say 'A cluster that keeps three copies of everything, and a volume on it'
 	show_dog 0 cluster format -c 3
 	show_dog 0 vdi create demo 256M
 	show_dog 0 vdi list

@@ -79,7 +79,7 @@ func TestClientsGetAnErrorAtTheirDeadline(t *testing.T) {
 	if got := errs["patient"]; got.err != nil || got.took < 3*deadline {
 		t.Errorf("the client that waits for ever got %+v", got)
 	}
-	for _, line := range []string{victim.Addr(), "vdi=" + fmt.Sprintf("%x", vid), "state=peer", "given up at its deadline"} {
+	for _, line := range []string{victim.Addr(), "vdi=" + fmt.Sprintf("%x", vid), "state=peer", "timed out at its deadline"} {
 		if !strings.Contains(front.Log(), line) {
 			t.Errorf("the log does not have %q", line)
 		}

@@ -40,7 +40,7 @@ func objectsOf(t *testing.T, n *harness.Node) int {
 var (
 	objectName  = regexp.MustCompile(`^[0-9a-f]{16}$`)
 	allCurrent  = regexp.MustCompile(`every copy of this node is up to date.*fetched=(\d+)`)
-	waitingText = regexp.MustCompile(`healing waits for [^ ]+ another [0-9ms]+: [0-9]+ copies are missing`)
+	waitingText = regexp.MustCompile(`recovery waits for [^ ]+ another [0-9ms]+: [0-9]+ copies are missing`)
 )
 
 // fetchedAtLast returns how many objects n fetched in its last completed recovery.
@@ -87,7 +87,7 @@ func TestAShortAbsenceMovesOnlyWhatWasWritten(t *testing.T) {
 		}
 		return nil
 	})
-	if got := c.Dog("cluster", "info"); !regexp.MustCompile("\n\nNode " + gone.Addr() + " is absent: healing waits another (9m[0-9]+s|10m) for it\n$").MatchString(got) {
+	if got := c.Dog("cluster", "info"); !regexp.MustCompile("\n\nNode " + gone.Addr() + " is absent: recovery waits another (9m[0-9]+s|10m) for it\n$").MatchString(got) {
 		t.Errorf("cluster info:\n%s", got)
 	}
 	if got := c.Dog("node", "recovery"); !regexp.MustCompile("objects wait for " + gone.Addr() + " for (9m[0-9]+s|10m)\n").MatchString(got) {
@@ -143,7 +143,7 @@ func TestANodeIsMaintainedAndDrained(t *testing.T) {
 	kept.Stop()
 	c.WaitRunning()
 	c.Until("a cluster that waits for the node that is maintained", func(context.Context) error {
-		if got := c.Dog("cluster", "info"); !strings.Contains(got, "Node "+kept.Addr()+" is being maintained: healing waits another") {
+		if got := c.Dog("cluster", "info"); !strings.Contains(got, "Node "+kept.Addr()+" is being maintained: recovery waits another") {
 			return errors.New(got)
 		}
 		return nil

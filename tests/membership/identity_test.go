@@ -106,7 +106,7 @@ func testEmptiedOnlyCopies(t *testing.T, scrub string) {
 	}
 	c.Until("the lost disk to be named", func(context.Context) error {
 		r := c.RunDog(c.Nodes[0], nil, "cluster", "health")
-		if r.Code != 1 || !strings.Contains(r.Stdout, "the former disk of "+lost.Addr()) {
+		if r.Code != 1 || !strings.Contains(r.Stdout, "the former drive of "+lost.Addr()) {
 			return fmt.Errorf("health %d\n%s", r.Code, r.Stdout)
 		}
 		return nil
@@ -207,7 +207,7 @@ func TestAnEmptiedMachineIsNotTheOneBefore(t *testing.T) {
 	empty(t, h.Nodes[2])
 	h.Nodes[2].Start()
 	h.Nodes[1].Start()
-	named := "the former disk of " + harness.HostAddr(2)
+	named := "the former drive of " + harness.HostAddr(2)
 	h.Until("the lost disk to be named", func(context.Context) error {
 		if r := h.Run(0, nil, "cluster", "health"); r.Code == 0 || !strings.Contains(r.Stdout, named) {
 			return fmt.Errorf("health %d\n%s", r.Code, r.Stdout)

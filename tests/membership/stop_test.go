@@ -133,10 +133,10 @@ func TestANodeStopsRightAfterItsStart(t *testing.T) {
 	for round := range 3 {
 		awaitWrites(t, c, []*rig.Steady{writer}, 100)
 		n.Stop()
-		lines := strings.Count(n.Log(), "disks are exported")
+		lines := strings.Count(n.Log(), "volumes are exported")
 		n.Start()
 		c.Until("a daemon that listens", func(context.Context) error {
-			if strings.Count(n.Log(), "disks are exported") == lines {
+			if strings.Count(n.Log(), "volumes are exported") == lines {
 				return errors.New("it does not yet")
 			}
 			return nil

@@ -46,7 +46,7 @@ func TestTheStatusPageInABrowser(t *testing.T) {
 	}
 	pages["hung"] = awaitWebPage(c, addrs[0], "4 of 5 up")
 	c.Nodes[4].Kill()
-	pages["degraded"] = awaitWebPage(c, addrs[0], "<b>Degraded</b>", "healing waits", ">absent<")
+	pages["degraded"] = awaitWebPage(c, addrs[0], "<b>Degraded</b>", "recovery waits", ">absent<")
 	c.Dog("cluster", "recover", "delay", "0")
 	pages["recovering"] = awaitWebPage(c, addrs[0], "<b>Recovering</b>", "<h2>Recovery")
 	for _, n := range c.Nodes[1:4] {

@@ -90,7 +90,7 @@ func wantNoLeak(t *testing.T, c *harness.Cluster) {
 		for _, id := range stored(t, n) {
 			have[id] = true
 			if !refs[id&^kindBits] {
-				t.Errorf("node %d has object %016x, which no image refers to", n.ID, id)
+				t.Errorf("node %d has object %016x, which no VDI refers to", n.ID, id)
 			}
 		}
 	}
@@ -156,7 +156,7 @@ func TestSweepRemovesOnlyLeaks(t *testing.T) {
 		Op: native.OpCreateAndWrite, Flags: native.FlagWrite | native.FlagDirect, Data: make([]byte, 512),
 		Body: native.ObjectBody(leak, 0, 0, 0),
 	})
-	report := fmt.Sprintf("%sleaked object %016x\nfound 1 leaked object(s), which no image refers to\n", clean, leak)
+	report := fmt.Sprintf("%sleaked object %016x\nfound 1 leaked object(s), which no VDI refers to\n", clean, leak)
 	if r := c.RunDog(c.Nodes[0], nil, "cluster", "check"); r.Code != 1 || r.Stdout != report {
 		t.Errorf("dog cluster check: got %+v, want status 1 and %q", r, report)
 	}

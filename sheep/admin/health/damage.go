@@ -161,7 +161,7 @@ func (r *Report) damage(d damage, header func(sheep.VDIID) *proto.InodeHeader) {
 		r.find(Degraded, "%d objects cannot be read at present: %s", len(ids), shortList(ids))
 	}
 	if d.plans > 0 {
-		r.find(OK, "%d operations on disks are under way", d.plans)
+		r.find(OK, "%d operations on volumes are under way", d.plans)
 	}
 }
 

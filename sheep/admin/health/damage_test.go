@@ -29,7 +29,7 @@ VDI eight, snapshot monday: 1 degraded objects
 written by VDIs that are deleted, perhaps still used by their successors: 1 degraded objects
 and up to 5 more objects
 1 objects cannot be read at present: 0000000700000001
-1 operations on disks are under way`
+1 operations on volumes are under way`
 	if r.Level != Degraded || got != want || r.Plans != 1 || len(r.Unreadable) != 1 {
 		t.Errorf("got %v, %d plans, %v and\n%s\nwant\n%s", r.Level, r.Plans, r.Unreadable, got, want)
 	}

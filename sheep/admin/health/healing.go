@@ -31,7 +31,7 @@ func (r *Report) healing(all []answer) {
 		if left != proto.Forever {
 			until = "another " + left.Round(time.Second).String()
 		}
-		r.find(Degraded, "healing waits for %s %s: %d copies are missing meanwhile", strings.Join(names, " and "), until, objects)
+		r.find(Degraded, "recovery waits for %s %s: %d copies are missing meanwhile", strings.Join(names, " and "), until, objects)
 	}
 	if i := slices.IndexFunc(all, func(a answer) bool { return a.fork.Node != "" }); i >= 0 {
 		r.find(Degraded, "node %s stays out, and may have writes that the cluster lacks: a store was set back, see docs/concepts/membership.md", all[i].fork.Node)

@@ -96,7 +96,7 @@ func Diagnose(ctx context.Context, c *remote.Cluster) Report {
 		r.find(Stopped, "%s", remote.Text(state))
 		if errors.Is(state, sheep.ErrWaitForJoin) && len(epochs) > 0 {
 			for _, n := range sheep.Missing(epochs[0].Nodes, members.Nodes) {
-				r.find(Stopped, "%s is missing and may have the newest data: start it, or give it up (dog cluster recover force)", n.AbsentFrom(members.Nodes))
+				r.find(Stopped, "%s is missing and may have the newest data: start it, or abandon it (dog cluster recover force)", n.AbsentFrom(members.Nodes))
 			}
 		}
 	case len(epochs) > 0:
@@ -269,7 +269,7 @@ func (r *Report) node(a answer) {
 	}
 	switch used := Percent(a.space.Used, a.space.Size); {
 	case a.full != "":
-		r.find(Degraded, "the disk of node %v is %s, %s are free", a.node, a.full, units.Human(a.space.Free))
+		r.find(Degraded, "the drive of node %v is %s, %s are free", a.node, a.full, units.Human(a.space.Free))
 	case used >= nearlyFull:
 		r.find(Degraded, "node %v is full to %d %%", a.node, used)
 	}

@@ -16,15 +16,15 @@ const longWait = 10 * time.Second
 // absent are the nodes that may have what a committed one waits for.
 func (r *Report) plans(a answer, absent []string) {
 	for _, p := range a.plans.Open {
-		level, outlook := Degraded, "it will be given up"
+		level, outlook := Degraded, "it will be abandoned"
 		if p.Committed {
-			level, outlook = Stopped, "it cannot be undone, and holds the disk until then"
+			level, outlook = Stopped, "it cannot be undone, and holds the volume until then"
 		}
 		if p.Committed && len(absent) > 0 {
 			outlook += ": start what is absent (" + strings.Join(absent, ", ") + ")"
 		}
 		if p.Waited >= longWait {
-			r.find(level, "the operation '%s' on disk %q at node %v has waited %v for %s; %s",
+			r.find(level, "the operation '%s' on volume %q at node %v has waited %v for %s; %s",
 				p.Op, p.Name, a.node, p.Waited.Round(time.Second), p.WaitsFor, outlook)
 		}
 	}

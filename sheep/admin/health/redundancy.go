@@ -17,7 +17,7 @@ import (
 func (r *Report) redundancy(ctx context.Context, c *remote.Cluster, zones, most int) (_ []sheep.Policy, info proto.ClusterInfo) {
 	states, err := c.States(ctx)
 	if err != nil {
-		r.find(Degraded, "the disks are not known: %v", err)
+		r.find(Degraded, "the volumes are not known: %v", err)
 		return nil, info
 	}
 	short, want := 0, 0
@@ -29,7 +29,7 @@ func (r *Report) redundancy(ctx context.Context, c *remote.Cluster, zones, most 
 		}
 	}
 	if short > 0 {
-		r.find(Degraded, "%d disks and snapshots want up to %d copies, and there are %d zones", short, want, zones)
+		r.find(Degraded, "%d volumes and snapshots want up to %d copies, and there are %d zones", short, want, zones)
 	}
 	info, err = c.Info(ctx, "")
 	if err != nil {
@@ -45,7 +45,7 @@ func (r *Report) redundancy(ctx context.Context, c *remote.Cluster, zones, most 
 	}
 	for _, s := range Shortages(states, info.Flags, zones) {
 		if s.Level == Stopped && !Writable(s.Policy, info.Flags, most) { // so no client misses them
-			s.Level, s.Remedy = Degraded, "the cluster has never had enough zones for them: add nodes in new zones, or delete these disks"
+			s.Level, s.Remedy = Degraded, "the cluster has never had enough zones for them: add nodes in new zones, or delete these volumes"
 		}
 		r.find(s.Level, "%s; %s", s.Effect, s.Remedy)
 	}
@@ -86,7 +86,7 @@ func Shortages(states []proto.VDIState, flags proto.ClusterFlags, zones int) (al
 	for _, p := range slices.SortedFunc(maps.Keys(count), byWidth) {
 		s := shortage(p, flags, zones)
 		s.Policy = p
-		s.Effect = fmt.Sprintf("%d disks and snapshots with the code %v have %d of %d zones: %s", count[p], p, zones, p.Width(), s.Effect)
+		s.Effect = fmt.Sprintf("%d volumes and snapshots with the code %v have %d of %d zones: %s", count[p], p, zones, p.Width(), s.Effect)
 		all = append(all, s)
 	}
 	return all

@@ -103,13 +103,13 @@ func anyOf(zones []sheep.ZoneID) string {
 // number. Any zone may hold a part of any object, so all zones count alike.
 func (l layout) copyRisks(zones int) (risks []string) {
 	for _, p := range l.policies {
-		what := fmt.Sprintf("the disks with the code %v", p)
+		what := fmt.Sprintf("the volumes with the code %v", p)
 		if !p.Erasure() {
-			what = fmt.Sprintf("the disks with %d copies", p.Width())
+			what = fmt.Sprintf("the volumes with %d copies", p.Width())
 		}
 		switch left := min(p.Width(), zones) - 1; {
 		case left < p.Needed() && !p.Erasure():
-			what = "the disks that have one copy"
+			what = "the volumes that have one copy"
 		case zones > p.Width():
 			continue // healing makes what is missing
 		case p.Erasure() && shortage(p, l.flags, left).Level < Stopped:
@@ -188,5 +188,5 @@ func (l layout) spaceRisks(stores map[sheep.ZoneID]store) []string {
 	if len(tight) == 0 {
 		return nil
 	}
-	return []string{fmt.Sprintf("after the loss of zone %s the other zones may lack the space to heal", anyOf(tight))}
+	return []string{fmt.Sprintf("after the loss of zone %s the other zones may lack the space to recover", anyOf(tight))}
 }

@@ -46,7 +46,7 @@ type DeadlineError struct {
 func (e *DeadlineError) Error() string {
 	status := e.Status
 	var b strings.Builder
-	fmt.Fprintf(&b, "%v object %v: given up after %v", status.Op, status.ID, e.Deadline)
+	fmt.Fprintf(&b, "%v object %v: timed out after %v", status.Op, status.ID, e.Deadline)
 	if status.State != Working {
 		fmt.Fprintf(&b, ", waiting for: %v", status.State)
 	}
@@ -114,7 +114,7 @@ func (t *Table) logDeadline(status Status, after time.Duration) {
 	if status.Reason != nil {
 		args = append(args, "err", status.Reason)
 	}
-	t.cfg.Log.Warn("a client's request was given up at its deadline", args...)
+	t.cfg.Log.Warn("a client's request timed out at its deadline", args...)
 }
 
 // limit gives r the deadline d, if a client waits for it. r is not in the table yet.
@@ -161,7 +161,7 @@ func (t *Table) detach(r *Request, size int, fn func() error) error {
 	c := &change{id: r.id, size: size + changeCost, ended: make(chan struct{})}
 	before, full := t.abandoned.ahead(r.id)
 	if full {
-		return t.done(r, fmt.Errorf("%w: %v object %v: %d MiB that were given up are still on their way to VDI %v",
+		return t.done(r, fmt.Errorf("%w: %v object %v: %d MiB that timed out are still on their way to VDI %v",
 			sheep.ErrIO, r.op, r.id, maxAbandoned>>20, r.id.VDI()))
 	}
 	var err error

@@ -81,7 +81,7 @@ func TestAWriteThatHasBegunOutlivesItsDeadline(t *testing.T) {
 		}})
 		data := []byte("as it was")
 		err := tracker.Write(t.Context(), ref, &sheep.Write{Data: data})
-		if want := "write object 007c2b2500000003: given up after 5s, waiting for: peer 10.0.0.2:7000 in epoch 7"; err == nil || err.Error() != want {
+		if want := "write object 007c2b2500000003: timed out after 5s, waiting for: peer 10.0.0.2:7000 in epoch 7"; err == nil || err.Error() != want {
 			t.Errorf("got %v, want %v", err, want)
 		}
 		copy(data, "used again")

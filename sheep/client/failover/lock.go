@@ -255,7 +255,7 @@ func (l *Lock) renew(ctx context.Context, p *endpoint) error {
 		return fmt.Errorf("lock VDI %q again: %w", l.name, err)
 	}
 	f := l.failover
-	f.cfg.Log.Warn("the lock of a disk is lost", "name", l.name, "node", p.addr, "err", err)
+	f.cfg.Log.Warn("the lock of a volume is lost", "name", l.name, "node", p.addr, "err", err)
 	err = fmt.Errorf("lock VDI %q again: %w: %w", l.name, errTaken, err)
 	f.mu.Lock()
 	defer f.mu.Unlock()

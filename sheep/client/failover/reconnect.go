@@ -210,7 +210,7 @@ func (f *Client) enter(p *endpoint, preferred string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.server != p.addr || f.lastErr != nil {
-		f.cfg.Log.Info("goes on with another connection", "node", p.addr)
+		f.cfg.Log.Info("continues with another connection", "node", p.addr)
 	}
 	if f.server == preferred {
 		f.server = p.addr

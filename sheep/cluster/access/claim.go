@@ -104,9 +104,9 @@ func (d *diskRecords) checkRoom(r *record, at Gate) error {
 	switch {
 	case r != nil && r.state.Holds():
 	case len(d.holders()) >= maxHolders:
-		return fmt.Errorf("%w: %d clients have the disk; 'dog vdi attachments' lists them", sheep.ErrVDILocked, maxHolders)
+		return fmt.Errorf("%w: %d clients have the volume; 'dog vdi attachments' lists them", sheep.ErrVDILocked, maxHolders)
 	case at.Locks && at.Targets && !d.shared:
-		return fmt.Errorf("%w: iSCSI targets share the disk; 'dog vdi lock list' lists them", sheep.ErrVDILocked)
+		return fmt.Errorf("%w: iSCSI targets share the volume; 'dog vdi lock list' lists them", sheep.ErrVDILocked)
 	}
 	return nil
 }

@@ -76,7 +76,7 @@ func (o Order) check(d *diskRecords) error {
 		return nil
 	case sheep.OrderUnshare:
 		if d.shared && len(d.holders()) > 1 {
-			return fmt.Errorf("%w: several clients have the disk", sheep.ErrVDILocked)
+			return fmt.Errorf("%w: several clients have the volume", sheep.ErrVDILocked)
 		}
 		return nil
 	}

@@ -48,7 +48,7 @@ func (r *Refusal) Error() string {
 		return fmt.Sprintf("%s is allowed only to the machines %v; 'dog vdi attach %s %v' adds this one",
 			disk, r.Allowed, disk, r.Client.Machine)
 	}
-	return fmt.Sprintf("%v has lost %s since this connection began; open the disk anew", r.Client, disk)
+	return fmt.Sprintf("%v has lost %s since this connection began; open the volume anew", r.Client, disk)
 }
 
 // Is reports whether target is sheep.ErrVDILocked.

@@ -10,7 +10,7 @@ import (
 )
 
 // ErrUnclaimed says that a connection has to claim the disk before it may change it.
-var ErrUnclaimed = errors.New("the connection has not claimed the disk")
+var ErrUnclaimed = errors.New("the connection has not claimed the volume")
 
 // A Writer is a connection of a client, as the log judges it.
 type Writer struct {

@@ -84,7 +84,7 @@ func (e nbdExports) Open(ctx context.Context, name string, client block.Client) 
 func (e nbdExports) resolve(ctx context.Context, name string) (selection, error) {
 	sel, err := e.find(ctx, e.only, name, readings(name)...)
 	if errors.Is(err, sheep.ErrNoVDI) {
-		err = fmt.Errorf("%w: no disk %q; nbdinfo --list shows all", syscall.ENOENT, name)
+		err = fmt.Errorf("%w: no volume %q; nbdinfo --list shows all", syscall.ENOENT, name)
 	}
 	return sel, err
 }

@@ -92,7 +92,7 @@ func (v *Volumes) ServeVhostUser(ctx context.Context, cfg VhostUserConfig, serve
 		server:  vhostuser.NewServer(server),
 	}
 	defer s.serving.Wait()
-	s.log.Info("disks are exported over vhost-user", "dir", cfg.Dir)
+	s.log.Info("volumes are exported over vhost-user", "dir", cfg.Dir)
 	for ctx.Err() == nil {
 		changed, begin := v.parts.Cluster.Applied(), time.Now()
 		if v.parts.Cluster.View().Serving() == nil {
@@ -120,7 +120,7 @@ func (s *vhostSockets) update(ctx context.Context) {
 		disks[v.Name] = true
 		if err := s.offer(ctx, v.Name); err != nil {
 			if failed[v.Name] = true; !s.failed[v.Name] {
-				s.log.Warn("the disk has no vhost-user socket", "vdi", v.Name, "err", err)
+				s.log.Warn("the volume has no vhost-user socket", "vdi", v.Name, "err", err)
 			}
 		}
 	}
@@ -139,7 +139,7 @@ func (s *vhostSockets) offer(ctx context.Context, name string) error {
 		return nil
 	}
 	if len(s.listeners) >= s.limit {
-		return fmt.Errorf("%d disks have one; raise the limit of open files, or use --vhost-user-exports", s.limit)
+		return fmt.Errorf("%d volumes have one; raise the limit of open files, or use --vhost-user-exports", s.limit)
 	}
 	path, err := s.cfg.socketPath(name)
 	if err != nil {

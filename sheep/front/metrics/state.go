@@ -118,9 +118,9 @@ func (e emitter) cluster(s State) {
 		}
 	}
 	e.gauge("cluster_zones", "Zones that store data.", float64(zones))
-	e.gauge("cluster_vdis", "Disks, without their snapshots.", disks)
-	e.gauge("cluster_snapshots", "Snapshots of disks.", snapshots)
-	e.gauge("cluster_undersized_vdis", "Disks and snapshots that want more copies or strips than there are zones.", short)
+	e.gauge("cluster_vdis", "Volumes, without their snapshots.", disks)
+	e.gauge("cluster_snapshots", "Snapshots of volumes.", snapshots)
+	e.gauge("cluster_undersized_vdis", "Volumes and snapshots that want more copies or strips than there are zones.", short)
 	for class := report.Degraded; class <= report.Unreadable; class++ {
 		e.gauge("damaged_objects", "Objects with a missing or wrong copy on this node: degraded, unrepaired or unreadable.", float64(s.Damage[class]), "class", class.String())
 	}
@@ -157,10 +157,10 @@ func (e emitter) latencies(all report.Latencies) {
 
 func (e emitter) disks(disks report.DiskSpaces) {
 	for _, d := range disks {
-		e.gauge("store_disk_failed", "1 if the node has given up this disk of its store.", bit(d.State == report.DiskFailed), "path", d.Path)
+		e.gauge("store_disk_failed", "1 if the node has stopped using this drive of its store.", bit(d.State == report.DiskFailed), "path", d.Path)
 		if d.State != report.DiskFailed {
-			e.gauge("store_disk_size_bytes", "Capacity of one disk of the store.", float64(d.Size), "path", d.Path)
-			e.gauge("store_disk_free_bytes", "Free space of one disk of the store.", float64(d.Free), "path", d.Path)
+			e.gauge("store_disk_size_bytes", "Capacity of one drive of the store.", float64(d.Size), "path", d.Path)
+			e.gauge("store_disk_free_bytes", "Free space of one drive of the store.", float64(d.Free), "path", d.Path)
 		}
 	}
 }
@@ -204,9 +204,9 @@ func (e emitter) cache(c report.Cache) {
 
 func (e emitter) limit(vdi string, l sheep.Limit) {
 	if l.IOPS != 0 {
-		e.gauge("vdi_limit_requests_per_second", "The IOPS limit of a disk that is in use.", float64(l.IOPS), "vdi", vdi)
+		e.gauge("vdi_limit_requests_per_second", "The IOPS limit of a volume that is in use.", float64(l.IOPS), "vdi", vdi)
 	}
 	if l.Bandwidth != 0 {
-		e.gauge("vdi_limit_bytes_per_second", "The bandwidth limit of a disk that is in use.", float64(l.Bandwidth), "vdi", vdi)
+		e.gauge("vdi_limit_bytes_per_second", "The bandwidth limit of a volume that is in use.", float64(l.Bandwidth), "vdi", vdi)
 	}
 }

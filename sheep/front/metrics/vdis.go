@@ -41,10 +41,10 @@ type vdiSeries struct {
 
 func newVDITable(r *Recorder) *vdiTable {
 	return &vdiTable{
-		requests:  r.counter("vdi_requests_total", "Requests for a disk through this node.", "vdi", "op"),
-		bytes:     r.counter("vdi_bytes_total", "Data that was read from and written to a disk through this node.", "vdi", "op"),
-		throttled: r.counter("vdi_throttled_seconds_total", "Time in which requests for a disk have waited for its limit.", "vdi"),
-		duration:  r.histogram("vdi_request_duration_seconds", "Latency of the requests for a disk, without the wait for its limit.", "vdi"),
+		requests:  r.counter("vdi_requests_total", "Requests for a volume through this node.", "vdi", "op"),
+		bytes:     r.counter("vdi_bytes_total", "Data that was read from and written to a volume through this node.", "vdi", "op"),
+		throttled: r.counter("vdi_throttled_seconds_total", "Time in which requests for a volume have waited for its limit.", "vdi"),
+		duration:  r.histogram("vdi_request_duration_seconds", "Latency of the requests for a volume, without the wait for its limit.", "vdi"),
 		series:    make(map[string]*vdiSeries),
 	}
 }

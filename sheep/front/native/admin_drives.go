@@ -37,7 +37,7 @@ func (o *adminOps) mdUnplug(r *Request) { o.changeDisks(r, o.Disks.Unplug) }
 // changeDisks calls change with the paths of r. A refusal carries its reason as text, if
 // the request has left room for it.
 func (o *adminOps) changeDisks(r *Request, change func(paths []string) error) {
-	err := errors.New("no disk is named")
+	err := errors.New("no drive is named")
 	if paths := strings.FieldsFunc(proto.Text(r.Data), func(c rune) bool { return c == ',' }); len(paths) > 0 {
 		err = change(paths)
 	}
@@ -45,7 +45,7 @@ func (o *adminOps) changeDisks(r *Request, change func(paths []string) error) {
 		succeed(r)
 		return
 	}
-	o.Log.Warn("the disks of this node stay as they are", "op", r.Header.Op, "err", err)
+	o.Log.Warn("the drives of this node stay as they are", "op", r.Header.Op, "err", err)
 	result, reason := proto.ResultInvalid, []byte(err.Error())
 	if errors.Is(err, sheep.ErrUnchanged) {
 		result = proto.ResultUnknown // as C answers

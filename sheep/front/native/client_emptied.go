@@ -62,7 +62,7 @@ func (o *clientOps) emptiesDisk(r *Request, id sheep.ObjectID, w *sheep.Write) b
 	}
 	if !s.emptying.Swap(true) {
 		client := r.Caller.Client
-		o.Log.Warn("a client empties a disk where it means to delete a snapshot, as qemu-img snapshot -d of QEMU 5.2 does: the disk is left as it is",
+		o.Log.Warn("a client empties a volume where it means to delete a snapshot, as qemu-img snapshot -d of QEMU 5.2 does: the volume is left as it is",
 			"vdi", id.VDI(), "client", client)
 	}
 	return true

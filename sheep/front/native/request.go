@@ -152,7 +152,7 @@ func dropsInstead(h *proto.Header, refusal proto.Result) bool {
 func (r *Request) fail(err error) {
 	resp := proto.Response{Result: proto.ResultOf(err)}
 	if r.plan.Again && dropsInstead(&r.Header, resp.Result) || r.plan.Class.open() && resp.Result == proto.ResultOvertaken {
-		r.conn.server.log.Debug("request given up", "op", r.Header.Op, "err", err)
+		r.conn.server.log.Debug("request abandoned", "op", r.Header.Op, "err", err)
 		r.Drop()
 		return
 	}

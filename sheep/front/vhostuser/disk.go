@@ -34,7 +34,7 @@ func (d *disk) open(ctx context.Context, giveUp <-chan struct{}) block.Device {
 			d.dev = dev
 			break
 		}
-		d.log.warn("a vhost-user guest waits for its disk", err)
+		d.log.warn("a vhost-user guest waits for its volume", err)
 		select {
 		case <-time.After(d.interval):
 		case <-giveUp:
@@ -63,10 +63,10 @@ func (d *disk) close(ctx context.Context) {
 		return
 	}
 	if err := d.dev.Flush(ctx); err != nil {
-		d.log.warn("vhost-user disk not flushed", err)
+		d.log.warn("vhost-user volume not flushed", err)
 	}
 	if err := d.dev.Close(); err != nil {
-		d.log.warn("vhost-user disk not closed", err)
+		d.log.warn("vhost-user volume not closed", err)
 	}
 	d.dev = nil
 }

@@ -157,7 +157,7 @@ func (n *node) ask(ctx context.Context, c *remote.Cluster) {
 func (n *node) grade() (string, health.Level) {
 	switch {
 	case slices.ContainsFunc(n.Disks, func(d disk) bool { return d.State == report.DiskFailed }):
-		return "disk failed", health.Degraded
+		return "drive failed", health.Degraded
 	case n.Space.Full != "":
 		return n.Space.Full, health.Degraded
 	case n.Healing.IsDrained(n.Node):
@@ -199,13 +199,13 @@ type verdict struct{ Word, Meaning string }
 func (p page) Verdict() verdict {
 	switch p.Health.Level {
 	case health.OK:
-		return verdict{"Healthy", "Every disk has all its copies."}
+		return verdict{"Healthy", "Every volume has all its copies."}
 	case health.Recovering:
 		return verdict{"Recovering", "The cluster serves while it restores copies."}
 	case health.Degraded:
 		return verdict{"Degraded", "The cluster serves, but needs attention."}
 	case health.Stopped:
-		return verdict{"Stopped", "Some or all disks are out of service."}
+		return verdict{"Stopped", "Some or all volumes are out of service."}
 	}
 	return verdict{"Unknown", "This node cannot ask the cluster."}
 }

@@ -33,7 +33,7 @@ func (p *Peers) Room(ctx context.Context, to Peer) (report.Space, error) {
 func (p *Peers) Disks(ctx context.Context, to Peer) (report.Disks, error) {
 	disks, err := report.Get[report.Disks](0, p.reportSender(ctx, to))
 	if err != nil {
-		return nil, fmt.Errorf("disks of %v: %w", to.Node, err)
+		return nil, fmt.Errorf("drives of %v: %w", to.Node, err)
 	}
 	return disks, nil
 }

@@ -31,5 +31,5 @@ func (Access) name() string { return "access" }
 
 // OpenWarning returns the sentence with which the log and the health report name an open node.
 func OpenWarning(addr netip.AddrPort) string {
-	return fmt.Sprintf("anybody who reaches %v can read, change and delete every disk: see docs/guides/security.md", addr)
+	return fmt.Sprintf("anybody who reaches %v can read, change and delete every volume: see docs/guides/security.md", addr)
 }

@@ -24,7 +24,7 @@ func (a *assembler) adoptDrives(latest sheep.Epoch) error {
 	a.drives.list.ID = newListID()
 	for _, name := range a.drives.Configured() {
 		if err := a.adoptDrive(name); err != nil {
-			return fmt.Errorf("disk %s: %w", name, err)
+			return fmt.Errorf("drive %s: %w", name, err)
 		}
 	}
 	entries, err := a.survey(true, latest)
@@ -50,7 +50,7 @@ func (a *assembler) adoptDrive(name string) error {
 	a.drives.addMember(d)
 	if used, err := d.usedBefore(); !used {
 		return cmp.Or(err, errors.New("the store comes from C Sheepdog, which has not used this directory: "+
-			"mount the disk, or start without it and then run dog node md plug"))
+			"mount the drive, or start without it and then run dog node md plug"))
 	}
 	if err := a.drives.setUp(d); err != nil {
 		return err
@@ -67,7 +67,7 @@ func (a *assembler) checkHomeOfC(home *Drive) error {
 	if used, err := home.usedBefore(); used || err != nil || a.drives.cfg.Gateway || home.checkEmpty() != nil {
 		return err
 	}
-	return errors.New("the store comes from C Sheepdog, which has kept its objects on other disks: name them as in DIR,DISK1,DISK2")
+	return errors.New("the store comes from C Sheepdog, which has kept its objects on other drives: name them as in DIR,DRIVE1,DRIVE2")
 }
 
 // dropList removes the list, the backlogs and the catalog, which C Sheepdog has outdated.
@@ -85,7 +85,7 @@ func (a *assembler) dropList() error {
 		err = d.checkEmpty()
 		d.Close()
 		if err != nil {
-			return fmt.Errorf("disk %s has objects and is not on the command line: name it if C Sheepdog has used it last, or else unmount or rename it", name)
+			return fmt.Errorf("drive %s has objects and is not on the command line: name it if C Sheepdog has used it last, or else unmount or rename it", name)
 		}
 	}
 	a.drives.list = driveList{}
@@ -136,11 +136,11 @@ func (a *assembler) dropDuplicate(d *Drive, id sheep.ObjectID, p Part, clean boo
 func (s *Set) UnfitForC() string {
 	switch {
 	case len(s.MembersWhere((*Drive).Active)) < len(s.Members()):
-		return "a disk has failed or is being drained"
+		return "a drive has failed or is being drained"
 	case len(s.Catalog.Select(func(_ sheep.ObjectID, e catalog.Entry) bool { return s.Member(e.Disk) == s.gone })) > 0:
-		return "objects of an unplugged disk are not recovered yet"
+		return "objects of an unplugged drive are not recovered yet"
 	case s.tree.Load() && len(s.Misplaced()) > 0: // C searches the other drives only in the plain layout
-		return "objects have yet to move between the disks"
+		return "objects have yet to move between the drives"
 	}
 	return ""
 }

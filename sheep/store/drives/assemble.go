@@ -83,7 +83,7 @@ func (s *Set) setUp(d *Drive) (err error) {
 func (a *assembler) assembleListed(latest sheep.Epoch) error {
 	b, err := vfs.ReadFile(a.drives.dir.FS, storedir.CatalogFile, 1<<36)
 	if vfs.IsMissing(err) {
-		return fmt.Errorf("the file %q is missing, which says what each disk holds: put it back (no older version), or %s", storedir.CatalogFile, storedir.StartAfresh)
+		return fmt.Errorf("the file %q is missing, which says what each drive holds: put it back (no older version), or %s", storedir.CatalogFile, storedir.StartAfresh)
 	}
 	if err != nil {
 		return err
@@ -103,7 +103,7 @@ func (a *assembler) assembleListed(latest sheep.Epoch) error {
 	for _, name := range Distinct(paths) {
 		err := a.assembleOne(name, latest)
 		if errors.Is(err, errStoreIsOlder) {
-			return fmt.Errorf("disk %s: %w", name, err)
+			return fmt.Errorf("drive %s: %w", name, err)
 		}
 		if d := a.drives.MemberAt(name); err != nil && d != nil && !d.Works() {
 			d.failure.Store(new(Fault(err)))
@@ -111,7 +111,7 @@ func (a *assembler) assembleListed(latest sheep.Epoch) error {
 	}
 	if len(a.drives.Working()) == 0 {
 		d := a.drives.Members()[0]
-		return fmt.Errorf("no disk works (%s: %s): mount them, or %s", d.Path, d.Problem(), storedir.StartAfresh)
+		return fmt.Errorf("no drive works (%s: %s): mount them, or %s", d.Path, d.Problem(), storedir.StartAfresh)
 	}
 	return a.drives.AdvanceMarkers()
 }
@@ -132,9 +132,9 @@ func Distinct(paths []string) (first []string) {
 }
 
 var (
-	errNoMarker     = errors.New("the directory lacks the disk's marker: it is not mounted, or was emptied")
-	errDriveIsOlder = errors.New("the directory is an older image of the disk: mount the disk itself")
-	errStoreIsOlder = errors.New("the store directory is an older image than this disk: mount the current one, or " + storedir.StartAfresh)
+	errNoMarker     = errors.New("the directory lacks the drive's marker: it is not mounted, or was emptied")
+	errDriveIsOlder = errors.New("the directory is an older image of the drive: mount the drive itself")
+	errStoreIsOlder = errors.New("the store directory is an older image than this drive: mount the current one, or " + storedir.StartAfresh)
 )
 
 // assembleOne puts the drive at name in the place of the absent member that its marker names.
@@ -173,14 +173,14 @@ func (s *Set) recognise(d *Drive) (*Drive, error) {
 	case m.list == 0 || m.list != s.list.ID || was == s.gone:
 		return nil, errNoMarker
 	case was.Works():
-		return nil, fmt.Errorf("the directory is the disk %s, or an image of it", was.Path)
+		return nil, fmt.Errorf("the directory is the drive %s, or an image of it", was.Path)
 	case m.generation < listed:
 		return nil, errDriveIsOlder
 	case m.generation > listed+1:
 		return nil, errStoreIsOlder
 	}
 	if weight, err := d.FS.DirAttr(d.root, weightAttr); weight == nil { // then labels and write epochs are gone too
-		return nil, cmp.Or(err, errors.New("the disk was copied without extended attributes: copy it again with cp -a"))
+		return nil, cmp.Or(err, errors.New("the drive was copied without extended attributes: copy it again with cp -a"))
 	}
 	if backup {
 		if err := d.restoreMarker(m); err != nil {

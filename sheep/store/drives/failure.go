@@ -34,9 +34,9 @@ const (
 
 var (
 	// ErrFault marks the faults of one drive that the store outlives.
-	ErrFault     = fmt.Errorf("%w: fault of a disk", sheep.ErrIO)
-	errNoDrive   = fmt.Errorf("%w: no disk of this node works: mount them again, and restart the node", sheep.ErrIO)
-	errUnplugged = errors.New("the disk was unplugged")
+	ErrFault     = fmt.Errorf("%w: fault of a drive", sheep.ErrIO)
+	errNoDrive   = fmt.Errorf("%w: no drive of this node works: mount them again, and restart the node", sheep.ErrIO)
+	errUnplugged = errors.New("the drive was unplugged")
 )
 
 // Fault hides the identity of cause, so that no caller takes it for a missing object.
@@ -158,6 +158,6 @@ func (s *Set) recordFailures() error {
 }
 
 func (s *Set) logFailure(d *Drive) {
-	s.log.Error("a disk has failed, and this node fetches its objects anew: repair it and run dog node md plug, or run dog node md unplug",
+	s.log.Error("a drive has failed, and this node fetches its objects anew: repair it and run dog node md plug, or run dog node md unplug",
 		"disk", d.Path, "err", d.Problem())
 }

@@ -22,7 +22,7 @@ const maxDrives = 64
 func (s *Set) Fresh() []string {
 	named := s.Configured()
 	if len(named) < len(Distinct(s.cfg.Paths)) {
-		s.log.Warn("unplugged disks on the command line are ignored: dog node md plug adds them again", "unplugged", s.list.Unplugged)
+		s.log.Warn("unplugged drives on the command line are ignored: dog node md plug adds them again", "unplugged", s.list.Unplugged)
 	}
 	return slices.DeleteFunc(named, func(name string) bool { return s.MemberAt(name) != nil })
 }
@@ -37,11 +37,11 @@ func (s *Set) Candidate(name string, others []*Drive) (*Drive, error) {
 	case d != nil && d.Works():
 		return d, nil
 	case d == nil && len(s.Members())+len(others) >= maxDrives:
-		return nil, fmt.Errorf("a node has at most %d disks", maxDrives)
+		return nil, fmt.Errorf("a node has at most %d drives", maxDrives)
 	}
 	for _, d := range append(s.Working(), others...) {
 		if strings.HasPrefix(name, d.Path+"/") || strings.HasPrefix(d.Path, strings.TrimSuffix(name, "/")+"/") {
-			return nil, fmt.Errorf("it overlaps the disk %s", d.Path)
+			return nil, fmt.Errorf("it overlaps the drive %s", d.Path)
 		}
 	}
 	d, err := s.open(name)
@@ -121,7 +121,7 @@ func (s *Set) Join(drives []*Drive, catchUp func(*Drive) error) error {
 	fresh := slices.DeleteFunc(slices.Clone(drives), func(d *Drive) bool { return slices.Contains(s.Members(), d) })
 	for _, d := range fresh {
 		if err := s.finishVetting(d, catchUp); err != nil {
-			return fmt.Errorf("disk %s: %w", d.Path, err)
+			return fmt.Errorf("drive %s: %w", d.Path, err)
 		}
 	}
 	if !s.Several() {
@@ -158,7 +158,7 @@ func (s *Set) finishVetting(d *Drive, catchUp func(*Drive) error) error {
 func (s *Set) enrolHome() error {
 	home := s.Members()[0]
 	if err := cmp.Or(s.weigh(home), s.enrol(home)); err != nil {
-		return fmt.Errorf("disk %s: %w", home.Path, err)
+		return fmt.Errorf("drive %s: %w", home.Path, err)
 	}
 	s.several.Store(true)
 	return nil
@@ -198,9 +198,9 @@ func (s *Set) RemoveDrained(d *Drive) error {
 		d.Spares.RemoveAll()
 		_ = d.FS.Remove(d.Private(storedir.TrashDir))
 	}
-	s.log.Info("a disk is unplugged: it holds no objects", "disk", d.Path)
+	s.log.Info("a drive is unplugged: it holds no objects", "disk", d.Path)
 	return nil
 }
 
 // ErrOthersFailed means that no drive can take the objects of one that is being drained.
-var ErrOthersFailed = errors.New("all other disks have failed")
+var ErrOthersFailed = errors.New("all other drives have failed")

@@ -146,7 +146,7 @@ func (j *Journal) resize() error {
 	for len(j.free) < want {
 		s, err := j.create()
 		if errors.Is(err, syscall.ENOSPC) && len(j.free) >= least {
-			j.cfg.Log.Warn("the disk has no room for the whole journal, which stays shorter until the next start", "err", err)
+			j.cfg.Log.Warn("the drive has no room for the whole journal, which stays shorter until the next start", "err", err)
 			break
 		}
 		if err != nil {

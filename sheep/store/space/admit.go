@@ -96,7 +96,7 @@ func (b *Budget) AdmitCopy(d *drives.Drive, id sheep.ObjectID, lowPriority bool)
 		return err
 	}
 	if _, err := b.ensureFree(d, nearFull, taken); err != nil {
-		return fmt.Errorf("the disk of this node is nearly full: %w", err)
+		return fmt.Errorf("the drive of this node is nearly full: %w", err)
 	}
 	return nil
 }

@@ -104,7 +104,7 @@ func (p *Pool) Fill(need int64, room func() error) bool {
 		}
 	}
 	if err != nil && !vfs.IsFull(err) {
-		p.log.Warn("room for a full disk cannot be set aside", "err", err)
+		p.log.Warn("room for a full drive cannot be set aside", "err", err)
 	}
 	return len(p.names) >= want
 }
@@ -174,7 +174,7 @@ func (p *Pool) use(keep int, spend func(name string) error) bool {
 	}
 	if !p.spent {
 		p.spent = true
-		p.log.Error("the disk is full: this node lives on the room that it has set aside; free some space", "MiB", len(p.names))
+		p.log.Error("the drive is full: this node lives on the room that it has set aside; free some space", "MiB", len(p.names))
 	}
 	last := len(p.names) - 1
 	if err := spend(p.names[last]); err != nil {

@@ -34,7 +34,7 @@ const (
 // Advice for the operator. Files that the store cannot use may still be the only copies.
 const (
 	KeepFiles   = "keep the old files until dog cluster check finds every object"
-	StartAfresh = "start with a new store directory and new disk directories, which the cluster fills; " + KeepFiles
+	StartAfresh = "start with a new store directory and new drive directories, which the cluster fills; " + KeepFiles
 )
 
 // A LastUse says how the directory was left before Open.

@@ -189,7 +189,7 @@ func (t *Bin) Reclaim(d *drives.Drive, n uint64) bool {
 		objects++
 	}
 	if objects > 0 {
-		t.log.Debug("the disk needs the room: the oldest of the trash was removed", "objects", objects, "MiB", given>>20)
+		t.log.Debug("the drive needs the room: the oldest of the trash was removed", "objects", objects, "MiB", given>>20)
 	}
 	return objects > 0
 }

@@ -71,7 +71,7 @@ const (
 const maxAttempts = 16
 
 // ErrClosed is the error of a closed Disk or Shared.
-var ErrClosed = fmt.Errorf("the disk is closed: %w", fs.ErrClosed)
+var ErrClosed = fmt.Errorf("the volume is closed: %w", fs.ErrClosed)
 
 // An Error describes a failed request of a Disk.
 type Error struct {

@@ -217,7 +217,7 @@ func (s *Shared[K, S]) Close(ctx context.Context) error {
 
 func (e *entry[S]) stopWriters(ctx context.Context) error {
 	if err := e.acquire(ctx); err != nil {
-		return fmt.Errorf("wait for a disk that is being opened or closed: %w", err)
+		return fmt.Errorf("wait for a volume that is being opened or closed: %w", err)
 	}
 	defer e.release()
 	in := e.current

@@ -73,7 +73,7 @@ func (d *Disk) zeroPart(ctx context.Context, s piece, opt ZeroOptions) error {
 
 // errGrown says that the disk has grown, so the tail of its former last object may hold
 // data.
-var errGrown = errors.New("the disk has become larger")
+var errGrown = errors.New("the volume has become larger")
 
 // zeroPlan splits a range into at most two partial objects and the whole objects [first,
 // end).

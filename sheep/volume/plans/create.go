@@ -95,7 +95,7 @@ func (o *Operations) abandoned(builders []*builder) (changes []sheep.VDIChange) 
 
 // allKnown is vdi.GuardConfig.AllKnown within a plan.
 func (o *Operations) allKnown(ctx context.Context) error {
-	defer o.progress.await(0, "the nodes to list their disks (dog node recovery waiting)")()
+	defer o.progress.await(0, "the nodes to list their volumes (dog node recovery waiting)")()
 	return o.guard.AllKnown(ctx)
 }
 

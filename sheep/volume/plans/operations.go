@@ -182,7 +182,7 @@ func (o *Operations) Execute(turn context.Context, t Task) (result []byte, chang
 	}
 	if reason := p.givenUp(); reason != nil {
 		err = reason
-		log.Warn("an operation was given up", "err", err)
+		log.Warn("an operation was abandoned", "err", err)
 	}
 	return nil, changes, err
 }

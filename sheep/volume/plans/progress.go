@@ -73,7 +73,7 @@ func (p *progress) expire(w *stall) {
 	p.mu.Lock()
 	committed := p.committed
 	if !committed && p.gaveUp == nil {
-		p.gaveUp = &sheep.StallError{Reason: fmt.Sprintf("the operation was given up after waiting %v for %v", patience, w)}
+		p.gaveUp = &sheep.StallError{Reason: fmt.Sprintf("the operation was abandoned after waiting %v for %v", patience, w)}
 		p.giveUp(p.gaveUp)
 	}
 	p.mu.Unlock()

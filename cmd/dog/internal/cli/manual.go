@@ -9,7 +9,7 @@ import (
 	"sheepdog/sheep/rpc/auth"
 )
 
-const description = `dog creates, copies, backs up and deletes virtual disks (VDIs), shows the nodes, and formats
+const description = `dog creates, copies, backs up and deletes volumes (VDIs), shows the nodes, and formats
 and stops the cluster. It connects to any sheep, by default the one on this machine.
 
 Results go to standard output, and messages to standard error. The options below mean the

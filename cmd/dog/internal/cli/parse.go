@@ -61,7 +61,7 @@ func Positive(complaint string) func(string) (int64, error) {
 func ParseDuration(arg string) (time.Duration, error) {
 	d, err := units.ParseDuration(arg)
 	if err != nil || d > maxDuration {
-		return 0, Fail(ExitUsage, "Invalid duration '%s': say 90s, 10m, 1h30m or 2d", arg)
+		return 0, Fail(ExitUsage, "Invalid duration '%s': use 90s, 10m, 1h30m or 2d", arg)
 	}
 	return d, nil
 }
@@ -88,7 +88,7 @@ func DeadlineText(d admin.Duration) string {
 // ParseOnOff parses "on" or "off".
 func ParseOnOff(arg string) (bool, error) {
 	if arg != "on" && arg != "off" {
-		return false, BadUsage("Please say 'on' or 'off', not '%s'", arg)
+		return false, BadUsage("Please specify 'on' or 'off', not '%s'", arg)
 	}
 	return arg == "on", nil
 }

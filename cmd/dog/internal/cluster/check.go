@@ -20,8 +20,8 @@ type checkReport struct {
 func check() cli.Command {
 	o := new(checkOptions)
 	return cli.Command{
-		Name: "check", About: "compare and repair the copies of all images, look for leaked objects", Letters: "aphvTf", Nodes: true, Privileged: true, Run: o.run,
-		Options: []cli.Option{forceOption(&o.force), cli.Toggle("", "sweep", "remove the objects that no image refers to", &o.sweep)},
+		Name: "check", About: "compare and repair the copies of all volumes, look for leaked objects", Letters: "aphvTf", Nodes: true, Privileged: true, Run: o.run,
+		Options: []cli.Option{forceOption(&o.force), cli.Toggle("", "sweep", "remove the objects that no VDI refers to", &o.sweep)},
 	}
 }
 
@@ -62,7 +62,7 @@ func (o *checkOptions) handleLeaks(ctx context.Context, s *cli.Session, c admin.
 	for _, id := range c.Leaked {
 		s.Print("leaked object %v\n", id)
 	}
-	s.Print("found %d leaked object(s), which no image refers to\n", len(c.Leaked))
+	s.Print("found %d leaked object(s), which no VDI refers to\n", len(c.Leaked))
 	if !o.sweep {
 		return cli.Fail(cli.ExitFailure, "%s removes leaked objects", s.CommandLine("cluster check --sweep"))
 	}

@@ -20,16 +20,16 @@ type formatOptions struct {
 func format() cli.Command {
 	o := &formatOptions{FormatRequest: admin.FormatRequest{Store: admin.DefaultStore}}
 	return cli.Command{
-		Name: "format", About: "format the cluster, which destroys all images", Letters: "bcltaphzTVRfF", Nodes: true, Run: o.run,
+		Name: "format", About: "format the cluster, which destroys all volumes", Letters: "bcltaphzTVRfF", Nodes: true, Run: o.run,
 		Options: []cli.Option{
 			copiesOption(&o.Redundancy), forceOption(&o.force),
 			cli.Parsed("b", "store", "choose the backend store (default: plain)", &o.Store, parseStore),
-			cli.Toggle("F", "avoid-diskfull", "do not recover what would fill disks", &o.AvoidDiskFull),
+			cli.Toggle("F", "avoid-diskfull", "do not recover what would fill drives", &o.AvoidDiskFull),
 			cli.Toggle("l", "lock", "let a VDI be opened by one user at a time", &o.Locks),
 			cli.Toggle("R", "recyclevid", "use the numbers of deleted VDIs again", &o.RecycleIDs),
 			cli.Toggle("t", "strict", "refuse to write while copies are missing", &o.Strict),
 			cli.Parsed("z", "block_size_shift", "make data objects of 2^this bytes by default, 20 to 31", &o.BlockShift, cli.ParseShift),
-			cli.Toggle("V", "fixedvnodes", "let each node say how many vnodes it has", &o.FixedVNodes),
+			cli.Toggle("V", "fixedvnodes", "let each node choose how many vnodes it has", &o.FixedVNodes),
 		},
 	}
 }

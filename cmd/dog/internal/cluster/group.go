@@ -21,10 +21,10 @@ func Group() cli.Group {
 		format(), secure(),
 		{Name: "shutdown", About: "stop all daemons", Letters: "aphT", Run: shutdown},
 		snapshot(), recovery(),
-		{Name: "lock", About: "show or set whether an image that is not shared has one writer at a time", Letters: "aphT", Args: "[on | off]", Max: 1, Run: locks},
+		{Name: "lock", About: "show or set whether a volume that is not shared has one writer at a time", Letters: "aphT", Args: "[on | off]", Max: 1, Run: locks},
 		{Name: "deadline", About: "show or set how long clients wait for a request", Letters: "aphT", Args: "[<seconds> | forever]", Max: 1, Run: deadline},
 		{Name: "min-parity", About: "show or set how many parity strips an erasure-coded write needs", Letters: "aphT", Args: "[0 | 1]", Max: 1, Run: minParity},
-		{Name: "reweight", About: "adapt the vnodes to the sizes of the disks", Letters: "aphT", Run: reweight},
+		{Name: "reweight", About: "adapt the vnodes to the sizes of the drives", Letters: "aphT", Run: reweight},
 		check(), alterCopy(),
 	}}
 }

@@ -15,7 +15,7 @@ func KeyGroup() cli.Group {
 		{Name: "new", About: "create the key file of a new cluster", Letters: "hT", Run: newKey},
 		{
 			Name: "rotate", About: "replace the key of a running cluster", Letters: "aphfT", Run: changeKey(admin.Keys.Rotate, force),
-			Options: []cli.Option{cli.Toggle("f", "force", "go on although nodes are absent", force)},
+			Options: []cli.Option{cli.Toggle("f", "force", "continue although nodes are absent", force)},
 		},
 	}}
 }

@@ -41,11 +41,11 @@ func forceRecovery(ctx context.Context, s *cli.Session, force bool) error {
 
 // majorityWarning explains what a forced recovery without a majority gives up.
 func majorityWarning(l admin.ForcedRecovery) string {
-	return fmt.Sprintf("This cluster has lost the majority of its voters. It would go on with\n%s"+
-		"and give up for ever\n%s"+
+	return fmt.Sprintf("This cluster has lost the majority of its voters. It would continue with\n%s"+
+		"and abandon for ever\n%s"+
 		"Lost are objects that only those have, what clients wrote and did not flush, and\n"+
 		"what was changed while the others could not be heard of. Make sure that the nodes\n"+
-		"that are given up do not run: where they cannot be reached from here, they might be\n"+
+		"that are abandoned do not run: where they cannot be reached from here, they might be\n"+
 		"a cluster of their own. They may be started again later; they join as new nodes.\n\n",
 		listed(l.Kept), listed(l.Gone))
 }
@@ -62,7 +62,7 @@ const forceQuestion = "Caution! Please try starting all the cluster nodes normal
 	"forcing a recovery: what only the missing nodes have will be lost.\n\n" +
 	"It is meant for three cases:\n" +
 	"  - nodes of the last epoch are gone for good;\n" +
-	"  - objects wait for a disk that is gone for good (see dog node recovery waiting); or\n" +
+	"  - objects wait for a drive that is gone for good (see dog node recovery waiting); or\n" +
 	"  - nodes refuse to start after a shutdown.\n\n"
 
 func switchRecovery(on bool, word string) func(context.Context, *cli.Session) error {

@@ -33,7 +33,7 @@ func minParity(ctx context.Context, s *cli.Session) error {
 	if len(s.Args) > 0 {
 		strips, err := strconv.ParseUint(s.Args[0], 10, 1)
 		if err != nil {
-			return cli.BadUsage("Please say 0 or 1, not '%s'", s.Args[0])
+			return cli.BadUsage("Please specify 0 or 1, not '%s'", s.Args[0])
 		}
 		if err := s.Cluster().SetMinParity(ctx, uint32(strips)); err != nil {
 			return err
@@ -44,7 +44,7 @@ func minParity(ctx context.Context, s *cli.Session) error {
 		return err
 	}
 	if s.Result(settings); settings.MinParity == 0 {
-		s.Print("Minimum parity: 0 (writes go on without parity; one more failure then loses data)\n")
+		s.Print("Minimum parity: 0 (writes continue without parity; one more failure then loses data)\n")
 	} else {
 		s.Print("Minimum parity: 1 (writes wait while no zone is left for parity)\n")
 	}

@@ -26,7 +26,7 @@ func snapshot() cli.Command {
 			cli.Parsed("", "prefix", "load: do not format; put this before each name", &o.prefix, func(s string) (*string, error) { return &s, nil }).OrEmpty(),
 		},
 		Words: []cli.Command{
-			{Name: "save", About: "save the snapshots of images", Nodes: true, Needs: 1, Max: -1, Run: o.save},
+			{Name: "save", About: "save the snapshots of volumes", Nodes: true, Needs: 1, Max: -1, Run: o.save},
 			{Name: "list", About: "list the saves in a directory", Needs: 1, Max: 1, Local: true, Run: listSaves},
 			{Name: "load", About: "format the cluster and load a save", Nodes: true, Needs: 1, Max: -1, Run: withSave("load", o.load)},
 			{Name: "show", About: "list the snapshots in a save", Needs: 1, Max: -1, Run: withSave("show", showSave)},

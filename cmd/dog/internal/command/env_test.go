@@ -156,24 +156,24 @@ func TestHealingThatWaitsIsShown(t *testing.T) {
 			{[]string{"node", "recovery"}, "; 3 objects wait for 127.0.0.1:7003 for 4m12s\n"},
 			{[]string{"node", "recovery", "--json"}, "\"waiting_objects\": 3,\n    \"waits_seconds\": 252\n"},
 			{[]string{"node", "recovery", "-P", "-p", "7001"}, "2 objects wait for 127.0.0.1:7003 for 4m12s\n"},
-			{[]string{"cluster", "info"}, "\n\nNode 127.0.0.1:7003 is absent: healing waits another 4m12s for it\n"},
+			{[]string{"cluster", "info"}, "\n\nNode 127.0.0.1:7003 is absent: recovery waits another 4m12s for it\n"},
 			{[]string{"cluster", "info", "--json"}, "\"left_seconds\": 252,"},
-			{[]string{"cluster", "recover", "delay"}, "Node 127.0.0.1:7003 is absent: healing waits another 4m12s for it\n"},
-			{[]string{"node", "maintenance"}, "Node 127.0.0.1:7003 is absent: healing waits another 4m12s for it\n"},
+			{[]string{"cluster", "recover", "delay"}, "Node 127.0.0.1:7003 is absent: recovery waits another 4m12s for it\n"},
+			{[]string{"node", "maintenance"}, "Node 127.0.0.1:7003 is absent: recovery waits another 4m12s for it\n"},
 		} {
 			if got := mustRun(t, c, "", test.args...); !strings.Contains(got, test.want) {
 				t.Errorf("dog %v: got:\n%swant %q", test.args, got, test.want)
 			}
 		}
 		r := run(t, c, "", "cluster", "health")
-		if want := "healing waits for 127.0.0.1:7003 another 4m12s: 8 copies are missing meanwhile\n"; r.status != 1 || !strings.Contains(r.stdout, want) || strings.Contains(r.stdout, "of 9 objects") {
+		if want := "recovery waits for 127.0.0.1:7003 another 4m12s: 8 copies are missing meanwhile\n"; r.status != 1 || !strings.Contains(r.stdout, want) || strings.Contains(r.stdout, "of 9 objects") {
 			t.Errorf("health: %+v, want %q", r, want)
 		}
 		c = withAbsentNode(t, "node", "maintenance", "3", "on")
 		if got := mustRun(t, c, "", "node", "recovery"); !strings.HasSuffix(got, "; 3 objects wait until 127.0.0.1:7003 is back\n") {
 			t.Errorf("got:\n%s", got)
 		}
-		if got := mustRun(t, c, "", "cluster", "info"); !strings.HasSuffix(got, "Node 127.0.0.1:7003 is being maintained: healing waits until it is back\n") {
+		if got := mustRun(t, c, "", "cluster", "info"); !strings.HasSuffix(got, "Node 127.0.0.1:7003 is being maintained: recovery waits until it is back\n") {
 			t.Errorf("maintenance: got:\n%s", got)
 		}
 	})
@@ -336,7 +336,7 @@ func TestTheForecastOfSpaceCountsOnlyObjects(t *testing.T) {
 		for _, m := range c.Machines {
 			m.Disk.SetFree(200 << 30) // of 1 TiB
 		}
-		const risk = "may lack the space to heal"
+		const risk = "may lack the space to recover"
 		if got := mustRun(t, c, "", "cluster", "health"); strings.Contains(got, risk) {
 			t.Errorf("with the files of other programs:\n%s", got)
 		}
@@ -397,7 +397,7 @@ func TestATotalThatLacksImagesIsAFailure(t *testing.T) {
 		mustRun(t, c, "", "vdi", "create", "disk", "4M")
 		c.fail(proto.OpReadObj, proto.ResultIO)
 		r := run(t, c, "", "node", "info")
-		if r.status != command.ExitFailure || !strings.HasSuffix(r.stderr, "The total virtual image size lacks 1 images that cannot be read\n") {
+		if r.status != command.ExitFailure || !strings.HasSuffix(r.stderr, "The total size lacks 1 VDIs that cannot be read\n") {
 			t.Errorf("got %+v", r)
 		}
 	})

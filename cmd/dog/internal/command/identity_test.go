@@ -21,7 +21,7 @@ func TestANewDiskHasNothingOfItsNamesake(t *testing.T) {
 		wantRefusal(t, c, "", "not found", "vdi", "setattr", "-d", "disk", "owner")
 		mustRun(t, c, "", "vdi", "setattr", "-x", "disk", "owner", "bob")
 		wantResult(t, run(t, c, "", "vdi", "getattr", "disk", "owner"), result{stdout: "bob"})
-		wantRefusal(t, c, "", "an earlier disk", "vdi", "rollback", "-f", "-s", "secret", "disk")
+		wantRefusal(t, c, "", "an earlier volume", "vdi", "rollback", "-f", "-s", "secret", "disk")
 		if got := mustRun(t, c, "", "vdi", "limit", "disk"); strings.Contains(got, "777") {
 			t.Errorf("the new disk has the limit of the old one:\n%s", got)
 		}
@@ -87,7 +87,7 @@ func TestAStreamFitsOnlyItsBase(t *testing.T) {
 			mustRun(t, here, "", "vdi", "snapshot", "disk")
 			stream[id] = mustRun(t, here, "", "vdi", "backup", "-F", fmt.Sprint(id), "-s", fmt.Sprint(id+1), "disk")
 		}
-		const wrong = "another disk or another snapshot"
+		const wrong = "another volume or another snapshot"
 		for _, c := range []*cluster{here, there} {
 			seed(c, "other", "20", "theirs")
 			seed(c, "coarse", "21", "ours")

@@ -43,7 +43,7 @@ func found(ids ...sheep.ObjectID) string {
 	for _, id := range ids {
 		fmt.Fprintf(&b, "leaked object %v\n", id)
 	}
-	fmt.Fprintf(&b, "found %d leaked object(s), which no image refers to\n", len(ids))
+	fmt.Fprintf(&b, "found %d leaked object(s), which no VDI refers to\n", len(ids))
 	return b.String()
 }
 
@@ -242,7 +242,7 @@ func TestSweepLeavesOpenImagesAlone(t *testing.T) {
 		c.put(id)
 		lock(t, c, "test", 7000, proto.LockNormal)
 		wantResult(t, checkLeaks(t, c, "", nothing, "--sweep", "-f"), result{
-			stdout: checked + found(id), stderr: "failed to remove object " + id.String() + ": somebody has its image open\n", status: 1})
+			stdout: checked + found(id), stderr: "failed to remove object " + id.String() + ": somebody has its volume open\n", status: 1})
 		if !has(c, id) {
 			t.Error("the object of an open image was removed")
 		}
@@ -274,7 +274,7 @@ func TestNothingIsSweptWithoutProof(t *testing.T) {
 			at := c.holders(sheep.DataObject(testVDI, 0), 3)
 			c.diverge(at[0], sheep.DataObject(testVDI, 0), 1)
 			c.diverge(at[1], sheep.DataObject(testVDI, 0), 2)
-		}, "Nothing is removed while images are damaged\n"},
+		}, "Nothing is removed while VDIs are damaged\n"},
 	} {
 		simulateCase(t, test.name, func(t *testing.T) {
 			c, _, _ := damaged(t)

@@ -94,7 +94,7 @@ func TestOnlyATerminalGetsHints(t *testing.T) {
 		c := formatted(t, 1, 1, 0)
 		mustRun(t, c, "", "vdi", "create", "test", "1K")
 		for _, test := range []struct{ line, hint string }{
-			{"vdi write test 1", "The input goes on beyond the end of the VDI: the rest was not written\n"},
+			{"vdi write test 1", "The input continues beyond the end of the VDI: the rest was not written\n"},
 			{"vdi write test 1K 1", "The length goes beyond the end of the VDI: 1 bytes are left out\n"},
 			{"vdi read test 0 2K", "1024 bytes are left out\n"},
 			{"cluster format -f", "objects have fewer than 3 copies"},

@@ -42,10 +42,10 @@ type settings struct {
 func Group() cli.Group {
 	o := new(settings)
 	options := o.options()
-	return cli.Group{Name: "nbd", About: "disks as block devices of this machine", Commands: []cli.Command{
+	return cli.Group{Name: "nbd", About: "volumes as block devices of this machine", Commands: []cli.Command{
 		{Name: "list", About: "list what a sheep exports and what is attached here", Letters: "nrhT", Options: options, Run: o.list},
 		{
-			Name: "attach", About: "make an exported disk a block device of this machine", Letters: "nctdbRMFlfhT", Options: options,
+			Name: "attach", About: "make an exported volume a block device of this machine", Letters: "nctdbRMFlfhT", Options: options,
 			Args: "<export> [/dev/nbdN]", Needs: 1, Max: 2, Run: o.attach, Guess: o.guessExport,
 		},
 		{Name: "detach", About: "detach a block device", Letters: "nfhT", Options: options, Args: "<export> | /dev/nbdN", Needs: 1, Max: 1, Run: o.detach, Guess: guessDevice},
@@ -68,7 +68,7 @@ func (o *settings) options() []cli.Option {
 			o.connections = int(n)
 			return err
 		}),
-		cli.Valued("t", "timeout", "give a connection up when a request takes longer,\nin seconds (default: 30)", func(s string) (err error) {
+		cli.Valued("t", "timeout", "close a connection when a request takes longer,\nin seconds (default: 30)", func(s string) (err error) {
 			o.timeout, err = parseSeconds(s, "The time-out")
 			return err
 		}),
@@ -94,7 +94,7 @@ func (o *settings) options() []cli.Option {
 			o.log, err = filepath.Abs(s)
 			return err
 		}),
-		cli.Toggle("f", "force", "do it though the device is in use, or the disk\nattached already", &o.force),
+		cli.Toggle("f", "force", "do it though the device is in use, or the volume\nattached already", &o.force),
 	}
 }
 

@@ -60,19 +60,19 @@ func maintain(ctx context.Context, s *cli.Session) error {
 	if err != nil {
 		return err
 	}
-	d, effect := admin.Forever, "is being maintained: its absence starts no healing until it is back"
+	d, effect := admin.Forever, "is being maintained: its absence starts no recovery until it is back"
 	switch {
 	case s.Arg(1) == "off" && len(s.Args) == 2:
 		d, effect = 0, "is not being maintained any more"
 	case s.Arg(1) != "on":
-		return cli.BadUsage("Say whether node %v is being maintained: on or off", n)
+		return cli.BadUsage("Specify whether node %v is being maintained: on or off", n)
 	case len(s.Args) == 3:
 		limit, err := cli.ParseDuration(s.Args[2])
 		if err != nil {
 			return err
 		}
 		d = admin.Duration(limit)
-		effect = "is being maintained for " + d.Short() + ": till then its absence starts no healing"
+		effect = "is being maintained for " + d.Short() + ": till then its absence starts no recovery"
 	}
 	if err = s.Nodes().Maintain(ctx, n.Addr(), d); err == nil {
 		s.Print("Node %v %s.\n", n, effect)

@@ -19,12 +19,12 @@ type driveOptions struct{ all, force bool }
 func drives() cli.Command {
 	o := new(driveOptions)
 	return cli.Command{
-		Name: "md", About: "show or change the disks of a node", Letters: "aprAfhT", Args: "[disks | objects]",
-		Options: []cli.Option{cli.Toggle("A", "all", "show the disks of all nodes", &o.all), forceOption(&o.force)},
+		Name: "md", About: "show or change the drives of a node", Letters: "aprAfhT", Args: "[drives | objects]",
+		Options: []cli.Option{cli.Toggle("A", "all", "show the drives of all nodes", &o.all), forceOption(&o.force)},
 		Words: []cli.Command{
-			{Name: "info", About: "show the disks", Nodes: true, Run: o.list},
-			{Name: "plug", About: "add disks", Needs: 1, Max: 1, Run: o.plug},
-			{Name: "unplug", About: "move the objects off disks, and remove the disks", Needs: 1, Max: 1, Run: o.unplug},
+			{Name: "info", About: "show the drives", Nodes: true, Run: o.list},
+			{Name: "plug", About: "add drives", Needs: 1, Max: 1, Run: o.plug},
+			{Name: "unplug", About: "move the objects off drives, and remove the drives", Needs: 1, Max: 1, Run: o.unplug},
 			{Name: "salvage", About: "take last copies that cannot be read as they are: all, or the objects named", Max: 1, Run: o.salvage},
 		},
 	}
@@ -62,7 +62,7 @@ func (o *driveOptions) plug(ctx context.Context, s *cli.Session) error {
 	if risk.Purges {
 		warning = "Caution! The directories to be plugged will be purged."
 	}
-	if err := o.confirm(s, risk, "If the directory is empty, plugging it gives the disk up.", warning); err != nil {
+	if err := o.confirm(s, risk, "If the directory is empty, plugging it abandons the drive.", warning); err != nil {
 		return err
 	}
 	return s.Drives().Plug(ctx, paths...)
@@ -70,7 +70,7 @@ func (o *driveOptions) plug(ctx context.Context, s *cli.Session) error {
 
 func (o *driveOptions) unplug(ctx context.Context, s *cli.Session) error {
 	paths := strings.Split(s.Args[0], ",")
-	if err := o.confirm(s, s.Drives().Risk(ctx, paths...), "Unplugging gives the disk up.", "Caution! Recovery will be triggered after unplugging."); err != nil {
+	if err := o.confirm(s, s.Drives().Risk(ctx, paths...), "Unplugging abandons the drive.", "Caution! Recovery will be triggered after unplugging."); err != nil {
 		return err
 	}
 	bar := s.Bar()
@@ -81,7 +81,7 @@ func (o *driveOptions) unplug(ctx context.Context, s *cli.Session) error {
 // confirm names the objects that depend on failed drives, and asks.
 func (o *driveOptions) confirm(s *cli.Session, risk admin.DriveRisk, effect, warning string) error {
 	for _, path := range slices.Sorted(maps.Keys(risk.Lost)) {
-		s.Warn("%d objects of the failed disk %s are still unreadable on node %s.", risk.Lost[path], path, s.EntryName())
+		s.Warn("%d objects of the failed drive %s are still unreadable on node %s.", risk.Lost[path], path, s.EntryName())
 		s.Warn("%s Keep its files: they may be the only copies, and plug takes them back.", effect)
 	}
 	return s.Ask(o.force, cli.Caution(warning, cli.Sure))

@@ -32,7 +32,7 @@ func kill() cli.Command {
 			}
 			if !force && s.Env.StdinWidth > 0 && s.Out.Terminal { // a script is not asked
 				q := s.Nodes().QuorumWithout(ctx, addr)
-				question := fmt.Sprintf("Without %v only %d of %d voters run. That is no majority, so all disks will hang.  Continue? [yes/no]: ", q.Node, q.Running, q.Voters)
+				question := fmt.Sprintf("Without %v only %d of %d voters run. That is no majority, so all volumes will hang.  Continue? [yes/no]: ", q.Node, q.Running, q.Voters)
 				if err := s.Ask(!q.Lost, question); err != nil {
 					return err
 				}

@@ -74,7 +74,7 @@ func setVNodes(ctx context.Context, s *cli.Session) error {
 		if f.Status == exitRefused && s.Interactive() {
 			f.And("%s", admin.Reason(err))
 			if errors.Is(err, admin.ErrAutoVNodes) {
-				f.And("The nodes have their vnodes by the sizes of their disks, see '%s cluster reweight'.", s.Env.Program).
+				f.And("The nodes have their vnodes by the sizes of their drives, see '%s cluster reweight'.", s.Env.Program).
 					And("Only those of a cluster that was formatted with -V, and of sheep -V, can be set.")
 			}
 		}

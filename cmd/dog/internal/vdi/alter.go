@@ -12,7 +12,7 @@ func alterCopy() cli.Command {
 	var policy sheep.Policy
 	var force bool
 	return cli.Command{
-		Name: "alter-copy", About: "change the redundancy of an image", Letters: "caphTf", Args: "<vdiname>", Nodes: true, Needs: 1, Max: 1, Privileged: true,
+		Name: "alter-copy", About: "change the redundancy of a volume", Letters: "caphTf", Args: "<vdiname>", Nodes: true, Needs: 1, Max: 1, Privileged: true,
 		Options: []cli.Option{copiesOption(&policy), forceOption(&force)},
 		Run: func(ctx context.Context, s *cli.Session) error {
 			if policy.Width() == 0 {
@@ -58,7 +58,7 @@ func convert(ctx context.Context, s *cli.Session, c *admin.Conversion) error {
 func adviseOnKept(s *cli.Session, tags []string) {
 	if len(tags) > 0 {
 		s.Warn("A native client (QEMU, tgt) may have %s open, and would still read the old objects.", s.Name())
-		s.Warn("If none has, or when it has closed the disk once, free their space:")
+		s.Warn("If none has, or when it has closed the volume once, free their space:")
 		for _, tag := range tags {
 			s.Warn("  %s vdi delete -f -s %s %s", s.Env.Program, tag, s.Name())
 		}

@@ -14,7 +14,7 @@ type accessView func(admin.Attachments, context.Context, string) ([]admin.Access
 
 func attachments() cli.Command {
 	return cli.Command{
-		Name: "attachments", About: "list the clients that have images, the allowed machines, and the shared images",
+		Name: "attachments", About: "list the clients that have volumes, the allowed machines, and the shared volumes",
 		Letters: "aprhT", Args: "[vdiname]", Max: 1, Run: accessView(admin.Attachments.List).print,
 	}
 }
@@ -50,7 +50,7 @@ func (view accessView) guess(ctx context.Context, s *cli.Session) []string {
 
 func attach() cli.Command {
 	return cli.Command{
-		Name: "attach", About: "allow an image to a machine, and keep off the machines that are not allowed",
+		Name: "attach", About: "allow a volume to a machine, and keep off the machines that are not allowed",
 		Letters: "aphT", Args: "<vdiname> <machine>", Nodes: true, Needs: 2, Max: 2, Second: guessMachines,
 		Run: func(ctx context.Context, s *cli.Session) error {
 			allowed, err := s.Attachments().Allow(ctx, s.Name(), s.Args[1])
@@ -83,7 +83,7 @@ func printAllowed(s *cli.Session, machines admin.Holders) {
 
 func detach() cli.Command {
 	return cli.Command{
-		Name: "detach", About: "take an image from a client or a machine, and put that on the blocklist", Letters: "aphT",
+		Name: "detach", About: "take a volume from a client or a machine, and put that on the blocklist", Letters: "aphT",
 		Args: "<vdiname> <client|machine>", Nodes: true, Needs: 2, Max: 2, Run: runDetach, Second: accessView(admin.Attachments.List).guess,
 	}
 }
@@ -116,10 +116,10 @@ func runDetach(ctx context.Context, s *cli.Session) error {
 func blocklist() cli.Command {
 	view := accessView(admin.Attachments.Blocklist)
 	return cli.Command{
-		Name: "blocklist", About: "show or admit the clients and machines that are kept off images", Letters: "aprhT", Args: "[vdiname [client|machine]]",
+		Name: "blocklist", About: "show or admit the clients and machines that are kept off volumes", Letters: "aprhT", Args: "[vdiname [client|machine]]",
 		Words: []cli.Command{
-			{Name: "list", About: "list the blocklists, or that of one image (default)", ByDefault: true, Max: 1, Run: view.print},
-			{Name: "clear", About: "take a client, a machine or everybody off the blocklist of an image", Nodes: true, Needs: 1, Max: 2, Run: unblock, Second: view.guess},
+			{Name: "list", About: "list the blocklists, or that of one volume (default)", ByDefault: true, Max: 1, Run: view.print},
+			{Name: "clear", About: "take a client, a machine or everybody off the blocklist of a volume", Nodes: true, Needs: 1, Max: 2, Run: unblock, Second: view.guess},
 		},
 	}
 }
@@ -139,7 +139,7 @@ func unblock(ctx context.Context, s *cli.Session) error {
 
 func share() cli.Command {
 	return cli.Command{
-		Name: "share", About: "show or set whether several clients may write an image at once", Letters: "aphT", Args: "<vdiname> [on | off]", Needs: 1, Max: 2,
+		Name: "share", About: "show or set whether several clients may write a volume at the same time", Letters: "aphT", Args: "<vdiname> [on | off]", Needs: 1, Max: 2,
 		Second: func(context.Context, *cli.Session) []string { return []string{"on", "off"} },
 		Run: func(ctx context.Context, s *cli.Session) error {
 			if len(s.Args) > 1 {
@@ -157,7 +157,7 @@ func share() cli.Command {
 			}
 			state := cli.OnOff(sharing.Shared)
 			if s.Result(sharing); !sharing.Locks {
-				state = "on, as of every disk while the cluster's locks are off"
+				state = "on, as of every volume while the cluster's locks are off"
 			}
 			s.Print("Sharing of %s: %s\n", s.Name(), state)
 			return nil

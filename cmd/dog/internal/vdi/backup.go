@@ -33,12 +33,12 @@ type backupOptions struct {
 func backup() cli.Command {
 	o := new(backupOptions)
 	return cli.Command{
-		Name: "backup", About: "copy an image to an archive, or write what changed between two snapshots", Letters: "sFaphT",
+		Name: "backup", About: "copy a volume to an archive, or write what changed between two snapshots", Letters: "sFaphT",
 		Args: "<vdiname> [file]", Nodes: true, Needs: 1, Max: 2, Run: o.run,
 		Options: []cli.Option{
 			snapshotOption(&o.Source), archiveOption(&o.Archive),
 			cli.Parsed("F", "from", "back up what changed since this snapshot", &o.from, parseSnapshot),
-			cli.Parsed("", "keep", "then delete all but this many backups of the image", &o.keep, cli.Positive("The number of backups to keep must be at least 1")),
+			cli.Parsed("", "keep", "then delete all but this many backups of the volume", &o.keep, cli.Positive("The number of backups to keep must be at least 1")),
 			cli.Toggle("", "full", "also read the objects that the archive has", &o.Full),
 		},
 	}
@@ -90,7 +90,7 @@ type restoreOptions struct {
 func restore() cli.Command {
 	o := new(restoreOptions)
 	return cli.Command{
-		Name: "restore", About: "create an image from an archive, or a snapshot from standard input", Letters: "saphTBIvcf",
+		Name: "restore", About: "create a volume from an archive, or a snapshot from standard input", Letters: "saphTBIvcf",
 		Args: "<vdiname> [new name]", Nodes: true, Needs: 1, Max: 2, Privileged: true, Run: o.run,
 		Options: withPace(&o.stream.Pace, snapshotOption(&o.Source), copiesOption(&o.Redundancy), forceOption(&o.stream.Force), archiveOption(&o.Archive),
 			cli.Parsed("", "backup", "choose the backup with this number (default: the newest)", &o.number, cli.Positive("The number of a backup must be a positive integer"))),
@@ -136,8 +136,8 @@ func (o *restoreOptions) fromArchive(ctx context.Context, s *cli.Session) error 
 
 func archive() cli.Command {
 	return cli.Command{Name: "archive", About: "manage the backups in an archive", Letters: "hT", Args: "<archive> [vdiname|number...]", Words: []cli.Command{
-		{Name: "list", About: "list the backups, or those of one image", Local: true, Needs: 1, Max: 2, Run: listBackups},
-		{Name: "verify", About: "check all data of the backups, or of those of one image", Local: true, Needs: 1, Max: 2, Run: verifyBackups},
+		{Name: "list", About: "list the backups, or those of one volume", Local: true, Needs: 1, Max: 2, Run: listBackups},
+		{Name: "verify", About: "check all data of the backups, or of those of one volume", Local: true, Needs: 1, Max: 2, Run: verifyBackups},
 		{Name: "delete", About: "delete the backups with these numbers", Local: true, Needs: 2, Max: -1, Run: deleteBackups},
 	}}
 }

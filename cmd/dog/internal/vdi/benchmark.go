@@ -27,7 +27,7 @@ type benchmarkOptions struct {
 func BenchmarkGroup() cli.Group {
 	o := &benchmarkOptions{total: benchmarkRequests}
 	return cli.Group{Name: "benchmark", About: "measurements", Names: true, Commands: []cli.Command{{
-		Name: "io", About: "time writes of zeroes over a preallocated image", Letters: "aprhTfwtnv", Args: "<vdiname>", Nodes: true, Needs: 1, Max: 1, Run: o.run,
+		Name: "io", About: "time writes of zeroes over a preallocated volume", Letters: "aprhTfwtnv", Args: "<vdiname>", Nodes: true, Needs: 1, Max: 1, Run: o.run,
 		Options: []cli.Option{
 			cli.Toggle("f", "force", "do not prompt for confirmation", &o.force),
 			cli.Parsed("w", "workqueue", "requests in flight: ordered (one, the default),\ndynamic (16) or fixed (see -n)", &o.queue, parseQueue),

@@ -15,11 +15,11 @@ func cache() cli.Command {
 		Name: "cache", About: "show or control the object caches", Letters: "saprhT", Args: "[vdiname]", Options: []cli.Option{snapshotOption(ref)},
 		Words: []cli.Command{
 			{Name: "info", About: "show what the caches hold", Nodes: true, Max: 1, Run: func(ctx context.Context, s *cli.Session) error { return showCaches(ctx, s, named(s, *ref)) }},
-			{Name: "flush", About: "push the dirty data of an image", Nodes: true, Needs: 1, Max: 1, Run: control(ref, admin.Caches.Flush)},
-			{Name: "delete", About: "flush an image and drop it from the caches", Nodes: true, Needs: 1, Max: 1, Run: control(ref, admin.Caches.Evict)},
-			{Name: "purge", About: "drop the clean data of an image, or of all", Nodes: true, Max: 1, Run: control(ref, admin.Caches.Purge)},
-			{Name: "on", About: "let the caches serve an image", Needs: 1, Max: 1, Run: control(ref, admin.Caches.Enable)},
-			{Name: "off", About: "keep an image out of the caches", Nodes: true, Needs: 1, Max: 1, Run: control(ref, admin.Caches.Disable)},
+			{Name: "flush", About: "push the dirty data of a volume", Nodes: true, Needs: 1, Max: 1, Run: control(ref, admin.Caches.Flush)},
+			{Name: "delete", About: "flush a volume and drop it from the caches", Nodes: true, Needs: 1, Max: 1, Run: control(ref, admin.Caches.Evict)},
+			{Name: "purge", About: "drop the clean data of a volume, or of all", Nodes: true, Max: 1, Run: control(ref, admin.Caches.Purge)},
+			{Name: "on", About: "let the caches serve a volume", Needs: 1, Max: 1, Run: control(ref, admin.Caches.Enable)},
+			{Name: "off", About: "keep a volume out of the caches", Nodes: true, Needs: 1, Max: 1, Run: control(ref, admin.Caches.Disable)},
 		},
 	}
 }

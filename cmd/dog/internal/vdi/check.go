@@ -11,7 +11,7 @@ func check() cli.Command {
 	var r admin.CheckRequest
 	var exist bool
 	return cli.Command{
-		Name: "check", About: "compare the copies of an image and repair them", Letters: "seaphfvT", Args: "<vdiname>", Nodes: true, Needs: 1, Max: 1, Privileged: true,
+		Name: "check", About: "compare the copies of a volume and repair them", Letters: "seaphfvT", Args: "<vdiname>", Nodes: true, Needs: 1, Max: 1, Privileged: true,
 		Options: []cli.Option{
 			snapshotOption(&r.Ref), forceOption(&r.Force), cli.Toggle("e", "exist", "only check that all copies exist; compare\nand repair nothing", &exist),
 		},

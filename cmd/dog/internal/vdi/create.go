@@ -13,13 +13,13 @@ func create() cli.Command {
 	var r admin.CreateRequest
 	var from admin.Ref
 	return cli.Command{
-		Name: "create", About: "create an image", Letters: "PycaphrvzT", Args: "<vdiname> <size>", Nodes: true, Needs: 1, Max: 2,
+		Name: "create", About: "create a volume", Letters: "PycaphrvzT", Args: "<vdiname> <size>", Nodes: true, Needs: 1, Max: 2,
 		Options: []cli.Option{
 			preallocOption(&r.Preallocate), copiesOption(&r.Redundancy),
 			cli.Toggle("y", "hyper", "make a hyper volume, of up to 16 PB", &r.Hyper),
 			cli.Parsed("z", "block_size_shift", "make data objects of 2^this bytes, 20 to 31", &r.BlockShift, cli.ParseShift),
 			labelOption(&r.Labels),
-			cli.Valued("", "from", "start with the content of this image, or of\nNAME@SNAPSHOT; the size may then be left out", func(text string) (err error) {
+			cli.Valued("", "from", "start with the content of this volume, or of\nNAME@SNAPSHOT; the size may then be left out", func(text string) (err error) {
 				from, err = parseSource(text)
 				return err
 			}),
@@ -82,7 +82,7 @@ func createFrom(ctx context.Context, s *cli.Session, r admin.CreateRequest, from
 func clone() cli.Command {
 	r := admin.CloneRequest{Exclusive: true}
 	return cli.Command{
-		Name: "clone", About: "create an image from a snapshot", Letters: "sPnaphrvT", Args: "<src vdi> <dst vdi>", Needs: 1, Max: 2,
+		Name: "clone", About: "create a volume from a snapshot", Letters: "sPnaphrvT", Args: "<src vdi> <dst vdi>", Needs: 1, Max: 2,
 		Options: []cli.Option{
 			snapshotOption(&r.Source), preallocOption(&r.Preallocate),
 			cli.Toggle("n", "no-share", "copy all data and share nothing with the source", &r.Independent),
@@ -105,7 +105,7 @@ func clone() cli.Command {
 
 func resize() cli.Command {
 	return cli.Command{
-		Name: "resize", About: "make an image larger", Letters: "aphT", Args: "<vdiname> <new size>", Needs: 1, Max: 2,
+		Name: "resize", About: "make a volume larger", Letters: "aphT", Args: "<vdiname> <new size>", Needs: 1, Max: 2,
 		Run: func(ctx context.Context, s *cli.Session) error {
 			if len(s.Args) < 2 {
 				return cli.BadUsage("Please specify the new size for the VDI")

@@ -17,7 +17,7 @@ import (
 func remove() cli.Command {
 	r := admin.DeleteRequest{MustExist: true}
 	return cli.Command{
-		Name: "delete", About: "delete an image or a snapshot", Letters: "saphTBImfv", Args: "<vdiname>", Needs: 1, Max: 1, Privileged: true,
+		Name: "delete", About: "delete a volume or a snapshot", Letters: "saphTBImfv", Args: "<vdiname>", Needs: 1, Max: 1, Privileged: true,
 		Options: withPace(&r.Pace, snapshotOption(&r.Ref), forceOption(&r.Force),
 			cli.Parsed("m", "max-reclaim", "release at most this many objects, and keep the VDI", &r.ReclaimOnly, parseReclaim)),
 		Run: func(ctx context.Context, s *cli.Session) error {

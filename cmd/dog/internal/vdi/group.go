@@ -18,7 +18,7 @@ import (
 
 // Group returns the commands of dog vdi.
 func Group() cli.Group {
-	return cli.Group{Name: "vdi", About: "virtual disks", Names: true, Commands: []cli.Command{
+	return cli.Group{Name: "vdi", About: "volumes", Names: true, Commands: []cli.Command{
 		check(), create(), snapshot(), clone(), remove(), rollback(), list(), tree(), graph(), deadline(), limit(),
 		object(), track(), setattr(), getattr(), resize(), read(), write(), backup(), restore(), archive(), alterCopy(),
 		attachments(), attach(), detach(), blocklist(), share(), lock(), cache(), flush(), trash(),
@@ -37,7 +37,7 @@ func forceOption(force *bool) cli.Option {
 }
 
 func preallocOption(all *bool) cli.Option {
-	return cli.Toggle("P", "prealloc", "allocate all data objects at once", all)
+	return cli.Toggle("P", "prealloc", "allocate all data objects in advance", all)
 }
 
 func copiesOption(p *sheep.Policy) cli.Option {

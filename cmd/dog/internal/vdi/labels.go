@@ -95,7 +95,7 @@ func showMatches(ctx context.Context, s *cli.Session, selector sheep.Selector) e
 
 func rename() cli.Command {
 	return cli.Command{
-		Name: "rename", About: "give an image and its snapshots another name", Letters: "aphT", Args: "<vdiname> <new name>", Needs: 1, Max: 2, Privileged: true,
+		Name: "rename", About: "give a volume and its snapshots another name", Letters: "aphT", Args: "<vdiname> <new name>", Needs: 1, Max: 2, Privileged: true,
 		Run: func(ctx context.Context, s *cli.Session) error {
 			if len(s.Args) < 2 {
 				return cli.BadUsage("Please specify the new name")

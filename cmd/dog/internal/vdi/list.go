@@ -14,7 +14,7 @@ import (
 func list() cli.Command {
 	r := admin.ListRequest{Space: true}
 	return cli.Command{
-		Name: "list", About: "list images and snapshots", Letters: "aprhoT", Args: "[vdiname]", Max: 1, Options: []cli.Option{oidOption(&r.Object), selectorOption(&r.Selector)},
+		Name: "list", About: "list volumes and snapshots", Letters: "aprhoT", Args: "[vdiname]", Max: 1, Options: []cli.Option{oidOption(&r.Object), selectorOption(&r.Selector)},
 		Run: func(ctx context.Context, s *cli.Session) error {
 			s.Header(listing.Volumes)
 			if r.Object != nil && sheep.ObjectID(*r.Object).Kind() != sheep.KindData {
@@ -55,7 +55,7 @@ func readable(ctx context.Context, s *cli.Session, r admin.ListRequest) (admin.V
 func rawFlag(k admin.Kind) string { return strings.Replace(listing.Flag(k), " ", "=", 1) }
 
 func tree() cli.Command {
-	return cli.Command{Name: "tree", About: "show the ancestry of images as a tree", Letters: "aphT", Run: runTree}
+	return cli.Command{Name: "tree", About: "show the ancestry of volumes as a tree", Letters: "aphT", Run: runTree}
 }
 
 // runTree draws a forest. A clone is a root, because its name differs from its parent's.
@@ -119,7 +119,7 @@ func drawTree(s *cli.Session, family map[admin.ID][]admin.Volume, v admin.Volume
 }
 
 func graph() cli.Command {
-	return cli.Command{Name: "graph", About: "print the ancestry of images for Graphviz", Letters: "aphT", Run: runGraph}
+	return cli.Command{Name: "graph", About: "print the ancestry of volumes for Graphviz", Letters: "aphT", Run: runGraph}
 }
 
 func runGraph(ctx context.Context, s *cli.Session) error {

@@ -15,10 +15,10 @@ func lock() cli.Command {
 	var ref admin.Ref
 	unlock := func(ctx context.Context, s *cli.Session) error { return s.Attachments().Unlock(ctx, named(s, ref)) }
 	return cli.Command{
-		Name: "lock", About: "show or break the locks of images", Letters: "saphvT", Args: "[vdiname]", Options: []cli.Option{snapshotOption(&ref)},
+		Name: "lock", About: "show or break the locks of volumes", Letters: "saphvT", Args: "[vdiname]", Options: []cli.Option{snapshotOption(&ref)},
 		Words: []cli.Command{
-			{Name: "list", About: "list locked images", Run: listLocks},
-			{Name: "unlock", About: "break the lock of an image, and put its clients on the blocklist", Needs: 1, Max: 1, Run: unlock},
+			{Name: "list", About: "list locked volumes", Run: listLocks},
+			{Name: "unlock", About: "break the lock of a volume, and put its clients on the blocklist", Needs: 1, Max: 1, Run: unlock},
 		},
 	}
 }

@@ -22,12 +22,12 @@ type objectOptions struct {
 func object() cli.Command {
 	o := new(objectOptions)
 	return cli.Command{
-		Name: "object", About: "show the objects of an image", Letters: "isafphvT", Args: "<vdiname>",
+		Name: "object", About: "show the objects of a volume", Letters: "isafphvT", Args: "<vdiname>",
 		Options: []cli.Option{indexOption(&o.Index), snapshotOption(&o.Ref), forceOption(&o.force)},
 		Words: []cli.Command{
 			{Name: "location", About: "show which nodes have an object", Nodes: true, Needs: 1, Max: 1, Run: o.locate},
 			{Name: "map", About: "show which objects are allocated", Needs: 1, Max: 1, Run: o.showMap},
-			{Name: "accept-loss", About: "give up an object (-i) that no node can read", Nodes: true, Needs: 1, Max: 1, Run: o.acceptLoss},
+			{Name: "accept-loss", About: "accept the loss of an object (-i) that no node can read", Nodes: true, Needs: 1, Max: 1, Run: o.acceptLoss},
 			{Name: "dump-inode", About: "print the inode in a local file", Needs: 1, Max: 1, Local: true, Run: local.DumpInode},
 		},
 	}

@@ -15,7 +15,7 @@ import (
 func deadline() cli.Command {
 	var ref admin.Ref
 	return cli.Command{
-		Name: "deadline", About: "show or set how long clients of an image wait for a request", Letters: "saphT",
+		Name: "deadline", About: "show or set how long clients of a volume wait for a request", Letters: "saphT",
 		Args: "<vdiname> [<seconds> | forever | cluster]", Needs: 1, Max: 2, Options: []cli.Option{snapshotOption(&ref)},
 		Run: func(ctx context.Context, s *cli.Session) error {
 			if ref.Name = s.Name(); len(s.Args) > 1 {
@@ -51,11 +51,11 @@ func setDeadline(ctx context.Context, s *cli.Session, ref admin.Ref, arg string)
 func limit() cli.Command {
 	var r admin.LimitRequest
 	return cli.Command{
-		Name: "limit", About: "show or set the IOPS and the bandwidth that an image may use", Letters: "aprhT", Args: "[vdiname]", Max: 1,
+		Name: "limit", About: "show or set the IOPS and the bandwidth that a volume may use", Letters: "aprhT", Args: "[vdiname]", Max: 1,
 		Options: []cli.Option{
 			cli.Parsed("", "iops", "most requests a second; 0 does not limit", &r.IOPS, parseIOPS),
 			cli.Parsed("", "bandwidth", "most bytes a second, e.g. 50M; 0 does not limit", &r.Bandwidth, parseBandwidth),
-			cli.Parsed("", "burst", "an idle image saves up the I/O of this long\n(default: 1s)", &r.Burst, func(s string) (*time.Duration, error) {
+			cli.Parsed("", "burst", "an idle volume saves up the I/O of this long\n(default: 1s)", &r.Burst, func(s string) (*time.Duration, error) {
 				d, err := cli.ParseDuration(s)
 				return &d, err
 			}),
@@ -84,7 +84,7 @@ func limit() cli.Command {
 func parseIOPS(s string) (*uint64, error) {
 	n, err := strconv.ParseUint(s, 10, 64)
 	if err != nil {
-		return nil, cli.Fail(cli.ExitUsage, "Invalid IOPS '%s': say a whole number, such as 500", s)
+		return nil, cli.Fail(cli.ExitUsage, "Invalid IOPS '%s': use a whole number, such as 500", s)
 	}
 	return &n, nil
 }
@@ -92,7 +92,7 @@ func parseIOPS(s string) (*uint64, error) {
 func parseBandwidth(s string) (*uint64, error) {
 	n, err := units.Parse(s)
 	if err != nil || n == 0 && s != "0" {
-		return nil, cli.Fail(cli.ExitUsage, "Invalid bandwidth '%s': say bytes a second, such as 512K or 50M", s)
+		return nil, cli.Fail(cli.ExitUsage, "Invalid bandwidth '%s': use bytes a second, such as 512K or 50M", s)
 	}
 	return &n, nil
 }
@@ -121,7 +121,7 @@ func orDash[T comparable](v T, format func(T) string) string {
 func setattr() cli.Command {
 	var remove, exclusive bool
 	return cli.Command{
-		Name: "setattr", About: "set or delete an attribute of an image", Letters: "dxaphT", Args: "<vdiname> <key> [value]", Needs: 1, Max: 3, MayBeEmpty: 3,
+		Name: "setattr", About: "set or delete an attribute of a volume", Letters: "dxaphT", Args: "<vdiname> <key> [value]", Needs: 1, Max: 3, MayBeEmpty: 3,
 		Options: []cli.Option{cli.Toggle("d", "delete", "delete the key", &remove), cli.Toggle("x", "exclusive", "fail if the key exists", &exclusive)},
 		Run: func(ctx context.Context, s *cli.Session) (err error) {
 			if len(s.Args) < 2 {
@@ -150,7 +150,7 @@ func setattr() cli.Command {
 
 func getattr() cli.Command {
 	return cli.Command{
-		Name: "getattr", About: "print an attribute of an image", Letters: "aphT", Args: "<vdiname> <key>", Needs: 1, Max: 2,
+		Name: "getattr", About: "print an attribute of a volume", Letters: "aphT", Args: "<vdiname> <key>", Needs: 1, Max: 2,
 		Run: func(ctx context.Context, s *cli.Session) error {
 			if len(s.Args) < 2 {
 				return cli.BadUsage("Please specify the attribute key")

@@ -14,7 +14,7 @@ func diff() cli.Command {
 		Name: "diff", About: "list the ranges that have changed since a snapshot", Letters: "FsaphrT", Args: "<vdiname>", Needs: 1, Max: 1,
 		Options: []cli.Option{
 			snapshotOption(&r.To),
-			cli.Parsed("F", "from", "compare with the snapshot with this id or tag\n(default: with an empty image)", &r.Base, parseSnapshot),
+			cli.Parsed("F", "from", "compare with the snapshot with this id or tag\n(default: with an empty volume)", &r.Base, parseSnapshot),
 		},
 		Run: func(ctx context.Context, s *cli.Session) error {
 			if r.To.Name = s.Name(); r.Base.IsSnapshot() {
@@ -49,7 +49,7 @@ func diff() cli.Command {
 
 func usage() cli.Command {
 	return cli.Command{
-		Name: "usage", About: "show the space of an image, and what deletions free", Letters: "aphrT", Args: "<vdiname>", Needs: 1, Max: 1, Privileged: true,
+		Name: "usage", About: "show the space of a volume, and what deletions free", Letters: "aphrT", Args: "<vdiname>", Needs: 1, Max: 1, Privileged: true,
 		Run: func(ctx context.Context, s *cli.Session) error {
 			u, err := s.Volumes().Usage(ctx, s.Name())
 			if err != nil {
@@ -70,7 +70,7 @@ func usage() cli.Command {
 
 func flatten() cli.Command {
 	return cli.Command{
-		Name: "flatten", About: "let a clone share nothing with other images", Letters: "aphT", Args: "<vdiname>", Needs: 1, Max: 1, Privileged: true,
+		Name: "flatten", About: "let a clone share nothing with other volumes", Letters: "aphT", Args: "<vdiname>", Needs: 1, Max: 1, Privileged: true,
 		Run: func(ctx context.Context, s *cli.Session) error {
 			bar := s.Bar()
 			r, err := s.Volumes().Flatten(ctx, s.Name(), bar.Set)

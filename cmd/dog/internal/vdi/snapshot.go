@@ -13,7 +13,7 @@ func snapshot() cli.Command {
 	var labels sheep.Labels
 	r := admin.SnapshotRequest{Exclusive: true}
 	return cli.Command{
-		Name: "snapshot", About: "take a snapshot of an image, or of several at once", Letters: "saphrvTR", Args: "<vdiname>...", Needs: 1, Max: -1,
+		Name: "snapshot", About: "take a snapshot of a volume, or of several at one instant", Letters: "saphrvTR", Args: "<vdiname>...", Needs: 1, Max: -1,
 		Options: []cli.Option{
 			snapshotOption(&tag).OrEmpty(),
 			cli.Toggle("R", "reduce-identical-snapshots", "take no snapshot of a VDI that has not changed", &r.IfChanged),
@@ -65,7 +65,7 @@ func rollback() cli.Command {
 	var r admin.RollbackRequest
 	var force bool // only skips the question
 	return cli.Command{
-		Name: "rollback", About: "roll an image back to a snapshot", Letters: "saphfrvTBI", Args: "<vdiname>", Needs: 1, Max: 1, Privileged: true,
+		Name: "rollback", About: "roll a volume back to a snapshot", Letters: "saphfrvTBI", Args: "<vdiname>", Needs: 1, Max: 1, Privileged: true,
 		Options: withPace(&r.Pace, snapshotOption(&r.To), forceOption(&force)),
 		Run: func(ctx context.Context, s *cli.Session) error {
 			if r.To.Name = s.Name(); !r.To.IsSnapshot() {

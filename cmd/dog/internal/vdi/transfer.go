@@ -11,7 +11,7 @@ import (
 func read() cli.Command {
 	var r admin.ReadRequest
 	return cli.Command{
-		Name: "read", About: "copy an image to standard output", Letters: "saphT", Args: "<vdiname> [<offset> [<len>]]", Needs: 1, Max: 3,
+		Name: "read", About: "copy a volume to standard output", Letters: "saphT", Args: "<vdiname> [<offset> [<len>]]", Needs: 1, Max: 3,
 		Options: []cli.Option{snapshotOption(&r.Ref)},
 		Run: func(ctx context.Context, s *cli.Session) (err error) {
 			if r.Offset, r.Length, err = parseRange(s.Args[1:]); err != nil {
@@ -31,7 +31,7 @@ func read() cli.Command {
 func write() cli.Command {
 	var r admin.WriteRequest
 	return cli.Command{
-		Name: "write", About: "write standard input to an image", Letters: "apwhTf", Args: "<vdiname> [<offset> [<len>]]", Needs: 1, Max: 3,
+		Name: "write", About: "write standard input to a volume", Letters: "apwhTf", Args: "<vdiname> [<offset> [<len>]]", Needs: 1, Max: 3,
 		Options: []cli.Option{forceOption(&r.Force), cli.Toggle("w", "writeback", "let the cluster write back later, and flush at the end", &r.WriteBack)},
 		Run: func(ctx context.Context, s *cli.Session) (err error) {
 			if r.Offset, r.Length, err = parseRange(s.Args[1:]); err != nil {

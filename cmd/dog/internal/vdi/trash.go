@@ -18,12 +18,12 @@ type trashOptions struct {
 func trash() cli.Command {
 	o := new(trashOptions)
 	return cli.Command{
-		Name: "trash", About: "restore deleted images and snapshots", Letters: "saprhfvT", Args: "[vdiname[@deletion]] [new name]",
+		Name: "trash", About: "restore deleted volumes and snapshots", Letters: "saprhfvT", Args: "[vdiname[@deletion]] [new name]",
 		Options: []cli.Option{snapshotOption(&o.ref), forceOption(&o.force)},
 		Words: []cli.Command{
 			{Name: "list", About: "list what can be restored", Nodes: true, Max: 1, Run: o.list},
-			{Name: "restore", About: "restore a deleted image", Nodes: true, Needs: 1, Max: 2, Run: o.restore},
-			{Name: "purge", About: "free the space of deleted images now", Nodes: true, Max: 1, Run: o.purge},
+			{Name: "restore", About: "restore a deleted volume", Nodes: true, Needs: 1, Max: 2, Run: o.restore},
+			{Name: "purge", About: "free the space of deleted volumes now", Nodes: true, Max: 1, Run: o.purge},
 		},
 	}
 }

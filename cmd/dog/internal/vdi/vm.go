@@ -13,7 +13,7 @@ import (
 // VMGroup returns the commands of dog vm.
 func VMGroup() cli.Group {
 	return cli.Group{Name: "vm", About: "virtual machines", Commands: []cli.Command{
-		{Name: "list", About: "list images and where they are in use", Letters: "aprhT", Max: 1, Run: listUses},
+		{Name: "list", About: "list volumes and where they are in use", Letters: "aprhT", Max: 1, Run: listUses},
 	}}
 }
 

@@ -118,7 +118,7 @@ func (r *Restore) CheckBase(ctx context.Context, c *remote.Cluster, base *proto.
 	}
 	fits, err := (&Backup{cluster: c, shift: base.BlockShift}).startsFrom(ctx, t, base)
 	if err == nil && !fits {
-		err = errors.New("the backup starts from another disk or another snapshot (-f if the contents are equal)")
+		err = errors.New("the backup starts from another volume or another snapshot (-f if the contents are equal)")
 	}
 	return t.To, err
 }

@@ -86,7 +86,7 @@ func (c *Verifier) unreferenced(ctx context.Context, ids []sheep.ObjectID) ([]sh
 	for range maxAttempts {
 		before, err := c.cluster.Used(ctx)
 		if err != nil {
-			return nil, fmt.Errorf("images cannot be listed: %s", remote.Text(err))
+			return nil, fmt.Errorf("VDIs cannot be listed: %s", remote.Text(err))
 		}
 		sweep, err := c.readMaps(ctx)
 		if err != nil {
@@ -96,13 +96,13 @@ func (c *Verifier) unreferenced(ctx context.Context, ids []sheep.ObjectID) ([]sh
 		// read its map. So the maps count only if no VDI has appeared.
 		after, err := c.cluster.Used(ctx)
 		if err != nil {
-			return nil, fmt.Errorf("images cannot be listed: %s", remote.Text(err))
+			return nil, fmt.Errorf("VDIs cannot be listed: %s", remote.Text(err))
 		}
 		if bytes.Equal(before, after) {
 			return slices.Collect(sweep.All(slices.Values(ids))), nil
 		}
 	}
-	return nil, errors.New("images are being made")
+	return nil, errors.New("VDIs are being made")
 }
 
 // mapWidth is how many maps a sweep reads at once. Each takes 4 MiB of memory.
@@ -138,7 +138,7 @@ func unreadable(id sheep.VDIID, err error) error {
 func (c *Verifier) everyVDI(ctx context.Context) ([]sheep.VDI, error) {
 	listed, err := c.cluster.VDIs(ctx, remote.Query{All: true})
 	if err != nil {
-		return nil, fmt.Errorf("images cannot be listed: %s", remote.Text(err))
+		return nil, fmt.Errorf("VDIs cannot be listed: %s", remote.Text(err))
 	}
 	var all []sheep.VDI
 	for l := range listed {

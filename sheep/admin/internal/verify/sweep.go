@@ -75,7 +75,7 @@ type removal struct {
 func (c *Verifier) remove(ctx context.Context, id sheep.ObjectID, open map[sheep.VDIID]bool) removal {
 	r := removal{id: id}
 	if open[id.VDI()] {
-		r.err = errors.New("somebody has its image open")
+		r.err = errors.New("somebody has its volume open")
 		return r
 	}
 	if r.err = c.checkUnused(ctx, id); r.err != nil {

@@ -215,7 +215,7 @@ func (f *founding) checkKey(seeds []seed) error {
 		founder = founder || s.status.Life == f.d.inc.String()
 	}
 	if founder && f.d.cfg.NoOpenFounding && f.d.cfg.Keys.Open() {
-		return fmt.Errorf("%w: run 'dog key new' on one machine and copy %s to the others, or say --insecure", errKey, f.d.cfg.Keys.File())
+		return fmt.Errorf("%w: run 'dog key new' on one machine and copy %s to the others, or use --insecure", errKey, f.d.cfg.Keys.File())
 	}
 	return nil
 }

@@ -110,7 +110,7 @@ func (j *joiner) findCluster(ctx context.Context) error {
 		}
 		if now := time.Now(); now.Sub(began) > searchReport/2 && now.Sub(reported) > searchReport {
 			reported = now
-			j.d.log.Warn("found no cluster that lets this node in yet, and goes on asking",
+			j.d.log.Warn("found no cluster that lets this node in yet, and continues asking",
 				"asked", strings.Join(j.d.knownAddresses(ctx), " "), "err", err)
 		}
 		select {

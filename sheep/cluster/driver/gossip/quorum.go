@@ -150,7 +150,7 @@ func (t *timelines) recover(id fsm.ClusterID, conf *raft.Config, m cluster.Machi
 	if err != nil {
 		return err
 	}
-	t.d.log.Warn("this node goes on without those that are lost", "cluster", id)
+	t.d.log.Warn("this node continues without those that are lost", "cluster", id)
 	return t.d.data.EndRecovery()
 }
 

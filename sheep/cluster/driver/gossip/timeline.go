@@ -100,7 +100,7 @@ func (t *timelines) followNewest(ctx context.Context) (claimed bool, err error) 
 		return claimed, nil
 	}
 	if err := t.fetch(ctx, quorumOf(all).newest); err != nil {
-		t.d.log.Warn("found a newer timeline of this cluster, and goes on trying to fetch it", "cluster", newest, "err", err)
+		t.d.log.Warn("found a newer timeline of this cluster, and continues trying to fetch it", "cluster", newest, "err", err)
 		return true, nil
 	}
 	err = cmp.Or(t.d.data.Rejoin(newest), rejoining("recovery was forced on other nodes, which this one follows from now on"))
