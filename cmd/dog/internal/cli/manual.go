@@ -15,8 +15,9 @@ and stops the cluster. It connects to any sheep, by default the one on this mach
 Results go to standard output, and messages to standard error. The options below mean the
 same for every command whose usage line has them.`
 
-// manual returns the manual page.
-func (a *app) manual() string {
+// Manual describes dog, for its manual page and its reference.
+func Manual(env Env, groups []Group) manual.Program {
+	a := &app{env: env, groups: groups}
 	p := manual.Program{
 		Name: a.env.Program, Version: a.env.Version, Summary: "administer a Sheepdog cluster", Description: description,
 		Synopsis: []string{"dog COMMAND SUBCOMMAND [OPTION]... [ARGUMENT]...", "dog completion bash|zsh|fish|powershell", "dog manual"},
@@ -49,7 +50,7 @@ func (a *app) manual() string {
 			p.Commands = append(p.Commands, described)
 		}
 	}
-	return p.Man()
+	return p
 }
 
 func describeOptions(options []Option) (described []manual.Option) {

@@ -132,7 +132,7 @@ func (a *app) dispatch(ctx context.Context) error {
 		if len(args) > 1 {
 			return Fail(ExitUsage, "Unexpected argument '%s'", args[1])
 		}
-		_, err := io.WriteString(a.out, a.manual())
+		_, err := io.WriteString(a.out, Manual(a.env, a.groups).Man())
 		return OutputFailed(err)
 	case "completion":
 		if len(args) < 2 || !slices.Contains([]string{"bash", "zsh", "fish", "powershell", "-h", "--help"}, args[1]) {
