@@ -372,16 +372,16 @@ func TestARefusedChangeOfDisksChangesNothing(t *testing.T) {
 		must(t, errorOf(s.disks["/foreign"].Open(s.ids[0].String(), os.O_CREATE)))
 		s.disks["/b"].SetFree(0)
 		for want, err := range map[string]error{
-			"not absolute":         s.Plug([]string{"c"}),
-			"does not exist":       s.Plug([]string{"/c", "/nowhere"}),
-			"plugged already":      s.Plug([]string{"/a/"}),
-			"overlaps":             s.Plug([]string{"/a/below"}),
-			"an image of it":       s.Plug([]string{"/image"}),
-			"meta-store":           s.Plug([]string{"/meta"}),
-			"keep the old files":   s.Plug([]string{"/foreign"}),
+			"not absolute":          s.Plug([]string{"c"}),
+			"does not exist":        s.Plug([]string{"/c", "/nowhere"}),
+			"plugged already":       s.Plug([]string{"/a/"}),
+			"overlaps":              s.Plug([]string{"/a/below"}),
+			"an image of it":        s.Plug([]string{"/image"}),
+			"meta-store":            s.Plug([]string{"/meta"}),
+			"keep the old files":    s.Plug([]string{"/foreign"}),
 			"is no drive":           s.Unplug([]string{"/b", "/c"}),
 			"no drive would remain": s.Unplug([]string{"/a", "/b"}),
-			"have room for":        s.Unplug([]string{"/a"}),
+			"have room for":         s.Unplug([]string{"/a"}),
 		} {
 			if err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("got %v, want an error with %q", err, want)
