@@ -86,7 +86,6 @@ groups:
 
       - alert: SheepdogDiskFailed
         expr: sheepdog_store_disk_failed == 1
-        for: 1m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has stopped using its drive {{ $labels.path }}"

@@ -21,13 +21,17 @@ import (
 	"sheepdog/sheep/store/vfs/vfstest"
 )
 
-// withSlowDrive restarts m with the drives /a and /b. While slow is set, a sync of data in the
-// directory dir of m's disk takes 200 ms.
+// withSlowDrive restarts m with the drives /a and /b. While slow is set, the directory dir of
+// m's disk takes 5 syncs a second. A drive lets a sync pass at once after a pause.
 func withSlowDrive(m *nodetest.Machine, dir string, slow *atomic.Bool) {
 	m.Stop()
+	var last atomic.Int64 // when the previous sync ended
 	m.DiskHook = func(op vfstest.Op, name string) error {
 		if slow.Load() && op == vfstest.OpDataSync && (name == path.Join(dir, ".disk") || dir == "journal" && path.Dir(name) == dir) {
-			time.Sleep(200 * time.Millisecond)
+			if dir == "journal" || time.Since(time.Unix(0, last.Load())) < time.Second {
+				time.Sleep(200 * time.Millisecond)
+			}
+			last.Store(time.Now().UnixNano())
 		}
 		return nil
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"sheepdog/sheep/base/placement"
+	"sheepdog/sheep/store/latency"
 	"sheepdog/sheep/store/storedir"
 	"sheepdog/sheep/store/vfs"
 	"sheepdog/sheep/store/work"
@@ -73,16 +74,32 @@ func (d *Drive) advance(list uint64, flag int) error {
 	return nil
 }
 
+// probeWrites is how often a probe writes the marker. A drive whose rate is limited lets a single
+// write pass at once, so only the last one counts.
+const probeWrites = 3
+
+// probe is advance that also measures the latency of d. It stops at a slow write.
+func (d *Drive) probe(list uint64) error {
+	began := time.Now()
+	err := d.advance(list, 0)
+	same := marker{number: d.Number, list: list, generation: d.generation.Load()}.encode()
+	for n := 1; err == nil && n < probeWrites && time.Since(began) < latency.SlowWrite; n++ {
+		began = time.Now()
+		err = vfs.WriteSynced(d.FS, d.markerPath(), 0, same, 0)
+	}
+	if err == nil {
+		d.latency.Add(time.Since(began))
+	}
+	return err
+}
+
 // AdvanceMarkers begins the next generation, and fails the drives that cannot record it.
 func (s *Set) AdvanceMarkers() error {
 	if !s.Several() {
 		return nil
 	}
 	work.Each(s.Working(), func(d *Drive) {
-		began := time.Now()
-		if err := d.advance(s.list.ID, 0); err == nil {
-			d.latency.Add(time.Since(began))
-		} else if !vfs.IsFull(err) && !vfs.IsShort(err) {
+		if err := d.probe(s.list.ID); err != nil && !vfs.IsFull(err) && !vfs.IsShort(err) {
 			d.trip(err)
 		}
 	})

@@ -14,8 +14,10 @@ import (
 	"time"
 )
 
+// SlowWrite is the least duration of a slow write. A busy hard disk takes a third of it.
+const SlowWrite = 150 * time.Millisecond
+
 const (
-	slowWrite  = 150 * time.Millisecond // a busy hard disk takes a third of it
 	window     = 15 * time.Second
 	minSamples = 3
 )
@@ -36,12 +38,12 @@ func (g *Gauge) Add(took time.Duration) {
 	defer g.mu.Unlock()
 	g.mean += (took - g.mean) / 4
 	if g.slow+g.fast == 0 {
-		if took < slowWrite && !g.isSlow {
+		if took < SlowWrite && !g.isSlow {
 			return // a window begins with the trouble
 		}
 		g.since = time.Now().Add(-took)
 	}
-	if took >= slowWrite {
+	if took >= SlowWrite {
 		g.slow++
 	} else {
 		g.fast++
