@@ -33,7 +33,7 @@ func (p *parser) setNVMePrefix(arg string) error {
 }
 
 func checkNVMe(cfg node.NVMeConfig) error {
-	if len(cfg.Addrs) == 0 && (cfg.Clients != nil || cfg.Prefix != "" || len(cfg.Globs)+len(cfg.Hosts) > 0) {
+	if len(cfg.Addrs) == 0 && (cfg.Clients != nil || cfg.Prefix+cfg.Secrets != "" || len(cfg.Globs)+len(cfg.Hosts) > 0) {
 		return refuse("The options '--nvme-...' need '--nvme'")
 	}
 	return nil

@@ -74,6 +74,7 @@ func options() []option {
 		{name: "nvme-exports", about: "export only volumes of these names over NVMe: GLOB[,GLOB]...", set: setGlobs("NVMe exports", func(c *config) *[]string { return &c.nvme.Globs })},
 		{name: "nvme-hosts", about: "admit only NVMe hosts with these NQNs: GLOB[,GLOB]...", set: setGlobs("NVMe hosts", func(c *config) *[]string { return &c.nvme.Hosts })},
 		{name: "nvme-prefix", about: "of the NQNs of volumes (default: " + nvmet.DefaultPrefix + ")", set: (*parser).setNVMePrefix},
+		{name: "nvme-secrets", about: "NVMe hosts must prove the secrets in this file (DH-HMAC-CHAP)", set: setFile("file of NVMe secrets", func(c *config) *string { return &c.nvme.Secrets })},
 		{letter: "p", name: "port", about: "listen on this TCP port (default: 7000)", set: (*parser).setPort},
 		{letter: "P", name: "pidfile", about: "keep the process id in this file", set: (*parser).setPidFile},
 		{letter: "r", name: "http", about: "HTTP object service: host=,port=,buffer=,swift", detail: httpHelp, set: (*parser).setHTTP},

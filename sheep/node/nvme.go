@@ -2,9 +2,11 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/netip"
+	"os"
 	"path"
 	"slices"
 	"sync"
@@ -24,44 +26,62 @@ type NVMeConfig struct {
 	Globs  []string // patterns of the names of exported volumes; none means all
 	Prefix string   // of the NQNs of subsystems; empty means nvmet.DefaultPrefix
 
-	Clients auth.Hosts // who may connect; required for an address that other machines can reach
+	Clients auth.Hosts // who may connect; nil means this machine, or with Secrets everybody
 	Hosts   []string   // patterns of the NQNs of the hosts that may connect; none means all
+
+	// Secrets is the file with the secrets that hosts must prove, as nvmet.ParseKeyring reads it.
+	// It may be empty.
+	Secrets string
 
 	// Listen opens the socket of one address. If it is nil, the node uses native.Listen.
 	Listen func(ctx context.Context, addr string) (net.Listener, error)
 }
 
-// openNVMe opens the sockets of the NVMe target. A host proves nothing, so openNVMe refuses a
-// socket that other machines can reach, unless the operator has named them.
+// openNVMe opens the sockets of the NVMe target. It refuses a socket that other machines can reach,
+// unless the operator has named these machines, or hosts have to prove secrets.
 func (d *doors) openNVMe(ctx context.Context) error {
 	cfg := d.cfg.NVMe
 	if len(cfg.Addrs) == 0 {
 		return nil
 	}
-	var listeners []net.Listener
-	for _, addr := range cfg.Addrs {
-		l, err := cfg.Listen(ctx, addr)
-		if err != nil {
-			return fmt.Errorf("--nvme: %w", err)
+	var keyring func() (nvmet.Keyring, error)
+	if cfg.Secrets != "" {
+		if _, err := cfg.keyring(); err != nil {
+			return err
 		}
-		listeners, d.opened = append(listeners, l), append(d.opened, l)
-		if wire.Public(l) && cfg.Clients == nil {
-			return fmt.Errorf("NVMe socket %v can be reached from other machines: name them with --nvme-clients", l.Addr())
-		}
-		d.ports.add(l.Addr())
-		d.log.Info("volumes are exported over NVMe/TCP", "addr", l.Addr())
+		keyring = cfg.keyring
+	}
+	listeners, err := d.listenNVMe(ctx, cfg)
+	if err != nil {
+		return err
 	}
 	clients := cfg.Clients
-	if clients == nil && !d.cfg.Access.Keys.Open() {
+	if clients == nil && cfg.Secrets == "" && !d.cfg.Access.Keys.Open() {
 		clients = append(auth.Hosts{}, d.cfg.Access.Clients...) // they decide on the loopback
 	}
 	server := nvmet.NewServer(d.volumes.NVMe(cfg.Globs, d.ports.all), nvmet.Config{
-		Prefix: cfg.Prefix, Admit: d.admitListed(clients, "--nvme-clients"), AdmitHost: cfg.admits,
+		Prefix: cfg.Prefix, Admit: d.admitListed(clients, "--nvme-clients"), AdmitHost: cfg.admits, Keyring: keyring,
 		MaxConns: min(max(d.cfg.MaxFiles/32, 1), maxNVMeConns), DrainTimeout: drainTimeout, Log: d.log,
 	})
 	d.nvme.Store(server)
 	d.services = append(d.services, func(ctx context.Context) error { return server.Serve(ctx, listeners...) })
 	return nil
+}
+
+func (d *doors) listenNVMe(ctx context.Context, cfg NVMeConfig) (listeners []net.Listener, err error) {
+	for _, addr := range cfg.Addrs {
+		l, err := cfg.Listen(ctx, addr)
+		if err != nil {
+			return nil, fmt.Errorf("--nvme: %w", err)
+		}
+		listeners, d.opened = append(listeners, l), append(d.opened, l)
+		if wire.Public(l) && cfg.Clients == nil && cfg.Secrets == "" {
+			return nil, fmt.Errorf("NVMe socket %v can be reached from other machines: name them with --nvme-clients, or use --nvme-secrets", l.Addr())
+		}
+		d.ports.add(l.Addr())
+		d.log.Info("volumes are exported over NVMe/TCP", "addr", l.Addr())
+	}
+	return listeners, nil
 }
 
 // maxNVMeConns bounds the connections of one source. A controller has up to five.
@@ -72,6 +92,21 @@ func (cfg NVMeConfig) admits(nqn string) bool {
 		ok, _ := path.Match(glob, nqn) // a malformed pattern matches nothing
 		return ok
 	})
+}
+
+// keyring reads the file of secrets. Its error matches no errno, so a host tries again.
+func (cfg NVMeConfig) keyring() (ring nvmet.Keyring, err error) {
+	text, err := os.ReadFile(cfg.Secrets)
+	if info, statErr := os.Stat(cfg.Secrets); statErr == nil && info.Mode().Perm()&0o027 != 0 {
+		err = errors.New("other users may read or change it: run chmod 600 on it")
+	}
+	if err == nil {
+		ring, err = nvmet.ParseKeyring(string(text))
+	}
+	if err != nil {
+		return ring, fmt.Errorf("file %s of --nvme-secrets: %v", cfg.Secrets, err)
+	}
+	return ring, nil
 }
 
 // portsTimeout bounds the wait of a discovery for another node.

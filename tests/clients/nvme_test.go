@@ -2,6 +2,9 @@ package clients_test
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -11,23 +14,35 @@ import (
 	"sheepdog/tests/lib/rig"
 )
 
+const (
+	guestNQN     = "nqn.2014-08.org.nvmexpress:uuid:11111111-2222-4333-8444-555555555555"
+	hostSecret   = "DHHC-1:01:aGhoaGhoaGhoaGhoaGhoaGhoaGhoaGhoaGhoaGhoaGicgrbe:"
+	targetSecret = "DHHC-1:00:dHR0dHR0dHR0dHR0dHR0dHR0dHR0dHR0dHR0dHR0dHR0dHR0dHR0dHR0dHR0dHR0gYF0kg==:"
+)
+
 // TestNVMeGuest has Linux write and check files over two paths, while each of their sheep is
 // killed, frozen and restarted, and while the volume gets a snapshot and grows.
 func TestNVMeGuest(t *testing.T) {
 	t.Parallel()
 	g, c := rig.NewGuest(t), harness.New(t, harness.Config{})
 	var ports []int
+	var serve, prove []string
+	if os.Getenv("GUEST_NVME_AUTH") == "1" { // the kernel of Debian 12 is built without authentication
+		file := filepath.Join(t.TempDir(), "secrets")
+		rig.NoError(t, os.WriteFile(file, []byte(guestNQN+" "+hostSecret+" "+targetSecret), 0o600))
+		serve, prove = []string{"--nvme-secrets", file}, []string{"--arg", "secret=" + hostSecret, "--arg", "target=" + targetSecret}
+	}
 	for _, n := range c.Nodes {
 		p := harness.FreePort(t)
-		n.Args, ports = append(n.Args[:len(n.Args):len(n.Args)], "--nvme", p.String()), append(ports, p.Number)
+		n.Args, ports = slices.Concat(n.Args, serve, []string{"--nvme", p.String()}), append(ports, p.Number)
 		n.Start()
 		c.WaitJoined()
 	}
 	c.Format(3)
 	c.Dog("cluster", "lock", "on")
 	c.Dog("vdi", "create", "vol", "256M")
-	console, wait := g.Boot("--net", "--timeout", "600", "--stage", "extra", "--extra", g.Script("nvme.sh"), "--files", "4", "--kb", "64",
-		"--arg", fmt.Sprint("first=", ports[0]), "--arg", fmt.Sprint("second=", ports[1]))
+	console, wait := g.Boot(append(prove, "--net", "--timeout", "600", "--stage", "extra", "--extra", g.Script("nvme.sh"), "--files", "4", "--kb", "64",
+		"--arg", fmt.Sprint("first=", ports[0]), "--arg", fmt.Sprint("second=", ports[1]))...)
 	await := func(after, paths string) {
 		t.Helper()
 		seen, began := len(console()), time.Now()

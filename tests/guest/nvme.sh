@@ -6,10 +6,13 @@ mkdir -p /etc/nvme
 echo 11111111-2222-4333-8444-555555555555 >/etc/nvme/hostid
 echo "nqn.2014-08.org.nvmexpress:uuid:$(cat /etc/nvme/hostid)" >/etc/nvme/hostnqn
 
+secrets=
+[ -z "$(arg secret)" ] || secrets="--dhchap-secret=$(arg secret) --dhchap-ctrl-secret=$(arg target)"
+
 connect() { # PORT NAME [OPTION...]
 	at=$1 subsystem=$nqn:$2
 	shift 2
-	/sbin/nvme connect -t tcp -a "$host" -s "$at" -n "$subsystem" --reconnect-delay 1 "$@"
+	/sbin/nvme connect -t tcp -a "$host" -s "$at" -n "$subsystem" --reconnect-delay 1 $secrets "$@"
 }
 await() { # WHAT COMMAND...
 	what=$1
@@ -31,6 +34,7 @@ zeroes() { [ "$(dd if=$dev bs=4k skip=$1 count=$2 iflag=direct 2>/dev/null | tr 
 says "Number of Records 3" discover -t tcp -a "$host" -s "$(arg first)"
 grep -q "subnqn: *$nqn:vol\$" /tmp/out && grep -q "trsvcid: *$(arg second)\$" /tmp/out || die "discovery: $(cat /tmp/out)"
 connect "$(arg first)" missing && die "a missing volume has a subsystem"
+[ -z "$secrets" ] || ! (secrets=--dhchap-secret=$(arg target) && connect "$(arg first)" vol) || die "a wrong secret is accepted"
 run connect "$(arg first)" vol --hdr-digest --data-digest
 run connect "$(arg second)" vol
 dev=/dev/nvme0n1

@@ -40,6 +40,8 @@ const (
 	fabricsSet     = 0x00
 	fabricsConnect = 0x01
 	fabricsGet     = 0x04
+	fabricsSend    = 0x05
+	fabricsFetch   = 0x06
 )
 
 // Where the data of a command is: never renumber.
@@ -95,6 +97,7 @@ const (
 	connectBusy      status = 0x181
 	connectParameter status = 0x182
 	connectHost      status = 0x184
+	unproven         status = 0x191
 	accessDenied     status = 0x286
 	pathChanges      status = 0x303 // asymmetric access transition
 )

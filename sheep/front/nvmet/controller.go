@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"log/slog"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -57,17 +58,26 @@ type controller struct {
 	keepAlive *time.Timer        // guarded by mu
 }
 
+// newController returns a controller that has its id. It does nothing before start.
 func newController(admin *queue, key controllerKey) *controller {
-	key.id = 0
+	key.id = 0 // for register
 	c := &controller{srv: admin.srv, key: key, admin: admin}
 	c.log = c.srv.cfg.Log.With("client", admin.nc.RemoteAddr(), "host", key.host, "subsystem", key.subsystem)
 	c.active, c.deactivate = context.WithCancelCause(admin.ctx)
 	c.path.turn = make(chan struct{}, 1)
+	c.keepAlive = time.AfterFunc(connectTimeout, func() { c.end(errSilent) })
+	c.keepAlive.Stop()
+	c.srv.register(c)
+	context.AfterFunc(c.active, func() { c.srv.unregister(c) })
 	return c
 }
 
-// open opens the namespace.
-func (c *controller) open(ctx context.Context, name string) (err error) {
+// open opens the namespace, if the subsystem has one.
+func (c *controller) open(ctx context.Context) (err error) {
+	name, ok := strings.CutPrefix(c.key.subsystem, c.srv.nqn(""))
+	if !ok {
+		return nil
+	}
 	c.ns, err = c.srv.subsystems.Open(ctx, name, block.Client{
 		Addr: c.admin.nc.RemoteAddr().String(), Conn: c.admin.nc, Name: c.key.host,
 		Present: func(uint64) context.Context { return c.active },
@@ -82,11 +92,8 @@ func (c *controller) open(ctx context.Context, name string) (err error) {
 
 // start runs the controller until its admin queue ends.
 func (c *controller) start(keepAlive time.Duration) {
-	c.keepAlive = time.AfterFunc(discoveryTimeout, func() { c.end(errSilent) })
 	c.setTimeout(keepAlive)
-	c.srv.register(c)
 	c.srv.running.Go(func() {
-		defer c.srv.unregister(c)
 		if c.ns == nil {
 			c.watchDirectory()
 		} else {
@@ -100,13 +107,7 @@ func (c *controller) start(keepAlive time.Duration) {
 }
 
 // end closes all queues of the controller. It does not wait.
-func (c *controller) end(why error) {
-	if c.admin.controller.Load() == nil { // the Connect has failed, or has not returned
-		c.deactivate(why)
-		return
-	}
-	c.admin.end(why)
-}
+func (c *controller) end(why error) { c.admin.end(why) }
 
 // ready reports whether the host may send more than the commands of fabrics.
 func (c *controller) ready() bool { return c.state.Load() == stateReady }

@@ -29,7 +29,7 @@ const (
 	keepAliveField = 48
 )
 
-// fabrics carries out a command of NVMe over Fabrics. c is nil before Connect.
+// fabrics carries out a command of NVMe over Fabrics. c is nil before the queue serves one.
 func (r *request) fabrics(c *controller) status {
 	switch kind := r.cmd[4]; {
 	case kind == fabricsConnect:
@@ -39,8 +39,10 @@ func (r *request) fabrics(c *controller) status {
 		s := r.connect()
 		r.q.connecting.Store(s == success)
 		return s
+	case (kind == fabricsSend || kind == fabricsFetch) && r.q.handshake.Load() != nil:
+		return r.authenticate(r.q.handshake.Load())
 	case c == nil:
-		return outOfSequence
+		return r.q.premature()
 	case r.q.id != 0:
 		return invalidOpcode
 	case kind == fabricsGet:
@@ -51,43 +53,116 @@ func (r *request) fabrics(c *controller) status {
 	return invalidOpcode
 }
 
+// premature returns the status for a command before the queue serves a controller.
+func (q *queue) premature() status {
+	if q.handshake.Load() != nil {
+		return unproven
+	}
+	return outOfSequence
+}
+
 // connect makes the connection the admin queue of a new controller, or an I/O queue of one that
-// exists.
+// exists. A host that has to prove its NQN gets nothing but the id of the controller until then.
 func (r *request) connect() status {
-	data, s := r.receive(connectSize)
+	key, s := r.checkConnect()
 	if s != success {
 		return s
 	}
-	q, srv := r.q, r.q.srv
-	key := controllerKey{
+	q, id := r.q, le.Uint16(r.cmd[queueField:])
+	c, s := r.controllerFor(key, id)
+	if s != success {
+		return s
+	}
+	keepAlive := time.Duration(le.Uint32(r.cmd[keepAliveField:])) * time.Millisecond
+	q.id, r.result = id, uint64(c.key.id)
+	if q.srv.cfg.Keyring != nil && key.subsystem != discoveryNQN { // nvme-cli 2.4 discovers without its secret
+		q.handshake.Store(&handshake{key: key, establish: func() status { return q.establish(c, keepAlive) }})
+		r.result |= authRequired
+	} else if s := q.establish(c, keepAlive); s == connectParameter {
+		return r.invalidParameter(subsystemField, true)
+	} else if s != success {
+		return s
+	}
+	q.size.Store(uint64(le.Uint16(r.cmd[sizeField:])) + 1)
+	q.received.Store(1)
+	return success
+}
+
+// checkConnect returns what the host states in Connect, if it is admitted.
+func (r *request) checkConnect() (key controllerKey, s status) {
+	data, s := r.receive(connectSize)
+	if s != success {
+		return key, s
+	}
+	key = controllerKey{
 		subsystem: text(data[subsystemField:hostField]), host: text(data[hostField:][:256]),
 		hostID: [16]byte(data[hostIDField:]), id: le.Uint16(data[controllerField:]),
 	}
-	id, size := le.Uint16(r.cmd[queueField:]), uint64(le.Uint16(r.cmd[sizeField:]))+1
-	switch {
+	switch size := le.Uint16(r.cmd[sizeField:]); {
 	case le.Uint16(r.cmd[formatField:]) != 0:
-		return connectFormat
-	case size < 2 || size > queueSize:
-		return r.invalidParameter(sizeField, false)
+		return key, connectFormat
+	case size == 0 || size >= queueSize: // the field is one less
+		return key, r.invalidParameter(sizeField, false)
 	case !ValidNQN(key.host):
-		return r.invalidParameter(hostField, true)
-	case srv.cfg.AdmitHost != nil && !srv.cfg.AdmitHost(key.host):
-		srv.refusals.Log(srv.cfg.Log, "refused an NVMe host by its NQN", "client", q.nc.RemoteAddr(), "host", key.host)
-		return connectHost
+		return key, r.invalidParameter(hostField, true)
 	}
-	var c *controller
-	if id == 0 {
-		c, s = r.connectAdmin(key)
+	if err := r.q.srv.admitHost(key.host); err != nil {
+		return key, r.q.refuse(key, err)
+	}
+	return key, success
+}
+
+var errUnlistedHost = errors.New("the NQN of the host is not among those that are admitted")
+
+func (s *Server) admitHost(nqn string) (err error) {
+	if s.cfg.AdmitHost != nil && !s.cfg.AdmitHost(nqn) {
+		return errUnlistedHost
+	}
+	if s.cfg.Keyring != nil {
+		_, err = s.secretsOf(nqn)
+	}
+	return err
+}
+
+// controllerFor returns a new controller for the admin queue, and the host's own for another queue.
+func (r *request) controllerFor(key controllerKey, id uint16) (*controller, status) {
+	q, srv := r.q, r.q.srv
+	if id != 0 {
+		switch c := srv.lookup(key); {
+		case c == nil || c.admin.source != q.source:
+			return nil, r.invalidParameter(controllerField, true)
+		case key.subsystem == discoveryNQN || id > ioQueues:
+			return nil, r.invalidParameter(queueField, false)
+		default:
+			return c, success
+		}
+	}
+	switch ours := strings.HasPrefix(key.subsystem, srv.nqn("")) && ValidNQN(key.subsystem); {
+	case key.id != anyController:
+		return nil, r.invalidParameter(controllerField, true)
+	case key.subsystem != discoveryNQN && !ours:
+		return nil, r.invalidParameter(subsystemField, true)
+	}
+	return newController(q, key), success
+}
+
+// establish lets the queue serve c. An admin queue opens the namespace.
+func (q *queue) establish(c *controller, keepAlive time.Duration) status {
+	if q.id == 0 {
+		if err := c.open(q.ctx); err != nil {
+			c.deactivate(err)
+			return q.refuse(c.key, err)
+		}
+		q.controller.Store(c)
+		c.start(keepAlive)
 	} else {
-		c, s = r.connectIO(key, id)
+		if !c.join(q.id) {
+			return outOfSequence
+		}
+		q.controller.Store(c)
+		stop := context.AfterFunc(c.active, func() { q.end(context.Cause(c.active)) })
+		context.AfterFunc(q.ctx, func() { stop() })
 	}
-	if s != success {
-		return s
-	}
-	q.id, r.result = id, uint64(c.key.id)
-	q.size.Store(size)
-	q.received.Store(1)
-	q.controller.Store(c)
 	q.nc.SetReadDeadline(time.Time{})
 	return success
 }
@@ -100,131 +175,21 @@ func (r *request) invalidParameter(offset uint64, inData bool) status {
 	return connectParameter
 }
 
-func (r *request) connectAdmin(key controllerKey) (*controller, status) {
-	q, srv := r.q, r.q.srv
-	name, ours := strings.CutPrefix(key.subsystem, srv.cfg.Prefix+":")
+// refuse returns the status of a Connect that err keeps from succeeding. The protocol has no room for
+// the reason, so the log gets it.
+func (q *queue) refuse(key controllerKey, err error) status {
+	q.srv.refusals.Log(q.srv.cfg.Log, "an NVMe host cannot connect", "client", q.nc.RemoteAddr(), "host", key.host, "subsystem", key.subsystem, "err", err)
 	switch {
-	case key.id != anyController:
-		return nil, r.invalidParameter(controllerField, true)
-	case key.subsystem != discoveryNQN && (!ours || !ValidNQN(key.subsystem)):
-		return nil, r.invalidParameter(subsystemField, true)
-	}
-	c := newController(q, key)
-	if key.subsystem != discoveryNQN {
-		if err := c.open(q.ctx, name); err != nil {
-			c.end(err)
-			return nil, r.refuse(key, err)
-		}
-	}
-	c.start(time.Duration(le.Uint32(r.cmd[keepAliveField:])) * time.Millisecond)
-	return c, success
-}
-
-// refuse fails a Connect whose subsystem cannot be opened. The protocol has no room for the reason,
-// so the log gets it.
-func (r *request) refuse(key controllerKey, err error) status {
-	srv := r.q.srv
-	srv.refusals.Log(srv.cfg.Log, "an NVMe host cannot connect", "client", r.q.nc.RemoteAddr(), "host", key.host, "subsystem", key.subsystem, "err", err)
-	switch {
-	case errors.Is(err, syscall.ENOENT):
-		return r.invalidParameter(subsystemField, true)
-	case errors.Is(err, syscall.EPERM):
+	case errors.Is(err, errUnlistedHost), errors.Is(err, errUnknownHost), errors.Is(err, syscall.EPERM):
 		return connectHost
+	case errors.Is(err, syscall.ENOENT):
+		return connectParameter
 	}
 	return connectBusy
-}
-
-func (r *request) connectIO(key controllerKey, id uint16) (*controller, status) {
-	q := r.q
-	c := q.srv.lookup(key)
-	switch {
-	case c == nil || c.admin.source != q.source:
-		return nil, r.invalidParameter(controllerField, true)
-	case c.ns == nil || id > ioQueues:
-		return nil, r.invalidParameter(queueField, false)
-	case !c.join(id):
-		return nil, outOfSequence
-	}
-	stop := context.AfterFunc(c.active, func() { q.end(context.Cause(c.active)) })
-	context.AfterFunc(q.ctx, func() { stop() })
-	return c, success
 }
 
 // local returns the address at which the host has reached the queue.
 func (q *queue) local() netip.Addr {
 	at, _ := netip.ParseAddrPort(q.nc.LocalAddr().String()) // zero if the connection is no TCP
 	return at.Addr().Unmap()
-}
-
-// The properties of a controller, by their offsets: never renumber.
-const (
-	propertyCapabilities  = 0x00
-	propertyVersion       = 0x08
-	propertyConfiguration = 0x14
-	propertyStatus        = 0x1c
-)
-
-const (
-	version = 0x00010400
-
-	// capabilities has the size of the queues, that they are contiguous, 15 s for the controller
-	// to get ready, and the NVM command set.
-	capabilities = queueSize - 1 | 1<<16 | 30<<24 | 1<<37
-
-	configEnable   = 1 << 0
-	configShutdown = 3 << 14
-
-	stateReady        = 1 << 0
-	stateFatal        = 1 << 1
-	stateShuttingDown = 1 << 2
-	stateShutDown     = 2 << 2
-)
-
-func (c *controller) getProperty(r *request) status {
-	offset, wide := r.cmd.word(11), r.cmd[40]&7 == 1
-	if wide != (offset == propertyCapabilities) {
-		return invalidField
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	switch offset {
-	case propertyCapabilities:
-		r.result = capabilities
-	case propertyVersion:
-		r.result = version
-	case propertyConfiguration:
-		r.result = uint64(c.config)
-	case propertyStatus:
-		r.result = uint64(c.state.Load())
-	default:
-		return invalidField
-	}
-	return success
-}
-
-// setProperty enables, resets or shuts down the controller. After a reset or a shutdown the host
-// has to make a new one, as it does anyway over a fabric.
-func (c *controller) setProperty(r *request) status {
-	if r.cmd.word(11) != propertyConfiguration || r.cmd[40]&7 != 0 {
-		return invalidField
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	was, now := c.config, r.cmd.word(12)
-	c.config = now
-	switch {
-	case now&configShutdown != 0 && c.active.Err() == nil:
-		c.state.Or(stateShuttingDown)
-		c.deactivate(errShutDown)
-	case now&configShutdown != 0 && c.state.Load()&stateShuttingDown == 0:
-		c.state.Or(stateShutDown)
-	case now&configEnable == 0 && was&configEnable != 0:
-		c.state.And(^uint32(stateReady))
-		c.deactivate(errReset)
-	case now&configEnable != 0 && was&configEnable == 0 && c.active.Err() != nil:
-		c.state.Or(stateFatal)
-	case now&configEnable != 0 && was&configEnable == 0:
-		c.state.Or(stateReady)
-	}
-	return success
 }

@@ -35,9 +35,10 @@ type queue struct {
 	awaited             awaited
 
 	connecting  atomic.Bool                // a Connect runs, or has succeeded
-	controller  atomic.Pointer[controller] // nil before Connect
-	id          uint16                     // 0 for an admin queue; set before controller
-	size        atomic.Uint64              // commands that may be outstanding
+	handshake   atomic.Pointer[handshake]  // nil unless the host has to prove its NQN
+	controller  atomic.Pointer[controller] // nil before Connect and that proof
+	id          uint16                     // 0 for an admin queue; set by Connect
+	size        atomic.Uint64              // its entries; 1 before Connect
 	received    atomic.Uint64              // commands so far
 	outstanding atomic.Int64               // commands without a completion
 

@@ -109,7 +109,7 @@ func (rd *reader) command(p frame, cmd command) error {
 		rd.flush()
 		q.delivery.Collect()
 	}
-	if q.outstanding.Add(1) > int64(q.size.Load()) {
+	if n := q.outstanding.Add(1); n > int64(q.size.Load()) || n > 1 && q.controller.Load() == nil {
 		return &violation{badSequence, 0, "more commands than the queue has entries"}
 	}
 	q.received.Add(1)

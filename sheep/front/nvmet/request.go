@@ -58,7 +58,9 @@ func (r *request) execute() status {
 		return invalidField
 	case r.cmd.opcode() == opFabrics:
 		return r.fabrics(c)
-	case c == nil || !c.ready():
+	case c == nil:
+		return r.q.premature()
+	case !c.ready():
 		return outOfSequence
 	case r.q.id == 0:
 		return c.administer(r)
@@ -168,10 +170,8 @@ func (r *request) complete(s status, more bool) {
 	}
 	var completion [16]byte
 	le.PutUint64(completion[0:], r.result)
-	if q.controller.Load() != nil {
-		le.PutUint16(completion[8:], uint16(q.received.Load()%q.size.Load()))
-		le.PutUint16(completion[10:], q.id)
-	}
+	le.PutUint16(completion[8:], uint16(q.received.Load()%q.size.Load()))
+	le.PutUint16(completion[10:], q.id)
 	le.PutUint16(completion[12:], r.cmd.id())
 	le.PutUint16(completion[14:], s.field())
 	var head, data []byte

@@ -46,6 +46,10 @@ type Config struct {
 	// AdmitHost decides on the NQN that a host states; nil admits all.
 	AdmitHost func(nqn string) bool
 
+	// Keyring returns the secrets that hosts must prove. The server asks for each queue, so they
+	// may change. Discovery needs an entry and no proof. If it is nil, hosts prove nothing.
+	Keyring func() (Keyring, error)
+
 	// MaxConns bounds the connections of one source (1024); see wire.Door.
 	MaxConns int
 
@@ -123,7 +127,7 @@ func (s *Server) Serve(ctx context.Context, listeners ...net.Listener) error {
 }
 
 // start serves a new connection if it is admitted and there is room. A connection is expendable
-// until it belongs to a controller.
+// until it serves a controller.
 func (s *Server) start(nc net.Conn) {
 	if s.cfg.Admit != nil && !s.cfg.Admit(nc) {
 		nc.Close()

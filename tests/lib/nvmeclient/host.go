@@ -19,7 +19,8 @@ type Options struct {
 	Host      string // its NQN
 	Subsystem string
 	Digests   bool
-	KeepAlive time.Duration // what the host promises; the test has to keep the promise
+	Prove     func(*Queue) error // runs if the target asks for authentication; may be nil
+	KeepAlive time.Duration      // what the host promises; the test has to keep the promise
 }
 
 // A Controller is one path of a host.
@@ -76,6 +77,9 @@ func (c *Controller) AddQueue(o Options, id uint16) (*Queue, error) {
 	copy(data[256:512], o.Subsystem)
 	copy(data[512:768], o.Host)
 	result, err := q.Do(NewCommand(0x7f, 1, uint32(id)<<16, 127, uint32(o.KeepAlive.Milliseconds())), data, nil)
+	if err == nil && result>>17&1 != 0 && o.Prove != nil {
+		err = o.Prove(q)
+	}
 	if err != nil {
 		conn.Close()
 		return nil, err
