@@ -20,6 +20,7 @@ func (Catalog) role() sheep.Role     { return sheep.RoleClient }
 func (Damage) role() sheep.Role      { return sheep.RoleClient }
 func (Disks) role() sheep.Role       { return sheep.RoleClient }
 func (DiskSpaces) role() sheep.Role  { return sheep.RoleClient }
+func (Files) role() sheep.Role       { return sheep.RoleClient }
 func (Healing) role() sheep.Role     { return sheep.RoleClient }
 func (Latencies) role() sheep.Role   { return sheep.RoleClient }
 func (Limits) role() sheep.Role      { return sheep.RoleClient }
@@ -44,5 +45,4 @@ func (Slow) role() sheep.Role     { return sheep.RoleAdmin }
 // These reports make the node read files.
 
 func (CodedAttrs) role() sheep.Role  { return sheep.RoleAdmin }
-func (Files) role() sheep.Role       { return sheep.RoleAdmin }
 func (Salvageable) role() sheep.Role { return sheep.RoleAdmin }

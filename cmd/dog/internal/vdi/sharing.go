@@ -49,7 +49,7 @@ func diff() cli.Command {
 
 func usage() cli.Command {
 	return cli.Command{
-		Name: "usage", About: "show the space of a volume, and what deletions free", Letters: "aphrT", Args: "<vdiname>", Needs: 1, Max: 1, Privileged: true,
+		Name: "usage", About: "show the space of a volume, and what deletions free", Letters: "aphrT", Args: "<vdiname>", Needs: 1, Max: 1,
 		Run: func(ctx context.Context, s *cli.Session) error {
 			u, err := s.Volumes().Usage(ctx, s.Name())
 			if err != nil {
