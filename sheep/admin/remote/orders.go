@@ -66,11 +66,13 @@ func (c *Cluster) NewMarkedVDI(ctx context.Context, name string, b proto.VDIBody
 			o.BlockShift = b.BlockShift
 		}
 	}
-	id, err := c.Order(ctx, order.Order{Create: o})
-	if !sheep.IsAny(err, sheep.ErrNotSupported, sheep.ErrVersion) {
-		return id, err
+	if base == nil || base.Size <= b.Size { // an order makes no clone that is smaller than its base
+		if id, err := c.Order(ctx, order.Order{Create: o}); !sheep.IsAny(err, sheep.ErrNotSupported, sheep.ErrVersion) {
+			return id, err
+		}
 	}
-	if id, err = c.NewVDI(ctx, name, b); err != nil {
+	id, err := c.NewVDI(ctx, name, b)
+	if err != nil {
 		return 0, err
 	}
 	return id, c.Write(context.WithoutCancel(ctx), sheep.InodeObject(id), marks, proto.DraftOffset, 0)

@@ -145,6 +145,9 @@ func (o Order) Check() error {
 }
 
 func (c *Create) check() error {
+	if len(c.Marks) > proto.ProfileOffset-proto.DraftOffset {
+		return fmt.Errorf("%w: %d bytes of marks", sheep.ErrInvalid, len(c.Marks))
+	}
 	policy, err := sheep.PolicyFromWire(c.Policy.Wire())
 	switch {
 	case c.Policy != sheep.Policy{} && (err != nil || policy != c.Policy):

@@ -17,6 +17,7 @@ import (
 //	   600     8  index of the last plan that has begun to delete the VDI
 //	   608    20  a Draft; clients may write from here on
 //	   628     8  FillMark
+//	   636    12  ImportMark
 //	  1024  3154  a Profile; clients may write up to here
 const (
 	unusedOffset = 572
@@ -26,6 +27,7 @@ const (
 	DeletionOffset = 600
 	DraftOffset    = 608
 	FillOffset     = 628
+	importOffset   = 636
 )
 
 // EmptiedMark says that a client has begun to delete the VDI by emptying its map.
@@ -98,3 +100,14 @@ func (h *InodeHeader) Incomplete() bool { return bytes.HasPrefix(h.at(FillOffset
 
 // SetMarks sets the first bytes of the part that clients may write. It ignores what does not fit.
 func (h *InodeHeader) SetMarks(b []byte) { copy(h.at(DraftOffset)[:ProfileOffset-DraftOffset], b) }
+
+// ImportMark returns the marks, from DraftOffset on, of a VDI that a client makes from an archive. The
+// client chooses id.
+func ImportMark(id uint64) []byte {
+	return binary.LittleEndian.AppendUint64(append(make([]byte, importOffset-DraftOffset), "ShgI"...), id)
+}
+
+// Imported reports whether the VDI has the ImportMark of id.
+func (h *InodeHeader) Imported(id uint64) bool {
+	return bytes.HasPrefix(h.at(DraftOffset), ImportMark(id))
+}

@@ -2,10 +2,12 @@ package command_test
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"sheepdog/cmd/dog/internal/command"
 	"sheepdog/sheep"
@@ -78,5 +80,21 @@ func TestAPurgeThatFailsIsReported(t *testing.T) {
 		c.fail(proto.OpGetTrash, proto.ResultInvalid)
 		wantResult(t, run(t, c, "", "vdi", "trash", "purge", "-f"), result{status: command.ExitSystem, stderr: "" +
 			"Failed to empty the trash of 127.0.0.1:7000: Invalid parameters\nFailed to empty the trash of 127.0.0.1:7001: Invalid parameters\n"})
+	})
+}
+
+func TestARestoreNamesTheNodeThatHasLeft(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c := formatted(t, 2, 1, 0)
+		mustRun(t, c, "", "vdi", "create", "-P", "-z", "20", "test", "8M")
+		mustRun(t, c, "", "vdi", "delete", "test")
+		for i, m := range c.Machines { // one has the inode, and both have data
+			m.Stop()
+			synctest.Wait()
+			wantRefusal(t, c, "", "Try again when "+m.Config.Addr.String()+" can be reached", "vdi", "trash", "restore", "-p", fmt.Sprint(firstPort+1-i), "test")
+			m.Start()
+			c.AwaitRecovery()
+		}
+		mustRun(t, c, "", "vdi", "trash", "restore", "test")
 	})
 }
