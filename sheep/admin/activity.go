@@ -219,3 +219,14 @@ func (s Nodes) Trace(ctx context.Context) ([]byte, error) {
 	}
 	return b, requestFailed(err)
 }
+
+// LogLevel returns the level that the entry node logs at: 0 (emerg) to 7 (debug).
+func (s Nodes) LogLevel(ctx context.Context) (int, error) {
+	level, err := s.rc.LogLevel(ctx)
+	return level, requestFailed(err)
+}
+
+// SetLogLevel sets the level that the entry node logs at.
+func (s Nodes) SetLogLevel(ctx context.Context, level int) error {
+	return requestFailed(s.rc.SetLogLevel(ctx, level))
+}

@@ -223,3 +223,29 @@ func (s Volumes) planCopies(ctx context.Context, f *filling, h *proto.InodeHeade
 	f.indexes, f.n = slices.Values(used), uint64(len(used))
 	return nil
 }
+
+// Resize grows a volume, which may be in use. It rounds size up to whole sectors.
+func (s Volumes) Resize(ctx context.Context, name string, size uint64) (Volume, error) {
+	h, err := s.find(ctx, Ref{Name: name})
+	if err != nil {
+		return Volume{}, err
+	}
+	switch limit := uint64(proto.MaxMapEntries) << min(h.BlockShift, sheep.MaxBlockShift); {
+	case h.Hyper() && size > MaxHyperSize:
+		return Volume{}, refuse(Invalid, "New VDI size is too large This volume's max size is %d", uint64(MaxHyperSize))
+	case !h.Hyper() && size > limit:
+		return Volume{}, refuse(Invalid, "New VDI size is too large. This volume's max size is %d", limit)
+	case units.WholeSectors(size) < h.Size:
+		return Volume{}, refuse(Invalid, "Shrinking VDIs is not implemented")
+	}
+	disk, err := s.disk(ctx, name, remote.Version{})
+	if err != nil {
+		return Volume{}, err
+	}
+	defer disk.Close(ctx) // has nothing to flush
+	h.Size = units.WholeSectors(size)
+	if err := disk.Resize(ctx, h.Size); err != nil {
+		return Volume{}, diskFailed(err, h, writeFailed)
+	}
+	return newVolume(h), nil
+}

@@ -189,3 +189,26 @@ func (s *session) undone(ctx context.Context, name string, left, cause error, ma
 	}
 	return f.and("Nothing was changed")
 }
+
+// refill copies the objects of a deleted VDI into a draft, and flushes.
+func (s Trash) refill(ctx context.Context, r *trash.Restore, draft *proto.InodeHeader, progress Progress) error {
+	release, err := s.lock(ctx, draft.Name, remote.Version{}, false)
+	if err != nil {
+		return err
+	}
+	defer release()
+	disk, err := s.openDraft(ctx, draft)
+	if err != nil {
+		return err
+	}
+	written := func(err error) error {
+		if err != nil {
+			return diskFailed(err, draft, writeFailed)
+		}
+		return nil
+	}
+	if err := r.Run(ctx, func(p []byte, at uint64) error { return written(disk.WriteAt(ctx, p, at, false)) }, progress.meter(r.Size()).add); err != nil {
+		return err
+	}
+	return written(disk.Close(ctx)) // which flushes
+}

@@ -3,6 +3,9 @@ package admin
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -140,4 +143,111 @@ func (s Cluster) Format(ctx context.Context, r FormatRequest) error {
 		return failed(err, "Format failed")
 	}
 	return nil
+}
+
+// A ForcedRecovery describes what Recovery.Force would give up.
+type ForcedRecovery struct {
+	// Without a majority, the cluster continues with the members in Kept, and gives up those in Gone.
+	NoMajority bool             `json:"no_majority"`
+	Kept       []netip.AddrPort `json:"kept"`
+	Gone       []netip.AddrPort `json:"gone"`
+
+	Forked string `json:"forked,omitempty"` // a node that may have writes which this side lacks
+}
+
+// PrepareForce describes a forced recovery, and warns of a fork. It changes nothing.
+func (s Recovery) PrepareForce(ctx context.Context) (f ForcedRecovery) {
+	lost, ok := errors.AsType[*remote.LostMajority](s.rc.Majority(ctx))
+	if !ok {
+		return f
+	}
+	for _, n := range lost.Kept {
+		f.Kept = append(f.Kept, n.Addr)
+	}
+	for _, n := range lost.Gone {
+		f.Gone = append(f.Gone, n.Addr)
+	}
+	fork, _ := remote.Report[report.Fork](ctx, s.rc, "")
+	if f.NoMajority, f.Forked = true, fork.Node; f.Forked != "" {
+		s.warn("Caution: %s", fork.Warning())
+	}
+	return f
+}
+
+// Force makes the cluster run without the members that are missing. What only they have is lost.
+// Without a majority the nodes that are left restart, and Force waits for them.
+func (s Recovery) Force(ctx context.Context, f ForcedRecovery) error {
+	err := s.rc.ForceRecover(ctx)
+	if f.Forked != "" && errors.Is(err, sheep.ErrInvalid) {
+		return refuse(Failed, "The other side still runs: stop %s and the nodes of its cluster first", f.Forked)
+	}
+	if err != nil || !f.NoMajority {
+		return forceFailed(err)
+	}
+	return s.awaitSurvivors(ctx, len(f.Kept))
+}
+
+func forceFailed(err error) error {
+	if remote.Result(err) == proto.ResultForceRecover {
+		return refuse(Failed, "failed to execute request, %s", Reason(err)).because(err)
+	}
+	return responseFailed(err)
+}
+
+// How long Force waits for the surviving nodes to restart, and how often it polls.
+const (
+	survivorsTimeout = time.Minute
+	survivorsPause   = 250 * time.Millisecond
+)
+
+// awaitSurvivors finishes a forced recovery after a lost majority. The first request
+// has made the survivors restart. When all are back, a second request gives up the
+// data of the other nodes.
+func (s Recovery) awaitSurvivors(ctx context.Context, survivors int) error {
+	over := time.After(survivorsTimeout)
+	for {
+		done, err := s.reviveOnce(ctx, survivors)
+		if done {
+			return err
+		}
+		select {
+		case <-time.After(survivorsPause):
+		case <-over:
+			return refuse(Failed, "not all of the %d nodes have come back: %v", survivors, err).
+				and("Start them, or abandon them too, and then force recovery again.")
+		case <-ctx.Done():
+			return interrupted()
+		}
+	}
+}
+
+// reviveOnce forces the recovery if the cluster has a leader and want members.
+// Otherwise done is false and err gives the reason. Each call dials again, because the
+// nodes restart.
+func (s Recovery) reviveOnce(ctx context.Context, want int) (done bool, err error) {
+	c := remote.New(s.dial, s.entry, func(*remote.ConnectError) {})
+	defer c.Close()
+	peers, err := remote.Report[report.Members](ctx, c, "")
+	if err != nil {
+		return false, err
+	}
+	leads, members := false, 0
+	for _, p := range peers {
+		leads = leads || p.Leader
+		if p.Member {
+			members++
+		}
+	}
+	if !leads || members < want {
+		return false, fmt.Errorf("%d have", members)
+	}
+	err = c.ForceRecover(ctx)
+	switch remote.Result(err) {
+	case proto.ResultForceRecover, proto.ResultWaitForFormat:
+		return true, nil // there is nothing to wait for
+	}
+	if unreachable(err) {
+		return false, err
+	}
+	return true, forceFailed(err)
 }

@@ -248,29 +248,6 @@ func (s Trash) choose(ctx context.Context, t *trash.Trash, ref Ref) (*trash.Dele
 	return nil, s.notInTrash(ctx, t, ref)
 }
 
-// refill copies the objects of a deleted VDI into a draft, and flushes.
-func (s Trash) refill(ctx context.Context, r *trash.Restore, draft *proto.InodeHeader, progress Progress) error {
-	release, err := s.lock(ctx, draft.Name, remote.Version{}, false)
-	if err != nil {
-		return err
-	}
-	defer release()
-	disk, err := s.openDraft(ctx, draft)
-	if err != nil {
-		return err
-	}
-	written := func(err error) error {
-		if err != nil {
-			return diskFailed(err, draft, writeFailed)
-		}
-		return nil
-	}
-	if err := r.Run(ctx, func(p []byte, at uint64) error { return written(disk.WriteAt(ctx, p, at, false)) }, progress.meter(r.Size()).add); err != nil {
-		return err
-	}
-	return written(disk.Close(ctx)) // which flushes
-}
-
 func (s Trash) notInTrash(ctx context.Context, t *trash.Trash, ref Ref) error {
 	e := refuse(NotFound, "%s is not in the trash: see 'dog vdi trash list'", ref.describe(0))
 	return s.nameAbsent(ctx, e, t, s.cfg.Now().Add(-goneAfter))

@@ -8,7 +8,6 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/admin/internal/stream"
 	"sheepdog/sheep/admin/remote"
-	"sheepdog/sheep/base/units"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/rpc/report"
 	"sheepdog/sheep/volume/blockdev"
@@ -208,32 +207,6 @@ func (s Volumes) addStatus(ctx context.Context, volumes []Volume, few bool) {
 		}
 		volumes[i].Ownership, volumes[i].Deadline = newOwnership(status), new(Duration(status.Deadline))
 	}
-}
-
-// Resize grows a volume, which may be in use. It rounds size up to whole sectors.
-func (s Volumes) Resize(ctx context.Context, name string, size uint64) (Volume, error) {
-	h, err := s.find(ctx, Ref{Name: name})
-	if err != nil {
-		return Volume{}, err
-	}
-	switch limit := uint64(proto.MaxMapEntries) << min(h.BlockShift, sheep.MaxBlockShift); {
-	case h.Hyper() && size > MaxHyperSize:
-		return Volume{}, refuse(Invalid, "New VDI size is too large This volume's max size is %d", uint64(MaxHyperSize))
-	case !h.Hyper() && size > limit:
-		return Volume{}, refuse(Invalid, "New VDI size is too large. This volume's max size is %d", limit)
-	case units.WholeSectors(size) < h.Size:
-		return Volume{}, refuse(Invalid, "Shrinking VDIs is not implemented")
-	}
-	disk, err := s.disk(ctx, name, remote.Version{})
-	if err != nil {
-		return Volume{}, err
-	}
-	defer disk.Close(ctx) // has nothing to flush
-	h.Size = units.WholeSectors(size)
-	if err := disk.Resize(ctx, h.Size); err != nil {
-		return Volume{}, diskFailed(err, h, writeFailed)
-	}
-	return newVolume(h), nil
 }
 
 // find returns the header of the VDI that a caller has named. It takes no lock.
