@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/admin/remote"
@@ -15,6 +16,10 @@ const (
 	copyWidth = 8
 	pieceSize = 4 << 20
 )
+
+// probeTimeout bounds the read that looks for an object in the cluster. The cluster would wait for
+// ever for an absent node that may have it.
+const probeTimeout = 10 * time.Second
 
 // An ObjectError says that an object of a deleted VDI cannot be read.
 type ObjectError struct {
@@ -50,7 +55,13 @@ func (d *Deletion) Prepare(ctx context.Context) (*Restore, error) {
 		if len(d.trash.copies[proto.TrashKey{Family: d.Key.Family, ID: id}]) > 0 {
 			return nil
 		}
-		return d.readData(ctx, id, make([]byte, 1), 0)
+		ctx, cancel := context.WithTimeoutCause(ctx, probeTimeout, fmt.Errorf("no answer in %v", probeTimeout))
+		defer cancel()
+		err := d.readData(ctx, id, make([]byte, 1), 0)
+		if err != nil && ctx.Err() != nil {
+			return &ObjectError{id, context.Cause(ctx)}
+		}
+		return err
 	}) {
 		if err != nil {
 			return nil, err
