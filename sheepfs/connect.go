@@ -111,7 +111,7 @@ func (t *FS) dial(ctx context.Context, addr string) (remote.Conn, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
-	conn, err := t.cfg.dial(ctx, addr)
+	conn, err := t.dialSheep(ctx, addr)
 	if err != nil {
 		return nil, err
 	}

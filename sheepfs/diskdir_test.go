@@ -30,7 +30,7 @@ func TestALockedSnapshotIsNotDeleted(t *testing.T) {
 		must(admin.Lock(ctx, "disk", remote.Version{Tag: "one"}))
 
 		tree := testTree(t)
-		tree.catalog = new(catalog)
+		tree.catalog, tree.dialSheep = new(catalog), c.Dial
 		tree.admin = failover.New(c.Machines[0].Config.Addr.String(), failover.Config{Dial: c.Dial})
 		defer tree.admin.Close()
 		if err := tree.deleteSnapshot(ctx, "disk", "one"); errnoOf(err) != syscall.EBUSY {

@@ -13,6 +13,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/client/failover"
+	"sheepdog/sheep/rpc"
 	"sheepdog/sheep/rpc/auth"
 )
 
@@ -68,13 +69,14 @@ func (c Config) withDefaults() Config {
 
 // An FS is the tree of one cluster.
 type FS struct {
-	cfg     Config
-	log     *slog.Logger
-	admin   *failover.Client // for everything but the contents of volumes
-	catalog *catalog
-	reasons reasons
-	started time.Time
-	volumes *volumesDir // the directory of volumes; set by New
+	cfg       Config
+	log       *slog.Logger
+	admin     *failover.Client // for everything but the contents of volumes
+	dialSheep func(context.Context, string) (*rpc.Conn, error)
+	catalog   *catalog
+	reasons   reasons
+	started   time.Time
+	volumes   *volumesDir // the directory of volumes; set by New
 
 	ctx   context.Context // ends with the FS
 	stop  context.CancelCauseFunc
@@ -103,7 +105,7 @@ func New(ctx context.Context, cfg Config) (*FS, error) {
 	t.ctx, t.stop = context.WithCancelCause(context.Background())
 	t.settings.pageCache.Store(cfg.PageCache)
 	t.settings.objectCache.Store(cfg.ObjectCache)
-	t.catalog = newCatalog(t)
+	t.catalog, t.dialSheep = newCatalog(t), cfg.dial
 	admin, err := connect(ctx, cfg)
 	if err != nil {
 		t.stop(errStopped)

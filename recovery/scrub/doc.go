@@ -8,7 +8,7 @@
 // At the end of a pass the first holder of each inode reads its map. It lists the mapped
 // objects that no holder has.
 //
-// ChooseCopy decides which copy is right, for dog too: the majority wins, else the newest
+// Package choice decides which copy is right, for dog too: the majority wins, else the newest
 // write epoch. In a tie the scrub overwrites nothing and lists the object for an operator.
 // The primary of an erasure-coded object checks its strips, and the scrub counts the result.
 //

@@ -8,6 +8,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/replica/choice"
 	"sheepdog/sheep/rpc/proto"
 )
 
@@ -157,7 +158,7 @@ func (s *Scrubber) intact(ctx context.Context, view *cluster.View, id sheep.Obje
 		return err == nil && m.Exists && m.Result == proto.ResultSuccess
 	}
 	holders := s.places(view, id)
-	return len(holders) == 0 || Same(s.readCopies(ctx, view, id, holders))
+	return len(holders) == 0 || choice.Same(s.readCopies(ctx, view, id, holders))
 }
 
 // places returns the holders of the object, or none if its VDI is unknown.

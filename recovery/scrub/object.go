@@ -10,6 +10,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/replica/choice"
 	"sheepdog/sheep/rpc/peer"
 )
 
@@ -70,9 +71,9 @@ func (s *Scrubber) object(ctx context.Context, view *cluster.View, id sheep.Obje
 	holders := s.holders(view, id)
 	copies := s.readCopies(ctx, view, id, holders)
 	// A holder that cannot read its copy fetches it by itself. That counts as a repair.
-	damaged := slices.ContainsFunc(copies, func(c Copy) bool { return errors.Is(c.Read.Err(), sheep.ErrIO) })
+	damaged := slices.ContainsFunc(copies, func(c choice.Copy) bool { return errors.Is(c.Read.Err(), sheep.ErrIO) })
 	for range maxRereads {
-		if Same(copies) {
+		if choice.Same(copies) {
 			return s.compared(id, damaged, damaged)
 		}
 		if !s.sleep(ctx, rereadDelay) {
@@ -80,7 +81,7 @@ func (s *Scrubber) object(ctx context.Context, view *cluster.View, id sheep.Obje
 		}
 		again := s.readCopies(ctx, view, id, holders)
 		// Another node's scrub may be repairing a copy here. That soon passes.
-		if Unchanged(copies, again) && s.node.Recovery.AllUpToDate(view.Epoch) {
+		if choice.Unchanged(copies, again) && s.node.Recovery.AllUpToDate(view.Epoch) {
 			return s.differing(ctx, view, id, holders, again)
 		}
 		copies = again
@@ -89,8 +90,8 @@ func (s *Scrubber) object(ctx context.Context, view *cluster.View, id sheep.Obje
 }
 
 // readCopies asks all holders at once for the digests of their copies.
-func (s *Scrubber) readCopies(ctx context.Context, view *cluster.View, id sheep.ObjectID, holders []int) []Copy {
-	copies := make([]Copy, len(holders))
+func (s *Scrubber) readCopies(ctx context.Context, view *cluster.View, id sheep.ObjectID, holders []int) []choice.Copy {
+	copies := make([]choice.Copy, len(holders))
 	var wg sync.WaitGroup
 	for i, at := range holders {
 		copies[i].Node = view.Nodes[at]
@@ -108,13 +109,13 @@ func (s *Scrubber) readCopies(ctx context.Context, view *cluster.View, id sheep.
 
 // differing repairs copies that differ, and returns what object returns. It skips the
 // object if a holder did not answer, the object is gone, or the epoch is over.
-func (s *Scrubber) differing(ctx context.Context, view *cluster.View, id sheep.ObjectID, holders []int, copies []Copy) uint32 {
-	absent := !slices.ContainsFunc(copies, func(c Copy) bool { return c.Exists() })
-	unsure := slices.ContainsFunc(copies, func(c Copy) bool { return c.Err != nil })
+func (s *Scrubber) differing(ctx context.Context, view *cluster.View, id sheep.ObjectID, holders []int, copies []choice.Copy) uint32 {
+	absent := !slices.ContainsFunc(copies, func(c choice.Copy) bool { return c.Exists() })
+	unsure := slices.ContainsFunc(copies, func(c choice.Copy) bool { return c.Err != nil })
 	if absent || unsure || ctx.Err() != nil || s.cluster.View().Epoch != view.Epoch {
 		return 0
 	}
-	v := ChooseCopy(copies, false)
+	v := choice.ChooseCopy(copies, false)
 	if v.Right < 0 {
 		s.log.Error("copies differ, and only a person can tell which is right: dog vdi check", "oid", id, "epoch", view.Epoch, "err", v.Why)
 		return s.compared(id, true, false)
@@ -126,7 +127,7 @@ func (s *Scrubber) differing(ctx context.Context, view *cluster.View, id sheep.O
 		errs = append(errs, s.repair(ctx, view, id, holders[i], copies[v.Right].Node))
 	}
 	err := errors.Join(errs...)
-	if err == nil && !Same(s.readCopies(ctx, view, id, holders)) {
+	if err == nil && !choice.Same(s.readCopies(ctx, view, id, holders)) {
 		err = errors.New("they differ again")
 	}
 	if err != nil {

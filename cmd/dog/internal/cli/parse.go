@@ -31,6 +31,7 @@ func checkPort(s string) error {
 	return nil
 }
 
+// ParsePositive parses a positive number, or fails with the complaint.
 func ParsePositive(s, complaint string) (int64, error) {
 	n, err := strconv.ParseInt(s, 10, 32)
 	if err != nil || n <= 0 {

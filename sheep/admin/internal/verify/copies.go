@@ -2,7 +2,7 @@
 // refers to.
 //
 // It works as a client, and takes no lock, so other clients may write meanwhile. It therefore acts
-// only on what it has seen twice. Package scrub chooses the right copy, so that a check and the
+// only on what it has seen twice. Package choice picks the right copy, so that a check and the
 // background scrub decide alike.
 package verify
 
@@ -15,10 +15,10 @@ import (
 	"sync"
 	"time"
 
-	"sheepdog/recovery/scrub"
 	"sheepdog/sheep"
 	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/base/placement"
+	"sheepdog/sheep/replica/choice"
 	"sheepdog/sheep/rpc/proto"
 )
 
@@ -71,34 +71,34 @@ func (c *Verifier) Check(ctx context.Context, id sheep.ObjectID, p sheep.Policy,
 	}
 	copies := c.queryCopies(ctx, id, p)
 	for range maxAttempts {
-		if scrub.Same(copies) {
+		if choice.Same(copies) {
 			return Verdict{}
 		}
 		again := c.queryCopies(ctx, id, p)
-		if scrub.Unchanged(copies, again) {
+		if choice.Unchanged(copies, again) {
 			return c.repair(ctx, id, again, force)
 		}
 		copies = again
 	}
-	if slices.ContainsFunc(copies, func(c scrub.Copy) bool { return c.Err != nil }) {
+	if slices.ContainsFunc(copies, func(c choice.Copy) bool { return c.Err != nil }) {
 		return c.repair(ctx, id, copies, force)
 	}
 	return broken("object %v is being written, it cannot be checked now", id)
 }
 
 // queryCopies asks each holder for the digest of its copy.
-func (c *Verifier) queryCopies(ctx context.Context, id sheep.ObjectID, p sheep.Policy) []scrub.Copy {
+func (c *Verifier) queryCopies(ctx context.Context, id sheep.ObjectID, p sheep.Policy) []choice.Copy {
 	holders := c.ring.Place(id, p.Width())
-	return slices.Collect(remote.Ordered(slices.Values(holders), len(holders), func(at int) scrub.Copy {
+	return slices.Collect(remote.Ordered(slices.Values(holders), len(holders), func(at int) choice.Copy {
 		n := c.ring.Nodes()[at]
 		report, err := c.cluster.Copy(ctx, n, id, c.members.Epoch)
-		return scrub.Copy{Node: n, CopyReport: report, Err: err}
+		return choice.Copy{Node: n, CopyReport: report, Err: err}
 	}))
 }
 
 // repair replaces the copies that differ from the right one. A holder that does not
 // answer counts as a failure, but does not stop the repair of the others.
-func (c *Verifier) repair(ctx context.Context, id sheep.ObjectID, copies []scrub.Copy, force bool) Verdict {
+func (c *Verifier) repair(ctx context.Context, id sheep.ObjectID, copies []choice.Copy, force bool) Verdict {
 	var v Verdict
 	present := 0
 	for _, copied := range copies {
@@ -108,7 +108,7 @@ func (c *Verifier) repair(ctx context.Context, id sheep.ObjectID, copies []scrub
 			present++
 		}
 	}
-	decision := scrub.ChooseCopy(copies, force)
+	decision := choice.ChooseCopy(copies, force)
 	if decision.Right < 0 {
 		d := Damage{fmt.Sprintf("no majority of %v", id), decision.Why}
 		if present == 0 {

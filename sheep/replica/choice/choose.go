@@ -1,4 +1,8 @@
-package scrub
+// Package choice decides which of the differing copies of an object is right.
+//
+// The majority wins, and else the newest copy. The package does no I/O. The background scrub and
+// the checks of sheep/admin both use it, so they decide alike.
+package choice
 
 import (
 	"fmt"

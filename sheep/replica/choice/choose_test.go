@@ -1,4 +1,4 @@
-package scrub_test
+package choice_test
 
 import (
 	"errors"
@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"sheepdog/recovery/scrub"
 	"sheepdog/sheep"
+	"sheepdog/sheep/replica/choice"
 	"sheepdog/sheep/rpc/proto"
 )
 
@@ -20,11 +20,11 @@ func holder(i int) sheep.Node {
 // copies makes copies of words, one for each node: "x7" is the content x written
 // in epoch 7, with a ? one that waits for recovery, "-" none, "!" one that cannot
 // be read, and "@" a node that does not answer.
-func copies(t *testing.T, words string) []scrub.Copy {
+func copies(t *testing.T, words string) []choice.Copy {
 	t.Helper()
-	var all []scrub.Copy
+	var all []choice.Copy
 	for i, word := range strings.Fields(words) {
-		c := scrub.Copy{Node: holder(i)}
+		c := choice.Copy{Node: holder(i)}
 		c.Joined = uint64(100 - i)
 		waits := strings.HasSuffix(word, "?")
 		if word = strings.TrimSuffix(word, "?"); !waits {
@@ -76,10 +76,10 @@ func TestWhichCopyIsRight(t *testing.T) {
 	} {
 		t.Run(test.about, func(t *testing.T) {
 			all := copies(t, test.copies)
-			if scrub.Same(all) {
+			if choice.Same(all) {
 				t.Error("the copies count as the same")
 			}
-			v := scrub.ChooseCopy(all, test.force)
+			v := choice.ChooseCopy(all, test.force)
 			if v.Right != test.right || !slices.Equal(v.Wrong, test.wrong) || !strings.Contains(v.Why, test.why) {
 				t.Errorf("got %+v, want %d to replace %v because of %q", v, test.right, test.wrong, test.why)
 			}
@@ -89,7 +89,7 @@ func TestWhichCopyIsRight(t *testing.T) {
 
 func TestCopiesThatAreTheSame(t *testing.T) {
 	for words, want := range map[string]bool{"a1 a1 a1": true, "a1 a2": true, "a1? a1": true, "": false, "- -": false, "a1 -": false, "! !": false, "a1 @": false} {
-		if got := scrub.Same(copies(t, words)); got != want {
+		if got := choice.Same(copies(t, words)); got != want {
 			t.Errorf("%q: got %v", words, got)
 		}
 	}
