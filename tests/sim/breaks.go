@@ -109,6 +109,7 @@ var survives = map[string]string{
 	"a write does not raise the write epoch":                                  "recovery compares the objects of the intent logs by content, and these name all objects here",
 	"a holder serves a peer's old connection beside its new one":              "few seeds strand a write and then overwrite its cell",
 	"a connection does not wait for the changes of an older one at its sheep": "the range locks keep the order of most changes",
+	"a comparison suspects only the chunks of the source":                     "both holders have written the same few chunks of so small a disk",
 	"a detach blocks no machine":                                              "the blocklist stops every client that has written",
 	"a node that stops does not sync":                                         "no model forbids a needless report of a loss beside a crash",
 }
