@@ -97,6 +97,9 @@ func (s *Session) printResult() error {
 		return nil
 	}
 	s.printed = true
+	if s.Env.Observe != nil {
+		s.Env.Observe(*s.result)
+	}
 	var text strings.Builder
 	e := json.NewEncoder(&text)
 	e.SetEscapeHTML(false)

@@ -68,6 +68,9 @@ type Env struct {
 
 	KeyFile string // has the cluster key unless --cluster-key names another; empty means none
 
+	// Observe gets the value that --json prints, if it is set. The reference of the JSON comes from its type.
+	Observe func(result any)
+
 	Host attach.Host // whose kernel gets block devices
 
 	// Background starts another dog that outlives this one, and returns after its

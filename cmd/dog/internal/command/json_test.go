@@ -52,19 +52,23 @@ func checkTimes(t *testing.T, line string, v any) {
 }
 
 // TestEveryCommandPrintsJSON plays testdata/json.script, in which each command must occur. A line with
-// "!" fails for want of what a simulated cluster lacks, and must then print no text.
+// "!" fails for want of what a simulated cluster lacks, and must then print no text. The results give the reference of the JSON.
 func TestEveryCommandPrintsJSON(t *testing.T) {
 	script, err := os.ReadFile("testdata/json.script")
 	if err != nil {
 		t.Fatal(err)
 	}
+	page := jsonPage{}
 	simulate(t, func(t *testing.T) {
 		c, dir, untried := formatted(t, 3, 2, proto.ClusterLock), t.TempDir(), commandLines()
 		for line := range strings.Lines(strings.ReplaceAll(string(script), "@", dir)) {
 			line, fails := strings.CutPrefix(strings.TrimSpace(line), "! ")
 			untried = slices.DeleteFunc(untried, func(words string) bool { return strings.HasPrefix(line+" ", words+" ") })
 			args, stdin := split(t, line)
-			r := runEnv(t, c, command.Env{Args: append(args, "--json"), Stdin: strings.NewReader(stdin), Location: time.FixedZone("east", 3600)})
+			r := runEnv(t, c, command.Env{
+				Args: append(args, "--json"), Stdin: strings.NewReader(stdin), Location: time.FixedZone("east", 3600),
+				Observe: func(result any) { page.add(args, result) },
+			})
 			var result any
 			switch err := json.Unmarshal([]byte(r.stdout), &result); {
 			case (r.status != 0) != fails || r.status == command.ExitUsage:
@@ -77,5 +81,6 @@ func TestEveryCommandPrintsJSON(t *testing.T) {
 		if len(untried) > 0 {
 			t.Errorf("testdata/json.script lacks these commands: %q", untried)
 		}
+		page.check(t)
 	})
 }
