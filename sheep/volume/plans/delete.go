@@ -175,8 +175,7 @@ func (p reclaimPlan) encode() []byte {
 }
 
 func decodeReclaimPlan(b []byte) (reclaimPlan, error) {
-	d := decoder{b: b}
-	d.version()
-	p := reclaimPlan{VDI: sheep.VDIID(d.uint32()), From: d.uint32()}
+	d := newDecoder(b)
+	p := reclaimPlan{VDI: sheep.VDIID(d.U32()), From: d.U32()}
 	return p, d.end("reclaim VDI")
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/codec"
 	"sheepdog/sheep/rpc/proto"
 )
 
@@ -68,12 +69,11 @@ func (p newPlan) encode() []byte {
 }
 
 func decodeNewPlan(b []byte) (newPlan, error) {
-	d := decoder{b: b}
-	d.version()
+	d := newDecoder(b)
 	var p newPlan
-	p.Time, p.Size, p.Base = d.uint64(), d.uint64(), sheep.VDIID(d.uint32())
-	p.Copies, p.CopyPolicy, p.StorePolicy, p.BlockShift = d.uint8(), d.uint8(), d.uint8(), d.uint8()
-	p.Snapshot, p.Name = d.flag(), d.text()
+	p.Time, p.Size, p.Base = d.U64(), d.U64(), sheep.VDIID(d.U32())
+	p.Copies, p.CopyPolicy, p.StorePolicy, p.BlockShift = d.U8(), d.U8(), d.U8(), d.U8()
+	p.Snapshot, p.Name = d.Bool(), d.Text()
 	return p, d.end("new VDI")
 }
 
@@ -94,9 +94,8 @@ func (p deletePlan) encode() []byte {
 }
 
 func decodeDeletePlan(b []byte) (deletePlan, error) {
-	d := decoder{b: b}
-	d.version()
-	p := deletePlan{query: query{Name: d.text(), Tag: d.text(), SnapID: d.uint32()}, Requester: d.text()}
+	d := newDecoder(b)
+	p := deletePlan{query: query{Name: d.Text(), Tag: d.Text(), SnapID: d.U32()}, Requester: d.Text()}
 	return p, d.end("delete VDI")
 }
 
@@ -114,12 +113,11 @@ func (p attrPlan) encode() []byte {
 }
 
 func decodeAttrPlan(b []byte) (attrPlan, error) {
-	d := decoder{b: b}
-	d.version()
-	p := attrPlan{action: attrAction(d.uint8())}
-	h, err := proto.DecodeAttrHeader(d.take(proto.AttrHeaderSize))
-	d.bad = d.bad || err != nil || p.action > attrDelete
-	p.attr = proto.Attr{AttrHeader: h, Value: d.take(int(h.ValueLen))}
+	d := newDecoder(b)
+	p := attrPlan{action: attrAction(d.U8())}
+	h, err := proto.DecodeAttrHeader(d.Take(proto.AttrHeaderSize))
+	d.FailIf(err != nil || p.action > attrDelete)
+	p.attr = proto.Attr{AttrHeader: h, Value: d.Take(int(h.ValueLen))}
 	return p, d.end("attribute")
 }
 
@@ -143,9 +141,8 @@ func (m planResult) encode() []byte {
 }
 
 func decodeResult(b []byte) (planResult, error) {
-	d := decoder{b: b}
-	d.version()
-	m := planResult{VDI: sheep.VDIID(d.uint32()), Attr: d.uint32(), Copies: d.uint8(), BlockShift: d.uint8()}
+	d := newDecoder(b)
+	m := planResult{VDI: sheep.VDIID(d.U32()), Attr: d.U32(), Copies: d.U8(), BlockShift: d.U8()}
 	return m, d.end("result")
 }
 
@@ -161,62 +158,18 @@ func flag(on bool) byte {
 	return 0
 }
 
-// A decoder takes values from the front of b. After the first error it returns zeroes,
-// and end reports the error.
-type decoder struct {
-	b   []byte
-	bad bool
+// A decoder reads the payload of a plan.
+type decoder struct{ *codec.Decoder }
+
+// newDecoder returns a decoder of b that has checked the version.
+func newDecoder(b []byte) decoder {
+	d := codec.NewDecoder(b)
+	d.FailIf(d.U8() != planVersion)
+	return decoder{d}
 }
 
-func (d *decoder) take(n int) []byte {
-	if d.bad || n < 0 || n > len(d.b) {
-		d.bad = true
-		return nil
-	}
-	p := d.b[:n:n]
-	d.b = d.b[n:]
-	return p
-}
-
-func (d *decoder) uint8() uint8 {
-	if p := d.take(1); p != nil {
-		return p[0]
-	}
-	return 0
-}
-
-func (d *decoder) uint32() uint32 {
-	if p := d.take(4); p != nil {
-		return binary.LittleEndian.Uint32(p)
-	}
-	return 0
-}
-
-func (d *decoder) uint64() uint64 {
-	if p := d.take(8); p != nil {
-		return binary.LittleEndian.Uint64(p)
-	}
-	return 0
-}
-
-func (d *decoder) text() string {
-	p := d.take(2)
-	if p == nil {
-		return ""
-	}
-	return string(d.take(int(binary.LittleEndian.Uint16(p))))
-}
-
-func (d *decoder) flag() bool {
-	v := d.uint8()
-	d.bad = d.bad || v > 1
-	return v == 1
-}
-
-func (d *decoder) version() { d.bad = d.uint8() != planVersion || d.bad }
-
-func (d *decoder) end(what string) error {
-	if d.bad || len(d.b) != 0 {
+func (d decoder) end(what string) error {
+	if d.End() != nil {
 		return fmt.Errorf("%w: payload of plan %q", sheep.ErrInvalid, what)
 	}
 	return nil

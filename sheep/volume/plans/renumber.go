@@ -73,8 +73,7 @@ func (p renumberPlan) encode() []byte {
 }
 
 func decodeRenumberPlan(b []byte) (renumberPlan, error) {
-	d := decoder{b: b}
-	d.version()
-	p := renumberPlan{Count: d.uint8(), First: d.uint32(), Name: d.text()}
+	d := newDecoder(b)
+	p := renumberPlan{Count: d.U8(), First: d.U32(), Name: d.Text()}
 	return p, d.end("renumber")
 }

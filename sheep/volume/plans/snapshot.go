@@ -101,15 +101,14 @@ func (p snapshotPlan) encode() []byte {
 }
 
 func decodeSnapshotPlan(b []byte) (snapshotPlan, error) {
-	d := decoder{b: b}
-	d.version()
-	p := snapshotPlan{Time: d.uint64(), Size: d.uint64(), Base: sheep.VDIID(d.uint32()), Only: sheep.VDIID(d.uint32())}
-	p.Unique, p.Name, p.Tag = d.flag(), d.text(), d.text()
-	if len(d.b) > 0 {
+	d := newDecoder(b)
+	p := snapshotPlan{Time: d.U64(), Size: d.U64(), Base: sheep.VDIID(d.U32()), Only: sheep.VDIID(d.U32())}
+	p.Unique, p.Name, p.Tag = d.Bool(), d.Text(), d.Text()
+	if d.Len() > 0 {
 		var err error
-		copies := d.uint8()
-		p.Policy, err = sheep.PolicyFromWire(copies, d.uint8())
-		d.bad = d.bad || err != nil || p.Policy.Width() != int(copies)
+		copies := d.U8()
+		p.Policy, err = sheep.PolicyFromWire(copies, d.U8())
+		d.FailIf(err != nil || p.Policy.Width() != int(copies))
 	}
 	return p, d.end("snapshot")
 }
