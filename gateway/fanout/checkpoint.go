@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/wait"
 	"sheepdog/sheep/replica/strips"
 )
 
@@ -67,19 +68,12 @@ func (c *checkpoints) stage(ctx context.Context, s *session, ref sheep.Ref, w *s
 		c.dirty[s] = true
 	}
 	if c.cost == 0 {
-		signal(c.first)
+		wait.Signal(c.first)
 	}
 	if c.cost += cost; c.cost >= checkpointBytes {
-		signal(c.full)
+		wait.Signal(c.full)
 	}
 	return err
-}
-
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }
 
 // take returns how far the sessions of epoch e have come without a gap, and the room
@@ -122,7 +116,7 @@ func (f *Fanout) Run(ctx context.Context) {
 // objects from their journals into their files, or when ctx ends. Run must be running.
 func (f *Fanout) Checkpoint(ctx context.Context) {
 	c := f.coded.checkpoints
-	signal(c.full)
+	wait.Signal(c.full)
 	if c.room.Acquire(ctx, maxStagedBytes) == nil {
 		c.room.Release(maxStagedBytes)
 	}

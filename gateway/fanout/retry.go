@@ -8,6 +8,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/base/inflight"
+	"sheepdog/sheep/base/wait"
 )
 
 // The wait between two tries doubles from firstWait to lastWait. A new view ends it early.
@@ -22,7 +23,7 @@ const (
 // Until the first try, the request ends when its client leaves. Afterwards only ctx ends
 // it, because some holders may have the change already.
 func (f *Fanout) retry(ctx context.Context, op string, ref sheep.Ref, try func(*nodes) error) error {
-	wait, begun := firstWait, false
+	pauses, begun := wait.Backoff{First: firstWait, Max: lastWait}, false
 	for {
 		changed := f.cluster.Changed()
 		v := f.nodes()
@@ -46,16 +47,8 @@ func (f *Fanout) retry(ctx context.Context, op string, ref sheep.Ref, try func(*
 		if !begun {
 			waiting = ref.Caller.Waiting(ctx)
 		}
-		timer := time.NewTimer(wait)
-		select {
-		case <-changed:
-		case <-timer.C:
-			wait = min(2*wait, lastWait)
-		case <-waiting.Done():
-		}
-		timer.Stop()
-		if waiting.Err() != nil { // also if the select took another case
-			return fmt.Errorf("%s object %v in epoch %d: %w: %v", op, ref.ID, v.Epoch, context.Cause(waiting), err)
+		if cause := pauses.SleepUntil(waiting, changed); cause != nil {
+			return fmt.Errorf("%s object %v in epoch %d: %w: %v", op, ref.ID, v.Epoch, cause, err)
 		}
 	}
 }

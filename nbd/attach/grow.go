@@ -3,6 +3,8 @@ package attach
 import (
 	"context"
 	"time"
+
+	"sheepdog/sheep/base/wait"
 )
 
 // defaultSizeInterval is how often a Monitor asks for the size of the export. NBD has no
@@ -12,7 +14,7 @@ const defaultSizeInterval = 5 * time.Second
 // watchSize sends the size of the export to m.sizes after every interval, until ctx ends.
 // It ignores a server whose open connections would refuse requests behind the former end.
 func (m *monitor) watchSize(ctx context.Context) {
-	for wait(ctx, m.sizeInterval) {
+	for wait.Sleep(ctx, m.sizeInterval) == nil {
 		info, err := stat(ctx, m.server(), m.export)
 		if err != nil || !info.Grows {
 			continue // offerAll reports a server that is away

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"sheepdog/sheep/base/wait"
 )
 
 // A MonitorConfig says how to keep a device alive. Only Log is required.
@@ -211,13 +213,14 @@ func (m *monitor) take(reoffer bool) int {
 // offerAll offers n connections, until the kernel has taken them or the context
 // ends.
 func (m *monitor) offerAll(ctx context.Context, n int) {
-	pause := firstPause
+	pauses := wait.Backoff{First: firstPause, Max: longestPause}
 	complaint := ""
 	for done := 0; done < n; {
 		err := m.offer(ctx)
 		if err == nil {
 			done++
-			pause, complaint = firstPause, ""
+			pauses.Reset()
+			complaint = ""
 			continue
 		}
 		if ctx.Err() != nil {
@@ -227,10 +230,9 @@ func (m *monitor) offerAll(ctx context.Context, n int) {
 			complaint = err.Error()
 			m.log.Warn("no new connection yet", "err", err)
 		}
-		if !wait(ctx, pause) {
+		if pauses.Sleep(ctx) != nil {
 			return
 		}
-		pause = min(2*pause, longestPause)
 	}
 	if n > 0 {
 		m.log.Info("connections are complete", "node", m.addrs[0].String())
@@ -282,16 +284,4 @@ func (m *monitor) same(info Info) error {
 		return fmt.Errorf("nbd export %q is read-only now", m.export)
 	}
 	return nil
-}
-
-// wait waits for the time. It returns false if the context ends before.
-func wait(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

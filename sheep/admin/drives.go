@@ -12,6 +12,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/admin/remote"
+	"sheepdog/sheep/base/wait"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/rpc/report"
 )
@@ -116,7 +117,8 @@ func (s Drives) change(ctx context.Context, op proto.Opcode, paths []string) err
 // followUnplug waits until the entry node no longer has the disk.
 func (s Drives) followUnplug(ctx context.Context, name string, progress Progress) error {
 	var bar *meter
-	for pause := 50 * time.Millisecond; ; pause = min(2*pause, 2*time.Second) {
+	pauses := wait.Backoff{First: 50 * time.Millisecond, Max: 2 * time.Second}
+	for {
 		disks, err := remote.Report[report.Disks](ctx, s.rc, "")
 		if err != nil {
 			return failed(err, "Drive %s of node %s may still hold objects: %s", name, s.entryName(), Reason(err))
@@ -137,7 +139,7 @@ func (s Drives) followUnplug(ctx context.Context, name string, progress Progress
 		default:
 			bar.set(bar.total - min(bar.total, d.Used))
 		}
-		if err := s.cfg.Pause(ctx, pause); err != nil {
+		if err := s.cfg.Pause(ctx, pauses.Next()); err != nil {
 			return err
 		}
 	}

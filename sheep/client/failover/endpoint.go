@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/wait"
 	"sheepdog/sheep/rpc"
 )
 
@@ -36,15 +37,7 @@ func newEndpoint(addr string, conn, probe *rpc.Conn) *endpoint {
 // done ends a request.
 func (p *endpoint) done() {
 	if p.requests.Add(-1) == 0 {
-		signal(p.idle)
-	}
-}
-
-// signal wakes the receiver of c, which has the capacity 1, and never waits.
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
+		wait.Signal(p.idle)
 	}
 }
 
@@ -74,7 +67,7 @@ func (f *Client) endpoint(ctx context.Context, failFast bool) (*endpoint, error)
 		var failed <-chan struct{}
 		if failFast {
 			failed = next.failed
-			signal(f.wake)
+			wait.Signal(f.wake)
 		}
 		select {
 		case <-arrived:

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/wait"
 	"sheepdog/sheep/rpc/proto"
 )
 
@@ -39,7 +40,7 @@ const (
 // failover connects, serves and reconnects until the Client is closed. A short-lived
 // connection does not reset the backoff.
 func (f *Client) failover() {
-	pause := minReconnectPause
+	pauses := wait.Backoff{First: minReconnectPause, Max: maxReconnectPause}
 	for f.ctx.Err() == nil {
 		round, preferred := f.beginRound()
 		p, errs := f.find()
@@ -47,8 +48,7 @@ func (f *Client) failover() {
 			f.recordFailure(errors.Join(errs...))
 			round.err = errs[0]
 			close(round.failed)
-			f.backOff(pause)
-			pause = min(2*pause, maxReconnectPause)
+			f.backOff(pauses.Next())
 			continue
 		}
 		f.enter(p, preferred)
@@ -58,11 +58,10 @@ func (f *Client) failover() {
 		f.drain(p)
 		p.close()
 		if time.Since(began) > maxReconnectPause {
-			pause = minReconnectPause
+			pauses.Reset()
 			continue
 		}
-		f.backOff(pause)
-		pause = min(2*pause, maxReconnectPause)
+		f.backOff(pauses.Next())
 	}
 }
 

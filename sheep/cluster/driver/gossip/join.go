@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"sheepdog/sheep/base/wait"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/cluster/driver/gossip/internal/fsm"
 )
@@ -93,7 +94,7 @@ func (j *joiner) awaitLease() {
 
 // findCluster returns when a leader replicates its log to this node.
 func (j *joiner) findCluster(ctx context.Context) error {
-	pause := firstRetry
+	pauses := wait.Backoff{First: firstRetry, Max: lastRetry}
 	var reported time.Time
 	began := time.Now()
 	for {
@@ -115,11 +116,10 @@ func (j *joiner) findCluster(ctx context.Context) error {
 		}
 		select {
 		case <-changed:
-		case <-time.After(pause):
+		case <-time.After(pauses.Next()):
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
-		pause = min(2*pause, lastRetry)
 	}
 }
 

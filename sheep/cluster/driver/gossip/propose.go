@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/wait"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/cluster/driver/gossip/internal/fsm"
 )
@@ -46,7 +47,7 @@ func (d *Driver) attempt() time.Duration { return d.cfg.Lease }
 
 // retry calls f until it succeeds, fails for good, or the membership ends.
 func (d *Driver) retry(ctx context.Context, f func(context.Context) error) error {
-	pause := firstRetry
+	pauses := wait.Backoff{First: firstRetry, Max: lastRetry}
 	for {
 		if err := d.ended(); err != nil {
 			return err
@@ -65,12 +66,11 @@ func (d *Driver) retry(ctx context.Context, f func(context.Context) error) error
 		}
 		select {
 		case <-changed:
-		case <-time.After(pause):
+		case <-time.After(pauses.Next()):
 		case <-d.stopped:
 		case <-ctx.Done():
 			return fmt.Errorf("%w (%w)", context.Cause(ctx), err)
 		}
-		pause = min(2*pause, lastRetry)
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/wait"
 	"sheepdog/sheep/cluster"
 )
 
@@ -55,7 +56,7 @@ func (d *Driver) append(kind uint8, data []byte, done chan struct{}) error {
 		return err
 	}
 	d.pending[d.number] = w
-	signal(d.kick)
+	wait.Signal(d.kick)
 	return nil
 }
 
@@ -112,7 +113,7 @@ func (d *Driver) syncGeneration(ctx context.Context) (again bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	signal(d.kick)
+	wait.Signal(d.kick)
 	for {
 		d.mu.Lock()
 		scanned, turned, failed := d.progress.scanned, d.progress.turned, d.err

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/wait"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/cluster/internal/boottime"
 )
@@ -230,7 +231,7 @@ func (d *Driver) run(ctx context.Context, self cluster.Self, m cluster.Machine) 
 		return err
 	}
 	wg.Go(func() {
-		d.notify.run(func() { signal(d.kick) }, func() { signal(d.died) })
+		d.notify.run(func() { wait.Signal(d.kick) }, func() { wait.Signal(d.died) })
 	})
 	if err := d.pump(m); err != nil {
 		return err
@@ -318,12 +319,4 @@ func (d *Driver) isDead(inc sheep.Incarnation) bool {
 	}
 	defer m.close()
 	return !m.alive()
-}
-
-// signal wakes the receiver of a channel with capacity one. It never blocks.
-func signal(ch chan struct{}) {
-	select {
-	case ch <- struct{}{}:
-	default:
-	}
 }
