@@ -140,7 +140,7 @@ func TestARestartedGatewayLosesNothing(t *testing.T) {
 func TestAShutdownPushesTheCaches(t *testing.T) {
 	withNodes(t, func(t *testing.T, c *nodetest.Cluster) {
 		dirty(t, c.Machines[0])
-		check(t, c.Machines[1].Admin().Simple(t.Context(), proto.OpShutdown, ""))
+		check(t, c.Machines[1].Admin().Control().Simple(t.Context(), proto.OpShutdown, ""))
 		for _, m := range c.Machines {
 			m.Wait()
 		}

@@ -94,7 +94,7 @@ type schedule struct {
 
 // plan schedules the objects. It defers an object if this node holds it only in place of
 // an awaited node. Endangered objects are never deferred, and come first.
-func (r *Recoverer) plan(ctx context.Context, view *cluster.View, ids []sheep.ObjectID) (schedule, error) {
+func (r *runner) plan(ctx context.Context, view *cluster.View, ids []sheep.ObjectID) (schedule, error) {
 	away, left := r.awaited(view)
 	if len(away) == 0 {
 		return schedule{now: ids}, nil
@@ -151,7 +151,7 @@ type deferral struct {
 // unreadable. If all absent holders of an object are in maintenance, the operator has
 // accepted that risk. The object is then endangered only if its usual holders cannot serve
 // it.
-func (r *Recoverer) endangered(ctx context.Context, view *cluster.View, all []deferral) ([]sheep.ObjectID, error) {
+func (r *runner) endangered(ctx context.Context, view *cluster.View, all []deferral) ([]sheep.ObjectID, error) {
 	asked := make(map[sheep.Node][]sheep.ObjectID)
 	copies := make(map[sheep.ObjectID]map[netip.AddrPort]proto.CopyState)
 	for _, d := range all {
@@ -175,7 +175,7 @@ func (r *Recoverer) endangered(ctx context.Context, view *cluster.View, all []de
 }
 
 // good counts the present copies that have every answered write.
-func (r *Recoverer) good(d deferral) int {
+func (r *runner) good(d deferral) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	n := 0
@@ -194,7 +194,7 @@ func (r *Recoverer) good(d deferral) int {
 // missedNothingLocked reports whether an unverified copy has every answered write. It does
 // if its node has run, and has been a holder, ever since the copy was up to date. The
 // caller holds r.mu.
-func (r *Recoverer) missedNothingLocked(store sheep.StoreID, c proto.CopyState) bool {
+func (r *runner) missedNothingLocked(store sheep.StoreID, c proto.CopyState) bool {
 	if c.MemberEpoch == 0 || c.UpToDateEpoch == 0 || c.MemberEpoch > c.UpToDateEpoch {
 		return false
 	}
@@ -208,7 +208,7 @@ func (r *Recoverer) missedNothingLocked(store sheep.StoreID, c proto.CopyState) 
 
 // deferObjects records that a pass has verified every copy except those of later. Requests
 // for the others then take the fast path. The node is not complete yet.
-func (r *Recoverer) deferObjects(view *cluster.View, later []sheep.ObjectID) {
+func (r *runner) deferObjects(view *cluster.View, later []sheep.ObjectID) {
 	deferred := make(map[sheep.ObjectID]bool, len(later))
 	for _, id := range later {
 		deferred[id] = true

@@ -17,7 +17,7 @@ import (
 // exact write epochs of the rest. The pass deals with what remains, and with nodes that do not answer.
 
 // verifyInBulk verifies the unchanged copies among ids, and returns the other ids.
-func (r *Recoverer) verifyInBulk(ctx context.Context, view *cluster.View, ids []sheep.ObjectID) []sheep.ObjectID {
+func (r *runner) verifyInBulk(ctx context.Context, view *cluster.View, ids []sheep.ObjectID) []sheep.ObjectID {
 	whole := slices.DeleteFunc(slices.Clone(ids), func(id sheep.ObjectID) bool { return r.policy(id).Erasure() || !r.Summary(id).Exists })
 	if len(whole) == 0 {
 		return ids
@@ -34,7 +34,7 @@ func (r *Recoverer) verifyInBulk(ctx context.Context, view *cluster.View, ids []
 
 // verifyUnwritten verifies the copies that nobody has written since they were up to date. One
 // up-to-date holder proves that. After a restart of all nodes it takes all holders.
-func (r *Recoverer) verifyUnwritten(ctx context.Context, view *cluster.View, ids []sheep.ObjectID) {
+func (r *runner) verifyUnwritten(ctx context.Context, view *cluster.View, ids []sheep.ObjectID) {
 	steady := r.steadySince(ctx, view)
 	for k := 0; len(ids) > 0; k++ {
 		asked, unanimous := r.byOtherHolder(view, ids, k)
@@ -60,14 +60,14 @@ func (r *Recoverer) verifyUnwritten(ctx context.Context, view *cluster.View, ids
 
 // unwritten reports whether neither of two copies has had a write since the first, which is this
 // node's, was up to date. The states are summaries.
-func (r *Recoverer) unwritten(view *cluster.View, mine, its replica.State) bool {
+func (r *runner) unwritten(view *cluster.View, mine, its replica.State) bool {
 	asOf := mine.UpToDateIn
 	return mine.Exists && its.Exists && asOf >= max(view.ForcedEpoch, 1) && max(mine.Written, its.Written) <= asOf && r.epochsDecide(mine, its)
 }
 
 // steadySince returns the first epoch since which the storage nodes have been those of view. It
 // looks back no further than to the last healed epoch.
-func (r *Recoverer) steadySince(ctx context.Context, view *cluster.View) sheep.Epoch {
+func (r *runner) steadySince(ctx context.Context, view *cluster.View) sheep.Epoch {
 	storing := func(nodes []sheep.Node) []sheep.Node {
 		return slices.DeleteFunc(slices.Clone(nodes), func(n sheep.Node) bool { return n.VNodes == 0 })
 	}
@@ -82,7 +82,7 @@ func (r *Recoverer) steadySince(ctx context.Context, view *cluster.View) sheep.E
 }
 
 // byOtherHolder groups ids by their k-th holder other than this node. rest has no such holder.
-func (r *Recoverer) byOtherHolder(view *cluster.View, ids []sheep.ObjectID, k int) (groups map[sheep.Node][]sheep.ObjectID, rest []sheep.ObjectID) {
+func (r *runner) byOtherHolder(view *cluster.View, ids []sheep.ObjectID, k int) (groups map[sheep.Node][]sheep.ObjectID, rest []sheep.ObjectID) {
 	groups = make(map[sheep.Node][]sheep.ObjectID)
 	var buf [sheep.MaxCopies]int
 	for _, id := range ids {
@@ -98,7 +98,7 @@ func (r *Recoverer) byOtherHolder(view *cluster.View, ids []sheep.ObjectID, k in
 }
 
 // verifyIf marks the copy of id verified if unchanged, which runs under the object's lock, says so.
-func (r *Recoverer) verifyIf(id sheep.ObjectID, view *cluster.View, unchanged func() bool) {
+func (r *runner) verifyIf(id sheep.ObjectID, view *cluster.View, unchanged func() bool) {
 	defer r.LockObject(id)()
 	if unchanged() {
 		r.MarkVerified(id, view.Epoch)

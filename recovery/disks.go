@@ -11,7 +11,7 @@ import (
 
 // watchDisks marks the copies of each failed disk bad, until ctx ends. The next pass then
 // fetches them, within the same epoch.
-func (r *Recoverer) watchDisks(ctx context.Context) {
+func (r *runner) watchDisks(ctx context.Context) {
 	for {
 		ids, err := r.store.NextUnreadable(ctx)
 		if err != nil {
@@ -23,7 +23,7 @@ func (r *Recoverer) watchDisks(ctx context.Context) {
 
 // purgeBad removes the bad surplus copies without waiting until the cluster is healed. They
 // fail every flush, so this node could never declare itself complete.
-func (r *Recoverer) purgeBad(ctx context.Context, view *cluster.View) error {
+func (r *runner) purgeBad(ctx context.Context, view *cluster.View) error {
 	ids := slices.DeleteFunc(r.store.BadObjects(), func(id sheep.ObjectID) bool { return !r.surplus(view, id) })
 	for part := range slices.Chunk(ids, proto.MaxPeerStat) {
 		if err := r.purgeSome(ctx, view, part); err != nil {

@@ -61,7 +61,7 @@ func (r *Recoverer) ringLocked(e sheep.Epoch) (*placement.Ring, []sheep.Node) {
 
 // forgetBefore drops the cached placements of the epochs before e. A complete node rarely
 // needs them.
-func (r *Recoverer) forgetBefore(e sheep.Epoch) {
+func (r *runner) forgetBefore(e sheep.Epoch) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for epoch := range r.rings {

@@ -60,7 +60,7 @@ func (r *Recoverer) patchable(view *cluster.View, id sheep.ObjectID) bool {
 
 // throttled runs a verification of id as background work. Patches must keep up with the clients:
 // each write to a copy that still lags makes its patch larger.
-func (r *Recoverer) throttled(ctx context.Context, view *cluster.View, id sheep.ObjectID, verify func() error) error {
+func (r *runner) throttled(ctx context.Context, view *cluster.View, id sheep.ObjectID, verify func() error) error {
 	if r.patchable(view, id) && r.Summary(id).Exists {
 		return r.replica.Paced(ctx, verify)
 	}

@@ -55,7 +55,7 @@ func (r *Recoverer) ref(id sheep.ObjectID, e sheep.Epoch) sheep.Ref {
 
 // awaitPlans returns sheep.ErrAgain if one of the objects belongs to a planned VDI. Until
 // that plan ends, this node cannot tell whether it has to hold the object.
-func (r *Recoverer) awaitPlans(ids []sheep.ObjectID) error {
+func (r *runner) awaitPlans(ids []sheep.ObjectID) error {
 	for _, id := range ids {
 		if id.Metadata() && r.planned(id) {
 			return fmt.Errorf("VDI %v is being created: %w", id.VDI(), sheep.ErrAgain)

@@ -88,9 +88,6 @@ type Recoverer struct {
 	told        plannedRefs
 	aligning    *semaphore.Weighted // what is left of maxAligning
 	resyncQueue *queue              // objects with dirty ranges
-	logged      deferredNote        // Run's own
-	declared    sheep.Epoch         // Run's own; the last complete epoch that store and cluster have recorded
-	purged      sheep.Epoch         // surplus copies of this epoch are gone; Run's own
 
 	past  sheep.Epoch // guarded by the Tracker's lock; the newest epoch of earlier incarnations
 	first sheep.Epoch // guarded by the Tracker's lock; this incarnation's first epoch as a member, or 0

@@ -23,7 +23,7 @@ import (
 
 // purge removes this node's surplus copies. It waits until the cluster is healed, and asks
 // the holders of each object before it removes the copy.
-func (r *Recoverer) purge(ctx context.Context, view *cluster.View) error {
+func (r *runner) purge(ctx context.Context, view *cluster.View) error {
 	if r.purged == view.Epoch || !view.Complete() {
 		return nil
 	}
@@ -45,14 +45,14 @@ func (r *Recoverer) purge(ctx context.Context, view *cluster.View) error {
 }
 
 // surplus reports whether view is still current and gives the object to other nodes only.
-func (r *Recoverer) surplus(view *cluster.View, id sheep.ObjectID) bool {
+func (r *runner) surplus(view *cluster.View, id sheep.ObjectID) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.view.Epoch == view.Epoch && !r.holderLocked(id, view.Epoch)
 }
 
 // purgeSome is purge for some surplus copies.
-func (r *Recoverer) purgeSome(ctx context.Context, view *cluster.View, ids []sheep.ObjectID) error {
+func (r *runner) purgeSome(ctx context.Context, view *cluster.View, ids []sheep.ObjectID) error {
 	asked := make(map[sheep.Node][]sheep.ObjectID)
 	holders := make(map[sheep.ObjectID]int)
 	var whole []sheep.ObjectID
@@ -113,7 +113,7 @@ func superfluous(mine candidate, holders []candidate) bool {
 // equalsHolders reports whether this node's surplus copy has the content of the holders'
 // copies. A newer write epoch does not rule that out: after a restart, verification stamps
 // every object of the intent log with the current epoch.
-func (r *Recoverer) equalsHolders(ctx context.Context, view *cluster.View, mine candidate, holders []candidate) (bool, error) {
+func (r *runner) equalsHolders(ctx context.Context, view *cluster.View, mine candidate, holders []candidate) (bool, error) {
 	switch {
 	case mine.Bad || slices.ContainsFunc(holders, func(h candidate) bool { return !h.Exists }):
 		return false, nil
@@ -131,7 +131,7 @@ func (r *Recoverer) equalsHolders(ctx context.Context, view *cluster.View, mine 
 // purgeOne removes the copy of id if it is still surplus. A later epoch may give the
 // object back to this node. The object's lock keeps that epoch's verification from passing
 // a copy that is about to go.
-func (r *Recoverer) purgeOne(view *cluster.View, id sheep.ObjectID) error {
+func (r *runner) purgeOne(view *cluster.View, id sheep.ObjectID) error {
 	defer r.LockObject(id)()
 	if !r.surplus(view, id) {
 		return nil
@@ -148,7 +148,7 @@ func (r *Recoverer) purgeOne(view *cluster.View, id sheep.ObjectID) error {
 type statFunc func(context.Context, peer.Peer, sheep.Epoch, []sheep.ObjectID) ([]proto.CopyState, error)
 
 // statMany asks each node for the state of some objects and calls tell with the answers.
-func (r *Recoverer) statMany(ctx context.Context, view *cluster.View, stat statFunc, asked map[sheep.Node][]sheep.ObjectID, tell func(sheep.Node, proto.CopyState)) error {
+func (r *runner) statMany(ctx context.Context, view *cluster.View, stat statFunc, asked map[sheep.Node][]sheep.ObjectID, tell func(sheep.Node, proto.CopyState)) error {
 	for n, ids := range asked {
 		for part := range slices.Chunk(ids, proto.MaxPeerStat) {
 			states, err := stat(ctx, peerOf(view, n), view.Epoch, part)
@@ -186,7 +186,7 @@ func (r *Recoverer) forgetVDI(ctx context.Context, id sheep.ObjectID, e sheep.Ep
 }
 
 // forgetVDIs is forgetVDI for all inodes that this node knows to be removed.
-func (r *Recoverer) forgetVDIs(ctx context.Context) error {
+func (r *runner) forgetVDIs(ctx context.Context) error {
 	for id, e := range r.store.RemovedInodes() {
 		if err := r.forgetVDI(ctx, id, e); err != nil {
 			return err

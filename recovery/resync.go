@@ -36,7 +36,7 @@ func (r *Recoverer) takeDirty(id sheep.ObjectID, e sheep.Epoch, last bool) (dirt
 
 // resync fetches the objects that have dirty ranges, until ctx ends. They are urgent:
 // their latest writes have one copy too few.
-func (r *Recoverer) resync(ctx context.Context) {
+func (r *runner) resync(ctx context.Context) {
 	for {
 		id, err := r.resyncQueue.next(ctx)
 		if err != nil {

@@ -39,7 +39,19 @@ const retryPass = time.Second
 
 // Run runs the resync queue, and a pass after every change, until ctx ends. None of its
 // goroutines outlives it. It logs and repeats a failed pass, and always returns nil.
-func (r *Recoverer) Run(ctx context.Context) error {
+func (r *Recoverer) Run(ctx context.Context) error { return (&runner{Recoverer: r}).run(ctx) }
+
+// A runner does the work that no request has asked for: passes, resyncs and purges.
+type runner struct {
+	*Recoverer
+
+	// Of the goroutine that makes the passes.
+	logged   deferredNote
+	declared sheep.Epoch // the last complete epoch that store and cluster have recorded
+	purged   sheep.Epoch // surplus copies of this epoch are gone
+}
+
+func (r *runner) run(ctx context.Context) error {
 	var other sync.WaitGroup
 	defer other.Wait()
 	other.Go(func() { r.resync(ctx) })
@@ -76,7 +88,7 @@ func (r *Recoverer) SetThrottle(t Throttle) { r.budget.set(t) }
 // pass verifies every object that this node should hold in the epoch of view, and declares
 // the node complete. If it defers objects, the node is not complete, and the next pass is
 // due after recheck. A request for a deferred object still verifies it at once.
-func (r *Recoverer) pass(ctx context.Context, view *cluster.View) (recheck time.Duration, err error) {
+func (r *runner) pass(ctx context.Context, view *cluster.View) (recheck time.Duration, err error) {
 	if err := errors.Join(r.forgetVDIs(ctx), r.gatherIntents(ctx, view)); err != nil {
 		return 0, err
 	}
@@ -137,7 +149,7 @@ func (r *Recoverer) pass(ctx context.Context, view *cluster.View) (recheck time.
 }
 
 // unverified returns the ids whose local copies are not up to date.
-func (r *Recoverer) unverified(view *cluster.View, ids []sheep.ObjectID) []sheep.ObjectID {
+func (r *runner) unverified(view *cluster.View, ids []sheep.ObjectID) []sheep.ObjectID {
 	var unverified []sheep.ObjectID
 	for part := range slices.Chunk(ids, page) { // requests wait for the same lock
 		r.With(func(t *copies.Table) {
@@ -221,7 +233,7 @@ func (r *Recoverer) gatherIntents(ctx context.Context, view *cluster.View) error
 
 // stored returns the objects of all members, in ascending order. One silent member fails
 // the call, because it may have the only copy of an object.
-func (r *Recoverer) stored(ctx context.Context, view *cluster.View) ([]sheep.ObjectID, error) {
+func (r *runner) stored(ctx context.Context, view *cluster.View) ([]sheep.ObjectID, error) {
 	ids, err := r.store.IDs(0)
 	if err != nil {
 		return nil, err
@@ -248,7 +260,7 @@ func (r *Recoverer) stored(ctx context.Context, view *cluster.View) ([]sheep.Obj
 }
 
 // wanted reduces ids to the objects that this node should hold.
-func (r *Recoverer) wanted(view *cluster.View, ids []sheep.ObjectID) []sheep.ObjectID {
+func (r *runner) wanted(view *cluster.View, ids []sheep.ObjectID) []sheep.ObjectID {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return slices.DeleteFunc(ids, func(id sheep.ObjectID) bool {
@@ -258,7 +270,7 @@ func (r *Recoverer) wanted(view *cluster.View, ids []sheep.ObjectID) []sheep.Obj
 
 // verifyAll verifies ids, several at a time. It goes on after a failure, and returns the
 // first one.
-func (r *Recoverer) verifyAll(ctx context.Context, view *cluster.View, ids []sheep.ObjectID) error {
+func (r *runner) verifyAll(ctx context.Context, view *cluster.View, ids []sheep.ObjectID) error {
 	work := make(chan sheep.ObjectID)
 	var (
 		wg    sync.WaitGroup
@@ -291,7 +303,7 @@ func (r *Recoverer) verifyAll(ctx context.Context, view *cluster.View, ids []she
 
 // feed hands ids to the workers, no faster than the budget allows, until the
 // epoch is over.
-func (r *Recoverer) feed(ctx context.Context, view *cluster.View, ids []sheep.ObjectID, work chan<- sheep.ObjectID) error {
+func (r *runner) feed(ctx context.Context, view *cluster.View, ids []sheep.ObjectID, work chan<- sheep.ObjectID) error {
 	for i, id := range ids {
 		if err := r.await(ctx, view, id); err != nil {
 			return fmt.Errorf("interrupted after %d of %d objects: %w", i, len(ids), err)
@@ -307,7 +319,7 @@ func (r *Recoverer) feed(ctx context.Context, view *cluster.View, ids []sheep.Ob
 
 // await returns nil when the budget allows the object. It returns sheep.ErrAgain when a
 // new view outdates the schedule.
-func (r *Recoverer) await(ctx context.Context, view *cluster.View, id sheep.ObjectID) error {
+func (r *runner) await(ctx context.Context, view *cluster.View, id sheep.ObjectID) error {
 	for claim := true; ; {
 		now, changed := r.current()
 		if now.Epoch != view.Epoch || now.RecoveryDisabled || !slices.Equal(now.Absences, view.Absences) {
@@ -339,7 +351,7 @@ func (r *Recoverer) await(ctx context.Context, view *cluster.View, id sheep.Obje
 // declareComplete records that every copy is up to date in the epoch of view. The copies
 // become durable first, then the store's record. The cluster hears it last, because other
 // nodes then purge their copies.
-func (r *Recoverer) declareComplete(ctx context.Context, view *cluster.View) error {
+func (r *runner) declareComplete(ctx context.Context, view *cluster.View) error {
 	if err := r.store.FlushAll(ctx); err != nil {
 		return fmt.Errorf("make recovered objects durable: %w", err)
 	}

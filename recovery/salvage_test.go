@@ -132,8 +132,8 @@ func TestAnOperatorSalvagesWhatTheJournalLacks(t *testing.T) {
 				if !slices.Contains(lost, d.ID) || !slices.Equal(d.Doubts, report.Ranges{large}) {
 					t.Errorf("to salvage: %+v; want one of %v with %v", d, lost, large)
 				}
-				r.must(m.Admin().Salvage(ctx, d.ID))
-				if err := m.Admin().Salvage(ctx, d.ID); !errors.Is(err, sheep.ErrInvalid) {
+				r.must(m.Admin().Control().Salvage(ctx, d.ID))
+				if err := m.Admin().Control().Salvage(ctx, d.ID); !errors.Is(err, sheep.ErrInvalid) {
 					t.Errorf("the salvage of a good copy: %v", err)
 				}
 			}

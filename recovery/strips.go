@@ -45,7 +45,7 @@ func (r *Recoverer) verifyStrip(ctx context.Context, ref sheep.Ref, view *cluste
 }
 
 // purgeStrip removes this node's surplus strip of an object, unless the object needs it.
-func (r *Recoverer) purgeStrip(ctx context.Context, view *cluster.View, id sheep.ObjectID) error {
+func (r *runner) purgeStrip(ctx context.Context, view *cluster.View, id sheep.ObjectID) error {
 	if needed, err := r.strips.Needed(ctx, view, r.ref(id, view.Epoch)); needed || err != nil {
 		return err
 	}

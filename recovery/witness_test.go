@@ -31,7 +31,7 @@ func TestAHolderThatHasYetToFetchIsAWitness(t *testing.T) {
 					ids = append(ids, sheep.DataObject(vdi, i))
 					r.must(admin.Create(ctx, ids[i], 0, []byte("old"), 0, 0))
 				}
-				r.must(admin.Simple(ctx, proto.OpDisableRecover, ""))
+				r.must(admin.Control().Simple(ctx, proto.OpDisableRecover, ""))
 				joiner.Start()
 				id := ids[slices.IndexFunc(ids, func(id sheep.ObjectID) bool {
 					return !slices.Contains(r.Holders(sheep.Ref{ID: id, Policy: sheep.Replicated(2)}), r.Machines[1])

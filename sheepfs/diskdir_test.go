@@ -22,7 +22,7 @@ func TestALockedSnapshotIsNotDeleted(t *testing.T) {
 		c := nodetest.New(t, 1)
 		ctx, admin := t.Context(), c.Machines[0].Admin()
 		synctest.Wait()
-		must(admin.Format(ctx, "plain", proto.ClusterBody{Ctime: 1, Copies: 1, BlockShift: 22, Flags: proto.ClusterAutoVNodes | proto.ClusterLock}))
+		must(admin.Control().Format(ctx, "plain", proto.ClusterBody{Ctime: 1, Copies: 1, BlockShift: 22, Flags: proto.ClusterAutoVNodes | proto.ClusterLock}))
 		_, err := admin.NewVDI(ctx, "disk", proto.VDIBody{Size: 1 << 20})
 		must(err)
 		_, err = admin.TakeSnapshot(ctx, &proto.InodeHeader{Name: "disk"}, "one")

@@ -37,7 +37,7 @@ type Requests struct {
 
 // Stat returns the counters of a node.
 func (s Nodes) Stat(ctx context.Context, addr netip.AddrPort) (NodeStat, error) {
-	st, err := s.rc.Stat(ctx, dialAddr(addr))
+	st, err := s.rc.Control().Stat(ctx, dialAddr(addr))
 	if err != nil {
 		return NodeStat{}, requestFailed(err)
 	}
@@ -186,7 +186,7 @@ type Tracer struct {
 
 // Tracers lists the tracers of the entry node.
 func (s Nodes) Tracers(ctx context.Context) ([]Tracer, error) {
-	lines, err := s.rc.Tracers(ctx)
+	lines, err := s.rc.Control().Tracers(ctx)
 	if err != nil {
 		return nil, requestFailed(err)
 	}
@@ -200,7 +200,7 @@ func (s Nodes) Tracers(ctx context.Context) ([]Tracer, error) {
 
 // SetTracer enables or disables a tracer of the entry node. It fails if that changes nothing.
 func (s Nodes) SetTracer(ctx context.Context, name string, on bool) error {
-	switch err := s.rc.SetTracer(ctx, name, on); {
+	switch err := s.rc.Control().SetTracer(ctx, name, on); {
 	case remote.Result(err) == proto.ResultNotSupported:
 		return refuse(NotFound, "no such tracer %s", name)
 	case remote.Result(err) != proto.ResultInvalid:
@@ -213,7 +213,7 @@ func (s Nodes) SetTracer(ctx context.Context, name string, on bool) error {
 
 // Trace returns the recent execution trace of the entry node, for go tool trace.
 func (s Nodes) Trace(ctx context.Context) ([]byte, error) {
-	b, err := s.rc.Trace(ctx)
+	b, err := s.rc.Control().Trace(ctx)
 	if remote.Result(err) == proto.ResultInvalid {
 		return nil, refuse(Failed, "No tracer is enabled: run 'dog trace enable runtime' first")
 	}
@@ -222,11 +222,11 @@ func (s Nodes) Trace(ctx context.Context) ([]byte, error) {
 
 // LogLevel returns the level that the entry node logs at: 0 (emerg) to 7 (debug).
 func (s Nodes) LogLevel(ctx context.Context) (int, error) {
-	level, err := s.rc.LogLevel(ctx)
+	level, err := s.rc.Control().LogLevel(ctx)
 	return level, requestFailed(err)
 }
 
 // SetLogLevel sets the level that the entry node logs at.
 func (s Nodes) SetLogLevel(ctx context.Context, level int) error {
-	return requestFailed(s.rc.SetLogLevel(ctx, level))
+	return requestFailed(s.rc.Control().SetLogLevel(ctx, level))
 }

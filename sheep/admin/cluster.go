@@ -214,7 +214,7 @@ func (s Cluster) Settings(ctx context.Context) (Settings, error) {
 
 // SetLocks switches locking on or off.
 func (s Cluster) SetLocks(ctx context.Context, on bool) error {
-	return requestFailed(s.rc.SetLocks(ctx, on))
+	return requestFailed(s.rc.Control().SetLocks(ctx, on))
 }
 
 // SetMinParity sets Settings.MinParity to 0 or 1.
@@ -261,15 +261,15 @@ func (s Cluster) SetCopies(ctx context.Context, copies uint8) error {
 	if _, err := s.Copies(ctx); err != nil {
 		return err
 	}
-	return responseFailed(s.rc.AlterClusterCopies(ctx, copies))
+	return responseFailed(s.rc.Control().AlterClusterCopies(ctx, copies))
 }
 
 // Reweight makes the nodes derive their vnodes from the present sizes of their drives.
 func (s Cluster) Reweight(ctx context.Context) error {
-	return responseFailed(s.rc.Simple(ctx, proto.OpReweight, ""))
+	return responseFailed(s.rc.Control().Simple(ctx, proto.OpReweight, ""))
 }
 
 // Shutdown stops all daemons.
 func (s Cluster) Shutdown(ctx context.Context) error {
-	return requestFailed(s.rc.Simple(ctx, proto.OpShutdown, ""))
+	return requestFailed(s.rc.Control().Simple(ctx, proto.OpShutdown, ""))
 }

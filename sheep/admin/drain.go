@@ -33,7 +33,7 @@ func (s Nodes) Maintain(ctx context.Context, addr netip.AddrPort, d Duration) er
 	if err != nil {
 		return err
 	}
-	err = s.rc.Maintain(ctx, n, time.Duration(d))
+	err = s.rc.Control().Maintain(ctx, n, time.Duration(d))
 	if remote.Result(err) == proto.ResultInvalid {
 		return refuse(NotFound, "No node that stores data is or was at %v", n)
 	}
@@ -123,7 +123,7 @@ func (s Nodes) startDrain(ctx context.Context, n sheep.Node, others []sheep.Node
 			return err
 		}
 	}
-	err := s.rc.Drain(ctx, n, false)
+	err := s.rc.Control().Drain(ctx, n, false)
 	switch remote.Result(err) {
 	case proto.ResultHalt:
 		return refuse(Failed, "The other nodes have too few zones for all copies")
@@ -231,7 +231,7 @@ func (s Nodes) Undrain(ctx context.Context, addr netip.AddrPort) error {
 	if err != nil {
 		return err
 	}
-	return requestFailed(s.rc.Drain(ctx, n, true))
+	return requestFailed(s.rc.Control().Drain(ctx, n, true))
 }
 
 // Forget drops the record of a drained node that has stopped. It refuses while the node may have a
@@ -251,5 +251,5 @@ func (s Nodes) Forget(ctx context.Context, addr netip.AddrPort) error {
 	case !h.Complete:
 		return refuse(Failed, "Node %v may have copies that the others lack: wait for the end of recovery", n)
 	}
-	return requestFailed(s.rc.Drain(ctx, n, true))
+	return requestFailed(s.rc.Control().Drain(ctx, n, true))
 }

@@ -36,7 +36,7 @@ type Drive struct {
 // the failed and the draining ones.
 func (s Drives) List(ctx context.Context, addr netip.AddrPort) ([]Drive, error) {
 	node := cmp.Or(addrText(addr), s.entryName())
-	disks, err := s.rc.Disks(ctx, dialAddr(addr))
+	disks, err := s.rc.Control().Disks(ctx, dialAddr(addr))
 	if err != nil {
 		return nil, failed(err, "failed to get multi-disk information")
 	}
@@ -99,7 +99,7 @@ func (s Drives) Unplug(ctx context.Context, progress Progress, paths ...string) 
 
 // change words a refusal as C's dog does, after the node's reason if it gives one.
 func (s Drives) change(ctx context.Context, op proto.Opcode, paths []string) error {
-	reason, err := s.rc.ChangeDisks(ctx, op, strings.Join(paths, ","))
+	reason, err := s.rc.Control().ChangeDisks(ctx, op, strings.Join(paths, ","))
 	result := remote.Result(err)
 	if result != proto.ResultUnknown && result != proto.ResultInvalid {
 		return requestFailed(err)

@@ -126,7 +126,7 @@ func (s Cluster) Format(ctx context.Context, r FormatRequest) error {
 		return err
 	}
 	store := cmp.Or(r.Store, DefaultStore)
-	if list, err := s.rc.Stores(ctx); err == nil && !slices.Contains(strings.Fields(list), store) { // without a list, the daemon decides
+	if list, err := s.rc.Control().Stores(ctx); err == nil && !slices.Contains(strings.Fields(list), store) { // without a list, the daemon decides
 		return failed(&StoreError{strings.Fields(list)}, "Format failed")
 	}
 	body := proto.ClusterBody{Ctime: proto.WireTime(s.cfg.Now()), BlockShift: r.BlockShift}
@@ -139,7 +139,7 @@ func (s Cluster) Format(ctx context.Context, r FormatRequest) error {
 			body.Flags |= flag
 		}
 	}
-	if err := s.rc.Format(ctx, store, body); err != nil {
+	if err := s.rc.Control().Format(ctx, store, body); err != nil {
 		return failed(err, "Format failed")
 	}
 	return nil
@@ -177,7 +177,7 @@ func (s Recovery) PrepareForce(ctx context.Context) (f ForcedRecovery) {
 // Force makes the cluster run without the members that are missing. What only they have is lost.
 // Without a majority the nodes that are left restart, and Force waits for them.
 func (s Recovery) Force(ctx context.Context, f ForcedRecovery) error {
-	err := s.rc.ForceRecover(ctx)
+	err := s.rc.Control().ForceRecover(ctx)
 	if f.Forked != "" && errors.Is(err, sheep.ErrInvalid) {
 		return refuse(Failed, "The other side still runs: stop %s and the nodes of its cluster first", f.Forked)
 	}
@@ -241,7 +241,7 @@ func (s Recovery) reviveOnce(ctx context.Context, want int) (done bool, err erro
 	if !leads || members < want {
 		return false, fmt.Errorf("%d have", members)
 	}
-	err = c.ForceRecover(ctx)
+	err = c.Control().ForceRecover(ctx)
 	switch remote.Result(err) {
 	case proto.ResultForceRecover, proto.ResultWaitForFormat:
 		return true, nil // there is nothing to wait for

@@ -59,7 +59,7 @@ func (s Keys) Check(ctx context.Context) error {
 	defer probe.Close()
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	if _, err := probe.LogLevel(ctx); remote.Result(err) == proto.ResultDenied { // harmless, and for administrators
+	if _, err := probe.Control().LogLevel(ctx); remote.Result(err) == proto.ResultDenied { // harmless, and for administrators
 		return requestFailed(err)
 	}
 	return nil
@@ -160,7 +160,7 @@ func (r *rotation) losses(ctx context.Context) (lines []string, err error) {
 		return nil, err
 	}
 	err = r.visit(ctx, r.s.entry, func(ctx context.Context, c *remote.Cluster) error {
-		absent, err := c.LeftSince(ctx, r.s.cfg.Now().Add(-goneAfter))
+		absent, err := c.Control().LeftSince(ctx, r.s.cfg.Now().Add(-goneAfter))
 		for _, n := range absent {
 			lines = append(lines, fmt.Sprintf("Node %v is absent, and will need a copy of the key file to come back", n))
 		}

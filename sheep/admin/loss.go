@@ -92,7 +92,7 @@ func (s Checks) parentVersion(ctx context.Context, owner sheep.VDIID, index uint
 func (s Checks) AcceptLoss(ctx context.Context, l Loss) (Node, error) {
 	nodes, err := s.nodes(ctx)
 	for _, n := range nodes {
-		if err = s.rc.AcceptLoss(ctx, n.dialAddr(), sheep.ObjectID(l.Object), sheep.ObjectID(l.Replacement)); err == nil {
+		if err = s.rc.Control().AcceptLoss(ctx, n.dialAddr(), sheep.ObjectID(l.Object), sheep.ObjectID(l.Replacement)); err == nil {
 			return n, nil
 		}
 		if remote.Result(err) != proto.ResultNotOwner && !unreachable(err) {
@@ -147,7 +147,7 @@ func (s Drives) Salvageable(ctx context.Context, ids ...ObjectID) ([]Doubtful, e
 // Salvage makes the entry node take its doubtful copy of an object as it is. Clients then read the
 // ranges in doubt without an error.
 func (s Drives) Salvage(ctx context.Context, id ObjectID) error {
-	if err := s.rc.Salvage(ctx, sheep.ObjectID(id)); err != nil {
+	if err := s.rc.Control().Salvage(ctx, sheep.ObjectID(id)); err != nil {
 		return failed(err, "Node %s cannot salvage object %v", s.entryName(), id)
 	}
 	return nil

@@ -241,7 +241,7 @@ func (s Nodes) virtualSize(ctx context.Context) (sum uint64, _ error) {
 
 // Kill stops a daemon. Its data stays.
 func (s Nodes) Kill(ctx context.Context, addr netip.AddrPort) error {
-	return requestFailed(s.rc.Simple(ctx, proto.OpKillNode, dialAddr(addr)))
+	return requestFailed(s.rc.Control().Simple(ctx, proto.OpKillNode, dialAddr(addr)))
 }
 
 // A Quorum counts the voters of the cluster.
@@ -283,7 +283,7 @@ var ErrAutoVNodes = errors.New(proto.ResultVNodes.String())
 
 // SetVNodes gives the entry node n points on the ring.
 func (s Nodes) SetVNodes(ctx context.Context, n uint16) error {
-	err := s.rc.SetVNodes(ctx, n)
+	err := s.rc.Control().SetVNodes(ctx, n)
 	if remote.Result(err) == proto.ResultVNodes {
 		err = ErrAutoVNodes
 	}

@@ -53,7 +53,7 @@ func (r NodeRecovery) Active() bool { return r.Phase != Idle && r.Phase != Block
 
 // Of returns the recovery of a node. The zero Node is the entry node.
 func (s Recovery) Of(ctx context.Context, n Node) (NodeRecovery, error) {
-	state, err := s.rc.Recovery(ctx, n.dialAddr())
+	state, err := s.rc.Control().Recovery(ctx, n.dialAddr())
 	if err != nil {
 		return NodeRecovery{}, requestFailed(err)
 	}
@@ -145,7 +145,7 @@ type Throttle struct {
 
 // Throttle returns the throttle of the entry node.
 func (s Recovery) Throttle(ctx context.Context) (Throttle, error) {
-	t, err := s.rc.Throttle(ctx)
+	t, err := s.rc.Control().Throttle(ctx)
 	if err != nil {
 		return Throttle{}, requestFailed(err)
 	}
@@ -158,10 +158,10 @@ func (s Recovery) SetThrottle(ctx context.Context, t Throttle) error {
 	if (t.Max == 0) != (t.Interval == 0) {
 		return refuse(Invalid, "Invalid interval max (%d), interval (%d)", t.Max, t.Interval)
 	}
-	if err := s.rc.SetThrottle(ctx, proto.Throttle{Max: t.Max, Interval: t.Interval}); err != nil {
+	if err := s.rc.Control().SetThrottle(ctx, proto.Throttle{Max: t.Max, Interval: t.Interval}); err != nil {
 		return requestFailed(err)
 	}
-	if err := s.rc.SetHealRate(ctx, t.Rate); t.Rate != 0 { // C's daemons have no rate to lift
+	if err := s.rc.Control().SetHealRate(ctx, t.Rate); t.Rate != 0 { // C's daemons have no rate to lift
 		return requestFailed(err)
 	}
 	return nil
@@ -173,7 +173,7 @@ func (s Recovery) SetEnabled(ctx context.Context, on bool) error {
 	if on {
 		op = proto.OpEnableRecover
 	}
-	return responseFailed(s.rc.Simple(ctx, op, ""))
+	return responseFailed(s.rc.Control().Simple(ctx, op, ""))
 }
 
 // responseFailed is requestFailed in the words that C's dog has for orders to the whole cluster.
@@ -235,5 +235,5 @@ func newDelay(h report.Healing) Delay {
 
 // SetDelay sets the delay. With 0 recovery starts immediately.
 func (s Recovery) SetDelay(ctx context.Context, d time.Duration) error {
-	return responseFailed(s.rc.SetHealDelay(ctx, d))
+	return responseFailed(s.rc.Control().SetHealDelay(ctx, d))
 }

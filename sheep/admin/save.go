@@ -231,7 +231,7 @@ func (s Backups) room(ctx context.Context, flags proto.ClusterFlags) (room archi
 // its store and its flags, which an archive does not record.
 func (l *Load) Run(ctx context.Context) error {
 	d := l.repo.Defaults()
-	err := l.s.rc.Format(ctx, l.Store, proto.ClusterBody{
+	err := l.s.rc.Control().Format(ctx, l.Store, proto.ClusterBody{
 		Ctime: proto.WireTime(l.s.cfg.Now()), Flags: l.flags, Copies: d.Copies, CopyPolicy: d.CopyPolicy, BlockShift: d.BlockShift,
 	})
 	if err == nil {

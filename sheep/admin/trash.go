@@ -161,13 +161,13 @@ func (s Trash) PurgeAll(ctx context.Context) error {
 		return err
 	}
 	_, err = askEach(nodes, func(n Node) (none struct{}, _ error) {
-		entries, err := s.rc.Trash(ctx, n.dialAddr(), remote.Everything)
+		entries, err := s.rc.Control().Trash(ctx, n.dialAddr(), remote.Everything)
 		if err == nil {
 			keys := make([]proto.TrashKey, len(entries))
 			for i, e := range entries {
 				keys[i] = e.TrashKey
 			}
-			err = s.rc.PurgeTrash(ctx, n.dialAddr(), keys)
+			err = s.rc.Control().PurgeTrash(ctx, n.dialAddr(), keys)
 		}
 		if err != nil {
 			return none, refuse(Unreachable, "Failed to empty the trash of %v: %s", n, Reason(err)).because(err)
@@ -280,7 +280,7 @@ func (s Trash) nameAbsent(ctx context.Context, e *Error, t *trash.Trash, since t
 	for _, n := range t.Absent {
 		absent = append(absent, n.What)
 	}
-	left, _ := s.rc.LeftSince(ctx, since) // e matters more
+	left, _ := s.rc.Control().LeftSince(ctx, since) // e matters more
 	for _, n := range left {
 		absent = append(absent, remote.Address(n))
 	}

@@ -26,7 +26,7 @@ func simulate(t *testing.T, nodes int, test func(*testing.T, *nodetest.Cluster, 
 		cluster := nodetest.New(t, nodes)
 		cluster.NoLatency()
 		cluster.Format(uint8(nodes))
-		ok(t, cluster.Machines[0].Admin().SetLocks(t.Context(), true))
+		ok(t, cluster.Machines[0].Admin().Control().SetLocks(t.Context(), true))
 		test(t, cluster, dial(t, cluster, nil))
 	})
 }

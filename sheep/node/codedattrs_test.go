@@ -42,7 +42,7 @@ func TestAttributesOfACodedDiskGoToCAndBack(t *testing.T) {
 		id, err := admin.Attr(ctx, &a, proto.FlagAttrCreate)
 		must(err)
 		holders := c.Holders(sheep.Ref{ID: id, Policy: policy})
-		must(admin.Simple(ctx, proto.OpShutdown, ""))
+		must(admin.Control().Simple(ctx, proto.OpShutdown, ""))
 		for _, m := range c.Machines {
 			m.Wait()
 			rewriteConfig(t, m.Disk)

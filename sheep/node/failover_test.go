@@ -32,7 +32,7 @@ func TestAFailoverReplaysNothingOverAnotherClientsWrite(t *testing.T) {
 			t.Run(fmt.Sprintf("locks=%t,stopped=%d", locks, stopped), func(t *testing.T) {
 				withDisk(t, 3, func(t *testing.T, c *nodetest.Cluster, disk sheep.VDIID) {
 					admin, id := c.Machines[0].Admin(), sheep.DataObject(disk, 0)
-					check(t, admin.SetLocks(t.Context(), locks))
+					check(t, admin.Control().SetLocks(t.Context(), locks))
 					_, first := openWriter(t, c, c.Machines[0], id, "old")
 					check(t, admin.Release(t.Context(), disk, proto.LockNormal, ""))
 					lock, second := openWriter(t, c, c.Machines[1], id, "new")
@@ -62,7 +62,7 @@ func TestTheOnlyWriterNoticesNoFailover(t *testing.T) {
 	for _, locks := range []bool{true, false} {
 		withDisk(t, 3, func(t *testing.T, c *nodetest.Cluster, disk sheep.VDIID) {
 			id := sheep.DataObject(disk, 0)
-			check(t, c.Machines[0].Admin().SetLocks(t.Context(), locks))
+			check(t, c.Machines[0].Admin().Control().SetLocks(t.Context(), locks))
 			_, writer := openWriter(t, c, c.Machines[0], id, "old")
 			c.Stall(c.Machines[1], c.Machines[0], time.Second) // the next write is done and not answered
 			done := make(chan error, 1)

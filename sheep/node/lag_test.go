@@ -83,7 +83,7 @@ func TestEveryNodeServesOnceTheFormatHasReturned(t *testing.T) {
 		late := c.Machines[2]
 		late.Lag(5 * time.Second)
 		c.Machines[3].Stop() // the lag begins with a departure
-		check(t, c.Machines[0].Admin().Format(t.Context(), "plain", proto.ClusterBody{Flags: proto.ClusterAutoVNodes}))
+		check(t, c.Machines[0].Admin().Control().Format(t.Context(), "plain", proto.ClusterBody{Flags: proto.ClusterAutoVNodes}))
 		_, err := late.Admin().NewVDI(t.Context(), "disk", proto.VDIBody{Size: 1 << 20})
 		check(t, err)
 	})

@@ -191,7 +191,7 @@ func TestThrottledNBDClientsHoldUpNobody(t *testing.T) {
 	}
 	peer := c.Machines[1].Admin()
 	c.Until("all writes to reach the copies", func(ctx context.Context) error {
-		if stat, err := peer.Stat(ctx, ""); err != nil || stat.PeerRx < requests*objectSize {
+		if stat, err := peer.Control().Stat(ctx, ""); err != nil || stat.PeerRx < requests*objectSize {
 			return fmt.Errorf("%d bytes so far, %v", stat.PeerRx, err)
 		}
 		return nil

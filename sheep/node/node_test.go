@@ -81,7 +81,7 @@ func TestAShutdownKeepsUnflushedWritesThoughADiskIsLost(t *testing.T) {
 	withDisk(t, 3, func(t *testing.T, c *nodetest.Cluster, disk sheep.VDIID) {
 		admin, id := c.Machines[0].Admin(), sheep.DataObject(disk, 0)
 		check(t, admin.Write(t.Context(), id, []byte("deferred"), 0, proto.FlagCache))
-		check(t, admin.Simple(t.Context(), proto.OpShutdown, ""))
+		check(t, admin.Control().Simple(t.Context(), proto.OpShutdown, ""))
 		for _, m := range c.Machines {
 			m.Wait()
 			m.Disk = m.Disk.Crash(nil)
@@ -118,7 +118,7 @@ func TestAFullNodeHandsItsObjectsToOthers(t *testing.T) {
 		}
 		c.Machines[2].Disk.SetFree(1 << 40)
 		time.Sleep(time.Minute)
-		check(t, admin.Simple(t.Context(), proto.OpReweight, ""))
+		check(t, admin.Control().Simple(t.Context(), proto.OpReweight, ""))
 		if got := vnodes(); got < before-1 {
 			t.Errorf("with room again the node has %d vnodes, want about %d", got, before)
 		}

@@ -34,7 +34,7 @@ func TestNoWriteWaitsLongWhenOthersFillTheLargestDrive(t *testing.T) {
 			}
 		}
 		c.Machines[2].Disk.SetFree(8 << 30)
-		if err := admin.Simple(ctx, proto.OpReweight, ""); err != nil {
+		if err := admin.Control().Simple(ctx, proto.OpReweight, ""); err != nil {
 			t.Fatal(err)
 		}
 		if nodes := c.View().Nodes; nodes[2].VNodes <= nodes[1].VNodes {

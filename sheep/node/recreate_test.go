@@ -34,14 +34,14 @@ func TestALossIsAcceptedForAbsentHoldersButNotForSlowOnes(t *testing.T) {
 				for _, m := range holders {
 					c.Stall(m, c.Machines[0], 4*time.Second)
 				}
-				want("with slow holders", admin.AcceptLoss(ctx, "", id, 0), sheep.ErrAgain)
+				want("with slow holders", admin.Control().AcceptLoss(ctx, "", id, 0), sheep.ErrAgain)
 
-				want("disable recovery", admin.Simple(ctx, proto.OpDisableRecover, ""), nil)
+				want("disable recovery", admin.Control().Simple(ctx, proto.OpDisableRecover, ""), nil)
 				for _, m := range holders {
 					m.Crash()
 				}
 				c.View()
-				want("with absent holders", admin.AcceptLoss(ctx, "", id, 0), nil)
+				want("with absent holders", admin.Control().AcceptLoss(ctx, "", id, 0), nil)
 				want("read", admin.Read(ctx, id, make([]byte, 4), 0), nil)
 			})
 		})

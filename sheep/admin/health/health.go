@@ -191,7 +191,7 @@ type answer struct {
 func (r *Report) nodes(ctx context.Context, c *remote.Cluster, nodes []sheep.Node, peers report.Members, absent []string) []answer {
 	ask := func(n sheep.Node) answer {
 		a := answer{node: n}
-		if a.recovery, a.err = c.Recovery(ctx, remote.Address(n)); a.err != nil {
+		if a.recovery, a.err = c.Control().Recovery(ctx, remote.Address(n)); a.err != nil {
 			return a
 		}
 		a.fork, _ = remote.Report[report.Fork](ctx, c, remote.Address(n))       // earlier releases have none

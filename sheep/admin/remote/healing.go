@@ -12,7 +12,7 @@ import (
 
 // SetHealDelay sets how long the cluster waits for an absent node before it rebuilds
 // that node's copies. With 0 it starts at once.
-func (c *Cluster) SetHealDelay(ctx context.Context, d time.Duration) error {
+func (c Control) SetHealDelay(ctx context.Context, d time.Duration) error {
 	_, _, err := c.Do(ctx, Request{Op: proto.OpSetHealDelay, Data: binary.LittleEndian.AppendUint64(nil, uint64(d))})
 	return err
 }
@@ -20,7 +20,7 @@ func (c *Cluster) SetHealDelay(ctx context.Context, d time.Duration) error {
 // Maintain puts n into maintenance for d: its absence then starts no healing. d may be
 // proto.Forever, and 0 ends the maintenance. The result is ResultInvalid for an
 // unknown node.
-func (c *Cluster) Maintain(ctx context.Context, n sheep.Node, d time.Duration) error {
+func (c Control) Maintain(ctx context.Context, n sheep.Node, d time.Duration) error {
 	_, _, err := c.Do(ctx, Request{Op: proto.OpMaintainNode, Data: proto.NodeOrder{Node: n, Value: uint64(d)}.Append(nil)})
 	return err
 }
@@ -28,7 +28,7 @@ func (c *Cluster) Maintain(ctx context.Context, n sheep.Node, d time.Duration) e
 // Drain starts to move all copies off n, and does not wait for the end. With undo, n
 // gets its weight back. The result is ResultHalt if the other nodes have too few
 // zones.
-func (c *Cluster) Drain(ctx context.Context, n sheep.Node, undo bool) error {
+func (c Control) Drain(ctx context.Context, n sheep.Node, undo bool) error {
 	o := proto.NodeOrder{Node: n}
 	if !undo {
 		o.Value = 1
@@ -39,7 +39,7 @@ func (c *Cluster) Drain(ctx context.Context, n sheep.Node, undo bool) error {
 
 // SetHealRate limits how many bytes a second the entry fetches in the
 // background; 0 does not limit.
-func (c *Cluster) SetHealRate(ctx context.Context, limit uint64) error {
+func (c Control) SetHealRate(ctx context.Context, limit uint64) error {
 	_, _, err := c.Do(ctx, Request{Op: proto.OpSetHealRate, Data: binary.LittleEndian.AppendUint64(nil, limit)})
 	return err
 }
@@ -62,7 +62,7 @@ func LeftDrained(epochs []proto.EpochRecord, n sheep.Node) bool {
 // LeftSince returns the nodes that were members at the given time or later, and whose addresses no
 // present member has. It reads the epoch log, because recovery forgets a node as soon as it needs
 // none of its copies. It omits drained nodes, which have left for good.
-func (c *Cluster) LeftSince(ctx context.Context, since time.Time) ([]sheep.Node, error) {
+func (c Control) LeftSince(ctx context.Context, since time.Time) ([]sheep.Node, error) {
 	m, err := c.Membership(ctx)
 	if err != nil {
 		return nil, err

@@ -20,7 +20,7 @@ const (
 
 // Trash lists the objects of a family in the trash of the daemon at addr. It reads
 // page by page, so the list is not atomic.
-func (c *Cluster) Trash(ctx context.Context, addr string, family sheep.FamilyID) ([]proto.TrashEntry, error) {
+func (c Control) Trash(ctx context.Context, addr string, family sheep.FamilyID) ([]proto.TrashEntry, error) {
 	var all []proto.TrashEntry
 	from := proto.TrashBody{Key: proto.TrashKey{Family: family}}
 	if family == Inodes {
@@ -45,7 +45,7 @@ func (c *Cluster) Trash(ctx context.Context, addr string, family sheep.FamilyID)
 	}
 }
 
-func (c *Cluster) trashPart(ctx context.Context, addr string, from proto.TrashBody) ([]proto.TrashEntry, error) {
+func (c Control) trashPart(ctx context.Context, addr string, from proto.TrashBody) ([]proto.TrashEntry, error) {
 	_, data, err := c.Do(ctx, Request{Op: proto.OpGetTrash, To: addr, Body: from.Body(), Into: make([]byte, trashPage)})
 	if err != nil {
 		return nil, err
@@ -55,7 +55,7 @@ func (c *Cluster) trashPart(ctx context.Context, addr string, from proto.TrashBo
 
 // ReadTrash fills p from offset off of an object in the trash of the daemon at addr. A
 // daemon that has only a strip needs size, the bytes of the whole object, to decode it.
-func (c *Cluster) ReadTrash(ctx context.Context, addr string, key proto.TrashKey, size uint32, p []byte, off uint32) error {
+func (c Control) ReadTrash(ctx context.Context, addr string, key proto.TrashKey, size uint32, p []byte, off uint32) error {
 	body := proto.TrashBody{Key: key, Off: off, Question: proto.TrashBytes, Size: size}
 	_, data, err := c.Do(ctx, Request{Op: proto.OpGetTrash, To: addr, Body: body.Body(), Into: p})
 	if err == nil && len(data) != len(p) {
@@ -66,7 +66,7 @@ func (c *Cluster) ReadTrash(ctx context.Context, addr string, key proto.TrashKey
 
 // PurgeTrash removes objects from the trash of the daemon at addr. The daemon ignores
 // unknown keys. After an error some of the objects may be gone.
-func (c *Cluster) PurgeTrash(ctx context.Context, addr string, keys []proto.TrashKey) error {
+func (c Control) PurgeTrash(ctx context.Context, addr string, keys []proto.TrashKey) error {
 	for part := range slices.Chunk(keys, proto.MaxTrashKeys) {
 		data := make([]byte, 0, len(part)*proto.TrashKeySize)
 		for _, key := range part {

@@ -34,7 +34,7 @@ func (t *Trash) open(ctx context.Context, key proto.TrashKey) (_ *Deletion, fail
 	d := &Deletion{Key: key, trash: t}
 	b := make([]byte, proto.InodeHeaderSize)
 	for _, c := range t.copies[key] {
-		if err := t.cluster.ReadTrash(ctx, c.addr, key, sheep.InodeSize, b, 0); err != nil {
+		if err := t.cluster.Control().ReadTrash(ctx, c.addr, key, sheep.InodeSize, b, 0); err != nil {
 			failure = err
 			continue
 		}
@@ -93,7 +93,7 @@ func (d *Deletion) Read(ctx context.Context, ref sheep.Ref, p []byte, off uint32
 	}
 	failure := fmt.Errorf("object %v: %w", ref.ID, sheep.ErrNoObject)
 	for _, c := range copies {
-		if failure = t.cluster.ReadTrash(ctx, c.addr, key, ref.ID.Size(d.Header.BlockShift), p, off); failure == nil {
+		if failure = t.cluster.Control().ReadTrash(ctx, c.addr, key, ref.ID.Size(d.Header.BlockShift), p, off); failure == nil {
 			return nil
 		}
 	}

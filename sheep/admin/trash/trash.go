@@ -92,7 +92,7 @@ func (t *Trash) load(ctx context.Context, family sheep.FamilyID) (keys []proto.T
 	t.Absent = nil
 	for a := range remote.Ordered(slices.Values(t.nodes), width, func(n sheep.Node) answer {
 		a := answer{addr: remote.Address(n)}
-		a.entries, a.err = t.cluster.Trash(ctx, a.addr, family)
+		a.entries, a.err = t.cluster.Control().Trash(ctx, a.addr, family)
 		return a
 	}) {
 		switch {
@@ -149,7 +149,7 @@ func (t *Trash) Purge(ctx context.Context, purged func(*Deletion) bool) error {
 		}
 	}
 	for addr, keys := range byNode {
-		if err := t.cluster.PurgeTrash(ctx, addr, keys); err != nil {
+		if err := t.cluster.Control().PurgeTrash(ctx, addr, keys); err != nil {
 			return fmt.Errorf("empty the trash of %s: %w", addr, err)
 		}
 	}

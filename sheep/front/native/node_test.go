@@ -18,7 +18,7 @@ func oneNode(t *testing.T) *nodetest.Cluster {
 	t.Helper()
 	c := nodetest.New(t, 1)
 	c.NoLatency()
-	must(t, c.Machines[0].Admin().Format(t.Context(), "plain", proto.ClusterBody{Copies: 1, Flags: proto.ClusterAutoVNodes}))
+	must(t, c.Machines[0].Admin().Control().Format(t.Context(), "plain", proto.ClusterBody{Copies: 1, Flags: proto.ClusterAutoVNodes}))
 	c.AwaitRecovery()
 	return c
 }

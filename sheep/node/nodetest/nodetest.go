@@ -78,7 +78,7 @@ func New(t testing.TB, n int, options ...func(*node.Config)) *Cluster {
 func (c *Cluster) Format(copies uint8) {
 	c.t.Helper()
 	b := proto.ClusterBody{Ctime: 1, Copies: copies, BlockShift: 20, Flags: proto.ClusterAutoVNodes | proto.ClusterLock}
-	if err := c.Machines[0].Admin().Format(c.t.Context(), "plain", b); err != nil {
+	if err := c.Machines[0].Admin().Control().Format(c.t.Context(), "plain", b); err != nil {
 		c.t.Fatalf("format: %v", err)
 	}
 	c.AwaitRecovery()

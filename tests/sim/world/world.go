@@ -97,7 +97,7 @@ func (w *world) build() {
 	admin := w.newAdmin("admin")
 	defer admin.close()
 	format := proto.ClusterBody{Ctime: 1, Copies: w.plan.copies, BlockShift: objectShift, Flags: proto.ClusterAutoVNodes | proto.ClusterLock}
-	if err := admin.at(w.machines[0]).Format(context.Background(), "plain", format); err != nil {
+	if err := admin.at(w.machines[0]).Control().Format(context.Background(), "plain", format); err != nil {
 		w.fail(about{}, "format: %v", err)
 	}
 	w.await("the first recovery", w.healed)

@@ -67,7 +67,7 @@ func noCluster(t *testing.T) *cluster { return unformatted(t, 0) }
 func formatted(t *testing.T, n int, copies uint8, flags proto.ClusterFlags, options ...func(*node.Config)) *cluster {
 	t.Helper()
 	c := unformatted(t, n, options...)
-	err := c.Machines[0].Admin().Format(t.Context(), "plain", proto.ClusterBody{
+	err := c.Machines[0].Admin().Control().Format(t.Context(), "plain", proto.ClusterBody{
 		Ctime: proto.WireTime(time.Now()), Copies: copies, BlockShift: sheep.DefaultBlockShift, Flags: flags | proto.ClusterAutoVNodes,
 	})
 	if err != nil {
