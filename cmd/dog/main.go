@@ -14,12 +14,14 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"time"
 
 	"golang.org/x/term"
 
 	"sheepdog/cmd/dog/internal/command"
+	"sheepdog/cmd/internal/daemon"
 	"sheepdog/nbd/attach"
 	"sheepdog/sheep"
 	"sheepdog/sheep/rpc/auth"
@@ -31,7 +33,7 @@ func main() {
 		<-ctx.Done()
 		stop() // a second signal ends the process at once
 	}()
-	os.Exit(command.Run(ctx, command.Env{
+	env := command.Env{
 		Program:     program(),
 		Version:     sheep.Version(),
 		Args:        os.Args[1:],
@@ -46,7 +48,21 @@ func main() {
 		KeyFile:     cmp.Or(os.Getenv(auth.FileVariable), auth.DefaultFile),
 		Host:        attach.Host{Load: loadNBD},
 		Background:  background,
-	}))
+	}
+	if parent := daemon.FindParent(); parent.Waiting() {
+		os.Exit(runInBackground(ctx, env, parent))
+	}
+	os.Exit(command.Run(ctx, env))
+}
+
+// runInBackground runs a dog that another one has started, and tells that one how it began.
+func runInBackground(ctx context.Context, env command.Env, parent *daemon.Parent) int {
+	os.Chdir("/") // keeps no file system busy; a failure is harmless
+	var complaints strings.Builder
+	env.Stderr, env.Ready = &complaints, parent.Ready
+	status := command.Run(ctx, env)
+	parent.Fail(strings.TrimSpace(complaints.String()))
+	return status
 }
 
 // program returns the name of the program for messages.

@@ -73,9 +73,10 @@ type Env struct {
 
 	Host attach.Host // whose kernel gets block devices
 
-	// Background starts another dog that outlives this one, and returns after its
-	// first line of output. If it is nil, dog cannot start monitors.
+	// Background starts another dog that outlives this one, and returns when that one
+	// has called Ready. If it is nil, dog cannot start monitors.
 	Background func(ctx context.Context, args []string) error
+	Ready      func() // may be nil
 }
 
 // Run runs dog and returns its exit status. The end of ctx is an interrupt by the

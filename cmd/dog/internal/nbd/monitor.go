@@ -21,7 +21,10 @@ func (o *settings) watch(ctx context.Context, s *cli.Session) error {
 	}
 	return o.monitor(ctx, s, d, s.Arg(1), func() {
 		s.Print("Watching %s\n", d.Path)
-		s.Out.Flush() // the parent waits for this line
+		s.Out.Flush()
+		if s.Env.Ready != nil {
+			s.Env.Ready()
+		}
 	})
 }
 
