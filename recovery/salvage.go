@@ -56,9 +56,12 @@ func (r *Recoverer) markReadable(id sheep.ObjectID) {
 	r.Wake()
 }
 
+// A Salvager takes last copies as they are, when an operator says so.
+type Salvager struct{ *Recoverer }
+
 // Salvageable lists this node's copies and strips of the objects that no node can read. It
 // leaves out the objects that wait for an absent node, unless the local copy is bad.
-func (r *Recoverer) Salvageable(ctx context.Context, only sheep.VDIID) (report.Salvageable, error) {
+func (r Salvager) Salvageable(ctx context.Context, only sheep.VDIID) (report.Salvageable, error) {
 	all := report.Salvageable{}
 	for _, w := range r.Waiting() {
 		if ctx.Err() != nil {
@@ -71,7 +74,7 @@ func (r *Recoverer) Salvageable(ctx context.Context, only sheep.VDIID) (report.S
 	return all, nil
 }
 
-func (r *Recoverer) salvageable(w Waiting) bool {
+func (r Salvager) salvageable(w Waiting) bool {
 	s := r.State(w.ID)
 	if s.Bad {
 		return sheep.IsAny(w.Err, errNoCopy, sheep.ErrAgain)
@@ -81,7 +84,7 @@ func (r *Recoverer) salvageable(w Waiting) bool {
 
 // doubtful describes the local copy of id. A readable one is older than a bad one of another node,
 // and nobody knows where they differ.
-func (r *Recoverer) doubtful(id sheep.ObjectID) report.Doubtful {
+func (r Salvager) doubtful(id sheep.ObjectID) report.Doubtful {
 	ref := r.ref(id, 0)
 	d := report.Doubtful{ID: id, Size: ref.Size}
 	if !r.State(id).Bad {
@@ -102,7 +105,7 @@ func (r *Recoverer) doubtful(id sheep.ObjectID) report.Doubtful {
 // Salvage takes a copy that Salvageable lists as it is. Verification then judges a copy that was
 // bad like any other. One that was readable gets the current write epoch, and so replaces the others.
 // The error is sheep.ErrInvalid for any other copy.
-func (r *Recoverer) Salvage(ctx context.Context, id sheep.ObjectID) error {
+func (r Salvager) Salvage(ctx context.Context, id sheep.ObjectID) error {
 	defer r.LockObject(id)()
 	view, _ := r.current()
 	w, waits := r.waiting.get(id)

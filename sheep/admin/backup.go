@@ -2,8 +2,10 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"hash/crc32"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -12,6 +14,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/admin/archive"
+	"sheepdog/sheep/admin/internal/stream"
 	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/rpc/proto"
 )
@@ -162,4 +165,197 @@ func (b *backupRun) dropSnapshot(ctx context.Context, tag string) {
 	if err := b.s.deleteVDI(context.WithoutCancel(ctx), DeleteRequest{Ref: Ref{Name: b.Source.Name, Tag: tag}}); err != nil && !notFound(err) {
 		b.s.warn("Snapshot %s of %s may be left over: delete it (%v)", tag, b.Source.Name, err)
 	}
+}
+
+// A StreamRequest names two snapshots of one volume.
+type StreamRequest struct {
+	From, To Ref
+	Progress Progress
+}
+
+// Send writes the difference between two snapshots to w, in the format of C's dog.
+func (s Backups) Send(ctx context.Context, r StreamRequest, w io.Writer) error {
+	if !r.From.IsSnapshot() || !r.To.IsSnapshot() {
+		return refuse(Invalid, "Please specify two snapshots")
+	}
+	from, err := s.find(ctx, r.From)
+	if err != nil {
+		return err
+	}
+	to, err := s.find(ctx, r.To)
+	if err != nil {
+		return err
+	}
+	b, err := stream.NewBackup(ctx, s.rc, from, to)
+	switch {
+	case errors.Is(err, stream.ErrObjectSize):
+		return refuse(Failed, "The data objects of the two snapshots have different sizes: %s was made anew between them", to.Name)
+	case errors.Is(err, stream.ErrLastObject):
+		return refuse(Failed, "The last object of %s has changed, and a backup ends one object before 16 PB: use 'dog vdi read'", to.Name)
+	case err == nil:
+		err = b.Write(ctx, w, r.Progress.meter(b.Size()).add)
+	}
+	return streamFailed(err, to)
+}
+
+// A ReceiveRequest names the snapshot that a stream starts from.
+type ReceiveRequest struct {
+	Base     Ref
+	Force    bool // accept a stream that names another base
+	Pace     Pace
+	Progress Progress // is called only for a regular file
+}
+
+// Receive applies a stream of Send to its base, and returns the new snapshot that this gives.
+// The volume keeps its content.
+//
+// It builds the content in a draft, and only a complete draft becomes a snapshot. So truncated or
+// damaged input changes nothing.
+func (s Backups) Receive(ctx context.Context, r ReceiveRequest, in io.Reader) (Ref, error) {
+	if !r.Base.IsSnapshot() {
+		return Ref{}, refuse(Invalid, "We can restore a backup file only to snapshots")
+	}
+	s.session = s.private()
+	defer s.end()
+	base, err := s.find(ctx, r.Base)
+	if err != nil {
+		return Ref{}, also(err, "Snapshot ID %d or tag %s doesn't exist", r.Base.SnapshotID, r.Base.Tag)
+	}
+	working, release, err := s.lockVolume(ctx, base.Name, false)
+	if err != nil {
+		return Ref{}, err
+	}
+	defer release()
+	rx := &receiver{ReceiveRequest: r, s: s.session, base: base, meter: r.Progress.meter(stream.Size(in))}
+	if rx.stream, err = stream.NewRestore(ctx, in, rx.meter.add); err != nil {
+		return Ref{}, unchanged(rx.failed(err))
+	}
+	body := remote.BodyLike(base, base.VDI)
+	body.Size = max(base.Size, working.Size)
+	if rx.draft, err = s.createDraft(ctx, base.Name, body, base, proto.Draft{Disk: working.Disk()}); err != nil {
+		return Ref{}, err
+	}
+	err = rx.build(ctx)
+	ctx = context.WithoutCancel(ctx) // nothing is to be left half done
+	if err == nil {
+		err = rx.publish(ctx)
+	}
+	release() // deleteVDI takes the locks itself
+	if err := rx.cleanUp(ctx, err); err != nil {
+		return Ref{}, err
+	}
+	return Ref{Name: base.Name, SnapshotID: rx.snapshot}, nil
+}
+
+// unchanged appends "nothing was changed" to the last line of an *Error.
+func unchanged(err error) error {
+	if e, ok := errors.AsType[*Error](err); ok {
+		last := &e.Message
+		if n := len(e.Notes); n > 0 {
+			last = &e.Notes[n-1]
+		}
+		*last += "; nothing was changed"
+	}
+	return err
+}
+
+// A receiver holds the state of one call of Receive.
+type receiver struct {
+	ReceiveRequest
+	s           *session
+	base, draft *proto.InodeHeader
+	stream      *stream.Restore
+	meter       *meter
+
+	snapshot uint32 // id of the new snapshot, when it is there
+	before   uint32 // snapshot id of the former working VDI
+	touched  bool   // the VDI itself may have changed though the restore has failed
+}
+
+// failed words an error of the stream.
+func (r *receiver) failed(err error) error {
+	e, ok := errors.AsType[*stream.Error](err)
+	switch {
+	case !ok:
+		return refuse(Failed, "Failed to restore %s: %v", r.base.Name, err)
+	case e.Step == stream.WriteDisk:
+		return also(streamFailed(err, r.draft), "Failed to write VDI")
+	}
+	return streamFailed(err, r.draft)
+}
+
+// build durably writes the stream to the draft, and records there what the draft now stands for.
+func (r *receiver) build(ctx context.Context) error {
+	s := r.s
+	if _, err := s.lock(ctx, r.draft.Name, remote.Version{}, false); err != nil { // is released with that of the VDI
+		return err
+	}
+	disk, err := s.openDraft(ctx, r.draft)
+	if err != nil {
+		return err
+	}
+	if err := r.stream.Apply(ctx, disk, r.draft); err != nil {
+		return r.failed(err)
+	}
+	r.meter.set(r.meter.total)
+	mark, _ := r.draft.Draft()
+	mark.Origin, err = r.stream.CheckBase(ctx, s.rc, r.base, r.Force)
+	if r.stream.Surplus {
+		s.warn("The input continues beyond the end of the backup: the rest was ignored")
+	}
+	if err != nil {
+		return r.failed(err)
+	}
+	return s.markDraft(ctx, r.draft.VDI, mark)
+}
+
+// publish inserts the draft as a snapshot of the VDI. After an error, r.touched says
+// whether the VDI may have changed.
+func (r *receiver) publish(ctx context.Context) error {
+	s := r.s
+	if _, err := s.takeSnapshot(ctx, r.draft, ""); err != nil {
+		return err
+	}
+	var err error
+	if r.snapshot, r.before, err = s.rc.InsertSnapshot(ctx, r.base.Name, r.draft); err == nil {
+		return nil
+	}
+	f := failed(err, "Failed to create snapshot for %s", r.base.Name)
+	if r.touched = unreachable(err); r.touched {
+		f.and("It may be there anyway: see 'dog vdi list %s'", r.base.Name)
+	}
+	if r.before != 0 {
+		r.touched = true
+		f.and("%s has the content of the backup now: 'dog vdi rollback -s %d %s' brings back what it was",
+			r.base.Name, r.before, r.base.Name)
+	}
+	return f
+}
+
+// cleanUp deletes the draft. After a success it also deletes the snapshot that publish
+// made of the former working VDI. err is the result of the restore so far.
+func (r *receiver) cleanUp(ctx context.Context, err error) error {
+	s := r.s
+	if left := s.deleteDraft(ctx, r.draft); left != nil {
+		if err == nil {
+			err = refuse(Failed, "The backup is restored as snapshot %d", r.snapshot)
+		}
+		return also(err, "%s is left over: delete it (%v)", r.draft.Name, left)
+	}
+	if err != nil {
+		if !r.touched {
+			err = unchanged(err)
+		}
+		return err
+	}
+	if left := s.deleteVDI(ctx, DeleteRequest{Ref: Ref{Name: r.base.Name, SnapshotID: r.before}, Pace: r.Pace}); left != nil && !notFound(left) {
+		return also(left, "The backup is restored as snapshot %d. Snapshot %d is left over: delete it", r.snapshot, r.before)
+	}
+	switch done, err := s.rc.Renumber(ctx, r.base.Name, r.before, 2); {
+	case err != nil:
+		return failed(err, "The backup is restored as snapshot %d or %d, see 'dog vdi list'", r.before, r.snapshot)
+	case done:
+		r.snapshot = r.before
+	}
+	return nil
 }

@@ -42,9 +42,8 @@ type Config struct {
 	// Driver returns the cluster driver. Run calls it once, after it has locked Dir. The
 	// driver calls makeRoom when the disk of Dir is full, and writes again if that
 	// returns true.
-	Driver    func(makeRoom func() bool) (cluster.Driver, error)
-	HealDelay time.Duration // how long a new cluster waits for the copies of an absent node
-	Locks     bool          // a new cluster locks its disks by default
+	Driver   func(makeRoom func() bool) (cluster.Driver, error)
+	Defaults Defaults
 
 	Store    store.Config // Run sets its Log and Gateway
 	Recovery recovery.Throttle
@@ -52,8 +51,7 @@ type Config struct {
 	NBD      NBDConfig
 	Cache    CacheConfig
 
-	Metrics        string     // host:port of the metrics and the status page; empty switches all measuring off
-	MetricsClients auth.Hosts // who may ask for them; nil means everybody
+	Metrics MetricsConfig
 
 	VhostUser export.VhostUserConfig
 	NVMe      NVMeConfig
@@ -74,6 +72,18 @@ type Config struct {
 
 	Log      *slog.Logger
 	LogLevel native.LogLevel // lets dog read and set the level of Log; may be nil
+}
+
+// Defaults are the settings of a new cluster that depend on its driver.
+type Defaults struct {
+	HealDelay time.Duration // how long the cluster waits for the copies of an absent node
+	Locks     bool          // the cluster locks its volumes
+}
+
+// A MetricsConfig describes the server of the metrics and the status page.
+type MetricsConfig struct {
+	Addr    string     // host:port; empty switches all measuring off
+	Clients auth.Hosts // nil means everybody
 }
 
 // Parts are the links of a node's chain, for a program or a test that embeds the node.

@@ -43,7 +43,7 @@ func openDoors(t *testing.T, configure func(*node.Config)) doors {
 			check(t, err)
 			cfg.NBD.Addrs = append(cfg.NBD.Addrs, addr)
 		}
-		cfg.Metrics = d.metrics
+		cfg.Metrics.Addr = d.metrics
 		configure(cfg)
 	})
 	d.Format(1)
@@ -113,7 +113,7 @@ func TestTheListOfOneDoorOpensNoOther(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			policy := auth.Policy{Keys: authtest.NewKeyring(t), Clients: test.native, NoLoopback: !test.trust}
 			d := openDoors(t, func(cfg *node.Config) {
-				cfg.Access, cfg.NBD.Clients, cfg.MetricsClients = policy, test.nbd, test.metrics
+				cfg.Access, cfg.NBD.Clients, cfg.Metrics.Clients = policy, test.nbd, test.metrics
 			})
 			var open []string
 			_, conn := wiretest.Pipe("127.0.0.1")

@@ -41,7 +41,7 @@ func (n *node) startMonitor() (stop func(), err error) {
 	if n.metrics == nil {
 		return func() {}, nil
 	}
-	l, err := net.Listen("tcp", n.cfg.Metrics)
+	l, err := net.Listen("tcp", n.cfg.Metrics.Addr)
 	if err != nil {
 		return nil, fmt.Errorf("open the socket of --metrics: %w", err)
 	}
@@ -144,7 +144,7 @@ func (d *doors) seatScrapers() func(net.Conn, http.ConnState) {
 		seat *wire.Seat
 		busy atomic.Bool
 	}
-	admits := d.admitListed(d.cfg.MetricsClients, "--metrics-clients")
+	admits := d.admitListed(d.cfg.Metrics.Clients, "--metrics-clients")
 	var scrapers sync.Map // net.Conn → *scraper
 	return func(conn net.Conn, state http.ConnState) {
 		known, _ := scrapers.LoadOrStore(conn, new(scraper))

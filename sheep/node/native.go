@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"sheepdog/gateway"
+	"sheepdog/recovery"
 	"sheepdog/sheep"
 	"sheepdog/sheep/front/native"
 	"sheepdog/sheep/rpc/peer"
@@ -27,8 +28,8 @@ func (n *node) newDaemon(hello proto.Hello) *native.Daemon {
 		Admin: native.AdminParts{
 			Store: n.store, Disks: n.store, Recovery: n.recovery, Reports: n.reports(), Trash: trashView{n.store, n.strips},
 			Keys: n.cfg.Access.Keys, Level: n.cfg.LogLevel, Reweight: n.weights.measure, Recreate: lost.recreate,
-			Salvage: n.recovery.Salvage, PeerEpoch: n.peerEpoch, ControlCache: n.controlCache,
-			Locks: n.cfg.Locks, FixedVNodes: n.cfg.VNodes != 0, Kill: func() { n.stop(sheep.ErrKilled) },
+			Salvage: recovery.Salvager{Recoverer: n.recovery}.Salvage, PeerEpoch: n.peerEpoch, ControlCache: n.controlCache,
+			Locks: n.cfg.Defaults.Locks, FixedVNodes: n.cfg.VNodes != 0, Kill: func() { n.stop(sheep.ErrKilled) },
 		},
 		Metrics: n.metrics,
 	})

@@ -84,7 +84,7 @@ type node struct {
 func Run(ctx context.Context, cfg Config, ready func()) (err error) {
 	cfg = cfg.withDefaults()
 	var recorder *metrics.Recorder
-	if cfg.Metrics != "" {
+	if cfg.Metrics.Addr != "" {
 		recorder = metrics.NewRecorder()
 		cfg.Store.SyncTook, cfg.Store.CommitTook = recorder.Timer(metrics.Sync), recorder.Timer(metrics.Journal)
 	}
@@ -142,7 +142,7 @@ func newNode(cfg Config, st *store.Store, recorder *metrics.Recorder) (*node, er
 		return nil, err
 	}
 	n.cluster = cluster.New(cluster.Config{
-		Node: n.self, FixedVNodes: fixed, HealDelay: cfg.HealDelay, History: history, Driver: driver,
+		Node: n.self, FixedVNodes: fixed, HealDelay: cfg.Defaults.HealDelay, History: history, Driver: driver,
 		Store: st, Changes: n.changes(), Hooks: n, Executor: n,
 		ProposalTook: recorder.Timer(metrics.Log), Health: st.Health, Log: cfg.Log,
 	})

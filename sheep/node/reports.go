@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"sheepdog/recovery"
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/rpc/proto"
@@ -34,7 +35,7 @@ func (n *node) reports() report.Table {
 	report.Add(t, whileServing(n, n.healing))
 	report.Add(t, whileServing(n, n.waiting))
 	report.Add(t, whileServing(n, n.damage))
-	report.Add(t, whileServing(n, n.recovery.Salvageable))
+	report.Add(t, whileServing(n, recovery.Salvager{Recoverer: n.recovery}.Salvageable))
 	report.Add(t, whileServing(n, n.attrs().codedAttrs))
 	report.Add(t, whileServing(n, n.space))
 	report.Add(t, whileServing(n, n.scrubState))

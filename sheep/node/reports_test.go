@@ -82,7 +82,7 @@ func TestAnAbsentNodeWithTheOnlyCopiesIsReported(t *testing.T) {
 		awaitReport(c, present, func(r report.Waiting) bool {
 			return r.Total > 0 && strings.Contains(r.Objects[0].Reason, absent.Config.Addr.String())
 		})
-	}, func(cfg *node.Config) { cfg.HealDelay = time.Hour })
+	}, func(cfg *node.Config) { cfg.Defaults.HealDelay = time.Hour })
 }
 
 func TestTheScrubRepairsAFlippedBitAndReportsIt(t *testing.T) {

@@ -4,12 +4,14 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/rpc/report"
 	"sheepdog/sheep/store/drives"
 	"sheepdog/sheep/store/journal"
+	"sheepdog/sheep/store/latency"
 )
 
 const (
@@ -30,21 +32,28 @@ func (s *Store) Health() error {
 	if stalled := s.stalled(); stalled >= driveTimeout {
 		return fmt.Errorf("%w: the drive has not answered for %v", sheep.ErrIO, stalled.Round(time.Second))
 	}
-	if s.removed.Load() {
+	if s.vitals.removed.Load() {
 		return fmt.Errorf("%w: the directory of the store was removed", sheep.ErrIO)
 	}
 	return nil
 }
 
+// vitals are what the journal's commits and the probes have found out about the store directory.
+type vitals struct {
+	commits latency.Gauge
+	removed atomic.Bool               // the object directory is gone
+	lookup  atomic.Pointer[time.Time] // when the running probe began; nil between probes
+}
+
 // Latencies says how quickly the store directory and the other drives make a small write durable.
 func (s *Store) Latencies() report.Latencies {
 	l := report.Latency{Path: s.path, Journal: true}
-	l.Sync, l.Slow = s.commits.Read()
+	l.Sync, l.Slow = s.vitals.commits.Read()
 	return append(report.Latencies{l}, s.drives.Latencies()...)
 }
 
 func (s *Store) commitTook(took time.Duration) {
-	s.commits.Add(took)
+	s.vitals.commits.Add(took)
 	if s.cfg.CommitTook != nil {
 		s.cfg.CommitTook(took)
 	}
@@ -53,7 +62,7 @@ func (s *Store) commitTook(took time.Duration) {
 // stalled returns how long the journal or the probe has been waiting for the drive.
 func (s *Store) stalled() time.Duration {
 	stalled := s.journal.Stalled()
-	if began := s.lookup.Load(); began != nil {
+	if began := s.vitals.lookup.Load(); began != nil {
 		stalled = max(stalled, time.Since(*began))
 	}
 	return stalled
@@ -61,14 +70,14 @@ func (s *Store) stalled() time.Duration {
 
 // probe looks for the store directory, and writes to every drive and to the journal.
 func (s *Store) probe() {
-	s.lookup.Store(new(time.Now()))
+	s.vitals.lookup.Store(new(time.Now()))
 	if there, err := s.dir.FS.Exists(s.drives.VitalName()); err == nil && !there {
-		s.removed.Store(true)
+		s.vitals.removed.Store(true)
 	}
 	if s.journal.Err() == nil {
 		_ = s.journal.OrFail(s.drives.AdvanceMarkers()) // Health reports it
 	}
-	s.lookup.Store(nil)
+	s.vitals.lookup.Store(nil)
 	if seq, err := s.journal.Append(&journal.Record{Kind: journal.Intents}); err == nil { // an empty list
 		s.journal.Notify(seq, func(error) {})
 	}

@@ -40,7 +40,6 @@ import (
 	"cmp"
 	"io"
 	"log/slog"
-	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -49,7 +48,6 @@ import (
 	"sheepdog/sheep/store/fdcache"
 	"sheepdog/sheep/store/intent"
 	"sheepdog/sheep/store/journal"
-	"sheepdog/sheep/store/latency"
 	"sheepdog/sheep/store/objfile"
 	"sheepdog/sheep/store/overlay"
 	"sheepdog/sheep/store/records"
@@ -137,10 +135,8 @@ type Store struct {
 	descriptors *fdcache.Cache
 	overlays    *overlay.Pool
 
-	path    string                    // of the store directory
-	commits latency.Gauge             // of the journal
-	removed atomic.Bool               // the object directory is gone
-	lookup  atomic.Pointer[time.Time] // when the running probe began; nil between probes
+	path   string // of the store directory
+	vitals vitals
 }
 
 // Types of the parts that callers see.

@@ -31,7 +31,7 @@ func TestNoStripeIsEverTorn(t *testing.T) {
 			policy := []sheep.Policy{{Data: 2, Parity: 1}, {Data: 2, Parity: 2}, {Data: 4, Parity: 2}}[rng.IntN(3)]
 			delay := time.Duration(rng.IntN(2)) * time.Hour
 			withDisk(t, policy.Width()+rng.IntN(3), policy.String(),
-				func(t *testing.T, d *disk) { storm(t, d, rng) }, func(cfg *node.Config) { cfg.HealDelay = delay })
+				func(t *testing.T, d *disk) { storm(t, d, rng) }, func(cfg *node.Config) { cfg.Defaults.HealDelay = delay })
 		})
 	}
 }

@@ -221,7 +221,7 @@ func TestAShortAbsenceRebuildsNothing(t *testing.T) {
 		if after, _ := m.Store().Stat(d.ref.ID); after != before {
 			t.Errorf("the strip was %+v and is %+v", before, after)
 		}
-	}, func(cfg *node.Config) { cfg.HealDelay = time.Hour })
+	}, func(cfg *node.Config) { cfg.Defaults.HealDelay = time.Hour })
 }
 
 func TestAReadRacesASlowStrip(t *testing.T) {

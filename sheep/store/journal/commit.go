@@ -29,8 +29,8 @@ func (j *Journal) commitLoop() {
 // waiters. It reports whether there was anything to do.
 func (j *Journal) commit() bool {
 	j.mu.Lock()
-	sync := j.want > j.durable.Load()
-	due := j.err == nil && (sync || j.writeDue)
+	sync := j.pending.want > j.durable.Load()
+	due := j.err == nil && (sync || j.pending.writeDue)
 	j.mu.Unlock()
 	if !due {
 		return false
@@ -71,10 +71,10 @@ func (j *Journal) writeBuffer() error {
 			defer j.mu.Unlock()
 			return j.err
 		}
-		block, h := j.buf, blockHeader{kind: recordBlock, first: j.first, count: j.count}
-		j.buf, j.spare = j.spare[:blockHeaderSize], block
-		j.first += uint64(j.count)
-		j.count, j.writeDue = 0, false
+		block, h := j.pending.buf, blockHeader{kind: recordBlock, first: j.pending.first, count: j.pending.count}
+		j.pending.buf, j.head.spare = j.head.spare[:blockHeaderSize], block
+		j.pending.first += uint64(j.pending.count)
+		j.pending.count, j.pending.writeDue = 0, false
 		j.room.Broadcast()
 		j.mu.Unlock()
 		return j.write(block, h)
@@ -88,7 +88,7 @@ func (j *Journal) sync() error {
 		if written == j.durable.Load() {
 			return nil
 		}
-		err := j.cur.sync()
+		err := j.head.cur.sync()
 		if err == nil {
 			j.durable.Store(written)
 		}
@@ -124,21 +124,21 @@ func (j *Journal) write(block []byte, h blockHeader) error {
 	if h.count == 0 {
 		return nil
 	}
-	if j.off+int64(len(block)) > j.cur.size || h.kind == recordBlock && j.creations.Load() > maxCreations {
+	if j.head.off+int64(len(block)) > j.head.cur.size || h.kind == recordBlock && j.creations.Load() > maxCreations {
 		j.creations.Store(0)
 		if err := j.rotate(); err != nil {
 			return err
 		}
 	}
-	h.gen, h.durable = j.cur.gen, j.durable.Load()
-	h.seal(block, j.cur.salt)
+	h.gen, h.durable = j.head.cur.gen, j.durable.Load()
+	h.seal(block, j.head.cur.salt)
 	n := len(block)
-	pad := int(-(j.off + int64(n)) & (pageSize - 1))
+	pad := int(-(j.head.off + int64(n)) & (pageSize - 1))
 	block = append(block, make([]byte, pad)...)
-	if _, err := j.cur.file.WriteAt(block, j.off); err != nil {
-		return fmt.Errorf("write segment %s: %w", j.cur.name, err)
+	if _, err := j.head.cur.file.WriteAt(block, j.head.off); err != nil {
+		return fmt.Errorf("write segment %s: %w", j.head.cur.name, err)
 	}
-	j.off += int64(n)
+	j.head.off += int64(n)
 	if h.kind == recordBlock {
 		j.written.Store(h.first + uint64(h.count) - 1)
 	}
@@ -153,27 +153,27 @@ func (j *Journal) rotate() error {
 		return err
 	}
 	j.done.Go(j.notifyDurable) // a waiter may call WriteOut
-	old := j.cur
+	old := j.head.cur
 	old.last = j.written.Load()
 	j.writing.setBusy(false) // a checkpoint of many objects may take long
 	j.segs.Lock()
-	for len(j.free) == 0 && !j.failed {
-		j.freed.Wait()
+	for len(j.segs.free) == 0 && !j.segs.failed {
+		j.segs.freed.Wait()
 	}
 	j.writing.setBusy(true)
-	if j.failed {
+	if j.segs.failed {
 		j.segs.Unlock()
 		return errNoSegment
 	}
-	next := j.free[0]
-	j.free = j.free[1:]
+	next := j.segs.free[0]
+	j.segs.free = j.segs.free[1:]
 	j.segs.Unlock()
 	if err := j.begin(next, old.gen+1); err != nil {
 		return err
 	}
 	j.segs.Lock()
 	defer j.segs.Unlock()
-	j.closed = append(j.closed, old)
+	j.segs.closed = append(j.segs.closed, old)
 	j.ring.busy.Store(time.Since(old.began) < busyWithin)
 	select {
 	case j.full <- struct{}{}:
@@ -198,13 +198,13 @@ func (j *Journal) begin(s *segment, gen uint64) error {
 		return err
 	}
 	s.began = time.Now()
-	j.cur, j.off = s, blocksOffset // all records are durable, so no sync uses cur
+	j.head.cur, j.head.off = s, blocksOffset // all records are durable, so no sync uses cur
 	if j.cfg.Head == nil {
 		return nil
 	}
 	for r := range j.cfg.Head {
 		block := r.Append(make([]byte, blockHeaderSize, blockHeaderSize+r.size()+pageSize))
-		if j.off+int64(len(block)) > blocksOffset+s.size/4 {
+		if j.head.off+int64(len(block)) > blocksOffset+s.size/4 {
 			return fmt.Errorf("the head of segment %s does not fit", s.name)
 		}
 		if err := j.write(block, blockHeader{kind: headBlock, first: j.written.Load() + 1, count: 1}); err != nil {

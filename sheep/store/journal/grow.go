@@ -73,8 +73,8 @@ func (j *Journal) grow() {
 	}
 	r.init(append(r.all, s))
 	j.segs.Lock()
-	j.free = slices.Insert(j.free, 0, s)
-	j.freed.Broadcast()
+	j.segs.free = slices.Insert(j.segs.free, 0, s)
+	j.segs.freed.Broadcast()
 	j.segs.Unlock()
 	j.dropSurplus()
 }
@@ -88,13 +88,13 @@ func (j *Journal) dropSurplus() {
 	}
 	j.segs.Lock()
 	smallest := slices.MinFunc(r.all, bySize).size
-	i := slices.IndexFunc(j.free, func(s *segment) bool { return s.size == smallest })
-	if i < 0 || len(j.free) == 1 {
+	i := slices.IndexFunc(j.segs.free, func(s *segment) bool { return s.size == smallest })
+	if i < 0 || len(j.segs.free) == 1 {
 		j.segs.Unlock()
 		return
 	}
-	s := j.free[i]
-	j.free = slices.Delete(j.free, i, i+1)
+	s := j.segs.free[i]
+	j.segs.free = slices.Delete(j.segs.free, i, i+1)
 	j.segs.Unlock()
 	r.init(slices.DeleteFunc(r.all, func(other *segment) bool { return other == s }))
 	if err := j.remove(s); err != nil {

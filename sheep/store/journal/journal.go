@@ -118,32 +118,49 @@ type Journal struct {
 	creations atomic.Int32 // Create records since the current segment began
 	ring      ring
 
-	mu       sync.Mutex
-	room     sync.Cond // signalled when the buffer was taken or the journal failed
-	buf      []byte    // room for a block header, then the encoded records first…last
+	mu      sync.Mutex
+	room    sync.Cond // signalled when the buffer was taken or the journal failed
+	pending pending
+	waiters []waiter
+	err     error
+
+	scanning sync.Mutex // keeps a checkpoint from freeing segments; taken before segs
+
+	segs segments
+
+	writing serializer // guards head; taken before syncing and mu
+	head    head
+	syncing serializer
+}
+
+// A head is where the journal writes.
+type head struct {
+	cur   *segment
+	off   int64 // where the next block goes
+	spare []byte
+}
+
+// pending are the records that wait for the committer.
+type pending struct {
+	buf      []byte // room for a block header, then the encoded records first…last
 	first    uint64
 	count    uint32
 	want     uint64 // the highest sequence number that somebody waits for
 	unsynced int    // bytes appended since somebody began to wait
 	writeDue bool   // the committer is asked to write though nobody waits
-	waiters  []waiter
-	err      error
+}
 
-	scanning sync.Mutex // keeps a checkpoint from freeing segments; taken before segs
+// segments are those of a journal besides the current one.
+type segments struct {
+	sync.Mutex
+	freed  sync.Cond // signalled when a segment became free or the journal failed
+	free   []*segment
+	closed []*segment // full ones in order, not yet checkpointed
+	failed bool       // mirrors Journal.err
 
-	segs      sync.Mutex
-	freed     sync.Cond  // signalled when a segment became free or the journal failed
-	free      []*segment // guarded by segs
-	closed    []*segment // guarded by segs; full ones in order, not yet checkpointed
-	failed    bool       // guarded by segs; mirrors err
-	replaying []*segment // live segments found by Open, in order; until Start
-	image     []byte     // one of them; until Start
-
-	writing serializer // guards the next three; taken before syncing and mu
-	cur     *segment
-	off     int64 // where the next block goes
-	spare   []byte
-	syncing serializer
+	// These need no lock, and end with Start.
+	replaying []*segment // live segments found by Open, in order
+	image     []byte     // one of them
 }
 
 // A waiter is told when the record seq is durable.
@@ -179,26 +196,26 @@ func (j *Journal) Append(r *Record) (uint64, error) {
 	n := r.size()
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	for len(j.buf)+n > j.maxBuffer && j.err == nil {
-		j.writeDue = true
+	for len(j.pending.buf)+n > j.maxBuffer && j.err == nil {
+		j.pending.writeDue = true
 		j.kick()
 		j.room.Wait()
 	}
 	if j.err != nil {
 		return 0, j.err
 	}
-	j.buf = r.Append(j.buf)
-	j.count++
+	j.pending.buf = r.Append(j.pending.buf)
+	j.pending.count++
 	if r.Kind == Create {
 		j.creations.Add(1)
 	}
-	seq := j.first + uint64(j.count) - 1
+	seq := j.pending.first + uint64(j.pending.count) - 1
 	j.last.Store(seq)
-	if j.unsynced += n; j.unsynced >= maxUnsynced {
-		j.want, j.unsynced = seq, 0
+	if j.pending.unsynced += n; j.pending.unsynced >= maxUnsynced {
+		j.pending.want, j.pending.unsynced = seq, 0
 		j.kick()
-	} else if len(j.buf) >= j.maxBuffer/2 {
-		j.writeDue = true
+	} else if len(j.pending.buf) >= j.maxBuffer/2 {
+		j.pending.writeDue = true
 		j.kick()
 	}
 	return seq, nil
@@ -238,7 +255,7 @@ func (j *Journal) Notify(seq uint64, done func(error)) {
 		return
 	}
 	j.waiters = append(j.waiters, waiter{seq, done})
-	j.want, j.unsynced = max(j.want, seq), 0
+	j.pending.want, j.pending.unsynced = max(j.pending.want, seq), 0
 	j.kick()
 	j.mu.Unlock()
 }
@@ -269,8 +286,8 @@ func (j *Journal) Fail(err error) error {
 	j.mu.Unlock()
 
 	j.segs.Lock()
-	j.failed = true
-	j.freed.Broadcast()
+	j.segs.failed = true
+	j.segs.freed.Broadcast()
 	j.segs.Unlock()
 	for _, w := range waiters {
 		w.done(err)

@@ -43,7 +43,7 @@ func newJournal(fs vfs.FS, dir string, cfg Config) (*Journal, error) {
 		stop:      make(chan struct{}),
 	}
 	j.room.L = &j.mu
-	j.freed.L = &j.segs
+	j.segs.freed.L = &j.segs
 	return j, nil
 }
 
@@ -54,13 +54,13 @@ func (j *Journal) Start() error {
 	if err := j.start(); err != nil {
 		return fmt.Errorf("start journal %s: %w", j.dir, err)
 	}
-	j.first = j.written.Load() + 1
+	j.pending.first = j.written.Load() + 1
 	j.last.Store(j.written.Load())
 	j.durable.Store(j.written.Load())
-	j.tail.Store(j.first)
-	j.buf = make([]byte, blockHeaderSize, j.maxBuffer+pageSize)
-	j.spare = make([]byte, blockHeaderSize, j.maxBuffer+pageSize)
-	j.ring.init(append(slices.Clone(j.free), j.cur))
+	j.tail.Store(j.pending.first)
+	j.pending.buf = make([]byte, blockHeaderSize, j.maxBuffer+pageSize)
+	j.head.spare = make([]byte, blockHeaderSize, j.maxBuffer+pageSize)
+	j.ring.init(append(slices.Clone(j.segs.free), j.head.cur))
 	j.done.Go(j.commitLoop)
 	j.done.Go(j.checkpointLoop)
 	return nil
@@ -68,13 +68,13 @@ func (j *Journal) Start() error {
 
 // start frees the old segments only when the head of the new one is durable.
 func (j *Journal) start() error {
-	if len(j.replaying) == 0 {
+	if len(j.segs.replaying) == 0 {
 		if err := j.resize(); err != nil {
 			return err
 		}
 	}
 	var gen uint64
-	for _, s := range slices.Concat(j.free, j.replaying) {
+	for _, s := range slices.Concat(j.segs.free, j.segs.replaying) {
 		gen = max(gen, s.gen)
 	}
 	first, err := j.firstSegment()
@@ -84,14 +84,14 @@ func (j *Journal) start() error {
 	if err := j.begin(first, gen+1); err != nil {
 		return err
 	}
-	for _, s := range j.replaying {
+	for _, s := range j.segs.replaying {
 		s.last = j.written.Load()
 		if err := s.end(); err != nil {
 			return err
 		}
 	}
-	j.free = append(j.free, j.replaying...)
-	j.replaying, j.image = nil, nil
+	j.segs.free = append(j.segs.free, j.segs.replaying...)
+	j.segs.replaying, j.segs.image = nil, nil
 	return j.resize()
 }
 
@@ -103,9 +103,9 @@ func (j *Journal) fits(s *segment) bool {
 // firstSegment takes a free segment or makes one. On a full disk it reuses the oldest
 // replayed segment.
 func (j *Journal) firstSegment() (*segment, error) {
-	for i, s := range j.free {
+	for i, s := range j.segs.free {
 		if j.fits(s) {
-			j.free = slices.Delete(j.free, i, i+1)
+			j.segs.free = slices.Delete(j.segs.free, i, i+1)
 			return s, nil
 		}
 	}
@@ -113,10 +113,10 @@ func (j *Journal) firstSegment() (*segment, error) {
 	if err == nil {
 		return s, j.fs.SyncDir(j.dir)
 	}
-	if old := j.replaying[0]; j.fits(old) && errors.Is(err, syscall.ENOSPC) {
+	if old := j.segs.replaying[0]; j.fits(old) && errors.Is(err, syscall.ENOSPC) {
 		// A crash right now loses this segment. Its changes are durable in the objects,
 		// and the other heads have most of its intents.
-		j.replaying = j.replaying[1:]
+		j.segs.replaying = j.segs.replaying[1:]
 		old.last = old.first // the mark of the end needs some number
 		return old, old.end()
 	}
@@ -127,12 +127,12 @@ func (j *Journal) firstSegment() (*segment, error) {
 // configuration.
 func (j *Journal) resize() error {
 	want, least := j.cfg.Segments, minSegments
-	if j.cur != nil {
+	if j.head.cur != nil {
 		want, least = want-1, least-1
 	}
 	var keep []*segment
-	changed := len(j.free) != want
-	for _, s := range j.free {
+	changed := len(j.segs.free) != want
+	for _, s := range j.segs.free {
 		if j.fits(s) && len(keep) < want {
 			keep = append(keep, s)
 			continue
@@ -142,17 +142,17 @@ func (j *Journal) resize() error {
 			return err
 		}
 	}
-	j.free = keep
-	for len(j.free) < want {
+	j.segs.free = keep
+	for len(j.segs.free) < want {
 		s, err := j.create()
-		if errors.Is(err, syscall.ENOSPC) && len(j.free) >= least {
+		if errors.Is(err, syscall.ENOSPC) && len(j.segs.free) >= least {
 			j.cfg.Log.Warn("the drive has no room for the whole journal, which stays shorter until the next start", "err", err)
 			break
 		}
 		if err != nil {
 			return err
 		}
-		j.free = append(j.free, s)
+		j.segs.free = append(j.segs.free, s)
 	}
 	if !changed {
 		return nil
@@ -165,7 +165,7 @@ func (j *Journal) create() (*segment, error) {
 	for n := 0; ; n++ {
 		name := strconv.Itoa(n)
 		used := func(s *segment) bool { return s.name == name }
-		if j.cur != nil && used(j.cur) || slices.ContainsFunc(j.free, used) || slices.ContainsFunc(j.replaying, used) {
+		if j.head.cur != nil && used(j.head.cur) || slices.ContainsFunc(j.segs.free, used) || slices.ContainsFunc(j.segs.replaying, used) {
 			continue
 		}
 		return createSegment(j.fs, j.dir, name, j.cfg.FirstSize)
@@ -191,8 +191,8 @@ func (j *Journal) checkpointLoop() {
 // checkpoint frees all full segments if at most half of the others are left.
 func (j *Journal) checkpoint() error {
 	j.segs.Lock()
-	batch := slices.Clone(j.closed)
-	enough := len(j.free) > (j.cfg.Segments-1)/2
+	batch := slices.Clone(j.segs.closed)
+	enough := len(j.segs.free) > (j.cfg.Segments-1)/2
 	j.segs.Unlock()
 	if enough || len(batch) == 0 {
 		return nil
@@ -210,9 +210,9 @@ func (j *Journal) checkpoint() error {
 		}
 		j.tail.Store(s.last + 1)
 		j.segs.Lock()
-		j.closed = j.closed[1:]
-		j.free = append(j.free, s)
-		j.freed.Broadcast()
+		j.segs.closed = j.segs.closed[1:]
+		j.segs.free = append(j.segs.free, s)
+		j.segs.freed.Broadcast()
 		j.segs.Unlock()
 	}
 	j.dropSurplus()
@@ -230,13 +230,13 @@ func (j *Journal) Close(clean bool) error {
 	_ = j.writing.do(func() error { return errClosed }) // a late WriteOut does nothing
 	close(j.stop)
 	j.done.Wait()
-	segs := slices.Concat(j.free, j.closed, j.replaying)
-	if j.cur != nil {
-		segs = append(segs, j.cur)
+	segs := slices.Concat(j.segs.free, j.segs.closed, j.segs.replaying)
+	if j.head.cur != nil {
+		segs = append(segs, j.head.cur)
 	}
 	if clean && err == nil {
-		j.cur.last = j.last.Load()
-		for _, s := range append(j.closed, j.cur) {
+		j.head.cur.last = j.last.Load()
+		for _, s := range append(j.segs.closed, j.head.cur) {
 			err = errors.Join(err, s.end())
 		}
 	}

@@ -24,10 +24,10 @@ func Open(fs vfs.FS, dir string, cfg Config, discard bool) (*Journal, error) {
 	if err == nil {
 		err = j.check()
 	}
-	if n := len(j.replaying); err == nil && n > 0 {
+	if n := len(j.segs.replaying); err == nil && n > 0 {
 		// A killed process leaves records in the page cache. They must be durable before
 		// the replay acts on them.
-		err = j.replaying[n-1].sync()
+		err = j.segs.replaying[n-1].sync()
 	}
 	if err != nil {
 		for _, s := range segs {
@@ -48,24 +48,24 @@ func (j *Journal) sort(segs []*segment, discard bool) error {
 			return err
 		case err != nil:
 			s.size = 0 // Start makes another in its place
-			j.free = append(j.free, s)
+			j.segs.free = append(j.segs.free, s)
 		case !live:
-			j.free = append(j.free, s)
+			j.segs.free = append(j.segs.free, s)
 		case discard:
 			if err := s.end(); err != nil {
 				return err
 			}
-			j.free = append(j.free, s)
+			j.segs.free = append(j.segs.free, s)
 		default:
-			j.replaying = append(j.replaying, s)
+			j.segs.replaying = append(j.segs.replaying, s)
 		}
 		next = max(next, seq)
 	}
-	slices.SortFunc(j.replaying, func(a, b *segment) int { return cmp.Compare(a.gen, b.gen) })
-	for i, s := range j.replaying {
-		if i > 0 && s.gen != j.replaying[i-1].gen+1 {
+	slices.SortFunc(j.segs.replaying, func(a, b *segment) int { return cmp.Compare(a.gen, b.gen) })
+	for i, s := range j.segs.replaying {
+		if i > 0 && s.gen != j.segs.replaying[i-1].gen+1 {
 			return fmt.Errorf("%w: the segment between %s and %s is missing",
-				ErrMalformed, j.replaying[i-1].name, s.name)
+				ErrMalformed, j.segs.replaying[i-1].name, s.name)
 		}
 	}
 	j.written.Store(next - 1)
@@ -76,7 +76,7 @@ func (j *Journal) sort(segs []*segment, discard bool) error {
 func (j *Journal) check() error {
 	var durable uint64
 	where := "the journal"
-	for i, s := range j.replaying {
+	for i, s := range j.segs.replaying {
 		if i > 0 && s.first != j.written.Load()+1 {
 			return fmt.Errorf("%w: damage at %s: record %d is missing", ErrMalformed, where, j.written.Load()+1)
 		}
@@ -107,11 +107,11 @@ func (j *Journal) check() error {
 
 // read returns the whole of s, in memory that the next call reuses.
 func (j *Journal) read(s *segment) ([]byte, error) {
-	j.image = slices.Grow(j.image[:0], int(s.size))[:s.size]
-	if _, err := s.file.ReadAt(j.image, 0); err != nil {
+	j.segs.image = slices.Grow(j.segs.image[:0], int(s.size))[:s.size]
+	if _, err := s.file.ReadAt(j.segs.image, 0); err != nil {
 		return nil, fmt.Errorf("read segment %s: %w", s.name, err)
 	}
-	return j.image, nil
+	return j.segs.image, nil
 }
 
 // scan calls fn with each block before the first broken one, and returns that block's
@@ -151,7 +151,7 @@ func (s *segment) search(image []byte, off int) (durable uint64) {
 // Replay calls fn with all records in order, the heads of segments included.
 // It may be called several times, but only before Start.
 func (j *Journal) Replay(fn func(Record) error) error {
-	for _, s := range j.replaying {
+	for _, s := range j.segs.replaying {
 		image, err := j.read(s)
 		if err != nil {
 			return err

@@ -16,10 +16,10 @@ func (j *Journal) Scan(upTo uint64, fn func(Record)) error {
 	j.scanning.Lock()
 	defer j.scanning.Unlock()
 	j.segs.Lock()
-	segs := slices.Concat(j.replaying, j.closed)
+	segs := slices.Concat(j.segs.replaying, j.segs.closed)
 	j.segs.Unlock()
-	if n := len(segs); (n == 0 || segs[n-1].last < upTo) && j.cur != nil {
-		segs = append(segs, j.cur)
+	if n := len(segs); (n == 0 || segs[n-1].last < upTo) && j.head.cur != nil {
+		segs = append(segs, j.head.cur)
 	}
 	var image []byte
 	for _, s := range segs {

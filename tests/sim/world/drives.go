@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"sheepdog/recovery"
 )
 
 func drivePath(i int) string { return fmt.Sprintf("/mnt/drive%d", i+1) }
@@ -66,11 +68,12 @@ func (m *machine) salvage() {
 	if !ok {
 		return
 	}
-	all, _ := p.Recovery.Salvageable(context.Background(), 0)
+	salvager := recovery.Salvager{Recoverer: p.Recovery}
+	all, _ := salvager.Salvageable(context.Background(), 0)
 	for _, d := range all {
 		if len(d.Doubts) > 0 && p.Store.Bad(d.ID) {
 			m.w.crash()
-			m.w.note(m.name, "salvages %v, with %v in doubt: %v", d.ID, d.Doubts, p.Recovery.Salvage(context.Background(), d.ID))
+			m.w.note(m.name, "salvages %v, with %v in doubt: %v", d.ID, d.Doubts, salvager.Salvage(context.Background(), d.ID))
 		}
 	}
 }

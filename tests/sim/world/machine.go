@@ -194,7 +194,7 @@ func (m *machine) config(p *process) node.Config {
 	plan, disk := m.w.plan, m.slow(m.disk)
 	cfg := node.Config{
 		Dir: "/srv/sheep", Addr: m.addr, Zone: plan.zone(m.number), Gateway: plan.gateway && m.number == plan.nodes,
-		HealDelay: plan.healDelay, Locks: true, Log: m.logger(),
+		Defaults: node.Defaults{HealDelay: plan.healDelay, Locks: true}, Log: m.logger(),
 		Store:  store.Config{FS: disk, OpenDisk: m.bay.Disks(disk), SegmentSize: 256 << 10, Segments: 3},
 		Attach: func(parts node.Parts) { m.change(func() { p.parts = &parts }) },
 		Driver: func(func() bool) (cluster.Driver, error) { return m.driver(p, disk) },
