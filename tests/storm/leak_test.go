@@ -126,7 +126,7 @@ func goroutines(dump string) holding {
 				calls = append(calls, line[:end])
 			}
 		}
-		if len(calls) > 0 && !strings.HasSuffix(calls[0], "server.(*workers).work") {
+		if len(calls) > 0 && !strings.HasSuffix(calls[0], "native.(*workers).work") {
 			by["goroutine in "+calls[len(calls)-1]]++
 		}
 	}
