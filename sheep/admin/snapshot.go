@@ -150,7 +150,7 @@ func (s Volumes) Rollback(ctx context.Context, r RollbackRequest) (Volume, error
 		return Volume{}, err
 	}
 	ctx = context.WithoutCancel(ctx) // an interrupt must not leave the extra snapshot behind
-	id, before, err := s.rc.Rollback(ctx, h, mark)
+	id, before, err := s.replaceHead(ctx, h, mark)
 	if err != nil {
 		return Volume{}, failed(err, "Failed to create VDI %s", h.Name)
 	}
@@ -161,6 +161,20 @@ func (s Volumes) Rollback(ctx context.Context, r RollbackRequest) (Volume, error
 	}
 	s.dropLeftovers(ctx, h)
 	return s.describe(ctx, id)
+}
+
+// replaceHead is the step of a rollback to h. Without locks another rollback may come first, and
+// use the same mark. This one then replaces that one's working VDI.
+func (s Volumes) replaceHead(ctx context.Context, h *proto.InodeHeader, mark string) (id sheep.VDIID, before uint32, err error) {
+	for {
+		if id, before, err = s.rc.Rollback(ctx, h, mark); !errors.Is(err, sheep.ErrVDIExists) {
+			return id, before, err
+		}
+		used := mark
+		if mark, _ = s.prepareRollback(ctx, h); mark == "" || mark == used {
+			return 0, 0, err
+		}
+	}
 }
 
 // prepareRollback returns the discardMark of the working VDI. It refuses the snapshot h if that

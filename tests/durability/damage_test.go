@@ -203,8 +203,9 @@ func TestDamagedCopiesAreRepaired(t *testing.T) {
 			}
 			victim.Start()
 			c.WaitRecovered()
-			c.Check(name)
 			read(victim)
+			c.Dog("vdi", "check", name) // recovery opens no copy that nobody has written
+			c.Check(name)
 		}
 	})
 }

@@ -67,6 +67,7 @@ func cloneOnXFS(t *testing.T) (c *harness.Cluster, image []byte, dir string) {
 	c = harness.New(t, harness.Config{})
 	for _, n := range c.Nodes {
 		n.Dir = filepath.Join(dir, fmt.Sprint(n.ID))
+		n.Args = append(n.Args, "--journal-size", "8M") // a larger one grows, and takes space meanwhile
 		n.Start()
 	}
 	c.WaitJoined()
