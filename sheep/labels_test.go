@@ -24,11 +24,11 @@ func TestLabelsAreCanonical(t *testing.T) {
 }
 
 func TestBadLabelsAreRefused(t *testing.T) {
-	many := "a="
+	many := []string{"a="}
 	for c := 'b'; c < 'p'; c++ {
-		many += "," + string(c) + "=" + strings.Repeat("v", sheep.MaxLabelValue)
+		many = append(many, string(c)+"="+strings.Repeat("v", sheep.MaxLabelValue))
 	}
-	for _, text := range []string{"a", "=b", "a=1,a=2", "a=1,", "a b=1", "a= 1", "a==1", "a=(", "-a=1", "a=\x1b", "a=\xff", many} {
+	for _, text := range []string{"a", "=b", "a=1,a=2", "a=1,", "a b=1", "a= 1", "a==1", "a=(", "-a=1", "a=\x1b", "a=\xff", strings.Join(many, ",")} {
 		if l, err := sheep.ParseLabels(text); !errors.Is(err, sheep.ErrInvalid) {
 			t.Errorf("%.40q gives %.40q, %v", text, l, err)
 		}

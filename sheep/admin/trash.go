@@ -255,7 +255,8 @@ func (s Trash) notInTrash(ctx context.Context, t *trash.Trash, ref Ref) error {
 
 // restoreFailed words an error of the restore of d. It returns nil for nil.
 func (s Trash) restoreFailed(ctx context.Context, t *trash.Trash, d *trash.Deletion, err error) error {
-	f, worded := errors.AsType[*Error](err)
+	_, worded := errors.AsType[*Error](err)
+	var f *Error
 	switch e, ok := errors.AsType[*trash.ObjectError](err); {
 	case err == nil || worded:
 		return err

@@ -18,9 +18,6 @@ import (
 // MaxName bounds names, tags and the keys of attributes, in bytes.
 const MaxName = 255
 
-// maxAttempts bounds how often a call reads something again because it keeps changing.
-const maxAttempts = 5
-
 // A Ref names a volume, or with SnapshotID or Tag one of its snapshots.
 type Ref struct {
 	Name       string `json:"name"`

@@ -89,7 +89,7 @@ func (s *State) lead(c Command) ([]cluster.Entry, error) {
 
 const fsmStateVersion = 1
 
-// A snapshot is an State and the machine's state at the same place of the log:
+// Append appends a snapshot, which is a State and the machine's state at the same place of the log:
 //
 //	offset  size  field
 //	     0     1  version
