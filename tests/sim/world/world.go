@@ -19,6 +19,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"sheepdog/recovery"
 	"sheepdog/sheep"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/sheeptest/memnet"
@@ -72,6 +73,7 @@ func Run(seed uint64, out io.Writer, verbose bool) {
 	w.storm()
 	w.note("", "the faults stop")
 	w.calm.Store(true)
+	w.liftRecoveryLimits()
 	w.within("the clients to finish", clients.Wait)
 	w.verify()
 	if w.plan.lastCut {
@@ -187,3 +189,13 @@ func (d dice) upTo(limit time.Duration) time.Duration {
 }
 
 func pick[T any](d dice, from ...T) T { return from[d.IntN(len(from))] }
+
+// liftRecoveryLimits ends a plan's slow recovery. Its rate counts the holes of inodes too, so the
+// snapshots of a long run would outlast the wait for progress.
+func (w *world) liftRecoveryLimits() {
+	for _, m := range w.machines {
+		if p, ok := m.parts(); ok {
+			p.Recovery.SetThrottle(recovery.Throttle{})
+		}
+	}
+}
