@@ -16,6 +16,7 @@ import (
 
 	"sheepdog/sheep/rpc"
 	"sheepdog/sheep/rpc/proto"
+	"sheepdog/tests/lib/harness"
 	"sheepdog/tests/lib/tier"
 )
 
@@ -73,7 +74,7 @@ func TestAgainstC(t *testing.T) {
 
 func compare(t *testing.T, steps []step, ours, theirs []string, theirSheep bool) {
 	for i, s := range steps {
-		got, want := ours[i], theirs[i]
+		got, want := harness.WithoutJSONOption(ours[i]), theirs[i]
 		if s.status != 0 {
 			want = strings.Replace(want, "exit status 0\n", fmt.Sprintf("exit status %d\n", s.status), 1)
 		}

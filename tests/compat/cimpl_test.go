@@ -37,6 +37,7 @@ func TestCDogSeesTheSame(t *testing.T) {
 		t.Run(args, func(t *testing.T) {
 			want := c.RunProgram(theirs, c.Nodes[0], nil, strings.Fields(args)...)
 			got := c.RunDog(c.Nodes[0], nil, strings.Fields(args)...)
+			got.Stdout, got.Stderr = harness.WithoutJSONOption(got.Stdout), harness.WithoutJSONOption(got.Stderr)
 			if got != want {
 				t.Errorf("ours ends with status %d and says\n%s%s\ntheirs ends with status %d and says\n%s%s",
 					got.Code, got.Stdout, got.Stderr, want.Code, want.Stdout, want.Stderr)

@@ -14,6 +14,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"strconv"
 	"strings"
@@ -191,4 +192,9 @@ var spawner = sync.OnceValue(func() chan<- func() {
 // KillGroup ends the process group that cmd was started in.
 func KillGroup(cmd *exec.Cmd) {
 	syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
+}
+
+// WithoutJSONOption removes --json from a usage text of our dog, because C's dog lacks it.
+func WithoutJSONOption(text string) string {
+	return regexp.MustCompile(`(?m) \[--json\]|^  --json .*\n`).ReplaceAllString(text, "")
 }
