@@ -346,7 +346,7 @@ func TestHyperVolumeOfTheOriginal(t *testing.T) {
 	if r := reverse.RunDog(theirs.Nodes[0], nil, "vdi", "snapshot", "one"); r.Stderr != "creating a snapshot of hypervolume is not supported\n" {
 		t.Errorf("a snapshot with C's sheep: %+v", r)
 	}
-	theirs.Shutdown()
+	rig.ShutDownC(theirs)
 
 	ours = ours.With(t, programs)
 	ours.StartAll()
