@@ -118,6 +118,27 @@ func TestAVolumeInUseIsClonedInOneStep(t *testing.T) {
 	})
 }
 
+func TestARepetitionIsNotOneAboutANamesake(t *testing.T) {
+	simulate(t, 1, func(t *testing.T, _ *nodetest.Cluster, c *admin.Client) {
+		ctx, volumes := t.Context(), c.Volumes()
+		for _, name := range []string{"db", "log"} {
+			must(volumes.Create(ctx, admin.CreateRequest{Name: name, Size: mib}))
+		}
+		group := admin.GroupRequest{Names: []string{"db", "log"}, Tag: "nightly"}
+		clone := admin.CloneRequest{Source: admin.Ref{Name: "log"}, Name: "copy"}
+		for range 2 {
+			must(volumes.SnapshotGroup(ctx, group))
+			must(volumes.Clone(ctx, clone))
+		}
+		must(volumes.Delete(ctx, admin.DeleteRequest{Ref: admin.Ref{Name: "log"}}))
+		must(volumes.Create(ctx, admin.CreateRequest{Name: "log", Size: mib}))
+		_, err := volumes.SnapshotGroup(ctx, group)
+		wantCode(t, "the tag of an earlier volume", err, admin.Exists)
+		_, err = volumes.Clone(ctx, clone)
+		wantCode(t, "a clone of an earlier volume", err, admin.Exists)
+	})
+}
+
 // TestAGroupKeepsTheOrderOfDependentWrites has a client write a counter to one volume, and after the
 // answer to a second one, through another gateway. One of the gateways learns of each freeze late.
 func TestAGroupKeepsTheOrderOfDependentWrites(t *testing.T) {

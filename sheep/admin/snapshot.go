@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/admin/remote"
@@ -238,7 +239,8 @@ type GroupRequest struct {
 // the names. If a client has sent a write after the answer to another one, the group never has the
 // later write without the earlier one.
 //
-// A repetition returns the same snapshots. If only some volumes have the tag, the code is Exists.
+// A repetition returns the same snapshots, with a warning. The code is Exists if only some
+// volumes have the tag, or if earlier volumes of these names have it.
 func (s Volumes) SnapshotGroup(ctx context.Context, r GroupRequest) ([]Volume, error) {
 	if r.Tag == "" || IsSnapshotID(r.Tag) {
 		return nil, refuse(Invalid, "Snapshots with labels or of several volumes need a tag that is not a number")
@@ -250,8 +252,15 @@ func (s Volumes) SnapshotGroup(ctx context.Context, r GroupRequest) ([]Volume, e
 	if err != nil {
 		return nil, err
 	}
+	var before Volume
+	if len(r.Names) > 0 {
+		before, _ = s.Get(ctx, Ref{Name: r.Names[0], Tag: r.Tag}) // only for the warning
+	}
 	if _, err := s.rc.Order(ctx, order.Order{Snapshot: &order.Snapshot{Names: r.Names, Tag: r.Tag, Labels: r.Labels}}); err != nil {
 		return nil, orderFailed(err, "Failed to create snapshot for %s", strings.Join(r.Names, ", "))
+	}
+	if !before.Taken.IsZero() {
+		s.warn("The snapshots %s were taken at %s: nothing has changed", r.Tag, before.Taken.In(s.cfg.Location).Format(time.DateTime))
 	}
 	snapshots := make([]Volume, len(r.Names))
 	for i, name := range r.Names {

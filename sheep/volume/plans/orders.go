@@ -98,8 +98,6 @@ func (o *Operations) executeOrder(ctx context.Context, t Task) (planResult, []sh
 // executeCreate runs planCreate. Only a snapshot can share its objects, so the clone of a volume
 // takes one in the same plan.
 func (o *Operations) executeCreate(ctx context.Context, t Task, c *order.Create, time uint64) (planResult, []sheep.VDIChange, error) {
-	digest := fnv.New64a()
-	digest.Write(order.Order{Create: c}.Append(nil))
 	p := newPlan{Name: c.Name, Size: c.Size, BlockShift: c.BlockShift, Time: time, policy: c.Policy}
 	if p.Copies, p.CopyPolicy = c.Policy.Wire(); c.Hyper {
 		p.StorePolicy = proto.StoreHyper
@@ -107,21 +105,23 @@ func (o *Operations) executeCreate(ctx context.Context, t Task, c *order.Create,
 	if err := p.check(); err != nil {
 		return planResult{}, nil, err
 	}
-	if v, err := o.createdBy(ctx, c.Name, digest.Sum64(), time); !errors.Is(err, sheep.ErrNoVDI) {
-		return planResult{VDI: v.ID}, nil, err
-	}
+	var source proto.InodeHeader
 	if c.From.Name != "" {
-		source, err := o.find(ctx, query(c.From), time)
+		v, h, err := o.findHeader(ctx, query(c.From), time)
 		if err != nil {
 			return planResult{}, nil, err
 		}
-		p.Base, p.freezesBase = source.ID, !c.From.IsSnapshot()
+		source, p.Base, p.freezesBase = h, v.ID, !c.From.IsSnapshot()
+	}
+	digest := digestOf(c, &source)
+	if v, err := o.createdBy(ctx, c.Name, digest, time); !errors.Is(err, sheep.ErrNoVDI) {
+		return planResult{VDI: v.ID}, nil, err
 	}
 	b, err := o.prepare(ctx, t, p)
 	if err != nil {
 		return planResult{}, nil, err
 	}
-	b.order, b.labels, b.marks = digest.Sum64(), c.Labels, c.Marks
+	b.order, b.labels, b.marks = digest, c.Labels, c.Marks
 	if !p.freezesBase {
 		return o.build(ctx, t, &b)
 	}
@@ -130,6 +130,14 @@ func (o *Operations) executeCreate(ctx context.Context, t Task, c *order.Create,
 		return planResult{}, nil, err
 	}
 	return o.build(ctx, t, &b, &head)
+}
+
+// digestOf identifies a creation. The name and the tag of a source may be used again, so the
+// digest covers the id of its volume and the instant of its snapshot.
+func digestOf(c *order.Create, source *proto.InodeHeader) uint64 {
+	le, digest := binary.LittleEndian, fnv.New64a()
+	digest.Write(order.Order{Create: c}.Append(le.AppendUint64(le.AppendUint64(nil, uint64(source.Disk())), source.SnapTime)))
+	return digest.Sum64()
 }
 
 // createdBy returns the volume with the name if the order with the digest has created it. The error
@@ -180,12 +188,26 @@ func (o *Operations) takenBefore(ctx context.Context, s *order.Snapshot, time ui
 		if err != nil && !errors.Is(err, sheep.ErrNoTag) {
 			return sheep.VDI{}, err
 		}
+		if err == nil {
+			if err := o.checkOfHead(ctx, &h, time); err != nil {
+				return sheep.VDI{}, err
+			}
+		}
 		first, instants[h.SnapTime] = cmp.Or(first, v), true
 	}
 	if len(instants) > 1 {
 		return sheep.VDI{}, fmt.Errorf("%q has a snapshot %q that is not of this group: %w", first.Name, s.Tag, sheep.ErrVDIExists)
 	}
 	return first, nil
+}
+
+// checkOfHead returns sheep.ErrVDIExists if the snapshot h is of an earlier volume of its name.
+func (o *Operations) checkOfHead(ctx context.Context, h *proto.InodeHeader, time uint64) error {
+	_, head, err := o.findHeader(ctx, query{Name: h.Name}, time)
+	if err == nil && head.Disk() != h.Disk() {
+		err = fmt.Errorf("an earlier volume %q has a snapshot %q: %w", h.Name, h.Tag, sheep.ErrVDIExists)
+	}
+	return err
 }
 
 // executeLabel runs planLabel. The freeze keeps out the write of a former executor.

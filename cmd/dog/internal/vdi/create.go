@@ -1,8 +1,10 @@
 package vdi
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 
 	"sheepdog/cmd/dog/internal/cli"
@@ -73,6 +75,12 @@ func createFrom(ctx context.Context, s *cli.Session, r admin.CreateRequest, from
 	if len(s.Args) > 1 {
 		if r.Size, err = cli.ParseSize(s.Args[1]); err != nil {
 			return err
+		}
+	}
+	if from.IsSnapshot() {
+		whole := from.Name + "@" + cmp.Or(from.Tag, fmt.Sprint(from.SnapshotID))
+		if _, err := s.Volumes().Get(ctx, admin.Ref{Name: whole}); err == nil {
+			return cli.Fail(cli.ExitFailure, "%s is the name of a volume, and could mean a snapshot: use 'dog vdi clone -s'", whole)
 		}
 	}
 	v, err := s.Volumes().Clone(ctx, admin.CloneRequest{Source: from, Name: s.Name(), Size: r.Size, Redundancy: r.Redundancy, Labels: r.Labels})
