@@ -212,7 +212,7 @@ func (m *machine) config(p *process) node.Config {
 			cfg.Store.Disks = append(cfg.Store.Disks, drivePath(i))
 		}
 	}
-	if plan.slowRecovery && !m.w.calm.Load() {
+	if plan.slowRecovery {
 		cfg.Recovery.Rate = 1 << objectShift
 	}
 	if plan.cache {

@@ -73,7 +73,6 @@ func Run(seed uint64, out io.Writer, verbose bool) {
 	w.storm()
 	w.note("", "the faults stop")
 	w.calm.Store(true)
-	w.liftRecoveryLimits()
 	w.within("the clients to finish", clients.Wait)
 	w.verify()
 	if w.plan.lastCut {
@@ -148,6 +147,9 @@ func (w *world) healed() error {
 		if !ok {
 			return fmt.Errorf("%s has just ended", m.name)
 		}
+		if w.calm.Load() { // a rate counts the holes of inodes too, and a long run has many snapshots
+			p.Recovery.SetThrottle(recovery.Throttle{})
+		}
 		v, progress := p.Cluster.View(), p.Recovery.Progress()
 		if v.Serving() != nil || !v.Complete() || progress.Running || i > 0 && v.Epoch != epoch {
 			return fmt.Errorf("%s is %v in epoch %d, healed up to %d; recovery: %+v; waiting: %v",
@@ -189,13 +191,3 @@ func (d dice) upTo(limit time.Duration) time.Duration {
 }
 
 func pick[T any](d dice, from ...T) T { return from[d.IntN(len(from))] }
-
-// liftRecoveryLimits ends a plan's slow recovery. Its rate counts the holes of inodes too, so the
-// snapshots of a long run would outlast the wait for progress.
-func (w *world) liftRecoveryLimits() {
-	for _, m := range w.machines {
-		if p, ok := m.parts(); ok {
-			p.Recovery.SetThrottle(recovery.Throttle{})
-		}
-	}
-}
