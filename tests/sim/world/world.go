@@ -141,14 +141,12 @@ func (w *world) healed() error {
 	if err := w.joined(); err != nil {
 		return err
 	}
+	w.liftRecoveryLimits()
 	var epoch sheep.Epoch
 	for i, m := range w.machines {
 		p, ok := m.parts()
 		if !ok {
 			return fmt.Errorf("%s has just ended", m.name)
-		}
-		if w.calm.Load() { // a rate counts the holes of inodes too, and a long run has many snapshots
-			p.Recovery.SetThrottle(recovery.Throttle{})
 		}
 		v, progress := p.Cluster.View(), p.Recovery.Progress()
 		if v.Serving() != nil || !v.Complete() || progress.Running || i > 0 && v.Epoch != epoch {
@@ -191,3 +189,13 @@ func (d dice) upTo(limit time.Duration) time.Duration {
 }
 
 func pick[T any](d dice, from ...T) T { return from[d.IntN(len(from))] }
+
+// liftRecoveryLimits ends a plan's slow recovery once the faults have stopped. Its rate counts the
+// holes of inodes too, so the snapshots of a long run would outlast the wait for progress.
+func (w *world) liftRecoveryLimits() {
+	for _, m := range w.machines {
+		if p, ok := m.parts(); ok && w.calm.Load() {
+			p.Recovery.SetThrottle(recovery.Throttle{})
+		}
+	}
+}
