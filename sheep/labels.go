@@ -17,7 +17,7 @@ type Labels string
 
 // The bounds of labels, in bytes.
 const (
-	MaxLabelKey   = 320 // holds a key of Kubernetes
+	maxLabelKey   = 320 // holds a key of Kubernetes
 	MaxLabelValue = 256
 	MaxLabels     = 3072 // of the string
 )
@@ -66,8 +66,8 @@ func checkLabel(key, value string) error {
 		})
 	}
 	switch {
-	case key == "" || len(key) > MaxLabelKey || key[0] == '-' || !consistsOf(key, signs):
-		return fmt.Errorf("%w: the key %q of a label: use 1 to %d letters, digits and %q, and no dash first", ErrInvalid, key, MaxLabelKey, signs)
+	case key == "" || len(key) > maxLabelKey || key[0] == '-' || !consistsOf(key, signs):
+		return fmt.Errorf("%w: the key %q of a label: use 1 to %d letters, digits and %q, and no dash first", ErrInvalid, key, maxLabelKey, signs)
 	case len(value) > MaxLabelValue || !consistsOf(value, signs+"= ") || value != strings.TrimSpace(strings.TrimPrefix(value, "=")):
 		return fmt.Errorf("%w: the value %q of the label %s: use up to %d letters, digits, inner spaces and %q", ErrInvalid, value, key, MaxLabelValue, signs+"=")
 	}

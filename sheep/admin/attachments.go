@@ -93,8 +93,8 @@ func machineHolders(rules []sheep.MachineRule, blocked bool) Holders {
 	return list
 }
 
-// NewAccess returns the holders of a volume that are on the blocklist, or those that are not.
-func NewAccess(name string, a sheep.DiskAccess, blocked bool) Access {
+// newAccess returns the holders of a volume that are on the blocklist, or those that are not.
+func newAccess(name string, a sheep.DiskAccess, blocked bool) Access {
 	return Access{name, a.Shared, append(clientHolders(a.Attachments, blocked), machineHolders(a.Machines, blocked)...)}
 }
 
@@ -115,7 +115,7 @@ func (s Attachments) list(ctx context.Context, name string, blocked bool) ([]Acc
 		if err != nil {
 			return nil, err
 		}
-		return []Access{NewAccess(name, a, blocked)}, nil
+		return []Access{newAccess(name, a, blocked)}, nil
 	}
 	all, err := s.rc.Attachments(ctx)
 	if err != nil {
@@ -123,7 +123,7 @@ func (s Attachments) list(ctx context.Context, name string, blocked bool) ([]Acc
 	}
 	list := []Access{}
 	for _, name := range slices.Sorted(maps.Keys(all)) {
-		if a := NewAccess(name, all[name], blocked); len(a.Holders) > 0 || a.Shared && !blocked {
+		if a := newAccess(name, all[name], blocked); len(a.Holders) > 0 || a.Shared && !blocked {
 			list = append(list, a)
 		}
 	}
@@ -203,7 +203,7 @@ func (s Attachments) Unblock(ctx context.Context, name, holder string) (a Admiss
 	if err := s.rc.SetAccess(ctx, name, sheep.OrderUnblock, holder); err != nil {
 		return a, accessFailed(err)
 	}
-	a.Admitted, a.Blocked = NewAccess(name, before, true).Holders.split(holder)
+	a.Admitted, a.Blocked = newAccess(name, before, true).Holders.split(holder)
 	return a, nil
 }
 

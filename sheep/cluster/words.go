@@ -45,7 +45,6 @@ const (
 	LevelHolderCopy  = state.LevelHolderCopy
 	LevelAttachments = state.LevelAttachments
 	LevelOrders      = state.LevelOrders
-	LevelRegistry    = state.LevelRegistry
 	LevelBlocks      = state.LevelBlocks
 	LevelVersions    = state.LevelVersions
 	LevelOrderly     = state.LevelOrderly

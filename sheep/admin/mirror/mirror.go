@@ -166,7 +166,7 @@ func New(c *admin.Client, cfg Config) Calls {
 	if cfg.Store == nil {
 		cfg.Store = c.Registry()
 	}
-	return Calls{c, cfg.Transport, registry.Table[Mirror]{Store: cfg.Store, Kind: Kind}, registry.Table[site]{Store: cfg.Store, Kind: SiteKind}}
+	return Calls{c, cfg.Transport, registry.Table[Mirror]{Store: cfg.Store, Kind: Kind}, registry.Table[site]{Store: cfg.Store, Kind: siteKind}}
 }
 
 func (c Calls) get(ctx context.Context, name string) (Mirror, error) {

@@ -14,8 +14,8 @@ import (
 	"sheepdog/sheep/base/registry"
 )
 
-// SiteKind is the kind of the records of other sites in the registry. They have tokens.
-const SiteKind = "site"
+// siteKind is the kind of the records of other sites in the registry. They have tokens.
+const siteKind = "site"
 
 // A Site is another cluster.
 type Site struct {

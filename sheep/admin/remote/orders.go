@@ -13,14 +13,14 @@ import (
 	"sheepdog/sheep/rpc/report"
 )
 
-// An OrderError is a daemon's refusal of an order. Its text is the daemon's reason, which names
+// An orderError is a daemon's refusal of an order. Its text is the daemon's reason, which names
 // the volume and the next step.
-type OrderError struct{ *ResultError }
+type orderError struct{ *ResultError }
 
-func (e *OrderError) Error() string { return e.Reason }
+func (e *orderError) Error() string { return e.Reason }
 
 // Unwrap returns the result.
-func (e *OrderError) Unwrap() error { return e.ResultError }
+func (e *orderError) Unwrap() error { return e.ResultError }
 
 // Order has the entry carry an order out, and returns order.Answer.VDI. With daemons that know no
 // orders the result is ResultNotSupported.
@@ -40,10 +40,10 @@ func (c *Cluster) order(ctx context.Context, o order.Order) (a order.Answer, _ e
 	switch {
 	case refused && a.Reason != "":
 		refusal.Reason = sheep.Printable(a.Reason)
-		return a, &OrderError{refusal}
+		return a, &orderError{refusal}
 	case refused && refusal.Result == proto.ResultInvalid:
 		refusal.Result, refusal.Reason = proto.ResultNotSupported, "this needs a later release of sheep on all nodes"
-		return a, &OrderError{refusal}
+		return a, &orderError{refusal}
 	case err == nil && malformed != nil:
 		return a, fmt.Errorf("%w: answer to an order: %w", proto.ErrMalformed, malformed)
 	}

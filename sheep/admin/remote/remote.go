@@ -86,7 +86,7 @@ func errnoText(err error) string {
 // Text returns the text of err for messages. A result has its fixed text, and a
 // network error reads "I/O error", as in C's dog.
 func Text(err error) string {
-	if e, ok := errors.AsType[*OrderError](err); ok {
+	if e, ok := errors.AsType[*orderError](err); ok {
 		return e.Error()
 	}
 	if e, ok := errors.AsType[*ResultError](err); ok {

@@ -4,7 +4,7 @@
 // of its log and its goroutines. It has the names and labels of volumes, but none of their data.
 //
 // Two rules keep secrets out. The package asks only for what it lists, and so never for keys, the
-// registry or the attributes of volumes. And every file passes Redact, because logs, labels and
+// registry or the attributes of volumes. And every file passes redact, because logs, labels and
 // command lines have what people typed.
 //
 // A bundle is needed when things are broken. So each question has a time limit, and the bundle
@@ -126,14 +126,14 @@ func (b *Bundle) addNode(ctx context.Context, c *admin.Client, n admin.Node) {
 func (b *Bundle) addJSON(path string, v any) {
 	var text bytes.Buffer
 	e := json.NewEncoder(&text)
-	e.SetEscapeHTML(false) // Redact looks for the "&" of URLs
+	e.SetEscapeHTML(false) // redact looks for the "&" of URLs
 	e.SetIndent("", "  ")
 	b.lack(path, e.Encode(v))
 	b.add(path, text.Bytes())
 }
 
 func (b *Bundle) add(path string, content []byte) {
-	content = Redact(content)
+	content = redact(content)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.files[path] = content
@@ -146,7 +146,7 @@ func (b *Bundle) lack(part string, err error) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.gaps = append(b.gaps, Gap{part, string(Redact([]byte(err.Error())))})
+	b.gaps = append(b.gaps, Gap{part, string(redact([]byte(err.Error())))})
 }
 
 // Write writes the bundle as a tar archive with gzip. All files lie in the folder sheepdog-support,

@@ -45,10 +45,10 @@ var (
 // auditedToken matches the key in an audit line whose value is only the name of a token.
 var auditedToken = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`(client(?:=|":)"api [^"\s]*"(?: |,"))token\b`) })
 
-// Redact returns text without what looks like a secret: keys of the cluster, of TLS and of NVMe,
+// redact returns text without what looks like a secret: keys of the cluster, of TLS and of NVMe,
 // tokens, the passwords of URLs, and the values of names such as "password". The key "token"
 // of an audit line becomes "by", and keeps its value.
-func Redact(text []byte) []byte {
+func redact(text []byte) []byte {
 	text = userinfo().ReplaceAll(text, []byte("${1}"+redacted+"@"))
 	text = auditedToken().ReplaceAll(text, []byte("${1}by"))
 	text = quoted().ReplaceAllFunc(text, func(q []byte) []byte { return secretLabel().ReplaceAll(q, []byte("${1}"+redacted)) })
@@ -58,7 +58,7 @@ func Redact(text []byte) []byte {
 	return text
 }
 
-// redactArgs hides the arguments that follow an option with a secret name. Redact finds the others.
+// redactArgs hides the arguments that follow an option with a secret name. redact finds the others.
 func redactArgs(args []string) []string {
 	option := regexp.MustCompile(`^--` + secretWord + `$`)
 	safe := slices.Clone(args)

@@ -30,7 +30,7 @@ const width = 16
 // The conditions that callers tell apart.
 var (
 	ErrNoTrash  = errors.New("no trash: it is of another version")
-	ErrNoAnswer = errors.New("no node tells what is in its trash")
+	errNoAnswer = errors.New("no node tells what is in its trash")
 	ErrEmptied  = errors.New("it was emptied before its deletion, so the trash lacks its data")
 )
 
@@ -114,7 +114,7 @@ func (t *Trash) load(ctx context.Context, family sheep.FamilyID) (keys []proto.T
 		}
 	}
 	if len(t.Absent) == len(t.nodes) {
-		return nil, ErrNoAnswer
+		return nil, errNoAnswer
 	}
 	t.loaded[family] = true
 	return keys, nil

@@ -6,14 +6,14 @@ import (
 	"slices"
 )
 
-// MaxRegistrants bounds the hosts that are registered with one namespace.
-const MaxRegistrants = 32
+// maxRegistrants bounds the hosts that are registered with one namespace.
+const maxRegistrants = 32
 
 // The errors of reservations.
 var (
 	ErrConflict = errors.New("reservation conflict")
 	ErrField    = errors.New("the reservation command has an invalid field")
-	ErrFull     = fmt.Errorf("%d hosts are registered already", MaxRegistrants)
+	ErrFull     = fmt.Errorf("%d hosts are registered already", maxRegistrants)
 )
 
 // A Type says whom a reservation admits. The zero value means that there is none.
@@ -148,7 +148,7 @@ func (r Reservations) register(c Command) (Reservations, error) {
 	case i >= 0 && r.Registrants[i].Key != c.Other:
 		return r, ErrConflict
 	case i >= 0:
-	case len(r.Registrants) == MaxRegistrants:
+	case len(r.Registrants) == maxRegistrants:
 		return r, ErrFull
 	default:
 		r.Registrants = append(r.Registrants, Registrant{c.Host, c.HostID, c.Other})

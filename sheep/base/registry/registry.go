@@ -21,8 +21,8 @@ import (
 
 // The bounds of the registry, in bytes.
 const (
-	MaxKind  = 32
-	MaxKey   = 512
+	maxKind  = 32
+	maxKey   = 512
 	MaxValue = 16 << 10
 	MaxSize  = 16 << 20 // of all kinds, keys and values together
 )
@@ -43,10 +43,10 @@ func (r Record) Check() error {
 		return s != "" && len(s) <= most && utf8.ValidString(s) && !strings.ContainsRune(s, 0)
 	}
 	switch {
-	case !text(r.Kind, MaxKind):
-		return fmt.Errorf("%w: the kind %q: use 1 to %d bytes of UTF-8", sheep.ErrInvalid, r.Kind, MaxKind)
-	case !text(r.Key, MaxKey):
-		return fmt.Errorf("%w: the name %q: use 1 to %d bytes of UTF-8", sheep.ErrInvalid, r.Key, MaxKey)
+	case !text(r.Kind, maxKind):
+		return fmt.Errorf("%w: the kind %q: use 1 to %d bytes of UTF-8", sheep.ErrInvalid, r.Kind, maxKind)
+	case !text(r.Key, maxKey):
+		return fmt.Errorf("%w: the name %q: use 1 to %d bytes of UTF-8", sheep.ErrInvalid, r.Key, maxKey)
 	case len(r.Value) > MaxValue:
 		return fmt.Errorf("%w: %s %q has %d bytes, and the cluster keeps at most %d", sheep.ErrInvalid, r.Kind, r.Key, len(r.Value), MaxValue)
 	}

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// Day is the unit d of a duration.
-const Day = 24 * time.Hour
+// day is the unit d of a duration.
+const day = 24 * time.Hour
 
 // maxDays keeps a duration far from an overflow.
 const maxDays = 36500
@@ -31,8 +31,8 @@ func ParseDuration(s string) (time.Duration, error) {
 	if err == nil && s != "" {
 		rest, err = time.ParseDuration(s)
 	}
-	if err != nil || days > maxDays || rest < 0 || rest > maxDays*Day || days == 0 && rest == 0 {
+	if err != nil || days > maxDays || rest < 0 || rest > maxDays*day || days == 0 && rest == 0 {
 		return 0, errDuration
 	}
-	return time.Duration(days)*Day + rest, nil
+	return time.Duration(days)*day + rest, nil
 }

@@ -87,7 +87,7 @@ func (h Host) prepare(ctx context.Context, paths int) error {
 		_ = h.Load(ctx) // the host may be built in
 	}
 	if _, err := os.Stat(h.file("dev/nvme-fabrics")); err != nil {
-		return fmt.Errorf("%w: run 'modprobe nvme-tcp' as root", ErrNoKernel)
+		return fmt.Errorf("%w: run 'modprobe nvme-tcp' as root", errNoKernel)
 	}
 	if paths > 1 && h.read("sys/module/nvme_core/parameters/multipath") == "N" {
 		return errors.New("each path would be a device of its own: boot with nvme_core.multipath=Y, or name one sheep")

@@ -25,7 +25,7 @@ import (
 
 // The conditions that callers tell apart.
 var (
-	ErrNoKernel = errors.New("the kernel has no NVMe/TCP host")
+	errNoKernel = errors.New("the kernel has no NVMe/TCP host")
 	ErrRefused  = errors.New("the sheep refuses")
 	ErrBusy     = errors.New("the device is in use")
 )

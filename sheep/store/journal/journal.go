@@ -43,7 +43,7 @@ import (
 
 // Sizes of a journal.
 const (
-	DefaultSegmentSize = 32 << 20
+	defaultSegmentSize = 32 << 20
 	DefaultSegments    = 4
 	minSegmentSize     = 256 << 10
 	maxSegmentSize     = 1 << 30
@@ -66,7 +66,7 @@ const maxUnsynced = 2 << 20
 func FitSegment(want int64, segments int, total uint64) int64 {
 	room := total / 2
 	if want == 0 {
-		want, room = DefaultSegmentSize, total/32
+		want, room = defaultSegmentSize, total/32
 	}
 	return max(minSegmentSize, int64(min(uint64(want), room/uint64(segments), maxSegmentSize))&^(pageSize-1))
 }

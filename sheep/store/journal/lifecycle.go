@@ -17,7 +17,7 @@ var errClosed = errors.New("closed")
 
 func newJournal(fs vfs.FS, dir string, cfg Config) (*Journal, error) {
 	if cfg.SegmentSize == 0 {
-		cfg.SegmentSize = DefaultSegmentSize
+		cfg.SegmentSize = defaultSegmentSize
 	}
 	if cfg.Segments == 0 {
 		cfg.Segments = DefaultSegments

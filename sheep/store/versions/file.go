@@ -26,8 +26,8 @@ const EntrySize = 16 + sheep.CopyVersionSize
 // maxFile bounds the file, in bytes. It is ten times what a full intent log needs.
 const maxFile = 32 << 20
 
-// ErrMalformed means that bytes are no list of entries.
-var ErrMalformed = errors.New("malformed versions of copies")
+// errMalformed means that bytes are no list of entries.
+var errMalformed = errors.New("malformed versions of copies")
 
 // Append appends the encoded entries to b.
 func Append(b []byte, entries []Entry) []byte {
@@ -48,7 +48,7 @@ func Decode(b []byte) (entries []Entry, err error) {
 	le := binary.LittleEndian
 	for e := range slices.Chunk(b, EntrySize) {
 		if len(e) < EntrySize || le.Uint32(e[12:]) > 1 {
-			return nil, ErrMalformed
+			return nil, errMalformed
 		}
 		entries = append(entries, Entry{
 			ID: sheep.ObjectID(le.Uint64(e)), Epoch: sheep.Epoch(le.Uint32(e[8:])), Removed: e[12] == 1,
@@ -75,7 +75,7 @@ func (t *Table) Load(dir *storedir.Dir) error {
 	}
 	b, ok := storedir.CutSum(b)
 	if !ok || t.Replay(b) != nil {
-		return fmt.Errorf("the file %s: %w", storedir.VersionsFile, ErrMalformed)
+		return fmt.Errorf("the file %s: %w", storedir.VersionsFile, errMalformed)
 	}
 	t.changed = false
 	return nil

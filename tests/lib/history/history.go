@@ -133,8 +133,8 @@ func (r *Recorder) Counts() Counts {
 	return c
 }
 
-// ErrUndecided means that the search was given up.
-var ErrUndecided = errors.New("whether the history is linearizable was not found out in time")
+// errUndecided means that the search was given up.
+var errUndecided = errors.New("whether the history is linearizable was not found out in time")
 
 // Check returns an error unless the history of each block is linearizable. The error
 // describes one violating block. If page is not empty, Check draws that block's
@@ -202,7 +202,7 @@ func check(block Block, ops []Op, timeout time.Duration, page string) error {
 	case porcupine.Ok:
 		return nil
 	case porcupine.Unknown:
-		return fmt.Errorf("block %d, %d operations: %w", block, len(ops), ErrUndecided)
+		return fmt.Errorf("block %d, %d operations: %w", block, len(ops), errUndecided)
 	}
 	_, info := porcupine.CheckOperationsVerbose(register(), history, timeout) // takes more memory
 	v := &Violation{block, describe(ops, info)}

@@ -29,8 +29,8 @@ func ObjectBody(oid, cow uint64, copies uint8, offset uint32) (b [32]byte) {
 	return b
 }
 
-// VDIBody returns the body of a request about a VDI.
-func VDIBody(size uint64, base uint32, copies, policy, shift uint8, snap, lock uint32) (b [32]byte) {
+// vdiBody returns the body of a request about a VDI.
+func vdiBody(size uint64, base uint32, copies, policy, shift uint8, snap, lock uint32) (b [32]byte) {
 	binary.LittleEndian.PutUint64(b[0:], size)
 	binary.LittleEndian.PutUint32(b[8:], base)
 	b[12], b[13], b[15] = copies, policy, shift
@@ -49,7 +49,7 @@ func Name(s string) []byte {
 // CreateVDI makes a disk and returns its number. Zero copies means what the
 // cluster says.
 func CreateVDI(ctx context.Context, c *Conn, name string, size uint64, copies uint8) (uint32, error) {
-	resp, err := c.Do(ctx, &Request{Op: OpNewVDI, Flags: FlagWrite, Data: Name(name), Body: VDIBody(size, 0, copies, 0, 0, 0, 0)})
+	resp, err := c.Do(ctx, &Request{Op: OpNewVDI, Flags: FlagWrite, Data: Name(name), Body: vdiBody(size, 0, copies, 0, 0, 0, 0)})
 	if err == nil {
 		err = resp.Err()
 	}
@@ -76,7 +76,7 @@ func LookUp(ctx context.Context, c *Conn, name string) (uint32, error) {
 func Attach(ctx context.Context, c *Conn, name string, token uint64) error {
 	const lockSession = 0x80
 	resp, err := c.Do(ctx, &Request{
-		Proto: 1, Op: OpLockVDI, Flags: FlagWrite, Data: append(Name(name), Name("")...), Body: VDIBody(token, 0, 0, 0, 0, 0, lockSession),
+		Proto: 1, Op: OpLockVDI, Flags: FlagWrite, Data: append(Name(name), Name("")...), Body: vdiBody(token, 0, 0, 0, 0, 0, lockSession),
 	})
 	if err == nil {
 		err = resp.Err()
@@ -91,7 +91,7 @@ func Attach(ctx context.Context, c *Conn, name string, token uint64) error {
 // that of a flush.
 func Release(ctx context.Context, c *Conn, name string) (vid uint32, err error) {
 	if vid, err = LookUp(ctx, c, name); err == nil {
-		_, err = c.Do(ctx, &Request{Proto: 1, Op: OpReleaseVDI, Flags: FlagWrite, Data: Name(name), Body: VDIBody(0, vid, 0, 0, 0, 0, 0)})
+		_, err = c.Do(ctx, &Request{Proto: 1, Op: OpReleaseVDI, Flags: FlagWrite, Data: Name(name), Body: vdiBody(0, vid, 0, 0, 0, 0, 0)})
 	}
 	return vid, err
 }

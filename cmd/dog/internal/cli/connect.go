@@ -66,7 +66,7 @@ func outlive(ctx context.Context) (last context.Context, end func()) {
 // hungUp returns the failure of a command whose grace ran out. The outcome of its last
 // request is unknown.
 func hungUp(err error) error {
-	f := Interrupted()
+	f := interrupted()
 	if worded(err) {
 		f = FailureOf(err)
 	}

@@ -59,8 +59,8 @@ func OutputFailed(err error) error {
 	return Fail(ExitSystem, "Failed to write the output: %v", err)
 }
 
-// Interrupted returns the failure of a command that the user has ended.
-func Interrupted() *Failure { return Fail(ExitSystem, "Interrupted") }
+// interrupted returns the failure of a command that the user has ended.
+func interrupted() *Failure { return Fail(ExitSystem, "Interrupted") }
 
 // FailureOf words an error, which must not be nil. A bare error of a connection gets no line: the
 // session warns of each failed dial.

@@ -246,7 +246,7 @@ func (a *app) report(ctx context.Context, err error) int {
 	}
 	f := FailureOf(err)
 	if ctx.Err() != nil && !worded(err) {
-		f = Interrupted()
+		f = interrupted()
 	}
 	for _, line := range f.Lines {
 		fmt.Fprintln(a.env.Stderr, line)

@@ -30,7 +30,6 @@ const (
 	ExitSuccess = cli.ExitSuccess
 	ExitFailure = cli.ExitFailure
 	ExitSystem  = cli.ExitSystem
-	ExitMissing = cli.ExitMissing
 	ExitUsage   = cli.ExitUsage
 )
 
