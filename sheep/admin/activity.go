@@ -65,7 +65,7 @@ func (s Nodes) Top(ctx context.Context) (survey.Top, error) {
 		return survey.Top{}, err
 	}
 	if ours, _ := own.rc.Ours(ctx); !ours {
-		return survey.Top{}, refuse(Unsupported, "C Sheepdog does not measure its volumes: see 'dog node stat -w'")
+		return survey.Top{}, Refuse(Unsupported, "C Sheepdog does not measure its volumes: see 'dog node stat -w'")
 	}
 	return survey.Measure(ctx, own.rc, m.Nodes, s.cfg.Pause)
 }
@@ -187,7 +187,7 @@ func (s Nodes) InFlight(ctx context.Context) ([]Request, error) {
 	}
 	i := slices.IndexFunc(nodes, func(n Node) bool { return n.Addr() == list.Node })
 	if i < 0 {
-		return nil, refuse(Failed, "No node of the cluster is at %v", list.Node)
+		return nil, Refuse(Failed, "No node of the cluster is at %v", list.Node)
 	}
 	return s.requests(nodes[i], list.Slow), nil
 }
@@ -234,20 +234,20 @@ func (s Nodes) Tracers(ctx context.Context) ([]Tracer, error) {
 func (s Nodes) SetTracer(ctx context.Context, name string, on bool) error {
 	switch err := s.rc.Control().SetTracer(ctx, name, on); {
 	case remote.Result(err) == proto.ResultNotSupported:
-		return refuse(NotFound, "no such tracer %s", name)
+		return Refuse(NotFound, "no such tracer %s", name)
 	case remote.Result(err) != proto.ResultInvalid:
 		return requestFailed(err)
 	case on:
-		return refuse(Failed, "tracer %s is already enabled", name)
+		return Refuse(Failed, "tracer %s is already enabled", name)
 	}
-	return refuse(Failed, "tracer %s is not enabled", name)
+	return Refuse(Failed, "tracer %s is not enabled", name)
 }
 
 // Trace returns the recent execution trace of the entry node, for go tool trace.
 func (s Nodes) Trace(ctx context.Context) ([]byte, error) {
 	b, err := s.rc.Control().Trace(ctx)
 	if remote.Result(err) == proto.ResultInvalid {
-		return nil, refuse(Failed, "No tracer is enabled: run 'dog trace enable runtime' first")
+		return nil, Refuse(Failed, "No tracer is enabled: run 'dog trace enable runtime' first")
 	}
 	return b, requestFailed(err)
 }

@@ -88,7 +88,7 @@ func (s Backups) intact(ctx context.Context, repo *archive.Archive, name string,
 		switch {
 		case errors.Is(err, archive.ErrDamaged):
 			s.warn("Backup %d of %s: %v", save.Index, save.Tag, err)
-			damage = refuse(External, "'dog vdi backup' replaces the damaged data that its snapshot has").because(err)
+			damage = Refuse(External, "'dog vdi backup' replaces the damaged data that its snapshot has").because(err)
 		case err != nil:
 			return list, err
 		default:
@@ -122,7 +122,7 @@ func (s Backups) Delete(ctx context.Context, location string, numbers ...uint32)
 var ErrNoBackup = errors.New("no such backup")
 
 func noBackup(location string) error {
-	return refuse(NotFound, "No such backup: see 'dog vdi archive list %s'", location).because(ErrNoBackup)
+	return Refuse(NotFound, "No such backup: see 'dog vdi archive list %s'", location).because(ErrNoBackup)
 }
 
 // CreateKey writes a new key for archives to a file, which must not exist, and returns its public name.
@@ -134,9 +134,9 @@ func (Backups) CreateKey(file string) (public string, _ error) {
 	}
 	switch {
 	case errors.Is(err, fs.ErrExist):
-		return "", refuse(Exists, "%s exists, and an archive may need it: choose another file", file)
+		return "", Refuse(Exists, "%s exists, and an archive may need it: choose another file", file)
 	case err != nil:
-		return "", refuse(External, "Failed to write the key: %v", err).because(err)
+		return "", Refuse(External, "Failed to write the key: %v", err).because(err)
 	}
 	return key.Public(), nil
 }
@@ -177,7 +177,7 @@ func (s Backups) RemoveKey(ctx context.Context, location, public string) error {
 	return s.useArchive(ctx, location, false, func(repo *archive.Archive) error {
 		err := repo.RemoveKey(ctx, public)
 		if errors.Is(err, archive.ErrNoSuchKey) {
-			return refuse(NotFound, "The archive has no such key: see 'dog vdi archive keys %s'", location).because(err)
+			return Refuse(NotFound, "The archive has no such key: see 'dog vdi archive keys %s'", location).because(err)
 		}
 		return err
 	})
@@ -190,7 +190,7 @@ func readKey(file string) (key *archive.Key, _ error) {
 		key, err = archive.ParseKey(f)
 	}
 	if err != nil {
-		return nil, refuse(Invalid, "Failed to read the archive's key %s: %v", file, err)
+		return nil, Refuse(Invalid, "Failed to read the archive's key %s: %v", file, err)
 	}
 	return key, nil
 }
@@ -233,7 +233,7 @@ func archiveFailed(ctx context.Context, location string, err error) error {
 	case ctx.Err() != nil:
 		return interrupted()
 	}
-	return refuse(External, "%s: %v", location, err).because(err)
+	return Refuse(External, "%s: %v", location, err).because(err)
 }
 
 // A RestoreRequest chooses a backup, and describes the volume that it becomes.
@@ -276,7 +276,7 @@ func (s Backups) Restore(ctx context.Context, r RestoreRequest) (result Restored
 	case err != nil:
 		return result, err
 	case taken:
-		return result, refuse(Exists, "VDI %s exists: give a new name as the second argument", r.Name)
+		return result, Refuse(Exists, "VDI %s exists: give a new name as the second argument", r.Name)
 	}
 	err = s.useArchive(ctx, r.Archive, false, func(repo *archive.Archive) error {
 		b, err := s.chooseBackup(ctx, repo, r)
@@ -287,7 +287,7 @@ func (s Backups) Restore(ctx context.Context, r RestoreRequest) (result Restored
 		return err
 	})
 	if err == nil && (len(result.Missing) > 0 || result.MissingSettings) {
-		err = refuse(External, "%s is incomplete, because backup %d is damaged: check its file systems before you use it",
+		err = Refuse(External, "%s is incomplete, because backup %d is damaged: check its file systems before you use it",
 			r.Name, result.Backup.Number).because(ErrIncomplete)
 	}
 	return result, err
@@ -366,7 +366,7 @@ func (s Backups) chooseBackup(ctx context.Context, repo *archive.Archive, r Rest
 		newest = cmp.Or(newest, b)
 		switch ours, err := b.MadeBy(ctx, s.rc); {
 		case ours && b.Index != newest.Index:
-			return b, refuse(Failed, "Backup %d of %s comes from another cluster, and backup %d from this one: choose with --backup",
+			return b, Refuse(Failed, "Backup %d of %s comes from another cluster, and backup %d from this one: choose with --backup",
 				newest.Index, r.Source.Name, b.Index)
 		case ours || err != nil:
 			return b, err

@@ -73,7 +73,7 @@ func clientHolders(clients []sheep.Attachment, blocked bool) Holders {
 	list := Holders{}
 	for _, a := range clients {
 		if a.State.Blocked() == blocked {
-			list = append(list, Holder{a.Client.String(), a.Client.Kind, a.Client.Machine, string(a.State), stamp(a.Since), sheep.FormatAddr(a.Gateway)})
+			list = append(list, Holder{a.Client.String(), a.Client.Kind, a.Client.Machine, string(a.State), Stamp(a.Since), sheep.FormatAddr(a.Gateway)})
 		}
 	}
 	return list
@@ -87,7 +87,7 @@ func machineHolders(rules []sheep.MachineRule, blocked bool) Holders {
 	}
 	for _, m := range rules {
 		if m.Allowed != blocked {
-			list = append(list, Holder{Holder: m.Machine.String(), Machine: m.Machine, State: state, Since: stamp(m.Since)})
+			list = append(list, Holder{Holder: m.Machine.String(), Machine: m.Machine, State: state, Since: Stamp(m.Since)})
 		}
 	}
 	return list
@@ -142,7 +142,7 @@ func (s Attachments) Allow(ctx context.Context, name, machine string) (Holders, 
 	}
 	switch err := s.rc.SetAccess(ctx, name, sheep.OrderAllow, machine); {
 	case errors.Is(err, sheep.ErrInvalid):
-		return nil, refuse(Failed, "%s has too many allowed and blocked machines: see 'dog vdi blocklist list %[1]s'", name)
+		return nil, Refuse(Failed, "%s has too many allowed and blocked machines: see 'dog vdi blocklist list %[1]s'", name)
 	case err != nil:
 		return nil, accessFailed(err)
 	}
@@ -171,7 +171,7 @@ func (s Attachments) Detach(ctx context.Context, name, holder string) (d Detachm
 	clients := clientHolders(before.Attachments, false)
 	switch err := s.rc.SetAccess(ctx, name, sheep.OrderDetach, d.Holder); {
 	case errors.Is(err, sheep.ErrInvalid):
-		return d, refuse(Failed, "Cannot detach %s from %s, whose clients are: %v", d.Holder, name, clients)
+		return d, Refuse(Failed, "Cannot detach %s from %s, whose clients are: %v", d.Holder, name, clients)
 	case err != nil:
 		return d, accessFailed(err)
 	}
@@ -234,7 +234,7 @@ func (s Attachments) SetSharing(ctx context.Context, name string, on bool) error
 	}
 	err := s.rc.SetAccess(ctx, name, order, "")
 	if errors.Is(err, sheep.ErrVDILocked) {
-		return refuse(InUse, "Cannot turn the sharing of %s %s: see 'dog vdi attachments %[1]s'", name, why)
+		return Refuse(InUse, "Cannot turn the sharing of %s %s: see 'dog vdi attachments %[1]s'", name, why)
 	}
 	return accessFailed(err)
 }
@@ -257,7 +257,7 @@ func (s Attachments) access(ctx context.Context, name string) (sheep.DiskAccess,
 // accessFailed returns the error of a request about attachments, or nil.
 func accessFailed(err error) error {
 	if errors.Is(err, sheep.ErrNotSupported) || errors.Is(err, sheep.ErrVersion) {
-		return refuse(Unsupported, "The cluster knows no attachments until all its nodes are upgraded: see 'dog node list -v'")
+		return Refuse(Unsupported, "The cluster knows no attachments until all its nodes are upgraded: see 'dog node list -v'")
 	}
 	return requestFailed(err)
 }
@@ -275,7 +275,7 @@ func (s Attachments) holder(ctx context.Context, arg string) (string, error) {
 func (s Attachments) machine(ctx context.Context, arg string) (string, error) {
 	addrs, err := net.DefaultResolver.LookupNetIP(ctx, "ip", arg) // an address stands for itself
 	if err != nil {
-		return "", refuse(Failed, "Unknown machine '%s': use a host name or an address", arg)
+		return "", Refuse(Failed, "Unknown machine '%s': use a host name or an address", arg)
 	}
 	m, err := s.members(ctx)
 	if err != nil {
@@ -291,7 +291,7 @@ func (s Attachments) machine(ctx context.Context, arg string) (string, error) {
 	}
 	// A node knows the clients on its loopback by its own address.
 	if addr := addrs[0].Unmap(); len(addrs) > 1 || !addr.IsGlobalUnicast() && !addr.IsLinkLocalUnicast() {
-		return "", refuse(Failed, "%s is no address of one machine: use the one by which the nodes know it", strings.Join(words, ", "))
+		return "", Refuse(Failed, "%s is no address of one machine: use the one by which the nodes know it", strings.Join(words, ", "))
 	}
 	return words[0], nil
 }

@@ -55,7 +55,7 @@ func (s Backups) Create(ctx context.Context, r BackupRequest) (BackupResult, err
 		return BackupResult{}, err
 	}
 	if _, unfilled := h.Labels().Get(UnfilledLabel); unfilled {
-		return BackupResult{}, refuse(Failed, "%s is the copy of a mirror from before its first round, and has no data: see 'dog mirror status'", h.Name)
+		return BackupResult{}, Refuse(Failed, "%s is the copy of a mirror from before its first round, and has no data: see 'dog mirror status'", h.Name)
 	}
 	b := &backupRun{BackupRequest: r, s: s.session}
 	if b.settings, err = (Volumes{s.session}).settings(ctx, h); err != nil {
@@ -105,7 +105,7 @@ func (s Backups) useForBackup(ctx context.Context, r BackupRequest, use func(*ar
 		defer repo.Close()
 	}
 	if expected && (errors.Is(err, fs.ErrNotExist) || err == nil && repo.IsNew()) {
-		return refuse(External, "%s has no archive, but the cluster has made backups there: mount its file system, or start a new archive with --new",
+		return Refuse(External, "%s has no archive, but the cluster has made backups there: mount its file system, or start a new archive with --new",
 			r.Archive).because(ErrArchiveGone)
 	}
 	if err == nil {
@@ -233,7 +233,7 @@ type StreamRequest struct {
 // Send writes the difference between two snapshots to w, in the format of C's dog.
 func (s Backups) Send(ctx context.Context, r StreamRequest, w io.Writer) error {
 	if !r.From.IsSnapshot() || !r.To.IsSnapshot() {
-		return refuse(Invalid, "Please specify two snapshots")
+		return Refuse(Invalid, "Please specify two snapshots")
 	}
 	from, err := s.find(ctx, r.From)
 	if err != nil {
@@ -246,9 +246,9 @@ func (s Backups) Send(ctx context.Context, r StreamRequest, w io.Writer) error {
 	b, err := stream.NewBackup(ctx, s.rc, from, to)
 	switch {
 	case errors.Is(err, stream.ErrObjectSize):
-		return refuse(Failed, "The data objects of the two snapshots have different sizes: %s was made anew between them", to.Name)
+		return Refuse(Failed, "The data objects of the two snapshots have different sizes: %s was made anew between them", to.Name)
 	case errors.Is(err, stream.ErrLastObject):
-		return refuse(Failed, "The last object of %s has changed, and a backup ends one object before 16 PB: use 'dog vdi read'", to.Name)
+		return Refuse(Failed, "The last object of %s has changed, and a backup ends one object before 16 PB: use 'dog vdi read'", to.Name)
 	case err == nil:
 		err = b.Write(ctx, w, r.Progress.meter(b.Size()).add)
 	}
@@ -270,7 +270,7 @@ type ReceiveRequest struct {
 // damaged input changes nothing.
 func (s Backups) Receive(ctx context.Context, r ReceiveRequest, in io.Reader) (Ref, error) {
 	if !r.Base.IsSnapshot() {
-		return Ref{}, refuse(Invalid, "We can restore a backup file only to snapshots")
+		return Ref{}, Refuse(Invalid, "We can restore a backup file only to snapshots")
 	}
 	s.session = s.private()
 	defer s.end()
@@ -334,7 +334,7 @@ func (r *receiver) failed(err error) error {
 	e, ok := errors.AsType[*stream.Error](err)
 	switch {
 	case !ok:
-		return refuse(Failed, "Failed to restore %s: %v", r.base.Name, err)
+		return Refuse(Failed, "Failed to restore %s: %v", r.base.Name, err)
 	case e.Step == stream.WriteDisk:
 		return also(streamFailed(err, r.draft), "Failed to write VDI")
 	}
@@ -395,7 +395,7 @@ func (r *receiver) cleanUp(ctx context.Context, err error) error {
 	s := r.s
 	if left := s.deleteDraft(ctx, r.draft); left != nil {
 		if err == nil {
-			err = refuse(Failed, "The backup is restored as snapshot %d", r.snapshot)
+			err = Refuse(Failed, "The backup is restored as snapshot %d", r.snapshot)
 		}
 		return also(err, "%s is left over: delete it (%v)", r.draft.Name, left)
 	}

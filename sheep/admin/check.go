@@ -97,10 +97,10 @@ func (r *checkRun) check(ctx context.Context, h *proto.InodeHeader, force bool, 
 	result := Check{Name: h.Name, Fixed: []Repair{}, Broken: []Damage{}}
 	policy, err := h.Policy()
 	if err != nil {
-		return result, refuse(Failed, "%v", err)
+		return result, Refuse(Failed, "%v", err)
 	}
 	if policy.Erasure() && zones(r.nodes) < policy.Width() {
-		return result, refuse(Failed, "ABORT: Not enough active zones for consistency-checking erasure coded VDI")
+		return result, Refuse(Failed, "ABORT: Not enough active zones for consistency-checking erasure coded VDI")
 	}
 	m := progress.meter(0)
 	for range r.Objects(ctx, h, &err) {
@@ -253,7 +253,7 @@ func noSweep(ctx context.Context, err error) error {
 	case ctx.Err() != nil:
 		return interrupted()
 	}
-	return refuse(Failed, "Leaked objects cannot be told from others: %v", err)
+	return Refuse(Failed, "Leaked objects cannot be told from others: %v", err)
 }
 
 // Sweepable returns an error unless Sweep accepts the check. A damaged map could make objects in
@@ -261,9 +261,9 @@ func noSweep(ctx context.Context, err error) error {
 func (c ClusterCheck) Sweepable() error {
 	switch {
 	case len(c.sweepable) < len(c.Leaked):
-		return refuse(Invalid, "The check was not made for a sweep")
+		return Refuse(Invalid, "The check was not made for a sweep")
 	case c.Damaged:
-		return refuse(Failed, "Nothing is removed while VDIs are damaged")
+		return Refuse(Failed, "Nothing is removed while VDIs are damaged")
 	}
 	return nil
 }

@@ -127,7 +127,7 @@ func Dial(ctx context.Context, addr string, cfg Config) (*Client, error) {
 	c := New(addr, cfg)
 	if _, err := c.s.rc.Membership(ctx); err != nil {
 		c.Close()
-		return nil, refuse(CodeOf(err), "Failed to reach the cluster: %v", err).because(err)
+		return nil, Refuse(CodeOf(err), "Failed to reach the cluster: %v", err).because(err)
 	}
 	return c, nil
 }

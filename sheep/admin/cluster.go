@@ -67,7 +67,7 @@ func (s Cluster) Info(ctx context.Context) (Info, error) {
 		}
 	}
 	for _, e := range epochs {
-		info.Epochs = append(info.Epochs, Epoch{e.Epoch, stamp(e.Time), newNodes(e.Nodes)})
+		info.Epochs = append(info.Epochs, Epoch{e.Epoch, Stamp(e.Time), newNodes(e.Nodes)})
 	}
 	return info, nil
 }
@@ -257,9 +257,9 @@ func (s Cluster) Copies(ctx context.Context) (uint8, error) {
 	case state != nil:
 		return 0, responseFailed(state)
 	case len(epochs) == 0:
-		return 0, refuse(Failed, "The daemon knows of no epoch")
+		return 0, Refuse(Failed, "The daemon knows of no epoch")
 	case epochs[0].CopyPolicy != 0:
-		return 0, refuse(Unsupported, "The cluster's copy policy is erasure code, changing it is not supported yet.")
+		return 0, Refuse(Unsupported, "The cluster's copy policy is erasure code, changing it is not supported yet.")
 	}
 	return epochs[0].Copies, nil
 }

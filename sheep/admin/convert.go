@@ -45,7 +45,7 @@ func (s Volumes) PrepareConversion(ctx context.Context, name string, to sheep.Po
 		return nil, err
 	}
 	if to.Width() == 0 {
-		return nil, refuse(Invalid, "Please specify the redundancy")
+		return nil, Refuse(Invalid, "Please specify the redundancy")
 	}
 	if err := s.checkWritable(ctx, name); err != nil {
 		return nil, err
@@ -66,7 +66,7 @@ func (s Volumes) PrepareConversion(ctx context.Context, name string, to sheep.Po
 	case c.inPlace:
 		return c, c.checkInPlace()
 	case c.Needed() && to.Erasure() && have < to.Width():
-		return nil, refuse(Failed, "The code %v needs %d zones, and there are %d.", to, to.Width(), have)
+		return nil, Refuse(Failed, "The code %v needs %d zones, and there are %d.", to, to.Width(), have)
 	}
 	return c, nil
 }
@@ -87,7 +87,7 @@ func (s Volumes) PrepareMove(ctx context.Context, name string, to sheep.Class, f
 	}
 	room, known := s.roomOn(ctx, c.target)
 	if need := uint64(len(c.pending)) << c.head.BlockShift; known && need > room {
-		return nil, refuse(NoSpace, "%s has up to %s to move, and the class %v has room for %s (-f moves it anyway)", name, units.Human(need), to, units.Human(room))
+		return nil, Refuse(NoSpace, "%s has up to %s to move, and the class %v has room for %s (-f moves it anyway)", name, units.Human(need), to, units.Human(room))
 	}
 	return c, nil
 }
@@ -99,15 +99,15 @@ func (c *Conversion) checkInPlace() error {
 	case c.target.Erasure():
 		return codedTarget()
 	case c.current.Erasure():
-		return refuse(Unsupported, "%s's copy policy is erasure code, changing it is not supported yet.", c.name)
+		return Refuse(Unsupported, "%s's copy policy is erasure code, changing it is not supported yet.", c.name)
 	case c.Needed() && c.head.Parent != 0:
-		return refuse(Unsupported, "Only standalone vdi supports changing redundancy level.").and("Please clone %s with -n (--no-share) option first.", c.name)
+		return Refuse(Unsupported, "Only standalone vdi supports changing redundancy level.").and("Please clone %s with -n (--no-share) option first.", c.name)
 	}
 	return nil
 }
 
 func codedTarget() error {
-	return refuse(Invalid, "Changing redundancy level of erasure coded vdi is not supported yet.")
+	return Refuse(Invalid, "Changing redundancy level of erasure coded vdi is not supported yet.")
 }
 
 // Needed reports whether Run has anything to convert.
@@ -196,10 +196,10 @@ func (c *Conversion) convert(ctx context.Context, progress Progress) error {
 			return err
 		}
 		if c.current.Class != c.target.Class {
-			return refuse(Failed, "A rollback or another command has set %s's class to %v.", c.name, c.current.Class)
+			return Refuse(Failed, "A rollback or another command has set %s's class to %v.", c.name, c.current.Class)
 		}
 		if c.current != c.target {
-			return refuse(Failed, "A rollback or another alter-copy has set %s's redundancy level to %v.", c.name, c.current)
+			return Refuse(Failed, "A rollback or another alter-copy has set %s's redundancy level to %v.", c.name, c.current)
 		}
 	}
 	return nil

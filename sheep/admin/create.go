@@ -70,9 +70,9 @@ func (s Volumes) checkCreate(ctx context.Context, r CreateRequest) (shift uint8,
 	case err != nil:
 		return 0, err
 	case r.Hyper && r.BlockShift != 0:
-		return 0, refuse(Invalid, "A hyper volume has objects of the default size")
+		return 0, Refuse(Invalid, "A hyper volume has objects of the default size")
 	case r.Hyper && r.Size > MaxHyperSize:
-		return 0, refuse(Invalid, "VDI size is too large")
+		return 0, Refuse(Invalid, "VDI size is too large")
 	case r.Hyper:
 		return sheep.DefaultBlockShift, nil
 	}
@@ -86,7 +86,7 @@ func (s Volumes) checkCreate(ctx context.Context, r CreateRequest) (shift uint8,
 		}
 	}
 	if limit := uint64(proto.MaxMapEntries) << shift; r.Size > limit {
-		return 0, refuse(Invalid, "The size is more than %s, the most with objects of %s", units.Human(limit), units.Human(1<<shift)).because(&SizeError{limit})
+		return 0, Refuse(Invalid, "The size is more than %s, the most with objects of %s", units.Human(limit), units.Human(1<<shift)).because(&SizeError{limit})
 	}
 	return shift, nil
 }
@@ -98,17 +98,17 @@ func validShift(shift uint8) bool {
 // checkLayout validates a policy and a block size shift. Each may be zero.
 func checkLayout(p sheep.Policy, shift uint8) error {
 	if decoded, _ := sheep.PolicyFromWire(p.Wire()); decoded != p {
-		return refuse(Invalid, "Invalid redundancy %v", p)
+		return Refuse(Invalid, "Invalid redundancy %v", p)
 	}
 	if shift != 0 && !validShift(shift) {
-		return refuse(Invalid, "The block size shift must be between %d and %d", sheep.MinBlockShift, sheep.MaxBlockShift)
+		return Refuse(Invalid, "The block size shift must be between %d and %d", sheep.MinBlockShift, sheep.MaxBlockShift)
 	}
 	return nil
 }
 
 func checkClass(c sheep.Class) error {
 	if !c.Valid() {
-		return refuse(Invalid, "Invalid class '%s': use up to %d small letters, digits and hyphens", sheep.Printable(string(c)), sheep.MaxClass)
+		return Refuse(Invalid, "Invalid class '%s': use up to %d small letters, digits and hyphens", sheep.Printable(string(c)), sheep.MaxClass)
 	}
 	return nil
 }
@@ -202,7 +202,7 @@ func (s Volumes) cloneByOrder(ctx context.Context, r CloneRequest) (Volume, erro
 		return Volume{}, err
 	}
 	if r.Independent || r.Preallocate {
-		return Volume{}, refuse(Invalid, "Only a plain clone of a snapshot can copy its objects immediately: flatten this one afterwards")
+		return Volume{}, Refuse(Invalid, "Only a plain clone of a snapshot can copy its objects immediately: flatten this one afterwards")
 	}
 	create := &order.Create{Name: r.Name, From: r.Source.order(), Size: units.WholeSectors(r.Size), Policy: r.Redundancy, Class: r.Class, Labels: r.Labels}
 	id, err := s.newVDI(ctx, r.Name, proto.VDIBody{}, filling{order: create, exclusive: r.Exclusive})
@@ -251,11 +251,11 @@ func (s Volumes) Resize(ctx context.Context, name string, size uint64) (Volume, 
 	}
 	switch limit := uint64(proto.MaxMapEntries) << min(h.BlockShift, sheep.MaxBlockShift); {
 	case h.Hyper() && size > MaxHyperSize:
-		return Volume{}, refuse(Invalid, "New VDI size is too large This volume's max size is %d", uint64(MaxHyperSize))
+		return Volume{}, Refuse(Invalid, "New VDI size is too large This volume's max size is %d", uint64(MaxHyperSize))
 	case !h.Hyper() && size > limit:
-		return Volume{}, refuse(Invalid, "New VDI size is too large. This volume's max size is %d", limit)
+		return Volume{}, Refuse(Invalid, "New VDI size is too large. This volume's max size is %d", limit)
 	case units.WholeSectors(size) < h.Size:
-		return Volume{}, refuse(Invalid, "Shrinking VDIs is not implemented")
+		return Volume{}, Refuse(Invalid, "Shrinking VDIs is not implemented")
 	}
 	disk, err := s.disk(ctx, name, remote.Version{})
 	if err != nil {

@@ -142,7 +142,7 @@ func (s *session) stillTheSame(ctx context.Context, h *proto.InodeHeader) error 
 		return readFailed(sheep.InodeObject(h.VDI), err)
 	}
 	if now.Snapshot() && !h.Snapshot() {
-		return refuse(Failed, "A snapshot of %s was made meanwhile: nothing more is deleted", h.Name)
+		return Refuse(Failed, "A snapshot of %s was made meanwhile: nothing more is deleted", h.Name)
 	}
 	return nil
 }

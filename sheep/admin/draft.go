@@ -81,7 +81,7 @@ func (s *session) markDraft(ctx context.Context, id sheep.VDIID, mark proto.Draf
 func (s *session) openDraft(ctx context.Context, h *proto.InodeHeader) (*blockdev.Disk, error) {
 	disk, err := s.disk(ctx, h.Name, remote.Version{})
 	if err == nil && disk.VDI().ID != h.VDI {
-		return nil, refuse(Failed, "Another restore has taken %s over", h.Name)
+		return nil, Refuse(Failed, "Another restore has taken %s over", h.Name)
 	}
 	return disk, err
 }
@@ -164,7 +164,7 @@ func (s *session) createByDraft(ctx context.Context, target string, from *proto.
 	case err != nil:
 		return 0, s.undone(ctx, draft.Name, left, err, draft.VDI, rest)
 	case left != nil:
-		return 0, refuse(Failed, "%s is restored", target).and("%s is left over: delete it (%v)", draft.Name, left)
+		return 0, Refuse(Failed, "%s is restored", target).and("%s is left over: delete it (%v)", draft.Name, left)
 	}
 	return id, nil
 }

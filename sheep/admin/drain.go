@@ -35,7 +35,7 @@ func (s Nodes) Maintain(ctx context.Context, addr netip.AddrPort, d Duration) er
 	}
 	err = s.rc.Control().Maintain(ctx, n, time.Duration(d))
 	if remote.Result(err) == proto.ResultInvalid {
-		return refuse(NotFound, "No node that stores data is or was at %v", n)
+		return Refuse(NotFound, "No node that stores data is or was at %v", n)
 	}
 	if err != nil || d == 0 {
 		return requestFailed(err)
@@ -97,7 +97,7 @@ func (s Nodes) Drain(ctx context.Context, r DrainRequest) (Drained, error) {
 	case err != nil:
 		return Drained{}, requestFailed(err)
 	case h.Disabled:
-		return Drained{}, refuse(Failed, "Recovery is disabled, no data would move: dog cluster recover enable")
+		return Drained{}, Refuse(Failed, "Recovery is disabled, no data would move: dog cluster recover enable")
 	case !h.IsDrained(n):
 		if err := s.startDrain(ctx, n, others, r.Force); err != nil {
 			return Drained{}, err
@@ -105,14 +105,14 @@ func (s Nodes) Drain(ctx context.Context, r DrainRequest) (Drained, error) {
 	}
 	h, err = s.followDrain(ctx, n, r.Progress.meter(0))
 	if CodeOf(err) == Interrupted || err != nil && ctx.Err() != nil {
-		return Drained{}, refuse(Interrupted, "Interrupted. The drain continues: 'dog node drain %v' shows it, --undo ends it", n)
+		return Drained{}, Refuse(Interrupted, "Interrupted. The drain continues: 'dog node drain %v' shows it, --undo ends it", n)
 	}
 	return Drained{n.String(), slices.ContainsFunc(others, h.IsDrained)}, err
 }
 
 func (s Nodes) startDrain(ctx context.Context, n sheep.Node, others []sheep.Node, force bool) error {
 	if n.VNodes == 0 {
-		return refuse(NotFound, "No node that stores data is at %v", n)
+		return Refuse(NotFound, "No node that stores data is at %v", n)
 	}
 	others = slices.DeleteFunc(slices.Clone(others), func(o sheep.Node) bool { return o.VNodes == 0 })
 	if err := s.checkZones(ctx, zones(others)); err != nil {
@@ -126,9 +126,9 @@ func (s Nodes) startDrain(ctx context.Context, n sheep.Node, others []sheep.Node
 	err := s.rc.Control().Drain(ctx, n, false)
 	switch remote.Result(err) {
 	case proto.ResultHalt:
-		return refuse(Failed, "The other nodes have too few zones for all copies")
+		return Refuse(Failed, "The other nodes have too few zones for all copies")
 	case proto.ResultInvalid:
-		return refuse(NotFound, "No node that stores data is at %v", n)
+		return Refuse(NotFound, "No node that stores data is at %v", n)
 	}
 	return requestFailed(err)
 }
@@ -149,10 +149,10 @@ func (s Nodes) checkZones(ctx context.Context, zones int) error {
 		}
 	}
 	if widest.Erasure() {
-		return refuse(Failed, "The code %v needs %d zones, and the other nodes are in %d: add a node first", widest, widest.Width(), zones)
+		return Refuse(Failed, "The code %v needs %d zones, and the other nodes are in %d: add a node first", widest, widest.Width(), zones)
 	}
 	if short > 0 {
-		return refuse(Failed, "%d volumes and snapshots want up to %d copies, and the other nodes are in %d zones", short, widest.Width(), zones)
+		return Refuse(Failed, "%d volumes and snapshots want up to %d copies, and the other nodes are in %d zones", short, widest.Width(), zones)
 	}
 	return nil
 }
@@ -189,7 +189,7 @@ func (s Nodes) checkSpace(ctx context.Context, n sheep.Node, others []sheep.Node
 		room += f
 	}
 	if used := total - min(free, total); used > room {
-		return refuse(NoSpace, "Node %v has %s of data and the others have room for %s (-f drains it anyway)", n, units.Human(used), units.Human(room))
+		return Refuse(NoSpace, "Node %v has %s of data and the others have room for %s (-f drains it anyway)", n, units.Human(used), units.Human(room))
 	}
 	return nil
 }
@@ -219,9 +219,9 @@ func (s Nodes) followDrain(ctx context.Context, n sheep.Node, m *meter) (report.
 		case err != nil:
 			return h, requestFailed(err)
 		case !h.IsDrained(n):
-			return h, refuse(Failed, "The drain of node %v was undone", n)
+			return h, Refuse(Failed, "The drain of node %v was undone", n)
 		case h.Disabled:
-			return h, refuse(Failed, "Recovery was disabled, no data moves any more: dog cluster recover enable")
+			return h, Refuse(Failed, "Recovery was disabled, no data moves any more: dog cluster recover enable")
 		case h.Complete:
 			return h, nil
 		}
@@ -261,11 +261,11 @@ func (s Nodes) Forget(ctx context.Context, addr netip.AddrPort) error {
 	case err != nil:
 		return requestFailed(err)
 	case !h.IsDrained(n):
-		return refuse(NotFound, "No drained node is at %v: 'dog cluster health' lists them", n)
+		return Refuse(NotFound, "No drained node is at %v: 'dog cluster health' lists them", n)
 	case present:
-		return refuse(Failed, "Node %v still runs: stop it first", n)
+		return Refuse(Failed, "Node %v still runs: stop it first", n)
 	case !h.Complete:
-		return refuse(Failed, "Node %v may have copies that the others lack: wait for the end of recovery", n)
+		return Refuse(Failed, "Node %v may have copies that the others lack: wait for the end of recovery", n)
 	}
 	return requestFailed(s.rc.Control().Drain(ctx, n, true))
 }

@@ -90,7 +90,7 @@ func (s Drives) Unplug(ctx context.Context, progress Progress, paths ...string) 
 	}
 	for _, name := range paths {
 		if err := s.followUnplug(ctx, path.Clean(name), progress); ctx.Err() != nil {
-			return refuse(Interrupted, "Interrupted. The node continues: a drive may be removed when 'dog node md info' no longer lists it")
+			return Refuse(Interrupted, "Interrupted. The node continues: a drive may be removed when 'dog node md info' no longer lists it")
 		} else if err != nil {
 			return err
 		}
@@ -107,12 +107,12 @@ func (s Drives) change(ctx context.Context, op proto.Opcode, paths []string) err
 	}
 	const vague = "Failed to execute request, look for sheep.log for more information"
 	if reason == "" {
-		return refuse(Failed, vague).because(err)
+		return Refuse(Failed, vague).because(err)
 	}
 	if result == proto.ResultUnknown {
 		err = sheep.ErrUnchanged
 	}
-	return refuse(Failed, "Node %s refuses: %s", s.entryName(), reason).and(vague).because(err)
+	return Refuse(Failed, "Node %s refuses: %s", s.entryName(), reason).and(vague).because(err)
 }
 
 // followUnplug waits until the entry node no longer has the disk.
@@ -130,11 +130,11 @@ func (s Drives) followUnplug(ctx context.Context, name string, progress Progress
 		}
 		switch d := disks[i]; {
 		case d.State == report.DiskActive:
-			return refuse(Failed, "Drive %s of node %s was plugged again", name, s.entryName())
+			return Refuse(Failed, "Drive %s of node %s was plugged again", name, s.entryName())
 		case d.State == report.DiskFailed:
-			return refuse(Failed, "Drive %s of node %s has failed (%s): unplug it again to abandon it", name, s.entryName(), d.Problem)
+			return Refuse(Failed, "Drive %s of node %s has failed (%s): unplug it again to abandon it", name, s.entryName(), d.Problem)
 		case d.Problem != "":
-			return refuse(Failed, "Drive %s of node %s still holds objects (%s). The node keeps trying: see dog node md info", name, s.entryName(), d.Problem)
+			return Refuse(Failed, "Drive %s of node %s still holds objects (%s). The node keeps trying: see dog node md info", name, s.entryName(), d.Problem)
 		case bar == nil:
 			bar = progress.meter(d.Used)
 		default:
@@ -263,12 +263,12 @@ func (s Caches) control(ctx context.Context, ref Ref, action proto.CacheAction) 
 	if err != nil {
 		s.warn("%v", err)
 	}
-	return refuse(Failed, "Some writes to %s may be lost; its client's next flush fails. dog vdi cache info shows whether a cache still has them.", ref.Name)
+	return Refuse(Failed, "Some writes to %s may be lost; its client's next flush fails. dog vdi cache info shows whether a cache still has them.", ref.Name)
 }
 
 func (s Caches) scope(ctx context.Context, ref Ref) (id sheep.VDIID, _ []Node, err error) {
 	if ref.Name == "" && ref.IsSnapshot() {
-		return 0, nil, refuse(Invalid, "Please name the volume that the snapshot belongs to")
+		return 0, nil, Refuse(Invalid, "Please name the volume that the snapshot belongs to")
 	}
 	if ref.Name != "" {
 		if id, err = s.lookup(ctx, ref); err != nil {

@@ -99,14 +99,14 @@ func unreachable(err error) bool {
 
 func notFound(err error) bool { return CodeOf(err) == NotFound }
 
-// refuse returns an error that has no cause.
-func refuse(code Code, format string, args ...any) *Error {
+// Refuse returns an error that has no cause.
+func Refuse(code Code, format string, args ...any) *Error {
 	return &Error{Code: code, Message: fmt.Sprintf(format, args...)}
 }
 
 // failed returns the error of a step that err has stopped. It appends the reason to the message.
 func failed(err error, format string, args ...any) *Error {
-	return refuse(CodeOf(err), "%s: %s", fmt.Sprintf(format, args...), Reason(err)).because(err)
+	return Refuse(CodeOf(err), "%s: %s", fmt.Sprintf(format, args...), Reason(err)).because(err)
 }
 
 func (e *Error) because(err error) *Error {
@@ -135,7 +135,7 @@ func openFailed(name string, v remote.Version, err error) *Error {
 }
 
 func readFailed(id sheep.ObjectID, err error) *Error {
-	return refuse(CodeOf(err), "Failed to read object %v %s", id, Reason(err)).because(err)
+	return Refuse(CodeOf(err), "Failed to read object %v %s", id, Reason(err)).because(err)
 }
 
 func writeFailed(id sheep.ObjectID, err error) *Error {
@@ -148,12 +148,12 @@ func requestFailed(err error) error {
 	case err == nil:
 		return nil
 	case unreachable(err):
-		return refuse(Unreachable, "Failed to execute request").because(err)
+		return Refuse(Unreachable, "Failed to execute request").because(err)
 	}
 	return failed(err, "Failed to execute request")
 }
 
-func interrupted() *Error { return refuse(Interrupted, "Interrupted").because(context.Canceled) }
+func interrupted() *Error { return Refuse(Interrupted, "Interrupted").because(context.Canceled) }
 
 // diskFailed words the error of a block device. word is readFailed or writeFailed. If err names
 // no object, the message names the inode of h.

@@ -111,7 +111,7 @@ func (s Volumes) fillRest(ctx context.Context, name string, id sheep.VDIID, f fi
 		return err
 	}
 	if !h.Filling(f.from) {
-		return refuse(Failed, "Another command has created %s meanwhile", name)
+		return Refuse(Failed, "Another command has created %s meanwhile", name)
 	}
 	present, err := s.allocated(ctx, h)
 	if err != nil {

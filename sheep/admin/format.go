@@ -74,7 +74,7 @@ func (s Cluster) awaitJoin(ctx context.Context) error {
 			return nil
 		}
 		if time.Now().After(deadline) {
-			return refuse(Unreachable, "Format failed: %s; the log of the sheep says what it waits for", service.Refusal)
+			return Refuse(Unreachable, "Format failed: %s; the log of the sheep says what it waits for", service.Refusal)
 		}
 		select {
 		case <-time.After(joinPoll):
@@ -97,10 +97,10 @@ func (s Cluster) checkStrategy(ctx context.Context, nodes []sheep.Node, fixed bo
 		}
 		auto := info.Flags&proto.ClusterAutoVNodes != 0
 		if auto && fixed {
-			return refuse(Failed, "Can not apply the option of '-V', because there are vnode strategy of sheep is auto in the cluster")
+			return Refuse(Failed, "Can not apply the option of '-V', because there are vnode strategy of sheep is auto in the cluster")
 		}
 		if !auto && !fixed {
-			return refuse(Failed, "Need to specify the option of '-V', because there are vnode strategy of sheep is fixed in the cluster")
+			return Refuse(Failed, "Need to specify the option of '-V', because there are vnode strategy of sheep is fixed in the cluster")
 		}
 	}
 	return nil
@@ -179,7 +179,7 @@ func (s Recovery) PrepareForce(ctx context.Context) (f ForcedRecovery) {
 func (s Recovery) Force(ctx context.Context, f ForcedRecovery) error {
 	err := s.rc.Control().ForceRecover(ctx)
 	if f.Forked != "" && errors.Is(err, sheep.ErrInvalid) {
-		return refuse(Failed, "The other side still runs: stop %s and the nodes of its cluster first", f.Forked)
+		return Refuse(Failed, "The other side still runs: stop %s and the nodes of its cluster first", f.Forked)
 	}
 	if err != nil || !f.NoMajority {
 		return forceFailed(err)
@@ -189,7 +189,7 @@ func (s Recovery) Force(ctx context.Context, f ForcedRecovery) error {
 
 func forceFailed(err error) error {
 	if remote.Result(err) == proto.ResultForceRecover {
-		return refuse(Failed, "failed to execute request, %s", Reason(err)).because(err)
+		return Refuse(Failed, "failed to execute request, %s", Reason(err)).because(err)
 	}
 	return responseFailed(err)
 }
@@ -213,7 +213,7 @@ func (s Recovery) awaitSurvivors(ctx context.Context, survivors int) error {
 		select {
 		case <-time.After(survivorsPause):
 		case <-over:
-			return refuse(Failed, "not all of the %d nodes have come back: %v", survivors, err).
+			return Refuse(Failed, "not all of the %d nodes have come back: %v", survivors, err).
 				and("Start them, or abandon them too, and then force recovery again.")
 		case <-ctx.Done():
 			return interrupted()

@@ -31,7 +31,7 @@ type Key struct {
 
 func (s Keys) file() string { return cmp.Or(s.cfg.KeyFile, s.cfg.DefaultKeyFile, auth.NoFile) }
 
-func noKeyFile() error { return refuse(Invalid, "Please name the key file with --cluster-key") }
+func noKeyFile() error { return Refuse(Invalid, "Please name the key file with --cluster-key") }
 
 // Create creates the key file of a new cluster. It never replaces one.
 func (s Keys) Create() (Key, error) {
@@ -41,9 +41,9 @@ func (s Keys) Create() (Key, error) {
 	}
 	switch err := auth.Create(file); {
 	case errors.Is(err, fs.ErrExist):
-		return Key{}, refuse(Exists, "%s exists: 'dog key rotate' replaces the key of a running cluster", file)
+		return Key{}, Refuse(Exists, "%s exists: 'dog key rotate' replaces the key of a running cluster", file)
 	case err != nil:
-		return Key{}, refuse(External, "Failed to %v", err)
+		return Key{}, Refuse(External, "Failed to %v", err)
 	}
 	return Key{File: file}, nil
 }
@@ -73,7 +73,7 @@ func (s Keys) Rotate(ctx context.Context, force bool) (Key, error) {
 		return Key{}, err
 	}
 	if r.keys.Open() {
-		return Key{}, refuse(Failed, "%s has no key of a closed cluster: copy it from a node, or close the cluster with 'dog cluster secure'", r.keys.File())
+		return Key{}, Refuse(Failed, "%s has no key of a closed cluster: copy it from a node, or close the cluster with 'dog cluster secure'", r.keys.File())
 	}
 	return r.run(ctx, auth.NewKey())
 }
@@ -112,7 +112,7 @@ type rotation struct {
 func (s Keys) newRotation(command string, force bool) (*rotation, error) {
 	keys, err := auth.Load(s.file())
 	if err != nil {
-		return nil, refuse(External, "Failed to %v", err)
+		return nil, Refuse(External, "Failed to %v", err)
 	}
 	if keys == nil {
 		return nil, noKeyFile()
@@ -123,20 +123,20 @@ func (s Keys) newRotation(command string, force bool) (*rotation, error) {
 func (r *rotation) run(ctx context.Context, key auth.Key) (Key, error) {
 	losses, err := r.losses(ctx)
 	if err != nil {
-		return Key{}, refuse(CodeOf(err), "Nothing was changed: %v", err).because(err)
+		return Key{}, Refuse(CodeOf(err), "Nothing was changed: %v", err).because(err)
 	}
 	for _, loss := range losses {
 		r.s.warn("%s", loss)
 	}
 	if len(losses) > 0 && !r.force {
-		return Key{}, refuse(Failed, "Nothing was changed: -f continues anyway")
+		return Key{}, Refuse(Failed, "Nothing was changed: -f continues anyway")
 	}
 	if err := r.keys.Apply(auth.Change{Step: auth.Accept, Key: key}); err != nil { // no node gets a key that the caller could lose
-		return Key{}, refuse(External, "Nothing was changed: %v", err)
+		return Key{}, Refuse(External, "Nothing was changed: %v", err)
 	}
 	for step := auth.Accept; step <= auth.Retire; step++ {
 		if err := r.apply(ctx, auth.Change{Step: step, Key: key}); err != nil {
-			return Key{}, refuse(CodeOf(err), "Stopped in step %d of %d: %v", step, auth.Retire, err).because(err).
+			return Key{}, Refuse(CodeOf(err), "Stopped in step %d of %d: %v", step, auth.Retire, err).because(err).
 				and("The cluster serves, but the change is incomplete: remove the cause, and run 'dog %s' again", r.command)
 		}
 	}

@@ -96,7 +96,7 @@ type Match struct {
 func (s Volumes) Search(ctx context.Context, r SearchRequest) ([]Match, error) {
 	all, err := remote.Report[report.Catalog](ctx, s.rc, "")
 	if sheep.IsAny(err, sheep.ErrInvalid, sheep.ErrNotSupported) {
-		return nil, refuse(Unsupported, "Labels need a later release of sheep").because(err)
+		return nil, Refuse(Unsupported, "Labels need a later release of sheep").because(err)
 	} else if err != nil {
 		return nil, failed(err, "Failed to list the labels")
 	}

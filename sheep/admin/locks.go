@@ -79,7 +79,7 @@ func (s Attachments) Locks(ctx context.Context, r LocksRequest) (_ []Lock, err e
 }
 
 func statesFailed(err error) error {
-	return refuse(CodeOf(err), "Failed to get VDI state").because(err)
+	return Refuse(CodeOf(err), "Failed to get VDI state").because(err)
 }
 
 func (s Attachments) lockDetails(ctx context.Context) (lockDetails, error) {
@@ -117,7 +117,7 @@ func (d lockDetails) holders(state proto.VDIState) (rows []LockHolder) {
 	for i, a := range clients {
 		row := LockHolder{
 			Node: sheep.FormatAddr(a.Gateway), Client: sheep.Client{Kind: a.Client.Kind, Addr: a.Client.Machine.String()}.String(),
-			Since: stamp(a.Since), Bound: a.Client.Kind != sheep.KindNative, Holder: a.Client.String(), State: string(a.State),
+			Since: Stamp(a.Since), Bound: a.Client.Kind != sheep.KindNative, Holder: a.Client.String(), State: string(a.State),
 		}
 		if i == 0 && state.Lock.State == sheep.Exclusive { // the lock stands for it, and knows its address
 			row.Client = cmp.Or(newHolder(state.Lock.Owner, d.status[state.VDI]).Client, row.Client)
@@ -157,7 +157,7 @@ func newHolder(n sheep.Node, status *report.VDIStatus) LockHolder {
 			row.Client = h.Client.String()
 		}
 		if h.Since != 0 {
-			row.Since = stamp(time.Unix(0, h.Since))
+			row.Since = Stamp(time.Unix(0, h.Since))
 		}
 	}
 	return row
@@ -182,7 +182,7 @@ func (s Attachments) Unlock(ctx context.Context, ref Ref) error {
 			return s.unlock(ctx, ref.Name, ref.version(), state)
 		}
 	}
-	return refuse(Failed, "VDI %s is not locked", ref.describe(id))
+	return Refuse(Failed, "VDI %s is not locked", ref.describe(id))
 }
 
 // A Use says where a volume is in use.
@@ -287,7 +287,7 @@ func (s *session) lock(ctx context.Context, name string, v remote.Version, take 
 // A call that changes the size or the objects of a volume without a lock has to ask here.
 func (s *session) checkWritable(ctx context.Context, name string) error {
 	if all, _ := s.attachments(ctx); all[name].ReadOnly {
-		return refuse(InUse, "%s is the read-only copy of a mirror: see 'dog mirror status'", name)
+		return Refuse(InUse, "%s is the read-only copy of a mirror: see 'dog mirror status'", name)
 	}
 	return nil
 }
@@ -330,7 +330,7 @@ func (s *session) inUse(ctx context.Context, name string, v remote.Version, stat
 			who += " since " + time.Unix(0, h.Since).In(s.cfg.Location).Format(time.DateTime)
 		}
 	}
-	return refuse(InUse, "%s: %s, %s; close it there, or take it away with 'dog vdi lock unlock %s'",
+	return Refuse(InUse, "%s: %s, %s; close it there, or take it away with 'dog vdi lock unlock %s'",
 		name, proto.ResultVDILocked, who, name)
 }
 

@@ -90,7 +90,7 @@ func (s Nodes) Named(ctx context.Context, name string) (_ netip.AddrPort, ok boo
 func (s *session) members(ctx context.Context) (remote.Membership, error) {
 	m, err := s.rc.Membership(ctx)
 	if err != nil {
-		return m, refuse(CodeOf(err), "Failed to get node list").because(err)
+		return m, Refuse(CodeOf(err), "Failed to get node list").because(err)
 	}
 	return m, nil
 }
@@ -221,7 +221,7 @@ func (s Nodes) Space(ctx context.Context) (c Capacity, _ error) {
 		return space, err
 	})
 	if len(c.Nodes) == 0 {
-		return c, refuse(Unreachable, "Cannot get information from any nodes")
+		return c, Refuse(Unreachable, "Cannot get information from any nodes")
 	}
 	writable := make(map[int]uint64)
 	var loads []health.Load
@@ -264,7 +264,7 @@ func (s Nodes) virtualSize(ctx context.Context) (sum uint64, _ error) {
 		}
 	}
 	if unread > 0 {
-		return sum, refuse(Failed, "The total size lacks %d VDIs that cannot be read", unread)
+		return sum, Refuse(Failed, "The total size lacks %d VDIs that cannot be read", unread)
 	}
 	return sum, nil
 }

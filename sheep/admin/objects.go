@@ -35,11 +35,11 @@ func (s Checks) choose(ctx context.Context, h *proto.InodeHeader, r ObjectReques
 	case r.Index == nil:
 		return sheep.InodeObject(h.VDI), nil
 	case !h.Hyper() && *r.Index >= proto.MaxMapEntries:
-		return 0, refuse(Failed, "The offset is too large!").because(ErrIndex)
+		return 0, Refuse(Failed, "The offset is too large!").because(ErrIndex)
 	}
 	owner, err := s.ownerOf(ctx, h, *r.Index)
 	if err == nil && owner == 0 {
-		err = refuse(Failed, "The inode object 0x%x idx %d is not allocated", uint32(h.VDI), *r.Index).because(ErrHole)
+		err = Refuse(Failed, "The inode object 0x%x idx %d is not allocated", uint32(h.VDI), *r.Index).because(ErrHole)
 	}
 	return sheep.DataObject(owner, *r.Index), err
 }
@@ -158,7 +158,7 @@ func (s Checks) Locate(ctx context.Context, r ObjectRequest) (l Location, _ erro
 		has, err := s.rc.Exists(ctx, n, id)
 		switch {
 		case unreachable(err):
-			return Presence{Node: n.String(), Error: refuse(Unreachable, "Failed to connect to %v", n)}
+			return Presence{Node: n.String(), Error: Refuse(Unreachable, "Failed to connect to %v", n)}
 		case err != nil:
 			return Presence{Node: n.String(), Error: failed(err, "Failed to ask %v", n)}
 		}
@@ -226,7 +226,7 @@ func (s Checks) Track(ctx context.Context, r ObjectRequest) (t Track, _ error) {
 	epochs, _, err := s.epochs(ctx)
 	t.Epochs = []TrackEpoch{}
 	for _, e := range epochs {
-		t.Epochs = append(t.Epochs, TrackEpoch{e.Epoch, stamp(e.Time), place(placement.NewRing(e.Nodes), sheep.ObjectID(t.ID), t.Redundancy)})
+		t.Epochs = append(t.Epochs, TrackEpoch{e.Epoch, Stamp(e.Time), place(placement.NewRing(e.Nodes), sheep.ObjectID(t.ID), t.Redundancy)})
 	}
 	return t, err
 }

@@ -157,7 +157,7 @@ func (s Recovery) Throttle(ctx context.Context) (Throttle, error) {
 // SetThrottle sets the throttle of the entry node.
 func (s Recovery) SetThrottle(ctx context.Context, t Throttle) error {
 	if (t.Max == 0) != (t.Interval == 0) {
-		return refuse(Invalid, "Invalid interval max (%d), interval (%d)", t.Max, t.Interval)
+		return Refuse(Invalid, "Invalid interval max (%d), interval (%d)", t.Max, t.Interval)
 	}
 	if err := s.rc.Control().SetThrottle(ctx, proto.Throttle{Max: t.Max, Interval: t.Interval}); err != nil {
 		return requestFailed(err)
@@ -261,7 +261,7 @@ func (s Checks) InspectLoss(ctx context.Context, ref Ref, index uint32) (Loss, e
 	}
 	why := s.unreadable(ctx, id)
 	if why == nil {
-		return Loss{}, refuse(Failed, "Object %v can be read, nothing of it is lost", id)
+		return Loss{}, Refuse(Failed, "Object %v can be read, nothing of it is lost", id)
 	}
 	l := Loss{
 		Object: ObjectID(id), Offset: uint64(index) << h.BlockShift, Length: 1 << h.BlockShift, Reason: Reason(why),
@@ -327,9 +327,9 @@ func (s Checks) AcceptLoss(ctx context.Context, l Loss) (Node, error) {
 		}
 	}
 	if remote.Result(err) == proto.ResultAgain {
-		return Node{}, refuse(Failed, "Object %v may only be slow, for no node reports it as lost; nothing was changed: see 'dog cluster health'", l.Object)
+		return Node{}, Refuse(Failed, "Object %v may only be slow, for no node reports it as lost; nothing was changed: see 'dog cluster health'", l.Object)
 	}
-	return Node{}, refuse(Failed, "Failed to accept the loss of object %v: %s", l.Object, Reason(err)).because(err)
+	return Node{}, Refuse(Failed, "Failed to accept the loss of object %v: %s", l.Object, Reason(err)).because(err)
 }
 
 // A Doubtful is a last copy that a node cannot read, and that an operator may take as it is.
@@ -354,7 +354,7 @@ func (s Drives) Salvageable(ctx context.Context, ids ...ObjectID) ([]Doubtful, e
 	}
 	for _, id := range ids {
 		if !slices.ContainsFunc(all, func(d report.Doubtful) bool { return ObjectID(d.ID) == id }) {
-			return nil, refuse(NotFound, "Node %s has no copy of object %v to salvage", s.entryName(), id)
+			return nil, Refuse(NotFound, "Node %s has no copy of object %v to salvage", s.entryName(), id)
 		}
 	}
 	list := []Doubtful{}

@@ -27,11 +27,11 @@ type SaveRequest struct {
 func (s Backups) Save(ctx context.Context, r SaveRequest) error {
 	switch {
 	case r.Tag == "" || len(r.Tag) > MaxName:
-		return refuse(Invalid, "The tag must have 1 to %d bytes", MaxName)
+		return Refuse(Invalid, "The tag must have 1 to %d bytes", MaxName)
 	case '0' <= r.Tag[0] && r.Tag[0] <= '9':
-		return refuse(Invalid, "Tag should not start with number.")
+		return Refuse(Invalid, "Tag should not start with number.")
 	case r.Archive == "":
-		return refuse(Invalid, "Please specify the path to save snapshot.")
+		return Refuse(Invalid, "Please specify the path to save snapshot.")
 	}
 	o := archive.SaveOptions{Options: archive.Options{Full: r.Full, Progress: archive.Progress(r.Progress)}, Time: s.cfg.Now(), Tag: r.Tag, Names: r.Names}
 	if r.SHA256 {
@@ -44,13 +44,13 @@ func (s Backups) Save(ctx context.Context, r SaveRequest) error {
 	}
 	switch {
 	case errors.Is(err, archive.ErrTagUsed):
-		return refuse(Exists, "Snapshot tag has already been used for another snapshot, please, use another one.")
+		return Refuse(Exists, "Snapshot tag has already been used for another snapshot, please, use another one.")
 	case !errors.Is(err, archive.ErrNoSnapshots):
 		return saveFailed(err)
 	case len(r.Names) > 0:
-		return refuse(NotFound, "Cannot execute. It may be caused by:").and("1. The specified VDIs are not found.").and("2. The specified VDIs don't have snapshots.")
+		return Refuse(NotFound, "Cannot execute. It may be caused by:").and("1. The specified VDIs are not found.").and("2. The specified VDIs don't have snapshots.")
 	}
-	return refuse(NotFound, "Cannot execute. It may be caused by:").and("1. The cluster is empty.").and("2. All VDIs of the cluster don't have snapshots.")
+	return Refuse(NotFound, "Cannot execute. It may be caused by:").and("1. The cluster is empty.").and("2. All VDIs of the cluster don't have snapshots.")
 }
 
 // saveFailed words an error of a call on saves as C's dog does. It returns nil for nil.
@@ -59,11 +59,11 @@ func saveFailed(err error) error {
 	case err == nil || worded:
 		return err
 	case errors.Is(err, archive.ErrNoSave):
-		return refuse(NotFound, "Snapshot index or tag does not exist.")
+		return Refuse(NotFound, "Snapshot index or tag does not exist.")
 	case CodeOf(err) == Failed:
-		return refuse(External, "%v", err).because(err)
+		return Refuse(External, "%v", err).because(err)
 	}
-	return refuse(CodeOf(err), "%v", err).because(err)
+	return Refuse(CodeOf(err), "%v", err).because(err)
 }
 
 // A Save is an entry of the log of an archive.
@@ -85,7 +85,7 @@ func (s Backups) Saves(ctx context.Context, location string) ([]Save, error) {
 	}
 	defer repo.Close()
 	for _, save := range repo.Saves() {
-		saves = append(saves, Save{save.Index, save.Tag, stamp(save.Time)})
+		saves = append(saves, Save{save.Index, save.Tag, Stamp(save.Time)})
 	}
 	return saves, nil
 }

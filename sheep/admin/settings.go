@@ -139,7 +139,7 @@ func (s Volumes) attr(ctx context.Context, name, key string, value []byte, flags
 		return 0, err
 	}
 	if len(value) > MaxAttribute {
-		return 0, refuse(Invalid, "The attribute's value is longer than %d bytes", MaxAttribute)
+		return 0, Refuse(Invalid, "The attribute's value is longer than %d bytes", MaxAttribute)
 	}
 	var a proto.Attr
 	a.Name, a.Key, a.Value, a.ValueLen = proto.Label(name), proto.Label(key), value, uint32(len(value))
@@ -148,11 +148,11 @@ func (s Volumes) attr(ctx context.Context, name, key string, value []byte, flags
 	case err == nil:
 		return id, nil
 	case result == proto.ResultVDIExists:
-		return 0, refuse(Exists, "The attribute '%s' already exists", key)
+		return 0, Refuse(Exists, "The attribute '%s' already exists", key)
 	case result == proto.ResultNoObject:
-		return 0, refuse(NotFound, "Attribute '%s' not found", key).because(ErrNoAttribute)
+		return 0, Refuse(NotFound, "Attribute '%s' not found", key).because(ErrNoAttribute)
 	case result == proto.ResultNoVDI:
-		return 0, refuse(NotFound, "VDI not found").because(err)
+		return 0, Refuse(NotFound, "VDI not found").because(err)
 	case flags == 0:
 		return 0, failed(err, "Failed to find attribute oid")
 	}
@@ -222,7 +222,7 @@ func (s Volumes) SetLimit(ctx context.Context, r LimitRequest) (Limit, error) {
 		l.Burst = cmp.Or(time.Duration(old.Burst), time.Second)
 	}
 	if err := l.Check(); err != nil {
-		return Limit{}, refuse(Invalid, "Cannot limit VDI %s: %v", r.Name, err)
+		return Limit{}, Refuse(Invalid, "Cannot limit VDI %s: %v", r.Name, err)
 	}
 	return newLimit(r.Name, l), requestFailed(s.rc.SetLimit(ctx, r.Name, l))
 }

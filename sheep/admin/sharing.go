@@ -66,7 +66,7 @@ func (s Volumes) Diff(ctx context.Context, r DiffRequest) (Diff, error) {
 		if now, err := s.header(ctx, h.VDI); err != nil {
 			return Diff{}, err
 		} else if now.Deleted() || now.Emptied() || now.CreateTime != h.CreateTime {
-			return Diff{}, refuse(NotFound, "VDI %v of %s is being deleted", h.VDI, h.Name)
+			return Diff{}, Refuse(NotFound, "VDI %v of %s is being deleted", h.VDI, h.Name)
 		}
 	}
 	return d, nil
@@ -76,9 +76,9 @@ func (s Volumes) Diff(ctx context.Context, r DiffRequest) (Diff, error) {
 func (s Volumes) comparable(ctx context.Context, r DiffRequest) ([]*proto.InodeHeader, error) {
 	switch {
 	case r.Base != Ref{} && !r.Base.IsSnapshot():
-		return nil, refuse(Invalid, "The base of a comparison must be a snapshot")
+		return nil, Refuse(Invalid, "The base of a comparison must be a snapshot")
 	case r.Limit < 0:
-		return nil, refuse(Invalid, "The limit must not be negative")
+		return nil, Refuse(Invalid, "The limit must not be negative")
 	}
 	to, err := s.find(ctx, r.To)
 	if err != nil || r.Base == (Ref{}) {
@@ -86,7 +86,7 @@ func (s Volumes) comparable(ctx context.Context, r DiffRequest) ([]*proto.InodeH
 	}
 	base, err := s.find(ctx, r.Base)
 	if err == nil && base.BlockShift != to.BlockShift {
-		return nil, refuse(Invalid, "%s and %s have objects of different sizes, and so share none", base.Name, to.Name)
+		return nil, Refuse(Invalid, "%s and %s have objects of different sizes, and so share none", base.Name, to.Name)
 	}
 	return []*proto.InodeHeader{to, base}, err
 }
@@ -176,7 +176,7 @@ func (s Volumes) files(ctx context.Context, nodes []sheep.Node, vdi sheep.VDIID)
 	ask := func(n sheep.Node) (a answer) {
 		a.files, a.err = s.rc.Files(ctx, remote.Address(n), vdi)
 		if sheep.IsAny(a.err, sheep.ErrInvalid, sheep.ErrNotSupported) {
-			a.err = refuse(Unsupported, "node %v needs a later release of sheep", n.Addr)
+			a.err = Refuse(Unsupported, "node %v needs a later release of sheep", n.Addr)
 		}
 		return a
 	}
@@ -203,7 +203,7 @@ type Flattened struct {
 // so a repetition continues where an interrupted call has stopped.
 func (s Volumes) Flatten(ctx context.Context, name string, progress Progress) (result Flattened, _ error) {
 	if ours, err := s.rc.Ours(ctx); err == nil && !ours {
-		return result, refuse(Unsupported, "C Sheepdog cannot flatten a VDI: clone it with -n (--no-share)")
+		return result, Refuse(Unsupported, "C Sheepdog cannot flatten a VDI: clone it with -n (--no-share)")
 	}
 	if err := s.checkWritable(ctx, name); err != nil {
 		return result, err

@@ -36,7 +36,7 @@ func (s Volumes) Snapshot(ctx context.Context, r SnapshotRequest) (SnapshotResul
 		return SnapshotResult{}, err
 	}
 	if IsSnapshotID(r.Tag) {
-		return SnapshotResult{}, refuse(Invalid, "Please specify a non-integer value for a snapshot tag name")
+		return SnapshotResult{}, Refuse(Invalid, "Please specify a non-integer value for a snapshot tag name")
 	}
 	result, err := s.newSnapshot(ctx, r)
 	if CodeOf(err) != Exists || r.Exclusive {
@@ -97,7 +97,7 @@ func snapshotFailed(name string, err error) error {
 }
 
 func tagExists(name, tag string) error {
-	return refuse(Exists, "Failed to create snapshot for %s, maybe snapshot id (%d) or tag (%s) is existed", name, 0, tag)
+	return Refuse(Exists, "Failed to create snapshot for %s, maybe snapshot id (%d) or tag (%s) is existed", name, 0, tag)
 }
 
 // takeSnapshot makes the working VDI a snapshot and returns the number of the new
@@ -111,7 +111,7 @@ func (s *session) takeSnapshot(ctx context.Context, h *proto.InodeHeader, tag st
 	case remote.Result(e.Err) == proto.ResultVDIExists: // another client took the tag first
 		return 0, tagExists(h.Name, tag)
 	case remote.Result(e.Err) == proto.ResultNotSupported && h.Hyper() && e.Remains == nil: // by C's daemons
-		return 0, refuse(Unsupported, "creating a snapshot of hypervolume is not supported")
+		return 0, Refuse(Unsupported, "creating a snapshot of hypervolume is not supported")
 	case e.Tagging:
 		return 0, writeFailed(sheep.InodeObject(h.VDI), e.Err)
 	case e.Remains != nil:
@@ -133,7 +133,7 @@ type RollbackRequest struct {
 // exists at all times. If the caller dies in between, the next Rollback deletes that snapshot.
 func (s Volumes) Rollback(ctx context.Context, r RollbackRequest) (Volume, error) {
 	if !r.To.IsSnapshot() {
-		return Volume{}, refuse(Invalid, "Please specify a snapshot")
+		return Volume{}, Refuse(Invalid, "Please specify a snapshot")
 	}
 	s.session = s.private()
 	defer s.end()
@@ -187,7 +187,7 @@ func (s Volumes) prepareRollback(ctx context.Context, h *proto.InodeHeader) (mar
 		return "", err
 	}
 	if working.Disk() != 0 && working.Disk() != h.Disk() {
-		return "", refuse(Failed, "Snapshot %d is of an earlier volume with the name %s: to get its content, use 'dog vdi clone'", h.SnapID, h.Name)
+		return "", Refuse(Failed, "Snapshot %d is of an earlier volume with the name %s: to get its content, use 'dog vdi clone'", h.SnapID, h.Name)
 	}
 	return discardMark(working), nil
 }
@@ -243,7 +243,7 @@ type GroupRequest struct {
 // volumes have the tag, or if earlier volumes of these names have it.
 func (s Volumes) SnapshotGroup(ctx context.Context, r GroupRequest) ([]Volume, error) {
 	if r.Tag == "" || IsSnapshotID(r.Tag) {
-		return nil, refuse(Invalid, "Snapshots with labels or of several volumes need a tag that is not a number")
+		return nil, Refuse(Invalid, "Snapshots with labels or of several volumes need a tag that is not a number")
 	}
 	err := checkLabels(r.Labels)
 	for _, name := range r.Names {

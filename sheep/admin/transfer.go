@@ -34,7 +34,7 @@ func (s Volumes) Read(ctx context.Context, r ReadRequest, w io.Writer) (Transfer
 		return Transfer{}, err
 	}
 	if r.Offset > h.Size {
-		return Transfer{}, refuse(Failed, "Read offset is beyond the end of the VDI")
+		return Transfer{}, Refuse(Failed, "Read offset is beyond the end of the VDI")
 	}
 	n := s.cut(r.Length, h.Size-r.Offset)
 	disk, err := s.disk(ctx, r.Name, r.version())
@@ -98,7 +98,7 @@ func (s Volumes) Write(ctx context.Context, r WriteRequest, in io.Reader) (Trans
 
 func (s Volumes) write(ctx context.Context, h *proto.InodeHeader, r WriteRequest, in io.Reader) (Transfer, error) {
 	if r.Offset > h.Size {
-		return Transfer{}, refuse(Failed, "Write offset is beyond the end of the VDI")
+		return Transfer{}, Refuse(Failed, "Write offset is beyond the end of the VDI")
 	}
 	m := r.Progress.meter(s.cut(r.Length, h.Size-r.Offset))
 	disk, err := s.disk(ctx, r.Name, remote.Version{})
@@ -152,7 +152,7 @@ func streamFailed(err error, h *proto.InodeHeader) error {
 	case e.Step == stream.WriteDisk:
 		return diskFailed(e.Err, h, writeFailed)
 	}
-	return refuse(External, "Failed to %v", e).because(e.Err)
+	return Refuse(External, "Failed to %v", e).because(e.Err)
 }
 
 // A BenchmarkRequest describes a series of durable writes.
@@ -185,7 +185,7 @@ func (s Volumes) Benchmark(ctx context.Context, r BenchmarkRequest) (Benchmark, 
 	}
 	end := uint64(len(objects)) << h.BlockShift
 	if end < max(h.Size, 1) || slices.ContainsFunc(objects, func(o proto.BTreeEntry) bool { return o.VDI != h.VDI }) {
-		return Benchmark{}, refuse(Failed, "VDI %s has unallocated data", r.Name).because(ErrSparse)
+		return Benchmark{}, Refuse(Failed, "VDI %s has unallocated data", r.Name).because(ErrSparse)
 	}
 	each := min(stream.WritePiece, uint64(1)<<h.BlockShift)
 	zeroes, started := make([]byte, each), s.cfg.Now()

@@ -46,7 +46,7 @@ func (s Trash) List(ctx context.Context, ref Ref) ([]Deletion, error) {
 			continue
 		}
 		v, number := newVolume(&d.Header), d.Key.ID.VDI()
-		row := Deletion{Ref: v.Ref, Size: v.Size, Deleted: stamp(d.Removed), Until: stamp(d.Until), Deletion: d.ID(), ID: ID(number)}
+		row := Deletion{Ref: v.Ref, Size: v.Size, Deleted: Stamp(d.Removed), Until: Stamp(d.Until), Deletion: d.ID(), ID: ID(number)}
 		ids, err := d.Objects(ctx)
 		if err != nil {
 			s.warn("Failed to read the map of %s, deletion %s: %s", row.Name, row.Deletion, Reason(err))
@@ -74,7 +74,7 @@ func (r Ref) selects(d *trash.Deletion) bool {
 // load lists the deleted VDIs of all nodes. It warns of what it cannot read.
 func (s Trash) load(ctx context.Context) (*trash.Trash, error) {
 	if err := s.rc.Majority(ctx); err != nil {
-		return nil, refuse(Unreachable, "Failed to read the trash: %v", err)
+		return nil, Refuse(Unreachable, "Failed to read the trash: %v", err)
 	}
 	m, err := s.members(ctx)
 	if err != nil {
@@ -83,9 +83,9 @@ func (s Trash) load(ctx context.Context) (*trash.Trash, error) {
 	t, err := trash.Open(ctx, s.rc, m.Nodes)
 	switch {
 	case errors.Is(err, trash.ErrNoTrash):
-		return nil, refuse(Unsupported, "Failed to read the trash: %v", err)
+		return nil, Refuse(Unsupported, "Failed to read the trash: %v", err)
 	case err != nil:
-		return nil, refuse(Unreachable, "Failed to read the trash: %v", err)
+		return nil, Refuse(Unreachable, "Failed to read the trash: %v", err)
 	}
 	for _, f := range t.Absent {
 		s.warn("The trash of %s cannot be read: %s", f.What, Reason(f.Err))
@@ -129,10 +129,10 @@ func (s Trash) purge(ctx context.Context, t *trash.Trash, purged func(*trash.Del
 		return err
 	}
 	if err := t.Purge(ctx, purged); err != nil {
-		return refuse(CodeOf(err), "Failed to purge: %v", err).because(err)
+		return Refuse(CodeOf(err), "Failed to purge: %v", err).because(err)
 	}
 	if len(t.Absent) > 0 {
-		return refuse(Unreachable, "What is in the trash of nodes that cannot be reached stays there until it is too old")
+		return Refuse(Unreachable, "What is in the trash of nodes that cannot be reached stays there until it is too old")
 	}
 	return nil
 }
@@ -170,7 +170,7 @@ func (s Trash) PurgeAll(ctx context.Context) error {
 			err = s.rc.Control().PurgeTrash(ctx, n.dialAddr(), keys)
 		}
 		if err != nil {
-			return none, refuse(Unreachable, "Failed to empty the trash of %v: %s", n, Reason(err)).because(err)
+			return none, Refuse(Unreachable, "Failed to empty the trash of %v: %s", n, Reason(err)).because(err)
 		}
 		return none, nil
 	})
@@ -212,7 +212,7 @@ func (s Trash) Restore(ctx context.Context, r UndeleteRequest) (Volume, error) {
 	case err != nil:
 		return Volume{}, err
 	case taken:
-		return Volume{}, refuse(Exists, "Failed to create VDI %s: %v", target, proto.ResultVDIExists).
+		return Volume{}, Refuse(Exists, "Failed to create VDI %s: %v", target, proto.ResultVDIExists).
 			and("Choose another name: 'dog vdi trash restore %s@%s NEWNAME'", d.Header.Name, d.ID())
 	}
 	id, err := s.createByDraft(ctx, target, &d.Header, remote.BodyLike(&d.Header, 0), func(draft *proto.InodeHeader) error {
@@ -236,20 +236,20 @@ func (s Trash) choose(ctx context.Context, t *trash.Trash, ref Ref) (*trash.Dele
 		case d.Header.Snapshot() && !ref.IsSnapshot():
 			snapshots = true
 		case len(t.Unreadable) > 0:
-			return nil, refuse(Failed, "That may be a later deletion of %s: to restore the one of %s, use %s@%s",
+			return nil, Refuse(Failed, "That may be a later deletion of %s: to restore the one of %s, use %s@%s",
 				ref.Name, d.Removed.In(s.cfg.Location).Format(time.DateTime), ref.Name, d.ID())
 		default:
 			return d, nil
 		}
 	}
 	if snapshots {
-		return nil, refuse(Failed, "Of %s only snapshots are in the trash: choose one with -s, see 'dog vdi trash list'", ref.Name)
+		return nil, Refuse(Failed, "Of %s only snapshots are in the trash: choose one with -s, see 'dog vdi trash list'", ref.Name)
 	}
 	return nil, s.notInTrash(ctx, t, ref)
 }
 
 func (s Trash) notInTrash(ctx context.Context, t *trash.Trash, ref Ref) error {
-	e := refuse(NotFound, "%s is not in the trash: see 'dog vdi trash list'", ref.describe(0))
+	e := Refuse(NotFound, "%s is not in the trash: see 'dog vdi trash list'", ref.describe(0))
 	return s.nameAbsent(ctx, e, t, s.cfg.Now().Add(-goneAfter))
 }
 
@@ -263,9 +263,9 @@ func (s Trash) restoreFailed(ctx context.Context, t *trash.Trash, d *trash.Delet
 	case errors.Is(err, context.Canceled):
 		return interrupted()
 	case errors.Is(err, trash.ErrEmptied):
-		return refuse(Failed, "%s cannot be restored: %v", d.Header.Name, err).and("C's dog deletes in that way, and so does 'vdi delete -m'")
+		return Refuse(Failed, "%s cannot be restored: %v", d.Header.Name, err).and("C's dog deletes in that way, and so does 'vdi delete -m'")
 	case !ok:
-		f = refuse(CodeOf(err), "Failed to restore %s: %v", d.Header.Name, err).because(err)
+		f = Refuse(CodeOf(err), "Failed to restore %s: %v", d.Header.Name, err).because(err)
 	case errors.Is(err, sheep.ErrNoObject):
 		f = failed(e.Err, "Object %v of %s is not there any more", e.ID, d.Header.Name)
 	default:

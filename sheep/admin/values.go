@@ -33,7 +33,7 @@ func (r Ref) version() remote.Version { return remote.Version{ID: r.SnapshotID, 
 // check refuses what the wire would truncate, and so turn into the name of another volume.
 func (r Ref) check() error {
 	if r.Name == "" {
-		return refuse(Invalid, "The VDI name must not be empty")
+		return Refuse(Invalid, "The VDI name must not be empty")
 	}
 	return cmp.Or(checkLabel("VDI name", r.Name), checkLabel("snapshot tag", r.Tag))
 }
@@ -41,9 +41,9 @@ func (r Ref) check() error {
 func checkLabel(what, text string) error {
 	switch {
 	case len(text) > MaxName:
-		return refuse(Invalid, "The %s is longer than %d bytes", what, MaxName)
+		return Refuse(Invalid, "The %s is longer than %d bytes", what, MaxName)
 	case strings.Contains(text, "\x00"):
-		return refuse(Invalid, "The %s has a byte 0", what)
+		return Refuse(Invalid, "The %s has a byte 0", what)
 	}
 	return nil
 }
@@ -150,18 +150,18 @@ func (d *Duration) UnmarshalJSON(text []byte) error {
 	return err
 }
 
-// stamp returns t as all results have it: in UTC, and in whole seconds.
-func stamp(t time.Time) time.Time { return t.UTC().Truncate(time.Second) }
+// Stamp returns t as all results have it: in UTC, and in whole seconds.
+func Stamp(t time.Time) time.Time { return t.UTC().Truncate(time.Second) }
 
 // unixStamp is stamp for seconds since 1970. It returns the zero time for 0.
 func unixStamp(seconds int64) time.Time {
 	if seconds == 0 {
 		return time.Time{}
 	}
-	return stamp(time.Unix(seconds, 0))
+	return Stamp(time.Unix(seconds, 0))
 }
 
-func wireStamp(t uint64) time.Time { return stamp(proto.TimeFromWire(t)) }
+func wireStamp(t uint64) time.Time { return Stamp(proto.TimeFromWire(t)) }
 
 // A Progress learns how much of a long call is done, in bytes unless the call says otherwise.
 // Its calls do not overlap. It may be nil.

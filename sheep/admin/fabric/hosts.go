@@ -10,7 +10,6 @@ package fabric
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
@@ -87,7 +86,7 @@ func (h Hosts) Add(ctx context.Context, r AddRequest) (Host, error) {
 	r.From = slices.Compact(r.From)
 	t, err := h.table().Update(ctx, r.NQN, func(t *Terms, exists bool) error {
 		if same := slices.Equal(t.From, r.From) && t.Secrets == r.Secrets && t.Tenant == r.Tenant; exists && !same && !r.Replace {
-			return refuse(admin.Exists, "The host %s is admitted on other terms: -f replaces them, and ends its connections", r.NQN)
+			return admin.Refuse(admin.Exists, "The host %s is admitted on other terms: -f replaces them, and ends its connections", r.NQN)
 		}
 		*t = r.Terms
 		return nil
@@ -98,13 +97,13 @@ func (h Hosts) Add(ctx context.Context, r AddRequest) (Host, error) {
 func (r AddRequest) check() error {
 	switch err := r.Secrets.Check(); {
 	case !nvme.ValidNQN(r.NQN):
-		return refuse(admin.Invalid, "Invalid NQN %q: 'dog nvme nqn' on the host prints the right one", r.NQN)
+		return admin.Refuse(admin.Invalid, "Invalid NQN %q: 'dog nvme nqn' on the host prints the right one", r.NQN)
 	case err != nil:
-		return refuse(admin.Invalid, "Invalid secrets of the host %s: %v", r.NQN, err)
+		return admin.Refuse(admin.Invalid, "Invalid secrets of the host %s: %v", r.NQN, err)
 	case len(r.From) == 0 && r.Secrets.Host == "":
-		return refuse(admin.Invalid, "Anybody can state the NQN %s: give the host addresses, a secret, or both", r.NQN)
+		return admin.Refuse(admin.Invalid, "Anybody can state the NQN %s: give the host addresses, a secret, or both", r.NQN)
 	case slices.ContainsFunc(r.From, func(p netip.Prefix) bool { return !p.IsValid() }):
-		return refuse(admin.Invalid, "The host %s has an invalid address", r.NQN)
+		return admin.Refuse(admin.Invalid, "The host %s has an invalid address", r.NQN)
 	}
 	return nil
 }
@@ -124,10 +123,6 @@ func (h Hosts) List(ctx context.Context) ([]Host, error) {
 func (h Hosts) Remove(ctx context.Context, nqn string) (existed bool, _ error) {
 	existed, err := h.table().Delete(ctx, nqn)
 	return existed, failed(err, "remove the host "+nqn)
-}
-
-func refuse(code admin.Code, format string, args ...any) error {
-	return &admin.Error{Code: code, Message: fmt.Sprintf(format, args...)}
 }
 
 // failed words the error of a step. It returns nil and an *admin.Error unchanged.

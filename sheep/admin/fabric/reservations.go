@@ -92,7 +92,7 @@ func (s Reservations) volumes(ctx context.Context, name string) (all []volume, _
 func (s Reservations) heads(ctx context.Context, name string) ([]volume, error) {
 	all, err := s.volumes(ctx, name)
 	if all = slices.DeleteFunc(all, func(v volume) bool { return !v.head }); err == nil && name != "" && len(all) == 0 {
-		err = refuse(admin.NotFound, "There is no volume %s: see 'dog vdi list'", name)
+		err = admin.Refuse(admin.NotFound, "There is no volume %s: see 'dog vdi list'", name)
 	}
 	return all, err
 }

@@ -24,9 +24,9 @@ type AddRequest struct {
 func (r AddRequest) check() error {
 	switch {
 	case len(r.Volumes) > order.MaxGroup:
-		return refuse(admin.Invalid, "A mirror has at most %d volumes", order.MaxGroup)
+		return admin.Refuse(admin.Invalid, "A mirror has at most %d volumes", order.MaxGroup)
 	case len(slices.Compact(slices.Sorted(slices.Values(r.Volumes)))) < len(r.Volumes):
-		return refuse(admin.Invalid, "A volume is given twice")
+		return admin.Refuse(admin.Invalid, "A volume is given twice")
 	}
 	if err := admin.CheckName(r.Name); err != nil {
 		return err
@@ -51,7 +51,7 @@ func (c Calls) Add(ctx context.Context, r AddRequest) (Status, error) {
 	}
 	s, exists, err := c.sites.Get(ctx, r.Site)
 	if err == nil && !exists {
-		err = refuse(admin.NotFound, "No site has the name %s: see 'dog site add'", r.Site)
+		err = admin.Refuse(admin.NotFound, "No site has the name %s: see 'dog site add'", r.Site)
 	}
 	if err != nil {
 		return Status{}, err
@@ -90,7 +90,7 @@ func (c Calls) enlist(ctx context.Context, r AddRequest, s site, heads group) (M
 	for _, other := range all {
 		for _, v := range volumes {
 			if other.Name != r.Name && slices.ContainsFunc(other.Volumes, func(o volume) bool { return same(o, v) }) {
-				return Mirror{}, refuse(admin.Exists, "%s is in the mirror %s already", v.Name, other.Name)
+				return Mirror{}, admin.Refuse(admin.Exists, "%s is in the mirror %s already", v.Name, other.Name)
 			}
 		}
 	}
@@ -98,7 +98,7 @@ func (c Calls) enlist(ctx context.Context, r AddRequest, s site, heads group) (M
 		if !exists {
 			*m = Mirror{Name: r.Name, ID: newID(), Peer: s.ID, Role: Primary, Pace: r.Pace}
 		} else if m.Peer != s.ID || m.Role != Primary || !slices.EqualFunc(m.Volumes, volumes, same) {
-			return refuse(admin.Exists, "The mirror %s exists with other volumes, another site or another role: see 'dog mirror status'", r.Name)
+			return admin.Refuse(admin.Exists, "The mirror %s exists with other volumes, another site or another role: see 'dog mirror status'", r.Name)
 		}
 		m.Volumes = volumes
 		return nil
@@ -190,7 +190,7 @@ func (c Calls) checkRedundancy(ctx context.Context, a address, want sheep.Policy
 			return err
 		}
 		if got, err := h.Policy(); err == nil && got != want.On(got.Class) {
-			return refuse(admin.InUse, "its copy of %s has the redundancy %v, and keeps it: leave --copies out, or make a new mirror", h.Name, got)
+			return admin.Refuse(admin.InUse, "its copy of %s has the redundancy %v, and keeps it: leave --copies out, or make a new mirror", h.Name, got)
 		}
 	}
 	return nil
@@ -207,7 +207,7 @@ func (c Calls) accept(ctx context.Context, a address, r createRequest) (Mirror, 
 	}
 	return c.mirrors.Update(ctx, a.Mirror, func(m *Mirror, exists bool) error {
 		if exists && (m.ID != a.ID || m.Peer != a.From || m.Role == Removed || len(m.Volumes) != len(r.Volumes)) {
-			return refuse(admin.Exists, "it has another mirror %s: remove that, or choose another name", a.Mirror)
+			return admin.Refuse(admin.Exists, "it has another mirror %s: remove that, or choose another name", a.Mirror)
 		}
 		if m.Pace = r.Pace; exists {
 			return nil
@@ -215,7 +215,7 @@ func (c Calls) accept(ctx context.Context, a address, r createRequest) (Mirror, 
 		m.Name, m.ID, m.Peer, m.Role = a.Mirror, a.ID, a.From, Secondary
 		for _, name := range wish.Volumes {
 			if _, err := known.Named(ctx, c.client, name); err == nil {
-				return refuse(admin.Exists, "it has a volume %s: rename or delete that", name)
+				return admin.Refuse(admin.Exists, "it has a volume %s: rename or delete that", name)
 			} else if admin.CodeOf(err) != admin.NotFound {
 				return err
 			}

@@ -134,12 +134,12 @@ func (l *link) post(ctx context.Context, verb string, body []byte, answer any) e
 	}
 	switch {
 	case err != nil:
-		return refuse(admin.Unreachable, "The site %s does not answer: %v", l.site.Name, err)
+		return admin.Refuse(admin.Unreachable, "The site %s does not answer: %v", l.site.Name, err)
 	case resp.StatusCode != http.StatusOK:
 		return l.refusal(resp, body)
 	}
 	if err := json.Unmarshal(body, answer); err != nil {
-		return refuse(admin.Failed, "The site %s has sent a malformed answer: %v", l.site.Name, err)
+		return admin.Refuse(admin.Failed, "The site %s has sent a malformed answer: %v", l.site.Name, err)
 	}
 	return nil
 }
@@ -155,7 +155,7 @@ func (l *link) refusal(resp *http.Response, body []byte) error {
 	if resp.StatusCode >= http.StatusInternalServerError {
 		code = admin.Unreachable
 	}
-	return refuse(code, "The site %s refuses: %s", l.site.Name, sheep.Printable(cmp.Or(said.Message, said.Detail, resp.Status)))
+	return admin.Refuse(code, "The site %s refuses: %s", l.site.Name, sheep.Printable(cmp.Or(said.Message, said.Detail, resp.Status)))
 }
 
 // A handler answers other sites.
@@ -199,7 +199,7 @@ func (h handler) serve(ctx context.Context, verb string, body io.Reader) (any, e
 	case err != nil || verb == verbHello:
 		return self, err
 	case e.To != self:
-		return nil, refuse(admin.Failed, "this is another cluster than the one that was added, or it was formatted since")
+		return nil, admin.Refuse(admin.Failed, "this is another cluster than the one that was added, or it was formatted since")
 	case verb == verbCreate:
 		return answer(e, func(r createRequest) (any, error) { return nil, h.create(ctx, e.address, r) })
 	}
@@ -208,7 +208,7 @@ func (h handler) serve(ctx context.Context, verb string, body io.Reader) (any, e
 		return nil, err
 	}
 	if !exists || m.ID != e.ID || m.Peer != e.From || m.Role == Removed {
-		return nil, refuse(admin.NotFound, "it has no part in the mirror %s: remove that here too", e.Mirror)
+		return nil, admin.Refuse(admin.NotFound, "it has no part in the mirror %s: remove that here too", e.Mirror)
 	}
 	return h.dispatch(ctx, verb, m, e, in)
 }
@@ -226,7 +226,7 @@ func (h handler) dispatch(ctx context.Context, verb string, m Mirror, e envelope
 	case verbYield:
 		return answer(e, func(last string) (any, error) { return nil, h.yield(ctx, m, last) })
 	}
-	return nil, refuse(admin.Unsupported, "it does not know the request %q", verb)
+	return nil, admin.Refuse(admin.Unsupported, "it does not know the request %q", verb)
 }
 
 func answer[Request any](e envelope[json.RawMessage], serve func(Request) (any, error)) (any, error) {

@@ -172,7 +172,7 @@ func New(c *admin.Client, cfg Config) Calls {
 func (c Calls) get(ctx context.Context, name string) (Mirror, error) {
 	m, exists, err := c.mirrors.Get(ctx, name)
 	if err == nil && !exists {
-		err = refuse(admin.NotFound, "No mirror has the name %s: see 'dog mirror status'", name)
+		err = admin.Refuse(admin.NotFound, "No mirror has the name %s: see 'dog mirror status'", name)
 	}
 	return m, err
 }
@@ -195,14 +195,7 @@ func (c Calls) update(ctx context.Context, m *Mirror, change func(*Mirror) bool)
 	return err
 }
 
-func refuse(code admin.Code, format string, args ...any) *admin.Error {
-	return &admin.Error{Code: code, Message: fmt.Sprintf(format, args...)}
-}
-
 // advise adds the next step to an error.
 func advise(err error, format string, args ...any) error {
 	return &admin.Error{Code: admin.CodeOf(err), Message: err.Error(), Notes: []string{fmt.Sprintf(format, args...)}, Err: err}
 }
-
-// stamp returns t as records have it. It rounds down, so a lag never looks smaller than it is.
-func stamp(t time.Time) time.Time { return t.UTC().Truncate(time.Second) }

@@ -116,9 +116,9 @@ func (s *sender) negotiate(ctx context.Context) (base string, theirs stateAnswer
 
 func (m Mirror) divergence() error {
 	if m.Role == Primary {
-		return refuse(admin.Failed, "The sites have diverged, because both are the primary of %s: use 'dog mirror resync %[1]s' at the one whose changes shall go", m.Name)
+		return admin.Refuse(admin.Failed, "The sites have diverged, because both are the primary of %s: use 'dog mirror resync %[1]s' at the one whose changes shall go", m.Name)
 	}
-	return refuse(admin.Failed, "The copy of %s has diverged from its last point: 'dog mirror resync %[1]s' at its site lets the primary overwrite it", m.Name)
+	return admin.Refuse(admin.Failed, "The copy of %s has diverged from its last point: 'dog mirror resync %[1]s' at its site lets the primary overwrite it", m.Name)
 }
 
 // idle reports whether nothing was written since the point that both sites have. It then tells them
@@ -127,7 +127,7 @@ func (s *sender) idle(ctx context.Context, theirs stateAnswer) (bool, error) {
 	if len(s.m.Points) == 0 || theirs.Discard {
 		return false, nil
 	}
-	news := stateRequest{Point: s.m.last().ID, AsOf: stamp(time.Now())}
+	news := stateRequest{Point: s.m.last().ID, AsOf: admin.Stamp(time.Now())}
 	heads, err := s.heads(ctx, s.m)
 	if err != nil {
 		return false, err
@@ -169,7 +169,7 @@ func (s *sender) take(ctx context.Context) error {
 		if m.last() != p {
 			return false
 		}
-		p.Instant, p.Time = taken[0].SnapTime, stamp(proto.TimeFromWire(taken[0].SnapTime))
+		p.Instant, p.Time = taken[0].SnapTime, admin.Stamp(proto.TimeFromWire(taken[0].SnapTime))
 		m.Points[len(m.Points)-1] = p
 		return true
 	})

@@ -36,7 +36,7 @@ func (c Calls) Demote(ctx context.Context, name string) (Status, error) {
 func (c Calls) inRole(ctx context.Context, name string) (Mirror, error) {
 	m, err := c.get(ctx, name)
 	if err == nil && m.Role == Removed {
-		err = refuse(admin.NotFound, "The mirror %s is being removed: finish that with 'dog mirror remove %[1]s'", name)
+		err = admin.Refuse(admin.NotFound, "The mirror %s is being removed: finish that with 'dog mirror remove %[1]s'", name)
 	}
 	return m, err
 }
@@ -101,9 +101,9 @@ func (c Calls) takeOver(ctx context.Context, m *Mirror, force bool) error {
 	heads, _ := c.heads(ctx, *m) // a lost volume does not keep the others from their promotion
 	switch {
 	case m.AsOf.IsZero() && (!m.Discard || slices.ContainsFunc(heads, unfilled)):
-		return refuse(admin.Failed, "The first round of %s has not ended, so its volumes are empty here", m.Name)
+		return admin.Refuse(admin.Failed, "The first round of %s has not ended, so its volumes are empty here", m.Name)
 	case !force && m.Discard:
-		return refuse(admin.Failed, "%s waits for the content of the other site: try again when 'dog mirror status' shows it", m.Name)
+		return admin.Refuse(admin.Failed, "%s waits for the content of the other site: try again when 'dog mirror status' shows it", m.Name)
 	}
 	term, last := m.Term, m.last().ID
 	if !force {
@@ -177,7 +177,7 @@ func (c Calls) checkRival(ctx context.Context, m Mirror) error {
 	defer l.close()
 	theirs, err := call[stateAnswer](ctx, l, verbState, stateRequest{}, nil)
 	if err == nil && theirs.Role != Primary {
-		return refuse(admin.Failed, "This site is the only primary of %s: use the command at the other one, or use 'dog mirror demote'", m.Name)
+		return admin.Refuse(admin.Failed, "This site is the only primary of %s: use the command at the other one, or use 'dog mirror demote'", m.Name)
 	}
 	return err
 }

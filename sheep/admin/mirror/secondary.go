@@ -194,10 +194,10 @@ func (c Calls) replace(ctx context.Context, m Mirror, names []string) error {
 // yield answers verbYield. It agrees only if the other site has all that this one has.
 func (c Calls) yield(ctx context.Context, m Mirror, last string) error {
 	if m.Role != Secondary {
-		return refuse(admin.InUse, "it is the primary of %s: use 'dog mirror demote %[1]s' there first", m.Name)
+		return admin.Refuse(admin.InUse, "it is the primary of %s: use 'dog mirror demote %[1]s' there first", m.Name)
 	}
 	if m.Discard || m.last().ID != last {
-		return refuse(admin.Failed, "it has another state of %s", m.Name)
+		return admin.Refuse(admin.Failed, "it has another state of %s", m.Name)
 	}
 	if err := c.publish(ctx, &m); err != nil {
 		return err
@@ -226,7 +226,7 @@ func (c Calls) watch(ctx context.Context, m Mirror) error {
 	case m.Diverged:
 		return m.divergence()
 	case !m.AsOf.IsZero() && lag > 2*time.Duration(m.Every)+silence:
-		return refuse(admin.Failed, "The copy of %s is %s old: see 'dog mirror status' at the primary", m.Name, admin.Duration(lag).Short())
+		return admin.Refuse(admin.Failed, "The copy of %s is %s old: see 'dog mirror status' at the primary", m.Name, admin.Duration(lag).Short())
 	}
 	return nil
 }

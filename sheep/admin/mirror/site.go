@@ -42,21 +42,21 @@ type SiteRequest struct {
 func (r SiteRequest) check() error {
 	switch {
 	case !sheep.ValidClientName(r.Name):
-		return refuse(admin.Invalid, "Invalid name %q: use up to %d letters, digits, dots, dashes and underscores", r.Name, sheep.MaxClientName)
+		return admin.Refuse(admin.Invalid, "Invalid name %q: use up to %d letters, digits, dots, dashes and underscores", r.Name, sheep.MaxClientName)
 	case len(r.URLs) == 0:
-		return refuse(admin.Invalid, "Please specify the URL of the other site's API")
+		return admin.Refuse(admin.Invalid, "Please specify the URL of the other site's API")
 	case r.Token == "" || strings.ContainsFunc(r.Token, func(c rune) bool { return c <= ' ' || c > '~' }):
-		return refuse(admin.Invalid, "Please specify a token of the other site, and nothing else: see 'dog token create'")
+		return admin.Refuse(admin.Invalid, "Please specify a token of the other site, and nothing else: see 'dog token create'")
 	case r.CA != "" && !x509.NewCertPool().AppendCertsFromPEM([]byte(r.CA)):
-		return refuse(admin.Invalid, "The file of the authority has no certificate in PEM")
+		return admin.Refuse(admin.Invalid, "The file of the authority has no certificate in PEM")
 	}
 	for _, text := range r.URLs {
 		u, err := url.Parse(text)
 		if err != nil || u.Host == "" || u.User != nil || u.RawQuery != "" || u.Fragment != "" {
-			return refuse(admin.Invalid, "Invalid URL %q: use https://HOST:PORT", text)
+			return admin.Refuse(admin.Invalid, "Invalid URL %q: use https://HOST:PORT", text)
 		}
 		if addr, _ := netip.ParseAddr(u.Hostname()); u.Scheme != "https" && (u.Scheme != "http" || !addr.IsLoopback()) {
-			return refuse(admin.Invalid, "Invalid URL %q: the token and the data need https", text)
+			return admin.Refuse(admin.Invalid, "Invalid URL %q: the token and the data need https", text)
 		}
 	}
 	return nil
@@ -78,14 +78,14 @@ func (c Calls) AddSite(ctx context.Context, r SiteRequest) (Site, error) {
 		return Site{}, err
 	}
 	if s.ID == l.address.From || s.ID == "" {
-		return Site{}, refuse(admin.Invalid, "%s is this cluster itself", r.URLs[0])
+		return Site{}, admin.Refuse(admin.Invalid, "%s is this cluster itself", r.URLs[0])
 	}
 	if other, err := c.siteOf(ctx, s.ID); err == nil && other.Name != s.Name {
-		return Site{}, refuse(admin.Exists, "That cluster is the site %s already", other.Name)
+		return Site{}, admin.Refuse(admin.Exists, "That cluster is the site %s already", other.Name)
 	}
 	_, err = c.sites.Update(ctx, s.Name, func(stored *site, exists bool) error {
 		if exists && stored.ID != s.ID {
-			return refuse(admin.Exists, "The site %s is another cluster: remove it first, or choose another name", s.Name)
+			return admin.Refuse(admin.Exists, "The site %s is another cluster: remove it first, or choose another name", s.Name)
 		}
 		*stored = s
 		return nil
@@ -111,7 +111,7 @@ func (c Calls) RemoveSite(ctx context.Context, name string) (existed bool, _ err
 	}
 	for _, m := range all {
 		if m.Site == name {
-			return false, refuse(admin.InUse, "The mirror %s needs the site %s: remove it first", m.Name, name)
+			return false, admin.Refuse(admin.InUse, "The mirror %s needs the site %s: remove it first", m.Name, name)
 		}
 	}
 	return c.sites.Delete(ctx, name)
@@ -128,7 +128,7 @@ func (c Calls) siteOf(ctx context.Context, id string) (site, error) {
 			return s, nil
 		}
 	}
-	return site{}, refuse(admin.NotFound, "This cluster does not know how to reach the other site: use 'dog site add' here")
+	return site{}, admin.Refuse(admin.NotFound, "This cluster does not know how to reach the other site: use 'dog site add' here")
 }
 
 // self returns the id of this site. The first call draws it.

@@ -61,7 +61,7 @@ func (c Calls) begin(ctx context.Context, m Mirror, r beginRequest) (a beginAnsw
 	case m.Role != Secondary || m.Pending != nil || !m.Discard && r.Base != "" && r.Point == m.last().ID:
 		return a, errOvertaken
 	case !m.Discard && r.Base != m.last().ID:
-		return a, refuse(admin.Failed, "the sites have no point of %s in common: 'dog mirror resync %[1]s' there lets the primary overwrite the copy", m.Name)
+		return a, admin.Refuse(admin.Failed, "the sites have no point of %s in common: 'dog mirror resync %[1]s' there lets the primary overwrite the copy", m.Name)
 	}
 	staged, err := c.find(ctx, m.staging(), "")
 	if err != nil && admin.CodeOf(err) != admin.NotFound {
@@ -72,7 +72,7 @@ func (c Calls) begin(ctx context.Context, m Mirror, r beginRequest) (a beginAnsw
 		return beginAnswer{open.Point.Tag, open.Cursor}, nil
 	}
 	clean, last, discard := m.Clean, m.last(), m.Discard
-	next := &round{Point: point{ID: r.Point, Time: stamp(r.Time), Tag: m.newTag(), Staged: true}, Base: r.Base}
+	next := &round{Point: point{ID: r.Point, Time: admin.Stamp(r.Time), Tag: m.newTag(), Staged: true}, Base: r.Base}
 	if next.Heads, err = c.stage(ctx, m, r, staged); err != nil {
 		return a, err
 	}

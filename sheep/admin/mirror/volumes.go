@@ -50,7 +50,7 @@ func (g group) at(i int) *proto.InodeHeader {
 func (c Calls) heads(ctx context.Context, m Mirror) (g group, _ error) {
 	for _, v := range m.Volumes {
 		if !v.Made {
-			return nil, refuse(admin.Failed, "The mirror %s lacks its volume %s: repeat 'dog mirror add' at the primary", m.Name, v.Name)
+			return nil, admin.Refuse(admin.Failed, "The mirror %s lacks its volume %s: repeat 'dog mirror add' at the primary", m.Name, v.Name)
 		}
 		h, err := known.Volume(ctx, c.client, v.Name, v.Disk)
 		if err != nil {
@@ -103,7 +103,7 @@ func (c Calls) snapshots(ctx context.Context, m Mirror, p point) (group, error) 
 	}
 	g, err := c.find(ctx, names, p.Tag)
 	if err == nil && slices.ContainsFunc(g, func(h *proto.InodeHeader) bool { return h.SnapTime != p.Instant }) {
-		return nil, refuse(admin.NotFound, "The snapshots %s are not those that the mirror %s has taken", p.Tag, m.Name)
+		return nil, admin.Refuse(admin.NotFound, "The snapshots %s are not those that the mirror %s has taken", p.Tag, m.Name)
 	}
 	return g, err
 }
@@ -163,7 +163,7 @@ func (c Calls) stillThere(ctx context.Context, all ...*proto.InodeHeader) error 
 			return err
 		}
 		if now.Deleted() || now.Emptied() || now.CreateTime != h.CreateTime {
-			return refuse(admin.Failed, "VDI %v of %s was deleted while the mirror read it", h.VDI, h.Name)
+			return admin.Refuse(admin.Failed, "VDI %v of %s was deleted while the mirror read it", h.VDI, h.Name)
 		}
 	}
 	return nil
@@ -199,7 +199,7 @@ func (c Calls) protect(ctx context.Context, m Mirror) (group, error) {
 }
 
 func inUse(name string) error {
-	return refuse(admin.InUse, "A client has %s: stop it, or take the volume away; see 'dog vdi attachments %[1]s'", name)
+	return admin.Refuse(admin.InUse, "A client has %s: stop it, or take the volume away; see 'dog vdi attachments %[1]s'", name)
 }
 
 // unprotect lets clients write those volumes of m that exist.

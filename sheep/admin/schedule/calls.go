@@ -43,7 +43,7 @@ func (c Calls) Add(ctx context.Context, spec Spec, replace bool) (Schedule, erro
 		return Schedule{}, err
 	}
 	t, _ := spec.timetable()
-	now := stamp(time.Now())
+	now := admin.Stamp(time.Now())
 	return c.table.Update(ctx, spec.Name, func(s *Schedule, exists bool) error {
 		switch {
 		case !exists:
@@ -51,7 +51,7 @@ func (c Calls) Add(ctx context.Context, spec Spec, replace bool) (Schedule, erro
 		case sameSpec(s.Spec, spec) && slices.Equal(s.Disks, disks):
 			return nil
 		case !replace:
-			return refuse(admin.Exists, "The schedule %s exists with other settings: replace it, or choose another name", spec.Name)
+			return admin.Refuse(admin.Exists, "The schedule %s exists with other settings: replace it, or choose another name", spec.Name)
 		case s.Action != spec.Action:
 			return invalid("The schedule %s makes a %s, and stays so: choose another name", spec.Name, s.Action)
 		case s.Active != nil && s.Hook != spec.Hook:
@@ -82,7 +82,7 @@ func (c Calls) identify(ctx context.Context, spec Spec) (disks []sheep.DiskID, _
 	}
 	for _, addr := range spec.Nodes {
 		if !slices.ContainsFunc(nodes, func(n admin.Node) bool { return n.Addr() == addr }) {
-			return nil, refuse(admin.NotFound, "%v is no node of the cluster: see 'dog node list'", addr)
+			return nil, admin.Refuse(admin.NotFound, "%v is no node of the cluster: see 'dog node list'", addr)
 		}
 	}
 	for _, name := range spec.Volumes {
@@ -96,7 +96,7 @@ func (c Calls) identify(ctx context.Context, spec Spec) (disks []sheep.DiskID, _
 }
 
 func (s Schedule) busy() error {
-	return refuse(admin.InUse, "Node %v runs %s, and has yet to call its hook: try again when the run has ended", s.Active.Node, s.Name)
+	return admin.Refuse(admin.InUse, "Node %v runs %s, and has yet to call its hook: try again when the run has ended", s.Active.Node, s.Name)
 }
 
 // List returns all schedules, in the order of their names.
@@ -117,7 +117,7 @@ func (c Calls) Get(ctx context.Context, name string) (Schedule, error) {
 }
 
 func unknown(name string) error {
-	return refuse(admin.NotFound, "No schedule has the name %s: see 'dog schedule list'", name)
+	return admin.Refuse(admin.NotFound, "No schedule has the name %s: see 'dog schedule list'", name)
 }
 
 // Remove removes a schedule, and reports whether it existed. Its snapshots and backups stay, and
@@ -132,7 +132,7 @@ func (c Calls) Remove(ctx context.Context, name string, force bool) (existed boo
 		switch s, _ := registry.Decode[Schedule](r); { // a damaged one may go
 		case force:
 		case s.Action == Mirror:
-			return false, refuse(admin.InUse, "%s belongs to a mirror: pause it, or use 'dog mirror remove'", name)
+			return false, admin.Refuse(admin.InUse, "%s belongs to a mirror: pause it, or use 'dog mirror remove'", name)
 		case s.Active != nil && s.Hook != "":
 			return false, s.busy()
 		}
@@ -151,7 +151,7 @@ func (c Calls) Pause(ctx context.Context, name string, paused bool) (Schedule, e
 			return unknown(name)
 		}
 		if t, err := s.timetable(); err == nil && s.Paused && !paused {
-			s.Overdue = t.overdue(stamp(time.Now()))
+			s.Overdue = t.overdue(admin.Stamp(time.Now()))
 		}
 		s.Paused = paused
 		return nil
@@ -176,16 +176,16 @@ func (c Calls) Run(ctx context.Context, name string) (Run, error) {
 	}
 	for pauses := (wait.Backoff{First: 20 * time.Millisecond, Max: time.Second}); ; {
 		if err := pauses.Sleep(ctx); err != nil {
-			return Run{}, refuse(admin.Interrupted, "Interrupted: the run of %s goes on", name)
+			return Run{}, admin.Refuse(admin.Interrupted, "Interrupted: the run of %s goes on", name)
 		}
 		switch s, err := c.Get(ctx, name); {
 		case err != nil:
 			return Run{}, err
 		case s.ID != asked.ID:
-			return Run{}, refuse(admin.NotFound, "The schedule %s was removed meanwhile", name)
+			return Run{}, admin.Refuse(admin.NotFound, "The schedule %s was removed meanwhile", name)
 		case len(s.History) == 0 || s.History[0].Number <= asked.Runs:
 		case s.History[0].Error != "":
-			return s.History[0], refuse(admin.Failed, "Run %d of %s has failed at node %v: %s", s.History[0].Number, name, s.History[0].Node, s.Error)
+			return s.History[0], admin.Refuse(admin.Failed, "Run %d of %s has failed at node %v: %s", s.History[0].Number, name, s.History[0].Node, s.Error)
 		default:
 			return s.History[0], nil
 		}

@@ -213,7 +213,7 @@ func (r *Runner) start(ctx context.Context, wg *sync.WaitGroup, name string, e *
 
 // attempt claims a run, carries it out, and records the result. Its error is one of the log.
 func (r *Runner) attempt(ctx context.Context, e *entry) error {
-	s := e.claimed(r.Self, stamp(r.Now()))
+	s := e.claimed(r.Self, admin.Stamp(r.Now()))
 	value, err := json.Marshal(s)
 	if err != nil {
 		return err
@@ -270,7 +270,7 @@ func (w *work) record(s *Schedule, failure error) error {
 	if s.ID != w.ID || s.Active == nil || s.Active.Number != run.Number || s.Active.Attempt != run.Attempt {
 		return errSuperseded
 	}
-	if run.Ended = stamp(w.Now()); failure == nil {
+	if run.Ended = admin.Stamp(w.Now()); failure == nil {
 		t, err := s.timetable() // the Spec may have been replaced
 		if err != nil {
 			return err

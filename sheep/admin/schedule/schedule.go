@@ -11,7 +11,6 @@
 package schedule
 
 import (
-	"fmt"
 	"net/netip"
 	"path/filepath"
 	"slices"
@@ -189,11 +188,4 @@ func (s Spec) checkArchive() error {
 	return nil
 }
 
-func invalid(format string, args ...any) error { return refuse(admin.Invalid, format, args...) }
-
-func refuse(code admin.Code, format string, args ...any) error {
-	return &admin.Error{Code: code, Message: fmt.Sprintf(format, args...)}
-}
-
-// stamp returns t as records have it.
-func stamp(t time.Time) time.Time { return t.UTC().Truncate(time.Second) }
+func invalid(format string, args ...any) error { return admin.Refuse(admin.Invalid, format, args...) }

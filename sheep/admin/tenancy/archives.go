@@ -34,7 +34,7 @@ type archiveUse struct {
 // CheckArchive returns an error unless the node has a place for backups.
 func (s *Scope) CheckArchive() error {
 	if s.archiveRoot() == "" {
-		return refuse(admin.Unsupported, "This node has no place for backups: start it with --api-archive")
+		return admin.Refuse(admin.Unsupported, "This node has no place for backups: start it with --api-archive")
 	}
 	return nil
 }

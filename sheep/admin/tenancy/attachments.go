@@ -52,7 +52,7 @@ func (s *Scope) Unblock(ctx context.Context, name, holder string) (admin.Admissi
 // client's, and tell the client the answer.
 func checkHolder(holder string) error {
 	if _, err := netip.ParseAddr(holder); err != nil && !strings.Contains(holder, "@") {
-		return refuse(admin.Invalid, "Invalid holder %q: use one from the list of attachments, or an IP address", holder)
+		return admin.Refuse(admin.Invalid, "Invalid holder %q: use one from the list of attachments, or an IP address", holder)
 	}
 	return nil
 }

@@ -22,9 +22,9 @@ func (s *Scope) CheckName(name string) error {
 func CheckTag(tag string) error {
 	switch {
 	case tag == "":
-		return refuse(admin.Invalid, "The snapshot needs a tag")
+		return admin.Refuse(admin.Invalid, "The snapshot needs a tag")
 	case admin.IsSnapshotID(tag):
-		return refuse(admin.Invalid, "Invalid tag: a number would read as the id of a snapshot")
+		return admin.Refuse(admin.Invalid, "Invalid tag: a number would read as the id of a snapshot")
 	}
 	return checkText("tag", tag, admin.MaxName)
 }
@@ -32,7 +32,7 @@ func CheckTag(tag string) error {
 // checkText refuses what JSON would alter, or a terminal would obey.
 func checkText(what, text string, most int) error {
 	if len(text) > most || !utf8.ValidString(text) || strings.ContainsFunc(text, unicode.IsControl) {
-		return refuse(admin.Invalid, "Invalid %s: use at most %d bytes of UTF-8 without control characters", what, most)
+		return admin.Refuse(admin.Invalid, "Invalid %s: use at most %d bytes of UTF-8 without control characters", what, most)
 	}
 	return nil
 }
@@ -58,7 +58,7 @@ func (s *Scope) CheckLabels(set sheep.Labels, remove ...string) error {
 	for _, key := range keys {
 		for _, prefix := range reservedPrefixes {
 			if prefix != s.owned && strings.HasPrefix(strings.ToLower(key), prefix) {
-				return refuse(admin.Invalid, "The key %q of a label begins with %q, which is reserved: choose another one", key, prefix)
+				return admin.Refuse(admin.Invalid, "The key %q of a label begins with %q, which is reserved: choose another one", key, prefix)
 			}
 		}
 	}

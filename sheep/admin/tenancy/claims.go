@@ -116,7 +116,7 @@ func (c claimant) enter(ctx context.Context) error {
 			return err
 		}
 	}
-	return refuse(admin.InUse, "Other changes of the tenant %s are in progress: try again", c.tenant)
+	return admin.Refuse(admin.InUse, "Other changes of the tenant %s are in progress: try again", c.tenant)
 }
 
 func (c claimant) blockedBy(claims []claim) bool {

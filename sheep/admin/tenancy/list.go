@@ -85,7 +85,7 @@ func describe(ctx context.Context, volumes admin.Volumes, matches []admin.Match,
 		if !ok || name != m.Name || v.SnapshotID != m.SnapshotID {
 			if v, err = get(ctx, ref); err != nil {
 				if code := admin.CodeOf(err); code != admin.NotFound {
-					list.Unreadable = append(list.Unreadable, refuse(code, "Failed to read %s: %s", m.Name, admin.Reason(err)))
+					list.Unreadable = append(list.Unreadable, admin.Refuse(code, "Failed to read %s: %s", m.Name, admin.Reason(err)))
 				}
 				continue
 			}

@@ -33,7 +33,7 @@ func (s *Scope) Undelete(ctx context.Context, r UndeleteRequest) (admin.Volume, 
 	c := change{"undelete", withDraft(&r.To), []any{"from", deleted.Name}, func(ctx context.Context, h holdings) (holdings, error) {
 		list, err := s.service.client.Trash().List(ctx, deleted)
 		if err == nil && len(list) == 0 {
-			err = refuse(admin.NotFound, "%s is not in the trash", deleted.Name)
+			err = admin.Refuse(admin.NotFound, "%s is not in the trash", deleted.Name)
 		}
 		for _, d := range list {
 			h = h.withVolume(r.To, d.Size)
@@ -92,7 +92,7 @@ func (s *Scope) backup(ctx context.Context, full string, number uint32, short bo
 	list, err := s.backups(ctx, full, short)
 	i := slices.IndexFunc(list, func(b admin.Backup) bool { return b.Number == number })
 	if i < 0 {
-		return admin.Backup{}, cmp.Or(err, error(refuse(admin.NotFound, "%s has no backup %d", full, number)))
+		return admin.Backup{}, cmp.Or(err, error(admin.Refuse(admin.NotFound, "%s has no backup %d", full, number)))
 	}
 	return list[i], nil
 }

@@ -132,7 +132,7 @@ func (s *Scope) Health(ctx context.Context) (admin.Health, error) {
 // Quota describes the tenant of the principal. The code is NotFound if it has none.
 func (s *Scope) Quota(ctx context.Context) (Tenant, error) {
 	if s.Tenant == "" {
-		return Tenant{}, refuse(admin.NotFound, "The token %s belongs to no tenant", s.Name)
+		return Tenant{}, admin.Refuse(admin.NotFound, "The token %s belongs to no tenant", s.Name)
 	}
 	return Tenants{s.service.client}.Get(ctx, s.Tenant)
 }
@@ -200,7 +200,7 @@ func (s *Scope) shown(v admin.Volume, err error) (admin.Volume, error) {
 	}
 	var ok bool
 	if v.Name, ok = s.Space().Short(v.Name); !ok {
-		return admin.Volume{}, refuse(admin.NotFound, "The volume has been renamed or deleted meanwhile")
+		return admin.Volume{}, admin.Refuse(admin.NotFound, "The volume has been renamed or deleted meanwhile")
 	}
 	return v, nil
 }

@@ -71,18 +71,14 @@ func ValidName(name string) bool { return namePattern.MatchString(name) }
 
 func checkName(what, name string) error {
 	if !ValidName(name) {
-		return refuse(admin.Invalid, "Invalid name %q of a %s: use 1 to 63 lower-case letters, digits, dots and dashes, and no sign first", name, what)
+		return admin.Refuse(admin.Invalid, "Invalid name %q of a %s: use 1 to 63 lower-case letters, digits, dots and dashes, and no sign first", name, what)
 	}
 	return nil
 }
 
-func refuse(code admin.Code, format string, args ...any) *admin.Error {
-	return &admin.Error{Code: code, Message: fmt.Sprintf(format, args...)}
-}
-
-// refuseFor is refuse for an error that matches cause.
+// refuseFor is admin.Refuse for an error that matches cause.
 func refuseFor(cause error, code admin.Code, format string, args ...any) error {
-	e := refuse(code, format, args...)
+	e := admin.Refuse(code, format, args...)
 	e.Err = cause
 	return e
 }

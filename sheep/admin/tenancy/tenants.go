@@ -32,7 +32,7 @@ func quotaOf(ctx context.Context, store registry.Store, name string) (Amount, er
 	}
 	stored, exists, err := tenantTable(store).Get(ctx, name)
 	if err == nil && !exists {
-		err = refuse(admin.NotFound, "There is no tenant %s: see 'dog tenant list'", name)
+		err = admin.Refuse(admin.NotFound, "There is no tenant %s: see 'dog tenant list'", name)
 	}
 	return stored.Quota, err
 }
@@ -124,18 +124,18 @@ func (t Tenants) Delete(ctx context.Context, name string) (existed bool, err err
 
 func (t Tenants) checkEmpty(ctx context.Context, tenant Tenant) error {
 	if used := tenant.Used; used != (Amount{}) {
-		return refuse(admin.InUse, "The tenant %s has %d volumes and %d snapshots: delete or rename them first", tenant.Name, used.Volumes, used.Snapshots)
+		return admin.Refuse(admin.InUse, "The tenant %s has %d volumes and %d snapshots: delete or rename them first", tenant.Name, used.Volumes, used.Snapshots)
 	}
 	tokens, err := Tokens{t.Client.Registry()}.List(ctx)
 	if err != nil {
 		return err
 	}
 	if i := slices.IndexFunc(tokens, func(t Token) bool { return t.Tenant == tenant.Name }); i >= 0 {
-		return refuse(admin.InUse, "The tenant %s has the token %s: see 'dog token revoke'", tenant.Name, tokens[i].Name)
+		return admin.Refuse(admin.InUse, "The tenant %s has the token %s: see 'dog token revoke'", tenant.Name, tokens[i].Name)
 	}
 	deletions, err := t.Client.Trash().List(ctx, admin.Ref{})
 	if i := slices.IndexFunc(deletions, func(d admin.Deletion) bool { return Space(tenant.Name).Has(d.Name) }); i >= 0 {
-		return refuse(admin.InUse, "The tenant %s has %s in the trash: see 'dog vdi trash purge'", tenant.Name, deletions[i].Name)
+		return admin.Refuse(admin.InUse, "The tenant %s has %s in the trash: see 'dog vdi trash purge'", tenant.Name, deletions[i].Name)
 	}
 	return err
 }

@@ -97,7 +97,7 @@ func (t Tokens) Create(ctx context.Context, r TokenRequest) (NewToken, error) {
 	digest := sha256.Sum256([]byte(made.Secret))
 	_, err := t.table().Update(ctx, r.Name, func(v *storedToken, exists bool) error {
 		if exists && v.ID != made.ID {
-			return refuse(admin.Exists, "The token %s exists: choose another name, or see 'dog token revoke'", r.Name)
+			return admin.Refuse(admin.Exists, "The token %s exists: choose another name, or see 'dog token revoke'", r.Name)
 		}
 		*v = storedToken{made.Token, digest[:], made.SecretAccessKey}
 		return nil
@@ -110,7 +110,7 @@ func (t Tokens) Create(ctx context.Context, r TokenRequest) (NewToken, error) {
 
 func (t Tokens) check(ctx context.Context, r TokenRequest) error {
 	if r.Role.rank() == 0 {
-		return refuse(admin.Invalid, "Invalid role %q: use admin, operator or viewer", r.Role)
+		return admin.Refuse(admin.Invalid, "Invalid role %q: use admin, operator or viewer", r.Role)
 	}
 	if err := checkName("token", r.Name); err != nil || r.Tenant == "" {
 		return err

@@ -63,7 +63,7 @@ func (s *Scope) Label(ctx context.Context, r admin.LabelRequest) (admin.Volume, 
 	c := change{"label", []*string{&r.Name}, versionDetails(r.Ref, "set", string(r.Set), "remove", strings.Join(r.Remove, ","), "clear", r.Clear), nil}
 	return s.doVolume(ctx, c, func(ctx context.Context) (admin.Volume, error) {
 		if r.Clear && s.owned == "" {
-			return admin.Volume{}, refuse(admin.Invalid, "Some labels may be reserved: name those to remove")
+			return admin.Volume{}, admin.Refuse(admin.Invalid, "Some labels may be reserved: name those to remove")
 		}
 		if err := s.CheckLabels(r.Set, r.Remove...); err != nil {
 			return admin.Volume{}, err
@@ -109,7 +109,7 @@ func (s *Scope) Snapshot(ctx context.Context, r admin.SnapshotRequest) (admin.Sn
 // SnapshotGroup takes a snapshot of each volume at one instant.
 func (s *Scope) SnapshotGroup(ctx context.Context, r admin.GroupRequest) ([]admin.Volume, error) {
 	if len(r.Names) == 0 {
-		return nil, refuse(admin.Invalid, "Please specify the volumes")
+		return nil, admin.Refuse(admin.Invalid, "Please specify the volumes")
 	}
 	c := change{"snapshot", nil, []any{"tag", r.Tag}, func(_ context.Context, h holdings) (holdings, error) {
 		for _, name := range r.Names {
