@@ -40,6 +40,9 @@ var (
 	ErrLostWrites    = errors.New("writes that were not flushed are lost")
 	ErrStaleCopy     = errors.New("the copy is not yet known to be up to date")
 
+	// ErrProtected refuses a change of a volume that only the cluster may change. It matches ErrVDILocked.
+	ErrProtected = fmt.Errorf("%w: it is read-only and belongs to a mirror; see 'dog mirror status'", ErrVDILocked)
+
 	// ErrOvertaken refuses a change on a connection that is older than its client's latest
 	// claim elsewhere. The client may have given the change up and written newer data. Only
 	// the client knows, so the server closes the connection without an answer.

@@ -22,6 +22,10 @@ const (
 	MaxLabels     = 3072 // of the string
 )
 
+// Internal is the label of a volume that only the cluster writes, such as a staging volume of a mirror.
+// A volume gets it with its creation, and never gains or loses it. So no client can come first.
+const Internal Labels = "sheepdog/internal="
+
 // NewLabels returns the labels of a map. A key has letters, digits and the signs "._-/:@+".
 // A value may be empty, and may also have spaces within and "=" behind its first sign. The error
 // matches ErrInvalid.
@@ -99,6 +103,11 @@ func (l Labels) Get(key string) (value string, ok bool) {
 		}
 	}
 	return "", false
+}
+
+// IsInternal reports whether l has the key of Internal. It is fast enough for each write.
+func (l Labels) IsInternal() bool {
+	return strings.HasPrefix(string(l), string(Internal)) || strings.Contains(string(l), ","+string(Internal))
 }
 
 // With returns l without the keys in remove, and then with the labels of set. It fails if the

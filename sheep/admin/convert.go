@@ -47,9 +47,6 @@ func (s Volumes) PrepareConversion(ctx context.Context, name string, to sheep.Po
 	if to.Width() == 0 {
 		return nil, Refuse(Invalid, "Please specify the redundancy")
 	}
-	if err := s.checkWritable(ctx, name); err != nil {
-		return nil, err
-	}
 	c := &Conversion{s: s.session, name: name, tag: conversionTag, aim: func(p sheep.Policy) sheep.Policy { return to.On(p.Class) }}
 	if err := c.inspect(ctx); err != nil {
 		return nil, also(err, "Reading %s's vdi object failure.", name)
@@ -76,9 +73,6 @@ func (s Volumes) PrepareConversion(ctx context.Context, name string, to sheep.Po
 // volume's clients would write there too. It changes nothing.
 func (s Volumes) PrepareMove(ctx context.Context, name string, to sheep.Class, force bool) (*Conversion, error) {
 	if err := cmp.Or(CheckName(name), checkClass(to)); err != nil {
-		return nil, err
-	}
-	if err := s.checkWritable(ctx, name); err != nil {
 		return nil, err
 	}
 	c := &Conversion{s: s.session, name: name, tag: conversionTag, aim: func(p sheep.Policy) sheep.Policy { return p.On(to) }}

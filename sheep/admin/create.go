@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 
 	"sheepdog/sheep"
@@ -246,9 +247,6 @@ func (s Volumes) Resize(ctx context.Context, name string, size uint64) (Volume, 
 	if err != nil {
 		return Volume{}, err
 	}
-	if err := s.checkWritable(ctx, name); err != nil {
-		return Volume{}, err
-	}
 	switch limit := uint64(proto.MaxMapEntries) << min(h.BlockShift, sheep.MaxBlockShift); {
 	case h.Hyper() && size > MaxHyperSize:
 		return Volume{}, Refuse(Invalid, "New VDI size is too large This volume's max size is %d", uint64(MaxHyperSize))
@@ -263,7 +261,10 @@ func (s Volumes) Resize(ctx context.Context, name string, size uint64) (Volume, 
 	}
 	defer disk.Close(ctx) // has nothing to flush
 	h.Size = units.WholeSectors(size)
-	if err := disk.Resize(ctx, h.Size); err != nil {
+	switch err := disk.Resize(ctx, h.Size); {
+	case errors.Is(err, sheep.ErrProtected):
+		return Volume{}, failed(err, "Cannot resize %s", name)
+	case err != nil:
 		return Volume{}, diskFailed(err, h, writeFailed)
 	}
 	return newVolume(h), nil

@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"time"
@@ -52,11 +53,12 @@ func (s Volumes) Delete(ctx context.Context, r DeleteRequest) (existed bool, err
 // C's daemons expect the client to empty the map first. Otherwise they report success but only
 // hide the VDI.
 func (s *session) deleteVDI(ctx context.Context, r DeleteRequest) error {
-	release, err := s.lock(ctx, r.Name, r.version(), r.Force)
-	if err != nil {
+	switch release, err := s.lock(ctx, r.Name, r.version(), r.Force); {
+	case err == nil:
+		defer release()
+	case !errors.Is(err, sheep.ErrProtected) || !s.isInternal(ctx, r.Name):
 		return err
 	}
-	defer release()
 	h, err := s.open(ctx, r.Name, r.version())
 	if err != nil {
 		return err
@@ -74,6 +76,12 @@ func (s *session) deleteVDI(ctx context.Context, r DeleteRequest) error {
 		}
 	}
 	return s.requestDeletion(ctx, h, r.version())
+}
+
+// isInternal reports whether only the cluster writes a volume. No client has it, so its deletion needs no lock.
+func (s *session) isInternal(ctx context.Context, name string) bool {
+	h, err := s.open(ctx, name, remote.Version{})
+	return err == nil && h.Labels().IsInternal()
 }
 
 // requestDeletion has the daemon delete version v, whose header is h. The daemon takes the

@@ -254,13 +254,12 @@ func (s *session) lock(ctx context.Context, name string, v remote.Version, take 
 		switch {
 		case err == nil:
 			return func() { _ = s.rc.UnlockAll(context.WithoutCancel(ctx)) }, nil // else it ends with the connection
+		case errors.Is(err, sheep.ErrProtected):
+			return nil, failed(err, "Cannot change %s", name)
 		case remote.Result(err) != proto.ResultVDILocked:
 			return nil, openFailed(name, v, err)
 		}
 		state, err := s.lockState(ctx, name, v)
-		if err == nil && !locked(state) && v.Working() {
-			err = s.checkWritable(ctx, name)
-		}
 		if err != nil {
 			return nil, err
 		}
@@ -281,15 +280,6 @@ func (s *session) lock(ctx context.Context, name string, v remote.Version, take 
 			return nil, err
 		}
 	}
-}
-
-// checkWritable fails if no client may write the volume. The cluster refuses locks and writes itself.
-// A call that changes the size or the objects of a volume without a lock has to ask here.
-func (s *session) checkWritable(ctx context.Context, name string) error {
-	if all, _ := s.attachments(ctx); all[name].ReadOnly {
-		return Refuse(InUse, "%s is the read-only copy of a mirror: see 'dog mirror status'", name)
-	}
-	return nil
 }
 
 // lockState returns the state of a VDI with its lock.

@@ -205,9 +205,6 @@ func (s Volumes) Flatten(ctx context.Context, name string, progress Progress) (r
 	if ours, err := s.rc.Ours(ctx); err == nil && !ours {
 		return result, Refuse(Unsupported, "C Sheepdog cannot flatten a VDI: clone it with -n (--no-share)")
 	}
-	if err := s.checkWritable(ctx, name); err != nil {
-		return result, err
-	}
 	c := &Conversion{s: s.session, name: name, tag: flattenTag}
 	for {
 		if err := c.findForeign(ctx); err != nil {
@@ -216,9 +213,10 @@ func (s Volumes) Flatten(ctx context.Context, name string, progress Progress) (r
 		if len(c.pending) == 0 {
 			break
 		}
-		head, err := s.takeSnapshot(ctx, c.head, fmt.Sprint(c.tag, c.head.SnapID))
+		policy, _ := c.head.Policy() // naming it tells the cluster that the objects will be rewritten
+		head, err := s.rc.SetPolicy(ctx, name, fmt.Sprint(c.tag, c.head.SnapID), policy)
 		if err != nil {
-			return result, err
+			return result, failed(err, "Failed to flatten %s", name)
 		}
 		switch err := c.copyPending(ctx, head, progress); {
 		case err == nil:

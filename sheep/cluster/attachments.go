@@ -41,6 +41,14 @@ func (a *Attachments) Judge(id sheep.VDIID, w *access.Writer, claimed bool) (asO
 	return AsOf(a.state.Index()), a.state.Judge(id, w, a.gate(), claimed)
 }
 
+// Protected reports whether the VDI is the head of a volume that no client may change. Judge keeps
+// writes off it. The changes that need no attachment ask here.
+func (a *Attachments) Protected(id sheep.VDIID) bool {
+	a.mu.RLock()
+	defer a.mu.RUnlock()
+	return a.state.Protected(id)
+}
+
 // StandingOf returns the standing of w's client. It does not allocate.
 func (a *Attachments) StandingOf(disk string, w *access.Writer) access.Standing {
 	a.mu.RLock()

@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"errors"
-	"slices"
 	"sync"
 
 	"sheepdog/sheep/base/registry"
@@ -37,14 +36,14 @@ func (r *Registry) List(ctx context.Context, kind string) ([]registry.Record, er
 	return r.LocalList(kind), nil
 }
 
-// All returns the records of all kinds. It is linearizable.
-func (r *Registry) All(ctx context.Context) ([]registry.Record, error) {
+// Where is registry.Rows.Where. It is linearizable.
+func (r *Registry) Where(ctx context.Context, match func(registry.Record) bool) ([]registry.Record, error) {
 	if err := r.sync(ctx); err != nil {
 		return nil, err
 	}
 	r.mu.RLock()
 	defer r.mu.RUnlock()
-	return slices.Collect(r.state.Registry().All()), nil
+	return r.state.Registry().Where(match), nil
 }
 
 // sync fails until the cluster has started, because a store may still offer a newer table.

@@ -217,7 +217,8 @@ func (n *node) build() error {
 		Go: n.gateway.Go, Log: n.log,
 	})
 	n.ops = plans.NewOperations(guard, n.gateway, partsOf(n.cluster), n.cluster.Plans(), plans.OperationsConfig{
-		Self: n.self, Cached: n.cluster.Losses().HasOpenTicket, Holders: n.cluster.Attachments().Holders, AttrObjects: n.attrObjects, Log: n.log,
+		Self: n.self, Cached: n.cluster.Losses().HasOpenTicket, AttrObjects: n.attrObjects, Log: n.log,
+		Holders: n.cluster.Attachments().Holders, Protected: n.cluster.Attachments().Protected,
 	})
 	n.requests = inflight.NewTable(inflight.Config{
 		Deadline: func(id sheep.VDIID) time.Duration { return n.cluster.View().DeadlineOf(id) }, Log: n.log,

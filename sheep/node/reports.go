@@ -260,10 +260,9 @@ func (n *node) limits(ctx context.Context, _ sheep.VDIID) (report.Limits, error)
 }
 
 func (n *node) records(ctx context.Context, key sheep.VDIID) (report.Records, error) {
-	all, err := n.cluster.Registry().All(ctx)
-	return slices.DeleteFunc(all, func(r registry.Record) bool {
-		return report.RecordKey(r.Kind, "") != key && report.RecordKey(r.Kind, r.Key) != key
-	}), err
+	return n.cluster.Registry().Where(ctx, func(r registry.Record) bool {
+		return report.RecordKey(r.Kind, "") == key || report.RecordKey(r.Kind, r.Key) == key
+	})
 }
 
 func (n *node) attachments(ctx context.Context, _ sheep.VDIID) (report.Attachments, error) {

@@ -2,35 +2,53 @@ package mirror_test
 
 import (
 	"errors"
-	"slices"
 	"strings"
 	"testing"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/admin"
 	"sheepdog/sheep/admin/mirror"
+	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/volume/blockdev"
 )
 
-// writeStaging writes a staging volume of b, as a stranger would.
-func (w *world) writeStaging() error {
-	all := w.b.vdis()
-	i := slices.IndexFunc(all, func(v admin.Volume) bool { return strings.HasPrefix(v.Name, "mirror.") })
-	return w.b.write(all[i].Name, 4096, 8192)
+// attackStaging tries each change of the staging volumes of b. It returns the number of these.
+func (w *world) attackStaging() (n int) {
+	ctx, volumes := w.Context(), w.b.client.Volumes()
+	for _, v := range w.b.vdis() {
+		if !strings.HasPrefix(v.Name, "mirror.") || v.IsSnapshot() {
+			continue
+		}
+		n++
+		disk := must(blockdev.Open(ctx, w.b.client.Remote().Host(), v.Name, "", 0, blockdev.Config{})) // takes no lock
+		_, snapshotErr := w.b.client.Remote().NewVDI(ctx, v.Name, proto.VDIBody{SnapID: 1, Size: volumeSize})
+		for what, err := range map[string]error{
+			"a command": w.b.write(v.Name, 4096, 8192), "a write": disk.WriteAt(ctx, []byte("x"), 4096, true),
+			"a resize": disk.Resize(ctx, 2*volumeSize), "an empty head": snapshotErr,
+		} {
+			if !errors.Is(err, sheep.ErrProtected) {
+				w.Errorf("%s: got %v, want %v", what, err, sheep.ErrProtected)
+			}
+		}
+		disk.Close(ctx)
+		_, err := volumes.Label(ctx, admin.LabelRequest{Ref: admin.Ref{Name: v.Name}, Clear: true})
+		w.wantCode("the removal of the labels", err, admin.Invalid)
+	}
+	return n
 }
 
-func TestAWriteToAStagingVolumeDoesNotStay(t *testing.T) {
+func TestNoClientChangesAStagingVolume(t *testing.T) {
 	simulate(t, func(w *world) {
+		attacks := 0
+		w.answered = func() { attacks += w.attackStaging() } // between all steps of a round
 		w.a.scribble()
-		w.ok(errors.Join(w.writeStaging(), w.a.round()))
-		w.wantEqual()
-
-		w.a.scribble()
-		w.answered = func() { _ = w.writeStaging() } // within a round nothing notices it
-		w.ok(w.a.round())
-		w.answered = nil
-		must(w.b.Resync(w.Context(), "shop"))
 		w.ok(w.a.round())
 		w.wantEqual()
+		must(w.b.Resync(w.Context(), "shop")) // the next round creates new ones
+		w.ok(w.a.round())
+		if w.wantEqual(); attacks == 0 {
+			w.Error("the secondary has no staging volumes")
+		}
 	})
 }
 
@@ -41,10 +59,11 @@ func TestTheCopyKeepsItsSizeAndItsRedundancy(t *testing.T) {
 		w.wantCode("a resize", err, admin.InUse)
 		_, err = volumes.Flatten(ctx, "db", nil)
 		w.wantCode("a flattening", err, admin.InUse)
-		_, err = volumes.PrepareConversion(ctx, "db", two)
+		_, err = must(volumes.PrepareConversion(ctx, "db", two)).Run(ctx, nil)
 		w.wantCode("a conversion", err, admin.InUse)
-		_, err = volumes.PrepareMove(ctx, "db", "", true)
-		w.wantCode("a move", err, admin.InUse)
+		_, err = volumes.Delete(ctx, admin.DeleteRequest{Ref: admin.Ref{Name: "db"}, Force: true})
+		w.wantCode("a deletion", err, admin.InUse)
+		w.wantTidy(w.a, w.b)
 
 		again := mirror.AddRequest{Name: "shop", Volumes: []string{"db", "log"}, Site: "b", Redundancy: two, Pace: mirror.Pace{Every: hourly().Every, Rate: 1 << 30}}
 		_, err = w.a.Add(ctx, again)

@@ -2,8 +2,9 @@
 //
 // Each of the two clusters has a Mirror in its registry, with the same id. The primary takes a
 // point: snapshots of all volumes at one instant. A round sends the blocks in which that differs from
-// a point that both sites have. The secondary writes them into staging volumes, and then gives its
-// read-only volumes the new content in one step. So these always are one whole point.
+// a point that both sites have. The secondary writes them into staging volumes, which no client
+// can write (sheep.Internal). Then it gives its read-only volumes the new content in one step. So these
+// always are one whole point.
 //
 // Points have random ids, and no clock orders anything. The secondary accepts a round only if it
 // starts from its own latest point, and if its volumes still equal that point. Anything else is a

@@ -8,6 +8,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/admin"
+	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/admin/schedule"
 	"sheepdog/sheep/base/block"
 	"sheepdog/sheep/base/wait"
@@ -33,7 +34,7 @@ func layoutOf(h *proto.InodeHeader) layout {
 }
 
 func (l layout) request(name string, policy sheep.Policy, labels sheep.Labels) admin.CreateRequest {
-	return admin.CreateRequest{Name: name, Size: l.Size, BlockShift: l.BlockShift, Hyper: l.Hyper, Redundancy: policy, Labels: labels}
+	return admin.CreateRequest{Name: name, Size: l.Size, BlockShift: l.BlockShift, Hyper: l.Hyper, Redundancy: policy.On(""), Class: policy.Class, Labels: labels}
 }
 
 type beginRequest struct {
@@ -95,11 +96,6 @@ func (c Calls) stage(ctx context.Context, m Mirror, r beginRequest, staged group
 		return nil, err
 	}
 	reusable := len(staged) > 0 && !m.Discard && slices.Equal(m.Clean, staged.numbers())
-	if reusable { // a client may have written them since the last round
-		if reusable, err = c.unchanged(ctx, m, staged); err != nil {
-			return nil, err
-		}
-	}
 	for i, name := range m.staging() {
 		want := r.Volumes[i]
 		switch {
@@ -120,7 +116,7 @@ func (c Calls) stage(ctx context.Context, m Mirror, r beginRequest, staged group
 
 // renew replaces a staging volume by a new one, with the redundancy of the volume like.
 func (c Calls) renew(ctx context.Context, m Mirror, name string, want stagedVolume, base, like *proto.InodeHeader) (admin.Volume, error) {
-	volumes, labels := c.client.Volumes(), sheep.Labels(mirrorLabel+"="+m.ID+","+schedule.ExemptLabel+"=")
+	volumes, labels := c.client.Volumes(), sheep.Internal+sheep.Labels(","+mirrorLabel+"="+m.ID+","+schedule.ExemptLabel+"=")
 	policy, err := like.Policy()
 	if err == nil {
 		_, err = volumes.Delete(ctx, admin.DeleteRequest{Ref: admin.Ref{Name: name}})
@@ -178,7 +174,7 @@ func (h handler) receive(ctx context.Context, m Mirror, r dataRequest, in io.Rea
 
 // write durably applies a batch to a staging volume, while that has the number id.
 func (c Calls) write(ctx context.Context, name string, id sheep.VDIID, batch []byte) error {
-	disk, err := blockdev.Open(ctx, pinned{c.client.Remote().Host(), id}, name, "", 0, blockdev.Config{})
+	disk, err := blockdev.Open(ctx, pinned{remote.InternalHost(c.client.Remote()), id}, name, "", 0, blockdev.Config{})
 	if err != nil {
 		return err
 	}

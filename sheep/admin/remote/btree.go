@@ -44,18 +44,21 @@ func (c *Cluster) Allocated(ctx context.Context, h *proto.InodeHeader) (inode.En
 }
 
 // Owner returns the VDI that owns the data object at index, or 0 if none is allocated.
-// For a plain VDI it reads the whole map.
 func (c *Cluster) Owner(ctx context.Context, h *proto.InodeHeader, index uint32) (sheep.VDIID, error) {
 	if h.Hyper() {
 		var owner [1]sheep.VDIID
 		err := c.tree(h).Owners(ctx, index, owner[:])
 		return owner[0], err
 	}
-	m, err := c.Map(ctx, h)
-	if err != nil || uint64(index) >= uint64(len(m)) {
+	n, err := Slots(h)
+	if err != nil || uint64(index) >= uint64(n) {
 		return 0, err
 	}
-	return m[index], nil
+	var slot [proto.MapEntrySize]byte
+	if err := c.Read(ctx, sheep.InodeObject(h.VDI), slot[:], inode.SlotOffset(index)); err != nil {
+		return 0, err
+	}
+	return inode.MapPage{Slots: slot[:]}.Owner(0), nil
 }
 
 // inboxEntries is how many updates of a tree UpdateMap sends at once.

@@ -13,7 +13,12 @@ import (
 )
 
 // Host returns the entry as the host of a block device.
-func (c *Cluster) Host() blockdev.Host { return &diskHost{Objects: rpc.NewObjects(doer{c})} }
+func (c *Cluster) Host() blockdev.Host { return &diskHost{Objects: rpc.NewObjects(doer{c, 0})} }
+
+// InternalHost is Cluster.Host that may also write the volumes with the label sheep.Internal.
+func InternalHost(c *Cluster) blockdev.Host {
+	return &diskHost{Objects: rpc.NewObjects(doer{c, proto.FlagInternal})}
+}
 
 // A diskHost sends the requests of a Disk to the entry node.
 type diskHost struct {
@@ -54,8 +59,11 @@ func (o headFirst) Write(ctx context.Context, ref sheep.Ref, w *sheep.Write) err
 }
 
 // A doer sends a Disk's requests to the daemon that the command talks to.
-type doer struct{ cluster *Cluster }
+type doer struct {
+	cluster *Cluster
+	flags   proto.Flags // of each request
+}
 
 func (d doer) Do(ctx context.Context, h proto.Header, payload, into []byte) (proto.Response, []byte, error) {
-	return d.cluster.Do(ctx, Request{Op: h.Op, Flags: h.Flags, Body: h.Body, Data: payload, Into: into, discards: h.Version == 0})
+	return d.cluster.Do(ctx, Request{Op: h.Op, Flags: h.Flags | d.flags, Body: h.Body, Data: payload, Into: into, discards: h.Version == 0})
 }

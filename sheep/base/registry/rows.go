@@ -1,6 +1,7 @@
 package registry
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"iter"
@@ -48,6 +49,19 @@ func (s *Rows) All() iter.Seq[Record] {
 			}
 		}
 	}
+}
+
+// Where returns the records that match, in the order of their kinds and keys. It sorts only these.
+func (s *Rows) Where(match func(Record) bool) (list []Record) {
+	for _, kind := range s.kinds {
+		for _, r := range kind {
+			if match(r) {
+				list = append(list, r)
+			}
+		}
+	}
+	slices.SortFunc(list, func(a, b Record) int { return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Key, b.Key)) })
+	return list
 }
 
 // Swap is Store.Swap. The stored record gets the given version.

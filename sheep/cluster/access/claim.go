@@ -82,7 +82,7 @@ func (t *Table) Claim(c Claim, at Gate, now Step) (Grant, error) {
 // claim would fail even without rivals.
 func (c *Claim) judge(d *diskRecords, at Gate) (*record, error) {
 	w := &c.Writer
-	if !c.Lock || d.readOnly {
+	if !c.Lock || d.readOnly || at.Internal {
 		r, err := d.judge(w, at, false)
 		if refusal, ok := err.(*Refusal); err == ErrUnclaimed || ok && refusal.Reason == InUse {
 			err = nil

@@ -49,13 +49,18 @@ func (r *Refusal) Error() string {
 		return fmt.Sprintf("%s is allowed only to the machines %v; 'dog vdi attach %s %v' adds this one",
 			disk, r.Allowed, disk, r.Client.Machine)
 	case ReadOnly:
-		return fmt.Sprintf("%s is the read-only copy of a mirror; see 'dog mirror status'", disk)
+		return fmt.Sprintf("%s is read-only and belongs to a mirror; see 'dog mirror status'", disk)
 	}
 	return fmt.Sprintf("%v has lost %s since this connection began; open the volume anew", r.Client, disk)
 }
 
-// Is reports whether target is sheep.ErrVDILocked.
-func (r *Refusal) Is(target error) bool { return target == sheep.ErrVDILocked }
+// Unwrap returns sheep.ErrProtected for ReadOnly, and otherwise sheep.ErrVDILocked.
+func (r *Refusal) Unwrap() error {
+	if r.Reason == ReadOnly {
+		return sheep.ErrProtected
+	}
+	return sheep.ErrVDILocked
+}
 
 // about enters the name of the disk into err, if that is a *Refusal.
 func about(disk string, err error) error {

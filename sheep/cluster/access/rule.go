@@ -116,6 +116,9 @@ type Gate struct {
 
 	// Targets says that iSCSI targets share the lock of the disk. Only Claim reads it.
 	Targets bool
+
+	// Internal says that the disk has the label sheep.Internal, and so is read-only for clients.
+	Internal bool
 }
 
 // find returns the record of w's client, or nil. An identity without a process may match
@@ -157,7 +160,7 @@ func (d *diskRecords) judge(w *Writer, at Gate, claimed bool) (*record, error) {
 	}
 	holds := r != nil && r.state.Holds()
 	switch {
-	case d.readOnly:
+	case d.readOnly || at.Internal:
 		return r, &Refusal{Client: w.Client, Reason: ReadOnly}
 	case r != nil && w.Birth < r.evicted:
 		return r, &Refusal{Client: w.Client, Reason: Evicted}

@@ -101,6 +101,9 @@ func (t *Table) StandingOf(disk string, w *Writer, at Gate) (s Standing) {
 	return s
 }
 
+// ReadOnly reports whether an order has protected a disk.
+func (t *Table) ReadOnly(disk string) bool { return t.of(disk).readOnly }
+
 // Exclusive reports whether a client has a disk that is not shared.
 func (t *Table) Exclusive(disk string) bool {
 	d := t.of(disk)

@@ -155,11 +155,29 @@ func (o *clientOps) change(r *Request, id sheep.ObjectID, deferred bool, fn func
 	switch {
 	case err != nil:
 		return err
-	case s == nil:
+	case s == nil || o.byCluster(r, id):
 		return fn()
 	}
 	r.Caller.Claim = s
 	return s.Change(r.Ctx, &r.Caller, id.VDI(), deferred, fn)
+}
+
+// byCluster reports whether r is the cluster's own change of an internal volume.
+func (o *clientOps) byCluster(r *Request, id sheep.ObjectID) bool {
+	if !r.Header.Flags.Has(proto.FlagInternal) || r.conn.pass.Role() < sheep.RoleAdmin {
+		return false
+	}
+	v, _ := o.Cluster.VDI(id.VDI())
+	return v.Labels.IsInternal()
+}
+
+// refusesProtected fails r if no client may change the volume of the object. It is for the changes
+// that need no attachment: those of the header, such as a resize, and UNSHARE_OBJ.
+func (o *clientOps) refusesProtected(r *Request, id sheep.ObjectID) (refused bool) {
+	if refused = o.Cluster.Attachments().Protected(id.VDI()); refused {
+		r.fail(sheep.ErrProtected)
+	}
+	return refused
 }
 
 // attach attaches the client of a LOCK_VDI to the head of a name.

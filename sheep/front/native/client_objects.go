@@ -90,6 +90,9 @@ func (o *clientOps) writeObj(r *Request) {
 		r.deny()
 		return
 	}
+	if b.ID.Kind() == sheep.KindInode && b.Off < proto.MapOffset && o.refusesProtected(r, b.ID) {
+		return
+	}
 	if discards(&r.Header, b.ID, w) {
 		w.Zero, w.Data = w.Len(), nil
 	}
@@ -163,7 +166,9 @@ func (o *clientOps) unshareObj(r *Request) {
 		invalid(r)
 		return
 	}
-	r.finish(o.front().Change(r.Ctx, inflight.Write, r.ref(id), o.Guard.Unshare))
+	if !o.refusesProtected(r, id) {
+		r.finish(o.front().Change(r.Ctx, inflight.Write, r.ref(id), o.Guard.Unshare))
+	}
 }
 
 // digestObj serves DIGEST_OBJ.

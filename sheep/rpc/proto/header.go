@@ -46,6 +46,7 @@ const (
 
 	FlagNoObjectCache Flags = 0x8000 // ours: with FlagCache, defer at the holders but not in the object cache
 	FlagSheepfs       Flags = 0x4000 // ours: the sender is sheepfs; only metrics and audit lines heed it
+	FlagInternal      Flags = 0x2000 // ours: an administrator writes a volume with the label sheep.Internal
 )
 
 // Has reports whether all of the bits are set.

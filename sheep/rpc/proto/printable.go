@@ -29,6 +29,8 @@ func (r Response) Printable(h *Header) Response {
 func (r Result) nearest(h *Header) Result {
 	admin := h.Op >= 0x80 // only dog and daemons send these
 	switch {
+	case r == resultProtected:
+		return ResultVDILocked
 	case r == ResultDenied && admin:
 		return ResultNotSupported
 	case r == ResultDenied && (h.Op == OpReadObj || h.Op == OpLockVDI || h.Op == OpGetVDIInfo || h.Op == OpReadVDIs):

@@ -77,9 +77,11 @@ const (
 	ResultOvertaken  Result = 0xE3
 )
 
-// ResultDenied refuses a request that needs a higher sheep.Role: never renumber. C's clients
-// know no such result; see Response.Printable.
-const ResultDenied Result = 0xD0
+// The refusals that C's clients do not know: never renumber. See Response.Printable.
+const (
+	ResultDenied    Result = 0xD0 // the request needs a higher sheep.Role
+	resultProtected Result = 0xD1
+)
 
 // The errors of results that package sheep does not define. Mostly administration tools
 // see them.
@@ -133,6 +135,7 @@ var results = [...]struct {
 	{ResultVDIExists, sheep.ErrVDIExists, "VDI exists already"},
 	{ResultInvalid, sheep.ErrInvalid, "Invalid parameters"},
 	{ResultSystemError, sheep.ErrSystem, "System error"},
+	{resultProtected, sheep.ErrProtected, "It is read-only and belongs to a mirror: see 'dog mirror status'"},
 	{ResultVDILocked, sheep.ErrVDILocked, "VDI is already locked"},
 	{ResultNoVDI, sheep.ErrNoVDI, "No VDI found"},
 	{ResultNoBaseVDI, ErrNoBaseVDI, "No base VDI found"},

@@ -28,6 +28,7 @@ var sentinels = map[proto.Result]error{
 	0x91: sheep.ErrCluster, 0x92: proto.ErrVDINotEmpty, 0x93: proto.ErrNotFound, 0x94: proto.ErrIncomplete,
 	0x95: proto.ErrCollecting, 0x97: proto.ErrGatewayMode, 0x98: proto.ErrVNodesStrategy, 0x99: proto.ErrNoCheckpoint,
 	0xE0: sheep.ErrNotOwner, 0xE1: sheep.ErrStaleOwner, 0xE2: sheep.ErrStaleCopy, 0xE3: sheep.ErrOvertaken, 0xD0: sheep.ErrDenied,
+	0xD1: sheep.ErrProtected,
 }
 
 func TestEveryResultIsAnErrorAndBack(t *testing.T) {

@@ -124,6 +124,9 @@ func (o *Operations) prepare(ctx context.Context, t Task, p newPlan, taken ...sh
 		if p.ofHead {
 			p.Base = head.ID
 		}
+		if !t.Retry && p.alters(head) && o.cfg.Protected(head.ID) { // a resumed plan has passed this test
+			return b, fmt.Errorf("VDI %q: %w", p.Name, sheep.ErrProtected)
+		}
 	case err == nil:
 		return b, fmt.Errorf("VDI %q: %w", p.Name, sheep.ErrVDIExists)
 	case !errors.Is(err, sheep.ErrNoVDI):
@@ -160,6 +163,11 @@ func (o *Operations) prepare(ctx context.Context, t Task, p newPlan, taken ...sh
 		return b, fmt.Errorf("%w: %d bytes are too many", sheep.ErrInvalid, p.Size)
 	}
 	return b, nil
+}
+
+// alters reports whether a client replaces the content of head, or begins to rewrite its objects.
+func (p newPlan) alters(head sheep.VDI) bool {
+	return !p.publishes && (p.Base != head.ID || p.policy != sheep.Policy{})
 }
 
 // child returns the VDI that p creates. A VDI that shares objects with base gets the

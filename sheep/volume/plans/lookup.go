@@ -52,6 +52,15 @@ func (o *Operations) Lookup(ctx context.Context, name, tag string, snapID uint32
 	return v, err
 }
 
+// Settle returns when the plans have ended that the log has for the name, also those of dead nodes.
+func (o *Operations) Settle(ctx context.Context, name string) error {
+	_, err := o.planner.Plan(ctx, sheep.Scope{Name: name}, planLookup, deletePlan{query: query{Name: name}}.encode())
+	if errors.Is(err, sheep.ErrNoVDI) {
+		return nil
+	}
+	return err
+}
+
 // find is Lookup within a plan. A VDI that the plan with this time has frozen still
 // counts as the head.
 func (o *Operations) find(ctx context.Context, q query, time uint64) (sheep.VDI, error) {

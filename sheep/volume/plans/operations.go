@@ -39,6 +39,9 @@ type OperationsConfig struct {
 	// Holders returns the clients that have a volume attached. nil means that none has.
 	Holders func(name string) []sheep.Initiator
 
+	// Protected reports whether no client may change a head. nil means that none is protected.
+	Protected func(sheep.VDIID) bool
+
 	// AttrObjects returns the attribute objects under the hash of a name. A rename needs it.
 	AttrObjects func(ctx context.Context, hash sheep.VDIID) ([]sheep.ObjectID, error)
 
@@ -54,6 +57,9 @@ func NewOperations(guard *vdi.Guard, next vdi.Next, dir Directory, planner Plann
 	}
 	if cfg.Holders == nil {
 		cfg.Holders = func(string) []sheep.Initiator { return nil }
+	}
+	if cfg.Protected == nil {
+		cfg.Protected = func(sheep.VDIID) bool { return false }
 	}
 	if cfg.Now == nil {
 		cfg.Now = time.Now

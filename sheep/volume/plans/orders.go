@@ -180,7 +180,7 @@ func (o *Operations) executeGroup(ctx context.Context, t Task, s *order.Snapshot
 			p.Base, p.Size = c.VDI, c.Size
 		}
 		next := p.successor()
-		if s.Policy != (sheep.Policy{}) {
+		if next.publishes = len(s.Then) > 0; s.Policy != (sheep.Policy{}) {
 			next.policy, next.class = s.Policy, &s.Policy.Class
 		}
 		b, err := o.prepare(ctx, t, next, taken...)
@@ -241,6 +241,9 @@ func (o *Operations) executeLabel(ctx context.Context, t Task, l *order.Label) (
 	}
 	if profile.Labels, err = profile.Labels.With(l.Set, l.Remove...); err != nil {
 		return planResult{}, nil, err
+	}
+	if profile.Labels.IsInternal() != stored.IsInternal() {
+		return planResult{}, nil, fmt.Errorf("%w: only a creation decides on the label %s", sheep.ErrInvalid, sheep.Internal)
 	}
 	if profile.Labels == stored && stored == v.Labels && !t.Retry {
 		return planResult{VDI: v.ID}, nil, nil

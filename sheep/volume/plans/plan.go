@@ -55,6 +55,7 @@ type newPlan struct {
 	// planSnapshot and planCreate set these; they are not encoded.
 	freezesBase bool         // Base is a head that another builder makes a snapshot
 	ofHead      bool         // Base is the head
+	publishes   bool         // the cluster itself gives a protected volume the content of Base
 	tag         *string      // of the snapshot; nil leaves that of the inode
 	policy      sheep.Policy // if not zero, replaces the redundancy of Base
 	class       *sheep.Class // if not nil, replaces that of Base

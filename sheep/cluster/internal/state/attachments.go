@@ -37,6 +37,7 @@ func (m ClaimMsg) apply(s *state, from *member, e *Entry, fx *Effects) error {
 	}
 	at, heads := s.gate(from), s.vdis.heads(m.Disk)
 	at.Targets = slices.ContainsFunc(heads, func(st *vdiState) bool { return st.lock.State == sheep.Shared })
+	at.Internal = slices.ContainsFunc(heads, (*vdiState).internal)
 	grant, err := s.attachments.Claim(m.Claim, at, access.Step{Index: e.Index, Time: e.Time})
 	if err != nil {
 		return err
@@ -49,6 +50,8 @@ func (m ClaimMsg) apply(s *state, from *member, e *Entry, fx *Effects) error {
 	}
 	return nil
 }
+
+func (st *vdiState) internal() bool { return st.vdi.Labels.IsInternal() }
 
 // serves returns nil if the cluster runs and has a disk or a snapshot of the name.
 func (s *state) serves(name string) error {

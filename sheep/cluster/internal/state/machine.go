@@ -89,8 +89,15 @@ func (mc *Machine) Judge(id sheep.VDIID, w *access.Writer, at access.Gate, claim
 	case mc.s.level < LevelAttachments:
 		return mc.s.judgeLock(st, w, at)
 	default:
+		at.Internal = st.internal()
 		return mc.s.attachments.Judge(st.vdi.Name, w, at, claimed)
 	}
+}
+
+// Protected reports whether the VDI is the head of a volume that no client may change.
+func (mc *Machine) Protected(id sheep.VDIID) bool {
+	st := mc.s.vdis.all[id]
+	return st != nil && st.isHead() && (st.internal() || mc.s.attachments.ReadOnly(st.vdi.Name))
 }
 
 // Ownerships returns all ownerships, for a node that has just joined. For a VDI in hand-over it
