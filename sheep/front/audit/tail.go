@@ -15,22 +15,27 @@ import (
 // The bounds of a Tail.
 const (
 	tailLines = 1000
+	tailFresh = 500 // the latest ones, which always stay
 	maxValue  = 512 // bytes
 )
 
 // A Tail keeps the latest audit lines of a node in memory, whatever the level of its log. It is
-// a slog.Handler that ignores all other records.
+// a slog.Handler that ignores all other records. The tenant with the most lines loses its oldest one
+// first, so no tenant pushes the history of the others out.
 type Tail struct {
 	life uint64
 
 	mu    sync.Mutex
 	lines []report.AuditLine // guarded by mu; the oldest first
 	count uint64             // guarded by mu; of all lines so far
+	share map[string]int     // guarded by mu; the number of lines, by tenantOf
 	muted map[string]bool    // guarded by mu; by the text of the client
 }
 
 // NewTail returns an empty Tail.
-func NewTail() *Tail { return &Tail{life: rand.Uint64(), muted: make(map[string]bool)} }
+func NewTail() *Tail {
+	return &Tail{life: rand.Uint64(), share: make(map[string]int), muted: make(map[string]bool)}
+}
 
 // Mute leaves out the lines of a client until unmute is called. It is for a door that is itself
 // a client of the node, and writes lines of its own.
@@ -65,11 +70,38 @@ func (t *Tail) Handle(_ context.Context, r slog.Record) error {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if !t.muted[fields["client"]] {
-		t.count++
-		t.lines = append(t.lines[max(len(t.lines)+1-tailLines, 0):], report.AuditLine{Number: t.count, Time: r.Time, Fields: fields})
+	if t.muted[fields["client"]] {
+		return nil
 	}
+	if len(t.lines) == tailLines {
+		t.dropOne()
+	}
+	t.count++
+	t.share[tenantOf(fields)]++
+	t.lines = append(t.lines, report.AuditLine{Number: t.count, Time: r.Time, Fields: fields})
 	return nil
+}
+
+// dropOne makes room for a line. The caller holds mu.
+func (t *Tail) dropOne() {
+	at, tenant, most := 0, "", 0
+	for i := 0; i < tailLines-tailFresh && most <= tailLines/2; i++ { // nobody can have more than a majority
+		if other := tenantOf(t.lines[i].Fields); t.share[other] > most {
+			at, tenant, most = i, other, t.share[other]
+		}
+	}
+	t.lines = slices.Delete(t.lines, at, at+1)
+	if t.share[tenant]--; most == 1 {
+		delete(t.share, tenant)
+	}
+}
+
+// tenantOf returns the tenant of the token of a line, or else the prefix of its volume, or "".
+func tenantOf(fields map[string]string) string {
+	if prefix, _, ok := strings.Cut(fields["name"], "/"); ok && fields["tenant"] == "" {
+		return prefix
+	}
+	return fields["tenant"]
 }
 
 // Enabled implements slog.Handler.
