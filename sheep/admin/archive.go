@@ -262,7 +262,7 @@ var ErrIncomplete = errors.New("the restored volume is incomplete")
 
 // Restore creates a volume from a backup. The volume appears only when all its data has been
 // verified and is durable. Restore never overwrites a volume: the code is then Exists. The
-// volume gets the labels, the attributes and the limit of the backup.
+// volume gets the labels, the class, the attributes and the limit of the backup.
 //
 // If Salvage has left anything out, Restore returns its result with ErrIncomplete.
 func (s Backups) Restore(ctx context.Context, r RestoreRequest) (result Restored, err error) {

@@ -10,6 +10,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/admin/trash"
+	"sheepdog/sheep/rpc/order"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/volume/blockdev"
 )
@@ -54,23 +55,37 @@ func (s *session) freeDraftName(ctx context.Context, target string) (string, err
 	}
 }
 
-// createDraft creates the draft for the volume target, with the labels of from. It is a clone of from if
-// body has a base. Concurrent restores of one volume choose the same name,
+// createDraft creates the draft for the volume target, with the labels and the class of from. It is a
+// clone of from if body has a base. Concurrent restores of one volume choose the same name,
 // so at most one of them succeeds.
 func (s *session) createDraft(ctx context.Context, target string, body proto.VDIBody, from *proto.InodeHeader, mark proto.Draft) (*proto.InodeHeader, error) {
 	name, err := s.freeDraftName(ctx, target)
 	if err != nil {
 		return nil, err
 	}
-	base := from
+	labels, _ := from.Labels().With("", mirrorLabels...) // fewer labels always fit
+	base, o := from, order.Create{Name: name, Labels: labels, Marks: mark.Append(nil)}
 	if body.Base == 0 {
-		base = nil
+		base, o.Class = nil, s.classIfPresent(ctx, from.Class(), target)
 	}
-	id, err := s.rc.NewMarkedVDI(ctx, name, body, base, from.Labels(), mark.Append(nil))
+	id, err := s.rc.NewMarkedVDI(ctx, o, body, base)
 	if err != nil {
 		return nil, failed(err, "Failed to create VDI %s", name)
 	}
 	return s.header(ctx, id)
+}
+
+// classIfPresent returns the class if a node has it. A restore after a disaster must not fail for the lack of it.
+func (s *session) classIfPresent(ctx context.Context, class sheep.Class, target string) sheep.Class {
+	if class == "" {
+		return ""
+	}
+	m, err := s.rc.Membership(ctx)
+	if err == nil && !slices.ContainsFunc(m.Nodes, func(n sheep.Node) bool { return n.Class == class }) {
+		s.warn("No node has the class %v, so %s goes to all drives: 'dog vdi move' changes that later", class, target)
+		return ""
+	}
+	return class
 }
 
 func (s *session) markDraft(ctx context.Context, id sheep.VDIID, mark proto.Draft) error {
@@ -170,8 +185,14 @@ func (s *session) createByDraft(ctx context.Context, target string, from *proto.
 }
 
 // livesOn reports whether a volume of another name may have the id of h, as after a rename.
+// It reads one header for each name: that of the volume, or else of its first snapshot.
 func (s *session) livesOn(ctx context.Context, h *proto.InodeHeader) bool {
-	all, err := s.rc.VDIs(ctx, remote.Query{})
+	var q remote.Query // all, if the nodes have no catalog
+	matches, _ := Volumes{s}.Search(ctx, SearchRequest{})
+	for _, m := range slices.CompactFunc(matches, func(a, b Match) bool { return a.Name == b.Name }) {
+		q.Only = append(q.Only, sheep.VDIID(m.ID))
+	}
+	all, err := s.rc.VDIs(ctx, q)
 	if err != nil {
 		return true
 	}

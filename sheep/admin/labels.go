@@ -13,9 +13,21 @@ import (
 	"sheepdog/sheep/rpc/report"
 )
 
-// UnfilledLabel is the key of a label. The copy of a mirror has it until the first round has ended.
-// Such a volume reads as zeroes, so Backups.Create refuses it and its snapshots.
-const UnfilledLabel = "sheepdog/unfilled"
+// The keys of labels that mirrors set.
+const (
+	// MirrorLabel marks a volume that a mirror has created. The value is the id of the mirror.
+	MirrorLabel = "sheepdog/mirror"
+
+	// PointLabel marks a snapshot that a mirror deletes when it is done. The value is the tag.
+	PointLabel = "sheepdog/point"
+
+	// UnfilledLabel marks the copy of a mirror until the first round has ended. Such a volume reads as
+	// zeroes, so Backups.Create refuses it and its snapshots.
+	UnfilledLabel = "sheepdog/unfilled"
+)
+
+// mirrorLabels are the keys that a restored volume does not get, because it is no part of a mirror.
+var mirrorLabels = []string{MirrorLabel, PointLabel, strings.TrimSuffix(string(sheep.Internal), "=")}
 
 // A LabelRequest changes the labels of a volume or a snapshot.
 type LabelRequest struct {

@@ -249,3 +249,28 @@ func TestNamesAndTheForecastReachTheOperator(t *testing.T) {
 		}
 	})
 }
+
+func TestARestoredVolumeHasItsClass(t *testing.T) {
+	withClasses(t, func(t *testing.T, c classed) {
+		ctx, client, db, archive := t.Context(), c.Client(), admin.Ref{Name: "db"}, t.TempDir()
+		c.create("db", sheep.HDD, sheep.Policy{})
+		_, err := client.Volumes().Delete(ctx, admin.DeleteRequest{Ref: db})
+		check(t, err)
+		_, err = client.Trash().Restore(ctx, admin.UndeleteRequest{Deleted: db})
+		check(t, err)
+		c.wantCopies(0, 3)
+		_, err = client.Backups().Create(ctx, admin.BackupRequest{Archive: archive, Source: db})
+		check(t, err)
+		restore := admin.RestoreRequest{Archive: archive, Source: db, Name: "again"}
+		_, err = client.Backups().Restore(ctx, restore)
+		check(t, err)
+		c.wantCopies(0, 6)
+		c.wantData("again")
+
+		plain := nodetest.New(t, 1, func(cfg *node.Config) { cfg.Traits.Detect = func(string) sheep.Class { return sheep.SSD } })
+		plain.Format(1)
+		if got, err := plain.Client().Backups().Restore(ctx, restore); err != nil || got.Volume.Class != "" {
+			t.Errorf("a cluster without the class restores %+v, %v", got.Volume, err)
+		}
+	})
+}

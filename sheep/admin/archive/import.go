@@ -11,6 +11,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/admin/remote"
+	"sheepdog/sheep/rpc/order"
 	"sheepdog/sheep/rpc/proto"
 )
 
@@ -146,7 +147,7 @@ func (f *family) begin(ctx context.Context, c *remote.Cluster, body proto.VDIBod
 			return 0, err
 		}
 	}
-	return c.NewMarkedVDI(ctx, f.name, body, base, "", proto.ImportMark(f.steps[0].begun()))
+	return c.NewMarkedVDI(ctx, order.Create{Name: f.name, Marks: proto.ImportMark(f.steps[0].begun())}, body, base)
 }
 
 // replay gives the working VDI st.id, a clone of the base, the content of the step.

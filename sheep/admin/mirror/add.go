@@ -121,7 +121,8 @@ type newVolume struct {
 func (c Calls) invite(ctx context.Context, m Mirror, s site, heads group, wish AddRequest) error {
 	r := createRequest{Redundancy: wish.Redundancy, Pace: wish.Pace}
 	for _, h := range heads {
-		r.Volumes = append(r.Volumes, newVolume{h.Name, layoutOf(h), h.Labels()})
+		labels, _ := sharedLabels(h.Labels()) // fewer labels always fit
+		r.Volumes = append(r.Volumes, newVolume{h.Name, layoutOf(h), labels})
 	}
 	l, err := c.link(ctx, s, m)
 	if err != nil {
@@ -152,7 +153,7 @@ func (c Calls) create(ctx context.Context, a address, r createRequest) error {
 		if m.Volumes[i].Made {
 			continue
 		}
-		labels, err := v.Labels.With(sheep.Labels(mirrorLabel + "=" + m.ID + "," + admin.UnfilledLabel + "=")) // only a repetition finds a volume with these
+		labels, err := v.Labels.With(sheep.Labels(admin.MirrorLabel + "=" + m.ID + "," + admin.UnfilledLabel + "=")) // only a repetition finds a volume with these
 		if err != nil {
 			return err
 		}

@@ -1,7 +1,9 @@
 package mirror_test
 
 import (
+	"bytes"
 	"errors"
+	"maps"
 	"strings"
 	"testing"
 
@@ -89,5 +91,30 @@ func TestACopyWithoutAPointIsNoVolumeOfZeroes(t *testing.T) {
 		must(w.b.Remove(ctx, "new"))
 		_, err = w.b.client.Volumes().Get(ctx, admin.Ref{Name: "new"})
 		w.wantCode("the copy after the removal", err, admin.NotFound)
+	})
+}
+
+func TestLabelsAndAttributesFollowThePrimary(t *testing.T) {
+	simulate(t, func(w *world) {
+		ctx, db := w.Context(), admin.Ref{Name: "db"}
+		a, b := w.a.client.Volumes(), w.b.client.Volumes()
+		want := func(labels string, attributes map[string][]byte) {
+			w.Helper()
+			got := must(must(b.Get(ctx, db)).Labels.With("", admin.MirrorLabel))
+			if all := must(b.Attributes(ctx, "db")); string(got) != labels || !maps.EqualFunc(all, attributes, bytes.Equal) {
+				w.Errorf("the copy has %q and %q, want %q and %q", got, all, labels, attributes)
+			}
+		}
+		must(a.Label(ctx, admin.LabelRequest{Ref: db, Set: "app=shop,local/rack=1,tier=old"}))
+		must(b.Label(ctx, admin.LabelRequest{Ref: db, Set: "local/backup=yes,stray=1"}))
+		w.ok(errors.Join(a.SetAttribute(ctx, "db", "k\xff", []byte("v")), a.SetAttribute(ctx, "db", "gone", []byte("x")), w.a.round()))
+		want("app=shop,local/backup=yes,tier=old", map[string][]byte{"k\xff": []byte("v"), "gone": []byte("x")})
+
+		must(a.Label(ctx, admin.LabelRequest{Ref: db, Set: "tier=new", Remove: []string{"app"}}))
+		must(a.DeleteAttribute(ctx, "db", "gone"))
+		w.a.scribble()
+		w.ok(errors.Join(a.SetAttribute(ctx, "db", "k\xff", []byte("w")), w.a.round()))
+		w.replay()
+		want("local/backup=yes,tier=new", map[string][]byte{"k\xff": []byte("w")})
 	})
 }

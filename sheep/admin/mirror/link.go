@@ -24,7 +24,7 @@ import (
 
 // Path begins the paths at which a site answers another one. A verb follows it.
 //
-// A request is a POST. Its body is one line of JSON, an envelope, and after verbData a batch. The
+// A request is a POST. Its body is one line of JSON, an envelope, and after verbData or verbTraits a batch. The
 // answer is JSON: the result, or with the status 409 an admin.Error.
 const Path = "/mirror/v1/"
 
@@ -36,7 +36,8 @@ const (
 	verbBegin  = "begin"  // opens a round, or resumes it
 	verbData   = "data"
 	verbCommit = "commit"
-	verbYield  = "yield" // a secondary asks for the role of the primary
+	verbTraits = "traits" // compares or replaces the labels and attributes of a volume
+	verbYield  = "yield"  // a secondary asks for the role of the primary
 )
 
 const (
@@ -167,6 +168,16 @@ type handler struct {
 // Handler returns the handler of Path. The caller has checked the token of each request.
 func (c Calls) Handler() http.Handler { return handler{c, make(chan struct{}, maxBatches)} }
 
+// takeRoom waits until the node may hold another batch in memory.
+func (h handler) takeRoom(ctx context.Context) (leave func(), _ error) {
+	select {
+	case h.batches <- struct{}{}:
+		return func() { <-h.batches }, nil
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
+}
+
 func (h handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
@@ -223,6 +234,8 @@ func (h handler) dispatch(ctx context.Context, verb string, m Mirror, e envelope
 		return answer(e, func(r dataRequest) (any, error) { return nil, h.receive(ctx, m, r, in) })
 	case verbCommit:
 		return answer(e, func(tag string) (any, error) { return nil, h.commit(ctx, m, tag) })
+	case verbTraits:
+		return answer(e, func(r traitsRequest) (any, error) { return h.receiveTraits(ctx, m, r, in) })
 	case verbYield:
 		return answer(e, func(last string) (any, error) { return nil, h.yield(ctx, m, last) })
 	}

@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -45,7 +46,7 @@ func (c Calls) run(ctx context.Context, name string) error {
 			return err
 		}
 	}
-	return c.sweep(ctx, name)
+	return cmp.Or(c.sweep(ctx, name), s.sendTraits(ctx)) // last, so that their failure keeps no data back
 }
 
 // A sender is one run of a primary.

@@ -116,7 +116,7 @@ func (c Calls) stage(ctx context.Context, m Mirror, r beginRequest, staged group
 
 // renew replaces a staging volume by a new one, with the redundancy of the volume like.
 func (c Calls) renew(ctx context.Context, m Mirror, name string, want stagedVolume, base, like *proto.InodeHeader) (admin.Volume, error) {
-	volumes, labels := c.client.Volumes(), sheep.Internal+sheep.Labels(","+mirrorLabel+"="+m.ID+","+schedule.ExemptLabel+"=")
+	volumes, labels := c.client.Volumes(), sheep.Internal+sheep.Labels(","+admin.MirrorLabel+"="+m.ID+","+schedule.ExemptLabel+"=")
 	policy, err := like.Policy()
 	if err == nil {
 		_, err = volumes.Delete(ctx, admin.DeleteRequest{Ref: admin.Ref{Name: name}})
@@ -151,12 +151,11 @@ func (h handler) receive(ctx context.Context, m Mirror, r dataRequest, in io.Rea
 	case !m.Round.Cursor.before(r.To):
 		return nil
 	}
-	select {
-	case h.batches <- struct{}{}:
-		defer func() { <-h.batches }()
-	case <-ctx.Done():
-		return context.Cause(ctx)
+	leave, err := h.takeRoom(ctx)
+	if err != nil {
+		return err
 	}
+	defer leave()
 	batch, err := decompress(in, r.Bytes)
 	if err != nil {
 		return malformed(err)

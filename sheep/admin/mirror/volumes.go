@@ -13,13 +13,7 @@ import (
 	"sheepdog/sheep/volume/sharing"
 )
 
-// The keys of the labels that mirrors set.
-const (
-	mirrorLabel = "sheepdog/mirror" // of a volume that a mirror has created; the value is its id
-	pointLabel  = "sheepdog/point"  // of a snapshot that a mirror deletes when it is done; the value is the tag
-)
-
-func pointLabels(tag string) sheep.Labels { return sheep.Labels(pointLabel + "=" + tag) }
+func pointLabels(tag string) sheep.Labels { return sheep.Labels(admin.PointLabel + "=" + tag) }
 
 // A group has one header for each volume of a mirror.
 type group []*proto.InodeHeader
@@ -49,16 +43,20 @@ func (g group) at(i int) *proto.InodeHeader {
 // heads returns the volumes of m as they are now.
 func (c Calls) heads(ctx context.Context, m Mirror) (g group, _ error) {
 	for _, v := range m.Volumes {
-		if !v.Made {
-			return nil, admin.Refuse(admin.Failed, "The mirror %s lacks its volume %s: repeat 'dog mirror add' at the primary", m.Name, v.Name)
-		}
-		h, err := known.Volume(ctx, c.client, v.Name, v.Disk)
+		h, err := c.head(ctx, m, v)
 		if err != nil {
 			return nil, err
 		}
 		g = append(g, h)
 	}
 	return g, nil
+}
+
+func (c Calls) head(ctx context.Context, m Mirror, v volume) (*proto.InodeHeader, error) {
+	if !v.Made {
+		return nil, admin.Refuse(admin.Failed, "The mirror %s lacks its volume %s: repeat 'dog mirror add' at the primary", m.Name, v.Name)
+	}
+	return known.Volume(ctx, c.client, v.Name, v.Disk)
 }
 
 // followRenames records the present names of the volumes.
@@ -217,14 +215,14 @@ func (c Calls) unprotect(ctx context.Context, m Mirror) error {
 }
 
 func (m Mirror) hasCreated(h *proto.InodeHeader) bool {
-	id, _ := h.Labels().Get(mirrorLabel)
+	id, _ := h.Labels().Get(admin.MirrorLabel)
 	return id == m.ID
 }
 
 // sweep deletes the snapshots and the staging volumes that the mirror needs no more. A tag is in the
 // record before its snapshots exist. So sweep lists first, and reads the record afterwards.
 func (c Calls) sweep(ctx context.Context, name string) error {
-	selector, _ := sheep.ParseSelector(pointLabel)
+	selector, _ := sheep.ParseSelector(admin.PointLabel)
 	volumes := c.client.Volumes()
 	listed, err := volumes.Search(ctx, admin.SearchRequest{Selector: selector})
 	if err != nil {
@@ -236,7 +234,7 @@ func (c Calls) sweep(ctx context.Context, name string) error {
 	}
 	var refs []admin.Ref
 	for _, match := range listed {
-		if tag, _ := match.Labels.Get(pointLabel); strings.HasPrefix(tag, m.prefix()) && !m.needs(tag) {
+		if tag, _ := match.Labels.Get(admin.PointLabel); strings.HasPrefix(tag, m.prefix()) && !m.needs(tag) {
 			refs = append(refs, admin.Ref{Name: match.Name, Tag: tag})
 		}
 	}

@@ -55,13 +55,13 @@ func (c *Cluster) Files(ctx context.Context, addr string, vdi sheep.VDIID) (repo
 	return report.Get[report.Files](vdi, c.reportSender(ctx, addr))
 }
 
-// NewMarkedVDI creates a VDI whose inode has the marks from proto.DraftOffset on. base is the snapshot
-// that b.Base names, or nil.
+// NewMarkedVDI creates a VDI with the name, the labels, the class and the marks of o, and the rest of b.
+// base is the snapshot that b.Base names, or nil.
 //
 // C's daemons and the previous release need a second request for the marks, and keep no labels. If the
 // caller dies in between, the VDI stays without its marks.
-func (c *Cluster) NewMarkedVDI(ctx context.Context, name string, b proto.VDIBody, base *proto.InodeHeader, labels sheep.Labels, marks []byte) (sheep.VDIID, error) {
-	o := &order.Create{Name: name, Size: b.Size, Labels: labels, Marks: marks, Token: rand.Uint64()}
+func (c *Cluster) NewMarkedVDI(ctx context.Context, o order.Create, b proto.VDIBody, base *proto.InodeHeader) (sheep.VDIID, error) {
+	o.Size, o.Token = b.Size, rand.Uint64()
 	if base != nil {
 		o.From = order.Ref{Name: base.Name, SnapID: base.SnapID}
 	} else {
@@ -71,13 +71,13 @@ func (c *Cluster) NewMarkedVDI(ctx context.Context, name string, b proto.VDIBody
 		}
 	}
 	if base == nil || base.Size <= b.Size { // an order makes no clone that is smaller than its base
-		if id, err := c.Order(ctx, order.Order{Create: o}); !sheep.IsAny(err, sheep.ErrNotSupported, sheep.ErrVersion) {
+		if id, err := c.Order(ctx, order.Order{Create: &o}); !sheep.IsAny(err, sheep.ErrNotSupported, sheep.ErrVersion) {
 			return id, err
 		}
 	}
-	id, err := c.NewVDI(ctx, name, b)
+	id, err := c.NewVDI(ctx, o.Name, b)
 	if err != nil {
 		return 0, err
 	}
-	return id, c.Write(context.WithoutCancel(ctx), sheep.InodeObject(id), marks, proto.DraftOffset, 0)
+	return id, c.Write(context.WithoutCancel(ctx), sheep.InodeObject(id), o.Marks, proto.DraftOffset, 0)
 }
