@@ -51,6 +51,10 @@ type Config struct {
 	// NoWait makes a call fail with InUse while another command has the lock that it needs.
 	NoWait bool
 
+	// AwaitGrowth makes an interrupted call wait for the answer to a request that creates or enlarges a
+	// volume. So no such request is still on its way when a call has returned.
+	AwaitGrowth bool
+
 	// Notify receives the warnings of all calls, perhaps concurrently. It may be nil.
 	Notify func(Notice)
 
@@ -196,6 +200,9 @@ func (s *session) dial(ctx context.Context, addr string) (remote.Conn, error) {
 	conn, err := s.cfg.Connect(ctx, addr, as)
 	for i := 0; err != nil && addr == s.entry && i < len(s.cfg.Fallbacks); i++ {
 		conn, err = s.cfg.Connect(ctx, s.cfg.Fallbacks[i], as)
+	}
+	if err == nil && s.cfg.AwaitGrowth {
+		conn = remote.AwaitGrowth(conn)
 	}
 	return conn, err
 }

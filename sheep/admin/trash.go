@@ -137,6 +137,29 @@ func (s Trash) purge(ctx context.Context, t *trash.Trash, purged func(*trash.Del
 	return nil
 }
 
+// Trim purges the oldest deletions of the names that match, until their objects take at most size
+// bytes. An object that several of them share counts once. The latest deletion always stays.
+func (s Trash) Trim(ctx context.Context, match func(name string) bool, size uint64) error {
+	t, err := s.load(ctx)
+	if err != nil {
+		return err
+	}
+	own := slices.DeleteFunc(slices.Clone(t.Deletions), func(d *trash.Deletion) bool { return !match(d.Header.Name) })
+	seen, used := make(map[sheep.ObjectID]bool), uint64(0)
+	for i, d := range own {
+		ids, _ := d.Objects(ctx) // a map that cannot be read counts as empty
+		for _, id := range ids {
+			if !seen[id] {
+				seen[id], used = true, used+1<<d.Header.BlockShift
+			}
+		}
+		if used > size && i > 0 {
+			return s.purge(ctx, t, func(d *trash.Deletion) bool { return slices.Contains(own[i:], d) })
+		}
+	}
+	return nil
+}
+
 // Purge frees the space of the deletions that ref selects. If there is none, the code is NotFound.
 func (s Trash) Purge(ctx context.Context, ref Ref) error {
 	t, err := s.load(ctx)

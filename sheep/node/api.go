@@ -88,12 +88,13 @@ func (cfg APIConfig) listen(ctx context.Context) (_ net.Listener, err error) {
 
 // serve serves until ctx ends. Requests in progress then get a moment to finish.
 func (n apiNode) serve(ctx context.Context, l net.Listener) error {
-	client := admin.New(remote.Address(n.self), admin.Config{Connect: n.connectMuted})
+	client := admin.New(remote.Address(n.self), admin.Config{Connect: n.connectMuted, AwaitGrowth: true})
 	store := n.cluster.Registry()
-	service := tenancy.New(client, tenancy.Config{Archive: n.cfg.API.Archive, ArchiveKey: n.cfg.API.ArchiveKey, Store: store, Audit: api.Audit(n.log)})
+	service := tenancy.New(client, tenancy.Config{Archive: n.cfg.API.Archive, ArchiveKey: n.cfg.API.ArchiveKey, Store: store, Node: n, Audit: api.Audit(n.log)})
+	defer service.Close()
 	server := api.New(api.Parts{
 		Service: service, Guard: api.NewGuard(store, n.log), Store: store, Log: n.log,
-		Node: remote.Address(n.self), Life: n.cluster.Incarnation(), Alive: n.isMember,
+		Node: remote.Address(n.self), Life: n.Life(), Alive: n.Alive,
 	})
 	defer n.mount(ctx, server)()
 	server.Handle("POST "+mirror.Path+"{verb}", server.Guard.Require(tenancy.Operator, mirror.New(client, mirror.Config{Store: store}).Handler()))
@@ -118,7 +119,14 @@ func (n apiNode) serve(ctx context.Context, l net.Listener) error {
 	return fmt.Errorf("serve the API: %w", err)
 }
 
-func (n apiNode) isMember(life sheep.Incarnation) bool {
+// Life implements tenancy.Node.
+func (n apiNode) Life() sheep.Incarnation { return n.cluster.Incarnation() }
+
+// Settle implements tenancy.Node.
+func (n apiNode) Settle(ctx context.Context, name string) error { return n.ops.Settle(ctx, name) }
+
+// Alive implements tenancy.Node.
+func (n apiNode) Alive(life sheep.Incarnation) bool {
 	_, ok := n.cluster.View().Member(life)
 	return ok
 }

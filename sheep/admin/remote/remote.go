@@ -148,8 +148,7 @@ func (l *link) broken() bool {
 	if !ended(l.dialed) {
 		return false
 	}
-	conn, ok := l.conn.(interface{ Done() <-chan struct{} })
-	return l.err != nil || ok && ended(conn.Done())
+	return l.err != nil || ended(endOf(l.conn))
 }
 
 func ended(done <-chan struct{}) bool {

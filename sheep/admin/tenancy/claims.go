@@ -1,13 +1,14 @@
 package tenancy
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
 	"slices"
-	"sync"
 	"time"
 
+	"sheepdog/sheep"
 	"sheepdog/sheep/admin"
 	"sheepdog/sheep/base/registry"
 	"sheepdog/sheep/base/wait"
@@ -24,14 +25,11 @@ import (
 //
 // Of two changes, the later one in step 2 finds the claim of the other one, or its result.
 //
-// The cluster may still make a change that was interrupted. Its claim then stays without names:
-// it keeps nobody waiting, and its growth counts on top of the volumes.
-//
-// A claim ends when its holder fails to renew it. So a node that dies blocks nothing for long.
-// One that stalls for longer than claimLife may exceed the quota by its change.
+// A claim lasts until its node removes it, or has left the cluster. No clock ends it. The cluster may
+// still finish a change that has failed, or whose node has died. So whoever removes such a claim first
+// waits for the operations that the log has for its names.
 const (
-	claimLife    = time.Minute
-	claimRenewal = 10 * time.Second
+	claimRetry   = time.Second           // between two tries to remove a claim
 	claimPause   = 25 * time.Millisecond // the pauses between the tries of step 1 grow by this
 	claimTries   = 50                    // these take half a minute
 	maxClaims    = 32                    // of one tenant
@@ -39,28 +37,40 @@ const (
 )
 
 type claim struct {
-	ID     string    `json:"id"`
-	Names  []string  `json:"names"`
-	Amount *Amount   `json:"amount,omitempty"` // nil before step 2
-	Until  time.Time `json:"until"`
+	ID     string            `json:"id"`
+	Life   sheep.Incarnation `json:"life"` // of its node
+	Names  []string          `json:"names"`
+	Amount *Amount           `json:"amount,omitempty"` // nil before step 2
 }
 
-func claimTable(store registry.Store) registry.Table[[]claim] {
-	return registry.Table[[]claim]{Store: store, Kind: "tenant-claims"}
+// A ledger has the claims of a tenant.
+type ledger struct {
+	Claims []claim `json:"claims"`
+
+	// Left is the claim that was removed last. So each removal changes the record, and a swap that has
+	// failed cannot enter that claim later.
+	Left string `json:"left,omitempty"`
+}
+
+func (l *ledger) find(id string) *claim {
+	if i := slices.IndexFunc(l.Claims, func(c claim) bool { return c.ID == id }); i >= 0 {
+		return &l.Claims[i]
+	}
+	return nil
+}
+
+func claimTable(store registry.Store) registry.Table[ledger] {
+	return registry.Table[ledger]{Store: store, Kind: "tenant-claims"}
 }
 
 // A claimant takes one change through the steps.
 type claimant struct {
 	*Service
+	claim
 	tenant string
-	id     string
-	names  []string
 }
 
-var (
-	errBusy      = errors.New("other changes of the tenant are in the way")
-	errClaimLost = errors.New("the claim on the quota has ended")
-)
+var errBusy = errors.New("other changes of the tenant are in the way")
 
 // withinQuota runs change if the tenant has room for it. change may read and change only the
 // volumes with the names. plan gets them, and returns the most that they can become.
@@ -75,58 +85,68 @@ func (s *Scope) withinQuota(ctx context.Context, names []string, plan planner, c
 	if quota == (Amount{}) {
 		return change(ctx)
 	}
-	c := claimant{s.service, s.Tenant, rand.Text(), names}
-	if err := c.enter(ctx); err != nil {
-		return err
+	c := claimant{s.service, claim{ID: rand.Text(), Life: s.service.cfg.Node.Life(), Names: names}, s.Tenant}
+	err = c.enter(ctx)
+	if errors.Is(err, errBusy) {
+		return refuseFor(err, admin.InUse, "Other changes of the tenant %s are in progress: try again", c.tenant)
 	}
-	var pending Amount // what the cluster may yet add
-	err = c.renewing(ctx, func(ctx context.Context) error {
-		growth, err := c.reserve(ctx, quota, plan)
-		if err != nil {
-			return err
-		}
-		if err = change(ctx); err != nil && (ctx.Err() != nil || admin.CodeOf(err) == admin.Unreachable) {
-			pending = growth
-		}
-		return err
-	})
-	c.leave(ctx, pending)
+	if err == nil {
+		err = c.reserve(ctx, quota, plan)
+	}
+	unsettled := false
+	if err == nil {
+		err = change(ctx)
+		unsettled = err != nil
+	}
+	c.leave(ctx, unsettled)
 	return err
 }
 
 // A planner returns the most that volumes can become by a change. It may change its argument.
 type planner func(context.Context, holdings) (holdings, error)
 
-// enter is step 1.
+// enter is step 1. The error is errBusy if others stay in the way.
 func (c claimant) enter(ctx context.Context) error {
 	for try := range time.Duration(claimTries) {
-		_, err := c.update(ctx, func(claims []claim, mine *claim) ([]claim, error) {
-			if mine != nil {
-				return claims, nil
+		if err := c.removeDead(ctx); err != nil {
+			return err
+		}
+		_, err := c.update(ctx, func(l *ledger) error {
+			if c.blockedBy(l.Claims) {
+				return errBusy
 			}
-			if c.blockedBy(claims) {
-				return nil, errBusy
-			}
-			return append(claims, claim{ID: c.id, Names: c.names, Until: c.cfg.Now().Add(claimLife)}), nil
+			l.Claims = append(l.Claims, c.claim)
+			return nil
 		})
 		if !errors.Is(err, errBusy) {
 			return err
 		}
-		if err := wait.Sleep(ctx, (try+1)*claimPause); err != nil {
-			return err
+		if wait.Sleep(ctx, (try+1)*claimPause) != nil {
+			break
 		}
 	}
-	return admin.Refuse(admin.InUse, "Other changes of the tenant %s are in progress: try again", c.tenant)
+	return errBusy
+}
+
+// removeDead removes the claims of the nodes that have left the cluster.
+func (c claimant) removeDead(ctx context.Context) error {
+	l, _, err := claimTable(c.cfg.Store).Get(ctx, c.tenant)
+	for _, other := range l.Claims {
+		if err == nil && !c.cfg.Node.Alive(other.Life) {
+			err = c.remove(ctx, other, true)
+		}
+	}
+	return err
 }
 
 func (c claimant) blockedBy(claims []claim) bool {
 	bytes := 0
-	for _, name := range c.names {
+	for _, name := range c.Names {
 		bytes += len(name)
 	}
 	for _, other := range claims {
 		for _, name := range other.Names {
-			if bytes += len(name); bytes > maxNameBytes || slices.Contains(c.names, name) {
+			if bytes += len(name); bytes > maxNameBytes || slices.Contains(c.Names, name) {
 				return true
 			}
 		}
@@ -134,10 +154,9 @@ func (c claimant) blockedBy(claims []claim) bool {
 	return len(claims) >= maxClaims
 }
 
-// reserve is steps 2 and 3. It returns the most that the change adds.
-func (c claimant) reserve(ctx context.Context, quota Amount, plan planner) (growth Amount, _ error) {
-	held, err := readHoldings(ctx, c.client.Volumes(), func(name string) bool { return slices.Contains(c.names, name) })
-	before := held.amount()
+// reserve is steps 2 and 3.
+func (c claimant) reserve(ctx context.Context, quota Amount, plan planner) error {
+	held, err := readHoldings(ctx, c.client.Volumes(), func(name string) bool { return slices.Contains(c.Names, name) })
 	if err == nil {
 		held, err = plan(ctx, held)
 	}
@@ -146,17 +165,21 @@ func (c claimant) reserve(ctx context.Context, quota Amount, plan planner) (grow
 		err = quota.admits(c.tenant, after) // a hopeless amount must not keep others out
 	}
 	if err != nil {
-		return Amount{}, err
+		return err
 	}
-	claims, err := c.renew(ctx, &after)
+	l, err := c.update(ctx, func(l *ledger) error {
+		mine := l.find(c.ID)
+		if mine == nil { // the cluster has given this node up
+			return admin.Refuse(admin.Interrupted, "The change has lost its claim on the quota of %s: try again at another node", c.tenant)
+		}
+		mine.Amount = &after
+		return nil
+	})
 	if err != nil {
-		return Amount{}, err
+		return err
 	}
-	sum, err := c.sum(ctx, claims)
-	if err != nil {
-		return Amount{}, err
-	}
-	return after.minus(before), quota.admits(c.tenant, sum)
+	sum, err := c.sum(ctx, l.Claims)
+	return cmp.Or(err, quota.admits(c.tenant, sum))
 }
 
 // sum returns the most that the tenant has when all claims with an amount have been used.
@@ -171,64 +194,40 @@ func (c claimant) sum(ctx context.Context, claims []claim) (sum Amount, _ error)
 	return sum.plus(rest.amount()), err
 }
 
-// renewing runs work, and renews the claim meanwhile. It interrupts work if the claim has ended.
-func (c claimant) renewing(ctx context.Context, work func(context.Context) error) error {
-	var renewer sync.WaitGroup
-	defer renewer.Wait()
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	renewer.Go(func() {
-		for wait.Sleep(ctx, claimRenewal) == nil {
-			if _, err := c.renew(ctx, nil); errors.Is(err, errClaimLost) {
-				cancel(err)
-			}
+// leave removes the claim. If that fails or its caller has gone, it goes on in the background.
+func (c claimant) leave(ctx context.Context, unsettled bool) {
+	if c.remove(ctx, c.claim, unsettled) == nil {
+		return
+	}
+	c.chores.start(func(ctx context.Context) {
+		for c.remove(ctx, c.claim, unsettled) != nil && wait.Sleep(ctx, claimRetry) == nil {
 		}
-	})
-	return work(ctx)
-}
-
-// renew extends the claim, and enters the amount unless that is nil. It returns all claims.
-func (c claimant) renew(ctx context.Context, amount *Amount) ([]claim, error) {
-	return c.update(ctx, func(claims []claim, mine *claim) ([]claim, error) {
-		if mine == nil {
-			return nil, refuseFor(errClaimLost, admin.Interrupted, "The change has lost its claim on the quota of %s: try again", c.tenant)
-		}
-		if mine.Until = c.cfg.Now().Add(claimLife); amount != nil {
-			mine.Amount = amount
-		}
-		return claims, nil
 	})
 }
 
-// leave removes the claim, but for what is pending. After a failure the claim ends by its age.
-func (c claimant) leave(ctx context.Context, pending Amount) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), claimRenewal)
-	defer cancel()
-	_, _ = c.update(ctx, func(claims []claim, mine *claim) ([]claim, error) {
-		if mine != nil && pending != (Amount{}) {
-			mine.Names, mine.Amount = nil, &pending
-			return claims, nil
-		}
-		return slices.DeleteFunc(claims, func(other claim) bool { return other.ID == c.id }), nil
+// remove removes a claim. unsettled says that the cluster may still work on its change.
+func (c claimant) remove(ctx context.Context, gone claim, unsettled bool) (err error) {
+	for i := 0; unsettled && i < len(gone.Names) && err == nil; i++ {
+		err = c.cfg.Node.Settle(ctx, gone.Names[i])
+	}
+	if err != nil {
+		return err
+	}
+	_, err = c.update(ctx, func(l *ledger) error {
+		l.Claims, l.Left = slices.DeleteFunc(l.Claims, func(other claim) bool { return other.ID == gone.ID }), gone.ID
+		return nil
 	})
+	return err
 }
 
-// update replaces the claims that have not ended. mine points into claims, or is nil.
-func (c claimant) update(ctx context.Context, change func(claims []claim, mine *claim) ([]claim, error)) ([]claim, error) {
+// update changes the ledger of the tenant, and returns the new one.
+func (c claimant) update(ctx context.Context, change func(*ledger) error) (ledger, error) {
 	leave, err := c.takeTurn(ctx)
 	if err != nil {
-		return nil, err
+		return ledger{}, err
 	}
 	defer leave()
-	return claimTable(c.cfg.Store).Update(ctx, c.tenant, func(claims *[]claim, _ bool) (err error) {
-		live := slices.DeleteFunc(*claims, func(other claim) bool { return c.cfg.Now().After(other.Until) })
-		var mine *claim
-		if i := slices.IndexFunc(live, func(other claim) bool { return other.ID == c.id }); i >= 0 {
-			mine = &live[i]
-		}
-		*claims, err = change(live, mine)
-		return err
-	})
+	return claimTable(c.cfg.Store).Update(ctx, c.tenant, func(l *ledger, _ bool) error { return change(l) })
 }
 
 // takeTurn waits until no other change at this node updates the record. Each swap that loses

@@ -23,11 +23,6 @@ func (a Amount) plus(b Amount) Amount {
 	return Amount{a.Space + min(b.Space, math.MaxUint64-a.Space), a.Volumes + b.Volumes, a.Snapshots + b.Snapshots}
 }
 
-// minus returns by how much a exceeds b, which it contains.
-func (a Amount) minus(b Amount) Amount {
-	return Amount{a.Space - b.Space, a.Volumes - b.Volumes, a.Snapshots - b.Snapshots}
-}
-
 // ErrQuota says that a change would exceed the quota of its tenant. Its code is Denied.
 var ErrQuota = errors.New("the quota is exceeded")
 

@@ -4,59 +4,10 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"sync"
-	"time"
+	"slices"
 
 	"sheepdog/sheep/admin"
-	"sheepdog/sheep/base/registry"
 )
-
-// A Config holds the options of a Service. Its zero value works.
-type Config struct {
-	// Archive is where backups go: a directory, or s3://BUCKET[/PREFIX]. Without it the calls on
-	// backups fail with Unsupported.
-	Archive    string
-	ArchiveKey string // the file of the key that encrypts the backups; may be empty
-
-	// Store is the registry. The default is that of the client, which audits each claim on a quota.
-	Store registry.Store
-
-	Audit func(Event)      // receives each change and each refused one, perhaps concurrently; may be nil
-	Now   func() time.Time // may be nil
-}
-
-// An Event says that a principal has asked for a change.
-type Event struct {
-	Principal
-	From    string // as given to As
-	Action  string
-	Volume  string // its full name; empty for a change of the cluster
-	Details []any  // keys and values
-	Err     error
-}
-
-// A Service makes the scopes of a cluster. It is safe for concurrent use, and so are they.
-type Service struct {
-	client *admin.Client
-	cfg    Config
-
-	turns    sync.Map // by tenant, a channel of one place; see takeTurn
-	archives sync.Map // by tenant, a semaphore; see withArchive
-}
-
-// New returns a service that works through client, which needs the cluster key.
-func New(client *admin.Client, cfg Config) *Service {
-	if cfg.Audit == nil {
-		cfg.Audit = func(Event) {}
-	}
-	if cfg.Now == nil {
-		cfg.Now = time.Now
-	}
-	if cfg.Store == nil {
-		cfg.Store = client.Registry()
-	}
-	return &Service{client: client, cfg: cfg}
-}
 
 // A Scope is the cluster as one principal may use it.
 //
@@ -157,6 +108,9 @@ type change struct {
 	plan    planner // nil if the change needs no room
 }
 
+// discarding are the actions that put volumes or snapshots into the trash.
+var discarding = []string{"delete", "rollback", "flatten", "backup"}
+
 // do makes a change for an operator, within the quota, and audits it.
 func do[T any](ctx context.Context, s *Scope, c change, call func(context.Context) (T, error)) (result T, err error) {
 	run := func(ctx context.Context) (err error) {
@@ -177,6 +131,9 @@ func do[T any](ctx context.Context, s *Scope, c change, call func(context.Contex
 			names[i] = *name
 		}
 		err = s.withinQuota(ctx, names, c.plan, run)
+	}
+	if err == nil && slices.Contains(discarding, c.action) {
+		s.trimTrash()
 	}
 	s.service.cfg.Audit(Event{s.Principal, s.from, c.action, *c.volumes[0], c.details, err})
 	return result, err

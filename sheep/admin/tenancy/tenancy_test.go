@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -41,15 +42,23 @@ func inWorld(t *testing.T, quota tenancy.Amount, test func(world)) {
 			return c.Dial(ctx, addr)
 		}
 		for _, m := range c.Machines {
-			client := admin.New(m.Config.Addr.String(), admin.Config{Connect: connect})
+			client := admin.New(m.Config.Addr.String(), admin.Config{Connect: connect, AwaitGrowth: true})
 			t.Cleanup(func() { client.Close() })
-			w.client, w.acme = client, append(w.acme, tenancy.New(client, tenancy.Config{Archive: t.TempDir()}).As(operator, "test"))
+			w.client = client
+			w.acme = append(w.acme, w.serve(tenancy.Config{Archive: t.TempDir()}))
 		}
 		w.ok(tenancy.Tenants{Client: w.client}.Set(t.Context(), tenancy.TenantRequest{
 			Name: "acme", Space: &quota.Space, Volumes: &quota.Volumes, Snapshots: &quota.Snapshots,
 		}))
 		test(w)
 	})
+}
+
+// serve returns the operator's scope of a new service.
+func (w world) serve(cfg tenancy.Config) *tenancy.Scope {
+	service := tenancy.New(w.client, cfg)
+	w.Cleanup(service.Close)
+	return service.As(operator, "test")
 }
 
 func (w world) ok(_ any, err error) {
@@ -149,31 +158,64 @@ func TestAQuotaHoldsWhenNodesRace(t *testing.T) {
 	})
 }
 
-// dying is a registry that takes so many more swaps.
-type dying struct {
+// A stalling registry takes so many more swaps.
+type stalling struct {
 	registry.Store
-	swaps int
+	swaps atomic.Int64
 }
 
-func (d *dying) Swap(ctx context.Context, r registry.Record) (bool, error) {
-	if d.swaps--; d.swaps < 0 {
-		return false, sheep.ErrShutdown
+func (s *stalling) Swap(ctx context.Context, r registry.Record) (bool, error) {
+	if s.swaps.Add(-1) < 0 {
+		return false, sheep.ErrCluster
 	}
-	return d.Store.Swap(ctx, r)
+	return s.Store.Swap(ctx, r)
 }
 
-func TestTheClaimOfADeadNodeEnds(t *testing.T) {
+// A member is a node that has been told which incarnation is dead.
+type member struct {
+	life, dead sheep.Incarnation
+	settle     func(name string) error
+}
+
+func (m member) Life() sheep.Incarnation                     { return m.life }
+func (m member) Alive(life sheep.Incarnation) bool           { return life != m.dead }
+func (m member) Settle(_ context.Context, name string) error { return m.settle(name) }
+
+// strand leaves the claim of a creation of "a" by the node 7 behind, without the volume.
+func (w world) strand() *stalling {
+	store := &stalling{Store: w.client.Registry()}
+	store.swaps.Store(2)
+	w.ok(w.serve(tenancy.Config{Store: store, Node: member{life: 7}}).Create(w.Context(), admin.CreateRequest{Name: "a", Size: mib}))
+	w.ok(w.acme[0].Delete(w.Context(), admin.DeleteRequest{Ref: admin.Ref{Name: "a"}}))
+	return store
+}
+
+func TestAClaimLastsWhileItsNodeStalls(t *testing.T) {
 	inWorld(t, tenancy.Amount{Volumes: 1}, func(w world) {
-		ctx, doomed := w.Context(), tenancy.New(w.client, tenancy.Config{Store: &dying{w.client.Registry(), 2}}).As(operator, "test")
-		w.ok(doomed.Create(ctx, admin.CreateRequest{Name: "a", Size: mib}))
-		w.ok(w.acme[0].Delete(ctx, admin.DeleteRequest{Ref: admin.Ref{Name: "a"}}))
-		w.exceeds(w.acme[0].Create(ctx, admin.CreateRequest{Name: "b", Size: mib}))
-		time.Sleep(time.Minute)
-		w.ok(w.acme[0].Create(ctx, admin.CreateRequest{Name: "b", Size: mib}))
+		store, b := w.strand(), admin.CreateRequest{Name: "b", Size: mib}
+		time.Sleep(2 * time.Minute)
+		w.exceeds(w.acme[0].Create(w.Context(), b))
+		store.swaps.Store(1)
+		time.Sleep(2 * time.Second)
+		w.ok(w.acme[0].Create(w.Context(), b))
 	})
 }
 
-func TestAnInterruptedChangeKeepsItsRoomButNotItsVolume(t *testing.T) {
+func TestTheClaimOfADeadNodeEndsAfterItsChange(t *testing.T) {
+	inWorld(t, tenancy.Amount{Volumes: 1}, func(w world) {
+		w.strand()
+		ctx, b := w.Context(), admin.CreateRequest{Name: "b", Size: mib}
+		heir := w.serve(tenancy.Config{Node: member{life: 8, dead: 7, settle: func(name string) error { // the log still had the creation
+			_, err := w.client.Volumes().Create(ctx, admin.CreateRequest{Name: name, Size: mib})
+			return err
+		}}})
+		w.exceeds(heir.Create(ctx, b))
+		w.ok(heir.Delete(ctx, admin.DeleteRequest{Ref: admin.Ref{Name: "a"}}))
+		w.ok(heir.Create(ctx, b))
+	})
+}
+
+func TestAnInterruptedChangeLeavesNoClaim(t *testing.T) {
 	inWorld(t, tenancy.Amount{Space: 100 * mib}, func(w world) {
 		ctx, interrupt := context.WithCancel(w.Context())
 		defer interrupt()
@@ -181,10 +223,31 @@ func TestAnInterruptedChangeKeepsItsRoomButNotItsVolume(t *testing.T) {
 		if _, err := w.acme[0].Create(ctx, r); admin.CodeOf(err) != admin.Interrupted {
 			w.Fatalf("got %v, want an interrupt", err)
 		}
-		w.ok(w.acme[1].Resize(w.Context(), "a", 68*mib))
-		w.exceeds(w.acme[1].Resize(w.Context(), "a", 69*mib))
-		time.Sleep(time.Minute)
 		w.ok(w.acme[1].Resize(w.Context(), "a", 100*mib))
+	})
+}
+
+func TestATenantsTrashHoldsNoMoreThanItsQuota(t *testing.T) {
+	inWorld(t, tenancy.Amount{Space: 2 * mib}, func(w world) {
+		ctx, s := w.Context(), w.acme[0]
+		w.ok(w.client.Volumes().Create(ctx, admin.CreateRequest{Name: "other/db", Size: mib}))
+		w.ok(w.client.Volumes().Delete(ctx, admin.DeleteRequest{Ref: admin.Ref{Name: "other/db"}}))
+		for _, name := range []string{"a", "b", "empty", "c"} {
+			w.ok(s.Create(ctx, admin.CreateRequest{Name: name, Size: mib}))
+			if name != "empty" {
+				w.ok(s.Write(ctx, admin.WriteRequest{Name: name}, strings.NewReader("data")))
+			}
+			w.ok(s.Delete(ctx, admin.DeleteRequest{Ref: admin.Ref{Name: name}}))
+			time.Sleep(5 * time.Second)
+		}
+		list, err := w.client.Trash().List(ctx, admin.Ref{})
+		var got []string
+		for _, d := range list {
+			got = append(got, d.Name)
+		}
+		if want := "[acme/c acme/empty acme/b other/db]"; fmt.Sprint(got) != want {
+			w.Errorf("the trash has %v, %v; want %v", got, err, want)
+		}
 	})
 }
 

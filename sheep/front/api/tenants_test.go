@@ -1,6 +1,8 @@
 package api_test
 
 import (
+	"log/slog"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -9,6 +11,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"sheepdog/sheep/admin/tenancy"
+	"sheepdog/sheep/front/audit"
 )
 
 // bodies are valid bodies by operation, so that an attack gets past the validation.
@@ -128,5 +131,37 @@ func TestRefusalsLeaveTheHistoryAlone(t *testing.T) {
 	history := root.do("GET /events?follow=false&history=1000", 200, `"root"`).text
 	if n := strings.Count(history, `"token":"evil"`); n == 0 || n >= tries {
 		t.Errorf("%d of %d refusals have a line", n, 2*tries)
+	}
+}
+
+func TestAFailedChangeGivesItsClaimBack(t *testing.T) {
+	r := newRig(t, 1)
+	acme := r.caller("acme", tenancy.Operator, "acme")
+	_, err := tenancy.Tenants{Client: r.admin}.Set(r.Context(), tenancy.TenantRequest{Name: "acme", Volumes: new(uint64(1))})
+	r.must(err)
+	acme.do(`PUT /volumes/db {"source": {"volume": "none"}}`, 404)
+	acme.do(`PUT /volumes/db {"size": 512}`, 201)
+	acme.do(`PUT /volumes/db {"size": 512, "labels": {"a": "b"}}`, 409)
+	acme.do(`POST /volumes/db/rename {"to": "new"}`, 200)
+}
+
+func TestABusyTenantPushesOutOnlyItsOwnEvents(t *testing.T) {
+	tail := audit.NewTail()
+	write := func(name string, n int) {
+		for range n {
+			audit.Event{Action: audit.Create, Name: name}.Log(slog.New(tail))
+		}
+	}
+	write("acme/db", 40)
+	write("db", 10)
+	write("evil/v", 3000)
+	write("acme/db", 1)
+	all, _ := tail.Report(t.Context(), 0)
+	got := make(map[string]int)
+	for _, l := range all.Lines {
+		got[l.Fields["name"]]++
+	}
+	if want := map[string]int{"acme/db": 41, "db": 10, "evil/v": 949}; !maps.Equal(got, want) {
+		t.Errorf("the node keeps %v, want %v", got, want)
 	}
 }
