@@ -52,6 +52,7 @@ type row struct {
 	copies int
 	raw    figure
 	by     []figure // one for each subject
+	ratios []ratio  // of the first subject to each other one
 }
 
 type results struct {
@@ -107,23 +108,28 @@ func open(t *bench, c *harness.Cluster, flush int) *native.Disk {
 	return d
 }
 
-// compare runs a job on the file and on each cluster, in turns.
+// compare runs a job on each cluster, in turns, and then on the file. The first round does not
+// count, because journals and caches grow in it. The order changes with each round, so that no
+// cluster always inherits the busy drive of another.
 func compare(t *bench, cfg config, j job, copies int, file *rawFile, cs []*harness.Cluster) *row {
-	raw := make([]figure, cfg.rounds)
 	by := make([][]figure, len(cs))
-	for round := range cfg.rounds {
-		file.each = j.flush == 0
-		raw[round], _ = measure(t, cfg, j, file)
-		for i, c := range cs {
-			d := open(t, c, j.flush)
-			before := cpu(c.Nodes...)
-			f, n := measure(t, cfg, j, d)
-			f.cpu = (settledCPU(c.Nodes...) - before) / time.Duration(max(1, n))
-			by[i] = append(by[i], f)
-			d.Close()
+	for round := range 1 + cfg.rounds {
+		for turn := range cs {
+			i := (round + turn) % len(cs)
+			if f := measureCluster(t, cfg, j, cs[i]); round > 0 {
+				by[i] = append(by[i], f)
+			}
 		}
 	}
+	file.each = j.flush == 0
+	raw := make([]figure, min(cfg.rounds, 3))
+	for round := range raw {
+		raw[round], _ = measure(t, cfg, j, file)
+	}
 	r := &row{job: j, copies: copies, raw: median(raw)}
+	for _, other := range by[1:] {
+		r.ratios = append(r.ratios, newRatio(by[0], other))
+	}
 	t.Logf("%d copies, %s\n  raw %s", copies, j.name, r.raw.describe(j))
 	for i, figures := range by {
 		r.by = append(r.by, median(figures))
@@ -131,6 +137,31 @@ func compare(t *bench, cfg config, j job, copies int, file *rawFile, cs []*harne
 	}
 	return r
 }
+
+func measureCluster(t *bench, cfg config, j job, c *harness.Cluster) figure {
+	d := open(t, c, j.flush)
+	defer d.Close()
+	before := cpu(c.Nodes...)
+	f, n := measure(t, cfg, j, d)
+	f.cpu = (settledCPU(c.Nodes...) - before) / time.Duration(max(1, n))
+	return f
+}
+
+// A ratio has the quartiles of the ratios of two subjects, round by round. A machine's speed
+// drifts from minute to minute, and two runs of one round share that drift.
+type ratio struct{ low, middle, high float64 }
+
+func newRatio(ours, theirs []figure) ratio {
+	all := make([]float64, len(ours))
+	for i := range all {
+		all[i] = ours[i].perSecond / theirs[i].perSecond
+	}
+	slices.Sort(all)
+	n := len(all)
+	return ratio{all[n/4], (all[(n-1)/2] + all[n/2]) / 2, all[n-1-n/4]}
+}
+
+func (r ratio) String() string { return fmt.Sprintf("%.2f (%.2f to %.2f)", r.middle, r.low, r.high) }
 
 // median returns the figure in the middle.
 func median(figures []figure) figure {
@@ -193,8 +224,8 @@ func (r results) table() string {
 		for _, f := range row.by {
 			fmt.Fprintf(&b, " %s | %.2f | %v | %v |", f.rate(row.job), f.perSecond/row.raw.perSecond, f.p99.Round(10*time.Microsecond), f.cpu.Round(time.Microsecond))
 		}
-		for _, other := range row.by[1:] {
-			fmt.Fprintf(&b, " %.2f |", row.by[0].perSecond/other.perSecond)
+		for _, ratio := range row.ratios {
+			fmt.Fprintf(&b, " %v |", ratio)
 		}
 		b.WriteByte('\n')
 	}

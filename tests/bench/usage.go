@@ -31,9 +31,9 @@ func cpu(nodes ...*harness.Node) time.Duration {
 // settledCPU is cpu once the daemons rest. The work that they have put off counts too.
 func settledCPU(nodes ...*harness.Node) time.Duration {
 	for before := cpu(nodes...); ; {
-		time.Sleep(200 * time.Millisecond)
+		time.Sleep(100 * time.Millisecond)
 		now := cpu(nodes...)
-		if now-before <= 20*time.Millisecond {
+		if now-before <= 10*time.Millisecond {
 			return now
 		}
 		before = now
