@@ -463,6 +463,24 @@ func TestLookupWaitsForTheEndOfAPlan(t *testing.T) {
 	}
 }
 
+// A client that gets a snapshot for the head takes a lock in place of an attachment. At the next
+// sheep it is then its own rival.
+func TestALookupOfAHeadNeverReturnsASnapshot(t *testing.T) {
+	w := newWorld(t, 1)
+	g := w.gateways[0]
+	first := g.create("test", 1<<20)
+	before := w.clone(t).table
+	second := g.snapshot(first, "")
+	after := w.table
+	var third sheep.VDI
+	w.table = before
+	w.ending = func() { w.table = after }
+	w.following = func() { third = g.snapshot(second, "") }
+	if v, err := g.ops.Lookup(t.Context(), "test", "", 0); err != nil || v.ID != third.ID {
+		t.Errorf("the lookup has found %v, %v; want the head %v", v.ID, err, third.ID)
+	}
+}
+
 // TestSnapshotsAtOnceOfNativeClients has two clients take a snapshot in the steps of C,
 // in every order. Each tag must be at a snapshot, and nothing may go back in time.
 func TestSnapshotsAtOnceOfNativeClients(t *testing.T) {

@@ -105,6 +105,7 @@ type world struct {
 	haltAt      int                       // the number of the call with which a zone is lost that writes need; 0 for none
 	halted      time.Time                 // until then it is
 	ending      func()                    // runs before the next plan, as the end of the one before
+	following   func()                    // runs after the next plan, before its caller has the result
 	lose        bool                      // the answer to the next release that is forwarded
 	interrupted bool                      // a client's request was
 
@@ -493,6 +494,10 @@ type planner struct{ g *gateway }
 
 func (p planner) Plan(ctx context.Context, _ sheep.Scope, kind uint8, payload []byte) ([]byte, error) {
 	w := p.g.w
+	if following := w.following; following != nil {
+		w.following = nil
+		defer following()
+	}
 	w.planning.Lock()
 	defer w.planning.Unlock()
 	w.plans++
