@@ -89,6 +89,10 @@ var runtimeEdits = []edit{
 	// A process that collects no garbage spends half of its time on page faults without huge pages.
 	{"mem_linux.go", "\t// Disable huge pages if the GODEBUG for it is set.\n", "\tif vmaName == \"heap\" {\n\t\tsysHugePageOS(v, n)\n\t}\n"},
 
+	// Nor does it learn how large its stacks get, and would spend a tenth of its time on growing them.
+	{"stack.go", "var startingStackSize uint32 = fixedStack", "var startingStackSize uint32 = 32 << 10"},
+	{"proc.go", "newg = malg(stackMin)", "newg = malg(int32(startingStackSize) - stackSystem)"},
+
 	// A goroutine belongs to the process of its creator, and a process can be held.
 	{"runtime2.go", "\tbubble  *synctestBubble\n", "\tbubble  *synctestBubble\n\tsimProcess *simProcess\n"},
 	{"proc.go", "\t\tnewg.bubble = callergp.bubble\n", "\t\tnewg.bubble, newg.simProcess = callergp.bubble, callergp.simProcess\n"},
