@@ -75,7 +75,13 @@ func (r *Replica) verifyIntents(ctx context.Context, f sheep.Flush) error {
 			return id.VDI() != f.VDI || !named && !r.store.InIntentLog(id)
 		})
 	}
-	group, ctx := errgroup.WithContext(ctx)
+	return r.verifyAll(ctx, f.Epoch, ids)
+}
+
+// verifyAll begins no more verifications after an error, but it cancels none. A cancelled one
+// would end with the error of another object, and take that for a failure of the local drive.
+func (r *Replica) verifyAll(ctx context.Context, e sheep.Epoch, ids []sheep.ObjectID) error {
+	group, healthy := errgroup.WithContext(ctx)
 	group.SetLimit(verifyWidth)
 	for _, id := range ids {
 		// Neither an intact copy nor a lagging one can pass for one that has later writes.
@@ -83,7 +89,10 @@ func (r *Replica) verifyIntents(ctx context.Context, f sheep.Flush) error {
 			continue
 		}
 		group.Go(func() error {
-			err := r.verifier.Verify(ctx, sheep.Ref{ID: id, Epoch: f.Epoch})
+			if healthy.Err() != nil {
+				return context.Cause(healthy)
+			}
+			err := r.verifier.Verify(ctx, sheep.Ref{ID: id, Epoch: e})
 			if errors.Is(err, ErrNotHolder) {
 				return nil
 			}

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/replica/copies"
@@ -83,4 +84,39 @@ func TestABadObjectFailsNoFlushOfAnotherVDI(t *testing.T) {
 	if _, err := r.Flush(t.Context(), sheep.Flush{Epoch: 1, VDI: 6}); err == nil {
 		t.Error("flush of the disk whose object has none succeeds")
 	}
+}
+
+// A verifier is a Verifier whose Verify is a function.
+type verifier struct {
+	neighbour
+	verify func(context.Context, sheep.ObjectID) error
+}
+
+func (v verifier) Verify(ctx context.Context, ref sheep.Ref) error { return v.verify(ctx, ref.ID) }
+
+// Recovery stops the node if the store answers a fetch with sheep.ErrIO.
+func TestAnObjectWithoutACopyFailsNoFetchOfAnother(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fetched, lost := sheep.DataObject(5, 0), sheep.DataObject(5, 1)
+		fetching, stored := make(chan struct{}), make(chan struct{})
+		r := New(nil, 1, new(log))
+		r.Serve(copies.NewTracker(copies.Hooks{}, 0, nil), verifier{verify: func(ctx context.Context, id sheep.ObjectID) error {
+			if id == lost {
+				<-fetching
+				return sheep.ErrIO
+			}
+			close(fetching)
+			if <-stored; ctx.Err() != nil {
+				t.Errorf("the fetch ends with: %v", context.Cause(ctx))
+			}
+			return nil
+		}}, nil)
+		result := make(chan error)
+		go func() { result <- r.verifyAll(t.Context(), 1, []sheep.ObjectID{fetched, lost}) }()
+		synctest.Wait()
+		close(stored)
+		if err := <-result; !errors.Is(err, sheep.ErrIO) {
+			t.Errorf("got %v, want %v", err, sheep.ErrIO)
+		}
+	})
 }
