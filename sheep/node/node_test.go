@@ -125,6 +125,29 @@ func TestAFullNodeHandsItsObjectsToOthers(t *testing.T) {
 	})
 }
 
+// A node without objects counts for no zone, and the writes of a code of 2:1 wait for a third one.
+func TestANodeThatHasGivenAllAwayComesBack(t *testing.T) {
+	withDisk(t, 2, func(t *testing.T, c *nodetest.Cluster, _ sheep.VDIID) {
+		admin, full := c.Machines[0].Admin(), c.Machines[2]
+		vnodes := func() uint16 { return full.Parts().Cluster.View().Nodes[2].VNodes }
+		disk, err := admin.NewVDI(t.Context(), "thin", proto.VDIBody{Size: 1000 * objectSize})
+		check(t, err)
+		before := vnodes()
+		full.Disk.SetFree(0)
+		time.Sleep(time.Minute) // the store measures its drive now and then
+		for i := uint32(0); vnodes() > 0; i++ {
+			check(t, admin.Create(t.Context(), sheep.DataObject(disk, i), 0, []byte("data"), 0, 0))
+		}
+		if time.Sleep(time.Minute); vnodes() > 0 {
+			t.Fatalf("the full node has taken %d vnodes", vnodes())
+		}
+		full.Disk.SetFree(1 << 40)
+		if time.Sleep(time.Minute); vnodes() < before-1 {
+			t.Errorf("with room again the node has %d vnodes, want about %d", vnodes(), before)
+		}
+	})
+}
+
 // TestAnOldCopyOfAnInodeKeepsNoNameTaken deletes a disk while a node is away. That node then
 // restarts the cluster without the others, and tells it of the disk.
 func TestAnOldCopyOfAnInodeKeepsNoNameTaken(t *testing.T) {

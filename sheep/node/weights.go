@@ -1,8 +1,10 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -18,6 +20,9 @@ import (
 // gateway repeats the write in the next epoch, with all its copies. If the object is still this
 // node's, the weight falls again at once, because the client waits. The node never changes
 // a fixed weight (sheep -V), nor any weight while recovery is disabled.
+//
+// A node that has given all objects away counts for no zone, and a coded volume may wait for that
+// zone. So this node takes its weight back as soon as it has room.
 
 const (
 	// refuseFor is how long writes fail for lack of space after a reduction has proved
@@ -29,6 +34,9 @@ const (
 
 	// leastShare sets the smallest weight: 1/leastShare of the largest node's.
 	leastShare = 64
+
+	// noWeight is a space that rounds to no vnode.
+	noWeight = 1
 
 	weighTimeout = 5 * time.Second // for what the others say
 )
@@ -62,10 +70,11 @@ func (w *weights) overflow() bool {
 	return true
 }
 
-// run makes the weight of this node smaller when its disk is full, until ctx ends.
+// run adapts the weight of this node to its drives, until ctx ends.
 func (w *weights) run(ctx context.Context) {
-	check := time.NewTicker(spaceCheckEvery)
+	check, comeback := time.NewTicker(spaceCheckEvery), time.NewTicker(refuseFor)
 	defer check.Stop()
+	defer comeback.Stop()
 	for {
 		var err error
 		select {
@@ -81,6 +90,8 @@ func (w *weights) run(ctx context.Context) {
 				continue
 			}
 			err = w.lighten(ctx, 4)
+		case <-comeback.C:
+			w.comeBack(ctx)
 		case <-ctx.Done():
 			return
 		}
@@ -117,10 +128,10 @@ func (w *weights) lighten(ctx context.Context, part uint64) error {
 	}
 	space := self.Node.Space - self.Node.Space/part
 	switch {
-	case self.Node.Space == 1:
+	case self.Node.Space == noWeight:
 		return fmt.Errorf("%w: it has no objects left to give", sheep.ErrNoSpace)
 	case space < largest/leastShare:
-		space = 1 // rounds to no vnode, so the node gives all objects away
+		space = noWeight
 	}
 	w.n.log.Warn("the drive of this node is full: other nodes take objects from it", "weight", fmt.Sprintf("-%d %%", 100/part))
 	if err := w.n.cluster.Recovery().Weigh(ctx, []cluster.Weight{{Addr: self.Node.Addr, Space: space}}); err != nil {
@@ -131,6 +142,28 @@ func (w *weights) lighten(ctx context.Context, part uint64) error {
 	default:
 	}
 	return nil
+}
+
+// comeBack gives this node the weight of its drives, if it has none and they have room. It
+// demands twice the room that lighten does, so that the node does not come and go.
+func (w *weights) comeBack(ctx context.Context) {
+	v := w.n.cluster.View()
+	self, ok := v.Member(w.n.cluster.Incarnation())
+	if !ok || self.Node.Space != noWeight || v.RecoveryDisabled {
+		return
+	}
+	largest := slices.MaxFunc(v.Members, func(a, b cluster.Member) int { return cmp.Compare(a.Node.Space, b.Node.Space) }).Node.Space
+	room, err := w.n.store.Capacity()
+	if err != nil || room.Free < 2*max(room.NearFull, largest/leastShare) {
+		return
+	}
+	space, err := w.capacity(ctx, self)
+	if err == nil {
+		err = w.n.cluster.Recovery().Weigh(ctx, []cluster.Weight{{Addr: self.Node.Addr, Space: space}})
+	}
+	if err == nil { // after an error the next tick tries again
+		w.n.log.Info("the drive of this node has room again, and the node takes objects")
+	}
 }
 
 // spaceElsewhere returns the capacity of the largest other node that is not near full. It
