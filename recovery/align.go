@@ -24,9 +24,13 @@ import (
 const maxAligning = 16
 
 // Align implements replica.Verifier.
-func (r *Recoverer) Align(ctx context.Context, e sheep.Epoch, id sheep.ObjectID) error {
+func (r *Recoverer) Align(ctx context.Context, ref sheep.Ref) error {
+	r.learnPolicy(ref)
+	id, e := ref.ID, ref.Epoch
+	if ref.Policy.Width() == 0 { // from an earlier release
+		ref = r.ref(id, e)
+	}
 	view, _ := r.current()
-	ref := r.ref(id, e)
 	switch {
 	case view == nil || view.Epoch != e:
 		return fmt.Errorf("align object %v after epoch %d: %w", id, e, sheep.ErrAgain)
@@ -88,7 +92,7 @@ func (r *Recoverer) awaitRivals(ctx context.Context, id sheep.ObjectID, view *cl
 	var group errgroup.Group
 	for _, n := range rivals {
 		group.Go(func() error {
-			err := r.peers.Align(ctx, peerOf(view, n), view.Epoch, id)
+			err := r.peers.Align(ctx, peerOf(view, n), r.ref(id, view.Epoch))
 			if sheep.IsAny(err, sheep.ErrNoSpace, sheep.ErrInvalid) {
 				r.log.Warn("a copy may differ until its node has verified it", "oid", id, "err", err)
 				return nil

@@ -45,7 +45,7 @@ type Peers interface {
 	EpochNodes(ctx context.Context, to peer.Peer, e sheep.Epoch) ([]sheep.Node, time.Time, error)
 
 	// Align calls Recoverer.Align on another node.
-	Align(ctx context.Context, to peer.Peer, e sheep.Epoch, id sheep.ObjectID) error
+	Align(ctx context.Context, to peer.Peer, ref sheep.Ref) error
 
 	// Recall calls replica.Replica.Recall on another node.
 	Recall(ctx context.Context, to peer.Peer, e sheep.Epoch, id sheep.ObjectID) error

@@ -514,8 +514,8 @@ func (n wires) Blocks(ctx context.Context, p peer.Peer, ref sheep.Ref, q proto.B
 	return ask(n, p, func(l *daemon) (proto.BlockDigests, error) { return l.replica.Blocks(l.ctx, ref, q) })
 }
 
-func (n wires) Align(ctx context.Context, p peer.Peer, e sheep.Epoch, id sheep.ObjectID) error {
-	_, err := ask(n, p, func(l *daemon) (int, error) { return 0, l.replica.Align(l.ctx, e, id) })
+func (n wires) Align(ctx context.Context, p peer.Peer, ref sheep.Ref) error {
+	_, err := ask(n, p, func(l *daemon) (int, error) { return 0, l.replica.Align(l.ctx, ref) })
 	return err
 }
 

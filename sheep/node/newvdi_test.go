@@ -91,3 +91,35 @@ func TestANewInodeHasAllItsCopiesAfterAChangeOfMembers(t *testing.T) {
 		}
 	})
 }
+
+// A holder's recovery may find a new inode while its plan runs, and then asks the other holders to
+// align their copies. These have taken the plan's writes unverified, and have not learnt its policy.
+func TestEveryHolderOfANewInodeAlignsIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := nodetest.New(t, 3)
+		written, release := make(chan sheep.Ref, 100), make(chan struct{})
+		c.Intercept(func(_, _ netip.AddrPort, h proto.Header) error {
+			if b := proto.DecodePeerBody(h.Body); h.Op == proto.OpPeerWrite && b.ID.Kind() == sheep.KindInode {
+				ref, _ := b.Ref(h.Epoch)
+				written <- ref
+				<-release
+			}
+			return nil
+		})
+		c.Format(1)
+		done := make(chan error)
+		go func() {
+			_, err := c.Machines[0].Admin().NewVDI(t.Context(), "disk", proto.VDIBody{Size: objectSize, Copies: 3})
+			done <- err
+		}()
+		ref := <-written
+		synctest.Wait()
+		for i, m := range c.Machines {
+			if err := m.Parts().Recovery.Align(t.Context(), ref); err != nil {
+				t.Errorf("node %d: %v", i, err)
+			}
+		}
+		close(release)
+		check(t, <-done)
+	})
+}

@@ -32,9 +32,9 @@ type Verifier interface {
 	// sheep.ErrStaleCopy instead. If this node is no holder, the error is ErrNotHolder.
 	Verify(ctx context.Context, ref sheep.Ref) error
 
-	// Align makes one attempt to make the copy equal to the authoritative one in epoch e.
+	// Align makes one attempt to make the copy equal to the authoritative one in ref.Epoch.
 	// Unlike Verify, it waits for no other holder to do the same.
-	Align(ctx context.Context, e sheep.Epoch, id sheep.ObjectID) error
+	Align(ctx context.Context, ref sheep.Ref) error
 
 	// Unflushed removes the objects from ids that a flush in epoch e need not verify.
 	Unflushed(ctx context.Context, e sheep.Epoch, ids []sheep.ObjectID) []sheep.ObjectID
@@ -215,12 +215,12 @@ func (r *Replica) states(ctx context.Context, e sheep.Epoch, ids []sheep.ObjectI
 	return states, err
 }
 
-// Align is Verifier.Align, once this node is in epoch e.
-func (r *Replica) Align(ctx context.Context, e sheep.Epoch, id sheep.ObjectID) error {
-	if err := r.inEpoch(ctx, e, func() error { return nil }); err != nil {
+// Align is Verifier.Align, once this node is in ref.Epoch.
+func (r *Replica) Align(ctx context.Context, ref sheep.Ref) error {
+	if err := r.inEpoch(ctx, ref.Epoch, func() error { return nil }); err != nil {
 		return err
 	}
-	return r.verifier.Align(ctx, e, id)
+	return r.verifier.Align(ctx, ref)
 }
 
 // Intents returns the objects that the intent log names.

@@ -180,7 +180,7 @@ type Changes interface {
 	Recall(id sheep.ObjectID)
 
 	// Align makes this node's copy equal to the authoritative one.
-	Align(ctx context.Context, e sheep.Epoch, id sheep.ObjectID) error
+	Align(ctx context.Context, ref sheep.Ref) error
 }
 
 // Copies reports the state and content of this node's copies.

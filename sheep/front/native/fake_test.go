@@ -288,8 +288,8 @@ func (p peerReplica) Keep(_ context.Context, ref sheep.Ref) error {
 	return p.note("keep %d bytes of %v for family %d", ref.Size, ref.ID, ref.Trash)
 }
 
-func (p peerReplica) Align(_ context.Context, _ sheep.Epoch, id sheep.ObjectID) error {
-	return p.note("align %v", id)
+func (p peerReplica) Align(_ context.Context, ref sheep.Ref) error {
+	return p.note("align %v", ref.ID)
 }
 
 func (p peerReplica) Recall(id sheep.ObjectID) { _ = p.note("recall %v", id) }

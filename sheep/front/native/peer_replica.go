@@ -284,7 +284,11 @@ func (o *peerOps) peerRecall(r *Request) {
 
 // peerAlign serves PEER_ALIGN.
 func (o *peerOps) peerAlign(r *Request) {
-	o.peerReply(r, o.Changes.Align(r.Ctx, r.Header.Epoch, proto.DecodePeerBody(r.Header.Body).ID))
+	_, ref, err := o.peerRef(r)
+	if err == nil {
+		err = o.Changes.Align(r.Ctx, ref)
+	}
+	o.peerReply(r, err)
 }
 
 // peerDigest serves PEER_DIGEST.

@@ -246,9 +246,9 @@ func (p *Peers) Recall(ctx context.Context, to Peer, e sheep.Epoch, id sheep.Obj
 
 // Align returns when to's copy of the object is equal to the authoritative one. A build that
 // lacks the request answers sheep.ErrInvalid.
-func (p *Peers) Align(ctx context.Context, to Peer, e sheep.Epoch, id sheep.ObjectID) error {
-	if _, err := p.do(ctx, to, proto.OpPeerAlign, e, proto.PeerBody{ID: id}, nil, nil); err != nil {
-		return fmt.Errorf("align object %v on %v: %w", id, to.Node, err)
+func (p *Peers) Align(ctx context.Context, to Peer, ref sheep.Ref) error {
+	if _, err := p.do(ctx, to, proto.OpPeerAlign, ref.Epoch, proto.PeerBodyOf(ref), nil, nil); err != nil {
+		return fmt.Errorf("align object %v on %v: %w", ref.ID, to.Node, err)
 	}
 	return nil
 }
