@@ -276,7 +276,7 @@ func (s Backups) Restore(ctx context.Context, r RestoreRequest) (result Restored
 	case err != nil:
 		return result, err
 	case taken:
-		return result, Refuse(Exists, "VDI %s exists: give a new name as the second argument", r.Name)
+		return result, Refuse(Exists, "VDI %s exists: choose another name for the restored volume", r.Name)
 	}
 	err = s.useArchive(ctx, r.Archive, false, func(repo *archive.Archive) error {
 		b, err := s.chooseBackup(ctx, repo, r)

@@ -41,7 +41,23 @@ func (d *doors) access(context.Context, sheep.VDIID) (report.Access, error) {
 	keys := d.cfg.Access.Keys
 	return report.Access{
 		Open: keys.Open(), Public: d.public, KeyFile: keys.File(), Unlisted: d.gate.Unlisted(), Refusals: d.refusals(), NVMe: d.ports.own,
+		Unguarded: d.unguarded(),
 	}, nil
+}
+
+// unguarded returns report.Access.Unguarded. A list of hosts counts as a guard.
+func (d *doors) unguarded() (names []string) {
+	open, nbd, metrics := d.cfg.Access.Keys.Open(), d.cfg.NBD, d.cfg.Metrics
+	if open && d.public {
+		names = append(names, sheep.KindNative)
+	}
+	if open && d.publicNBD && nbd.Clients == nil && (!nbd.TLS.Require || nbd.TLS.CA == "") {
+		names = append(names, sheep.KindNBD)
+	}
+	if d.publicMonitor && metrics.Clients == nil && !metrics.Token {
+		names = append(names, monitorDoor)
+	}
+	return names
 }
 
 // refusals returns the sources that the doors have lately refused.

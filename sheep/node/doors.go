@@ -35,6 +35,8 @@ type doors struct {
 	nvme  atomic.Pointer[nvmet.Server] // likewise
 	ports nvmePorts
 
+	publicMonitor, publicNBD bool // the door listens beyond the loopback; set before the native door serves
+
 	// Set by open.
 	listeners []net.Listener                // of the native protocol
 	public    bool                          // one of them listens beyond the loopback

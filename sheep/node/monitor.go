@@ -56,6 +56,7 @@ func (n *node) startMonitor() (stop func(), err error) {
 	if err != nil {
 		return nil, fmt.Errorf("open the socket of --metrics: %w", err)
 	}
+	n.doors.publicMonitor = wire.Public(l)
 	n.log.Info("the status page and /metrics are served", "url", "http://"+l.Addr().String())
 	ctx, cancel := context.WithCancel(context.Background())
 	n.doors.monitor.PerSource, n.doors.monitor.Log = monitorShare, n.log.With("door", monitorDoor)

@@ -27,6 +27,7 @@ func (d *doors) openNBD(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	d.publicNBD = slices.ContainsFunc(listeners, wire.Public)
 	var crypt *tls.Config
 	if cfg.TLS.Cert != "" {
 		if crypt, err = nbd.ServerTLS(cfg.TLS.Cert, cfg.TLS.Key, cfg.TLS.CA); err != nil {
@@ -36,7 +37,7 @@ func (d *doors) openNBD(ctx context.Context) error {
 	server := nbd.NewServer(d.volumes.NBD(cfg.Globs), nbd.Config{
 		TLS: crypt, TLSRequire: cfg.TLS.Require, DefaultExport: cfg.DefaultExport, ReadOnly: cfg.ReadOnly,
 		MaxConns: min(cfg.MaxConns, max(d.cfg.MaxFiles/16, 1)), MaxInFlight: cfg.MaxMemory, HandshakeTimeout: cfg.HandshakeTimeout,
-		Admit: d.admitNBD(listeners), DrainTimeout: drainTimeout, Log: d.log,
+		Admit: d.admitNBD(), DrainTimeout: drainTimeout, Log: d.log,
 	})
 	d.nbd.Store(server)
 	d.services = append(d.services, func(ctx context.Context) error { return server.Serve(ctx, listeners...) })
@@ -71,7 +72,7 @@ func (cfg NBDConfig) listen(ctx context.Context) (all []net.Listener, err error)
 // admitNBD returns the nbd.Config.Admit of this node. NBD clients cannot prove the cluster
 // key. Without a list of their own or certificates, they are admitted like native clients
 // without a key.
-func (d *doors) admitNBD(listeners []net.Listener) func(net.Conn) (func(), bool) {
+func (d *doors) admitNBD() func(net.Conn) (func(), bool) {
 	cfg, policy := d.cfg.NBD, d.cfg.Access
 	if cfg.Clients != nil {
 		admits := d.admitListed(cfg.Clients, "--nbd-clients")
@@ -81,7 +82,7 @@ func (d *doors) admitNBD(listeners []net.Listener) func(net.Conn) (func(), bool)
 		return nil
 	}
 	const remedy = "name the clients with --nbd-clients, or use --nbd-tls=require with --nbd-tls-ca"
-	if !policy.Keys.Open() && len(policy.Clients) == 0 && slices.ContainsFunc(listeners, wire.Public) {
+	if !policy.Keys.Open() && len(policy.Clients) == 0 && d.publicNBD {
 		d.log.Warn("the cluster is closed, so NBD serves no other machine: " + remedy)
 	}
 	if len(policy.Clients) > 0 && (cfg.ReadOnly || len(cfg.Globs) > 0) {

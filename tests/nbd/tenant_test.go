@@ -92,3 +92,21 @@ func (a *authority) request(token, method, url, body string, status int) string 
 	}
 	return string(text)
 }
+
+func TestDogNamesTheDoorsThatKnowNoTenants(t *testing.T) {
+	t.Parallel()
+	h := harness.NewHosts(t, 1, func(int) []string {
+		return []string{"-c", "gossip", "--new-cluster", "--insecure", "--nbd", ":10809", "--nbd-insecure", "--metrics", ":9700"}
+	})
+	h.RemoveKeys(0)
+	h.Nodes[0].Start()
+	h.WaitMembers([]int{0}, []int{0})
+	h.Dog(0, nil, "cluster", "format", "-c", "1")
+	rig.AwaitService(h, []int{0})
+	r := h.Run(0, nil, "tenant", "create", "acme")
+	for _, door := range []string{"native", "nbd", "metrics"} {
+		if r.Code != 0 || !strings.Contains(r.Stderr, "the "+door+" port") {
+			t.Errorf("no warning names the %s port: %+v", door, r)
+		}
+	}
+}

@@ -2,11 +2,14 @@ package tenancy
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 
 	"sheepdog/sheep/admin"
+	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/base/registry"
+	"sheepdog/sheep/rpc/report"
 )
 
 // A Tenant describes a tenant.
@@ -101,6 +104,26 @@ func (t Tenants) List(ctx context.Context) ([]Tenant, error) {
 func (t Tenants) describe(ctx context.Context, name string, quota Amount) (Tenant, error) {
 	held, err := readHoldings(ctx, t.Client.Volumes(), Space(name).Has)
 	return Tenant{name, quota, held.amount()}, err
+}
+
+// Bypasses returns a warning for each kind of door at which a tenant needs no credentials, and so finds
+// the volumes of all. It names the first such node, and leaves out those that do not answer.
+func (t Tenants) Bypasses(ctx context.Context) (warnings []string) {
+	rc := t.Client.Remote()
+	m, _ := rc.Membership(ctx)
+	ctx, cancel := context.WithTimeout(ctx, remote.Patience)
+	defer cancel()
+	seen := make(map[string]bool)
+	for _, n := range m.Nodes {
+		access, _ := remote.Report[report.Access](ctx, rc, remote.Address(n))
+		for _, door := range access.Unguarded {
+			if !seen[door] {
+				warnings = append(warnings, fmt.Sprintf("Tenants are not kept apart: the %s port of %v serves anybody; see docs/guides/tenants.md", door, n))
+			}
+			seen[door] = true
+		}
+	}
+	return warnings
 }
 
 // Delete deletes a tenant, and reports whether it existed. The code is InUse while the tenant has

@@ -14,6 +14,10 @@ type Access struct {
 	// Unlisted are the hosts of connected clients that the node serves only while it is open.
 	Unlisted []netip.Addr `json:"unlisted"`
 
+	// Unguarded are the doors at which any machine that reaches the node finds all volumes, without a
+	// key, a certificate or a token. They have the words of Refusal.Door.
+	Unguarded []string `json:"unguarded,omitempty"`
+
 	Refusals []Refusal `json:"refusals,omitempty"`
 
 	NVMe []netip.AddrPort `json:"nvme,omitempty"` // where NVMe hosts reach the node

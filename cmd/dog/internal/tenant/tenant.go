@@ -45,6 +45,7 @@ func setTenant(name, about string, mustExist bool) cli.Command {
 			}
 			s.Result(t)
 			printTenants(s, t)
+			warnOfBypasses(ctx, s)
 			return nil
 		},
 	}
@@ -81,8 +82,16 @@ func listTenants(ctx context.Context, s *cli.Session) error {
 		return err
 	}
 	s.Result(list)
-	printTenants(s, list...)
+	if printTenants(s, list...); len(list) > 0 {
+		warnOfBypasses(ctx, s)
+	}
 	return nil
+}
+
+func warnOfBypasses(ctx context.Context, s *cli.Session) {
+	for _, warning := range tenants(s).Bypasses(ctx) {
+		s.Warn("%s", warning)
+	}
 }
 
 func printTenants(s *cli.Session, list ...tenancy.Tenant) {
