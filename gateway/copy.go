@@ -15,7 +15,11 @@ func (g *Gateway) copyOnWrite(ctx context.Context, ref sheep.Ref, w *sheep.Write
 			return err
 		}
 	}
-	return g.copyThrough(ctx, g.below, ref, w)
+	dense, err := g.wantsAllSpace(ctx, ref, w)
+	if err != nil {
+		return err
+	}
+	return g.copyThrough(ctx, g.below, ref, w, dense)
 }
 
 // holdersMayCopy reports whether the holders may carry out the copy-on-write w on their own
@@ -29,6 +33,17 @@ func (g *Gateway) holdersMayCopy(ref sheep.Ref, w *sheep.Write) bool {
 	return known && source.Snapshot
 }
 
+// wantsAllSpace reports whether the zeroes of a copy must have their space. A client that sends no
+// data asks for that. A copy that only ends the sharing of an object keeps what the source has reserved.
+func (g *Gateway) wantsAllSpace(ctx context.Context, ref sheep.Ref, w *sheep.Write) (bool, error) {
+	if w.Len() > 0 || !w.Enter {
+		return w.Len() == 0, nil
+	}
+	source := *w.From
+	source.Caller = ref.Caller
+	return g.direct.Dense(ctx, source)
+}
+
 // copyPiece bounds the bytes of one read and one write of copyThrough. An object may be
 // larger than any message.
 const copyPiece = 1 << sheep.DefaultBlockShift
@@ -36,7 +51,9 @@ const copyPiece = 1 << sheep.DefaultBlockShift
 // copyThrough carries out the copy-on-write w as a plain creation, and as further writes if
 // the object has several pieces. A failure may leave a part of the object. No map names that
 // part, and the next creation replaces it.
-func (g *Gateway) copyThrough(ctx context.Context, to sheep.Objects, ref sheep.Ref, w *sheep.Write) error {
+//
+// A creation leaves holes in place of zeroes. So a dense copy is created empty, and then written.
+func (g *Gateway) copyThrough(ctx context.Context, to sheep.Objects, ref sheep.Ref, w *sheep.Write, dense bool) error {
 	if w.Off == 0 && w.Len() == ref.Size {
 		return to.Write(ctx, ref, &sheep.Write{Data: w.Data, Zero: w.Zero, Create: true, Durable: w.Durable})
 	}
@@ -49,10 +66,15 @@ func (g *Gateway) copyThrough(ctx context.Context, to sheep.Objects, ref sheep.R
 			return err
 		}
 		overlay(p, off, w)
-		if off > 0 && w.Len() > 0 && bytes.Count(p, []byte{0}) == len(p) { // a write without data wants all the space
+		switch {
+		case off == 0 && dense:
+			if err := to.Write(ctx, ref, &sheep.Write{Create: true, Durable: true}); err != nil {
+				return err
+			}
+		case off > 0 && !dense && bytes.Count(p, []byte{0}) == len(p):
 			continue
 		}
-		if err := to.Write(ctx, ref, &sheep.Write{Off: off, Data: p, Create: off == 0, Durable: true}); err != nil {
+		if err := to.Write(ctx, ref, &sheep.Write{Off: off, Data: p, Create: off == 0 && !dense, Durable: true}); err != nil {
 			return err
 		}
 	}

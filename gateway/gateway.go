@@ -68,6 +68,14 @@ type Below interface {
 	sheep.Flusher
 }
 
+// Stored is the link below the cache.
+type Stored interface {
+	Below
+
+	// Dense reports whether an object has the space for all its bytes.
+	Dense(ctx context.Context, ref sheep.Ref) (bool, error)
+}
+
 var (
 	_ sheep.Objects = (*Gateway)(nil)
 	_ sheep.Flusher = (*Gateway)(nil)
@@ -87,7 +95,7 @@ const whole = math.MaxUint64
 // that other gateways forward to it.
 type Gateway struct {
 	below      Below // the cache if there is one, else direct
-	direct     Below
+	direct     Stored
 	cache      Cache // may be nil
 	cluster    Membership
 	ownerships Ownerships
@@ -104,7 +112,7 @@ type Gateway struct {
 
 // Parts is what a Gateway is made of.
 type Parts struct {
-	Below      Below
+	Below      Stored
 	Cache      Cache // nil if the node has none
 	Cluster    Membership
 	Ownerships Ownerships
@@ -116,7 +124,7 @@ type Parts struct {
 
 // New returns a gateway. The caller must call Run, and Ownership for each change of an owner.
 func New(p Parts) *Gateway {
-	below := p.Below
+	var below Below = p.Below
 	if p.Cache != nil {
 		below = p.Cache
 	}

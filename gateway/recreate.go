@@ -18,7 +18,7 @@ func (g *Gateway) Recreate(ctx context.Context, ref sheep.Ref, w *sheep.Write) e
 		defer d.release(a)
 		ref.Generation = a.generation
 		if w.From != nil {
-			err = g.copyThrough(ctx, g.direct, ref, w)
+			err = g.copyThrough(ctx, g.direct, ref, w, false)
 		} else {
 			err = g.direct.Write(ctx, ref, w) // a push of the cache may wait for the object, too
 		}

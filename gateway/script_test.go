@@ -41,7 +41,7 @@ type script struct {
 
 func newScript(t *testing.T) *script {
 	s := &script{store: sheeptest.NewMemory()}
-	s.gateway = New(Parts{Below: s.store, Cluster: s, Ownerships: s, Losses: s, Owners: s, Self: self, Log: slog.New(slog.DiscardHandler)})
+	s.gateway = New(Parts{Below: sparse{s.store}, Cluster: s, Ownerships: s, Losses: s, Owners: s, Self: self, Log: slog.New(slog.DiscardHandler)})
 	var running sync.WaitGroup
 	running.Go(func() { _ = s.gateway.Run(t.Context()) })
 	t.Cleanup(running.Wait)
@@ -170,3 +170,8 @@ func by(ref sheep.Ref, c sheep.Caller) sheep.Ref {
 	ref.Caller = &c
 	return ref
 }
+
+// A sparse store reserves no space.
+type sparse struct{ *sheeptest.Memory }
+
+func (sparse) Dense(context.Context, sheep.Ref) (bool, error) { return false, nil }

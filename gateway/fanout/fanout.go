@@ -27,6 +27,7 @@ import (
 	"sheepdog/sheep/replica"
 	"sheepdog/sheep/replica/strips"
 	"sheepdog/sheep/rpc/peer"
+	"sheepdog/sheep/rpc/proto"
 )
 
 // Cluster is what the fan-out needs of the membership.
@@ -43,6 +44,7 @@ type Peers interface {
 	Remove(ctx context.Context, to peer.Peer, ref sheep.Ref) error
 	Keep(ctx context.Context, to peer.Peer, ref sheep.Ref) error
 	Flush(ctx context.Context, to peer.Peer, f sheep.Flush) (failures uint64, err error)
+	Stat(ctx context.Context, to peer.Peer, e sheep.Epoch, ids []sheep.ObjectID) ([]proto.CopyState, error)
 }
 
 var (

@@ -1,6 +1,8 @@
 package nbd_test
 
 import (
+	"context"
+	"fmt"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -79,6 +81,46 @@ func TestRecoveryKeepsTheReservedSpaceOfStrips(t *testing.T) {
 	c.WaitRecovered()
 	if files, got := dataFiles(c); files != 9 || got < 12<<20 || got > 13<<20 {
 		t.Errorf("%d files have %d bytes, want 9 with little more than 12 MiB", files, got)
+	}
+}
+
+// The second volume has one sparse object, and that stays sparse.
+func TestAConversionKeepsReservedSpace(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Config{})
+	c.Format(2)
+	c.Dog("cluster", "lock", "on") // so that a conversion deletes the old objects
+	c.Dog("vdi", "create", "-P", "-z", "20", "thick", "2M")
+	c.Dog("vdi", "create", "-z", "20", "thin", "1M")
+	volumes := []string{"thick", "thin"}
+	wantSpace := func(after string, mib int64) {
+		t.Helper()
+		c.Until(fmt.Sprint(mib, " MiB after ", after), func(context.Context) error {
+			if _, got := dataFiles(c); got < mib<<20 || got > mib<<20+1<<19 {
+				return fmt.Errorf("the objects have %d bytes", got)
+			}
+			return nil
+		})
+	}
+	for _, name := range volumes {
+		c.DogAt(c.Nodes[0], []byte("data"), "vdi", "write", name, "0", "4")
+	}
+	for _, step := range []struct {
+		policy string
+		mib    int64
+	}{{"3", 6}, {"2:1", 3}, {"2", 4}} {
+		for _, name := range volumes {
+			c.Dog("vdi", "alter-copy", "-f", "-c", step.policy, name)
+		}
+		wantSpace("the conversion to "+step.policy, step.mib)
+	}
+	c.Dog("vdi", "snapshot", "-s", "base", "thin")
+	c.Dog("vdi", "clone", "-P", "-s", "base", "thin", "clone")
+	wantSpace("a preallocated clone", 6)
+	for _, name := range append(volumes, "clone") {
+		if got := c.Dog("vdi", "read", name, "0", "5"); got != "data\x00" {
+			t.Errorf("%s begins with %q", name, got)
+		}
 	}
 }
 
