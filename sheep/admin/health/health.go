@@ -160,7 +160,11 @@ func (r *Report) epochs(epochs []proto.EpochRecord) {
 		e, before := epochs[0], epochs[1].Nodes
 		for _, n := range before {
 			if !n.In(e.Nodes) && !remote.LeftDrained(all, n) {
-				r.find(OK, "node %v is gone since epoch %d, %s", n, e.Epoch, e.Time.Format(time.DateTime))
+				what := "node"
+				if slices.ContainsFunc(e.Nodes, func(o sheep.Node) bool { return o.Addr == n.Addr }) {
+					what = "the former store of node"
+				}
+				r.find(OK, "%s %v is gone since epoch %d, %s", what, n, e.Epoch, e.Time.Format(time.DateTime))
 			}
 		}
 		if slices.ContainsFunc(e.Nodes, func(n sheep.Node) bool { return !n.In(before) }) {

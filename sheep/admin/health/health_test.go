@@ -60,3 +60,12 @@ func TestAllNodesThatLeftSinceTheLastJoinAreNamed(t *testing.T) {
 		t.Errorf("got %q", r.Reasons)
 	}
 }
+
+func TestANodeWithANewStoreIsNotGone(t *testing.T) {
+	addr := netip.MustParseAddrPort("10.0.0.1:7000")
+	var r Report
+	r.epochs([]proto.EpochRecord{{Epoch: 2, Nodes: []sheep.Node{{Addr: addr, Store: 2}}}, {Epoch: 1, Nodes: []sheep.Node{{Addr: addr, Store: 1}}}})
+	if len(r.Reasons) != 1 || !strings.HasPrefix(r.Reasons[0], "the former store of node 10.0.0.1:7000 is gone") {
+		t.Errorf("got %q", r.Reasons)
+	}
+}
