@@ -6,6 +6,7 @@ import (
 	"crypto/x509/pkix"
 	"errors"
 	"fmt"
+	"net/netip"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -15,7 +16,9 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/admin"
+	"sheepdog/sheep/admin/fabric"
 	"sheepdog/sheep/admin/remote"
+	"sheepdog/sheep/admin/schedule"
 	"sheepdog/sheep/admin/tenancy"
 	"sheepdog/sheep/base/registry"
 	"sheepdog/sheep/node/nodetest"
@@ -267,6 +270,13 @@ func TestOnlyAnEmptyTenantIsDeleted(t *testing.T) {
 		w.ok(tokens.Revoke(ctx, "ci"))
 		refused("acme/db in the trash")
 		w.ok(nil, w.client.Trash().PurgeAll(ctx))
+		hosts, schedules := fabric.Hosts{Client: w.client}, schedule.Of(w.client)
+		w.ok(hosts.Add(ctx, fabric.AddRequest{NQN: "nqn.host", Terms: fabric.Terms{From: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}, Tenant: "acme"}}))
+		w.ok(schedules.Add(ctx, schedule.Spec{Name: "nightly", Selector: "tier=gold", Tenant: "acme", Cron: "@daily", Keep: schedule.Keep{Last: 1}}, false))
+		refused("NVMe host nqn.host")
+		w.ok(hosts.Remove(ctx, "nqn.host"))
+		refused("schedule nightly")
+		w.ok(schedules.Remove(ctx, "nightly", false))
 		w.ok(tenants.Delete(ctx, "acme"))
 	})
 }

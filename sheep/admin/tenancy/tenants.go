@@ -127,7 +127,7 @@ func (t Tenants) Bypasses(ctx context.Context) (warnings []string) {
 }
 
 // Delete deletes a tenant, and reports whether it existed. The code is InUse while the tenant has
-// tokens, volumes or deletions in the trash, which a later tenant of the name would inherit.
+// anything in the cluster that a later tenant of the name would inherit.
 func (t Tenants) Delete(ctx context.Context, name string) (existed bool, err error) {
 	tenant, err := t.Get(ctx, name)
 	if admin.CodeOf(err) == admin.NotFound {
@@ -156,9 +156,35 @@ func (t Tenants) checkEmpty(ctx context.Context, tenant Tenant) error {
 	if i := slices.IndexFunc(tokens, func(t Token) bool { return t.Tenant == tenant.Name }); i >= 0 {
 		return admin.Refuse(admin.InUse, "The tenant %s has the token %s: see 'dog token revoke'", tenant.Name, tokens[i].Name)
 	}
+	if err := t.checkUnnamed(ctx, tenant.Name); err != nil {
+		return err
+	}
 	deletions, err := t.Client.Trash().List(ctx, admin.Ref{})
 	if i := slices.IndexFunc(deletions, func(d admin.Deletion) bool { return Space(tenant.Name).Has(d.Name) }); i >= 0 {
 		return admin.Refuse(admin.InUse, "The tenant %s has %s in the trash: see 'dog vdi trash purge'", tenant.Name, deletions[i].Name)
 	}
 	return err
+}
+
+// checkUnnamed refuses a tenant that an NVMe host or a schedule is confined to. Their packages import
+// this one, so it knows only the kinds of their records and one field.
+func (t Tenants) checkUnnamed(ctx context.Context, name string) error {
+	type confined struct {
+		Tenant string `json:"tenant"`
+	}
+	for _, k := range []struct{ kind, word, command string }{
+		{"nvme-host", "NVMe host", "nvme host remove"},
+		{"schedule", "schedule", "schedule remove"},
+	} {
+		all, err := registry.Table[confined]{Store: t.Client.Registry(), Kind: k.kind}.All(ctx)
+		if err != nil {
+			return err
+		}
+		for _, key := range slices.Sorted(maps.Keys(all)) {
+			if all[key].Tenant == name {
+				return admin.Refuse(admin.InUse, "The tenant %s has the %s %s: see 'dog %s'", name, k.word, key, k.command)
+			}
+		}
+	}
+	return nil
 }
