@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"net/netip"
 	"path"
 	"slices"
 	"strings"
@@ -14,6 +15,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/admin/health"
+	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/node/nodetest"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/rpc/report"
@@ -95,4 +97,42 @@ func TestASlowDriveIsNamedAndTakenOutWhileTheCopiesAllow(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The drive recovers after its node has begun to ask the others, and the node is slow to act. Another
+// node that saw a sound drive now could take its own out as well.
+func TestADriveCountsAsSlowUntilItsNodeHasDecided(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := nodetest.New(t, 3)
+		m := c.Machines[0]
+		var slow atomic.Bool
+		defer slow.Store(false)
+		isSlow := func(l report.Latency) bool { return l.Slow }
+		c.Intercept(func(from, _ netip.AddrPort, h proto.Header) error {
+			asks := from == m.Config.Addr && h.Op == proto.OpGetReport
+			if asks && slices.ContainsFunc(m.Store().Latencies(), isSlow) && slow.Swap(false) {
+				m.LagAtOnce(2 * time.Minute)
+			}
+			return nil
+		})
+		withSlowDrive(m, "journal", &slow)
+		c.Format(2)
+		reportedSlow := func() bool {
+			latencies, err := remote.Report[report.Latencies](t.Context(), m.Admin(), "")
+			check(t, err)
+			return slices.ContainsFunc(latencies, isSlow)
+		}
+		slow.Store(true)
+		time.Sleep(100 * time.Second)
+		if slow.Load() || slices.ContainsFunc(m.Store().Latencies(), isSlow) {
+			t.Fatal("the node has not asked, or the drive has not recovered, so this test shows nothing")
+		}
+		if !reportedSlow() {
+			t.Error("the node reports a sound drive while it takes that drive out")
+		}
+		time.Sleep(2 * time.Minute)
+		if reportedSlow() {
+			t.Error("the node still reports a slow drive after it has acted")
+		}
+	})
 }
