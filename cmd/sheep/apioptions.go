@@ -42,12 +42,28 @@ func (p *parser) setAPIArchive(arg string) error {
 		p.cfg.api.Archive = arg
 		return nil
 	}
-	dir, err := p.absolute(arg)
-	if info, statErr := os.Stat(dir); err != nil || statErr != nil || !info.IsDir() {
+	dir, ok := p.directory(arg)
+	if !ok {
 		return refuse("Invalid archive '%s': must be a directory that exists, or s3://BUCKET[/PREFIX]", arg)
 	}
 	p.cfg.api.Archive = dir
 	return nil
+}
+
+func (p *parser) setHooks(arg string) error {
+	dir, ok := p.directory(arg)
+	if !ok {
+		return refuse("Invalid directory of hooks '%s': must be a directory that exists", arg)
+	}
+	p.cfg.hooks = dir
+	return nil
+}
+
+// directory returns the absolute path of arg, and whether that is a directory.
+func (p *parser) directory(arg string) (string, bool) {
+	dir, err := p.absolute(arg)
+	info, statErr := os.Stat(dir)
+	return dir, err == nil && statErr == nil && info.IsDir()
 }
 
 func checkAPI(c node.APIConfig, metrics node.MetricsConfig) error {

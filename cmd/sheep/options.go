@@ -50,7 +50,7 @@ func options() []option {
 		{letter: "g", name: "gateway", about: "serve clients, but store nothing", toggle: func(p *parser) error { p.cfg.gateway = true; return nil }},
 		{name: "generate", about: manual.About, set: generate},
 		{letter: "h", name: "help", about: "show this help and exit", toggle: func(*parser) error { return &exit{stdout: help()} }},
-		{name: "hooks", about: "schedules may run the programs in this directory (default: none)", set: setFile("directory of hooks", func(c *config) *string { return &c.hooks })},
+		{name: "hooks", about: "schedules may run the programs in this directory (default: none)", set: (*parser).setHooks},
 		{name: "insecure", about: "run without a key: anybody who reaches this node may do anything", toggle: func(p *parser) error { p.cfg.insecure = true; return nil }},
 		{letter: "i", name: "ioaddr", about: "second address for object traffic: host=H[,port=P] (default: none)", detail: ioAddrHelp, set: (*parser).setIOAddr},
 		{letter: "j", name: "journal", about: "the write journal, as C has it: size=S[,dir=D][,skip]", detail: journalHelp, set: (*parser).setJournal},

@@ -273,6 +273,7 @@ func TestParseRefuses(t *testing.T) {
 	bad("--nvme-clients", "The options '--nvme-...' need '--nvme'", "10.0.0.0/8")
 	bad("--api", "Invalid API address '%s': must be IP-ADDRESS:PORT or :PORT", "9701", "localhost:9701", "127.0.0.1:0")
 	bad("--api", "API address %s can be reached from other machines, and without TLS they could read the tokens: use --api-tls-cert and --api-tls-key", ":9701", "192.0.2.1:9701")
+	bad("--hooks", "Invalid directory of hooks '%s': must be a directory that exists", "/dev/null", "/no/such/directory")
 	bad("--api-archive", "Invalid archive '%s': must be a directory that exists, or s3://BUCKET[/PREFIX]", "/dev/null", "ftp://host")
 	bad("--api-tls-key", "The options '--api-...' need '--api'", "/key.pem")
 	bad("--nbd-tls-cert", "Invalid NBD certificate '%s': no path", "")
