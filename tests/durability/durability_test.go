@@ -2,7 +2,9 @@ package durability_test
 
 import (
 	"bytes"
+	"context"
 	"errors"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -10,9 +12,12 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"sheepdog/sheep/base/nvme"
+	"sheepdog/sheep/client"
 	"sheepdog/tests/lib/harness"
 	"sheepdog/tests/lib/load"
 	"sheepdog/tests/lib/native"
+	"sheepdog/tests/lib/nvmeclient"
 	"sheepdog/tests/lib/rig"
 	"sheepdog/tests/lib/vhostclient"
 )
@@ -29,11 +34,12 @@ func TestEveryWayToAskForDurability(t *testing.T) {
 	c := harness.New(t, harness.Config{Nodes: 1, Dirs: dirs, Args: []string{"--journal-size", "16M"}})
 	n := c.Nodes[0]
 	rig.WithNBD(c.Nodes)
-	n.Args = append(n.Args, "--vhost-user-blk", filepath.Dir(rig.VhostSocket(n)))
+	nvmeAddr := harness.FreePort(t).String()
+	n.Args = append(n.Args, "--vhost-user-blk", filepath.Dir(rig.VhostSocket(n)), "--nvme", nvmeAddr)
 	n.Start()
 	c.WaitJoined()
 	c.Format(1)
-	for name, change := range durableChanges() {
+	for name, change := range durableChanges(nvmeAddr) {
 		disk := strings.ReplaceAll(name, " ", "") // its own, because a flush reports what an earlier cut may have cost
 		c.Dog("vdi", "create", "-z", "20", disk, "1M")
 		want := bytes.Repeat([]byte{'n'}, 4096)
@@ -58,7 +64,7 @@ func TestEveryWayToAskForDurability(t *testing.T) {
 	}
 }
 
-func durableChanges() map[string]durableChange {
+func durableChanges(nvmeAddr string) map[string]durableChange {
 	return map[string]durableChange{
 		"native DIRECT":            byNative(false),
 		"native FLUSH_VDI":         byNative(true),
@@ -68,6 +74,12 @@ func durableChanges() map[string]durableChange {
 		"NBD zeroes with FUA":      byNBD(true),
 		"vhost-user flush":         byVhost(vhostclient.FeatureFlush),
 		"vhost-user write-through": byVhost(0),
+		"NVMe flush":               byNVMe(nvmeAddr, nvmeWrite, withFlush),
+		"NVMe FUA":                 byNVMe(nvmeAddr, nvmeWrite, withFUA),
+		"NVMe without its cache":   byNVMe(nvmeAddr, nvmeWrite, withoutCache),
+		"NVMe zeroes with flush":   byNVMe(nvmeAddr, nvmeZeroes, withFlush),
+		"NVMe zeroes with FUA":     byNVMe(nvmeAddr, nvmeZeroes, withFUA),
+		"library Flush":            byLibrary,
 		"fsync":                    byFile(0, writeThen(unix.Fsync)),
 		"fdatasync":                byFile(0, writeThen(unix.Fdatasync)),
 		"close":                    byFile(0, writeThen(closeCopy)),
@@ -126,6 +138,67 @@ func byVhost(flush uint64) durableChange {
 		t.Cleanup(dev.Close)
 		return writeAndFlush(t, dev, p, flush != 0)
 	}
+}
+
+// The opcodes of NVMe's changes.
+const (
+	nvmeWrite  = 0x01
+	nvmeZeroes = 0x08
+)
+
+// An nvmeWay is how an NVMe host asks for durability.
+type nvmeWay int
+
+const (
+	withFlush nvmeWay = iota
+	withFUA
+	withoutCache
+)
+
+func byNVMe(addr string, opcode byte, way nvmeWay) durableChange {
+	return func(t *testing.T, _ *harness.Cluster, disk string, p []byte) error {
+		host, err := nvmeclient.Connect(nvmeclient.Options{
+			Host: "nqn.host", Subsystem: nvme.DefaultPrefix + ":" + disk, Dial: func() (net.Conn, error) { return net.Dial("tcp", addr) },
+		})
+		if err != nil {
+			return err
+		}
+		t.Cleanup(host.Close)
+		change := nvmeclient.Blocks(opcode, 0, len(p))
+		switch way {
+		case withFUA:
+			change[51] |= 0x40 // bit 30 of word 12
+		case withoutCache:
+			const setFeatures, writeCache = 0x09, 0x06
+			if _, err := host.Admin.Do(nvmeclient.NewCommand(setFeatures, 0, writeCache, 0), nil, nil); err != nil {
+				return err
+			}
+		}
+		if opcode == nvmeZeroes {
+			p = nil
+		}
+		if _, err := host.IO.Do(change, p, nil); err != nil || way != withFlush {
+			return err
+		}
+		return host.Flush()
+	}
+}
+
+func byLibrary(t *testing.T, c *harness.Cluster, disk string, p []byte) error {
+	connect := func(_ context.Context, addr string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(t.Context(), "tcp", addr) // it fails after the test
+	}
+	cluster, err := client.Dial(t.Context(), c.Nodes[0].Addr(), client.Config{Connect: connect})
+	if err != nil {
+		return err
+	}
+	t.Cleanup(func() { go cluster.Close() }) // it waits for the sheep until its timeout
+	volume, err := cluster.Open(t.Context(), disk)
+	if err != nil {
+		return err
+	}
+	_, err = volume.WriteAt(p, 0)
+	return errors.Join(err, volume.Flush())
 }
 
 // byFile opens the volume with flags on a sheepfs that has args.
