@@ -126,6 +126,8 @@ func TestAScriptLearnsAboutSnapshots(t *testing.T) {
 		a.vdi("snapshot -s monday web", 0, "")
 		a.vdi("list --json", 0, fmt.Sprintf(`"snapshot_time": %q,`, time.Now().UTC().Format(time.RFC3339)))
 		a.vdi("delete -v web", 0, "stay, and keep their space: monday\n")
+		a.vdi("create web 4M", 0, "")
+		a.vdi("delete --json web", 0, `"kept_snapshots": \[\s+"monday"`)
 	})
 }
 

@@ -12,6 +12,12 @@ import (
 	"sheepdog/sheep/admin"
 )
 
+// deleted is the result of vdi delete.
+type deleted struct {
+	Existed   bool     `json:"existed"`
+	Snapshots []string `json:"kept_snapshots,omitempty"` // their tags, or else their ids
+}
+
 // remove is vdi delete. For a VDI that does not exist it warns and succeeds: programs that call dog rely
 // on that.
 func remove() cli.Command {
@@ -28,10 +34,11 @@ func remove() cli.Command {
 			} else if err != nil {
 				return err
 			}
-			s.Result(map[string]bool{"existed": existed})
-			if existed && (s.Interactive() || s.Verbose) && !r.IsSnapshot() && r.ReclaimOnly == nil {
-				hintSnapshots(ctx, s)
+			result := deleted{Existed: existed}
+			if existed && (s.Interactive() || s.Verbose || s.JSON) && !r.IsSnapshot() && r.ReclaimOnly == nil {
+				result.Snapshots = hintSnapshots(ctx, s)
 			}
+			s.Result(result)
 			return nil
 		},
 	}
@@ -45,14 +52,13 @@ func parseReclaim(s string) (*int64, error) {
 	return &n, nil
 }
 
-// hintSnapshots names the snapshots that a deleted disk leaves behind. It is silent after
+// hintSnapshots names and returns the snapshots that a deleted volume leaves behind. It is silent after
 // an error, because the deletion has succeeded.
-func hintSnapshots(ctx context.Context, s *cli.Session) {
+func hintSnapshots(ctx context.Context, s *cli.Session) (labels []string) {
 	const timeout = 2 * time.Second // an inode may hang
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	list, _ := s.Volumes().List(ctx, admin.ListRequest{Name: s.Name()})
-	var labels []string
 	for _, v := range list.Volumes {
 		if v.Kind == admin.KindSnapshot {
 			labels = append(labels, cmp.Or(v.Tag, fmt.Sprint(v.SnapshotID)))
@@ -62,4 +68,5 @@ func hintSnapshots(ctx context.Context, s *cli.Session) {
 		s.Warn("These snapshots of %s stay, and keep their space: %s", s.Name(), strings.Join(labels, ", "))
 		s.Warn("Delete each with '%s vdi delete -s SNAPSHOT %s'", s.Env.Program, s.Name())
 	}
+	return labels
 }
