@@ -136,6 +136,32 @@ func (s Volumes) warnOfFewZones(ctx context.Context, policy sheep.Policy) {
 	}
 }
 
+// Room returns how much clients can still write with a policy. A policy without a redundancy has
+// the cluster's. The code is NoSpace if the zones are too few for writes, or if no node has the class.
+func (s Nodes) Room(ctx context.Context, p sheep.Policy) (uint64, error) {
+	m, err := s.members(ctx)
+	if err != nil {
+		return 0, err
+	}
+	info, err := s.rc.Info(ctx, "")
+	if err != nil {
+		return 0, requestFailed(err)
+	}
+	standard, err := sheep.PolicyFromWire(info.Copies, info.CopyPolicy)
+	if err != nil {
+		return 0, requestFailed(sheep.ErrWaitForFormat)
+	}
+	redundancy := cmp.Or(p.On(""), standard)
+	if have := zones(m.Nodes); !health.Writable(redundancy, info.Flags, have) {
+		return 0, Refuse(NoSpace, "The redundancy %v needs %d zones, and the cluster has %d", redundancy, redundancy.Width(), have)
+	}
+	room, known := s.roomOn(ctx, redundancy.On(p.Class))
+	if !known && p.Class != "" {
+		return 0, Refuse(NoSpace, "No node has drives of the class %v: 'sheep --class' gives a node its class", p.Class)
+	}
+	return room, nil
+}
+
 // zones returns how many zones have nodes that store data.
 func zones(nodes []sheep.Node) int {
 	seen := make(map[sheep.ZoneID]bool)

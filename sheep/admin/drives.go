@@ -290,6 +290,7 @@ func cacheFailed(n Node, err error) error {
 // false if no node has told that it has the class.
 func (s *session) roomOn(ctx context.Context, p sheep.Policy) (bytes uint64, known bool) {
 	nodes, _ := s.nodes(ctx)
+	nodes = slices.DeleteFunc(nodes, func(n Node) bool { return n.VNodes == 0 })
 	loads, _ := askEach(nodes, func(n Node) (health.Load, error) {
 		ctx, cancel := context.WithTimeout(ctx, versionTimeout)
 		defer cancel()
@@ -298,7 +299,7 @@ func (s *session) roomOn(ctx context.Context, p sheep.Policy) (bytes uint64, kno
 	})
 	free := make(map[sheep.ZoneID]uint64)
 	for _, l := range loads {
-		if l.Class == p.Class {
+		if p.Class == "" || l.Class == p.Class {
 			free[l.Zone] += l.Writable
 		}
 	}

@@ -78,6 +78,11 @@ func (c *claim) detach(node string) error {
 	return err
 }
 
+func (c *claim) modify(parameters map[string]string) error {
+	_, err := c.w.ControllerModifyVolume(c.w.ctx, &csi.ControllerModifyVolumeRequest{VolumeId: c.name, MutableParameters: parameters})
+	return err
+}
+
 func (c *claim) delete() error {
 	_, err := c.w.DeleteVolume(c.w.ctx, &csi.DeleteVolumeRequest{VolumeId: c.name})
 	return err

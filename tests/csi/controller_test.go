@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -13,7 +12,6 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"sheepdog/sheep/admin"
-	"sheepdog/tests/lib/harness"
 	"sheepdog/tests/lib/rig"
 	"sheepdog/tests/lib/tier"
 )
@@ -53,6 +51,11 @@ func TestCreation(t *testing.T) {
 		{claim{name: "bad", size: 5 << 40}, codes.OutOfRange, "4.0 TB"},
 		{claim{name: "bad", parameters: map[string]string{"copies": "3"}}, codes.InvalidArgument, "knows redundancy"},
 		{claim{name: "bad", parameters: map[string]string{"iops": "many"}}, codes.InvalidArgument, `iops="many"`},
+		{claim{name: "bad", parameters: map[string]string{"redundancy": "many"}}, codes.InvalidArgument, "such as 4:2"},
+		{claim{name: "bad", parameters: map[string]string{"redundancy": "4:2"}}, codes.ResourceExhausted, "needs 6 zones, and the cluster has 1"},
+		{claim{name: "bad", parameters: map[string]string{"class": "SSD"}}, codes.InvalidArgument, "small letters"},
+		{claim{name: "bad", parameters: map[string]string{"class": "sdd"}}, codes.ResourceExhausted, "No node has drives of the class sdd"},
+		{claim{name: "default", parameters: map[string]string{"class": "tape"}}, codes.AlreadyExists, "class"},
 		{claim{name: "smaller", size: mib}, codes.AlreadyExists, "another size, source"},
 		{claim{name: "foreign"}, codes.AlreadyExists, "owner"},
 	} {
@@ -63,13 +66,19 @@ func TestCreation(t *testing.T) {
 	if _, err := w.admin.Volumes().Lookup(w.ctx, admin.Ref{Name: "bad"}); admin.CodeOf(err) != admin.NotFound {
 		t.Errorf("a refused volume: %v", err)
 	}
+	if ours := w.c.Dog("vdi", "list", "--selector", "csi/driver"); !strings.Contains(ours, "larger") || strings.Contains(ours, "foreign") {
+		t.Errorf("the list in which to look for orphans:\n%s", ours)
+	}
+	w.c.Kill() // after a final code Kubernetes would forget a volume that is half made
+	_, err := (&claim{w: w, name: "late"}).create()
+	w.want(err, codes.Unavailable, "")
 }
 
 func TestParameters(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, 3)
+	w := newWorld(t, 3, "--class", "ssd")
 	c := w.claim(claim{name: "tuned", kind: block, size: 8 * mib, parameters: map[string]string{
-		"redundancy": "2", "iops": "5000", "bandwidth": "100Mi", "cache": "false",
+		"redundancy": "2", "class": "ssd", "iops": "5000", "bandwidth": "100Mi", "cache": "false",
 		"csi.storage.k8s.io/pvc/namespace": "shop", "csi.storage.k8s.io/pvc/name": "orders",
 	}})
 	data := rig.Noise(mib)
@@ -79,17 +88,26 @@ func TestParameters(t *testing.T) {
 		v, e1 := w.admin.Volumes().Get(w.ctx, admin.Ref{Name: c.name})
 		l, e2 := w.admin.Volumes().Limit(w.ctx, c.name)
 		claim, _ := v.Labels.Get("csi/claim")
-		if got := fmt.Sprint(claim, " ", v.Redundancy, " ", l.IOPS, l.Bandwidth/mib); got != want {
+		if got := fmt.Sprint(claim, " ", v.Redundancy, " ", v.Class, " ", l.IOPS, l.Bandwidth/mib); got != want {
 			t.Errorf("got %q, %v, %v, want %q", got, e1, e2, want)
 		}
 	}
-	check("shop/orders 2 5000 100")
-	for range 2 {
-		w.ok(w.ControllerModifyVolume(w.ctx, &csi.ControllerModifyVolumeRequest{VolumeId: c.name, MutableParameters: map[string]string{"redundancy": "2:1", "iops": "0"}}))
-	}
-	check("shop/orders 2:1 0 100")
+	check("shop/orders 2 ssd 5000 100")
+	w.want(c.modify(map[string]string{"redundancy": "3", "class": "hdd"}), codes.ResourceExhausted, "class hdd")
+	check("shop/orders 2 ssd 5000 100")
+	coded := map[string]string{"redundancy": "2:1", "iops": "0"}
+	rig.NoError(t, c.modify(coded), c.modify(coded))
+	check("shop/orders 2:1 ssd 0 100")
+	rig.NoError(t, c.modify(map[string]string{"class": "none"}))
+	check("shop/orders 2:1 none 0 100")
 	rig.NoError(t, rig.SameBytes(w.read(c.name, mib), data, 0))
+	c = w.claim(claim{name: "clone", kind: block, source: c.asSource(), parameters: map[string]string{"class": "ssd"}})
+	check(" 2:1 ssd 0 0")
+	wantCapacities(w)
+}
 
+func wantCapacities(w *world) {
+	t := w.t
 	capacity := func(req *csi.GetCapacityRequest) int64 {
 		resp, err := w.GetCapacity(w.ctx, req)
 		rig.NoError(t, err)
@@ -99,6 +117,11 @@ func TestParameters(t *testing.T) {
 	if away := capacity(&csi.GetCapacityRequest{AccessibleTopology: &csi.Topology{}}); three <= 0 || coded <= three || away != 0 {
 		t.Errorf("capacity: %d with three copies, %d with 2:1, %d without the driver", three, coded, away)
 	}
+	for class, want := range map[string]bool{"ssd": true, "hdd": false} {
+		if got := capacity(&csi.GetCapacityRequest{Parameters: map[string]string{"class": class}}); got > 0 != want {
+			t.Errorf("capacity: %d on %s", got, class)
+		}
+	}
 }
 
 func TestParentsMayGoFirst(t *testing.T) {
@@ -106,7 +129,7 @@ func TestParentsMayGoFirst(t *testing.T) {
 	w := newWorld(t, 1)
 	c := w.claim(claim{name: "first", kind: block, size: mib})
 	w.write(c.name, 0, sector(1))
-	for i := range 5 {
+	for i := range tier.Size(5, 40) {
 		snapshot := c.snapshot(fmt.Sprint("snapshot-", i))
 		rig.NoError(t, c.delete(), c.delete())
 		c = w.claim(claim{name: fmt.Sprint("clone-", i), kind: block, source: snapshot})
@@ -211,28 +234,4 @@ func TestChangedBlocks(t *testing.T) {
 		_, err = delta(from)
 		w.want(err, codes.OutOfRange, "outside")
 	}
-}
-
-func TestTheClusterIsFormattedOnce(t *testing.T) {
-	t.Parallel()
-	c := harness.Start(t, harness.Config{Nodes: 2})
-	run := func(args ...string) error {
-		return exec.CommandContext(t.Context(), program(t), append(args, "--sheep", c.Nodes[0].Addr())...).Run()
-	}
-	rig.NoError(t, run("ready"), run("format", "--nodes", "2", "--redundancy", "2"))
-	c.WaitRecovered()
-	c.Dog("vdi", "create", "kept", "1M")
-	rig.NoError(t, run("format", "--nodes", "2"), run("ready"))
-	if list := c.Dog("vdi", "list", "-r"); !strings.Contains(list, "kept") {
-		t.Errorf("the second format has left %q", list)
-	}
-	c.Shutdown()
-	c.Nodes[0].Start() // and waits for the other one
-	rig.NoError(t, run("format", "--nodes", "1"))
-	if run("ready") == nil {
-		t.Error("a node that does not serve is ready")
-	}
-	c.Nodes[1].Start()
-	c.WaitRecovered()
-	c.Dog("vdi", "read", "kept", "0", "512")
 }

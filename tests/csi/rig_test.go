@@ -126,8 +126,8 @@ type world struct {
 }
 
 // newWorld starts a cluster with as many copies as nodes, and a controller.
-func newWorld(t *testing.T, nodes int) *world {
-	c := harness.Start(t, harness.Config{Nodes: nodes})
+func newWorld(t *testing.T, nodes int, args ...string) *world {
+	c := harness.Start(t, harness.Config{Nodes: nodes, Args: args})
 	c.Format(nodes)
 	w := connectWorld(t, program(t), c.Addrs(0))
 	w.c = c

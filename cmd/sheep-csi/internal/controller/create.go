@@ -42,7 +42,7 @@ func (s *service) CreateVolume(ctx context.Context, req *csi.CreateVolumeRequest
 	case gone(err):
 		v, err = s.create(ctx, o)
 	case err == nil && !s.fulfils(v, o):
-		err = status.Errorf(codes.AlreadyExists, "the volume %s exists with another size, source, redundancy or owner", o.name)
+		err = status.Errorf(codes.AlreadyExists, "the volume %s exists with another size, source, redundancy, class or owner", o.name)
 	}
 	if err != nil {
 		return nil, err
@@ -118,12 +118,15 @@ func (s *service) reaches(t *csi.Topology) bool {
 func (s *service) fulfils(v admin.Volume, o order) bool {
 	size, err := sizeIn(o.sizes, v.Size)
 	return err == nil && size == v.Size && label(v, plugin.LabelDriver) == s.driver && label(v, plugin.LabelSource) == o.origin &&
-		(o.redundancy == sheep.Policy{} || o.redundancy.String() == v.Redundancy)
+		(o.redundancy == sheep.Policy{} || o.redundancy.String() == v.Redundancy) && cmp.Or(o.policy().Class, v.Class) == v.Class
 }
 
 // create creates a volume with its labels in one step.
 func (s *service) create(ctx context.Context, o order) (source admin.Volume, err error) {
-	floor := o.floor
+	if err := s.checkPolicy(ctx, o.parameters); err != nil {
+		return source, err
+	}
+	floor, class := o.floor, o.policy().Class
 	if o.origin != "" {
 		if source, err = s.cluster.Volumes().Get(ctx, o.source); err != nil {
 			return source, err
@@ -143,9 +146,9 @@ func (s *service) create(ctx context.Context, o order) (source admin.Volume, err
 	case err != nil:
 		return source, err
 	case o.origin != "":
-		return s.cluster.Volumes().Clone(ctx, admin.CloneRequest{Source: o.source, Name: o.name, Size: size, Redundancy: o.redundancy, Labels: labels})
+		return s.cluster.Volumes().Clone(ctx, admin.CloneRequest{Source: o.source, Name: o.name, Size: size, Redundancy: o.redundancy, Class: class, Labels: labels})
 	}
-	return s.cluster.Volumes().Create(ctx, admin.CreateRequest{Name: o.name, Size: size, Redundancy: o.redundancy, Hyper: o.hyper, Labels: labels})
+	return s.cluster.Volumes().Create(ctx, admin.CreateRequest{Name: o.name, Size: size, Redundancy: o.redundancy, Class: class, Hyper: o.hyper, Labels: labels})
 }
 
 func (s *service) volume(v admin.Volume) *csi.Volume {

@@ -3,6 +3,7 @@ package controller
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strconv"
@@ -22,6 +23,7 @@ const kubernetesPrefix = "csi.storage.k8s.io/"
 // parameters are those of a StorageClass and a VolumeAttributesClass. A zero field changes nothing.
 type parameters struct {
 	redundancy sheep.Policy
+	class      *sheep.Class
 	cache      *bool
 	limit      admin.LimitRequest
 
@@ -51,7 +53,14 @@ func parseParameters(fixed, mutable map[string]string) (p parameters, _ error) {
 func (p *parameters) set(key, value string) (err error) {
 	switch key {
 	case "redundancy":
-		p.redundancy, err = sheep.ParsePolicy(value)
+		if p.redundancy, err = sheep.ParsePolicy(value); err != nil {
+			err = errors.New("use a number of copies, or an erasure code such as 4:2")
+		}
+	case "class":
+		p.class = new(sheep.Class)
+		if *p.class, err = sheep.ParseClass(value); err != nil {
+			err = fmt.Errorf("use up to %d small letters, digits and hyphens, or none", sheep.MaxClass)
+		}
 	case "hyper":
 		p.hyper, err = parseSwitch(value)
 	case "cache":
@@ -67,7 +76,7 @@ func (p *parameters) set(key, value string) (err error) {
 		*p.limit.Bandwidth, err = units.Parse(strings.TrimSuffix(value, "i")) // 100Mi is 100M
 	default:
 		if !strings.HasPrefix(key, kubernetesPrefix) {
-			err = errors.New("the driver knows redundancy, hyper, cache, iops and bandwidth")
+			err = errors.New("the driver knows redundancy, class, hyper, cache, iops and bandwidth")
 		}
 	}
 	return err
@@ -78,6 +87,42 @@ func parseSwitch(value string) (bool, error) {
 		return false, errors.New("use true or false")
 	}
 	return value == "true", nil
+}
+
+// policy returns the redundancy on the class.
+func (p parameters) policy() sheep.Policy {
+	if p.class == nil {
+		return p.redundancy
+	}
+	return p.redundancy.On(*p.class)
+}
+
+// checkPolicy refuses a redundancy or a class for which the cluster lacks the nodes. dog only warns
+// of that, but here nobody would read a warning: the pod would wait, or get other drives.
+func (s *service) checkPolicy(ctx context.Context, p parameters) error {
+	if p.policy() == (sheep.Policy{}) {
+		return nil
+	}
+	_, err := s.cluster.Nodes().Room(ctx, p.policy())
+	return err
+}
+
+// convert gives the data of a volume the redundancy and the class that p names.
+func (s *service) convert(ctx context.Context, name string, p parameters) error {
+	run := func(c *admin.Conversion, err error) error {
+		if err == nil {
+			_, err = c.Run(ctx, nil)
+		}
+		return err
+	}
+	err := s.checkPolicy(ctx, p)
+	if err == nil && p.redundancy != (sheep.Policy{}) {
+		err = run(s.cluster.Volumes().PrepareConversion(ctx, name, p.redundancy))
+	}
+	if err == nil && p.class != nil {
+		err = run(s.cluster.Volumes().PrepareMove(ctx, name, *p.class, false))
+	}
+	return err
 }
 
 // tune gives a volume the limits and the use of the cache that p names.

@@ -1,7 +1,6 @@
 package controller
 
 import (
-	"cmp"
 	"context"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
@@ -9,7 +8,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"sheepdog/cmd/sheep-csi/internal/plugin"
-	"sheepdog/sheep"
 	"sheepdog/sheep/admin"
 )
 
@@ -82,14 +80,8 @@ func (s *service) ControllerModifyVolume(ctx context.Context, req *csi.Controlle
 	if err != nil {
 		return nil, err
 	}
-	if p.redundancy != (sheep.Policy{}) {
-		c, err := s.cluster.Volumes().PrepareConversion(ctx, v.Name, p.redundancy)
-		if err == nil {
-			_, err = c.Run(ctx, nil)
-		}
-		if err != nil {
-			return nil, err
-		}
+	if err := s.convert(ctx, v.Name, p); err != nil {
+		return nil, err
 	}
 	return &csi.ControllerModifyVolumeResponse{}, s.tune(ctx, v.Name, p)
 }
@@ -130,8 +122,7 @@ func (s *service) ListVolumes(ctx context.Context, req *csi.ListVolumesRequest) 
 	return resp, err
 }
 
-// GetCapacity returns the space for new data. For another redundancy than the default it scales
-// that figure, as if the zones were equally full.
+// GetCapacity returns the space for new data with the redundancy and the class of the parameters.
 func (s *service) GetCapacity(ctx context.Context, req *csi.GetCapacityRequest) (*csi.GetCapacityResponse, error) {
 	p, err := parseParameters(req.GetParameters(), nil)
 	if err != nil {
@@ -140,19 +131,9 @@ func (s *service) GetCapacity(ctx context.Context, req *csi.GetCapacityRequest) 
 	if t := req.GetAccessibleTopology(); t != nil && !s.reaches(t) {
 		return &csi.GetCapacityResponse{}, nil
 	}
-	space, err := s.cluster.Nodes().Space(ctx)
-	if err != nil {
+	room, err := s.cluster.Nodes().Room(ctx, p.policy())
+	if err != nil && admin.CodeOf(err) != admin.NoSpace {
 		return nil, err
 	}
-	info, err := s.cluster.Cluster().Info(ctx)
-	if err != nil {
-		return nil, err
-	}
-	standard, err := sheep.ParsePolicy(info.Redundancy)
-	if err != nil {
-		return nil, status.Errorf(codes.Unavailable, "the cluster does not serve: %s", info.Status)
-	}
-	wanted := cmp.Or(p.redundancy, standard)
-	usable := space.Usable / uint64(standard.Needed()*wanted.Width()) * uint64(standard.Width()*wanted.Needed())
-	return &csi.GetCapacityResponse{AvailableCapacity: int64(min(usable, space.Free))}, nil
+	return &csi.GetCapacityResponse{AvailableCapacity: int64(room)}, nil
 }
