@@ -115,10 +115,21 @@ func (s *service) stageFileSystem(ctx context.Context, st staging) error {
 	if err := os.MkdirAll(st.dir, 0o750); err != nil {
 		return err
 	}
-	if st.ReadOnly {
-		return s.mountReadOnly(ctx, d, t, st)
+	if !st.ReadOnly {
+		return s.mountWritable(ctx, d, t, st, v)
 	}
-	return s.mountWritable(ctx, d, t, st, v)
+	if recorded == "" {
+		if empty, _ := s.isEmpty(ctx, v.Name); empty { // else the mount tells what is wrong
+			return status.Errorf(codes.FailedPrecondition, "the volume %s is empty, and a reader formats nothing: give the claim a dataSource", v.Name)
+		}
+	}
+	return s.mountReadOnly(ctx, d, t, st)
+}
+
+// isEmpty reports whether a volume has no objects, by its map in the cluster.
+func (s *service) isEmpty(ctx context.Context, name string) (bool, error) {
+	data, err := s.Cluster.Volumes().Diff(ctx, admin.DiffRequest{To: admin.Ref{Name: name}, Limit: 1})
+	return err == nil && len(data.Extents) == 0, err
 }
 
 func (s *service) mountWritable(ctx context.Context, d device.Device, t filesystem.Type, st staging, v admin.Volume) error {
@@ -143,15 +154,14 @@ func (s *service) mountWritable(ctx context.Context, d device.Device, t filesyst
 	return nil
 }
 
-// formatIfBlank formats a volume that has no data: by its map in the cluster it has no objects,
-// or by its label only those of an interrupted mkfs. That label is replaced before the first mount.
+// formatIfBlank formats a volume that has no data: it is empty, or by its label it has only the
+// objects of an interrupted mkfs. That label is replaced before the first mount.
 func (s *service) formatIfBlank(ctx context.Context, d device.Device, t filesystem.Type, v admin.Volume) (done bool, _ error) {
 	if _, formatted := v.Labels.Get(plugin.LabelFileSystem); formatted {
 		return false, nil
 	}
-	data, err := s.Cluster.Volumes().Diff(ctx, admin.DiffRequest{To: admin.Ref{Name: v.Name}, Limit: 1})
+	empty, err := s.isEmpty(ctx, v.Name)
 	_, unfinished := v.Labels.Get(plugin.LabelFormatting)
-	empty := len(data.Extents) == 0
 	if err != nil || !empty && !unfinished {
 		return false, err
 	}
