@@ -1,8 +1,8 @@
 // Sheep-csi is the CSI driver, which gives the volumes of a Sheepdog cluster to Kubernetes.
 //
 // "sheep-csi controller" runs once in a Kubernetes cluster, and "sheep-csi node" on each of its
-// machines. "sheep-csi format" and "sheep-csi ready" serve a cluster whose sheep are pods. The Helm
-// chart in cmd/packaging runs all four; docs/guides/kubernetes.md explains it.
+// machines. The other commands serve a cluster whose sheep are pods. The Helm chart in cmd/packaging
+// runs them all; docs/guides/kubernetes.md explains it.
 package main
 
 import (
@@ -22,7 +22,6 @@ import (
 
 	"sheepdog/cmd/sheep-csi/internal/controller"
 	"sheepdog/cmd/sheep-csi/internal/device"
-	"sheepdog/cmd/sheep-csi/internal/member"
 	"sheepdog/cmd/sheep-csi/internal/node"
 	"sheepdog/cmd/sheep-csi/internal/plugin"
 	"sheepdog/nbd/attach"
@@ -60,7 +59,7 @@ func (p *program) command() *cobra.Command {
 	}
 	root.PersistentFlags().StringSliceVar(&p.sheep, "sheep", []string{"127.0.0.1"}, "nodes of the cluster, HOST[:PORT],...; the first that answers is used")
 	root.PersistentFlags().StringVar(&p.keyFile, "cluster-key", "", "file with the cluster's key")
-	root.AddCommand(p.serving(p.controller()), p.serving(p.node()), p.format(), p.ready())
+	root.AddCommand(p.serving(p.controller()), p.serving(p.node()), p.format(), p.ready(), p.guard(), p.scale())
 	return root
 }
 
@@ -161,23 +160,4 @@ func (p *program) serveNode(ctx context.Context, c *admin.Client, machine netip.
 	wg.Go(func() { devices.Run(ctx) })
 	go patrol(ctx)
 	return server.Run(ctx, p.socket)
-}
-
-func (p *program) format() *cobra.Command {
-	var redundancy string
-	f := member.Formatting{Log: p.log, Connect: func(addr string) *admin.Client { return p.connect(addr) }}
-	cmd := &cobra.Command{Use: "format", Short: "Wait for the nodes, and format the cluster unless it has a format", Args: cobra.NoArgs}
-	cmd.Flags().IntVar(&f.Nodes, "nodes", 3, "how many nodes to wait for")
-	cmd.Flags().StringVar(&redundancy, "redundancy", "3", "copies, or DATA:PARITY")
-	cmd.RunE = p.with(func(ctx context.Context, c *admin.Client) (err error) {
-		if f.Redundancy, err = sheep.ParsePolicy(redundancy); err != nil {
-			return fmt.Errorf("--redundancy: %w", err)
-		}
-		return member.FormatOnce(ctx, c, f)
-	})
-	return cmd
-}
-
-func (p *program) ready() *cobra.Command {
-	return &cobra.Command{Use: "ready", Short: "Succeed if a node serves and has all its copies", Args: cobra.NoArgs, RunE: p.with(member.Ready)}
 }

@@ -35,7 +35,7 @@ type manifest struct {
 // render returns the objects of the chart by "KIND/NAME", or the complaint of helm.
 func render(t *testing.T, values string, more ...string) (map[string]manifest, string) {
 	if _, err := exec.LookPath("helm"); err != nil {
-		tier.Skip(t, tier.OtherBuild, "helm is not installed, and Debian has none")
+		tier.Skip(t, tier.OtherBuild, "helm is not installed, and Debian has none; make kubernetes runs this test")
 	}
 	args := append([]string{"template", "r", "../../cmd/packaging/chart", "--kube-version", "1.34.0", "--set", values}, more...)
 	out, err := exec.CommandContext(t.Context(), "helm", args...).Output()
@@ -58,10 +58,13 @@ func render(t *testing.T, values string, more ...string) (map[string]manifest, s
 func TestTheChart(t *testing.T) {
 	t.Parallel()
 	const required = "image=ours,addresses={192.0.2.1,192.0.2.2}"
-	inside, _ := render(t, required, "--api-versions", "snapshot.storage.k8s.io/v1")
+	inside, _ := render(t, required, "--api-versions", "snapshot.storage.k8s.io/v1,cbt.storage.k8s.io/v1beta1")
 	outside, _ := render(t, required+",cluster.enabled=false,keySecret=k,driver.nbd={192.0.2.1},driver.sheepfs=false")
 	only := slices.DeleteFunc(slices.Sorted(maps.Keys(inside)), func(name string) bool { return outside[name].Kind != "" })
-	if want := []string{"DaemonSet/r-sheep", "DaemonSet/r-sheepfs", "Job/r-format", "Secret/r-key", "VolumeSnapshotClass/sheepdog"}; !slices.Equal(only, want) {
+	if want := []string{
+		"DaemonSet/r-sheep", "DaemonSet/r-sheepfs", "Deployment/r-guard", "Job/r-format", "PodDisruptionBudget/r-guard", "Secret/r-key",
+		"Secret/r-metadata", "Service/r-metadata", "SnapshotMetadataService/csi.sheepdog.github.io", "VolumeSnapshotClass/sheepdog",
+	}; !slices.Equal(only, want) {
 		t.Errorf("only the whole chart has %q, want %q", only, want)
 	}
 	if got := inside["DaemonSet/r-sheepfs"].Spec.UpdateStrategy.Type; got != "OnDelete" {
@@ -75,9 +78,10 @@ func TestTheChart(t *testing.T) {
 		}
 	}
 	for values, want := range map[string]string{
-		"image=ours":                        "set addresses",
-		"addresses={192.0.2.1}":             "set image",
-		required + ",cluster.enabled=false": "set keySecret",
+		"image=ours":                                 "set addresses",
+		"addresses={192.0.2.1}":                      "set image",
+		required + ",cluster.enabled=false":          "set keySecret",
+		required + ",tolerations[0].operator=Exists": "give each of the tolerations a key",
 	} {
 		if _, got := render(t, values); !strings.Contains(got, want) {
 			t.Errorf("%s: got %q, want %q", values, got, want)

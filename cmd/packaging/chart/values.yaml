@@ -21,8 +21,10 @@ cluster:
   store: /var/lib/sheepdog
   # The default of new volumes: copies, or DATA:PARITY. Only the first installation sets it.
   redundancy: "3"
-  # How long the others wait for a sheep that was stopped in order, before they rebuild its copies.
+  # How long the others wait for a sheep that was stopped in order or drained, before they rebuild its copies.
   maintenance: 30m
+  # Let "kubectl drain" announce that maintenance, and take only one machine with a sheep at a time.
+  guards: true
   # Further options of sheep.
   args: []
 
@@ -49,6 +51,7 @@ sidecars:
   attacher: registry.k8s.io/sig-storage/csi-attacher:v4.13.1
   resizer: registry.k8s.io/sig-storage/csi-resizer:v2.3.1
   snapshotter: registry.k8s.io/sig-storage/csi-snapshotter:v8.7.1
+  metadata: registry.k8s.io/sig-storage/csi-snapshot-metadata:v1.1.0
   registrar: registry.k8s.io/sig-storage/csi-node-driver-registrar:v2.18.1
 
 resources:

@@ -60,3 +60,16 @@ env:
 {{- define "sheepdog.groups" -}}
 {{- if .Capabilities.APIVersions.Has "groupsnapshot.storage.k8s.io/v1" }}yes{{ end -}}
 {{- end -}}
+
+{{- define "sheepdog.metadata" -}}
+{{- if and (include "sheepdog.snapshots" .) (.Capabilities.APIVersions.Has "cbt.storage.k8s.io/v1beta1") }}yes{{ end -}}
+{{- end -}}
+
+{{- define "sheepdog.guards" -}}
+{{- if and .Values.cluster.enabled .Values.cluster.guards }}yes{{ end -}}
+{{- end -}}
+
+{{/* The probe that succeeds if the sheep of this machine has all its copies. */}}
+{{- define "sheepdog.ready" -}}
+{exec: {command: [sheep-csi, ready, --cluster-key=/etc/sheepdog/cluster.key]}, timeoutSeconds: 8}
+{{- end -}}

@@ -36,9 +36,7 @@ spec:
           securityContext: {{ include "sheepdog.unprivileged" . }}
           resources: {{ toJson .Values.resources.sheep }}
           # There is no liveness probe: a restart mends nothing that the cluster does not handle.
-          readinessProbe:
-            exec: {command: [sheep-csi, ready, --cluster-key=/etc/sheepdog/cluster.key]}
-            timeoutSeconds: 8
+          readinessProbe: {{ include "sheepdog.ready" . }}
           lifecycle:
             preStop:
               exec: {command: [sh, -c, 'timeout 20 dog node maintenance "$HOST_IP:7000" on "$0"', {{ quote .Values.cluster.maintenance }}]}

@@ -1,6 +1,6 @@
 {{- $sidecars := dict
   "provisioner" (list "--timeout=60s" "--extra-create-metadata" "--kube-api-qps=100" "--kube-api-burst=200")
-  "attacher" (list "--timeout=60s" "--retry-interval-max=30s")
+  "attacher" (list "--timeout=60s" "--retry-interval-max=30s" "--kube-api-qps=100" "--kube-api-burst=200")
   "resizer" (list "--timeout=1h" "--handle-volume-inuse-error=false") }}
 {{- if include "sheepdog.snapshots" . }}
 {{- $_ := set $sidecars "snapshotter" (list "--timeout=60s") }}
@@ -49,6 +49,32 @@ spec:
           volumeMounts:
             - {name: socket, mountPath: /csi}
         {{- end }}
+        {{- if include "sheepdog.metadata" . }}
+        - name: metadata
+          image: {{ quote .Values.sidecars.metadata }}
+          args: [--csi-address=/csi/csi.sock, --port=50051, --tls-cert=/tls/tls.crt, --tls-key=/tls/tls.key]
+          securityContext: {{ include "sheepdog.unprivileged" . }}
+          resources: {{ toJson .Values.resources.sidecar }}
+          volumeMounts:
+            - {name: socket, mountPath: /csi}
+            - {name: tls, mountPath: /tls, readOnly: true}
+        {{- end }}
+        {{- if include "sheepdog.guards" . }}
+        - name: scaler
+          {{- include "sheepdog.container" . | nindent 10 }}
+          args:
+            - scale
+            - --daemonset={{ .Release.Name }}-sheep
+            - --deployment={{ .Release.Name }}-guard
+            {{- include "sheepdog.reach" . | nindent 12 }}
+          securityContext: {{ include "sheepdog.unprivileged" . }}
+          resources: {{ toJson .Values.resources.driver }}
+          volumeMounts:
+            - {{ include "sheepdog.keyMount" . }}
+        {{- end }}
       volumes:
         - {{ include "sheepdog.keyVolume" . }}
         - {name: socket, emptyDir: {}}
+        {{- if include "sheepdog.metadata" . }}
+        - {name: tls, secret: {secretName: {{ .Release.Name }}-metadata, defaultMode: 256}}
+        {{- end }}

@@ -1,4 +1,4 @@
-# What the sidecars need. sheep-csi itself never calls Kubernetes.
+# What the sidecars and the scaler of the guards need. The driver itself never calls Kubernetes.
 {{- $account := print .Release.Name "-controller" }}
 {{- $role := printf "%s:%s" .Release.Namespace $account }}
 {{- $labels := include "sheepdog.labels" (list . "controller") }}
@@ -24,6 +24,11 @@ rules:
   - {apiGroups: [groupsnapshot.storage.k8s.io], resources: [volumegroupsnapshotclasses], verbs: [get, list, watch]}
   - {apiGroups: [groupsnapshot.storage.k8s.io], resources: [volumegroupsnapshotcontents], verbs: [get, list, watch, update, patch]}
   - {apiGroups: [groupsnapshot.storage.k8s.io], resources: [volumegroupsnapshotcontents/status], verbs: [update, patch]}
+  {{- if include "sheepdog.metadata" . }}
+  - {apiGroups: [cbt.storage.k8s.io], resources: [snapshotmetadataservices], verbs: [get]}
+  - {apiGroups: [authentication.k8s.io], resources: [tokenreviews], verbs: [create]}
+  - {apiGroups: [authorization.k8s.io], resources: [subjectaccessreviews], verbs: [create]}
+  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -36,6 +41,10 @@ kind: Role
 metadata: {name: {{ $account }}, labels: {{ $labels }}}
 rules:
   - {apiGroups: [coordination.k8s.io], resources: [leases], verbs: [get, list, watch, create, update, delete]}
+  {{- if include "sheepdog.guards" . }}
+  - {apiGroups: [apps], resources: [daemonsets], resourceNames: [{{ .Release.Name }}-sheep], verbs: [get]}
+  - {apiGroups: [apps], resources: [deployments/scale], resourceNames: [{{ .Release.Name }}-guard], verbs: [get, patch]}
+  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

@@ -1,7 +1,8 @@
 // Package member has the steps of a cluster whose sheep are pods.
 //
-// The Helm chart runs them as a job and as a probe. Nobody watches these, and Kubernetes may repeat
-// them at any time. So none of them can harm a cluster that has data.
+// The Helm chart runs them as a job, as a probe, and as the guards that tie "kubectl drain" to
+// maintenance. Nobody watches these, and Kubernetes may repeat them at any time. So none of them can
+// harm a cluster that has data.
 package member
 
 import (
