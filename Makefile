@@ -14,7 +14,7 @@ UNIT = $(filter-out $(E2E) sheepdog/tests/static,$(shell $(GO) list ./...))
 SUMMARY = $(GO) run ./tests/lib/summary -skips helper,machine,root,other-build
 GOTEST = $(GO) test -json -vet=off -count=1
 
-.PHONY: build deb rpm proxmox image kubernetes module demo demo-stop deps quick test compat day nightly sim mutants race check fuzz e2e bench bench-growth bench-scale clean
+.PHONY: build deb rpm proxmox image kubernetes bench-kubernetes module demo demo-stop deps quick test compat day nightly sim mutants race check fuzz e2e bench bench-growth bench-scale clean
 
 build: ## bin/sheep, bin/dog, bin/sheepfs, bin/sheep-csi; bin/collie is dog by its old name, bin/mount.sheepfs what mount calls
 	$(GO) build -o bin/ ./cmd/...
@@ -73,10 +73,19 @@ nightly: ## every test in its long form, with new seeds; with SHEEP_TEST_PREVIOU
 	done
 	tests/model/check.sh
 
-kubernetes: ## the Helm chart and PostgreSQL on a real Kubernetes; as root, with the programs in SIDECARS
+# The lab has no network to build the image, so the guide's first command runs here.
+define LAB
 	@test -x '$(SIDECARS)/csi-provisioner' || { echo "SIDECARS names no folder with the sidecars; see docs/CONTRIBUTING.md" >&2; exit 1; }
-	GO='$(GO)' cmd/packaging/image.sh .cache/kubernetes/image.tar lab.test/sheepdog:1
-	IMAGE='$(abspath .cache/kubernetes/image.tar)' SIDECARS='$(abspath $(SIDECARS))' tests/kubernetes/lab.sh .cache/kubernetes tests/kubernetes/day.sh
+	$$(grep -m1 '^    make image' docs/guides/kubernetes.md)
+	SIDECARS='$(abspath $(SIDECARS))' tests/kubernetes/lab.sh .cache/kubernetes tests/kubernetes/$1
+endef
+
+kubernetes: ## the Helm chart and PostgreSQL on a real Kubernetes; as root, with the programs in SIDECARS
+	$(call LAB,day.sh)
+	PATH='$(abspath .cache/kubernetes/k8s/bin)':$$PATH $(GO) test -count=1 -run TestTheChart ./tests/csi
+
+bench-kubernetes: ## how fast claims get volumes there; for a quiet machine
+	$(call LAB,speed.sh)
 
 sim: ## whole clusters in one process each, under faults; a seed repeats its run
 	$(GO) run ./tests/sim -seed $(SEED) -n $(SEEDS)

@@ -21,7 +21,7 @@ start_database() {
 		          args:
 		            - -ec
 		            - |
-		              [ -d /data/pg ] || { $pg/initdb -k /data/pg; echo 'host all all all trust' >>/data/pg/pg_hba.conf; }
+		              [ -d /data/pg ] || { $pg/initdb -k /data/pg; echo 'host all all all trust' >>/data/pg/pg_hba.conf; sync /data/pg/pg_hba.conf; }
 		              exec $pg/postgres -D /data/pg -h '*' -k /tmp -c jit=off
 		          readinessProbe: {exec: {command: [$pg/pg_isready, -h, /tmp]}, timeoutSeconds: 10, periodSeconds: 3}
 		          volumeMounts: [{name: data, mountPath: /data}]

@@ -13,8 +13,9 @@
 #   load FILE                    gives an image to each node
 #   image NAME FOLDER PROGRAM    makes an image of a folder, and loads it
 #   await SECONDS COMMAND...     repeats it until it succeeds
+#   controller_manager OPTION... starts kube-controller-manager, or starts it anew
 #
-# Node N has the address 192.168.77.1N. There is no kube-proxy and no DNS. The nodes share one kernel and
+# Node N has the address 10.0.0.N. There is no kube-proxy and no DNS. The nodes share one kernel and
 # one /dev, so the loop devices that COMMAND leaves outlive the run.
 set -euo pipefail
 mkdir -p "${1:?usage: lab.sh DIR COMMAND...}"
@@ -37,11 +38,22 @@ load() {
 	for n in $(seq "$NODES"); do on "node$n" ctr -n k8s.io images import "$1" >/dev/null; done
 }
 image() {
-	tar -C "$2" -cf "$LAB/layer.tar" .
-	image-tool "$1" "$(dpkg --print-architecture)" "$LAB/layer.tar" "$LAB/image.tar" "$3"
-	load "$LAB/image.tar"
+	local file=$LAB/../images/${1//\//_}.tar # later runs use it again
+	if [[ ! -e $file || $(find "$2" -type f -newer "$file" -print -quit) ]]; then
+		tar -C "$2" -cf "$LAB/layer.tar" .
+		image-tool "$1" "$(dpkg --print-architecture)" "$LAB/layer.tar" "$LAB/image.tar" "$3"
+		install -D "$LAB/image.tar" "$file"
+	fi
+	load "$file"
 }
-export -f await on load image
+controller_manager() {
+	[[ ! -e $LAB/controller-manager.pid ]] || kill -9 "$(<"$LAB/controller-manager.pid")"
+	kube-controller-manager --kubeconfig "$KUBECONFIG" --leader-elect=false --secure-port 0 --root-ca-file "$LAB/cert.pem" \
+		--service-account-private-key-file "$LAB/key.pem" "$@" &>>"$LAB/controller-manager.log" &
+	echo $! >"$LAB/controller-manager.pid"
+	disown
+}
+export -f await on load image controller_manager
 
 fetch() {
 	local packaging=${self%/*}/../../cmd/packaging
@@ -65,9 +77,9 @@ node() {
 	hostname "$name"
 	await 120 ip link set eth0 up
 	ip link set lo up
-	ip address add "192.168.77.1$1/24" dev eth0
-	ip route add default via 192.168.77.1
-	for p in /run /var/lib /var/log; do mount -t tmpfs tmpfs $p; done
+	ip address add "10.0.0.$1/24" dev eth0
+	ip route add default via 10.0.0.254
+	for p in /run /var/lib /var/log; do mount -t tmpfs -o size=3g tmpfs $p; done
 	mkdir -p /var/lib/kubelet "$d"/{kubelet,cni}
 	mount --bind "$d/kubelet" /var/lib/kubelet
 	umount /sys/fs/cgroup && mount -t cgroup2 cgroup2 /sys/fs/cgroup
@@ -111,7 +123,7 @@ node() {
 	containerd -c "$d/containerd.toml" &>"$d/containerd.log" &
 	await 120 test -e "$LAB/go"
 	while :; do # started again if a test ends it, unless the file "hold" is there
-		[[ -e $d/hold ]] || kubelet --config "$d/kubelet.yaml" --kubeconfig "$KUBECONFIG" --node-ip "192.168.77.1$1" -v2 &>>"$d/kubelet.log" || :
+		[[ -e $d/hold ]] || kubelet --config "$d/kubelet.yaml" --kubeconfig "$KUBECONFIG" --node-ip "10.0.0.$1" -v2 &>>"$d/kubelet.log" || :
 		sleep 1
 	done
 }
@@ -123,7 +135,7 @@ cluster() {
 	mount --bind "$CGROUP" cgroup && umount -R /sys/fs/cgroup && mount --move cgroup /sys/fs/cgroup
 	# The API server listens at the address of its Service, so pods reach it without kube-proxy.
 	ip link set lo up && ip address add 10.96.0.1/32 dev lo
-	ip link add lab type bridge && ip address add 192.168.77.1/24 dev lab && ip link set lab up
+	ip link add lab type bridge && ip address add 10.0.0.254/24 dev lab && ip link set lab up
 	echo 1 >/proc/sys/net/ipv4/ip_forward
 	openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2 -subj /CN=lab \
 		-addext subjectAltName=IP:10.96.0.1 -keyout key.pem -out cert.pem 2>/dev/null
@@ -145,12 +157,12 @@ cluster() {
 		--kubelet-preferred-address-types InternalIP &>apiserver.log &
 	for n in $(seq "$NODES"); do
 		mkdir "node$n" "/sys/fs/cgroup/node$n"
-		(echo "$BASHPID" >"/sys/fs/cgroup/node$n/cgroup.procs" && STAGE=node exec unshare -mnpuC --fork --kill-child --mount-proc "$self" "$dir" "$n") &
+		(echo "$BASHPID" >"/sys/fs/cgroup/node$n/cgroup.procs" && STAGE=node exec unshare -mnpuC --fork --kill-child --mount-proc "$self" "$dir" "$n") &>"node$n/init.log" &
 		echo $! >"node$n/pid"
 		await 120 pgrep -P $! -f "$self"
 		ip link add "node$n" type veth peer name eth0 netns $!
 		ip link set "node$n" master lab up
-		ip route add "10.244.$n.0/24" via "192.168.77.1$n"
+		ip route add "10.244.$n.0/24" via "10.0.0.$n"
 	done
 	for n in $(seq "$NODES"); do await 120 on "node$n" test -S /run/containerd/containerd.sock; done
 	mkdir -p busybox/{bin,tmp}
@@ -161,8 +173,7 @@ cluster() {
 	image lab.test/busybox:1 busybox /bin/pause
 	touch go
 	await 300 kubectl get --raw /readyz || { tail apiserver.log; cannot "no API server"; }
-	kube-controller-manager --kubeconfig kubeconfig --leader-elect=false --secure-port 0 --root-ca-file cert.pem \
-		--service-account-private-key-file key.pem &>controller-manager.log &
+	controller_manager
 	kube-scheduler --kubeconfig kubeconfig --leader-elect=false --secure-port 0 &>scheduler.log &
 	for n in $(seq "$NODES"); do
 		await 200 kubectl wait --for=condition=Ready "node/node$n" --timeout=20s || { tail "node$n/kubelet.log"; cannot "no node$n"; }
