@@ -1,7 +1,6 @@
 package export
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -37,36 +36,47 @@ type reserver struct {
 	cached atomic.Pointer[rights]
 }
 
-// rights are what one value of the record allows the host.
+// rights are what this node's copy of the record has allowed the host at one time.
 type rights struct {
-	value       []byte
 	read, write bool
+	changed     <-chan struct{} // closed soon after a change of any record of reservations
+	asOf        uint32          // the record is at least as new as this verdict of a claim; 0 if none
 }
 
-// allows judges by this node's copy of the record. It allocates only after a change of that.
-func (r *reserver) allows(write bool) bool {
-	stored := r.parts.Cluster.Registry().Local(fabric.ReservationKind, r.key)
-	if stored.Version == 0 {
-		return true
+func (now *rights) allow(write bool) bool { return write && now.write || !write && now.read }
+
+// look reads the record. That takes the cluster's lock, so requests use the rights that it keeps.
+func (r *reserver) look(asOf uint32) *rights {
+	records := r.parts.Cluster.Registry()
+	now := &rights{changed: records.Changed(fabric.ReservationKind), asOf: asOf}
+	if record, err := registry.Decode[fabric.Record](records.Local(fabric.ReservationKind, r.key)); err == nil {
+		now.read, now.write = record.MayRead(r.client.Name), record.MayWrite(r.client.Name)
 	}
-	now := r.cached.Load()
-	if now == nil || !bytes.Equal(now.value, stored.Value) {
-		record, err := registry.Decode[fabric.Record](stored)
-		now = &rights{stored.Value, err == nil && record.MayRead(r.client.Name), err == nil && record.MayWrite(r.client.Name)}
-		r.cached.Store(now)
+	r.cached.Store(now)
+	return now
+}
+
+// recent returns rights that may lack the latest entry of the log.
+func (r *reserver) recent() *rights {
+	if now := r.cached.Load(); now != nil {
+		select {
+		case <-now.changed:
+		default:
+			return now
+		}
 	}
-	return write && now.write || !write && now.read
+	return r.look(0)
 }
 
 // Permit refuses only after a sync, because another node may have told the host of a release.
 func (r *reserver) Permit(ctx context.Context, write bool) error {
-	if r.allows(write) {
+	if r.recent().allow(write) {
 		return nil
 	}
 	if err := r.parts.Cluster.Sync(ctx); err != nil {
 		return elsewhere(err)
 	}
-	if r.allows(write) {
+	if r.look(0).allow(write) {
 		return nil
 	}
 	return nvme.ErrConflict
@@ -78,12 +88,19 @@ type reservedClaim struct {
 	reserver *reserver
 }
 
-// Check reads the record second, so the record is at least as new as asOf.
+// Check judges by a record that is at least as new as asOf. It reads one only if the log has grown.
 func (c reservedClaim) Check(v sheep.VDIID) (asOf uint32, err error) {
-	if asOf, err = c.Claim.Check(v); err == nil && !c.reserver.allows(true) {
-		err = errExcluded
+	if asOf, err = c.Claim.Check(v); err != nil {
+		return asOf, err
 	}
-	return asOf, err
+	now := c.reserver.cached.Load()
+	if now == nil || now.asOf != asOf {
+		now = c.reserver.look(asOf)
+	}
+	if !now.write {
+		return asOf, errExcluded
+	}
+	return asOf, nil
 }
 
 func (r *reserver) Report(ctx context.Context) (nvme.Reservations, error) {
