@@ -34,6 +34,9 @@ var (
 type Host struct {
 	Prefix string // of the NQNs of volumes; empty means nvme.DefaultPrefix
 
+	// NQN names this machine, in place of the files in /etc. It may be empty.
+	NQN string
+
 	// Load loads the module nvme-tcp. It may be nil.
 	Load func(context.Context) error
 
@@ -74,15 +77,18 @@ func (h Host) nqn(name string) string { return cmp.Or(h.Prefix, nvme.DefaultPref
 
 const uuidPrefix = "nqn.2014-08.org.nvmexpress:uuid:"
 
-// Identity returns the NQN and the id of this machine. They are those of nvme-cli if it has made
-// some, and otherwise follow from /etc/machine-id.
+// Identity returns the NQN and the id of this machine. Without h.NQN they are those of nvme-cli if it
+// has made some, and otherwise follow from /etc/machine-id.
 func (h Host) Identity() (nqn, id string, _ error) {
 	derive := func(from string) string {
 		sum := sha256.Sum256([]byte("NVMe host " + from))
 		sum[6], sum[8] = sum[6]&0x0f|0x80, sum[8]&0x3f|0x80 // version 8 of RFC 9562
 		return nvme.FormatUUID([16]byte(sum[:]))
 	}
-	nqn = h.read("etc/nvme/hostnqn")
+	if nvme.ValidNQN(h.NQN) {
+		return h.NQN, derive(h.NQN), nil // Linux refuses one id for two NQNs
+	}
+	nqn = cmp.Or(h.NQN, h.read("etc/nvme/hostnqn"))
 	if machine := h.read("etc/machine-id"); nqn == "" && machine != "" {
 		nqn = uuidPrefix + derive(machine)
 	}
@@ -145,6 +151,16 @@ func (h Host) addPath(d *Device, controller string) {
 		}
 	}
 	d.Paths = append(d.Paths, p)
+}
+
+// NameOf returns the name of the volume that has the device at a path, or nothing. Unlike Find, it
+// reads one file however many devices there are.
+func (h Host) NameOf(path string) string {
+	name, ours := strings.CutPrefix(h.read("sys/block", filepath.Base(path), "device/subsysnqn"), h.nqn(""))
+	if !ours {
+		return ""
+	}
+	return name
 }
 
 // Find returns the device with a name or a path. It has no Paths if there is none.

@@ -78,6 +78,27 @@ func TestARepeatedConnectAddsThePathsThatAreMissing(t *testing.T) {
 	}
 }
 
+func TestAProgramMayHaveAnNQNOfItsOwn(t *testing.T) {
+	k := newKernel(t)
+	k.put("etc/nvme/hostnqn", "nqn.machine")
+	k.put("etc/nvme/hostid", "its-id")
+	k.NQN = "nqn.program"
+	if nqn, id, err := k.Identity(); nqn != k.NQN || id == "its-id" || err != nil {
+		t.Errorf("got %s, %s, %v", nqn, id, err)
+	}
+}
+
+func TestNameOfKnowsOnlyVolumes(t *testing.T) {
+	k := newKernel(t)
+	k.put("sys/block/nvme0n1/device/subsysnqn", "nqn.2014.08.org.nvmexpress:a drive")
+	k.put("sys/block/nvme1n1/device/subsysnqn", nvme.DefaultPrefix+":vol")
+	for path, want := range map[string]string{"/dev/nvme0n1": "", "/dev/nvme1n1": "vol", "/dev/nvme2n1": ""} {
+		if got := k.NameOf(path); got != want {
+			t.Errorf("%s: got %q, want %q", path, got, want)
+		}
+	}
+}
+
 func TestConnectRefuses(t *testing.T) {
 	for want, change := range map[string]func(*kernel, *nvmehost.Request){
 		"its log says why":  func(_ *kernel, r *nvmehost.Request) { r.Name = "missing" },
