@@ -21,8 +21,8 @@ import (
 // range, and a read for every earlier write. The zero order is ready for use.
 type order struct {
 	mu    sync.Mutex
-	locks map[sheep.ObjectID]*rangeLock // guarded by mu; only objects with requests
-	spare *waiter                       // guarded by mu; waiters to be used again, linked by next
+	locks map[sheep.ObjectID]rangeLock // guarded by mu; only objects with requests
+	spare *waiter                      // guarded by mu; waiters to be used again, linked by next
 }
 
 // A rangeLock queues the requests to one object in the order of their arrival.
@@ -52,19 +52,16 @@ func (o *order) enter(ctx context.Context, ref sheep.Ref, from, to uint64, write
 	}
 	p.from, p.to, p.write, p.ahead = from, to, write, 0
 	if o.locks == nil {
-		o.locks = make(map[sheep.ObjectID]*rangeLock)
+		o.locks = make(map[sheep.ObjectID]rangeLock)
 	}
 	l := o.locks[id]
-	if l == nil {
-		l = new(rangeLock)
-		o.locks[id] = l
-	}
 	for q := l.first; q != nil; q = q.next {
 		if p.conflicts(q) {
 			p.ahead++
 		}
 	}
 	l.append(p)
+	o.locks[id] = l
 	wait := p.ahead > 0
 	o.mu.Unlock()
 	if !wait {
@@ -112,6 +109,8 @@ func (o *order) remove(id sheep.ObjectID, p *waiter) {
 	l.remove(p)
 	if l.first == nil {
 		delete(o.locks, id)
+	} else {
+		o.locks[id] = l
 	}
 	p.next = o.spare
 	o.spare = p

@@ -26,7 +26,7 @@ import (
 // it is down. Only the goroutine of the test may call its methods.
 type Machine struct {
 	Config node.Config
-	Disk   *vfstest.Memory
+	Disk   *vfstest.Memory // has the store, unless Config names another file system
 
 	// DiskHook, unless it is nil, may fail the calls of the store as in vfstest.Hooked.
 	DiskHook func(op vfstest.Op, name string) error
@@ -108,8 +108,11 @@ func (m *Machine) TryStart() error {
 	plugged, unplug := context.WithCancel(context.Background())
 	r := &run{Driver: c.log.Driver(), stop: stop, unplug: unplug, done: make(chan error, 1)}
 	cfg, self := m.Config, host{plugged, m.Config.Addr}
-	if cfg.Store.FS = m.Disk; m.DiskHook != nil {
-		cfg.Store.FS = vfstest.Hooked(m.Disk, m.DiskHook)
+	if cfg.Store.FS == nil {
+		cfg.Store.FS = m.Disk
+	}
+	if m.DiskHook != nil {
+		cfg.Store.FS = vfstest.Hooked(cfg.Store.FS, m.DiskHook)
 	}
 	cacheWorks, breakCache := context.WithCancelCause(plugged)
 	r.breakCache, cfg.Cache.Boot = breakCache, strconv.Itoa(m.boots)

@@ -88,11 +88,14 @@ func peekBlock(b []byte) (blockHeader, bool) {
 	return h, h.length >= blockHeaderSize && h.length%8 == 0
 }
 
+// blockSum covers the salt in little-endian order, and the block after its checksum. A slice of the
+// salt would escape to the heap.
 func blockSum(block []byte, salt uint64) uint32 {
-	var s [8]byte
-	binary.LittleEndian.PutUint64(s[:], salt)
-	table := crc32.MakeTable(crc32.Castagnoli)
-	return crc32.Update(crc32.Update(0, table, s[:]), table, block[12:])
+	table, sum := crc32.MakeTable(crc32.Castagnoli), ^uint32(0)
+	for range 8 {
+		sum, salt = table[byte(sum)^byte(salt)]^sum>>8, salt>>8
+	}
+	return crc32.Update(^sum, table, block[12:])
 }
 
 // eachRecord calls yield with the records of a block, which must be exactly
