@@ -32,6 +32,7 @@ type config struct {
 	journal string
 	nbd     bool
 	vhost   bool
+	nvme    bool
 	cache   bool
 	erasure bool
 	rebuild bool
@@ -74,7 +75,9 @@ func main() {
 	case cfg.nbd:
 		table = runNBD(t, cfg)
 	case cfg.vhost:
-		table = runVhostUser(t, cfg)
+		table = vhostUserDoor().run(t, cfg)
+	case cfg.nvme:
+		table = nvmeDoor().run(t, cfg)
 	case cfg.cache:
 		table = runCache(t, cfg)
 	case cfg.erasure:
@@ -111,6 +114,7 @@ func parse() (cfg config, err error) {
 	flag.StringVar(&cfg.journal, "journal-size", "", "give each sheep but C's a journal of this fixed size, so that no case pays for its growth")
 	flag.BoolVar(&cfg.nbd, "nbd", false, "measure NBD beside nbdkit and qemu-nbd instead of the native protocol")
 	flag.BoolVar(&cfg.vhost, "vhost-user", false, "measure vhost-user-blk beside NBD over a UNIX socket instead")
+	flag.BoolVar(&cfg.nvme, "nvme", false, "measure NVMe/TCP beside NBD over TCP instead")
 	flag.BoolVar(&cfg.cache, "cache", false, "measure the object cache beside no cache and qemu-nbd instead")
 	flag.BoolVar(&cfg.erasure, "erasure", false, "measure 4:2 beside three copies on six nodes instead")
 	flag.BoolVar(&cfg.growth, "growth", false, "measure how costs grow with size, objects, disks and snapshots instead")

@@ -199,7 +199,7 @@ func (c *Client) do(ctx context.Context, cmd, flags uint16, off int64, n int, pa
 	}
 	c.next++
 	c.calls[c.next] = k
-	_, err := c.nc.Write(append(request(cmd, flags, c.next, off, n), payload...))
+	err := c.send(request(cmd, flags, c.next, off, n), payload)
 	c.mu.Unlock()
 	if err != nil {
 		c.nc.Close() // the receiver ends the call
@@ -212,6 +212,16 @@ func (c *Client) do(ctx context.Context, cmd, flags uint16, off int64, n int, pa
 		<-k.done
 		return context.Cause(ctx)
 	}
+}
+
+// send writes a request in one call. Over TCP that needs no copy of the payload.
+func (c *Client) send(head, payload []byte) (err error) {
+	if _, ok := c.nc.(*net.TCPConn); ok {
+		_, err = (&net.Buffers{head, payload}).WriteTo(c.nc)
+	} else {
+		_, err = c.nc.Write(append(head, payload...))
+	}
+	return err
 }
 
 // receive hands the answers out until the connection is down.
