@@ -5,10 +5,12 @@
 #   build-initramfs.sh [-o OUTDIR] [-f]
 #
 # OUTDIR (default: $GUEST_CACHE, else ~/.cache/sheepdog-guest) receives vmlinuz, initrd.gz
-# and build.txt. A second call returns at once unless -f is given or a script here changed.
+# and build.txt. With GUEST_SUITE=sid the kernel is that suite's, and the default is a folder below.
+# A second call returns at once unless -f is given or a script here changed.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
-out=${GUEST_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/sheepdog-guest} force=0
+out=${GUEST_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/sheepdog-guest} force=0 suite=${GUEST_SUITE:-}
+out+=${suite:+/$suite}
 while getopts o:f c; do case $c in o) out=$OPTARG ;; f) force=1 ;; *) exit 2 ;; esac; done
 mkdir -p "$out/debs"
 out=$(cd "$out" && pwd)
@@ -19,14 +21,28 @@ if [[ $force = 0 && -s $out/vmlinuz && -s $out/initrd.gz && -x $out/cpio && $(he
 	exit 0
 fi
 
+# Another suite has package lists of its own. They come from the mirror that this machine uses.
+apt=(-o APT::Sandbox::User=root)
+if [[ -n $suite ]]; then
+	mkdir -p "$out/apt/lists/partial"
+	mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' | sed -n 1p)
+	echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $mirror $suite main" >"$out/apt/list"
+	apt+=(-o Dir::Etc::sourcelist="$out/apt/list" -o Dir::Etc::sourceparts=- -o Dir::State::lists="$out/apt/lists"
+		-o Dir::Cache="$out/apt" -o Dir::State::status=/dev/null -o Acquire::Languages=none)
+	apt-get "${apt[@]}" update -qq
+fi
+
 # The kernel the metapackage points at; the cloud flavour carries nbd.ko and all virtio drivers.
-kernel() { apt-cache depends linux-image-cloud-amd64 2>/dev/null | awk '/Depends: linux-image-[0-9]/ { print $2; exit }'; }
-kpkg=$(kernel)
+needs() { apt-cache "${apt[@]}" depends "$1" 2>/dev/null | awk -v p="^$2" '$1 == "Depends:" && $2 ~ p { print $2 }'; }
+kernel() { needs linux-image-cloud-amd64 'linux-image-[0-9]' | sed -n 1p; }
+kpkg=$(kernel || true)
 if [[ -z $kpkg && $EUID = 0 ]]; then # a machine that has never asked for its package lists
 	apt-get update -qq
 	kpkg=$(kernel)
 fi
 [[ -n $kpkg ]] || { echo "guest: no cloud kernel package known to apt (run apt-get update)" >&2; exit 1; }
+kparts=$(needs "$kpkg" 'linux-(binary|modules)-') # a newer kernel comes in several packages
+kparts=${kparts:-$kpkg}
 # Tools and the libraries they link; the closure is checked below, so a missing one is an error.
 list="busybox-static nbd-client e2fsprogs xfsprogs cpio
 	libc6 libblkid1 libuuid1 libcom-err2 libext2fs2 libss2
@@ -34,11 +50,12 @@ list="busybox-static nbd-client e2fsprogs xfsprogs cpio
 	libnl-3-200 libnl-genl-3-200 libinih1 liburcu8 libedit2 libbsd0 libtinfo6 libmd0
 	nvme-cli libnvme1 libjson-c5 zlib1g libssl3 libdbus-1-3 libsystemd0 libcap2 libgcrypt20 libgpg-error0 liblzma5 libzstd1 liblz4-1"
 cd "$out/debs"
-for p in $kpkg $list; do
-	ls "${p}"_*.deb >/dev/null 2>&1 || echo "$p"
-done >"$out/wanted"
-download() { xargs -a "$out/wanted" apt-get download -o APT::Sandbox::User=root -q >"$out/apt.log" 2>&1; }
-if [[ -s $out/wanted ]] && ! download; then # the lists may be older than the packages
+missing() { for p; do ls "${p}"_*.deb >/dev/null 2>&1 || echo "$p"; done; }
+download() {
+	{ missing $kparts | xargs -r apt-get "${apt[@]}" download -q &&
+		missing $list | xargs -r apt-get -o APT::Sandbox::User=root download -q; } >"$out/apt.log" 2>&1
+}
+if ! download; then # the lists may be older than the packages
 	[[ $EUID != 0 ]] || apt-get update -qq
 	download || { tail -n5 "$out/apt.log" >&2; exit 1; }
 fi
@@ -46,17 +63,15 @@ fi
 tree=$out/tree kern=$out/kern root=$out/root
 rm -rf "$tree" "$kern" "$root"
 mkdir -p "$tree" "$kern" "$root"/{bin,sbin,lib64,lib,proc,sys,dev,mnt,tmp,run,etc,extra,modules}
-for d in *.deb; do
-	case $d in "$kpkg"_*) dpkg-deb -x "$d" "$kern" ;; linux-image*) ;; *) dpkg-deb -x "$d" "$tree" ;; esac
-done
-cp "$kern"/boot/vmlinuz-* "$out/vmlinuz.new"
-ver=$(basename "$kern"/lib/modules/*)
+for d in *.deb; do [[ $d == linux-* ]] || dpkg-deb -x "$d" "$tree"; done
+for p in $kparts; do dpkg-deb -x "$(ls -v "${p}"_*.deb | tail -n1)" "$kern"; done
+cp "$(find "$kern" -type f -name 'vmlinuz*' -size +1M | sed -n 1p)" "$out/vmlinuz.new"
 
 cp "$tree/bin/busybox" "$root/bin/busybox"
 lib=$tree/lib/x86_64-linux-gnu:$tree/usr/lib/x86_64-linux-gnu
 ld=$(readlink -f "$tree/lib/x86_64-linux-gnu/ld-linux-x86-64.so.2")
 install -m755 "$ld" "$root/lib64/ld-linux-x86-64.so.2"
-for b in sbin/nbd-client sbin/mke2fs sbin/e2fsck sbin/resize2fs sbin/mkfs.xfs sbin/xfs_repair usr/sbin/xfs_io usr/sbin/nvme; do
+for b in sbin/nbd-client sbin/mke2fs sbin/e2fsck sbin/resize2fs sbin/mkfs.xfs sbin/xfs_repair usr/sbin/xfs_growfs usr/sbin/xfs_io usr/sbin/nvme; do
 	[[ -x $tree/$b ]] || continue
 	cp "$tree/$b" "$root/sbin/"
 	"$ld" --library-path "$lib" --list "$tree/$b" >"$out/ldd"
@@ -69,17 +84,17 @@ cp "$tree/etc/mke2fs.conf" "$root/etc/"
 
 # Modules, each with the ones it needs, in load order (insmod is enough, no depmod in the guest).
 want="virtio_pci virtio_blk virtio_scsi sd_mod virtio_net virtio_rng nbd nvme_tcp nvmet_tcp xfs"
-python3 - "$kern/lib/modules/$ver" $want >"$out/order" <<'PY' || { echo "guest: cannot order modules" >&2; exit 1; }
-import os, subprocess, sys
+python3 - "$kern" $want >"$out/order" <<'PY' || { echo "guest: cannot order modules" >&2; exit 1; }
+import lzma, os, sys
 base, want = sys.argv[1], sys.argv[2:]
 ko = {}
 for d, _, fs in os.walk(base):
     for f in fs:
-        if f.endswith('.ko'):
-            ko[f[:-3].replace('-', '_')] = os.path.join(d, f)
+        if f.endswith(('.ko', '.ko.xz')):
+            ko[f.split('.')[0].replace('-', '_')] = os.path.join(d, f)
 def deps(p):
     # .modinfo is a run of NUL-separated key=value strings
-    b = open(p, 'rb').read()
+    b = (lzma.open if p.endswith('.xz') else open)(p, 'rb').read()
     for s in b.split(b'\0'):
         if s.startswith(b'depends='):
             return [x.replace('-', '_') for x in s[8:].decode().split(',') if x]
@@ -95,8 +110,8 @@ for m in want: add(m)
 for m in seen: print(ko[m])
 PY
 while read -r m; do
-	cp "$m" "$root/modules/"
-	basename "$m"
+	xz -dcf "$m" >"$root/modules/$(basename "$m" .xz)"
+	basename "$m" .xz
 done <"$out/order" >"$root/modules/order"
 # Debug data is most of a module's size.
 if command -v strip >/dev/null; then strip --strip-debug "$root"/modules/*.ko; fi
@@ -107,5 +122,5 @@ cp "$tree/bin/cpio" "$out/cpio" # run-guest.sh needs it too, and the host may ha
 mv "$out/initrd.gz.new" "$out/initrd.gz"
 mv "$out/vmlinuz.new" "$out/vmlinuz"
 { echo "$stamp"; echo "$kpkg"; ls -l "$out/vmlinuz" "$out/initrd.gz" | awk '{ print $5, $9 }'; } >"$out/build.txt"
-rm -rf "$tree" "$kern" "$root" "$out/wanted" "$out/libs" "$out/ldd" "$out/order"
+rm -rf "$tree" "$kern" "$root" "$out/libs" "$out/ldd" "$out/order"
 echo "guest: built in $out ($kpkg, initrd $(stat -c %s "$out/initrd.gz") bytes)"

@@ -1,5 +1,5 @@
 # The guest of TestNVMeGuest. It connects to two sheep, tries the commands of nvme-cli, and then
-# rewrites and checks files of ext4 and of XFS, each until its volume grows. The host meanwhile
+# runs load on ext4 and on XFS, each until its volume grows. The host meanwhile
 # kills, freezes, cuts off and restarts the sheep.
 nqn=nqn.2015-01.io.github.sheepdog
 mkdir -p /etc/nvme
@@ -64,24 +64,16 @@ run /sbin/nvme reset /dev/nvme0
 await "both paths after a reset" both_live
 echo round-robin >/sys/class/nvme-subsystem/nvme-subsys0/iopolicy
 
-load() {
-	size=$(blockdev --getsize64 $dev) round=0
-	while [ "$(blockdev --getsize64 $dev)" = "$size" ]; do
-		round=$((round + 1))
-		dd if=/tmp/pattern of=/tmp/want bs=4k skip=$((round % 700)) count=48 2>/dev/null
-		dd if=/tmp/want of=$mnt/f$((round % 4)) bs=$((round % 2 ? 16 : 64))k oflag=direct conv=fsync 2>/tmp/dd || die "write: $(cat /tmp/dd)"
-		dd if=$mnt/f$((round % 4)) bs=64k iflag=direct 2>/dev/null | cmp - /tmp/want || die "other data in round $round"
-		both_live && echo "GUEST-ROUND $fs with two paths" || echo "GUEST-ROUND $fs with one path"
-	done
-	say "grown to $(blockdev --getsize64 $dev) bytes"
-}
+blocks() { stat -f -c %b $mnt; }
 for fs in ext4 xfs; do
 	makefs
 	mountit
-	load
-	[ $fs = xfs ] || run /sbin/resize2fs $dev
-	/extra/dog nvme disconnect vol && die "a mounted device is disconnected"
 	fill
+	run /extra/load $mnt/load $dev
+	before=$(blocks)
+	if [ $fs = xfs ]; then run /sbin/xfs_growfs $mnt >/dev/null; else run /sbin/resize2fs $dev; fi
+	[ "$(blocks)" -gt "$before" ] || die "$fs has not grown"
+	/extra/dog nvme disconnect vol && die "a mounted device is disconnected"
 	run umount $mnt
 	check
 	mountit ro
@@ -93,7 +85,8 @@ snapshot=$(/extra/dog nvme connect -n "$host:$(arg first)" $proof vol@ext4) || d
 [ "$(blockdev --getro "$snapshot")" = 1 ] || die "the snapshot can be written"
 run blkdiscard "$(/extra/dog nvme connect -n "$host:$(arg second)" $proof full)"
 
-printf 'written over NVMe' | dd of=$dev bs=512 conv=sync oflag=direct 2>/dev/null || die "the last write"
+run dd if=/tmp/pattern of=$dev bs=1M seek=3 oflag=direct
+echo "GUEST-WROTE $(sha256sum </tmp/pattern)"
 for device in vol "$snapshot" full; do run /extra/dog nvme disconnect "$device"; done
 [ -z "$(/extra/dog nvme list -r)" ] || die "$(/extra/dog nvme list)"
 dmesg | grep -i 'I/O error' && die "the kernel has seen errors"

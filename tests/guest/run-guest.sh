@@ -21,7 +21,7 @@
 #   --qemu ARG     a further argument of QEMU (repeatable)
 #   --export-to DIR boots nothing, and copies vmlinuz and initrd.gz to DIR, for another launcher
 #   --timeout S (default 180)  --mem SIZE (512M)  --smp N (2)  --log FILE
-# environment: QEMU (default qemu-system-x86_64), GUEST_CACHE, ACCEL (default tcg)
+# environment: QEMU (default qemu-system-x86_64), GUEST_CACHE, GUEST_SUITE, ACCEL (default tcg)
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 cache=$(realpath -m "${GUEST_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/sheepdog-guest}")
@@ -52,6 +52,7 @@ done
 [[ $append == *g.mode=* || $net = 0 ]] || append+=" g.mode=net"
 [[ $append == *g.mode=* || -n $export_to ]] || { echo "run-guest: --nbd PORT, --drive SPEC or --vhost-user SOCKET" >&2; exit 2; }
 GUEST_CACHE=$cache "$here/build-initramfs.sh" >&2
+cache+=${GUEST_SUITE:+/$GUEST_SUITE}
 tmp=$(mktemp -d)
 pid=''
 trap '[[ -z $pid ]] || kill -9 "$pid" 2>/dev/null || true; rm -rf "$tmp"' EXIT

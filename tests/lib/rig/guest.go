@@ -28,23 +28,40 @@ func AwaitConsole(t *testing.T, what string, console func() string, ok func(stri
 
 // A Guest is a machine to boot.
 type Guest struct {
-	T *testing.T
+	T     *testing.T
+	Suite string // of Debian, whose kernel it boots; empty means that of this machine
 }
+
+// NewestKernel is the suite of Debian that has the newest kernel.
+const NewestKernel = "sid"
 
 // NewGuest builds the image that guests boot from, unless that was done before.
 // An emulated guest occupies a processor for minutes, so guests run only in make nightly.
 func NewGuest(t *testing.T) Guest {
+	t.Helper()
+	return NewGuestOf(t, "")
+}
+
+// NewGuestOf is NewGuest with the kernel of a suite.
+func NewGuestOf(t *testing.T, suite string) Guest {
 	t.Helper()
 	tier.NightlyOnly(t)
 	if runtime.GOARCH != "amd64" {
 		tier.Skip(t, tier.Machine, "the guest is made of packages for amd64")
 	}
 	harness.Need(t, "qemu-system-x86_64", "apt-get", "dpkg-deb", "python3")
-	g := Guest{t}
+	g := Guest{t, suite}
 	if out, err := g.Command("build-initramfs.sh").CombinedOutput(); err != nil {
 		t.Fatalf("build the guest: %v\n%s", err, out)
 	}
 	return g
+}
+
+// OnBothKernels runs a test with the kernel of this machine's Debian, and then with the newest one.
+func OnBothKernels(t *testing.T, test func(*testing.T, Guest)) {
+	tier.NightlyOnly(t)
+	t.Run("stable", func(t *testing.T) { test(t, NewGuest(t)) })
+	t.Run("newest", func(t *testing.T) { test(t, NewGuestOf(t, NewestKernel)) })
 }
 
 // Command returns the command that runs a script of tests/guest.
@@ -53,7 +70,9 @@ func (g Guest) Command(script string, args ...string) *exec.Cmd {
 	if err != nil {
 		g.T.Fatal(err)
 	}
-	return exec.CommandContext(g.T.Context(), filepath.Join(root, "tests/guest", script), args...)
+	cmd := exec.CommandContext(g.T.Context(), filepath.Join(root, "tests/guest", script), args...)
+	cmd.Env = append(os.Environ(), "GUEST_SUITE="+g.Suite)
+	return cmd
 }
 
 // Boot starts a guest and returns what its console shows from then on, and a
