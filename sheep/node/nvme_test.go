@@ -32,6 +32,7 @@ type nvmeCluster struct {
 	client  *admin.Client // of the last node
 	volumes admin.Volumes // of client
 	subnet  byte          // new paths come from 10.SUBNET.0.0/24; the nodes trust 1
+	known   uint32        // the id of the namespace that new paths assume; 0 asks the node
 	dialled byte          // each path comes from an address of its own
 }
 
@@ -70,7 +71,7 @@ type nvmePath struct {
 func (f *nvmeCluster) tryConnect(zone sheep.ZoneID, host, subsystem string) (nvmePath, error) {
 	f.dialled++
 	from := f.network.Host(netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, f.subnet, 0, f.dialled}), 1))
-	c, err := nvmeclient.Connect(nvmeclient.Options{Host: host, Subsystem: subsystem, Dial: func() (net.Conn, error) {
+	c, err := nvmeclient.Connect(nvmeclient.Options{Host: host, Subsystem: subsystem, Namespace: f.known, Dial: func() (net.Conn, error) {
 		return from.Dial(f.t.Context(), portOf(zone))
 	}})
 	return nvmePath{c, from}, err
@@ -183,6 +184,30 @@ func TestAVolumeKeepsItsUUIDAndSharesItWithNoOther(t *testing.T) {
 		if slices.Sort(all); len(slices.Compact(all)) != 4 {
 			t.Errorf("got the UUIDs %x, want four different ones", all)
 		}
+	})
+}
+
+// TestAHostThatReconnectsSparesANamesake: Linux sends its waiting writes on a new controller before it
+// has looked at the UUID.
+func TestAHostThatReconnectsSparesANamesake(t *testing.T) {
+	onFabric(t, func(t *testing.T, f *nvmeCluster) {
+		old := f.connect(0, "a", "vol").Namespace
+		for fresh, left := old, 3; fresh == old; left-- { // two volumes in 65 535 have one id
+			if left == 0 {
+				t.Fatalf("each volume has the id %d", old)
+			}
+			_, err := f.volumes.Delete(t.Context(), admin.DeleteRequest{Ref: admin.Ref{Name: "vol"}})
+			check(t, err)
+			_, err = f.volumes.Create(t.Context(), admin.CreateRequest{Name: "vol", Size: 4 << 20})
+			check(t, err)
+			fresh = f.connect(1, "b", "vol").Namespace
+		}
+		reader := f.connect(1, "b", "vol")
+		f.known = old
+		if err := f.connect(0, "a", "vol").put(1); err != 0x00b|nvmeclient.DoNotRetry {
+			t.Errorf("the write ends with %v, want that the namespace is invalid", err)
+		}
+		reader.want(t, 0)
 	})
 }
 

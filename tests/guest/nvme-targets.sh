@@ -1,6 +1,6 @@
 # The guest of TestNVMeBesideTheKernelsTarget. It is two hosts, a and b, and sends the same commands
 # to a sheep and to the kernel's own target. A line has the answer of the sheep, and that of the kernel
-# if it differs. The reservations of a kernel that has none are left out.
+# if it differs. "-n 1" stands for the id of the namespace. The reservations of a kernel that has none are left out.
 ours=nqn.2015-01.io.github.sheepdog theirs=nqn.2026-01.example:kernel
 port=$(tr ' ' '\n' </proc/cmdline | sed -n 's/^g\.first=//p')
 
@@ -26,6 +26,7 @@ connect() { # HOST ADDRESS PORT SUBSYSTEM: links /dev/SUBSYSTEM-HOST to the cont
 	exec 3>&-
 	for _ in $(seq 300); do ls -d /sys/class/nvme/nvme$n/nvme*n1 >/dev/null 2>&1 && break; usleep 100000; done
 	ln -s /dev/nvme$n "/dev/${4#*:}-$1"
+	cat /sys/class/nvme/nvme$n/nvme*n1/nsid >"/tmp/${4#*:}"
 }
 for host in a b; do
 	connect $host 10.0.2.2 "$port" $ours:shared
@@ -34,9 +35,9 @@ for host in a b; do
 done
 
 answer() { # SUBSYSTEM HOST COMMAND ARGUMENT...: prints the status, or the fields that $show matches
-	device=$(readlink "/dev/$1-$2") command=$3
+	device=$(readlink "/dev/$1-$2") command=$3 namespace=$(cat "/tmp/$1")
 	shift 3
-	if nvme "$command" "$device" "$@" >/tmp/out 2>&1; then
+	if nvme "$command" "$device" $(echo " $* " | sed "s/ -n 1 / -n $namespace /") >/tmp/out 2>&1; then
 		echo ok $(grep -aE "^ *(${show:-none}) *:" /tmp/out | tr -d ' \t')
 	else
 		sed -n 's/^NVMe status: \([^:(]*\).*/\1/p' /tmp/out | grep . || tail -n1 /tmp/out

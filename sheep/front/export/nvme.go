@@ -3,6 +3,7 @@ package export
 import (
 	"context"
 	"crypto/sha256"
+	"encoding/binary"
 	"errors"
 	"fmt"
 
@@ -58,6 +59,7 @@ func (s *subsystems) Open(ctx context.Context, name string, host block.Client) (
 	}
 	n := &namespace{device: d, volumes: s.Volumes, sel: sel}
 	n.info = nvmet.Info{UUID: uuidOf(view.Settings.Ctime, &h, sel.vdi.Snapshot), Size: d.disk.Size(), ReadOnly: sel.vdi.Snapshot}
+	n.info.ID = 1 + binary.BigEndian.Uint32(n.info.UUID[:])%nvmet.MaxID
 	if !sel.vdi.Snapshot {
 		n.reserver = &reserver{device: d, key: fabric.ReservationKey(h.Disk(), sel.Name)}
 		n.info.Reserver = n.reserver

@@ -159,7 +159,7 @@ func (c *controller) logPage(id byte, r *request) (page []byte) {
 		putASCII(page[8:16], firmware)
 	case logChanged:
 		if page = make([]byte, 4096); c.grown.Swap(false) {
-			le.PutUint32(page, theNamespace)
+			le.PutUint32(page, c.info.ID)
 		}
 	case logPaths:
 		page = c.pathsPage(r.cmd.flag(10, 8))
@@ -192,7 +192,7 @@ func (c *controller) pathsPage(groupsOnly bool) []byte {
 	}
 	if !groupsOnly {
 		le.PutUint32(page[20:], 1)
-		le.PutUint32(page[48:], theNamespace)
+		le.PutUint32(page[48:], c.info.ID)
 	}
 	return page
 }

@@ -56,11 +56,8 @@ const (
 	inTransport = 0x5a
 )
 
-// The ids of namespaces.
-const (
-	theNamespace  = 1
-	allNamespaces = 0xffffffff
-)
+// allNamespaces stands for the id of each namespace.
+const allNamespaces = 0xffffffff
 
 func (c *command) opcode() byte      { return c[0] }
 func (c *command) id() uint16        { return le.Uint16(c[2:]) }

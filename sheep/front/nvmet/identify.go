@@ -29,7 +29,7 @@ func (c *controller) identify(r *request) status {
 	switch {
 	case what > identifyIDs || c.ns == nil && what != identifyController:
 		return invalidField
-	case (what == identifyNamespace || what == identifyIDs) && ns != theNamespace, what == identifyList && ns >= allNamespaces-1:
+	case what == identifyNamespace && (ns == 0 || ns > MaxID), what == identifyIDs && ns != c.info.ID, what == identifyList && ns >= allNamespaces-1:
 		return invalidNamespace
 	}
 	p, s := r.blankReply(identifySize)
@@ -37,10 +37,10 @@ func (c *controller) identify(r *request) status {
 	case s != success:
 	case what == identifyController:
 		c.describe(p)
-	case what == identifyNamespace:
+	case what == identifyNamespace && ns == c.info.ID: // any other is inactive, and has only zeroes
 		c.describeNamespace(p)
-	case what == identifyList && ns < theNamespace:
-		le.PutUint32(p, theNamespace)
+	case what == identifyList && ns < c.info.ID:
+		le.PutUint32(p, c.info.ID)
 	case what == identifyIDs:
 		p[0], p[1] = 3, 16 // a UUID, and its length
 		copy(p[4:], c.info.UUID[:])
@@ -78,7 +78,7 @@ func (c *controller) describe(p []byte) {
 	le.PutUint32(p[344:], theGroup)                              // ANAGRPMAX
 	le.PutUint32(p[348:], 1)                                     // NANAGRPID
 	p[512], p[513] = 0x66, 0x44                                  // SQES, CQES
-	le.PutUint32(p[516:], theNamespace)                          // NN
+	le.PutUint32(p[516:], MaxID)                                 // NN
 	le.PutUint16(p[520:], 1<<2|1<<3)                             // ONCS: Dataset Management, Write Zeroes
 	p[525] = 1<<0 | 3<<1                                         // VWC: a cache, and Flush of all namespaces
 	le.PutUint32(p[540:], 1)                                     // MNAN
@@ -94,10 +94,10 @@ func (c *controller) describeNamespace(p []byte) {
 	for _, at := range []int{0, 8, 16} { // NSZE, NCAP, NUSE
 		le.PutUint64(p[at:], c.size.Load()>>blockShift)
 	}
-	p[24] = 1 << 4                             // NSFEAT: the preferred sizes are valid
-	p[30] = 1                                  // NMIC: shared among controllers
-	p[33] = 1<<0 | 1<<3                        // DLFEAT: deallocated blocks read as zeroes, and Write Zeroes deallocates
-	for _, at := range []int{64, 66, 68, 70} { // NPWG, NPWA, NPDG, NPDA
+	p[24] = 1 << 4                                 // NSFEAT: the preferred sizes are valid
+	p[30] = 1                                      // NMIC: shared among controllers
+	p[33] = 1<<0 | 1<<3                            // DLFEAT: deallocated blocks read as zeroes, and Write Zeroes deallocates
+	for _, at := range []int{64, 66, 68, 70, 72} { // NPWG, NPWA, NPDG, NPDA, NOWS
 		le.PutUint16(p[at:], preferredBlocks-1)
 	}
 	le.PutUint32(p[92:], theGroup) // ANAGRPID

@@ -16,7 +16,7 @@ const rangeSize = 16
 // perform carries out a command of an I/O queue.
 func (c *controller) perform(r *request) status {
 	op, ns := r.cmd.opcode(), r.cmd.namespace()
-	if ns != theNamespace && (op != opFlush || ns != allNamespaces) {
+	if ns != c.info.ID && (op != opFlush || ns != allNamespaces) {
 		return invalidNamespace
 	}
 	switch op {

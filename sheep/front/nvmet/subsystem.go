@@ -57,8 +57,15 @@ type Namespace interface {
 	Claim(ctx context.Context) (Writer, error)
 }
 
+// MaxID is the largest id of a namespace. Linux counts up to the id at each scan, so it is small.
+const MaxID = 1<<16 - 1
+
 // Info describes a namespace.
 type Info struct {
+	// ID is in each command of a host: 1 to MaxID. A host that reconnects sends its waiting commands
+	// before it has compared the UUID. Only another ID keeps them off a new volume with the old name.
+	ID uint32
+
 	UUID     [16]byte // the same at all targets, and that of no other volume
 	Size     uint64   // bytes
 	ReadOnly bool

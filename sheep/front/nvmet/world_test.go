@@ -109,7 +109,7 @@ type device struct {
 }
 
 func (d *device) Info() nvmet.Info {
-	return nvmet.Info{UUID: [16]byte{7}, Size: size, ReadOnly: d.readOnly}
+	return nvmet.Info{ID: 1, UUID: [16]byte{7}, Size: size, ReadOnly: d.readOnly}
 }
 
 func (d *device) Claim(ctx context.Context) (nvmet.Writer, error) {

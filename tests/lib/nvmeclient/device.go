@@ -34,7 +34,10 @@ func (d Device) Size() int64 { return d.size }
 
 // A Bare is an I/O queue that runs one command at a time and allocates nothing for it. So a test can
 // count the allocations of a target in its own process.
-type Bare struct{ conn net.Conn }
+type Bare struct {
+	conn      net.Conn
+	namespace uint32
+}
 
 // AddBare connects the queue with the id as a Bare, which lives until ctx ends. It uses no digests.
 func (c *Controller) AddBare(ctx context.Context, o Options, id uint16) (Bare, error) {
@@ -44,7 +47,7 @@ func (c *Controller) AddBare(ctx context.Context, o Options, id uint16) (Bare, e
 	}
 	o.Dial = func() (net.Conn, error) { return &handOver{conn, 128 + 24, ctx.Done()}, nil }
 	_, err = c.AddQueue(o, id)
-	return Bare{conn}, err
+	return Bare{conn, c.Namespace}, err
 }
 
 // A handOver gives a Queue only the answers up to that of Connect.
@@ -65,21 +68,22 @@ func (h *handOver) Read(p []byte) (int, error) {
 }
 
 // Reads returns a function that reads the first n bytes.
-func (b Bare) Reads(n int) func() error { return b.repeat(48+n, bareCapsule(0x02, 0, n, nil)) }
+func (b Bare) Reads(n int) func() error { return b.repeat(48+n, b.capsule(0x02, 0, n, nil)) }
 
 // Writes returns a function that overwrites n bytes at off with ones.
 func (b Bare) Writes(off int64, n int) func() error {
 	data := bytes.Repeat([]byte{1}, n)
 	if n <= capsuleData {
-		return b.repeat(24, bareCapsule(0x01, off, n, data))
+		return b.repeat(24, b.capsule(0x01, off, n, data))
 	}
 	var fields [16]byte
 	le.PutUint32(fields[8:], uint32(n))
-	return b.repeat(24, bareCapsule(0x01, off, n, nil), bytes.Join(PDU(6, 4, fields[:], data, false), nil))
+	return b.repeat(24, b.capsule(0x01, off, n, nil), bytes.Join(PDU(6, 4, fields[:], data, false), nil))
 }
 
-func bareCapsule(opcode byte, off int64, n int, data []byte) []byte {
+func (b Bare) capsule(opcode byte, off int64, n int, data []byte) []byte {
 	cmd := Blocks(opcode, off, n)
+	cmd.address(b.namespace)
 	le.PutUint32(cmd[32:], uint32(n))
 	if cmd[39] = 0x5a; data != nil {
 		cmd[39] = 0x01

@@ -18,6 +18,7 @@ type Options struct {
 	Dial      func() (net.Conn, error)
 	Host      string // its NQN
 	Subsystem string
+	Namespace uint32 // its id, as a host knows it that reconnects; 0 asks the target
 	Digests   bool
 	Prove     func(*Queue) error // runs if the target asks for authentication; may be nil
 	KeepAlive time.Duration      // what the host promises; the test has to keep the promise
@@ -27,6 +28,7 @@ type Options struct {
 type Controller struct {
 	Admin, IO *Queue // IO is nil for discovery
 	ID        uint16
+	Namespace uint32 // the id that the queues send for the namespace 1
 
 	// Events gets the result of each request for an event. It drops those beyond 64.
 	Events chan uint32
@@ -50,6 +52,9 @@ func Connect(o Options) (_ *Controller, err error) {
 		return nil, err
 	}
 	if o.Subsystem != Discovery {
+		if err := c.findNamespace(o.Namespace); err != nil {
+			return nil, err
+		}
 		if c.IO, err = c.AddQueue(o, 1); err != nil {
 			return nil, err
 		}
@@ -59,6 +64,16 @@ func Connect(o Options) (_ *Controller, err error) {
 	}
 	go c.requestEvents()
 	return c, nil
+}
+
+func (c *Controller) findNamespace(known uint32) (err error) {
+	if c.Namespace = known; known == 0 {
+		list := make([]byte, 4096)
+		_, err = c.Admin.Do(NewCommand(0x06, 0, 2), nil, list)
+		c.Namespace = le.Uint32(list)
+	}
+	c.Admin.volume = c.Namespace
+	return err
 }
 
 // AddQueue connects the queue with the id.
@@ -84,7 +99,7 @@ func (c *Controller) AddQueue(o Options, id uint16) (*Queue, error) {
 		conn.Close()
 		return nil, err
 	}
-	c.ID = uint16(result)
+	c.ID, q.volume = uint16(result), c.Namespace
 	return q, nil
 }
 

@@ -41,6 +41,13 @@ func NewCommand(opcode byte, namespace uint32, words ...uint32) (c Command) {
 	return c
 }
 
+// address replaces the namespace 1 of a command. Those of fabrics have another field there.
+func (c *Command) address(namespace uint32) {
+	if c[0] != 0x7f && namespace != 0 && le.Uint32(c[4:]) == 1 {
+		le.PutUint32(c[4:], namespace)
+	}
+}
+
 // The sizes, in bytes, of the data that goes into a capsule, and into one PDU otherwise.
 const (
 	capsuleData = 16 << 10
@@ -51,6 +58,7 @@ const (
 type Queue struct {
 	Conn    net.Conn
 	digests bool
+	volume  uint32        // see Controller.Namespace; 0 leaves commands as they are
 	done    chan struct{} // closed when the reader has ended
 
 	writing sync.Mutex
@@ -102,6 +110,7 @@ func (q *Queue) Do(cmd Command, out, in []byte) (uint64, error) {
 	q.calls[id] = c
 	q.mu.Unlock()
 	le.PutUint16(cmd[2:], id)
+	cmd.address(q.volume)
 	le.PutUint32(cmd[32:], uint32(len(out)+len(in)))
 	if cmd[39] = 0x5a; len(out) > 0 && len(out) <= capsuleData {
 		cmd[39] = 0x01
