@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -17,8 +18,10 @@ import (
 )
 
 const (
-	probeTimeout  = 3 * time.Second // the kernel would wait for minutes, and hold up all other connections
-	deviceTimeout = time.Minute     // from the first controller to the device
+	probeTimeout  = 3 * time.Second  // the kernel would wait for minutes, and hold up all other connections
+	deviceTimeout = time.Minute      // from the first controller to the device
+	reconnectTime = 10 * time.Second // for a device that has no live path; its paths try each second
+	scanTime      = time.Second      // from a reconnection to the removal of a device whose volume is gone
 	pollInterval  = 50 * time.Millisecond
 )
 
@@ -30,7 +33,7 @@ type Request struct {
 }
 
 // Connect adds the paths that a volume lacks, and returns its device. It fails only if the volume then
-// has no path. missed has the error of each path that it could not add.
+// has no live path. missed has the error of each path that it could not add.
 func (h Host) Connect(ctx context.Context, r Request) (d Device, missed []error, _ error) {
 	options, err := h.options(r)
 	if err == nil {
@@ -56,7 +59,7 @@ func (h Host) Connect(ctx context.Context, r Request) (d Device, missed []error,
 	if len(d.Paths) == 0 && len(missed) == len(lacking) {
 		return Device{}, nil, errors.Join(missed...)
 	}
-	d, err = h.awaitDevice(ctx, r.Name)
+	d, err = h.await(ctx, r.Name, d)
 	return d, missed, err
 }
 
@@ -131,10 +134,12 @@ func (h Host) create(options string) error {
 		return nil
 	case errors.Is(err, syscall.EACCES):
 		return fmt.Errorf("%w: run it as root", err)
-	case errors.Is(err, syscall.EINVAL):
+	case errors.Is(err, syscall.EINVAL) && strings.Contains(options, ",dhchap_secret="):
 		return fmt.Errorf("%w: dmesg says why; some kernels take no secrets", err)
+	case errors.Is(err, syscall.EINVAL):
+		return fmt.Errorf("%w: dmesg says why; the port must be that of sheep --nvme", err)
 	default:
-		return fmt.Errorf("%w (%w): its log says why", ErrRefused, err)
+		return fmt.Errorf("%w (%w): the volume may be missing, or this host not admitted to it; the sheep's log says why", ErrRefused, err)
 	}
 }
 
@@ -148,16 +153,38 @@ func write(path, text string) error {
 	return errors.Join(err, f.Close())
 }
 
-// awaitDevice waits for the kernel's scan of a new controller.
-func (h Host) awaitDevice(ctx context.Context, name string) (Device, error) {
-	ctx, cancel := context.WithTimeout(ctx, deviceTimeout)
+// await waits for the device of a volume, which was as before at the start of Connect. If the kernel
+// makes none for new paths, await ends them.
+func (h Host) await(ctx context.Context, name string, before Device) (Device, error) {
+	if len(before.Paths) > 0 && !before.Live() { // the name may stand for another volume by now, or for none
+		if _, err := h.poll(ctx, name, reconnectTime, Device.Live); err != nil {
+			return Device{}, fmt.Errorf("%s is connected, but has no live path (%w): start a sheep; if the volume is gone, run 'dog nvme disconnect -f'", name, err)
+		}
+		if err := wait.Sleep(ctx, scanTime); err != nil {
+			return Device{}, err
+		}
+	}
+	d, err := h.poll(ctx, name, deviceTimeout, func(d Device) bool { return d.Path != "" })
+	if err == nil {
+		return d, nil
+	}
+	err = fmt.Errorf("the kernel makes no device for %s (%w): see dmesg, and disconnect any former name of the volume", name, err)
+	if len(before.Paths) == 0 {
+		_, undoing := h.Disconnect(ctx, name, true)
+		err = errors.Join(err, undoing)
+	}
+	return Device{}, err
+}
+
+func (h Host) poll(ctx context.Context, name string, limit time.Duration, done func(Device) bool) (Device, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("after %v", limit))
 	defer cancel()
 	for {
-		if d, err := h.Find(name); err != nil || d.Path != "" {
+		if d, err := h.Find(name); err != nil || done(d) {
 			return d, err
 		}
 		if err := wait.Sleep(ctx, pollInterval); err != nil {
-			return Device{}, fmt.Errorf("wait for the device of %s: %w; see dmesg", name, err)
+			return Device{}, err
 		}
 	}
 }

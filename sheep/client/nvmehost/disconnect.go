@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -41,8 +40,8 @@ func (h Host) Disconnect(ctx context.Context, nameOrPath string, force bool) (ex
 
 // settle waits until nobody uses the device, and flushes it.
 func (h Host) settle(ctx context.Context, d Device) error {
-	if !slices.ContainsFunc(d.Paths, func(p Path) bool { return p.State == "live" }) {
-		return fmt.Errorf("%w: it has no path by which to flush it", ErrBusy)
+	if !d.Live() {
+		return fmt.Errorf("%w: it has no path by which to flush it; -f gives it up", ErrBusy)
 	}
 	ctx, cancel := context.WithTimeout(ctx, idleTimeout)
 	defer cancel()

@@ -55,6 +55,11 @@ type Device struct {
 	Paths    []Path `json:"paths"`
 }
 
+// Live reports whether a path of d works.
+func (d Device) Live() bool {
+	return slices.ContainsFunc(d.Paths, func(p Path) bool { return p.State == "live" })
+}
+
 // A Path is one controller of a Device.
 type Path struct {
 	Controller string `json:"controller"` // such as nvme0
@@ -146,7 +151,7 @@ func (h Host) addPath(d *Device, controller string) {
 		disk := m[1] + m[2]
 		p.Optimized = h.read(controllers, controller, e.Name(), "ana_state") == "optimized"
 		sectors, _ := strconv.ParseUint(h.read("sys/block", disk, "size"), 10, 54)
-		if _, err := os.Stat(h.file("dev", disk)); err == nil && sectors > 0 {
+		if _, err := os.Stat(h.file("dev", disk)); err == nil && sectors > 0 && (d.Path == "" || p.State == "live") {
 			d.Path, d.Size, d.ReadOnly = h.file("dev", disk), sectors*512, h.read("sys/block", disk, "ro") == "1"
 		}
 	}

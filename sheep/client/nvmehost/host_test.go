@@ -78,6 +78,31 @@ func TestARepeatedConnectAddsThePathsThatAreMissing(t *testing.T) {
 	}
 }
 
+func TestConnectReturnsNoDeviceThatCannotWork(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k := newKernel(t)
+		if _, _, err := k.Connect(t.Context(), request); err != nil {
+			t.Fatal(err)
+		}
+		k.put("sys/class/nvme/nvme1/state", "connecting") // as after the deletion of the volume
+		k.put("sys/class/nvme/nvme2/state", "connecting")
+		if _, _, err := k.Connect(t.Context(), request); err == nil || !strings.Contains(err.Error(), "no live path") {
+			t.Errorf("got %v, want that no path is live", err)
+		}
+	})
+}
+
+func TestConnectEndsPathsThatGetNoDevice(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k := newKernel(t)
+		k.Create = func(options string) error { return errors.Join(k.create(options), os.Remove(k.Root+"/dev/nvme1n1")) }
+		_, _, err := k.Connect(t.Context(), request)
+		if ended, _ := os.ReadFile(k.Root + "/sys/class/nvme/nvme2/delete_controller"); err == nil || string(ended) != "1" {
+			t.Errorf("got %v and %q, want an error and no path", err, ended)
+		}
+	})
+}
+
 func TestAProgramMayHaveAnNQNOfItsOwn(t *testing.T) {
 	k := newKernel(t)
 	k.put("etc/nvme/hostnqn", "nqn.machine")
@@ -101,7 +126,7 @@ func TestNameOfKnowsOnlyVolumes(t *testing.T) {
 
 func TestConnectRefuses(t *testing.T) {
 	for want, change := range map[string]func(*kernel, *nvmehost.Request){
-		"its log says why":  func(_ *kernel, r *nvmehost.Request) { r.Name = "missing" },
+		"may be missing":    func(_ *kernel, r *nvmehost.Request) { r.Name = "missing" },
 		"makes no NQN":      func(_ *kernel, r *nvmehost.Request) { r.Name = "vol,hostnqn=nqn.other" },
 		"a secret is not":   func(_ *kernel, r *nvmehost.Request) { r.Secrets.Host = "x,hostnqn=nqn.other" },
 		"/etc/nvme/hostnqn": func(k *kernel, _ *nvmehost.Request) { k.put("etc/machine-id", "") },
