@@ -118,6 +118,7 @@ func (p *program) node() *cobra.Command {
 	var (
 		machine string
 		nbd     []string
+		fabric  nvmeOptions
 		cfg     = device.Config{Log: p.log}
 	)
 	cmd := &cobra.Command{Use: "node", Short: "Attach and mount volumes on this machine", Args: cobra.NoArgs}
@@ -125,6 +126,7 @@ func (p *program) node() *cobra.Command {
 	cmd.Flags().StringSliceVar(&nbd, "nbd", nil, "NBD servers of the cluster, HOST[:PORT] or unix:PATH,...")
 	cmd.Flags().StringVar(&cfg.Sheepfs, "sheepfs", "", "where sheepfs is mounted, for a kernel without NBD")
 	cmd.Flags().StringVar(&cfg.Dir, "state", "/var/lib/sheep-csi", "directory that outlives this process")
+	fabric.add(cmd)
 	cmd.RunE = p.with(func(ctx context.Context, c *admin.Client) error {
 		addr, err := netip.ParseAddr(machine)
 		if err != nil {
@@ -140,7 +142,11 @@ func (p *program) node() *cobra.Command {
 		if len(nbd) == 0 && cfg.Sheepfs == "" {
 			return errors.New("give --nbd, --sheepfs or both")
 		}
-		return p.serveNode(ctx, c, addr.Unmap().WithZone(""), cfg)
+		addr = addr.Unmap().WithZone("")
+		if cfg.NVMe, err = fabric.config(c, addr); err != nil {
+			return err
+		}
+		return p.serveNode(ctx, c, addr, cfg)
 	})
 	return cmd
 }

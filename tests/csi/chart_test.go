@@ -58,7 +58,7 @@ func render(t *testing.T, values string, more ...string) (map[string]manifest, s
 func TestTheChart(t *testing.T) {
 	t.Parallel()
 	const required = "image=ours,addresses={192.0.2.1,192.0.2.2}"
-	inside, _ := render(t, required, "--api-versions", "snapshot.storage.k8s.io/v1,cbt.storage.k8s.io/v1beta1")
+	inside, _ := render(t, required+",driver.nvme.enabled=true,driver.nvme.secrets=true", "--api-versions", "snapshot.storage.k8s.io/v1,cbt.storage.k8s.io/v1beta1")
 	outside, _ := render(t, required+",cluster.enabled=false,keySecret=k,driver.nbd={192.0.2.1},driver.sheepfs=false")
 	only := slices.DeleteFunc(slices.Sorted(maps.Keys(inside)), func(name string) bool { return outside[name].Kind != "" })
 	if want := []string{

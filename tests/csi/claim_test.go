@@ -26,15 +26,18 @@ type claim struct {
 	mode       csi.VolumeCapability_AccessMode_Mode // 0 means rwo
 	source     *csi.VolumeContentSource
 	parameters map[string]string
+	context    map[string]string // what the creation has returned
 }
 
 // claim creates a volume.
 func (w *world) claim(c claim) *claim {
 	w.t.Helper()
-	c.w = w
+	if c.w = w; c.parameters == nil {
+		c.parameters = w.parameters
+	}
 	v, err := c.create()
 	rig.NoError(w.t, err)
-	c.size = v.GetCapacityBytes()
+	c.size, c.context = v.GetCapacityBytes(), v.GetVolumeContext()
 	return &c
 }
 
@@ -92,7 +95,9 @@ func (c *claim) delete() error {
 func (c *claim) path(pod string) string { return filepath.Join(c.w.dir, c.name+"."+pod) }
 
 func (c *claim) stage() error {
-	_, err := c.w.NodeStageVolume(c.w.ctx, &csi.NodeStageVolumeRequest{VolumeId: c.name, StagingTargetPath: c.path("staging"), VolumeCapability: c.capability()})
+	_, err := c.w.NodeStageVolume(c.w.ctx, &csi.NodeStageVolumeRequest{
+		VolumeId: c.name, StagingTargetPath: c.path("staging"), VolumeCapability: c.capability(), VolumeContext: c.context,
+	})
 	return err
 }
 
@@ -104,6 +109,7 @@ func (c *claim) unstage() error {
 func (c *claim) publish(pod string, readOnly bool) error {
 	_, err := c.w.NodePublishVolume(c.w.ctx, &csi.NodePublishVolumeRequest{
 		VolumeId: c.name, StagingTargetPath: c.path("staging"), TargetPath: c.path(pod), VolumeCapability: c.capability(), Readonly: readOnly,
+		VolumeContext: c.context,
 	})
 	return err
 }

@@ -116,6 +116,8 @@ type world struct {
 	c     *harness.Cluster // nil in the guest
 	admin *admin.Client
 
+	parameters map[string]string // of the claims that have none
+
 	csi.ControllerClient
 	csi.NodeClient
 	conn   *grpc.ClientConn // of the controller

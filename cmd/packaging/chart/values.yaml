@@ -38,6 +38,11 @@ driver:
   nbdDir: /run/sheepdog
   # Run sheepfs on each machine, for kernels without the module nbd.
   sheepfs: true
+  nvme:
+    # Serve the classes with the parameter "attach: nvme". A sheep then listens at port 4420 of its machine.
+    enabled: false
+    # The machines prove the secrets that "keySecret" has as "nvme.secrets".
+    secrets: false
 
 storageClass:
   # The chart makes none if this is empty.

@@ -29,6 +29,9 @@ spec:
             - --cluster-key=$(SHEEPDOG_CLUSTER_KEY)
             - --no-loopback-trust # pods in the machine's network share its loopback
             - --nbd=unix:{{ .Values.driver.nbdDir }}/nbd.sock
+            {{- if .Values.driver.nvme.enabled }}
+            - --nvme=$(HOST_IP)
+            {{- end }}
             {{- range .Values.cluster.args }}
             - {{ quote . }}
             {{- end }}

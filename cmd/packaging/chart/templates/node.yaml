@@ -31,6 +31,12 @@ spec:
             {{- with $nbd }}
             - --nbd={{ join "," . }}
             {{- end }}
+            {{- if .Values.driver.nvme.enabled }}
+            - --nvme={{ if .Values.cluster.enabled }}$(HOST_IP),{{ end }}{{ regexReplaceAll ":[0-9]+" (include "sheepdog.addresses" .) "" }}
+            {{- if .Values.driver.nvme.secrets }}
+            - --nvme-secrets=/etc/sheepdog/nvme.secrets
+            {{- end }}
+            {{- end }}
             {{- if .Values.driver.sheepfs }}
             - --sheepfs={{ $dir }}/sheepfs
             {{- end }}

@@ -54,6 +54,9 @@ func (s *service) CreateVolume(ctx context.Context, req *csi.CreateVolumeRequest
 	s.log.Info("created", "vdi", v.Name, "size", v.Size, "source", o.origin, "claim", o.claim)
 	volume := s.volume(v)
 	volume.ContentSource = req.GetVolumeContentSource()
+	if o.overNVMe {
+		volume.VolumeContext = map[string]string{plugin.Attach: "nvme"}
+	}
 	return &csi.CreateVolumeResponse{Volume: volume}, nil
 }
 

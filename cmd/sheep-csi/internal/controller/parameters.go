@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"sheepdog/cmd/sheep-csi/internal/plugin"
 	"sheepdog/sheep"
 	"sheepdog/sheep/admin"
 	"sheepdog/sheep/base/units"
@@ -27,14 +28,16 @@ type parameters struct {
 	cache      *bool
 	limit      admin.LimitRequest
 
-	hyper bool   // only at the creation
-	claim string // NAMESPACE/NAME
+	hyper, overNVMe bool   // only at the creation
+	claim           string // NAMESPACE/NAME
 }
 
 // parseParameters parses the parameters of the two classes. The mutable ones win.
 func parseParameters(fixed, mutable map[string]string) (p parameters, _ error) {
-	if _, ok := mutable["hyper"]; ok {
-		return p, status.Error(codes.InvalidArgument, "the parameter hyper cannot change: set it in the StorageClass")
+	for _, key := range []string{"hyper", plugin.Attach} {
+		if _, ok := mutable[key]; ok {
+			return p, status.Errorf(codes.InvalidArgument, "the parameter %s cannot change: set it in the StorageClass", key)
+		}
 	}
 	for _, m := range []map[string]string{fixed, mutable} {
 		for _, key := range slices.Sorted(maps.Keys(m)) {
@@ -63,6 +66,8 @@ func (p *parameters) set(key, value string) (err error) {
 		}
 	case "hyper":
 		p.hyper, err = parseSwitch(value)
+	case plugin.Attach:
+		p.overNVMe, err = plugin.ParseAttach(value)
 	case "cache":
 		p.cache = new(bool)
 		*p.cache, err = parseSwitch(value)
@@ -76,7 +81,7 @@ func (p *parameters) set(key, value string) (err error) {
 		*p.limit.Bandwidth, err = units.Parse(strings.TrimSuffix(value, "i")) // 100Mi is 100M
 	default:
 		if !strings.HasPrefix(key, kubernetesPrefix) {
-			err = errors.New("the driver knows redundancy, class, hyper, cache, iops and bandwidth")
+			err = errors.New("the driver knows redundancy, class, hyper, attach, cache, iops and bandwidth")
 		}
 	}
 	return err

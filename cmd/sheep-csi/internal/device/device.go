@@ -1,7 +1,9 @@
 // Package device makes volumes block devices of this machine.
 //
 // It uses the kernel's NBD client, and where that is missing a loop device on a file of sheepfs.
-// Either device outlives this process. A directory has a symbolic link to each, so that the next
+// A volume may ask for the kernel's NVMe/TCP host instead.
+//
+// Each device outlives this process. A directory has a symbolic link to each, so that the next
 // process finds it. A link is only a hint: it counts while the kernel says that the device has
 // that volume. So a restart of the machine needs no cleaning.
 package device
@@ -16,6 +18,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -29,6 +32,7 @@ type Config struct {
 	Dir     string           // for the links; it must outlive the process
 	NBD     []attach.Address // of sheep
 	Sheepfs string           // where another process has mounted sheepfs
+	NVMe    NVMeConfig       // for the volumes that ask for it; may be zero
 	Log     *slog.Logger
 }
 
@@ -60,6 +64,7 @@ type way interface {
 type Set struct {
 	dir  string
 	nbd  *nbdWay
+	nvme *nvmeWay
 	loop loopWay
 	log  *slog.Logger
 }
@@ -67,12 +72,18 @@ type Set struct {
 // Open returns the set that cfg.Dir records.
 func Open(cfg Config) (*Set, error) {
 	s := &Set{dir: cfg.Dir, nbd: newNBD(cfg.NBD, cfg.Log), loop: loopWay{cfg.Sheepfs}, log: cfg.Log}
+	s.nvme = &nvmeWay{NVMeConfig: cfg.NVMe, log: cfg.Log}
 	return s, errors.Join(os.MkdirAll(s.link(Key{}), 0o700), os.MkdirAll(s.link(Key{ReadOnly: true}), 0o700))
 }
 
 // Run keeps the NBD devices connected until ctx ends, also those of an earlier process. Without
-// it they work until their sheep stops, and then wait.
-func (s *Set) Run(ctx context.Context) { s.nbd.run(ctx, s.all) }
+// it they work until their sheep stops, and then wait. Run also adds the paths that NVMe devices lack.
+func (s *Set) Run(ctx context.Context) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { s.nvme.run(ctx, s.Find) })
+	s.nbd.run(ctx, s.all)
+}
 
 // link returns the path of the link of a device.
 func (s *Set) link(k Key) string {
@@ -85,6 +96,9 @@ func (s *Set) link(k Key) string {
 func (s *Set) wayOf(d Device) way {
 	if _, ok := attach.ParseDevice(d.Path); ok {
 		return s.nbd
+	}
+	if isNVMe(d) {
+		return s.nvme
 	}
 	return s.loop
 }
@@ -129,8 +143,9 @@ func (s *Set) all() (list []Device, failures error) {
 	return list, failures
 }
 
-// Attach returns the device of a key, and makes it if necessary.
-func (s *Set) Attach(ctx context.Context, k Key) (Device, error) {
+// Attach returns the device of a key, and makes it if necessary. overNVMe counts only for a new
+// device that is writable. After an error the caller must call Detach.
+func (s *Set) Attach(ctx context.Context, k Key, overNVMe bool) (Device, error) {
 	d, found, err := s.Find(k)
 	if found || err != nil {
 		return d, err
@@ -142,7 +157,9 @@ func (s *Set) Attach(ctx context.Context, k Key) (Device, error) {
 		}
 		return os.Symlink(path, s.link(k))
 	}
-	if err = s.nbd.attach(ctx, k, record); errors.Is(err, attach.ErrNoKernel) && s.loop.sheepfs != "" {
+	if overNVMe && !k.ReadOnly {
+		err = s.nvme.attach(ctx, k, record)
+	} else if err = s.nbd.attach(ctx, k, record); errors.Is(err, attach.ErrNoKernel) && s.loop.sheepfs != "" {
 		err = s.loop.attach(ctx, k, record)
 	}
 	if err != nil {
@@ -173,16 +190,22 @@ func (s *Set) Grow(ctx context.Context, d Device, size uint64) error {
 // Abandon makes the requests of a fenced device fail, instead of waiting for a connection that
 // the cluster refuses. sheepfs does that by itself.
 func (s *Set) Abandon(ctx context.Context, d Device) error {
-	if _, ok := s.wayOf(d).(*nbdWay); !ok {
-		return nil
+	switch w := s.wayOf(d).(type) {
+	case *nbdWay:
+		return w.detach(ctx, d)
+	case *nvmeWay:
+		return w.abandon(ctx, d)
 	}
-	return s.nbd.detach(ctx, d)
+	return nil
 }
 
 // Detach returns when the device of a key is gone, with all that the kernel has cached for it.
 // The device must not be mounted.
 func (s *Set) Detach(ctx context.Context, k Key) error {
 	d, found, err := s.Find(k)
+	if err == nil && !found && isNVMe(d) { // paths may be left without a device
+		err = s.nvme.detach(ctx, d)
+	}
 	if err != nil {
 		return err
 	}

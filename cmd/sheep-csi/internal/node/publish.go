@@ -19,9 +19,9 @@ import (
 // NodePublishVolume gives a volume to a pod. It stages the volume again if necessary: the kubelet
 // does not learn that a device was fenced or has died.
 func (s *service) NodePublishVolume(ctx context.Context, req *csi.NodePublishVolumeRequest) (*csi.NodePublishVolumeResponse, error) {
-	a, err := plugin.ParseAccess(req.GetVolumeCapability())
-	st, target := staging{req.GetVolumeId(), req.GetStagingTargetPath(), a}, req.GetTargetPath()
-	if err := cmp.Or(err, plugin.Require("the target path", target), plugin.Require("the staging path", st.dir), plugin.CheckVolume(st.volume)); err != nil {
+	st, err := parseStaging(req)
+	target := req.GetTargetPath()
+	if err := cmp.Or(plugin.Require("the target path", target), err); err != nil {
 		return nil, err
 	}
 	uses, err := s.uses(st.volume)
@@ -57,7 +57,7 @@ func (s *service) bind(ctx context.Context, st staging, target string, readOnly 
 		return filesystem.Bind(st.dir, target, readOnly)
 	}
 	// A read-only bind does not keep anybody from writing to a device. A read-only device does.
-	d, err := s.Devices.Attach(ctx, device.Key{Volume: st.volume, ReadOnly: readOnly})
+	d, err := s.Devices.Attach(ctx, device.Key{Volume: st.volume, ReadOnly: readOnly}, st.overNVMe)
 	if err != nil {
 		return err
 	}

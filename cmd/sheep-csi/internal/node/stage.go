@@ -30,16 +30,35 @@ const (
 type staging struct {
 	volume, dir string
 	plugin.Access
+	overNVMe bool
+}
+
+// A stagingRequest is a call of the kubelet that may have to stage a volume.
+type stagingRequest interface {
+	GetVolumeId() string
+	GetStagingTargetPath() string
+	GetVolumeCapability() *csi.VolumeCapability
+	GetVolumeContext() map[string]string
+}
+
+func parseStaging(req stagingRequest) (st staging, err error) {
+	st.volume, st.dir = req.GetVolumeId(), req.GetStagingTargetPath()
+	attach := req.GetVolumeContext()[plugin.Attach]
+	if st.overNVMe, err = plugin.ParseAttach(attach); err != nil {
+		return st, status.Errorf(codes.InvalidArgument, "the attribute %s=%q of the volume %s: %v", plugin.Attach, attach, st.volume, err)
+	}
+	st.Access, err = plugin.ParseAccess(req.GetVolumeCapability())
+	return st, cmp.Or(err, plugin.Require("the staging path", st.dir), plugin.CheckVolume(st.volume))
 }
 
 func (st staging) key() device.Key { return device.Key{Volume: st.volume, ReadOnly: st.ReadOnly} }
 
 func (s *service) NodeStageVolume(ctx context.Context, req *csi.NodeStageVolumeRequest) (*csi.NodeStageVolumeResponse, error) {
-	a, err := plugin.ParseAccess(req.GetVolumeCapability())
-	if err := cmp.Or(err, plugin.Require("the staging path", req.GetStagingTargetPath()), plugin.CheckVolume(req.GetVolumeId())); err != nil {
+	st, err := parseStaging(req)
+	if err != nil {
 		return nil, err
 	}
-	return &csi.NodeStageVolumeResponse{}, s.stage(ctx, staging{req.GetVolumeId(), req.GetStagingTargetPath(), a})
+	return &csi.NodeStageVolumeResponse{}, s.stage(ctx, st)
 }
 
 // stage stages a volume unless that is done. It replaces a dead device that no pod has. After a
@@ -95,14 +114,14 @@ func (s *service) stageBlock(ctx context.Context, st staging) error {
 	if err != nil {
 		return err
 	}
-	_, err = s.Devices.Attach(ctx, st.key())
+	_, err = s.Devices.Attach(ctx, st.key(), st.overNVMe)
 	return err
 }
 
 // stageFileSystem reads the labels after it has attached the volume. If another node has had
 // the volume between that and mkfs, the device is fenced, and mkfs fails.
 func (s *service) stageFileSystem(ctx context.Context, st staging) error {
-	d, err := s.Devices.Attach(ctx, st.key())
+	d, err := s.Devices.Attach(ctx, st.key(), st.overNVMe)
 	v, lookup := s.Cluster.Volumes().Get(ctx, admin.Ref{Name: st.volume})
 	if err := cmp.Or(lookup, err); err != nil {
 		return err
@@ -192,7 +211,7 @@ func (s *service) mountReadOnly(ctx context.Context, d device.Device, t filesyst
 		return err
 	}
 	for _, k := range []device.Key{{Volume: st.volume}, d.Key} {
-		d, err := s.Devices.Attach(ctx, k)
+		d, err := s.Devices.Attach(ctx, k, st.overNVMe)
 		if err == nil {
 			err = t.Mount(ctx, d.Path, st.dir, flags)
 		}

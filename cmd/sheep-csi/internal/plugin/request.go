@@ -1,6 +1,7 @@
 package plugin
 
 import (
+	"errors"
 	"strings"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
@@ -21,6 +22,18 @@ const (
 	LabelFormatting = "csi/formatting" // the volume has no data but that of an unfinished mkfs
 	LabelFileSystem = "csi/filesystem" // its type; such a volume is never formatted
 )
+
+// Attach is the parameter of a StorageClass that chooses a protocol. Nodes find it in the context
+// of a volume.
+const Attach = "attach"
+
+// ParseAttach reports whether a value of Attach asks for NVMe.
+func ParseAttach(value string) (overNVMe bool, _ error) {
+	if value != "" && value != "nbd" && value != "nvme" {
+		return false, errors.New("use nbd or nvme")
+	}
+	return value == "nvme", nil
+}
 
 // Require returns InvalidArgument if the value of a field is empty.
 func Require(field, value string) error {
