@@ -3,6 +3,7 @@ package packaging_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"os"
 	"os/exec"
@@ -11,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"sheepdog/sheep/admin"
 	"sheepdog/sheep/base/nvme"
 	"sheepdog/tests/lib/harness"
 	"sheepdog/tests/lib/nvmeclient"
@@ -52,12 +54,44 @@ func runProxmoxSteps(t *testing.T, caller ...string) {
 		plugin, harness.Build(t).Dog, t.TempDir(), "127.0.0.1", strconv.Itoa(first.Port.Number), rig.NBDSocket(first))
 	if tier.Long() {
 		args = append(args, displaceHost(t, c, port))
+		createDisks(t, first)
 	}
 	cmd := exec.CommandContext(ctx, "perl", args...)
 	cmd.WaitDelay = time.Second
 	if out, err := cmd.CombinedOutput(); err != nil || strings.Contains(string(out), "SheepdogPlugin.pm line") {
 		t.Errorf("%v\n%s", err, out)
 	}
+}
+
+// createDisks gives each of 100 guests three disks in the storage "many".
+func createDisks(t *testing.T, n *harness.Node) {
+	a := admin.New(n.Addr(), admin.Config{})
+	defer a.Close()
+	for i := range 300 {
+		_, err := a.Volumes().Create(t.Context(), admin.CreateRequest{Name: fmt.Sprintf("many.vm-%d-disk-%d", 2000+i/3, i%3), Size: 1 << 40})
+		rig.NoError(t, err)
+	}
+}
+
+// packPerl writes an archive with Perl, its basic modules, and the others that the plugin uses.
+const packPerl = `{
+	echo /usr/bin/perl /usr/lib/*/perl-base
+	ldd /usr/bin/perl | grep -o '/[^ ]*/lib[^ ]*'
+	perl -MJSON::PP -MTime::Local -MIPC::Open3 -MFile::Path -le 'print for values %INC, @DynaLoader::dl_shared_objects'
+} | xargs tar --dereference --hard-dereference -cf "$0"`
+
+// TestTheProxmoxPluginWithARealKernel runs testdata/proxmox/kernel.pl in a guest, with two paths.
+func TestTheProxmoxPluginWithARealKernel(t *testing.T) {
+	t.Parallel()
+	g, dir, first, second := rig.NewGuest(t), t.TempDir(), harness.FreePort(t), harness.FreePort(t)
+	c := harness.Start(t, harness.Config{Nodes: 1, Args: []string{"--nvme", first.String(), "--nvme", second.String()}})
+	c.Format(1)
+	c.Dog("cluster", "lock", "on")
+	rig.Run(t, "sh", "-c", packPerl, dir+"/perl.tar")
+	rig.Run(t, "tar", "-C", "testdata/proxmox", "-cf", dir+"/caller.tar", "own", "kernel.pl")
+	g.Run("--net", "--smp", "1", "--timeout", "1200", "--stage", "extra", "--extra", g.Script("proxmox.sh"),
+		"--extra", dir+"/perl.tar", "--extra", dir+"/caller.tar", "--extra", plugin, "--extra", harness.Build(t).Dog,
+		"--arg", fmt.Sprint("sheep=", c.Nodes[0].Port.Number), "--arg", fmt.Sprint("first=", first.Number), "--arg", fmt.Sprint("second=", second.Number))
 }
 
 // displaceHost returns a volume that another host has taken from the one that FakeKernel is. That takes

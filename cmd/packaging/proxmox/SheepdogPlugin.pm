@@ -47,6 +47,7 @@ sub properties (@) {
         'sheepdog-nbd' => $text->('/[\w./-]+', 'The NBD socket of the local sheep, for QEMU in place of NVMe.'),
         'sheepdog-prefix' => $text->('\w[\w./-]*', 'Stands before the names of volumes (default: the storage and a dot).'),
         'sheepdog-redundancy' => $text->('\d+(:\d+)?', 'Of new disks: COPIES or DATA:PARITY (default: that of the cluster).'),
+        'sheepdog-hyper' => { type => 'boolean', description => 'All new disks can grow beyond 4 TiB.' },
     };
 }
 
@@ -255,7 +256,7 @@ sub alloc_image ($class, $storeid, $scfg, $vmid, $format, $name, $kibibytes) {
     die "Sheepdog has only raw disks, not '$format'\n" if $format ne 'raw';
     die "the name '$name' must begin with vm-$vmid-\n" if $name && $name !~ /\Avm-$vmid-/;
     $name ||= $class->find_free_diskname($storeid, $scfg, $vmid);
-    my @hyper = $kibibytes > 4 << 30 ? ('--hyper') : ();
+    my @hyper = $scfg->{'sheepdog-hyper'} || $kibibytes > 4 << 30 ? ('--hyper') : ();
     vdi($scfg, 'create', @hyper, option($scfg, 'redundancy', '-c'), volume($scfg, $storeid, $name), sprintf('%.0f', $kibibytes * 1024));
     return $name;
 }

@@ -2,7 +2,7 @@
 #
 #   perl -T steps.pl PLUGIN DOG DIRECTORY HOST PORT NBD-SOCKET [DISPLACED-VOLUME]
 #
-# qemu-io is the guest, and FakeKernel stands in for the kernel.
+# With a displaced volume, the storage "many" has 300 disks. qemu-io is the guest, and FakeKernel stands in for the kernel.
 use v5.36;
 
 use JSON::PP;
@@ -22,7 +22,7 @@ $PVE::Storage::Custom::SheepdogPlugin::LINKS = "$dir/links";
 $PVE::Storage::Custom::SheepdogPlugin::SECRETS = "$dir/secrets";
 my $entry = "\tcontent images,rootdir\n\tsheepdog-address $host\n\tsheepdog-port $port\n";
 my $cfg = PVE::Storage::Plugin->parse_config('storage.cfg',
-    "sheepdog: herd\n$entry\tsheepdog-nbd $socket\n\nsheepdog: other\n$entry\tsheepdog-redundancy 2\n");
+    "sheepdog: herd\n$entry\tsheepdog-nbd $socket\n\nsheepdog: other\n$entry\tsheepdog-redundancy 2\n\tsheepdog-hyper 1\n\nsheepdog: many\n$entry");
 delete $cfg->{ids}{local};
 my $MiB = 1 << 20;
 
@@ -67,7 +67,8 @@ subtest 'disks' => sub {
     is(pve('vdisk_alloc', 'herd', 100, 'raw', undef, 528), 'herd:vm-100-disk-1');
     is(pve('vdisk_alloc', 'herd', 1000, 'raw', 'vm-1000-cloudinit', 4096), 'herd:vm-1000-cloudinit');
     is(pve('vdisk_alloc', 'other', 100, 'raw', undef, 4096), 'other:vm-100-disk-0');
-    is(dog('vdi', 'list', 'other.vm-100-disk-0')->[0]{redundancy}, 2);
+    my $other = dog('vdi', 'list', 'other.vm-100-disk-0')->[0];
+    ok($other->{redundancy} == 2 && $other->{hyper}, 'a disk has the options of its storage');
     fails(qr/exists/, 'vdisk_alloc', 'herd', 100, 'raw', 'vm-100-disk-0', 8192);
     fails(qr/only raw/, 'vdisk_alloc', 'herd', 100, 'qcow2', undef, 8192);
     fails(qr/no name/, 'vdisk_alloc', 'herd', 100, 'raw', 'vm-100-a@b', 8192);
@@ -144,6 +145,13 @@ $displaced and subtest 'a node returns after its failure' => sub {
     is($listed->(), 1);
     pve('activate_volumes', [$displaced =~ s/\./:/r]);
     is($listed->(), 0);
+};
+
+$displaced and subtest 'hundreds of disks of a TiB' => sub {
+    is(scalar(grep { $_->{size} == 1 << 40 } pve('vdisk_list', 'many')->{many}->@*), 300);
+    is(scalar pve('vdisk_list', 'many', 2000)->{many}->@*, 3);
+    is(pve('vdisk_alloc', 'many', 2000, 'raw', undef, 20 << 30), 'many:vm-2000-disk-3');
+    is(scalar pve('volume_size_info', 'many:vm-2000-disk-3'), 20 << 40);
 };
 
 subtest 'a deletion leaves nothing' => sub {
