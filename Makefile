@@ -65,7 +65,7 @@ day: ## the packages under systemd: five machines through an administrator's day
 	$(GO) test -count=1 -v -timeout 30m -run 'TestTheLifeOfAPackage|TestAnAdministratorsDay' ./tests/packaging
 
 nightly: ## every test in its long form, with new seeds; with SHEEP_TEST_PREVIOUS=DIR, an upgrade from the programs there
-	tests/deps.sh $(DAY) $(LIBVIRT) spin:spin aws:awscli
+	tests/deps.sh $(DAY) $(LIBVIRT) spin:spin aws:awscli pg_createcluster:postgresql
 	SHEEP_TEST_STORM=3m SHEEP_TEST_ROUNDS=20 SHEEP_TEST_OBJECTS=2000 \
 		$(SUMMARY) -skips c-sheepdog $(GOTEST) -p 1 -timeout 3h ./...
 	for driver in zookeeper corosync accord; do \

@@ -56,7 +56,7 @@ run+=(env DEBIAN_FRONTEND=noninteractive) # sudo drops the environment
 "${run[@]}" apt-get install -qq -y --no-install-recommends "${packages[@]}" >/dev/null
 
 # Debian starts these services when it installs them. The tests run their own.
-for service in corosync prometheus; do
+for service in corosync prometheus postgresql; do
 	if [[ " ${packages[*]} " == *" $service "* ]]; then
 		"${run[@]}" invoke-rc.d --quiet $service stop || true # a container may have no init system
 		"${run[@]}" update-rc.d $service disable || true

@@ -96,6 +96,42 @@ func (s sites) transaction(i int, volume string) int {
 	return int(binary.LittleEndian.Uint64([]byte(s.dog(i, "vdi read "+volume+" 0 512"))))
 }
 
+// mirrorThroughACut mirrors db and log, and returns when south has a point from after a cut of the link.
+func (s sites) mirrorThroughACut() {
+	s.dog(north, "mirror add shop --volume db --volume log --to other --every 10s --rate 10M")
+	s.await(south, "the first round", func(m mirror.Status) bool { return m.Lag != nil })
+	s.Part(south)
+	s.await(north, "a failure", func(m mirror.Status) bool { return m.State == "failing" })
+	s.Heal()
+	mended := time.Now()
+	s.await(south, "a new point", func(m mirror.Status) bool { return m.AsOf.After(mended) })
+}
+
+// promoteSouth returns the time until which south promises all writes.
+func (s sites) promoteSouth() time.Time {
+	s.t.Log(s.dog(south, "mirror promote --force shop"))
+	return s.await(south, "the status", func(m mirror.Status) bool { return m.Role == mirror.Primary }).AsOf
+}
+
+// resyncNorth starts the lost site, and makes it the secondary.
+func (s sites) resyncNorth() {
+	s.Nodes[north].Start()
+	for i := range s.Nodes {
+		s.await(i, "the divergence", func(m mirror.Status) bool { return m.State == "diverged" })
+	}
+	for _, volume := range []string{"db", "log"} {
+		s.dog(north, "vdi detach "+volume+" nbd:guest@"+harness.HostAddr(north))
+		s.dog(north, "vdi blocklist clear "+volume)
+	}
+	s.dog(north, "mirror resync shop")
+	s.Until("the way back", func(context.Context) error {
+		if r := s.Run(south, nil, "mirror", "sync", "shop"); r.Code != 0 {
+			return fmt.Errorf("%+v", r)
+		}
+		return nil
+	})
+}
+
 // TestASiteIsLostAndReturns follows docs/guides/mirror.md, over a link that is slow and breaks.
 func TestASiteIsLostAndReturns(t *testing.T) {
 	tier.NightlyOnly(t)
@@ -107,38 +143,18 @@ func TestASiteIsLostAndReturns(t *testing.T) {
 	s.dog(north, "vdi create log 1G")
 	rig.QEMUIO(t, qemuIO, rig.NBDURI(s.Nodes[north], "db"), "write -P 1 500M 16M")
 	stop := s.transact()
-	s.dog(north, "mirror add shop --volume db --volume log --to other --every 10s --rate 10M")
-	s.await(south, "the first round", func(m mirror.Status) bool { return m.Lag != nil })
-	s.Part(south)
-	s.await(north, "a failure", func(m mirror.Status) bool { return m.State == "failing" })
-	s.Heal()
-	mended := time.Now()
-	s.await(south, "a new point", func(m mirror.Status) bool { return m.AsOf.After(mended) })
+	s.mirrorThroughACut()
 
 	s.Nodes[north].Kill()
 	answered := stop()
-	t.Log(s.dog(south, "mirror promote --force shop"))
-	asOf := s.await(south, "the status", func(m mirror.Status) bool { return m.Role == mirror.Primary }).AsOf
+	asOf := s.promoteSouth()
 	log, db := s.transaction(south, "log"), s.transaction(south, "db")
 	if db == 0 || db != log && db != log-1 || db < len(answered) && answered[db].Before(asOf) {
 		t.Fatalf("the copy as of %v has transaction %d in its log and %d in its database, of %d", asOf, log, db, len(answered))
 	}
 	rig.QEMUIO(t, qemuIO, rig.NBDURI(s.Nodes[south], "db"), "read -P 1 500M 16M", "write -P 2 504M 4k", "write -z -u 508M 4M")
 
-	s.Nodes[north].Start()
-	for i := range s.Nodes {
-		s.await(i, "the divergence", func(m mirror.Status) bool { return m.State == "diverged" })
-	}
-	for _, volume := range []string{"db", "log"} {
-		s.dog(north, "vdi detach "+volume+" nbd:guest@"+harness.HostAddr(north))
-	}
-	s.dog(north, "mirror resync shop")
-	s.Until("the way back", func(context.Context) error {
-		if r := s.Run(south, nil, "mirror", "sync", "shop"); r.Code != 0 {
-			return fmt.Errorf("%+v", r)
-		}
-		return nil
-	})
+	s.resyncNorth()
 	if back := s.await(south, "the status", func(mirror.Status) bool { return true }); back.Sent > 64<<10 {
 		t.Errorf("the way back has sent %d bytes", back.Sent)
 	}

@@ -84,12 +84,15 @@ func awaitWebPage(c *harness.Cluster, address string, patterns ...string) (body 
 	return body
 }
 
-// startPrometheus returns the address of a Prometheus that scrapes targets and has our rules.
+// startPrometheus returns the address of a Prometheus that scrapes targets and has our rules. The alert
+// of a failed schedule fires without its delay, which TestEveryAlertFires checks.
 func startPrometheus(t *testing.T, targets []string) string {
 	t.Helper()
 	dir, addr := t.TempDir(), harness.FreePort(t).String()
 	file := filepath.Join(dir, "prometheus.yml")
-	if err := errors.Join(os.CopyFS(dir, os.DirFS(monitoringDir)), os.WriteFile(file, []byte(prometheusConfig(targets)), 0o600)); err != nil {
+	rules, err := os.ReadFile(monitoringDir + "alerts.yml")
+	rules = regexp.MustCompile(`(alert: SheepdogScheduleFails\n.*\n *for:).*`).ReplaceAll(rules, []byte("$1 0s"))
+	if err := errors.Join(err, os.WriteFile(filepath.Join(dir, "alerts.yml"), rules, 0o600), os.WriteFile(file, []byte(prometheusConfig(targets)), 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	rig.SpawnUntilCleanup(t, "prometheus", "--config.file", file, "--storage.tsdb.path", filepath.Join(dir, "data"), "--web.listen-address", addr, "--log.level", "warn")
@@ -176,7 +179,7 @@ func TestMonitoring(t *testing.T) {
 	await("min(sum by (stage) (sheepdog_stage_duration_seconds_count)) > 0", "sheepdog_vdi_throttled_seconds_total > 0")
 	first := c.Nodes[0].Addr()
 	c.Dog("schedule", "add", "nightly", "--volume", "<script>", "--every", "1d", "--keep", "7", "--archive", "/dev/null/archive", "--node", first)
-	await(`ALERTS{alertname="SheepdogScheduleFails",schedule="nightly",action="backup"}`)
+	await(`ALERTS{alertname="SheepdogScheduleFails",schedule="nightly",action="backup",alertstate="firing"}`)
 	c.Dog("node", "maintenance", first, "on", "1h")
 	await(shippedQueries(t)...)
 	c.Dog("node", "maintenance", first, "off")
