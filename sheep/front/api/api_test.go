@@ -12,9 +12,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"sheepdog/sheep/admin"
+	"sheepdog/sheep/admin/mirror"
 	"sheepdog/sheep/admin/tenancy"
+	"sheepdog/sheep/front/api"
 )
 
 // TestTheServerKeepsToItsDocument lets each operation succeed. The rig checks each answer.
@@ -27,7 +30,7 @@ func TestTheServerKeepsToItsDocument(t *testing.T) {
 	if got := (caller{rig: r}).do("GET /openapi.json", 200); !reflect.DeepEqual(got.value, want) {
 		t.Errorf("the server has another document: %s", got.text)
 	}
-	for _, tour := range []func(caller){tourOfVolumes, tourOfSnapshots, tourOfAttachments, tourOfRestores, tourOfAccess, tourOfProtection, tourOfNodes} {
+	for _, tour := range []func(caller){tourOfVolumes, tourOfSnapshots, tourOfAttachments, tourOfRestores, tourOfAccess, tourOfProtection, tourOfMirrors, tourOfNodes} {
 		tour(root)
 	}
 	for op := range r.operations() {
@@ -46,7 +49,24 @@ func tourOfProtection(c caller) {
 	c.do("GET /schedules", 200, `"name":"yearly"`)
 	c.do("DELETE /schedules/yearly", 204)
 	c.do("GET /schedules/yearly", 404)
-	c.do("GET /mirrors", 200)
+}
+
+func tourOfMirrors(north caller) {
+	ctx, south := north.Context(), startRig(north.T, 1).caller("root", tenancy.Admin, "")
+	for _, pair := range [][2]caller{{north, south}, {south, north}} {
+		site := mirror.SiteRequest{Name: "other", URLs: []string{strings.TrimSuffix(pair[1].urls[0], api.Prefix)}, Token: pair[1].token}
+		_, err := mirror.New(pair[0].admin, mirror.Config{}).AddSite(ctx, site)
+		north.must(err)
+	}
+	north.do(`PUT /volumes/web {"size": 512}`, 201)
+	_, err := mirror.New(north.admin, mirror.Config{}).Add(ctx, mirror.AddRequest{Name: "web", Site: "other", Pace: mirror.Pace{Every: admin.Duration(time.Hour)}})
+	north.must(err)
+	north.do("POST /mirrors/none/demote", 404)
+	north.task("POST /mirrors/web/demote", "succeeded")
+	south.do("POST /mirrors/web/promote", 200, `"role":"primary"`)
+	north.do(`POST /mirrors/web/promote {"force": true}`, 200, `"role":"primary"`)
+	north.do("POST /mirrors/web/resync", 200, `"role":"secondary"`)
+	north.do("GET /mirrors", 200, `"name":"web"`)
 }
 
 func tourOfVolumes(c caller) {
@@ -143,9 +163,9 @@ func tourOfAccess(c caller) {
 func tourOfNodes(c caller) {
 	c.do("GET /health", 200)
 	c.do("GET /capacity", 200)
-	c.do("GET /nodes", 200, "127.0.0.1:7001")
+	c.do("GET /nodes", 200, "127.0.0.1:7001", `"name":"n7001"`)
 	c.do("GET /drives", 200, "127.0.0.1:7000", "127.0.0.1:7001")
-	c.do(`PUT /nodes/127.0.0.1:7001/maintenance {"seconds": 600}`, 204)
+	c.do(`PUT /nodes/n7001/maintenance {"seconds": 600}`, 204)
 	c.do("GET /absences", 200, "127.0.0.1:7001")
 	c.do("DELETE /nodes/127.0.0.1:7001/maintenance", 204)
 	c.must(c.admin.Recovery().SetEnabled(c.Context(), false)) // so the drain cannot end by itself

@@ -54,6 +54,10 @@ type Node struct {
 	Zone    uint32 `json:"zone"`
 	VNodes  uint16 `json:"vnodes" doc:"Its weight; 0 if it stores nothing."`
 	Version string `json:"version" doc:"Is empty if the node does not tell."`
+
+	Name     string `json:"name,omitempty"`
+	ZoneName string `json:"zone_name,omitempty"`
+	Class    string `json:"class,omitempty" doc:"Of its drives."`
 }
 
 func listNodes(ctx context.Context, c *admin.Client, in *Paging) (Page[Node], error) {
@@ -63,7 +67,7 @@ func listNodes(ctx context.Context, c *admin.Client, in *Paging) (Page[Node], er
 	}
 	list := make([]Node, len(members))
 	for i, m := range members {
-		list[i] = Node{m.Addr().String(), m.Zone, m.VNodes, m.Version}
+		list[i] = Node{m.Addr().String(), m.Zone, m.VNodes, m.Version, m.Name, m.ZoneName, string(m.Class)}
 	}
 	return pageOf(*in, list, func(n Node) string { return n.Node })
 }
@@ -93,7 +97,28 @@ func listDrives(ctx context.Context, c *admin.Client, in *Paging) (Page[admin.Dr
 
 // A NodePath is the path of a node.
 type NodePath struct {
-	Node netip.AddrPort `path:"node" example:"10.0.0.1:7000" doc:"The address of the node."`
+	Node string `path:"node" maxLength:"300" example:"10.0.0.1:7000" doc:"The address or the name of the node."`
+}
+
+func (p NodePath) addr(ctx context.Context, c *admin.Client) (netip.AddrPort, error) {
+	if addr, err := netip.ParseAddrPort(p.Node); err == nil {
+		return addr, nil
+	}
+	if addr, ok := c.Nodes().Named(ctx, p.Node); ok {
+		return addr, nil
+	}
+	return netip.AddrPort{}, invalid("path.node", "expected HOST:PORT, or the name of a node")
+}
+
+// change audits a change of the node.
+func (p NodePath) change(ctx context.Context, s *tenancy.Scope, action string, change func(admin.Nodes, netip.AddrPort) error, details ...any) error {
+	return s.ChangeCluster(action, func(c *admin.Client) error {
+		addr, err := p.addr(ctx, c)
+		if err != nil {
+			return err
+		}
+		return change(c.Nodes(), addr)
+	}, append([]any{"node", p.Node}, details...)...)
 }
 
 // A NewMaintenance says how long a node may be absent.
@@ -110,15 +135,15 @@ func beginMaintenance(ctx context.Context, s *tenancy.Scope, in *struct {
 	if in.Body != nil && in.Body.Seconds != 0 {
 		d = admin.Duration(time.Duration(in.Body.Seconds) * time.Second)
 	}
-	return nil, maintain(ctx, s, in.Node, d)
+	return nil, maintain(ctx, s, in.NodePath, d)
 }
 
 func endMaintenance(ctx context.Context, s *tenancy.Scope, in *NodePath) (*nothing, error) {
-	return nil, maintain(ctx, s, in.Node, 0)
+	return nil, maintain(ctx, s, *in, 0)
 }
 
-func maintain(ctx context.Context, s *tenancy.Scope, node netip.AddrPort, d admin.Duration) error {
-	return s.ChangeCluster("maintenance", func(c *admin.Client) error { return c.Nodes().Maintain(ctx, node, d) }, "node", node, "for", d.Short())
+func maintain(ctx context.Context, s *tenancy.Scope, node NodePath, d admin.Duration) error {
+	return node.change(ctx, s, "maintenance", func(c admin.Nodes, addr netip.AddrPort) error { return c.Maintain(ctx, addr, d) }, "for", d.Short())
 }
 
 func (s *Server) drain(ctx context.Context, scope *tenancy.Scope, in *NodePath) (*started, error) {
@@ -126,14 +151,18 @@ func (s *Server) drain(ctx context.Context, scope *tenancy.Scope, in *NodePath) 
 	if err != nil {
 		return nil, err
 	}
+	addr, err := in.addr(ctx, c)
+	if err != nil {
+		return nil, err
+	}
 	if nodes, err := c.Nodes().List(ctx); err != nil {
 		return nil, err
-	} else if !slices.ContainsFunc(nodes, func(n admin.Node) bool { return n.Addr() == in.Node }) {
+	} else if !slices.ContainsFunc(nodes, func(n admin.Node) bool { return n.Addr() == addr }) {
 		return nil, notFound("No member is at %v", in.Node)
 	}
-	return s.tasks.start(ctx, scope, "drain", in.Node.String(), func(ctx context.Context, progress admin.Progress) (result any, _ error) {
+	return s.tasks.start(ctx, scope, "drain", in.Node, func(ctx context.Context, progress admin.Progress) (result any, _ error) {
 		err := scope.ChangeCluster("drain", func(c *admin.Client) (err error) {
-			result, err = c.Nodes().Drain(ctx, admin.DrainRequest{Node: in.Node, Progress: progress})
+			result, err = c.Nodes().Drain(ctx, admin.DrainRequest{Node: addr, Progress: progress})
 			return err
 		}, "node", in.Node)
 		return result, err
@@ -141,5 +170,5 @@ func (s *Server) drain(ctx context.Context, scope *tenancy.Scope, in *NodePath) 
 }
 
 func undrain(ctx context.Context, s *tenancy.Scope, in *NodePath) (*nothing, error) {
-	return nil, s.ChangeCluster("undrain", func(c *admin.Client) error { return c.Nodes().Undrain(ctx, in.Node) }, "node", in.Node)
+	return nil, in.change(ctx, s, "undrain", func(c admin.Nodes, addr netip.AddrPort) error { return c.Undrain(ctx, addr) })
 }

@@ -20,6 +20,9 @@ func (s *Server) protectionRoutes() {
 	route(s, op{id: "run-schedule", pattern: "POST /schedules/{schedule}/run", summary: "Ask for a run now", role: root, cluster: true, status: http.StatusAccepted}, runSchedule)
 	route(s, op{id: "delete-schedule", pattern: "DELETE /schedules/{schedule}", summary: "Remove a schedule, if it exists; what it has made stays", role: root, cluster: true}, deleteSchedule)
 	route(s, op{id: "list-mirrors", pattern: "GET /mirrors", summary: "List the mirrors, with their roles and their lag", role: viewer, cluster: true}, ofCluster(listMirrors))
+	route(s, op{id: "demote-mirror", pattern: "POST /mirrors/{mirror}/demote", summary: "Make this site the secondary, without a loss", role: root, cluster: true, status: http.StatusAccepted}, s.demoteMirror)
+	route(s, op{id: "promote-mirror", pattern: "POST /mirrors/{mirror}/promote", summary: "Make this site the primary", role: root, cluster: true}, promoteMirror)
+	route(s, op{id: "resync-mirror", pattern: "POST /mirrors/{mirror}/resync", summary: "Give up this site's content after a divergence", role: root, cluster: true}, resyncMirror)
 }
 
 // ScheduleSettings say which snapshots a schedule takes, and when.
@@ -143,4 +146,51 @@ func listMirrors(ctx context.Context, c *admin.Client, in *Paging) (Page[Mirror]
 		list[i] = Mirror(m)
 	}
 	return pageOf(*in, list, func(m Mirror) string { return m.Name })
+}
+
+// A MirrorPath is the path of a mirror.
+type MirrorPath struct {
+	Mirror string `path:"mirror" maxLength:"300"`
+}
+
+// changeMirror audits a change, and returns its result.
+func changeMirror(s *tenancy.Scope, action string, change func(mirror.Calls) (mirror.Status, error), details ...any) (Mirror, error) {
+	var changed mirror.Status
+	err := s.ChangeCluster(action, func(c *admin.Client) (err error) {
+		changed, err = change(mirror.New(c, mirror.Config{}))
+		return err
+	}, details...)
+	return Mirror(changed), err
+}
+
+// demoteMirror starts a task, because the last changes may take long to send.
+func (s *Server) demoteMirror(ctx context.Context, scope *tenancy.Scope, in *MirrorPath) (*started, error) {
+	c, err := scope.Cluster(tenancy.Admin)
+	if err == nil {
+		_, err = mirror.New(c, mirror.Config{}).Get(ctx, in.Mirror)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return s.tasks.start(ctx, scope, "demote", in.Mirror, func(ctx context.Context, _ admin.Progress) (any, error) {
+		return changeMirror(scope, "demote-mirror", func(c mirror.Calls) (mirror.Status, error) { return c.Demote(ctx, in.Mirror) }, "of", in.Mirror)
+	})
+}
+
+// A Promotion says whether the other site has to agree.
+type Promotion struct {
+	Force bool `json:"force,omitempty" doc:"Asks nobody, and gives up what the other site has not sent."`
+}
+
+func promoteMirror(ctx context.Context, s *tenancy.Scope, in *struct {
+	MirrorPath
+	Body *Promotion
+},
+) (*reply[Mirror], error) {
+	force := in.Body != nil && in.Body.Force
+	return answer(changeMirror(s, "promote-mirror", func(c mirror.Calls) (mirror.Status, error) { return c.Promote(ctx, in.Mirror, force) }, "of", in.Mirror, "force", force))
+}
+
+func resyncMirror(ctx context.Context, s *tenancy.Scope, in *MirrorPath) (*reply[Mirror], error) {
+	return answer(changeMirror(s, "resync-mirror", func(c mirror.Calls) (mirror.Status, error) { return c.Resync(ctx, in.Mirror) }, "of", in.Mirror))
 }

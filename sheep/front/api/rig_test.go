@@ -38,6 +38,10 @@ type rig struct {
 
 func newRig(t *testing.T, nodes int) *rig {
 	t.Parallel()
+	return startRig(t, nodes)
+}
+
+func startRig(t *testing.T, nodes int) *rig {
 	r := &rig{T: t, doc: api.Document(), routes: http.NewServeMux(), succeeded: make(map[string]bool)}
 	for op := range r.operations() {
 		r.routes.Handle(op.Method+" "+op.Path, http.NotFoundHandler())
@@ -47,6 +51,7 @@ func newRig(t *testing.T, nodes int) *rig {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		r.must(err)
 		r.urls = append(r.urls, "http://"+l.Addr().String()+api.Prefix)
+		cfg.Traits.Name = fmt.Sprint("n", cfg.Addr.Port())
 		cfg.API = node.APIConfig{Addr: "any", Archive: archive, Listen: func(context.Context, string) (net.Listener, error) { return l, nil }}
 	})
 	r.cluster.Format(1)

@@ -45,7 +45,7 @@ const (
 type Task struct {
 	ID      string           `json:"id"`
 	Action  string           `json:"action" example:"backup"`
-	Target  string           `json:"target" doc:"The volume or the node, as the token of the task names it."`
+	Target  string           `json:"target" doc:"The volume, the node or the mirror, as the token of the task names it."`
 	Token   string           `json:"token" doc:"The name of the token that has started it."`
 	Tenant  string           `json:"tenant,omitempty"`
 	Node    string           `json:"node" doc:"Runs the task."`

@@ -13,7 +13,10 @@ import (
 	"testing"
 
 	"sheepdog/sheep/admin"
+	"sheepdog/sheep/admin/mirror"
+	"sheepdog/sheep/admin/schedule"
 	"sheepdog/sheep/admin/tenancy"
+	"sheepdog/sheep/base/registry"
 	"sheepdog/sheep/node"
 	"sheepdog/sheep/node/nodetest"
 )
@@ -211,6 +214,9 @@ func TestRolesAndTenantsHoldOnThePages(t *testing.T) {
 	acme.open("/ui/new").submit("/ui/create", "new=payroll&size=4M").shows(200).submit("/ui/snapshot", "tag=one").shows(200)
 	from := "from=" + acme.find(`<option value="(\d[^"]*)"`)
 	acme.await("/", "create <b>payroll").shows(200, `name=payroll"`, "!acme/", "!<h2>Nodes", "!epoch")
+	b.ok(schedule.Of(b.admin).Add(b.Context(), schedule.Spec{Name: "payroll-nightly", Selector: "a=b", Cron: "0 0 29 2 *", Keep: schedule.Keep{Last: 1}}, false))
+	b.ok(b.admin.Registry().Swap(b.Context(), registry.Record{Kind: mirror.Kind, Key: "payroll-copy", Value: []byte(`{"name": "payroll-copy", "role": "primary", "as_of": "2020-01-01T00:00:00Z"}`)}))
+	viewer.await("/", "<h2>Mirrors").await("/", "<h2>Schedules").shows(200, "no success yet", "· lag ", `degraded">failing`)
 	viewer.await("/", "<b>acme/payroll</b>").shows(200, "!New volume", "!/ui/node").open("/ui/volume?name=acme/payroll").shows(200, "!/ui/grow")
 	for _, path := range []string{"/", "/?q=pay", "/?space"} {
 		rival.open(path).shows(200, "!payroll", "!127.0.0.1:7000")

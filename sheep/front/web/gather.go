@@ -3,6 +3,7 @@ package web
 import (
 	"cmp"
 	"context"
+	"net/netip"
 	"slices"
 	"sync"
 	"time"
@@ -13,15 +14,19 @@ import (
 	"sheepdog/sheep/admin"
 	"sheepdog/sheep/admin/events"
 	"sheepdog/sheep/admin/health"
+	"sheepdog/sheep/admin/mirror"
+	"sheepdog/sheep/admin/schedule"
 	"sheepdog/sheep/admin/survey"
 	"sheepdog/sheep/admin/tenancy"
+	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/rpc/report"
 )
 
 const (
-	askWidth = 32 // questions in flight
-	maxWaits = 20 // listed requests, and listed objects
-	maxWhy   = 3  // reasons below the verdict
+	askWidth     = 32 // questions in flight
+	maxWaits     = 20 // listed requests, and listed objects
+	maxSchedules = 30
+	maxWhy       = 3 // reasons below the verdict
 )
 
 // An overview is what the status page shows.
@@ -51,6 +56,9 @@ type state struct {
 	Up         int // nodes that have answered
 	Recovering []node
 
+	Schedules []schedule.Schedule // without those of mirrors
+	Mirrors   []mirror.Status
+
 	Slow    report.Slow
 	Waiting report.Waiting
 
@@ -62,6 +70,7 @@ type state struct {
 // A node is one row of the nodes.
 type node struct {
 	survey.Node
+	Traits     admin.Node // has its names and its class; zero for an absent one
 	Maintained bool
 }
 
@@ -84,24 +93,70 @@ func (p *Page) gather(ctx context.Context) state {
 	wg.Go(func() { info, _ = c.Cluster().Info(ctx) })
 	wg.Go(func() { s.access, _ = c.Attachments().List(ctx, "") })
 	wg.Go(func() { s.blocklist, _ = c.Attachments().Blocklist(ctx, "") })
+	wg.Go(func() { s.Mirrors, _ = mirror.New(c, mirror.Config{}).List(ctx) })
+	wg.Go(func() { s.Schedules = listSchedules(ctx, c) })
+	named := make(map[netip.AddrPort]admin.Node)
+	wg.Go(func() {
+		list, _ := c.Nodes().List(ctx)
+		for _, n := range list {
+			named[n.Addr()] = n
+		}
+	})
 	nodes := c.Nodes().Survey(ctx, members)
 	wg.Wait()
 
-	expected := slices.Clone(view.Nodes)
-	for _, a := range view.Absences {
-		expected = append(expected, a.Node)
-	}
-	if len(info.Epochs) > 1 && !s.Health.OK() { // a healthy cluster does not miss a node that has left
-		for _, n := range info.Epochs[1].Nodes {
-			expected = append(expected, sheep.Node{Addr: n.Addr(), Zone: sheep.ZoneID(n.Zone), VNodes: n.VNodes})
-		}
-	}
-	for _, n := range withAbsent(nodes, expected) {
-		s.add(node{n, p.maintained(n.Node)})
+	for _, n := range withAbsent(nodes, expectedNodes(view, info, s.Health)) {
+		s.add(node{n, named[n.Addr], p.maintained(n.Node)})
 	}
 	s.cutWaits()
 	s.Time = time.Now()
 	return s
+}
+
+// listSchedules returns those that fail or are overdue first.
+func listSchedules(ctx context.Context, c *admin.Client) []schedule.Schedule {
+	all, _ := schedule.Of(c).List(ctx)
+	var troubled, rest []schedule.Schedule
+	for _, s := range all {
+		switch {
+		case s.Action == schedule.Mirror:
+		case levelOf(s.State(time.Now())) == health.Degraded:
+			troubled = append(troubled, s)
+		default:
+			rest = append(rest, s)
+		}
+	}
+	return append(troubled, rest...)
+}
+
+// FirstSchedules returns those that the page lists.
+func (s state) FirstSchedules() []schedule.Schedule {
+	return s.Schedules[:min(len(s.Schedules), maxSchedules)]
+}
+
+// levelOf returns the level that gives the state of a schedule or a mirror its colour.
+func levelOf(state string) health.Level {
+	switch state {
+	case "ok", "running":
+		return health.OK
+	case "failing", "overdue", "diverged":
+		return health.Degraded
+	}
+	return health.Recovering
+}
+
+// expectedNodes returns the nodes that the page lists even if they are no members.
+func expectedNodes(view *cluster.View, info admin.Info, h admin.Health) []sheep.Node {
+	expected := slices.Clone(view.Nodes)
+	for _, a := range view.Absences {
+		expected = append(expected, a.Node)
+	}
+	if len(info.Epochs) > 1 && !h.OK() { // a healthy cluster does not miss a node that has left
+		for _, n := range info.Epochs[1].Nodes {
+			expected = append(expected, sheep.Node{Addr: n.Addr(), Zone: sheep.ZoneID(n.Zone), VNodes: n.VNodes})
+		}
+	}
+	return expected
 }
 
 func (p *Page) maintained(n sheep.Node) bool {

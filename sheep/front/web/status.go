@@ -57,7 +57,7 @@ type Source interface {
 // gateway would draw the ownership of idle volumes to this node.
 func NewPage(source Source, inodes sheep.Objects, connect func() *admin.Client) *Page {
 	funcs := template.FuncMap{
-		"bytes": units.Human, "rate": units.Rate, "percent": health.Percent,
+		"bytes": units.Human, "rate": units.Rate, "percent": health.Percent, "level": levelOf,
 		"round": func(d time.Duration) time.Duration { return d.Round(time.Second) },
 		"date":  func(t time.Time) string { return t.Local().Format(time.DateTime) },
 	}
