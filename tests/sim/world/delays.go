@@ -1,6 +1,7 @@
 package world
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
@@ -38,6 +39,10 @@ func cut(m *machine, d dice) {
 	if d.oneIn(2) {
 		others = slices.DeleteFunc(slices.Clone(others), func(*machine) bool { return d.oneIn(2) })
 	}
+	m.cutOff(others, span)
+}
+
+func (m *machine) cutOff(others []*machine, span time.Duration) {
 	m.w.note(m.name, "is cut off from the log and from %v for %.1f s", others, span.Seconds())
 	m.change(func() { m.cutUntil = time.Now().Add(span) })
 	for _, o := range others {
@@ -45,6 +50,22 @@ func cut(m *machine, d dice) {
 		m.w.net.Stall(o.addr, m.addr, span)
 	}
 	time.Sleep(span)
+}
+
+// isolation makes former owners, which have yet to learn that the guest writes elsewhere.
+var isolation = fault{name: "isolated owners", strike: isolate, alone: true, suit: suitIsolation}
+
+// isolate cuts the sheep of a guest off from all others, until long after its expulsion.
+func isolate(m *machine, d dice) {
+	m.w.await("recovery before an owner is isolated", m.w.healed)
+	cmp.Or(m.w.awaitChange(), m).cutOff(m.w.machines, 2*expelAfter+d.upTo(expelAfter))
+}
+
+// suitIsolation gives a former owner what it could answer from memory: holes, and local copies.
+func suitIsolation(p *plan) {
+	p.strikes, p.disks = 4, p.disks[:1]
+	d := &p.disks[0]
+	d.native, d.shared, d.watched, d.trims, d.pace, d.timeout = false, false, true, 3, 400*time.Millisecond, 2*time.Second
 }
 
 // stall holds back what a machine sends to some others, and returns the longest delay.

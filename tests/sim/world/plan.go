@@ -79,6 +79,9 @@ func newPlan(seed uint64) plan {
 	if own := p.rand("outages"); own.oneIn(5) {
 		p.faults = append([]fault{pick(own, outages...)}, p.faults...)
 	}
+	if p.rand("isolation").oneIn(25) {
+		p.faults = []fault{isolation, p.faults[len(p.faults)-1]}
+	}
 	p.drawClasses()
 	if suit := p.faults[0].suit; suit != nil {
 		suit(&p)
