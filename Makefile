@@ -39,6 +39,9 @@ demo-stop: ## end what demo started and remove its data
 deps: ## the Debian packages that the tests use
 	tests/deps.sh
 
+# No test needs debug information, and writing it takes a good part of a first build.
+quick test: export GOFLAGS := $(shell $(GO) env GOFLAGS) -gcflags=all=-dwarf=false
+
 quick: ## units and clusters in one process; needs only Go
 	$(SUMMARY) -skips short,package,c-sheepdog,nightly $(GOTEST) -short $(UNIT)
 
