@@ -4,12 +4,14 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"path/filepath"
 	"strings"
 	"testing"
 
 	"sheepdog/tests/lib/harness"
 	"sheepdog/tests/lib/powerfs"
 	"sheepdog/tests/lib/rig"
+	"sheepdog/tests/lib/tier"
 )
 
 // filled has others take the last byte of each disk.
@@ -95,8 +97,35 @@ func TestCodedDataFillsSmallDisks(t *testing.T) {
 	}
 }
 
-// TestMachinesFilledByOthers does so in a cluster of machines, which keeps its log on
-// the same disks.
+// A checkpoint moves the staged writes into files, and a guest stages more than this drive has room for.
+func TestAGuestOverwritesCodedDataOnFullExt4(t *testing.T) {
+	tier.NightlyOnly(t)
+	programs := harness.Need(t, "mkfs.ext4", "fio")
+	var dirs []string
+	for range 3 {
+		file := filepath.Join(t.TempDir(), "ext4")
+		rig.Run(t, programs[0], "-q", "-m", "0", file, "64M")
+		dirs = append(dirs, rig.LoopMount(t, file).Dir)
+	}
+	c := harness.New(t, harness.Config{Dirs: dirs})
+	rig.WithNBD(c.Nodes)
+	for _, n := range c.Nodes {
+		n.Start()
+	}
+	c.WaitJoined()
+	c.Format(3)
+	c.Dog("vdi", "create", "-c", "2:1", "coded", "256M")
+	if r := c.RunDog(c.Nodes[0], bytes.Repeat(rig.Noise(4<<20), 32), "vdi", "write", "coded"); !strings.Contains(r.Stderr, "no space") {
+		t.Errorf("a write of more than fits: %+v", r)
+	}
+	rig.Run(t, programs[1], "--name=guest", "--ioengine=nbd", "--uri="+rig.NBDURI(c.Nodes[0], "coded"), "--rw=randwrite", "--bs=64k", "--iodepth=8", "--size=32M")
+	if alive := len(c.Alive()); alive != 3 {
+		t.Errorf("%d of 3 nodes live", alive)
+	}
+}
+
+// TestMachinesFilledByOthers is TestDisksFilledByOthers in a cluster of machines, which keeps its
+// log on the same disks.
 func TestMachinesFilledByOthers(t *testing.T) {
 	t.Parallel()
 	disks, dirs := rig.NewDrives(t, 3)
