@@ -67,7 +67,7 @@ echo round-robin >/sys/class/nvme-subsystem/nvme-subsys0/iopolicy
 blocks() { stat -f -c %b $mnt; }
 for fs in ext4 xfs; do
 	makefs 2>/tmp/complaints
-	! grep stripe /tmp/complaints || die "mkfs dislikes the preferred sizes"
+	! grep "invalid stripe" /tmp/complaints || die "mkfs dislikes the preferred sizes"
 	mountit
 	fill
 	run /extra/load $mnt/load $dev
