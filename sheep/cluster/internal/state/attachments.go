@@ -51,7 +51,7 @@ func (m ClaimMsg) apply(s *state, from *member, e *Entry, fx *Effects) error {
 	return nil
 }
 
-func (st *vdiState) internal() bool { return st.vdi.Labels.IsInternal() }
+func (v *vdiState) internal() bool { return v.vdi.Labels.IsInternal() }
 
 // serves returns nil if the cluster runs and has a disk or a snapshot of the name.
 func (s *state) serves(name string) error {
