@@ -8,6 +8,7 @@ SEEDS ?= 1000
 # E2E are the tests with real processes, and UNIT is the rest, without the static checks.
 E2E = $(addprefix sheepdog/tests/,storm membership durability attachments volumes clients nbd drives packaging compat csi sheepfs)
 UNIT = $(filter-out $(E2E) sheepdog/tests/static,$(shell $(GO) list ./...))
+LONG = sheepdog/tests/sheepfs sheepdog/tests/sim
 
 # SUMMARY runs GOTEST and sums it up. A skip is a failure unless a -skips names its
 # reason; tests/lib/tier explains the reasons. tests/static runs vet.
@@ -45,11 +46,12 @@ quick test: export GOFLAGS := $(shell $(GO) env GOFLAGS) -gcflags=all=-dwarf=fal
 quick: ## units and clusters in one process; needs only Go
 	$(SUMMARY) -skips short,package,c-sheepdog,nightly $(GOTEST) -short $(UNIT)
 
-# The tests with real processes mostly wait, so the others run beside them. The tests of sheepfs
-# run one after the other, and count among the others.
+# The tests with real processes mostly wait, so the others run beside them, the longest first. The
+# static checks take what is left of the processors. One build comes before, or each would make its own.
 test: deps ## also static checks, real processes with real clients, and a short storm
-	$(SUMMARY) -skips c-sheepdog,nightly $(GOTEST) -p 1 -timeout 30m $(filter-out %/sheepfs,$(E2E)) \
-		+ $(GOTEST) -timeout 60m ./tests/sheepfs $(UNIT) ./tests/static
+	$(GO) build ./...
+	$(SUMMARY) -skips c-sheepdog,nightly $(GOTEST) -p 1 -timeout 30m $(filter-out $(LONG),$(E2E)) \
+		+ $(GOTEST) -timeout 60m $(LONG) $(filter-out $(LONG),$(UNIT)) + $(GOTEST) -timeout 60m ./tests/static
 
 compat: ## against C Sheepdog and QEMU 5.2, which variables name; required before a tag
 	@for name in C_SHEEP C_DOG QEMU_IMG_SHEEPDOG QEMU_IO_SHEEPDOG QEMU_SYSTEM_SHEEPDOG; do \
