@@ -108,7 +108,6 @@ var survives = map[string]string{
 	"holders accept old generations":                                          "no request has an old generation and the present epoch: an owner drains, or its leave ends the epoch",
 	"holders accept old epochs":                                               "the generation refuses a former owner too",
 	"other nodes' intents are dropped":                                        "a holder's own log names all objects of so small a cluster",
-	"a write does not raise the write epoch":                                  "recovery compares the objects of the intent logs by content, and these name all objects here",
 	"a holder serves a peer's old connection beside its new one":              "few seeds strand a write and then overwrite its cell",
 	"a connection does not wait for the changes of an older one at its sheep": "the range locks keep the order of most changes",
 	"a comparison suspects only the chunks of the source":                     "both holders have written the same few chunks of so small a disk",
