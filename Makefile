@@ -50,7 +50,7 @@ quick: ## units and clusters in one process; needs only Go
 # static checks take what is left of the processors. One build comes before, or each would make its own.
 test: deps ## also static checks, real processes with real clients, and a short storm
 	$(GO) build ./...
-	$(SUMMARY) -skips c-sheepdog,nightly $(GOTEST) -p 1 -timeout 30m $(filter-out $(LONG),$(E2E)) \
+	@$(SUMMARY) -skips c-sheepdog,nightly $(GOTEST) -p 1 -timeout 30m $(filter-out $(LONG),$(E2E)) \
 		+ $(GOTEST) -timeout 60m $(LONG) $(filter-out $(LONG),$(UNIT)) + $(GOTEST) -timeout 60m ./tests/static
 
 compat: ## against C Sheepdog and QEMU 5.2, which variables name; required before a tag
