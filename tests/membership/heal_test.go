@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"sheepdog/tests/lib/harness"
+	"sheepdog/tests/lib/native"
 	"sheepdog/tests/lib/rig"
 )
 
@@ -39,21 +40,26 @@ func objectsOf(t *testing.T, n *harness.Node) int {
 
 var (
 	objectName  = regexp.MustCompile(`^[0-9a-f]{16}$`)
-	allCurrent  = regexp.MustCompile(`every copy of this node is up to date.*fetched=(\d+)`)
+	allCurrent  = regexp.MustCompile(`every copy of this node is up to date.*epoch=(\d+) fetched=(\d+)`)
 	waitingText = regexp.MustCompile(`recovery waits for [^ ]+ another [0-9ms]+: [0-9]+ copies are missing`)
 )
 
-// fetchedAtLast returns how many objects n fetched in its last completed recovery.
-func fetchedAtLast(t *testing.T, n *harness.Node) int {
-	t.Helper()
-	all := allCurrent.FindAllStringSubmatch(n.Log(), -1)
-	if len(all) == 0 {
-		t.Fatalf("node %d has never had all copies:\n%s", n.ID, n.Log())
-	}
-	count, err := strconv.Atoi(all[len(all)-1][1])
-	if err != nil {
-		t.Fatal(err)
-	}
+// fetchedInThisEpoch returns how many objects n has fetched in the recovery of its present epoch.
+// A node logs that only some time after it has stopped to say that it recovers.
+func fetchedInThisEpoch(c *harness.Cluster, n *harness.Node) (count int) {
+	c.Until("the log line that ends a recovery", func(ctx context.Context) error {
+		s, err := native.Ask(ctx, n.Addr(), native.Stat)
+		if err != nil {
+			return err
+		}
+		for _, line := range allCurrent.FindAllStringSubmatch(n.Log(), -1) {
+			if line[1] == fmt.Sprint(s.Epoch) {
+				count, err = strconv.Atoi(line[2])
+				return err
+			}
+		}
+		return fmt.Errorf("node %d has none for epoch %d", n.ID, s.Epoch)
+	})
 	return count
 }
 
@@ -106,7 +112,7 @@ func TestAShortAbsenceMovesOnlyWhatWasWritten(t *testing.T) {
 	gone.Start()
 	c.WaitJoined()
 	c.WaitRecovered()
-	if got := fetchedAtLast(t, gone); got > 3 { // the object, perhaps the inode and one that the kill left unverified
+	if got := fetchedInThisEpoch(c, gone); got > 3 { // the object, perhaps the inode and one that the kill left unverified
 		t.Errorf("one object was written while the node was away, and it fetched %d", got)
 	}
 	if r := c.RunDog(alive, nil, "cluster", "health"); r.Code != 0 {
@@ -193,7 +199,7 @@ func TestANodeIsMaintainedAndDrained(t *testing.T) {
 	out.Kill()
 	c.WaitRunning()
 	c.WaitRecovered()
-	if got := fetchedAtLast(t, alive); got != 0 {
+	if got := fetchedInThisEpoch(c, alive); got != 0 {
 		t.Errorf("%d objects were fetched because of a node that had nothing", got)
 	}
 	c.Check("disk")
