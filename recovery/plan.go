@@ -81,7 +81,8 @@ func (c candidate) restarted() bool { return c.Member > c.UpToDateIn }
 
 func (c candidate) versioned() bool { return c.Version != sheep.CopyVersion{} }
 
-// served returns c.left, but no epoch beyond those that the node's own store has seen.
+// served returns the first epoch in which the node of c has not served it. The log may know less than
+// the node: it counts a dead process as a member for a while, and one that has verified nothing yet.
 func (c candidate) served() sheep.Epoch {
 	if c.Skipped == 0 {
 		return c.left

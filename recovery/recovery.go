@@ -169,7 +169,7 @@ func (r *Recoverer) Reset() {
 // would remove their copies.
 func (r *Recoverer) State(id sheep.ObjectID) replica.State {
 	s := replica.State{ID: id, InIntentLog: r.store.InIntentLog(id)}
-	var missing, healed, forced sheep.Epoch
+	var missing, healed, forced, idle sheep.Epoch
 	var record copies.Record
 	var level cluster.Level
 	r.With(func(t *copies.Table) {
@@ -180,6 +180,9 @@ func (r *Recoverer) State(id sheep.ObjectID) replica.State {
 			}
 			if !record.Bad && !record.Stale {
 				missing = r.heldAllIn(t, id)
+			}
+			if !t.Found(id) {
+				idle = r.past + 1
 			}
 		}
 	})
@@ -202,6 +205,9 @@ func (r *Recoverer) State(id sheep.ObjectID) replica.State {
 	s.UpToDateIn = max(s.UpToDateIn, s.Written)
 	if level >= cluster.LevelVersions { // all holders must break a tie alike
 		s.Skipped, s.Version = r.store.SkippedAfter(s.UpToDateIn), lastChange(r.store, s).Version
+		if s.Skipped == 0 && idle > s.UpToDateIn {
+			s.Skipped = idle
+		}
 	}
 	return s
 }

@@ -2,6 +2,7 @@ package node_test
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -41,7 +42,7 @@ func TestAStoreThatIsSetBackByOneChangeUndoesNothing(t *testing.T) {
 					body.Copies, body.CopyPolicy = policy.Wire()
 					disk, err := c.Machines[0].Admin().NewVDI(t.Context(), "disk", body)
 					check(t, err)
-					for i, restart := range []restartFunc{restartWithoutLog, restartAsTheLastToFail} {
+					for i, restart := range []restartFunc{restartWithoutLog, restartAsTheLastToFail, restartAsTheFirstToStay} {
 						setBackByOne(t, c, sheep.Ref{ID: sheep.DataObject(disk, uint32(i)), Policy: policy, Size: objectSize}, change.write, restart)
 					}
 				})
@@ -102,6 +103,23 @@ func restartAsTheLastToFail(c *nodetest.Cluster, m *nodetest.Machine, whileDown 
 	for _, m := range c.Machines {
 		m.Start()
 	}
+}
+
+// restartAsTheFirstToStay makes m a member of epochs that the others miss. It verifies no copy in them.
+func restartAsTheFirstToStay(c *nodetest.Cluster, m *nodetest.Machine, whileDown func()) {
+	recovery := func(on bool) {
+		c.Until("recovery to be switched", func(ctx context.Context) error { return m.Parts().Cluster.Recovery().SetRecovery(ctx, on) })
+		synctest.Wait()
+	}
+	recovery(false)
+	restartWithoutLog(c, m, whileDown)
+	for _, other := range c.Machines {
+		if other != m {
+			other.Crash()
+			other.Start()
+		}
+	}
+	recovery(true)
 }
 
 // Each holder gets one of two durable writes first, and the store that has the later one is copied

@@ -78,7 +78,7 @@ type State struct {
 	Written     sheep.Epoch // epoch of the latest write, or of the removal
 	UpToDateIn  sheep.Epoch // the last epoch in which the copy was known to be up to date
 	Member      sheep.Epoch // the first epoch of the node's incarnation; 0 if unknown
-	Skipped     sheep.Epoch // the first epoch after UpToDateIn that passed without the store; 0 if it knows of none
+	Skipped     sheep.Epoch // the first epoch after UpToDateIn in which the node cannot have served the copy; 0 if it knows of none
 
 	Version sheep.CopyVersion // of the copy, or of the removal; zero unless it has changed lately
 }

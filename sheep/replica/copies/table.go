@@ -48,6 +48,7 @@ type Record struct {
 	Aligned   bool // the copy is equal to the authoritative one of this epoch, and others may not be
 
 	asOf   sheep.Epoch // if Revoked, the last epoch in which it was; 0 if unknown
+	found  bool        // if Revoked, this process had verified the copy before
 	reread time.Time   // when the node last tried to read the bad copy
 	resync *resync     // of this epoch, or nil
 }
@@ -122,6 +123,10 @@ func (t *Table) AsOf(id sheep.ObjectID) sheep.Epoch {
 	}
 	return 0
 }
+
+// Found reports whether this process has ever found the copy of id up to date. If not, it has served
+// nothing from that copy.
+func (t *Table) Found(id sheep.ObjectID) bool { return t.since(id) != 0 || t.records[id].found }
 
 // Record returns what is known against the copy of id. It is zero for most copies.
 func (t *Table) Record(id sheep.ObjectID) Record { return t.records[id] }

@@ -14,6 +14,7 @@ func (t *Table) update(id sheep.ObjectID, change func(*Record)) {
 		t.revoked--
 	}
 	change(&r)
+	r.found = r.Revoked && (r.found || t.verified[id] != 0)
 	if r.Revoked {
 		t.revoked++
 		delete(t.verified, id)
