@@ -5,7 +5,7 @@
 // Several commands with a + between them run side by side, and get one report.
 //
 // It prints each package as it ends, and the whole output of each test that fails. In the
-// end it lists the slowest tests, the skips and the failures, and counts the tests.
+// end it lists the slowest tests, the skips, and the failures with their last messages, and counts the tests.
 // A skip counts as a failure unless -skips names its reason; see package tier.
 package main
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -144,8 +145,23 @@ func byName(a, b id) int { return cmp.Compare(a.String(), b.String()) }
 
 func (r *run) fail(test id, note string) {
 	fmt.Fprint(r.out, strings.Join(r.running[test], ""))
-	r.failed = append(r.failed, test.String()+note)
+	r.failed = append(r.failed, test.String()+cmp.Or(note, lastMessages(r.running[test])))
 	r.blamed[test.Package] = true
+}
+
+// message matches the first line of what a test file logs. The logs of the nodes come from the harness.
+var message = regexp.MustCompile(`^ +(\w+_test\.go:\d+: .{0,300})`)
+
+// lastMessages returns the last three messages in the output of a test, each after a newline. A
+// reader who has only the end of a run then learns why the test has failed.
+func lastMessages(output []string) string {
+	var lines []string
+	for _, line := range output {
+		if m := message.FindStringSubmatch(line); m != nil {
+			lines = append(lines, "\n        "+m[1])
+		}
+	}
+	return strings.Join(lines[max(0, len(lines)-3):], "")
 }
 
 func (r *run) report() {

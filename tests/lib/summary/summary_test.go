@@ -24,7 +24,7 @@ func TestTheVerdict(t *testing.T) {
 		{"a skip without a reason fails", "-run Pass|Untyped", false, "just so",
 			"sample TestUntyped (skipped without a reason: use tier.Skip)\n\n1 passed, 1 failed, 0 skipped\n"},
 		{"a failure shows its log", "-run Pass|Fail", false, "the story so far",
-			"Failed:\n    sample TestFail\n\n1 passed, 1 failed, 0 skipped\n"},
+			"Failed:\n    sample TestFail\n        sample_test.go:20: the story so far\n\n1 passed, 1 failed, 0 skipped\n"},
 		{"a crash names its test", "-run Crash", false, "panic: elsewhere",
 			"sample TestCrash (did not end)\n\n0 passed, 1 failed, 0 skipped\n"},
 		{"a failed build shows the error", "-gcflags=-lang=go1.17", false, "requires go1.22",
