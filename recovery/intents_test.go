@@ -15,23 +15,7 @@ func TestACopyStaysUnverifiedAfterItsIntentIsEvicted(t *testing.T) {
 	for name, dead := range map[string]int{"the gateway dies": 5, "all lose their power": 0} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(t *testing.T, w *world) {
-				w.maxIntents = 2
-				for _, m := range w.machines {
-					w.stop(m, true)
-					w.start(m, false)
-				}
-				w.begin()
-				awaitHealed(w)
-				writeAll(t, w.machines[5].daemon.fan)
-				ref := reference(0)
-				holders := w.holders(ref)
-				ref.Epoch = w.epoch
-				written := make(chan error, 1)
-				holders[1].daemon.replica.StartWrite(t.Context(), ref, &sheep.Write{Data: content(77), Durable: true}, func(err error) { written <- err })
-				if err := <-written; err != nil {
-					t.Fatal(err)
-				}
-				w.disable(true)
+				ref, holders := withAStrayWrite(t, w)
 				w.powerCycle(w.machines[dead:])
 				gateway := w.machines[5].daemon
 				for i := 1; i < objects; i++ {
@@ -61,6 +45,53 @@ func TestACopyStaysUnverifiedAfterItsIntentIsEvicted(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestAHolderHeedsTheIntentsOfOthers: a write has reached one copy only when its gateway dies, and
+// no other intent log names the object. A client reads another copy, whose holder then leaves.
+func TestAHolderHeedsTheIntentsOfOthers(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		ref, holders := withAStrayWrite(t, w)
+		w.powerCycle(w.machines[5:])
+		read := func(m *machine) byte {
+			p := make([]byte, slotSize)
+			ref.Epoch = w.epoch
+			if err := m.daemon.replica.Read(t.Context(), ref, p, 0); err != nil {
+				t.Fatal(err)
+			}
+			return p[0]
+		}
+		first := read(holders[0])
+		w.stop(holders[0], false)
+		w.stop(holders[2], false)
+		w.begin()
+		if second := read(holders[1]); second != first {
+			t.Errorf("a client has read version %d, and then %d", first, second)
+		}
+	})
+}
+
+// withAStrayWrite gives the second holder of an object a write that the others lack. Only its intent
+// log names the object. Recovery is disabled.
+func withAStrayWrite(t *testing.T, w *world) (sheep.Ref, []*machine) {
+	w.maxIntents = 2
+	for _, m := range w.machines {
+		w.stop(m, true)
+		w.start(m, false)
+	}
+	w.begin()
+	awaitHealed(w)
+	writeAll(t, w.machines[5].daemon.fan)
+	ref := reference(0)
+	holders := w.holders(ref)
+	ref.Epoch = w.epoch
+	written := make(chan error, 1)
+	holders[1].daemon.replica.StartWrite(t.Context(), ref, &sheep.Write{Data: content(77), Durable: true}, func(err error) { written <- err })
+	if err := <-written; err != nil {
+		t.Fatal(err)
+	}
+	w.disable(true)
+	return ref, holders
 }
 
 // TestWhatWaitsIsNotReplacedByWhatIsOlder: the only node with the last write of an object

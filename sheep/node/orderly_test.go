@@ -35,6 +35,20 @@ func withWrittenObjects(t *testing.T, count uint32, test func(*testing.T, *nodet
 	})
 }
 
+func TestAnOrderlyStopLosesNoDeferredWrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := nodetest.New(t, 2, nodetest.GatewayAt(0))
+		c.Format(1)
+		disk, guard := createDisk(t, c, "disk"), c.Machines[0].Parts().Guard
+		ref := sheep.Ref{ID: sheep.DataObject(disk, 0), Policy: sheep.Replicated(1), Size: objectSize}
+		check(t, guard.Write(t.Context(), ref, &sheep.Write{Data: []byte("new")}))
+		c.Machines[1].Stop()
+		c.Machines[1].Start()
+		check(t, guard.Flush(t.Context(), disk))
+		wantData(t, c, ref.ID, "new")
+	})
+}
+
 func TestAnOrderlyRestartCostsWhatHasChanged(t *testing.T) {
 	for _, count := range []uint32{16, 64} {
 		t.Run(fmt.Sprint(count), func(t *testing.T) {

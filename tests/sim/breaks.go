@@ -102,15 +102,30 @@ var mutants = []mutant{
 		"s.Written <= inherited {", "s.Written <= inherited && !BROKEN {"}},
 }
 
-// survives has the mutants that the seeds do not find, each with the likely reason. They do not
-// fail the run.
-var survives = map[string]string{
-	"holders accept old generations":                                          "no request has an old generation and the present epoch: an owner drains, or its leave ends the epoch",
-	"holders accept old epochs":                                               "the generation refuses a former owner too",
-	"other nodes' intents are dropped":                                        "a holder's own log names all objects of so small a cluster",
-	"a holder serves a peer's old connection beside its new one":              "few seeds strand a write and then overwrite its cell",
-	"a connection does not wait for the changes of an older one at its sheep": "the range locks keep the order of most changes",
-	"a comparison suspects only the chunks of the source":                     "both holders have written the same few chunks of so small a disk",
-	"a detach blocks no machine":                                              "the blocklist stops every client that has written",
-	"a node that stops does not sync":                                         "no model forbids a needless report of a loss beside a crash",
+// guards has the mutants that 200 seeds do not find.
+var guards = map[string]guard{
+	"holders accept old generations": {"sheep/replica", "TestTryAdmitLeavesUndecidedWhatIsAheadOfTheNode",
+		"no request has an old generation and the present epoch: an owner drains, or its leave ends the epoch"},
+	"an owner's first flush asks only the holders of its own writes": {"gateway/fanout", "TestAWriteAndAFlushCostTheSameInAnyCluster",
+		"a former owner has flushed, or the recovery after its departure syncs the stores"},
+	"a flush takes a restarted holder for the one that answered": {"gateway/fanout", "TestAFlushInALaterEpochAsksOldAndNewHolders",
+		"in few seeds an owner outlives all holders of its deferred write"},
+	"holders accept old epochs": {"sheep/replica", "TestTryAdmitLeavesUndecidedWhatIsAheadOfTheNode",
+		"the generation refuses a former owner too"},
+	"holders accept old epochs, whatever the generation": {"sheep/replica", "TestTryAdmitLeavesUndecidedWhatIsAheadOfTheNode",
+		"few writes are in flight for as long as a new holder takes to fetch their object"},
+	"other nodes' intents are dropped": {"recovery", "TestAHolderHeedsTheIntentsOfOthers",
+		"a holder's own log names all objects of so small a cluster"},
+	"a comparison suspects only the chunks of the source": {"recovery", "TestSurvivorsCompareOnlyRecentChunks",
+		"both holders have written the same few chunks of so small a disk"},
+	"a claim does not drain the owner": {"sheep/cluster/access", "TestWhoMayChangeADisk",
+		"the range locks keep the order of most changes"},
+	"a connection does not wait for the changes of an older one at its sheep": {"sheep/front/attachment", "TestANewConnectionWaitsForTheChangesOfItsSiblings",
+		"the range locks keep the order of most changes"},
+	"a holder serves a peer's old connection beside its new one": {"sheep/front/native", "TestAWriteThatWaitsEndsWhenItsGatewayHasBegunAnotherConnection",
+		"few seeds strand a write and then overwrite its cell"},
+	"a node that stops does not sync": {"sheep/node", "TestAnOrderlyStopLosesNoDeferredWrite",
+		"no model forbids a needless report of a loss beside a crash"},
+	"a detach blocks no machine": {"sheep/cluster/access", "TestWhoMayChangeADisk",
+		"the blocklist stops every client that has written"},
 }

@@ -1,14 +1,18 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path"
 	"regexp"
 	"slices"
 	"strings"
+
+	"sheepdog/tests/lib/harness"
 )
 
 // mutantVariable names the environment variable with the number of the active mutant.
@@ -63,9 +67,15 @@ func mutantEdits() (edits []edit) {
 	return edits
 }
 
+// A guard is the test that finds a mutant which the seeds do not find.
+type guard struct {
+	dir, test string
+	why       string // the likely reason for which the seeds do not
+}
+
 // runMutants prints a table of the mutants, with the number of seeds that each has needed. It
 // runs all seeds without a break first. A mutant then gets only those that pass and reach its
-// switch, because it would run the others alike.
+// switch, because it would run the others alike. A mutant with a guard gets that test instead.
 func (o options) runMutants(ctx context.Context) error {
 	only, err := regexp.Compile(o.only)
 	if err != nil {
@@ -77,35 +87,57 @@ func (o options) runMutants(ctx context.Context) error {
 	}
 	o.keepGoing = true
 	reaching := make(map[int][]uint64)
-	unsound := o.runSeeds(ctx, w, func(r result) {
+	errs := []error{o.runSeeds(ctx, w, func(r result) {
 		for _, n := range r.reached {
 			reaching[n] = append(reaching[n], r.seed)
 		}
-	})
-	fmt.Println("| rule | break | seeds that reach it | seeds needed | what the last seed shows |\n|---|---|---|---|---|")
-	var survivors []error
+	})}
+	fmt.Println("| rule | break | seeds that reach it | found by | what it shows |\n|---|---|---|---|---|")
 	for i, m := range mutants {
 		if w.mutant = i + 1; !only.MatchString(m.what) || ctx.Err() != nil {
 			continue
 		}
-		needed, shows := "not found", ""
-		if r, found := w.firstFailure(ctx, reaching[w.mutant], o.parallel); found {
-			needed, shows = fmt.Sprint(r.seed-o.first+1), strings.TrimLeft(r.reason(), "0123456789. ")
-		} else if survives[m.what] != "" {
-			shows = survives[m.what]
+		var by, shows string
+		if g, guarded := guards[m.what]; guarded {
+			by, shows, err = g.test, g.why, g.finds(ctx, o.dir, w.mutant)
 		} else {
-			survivors = append(survivors, fmt.Errorf("no seed finds that %s", m.what))
+			var r result
+			r, err = w.firstFailure(ctx, reaching[w.mutant], o.parallel)
+			by, shows = fmt.Sprint("seed ", r.seed), strings.TrimLeft(r.reason(), "0123456789. ")
 		}
-		fmt.Printf("| %d | %s | %d | %s | %.110s |\n", m.rule, m.what, len(reaching[w.mutant]), needed, shows)
+		if err != nil {
+			by, shows, errs = "nothing", "", append(errs, fmt.Errorf("%s: %w", m.what, err))
+		}
+		fmt.Printf("| %d | %s | %d | %s | %.110s |\n", m.rule, m.what, len(reaching[w.mutant]), by, shows)
 	}
-	return errors.Join(unsound, errors.Join(survivors...), context.Cause(ctx))
+	return errors.Join(errors.Join(errs...), context.Cause(ctx))
 }
 
-func (w worker) firstFailure(ctx context.Context, seeds []uint64, parallel int) (result, bool) {
+// firstFailure returns the first seed that fails. One that runs out of real time proves nothing.
+func (w worker) firstFailure(ctx context.Context, seeds []uint64, parallel int) (result, error) {
 	for r := range w.runAll(ctx, seeds, parallel) {
-		if r.failed {
-			return r, true
+		if r.failed && !r.timedOut {
+			return r, nil
 		}
 	}
-	return result{}, false
+	return result{}, errors.New("no seed finds that")
+}
+
+// finds returns nil if the guard's test fails with the mutant of that number. It writes its files into dir.
+func (g guard) finds(ctx context.Context, dir string, mutant int) error {
+	root, err := harness.Root()
+	o := overlay{}
+	if err = cmp.Or(err, o.apply(root, mutantEdits()...)); err != nil {
+		return err
+	}
+	flag, err := o.write(dir)
+	if err != nil {
+		return err
+	}
+	cmd := exec.CommandContext(ctx, "go", "test", "-count=1", "-vet=off", "-failfast", "-overlay", flag, "-run", "^"+g.test+"$", "./"+g.dir)
+	cmd.Dir, cmd.Env = root, append(os.Environ(), fmt.Sprint(mutantVariable, "=", mutant))
+	if out, _ := cmd.CombinedOutput(); !strings.Contains(string(out), "--- FAIL: "+g.test+" ") {
+		return fmt.Errorf("%s does not find that: %s", g.test, out)
+	}
+	return nil
 }

@@ -81,6 +81,11 @@ func TestEachMutantFitsTheSource(t *testing.T) {
 			t.Errorf("%s: %v; change its line in tests/sim/breaks.go", m.what, err)
 		}
 	}
+	for what := range guards {
+		if !slices.ContainsFunc(mutants, func(m mutant) bool { return m.what == what }) {
+			t.Errorf("the guard of %q has no mutant", what)
+		}
+	}
 }
 
 func TestAnEditFitsExactlyOnce(t *testing.T) {

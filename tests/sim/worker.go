@@ -77,11 +77,12 @@ func (w worker) compile(ctx context.Context, root string, o overlay, edits []edi
 
 // A result is the verdict on one seed.
 type result struct {
-	seed    uint64
-	failed  bool
-	output  string
-	reached []int // the mutants whose switches the run has reached
-	cpu     time.Duration
+	seed     uint64
+	failed   bool
+	timedOut bool // it has failed for lack of real time
+	output   string
+	reached  []int // the mutants whose switches the run has reached
+	cpu      time.Duration
 }
 
 // reason returns the line that says why the seed has failed.
@@ -103,7 +104,7 @@ func (w worker) run(ctx context.Context, seed uint64, args ...string) result {
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGQUIT) } // prints the stacks
 	cmd.WaitDelay = time.Second
 	out, err := cmd.CombinedOutput()
-	r := result{seed: seed, failed: err != nil}
+	r := result{seed: seed, failed: err != nil, timedOut: err != nil && ctx.Err() != nil}
 	var text strings.Builder
 	for line := range strings.Lines(string(out)) {
 		var n int

@@ -50,6 +50,8 @@ func (p *player) play(step string) string {
 		return result(p.table.Sight("disk", w, access.Closed, at, p.index), nil)
 	case "breaks":
 		return result(p.table.Sight("disk", w, access.Broken, at, p.index), nil)
+	case "has its machine detached":
+		return result(p.table.Obey(access.Order{Disk: "disk", Order: sheep.OrderDetach, Holder: w.Client.Machine.String()}, now))
 	case "opens":
 		return "ok"
 	}
@@ -87,6 +89,7 @@ func TestWhoMayChangeADisk(t *testing.T) {
 		"a present client is not moved": "x1 claims: ok; y2 insists: in use",
 		"who was displaced stays out":   "x1 claims: ok; x1 breaks: ok; y2 insists: move; y2 closes: ok; x1b claims: blocked",
 		"an old connection stays out":   "x1 claims: ok; x1 is detached: drain; x1 writes: blocked; x1 is admitted: ok; x1 writes: evicted; x1b claims: ok",
+		"a machine stays out":           "x1 opens: ok; x1 has its machine detached: drain; x1b claims: machine blocked; y2 claims: ok",
 		"a protected disk has none":     "x1 claims: ok; y2 protects: locked; x1 closes: ok; y2 protects: ok; x1 writes: read-only; y2 insists: read-only; y2 unprotects: ok; y2 claims: ok",
 		"a shared disk has many":        "x1 claims: ok; x1 shares: ok; y2 claims: ok; x1 writes: ok; x2 claims: drain",
 	} {
