@@ -78,6 +78,7 @@ func tourOfVolumes(c caller) {
 	_, err := c.admin.Volumes().Write(c.Context(), admin.WriteRequest{Name: "db"}, strings.NewReader(content))
 	c.must(err)
 	c.do(`PUT /volumes/a%2Fb {"source": {"volume": "db"}}`, 201, `"name":"a/b"`, `"size":4194304`)
+	c.do(`PUT /volumes/a%2Fb {"size": 4194304}`, 409, "problem:exists") // it is a clone, and not empty
 	c.do(`POST /volumes/a%2Fb/rename {"to": "copy"}`, 200)
 	c.task("POST /volumes/copy/flatten", "succeeded")
 	c.do("GET /volumes/copy/usage", 200)

@@ -143,7 +143,7 @@ func putVolume(ctx context.Context, s *tenancy.Scope, in *struct {
 // snapshots or further labels since.
 func fulfils(v admin.Volume, r admin.CreateRequest) bool {
 	labels, err := v.Labels.With(r.Labels)
-	return err == nil && labels == v.Labels && v.Size == units.WholeSectors(r.Size) && v.Hyper == r.Hyper &&
+	return err == nil && v.Kind != admin.KindClone && labels == v.Labels && v.Size == units.WholeSectors(r.Size) && v.Hyper == r.Hyper &&
 		(r.Class == "" || r.Class == v.Class) && (r.Redundancy == sheep.Policy{} || r.Redundancy.String() == v.Redundancy)
 }
 
