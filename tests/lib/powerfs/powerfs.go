@@ -29,6 +29,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"syscall"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
@@ -66,6 +67,11 @@ func Mount(dir string) (*FS, error) {
 	}
 	d := newDisk()
 	root := os.Geteuid() == 0
+	if root {
+		syscall.ForkLock.RLock()
+		defer syscall.ForkLock.RUnlock()
+		defer keepFromChildren()
+	}
 	server, err := fuse.NewServer(newBridge(d), dir, &fuse.MountOptions{
 		FsName:             "powerfs",
 		Name:               "powerfs",
@@ -86,6 +92,18 @@ func Mount(dir string) (*FS, error) {
 		return nil, fmt.Errorf("mount powerfs on %s: %w", dir, err)
 	}
 	return &FS{dir: dir, disk: d, server: server}, nil
+}
+
+// keepFromChildren closes the descriptors of /dev/fuse on exec, which a direct mount of go-fuse does
+// not. A daemon that inherited one would keep the mount alive after the test's death, and hang in it.
+func keepFromChildren() {
+	open, _ := filepath.Glob("/proc/self/fd/*")
+	for _, link := range open {
+		fd, err := strconv.Atoi(filepath.Base(link))
+		if target, _ := os.Readlink(link); err == nil && target == "/dev/fuse" {
+			syscall.CloseOnExec(fd)
+		}
+	}
 }
 
 // Dir returns the absolute path of the mount point.

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"maps"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"syscall"
@@ -357,5 +358,13 @@ func TestUsedCountsWhatCanBeReached(t *testing.T) {
 	w.disk.Cut(0)
 	if got := w.disk.Used(); got != 0 {
 		t.Errorf("an empty disk uses %d bytes", got)
+	}
+}
+
+func TestNoChildKeepsTheMountAlive(t *testing.T) {
+	w := mount(t)
+	open, err := exec.CommandContext(t.Context(), "ls", "-l", "/proc/self/fd/").Output()
+	if w.must(err); bytes.Contains(open, []byte("/dev/fuse")) {
+		t.Errorf("a child has these descriptors:\n%s", open)
 	}
 }
