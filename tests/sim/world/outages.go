@@ -29,6 +29,10 @@ func operateWithoutNodes(m *machine, d dice) {
 	policies := []sheep.Policy{sheep.Replicated(2), sheep.Replicated(3), {Data: 2, Parity: 1}}
 	policy := pick(d, slices.DeleteFunc(policies, func(p sheep.Policy) bool { return p == sheep.Replicated(w.plan.copies) })...)
 	name := fmt.Sprintf("spare%x", d.Uint32())
+	copies := policy.Width()
+	if parts, ok := m.parts(); ok { // a node that has been full may still take no objects
+		copies = min(copies, parts.Cluster.View().Ring.Zones())
+	}
 	w.createSpare(name, policy)
 	away := []*machine{m}
 	if !w.plan.gossip && !d.oneIn(3) { // gossip needs its majority
@@ -36,7 +40,7 @@ func operateWithoutNodes(m *machine, d dice) {
 	}
 	w.without(away, d, func() {
 		var both sync.WaitGroup
-		both.Go(func() { w.snapshotSpare(name, len(away) < policy.Width()) })
+		both.Go(func() { w.snapshotSpare(name, len(away) < copies) })
 		both.Go(func() { w.createSpare(name+"b", sheep.Replicated(3)) })
 		both.Wait()
 	})
