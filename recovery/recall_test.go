@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/netip"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -95,4 +96,40 @@ func TestAChangeOfAWholeObjectOutlastsTheGathering(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestACreationOutlastsAnOlderVerification: a holder verifies a removed object, and an answer is late.
+// The holder completes its recovery meanwhile, and a client creates the object again.
+func TestACreationOutlastsAnOlderVerification(t *testing.T) {
+	inRig(t, func(t *testing.T, r *rig) {
+		ref, holders := reference(0), r.Holders(reference(0))
+		m := holders[0]
+		r.must(r.gateway.Fanout.Remove(t.Context(), ref))
+		r.disable(true)
+		m.Crash()
+		r.start(m)
+		ref.Epoch = r.View().Epoch
+		var first atomic.Bool
+		release := r.hold(func(from, to netip.AddrPort, h proto.Header) bool {
+			return h.Op == proto.OpPeerStat && from == m.Config.Addr && !slices.Contains(holders, r.At(to)) && !first.Swap(true)
+		})
+		done := make(chan error, 2)
+		go func() { done <- m.Parts().Recovery.Verify(t.Context(), ref) }()
+		time.Sleep(100 * time.Millisecond)
+		r.disable(false)
+		time.Sleep(time.Second)
+		if len(done) > 0 || !r.completed(m) {
+			t.Fatal("the verification has not outlasted the recovery, so this test shows nothing")
+		}
+		go func() {
+			done <- r.gateway.Fanout.Write(t.Context(), reference(0), &sheep.Write{Data: content(77), Create: true})
+		}()
+		time.Sleep(100 * time.Millisecond)
+		release()
+		r.must(errors.Join(<-done, <-done))
+		p := make([]byte, slotSize)
+		if err := m.Parts().Replica.Read(t.Context(), ref, p, 0); err != nil || p[0] != 77 {
+			t.Errorf("read version %d, %v; want what was answered, 77", p[0], err)
+		}
+	})
 }

@@ -155,11 +155,13 @@ func (t *Tracker) LockObject(id sheep.ObjectID) (unlock func()) { return t.objec
 
 // Replace runs fn, which replaces or removes the whole object, while no verification of
 // the object runs. If fn succeeds, the copy is verified in the epoch of ref.
+//
+// Even a complete node may run a verification: no pass waits for that of a removed object.
 func (t *Tracker) Replace(ref sheep.Ref, fn func() error) error {
+	defer t.LockObject(ref.ID)()
 	if t.AllUpToDate(ref.Epoch) {
 		return fn()
 	}
-	defer t.LockObject(ref.ID)()
 	if err := fn(); err != nil {
 		return err
 	}
