@@ -68,6 +68,10 @@ type Connection struct {
 	// Birth is a log index that this node had applied before the client could send a change. The
 	// node should have synced with the log by then, because an older birth may cost a reconnect.
 	Birth uint64
+
+	// Confirm returns an error if the name stands for another disk by now, which the client must not
+	// claim. Each change calls it until one has claimed the disk. It may wait, and may be nil.
+	Confirm func(context.Context) error
 }
 
 // Open begins the session of a connection with the head of a disk. It changes nothing in the
@@ -84,7 +88,7 @@ func (h *Host) Open(disk string, conn Connection) *Session {
 		h.clients[disk] = append(h.clients[disk], newClient(who, h.cluster.Locks().NewSession()))
 	}
 	c := h.clients[disk][i]
-	s := &Session{host: h, client: c, disk: disk, socket: conn.Socket, batches: []*batch{{}}}
+	s := &Session{host: h, client: c, disk: disk, socket: conn.Socket, confirm: conn.Confirm, batches: []*batch{{}}}
 	s.writer = access.Writer{Client: who, Addr: conn.Addr, Session: c.number, Birth: conn.Birth}
 	c.add(s)
 	return s

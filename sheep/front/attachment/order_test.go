@@ -1,12 +1,14 @@
 package attachment_test
 
 import (
+	"context"
 	"net"
 	"path/filepath"
 	"testing"
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/front/attachment"
 )
 
 // The client gives a change up at once, and its first gateway sees no hang-up.
@@ -124,5 +126,18 @@ func TestASiblingThatHasHungUpBeginsNoChange(t *testing.T) {
 		near.Close()
 		w.check(w.open(0, alice).write('2'))
 		w.want(first.write('1'), sheep.ErrOvertaken)
+	})
+}
+
+func TestANewConnectionWaitsForAChangeThatHasYetToClaim(t *testing.T) {
+	run(t, func(t *testing.T, w world) {
+		first := w.connect(0, attachment.Connection{Client: alice, Confirm: func(context.Context) error {
+			time.Sleep(time.Minute) // as for the inode
+			return nil
+		}})
+		older := start(func() error { return first.write('1') })
+		w.check(w.open(0, alice).write('2'))
+		w.check(<-older)
+		w.wantData('2')
 	})
 }

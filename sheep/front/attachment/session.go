@@ -18,12 +18,13 @@ import (
 // A Session is one connection's use of one disk. It is the sheep.Claim of the connection's
 // changes. It is safe for concurrent use.
 type Session struct {
-	host   *Host
-	client *client
-	disk   string
-	writer access.Writer
-	socket net.Conn
-	seizes bool // set before its first change; see Seize
+	host    *Host
+	client  *client
+	disk    string
+	writer  access.Writer
+	socket  net.Conn
+	confirm func(context.Context) error
+	seizes  bool // set before its first change; see Seize
 
 	batches []*batch // guarded by client.mu; new changes go into the last one
 
@@ -52,7 +53,8 @@ func (s *Session) Check(v sheep.VDIID) (asOf uint32, err error) {
 
 // Change runs fn, which is all the work for one change that by asks of the VDI, and returns its
 // error. fn must make its requests with s as their claim, and may run more than once. deferred
-// says that the change awaits a flush.
+// says that the change awaits a flush. The caller must not wait before Change: a later connection of
+// the client would overtake the change unnoticed.
 //
 // The first change claims the disk, and may wait for another client. The error matches
 // sheep.ErrVDILocked if the client may not have the disk; all later changes then fail alike.
@@ -68,6 +70,11 @@ func (s *Session) Change(ctx context.Context, by *sheep.Caller, v sheep.VDIID, d
 			s.abandoned.Store(true)
 		}
 	}()
+	if s.confirm != nil && !s.HasWritten() {
+		if err := s.confirm(ctx); err != nil {
+			return err
+		}
+	}
 	// The first change claims the disk even if it finds nothing to do, as the trim of a hole
 	// does. A native client has claimed it by its lock, or needs no claim.
 	if err = access.ErrUnclaimed; s.HasWritten() || s.writer.Anonymous() {

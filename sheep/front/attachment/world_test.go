@@ -124,9 +124,15 @@ func (w world) open(gateway int, who sheep.Initiator) conn { return w.openOver(n
 
 func (w world) openOver(socket net.Conn, gateway int, who sheep.Initiator) conn {
 	w.t.Helper()
+	return w.connect(gateway, attachment.Connection{Client: who, Socket: socket})
+}
+
+func (w world) connect(gateway int, c attachment.Connection) conn {
+	w.t.Helper()
 	p, by := w.Machines[gateway].Parts(), sheep.NewCaller(sheep.Client{})
 	w.check(p.Cluster.Sync(w.t.Context()))
-	s := p.Attachments.Open("disk", attachment.Connection{Client: who, Socket: socket, Birth: p.Cluster.Index()})
+	c.Birth = p.Cluster.Index()
+	s := p.Attachments.Open("disk", c)
 	by.Claim = s
 	disk, err := blockdev.Open(w.t.Context(), p.Host, "disk", "", 0, blockdev.Config{Caller: &by})
 	w.check(err)

@@ -65,11 +65,6 @@ func (d *device) change(ctx context.Context, deferred bool, fn func() error) err
 	if d.session == nil {
 		return withErrno(sheep.ErrReadOnly)
 	}
-	if !d.session.HasWritten() { // the name may stand for another disk by now, which this client must not claim
-		if err := d.writer.Refresh(ctx); err != nil {
-			return withErrno(err)
-		}
-	}
 	return withErrno(d.session.Change(ctx, d.writer.Caller(), d.writer.VDI().ID, deferred, fn))
 }
 
