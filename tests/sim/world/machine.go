@@ -197,7 +197,7 @@ func (m *machine) config(p *process) node.Config {
 	cfg := node.Config{
 		Dir: "/srv/sheep", Addr: m.addr, Zone: plan.zone(m.number), Gateway: plan.gateway && m.number == plan.nodes,
 		Defaults: node.Defaults{HealDelay: plan.healDelay, Locks: true}, Log: m.logger(),
-		Store:  store.Config{FS: disk, OpenDisk: m.bay.Disks(disk), SegmentSize: 256 << 10, Segments: 3},
+		Store:  store.Config{FS: disk, OpenDisk: m.drives(), SegmentSize: 256 << 10, Segments: 3},
 		Attach: func(parts node.Parts) { m.change(func() { p.parts = &parts }) },
 		Driver: func(func() bool) (cluster.Driver, error) { return m.driver(p, disk) },
 		Sockets: node.Sockets{
@@ -230,6 +230,19 @@ func (m *machine) config(p *process) node.Config {
 		cfg.Cache = node.CacheConfig{Config: cache.Config{Size: 2 * cache.MinSize, Boot: strconv.Itoa(m.boots)}, FS: m.slow(m.cache)}
 	}
 	return cfg
+}
+
+// drives opens the drives of the machine. A sync fails if its drive drops off while it takes its
+// time. The caller holds mu.
+func (m *machine) drives() func(name string) (vfs.FS, error) {
+	open := m.bay.Disks(m.disk)
+	return func(name string) (vfs.FS, error) {
+		drive, err := open(name)
+		if err != nil {
+			return nil, err
+		}
+		return m.slow(drive), nil
+	}
 }
 
 // slow returns a disk whose syncs take time. An unseeded runtime cannot have that: its clock
