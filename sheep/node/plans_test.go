@@ -180,6 +180,30 @@ func TestACommittedPlanHoldsOnlyItsOwnDisk(t *testing.T) {
 	})
 }
 
+// The drive is full when the old head is to get its time, or the new one its name.
+func TestACommittedPlanWaitsForSpace(t *testing.T) {
+	for _, off := range []uint32{inode.SnapTimeField, inode.NameField} {
+		withLonely(t, func(t *testing.T, c *lonely) {
+			until := time.Now().Add(time.Minute)
+			c.Intercept(func(_, _ netip.AddrPort, h proto.Header) error {
+				b := proto.DecodePeerBody(h.Body)
+				if h.Op == proto.OpPeerWrite && b.ID.Kind() == sheep.KindInode && b.Off == off && b.Bits&proto.PeerCreate == 0 && time.Now().Before(until) {
+					return sheep.ErrNoSpace
+				}
+				return nil
+			})
+			c.Machines[0].Stop() // only new connections are intercepted anew
+			c.Machines[0].Start()
+			c.admin = c.Machines[0].Admin()
+			check(t, <-c.snapshot("s"))
+			if time.Now().Before(until) {
+				t.Error("no write was refused, so this test shows nothing")
+			}
+			check(t, openDisk(t, c.Machines[0]).WriteAt(t.Context(), []byte{1}, 0, true))
+		})
+	}
+}
+
 func TestHealthNamesTheNodeThatACommittedPlanWaitsFor(t *testing.T) {
 	withLonely(t, func(t *testing.T, c *lonely) {
 		c.holdWrites(inode.SnapTimeField, func(v sheep.VDIID) bool { return v == c.disk })

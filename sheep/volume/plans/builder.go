@@ -109,7 +109,7 @@ func complete(ctx context.Context, p *progress, builders []*builder) (lost error
 		if b.at == named {
 			continue
 		}
-		switch err := p.retryWhileHalted(ctx, b.finish); {
+		switch err := p.insist(ctx, b.finish); {
 		case errors.Is(err, sheep.ErrNoObject):
 			lost = errInodeLost
 		case err != nil:
@@ -122,7 +122,7 @@ func complete(ctx context.Context, p *progress, builders []*builder) (lost error
 		if b.at != named {
 			continue
 		}
-		switch err := p.retryWhileHalted(ctx, b.freeze); {
+		switch err := p.insist(ctx, b.freeze); {
 		case errors.Is(err, sheep.ErrNoObject):
 			lost = errInodeLost
 		case err != nil:

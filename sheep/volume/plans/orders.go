@@ -263,5 +263,5 @@ func (o *Operations) executeLabel(ctx context.Context, t Task, l *order.Label) (
 
 // writeCommitted is write for a plan that has committed, and so waits for nodes.
 func (o *Operations) writeCommitted(ctx context.Context, v sheep.VDI, off uint32, p []byte) error {
-	return o.progress.retryWhileHalted(ctx, func(ctx context.Context) error { return inode.Write(ctx, o.next, v, off, p) })
+	return o.progress.insist(ctx, func(ctx context.Context) error { return inode.Write(ctx, o.next, v, off, p) })
 }

@@ -2,7 +2,6 @@ package plans
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -115,12 +114,23 @@ func (p *progress) freeze(ctx context.Context, vdis ...sheep.VDIID) error {
 
 // retryWhileHalted repeats an idempotent step while it fails with sheep.ErrHalt.
 func (p *progress) retryWhileHalted(ctx context.Context, step func(context.Context) error) error {
+	return p.retry(ctx, step, "more nodes", sheep.ErrHalt)
+}
+
+// insist is retryWhileHalted for a write after the commit, which also waits for space. Some copies may
+// have that write already, so the plan cannot end without it.
+func (p *progress) insist(ctx context.Context, step func(context.Context) error) error {
+	return p.retry(ctx, step, "more nodes, or free space", sheep.ErrHalt, sheep.ErrNoSpace)
+}
+
+// retry repeats step while it fails with one of the errors. cure says what ends them.
+func (p *progress) retry(ctx context.Context, step func(context.Context) error, cure string, errs ...error) error {
 	err := step(ctx)
-	if !errors.Is(err, sheep.ErrHalt) {
+	if !sheep.IsAny(err, errs...) {
 		return err
 	}
-	defer p.await(0, "more nodes (dog cluster health)")()
-	for errors.Is(err, sheep.ErrHalt) {
+	defer p.await(0, cure+" (dog cluster health)")()
+	for sheep.IsAny(err, errs...) {
 		select {
 		case <-time.After(haltPause):
 		case <-ctx.Done():
