@@ -2,10 +2,12 @@ package recovery
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/cluster"
+	"sheepdog/sheep/replica"
 	"sheepdog/sheep/replica/copies"
 	"sheepdog/sheep/rpc/proto"
 )
@@ -35,7 +37,7 @@ func (r *Recoverer) Unflushed(ctx context.Context, e sheep.Epoch, ids []sheep.Ob
 		if mine.Exists && !mine.Bad && !mine.Flushed {
 			asOf[id] = mine.UpToDateIn
 		}
-		return mine.Flushed
+		return mine.Flushed && !mine.Bad
 	})
 	cleared := r.flushedElsewhere(ctx, view, asOf)
 	return slices.DeleteFunc(ids, func(id sheep.ObjectID) bool { return cleared[id] })
@@ -61,21 +63,41 @@ func (r *Recoverer) flushedElsewhere(ctx context.Context, view *cluster.View, as
 				break
 			}
 			for k, s := range states {
-				flushed[some[k]] = stateOf(s).Flushed && s.UpToDateEpoch >= asOf[some[k]]
+				flushed[some[k]] = stateOf(s).Flushed && !stateOf(s).Bad && s.UpToDateEpoch >= asOf[some[k]]
 			}
 		}
 	}
 	return flushed
 }
 
-// flushed reports whether no write to a good copy can wait for a client's flush. A copy outside
+// flushed reports whether no write to a copy can wait for a client's flush. A good copy outside
 // the intent log may have been fetched with such a write, unless the cluster has healed since.
-func (r *Recoverer) flushed(id sheep.ObjectID, record copies.Record, written, healed sheep.Epoch) bool {
-	if record.Stale || record.Answered {
+func (r *Recoverer) flushed(s replica.State, record copies.Record, healed sheep.Epoch) bool {
+	if !s.Bad && (record.Stale || record.Answered) {
 		return false
 	}
-	if logged, unflushed := r.replica.Unflushed(id); logged {
+	if logged, unflushed := r.replica.Unflushed(s.ID); logged || s.Bad {
 		return !unflushed
 	}
-	return !record.OwnIntent && written <= healed
+	return !record.OwnIntent && s.Written <= healed
+}
+
+// losesWrites reports whether the choice of source may undo deferred writes of which the log suspects
+// nothing. The log counts a node that has kept running as a survivor, although its copy is bad.
+func losesWrites(view *cluster.View, source candidate, copies []candidate) bool {
+	return !source.UpToDate && source.restarted() && slices.ContainsFunc(copies, func(c candidate) bool {
+		return c.Bad && !c.Flushed && !c.restarted() && view.CrashedSince(c.UpToDateIn)
+	})
+}
+
+// ReportLoss makes the next flush of its volume fail, because deferred writes to id may be lost. It
+// must come before the object serves again. Metadata has no deferred writes.
+func (r *Recoverer) ReportLoss(ctx context.Context, id sheep.ObjectID) error {
+	if id.Metadata() {
+		return nil
+	}
+	if err := r.cluster.ReportLoss(ctx, id.VDI()); !errors.Is(err, sheep.ErrNoVDI) {
+		return err
+	}
+	return nil
 }

@@ -113,8 +113,8 @@ func (r Salvager) Salvage(ctx context.Context, id sheep.ObjectID) error {
 		return fmt.Errorf("%w: object %v does not depend on this node's copy", sheep.ErrInvalid, id)
 	}
 	d := r.doubtful(id)
-	if len(d.Doubts) > 0 && !id.Metadata() { // first, so that no flush succeeds over deferred writes that the copy lacks
-		if err := r.cluster.ReportLoss(ctx, id.VDI()); err != nil && !errors.Is(err, sheep.ErrNoVDI) {
+	if len(d.Doubts) > 0 {
+		if err := r.ReportLoss(ctx, id); err != nil {
 			return err
 		}
 	}

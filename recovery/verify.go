@@ -215,6 +215,9 @@ func (r *Recoverer) reconcile(ctx context.Context, id sheep.ObjectID, view *clus
 			err = fmt.Errorf("object %v: its new file is gone, and %s, which may have a copy, is absent: %w", id, away, sheep.ErrAgain)
 		}
 	}
+	if err == nil && v.source >= 0 && losesWrites(view, candidates[v.source], candidates) {
+		err = r.ReportLoss(ctx, id)
+	}
 	if err != nil {
 		return 0, err
 	}

@@ -92,34 +92,70 @@ func TestEveryNodeServesOnceTheFormatHasReturned(t *testing.T) {
 // One holder of a deferred write loses its power, and the other one then fails to sync. It
 // replaces its copy by that of the first.
 func TestAHolderThatFailedToSyncDoesNotVouchForACrashedOne(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := nodetest.New(t, 3, nodetest.GatewayAt(2))
-		c.Format(2)
-		disk := createDisk(t, c, "disk")
-		crashed, failing, owner := c.Machines[0], c.Machines[1], c.Machines[2]
-		ref := sheep.Ref{ID: sheep.DataObject(disk, 0)}
-		var armed atomic.Bool
-		failing.Stop()
-		failing.DiskHook = func(op vfstest.Op, name string) error {
-			if (op == vfstest.OpSync || op == vfstest.OpDataSync) && strings.Contains(name, ref.ID.String()) && armed.Swap(false) {
-				return syscall.EIO
-			}
-			return nil
-		}
-		failing.Start()
-		c.AwaitRecovery()
-		check(t, owner.Host().Write(t.Context(), ref, &sheep.Write{Data: []byte("old"), Create: true}))
-		crashed.Stop() // its journal no longer has the creation
-		crashed.Start()
-		c.AwaitRecovery()
-		check(t, owner.Host().Write(t.Context(), ref, &sheep.Write{Data: make([]byte, 128<<10)})) // past the journal
+	for name, owner := range map[string]int{"the owner lives": 2, "the owner dies": 0} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := nodetest.New(t, 3, nodetest.GatewayAt(2))
+				c.Format(2)
+				disk := createDisk(t, c, "disk")
+				crashed, failing, owner := c.Machines[0], c.Machines[1], c.Machines[owner]
+				ref := sheep.Ref{ID: sheep.DataObject(disk, 0)}
+				var armed atomic.Bool
+				failing.Stop()
+				failing.DiskHook = func(op vfstest.Op, name string) error {
+					if (op == vfstest.OpSync || op == vfstest.OpDataSync) && strings.Contains(name, ref.ID.String()) && armed.Swap(false) {
+						return syscall.EIO
+					}
+					return nil
+				}
+				failing.Start()
+				c.AwaitRecovery()
+				check(t, owner.Host().Write(t.Context(), ref, &sheep.Write{Data: []byte("old"), Create: true}))
+				crashed.Stop() // its journal no longer has the creation
+				crashed.Start()
+				c.AwaitRecovery()
+				check(t, owner.Host().Write(t.Context(), ref, &sheep.Write{Data: make([]byte, 128<<10)})) // past the journal
 
-		armed.Store(true)
-		crashed.Crash()
-		crashed.Start()
+				armed.Store(true)
+				crashed.Crash()
+				crashed.Start()
+				c.AwaitRecovery()
+				if err := owner.Host().Flush(t.Context(), disk); !errors.Is(err, sheep.ErrLostWrites) || armed.Load() {
+					t.Errorf("the flush returns %v, and hides the loss; a sync has failed: %t", err, !armed.Load())
+				}
+			})
+		})
+	}
+}
+
+// The owner holds a strip, and loses a deferred write with its power. Another strip is bad, so the
+// write rolls back.
+func TestABadStripDoesNotVouchForACrashedOwner(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, ctx := nodetest.New(t, 3), t.Context()
+		c.Format(2)
+		policy, body := sheep.Policy{Data: 2, Parity: 1}, proto.VDIBody{Size: objectSize}
+		body.Copies, body.CopyPolicy = policy.Wire()
+		owner, failing := c.Machines[0], c.Machines[1]
+		disk, err := owner.Admin().NewVDI(ctx, "disk", body)
+		check(t, err)
+		ref := sheep.Ref{ID: sheep.DataObject(disk, 0), Policy: policy, Size: objectSize}
+		check(t, owner.Parts().Guard.Write(ctx, ref, &sheep.Write{Data: []byte("old"), Create: true}))
+		check(t, owner.Parts().Guard.Flush(ctx, disk))
+		check(t, owner.Parts().Guard.Write(ctx, ref, &sheep.Write{Data: []byte("new")}))
+		for _, m := range c.Running() {
+			m.Lag(time.Second) // nobody settles the write before the strip is bad
+		}
+		owner.Crash()
+		failing.Parts().Recovery.MarkBad(ref.ID)
+		owner.Start()
 		c.AwaitRecovery()
-		if err := owner.Host().Flush(t.Context(), disk); !errors.Is(err, sheep.ErrLostWrites) || armed.Load() {
-			t.Errorf("the flush returns %v, and hides the loss; a sync has failed: %t", err, !armed.Load())
+		got := make([]byte, 3)
+		if check(t, owner.Parts().Guard.Read(ctx, ref, got, 0)); string(got) != "old" {
+			t.Fatalf("the object has %q, so this test shows nothing", got)
+		}
+		if err := owner.Host().Flush(ctx, disk); !errors.Is(err, sheep.ErrLostWrites) {
+			t.Errorf("the flush returns %v, and hides the loss", err)
 		}
 	})
 }

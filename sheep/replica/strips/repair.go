@@ -47,6 +47,11 @@ func (p *peering) settle(ctx context.Context, current census) error {
 		return nil // the strips of absent nodes stay current
 	}
 	next, d := settleTerm(p.Promised).At(1), int(p.ref.Policy.Data)
+	if p.census.mayUndoAnswered(writes, d, p.group.view.CrashedSince) {
+		if err := p.service.Recovery.ReportLoss(ctx, p.ref.ID); err != nil {
+			return err
+		}
+	}
 	for _, patch := range resolve(base, writes, d) {
 		sources := slices.DeleteFunc(slices.Clone(current), func(r report) bool { return patch.strips&(1<<r.Index) == 0 })
 		read := p.readRequest(p.ref)

@@ -146,6 +146,17 @@ func (c census) undecided(v sheep.StripVersion) []patch {
 	return slices.SortedFunc(maps.Values(writes), func(a, b patch) int { return a.version.Compare(b.version) })
 }
 
+// mayUndoAnswered reports whether one of the writes rolls back although all holders may have answered
+// it: a holder has crashed since, and a bad strip would have made up for that. The log counts the node
+// of that strip as a survivor.
+func (c census) mayUndoAnswered(writes []patch, d int, crashedSince func(sheep.Epoch) bool) bool {
+	bad := len(c.where(func(r *report) bool { return r.Bad || r.Damaged }))
+	return slices.ContainsFunc(writes, func(w patch) bool {
+		have := bits.OnesCount32(w.strips)
+		return have < d && have+bad >= d && crashedSince(w.version.Term.Epoch)
+	})
+}
+
 // resolve returns the ranges in which the strips disagree, each with the content that it
 // is to have. That is the newest of the ascending writes that d strips have, or else base.
 // A durable write that was answered is at all strips, so it never rolls back.

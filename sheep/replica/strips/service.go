@@ -40,6 +40,7 @@ type Recovery interface {
 	Replace(ref sheep.Ref, fn func() error) error
 	MarkUnverified(id sheep.ObjectID)
 	NoteRebuilt(bytes uint64)
+	ReportLoss(ctx context.Context, id sheep.ObjectID) error
 }
 
 // History knows the holders of an object in past epochs.

@@ -75,6 +75,10 @@ func (d *departures) noteReturn(m *member) {
 // OrderlySince reports whether all members that have left in epoch e or later have left in order.
 func (v *View) OrderlySince(e sheep.Epoch) bool { return v.orderlySince != 0 && v.orderlySince <= e }
 
+// CrashedSince reports whether a member may have left without order in epoch e or later. Unlike the
+// opposite of OrderlySince it is false while the log knows of no departure.
+func (v *View) CrashedSince(e sheep.Epoch) bool { return v.orderlySince > e }
+
 func (d departures) append(b []byte) []byte {
 	return codec.AppendList(le.AppendUint32(b, uint32(d.since)), slices.Sorted(maps.Keys(d.intact)), func(b []byte, store sheep.StoreID) []byte {
 		return le.AppendUint32(le.AppendUint64(b, uint64(store)), uint32(d.intact[store]))
