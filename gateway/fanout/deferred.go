@@ -96,6 +96,14 @@ func (d *deferred) noteFailures(vdi sheep.VDIID, holder sheep.Incarnation, count
 	}
 }
 
+// hasFailures reports whether a holder has told of a failed copy of vdi.
+func (d *deferred) hasFailures(vdi sheep.VDIID) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	b := d.vdis[vdi]
+	return b != nil && len(b.failed) > 0
+}
+
 // backlog returns the backlog of vdi. The caller holds mu.
 func (d *deferred) backlog(vdi sheep.VDIID) *backlog {
 	b := d.vdis[vdi]

@@ -35,6 +35,7 @@ type Cluster interface {
 	View() *cluster.View
 	Changed() <-chan struct{}
 	Lease() error
+	Sync(ctx context.Context) error
 }
 
 // Peers sends requests to other nodes in the peer role.

@@ -61,6 +61,11 @@ func (f *Fanout) flushOnce(ctx context.Context, v *nodes, vdi sheep.VDIID, due u
 	if err := f.deferred.check(due, v, vdi); err != nil {
 		return err
 	}
+	if !knowsAll && f.deferred.hasFailures(vdi) { // recovery may just have logged that writes of a former owner are lost
+		if err := f.cluster.Sync(ctx); err != nil {
+			return err
+		}
+	}
 	if req.Generation != 0 {
 		f.deferred.advance(vdi, v, targets, due.ended)
 	}

@@ -117,10 +117,14 @@ func TestAHolderThatFailedToSyncDoesNotVouchForACrashedOne(t *testing.T) {
 				check(t, owner.Host().Write(t.Context(), ref, &sheep.Write{Data: make([]byte, 128<<10)})) // past the journal
 
 				armed.Store(true)
+				gateway := c.Machines[2]
+				check(t, gateway.Parts().Cluster.Recovery().SetRecovery(t.Context(), false)) // the flush itself finds the loss
 				crashed.Crash()
+				_ = failing.Store().Flush(t.Context(), disk) // fails, unless the owner's flush was faster
 				crashed.Start()
-				c.AwaitRecovery()
-				if err := owner.Host().Flush(t.Context(), disk); !errors.Is(err, sheep.ErrLostWrites) || armed.Load() {
+				synctest.Wait()
+				gateway.LagAtOnce(time.Second)
+				if err := gateway.Host().Flush(t.Context(), disk); !errors.Is(err, sheep.ErrLostWrites) || armed.Load() {
 					t.Errorf("the flush returns %v, and hides the loss; a sync has failed: %t", err, !armed.Load())
 				}
 			})
