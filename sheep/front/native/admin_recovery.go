@@ -138,6 +138,7 @@ func (o *adminOps) forceRecover(r *Request) {
 		restart()
 		return
 	case !errors.Is(err, sheep.ErrNotSupported) && !errors.Is(err, cluster.ErrQuorum):
+		r.conn.server.log.Warn("the recovery cannot be forced", "err", err) // the answer has no room for the reason
 		r.fail(err)
 		return
 	case !errors.Is(v.Serving(), sheep.ErrWaitForJoin) && !v.MayWait():

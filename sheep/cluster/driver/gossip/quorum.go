@@ -193,6 +193,7 @@ func (t *timelines) serveRecover(w http.ResponseWriter, r *http.Request) {
 			return struct{}{}, fmt.Errorf("%w: node %s knows more", sheep.ErrAgain, newest.newest.ID)
 		}
 		restart, err = t.beginTimeline(id)
+		w.Header().Set("Content-Length", "0") // or the end of the answer would follow the restart
 		return struct{}{}, err
 	})(w, r)
 	if restart == nil {

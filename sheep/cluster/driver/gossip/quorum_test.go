@@ -2,6 +2,7 @@ package gossip_test
 
 import (
 	"errors"
+	"io"
 	"slices"
 	"sync"
 	"testing"
@@ -40,6 +41,9 @@ func (n *node) force() {
 	var err error
 	await(n.t, "recovery", func() bool {
 		restart, err = n.RecoverQuorum(n.t.Context())
+		if errors.Is(err, io.ErrUnexpectedEOF) {
+			n.t.Errorf("a node has restarted before the end of its answer: %v", err)
+		}
 		return err == nil
 	})
 	restart()
