@@ -72,11 +72,11 @@ func (r *Recoverer) flushedElsewhere(ctx context.Context, view *cluster.View, as
 
 // flushed reports whether no write to a copy can wait for a client's flush. A good copy outside
 // the intent log may have been fetched with such a write, unless the cluster has healed since.
-func (r *Recoverer) flushed(s replica.State, record copies.Record, healed sheep.Epoch) bool {
+func flushed(rep *replica.Replica, s replica.State, record copies.Record, healed sheep.Epoch) bool {
 	if !s.Bad && (record.Stale || record.Answered) {
 		return false
 	}
-	if logged, unflushed := r.replica.Unflushed(s.ID); logged || s.Bad {
+	if logged, unflushed := rep.Unflushed(s.ID); logged || s.Bad {
 		return !unflushed
 	}
 	return !record.OwnIntent && s.Written <= healed

@@ -200,7 +200,7 @@ func (r *Recoverer) State(id sheep.ObjectID) replica.State {
 	short := err == nil && info.Size < r.ref(id, 0).StoredSize()
 	s.Bad = s.Exists && (err != nil || short || r.Record(id).Bad || r.store.Bad(id))
 	s.UpToDate = s.UpToDate && !s.Bad
-	s.Flushed = s.Exists && r.flushed(s, record, healed)
+	s.Flushed = s.Exists && flushed(r.replica, s, record, healed)
 	s.Dense = s.Exists && !s.Bad && r.store.Dense(id)
 	s.UpToDateIn = max(s.UpToDateIn, s.Written)
 	if level >= cluster.LevelVersions { // all holders must break a tie alike
