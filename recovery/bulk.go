@@ -113,5 +113,6 @@ func (r *Recoverer) Summary(id sheep.ObjectID) replica.State {
 	s.Written, s.Exists = r.store.EpochBound(id)
 	s.Exists = s.Exists && !record.Bad
 	s.UpToDate = s.UpToDate && s.Exists
+	s.Version = lastChange(r.store, s).Version
 	return s
 }

@@ -34,7 +34,7 @@ func (r *Recoverer) unchangedCopy(mine, its replica.State) bool {
 func (r *Recoverer) epochsDecide(mine, its replica.State) bool {
 	record := r.Record(mine.ID)
 	record.MayDiffer, record.OwnIntent = false, false // mine.InIntentLog says so, too
-	return record == copies.Record{} && (!mine.InIntentLog && !its.InIntentLog || r.Intact(mine.ID))
+	return record == copies.Record{} && (!mine.InIntentLog && !its.InIntentLog && mine.Version == its.Version || r.Intact(mine.ID))
 }
 
 // mayDiffer reduces the objects of intent logs to those whose copies may differ after the

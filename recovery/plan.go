@@ -60,6 +60,17 @@ func chooseSource(copies []candidate, self int, now sheep.Epoch, absent func(she
 	return v, nil
 }
 
+// suspectByVersion treats copies of one write epoch whose versions differ as those of an intent log.
+// A store that was set back has lost its entry, and a busy holder has long replaced its own.
+func suspectByVersion(copies []candidate) {
+	for i, c := range copies {
+		differs := func(o candidate) bool { return o.Exists && o.Written == c.Written && o.Version != c.Version }
+		if c.Exists && slices.ContainsFunc(copies, differs) {
+			copies[i].InIntentLog = true
+		}
+	}
+}
+
 // undecided reports whether the copies may differ, and no holder serves one of them yet.
 func undecided(copies []candidate) bool {
 	return slices.ContainsFunc(copies, func(c candidate) bool { return c.InIntentLog }) &&

@@ -151,6 +151,7 @@ func (r *Recoverer) survey(ctx context.Context, id sheep.ObjectID, view *cluster
 		})
 	}
 	wg.Wait()
+	suspectByVersion(candidates)
 	return candidates, errors.Join(errs...)
 }
 

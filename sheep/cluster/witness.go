@@ -17,6 +17,10 @@ import (
 // the marks of the others.
 const markEvery = 5 * time.Second
 
+// LineageLag is how long the log has to work until each store has saved a mark of every other one
+// that follows a given change. It has a period for the mark, one for the save, and one to spare.
+const LineageLag = 3 * markEvery
+
 // A Witness keeps the lineage in this node's store, and compares it with those of other nodes.
 //
 // The log compares lineages at each join. But a driver may keep the log itself in the stores, and

@@ -82,6 +82,7 @@ func (n *node) run(ctx context.Context, ready func()) error {
 	back.Go(func() { n.attrs().adoptAttrs(inner) })
 	back.Go(func() { every(inner, saveVDIsEvery, n.saveVDIs) })
 	back.Go(func() { every(inner, ageIntentsEvery, n.ageIntents) })
+	back.Go(func() { n.ageVersions(inner) })
 	back.Go(func() { n.awaitMembership(inner, ready) })
 
 	select {
@@ -242,4 +243,18 @@ func (n *node) ageIntents() {
 	if v.Serving() == nil && v.Complete() && n.recovery.AllUpToDate(v.Epoch) && n.cluster.Lease() == nil {
 		n.store.AgeIntents()
 	}
+}
+
+// ageVersions lets the store forget the versions that the lineage has made needless, until ctx ends.
+// It counts only the seconds with a lease, because no store marks its position while the log stands still.
+func (n *node) ageVersions(ctx context.Context) {
+	var leased time.Duration
+	every(ctx, time.Second, func() {
+		if n.cluster.Lease() != nil {
+			return
+		}
+		if leased += time.Second; leased%cluster.LineageLag == 0 {
+			n.store.AgeVersions()
+		}
+	})
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/node"
 	"sheepdog/sheep/node/nodetest"
 	"sheepdog/sheep/rpc/proto"
 )
@@ -73,6 +74,39 @@ func setBackByOne(t *testing.T, c *nodetest.Cluster, ref sheep.Ref, w *sheep.Wri
 	err := c.Machines[0].Parts().Fanout.Read(ctx, ref, got, 0)
 	if w == nil && !errors.Is(err, sheep.ErrNoObject) || w != nil && (err != nil || !bytes.Equal(got, want)) {
 		t.Errorf("object %v: read %.8q, %v; want %.8q", ref.ID, got, err, want)
+	}
+}
+
+// The intent logs are full of other objects, both when the store is copied and after the write.
+func TestAStoreThatIsSetBackUndoesNoWriteThatHasLeftTheIntentLogs(t *testing.T) {
+	alone := func(_ *nodetest.Cluster, m *nodetest.Machine, whileDown func()) { m.Crash(); whileDown(); m.Start() }
+	for name, restart := range map[string]restartFunc{"all restart": restartWithoutLog, "it fails last": restartAsTheLastToFail, "it restarts alone": alone} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c, ctx := nodetest.New(t, 3, func(cfg *node.Config) { cfg.Store.MaxIntents = 1 }), t.Context()
+				c.Format(3)
+				disk, m := createDisk(t, c, "disk"), c.Machines[1]
+				writeAll := func(data string) {
+					for i := range uint32(objects) {
+						check(t, c.Machines[0].Parts().Guard.Write(ctx, sheep.Ref{ID: sheep.DataObject(disk, i)}, &sheep.Write{Data: []byte(data), Durable: true}))
+					}
+				}
+				writeAll("old")
+				time.Sleep(71 * time.Second)
+				first, old := sheep.DataObject(disk, 0), m.Disk.Crash(nil)
+				writeAll("new")
+				restart(c, m, func() { m.Disk = old })
+				c.AwaitRecovery()
+				if m.Store().Inherited() != 0 {
+					t.Fatal("the lineage has noticed, so this test shows nothing")
+				}
+				for _, holder := range c.Machines {
+					if got := holder.ReadCopy(first)[:3]; string(got) != "new" {
+						t.Errorf("%v has %q", holder.Config.Addr, got)
+					}
+				}
+			})
+		})
 	}
 }
 

@@ -17,7 +17,6 @@ func (t *table) releaseIntent(id sheep.ObjectID) bool {
 		return false
 	}
 	t.unsealed[id] = true
-	t.versions.Evict(id)
 	return true
 }
 
@@ -71,11 +70,15 @@ func (s *Store) AgeIntents() {
 	defer s.table.mu.Unlock()
 	s.table.intents.Age()
 	s.table.period.Add(1)
-	for _, e := range s.table.versions.All() {
-		if !s.table.intents.Has(e.ID) {
-			s.table.versions.Forget(e.ID)
-		}
-	}
+	s.table.versions.Healed(s.table.intents.Has)
+}
+
+// AgeVersions forgets the versions of the objects that have left the intent log, and had no change
+// since the last call. The lineage of the cluster must cover all changes before that call.
+func (s *Store) AgeVersions() {
+	s.table.mu.Lock()
+	defer s.table.mu.Unlock()
+	s.table.versions.Age(s.table.intents.Has)
 }
 
 // Intents returns the objects in the intent log, the latest first. They include every

@@ -167,13 +167,13 @@ func (s *site) startAgain() {
 	s.WaitRecovered()
 }
 
-// age makes all objects look as if nobody had written them lately: it empties the intent logs.
+// age makes all objects look as if nobody had written them lately: it empties the intent logs, and
+// removes the versions.
 func (s *site) age() {
 	s.shutDown()
 	for _, n := range s.Nodes {
-		if err := os.Remove(filepath.Join(n.Dir, "intents.list")); !errors.Is(err, os.ErrNotExist) {
-			s.check(err)
-		}
+		s.check(os.RemoveAll(filepath.Join(n.Dir, "intents.list")))
+		s.check(os.RemoveAll(filepath.Join(n.Dir, "versions")))
 	}
 	s.startAgain()
 	s.awaitVoters()

@@ -11,6 +11,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/rpc"
 	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/wire"
 )
 
 // A Peer names another daemon: where it is and which life of it is meant.
@@ -23,9 +24,10 @@ type Peer struct {
 // sentinels of package sheep; whatever breaks a connection is sheep.ErrNetwork,
 // and a node that is at another epoch answers with a *sheep.StaleEpochError.
 type Peers struct {
-	pool   *Pool
-	writes sync.Pool // of *writeCall
-	strips sync.Pool // of *stripCall
+	buffers wire.Buffers
+	pool    *Pool
+	writes  sync.Pool // of *writeCall
+	strips  sync.Pool // of *stripCall
 }
 
 // NewPeers returns Peers over pool.
@@ -187,7 +189,7 @@ func (p *Peers) Flush(ctx context.Context, to Peer, f sheep.Flush) (failures uin
 // Stat returns what to says of its copies of ids, in their order. The caller passes at
 // most proto.MaxPeerStat ids.
 func (p *Peers) Stat(ctx context.Context, to Peer, e sheep.Epoch, ids []sheep.ObjectID) ([]proto.CopyState, error) {
-	return p.stat(ctx, to, e, ids, proto.PeerNumbered)
+	return p.stat(ctx, to, e, ids, 0)
 }
 
 // Summaries is Stat with proto.PeerSummary. The peer opens no file.
@@ -197,7 +199,7 @@ func (p *Peers) Summaries(ctx context.Context, to Peer, e sheep.Epoch, ids []she
 
 func (p *Peers) stat(ctx context.Context, to Peer, e sheep.Epoch, ids []sheep.ObjectID, bits proto.PeerBits) ([]proto.CopyState, error) {
 	into := make([]byte, len(ids)*proto.LongCopyStateSize)
-	data, err := p.do(ctx, to, proto.OpPeerStat, e, proto.PeerBody{Bits: bits}, proto.AppendObjectIDs(nil, ids), into)
+	data, err := p.do(ctx, to, proto.OpPeerStat, e, proto.PeerBody{Bits: bits | proto.PeerNumbered}, proto.AppendObjectIDs(nil, ids), into)
 	if err != nil {
 		return nil, err
 	}
@@ -226,7 +228,9 @@ func (p *Peers) List(ctx context.Context, to Peer, e sheep.Epoch, from sheep.Obj
 
 // Intents returns the objects that to's intent log names.
 func (p *Peers) Intents(ctx context.Context, to Peer, e sheep.Epoch) ([]sheep.ObjectID, error) {
-	data, err := p.do(ctx, to, proto.OpPeerIntents, e, proto.PeerBody{}, nil, make([]byte, maxIntents*8))
+	into := p.buffers.Get(maxIntents * 8)
+	defer p.buffers.Put(into)
+	data, err := p.do(ctx, to, proto.OpPeerIntents, e, proto.PeerBody{}, nil, into.B)
 	if err != nil {
 		return nil, err
 	}

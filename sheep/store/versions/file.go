@@ -23,8 +23,8 @@ import (
 //	    16    24  version
 const EntrySize = 16 + sheep.CopyVersionSize
 
-// maxFile bounds the file, in bytes. It is ten times what a full intent log needs.
-const maxFile = 32 << 20
+// maxFile bounds the file, in bytes. No store changes a tenth as many objects between two calls of Age.
+const maxFile = 256 << 20
 
 // errMalformed means that bytes are no list of entries.
 var errMalformed = errors.New("malformed versions of copies")

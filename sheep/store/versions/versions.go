@@ -5,9 +5,9 @@
 // the content that it stands for. So of two copies, that with the higher durable version has
 // every change that a client knows to be durable, even if one of the stores was set back.
 //
-// An entry lives as long as the intent log names its object. One from before a restart stays until
-// the cluster is healed, because all holders must decide by the same evidence. The journal has the
-// latest entries, and the file "versions" the others.
+// An entry lives until the lineage of the cluster covers its change, and while the intent log names
+// its object. One from before a restart stays until the cluster is healed, because all holders must
+// decide by the same evidence. The journal has the latest entries, and the file "versions" the others.
 package versions
 
 import (
@@ -53,6 +53,7 @@ type progress struct {
 	Entry
 	ahead []change // ascending; after a gap
 	due   bool     // it is in Table.unlogged
+	idle  bool     // it has had no change since the last call of Age
 }
 
 type change struct {
@@ -99,7 +100,7 @@ func (t *Table) Take(ref sheep.Ref, removal, durable bool) (e Entry, mustLog boo
 	if over.Run != p.Version.Run || over.Generation != p.Version.Generation || ref.Number.N <= p.Version.N {
 		return Entry{}, false // its owner has given this attempt up
 	}
-	p.ID, p.Epoch, p.Removed = ref.ID, ref.Epoch, removal
+	p.ID, p.Epoch, p.Removed, p.idle = ref.ID, ref.Epoch, removal, false
 	if mustLog = p.advance(change{ref.Number.N, durable}); !mustLog {
 		t.markDue(p)
 	}
@@ -207,12 +208,29 @@ func (t *Table) removed(id sheep.ObjectID, epoch sheep.Epoch) {
 	t.log(Entry{ID: id, Epoch: epoch, Removed: epoch != 0})
 }
 
-// Evict forgets id if it has had a numbered change since the start.
-func (t *Table) Evict(id sheep.ObjectID) {
+// Age forgets the objects whose last numbered change came after the start and before the previous
+// call, unless keep returns true for them. keep must take no lock.
+func (t *Table) Age(keep func(sheep.ObjectID) bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.taken[id] != nil {
-		t.removed(id, 0)
+	for id, p := range t.taken {
+		if p.idle && !keep(id) {
+			t.removed(id, 0)
+		}
+		p.idle = true
+	}
+}
+
+// Healed forgets the objects without a numbered change since the start, unless keep returns true
+// for them. keep must take no lock.
+func (t *Table) Healed(keep func(sheep.ObjectID) bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.settle()
+	for id := range t.durable {
+		if t.taken[id] == nil && !keep(id) {
+			t.removed(id, 0)
+		}
 	}
 }
 

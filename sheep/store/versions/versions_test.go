@@ -69,20 +69,26 @@ func TestAVersionCountsOnlyWithTheRecordsBeforeIt(t *testing.T) {
 }
 
 // All holders must find the same evidence, whenever they ask.
-func TestAnEntryFromBeforeTheStartOutlastsEvictionsAndRepeatedRemovals(t *testing.T) {
+func TestAnEntryFromBeforeTheStartOutlastsAgeingAndRepeatedRemovals(t *testing.T) {
 	removal := versions.Entry{ID: id, Epoch: 3, Removed: true, Version: sheep.CopyVersion{Run: 1, Generation: 1, N: 4}}
 	table := versions.New()
 	if err := table.Replay(versions.Append(nil, []versions.Entry{removal})); err != nil {
 		t.Fatal(err)
 	}
 	table.Start(new(journal))
-	table.Evict(id)
+	none := func(sheep.ObjectID) bool { return false }
+	table.Age(none)
+	table.Age(none)
 	if table.Removed(id, 3); table.Of(id) != removal {
 		t.Errorf("got %+v, want %+v", table.Of(id), removal)
 	}
 	table.Take(numbered(2, 1, 1), false, false)
-	if table.Evict(id); len(table.All())+len(table.AllDue()) > 0 {
-		t.Error("an entry of this run has outlasted its eviction")
+	table.Healed(none)
+	if table.Age(none); len(table.AllDue()) != 1 {
+		t.Error("an entry of this run is gone before a whole period has passed")
+	}
+	if table.Age(none); len(table.All())+len(table.AllDue()) > 0 {
+		t.Error("an entry of this run has outlasted a whole period")
 	}
 }
 
