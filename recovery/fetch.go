@@ -76,7 +76,7 @@ type transfer struct {
 	*Recoverer
 	from   source
 	ref    sheep.Ref
-	buf    []byte
+	read   bool   // it has read something, if only zeroes
 	bytes  uint64 // read from the source so far, without the blocks of zeroes, which do not travel
 	remote error  // set if the source has failed, not the local disk
 }
@@ -115,7 +115,7 @@ func (f *transfer) end(err error) error {
 	if err != nil {
 		return fmt.Errorf("fetch object %v from %v: %w", f.ref.ID, f.from.name, err)
 	}
-	if f.buf != nil { // it has read something, if only zeroes
+	if f.read {
 		f.progress.fetched(f.bytes)
 		f.log.Debug("fetched object", "oid", f.ref.ID, "node", f.from.name, "epoch", f.ref.Epoch, "bytes", f.bytes)
 	}
@@ -161,19 +161,19 @@ func (f *transfer) copy(w io.WriterAt, ranges []delta.Range) error {
 				ranges = ranges[1:]
 			}
 		}
-		f.buf = slices.Grow(f.buf[:0], int(size))[:size]
-		if err := f.copyBatch(w, batch); err != nil {
+		if err := f.copyBatch(w, batch, size); err != nil {
 			return err
 		}
-		f.bytes += uint64(delta.DataSize(f.buf))
 	}
 	return nil
 }
 
-// copyBatch is copy for ranges that fill f.buf together.
-func (f *transfer) copyBatch(w io.WriterAt, batch []delta.Range) error {
+// copyBatch is copy for ranges of size bytes in all.
+func (f *transfer) copyBatch(w io.WriterAt, batch []delta.Range, size uint32) error {
+	buf := f.buffers.Get(int(size))
+	defer f.buffers.Put(buf)
 	var reads errgroup.Group
-	pieces, rest := make([][]byte, len(batch)), f.buf
+	pieces, rest := make([][]byte, len(batch)), buf.B
 	for i, x := range batch {
 		pieces[i], rest = rest[:x.End-x.Off:x.End-x.Off], rest[x.End-x.Off:]
 		reads.Go(func() error {
@@ -189,6 +189,7 @@ func (f *transfer) copyBatch(w io.WriterAt, batch []delta.Range) error {
 			return err
 		}
 	}
+	f.read, f.bytes = true, f.bytes+uint64(delta.DataSize(buf.B))
 	return nil
 }
 

@@ -29,6 +29,7 @@ import (
 	"sheepdog/sheep/replica/copies"
 	"sheepdog/sheep/rpc/peer"
 	"sheepdog/sheep/rpc/proto"
+	"sheepdog/sheep/rpc/wire"
 	"sheepdog/sheep/store"
 	"sheepdog/sheep/store/versions"
 )
@@ -83,11 +84,13 @@ type Recoverer struct {
 	log     *slog.Logger
 
 	budget      budget
+	buffers     wire.Buffers
 	progress    progress
 	waiting     waitList
 	todo        todo
 	told        plannedRefs
 	aligning    *semaphore.Weighted // what is left of maxAligning
+	gathering   *semaphore.Weighted // of one; held while the intent logs are read
 	resyncQueue *queue              // objects with dirty ranges
 
 	past  sheep.Epoch // guarded by the Tracker's lock; the newest epoch of earlier incarnations
@@ -116,6 +119,7 @@ func New(self sheep.Node, st *store.Store, rep *replica.Replica, peers Peers, c 
 		self: self.Addr, id: self.ID(), store: st, replica: rep, peers: peers, cluster: c, failed: cfg.Failed, log: cfg.Log,
 		past:        st.LatestEpoch(),
 		aligning:    semaphore.NewWeighted(maxAligning),
+		gathering:   semaphore.NewWeighted(1),
 		resyncQueue: newQueue(),
 		told:        plannedRefs{policies: make(map[sheep.VDIID]sheep.Policy)},
 		rings:       make(map[sheep.Epoch]*placement.Ring),

@@ -204,8 +204,12 @@ func (r *Recoverer) fewestCopies() int {
 
 // gatherIntents reads the intent logs of all members after a departure, and marks their
 // objects unverified. A write of the departed member may have reached only some copies of
-// these.
+// these. Every request needs that after a departure, so one of them reads the logs for all.
 func (r *Recoverer) gatherIntents(ctx context.Context, view *cluster.View) error {
+	if r.gathering.Acquire(ctx, 1) != nil {
+		return context.Cause(ctx)
+	}
+	defer r.gathering.Release(1)
 	var departed sheep.Epoch
 	r.With(func(t *copies.Table) { departed = t.Departed() })
 	if departed == 0 {

@@ -44,10 +44,11 @@ func blockSize(size uint32) uint32 { return max(minBlock, uint32(1)<<bits.Len32(
 // blocks yields the blocks that c touches in a file of size bytes, in order.
 func (c Chunks) blocks(size uint32) iter.Seq[Range] {
 	return func(yield func(Range) bool) {
-		for off, n := uint32(0), uint32(0); off < size; off += n {
-			n = min(blockSize(size), size-off)
-			if c&ChunksOf(size, off, n) != 0 && !yield(Range{off, off + n}) {
-				return
+		for _, r := range c.Ranges(size) {
+			for n := blockSize(size); r.Off < r.End; r.Off += n {
+				if n = min(n, r.End-r.Off); !yield(Range{r.Off, r.Off + n}) {
+					return
+				}
 			}
 		}
 	}
@@ -56,15 +57,18 @@ func (c Chunks) blocks(size uint32) iter.Seq[Range] {
 // Ranges returns the blocks that c touches in a file of size bytes, in order. Adjacent blocks
 // form one range.
 func (c Chunks) Ranges(size uint32) (ranges []Range) {
-	for block := range c.blocks(size) {
-		ranges = extend(ranges, block)
+	chunk, within := uint64(chunkSize(size)), uint64(blockSize(size)-1)
+	for ; c != 0; c &= c - 1 {
+		if off := uint64(bits.TrailingZeros64(uint64(c))) * chunk; off < uint64(size) {
+			ranges = extend(ranges, Range{uint32(off &^ within), uint32(min((off+chunk+within)&^within, uint64(size)))})
+		}
 	}
 	return ranges
 }
 
-// extend appends r, or joins it to the last range if the two are adjacent.
+// extend appends r, or joins it to the last range if the two touch. r does not end before that range.
 func extend(ranges []Range, r Range) []Range {
-	if last := len(ranges) - 1; last >= 0 && ranges[last].End == r.Off {
+	if last := len(ranges) - 1; last >= 0 && ranges[last].End >= r.Off {
 		ranges[last].End = r.End
 		return ranges
 	}

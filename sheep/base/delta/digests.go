@@ -162,8 +162,8 @@ func (h *hasher) readAhead(r Range) error {
 
 // DigestsSize returns the length of the Digests of c in a file of size bytes.
 func (c Chunks) DigestsSize(size uint32) (n int) {
-	for range c.blocks(size) {
-		n += digestSize
+	for _, r := range c.Ranges(size) {
+		n += int((r.End-r.Off-1)/blockSize(size)+1) * digestSize
 	}
 	return n
 }
