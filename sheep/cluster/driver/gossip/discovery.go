@@ -61,6 +61,7 @@ func (g *discovery) start(log *libraryLog) error {
 	conf.BindPort, conf.AdvertisePort = int(d.mux.Advertise.Port()), int(d.mux.Advertise.Port())
 	conf.AdvertiseAddr = d.mux.Advertise.Addr().String()
 	conf.TCPTimeout = gossipStream
+	conf.EnableCompression = false // it allocates 64 KiB for each probe of some dozen bytes
 	conf.Delegate, conf.Events, conf.Alive, conf.Merge = g, g, g, g
 	conf.Logger = log.standard()
 	list, err := memberlist.Create(conf)
