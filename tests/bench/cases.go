@@ -72,7 +72,9 @@ func run(t *bench, cfg config) results {
 		one := &bench{ctx: t.ctx}
 		t.Cleanup(one.finish) // if a failure ends the program
 		for _, s := range cfg.subject {
-			cs = append(cs, start(one, cfg, s, copies))
+			c := start(one, cfg, s, copies)
+			growJournals(one, c, copies)
+			cs = append(cs, c)
 		}
 		raw := newRawFile(one, cfg.size)
 		for _, j := range jobs() {
@@ -87,17 +89,29 @@ func run(t *bench, cfg config) results {
 
 // start makes a cluster with a disk full of noise.
 func start(t *bench, cfg config, s subject, copies int) *harness.Cluster {
-	var args []string
-	if cfg.journal != "" && s.name != "C" {
-		args = []string{"--journal-size", cfg.journal}
-	}
-	c := harness.Start(t, harness.Config{Sheep: s.sheep, Dog: s.dog, Args: args})
+	c := harness.Start(t, harness.Config{Sheep: s.sheep, Dog: s.dog})
 	c.Format(copies)
 	c.Dog("vdi", "create", "bench", strconv.FormatInt(cfg.size, 10))
 	d := open(t, c, 64)
 	defer d.Close()
 	fill(t, d, cfg.size, 1<<20)
 	return c
+}
+
+// growJournals brings the journals of a new cluster to their full size, which they reach once in
+// the life of a store. Otherwise the first cases would pay for that.
+func growJournals(t *bench, c *harness.Cluster, copies int) {
+	const perNode = 256 << 20 // bytes
+	j := load.Job{Write: true, Block: 32 << 10, Depth: 16, Flush: 256}
+	d := open(t, c, j.Flush)
+	defer d.Close()
+	for left := int64(perNode * len(c.Nodes) / copies / j.Block); left > 0; {
+		s, err := load.Measure(t.ctx, j, d, time.Second)
+		if err != nil {
+			t.Fatalf("grow the journals: %v", err)
+		}
+		left -= s.Count
+	}
 }
 
 func open(t *bench, c *harness.Cluster, flush int) *native.Disk {
@@ -109,7 +123,7 @@ func open(t *bench, c *harness.Cluster, flush int) *native.Disk {
 }
 
 // compare runs a job on each cluster, in turns, and then on the file. The first round does not
-// count, because journals and caches grow in it. The order changes with each round, so that no
+// count, because caches grow in it. The order changes with each round, so that no
 // cluster always inherits the busy drive of another.
 func compare(t *bench, cfg config, j job, copies int, file *rawFile, cs []*harness.Cluster) *row {
 	by := make([][]figure, len(cs))

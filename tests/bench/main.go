@@ -29,7 +29,6 @@ type config struct {
 	rounds  int
 	copies  []int
 	only    string
-	journal string
 	nbd     bool
 	vhost   bool
 	nvme    bool
@@ -111,7 +110,6 @@ func parse() (cfg config, err error) {
 	flag.IntVar(&cfg.rounds, "rounds", 3, "how often each case runs; the figure in the middle counts")
 	copies := flag.String("copies", "1,3", "numbers of copies, separated by commas")
 	flag.StringVar(&cfg.only, "only", "", "run only the cases whose name contains this")
-	flag.StringVar(&cfg.journal, "journal-size", "", "give each sheep but C's a journal of this fixed size, so that no case pays for its growth")
 	flag.BoolVar(&cfg.nbd, "nbd", false, "measure NBD beside nbdkit and qemu-nbd instead of the native protocol")
 	flag.BoolVar(&cfg.vhost, "vhost-user", false, "measure vhost-user-blk beside NBD over a UNIX socket instead")
 	flag.BoolVar(&cfg.nvme, "nvme", false, "measure NVMe/TCP beside NBD over TCP instead")
