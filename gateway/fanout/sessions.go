@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/wait"
 	"sheepdog/sheep/replica/strips"
 	"sheepdog/sheep/rpc/proto"
 )
@@ -49,7 +50,7 @@ func (s *session) serves(v *nodes, ref sheep.Ref, purpose proto.StripPurpose) bo
 // sessions caches the open objects. It may forget any of them. That costs the next request
 // an open at the primary, and loses nothing: the holders have the staged writes.
 type sessions struct {
-	opening sheep.ObjectMutex // two opens of one object would fence each other
+	opening wait.Mutexes[sheep.ObjectID] // two opens of one object would fence each other
 
 	mu  sync.RWMutex
 	all map[sheep.ObjectID]*session // guarded by mu

@@ -1,7 +1,8 @@
 // Package wait has the ways in which goroutines wait for time and for each other.
 //
 // Sleep and Backoff pause until a context ends. Signal wakes one goroutine that runs a loop,
-// and Each waits for a bounded number of calls. All of them work under testing/synctest.
+// and Each waits for a bounded number of calls. Mutexes lets one goroutine at a time work on a
+// key. All of them work under testing/synctest.
 package wait
 
 import (

@@ -6,6 +6,7 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/base/delta"
+	"sheepdog/sheep/base/wait"
 )
 
 // Hooks connect a Tracker to recovery. The Tracker calls them under its lock, so they
@@ -22,7 +23,7 @@ type Hooks struct {
 // concurrent use, and answers for a healthy node without taking a lock.
 type Tracker struct {
 	hooks   Hooks
-	objects sheep.ObjectMutex // comes before mu
+	objects wait.Mutexes[sheep.ObjectID] // comes before mu
 
 	// The fast paths. They are written under mu and read without it.
 	upToDateIn atomic.Uint32                        // epoch in which all copies are up to date, or 0

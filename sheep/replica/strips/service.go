@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/base/wait"
 	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/replica"
 	"sheepdog/sheep/rpc/proto"
@@ -66,7 +67,7 @@ type Service struct {
 	front, back network // over Peers and over Urgent
 
 	promises promises
-	peerings sheep.ObjectMutex
+	peerings wait.Mutexes[sheep.ObjectID]
 	rebuilds *semaphore.Weighted
 	round    atomic.Uint64 // of the last term that this node has begun
 }
