@@ -1,10 +1,12 @@
 package sheepfs
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"strings"
+	"syscall"
 	"time"
 
 	"sheepdog/sheep"
@@ -19,11 +21,13 @@ func (t *FS) diskDir(name string) *dir {
 	return t.dir(path, []fixed{
 		t.reader(path, "attachments", t.vdiAccess(name, admin.Attachments.List)),
 		t.reader(path, "blocklist", t.vdiAccess(name, admin.Attachments.Blocklist)),
+		t.cloneFile(path, ref),
 		t.reader(path, "info", t.aboutVDI(ref, t.vdiInfo)),
 		t.reader(path, "info.json", t.aboutVDI(ref, vdiJSON)),
 		t.labelsFile(path, ref),
 		t.reader(path, "lock", t.vdiLock(ref)),
 		t.reader(path, "objects", t.vdiObjects(ref)),
+		t.file(path, "rename", control{execute: func(ctx context.Context, line string) error { return t.rename(ctx, name, line) }}),
 		t.file(path, "size", control{
 			show: t.asking(func(ctx context.Context, c *admin.Client) (string, error) {
 				v, err := c.Volumes().Get(ctx, ref)
@@ -72,6 +76,36 @@ func (t *FS) labelsFile(path string, ref admin.Ref) fixed {
 			return err
 		},
 	})
+}
+
+// cloneFile takes a line that describes a new volume with the content of source.
+func (t *FS) cloneFile(path string, source admin.Ref) fixed {
+	return t.file(path, "clone", control{execute: func(ctx context.Context, line string) error {
+		r, err := parseNewVolume(line, 1, "NAME [SIZE [copies]]")
+		if err != nil {
+			return err
+		}
+		c := t.cluster()
+		defer c.Close()
+		defer t.catalog.changed()
+		_, err = c.Volumes().Clone(ctx, admin.CloneRequest{
+			Source: source, Name: r.Name, Size: r.Size, Redundancy: r.Redundancy, Labels: r.Labels, Exclusive: true,
+		})
+		return err
+	}})
+}
+
+// rename gives a volume the name in line.
+func (t *FS) rename(ctx context.Context, name, line string) error {
+	args, err := words(line)
+	if err != nil || len(args) != 1 {
+		return cmp.Or(err, refuse(syscall.EINVAL, "a line is the new name, with a backslash before each blank"))
+	}
+	c := t.cluster()
+	defer c.Close()
+	defer t.catalog.changed()
+	_, err = c.Volumes().Rename(ctx, name, args[0])
+	return err
 }
 
 // resize makes a disk larger.
@@ -169,6 +203,7 @@ func (t *FS) snapshotsDir(name string) *dir {
 func (t *FS) snapshotDir(ref admin.Ref, label string) *dir {
 	path := "vdi/" + ref.Name + "/snapshots/" + label
 	return t.dir(path, []fixed{
+		t.cloneFile(path, ref),
 		t.reader(path, "info", t.aboutVDI(ref, t.vdiInfo)),
 		t.reader(path, "info.json", t.aboutVDI(ref, vdiJSON)),
 		t.labelsFile(path, ref),

@@ -34,23 +34,35 @@ func (t *FS) vdiList(ctx context.Context, c *admin.Client) (string, error) {
 	return b.String(), err
 }
 
-// createVDI makes a disk: NAME SIZE [copies].
-func (t *FS) createVDI(ctx context.Context, line string) error {
+// parseNewVolume parses NAME [SIZE [copies]] [KEY=VALUE...]. It needs so many words before the labels.
+func parseNewVolume(line string, needs int, form string) (r admin.CreateRequest, err error) {
 	args, err := words(line)
 	if err != nil {
+		return r, err
+	}
+	n := len(args)
+	for n > 1 && strings.Contains(args[n-1], "=") {
+		n--
+	}
+	if n < needs || n > 3 {
+		return r, refuse(syscall.EINVAL, "a line is %s [KEY=VALUE...], with a backslash before each blank of a name", form)
+	}
+	r = admin.CreateRequest{Name: args[0], Exclusive: true}
+	r.Labels, err = sheep.ParseLabels(strings.Join(args[n:], ","))
+	if err == nil && n > 1 {
+		r.Size, err = units.Parse(args[1])
+	}
+	if err == nil && n > 2 {
+		r.Redundancy, err = sheep.ParsePolicy(args[2])
+	}
+	return r, err
+}
+
+// createVDI makes an empty volume.
+func (t *FS) createVDI(ctx context.Context, line string) error {
+	r, err := parseNewVolume(line, 2, "NAME SIZE [copies]")
+	if err != nil {
 		return err
-	}
-	if len(args) < 2 || len(args) > 3 {
-		return refuse(syscall.EINVAL, `a line is NAME SIZE [copies], with a backslash before each blank of a name`)
-	}
-	r := admin.CreateRequest{Name: args[0], Exclusive: true}
-	if r.Size, err = units.Parse(args[1]); err != nil {
-		return err
-	}
-	if len(args) == 3 {
-		if r.Redundancy, err = sheep.ParsePolicy(args[2]); err != nil {
-			return err
-		}
 	}
 	c := t.cluster()
 	defer c.Close()

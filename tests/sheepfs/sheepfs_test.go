@@ -99,6 +99,7 @@ func TestSheepfsTree(t *testing.T) {
 		"config", "config/object_cache", "config/page_cache", "config/sheep_info", "node", "node/info", "node/list",
 		"vdi", "vdi/create", "vdi/list", "vdi/mount", "vdi/unmount",
 		"vdi/disk", "vdi/disk/attachments", "vdi/disk/blocklist", "vdi/disk/info", "vdi/disk/info.json", "vdi/disk/labels", "vdi/disk/lock", "vdi/disk/objects", "vdi/disk/size", "vdi/disk/snapshots", "vdi/disk/usage",
+		"vdi/disk/clone", "vdi/disk/rename", "vdi/disk/snapshots/one/clone",
 		"vdi/disk/snapshots/one", "vdi/disk/snapshots/one/info", "vdi/disk/snapshots/one/info.json", "vdi/disk/snapshots/one/labels", "vdi/disk/snapshots/one/objects",
 		"volume", "volume/disk",
 	}
@@ -498,5 +499,30 @@ func TestSheepfsTurnsAwayFromASheepThatHangs(t *testing.T) {
 	}
 	if got := m.Read("node/list"); got != want {
 		t.Errorf("the nodes are %q, want %q", got, want)
+	}
+}
+
+func TestSheepfsClonesAndRenames(t *testing.T) {
+	c := sheepfsCluster(t)
+	m := rig.MountSheepfs(t, c, c.Nodes[0])
+	m.Must("vdi/create", "image 4K os=debian\n")
+	m.Must("volume/image", "first")
+	rig.NoError(t, os.Mkdir(m.Path("vdi/image/snapshots/one"), 0o777))
+	m.Must("volume/image", "later")
+	m.Must("vdi/image/snapshots/one/clone", "old 8K 1 app=shop\n")
+	m.Must("vdi/image/clone", "draft\n")
+	m.Must("vdi/draft/rename", "new\n")
+	for file, want := range map[string]string{
+		"volume/old": "first", "volume/new": "later", "vdi/old/size": "8192\n", "vdi/old/labels": "app=shop\n", "vdi/image/labels": "os=debian\n",
+	} {
+		if got := strings.TrimRight(m.Read(file), "\x00"); got != want {
+			t.Errorf("%s has %q, want %q", file, got, want)
+		}
+	}
+	if err := m.Write("vdi/new/rename", "old\n"); !errors.Is(err, syscall.EEXIST) {
+		t.Errorf("a rename to a name in use: got %v, want EEXIST", err)
+	}
+	if slices.Contains(m.Names("vdi"), "draft") {
+		t.Error("the former name is still listed")
 	}
 }
