@@ -5,7 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
+	"hash/crc32"
 	"time"
 
 	"sheepdog/sheep"
@@ -199,9 +199,23 @@ func (c *Conversion) convert(ctx context.Context, progress Progress) error {
 	return nil
 }
 
+// tagOf returns the tag of the snapshot of a pass. It ends with a checksum, so no tag that a user has
+// chosen passes for it. Unlike the number of a VDI, that survives a rename.
+func (c *Conversion) tagOf(snapID uint32) string {
+	tag := fmt.Sprint(c.tag, snapID)
+	return fmt.Sprintf("%s.%08x", tag, crc32.ChecksumIEEE([]byte(tag)))
+}
+
+// isOwn reports whether a tag comes from tagOf.
+func (c *Conversion) isOwn(tag string) bool {
+	var snapID uint32
+	_, err := fmt.Sscanf(tag, c.tag+"%d", &snapID)
+	return err == nil && tag == c.tagOf(snapID)
+}
+
 // newHead takes the snapshot of a pass, and returns its successor, which has the target policy.
 func (c *Conversion) newHead(ctx context.Context) (head sheep.VDIID, err error) {
-	tag := fmt.Sprint(c.tag, c.head.SnapID)
+	tag := c.tagOf(c.head.SnapID)
 	if c.current.Class != c.target.Class {
 		if head, err = remote.SetClass(ctx, c.s.rc, c.name, tag, c.target); err != nil {
 			return 0, orderFailed(err, "Failed to change the class of %s", c.name)
@@ -251,7 +265,7 @@ func (c *Conversion) snapshots(ctx context.Context) (tags []string, ids []sheep.
 			continue
 		}
 		ids = append(ids, h.VDI)
-		if strings.HasPrefix(h.Tag, c.tag) {
+		if c.isOwn(h.Tag) {
 			tags = append(tags, h.Tag)
 		}
 	}

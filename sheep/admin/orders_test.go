@@ -340,3 +340,39 @@ func TestFlattenLetsGoOfTheImageWhileAClientWrites(t *testing.T) {
 		}
 	})
 }
+
+func TestAConversionDeletesNoSnapshotOfAUser(t *testing.T) {
+	simulate(t, 2, func(t *testing.T, cluster *nodetest.Cluster, c *admin.Client) {
+		ctx, volumes := t.Context(), c.Volumes()
+		must(volumes.Create(ctx, admin.CreateRequest{Name: "web", Size: mib, Redundancy: sheep.Replicated(1)}))
+		scribble(t, cluster.Machines[0], "web", 1, 8, 0)
+		tags := []string{"flatten.1", "alter-copy.2", "flatten.3.20260101", "flatten.before", "alter-copy.before"}
+		for _, tag := range tags {
+			must(volumes.Snapshot(ctx, admin.SnapshotRequest{Name: "web", Tag: tag}))
+		}
+		must(volumes.Flatten(ctx, "web", nil))
+		if r := must(must(volumes.PrepareConversion(ctx, "web", sheep.Replicated(2))).Run(ctx, nil)); !r.Freed {
+			t.Errorf("the conversion has kept its own snapshot: %+v", r)
+		}
+		for _, tag := range tags {
+			if _, err := volumes.Get(ctx, admin.Ref{Name: "web", Tag: tag}); err != nil {
+				t.Error(err)
+			}
+		}
+	})
+}
+
+func TestASnapshotWithOtherLabelsIsNoRepetition(t *testing.T) {
+	simulate(t, 2, func(t *testing.T, _ *nodetest.Cluster, c *admin.Client) {
+		ctx, volumes := t.Context(), c.Volumes()
+		must(volumes.Create(ctx, admin.CreateRequest{Name: "web", Size: mib, Labels: "app=shop"}))
+		r := admin.GroupRequest{Names: []string{"web"}, Tag: "one", Labels: "x=y"}
+		must(volumes.SnapshotGroup(ctx, r))
+		must(volumes.SnapshotGroup(ctx, r))
+		for _, r.Labels = range []sheep.Labels{"x=z", "q=1,x=y"} {
+			if _, err := volumes.SnapshotGroup(ctx, r); admin.CodeOf(err) != admin.Exists {
+				t.Errorf("with %s: got %v, want the code Exists", r.Labels, err)
+			}
+		}
+	})
+}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 
 	"sheepdog/sheep"
@@ -214,7 +213,10 @@ func (s Volumes) Flatten(ctx context.Context, name string, progress Progress) (r
 			break
 		}
 		policy, _ := c.head.Policy() // naming it tells the cluster that the objects will be rewritten
-		head, err := s.rc.SetPolicy(ctx, name, fmt.Sprint(c.tag, c.head.SnapID), policy)
+		head, err := s.rc.SetPolicy(ctx, name, c.tagOf(c.head.SnapID), policy)
+		if errors.Is(err, sheep.ErrVDIExists) {
+			return result, Refuse(Failed, "Another command is flattening %s: wait for it, or run this one again", name)
+		}
 		if err != nil {
 			return result, failed(err, "Failed to flatten %s", name)
 		}

@@ -240,7 +240,8 @@ type GroupRequest struct {
 // later write without the earlier one.
 //
 // A repetition returns the same snapshots, with a warning. The code is Exists if only some
-// volumes have the tag, or if earlier volumes of these names have it.
+// volumes have the tag, if earlier volumes of these names have it, or if a snapshot with the tag
+// lacks one of the labels.
 func (s Volumes) SnapshotGroup(ctx context.Context, r GroupRequest) ([]Volume, error) {
 	if r.Tag == "" || IsSnapshotID(r.Tag) {
 		return nil, Refuse(Invalid, "Snapshots with labels or of several volumes need a tag that is not a number")
@@ -259,14 +260,17 @@ func (s Volumes) SnapshotGroup(ctx context.Context, r GroupRequest) ([]Volume, e
 	if _, err := s.rc.Order(ctx, order.Order{Snapshot: &order.Snapshot{Names: r.Names, Tag: r.Tag, Labels: r.Labels}}); err != nil {
 		return nil, orderFailed(err, "Failed to create snapshot for %s", strings.Join(r.Names, ", "))
 	}
-	if !before.Taken.IsZero() {
-		s.warn("The snapshots %s were taken at %s: nothing has changed", r.Tag, before.Taken.In(s.cfg.Location).Format(time.DateTime))
-	}
 	snapshots := make([]Volume, len(r.Names))
 	for i, name := range r.Names {
 		if snapshots[i], err = s.Get(ctx, Ref{Name: name, Tag: r.Tag}); err != nil {
 			return nil, err
 		}
+		if wanted, _ := snapshots[i].Labels.With(r.Labels); wanted != snapshots[i].Labels {
+			return nil, Refuse(Exists, "Snapshot %s of %s exists with other labels: choose another tag, or use 'dog vdi label'", r.Tag, name)
+		}
+	}
+	if !before.Taken.IsZero() {
+		s.warn("The snapshots %s exist since %s: no new ones were taken", r.Tag, before.Taken.In(s.cfg.Location).Format(time.DateTime))
 	}
 	return snapshots, nil
 }

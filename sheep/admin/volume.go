@@ -26,10 +26,7 @@ type Volume struct {
 	Kind Kind   `json:"kind"`
 	Size uint64 `json:"size"`
 
-	// Used and Shared count whole objects, however sparse they are. Both are 0 unless the
-	// caller has asked for the space.
-	Used   uint64 `json:"used"`
-	Shared uint64 `json:"shared"` // with snapshots and clones
+	*Allocation // nil unless the caller has asked for the space
 
 	Created    time.Time `json:"created"`
 	Taken      time.Time `json:"snapshot_time,omitzero"`
@@ -45,6 +42,12 @@ type Volume struct {
 	// These are nil unless the caller has asked for the status, and the nodes tell it.
 	*Ownership
 	Deadline *Duration `json:"deadline_seconds,omitempty"` // 0 is for ever
+}
+
+// An Allocation is the bytes of a volume's objects. It counts whole objects, however sparse they are.
+type Allocation struct {
+	Used   uint64 `json:"used"`
+	Shared uint64 `json:"shared"` // with snapshots and clones
 }
 
 // A Kind tells volumes from snapshots.
@@ -88,9 +91,11 @@ func newVolume(h *proto.InodeHeader) Volume {
 	return v
 }
 
-func listedVolume(l remote.Listed) Volume {
+func listedVolume(l remote.Listed, withSpace bool) Volume {
 	v := newVolume(l.Header)
-	v.ID = ID(l.VDI)
+	if v.ID = ID(l.VDI); !withSpace {
+		return v
+	}
 	for _, o := range l.Objects {
 		if o.VDI == l.VDI {
 			l.Own++
@@ -98,7 +103,7 @@ func listedVolume(l remote.Listed) Volume {
 			l.Shared++
 		}
 	}
-	v.Used, v.Shared = l.Own<<v.BlockShift, l.Shared<<v.BlockShift
+	v.Allocation = &Allocation{l.Own << v.BlockShift, l.Shared << v.BlockShift}
 	return v
 }
 
@@ -118,7 +123,7 @@ func (s Volumes) GetWithSpace(ctx context.Context, ref Ref) (Volume, error) {
 		return Volume{}, err
 	}
 	objects, err := s.allocated(ctx, h)
-	return listedVolume(remote.Listed{VDI: h.VDI, Header: h, Objects: objects}), err
+	return listedVolume(remote.Listed{VDI: h.VDI, Header: h, Objects: objects}, true), err
 }
 
 // A ListRequest selects volumes and snapshots. Its zero value selects all.
@@ -164,7 +169,7 @@ func (s Volumes) List(ctx context.Context, r ListRequest) (VolumeList, error) {
 			if uses, err := s.uses(ctx, l.Header, r.Object); err != nil {
 				return list, err
 			} else if uses {
-				list.Volumes = append(list.Volumes, listedVolume(l))
+				list.Volumes = append(list.Volumes, listedVolume(l, r.Space))
 			}
 		}
 	}

@@ -66,7 +66,7 @@ func Flag(k admin.Kind) string {
 	return " "
 }
 
-// Volume returns a line of the table Volumes.
+// Volume returns a line of the table Volumes. v must have its Allocation.
 func Volume(v admin.Volume, zone *time.Location) string {
 	return fmt.Sprintf("%s %-8s %5d %7s %7s %7s %s  %7s %6s %13s %3d\n", Flag(v.Kind), sheep.Printable(v.Name), v.SnapshotID,
 		units.Human(v.Size), units.Human(v.Used), units.Human(v.Shared),

@@ -118,14 +118,3 @@ func TestAThinImageStaysThin(t *testing.T) {
 		}
 	})
 }
-
-func TestTheAdviceOfAConversionEscapesTags(t *testing.T) {
-	simulate(t, func(t *testing.T) {
-		c := formatted(t, 2, 1, 0)
-		mustRun(t, c, "", "vdi", "create", "web", "4M")
-		mustRun(t, c, "", "vdi", "snapshot", "-s", "alter-copy.\x1b[2J", "web")
-		if got := atTerminal(t, c, "", "vdi alter-copy -f -c 2 web").stderr; !strings.Contains(got, `-s alter-copy.\x1b[2J web`) {
-			t.Errorf("dog says %q", got)
-		}
-	})
-}
