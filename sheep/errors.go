@@ -46,7 +46,7 @@ var (
 	// ErrOvertaken refuses a change on a connection that is older than its client's latest
 	// claim elsewhere. The client may have given the change up and written newer data. Only
 	// the client knows, so the server closes the connection without an answer.
-	ErrOvertaken = errors.New("the client has gone on through a newer connection")
+	ErrOvertaken = errors.New("the client has moved to a newer connection")
 )
 
 // A StaleEpochError says that a request was sent in another epoch than its

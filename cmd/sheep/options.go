@@ -78,7 +78,7 @@ func options() []option {
 		{name: "nbd-tls-key", about: "its private key (PEM)", set: setFile("NBD key", func(c *config) *string { return &c.nbd.TLS.Key })},
 		{name: "new-cluster", about: "with -c gossip: begin a cluster, though another one has the same key", toggle: func(p *parser) error { p.cfg.gossip.begin = true; return nil }},
 		{name: "no-loopback-trust", about: "the loopback needs an entry in the lists of clients, like any other host", toggle: func(p *parser) error { p.cfg.access.NoLoopback = true; return nil }},
-		{letter: "n", name: "nosync", about: "do not sync what is written to disk", toggle: func(p *parser) error { p.cfg.noSync = true; return nil }},
+		{letter: "n", name: "nosync", about: "do not sync what is written to the drives", toggle: func(p *parser) error { p.cfg.noSync = true; return nil }},
 		{name: "nvme", about: "export volumes over NVMe/TCP at this address; may be repeated", detail: nvmeHelp, set: (*parser).setNVMe},
 		{name: "nvme-clients", about: "machines whose NVMe hosts are all admitted: CIDR[,CIDR]... (default: only this one)", set: setHosts(func(c *config) *auth.Hosts { return &c.nvme.Clients })},
 		{name: "nvme-exports", about: "export only volumes of these names over NVMe: GLOB[,GLOB]...", set: setGlobs("NVMe exports", func(c *config) *[]string { return &c.nvme.Globs })},

@@ -102,7 +102,7 @@ func fence(w *world) {
 		rig.NoError(t, c.attach(elsewhere), c.detach(here)) // a late repetition spares the successor
 		w.want(c.delete(), codes.FailedPrecondition, elsewhere)
 		rig.NoError(t, c.detach(elsewhere))
-		w.want(c.attach(here), codes.Unavailable, "has not given up its device")
+		w.want(c.attach(here), codes.Unavailable, "has not released its device")
 		writers[i].await(5)
 		last, err := writers[i].stop()
 		if err == nil || c == raw && last > binary.BigEndian.Uint64(fenced) {

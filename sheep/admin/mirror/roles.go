@@ -108,7 +108,7 @@ func (c Calls) takeOver(ctx context.Context, m *Mirror, force bool) error {
 	term, last := m.Term, m.last().ID
 	if !force {
 		if err := c.askToYield(ctx, *m); admin.CodeOf(err) == admin.Unreachable || admin.CodeOf(err) == admin.NotFound {
-			return advise(err, "If that site is lost, use --force: this gives up what was written there since %s", m.AsOf.Format(time.RFC3339))
+			return advise(err, "If that site is lost, use --force: this abandons what was written there since %s", m.AsOf.Format(time.RFC3339))
 		} else if err != nil {
 			return err
 		}

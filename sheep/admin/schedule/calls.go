@@ -176,7 +176,7 @@ func (c Calls) Run(ctx context.Context, name string) (Run, error) {
 	}
 	for pauses := (wait.Backoff{First: 20 * time.Millisecond, Max: time.Second}); ; {
 		if err := pauses.Sleep(ctx); err != nil {
-			return Run{}, admin.Refuse(admin.Interrupted, "Interrupted: the run of %s goes on", name)
+			return Run{}, admin.Refuse(admin.Interrupted, "Interrupted: the run of %s continues", name)
 		}
 		switch s, err := c.Get(ctx, name); {
 		case err != nil:

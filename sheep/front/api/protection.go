@@ -179,7 +179,7 @@ func (s *Server) demoteMirror(ctx context.Context, scope *tenancy.Scope, in *Mir
 
 // A Promotion says whether the other site has to agree.
 type Promotion struct {
-	Force bool `json:"force,omitempty" doc:"Asks nobody, and gives up what the other site has not sent."`
+	Force bool `json:"force,omitempty" doc:"Asks nobody, and abandons what the other site has not sent."`
 }
 
 func promoteMirror(ctx context.Context, s *tenancy.Scope, in *struct {

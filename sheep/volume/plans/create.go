@@ -159,8 +159,8 @@ func (o *Operations) prepare(ctx context.Context, t Task, p newPlan, taken ...sh
 	if b.size, b.stale = p.Size, s.stale; b.base != nil {
 		b.mapCopy = o.guard.MapCopy(*b.base, b.child, t.Retry)
 	}
-	if p.Size > inode.MaxSize(b.child.BlockShift, b.child.Hyper) {
-		return b, fmt.Errorf("%w: %d bytes are too many", sheep.ErrInvalid, p.Size)
+	if limit := inode.MaxSize(b.child.BlockShift, b.child.Hyper); p.Size > limit {
+		return b, fmt.Errorf("%w: %d bytes, and the map of this volume holds at most %d", sheep.ErrInvalid, p.Size, limit)
 	}
 	return b, nil
 }

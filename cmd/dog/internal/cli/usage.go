@@ -6,9 +6,9 @@ import (
 )
 
 // explainUsage follows the lines of a usage error. On a terminal it leaves the options
-// out, which would bury these lines.
+// out, which would bury these lines. With --json it does so too, because standard output is for the result.
 func (s *Session) explainUsage(f *Failure) {
-	if !s.Interactive() || len(s.cmd.Words) > 0 && s.word == "" && len(f.Lines) == 0 {
+	if !s.JSON && (!s.Interactive() || len(s.cmd.Words) > 0 && s.word == "" && len(f.Lines) == 0) {
 		s.printUsage()
 		return
 	}

@@ -27,8 +27,8 @@ func TestTheReferenceOfDog(t *testing.T) {
 
 const jsonHead = `# The JSON of dog
 
-With --json a command prints one JSON value on standard output. Sizes are in bytes. Numbers of VDIs and objects are
-hexadecimal strings. A later release may add fields, but renames none.
+With --json a command prints one JSON value on standard output. Sizes are in bytes, and times are RFC 3339 in UTC.
+Numbers of VDIs and objects are hexadecimal strings. A later release may add fields, but renames none.
 
 This page lists the fields as paths for jq. A field that does not apply may be absent or null. The page omits the commands
 that print an empty object or raw data, and those that a simulated cluster cannot run.

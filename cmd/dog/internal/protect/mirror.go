@@ -34,7 +34,7 @@ func SiteGroup() cli.Group {
 func addSite() cli.Command {
 	var tokenFile, caFile string
 	return cli.Command{
-		Name: "add", About: "say how to reach another cluster, or change that", Args: "<site> <url>...", Letters: "aphT", Needs: 1, Max: -1, Privileged: true,
+		Name: "add", About: "add another cluster, or change its addresses or credentials", Args: "<site> <url>...", Letters: "aphT", Needs: 1, Max: -1, Privileged: true,
 		Options: []cli.Option{
 			textOption("token-file", "has a token of that cluster (default: standard input)", &tokenFile),
 			textOption("ca", "the authority of its certificates, as PEM\n(default: those of the system)", &caFile),
@@ -111,7 +111,7 @@ func MirrorGroup() cli.Group {
 	promote := named("promote", "make this site the primary", func(c mirror.Calls, ctx context.Context, name string) (mirror.Status, error) {
 		return c.Promote(ctx, name, *force)
 	})
-	promote.Letters, promote.Options = "aphfT", []cli.Option{cli.Toggle("f", "force", "do not ask the other site, and give up what it has not sent", force)}
+	promote.Letters, promote.Options = "aphfT", []cli.Option{cli.Toggle("f", "force", "do not ask the other site, and abandon what it has not sent", force)}
 	remove := named("remove", "end this site's part; the volumes stay", nil)
 	remove.Run = func(ctx context.Context, s *cli.Session) error {
 		existed, err := mirrors(s).Remove(ctx, s.Name())
@@ -125,7 +125,7 @@ func MirrorGroup() cli.Group {
 		sync,
 		named("demote", "make the volumes read-only, and send the last changes", mirror.Calls.Demote),
 		promote,
-		named("resync", "after a divergence: give up the changes of this site", mirror.Calls.Resync),
+		named("resync", "after a divergence: abandon the changes of this site", mirror.Calls.Resync),
 		remove,
 	}}
 }

@@ -18,7 +18,7 @@ func TokenGroup() cli.Group {
 	return cli.Group{Name: "token", About: "who may use the API", Commands: []cli.Command{
 		createToken(),
 		{Name: "list", About: "list the tokens, without their secrets", Letters: "aprhT", Privileged: true, Run: listTokens},
-		{Name: "revoke", About: "end a token at once", Letters: "aphT", Args: "<name>", Needs: 1, Max: 1, Privileged: true, Run: revokeToken},
+		{Name: "revoke", About: "revoke a token immediately", Letters: "aphT", Args: "<name>", Needs: 1, Max: 1, Privileged: true, Run: revokeToken},
 	}}
 }
 

@@ -24,7 +24,7 @@ func remove() cli.Command {
 	r := admin.DeleteRequest{MustExist: true}
 	return cli.Command{
 		Name: "delete", About: "delete a volume or a snapshot", Letters: "saphTBImfv", Args: "<vdiname>", Needs: 1, Max: 1, Privileged: true,
-		Options: withPace(&r.Pace, snapshotOption(&r.Ref), forceOption(&r.Force),
+		Options: withPace(&r.Pace, snapshotOption(&r.Ref), cli.Toggle("f", "force", "delete it even if a client uses it", &r.Force),
 			cli.Parsed("m", "max-reclaim", "release at most this many objects, and keep the VDI", &r.ReclaimOnly, parseReclaim)),
 		Run: func(ctx context.Context, s *cli.Session) error {
 			r.Name = s.Name()

@@ -15,7 +15,7 @@ func snapshot() cli.Command {
 	return cli.Command{
 		Name: "snapshot", About: "take a snapshot of a volume, or of several at one instant", Letters: "saphrvTR", Args: "<vdiname>...", Needs: 1, Max: -1,
 		Options: []cli.Option{
-			snapshotOption(&tag).OrEmpty(),
+			cli.Parsed("s", "snapshot", "give the snapshot this tag, which is not a number", &tag, parseSnapshot).OrEmpty(),
 			cli.Toggle("R", "reduce-identical-snapshots", "take no snapshot of a VDI that has not changed", &r.IfChanged),
 			labelOption(&labels),
 		},
@@ -52,7 +52,13 @@ func snapshotGroup(ctx context.Context, s *cli.Session, r admin.SnapshotRequest,
 	if err != nil {
 		return err
 	}
-	s.Result(taken)
+	if len(taken) > 1 {
+		s.Result(taken)
+	} else if working, err := s.Volumes().Get(ctx, admin.Ref{Name: r.Name}); err == nil {
+		s.Result(admin.SnapshotResult{Snapshot: &taken[0], Working: working.ID}) // as without labels
+	} else {
+		return err
+	}
 	for _, v := range taken {
 		if s.Verbose {
 			s.Print("%s %d %v\n", cli.Escape(v.Name), v.SnapshotID, v.ID)

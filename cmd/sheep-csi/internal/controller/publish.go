@@ -59,7 +59,7 @@ func (s *service) admit(ctx context.Context, name string, node netip.Addr) error
 	}
 	blocked := lists[0].Holders
 	if hasClient(blocked, node) {
-		return status.Errorf(codes.Unavailable, "the node %v was fenced off the volume %s, and has not given up its device: "+
+		return status.Errorf(codes.Unavailable, "the node %v was fenced off the volume %s, and has not released its device: "+
 			"delete the old pod, and check that the driver runs there", node, name)
 	}
 	if _, err := s.cluster.Attachments().Allow(ctx, name, node.String()); err != nil {

@@ -38,7 +38,7 @@ func (ls *lease) keep(ctx context.Context) {
 		case errors.Is(err, cluster.ErrDeparted) && ls.d.leaving.Load():
 			return
 		case errors.Is(err, cluster.ErrDeparted):
-			ls.d.fail(expelled("the cluster has gone on without this node"))
+			ls.d.fail(expelled("the cluster has continued without this node"))
 			return
 		case err == nil && complained:
 			ls.d.log.Info("the lease of this node is renewed again")
