@@ -177,7 +177,12 @@ func (s Recovery) PrepareForce(ctx context.Context) (f ForcedRecovery) {
 // Force makes the cluster run without the members that are missing. What only they have is lost.
 // Without a majority the nodes that are left restart, and Force waits for them.
 func (s Recovery) Force(ctx context.Context, f ForcedRecovery) error {
-	err := s.rc.Control().ForceRecover(ctx)
+	ours, _ := s.rc.Ours(ctx) // the node may not answer afterwards
+	restarts, err := s.rc.Control().ForceRecover(ctx)
+	if ours && restarts && !f.NoMajority { // the node did not know the members, as one that was set back does not
+		return Refuse(Failed, "The cluster had lost its majority: its nodes restart now, and do not serve yet").
+			and("When 'dog cluster members' lists all that are left, force recovery again.")
+	}
 	if f.Forked != "" && errors.Is(err, sheep.ErrInvalid) {
 		return Refuse(Failed, "The other side still runs: stop %s and the nodes of its cluster first", f.Forked)
 	}
@@ -241,7 +246,7 @@ func (s Recovery) reviveOnce(ctx context.Context, want int) (done bool, err erro
 	if !leads || members < want {
 		return false, fmt.Errorf("%d have", members)
 	}
-	err = c.Control().ForceRecover(ctx)
+	_, err = c.Control().ForceRecover(ctx)
 	switch remote.Result(err) {
 	case proto.ResultForceRecover, proto.ResultWaitForFormat:
 		return true, nil // there is nothing to wait for

@@ -26,9 +26,11 @@ func (c Control) Simple(ctx context.Context, op proto.Opcode, addr string) error
 
 // ForceRecover makes the cluster run without the members that are missing. Data that
 // only they hold is lost. A cluster that waits for no node answers ResultForceRecover.
-func (c Control) ForceRecover(ctx context.Context) error {
-	_, _, err := c.Do(ctx, Request{Op: proto.OpForceRecover, Into: make([]byte, proto.MaxNodes*proto.NodeSize)})
-	return err
+//
+// With restarts, the cluster had no majority. Its nodes then restart, and need a second request.
+func (c Control) ForceRecover(ctx context.Context) (restarts bool, err error) {
+	_, members, err := c.Do(ctx, Request{Op: proto.OpForceRecover, Into: make([]byte, proto.MaxNodes*proto.NodeSize)})
+	return err == nil && len(members) == 0, err
 }
 
 // Format formats the cluster with the named store driver. It destroys all VDIs. It then waits
