@@ -54,6 +54,12 @@ func (i Initiator) Is(other Initiator) bool {
 	return i.Machine == other.Machine
 }
 
+// Resembles reports whether only the machine speaks for Is: a sheep has seen the process of one of
+// the two, and none that of the other. Native clients are exempt, because only their locks name them.
+func (i Initiator) Resembles(other Initiator) bool {
+	return i.Process != other.Process && i.Token == 0 && i.Name == "" && i.Kind != KindNative && i.Is(other)
+}
+
 // FailsOver reports whether the client uses package failover. It keeps its map in memory, and
 // closes a connection whenever it changes its sheep.
 func (i Initiator) FailsOver() bool { return i.Kind == KindSheepfs || i.Kind == KindLibrary }

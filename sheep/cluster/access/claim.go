@@ -57,9 +57,9 @@ func (t *Table) Claim(c Claim, at Gate, now Step) (Grant, error) {
 	var rivals []*record
 	switch {
 	case c.Lock && w.Anonymous():
-		rivals = d.rivals(w, nil, at)
-	case r == nil || !r.state.Holds():
-		rivals = d.rivals(w, r, at)
+		rivals = d.rivals(w, at)
+	case !d.holds(r, w, at):
+		rivals = d.rivals(w, at)
 		if w.Anonymous() {
 			return Grant{}, about(c.Disk, busy(w, rivals)) // the lock that it meant to join has ended
 		}
@@ -69,7 +69,9 @@ func (t *Table) Claim(c Claim, at Gate, now Step) (Grant, error) {
 	}
 	if slices.ContainsFunc(rivals, func(r *record) bool { return r.state != sheep.Away || r.left > c.Overdue }) {
 		if c.Final && !c.Lock && w.Client.Process.PID != 0 {
-			d = t.edit(c.Disk, now.Index)
+			if d = t.edit(c.Disk, now.Index); slices.Contains(rivals, r) {
+				r = nil // the record is that of a holder which the client resembles
+			}
 			d.raise(r, w, at.Node).evict(sheep.Refused, now)
 			d.trim()
 		}
@@ -111,14 +113,16 @@ func (d *diskRecords) checkRoom(r *record, at Gate) error {
 	return nil
 }
 
-// grant attaches the client of a claim that has passed all tests. r is its record, or nil.
+// grant attaches the client of a claim that has passed all tests. r is its record, or nil. A client
+// that displaces one which it resembles may be that one. So it inherits the record, with its write losses.
 func (c *Claim) grant(d *diskRecords, r *record, displaced []*record, at Gate, now Step) Grant {
 	w, g := &c.Writer, c.Writer.groupAt(at.Life)
 	for _, other := range displaced {
-		if other == r {
-			r.end() // a new QEMU on the same machine
-		} else {
+		switch {
+		case other != r:
 			other.evict(sheep.Displaced, now)
+		case c.Lock:
+			r.end() // a new QEMU on the same machine
 		}
 	}
 	if w.Anonymous() && !c.Lock {

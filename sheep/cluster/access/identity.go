@@ -13,6 +13,9 @@ import (
 // The rules and the blocklist belong to a volume. Clients ask by name, so the table has them under
 // the volume's present name. When a deleted volume gives up its name, they retire with its I/O
 // limit to a row for its id. They come back with the volume, from the trash or from a backup.
+//
+// A process on the blocklist still has the deleted volume open, and redials by name. So its record
+// also stays with the name, until the process ends.
 
 // maxRetired bounds the rows of deleted volumes. The oldest one goes first.
 const maxRetired = 1024
@@ -50,8 +53,32 @@ func (t *Table) Retire(disk string, limit sheep.Limit, index uint64) {
 		t.trimRetired()
 	}
 	d.shared, d.readOnly, d.machines, d.former = false, false, nil, 0
-	Order{}.unblock(d)
+	for _, r := range d.records {
+		if r.state.Blocked() && !r.staysWithName() {
+			r.end()
+		}
+	}
 	d.trim()
+}
+
+// staysWithName reports whether r keeps a process out that no new client can pass for.
+func (r *record) staysWithName() bool {
+	return r.state.Blocked() && r.client.Process.Boot != 0 && r.client.Name == "" && r.client.Token == 0
+}
+
+// Release drops the row of a name that no VDI has, but for the records that stay with the name.
+func (t *Table) Release(disk string, index uint64) {
+	staying := slices.DeleteFunc(slices.Clone(t.of(disk).records), func(r *record) bool { return !r.staysWithName() })
+	if t.drop(disk, index); len(staying) > 0 {
+		t.edit(disk, index).records = staying
+	}
+}
+
+// Prune drops what Release has left of a row, if it keeps no process out any more.
+func (t *Table) Prune(disk string, index uint64) {
+	if _, has := t.of(disk).access(); !has {
+		t.drop(disk, index)
+	}
 }
 
 func (t *Table) trimRetired() {
@@ -69,9 +96,20 @@ func (t *Table) Reinstate(disk string, id sheep.DiskID, index uint64) sheep.Limi
 	}
 	delete(t.disks, retiredKey(id))
 	d := t.edit(disk, index)
-	d.shared, d.machines, d.records = kept.shared, kept.machines, append(d.records, kept.records...)
-	d.trim()
+	d.shared, d.machines = kept.shared, kept.machines
+	d.inherit(kept.records)
 	return kept.limit
+}
+
+// inherit adds the entries of a blocklist that d lacks.
+func (d *diskRecords) inherit(records []*record) {
+	for _, r := range records {
+		listed := func(o *record) bool { return o.client == r.client && o.state.Blocked() }
+		if r.state.Blocked() && !slices.ContainsFunc(d.records, listed) {
+			d.records = append(d.records, r)
+		}
+	}
+	d.trim()
 }
 
 // Rename moves the row of a volume to its new name. A client that has attached during the rename
@@ -84,7 +122,8 @@ func (t *Table) Rename(from, to string, index uint64) {
 	for _, r := range d.holders() {
 		r.end()
 	}
-	t.Drop(from, index)
+	d.inherit(t.of(to).records)
+	t.drop(from, index)
 	t.disks[to] = d
 }
 

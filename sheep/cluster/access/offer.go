@@ -50,7 +50,7 @@ func (t *Table) Accept(part Table, index uint64) bool {
 // and no gateway knows what was flushed. So each holder has a write loss, unless it had left
 // nothing unflushed.
 func (d *diskRecords) inNewLog(index uint64) *diskRecords {
-	next := &diskRecords{shared: d.shared, machines: d.machines, lost: index, former: d.former, limit: d.limit, retired: d.retired}
+	next := &diskRecords{shared: d.shared, readOnly: d.readOnly, machines: d.machines, lost: index, former: d.former, limit: d.limit, retired: d.retired}
 	for _, r := range d.records {
 		if r.state == ended || r.client.Kind == sheep.KindCommand {
 			continue

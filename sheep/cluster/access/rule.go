@@ -131,7 +131,7 @@ func (d *diskRecords) find(w *Writer, at Gate) (best *record) {
 		}
 		rank := 0
 		switch {
-		case r.state == sheep.Attached && r.group == w.groupAt(at.Life):
+		case r.state == sheep.Attached && r.group == w.groupAt(at.Life) && !r.client.Resembles(w.Client):
 			return r
 		case r.state == ended:
 		case r.client == w.Client && r.gateway.Addr == at.Node.Addr:
@@ -150,6 +150,18 @@ func (d *diskRecords) find(w *Writer, at Gate) (best *record) {
 	return best
 }
 
+// holds reports whether w's client has the disk by r, which is the result of find.
+//
+// A client that only resembles the holder may be a second program of its machine. So it is a rival,
+// unless it has come to the gateway that the holder has lost, as a client that redials does.
+func (d *diskRecords) holds(r *record, w *Writer, at Gate) bool {
+	if r == nil || !r.state.Holds() {
+		return false
+	}
+	redials := r.state == sheep.Away && r.gateway.Addr == at.Node.Addr
+	return !r.client.Resembles(w.Client) || redials || d.shared || !at.Locks
+}
+
 // judge returns nil if w may change the disk now. claimed says that the log has granted a claim
 // of w itself. The error is ErrUnclaimed, sheep.ErrOvertaken or a *Refusal. The record is that
 // of w's client, or nil.
@@ -158,14 +170,14 @@ func (d *diskRecords) judge(w *Writer, at Gate, claimed bool) (*record, error) {
 	if err := d.admits(w, r); err != nil {
 		return r, err
 	}
-	holds := r != nil && r.state.Holds()
+	holds := d.holds(r, w, at)
 	switch {
 	case d.readOnly || at.Internal:
 		return r, &Refusal{Client: w.Client, Reason: ReadOnly}
 	case r != nil && w.Birth < r.evicted:
 		return r, &Refusal{Client: w.Client, Reason: Evicted}
 	case !holds && w.Anonymous():
-		return r, d.conflict(w, r, at)
+		return r, d.conflict(w, at)
 	case r != nil && r.overtaken(g, w.Birth):
 		return r, sheep.ErrOvertaken
 	case r == nil && w.Birth < d.floor && w.Client.Process.PID == 0:
@@ -175,7 +187,7 @@ func (d *diskRecords) judge(w *Writer, at Gate, claimed bool) (*record, error) {
 	case holds:
 		return r, ErrUnclaimed
 	}
-	if err := d.conflict(w, r, at); err != nil {
+	if err := d.conflict(w, at); err != nil {
 		return r, err
 	}
 	return r, ErrUnclaimed
@@ -207,14 +219,14 @@ func (d *diskRecords) admits(w *Writer, r *record) error {
 	return &Refusal{Client: w.Client, Reason: Reserved, Allowed: allowed}
 }
 
-// rivals returns the holders that keep w from attaching. own is not among them. A command
-// replaces or deletes the disk, so it shares the disk with nobody.
-func (d *diskRecords) rivals(w *Writer, own *record, at Gate) (rivals []*record) {
+// rivals returns the holders that keep w from attaching. A command replaces or deletes the disk,
+// so it shares the disk with nobody.
+func (d *diskRecords) rivals(w *Writer, at Gate) (rivals []*record) {
 	if !at.Locks {
 		return nil
 	}
 	for _, r := range d.records {
-		if r != own && r.state.Holds() && (!d.shared || w.Client.Kind == sheep.KindCommand || r.client.Kind == sheep.KindCommand) {
+		if r.state.Holds() && (!d.shared || w.Client.Kind == sheep.KindCommand || r.client.Kind == sheep.KindCommand) {
 			rivals = append(rivals, r)
 		}
 	}
@@ -222,8 +234,8 @@ func (d *diskRecords) rivals(w *Writer, own *record, at Gate) (rivals []*record)
 }
 
 // conflict returns a *Refusal if w has rivals.
-func (d *diskRecords) conflict(w *Writer, own *record, at Gate) error {
-	return busy(w, d.rivals(w, own, at))
+func (d *diskRecords) conflict(w *Writer, at Gate) error {
+	return busy(w, d.rivals(w, at))
 }
 
 // busy returns the *Refusal for the rival that stands longest in the way, or nil.

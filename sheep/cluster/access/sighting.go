@@ -21,7 +21,7 @@ const (
 func (t *Table) Sight(disk string, w *Writer, seen Sighting, at Gate, index uint64) (fence Fence) {
 	d := t.of(disk)
 	r := d.find(w, at)
-	if r == nil || r.state == ended {
+	if r == nil || r.state == ended || r.client.Resembles(w.Client) {
 		return NoFence
 	}
 	claimant := r.group == w.groupAt(at.Life)
@@ -89,7 +89,7 @@ func (t *Table) Lose(disk string, since, index uint64) bool {
 
 // Tell records that w's client has heard of the write losses up to loss, or had no part in them.
 func (t *Table) Tell(disk string, w *Writer, loss uint64, at Gate, index uint64) {
-	if r := t.of(disk).find(w, at); r != nil {
+	if r := t.of(disk).find(w, at); r != nil && !r.client.Resembles(w.Client) {
 		r.told = max(r.told, loss)
 		t.Touch(index)
 	}

@@ -50,8 +50,8 @@ func (t *Table) Revision() uint64 { return t.revision }
 // Len returns the number of disks that have records.
 func (t *Table) Len() int { return len(t.disks) }
 
-// Drop forgets a disk.
-func (t *Table) Drop(disk string, index uint64) {
+// drop forgets a disk.
+func (t *Table) drop(disk string, index uint64) {
 	if t.disks[disk] != nil {
 		delete(t.disks, disk)
 		t.Touch(index)

@@ -109,3 +109,12 @@ func TestWhoMayChangeADisk(t *testing.T) {
 		})
 	}
 }
+
+func TestAProtectionOutlivesTheLog(t *testing.T) {
+	p := &player{conns: map[string]*access.Writer{}}
+	p.play("x1 protects")
+	var next access.Table
+	if !next.Accept(p.table, 1) || !next.ReadOnly("disk") {
+		t.Error("clients may write the volume in the new log")
+	}
+}

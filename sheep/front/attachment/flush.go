@@ -61,14 +61,23 @@ func (s *Session) settle(mark uint64, standing access.Standing) error {
 	if spared {
 		s.logTold(loss)
 	}
-	if !hit {
+	if !hit || loss <= s.heard.Load() {
 		return nil
 	}
 	head, _ := s.host.cluster.VDITable().Head(s.disk)
 	return &sheep.LostWritesError{VDI: head, Why: "the nodes that held some deferred writes are gone", Forget: func() {
+		s.heard.Store(loss)
+		s.passOnHeard()
+	}}
+}
+
+// passOnHeard settles for the whole client the loss that the session has heard of. A session that has
+// not written may be another program with the same identity, and must leave the error to the writer.
+func (s *Session) passOnHeard() {
+	if loss := s.heard.Load(); loss != 0 && (s.wrote.Load() || s.writer.Client.Exact()) {
 		s.client.tell(loss)
 		s.logTold(loss)
-	}}
+	}
 }
 
 // logTold tells the log that a loss is settled, and does not wait for that. After a failure

@@ -91,3 +91,21 @@ func TestAnOlderConnectionTakesNoLossAway(t *testing.T) {
 		w.want(second.flush(), sheep.ErrLostWrites)
 	})
 }
+
+func TestALookTakesNoLossAway(t *testing.T) {
+	for _, looker := range []sheep.Initiator{alice, withProcess(alice)} {
+		run(t, func(t *testing.T, w world) {
+			w.check(w.open(0, alice).write('1'))
+			w.restart((*nodetest.Machine).Crash, w.Machines...)
+			look := w.open(0, looker)
+			w.want(look.flush(), sheep.ErrLostWrites) // it may be the writer
+			look.close()
+			time.Sleep(time.Second) // simulated time for the log
+			back := w.open(0, alice)
+			w.want(back.flush(), sheep.ErrLostWrites)
+			w.check(back.write('2'))
+			time.Sleep(time.Second)
+			w.check(w.open(1, alice).flush())
+		})
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/admin"
 	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/front/attachment"
 	"sheepdog/sheep/node/nodetest"
@@ -44,8 +45,7 @@ func TestAMigrationWaitsOnlyForTheSourceToClose(t *testing.T) {
 
 func TestASecondWriterIsRefusedForGood(t *testing.T) {
 	run(t, func(t *testing.T, w world) {
-		twin := bob
-		twin.Process = sheep.Process{Boot: 1, PID: 7}
+		twin := withProcess(bob)
 		first, second := w.open(0, alice), w.open(1, twin)
 		w.check(first.write('1'))
 		err := second.write('2')
@@ -233,5 +233,76 @@ func TestAReplacedNativeClientStaysOutBesideItsSuccessor(t *testing.T) {
 			old.close()
 			w.check(w.lock(0, unknown))
 		})
+	})
+}
+
+// withProcess returns who as it looks while the sheep of its machine answers.
+func withProcess(who sheep.Initiator) sheep.Initiator {
+	who.Process = sheep.Process{Boot: 1, PID: 7}
+	return who
+}
+
+// eachResemblance runs a test with two identities of one machine, of which only one has a process.
+func eachResemblance(t *testing.T, test func(w world, first, second sheep.Initiator)) {
+	run(t, func(_ *testing.T, w world) { test(w, withProcess(alice), alice) })
+	run(t, func(_ *testing.T, w world) { test(w, alice, withProcess(alice)) })
+}
+
+func TestAClientThatResemblesTheHolderIsASecondWriter(t *testing.T) {
+	for gateway := range 2 {
+		eachResemblance(t, func(w world, first, second sheep.Initiator) {
+			guest := w.open(0, first)
+			w.check(guest.write('1'))
+			w.open(gateway, second).close()
+			w.wantState(first, sheep.Attached)
+			w.want(w.open(gateway, second).write('2'), sheep.ErrVDILocked)
+			w.wantData('1')
+			w.check(guest.write('3'))
+		})
+	}
+}
+
+func TestARestartOpensNoGapForAClientThatResemblesTheHolder(t *testing.T) {
+	eachResemblance(t, func(w world, first, second sheep.Initiator) {
+		w.check(w.open(0, first).write('1'))
+		w.Machines[0].Stop()
+		twin := w.open(1, second)
+		refusal := start(func() error { return twin.write('2') })
+		w.Machines[0].Start()
+		w.check(w.open(0, first).write('3'))
+		w.want(<-refusal, sheep.ErrOvertaken)
+		w.want(w.open(1, second).write('2'), sheep.ErrVDILocked)
+		w.wantData('3')
+	})
+}
+
+// The sheep of the guest's machine has stopped, or has started, between two of its connections.
+func TestAGuestReturnsWithAnotherIdentity(t *testing.T) {
+	for gateway, limit := range []time.Duration{time.Second, 2 * attachment.GraceTime} {
+		eachResemblance(t, func(w world, before, after sheep.Initiator) {
+			w.check(w.open(0, before).write('1'))
+			w.restart((*nodetest.Machine).Crash, w.Machines[0], w.Machines[storage])
+			back := w.open(gateway, after)
+			time.Sleep(2 * time.Second) // simulated time for the patrol
+			if d := took(func() { w.check(back.write('2')) }); d > limit {
+				w.t.Errorf("at gateway %d it has waited %v", gateway, d)
+			}
+			w.want(back.flush(), sheep.ErrLostWrites)
+			w.wantState(before, "")
+		})
+	}
+}
+
+func TestADetachedProcessStaysOffANewVolumeOfTheSameName(t *testing.T) {
+	run(t, func(t *testing.T, w world) {
+		guest, volumes := withProcess(alice), w.Client().Volumes()
+		w.check(w.open(0, guest).write('1'))
+		_, err := volumes.Delete(t.Context(), admin.DeleteRequest{Ref: admin.Ref{Name: "disk"}, Force: true})
+		w.check(err)
+		_, err = volumes.Create(t.Context(), admin.CreateRequest{Name: "disk", Size: objectSize})
+		w.check(err)
+		w.want(w.open(0, guest).write('2'), sheep.ErrVDILocked)
+		guest.Process.PID++
+		w.check(w.open(0, guest).write('3'))
 	})
 }

@@ -111,7 +111,7 @@ func (h *Host) forget(s *Session) {
 func (h *Host) connected(disk string, who sheep.Initiator) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return slices.ContainsFunc(h.clients[disk], func(c *client) bool { return c.who.Is(who) })
+	return slices.ContainsFunc(h.clients[disk], func(c *client) bool { return c.who.Is(who) && !c.who.Resembles(who) })
 }
 
 // Release ends the attachment of a client that gives the disk back on any connection. It does

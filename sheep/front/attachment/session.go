@@ -32,6 +32,7 @@ type Session struct {
 	wrote     atomic.Bool           // it has had the right to change the disk
 	logged    atomic.Bool           // the log has taken a claim of it
 	abandoned atomic.Bool           // the client has left a change unanswered, or is to repeat one
+	heard     atomic.Uint64         // the last write loss whose error it has received
 	refused   atomic.Pointer[error] // why it may never change the disk
 }
 
@@ -138,6 +139,7 @@ func (s *Session) claim(ctx context.Context, progress *inflight.Request, v sheep
 	switch {
 	case err == nil:
 		s.wrote.Store(true)
+		s.passOnHeard()
 	case errors.Is(err, sheep.ErrVDILocked):
 		s.refused.Store(&err)
 		s.host.log.Warn("a client may not write", "name", s.disk, "client", s.writer.Client.String(), "err", err)

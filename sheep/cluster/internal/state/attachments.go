@@ -109,6 +109,9 @@ func (m SightingMsg) append(b []byte) []byte {
 
 func (m SightingMsg) apply(s *state, from *member, _ *Entry, fx *Effects) error {
 	s.fence(m.Disk, s.attachments.Sight(m.Disk, &m.Writer, m.Seen, s.gate(from), s.index), from, fx)
+	if m.Seen == access.Exited && !s.vdis.exists(m.Disk) {
+		s.attachments.Prune(m.Disk, s.index)
+	}
 	return nil
 }
 

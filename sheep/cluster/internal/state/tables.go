@@ -239,7 +239,7 @@ func (s *state) dropUnusedNames(names []string, fx *Effects) {
 	for _, name := range names {
 		if !s.vdis.exists(name) {
 			s.retire(name, fx)
-			s.attachments.Drop(name, s.index)
+			s.attachments.Release(name, s.index)
 		}
 	}
 }
