@@ -20,6 +20,7 @@ func TestAttachments(t *testing.T) {
 		"among sheep that stay up":                 testContention,
 		"a replaced guest stays out":               testReplacedGuest,
 		"detach is a fence at a frozen sheep":      testDetachAtFrozenSheep,
+		"a machine's stopped sheep opens no gap":   testStartedTwiceWithoutItsSheep,
 		"a restart of the cluster opens no gap":    testRestartOfTheCluster,
 		"a loss is told to the client that has it": testLossIsToldToItsClient,
 		"a flush fails after a power cut":          testFlushAfterPowerCut,
@@ -123,6 +124,32 @@ func testStartedTwice(t *testing.T, s site) {
 	s.wantHolders("vdi attachments unix")
 	p.second.Fails("write -P 2 0 4k") // it does not inherit the disk
 	s.wantFirstByte("unix", 3)
+}
+
+// testStartedTwiceWithoutItsSheep starts guests of which no sheep can name the process.
+func testStartedTwiceWithoutItsSheep(t *testing.T) {
+	s := startSite(t, "before", "during")
+	start := func(volume string) *rig.OpenDisk {
+		guest := s.qemu(1, tcpURI(0, volume))
+		guest.Do("read 0 4k")
+		return guest
+	}
+	first, second := []*rig.OpenDisk{start("before")}, []*rig.OpenDisk{start("during")}
+	s.Nodes[1].Stop()
+	first, second = append(first, start("during")), append(second, start("before"))
+	for _, guest := range first {
+		guest.Do("write -P 1 0 4k")
+	}
+	for _, guest := range second {
+		guest.Send("write -P 2 0 4k")
+	}
+	for _, guest := range second {
+		wantText(t, "the refusal", guest.Failed(), "not permitted")
+	}
+	for _, guest := range first {
+		guest.Do("read -P 1 0 4k")
+		guest.Do("write -P 3 0 4k")
+	}
 }
 
 func testUnlockFences(t *testing.T, s site) {
@@ -234,7 +261,7 @@ func testLossIsToldToItsClient(t *testing.T) {
 	store.Dir = dirs[0]
 	rig.FormWithDefaults(t, s.Hosts, 1)
 	s.dog("vdi create d 16M")
-	s.dog("vdi share d on")
+	s.dog("cluster lock off") // every volume is shared then, in earlier releases too
 	a, b := s.libnbd(0, tcpURI(0, "d")), s.libnbd(1, tcpURI(1, "d"))
 	b.Do("write(1); flush()")
 	a.Do("write(2)")
