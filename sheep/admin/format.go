@@ -180,8 +180,7 @@ func (s Recovery) Force(ctx context.Context, f ForcedRecovery) error {
 	ours, _ := s.rc.Ours(ctx) // the node may not answer afterwards
 	restarts, err := s.rc.Control().ForceRecover(ctx)
 	if ours && restarts && !f.NoMajority { // the node did not know the members, as one that was set back does not
-		return Refuse(Failed, "The cluster had lost its majority: its nodes restart now, and do not serve yet").
-			and("When 'dog cluster members' lists all that are left, force recovery again.")
+		return s.awaitRestart(ctx, "the nodes have restarted for a lost majority, and do not serve", serves)
 	}
 	if f.Forked != "" && errors.Is(err, sheep.ErrInvalid) {
 		return Refuse(Failed, "The other side still runs: stop %s and the nodes of its cluster first", f.Forked)
@@ -189,7 +188,8 @@ func (s Recovery) Force(ctx context.Context, f ForcedRecovery) error {
 	if err != nil || !f.NoMajority {
 		return forceFailed(err)
 	}
-	return s.awaitSurvivors(ctx, len(f.Kept))
+	return s.awaitRestart(ctx, fmt.Sprintf("not all of the %d nodes have come back", len(f.Kept)),
+		func(ctx context.Context, c *remote.Cluster) (bool, error) { return revive(ctx, c, len(f.Kept)) })
 }
 
 func forceFailed(err error) error {
@@ -205,33 +205,37 @@ const (
 	survivorsPause   = 250 * time.Millisecond
 )
 
-// awaitSurvivors finishes a forced recovery after a lost majority. The first request
-// has made the survivors restart. When all are back, a second request gives up the
-// data of the other nodes.
-func (s Recovery) awaitSurvivors(ctx context.Context, survivors int) error {
+// awaitRestart follows the request that has made the survivors of a lost majority restart. It repeats
+// step on new connections until that is done. Until then the error of step gives the reason.
+func (s Recovery) awaitRestart(ctx context.Context, failure string, step func(context.Context, *remote.Cluster) (done bool, err error)) error {
 	over := time.After(survivorsTimeout)
 	for {
-		done, err := s.reviveOnce(ctx, survivors)
-		if done {
+		c := remote.New(s.dial, s.entry, func(*remote.ConnectError) {})
+		done, err := step(ctx, c)
+		if c.Close(); done {
 			return err
 		}
 		select {
 		case <-time.After(survivorsPause):
 		case <-over:
-			return Refuse(Failed, "not all of the %d nodes have come back: %v", survivors, err).
-				and("Start them, or abandon them too, and then force recovery again.")
+			return Refuse(Failed, "%s: %v", failure, err).
+				and("Start the missing nodes, or abandon them too, and then force recovery again.")
 		case <-ctx.Done():
 			return interrupted()
 		}
 	}
 }
 
-// reviveOnce forces the recovery if the cluster has a leader and want members.
-// Otherwise done is false and err gives the reason. Each call dials again, because the
-// nodes restart.
-func (s Recovery) reviveOnce(ctx context.Context, want int) (done bool, err error) {
-	c := remote.New(s.dial, s.entry, func(*remote.ConnectError) {})
-	defer c.Close()
+// serves is a step of awaitRestart that is done when the cluster serves.
+func serves(ctx context.Context, c *remote.Cluster) (done bool, err error) {
+	_, state, err := c.Epochs(ctx, 1, 0)
+	err = cmp.Or(err, state)
+	return err == nil, err
+}
+
+// revive is a step of awaitRestart. When the cluster has a leader and want members, it gives up the
+// data of the other nodes.
+func revive(ctx context.Context, c *remote.Cluster, want int) (done bool, err error) {
 	peers, err := remote.Report[report.Members](ctx, c, "")
 	if err != nil {
 		return false, err

@@ -11,6 +11,7 @@ import (
 
 	"sheepdog/tests/lib/harness"
 	"sheepdog/tests/lib/rig"
+	"sheepdog/tests/lib/tier"
 )
 
 // A machineSnapshots is a cluster whose stores were copied between two writes to "disk".
@@ -96,6 +97,17 @@ func TestARevertedMachineIsRefilled(t *testing.T) {
 // Two of three voters could elect a leader with their old logs.
 func TestTwoRevertedMachinesYieldToTheThird(t *testing.T) {
 	t.Parallel()
+	forceAfterTwoReverts(t, 2)
+}
+
+// A reverted machine knows no members, so dog cannot see that the majority is lost.
+func TestARecoveryThatIsForcedAtARevertedMachineEndsWithTheService(t *testing.T) {
+	t.Parallel()
+	tier.NightlyOnly(t)
+	forceAfterTwoReverts(t, 0)
+}
+
+func forceAfterTwoReverts(t *testing.T, at int) {
 	s := snapshotMachines(t)
 	s.revert(0, 1)
 	s.Nodes[2].Start()
@@ -104,11 +116,14 @@ func TestTwoRevertedMachinesYieldToTheThird(t *testing.T) {
 		s.awaitLog(i, "the store counts as a new one")
 	}
 	s.Until("the other two to run again", func(context.Context) error {
-		if r := s.Run(2, nil, "cluster", "recover", "force", "-f"); r.Code != 0 {
+		if r := s.Run(at, nil, "cluster", "recover", "force", "-f"); r.Code != 0 {
 			return errors.New(r.Stdout + r.Stderr)
 		}
 		return nil
 	})
+	if got := s.Run(at, nil, "cluster", "info").Stdout; at == 0 && !strings.Contains(got, "running") {
+		t.Errorf("the command has succeeded, and the cluster says %q", got)
+	}
 	s.WaitMembers(rig.HostsUpTo(3), rig.HostsUpTo(3))
 	s.WaitRecovered()
 	s.wantNewer(0, 1, 2)
