@@ -86,7 +86,7 @@ func (o *Operations) renamedBefore(ctx context.Context, r *order.Rename) (sheep.
 		return sheep.VDI{}, err
 	}
 	if _, err := o.find(ctx, query{Name: r.From}, 0); !errors.Is(err, sheep.ErrNoVDI) || h.Profile().FormerNames[0] != firstNumber(r.From) {
-		return sheep.VDI{}, fmt.Errorf("VDI %q: %w", r.To, sheep.ErrVDIExists)
+		return sheep.VDI{}, cmp.Or(err, fmt.Errorf("VDI %q: %w", r.To, sheep.ErrVDIExists))
 	}
 	return v, nil
 }
