@@ -11,6 +11,7 @@ import (
 
 	"sheepdog/tests/lib/harness"
 	"sheepdog/tests/lib/rig"
+	"sheepdog/tests/lib/tier"
 )
 
 // TestAttachments has real clients contend for disks. Its parts wait for the cluster's times
@@ -21,6 +22,7 @@ func TestAttachments(t *testing.T) {
 		"a replaced guest stays out":               testReplacedGuest,
 		"detach is a fence at a frozen sheep":      testDetachAtFrozenSheep,
 		"a machine's stopped sheep opens no gap":   testStartedTwiceWithoutItsSheep,
+		"a guest redials while its sheep is down":  testRedialWithoutItsSheep,
 		"a restart of the cluster opens no gap":    testRestartOfTheCluster,
 		"a loss is told to the client that has it": testLossIsToldToItsClient,
 		"a flush fails after a power cut":          testFlushAfterPowerCut,
@@ -150,6 +152,20 @@ func testStartedTwiceWithoutItsSheep(t *testing.T) {
 		guest.Do("read -P 1 0 4k")
 		guest.Do("write -P 3 0 4k")
 	}
+}
+
+func testRedialWithoutItsSheep(t *testing.T) {
+	tier.NightlyOnly(t)
+	s := startSite(t, "d")
+	guest := s.qemu(1, tcpURI(0, "d"))
+	guest.Do("write -f -P 1 0 4k")
+	s.Nodes[1].Stop()
+	s.Nodes[0].Stop()
+	s.Nodes[0].Start()
+	rig.AwaitService(s.Hosts, s.Up())
+	time.Sleep(3 * time.Second) // nothing must happen: the gateway has looked for its clients by then
+	guest.Do("write -P 2 0 4k")
+	s.wantFirstByte("d", 2)
 }
 
 func testUnlockFences(t *testing.T, s site) {

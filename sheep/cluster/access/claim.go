@@ -114,7 +114,8 @@ func (d *diskRecords) checkRoom(r *record, at Gate) error {
 }
 
 // grant attaches the client of a claim that has passed all tests. r is its record, or nil. A client
-// that displaces one which it resembles may be that one. So it inherits the record, with its write losses.
+// that displaces one which it resembles may be that one. So it inherits the record with its write
+// losses, and a copy goes on the blocklist.
 func (c *Claim) grant(d *diskRecords, r *record, displaced []*record, at Gate, now Step) Grant {
 	w, g := &c.Writer, c.Writer.groupAt(at.Life)
 	for _, other := range displaced {
@@ -123,6 +124,10 @@ func (c *Claim) grant(d *diskRecords, r *record, displaced []*record, at Gate, n
 			other.evict(sheep.Displaced, now)
 		case c.Lock:
 			r.end() // a new QEMU on the same machine
+		default:
+			former := new(*r)
+			former.evict(sheep.Displaced, now)
+			d.records = slices.Insert(d.records, 0, former)
 		}
 	}
 	if w.Anonymous() && !c.Lock {

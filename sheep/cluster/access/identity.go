@@ -68,7 +68,12 @@ func (r *record) staysWithName() bool {
 
 // Release drops the row of a name that no VDI has, but for the records that stay with the name.
 func (t *Table) Release(disk string, index uint64) {
-	staying := slices.DeleteFunc(slices.Clone(t.of(disk).records), func(r *record) bool { return !r.staysWithName() })
+	var staying []*record
+	for _, r := range t.of(disk).records {
+		if r.staysWithName() {
+			staying = append(staying, new(*r))
+		}
+	}
 	if t.drop(disk, index); len(staying) > 0 {
 		t.edit(disk, index).records = staying
 	}
@@ -123,7 +128,7 @@ func (t *Table) Rename(from, to string, index uint64) {
 		r.end()
 	}
 	d.inherit(t.of(to).records)
-	t.drop(from, index)
+	t.Release(from, index)
 	t.disks[to] = d
 }
 

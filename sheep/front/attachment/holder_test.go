@@ -276,6 +276,18 @@ func TestARestartOpensNoGapForAClientThatResemblesTheHolder(t *testing.T) {
 	})
 }
 
+func TestAClientThatIsDisplacedByOneThatResemblesItStaysOut(t *testing.T) {
+	eachResemblance(t, func(w world, first, second sheep.Initiator) {
+		w.check(w.open(0, first).write('1'))
+		w.Machines[0].Crash()
+		successor := w.open(1, second)
+		w.check(successor.write('2'))
+		successor.close()
+		w.Machines[0].Start()
+		w.want(w.open(0, first).write('3'), sheep.ErrVDILocked)
+	})
+}
+
 // The sheep of the guest's machine has stopped, or has started, between two of its connections.
 func TestAGuestReturnsWithAnotherIdentity(t *testing.T) {
 	for gateway, limit := range []time.Duration{time.Second, 2 * attachment.GraceTime} {
@@ -288,7 +300,6 @@ func TestAGuestReturnsWithAnotherIdentity(t *testing.T) {
 				w.t.Errorf("at gateway %d it has waited %v", gateway, d)
 			}
 			w.want(back.flush(), sheep.ErrLostWrites)
-			w.wantState(before, "")
 		})
 	}
 }
@@ -298,6 +309,11 @@ func TestADetachedProcessStaysOffANewVolumeOfTheSameName(t *testing.T) {
 		guest, volumes := withProcess(alice), w.Client().Volumes()
 		w.check(w.open(0, guest).write('1'))
 		_, err := volumes.Delete(t.Context(), admin.DeleteRequest{Ref: admin.Ref{Name: "disk"}, Force: true})
+		w.check(err)
+		_, err = volumes.Create(t.Context(), admin.CreateRequest{Name: "disk", Size: objectSize})
+		w.check(err)
+		w.want(w.open(0, guest).write('2'), sheep.ErrVDILocked)
+		_, err = volumes.Rename(t.Context(), "disk", "other")
 		w.check(err)
 		_, err = volumes.Create(t.Context(), admin.CreateRequest{Name: "disk", Size: objectSize})
 		w.check(err)

@@ -53,9 +53,9 @@ func (h *Host) patrol(ctx context.Context) error {
 
 // look returns what the log has yet to learn of a client, or 0.
 //
-// A client that reconnects only when it has a request still counts as present while its
-// process lives. So does a native client while its gateway lives, because its lock outlasts
-// its connections.
+// A client of this machine that reconnects only when it has a request still counts as present
+// while its process lives. So does a native client while its gateway lives, because its lock
+// outlasts its connections.
 func (h *Host) look(disk string, a sheep.Attachment) access.Sighting {
 	native, mine := a.Client.Kind == sheep.KindNative, a.Gateway == h.cluster.Node().Addr
 	present := !native && h.connected(disk, a.Client)
@@ -64,7 +64,7 @@ func (h *Host) look(disk string, a sheep.Attachment) access.Sighting {
 		if known && !alive {
 			return access.Exited
 		}
-		present = mine && (native || alive && a.Client.Token == 0)
+		present = mine && (native || local && alive && a.Client.Token == 0)
 	}
 	switch {
 	case present && a.State == sheep.Away:
