@@ -15,6 +15,7 @@ type Client struct {
 	unflushed []*Change // answered, and not covered by the answer to a flush
 	flushed   [2]moment // when its last two successful flushes began, the older one first
 	detached  moment
+	doubted   moment
 	changed   bool // it has sent a change, or locked the disk
 }
 
@@ -27,6 +28,13 @@ func (c *Client) Lock() {
 	c.disk.mu.Lock()
 	defer c.disk.mu.Unlock()
 	c.changed = true
+}
+
+// Doubt records that the cluster cannot tell whether the client has heard of the last loss.
+func (c *Client) Doubt() {
+	c.disk.mu.Lock()
+	defer c.disk.mu.Unlock()
+	c.doubted = c.disk.tick()
 }
 
 // Detach records that nothing of the client may change the disk from now on.
@@ -147,7 +155,7 @@ func (f Flush) Lost() error {
 	if !c.changed {
 		return errors.New("a flush reports lost writes to a client that has sent none")
 	}
-	if !c.disk.crashedSince(c.flushed[0]) && c.disk.doubted <= c.flushed[0] {
+	if !c.disk.crashedSince(c.flushed[0]) && max(c.disk.doubted, c.doubted) <= c.flushed[0] {
 		return errors.New("a flush reports lost writes, but nothing has crashed")
 	}
 	return nil

@@ -34,6 +34,9 @@ type guest struct {
 	audited uint32 // the world's crashes at its last audit
 	losses  int    // reports of lost writes in a row, on this connection
 
+	opened   time.Time // when this connection began
+	onlooker bool      // it has heard of its last loss as any program of its machine could have
+
 	standing // guarded by the disk's mu
 }
 
@@ -97,7 +100,7 @@ func (g *guest) connect() (err error) {
 		return err
 	}
 	g.say(span{}, "has opened the disk at %s", g.gateway)
-	if g.dev, g.losses = dev, 0; g.native && g.client != nil {
+	if g.dev, g.losses, g.opened = dev, 0, time.Now(); g.native && g.client != nil {
 		g.client.Lock()
 	}
 	return nil

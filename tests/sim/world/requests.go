@@ -167,7 +167,7 @@ func (g *guest) flush() (lost bool, err error) {
 			case lost:
 				g.say(span{}, "the flush reports lost writes: %v", result)
 				g.noteFailedPushes()
-				g.judgeLoss(f.Lost())
+				g.judgeLoss(f)
 			case err != nil:
 				g.expect(span{}, "the flush", err)
 			default:
@@ -185,8 +185,14 @@ func (g *guest) flush() (lost bool, err error) {
 // each report a loss, and the client's own replay may have one too.
 const maxLosses = 3
 
-// judgeLoss fails the run if the guest should not have heard of a loss. verdict is the model's.
-func (g *guest) judgeLoss(verdict error) {
+// judgeLoss fails the run if the guest should not have heard of a loss. A guest without a name
+// hears of one again, unless it had changed the disk on the connection that got the error.
+func (g *guest) judgeLoss(f model.Flush) {
+	if g.onlooker {
+		g.client.Doubt()
+	}
+	g.locked(func() { g.onlooker = !g.named && !g.native && !g.w.plan.nvme && g.lastChange.Before(g.opened) })
+	verdict := f.Lost()
 	if g.w.calm.Load() {
 		g.losses++
 	}
