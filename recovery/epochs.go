@@ -49,13 +49,13 @@ func (r *Recoverer) ringLocked(e sheep.Epoch) (*placement.Ring, []sheep.Node) {
 		return r.view.Ring, r.view.Nodes
 	}
 	if ring, ok := r.rings[e]; ok {
-		return ring, r.members[e]
+		return ring, ring.Nodes()
 	}
 	nodes, _, err := r.store.Epoch(e)
 	if err != nil {
 		return nil, nil
 	}
-	r.rings[e], r.members[e] = placement.NewRing(nodes), nodes
+	r.rings[e] = placement.NewRing(nodes)
 	return r.rings[e], nodes
 }
 
@@ -67,7 +67,6 @@ func (r *runner) forgetBefore(e sheep.Epoch) {
 	for epoch := range r.rings {
 		if epoch < e {
 			delete(r.rings, epoch)
-			delete(r.members, epoch)
 		}
 	}
 }

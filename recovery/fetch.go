@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"sync"
 
 	"golang.org/x/sync/errgroup"
 
@@ -168,12 +169,14 @@ func (f *transfer) copy(w io.WriterAt, ranges []delta.Range) error {
 	return nil
 }
 
+var chunks = sync.Pool{New: func() any { return new([chunk]byte) }}
+
 // copyBatch is copy for ranges of size bytes in all.
 func (f *transfer) copyBatch(w io.WriterAt, batch []delta.Range, size uint32) error {
-	buf := f.buffers.Get(int(size))
-	defer f.buffers.Put(buf)
+	buf := chunks.Get().(*[chunk]byte)
+	defer chunks.Put(buf)
 	var reads errgroup.Group
-	pieces, rest := make([][]byte, len(batch)), buf.B
+	pieces, rest := make([][]byte, len(batch)), buf[:size]
 	for i, x := range batch {
 		pieces[i], rest = rest[:x.End-x.Off:x.End-x.Off], rest[x.End-x.Off:]
 		reads.Go(func() error {
@@ -189,7 +192,7 @@ func (f *transfer) copyBatch(w io.WriterAt, batch []delta.Range, size uint32) er
 			return err
 		}
 	}
-	f.read, f.bytes = true, f.bytes+uint64(delta.DataSize(buf.B))
+	f.read, f.bytes = true, f.bytes+uint64(delta.DataSize(buf[:size]))
 	return nil
 }
 

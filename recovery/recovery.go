@@ -29,7 +29,6 @@ import (
 	"sheepdog/sheep/replica/copies"
 	"sheepdog/sheep/rpc/peer"
 	"sheepdog/sheep/rpc/proto"
-	"sheepdog/sheep/rpc/wire"
 	"sheepdog/sheep/store"
 	"sheepdog/sheep/store/versions"
 )
@@ -84,7 +83,6 @@ type Recoverer struct {
 	log     *slog.Logger
 
 	budget      budget
-	buffers     wire.Buffers
 	progress    progress
 	waiting     waitList
 	todo        todo
@@ -99,11 +97,10 @@ type Recoverer struct {
 	intactIn sheep.Epoch // guarded by the Tracker's lock; see cluster.Member.IntactIn
 
 	// mu guards the fields below. The Tracker's lock comes before it.
-	mu      sync.Mutex
-	view    *cluster.View                   // nil before the first; changes under both locks
-	away    map[sheep.StoreID]absenceClock  // the absent nodes of view
-	rings   map[sheep.Epoch]*placement.Ring // cached placements of past epochs
-	members map[sheep.Epoch][]sheep.Node    // of the same epochs
+	mu    sync.Mutex
+	view  *cluster.View                   // nil before the first; changes under both locks
+	away  map[sheep.StoreID]absenceClock  // the absent nodes of view
+	rings map[sheep.Epoch]*placement.Ring // cached placements of past epochs
 }
 
 // New returns the Recoverer of the node self, whose store is st. All copies start
@@ -123,7 +120,6 @@ func New(self sheep.Node, st *store.Store, rep *replica.Replica, peers Peers, c 
 		resyncQueue: newQueue(),
 		told:        plannedRefs{policies: make(map[sheep.VDIID]sheep.Policy)},
 		rings:       make(map[sheep.Epoch]*placement.Ring),
-		members:     make(map[sheep.Epoch][]sheep.Node),
 	}
 	r.Tracker = copies.NewTracker(copies.Hooks{
 		Holds:    r.holder,
@@ -162,7 +158,6 @@ func (r *Recoverer) Reset() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	clear(r.rings)
-	clear(r.members)
 	r.waiting.clear()
 }
 
