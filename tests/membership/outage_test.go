@@ -96,13 +96,10 @@ func TestTheLogNamesTheAddressOfAMemberThatIsGone(t *testing.T) {
 	h := rig.StartHosts(t, 3, 3)
 	h.Nodes[2].Kill()
 	h.WaitRecovered()
-	var lines string
 	for line := range strings.Lines(h.Nodes[0].Log() + h.Nodes[1].Log()) {
-		if strings.Contains(line, "a member is gone") {
-			lines += line
+		if strings.Contains(line, "a member is gone") && strings.Contains(line, harness.HostAddr(2)) {
+			return
 		}
 	}
-	if !strings.Contains(lines, harness.HostAddr(2)) {
-		t.Errorf("got %q, want the address %s", lines, harness.HostAddr(2))
-	}
+	t.Errorf("no line about a member that is gone has the address %s", harness.HostAddr(2))
 }

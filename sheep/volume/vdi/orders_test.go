@@ -130,7 +130,7 @@ func TestARefusedOrderChangesNothing(t *testing.T) {
 		"tags of two orders": {group("t", "clone", "test"), sheep.ErrVDIExists},
 		"too many labels":    {label(order.Ref{Name: "clone"}, sheep.Labels("z="+strings.Repeat("v", 250))), sheep.ErrInvalid},
 		"a name in use":      {rename("test", "clone"), sheep.ErrVDIExists},
-		"no such rename":     {rename("none", "clone"), sheep.ErrVDIExists},
+		"no such rename":     {rename("none", "clone"), sheep.ErrNoVDI},
 		"a locked snapshot":  {rename("clone", "new"), sheep.ErrVDILocked},
 	} {
 		w := base.clone(t)
