@@ -710,6 +710,24 @@ func TestALockIsAskedForAtAnotherSheep(t *testing.T) {
 	})
 }
 
+func TestALockFollowsAFailoverThatComesRightAfterIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newHerd(t)
+		f.gate = func(addr string, h proto.Header) (proto.Result, bool) {
+			if addr == oneAddr && h.Op == proto.OpGetVDICopies {
+				return proto.ResultShutdown, true
+			}
+			return proto.ResultSuccess, true
+		}
+		f.writer(f.failover(failover.Config{}))
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		if f.lock != anotherAddr {
+			t.Errorf("the lock is at %q, and the client writes at %s", f.lock, anotherAddr)
+		}
+	})
+}
+
 func TestALockThatComesTooLateIsGivenBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHerd(t)

@@ -76,6 +76,11 @@ func (f *Client) Lock(ctx context.Context, name string) (*Lock, error) {
 
 // takeLock takes the lock and registers it for renewal after a failover.
 func (f *Client) takeLock(ctx context.Context, name string) (*Lock, error) {
+	first, err := f.endpoint(ctx, f.cfg.FailFast)
+	if err != nil {
+		return nil, fmt.Errorf("lock VDI %q: %w", name, err)
+	}
+	first.done()
 	writer := rand.Uint64() | 1
 	h, data := f.lockRequest(writer), proto.AppendLookup(nil, name, "")
 	c := f.prepare(nil, h, data)
@@ -92,9 +97,27 @@ func (f *Client) takeLock(ctx context.Context, name string) (*Lock, error) {
 	}
 	l := &Lock{failover: f, name: name, vdi: vdi, writer: writer, tenure: tenure}
 	f.mu.Lock()
-	defer f.mu.Unlock()
 	f.locks[l] = struct{}{}
+	f.mu.Unlock()
+	if f.now.Load() != first {
+		if err := l.catchUp(ctx); err != nil {
+			return nil, errors.Join(err, l.Release(ctx, 0))
+		}
+	}
 	return l, nil
+}
+
+// catchUp renews a lock whose Client has failed over before the lock was registered.
+func (l *Lock) catchUp(ctx context.Context) error {
+	p, err := l.failover.endpoint(ctx, l.failover.cfg.FailFast)
+	if err != nil {
+		return fmt.Errorf("lock VDI %q: %w", l.name, err)
+	}
+	defer p.done()
+	if l.renew(ctx, p) != nil {
+		p.leave() // the next failover renews it
+	}
+	return l.Err()
 }
 
 // Do sends a request of the disk's writer, as Client.Do does.
