@@ -107,6 +107,27 @@ func stop(m *machine, d dice) {
 	m.restart(d.upTo(outage))
 }
 
+// rolling restarts the next sheep while the one before still catches up, as a hasty upgrade does.
+var rolling = fault{name: "rolling restarts", strike: roll, alone: true, suit: suitRolling}
+
+func roll(m *machine, d dice) {
+	for _, i := range d.Perm(len(m.w.machines)) {
+		next := m.w.machines[i]
+		m.w.note(next.name, "gets SIGTERM")
+		next.stop()
+		next.restart(d.upTo(time.Second / 2))
+		m.w.await("the nodes to join", m.w.joined)
+		time.Sleep(d.upTo(time.Second / 2))
+	}
+}
+
+// suitRolling gives the volume stand-ins, and guests that write in each of the short epochs.
+func suitRolling(p *plan) {
+	p.nodes, p.copies, p.healDelay, p.slowSync, p.strikes, p.gap, p.disks = 5, 3, 5*time.Minute, 20*time.Millisecond, 3, time.Second, p.disks[:1]
+	d := &p.disks[0]
+	d.policy, d.pace, d.writesThrough, d.watched, d.readers = sheep.Replicated(3), 50*time.Millisecond, true, false, 1
+}
+
 func kill(m *machine, d dice) {
 	m.w.note(m.name, "is killed")
 	m.kill()

@@ -81,6 +81,8 @@ func newPlan(seed uint64) plan {
 	}
 	if p.rand("isolation").oneIn(25) {
 		p.faults = []fault{isolation, p.faults[len(p.faults)-1]}
+	} else if p.rand("rolling").oneIn(25) {
+		p.faults = []fault{rolling, p.faults[len(p.faults)-1]}
 	}
 	p.drawClasses()
 	if suit := p.faults[0].suit; suit != nil {
