@@ -293,7 +293,7 @@ func (op Op) String() string {
 	return fmt.Sprintf("%s %d", what, op.value)
 }
 
-// describe shows where the longest linearizable prefix of a history ends.
+// describe shows where the longest linearizable prefix of a history ends, and the write of the value there.
 func describe(ops []Op, info porcupine.LinearizationInfo) string {
 	const before, after = 12, 6
 	var longest []int
@@ -310,7 +310,10 @@ func describe(ops []Op, info porcupine.LinearizationInfo) string {
 	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "%d of %d operations can be put in order, but then:", len(longest), len(ops))
-	for i := max(0, stuck-before); i < min(len(ops), stuck+after); i++ {
+	for i := range min(len(ops), stuck+after) {
+		if source := ops[i].write && ops[i].value != 0 && ops[i].value == ops[stuck].value; i < stuck-before && !source {
+			continue
+		}
 		mark := ""
 		if i == stuck {
 			mark = "  <-"
