@@ -23,7 +23,6 @@ func TestQEMUImg(t *testing.T) {
 			c := harness.Start(t, harness.Config{})
 			c.Format(3)
 			url, clone := rig.NativeURLs(c, "vol")[transport], rig.NativeURLs(c, "clone")[transport]
-			base := rig.NativeURLs(c, "vol")["tcp"] + "#one" // QEMU aborts when it opens a base over the socket
 			img := func(args ...string) string { t.Helper(); return rig.QEMUImg(t, qemu, args...) }
 
 			img("create", "-f", "raw", url, "64M")
@@ -38,7 +37,7 @@ func TestQEMUImg(t *testing.T) {
 			img("compare", "-f", "raw", "-F", "raw", first, url+"#one")
 			rig.WantSameFiles(t, "the snapshot", first, c.DogAt(c.Nodes[1], nil, "vdi", "read", "-s", "one", "vol"))
 
-			img("create", "-f", "sheepdog", "-b", base, "-F", "sheepdog", clone)
+			c.Dog("vdi", "clone", "-s", "one", "vol", "clone")
 			img("compare", "-f", "raw", "-F", "raw", first, clone)
 			img("convert", "-n", "-f", "raw", "-O", "raw", second, clone)
 			img("compare", "-f", "raw", "-F", "raw", second, clone)
