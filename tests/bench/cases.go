@@ -3,11 +3,15 @@ package main
 import (
 	"cmp"
 	"fmt"
+	"math"
+	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"sheepdog/sheep"
+	"sheepdog/sheep/base/placement"
 	"sheepdog/tests/lib/harness"
 	"sheepdog/tests/lib/load"
 	"sheepdog/tests/lib/native"
@@ -89,13 +93,35 @@ func run(t *bench, cfg config) results {
 
 // start makes a cluster with a disk full of noise.
 func start(t *bench, cfg config, s subject, copies int) *harness.Cluster {
-	c := harness.Start(t, harness.Config{Sheep: s.sheep, Dog: s.dog})
+	c := harness.New(t, harness.Config{Sheep: s.sheep, Dog: s.dog})
+	for !gatewayHoldsItsShare(c, cfg.size, copies) {
+		c.Nodes[0].Port = harness.FreePort(t)
+	}
+	c.Join()
 	c.Format(copies)
 	c.Dog("vdi", "create", "bench", strconv.FormatInt(cfg.size, 10))
 	d := open(t, c, 64)
 	defer d.Close()
 	fill(t, d, cfg.size, 1<<20)
 	return c
+}
+
+// gatewayHoldsItsShare reports whether the first node would hold an average share of the volume's
+// objects. The ports decide that, and a local object is much faster than a remote one. With one
+// copy of 32 objects, two random clusters of the same build differ by a tenth.
+func gatewayHoldsItsShare(c *harness.Cluster, size int64, copies int) bool {
+	var nodes []sheep.Node
+	for _, n := range c.Nodes {
+		nodes = append(nodes, sheep.Node{Addr: netip.MustParseAddrPort(n.Addr()), VNodes: placement.DefaultVNodes, Zone: sheep.ZoneID(n.ID)})
+	}
+	ring, objects, held := placement.NewRing(nodes), (size+objectSize-1)/objectSize, 0.0
+	for i := range uint32(objects) {
+		if slices.Contains(ring.Place(sheep.DataObject(placement.HashName("bench"), i), sheep.Replicated(uint8(copies))), 0) {
+			held++
+		}
+	}
+	share := float64(objects) * float64(copies) / float64(len(nodes))
+	return math.Abs(held-share) <= max(0.5, share/50)
 }
 
 // growJournals brings the journals of a new cluster to their full size, which they reach once in

@@ -122,13 +122,19 @@ func (c *Cluster) With(t TB, p Programs) *Cluster {
 	return other
 }
 
-// StartAll starts all nodes and waits until the cluster runs and has recovered.
-func (c *Cluster) StartAll() {
+// Join starts all nodes and waits until they know each other.
+func (c *Cluster) Join() {
 	c.t.Helper()
 	for _, n := range c.Nodes {
 		n.Start()
 		c.WaitJoined()
 	}
+}
+
+// StartAll starts all nodes and waits until the cluster runs and has recovered.
+func (c *Cluster) StartAll() {
+	c.t.Helper()
+	c.Join()
 	c.WaitRecovered()
 }
 
@@ -147,10 +153,7 @@ func (c *Cluster) Shutdown() {
 func Start(t TB, cfg Config) *Cluster {
 	t.Helper()
 	c := New(t, cfg)
-	for _, n := range c.Nodes {
-		n.Start()
-		c.WaitJoined()
-	}
+	c.Join()
 	return c
 }
 
