@@ -68,11 +68,15 @@ func held(t *testing.T, nodes []*harness.Node) []holding {
 	t.Helper()
 	all := make([]holding, len(nodes))
 	for i, n := range nodes {
+		// A sheep that saw the others die would begin a recovery, with its goroutines.
+		if err := n.Signal(syscall.SIGSTOP); err != nil {
+			t.Fatal(err)
+		}
 		all[i] = handles(t, n.Pid())
 	}
 	for i, n := range nodes {
 		before := len(n.Log())
-		if err := n.Signal(syscall.SIGQUIT); err != nil {
+		if err := errors.Join(n.Signal(syscall.SIGQUIT), n.Signal(syscall.SIGCONT)); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := n.Wait(rig.Timeout); err != nil {
