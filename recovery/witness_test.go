@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"sheepdog/sheep"
+	"sheepdog/sheep/cluster"
 	"sheepdog/sheep/node/nodetest"
 	"sheepdog/sheep/rpc/proto"
 )
@@ -49,6 +50,42 @@ func TestAHolderThatHasYetToFetchIsAWitness(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A holder returns and takes a write, and its store is set back to before that. Its old copy then
+// suggests that nothing was written, and only the other holder, which has died, knows better.
+func TestARestartedHolderIsNoWitness(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := &rig{Cluster: nodetest.New(t, 4, nodetest.GatewayAt(3)), t: t}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		r.Format(2)
+		admin := r.Machines[3].Admin()
+		vdi, err := admin.NewVDI(ctx, "disk", proto.VDIBody{Size: 16 << 20})
+		r.must(err)
+		id := sheep.DataObject(vdi, 0)
+		holders := r.Holders(sheep.Ref{ID: id, Policy: sheep.Replicated(2)})
+		dying, returning := holders[0], holders[1]
+		r.must(admin.Create(ctx, id, 0, []byte("one"), 0, 0))
+		returning.Stop()
+		r.must(admin.Write(ctx, id, []byte("two"), 0, 0))
+		r.must(admin.Control().Simple(ctx, proto.OpDisableRecover, ""))
+		returning.Start()
+		time.Sleep(cluster.LineageLag + time.Second) // between two marks
+		before := returning.Disk.Crash(nil)
+		r.must(admin.Write(ctx, id, []byte("new"), 0, 0))
+		returning.Crash()
+		dying.Crash()
+		returning.Disk = before
+		returning.Start()
+		got := make([]byte, 3)
+		if err := admin.Read(ctx, id, got, 0); ctx.Err() == nil {
+			t.Errorf("read %q, %v; want it to wait", got, err)
+		}
+		if returning.Store().Inherited() != 0 {
+			t.Fatal("the lineage has noticed, so this test shows nothing")
+		}
+	})
 }
 
 // One holder restarts. Before anybody has verified its copy, another one dies, and the remaining
