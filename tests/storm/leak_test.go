@@ -53,11 +53,27 @@ func leaks(t *testing.T, s *storm) {
 	sameFiles(t, s.Hosts, 3)
 }
 
-// Slack for what comes and goes, and for what one node has more because it leads.
+// Slack for what comes and goes.
 const (
 	spareHandles    = 40
 	spareGoroutines = 10
+	// The gossip driver keeps up to four idle HTTP connections to each of the five other nodes.
+	// Only the leader fills these pools, and those of the others.
+	pooled = 4 * 5
 )
+
+// spare returns how many more of a kind a sheep may hold than one that has just started.
+func spare(kind string) int {
+	switch {
+	case strings.HasPrefix(kind, "goroutine in net/http."):
+		return pooled
+	case strings.HasPrefix(kind, "goroutine"):
+		return spareGoroutines
+	case kind == "open socket":
+		return spareHandles + pooled
+	}
+	return spareHandles
+}
 
 // A holding is what a process holds on to, by kind.
 type holding map[string]int
@@ -152,11 +168,7 @@ func isStarter(call string) bool {
 func (h holding) beyond(fresh holding) []string {
 	var kinds []string
 	for _, kind := range slices.Sorted(maps.Keys(h)) {
-		spare := spareHandles
-		if strings.HasPrefix(kind, "goroutine") {
-			spare = spareGoroutines
-		}
-		if h[kind] > fresh[kind]+spare && kind != "open objects" {
+		if h[kind] > fresh[kind]+spare(kind) && kind != "open objects" {
 			kinds = append(kinds, kind)
 		}
 	}
