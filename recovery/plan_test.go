@@ -234,6 +234,18 @@ func TestChooseSource(t *testing.T) {
 	}
 }
 
+// Both copies were written in epoch 3, and have left the intent logs. The first one lacks some of these writes.
+func TestTheCopyOfARenewedStoreYields(t *testing.T) {
+	copies := []candidate{
+		{State: distrust(replica.State{Exists: true, Written: 3}, 3, 0)},
+		{State: replica.State{Exists: true, Written: 3, UpToDateIn: 3, UpToDate: true}},
+	}
+	v, err := chooseSource(copies, 0, 5, func(sheep.Epoch, candidate) string { return "" })
+	if err != nil || v.source != 1 || v.same {
+		t.Errorf("the verdict is %+v, %v; want a comparison with the other copy", v, err)
+	}
+}
+
 func TestAccounted(t *testing.T) {
 	node := func(port uint16) sheep.Node {
 		return sheep.Node{Addr: netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), port), VNodes: 128, Zone: sheep.ZoneID(port)}

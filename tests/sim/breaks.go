@@ -126,6 +126,12 @@ var guards = map[string]guard{
 		"few seeds strand a write and then overwrite its cell"},
 	"a node that stops does not sync": {"sheep/node", "TestAnOrderlyStopLosesNoDeferredWrite",
 		"no model forbids a needless report of a loss beside a crash"},
+	"a detach does not drain the owner": {"sheep/cluster/access", "TestWhoMayChangeADisk",
+		"few changes are in flight for as long as a detach takes"},
 	"a detach blocks no machine": {"sheep/cluster/access", "TestWhoMayChangeADisk",
 		"the blocklist stops every client that has written"},
+	"a crash counts as an orderly departure": {"recovery", "TestAReadOutlastsTheHolderThatServedIt",
+		"the versions tell most of these copies apart too"},
+	"a renewed store keeps its write epochs": {"recovery", "TestTheCopyOfARenewedStoreYields",
+		"few seeds renew a store, and the intent logs name all objects of so small a cluster"},
 }
