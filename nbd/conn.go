@@ -44,9 +44,10 @@ type conn struct {
 	grown atomic.Uint64 // the size that the device has last told
 	out   *wire.Writer
 
-	reader  reader
-	workers workers
-	memory  memory
+	reader   reader
+	workers  workers
+	memory   memory
+	barriers barriers
 
 	lastLogged atomic.Int64 // when a failed request was logged, in nanoseconds
 }
@@ -63,6 +64,7 @@ type reader struct {
 	last       chan error     // what the last of them ended with
 
 	limits sync.Mutex
+	limit  time.Time   // guarded by limits; of the next reads, or zero
 	until  time.Time   // guarded by limits; when all reading ends, once the server drains
 	ending atomic.Bool // no request is read any more
 }
@@ -72,7 +74,7 @@ func newConn(s *Server, nc net.Conn) *conn {
 		srv: s, raw: nc, origin: wire.SourceOf(nc), delivery: wire.NewDeliveryTracker(nc), nc: nc, exports: s.exports,
 		log: s.cfg.Log.With("client", clientName(nc)),
 	}
-	c.in, c.source.c = wire.NewReader(nc, &s.buffers), c
+	c.in, c.source = wire.NewReader(nc, &s.buffers), source{c: c, from: socket{nc, c}}
 	return c
 }
 
@@ -87,7 +89,7 @@ func clientName(nc net.Conn) string {
 func (c *conn) serve(ctx context.Context) {
 	defer c.raw.Close()
 	defer c.in.Close()
-	c.ctx, c.client = ctx, block.Client{Addr: clientName(c.raw), Conn: c.raw, Present: c.presence.of, Left: c.presence.left.Load}
+	c.ctx, c.client = ctx, block.Client{Addr: clientName(c.raw), Conn: c.raw, Present: c.presence.of, Left: c.presence.left.Load, Barrier: c.barrier}
 	c.presence.begin(ctx)
 	defer c.presence.end(nil)
 	c.due = time.Now().Add(c.srv.cfg.HandshakeTimeout)
@@ -110,6 +112,13 @@ func (c *conn) serve(ctx context.Context) {
 func (c *conn) limitRead(t time.Time) {
 	c.reader.limits.Lock()
 	defer c.reader.limits.Unlock()
+	c.reader.limit = t
+	c.applyLimits()
+}
+
+// applyLimits gives the socket the earlier of the two limits. The caller holds reader.limits.
+func (c *conn) applyLimits() {
+	t := c.reader.limit
 	if !c.reader.until.IsZero() && (t.IsZero() || t.After(c.reader.until)) {
 		t = c.reader.until
 	}
@@ -187,7 +196,7 @@ func (c *conn) finishRequests() {
 // startTLS puts TLS over the connection. c.raw stays the plain socket, so other goroutines
 // can still end the connection through it.
 func (c *conn) startTLS(ctx context.Context) (err error) {
-	t := tls.Server(c.raw, c.srv.cfg.TLS)
+	t := tls.Server(socket{c.raw, c}, c.srv.cfg.TLS)
 	if err := t.HandshakeContext(ctx); err != nil {
 		return err
 	}
@@ -197,7 +206,7 @@ func (c *conn) startTLS(ctx context.Context) (err error) {
 			c.exports, err = certified.For(certs[0])
 		}
 	}
-	c.nc = t
+	c.nc, c.source.from = t, t
 	c.in.SetSource(t)
 	return err
 }

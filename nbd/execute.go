@@ -10,6 +10,7 @@ import (
 
 // run carries out a request that has been checked, and makes its reply.
 func (r *request) run() {
+	defer r.span.release()
 	if !r.checkRange() {
 		return
 	}

@@ -1,6 +1,7 @@
 package nbd
 
 import (
+	"io"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -13,6 +14,7 @@ const pollInterval = 2 * time.Second
 // may be silent between requests for ever, but not within a payload, which holds memory.
 type source struct {
 	c         *conn
+	from      io.Reader // the socket, or TLS over it
 	inPayload bool
 	limited   bool // the socket has a read deadline of this payload
 }
@@ -22,11 +24,11 @@ func (s *source) Read(p []byte) (int, error) {
 	c := s.c
 	c.flush()
 	if !s.inPayload {
-		return c.nc.Read(p)
+		return s.from.Read(p)
 	}
 	s.limited = true
 	c.limitRead(time.Now().Add(c.srv.cfg.StallTimeout))
-	return c.nc.Read(p)
+	return s.from.Read(p)
 }
 
 func (s *source) beginPayload() { s.inPayload = true }

@@ -96,6 +96,7 @@ func (c *conn) open(ctx context.Context, name string) error {
 		c.opts.contexts = 0
 	}
 	c.flags = c.transmissionFlags(c.info)
+	c.allowBarriers()
 	return nil
 }
 

@@ -91,6 +91,7 @@ type request struct {
 	header
 	c      *conn
 	cost   int64        // taken out of the budget
+	span   *span        // of a change, or nil
 	buf    *wire.Buffer // data of reads and writes, or nil
 	onSent func(error)  // tells the DeliveryTracker that the reply has left; usually nil
 
@@ -132,7 +133,7 @@ func (r *request) Sent(err error) {
 	}
 	c.srv.buffers.Put(r.buf)
 	cost := r.cost
-	r.c, r.buf, r.cost, r.allocated = nil, nil, 0, false
+	r.c, r.span, r.buf, r.cost, r.allocated = nil, nil, nil, 0, false
 	clear(r.pieces)
 	r.pieces = r.pieces[:0]
 	if cap(r.scratch) > keepScratch || len(r.extents) > maxChunks {

@@ -104,6 +104,10 @@ func (c *conn) next() error {
 		r.Sent(err)
 		return err
 	}
+	if no == 0 && h.writes() {
+		r.span = c.barriers.open
+		r.span.pending.Add(1)
+	}
 	if throttled {
 		c.workers.running.Go(r.runThrottled)
 		return nil

@@ -72,6 +72,11 @@ type Client struct {
 	// Left reports whether the client itself has given the volume up. It is false if the
 	// connection has broken, or the door has ended it. A Device may call it from Close.
 	Left func() bool
+
+	// Barrier returns a channel that is closed when the door passes on no further change that has
+	// arrived by now. That includes those in its socket. Barrier does not wait. It may be nil, and
+	// returns nil if no change can have arrived.
+	Barrier func() <-chan struct{}
 }
 
 // ZeroOptions say how a range is zeroed.

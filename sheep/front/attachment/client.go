@@ -40,9 +40,20 @@ func newClient(who sheep.Initiator, number uint64) *client {
 }
 
 // add adds a session. The client may have written through another gateway before.
+//
+// The barriers are set now, and not with the first change. So connections that a client opens together
+// never wait for each other's backlog while they hold the memory that it needs.
 func (c *client) add(s *Session) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	for _, older := range c.sessions {
+		if older.barrier == nil {
+			continue
+		}
+		if passed := older.barrier(); passed != nil {
+			s.follows = append(s.follows, passed)
+		}
+	}
 	c.sessions, c.unflushed = append(c.sessions, s), 0
 	c.events++
 }
@@ -84,12 +95,15 @@ func (c *client) end(s *Session, b *batch, ok bool) {
 	}
 }
 
-// awaitOlder returns when the changes have ended that the sessions before s have begun so far.
-// s may be the successor of one of them, whose client has given those changes up. One that has
-// hung up begins no further change, though its socket may still have some. Nor does any, if s
-// seizes the disk.
+// awaitOlder returns when the changes have ended that the sessions before s have begun so far, or
+// had received at its birth. s may be the successor of one of them, whose client has given those
+// changes up. One that has hung up begins no further change, though its socket may still have some.
+// Nor does any, if s seizes the disk.
 func (c *client) awaitOlder(ctx context.Context, s *Session) error {
-	var ends []chan struct{}
+	if err := awaitAll(ctx, s.follows); err != nil {
+		return err
+	}
+	var ends []<-chan struct{}
 	c.mu.Lock()
 	for _, older := range c.sessions[:max(slices.Index(c.sessions, s), 0)] {
 		if s.seizes || wire.HungUp(older.socket) {
@@ -104,6 +118,10 @@ func (c *client) awaitOlder(ctx context.Context, s *Session) error {
 		}
 	}
 	c.mu.Unlock()
+	return awaitAll(ctx, ends)
+}
+
+func awaitAll(ctx context.Context, ends []<-chan struct{}) error {
 	for _, over := range ends {
 		select {
 		case <-over:

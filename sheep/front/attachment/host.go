@@ -65,6 +65,9 @@ type Connection struct {
 	Addr   string   // for people
 	Socket net.Conn // only to see a hang-up; may be nil
 
+	// Barrier is block.Client.Barrier. It may be nil.
+	Barrier func() <-chan struct{}
+
 	// Birth is a log index that this node had applied before the client could send a change. The
 	// node should have synced with the log by then, because an older birth may cost a reconnect.
 	Birth uint64
@@ -88,7 +91,7 @@ func (h *Host) Open(disk string, conn Connection) *Session {
 		h.clients[disk] = append(h.clients[disk], newClient(who, h.cluster.Locks().NewSession()))
 	}
 	c := h.clients[disk][i]
-	s := &Session{host: h, client: c, disk: disk, socket: conn.Socket, confirm: conn.Confirm, batches: []*batch{{}}}
+	s := &Session{host: h, client: c, disk: disk, socket: conn.Socket, barrier: conn.Barrier, confirm: conn.Confirm, batches: []*batch{{}}}
 	s.writer = access.Writer{Client: who, Addr: conn.Addr, Session: c.number, Birth: conn.Birth}
 	c.add(s)
 	return s

@@ -89,6 +89,23 @@ func TestANewConnectionWaitsForTheChangesOfItsSiblings(t *testing.T) {
 	})
 }
 
+// The old connection shows no hang-up, and its door passes a write on only after a minute.
+func TestANewConnectionWaitsForTheBacklogOfItsSiblings(t *testing.T) {
+	run(t, func(t *testing.T, w world) {
+		passed := make(chan struct{})
+		first := w.connect(0, attachment.Connection{Client: alice, Barrier: func() <-chan struct{} { return passed }})
+		w.check(first.write('0'))
+		older := start(func() error {
+			defer close(passed)
+			time.Sleep(time.Minute)
+			return first.write('1')
+		})
+		w.check(w.open(0, alice).write('2'))
+		w.check(<-older)
+		w.wantData('2')
+	})
+}
+
 func TestASilentNodeDelaysNoNewOrIdleConnection(t *testing.T) {
 	run(t, func(t *testing.T, w world) {
 		for _, m := range w.Machines {

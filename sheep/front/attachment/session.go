@@ -23,10 +23,12 @@ type Session struct {
 	disk    string
 	writer  access.Writer
 	socket  net.Conn
+	barrier func() <-chan struct{}
 	confirm func(context.Context) error
 	seizes  bool // set before its first change; see Seize
 
-	batches []*batch // guarded by client.mu; new changes go into the last one
+	follows []<-chan struct{} // the barriers of its older siblings at its birth
+	batches []*batch          // guarded by client.mu; new changes go into the last one
 
 	ordered   atomic.Bool           // the changes of older sessions have ended
 	wrote     atomic.Bool           // it has had the right to change the disk
@@ -54,8 +56,8 @@ func (s *Session) Check(v sheep.VDIID) (asOf uint32, err error) {
 
 // Change runs fn, which is all the work for one change that by asks of the VDI, and returns its
 // error. fn must make its requests with s as their claim, and may run more than once. deferred
-// says that the change awaits a flush. The caller must not wait before Change: a later connection of
-// the client would overtake the change unnoticed.
+// says that the change awaits a flush. A caller without a Connection.Barrier must not wait before
+// Change: a later connection of the client would overtake the change unnoticed.
 //
 // The first change claims the disk, and may wait for another client. The error matches
 // sheep.ErrVDILocked if the client may not have the disk; all later changes then fail alike.

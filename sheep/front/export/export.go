@@ -150,7 +150,7 @@ func (v *Volumes) open(ctx context.Context, sel selection, at door, c block.Clie
 		k = key{name: sel.Name}
 		d.session = v.parts.Attachments.Open(sel.Name, attachment.Connection{
 			Client: v.identify(ctx, d, sel.client), Addr: c.Addr, Socket: c.Conn, Birth: v.parts.Cluster.Index(), // the lookup has synced
-			Confirm: func(ctx context.Context) error { return d.writer.Refresh(ctx) },
+			Barrier: c.Barrier, Confirm: func(ctx context.Context) error { return d.writer.Refresh(ctx) },
 		})
 		d.claim = d.session
 		defer func() {

@@ -41,3 +41,14 @@ func HungUp(conn net.Conn) (hung bool) {
 	})
 	return hung || err != nil
 }
+
+// Unread returns how many bytes have arrived at conn and wait for a read. A conn without a descriptor
+// may have a method of that name; otherwise the result is 0.
+func Unread(conn net.Conn) (n int) {
+	if raw := rawConn(conn); raw != nil {
+		_ = raw.Control(func(fd uintptr) { n, _ = unix.IoctlGetInt(int(fd), unix.SIOCINQ) }) // a closed socket has none
+	} else if c, ok := conn.(interface{ Unread() int }); ok {
+		n = c.Unread()
+	}
+	return n
+}
