@@ -145,9 +145,12 @@ func TestCheckFindsFilesChangedBehindOpenHandles(t *testing.T) {
 			rig.NoError(t, os.WriteFile(name, make([]byte, len(b)), 0o600))
 		}
 	}
-	if out := c.Dog("vdi", "check", "3") + c.Dog("vdi", "check", "2:1"); strings.Count(out, "fixed") != 4 {
-		t.Errorf("the checks do not report four repairs:\n%s", out)
+	if len(files) != 4 {
+		t.Fatalf("the node has the files %v, want four", files)
 	}
+	// The check makes the node notice a file. Its recovery may then be faster than the check's own repair.
+	c.Dog("vdi", "check", "3")
+	c.Dog("vdi", "check", "2:1")
 	for _, name := range files {
 		if got, err := os.ReadFile(name); !bytes.Equal(got, want[name]) {
 			t.Errorf("%s is not repaired (%v)", name, err)
