@@ -53,21 +53,21 @@ func (s *span) release() {
 func (c *conn) barrier() <-chan struct{} {
 	c.reader.limits.Lock()
 	defer c.reader.limits.Unlock()
-	if c.barriers.open == nil {
+	if c.reader.barriers.open == nil {
 		return nil
 	}
 	if !c.reader.ending.Load() { // or else the deadline belongs to the drain
-		c.barriers.asked.Store(true)
+		c.reader.barriers.asked.Store(true)
 		c.raw.SetReadDeadline(past) // wakes the reader
 	}
-	return c.barriers.open.over
+	return c.reader.barriers.open.over
 }
 
 // allowBarriers opens the first span, before the client learns that it may send requests.
 func (c *conn) allowBarriers() {
 	c.reader.limits.Lock()
 	defer c.reader.limits.Unlock()
-	c.barriers.open = newSpan(c.presence.short, 1)
+	c.reader.barriers.open = newSpan(c.presence.short, 1)
 }
 
 // A socket is the connection below TLS and all buffers. So when it is read, the reader has
@@ -78,7 +78,7 @@ type socket struct {
 }
 
 func (s socket) Read(p []byte) (int, error) {
-	b := &s.c.barriers
+	b := &s.c.reader.barriers
 	for {
 		if b.wanted || b.asked.Load() {
 			s.c.advanceBarrier()
@@ -95,7 +95,7 @@ func (s socket) Read(p []byte) (int, error) {
 func (c *conn) advanceBarrier() {
 	c.reader.limits.Lock()
 	defer c.reader.limits.Unlock()
-	b := &c.barriers
+	b := &c.reader.barriers
 	if b.asked.Swap(false) {
 		b.wanted, b.due = true, wire.Unread(c.raw)
 		c.applyLimits()

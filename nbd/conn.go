@@ -44,10 +44,9 @@ type conn struct {
 	grown atomic.Uint64 // the size that the device has last told
 	out   *wire.Writer
 
-	reader   reader
-	workers  workers
-	memory   memory
-	barriers barriers
+	reader  reader
+	workers workers
+	memory  memory
 
 	lastLogged atomic.Int64 // when a failed request was logged, in nanoseconds
 }
@@ -58,6 +57,7 @@ type reader struct {
 	queued bool // replies were appended to out and not flushed
 	end    bool // DISC was read
 
+	barriers   barriers
 	latency    [2]wire.Latency // of small reads and of small writes
 	inline     wire.Inline
 	successors sync.WaitGroup // the goroutines that read after the first

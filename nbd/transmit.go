@@ -105,7 +105,7 @@ func (c *conn) next() error {
 		return err
 	}
 	if no == 0 && h.writes() {
-		r.span = c.barriers.open
+		r.span = c.reader.barriers.open
 		r.span.pending.Add(1)
 	}
 	if throttled {
