@@ -58,6 +58,11 @@ func TestNBDLossOfPower(t *testing.T) {
 			clients[i].Done = make(chan error, 1)
 			go func() { clients[i].Done <- clients[i].Load.Run(ctx, nil, dev) }()
 		}
+		more := rig.Counter(clients)
+		c.Until("50 writes of each client", func(context.Context) error {
+			rig.Failed(t, clients)
+			return more(50)
+		})
 		time.Sleep(time.Duration(300+rng.IntN(900)) * time.Millisecond) // the moment of the failure
 		rig.Failed(t, clients)
 		cancel() // before the connections break, which would be an error
@@ -82,8 +87,5 @@ func TestNBDLossOfPower(t *testing.T) {
 	}
 	for _, cl := range clients {
 		t.Logf("%s: %s", cl.Name, cl.Load.Stats())
-		if cl.Load.Writes() < 100 {
-			t.Errorf("%s made %d writes only", cl.Name, cl.Load.Writes())
-		}
 	}
 }
