@@ -20,7 +20,7 @@ import (
 type conn struct {
 	srv      *Server
 	log      *slog.Logger
-	raw      net.Conn // as accepted
+	raw      *wire.Intake // the socket, without TLS
 	origin   wire.Source
 	delivery *wire.DeliveryTracker // of replies that the device has to know of
 	client   block.Client
@@ -57,24 +57,22 @@ type reader struct {
 	queued bool // replies were appended to out and not flushed
 	end    bool // DISC was read
 
-	barriers   barriers
 	latency    [2]wire.Latency // of small reads and of small writes
 	inline     wire.Inline
 	successors sync.WaitGroup // the goroutines that read after the first
 	last       chan error     // what the last of them ended with
 
 	limits sync.Mutex
-	limit  time.Time   // guarded by limits; of the next reads, or zero
 	until  time.Time   // guarded by limits; when all reading ends, once the server drains
 	ending atomic.Bool // no request is read any more
 }
 
 func newConn(s *Server, nc net.Conn) *conn {
 	c := &conn{
-		srv: s, raw: nc, origin: wire.SourceOf(nc), delivery: wire.NewDeliveryTracker(nc), nc: nc, exports: s.exports,
-		log: s.cfg.Log.With("client", clientName(nc)),
+		srv: s, raw: &wire.Intake{Conn: nc}, origin: wire.SourceOf(nc), delivery: wire.NewDeliveryTracker(nc), nc: nc,
+		exports: s.exports, log: s.cfg.Log.With("client", clientName(nc)),
 	}
-	c.in, c.source = wire.NewReader(nc, &s.buffers), source{c: c, from: socket{nc, c}}
+	c.in, c.source = wire.NewReader(c.raw, &s.buffers), source{c: c, from: c.raw}
 	return c
 }
 
@@ -89,7 +87,7 @@ func clientName(nc net.Conn) string {
 func (c *conn) serve(ctx context.Context) {
 	defer c.raw.Close()
 	defer c.in.Close()
-	c.ctx, c.client = ctx, block.Client{Addr: clientName(c.raw), Conn: c.raw, Present: c.presence.of, Left: c.presence.left.Load, Barrier: c.barrier}
+	c.ctx, c.client = ctx, block.Client{Addr: clientName(c.raw), Conn: c.raw.Conn, Present: c.presence.of, Left: c.presence.left.Load, Barrier: c.raw.Barrier}
 	c.presence.begin(ctx)
 	defer c.presence.end(nil)
 	c.due = time.Now().Add(c.srv.cfg.HandshakeTimeout)
@@ -112,24 +110,14 @@ func (c *conn) serve(ctx context.Context) {
 func (c *conn) limitRead(t time.Time) {
 	c.reader.limits.Lock()
 	defer c.reader.limits.Unlock()
-	c.reader.limit = t
-	c.applyLimits()
-}
-
-// applyLimits gives the socket the earlier of the two limits. The caller holds reader.limits.
-func (c *conn) applyLimits() {
-	t := c.reader.limit
 	if !c.reader.until.IsZero() && (t.IsZero() || t.After(c.reader.until)) {
 		t = c.reader.until
 	}
-	c.nc.SetReadDeadline(t)
+	c.raw.SetReadDeadline(t)
 }
 
-// past is a deadline that ends every read.
-var past = time.Unix(1, 0)
-
 // idleOut ends a handshake that waits for the client.
-func (c *conn) idleOut() { c.raw.SetReadDeadline(past) }
+func (c *conn) idleOut() { c.raw.SetReadDeadline(wire.Past) }
 
 // drain stops reading, and returns at once. Requests that were read get their answers.
 // The others get none, so the client repeats them; an error would reach the guest.
@@ -138,8 +126,8 @@ func (c *conn) drain() {
 	defer c.reader.limits.Unlock()
 	c.reader.ending.Store(true)
 	c.presence.endForLong(errShutdown)
-	c.reader.until = past
-	c.raw.SetReadDeadline(past)
+	c.reader.until = wire.Past
+	c.raw.SetReadDeadline(wire.Past)
 }
 
 // mayLog limits the rate of log lines about failed requests.
@@ -196,7 +184,7 @@ func (c *conn) finishRequests() {
 // startTLS puts TLS over the connection. c.raw stays the plain socket, so other goroutines
 // can still end the connection through it.
 func (c *conn) startTLS(ctx context.Context) (err error) {
-	t := tls.Server(socket{c.raw, c}, c.srv.cfg.TLS)
+	t := tls.Server(c.raw, c.srv.cfg.TLS)
 	if err := t.HandshakeContext(ctx); err != nil {
 		return err
 	}

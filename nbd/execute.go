@@ -10,7 +10,7 @@ import (
 
 // run carries out a request that has been checked, and makes its reply.
 func (r *request) run() {
-	defer r.span.release()
+	defer r.span.Release()
 	if !r.checkRange() {
 		return
 	}

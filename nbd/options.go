@@ -96,7 +96,7 @@ func (c *conn) open(ctx context.Context, name string) error {
 		c.opts.contexts = 0
 	}
 	c.flags = c.transmissionFlags(c.info)
-	c.allowBarriers()
+	c.raw.Open(c.presence.short)
 	return nil
 }
 

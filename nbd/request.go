@@ -91,7 +91,7 @@ type request struct {
 	header
 	c      *conn
 	cost   int64        // taken out of the budget
-	span   *span        // of a change, or nil
+	span   *wire.Span   // of a change, or nil
 	buf    *wire.Buffer // data of reads and writes, or nil
 	onSent func(error)  // tells the DeliveryTracker that the reply has left; usually nil
 

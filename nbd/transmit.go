@@ -105,8 +105,7 @@ func (c *conn) next() error {
 		return err
 	}
 	if no == 0 && h.writes() {
-		r.span = c.reader.barriers.open
-		r.span.pending.Add(1)
+		r.span = c.raw.Admit()
 	}
 	if throttled {
 		c.workers.running.Go(r.runThrottled)

@@ -22,7 +22,8 @@ import (
 
 // openDisks holds the disks that one connection has locked, changed or flushed.
 type openDisks struct {
-	birth atomic.Uint64 // the log index at its first request for an object; 0 before
+	birth  atomic.Uint64 // the log index at its first request for an object; 0 before
+	opened atomic.Bool   // sessionFor has opened a session
 
 	mu     sync.Mutex
 	byName map[string]openDisk // guarded by mu
@@ -114,7 +115,23 @@ func (o *clientOps) lockingClient(r *Request, b proto.VDIBody) sheep.Initiator {
 }
 
 func (o *clientOps) open(r *Request, name string, who sheep.Initiator, birth uint64) *attachment.Session {
-	return o.Attachments.Open(name, attachment.Connection{Client: who, Addr: r.Caller.Client.Addr, Socket: r.conn.nc, Birth: birth})
+	conn := attachment.Connection{Client: who, Addr: r.Caller.Client.Addr, Socket: r.conn.nc, Birth: birth}
+	if redials(&r.Header) { // connections with several disks could wait for each other
+		conn.Barrier = r.conn.intake.Barrier
+	}
+	return o.Attachments.Open(name, conn)
+}
+
+// noteReader records the age of a connection that reads, although a read needs no attachment. A
+// client that redials gets its session now, so that its next connection waits for this one.
+func (o *clientOps) noteReader(r *Request, id sheep.ObjectID) {
+	o.born(r)
+	if !redials(&r.Header) || r.Session.disks.opened.Load() {
+		return
+	}
+	if v, _ := o.Cluster.VDI(id.VDI()); v.Name != "" && !v.Snapshot {
+		_, _ = o.sessionFor(r, id) // a change asks again
+	}
 }
 
 // sessionFor returns the session of r's connection with the disk of a VDI. It returns nil for
@@ -144,6 +161,7 @@ func (o *clientOps) sessionFor(r *Request, id sheep.ObjectID) (*attachment.Sessi
 		}
 		disk.Session = o.open(r, v.Name, o.nativeClient(r, v.Name), birth)
 		disks.byName[v.Name] = disk
+		disks.opened.Store(true)
 	}
 	return disk.Session, nil
 }

@@ -48,7 +48,7 @@ func (o *clientOps) readObj(r *Request) {
 		r.fail(err)
 		return
 	}
-	o.born(r) // a read needs no attachment, but proves that the connection is that old
+	o.noteReader(r, b.ID)
 	p := r.ReplyBuffer(n)
 	err = o.readLeased(r.Ctx, b.ID.VDI(), func() error { return o.front().Read(r.Ctx, r.ref(b.ID), p, b.Off) })
 	if err == nil && refresh {

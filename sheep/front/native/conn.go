@@ -34,6 +34,7 @@ var errGone = errors.New("the client has gone")
 type conn struct {
 	server   *Server
 	nc       net.Conn
+	intake   *wire.Intake // of nc
 	w        *wire.Writer
 	r        *wire.Reader
 	delivery *wire.DeliveryTracker // tracks answers that report a write loss
@@ -78,6 +79,7 @@ func newConn(s *Server, nc net.Conn) *conn {
 	c := &conn{
 		server:   s,
 		nc:       nc,
+		intake:   &wire.Intake{Conn: nc},
 		pass:     s.cfg.Gate.Enter(nc),
 		source:   wire.SourceOf(nc),
 		stop:     make(chan struct{}),
@@ -88,7 +90,7 @@ func newConn(s *Server, nc net.Conn) *conn {
 	c.reader.inline.TakeOver = c.takeOver
 	c.session.began = time.Now()
 	c.w = wire.NewWriter(nc, wire.WriterConfig{BeforeBatch: c.beforeAnswers})
-	c.r = wire.NewReader(nc, &s.buffers)
+	c.r = wire.NewReader(c.intake, &s.buffers)
 	c.work, c.abort = context.WithCancelCause(s.work)
 	c.reads, c.stopReads = context.WithCancelCause(c.work)
 	c.present, c.gone = context.WithCancelCause(c.work)
@@ -122,6 +124,9 @@ func (c *conn) serve() {
 	case c.pass.Role() == sheep.RoleStranger:
 		c.close(c.turnAway())
 	default:
+		if !c.pass.Encrypted() { // TLS reads past the intake; QEMU and tgt have none
+			c.intake.Open(c.present)
+		}
 		c.read()
 	}
 }
@@ -148,7 +153,7 @@ func (c *conn) close(err error) {
 	stopWatching := func() {}
 	if c.stopped() {
 		c.halt() // waits until the first call has set its deadline
-		stopWatching = wire.WatchHangUp(c.nc, func() { c.gone(errGone) })
+		stopWatching = wire.WatchHangUp(c.intake, func() { c.gone(errGone) })
 	} else {
 		c.gone(errGone)
 	}
@@ -235,6 +240,9 @@ func (c *conn) request(r *Request) error {
 		r.Sent(err) // nothing to answer: the connection ends
 		return err
 	}
+	if plan.Lasting && redials(&r.Header) {
+		r.span = c.intake.Admit()
+	}
 	if c.r.Buffered() >= proto.HeaderSize {
 		c.cork()
 	}
@@ -307,7 +315,7 @@ func (c *conn) fits(n int64) bool {
 func (c *conn) halt() {
 	c.halted.Do(func() {
 		close(c.stop)
-		c.nc.SetReadDeadline(time.Unix(1, 0))
+		c.intake.SetReadDeadline(wire.Past)
 	})
 }
 

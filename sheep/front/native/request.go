@@ -32,6 +32,7 @@ type Request struct {
 	plan   Plan
 	first  bool // of its connection
 	cost   int64
+	span   *wire.Span   // of a change by QEMU or tgt, or nil
 	began  time.Time    // of the service of a small read
 	in     *wire.Buffer // under Data
 	out    *wire.Buffer // lent by ReplyBuffer
@@ -68,6 +69,7 @@ func (r *Request) account(n int64) {
 // the client does not expect.
 func (r *Request) Reply(resp proto.Response, data ...[]byte) {
 	c := r.conn
+	r.span.Release()
 	if r.plan.SmallRead {
 		c.reader.latency.Note(time.Since(r.began))
 	}
@@ -99,6 +101,7 @@ func (r *Request) AckOnDelivery(err error) {
 // place of Reply.
 func (r *Request) Drop() {
 	r.conn.cut()
+	r.span.Release()
 	r.Sent(net.ErrClosed)
 }
 
@@ -135,17 +138,21 @@ func (r *Request) Sent(err error) {
 // a reconnect.
 //
 // That applies to all clients when this node ends. While the node waits to join, it
-// applies only to the I/O of QEMU and tgt. Other clients state a version and fail over by
-// themselves.
+// applies only to those that redial.
 func dropsInstead(h *proto.Header, refusal proto.Result) bool {
 	switch refusal {
 	case proto.ResultShutdown, proto.ResultKilled, proto.ResultCluster:
 		return true
 	case proto.ResultWaitForJoin, proto.ResultWaitForFormat:
-		return h.Version == 0 || h.Flags&proto.FlagTGT != 0
+		return redials(h)
 	}
 	return false
 }
+
+// redials reports whether a request is I/O of QEMU or tgt. These use a connection for one disk
+// only, and repeat their requests on a new connection to the same gateway. Other clients state a
+// version and fail over by themselves.
+func redials(h *proto.Header) bool { return h.Version == 0 || h.Flags&proto.FlagTGT != 0 }
 
 // fail answers with the result for err, or drops the connection if the client should
 // repeat the request.

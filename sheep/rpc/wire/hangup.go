@@ -23,7 +23,7 @@ func WatchHangUp(conn net.Conn, gone func()) (stop func()) {
 		}
 	})
 	return func() {
-		conn.SetReadDeadline(time.Unix(1, 0))
+		conn.SetReadDeadline(Past)
 		reader.Wait()
 	}
 }
@@ -42,9 +42,9 @@ func HungUp(conn net.Conn) (hung bool) {
 	return hung || err != nil
 }
 
-// Unread returns how many bytes have arrived at conn and wait for a read. A conn without a descriptor
-// may have a method of that name; otherwise the result is 0.
-func Unread(conn net.Conn) (n int) {
+// unread returns how many bytes have arrived at conn and wait for a read. A conn without a descriptor
+// may have a method Unread; otherwise the result is 0.
+func unread(conn net.Conn) (n int) {
 	if raw := rawConn(conn); raw != nil {
 		_ = raw.Control(func(fd uintptr) { n, _ = unix.IoctlGetInt(int(fd), unix.SIOCINQ) }) // a closed socket has none
 	} else if c, ok := conn.(interface{ Unread() int }); ok {

@@ -42,6 +42,9 @@ func (r *Reader) SetSource(src io.Reader) { r.src, r.raw = src, rawConn(src) }
 
 // rawConn returns the descriptor of conn, or nil if it has none, as with TLS.
 func rawConn(conn io.Reader) syscall.RawConn {
+	if in, ok := conn.(*Intake); ok {
+		conn = in.Conn
+	}
 	if sc, ok := conn.(syscall.Conn); ok {
 		if raw, err := sc.SyscallConn(); err == nil {
 			return raw
@@ -176,6 +179,14 @@ func (r *Reader) fill() (int, error) {
 		r.borrow()
 		return r.src.Read(r.lent.B[r.w:])
 	}
+	if in, ok := r.src.(*Intake); ok {
+		return in.read(r.fillRaw)
+	}
+	return r.fillRaw()
+}
+
+// fillRaw reads once from the descriptor.
+func (r *Reader) fillRaw() (int, error) {
 	r.n, r.err = 0, nil
 	if err := r.raw.Read(r.try); err != nil {
 		return 0, err
