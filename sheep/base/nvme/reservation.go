@@ -13,7 +13,7 @@ const maxRegistrants = 32
 var (
 	ErrConflict = errors.New("reservation conflict")
 	ErrField    = errors.New("the reservation command has an invalid field")
-	ErrFull     = fmt.Errorf("%d hosts are registered already", maxRegistrants)
+	errFull     = fmt.Errorf("%d hosts are registered already", maxRegistrants)
 )
 
 // A Type says whom a reservation admits. The zero value means that there is none.
@@ -149,7 +149,7 @@ func (r Reservations) register(c Command) (Reservations, error) {
 		return r, ErrConflict
 	case i >= 0:
 	case len(r.Registrants) == maxRegistrants:
-		return r, ErrFull
+		return r, errFull
 	default:
 		r.Registrants = append(r.Registrants, Registrant{c.Host, c.HostID, c.Other})
 	}

@@ -25,28 +25,27 @@ const HeaderSize = 48
 
 // Opcodes that the tests send.
 const (
-	OpCreateAndWrite    = 0x01
-	OpRead              = 0x02
-	OpWrite             = 0x03
-	OpRemove            = 0x04
-	OpNewVDI            = 0x11
-	OpLockVDI           = 0x12
-	OpReleaseVDI        = 0x13
-	OpGetVDIInfo        = 0x14
-	OpReadVDIs          = 0x15
-	OpFlushVDI          = 0x16
-	OpDelVDI            = 0x17
-	OpGetClusterDefault = 0x18
-	OpGetNodeList       = 0x82
-	OpStatCluster       = 0x87
-	OpStatRecovery      = 0x97
+	OpCreateAndWrite = 0x01
+	OpRead           = 0x02
+	OpWrite          = 0x03
+	OpRemove         = 0x04
+	OpNewVDI         = 0x11
+	OpLockVDI        = 0x12
+	opReleaseVDI     = 0x13
+	OpGetVDIInfo     = 0x14
+	OpReadVDIs       = 0x15
+	opFlushVDI       = 0x16
+	OpDelVDI         = 0x17
+	opGetNodeList    = 0x82
+	OpStatCluster    = 0x87
+	opStatRecovery   = 0x97
 )
 
 // Flags of a request.
 const (
 	FlagWrite  = 0x0001
-	FlagCOW    = 0x0002
-	FlagCache  = 0x0004
+	flagCOW    = 0x0002
+	flagCache  = 0x0004
 	FlagDirect = 0x0008
 )
 

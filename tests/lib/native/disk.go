@@ -150,7 +150,7 @@ func (d *Disk) follow(ctx context.Context) error {
 
 func (d *Disk) flag() uint16 {
 	if d.cfg.WriteBack && !d.noop.Load() {
-		return FlagCache
+		return flagCache
 	}
 	return FlagDirect
 }
@@ -250,7 +250,7 @@ func (d *Disk) create(ctx context.Context, index, in uint32, p []byte) error {
 		case vid: // somebody else created it while this call waited
 			op = OpWrite
 		default:
-			flags, cow = flags|FlagCOW, DataID(owner, index)
+			flags, cow = flags|flagCOW, DataID(owner, index)
 		}
 		_, err := d.call(ctx, func() *Request {
 			return &Request{Op: op, Flags: flags, Data: p, Body: ObjectBody(DataID(vid, index), cow, copies, in)}
@@ -289,7 +289,7 @@ func (d *Disk) Flush(ctx context.Context) error {
 	}
 	vid, copies := d.head()
 	_, err := d.call(ctx, func() *Request {
-		return &Request{Op: OpFlushVDI, Flags: FlagCache, Body: ObjectBody(InodeID(vid), 0, copies, 0)}
+		return &Request{Op: opFlushVDI, Flags: flagCache, Body: ObjectBody(InodeID(vid), 0, copies, 0)}
 	})
 	if errors.Is(err, InvalidParms) {
 		d.noop.Store(true)

@@ -91,7 +91,7 @@ func Attach(ctx context.Context, c *Conn, name string, token uint64) error {
 // that of a flush.
 func Release(ctx context.Context, c *Conn, name string) (vid uint32, err error) {
 	if vid, err = LookUp(ctx, c, name); err == nil {
-		_, err = c.Do(ctx, &Request{Proto: 1, Op: OpReleaseVDI, Flags: FlagWrite, Data: Name(name), Body: vdiBody(0, vid, 0, 0, 0, 0, 0)})
+		_, err = c.Do(ctx, &Request{Proto: 1, Op: opReleaseVDI, Flags: FlagWrite, Data: Name(name), Body: vdiBody(0, vid, 0, 0, 0, 0, 0)})
 	}
 	return vid, err
 }
@@ -118,7 +118,7 @@ func Stat(ctx context.Context, c *Conn) (Status, error) {
 	}
 	s := Status{Epoch: resp.Epoch, Result: resp.Result}
 	const entry = 80
-	resp, err = c.Do(ctx, &Request{Proto: 10, Op: OpGetNodeList, Into: make([]byte, 6144*entry)})
+	resp, err = c.Do(ctx, &Request{Proto: 10, Op: opGetNodeList, Into: make([]byte, 6144*entry)})
 	if err == nil {
 		err = resp.Err()
 	}
@@ -146,7 +146,7 @@ func decodeNode(b []byte) Node {
 // Recovering reports whether the node at the other end has yet to finish a recovery. One
 // that waits for absent nodes is not active, but has a phase.
 func Recovering(ctx context.Context, c *Conn) (bool, error) {
-	resp, err := c.Do(ctx, &Request{Proto: 10, Op: OpStatRecovery, Into: make([]byte, 24)})
+	resp, err := c.Do(ctx, &Request{Proto: 10, Op: opStatRecovery, Into: make([]byte, 24)})
 	if err != nil {
 		return false, err
 	}

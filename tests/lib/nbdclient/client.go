@@ -22,9 +22,6 @@ import (
 // Transmission flags of an export.
 const (
 	FlagReadOnly  = 1 << 1
-	FlagFlush     = 1 << 2
-	FlagFUA       = 1 << 3
-	FlagTrim      = 1 << 5
 	FlagMultiConn = 1 << 8
 )
 

@@ -39,11 +39,11 @@ const NewestKernel = "sid"
 // An emulated guest occupies a processor for minutes, so guests run only in make nightly.
 func NewGuest(t *testing.T) Guest {
 	t.Helper()
-	return NewGuestOf(t, "")
+	return newGuestOf(t, "")
 }
 
-// NewGuestOf is NewGuest with the kernel of a suite.
-func NewGuestOf(t *testing.T, suite string) Guest {
+// newGuestOf is NewGuest with the kernel of a suite.
+func newGuestOf(t *testing.T, suite string) Guest {
 	t.Helper()
 	tier.NightlyOnly(t)
 	if runtime.GOARCH != "amd64" {
@@ -61,7 +61,7 @@ func NewGuestOf(t *testing.T, suite string) Guest {
 func OnBothKernels(t *testing.T, test func(*testing.T, Guest)) {
 	tier.NightlyOnly(t)
 	t.Run("stable", func(t *testing.T) { test(t, NewGuest(t)) })
-	t.Run("newest", func(t *testing.T) { test(t, NewGuestOf(t, NewestKernel)) })
+	t.Run("newest", func(t *testing.T) { test(t, newGuestOf(t, NewestKernel)) })
 }
 
 // Command returns the command that runs a script of tests/guest.

@@ -25,14 +25,14 @@ const (
 	SetLogBase   = 6
 	SetVringNum  = 8
 	SetVringAddr = 9
-	SetVringBase = 10
+	setVringBase = 10
 	GetVringBase = 11
-	SetVringKick = 12
+	setVringKick = 12
 	SetVringCall = 13
 	SetBackendFD = 21
 	GetConfig    = 24
-	GetInflight  = 31
-	SetInflight  = 32
+	getInflight  = 31
+	setInflight  = 32
 	AddRegion    = 37
 	RemoveRegion = 38
 
@@ -120,19 +120,19 @@ func (f *Frontend) Connect(path string) (err error) {
 // Start passes the memory, and starts the queue behind its last completion.
 func (f *Frontend) Start() (err error) {
 	if f.inflight == nil {
-		if f.inflight, err = f.Call(GetInflight, Words(0, 0, QueueSize<<16|1)); err != nil {
+		if f.inflight, err = f.Call(getInflight, Words(0, 0, QueueSize<<16|1)); err != nil {
 			return err
 		}
 	}
 	return errors.Join(
 		f.Set(SetFeatures, Words(f.Features)),
-		f.Set(SetInflight, f.inflight, f.InflightFD),
+		f.Set(setInflight, f.inflight, f.InflightFD),
 		f.Set(SetMemTable, Words(1, 0, MemorySize, UserBase, 0), f.MemoryFD),
 		f.Set(SetVringNum, Words(QueueSize<<32)),
-		f.Set(SetVringBase, Words(uint64(f.Completed())<<32)),
+		f.Set(setVringBase, Words(uint64(f.Completed())<<32)),
 		f.Set(SetVringAddr, Words(1<<32, UserBase+Descriptors, UserBase+UsedRing, UserBase+availRing, UsedRing)),
 		f.Set(SetVringCall, Words(0), f.CallFD),
-		f.Set(SetVringKick, Words(0), f.KickFD),
+		f.Set(setVringKick, Words(0), f.KickFD),
 		f.Set(setVringEnable, Words(1<<32)),
 	)
 }

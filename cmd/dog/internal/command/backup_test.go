@@ -14,6 +14,7 @@ import (
 	"strings"
 	"testing"
 
+	"sheepdog/cmd/dog/internal/cli"
 	"sheepdog/cmd/dog/internal/command"
 	"sheepdog/sheep"
 	"sheepdog/sheep/rpc/proto"
@@ -199,7 +200,7 @@ func TestDamagedBackupsChangeNothing(t *testing.T) {
 		set("other data", first+16, 1)
 		for what, input := range broken {
 			r := run(t, c, input, "vdi", "restore", "-s", "one", "test")
-			if r.status != command.ExitFailure || r.stdout != "" || strings.Count(r.stderr, "\n") != 1 ||
+			if r.status != cli.ExitFailure || r.stdout != "" || strings.Count(r.stderr, "\n") != 1 ||
 				!strings.HasPrefix(r.stderr, "Failed to restore test: the ") || !strings.HasSuffix(r.stderr, "; nothing was changed\n") {
 				t.Errorf("%s: got %+v", what, r)
 			}
@@ -222,7 +223,7 @@ func TestRestoreThatTheClusterRefuses(t *testing.T) {
 			before := listing(t, c)
 			c.fail(op, proto.ResultNoSpace)
 			r := run(t, c, backup, "vdi", "restore", "-s", "one", "test")
-			if r.status != command.ExitFailure || !strings.Contains(r.stderr, "Server has no space for new objects") {
+			if r.status != cli.ExitFailure || !strings.Contains(r.stderr, "Server has no space for new objects") {
 				t.Errorf("%v: got %+v", op, r)
 			}
 			c.fail(op, proto.ResultSuccess)
@@ -249,7 +250,7 @@ func TestAnInterruptedRestoreChangesNothing(t *testing.T) {
 		status := command.Run(ctx, command.Env{
 			Program: "dog", Args: []string{"vdi", "restore", "-s", "one", "test"}, Stdin: r, Stdout: io.Discard, Stderr: &stderr, Dial: c.dial,
 		})
-		if want := "Interrupted; nothing was changed\n"; status != command.ExitSystem || stderr.String() != want {
+		if want := "Interrupted; nothing was changed\n"; status != cli.ExitSystem || stderr.String() != want {
 			t.Errorf("status %d, %q, want %q", status, stderr.String(), want)
 		}
 		if after := listing(t, c); after != before {
@@ -276,7 +277,7 @@ func TestRestoreRespectsLocks(t *testing.T) {
 		before := listing(t, c)
 		lock(t, c, "test", 7001, proto.LockNormal)
 		r := run(t, c, backup, "vdi", "restore", "-s", "one", "test")
-		if r.status != command.ExitFailure || !strings.Contains(r.stderr, "VDI is already locked") || listing(t, c) != before {
+		if r.status != cli.ExitFailure || !strings.Contains(r.stderr, "VDI is already locked") || listing(t, c) != before {
 			t.Errorf("got %+v", r)
 		}
 		mustRun(t, c, "", "vdi", "lock", "unlock", "test")
@@ -305,19 +306,19 @@ func TestAFailedBackupHasNoEnd(t *testing.T) {
 			c.Machines[i].DropCopy(sheep.DataObject(0x7c2b26, 2))
 		}
 		r := run(t, c, "", args...)
-		if want := "Failed to read object 007c2b2600000002 No object found\n"; r.status != command.ExitFailure || r.stderr != want || !strings.HasPrefix(backup, r.stdout) || len(r.stdout) != 8+16+1024 {
+		if want := "Failed to read object 007c2b2600000002 No object found\n"; r.status != cli.ExitFailure || r.stderr != want || !strings.HasPrefix(backup, r.stdout) || len(r.stdout) != 8+16+1024 {
 			t.Errorf("status %d, %q, %d bytes", r.status, r.stderr, len(r.stdout))
 		}
 		r = run(t, c, "", append(args, file)...)
 		got, err := os.ReadFile(file)
-		if r.status != command.ExitFailure || r.stdout != "" || err != nil || string(got) != backup {
+		if r.status != cli.ExitFailure || r.stdout != "" || err != nil || string(got) != backup {
 			t.Errorf("the file has changed to %d bytes (%v) by %+v", len(got), err, r)
 		}
 		if left, err := os.ReadDir(dir); err != nil || len(left) != 1 {
 			t.Errorf("files are left: %v, %v", left, err)
 		}
 		r = run(t, c, "", append(args, "/dev/null")...)
-		if r.status != command.ExitSystem || !strings.Contains(r.stderr, "/dev/null is no regular file") {
+		if r.status != cli.ExitSystem || !strings.Contains(r.stderr, "/dev/null is no regular file") {
 			t.Errorf("to a device: %+v", r)
 		}
 	})
@@ -365,7 +366,7 @@ func TestProgressOfBackups(t *testing.T) {
 			t.Errorf("restore of %d bytes: got %+v", len(backup), r)
 		}
 		r = runEnv(t, c, command.Env{Args: []string{"vdi", "restore", "-s", "one", "test"}, StdinWidth: 80})
-		if r.status != command.ExitUsage || !strings.HasPrefix(r.stderr, "stdin must be pipe\n") {
+		if r.status != cli.ExitUsage || !strings.HasPrefix(r.stderr, "stdin must be pipe\n") {
 			t.Errorf("restore from a terminal: got %+v", r)
 		}
 	})

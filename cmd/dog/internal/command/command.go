@@ -25,14 +25,6 @@ import (
 // An Env connects a run to the outside.
 type Env = cli.Env
 
-// The exit statuses of dog.
-const (
-	ExitSuccess = cli.ExitSuccess
-	ExitFailure = cli.ExitFailure
-	ExitSystem  = cli.ExitSystem
-	ExitUsage   = cli.ExitUsage
-)
-
 // Run runs dog and returns its exit status. The end of ctx is an interrupt by the user.
 func Run(ctx context.Context, env Env) int { return cli.Run(ctx, env, Groups()) }
 

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"sheepdog/cmd/dog/internal/cli"
 	"sheepdog/cmd/dog/internal/command"
 	"sheepdog/sheep"
 	"sheepdog/sheep/rpc/proto"
@@ -231,7 +232,7 @@ func TestADrainEndsWhenNothingDependsOnTheNode(t *testing.T) {
 		}
 		env := command.Env{Args: []string{"node", "drain", "2"}, StdoutWidth: 80}
 		env.Pause = func(context.Context, time.Duration) error { return context.Canceled }
-		if r := runEnv(t, c, env); r.status != command.ExitSystem || !strings.HasSuffix(r.stderr, "--undo ends it\n") {
+		if r := runEnv(t, c, env); r.status != cli.ExitSystem || !strings.HasSuffix(r.stderr, "--undo ends it\n") {
 			t.Errorf("interrupted: got %+v", r)
 		}
 		env.Pause = nil
@@ -296,8 +297,8 @@ func TestAClusterWithoutAMajorityIsStopped(t *testing.T) {
 			{Node: nodeAt(7002), Member: true, Voter: true, Suspect: true},
 		})
 		want := "stopped\nno majority: 1 of 3 members, needs 2\nnode 127.0.0.1:7001 does not answer\nnode 127.0.0.1:7002 does not answer\n"
-		if r := run(t, c, "", "cluster", "health"); r.status != command.ExitSystem || r.stdout != want {
-			t.Errorf("got %+v, want status %d and %q", r, command.ExitSystem, want)
+		if r := run(t, c, "", "cluster", "health"); r.status != cli.ExitSystem || r.stdout != want {
+			t.Errorf("got %+v, want status %d and %q", r, cli.ExitSystem, want)
 		}
 		if got := mustRun(t, c, "", "cluster", "info"); !strings.HasPrefix(got, "Cluster status: no majority: 1 of 3 members, needs 2\n") {
 			t.Errorf("cluster info:\n%s", got)
@@ -324,8 +325,8 @@ func TestANodeThatTheLogDoesNotReachIsStopped(t *testing.T) {
 		c.Machines[0].Lag(time.Minute)
 		c.Machines[2].Kill()
 		want = "stopped\nthis node serves no client: the cluster's log has not answered for 5s\n"
-		if r := run(t, c, "", "cluster", "health"); r.status != command.ExitSystem || r.stdout != want {
-			t.Errorf("got %+v, want status %d and %q", r, command.ExitSystem, want)
+		if r := run(t, c, "", "cluster", "health"); r.status != cli.ExitSystem || r.stdout != want {
+			t.Errorf("got %+v, want status %d and %q", r, cli.ExitSystem, want)
 		}
 	})
 }
@@ -359,7 +360,7 @@ func TestAFormatWaitsForASheepThatHasJustStarted(t *testing.T) {
 			}
 			return s, nil
 		})
-		if r := run(t, c, "", "cluster", "format"); r.status != command.ExitSystem || !strings.Contains(r.stderr, "not a member yet") {
+		if r := run(t, c, "", "cluster", "format"); r.status != cli.ExitSystem || !strings.Contains(r.stderr, "not a member yet") {
 			t.Errorf("the first format: %+v", r)
 		}
 		if mustRun(t, c, "", "cluster", "format"); time.Now().Before(joins) {
@@ -374,8 +375,8 @@ func TestANodeThatHasFoundNoClusterSaysSo(t *testing.T) {
 		c := formatted(t, 3, 2, 0)
 		setReport(c, 0, report.Members{{Node: nodeAt(7000)}})
 		want := "stopped\nthis node has not found its cluster yet: its log says which machines it asks\n"
-		if r := run(t, c, "", "cluster", "health"); r.status != command.ExitSystem || r.stdout != want {
-			t.Errorf("got %+v, want status %d and %q", r, command.ExitSystem, want)
+		if r := run(t, c, "", "cluster", "health"); r.status != cli.ExitSystem || r.stdout != want {
+			t.Errorf("got %+v, want status %d and %q", r, cli.ExitSystem, want)
 		}
 	})
 }
@@ -385,7 +386,7 @@ func TestAPreallocationThatFailsTellsWhatIsLeft(t *testing.T) {
 		c := formatted(t, 3, 2, 0)
 		c.fail(proto.OpCreateAndWriteObj, proto.ResultNoSpace)
 		r := run(t, c, "", "vdi", "create", "-P", "disk", "8M")
-		if r.status != command.ExitFailure || !strings.Contains(r.stderr, "The VDI disk exists, but not all of its objects do: repeat the command, or delete it") {
+		if r.status != cli.ExitFailure || !strings.Contains(r.stderr, "The VDI disk exists, but not all of its objects do: repeat the command, or delete it") {
 			t.Errorf("got %+v", r)
 		}
 	})
@@ -397,7 +398,7 @@ func TestATotalThatLacksImagesIsAFailure(t *testing.T) {
 		mustRun(t, c, "", "vdi", "create", "disk", "4M")
 		c.fail(proto.OpReadObj, proto.ResultIO)
 		r := run(t, c, "", "node", "info")
-		if r.status != command.ExitFailure || !strings.HasSuffix(r.stderr, "The total size lacks 1 VDIs that cannot be read\n") {
+		if r.status != cli.ExitFailure || !strings.HasSuffix(r.stderr, "The total size lacks 1 VDIs that cannot be read\n") {
 			t.Errorf("got %+v", r)
 		}
 	})

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"sheepdog/cmd/dog/internal/cli"
 	"sheepdog/cmd/dog/internal/command"
 	"sheepdog/sheep/client/nvmehost"
 	"sheepdog/sheep/rpc/proto"
@@ -72,7 +73,7 @@ func TestEveryCommandPrintsJSON(t *testing.T) {
 			})
 			var result any
 			switch err := json.Unmarshal([]byte(r.stdout), &result); {
-			case (r.status != 0) != fails || r.status == command.ExitUsage:
+			case (r.status != 0) != fails || r.status == cli.ExitUsage:
 				t.Errorf("dog %s: %+v", line, r)
 			case err != nil && (!fails || r.stdout != ""):
 				t.Errorf("dog %s: %v in %q", line, err, r.stdout)

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"sheepdog/cmd/dog/internal/cli"
 	"sheepdog/cmd/dog/internal/command"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/rpc/report"
@@ -81,7 +82,7 @@ func TestKillAsksBeforeTheMajorityIsLost(t *testing.T) {
 			t.Errorf("a voter without an address:\n%s", got)
 		}
 		for _, line := range []string{"node kill 1", "node kill -l"} {
-			if r := atTerminal(t, c, "no\n", line); r.status != command.ExitFailure || !strings.Contains(r.stdout, "only 1 of 3 voters") {
+			if r := atTerminal(t, c, "no\n", line); r.status != cli.ExitFailure || !strings.Contains(r.stdout, "only 1 of 3 voters") {
 				t.Errorf("dog %s: %+v", line, r)
 			}
 		}

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"sheepdog/cmd/dog/internal/cli"
 	"sheepdog/cmd/dog/internal/command"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/sheeptest"
@@ -178,7 +179,7 @@ func TestInterruptedWrite(t *testing.T) {
 		status := command.Run(ctx, command.Env{
 			Program: "dog", Args: []string{"vdi", "write", "test"}, Stdin: r, Stdout: io.Discard, Stderr: &stderr, Dial: c.dial,
 		})
-		if status != command.ExitSystem || !strings.Contains(stderr.String(), "Interrupted") {
+		if status != cli.ExitSystem || !strings.Contains(stderr.String(), "Interrupted") {
 			t.Errorf("status %d, %s", status, stderr.String())
 		}
 		if got := mustRun(t, c, "", "vdi", "read", "test", "0", "8M"); strings.Count(got, "x") != 8<<20 {

@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"sheepdog/cmd/dog/internal/command"
+	"sheepdog/cmd/dog/internal/cli"
 	"sheepdog/sheep"
 	"sheepdog/sheep/rpc/proto"
 )
@@ -14,7 +14,7 @@ import (
 // wantRefusal runs dog, which must fail with a message that contains text.
 func wantRefusal(t *testing.T, c *cluster, stdin, text string, args ...string) {
 	t.Helper()
-	if r := run(t, c, stdin, args...); r.status == command.ExitSuccess || !strings.Contains(r.stderr, text) {
+	if r := run(t, c, stdin, args...); r.status == cli.ExitSuccess || !strings.Contains(r.stderr, text) {
 		t.Errorf("dog %q: got status %d and %q, want a failure with %q", args, r.status, r.stderr, text)
 	}
 }
@@ -34,7 +34,7 @@ func TestARestoreTakesNoCopyThatHasMissedAWrite(t *testing.T) {
 		mustRun(t, c, "", "cluster", "recover", "enable")
 		c.AwaitRecovery()
 		c.Machines[1].Stop()
-		if run(t, c, "", "vdi", "trash", "restore", "disk", "early").status == command.ExitSuccess {
+		if run(t, c, "", "vdi", "trash", "restore", "disk", "early").status == cli.ExitSuccess {
 			if old := strings.Count(mustRun(t, c, "", "vdi", "read", "early"), "o"); old > 0 {
 				t.Errorf("the restore has succeeded, but %d bytes are old", old)
 			}

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"sheepdog/cmd/dog/internal/cli"
 	"sheepdog/cmd/dog/internal/command"
 	"sheepdog/sheep"
 	"sheepdog/sheep/admin/remote"
@@ -44,7 +45,7 @@ func killedAfter(t *testing.T, c *cluster, requests int, args ...string) bool {
 			}
 			return mortalConn{conn, &left}, nil
 		},
-	}) == command.ExitSuccess
+	}) == cli.ExitSuccess
 }
 
 // TestARestoredDiskIsWholeOrAbsent kills dog at every step of a restore from the trash, and
@@ -59,12 +60,12 @@ func TestARestoredDiskIsWholeOrAbsent(t *testing.T) {
 			mustRun(t, c, "", "vdi", "delete", "disk")
 			done = killedAfter(t, c, n, "vdi", "trash", "restore", "disk")
 			r := run(t, c, "", "vdi", "read", "disk")
-			there := r.status == command.ExitSuccess
+			there := r.status == cli.ExitSuccess
 			if there && r.stdout != want || done && !there {
 				t.Fatalf("dog was killed after %d requests: the disk is not whole: %s", n, r.stderr)
 			}
 			r = run(t, c, "", "vdi", "trash", "restore", "disk")
-			if got := run(t, c, "", "vdi", "read", "disk"); (r.status == command.ExitSuccess) == there || got.stdout != want {
+			if got := run(t, c, "", "vdi", "read", "disk"); (r.status == cli.ExitSuccess) == there || got.stdout != want {
 				t.Errorf("dog was killed after %d requests, and restores no more: %+v", n, r)
 			}
 			if left := mustRun(t, c, "", "vdi", "list", "-r", "disk.restore"); left != "" {
@@ -78,7 +79,7 @@ func TestAPurgeThatFailsIsReported(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := formatted(t, 2, 2, 0)
 		c.fail(proto.OpGetTrash, proto.ResultInvalid)
-		wantResult(t, run(t, c, "", "vdi", "trash", "purge", "-f"), result{status: command.ExitSystem, stderr: "" +
+		wantResult(t, run(t, c, "", "vdi", "trash", "purge", "-f"), result{status: cli.ExitSystem, stderr: "" +
 			"Failed to empty the trash of 127.0.0.1:7000: Invalid parameters\nFailed to empty the trash of 127.0.0.1:7001: Invalid parameters\n"})
 	})
 }

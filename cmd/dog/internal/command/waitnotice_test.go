@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"sheepdog/cmd/dog/internal/cli"
 	"sheepdog/cmd/dog/internal/command"
 	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/rpc/auth"
@@ -73,7 +74,7 @@ func TestAnInterruptEndsWhatTheClusterDoesNotAnswer(t *testing.T) {
 				mustRun(t, c, "", "vdi", "snapshot", "disk")
 				c.delay(test.op, time.Hour)
 				r, more := interruptedAfter(t, c, time.Second, "data", test.args...)
-				if r.status != command.ExitSystem || more > 10*time.Second || !strings.Contains(r.stderr, "may have done what it was asked last") {
+				if r.status != cli.ExitSystem || more > 10*time.Second || !strings.Contains(r.stderr, "may have done what it was asked last") {
 					t.Errorf("%v after the interrupt: %+v", more, r)
 				}
 			})
@@ -87,7 +88,7 @@ func TestAnInterruptedPreallocationLosesNoObject(t *testing.T) {
 		c := formatted(t, 3, 2, 0)
 		c.delay(proto.OpCreateAndWriteObj, 500*time.Millisecond)
 		r, more := interruptedAfter(t, c, 3*time.Second, "", "vdi", "create", "-P", "disk", "200M")
-		if r.status != command.ExitSystem || more > 5*time.Second || !strings.HasPrefix(r.stderr, "Interrupted\n") {
+		if r.status != cli.ExitSystem || more > 5*time.Second || !strings.HasPrefix(r.stderr, "Interrupted\n") {
 			t.Errorf("%v after the interrupt: %+v", more, r)
 		}
 		made := 0

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"sheepdog/cmd/dog/internal/cli"
 	"sheepdog/cmd/dog/internal/command"
 	"sheepdog/sheep"
 	"sheepdog/sheep/admin/survey"
@@ -192,7 +193,7 @@ func TestASupportBundleHasNoSecrets(t *testing.T) {
 func TestAQuotaThatRoundsToNothingIsRefused(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := formatted(t, 2, 2, 0)
-		if r := run(t, c, "", "tenant", "create", "--space", "0.1", "acme"); r.status != command.ExitUsage {
+		if r := run(t, c, "", "tenant", "create", "--space", "0.1", "acme"); r.status != cli.ExitUsage {
 			t.Errorf("got %+v", r)
 		}
 		mustRun(t, c, "", "tenant", "create", "--space", "0", "acme")
@@ -217,7 +218,7 @@ func TestASupportBundleOutlastsHungAndDeadNodes(t *testing.T) {
 			t.Errorf("the summary is %s", files["summary.json"])
 		}
 		c.cutOff(0)
-		if r := run(t, c, "", "support-bundle", path+"2"); r.status != command.ExitSystem {
+		if r := run(t, c, "", "support-bundle", path+"2"); r.status != cli.ExitSystem {
 			t.Errorf("without the entry node: got %+v", r)
 		}
 		if left, _ := filepath.Glob(path + "2*"); len(left) > 0 {

@@ -12,11 +12,11 @@ import (
 // The cluster flags, as the wire and stores have them: never renumber.
 const (
 	FlagStrict    uint16 = 0x01 // refuse writes with fewer zones than copies
-	FlagDiskMode  uint16 = 0x02 // vnodes per disk; not supported
+	flagDiskMode  uint16 = 0x02 // vnodes per disk; not supported
 	FlagAutoVNode uint16 = 0x04 // weights follow the nodes' space
 	FlagLocks     uint16 = 0x08 // LOCK_VDI locks
 	FlagRecycle   uint16 = 0x10 // numbers of deleted VDIs are used again
-	FlagAvoidFull uint16 = 0x20 // no recovery that would fill disks
+	flagAvoidFull uint16 = 0x20 // no recovery that would fill disks
 
 	flagNoParity uint16 = 0x100 // ours: see View.MinParity
 )
@@ -51,7 +51,7 @@ func (s Settings) valid() error {
 	if s.Ctime == 0 || s.Store == "" || len(s.Store) > 15 || strings.ContainsRune(s.Store, 0) {
 		return fmt.Errorf("%w: created %d, store %q", sheep.ErrInvalid, s.Ctime, s.Store)
 	}
-	if s.Flags&FlagDiskMode != 0 {
+	if s.Flags&flagDiskMode != 0 {
 		return fmt.Errorf("%w: vnodes per disk", sheep.ErrNotSupported)
 	}
 	return nil

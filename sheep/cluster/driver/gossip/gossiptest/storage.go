@@ -15,8 +15,8 @@ import (
 	"sheepdog/sheep/store/vfs"
 )
 
-// File is the name of the driver's file on a disk. Without it a node is a new one.
-const File = "gossip.log"
+// fileName is the name of the driver's file on a disk. Without it a node is a new one.
+const fileName = "gossip.log"
 
 // A storage keeps its buckets in memory, and appends each change to a file.
 type storage struct {
@@ -41,7 +41,7 @@ const recordHeader = 8
 // OpenStorage opens the driver's file on a disk, and makes it first if it does not exist.
 // It drops a record that a power cut has torn.
 func OpenStorage(disk vfs.FS) (gossip.Storage, error) {
-	f, err := disk.Open(File, os.O_CREATE)
+	f, err := disk.Open(fileName, os.O_CREATE)
 	if err != nil {
 		return nil, err
 	}
