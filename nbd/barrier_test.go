@@ -74,6 +74,27 @@ func TestABarrierWaitsForEveryChangeThatHasArrived(t *testing.T) {
 	})
 }
 
+// The writes of the new connection keep their memory, as they do while they wait at the barrier.
+func TestABarrierIsPassedWhileItsWaitersHoldTheMemoryOfTheirMachine(t *testing.T) {
+	const size = 1 << 20
+	g := gated{exports{"a": newMemory(size)}, make(chan block.Client, 2), make(chan chan struct{})}
+	server := serve(t, g, nbd.Config{MaxRequest: size, MaxInFlight: 4 * size})
+	old, barrier := server.open(t, "a", simple), (<-g.clients).Barrier
+	next := server.open(t, "a", simple)
+	for _, n := range []int{size, size / 2} {
+		next.request(cmdWrite, 0, 0, uint64(n), ramp(n))
+		defer close(<-g.writes)
+	}
+	old.request(cmdWrite, 0, 0, 4096, ramp(4096))
+	small := <-g.writes
+	old.request(cmdWrite, 0, 0, size)
+	passed := barrier()
+	close(small)
+	old.send(ramp(size))
+	close(<-g.writes)
+	<-passed
+}
+
 // A client that has given its connection up may never send the rest.
 func TestABarrierWaitsForNothingThatHasYetToArrive(t *testing.T) {
 	overEachTransport(t, func(t *testing.T, c *client, g gated, barrier func() <-chan struct{}) {

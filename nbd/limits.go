@@ -71,6 +71,9 @@ func (c *conn) Source() string { return c.origin.Name }
 // Held implements wire.Holder.
 func (c *conn) Held() int64 { return c.memory.held.Load() }
 
+// Awaited tells the wire.Budget whether a later connection waits for this one.
+func (c *conn) Awaited() bool { return c.raw.Awaited() }
+
 // reserve takes n bytes out of the server's budget. The wait ends, because the server
 // cuts off clients that stall.
 func (c *conn) reserve(n int64) {

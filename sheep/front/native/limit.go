@@ -75,5 +75,8 @@ func (c *conn) holder(class Class) wire.Holder {
 	return c
 }
 
+// Awaited tells the wire.Budget whether a later connection waits for this one.
+func (c *conn) Awaited() bool { return c.intake.Awaited() }
+
 // Source implements wire.Holder.
 func (c *conn) Source() string { return c.source.Name }

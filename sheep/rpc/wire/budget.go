@@ -26,6 +26,9 @@ const (
 // Each connection also has an allowance of 128 KiB, even beyond Size. So a small request
 // waits at most for earlier requests of its own connection.
 //
+// Requests that wait at an Intake's barrier may hold the share of their source. So the connection
+// that they wait for may have one request beyond that share.
+//
 // Evicted clients may come back and stall again. So after an eviction the Budget keeps a
 // reserve, which a connection may use only up to the credit that it has earned.
 //
@@ -60,6 +63,9 @@ type Holder interface {
 	// Source returns the name of the connection's Source. It never changes.
 	Source() string
 }
+
+// An awaitedHolder is a Holder with an Intake. Awaited is that of the Intake.
+type awaitedHolder interface{ Awaited() bool }
 
 type waiter struct {
 	n      int64
@@ -160,6 +166,9 @@ func (b *Budget) admits(n int64, h Holder) bool {
 	held := h.Held() + n
 	if held <= allowance {
 		return true
+	}
+	if a, ok := h.(awaitedHolder); ok && held == n && a.Awaited() {
+		return b.fits(n)
 	}
 	own := b.sources[h.Source()]
 	share := b.Size - (b.used - own)

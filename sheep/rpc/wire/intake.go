@@ -21,16 +21,14 @@ import (
 // All reads and read deadlines of the socket must go through the Intake.
 type Intake struct {
 	net.Conn
-	asked atomic.Bool // the reader has yet to look at the socket for a barrier
+	asked   atomic.Bool // the reader has yet to look at the socket for a barrier
+	awaited atomic.Bool // a barrier waits for the end of open
+	due     int         // bytes that the reader must take from the socket before it ends open; the reader's own
 
 	mu       sync.Mutex
 	present  context.Context // guarded by mu
 	deadline time.Time       // guarded by mu; of reads
 	open     *Span           // takes the next change; the reader changes it under mu
-
-	// The reading goroutine owns these.
-	wanted bool // a barrier waits for the end of open
-	due    int  // bytes that the reader must take from the socket before it ends open
 }
 
 // A Span is the changes between two barriers.
@@ -83,10 +81,14 @@ func (in *Intake) Barrier() <-chan struct{} {
 	if in.open == nil {
 		return nil
 	}
+	in.awaited.Store(true)
 	in.asked.Store(true)
 	in.Conn.SetReadDeadline(Past) // wakes the reader
 	return in.open.over
 }
+
+// Awaited reports whether a barrier waits for changes that the reading goroutine has yet to admit.
+func (in *Intake) Awaited() bool { return in.awaited.Load() }
 
 // Past is a deadline that ends every read or write.
 var Past = time.Unix(1, 0)
@@ -114,7 +116,7 @@ func (in *Intake) Read(p []byte) (int, error) {
 // read calls once, which reads from the socket. It calls it again if a barrier has interrupted it.
 func (in *Intake) read(once func() (int, error)) (int, error) {
 	for {
-		if in.wanted || in.asked.Load() {
+		if in.Awaited() {
 			in.advance()
 		}
 		n, err := once()
@@ -130,12 +132,13 @@ func (in *Intake) advance() {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if in.asked.Swap(false) {
-		in.wanted, in.due = true, unread(in.Conn)
+		in.due = unread(in.Conn)
 		in.Conn.SetReadDeadline(in.deadline)
 	}
 	if in.due <= 0 {
 		ended := in.open
-		in.open, in.wanted = newSpan(in.present, 2), false
+		in.open = newSpan(in.present, 2)
+		in.awaited.Store(false)
 		ended.next = in.open
 		ended.Release()
 	}
