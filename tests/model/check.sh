@@ -33,6 +33,16 @@ check fails 0 6 "no wait for older siblings"
 check fails 0 7 "inherent: no token, the same gateway, and bytes still in the network"
 check fails 1 8 "sanity: all changes can succeed"
 
+model=intake parameter=UNUSED options=-O0 search=-w20
+check holds 0 0 "the barriers of a connection"
+check fails 0 1 "the reader ignores the bytes in the socket"
+check fails 0 2 "a barrier does not wake the reader"
+check fails 0 3 "a new deadline replaces that of a barrier"
+check fails 0 4 "a span does not wait for the one before it"
+check fails 0 5 "a barrier looks at the socket itself"
+check fails 0 6 "the reader keeps the deadline of a barrier"
+check fails 0 7 "sanity: a barrier can be passed beside a later change"
+
 model=plans parameter=RELATED options=-O0 search="-w16 -E" # the model judges its end states itself
 check holds 0 0 "plans on unrelated disks"
 check holds 1 0 "plans on one family"
