@@ -8,6 +8,7 @@ import (
 	"sheepdog/sheep/admin/remote"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/sheeptest/memnet"
+	"sheepdog/tests/sim/door"
 )
 
 // An admin does what dog does. It waits for each answer until its connection ends.
@@ -25,7 +26,7 @@ func (w *world) newAdmin(name string) *admin {
 
 // at returns the cluster as it is seen through m.
 func (a *admin) at(m *machine) *remote.Cluster {
-	dial := func(ctx context.Context, addr string) (remote.Conn, error) { return dialNative(a.host)(ctx, addr) }
+	dial := func(ctx context.Context, addr string) (remote.Conn, error) { return door.DialNative(a.host)(ctx, addr) }
 	return remote.New(dial, m.addr.String(), func(*remote.ConnectError) {})
 }
 

@@ -12,12 +12,13 @@ import (
 	"sheepdog/sheep/cluster/driver/gossip/gossiptest"
 	"sheepdog/sheep/sheeptest/memnet"
 	"sheepdog/sheep/store/vfs"
+	"sheepdog/tests/sim/memorylog"
 )
 
 // driver returns the cluster driver of p. The first one of the first machine founds the cluster.
 func (m *machine) driver(p *process, disk vfs.FS) (cluster.Driver, error) {
 	if !m.w.plan.gossip {
-		return watched{m.w.log.driver(m), m, p}, nil
+		return watched{m.w.log.Driver(m.name, m.logReachable), m, p}, nil
 	}
 	at := netip.AddrPortFrom(m.addr.Addr(), gossip.DefaultPort)
 	cfg := gossip.Config{
@@ -69,11 +70,11 @@ type watched struct {
 func (d watched) Run(ctx context.Context, self cluster.Self, m cluster.Machine) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	defer context.AfterFunc(d.p.alive, func() { cancel(errKilled) })()
+	defer context.AfterFunc(d.p.alive, func() { cancel(memorylog.ErrKilled) })()
 	d.m.w.processes.Store(self.Incarnation, d.p)
 	err := d.Driver.Run(ctx, self, watchedMachine{m, d.m})
 	if d.p.alive.Err() != nil {
-		return errKilled
+		return memorylog.ErrKilled
 	}
 	return err
 }

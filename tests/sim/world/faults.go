@@ -8,7 +8,11 @@ import (
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/store/vfs/vfstest"
+	"sheepdog/tests/sim/memorylog"
 )
+
+// The times of both drivers.
+const lease, expelAfter = memorylog.Lease, memorylog.ExpelAfter
 
 // outage is the most that a fault lasts. The cluster expels a node after half of that.
 const outage = 2 * expelAfter

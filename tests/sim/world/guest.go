@@ -8,8 +8,10 @@ import (
 	"slices"
 	"time"
 
+	"sheepdog/sheep/client/failover"
 	"sheepdog/sheep/sheeptest/memnet"
 	"sheepdog/sheep/volume/blockdev"
+	"sheepdog/tests/sim/door"
 	"sheepdog/tests/sim/model"
 )
 
@@ -25,8 +27,8 @@ type guest struct {
 	tag    string        // of the snapshot that it reads; empty for the head
 	client *model.Client // nil for a reader
 
-	dev     device    // nil while it has no connection
-	standby *nvmePath // may be nil
+	dev     door.Device // nil while it has no connection
+	standby *nvmePath   // may be nil
 	gateway *machine
 	stays   bool   // it uses one sheep only
 	named   bool   // it names itself in the export; otherwise its machine is its identity
@@ -75,25 +77,25 @@ func (g *guest) connect() (err error) {
 	if g.dev != nil {
 		return nil
 	}
-	var dev device
+	var dev door.Device
 	if !g.stays {
 		g.gateway = pick(g.dice, g.w.machines...)
 	}
 	if g.native {
 		sel := blockdev.Selection{Name: g.disk.name, Tag: g.tag}
-		dev, err = openVolume(g.host, g.gateway, sel, g.client != nil, g.plan.timeout)
+		dev, err = door.OpenNative(g.host, g.gateway.addr, sel, g.client != nil, failover.Config{Timeout: 2 * patience, ProbeTimeout: g.plan.timeout})
 	} else {
 		ctx, cancel := context.WithTimeout(context.Background(), min(g.timeout(), outage))
 		defer cancel()
 		if g.w.plan.nvme {
 			dev, err = g.nextPath(ctx)
 		} else {
-			dev, err = openNBD(ctx, g.host, g.gateway, g.export())
+			dev, err = door.OpenNBD(ctx, g.host, netip.AddrPortFrom(g.gateway.addr.Addr(), nbdPort), g.export())
 		}
 	}
 	if err != nil {
 		g.say(span{}, "cannot open the disk at %s: %v", g.gateway, err)
-		if isRefusal(err) {
+		if door.IsRefusal(err) {
 			g.expect(span{}, "the lock", err)
 		}
 		time.Sleep(g.upTo(time.Second))
@@ -126,16 +128,16 @@ func (g *guest) leave(why error) {
 		p.Hold() // a host sends nothing on a path that it has given up
 	}
 	g.say(span{}, "leaves %s, and hangs up after %.1f s: %v", g.gateway, linger.Seconds(), why)
-	time.AfterFunc(linger, dev.abort)
+	time.AfterFunc(linger, dev.Abort)
 }
 
 // close ends the connection in order.
 func (g *guest) close() {
-	defer g.dropStandby((*nvmePath).close)
+	defer g.dropStandby((*nvmePath).Close)
 	if g.dev != nil {
 		g.say(span{}, "closes the disk")
 		g.locked(func() { g.gone = true })
-		g.dev.close()
+		g.dev.Close()
 		g.dev = nil
 	}
 }
@@ -186,7 +188,7 @@ func (g *guest) audit() {
 
 // wander changes the sheep without need, or lets the way to the sheep stall.
 func (g *guest) wander() {
-	switch v, ok := g.dev.(*volume); {
+	switch v, ok := g.dev.(*door.Volume); {
 	case g.oneIn(2) && !g.w.calm.Load() && !g.w.plan.harmless():
 		d := g.upTo(expelAfter)
 		g.say(span{}, "does not reach %s for %.1f s", g.gateway, d.Seconds())
@@ -194,7 +196,7 @@ func (g *guest) wander() {
 	case ok:
 		g.gateway = pick(g.dice, g.w.machines...)
 		g.say(span{}, "moves to %s", g.gateway)
-		v.failover.Move(g.gateway.addr.String())
+		v.Move(g.gateway.addr)
 	case g.standby != nil && g.oneIn(2):
 		g.swapPaths()
 	default:

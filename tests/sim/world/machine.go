@@ -32,9 +32,6 @@ const (
 	driveSize  = 8 << 30
 )
 
-// errKilled is the cause with which the driver of a killed process ends.
-var errKilled = errors.New("killed")
-
 // A machine runs one sheep, and starts it again when the cluster has expelled it.
 type machine struct {
 	w      *world
@@ -47,7 +44,7 @@ type machine struct {
 	proc        *process        // guarded by mu; nil while no sheep runs
 	disk, cache *vfstest.Memory // guarded by mu
 	boots       int             // guarded by mu
-	cutUntil    time.Time       // guarded by mu; the memoryLog is out of reach
+	cutUntil    time.Time       // guarded by mu; the memorylog.Log is out of reach
 	hangsUntil  time.Time       // guarded by mu; no sync ends
 	lag         time.Duration   // guarded by mu; of the next entry of the log
 }

@@ -22,7 +22,7 @@ type plan struct {
 	drives       int
 	cache        bool
 	nvme         bool   // NVMe takes the place of NBD
-	gossip       bool   // the real driver orders the log, not a memoryLog
+	gossip       bool   // the real driver orders the log, not a memorylog.Log
 	logLength    uint64 // entries between the snapshots of gossip; 0 is its default
 	slowRecovery bool   // a node fetches 1 MiB a second unless a request needs it
 	healDelay    time.Duration

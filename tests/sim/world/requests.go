@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"sheepdog/tests/sim/door"
 	"sheepdog/tests/sim/model"
 )
 
@@ -13,7 +14,7 @@ var errTimeout = errors.New("no answer in time")
 
 // A request is sent by do. The guest calls either answered with the result, or givenUp.
 type request struct {
-	do       func(device) error
+	do       func(door.Device) error
 	answered func(error)
 	givenUp  func()
 }
@@ -58,12 +59,12 @@ func (g *guest) send(requests ...request) (failed error) {
 func (g *guest) expect(s span, what string, err error) {
 	g.say(s, "%s: %v", what, err)
 	switch {
-	case isDisconnect(err), isFull(err) && g.w.wasFull.Load():
-	case isRefusal(err) && g.mayBeRefused():
+	case door.IsDisconnect(err), door.IsFull(err) && g.w.wasFull.Load():
+	case door.IsRefusal(err) && g.mayBeRefused():
 		g.refused = true
-	case isRefusal(err):
+	case door.IsRefusal(err):
 		g.fail(s, "%s is refused without a reason: %v", what, err)
-	case isIOError(err) && g.mayHalt():
+	case door.IsIOError(err) && g.mayHalt():
 	case g.client == nil && g.replacements.Load() > 0: // a reader's disk may be gone
 	default:
 		g.fail(s, "%s ends with an error that waiting would have avoided: %v", what, err)
@@ -74,7 +75,7 @@ func (g *guest) expect(s span, what string, err error) {
 func (g *guest) read(s span, found func([]model.Value)) request {
 	p := make([]byte, s.length())
 	return request{
-		do: func(dev device) error { return dev.read(p, s.offset()) },
+		do: func(dev door.Device) error { return dev.Read(p, s.offset()) },
 		answered: func(err error) {
 			if err != nil {
 				g.expect(s, "the read of "+s.String(), err)
@@ -122,15 +123,15 @@ func (g *guest) change(s span, value model.Value, writeThrough bool) request {
 	g.w.record(about{disk: g.disk.name, cells: s, value: value}, g.name, "sends %s to %s", what, g.gateway)
 	ch, began := g.client.Change(s.first, slices.Repeat([]model.Value{value}, s.n), writeThrough), time.Now()
 	return request{
-		do: func(dev device) error {
+		do: func(dev door.Device) error {
 			defer time.AfterFunc(slowChange, func() { g.announce(s) }).Stop()
 			switch {
 			case value != 0:
-				return dev.write(s.encode(value), s.offset(), writeThrough)
+				return dev.Write(s.encode(value), s.offset(), writeThrough)
 			case s.n == perObject:
-				return dev.zero(s.offset(), 1<<objectShift, writeThrough)
+				return dev.Zero(s.offset(), 1<<objectShift, writeThrough)
 			}
-			return dev.zero(s.offset(), s.length(), writeThrough)
+			return dev.Zero(s.offset(), s.length(), writeThrough)
 		},
 		answered: func(err error) {
 			if err != nil {
@@ -156,14 +157,14 @@ func (g *guest) flush() (lost bool, err error) {
 	f, began := g.client.Flush(), time.Now()
 	var result error
 	err = g.send(request{
-		do: func(dev device) error {
-			if result = dev.flush(); isIOError(result) {
+		do: func(dev door.Device) error {
+			if result = dev.Flush(); door.IsIOError(result) {
 				return nil // the connection is sound
 			}
 			return result
 		},
 		answered: func(err error) {
-			switch lost = isIOError(result); {
+			switch lost = door.IsIOError(result); {
 			case lost:
 				g.say(span{}, "the flush reports lost writes: %v", result)
 				g.noteFailedPushes()
@@ -198,7 +199,7 @@ func (g *guest) judgeLoss(f model.Flush) {
 	}
 	switch {
 	case g.mayHalt(), g.native && g.mayBeRefused(): // these flushes fail for other reasons
-		g.refused = g.refused || g.native && g.dev.(*volume).lock.Err() != nil
+		g.refused = g.refused || g.native && g.dev.(*door.Volume).Lock().Err() != nil
 	case verdict != nil:
 		g.fail(span{}, "%v", verdict)
 	case g.losses > maxLosses:

@@ -180,7 +180,7 @@ func (s *succession) haunt(g *guest, pause, span time.Duration) {
 // vanish ends the connection without a flush. A Failover cannot but close its own in order.
 func (g *guest) vanish() {
 	g.locked(func() { g.gone = g.gone || g.native })
-	g.dropStandby((*nvmePath).abort)
+	g.dropStandby((*nvmePath).Abort)
 	if g.dev != nil {
 		g.leave(errors.New("it vanishes"))
 	}

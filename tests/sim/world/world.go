@@ -22,6 +22,7 @@ import (
 	"sheepdog/sheep"
 	"sheepdog/sheep/rpc/proto"
 	"sheepdog/sheep/sheeptest/memnet"
+	"sheepdog/tests/sim/memorylog"
 )
 
 // patience bounds each wait for the cluster while it has no fault.
@@ -32,7 +33,7 @@ type world struct {
 	*history
 	plan     plan
 	net      memnet.Network
-	log      memoryLog
+	log      memorylog.Log
 	machines []*machine
 	disks    []*disk
 	nodeLog  io.Writer // nil discards
@@ -83,7 +84,7 @@ func Run(seed uint64, out io.Writer, verbose bool) {
 
 // build starts the nodes, formats the cluster and creates the disks.
 func (w *world) build() {
-	go w.log.expelSilent()
+	go w.log.ExpelSilent()
 	for i := range w.plan.nodes {
 		w.machines = append(w.machines, newMachine(w, i))
 	}

@@ -1,7 +1,11 @@
-package world
+// Package memorylog is a cluster driver for the simulation. A service that never fails orders the
+// cluster's log in memory. Its members hold leases, and it expels those that are silent. It costs
+// less than a real driver, and lets any number of nodes die.
+package memorylog
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -15,19 +19,20 @@ import (
 // The times are those of the driver gossip.
 const (
 	heartbeat  = 500 * time.Millisecond
-	lease      = 4 * time.Second
-	expelAfter = 6 * time.Second
+	Lease      = 4 * time.Second
+	ExpelAfter = 6 * time.Second
 )
+
+// ErrKilled is the cause with which the driver of a killed process ends.
+var ErrKilled = errors.New("killed")
 
 var (
 	errNoLease  = fmt.Errorf("%w: no lease", sheep.ErrCluster)
 	errDeparted = fmt.Errorf("%w: not a member", sheep.ErrCluster)
 )
 
-// A memoryLog is a service that orders the cluster's log and never fails. Its members hold
-// leases, and it expels those that are silent. It costs less than a real driver, and lets
-// any number of nodes die.
-type memoryLog struct {
+// A Log is the service. The zero Log is empty; the caller must run ExpelSilent.
+type Log struct {
 	mu      sync.Mutex
 	seq     cluster.Sequencer               // guarded by mu
 	entries []cluster.Entry                 // guarded by mu
@@ -36,7 +41,7 @@ type memoryLog struct {
 }
 
 // append logs entries. The caller holds mu.
-func (l *memoryLog) append(entries []cluster.Entry) {
+func (l *Log) append(entries []cluster.Entry) {
 	l.entries = append(l.entries, entries...)
 	if l.grown != nil && len(entries) > 0 {
 		close(l.grown)
@@ -45,7 +50,7 @@ func (l *memoryLog) append(entries []cluster.Entry) {
 }
 
 // after returns the entries after the first n, and a channel that is closed at the next one.
-func (l *memoryLog) after(n int) ([]cluster.Entry, <-chan struct{}) {
+func (l *Log) after(n int) ([]cluster.Entry, <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.grown == nil {
@@ -54,18 +59,18 @@ func (l *memoryLog) after(n int) ([]cluster.Entry, <-chan struct{}) {
 	return l.entries[n:], l.grown
 }
 
-// expelSilent runs for ever. An expulsion is one step with the next entry if the remaining
+// ExpelSilent runs for ever. An expulsion is one step with the next entry if the remaining
 // members may be dead too.
-func (l *memoryLog) expelSilent() {
+func (l *Log) ExpelSilent() {
 	for range time.Tick(heartbeat) {
 		l.mu.Lock()
 		leave := cluster.Leave{Time: time.Now().UnixNano(), Reason: "silent", More: true}
 		for _, m := range l.seq.Members {
 			silence := time.Since(l.heard[m.Incarnation])
-			if silence > expelAfter {
+			if silence > ExpelAfter {
 				leave.Members = append(leave.Members, m.Incarnation)
 			}
-			leave.More = leave.More && silence > lease
+			leave.More = leave.More && silence > Lease
 		}
 		l.append(l.seq.Leave(leave))
 		l.mu.Unlock()
@@ -74,9 +79,10 @@ func (l *memoryLog) expelSilent() {
 
 // A member is the cluster.Driver of one process.
 type member struct {
-	log     *memoryLog
-	machine *machine
-	ended   chan struct{} // closed when Run has returned
+	log       *Log
+	name      string
+	reachable func() time.Time
+	ended     chan struct{} // closed when Run has returned
 
 	// guarded by the log's mu
 	self    sheep.Incarnation
@@ -85,14 +91,16 @@ type member struct {
 	moved   chan struct{} // closed when applied grows
 }
 
-func (l *memoryLog) driver(m *machine) *member {
-	return &member{log: l, machine: m, ended: make(chan struct{}), moved: make(chan struct{})}
+// Driver returns the driver of one process on the machine of that name. reachable returns when the
+// present cut between the machine and the log ends.
+func (l *Log) Driver(name string, reachable func() time.Time) cluster.Driver {
+	return &member{log: l, name: name, reachable: reachable, ended: make(chan struct{}), moved: make(chan struct{})}
 }
 
 // travel takes the time of one way between the member and the log.
 func (d *member) travel(ctx context.Context) error {
 	select {
-	case <-time.After(max(0, time.Until(d.machine.logReachable())) + rand.N(time.Millisecond)):
+	case <-time.After(max(0, time.Until(d.reachable())) + rand.N(time.Millisecond)):
 		return nil
 	case <-d.ended:
 		return errDeparted
@@ -102,7 +110,7 @@ func (d *member) travel(ctx context.Context) error {
 }
 
 // call runs fn at the log, under its mutex.
-func (d *member) call(ctx context.Context, fn func(l *memoryLog) error) error {
+func (d *member) call(ctx context.Context, fn func(l *Log) error) error {
 	if err := d.travel(ctx); err != nil {
 		return err
 	}
@@ -117,17 +125,17 @@ func (d *member) Run(ctx context.Context, self cluster.Self, m cluster.Machine) 
 	if err := m.Restore(0, nil); err != nil {
 		return err
 	}
-	if err := d.call(ctx, func(l *memoryLog) error { return d.join(self) }); err != nil {
+	if err := d.call(ctx, func(l *Log) error { return d.join(self) }); err != nil {
 		return nil // ctx has ended
 	}
 	go d.keepLease(ctx, self)
 	err := d.deliver(ctx, m)
-	if ctx.Err() == nil || context.Cause(ctx) == errKilled {
+	if ctx.Err() == nil || context.Cause(ctx) == ErrKilled {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), lease)
+	ctx, cancel := context.WithTimeout(context.Background(), Lease)
 	defer cancel()
-	_ = d.call(ctx, func(l *memoryLog) error { // if that fails, the log expels the member
+	_ = d.call(ctx, func(l *Log) error { // if that fails, the log expels the member
 		l.append(l.seq.Leave(cluster.Leave{Members: []sheep.Incarnation{d.self}, Time: time.Now().UnixNano()}))
 		return nil
 	})
@@ -141,7 +149,7 @@ func (d *member) join(self cluster.Self) error {
 		l.heard = make(map[sheep.Incarnation]time.Time)
 	}
 	d.self, d.renewed, l.heard[self.Incarnation] = self.Incarnation, time.Now(), time.Now()
-	entries, err := l.seq.Join(cluster.Join{Incarnation: d.self, Time: time.Now().UnixNano(), Hello: self.Hello, NodeID: d.machine.name})
+	entries, err := l.seq.Join(cluster.Join{Incarnation: d.self, Time: time.Now().UnixNano(), Hello: self.Hello, NodeID: d.name})
 	l.append(entries)
 	return err
 }
@@ -153,7 +161,7 @@ func (d *member) keepLease(ctx context.Context, self cluster.Self) {
 		if self.Health() != nil {
 			continue
 		}
-		err := d.call(ctx, func(l *memoryLog) error {
+		err := d.call(ctx, func(l *Log) error {
 			if _, ok := l.seq.Member(d.self); !ok {
 				return errDeparted
 			}
@@ -201,7 +209,7 @@ func (d *member) advance() {
 
 // Propose implements cluster.Driver.
 func (d *member) Propose(ctx context.Context, data []byte) error {
-	return d.call(ctx, func(l *memoryLog) error {
+	return d.call(ctx, func(l *Log) error {
 		entries, err := l.seq.Message(d.self, time.Now().UnixNano(), slices.Clone(data))
 		if err != nil {
 			return errDeparted
@@ -214,7 +222,7 @@ func (d *member) Propose(ctx context.Context, data []byte) error {
 // Sync implements cluster.Driver.
 func (d *member) Sync(ctx context.Context) error {
 	var want int
-	if err := d.call(ctx, func(l *memoryLog) error { want = len(l.entries); return nil }); err != nil {
+	if err := d.call(ctx, func(l *Log) error { want = len(l.entries); return nil }); err != nil {
 		return err
 	}
 	for {
@@ -238,7 +246,7 @@ func (d *member) Sync(ctx context.Context) error {
 func (d *member) Lease() error {
 	d.log.mu.Lock()
 	defer d.log.mu.Unlock()
-	if time.Since(d.renewed) >= lease {
+	if time.Since(d.renewed) >= Lease {
 		return errNoLease
 	}
 	return nil
