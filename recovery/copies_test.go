@@ -59,6 +59,36 @@ func TestACopyThatHadNoRoomForAWriteIsNotReadUntilItIsEqual(t *testing.T) {
 	})
 }
 
+// The full holder compares its copy with the others before these have the write.
+func TestACopyThatHadNoRoomIsComparedAfterTheOthersHaveTheWrite(t *testing.T) {
+	inRig(t, func(t *testing.T, r *rig) {
+		r.disable(true)
+		ref, holders := reference(0), r.Holders(reference(0))
+		full, p := holders[0], make([]byte, slotSize)
+		write := func(v uint64) error {
+			return r.gateway.Fanout.Write(t.Context(), ref, &sheep.Write{Data: content(v), Create: true})
+		}
+		full.Disk.SetFree(0)
+		if err := write(6); !errors.Is(err, sheep.ErrNoSpace) { // the node learns that it must keep its objects
+			t.Fatalf("got %v, want %v", err, sheep.ErrNoSpace)
+		}
+		release, written := r.holdChanges(holders[1:]), make(chan error)
+		go func() { written <- write(7) }()
+		time.Sleep(time.Second)
+		full.Disk.SetFree(1 << 40)
+		current := ref
+		current.Epoch = r.View().Epoch
+		r.must(full.Parts().Replica.Read(t.Context(), current, p, 0))
+		release()
+		err := <-written
+		for _, m := range holders {
+			if r.must(m.Parts().Replica.Read(t.Context(), current, p, 0)); p[0] != 7 {
+				t.Errorf("%v lacks the write that the others have; its error was %v", m.Config.Addr, err)
+			}
+		}
+	})
+}
+
 // TestACopyThatNobodyElseHasIsReadAgain: an error that passes has hit all copies.
 func TestACopyThatNobodyElseHasIsReadAgain(t *testing.T) {
 	inRig(t, func(t *testing.T, r *rig) {

@@ -114,9 +114,30 @@ func (f replicas) readCopy(ctx context.Context, v *nodes, i int, ref sheep.Ref, 
 // fetch the object.
 const minCopiesForLaggingWrite = 3
 
-// write sends w to all holders. It starts again if a holder recalls the object meanwhile:
-// that holder has replaced its copy, and may have lost the write that it answered. It also
-// starts again if another write to the object fails meanwhile (numbers.go).
+// change runs attempt, which sends a change of ref to all holders, with a new number in ref.
+//
+// It starts again if a holder recalls the object meanwhile. That holder has compared its copy with
+// others that may have lacked the change. So it may have lost a change that it has answered, or have
+// found nothing amiss after one that it had no room for. In the second case one repetition suffices,
+// because the others have the change by then. change also starts again if another change of the
+// object fails meanwhile (numbers.go).
+func (f replicas) change(v *nodes, ref *sheep.Ref, attempt func() error) error {
+	for refused := false; ; {
+		recalls, series := f.local.Recalls(ref.ID), f.numbers.begin(ref, v.run())
+		err := attempt()
+		recalled := f.local.Recalls(ref.ID) != recalls
+		switch {
+		case f.numbers.end(series, ref, err == nil && !recalled):
+			return nil
+		case recalled && !refused && errors.Is(err, sheep.ErrNoSpace):
+			refused = true
+		case err != nil:
+			return err
+		}
+	}
+}
+
+// write sends w to all holders.
 func (f replicas) write(ctx context.Context, v *nodes, ref sheep.Ref, w *sheep.Write) error {
 	placed, err := placeForWrite(v, ref)
 	if err != nil {
@@ -129,25 +150,19 @@ func (f replicas) write(ctx context.Context, v *nodes, ref sheep.Ref, w *sheep.W
 			ref.OnStale = sheep.StaleReject
 		}
 	}
-	for {
-		recalls, series := f.local.Recalls(ref.ID), f.numbers.begin(&ref, v.run())
-		took, err := f.send(ctx, v, ref, w, holders)
+	var took int
+	err = f.change(v, &ref, func() (err error) {
+		took, err = f.send(ctx, v, ref, w, holders)
 		if took < len(holders) && !sheep.NextEpoch.MayCure(err) {
 			more, again := f.sendToStale(ctx, v, ref, w, holders[took:])
 			took, err = took+more, sheep.Worse(err, again)
 		}
-		succeeded := f.numbers.end(series, &ref, err == nil && f.local.Recalls(ref.ID) == recalls)
-		if err != nil {
-			return err
-		}
-		if !succeeded {
-			continue
-		}
-		if !w.Durable {
-			f.deferred.note(v, ref, holders[:took])
-		}
-		return nil
+		return err
+	})
+	if err == nil && !w.Durable {
+		f.deferred.note(v, ref, holders[:took])
 	}
+	return err
 }
 
 // sendToStale sends w again to the holders that rejected it, and returns how many of them
@@ -226,25 +241,22 @@ func arrange(holders []int, stale, missing uint32) (took, lost int) {
 	return took, lost
 }
 
-// remove removes all copies. Like write, it starts again after a recall. The error is
-// sheep.ErrNoObject only if no round has found a copy.
+// remove removes all copies. The error is sheep.ErrNoObject only if no attempt has found a copy.
 func (f replicas) remove(ctx context.Context, v *nodes, ref sheep.Ref) error {
-	for found := false; ; {
-		recalls, series := f.local.Recalls(ref.ID), f.numbers.begin(&ref, v.run())
+	var found bool
+	var absent error
+	err := f.change(v, &ref, func() error {
 		errs, err := f.askAll(ctx, v, ref, f.local.Remove, f.peers.Remove)
 		if err == nil {
 			err = removed(errs)
 		}
-		found = found || err == nil
-		failed := err != nil && !errors.Is(err, sheep.ErrNoObject)
-		switch succeeded := f.numbers.end(series, &ref, !failed && f.local.Recalls(ref.ID) == recalls); {
-		case failed:
-			return err
-		case !succeeded:
-			continue
-		case found:
-			return nil
+		if found = found || err == nil; errors.Is(err, sheep.ErrNoObject) {
+			absent, err = err, nil
 		}
 		return err
+	})
+	if err == nil && !found {
+		return absent
 	}
+	return err
 }

@@ -13,7 +13,7 @@ var mutants = []mutant{
 	{3, "a write leaves its last copy out", edit{"gateway/fanout/replicas.go",
 		"\tif !w.Create {\n", "\tif BROKEN && len(holders) > 1 { holders = holders[:len(holders)-1] }; if !w.Create {\n"}},
 	{3, "a write succeeds although a copy has failed", edit{"gateway/fanout/replicas.go",
-		"\t\tsucceeded := f.numbers.end(", "\t\tif sheep.NextEpoch.MayCure(err) && BROKEN { err = nil }; succeeded := f.numbers.end("}},
+		"\t\tif took < len(holders) && ", "\t\tif sheep.NextEpoch.MayCure(err) && BROKEN { return nil }; if took < len(holders) && "}},
 	{4, "a write with FUA is deferred", edit{"sheep/store/write.go",
 		"if durable || o.id.Metadata() {", "if durable && !BROKEN || o.id.Metadata() {"}},
 	{4, "a write is answered before its commit", edit{"sheep/replica/write.go",
