@@ -24,7 +24,8 @@ type Claim struct {
 	Overdue uint64
 
 	// Final says that the client will not ask again. If the disk is in use and the client's
-	// process is known, the process comes on the blocklist.
+	// process is known, the process comes on the blocklist. So does a client without a known
+	// process that resembles the holder, or it would pass for the holder when both redial.
 	Final bool
 }
 
@@ -68,9 +69,10 @@ func (t *Table) Claim(c Claim, at Gate, now Step) (Grant, error) {
 		return Grant{}, err
 	}
 	if slices.ContainsFunc(rivals, func(r *record) bool { return r.state != sheep.Away || r.left > c.Overdue }) {
-		if c.Final && !c.Lock && w.Client.Process.PID != 0 {
-			if d = t.edit(c.Disk, now.Index); slices.Contains(rivals, r) {
-				r = nil // the record is that of a holder which the client resembles
+		resembles := slices.Contains(rivals, r)
+		if c.Final && !c.Lock && (w.Client.Process.PID != 0 || resembles && w.Client.Process.Boot == 0) {
+			if d = t.edit(c.Disk, now.Index); resembles {
+				r = nil // the record is that of the holder
 			}
 			d.raise(r, w, at.Node).evict(sheep.Refused, now)
 			d.trim()

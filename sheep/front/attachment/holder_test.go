@@ -276,6 +276,20 @@ func TestARestartOpensNoGapForAClientThatResemblesTheHolder(t *testing.T) {
 	})
 }
 
+// The sheep of the two guests' machine is down, so both come without a process when they redial.
+func TestARefusedClientDoesNotPassForTheHolderAfterARestart(t *testing.T) {
+	run(t, func(_ *testing.T, w world) {
+		guest := withProcess(alice)
+		w.check(w.open(0, guest).write('1'))
+		w.want(w.open(0, alice).write('2'), sheep.ErrVDILocked)
+		w.Machines[0].Stop()
+		w.Machines[0].Start()
+		w.want(w.open(0, alice).write('2'), sheep.ErrVDILocked)
+		w.check(w.open(0, guest).write('3')) // its sheep is back
+		w.wantData('3')
+	})
+}
+
 func TestAClientThatIsDisplacedByOneThatResemblesItStaysOut(t *testing.T) {
 	eachResemblance(t, func(w world, first, second sheep.Initiator) {
 		w.check(w.open(0, first).write('1'))
