@@ -270,12 +270,15 @@ func (s Attachments) holder(ctx context.Context, arg string) (string, error) {
 	return s.machine(ctx, arg)
 }
 
-// machine returns the address of a machine, which arg gives by its address or its name. Of
-// several addresses it takes the one that a node has.
+// machine returns the address of a machine, which arg gives by its address, its host name or the
+// name of its node. Of several addresses it takes the one that a node has.
 func (s Attachments) machine(ctx context.Context, arg string) (string, error) {
+	if node, ok := Nodes(s).Named(ctx, arg); ok {
+		return node.Addr().String(), nil
+	}
 	addrs, err := net.DefaultResolver.LookupNetIP(ctx, "ip", arg) // an address stands for itself
 	if err != nil {
-		return "", Refuse(Failed, "Unknown machine '%s': use a host name or an address", arg)
+		return "", Refuse(Failed, "Unknown machine '%s': use the name of a node, a host name or an address", arg)
 	}
 	m, err := s.members(ctx)
 	if err != nil {

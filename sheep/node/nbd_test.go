@@ -63,6 +63,15 @@ func TestANodeThatWaitsForOthersDeniesNoExport(t *testing.T) {
 	}
 }
 
+func TestAnInvalidNameOfAClientIsExplained(t *testing.T) {
+	harness.Need(t, "qemu-img")
+	exportDisk(t)
+	out, err := exec.Command("qemu-img", "info", "nbd+unix:///disk/client=a!?socket=0.sock").CombinedOutput()
+	if err == nil || !strings.Contains(string(out), "the name of a client has") {
+		t.Errorf("got %v, %s; want the rule for the names of clients", err, out)
+	}
+}
+
 func TestTheConnectionsOfAClientShareTheDiskAndLoseItTogether(t *testing.T) {
 	c, disk := exportDisk(t)
 	open := func(zone sheep.ZoneID, client string) *nbdclient.Client {

@@ -98,7 +98,11 @@ func (e nbdExports) resolve(ctx context.Context, name string) (selection, error)
 	}
 	sel, err := e.find(ctx, e.only, name, all...)
 	if errors.Is(err, sheep.ErrNoVDI) {
-		err = fmt.Errorf("%w: no volume %q; nbdinfo --list shows all", syscall.ENOENT, name)
+		hint := "nbdinfo --list shows all"
+		if i := strings.LastIndex(name, clientMark); i > 0 && !sheep.ValidClientName(name[i+len(clientMark):]) {
+			hint = "the name of a client has 1 to 64 letters, digits, dots, dashes and underscores"
+		}
+		err = fmt.Errorf("%w: no volume %q; %s", syscall.ENOENT, name, hint)
 	}
 	return sel, err
 }

@@ -131,6 +131,9 @@ func unblock(ctx context.Context, s *cli.Session) error {
 	}
 	s.Result(a)
 	s.Print("Taken off the blocklist of %s: %s\n", s.Name(), a.Admitted.String())
+	if len(a.Admitted) > 0 {
+		s.Print("A client that is still connected must open %s anew before it can write.\n", s.Name())
+	}
 	if len(a.Blocked) > 0 {
 		s.Print("Still on it: %s\n", a.Blocked.String())
 	}
