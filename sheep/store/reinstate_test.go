@@ -198,3 +198,15 @@ func TestMissedWritesStayOutOfAReplacement(t *testing.T) {
 		wantBytes(t, s, id, 0, []byte("new"))
 	})
 }
+
+// The name of the new file was never durable.
+func TestAnObjectThatOnlyTheJournalHasCanBeSalvaged(t *testing.T) {
+	withEachReturn(t, func(t *testing.T, s *shelf, dropAndReturn func(string)) {
+		id := sheep.DataObject(3, 0)
+		committed(t)(s.Write(id, 4096, 5, &sheep.Write{Create: true, Data: []byte("created")}))
+		dropAndReturn(s.diskOf(id.String()))
+		must(t, errorOf(s.Doubts(id, 4096)))
+		must(t, s.Salvage(id, 4096))
+		wantBytes(t, s.Store, id, 0, []byte("created"))
+	})
+}

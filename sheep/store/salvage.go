@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 
 	"sheepdog/sheep"
 	"sheepdog/sheep/rpc/report"
+	"sheepdog/sheep/store/journal"
 	"sheepdog/sheep/store/objfile"
 	"sheepdog/sheep/store/vfs"
 )
@@ -19,7 +21,7 @@ func (re *repairer) Doubts(id sheep.ObjectID, size uint32) (doubts report.Ranges
 	if d, _ := re.drives.Locate(id); re.drives.Has(id) && !d.Works() {
 		return nil, fmt.Errorf("%w: its drive %s has failed (%s): run dog node md plug when it works again", sheep.ErrIO, d.Path, d.Problem())
 	}
-	if _, err := re.reader.Stat(id); err != nil {
+	if _, err := re.reader.Stat(id); err != nil && !re.journalMakes(id) {
 		return nil, err
 	}
 	if !re.table.isBad(id) {
@@ -35,6 +37,20 @@ func (re *repairer) Doubts(id sheep.ObjectID, size uint32) (doubts report.Ranges
 		}
 	}
 	return doubts, err
+}
+
+// journalMakes reports whether the object is bad, and has missed a record that makes its file. A drive
+// that drops off loses the names of new files.
+func (re *repairer) journalMakes(id sheep.ObjectID) bool {
+	if !re.table.isBad(id) {
+		return false
+	}
+	var records []journal.Record
+	err := re.dir.Exclusively(func() (err error) {
+		records, err = re.missedRecords(id, true)
+		return err
+	})
+	return err == nil && slices.ContainsFunc(records, func(r journal.Record) bool { return r.Kind == journal.Create || r.Kind == journal.Clone })
 }
 
 // unreadableRanges reads each block of a good object.
