@@ -84,8 +84,8 @@ func (f *Client) repeatAll(p *endpoint, all [][]bufferedWrite) error {
 }
 
 // repeat replays the writes to one object, or verifies them if another client may have
-// written since. A refused write is lost, unless the VDI has become a snapshot that has
-// it.
+// written since. It also verifies them if the VDI has become a snapshot, or if a drive is full:
+// the object may have them anyway. Any other refused write is lost.
 func (f *Client) repeat(ctx context.Context, p *endpoint, writes []bufferedWrite) error {
 	f.mu.Lock()
 	v := f.replay[writes[0].id.VDI()]
@@ -115,6 +115,8 @@ func (f *Client) repeat(ctx context.Context, p *endpoint, writes []bufferedWrite
 			defer f.mu.Unlock()
 			f.forgetObject(w.id) // the snapshot has made them durable
 			return nil
+		case resp.Result == proto.ResultNoSpace:
+			return f.verify(ctx, p, writes)
 		case resp.Result != proto.ResultSuccess:
 			return f.refused(ctx, p, w, resp.Result.Err())
 		}

@@ -49,3 +49,36 @@ func TestAMissingObjectIsALossOnlyInAHead(t *testing.T) {
 		})
 	}
 }
+
+// A move leaves the write where it is. A kill takes it.
+func TestAReplayThatFindsNoSpaceIsALossOnlyIfTheWriteIsGone(t *testing.T) {
+	for name, killed := range map[string]bool{"a move": false, "a kill": true} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := newHerd(t)
+				client := f.failover(failover.Config{})
+				o := f.writer(client)
+				put(t, o, 1, 0, "one")
+				f.setGate(func(_ string, h proto.Header) (proto.Result, bool) {
+					if h.Op == proto.OpWriteObj {
+						return proto.ResultNoSpace, true
+					}
+					return proto.ResultSuccess, true
+				})
+				if killed {
+					f.kill(oneAddr)
+					lostOnce(t, o)
+					return
+				}
+				f.mu.Lock()
+				f.apply(deferredWrite{data(1).ID, 0, []byte("one")})
+				f.mu.Unlock()
+				client.Move(anotherAddr)
+				synctest.Wait()
+				if err := o.Flush(t.Context(), herdVDI); err != nil {
+					t.Errorf("a flush says that something is lost: %v", err)
+				}
+			})
+		})
+	}
+}
