@@ -195,6 +195,7 @@ func (d *Disk) create(ctx context.Context, h *head, s piece, op *diskOp) (done b
 		op.write.From = &op.from
 	}
 	if err := d.host.Write(ctx, h.vdi.Ref(h.object(s.index)), &op.write); err != nil {
+		h.cache.forget(s.index) // the sheep may have entered the object anyway
 		return false, err
 	}
 	if h.local {
