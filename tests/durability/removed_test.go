@@ -38,7 +38,7 @@ func TestAnEmptiedNodeIsFilled(t *testing.T) {
 	}{
 		{"after a shutdown", (*harness.Cluster).Shutdown, false, []int{2}, false},
 		{"after SIGKILL", (*harness.Cluster).Kill, true, []int{0}, true},
-		{"two of three", (*harness.Cluster).Shutdown, true, []int{0, 1}, true},
+		{"two of three", (*harness.Cluster).Shutdown, true, []int{0, 1}, false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			c := harness.Start(t, harness.Config{})
